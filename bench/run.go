@@ -20,7 +20,7 @@ func talk(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args
 
 // run measures everything and reports it.
 func run(ctx context.Context, o options) (err error) {
-	dir, storage, err := localcluster.Scratch(o.data)
+	dir, storage, err := localcluster.MakeRunDir(o.data)
 	if err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func run(ctx context.Context, o options) (err error) {
 		return errors.New("interrupted")
 	}
 	file.Summary = report.Summarize(file.Runs)
-	if err := report.Table(os.Stdout, file.Summary); err != nil {
+	if err := report.WriteTables(os.Stdout, file.Summary); err != nil {
 		return err
 	}
 	if o.out != "" {

@@ -33,7 +33,7 @@ func compareSDKs(ctx context.Context, o options, dir string, about *report.File)
 		if err != nil {
 			return err
 		}
-		if err := c.Table(os.Stdout, file.Runs); err != nil {
+		if err := c.WriteTable(os.Stdout, file.Runs); err != nil {
 			return err
 		}
 		if o.out != "" {

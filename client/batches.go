@@ -78,7 +78,7 @@ func (c *Client) SubmitBatch(ctx context.Context, b Batch) (BatchReceipt, error)
 		return sendBatch(ctx, conn, requests)
 	})
 	if span != nil {
-		endSpan(span, err, tracing.Number(tracing.BatchKey, resp.GetId()), tracing.TasksKey.Int(len(b.Tasks)))
+		endSpan(span, err, tracing.Uint64Attribute(tracing.BatchKey, resp.GetId()), tracing.TasksKey.Int(len(b.Tasks)))
 	}
 	if err != nil {
 		return BatchReceipt{}, err

@@ -36,7 +36,7 @@ func (c *Client) Load(ctx context.Context, t *taskraftv1.Task) (*taskraftv1.Task
 	if s := t.GetSpec(); s != nil {
 		values = append(values, value{&s.PayloadBlob, &s.Payload})
 	}
-	if err := blobcall.Each(values, func(v value) error { return unlessGone(c.resolve(ctx, t.GetId(), 0, v.ref, v.data)) }); err != nil {
+	if err := blobcall.ForEachConcurrently(values, func(v value) error { return unlessGone(c.resolve(ctx, t.GetId(), 0, v.ref, v.data)) }); err != nil {
 		return t, err
 	}
 	large := slices.DeleteFunc(slices.Clone(t.GetSteps()), func(s *taskraftv1.Step) bool { return !isLarge(s) })

@@ -55,7 +55,7 @@ func (c *Client) upload(ctx context.Context, op string, all []upload) error {
 	if err := c.checkTotalSize(ctx, op, all); err != nil {
 		return err
 	}
-	return wrap(op, blobcall.Each(all, func(u upload) error {
+	return wrap(op, blobcall.ForEachConcurrently(all, func(u upload) error {
 		return c.blobs.Upload(ctx, blobcall.Owner{Queue: cmp.Or(u.queue, "default")}, u.ref, u.data)
 	}), false)
 }
@@ -93,7 +93,7 @@ func (c *Client) extractLarge(ctx context.Context, op, name string, specs ...*ta
 	var seen map[[2]string]bool
 	for i, s := range specs {
 		large.foreign = large.foreign || s.PayloadBlob != "" || len(s.Attachments) > 0
-		if len(s.Payload) <= blobcall.Small || s.Broadcast != nil {
+		if len(s.Payload) <= blobcall.AlwaysInlineBytes || s.Broadcast != nil {
 			continue
 		}
 		limits, err := c.blobLimits(ctx)
@@ -101,7 +101,7 @@ func (c *Client) extractLarge(ctx context.Context, op, name string, specs ...*ta
 			return large, wrap(op, err, false)
 		}
 		if err = blobcall.CheckSize(s.Payload, s.ContentType); err == nil && limits == nil {
-			err = blobcall.CheckInline(s.Payload, blobcall.MaxInline)
+			err = blobcall.CheckInline(s.Payload, blobcall.MaxInlineBytes)
 		}
 		if err != nil {
 			return large, invalid(op, field(strings.Replace(name, "[]", fmt.Sprintf("[%d]", i), 1), "%v", err))
@@ -134,7 +134,7 @@ func changeWith[Resp positioned](ctx context.Context, c *Client, op string, larg
 	if large.foreign || large.uploads != nil {
 		ctx = needing(ctx, feature.Blobs)
 	}
-	var pause leaderconn.Pause
+	var pause leaderconn.Backoff
 	for round := 0; ; round++ {
 		resp, err := change(ctx, c, op, call)
 		if large.uploads == nil || !hasReason(err, reason.NoBlob) || round == maxUploadRounds || large.foreign && round > 0 {
@@ -151,5 +151,5 @@ func changeWith[Resp positioned](ctx context.Context, c *Client, op string, larg
 
 // mayHaveBlobs reports whether a task needs a call of its own, so that no other task waits for its upload.
 func (t *Task) mayHaveBlobs() bool {
-	return len(t.Payload) > blobcall.Small || t.PayloadBlob != "" || len(t.Attachments) > 0
+	return len(t.Payload) > blobcall.AlwaysInlineBytes || t.PayloadBlob != "" || len(t.Attachments) > 0
 }

@@ -21,7 +21,7 @@ func (t *Task) check(prefix string) []Field {
 	if t.Delay != 0 && !t.RunAt.IsZero() {
 		bad = append(bad, field(prefix+"run_at", "got both delay and run_at, want one"))
 	}
-	if len(t.Payload) > blobcall.Small {
+	if len(t.Payload) > blobcall.AlwaysInlineBytes {
 		bad = t.checkLarge(bad, prefix)
 	}
 	if t.Broadcast != nil || len(t.OnSuccess)+len(t.OnDead)+len(t.Require)+len(t.Labels)+len(t.Needs) > 0 {
@@ -47,10 +47,10 @@ func (t *Task) checkLarge(bad []Field, prefix string) []Field {
 
 // checkInline rejects a value that cannot be a blob, and may be too large to reach the masters' own check.
 func checkInline(bad []Field, name, of string, data []byte) []Field {
-	if len(data) <= blobcall.MaxInline {
+	if len(data) <= blobcall.MaxInlineBytes {
 		return bad
 	}
-	return append(bad, field(name, "got %d bytes, want at most %d with the masters' defaults: a %s cannot have a large payload", len(data), blobcall.Small, of))
+	return append(bad, field(name, "got %d bytes, want at most %d with the masters' defaults: a %s cannot have a large payload", len(data), blobcall.AlwaysInlineBytes, of))
 }
 
 // isText reports whether s is UTF-8. Most of a task's strings are empty, and then it makes no call.
@@ -77,7 +77,7 @@ func (t *Task) checkParts(bad []Field, prefix string) []Field {
 func checkItems(name string, tasks []Task) []Field {
 	var bad []Field
 	for i := range tasks {
-		if payload := tasks[i].Payload; len(payload) > blobcall.MaxInline {
+		if payload := tasks[i].Payload; len(payload) > blobcall.MaxInlineBytes {
 			bad = checkInline(bad, fmt.Sprintf("%s[%d].payload", name, i), "callback", payload)
 		} else if tasks[i].check("") != nil {
 			bad = append(bad, tasks[i].check(fmt.Sprintf("%s[%d].", name, i))...)

@@ -32,14 +32,14 @@ var errRepeatLimit = errors.New("retried for ten minutes without a response")
 // Client is a client of one cluster. It is safe for concurrent use, so one Client per process is
 // enough.
 type Client struct {
-	follow *leaderconn.Follower
+	follow *leaderconn.Tracker
 	calls  atomic.Pointer[calls]
 	level  atomic.Uint32        // a feature level that the cluster is known to have
 	tracer trace.TracerProvider // Config.TracerProvider
 	reuse  bool                 // of sent messages: no DialOptions, whose code may keep them
 	place  *place               // nil: there is no map of clusters
 
-	blobs          *blobcall.Caller
+	blobs          *blobcall.Client
 	keepReferences bool          // Config.KeepReferences
 	callTimeout    time.Duration // Config.CallTimeout
 	onWarning      func(text string)
@@ -56,11 +56,11 @@ func New(cfg Config) (*Client, error) {
 	if cfg.CallTimeout < 0 {
 		return nil, fmt.Errorf("start client: got a CallTimeout of %s, want 0 or more", cfg.CallTimeout)
 	}
-	party, err := leaderconn.Proof{Token: cfg.Token, TokenFile: cfg.TokenFile, ClusterKeyFile: cfg.ClusterKeyFile, CAFile: cfg.CAFile}.Party("client")
+	party, err := leaderconn.CredentialSource{Token: cfg.Token, TokenFile: cfg.TokenFile, ClusterKeyFile: cfg.ClusterKeyFile, CAFile: cfg.CAFile}.LoadCredentials("client")
 	if err != nil {
 		return nil, fmt.Errorf("start client: %w", err)
 	}
-	f, err := leaderconn.New(leaderconn.Config{Masters: cfg.Masters, Party: party, CAFile: cfg.CAFile, Dial: cfg.DialOptions, Logger: cfg.Logger})
+	f, err := leaderconn.New(leaderconn.Config{Masters: cfg.Masters, Credentials: party, CAFile: cfg.CAFile, Dial: cfg.DialOptions, Logger: cfg.Logger})
 	if err != nil {
 		return nil, fmt.Errorf("start client: %w", err)
 	}
@@ -69,7 +69,7 @@ func New(cfg Config) (*Client, error) {
 	c.onWarning = cfg.warningHandler()
 	c.calls.Store(newCalls())
 	c.life, c.end = context.WithCancel(untimed(context.Background()))
-	c.batcher.c, c.batcher.turns = c, make(chan struct{}, blobcall.Parallel)
+	c.batcher.c, c.batcher.turns = c, make(chan struct{}, blobcall.MaxConcurrentTransfers)
 	c.watches.init(c)
 	return c, nil
 }
@@ -135,13 +135,13 @@ func read[Resp positioned](ctx context.Context, c *Client, op string, o readOpti
 	var resp Resp
 	seen := c.follow.Position()
 	try := func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		r, err := call(blobcall.Announce(ctx), conn)
+		r, err := call(blobcall.WithBlobSupport(ctx), conn)
 		if err != nil {
 			return err
 		}
-		at := leaderconn.PositionOf(r.GetPosition())
+		at := leaderconn.PositionFromProto(r.GetPosition())
 		if at.Before(seen) {
-			return leaderconn.ErrBehind
+			return leaderconn.ErrStaleResponse
 		}
 		c.follow.Observe(at)
 		resp = r
@@ -209,10 +209,10 @@ func numbered[Resp positioned](ctx context.Context, c *Client, calls *calls, op 
 		}
 		r, err := call(ctx, conn, id)
 		if err != nil {
-			repeat = repeat || leaderconn.Maybe(err)
+			repeat = repeat || leaderconn.MayHaveApplied(err)
 			return err
 		}
-		c.follow.Observe(leaderconn.PositionOf(r.GetPosition()))
+		c.follow.Observe(leaderconn.PositionFromProto(r.GetPosition()))
 		resp = r
 		return nil
 	})

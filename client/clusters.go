@@ -74,7 +74,7 @@ func (cs *Clusters) For(queue string) *Client {
 	if cs.places == nil {
 		return cs.only
 	}
-	return cs.clients[cs.places.Places(queue)[0]]
+	return cs.clients[cs.places.ClustersFor(queue)[0]]
 }
 
 // Named returns the Client of the cluster with this name, such as the Cluster of an earlier
@@ -124,7 +124,7 @@ func clusterText(name string) string {
 func (p *place) check(t *Task, prefix string) []Field {
 	var bad []Field
 	if p != nil {
-		if at := p.places.Places(t.Queue)[0]; at != p.cluster {
+		if at := p.places.ClustersFor(t.Queue)[0]; at != p.cluster {
 			bad = append(bad, field(prefix+"queue", "got a queue in cluster %s, want a queue in cluster %s, which this task is submitted to", at, p.cluster))
 		}
 		bad = append(bad, p.checkFollowing(t.OnSuccess, prefix+"on_success")...)
@@ -146,7 +146,7 @@ func (p *place) checkFollowing(tasks []Task, name string) []Field {
 	}
 	var bad []Field
 	for i := range tasks {
-		if at := p.places.Places(tasks[i].Queue); !slices.Contains(at, p.cluster) {
+		if at := p.places.ClustersFor(tasks[i].Queue); !slices.Contains(at, p.cluster) {
 			bad = append(bad, field(fmt.Sprintf("%s[%d].queue", name, i), "got a queue in cluster %s, want a queue in cluster %s, like the previous task", at[0], p.cluster))
 		}
 	}

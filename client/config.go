@@ -68,7 +68,7 @@ func DefaultConfig() Config {
 // Format implements fmt.Formatter. It prints the token's id in place of the token.
 func (c Config) Format(s fmt.State, verb rune) {
 	type config Config // without this method
-	c.Token = leaderconn.Name(c.Token)
+	c.Token = leaderconn.RedactToken(c.Token)
 	fmt.Fprintf(s, fmt.FormatString(s, verb), config(c))
 }
 

@@ -68,7 +68,7 @@ func (e *Error) Is(target error) bool {
 	case context.Canceled:
 		return e.Code == codes.Canceled
 	case ErrNotTrusted, ErrNotAllowed:
-		return leaderconn.RefusalOf(e.Code) == target
+		return leaderconn.AuthErrorForCode(e.Code) == target
 	}
 	return false
 }

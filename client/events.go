@@ -185,7 +185,7 @@ func (r *eventReader) take(m *taskraftv1.WatchEventsResponse) (over bool, err er
 	}
 	r.req.Since = m.GetCursor()
 	if r.follow && m.GetPosition().GetAge().AsDuration() > maxEventAge {
-		return true, leaderconn.ErrBehind // another master may have contact to the leader
+		return true, leaderconn.ErrStaleResponse // another master may have contact to the leader
 	}
 	return false, nil
 }
@@ -204,5 +204,5 @@ func (r *eventReader) missing(conn grpc.ClientConnInterface, err error) error {
 		return nil
 	}
 	r.gone[conn] = true
-	return leaderconn.ErrBehind
+	return leaderconn.ErrStaleResponse
 }

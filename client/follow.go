@@ -86,15 +86,15 @@ func (f *following) stream(ctx context.Context, conn grpc.ClientConnInterface) e
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	seen := f.c.follow.Position()
-	s, err := taskraftv1.NewTaskServiceClient(conn).FollowTask(blobcall.Announce(ctx), f.req)
+	s, err := taskraftv1.NewTaskServiceClient(conn).FollowTask(blobcall.WithBlobSupport(ctx), f.req)
 	for err == nil {
 		var m *taskraftv1.FollowTaskResponse
 		if m, err = s.Recv(); err != nil {
 			break
 		}
-		at := leaderconn.PositionOf(m.GetPosition())
+		at := leaderconn.PositionFromProto(m.GetPosition())
 		if at.Before(seen) {
-			return leaderconn.ErrBehind
+			return leaderconn.ErrStaleResponse
 		}
 		f.c.follow.Observe(at)
 		f.req.Resumed = true

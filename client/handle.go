@@ -119,7 +119,7 @@ func (h *Handle) accept(r Receipt) {
 	defer h.mu.Unlock()
 	h.receipt, h.task = r, Task{}
 	if h.span != nil {
-		endSpan(h.span, nil, tracing.Number(tracing.TaskKey, r.ID))
+		endSpan(h.span, nil, tracing.Uint64Attribute(tracing.TaskKey, r.ID))
 		h.span = nil
 	}
 	if h.stage != over {

@@ -86,7 +86,7 @@ func (c *Client) CopyOutput(ctx context.Context, t *taskraftv1.Task, stdout, std
 		}
 		return nil
 	}
-	if out, errOut, ok := commandresult.Of(t); ok {
+	if out, errOut, ok := commandresult.LastAttemptOutput(t); ok {
 		return write(Output{Data: out}, Output{Data: errOut, Stderr: true})
 	}
 	fence := t.GetAttempt().GetFence()

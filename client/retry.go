@@ -60,7 +60,7 @@ func (c *Client) RetryWith(ctx context.Context, id uint64, o RetryOptions) (*tas
 		ctx = needing(ctx, o.Changes.level())
 	}
 	next := &taskraftv1.TaskSpec{Payload: payload}
-	if len(payload) > blobcall.Small { // its upload needs the queue
+	if len(payload) > blobcall.AlwaysInlineBytes { // its upload needs the queue
 		old, err := read(ctx, c, op, readOptions{}, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.GetTaskResponse, error) {
 			return taskraftv1.NewTaskServiceClient(conn).GetTask(ctx, &taskraftv1.GetTaskRequest{Id: id, Consistency: taskraftv1.Consistency_LINEARIZABLE})
 		})

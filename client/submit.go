@@ -21,7 +21,7 @@ func (c *Client) Submit(ctx context.Context, t Task) (Receipt, error) {
 	}
 	t.trace(span)
 	r, err := c.submit(ctx, &t)
-	endSpan(span, err, tracing.Number(tracing.TaskKey, r.ID))
+	endSpan(span, err, tracing.Uint64Attribute(tracing.TaskKey, r.ID))
 	return r, err
 }
 
@@ -89,7 +89,7 @@ func (s *submission) accept(r Receipt) { s.done <- submitted{receipt: r} }
 func (s *submission) refuse(err error) { s.done <- submitted{err: err} }
 
 // abandon returns what is known of a task whose caller has given up.
-func (s *submission) abandon(ctx context.Context, f *leaderconn.Follower) (Receipt, error) {
+func (s *submission) abandon(ctx context.Context, f *leaderconn.Tracker) (Receipt, error) {
 	unsent := s.state.CompareAndSwap(uint32(queued), uint32(over))
 	select {
 	case a := <-s.done: // it came at the same moment

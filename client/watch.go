@@ -136,7 +136,7 @@ func (w *watches) run() {
 func (w *watches) stream(ctx context.Context, conn grpc.ClientConnInterface) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s, err := taskraftv1.NewTaskServiceClient(conn).WatchTasks(blobcall.Announce(ctx))
+	s, err := taskraftv1.NewTaskServiceClient(conn).WatchTasks(blobcall.WithBlobSupport(ctx))
 	if err != nil {
 		return err
 	}
@@ -145,8 +145,8 @@ func (w *watches) stream(ctx context.Context, conn grpc.ClientConnInterface) err
 	if err != nil {
 		return err
 	}
-	if leaderconn.PositionOf(first.GetPosition()).Before(seen) {
-		return leaderconn.ErrBehind
+	if leaderconn.PositionFromProto(first.GetPosition()).Before(seen) {
+		return leaderconn.ErrStaleResponse
 	}
 	w.restart()
 	var sender sync.WaitGroup
@@ -161,7 +161,7 @@ func (w *watches) stream(ctx context.Context, conn grpc.ClientConnInterface) err
 		if err != nil {
 			return err
 		}
-		w.c.follow.Observe(leaderconn.PositionOf(m.GetPosition()))
+		w.c.follow.Observe(leaderconn.PositionFromProto(m.GetPosition()))
 		w.take(m)
 	}
 }

@@ -26,19 +26,19 @@ type (
 	// RestoreOptions say what a restore takes from a backup.
 	RestoreOptions = restore.Options
 	// EventsFrom is a position in the event log.
-	EventsFrom = history.EventsFrom
+	EventsFrom = history.EventsStart
 	// Feed is a client's stream of events.
 	Feed = history.Feed
 	// HistoryCopy is a master's progress in copying the history.
-	HistoryCopy = history.Copy
+	HistoryCopy = history.CopyProgress
 	// ArchiveStats describes the archive.
 	ArchiveStats = archive.Stats
 	// OutputStats describes the stored output.
 	OutputStats = output.Stats
 	// EventStats describes the event log.
 	EventStats = events.Stats
-	// Endings counts finished attempts for the charts.
-	Endings = apply.Endings
+	// AttemptStats counts finished attempts for the charts.
+	AttemptStats = apply.AttemptStats
 	// Failure is a failed attempt among them.
 	Failure = apply.Failure
 )

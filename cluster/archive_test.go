@@ -19,7 +19,7 @@ func TestHungArchiveHoldsUpNoCommit(t *testing.T) {
 	hang := sync.OnceFunc(func() { close(hung); <-mended })
 	c := newTestCluster(t, 1, func(_ int, cfg *Config) {
 		cfg.SnapshotBytes = 8 << 20
-		cfg.hooks.archive = func(a *archive.Config) { a.HangsAfter, a.BeforeWrite = 0, func() error { hang(); return nil } }
+		cfg.hooks.archive = func(a *archive.Config) { a.HangTimeout, a.BeforeWrite = 0, func() error { hang(); return nil } }
 	})
 	n := c.start(0)
 	c.leader()

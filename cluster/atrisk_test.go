@@ -99,7 +99,7 @@ func TestOldCopyOfADirectory(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer s.Close()
-			if task, _ := s.Table().Task(lost); task == nil || string(task.Payload) != "on two masters" {
+			if task, _ := s.Machine().Task(lost); task == nil || string(task.Payload) != "on two masters" {
 				t.Error(invariant.Violation("S1", "the acknowledged task is not saved: %+v", task))
 			}
 		})
@@ -122,7 +122,7 @@ func returnsFirst(c *testCluster) error {
 // compactOthers has the first and the third master delete the log that the second one would need.
 func compactOthers(c *testCluster) {
 	at := c.nodes[0].Status().Applied
-	c.bulk(snapshots.MinTrailing + 100)
+	c.bulk(snapshots.MinTrailingEntries + 100)
 	for _, i := range []int{0, 2} {
 		compacted(c.t, c.nodes[i], at)
 	}
@@ -191,7 +191,7 @@ func TestOldCopyThatAnotherKnows(t *testing.T) {
 	end := c.nodes[c.leader()].Status().Applied
 	other := c.nodes[(at+1)%3]
 	id := c.nodes[at].dir.Identity().ServerID()
-	eventually(t, "another master has heard that it has all", func() bool { return other.peers.HeardOf()[id] >= end })
+	eventually(t, "another master has heard that it has all", func() bool { return other.peers.AppliedIndexes()[id] >= end })
 	c.stop(at)
 	putBack(t, old, c.cfgs[at].DataDir)
 	for range 2 { // for good, whoever answers the next time

@@ -23,7 +23,7 @@ import (
 const (
 	// catchUpRetry is the pause before a leader that did not answer is asked again.
 	catchUpRetry = 50 * time.Millisecond
-	// catchUpEvery is how often a master catches up although no caller needs it, to renew TableAge.
+	// catchUpEvery is how often a master catches up although no caller needs it, to renew StateAge.
 	catchUpEvery = 15 * time.Second
 )
 
@@ -54,14 +54,14 @@ func (n *Node) CatchUp(ctx context.Context) error {
 
 // CaughtUp reports whether this node has caught up with a leader since it started. Until then
 // its table may be older than one that it has already shown.
-func (n *Node) CaughtUp() bool { return n.TableAge() != unknownAge }
+func (n *Node) CaughtUp() bool { return n.StateAge() != unknownAge }
 
 const unknownAge = time.Duration(math.MaxInt64)
 
-// TableAge returns how long ago this node's table was last known to have every acknowledged change:
+// StateAge returns how long ago this node's table was last known to have every acknowledged change:
 // 0 on the leader, and the longest duration until CaughtUp. Contact with the leader does not count,
 // because heartbeats also reach a master that is hours behind.
-func (n *Node) TableAge() time.Duration {
+func (n *Node) StateAge() time.Duration {
 	if l, _ := n.leader.Get(); l.Self {
 		return 0
 	}
@@ -73,7 +73,7 @@ func (n *Node) TableAge() time.Duration {
 
 // keepCaughtUp catches up as soon as it can, and then regularly, until ctx ends.
 func (n *Node) keepCaughtUp(ctx context.Context) {
-	for wait := time.Duration(0); await.Pause(ctx, wait); {
+	for wait := time.Duration(0); await.Sleep(ctx, wait); {
 		attempt, cancel := context.WithTimeout(ctx, peers.ConfirmTimeout)
 		if wait = catchUpEvery; n.CatchUp(attempt) != nil {
 			wait = catchUpRetry

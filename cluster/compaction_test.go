@@ -74,7 +74,7 @@ func TestLogIsKeptDuringASnapshotTransfer(t *testing.T) {
 	eventually(t, "the snapshot is in transit", func() bool {
 		return inTransit.Load() && len(lead.raftNode.Load().transport.CatchingUp()) > 0
 	})
-	for range snapshots.KeepSnapshots + 1 {
+	for range snapshots.RetainedSnapshots + 1 {
 		snapshot()
 	}
 	if first := lead.store.Stats().First; first > sent {

@@ -49,7 +49,7 @@ type Config struct {
 	// Join, if not nil, makes a master without data join a running cluster instead
 	// of forming one: it asks the cluster to take the joiner in, at the given gRPC
 	// addresses (those of Peers that answer) or at others that it knows of. Errors:
-	// ErrChangeUnderWay (it is asked again), a *fault.Error, others.
+	// ErrChangeInProgress (it is asked again), a *fault.Error, others.
 	Join membership.JoinFunc
 	// Admit is like Join, but asks only at the given addresses. AutoJoin and AutoRejoin need it.
 	Admit membership.JoinFunc
@@ -118,8 +118,8 @@ type Config struct {
 	// Crash ends the process at once: the table cannot read back what it had put on disk. It may have
 	// stopped in the middle of an entry, and nobody may see it. nil: whoever needed the table panics.
 	Crash func(*fault.Error)
-	// Gate says which connections between masters are TLS; nil: none is.
-	Gate *trust.Gate
+	// Negotiator says which connections between masters are TLS; nil: none is.
+	Negotiator *trust.Negotiator
 	// Owner is the only user of this machine, besides root, whose masters are answered in plain
 	// text; nil: all are.
 	Owner *localuser.Owner

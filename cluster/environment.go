@@ -27,8 +27,8 @@ type Environment struct {
 	BeforeWrite  func() error
 	Disk         wal.Disk
 	SegmentBytes int64
-	// Trailing entries, at least, stay behind a snapshot in place of MinTrailing.
-	Trailing uint64
+	// MinTrailingEntries entries, at least, stay behind a snapshot in place of MinTrailingEntries.
+	MinTrailingEntries uint64
 	// Space is how full the disk is.
 	Space func() (datadir.Space, error)
 	// Applied hears of each entry right after it was applied, with the table's hash.
@@ -50,7 +50,7 @@ type AppliedEntry struct {
 func (c *Config) Simulate(w Environment) {
 	c.hooks = hooks{
 		dial: w.Dial, listen: w.Listen, now: w.WallClock, beforeWrite: w.BeforeWrite, disk: w.Disk,
-		segmentBytes: w.SegmentBytes, trailing: w.Trailing, space: w.Space, left: runtime.Goexit,
+		segmentBytes: w.SegmentBytes, trailing: w.MinTrailingEntries, space: w.Space, left: runtime.Goexit,
 		applied: func(l *raft.Log, done *fsm.Applied, hash uint64) {
 			e := AppliedEntry{Index: l.Index, Term: l.Term, Done: done, Hash: hash}
 			if done != nil {
@@ -60,7 +60,7 @@ func (c *Config) Simulate(w Environment) {
 		},
 		restored: w.Restored,
 		archive: func(a *archive.Config) { // a simulation lasts minutes
-			a.Every, a.BatchAge, a.FileAge, a.RewriteEvery = time.Second, 4*time.Second, 30*time.Second, 10*time.Second
+			a.PollInterval, a.BatchAge, a.FileAge, a.RewriteInterval = time.Second, 4*time.Second, 30*time.Second, 10*time.Second
 		},
 	}
 }

@@ -17,7 +17,7 @@ import (
 )
 
 // eventHistory reads a node's events from a place up to the end of an entry.
-func eventHistory(t *testing.T, n *Node, from history.EventsFrom, to uint64) ([]events.Event, error) {
+func eventHistory(t *testing.T, n *Node, from history.EventsStart, to uint64) ([]events.Event, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -49,7 +49,7 @@ func eventHistory(t *testing.T, n *Node, from history.EventsFrom, to uint64) ([]
 
 func wholeHistory(t *testing.T, n *Node, to uint64) []events.Event {
 	t.Helper()
-	all, err := eventHistory(t, n, history.EventsFrom{Cursor: events.Cursor{Index: 1}}, to)
+	all, err := eventHistory(t, n, history.EventsStart{Cursor: events.Cursor{Index: 1}}, to)
 	if err != nil || len(all) == 0 {
 		t.Fatalf("%d events, %v", len(all), err)
 	}
@@ -117,7 +117,7 @@ func TestEventsAreTheSameEverywhere(t *testing.T) {
 		last = c.happen(5 + i)
 	}
 	other := c.leader()
-	rest, err := eventHistory(t, c.nodes[other], history.EventsFrom{Cursor: from}, last)
+	rest, err := eventHistory(t, c.nodes[other], history.EventsStart{Cursor: from}, last)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -193,7 +193,7 @@ func TestSlowWatcherHoldsNothingUp(t *testing.T) {
 	})
 	n := c.start(0)
 	c.leader()
-	slow, err := n.Events(history.EventsFrom{Cursor: events.Cursor{Index: 1}}, events.Filter{})
+	slow, err := n.Events(history.EventsStart{Cursor: events.Cursor{Index: 1}}, events.Filter{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -218,7 +218,7 @@ func TestSlowWatcherHoldsNothingUp(t *testing.T) {
 	}
 	_, last := n.EventRange()
 	eventually(t, "what is kept can be read from its oldest entry on", func() bool { // the writer still removes segments
-		_, err := eventHistory(t, n, history.EventsFrom{Oldest: true}, last)
+		_, err := eventHistory(t, n, history.EventsStart{Oldest: true}, last)
 		return err == nil
 	})
 	if st := n.EventStats(); st.SegmentsFailed > 0 || st.Compacted == 0 {
@@ -249,17 +249,17 @@ func TestEventsBehindAnInstalledSnapshot(t *testing.T) {
 	}
 	c.start(away)
 	eventually(t, "the snapshot is installed", func() bool { _, at := c.nodes[away].EventRange(); return at >= last })
-	_, err := eventHistory(t, c.nodes[away], history.EventsFrom{Cursor: events.Cursor{Index: 1}}, last)
+	_, err := eventHistory(t, c.nodes[away], history.EventsStart{Cursor: events.Cursor{Index: 1}}, last)
 	gone, ok := errors.AsType[*events.CompactedError](err)
 	if !ok || gone.Oldest < 2 {
 		t.Fatalf("it tells %v", err)
 	}
 	last = c.happen(1)
-	want, err := eventHistory(t, c.nodes[lead], history.EventsFrom{Cursor: events.Cursor{Index: gone.Oldest}}, last)
+	want, err := eventHistory(t, c.nodes[lead], history.EventsStart{Cursor: events.Cursor{Index: gone.Oldest}}, last)
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := eventHistory(t, c.nodes[away], history.EventsFrom{Cursor: events.Cursor{Index: gone.Oldest}}, last)
+	got, err := eventHistory(t, c.nodes[away], history.EventsStart{Cursor: events.Cursor{Index: gone.Oldest}}, last)
 	if diff := cmp.Diff(want, got); err != nil || diff != "" {
 		t.Errorf("from entry %d on: %v (-want +got):\n%s", gone.Oldest, err, diff)
 	}

@@ -23,7 +23,7 @@ func TestFinalizeAsksEveryMember(t *testing.T) {
 	follower := c.follower()
 	refused := func(level uint32, dryRun bool, why string) {
 		t.Helper()
-		if err := lead.Finalize(t.Context(), level, dryRun); !errors.Is(err, fault.ErrLevel) || !strings.Contains(err.Error(), why) {
+		if err := lead.Finalize(t.Context(), level, dryRun); !errors.Is(err, fault.ErrCannotRaiseLevel) || !strings.Contains(err.Error(), why) {
 			t.Errorf("finalize %d: got %v, want a refusal with %q", level, err, why)
 		}
 		if got := lead.FeatureLevel(); got != fsm.Level {
@@ -45,7 +45,7 @@ func TestFinalizeAsksEveryMember(t *testing.T) {
 	}
 	name := c.cfgs[follower].Name
 	c.crash(follower)
-	if err := lead.members.Supported(t.Context(), 1, peers.MemberTimeout); !errors.Is(err, fault.ErrLevel) || !strings.Contains(err.Error(), "no answer from "+name) {
+	if err := lead.members.CheckLevelSupported(t.Context(), 1, peers.MemberTimeout); !errors.Is(err, fault.ErrCannotRaiseLevel) || !strings.Contains(err.Error(), "no answer from "+name) {
 		t.Errorf("with %s down: %v", name, err)
 	}
 }
@@ -77,7 +77,7 @@ func TestRestartDoesNotFinalize(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Gate = gateOf(t, key, cfg.Name) })
+	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Negotiator = gateOf(t, key, cfg.Name) })
 	c.adoptLocked()
 	c.start(0)
 	c.start(1) // and the third is silent

@@ -21,7 +21,7 @@ func TestForeignFiles(t *testing.T) {
 	}
 	c := newTestCluster(t, 1, smallSnapshots)
 	c.startAll()
-	c.bulk(snapshots.MinTrailing + 30)
+	c.bulk(snapshots.MinTrailingEntries + 30)
 	eventually(t, "a snapshot", func() bool { return c.nodes[0].Status().Counters["snapshots"] > 0 })
 	task := c.submit("before")
 	outside := filepath.Join(t.TempDir(), "outside")
@@ -40,7 +40,7 @@ func TestForeignFiles(t *testing.T) {
 			t.Error(invariant.Violation("S1", "an acknowledged task is lost"))
 		}
 		before := c.nodes[0].Status().Counters["snapshots"]
-		c.bulk(snapshots.MinTrailing + 30)
+		c.bulk(snapshots.MinTrailingEntries + 30)
 		eventually(t, "another snapshot", func() bool { return c.nodes[0].Status().Counters["snapshots"] > before })
 	}
 	if b, err := os.ReadFile(outside); err != nil || string(b) != "precious" {

@@ -101,7 +101,7 @@ func TestDifferentListsNeverForm(t *testing.T) {
 		return fault != nil
 	})
 	for _, cfg := range c.cfgs[:2] {
-		if text := membership.ListText(cfg.ordered()); !strings.Contains(fault.Error(), text) {
+		if text := membership.FormatPeerList(cfg.ordered()); !strings.Contains(fault.Error(), text) {
 			t.Errorf("%q does not show the list %s", fault, text)
 		}
 	}

@@ -93,7 +93,7 @@ func openFrozen(t *testing.T, dir string, want frozenFacts) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := frozenFacts{Index: s.Info.Index, Hash: s.Table().Hash()}
+	got := frozenFacts{Index: s.Info.Index, Hash: s.Machine().Hash()}
 	got.Tasks, got.Sessions, got.Queues = s.Counts()
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
@@ -102,7 +102,7 @@ func openFrozen(t *testing.T, dir string, want frozenFacts) {
 		t.Errorf("the directory holds %+v, want %+v", got, want)
 	}
 	n := startFrozen(t, dir, "")
-	if own, _ := n.applier.Hashes().Until(want.Index); own.Hash != want.Hash {
+	if own, _ := n.applier.Hashes().LatestUpTo(want.Index); own.Hash != want.Hash {
 		t.Errorf("started with state hash %016x at %d, want %016x", own.Hash, own.Index, want.Hash)
 	}
 	if res, _, err := n.Propose(t.Context(), oneTask("later")); err != nil || len(res.IDs) != 1 || int(res.IDs[0]) <= want.Tasks {

@@ -50,7 +50,7 @@ func TestFrozenBackups(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		want, err := a.Table(t.Context(), nil)
+		want, err := a.LoadState(t.Context(), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -160,7 +160,7 @@ func keepFrozen(t *testing.T, dir, name string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	facts := frozenFacts{Index: s.Info.Index, Hash: s.Table().Hash()}
+	facts := frozenFacts{Index: s.Info.Index, Hash: s.Machine().Hash()}
 	facts.Tasks, facts.Sessions, facts.Queues = s.Counts()
 	b, _ := json.MarshalIndent(facts, "", "  ")
 	to := fmt.Sprintf("testdata/v%d/%s", fsm.Level, name)

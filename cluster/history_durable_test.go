@@ -28,8 +28,8 @@ func newArchiveDisk() *archiveDisk {
 
 func (d *archiveDisk) attach(_ int, cfg *Config) {
 	cfg.hooks.archive = func(a *archive.Config) {
-		a.HangsAfter = time.Hour
-		a.Every = 100 * time.Millisecond
+		a.HangTimeout = time.Hour
+		a.PollInterval = 100 * time.Millisecond
 		a.BeforeWrite = d.beforeWrite
 	}
 }

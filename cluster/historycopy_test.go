@@ -20,10 +20,10 @@ func TestNoRemovalWhileHistoryIsCopied(t *testing.T) {
 	var stuck atomic.Bool
 	stuck.Store(true)
 	at := c.joiner("n2")
-	c.cfgs[at].hooks.archive = func(a *archive.Config) { a.Current = func() bool { return !stuck.Load() } }
+	c.cfgs[at].hooks.archive = func(a *archive.Config) { a.IsCurrent = func() bool { return !stuck.Load() } }
 	joined := c.start(at)
 	c.voters("n1", "n2")
-	if err := lead.RemoveMember(t.Context(), "n1"); !errors.Is(err, fault.ErrChangeUnderWay) || !slices.Contains(joined.Status().Alarms, AlarmHistoryCopying) {
+	if err := lead.RemoveMember(t.Context(), "n1"); !errors.Is(err, fault.ErrChangeInProgress) || !slices.Contains(joined.Status().Alarms, AlarmHistoryCopying) {
 		t.Errorf("removing the only master with the history: %v; alarms %v", err, joined.Status().Alarms)
 	}
 	stuck.Store(false)
@@ -35,7 +35,7 @@ func TestForcedRemovalWhileHistoryIsCopied(t *testing.T) {
 	lead := c.start(0)
 	c.leader()
 	at := c.joiner("n2")
-	c.cfgs[at].hooks.archive = func(a *archive.Config) { a.Current = func() bool { return false } }
+	c.cfgs[at].hooks.archive = func(a *archive.Config) { a.IsCurrent = func() bool { return false } }
 	copying := c.start(at)
 	c.voters("n1", "n2")
 	c.start(c.joiner("n3"))
@@ -72,7 +72,7 @@ func TestBackupsDoNotStopInSilence(t *testing.T) {
 			if err != nil {
 				return false
 			}
-			got, _, _ := s.Table.Counts()
+			got, _, _ := s.Machine.Counts()
 			return got == want
 		})
 	}

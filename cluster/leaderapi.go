@@ -57,7 +57,7 @@ func (n *Node) WaitBatch(ctx context.Context, id uint64, wait time.Duration) (*f
 
 // Follow returns a Follow of one task, once a majority has confirmed that this node
 // leads. Errors: *NotLeaderError, and ctx's.
-func (n *Node) Follow(ctx context.Context, id uint64, from leader.FollowFrom) (*leader.Follow, error) {
+func (n *Node) Follow(ctx context.Context, id uint64, from leader.FollowOptions) (*leader.Follow, error) {
 	return n.engine.Follow(ctx, id, from)
 }
 
@@ -75,8 +75,8 @@ func (n *Node) WriteOutput(ctx context.Context, worker string, chunks []leader.O
 // LiveOutput returns the output of a task that this node has in memory as the leader.
 func (n *Node) LiveOutput(id uint64) []leader.Output { return n.engine.LiveOutput(id) }
 
-// LeadsSince reports whether this node has been the leader since before a time of the table's clock.
-func (n *Node) LeadsSince(at int64) bool { return n.engine.LeadsSince(at) }
+// IsLeaderSince reports whether this node has been the leader since before a time of the table's clock.
+func (n *Node) IsLeaderSince(at int64) bool { return n.engine.IsLeaderSince(at) }
 
 // Progress returns what the present attempt of a task said last; nil when it said
 // nothing, or when this node does not lead.
@@ -127,11 +127,11 @@ func (n *Node) CommitLatencies() leader.Histogram { return n.engine.CommitLatenc
 // change.
 func (n *Node) Tokens() (*fsm.Tokens, <-chan struct{}) { return n.tokens.Get() }
 
-// TableTime converts a start time: see leader.Engine.TableTime.
-func (n *Node) TableTime(at int64) int64 { return n.engine.TableTime(at) }
+// ToStateTime converts a start time: see leader.Engine.ToClusterTime.
+func (n *Node) ToStateTime(at int64) int64 { return n.engine.ToClusterTime(at) }
 
-// ConvertStarts is TableTime for tasks.
-func (n *Node) ConvertStarts(specs []*fsmpb.TaskSpec) { n.engine.ConvertStarts(specs) }
+// ConvertStartTimes is ToStateTime for tasks.
+func (n *Node) ConvertStartTimes(specs []*fsmpb.TaskSpec) { n.engine.ConvertStartTimes(specs) }
 
 // WaitValue is like WaitTask, but also returns as soon as the result of a query is final.
 func (n *Node) WaitValue(ctx context.Context, id uint64, q fsm.ValueQuery, wait time.Duration) (t *fsm.Task, known bool, p leader.Position, err error) {

@@ -12,7 +12,7 @@ import (
 // fields above it.
 func (n *Node) FeatureLevel() uint32 { return n.table.FeatureLevel() }
 
-// LevelError reports that a call needs a higher feature level than the cluster has. It matches ErrLevel.
+// LevelError reports that a call needs a higher feature level than the cluster has. It matches ErrCannotRaiseLevel.
 type LevelError fsm.Requirement
 
 func (e *LevelError) Error() string {
@@ -20,7 +20,7 @@ func (e *LevelError) Error() string {
 }
 
 // Is implements [errors.Is].
-func (e *LevelError) Is(target error) bool { return target == fault.ErrLevel }
+func (e *LevelError) Is(target error) bool { return target == fault.ErrCannotRaiseLevel }
 
 // checkLevel rejects a command that would stop the masters of an older version.
 func (n *Node) checkLevel(cmd *fsmpb.Command) error {

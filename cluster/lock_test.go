@@ -14,13 +14,13 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-func gateOf(t *testing.T, k *trust.Key, name string) *trust.Gate {
+func gateOf(t *testing.T, k *trust.Key, name string) *trust.Negotiator {
 	t.Helper()
-	p, err := trust.NewParty([]*trust.Key{k}, trust.Master, name)
+	p, err := trust.FromKeys([]*trust.Key{k}, trust.Master, name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return trust.NewGate(p, false)
+	return trust.NewNegotiator(p, false)
 }
 
 // A cluster that is formed with a key is locked at once. It is unlocked and locked again only
@@ -30,12 +30,12 @@ func TestLock(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Gate = gateOf(t, key, cfg.Name) })
+	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Negotiator = gateOf(t, key, cfg.Name) })
 	c.startAll()
 	plain := func(want bool, nodes ...*Node) {
 		t.Helper()
 		for _, n := range nodes {
-			if n.cfg.Gate.Plain() != want {
+			if n.cfg.Negotiator.AllowsPlaintext() != want {
 				t.Errorf("%s speaks plain text: %t, want %t", n.cfg.Name, !want, want)
 			}
 		}
@@ -51,16 +51,16 @@ func TestLock(t *testing.T) {
 	c.stop(down)
 	eventually(t, "the lock is refused without all members", func() bool {
 		err := c.nodes[c.leader()].SetLock(ctx, true, false)
-		return errors.Is(err, fault.ErrLock) && strings.Contains(err.Error(), "does not answer")
+		return errors.Is(err, fault.ErrCannotChangeLock) && strings.Contains(err.Error(), "does not answer")
 	})
-	c.cfgs[down].Gate = gateOf(t, key, c.cfgs[down].Name)
+	c.cfgs[down].Negotiator = gateOf(t, key, c.cfgs[down].Name)
 	c.start(down)
 	plain(true, c.nodes[down])
 	eventually(t, "all answer", func() bool { return c.nodes[c.leader()].SetLock(ctx, true, false) == nil })
 	plain(false, c.nodes...)
 
 	c.stop(down)
-	c.cfgs[down].Gate = nil
+	c.cfgs[down].Negotiator = nil
 	_, err = Start(ctx, c.cfgs[down])
 	if f, ok := errors.AsType[*fault.Error](err); !ok || f.Kind != fault.Identity || !errors.Is(err, membership.ErrNoKey) {
 		t.Errorf("a member without its key: %v, want %v", err, membership.ErrNoKey)
@@ -103,7 +103,7 @@ func TestJoinLockedClusterWithoutLockInTable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Gate = gateOf(t, key, cfg.Name) })
+	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Negotiator = gateOf(t, key, cfg.Name) })
 	c.adoptLocked()
 	c.start(0)
 	c.start(1)
@@ -112,10 +112,10 @@ func TestJoinLockedClusterWithoutLockInTable(t *testing.T) {
 		t.Fatalf("the table has %+v at level %d, want none at level 1", l, lead.FeatureLevel())
 	}
 	at := c.joiner("n4")
-	c.cfgs[at].Gate = gateOf(t, key, "n4")
+	c.cfgs[at].Negotiator = gateOf(t, key, "n4")
 	joined := c.start(at)
 	eventually(t, "n4 is a member", func() bool { return joined.ClusterID() == lead.ClusterID() })
-	if joined.cfg.Gate.Plain() {
+	if joined.cfg.Negotiator.AllowsPlaintext() {
 		t.Error("a master that joined a locked cluster speaks plain text")
 	}
 	c.start(2)
@@ -123,8 +123,8 @@ func TestJoinLockedClusterWithoutLockInTable(t *testing.T) {
 	eventually(t, "the level is raised", func() bool { return c.nodes[c.leader()].Finalize(t.Context(), 2, false) == nil })
 	for _, n := range c.nodes {
 		eventually(t, "every master has the lock from the table", func() bool { kept, _, _ := n.dir.Security(); return kept.Changes > 0 })
-		if l := n.table.ClusterLock(); !l.Locked || n.cfg.Gate.Plain() {
-			t.Errorf("%s has %+v and speaks plain text: %t", n.cfg.Name, l, n.cfg.Gate.Plain())
+		if l := n.table.ClusterLock(); !l.Locked || n.cfg.Negotiator.AllowsPlaintext() {
+			t.Errorf("%s has %+v and speaks plain text: %t", n.cfg.Name, l, n.cfg.Negotiator.AllowsPlaintext())
 		}
 	}
 }

@@ -45,7 +45,7 @@ func (c *testCluster) knock() func(context.Context, []string, membership.Joiner)
 					return a, err
 				}
 			}
-			if !await.Pause(ctx, 10*time.Millisecond) {
+			if !await.Sleep(ctx, 10*time.Millisecond) {
 				return membership.Admission{}, ctx.Err()
 			}
 		}
@@ -175,7 +175,7 @@ func TestOneJoinsAfterTheOther(t *testing.T) {
 	eventually(t, "one is a member, and the other two have to wait for it", func() bool {
 		busy := 0
 		for i := 1; i < 4; i++ {
-			if _, err := c.nodes[0].AddMember(t.Context(), membership.Joiner{Name: c.cfgs[i].Name, Raft: c.cfgs[i].Bind}); errors.Is(err, fault.ErrChangeUnderWay) {
+			if _, err := c.nodes[0].AddMember(t.Context(), membership.Joiner{Name: c.cfgs[i].Name, Raft: c.cfgs[i].Bind}); errors.Is(err, fault.ErrChangeInProgress) {
 				busy++
 			}
 		}

@@ -30,7 +30,7 @@ func TestD05ChangesThatWouldStopTheCluster(t *testing.T) {
 	}
 	// Two changes at once.
 	lead.members.Locker().Lock()
-	if err := lead.RemoveMember(t.Context(), "n1"); !errors.Is(err, fault.ErrChangeUnderWay) {
+	if err := lead.RemoveMember(t.Context(), "n1"); !errors.Is(err, fault.ErrChangeInProgress) {
 		t.Errorf("changed during a change: %v", err)
 	}
 	lead.members.Locker().Unlock()
@@ -38,7 +38,7 @@ func TestD05ChangesThatWouldStopTheCluster(t *testing.T) {
 	down := c.follower()
 	other := 3 - at - down
 	c.crash(down)
-	if err := lead.RemoveMember(t.Context(), c.cfgs[other].Name); !errors.Is(err, fault.ErrQuorum) {
+	if err := lead.RemoveMember(t.Context(), c.cfgs[other].Name); !errors.Is(err, fault.ErrWouldLoseQuorum) {
 		t.Errorf("removed the last follower that answers: %v", err)
 	}
 	// The one that is down can go. Then the leader itself goes, by way of the other.
@@ -55,7 +55,7 @@ func TestD05ChangesThatWouldStopTheCluster(t *testing.T) {
 	ended(t, lead, fault.Identity)
 	c.nodes[at] = nil
 	c.voters(c.cfgs[other].Name)
-	if err := c.nodes[other].RemoveMember(t.Context(), c.cfgs[other].Name); !errors.Is(err, fault.ErrQuorum) {
+	if err := c.nodes[other].RemoveMember(t.Context(), c.cfgs[other].Name); !errors.Is(err, fault.ErrWouldLoseQuorum) {
 		t.Errorf("removed the last voter: %v", err)
 	}
 	c.submit("the cluster works on")
@@ -123,7 +123,7 @@ func TestD05RemovalCountsWhoAnswers(t *testing.T) {
 		if i == at || c.nodes[i] == nil {
 			continue
 		}
-		if err := lead.RemoveMember(t.Context(), c.cfgs[i].Name); !errors.Is(err, fault.ErrQuorum) {
+		if err := lead.RemoveMember(t.Context(), c.cfgs[i].Name); !errors.Is(err, fault.ErrWouldLoseQuorum) {
 			t.Errorf("removed %s although two of the four left are down: %v", c.cfgs[i].Name, err)
 		}
 	}

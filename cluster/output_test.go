@@ -46,7 +46,7 @@ func TestOutputLivesAsLongAsItsTask(t *testing.T) {
 	c := newTestCluster(t, 3, func(i int, cfg *Config) {
 		steadyLeader(i, cfg)
 		cfg.hooks.output = func(o *output.Config) {
-			o.Every, o.BatchAge, o.SweepEvery, o.FetchEvery = 20*time.Millisecond, 0, 0, time.Second
+			o.PollInterval, o.BatchAge, o.MinGCInterval, o.FetchInterval = 20*time.Millisecond, 0, 0, time.Second
 			o.BeforeWrite = func() error { <-hung; return nil }
 		}
 	})

@@ -45,17 +45,17 @@ func (n *Node) handlePing(ctx context.Context, from transport.Caller, _ struct{}
 	p.Stranger = !slices.ContainsFunc(n.peers.Servers(), func(s raft.Server) bool { return string(s.ID) == from.ID })
 	p.Replacement = n.members.Replacement()
 	p.Moved = n.peers.Moved()
-	n.peers.CalledFrom(from)
+	n.peers.RecordCaller(from)
 	return p, nil
 }
 
 // handleTerm tells Raft's current term, read after the question arrived.
-func (n *Node) handleTerm(context.Context, transport.Caller, peers.TermQuery) (peers.TermAnswer, error) {
+func (n *Node) handleTerm(context.Context, transport.Caller, peers.TermQuery) (peers.TermResponse, error) {
 	m := n.raftNode.Load()
 	if m == nil {
-		return peers.TermAnswer{}, errors.New("raft does not run yet")
+		return peers.TermResponse{}, errors.New("raft does not run yet")
 	}
-	return peers.TermAnswer{Term: m.raft.CurrentTerm(), Follows: m.raft.State() != raft.Leader}, nil
+	return peers.TermResponse{Term: m.raft.CurrentTerm(), Follows: m.raft.State() != raft.Leader}, nil
 }
 
 // handleServing takes the news that a new leader serves.
@@ -63,14 +63,14 @@ func (n *Node) handleServing(_ context.Context, from transport.Caller, s peers.S
 	if n.raftNode.Load() == nil {
 		return struct{}{}, errors.New("raft does not run yet")
 	}
-	n.peers.Serving(raft.ServerID(from.ID), s.Term)
+	n.peers.RecordServing(raft.ServerID(from.ID), s.Term)
 	return struct{}{}, nil
 }
 
 // serves reports whether another master is known to serve as the leader in a
 // term: it said so, or an entry of the term was applied here.
 func (n *Node) serves(id raft.ServerID, term uint64) bool {
-	return n.peers.ServedIn(id) == term || n.applier.Term() == term
+	return n.peers.LastServingTerm(id) == term || n.applier.Term() == term
 }
 
 // announceServing tells the others each time this node begins to serve, so that they send

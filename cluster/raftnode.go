@@ -30,7 +30,7 @@ type raftNode struct {
 }
 
 func (n *Node) newRaftNode(r *raft.Raft, tr *transport.Raft, snaps *snapshots.Store, notices chan bool) *raftNode {
-	tr.Replicates(func(to raft.ServerID, term uint64) bool {
+	tr.SetReplicationCheck(func(to raft.ServerID, term uint64) bool {
 		member := slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool { return s.ID == to })
 		return member && r.State() == raft.Leader && r.CurrentTerm() == term
 	})
@@ -41,15 +41,15 @@ func (n *Node) newRaftNode(r *raft.Raft, tr *transport.Raft, snaps *snapshots.St
 			locate: n.members.Locate, serves: n.serves, readClocks: n.peers.EnsureClocks, transfer: func(ctx context.Context) error { return n.handover.TransferLeadership(ctx, "") },
 		},
 		failover: failover.New(failover.Config{
-			Raft: r, Transport: tr, Port: n.port, Peers: n.peers, Log: n.log, FsyncP99: n.fsyncP99, VotedIn: n.store.VotedIn,
-			LeastStagger: n.cfg.hooks.leastStagger, Heartbeat: n.cfg.Heartbeat,
+			Raft: r, Transport: tr, Port: n.port, Peers: n.peers, Log: n.log, FsyncP99: n.fsyncP99, LastVoteTerm: n.store.LastVoteTerm,
+			MinStagger: n.cfg.hooks.leastStagger, Heartbeat: n.cfg.Heartbeat,
 		}),
 		snapshots: snapshots.NewTaker(snapshots.Config{
-			Raft: r, Self: n.peers.Self, Store: n.store, Kept: snaps, Local: n.local, Low: n.disk.Low, Held: n.applier.Staging, Log: n.log,
-			Bytes: n.cfg.SnapshotBytes, Age: n.cfg.SnapshotAge, Tail: n.cfg.TailBytes, Least: n.cfg.hooks.trailing,
+			Raft: r, Self: n.peers.Self, Store: n.store, Snapshots: snaps, Local: n.local, LowDisk: n.disk.Low, RestoreInProgress: n.applier.IsRestoring, Log: n.log,
+			Bytes: n.cfg.SnapshotBytes, Age: n.cfg.SnapshotAge, TailBytes: n.cfg.TailBytes, MinEntries: n.cfg.hooks.trailing,
 			ApplyBeyond: n.healer.ApplyBeyond,
 		}),
-		installs: &snapshots.Installs{Raft: r, Store: n.store, Dir: n.dir, KeepsLog: n.divergence.KeepsLog, IsAhead: n.divergence.Contradicts, Fatal: n.fail},
+		installs: &snapshots.Installs{Raft: r, Store: n.store, Dir: n.dir, MustKeepLog: n.divergence.KeepsLog, IsAhead: n.divergence.Contradicts, Fatal: n.fail},
 	}
 }
 
@@ -106,8 +106,8 @@ func (m *raftNode) holdFirstElection(ctx context.Context, n *Node, fixed bool) {
 	ctx, cancel := context.WithTimeout(ctx, firstElectionWithin)
 	defer cancel()
 	for !n.peers.AllRunning() {
-		n.peers.Round(ctx, peers.PingTimeout)
-		if !await.Pause(ctx, peers.RetryEvery/4) {
+		n.peers.PingAll(ctx, peers.PingTimeout)
+		if !await.Sleep(ctx, peers.RetryInterval/4) {
 			return
 		}
 	}

@@ -50,15 +50,15 @@ func raftConfig(cfg Config, id string, log *raftlogger.Logger, notices chan<- bo
 // startRaft opens Raft on the adopted identity.
 func (n *Node) startRaft() (*raftNode, error) {
 	own := n.dir.Identity()
-	if err := n.dir.Rejoined(); err != nil {
-		return nil, fault.Of(err)
+	if err := n.dir.MarkRejoined(); err != nil {
+		return nil, fault.FromDataDirError(err)
 	}
 	if err := n.store.Adopt(own.Owner()); err != nil {
-		return nil, fault.Of(err)
+		return nil, fault.FromDataDirError(err)
 	}
 	n.peers.Adopt(own, n.dir.Members())
 	if err := n.port.Adopt(own.ClusterID, own.ServerID()); err != nil {
-		return nil, fault.Of(err)
+		return nil, fault.FromDataDirError(err)
 	}
 	n.history.Open(own)
 	log := raftlogger.New(n.log)
@@ -66,7 +66,7 @@ func (n *Node) startRaft() (*raftNode, error) {
 	if err != nil {
 		return nil, &fault.Error{Kind: fault.Disk, Err: err}
 	}
-	snaps.Attach(n.ctx, snapshots.Owner{Dir: n.dir, Log: n.log, Renew: n.healer.RenewSnapshot, Scrub: n.healer.ScrubDue(), Fatal: n.fail})
+	snaps.Attach(n.ctx, snapshots.Owner{Dir: n.dir, Log: n.log, Retake: n.healer.RenewSnapshot, Scrub: n.healer.ScrubDue(), Fatal: n.fail})
 	tr, err := n.port.Raft(log)
 	if err != nil {
 		return nil, fmt.Errorf("open raft transport: %w", err)
@@ -76,7 +76,7 @@ func (n *Node) startRaft() (*raftNode, error) {
 	}
 	notices := make(chan bool, 8)
 	cfg := raftConfig(n.cfg, own.ServerID(), log, notices)
-	begin := peers.Configuration(own)
+	begin := peers.InitialConfiguration(own)
 	if own.Joined {
 		begin = raft.Configuration{}
 	}
@@ -96,18 +96,18 @@ func (n *Node) startRaft() (*raftNode, error) {
 func (n *Node) openRaft(cfg *raft.Config, snaps *snapshots.Store, tr *transport.Raft, begin raft.Configuration) (*raft.Raft, error) {
 	if len(begin.Servers) > 0 {
 		if err := n.store.Bootstrap(cfg, snaps, tr, begin); err != nil {
-			return nil, fault.Of(err)
+			return nil, fault.FromDataDirError(err)
 		}
 	}
 	fresh, damaged := len(begin.Servers) == 0, false
-	for check := n.dir.Suspect(); ; check = true {
+	for check := n.dir.IsSuspect(); ; check = true {
 		if check {
 			var err error
 			if damaged, err = n.healer.RepairSnapshot(snaps, tr); err != nil {
 				return nil, err
 			}
 		}
-		list, oldest, err := snapshots.Fit(snaps, n.store, fresh, n.log)
+		list, oldest, err := snapshots.ReconcileWithLog(snaps, n.store, fresh, n.log)
 		if err == nil {
 			if err := n.divergence.CheckData(list); err != nil {
 				return nil, err
@@ -118,7 +118,7 @@ func (n *Node) openRaft(cfg *raft.Config, snaps *snapshots.Store, tr *transport.
 			}
 		}
 		if damaged {
-			return nil, datadir.Lost(err)
+			return nil, datadir.MarkDamaged(err)
 		}
 		if check || !n.formedBefore {
 			return nil, err
@@ -128,13 +128,13 @@ func (n *Node) openRaft(cfg *raft.Config, snaps *snapshots.Store, tr *transport.
 
 // newRaft starts Raft from a snapshot that ends at oldest or later.
 func (n *Node) newRaft(cfg *raft.Config, snaps *snapshots.Store, tr *transport.Raft, oldest uint64) (*raft.Raft, error) {
-	n.applier.RejectBefore(oldest)
+	n.applier.SetMinSnapshotIndex(oldest)
 	logs := &snapshots.RetainingLog{
 		Store: n.store, CatchingUp: tr.CatchingUp, Snapshots: snaps, SnapshotBytes: n.cfg.SnapshotBytes, LowDisk: n.disk.Low, Log: n.log,
-		BackupNeeds: n.shipping.Needs,
+		OldestBackupIndex: n.shipping.Needs,
 	}
 	r, err := raft.NewRaft(cfg, n.applier, logs, n.store, snaps, tr)
-	n.applier.RejectBefore(0)
+	n.applier.SetMinSnapshotIndex(0)
 	if err != nil {
 		return nil, &fault.Error{Kind: fault.Disk, Err: fmt.Errorf("open raft: %w", err)}
 	}

@@ -62,7 +62,7 @@ func TestCompactDeletesALogOfFewLargeEntries(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, func(i int, cfg *Config) {
 		onDisk(i, cfg)
-		cfg.hooks.trailing = snapshots.MinTrailing
+		cfg.hooks.trailing = snapshots.MinTrailingEntries
 	})
 	c.startAll()
 	c.spilled()

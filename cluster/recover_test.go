@@ -24,7 +24,7 @@ func TestRecovery(t *testing.T) {
 			c.startAll()
 			ids := []uint64{c.submit("a")}
 			if change != nil {
-				c.bulk(snapshots.MinTrailing + 100)
+				c.bulk(snapshots.MinTrailingEntries + 100)
 				eventually(t, "a snapshot is there", func() bool {
 					list, _ := filepath.Glob(filepath.Join(c.cfgs[0].DataDir, "snapshots", "*", "state.bin"))
 					return len(list) > 0

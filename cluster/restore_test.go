@@ -85,7 +85,7 @@ func TestRestoreKeepsBacklogOnDisk(t *testing.T) {
 	temp := t.TempDir()
 	t.Setenv("TMPDIR", temp)
 	spools := func(dir string) []string {
-		names, _ := filepath.Glob(filepath.Join(dir, "*"+datadir.SpoolName+"*"))
+		names, _ := filepath.Glob(filepath.Join(dir, "*"+datadir.SpoolPrefix+"*"))
 		return names
 	}
 	old := newTestCluster(t, 1, nil)
@@ -154,7 +154,7 @@ func plantSnapshot(t *testing.T, path string, at peers.LogEnd, members raft.Conf
 	}
 	table := fsm.New()
 	table.Rebase(fsm.RebasePoint{Index: at.Index, Term: at.Term})
-	if err := (snapshots.Table{Frozen: table.Snapshot()}).Persist(sink); err != nil {
+	if err := (snapshots.StateWriter{Frozen: table.Snapshot()}).Persist(sink); err != nil {
 		t.Fatal(err)
 	}
 }

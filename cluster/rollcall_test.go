@@ -28,8 +28,8 @@ func TestSlowMembers(t *testing.T) {
 	}
 	c := newTestCluster(t, 3, func(_ int, cfg *Config) {
 		cfg.Heartbeat = 2 * time.Second // as with --raft-timing wan
-		cfg.Gate = gateOf(t, key, cfg.Name)
-		cfg.hooks.beforePong = func(ctx context.Context) { await.Pause(ctx, 2*peers.OptionalTimeout) }
+		cfg.Negotiator = gateOf(t, key, cfg.Name)
+		cfg.hooks.beforePong = func(ctx context.Context) { await.Sleep(ctx, 2*peers.OptionalTimeout) }
 	})
 	c.startAll()
 	if got := c.nodes[c.leader()].FeatureLevel(); got != fsm.Level {
@@ -37,7 +37,7 @@ func TestSlowMembers(t *testing.T) {
 	}
 	t.Run("finalize", func(t *testing.T) {
 		err := c.nodes[c.leader()].Finalize(t.Context(), fsm.Level+1, true)
-		if !errors.Is(err, fault.ErrLevel) || strings.Count(err.Error(), "runs version test") != 3 {
+		if !errors.Is(err, fault.ErrCannotRaiseLevel) || strings.Count(err.Error(), "runs version test") != 3 {
 			t.Errorf("got %v, want the versions of all three members", err)
 		}
 	})
@@ -85,7 +85,7 @@ func TestChangesBesideASilentMember(t *testing.T) {
 	lead, gone := c.nodes[c.leader()], c.follower()
 	name := c.cfgs[gone].Name
 	silent[gone].Store(true)
-	if err := lead.members.Supported(t.Context(), fsm.Level, peers.MemberTimeout); err == nil || !strings.Contains(err.Error(), "no answer from "+name+":") {
+	if err := lead.members.CheckLevelSupported(t.Context(), fsm.Level, peers.MemberTimeout); err == nil || !strings.Contains(err.Error(), "no answer from "+name+":") {
 		t.Errorf("got %v, want to hear that only %s is silent", err, name)
 	}
 	who := raft.Server{ID: c.nodes[gone].peers.Self, Suffrage: raft.Voter}

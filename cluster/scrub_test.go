@@ -182,7 +182,7 @@ func TestTwoMastersReplaceTheirSnapshots(t *testing.T) {
 	c.crash(a)
 	c.crash(b)
 	for i, at := range []int{a, b} {
-		if n := c.start(at); string(n.peers.Self) != ids[i] || n.healer.Stats().Repaired != 1 || n.dir.Suspect() {
+		if n := c.start(at); string(n.peers.Self) != ids[i] || n.healer.Stats().Repaired != 1 || n.dir.IsSuspect() {
 			t.Errorf("%s is %s after %d repairs", ids[i], n.peers.Self, n.healer.Stats().Repaired)
 		}
 	}
@@ -229,12 +229,12 @@ func TestDamagedLogIsSetAsideOnlyBesideAQuorum(t *testing.T) {
 		t.Errorf("%+v has rejoined as %+v", old, now)
 	}
 	n.healer.RemoveAsides()
-	aside := n.dir.Asides()
+	aside := n.dir.ListSetAside()
 	if len(aside) != 1 || !strings.HasSuffix(aside[0].Path, old.Incarnation) {
 		t.Fatalf("kept aside: %v", aside)
 	}
-	if err := os.Chtimes(aside[0].Path, time.Time{}, time.Now().Add(-healing.KeepAside)); err != nil {
+	if err := os.Chtimes(aside[0].Path, time.Time{}, time.Now().Add(-healing.AsideRetention)); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the old data is deleted", func() bool { n.healer.RemoveAsides(); return len(n.dir.Asides()) == 0 })
+	eventually(t, "the old data is deleted", func() bool { n.healer.RemoveAsides(); return len(n.dir.ListSetAside()) == 0 })
 }

@@ -40,7 +40,7 @@ func TestFollowersWriteWhileTheLeaderDoes(t *testing.T) {
 		var ahead atomic.Bool
 		disks[at].syncing.Store(new(func() {
 			own := nodes[at].store.Stats().Last
-			for i := 0; i < 50 && !ahead.Load() && await.Pause(t.Context(), time.Millisecond); i++ {
+			for i := 0; i < 50 && !ahead.Load() && await.Sleep(t.Context(), time.Millisecond); i++ {
 				ahead.Store(slices.ContainsFunc(nodes, func(n *Node) bool { return n.store.Stats().Last > own }))
 			}
 		}))
@@ -69,7 +69,7 @@ func TestLeaderGoesOnAfterASlowSync(t *testing.T) {
 	disk := &disks[c.leader()]
 	disk.syncing.Store(new(func() {
 		disk.syncing.Store(nil)
-		await.Pause(t.Context(), 1500*time.Millisecond)
+		await.Sleep(t.Context(), 1500*time.Millisecond)
 	}))
 	c.submit("slow")
 	c.submit("after")

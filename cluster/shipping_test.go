@@ -51,8 +51,8 @@ func TestContinuousBackups(t *testing.T) {
 			n := c.nodes[c.leader()]
 			var same bool
 			n.table.View(func(m *fsm.Machine) {
-				got, _, _ := s.Table.Counts()
-				same = got == tasks && s.Table.Hash() == m.Hash()
+				got, _, _ := s.Machine.Counts()
+				same = got == tasks && s.Machine.Hash() == m.Hash()
 			})
 			return same
 		})
@@ -67,7 +67,7 @@ func TestContinuousBackups(t *testing.T) {
 		c.submit(strconv.Itoa(i))
 	}
 	n := c.nodes[c.leader()]
-	if err := n.raftNode.Load().snapshots.TakeKeeping(t.Context(), 1); err != nil {
+	if err := n.raftNode.Load().snapshots.TakeWithTail(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
 	if first, err := n.store.FirstIndex(); err != nil || first > n.shipping.Needs() {
@@ -101,7 +101,7 @@ func TestShutdownShipsTheLog(t *testing.T) {
 			if err != nil {
 				return false
 			}
-			got, _, _ := s.Table.Counts()
+			got, _, _ := s.Machine.Counts()
 			return got == tasks
 		}
 	}

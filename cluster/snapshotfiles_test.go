@@ -13,7 +13,7 @@ import (
 // spoolsOf returns the files in which a master has tasks.
 func spoolsOf(t *testing.T, cfg Config) []string {
 	t.Helper()
-	list, err := filepath.Glob(filepath.Join(cfg.DataDir, datadir.SpoolName+"*.tmp"))
+	list, err := filepath.Glob(filepath.Join(cfg.DataDir, datadir.SpoolPrefix+"*.tmp"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,7 +29,7 @@ func TestWholeSnapshotsFreeFiles(t *testing.T) {
 	if len(spoolsOf(t, c.cfgs[0])) == 0 {
 		t.Fatal("no block is on disk")
 	}
-	n.local.Least = math.MaxInt64
+	n.local.MinBytes = math.MaxInt64
 	c.submit("")
 	c.snapshot(0)
 	eventually(t, "the file of the blocks goes", func() bool {

@@ -104,7 +104,7 @@ func wantSize(t *testing.T, n *Node, snapshot string) {
 		}
 		want += info.Size()
 	}
-	if got := n.raftNode.Load().snapshots.Kept.NewestBytes(); got != want {
+	if got := n.raftNode.Load().snapshots.Snapshots.NewestBytes(); got != want {
 		t.Errorf("the newest snapshot counts as %d bytes, want %d", got, want)
 	}
 }
@@ -204,7 +204,7 @@ func TestLocalSnapshotForOthers(t *testing.T) {
 	c.backlogOf(tasks)
 	away := c.follower()
 	c.crash(away)
-	for range snapshots.MinTrailing + 1 {
+	for range snapshots.MinTrailingEntries + 1 {
 		c.submit("")
 	}
 	at := c.leader()
@@ -239,7 +239,7 @@ func TestLocalSnapshotForOthers(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	if got := s.Table().Hash(); s.Info.Index != index || got != want {
+	if got := s.Machine().Hash(); s.Info.Index != index || got != want {
 		t.Errorf("the recovered table has hash %x at entry %d, want %x at %d", got, s.Info.Index, want, index)
 	}
 	var file bytes.Buffer
@@ -255,10 +255,10 @@ func TestLocalSnapshotsNeedLevel2(t *testing.T) {
 	c.leader()
 	l := &snapshots.LocalWriter{}
 	newest, err := c.nodes[0].applier.Snapshot()
-	if err != nil || !l.Suits(newest.(snapshots.Table).Frozen) {
+	if err != nil || !l.ShouldWriteLocal(newest.(snapshots.StateWriter).Frozen) {
 		t.Errorf("at the newest level snapshots are whole, %v", err)
 	}
-	if l.Suits(fsm.New().Snapshot()) {
+	if l.ShouldWriteLocal(fsm.New().Snapshot()) {
 		t.Error("at level 1 snapshots are local")
 	}
 }
@@ -279,7 +279,7 @@ func TestDamagedPieces(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := s.(snapshots.Table).WriteWhole(new(bytes.Buffer)); err == nil {
+	if err := s.(snapshots.StateWriter).WriteFull(new(bytes.Buffer)); err == nil {
 		t.Error("a damaged payload was written")
 	} else if _, ok := errors.AsType[*fsm.SpillError](err); !ok {
 		t.Errorf("a damaged payload: %v", err)

@@ -24,7 +24,7 @@ func TestDamagedMembershipOfASnapshotIsRepaired(t *testing.T) {
 
 	folder = c.snapshot(0)
 	flipAt(t, filepath.Join(folder, snapshots.SealName), nil)
-	if list, err := c.nodes[0].raftNode.Load().snapshots.Kept.List(); len(list) == 0 || list[0].ID != filepath.Base(folder) {
+	if list, err := c.nodes[0].raftNode.Load().snapshots.Snapshots.List(); len(list) == 0 || list[0].ID != filepath.Base(folder) {
 		t.Errorf("a damaged seal has discarded its snapshot: %v", err)
 	}
 }

@@ -25,7 +25,7 @@ func TestB09LostSnapshotOfAnEmptyLog(t *testing.T) {
 			c := newTestCluster(t, 1, smallSnapshots)
 			c.startAll()
 			for taken := range uint64(keep + 1) {
-				c.bulk(snapshots.MinTrailing + 30)
+				c.bulk(snapshots.MinTrailingEntries + 30)
 				eventually(t, "a snapshot", func() bool { return c.nodes[0].Status().Counters["snapshots"] > taken })
 			}
 			c.stop(0)

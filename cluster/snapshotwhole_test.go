@@ -36,7 +36,7 @@ func TestWholeSnapshotNeedsNoRoom(t *testing.T) {
 	c.startAll()
 	c.backlog()
 	c.snapshot(0)
-	kept := c.nodes[0].raftNode.Load().snapshots.Kept
+	kept := c.nodes[0].raftNode.Load().snapshots.Snapshots
 	kept.HeldBytes = 100 // it is made twice
 	list, err := kept.List()
 	if err != nil {
@@ -63,7 +63,7 @@ func TestWholeSnapshotNeedsNoRoom(t *testing.T) {
 	if after := filesIn(t, c.cfgs[0]); !slices.Equal(after, before) {
 		t.Errorf("the data directory has %v, and had %v", after, before)
 	}
-	if !kept.Sending() {
+	if !kept.IsSending() {
 		t.Fatal("another one could be made meanwhile")
 	}
 	if err := whole.Close(); err != nil {
@@ -87,7 +87,7 @@ func TestWholeSnapshotNeedsNoRoom(t *testing.T) {
 	}
 	c.submit("")
 	c.snapshot(0)
-	if _, _, err := source.(transport.LocalSnapshot).Whole(); !errors.Is(err, snapshots.ErrNewer) {
+	if _, _, err := source.(transport.LocalSnapshot).Whole(); !errors.Is(err, snapshots.ErrSuperseded) {
 		t.Errorf("a snapshot that is not the newest one: %v", err)
 	}
 }
@@ -95,7 +95,7 @@ func TestWholeSnapshotNeedsNoRoom(t *testing.T) {
 // openNewest opens a node's newest snapshot, which is local.
 func openNewest(t *testing.T, n *Node) *snapshots.LocalSnapshot {
 	t.Helper()
-	kept := n.raftNode.Load().snapshots.Kept
+	kept := n.raftNode.Load().snapshots.Snapshots
 	list, err := kept.List()
 	if err != nil {
 		t.Fatal(err)
@@ -159,7 +159,7 @@ func TestDamageEndsTheSender(t *testing.T) {
 			if pass == "first" {
 				damage(t, snapshot)
 			} else {
-				n.snapshots().Kept.HeldBytes = 0
+				n.snapshots().Snapshots.HeldBytes = 0
 				l.Reader = io.MultiReader(l.Reader, atEnd(func() { damage(t, snapshot) }))
 			}
 			if receiveWhole(l) == nil || receiveWhole(openNewest(t, n)) == nil {
@@ -182,14 +182,14 @@ func TestSenderHealsGroups(t *testing.T) {
 	c.snapshot(0)
 	for range 2 {
 		old := openNewest(t, n)
-		file := pieces(t, old.Folder())[0]
+		file := pieces(t, old.Dir())[0]
 		if err := os.Truncate(file, 0); err != nil {
 			t.Fatal(err)
 		}
 		if receiveWhole(openNewest(t, n)) == nil {
 			t.Fatal("a damaged group was sent")
 		}
-		if err := receiveWhole(old); !errors.Is(err, snapshots.ErrNewer) {
+		if err := receiveWhole(old); !errors.Is(err, snapshots.ErrSuperseded) {
 			t.Fatalf("a snapshot that is being removed: %v", err)
 		}
 		if err := receiveWhole(openNewest(t, n)); err != nil {

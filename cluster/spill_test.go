@@ -24,7 +24,7 @@ func TestSpillsOfOneNode(t *testing.T) {
 			t.Fatal("payloads were not kept")
 		}
 	}
-	files, err := filepath.Glob(filepath.Join(dir.Path(), datadir.SpoolName+"*.tmp"))
+	files, err := filepath.Glob(filepath.Join(dir.Path(), datadir.SpoolPrefix+"*.tmp"))
 	if err != nil || len(files) != 1 {
 		t.Errorf("three tables have the files %v, %v, want one", files, err)
 	}

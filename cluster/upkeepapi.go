@@ -15,33 +15,33 @@ import (
 	"github.com/taskraft/taskraft/cluster/upkeep/restore"
 )
 
-// Transfer is [handover.Mover.Transfer].
+// Transfer is [handover.Transferrer.Transfer].
 func (n *Node) Transfer(ctx context.Context, to string) error { return n.handover.Transfer(ctx, to) }
 
-// Finalize is [membership.Keeper.Finalize].
+// Finalize is [membership.Manager.Finalize].
 func (n *Node) Finalize(ctx context.Context, level uint32, dryRun bool) error {
 	return n.members.Finalize(ctx, level, dryRun)
 }
 
-// SetLock is [membership.Keeper.SetLock].
+// SetLock is [membership.Manager.SetLock].
 func (n *Node) SetLock(ctx context.Context, locked, dryRun bool) error {
 	return n.members.SetLock(ctx, locked, dryRun)
 }
 
-// Members is [membership.Keeper.Members].
+// Members is [membership.Manager.Members].
 func (n *Node) Members(ctx context.Context) []membership.Member { return n.members.Members(ctx) }
 
-// AddMember is [membership.Keeper.AddMember].
+// AddMember is [membership.Manager.AddMember].
 func (n *Node) AddMember(ctx context.Context, j membership.Joiner) (membership.Admission, error) {
 	return n.members.AddMember(ctx, j)
 }
 
-// RemoveMember is [membership.Keeper.RemoveMember].
+// RemoveMember is [membership.Manager.RemoveMember].
 func (n *Node) RemoveMember(ctx context.Context, name string) error {
 	return n.members.RemoveMember(ctx, name)
 }
 
-// ForceRemoveMember is [membership.Keeper.ForceRemoveMember].
+// ForceRemoveMember is [membership.Manager.ForceRemoveMember].
 func (n *Node) ForceRemoveMember(ctx context.Context, name string) error {
 	return n.members.ForceRemoveMember(ctx, name)
 }
@@ -65,7 +65,7 @@ func (n *Node) Backup(ctx context.Context, minIndex uint64, w io.Writer) (backup
 }
 
 // SearchArchive is [history.Stores.SearchArchive].
-func (n *Node) SearchArchive(ctx context.Context, q archive.Query) (archive.Found, error) {
+func (n *Node) SearchArchive(ctx context.Context, q archive.Query) (archive.SearchResult, error) {
 	return n.history.SearchArchive(ctx, q)
 }
 
@@ -73,7 +73,7 @@ func (n *Node) SearchArchive(ctx context.Context, q archive.Query) (archive.Foun
 func (n *Node) ArchiveStats() archive.Stats { return n.history.ArchiveStats() }
 
 // Events is [history.Stores.Events].
-func (n *Node) Events(from history.EventsFrom, f events.Filter) (*events.Stream, error) {
+func (n *Node) Events(from history.EventsStart, f events.Filter) (*events.Stream, error) {
 	return n.history.Events(from, f)
 }
 
@@ -89,7 +89,7 @@ func (n *Node) EventRange() (oldest, last uint64) { return n.history.EventRange(
 func (n *Node) EventStats() events.Stats { return n.history.EventStats() }
 
 // Feed is [history.Stores.Feed].
-func (n *Node) Feed(ctx context.Context, from history.EventsFrom, f events.Filter) (*history.Feed, error) {
+func (n *Node) Feed(ctx context.Context, from history.EventsStart, f events.Filter) (*history.Feed, error) {
 	return n.history.Feed(ctx, from, f)
 }
 
@@ -107,6 +107,6 @@ func (n *Node) Restore(ctx context.Context, r io.Reader) (restore.Restored, erro
 // Erased returns the tasks that were deleted.
 func (n *Node) Erased() *erasure.Set { return n.applier.Erased() }
 
-// TakeEndings returns what ended on this master's table since the last call, in no order. Its one
+// TakeAttemptStats returns what ended on this master's table since the last call, in no order. Its one
 // caller draws charts. What ended while the master was down counts when it is made up for.
-func (n *Node) TakeEndings() []apply.Endings { return n.applier.TakeEndings() }
+func (n *Node) TakeAttemptStats() []apply.AttemptStats { return n.applier.TakeAttemptStats() }

@@ -40,7 +40,7 @@ func TestAmountsHoldAcrossLeaderKills(t *testing.T) {
 		leader, err := c.Leader(within(t, time.Minute))
 		must(t, err)
 		killAndRestart(t, c, leader)
-		must(t, c.Rejoined(within(t, time.Minute), leader))
+		must(t, c.AwaitCatchUp(within(t, time.Minute), leader))
 	}
 	for _, id := range ids {
 		got, err := cl.Wait(within(t, 2*time.Minute), id)

@@ -61,7 +61,7 @@ func TestBacklogOnDisk(t *testing.T) {
 	must(t, leader.Kill())
 	submit()
 	must(t, leader.Start())
-	must(t, c.Rejoined(ctx, leader))
+	must(t, c.AwaitCatchUp(ctx, leader))
 
 	for _, m := range c.Masters() {
 		must(t, m.Kill())
@@ -75,7 +75,7 @@ func TestBacklogOnDisk(t *testing.T) {
 	must(t, lost.Kill())
 	must(t, lost.Wipe())
 	must(t, lost.Start())
-	must(t, c.Rejoined(ctx, lost))
+	must(t, c.AwaitCatchUp(ctx, lost))
 	voters(t, c, "n1", "n2", "n3")
 	status, err := lost.AwaitStatus(ctx)
 	must(t, err)

@@ -37,7 +37,7 @@ func TestTokenAfterPowerCut(t *testing.T) {
 	first := c.Masters()[0]
 	must(t, first.Start())
 
-	holder, err := trust.ReadHolder(token, "")
+	holder, err := trust.FromTokenFile(token, "")
 	must(t, err)
 	conn, err := grpc.NewClient(first.GRPC, grpc.WithTransportCredentials(credentials.NewTLS(holder.Client(trust.GRPC))))
 	must(t, err)
@@ -127,6 +127,6 @@ func TestCommandsWithAFrozenMaster(t *testing.T) {
 		}
 		all.Wait()
 		must(t, m.Process().Thaw())
-		must(t, c.Rejoined(within(t, time.Minute), m))
+		must(t, c.AwaitCatchUp(within(t, time.Minute), m))
 	}
 }

@@ -30,7 +30,7 @@ func TestWorkersConsumeThroughLeaderChanges(t *testing.T) {
 		must(t, err)
 		if n%10 == 9 {
 			killAndRestart(t, c, leader)
-			must(t, c.Rejoined(within(t, time.Minute), leader))
+			must(t, c.AwaitCatchUp(within(t, time.Minute), leader))
 			killed++
 		} else {
 			_, err = cl.Transfer(within(t, time.Minute), "")

@@ -46,7 +46,7 @@ func TestDebounceThroughALeaderKill(t *testing.T) {
 	if len(tasks) != 1 {
 		t.Error(invariant.Violation("S20", "there are %d tasks, want one", len(tasks)))
 	}
-	must(t, c.Rejoined(within(t, time.Minute), leader))
+	must(t, c.AwaitCatchUp(within(t, time.Minute), leader))
 	_, _, err = c.Digest(within(t, time.Minute))
 	must(t, err)
 }

@@ -52,7 +52,7 @@ func TestFirstAidWithoutALeader(t *testing.T) {
 	const gzipped = "\x1f\x8b"
 	all := map[string]string{"status.json": `"n3"`, "queues.json": `"mail"`, "members.json": `"n2"`, "workers.json": "[]", "health.json": "{"}
 	for _, m := range c.Masters() {
-		must(t, c.Rejoined(ctx, m))
+		must(t, c.AwaitCatchUp(ctx, m))
 		for name, want := range map[string]string{
 			"settings.json": m.GRPC, "log.jsonl": `"msg":"starting"`, "metrics.txt": "taskraft_raft_term",
 			"goroutines.txt": "raft", "heap.pprof": gzipped, "cpu.pprof": gzipped,

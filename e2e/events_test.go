@@ -73,7 +73,7 @@ func TestEventsOverLeaderKills(t *testing.T) {
 	m := c.Masters()[0]
 	must(t, m.Kill())
 	must(t, m.Start())
-	must(t, c.Rejoined(ctx, m))
+	must(t, c.AwaitCatchUp(ctx, m))
 	first := ""
 	for _, m := range c.Masters() {
 		all := runTaskraft(ctx, t, c, "events", "--masters", m.GRPC, "--since", "1", "-o", "jsonl")

@@ -38,7 +38,7 @@ func TestFailover(t *testing.T) {
 		heir := make(chan time.Duration, 1)
 		go func() { heir <- untilNextLeader(t, c, leader) }()
 		f(t, c, leader)
-		must(t, c.Rejoined(within(t, time.Minute), leader))
+		must(t, c.AwaitCatchUp(within(t, time.Minute), leader))
 		one.to, one.leader = time.Now(), <-heir
 		faults = append(faults, one)
 	}

@@ -96,7 +96,7 @@ func TestFollowOverALeaderKill(t *testing.T) {
 		must(t, leader.Start())
 		_, err = c.NextLeader(ctx, leader)
 		must(t, err)
-		must(t, c.Rejoined(ctx, leader))
+		must(t, c.AwaitCatchUp(ctx, leader))
 	}
 	if code := followed.exit(t); code != 3 {
 		t.Errorf("exit code %d, want 3 for a DEAD task\n%s", code, followed.err.String())

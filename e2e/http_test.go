@@ -121,7 +121,7 @@ func TestPythonWorker(t *testing.T) {
 		}
 	}
 	must(t, leader.Start())
-	must(t, c.Rejoined(within(t, time.Minute), leader))
+	must(t, c.AwaitCatchUp(within(t, time.Minute), leader))
 	_, _, err = c.Digest(within(t, time.Minute))
 	must(t, err)
 }

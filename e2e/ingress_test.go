@@ -26,7 +26,7 @@ type laptop struct {
 }
 
 func newLaptop(t *testing.T, addr, target string, env ...string) *laptop {
-	outside, err := ingress.NewOutside(addr, target)
+	outside, err := ingress.NewIsolatedNetwork(addr, target)
 	if errors.Is(err, os.ErrPermission) {
 		t.Skipf("no network namespaces here: %v", err)
 	}
@@ -41,7 +41,7 @@ func (l *laptop) try(stdin, line string) (string, error) {
 	cmd := exec.CommandContext(within(l.t, 3*time.Minute), binary, strings.Fields(line)...)
 	cmd.Env, cmd.Dir = l.env, l.dir
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &out, &out
-	err := localcluster.Within(l.net, cmd.Run)
+	err := localcluster.RunInNetwork(l.net, cmd.Run)
 	return out.String(), err
 }
 
@@ -55,7 +55,7 @@ func (l *laptop) sees(line, want string) {
 // useTheCLI runs commands that need the leader, each master, and the masters' HTTP ports, before and after a failover.
 func (l *laptop) useTheCLI(c *localcluster.Cluster) {
 	for _, m := range c.Masters() {
-		must(l.t, c.Rejoined(within(l.t, time.Minute), m))
+		must(l.t, c.AwaitCatchUp(within(l.t, time.Minute), m))
 	}
 	if out, err := l.try("", "cluster status"); err != nil || strings.Count(out, "follower") != 2 {
 		l.t.Fatalf("status: %v\n%s", err, out)

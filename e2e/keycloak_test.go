@@ -150,7 +150,7 @@ func (s *signOnSite) signInAcrossFailover(b *browser) {
 	}
 	s.preferred.Store(nil)
 	must(t, leader.Start())
-	must(t, s.cluster.Rejoined(within(t, time.Minute), leader))
+	must(t, s.cluster.AwaitCatchUp(within(t, time.Minute), leader))
 }
 
 func (s *signOnSite) rejectOtherGroup() {
@@ -193,7 +193,7 @@ func (s *signOnSite) restartWithoutKeycloak(b *browser) {
 	must(t, err)
 	must(t, m.Stop())
 	must(t, m.Start())
-	must(t, s.cluster.Rejoined(within(t, time.Minute), m))
+	must(t, s.cluster.AwaitCatchUp(within(t, time.Minute), m))
 	s.preferred.Store(m)
 	b.open(s.url + "/ui/queues")
 	b.until(fmt.Sprintf("document.body.dataset.name === %q", m.Name))

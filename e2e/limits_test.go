@@ -49,7 +49,7 @@ func TestLimitsHoldAcrossLeaderKills(t *testing.T) {
 		leader, err := c.Leader(within(t, time.Minute))
 		must(t, err)
 		killAndRestart(t, c, leader)
-		must(t, c.Rejoined(within(t, time.Minute), leader))
+		must(t, c.AwaitCatchUp(within(t, time.Minute), leader))
 	}
 	var assigned []time.Time
 	for _, id := range ids {
@@ -166,7 +166,7 @@ func TestUniqueKeyAcrossLeaderKills(t *testing.T) {
 		if refused, ok := errors.AsType[*client.Error](err); !ok || refused.Reason != reason.QueueFull {
 			t.Errorf("a second task in a queue of one: %v", err)
 		}
-		must(t, c.Rejoined(within(t, time.Minute), leader))
+		must(t, c.AwaitCatchUp(within(t, time.Minute), leader))
 	}
 	startWorker(t, c, "w1", c.Addrs(), "--queue", "reports")
 	_, err = cl.Wait(within(t, time.Minute), first.ID)

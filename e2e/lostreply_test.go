@@ -131,7 +131,7 @@ func TestLeaderDiesBetweenCommitAndSend(t *testing.T) {
 		}
 		t.Logf("%v after the next leader served", time.Since(began).Round(time.Millisecond))
 		expect(t, "the completion", p.complete(a, "done"), taskraftv1.Outcome_ACCEPTED)
-		must(t, c.Rejoined(within(t, time.Minute), leader))
+		must(t, c.AwaitCatchUp(within(t, time.Minute), leader))
 	}
 }
 
@@ -159,7 +159,7 @@ func TestTheNextPollGetsWhatTheLastOneLost(t *testing.T) {
 		}
 		expect(t, "the completion", p.complete(a, "done"), taskraftv1.Outcome_ACCEPTED)
 		if round%2 == 1 {
-			must(t, c.Rejoined(within(t, time.Minute), leader))
+			must(t, c.AwaitCatchUp(within(t, time.Minute), leader))
 		}
 	}
 }

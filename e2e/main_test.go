@@ -34,7 +34,7 @@ func TestMain(m *testing.M) {
 func setUp(m *testing.M) int {
 	var storage string
 	var err error
-	scratch, storage, err = localcluster.Scratch(filepath.Join(repository, ".data", "e2e"))
+	scratch, storage, err = localcluster.MakeRunDir(filepath.Join(repository, ".data", "e2e"))
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "e2e:", err)
 		return 1

@@ -47,7 +47,7 @@ func TestMembersChangeUnderLoad(t *testing.T) {
 	_, err = c.NextLeader(within(t, time.Minute), leader)
 	must(t, err)
 	must(t, leader.Start())
-	must(t, c.Rejoined(within(t, time.Minute), leader))
+	must(t, c.AwaitCatchUp(within(t, time.Minute), leader))
 
 	followers, err := c.Followers(within(t, time.Minute))
 	must(t, err)
@@ -57,7 +57,7 @@ func TestMembersChangeUnderLoad(t *testing.T) {
 	must(t, err)
 	left := c.Masters()
 	for _, m := range left {
-		must(t, c.Rejoined(within(t, time.Minute), m))
+		must(t, c.AwaitCatchUp(within(t, time.Minute), m))
 	}
 
 	followers, err = c.Followers(within(t, time.Minute))

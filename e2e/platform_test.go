@@ -47,7 +47,7 @@ func TestStartedByAPlatform(t *testing.T) {
 	must(t, last.Stop())
 	mount(t, filepath.Join(dir, last.Name))
 	must(t, last.Start())
-	must(t, c.Rejoined(within(t, time.Minute), last))
+	must(t, c.AwaitCatchUp(within(t, time.Minute), last))
 	checked(t, last, "/readyz", "200")
 }
 

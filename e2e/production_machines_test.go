@@ -146,7 +146,7 @@ func (r *rack) ip(lines ...string) error {
 	cmd.Stdin = strings.NewReader(strings.Join(lines, "\n"))
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
-	if err := localcluster.Within(r.wire, cmd.Run); err != nil {
+	if err := localcluster.RunInNetwork(r.wire, cmd.Run); err != nil {
 		return fmt.Errorf("ip: %w\n%s", err, &out)
 	}
 	return nil

@@ -64,7 +64,7 @@ func TestRestoreThroughLeaderKill(t *testing.T) {
 	must(t, <-restored)
 	must(t, <-submitted)
 	must(t, leader.Start())
-	must(t, c.Rejoined(ctx, leader))
+	must(t, c.AwaitCatchUp(ctx, leader))
 
 	q, err := now.Queue(ctx, "bulk")
 	must(t, err)

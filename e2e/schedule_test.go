@@ -43,7 +43,7 @@ func TestScheduleSurvivesItsLeader(t *testing.T) {
 		must(t, err)
 		t.Logf("%s %v before the time, the next leader served %v after it", what, early.Round(time.Millisecond), time.Since(tick).Round(time.Millisecond))
 		must(t, back())
-		must(t, c.Rejoined(within(t, time.Minute), leader))
+		must(t, c.AwaitCatchUp(within(t, time.Minute), leader))
 		ctx := within(t, time.Minute)
 		must(t, localcluster.Poll(ctx, 20*time.Millisecond, "the schedule has fired for that time", func() bool {
 			tasks, _, err := cl.ListPage(ctx, "", 1, "", client.WithLinearizable())

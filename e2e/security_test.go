@@ -110,5 +110,5 @@ func keyForgotten(t *testing.T, c *localcluster.Cluster, key string) {
 	}
 	must(t, c.UseKey(key))
 	must(t, m.Start())
-	must(t, c.Rejoined(within(t, time.Minute), m))
+	must(t, c.AwaitCatchUp(within(t, time.Minute), m))
 }

@@ -62,7 +62,7 @@ func TestPurgeAcrossLeaderKill(t *testing.T) {
 	if ran, err := cl.CountLive(ctx, "queue=long"); err != nil || ran != 0 {
 		t.Errorf("%d tasks are left, %v", ran, err)
 	}
-	must(t, c.Rejoined(ctx, leader))
+	must(t, c.AwaitCatchUp(ctx, leader))
 	must(t, c.StopWorkers())
 	if _, _, err := c.Digest(within(t, time.Minute)); err != nil {
 		t.Error(invariant.Violation("C1", "the masters' tables: %v", err))
@@ -99,7 +99,7 @@ func TestBulkCancelAcrossLeaderKill(t *testing.T) {
 			t.Errorf("task %d with another label is %v", id, got.GetState())
 		}
 	}
-	must(t, c.Rejoined(ctx, leader))
+	must(t, c.AwaitCatchUp(ctx, leader))
 	must(t, c.StopWorkers())
 }
 

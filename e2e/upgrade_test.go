@@ -54,7 +54,7 @@ func TestF37RollingUpgrade(t *testing.T) {
 	_, err := c.NextLeader(within(t, time.Minute), n1)
 	must(t, err)
 	must(t, n1.Start())
-	must(t, c.Rejoined(within(t, time.Minute), n1))
+	must(t, c.AwaitCatchUp(within(t, time.Minute), n1))
 
 	restart(t, c, n1, "") // back, as long as nothing is finalized
 	restart(t, c, n1, next)
@@ -67,7 +67,7 @@ func TestF37RollingUpgrade(t *testing.T) {
 	refusedLevel(t, c, "no answer from n3")
 	n3.Binary = next
 	must(t, n3.Start())
-	must(t, c.Rejoined(within(t, time.Minute), n3))
+	must(t, c.AwaitCatchUp(within(t, time.Minute), n3))
 
 	if out := cli(t, c, "cluster", "finalize"); !strings.Contains(out, "--level "+nextLevel) {
 		t.Errorf("nothing is offered:\n%s", out)
@@ -83,7 +83,7 @@ func TestF37RollingUpgrade(t *testing.T) {
 		tooOld(t, c, m)
 		m.Binary = next
 		must(t, m.Start())
-		must(t, c.Rejoined(within(t, time.Minute), m))
+		must(t, c.AwaitCatchUp(within(t, time.Minute), m))
 	}
 	oldJoiner(t, c)
 	steady(t, c, tally)
@@ -101,7 +101,7 @@ func restart(t *testing.T, c *localcluster.Cluster, m *localcluster.Master, to s
 	must(t, m.Stop())
 	m.Binary = to
 	must(t, m.Start())
-	must(t, c.Rejoined(within(t, time.Minute), m))
+	must(t, c.AwaitCatchUp(within(t, time.Minute), m))
 }
 
 // refusedLevel tries to raise the feature level, which must be refused with this

@@ -98,7 +98,7 @@ func (x *valueOwners) erase(e *fsmpb.Erasure) {
 
 // noteValueOwner follows the archiving of a record with its payload.
 func (m *Machine) noteValueOwner(t *Task, archiveLimit int64) {
-	if t.Extras.Plain() || !m.atLevel(feature.ArchivedValues) {
+	if t.Extras.IsPlain() || !m.atLevel(feature.ArchivedValues) {
 		return
 	}
 	for _, ref := range t.OwnedBlobs() {

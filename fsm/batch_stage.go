@@ -228,7 +228,7 @@ func (m *Machine) createNext(b *batchState) {
 	}
 	m.countSpec(id, spec, -1)
 	if key := spec.GetUniqueKey(); key != "" {
-		m.uniqueKeys.holders.Remove(m.uniqueKeys.holders.HashOf(key), id) // the record holds it from now on, unless the task starts at once
+		m.uniqueKeys.holders.Remove(m.uniqueKeys.holders.HashKey(key), id) // the record holds it from now on, unless the task starts at once
 	}
 	m.enter(id, spec, rec.origin())
 	m.repinBatch(b, b.rec.needs())
@@ -255,7 +255,7 @@ func (m *Machine) countDeferred(b *batchState) (free bool) {
 			m.countSpec(b.rec.first+at, spec, 1)
 			if key := spec.GetUniqueKey(); key != "" {
 				free = free && m.TaskOfUniqueKey(key) == 0
-				m.uniqueKeys.holders.Add(m.uniqueKeys.holders.HashOf(key), b.rec.first+at)
+				m.uniqueKeys.holders.Add(m.uniqueKeys.holders.HashKey(key), b.rec.first+at)
 			}
 		}
 	}
@@ -276,7 +276,7 @@ func (m *Machine) countSpec(id uint64, spec *fsmpb.TaskSpec, sign int64) {
 		q.indexDeferred(id, spec.GetConcurrencyKey(), sign > 0)
 	}
 	q.deferred += sign
-	q.liveBytes += sign * (int64(len(spec.GetPayload())) + record.InputBlobBytes(record.BlobsOfSpec(spec)))
+	q.liveBytes += sign * (int64(len(spec.GetPayload())) + record.InputBlobBytes(record.BlobsFromSpec(spec)))
 }
 
 // countChunk adds a chunk to the counters, or removes it: its size, its blobs, and the tasks that its tasks
@@ -287,7 +287,7 @@ func (m *Machine) countChunk(b *batchState, c *chunk, sign int) {
 		m.countUsers(name, sign*n)
 	}
 	for _, spec := range c.tasks {
-		m.blobs.addRefs(queueName(spec.GetQueue()), record.BlobRefs(record.BlobsOfSpec(spec)), sign)
+		m.blobs.addRefs(queueName(spec.GetQueue()), record.BlobRefs(record.BlobsFromSpec(spec)), sign)
 		for _, parent := range spec.GetAfter() {
 			if m.dependencies.stagedRefs[parent] += sign; m.dependencies.stagedRefs[parent] == 0 {
 				delete(m.dependencies.stagedRefs, parent)

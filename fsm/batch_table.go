@@ -102,7 +102,7 @@ func (x *batchTable) indexTask(old, t *Task) {
 // isCancelling reports whether t belongs to a cancelled batch and ticks have not cancelled it
 // yet: it must not start.
 func (x *batchTable) isCancelling(t *Task) bool {
-	if t.Extras.Plain() || t.Extras.Batch == 0 {
+	if t.Extras.IsPlain() || t.Extras.Batch == 0 {
 		return false
 	}
 	b := x.states[t.Extras.Batch]

@@ -170,7 +170,7 @@ func TestChildrenAreToldByTicks(t *testing.T) {
 	if c := w.m.Queue("q").Counts; c[Cancelled] != n/2 || c[Ready] != n/4 || c[Scheduled] != n/4 {
 		t.Errorf("the queue counts %v", c)
 	}
-	if late := w.task(n + 3); late.State != Scheduled || w.m.Awaits(late.ID) != 1 {
+	if late := w.task(n + 3); late.State != Scheduled || w.m.PendingParents(late.ID) != 1 {
 		t.Errorf("a task that waits for the next generation is %s", late.State)
 	}
 	w.do(cancelCmd("", 2))

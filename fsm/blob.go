@@ -188,7 +188,7 @@ func (x *blobTable) attemptOwns(t *Task, refs ...string) bool {
 // attemptOwnsCalls is attemptOwns for the blobs of child tasks.
 func (x *blobTable) attemptOwnsCalls(t *Task, waits []*fsmpb.Park) bool {
 	return !slices.ContainsFunc(waits, func(p *fsmpb.Park) bool {
-		return !x.attemptOwns(t, record.BlobRefs(record.BlobsOfSpec(p.GetCall()))...)
+		return !x.attemptOwns(t, record.BlobRefs(record.BlobsFromSpec(p.GetCall()))...)
 	})
 }
 

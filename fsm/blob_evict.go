@@ -13,7 +13,7 @@ import (
 // spareKey returns the place of a finished task among those that may make room, if it has one. A task that is kept for a
 // retry is listed too, because its workflow or batch may be cancelled.
 func spareKey(t *Task, class recordClass) (_ index.Key, ok bool) {
-	if t.Extras.Plain() || (t.Blobs() == nil && len(t.Steps().OwnedBlobs()) == 0) {
+	if t.Extras.IsPlain() || (t.Blobs() == nil && len(t.Steps().OwnedBlobs()) == 0) {
 		return index.Key{}, false
 	}
 	key := index.Key{At: t.FinishedAt, ID: t.ID}
@@ -135,7 +135,7 @@ func (m *Machine) keeperOf(id uint64) *Task {
 
 // keptForCancelledBatch reports whether only the callback of a cancelled batch keeps a task for a retry.
 func (m *Machine) keptForCancelledBatch(t *Task) bool {
-	if m.classOf(t) != retryInput || t.Extras.Plain() || m.retention.pinnedTasks[t.ID].strongest() != noPin {
+	if m.classOf(t) != retryInput || t.Extras.IsPlain() || m.retention.pinnedTasks[t.ID].strongest() != noPin {
 		return false
 	}
 	b := m.batches.states[t.Extras.Batch]

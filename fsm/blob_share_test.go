@@ -27,7 +27,7 @@ func checkBlobCharges(tb reporter, m *Machine) {
 	for _, b := range m.batches.records.Values() {
 		for _, c := range b.chunks {
 			for _, spec := range c.tasks {
-				charge(queueName(spec.GetQueue()), record.BlobRefs(record.BlobsOfSpec(spec)))
+				charge(queueName(spec.GetQueue()), record.BlobRefs(record.BlobsFromSpec(spec)))
 			}
 		}
 	}

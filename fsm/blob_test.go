@@ -49,7 +49,7 @@ func checkBlobs(tb reporter, m *Machine) {
 	for _, b := range m.batches.records.Values() {
 		for _, c := range b.chunks {
 			for _, spec := range c.tasks {
-				for _, ref := range record.BlobRefs(record.BlobsOfSpec(spec)) {
+				for _, ref := range record.BlobRefs(record.BlobsFromSpec(spec)) {
 					owners[ref]++
 				}
 			}

@@ -85,9 +85,9 @@ func (m *Machine) nextTarget(s *sessionState) (q *queueState, t *Task) {
 	return nil, nil
 }
 
-// Deliverable reports whether an Assign for this session would start a target of a broadcast,
+// CanStartTarget reports whether an Assign for this session would start a target of a broadcast,
 // whatever its n.
-func (m *Machine) Deliverable(session uint64) bool {
+func (m *Machine) CanStartTarget(session uint64) bool {
 	if len(m.broadcasts.readyTargets) == 0 {
 		return false
 	}

@@ -34,7 +34,7 @@ func TestLargeAudience(t *testing.T) {
 		t.Fatalf("in the end there are %d targets, want %d", b.Targets, workers)
 	}
 	check(t, w.m)
-	if !w.m.Deliverable(1) || w.m.Deliverable(workers+1) {
+	if !w.m.CanStartTarget(1) || w.m.CanStartTarget(workers+1) {
 		t.Error("the first worker has a target, the late one has none")
 	}
 	a := w.apply(cancelCmd("", 1))

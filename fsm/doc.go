@@ -65,7 +65,7 @@
 //	snapshot        Machine.Snapshot calls it; the copy writes itself in Snapshot.write
 //	loadMeta, load  the loader calls them
 //	addToHash       Machine.Hash
-//	hasWork         Machine.HasUnfinished
+//	hasWork         Machine.HasPendingWork
 //	nextDeadline    Machine.NextDueSparing
 //	indexTask       Machine.reindex
 //

@@ -239,7 +239,7 @@ func indexesOf(m *Machine) indexes {
 		}
 		return ids
 	}
-	pairs := func(f *index.Fences) (out [][2]uint64) {
+	pairs := func(f *index.FenceList) (out [][2]uint64) {
 		for fence, task := range f.All() {
 			out = append(out, [2]uint64{fence, task})
 		}
@@ -584,7 +584,7 @@ func checkParents(tb reporter, m *Machine, t *Task) {
 func checkHeldCall(tb reporter, m *Machine, t *Task) {
 	tb.Helper()
 	if m.atLevel(5) {
-		if f := t.Extras.FanOut; f == nil || m.childTasks.fanOuts[fanOutKey{t.Extras.Follows, f.Group}].placed == 0 && !m.HasUnfinished() {
+		if f := t.Extras.FanOut; f == nil || m.childTasks.fanOuts[fanOutKey{t.Extras.Follows, f.Group}].placed == 0 && !m.HasPendingWork() {
 			tb.Fatalf("S37: task %d is held although no task of its fan-out has a place", t.ID)
 		}
 		return

@@ -118,7 +118,7 @@ func (m *Machine) admit(q *queueState, t *Task) {
 	}
 	m.put(q, nil, t)
 	m.emit(Event{Kind: TaskSubmitted, Task: t})
-	if t.Extras.Plain() || len(t.Extras.After) == 0 {
+	if t.Extras.IsPlain() || len(t.Extras.After) == 0 {
 		return
 	}
 	if parent, s, hopeless := m.failedParent(t); hopeless {
@@ -452,7 +452,7 @@ func (m *Machine) stopped(q *queueState, old *Task) {
 	switch {
 	case cause == CauseCancelled:
 		m.finish(q, old, &t, Cancelled, cause, old.Reason)
-	case t.PastTimeLimit(m.now):
+	case t.IsPastTimeLimit(m.now):
 		m.finish(q, old, &t, Dead, cause, ReasonDeadline)
 	case t.Failures >= t.MaxAttempts:
 		m.finish(q, old, &t, Dead, cause, ReasonTimedOut)
@@ -491,7 +491,7 @@ func (m *Machine) lose(q *queueState, old *Task, cause Cause) {
 		m.requeue(q, old, &t, cause)
 	default:
 		t.RepublishLastValues()
-		t.DescribeAttempt(&e)
+		t.CopyAttemptTo(&e)
 		t.AddEnded(e)
 		a := t.EditAttempt()
 		a.Redeemable, a.Session = true, 0
@@ -533,7 +533,7 @@ func (m *Machine) cancelTask(q *queueState, old *Task, reason string) {
 		return
 	}
 	t := *old
-	if old.HeldBySession() {
+	if old.IsHeldBySession() {
 		m.stop(q, old, &t, CauseCancelled, reason)
 		return
 	}
@@ -694,7 +694,7 @@ func (m *Machine) finish(q *queueState, old, t *Task, s State, cause Cause, reas
 	t.State, t.FinishedAt = s, m.now
 	t.SetReason(reason)
 	var next []*fsmpb.TaskSpec
-	if !t.Extras.Plain() {
+	if !t.Extras.IsPlain() {
 		next = takeFollowUps(t)
 		m.keepFor(t, next)
 		m.endSteps(q, t)
@@ -705,14 +705,14 @@ func (m *Machine) finish(q *queueState, old, t *Task, s State, cause Cause, reas
 	m.freeRequest(t)
 	m.endParent(t)
 	m.endRun(t)
-	if !t.Extras.Plain() && t.Extras.Follows != 0 {
+	if !t.Extras.IsPlain() && t.Extras.Follows != 0 {
 		m.answerCall(t)
 	}
 	if t.Target() != nil {
 		m.targetEnded(q, t)
 	}
 	m.retain(q)
-	if t.Extras.Plain() {
+	if t.Extras.IsPlain() {
 		return
 	}
 	m.followTask(q, t, t.Maker, next)

@@ -240,7 +240,7 @@ func lifeState(m *Machine) string {
 		return "LOST"
 	case t.State == Stopping && t.StopCause == CauseCancelled:
 		return "HALT"
-	case t.Steps().ParkedFor() != nil:
+	case t.Steps().BlockingWait() != nil:
 		return "PARK"
 	case t.IsBlocked():
 		return "KIDS"

@@ -178,12 +178,12 @@ func (m *Machine) Apply(index, term uint64, e *Entry) *Applied {
 	return a
 }
 
-// Touched returns how often the last entry has read or written the record of a task (S36).
-func (m *Machine) Touched() int { return m.touched }
+// TaskAccesses returns how often the last entry has read or written the record of a task (S36).
+func (m *Machine) TaskAccesses() int { return m.touched }
 
-// Cascaded returns how far the last entry has taken cascades: the children that it has visited, and those that it has
+// CascadeProgress returns how far the last entry has taken cascades: the children that it has visited, and those that it has
 // given a place in their fan-out or taken one from.
-func (m *Machine) Cascaded() (visits, places int) {
+func (m *Machine) CascadeProgress() (visits, places int) {
 	return m.childTasks.visited, m.childTasks.balanced
 }
 

@@ -125,7 +125,7 @@ func (w *table) nextStep(verb string) *Entry {
 		c = assignCmd(1, benchBatch)
 	case "complete":
 		var items []*fsmpb.Completion
-		for t := range w.m.Held(1) {
+		for t := range w.m.HeldTasks(1) {
 			items = append(items, &fsmpb.Completion{Task: t.ID, Fence: t.Fence, Digest: 1})
 		}
 		c = completeCmd("w", items...)

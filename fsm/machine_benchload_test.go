@@ -141,7 +141,7 @@ func benchmarkLoad(b *testing.B, backlog, queues, keys int) {
 		}
 	}
 	b.ReportMetric(float64(cpu()-before)/float64(b.N*benchBatch), "cpu-ns/task")
-	if done := w.m.EndedTasks(); done != most || l.assigned-assigned != uint64(b.N*benchBatch) {
+	if done := w.m.FinishedTasks(); done != most || l.assigned-assigned != uint64(b.N*benchBatch) {
 		b.Fatalf("%d records are kept, %d of %d tasks were assigned", done, l.assigned-assigned, b.N*benchBatch)
 	}
 }

@@ -45,7 +45,7 @@ func BenchmarkLongEntry(b *testing.B) {
 				if o := w.do(c).Outcome; o != Accepted {
 					b.Fatal(o)
 				}
-				b.ReportMetric(float64(w.m.Touched()), "records")
+				b.ReportMetric(float64(w.m.TaskAccesses()), "records")
 			}
 		})
 	}
@@ -82,8 +82,8 @@ func fanOutsAtLevel4(tb testing.TB, n int) *table {
 func TestTheUpgradeOfFanOutsContinuesInLaterEntries(t *testing.T) {
 	const callers = 5
 	w := flows{fanOutsAtLevel4(t, callers), t}
-	if w.do(finalizeCmd(5)); w.m.Touched() > 2*MaxTransitions {
-		t.Errorf("the upgrade has touched %d records (S36)", w.m.Touched())
+	if w.do(finalizeCmd(5)); w.m.TaskAccesses() > 2*MaxTransitions {
+		t.Errorf("the upgrade has touched %d records (S36)", w.m.TaskAccesses())
 	}
 	w.succeed(callers+1, "")
 	w.m = restored(t, snapshotBytes(t, w.m))

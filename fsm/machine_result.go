@@ -137,5 +137,5 @@ func (e *Event) describe() {
 	}
 	x := t.Extras
 	e.Ordinary = t.State == state && t.Attempts == attempts && t.Generation == 1 &&
-		(x.Plain() || x.Batch == 0 && x.Schedule == "" && x.Target == nil && x.Broadcast == nil)
+		(x.IsPlain() || x.Batch == 0 && x.Schedule == "" && x.Target == nil && x.Broadcast == nil)
 }

@@ -106,8 +106,8 @@ func (m *Machine) continueUnfinished() {
 	m.continueSweeps()
 }
 
-// HasUnfinished reports whether earlier entries have left something unfinished.
-func (m *Machine) HasUnfinished() bool {
+// HasPendingWork reports whether earlier entries have left something unfinished.
+func (m *Machine) HasPendingWork() bool {
 	return m.admission.hasWork() || m.batches.hasWork() || m.broadcasts.hasWork() || m.childTasks.hasWork() ||
 		m.dead.hasWork() || m.dependencies.hasWork() || m.retention.hasWork() || m.sessions.hasWork() || m.sweeps.hasWork()
 }
@@ -189,7 +189,7 @@ func (m *Machine) NextDue() int64 { return m.NextDueSparing(0) }
 
 // NextDueSparing is NextDue for Ticks that spare the timeouts up to that time.
 func (m *Machine) NextDueSparing(before int64) int64 {
-	if m.HasUnfinished() || len(m.endedHolds()) > 0 ||
+	if m.HasPendingWork() || len(m.endedHolds()) > 0 ||
 		m.keepsTooMany(ordinaryRecord) || m.keepsTooMany(deadLetter) || m.keepsTooMany(deadDependent) || m.keepsTooMany(retryInput) {
 		return m.now
 	}

@@ -240,7 +240,7 @@ func (m *Machine) chargeStart(s *sessionState, c candidate, t *Task) {
 
 // Demand returns what a queue could start now in sessions with this ability, and how many unfinished
 // tasks it has. A queue that does not exist yet has room.
-func (m *Machine) Demand(queue string, a *Ability) Demand {
+func (m *Machine) Demand(queue string, a *Capabilities) Demand {
 	q := m.queueStates[queue]
 	if q == nil {
 		return Demand{Room: math.MaxInt}
@@ -263,7 +263,7 @@ func (m *Machine) Demand(queue string, a *Ability) Demand {
 }
 
 // notRunnable returns how many ready tasks of the queue are of classes that a does not run.
-func (q *queueState) notRunnable(a *Ability) int64 {
+func (q *queueState) notRunnable(a *Capabilities) int64 {
 	n := q.unrestricted.notRunnable(a)
 	for _, p := range q.pools { // order-free: the sum
 		n += p.notRunnable(a)

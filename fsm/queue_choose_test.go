@@ -53,7 +53,7 @@ func naiveTasks(m *Machine, id uint64, n int) (want []uint64, known bool) {
 	for _, has := range s.rec.Has {
 		c.free[has.Name] = has.N
 	}
-	for t := range m.Held(id) {
+	for t := range m.HeldTasks(id) {
 		c.takes(t)
 	}
 	for _, k := range s.rec.Keeps {
@@ -73,12 +73,12 @@ func naiveTasks(m *Machine, id uint64, n int) (want []uint64, known bool) {
 			return nil, false // with it its broadcast may end, and with that a batch
 		case slices.ContainsFunc(t.Steps().Calls, func(w *Wait) bool { return expiredReady(m, w.Task) }):
 			return nil, false // the end of the task that it has called makes it ready
-		case t.State == Ready && t.PastTimeLimit(m.now):
+		case t.State == Ready && t.IsPastTimeLimit(m.now):
 			return nil, false // its death may submit others
 		case t.Target() != nil: // it has a slot of its own, and no limit holds it back
-		case t.HeldBySession() && t.Session == id && t.Solo:
+		case t.IsHeldBySession() && t.Session == id && t.Solo:
 			return nil, true
-		case t.HeldBySession():
+		case t.IsHeldBySession():
 			c.runs(t)
 		case t.State == Ready && (t.Extras != nil && t.Extras.Batch != 0 || m.sweeps.cancelling(t.ID) != 0) && (m.batches.isCancelling(t) || m.sweeps.cancelling(t.ID) != 0 || t.Expiry() != 0 && t.Expiry() <= m.now):
 			return nil, false // its end may be its batch's, with which others are submitted
@@ -90,7 +90,7 @@ func naiveTasks(m *Machine, id uint64, n int) (want []uint64, known bool) {
 	}
 	stuck := 0
 	for _, fence := range s.rec.Stuck {
-		if !slices.ContainsFunc(slices.Collect(m.Held(id)), func(t *Task) bool { return t.Fence == fence }) {
+		if !slices.ContainsFunc(slices.Collect(m.HeldTasks(id)), func(t *Task) bool { return t.Fence == fence }) {
 			stuck++
 		}
 	}
@@ -318,7 +318,7 @@ func checkLimits(tb reporter, m *Machine, events []Event) {
 		}
 		queue, key := 0, 0
 		for t := range m.TasksBefore(0) {
-			if t.HeldBySession() && t.Target() == nil && t.Queue == e.Task.Queue {
+			if t.IsHeldBySession() && t.Target() == nil && t.Queue == e.Task.Queue {
 				queue++
 				if keyOf(t) == keyOf(e.Task) {
 					key++

@@ -201,8 +201,8 @@ func (f *readyList) firsts(yield func(index.Key) bool) {
 
 // firstOf returns the first task with that priority.
 func (f *readyList) firstOf(priority int32) (index.Key, bool) {
-	a, some := f.plain.FirstOf(priority)
-	b, more := f.firstPerLane.FirstOf(priority)
+	a, some := f.plain.FirstWithPriority(priority)
+	b, more := f.firstPerLane.FirstWithPriority(priority)
 	if more && (!some || b.Before(a)) {
 		return b, true
 	}
@@ -256,7 +256,7 @@ func (p *pool) firstOfAll(q *queueState) [2]index.Key {
 }
 
 // runnable yields the classes that a runs, in no particular order. With held, it leaves out those of new tasks.
-func (s *classes) runnable(a *Ability, held bool) iter.Seq[*classPool] {
+func (s *classes) runnable(a *Capabilities, held bool) iter.Seq[*classPool] {
 	return func(yield func(*classPool) bool) {
 		visit := func(c *classPool) bool {
 			return c == nil || !a.Runs(c.class.Class) || (held && !c.class.continuesWork()) || yield(c)
@@ -278,7 +278,7 @@ func (s *classes) runnable(a *Ability, held bool) iter.Seq[*classPool] {
 }
 
 // eligibleFor returns how many tasks can be run that may run beside others. held is as for runnable.
-func (s *classes) eligibleFor(a *Ability, held bool) (n int) {
+func (s *classes) eligibleFor(a *Capabilities, held bool) (n int) {
 	if a == nil && !held {
 		return s.eligible
 	}
@@ -311,7 +311,7 @@ func (s *classes) newTasks() (n int) {
 }
 
 // notRunnable returns how many ready tasks are of classes that a does not run.
-func (s *classes) notRunnable(a *Ability) (n int) {
+func (s *classes) notRunnable(a *Capabilities) (n int) {
 	for _, c := range s.inUse {
 		if !a.Runs(c.class.Class) {
 			n += c.tasks
@@ -321,6 +321,6 @@ func (s *classes) notRunnable(a *Ability) (n int) {
 }
 
 // fewerThan reports whether it is quicker to look up the classes of a than to look at all of s.
-func (a *Ability) fewerThan(s *classes) bool {
+func (a *Capabilities) fewerThan(s *classes) bool {
 	return len(a.classes) > 0 && len(a.classes) < len(s.inUse)
 }

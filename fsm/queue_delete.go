@@ -60,8 +60,8 @@ func (m *Machine) finishDeletion(q *queueState) {
 	}
 }
 
-// DeletesQueue reports whether ticks are still removing the records of a deleted queue.
-func (m *Machine) DeletesQueue() bool {
+// IsDeletingQueue reports whether ticks are still removing the records of a deleted queue.
+func (m *Machine) IsDeletingQueue() bool {
 	for _, q := range m.queues.Scan {
 		if q.deleting {
 			return true

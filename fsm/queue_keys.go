@@ -121,7 +121,7 @@ func (ln *lane) remove(q *queueState, k *concurrencyKey, it index.Key) {
 }
 
 // first returns the first task of that priority in the lane.
-func (ln *lane) first(priority int32) (index.Key, bool) { return ln.ready.FirstOf(priority) }
+func (ln *lane) first(priority int32) (index.Key, bool) { return ln.ready.FirstWithPriority(priority) }
 
 // eachFirst calls f with the first task of every priority in the lane.
 func (ln *lane) eachFirst(f func(index.Key)) {

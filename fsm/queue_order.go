@@ -21,7 +21,7 @@ import (
 // (queue_order_nested.go) has none: its caller would wait for it, and it for its caller.
 func takesTurns(t *Task) bool {
 	x := t.Extras
-	return x != nil && x.ConcurrencyKey != "" && (x.Plain() || !x.Nested && x.Broadcast == nil)
+	return x != nil && x.ConcurrencyKey != "" && (x.IsPlain() || !x.Nested && x.Broadcast == nil)
 }
 
 // specTakesTurns is takesTurns for a task of a batch.

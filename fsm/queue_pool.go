@@ -85,7 +85,7 @@ func (q *queueState) listFor(p *pool, t *Task) *readyList {
 // indexReady updates the ready lists, and the number of running tasks per concurrency key.
 func (q *queueState) indexReady(old, t *Task) {
 	switch {
-	case t.Extras.Plain() && t.ConcurrencyKey() == "" && !q.shares:
+	case t.Extras.IsPlain() && t.ConcurrencyKey() == "" && !q.shares:
 		q.reindexReady(&q.unrestricted, old, t)
 	case q.ordering != Unordered && takesTurns(t):
 		q.indexLine(old, t)
@@ -152,9 +152,9 @@ func (q *queueState) count(p *pool, f *readyList, n int) {
 // all tasks of a queue that shares. was and is tell whether old and t belong in a ready list.
 func (q *queueState) indexReadyExtras(old, t *Task, was, is bool) {
 	held := 0
-	if old.HeldBySession() != t.HeldBySession() {
+	if old.IsHeldBySession() != t.IsHeldBySession() {
 		held = 1
-		if old.HeldBySession() {
+		if old.IsHeldBySession() {
 			held = -1
 		}
 	}

@@ -22,8 +22,8 @@ func TestRelistingIsSpreadOverEntries(t *testing.T) {
 	w.advance(Second)
 	spread := func(commands ...*fsmpb.Command) {
 		t.Helper()
-		if w.apply(commands...); w.m.Touched() > n/2 || !w.m.HasUnfinished() {
-			t.Fatalf("one entry has touched %d of %d records (S36)", w.m.Touched(), n)
+		if w.apply(commands...); w.m.TaskAccesses() > n/2 || !w.m.HasPendingWork() {
+			t.Fatalf("one entry has touched %d of %d records (S36)", w.m.TaskAccesses(), n)
 		}
 		check(t, w.m)
 	}
@@ -65,17 +65,17 @@ func TestLongerRetentionReachesFinishedTasks(t *testing.T) {
 		if level < Level {
 			w.do(finalizeCmd(Level))
 		}
-		if !w.m.HasUnfinished() {
+		if !w.m.HasPendingWork() {
 			t.Fatalf("level %d: one entry has moved all %d records (S36)", level, n)
 		}
 		check(t, w.m)
 		w.advance(47 * Hour)
-		if left, _ := w.m.Task(own); w.m.EndedTasks() != n || left != nil {
-			t.Errorf("level %d: after 47 hours there are %d records, want all but the one with its own period", level, w.m.EndedTasks())
+		if left, _ := w.m.Task(own); w.m.FinishedTasks() != n || left != nil {
+			t.Errorf("level %d: after 47 hours there are %d records, want all but the one with its own period", level, w.m.FinishedTasks())
 		}
 		w.advance(Hour)
-		if w.m.EndedTasks() != 0 {
-			t.Errorf("level %d: after 48 hours there are %d records", level, w.m.EndedTasks())
+		if w.m.FinishedTasks() != 0 {
+			t.Errorf("level %d: after 48 hours there are %d records", level, w.m.FinishedTasks())
 		}
 	}
 }

@@ -31,8 +31,8 @@ func (m *Machine) RetainCount() uint64 {
 	return m.retention.defaultMaxCount()
 }
 
-// EndedTasks returns how many records of ended tasks the table has.
-func (m *Machine) EndedTasks() (n int) {
+// FinishedTasks returns how many records of ended tasks the table has.
+func (m *Machine) FinishedTasks() (n int) {
 	for _, kept := range m.retention.counts {
 		n += int(kept)
 	}

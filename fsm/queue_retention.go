@@ -150,7 +150,7 @@ func (m *Machine) discard(q *queueState, t *Task, why TrimReason) {
 	}
 	held := m.entryBuffers.hold(m.tasks, t.ID)
 	m.drop(q, t)
-	if !t.Extras.Plain() {
+	if !t.Extras.IsPlain() {
 		m.blobs.taskRemoved(t, why)
 	}
 	if why == TrimDeleted {

@@ -85,7 +85,7 @@ func (x *retentionState) pinOf(t *Task) pin {
 	if len(x.pinnedTasks) > 0 {
 		p = x.pinnedTasks[t.ID].strongest()
 	}
-	if !t.Extras.Plain() && t.Extras.Batch != 0 {
+	if !t.Extras.IsPlain() && t.Extras.Batch != 0 {
 		batchPin := x.pinnedBatches[t.Extras.Batch].strongest()
 		p = max(p, pin(x.effectiveValue(relistedValue{batch: t.Extras.Batch}, t.ID, int64(batchPin))))
 	}

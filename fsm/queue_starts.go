@@ -102,7 +102,7 @@ func (m *Machine) limitCalls(caller *Task, calls []*fsmpb.Park) {
 		return
 	}
 	for _, p := range calls {
-		if record.BlobsOfSpec(p.GetCall()) != nil {
+		if record.BlobsFromSpec(p.GetCall()) != nil {
 			m.holdFor(m.outermostCaller(caller), queueName(p.Call.GetQueue()))
 		}
 	}

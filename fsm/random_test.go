@@ -89,7 +89,7 @@ func checkAssign(t *rapid.T, w *table, c *fsmpb.Assign) *Applied {
 		got = append(got, task.ID)
 	}
 	expired := expiredTargets(m)
-	if delivers := delivered > 0; delivers != m.Deliverable(c.Session) && !expired {
+	if delivers := delivered > 0; delivers != m.CanStartTarget(c.Session) && !expired {
 		t.Fatalf("deliverable said %v, delivered %d", !delivers, delivered)
 	}
 	if known && !slices.Equal(want, got) {
@@ -122,7 +122,7 @@ func checkPoll(t *rapid.T, w *table, cmd *fsmpb.Command) *Applied {
 	if !fresh || c.PollHeld == nil || len(got) >= int(c.PollMax) {
 		return a
 	}
-	for task := range w.m.Held(c.Session) {
+	for task := range w.m.HeldTasks(c.Session) {
 		told := func(x *Task) bool { return x.Fence == task.Fence }
 		if task.State == Running && !slices.Contains(c.PollHeld.Fences, task.Fence) && !slices.ContainsFunc(got, told) {
 			t.Fatalf("poll %d leaves task %d running, and its process does not know of it", c.PollSeq, task.ID)

@@ -207,7 +207,7 @@ func (b *snapshotWriter) record(k recordKind, r *fsmpb.Record) bool {
 func (b *snapshotWriter) task(t *Task) bool {
 	start := b.Begin()
 	kind := b.Open(recordTask)
-	if t.Continues(&b.lastTask) {
+	if t.IsContinuationOf(&b.lastTask) {
 		b.NextTask(t, &b.lastTask)
 	} else {
 		b.SnapshotEncoder.Task(t)

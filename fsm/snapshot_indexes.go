@@ -34,7 +34,7 @@ type frozenIndexes struct {
 	queues []frozenQueue
 	groups []frozenGroup
 
-	requestsByID *index.Hashed // the table's own, which keeps changing
+	requestsByID *index.HashTable // the table's own, which keeps changing
 }
 
 // frozenQueue is the part of frozenIndexes for one queue.
@@ -120,7 +120,7 @@ func (s *Snapshot) WriteIndexes(w io.Writer, view func(read func())) error {
 }
 
 func (s *Snapshot) writeRequestIndexes(e *index.Encoder, view func(read func())) {
-	var packed index.Marks // the loader gives the other requests new numbers
+	var packed index.Bitmap // the loader gives the other requests new numbers
 	for number := range s.requests.SimpleItems {
 		packed.Add(number)
 	}
@@ -135,7 +135,7 @@ func (s *Snapshot) writeRequestIndexes(e *index.Encoder, view func(read func()))
 
 func (s *Snapshot) writeTaskIndexes(e *index.Encoder) {
 	x := s.indexes
-	var simple, listed index.Marks
+	var simple, listed index.Bitmap
 	for id := range s.tasks.SimpleItems {
 		simple.Add(id)
 	}
@@ -158,7 +158,7 @@ func (s *Snapshot) writeTaskIndexes(e *index.Encoder) {
 }
 
 // encode writes the lists with their simple tasks only, and adds those to listed.
-func (q *frozenQueue) encode(e *index.Encoder, simple, listed *index.Marks) {
+func (q *frozenQueue) encode(e *index.Encoder, simple, listed *index.Bitmap) {
 	e.Text(q.name)
 	for _, n := range q.totals.fields() {
 		e.Varint(*n)

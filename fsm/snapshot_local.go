@@ -55,9 +55,9 @@ func (s *Snapshot) Spilled(yield func(io.ReaderAt) bool) {
 // Level returns the feature level of the table.
 func (s *Snapshot) Level() uint32 { return s.meta.Level }
 
-// ForgetKept lets go of what Local.Keep has returned, so that those files can go: the next local snapshot
+// ForgetDiskCopies lets go of what Local.Keep has returned, so that those files can go: the next local snapshot
 // keeps the blocks anew. It must not be called while one is written.
-func (s *Snapshot) ForgetKept() {
+func (s *Snapshot) ForgetDiskCopies() {
 	for _, store := range s.stores() {
 		store.ForgetDiskCopies()
 	}

@@ -64,7 +64,7 @@ func TestDamagedBlocksAreKeptAnew(t *testing.T) {
 		piece[100] ^= 1
 		damaged += len(piece)
 	}
-	for disk.turn = range packed.CheckTurns {
+	for disk.turn = range packed.SnapshotsPerCheck {
 		disk.read = 0
 		if disk.local(t, w.m); disk.read > size/4 {
 			t.Errorf("snapshot %d read %d of %d bytes", disk.turn, disk.read, size)

@@ -14,7 +14,7 @@ import (
 // open opens a piece.
 func (l *loader) open(name []byte) (io.ReaderAt, error) {
 	piece, err := l.spill.Open(name)
-	return piece, packed.DamagedFile(err)
+	return piece, packed.WrapCorrupt(err)
 }
 
 // packedLoaders load the packed items of the three stores.

@@ -80,12 +80,12 @@ func (v *v2Loader) spilled(l *loader, r *fsmpb.SpilledRecord) error {
 		return err
 	}
 	b := make([]byte, r.Payloads+tailBytes)
-	if err := packed.ReadAll(piece, b, 0); err != nil {
-		return packed.DamagedFile(err)
+	if err := packed.ReadFull(piece, b, 0); err != nil {
+		return packed.WrapCorrupt(err)
 	}
 	tail, le := b[r.Payloads:], binary.LittleEndian
 	if err := packed.VerifyChecksum(tail[:tailBytes-4], le.Uint32(tail[tailBytes-4:])); err != nil {
-		return packed.DamagedFile(err)
+		return packed.WrapCorrupt(err)
 	}
 	options := taskOf(r.Like, l.m.queueStates[r.Like.Queue]).Options
 	for i := range v2PageIDs {
@@ -97,7 +97,7 @@ func (v *v2Loader) spilled(l *loader, r *fsmpb.SpilledRecord) error {
 			return base.ErrInconsistent
 		}
 		if err := packed.VerifyChecksum(b[from:to], le.Uint32(own[16:])); err != nil {
-			return packed.DamagedFile(err)
+			return packed.WrapCorrupt(err)
 		}
 		at := int64(le.Uint64(own))
 		if err := v.add(l, &Task{
@@ -161,7 +161,7 @@ func (v *v2Loader) load(l *loader, number uint32) (*v2Group, error) {
 		}
 		b = make([]byte, r.Size)
 		if err := packed.ReadChecked(piece, b, 0, r.Sum); err != nil {
-			return nil, packed.DamagedFile(err)
+			return nil, packed.WrapCorrupt(err)
 		}
 	}
 	g, err := decodeV2Group(l.m, b)
@@ -175,7 +175,7 @@ func (v *v2Loader) load(l *loader, number uint32) (*v2Group, error) {
 func decodeV2Group(m *Machine, b []byte) (*v2Group, error) {
 	g := &v2Group{Group: new(fsmpb.Group), extras: []*TaskExtras{nil}}
 	if err := proto.Unmarshal(b, g.Group); err != nil {
-		return nil, packed.DamagedFile(err)
+		return nil, packed.WrapCorrupt(err)
 	}
 	if logcodec.HasUnknownFields(g.Group) || logcodec.AnyHasUnknownFields(g.Common) || logcodec.AnyHasUnknownFields(g.Extras) || slices.ContainsFunc(g.Extras, logcodec.UnknownInExtras) {
 		return nil, fmt.Errorf("ended tasks: unknown field: %w", ErrNewer)

@@ -12,7 +12,7 @@ import (
 // cachedIndexes is what a loader keeps of an index cache while it loads the items. See snapshot_indexes.go.
 type cachedIndexes struct {
 	tasks    *cachedRunReader
-	requests index.Marks // their numbers
+	requests index.Bitmap // their numbers
 
 	// These replace the table's own at the end. Until then, rules that search must find only tasks that are loaded.
 	search      search.Index
@@ -37,7 +37,7 @@ func (l *loader) loadIndexes() error {
 		return cacheError(cmp.Or(d.Err(), errForeignCache))
 	}
 	cache := &cachedIndexes{groupCounts: map[string]int{}}
-	m.requests.byID = index.DecodeHashed(d, &cache.requests)
+	m.requests.byID = index.DecodeHashTable(d, &cache.requests)
 	for range d.Items() {
 		queue := d.Text()
 		cache.groupCounts[queue] = int(d.Uvarint())

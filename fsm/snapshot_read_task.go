@@ -14,7 +14,7 @@ func (l *loader) task(r *fsmpb.TaskRecord) error {
 		return err
 	}
 	switch q := l.m.queueNamed(r.Queue); {
-	case r.Next && l.lastTask.AsSubmitted():
+	case r.Next && l.lastTask.IsAsSubmitted():
 		l.lastTask = record.NextFromProto(l.lastTask, r)
 	case r.Next || q == nil:
 		return base.ErrInconsistent

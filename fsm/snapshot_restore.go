@@ -21,7 +21,7 @@ func Restore(r io.Reader) (*Machine, error) { return (*Spill)(nil).Restore(r) }
 func (s *Spill) Restore(r io.Reader) (_ *Machine, err error) {
 	defer func() {
 		if lost := recovered(recover()); lost != nil {
-			err = packed.DamagedFile(lost.Err)
+			err = packed.WrapCorrupt(lost.Err)
 		}
 	}()
 	l := newLoader(s)

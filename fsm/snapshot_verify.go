@@ -23,7 +23,7 @@ func (l *loader) consistent(t *Task) bool {
 		t.FinishedAt >= 0 && t.EligibleAt >= 0 && t.ExpiresAt >= 0 &&
 		len(t.Ended) <= KeepEnded && len(t.Superseded()) <= KeepSuperseded &&
 		t.Failures <= t.MaxAttempts && t.SoloCrashes <= PoisonCrashes && (t.FinishedAt != 0) == t.State.Terminal()
-	if x := t.Extras; !x.Plain() {
+	if x := t.Extras; !x.IsPlain() {
 		ok = ok && l.consistentSteps(t) && (!x.Waiting || t.State == Scheduled && (len(x.After) > 0 || x.Called || x.Schedule != "")) &&
 			uint64(x.Depth) < t.ID && x.Deferral.GetUntil() >= 0 && x.TimeLimitAt >= 0 && x.BatchTotal <= MaxStagedTasks && x.BatchFirst <= l.m.lastTask+1
 	}
@@ -31,7 +31,7 @@ func (l *loader) consistent(t *Task) bool {
 		ok = ok && e.Fence != 0 && e.Fence <= l.m.lastFence
 	}
 	switch {
-	case t.HeldBySession():
+	case t.IsHeldBySession():
 		s := l.m.sessions.states[t.Session]
 		return ok && s != nil && s.rec.Worker == t.Worker && s.rec.Boot == t.Boot && t.Deadline > 0 &&
 			!t.Redeemable && (t.StopCause != CauseNone) == (t.State == Stopping)

@@ -116,7 +116,7 @@ func (s *story) show(words []string) {
 			s.printf("nobody's")
 		}
 	case "retention":
-		s.printf("%d of at most %d records", s.m.EndedTasks(), s.m.RetainCount())
+		s.printf("%d of at most %d records", s.m.FinishedTasks(), s.m.RetainCount())
 	case "lock":
 		s.printf("locked=%v changes=%d", s.m.Lock().Locked, s.m.Lock().Changes)
 	case "unserved":
@@ -178,7 +178,7 @@ func (s *story) taskText(t *Task) string {
 			fmt.Fprintf(&b, " after=%d", p.Task)
 		}
 		if x.Waiting {
-			fmt.Fprintf(&b, " waits=%d", s.m.Awaits(t.ID))
+			fmt.Fprintf(&b, " waits=%d", s.m.PendingParents(t.ID))
 		}
 		for _, n := range []struct {
 			name string
@@ -214,7 +214,7 @@ func (s *story) taskText(t *Task) string {
 	for _, d := range t.Steps().Done {
 		fmt.Fprintf(&b, " step=%d/%s:%q%s", d.Kind, d.Name, cmp.Or(string(d.Result), d.Error), numbered("#", d.Fence))
 	}
-	if w := t.Steps().ParkedFor(); w != nil {
+	if w := t.Steps().BlockingWait(); w != nil {
 		fmt.Fprintf(&b, " waits_for=%d/%s until=%s%s", w.Kind, w.Name, s.clock(w.Until), numbered(" of", w.Task))
 	}
 	if t.Reason != "" {

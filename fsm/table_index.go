@@ -39,7 +39,7 @@ func (m *Machine) changed(q *queueState, old, t *Task) {
 const bytesPerTransition = 4 << 10
 
 // A task with a summary must cost the same budget as its stand-in.
-const _ = uint(bytesPerTransition - record.SummarizedBytes)
+const _ = uint(bytesPerTransition - record.MaxSummarizedBytes)
 
 // spendOnSize charges for a task that may have been read from disk, and stays in memory until the entry is applied.
 func (m *Machine) spendOnSize(t *Task) {
@@ -89,7 +89,7 @@ func (m *Machine) drop(q *queueState, t *Task) {
 	m.tasks.Delete(t.ID)
 	m.sum -= t.Hash()
 	q.counts[t.State]--
-	if !t.Extras.Plain() {
+	if !t.Extras.IsPlain() {
 		m.broadcasts.removeTask(t)
 		m.uniqueKeys.removeTask(t)
 		m.dependencies.indexCancelled(cancelledWithParent(t), false, t)
@@ -101,7 +101,7 @@ func (m *Machine) drop(q *queueState, t *Task) {
 	}
 	m.searchIndex.Remove(&q.ids, t)
 	m.searchIndex.RemoveLabels(t.ID)
-	if !t.Extras.Plain() {
+	if !t.Extras.IsPlain() {
 		m.trimmedFromBatch(t)
 		m.indexPins(t, &record.Absent)
 		m.dependencies.indexNeededParents(t, &record.Absent)
@@ -126,10 +126,10 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 		}
 	}
 	q.liveBytes += m.liveBytes(t) - m.liveBytes(old)
-	if !t.Extras.Plain() {
+	if !t.Extras.IsPlain() {
 		m.uniqueKeys.indexTask(old, t)
 	}
-	if !t.Extras.Plain() && (t.Extras.Broadcast != nil || t.Extras.Target != nil) {
+	if !t.Extras.IsPlain() && (t.Extras.Broadcast != nil || t.Extras.Target != nil) {
 		m.queueStates[t.Queue].countBroadcasts(old, t)
 		m.broadcasts.indexTask(old, t)
 	}
@@ -151,7 +151,7 @@ func (m *Machine) reindex(q *queueState, old, t *Task) {
 		m.indexDead(old, t)
 	}
 	m.searchIndex.Update(&q.ids, old, t)
-	if !t.Extras.Plain() {
+	if !t.Extras.IsPlain() {
 		q.countCalled(t, 1)
 		q.countCalled(old, -1)
 		m.indexExtras(old, t)

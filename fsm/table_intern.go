@@ -46,7 +46,7 @@ func (q *queueState) internOptions(o Options) *Options {
 
 // internExtras completes x, and makes it share strings with tasks that are ready already.
 func (q *queueState) internExtras(x *TaskExtras) *TaskExtras {
-	if !x.Plain() {
+	if !x.IsPlain() {
 		x.UpdatePoolName()
 		if p := q.pools[x.PoolName()]; p != nil {
 			x.SharePool(p.name, p.require, p.needs)

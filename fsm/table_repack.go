@@ -38,7 +38,7 @@ func (m *Machine) Repack(blocks []StaleBlock) (err error) {
 	for _, b := range blocks {
 		err = cmp.Or(m.stores()[b.store].CompactIfStale(b.number), err)
 	}
-	for class := range packed.Classes {
+	for class := range packed.NumClasses {
 		for _, s := range m.stores() {
 			s.PackAll(class)
 		}

@@ -107,7 +107,7 @@ func (x *requestTable) repair(d DiskBlock, items []byte) {
 	lost := x.LiveIDs(d.DiskBlock)
 	matches := make([][]request, len(lost))
 	x.ScanExported(items, func(_ uint64, r *request) {
-		for number := range x.byID.Find(x.byID.HashOf(r.id)) {
+		for number := range x.byID.Find(x.byID.HashKey(r.id)) {
 			i := slices.Index(lost, number)
 			if r.number = number; i >= 0 && !slices.Contains(matches[i], *r) {
 				matches[i] = append(matches[i], *r)

@@ -10,8 +10,8 @@ import (
 // in which they were created. The numbers are this master's own: no result depends on them.
 type requestTable struct {
 	packed.Store[request]
-	last uint64       // the last number
-	byID index.Hashed // numbers
+	last uint64          // the last number
+	byID index.HashTable // numbers
 
 	groups map[string]*requestGroup // by request.queue; none is empty
 	due    ordered.Set[dueName]     // the groups that have free requests, by requestGroup.due
@@ -42,7 +42,7 @@ const requestPart = 4
 
 // get returns the request with this id, or nil.
 func (x *requestTable) get(id string) *request {
-	for number := range x.byID.Find(x.byID.HashOf(id)) {
+	for number := range x.byID.Find(x.byID.HashKey(id)) {
 		if r := x.Head(number); r != nil && r.id == id { // a cached index is loaded before the requests
 			return r
 		}
@@ -59,7 +59,7 @@ func (x *requestTable) add(r *request) {
 
 func (x *requestTable) index(r *request) {
 	x.last = r.number
-	x.byID.Add(x.byID.HashOf(r.id), r.number)
+	x.byID.Add(x.byID.HashKey(r.id), r.number)
 	g := x.groups[r.queue]
 	if g == nil {
 		g = new(requestGroup)
@@ -70,7 +70,7 @@ func (x *requestTable) index(r *request) {
 
 // remove removes a request that is not free.
 func (x *requestTable) remove(r *request) {
-	x.byID.Remove(x.byID.HashOf(r.id), r.number)
+	x.byID.Remove(x.byID.HashKey(r.id), r.number)
 	x.Delete(r.number)
 	g := x.groups[r.queue]
 	g.count--

@@ -96,5 +96,5 @@ func (s *Spill) checkRecord(raw []byte, buf *[]byte) (size int, err error) {
 	if err == nil {
 		err = packed.CheckBlock(piece, b.GetHeads(), b.GetSize(), buf)
 	}
-	return int(b.GetSize()), packed.DamagedFile(err)
+	return int(b.GetSize()), packed.WrapCorrupt(err)
 }

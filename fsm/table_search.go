@@ -30,7 +30,7 @@ func (m *Machine) searchFor(f *fsmpb.TaskFilter) search.Query {
 	return s
 }
 
-// labelTerms implements index.TermsOf.
+// labelTerms implements index.TermsFunc.
 func (m *Machine) labelTerms(id uint64) [][]byte {
 	if t := m.head(id); t != nil {
 		return search.Terms(t.Labels())
@@ -110,8 +110,8 @@ func (m *Machine) Count(f *fsmpb.TaskFilter) int {
 	return s.Count()
 }
 
-// Runs returns ids in the form of TaskFilter.runs.
-func Runs(ids []uint64) []uint64 {
+// EncodeIDRuns returns ids in the form of TaskFilter.runs.
+func EncodeIDRuns(ids []uint64) []uint64 {
 	var s index.IDSet
 	for _, id := range ids {
 		s.Add(id)

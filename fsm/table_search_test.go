@@ -55,7 +55,7 @@ func matchesFilter(m *Machine, f *fsmpb.TaskFilter, t *Task) bool {
 	if n := len(t.Ended); n > 0 {
 		keeper = t.Ended[n-1].Worker
 	}
-	if t.HeldBySession() || t.Redeemable {
+	if t.IsHeldBySession() || t.Redeemable {
 		keeper = t.Worker
 	}
 	b := m.Batch(f.Batch)
@@ -113,13 +113,13 @@ func TestIDRuns(t *testing.T) {
 		s.Add(uint64(c.n(1, 20_000)))
 	}
 	for _, set := range []*index.IDSet{new(index.IDSet), s, s.Clone()} {
-		back, ok := index.IDsOfRuns(set.Runs(), 20_000)
+		back, ok := index.IDSetFromRuns(set.Runs(), 20_000)
 		if !ok || !slices.Equal(slices.Collect(back.From(0)), slices.Collect(set.From(0))) {
 			t.Errorf("%d ids come back as %d, %v", set.Len(), back.Len(), ok)
 		}
 	}
 	for _, bad := range [][]uint64{{1}, {0, 1}, {1, 0}, {1, 1, 0, 1}, {1, 21}, {21, 1}, {1, 20, 1, 1}, {1 << 63, 1, 1 << 63, 1}, {1, 1 << 63}} {
-		if _, ok := index.IDsOfRuns(bad, 20); ok {
+		if _, ok := index.IDSetFromRuns(bad, 20); ok {
 			t.Errorf("%v is taken for runs of ids up to 20", bad)
 		}
 	}

@@ -34,7 +34,7 @@ func TestTaskTable(t *testing.T) {
 			case i%20 == 19:
 				table.Configure(configs[rnd.IntN(2)])
 				table.SetExclusive(rnd.IntN(2) == 0)
-				class := packed.Class(rnd.IntN(int(packed.Classes)))
+				class := packed.Class(rnd.IntN(int(packed.NumClasses)))
 				table.PackAll(class)
 				table.PackAndCompact()
 			case rnd.IntN(5) > 0:

@@ -24,11 +24,11 @@ func (taskFormat) Class(t *Task) packed.Class {
 
 // IsSimple reports whether a task can be only in the indexes that an index cache has.
 func (taskFormat) IsSimple(t *Task) bool {
-	return t.Extras.Plain() && t.ConcurrencyKey() == "" && t.Fence == 0 && t.State != Dead
+	return t.Extras.IsPlain() && t.ConcurrencyKey() == "" && t.Fence == 0 && t.State != Dead
 }
 
 func (taskFormat) Outline(t *Task) any {
-	if t.State != Scheduled || !t.Extras.Plain() || t.ConcurrencyKey() != "" || len(t.Payload) >= bytesPerTransition {
+	if t.State != Scheduled || !t.Extras.IsPlain() || t.ConcurrencyKey() != "" || len(t.Payload) >= bytesPerTransition {
 		return nil
 	}
 	if like := delayedTask(t.ID, t.EligibleAt, t.Options); like.HashChanging() != t.HashChanging() {

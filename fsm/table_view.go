@@ -38,8 +38,8 @@ func (m *Machine) head(id uint64) *Task {
 	return m.preview(id)
 }
 
-// Ready reports whether a task is ready to start. Unlike Task it reads nothing from disk.
-func (m *Machine) Ready(id uint64) bool { return m.searchIndex.InState(Ready).Has(id) }
+// IsReady reports whether a task is ready to start. Unlike Task it reads nothing from disk.
+func (m *Machine) IsReady(id uint64) bool { return m.searchIndex.InState(Ready).Has(id) }
 
 // TasksBefore yields tasks with id < before (0: from the newest), newest first.
 func (m *Machine) TasksBefore(before uint64) iter.Seq[*Task] {
@@ -108,9 +108,9 @@ func (m *Machine) WorkersAfter(after string) iter.Seq[*Worker] {
 	}
 }
 
-// Clearing yields the ids of the sessions that are kept from tasks: until they are empty, so that one
+// ClearingSessions yields the ids of the sessions that are kept from tasks: until they are empty, so that one
 // can run alone, or until a large one fits.
-func (m *Machine) Clearing() iter.Seq[uint64] {
+func (m *Machine) ClearingSessions() iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
 		more := true
 		each := func(id uint64, _ *sessionState) bool {
@@ -130,8 +130,8 @@ func (m *Machine) HasUnlisted(session uint64, listed []uint64) bool {
 	return s != nil && s.held.Len() > 0 && len(m.unlistedAttempts(s, listed, 1)) > 0
 }
 
-// Held yields the tasks that a session holds (Running and Stopping), by fence.
-func (m *Machine) Held(session uint64) iter.Seq[*Task] {
+// HeldTasks yields the tasks that a session holds (Running and Stopping), by fence.
+func (m *Machine) HeldTasks(session uint64) iter.Seq[*Task] {
 	return func(yield func(*Task) bool) {
 		s := m.sessions.states[session]
 		if s == nil {
@@ -177,8 +177,8 @@ func (m *Machine) BatchesBefore(before uint64) iter.Seq[*Batch] {
 	}
 }
 
-// Awaits returns how many parents a task still waits for.
-func (m *Machine) Awaits(id uint64) int { return m.dependencies.pendingParents[id] }
+// PendingParents returns how many parents a task still waits for.
+func (m *Machine) PendingParents(id uint64) int { return m.dependencies.pendingParents[id] }
 
 // AwaitedBy yields the tasks that wait for the end of one, oldest first.
 func (m *Machine) AwaitedBy(id uint64) iter.Seq[*Task] {

@@ -21,10 +21,10 @@ func TestViews(t *testing.T) {
 	for s := range w.m.Sessions() {
 		fmt.Fprint(&b, s.Worker, " ", s.Held, " ")
 	}
-	for task := range w.m.Held(2) {
+	for task := range w.m.HeldTasks(2) {
 		fmt.Fprint(&b, "#", task.Fence, " ")
 	}
-	for range w.m.Held(99) {
+	for range w.m.HeldTasks(99) {
 		b.WriteString("of no session")
 	}
 	for q := range w.m.QueuesAfter("default") {

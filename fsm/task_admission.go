@@ -97,7 +97,7 @@ func (e *admission) admitsAgain(spec, earlier *fsmpb.TaskSpec, holder uint64) (O
 
 // sizeOf is what a task counts towards its queue's max_bytes.
 func (m *Machine) sizeOf(spec *fsmpb.TaskSpec) int64 {
-	return int64(len(spec.GetPayload())) + m.followUpBytes(spec) + record.InputBlobBytes(record.BlobsOfSpec(spec))
+	return int64(len(spec.GetPayload())) + m.followUpBytes(spec) + record.InputBlobBytes(record.BlobsFromSpec(spec))
 }
 
 // note keeps what the task of a unique key becomes.

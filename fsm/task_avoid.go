@@ -33,7 +33,7 @@ func avoidanceOf(t *Task) avoidance {
 func poolKey(t *Task) string {
 	x := t.Extras
 	switch {
-	case x.Plain():
+	case x.IsPlain():
 		return ""
 	case len(x.Avoids) == 0:
 		return x.PoolName()

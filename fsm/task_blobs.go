@@ -37,7 +37,7 @@ func (m *Machine) missingBlobsOutcome(o Outcome, specs []*fsmpb.TaskSpec, staged
 	counted, total := make(map[string]bool), int64(0)
 	count := func(specs []*fsmpb.TaskSpec) {
 		for _, spec := range specs {
-			for _, ref := range record.BlobRefs(record.BlobsOfSpec(spec)) {
+			for _, ref := range record.BlobRefs(record.BlobsFromSpec(spec)) {
 				if !counted[ref] {
 					counted[ref] = true
 					total += chargedBlobBytes(uint32(record.BlobSize(ref)))

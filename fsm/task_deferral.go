@@ -41,16 +41,16 @@ func endDeferralDelay(t *Task, now int64) {
 
 // callsBegan returns when t's handler began the new calls of a message. If they are exactly those that were deferred,
 // that was earlier: they must not pass for its reaction to a child's failure, which a retry would then keep (S25).
-func (m *Machine) callsBegan(t *Task, fresh []*fsmpb.Park, leaders *fsmpb.Deferral) record.Beginning {
-	if d := t.Deferral(); d != nil && d.What.GetCalls() == fsmpb.SumOfCalls(fresh)+leaders.GetCalls() {
-		return record.Beginning{Fence: d.FirstFence, At: d.Since}
+func (m *Machine) callsBegan(t *Task, fresh []*fsmpb.Park, leaders *fsmpb.Deferral) record.StartPoint {
+	if d := t.Deferral(); d != nil && d.What.GetCalls() == fsmpb.HashCalls(fresh)+leaders.GetCalls() {
+		return record.StartPoint{Fence: d.FirstFence, At: d.Since}
 	}
-	return record.Beginning{Fence: t.Fence, At: m.now}
+	return record.StartPoint{Fence: t.Fence, At: m.now}
 }
 
 // admitCalls returns the new waits of t, a copy, without the calls that are deferred, and whether its attempt
 // has any. leaders is what the leader has left out already, or nil.
-func (m *Machine) admitCalls(t *Task, fresh []*fsmpb.Park, leaders *fsmpb.Deferral, began record.Beginning) (admitted []*fsmpb.Park, deferred bool) {
+func (m *Machine) admitCalls(t *Task, fresh []*fsmpb.Park, leaders *fsmpb.Deferral, began record.StartPoint) (admitted []*fsmpb.Park, deferred bool) {
 	if !m.atLevel(feature.Admission) {
 		return fresh, false
 	}
@@ -60,10 +60,10 @@ func (m *Machine) admitCalls(t *Task, fresh []*fsmpb.Park, leaders *fsmpb.Deferr
 		return admitted, deferredNow(t) != nil
 	}
 	if len(left) > 0 {
-		why.Calls = fsmpb.SumOfCalls(fresh) - fsmpb.SumOfCalls(admitted) + leaders.GetCalls()
+		why.Calls = fsmpb.HashCalls(fresh) - fsmpb.HashCalls(admitted) + leaders.GetCalls()
 	}
 	d := &fsmpb.DeferralRecord{What: why, Fence: t.Fence, Tries: t.Deferral().GetTries() + 1, FirstFence: began.Fence, Since: began.At}
-	if len(t.Steps().Calls)+len(fsmpb.CallsOf(admitted)) > 0 {
+	if len(t.Steps().Calls)+len(fsmpb.ChildSpecs(admitted)) > 0 {
 		d.Until, d.Tries = base.AddTime(m.now, deferralDelay), 1
 	}
 	if why.Wait > 0 {
@@ -73,9 +73,9 @@ func (m *Machine) admitCalls(t *Task, fresh []*fsmpb.Park, leaders *fsmpb.Deferr
 	return admitted, true
 }
 
-// WaitsWithRoom returns the waits of an attempt without the calls that have no room now, and why the first has
+// AdmissibleWaits returns the waits of an attempt without the calls that have no room now, and why the first has
 // none. The leader asks so that it can keep such calls out of the log. It changes nothing.
-func (m *Machine) WaitsWithRoom(task, fence uint64, start []*fsmpb.Park, shortage HoldReason) ([]*fsmpb.Park, *fsmpb.Deferral) {
+func (m *Machine) AdmissibleWaits(task, fence uint64, start []*fsmpb.Park, shortage HoldReason) ([]*fsmpb.Park, *fsmpb.Deferral) {
 	t := m.tasks.Head(task)
 	if t == nil || t.Fence != fence {
 		return start, nil

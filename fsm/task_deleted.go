@@ -19,7 +19,7 @@ func (m *Machine) MayHaveDeletedSuccessor(t *Task) bool {
 
 // recordDeleted follows the deletion of a record.
 func (m *Machine) recordDeleted(t *Task) {
-	if !m.atLevel(feature.DeletionTraces) || t.Extras.Plain() {
+	if !m.atLevel(feature.DeletionTraces) || t.Extras.IsPlain() {
 		return
 	}
 	m.uniqueKeys.noteDeleted(t.KeySlot(), t.ID)

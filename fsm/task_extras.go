@@ -41,7 +41,7 @@ func (o *origin) parent(item uint32) uint64 {
 // newExtras returns the extras of a new task: nil for most. It changes nothing.
 func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *origin) *TaskExtras {
 	parents := len(spec.GetAfter()) + len(spec.GetAfterItems())
-	blobs := record.BlobsOfSpec(spec)
+	blobs := record.BlobsFromSpec(spec)
 	plain := blobs == nil && from.batch|from.follows == 0 && from.followsBatch == nil && from.schedule == "" &&
 		spec.GetDeadline() <= 0 && spec.GetUniqueKey() == "" && spec.GetBroadcast() == nil &&
 		parents+len(spec.GetOnSuccess())+len(spec.GetOnDead())+len(spec.GetRequire())+len(spec.GetNeeds()) == 0
@@ -50,7 +50,7 @@ func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *origin) *
 			return x
 		}
 	}
-	x := record.PlainExtrasOfSpec(spec)
+	x := record.PlainExtrasFromSpec(spec)
 	if plain {
 		return q.internExtras(x)
 	}

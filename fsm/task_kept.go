@@ -32,7 +32,7 @@ func backOffKeeping(k *record.HandlerState, attempt uint32) {
 // to be resumed.
 func (m *Machine) suspendHandler(old *Task, s *Steps, c *fsmpb.Suspend) (asked bool) {
 	k := &s.Handler
-	if old.KeepLapsed() {
+	if old.WasKeptNeedlessly() {
 		backOffKeeping(k, old.Attempts)
 	} else if old.KeptAttempt() != nil {
 		k.Lapses = 0

@@ -32,9 +32,9 @@ func (m *Machine) reportHandler(old *Task, o Outcome, c *fsmpb.StepDone) Outcome
 	switch {
 	case old == nil:
 		return o
-	case old.State == Running && old.Resumes() == fence:
+	case old.State == Running && old.ResumedFence() == fence:
 		return Duplicate
-	case o != Accepted && (old.HeldBySession() || old.HandlerAttempt() == nil || old.HandlerAttempt().Fence != fence):
+	case o != Accepted && (old.IsHeldBySession() || old.HandlerAttempt() == nil || old.HandlerAttempt().Fence != fence):
 		return staleOutcome(old)
 	}
 	q, t := m.queueStates[old.Queue], *old
@@ -83,8 +83,8 @@ func (m *Machine) endReplayTimer(t *Task) bool {
 	return true
 }
 
-// UnfinishedIn returns the queue of a task, or "" if the task has finished or is unknown.
-func (m *Machine) UnfinishedIn(id uint64) string {
+// QueueOfUnfinishedTask returns the queue of a task, or "" if the task has finished or is unknown.
+func (m *Machine) QueueOfUnfinishedTask(id uint64) string {
 	if m.searchIndex.HasFinished(id) {
 		return ""
 	}

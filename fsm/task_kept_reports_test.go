@@ -47,7 +47,7 @@ func TestHandlerReports(t *testing.T) {
 			switch task := w.task(id); {
 			case task.Steps().Parked:
 				got = "stays parked"
-			case task.Resumes() != 0:
+			case task.ResumedFence() != 0:
 				got = "resumes"
 			case task.IsSecondRun():
 				got = "has a second run"

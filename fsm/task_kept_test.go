@@ -14,7 +14,7 @@ func longWorkflow(t *testing.T) (flows, uint64) {
 	w := newFlows(t)
 	w.do(openCmd(&fsmpb.OpenSession{Worker: "w02", Boot: "a", Steps: true, Slots: 1}))
 	id := w.submit(&fsmpb.TaskSpec{})
-	for i := range record.CheapReplay {
+	for i := range record.CheapReplaySteps {
 		w.step(id, fmt.Sprint(i))
 	}
 	w.suspend(id)
@@ -43,17 +43,17 @@ func TestAKeptHandlerGetsItsTaskFirst(t *testing.T) {
 	}
 	w.attempt(id)
 	var news strings.Builder
-	for s := range w.task(id).Steps().AsSeen(w.task(id).Resumes()) {
+	for s := range w.task(id).Steps().InReplayOrder(w.task(id).ResumedFence()) {
 		news.WriteString(s.Name)
 	}
-	if w.task(id).Resumes() != fence || news.String() != "a" {
-		t.Errorf("resumes %d with %q, want %d with only the signal", w.task(id).Resumes(), news.String(), fence)
+	if w.task(id).ResumedFence() != fence || news.String() != "a" {
+		t.Errorf("resumes %d with %q, want %d with only the signal", w.task(id).ResumedFence(), news.String(), fence)
 	}
 
 	w.keep(id, "b")
 	w.send(id, "b")
 	w.advance(2 * reserveBase)
-	if got := w.do(assignCmd(2, 1)).Tasks; len(got) != 1 || got[0].Resumes() != 0 {
+	if got := w.do(assignCmd(2, 1)).Tasks; len(got) != 1 || got[0].ResumedFence() != 0 {
 		t.Errorf("after the reservation, the other worker got %v, want a replay", got)
 	}
 }
@@ -70,8 +70,8 @@ func TestAKeptHandlerCanAskToBeResumed(t *testing.T) {
 			w.do(ask)
 		}
 		w.attempt(id)
-		if _, allowed := w.task(id).KeepAdvice(); w.task(id).Resumes() != fence || !allowed {
-			t.Errorf("overtakes %t: resumes %d, want %d; may keep again: %t", overtakes, w.task(id).Resumes(), fence, allowed)
+		if _, allowed := w.task(id).KeepAdvice(); w.task(id).ResumedFence() != fence || !allowed {
+			t.Errorf("overtakes %t: resumes %d, want %d; may keep again: %t", overtakes, w.task(id).ResumedFence(), fence, allowed)
 		}
 	}
 }

@@ -16,8 +16,8 @@ import (
 // MaxReloaded is how many records one retry can bring.
 const MaxReloaded = 1000
 
-// ArchivedTaskOf returns a record of the archive in the form that a retry carries.
-func ArchivedTaskOf(t *Task, number uint64) (*fsmpb.ArchivedTask, error) {
+// ArchivedTaskToProto returns a record of the archive in the form that a retry carries.
+func ArchivedTaskToProto(t *Task, number uint64) (*fsmpb.ArchivedTask, error) {
 	var e record.SnapshotEncoder
 	e.Task(t)
 	a := &fsmpb.ArchivedTask{Number: number, Task: new(fsmpb.TaskRecord)}

@@ -35,7 +35,7 @@ func isVersion(t *Task) bool { return t.Broadcast() == nil && t.Extras.Batch == 
 func neverStarted(t *Task) bool { return t.IsPending() && t.Attempts == 0 && len(t.Ended) == 0 }
 
 // mustFinish reports whether a newer version lets t go on: cancelling it would leave its work half done.
-func mustFinish(t *Task) bool { return t.HeldBySession() || t.IsWorkflow() && t.Unfinished() }
+func mustFinish(t *Task) bool { return t.IsHeldBySession() || t.IsWorkflow() && t.Unfinished() }
 
 // isOlderVersion reports whether t has released its unique key, and could still run or be retried.
 func isOlderVersion(t *Task) bool {

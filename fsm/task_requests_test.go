@@ -83,8 +83,8 @@ func TestShorterWindowExpiresInSteps(t *testing.T) {
 		other.m = m
 		for _, left := range []int{180, 60, 0} {
 			other.apply(limitedTickCmd(100))
-			if m.RequestIDs() != left || !m.Ready(delayed) {
-				t.Fatalf("%d request ids are left, want %d; the delayed task is ready: %v", m.RequestIDs(), left, m.Ready(delayed))
+			if m.RequestIDs() != left || !m.IsReady(delayed) {
+				t.Fatalf("%d request ids are left, want %d; the delayed task is ready: %v", m.RequestIDs(), left, m.IsReady(delayed))
 			}
 			check(t, m)
 		}

@@ -142,13 +142,13 @@ func beganBefore(s *Steps, step *Step, n uint32) (began *Wait) {
 
 // effects are the latest of what a handler began that acts on the world: steps, calls and answers.
 type effects struct {
-	byFence, byTime, byPosition record.Beginning
+	byFence, byTime, byPosition record.StartPoint
 }
 
 func effectsOf(s *Steps) effects {
-	none := record.Beginning{Position: -1}
+	none := record.StartPoint{Position: -1}
 	e := effects{none, none, none}
-	note := func(a record.Beginning) {
+	note := func(a record.StartPoint) {
 		if a.Fence > e.byFence.Fence {
 			e.byFence = a
 		}
@@ -163,14 +163,14 @@ func effectsOf(s *Steps) effects {
 	for i := range s.Done {
 		switch d := &s.Done[i]; {
 		case d.Kind == StepCall, d.Kind == StepAnswer:
-			note(s.BeginningOf(i))
+			note(s.StartPointAt(i))
 		case (d.Kind == StepRun || d.Kind == StepFailure) && !tried[d.Name]:
 			tried[d.Name] = true
-			note(s.BeginningOf(i))
+			note(s.StartPointAt(i))
 		}
 	}
 	for _, w := range s.Calls {
-		note(w.Beginning())
+		note(w.StartPoint())
 	}
 	return e
 }

@@ -159,7 +159,7 @@ func (m *Machine) checkSubmit(specs []*fsmpb.TaskSpec, order []int, r *Result, i
 				r.Outcomes[i], whole = QueuesFull, QueuesFull
 			}
 		}
-		if b := record.BlobsOfSpec(spec); b != nil && !m.staysKnown(spec.GetRequestId()) && !m.callerMayName(b) {
+		if b := record.BlobsFromSpec(spec); b != nil && !m.staysKnown(spec.GetRequestId()) && !m.callerMayName(b) {
 			noBlob = true
 		}
 		if len(spec.GetAfter()) > 0 {
@@ -265,7 +265,7 @@ func (m *Machine) build(id uint64, spec *fsmpb.TaskSpec, q *queueState, from *or
 	if spec.GetExpiresIn() > 0 {
 		t.ExpiresAt = base.AddTime(at, spec.GetExpiresIn())
 	}
-	if !t.Extras.Plain() && len(t.Extras.After) > 0 {
+	if !t.Extras.IsPlain() && len(t.Extras.After) > 0 {
 		t.Extras.Waiting = m.countPendingEdges(t) > 0
 	}
 	return t
@@ -297,7 +297,7 @@ func (m *Machine) optionsOf(spec *fsmpb.TaskSpec, q *queueRecord, maker uint64) 
 		QueueRetain: spec.Retain == nil && m.atLevel(feature.DeadRetention),
 		Program:     spec.GetProgram(),
 		Maker:       maker,
-		HasBlobs:    record.InputBlobBytes(record.BlobsOfSpec(spec)) > 0,
+		HasBlobs:    record.InputBlobBytes(record.BlobsFromSpec(spec)) > 0,
 
 		CompleteOutput: spec.GetCompleteOutput(),
 	}

@@ -58,7 +58,7 @@ func recordOfSweep(r *sweepRecord) *fsmpb.SweepRecord {
 // load loads the next sweep of a snapshot.
 func (x *sweepTable) load(r *fsmpb.SweepRecord, lastTask uint64) error {
 	last, _, _ := x.records.Max()
-	left, ok := index.IDsOfRuns(r.Left, lastTask)
+	left, ok := index.IDSetFromRuns(r.Left, lastTask)
 	rec := &sweepRecord{
 		epoch: x.epoch, id: r.Id, what: r.What, reason: r.Reason, startedAt: r.StartedAt, finishedAt: r.FinishedAt,
 		matched: r.Matched, cancelled: r.Cancelled, ended: r.Ended, left: left,

@@ -78,7 +78,7 @@ func TestSweepsFull(t *testing.T) {
 			t.Errorf("sweep %d: %s, want %s", i, r.Outcome, want)
 		}
 	}
-	for w.m.HasUnfinished() {
+	for w.m.HasPendingWork() {
 		w.do(tickCmd())
 	}
 	for range KeepSweeps {

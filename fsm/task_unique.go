@@ -21,7 +21,7 @@ func heldUniqueKey(t *Task) string {
 
 // TaskOfUniqueKey returns the task that holds a unique key, 0 if the key is free.
 func (m *Machine) TaskOfUniqueKey(key string) uint64 {
-	for id := range m.uniqueKeys.holders.Find(m.uniqueKeys.holders.HashOf(key)) {
+	for id := range m.uniqueKeys.holders.Find(m.uniqueKeys.holders.HashKey(key)) {
 		if t := m.head(id); t != nil && t.Extras.UniqueKey == key { // nil: its batch is being committed
 			return id
 		}

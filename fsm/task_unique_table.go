@@ -15,7 +15,7 @@ type uniqueKeyTable struct {
 	lastDeleted ordered.Map[uint64, uint64] // Task.KeySlot → the newest deleted task; see task_deleted.go
 
 	// Indexes.
-	holders       index.Hashed            // the hash of a key → the task that holds it
+	holders       index.HashTable         // the hash of a key → the task that holds it
 	olderVersions map[string]*index.IDSet // key → the tasks that have released it and could run again
 	finished      index.Sorted            // the finished tasks that have a key; see finishedKey
 }
@@ -49,9 +49,9 @@ func (x *uniqueKeyTable) indexTask(old, t *Task) {
 	switch {
 	case was == is:
 	case is != "":
-		x.holders.Add(x.holders.HashOf(is), t.ID)
+		x.holders.Add(x.holders.HashKey(is), t.ID)
 	default:
-		x.holders.Remove(x.holders.HashOf(was), t.ID)
+		x.holders.Remove(x.holders.HashKey(was), t.ID)
 	}
 }
 

@@ -73,7 +73,7 @@ func isRepeatedValue(s *Steps, value *Step) bool {
 
 // answerRequest records the first answer to a signal of the present round. Nobody waits for any other.
 func (m *Machine) answerRequest(old *Task, c *fsmpb.StepDone) Outcome {
-	request := old.Steps().Request(c.GetName(), c.GetAnswers())
+	request := old.Steps().FindRequest(c.GetName(), c.GetAnswers())
 	if request == nil || request.Kind == StepAnswer || request.Answered {
 		return Duplicate
 	}

@@ -16,7 +16,7 @@ func (q ValueQuery) Find(t *Task) (found *Step, final bool) {
 		}
 		return nil, t.State.Terminal()
 	}
-	request := s.Request(q.Name, q.RequestID)
+	request := s.FindRequest(q.Name, q.RequestID)
 	switch {
 	case request == nil: // a restart may have dropped it
 		return nil, t.State.Terminal() || hasSignal(s, q.Name, q.RequestID)

@@ -161,7 +161,7 @@ func waitKey(p *fsmpb.Park) StepKey {
 
 // startWaits opens waits of t, a copy with steps of its own, for the attempt with this fence. The
 // called tasks get their ids; submitCalls creates them once t is stored.
-func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsBegan record.Beginning) []*Wait {
+func (m *Machine) startWaits(t *Task, fence uint64, fresh []*fsmpb.Park, callsBegan record.StartPoint) []*Wait {
 	waits := make([]*Wait, len(fresh))
 	for i, p := range fresh {
 		w := &Wait{StepKey: waitKey(p), Since: m.now, InputDigest: p.GetInputDigest()}

@@ -52,7 +52,7 @@ type keptSize struct {
 // keptSizeOf returns the size of a finished task.
 func (m *Machine) keptSizeOf(t *Task) keptSize {
 	size := keptSize{records: t.RecordBytes()}
-	if !t.Extras.Plain() && m.sinceLevel6(t.FinishedAt) {
+	if !t.Extras.IsPlain() && m.sinceLevel6(t.FinishedAt) {
 		size.blobs = t.Weight().Large
 	}
 	return size

@@ -68,7 +68,7 @@ func (w flows) is(id uint64, want State) {
 func (w flows) has(id uint64, want string) {
 	w.t.Helper()
 	var names []string
-	for s := range w.task(id).Steps().AsSeen(0) {
+	for s := range w.task(id).Steps().InReplayOrder(0) {
 		names = append(names, s.Name+strings.Repeat("!", min(len(s.Error), 1)))
 	}
 	for wait := range w.task(id).Steps().Open() {

@@ -45,7 +45,7 @@ func (m *Machine) reviseIssuer(draft *Tokens, issuer *fsmpb.Issuer) (changed []*
 	issuer.Revision = m.lastToken
 	redefined := tokens.RedefinedClaims(draft.Issuer(issuer.Name), issuer)
 	draft.PutIssuer(issuer)
-	for _, t := range draft.OfIssuer(issuer.Name) {
+	for _, t := range draft.TokensOfIssuer(issuer.Name) {
 		if t.Person == nil {
 			continue
 		}
@@ -64,7 +64,7 @@ func (m *Machine) removeIssuer(name string) Result {
 	draft := m.allTokens.Clone()
 	draft.RemoveIssuer(name)
 	m.emit(Event{Kind: IssuerRemoved, Name: name})
-	m.dropTokens(draft, TokenRemoved, false, draft.OfIssuer(name)...)
+	m.dropTokens(draft, TokenRemoved, false, draft.TokensOfIssuer(name)...)
 	return Result{Outcome: Accepted}
 }
 
@@ -72,7 +72,7 @@ func (m *Machine) removeIssuer(name string) Result {
 // are dropped if its name meant another provider there.
 func (m *Machine) rebaseIssuer(draft *Tokens, issuer *fsmpb.Issuer) {
 	if draft.Issuer(issuer.Name).GetUrl() != issuer.Url {
-		for _, t := range draft.OfIssuer(issuer.Name) {
+		for _, t := range draft.TokensOfIssuer(issuer.Name) {
 			draft.Remove(t.Name)
 		}
 	}

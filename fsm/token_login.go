@@ -17,7 +17,7 @@ func (m *Machine) login(c *fsmpb.Login) Result {
 		return Result{Outcome: NoIssuer}
 	case old != nil && old.Person != nil && old.HasSecret(secret):
 		return Result{Outcome: Duplicate}
-	case old != nil && old.Person == nil, m.allTokens.SecretTaken([]TokenSecret{secret}, nil):
+	case old != nil && old.Person == nil, m.allTokens.IsSecretTaken([]TokenSecret{secret}, nil):
 		return Result{Outcome: TokenExists}
 	case old == nil:
 		old = &Token{Binding: binding, Person: new(Person), MadeAt: m.now, MadeBy: m.principal}

@@ -19,7 +19,7 @@ func (m *Machine) setToken(c *fsmpb.SetToken) Result {
 		return Result{Outcome: Duplicate}
 	case old == nil && c.GetRevision() != 0:
 		return Result{Outcome: NoToken}
-	case old != nil && old.Revision != c.GetRevision(), m.allTokens.SecretTaken(next.Secrets, old),
+	case old != nil && old.Revision != c.GetRevision(), m.allTokens.IsSecretTaken(next.Secrets, old),
 		old != nil && old.Binding != next.Binding, old == nil && m.allTokens.BoundTo(next.Binding) != nil:
 		return Result{Outcome: TokenExists}
 	case next.Binding != Binding{} && m.allTokens.Issuer(next.Issuer) == nil:

@@ -92,9 +92,9 @@ func (w *workerRecord) retire(boot string) {
 	}
 }
 
-// Replaced reports whether another process has taken the worker over from this one, or an operator
+// IsBootRetired reports whether another process has taken the worker over from this one, or an operator
 // has removed it: it is refused for ever.
-func (m *Machine) Replaced(name, boot string) bool {
+func (m *Machine) IsBootRetired(name, boot string) bool {
 	w := m.sessions.workerStates[name]
 	return w != nil && slices.Contains(w.rec.retired, boot)
 }

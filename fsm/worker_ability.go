@@ -10,10 +10,10 @@ import (
 // KindCommand is the kind of tasks whose payload names a program.
 const KindCommand = "command"
 
-// Ability is what a session can run: the kinds and programs that its process names, less the
+// Capabilities is what a session can run: the kinds and programs that its process names, less the
 // classes of the tasks that it has handed back as not runnable. It never changes. A nil one runs
 // everything.
-type Ability struct {
+type Capabilities struct {
 	kinds, programs []string // sorted; none: all
 	steps           bool     // it goes on with tasks that have recorded steps
 	blobs           bool
@@ -23,11 +23,11 @@ type Ability struct {
 }
 
 // abilityOf returns the ability that a session's record describes, nil if it runs everything.
-func abilityOf(rec *sessionRecord) *Ability {
+func abilityOf(rec *sessionRecord) *Capabilities {
 	if len(rec.Kinds)+len(rec.Programs)+len(rec.Refused) == 0 && rec.Steps && rec.Blobs {
 		return nil
 	}
-	a := &Ability{kinds: rec.Kinds, programs: rec.Programs, steps: rec.Steps, blobs: rec.Blobs}
+	a := &Capabilities{kinds: rec.Kinds, programs: rec.Programs, steps: rec.Steps, blobs: rec.Blobs}
 	refused := make([]string, 0, len(rec.Refused))
 	for _, class := range rec.Refused {
 		if a.refused == nil {
@@ -72,7 +72,7 @@ func classesOf(kinds, programs []string) (all []Class) {
 }
 
 // Key is equal for equal abilities, and only for those; "" for a nil one.
-func (a *Ability) Key() string {
+func (a *Capabilities) Key() string {
 	if a == nil {
 		return ""
 	}
@@ -81,7 +81,7 @@ func (a *Ability) Key() string {
 
 // Runs reports whether tasks of this class can be run. A task whose program is not known goes to
 // every session that runs commands.
-func (a *Ability) Runs(c Class) bool {
+func (a *Capabilities) Runs(c Class) bool {
 	return a == nil || (a.steps || !c.Steps) && (a.blobs || !c.Blobs || base.Mutated("S49c")) && contains(a.kinds, c.Kind) &&
 		(c.Program == "" || contains(a.programs, c.Program)) && !a.refused[Class{Kind: c.Kind, Program: c.Program}]
 }
@@ -95,9 +95,9 @@ func contains(sorted []string, name string) bool {
 	return ok
 }
 
-// Names reports whether the session's process has said that it runs these kinds and programs, and
+// HasCapabilities reports whether the session's process has said that it runs these kinds and programs, and
 // whether it knows steps.
-func (s *Session) Names(kinds, programs []string, steps bool) bool {
+func (s *Session) HasCapabilities(kinds, programs []string, steps bool) bool {
 	return s.Steps == steps && slices.Equal(s.Kinds, sortedNames(kinds)) && slices.Equal(s.Programs, sortedNames(programs))
 }
 
@@ -109,8 +109,8 @@ func sortedNames(names []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// Ability returns what a session can run, nil if that is everything.
-func (m *Machine) Ability(session uint64) *Ability {
+// Capabilities returns what a session can run, nil if that is everything.
+func (m *Machine) Capabilities(session uint64) *Capabilities {
 	if s := m.sessions.states[session]; s != nil {
 		return s.ability
 	}

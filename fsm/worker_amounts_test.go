@@ -14,7 +14,7 @@ func checkAmounts(tb reporter, m *Machine) {
 	tb.Helper()
 	for s := range m.Sessions() {
 		taken := make(map[string]uint64)
-		for t := range m.Held(s.ID) {
+		for t := range m.HeldTasks(s.ID) {
 			for _, need := range t.Needs() {
 				taken[need.Name] += need.N
 			}

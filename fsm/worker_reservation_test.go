@@ -48,7 +48,7 @@ func (f *farm) submit(n int, queue, key string, cards uint64, seconds byte) (fir
 func (f *farm) runUntilStarted(id uint64, limit int64) bool {
 	for end := f.now + limit; f.now < end; f.advance(Second) {
 		for _, s := range f.sessions {
-			for _, t := range slices.Collect(f.m.Held(s)) {
+			for _, t := range slices.Collect(f.m.HeldTasks(s)) {
 				if d := int64(t.Payload[0]) * Second; d > 0 && t.StartedAt+d <= f.now {
 					f.do(completeCmd(t.Worker+"/a", &fsmpb.Completion{Task: t.ID, Fence: t.Fence}))
 				}

@@ -76,7 +76,7 @@ type sessionRecord struct {
 // sessionState is a session in memory: its record and the attempts that it holds.
 type sessionState struct {
 	rec     *sessionRecord
-	held    index.Fences
+	held    index.FenceList
 	solo    int           // held attempts that must run alone: 0 or 1
 	targets int           // held targets of broadcasts: 0 or 1
 	queues  []*queueState // of rec.Queues; nil until the queue exists
@@ -86,8 +86,8 @@ type sessionState struct {
 	weighted  bool     // the queues' weights are not all equal
 	labelKeys []string // the labels, as Label.Append writes them; sorted
 
-	ability *Ability // nil: it runs everything
-	taken   []uint64 // what the held attempts take, for each of rec.Has
+	ability *Capabilities // nil: it runs everything
+	taken   []uint64      // what the held attempts take, for each of rec.Has
 }
 
 // freeSlots returns how many more tasks the session may get. One more slot is reserved for targets
@@ -122,7 +122,7 @@ func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
 	if m.isForeign(c.GetWorker()) {
 		return Result{Outcome: OtherToken}
 	}
-	if m.Replaced(c.GetWorker(), c.GetBoot()) {
+	if m.IsBootRetired(c.GetWorker(), c.GetBoot()) {
 		return Result{Outcome: BootReplaced}
 	}
 	if w != nil && w.session != nil {

@@ -20,7 +20,7 @@ type sessionTable struct {
 	// Indexes.
 	states       map[uint64]*sessionState           // by ID
 	workerStates map[string]*workerState            // by name
-	lostFences   map[string]*index.Fences           // worker → the lost attempts that it may still redeem
+	lostFences   map[string]*index.FenceList        // worker → the lost attempts that it may still redeem
 	clearing     ordered.Map[uint64, *sessionState] // the sessions that are emptied for a task that must run alone
 	makingRoom   ordered.Map[uint64, *sessionState] // the sessions that keep resources free for a large task
 	ending       ordered.Map[uint64, *sessionState] // the closed sessions that still hold tasks
@@ -35,7 +35,7 @@ func newSessionTable() sessionTable {
 		epoch:        1,
 		states:       make(map[uint64]*sessionState),
 		workerStates: make(map[string]*workerState),
-		lostFences:   make(map[string]*index.Fences),
+		lostFences:   make(map[string]*index.FenceList),
 		clearing:     ordered.NewMap[uint64, *sessionState](),
 		makingRoom:   ordered.NewMap[uint64, *sessionState](),
 		ending:       ordered.NewMap[uint64, *sessionState](),
@@ -70,7 +70,7 @@ func (x *sessionTable) all() []*sessionState {
 
 // indexHeld updates the sessions' lists of the attempts that they hold.
 func (x *sessionTable) indexHeld(old, t *Task) {
-	was, is := old.HeldBySession(), t.HeldBySession()
+	was, is := old.IsHeldBySession(), t.IsHeldBySession()
 	if was == is && old.Session == t.Session && old.Fence == t.Fence {
 		return
 	}
@@ -103,7 +103,7 @@ func (x *sessionTable) indexLost(old, t *Task) {
 	if t.Redeemable {
 		f := x.lostFences[t.Worker]
 		if f == nil {
-			f = new(index.Fences)
+			f = new(index.FenceList)
 			x.lostFences[t.Worker] = f
 		}
 		f.Add(t.Fence, t.ID)

@@ -45,7 +45,7 @@ func (c *conn) beat(ctx context.Context, arg string) (reply, error) {
 	if err := json.Unmarshal([]byte(arg), &b); err != nil || b.WID == "" {
 		return nil, refused(`BEAT: want {"wid": …}, as in HELLO`)
 	}
-	if err := c.want(rights.Work, auth.Some); err != nil {
+	if err := c.want(rights.Work, auth.AnyQueue); err != nil {
 		return nil, err
 	}
 	name := workerName(b.WID)

@@ -71,12 +71,12 @@ func (s *Server) call(ctx context.Context, by caller, r request) error {
 	number := s.numbers.Take()
 	defer s.numbers.Put(number)
 	for {
-		err := s.try(ctx, by, r, callpool.Header(number))
+		err := s.try(ctx, by, r, callpool.FormatHeader(number))
 		p, isProblem := errors.AsType[*problem](err)
 		if err == nil || isProblem && !p.elsewhere() {
 			return err
 		}
-		callpool.Repeat(number)
+		callpool.MarkRetry(number)
 		select {
 		case <-time.After(again):
 		case <-ctx.Done():

@@ -65,7 +65,7 @@ func (c *conn) run(ctx context.Context) {
 	}()
 	defer context.AfterFunc(ctx, func() { _ = c.SetReadDeadline(time.Unix(1, 0)) })()
 	defer func() {
-		if why, revoked := errors.AsType[*auth.Refusal](context.Cause(ctx)); revoked {
+		if why, revoked := errors.AsType[*auth.Rejection](context.Cause(ctx)); revoked {
 			c.answer(failure(why.Message))
 		}
 	}()
@@ -94,8 +94,8 @@ func (c *conn) run(ctx context.Context) {
 func (c *conn) carryOut(ctx context.Context, line string) bool {
 	verb, arg, _ := strings.Cut(line, " ")
 	if c.call != nil {
-		if err := c.call.Renew(); err != nil {
-			return c.answer(c.refusal(err)) && auth.Temporary(err)
+		if err := c.call.Revalidate(); err != nil {
+			return c.answer(c.refusal(err)) && auth.IsTemporary(err)
 		}
 		c.caller.who = c.call.Caller()
 	}
@@ -131,7 +131,7 @@ func (c *conn) carryOut(ctx context.Context, line string) bool {
 // refusal says why a command was not carried out.
 func (c *conn) refusal(err error) reply {
 	text := refusalOf(err)
-	if r, isRefusal := errors.AsType[*auth.Refusal](err); isRefusal {
+	if r, isRefusal := errors.AsType[*auth.Rejection](err); isRefusal {
 		text = r.Message
 	} else if text == "" {
 		text = err.Error()

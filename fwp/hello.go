@@ -63,7 +63,7 @@ func (c *conn) greet() bool {
 	if err == nil {
 		err = c.identify(string(line), g)
 		if text := refusalOf(err); text != "" {
-			c.s.cfg.Callers.Refused("HELLO", c.caller.addr, err)
+			c.s.cfg.Callers.AuditRejection("HELLO", c.caller.addr, err)
 		}
 	}
 	if text := refusalOf(err); text != "" {
@@ -96,7 +96,7 @@ func (c *conn) identify(line string, g greeting) error {
 // letIn finds out who the client is, by the password of which it has sent a hash. One with a certificate of
 // the cluster's needs none.
 func (c *conn) letIn(g greeting) error {
-	shown := auth.Shown{Addr: c.RemoteAddr()}
+	shown := auth.CallCredentials{Addr: c.RemoteAddr()}
 	if t, secured := c.Conn.(*trust.Conn); secured {
 		shown.Secure, shown.Who = true, t.Identity()
 	}
@@ -110,7 +110,7 @@ func (c *conn) letIn(g greeting) error {
 		}
 	}
 	who, err := c.s.cfg.Callers.Verify(shown, patience) // the libraries do not retry
-	if r, isRefusal := errors.AsType[*auth.Refusal](err); isRefusal {
+	if r, isRefusal := errors.AsType[*auth.Rejection](err); isRefusal {
 		return refused(r.Message)
 	}
 	c.caller.who = who
@@ -121,7 +121,7 @@ func (c *conn) letIn(g greeting) error {
 func (c *conn) want(role rights.Role, queue string) error {
 	err := c.s.cfg.Callers.Authorize(c.caller.who, role, queue)
 	if err == nil && !c.caller.who.May(role, queue) { // this master has just learned of the role, and reads need it
-		err = c.call.Renew()
+		err = c.call.Revalidate()
 		c.caller.who = c.call.Caller()
 	}
 	return err
@@ -169,4 +169,4 @@ func (c caller) token() uint64 {
 // scope returns the part of the state in which the caller has a role.
 func (c caller) scope(role rights.Role) stateview.Scope { return stateview.For(c.who, role) }
 
-func (c caller) context(ctx context.Context) context.Context { return auth.With(ctx, c.who) }
+func (c caller) context(ctx context.Context) context.Context { return auth.NewContext(ctx, c.who) }

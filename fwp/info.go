@@ -52,7 +52,7 @@ type serverInfo struct {
 
 // info counts the tasks in the queues that the client may watch.
 func (c *conn) info(ctx context.Context, _ string) (reply, error) {
-	if err := c.want(rights.Watch, auth.Some); err != nil {
+	if err := c.want(rights.Watch, auth.AnyQueue); err != nil {
 		return nil, err
 	}
 	now := time.Now().UTC()

@@ -76,24 +76,24 @@ func runMaster(t *testing.T, peers []cluster.Peer, i int, change func(*fwp.Confi
 	cfg := cluster.DefaultConfig()
 	cfg.Name, cfg.DataDir, cfg.Peers = peers[i].Name, t.TempDir(), peers
 	cfg.Bind = peers[i].Raft
-	cfg.Gate, cfg.Logger = port.Gate, port.Logger
+	cfg.Negotiator, cfg.Logger = port.Negotiator, port.Logger
 	for _, change := range configure {
 		change(&cfg)
 	}
 	rc := rpc.DefaultConfig()
-	rc.Logger, rc.Gate = cfg.Logger, cfg.Gate
+	rc.Logger, rc.Negotiator = cfg.Logger, cfg.Negotiator
 	// Package frontend cannot set all of fwp.Config.
 	frontends := func(_ *server.Config, node *cluster.Node, api *rpc.Server) server.Frontends {
 		pages := web.NewServer(web.Config{
-			Node: node, Conn: api.Local(), Callers: api.Callers(), Name: cfg.Name, MaxPayload: rc.MaxPayload, Gate: cfg.Gate, Logger: cfg.Logger,
+			Node: node, Conn: api.Local(), Callers: api.Authenticator(), Name: cfg.Name, MaxPayload: rc.MaxPayload, Negotiator: cfg.Negotiator, Logger: cfg.Logger,
 		})
 		port.Node, port.API = node, pages.API()
-		port.Callers, port.MaxPayload = api.Callers(), rc.MaxPayload
+		port.Callers, port.MaxPayload = api.Authenticator(), rc.MaxPayload
 		return server.Frontends{HTTP: pages, FWP: exhaustedPort{fwp.NewServer(port)}}
 	}
 	addrs := server.Addrs{GRPC: servertest.AnyPort, HTTP: servertest.AnyPort, FWP: servertest.AnyPort}
 	s := servertest.Start(t, server.Config{Node: cfg, API: rc, Frontends: frontends}, addrs)
-	root, err := s.API.Callers().Identify(auth.Shown{Secure: true, Who: trust.Identity{Role: trust.Root}})
+	root, err := s.API.Authenticator().Identify(auth.CallCredentials{Secure: true, Who: trust.Identity{Role: trust.Root}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -210,11 +210,11 @@ func (c *client) fetch(queues string) map[string]any {
 }
 
 // newGate returns the gate of a master with a cluster key.
-func newGate(t *testing.T, name string, key *trust.Key) *trust.Gate {
+func newGate(t *testing.T, name string, key *trust.Key) *trust.Negotiator {
 	t.Helper()
-	p, err := trust.NewParty([]*trust.Key{key}, trust.Master, name, "127.0.0.1")
+	p, err := trust.FromKeys([]*trust.Key{key}, trust.Master, name, "127.0.0.1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return trust.NewGate(p, false)
+	return trust.NewNegotiator(p, false)
 }

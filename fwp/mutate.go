@@ -55,7 +55,7 @@ func (c *conn) mutate(ctx context.Context, arg string) (reply, error) {
 	if err := m.check(); err != nil {
 		return nil, err
 	}
-	if err := c.want(rights.Operate, auth.Every); err != nil {
+	if err := c.want(rights.Operate, auth.AllQueues); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, mutateWithin)
@@ -69,7 +69,7 @@ func (c *conn) mutate(ctx context.Context, arg string) (reply, error) {
 
 // flush discards all jobs. Tasks that were not pushed as jobs are left alone, as others may have submitted them.
 func (c *conn) flush(ctx context.Context, _ string) (reply, error) {
-	if err := c.want(rights.Operate, auth.Every); err != nil {
+	if err := c.want(rights.Operate, auth.AllQueues); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, mutateWithin)

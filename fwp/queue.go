@@ -60,7 +60,7 @@ func (c *conn) queue(ctx context.Context, arg string) (reply, error) {
 		}
 	}
 	if slices.Contains(words, "*") {
-		if err := c.want(rights.Operate, auth.Some); err != nil {
+		if err := c.want(rights.Operate, auth.AnyQueue); err != nil {
 			return nil, err
 		}
 		names = nil

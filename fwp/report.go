@@ -58,7 +58,7 @@ func (c *conn) report(ctx context.Context, arg string, ended fsm.State, request 
 	if err := json.Unmarshal([]byte(arg), r); err != nil || r.JID == "" {
 		return nil, refused(`want {"jid": …}, the id of a job`)
 	}
-	if err := c.want(rights.Work, auth.Some); err != nil {
+	if err := c.want(rights.Work, auth.AnyQueue); err != nil {
 		return nil, err
 	}
 	r.JID = jidKey(r.JID)

@@ -72,7 +72,7 @@ func (m *master) createToken(t *testing.T, name, line string, may ...string) {
 		t.Fatal(err)
 	}
 	id, cluster, sum := token.ID(), token.Cluster(), token.Sum()
-	if _, err := taskraftv1.NewTokenServiceClient(m.api).CreateToken(auth.With(t.Context(), m.root), &taskraftv1.CreateTokenRequest{
+	if _, err := taskraftv1.NewTokenServiceClient(m.api).CreateToken(auth.NewContext(t.Context(), m.root), &taskraftv1.CreateTokenRequest{
 		Name: name, May: may, NewSecret: &taskraftv1.NewSecret{Id: id[:], ClusterKey: cluster[:], Sum: sum[:]},
 	}); err != nil {
 		t.Fatal(err)
@@ -86,7 +86,7 @@ func TestTokens(t *testing.T) {
 		t.Fatal(err)
 	}
 	mails, other := trust.NewToken(key.Pin()), trust.NewToken(key.Pin())
-	m := startMasters(t, 1, func(c *fwp.Config) { c.Gate, c.Passwords = newGate(t, c.Name, key), passwords(other, mails) })[0]
+	m := startMasters(t, 1, func(c *fwp.Config) { c.Negotiator, c.Passwords = newGate(t, c.Name, key), passwords(other, mails) })[0]
 	plain, hi := m.dial(t)
 	if !strings.Contains(hi, "requires TLS") || plain.answer() != "EOF" {
 		t.Errorf("in plain text: %s", hi)
@@ -111,7 +111,7 @@ func TestTokens(t *testing.T) {
 	c.want("-ERR mails may not operate", `MUTATE {"cmd":"clear","target":"dead"}`)
 
 	// It learns nothing about other queues.
-	if _, err := taskraftv1.NewTaskServiceClient(m.api).SubmitTask(auth.With(t.Context(), m.root), &taskraftv1.SubmitTaskRequest{Task: &taskraftv1.TaskSpec{
+	if _, err := taskraftv1.NewTaskServiceClient(m.api).SubmitTask(auth.NewContext(t.Context(), m.root), &taskraftv1.SubmitTaskRequest{Task: &taskraftv1.TaskSpec{
 		Queue: "payroll", Kind: "pay", Labels: map[string]string{"jid": "payroll-1"},
 	}}); err != nil {
 		t.Fatal(err)
@@ -122,7 +122,7 @@ func TestTokens(t *testing.T) {
 	}
 	c.want("-ERR mails may not operate", `QUEUE PAUSE *`)
 
-	tokens, root := taskraftv1.NewTokenServiceClient(m.api), auth.With(t.Context(), m.root)
+	tokens, root := taskraftv1.NewTokenServiceClient(m.api), auth.NewContext(t.Context(), m.root)
 	if _, err := tokens.UpdateToken(root, &taskraftv1.UpdateTokenRequest{Name: "mails", May: []string{"watch"}}); err != nil {
 		t.Fatal(err)
 	}

@@ -38,7 +38,7 @@ type Config struct {
 	Node *cluster.Node
 	API  http.Handler
 	// Callers tells who makes a call, as the master's other ports do.
-	Callers *auth.Callers
+	Callers *auth.Authenticator
 	// Name and Version of the master.
 	Name, Version string
 	// Passwords returns what clients can prove by the hash in their HELLO. With a Gate each is a token,
@@ -48,8 +48,8 @@ type Config struct {
 	MaxPayload int
 	// Silence is how long a process that has disconnected keeps its jobs. The default is 75 seconds.
 	Silence time.Duration
-	// Gate makes the port speak TLS; nil: plain text.
-	Gate *trust.Gate
+	// Negotiator makes the port speak TLS; nil: plain text.
+	Negotiator *trust.Negotiator
 	// Owner is the only user, besides root, whose programs are answered; nil: all are.
 	Owner  *localuser.Owner
 	Logger *slog.Logger
@@ -134,7 +134,7 @@ func (s *Server) add(c net.Conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// Connections above maxConns are told why. With a gate, its budget bounds the unauthenticated ones.
-	if s.closed || (s.cfg.Gate == nil && len(s.open) >= 2*maxConns) {
+	if s.closed || (s.cfg.Negotiator == nil && len(s.open) >= 2*maxConns) {
 		return false
 	}
 	s.open[c] = struct{}{}
@@ -184,17 +184,17 @@ func (s *Server) serve(raw net.Conn) {
 // of plain text wait for a greeting, and are told. The caller closes a connection that is returned,
 // also with an error.
 func (s *Server) secure(raw net.Conn) (net.Conn, error) {
-	if s.cfg.Gate == nil {
+	if s.cfg.Negotiator == nil {
 		own, err := s.cfg.Owner.Owns(raw)
 		if err == nil && !own {
-			err = refused(s.cfg.Owner.Refusal())
+			err = refused(s.cfg.Owner.RejectionText())
 		}
 		return raw, err
 	}
 	if err := raw.SetDeadline(time.Now().Add(greetWithin)); err != nil {
 		return nil, err
 	}
-	c, err := s.cfg.Gate.Accept(trust.Faktory, raw)
+	c, err := s.cfg.Negotiator.Accept(trust.Faktory, raw)
 	if ne, ok := errors.AsType[net.Error](err); ok && ne.Timeout() {
 		return nil, errPlaintext
 	}

@@ -16,7 +16,7 @@ func TestTenantsSeeNothingOfEachOther(t *testing.T) {
 		t.Fatal(err)
 	}
 	names, tokens := []string{"acme", "globex"}, []string{trust.NewToken(key.Pin()), trust.NewToken(key.Pin())}
-	m := startMasters(t, 1, func(c *fwp.Config) { c.Gate, c.Passwords = newGate(t, c.Name, key), passwords(tokens...) })[0]
+	m := startMasters(t, 1, func(c *fwp.Config) { c.Negotiator, c.Passwords = newGate(t, c.Name, key), passwords(tokens...) })[0]
 	m.tls = &tls.Config{InsecureSkipVerify: true}
 	var clients []*client
 	for i, name := range names {

@@ -20,7 +20,7 @@ import (
 // audit logs a call that changes the cluster itself. Who was refused is logged already, and another
 // master is asked next if this one does not lead.
 func (s *Server) audit(ctx context.Context, c *auth.Caller, method string, req any, err error) {
-	if _, refused := errors.AsType[*auth.Refusal](err); refused || !needs[method].audited {
+	if _, refused := errors.AsType[*auth.Rejection](err); refused || !needs[method].audited {
 		return
 	}
 	if trial, ok := req.(interface{ GetValidateOnly() bool }); ok && trial.GetValidateOnly() {
@@ -33,7 +33,7 @@ func (s *Server) audit(ctx context.Context, c *auth.Caller, method string, req a
 	if why := reasonOf(err); why == reason.NotLeader || why == reason.ChangeUnderWay {
 		return
 	}
-	s.callers.Did(c, method, remote(ctx), err, about(req)...)
+	s.callers.AuditChange(c, method, remote(ctx), err, about(req)...)
 }
 
 // about returns what a request changes, in pairs for the log.
@@ -84,7 +84,7 @@ func (s *Server) auditRead(ctx context.Context, c *auth.Caller, answer any) {
 	last := ""
 	for _, queue := range contentOf(answer) {
 		if queue != last {
-			s.callers.Read(c, remote(ctx), queue)
+			s.callers.AuditRead(c, remote(ctx), queue)
 		}
 		last = queue
 	}

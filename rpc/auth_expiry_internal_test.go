@@ -11,7 +11,7 @@ import (
 )
 
 func TestExpiryDuringACommitIsUncertain(t *testing.T) {
-	s, expired := new(Server), &auth.Refusal{Reason: reason.TokenExpired}
+	s, expired := new(Server), &auth.Rejection{Reason: reason.TokenExpired}
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(expired)
 	if err := because(ctx, s.statusOf(fmt.Errorf("%w: %w", leader.ErrUncertain, expired))); reasonOf(err) != reason.OutcomeUnknown {

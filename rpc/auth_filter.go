@@ -22,7 +22,7 @@ type seen struct {
 
 func seenBy(ctx context.Context, role rights.Role) seen {
 	call := callOf(ctx)
-	if call == nil || call.Caller().May(role, auth.Every) {
+	if call == nil || call.Caller().May(role, auth.AllQueues) {
 		return seen{}
 	}
 	return seen{call.Caller(), role}
@@ -48,13 +48,13 @@ func (v seen) find(m *fsm.Machine, f *fsmpb.TaskFilter, before uint64) iter.Seq[
 // of queues that it may only watch, and the parts of a record that belong to other queues.
 func (s *Server) trim(ctx context.Context, call *auth.Call, answer any) {
 	c := call.Caller()
-	if c.May(rights.Read, auth.Every) {
-		if !c.May(rights.Operate, auth.Every) {
+	if c.May(rights.Read, auth.AllQueues) {
+		if !c.May(rights.Operate, auth.AllQueues) {
 			trimWorkers(answer)
 		}
 		return
 	}
-	if m, ok := answer.(*taskraftv1.GetStatusResponse); ok && !c.May(rights.Watch, auth.Every) {
+	if m, ok := answer.(*taskraftv1.GetStatusResponse); ok && !c.May(rights.Watch, auth.AllQueues) {
 		m.PlainCallers = nil // where others are
 	}
 	t := trimmer{s: s, ctx: ctx, caller: c}
@@ -110,7 +110,7 @@ func (t *trimmer) reads(x *taskraftv1.Task) bool {
 
 func (t *trimmer) made(id uint64) bool {
 	found, err := t.s.lookUpRecent(t.ctx, leader.ReadOptions{Level: leader.Stale}, id)
-	return err == nil && t.caller.Made(found.Maker)
+	return err == nil && t.caller.IsCreator(found.Maker)
 }
 
 // row is task for a list. Looking up who made each of its archived tasks would take too long.
@@ -169,7 +169,7 @@ func (t *trimmer) schedule(x *taskraftv1.Schedule) {
 func (t *trimmer) madeSchedule(x *taskraftv1.Schedule) (own bool) {
 	_, _ = t.s.node.Read(t.ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { // as in made
 		found := m.Schedule(x.GetName())
-		own = found != nil && found.Version == x.GetVersion() && t.caller.Made(found.Maker)
+		own = found != nil && found.Version == x.GetVersion() && t.caller.IsCreator(found.Maker)
 	})
 	return own
 }

@@ -15,7 +15,7 @@ func listedTasks(a *asking) error {
 	if err := v.err(); err != nil {
 		return err
 	}
-	return a.call.Want(roleOfSearch(f), f.GetQueue()) // without one: auth.Some
+	return a.call.Want(roleOfSearch(f), f.GetQueue()) // without one: auth.AnyQueue
 }
 
 // searchedOutput is listed for a search in the output of the tasks that match a filter.

@@ -68,13 +68,13 @@ func startKeyed(t *testing.T, configure ...func(*cluster.Config)) *keyed {
 	cfg.Name, cfg.DataDir = "n1", t.TempDir()+"/n1"
 	cfg.Bind = raft
 	cfg.Peers = []cluster.Peer{{Name: "n1", Raft: raft}}
-	cfg.Gate = trust.NewGate(partyOf(t, trust.Master, key), false)
+	cfg.Negotiator = trust.NewNegotiator(partyOf(t, trust.Master, key), false)
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	for _, change := range configure {
 		change(&cfg)
 	}
 	rc := rpc.DefaultConfig()
-	rc.Logger, rc.Gate = slog.New(slog.NewTextHandler(log, nil)), cfg.Gate
+	rc.Logger, rc.Negotiator = slog.New(slog.NewTextHandler(log, nil)), cfg.Negotiator
 	rc.SSO = func(n *cluster.Node) rpc.SSO { return sso.New(n, cfg.Logger) }
 	s := servertest.Start(t, server.Config{Node: cfg, API: rc}, server.Addrs{GRPC: servertest.AnyPort})
 	s.AwaitLeadership(t)
@@ -119,7 +119,7 @@ func (k *keyed) holder(line string) *master {
 	if err != nil {
 		k.t.Fatal(err)
 	}
-	party, err := trust.NewHolder(token)
+	party, err := trust.FromToken(token)
 	if err != nil {
 		k.t.Fatal(err)
 	}

@@ -25,10 +25,10 @@ const lookups = 5
 
 // identify returns who makes a call. HTTP has found that out for calls in this process.
 func (s *Server) identify(ctx context.Context, bearer []string) (*auth.Caller, error) {
-	if c := auth.Of(ctx); c != nil {
+	if c := auth.FromContext(ctx); c != nil {
 		return c, nil
 	}
-	shown := auth.Shown{Authorization: bearer}
+	shown := auth.CallCredentials{Authorization: bearer}
 	if p, ok := peer.FromContext(ctx); ok {
 		shown.Addr = p.Addr
 		if c, ok := p.AuthInfo.(limitedConn); ok {
@@ -49,7 +49,7 @@ func (s *Server) atHeaders(ctx context.Context, info *tap.Info) (context.Context
 	var rejection error
 	switch {
 	case conn.refused != nil && !exposed(err):
-		s.callers.Refused(info.FullMethodName, remote(ctx), conn.refused)
+		s.callers.AuditRejection(info.FullMethodName, remote(ctx), conn.refused)
 		rejection = conn.refused
 	case err == nil:
 		if conn.metered != nil {
@@ -84,17 +84,17 @@ func deferredRejection(ctx context.Context) error {
 }
 
 func exposed(err error) bool {
-	r, ok := errors.AsType[*auth.Refusal](err)
+	r, ok := errors.AsType[*auth.Rejection](err)
 	return ok && r.Reason == reason.TokenExposed
 }
 
 // refuse turns an error of a caller's identity or rights into a status, and logs it. Others it
 // returns as they are.
 func (s *Server) refuse(ctx context.Context, method string, err error) error {
-	if _, ok := errors.AsType[*auth.Refusal](err); !ok {
+	if _, ok := errors.AsType[*auth.Rejection](err); !ok {
 		return err
 	}
-	s.callers.Refused(method, remote(ctx), err)
+	s.callers.AuditRejection(method, remote(ctx), err)
 	return s.statusOf(err)
 }
 
@@ -148,7 +148,7 @@ func again[T any](ctx context.Context, try func() (T, error)) (T, error) {
 		if call == nil || n == lookups || !tokenChanged(err) {
 			return out, err
 		}
-		if err := call.Renew(); err != nil {
+		if err := call.Revalidate(); err != nil {
 			return out, err
 		}
 	}
@@ -167,7 +167,7 @@ func proposeAgain(ctx context.Context, try func() (fsm.Result, leader.Position, 
 // because returns why a call was ended, if its token does not allow it any more. Clients retry
 // TOKEN_EXPIRED as a call that had no effect, so it must not hide an unknown outcome.
 func because(ctx context.Context, err error) error {
-	if r, ok := errors.AsType[*auth.Refusal](context.Cause(ctx)); ok && (r.Reason != reason.TokenExpired || reasonOf(err) != reason.OutcomeUnknown) {
+	if r, ok := errors.AsType[*auth.Rejection](context.Cause(ctx)); ok && (r.Reason != reason.TokenExpired || reasonOf(err) != reason.OutcomeUnknown) {
 		return r
 	}
 	return err

@@ -12,7 +12,7 @@ import (
 // for the holder of a token. ID is its address unless it numbers its calls itself.
 func principal(ctx context.Context, clientID []byte) string {
 	id := remote(ctx)
-	if len(clientID) >= 4 && !callpool.Pooled(clientID) {
+	if len(clientID) >= 4 && !callpool.IsPooled(clientID) {
 		id = hex.EncodeToString(clientID[:4])
 	}
 	if call := callOf(ctx); call != nil {
@@ -23,5 +23,5 @@ func principal(ctx context.Context, clientID []byte) string {
 
 // workerPrincipal names a worker: worker:ID, or worker:ID/NAME with a token of that name.
 func workerPrincipal(ctx context.Context, id string) string {
-	return leader.TokenOf(ctx).Principal("worker:" + id)
+	return leader.TokenFromContext(ctx).Principal("worker:" + id)
 }

@@ -31,15 +31,15 @@ type scope func(a *asking) error
 // anyToken also accepts a token that may have been revoked without this master's knowledge.
 func anyToken(*asking) error { return nil }
 
-func validToken(a *asking) error { return a.call.Caller().Verified() }
+func validToken(a *asking) error { return a.call.Caller().CheckUpToDate() }
 
-func keyOnly(a *asking) error { return auth.ErrKeyOnly(a.call.Caller().Token) }
+func keyOnly(a *asking) error { return auth.KeyOnlyError(a.call.Caller().Token) }
 
-func everywhere(a *asking) error { return a.call.Want(a.role, auth.Every) }
+func everywhere(a *asking) error { return a.call.Want(a.role, auth.AllQueues) }
 
 // listed lets a caller in that may see something; the handler leaves the rest out.
 func listed(a *asking) error {
-	queue := auth.Some
+	queue := auth.AnyQueue
 	switch f := a.message.(type) {
 	case interface{ GetQueue() string }:
 		queue = f.GetQueue()
@@ -53,7 +53,7 @@ func listed(a *asking) error {
 func named(a *asking) error {
 	name := a.message.(interface{ GetName() string }).GetName()
 	if !queueName.matches(name) { // the handler says so
-		return a.call.Want(a.role, auth.Some)
+		return a.call.Want(a.role, auth.AnyQueue)
 	}
 	return a.call.Want(a.role, name)
 }
@@ -123,7 +123,7 @@ func (a *asking) task(id uint64, ormaker bool, others ...rights.Role) error {
 	switch {
 	case err != nil:
 		return err
-	case ormaker && a.call.Caller().Made(t.Maker):
+	case ormaker && a.call.Caller().IsCreator(t.Maker):
 		return nil
 	}
 	for _, role := range others {
@@ -145,7 +145,7 @@ func ofTasksOrMaker(a *asking) error {
 		}
 	})
 	for _, t := range found {
-		if err == nil && !a.call.Caller().Made(t.Maker) {
+		if err == nil && !a.call.Caller().IsCreator(t.Maker) {
 			err = a.call.WantFound(a.role, t.Queue)
 		}
 	}
@@ -154,14 +154,14 @@ func ofTasksOrMaker(a *asking) error {
 
 func everywhereOrMaker(a *asking) error {
 	id := a.message.(interface{ GetId() uint64 }).GetId()
-	if a.call.Caller().May(a.role, auth.Every) {
+	if a.call.Caller().May(a.role, auth.AllQueues) {
 		return everywhere(a)
 	}
 	var b *fsm.Batch
 	if err := a.read(func(m *fsm.Machine) { b = m.Batch(id) }); err != nil {
 		return err
 	}
-	if b != nil && a.call.Caller().Made(b.Maker) {
+	if b != nil && a.call.Caller().IsCreator(b.Maker) {
 		return nil
 	}
 	return everywhere(a)
@@ -179,14 +179,14 @@ func (a *asking) schedule(ormaker bool) error {
 		return err
 	}
 	switch {
-	case c != nil && ormaker && a.call.Caller().Made(c.Maker):
+	case c != nil && ormaker && a.call.Caller().IsCreator(c.Maker):
 		return nil
 	case c != nil:
 		return a.call.WantFound(a.role, scheduledQueue(c))
-	case ormaker && a.call.Caller().May(rights.Submit, auth.Some): // it may have been the caller's
+	case ormaker && a.call.Caller().May(rights.Submit, auth.AnyQueue): // it may have been the caller's
 		a.role = rights.Submit
 	}
-	if err := a.call.Want(a.role, auth.Some); err != nil {
+	if err := a.call.Want(a.role, auth.AnyQueue); err != nil {
 		return err
 	}
 	return refusal(fsm.NoSchedule, map[string]string{"schedule": name})
@@ -194,7 +194,7 @@ func (a *asking) schedule(ormaker bool) error {
 
 // listedOrMade is listed for lists that also have what the caller has submitted.
 func listedOrMade(a *asking) error {
-	if a.call.Caller().May(rights.Submit, auth.Some) {
+	if a.call.Caller().May(rights.Submit, auth.AnyQueue) {
 		a.role = rights.Submit
 	}
 	return listed(a)
@@ -218,7 +218,7 @@ func ofFilter(a *asking) error {
 		return err
 	}
 	if f.text != nil { // the number of matches tells of the contents
-		if err := a.call.Want(rights.Read, cmp.Or(f.GetQueue(), auth.Every)); err != nil {
+		if err := a.call.Want(rights.Read, cmp.Or(f.GetQueue(), auth.AllQueues)); err != nil {
 			return err
 		}
 	}
@@ -247,15 +247,15 @@ func everywhereOrItself(a *asking) error {
 	case *taskraftv1.RemoveWorkerRequest:
 		err := a.read(func(t *fsm.Machine) {
 			for p := range t.Pushes() {
-				itself = itself || (p.Worker == m.GetWorkerId() || p.Addr == m.GetWorkerId()) && a.call.Caller().Made(p.Token)
+				itself = itself || (p.Worker == m.GetWorkerId() || p.Addr == m.GetWorkerId()) && a.call.Caller().IsCreator(p.Token)
 			}
 		})
 		if err != nil {
 			return err
 		}
 	}
-	if itself && a.call.Caller().May(rights.Work, auth.Some) {
-		return a.call.Want(rights.Work, auth.Some)
+	if itself && a.call.Caller().May(rights.Work, auth.AnyQueue) {
+		return a.call.Want(rights.Work, auth.AnyQueue)
 	}
 	return everywhere(a)
 }

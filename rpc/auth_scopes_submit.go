@@ -42,7 +42,7 @@ func uploaded(a *asking) error {
 	case u == nil: // a later message, or the handler rejects it
 		return nil
 	case u.GetTask() != 0:
-		return a.call.Want(rights.Work, auth.Some)
+		return a.call.Want(rights.Work, auth.AnyQueue)
 	default:
 		return a.call.Want(a.role, queueOf(u.GetQueue()))
 	}
@@ -105,7 +105,7 @@ func (a *asking) mayWait(err error, specs ...*taskraftv1.TaskSpec) error {
 	}
 	for _, t := range found {
 		c := a.call.Caller()
-		if !c.May(rights.Submit, t.Queue) && !c.May(rights.Work, t.Queue) && !c.Made(t.Maker) {
+		if !c.May(rights.Submit, t.Queue) && !c.May(rights.Work, t.Queue) && !c.IsCreator(t.Maker) {
 			if err := a.call.WantFound(rights.Watch, t.Queue); err != nil {
 				return err
 			}
@@ -121,14 +121,14 @@ func (a *asking) mayReplace(m *taskraftv1.CreateScheduleRequest) error {
 		return err
 	}
 	// Only from level 4 on does the table notice if the name passes to another token meanwhile.
-	if own := old == nil || a.call.Caller().Made(old.Maker); own && a.s.node.FeatureLevel() >= feature.TokenReach {
+	if own := old == nil || a.call.Caller().IsCreator(old.Maker); own && a.s.node.FeatureLevel() >= feature.TokenReach {
 		return nil
 	}
 	err := a.call.Want(rights.Operate, queueOf(m.GetSpec().GetTask().GetQueue()))
 	if err == nil && old != nil {
 		err = a.call.WantFound(rights.Operate, scheduledQueue(old))
 	}
-	if r, ok := errors.AsType[*auth.Refusal](err); ok && old != nil && !a.call.Caller().Made(old.Maker) {
+	if r, ok := errors.AsType[*auth.Rejection](err); ok && old != nil && !a.call.Caller().IsCreator(old.Maker) {
 		taken := *r
 		taken.Message = "another token's schedule has this name, so choose another one; to replace it takes the role operate on its current queue and on the new one, and " + r.Message
 		return &taken
@@ -162,5 +162,5 @@ func worked(a *asking) error {
 			return err
 		}
 	}
-	return a.call.Want(a.role, auth.Some)
+	return a.call.Want(a.role, auth.AnyQueue)
 }

@@ -54,7 +54,7 @@ func changedByFilter(a *asking) error {
 
 // ofSweep lets in whoever could have started a bulk operation with its filter.
 func ofSweep(a *asking) error {
-	if a.call.Caller().May(rights.Operate, auth.Every) {
+	if a.call.Caller().May(rights.Operate, auth.AllQueues) {
 		return everywhere(a)
 	}
 	var sweep *fsm.Sweep

@@ -122,12 +122,12 @@ func (s *Server) mayDownload(ctx context.Context, t *fsm.Task, neededToRun bool)
 // mayRead checks that the caller may read a task's result, and notes the read.
 func (s *Server) mayRead(ctx context.Context, t *fsm.Task) error {
 	call := callOf(ctx)
-	if call == nil || call.Caller().Made(t.Maker) {
+	if call == nil || call.Caller().IsCreator(t.Maker) {
 		return nil
 	}
 	err := call.WantFound(rights.Read, t.Queue)
 	if err == nil {
-		s.callers.Read(call.Caller(), remote(ctx), t.Queue)
+		s.callers.AuditRead(call.Caller(), remote(ctx), t.Queue)
 	}
 	return err
 }

@@ -22,7 +22,7 @@ func (s *Server) resumeUpload(ctx context.Context, u *taskraftv1.Upload, chunks 
 	var written int
 	var found bool
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
-		written, found = m.UploadProgress(u.GetId(), leader.TokenOf(ctx).Number, u.GetSize())
+		written, found = m.UploadProgress(u.GetId(), leader.TokenFromContext(ctx).Number, u.GetSize())
 	})
 	switch {
 	case err != nil:

@@ -36,7 +36,7 @@ func (s *Server) GetStatus(context.Context, *taskraftv1.GetStatusRequest) (*task
 	if st.Serving {
 		out.ClusterTimeOffset = durationpb.New(st.TimeOffset)
 	}
-	describeSecurity(out, st.Gate)
+	describeSecurity(out, st.Negotiator)
 	return out, nil
 }
 

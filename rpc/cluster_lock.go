@@ -20,16 +20,16 @@ func (s *Server) SetLock(ctx context.Context, req *taskraftv1.SetLockRequest) (*
 // ports are the names of the services in the API.
 var ports = map[trust.Service]string{trust.Raft: "raft", trust.GRPC: "grpc", trust.HTTP: "http"}
 
-func describeSecurity(out *taskraftv1.GetStatusResponse, g *trust.Gate) {
+func describeSecurity(out *taskraftv1.GetStatusResponse, g *trust.Negotiator) {
 	if g == nil {
 		out.Security = "plain"
 		return
 	}
 	out.Security, out.ClusterKey = "tls", g.Pin().Short()
-	if g.Plain() {
+	if g.AllowsPlaintext() {
 		out.Security = "mixed"
 	}
-	for _, t := range g.PlainTalks() {
+	for _, t := range g.PlaintextPeers() {
 		out.PlainCallers = append(out.PlainCallers, &taskraftv1.PlainCaller{
 			Host: t.Host, Port: ports[t.Service], Called: t.Called, Last: timestamppb.New(t.Last),
 		})

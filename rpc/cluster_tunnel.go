@@ -119,16 +119,16 @@ func (s *Server) Tunnel(stream grpc.BidiStreamingServer[taskraftv1.TunnelMessage
 	if err := stream.Send(new(taskraftv1.TunnelMessage)); err != nil {
 		return err
 	}
-	tunnel.Join(stream, conn)
+	tunnel.Relay(stream, conn)
 	return nil
 }
 
-// relayTo connects to an address for the caller. trust.Gate.Relay describes authenticated.
+// relayTo connects to an address for the caller. trust.Negotiator.Relay describes authenticated.
 func (s *Server) relayTo(ctx context.Context, addr string, authenticated func() error) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, tunnel.OpenWithin/2)
+	ctx, cancel := context.WithTimeout(ctx, tunnel.OpenTimeout/2)
 	defer cancel()
 	client, _ := netip.ParseAddrPort(remote(ctx)) // no allowlist has the zero address
-	return s.cfg.Gate.Relay(ctx, client, func(ctx context.Context) (net.Conn, error) {
+	return s.cfg.Negotiator.Relay(ctx, client, func(ctx context.Context) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", addr)
 	}, authenticated)
 }

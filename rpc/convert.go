@@ -85,7 +85,7 @@ func task(t *fsm.Task, whole bool) *taskraftv1.Task {
 	}
 	if t.Extras != nil {
 		setExtra(out, t.Extras)
-		out.Steps, out.Waits, out.ParkedFor = steps(t, whole), openWaits(t, whole), stepWait(t.Steps().ParkedFor())
+		out.Steps, out.Waits, out.ParkedFor = steps(t, whole), openWaits(t, whole), stepWait(t.Steps().BlockingWait())
 		out.DeadlineTime, out.ReplacedBy = timestamp(t.Extras.TimeLimitAt), t.Extras.ReplacedBy
 		if t.Extras.Called {
 			out.Caller = t.Extras.Follows
@@ -214,9 +214,9 @@ func (s *Server) assignments(all []taskraftv1.Assignment, tasks []*fsm.Task, now
 			a.Schedule, a.FireTime, a.Gpus, a.Revision = x.Schedule, timestamp(x.FireTime), x.GPUs.Numbers(), x.Revision
 			a.Traceparent, a.Tracestate = s.cfg.Tracing.attempt(t)
 			a.PayloadBlob = t.InputBlob()
-			a.TimeoutIsFinal = t.PastTimeLimit(t.Deadline)
+			a.TimeoutIsFinal = t.IsPastTimeLimit(t.Deadline)
 			if x.Steps != nil {
-				a.Resumes = t.Resumes()
+				a.Resumes = t.ResumedFence()
 				a.Round = x.Steps.Round
 				a.Payload, a.ContentType = t.Input()
 				a.SecondRun = t.IsSecondRun()

@@ -65,7 +65,7 @@ func (v *violations) events(q eventQuery) (cluster.EventsFrom, events.Filter) {
 	}
 	for _, list := range q.GetTypes() { // in a URL, one value may have several
 		for name := range strings.SplitSeq(list, ",") {
-			t := events.TypeOf(name)
+			t := events.ParseType(name)
 			if t == 0 {
 				v.add("types", "got %s, want some of %s%s", quoted(name), strings.Join(events.TypeNames(), ", "), meant(name, events.TypeNames()))
 				return from, f

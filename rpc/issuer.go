@@ -157,7 +157,7 @@ func (s *Server) bind(ctx context.Context, v *violations, set *fsmpb.SetToken, r
 	// Repeating the call that has created a token with a literal * has no effect, as for any other token.
 	literal := known.BoundTo(fsm.Binding{Issuer: set.Issuer, Subject: set.Subject})
 	repeated := literal != nil && literal.Name == set.Name
-	set.Pattern = wildcard.In(set.Subject) && !repeated
+	set.Pattern = wildcard.IsPattern(set.Subject) && !repeated
 	issuer, other := known.Issuer(set.Issuer), known.BoundTo(fsm.Binding{Issuer: set.Issuer, Subject: set.Subject, Pattern: set.Pattern})
 	switch {
 	case set.Issuer == "" || set.Subject == "":

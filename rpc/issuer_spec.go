@@ -112,7 +112,7 @@ func applyIssuerRule(i *fsmpb.Issuer, req *taskraftv1.SetIssuerRuleRequest) erro
 	}
 	may := req.GetMay()
 	_, value, _ := strings.Cut(claim, "=")
-	pattern := wildcard.In(value)
+	pattern := wildcard.IsPattern(value)
 	at, found := slices.BinarySearchFunc(i.Rules, claim, func(r *fsmpb.IssuerRule, claim string) int { return cmp.Compare(r.Claim, claim) })
 	if found {
 		pattern = i.Rules[at].Pattern // a * from below feature level 6 stays literal
@@ -139,7 +139,7 @@ var addressPattern = regexp.MustCompile(`^[^@]+@(\*\.)?([^@*]+)$`)
 
 // hasOneOwner reports whether all addresses that match a pattern are in the domain of one owner.
 func hasOneOwner(pattern string) bool {
-	parts := addressPattern.FindStringSubmatch(people.Lower(pattern))
+	parts := addressPattern.FindStringSubmatch(people.LowerASCII(pattern))
 	if parts == nil {
 		return false
 	}
@@ -153,9 +153,9 @@ func (v *violations) wildcards(claim string) {
 	name, value, _ := strings.Cut(claim, "=")
 	isAddress := name == "email" || strings.Contains(value, "@") || (slices.Contains(people.UsernameClaims, name) && strings.Contains(value, "."))
 	switch {
-	case wildcard.In(name):
+	case wildcard.IsPattern(name):
 		v.add("claim", "got %s, want a * only in the value", quoted(claim))
-	case isAddress && wildcard.In(value) && !hasOneOwner(value):
+	case isAddress && wildcard.IsPattern(value) && !hasOneOwner(value):
 		v.add("claim", "got %s, which could match the domains of others: want a pattern such as *@example.com or *@*.example.com", quoted(claim))
 	}
 }

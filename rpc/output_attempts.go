@@ -52,7 +52,7 @@ func (o *taskOutput) look(ctx context.Context, live []leader.Output, sawAll bool
 		if a, traced := o.attempt(e.Fence, number); !traced {
 			neverStarted := e.Fence == o.resultFence() && len(t.Result) == 0 && len(t.Payload) > 0 // the archive can drop both
 			ran := t.Kind == commandresult.Kind && t.ContentType != fsm.SealedType && !neverStarted
-			a.Complete = t.CompleteOutput && e.Verb != fsm.VerbNone && !ran && sawAll && o.reader.KeptSince(e.StartedAt)
+			a.Complete = t.CompleteOutput && e.Verb != fsm.VerbNone && !ran && sawAll && o.reader.IsCompleteSince(e.StartedAt)
 		}
 		number = max(number, 1) - 1
 	}
@@ -79,7 +79,7 @@ func (o *taskOutput) only(number uint32, fence uint64) uint64 {
 	if n := len(o.attempts); n > 0 {
 		fence, o.attempts = o.attempts[n-1].Fence, o.attempts[n-1:]
 	}
-	o.view.Only(fence)
+	o.view.KeepOnly(fence)
 	return fence
 }
 
@@ -104,7 +104,7 @@ func (o *taskOutput) useResult(at output.Position, before uint64) uint64 {
 	if a.Fence != o.resultFence() || a.Complete && before != a.Fence {
 		return 0
 	}
-	stdout, stderr, whole := commandresult.Whole(o.task.Result)
+	stdout, stderr, whole := commandresult.CompleteOutput(o.task.Result)
 	if !whole || before != a.Fence && at.Fence == a.Fence && at.Offset > 0 && len(stdout) > 0 && len(stderr) > 0 {
 		return 0
 	}
@@ -112,7 +112,7 @@ func (o *taskOutput) useResult(at output.Position, before uint64) uint64 {
 	c := output.Chunk{Task: o.task.ID, Fence: a.Fence, Attempt: a.Attempt}
 	for i, data := range [][]byte{stdout, stderr} {
 		c.Stream = uint8(taskraftv1.OutputStream_STDOUT) + uint8(i)
-		for c.Data = range slices.Chunk(data, leader.MaxOutput) {
+		for c.Data = range slices.Chunk(data, leader.MaxLiveOutputBytes) {
 			chunks = append(chunks, c)
 			c.Offset += uint64(len(c.Data))
 		}

@@ -84,11 +84,11 @@ func (s *Server) outputOf(ctx context.Context, read leader.ReadOptions, id uint6
 	if read.Level != leader.Stale {
 		live = s.node.LiveOutput(id)
 	}
-	sawAll := s.node.LeadsSince(o.task.SubmittedAt)
+	sawAll := s.node.IsLeaderSince(o.task.SubmittedAt)
 	err = o.look(ctx, live, sawAll)
 	lacks := func(a *taskraftv1.AttemptOutput) bool { return a.Missing > 0 || !a.Complete && !sawAll }
 	if err == nil && slices.ContainsFunc(o.attempts, lacks) {
-		err = o.look(ctx, live, o.reader.AskPeers(ctx, id) || sawAll)
+		err = o.look(ctx, live, o.reader.QueryPeers(ctx, id) || sawAll)
 	}
 	if err != nil {
 		return nil, pos, s.statusOf(err)

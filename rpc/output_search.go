@@ -108,7 +108,7 @@ func (s *Server) searchOutput(ctx context.Context, q *outputSearch) (more bool, 
 			}
 			q.searched++
 		}
-		q.tasks.before, q.mark = reader.SkipSilent(q.tasks.low), output.Mark{}
+		q.tasks.before, q.mark = reader.SkipTasksWithoutOutput(q.tasks.low), output.Mark{}
 		if more = q.tasks.before > 1; !more || time.Now().After(q.grep.Until) {
 			return more, nil
 		}

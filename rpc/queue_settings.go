@@ -53,8 +53,8 @@ func (v *violations) settings(in *taskraftv1.QueueSettings, mask *fieldmaskpb.Fi
 		Archive:          v.archiving(prefix+"archive", in.Archive),
 		ArchivePayloads:  in.ArchivePayloads,
 	}
-	if n := in.GetKeepOutput(); n > leader.MaxStoredOutput {
-		v.add(prefix+"keep_output", "got %d bytes, want at most %d", n, leader.MaxStoredOutput)
+	if n := in.GetKeepOutput(); n > leader.MaxStoredOutputBytes {
+		v.add(prefix+"keep_output", "got %d bytes, want at most %d", n, leader.MaxStoredOutputBytes)
 	}
 	set.BackoffBase, set.BackoffMax = v.backoff(prefix+"backoff", in.GetBackoff())
 	if d := in.GetTimeout(); d != nil {

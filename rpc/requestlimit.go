@@ -125,7 +125,7 @@ func (c *incomingCall) decodeCompressed(ctx context.Context, compressed []byte, 
 func (c *incomingCall) admit(encoded []byte, to any, exempt bool) error {
 	var f grpccodec.Footprint
 	if m, ok := to.(proto.Message); ok && len(encoded) > smallMessage {
-		f = grpccodec.FootprintOf(encoded, m, maxParts)
+		f = grpccodec.EstimateFootprint(encoded, m, maxParts)
 	}
 	switch {
 	case f.Parts > maxParts:

@@ -107,7 +107,7 @@ func (s *Server) ListSchedules(ctx context.Context, req *taskraftv1.ListSchedule
 	out, mine := &taskraftv1.ListSchedulesResponse{}, seenBy(ctx, rights.Watch)
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, func(m *fsm.Machine) {
 		for c := range m.SchedulesAfter(after) {
-			if !mine.queue(scheduledQueue(c)) && !mine.caller.Made(c.Maker) {
+			if !mine.queue(scheduledQueue(c)) && !mine.caller.IsCreator(c.Maker) {
 				continue
 			}
 			if len(page) == size {

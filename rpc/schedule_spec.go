@@ -70,12 +70,12 @@ func (s *Server) scheduleSpec(v *violations, in *taskraftv1.ScheduleSpec) *fsmpb
 	} else if s.withoutBlobs(v, "spec.task.", "a schedule", in.GetTask()) {
 		out.Task = s.spec(v, "spec.task.", in.GetTask())
 	}
-	if _, err := cron.TypedZone(out.TimeZone); err != nil {
+	if _, err := cron.NormalizeZone(out.TimeZone); err != nil {
 		v.add("spec.time_zone", "%v", err)
 		out.TimeZone = ""
 	}
 	var err error
-	if out.Cron, out.TimeZone, err = cron.Typed(out.Cron, out.TimeZone); err != nil {
+	if out.Cron, out.TimeZone, err = cron.Normalize(out.Cron, out.TimeZone); err != nil {
 		v.add("spec.cron", "%v", err)
 	}
 	if out.Task.GetRunAt() != 0 {
@@ -155,7 +155,7 @@ func scheduleWarning(set *fsmpb.SetSchedule) string {
 	}
 	next := rule.Upcoming(time.Now(), defaultNext)
 	if len(next) == 0 {
-		return fmt.Sprintf("%s never fires in the next %d years", rule, cron.Horizon)
+		return fmt.Sprintf("%s never fires in the next %d years", rule, cron.HorizonYears)
 	}
 	policy := fsm.Overlap(set.GetOverlap())
 	if (policy == fsm.OverlapQueue || policy == fsm.OverlapCancelOld) && set.GetTask().GetUniqueKey() != "" {

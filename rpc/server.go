@@ -57,8 +57,8 @@ type Config struct {
 	// may be raised up to fsm.MaxPayload and fsm.MaxResult; every master of a
 	// cluster should have the same.
 	MaxPayload, MaxResult int
-	// Gate says which connections are TLS; nil: none is.
-	Gate *trust.Gate
+	// Negotiator says which connections are TLS; nil: none is.
+	Negotiator *trust.Negotiator
 	// Owner is the only user, besides root, whose programs are answered in plain text; nil: all are.
 	Owner *localuser.Owner
 	// SSO connects a node to identity providers; nil: issuers cannot be set, and no JWT is accepted.
@@ -97,7 +97,7 @@ type Server struct {
 	tunnels     tunnels
 	stopping    context.Context // ends when Stop or Close begins
 	beginStop   context.CancelFunc
-	callers     *auth.Callers
+	callers     *auth.Authenticator
 	sso         SSO // may be nil
 	grpc        *grpc.Server
 	local       *inproc.Conn
@@ -109,14 +109,14 @@ type Server struct {
 
 // NewServer returns a server for node; Serve starts it.
 func NewServer(node *cluster.Node, cfg Config) *Server {
-	s := &Server{node: node, cfg: cfg, limiter: newConnLimiter(cfg.Gate, cfg.Owner), health: health.NewServer(), roster: notify.NewValue(rosterAddresses{})}
+	s := &Server{node: node, cfg: cfg, limiter: newConnLimiter(cfg.Negotiator, cfg.Owner), health: health.NewServer(), roster: notify.NewValue(rosterAddresses{})}
 	s.stopping, s.beginStop = context.WithCancel(context.Background())
-	if cfg.SSO != nil && cfg.Gate != nil {
+	if cfg.SSO != nil && cfg.Negotiator != nil {
 		s.sso = cfg.SSO(node)
 	}
 	s.callers = auth.New(auth.Config{
-		Gate: cfg.Gate, Tokens: node.Tokens, Age: node.TableAge, Logger: cfg.Logger, Audit: cfg.Audit,
-		Leads: func() bool { l, _ := node.Leader(); return l.Self }, Table: node, JWTs: s.sso,
+		Negotiator: cfg.Negotiator, Tokens: node.Tokens, Age: node.StateAge, Logger: cfg.Logger, Audit: cfg.Audit,
+		IsLeader: func() bool { l, _ := node.Leader(); return l.Self }, Replica: node, JWTs: s.sso,
 	})
 
 	options := []grpc.ServerOption{
@@ -135,10 +135,10 @@ func NewServer(node *cluster.Node, cfg Config) *Server {
 		grpc.UnaryInterceptor(s.recoverUnary),
 		grpc.StreamInterceptor(s.recoverStream),
 	}
-	if cfg.Gate != nil || cfg.Owner != nil {
+	if cfg.Negotiator != nil || cfg.Owner != nil {
 		options = append(options, grpc.InTapHandle(s.atHeaders))
 	}
-	if cfg.Gate != nil {
+	if cfg.Negotiator != nil {
 		options = append(options, grpc.ReadBufferSize(securedBuffer))
 	}
 	s.grpc = grpc.NewServer(options...)
@@ -174,8 +174,8 @@ func (s *Server) register(r grpc.ServiceRegistrar) {
 	taskraftv1.RegisterBlobServiceServer(r, s)
 }
 
-// Callers tells who calls this master, for code that serves the same API in another form.
-func (s *Server) Callers() *auth.Callers { return s.callers }
+// Authenticator tells who calls this master, for code that serves the same API in another form.
+func (s *Server) Authenticator() *auth.Authenticator { return s.callers }
 
 // Local is a connection to the server without a network in between, for code that
 // serves the same API in another form. Its calls end when the server closes.

@@ -66,7 +66,7 @@ func (c *meteredConn) beginAnonymousCall(ctx context.Context, header metadata.MD
 	ctx, cancel := context.WithCancel(ctx)
 	call := &anonymousCall{limited: !rejected, abort: func() {
 		cancel()
-		if c.Anonymous() { // a client that reads nothing would keep a cancelled stream
+		if c.IsAnonymous() { // a client that reads nothing would keep a cancelled stream
 			c.Close()
 		}
 	}}

@@ -36,7 +36,7 @@ const (
 // would cost gRPC a read buffer for each idle one.
 type connLimiter struct {
 	credentials.TransportCredentials // none
-	gate                             *trust.Gate
+	gate                             *trust.Negotiator
 	owner                            *localuser.Owner // without a gate
 	addrs                            addrLimiter      // with a gate
 	slots                            chan struct{}
@@ -44,7 +44,7 @@ type connLimiter struct {
 	once                             sync.Once
 }
 
-func newConnLimiter(gate *trust.Gate, owner *localuser.Owner) *connLimiter {
+func newConnLimiter(gate *trust.Negotiator, owner *localuser.Owner) *connLimiter {
 	return &connLimiter{
 		gate:                 gate,
 		owner:                owner,
@@ -79,7 +79,7 @@ func (l *connLimiter) ServerHandshake(conn net.Conn) (net.Conn, credentials.Auth
 	}
 	var refused error
 	if !own {
-		refused = statusError(codes.Unauthenticated, reason.OtherUser, l.owner.Refusal(), nil)
+		refused = statusError(codes.Unauthenticated, reason.OtherUser, l.owner.RejectionText(), nil)
 	}
 	conn, info, err := l.TransportCredentials.ServerHandshake(conn)
 	return conn, limitedConn{AuthInfo: info, release: release, refused: refused}, err

@@ -25,7 +25,7 @@ func (l *connLimiter) secure(raw net.Conn) (net.Conn, credentials.AuthInfo, erro
 		return nil, nil, err
 	}
 	release := func() {}
-	conn, err := l.gate.AcceptInTurn(trust.GRPC, raw, func() error {
+	conn, err := l.gate.AcceptPaced(trust.GRPC, raw, func() error {
 		releaseSlot, err := l.awaitSlot(raw)
 		if err != nil {
 			return err
@@ -42,14 +42,14 @@ func (l *connLimiter) secure(raw net.Conn) (net.Conn, credentials.AuthInfo, erro
 		refused = errPlain
 	}
 	level := credentials.NoSecurity
-	if conn.Proved() {
+	if conn.IsTLSAuthenticated() {
 		level = credentials.PrivacyAndIntegrity
 	}
 	info := limitedConn{
 		AuthInfo: secureInfo{credentials.CommonAuthInfo{SecurityLevel: level}}, release: release, refused: refused,
 		secure: conn.TLS() != nil, who: conn.Identity(),
 	}
-	if !conn.Anonymous() {
+	if !conn.IsAnonymous() {
 		return conn, info, nil
 	}
 	info.metered = newMeteredConn(conn, l.gate.Budget())

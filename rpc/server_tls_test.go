@@ -20,7 +20,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-func partyOf(t *testing.T, role trust.Role, keys ...*trust.Key) *trust.Party {
+func partyOf(t *testing.T, role trust.Role, keys ...*trust.Key) *trust.Credentials {
 	t.Helper()
 	if len(keys) == 0 {
 		k, err := trust.ParseKey(trust.NewKey())
@@ -29,7 +29,7 @@ func partyOf(t *testing.T, role trust.Role, keys ...*trust.Key) *trust.Party {
 		}
 		keys = append(keys, k)
 	}
-	p, err := trust.NewParty(keys, role, "test")
+	p, err := trust.FromKeys(keys, role, "test")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,9 +43,9 @@ func TestLockedPort(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	gate := trust.NewGate(partyOf(t, trust.Master, key), false)
+	gate := trust.NewNegotiator(partyOf(t, trust.Master, key), false)
 	cfg := rpc.DefaultConfig()
-	cfg.Logger, cfg.Gate = slog.New(slog.DiscardHandler), gate
+	cfg.Logger, cfg.Negotiator = slog.New(slog.DiscardHandler), gate
 	server, edge := rpc.NewServer(m.node, cfg), listen(t)
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(edge) }()

@@ -94,7 +94,7 @@ func (s *Server) fill(out *fsmpb.TaskSpec, v *violations, in *taskraftv1.TaskSpe
 // by its clock. That happens after the digests of their contents were taken, which a repeated call must reproduce.
 func (s *Server) finishSpecs(specs ...*fsmpb.TaskSpec) {
 	s.namePrograms(specs)
-	s.node.ConvertStarts(specs)
+	s.node.ConvertStartTimes(specs)
 }
 
 // deadline checks the time limit of the whole task against its other options.

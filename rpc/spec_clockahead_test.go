@@ -37,7 +37,7 @@ func TestStartTimesHoldAfterTheClockWasAhead(t *testing.T) {
 	if _, err := m.FailTask(t.Context(), &v1.FailTaskRequest{WorkerId: "w", BootId: "w-boot", Failure: suspension}); err != nil {
 		t.Fatal(err)
 	}
-	want := time.Unix(0, m.node.TableTime(at.AsTime().UnixNano()))
+	want := time.Unix(0, m.node.ToStateTime(at.AsTime().UnixNano()))
 	for name, id := range map[string]uint64{"update": updated, "started child": parent + 1, "awaited child": parent + 2, "submit": submit(t, m, spec)} {
 		got, err := m.GetTask(t.Context(), &v1.GetTaskRequest{Id: id})
 		if start := got.GetTask().GetEligibleTime().AsTime(); err != nil || start.Sub(want).Abs() > time.Minute || time.Until(start) < 9*time.Hour {

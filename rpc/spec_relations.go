@@ -63,7 +63,7 @@ func (s *Server) mayFollow(ctx context.Context, c *taskraftv1.Completion) error 
 // withPresentToken returns a context whose commands are refused if the caller's token changes from
 // now on: what it may do is looked up behind this, and not again.
 func withPresentToken(ctx context.Context) context.Context {
-	return leader.WithToken(ctx, leader.TokenOf(ctx))
+	return leader.WithToken(ctx, leader.TokenFromContext(ctx))
 }
 
 // failureFor turns such a completion into a failure that no other attempt mends: on

@@ -45,7 +45,7 @@ func fromTable(err error) bool {
 		return true
 	}
 	why := reasonOf(err)
-	return why != reason.NotLeader && why != reason.NoLeader && !auth.Temporary(err) && status.Code(err) != codes.InvalidArgument
+	return why != reason.NotLeader && why != reason.NoLeader && !auth.IsTemporary(err) && status.Code(err) != codes.InvalidArgument
 }
 
 // leaderMayHave reports whether err denies something that another master, as the leader, may have.

@@ -67,14 +67,14 @@ func (s *Server) statusOf(err error) error {
 	if nl, ok := errors.AsType[*leader.NotLeaderError](err); ok {
 		return s.notLeader(nl.Leader)
 	}
-	if refused, ok := errors.AsType[*leader.RefusedError](err); ok {
+	if refused, ok := errors.AsType[*leader.RejectedError](err); ok {
 		return refusal(refused.Outcome, nil)
 	}
-	if limited, ok := errors.AsType[*leader.RateError](err); ok {
+	if limited, ok := errors.AsType[*leader.RateLimitError](err); ok {
 		return statusError(codes.ResourceExhausted, reason.Overloaded, limited.Error(), map[string]string{"token": limited.Token.Name},
 			&errdetails.RetryInfo{RetryDelay: durationpb.New(limited.Wait)})
 	}
-	if r, ok := errors.AsType[*auth.Refusal](err); ok && (r.Reason != reason.TokenExpired || !errors.Is(err, leader.ErrUncertain)) {
+	if r, ok := errors.AsType[*auth.Rejection](err); ok && (r.Reason != reason.TokenExpired || !errors.Is(err, leader.ErrUncertain)) {
 		return callerRefused(r)
 	}
 	if gone, ok := errors.AsType[*events.CompactedError](err); ok {
@@ -84,7 +84,7 @@ func (s *Server) statusOf(err error) error {
 		}
 		return compacted(gone, gone.Oldest)
 	}
-	if gone, ok := errors.AsType[*cluster.HashGoneError](err); ok {
+	if gone, ok := errors.AsType[*cluster.HashExpiredError](err); ok {
 		return compacted(gone, gone.Oldest)
 	}
 	switch {
@@ -106,19 +106,19 @@ func (s *Server) statusOf(err error) error {
 		return statusError(codes.NotFound, reason.MemberNotFound, err.Error(), nil)
 	case errors.Is(err, fault.ErrMemberExists):
 		return statusError(codes.AlreadyExists, reason.MemberExists, err.Error(), nil)
-	case errors.Is(err, fault.ErrChangeUnderWay):
+	case errors.Is(err, fault.ErrChangeInProgress):
 		return statusError(codes.FailedPrecondition, reason.ChangeUnderWay, err.Error(), nil)
 	case errors.Is(err, fault.ErrNotRestored):
 		return violated("since", err.Error())
-	case errors.Is(err, fault.ErrQuorum):
+	case errors.Is(err, fault.ErrWouldLoseQuorum):
 		return statusError(codes.FailedPrecondition, reason.QuorumAtRisk, err.Error(), nil)
 	case errors.Is(err, fault.ErrUnreachable):
 		return statusError(codes.FailedPrecondition, reason.MemberUnreachable, err.Error(), nil)
-	case errors.Is(err, fault.ErrForeign):
+	case errors.Is(err, fault.ErrCannotAdd):
 		return statusError(codes.FailedPrecondition, reason.MemberRefused, err.Error(), nil)
-	case errors.Is(err, fault.ErrLevel):
+	case errors.Is(err, fault.ErrCannotRaiseLevel):
 		return statusError(codes.FailedPrecondition, reason.LevelRefused, err.Error(), nil)
-	case errors.Is(err, fault.ErrLock):
+	case errors.Is(err, fault.ErrCannotChangeLock):
 		return statusError(codes.FailedPrecondition, reason.LockRefused, err.Error(), nil)
 	case errors.Is(err, fault.ErrNoSuccessor):
 		return statusError(codes.FailedPrecondition, reason.NoSuccessor, err.Error(), nil)
@@ -133,7 +133,7 @@ func (s *Server) statusOf(err error) error {
 }
 
 // callerRefused is final, unless another master knows more: the same call would be refused again.
-func callerRefused(r *auth.Refusal) error {
+func callerRefused(r *auth.Rejection) error {
 	code := codes.Unauthenticated
 	switch r.Reason {
 	case reason.NoRight:

@@ -94,7 +94,7 @@ func (s *Server) SubmitTasks(ctx context.Context, req *taskraftv1.SubmitTasksReq
 	s.warnOfForeignKeys(ctx, &v, specs, res)
 	draft.Reset()
 	drafts.Put(draft)
-	grpccodec.Done(req)
+	grpccodec.ReleaseRequest(req)
 	out := &taskraftv1.SubmitTasksResponse{Ids: res.IDs, Position: s.position(pos), Warnings: v.warnings}
 	for i := range res.Outcomes {
 		if existing(res, i) {
@@ -177,7 +177,7 @@ func (s *Server) GetTask(ctx context.Context, req *taskraftv1.GetTaskRequest) (*
 	pos, err := s.node.Read(ctx, leader.ReadOptions{Level: level, MinIndex: req.GetMinIndex()}, func(m *fsm.Machine) {
 		id := cmp.Or(req.GetId(), m.TaskOfUniqueKey(req.GetUniqueKey()))
 		found, known = m.Task(id)
-		waits, archiveFor = m.Awaits(id), m.ArchiveFor()
+		waits, archiveFor = m.PendingParents(id), m.ArchiveFor()
 		if found != nil {
 			needs, heldBy = (&waitReasons{m: m}).of(found)
 			keptUntil, behind = m.KeptUntil(found), m.WaitsBehind(found)

@@ -187,7 +187,7 @@ func ReadArchive(ctx context.Context, dir, filter string) iter.Seq2[*taskraftv1.
 			return a.ReadValue(ctx, task, ref, blobref.Size(ref))
 		}}
 		for err == nil && q.High > 0 {
-			var found archive.Found
+			var found archive.SearchResult
 			found, err = a.Search(ctx, q)
 			err = cmp.Or(err, large.narrow(ctx, &found, time.Now().Add(searchFor)))
 			for _, r := range found.Records {
@@ -200,7 +200,7 @@ func ReadArchive(ctx context.Context, dir, filter string) iter.Seq2[*taskraftv1.
 			q.High = max(found.Low, 1) - 1
 		}
 		if err == nil {
-			err = a.Damage()
+			err = a.Corruption()
 		}
 		if err != nil {
 			yield(nil, err)

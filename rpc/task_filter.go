@@ -249,7 +249,7 @@ func (p *filterParser) set(whole, name, value string) (err error) {
 
 // meant is a question after the known word that is most like an unknown one.
 func meant(word string, known []string) string {
-	near := nearest.Word(word, slices.Values(known))
+	near := nearest.Closest(word, slices.Values(known))
 	if near == "" {
 		return ""
 	}
@@ -288,7 +288,7 @@ func filterID(what, value string) (uint64, error) {
 }
 
 func filterTime(value string) (int64, error) {
-	t, err := quantity.Ago(value, time.Now(), time.UTC)
+	t, err := quantity.ParseTimeOrAgo(value, time.Now(), time.UTC)
 	if err != nil {
 		return 0, fmt.Errorf("time %s: %w", quoted(value), err)
 	}

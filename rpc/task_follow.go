@@ -24,7 +24,7 @@ func (s *Server) FollowTask(req *taskraftv1.FollowTaskRequest, stream grpc.Serve
 		return err
 	}
 	ctx := stream.Context()
-	f, err := s.node.Follow(ctx, req.GetId(), leader.FollowFrom{
+	f, err := s.node.Follow(ctx, req.GetId(), leader.FollowOptions{
 		Fence: req.GetFence(), Offset: req.GetOffset(), Resumed: req.GetResumed(), NoOutput: req.GetNoOutput(), Once: req.GetOnce(),
 	})
 	if err != nil {
@@ -43,7 +43,7 @@ func (s *Server) FollowTask(req *taskraftv1.FollowTaskRequest, stream grpc.Serve
 			if err != nil {
 				return err
 			}
-			u, m.Task = &leader.Update{Current: r.Task, Done: true}, archivedTask(r, true)
+			u, m.Task = &leader.FollowUpdate{Current: r.Task, Done: true}, archivedTask(r, true)
 		} else if u.Task != nil {
 			m.Task = s.liveTask(u.Task, true)
 		}
@@ -72,7 +72,7 @@ type follower struct {
 
 // send sends the response for an update, with all new output. If that takes several responses, the final
 // record goes with the last of them, and any other with the first.
-func (f *follower) send(ctx context.Context, u *leader.Update, m *taskraftv1.FollowTaskResponse) error {
+func (f *follower) send(ctx context.Context, u *leader.FollowUpdate, m *taskraftv1.FollowTaskResponse) error {
 	view, err := f.view(ctx, u)
 	if err != nil {
 		return f.s.statusOf(err)
@@ -96,13 +96,13 @@ func (f *follower) send(ctx context.Context, u *leader.Update, m *taskraftv1.Fol
 	return nil
 }
 
-func (f *follower) view(ctx context.Context, u *leader.Update) (_ *output.View, err error) {
+func (f *follower) view(ctx context.Context, u *leader.FollowUpdate) (_ *output.View, err error) {
 	if f.reader == nil {
 		if f.reader, err = f.s.node.OutputReader(); err != nil {
 			return nil, err
 		}
-		if !f.s.node.LeadsSince(u.Current.SubmittedAt) { // later output comes to this leader
-			f.reader.AskPeers(ctx, u.Current.ID)
+		if !f.s.node.IsLeaderSince(u.Current.SubmittedAt) { // later output comes to this leader
+			f.reader.QueryPeers(ctx, u.Current.ID)
 		}
 	}
 	return viewOf(ctx, f.reader, u.Current, f.at, append(u.Output, f.s.node.LiveOutput(u.Current.ID)...))

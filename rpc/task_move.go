@@ -26,7 +26,7 @@ func (s *Server) checkBulkMove(ctx context.Context, f *taskFilter, c *fsmpb.Chan
 		return nil
 	}
 	var untrusted error
-	mover := leader.TokenOf(ctx).Number
+	mover := leader.TokenFromContext(ctx).Number
 	_, _, _, err := s.scanTable(ctx, &taskSearch{filter: f, long: true}, math.MaxInt64, func(w *waitReasons, t *fsm.Task) bool {
 		if o := w.m.TrustOutcome(t, c.GetQueue(), mover); o != fsm.Accepted {
 			untrusted = refusal(o, map[string]string{"id": strconv.FormatUint(t.ID, 10)})

@@ -62,7 +62,7 @@ func (s *Server) bringArchived(ctx context.Context, retry *fsmpb.Retry, r archiv
 }
 
 func (x *reload) add(to *[]*fsmpb.ArchivedTask, r archive.Record) error {
-	a, err := fsm.ArchivedTaskOf(r.Task, r.Number)
+	a, err := fsm.ArchivedTaskToProto(r.Task, r.Number)
 	if err != nil {
 		return x.s.statusOf(err)
 	}

@@ -111,7 +111,7 @@ func (s *Server) search(ctx context.Context, q *taskSearch) (err error) {
 }
 
 // merge adds the archive's tasks, and cuts the page to its size.
-func (q *taskSearch) merge(found *archive.Found) {
+func (q *taskSearch) merge(found *archive.SearchResult) {
 	if found.Incomplete {
 		q.warning = incompleteArchive
 	}
@@ -213,6 +213,6 @@ func (s *Server) forSweep(ctx context.Context, f *taskFilter) (*fsmpb.TaskFilter
 	case len(ids) == 0:
 		f.First = math.MaxUint64
 	}
-	f.Runs = fsm.Runs(ids)
+	f.Runs = fsm.EncodeIDRuns(ids)
 	return f.TaskFilter, nil
 }

@@ -54,7 +54,7 @@ func (f *taskFilter) candidates() func(*fsm.Task) bool {
 // inValue reports whether a payload of a kind, or a result, has the text. A text with a space can span the arguments of a
 // command, so it is also looked for in the command line that lists show.
 func inValue(needle *textsearch.Needle, kind string, data []byte) bool {
-	return needle.In(data) || (kind != "" && needle.HasSpace() && needle.InString(cmdline.Of(kind, data)))
+	return needle.In(data) || (kind != "" && needle.HasSpace() && needle.InString(cmdline.FromPayload(kind, data)))
 }
 
 // known reports whether one of some values has the text, and whether that is known without reading.
@@ -91,7 +91,7 @@ func (l *largeSearch) matches(ctx context.Context, task uint64, values []largeVa
 
 // narrow removes the records that were found only for their large values, unless one of those has the text. At the deadline
 // it leaves the remaining records to the next page.
-func (l *largeSearch) narrow(ctx context.Context, found *archive.Found, deadline time.Time) error {
+func (l *largeSearch) narrow(ctx context.Context, found *archive.SearchResult, deadline time.Time) error {
 	match, candidates := l.filter.matcher(), found.Records
 	found.Records = nil
 	for i, r := range candidates {

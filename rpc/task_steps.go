@@ -118,7 +118,7 @@ func (v *violations) stepName(field, name string) {
 // steps converts a task's history, in the order in which its handler got to see it; whole adds the results.
 func steps(t *fsm.Task, whole bool) (out []*taskraftv1.Step) {
 	answered := answeredIn(t.Steps().Done)
-	for d := range t.Steps().AsSeen(0) {
+	for d := range t.Steps().InReplayOrder(0) {
 		converted := step(d, whole)
 		converted.Answered = answered.has(d)
 		out = append(out, converted)
@@ -131,7 +131,7 @@ func steps(t *fsm.Task, whole bool) (out []*taskraftv1.Step) {
 func addHistory(a *taskraftv1.Assignment, t *fsm.Task) {
 	s := t.Steps()
 	answered := answeredIn(s.AddedSince(a.Resumes))
-	for d := range s.AsSeen(a.Resumes) {
+	for d := range s.InReplayOrder(a.Resumes) {
 		if d.IsPublished() {
 			if a.Resumes == 0 && d.Ordinal > 0 && s.ReplayedValue(d.Name) == d {
 				a.Published = append(a.Published, &taskraftv1.Published{Name: d.Name, Count: d.Ordinal, Position: uint32(len(a.Steps))})

@@ -119,7 +119,7 @@ func (s *Server) changes(v *violations, in *taskraftv1.TaskChanges) *fsmpb.Chang
 	case *taskraftv1.TaskChanges_Delay:
 		out.Delay = new(v.delay("changes.delay", start.Delay))
 	case *taskraftv1.TaskChanges_RunAt:
-		out.RunAt = s.node.TableTime(v.runAt("changes.run_at", start.RunAt))
+		out.RunAt = s.node.ToStateTime(v.runAt("changes.run_at", start.RunAt))
 	case *taskraftv1.TaskChanges_KeepStart:
 		out.KeepStart = start.KeepStart
 		if out.KeepStart && s.belowLevel(v, feature.KeptStarts) {

@@ -203,7 +203,7 @@ func (s *Server) awaitValue(ctx context.Context, id uint64, q fsm.ValueQuery, wa
 // noAnswer says why a request will get no answer.
 func noAnswer(t *fsm.Task, q fsm.ValueQuery) error {
 	state := strings.ToUpper(t.State.String())
-	request := t.Steps().Request(q.Name, q.RequestID)
+	request := t.Steps().FindRequest(q.Name, q.RequestID)
 	var why string
 	switch {
 	case request != nil && request.Answered:

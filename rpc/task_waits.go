@@ -42,7 +42,7 @@ func (s *Server) StartWaits(ctx context.Context, req *taskraftv1.StartWaitsReque
 	if slices.ContainsFunc(req.GetStart(), hasInputDigest) && !s.atLevel(ctx, feature.InputDigests) {
 		dropInputDigests(start)
 	}
-	s.finishSpecs(fsmpb.CallsOf(start)...)
+	s.finishSpecs(fsmpb.ChildSpecs(start)...)
 	outcomes, pos, err := s.checkpoint(ctx, &fsmpb.Checkpoint{
 		Worker: req.GetWorkerId(), Boot: req.GetBootId(),
 		Items: []*fsmpb.StepDone{{Task: req.GetTask(), Fence: req.GetFence(), Start: start, Resume: req.GetResume()}},
@@ -115,7 +115,7 @@ func (s *Server) suspension(level uint32, f *taskraftv1.Failure) (*fsmpb.Failure
 	item.Digest = suspensionDigest(item, p)
 	item.Task, item.Fence = f.GetTask(), f.GetFence()
 	if setPrograms(item.Calls()); s.node != nil { // for a push worker, the leader does it
-		s.node.ConvertStarts(item.Calls())
+		s.node.ConvertStartTimes(item.Calls())
 	}
 	return item, nil
 }

@@ -162,7 +162,7 @@ func (s *Server) WhoAmI(ctx context.Context, _ *taskraftv1.WhoAmIRequest) (*task
 
 // takesTokens returns an error where a token could prove nothing, or the table has none yet.
 func (s *Server) takesTokens(ctx context.Context) error {
-	if s.cfg.Gate == nil {
+	if s.cfg.Negotiator == nil {
 		return statusError(codes.FailedPrecondition, reason.NoTokens,
 			"tokens require a cluster key, and the masters have none: create one with taskraft key new, and set --cluster-key-file", nil)
 	}

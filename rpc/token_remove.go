@@ -59,6 +59,6 @@ func nobodyFound(name string, withoutAddress []string) error {
 	if len(withoutAddress) == 0 {
 		return refusal(fsm.NoToken, meta)
 	}
-	message := fmt.Sprintf("no such token, and nobody is known by this address; %s", people.Unchecked(withoutAddress))
+	message := fmt.Sprintf("no such token, and nobody is known by this address; %s", people.DescribeUnchecked(withoutAddress))
 	return statusError(codes.NotFound, reason.TokenNotFound, message, meta)
 }

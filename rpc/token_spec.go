@@ -80,7 +80,7 @@ func (s *Server) secret(v *violations, in *taskraftv1.NewSecret) (line string, o
 		}
 		return "", &fsmpb.TokenSecret{Id: in.GetId(), Sum: in.GetSum(), ClusterKey: in.GetClusterKey()}
 	}
-	line = trust.NewToken(s.cfg.Gate.Pin())
+	line = trust.NewToken(s.cfg.Negotiator.Pin())
 	t, err := trust.ParseToken(line)
 	if err != nil {
 		panic(err) // it was just made

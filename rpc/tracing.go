@@ -21,7 +21,7 @@ import (
 type Tracing struct{ tracer trace.Tracer }
 
 // NewTracing returns a Tracing whose spans the provider takes. The provider's ids
-// must come from tracing.IDs: other masters derive the same ones.
+// must come from tracing.IDGenerator: other masters derive the same ones.
 func NewTracing(p trace.TracerProvider) *Tracing { return &Tracing{p.Tracer(tracing.Scope)} }
 
 // traceContext is the trace context of a task, as the log has it.
@@ -120,12 +120,12 @@ func (a *submitTrace) end(res fsm.Result, err error) {
 		case err != nil:
 			s.SetStatus(codes.Error, err.Error())
 		case s.item >= 0 && s.item < len(res.IDs):
-			s.SetAttributes(tracing.Number(tracing.TaskKey, res.IDs[s.item]))
+			s.SetAttributes(tracing.Uint64Attribute(tracing.TaskKey, res.IDs[s.item]))
 		default:
 			s.SetAttributes(tracing.TasksKey.Int(max(len(res.IDs), int(res.Count))))
 		}
 		if res.Batch != 0 {
-			s.SetAttributes(tracing.Number(tracing.BatchKey, res.Batch))
+			s.SetAttributes(tracing.Uint64Attribute(tracing.BatchKey, res.Batch))
 		}
 		s.End()
 	}
@@ -164,7 +164,7 @@ func (t *Tracing) origin(task *fsm.Task) trace.SpanContext {
 // fire begins the first span of a task of a schedule, always with the same ids. One
 // that is not ended is never exported.
 func (t *Tracing) fire(task *fsm.Task) trace.Span {
-	id, span := tracing.Fired(task.ID, task.Extras.Schedule, task.SubmittedAt)
+	id, span := tracing.ScheduledTaskIDs(task.ID, task.Extras.Schedule, task.SubmittedAt)
 	_, s := t.tracer.Start(tracing.WithIDs(context.Background(), id, span), tracing.FireSpan,
 		trace.WithTimestamp(time.Unix(0, task.SubmittedAt)), trace.WithAttributes(taskAttributes(task)...))
 	return s
@@ -174,24 +174,24 @@ func (t *Tracing) fire(task *fsm.Task) trace.Span {
 func (t *Tracing) attempt(task *fsm.Task) (parent, state string) {
 	at := t.origin(task)
 	if t != nil && at.IsSampled() {
-		at = at.WithSpanID(tracing.AttemptSpan(at.TraceID(), task.Fence))
+		at = at.WithSpanID(tracing.AttemptSpanID(at.TraceID(), task.Fence))
 	}
 	return tracing.Format(at)
 }
 
 func taskAttributes(task *fsm.Task) []attribute.KeyValue {
 	all := []attribute.KeyValue{
-		tracing.Number(tracing.TaskKey, task.ID), tracing.QueueKey.String(task.Queue),
+		tracing.Uint64Attribute(tracing.TaskKey, task.ID), tracing.QueueKey.String(task.Queue),
 	}
 	if task.Kind != "" {
 		all = append(all, tracing.KindKey.String(task.Kind))
 	}
 	x := task.Extras
 	if x.Batch != 0 {
-		all = append(all, tracing.Number(tracing.BatchKey, x.Batch))
+		all = append(all, tracing.Uint64Attribute(tracing.BatchKey, x.Batch))
 	}
 	if x.Follows != 0 {
-		all = append(all, tracing.Number(tracing.FollowsKey, x.Follows))
+		all = append(all, tracing.Uint64Attribute(tracing.FollowsKey, x.Follows))
 	}
 	if x.Schedule != "" {
 		all = append(all, tracing.ScheduleKey.String(x.Schedule))

@@ -64,7 +64,7 @@ func (t *Tracing) stepSpan(from trace.SpanContext, task *fsm.Task) {
 	step := &done[len(done)-1]
 	parent := from
 	if step.Fence != 0 {
-		parent = from.WithSpanID(tracing.AttemptSpan(from.TraceID(), step.Fence))
+		parent = from.WithSpanID(tracing.AttemptSpanID(from.TraceID(), step.Fence))
 	}
 	attrs := append(taskAttributes(task), tracing.StepKey.String(step.Name))
 	_, span := t.tracer.Start(childOf(parent), tracing.StepSpan, at(step.At), trace.WithAttributes(attrs...))
@@ -101,12 +101,12 @@ func endedBy(s leader.TraceEvent) *fsm.EndedAttempt {
 // attemptSpan reports an attempt, from its assignment to its end.
 func (t *Tracing) attemptSpan(from trace.SpanContext, s leader.TraceEvent, e *fsm.EndedAttempt) {
 	attrs := append(taskAttributes(s.Task),
-		tracing.AttemptKey.Int(int(s.Task.Attempts)), tracing.Number(tracing.FenceKey, e.Fence), tracing.WorkerKey.String(e.Worker),
+		tracing.AttemptKey.Int(int(s.Task.Attempts)), tracing.Uint64Attribute(tracing.FenceKey, e.Fence), tracing.WorkerKey.String(e.Worker),
 		tracing.CauseKey.String(causes[e.Cause]))
 	if s.Kind != fsm.AttemptVoid {
 		attrs = append(attrs, tracing.StateKey.String(s.Task.State.String()))
 	}
-	ctx := tracing.WithIDs(childOf(from), from.TraceID(), tracing.AttemptSpan(from.TraceID(), e.Fence))
+	ctx := tracing.WithIDs(childOf(from), from.TraceID(), tracing.AttemptSpanID(from.TraceID(), e.Fence))
 	_, span := t.tracer.Start(ctx, tracing.AttemptSpanName, at(e.StartedAt), trace.WithAttributes(attrs...))
 	switch e.Cause {
 	case fsm.CauseCompleted, fsm.CauseSnoozed, fsm.CauseParked, fsm.CauseReleased, fsm.CauseCancelled:

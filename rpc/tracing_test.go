@@ -51,7 +51,7 @@ func (e *exporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpa
 func startObserved(t *testing.T) *observed {
 	t.Helper()
 	e := &exporter{tracetest.NewInMemoryExporter(), make(chan struct{}, 1)}
-	p := sdktrace.NewTracerProvider(sdktrace.WithSyncer(e), sdktrace.WithIDGenerator(tracing.IDs{}))
+	p := sdktrace.NewTracerProvider(sdktrace.WithSyncer(e), sdktrace.WithIDGenerator(tracing.IDGenerator{}))
 	return &observed{startMasterWith(t, rpc.NewTracing(p)), t, e}
 }
 

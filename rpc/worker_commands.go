@@ -49,7 +49,7 @@ func setPrograms(specs []*fsmpb.TaskSpec) {
 // programOf returns the program that a task of the kind "command" runs, or "" if its payload does
 // not say that.
 func programOf(kind, contentType string, payload []byte) string {
-	if kind != fsm.KindCommand || contentType != "" && contentType != "application/json" && contentType != cmdpayload.RunType {
+	if kind != fsm.KindCommand || contentType != "" && contentType != "application/json" && contentType != cmdpayload.RunContentType {
 		return ""
 	}
 	var p struct {

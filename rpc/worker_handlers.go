@@ -58,7 +58,7 @@ func (s *Server) goneTasks(ctx context.Context, ids []uint64) (gone []uint64, er
 	call := callOf(ctx)
 	_, err = s.node.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
 		for _, id := range ids {
-			queue := m.UnfinishedIn(id)
+			queue := m.QueueOfUnfinishedTask(id)
 			if queue == "" || (call != nil && !call.Caller().May(rights.Work, queue)) {
 				gone = append(gone, id)
 			}

@@ -103,7 +103,7 @@ func (s *Server) readWorker(ctx context.Context, id string, o leader.ReadOptions
 		if w = m.Worker(id); w == nil || w.Session == nil {
 			return
 		}
-		for t := range m.Held(w.Session.ID) {
+		for t := range m.HeldTasks(w.Session.ID) {
 			held = append(held, t)
 		}
 	})

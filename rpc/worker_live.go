@@ -46,8 +46,8 @@ func liveOutput(chunks []*taskraftv1.OutputChunk) (valid []leader.Output, _ erro
 	var v violations
 	for _, o := range chunks {
 		switch stream := o.GetStream(); {
-		case len(o.GetData()) > leader.MaxOutput:
-			v.add("output.data", "task %d: got %d bytes, want at most %d", o.GetTask(), len(o.GetData()), leader.MaxOutput)
+		case len(o.GetData()) > leader.MaxLiveOutputBytes:
+			v.add("output.data", "task %d: got %d bytes, want at most %d", o.GetTask(), len(o.GetData()), leader.MaxLiveOutputBytes)
 		case o.GetOffset() > maxOffset:
 			v.add("output.offset", "task %d: got %d, want at most %d", o.GetTask(), o.GetOffset(), uint64(maxOffset))
 		case len(o.GetData()) > 0 && stream != taskraftv1.OutputStream_STDOUT && stream != taskraftv1.OutputStream_STDERR:

@@ -41,7 +41,7 @@ func TestHeartbeatWithInvalidReportsIsAccepted(t *testing.T) {
 		}
 	}
 	for field, chunk := range map[string]*taskraftv1.OutputChunk{
-		"output.data":   {Stream: taskraftv1.OutputStream_STDOUT, Data: make([]byte, leader.MaxOutput+1)},
+		"output.data":   {Stream: taskraftv1.OutputStream_STDOUT, Data: make([]byte, leader.MaxLiveOutputBytes+1)},
 		"output.stream": {Data: []byte("x")},
 		"output.offset": {Stream: taskraftv1.OutputStream_STDOUT, Offset: math.MaxUint64},
 	} {

@@ -40,7 +40,7 @@ func NewPushDialer(cfg Config) *PushDialer { return &PushDialer{cfg: cfg} }
 
 // Dial returns a connection that is made when it is first used.
 func (d *PushDialer) Dial(addr string) (leader.PushWorker, error) {
-	w := &pushWorker{edge: &Server{cfg: d.cfg}, gate: d.cfg.Gate}
+	w := &pushWorker{edge: &Server{cfg: d.cfg}, gate: d.cfg.Negotiator}
 	conn, err := grpc.NewClient("passthrough:///"+addr,
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(w.dial),
@@ -58,7 +58,7 @@ func (d *PushDialer) Dial(addr string) (leader.PushWorker, error) {
 
 // pushWorker is the connection to one worker.
 type pushWorker struct {
-	gate    *trust.Gate
+	gate    *trust.Negotiator
 	edge    *Server // only to convert, and to check reports, by the same rules
 	conn    *grpc.ClientConn
 	client  taskraftv1.TaskExecutorClient
@@ -95,12 +95,12 @@ func (w *pushWorker) fault(err error) error {
 		return nil
 	case codes.Unavailable:
 		if w.refused.Load() {
-			return leader.ErrRefused
+			return leader.ErrConnRefused
 		}
 	case codes.NotFound:
-		return leader.ErrNotThere
+		return leader.ErrNoExecution
 	case codes.FailedPrecondition:
-		return leader.ErrOtherBoot
+		return leader.ErrProcessChanged
 	}
 	return err
 }

@@ -59,7 +59,7 @@ func joinFailure(err error, j cluster.Joiner) error {
 	case !ok:
 		return noCluster(err)
 	case e.Reason == reason.ChangeUnderWay:
-		return fmt.Errorf("%w: %s", fault.ErrChangeUnderWay, e.Message)
+		return fmt.Errorf("%w: %s", fault.ErrChangeInProgress, e.Message)
 	case e.Reason == reason.MemberUnreachable:
 		err = unreachableError{err}
 	case e.Reason == reason.MemberExists && !j.Replace:

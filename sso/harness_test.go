@@ -106,7 +106,7 @@ func (n *node) verdict(jwt string) string {
 	known, _ := n.Tokens()
 	b, _, err := n.Verify(jwt, known)
 	if err != nil {
-		return err.(*auth.Refusal).Reason + " " + err.Error()
+		return err.(*auth.Rejection).Reason + " " + err.Error()
 	}
 	return b.Issuer + "/" + b.Subject
 }
@@ -136,15 +136,15 @@ func (n *node) signInAs(t testing.TB, idToken, userInfo ssotest.Claims) string {
 	callback := must(must(n.RoundTrip(atProvider)).Location())
 	login, err := n.signIn.Finish(t.Context(), callback.Query(), "browser", "")
 	if err != nil {
-		return err.(*auth.Refusal).Reason + " " + err.Error()
+		return err.(*auth.Rejection).Reason + " " + err.Error()
 	}
 	known, _ := n.Tokens()
 	token := known.WithID(login.Secret)
 	return strings.TrimSpace(fmt.Sprintln(token.Name, token.Person.Claims, token.Person.Addresses, login.Warning))
 }
 
-func newGate() *trust.Gate {
-	return trust.NewGate(must(trust.NewParty([]*trust.Key{must(trust.ParseKey(trust.NewKey()))}, trust.Master, "n1")), true)
+func newGate() *trust.Negotiator {
+	return trust.NewNegotiator(must(trust.FromKeys([]*trust.Key{must(trust.ParseKey(trust.NewKey()))}, trust.Master, "n1")), true)
 }
 
 func must[T any](v T, err error) T {

@@ -56,7 +56,7 @@ func (s SignIn) withKeys(ctx context.Context, issuer *fsmpb.Issuer, verify func(
 }
 
 // verifyIDToken applies OpenID Connect Core 3.1.3.7. Its rules on encryption, acr and auth_time concern features
-// that the flow does not request. The nonce also limits the token's age to FlowLife.
+// that the flow does not request. The nonce also limits the token's age to FlowTimeout.
 func verifyIDToken(raw string, issuer *fsmpb.Issuer, nonce string) (person, error) {
 	u, err := parse(raw)
 	if err != nil {

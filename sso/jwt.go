@@ -46,7 +46,7 @@ func parse(raw string) (*unverified, error) {
 	return u, nil
 }
 
-// verify checks the signature, issuer, audience, subject and times. Errors are *auth.Refusal.
+// verify checks the signature, issuer, audience, subject and times. Errors are *auth.Rejection.
 func (u *unverified) verify(issuer *fsmpb.Issuer, audience string) (*oidc.IDToken, error) {
 	payload, err := u.signedPayload(context.Background(), issuer)
 	if err != nil {
@@ -66,14 +66,14 @@ func (u *unverified) verify(issuer *fsmpb.Issuer, audience string) (*oidc.IDToke
 	}
 	switch err := u.ValidateWithLeeway(jwt.Expected{}, leeway); {
 	case errors.Is(err, jwt.ErrExpired):
-		return nil, &auth.Refusal{Reason: reason.TokenExpired, Message: fmt.Sprintf("the JWT of %q expired at %s", u.Subject, u.Expiry.Time().UTC().Format(time.RFC3339))}
+		return nil, &auth.Rejection{Reason: reason.TokenExpired, Message: fmt.Sprintf("the JWT of %q expired at %s", u.Subject, u.Expiry.Time().UTC().Format(time.RFC3339))}
 	case err != nil:
-		return nil, &auth.Refusal{Reason: reason.TokenExpired, Message: "the JWT is not valid yet: compare the clocks of the provider and the masters"}
+		return nil, &auth.Rejection{Reason: reason.TokenExpired, Message: "the JWT is not valid yet: compare the clocks of the provider and the masters"}
 	}
 	return token, nil
 }
 
-// signedPayload checks only the signature. Errors are *auth.Refusal.
+// signedPayload checks only the signature. Errors are *auth.Rejection.
 func (u *unverified) signedPayload(ctx context.Context, issuer *fsmpb.Issuer) ([]byte, error) {
 	keys, named := keysFor(issuer, u.header)
 	payload, err := (&oidc.StaticKeySet{PublicKeys: keys}).VerifySignature(ctx, u.raw)
@@ -93,5 +93,5 @@ type verifiedPayload []byte
 func (p verifiedPayload) VerifySignature(context.Context, string) ([]byte, error) { return p, nil }
 
 func rejected(format string, args ...any) error {
-	return &auth.Refusal{Reason: reason.TokenRefused, Message: fmt.Sprintf(format, args...)}
+	return &auth.Rejection{Reason: reason.TokenRefused, Message: fmt.Sprintf(format, args...)}
 }

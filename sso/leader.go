@@ -63,7 +63,7 @@ func askLeader(ctx context.Context, node Node, r leaderRequest) (outcome fsm.Out
 	}
 	reply, err := node.CallLeader(ctx, serviceName, request)
 	if err != nil {
-		return 0, &auth.Refusal{Reason: reason.NoLeader, Message: "the cluster has no working leader at the moment: try again"}
+		return 0, &auth.Rejection{Reason: reason.NoLeader, Message: "the cluster has no working leader at the moment: try again"}
 	}
 	err = json.Unmarshal(reply, &outcome)
 	return outcome, err

@@ -30,7 +30,7 @@ func (p person) trustedEmails() (addresses []string) {
 	for _, c := range p.sources {
 		address, _ := c["email"].(string)
 		if address != "" && (p.issuer.AllowUnverifiedEmail || c.isTrue("email_verified")) {
-			addresses = append(addresses, people.Lower(address))
+			addresses = append(addresses, people.LowerASCII(address))
 		}
 	}
 	return addresses
@@ -40,7 +40,7 @@ func (p person) trustedEmails() (addresses []string) {
 func (p person) addresses() (all []string) {
 	for _, name := range slices.Concat([]string{"email"}, people.UsernameClaims) {
 		for _, value := range p.values(name) {
-			address := people.Lower(value)
+			address := people.LowerASCII(value)
 			usable := strings.Contains(address, "@") && len(address) <= maxAddress && !strings.ContainsFunc(address, unicode.IsControl)
 			if usable && len(all) < maxAddresses && !slices.Contains(all, address) {
 				all = append(all, address)
@@ -84,7 +84,7 @@ func (p person) matching() (matched []string) {
 		name, want, _ := strings.Cut(rule.Claim, "=")
 		values := p.values(name)
 		if name == "email" {
-			want, values = people.Lower(want), p.trustedEmails()
+			want, values = people.LowerASCII(want), p.trustedEmails()
 		}
 		if slices.ContainsFunc(values, func(value string) bool { return matches(want, rule.Pattern, value) }) {
 			matched = append(matched, rule.Claim)

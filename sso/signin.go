@@ -21,8 +21,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// FlowLife is how long a person may take at the provider.
-const FlowLife = 10 * time.Minute
+// FlowTimeout is how long a person may take at the provider.
+const FlowTimeout = 10 * time.Minute
 
 const (
 	forFlow      = "sign-in 1"
@@ -34,14 +34,14 @@ const (
 // value, nobody can sign in.
 type SignIn struct {
 	node       Node
-	gate       *trust.Gate
+	gate       *trust.Negotiator
 	secretFile string
 	log        *slog.Logger
 }
 
 // NewSignIn returns the sign-in of a master. Without a cluster key, gate is nil and nobody can sign in. secretFile has
 // the client secrets, and is "" if all clients are public.
-func NewSignIn(node Node, gate *trust.Gate, secretFile string, log *slog.Logger) SignIn {
+func NewSignIn(node Node, gate *trust.Negotiator, secretFile string, log *slog.Logger) SignIn {
 	return SignIn{node: node, gate: gate, secretFile: secretFile, log: log}
 }
 
@@ -80,7 +80,7 @@ func (s SignIn) Begin(issuerName, browser, to string, prompt bool) (string, erro
 	if s.gate == nil || issuer.GetClientId() == "" {
 		return "", errNoIssuer
 	}
-	f := flow{issuer.Name, browser, oauth2.GenerateVerifier(), rand.Text(), to, time.Now().Add(FlowLife).Unix()}
+	f := flow{issuer.Name, browser, oauth2.GenerateVerifier(), rand.Text(), to, time.Now().Add(FlowTimeout).Unix()}
 	plain, err := json.Marshal(f)
 	if err != nil {
 		return "", err
@@ -97,7 +97,7 @@ func (s SignIn) Begin(issuerName, browser, to string, prompt bool) (string, erro
 }
 
 // Finish takes the query of the provider's callback from a browser at addr, and logs the person in. Errors are
-// *auth.Refusal, unless they are internal.
+// *auth.Rejection, unless they are internal.
 func (s SignIn) Finish(ctx context.Context, callback url.Values, browser, addr string) (Login, error) {
 	if s.gate == nil {
 		return Login{}, errNoIssuer
@@ -155,9 +155,9 @@ func (s SignIn) logIn(ctx context.Context, who person, token *trust.Token, addr 
 	case err != nil, outcome == fsm.Accepted, outcome == fsm.Duplicate:
 		return err
 	case outcome == fsm.NotPermitted:
-		return &auth.Refusal{Reason: reason.NoRight, Message: who.name() + " has no access: " + who.mismatch()}
+		return &auth.Rejection{Reason: reason.NoRight, Message: who.name() + " has no access: " + who.mismatch()}
 	case outcome == fsm.TokensFull:
-		return &auth.Refusal{Reason: reason.TokensFull, Message: "the cluster has no room for another person: an administrator must revoke some tokens"}
+		return &auth.Rejection{Reason: reason.TokensFull, Message: "the cluster has no room for another person: an administrator must revoke some tokens"}
 	case outcome == fsm.NoIssuer:
 		return errNoIssuer
 	}

@@ -21,7 +21,7 @@ func TestFlowExpires(t *testing.T) {
 		s := newNode(t).signIn
 		asked := must(url.Parse(must(s.Begin("corp", "browser", "/ui/", true)))).Query()
 		contains(t, asked, "prompt:[login]")
-		time.Sleep(FlowLife + time.Second)
+		time.Sleep(FlowTimeout + time.Second)
 		_, err := s.Finish(t.Context(), asked, "browser", "")
 		contains(t, err, "ten minutes")
 	})

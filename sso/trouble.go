@@ -61,5 +61,5 @@ func callbackError(code, description string) error {
 }
 
 func providerFailed(format string, args ...any) error {
-	return &auth.Refusal{Reason: reason.ProviderFailed, Message: fmt.Sprintf(format, args...)}
+	return &auth.Rejection{Reason: reason.ProviderFailed, Message: fmt.Sprintf(format, args...)}
 }

@@ -125,10 +125,12 @@ func BenchmarkAuthenticate(b *testing.B) {
 	} {
 		n.Propose(b.Context(), &fsmpb.Command{Kind: &fsmpb.Command_SetToken{SetToken: set}})
 	}
-	callers := auth.New(auth.Config{Gate: gate, Tokens: n.Tokens, JWTs: n, Age: func() time.Duration { return 0 }, Logger: n.log})
+	callers := auth.New(auth.Config{Negotiator: gate, Tokens: n.Tokens, JWTs: n, Age: func() time.Duration { return 0 }, Logger: n.log})
 	defer callers.Close()
-	bearer := func(s string) auth.Shown { return auth.Shown{Secure: true, Authorization: []string{"Bearer " + s}} }
-	for name, shown := range map[string]auth.Shown{
+	bearer := func(s string) auth.CallCredentials {
+		return auth.CallCredentials{Secure: true, Authorization: []string{"Bearer " + s}}
+	}
+	for name, shown := range map[string]auth.CallCredentials{
 		"certificate": {Secure: true, Who: trust.Identity{Role: trust.Holder, Token: id}},
 		"token":       bearer(line),
 		"jwt":         bearer(n.idp.Sign(pod, ssotest.Claims{"kubernetes.io": strings.Repeat("x", 600)})),

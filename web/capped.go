@@ -28,7 +28,7 @@ func (l *capped) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		caller, keyed := conn.(*trust.Accepted)
+		caller, keyed := conn.(*trust.LazyConn)
 		c := &counted{framed: &framed{Conn: conn}, caller: caller, listener: l}
 		if l.usedSlots.Load() < l.maxSlots && (keyed || c.takeSlot()) {
 			return c, nil
@@ -40,7 +40,7 @@ func (l *capped) Accept() (net.Conn, error) {
 // counted is a connection of a capped listener.
 type counted struct {
 	*framed
-	caller   *trust.Accepted // nil: there is no cluster key
+	caller   *trust.LazyConn // nil: there is no cluster key
 	listener *capped
 
 	// Only the connection's own goroutine uses these two fields.

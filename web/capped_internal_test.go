@@ -13,7 +13,7 @@ func TestAnonymousConnectionsTakeNoSlots(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	party, err := trust.NewParty([]*trust.Key{key}, trust.Master, "n1")
+	party, err := trust.FromKeys([]*trust.Key{key}, trust.Master, "n1")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -22,7 +22,7 @@ func TestAnonymousConnectionsTakeNoSlots(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer tcp.Close()
-	l := &capped{Listener: trust.NewGate(party, true).Listen(trust.HTTP, tcp), maxSlots: 1}
+	l := &capped{Listener: trust.NewNegotiator(party, true).Listen(trust.HTTP, tcp), maxSlots: 1}
 	connect := func() *counted {
 		client, err := net.Dial("tcp", tcp.Addr().String())
 		if err != nil {
@@ -51,11 +51,11 @@ func TestAnonymousConnectionsTakeNoSlots(t *testing.T) {
 		t.Fatal("two connections have the one slot")
 	}
 	proxy.markAnonymous(new(http.Request))
-	if l.usedSlots.Load() != 0 || !proxy.caller.State().Anonymous() {
+	if l.usedSlots.Load() != 0 || !proxy.caller.State().IsAnonymous() {
 		t.Error("an anonymous request keeps its proxy's slot, or is outside the budget")
 	}
 	connStateChanged(proxy, http.StateIdle)
-	if l.usedSlots.Load() != 1 || proxy.caller.State().Anonymous() {
+	if l.usedSlots.Load() != 1 || proxy.caller.State().IsAnonymous() {
 		t.Error("after the anonymous request, the proxy has no slot, or is still in the budget")
 	}
 	proxy.Close()

@@ -49,9 +49,9 @@ func TestForwardedCallerKeepsItsToken(t *testing.T) {
 // A master that has not heard of the lock yet still takes plain text. What it passes on for strangers
 // is refused by a leader that knows better, and not taken for that master's own.
 func TestStrangersOfAnUnlockedFollower(t *testing.T) {
-	key, gates := newKey(t), []*trust.Gate(nil)
-	masters := startWith(t, 3, func() *trust.Gate {
-		gates = append(gates, trust.NewGate(partyOf(t, trust.Master, key), false))
+	key, gates := newKey(t), []*trust.Negotiator(nil)
+	masters := startWith(t, 3, func() *trust.Negotiator {
+		gates = append(gates, trust.NewNegotiator(partyOf(t, trust.Master, key), false))
 		return gates[len(gates)-1]
 	})
 	lead := masters[0].node
@@ -64,7 +64,7 @@ func TestStrangersOfAnUnlockedFollower(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	gates[lead.Status().Name[1]-'1'].Lock(true) // as if the others had not followed yet
+	gates[lead.Status().Name[1]-'1'].SetLocked(true) // as if the others had not followed yet
 	for _, m := range masters[1:] {
 		m.refused(m.call("POST", "/v1/tasks", `{}`), http.StatusUnauthorized, "NO_CLUSTER_KEY", "locked")
 	}

@@ -21,8 +21,8 @@ type guard struct {
 	hosts   []string
 	open    map[string]http.Handler // paths that answer under any name
 	origins *origins
-	callers *auth.Callers
-	gate    *trust.Gate
+	callers *auth.Authenticator
+	gate    *trust.Negotiator
 	cluster func() string // its id
 	log     *slog.Logger
 
@@ -31,7 +31,7 @@ type guard struct {
 }
 
 func newGuard(cfg Config, open map[string]http.Handler) *guard {
-	g := &guard{open: open, hosts: []string{"localhost"}, callers: cfg.Callers, gate: cfg.Gate, cluster: cfg.Node.ClusterID, log: cfg.Logger}
+	g := &guard{open: open, hosts: []string{"localhost"}, callers: cfg.Callers, gate: cfg.Negotiator, cluster: cfg.Node.ClusterID, log: cfg.Logger}
 	for _, h := range append(slices.Clone(cfg.Hosts), cfg.Advertised) {
 		g.hosts = append(g.hosts, strings.ToLower(hostOf(h)))
 	}
@@ -83,13 +83,13 @@ func (g *guard) knows(r *http.Request) bool {
 			return true
 		}
 	}
-	return g.knownName(host) || r.TLS != nil && g.gate.Certified(host)
+	return g.knownName(host) || r.TLS != nil && g.gate.HasCertFor(host)
 }
 
 func wrongHost(w http.ResponseWriter, r *http.Request) {
 	problem.Write(w, problem.Problem{
 		Status: http.StatusMisdirectedRequest, Reason: reason.WrongHost,
-		Detail: problem.Quoted(r.Host) + " is not a known name of this master: add it to --http-host",
+		Detail: problem.Quote(r.Host) + " is not a known name of this master: add it to --http-host",
 	})
 }
 

@@ -39,7 +39,7 @@ func withConn(ctx context.Context, c net.Conn) context.Context {
 // letIn finds out who makes a request, and returns the request with its caller. Those that are
 // refused it answers, and returns nil.
 func (g *guard) letIn(w http.ResponseWriter, r *http.Request) *http.Request {
-	shown := auth.Shown{Authorization: r.Header.Values("Authorization"), Addr: peerOf(r.RemoteAddr)}
+	shown := auth.CallCredentials{Authorization: r.Header.Values("Authorization"), Addr: peerOf(r.RemoteAddr)}
 	c, keyed := r.Context().Value(connKey{}).(*counted)
 	refused := false
 	if keyed {
@@ -54,7 +54,7 @@ func (g *guard) letIn(w http.ResponseWriter, r *http.Request) *http.Request {
 			if from := r.Header.Get("X-Forwarded-For"); from != "" {
 				r.RemoteAddr, shown.Addr = from, peerOf(from)
 			}
-			if r.Header.Get(auth.StrangerHeader) != "" { // that master may not know of the lock yet
+			if r.Header.Get(auth.AnonymousHeader) != "" { // that master may not know of the lock yet
 				shown.Who = trust.Identity{}
 			}
 			shown.Session = r.Header.Get(auth.PassHeader)
@@ -80,12 +80,12 @@ func (g *guard) letIn(w http.ResponseWriter, r *http.Request) *http.Request {
 	}
 	switch {
 	case refused && (err == nil || len(shown.Authorization) == 0):
-		g.refuse(w, r, http.StatusForbidden, &auth.Refusal{Reason: reason.TLSOnly, Message: "this cluster requires TLS: use https://"})
+		g.refuse(w, r, http.StatusForbidden, &auth.Rejection{Reason: reason.TLSOnly, Message: "this cluster requires TLS: use https://"})
 		return nil
 	case err != nil && !refused && forAnybody(r.URL.Path):
 		return anonymousRequest(w, r, c)
 	case err != nil:
-		if !auth.Temporary(err) {
+		if !auth.IsTemporary(err) {
 			w.Header().Set("WWW-Authenticate", "Bearer")
 		}
 		g.refuse(w, r, http.StatusUnauthorized, err)
@@ -94,7 +94,7 @@ func (g *guard) letIn(w http.ResponseWriter, r *http.Request) *http.Request {
 		c.Close()
 		return nil
 	}
-	return r.WithContext(auth.With(r.Context(), caller))
+	return r.WithContext(auth.NewContext(r.Context(), caller))
 }
 
 // anonymousRequest prepares a request that needs no credential and has none. It answers one whose body is
@@ -119,7 +119,7 @@ func anonymousRequest(w http.ResponseWriter, r *http.Request, c *counted) *http.
 // which they can log in; that they come to it without a token is nothing to report.
 func (g *guard) refuse(w http.ResponseWriter, r *http.Request, status int, err error) {
 	p := problem.Problem{Status: status, Detail: err.Error()}
-	if why, ok := errors.AsType[*auth.Refusal](err); ok {
+	if why, ok := errors.AsType[*auth.Rejection](err); ok {
 		if p.Reason = why.Reason; p.Reason == reason.NoLeader {
 			p.Status, p.RetryAfter = http.StatusServiceUnavailable, time.Second
 		}
@@ -133,7 +133,7 @@ func (g *guard) refuse(w http.ResponseWriter, r *http.Request, status int, err e
 		return
 	}
 	if !page || p.Reason != reason.NoClusterKey {
-		g.callers.Refused(r.Method+" "+r.URL.Path, r.RemoteAddr, err)
+		g.callers.AuditRejection(r.Method+" "+r.URL.Path, r.RemoteAddr, err)
 	}
 	if page {
 		g.askToLogIn(w, r, p)
@@ -163,10 +163,10 @@ func forAnybody(path string) bool {
 // dashboard, the metrics or /debug/. One of a browser that has logged in lasts as long as the login.
 // Others it returns as they are; the API judges them. The caller of mayLook calls end.
 func (g *guard) mayLook(w http.ResponseWriter, r *http.Request) (_ *http.Request, end func()) {
-	caller := auth.Of(r.Context())
+	caller := auth.FromContext(r.Context())
 	role, queue, needed := roleFor(r)
 	looks := caller != nil && caller.Token != nil && needed
-	if !looks && (caller == nil || !caller.LoggedIn()) {
+	if !looks && (caller == nil || !caller.HasBrowserSession()) {
 		return r, func() {}
 	}
 	ctx, call, err := g.callers.Begin(r.Context(), caller)
@@ -181,7 +181,7 @@ func (g *guard) mayLook(w http.ResponseWriter, r *http.Request) (_ *http.Request
 			return nil, nil
 		}
 	}
-	return r.WithContext(auth.With(ctx, call.Caller())), call.End
+	return r.WithContext(auth.NewContext(ctx, call.Caller())), call.End
 }
 
 // roleFor returns the role that a request needs and where, if it needs one. The dashboard filters its
@@ -190,11 +190,11 @@ func roleFor(r *http.Request) (role rights.Role, queue string, needed bool) {
 	path := r.URL.Path
 	switch {
 	case strings.HasPrefix(path, debug.Prefix):
-		return rights.Admin, auth.Every, true
+		return rights.Admin, auth.AllQueues, true
 	case path == "/metrics":
-		return rights.Watch, auth.Every, true
+		return rights.Watch, auth.AllQueues, true
 	}
-	return rights.Watch, auth.Some, r.Method != http.MethodPost && strings.HasPrefix(path, "/ui/") && !forAnybody(path)
+	return rights.Watch, auth.AnyQueue, r.Method != http.MethodPost && strings.HasPrefix(path, "/ui/") && !forAnybody(path)
 }
 
 // peerOf reads IP:PORT, or an IP address alone.

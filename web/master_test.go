@@ -56,11 +56,11 @@ func startMaster(t *testing.T) *master {
 // startMasters runs masters of one cluster until the test ends; the first one leads.
 func startMasters(t *testing.T, n int) []*master {
 	t.Helper()
-	return startWith(t, n, func() *trust.Gate { return nil })
+	return startWith(t, n, func() *trust.Negotiator { return nil })
 }
 
 // startWith runs masters that each have a gate.
-func startWith(t *testing.T, n int, gate func() *trust.Gate) []*master {
+func startWith(t *testing.T, n int, gate func() *trust.Negotiator) []*master {
 	t.Helper()
 	var peers []cluster.Peer
 	for i := range n {
@@ -90,12 +90,12 @@ func startWith(t *testing.T, n int, gate func() *trust.Gate) []*master {
 	}
 }
 
-func runMaster(t *testing.T, peers []cluster.Peer, i int, gate *trust.Gate) *master {
+func runMaster(t *testing.T, peers []cluster.Peer, i int, gate *trust.Negotiator) *master {
 	t.Helper()
 	cfg := cluster.DefaultConfig()
 	cfg.Name, cfg.DataDir = peers[i].Name, t.TempDir()
 	cfg.Bind = peers[i].Raft
-	cfg.Peers, cfg.Gate = peers, gate
+	cfg.Peers, cfg.Negotiator = peers, gate
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	return runConfigured(t, cfg)
 }
@@ -104,7 +104,7 @@ func runMaster(t *testing.T, peers []cluster.Peer, i int, gate *trust.Gate) *mas
 func runConfigured(t *testing.T, cfg cluster.Config) *master {
 	t.Helper()
 	rc := rpc.DefaultConfig()
-	rc.Logger, rc.Gate = cfg.Logger, cfg.Gate
+	rc.Logger, rc.Negotiator = cfg.Logger, cfg.Negotiator
 	audit := new(auditLog)
 	rc.Audit = slog.New(slog.NewTextHandler(audit, nil))
 	rc.SSO = func(n *cluster.Node) rpc.SSO { return sso.New(n, cfg.Logger) }

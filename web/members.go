@@ -15,7 +15,7 @@ func announceMembers(cfg Config, next http.Handler) http.Handler {
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		forSDK := r.URL.Path == "/livez" || strings.HasPrefix(r.URL.Path, "/v1/")
-		if forSDK && auth.Of(r.Context()) != nil {
+		if forSDK && auth.FromContext(r.Context()) != nil {
 			if members := cfg.Members(); members != "" {
 				w.Header().Set("Taskraft-Cluster", cfg.Node.ClusterID())
 				w.Header().Set("Taskraft-Members", members)

@@ -37,7 +37,7 @@ func rejection(code codes.Code, why string) error {
 // edge serves the API of m on another port, as a master that believes in a leader and a feature level.
 func (m *master) edge(t *testing.T, l leader.Leader, level uint32, around func(func() error) error) *master {
 	h := api.New(api.Config{
-		Conn: intercepted{m.conn.(api.Conn), around}, Name: "edge", Level: func() uint32 { return level },
+		Conn: intercepted{m.conn.(api.Conn), around}, Name: "edge", FeatureLevel: func() uint32 { return level },
 		Leader: func() (leader.Leader, <-chan struct{}) { return l, nil },
 	})
 	server := httptest.NewServer(h)

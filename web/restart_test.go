@@ -30,7 +30,7 @@ func TestRestartedMasterVouchesForNothing(t *testing.T) {
 		k.masters[i].stop()
 	}
 	restart := func(m *master) *master {
-		m.cfg.Gate = trust.NewGate(partyOf(t, trust.Master, k.key), false)
+		m.cfg.Negotiator = trust.NewNegotiator(partyOf(t, trust.Master, k.key), false)
 		return runConfigured(t, m.cfg)
 	}
 	m := restart(k.masters[1])

@@ -14,9 +14,9 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-func partyOf(t *testing.T, role trust.Role, k *trust.Key) *trust.Party {
+func partyOf(t *testing.T, role trust.Role, k *trust.Key) *trust.Credentials {
 	t.Helper()
-	p, err := trust.NewParty([]*trust.Key{k}, role, "test", "127.0.0.1")
+	p, err := trust.FromKeys([]*trust.Key{k}, role, "test", "127.0.0.1")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +36,7 @@ func newKey(t *testing.T) *trust.Key {
 // that does not lead. Others only learn whether a master lives.
 func TestLockedCluster(t *testing.T) {
 	key := newKey(t)
-	masters := startWith(t, 3, func() *trust.Gate { return trust.NewGate(partyOf(t, trust.Master, key), false) })
+	masters := startWith(t, 3, func() *trust.Negotiator { return trust.NewNegotiator(partyOf(t, trust.Master, key), false) })
 	old := partyOf(t, trust.Root, key).Client(trust.HTTP)
 	old.MinVersion, old.MaxVersion = tls.VersionTLS12, tls.VersionTLS12
 	callers := map[string]*http.Client{}
@@ -98,7 +98,7 @@ func TestLockedCluster(t *testing.T) {
 // startUnlocked runs a master with a cluster key that also speaks plain text.
 func startUnlocked(t *testing.T) *master {
 	t.Helper()
-	m := startWith(t, 1, func() *trust.Gate { return trust.NewGate(partyOf(t, trust.Master, newKey(t)), false) })[0]
+	m := startWith(t, 1, func() *trust.Negotiator { return trust.NewNegotiator(partyOf(t, trust.Master, newKey(t)), false) })[0]
 	if err := m.node.SetLock(t.Context(), false, false); err != nil {
 		t.Fatal(err)
 	}

@@ -35,7 +35,7 @@ type Config struct {
 	Node *cluster.Node
 	Conn api.Conn
 	// Callers tells who makes a request, as the master's gRPC server does.
-	Callers *auth.Callers
+	Callers *auth.Authenticator
 	// Members returns the masters' HTTP addresses for the header Taskraft-Members; nil: there is no such header.
 	Members func() string
 	// Name of the master.
@@ -45,8 +45,8 @@ type Config struct {
 	// other Host is refused, so that no name of an attacker leads a browser here.
 	Hosts      []string
 	Advertised string
-	// Gate says which connections are TLS; nil: none is.
-	Gate *trust.Gate
+	// Negotiator says which connections are TLS; nil: none is.
+	Negotiator *trust.Negotiator
 	// OIDCSecretFile has the client secrets for single sign-on; "": there are none.
 	OIDCSecretFile string
 	// MaxPayload is the largest payload or result in bytes that the API accepts.
@@ -59,7 +59,7 @@ type Config struct {
 // Server answers HTTP for one master.
 type Server struct {
 	http  *http.Server
-	gate  *trust.Gate
+	gate  *trust.Negotiator
 	api   *api.Handler
 	pages *dashboard.Handler
 }
@@ -67,31 +67,31 @@ type Server struct {
 // NewServer returns a server; Serve starts it.
 func NewServer(cfg Config) *Server {
 	calls := api.New(api.Config{
-		Conn: cfg.Conn, Leader: cfg.Node.Leader, Level: cfg.Node.FeatureLevel, Name: cfg.Name, MaxPayload: cfg.MaxPayload, Gate: cfg.Gate,
+		Conn: cfg.Conn, Leader: cfg.Node.Leader, FeatureLevel: cfg.Node.FeatureLevel, Name: cfg.Name, MaxPayload: cfg.MaxPayload, Negotiator: cfg.Negotiator,
 	})
 	mux := http.NewServeMux()
 	mux.Handle("/", calls)
 	open := openPaths(cfg.Node)
 	for path, h := range open {
-		mux.Handle(path, problem.Reads(h))
+		mux.Handle(path, problem.ReadOnly(h))
 	}
 	for path, h := range debug.Handlers(cfg.Debug) {
-		mux.Handle(path, problem.Reads(h))
+		mux.Handle(path, problem.ReadOnly(h))
 	}
 	pages := dashboard.New(dashboard.Config{
-		Node: cfg.Node, Conn: cfg.Conn, API: calls, Ask: calls.Ask, Callers: cfg.Callers, Name: cfg.Name, History: cfg.Node.HistoryPath(), Logger: cfg.Logger,
-		SignIn: sso.NewSignIn(cfg.Node, cfg.Gate, cfg.OIDCSecretFile, cfg.Logger),
+		Node: cfg.Node, Conn: cfg.Conn, API: calls, Ask: calls.QueryPeer, Callers: cfg.Callers, Name: cfg.Name, History: cfg.Node.HistoryPath(), Logger: cfg.Logger,
+		SignIn: sso.NewSignIn(cfg.Node, cfg.Negotiator, cfg.OIDCSecretFile, cfg.Logger),
 	})
 	mux.Handle("/ui/", pages)
 	for _, path := range []string{"/{$}", "/ui"} { // a relative link stays below a proxy's path
-		mux.Handle(path, problem.Reads(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		mux.Handle(path, problem.ReadOnly(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Location", "ui/")
 			w.WriteHeader(http.StatusSeeOther)
 		})))
 	}
 	g := newGuard(cfg, open)
 	g.askToLogIn = pages.AskToLogIn
-	return &Server{api: calls, pages: pages, gate: cfg.Gate, http: &http.Server{
+	return &Server{api: calls, pages: pages, gate: cfg.Negotiator, http: &http.Server{
 		Handler:           g.around(announceMembers(cfg, mux)),
 		ReadHeaderTimeout: headersWithin,
 		IdleTimeout:       idleFor,
@@ -103,7 +103,7 @@ func NewServer(cfg Config) *Server {
 }
 
 // API returns the JSON API without its guard, for code that serves it in another form. Its callers are those
-// of auth.With. It ends with the server.
+// of auth.NewContext. It ends with the server.
 func (s *Server) API() http.Handler { return s.api }
 
 // openPaths are read by balancers, supervisors and Prometheus under any name or address,
@@ -111,8 +111,10 @@ func (s *Server) API() http.Handler { return s.api }
 func openPaths(n *cluster.Node) map[string]http.Handler {
 	checks := health.New(n)
 	return map[string]http.Handler{
-		"/livez":   http.HandlerFunc(checks.Live),
-		"/readyz":  http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { checks.Ready(w, auth.Of(r.Context()) == nil) }),
+		"/livez": http.HandlerFunc(checks.ServeLive),
+		"/readyz": http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			checks.ServeReady(w, auth.FromContext(r.Context()) == nil)
+		}),
 		"/metrics": metrics.Handler(n),
 	}
 }

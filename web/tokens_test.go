@@ -30,7 +30,7 @@ type keyed struct {
 func startKeyed(t *testing.T, n int) *keyed {
 	t.Helper()
 	k := &keyed{t: t, key: newKey(t)}
-	k.masters = startWith(t, n, func() *trust.Gate { return trust.NewGate(partyOf(t, trust.Master, k.key), false) })
+	k.masters = startWith(t, n, func() *trust.Negotiator { return trust.NewNegotiator(partyOf(t, trust.Master, k.key), false) })
 	k.root, k.anybody = k.client(partyOf(t, trust.Root, k.key).Client(trust.HTTP)), k.client(&tls.Config{InsecureSkipVerify: true})
 	return k
 }
@@ -197,7 +197,7 @@ func TestTokenAtEveryMaster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	party, err := trust.NewHolder(parsed)
+	party, err := trust.FromToken(parsed)
 	if err != nil {
 		t.Fatal(err)
 	}

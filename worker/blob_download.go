@@ -25,7 +25,7 @@ func download(ctx context.Context, input uint64, ref string) ([]byte, error) {
 	case status.Code(err) == codes.NotFound:
 		return nil, Permanent(fmt.Errorf("download a large value: %s", status.Convert(err).Message()))
 	}
-	return nil, fmt.Errorf("download a large value: %w", leaderconn.Refused(err))
+	return nil, fmt.Errorf("download a large value: %w", leaderconn.WrapAuthError(err))
 }
 
 // valueOf returns a value that is either inline or a blob.

@@ -51,7 +51,7 @@ func blobLimits(ctx context.Context) (*taskraftv1.BlobStatus, error) {
 	defer stop()
 	limits, err := w.blobs.Limits(life)
 	if err != nil {
-		return nil, cmp.Or(context.Cause(life), fmt.Errorf("read the limits for large values: %w", leaderconn.Refused(err)))
+		return nil, cmp.Or(context.Cause(life), fmt.Errorf("read the limits for large values: %w", leaderconn.WrapAuthError(err)))
 	}
 	return limits, nil
 }
@@ -79,7 +79,7 @@ func uploadBlob(ctx context.Context, data []byte, timeout time.Duration) (string
 	life, stop := despiteDraining(ctx)
 	defer stop()
 	timer := &attemptOf(ctx).ctx.timeout
-	var pause leaderconn.Pause
+	var pause leaderconn.Backoff
 	for since := (time.Time{}); ; pause.Wait(life, nil) {
 		err := w.blobs.Upload(life, blobcall.Owner{Task: t.ID, Fence: t.Fence}, ref, data)
 		switch code := status.Code(err); {
@@ -90,7 +90,7 @@ func uploadBlob(ctx context.Context, data []byte, timeout time.Duration) (string
 		case leaderconn.Reason(err) == reason.AttemptEnded:
 			return "", fmt.Errorf("upload a large value: %w", ErrLost)
 		case code != codes.ResourceExhausted && code != codes.Unavailable && code != codes.Aborted && code != codes.Internal:
-			return "", fmt.Errorf("upload a large value: %w", leaderconn.Refused(err))
+			return "", fmt.Errorf("upload a large value: %w", leaderconn.WrapAuthError(err))
 		case since.IsZero():
 			since = time.Now()
 			timer.pause()

@@ -49,7 +49,7 @@ func ReserveResult(ctx context.Context, res Result) bool {
 		return false
 	}
 	w := recorderOf(ctx).w
-	if len(res.Data) <= min(w.cfg.MaxResult, blobcall.Small) {
+	if len(res.Data) <= min(w.cfg.MaxResult, blobcall.AlwaysInlineBytes) {
 		return true
 	}
 	if len(res.Data) > blobref.MaxSize || !HasLargeValues(ctx) {
@@ -112,7 +112,7 @@ func (h *history) isCrowded(ctx context.Context) bool {
 
 // checkCall checks a child task or a restart, and reports whether its payload has to be a blob.
 func checkCall(ctx context.Context, name string, t *taskraftv1.TaskSpec) (large bool, _ error) {
-	if size := len(t.GetPayload()); size > blobcall.Small && t.GetBroadcast() == nil {
+	if size := len(t.GetPayload()); size > blobcall.AlwaysInlineBytes && t.GetBroadcast() == nil {
 		limits, err := checkValue(ctx, name+": payload", Result{Data: t.GetPayload(), ContentType: t.GetContentType()}, maxFollowUpBytes)
 		if err != nil {
 			return false, err
@@ -133,7 +133,7 @@ func checkCall(ctx context.Context, name string, t *taskraftv1.TaskSpec) (large 
 func storeCalls(ctx context.Context, parks []*taskraftv1.Park) ([]*taskraftv1.Park, error) {
 	parks = slices.Clone(parks)
 	for i, p := range parks {
-		if len(p.GetCall().GetPayload()) <= blobcall.Small {
+		if len(p.GetCall().GetPayload()) <= blobcall.AlwaysInlineBytes {
 			continue
 		}
 		large, err := checkCall(ctx, p.GetName(), p.GetCall())

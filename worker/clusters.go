@@ -27,7 +27,7 @@ func runClusters(ctx context.Context, cfg Config, boot string) error {
 	}
 	queues := make(map[string][]Queue)
 	for _, q := range cfg.Queues {
-		for _, cluster := range places.Places(q.Name) {
+		for _, cluster := range places.ClustersFor(q.Name) {
 			queues[cluster] = append(queues[cluster], q)
 		}
 	}
@@ -100,7 +100,7 @@ func (h *home) checkFollowing(specs ...*taskraftv1.TaskSpec) error {
 		return nil
 	}
 	for _, s := range specs {
-		if at := h.places.Places(s.GetQueue()); !slices.Contains(at, h.cluster) {
+		if at := h.places.ClustersFor(s.GetQueue()); !slices.Contains(at, h.cluster) {
 			return fmt.Errorf("queue %s is in cluster %s, but a follow-up must stay in its task's cluster, %s: submit it with a client", cmp.Or(s.GetQueue(), "default"), at[0], h.cluster)
 		}
 	}

@@ -160,7 +160,7 @@ func DefaultConfig() Config {
 // Format implements fmt.Formatter. It prints the token's id in place of the token.
 func (c Config) Format(s fmt.State, verb rune) {
 	type config Config // without this method
-	c.Token = leaderconn.Name(c.Token)
+	c.Token = leaderconn.RedactToken(c.Token)
 	fmt.Fprintf(s, fmt.FormatString(s, verb), config(c))
 }
 
@@ -246,7 +246,7 @@ func (c *Config) complete(boot string) error {
 // warnOfUnservedQueues warns of typed handlers whose definitions submit to a queue that the worker does not serve.
 func (c *Config) warnOfUnservedQueues() {
 	for _, kind := range slices.Sorted(maps.Keys(c.Handlers)) {
-		queue := handlerinfo.DefinedQueue(kind)
+		queue := handlerinfo.RegisteredQueue(kind)
 		isServed := slices.ContainsFunc(c.Queues, func(q Queue) bool { return cmp.Or(q.Name, "default") == queue })
 		if queue != "" && !isServed {
 			c.Logger.Warn("the worker does not serve the queue of a task's definition: add it to Config.Queues, unless submits choose another queue",

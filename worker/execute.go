@@ -132,7 +132,7 @@ func (w *worker) reportResult(ctx context.Context, res Result, err error) (r rep
 	if a.trace || w.tracer != nil {
 		res.FollowUp = propagateTrace(ctx, res.FollowUp)
 	}
-	if len(res.Data) > min(w.cfg.MaxResult, blobcall.Small) {
+	if len(res.Data) > min(w.cfg.MaxResult, blobcall.AlwaysInlineBytes) {
 		r = w.reportLarge(ctx, a, res, err)
 	} else {
 		r = reportOf(a, res, err, w.cfg.MaxResult)

@@ -79,7 +79,7 @@ func listInputs(ctx context.Context, children []uint64) iter.Seq2[*taskraftv1.In
 		for {
 			var page *taskraftv1.ListInputsResponse
 			err := recorderOf(ctx).ask(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
-				page, err = taskraftv1.NewTaskServiceClient(conn).ListInputs(blobcall.Announce(ctx), req)
+				page, err = taskraftv1.NewTaskServiceClient(conn).ListInputs(blobcall.WithBlobSupport(ctx), req)
 				return err
 			})
 			if err != nil {

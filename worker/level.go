@@ -19,7 +19,7 @@ func (r *recorder) ask(ctx context.Context, call leaderconn.Call) error {
 	if err != nil && attempt.Err() != nil {
 		return context.Cause(attempt)
 	}
-	return leaderconn.Refused(err)
+	return leaderconn.WrapAuthError(err)
 }
 
 func (r *recorder) hasWorkflows(ctx context.Context) (bool, error) {

@@ -30,7 +30,7 @@ func (w *worker) register(ctx context.Context) (cluster string, err error) {
 		return err
 	})
 	if err != nil {
-		return "", fmt.Errorf("register %s: %w", addr, leaderconn.Refused(err))
+		return "", fmt.Errorf("register %s: %w", addr, leaderconn.WrapAuthError(err))
 	}
 	w.log.Info("registered", "worker", w.cfg.ID, "addr", addr, "master", w.follow.Leader().GetGrpc())
 	return cluster, nil

@@ -15,7 +15,7 @@ import (
 
 // newPushServer returns a server that lets in masters only, if the worker has a token or the
 // cluster key: a call has the worker run whatever it names.
-func newPushServer(party *trust.Party) *grpc.Server {
+func newPushServer(party *trust.Credentials) *grpc.Server {
 	options := []grpc.ServerOption{
 		grpc.ForceServerCodecV2(grpccodec.Proto{}),
 		grpc.MaxRecvMsgSize(16 << 20),
@@ -30,7 +30,7 @@ func newPushServer(party *trust.Party) *grpc.Server {
 // mastersOnly carries out the handshakes of a push worker.
 type mastersOnly struct {
 	credentials.TransportCredentials // for clients, which there are none of here
-	party                            *trust.Party
+	party                            *trust.Credentials
 }
 
 // ServerHandshake implements credentials.TransportCredentials.

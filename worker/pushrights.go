@@ -31,7 +31,7 @@ func (w *worker) watchRights(ctx context.Context, every time.Duration) error {
 		if err == nil {
 			err = w.mayWork(me)
 		}
-		if err = leaderconn.Refused(err); errors.Is(err, leaderconn.ErrNotTrusted) || errors.Is(err, leaderconn.ErrNotAllowed) {
+		if err = leaderconn.WrapAuthError(err); errors.Is(err, leaderconn.ErrNotTrusted) || errors.Is(err, leaderconn.ErrNotAllowed) {
 			return fmt.Errorf("push worker %s: %w", w.cfg.ID, err)
 		}
 		select {

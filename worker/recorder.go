@@ -123,7 +123,7 @@ func (r *recorder) call(batch []*recording) {
 	}
 	for i, one := range batch {
 		if err != nil {
-			one.done <- fmt.Errorf("record step %q: %w", one.step.GetName(), leaderconn.Refused(err))
+			one.done <- fmt.Errorf("record step %q: %w", one.step.GetName(), leaderconn.WrapAuthError(err))
 			continue
 		}
 		if one.step.GetPublish() > 0 && resp.GetOutcomes()[i] == taskraftv1.StepOutcome_STEP_FULL {

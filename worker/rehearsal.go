@@ -78,7 +78,7 @@ func (r *rehearsal) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc
 // Limits implements blobStore.
 func (r *rehearsal) Limits(context.Context) (*taskraftv1.BlobStatus, error) {
 	const noLimit = 1 << 60
-	return &taskraftv1.BlobStatus{MaxPayload: blobcall.Small, MaxResult: blobref.MaxSize, Limit: noLimit}, nil
+	return &taskraftv1.BlobStatus{MaxPayload: blobcall.AlwaysInlineBytes, MaxResult: blobref.MaxSize, Limit: noLimit}, nil
 }
 
 // Status implements blobStore.

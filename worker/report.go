@@ -124,7 +124,7 @@ func outageReport(t *Task, err error) report {
 }
 
 func wait(d time.Duration) *durationpb.Duration {
-	return durationpb.New(min(max(d, minWait), retryafter.Longest))
+	return durationpb.New(min(max(d, minWait), retryafter.MaxDelay))
 }
 
 func release(t *Task) report {

@@ -35,9 +35,9 @@ type worker struct {
 	log    *slog.Logger
 	boot   string
 	host   string
-	follow *leaderconn.Follower
+	follow *leaderconn.Tracker
 	blobs  blobStore
-	party  *trust.Party // nil: plain text
+	party  *trust.Credentials // nil: plain text
 	table  *table
 	tracer trace.Tracer // nil: no spans
 	home   *home        // nil: there is no map of clusters
@@ -89,18 +89,18 @@ func Run(ctx context.Context, cfg Config) error {
 // run is Run for one cluster.
 func (w *worker) run(ctx context.Context) error {
 	cfg := &w.cfg
-	proof := leaderconn.Proof{Token: cfg.Token, TokenFile: cfg.TokenFile, ClusterKeyFile: cfg.ClusterKeyFile}
+	proof := leaderconn.CredentialSource{Token: cfg.Token, TokenFile: cfg.TokenFile, ClusterKeyFile: cfg.ClusterKeyFile}
 	if cfg.Push == nil { // without a CA file a JWT is rejected, also one that appears in the token file later
 		proof.CAFile = cfg.CAFile
 	}
-	party, err := proof.Party("worker:" + cfg.ID)
+	party, err := proof.LoadCredentials("worker:" + cfg.ID)
 	if cfg.Push != nil && errors.Is(err, trust.ErrNoCA) {
 		err = errors.New("a push worker cannot authenticate with a JWT: create a token without --issuer, or run a pull worker")
 	}
 	if err != nil {
 		return fmt.Errorf("start worker: %w", err)
 	}
-	f, err := leaderconn.New(leaderconn.Config{Masters: cfg.Masters, Party: party, CAFile: cfg.CAFile, AwaitJWT: true, Dial: cfg.DialOptions, Logger: cfg.Logger})
+	f, err := leaderconn.New(leaderconn.Config{Masters: cfg.Masters, Credentials: party, CAFile: cfg.CAFile, AwaitJWT: true, Dial: cfg.DialOptions, Logger: cfg.Logger})
 	if err != nil {
 		return fmt.Errorf("start worker: %w", err)
 	}
@@ -215,7 +215,7 @@ func (w *worker) noMore() { w.doneOnce.Do(func() { close(w.done) }) }
 // streams holds one stream after another until ctx ends, the goodbye was sent, or
 // the masters refuse the worker for good.
 func (w *worker) streams(ctx context.Context) error {
-	var p leaderconn.Pause
+	var p leaderconn.Backoff
 	var refused time.Time // since when the id is in use elsewhere
 	shutOut := false      // the cluster was locked, and this worker has no key
 	for {
@@ -239,7 +239,7 @@ func (w *worker) streams(ctx context.Context) error {
 			}
 			fallthrough
 		case final(err), leaderconn.Reason(err) == reason.TLSOnly && w.follow.Position().Cluster == "":
-			return fmt.Errorf("attach worker %s: %w", w.cfg.ID, leaderconn.Refused(err))
+			return fmt.Errorf("attach worker %s: %w", w.cfg.ID, leaderconn.WrapAuthError(err))
 		case leaderconn.Reason(err) == reason.TLSOnly:
 			if shutOut {
 				level = slog.LevelDebug

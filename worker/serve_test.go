@@ -258,8 +258,8 @@ func TestPushLetsInMastersOnly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	party := func(role trust.Role) *trust.Party {
-		p, err := trust.NewParty([]*trust.Key{key}, role, "test")
+	party := func(role trust.Role) *trust.Credentials {
+		p, err := trust.FromKeys([]*trust.Key{key}, role, "test")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -269,11 +269,11 @@ func TestPushLetsInMastersOnly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	holder, err := trust.NewHolder(token)
+	holder, err := trust.FromToken(token)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, worker := range map[string]*trust.Party{"the cluster key": party(trust.Root), "a token": holder} {
+	for name, worker := range map[string]*trust.Credentials{"the cluster key": party(trust.Root), "a token": holder} {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
@@ -286,7 +286,7 @@ func TestPushLetsInMastersOnly(t *testing.T) {
 			server.Stop()
 			<-served
 		})
-		callers := map[*trust.Party]codes.Code{
+		callers := map[*trust.Credentials]codes.Code{
 			party(trust.Master): codes.Unimplemented, // it came through
 			party(trust.Root):   codes.Unavailable, party(trust.Guest): codes.Unavailable, holder: codes.Unavailable,
 		}

@@ -55,7 +55,7 @@ type stream struct {
 func (w *worker) stream(ctx context.Context, conn grpc.ClientConnInterface) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	gs, err := taskraftv1.NewWorkerServiceClient(conn).Work(blobcall.Announce(ctx))
+	gs, err := taskraftv1.NewWorkerServiceClient(conn).Work(blobcall.WithBlobSupport(ctx))
 	if err != nil {
 		return err
 	}
@@ -123,9 +123,9 @@ func (s *stream) attach() (*taskraftv1.MasterMessage, error) {
 	if at == nil {
 		return nil, status.Error(codes.Internal, "the master's first message is not about the attach")
 	}
-	pos := leaderconn.PositionOf(at.GetPosition())
+	pos := leaderconn.PositionFromProto(at.GetPosition())
 	if pos.Before(w.follow.Position()) {
-		return nil, leaderconn.ErrBehind // a deposed leader that has not noticed yet
+		return nil, leaderconn.ErrStaleResponse // a deposed leader that has not noticed yet
 	}
 	w.follow.Observe(pos)
 	if d := at.GetHeartbeatEvery().AsDuration(); d > 0 {
@@ -192,7 +192,7 @@ func (s *stream) take(m *taskraftv1.MasterMessage, settled []Settled) []Settled 
 		// A master answers the heartbeats of a quarter of a second together. Counted from
 		// there, the next ones come together, too, and wake it up once.
 		s.tick.Reset(s.beat - s.beat/8)
-		pos := leaderconn.PositionOf(h.GetPosition())
+		pos := leaderconn.PositionFromProto(h.GetPosition())
 		if !pos.Before(w.follow.Position()) { // else it is from a deposed leader that has not noticed yet
 			w.table.lease.answered(h.GetSeq())
 		}

@@ -24,8 +24,8 @@ func withTrace(ctx context.Context, as *taskraftv1.Assignment) (context.Context,
 func (w *worker) executeTraced(ctx context.Context, a *attempt) report {
 	t := &a.task
 	ctx, span := w.tracer.Start(ctx, tracing.RunSpan, trace.WithSpanKind(trace.SpanKindConsumer), trace.WithAttributes(
-		tracing.Number(tracing.TaskKey, t.ID), tracing.QueueKey.String(t.Queue),
-		tracing.AttemptKey.Int(t.Attempt), tracing.Number(tracing.FenceKey, t.Fence), tracing.WorkerKey.String(t.Worker),
+		tracing.Uint64Attribute(tracing.TaskKey, t.ID), tracing.QueueKey.String(t.Queue),
+		tracing.AttemptKey.Int(t.Attempt), tracing.Uint64Attribute(tracing.FenceKey, t.Fence), tracing.WorkerKey.String(t.Worker),
 	))
 	if t.Kind != "" {
 		span.SetAttributes(tracing.KindKey.String(t.Kind))

@@ -199,6 +199,6 @@ func holdsOutput(r report) bool {
 	if r.fail != nil {
 		result = r.fail.GetResult()
 	}
-	_, _, whole := commandresult.Whole(result)
+	_, _, whole := commandresult.CompleteOutput(result)
 	return whole
 }

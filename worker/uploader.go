@@ -131,7 +131,7 @@ func (w *worker) writeOutput(ctx context.Context, chunks []*taskraftv1.OutputChu
 		return err
 	})
 	if err != nil && ctx.Err() == nil && status.Code(err) != codes.Unimplemented { // older masters store no output
-		w.log.Warn("output was rejected", "worker", w.cfg.ID, "err", leaderconn.Refused(err))
+		w.log.Warn("output was rejected", "worker", w.cfg.ID, "err", leaderconn.WrapAuthError(err))
 	}
 	w.table.output.answeredIn(resp.GetPosition().GetClusterId(), resp.GetPosition().GetTerm())
 	return resp.GetLimits()

@@ -23,7 +23,7 @@ const (
 // kills ends the leader with kill -9 again and again, and notes how long
 // completions were away each time.
 func (p *Plan) kills(ctx context.Context, l *load, r *Result) error {
-	killer, ok := l.system.(peer.Killer)
+	killer, ok := l.system.(peer.LeaderKiller)
 	if !ok {
 		return errors.New("a system without a leader has no gap to measure")
 	}
@@ -44,7 +44,7 @@ func (p *Plan) kills(ctx context.Context, l *load, r *Result) error {
 	return nil
 }
 
-func kill(ctx context.Context, r *record, killer peer.Killer) (time.Duration, error) {
+func kill(ctx context.Context, r *record, killer peer.LeaderKiller) (time.Duration, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, gapLimit, errors.New("completions do not flow again after a kill"))
 	defer cancel()
 	r.longest.Store(0)

@@ -29,7 +29,7 @@ type load struct {
 	cell   Cell
 	system peer.System
 	record *record
-	room   *measure.Room
+	room   *measure.Semaphore
 
 	producing, consuming sync.WaitGroup
 	stopProducers        context.CancelFunc
@@ -41,7 +41,7 @@ type load struct {
 func newLoad(ctx context.Context, c Cell, s peer.System) (*load, context.Context) {
 	ctx, broken := context.WithCancelCause(ctx)
 	return &load{
-		cell: c, system: s, record: newRecord(), room: measure.NewRoom(c.Room), broken: broken,
+		cell: c, system: s, record: newRecord(), room: measure.NewSemaphore(c.Room), broken: broken,
 		stopProducers: func() {}, stopConsumers: func() {},
 	}, ctx
 }
@@ -103,7 +103,7 @@ func (l *load) submit(ctx, more context.Context, p peer.Producer) {
 		start := r.now()
 		last := r.number.Add(uint64(n))
 		for i := range payloads {
-			peer.Stamp(payloads[i], start, last-uint64(n-1-i))
+			peer.WriteStamp(payloads[i], start, last-uint64(n-1-i))
 		}
 		if err := p.Submit(ctx, payloads); err != nil {
 			if more.Err() != nil {

@@ -131,15 +131,15 @@ type account struct {
 }
 
 func (l *load) account(ctx context.Context, dir string) (a account, err error) {
-	if a.servers, err = peer.CPUOf(l.system.PIDs()); err != nil {
+	if a.servers, err = peer.TotalCPUTime(l.system.PIDs()); err != nil {
 		return a, err
 	}
-	if a.written, err = peer.WrittenTo(dir); err != nil {
+	if a.written, err = peer.DeviceBytesWritten(dir); err != nil {
 		return a, err
 	}
-	a.client = peer.OwnCPU()
+	a.client = peer.OwnCPUTime()
 	a.completed = l.record.completed.Load()
-	if counter, ok := l.system.(peer.Counter); ok {
+	if counter, ok := l.system.(peer.CompletionCounter); ok {
 		if a.completed, err = counter.Completed(ctx); err != nil {
 			return a, err
 		}

@@ -42,16 +42,16 @@ type Work struct {
 	Confirmed func(key uint64)
 }
 
-// Killer is a System that survives the loss of the server that leads.
-type Killer interface {
+// LeaderKiller is a System that survives the loss of the server that leads.
+type LeaderKiller interface {
 	// KillLeader ends the leading server with SIGKILL. revive starts it again and
 	// returns when it has caught up.
 	KillLeader(ctx context.Context) (revive func(context.Context) error, err error)
 }
 
-// Counter is a System whose client does not learn when a completion is recorded:
+// CompletionCounter is a System whose client does not learn when a completion is recorded:
 // the servers' own count is the measure.
-type Counter interface {
+type CompletionCounter interface {
 	// Completed returns how many completions were recorded since Start.
 	Completed(ctx context.Context) (uint64, error)
 }
@@ -77,8 +77,8 @@ var ErrUnavailable = errors.New("not installed")
 // A payload begins with a stamp: when its submit began, and its number.
 const stampBytes = 16
 
-// Stamp writes a stamp into a payload of at least 16 bytes.
-func Stamp(payload []byte, at time.Duration, number uint64) {
+// WriteStamp writes a stamp into a payload of at least 16 bytes.
+func WriteStamp(payload []byte, at time.Duration, number uint64) {
 	binary.LittleEndian.PutUint64(payload, uint64(at))
 	binary.LittleEndian.PutUint64(payload[8:], number)
 }

@@ -15,7 +15,7 @@ import (
 
 func TestStamp(t *testing.T) {
 	payload := make([]byte, 256)
-	Stamp(payload, 3*time.Second, 42)
+	WriteStamp(payload, 3*time.Second, 42)
 	if at, n := ReadStamp(payload); at != 3*time.Second || n != 42 {
 		t.Errorf("read %v and %d", at, n)
 	}
@@ -26,7 +26,7 @@ func TestStamp(t *testing.T) {
 
 func TestMessagesCarryTheFieldsOfTheirShape(t *testing.T) {
 	payload := make([]byte, 256)
-	Stamp(payload, 0, 42)
+	WriteStamp(payload, 0, 42)
 	for s, want := range map[shape.Shape][]string{
 		shape.Bare:     nil,
 		shape.Kinds:    {"kind"},
@@ -34,7 +34,7 @@ func TestMessagesCarryTheFieldsOfTheirShape(t *testing.T) {
 		shape.Keyed:    {"Nats-Msg-Id", "kind", "order", "tenant", "traceparent"},
 	} {
 		h := (&natsProducer{shape: s}).message(payload).Header
-		if got := slices.Sorted(maps.Keys(h)); !slices.Equal(got, want) || s.Labelled() && h.Get("order") != "42" {
+		if got := slices.Sorted(maps.Keys(h)); !slices.Equal(got, want) || s.HasLabels() && h.Get("order") != "42" {
 			t.Errorf("%s: headers %v, want the keys %v", s, h, want)
 		}
 	}
@@ -42,14 +42,14 @@ func TestMessagesCarryTheFieldsOfTheirShape(t *testing.T) {
 
 func TestUsage(t *testing.T) {
 	pids := []int{os.Getpid()}
-	before, err := CPUOf(pids)
+	before, err := TotalCPUTime(pids)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for OwnCPU() < before+50*time.Millisecond { // use some
+	for OwnCPUTime() < before+50*time.Millisecond { // use some
 		_ = make([]byte, 1<<16)
 	}
-	after, err := CPUOf(pids)
+	after, err := TotalCPUTime(pids)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +63,7 @@ func TestUsage(t *testing.T) {
 
 func TestWrittenTo(t *testing.T) {
 	dir := t.TempDir()
-	before, err := WrittenTo(dir)
+	before, err := DeviceBytesWritten(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +82,7 @@ func TestWrittenTo(t *testing.T) {
 	if err := f.Sync(); err != nil {
 		t.Fatal(err)
 	}
-	if after, err := WrittenTo(dir); err != nil || after-before < size {
+	if after, err := DeviceBytesWritten(dir); err != nil || after-before < size {
 		t.Errorf("%d bytes written, want at least %d (%v)", after-before, size, err)
 	}
 }

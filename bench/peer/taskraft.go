@@ -94,7 +94,7 @@ func (t *taskraft) KillLeader(ctx context.Context) (func(context.Context) error,
 		if err := leader.Start(); err != nil {
 			return err
 		}
-		return t.cluster.Rejoined(ctx, leader)
+		return t.cluster.AwaitCatchUp(ctx, leader)
 	}, nil
 }
 

@@ -18,9 +18,9 @@ import (
 // clockTick is the unit of CPU times in /proc: USER_HZ is 100 wherever Linux runs Go.
 const clockTick = 10 * time.Millisecond
 
-// CPUOf adds up the user and system time of the processes and all their descendants,
+// TotalCPUTime adds up the user and system time of the processes and all their descendants,
 // ended ones included.
-func CPUOf(pids []int) (sum time.Duration, err error) {
+func TotalCPUTime(pids []int) (sum time.Duration, err error) {
 	family, err := descendants(pids)
 	if err != nil {
 		return 0, err
@@ -35,11 +35,11 @@ func CPUOf(pids []int) (sum time.Duration, err error) {
 	return sum, nil
 }
 
-// WrittenTo returns the bytes that the block device below dir was given to write since
+// DeviceBytesWritten returns the bytes that the block device below dir was given to write since
 // the system started, by any process: what the kernel counts for a process is not
 // that, but whole folios of the page cache, of up to 2 MiB, for each write into one. A
 // file system without a device of its own has 0.
-func WrittenTo(dir string) (uint64, error) {
+func DeviceBytesWritten(dir string) (uint64, error) {
 	var at unix.Stat_t
 	if err := unix.Stat(dir, &at); err != nil {
 		return 0, fmt.Errorf("find the device of %s: %w", dir, err)
@@ -72,8 +72,8 @@ func LargestRSS(pids []int) (uint64, error) {
 	return largest, nil
 }
 
-// OwnCPU returns the CPU time of this process.
-func OwnCPU() time.Duration {
+// OwnCPUTime returns the CPU time of this process.
+func OwnCPUTime() time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
 		return 0

@@ -38,7 +38,7 @@ func (f *File) chart() string {
 	var body strings.Builder
 	y := headHeight
 	for _, c := range cells.All() {
-		var bars []Line
+		var bars []SummaryLine
 		for _, l := range f.Summary {
 			if l.Cell == c.Name && l.Best {
 				bars = append(bars, l)
@@ -67,7 +67,7 @@ func (f *File) caption() string {
 }
 
 // panel draws one cell from y on and returns where it ends.
-func panel(b *strings.Builder, y int, c cells.Cell, bars []Line) int {
+func panel(b *strings.Builder, y int, c cells.Cell, bars []SummaryLine) int {
 	unit, digits := "tasks accepted, executed and confirmed per second; longer is better", 0
 	switch c.Kind {
 	case cells.Latency:

@@ -21,7 +21,7 @@ type File struct {
 	Shape    string              `json:"shape,omitempty"` // of the tasks; empty: bare
 	Versions map[string]string   `json:"versions"`
 	Settings map[string][]string `json:"settings"` // by system
-	Summary  []Line              `json:"summary"`
+	Summary  []SummaryLine       `json:"summary"`
 	Runs     []cells.Result      `json:"runs"` // in the order in which they ran
 }
 

@@ -26,14 +26,14 @@ func results() []cells.Result {
 }
 
 func TestSummary(t *testing.T) {
-	find := func(cell, system, way string) Line {
+	find := func(cell, system, way string) SummaryLine {
 		for _, l := range Summarize(results()) {
 			if l.Cell == cell && l.System == system && l.Way == way {
 				return l
 			}
 		}
 		t.Fatalf("no line for %s on %s, %s", cell, system, way)
-		return Line{}
+		return SummaryLine{}
 	}
 	if l := find("unbatched", "taskraft", "Submit"); l.Lifecycles != 300 || !l.Best || l.Factor != 0 || l.Range != [2]float64{200, 400} {
 		t.Errorf("Taskraft: %+v", l)
@@ -55,7 +55,7 @@ func TestSummary(t *testing.T) {
 func TestTableAndChart(t *testing.T) {
 	f := &File{Rounds: 2, Summary: Summarize(results())}
 	var table strings.Builder
-	if err := Table(&table, f.Summary); err != nil {
+	if err := WriteTables(&table, f.Summary); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"3.75 ×", "skipped: initdb: not installed", "25.00 ×"} {

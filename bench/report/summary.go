@@ -8,9 +8,9 @@ import (
 	"github.com/taskraft/taskraft/bench/peer"
 )
 
-// Line is the medians over all rounds of one cell on one system, used in one
+// SummaryLine is the medians over all rounds of one cell on one system, used in one
 // way.
-type Line struct {
+type SummaryLine struct {
 	Cell   string `json:"cell"`
 	System string `json:"system"`
 	Title  string `json:"title"`
@@ -42,8 +42,8 @@ type Line struct {
 
 // Summarize returns the lines of all results, in the order of the cells and then
 // of the systems.
-func Summarize(results []cells.Result) []Line {
-	var lines []Line
+func Summarize(results []cells.Result) []SummaryLine {
+	var lines []SummaryLine
 	for _, c := range cells.All() {
 		for _, s := range peer.All() {
 			first := len(lines)
@@ -62,8 +62,8 @@ func Summarize(results []cells.Result) []Line {
 	return lines
 }
 
-func line(s peer.Spec, runs []cells.Result) Line {
-	l := Line{Cell: runs[0].Cell, System: s.Name, Title: s.Title, Way: runs[0].Way}
+func line(s peer.Spec, runs []cells.Result) SummaryLine {
+	l := SummaryLine{Cell: runs[0].Cell, System: s.Name, Title: s.Title, Way: runs[0].Way}
 	var good []cells.Result
 	for _, r := range runs {
 		switch {
@@ -102,7 +102,7 @@ func line(s peer.Spec, runs []cells.Result) Line {
 }
 
 // measure returns what decides in this cell, and whether more of it is better.
-func measure(c cells.Cell, l Line) (v float64, more bool) {
+func measure(c cells.Cell, l SummaryLine) (v float64, more bool) {
 	switch c.Kind {
 	case cells.Latency:
 		return l.SubmitP50, false
@@ -114,7 +114,7 @@ func measure(c cells.Cell, l Line) (v float64, more bool) {
 }
 
 // markBest marks the best of one system's ways.
-func markBest(c cells.Cell, lines []Line) {
+func markBest(c cells.Cell, lines []SummaryLine) {
 	best := -1
 	for i := range lines {
 		v, more := measure(c, lines[i])
@@ -135,8 +135,8 @@ func markBest(c cells.Cell, lines []Line) {
 }
 
 // compare fills in the factors of one cell's lines.
-func compare(c cells.Cell, lines []Line) {
-	i := slices.IndexFunc(lines, func(l Line) bool { return l.Cell == c.Name && l.System == peer.Taskraft && l.Best })
+func compare(c cells.Cell, lines []SummaryLine) {
+	i := slices.IndexFunc(lines, func(l SummaryLine) bool { return l.Cell == c.Name && l.System == peer.Taskraft && l.Best })
 	if i < 0 {
 		return
 	}

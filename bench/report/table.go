@@ -10,11 +10,11 @@ import (
 	"github.com/taskraft/taskraft/bench/cells"
 )
 
-// Table writes a table for each cell. The factor is above 1 where Taskraft is
+// WriteTables writes a table for each cell. The factor is above 1 where Taskraft is
 // better.
-func Table(w io.Writer, lines []Line) error {
+func WriteTables(w io.Writer, lines []SummaryLine) error {
 	for _, c := range cells.All() {
-		var rows []Line
+		var rows []SummaryLine
 		for _, l := range lines {
 			if l.Cell == c.Name {
 				rows = append(rows, l)
@@ -30,7 +30,7 @@ func Table(w io.Writer, lines []Line) error {
 	return nil
 }
 
-func table(w io.Writer, c cells.Cell, rows []Line) error {
+func table(w io.Writer, c cells.Cell, rows []SummaryLine) error {
 	if _, err := fmt.Fprintf(w, "\n%s: %s\n", c.Name, c.Title); err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func header(c cells.Cell) []string {
 	}
 }
 
-func row(c cells.Cell, l Line) []string {
+func row(c cells.Cell, l SummaryLine) []string {
 	mark := "  "
 	if l.Best {
 		mark = "* "

@@ -15,8 +15,8 @@ func (r row) format(value float64) string {
 	return fmt.Sprintf("%.0f/s", value)
 }
 
-// Table writes the medians over the rounds. Behind each peer's figure is how many times better Taskraft is.
-func (c Comparison) Table(w io.Writer, runs []Run) error {
+// WriteTable writes the medians over the rounds. Behind each peer's figure is how many times better Taskraft is.
+func (c Comparison) WriteTable(w io.Writer, runs []Run) error {
 	t := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	fmt.Fprintf(t, "%s\t%s", c.Name, masters.title)
 	for _, s := range c.systems[1:] {

@@ -21,7 +21,7 @@ func TestTable(t *testing.T) {
 		{1, masters.title, "O", 800, ""},
 	}
 	var out strings.Builder
-	if err := c.Table(&out, runs); err != nil {
+	if err := c.WriteTable(&out, runs); err != nil {
 		t.Fatal(err)
 	}
 	_, rows, _ := strings.Cut(out.String(), "\n")

@@ -27,7 +27,7 @@ func Decode(data []byte, base client.Task) (t client.Task, doubts []string, err 
 
 // Parse is the first half of Decode, and Overlay the second.
 func Parse(data []byte) (spec *taskraftv1.TaskSpec, doubts []string, err error) {
-	if spec, doubts, err = taskinput.Task(data); err != nil {
+	if spec, doubts, err = taskinput.ParseTask(data); err != nil {
 		return nil, nil, err
 	}
 	if err := checkSaid("", spec); err != nil {

@@ -53,7 +53,7 @@ func Value[T any](ctx context.Context, call func() (T, error)) (T, error) {
 	}
 }
 
-// Pause waits d, or returns false when ctx ended.
-func Pause(ctx context.Context, d time.Duration) bool {
+// Sleep waits d, or returns false when ctx ended.
+func Sleep(ctx context.Context, d time.Duration) bool {
 	return sleep.For(ctx, d) == nil
 }

@@ -26,7 +26,7 @@ func TestInstant(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got := Instant(local, rule.zone)
+		got := ResolveLocalTime(local, rule.zone)
 		if fires, _ := rule.Next(got.Add(-12 * time.Hour)); got.Format(time.RFC3339) != tt.want || !fires.Equal(got) {
 			t.Errorf("%s in %s: got %s, want %s; the rule fires at %s", tt.local, tt.zone, got, tt.want, fires)
 		}

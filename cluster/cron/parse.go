@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// MaxExpr is the length in bytes of the longest expression.
-const MaxExpr = 256
+// MaxExprBytes is the length in bytes of the longest expression.
+const MaxExprBytes = 256
 
 // maxEvery bounds an interval.
 const maxEvery = 365 * 24 * time.Hour
@@ -46,14 +46,14 @@ var shorthands = map[string]string{
 //
 // An error says which field is wrong and what it wants.
 func Parse(expr, zone string) (*Rule, error) {
-	loc, err := Zone(zone)
+	loc, err := LoadZone(zone)
 	if err != nil {
 		return nil, err
 	}
 	r := &Rule{zone: loc}
 	switch {
-	case len(expr) > MaxExpr:
-		return nil, fmt.Errorf("got %d bytes, want at most %d", len(expr), MaxExpr)
+	case len(expr) > MaxExprBytes:
+		return nil, fmt.Errorf("got %d bytes, want at most %d", len(expr), MaxExprBytes)
 	case strings.HasPrefix(expr, "@"):
 		return parseShorthand(r, expr)
 	}
@@ -90,8 +90,8 @@ func parseShorthand(r *Rule, expr string) (*Rule, error) {
 	return r, nil
 }
 
-// Zone returns the time zone of that name in the tz database; empty is UTC.
-func Zone(name string) (*time.Location, error) {
+// LoadZone returns the time zone of that name in the tz database; empty is UTC.
+func LoadZone(name string) (*time.Location, error) {
 	if name == "Local" {
 		return nil, errors.New(`time zone "Local" differs between masters, want a name like Europe/Berlin`)
 	}

@@ -7,9 +7,9 @@ import (
 	"github.com/adhocore/gronx"
 )
 
-// Horizon is how far Next looks. A rule that does not fire within it never does:
+// HorizonYears is how far Next looks. A rule that does not fire within it never does:
 // every date that exists comes again within eight years.
-const Horizon = 10 // years
+const HorizonYears = 10 // years
 
 // Rule is a parsed expression in its time zone.
 type Rule struct {
@@ -32,7 +32,7 @@ func (r *Rule) Next(t time.Time) (next time.Time, ok bool) {
 	if shown := r.shown(t); local.Before(shown) {
 		local, inclusive = shown, true
 	}
-	for end := t.AddDate(Horizon, 0, 0); t.Before(end); {
+	for end := t.AddDate(HorizonYears, 0, 0); t.Before(end); {
 		n, err := gronx.NextTickAfter(r.expr, local, inclusive)
 		if err != nil {
 			return time.Time{}, false
@@ -106,9 +106,9 @@ func (r *Rule) Latest(from, to time.Time, n int) []time.Time {
 	}
 }
 
-// Instant returns the instant at which a rule fires for a wall-clock time in zone: the end of the gap if the
+// ResolveLocalTime returns the instant at which a rule fires for a wall-clock time in zone: the end of the gap if the
 // clocks skip that time, and its first occurrence if they repeat it. The location of local is ignored.
-func Instant(local time.Time, zone *time.Location) time.Time {
+func ResolveLocalTime(local time.Time, zone *time.Location) time.Time {
 	fraction := time.Duration(local.Nanosecond())
 	local = wallClock(local)
 	for t := local.Add(-2 * day).In(zone); ; {

@@ -13,14 +13,14 @@ import (
 // zonePrefix is how other programs put the time zone before a rule.
 var zonePrefix = regexp.MustCompile(`^(?:CRON_TZ|TZ)=(\S+)\s+(.*)$`)
 
-// Typed returns a rule and a time zone, as people type them, in the form that Parse takes:
+// Normalize returns a rule and a time zone, as people type them, in the form that Parse takes:
 // names of days and months in any case and length, ranges of days across Sunday, units
 // of @every as in "1 day", CRON_TZ= before the rule, zones in any case. What Parse takes
 // already stays as it is, so that it stays equal to what is stored.
 //
 // It is for the entrances of the API. A rule that is stored was read by the version that
 // stored it, and keeps its meaning.
-func Typed(expr, zone string) (rule, in string, err error) {
+func Normalize(expr, zone string) (rule, in string, err error) {
 	rule = strings.TrimSpace(expr)
 	if m := zonePrefix.FindStringSubmatch(rule); m != nil {
 		rule = m[2]
@@ -29,7 +29,7 @@ func Typed(expr, zone string) (rule, in string, err error) {
 		}
 		zone = m[1]
 	}
-	if in, err = TypedZone(zone); err != nil {
+	if in, err = NormalizeZone(zone); err != nil {
 		return "", "", err
 	}
 	if _, err := Parse(rule, in); err == nil {
@@ -37,7 +37,7 @@ func Typed(expr, zone string) (rule, in string, err error) {
 	}
 	name, arg, _ := strings.Cut(rule, " ")
 	if strings.EqualFold(name, "@every") {
-		if every, err := quantity.Duration(arg); err == nil {
+		if every, err := quantity.ParseDuration(arg); err == nil {
 			rule = "@every " + every.String()
 		}
 	} else if parts := strings.Fields(rule); len(parts) == len(fields) {

@@ -26,7 +26,7 @@ func TestTyped(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.expr+" "+tt.zone, func(t *testing.T) {
-			rule, in, err := Typed(tt.expr, tt.zone)
+			rule, in, err := Normalize(tt.expr, tt.zone)
 			if err != nil || rule != tt.rule || in != tt.in {
 				t.Fatalf("got %q in %q, %v, want %q in %q", rule, in, err, tt.rule, tt.in)
 			}
@@ -39,7 +39,7 @@ func TestTyped(t *testing.T) {
 
 // TestWeekendsFire: a range across Sunday has all of its days.
 func TestWeekendsFire(t *testing.T) {
-	expr, zone, err := Typed("0 9 * * SAT-SUN", "")
+	expr, zone, err := Normalize("0 9 * * SAT-SUN", "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func TestTypedRefuses(t *testing.T) {
 		{"@every day", "", "whole seconds"},
 		{"", "", "got 0 fields"},
 	} {
-		if rule, in, err := Typed(tt.expr, tt.zone); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if rule, in, err := Normalize(tt.expr, tt.zone); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("Typed(%q, %q) = %q, %q, %v, want %q", tt.expr, tt.zone, rule, in, err, tt.want)
 		}
 	}
@@ -86,7 +86,7 @@ func TestEveryZoneInSmallLetters(t *testing.T) {
 		if strings.HasSuffix(f.Name, "/") || f.Name == "Factory" || f.Name == "posixrules" {
 			continue
 		}
-		if got, err := TypedZone(strings.ToLower(f.Name)); err != nil || got != f.Name {
+		if got, err := NormalizeZone(strings.ToLower(f.Name)); err != nil || got != f.Name {
 			t.Errorf("TypedZone(%q) = %q, %v, want %q", strings.ToLower(f.Name), got, err, f.Name)
 		}
 	}

@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// TypedZone returns the name of a time zone, typed in any case, as the tz database has
+// NormalizeZone returns the name of a time zone, typed in any case, as the tz database has
 // it; empty stays empty.
-func TypedZone(name string) (string, error) {
+func NormalizeZone(name string) (string, error) {
 	name = strings.TrimSpace(name)
 	switch strings.ToLower(name) {
 	case "":
@@ -16,12 +16,12 @@ func TypedZone(name string) (string, error) {
 	case "local", "localtime", "posixrules": // files of a machine
 		return "", fmt.Errorf("time zone %q differs between masters, want a name like Europe/Berlin", name)
 	}
-	_, err := Zone(name)
+	_, err := LoadZone(name)
 	if err == nil {
 		return name, nil
 	}
 	for _, as := range []string{strings.ToUpper(name), titled(name)} {
-		if _, err := Zone(as); err == nil {
+		if _, err := LoadZone(as); err == nil {
 			return as, nil
 		}
 	}
@@ -34,7 +34,7 @@ func TypedZone(name string) (string, error) {
 }
 
 func known(zone string) bool {
-	_, err := Zone(zone)
+	_, err := LoadZone(zone)
 	return err == nil
 }
 

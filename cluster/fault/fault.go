@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// OfEntry says what bytes that cannot be read mean for the operator.
-func OfEntry(err error) *Error {
+// FromDecodeError says what bytes that cannot be read mean for the operator.
+func FromDecodeError(err error) *Error {
 	if errors.Is(err, fsm.ErrNewer) {
 		return &Error{Kind: Identity, Err: err}
 	}
@@ -34,8 +34,8 @@ type Error struct {
 	Err  error
 }
 
-// Of gives an error of the data directory its kind.
-func Of(err error) error {
+// FromDataDirError gives an error of the data directory its kind.
+func FromDataDirError(err error) error {
 	d, ok := errors.AsType[*datadir.Error](err)
 	switch {
 	case !ok:

@@ -134,13 +134,13 @@ func (l *leadership) isAwaited(s *fsmpb.Signal) bool {
 }
 
 // takeRate counts tasks of a token as rates.take does. It returns nil if they are admitted.
-func (l *leadership) takeRate(token uint64, n int, begun bool) *RateError {
+func (l *leadership) takeRate(token uint64, n int, begun bool) *RateLimitError {
 	if token == 0 {
 		return nil
 	}
 	t := l.tokens.Load().Numbered(token)
 	if wait := l.rates.take(t, n, begun, time.Now()); wait > 0 {
-		return &RateError{t, wait}
+		return &RateLimitError{t, wait}
 	}
 	return nil
 }
@@ -193,18 +193,18 @@ func (l *leadership) admitCalls(token, task, fence uint64, start []*fsmpb.Park) 
 	short, _ := l.e.shortage()
 	l.e.table.mu.RLock()
 	defer l.e.table.mu.RUnlock()
-	kept, why = l.e.table.machine.WaitsWithRoom(task, fence, start, short)
+	kept, why = l.e.table.machine.AdmissibleWaits(task, fence, start, short)
 	deferrable = l.e.table.machine.FeatureLevel() >= feature.Admission
 	if slices.ContainsFunc(kept, isCall) {
 		if !deferrable {
 			kept, why = start, nil
 		}
-		if limited := l.takeRate(token, withCallbacks(fsmpb.CallsOf(kept)), false); limited != nil {
+		if limited := l.takeRate(token, withCallbacks(fsmpb.ChildSpecs(kept)), false); limited != nil {
 			kept, why = slices.DeleteFunc(slices.Clone(kept), isCall), &fsmpb.Deferral{Reason: uint32(fsm.HeldByTokenRate), Wait: int64(limited.Wait)}
 		}
 	}
 	if why != nil { // a copy, because it can be the table's
-		why = &fsmpb.Deferral{Reason: why.Reason, Queue: why.Queue, Bytes: why.Bytes, Wait: why.Wait, Calls: fsmpb.SumOfCalls(start) - fsmpb.SumOfCalls(kept)}
+		why = &fsmpb.Deferral{Reason: why.Reason, Queue: why.Queue, Bytes: why.Bytes, Wait: why.Wait, Calls: fsmpb.HashCalls(start) - fsmpb.HashCalls(kept)}
 	}
 	return kept, why, deferrable
 }

@@ -56,11 +56,11 @@ func TestNewWorkIsRejected(t *testing.T) {
 			{Kind: &fsmpb.Command_Sweep{Sweep: &fsmpb.Sweep{Action: uint32(fsm.SweepRetry)}}},
 			{Kind: &fsmpb.Command_OpenBatch{OpenBatch: new(fsmpb.OpenBatch)}},
 		} {
-			r.e.RefuseForDisk(false)
-			if _, ok := errors.AsType[*RateError](third(r.e.Propose(limited, cmd))); !ok {
+			r.e.SetDiskLow(false)
+			if _, ok := errors.AsType[*RateLimitError](third(r.e.Propose(limited, cmd))); !ok {
 				t.Errorf("%v passes the rate limit", cmd)
 			}
-			r.e.RefuseForDisk(true)
+			r.e.SetDiskLow(true)
 			if err := third(r.e.Propose(t.Context(), cmd)); !errors.Is(err, ErrDiskLow) {
 				t.Errorf("%v on a low disk: %v", cmd, err)
 			}
@@ -109,8 +109,8 @@ func holdBack(t *testing.T, level uint32, why fsm.HoldReason, beside bool) {
 	for i := range 101 {
 		calls = append(calls, &fsmpb.Park{Kind: uint32(fsm.StepCall), Name: fmt.Sprint(i), Call: &fsmpb.TaskSpec{Queue: "parts"}})
 	}
-	r.e.RefuseForDisk(why == fsm.HeldByDisk)
-	r.e.RefuseForMemory(why == fsm.HeldByMemory)
+	r.e.SetDiskLow(why == fsm.HeldByDisk)
+	r.e.SetMemoryLow(why == fsm.HeldByMemory)
 	r.apply(start(calls[:100]...)) // a shortage leaves room for these
 	entries, suspend := r.raft.count(), &fsmpb.Suspend{Start: calls[100:]}
 	if beside {
@@ -136,8 +136,8 @@ func holdBack(t *testing.T, level uint32, why fsm.HoldReason, beside bool) {
 	if says := got.Error + fsm.HoldReason(got.WaitsForRoom().GetReason()).String(); got.State != fsm.Scheduled || len(got.Steps().Calls) != 100 || !strings.Contains(says, why.String()) {
 		t.Fatal(invariant.Violation("S35", "the caller is %v with %d children, and says %q", got.State, len(got.Steps().Calls), says))
 	}
-	r.e.RefuseForDisk(false)
-	r.e.RefuseForMemory(false)
+	r.e.SetDiskLow(false)
+	r.e.SetMemoryLow(false)
 	time.Sleep(15 * time.Second)
 	if got := r.task(task.ID); got.State == fsm.Scheduled || got.Failures > 0 {
 		t.Error(invariant.Violation("S35", "with room, the caller is %v after %d failures", got.State, got.Failures))
@@ -155,7 +155,7 @@ func TestFollowUpsStopMultiplyingDuringAShortage(t *testing.T) {
 			t.Fatal(err)
 		}
 		id := r.submit("q", 1)[0]
-		r.e.RefuseForDisk(true)
+		r.e.SetDiskLow(true)
 		next := slices.Repeat([]*fsmpb.TaskSpec{{Queue: "q", Payload: make([]byte, 100<<10)}}, 10)
 		for time.Sleep(time.Second); r.task(id).State == fsm.Running; id++ {
 			if id > 20 {
@@ -167,7 +167,7 @@ func TestFollowUpsStopMultiplyingDuringAShortage(t *testing.T) {
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
-		r.e.RefuseForDisk(false)
+		r.e.SetDiskLow(false)
 		if time.Sleep(time.Second); r.task(id).State != fsm.Running {
 			t.Error(invariant.Violation("S35", "with room, task %d is %v", id, r.task(id).State))
 		}

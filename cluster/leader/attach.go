@@ -62,7 +62,7 @@ func (l *leadership) openCommand(ctx context.Context, h Hello, takeover, pull bo
 		open.Kinds, open.Programs, open.Steps, open.Stuck = h.Kinds, h.Programs, h.Steps, h.Stuck
 		open.Has, open.Blobs = h.Has, h.Blobs && l.featureLevel() >= feature.Blobs
 	}
-	return &fsmpb.Command{Principal: TokenOf(ctx).Principal("worker:" + h.Worker), Kind: &fsmpb.Command_OpenSession{OpenSession: open}}
+	return &fsmpb.Command{Principal: TokenFromContext(ctx).Principal("worker:" + h.Worker), Kind: &fsmpb.Command_OpenSession{OpenSession: open}}
 }
 
 // featureLevel is the table's level. It never goes down, so what is written by it may be a
@@ -98,19 +98,19 @@ func (e *Engine) Attach(ctx context.Context, h Hello) (*Stream, error) {
 	if err != nil {
 		return nil, err
 	}
-	at := &attach{hello: h, token: TokenOf(ctx), level: l.featureLevel()}
+	at := &attach{hello: h, token: TokenFromContext(ctx), level: l.featureLevel()}
 	res, _, err := l.propose(ctx, l.openCommand(ctx, h, takeover, false), onApply{attach: at})
 	if err != nil {
 		l.abandonAttach(at)
 		return nil, err
 	}
 	if res.Outcome != fsm.Accepted {
-		return nil, &RefusedError{Outcome: res.Outcome}
+		return nil, &RejectedError{Outcome: res.Outcome}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if at.stream == nil { // the entry that opened the session also closed it
-		return nil, &RefusedError{Outcome: fsm.NoSession}
+		return nil, &RejectedError{Outcome: fsm.NoSession}
 	}
 	return at.stream, nil
 }
@@ -175,7 +175,7 @@ func (s *Stream) resend(m *fsm.Machine, h Hello, void []uint64) {
 		known[f] = struct{}{}
 	}
 	s.attempts.begin(known)
-	for t := range m.Held(s.session.id) {
+	for t := range m.HeldTasks(s.session.id) {
 		s.addAttempt(t)
 		if _, ok := known[t.Fence]; !ok || h.Push != "" {
 			s.outbox.assignments = append(s.outbox.assignments, t)

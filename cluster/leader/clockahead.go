@@ -6,20 +6,20 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// ConvertStarts applies TableTime to the start times of tasks and their callbacks.
-func (e *Engine) ConvertStarts(specs []*fsmpb.TaskSpec) {
+// ConvertStartTimes applies ToClusterTime to the start times of tasks and their callbacks.
+func (e *Engine) ConvertStartTimes(specs []*fsmpb.TaskSpec) {
 	for _, spec := range specs {
 		if spec.GetRunAt() != 0 {
-			spec.RunAt = e.TableTime(spec.RunAt)
+			spec.RunAt = e.ToClusterTime(spec.RunAt)
 		}
-		e.ConvertStarts(spec.GetOnSuccess())
-		e.ConvertStarts(spec.GetOnDead())
+		e.ConvertStartTimes(spec.GetOnSuccess())
+		e.ConvertStartTimes(spec.GetOnDead())
 	}
 }
 
-// TableTime converts a future time of the masters' clocks to what the table's clock will show then. The two differ
+// ToClusterTime converts a future time of the masters' clocks to what the table's clock will show then. The two differ
 // while the table's clock, which cannot go back, is losing a large lead. Both are Unix nanoseconds.
-func (e *Engine) TableTime(at int64) int64 {
+func (e *Engine) ToClusterTime(at int64) int64 {
 	lead, _ := e.TimeOffset()
 	wait := time.Duration(at-e.clock.Now()) + lead
 	if lead <= clockTolerance || wait <= 0 {

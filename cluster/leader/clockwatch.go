@@ -116,7 +116,7 @@ func (l *leadership) stepClock(by time.Duration) (spare time.Duration) {
 	l.spareBefore = l.e.clock.Now()
 	spare = max(l.e.cfg.SessionTTL, l.sparedUntil-l.aliveNow())
 	for id := range l.byID { // order-free: a maximum
-		for held := range t.machine.Held(id) {
+		for held := range t.machine.HeldTasks(id) {
 			if held.Deadline <= l.spareBefore {
 				spare = max(spare, time.Duration(held.Deadline-before))
 			}

@@ -20,7 +20,7 @@ type Config struct {
 	Wall             func() time.Time
 	Output           func() *output.Store // asked only while leading; nil: no output is stored
 	ArchiveBehind    func() bool          // Ticks should leave the archive time to write; nil: never
-	// Found returns the commands that the first entry of a new cluster's log holds. It is asked whenever
+	// InitialCommands returns the commands that the first entry of a new cluster's log holds. It is asked whenever
 	// nothing is applied yet, which is also so after a start of all masters: then it returns none.
-	Found func() []*fsmpb.Command
+	InitialCommands func() []*fsmpb.Command
 }

@@ -5,7 +5,7 @@ import "github.com/taskraft/taskraft/fsm"
 // queueDemand is how many tasks a queue has for the consumers of one ability.
 type queueDemand struct {
 	name         string
-	ability      *fsm.Ability
+	ability      *fsm.Capabilities
 	table        fsm.Demand // as the table reported it after the last apply
 	searchLabels bool       // a consumer may match tasks that require labels or amounts: not all have been tried
 	incoming     int        // tasks that become ready by submits in flight

@@ -29,7 +29,7 @@ func (l *leadership) recheckAllWorkers() {
 
 // planTarget plans an Assign for a consumer whose worker has a target waiting.
 func (l *leadership) planTarget(m *fsm.Machine, c *consumer) {
-	if c.target || c.targetInFlight || !m.Deliverable(c.session) {
+	if c.target || c.targetInFlight || !m.CanStartTarget(c.session) {
 		return
 	}
 	if c.poll != nil {

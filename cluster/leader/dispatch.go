@@ -42,7 +42,7 @@ func (d *dispatch) init() {
 
 // queueDemandOf returns the demand of a queue for an ability and creates it for the first
 // consumer.
-func (l *leadership) queueDemandOf(m *fsm.Machine, name string, a *fsm.Ability) *queueDemand {
+func (l *leadership) queueDemandOf(m *fsm.Machine, name string, a *fsm.Capabilities) *queueDemand {
 	i := slices.IndexFunc(l.queues[name], func(q *queueDemand) bool { return q.ability.Key() == a.Key() })
 	if i < 0 {
 		i = len(l.queues[name])
@@ -98,7 +98,7 @@ func (l *leadership) recheckConsumer(c *consumer) {
 // subscribe connects a consumer with its queues.
 func (l *leadership) subscribe(m *fsm.Machine, c *consumer, queues []fsm.QueueWeight) {
 	c.subscriptions = make([]subscription, len(queues))
-	ability := m.Ability(c.session)
+	ability := m.Capabilities(c.session)
 	for i, w := range queues {
 		q := l.queueDemandOf(m, w.Queue, ability)
 		q.consumers++

@@ -168,7 +168,7 @@ func TestTaskThatRunsAlone(t *testing.T) {
 		r.submit("other", 1)
 		time.Sleep(time.Second)
 		r.table.mu.RLock()
-		running := slices.Collect(r.table.machine.Held(busy.session.id))
+		running := slices.Collect(r.table.machine.HeldTasks(busy.session.id))
 		r.table.mu.RUnlock()
 		if len(running) != 1 {
 			t.Errorf("%d tasks run beside one that must be alone", len(running))

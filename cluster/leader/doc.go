@@ -27,5 +27,5 @@
 //	                     ▲                                  │
 //	                     └── assignments planned for free slots ◄─┘
 //
-// Locks are taken in the order Table.mu, leadership.mu, then any of the small ones.
+// Locks are taken in the order State.mu, leadership.mu, then any of the small ones.
 package leader

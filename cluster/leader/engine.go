@@ -35,11 +35,11 @@ type Future interface {
 }
 
 // Engine is the leader's side of a master. One runs on every master; its gate is open only
-// while this master leads. Locks are taken in the order Table.mu, leadership.mu, then any
+// while this master leads. Locks are taken in the order State.mu, leadership.mu, then any
 // of the small ones.
 type Engine struct {
 	cfg         Config
-	table       *Table
+	table       *State
 	replicator  replicator
 	log         *slog.Logger
 	clock       *clock
@@ -65,13 +65,13 @@ type Engine struct {
 }
 
 // NewEngine returns an engine with its gate closed.
-func NewEngine(cfg Config, t *Table, r replicator) *Engine {
+func NewEngine(cfg Config, t *State, r replicator) *Engine {
 	src := systemSource()
 	src.wall = func() int64 { return cfg.Wall().UnixNano() }
 	return newEngineAt(cfg, t, r, src)
 }
 
-func newEngineAt(cfg Config, t *Table, r replicator, src source) *Engine {
+func newEngineAt(cfg Config, t *State, r replicator, src source) *Engine {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -107,8 +107,8 @@ func (e *Engine) Begin(term uint64) error {
 	level := e.table.machine.FeatureLevel()
 	e.table.mu.RUnlock()
 	var first []*fsmpb.Command
-	if now == 0 && e.cfg.Found != nil { // no command is applied
-		first = e.cfg.Found()
+	if now == 0 && e.cfg.InitialCommands != nil { // no command is applied
+		first = e.cfg.InitialCommands()
 	}
 	e.clock.beginTerm(now, e.replicator.PeerClocks())
 	b, err := fsm.EncodeEntry(nil, &fsm.Entry{Header: fsm.Header{Level: level, Term: term, Now: e.clock.stamp()}, Commands: first})
@@ -172,7 +172,7 @@ func (e *Engine) LeaderChanged(to Leader) {
 	}
 }
 
-// Applied gets each entry in log order, right after its Apply, with Table.mu held for
+// Applied gets each entry in log order, right after its Apply, with State.mu held for
 // writing.
 func (e *Engine) Applied(a *fsm.Applied) {
 	if e.memoryLow.Load() {
@@ -187,7 +187,7 @@ func (e *Engine) Applied(a *fsm.Applied) {
 	}
 }
 
-// Restored is called when the table was replaced, from the callback of [Table.Replace].
+// Restored is called when the table was replaced, from the callback of [State.Replace].
 func (e *Engine) Restored() {
 	e.waiters.restored(e.table.machine)
 	if l := e.leadership.Load(); l != nil {
@@ -195,14 +195,14 @@ func (e *Engine) Restored() {
 	}
 }
 
-// RefuseForDisk holds back new work while free disk space is low.
-func (e *Engine) RefuseForDisk(on bool) { e.setShort(&e.diskLow, on) }
+// SetDiskLow holds back new work while free disk space is low.
+func (e *Engine) SetDiskLow(on bool) { e.setShort(&e.diskLow, on) }
 
 // SetDiskExhausted says whether the disk is so low that accepted work has to wait too.
 func (e *Engine) SetDiskExhausted(on bool) { e.setShort(&e.diskExhausted, on) }
 
-// RefuseForMemory holds back new work while the process's memory is nearly full.
-func (e *Engine) RefuseForMemory(on bool) { e.setShort(&e.memoryLow, on) }
+// SetMemoryLow holds back new work while the process's memory is nearly full.
+func (e *Engine) SetMemoryLow(on bool) { e.setShort(&e.memoryLow, on) }
 
 // Now is the table's time by this master's clock, Unix nanoseconds.
 func (e *Engine) Now() int64 { return e.clock.Now() }

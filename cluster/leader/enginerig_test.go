@@ -18,7 +18,7 @@ import (
 type rig struct {
 	t        testing.TB
 	e        *Engine
-	table    *Table
+	table    *State
 	follower *fsm.Machine
 	raft     *fakeRaft
 }
@@ -38,7 +38,7 @@ func newIdleRig(t testing.TB, cfg *Config, src source) *rig {
 		cfg = &Config{}
 	}
 	cfg.Name = "n1"
-	r := &rig{t: t, table: NewTable(fsm.New()), follower: fsm.New()}
+	r := &rig{t: t, table: NewState(fsm.New()), follower: fsm.New()}
 	r.raft = &fakeRaft{rig: r, term: 1, queue: make(chan *fakeFuture, 1024), resumed: make(chan struct{})}
 	close(r.raft.resumed)
 	r.e = newEngineAt(*cfg, r.table, r.raft, src)

@@ -38,17 +38,17 @@ func (e *NotLeaderError) Error() string {
 	return fmt.Sprintf("not the leader: ask %s at %s", e.Leader.Name, e.Leader.GRPC)
 }
 
-// RateError says that a token has exceeded its rate limit: nothing was proposed.
-type RateError struct {
+// RateLimitError says that a token has exceeded its rate limit: nothing was proposed.
+type RateLimitError struct {
 	Token *fsm.Token
 	Wait  time.Duration
 }
 
-func (e *RateError) Error() string {
+func (e *RateLimitError) Error() string {
 	return fmt.Sprintf("%s is rate limited to %d tasks per second: retry in %s", e.Token.Name, e.Token.Rate, e.Wait.Round(time.Millisecond))
 }
 
-// RefusedError is a refusal of the state machine where the caller needs an error.
-type RefusedError struct{ Outcome fsm.Outcome }
+// RejectedError is a refusal of the state machine where the caller needs an error.
+type RejectedError struct{ Outcome fsm.Outcome }
 
-func (e *RefusedError) Error() string { return fmt.Sprintf("refused: outcome %d", e.Outcome) }
+func (e *RejectedError) Error() string { return fmt.Sprintf("refused: outcome %d", e.Outcome) }

@@ -45,14 +45,14 @@ func FailedAttempt(ev *fsm.Event) (failed bool, origin *fsm.Step) {
 	if a.Cause != fsm.CauseFailed && a.Cause != fsm.CauseTimedOut {
 		return false, nil
 	}
-	origin = Origin(ev.Task, cmp.Or(ev.Task.Error, a.Error))
+	origin = FailureOrigin(ev.Task, cmp.Or(ev.Task.Error, a.Error))
 	counted := origin != nil && origin.Kind == fsm.StepFailure && ev.Task.State == fsm.Dead
 	return !counted, origin
 }
 
-// Origin returns the failed try or the failed call in t's history that an error of t passes on, or nil. Of nested steps it
+// FailureOrigin returns the failed try or the failed call in t's history that an error of t passes on, or nil. Of nested steps it
 // returns the innermost.
-func Origin(t *fsm.Task, message string) *fsm.Step {
+func FailureOrigin(t *fsm.Task, message string) *fsm.Step {
 	done := t.Steps().Done
 	if len(done) == 0 {
 		return nil

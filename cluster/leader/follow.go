@@ -17,8 +17,8 @@ const followGrace = 3 * time.Second
 // resentFor is how long workers can send the output of an attempt again after its end.
 const resentFor = 10 * time.Second
 
-// FollowFrom chooses where a Follow begins and what it includes.
-type FollowFrom struct {
+// FollowOptions chooses where a Follow begins and what it includes.
+type FollowOptions struct {
 	// Fence and Offset are the end of the output that the caller already has.
 	Fence, Offset uint64
 	// Resumed: the caller followed the task before, perhaps on another leader.
@@ -30,8 +30,8 @@ type FollowFrom struct {
 	Once bool
 }
 
-// Update is what changed since the last one.
-type Update struct {
+// FollowUpdate is what changed since the last one.
+type FollowUpdate struct {
 	Task     *fsm.Task // its record, if it changed
 	Current  *fsm.Task // its record in any case
 	Output   []Output
@@ -44,7 +44,7 @@ type Follow struct {
 	e    *Engine
 	l    *leadership
 	id   uint64
-	from FollowFrom
+	from FollowOptions
 	wake notify.Wakeup
 
 	at       outputPosition
@@ -55,7 +55,7 @@ type Follow struct {
 
 // Follow returns a Follow of one task, once a majority has confirmed that this master
 // leads. Errors: *NotLeaderError, and ctx's.
-func (e *Engine) Follow(ctx context.Context, id uint64, from FollowFrom) (*Follow, error) {
+func (e *Engine) Follow(ctx context.Context, id uint64, from FollowOptions) (*Follow, error) {
 	l, err := e.confirm(ctx)
 	if err != nil {
 		return nil, err
@@ -90,7 +90,7 @@ func (f *Follow) Close() {
 
 // Next waits for an update. It returns nil when there is no such task; known is as
 // in fsm.Machine.Task. Errors: *NotLeaderError when leadership ended, and ctx's.
-func (f *Follow) Next(ctx context.Context) (u *Update, known bool, p Position, err error) {
+func (f *Follow) Next(ctx context.Context) (u *FollowUpdate, known bool, p Position, err error) {
 	for {
 		t, known, p := f.e.lookUp(f.id)
 		if t == nil {
@@ -128,9 +128,9 @@ func (f *Follow) pause(ctx context.Context, grace time.Duration) error {
 // changes returns what is new in t, which was read a moment ago, and in its attempts since
 // the last update. It returns nil when nothing is new, or when the task's last output may
 // still come, within grace.
-func (f *Follow) changes(t *fsm.Task) (u *Update, grace time.Duration) {
+func (f *Follow) changes(t *fsm.Task) (u *FollowUpdate, grace time.Duration) {
 	out, over, progress := f.l.live.read(f.id, f.at)
-	u = &Update{Current: t, Output: out}
+	u = &FollowUpdate{Current: t, Output: out}
 	if t.State != f.state || t.Fence != f.fence {
 		u.Task = t
 	}

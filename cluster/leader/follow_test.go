@@ -51,7 +51,7 @@ func TestFollowOnceAfterAChangeOfLeader(t *testing.T) {
 					})
 				}
 				began := time.Now()
-				f, err := r.e.Follow(t.Context(), task.ID, FollowFrom{Once: true})
+				f, err := r.e.Follow(t.Context(), task.ID, FollowOptions{Once: true})
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -9,18 +9,18 @@ import (
 )
 
 // Histogram counts durations in buckets that grow by a quarter of a power of two:
-// bucket i holds those up to 2^((i+FirstBucket)/4) seconds.
+// bucket i holds those up to 2^((i+FirstBucketExponent)/4) seconds.
 type Histogram struct {
 	Count   uint64
 	Sum     float64 // seconds
-	Buckets [Buckets]uint64
+	Buckets [NumBuckets]uint64
 }
 
 const (
-	// FirstBucket is the exponent of the first bucket: a microsecond.
-	FirstBucket = -80
-	// Buckets is the number of buckets: the last one holds a year.
-	Buckets = 181
+	// FirstBucketExponent is the exponent of the first bucket: a microsecond.
+	FirstBucketExponent = -80
+	// NumBuckets is the number of buckets: the last one holds a year.
+	NumBuckets = 181
 )
 
 // quarters are the bounds of the buckets within a power of two.
@@ -40,7 +40,7 @@ func (h *Histogram) add(ns int64) {
 	for i < len(quarters) && frac > quarters[i] {
 		i++
 	}
-	h.Buckets[min(max((exp-1)*len(quarters)+i-FirstBucket, 0), Buckets-1)]++
+	h.Buckets[min(max((exp-1)*len(quarters)+i-FirstBucketExponent, 0), NumBuckets-1)]++
 }
 
 // QueueLatencies has the latencies and results of a queue's tasks while this master led,
@@ -56,9 +56,9 @@ type QueueLatencies struct {
 	Ended map[string]*[fsm.Cancelled + 1]uint64
 }
 
-// Other is the name under which further queues and kinds are counted together. No queue
+// OverflowName is the name under which further queues and kinds are counted together. No queue
 // has this name.
-const Other = "_other"
+const OverflowName = "_other"
 
 // maxQueuesApart bounds how many queues are counted separately, and how many kinds in all
 // queues together.
@@ -92,9 +92,9 @@ func (e *Engine) CommitLatencies() Histogram {
 	return e.latencies.commit
 }
 
-// Resumed reports whether a task has been suspended since it got its place in the queue. It keeps that
+// WasSuspended reports whether a task has been suspended since it got its place in the queue. It keeps that
 // place, so the time since then includes its sleeps and its waits for signals, and is no queue wait.
-func Resumed(t *fsm.Task) bool {
+func WasSuspended(t *fsm.Task) bool {
 	return slices.ContainsFunc(t.Ended, func(a fsm.EndedAttempt) bool { return a.Cause == fsm.CauseParked && a.At > t.EligibleAt })
 }
 
@@ -109,7 +109,7 @@ func (l *latencies) applied(a *fsm.Applied, now int64) {
 		ev := &a.Events[i]
 		switch ev.Kind {
 		case fsm.TaskAssigned:
-			if ev.Cause == fsm.CauseNone && !Resumed(ev.Task) {
+			if ev.Cause == fsm.CauseNone && !WasSuspended(ev.Task) {
 				l.queueLatencies(ev.Task.Queue).Wait.add(ev.Task.StartedAt - ev.Task.EligibleAt)
 			}
 		case fsm.TaskFinished:
@@ -133,7 +133,7 @@ func (l *latencies) finished(ev *fsm.Event) {
 	if states == nil {
 		kind := t.Kind
 		if l.kinds >= maxQueuesApart {
-			kind = Other
+			kind = OverflowName
 		}
 		if states = q.Ended[kind]; states == nil {
 			states = new([fsm.Cancelled + 1]uint64)
@@ -162,7 +162,7 @@ func (l *latencies) queueLatencies(queue string) *QueueLatencies {
 	}
 	q := l.queues[queue]
 	if q == nil && len(l.queues) >= maxQueuesApart {
-		queue = Other
+		queue = OverflowName
 		q = l.queues[queue]
 	}
 	if q == nil {

@@ -17,8 +17,8 @@ func TestHistogramBuckets(t *testing.T) {
 				continue
 			}
 			s := float64(max(ns, 0)) / 1e9
-			above, below := math.Exp2(float64(i+FirstBucket)/4), math.Exp2(float64(i-1+FirstBucket)/4)
-			if s > above && i != Buckets-1 || s <= below*(1-1e-12) && i != 0 {
+			above, below := math.Exp2(float64(i+FirstBucketExponent)/4), math.Exp2(float64(i-1+FirstBucketExponent)/4)
+			if s > above && i != NumBuckets-1 || s <= below*(1-1e-12) && i != 0 {
 				t.Errorf("%v s is in the bucket of %v to %v s", s, below, above)
 			}
 		}
@@ -46,8 +46,8 @@ func TestLatenciesAreBounded(t *testing.T) {
 			ended += states[fsm.Succeeded]
 		}
 	}
-	if kinds > maxQueuesApart+2 || ended != n || l.queues[Other].Total.Count != n-maxQueuesApart {
-		t.Errorf("%d kinds, %d ended, %d in other queues; want at most %d, %d, %d", kinds, ended, l.queues[Other].Total.Count, maxQueuesApart+2, n, n-maxQueuesApart)
+	if kinds > maxQueuesApart+2 || ended != n || l.queues[OverflowName].Total.Count != n-maxQueuesApart {
+		t.Errorf("%d kinds, %d ended, %d in other queues; want at most %d, %d, %d", kinds, ended, l.queues[OverflowName].Total.Count, maxQueuesApart+2, n, n-maxQueuesApart)
 	}
 }
 

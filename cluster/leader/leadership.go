@@ -34,7 +34,7 @@ type leadership struct {
 	clockWanted    chan struct{} // unbuffered; see awaitClock
 	timeSkips      chan timeSkip // unbuffered
 
-	mu sync.Mutex // locked after Table.mu
+	mu sync.Mutex // locked after State.mu
 	dispatch
 	sessions
 	entryBuilder
@@ -81,7 +81,7 @@ func (l *leadership) start() {
 	}
 }
 
-// load reads the table's present state. Called with Table.mu held, before start.
+// load reads the table's present state. Called with State.mu held, before start.
 func (l *leadership) load(m *fsm.Machine) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -93,7 +93,7 @@ func (l *leadership) load(m *fsm.Machine) {
 }
 
 // reload reads a table that was replaced: every stream must attach again. Called with
-// Table.mu held.
+// State.mu held.
 func (l *leadership) reload(m *fsm.Machine) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -165,13 +165,13 @@ func (l *leadership) closingError(to Leader) error {
 	return &NotLeaderError{Leader: to}
 }
 
-// applied updates the leadership after each entry, in log order. Called with Table.mu held
+// applied updates the leadership after each entry, in log order. Called with State.mu held
 // for writing.
 func (l *leadership) applied(m *fsm.Machine, a *fsm.Applied) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.applySeq++
-	l.unread += max(len(a.Events)-m.Touched(), 0)
+	l.unread += max(len(a.Events)-m.TaskAccesses(), 0)
 	l.followLevel(m.FeatureLevel())
 	l.observe(m) // before the answers: a caller's next submit must meet a token's new rate
 	for i := range a.Events {

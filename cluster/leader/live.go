@@ -13,8 +13,8 @@ import (
 // memory, within these bounds. After a change of leader the workers send again what they
 // still have. Output that is to stay also goes to the output store.
 const (
-	// MaxOutput is how many bytes of one task's output are kept: the newest.
-	MaxOutput = 64 << 10
+	// MaxLiveOutputBytes is how many bytes of one task's output are kept: the newest.
+	MaxLiveOutputBytes = 64 << 10
 	// maxLiveBytes and maxLiveTasks bound what is kept of all tasks together. The task
 	// without news for the longest time is dropped first.
 	maxLiveBytes = 32 << 20
@@ -49,7 +49,7 @@ type live struct {
 	known     atomic.Int64 // tasks in memory; with none, a read has nothing to do
 	stepCount atomic.Int64 // running steps in memory; changed under mu
 
-	mu      sync.Mutex // locked after Table.mu and leadership.mu
+	mu      sync.Mutex // locked after State.mu and leadership.mu
 	tasks   map[uint64]*liveTask
 	recency *list.List // of *liveTask, the one with the latest news in front
 	bytes   int
@@ -125,7 +125,7 @@ func (v *live) write(t *liveTask, o Output) {
 		t.end = positionAfter(o)
 		v.grow(t, len(o.Data)+chunkBytes)
 		n := 0
-		for ; t.bytes > MaxOutput && n < len(t.chunks)-1; n++ {
+		for ; t.bytes > MaxLiveOutputBytes && n < len(t.chunks)-1; n++ {
 			v.grow(t, -len(t.chunks[n].Data)-chunkBytes)
 		}
 		t.chunks = slices.Delete(t.chunks, 0, n)

@@ -77,7 +77,7 @@ func TestLiveIsBounded(t *testing.T) {
 		for _, o := range task.chunks {
 			bytes += len(o.Data) + chunkBytes
 		}
-		if bytes != task.bytes || bytes > MaxOutput+8<<10 {
+		if bytes != task.bytes || bytes > MaxLiveOutputBytes+8<<10 {
 			t.Fatalf("task %d: %d bytes counted, %d kept", id, task.bytes, bytes)
 		}
 		sum += bytes

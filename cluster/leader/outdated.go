@@ -11,7 +11,7 @@ import (
 // Every capability that openCommand leaves out below some level needs a case here.
 func (h *Hello) outdatedFrom(rec *fsm.Session) uint16 {
 	switch {
-	case !rec.Names(h.Kinds, h.Programs, h.Steps) || !rec.HasAmounts(h.Has):
+	case !rec.HasCapabilities(h.Kinds, h.Programs, h.Steps) || !rec.HasAmounts(h.Has):
 		return feature.TaskMatching
 	case rec.Blobs != h.Blobs:
 		return feature.Blobs

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// MaxStoredOutput is how many bytes from the beginning of an attempt's output can be stored.
-	MaxStoredOutput = 1 << 30
+	// MaxStoredOutputBytes is how many bytes from the beginning of an attempt's output can be stored.
+	MaxStoredOutputBytes = 1 << 30
 	// defaultKeepOutput is how many are stored if neither the task nor its queue says otherwise.
 	defaultKeepOutput = 1 << 20
 )
@@ -61,7 +61,7 @@ func (e *Engine) takeOutput(ctx context.Context, worker string, progress []*Prog
 	}
 	now := e.clock.Now()
 	e.table.mu.RLock()
-	if err := TokenOf(ctx).refuseForeign(e.table.machine, worker); err != nil {
+	if err := TokenFromContext(ctx).refuseForeign(e.table.machine, worker); err != nil {
 		e.table.mu.RUnlock()
 		return nil, receipt, err
 	}
@@ -83,7 +83,7 @@ func (e *Engine) takeOutput(ctx context.Context, worker string, progress []*Prog
 
 // inPieces cuts large chunks. The leader's memory drops whole chunks, and would otherwise keep little.
 func inPieces(chunks []Output) (pieces []Output) {
-	const size = MaxOutput / 8
+	const size = MaxLiveOutputBytes / 8
 	for _, c := range chunks {
 		for ; len(c.Data) > size; c.Offset, c.Data = c.Offset+size, c.Data[size:] {
 			piece := c
@@ -121,7 +121,7 @@ func ownOutput(m *fsm.Machine, worker string, chunks []Output, acknowledged bool
 func outputLimit(m *fsm.Machine, t *fsm.Task) uint64 {
 	switch {
 	case t.CompleteOutput:
-		return MaxStoredOutput
+		return MaxStoredOutputBytes
 	case m.ArchiveFor() == 0:
 		return 0
 	}
@@ -151,8 +151,8 @@ func (e *Engine) LiveOutput(id uint64) []Output {
 	return nil
 }
 
-// LeadsSince reports whether this master has been the leader since before a time of the table's clock.
-func (e *Engine) LeadsSince(at int64) bool {
+// IsLeaderSince reports whether this master has been the leader since before a time of the table's clock.
+func (e *Engine) IsLeaderSince(at int64) bool {
 	l := e.leadership.Load()
 	return l != nil && l.open.Load() && at > l.loadedAt
 }

@@ -10,7 +10,7 @@ import (
 const maxPlannedAtOnce = 32
 
 // refresh updates queues and consumers after an apply, so that no slot stays free while
-// there is an eligible task for it (L6). Called with Table.mu held.
+// there is an eligible task for it (L6). Called with State.mu held.
 func (l *leadership) refresh(m *fsm.Machine) {
 	finished := false
 	for _, q := range l.changedQueues {
@@ -38,7 +38,7 @@ func (l *leadership) refresh(m *fsm.Machine) {
 // recheckClearing has the sessions checked that keep slots free so that a task can run
 // alone: if that task has left its queue, they can take tasks from all their queues again.
 func (l *leadership) recheckClearing(m *fsm.Machine) {
-	for id := range m.Clearing() {
+	for id := range m.ClearingSessions() {
 		l.recheckSession(l.byID[id])
 	}
 }

@@ -118,7 +118,7 @@ func (e *Engine) Poll(ctx context.Context, p Poll) (PollResult, Position, error)
 // needed.
 func (l *leadership) pollSession(ctx context.Context, p Poll) (*fsm.Session, error) {
 	h := p.Hello
-	token := TokenOf(ctx)
+	token := TokenFromContext(ctx)
 	l.e.table.mu.RLock()
 	rec, err := l.e.table.machine.SessionOf(h.Worker), token.refuseForeign(l.e.table.machine, h.Worker)
 	l.e.table.mu.RUnlock()
@@ -150,7 +150,7 @@ func (l *leadership) pollSession(ctx context.Context, p Poll) (*fsm.Session, err
 	case err != nil:
 		return nil, err
 	case res.Outcome != fsm.Accepted:
-		return nil, &RefusedError{Outcome: res.Outcome}
+		return nil, &RejectedError{Outcome: res.Outcome}
 	}
 	return res.Session, nil
 }
@@ -171,7 +171,7 @@ func pollSlots(rec *fsm.Session, p Poll) int {
 
 func updateCommand(ctx context.Context, worker string, u *fsmpb.UpdateSession) *fsmpb.Command {
 	return &fsmpb.Command{
-		Principal: TokenOf(ctx).Principal("worker:" + worker),
+		Principal: TokenFromContext(ctx).Principal("worker:" + worker),
 		Kind:      &fsmpb.Command_UpdateSession{UpdateSession: u},
 	}
 }
@@ -186,7 +186,7 @@ func (l *leadership) addPoll(session uint64, p Poll) (*pendingPoll, error) {
 	defer l.mu.Unlock()
 	s := l.byID[session]
 	if s == nil || rec == nil {
-		return nil, &RefusedError{Outcome: fsm.NoSession}
+		return nil, &RejectedError{Outcome: fsm.NoSession}
 	}
 	if !l.open.Load() {
 		return nil, &NotLeaderError{}
@@ -269,7 +269,7 @@ func (l *leadership) proposePoll(ctx context.Context, w *pendingPoll, p Poll) (P
 	case err != nil:
 		return PollResult{}, Position{}, err
 	case res.Outcome != fsm.Accepted:
-		return PollResult{}, Position{}, &RefusedError{Outcome: res.Outcome}
+		return PollResult{}, Position{}, &RejectedError{Outcome: res.Outcome}
 	}
 	return PollResult{Tasks: res.Tasks, TTL: w.ttl}, pos, nil
 }
@@ -366,18 +366,18 @@ func (e *Engine) Heartbeat(ctx context.Context, worker, boot string, held []uint
 	}
 	e.table.mu.RLock()
 	defer e.table.mu.RUnlock()
-	if err := TokenOf(ctx).refuseForeign(e.table.machine, worker); err != nil {
+	if err := TokenFromContext(ctx).refuseForeign(e.table.machine, worker); err != nil {
 		return nil, 0, err
 	}
 	rec := e.table.machine.SessionOf(worker)
 	switch {
 	case rec == nil || rec.Ending != fsm.CauseNone:
-		return nil, 0, &RefusedError{Outcome: fsm.NoSession}
+		return nil, 0, &RejectedError{Outcome: fsm.NoSession}
 	case rec.Boot != boot:
-		return nil, 0, &RefusedError{Outcome: fsm.BootReplaced}
+		return nil, 0, &RejectedError{Outcome: fsm.BootReplaced}
 	}
 	valid := make(map[uint64]*fsm.Task, rec.Held)
-	for t := range e.table.machine.Held(rec.ID) {
+	for t := range e.table.machine.HeldTasks(rec.ID) {
 		valid[t.Fence] = t
 	}
 	var aborts []Abort
@@ -393,7 +393,7 @@ func (e *Engine) Heartbeat(ctx context.Context, worker, boot string, held []uint
 	defer l.mu.Unlock()
 	s := l.byID[rec.ID]
 	if s == nil {
-		return nil, 0, &RefusedError{Outcome: fsm.NoSession}
+		return nil, 0, &RejectedError{Outcome: fsm.NoSession}
 	}
 	l.keepAlive(s)
 	if s.pull && !s.sendsHeartbeats {
@@ -407,7 +407,7 @@ func (e *Engine) Heartbeat(ctx context.Context, worker, boot string, held []uint
 
 // keepWorkerAlive counts a worker's unary report as a sign of life.
 func (l *leadership) keepWorkerAlive(ctx context.Context, worker, boot string) {
-	token := TokenOf(ctx).Number
+	token := TokenFromContext(ctx).Number
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if s := l.byWorker[worker]; s != nil && s.boot == boot && (token == 0 || token == s.token) {

@@ -323,7 +323,7 @@ func TestPollOfABatch(t *testing.T) {
 		}
 		if _, _, err := r.e.Poll(t.Context(), named(1, 7, time.Minute)); err == nil {
 			t.Error("no error for a batch that is not there")
-		} else if refused, ok := errors.AsType[*RefusedError](err); !ok || refused.Outcome != fsm.NoBatch {
+		} else if refused, ok := errors.AsType[*RejectedError](err); !ok || refused.Outcome != fsm.NoBatch {
 			t.Error(err)
 		}
 		res, _, err := r.e.Propose(t.Context(), &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{

@@ -14,7 +14,7 @@ func (e *Engine) pollBatch(id uint64) (*pollBatch, error) {
 		return nil, nil
 	}
 	if b, _ := e.lookUpBatch(id); b == nil {
-		return nil, &RefusedError{Outcome: fsm.NoBatch}
+		return nil, &RejectedError{Outcome: fsm.NoBatch}
 	}
 	return &pollBatch{e: e, wait: e.waiters.addBatch(id)}, nil
 }

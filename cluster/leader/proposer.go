@@ -178,7 +178,7 @@ func (e *Engine) Propose(ctx context.Context, cmd *fsmpb.Command) (fsm.Result, P
 
 // propose queues a command of the context's caller and waits for its result.
 func (l *leadership) propose(ctx context.Context, cmd *fsmpb.Command, t onApply) (fsm.Result, Position, error) {
-	TokenOf(ctx).sign(cmd)
+	TokenFromContext(ctx).sign(cmd)
 	d := demandOf(cmd)
 	admitted, err := l.admit(ctx, cmd, d)
 	if err != nil {

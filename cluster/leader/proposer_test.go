@@ -414,11 +414,11 @@ func TestTheQueueIsBounded(t *testing.T) {
 func TestMemoryLowRefusesSubmits(t *testing.T) {
 	r := newRig(t, nil)
 	defer r.close()
-	r.e.RefuseForMemory(true)
+	r.e.SetMemoryLow(true)
 	if _, _, err := r.e.Propose(t.Context(), submitTo("q", 1)); !errors.Is(err, ErrMemoryLow) {
 		t.Errorf("submit: got %v", err)
 	}
-	r.e.RefuseForMemory(false)
+	r.e.SetMemoryLow(false)
 	r.submit("q", 1)
 }
 
@@ -426,21 +426,21 @@ func TestDiskLowRefusesSubmitsOnly(t *testing.T) {
 	r := newRig(t, nil)
 	defer r.close()
 	ids := r.submit("q", 1)
-	r.e.RefuseForDisk(true)
+	r.e.SetDiskLow(true)
 	if _, _, err := r.e.Propose(t.Context(), submitTo("q", 1)); !errors.Is(err, ErrDiskLow) {
 		t.Errorf("submit: got %v", err)
 	}
 	if _, _, err := r.e.Propose(t.Context(), &fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: ids}}}); err != nil {
 		t.Errorf("cancel: got %v", err)
 	}
-	r.e.RefuseForDisk(false)
+	r.e.SetDiskLow(false)
 	first := submitTo("q", 1)
 	first.Call = &fsmpb.Call{Client: []byte("0123456789abcdef"), Seq: 1}
 	was, _, err := r.e.Propose(t.Context(), first)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.e.RefuseForDisk(true)
+	r.e.SetDiskLow(true)
 	repeat := submitTo("q", 1)
 	repeat.Call = &fsmpb.Call{Client: first.Call.Client, Seq: 1, Repeat: true}
 	if again, _, err := r.e.Propose(t.Context(), repeat); err != nil || !slices.Equal(again.IDs, was.IDs) {
@@ -451,7 +451,7 @@ func TestDiskLowRefusesSubmitsOnly(t *testing.T) {
 	if _, _, err := r.e.Propose(t.Context(), lost); !errors.Is(err, ErrDiskLow) {
 		t.Errorf("a repeat of what never arrived: got %v", err)
 	}
-	r.e.RefuseForDisk(false)
+	r.e.SetDiskLow(false)
 	if res, _, err := r.e.Propose(t.Context(), lost); err != nil || len(res.IDs) != 1 {
 		t.Errorf("the same with room: %v, %v", res, err)
 	}
@@ -464,11 +464,11 @@ func TestUploadsDuringAShortage(t *testing.T) {
 		_, _, err := r.e.Propose(t.Context(), &fsmpb.Command{Kind: &fsmpb.Command_OpenBlob{OpenBlob: &fsmpb.OpenBlob{Size: 1, Task: task, Fence: task}}})
 		return err
 	}
-	r.e.RefuseForMemory(true)
+	r.e.SetMemoryLow(true)
 	if producer, worker := open(0), open(1); !errors.Is(producer, ErrMemoryLow) || worker != nil {
 		t.Errorf("with low memory a producer gets %v, and a worker %v", producer, worker)
 	}
-	r.e.RefuseForDisk(true)
+	r.e.SetDiskLow(true)
 	if producer, worker := open(0), open(1); !errors.Is(producer, ErrDiskLow) || !errors.Is(worker, ErrDiskLow) {
 		t.Errorf("with a low disk a producer gets %v, and a worker %v", producer, worker)
 	}

@@ -17,13 +17,13 @@ import (
 //	                                           ▼  │
 //	                                       PushWorker: Describe, Do, Stop, Check
 
-// ErrRefused is returned by a PushWorker's calls when connections to its address are
+// ErrConnRefused is returned by a PushWorker's calls when connections to its address are
 // refused: the worker's process is dead.
-var ErrRefused = errors.New("nobody listens")
+var ErrConnRefused = errors.New("nobody listens")
 
-// ErrOtherBoot is returned by a PushWorker's calls when another process answers than the
+// ErrProcessChanged is returned by a PushWorker's calls when another process answers than the
 // one that was described, or one that knows a later term.
-var ErrOtherBoot = errors.New("another process answers")
+var ErrProcessChanged = errors.New("another process answers")
 
 // PushDialer makes connections to push workers; package rpc implements it.
 type PushDialer interface {
@@ -37,7 +37,7 @@ type PushWorker interface {
 	// has.
 	Describe(ctx context.Context, from PushCaller) (Hello, error)
 	// Do starts an attempt, or joins its execution, and returns the report when it has
-	// ended. With join it starts nothing: ErrNotThere.
+	// ended. With join it starts nothing: ErrNoExecution.
 	Do(ctx context.Context, from PushCaller, boot string, t *fsm.Task, now int64, join bool) (PushReport, error)
 	// Stop asks for an execution to end; its report is returned by Do.
 	Stop(ctx context.Context, from PushCaller, boot string, a Abort) error
@@ -47,9 +47,9 @@ type PushWorker interface {
 	Close() error
 }
 
-// ErrNotThere is returned by Do when it should join an execution that the worker does not
+// ErrNoExecution is returned by Do when it should join an execution that the worker does not
 // know.
-var ErrNotThere = errors.New("no such execution")
+var ErrNoExecution = errors.New("no such execution")
 
 // PushCaller identifies the calling leader. A worker refuses calls of an earlier term.
 type PushCaller struct {

@@ -46,7 +46,7 @@ func (h *pushHost) Describe(_ context.Context, from PushCaller) (Hello, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.hello.Boot == "" {
-		return Hello{}, ErrRefused
+		return Hello{}, ErrConnRefused
 	}
 	h.terms = append(h.terms, from.Term)
 	return h.hello, nil
@@ -57,9 +57,9 @@ func (h *pushHost) check(boot string) error {
 	case boot:
 		return nil
 	case "":
-		return ErrRefused
+		return ErrConnRefused
 	}
-	return ErrOtherBoot
+	return ErrProcessChanged
 }
 
 func (h *pushHost) Do(ctx context.Context, _ PushCaller, boot string, t *fsm.Task, _ int64, join bool) (PushReport, error) {
@@ -70,7 +70,7 @@ func (h *pushHost) Do(ctx context.Context, _ PushCaller, boot string, t *fsm.Tas
 	}
 	if h.started[t.Fence] == 0 && join {
 		h.mu.Unlock()
-		return PushReport{}, ErrNotThere
+		return PushReport{}, ErrNoExecution
 	}
 	h.started[t.Fence]++
 	h.hello.Held = append(h.hello.Held, t.Fence)

@@ -50,7 +50,7 @@ func (k *pushLink) run(ctx context.Context) {
 		if k.l.e.mono()-began > lastRedial {
 			pause, refused = firstRedial, 0
 		}
-		if errors.Is(err, ErrRefused) {
+		if errors.Is(err, ErrConnRefused) {
 			if refused++; refused == refusalsUntilDead {
 				k.l.expirePushWorker(k.addr)
 			}
@@ -58,7 +58,7 @@ func (k *pushLink) run(ctx context.Context) {
 			refused = 0
 		}
 		level := slog.LevelDebug
-		if _, known := errors.AsType[*RefusedError](err); known && !warned {
+		if _, known := errors.AsType[*RejectedError](err); known && !warned {
 			level, warned = slog.LevelWarn, true // its id is in use, or it was replaced: one warning is enough
 		}
 		k.l.e.log.Log(ctx, level, "push worker is not attached", slog.String("worker", k.addr), slog.Any("err", err))
@@ -160,14 +160,14 @@ func (k *pushLink) do(ctx context.Context, t *fsm.Task, join bool) {
 	from.Level = k.l.featureLevel()
 	r, err := k.w.Do(ctx, from, k.boot, t, k.l.e.clock.Now(), join)
 	switch {
-	case errors.Is(err, ErrNotThere):
+	case errors.Is(err, ErrNoExecution):
 		return
 	case err != nil:
 		k.fail(err)
 		return
 	}
-	k.l.e.ConvertStarts(r.Done.GetFollowUp())
-	k.l.e.ConvertStarts(r.Failed.Calls())
+	k.l.e.ConvertStartTimes(r.Done.GetFollowUp())
+	k.l.e.ConvertStartTimes(r.Failed.Calls())
 	var done []*fsmpb.Completion
 	var failed []*fsmpb.Failure
 	var back []*fsmpb.Handback

@@ -29,9 +29,9 @@ func (k *pushLink) token() (*fsm.Token, error) {
 	}
 	switch {
 	case t == nil && (listed != 0 || k.shown != [16]byte{}):
-		return nil, fmt.Errorf("the token of %s has ended: %w", k.addr, &RefusedError{Outcome: fsm.TokenChanged})
+		return nil, fmt.Errorf("the token of %s has ended: %w", k.addr, &RejectedError{Outcome: fsm.TokenChanged})
 	case t != nil && listed != 0 && t.Number != listed:
-		return nil, fmt.Errorf("%s was registered with another token: %w", k.addr, &RefusedError{Outcome: fsm.OtherToken})
+		return nil, fmt.Errorf("%s was registered with another token: %w", k.addr, &RejectedError{Outcome: fsm.OtherToken})
 	}
 	return t, nil
 }
@@ -45,7 +45,7 @@ func (k *pushLink) letIn(ctx context.Context, h Hello) (context.Context, error) 
 	}
 	for _, q := range h.Queues {
 		if !t.Rights.May(rights.Work, q.Queue) {
-			return ctx, fmt.Errorf("token %s may not work on queue %s: %w", t.Name, q.Queue, &RefusedError{Outcome: fsm.OtherToken})
+			return ctx, fmt.Errorf("token %s may not work on queue %s: %w", t.Name, q.Queue, &RejectedError{Outcome: fsm.OtherToken})
 		}
 	}
 	return contextOf(ctx, t), nil

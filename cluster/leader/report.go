@@ -51,7 +51,7 @@ func (s *Stream) Report(ctx context.Context, c []*fsmpb.Completion, f []*fsmpb.F
 	}
 	l.keepAlive(s.session)
 	if s.reports.len() == 0 {
-		s.reports.revision = TokenOf(ctx).Revision
+		s.reports.revision = TokenFromContext(ctx).Revision
 	}
 	s.reports.done = appendReports(s.reports.done, c)
 	s.reports.failed = appendReports(s.reports.failed, f)
@@ -199,7 +199,7 @@ func (l *leadership) sendOutcomes(x *entryCommand, res *fsm.Result) {
 		return // the worker reports again on its new stream
 	}
 	if res.Outcome != fsm.Accepted { // its token has changed: its rights are looked up when it attaches again
-		l.endStream(s, &RefusedError{Outcome: fsm.NoSession})
+		l.endStream(s, &RejectedError{Outcome: fsm.NoSession})
 		return
 	}
 	answer := func(i int, task, fence uint64) {

@@ -51,7 +51,7 @@ func (e *Engine) SetRunningSteps(ctx context.Context, worker string, reports []S
 	now := e.clock.Now()
 	e.table.mu.RLock() // until the list is stored, so that it cannot outlast its session
 	defer e.table.mu.RUnlock()
-	if err := TokenOf(ctx).refuseForeign(e.table.machine, worker); err != nil {
+	if err := TokenFromContext(ctx).refuseForeign(e.table.machine, worker); err != nil {
 		return err
 	}
 	steps := workerSteps{byFence: make(map[uint64][]RunningStep)}

@@ -100,7 +100,7 @@ func (l *leadership) sessionClosed(id uint64, cause fsm.Cause) {
 	if l.byWorker[s.worker] == s {
 		delete(l.byWorker, s.worker)
 	}
-	refused := &RefusedError{Outcome: fsm.NoSession}
+	refused := &RejectedError{Outcome: fsm.NoSession}
 	if cause == fsm.CauseTakenOver || cause == fsm.CauseRemoved {
 		refused.Outcome = fsm.BootReplaced
 	}
@@ -155,13 +155,13 @@ func (l *leadership) overdue(s *session) bool {
 func (l *leadership) mayTakeOver(ctx context.Context, worker, boot string) (bool, error) {
 	t := l.e.table
 	t.mu.RLock()
-	foreign, replaced := TokenOf(ctx).refuseForeign(t.machine, worker), t.machine.Replaced(worker, boot)
+	foreign, replaced := TokenFromContext(ctx).refuseForeign(t.machine, worker), t.machine.IsBootRetired(worker, boot)
 	t.mu.RUnlock()
 	if foreign != nil {
 		return false, foreign
 	}
 	if replaced {
-		return false, &RefusedError{Outcome: fsm.BootReplaced}
+		return false, &RejectedError{Outcome: fsm.BootReplaced}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -172,7 +172,7 @@ func (l *leadership) mayTakeOver(ctx context.Context, worker, boot string) (bool
 	if s.detached || l.silent(s) {
 		return true, nil
 	}
-	return false, &RefusedError{Outcome: fsm.WorkerIDInUse}
+	return false, &RejectedError{Outcome: fsm.WorkerIDInUse}
 }
 
 // sweep proposes the end of overdue sessions and ends broken streams.
@@ -228,7 +228,7 @@ func (l *leadership) streamClosed(m *fsm.Machine, s *session) {
 	if l.level < feature.TaskMatching || !s.draining || s.stream != nil || s.pushAddr != "" || l.byID[s.id] != s {
 		return
 	}
-	for t := range m.Held(s.id) {
+	for t := range m.HeldTasks(s.id) {
 		if t.SelfFence {
 			return
 		}
@@ -247,7 +247,7 @@ func (l *leadership) sweepPulls(pulls []*session) {
 	clock := l.e.clock.Now()
 	for _, s := range pulls {
 		last := s.lastAlive + s.ttl
-		for held := range t.machine.Held(s.id) {
+		for held := range t.machine.HeldTasks(s.id) {
 			last = max(last, l.aliveTime+time.Duration(held.Deadline-clock))
 			if held.Deadline <= l.spareBefore {
 				last = max(last, l.sparedUntil)

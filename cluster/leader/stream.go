@@ -271,7 +271,7 @@ func (s *Stream) change(ctx context.Context, cmd *fsmpb.Command) error {
 		return fmt.Errorf("change session %d: %w", s.session.id, err)
 	}
 	if res.Outcome != fsm.Accepted {
-		return &RefusedError{Outcome: res.Outcome}
+		return &RejectedError{Outcome: res.Outcome}
 	}
 	return nil
 }

@@ -45,7 +45,7 @@ func beat(s *Stream, stop <-chan struct{}, held func() []uint64) {
 }
 
 func refused(err error) fsm.Outcome {
-	if e, ok := errors.AsType[*RefusedError](err); ok {
+	if e, ok := errors.AsType[*RejectedError](err); ok {
 		return e.Outcome
 	}
 	return fsm.OutcomeNone

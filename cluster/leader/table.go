@@ -8,25 +8,25 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Table guards the state machine with a read-write lock. The lock is not reentrant, so a callback
+// State guards the state machine with a read-write lock. The lock is not reentrant, so a callback
 // must not call the Table's methods. A callback must not retain the machine either.
-type Table struct {
+type State struct {
 	mu      sync.RWMutex
 	machine *fsm.Machine // replaced by a restore
 }
 
-// NewTable returns a Table that guards m.
-func NewTable(m *fsm.Machine) *Table { return &Table{machine: m} }
+// NewState returns a Table that guards m.
+func NewState(m *fsm.Machine) *State { return &State{machine: m} }
 
 // View calls read with the read lock held. A panic releases the lock.
-func (t *Table) View(read func(*fsm.Machine)) {
+func (t *State) View(read func(*fsm.Machine)) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	read(t.machine)
 }
 
 // Update calls change with the write lock held. A panic releases the lock.
-func (t *Table) Update(change func(*fsm.Machine)) {
+func (t *State) Update(change func(*fsm.Machine)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	change(t.machine)
@@ -34,7 +34,7 @@ func (t *Table) Update(change func(*fsm.Machine)) {
 
 // UpdateOrStayLocked is like Update, but a panic leaves the lock held. A half-changed machine is then
 // never read, even if a request handler recovers from the panic.
-func (t *Table) UpdateOrStayLocked(change func(*fsm.Machine)) {
+func (t *State) UpdateOrStayLocked(change func(*fsm.Machine)) {
 	t.mu.Lock()
 	change(t.machine)
 	t.mu.Unlock()
@@ -42,7 +42,7 @@ func (t *Table) UpdateOrStayLocked(change func(*fsm.Machine)) {
 
 // Replace installs m as the state machine and then calls installed, both under one hold of the write lock.
 // A panic releases the lock.
-func (t *Table) Replace(m *fsm.Machine, installed func()) {
+func (t *State) Replace(m *fsm.Machine, installed func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.machine = m
@@ -51,31 +51,31 @@ func (t *Table) Replace(m *fsm.Machine, installed func()) {
 
 // Unguarded returns the state machine without locking. It is for the goroutine that applies the log, to
 // read state that only log entries change, and for tests in which no other goroutine uses the table.
-func (t *Table) Unguarded() *fsm.Machine { return t.machine }
+func (t *State) Unguarded() *fsm.Machine { return t.machine }
 
 // Snapshot returns a point-in-time snapshot of the state machine. It takes the write lock.
-func (t *Table) Snapshot() *fsm.Snapshot {
+func (t *State) Snapshot() *fsm.Snapshot {
 	var frozen *fsm.Snapshot
 	t.UpdateOrStayLocked(func(m *fsm.Machine) { frozen = m.Snapshot() })
 	return frozen
 }
 
 // Archive returns the replicated state of the task archive. It takes the read lock.
-func (t *Table) Archive() fsm.Archive {
+func (t *State) Archive() fsm.Archive {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.machine.Archive()
 }
 
 // FeatureLevel returns the table's feature level. It takes the read lock.
-func (t *Table) FeatureLevel() uint32 {
+func (t *State) FeatureLevel() uint32 {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return uint32(t.machine.FeatureLevel())
 }
 
 // Member returns a member's record in the table, nil when there is none. It takes the read lock.
-func (t *Table) Member(name string) *fsmpb.SetMember {
+func (t *State) Member(name string) *fsmpb.SetMember {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	for r := range t.machine.Members() {
@@ -87,14 +87,14 @@ func (t *Table) Member(name string) *fsmpb.SetMember {
 }
 
 // Members returns all members' records. It takes the read lock.
-func (t *Table) Members() []*fsmpb.SetMember {
+func (t *State) Members() []*fsmpb.SetMember {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return slices.Collect(t.machine.Members())
 }
 
 // ClusterLock returns whether the cluster requires TLS. It takes the read lock.
-func (t *Table) ClusterLock() fsm.Lock {
+func (t *State) ClusterLock() fsm.Lock {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.machine.Lock()

@@ -9,16 +9,16 @@ import (
 func TestTableLockAfterPanic(t *testing.T) {
 	fail := func(*fsm.Machine) { panic("callback failed") }
 	for name, c := range map[string]struct {
-		call     func(*Table)
+		call     func(*State)
 		released bool
 	}{
-		"View":               {func(table *Table) { table.View(fail) }, true},
-		"Update":             {func(table *Table) { table.Update(fail) }, true},
-		"Replace":            {func(table *Table) { table.Replace(fsm.New(), func() { fail(nil) }) }, true},
-		"UpdateOrStayLocked": {func(table *Table) { table.UpdateOrStayLocked(fail) }, false},
+		"View":               {func(table *State) { table.View(fail) }, true},
+		"Update":             {func(table *State) { table.Update(fail) }, true},
+		"Replace":            {func(table *State) { table.Replace(fsm.New(), func() { fail(nil) }) }, true},
+		"UpdateOrStayLocked": {func(table *State) { table.UpdateOrStayLocked(fail) }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			table := NewTable(fsm.New())
+			table := NewState(fsm.New())
 			defer func() {
 				if recover() == nil {
 					t.Error("the panic did not reach the caller")
@@ -34,7 +34,7 @@ func TestTableLockAfterPanic(t *testing.T) {
 }
 
 func TestTableCallbacksDoNotAllocate(t *testing.T) {
-	table := NewTable(fsm.New())
+	table := NewState(fsm.New())
 	allocations := testing.AllocsPerRun(100, func() {
 		calls := 0
 		table.View(func(*fsm.Machine) { calls++ })

@@ -22,8 +22,8 @@ func WithToken(ctx context.Context, t Token) context.Context {
 	return context.WithValue(ctx, tokenKey{}, t)
 }
 
-// TokenOf returns the token for whose holder a call is made.
-func TokenOf(ctx context.Context) Token {
+// TokenFromContext returns the token for whose holder a call is made.
+func TokenFromContext(ctx context.Context) Token {
 	t, _ := ctx.Value(tokenKey{}).(Token)
 	return t
 }
@@ -70,7 +70,7 @@ func needsRights(cmd *fsmpb.Command) bool {
 // refuseForeign returns an error if a worker belongs to the holder of another token.
 func (t Token) refuseForeign(m *fsm.Machine, worker string) error {
 	if m.BelongsToOther(worker, t.Number) {
-		return &RefusedError{Outcome: fsm.OtherToken}
+		return &RejectedError{Outcome: fsm.OtherToken}
 	}
 	return nil
 }

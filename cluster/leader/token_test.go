@@ -133,7 +133,7 @@ func third[T, U any](_ T, _ U, err error) error { return err }
 
 // TestTokenOfContext: a context without a token is that of somebody who has none.
 func TestTokenOfContext(t *testing.T) {
-	if got := TokenOf(t.Context()); got != (Token{}) || got.Principal("client:1") != "client:1" {
+	if got := TokenFromContext(t.Context()); got != (Token{}) || got.Principal("client:1") != "client:1" {
 		t.Errorf("a context without a token has %+v", got)
 	}
 }

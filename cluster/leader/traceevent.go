@@ -26,7 +26,7 @@ type traceEvents struct {
 	warned  bool            // the loss was logged
 }
 
-// queueTraceEvents queues the trace events of one entry. Called in log order with Table.mu
+// queueTraceEvents queues the trace events of one entry. Called in log order with State.mu
 // held for writing.
 func (e *Engine) queueTraceEvents(a *fsm.Applied) {
 	for i := range a.Events {

@@ -11,7 +11,7 @@ const (
 
 // trimmed keeps the records that retention has removed last. A queue may keep none at all, and
 // somebody who waits for a task may ask a moment after its end: between two calls, or while
-// another master takes over. Every master keeps them, guarded by Table.mu. A record has the slot
+// another master takes over. Every master keeps them, guarded by State.mu. A record has the slot
 // of its id, and ids are dense, so the slots hold the newest tasks.
 type trimmed struct {
 	slots []trimmedSlot     // nil until the first record is trimmed
@@ -131,7 +131,7 @@ func (x *trimmed) get(id uint64) *fsm.Task {
 }
 
 // record returns a task for somebody who waits for its end: its record, also if that was trimmed a
-// moment ago. known is as in fsm.Machine.Task. Called with Table.mu held.
+// moment ago. known is as in fsm.Machine.Task. Called with State.mu held.
 func (e *Engine) record(id uint64) (t *fsm.Task, known bool) {
 	if t, known = e.table.machine.Task(id); t == nil && known {
 		t = e.trimmed.get(id)

@@ -30,7 +30,7 @@ func TestEndOfTrimmedTask(t *testing.T) {
 	if err != nil || got == nil || got.State != fsm.Cancelled {
 		t.Errorf("WaitTask: %v, %v", got, err)
 	}
-	f, err := r.e.Follow(t.Context(), ids[0], FollowFrom{})
+	f, err := r.e.Follow(t.Context(), ids[0], FollowOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,7 +77,7 @@ func TestTrimmedRecordsMakeRoom(t *testing.T) {
 	r.table.mu.Lock()
 	r.e.trimmed.add(&fsm.Task{ID: 7, Options: new(fsm.Options), ResultFields: new(fsm.ResultFields)})
 	r.table.mu.Unlock()
-	r.e.RefuseForMemory(true)
+	r.e.SetMemoryLow(true)
 	r.apply(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{1}}}})
 	r.table.mu.RLock()
 	defer r.table.mu.RUnlock()

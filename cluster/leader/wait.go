@@ -48,7 +48,7 @@ func newWaiters() *waiters {
 	return &waiters{tasks: make(map[uint64][]*taskWaiter), batches: make(map[uint64][]*batchWaiter)}
 }
 
-// applied wakes the calls that waited for this entry. Called with Table.mu held.
+// applied wakes the calls that waited for this entry. Called with State.mu held.
 func (w *waiters) applied(a *fsm.Applied) {
 	if w.n.Load() == 0 {
 		return
@@ -123,7 +123,7 @@ func (w *waiters) reached(index uint64) {
 	})
 }
 
-// restored checks everything again, because the table was replaced. Called with Table.mu
+// restored checks everything again, because the table was replaced. Called with State.mu
 // held.
 func (w *waiters) restored(m *fsm.Machine) {
 	w.mu.Lock()
@@ -131,7 +131,7 @@ func (w *waiters) restored(m *fsm.Machine) {
 	index, _, _ := m.Position()
 	w.reached(index)
 	for id := range w.tasks {
-		if m.Ready(id) {
+		if m.IsReady(id) {
 			continue
 		}
 		t, known := m.Task(id)

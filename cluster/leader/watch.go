@@ -29,7 +29,7 @@ type Watch struct {
 	l    *leadership
 	wake notify.Wakeup
 
-	mu    sync.Mutex // locked after Table.mu and waiters.mu
+	mu    sync.Mutex // locked after State.mu and waiters.mu
 	tasks map[uint64]*taskWaiter
 	ended []Ended
 	bytes int // of results in ended
@@ -74,7 +74,7 @@ func (w *Watch) over(waits []*taskWaiter) (over []*taskWaiter, found []Ended) {
 	w.e.table.mu.RLock()
 	defer w.e.table.mu.RUnlock()
 	for _, x := range waits {
-		if w.e.table.machine.Ready(x.id) {
+		if w.e.table.machine.IsReady(x.id) {
 			continue
 		}
 		t, known := w.e.record(x.id)

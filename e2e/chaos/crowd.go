@@ -34,7 +34,7 @@ type crowd struct {
 	end     context.CancelFunc
 	ballast atomic.Int64 // bytes that a submit carries beside its work
 
-	archived []checker.Archived // belongs to writeHistory until stop returns
+	archived []checker.ArchivedTask // belongs to writeHistory until stop returns
 
 	mu     sync.Mutex
 	ops    map[string][]checker.Op

@@ -175,7 +175,7 @@ func (h *hand) heals(ctx context.Context, m *localcluster.Master, from int) (how
 		members, _ := cl.Members(asking)
 		return slices.ContainsFunc(members, func(x *taskraftv1.Member) bool { return x.GetName() == m.Name && x.GetVoter() && x.GetReachable() })
 	})
-	return how, errors.Join(failed, err, h.stage.cluster.Rejoined(ctx, m))
+	return how, errors.Join(failed, err, h.stage.cluster.AwaitCatchUp(ctx, m))
 }
 
 // log returns what a master has logged.

@@ -80,7 +80,7 @@ func (h *hand) powerCut(ctx context.Context, masters ...*localcluster.Master) (s
 		return "", err
 	}
 	for _, m := range masters {
-		if err := h.stage.cluster.Rejoined(ctx, m); err != nil {
+		if err := h.stage.cluster.AwaitCatchUp(ctx, m); err != nil {
 			return "", err
 		}
 	}
@@ -150,7 +150,7 @@ func (n *nemesis) up(ctx context.Context, m *localcluster.Master) error {
 	if err := n.stage.cluster.Start(); err != nil {
 		return err
 	}
-	return n.stage.cluster.Rejoined(ctx, m)
+	return n.stage.cluster.AwaitCatchUp(ctx, m)
 }
 
 func noSpace(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
@@ -211,7 +211,7 @@ func hangLeader(ctx context.Context, h *hand, f *checker.Fault) (string, error) 
 	effect, err := h.deposed(ctx, m, term)
 	err = errors.Join(err, sleep.For(ctx, h.between(0, 2)))
 	d.Set(faultdisk.Faults{})
-	return effect, errors.Join(err, h.stage.cluster.Rejoined(ctx, m))
+	return effect, errors.Join(err, h.stage.cluster.AwaitCatchUp(ctx, m))
 }
 
 func hangFollower(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
@@ -224,7 +224,7 @@ func hangFollower(ctx context.Context, h *hand, f *checker.Fault) (string, error
 	err = sleep.For(ctx, h.between(1, 4))
 	hits := d.Hits()
 	d.Set(faultdisk.Faults{})
-	if err = errors.Join(err, h.stage.cluster.Rejoined(ctx, m)); err != nil || hits == 0 {
+	if err = errors.Join(err, h.stage.cluster.AwaitCatchUp(ctx, m)); err != nil || hits == 0 {
 		return "", err
 	}
 	return fmt.Sprintf("%d operations hung", hits), nil

@@ -98,7 +98,7 @@ func freezeLeader(freeze freezing) fault {
 		}
 		effect, err := n.deposed(ctx, m, term)
 		err = errors.Join(err, sleep.For(ctx, n.between(0, 3)), thaw())
-		return effect, errors.Join(err, n.stage.cluster.Rejoined(ctx, m))
+		return effect, errors.Join(err, n.stage.cluster.AwaitCatchUp(ctx, m))
 	}
 }
 
@@ -116,7 +116,7 @@ func freezeFollower(ctx context.Context, n *hand, f *checker.Fault) (string, err
 	if _, deaf := m.Status(ctx); deaf != nil {
 		effect = "it did not answer"
 	}
-	return effect, errors.Join(err, thaw(), n.stage.cluster.Rejoined(ctx, m))
+	return effect, errors.Join(err, thaw(), n.stage.cluster.AwaitCatchUp(ctx, m))
 }
 
 // anyWorker returns the place of one of the workers. One that has ended by itself, as

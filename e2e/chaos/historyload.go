@@ -76,7 +76,7 @@ func (c *crowd) archiveOne(ctx context.Context, cl *client.Client, n int) bool {
 	if err != nil {
 		return false // drain waits for it
 	}
-	c.archived = append(c.archived, checker.Archived{
+	c.archived = append(c.archived, checker.ArchivedTask{
 		Task: op.Task, Fence: t.GetEnded()[len(t.GetEnded())-1].GetFence(), Record: record(t, payload), Output: digest(output),
 		Start: op.Call, End: time.Now().UnixNano(),
 	})

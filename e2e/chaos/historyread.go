@@ -26,7 +26,7 @@ func (n *nemesis) readHistory(ctx context.Context, h *checker.History) (err erro
 		if h.Kept, err = n.readApart(ctx, h.Archived); err != nil {
 			return err
 		}
-		found := checker.CheckKept(h)
+		found := checker.CheckStoredHistory(h)
 		if len(found) == 0 || slices.ContainsFunc(found, final) || reads == 3 {
 			return save(filepath.Join(n.stage.dir, "kept.jsonl"), h.Kept)
 		}
@@ -38,7 +38,7 @@ func (n *nemesis) readHistory(ctx context.Context, h *checker.History) (err erro
 }
 
 // readApart partitions the masters and reads each, because a master asks the others for what it lacks.
-func (n *nemesis) readApart(ctx context.Context, tasks []checker.Archived) (all []checker.Kept, err error) {
+func (n *nemesis) readApart(ctx context.Context, tasks []checker.ArchivedTask) (all []checker.StoredHistory, err error) {
 	ctx, cancel := context.WithTimeout(ctx, faultLimit)
 	defer cancel()
 	defer func() { err = errors.Join(err, n.stage.net.Heal()) }()
@@ -47,7 +47,7 @@ func (n *nemesis) readApart(ctx context.Context, tasks []checker.Archived) (all 
 			return nil, err
 		}
 	}
-	if err := n.stage.cluster.Leaderless(ctx); err != nil {
+	if err := n.stage.cluster.AwaitNoLeader(ctx); err != nil {
 		return nil, err
 	}
 	for _, m := range n.stage.cluster.Masters() {
@@ -55,7 +55,7 @@ func (n *nemesis) readApart(ctx context.Context, tasks []checker.Archived) (all 
 		if err != nil {
 			return nil, err
 		}
-		k := checker.Kept{Master: m.Name, Records: make(map[uint64][]string), Outputs: make(map[uint64]checker.Output)}
+		k := checker.StoredHistory{Master: m.Name, Records: make(map[uint64][]string), Outputs: make(map[uint64]checker.Output)}
 		if err := errors.Join(readArchive(ctx, api, &k), readOutputs(ctx, api, tasks, &k), readEvents(ctx, m, &k)); err != nil {
 			return nil, fmt.Errorf("read the history of %s: %w", m.Name, err)
 		}
@@ -64,7 +64,7 @@ func (n *nemesis) readApart(ctx context.Context, tasks []checker.Archived) (all 
 	return all, nil
 }
 
-func readArchive(ctx context.Context, api taskraftv1.TaskServiceClient, k *checker.Kept) error {
+func readArchive(ctx context.Context, api taskraftv1.TaskServiceClient, k *checker.StoredHistory) error {
 	req := &taskraftv1.ListTasksRequest{Filter: "archived=true", Full: true, Consistency: taskraftv1.Consistency_STALE}
 	for {
 		page, err := api.ListTasks(ctx, req)
@@ -78,7 +78,7 @@ func readArchive(ctx context.Context, api taskraftv1.TaskServiceClient, k *check
 }
 
 // readOutputs reads concurrently, because each read that finds a gap waits seconds for the other masters.
-func readOutputs(ctx context.Context, api taskraftv1.TaskServiceClient, tasks []checker.Archived, k *checker.Kept) error {
+func readOutputs(ctx context.Context, api taskraftv1.TaskServiceClient, tasks []checker.ArchivedTask, k *checker.StoredHistory) error {
 	pages, errs := make([]*taskraftv1.ReadOutputResponse, len(tasks)), make([]error, len(tasks))
 	var reading sync.WaitGroup
 	places := make(chan struct{}, 32)
@@ -107,7 +107,7 @@ func readOutputs(ctx context.Context, api taskraftv1.TaskServiceClient, tasks []
 	return nil
 }
 
-func readEvents(ctx context.Context, m *localcluster.Master, k *checker.Kept) error {
+func readEvents(ctx context.Context, m *localcluster.Master, k *checker.StoredHistory) error {
 	api, err := m.Events()
 	if err != nil {
 		return err

@@ -70,7 +70,7 @@ func main() {
 
 // play injects faults into every cluster and prints each one's verdict.
 func play(ctx context.Context, o options, outside error) bool {
-	dir, storage, err := localcluster.Scratch(o.data)
+	dir, storage, err := localcluster.MakeRunDir(o.data)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "chaos:", err)
 		return false

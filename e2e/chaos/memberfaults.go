@@ -77,7 +77,7 @@ func replaceMember(ctx context.Context, h *hand, f *checker.Fault) (string, erro
 		}
 		return false
 	})
-	err = errors.Join(err, h.stage.cluster.Rejoined(ctx, m))
+	err = errors.Join(err, h.stage.cluster.AwaitCatchUp(ctx, m))
 	return fmt.Sprintf("its disk was lost, and it votes again after %d ms", time.Since(began).Milliseconds()), err
 }
 
@@ -194,7 +194,7 @@ func (h *hand) clockJumps(ctx context.Context, m *localcluster.Master) (string, 
 		}
 	}
 	err = errors.Join(err, sleep.For(ctx, h.between(0, 2)), os.Remove(path))
-	return effect, errors.Join(err, h.stage.cluster.Rejoined(ctx, m))
+	return effect, errors.Join(err, h.stage.cluster.AwaitCatchUp(ctx, m))
 }
 
 // allClocksJump sets every clock forward, and back when the cluster's time has followed. It must follow that, too.

@@ -208,7 +208,7 @@ func (n *nemesis) back(ctx context.Context, m *localcluster.Master) error {
 	if err := m.Start(); err != nil {
 		return err
 	}
-	return n.stage.cluster.Rejoined(ctx, m)
+	return n.stage.cluster.AwaitCatchUp(ctx, m)
 }
 
 // others returns the names of all masters but one.

@@ -58,7 +58,7 @@ func (h *hand) loseLeader(ctx context.Context, f *checker.Fault, cut func(*local
 	}
 	effect, err := h.deposed(ctx, m, term)
 	err = errors.Join(err, sleep.For(ctx, h.between(0, 3)), h.stage.net.Heal())
-	return effect, errors.Join(err, h.stage.cluster.Rejoined(ctx, m))
+	return effect, errors.Join(err, h.stage.cluster.AwaitCatchUp(ctx, m))
 }
 
 // grace is how long a leader that lost its followers may still answer what came in
@@ -88,9 +88,9 @@ func cutLeaderWithClients(ctx context.Context, h *hand, f *checker.Fault) (strin
 	case changes > 0:
 		return effect, invariant.Violation("L3", "%d of %d calls on the side of the old leader were acknowledged", changes, calls)
 	case calls == 0:
-		return "", h.stage.cluster.Rejoined(ctx, m)
+		return "", h.stage.cluster.AwaitCatchUp(ctx, m)
 	}
-	return fmt.Sprintf("%s; %d calls on the other side, none acknowledged", effect, calls), h.stage.cluster.Rejoined(ctx, m)
+	return fmt.Sprintf("%s; %d calls on the other side, none acknowledged", effect, calls), h.stage.cluster.AwaitCatchUp(ctx, m)
 }
 
 func cutFollower(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
@@ -117,7 +117,7 @@ func (h *hand) loseFollower(ctx context.Context, f *checker.Fault, cut func(*loc
 	err = sleep.For(ctx, h.between(1, 4))
 	effect := h.behind(ctx, m)
 	err = errors.Join(err, h.stage.net.Heal())
-	return effect, errors.Join(err, h.stage.cluster.Rejoined(ctx, m))
+	return effect, errors.Join(err, h.stage.cluster.AwaitCatchUp(ctx, m))
 }
 
 // behind is how far a master is behind the leader, "" if it is not.
@@ -147,7 +147,7 @@ func cutAll(ctx context.Context, h *hand, f *checker.Fault) (string, error) {
 			return "", err
 		}
 	}
-	err := h.stage.cluster.Leaderless(ctx)
+	err := h.stage.cluster.AwaitNoLeader(ctx)
 	alone := time.Since(began)
 	err = errors.Join(err, sleep.For(ctx, grace+h.between(1, 3)))
 	calls, changes := h.crowd.answered("", began.Add(grace), time.Now())

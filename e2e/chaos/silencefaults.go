@@ -94,7 +94,7 @@ func freezeUnderHTTP(ctx context.Context, h *hand, f *checker.Fault) (string, er
 	if err == nil && status != http.StatusOK {
 		err = errors.New(effect)
 	}
-	return effect, errors.Join(err, m.Process().Thaw(), h.stage.cluster.Rejoined(ctx, m))
+	return effect, errors.Join(err, m.Process().Thaw(), h.stage.cluster.AwaitCatchUp(ctx, m))
 }
 
 func getStatus(ctx context.Context, url string) (int, error) {

@@ -207,7 +207,7 @@ func (s *stage) heal(ctx context.Context) error {
 		s.workers[i] = again
 	}
 	for _, m := range s.cluster.Masters() {
-		if err := s.cluster.Rejoined(ctx, m); err != nil {
+		if err := s.cluster.AwaitCatchUp(ctx, m); err != nil {
 			return err
 		}
 	}

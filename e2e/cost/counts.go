@@ -42,7 +42,7 @@ var sources = map[string]string{
 func readCounts(ctx context.Context, c *localcluster.Cluster) (counts, error) {
 	sums := make(counts)
 	for _, m := range c.Masters() {
-		if err := c.Rejoined(ctx, m); err != nil {
+		if err := c.AwaitCatchUp(ctx, m); err != nil {
 			return nil, err
 		}
 		metrics, err := scrape(ctx, m)

@@ -20,7 +20,7 @@ const trialTimeout = 10 * time.Minute
 func trial(ctx context.Context, binary string, s scenario) (_ counts, err error) {
 	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
 	defer cancel()
-	dir, _, err := localcluster.Scratch(".data/cost")
+	dir, _, err := localcluster.MakeRunDir(".data/cost")
 	if err != nil {
 		return nil, err
 	}

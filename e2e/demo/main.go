@@ -49,7 +49,7 @@ func main() {
 
 // run plays the demo, judges it and cleans up.
 func run(ctx context.Context, binary, data, tree string) (v verdict, err error) {
-	dir, storage, err := localcluster.Scratch(data)
+	dir, storage, err := localcluster.MakeRunDir(data)
 	if err != nil {
 		return v, err
 	}

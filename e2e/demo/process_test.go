@@ -78,7 +78,7 @@ func buildDemo(t *testing.T) (program, binary, data string) {
 	if binary == "" {
 		binary = build(t, repository+"/cmd/taskraft")
 	}
-	data, _, err := localcluster.Scratch(filepath.Join(repository, ".data", "e2e"))
+	data, _, err := localcluster.MakeRunDir(filepath.Join(repository, ".data", "e2e"))
 	must(t, err)
 	t.Cleanup(func() { _ = os.Remove(data) }) // the logs of a failed demo stay
 	return build(t, "."), binary, data

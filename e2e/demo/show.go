@@ -192,7 +192,7 @@ func (s *show) killLeader(ctx context.Context) error {
 		return err
 	}
 	s.screen.say("%s is started again, pid %d", leader.Name, leader.Process().PID())
-	if err := s.cluster.Rejoined(ctx, leader); err != nil {
+	if err := s.cluster.AwaitCatchUp(ctx, leader); err != nil {
 		return err
 	}
 	s.screen.say("%s has caught up and follows %s", leader.Name, heir.Name)

@@ -107,5 +107,5 @@ func (f fault) round(ctx context.Context, s *site, all *crowd, number int) ([]ti
 			return nil, err
 		}
 	}
-	return gaps, s.Rejoined(ctx, lost)
+	return gaps, s.AwaitCatchUp(ctx, lost)
 }

@@ -81,11 +81,11 @@ type site struct {
 	faktory map[string]string // address by master name
 	keyFile string            // "" without TLS
 	token   string
-	party   *trust.Party // the holder of token
+	party   *trust.Credentials // the holder of token
 }
 
 func run(ctx context.Context, o options) (err error) {
-	dir, storage, err := localcluster.Scratch(o.data)
+	dir, storage, err := localcluster.MakeRunDir(o.data)
 	if err != nil {
 		return err
 	}
@@ -180,7 +180,7 @@ func (s *site) createToken(ctx context.Context) error {
 		return err
 	}
 	s.token = lines[0]
-	s.party, err = trust.ReadHolder(file, "")
+	s.party, err = trust.FromTokenFile(file, "")
 	return err
 }
 

@@ -75,7 +75,7 @@ func run(ctx context.Context, o options) (v verdict, err error) {
 
 // withCluster calls do with masters that are not started yet. Their data stays if it fails.
 func withCluster(o options, do func(*localcluster.Cluster) error) error {
-	dir, storage, err := localcluster.Scratch(o.data)
+	dir, storage, err := localcluster.MakeRunDir(o.data)
 	if err != nil {
 		return err
 	}

@@ -139,7 +139,7 @@ func restartMaster(ctx context.Context, c *localcluster.Cluster, cl *client.Clie
 		return err
 	}
 	_, _ = cl.Transfer(ctx, m.Name) // refused while the master catches up: the present leader goes on
-	if err := c.Rejoined(ctx, m); err != nil {
+	if err := c.AwaitCatchUp(ctx, m); err != nil {
 		return err
 	}
 	return compareHashes(ctx, c, cl)

@@ -71,7 +71,7 @@ func (b *bench) withBinary(ctx context.Context, binary string, n int, keyFile st
 
 // prepared passes use a cluster that is not started yet, and removes its processes and data afterwards.
 func (b *bench) prepared(binary string, n int, keyFile string, args []string, use func(*localcluster.Cluster) error) (err error) {
-	dir, storage, err := localcluster.Scratch(b.data)
+	dir, storage, err := localcluster.MakeRunDir(b.data)
 	if err != nil {
 		return err
 	}

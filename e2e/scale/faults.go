@@ -33,7 +33,7 @@ func restarted(ctx context.Context, c *localcluster.Cluster, m *localcluster.Mas
 	if err := m.Start(); err != nil {
 		return 0, err
 	}
-	err := c.Rejoined(ctx, m)
+	err := c.AwaitCatchUp(ctx, m)
 	return time.Since(began), err
 }
 
@@ -72,7 +72,7 @@ func (b *bench) kill(ctx context.Context, c *localcluster.Cluster, g *loadgen.Ga
 		return 0, err
 	}
 	err = localcluster.Poll(ctx, 10*time.Millisecond, "completions flow again", func() bool {
-		return time.Since(at) > settle && g.Silence() < flowing
+		return time.Since(at) > settle && g.SinceLastCompletion() < flowing
 	})
 	if err != nil {
 		return 0, err
@@ -81,7 +81,7 @@ func (b *bench) kill(ctx context.Context, c *localcluster.Cluster, g *loadgen.Ga
 	if err := leader.Start(); err != nil {
 		return 0, err
 	}
-	if err := c.Rejoined(ctx, leader); err != nil {
+	if err := c.AwaitCatchUp(ctx, leader); err != nil {
 		return 0, err
 	}
 	return gap, sleep.For(ctx, killPause-time.Since(at))

@@ -54,7 +54,7 @@ func (b *bench) scrubbing(ctx context.Context, u upkeep) (perSecond, scrubbed, s
 		args = []string{"--scrub-interval", "1s"}
 	}
 	if u.ships {
-		store, _, err := localcluster.Scratch(b.data)
+		store, _, err := localcluster.MakeRunDir(b.data)
 		if err != nil {
 			return 0, 0, 0, err
 		}

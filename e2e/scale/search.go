@@ -22,7 +22,7 @@ const (
 
 // search lists tasks by label. No value is searched twice, so no cache of results can answer.
 func (t *trial) search(ctx context.Context, c *localcluster.Cluster) error {
-	if !t.shape.Labelled() {
+	if !t.shape.HasLabels() {
 		return nil
 	}
 	reader, err := client.New(client.Config{Masters: c.Addrs(), Logger: slog.New(slog.DiscardHandler)})

@@ -57,7 +57,7 @@ func (t *trial) restartAll(ctx context.Context, c *localcluster.Cluster, how str
 		return err
 	}
 	for _, m := range c.Masters() {
-		if err := c.Rejoined(ctx, m); err != nil {
+		if err := c.AwaitCatchUp(ctx, m); err != nil {
 			return err
 		}
 	}

@@ -35,7 +35,7 @@ func main() {
 func run(binary string, length time.Duration) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	dir, _, err := localcluster.Scratch(".data/soak")
+	dir, _, err := localcluster.MakeRunDir(".data/soak")
 	if err != nil {
 		return err
 	}

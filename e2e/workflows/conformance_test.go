@@ -46,7 +46,7 @@ func runSuiteBehind(t *testing.T, kind, binary string, suite *exec.Cmd) {
 	suite.Stdout, suite.Stderr = &out, &out
 	suite.Env = append(os.Environ(), "STAGE_RESULTS=", "ONLY=", "CONFORMANCE_PROXY="+proxy.Addr,
 		"TASKRAFT_TEST_PORT="+strconv.Itoa(first), "TASKRAFT_BINARY="+binary)
-	if err := localcluster.Within(outside, suite.Run); err != nil {
+	if err := localcluster.RunInNetwork(outside, suite.Run); err != nil {
 		t.Errorf("%v: %s", err, &out)
 	}
 }

@@ -39,7 +39,7 @@ func TestFinalizeReachesConnectedWorkers(t *testing.T) {
 		must(t, m.Kill())
 		m.Binary = ""
 		must(t, m.Start())
-		must(t, s.Rejoined(t.Context(), m))
+		must(t, s.AwaitCatchUp(t.Context(), m))
 	}
 
 	r := s.run(t, "push")

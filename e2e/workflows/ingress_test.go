@@ -73,7 +73,7 @@ func startProxy(t *testing.T, cfg ingress.Config) (*ingress.Proxy, *os.File) {
 	}
 	must(t, err)
 	t.Cleanup(func() { must(t, proxy.Kill()) })
-	outside, err := ingress.NewOutside(proxy.Addr, proxy.Addr)
+	outside, err := ingress.NewIsolatedNetwork(proxy.Addr, proxy.Addr)
 	if errors.Is(err, os.ErrPermission) {
 		t.Skipf("no network namespaces here: %v", err)
 	}
@@ -93,7 +93,7 @@ func (s *site) runOutsiders(t *testing.T, size int, env []string) []error {
 			cmd := exec.CommandContext(r.ctx, argv[0], append(argv[1:], strconv.Itoa(size))...)
 			cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + os.Getenv("HOME"), "PYTHONPATH=" + repository + "/sdk/python"}, env...)
 			cmd.Stdout, cmd.Stderr = &out, &out
-			if err := localcluster.Within(s.net, cmd.Run); err != nil {
+			if err := localcluster.RunInNetwork(s.net, cmd.Run); err != nil {
 				failures[i] = errors.Join(err, errors.New(out.String()))
 			}
 		})

@@ -66,7 +66,7 @@ func prepareSite(t testing.TB, languages []string, masterArgs ...string) *site {
 	if os.Getenv("E2E_BINARY") == "" && flag.Lookup("test.run").Value.String() == "" {
 		t.Skip("needs the binary and all SDKs: make sdk-workflows builds them")
 	}
-	dir, _, err := localcluster.Scratch(filepath.Join(repository, ".data", "workflows"))
+	dir, _, err := localcluster.MakeRunDir(filepath.Join(repository, ".data", "workflows"))
 	must(t, err)
 	dir, err = filepath.Abs(dir)
 	must(t, err)

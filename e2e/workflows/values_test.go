@@ -70,7 +70,7 @@ func largeValues(t *testing.T, size int) {
 	lost := s.Masters()[0]
 	must(t, errors.Join(lost.Kill(), lost.Wipe()))
 	must(t, lost.Start())
-	must(t, s.Rejoined(r.ctx, lost))
+	must(t, s.AwaitCatchUp(r.ctx, lost))
 	r.restoreFromStore(store)
 
 	for id := range waiting {

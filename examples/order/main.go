@@ -33,7 +33,7 @@ func main() {
 		err = worker.Run(ctx, worker.Config{
 			Masters: addrs, Token: token, ID: *id, Slots: *slots,
 			Queues:   []worker.Queue{{Name: "orders"}},
-			Handlers: task.Handlers(task.Handle(Take, shop{*ledger, *patience}.take)),
+			Handlers: task.Handlers(task.Handle(ProcessOrder, shop{*ledger, *patience}.take)),
 		})
 	}
 	if err != nil {
@@ -51,7 +51,7 @@ func order(ctx context.Context, cfg client.Config, items []string) error {
 	defer c.Close()
 	ids := make([]uint64, len(items))
 	for i, item := range items {
-		r, err := Take.Submit(ctx, c, Order{item})
+		r, err := ProcessOrder.Submit(ctx, c, Order{item})
 		if err != nil {
 			return err
 		}
@@ -60,7 +60,7 @@ func order(ctx context.Context, cfg client.Config, items []string) error {
 	}
 	var failed error
 	for i, id := range ids {
-		parcel, err := Take.Wait(ctx, c, id)
+		parcel, err := ProcessOrder.Wait(ctx, c, id)
 		if err != nil {
 			failed = errors.Join(failed, fmt.Errorf("%s: %w", items[i], err))
 			continue

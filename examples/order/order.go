@@ -21,8 +21,8 @@ type (
 	Parcel struct{ Number, ApprovedBy string }
 )
 
-// Take is the kind of task that takes an order.
-var Take = task.Define[Order, Parcel]("order", func(t *client.Task) { t.Queue = "orders" })
+// ProcessOrder is the kind of task that takes an order.
+var ProcessOrder = task.Define[Order, Parcel]("order", func(t *client.Task) { t.Queue = "orders" })
 
 // shop does what cannot be taken back.
 type shop struct {

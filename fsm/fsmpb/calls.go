@@ -5,8 +5,8 @@ import (
 	"encoding/binary"
 )
 
-// CallsOf returns the tasks that waits call.
-func CallsOf(waits []*Park) (specs []*TaskSpec) {
+// ChildSpecs returns the tasks that waits call.
+func ChildSpecs(waits []*Park) (specs []*TaskSpec) {
 	for _, p := range waits {
 		if p.GetCall() != nil {
 			specs = append(specs, p.GetCall())
@@ -15,8 +15,8 @@ func CallsOf(waits []*Park) (specs []*TaskSpec) {
 	return specs
 }
 
-// SumOfCalls identifies the set of calls among waits, as Deferral.Calls does.
-func SumOfCalls(waits []*Park) (sum uint64) {
+// HashCalls identifies the set of calls among waits, as Deferral.Calls does.
+func HashCalls(waits []*Park) (sum uint64) {
 	for _, p := range waits {
 		if p.GetCall() != nil {
 			hash := sha256.Sum256([]byte(p.GetName()))
@@ -29,7 +29,7 @@ func SumOfCalls(waits []*Park) (sum uint64) {
 // Calls returns the tasks that a report submits by suspending its attempt.
 func (x *Failure) Calls() []*TaskSpec {
 	if x.GetPark() != nil {
-		return CallsOf([]*Park{x.GetPark()})
+		return ChildSpecs([]*Park{x.GetPark()})
 	}
-	return CallsOf(x.GetSuspend().GetStart())
+	return ChildSpecs(x.GetSuspend().GetStart())
 }

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// In reports whether text has a wildcard.
-func In(text string) bool { return strings.Contains(text, "*") }
+// IsPattern reports whether text has a wildcard.
+func IsPattern(text string) bool { return strings.Contains(text, "*") }
 
 // Match reports whether pattern matches the whole of text. A * stands for any text, including none. No other
 // character is special.

@@ -12,21 +12,21 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// Outside is a network namespace in which one loopback address leads to one address of ours. Close it after use.
-type Outside struct {
+// IsolatedNetwork is a network namespace in which one loopback address leads to one address of ours. Close it after use.
+type IsolatedNetwork struct {
 	Net      *os.File
 	listener net.Listener
 	serving  sync.WaitGroup
 }
 
-// NewOutside returns a namespace in which addr leads to target. It needs the right to make namespaces, and ip.
-func NewOutside(addr, target string) (*Outside, error) {
+// NewIsolatedNetwork returns a namespace in which addr leads to target. It needs the right to make namespaces, and ip.
+func NewIsolatedNetwork(addr, target string) (*IsolatedNetwork, error) {
 	ns, err := localcluster.NewNetwork()
 	if err != nil {
 		return nil, err
 	}
-	o := &Outside{Net: ns}
-	err = localcluster.Within(ns, func() (err error) {
+	o := &IsolatedNetwork{Net: ns}
+	err = localcluster.RunInNetwork(ns, func() (err error) {
 		if out, err := exec.Command("ip", "link", "set", "lo", "up").CombinedOutput(); err != nil {
 			return fmt.Errorf("start the loopback interface: %w: %s", err, out)
 		}
@@ -63,7 +63,7 @@ func forward(from net.Conn, target string) {
 }
 
 // Close removes the namespace once no process runs in it.
-func (o *Outside) Close() error {
+func (o *IsolatedNetwork) Close() error {
 	err := o.listener.Close()
 	o.serving.Wait()
 	return errors.Join(err, o.Net.Close())

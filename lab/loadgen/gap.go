@@ -29,7 +29,7 @@ func (g *Gaps) Reset() { g.longest.Store(0) }
 // Longest returns the longest gap that ended since Reset.
 func (g *Gaps) Longest() time.Duration { return time.Duration(g.longest.Load()) }
 
-// Silence returns how long the last completion is ago.
-func (g *Gaps) Silence() time.Duration {
+// SinceLastCompletion returns how long the last completion is ago.
+func (g *Gaps) SinceLastCompletion() time.Duration {
 	return time.Since(g.epoch) - time.Duration(g.last.Load())
 }

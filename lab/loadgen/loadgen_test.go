@@ -92,7 +92,7 @@ func TestGaps(t *testing.T) {
 		time.Sleep(5 * time.Millisecond)
 		g.Reset()
 		time.Sleep(5 * time.Millisecond)
-		if got := g.Silence(); got != 10*time.Millisecond {
+		if got := g.SinceLastCompletion(); got != 10*time.Millisecond {
 			t.Errorf("silence %v, want 10ms", got)
 		}
 		g.completed()

@@ -103,7 +103,7 @@ type run struct {
 	epoch    time.Time
 	ledger   ledger
 	recorder *historyRecorder
-	room     *measure.Room
+	room     *measure.Semaphore
 	gaps     *Gaps
 
 	phase                          atomic.Pointer[string] // for Progress
@@ -155,7 +155,7 @@ func newRun(cfg Config) (*run, error) {
 	r := &run{
 		cfg: cfg, clients: all, epoch: now,
 		ledger: ledger{chunks: make(map[uint64]*chunk)}, recorder: newHistoryRecorder(cfg.Follow, now), gaps: &Gaps{epoch: now},
-		submits: new(measure.Histogram), starts: new(measure.Histogram), room: measure.NewRoom(cfg.backlog()),
+		submits: new(measure.Histogram), starts: new(measure.Histogram), room: measure.NewSemaphore(cfg.backlog()),
 	}
 	for i := range max(cfg.Queues, 1) {
 		r.queues = append(r.queues, fmt.Sprintf("bench-%s-%d", hex.EncodeToString(suffix[:]), i))
@@ -301,7 +301,7 @@ func (r *run) drain(ctx context.Context) error {
 	ticker := time.NewTicker(5 * time.Millisecond)
 	defer ticker.Stop()
 	began := time.Now()
-	for r.ledger.unfinished() > 0 && (r.gaps.Silence() < drainTimeout || time.Since(began) < drainTimeout) {
+	for r.ledger.unfinished() > 0 && (r.gaps.SinceLastCompletion() < drainTimeout || time.Since(began) < drainTimeout) {
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():

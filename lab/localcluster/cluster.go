@@ -132,8 +132,8 @@ func (c *Cluster) NextLeader(ctx context.Context, old *Master) (*Master, error) 
 	return leader, err
 }
 
-// Leaderless waits until no master leads and serves.
-func (c *Cluster) Leaderless(ctx context.Context) error {
+// AwaitNoLeader waits until no master leads and serves.
+func (c *Cluster) AwaitNoLeader(ctx context.Context) error {
 	return Poll(ctx, pollEvery, "no master serves as leader", func() bool { return c.leaderNow(ctx) == nil })
 }
 
@@ -152,9 +152,9 @@ func (c *Cluster) Followers(ctx context.Context) ([]*Master, error) {
 	return followers, nil
 }
 
-// Rejoined waits until m follows a leader and has applied what that leader had applied when m first
+// AwaitCatchUp waits until m follows a leader and has applied what that leader had applied when m first
 // answered in its term. The target stays fixed, because under load a follower always trails its leader.
-func (c *Cluster) Rejoined(ctx context.Context, m *Master) error {
+func (c *Cluster) AwaitCatchUp(ctx context.Context, m *Master) error {
 	var term, target uint64
 	return Poll(ctx, pollEvery, m.Name+" has caught up", func() bool {
 		leader := c.leaderNow(ctx)

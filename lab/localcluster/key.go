@@ -16,13 +16,13 @@ const keyVariable = "TASKRAFT_CLUSTER_KEY_FILE="
 // clusterKey is what processes that are started now get.
 type clusterKey struct {
 	env   []string
-	party *trust.Party // nil: there is no key
+	party *trust.Credentials // nil: there is no key
 }
 
 // UseKey gives every process that starts from now on the cluster key in a file; "": none.
 // Each master is called as it was started, and with what the file has by then.
 func (c *Cluster) UseKey(file string) error {
-	party, err := trust.ReadParty(file, "localcluster")
+	party, err := trust.RootFromKeyFile(file, "localcluster")
 	if err != nil {
 		return err
 	}
@@ -36,7 +36,7 @@ func (c *Cluster) UseKey(file string) error {
 	c.key.env = []string{keyVariable + file}
 	ctx, stop := context.WithCancel(context.Background())
 	c.unfollow = append(c.unfollow, stop)
-	c.following.Go(func() { party.Follow(ctx, slog.New(slog.DiscardHandler)) })
+	c.following.Go(func() { party.WatchFiles(ctx, slog.New(slog.DiscardHandler)) })
 	return nil
 }
 

@@ -32,9 +32,9 @@ func NewNetwork() (*os.File, error) {
 // network opens the calling thread's network namespace.
 func network() (*os.File, error) { return os.Open("/proc/thread-self/ns/net") }
 
-// Within calls do with the calling goroutine in a network namespace: sockets that it
+// RunInNetwork calls do with the calling goroutine in a network namespace: sockets that it
 // makes and processes that it starts belong there. Nil is where this process is.
-func Within(ns *os.File, do func() error) error {
+func RunInNetwork(ns *os.File, do func() error) error {
 	if ns == nil {
 		return do()
 	}

@@ -75,7 +75,7 @@ func environment() []string {
 func (p *Process) run(started chan<- error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	err := Within(p.net, p.cmd.Start)
+	err := RunInNetwork(p.net, p.cmd.Start)
 	started <- err
 	if err != nil {
 		return

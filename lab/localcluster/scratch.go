@@ -9,11 +9,11 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// Scratch makes a new directory under parent, which it creates, for the data of
+// MakeRunDir makes a new directory under parent, which it creates, for the data of
 // one run. It refuses a file system in memory, on which no figure about
 // durability or speed means anything. The text names the file system and its
 // fsync time.
-func Scratch(parent string) (dir, storage string, err error) {
+func MakeRunDir(parent string) (dir, storage string, err error) {
 	if err := os.MkdirAll(parent, 0o755); err != nil {
 		return "", "", fmt.Errorf("create a data directory: %w", err)
 	}
@@ -21,7 +21,7 @@ func Scratch(parent string) (dir, storage string, err error) {
 	if err != nil {
 		return "", "", fmt.Errorf("look at the data directory: %w", err)
 	}
-	if datadir.Volatile(fs) {
+	if datadir.IsVolatileFS(fs) {
 		return "", "", fmt.Errorf("%s is on %s: kill -9 and fsync prove nothing there; use a directory on a disk", parent, fs)
 	}
 	dir, err = os.MkdirTemp(parent, "run-")

@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// As calls do with the calling goroutine as another user: sockets that it makes are his. Only root
+// RunAsUser calls do with the calling goroutine as another user: sockets that it makes are his. Only root
 // can play others, so it returns os.ErrPermission to them.
-func As(uid int, do func() error) error {
+func RunAsUser(uid int, do func() error) error {
 	if os.Geteuid() != 0 {
 		return os.ErrPermission
 	}

@@ -4,5 +4,5 @@ package localcluster
 
 import "os"
 
-// As is for Linux only.
-func As(int, func() error) error { return os.ErrPermission }
+// RunAsUser is for Linux only.
+func RunAsUser(int, func() error) error { return os.ErrPermission }

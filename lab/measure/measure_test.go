@@ -42,7 +42,7 @@ func TestBucketsAreMonotone(t *testing.T) {
 
 func TestRoomBoundsTheBacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := NewRoom(10)
+		r := NewSemaphore(10)
 		var inside, most atomic.Int64
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -70,7 +70,7 @@ func TestRoomBoundsTheBacklog(t *testing.T) {
 }
 
 func TestRoomIsGivenInOrder(t *testing.T) {
-	r := NewRoom(2)
+	r := NewSemaphore(2)
 	if !r.Take(t.Context(), 2) {
 		t.Fatal("no room where there is some")
 	}

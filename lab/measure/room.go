@@ -5,9 +5,9 @@ import (
 	"sync"
 )
 
-// Room bounds a backlog: the tasks that are submitted or being submitted, and not
+// Semaphore bounds a backlog: the tasks that are submitted or being submitted, and not
 // completed. Waiting callers get room in the order of arrival.
-type Room struct {
+type Semaphore struct {
 	mu   sync.Mutex
 	free int
 	wait []waiter // in the order of arrival
@@ -18,11 +18,11 @@ type waiter struct {
 	ready chan struct{}
 }
 
-// NewRoom returns room for n tasks.
-func NewRoom(n int) *Room { return &Room{free: n} }
+// NewSemaphore returns room for n tasks.
+func NewSemaphore(n int) *Semaphore { return &Semaphore{free: n} }
 
 // Take waits for room for n tasks; false when ctx ended first.
-func (r *Room) Take(ctx context.Context, n int) bool {
+func (r *Semaphore) Take(ctx context.Context, n int) bool {
 	if ctx.Err() != nil {
 		return false
 	}
@@ -44,7 +44,7 @@ func (r *Room) Take(ctx context.Context, n int) bool {
 }
 
 // Give returns room for n tasks.
-func (r *Room) Give(n int) {
+func (r *Semaphore) Give(n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.free += n

@@ -163,7 +163,7 @@ func (s *Bridge) Slow(delay time.Duration, loss float64) error {
 
 func (s *Bridge) eachMaster(command string, args ...string) error {
 	for _, p := range s.parties[:len(s.parties)-2] {
-		if err := localcluster.Within(s.files[p], exec.Command(command, args...).Run); err != nil {
+		if err := localcluster.RunInNetwork(s.files[p], exec.Command(command, args...).Run); err != nil {
 			return fmt.Errorf("%s %s: %w", command, strings.Join(args, " "), err)
 		}
 	}
@@ -172,7 +172,7 @@ func (s *Bridge) eachMaster(command string, args ...string) error {
 
 // Dial connects a party to an address.
 func (s *Bridge) Dial(ctx context.Context, party, addr string) (conn net.Conn, err error) {
-	err = localcluster.Within(s.files[party], func() (err error) {
+	err = localcluster.RunInNetwork(s.files[party], func() (err error) {
 		conn, err = (&net.Dialer{}).DialContext(ctx, "tcp", addr) // one address: the socket is made Here
 		return err
 	})
@@ -199,7 +199,7 @@ func ip(ns *os.File, lines ...string) error {
 	cmd := exec.Command("ip", "-batch", "-")
 	cmd.Stdin = strings.NewReader(strings.Join(lines, "\n"))
 	cmd.Stdout, cmd.Stderr = &out, &out
-	if err := localcluster.Within(ns, cmd.Run); err != nil {
+	if err := localcluster.RunInNetwork(ns, cmd.Run); err != nil {
 		return fmt.Errorf("ip: %w: %.300s", err, strings.TrimSpace(out.String()))
 	}
 	return nil

@@ -52,8 +52,8 @@ func Parse(name string) (Shape, error) {
 	return Shape(name), nil
 }
 
-// Labelled reports whether tasks of this shape have labels and a trace.
-func (s Shape) Labelled() bool { return s == Ordinary || s == Keyed || s == Delayed }
+// HasLabels reports whether tasks of this shape have labels and a trace.
+func (s Shape) HasLabels() bool { return s == Ordinary || s == Keyed || s == Delayed }
 
 // Runs reports whether tasks of this shape are due while a benchmark runs.
 func (s Shape) Runs() bool { return s != Delayed }
@@ -62,10 +62,10 @@ func (s Shape) Runs() bool { return s != Delayed }
 // entries of t.Labels instead of allocating a map, because load generators share the CPUs with the
 // masters that they measure.
 func (s Shape) Apply(t *client.Task, number uint64) {
-	if s == Kinds || s.Labelled() {
+	if s == Kinds || s.HasLabels() {
 		t.Kind = kinds[rand.IntN(len(kinds))]
 	}
-	if !s.Labelled() {
+	if !s.HasLabels() {
 		return
 	}
 	if t.Labels == nil {

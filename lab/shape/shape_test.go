@@ -38,7 +38,7 @@ func TestShapes(t *testing.T) {
 			if task.Delay >= time.Hour && task.Delay <= 30*24*time.Hour {
 				got.delayed++
 			}
-			if !s.Labelled() {
+			if !s.HasLabels() {
 				continue
 			}
 			tenant, err := strconv.Atoi(task.Labels[TenantLabel])

@@ -28,7 +28,7 @@ import (
 // cluster starts three masters.
 func cluster(t *testing.T) (*localcluster.Cluster, *client.Client) {
 	t.Helper()
-	dir, _, err := localcluster.Scratch(filepath.Join("..", "..", ".data", "outbox"))
+	dir, _, err := localcluster.MakeRunDir(filepath.Join("..", "..", ".data", "outbox"))
 	must(t, err)
 	binary := os.Getenv("E2E_BINARY")
 	if binary == "" {

@@ -31,9 +31,9 @@ func (c *Caller) at(addr string) string {
 	return addr
 }
 
-// Did logs that a caller has changed the cluster itself, or has tried to: about is what, in pairs for
+// AuditChange logs that a caller has changed the cluster itself, or has tried to: about is what, in pairs for
 // the log.
-func (a *Callers) Did(c *Caller, method, addr string, err error, about ...any) {
+func (a *Authenticator) AuditChange(c *Caller, method, addr string, err error, about ...any) {
 	log := a.cfg.Audit.With("method", method, "by", c.by(), "caller", c.at(addr)).With(about...)
 	if err != nil {
 		log.Warn("call failed", "err", textOf(err))
@@ -42,8 +42,8 @@ func (a *Callers) Did(c *Caller, method, addr string, err error, about ...any) {
 	log.Info("call carried out")
 }
 
-// Read logs that a caller has read payloads or results of a queue, once an hour.
-func (a *Callers) Read(c *Caller, addr, queue string) {
+// AuditRead logs that a caller has read payloads or results of a queue, once an hour.
+func (a *Authenticator) AuditRead(c *Caller, addr, queue string) {
 	ip := c.at(addr)
 	if host, _, err := net.SplitHostPort(ip); err == nil {
 		ip = host
@@ -53,9 +53,9 @@ func (a *Callers) Read(c *Caller, addr, queue string) {
 	}
 }
 
-// LoggedIn logs that somebody has logged in and may come back without a token. Refused is for who has
+// AuditLogin logs that somebody has logged in and may come back without a token. Refused is for who has
 // tried.
-func (a *Callers) LoggedIn(c *Caller, addr string) {
+func (a *Authenticator) AuditLogin(c *Caller, addr string) {
 	log := a.cfg.Audit
 	if t := c.Token; t != nil && t.Person != nil {
 		log = log.With("issuer", t.Issuer, "subject", t.Subject, "claims", t.Person.Claims)
@@ -73,7 +73,7 @@ func textOf(err error) string {
 
 // tokenOf returns the name of the token that was refused, "" if that is not known.
 func tokenOf(err error) string {
-	if r, ok := errors.AsType[*Refusal](err); ok {
+	if r, ok := errors.AsType[*Rejection](err); ok {
 		return r.Token
 	}
 	return ""

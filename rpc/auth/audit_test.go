@@ -13,7 +13,7 @@ import (
 )
 
 // logging returns callers whose audit log is text, and whose other log must stay empty.
-func logging(t *testing.T) (*Callers, *lockedText) {
+func logging(t *testing.T) (*Authenticator, *lockedText) {
 	t.Helper()
 	audit, other := new(lockedText), new(lockedText)
 	a := New(Config{
@@ -39,7 +39,7 @@ func TestReadersOfAnHour(t *testing.T) {
 			for _, c := range []*Caller{ci, keyHolder, stranger} {
 				for _, addr := range []string{"10.0.0.1:1", "10.0.0.1:2", "[fd00::1]:1"} {
 					for _, queue := range []string{"mail", "build"} {
-						a.Read(c, addr, queue)
+						a.AuditRead(c, addr, queue)
 					}
 				}
 			}
@@ -53,7 +53,7 @@ func TestReadersOfAnHour(t *testing.T) {
 		time.Sleep(time.Second)
 		want("an hour later", 24)
 		for i := range maxReads {
-			a.Read(ci, "10.0.0.1:1", fmt.Sprint("q", i))
+			a.AuditRead(ci, "10.0.0.1:1", fmt.Sprint("q", i))
 		}
 		if n := len(a.reads.last); n > maxReads {
 			t.Errorf("%d readers are remembered, want at most %d", n, maxReads)
@@ -64,9 +64,9 @@ func TestReadersOfAnHour(t *testing.T) {
 func TestLogins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, log := logging(t)
-		a.LoggedIn(&Caller{Token: &fsm.Token{Name: "ada"}}, "10.0.0.1:1")
-		a.Refused("POST /ui/login", "10.0.0.1:1", &Refusal{Token: "ci", Message: "no"})
-		a.Refused("POST /ui/login", "10.0.0.1:1", errors.New("no"))
+		a.AuditLogin(&Caller{Token: &fsm.Token{Name: "ada"}}, "10.0.0.1:1")
+		a.AuditRejection("POST /ui/login", "10.0.0.1:1", &Rejection{Token: "ci", Message: "no"})
+		a.AuditRejection("POST /ui/login", "10.0.0.1:1", errors.New("no"))
 		for _, want := range []string{
 			`msg="logged in" by="token ada" caller=10.0.0.1:1`,
 			`msg="call refused" token=ci method="POST /ui/login" caller=10.0.0.1:1 err=no`,

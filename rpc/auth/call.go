@@ -12,7 +12,7 @@ import (
 // Call is a call of a token's holder while it lasts. It remembers what it has needed, so that it
 // ends as soon as its token does not allow that any more.
 type Call struct {
-	callers *Callers
+	callers *Authenticator
 	end     context.CancelCauseFunc
 	caller  atomic.Pointer[Caller] // with mu held for writing
 	expiry  *time.Timer            // of its JWT; nil without one
@@ -28,14 +28,14 @@ type want struct {
 
 // Begin returns a call of a token's holder, and a context that ends with the call or, by a
 // *Refusal as its cause, with the right to go on. The caller of Begin calls End.
-func (a *Callers) Begin(ctx context.Context, c *Caller) (context.Context, *Call, error) {
+func (a *Authenticator) Begin(ctx context.Context, c *Caller) (context.Context, *Call, error) {
 	ctx, end := context.WithCancelCause(ctx)
 	call := &Call{callers: a, end: end, wants: make(map[want]struct{})}
 	call.caller.Store(c)
 	a.mu.Lock()
 	a.open[call] = struct{}{}
 	a.mu.Unlock()
-	if err := call.Renew(); err != nil { // the token may have changed before the call was known
+	if err := call.Revalidate(); err != nil { // the token may have changed before the call was known
 		call.End()
 		return nil, nil, err
 	}
@@ -79,21 +79,21 @@ func (c *Call) Want(role rights.Role, queue string) error {
 // not name it either, unless the caller has some role in it.
 func (c *Call) WantFound(role rights.Role, queue string) error {
 	who := c.Caller()
-	if who.Token != nil && who.Verified() == nil && !who.Token.Rights.Covers(queue) {
+	if who.Token != nil && who.CheckUpToDate() == nil && !who.Token.Rights.Covers(queue) {
 		return byTable{noRight(who.Token, role, undisclosed)}
 	}
 	return c.Want(role, queue)
 }
 
-// Renew looks the token up again, and returns a *Refusal if it does not allow the call any more.
-func (c *Call) Renew() error {
+// Revalidate looks the token up again, and returns a *Refusal if it does not allow the call any more.
+func (c *Call) Revalidate() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now, err := c.callers.identify(c.Caller().shown)
 	if err != nil {
 		return c.callers.whileReplaying(err)
 	}
-	if now.Stranger() { // the last issuer of an unlocked cluster was removed
+	if now.IsAnonymous() { // the last issuer of an unlocked cluster was removed
 		return refused(c.Caller().Token.Name, "was revoked with its issuer")
 	}
 	if !now.jwtUntil.IsZero() && now.Token.Number != c.Caller().Token.Number {
@@ -109,7 +109,7 @@ func (c *Call) Renew() error {
 }
 
 // follow ends calls whose tokens change, until ctx is done.
-func (a *Callers) follow(ctx context.Context) {
+func (a *Authenticator) follow(ctx context.Context) {
 	for {
 		_, changed := a.cfg.Tokens()
 		a.mu.Lock()
@@ -119,7 +119,7 @@ func (a *Callers) follow(ctx context.Context) {
 		}
 		a.mu.Unlock()
 		for _, c := range open {
-			if err := c.Renew(); err != nil {
+			if err := c.Revalidate(); err != nil {
 				c.end(err)
 			}
 		}

@@ -20,7 +20,7 @@ func TestCallerIsKnownWhileItIsRenewed(t *testing.T) {
 	}})
 	var renewed atomic.Pointer[Call]
 	a := New(Config{
-		Logger: slog.New(slog.DiscardHandler), Leads: func() bool { return true },
+		Logger: slog.New(slog.DiscardHandler), IsLeader: func() bool { return true },
 		Tokens: func() (*fsm.Tokens, <-chan struct{}) { return m.Tokens(), nil },
 		Age: func() time.Duration {
 			call, asked := renewed.Load(), make(chan *Caller, 1)
@@ -37,7 +37,7 @@ func TestCallerIsKnownWhileItIsRenewed(t *testing.T) {
 		},
 	})
 	defer a.Close()
-	c, err := a.Identify(Shown{Secure: true, Who: trust.Identity{Role: trust.Holder, Token: id}})
+	c, err := a.Identify(CallCredentials{Secure: true, Who: trust.Identity{Role: trust.Holder, Token: id}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func TestCallerIsKnownWhileItIsRenewed(t *testing.T) {
 	}
 	defer call.End()
 	renewed.Store(call)
-	if err := call.Renew(); err != nil {
+	if err := call.Revalidate(); err != nil {
 		t.Error(err)
 	}
 }

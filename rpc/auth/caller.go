@@ -11,7 +11,7 @@ import (
 // Caller is who makes a call. It is frozen.
 type Caller struct {
 	Token *fsm.Token // nil: it may do everything
-	shown Shown
+	shown CallCredentials
 	// outdated means that the token may have been removed long ago: nobody has told this master.
 	outdated bool
 	// jwtUntil is when its JWT expires; zero if it has authenticated in another way.
@@ -25,9 +25,9 @@ var (
 	stranger = &Caller{}
 )
 
-// Stranger reports whether the caller has proved nothing. It may do everything here, and nothing at
+// IsAnonymous reports whether the caller has proved nothing. It may do everything here, and nothing at
 // a master that knows that the cluster is locked by now.
-func (c *Caller) Stranger() bool { return c == stranger }
+func (c *Caller) IsAnonymous() bool { return c == stranger }
 
 // Bearer returns the token or the JWT that the caller has sent, "" if it has sent none.
 func (c *Caller) Bearer() string {
@@ -52,8 +52,8 @@ func (c *Caller) Login() (fsm.TokenSecret, bool) {
 
 // What a role may be wanted in, besides a queue of some name.
 const (
-	Every = "*" // all queues that there may ever be
-	Some  = ""  // any queue: what the caller gets then depends on its rights
+	AllQueues = "*" // all queues that there may ever be
+	AnyQueue  = ""  // any queue: what the caller gets then depends on its rights
 )
 
 // May reports whether the caller has a role in a queue, in Every or in Some.
@@ -63,16 +63,16 @@ func (c *Caller) May(role rights.Role, queue string) bool {
 		return true
 	case c.outdated:
 		return false
-	case queue == Every:
+	case queue == AllQueues:
 		return c.Token.Rights.Everywhere(role)
-	case queue == Some:
+	case queue == AnyQueue:
 		return c.Token.Rights.Somewhere(role)
 	}
 	return c.Token.Rights.May(role, queue)
 }
 
-// Verified returns a temporary *Refusal if this master cannot know whether the caller's token is still valid.
-func (c *Caller) Verified() error {
+// CheckUpToDate returns a temporary *Refusal if this master cannot know whether the caller's token is still valid.
+func (c *Caller) CheckUpToDate() error {
 	if c.outdated {
 		return byTable{errCatchingUp}
 	}
@@ -81,7 +81,7 @@ func (c *Caller) Verified() error {
 
 // Want returns nil if the caller May, and otherwise a *Refusal.
 func (c *Caller) Want(role rights.Role, queue string) error {
-	if err := c.Verified(); err != nil {
+	if err := c.CheckUpToDate(); err != nil {
 		return err
 	}
 	if c.May(role, queue) {
@@ -90,20 +90,20 @@ func (c *Caller) Want(role rights.Role, queue string) error {
 	return byTable{noRight(c.Token, role, queue)}
 }
 
-// Made reports whether something was made with the caller's token, by the number of its maker's.
-func (c *Caller) Made(maker uint64) bool {
+// IsCreator reports whether something was made with the caller's token, by the number of its maker's.
+func (c *Caller) IsCreator(maker uint64) bool {
 	return maker != 0 && c.Token != nil && c.Token.Number == maker && !c.outdated
 }
 
 type callerKey struct{}
 
-// With returns a context for calls in this process that somebody else makes.
-func With(ctx context.Context, c *Caller) context.Context {
+// NewContext returns a context for calls in this process that somebody else makes.
+func NewContext(ctx context.Context, c *Caller) context.Context {
 	return context.WithValue(ctx, callerKey{}, c)
 }
 
-// Of returns the caller of With, nil if there is none.
-func Of(ctx context.Context) *Caller {
+// FromContext returns the caller of With, nil if there is none.
+func FromContext(ctx context.Context) *Caller {
 	c, _ := ctx.Value(callerKey{}).(*Caller)
 	return c
 }

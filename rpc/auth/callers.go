@@ -14,17 +14,17 @@ import (
 
 // Config is what Callers needs.
 type Config struct {
-	// Gate says whether plain text is spoken; nil: always, as there is no cluster key.
-	Gate *trust.Gate
+	// Negotiator says whether plain text is spoken; nil: always, as there is no cluster key.
+	Negotiator *trust.Negotiator
 	// Tokens returns the present tokens, and a channel that is closed when they change.
 	Tokens func() (*fsm.Tokens, <-chan struct{})
 	// Age returns how long ago the tokens were last known to be up to date. After a start, that is
 	// longer than any limit until the master has caught up.
 	Age func() time.Duration
-	// Leads reports whether this master leads.
-	Leads func() bool
-	// Table is this master's, which may be behind the leader's; nil: it never is.
-	Table Table
+	// IsLeader reports whether this master leads.
+	IsLeader func() bool
+	// Replica is this master's, which may be behind the leader's; nil: it never is.
+	Replica Replica
 	// JWTs is nil if this master accepts none.
 	JWTs   JWTs
 	Logger *slog.Logger
@@ -32,8 +32,8 @@ type Config struct {
 	Audit *slog.Logger
 }
 
-// Callers tells the callers of one master apart. Close it after use.
-type Callers struct {
+// Authenticator tells the callers of one master apart. Close it after use.
+type Authenticator struct {
 	cfg  Config
 	stop context.CancelFunc
 	wg   sync.WaitGroup
@@ -48,11 +48,11 @@ type Callers struct {
 }
 
 // New returns the callers of a master.
-func New(cfg Config) *Callers {
+func New(cfg Config) *Authenticator {
 	if cfg.Audit == nil {
 		cfg.Audit = cfg.Logger
 	}
-	a := &Callers{cfg: cfg, refused: refusals{log: cfg.Audit}, exposures: refusals{log: cfg.Logger}, open: make(map[*Call]struct{})}
+	a := &Authenticator{cfg: cfg, refused: refusals{log: cfg.Audit}, exposures: refusals{log: cfg.Logger}, open: make(map[*Call]struct{})}
 	ctx, cancel := context.WithCancel(context.Background())
 	a.stop = cancel
 	a.wg.Go(func() { a.follow(ctx) })
@@ -60,7 +60,7 @@ func New(cfg Config) *Callers {
 }
 
 // Close ends what New has begun.
-func (a *Callers) Close() {
+func (a *Authenticator) Close() {
 	a.stop()
 	a.wg.Wait()
 	a.refused.close()
@@ -74,15 +74,17 @@ const maxAge = 5 * time.Minute
 // Identify returns who makes a call, or a *Refusal. Before it rejects a token on the evidence of
 // its own table, it catches up with the leader; if it cannot within a moment, the refusal is temporary.
 // The moment is short because gRPC asks while it holds up everything else on the connection.
-func (a *Callers) Identify(s Shown) (*Caller, error) { return a.IdentifyWithin(s, catchUpWithin) }
+func (a *Authenticator) Identify(s CallCredentials) (*Caller, error) {
+	return a.IdentifyWithin(s, catchUpWithin)
+}
 
 // IdentifyWithin is Identify with its own limit for catching up, which may be 0.
-func (a *Callers) IdentifyWithin(s Shown, limit time.Duration) (*Caller, error) {
+func (a *Authenticator) IdentifyWithin(s CallCredentials, limit time.Duration) (*Caller, error) {
 	c, err := a.identify(s)
 	if !provisional(err) {
 		return c, err
 	}
-	if a.cfg.Table != nil && a.cfg.Table.AwaitsRestore() {
+	if a.cfg.Replica != nil && a.cfg.Replica.AwaitsRestore() {
 		return nil, errAwaitsRestore
 	}
 	if MayBeNewKey(err) && limit > 0 {
@@ -95,7 +97,7 @@ func (a *Callers) IdentifyWithin(s Shown, limit time.Duration) (*Caller, error) 
 }
 
 // identify looks a caller up in the table as it is.
-func (a *Callers) identify(s Shown) (*Caller, error) {
+func (a *Authenticator) identify(s CallCredentials) (*Caller, error) {
 	if len(s.Authorization) == 0 && s.Who.Role != trust.Holder && s.Session == "" {
 		return a.unnamed(&s)
 	}
@@ -120,11 +122,11 @@ func (a *Callers) identify(s Shown) (*Caller, error) {
 }
 
 // unnamed returns who shows no token.
-func (a *Callers) unnamed(s *Shown) (*Caller, error) {
+func (a *Authenticator) unnamed(s *CallCredentials) (*Caller, error) {
 	switch {
 	case s.Who.Role != "":
 		return keyHolder, nil
-	case a.cfg.Gate.Plain():
+	case a.cfg.Negotiator.AllowsPlaintext():
 		return stranger, nil
 	}
 	return nil, errNobody
@@ -132,13 +134,13 @@ func (a *Callers) unnamed(s *Shown) (*Caller, error) {
 
 // tokens returns this master's tokens, and whether they are too old to rely on. It reads the age
 // first: the master may catch up in between.
-func (a *Callers) tokens() (known *fsm.Tokens, outdated bool) {
+func (a *Authenticator) tokens() (known *fsm.Tokens, outdated bool) {
 	outdated = a.cfg.Age() > maxAge
 	known, _ = a.cfg.Tokens()
 	return known, outdated
 }
 
-func (a *Callers) byID(s Shown) (*Caller, error) {
+func (a *Authenticator) byID(s CallCredentials) (*Caller, error) {
 	known, outdated := a.tokens()
 	t := known.WithID(s.Who.Token)
 	if t == nil {
@@ -147,9 +149,9 @@ func (a *Callers) byID(s Shown) (*Caller, error) {
 	return a.holder(t, s, outdated, func(x fsm.TokenSecret) bool { return x.ID == s.Who.Token })
 }
 
-func (a *Callers) bySum(line string, s Shown) (*Caller, error) {
+func (a *Authenticator) bySum(line string, s CallCredentials) (*Caller, error) {
 	known, outdated := a.tokens()
-	sum := trust.SumOf(line)
+	sum := trust.HashBearer(line)
 	if t := known.WithSum(sum); t != nil {
 		return a.holder(t, s, outdated, func(x fsm.TokenSecret) bool { return x.Sum == sum })
 	}
@@ -162,9 +164,9 @@ func (a *Callers) bySum(line string, s Shown) (*Caller, error) {
 
 // missing rejects a token that is not in the table. That is certain only for one that was revoked,
 // or that belongs to another cluster.
-func (a *Callers) missing(was *fsm.RemovedToken, t *trust.Token, id trust.Pin) error {
+func (a *Authenticator) missing(was *fsm.RemovedToken, t *trust.Token, id trust.Pin) error {
 	err := a.unknown(was, t, id)
-	if g := a.cfg.Gate; was != nil || t != nil && g != nil && !g.Trusts(t.Cluster()) {
+	if g := a.cfg.Negotiator; was != nil || t != nil && g != nil && !g.Trusts(t.Cluster()) {
 		return err
 	}
 	return byTable{err}
@@ -173,8 +175,8 @@ func (a *Callers) missing(was *fsm.RemovedToken, t *trust.Token, id trust.Pin) e
 // holder returns the holder of a token, if it is taken from there. The table removes tokens and
 // secrets that have expired: its clock counts, and not this master's. A secret ends with the cluster
 // key that it is for, whoever sends it.
-func (a *Callers) holder(t *fsm.Token, s Shown, outdated bool, shown func(fsm.TokenSecret) bool) (*Caller, error) {
-	if i := slices.IndexFunc(t.Secrets, shown); a.cfg.Gate != nil && (i < 0 || !a.cfg.Gate.Trusts(t.Secrets[i].ClusterKey)) {
+func (a *Authenticator) holder(t *fsm.Token, s CallCredentials, outdated bool, shown func(fsm.TokenSecret) bool) (*Caller, error) {
+	if i := slices.IndexFunc(t.Secrets, shown); a.cfg.Negotiator != nil && (i < 0 || !a.cfg.Negotiator.Trusts(t.Secrets[i].ClusterKey)) {
 		return nil, keyRemoved(t)
 	}
 	return admit(&Caller{Token: t, shown: s, outdated: outdated})

@@ -21,16 +21,16 @@ func TestOutdatedTokens(t *testing.T) {
 	defer a.Close()
 	any := func(fsm.TokenSecret) bool { return true }
 	_, outdated := a.tokens()
-	c, err := a.holder(token, Shown{}, outdated, any)
+	c, err := a.holder(token, CallCredentials{}, outdated, any)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Want(rights.Watch, "mail"); !Temporary(err) || c.Made(7) {
+	if err := c.Want(rights.Watch, "mail"); !IsTemporary(err) || c.IsCreator(7) {
 		t.Errorf("after 6 minutes without a leader: %v", err)
 	}
 	a.cfg.Age = func() time.Duration { return 0 }
 	_, outdated = a.tokens()
-	if c, err = a.holder(token, Shown{}, outdated, any); err != nil || c.Want(rights.Watch, "mail") != nil || !c.Made(7) {
+	if c, err = a.holder(token, CallCredentials{}, outdated, any); err != nil || c.Want(rights.Watch, "mail") != nil || !c.IsCreator(7) {
 		t.Errorf("with a leader: %v", err)
 	}
 }
@@ -41,19 +41,19 @@ func TestTokenOfRemovedKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	party, err := trust.NewParty([]*trust.Key{key}, trust.Master, "n1")
+	party, err := trust.FromKeys([]*trust.Key{key}, trust.Master, "n1")
 	if err != nil {
 		t.Fatal(err)
 	}
 	a := New(Config{
-		Gate: trust.NewGate(party, false), Logger: slog.New(slog.DiscardHandler),
+		Negotiator: trust.NewNegotiator(party, false), Logger: slog.New(slog.DiscardHandler),
 		Tokens: func() (*fsm.Tokens, <-chan struct{}) { return new(fsm.Tokens), nil },
 		Age:    func() time.Duration { return 0 },
 	})
 	defer a.Close()
 	token := &fsm.Token{Name: "ci", Secrets: []fsm.TokenSecret{{Sum: [32]byte{1}}, {Sum: [32]byte{2}, ClusterKey: key.Pin()}}}
 	for i, want := range []bool{false, true, false} {
-		_, err := a.holder(token, Shown{}, false, func(s fsm.TokenSecret) bool { return s.Sum == [32]byte{byte(i + 1)} })
+		_, err := a.holder(token, CallCredentials{}, false, func(s fsm.TokenSecret) bool { return s.Sum == [32]byte{byte(i + 1)} })
 		if (err == nil) != want {
 			t.Errorf("secret %d: %v", i, err)
 		}
@@ -67,11 +67,11 @@ func TestCallersWithoutTokenCostNothing(t *testing.T) {
 		Tokens: func() (*fsm.Tokens, <-chan struct{}) { return new(fsm.Tokens), nil },
 	})
 	defer a.Close()
-	for name, s := range map[string]Shown{
+	for name, s := range map[string]CallCredentials{
 		"plain text": {}, "the cluster key": {Secure: true, Who: trust.Identity{Role: trust.Root}},
 	} {
 		got := testing.AllocsPerRun(100, func() {
-			if c, err := a.Identify(s); err != nil || !c.May("admin", Every) {
+			if c, err := a.Identify(s); err != nil || !c.May("admin", AllQueues) {
 				t.Fatalf("%s: %v", name, err)
 			}
 		})

@@ -9,8 +9,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// Table is a master's replica of the table; *cluster.Node implements it.
-type Table interface {
+// Replica is a master's replica of the table; *cluster.Node implements it.
+type Replica interface {
 	// CatchUp returns nil once the table has every change that was acknowledged before the call.
 	CatchUp(context.Context) error
 	// CaughtUp reports whether it has caught up at least once since the master started.
@@ -28,15 +28,15 @@ const (
 	confirmedFor = 100 * time.Millisecond
 )
 
-var errCatchingUp = &Refusal{Reason: reason.NoLeader, Message: "this master has not caught up with a leader, " +
+var errCatchingUp = &Rejection{Reason: reason.NoLeader, Message: "this master has not caught up with a leader, " +
 	"so it cannot check the token yet: retry, or use another master"}
 
-var errAwaitsRestore = &Refusal{Reason: reason.NoLeader, Message: "this cluster is waiting for a backup to be restored, " +
+var errAwaitsRestore = &Rejection{Reason: reason.NoLeader, Message: "this cluster is waiting for a backup to be restored, " +
 	"so it cannot check the token yet: retry later"}
 
-// Temporary reports whether err only says that this master cannot check a token at present.
-func Temporary(err error) bool {
-	r, ok := errors.AsType[*Refusal](err)
+// IsTemporary reports whether err only says that this master cannot check a token at present.
+func IsTemporary(err error) bool {
+	r, ok := errors.AsType[*Rejection](err)
 	return ok && r.Reason == reason.NoLeader
 }
 
@@ -52,17 +52,17 @@ func provisional(err error) bool {
 }
 
 // catchUp returns nil once this master's tokens are up to date, or else errCatchingUp.
-func (a *Callers) catchUp(limit time.Duration) error {
-	if a.cfg.Table == nil {
+func (a *Authenticator) catchUp(limit time.Duration) error {
+	if a.cfg.Replica == nil {
 		return nil
 	}
-	began, leads := time.Now(), a.cfg.Leads()
+	began, leads := time.Now(), a.cfg.IsLeader()
 	if at := a.confirmed.Load(); leads && at != nil && began.Sub(*at) < confirmedFor {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
-	if limit == 0 || a.cfg.Table.CatchUp(ctx) != nil {
+	if limit == 0 || a.cfg.Replica.CatchUp(ctx) != nil {
 		return errCatchingUp
 	}
 	if leads {
@@ -73,7 +73,7 @@ func (a *Callers) catchUp(limit time.Duration) error {
 
 // Verify is IdentifyWithin for a login, whose success already says that the token is valid. It also
 // catches up before it accepts a token on the evidence of an outdated table.
-func (a *Callers) Verify(s Shown, limit time.Duration) (*Caller, error) {
+func (a *Authenticator) Verify(s CallCredentials, limit time.Duration) (*Caller, error) {
 	c, err := a.IdentifyWithin(s, limit)
 	if err != nil || !c.outdated {
 		return c, err
@@ -86,7 +86,7 @@ func (a *Callers) Verify(s Shown, limit time.Duration) (*Caller, error) {
 
 // Authorize is Caller.Want, but catches up with the leader before it denies a role. It must not be
 // called while the table is locked.
-func (a *Callers) Authorize(c *Caller, role rights.Role, queue string) error {
+func (a *Authenticator) Authorize(c *Caller, role rights.Role, queue string) error {
 	err := c.Want(role, queue)
 	if !provisional(err) {
 		return err
@@ -110,7 +110,7 @@ func (c *Call) Authorize(check func() error) error {
 	if err := c.callers.catchUp(catchUpWithin); err != nil {
 		return err
 	}
-	if err := c.Renew(); err != nil {
+	if err := c.Revalidate(); err != nil {
 		return err
 	}
 	return check()
@@ -118,8 +118,8 @@ func (c *Call) Authorize(check func() error) error {
 
 // whileReplaying makes a refusal temporary if the table is still replaying its log after a start:
 // it then passes through states of a token that are long over.
-func (a *Callers) whileReplaying(err error) error {
-	if provisional(err) && a.cfg.Table != nil && !a.cfg.Table.CaughtUp() {
+func (a *Authenticator) whileReplaying(err error) error {
+	if provisional(err) && a.cfg.Replica != nil && !a.cfg.Replica.CaughtUp() {
 		return errCatchingUp
 	}
 	return err

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// CodeLife is how long a code or a ticket waits for its use.
-	CodeLife = 5 * time.Minute
+	// CodeTTL is how long a code or a ticket waits for its use.
+	CodeTTL = 5 * time.Minute
 	// maxCodes is how many codes of one token wait at a time. A further one ends the oldest.
 	maxCodes = 8
 	// maxUsed is how many tickets are remembered as used.
@@ -34,7 +34,7 @@ const (
 // A code is on one master at a time. A ticket is what an open page has for another master, should
 // its own be lost: any master can make one without asking the other.
 type Logins struct {
-	callers *Callers
+	callers *Authenticator
 	master  string
 	peers   Peers
 	fetches chan struct{} // a semaphore
@@ -51,7 +51,7 @@ type waiting struct {
 }
 
 // NewLogins returns the logins of a master.
-func NewLogins(c *Callers, master string, peers Peers) *Logins {
+func NewLogins(c *Authenticator, master string, peers Peers) *Logins {
 	l := &Logins{
 		callers: c, master: master, peers: peers, fetches: make(chan struct{}, maxFetches),
 		codes: make(map[[sha256.Size]byte]waiting), used: make(map[[sha256.Size]byte]time.Time),
@@ -61,25 +61,25 @@ func NewLogins(c *Callers, master string, peers Peers) *Logins {
 }
 
 var (
-	errNoLogins      = &Refusal{Reason: reason.NoTokens, Message: "the masters have no cluster key, so no login is needed"}
-	errBadCode       = &Refusal{Reason: reason.TokenRefused, Message: "unknown login code: it was already used, is more than five minutes old, or is from a master that cannot be reached. Get a new code with taskraft ui --code"}
-	errWorkloadLogin = &Refusal{Reason: reason.NoRight, Message: "a JWT cannot be exchanged for a browser session, which would outlast it: use taskraft ui without --code"}
-	errManyLogins    = &Refusal{Reason: reason.TokenRefused, Message: "too many browser sessions from other masters: log in with a code from taskraft ui --code"}
+	errNoLogins      = &Rejection{Reason: reason.NoTokens, Message: "the masters have no cluster key, so no login is needed"}
+	errBadCode       = &Rejection{Reason: reason.TokenRefused, Message: "unknown login code: it was already used, is more than five minutes old, or is from a master that cannot be reached. Get a new code with taskraft ui --code"}
+	errWorkloadLogin = &Rejection{Reason: reason.NoRight, Message: "a JWT cannot be exchanged for a browser session, which would outlast it: use taskraft ui without --code"}
+	errManyLogins    = &Rejection{Reason: reason.TokenRefused, Message: "too many browser sessions from other masters: log in with a code from taskraft ui --code"}
 )
 
 // Code returns a code by which a browser becomes the caller, once.
 func (l *Logins) Code(c *Caller) (string, error) {
-	if l.callers.cfg.Gate == nil {
+	if l.callers.cfg.Negotiator == nil {
 		return "", errNoLogins
 	}
-	if c == nil || c.Stranger() {
+	if c == nil || c.IsAnonymous() {
 		return "", errNobody
 	}
 	if !c.jwtUntil.IsZero() {
 		return "", errWorkloadLogin
 	}
 	code, now := newCode(), time.Now()
-	w := waiting{l.of(c), now.Add(CodeLife)}
+	w := waiting{l.of(c), now.Add(CodeTTL)}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var oldest [sha256.Size]byte
@@ -103,8 +103,8 @@ func (l *Logins) Code(c *Caller) (string, error) {
 
 // of returns the session that a caller may give to a browser. Who has one gets no longer one.
 func (l *Logins) of(c *Caller) session {
-	if c.LoggedIn() {
-		if s, err := decryptSession(l.callers.cfg.Gate.Party, forBrowser, c.shown.Session); err == nil {
+	if c.HasBrowserSession() {
+		if s, err := decryptSession(l.callers.cfg.Negotiator.Credentials, forBrowser, c.shown.Session); err == nil {
 			return s
 		}
 	}
@@ -138,11 +138,11 @@ func plainCode(s string) string {
 // Ticket returns by what a logged-in caller's browser goes on at another master, once; "" if the
 // caller is none.
 func (l *Logins) Ticket(c *Caller, master string) string {
-	if c == nil || !c.LoggedIn() {
+	if c == nil || !c.HasBrowserSession() {
 		return ""
 	}
-	b := binary.BigEndian.AppendUint64(l.of(c).append(nil), uint64(time.Now().Add(CodeLife).Unix()))
-	ticket, err := l.callers.cfg.Gate.Encrypt(forTicket, append(b, master...))
+	b := binary.BigEndian.AppendUint64(l.of(c).append(nil), uint64(time.Now().Add(CodeTTL).Unix()))
+	ticket, err := l.callers.cfg.Negotiator.Encrypt(forTicket, append(b, master...))
 	if err != nil { // the page then asks for a code
 		return ""
 	}
@@ -152,7 +152,7 @@ func (l *Logins) Ticket(c *Caller, master string) string {
 // LogIn takes a code or a ticket from a browser at an address, and returns its session, who it is
 // now and until when. Errors are *Refusal.
 func (l *Logins) LogIn(ctx context.Context, code string, from net.Addr) (cookie string, c *Caller, end time.Time, err error) {
-	if l.callers.cfg.Gate == nil {
+	if l.callers.cfg.Negotiator == nil {
 		return "", nil, end, errNoLogins
 	}
 	l.fetch(ctx, code)
@@ -161,7 +161,7 @@ func (l *Logins) LogIn(ctx context.Context, code string, from net.Addr) (cookie 
 		return "", nil, end, err
 	}
 	cookie, c, err = l.open(s, from)
-	if Temporary(err) {
+	if IsTemporary(err) {
 		putBack() // the same code works once this master has caught up
 	}
 	return cookie, c, s.end, err
@@ -173,10 +173,10 @@ func (l *Logins) SignIn(secret trust.Pin, end time.Time, from net.Addr) (cookie 
 }
 
 func (l *Logins) open(s session, from net.Addr) (cookie string, c *Caller, err error) {
-	if cookie, err = s.encrypt(l.callers.cfg.Gate.Party, forBrowser); err != nil {
+	if cookie, err = s.encrypt(l.callers.cfg.Negotiator.Credentials, forBrowser); err != nil {
 		return "", nil, err
 	}
-	c, err = l.callers.Verify(Shown{Secure: true, Session: cookie, Addr: from}, catchUpWithin)
+	c, err = l.callers.Verify(CallCredentials{Secure: true, Session: cookie, Addr: from}, catchUpWithin)
 	return cookie, c, err
 }
 
@@ -191,7 +191,7 @@ func (l *Logins) take(code string) (s session, putBack func(), err error) {
 			return w.session, l.locked(func() { l.codes[sum] = w }), nil
 		}
 	}
-	b, err := l.callers.cfg.Gate.Decrypt(forTicket, code)
+	b, err := l.callers.cfg.Negotiator.Decrypt(forTicket, code)
 	if err != nil || len(b) < sessionSize+8 || string(b[sessionSize+8:]) != l.master {
 		return session{}, nil, errBadCode
 	}

@@ -15,32 +15,32 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// Refusal says why a caller is not let in, or may not do something, and what to do about it.
-type Refusal struct {
+// Rejection says why a caller is not let in, or may not do something, and what to do about it.
+type Rejection struct {
 	Reason  string // one of package reason
 	Message string
 	Token   string // its name, if there is one
 }
 
-func (r *Refusal) Error() string { return r.Message }
+func (r *Rejection) Error() string { return r.Message }
 
 var (
-	errNobody  = &Refusal{Reason: reason.NoClusterKey, Message: "authentication required: this cluster is locked, and the call has no token. Create one with taskraft token create, and send it in TASKRAFT_TOKEN or an Authorization: Bearer header"}
-	errDamaged = &Refusal{Reason: reason.TokenRefused, Message: "the token is truncated or corrupted: copy the whole line again"}
+	errNobody  = &Rejection{Reason: reason.NoClusterKey, Message: "authentication required: this cluster is locked, and the call has no token. Create one with taskraft token create, and send it in TASKRAFT_TOKEN or an Authorization: Bearer header"}
+	errDamaged = &Rejection{Reason: reason.TokenRefused, Message: "the token is truncated or corrupted: copy the whole line again"}
 
-	errTwoIdentities = &Refusal{Reason: reason.TokenRefused, Message: "the call has two sets of credentials: send a token either as a bearer token or as a certificate, and never together with the cluster key"}
+	errTwoIdentities = &Rejection{Reason: reason.TokenRefused, Message: "the call has two sets of credentials: send a token either as a bearer token or as a certificate, and never together with the cluster key"}
 )
 
-// ErrKeyOnly refuses what no token can allow.
-func ErrKeyOnly(t *fsm.Token) error {
-	return &Refusal{Reason: reason.NoRight, Token: t.Name, Message: t.Name + " may not do this: it takes the cluster key itself"}
+// KeyOnlyError refuses what no token can allow.
+func KeyOnlyError(t *fsm.Token) error {
+	return &Rejection{Reason: reason.NoRight, Token: t.Name, Message: t.Name + " may not do this: it takes the cluster key itself"}
 }
 
 // exposed refuses a token that came in plain text, where others could read it. The log names it.
-func (a *Callers) exposed(line string, from net.Addr) error {
-	r := &Refusal{Reason: reason.TokenExposed, Message: "the token was sent in plaintext and is compromised: rotate it with taskraft token renew NAME --now, and send the new token over TLS only"}
+func (a *Authenticator) exposed(line string, from net.Addr) error {
+	r := &Rejection{Reason: reason.TokenExposed, Message: "the token was sent in plaintext and is compromised: rotate it with taskraft token renew NAME --now, and send the new token over TLS only"}
 	known, _ := a.cfg.Tokens()
-	if t := known.WithSum(trust.SumOf(line)); t != nil {
+	if t := known.WithSum(trust.HashBearer(line)); t != nil {
 		r.Token = t.Name
 		r.Message = "the token " + t.Name + " was sent in plaintext and is compromised; rotate it, and send the new token over TLS only: taskraft token renew " + t.Name + " --now"
 		if t.Person != nil {
@@ -55,7 +55,7 @@ func (a *Callers) exposed(line string, from net.Addr) error {
 
 // unknown says what became of a token that is not in the table, or of its secret; was is nil if
 // that is not remembered.
-func (a *Callers) unknown(was *fsm.RemovedToken, t *trust.Token, id trust.Pin) error {
+func (a *Authenticator) unknown(was *fsm.RemovedToken, t *trust.Token, id trust.Pin) error {
 	switch {
 	case was == nil:
 	case was.Renewed:
@@ -67,20 +67,20 @@ func (a *Callers) unknown(was *fsm.RemovedToken, t *trust.Token, id trust.Pin) e
 	default:
 		return refused(was.Name, "was revoked by "+was.By+" on "+date(was.At)+": create a new token with taskraft token create")
 	}
-	if g := a.cfg.Gate; t != nil && g != nil && t.Cluster() != g.Pin() {
-		return &Refusal{Reason: reason.TokenRefused, Message: fmt.Sprintf(
+	if g := a.cfg.Negotiator; t != nil && g != nil && t.Cluster() != g.Pin() {
+		return &Rejection{Reason: reason.TokenRefused, Message: fmt.Sprintf(
 			"the token is for cluster key %s, but these masters have %s: use a token issued by this cluster", t.Cluster().Short(), g.Pin().Short())}
 	}
 	if known, _ := a.cfg.Tokens(); slices.ContainsFunc(known.Issuers(), func(i *fsmpb.Issuer) bool { return i.ClientId != "" }) {
-		return &Refusal{Reason: reason.TokenRefused, Message: "the login has ended, or this cluster has no token " + id.Short() + ": " + signInAgain}
+		return &Rejection{Reason: reason.TokenRefused, Message: "the login has ended, or this cluster has no token " + id.Short() + ": " + signInAgain}
 	}
-	return &Refusal{Reason: reason.TokenRefused, Message: "this cluster has no token " + id.Short() + ": it was rotated or revoked, or its login has ended; sign in again, or create a new token with taskraft token create"}
+	return &Rejection{Reason: reason.TokenRefused, Message: "this cluster has no token " + id.Short() + ": it was rotated or revoked, or its login has ended; sign in again, or create a new token with taskraft token create"}
 }
 
 const signInAgain = "sign in again, on the dashboard or with taskraft login --sso URL"
 
 func refused(name, what string) error {
-	return &Refusal{Reason: reason.TokenRefused, Token: name, Message: "token " + name + " " + what}
+	return &Rejection{Reason: reason.TokenRefused, Token: name, Message: "token " + name + " " + what}
 }
 
 func elsewhere(name string, addr net.Addr) error {
@@ -123,7 +123,7 @@ const undisclosed = "?"
 
 // noRight says what a token may do instead, and how it gets the right.
 func noRight(t *fsm.Token, role rights.Role, queue string) error {
-	r := &Refusal{Reason: reason.NoRight, Token: t.Name}
+	r := &Rejection{Reason: reason.NoRight, Token: t.Name}
 	allow := ": taskraft token allow " + t.Name + " --may " + string(role)
 	if t.Person != nil {
 		allow = ": taskraft issuer allow " + t.Issuer + " --claim NAME=VALUE --may " + string(role)
@@ -135,9 +135,9 @@ func noRight(t *fsm.Token, role rights.Role, queue string) error {
 	}
 	object := queue
 	switch queue {
-	case Every:
+	case AllQueues:
 		object = "all queues"
-	case Some:
+	case AnyQueue:
 		object = "any queue"
 	case undisclosed:
 		object, allow = "the queue that this belongs to", allow+":QUEUE"
@@ -156,7 +156,7 @@ func noRight(t *fsm.Token, role rights.Role, queue string) error {
 
 // WithAdvice adds to a refusal for a missing role how a narrower request avoids it. It returns err.
 func WithAdvice(err error, advice string) error {
-	if r, ok := errors.AsType[*Refusal](err); ok && r.Reason == reason.NoRight {
+	if r, ok := errors.AsType[*Rejection](err); ok && r.Reason == reason.NoRight {
 		r.Message = advice + ", and " + r.Message
 	}
 	return err

@@ -21,9 +21,9 @@ type refusals struct {
 	closed bool
 }
 
-// Refused logs that a call was refused, unless this master only could not check its token yet, or the call
+// AuditRejection logs that a call was refused, unless this master only could not check its token yet, or the call
 // has merely outlasted a valid JWT.
-func (a *Callers) Refused(method, addr string, err error) {
+func (a *Authenticator) AuditRejection(method, addr string, err error) {
 	if errors.Is(err, errCatchingUp) || errors.Is(err, errAwaitsRestore) || errors.Is(err, errJWTOutlived) || !a.refused.line() {
 		return
 	}

@@ -40,7 +40,7 @@ func TestRefusalsDoNotFillTheLog(t *testing.T) {
 			Tokens: func() (*fsm.Tokens, <-chan struct{}) { return new(fsm.Tokens), nil },
 		})
 		for range 25 {
-			a.Refused("/m", "127.0.0.1", errors.New("no"))
+			a.AuditRejection("/m", "127.0.0.1", errors.New("no"))
 		}
 		if n := strings.Count(log.String(), `msg="call refused"`); n != 10 {
 			t.Errorf("got %d lines at once, want 10", n)
@@ -50,7 +50,7 @@ func TestRefusalsDoNotFillTheLog(t *testing.T) {
 		if !strings.Contains(log.String(), `msg="more calls refused" count=15`) {
 			t.Errorf("the rest is not counted: %s", log.String())
 		}
-		a.Refused("/m", "127.0.0.1", errors.New("no"))
+		a.AuditRejection("/m", "127.0.0.1", errors.New("no"))
 		if n := strings.Count(log.String(), `msg="call refused"`); n != 11 {
 			t.Errorf("got %d lines after a while, want one more", n)
 		}

@@ -40,7 +40,7 @@ type session struct {
 // sessionOf is that of a caller who begins one now.
 func sessionOf(c *Caller, end time.Time) session { return session{c.Token == nil, c.secret(), end} }
 
-func (s session) encrypt(p *trust.Party, purpose string) (string, error) {
+func (s session) encrypt(p *trust.Credentials, purpose string) (string, error) {
 	return p.Encrypt(purpose, s.append(nil))
 }
 
@@ -59,7 +59,7 @@ const (
 	sessionSize = 1 + len(trust.Pin{}) + 8
 )
 
-func decryptSession(p *trust.Party, purpose, encrypted string) (s session, err error) {
+func decryptSession(p *trust.Credentials, purpose, encrypted string) (s session, err error) {
 	b, err := p.Decrypt(purpose, encrypted)
 	if err != nil {
 		return s, err
@@ -78,17 +78,17 @@ func parseSession(b []byte) session {
 
 // Pass returns what a master sends in PassHeader for the holder of a token. The other one looks the
 // token up by itself.
-func (c *Caller) Pass(p *trust.Party) (string, error) {
+func (c *Caller) Pass(p *trust.Credentials) (string, error) {
 	return sessionOf(c, time.Time{}).encrypt(p, forMaster)
 }
 
-// LoggedIn reports whether a browser's session has let the caller in.
-func (c *Caller) LoggedIn() bool { return c.shown.Session != "" && !c.shown.Forwarded }
+// HasBrowserSession reports whether a browser's session has let the caller in.
+func (c *Caller) HasBrowserSession() bool { return c.shown.Session != "" && !c.shown.Forwarded }
 
 // secret names the secret that a token's holder has shown.
 func (c *Caller) secret() trust.Pin {
 	if line := c.Bearer(); line != "" {
-		sum := trust.SumOf(line)
+		sum := trust.HashBearer(line)
 		for _, x := range c.Token.Secrets {
 			if x.Sum == sum {
 				return x.ID
@@ -98,16 +98,16 @@ func (c *Caller) secret() trust.Pin {
 	return c.shown.Who.Token
 }
 
-var errLoggedOut = &Refusal{Reason: reason.TokenRefused, Message: "the session has expired: log in again"}
+var errLoggedOut = &Rejection{Reason: reason.TokenRefused, Message: "the session has expired: log in again"}
 
 // bySession returns who has logged in. The table decides what became of a token since, and the party
 // what became of the cluster key.
-func (a *Callers) bySession(s Shown) (*Caller, error) {
+func (a *Authenticator) bySession(s CallCredentials) (*Caller, error) {
 	purpose := forBrowser
 	if s.Forwarded {
 		purpose = forMaster
 	}
-	in, err := decryptSession(a.cfg.Gate.Party, purpose, s.Session)
+	in, err := decryptSession(a.cfg.Negotiator.Credentials, purpose, s.Session)
 	if err != nil || !s.Forwarded && time.Now().After(in.end) {
 		return nil, errLoggedOut
 	}

@@ -15,7 +15,7 @@ import (
 
 // place is a master with these cluster keys, whose table has the token ada.
 type place struct {
-	*Callers
+	*Authenticator
 	*Logins
 	ada trust.Pin
 }
@@ -39,7 +39,7 @@ func (p onePeer) CallOthers(ctx context.Context, _ string, request []byte) []byt
 
 func placeOf(t testing.TB, keys ...*trust.Key) *place {
 	t.Helper()
-	party, err := trust.NewParty(keys, trust.Master, "n1")
+	party, err := trust.FromKeys(keys, trust.Master, "n1")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,12 +48,12 @@ func placeOf(t testing.TB, keys ...*trust.Key) *place {
 	m.Apply(1, 1, &fsm.Entry{Header: fsm.Header{Level: 2, Term: 1, Now: 1}, Commands: []*fsmpb.Command{
 		{Kind: &fsmpb.Command_SetToken{SetToken: &fsmpb.SetToken{Name: "ada", Rights: []string{"watch"}, Secrets: []*fsmpb.TokenSecret{{Id: p.ada[:], ClusterKey: pin[:]}}}}},
 	}})
-	p.Callers = New(Config{
-		Gate: trust.NewGate(party, false), Logger: slog.New(slog.DiscardHandler), Leads: func() bool { return true },
+	p.Authenticator = New(Config{
+		Negotiator: trust.NewNegotiator(party, false), Logger: slog.New(slog.DiscardHandler), IsLeader: func() bool { return true },
 		Tokens: func() (*fsm.Tokens, <-chan struct{}) { return m.Tokens(), nil }, Age: func() time.Duration { return 0 },
 	})
 	t.Cleanup(p.Close)
-	p.Logins = NewLogins(p.Callers, "n1", noPeers{})
+	p.Logins = NewLogins(p.Authenticator, "n1", noPeers{})
 	return p
 }
 
@@ -69,7 +69,7 @@ func keyOf(t testing.TB) *trust.Key {
 // adaByTLS is the holder of the token, who has proved it by TLS.
 func (p *place) adaByTLS(t testing.TB) *Caller {
 	t.Helper()
-	c, err := p.Identify(Shown{Secure: true, Who: trust.Identity{Role: trust.Holder, Token: p.ada}})
+	c, err := p.Identify(CallCredentials{Secure: true, Who: trust.Identity{Role: trust.Holder, Token: p.ada}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +83,7 @@ func (p *place) logIn(t testing.TB, c *Caller) string {
 		t.Fatal(err)
 	}
 	cookie, in, _, err := p.LogIn(t.Context(), code, nil)
-	if err != nil || in.Token != c.Token || !in.LoggedIn() {
+	if err != nil || in.Token != c.Token || !in.HasBrowserSession() {
 		t.Fatalf("logged in as %v, %v", in, err)
 	}
 	return cookie
@@ -94,7 +94,7 @@ func TestSessionsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := placeOf(t, keyOf(t))
 		cookie := p.logIn(t, p.adaByTLS(t))
-		shown := Shown{Secure: true, Session: cookie}
+		shown := CallCredentials{Secure: true, Session: cookie}
 		time.Sleep(11 * time.Hour)
 		c, err := p.Identify(shown)
 		if err != nil {
@@ -111,10 +111,10 @@ func TestSessionsEnd(t *testing.T) {
 			}
 		}
 		code, ticket = mustCode(t, p, c), p.Ticket(c, "n1")
-		time.Sleep(CodeLife + time.Second)
+		time.Sleep(CodeTTL + time.Second)
 		for _, way := range []string{code, ticket} {
 			if _, _, _, err := p.LogIn(t.Context(), way, nil); err == nil {
-				t.Errorf("%s is good for more than %v", way, CodeLife)
+				t.Errorf("%s is good for more than %v", way, CodeTTL)
 			}
 		}
 		_, call, err := p.Begin(t.Context(), c)
@@ -126,7 +126,7 @@ func TestSessionsEnd(t *testing.T) {
 		if _, err := p.Identify(shown); !errors.Is(err, errLoggedOut) {
 			t.Errorf("after 12 hours: %v", err)
 		}
-		if err := call.Renew(); !errors.Is(err, errLoggedOut) {
+		if err := call.Revalidate(); !errors.Is(err, errLoggedOut) {
 			t.Errorf("an open page after 12 hours: %v", err)
 		}
 	})
@@ -146,7 +146,7 @@ func mustCode(t *testing.T, p *place, c *Caller) string {
 func TestSessionsWhileTheKeyIsReplaced(t *testing.T) {
 	old, next := keyOf(t), keyOf(t)
 	before, between, after := placeOf(t, old, next), placeOf(t, next, old), placeOf(t, next)
-	root, err := before.Identify(Shown{Secure: true, Who: trust.Identity{Role: trust.Root}})
+	root, err := before.Identify(CallCredentials{Secure: true, Who: trust.Identity{Role: trust.Root}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -163,8 +163,8 @@ func TestSessionsWhileTheKeyIsReplaced(t *testing.T) {
 		{"the next key, before the swap", before, byNext, true},
 		{"the next key alone", after, byNext, true},
 	} {
-		c, err := tt.at.Identify(Shown{Secure: true, Session: tt.cookie})
-		if (err == nil) != tt.want || tt.want && !c.May("admin", Every) {
+		c, err := tt.at.Identify(CallCredentials{Secure: true, Session: tt.cookie})
+		if (err == nil) != tt.want || tt.want && !c.May("admin", AllQueues) {
 			t.Errorf("%s: %v", tt.name, err)
 		}
 	}
@@ -173,7 +173,7 @@ func TestSessionsWhileTheKeyIsReplaced(t *testing.T) {
 // A code of one person does not push out those of others, and few wait.
 func TestCodesOfOneTokenAreFew(t *testing.T) {
 	p := placeOf(t, keyOf(t))
-	root, err := p.Identify(Shown{Secure: true, Who: trust.Identity{Role: trust.Root}})
+	root, err := p.Identify(CallCredentials{Secure: true, Who: trust.Identity{Role: trust.Root}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -193,19 +193,19 @@ func TestCodesOfOneTokenAreFew(t *testing.T) {
 func TestPassesAreNoSessions(t *testing.T) {
 	p := placeOf(t, keyOf(t))
 	ada := p.adaByTLS(t)
-	pass, err := ada.Pass(p.cfg.Gate.Party)
+	pass, err := ada.Pass(p.cfg.Negotiator.Credentials)
 	if err != nil {
 		t.Fatal(err)
 	}
 	master, cookie := trust.Identity{Role: trust.Master}, p.logIn(t, ada)
-	if c, err := p.Identify(Shown{Secure: true, Who: master, Forwarded: true, Session: pass}); err != nil || c.Token != ada.Token || c.LoggedIn() {
+	if c, err := p.Identify(CallCredentials{Secure: true, Who: master, Forwarded: true, Session: pass}); err != nil || c.Token != ada.Token || c.HasBrowserSession() {
 		t.Errorf("a pass from a master: %v, %v", c, err)
 	}
-	for name, s := range map[string]Shown{
+	for name, s := range map[string]CallCredentials{
 		"a pass from a browser": {Secure: true, Session: pass},
 		"a session as a pass":   {Secure: true, Who: master, Forwarded: true, Session: cookie},
 		"a damaged pass":        {Secure: true, Who: master, Forwarded: true, Session: "none"},
-		"a ticket as a session": {Secure: true, Session: p.Ticket(must(p.Identify(Shown{Secure: true, Session: cookie})), "n1")},
+		"a ticket as a session": {Secure: true, Session: p.Ticket(must(p.Identify(CallCredentials{Secure: true, Session: cookie})), "n1")},
 		"a token of a stranger": {Secure: true, Session: trust.NewToken(trust.Pin{})},
 		"a longer session":      {Secure: true, Session: cookie + "x"},
 	} {
@@ -231,7 +231,7 @@ func FuzzSession(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, cookie string) {
-		c, err := p.Identify(Shown{Secure: true, Session: cookie})
+		c, err := p.Identify(CallCredentials{Secure: true, Session: cookie})
 		switch {
 		case cookie == own:
 			if err != nil || c.Token.Name != "ada" {
@@ -251,7 +251,7 @@ func TestCodeExpiresAtAnotherMaster(t *testing.T) {
 		key := keyOf(t)
 		maker, other := placeOf(t, key), placeOf(t, key)
 		other.peers = onePeer{other: maker.Logins}
-		for age, want := range map[time.Duration]error{CodeLife - time.Second: nil, CodeLife + time.Second: errBadCode} {
+		for age, want := range map[time.Duration]error{CodeTTL - time.Second: nil, CodeTTL + time.Second: errBadCode} {
 			code := mustCode(t, maker, maker.adaByTLS(t))
 			time.Sleep(age)
 			if _, _, _, err := other.LogIn(t.Context(), code, nil); !errors.Is(err, want) {

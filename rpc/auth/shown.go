@@ -9,8 +9,8 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// Shown is what a call shows of who makes it.
-type Shown struct {
+// CallCredentials is what a call shows of who makes it.
+type CallCredentials struct {
 	Secure        bool           // it came over TLS
 	Who           trust.Identity // what the other side of the connection has proved
 	Authorization []string       // values of the header of that name
@@ -23,9 +23,9 @@ type Shown struct {
 	verified *Caller
 }
 
-// StrangerHeader is in what a master passes on for a caller who has proved nothing. Nobody gets more
+// AnonymousHeader is in what a master passes on for a caller who has proved nothing. Nobody gets more
 // by it.
-const StrangerHeader = "Taskraft-Stranger"
+const AnonymousHeader = "Taskraft-Stranger"
 
 const (
 	scheme = "bearer"
@@ -35,7 +35,7 @@ const (
 var errTwoBearers = errors.New("two tokens")
 
 // bearer returns the line of the token that a call brings in its header, "" if there is none.
-func (s *Shown) bearer() (line string, err error) {
+func (s *CallCredentials) bearer() (line string, err error) {
 	for _, value := range s.Authorization {
 		rest := bearerIn(value)
 		if !strings.HasPrefix(rest, prefix) {
@@ -50,7 +50,7 @@ func (s *Shown) bearer() (line string, err error) {
 }
 
 // jwt returns the first bearer token that has the three parts of a signed JWT, "" if there is none.
-func (s *Shown) jwt() string {
+func (s *CallCredentials) jwt() string {
 	for _, value := range s.Authorization {
 		if rest := bearerIn(value); strings.Count(rest, ".") == 2 {
 			return rest

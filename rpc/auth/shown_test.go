@@ -21,7 +21,7 @@ func TestBearer(t *testing.T) {
 		{[]string{"tktok1_a"}, "", false},
 		{[]string{"Bearer tktok1_a", "Bearer tktok1_a"}, "", true},
 	} {
-		s := Shown{Authorization: c.values}
+		s := CallCredentials{Authorization: c.values}
 		if got, err := s.bearer(); got != c.want || (err != nil) != c.two {
 			t.Errorf("%q: got %q, %v, want %q", c.values, got, err, c.want)
 		}
@@ -54,7 +54,7 @@ func FuzzBearer(f *testing.F) {
 		f.Add(s, s)
 	}
 	f.Fuzz(func(t *testing.T, a, b string) {
-		one, two := Shown{Authorization: []string{a}}, Shown{Authorization: []string{a, b}}
+		one, two := CallCredentials{Authorization: []string{a}}, CallCredentials{Authorization: []string{a, b}}
 		line, err := one.bearer()
 		if err != nil || line != "" && (!strings.HasPrefix(line, prefix) || !strings.Contains(a, line)) {
 			t.Errorf("%q: got %q, %v", a, line, err)

@@ -48,17 +48,17 @@ func (r *replica) Age() time.Duration {
 
 func (r *replica) AwaitsRestore() bool { return r.awaits }
 
-func (r *replica) callers(own *fsm.Tokens, leads bool) *Callers {
+func (r *replica) callers(own *fsm.Tokens, leads bool) *Authenticator {
 	r.own.Store(own)
 	return New(Config{
-		Logger: slog.New(slog.DiscardHandler), Table: r, Leads: func() bool { return leads },
+		Logger: slog.New(slog.DiscardHandler), Replica: r, IsLeader: func() bool { return leads },
 		Tokens: func() (*fsm.Tokens, <-chan struct{}) { return r.own.Load(), nil }, Age: r.Age,
 	})
 }
 
 var (
 	appID = trust.Pin{1}
-	app   = Shown{Secure: true, Who: trust.Identity{Role: trust.Holder, Token: appID}, Addr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}}
+	app   = CallCredentials{Secure: true, Who: trust.Identity{Role: trust.Holder, Token: appID}, Addr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}}
 )
 
 // withApp returns tokens among which is app, with a role and from some addresses.
@@ -71,7 +71,7 @@ func withApp(role string, from ...string) *fsm.Tokens {
 }
 
 func reasonFor(err error) string {
-	if r, ok := errors.AsType[*Refusal](err); ok {
+	if r, ok := errors.AsType[*Rejection](err); ok {
 		return r.Reason
 	}
 	return ""
@@ -79,9 +79,9 @@ func reasonFor(err error) string {
 
 // A refusal is final only if it comes from a table that is up to date.
 func TestStaleTableGivesNoFinalRefusal(t *testing.T) {
-	submit := map[string]func(a *Callers, c *Caller) error{
-		"once": func(a *Callers, c *Caller) error { return a.Authorize(c, rights.Submit, "mail") },
-		"for a call": func(a *Callers, c *Caller) error {
+	submit := map[string]func(a *Authenticator, c *Caller) error{
+		"once": func(a *Authenticator, c *Caller) error { return a.Authorize(c, rights.Submit, "mail") },
+		"for a call": func(a *Authenticator, c *Caller) error {
 			_, call, err := a.Begin(context.Background(), c)
 			if err != nil {
 				return err
@@ -127,9 +127,9 @@ func TestUnknownTokenAtTheLeader(t *testing.T) {
 			if _, err := a.Identify(app); err != nil || table.asked != 0 {
 				t.Errorf("a valid token: %v after %d questions", err, table.asked)
 			}
-			byTLS := Shown{Secure: true, Who: trust.Identity{Role: trust.Holder, Token: trust.Pin{2}}}
-			bearer := Shown{Secure: true, Authorization: []string{"Bearer " + trust.NewToken(trust.Pin{1})}}
-			for _, s := range []Shown{byTLS, bearer, byTLS, bearer} {
+			byTLS := CallCredentials{Secure: true, Who: trust.Identity{Role: trust.Holder, Token: trust.Pin{2}}}
+			bearer := CallCredentials{Secure: true, Authorization: []string{"Bearer " + trust.NewToken(trust.Pin{1})}}
+			for _, s := range []CallCredentials{byTLS, bearer, byTLS, bearer} {
 				if _, err := a.Identify(s); reasonFor(err) != reason.TokenRefused {
 					t.Errorf("leads %v: %v", leads, err)
 				}
@@ -139,7 +139,7 @@ func TestUnknownTokenAtTheLeader(t *testing.T) {
 			}
 			time.Sleep(confirmedFor)
 			table.leaders = nil // it was paused, and may have been replaced meanwhile
-			if _, err := a.Identify(byTLS); !Temporary(err) {
+			if _, err := a.Identify(byTLS); !IsTemporary(err) {
 				t.Errorf("leads %v, without a majority: %v", leads, err)
 			}
 		})
@@ -161,11 +161,11 @@ func TestReplayEndsCallsTemporarily(t *testing.T) {
 	}
 	defer call.End()
 	table.own.Store(withApp("watch"))
-	if err := call.Renew(); !Temporary(err) {
+	if err := call.Revalidate(); !IsTemporary(err) {
 		t.Errorf("during the replay: %v", err)
 	}
 	table.caughtUp.Store(true)
-	if err := call.Renew(); reasonFor(err) != reason.NoRight {
+	if err := call.Revalidate(); reasonFor(err) != reason.NoRight {
 		t.Errorf("after it: %v", err)
 	}
 }
@@ -174,19 +174,19 @@ func TestReplayEndsCallsTemporarily(t *testing.T) {
 func TestUnknownTokenBeforeRestore(t *testing.T) {
 	a := (&replica{leaders: new(fsm.Tokens), awaits: true}).callers(new(fsm.Tokens), true)
 	defer a.Close()
-	if _, err := a.Identify(app); !Temporary(err) {
+	if _, err := a.Identify(app); !IsTemporary(err) {
 		t.Errorf("got %v", err)
 	}
 }
 
 // An outdated table accepts a token only after it has caught up.
 func TestOutdatedTableGrantsNothing(t *testing.T) {
-	for how, use := range map[string]func(a *Callers) error{
-		"a login": func(a *Callers) error {
+	for how, use := range map[string]func(a *Authenticator) error{
+		"a login": func(a *Authenticator) error {
 			_, err := a.Verify(app, time.Second)
 			return err
 		},
-		"a call": func(a *Callers) error {
+		"a call": func(a *Authenticator) error {
 			c, err := a.Identify(app)
 			if err != nil || c.May(rights.Read, "mail") {
 				return errors.New("want a caller without roles")

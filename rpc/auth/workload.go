@@ -21,11 +21,11 @@ type JWTs interface {
 
 // ErrUnknownKey rejects a JWT whose signing key its issuer does not have. Clients retry it, because the key may be
 // new, or their next JWT may have another one.
-var ErrUnknownKey = &Refusal{Reason: reason.TokenExpired, Message: "the JWT is not signed with a known key of its issuer: " +
+var ErrUnknownKey = &Rejection{Reason: reason.TokenExpired, Message: "the JWT is not signed with a known key of its issuer: " +
 	"a new key is fetched within a minute, unless the keys were fixed with taskraft issuer set --keys"}
 
 // ErrBadSignature rejects a JWT that names a known key, but is not signed with it.
-var ErrBadSignature = &Refusal{Reason: reason.TokenRefused, Message: "the JWT has an invalid signature"}
+var ErrBadSignature = &Rejection{Reason: reason.TokenRefused, Message: "the JWT has an invalid signature"}
 
 // MayBeNewKey reports whether a JWT's error can come from a rotation. Some providers give a new key the old one's id.
 func MayBeNewKey(err error) bool {
@@ -33,22 +33,22 @@ func MayBeNewKey(err error) bool {
 }
 
 // errJWTOutlived ends every long stream of a workload.
-var errJWTOutlived = &Refusal{Reason: reason.TokenExpired, Message: "the JWT expired during the call: continue with a new one"}
+var errJWTOutlived = &Rejection{Reason: reason.TokenExpired, Message: "the JWT expired during the call: continue with a new one"}
 
 // errRebound ends a call whose JWT has come to stand for another token. Clients retry it, as after an expiry.
-var errRebound = &Refusal{Reason: reason.TokenExpired, Message: "another token was bound to the JWT's subject during the call: call again"}
+var errRebound = &Rejection{Reason: reason.TokenExpired, Message: "another token was bound to the JWT's subject during the call: call again"}
 
 // errNoIssuers has the reason of a call without credentials, because the JWT may be meant for a proxy.
-var errNoIssuers = &Refusal{Reason: reason.NoClusterKey, Message: "authentication required: the call has only a JWT, and this cluster has no issuer. " +
+var errNoIssuers = &Rejection{Reason: reason.NoClusterKey, Message: "authentication required: the call has only a JWT, and this cluster has no issuer. " +
 	"Send a token from taskraft token create, or add an issuer with taskraft issuer set"}
 
-var errJWTExposed = &Refusal{Reason: reason.TokenExposed, Message: "the JWT was sent in plaintext, and others could use it until it expires: send it over TLS only"}
+var errJWTExposed = &Rejection{Reason: reason.TokenExposed, Message: "the JWT was sent in plaintext, and others could use it until it expires: send it over TLS only"}
 
 // byJWT returns the workload that has sent a JWT.
-func (a *Callers) byJWT(jwt string, s Shown) (*Caller, error) {
+func (a *Authenticator) byJWT(jwt string, s CallCredentials) (*Caller, error) {
 	known, outdated := a.tokens()
 	switch {
-	case !s.Forwarded && len(known.Issuers()) == 0 && a.cfg.Gate.Plain(): // it is meant for a proxy
+	case !s.Forwarded && len(known.Issuers()) == 0 && a.cfg.Negotiator.AllowsPlaintext(): // it is meant for a proxy
 		return stranger, nil
 	case a.cfg.JWTs == nil:
 		return nil, errNobody
@@ -63,13 +63,13 @@ func (a *Callers) byJWT(jwt string, s Shown) (*Caller, error) {
 	}
 	t := known.BoundTo(b)
 	if t == nil || t.Person != nil { // a person's roles last only as long as a login
-		return nil, byTable{&Refusal{Reason: reason.TokenRefused, Message: fmt.Sprintf(
+		return nil, byTable{&Rejection{Reason: reason.TokenRefused, Message: fmt.Sprintf(
 			"no workload token is bound to the subject %q: taskraft token create NAME --may ROLE --issuer %s --subject SUBJECT", b.Subject, b.Issuer)}}
 	}
 	return admit(&Caller{Token: t, shown: s, outdated: outdated, jwtUntil: until})
 }
 
-func (a *Callers) subject(jwt string, s Shown, known *fsm.Tokens) (fsm.Binding, time.Time, error) {
+func (a *Authenticator) subject(jwt string, s CallCredentials, known *fsm.Tokens) (fsm.Binding, time.Time, error) {
 	if c := s.verified; c != nil {
 		return c.Token.Binding, c.jwtUntil, nil
 	}
@@ -90,7 +90,7 @@ func (c *Call) OutliveJWT() {
 }
 
 // fetchKeys waits up to limit for the key of a call's JWT.
-func (a *Callers) fetchKeys(s Shown, limit time.Duration) {
+func (a *Authenticator) fetchKeys(s CallCredentials, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	a.cfg.JWTs.FetchKeys(ctx, s.jwt())

@@ -43,16 +43,16 @@ func TestDownloadOutlivesItsJWTButNotItsToken(t *testing.T) {
 		}
 		apply(`set_issuer { name: "corp" url: "https://corp.example" audience: "taskraft" }`)
 		apply(`set_token { name: "backup" rights: "backup" issuer: "corp" subject: "pod" }`)
-		party, err := trust.NewParty([]*trust.Key{keyOf(t)}, trust.Master, "n1")
+		party, err := trust.FromKeys([]*trust.Key{keyOf(t)}, trust.Master, "n1")
 		if err != nil {
 			t.Fatal(err)
 		}
 		callers := New(Config{
-			Gate: trust.NewGate(party, false), Logger: slog.New(slog.DiscardHandler), Leads: func() bool { return true }, JWTs: podUntil(time.Now().Add(time.Minute)),
+			Negotiator: trust.NewNegotiator(party, false), Logger: slog.New(slog.DiscardHandler), IsLeader: func() bool { return true }, JWTs: podUntil(time.Now().Add(time.Minute)),
 			Tokens: func() (*fsm.Tokens, <-chan struct{}) { return known.Load(), nil }, Age: func() time.Duration { return 0 },
 		})
 		defer callers.Close()
-		pod, err := callers.Identify(Shown{Secure: true, Authorization: []string{"Bearer eyJhIjoxfQ.eyJhIjoxfQ.c2ln"}})
+		pod, err := callers.Identify(CallCredentials{Secure: true, Authorization: []string{"Bearer eyJhIjoxfQ.eyJhIjoxfQ.c2ln"}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -22,11 +22,11 @@ var Everything = For(new(auth.Caller), rights.Read)
 func For(c *auth.Caller, role rights.Role) Scope { return Scope{c, role} }
 
 // All reports whether the scope covers all queues, and with them the workers and batches that they share.
-func (s Scope) All() bool { return s.may(s.role, auth.Every) }
+func (s Scope) All() bool { return s.may(s.role, auth.AllQueues) }
 
 // Queue reports whether the scope covers a queue. The name "" stands for records that belong to no
 // queue, such as the events of workers, and requires All.
-func (s Scope) Queue(name string) bool { return s.may(s.role, cmp.Or(name, auth.Every)) }
+func (s Scope) Queue(name string) bool { return s.may(s.role, cmp.Or(name, auth.AllQueues)) }
 
 // Task reports whether the scope covers a task.
 func (s Scope) Task(t *fsm.Task) bool { return s.Queue(t.Queue) || s.made(t.Maker) }
@@ -42,7 +42,7 @@ func (s Scope) may(role rights.Role, queue string) bool {
 
 // made reports whether the caller's token has created a record. That does not let it work on a task.
 func (s Scope) made(maker uint64) bool {
-	return s.caller != nil && s.role != rights.Work && s.caller.Made(maker)
+	return s.caller != nil && s.role != rights.Work && s.caller.IsCreator(maker)
 }
 
 // Key identifies a scope in a cache. Scopes with equal keys cover the same records.
@@ -54,7 +54,7 @@ type Key struct {
 
 // Key returns the scope's key, which changes with the roles of the caller's token.
 func (s Scope) Key() Key {
-	if s.All() || s.caller == nil || s.caller.Verified() != nil {
+	if s.All() || s.caller == nil || s.caller.CheckUpToDate() != nil {
 		return Key{all: s.All()}
 	}
 	return Key{role: s.role, token: s.caller.Token.Number, revision: s.caller.Token.Revision}

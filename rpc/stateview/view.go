@@ -101,11 +101,11 @@ func (v View) OwnWorker(id string) *fsm.Worker {
 }
 
 // Replaced reports whether another process has replaced a boot id of a worker.
-func (v View) Replaced(w *fsm.Worker, boot string) bool { return v.m.Replaced(w.Name, boot) }
+func (v View) Replaced(w *fsm.Worker, boot string) bool { return v.m.IsBootRetired(w.Name, boot) }
 
 // Fences returns the fencing tokens that a session holds.
 func (v View) Fences(s *fsm.Session) (fences []uint64) {
-	for t := range v.m.Held(s.ID) {
+	for t := range v.m.HeldTasks(s.ID) {
 		fences = append(fences, t.Fence)
 	}
 	return fences

@@ -142,26 +142,26 @@ type lockedMaster struct {
 	*servertest.Master
 	ports  map[string]string // addresses by the fields of server.Addrs, and "Raft"
 	budget *preauth.Budget
-	root   *trust.Party
+	root   *trust.Credentials
 	token  string
 }
 
 func startLockedMaster(t *testing.T) *lockedMaster {
 	key := must(trust.ParseKey(trust.NewKey()))
 	keys := []*trust.Key{key}
-	gate := trust.NewGate(must(trust.NewParty(keys, trust.Master, "n1")), true)
+	gate := trust.NewNegotiator(must(trust.FromKeys(keys, trust.Master, "n1")), true)
 	gate.SetBudget(preauth.NewBudget(budgetBytes, math.MaxInt))
-	m := &lockedMaster{root: must(trust.NewParty(keys, trust.Root, "test")), budget: gate.Budget()}
+	m := &lockedMaster{root: must(trust.FromKeys(keys, trust.Root, "test")), budget: gate.Budget()}
 
 	node := cluster.DefaultConfig()
 	node.Name = "n1"
 	node.DataDir = t.TempDir()
 	node.Bind = must(localcluster.FreeAddress())
 	node.Peers = []cluster.Peer{{Name: node.Name, Raft: node.Bind}}
-	node.Gate = gate
+	node.Negotiator = gate
 	node.Logger = slog.New(slog.DiscardHandler)
 	api := rpc.DefaultConfig()
-	api.Gate = gate
+	api.Negotiator = gate
 	api.Logger = node.Logger
 	api.SSO = func(n *cluster.Node) rpc.SSO { return sso.New(n, node.Logger) }
 	frontends := frontend.Config{FWP: true, FWPPasswords: func() []string { return []string{m.token} }}

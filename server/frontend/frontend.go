@@ -27,19 +27,19 @@ type Config struct {
 
 // New creates the servers. It is the function for server.Config.Frontends.
 func (c Config) New(cfg *server.Config, node *cluster.Node, api *rpc.Server) server.Frontends {
-	gate, owner, log := cfg.API.Gate, cfg.API.Owner, cfg.API.Logger
+	gate, owner, log := cfg.API.Negotiator, cfg.API.Owner, cfg.API.Logger
 	http := web.NewServer(web.Config{
-		Node: node, Conn: api.Local(), Callers: api.Callers(), Name: cfg.Node.Name, Hosts: c.HTTPHosts, Advertised: cfg.Node.HTTP,
-		MaxPayload: max(cfg.API.MaxPayload, cfg.API.MaxResult), Gate: gate, Logger: log, Debug: c.Debug, OIDCSecretFile: c.OIDCSecretFile,
+		Node: node, Conn: api.Local(), Callers: api.Authenticator(), Name: cfg.Node.Name, Hosts: c.HTTPHosts, Advertised: cfg.Node.HTTP,
+		MaxPayload: max(cfg.API.MaxPayload, cfg.API.MaxResult), Negotiator: gate, Logger: log, Debug: c.Debug, OIDCSecretFile: c.OIDCSecretFile,
 		Members: api.HTTPMembers,
 	})
 	out := server.Frontends{HTTP: filtered{http, func(l net.Listener) net.Listener {
-		return listenTo(owner, l, api.Callers().Refused, log)
+		return listenTo(owner, l, api.Authenticator().AuditRejection, log)
 	}}}
 	if c.FWP {
 		out.FWP = fwp.NewServer(fwp.Config{
-			Node: node, API: http.API(), Callers: api.Callers(), Name: cfg.Node.Name, Version: cfg.Node.Version, Passwords: c.FWPPasswords,
-			MaxPayload: cfg.API.MaxPayload, Gate: gate, Owner: owner, Logger: log,
+			Node: node, API: http.API(), Callers: api.Authenticator(), Name: cfg.Node.Name, Version: cfg.Node.Version, Passwords: c.FWPPasswords,
+			MaxPayload: cfg.API.MaxPayload, Negotiator: gate, Owner: owner, Logger: log,
 		})
 	}
 	return out

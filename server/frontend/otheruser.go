@@ -44,9 +44,9 @@ func listenTo(owner *localuser.Owner, l net.Listener, refused func(method, addr 
 	o.others = &http.Server{
 		ReadTimeout: otherUserWithin, WriteTimeout: otherUserWithin, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			refused(r.Method+" "+r.URL.Path, r.RemoteAddr, errors.New(owner.Refusal()))
+			refused(r.Method+" "+r.URL.Path, r.RemoteAddr, errors.New(owner.RejectionText()))
 			w.Header().Set("Connection", "close")
-			answer.Write(w, answer.Problem{Status: http.StatusForbidden, Reason: reason.OtherUser, Detail: owner.Refusal()})
+			answer.Write(w, answer.Problem{Status: http.StatusForbidden, Reason: reason.OtherUser, Detail: owner.RejectionText()})
 		}),
 		ConnState: func(_ net.Conn, s http.ConnState) {
 			if s == http.StateClosed {

@@ -105,8 +105,8 @@ type History struct {
 	Faults  []Fault
 	Finals  []Final
 
-	Archived []Archived
-	Kept     []Kept
+	Archived []ArchivedTask
+	Kept     []StoredHistory
 }
 
 // Load reads a run's directory.

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// Archived is a task that a client saw finish, in a queue that archives it immediately.
-type Archived struct {
+// ArchivedTask is a task that a client saw finish, in a queue that archives it immediately.
+type ArchivedTask struct {
 	Task     uint64 `json:"task"`
 	Fence    uint64 `json:"fence"`  // of its last attempt
 	Record   string `json:"record"` // a digest of its state, payload, result and error
@@ -17,8 +17,8 @@ type Archived struct {
 	Returned bool   `json:"returned,omitempty"` // a read returned it after that call
 }
 
-// Kept is the archive, stored output and event log of one master, read while it could not reach the others.
-type Kept struct {
+// StoredHistory is the archive, stored output and event log of one master, read while it could not reach the others.
+type StoredHistory struct {
 	Master  string              `json:"master"`
 	Records map[uint64][]string `json:"records"` // by task, once for each time that the archive lists it
 	Outputs map[uint64]Output   `json:"outputs"` // by task
@@ -39,8 +39,8 @@ type LoggedEvent struct {
 	Text  string `json:"text,omitempty"` // its error, reason and detail
 }
 
-// CheckKept is the part of Check that looks at History.Kept.
-func CheckKept(h *History) []Finding {
+// CheckStoredHistory is the part of Check that looks at History.Kept.
+func CheckStoredHistory(h *History) []Finding {
 	r := &Report{Counts: make(map[string]int)}
 	r.checkKept(h, r.mergeApplied(h))
 	return r.Findings
@@ -62,7 +62,7 @@ func (r *Report) checkKept(h *History, log []Entry) {
 }
 
 // checkArchived checks that a master has a task's record (S33) and output (S39), or neither if it was deleted (S41).
-func (r *Report) checkArchived(k Kept, t Archived, faults []Fault) {
+func (r *Report) checkArchived(k StoredHistory, t ArchivedTask, faults []Fault) {
 	records := k.Records[t.Task]
 	out, stored := k.Outputs[t.Task]
 	gone := len(records) == 0 && !stored
@@ -90,7 +90,7 @@ var eventTypes = map[string]string{
 }
 
 // checkEventLog checks that a master has those events of the log, in order, and no others of their types (S40).
-func (r *Report) checkEventLog(k Kept, log []Entry, deleted map[uint64]bool) {
+func (r *Report) checkEventLog(k StoredHistory, log []Entry, deleted map[uint64]bool) {
 	var want, got []LoggedEvent
 	for _, e := range log {
 		for _, v := range e.Events {

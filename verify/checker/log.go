@@ -128,7 +128,7 @@ func (r *Report) replay(log []Entry) {
 			r.add("vacuity", "%v", err)
 			return
 		}
-		var broken *model.Breach
+		var broken *model.Violation
 		if errors.As(err, &broken) {
 			r.add(broken.ID, "%v", err)
 			return
@@ -148,7 +148,7 @@ func (r *Report) replay(log []Entry) {
 	}
 }
 
-func (r *Report) agree(e Entry, want *model.Applied, m *model.Table) bool {
+func (r *Report) agree(e Entry, want *model.Applied, m *model.Machine) bool {
 	for i, w := range want.Results {
 		for _, o := range append(w.Outcomes, w.Outcome) {
 			r.Counts["answer "+o]++

@@ -166,7 +166,7 @@ func (r *run) operate() {
 		if t == nil {
 			continue
 		}
-		switch w := t.Steps().ParkedFor(); {
+		switch w := t.Steps().BlockingWait(); {
 		case t.State == fsm.Dead:
 			res := r.apply(&fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: &fsmpb.Retry{Tasks: []uint64{t.ID}}}})
 			r.saw(fmt.Sprint(p.name, " retried after ", t.Error), res.Outcomes[0].String())

@@ -29,7 +29,7 @@ func (t *Task) aliveIn() (ended, bool) {
 }
 
 // rouse makes a suspended task ready, but first gives the worker that has its handler a while to take it.
-func (m *Table) rouse(t *Task) {
+func (m *Machine) rouse(t *Task) {
 	_, isAlive := t.aliveIn()
 	t.alive.againAt = 0
 	switch s := m.sessions[t.alive.session]; {
@@ -47,7 +47,7 @@ func (t *Task) wake() {
 }
 
 // rouseUnasked is rouse when no wait has ended. A replay then queues like a new task.
-func (m *Table) rouseUnasked(t *Task) {
+func (m *Machine) rouseUnasked(t *Task) {
 	if _, isAlive := t.aliveIn(); !isAlive {
 		t.Eligible = m.now
 	}
@@ -55,7 +55,7 @@ func (m *Table) rouseUnasked(t *Task) {
 }
 
 // leaveHandler notes how a running attempt describes the handler that it suspends.
-func (m *Table) leaveHandler(t *Task, h *fsmpb.SuspendedHandler) {
+func (m *Machine) leaveHandler(t *Task, h *fsmpb.SuspendedHandler) {
 	t.alive.under, t.alive.session = t.Fence, t.Session
 	if !h.GetKept() {
 		t.alive.gone = t.Fence
@@ -67,10 +67,10 @@ func (m *Table) leaveHandler(t *Task, h *fsmpb.SuspendedHandler) {
 }
 
 // putOff sets the time of a replay, at most 75 s ahead.
-func (m *Table) putOff(t *Task) { t.alive.againAt = min(t.alive.extra, m.now+75e9) }
+func (m *Machine) putOff(t *Task) { t.alive.againAt = min(t.alive.extra, m.now+75e9) }
 
 // wakePromised makes up to n tasks ready that wait for a session.
-func (m *Table) wakePromised(s *session, n int) {
+func (m *Machine) wakePromised(s *session, n int) {
 	var promised []*Task
 	for _, t := range m.live {
 		if t.alive.promised && m.sessions[t.alive.session] == s {
@@ -85,7 +85,7 @@ func (m *Table) wakePromised(s *session, n int) {
 }
 
 // continueAlive answers a worker that reports on a suspended handler.
-func (m *Table) continueAlive(c *fsmpb.Checkpoint, i *fsmpb.StepDone) string {
+func (m *Machine) continueAlive(c *fsmpb.Checkpoint, i *fsmpb.StepDone) string {
 	t, current, outcome := m.checkFence(report{i.GetTask(), i.GetFence(), c.GetWorker(), c.GetBoot(), "step", 0})
 	if t == nil || outcome == "UNKNOWN_TASK" {
 		return outcome

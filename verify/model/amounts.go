@@ -38,11 +38,11 @@ func (a amounts) without(taken amounts) amounts {
 }
 
 // free is what the session's attempts leave of what it has.
-func (m *Table) free(s *session) amounts { return s.amounts.without(m.takenIn(s)) }
+func (m *Machine) free(s *session) amounts { return s.amounts.without(m.takenIn(s)) }
 
 // usable is what a session would have for a task if all others in it had ended: handlers that do not
 // return keep theirs.
-func (m *Table) usable(s *session) amounts {
+func (m *Machine) usable(s *session) amounts {
 	if len(s.stuck) == 0 {
 		return s.amounts
 	}
@@ -50,7 +50,7 @@ func (m *Table) usable(s *session) amounts {
 }
 
 // takenIn is what the session's attempts take, and those that it has lost but whose handlers do not return.
-func (m *Table) takenIn(s *session) amounts {
+func (m *Machine) takenIn(s *session) amounts {
 	taken := m.keptIn(s)
 	for _, t := range m.holding(s) {
 		for name, n := range t.needs {
@@ -60,7 +60,7 @@ func (m *Table) takenIn(s *session) amounts {
 	return taken
 }
 
-func (m *Table) keptIn(s *session) amounts {
+func (m *Machine) keptIn(s *session) amounts {
 	kept, held := make(amounts), make(map[uint64]bool)
 	if len(s.stuck) == 0 {
 		return kept
@@ -80,7 +80,7 @@ func (m *Table) keptIn(s *session) amounts {
 
 // setStuck notes which handlers do not return. Of those that the session still holds it is known what
 // they took.
-func (m *Table) setStuck(s *session, fences []uint64) {
+func (m *Machine) setStuck(s *session, fences []uint64) {
 	kept, gpus := make(map[uint64]amounts), make(map[uint64][]uint32)
 	for _, fence := range fences {
 		kept[fence], gpus[fence] = s.kept[fence], s.keptGPUs[fence]
@@ -96,7 +96,7 @@ func (m *Table) setStuck(s *session, fences []uint64) {
 // beside returns which tasks may start beside what the session runs. If the first of those that need
 // amounts does not fit, smaller ones go on for a while. Then one session of the queue makes room for
 // it, and starts only tasks that need nothing.
-func (m *Table) beside(s *session) func(*Task) bool {
+func (m *Machine) beside(s *session) func(*Task) bool {
 	if m.level >= 4 {
 		return m.besideReserved(s)
 	}
@@ -110,7 +110,7 @@ func (m *Table) beside(s *session) func(*Task) bool {
 	}
 }
 
-func (m *Table) othersMakeRoom(queue string) bool {
+func (m *Machine) othersMakeRoom(queue string) bool {
 	for _, s := range m.sessions {
 		if s.makesRoom && s.serves(queue) {
 			return true
@@ -121,7 +121,7 @@ func (m *Table) othersMakeRoom(queue string) bool {
 
 // checkAmounts: no session holds more than it has (S9), unless its process has said since that it has
 // less.
-func (m *Table) checkAmounts() {
+func (m *Machine) checkAmounts() {
 	needy := make(map[uint64]bool) // the sessions that hold a task which needs something
 	for _, t := range m.live {
 		if len(t.needs) > 0 && t.held() {

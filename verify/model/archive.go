@@ -43,7 +43,7 @@ func (a *archive) current(brought *fsmpb.ArchivedTask) *Task {
 }
 
 // retryArchived is retryByID for a command that brings records.
-func (m *Table) retryArchived(id uint64, c *fsmpb.Retry) (outcome string, cause uint64) {
+func (m *Machine) retryArchived(id uint64, c *fsmpb.Retry) (outcome string, cause uint64) {
 	complete := m.claimForLeader(c.GetArchivedBlobs())
 	if !complete && m.tasks[id] == nil {
 		return "NO_BLOB", 0
@@ -94,7 +94,7 @@ func (m *Table) retryArchived(id uint64, c *fsmpb.Retry) (outcome string, cause 
 }
 
 // claimForLeader reports whether blobs exist, whoever has uploaded them, and then ends their deadlines.
-func (m *Table) claimForLeader(all []string) bool {
+func (m *Machine) claimForLeader(all []string) bool {
 	if slices.ContainsFunc(all, func(ref string) bool { return m.blob(ref) == nil }) {
 		return false
 	}
@@ -119,7 +119,7 @@ func (t *Task) blobsAfterRetry(c *fsmpb.Retry) []string {
 }
 
 // load adds a removed record again.
-func (m *Table) load(t *Task, blobs []string) string {
+func (m *Machine) load(t *Task, blobs []string) string {
 	switch {
 	case t.broadcast != nil || t.Of != 0:
 		return "NOT_CHANGEABLE"
@@ -140,7 +140,7 @@ func (m *Table) load(t *Task, blobs []string) string {
 }
 
 // doubtParents has the absent parents of a loaded task count as failed.
-func (m *Table) doubtParents(t *Task) {
+func (m *Machine) doubtParents(t *Task) {
 	for _, id := range t.parents {
 		if m.tasks[id] == nil && t.State != Succeeded && !t.afterRun {
 			m.past.failed[id] = true
@@ -149,7 +149,7 @@ func (m *Table) doubtParents(t *Task) {
 }
 
 // lacking returns the first absent task that the retry of a loaded one needs, or 0.
-func (m *Table) lacking(t *Task, c *fsmpb.Retry, loaded map[uint64]archived) uint64 {
+func (m *Machine) lacking(t *Task, c *fsmpb.Retry, loaded map[uint64]archived) uint64 {
 	if t.State == Succeeded {
 		return 0
 	}
@@ -173,7 +173,7 @@ func (m *Table) lacking(t *Task, c *fsmpb.Retry, loaded map[uint64]archived) uin
 	return 0
 }
 
-func (m *Table) lackingChild(t *Task, loaded map[uint64]archived) uint64 {
+func (m *Machine) lackingChild(t *Task, loaded map[uint64]archived) uint64 {
 	var children []uint64
 	for i, s := range t.steps {
 		if s.kind == aCall && (s.lent || (s.error != "" && s.fence == 0 && !t.handled(i))) {

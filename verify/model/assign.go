@@ -7,7 +7,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-func (m *Table) assign(c *fsmpb.Assign) Result {
+func (m *Machine) assign(c *fsmpb.Assign) Result {
 	s := m.sessions[c.GetSession()]
 	if s == nil {
 		return Result{Outcome: "NO_SESSION"}
@@ -20,7 +20,7 @@ func (m *Table) assign(c *fsmpb.Assign) Result {
 // (S9). A task that was lost with several workers only runs alone: a session that holds nothing
 // takes it. One of the busy sessions gets nothing more until it is empty; the others continue with
 // the next tasks.
-func (m *Table) startTasks(s *session, n int) []Grant {
+func (m *Machine) startTasks(s *session, n int) []Grant {
 	var got []Grant
 	for first := true; len(got) < n; first = false {
 		held := m.holding(s)
@@ -83,7 +83,7 @@ func (m *Table) startTasks(s *session, n int) []Grant {
 }
 
 // soloInTurn returns the first of the tasks that must run alone and that nothing in their queue precedes.
-func (m *Table) soloInTurn(s *session, beside func(*Task) bool) (best *Task) {
+func (m *Machine) soloInTurn(s *session, beside func(*Task) bool) (best *Task) {
 	for _, q := range s.queues {
 		solo := m.first(s, func(t *Task) bool { return t.Queue == q.GetQueue() && t.Crashes >= soloAfter })
 		other := m.first(s, func(t *Task) bool { return t.Queue == q.GetQueue() && beside(t) })
@@ -96,12 +96,12 @@ func (m *Table) soloInTurn(s *session, beside func(*Task) bool) (best *Task) {
 
 // first returns the next task for a session among those that match: the first of each lane, of
 // these the first of each queue, and of these the one that comes first.
-func (m *Table) first(s *session, match func(*Task) bool) *Task {
+func (m *Machine) first(s *session, match func(*Task) bool) *Task {
 	return m.firstOf(s, match, func(t *Task, running usage) bool { return m.fits(s, t, running) })
 }
 
 // firstOf is first for other conditions than those of a start right now.
-func (m *Table) firstOf(s *session, match func(*Task) bool, fits func(*Task, usage) bool) (best *Task) {
+func (m *Machine) firstOf(s *session, match func(*Task) bool, fits func(*Task, usage) bool) (best *Task) {
 	heads := make(map[lane]*Task)
 	running, firstOfKey := m.usage(), m.firstTasks()
 	for _, t := range m.live {
@@ -128,7 +128,7 @@ func (m *Table) firstOf(s *session, match func(*Task) bool, fits func(*Task, usa
 }
 
 // follows reports whether b comes after a in their lane.
-func (m *Table) follows(b, a *Task) bool {
+func (m *Machine) follows(b, a *Task) bool {
 	if m.queues[a.Queue].set.GetShare() {
 		return byPlace(a, b) < 0
 	}
@@ -138,7 +138,7 @@ func (m *Table) follows(b, a *Task) bool {
 // before is the order of a queue: by priority, then by place, then by id. With ageing, a step of
 // priority is worth a time of waiting: a task that is older by that time, or more, comes first.
 // Where keys take turns, these come in place of the tasks' places.
-func (m *Table) before(a, b *Task) bool {
+func (m *Machine) before(a, b *Task) bool {
 	if m.queues[a.Queue].set.GetShare() {
 		return cmp.Or(cmp.Compare(b.Priority, a.Priority), m.keyTurn(a).compare(m.keyTurn(b)), byID(a, b)) < 0
 	}
@@ -153,7 +153,7 @@ func byPlace(a, b *Task) int { return cmp.Or(cmp.Compare(a.Eligible, b.Eligible)
 
 // startsBefore is the order over a session's queues: by their shares if their weights differ, else
 // by priority, raised by one for each whole step of waiting, then by place.
-func (m *Table) startsBefore(s *session, a, b *Task) bool {
+func (m *Machine) startsBefore(s *session, a, b *Task) bool {
 	switch {
 	case a.Queue == b.Queue:
 		return m.before(a, b)
@@ -164,7 +164,7 @@ func (m *Table) startsBefore(s *session, a, b *Task) bool {
 }
 
 // agedPriority is a task's priority, raised by waiting.
-func (m *Table) agedPriority(t *Task) int64 {
+func (m *Machine) agedPriority(t *Task) int64 {
 	if step := m.queues[t.Queue].set.GetAgeing(); step > 0 {
 		return int64(t.Priority) + (m.now-t.Eligible)/step
 	}
@@ -173,7 +173,7 @@ func (m *Table) agedPriority(t *Task) int64 {
 
 // alreadyClearing reports whether some session that serves the queue gets no tasks until a task
 // can run alone in it.
-func (m *Table) alreadyClearing(queue string) bool {
+func (m *Machine) alreadyClearing(queue string) bool {
 	for _, s := range m.sessions {
 		if s.clearing && s.serves(queue) {
 			return true
@@ -188,7 +188,7 @@ func (s *session) serves(queue string) bool {
 
 // fits reports whether queue, labels and limits let a session start a ready task, as soon as there is
 // enough of what it needs.
-func (m *Table) fits(s *session, t *Task, running usage) bool {
+func (m *Machine) fits(s *session, t *Task, running usage) bool {
 	q := m.queues[t.Queue]
 	if !s.serves(t.Queue) || q.paused || m.overfed[q.name] != nil || m.waitsForRoom(t) || m.shuns(t, s) {
 		return false
@@ -199,7 +199,7 @@ func (m *Table) fits(s *session, t *Task, running usage) bool {
 
 // startAttempt begins an attempt under the next fence (S6). An older fence that could still be
 // redeemed expires.
-func (m *Table) startAttempt(s *session, t *Task) {
+func (m *Machine) startAttempt(s *session, t *Task) {
 	m.checkStart(s, t)
 	m.touch(t)
 	m.checkOverlap(t)

@@ -16,7 +16,7 @@ type report struct {
 
 // checkFence finds the attempt of a fence. current: it is valid, or was lost with its session and
 // can be redeemed by the caller. Otherwise outcome is the answer.
-func (m *Table) checkFence(r report) (t *Task, current bool, outcome string) {
+func (m *Machine) checkFence(r report) (t *Task, current bool, outcome string) {
 	t = m.find(r.task)
 	if t == nil {
 		return nil, false, m.absent(r.task)
@@ -46,7 +46,7 @@ func (m *Table) checkFence(r report) (t *Task, current bool, outcome string) {
 }
 
 // stale is the answer under a fence that ended without a report of its worker.
-func (m *Table) stale(t *Task) string {
+func (m *Machine) stale(t *Task) string {
 	switch t.State {
 	case Cancelled:
 		return "TASK_CANCELLED"
@@ -59,7 +59,7 @@ func (m *Table) stale(t *Task) string {
 }
 
 // confirm answers a report on an attempt that is to stop: with it the worker has confirmed.
-func (m *Table) confirm(t *Task) string {
+func (m *Machine) confirm(t *Task) string {
 	cause := t.Stop
 	m.stopped(t)
 	if cause == "cancelled" {
@@ -69,7 +69,7 @@ func (m *Table) confirm(t *Task) string {
 }
 
 // stopped ends STOPPING: the worker confirmed, its grace passed or it is gone.
-func (m *Table) stopped(t *Task) {
+func (m *Machine) stopped(t *Task) {
 	t.endAttempt(m.now, t.Stop, "", 0)
 	if t.Stop == "cancelled" {
 		m.finish(t, Cancelled, t.Reason)
@@ -91,7 +91,7 @@ func (m *Table) stopped(t *Task) {
 	m.wait(t, m.now+backoff(t.ID, t.Failures, t.BackoffBase, t.BackoffMax))
 }
 
-func (m *Table) complete(c *fsmpb.Complete) Result {
+func (m *Machine) complete(c *fsmpb.Complete) Result {
 	if m.foreign(c.GetWorker()) {
 		return Result{Outcome: "OTHER_TOKEN"}
 	}
@@ -127,7 +127,7 @@ func (m *Table) complete(c *fsmpb.Complete) Result {
 	return r
 }
 
-func (m *Table) fail(c *fsmpb.Fail) Result {
+func (m *Machine) fail(c *fsmpb.Fail) Result {
 	if m.foreign(c.GetWorker()) {
 		return Result{Outcome: "OTHER_TOKEN"}
 	}
@@ -159,10 +159,10 @@ func (m *Table) fail(c *fsmpb.Fail) Result {
 	return r
 }
 
-func (m *Table) failed(t *Task, i *fsmpb.Failure) { m.failedAs(t, "fail", i) }
+func (m *Machine) failed(t *Task, i *fsmpb.Failure) { m.failedAs(t, "fail", i) }
 
 // failedAs is failed for what the worker has reported by some verb.
-func (m *Table) failedAs(t *Task, verb string, i *fsmpb.Failure) {
+func (m *Machine) failedAs(t *Task, verb string, i *fsmpb.Failure) {
 	if i.GetElsewhere() && t.State == Running && t.Of == 0 && !slices.Contains(t.shunned, t.Session) {
 		t.shunned = slices.Sorted(slices.Values(append(slices.Clip(t.shunned), t.Session)))
 		if i.GetPermanent() && m.hasAlternative(t, m.sessions[t.Session]) {
@@ -198,7 +198,7 @@ func (m *Table) failedAs(t *Task, verb string, i *fsmpb.Failure) {
 }
 
 // release returns tasks to their places in the queue; no attempt counts as failed.
-func (m *Table) release(c *fsmpb.Release) Result {
+func (m *Machine) release(c *fsmpb.Release) Result {
 	if m.foreign(c.GetWorker()) {
 		return Result{Outcome: "OTHER_TOKEN"}
 	}

@@ -20,7 +20,7 @@ type Batch struct {
 	Committed, Finished, Cancelled int64
 	Reason                         string
 	Counts                         map[string]int64 // recounted, with those whose records are gone
-	HoldsResults                   bool             // set only in the copies that Table.Batch returns
+	HoldsResults                   bool             // set only in the copies that Machine.Batch returns
 
 	request             string
 	digest              uint64
@@ -42,7 +42,7 @@ type Batch struct {
 }
 
 // batchOf returns the caller's batch with a request id.
-func (m *Table) batchOf(request string) *Batch {
+func (m *Machine) batchOf(request string) *Batch {
 	for _, b := range m.batches {
 		if request != "" && b.request == request && b.Maker == m.caller.number() {
 			return b
@@ -52,7 +52,7 @@ func (m *Table) batchOf(request string) *Batch {
 }
 
 // count recounts the batch's tasks by state (S16).
-func (m *Table) count(b *Batch) map[string]int64 {
+func (m *Machine) count(b *Batch) map[string]int64 {
 	counts := make(map[string]int64)
 	for state, n := range b.gone {
 		counts[state] += n
@@ -66,13 +66,13 @@ func (m *Table) count(b *Batch) map[string]int64 {
 }
 
 // unfinished counts the batch's tasks that have not ended.
-func (m *Table) unfinished(b *Batch) uint64 {
+func (m *Machine) unfinished(b *Batch) uint64 {
 	n := m.count(b)
 	return b.Total - uint64(n[Succeeded]+n[Dead]+n[Cancelled])
 }
 
 // submitBatch enters all tasks as one batch, or none.
-func (m *Table) submitBatch(c *fsmpb.Submit, r Result) Result {
+func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 	spec, n := c.GetBatch(), uint64(len(c.GetTasks()))
 	if b := m.batchOf(spec.GetRequestId()); b != nil {
 		if b.Committed == 0 || b.digest != spec.GetContentDigest() || b.Total != n {
@@ -109,7 +109,7 @@ func (m *Table) submitBatch(c *fsmpb.Submit, r Result) Result {
 // obstacles names each of the tasks that cannot enter: a parent (id) is not there, if
 // that matters, or another task has its unique key, in the table (id) or before it
 // among them (0).
-func (m *Table) obstacles(specs []*fsmpb.TaskSpec, parents bool, found func(i int, outcome string, id uint64)) {
+func (m *Machine) obstacles(specs []*fsmpb.TaskSpec, parents bool, found func(i int, outcome string, id uint64)) {
 	seen, added := make(map[string]bool), make(loads)
 	for i, s := range specs {
 		key := s.GetUniqueKey()
@@ -130,7 +130,7 @@ func (m *Table) obstacles(specs []*fsmpb.TaskSpec, parents bool, found func(i in
 	}
 }
 
-func (m *Table) addBatch(spec *fsmpb.BatchSpec) *Batch {
+func (m *Machine) addBatch(spec *fsmpb.BatchSpec) *Batch {
 	m.lastBatch++
 	b := &Batch{
 		ID: m.lastBatch, Maker: m.caller.number(), request: spec.GetRequestId(), touched: m.now, gone: make(map[string]int64),
@@ -142,7 +142,7 @@ func (m *Table) addBatch(spec *fsmpb.BatchSpec) *Batch {
 
 // commit makes the tasks of a batch exist, with ids that follow each other. Until its
 // record is made each is SCHEDULED.
-func (m *Table) commit(b *Batch, digest uint64) {
+func (m *Machine) commit(b *Batch, digest uint64) {
 	b.digest, b.Committed, b.First = digest, m.now, m.lastTask+1
 	for _, c := range b.chunks {
 		for _, s := range c.GetTasks() {
@@ -163,13 +163,13 @@ func (m *Table) commit(b *Batch, digest uint64) {
 
 // makeTasks makes the records of a batch's tasks in the order of their ids, as far as
 // the entry goes.
-func (m *Table) makeTasks(b *Batch) {
+func (m *Machine) makeTasks(b *Batch) {
 	for b.Committed != 0 && b.made < b.Total && m.mayContinue(b.First+b.made) {
 		m.makeNext(b)
 	}
 }
 
-func (m *Table) makeNext(b *Batch) {
+func (m *Machine) makeNext(b *Batch) {
 	old := m.tasks[b.First+b.made]
 	s := old.spec
 	t := m.enterAs(old.ID, s, b.Committed)
@@ -187,7 +187,7 @@ func (b *Batch) place(item uint32) uint64 { return b.First + uint64(item) }
 
 // find returns a task that a command names. If it has no record yet it gets one now, and so do the
 // tasks before it in its batch.
-func (m *Table) find(id uint64) *Task {
+func (m *Machine) find(id uint64) *Task {
 	for t := m.tasks[id]; t != nil && t.spec != nil; t = m.tasks[id] {
 		m.makeNext(m.batches[t.Batch])
 	}
@@ -195,7 +195,7 @@ func (m *Table) find(id uint64) *Task {
 }
 
 // preview is a task without a record, as its record will be.
-func (m *Table) preview(t *Task) Task {
+func (m *Machine) preview(t *Task) Task {
 	b := m.batches[t.Batch]
 	next := m.build(t.ID, t.spec, b.Committed)
 	next.State, next.Batch, next.Maker = Scheduled, b.ID, b.Maker
@@ -206,7 +206,7 @@ func (m *Table) preview(t *Task) Task {
 }
 
 // openBatch begins a batch, or finds the one with its request id.
-func (m *Table) openBatch(c *fsmpb.OpenBatch) Result {
+func (m *Machine) openBatch(c *fsmpb.OpenBatch) Result {
 	b := m.batchOf(c.GetBatch().GetRequestId())
 	if b == nil {
 		if full := m.takesCallbacks(c.GetBatch().GetFollowUp(), c.GetBatch().GetOnSuccess()); full != "" {
@@ -219,7 +219,7 @@ func (m *Table) openBatch(c *fsmpb.OpenBatch) Result {
 }
 
 // stageBatch adds a chunk to an open batch: the next one, or one that it has.
-func (m *Table) stageBatch(c *fsmpb.StageBatch) Result {
+func (m *Machine) stageBatch(c *fsmpb.StageBatch) Result {
 	b, n := m.own(c.GetBatch()), len(c.GetTasks())
 	r := Result{Outcome: "NO_BATCH", Batch: c.GetBatch(), Outcomes: slices.Repeat([]string{"NONE"}, n), IDs: make([]uint64, n)}
 	if b == nil {
@@ -243,7 +243,7 @@ func (m *Table) stageBatch(c *fsmpb.StageBatch) Result {
 }
 
 // stage adds the next chunk.
-func (m *Table) stage(b *Batch, c *fsmpb.StageBatch, r *Result) {
+func (m *Machine) stage(b *Batch, c *fsmpb.StageBatch, r *Result) {
 	r.Outcome = "ACCEPTED"
 	for i, s := range c.GetTasks() {
 		if parent, missing := m.noParent(s); missing {
@@ -265,7 +265,7 @@ func (m *Table) stage(b *Batch, c *fsmpb.StageBatch, r *Result) {
 }
 
 // addChunk adds tasks to a batch. Before level 4, parents that have succeeded need not be there any more.
-func (m *Table) addChunk(b *Batch, c *fsmpb.StageBatch) {
+func (m *Machine) addChunk(b *Batch, c *fsmpb.StageBatch) {
 	c = proto.CloneOf(c)
 	b.chunks, b.Total, b.touched = append(b.chunks, c), b.Total+uint64(len(c.GetTasks())), m.now
 	parents := named{end: b.Total}
@@ -280,14 +280,14 @@ func (m *Table) addChunk(b *Batch, c *fsmpb.StageBatch) {
 }
 
 // own returns a batch that the caller may add to: with a token only his own.
-func (m *Table) own(id uint64) *Batch {
+func (m *Machine) own(id uint64) *Batch {
 	if b := m.batches[id]; b != nil && (m.caller == nil || b.Maker == m.caller.Number) {
 		return b
 	}
 	return nil
 }
 
-func (m *Table) commitBatch(c *fsmpb.CommitBatch) Result {
+func (m *Machine) commitBatch(c *fsmpb.CommitBatch) Result {
 	b := m.own(c.GetBatch())
 	r := Result{Outcome: "ACCEPTED", Batch: c.GetBatch()}
 	switch {
@@ -316,7 +316,7 @@ func (m *Table) commitBatch(c *fsmpb.CommitBatch) Result {
 // committable checks the tasks of a staged batch. For a cycle, ids are the indexes in it; for a
 // unique key, the index of the first task that cannot enter and the task that holds the key.
 // Parents were checked when the tasks were staged.
-func (m *Table) committable(specs []*fsmpb.TaskSpec) (outcome string, ids []uint64) {
+func (m *Machine) committable(specs []*fsmpb.TaskSpec) (outcome string, ids []uint64) {
 	r := Result{Outcome: "ACCEPTED", Outcomes: make([]string, len(specs))}
 	if m.checkCycles(specs, &r); r.Outcome != "ACCEPTED" {
 		return r.Outcome, r.IDs
@@ -331,7 +331,7 @@ func (m *Table) committable(specs []*fsmpb.TaskSpec) (outcome string, ids []uint
 }
 
 // cancelBatch cancels the unfinished tasks of a batch. An open batch is dropped.
-func (m *Table) cancelBatch(c *fsmpb.CancelBatch) Result {
+func (m *Machine) cancelBatch(c *fsmpb.CancelBatch) Result {
 	b := m.batches[c.GetBatch()]
 	r := Result{Outcome: "ACCEPTED", Batch: c.GetBatch()}
 	switch {
@@ -356,7 +356,7 @@ func (m *Table) cancelBatch(c *fsmpb.CancelBatch) Result {
 
 // endBatch ends a batch whose last task has ended. What follows is submitted once,
 // also when the batch ends again because a task was retried.
-func (m *Table) endBatch(b *Batch) {
+func (m *Machine) endBatch(b *Batch) {
 	if b == nil || b.Committed == 0 || b.Finished != 0 {
 		return
 	}
@@ -380,7 +380,7 @@ func (m *Table) endBatch(b *Batch) {
 func (b *Batch) holdsResults() bool { return b.keepResults > 0 && !b.released }
 
 // releaseResults ends the holds on results whose time has passed, and reports whether there were any.
-func (m *Table) releaseResults() (some bool) {
+func (m *Machine) releaseResults() (some bool) {
 	for _, b := range m.batches {
 		if b.holdsResults() && b.Finished != 0 && b.Finished+b.keepResults <= m.now {
 			b.released, some = true, true
@@ -391,7 +391,7 @@ func (m *Table) releaseResults() (some bool) {
 
 // forgetBatches drops open batches that have got no chunk for long, and batches that finished long
 // ago.
-func (m *Table) forgetBatches() {
+func (m *Machine) forgetBatches() {
 	for id, b := range m.batches {
 		if b.Committed == 0 && b.touched+keepStaging <= m.now || b.Finished != 0 && b.Finished+keepBatch <= m.now && b.Finished+b.keepResults <= m.now && !b.holdsResults() && !m.canBeRepaired(b) {
 			m.past.droppedBatches[id] = m.level >= 4
@@ -401,6 +401,6 @@ func (m *Table) forgetBatches() {
 }
 
 // canBeRepaired reports whether a batch stays, from level 4 on, because one of its tasks can be retried.
-func (m *Table) canBeRepaired(b *Batch) bool {
+func (m *Machine) canBeRepaired(b *Batch) bool {
 	return m.level >= 4 && slices.ContainsFunc(m.all, func(t *Task) bool { return t.Batch == b.ID && t.State != Succeeded })
 }

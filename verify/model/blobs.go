@@ -26,10 +26,10 @@ type Blob struct {
 }
 
 // Blobs returns the blobs and uploads, oldest first. The caller must not change them.
-func (m *Table) Blobs() []*Blob { return m.blobs }
+func (m *Machine) Blobs() []*Blob { return m.blobs }
 
 // blob returns the blob of a reference, or nil.
-func (m *Table) blob(ref string) *Blob {
+func (m *Machine) blob(ref string) *Blob {
 	if i := slices.IndexFunc(m.blobs, func(b *Blob) bool { return b.Ref == ref }); i >= 0 && ref != "" {
 		return m.blobs[i]
 	}
@@ -103,12 +103,12 @@ func sizeOf(all ...string) (n int) {
 }
 
 // lasts reports whether the task of an attempt still has its fence.
-func (m *Table) lasts(a Grant) bool {
+func (m *Machine) lasts(a Grant) bool {
 	return a.Fence != 0 && m.tasks[a.Task] != nil && m.tasks[a.Task].Fence == a.Fence
 }
 
 // collectBlobs removes what has neither an owner nor a deadline, and checks that every reference has its blob (S49).
-func (m *Table) collectBlobs() {
+func (m *Machine) collectBlobs() {
 	if len(m.blobs) == 0 {
 		return
 	}
@@ -136,7 +136,7 @@ func (m *Table) collectBlobs() {
 }
 
 // producerHas reports whether the caller can name blobs as a producer.
-func (m *Table) producerHas(all ...string) bool {
+func (m *Machine) producerHas(all ...string) bool {
 	return !slices.ContainsFunc(all, func(ref string) bool {
 		b := m.blob(ref)
 		return b == nil || m.caller != nil && !slices.Contains(b.tokens, m.caller.Number)
@@ -144,7 +144,7 @@ func (m *Table) producerHas(all ...string) bool {
 }
 
 // attemptHas reports whether the present attempt of a task has uploaded blobs.
-func (m *Table) attemptHas(t *Task, all []string) bool {
+func (m *Machine) attemptHas(t *Task, all []string) bool {
 	return !slices.ContainsFunc(all, func(ref string) bool {
 		b := m.blob(ref)
 		return b == nil || !slices.Contains(b.attempts, Grant{t.ID, t.Fence})
@@ -152,7 +152,7 @@ func (m *Table) attemptHas(t *Task, all []string) bool {
 }
 
 // claimBlobs is the last check of a producer's command, and ends the deadlines of its blobs if it passes.
-func (m *Table) claimBlobs(r *Result, specs []*fsmpb.TaskSpec, batched bool, staged ...*fsmpb.TaskSpec) {
+func (m *Machine) claimBlobs(r *Result, specs []*fsmpb.TaskSpec, batched bool, staged ...*fsmpb.TaskSpec) {
 	var needed []string
 	for _, s := range specs {
 		if old := m.requests[s.GetRequestId()]; batched || old == nil || m.windowEnd(old) <= m.now {
@@ -170,7 +170,7 @@ func (m *Table) claimBlobs(r *Result, specs []*fsmpb.TaskSpec, batched bool, sta
 	}
 }
 
-func (m *Table) clearDeadlines(all ...string) {
+func (m *Machine) clearDeadlines(all ...string) {
 	for _, ref := range all {
 		if b := m.blob(ref); b != nil {
 			b.Deadline = 0
@@ -179,12 +179,12 @@ func (m *Table) clearDeadlines(all ...string) {
 }
 
 // failWithoutBlob ends an attempt whose report names a blob that it has not uploaded.
-func (m *Table) failWithoutBlob(t *Task, digest uint64) {
+func (m *Machine) failWithoutBlob(t *Task, digest uint64) {
 	m.failed(t, &fsmpb.Failure{Digest: digest, Error: "the worker has reported a blob that this attempt has not uploaded"})
 }
 
 // trimRecord is drop for retention, which leaves the producer a minute to download what it has waited for.
-func (m *Table) trimRecord(t *Task) {
+func (m *Machine) trimRecord(t *Task) {
 	for _, b := range t.awaitedBlobs() {
 		if kept := m.blob(b); kept != nil {
 			kept.Deadline = max(kept.Deadline, t.Finished+minute)
@@ -195,7 +195,7 @@ func (m *Table) trimRecord(t *Task) {
 }
 
 // nextForRoom returns the record that is removed next to make room for the blobs of some tasks, or nil.
-func (m *Table) nextForRoom(among func(*Task) bool) *Task {
+func (m *Machine) nextForRoom(among func(*Task) bool) *Task {
 	from := func(t *Task) int64 {
 		if len(t.awaitedBlobs()) > 0 {
 			return t.Finished + minute
@@ -221,7 +221,7 @@ func (m *Table) nextForRoom(among func(*Task) bool) *Task {
 	return nil
 }
 
-func (m *Table) releaseAttachments(c *fsmpb.ReleaseAttachments) Result {
+func (m *Machine) releaseAttachments(c *fsmpb.ReleaseAttachments) Result {
 	for _, id := range c.GetTasks() {
 		if t := m.tasks[id]; t != nil && t.State == Succeeded && (m.caller.number() == t.Maker || m.caller.may("operate", t.Queue)) {
 			m.touch(t)

@@ -26,7 +26,7 @@ const defaultPatience = 10 * minute
 
 // ready lets a task start whose time has come and whose parents have ended. A broadcast
 // waits for no worker: it opens.
-func (m *Table) ready(t *Task) {
+func (m *Machine) ready(t *Task) {
 	m.touch(t)
 	if t.State = Ready; t.broadcast == nil {
 		return
@@ -40,7 +40,7 @@ func (m *Table) ready(t *Task) {
 
 // openBroadcast fixes the audience. One that had targets in an earlier generation keeps
 // them: those that did not succeed start anew.
-func (m *Table) openBroadcast(t *Task) {
+func (m *Machine) openBroadcast(t *Task) {
 	b := t.broadcast
 	if b.patience = b.spec.GetPatience(); b.patience <= 0 {
 		b.patience = max(defaultPatience, 2*t.Timeout)
@@ -63,7 +63,7 @@ func (m *Table) openBroadcast(t *Task) {
 
 // matching lists the workers of all sessions with the labels that can and may run the broadcast
 // and whose process does not end, the oldest session first.
-func (m *Table) matching(t *Task) (workers []string) {
+func (m *Machine) matching(t *Task) (workers []string) {
 	var all []*session
 	for _, s := range m.sessions {
 		if !s.draining && s.has(t.broadcast.spec.GetSelector()) && s.can.runs(t) && m.mayReceive(s, t) {
@@ -90,12 +90,12 @@ func (s *session) has(labels []*fsmpb.Label) bool {
 func (b *broadcast) targetsTrimmed() bool { return b.gone != [2]int{} }
 
 // targetsOf returns the targets of a broadcast whose records are there, by id.
-func (m *Table) targetsOf(id uint64) []*Task {
+func (m *Machine) targetsOf(id uint64) []*Task {
 	return m.all.sorted(func(t *Task) bool { return t.Of == id }, byID)
 }
 
 // answers recounts the targets of a broadcast, and how those ended that have.
-func (m *Table) answers(t *Task) (targets, acked, failed int) {
+func (m *Machine) answers(t *Task) (targets, acked, failed int) {
 	if !t.broadcast.targeted {
 		return 0, 0, 0
 	}
@@ -117,7 +117,7 @@ func (m *Table) answers(t *Task) (targets, acked, failed int) {
 
 // advanceBroadcasts creates and changes targets at the end of an entry, as far as the entry goes:
 // those of the oldest broadcast first.
-func (m *Table) advanceBroadcasts() {
+func (m *Machine) advanceBroadcasts() {
 	for t := m.oldestWithWork(); t != nil && !m.cut; t = m.oldestWithWork() {
 		b := t.broadcast
 		for len(b.audience) > 0 && m.mayContinue(m.lastTask+1) {
@@ -168,7 +168,7 @@ func (b *broadcast) setAction(cancel, revive bool) {
 }
 
 // oldestWithWork returns the oldest broadcast whose targets are to be created or changed.
-func (m *Table) oldestWithWork() (oldest *Task) {
+func (m *Machine) oldestWithWork() (oldest *Task) {
 	for _, t := range m.live {
 		if t.broadcast != nil && t.broadcast.hasWork() && (oldest == nil || t.ID < oldest.ID) {
 			oldest = t
@@ -179,7 +179,7 @@ func (m *Table) oldestWithWork() (oldest *Task) {
 
 func (b *broadcast) hasWork() bool { return b.cancelling || b.reviving || len(b.audience) > 0 }
 
-func (m *Table) advanceTarget(t, target *Task) {
+func (m *Machine) advanceTarget(t, target *Task) {
 	switch b := t.broadcast; {
 	case b.cancelling:
 		m.cancelOne(target.ID, t.Reason)
@@ -192,7 +192,7 @@ func (m *Table) advanceTarget(t, target *Task) {
 }
 
 // met reports whether enough targets have acknowledged.
-func (m *Table) met(t *Task) bool {
+func (m *Machine) met(t *Task) bool {
 	targets, acked, _ := m.answers(t)
 	if enough := int(t.broadcast.spec.GetRequire()); enough > 0 {
 		return acked >= enough
@@ -202,7 +202,7 @@ func (m *Table) met(t *Task) bool {
 
 // decide ends a broadcast if its targets decide it: as soon as enough have acknowledged, else when
 // all have ended and none can be added.
-func (m *Table) decide(t *Task) {
+func (m *Machine) decide(t *Task) {
 	b := t.broadcast
 	m.touch(t)
 	targets, acked, failed := m.answers(t)
@@ -220,7 +220,7 @@ func (m *Table) decide(t *Task) {
 }
 
 // overdue ends a broadcast at its deadline.
-func (m *Table) overdue(t *Task) {
+func (m *Machine) overdue(t *Task) {
 	switch targets, _, _ := m.answers(t); {
 	case m.met(t) && len(t.broadcast.audience) == 0:
 		m.endBroadcast(t, Succeeded, "")
@@ -233,7 +233,7 @@ func (m *Table) overdue(t *Task) {
 
 // endBroadcast ends the broadcast's generation. If it has succeeded, the rest of the audience
 // still gets its targets.
-func (m *Table) endBroadcast(t *Task, state, reason string) {
+func (m *Machine) endBroadcast(t *Task, state, reason string) {
 	b := t.broadcast
 	if state == Dead {
 		targets, acked, failed := m.answers(t)
@@ -254,7 +254,7 @@ func (m *Table) endBroadcast(t *Task, state, reason string) {
 }
 
 // cancelBroadcast cancels an open broadcast with its targets; it ends with the last.
-func (m *Table) cancelBroadcast(t *Task, reason string) {
+func (m *Machine) cancelBroadcast(t *Task, reason string) {
 	b := t.broadcast
 	m.touch(t)
 	t.clearAttempt()
@@ -265,7 +265,7 @@ func (m *Table) cancelBroadcast(t *Task, reason string) {
 }
 
 // idle reports whether nothing more happens to a broadcast by itself; always for other tasks.
-func (m *Table) idle(t *Task) bool {
+func (m *Machine) idle(t *Task) bool {
 	b := t.broadcast
 	if b == nil {
 		return true

@@ -34,7 +34,7 @@ func (s *Sweep) count(cancelled bool) {
 }
 
 // sweep cancels the unfinished tasks that match at its log index, and no others (S14).
-func (m *Table) sweep(c *fsmpb.Sweep) Result {
+func (m *Machine) sweep(c *fsmpb.Sweep) Result {
 	what := c.GetWhat()
 	meant := m.all.sorted(func(t *Task) bool { return !t.Terminal() && m.matches(t, what) }, byID)
 	ahead := 0
@@ -65,12 +65,12 @@ func (m *Table) sweep(c *fsmpb.Sweep) Result {
 }
 
 // hurries reports whether a sweep goes before the others.
-func (m *Table) hurries(action uint32, matched uint64) bool {
+func (m *Machine) hurries(action uint32, matched uint64) bool {
 	return m.level >= 6 && action == cancels && matched <= 1000
 }
 
 // sweeping counts the sweeps that go on.
-func (m *Table) sweeping() (n int) {
+func (m *Machine) sweeping() (n int) {
 	for _, s := range m.sweeps {
 		if s.Finished == 0 {
 			n++
@@ -80,7 +80,7 @@ func (m *Table) sweeping() (n int) {
 }
 
 // endSweep ends a sweep, if there is one, and forgets the oldest beyond those that are kept.
-func (m *Table) endSweep(s *Sweep) {
+func (m *Machine) endSweep(s *Sweep) {
 	if s == nil {
 		return
 	}
@@ -102,7 +102,7 @@ func idsOf(tasks []*Task) (ids []uint64) {
 var states = []string{"", Scheduled, Ready, Running, Stopping, Succeeded, Dead, Cancelled}
 
 // matches reports whether a filter selects a task: all its conditions must hold.
-func (m *Table) matches(t *Task, f *fsmpb.TaskFilter) bool {
+func (m *Machine) matches(t *Task, f *fsmpb.TaskFilter) bool {
 	if f.GetGroup() != 0 && (t.State != Dead || m.group(t) != f.GetGroup()) {
 		return false
 	}
@@ -130,7 +130,7 @@ func (t *Task) lastWorker() string {
 // retryDead begins the next generation of the matching tasks that are dead at its log index. A
 // task whose unique key is taken stays dead. Groups are handled in the order of their ids, and the
 // tasks of a group in the order in which they died.
-func (m *Table) retryDead(c *fsmpb.RetryDead) Result {
+func (m *Machine) retryDead(c *fsmpb.RetryDead) Result {
 	meant := m.all.sorted(func(t *Task) bool {
 		return t.State == Dead && (c.GetQueue() == "" || t.Queue == c.GetQueue()) && (c.Kind == nil || t.Kind == c.GetKind()) &&
 			(c.GetGroup() == 0 || m.group(t) == c.GetGroup())
@@ -143,7 +143,7 @@ func (m *Table) retryDead(c *fsmpb.RetryDead) Result {
 }
 
 // finishDeadRetries completes the bulk retries of dead tasks, however many tasks are left.
-func (m *Table) finishDeadRetries() {
+func (m *Machine) finishDeadRetries() {
 	turns, cut := m.turns, m.cut
 	m.turns, m.cut = math.MinInt32, false
 	m.advance(func(k *bulkOperation) bool { return k.kind == ofDead })

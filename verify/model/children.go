@@ -9,7 +9,7 @@ import (
 // model is told otherwise (FollowCascades).
 
 // waiterOf returns the call with which an unfinished task waits for a child, or nil.
-func (m *Table) waiterOf(caller, child uint64) *wait {
+func (m *Machine) waiterOf(caller, child uint64) *wait {
 	if t := m.tasks[caller]; t != nil && !t.Terminal() {
 		for _, w := range t.waits {
 			if w.task == child {
@@ -21,7 +21,7 @@ func (m *Table) waiterOf(caller, child uint64) *wait {
 }
 
 // above returns the tasks that wait for t, directly or through each other.
-func (m *Table) above(t *Task) (callers []*Task) {
+func (m *Machine) above(t *Task) (callers []*Task) {
 	for m.waiterOf(t.Follows, t.ID) != nil {
 		t = m.tasks[t.Follows]
 		callers = append(callers, t)
@@ -30,7 +30,7 @@ func (m *Table) above(t *Task) (callers []*Task) {
 }
 
 // findTurn decides whether a child runs in the turn of a caller.
-func (m *Table) findTurn(t *Task) {
+func (m *Machine) findTurn(t *Task) {
 	if m.level < 5 || !t.child {
 		return
 	}
@@ -40,7 +40,7 @@ func (m *Table) findTurn(t *Task) {
 }
 
 // findTurns is findTurn for t now, and for the tasks below it after the command.
-func (m *Table) findTurns(t *Task) {
+func (m *Machine) findTurns(t *Task) {
 	m.findTurn(t)
 	for _, w := range t.calls() {
 		m.toReview(w.task, m.reviews[w.task])
@@ -48,7 +48,7 @@ func (m *Table) findTurns(t *Task) {
 }
 
 // giveUp has a child cancelled that its caller does not wait for any more.
-func (m *Table) giveUp(child uint64) {
+func (m *Machine) giveUp(child uint64) {
 	if m.level < 5 {
 		m.later = append(m.later, chore{"cancel", child})
 	} else {
@@ -56,13 +56,13 @@ func (m *Table) giveUp(child uint64) {
 	}
 }
 
-func (m *Table) toReview(child, resumedBy uint64) {
+func (m *Machine) toReview(child, resumedBy uint64) {
 	m.reviews[child] = resumedBy
 	m.later = append(m.later, chore{"review", child})
 }
 
 // review brings a child in line with its caller, if that is still to be done.
-func (m *Table) review(id uint64) bool {
+func (m *Machine) review(id uint64) bool {
 	by, due := m.reviews[id]
 	if due {
 		m.reviewsLeft--
@@ -95,14 +95,14 @@ func (m *Table) review(id uint64) bool {
 }
 
 // reviewAll is what a tick does, newest task first.
-func (m *Table) reviewAll() {
+func (m *Machine) reviewAll() {
 	for len(m.reviews) > 0 && m.reviewsLeft > 0 {
 		m.review(slices.Max(slices.Collect(maps.Keys(m.reviews))))
 	}
 }
 
 // siblings returns the other unfinished tasks of t's fan-out, by id.
-func (m *Table) siblings(t *Task) (placed, held []*Task) {
+func (m *Machine) siblings(t *Task) (placed, held []*Task) {
 	for _, o := range m.live {
 		switch {
 		case o == t || o.Terminal() || o.atOnce == 0 || o.Follows != t.Follows || o.fanOut != t.fanOut:
@@ -116,7 +116,7 @@ func (m *Table) siblings(t *Task) (placed, held []*Task) {
 }
 
 // joinsHeld reports whether a new or retried child has to wait for a place in its fan-out.
-func (m *Table) joinsHeld(t *Task) bool {
+func (m *Machine) joinsHeld(t *Task) bool {
 	if t.atOnce == 0 {
 		return false
 	}
@@ -125,7 +125,7 @@ func (m *Table) joinsHeld(t *Task) bool {
 }
 
 // misplaced returns a held child that should get a place, or a later one that has to give up its place first.
-func (m *Table) misplaced() *Task {
+func (m *Machine) misplaced() *Task {
 	for _, t := range m.live {
 		if !t.heldBack || t.atOnce == 0 {
 			continue
@@ -147,7 +147,7 @@ func (m *Table) misplaced() *Task {
 }
 
 // sharePlaces gives the places of each fan-out to its oldest children.
-func (m *Table) sharePlaces() {
+func (m *Machine) sharePlaces() {
 	for t := m.misplaced(); t != nil && m.placesLeft > 0; t = m.misplaced() {
 		m.placesLeft--
 		m.touch(t)
@@ -161,7 +161,7 @@ func (m *Table) sharePlaces() {
 }
 
 // handDownLimits gives existing children the limits of their calls, when the table reaches level 5.
-func (m *Table) handDownLimits() {
+func (m *Machine) handDownLimits() {
 	for _, caller := range m.all {
 		calls := caller.calls()
 		for _, s := range caller.steps {

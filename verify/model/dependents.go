@@ -10,7 +10,7 @@ import (
 
 // unsuccessfulParent returns the first parent that a task cannot go without, if it was cancelled or, from
 // level 4 on, has died before its start; 0: none.
-func (m *Table) unsuccessfulParent(t *Task) uint64 {
+func (m *Machine) unsuccessfulParent(t *Task) uint64 {
 	if m.level < 2 || t.afterRun || t.State != Cancelled && (m.level < 4 || t.State != Dead || t.Attempts > 0) {
 		return 0
 	}
@@ -23,7 +23,7 @@ func (m *Table) unsuccessfulParent(t *Task) uint64 {
 }
 
 // waitAgain lets a retried task wait for its parents that have not ended.
-func (m *Table) waitAgain(t *Task) {
+func (m *Machine) waitAgain(t *Task) {
 	if m.level < 2 {
 		return
 	}
@@ -36,14 +36,14 @@ func (m *Table) waitAgain(t *Task) {
 }
 
 // retryDependents notes that the dependents of a retried task are to be retried, too.
-func (m *Table) retryDependents(id uint64) {
+func (m *Machine) retryDependents(id uint64) {
 	if m.nextDependent(id, 0) != nil {
 		m.retried[id] = 0
 	}
 }
 
 // nextDependent returns the next task that was cancelled since one of its parents did not succeed.
-func (m *Table) nextDependent(parent, after uint64) (first *Task) {
+func (m *Machine) nextDependent(parent, after uint64) (first *Task) {
 	for _, t := range m.all {
 		dependent := t.State == Cancelled && t.Reason == "parent" && t.Error != "" && t.Attempts == 0 && slices.Contains(t.parents, parent)
 		if dependent && t.ID > after && (first == nil || t.ID < first.ID) {
@@ -55,7 +55,7 @@ func (m *Table) nextDependent(parent, after uint64) (first *Task) {
 
 // continueDependents retries dependents as far as the entry goes: parent by parent, by id. A bulk
 // retry comes first, since it may retry their other parents.
-func (m *Table) continueDependents() {
+func (m *Machine) continueDependents() {
 	for len(m.retried) > 0 && !m.cut && !slices.ContainsFunc(m.bulkOps, func(k *bulkOperation) bool { return k.kind == ofDead }) {
 		parent := slices.MinFunc(slices.Collect(maps.Keys(m.retried)), cmp.Compare[uint64])
 		t := m.nextDependent(parent, m.retried[parent])

@@ -10,7 +10,7 @@ import (
 
 // group returns the id of a dead task's group: the hash (FNV-1a) of its queue, its kind, and the title
 // of its error or else its reason.
-func (m *Table) group(t *Task) uint64 {
+func (m *Machine) group(t *Task) uint64 {
 	text := t.Reason
 	switch {
 	case t.Error != "" && m.level >= 4:

@@ -30,16 +30,16 @@ func (t *Task) wasRetried(c Change) bool { return c.Generation > t.Generation }
 
 // Follow sets which tasks the commands of the next entry have changed. busy says that work was left before or
 // after it. The model may have none: to pass over thousands of finished tasks takes an entry, too.
-func (m *Table) Follow(changes func(command int, task uint64) (Change, bool), busy bool) {
+func (m *Machine) Follow(changes func(command int, task uint64) (Change, bool), busy bool) {
 	m.changes, m.unfinishedBefore = changes, m.unfinishedBefore || busy
 }
 
 // FollowCascades sets how many children the next entry reviews, and how many places of fan-outs it gives or takes. The
 // model decides which they are, and what becomes of them.
-func (m *Table) FollowCascades(reviews, places int) { m.reviewsLeft, m.placesLeft = reviews, places }
+func (m *Machine) FollowCascades(reviews, places int) { m.reviewsLeft, m.placesLeft = reviews, places }
 
 // changeOf returns how the present command has changed a task, if that is known.
-func (m *Table) changeOf(id uint64) (Change, bool) {
+func (m *Machine) changeOf(id uint64) (Change, bool) {
 	if m.changes == nil {
 		return Change{}, false
 	}
@@ -48,12 +48,12 @@ func (m *Table) changeOf(id uint64) (Change, bool) {
 
 // mayContinue reports whether the entry goes on to change a task. It may leave it to the next
 // entry if it has much to do.
-func (m *Table) mayContinue(id uint64) bool {
+func (m *Machine) mayContinue(id uint64) bool {
 	return m.mayContinueIf(id, anyChange)
 }
 
 // mayContinueIf is mayContinue for a task that something else may have changed in the same command.
-func (m *Table) mayContinueIf(id uint64, meant func(Change) bool) bool {
+func (m *Machine) mayContinueIf(id uint64, meant func(Change) bool) bool {
 	m.turns++
 	switch {
 	case !m.unfinishedBefore && len(m.touched) < turnsBeforeStop:

@@ -6,7 +6,7 @@ import "slices"
 const numberedGPUs = 64
 
 // giveGPUs gives a task that starts the lowest numbers that no handler of the session has.
-func (m *Table) giveGPUs(s *session, t *Task) {
+func (m *Machine) giveGPUs(s *session, t *Task) {
 	if m.level < 4 || t.needs["gpu"] == 0 {
 		return
 	}
@@ -23,7 +23,7 @@ func (m *Table) giveGPUs(s *session, t *Task) {
 
 // anyGPUInUse reports whether an attempt of the session has one of these GPUs, or a handler that does not
 // return.
-func (m *Table) anyGPUInUse(s *session, gpus []uint32) bool {
+func (m *Machine) anyGPUInUse(s *session, gpus []uint32) bool {
 	if len(gpus) == 0 {
 		return false
 	}
@@ -38,7 +38,7 @@ func (m *Table) anyGPUInUse(s *session, gpus []uint32) bool {
 }
 
 // checkGPUs checks that no two attempts of a session have the same GPU (S32).
-func (m *Table) checkGPUs(s *session) {
+func (m *Machine) checkGPUs(s *session) {
 	owner := make(map[uint32]uint64)
 	for _, t := range m.holding(s) {
 		for _, n := range t.GPUs {

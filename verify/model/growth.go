@@ -12,7 +12,7 @@ import (
 
 const bytesPerTask = 512
 
-func (m *Table) backlogOf(queue string) (n int) {
+func (m *Machine) backlogOf(queue string) (n int) {
 	for _, t := range m.live {
 		if t.Queue == queue && !t.Terminal() {
 			n += bytesPerTask + m.weight(t)
@@ -21,10 +21,10 @@ func (m *Table) backlogOf(queue string) (n int) {
 	return n
 }
 
-func (m *Table) overgrown(queue string) bool { return m.backlogOf(queue) > m.mayGrowTo[queue] }
+func (m *Machine) overgrown(queue string) bool { return m.backlogOf(queue) > m.mayGrowTo[queue] }
 
 // noteGrowth follows the submit of a task's follow-ups.
-func (m *Table) noteGrowth(t *Task, next []*fsmpb.TaskSpec) {
+func (m *Machine) noteGrowth(t *Task, next []*fsmpb.TaskSpec) {
 	gain := -bytesPerTask - len(t.Payload)
 	for i := 0; i < len(next); i++ {
 		gain += bytesPerTask + len(next[i].GetPayload())
@@ -44,7 +44,7 @@ func (m *Table) noteGrowth(t *Task, next []*fsmpb.TaskSpec) {
 }
 
 // reopenQueues is what a tick does last.
-func (m *Table) reopenQueues() {
+func (m *Machine) reopenQueues() {
 	if !m.short {
 		clear(m.mayGrowTo)
 		clear(m.overfed)

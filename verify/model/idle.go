@@ -13,14 +13,14 @@ import (
 const keepQueue = 10 * minute
 
 // use notes that something has used a queue in this entry.
-func (m *Table) use(name string) {
+func (m *Machine) use(name string) {
 	if q := m.queues[name]; q != nil {
 		q.idleSince = 0
 	}
 }
 
 // stagedFor counts the tasks for a queue in batches that are open.
-func (m *Table) stagedFor(name string) (n uint64) {
+func (m *Machine) stagedFor(name string) (n uint64) {
 	for _, b := range m.batches {
 		for _, c := range b.chunks {
 			for _, s := range c.GetTasks() {
@@ -33,7 +33,7 @@ func (m *Table) stagedFor(name string) (n uint64) {
 	return n
 }
 
-func (m *Table) schedulesFor(name string) (n uint64) {
+func (m *Machine) schedulesFor(name string) (n uint64) {
 	for _, s := range m.schedules {
 		if s.set.GetTask().GetQueue() == name {
 			n++
@@ -43,7 +43,7 @@ func (m *Table) schedulesFor(name string) (n uint64) {
 }
 
 // noteIdle looks at every queue after an entry: since when has nothing used it?
-func (m *Table) noteIdle() {
+func (m *Machine) noteIdle() {
 	if m.level < 2 {
 		return
 	}
@@ -65,7 +65,7 @@ func (m *Table) noteIdle() {
 }
 
 // dropIdleQueues removes the queues that nothing has used for long.
-func (m *Table) dropIdleQueues() {
+func (m *Machine) dropIdleQueues() {
 	for name, q := range m.queues {
 		if q.idleSince != 0 && q.idleSince+keepQueue <= m.now {
 			delete(m.queues, name)
@@ -75,7 +75,7 @@ func (m *Table) dropIdleQueues() {
 
 // deleteQueue removes a queue that has no unfinished tasks and that no schedule submits to, with
 // its records only if they are to go.
-func (m *Table) deleteQueue(c *fsmpb.DeleteQueue) Result {
+func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 	name := c.GetQueue()
 	erases := c.GetArchived() || (c.GetRecords() && m.level >= 5)
 	if erases && m.queues[name] == nil {

@@ -14,7 +14,7 @@ const (
 )
 
 // findNeeds works out which records are needed. Whatever removes records calls it first.
-func (m *Table) findNeeds() {
+func (m *Machine) findNeeds() {
 	clear(m.needed)
 	clear(m.neededBatches)
 	if m.level < 4 {
@@ -67,7 +67,7 @@ func (m *Table) findNeeds() {
 }
 
 // readByCaller reports whether a child has succeeded, and something unfinished needs it. From level 6 on it cannot be deleted.
-func (m *Table) readByCaller(t *Task) bool {
+func (m *Machine) readByCaller(t *Task) bool {
 	if m.level < 6 || !t.child || t.State != Succeeded {
 		return false
 	}
@@ -76,7 +76,7 @@ func (m *Table) readByCaller(t *Task) bool {
 }
 
 // missesResult reports whether a step's result was left with a child that is gone. From level 6 on that prevents a retry.
-func (m *Table) missesResult(steps []step) bool {
+func (m *Machine) missesResult(steps []step) bool {
 	return m.level >= 6 && slices.ContainsFunc(steps, func(s step) bool { return s.lent && m.tasks[s.task] == nil })
 }
 

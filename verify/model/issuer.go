@@ -13,12 +13,12 @@ import (
 const maxIssuers = 8
 
 // Issuers returns the names of all issuers.
-func (m *Table) Issuers() []string { return slices.Sorted(maps.Keys(m.issuers)) }
+func (m *Machine) Issuers() []string { return slices.Sorted(maps.Keys(m.issuers)) }
 
 // Issuer returns an issuer with its present revision, or nil. The caller must not change it.
-func (m *Table) Issuer(name string) *fsmpb.Issuer { return m.issuers[name] }
+func (m *Machine) Issuer(name string) *fsmpb.Issuer { return m.issuers[name] }
 
-func (m *Table) setIssuer(c *fsmpb.Issuer) Result {
+func (m *Machine) setIssuer(c *fsmpb.Issuer) Result {
 	old := m.issuers[c.GetName()]
 	switch {
 	case c.GetRevision() != old.GetRevision(), old != nil && old.GetUrl() != c.GetUrl():
@@ -64,7 +64,7 @@ func withoutEmail(claims []string) (others []string) {
 	return others
 }
 
-func (m *Table) removeIssuer(c *fsmpb.RemoveIssuer) Result {
+func (m *Machine) removeIssuer(c *fsmpb.RemoveIssuer) Result {
 	if m.issuers[c.GetName()] == nil {
 		return Result{Outcome: "NO_ISSUER"}
 	}
@@ -76,7 +76,7 @@ func (m *Table) removeIssuer(c *fsmpb.RemoveIssuer) Result {
 }
 
 // boundTo returns the tokens of an issuer's people and workloads, by name.
-func (m *Table) boundTo(issuer string) (all []*Token) {
+func (m *Machine) boundTo(issuer string) (all []*Token) {
 	for _, name := range m.Tokens() {
 		if t := m.tokens[name]; issuer != "" && t.Issuer == issuer {
 			all = append(all, t)
@@ -86,7 +86,7 @@ func (m *Table) boundTo(issuer string) (all []*Token) {
 }
 
 // tokenOf returns the token that is bound to a subject, or nil.
-func (m *Table) tokenOf(issuer, subject string, pattern bool) *Token {
+func (m *Machine) tokenOf(issuer, subject string, pattern bool) *Token {
 	for _, t := range m.boundTo(issuer) {
 		if t.Subject == subject && t.Pattern == pattern {
 			return t
@@ -96,7 +96,7 @@ func (m *Table) tokenOf(issuer, subject string, pattern bool) *Token {
 }
 
 // forgetToken removes a token without remembering its secrets.
-func (m *Table) forgetToken(t *Token) {
+func (m *Machine) forgetToken(t *Token) {
 	t.setSecrets(nil)
 	m.stopSchedules(t.Number, false)
 	m.dropToken(t.set.GetName())
@@ -114,7 +114,7 @@ func matchRules(issuer *fsmpb.Issuer, claims []string) (matched, may []string) {
 }
 
 // setClaims gives a person the claims that have a rule, with their roles, and reports whether that is a change.
-func (m *Table) setClaims(t *Token, claims []string) (changed bool) {
+func (m *Machine) setClaims(t *Token, claims []string) (changed bool) {
 	claims, may := matchRules(m.issuers[t.Issuer], claims)
 	changed = !slices.Equal(claims, t.Claims) || !SameRoles(may, t.May)
 	if t.Claims, t.May = claims, may; len(claims) == 0 {

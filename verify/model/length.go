@@ -14,7 +14,7 @@ func loadOf(s *fsmpb.TaskSpec) load { return load{1, len(s.GetPayload()) + sizeO
 
 // weight is what a task takes of its queue's max_bytes. The result of a failed attempt counts from level 6 on, and a
 // retry drops it.
-func (m *Table) weight(t *Task) int {
+func (m *Machine) weight(t *Task) int {
 	if n := len(t.ended); !t.Terminal() && n > 0 && m.sinceLevel6(t.ended[n-1].at) {
 		return t.size()
 	}
@@ -22,7 +22,7 @@ func (m *Table) weight(t *Task) int {
 }
 
 // LiveBytes returns the weight of a queue's unfinished tasks.
-func (m *Table) LiveBytes(queue string) (n int64) {
+func (m *Machine) LiveBytes(queue string) (n int64) {
 	for _, t := range m.live {
 		if t.Queue == queue && !t.Terminal() {
 			n += int64(m.weight(t))
@@ -32,7 +32,7 @@ func (m *Table) LiveBytes(queue string) (n int64) {
 }
 
 // sinceLevel6 reports whether something was stored after the upgrade to level 6.
-func (m *Table) sinceLevel6(at int64) bool { return m.level >= 6 && at > m.upgradedAt }
+func (m *Machine) sinceLevel6(at int64) bool { return m.level >= 6 && at > m.upgradedAt }
 
 // size is the payload and result of a task, with its blobs, steps and waits. A restart keeps 24 bytes for each request id.
 func (t *Task) size() int {
@@ -54,7 +54,7 @@ func (s step) size() int {
 
 // takes adds more to what a call adds, and returns "QUEUE_FULL" if the queue has no room for all of it.
 // A task that takes the place of another needs room only for what it is larger.
-func (m *Table) takes(added loads, queue string, more load) string {
+func (m *Machine) takes(added loads, queue string, more load) string {
 	q := m.queues[queue]
 	if q == nil || q.set.MaxTasks == nil && q.set.MaxBytes == nil {
 		return ""

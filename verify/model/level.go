@@ -8,16 +8,16 @@ type member struct {
 	level uint32 // the newest feature level that it knows
 }
 
-func (m *Table) setMember(c *fsmpb.SetMember) Result {
+func (m *Machine) setMember(c *fsmpb.SetMember) Result {
 	m.members[c.GetName()] = member{c.GetServerId(), c.GetLevel()}
 	return Result{Outcome: "ACCEPTED"}
 }
 
 // Locked reports whether masters speak TLS only.
-func (m *Table) Locked() bool { return m.locked }
+func (m *Machine) Locked() bool { return m.locked }
 
 // finalize raises the feature level, once every member knows the new one. It never goes back.
-func (m *Table) finalize(c *fsmpb.Finalize) Result {
+func (m *Machine) finalize(c *fsmpb.Finalize) Result {
 	ok := c.GetLevel() >= m.level && len(m.members) > 0
 	for _, member := range m.members {
 		ok = ok && member.level >= c.GetLevel()

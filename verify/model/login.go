@@ -17,7 +17,7 @@ func (t *Token) person() bool { return t != nil && t.LoginAt != 0 }
 
 func (t *Token) setSecrets(all []*fsmpb.TokenSecret) { t.set.Secrets, t.Lines = all, len(all) }
 
-func (m *Table) login(c *fsmpb.Login) Result {
+func (m *Machine) login(c *fsmpb.Login) Result {
 	issuer, t := m.issuers[c.GetIssuer()], m.tokenOf(c.GetIssuer(), c.GetSubject(), false)
 	claims, _ := matchRules(issuer, c.GetClaims())
 	if c.GetUnverifiedEmail() && !issuer.GetAllowUnverifiedEmail() {
@@ -62,7 +62,7 @@ func (t *Token) noteAddresses(latest []string) {
 	}
 }
 
-func (m *Table) newPerson(c *fsmpb.Login) *Token {
+func (m *Machine) newPerson(c *fsmpb.Login) *Token {
 	name := c.GetName()
 	for n := 2; m.tokens[name] != nil; n++ {
 		name = fmt.Sprintf("%s-%d", c.GetName(), n)
@@ -72,7 +72,7 @@ func (m *Table) newPerson(c *fsmpb.Login) *Token {
 	return m.tokens[name]
 }
 
-func (m *Table) logout(c *fsmpb.Logout) Result {
+func (m *Machine) logout(c *fsmpb.Logout) Result {
 	named := func(s *fsmpb.TokenSecret) bool { return string(s.GetId()) == string(c.GetSecretId()) }
 	for _, t := range m.tokens {
 		if t.person() && slices.ContainsFunc(t.set.GetSecrets(), named) {
@@ -85,7 +85,7 @@ func (m *Table) logout(c *fsmpb.Logout) Result {
 }
 
 // roomForToken reports whether one more token fits, if necessary in place of a person who is signed out.
-func (m *Table) roomForToken() bool {
+func (m *Machine) roomForToken() bool {
 	if len(m.tokens) < maxTokens {
 		return true
 	}
@@ -101,12 +101,12 @@ func (m *Table) roomForToken() bool {
 	return oldest != nil
 }
 
-func (m *Table) ownsSchedule(t *Token) bool {
+func (m *Machine) ownsSchedule(t *Token) bool {
 	return slices.ContainsFunc(m.Schedules(), func(name string) bool { return m.schedules[name].Maker == t.Number })
 }
 
 // expirePerson leaves a person the secrets that have not expired, or removes a person who is no longer kept.
-func (m *Table) expirePerson(t *Token, left []*fsmpb.TokenSecret) {
+func (m *Machine) expirePerson(t *Token, left []*fsmpb.TokenSecret) {
 	if t.keepUntil <= m.now && m.ownsSchedule(t) {
 		t.keepUntil = m.now + 24*hour
 	}

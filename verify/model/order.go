@@ -21,18 +21,18 @@ func (t *Task) line() line { return line{t.Queue, t.Key} }
 
 // inOrder reports whether a task is subject to the order of its key. A child with the queue and key of
 // its caller runs within the caller's turn.
-func (m *Table) inOrder(t *Task) bool {
+func (m *Machine) inOrder(t *Task) bool {
 	return t.Key != "" && !t.nested && m.queues[t.Queue].set.GetOrdered() != unordered
 }
 
 // blocks reports whether a task is dead and holds its key all the same.
-func (m *Table) blocks(t *Task) bool {
+func (m *Machine) blocks(t *Task) bool {
 	return t.State == Dead && t.ReplacedBy == 0 && m.inOrder(t) && m.queues[t.Queue].set.GetOrdered() == strict
 }
 
 // firstTasks returns the task of each key whose turn it is: the oldest that has begun and not finished,
 // or else the oldest that has not finished or blocks the key.
-func (m *Table) firstTasks() map[line]*Task {
+func (m *Machine) firstTasks() map[line]*Task {
 	begun := func(t *Task) bool { return t.Attempts > 0 && !t.Terminal() }
 	firsts := make(map[line]*Task)
 	for _, t := range m.live {
@@ -46,13 +46,13 @@ func (m *Table) firstTasks() map[line]*Task {
 	return firsts
 }
 
-func (m *Table) waitsBehind(t *Task, firsts map[line]*Task) bool {
+func (m *Machine) waitsBehind(t *Task, firsts map[line]*Task) bool {
 	return m.inOrder(t) && firsts[t.line()] != t
 }
 
 // leavesFirstBehind reports whether a bulk update moves a task although the first task of its key cannot
 // follow: its turn in the update has passed, or it does not wait.
-func (m *Table) leavesFirstBehind(t *Task, c *fsmpb.Change) bool {
+func (m *Machine) leavesFirstBehind(t *Task, c *fsmpb.Change) bool {
 	if pick(c.Queue, nil, t.Queue) == t.Queue || !m.inOrder(t) {
 		return false
 	}
@@ -61,7 +61,7 @@ func (m *Table) leavesFirstBehind(t *Task, c *fsmpb.Change) bool {
 }
 
 // Behind returns the waiting tasks that are not the first of their key, with the first one's id.
-func (m *Table) Behind() map[uint64]uint64 {
+func (m *Machine) Behind() map[uint64]uint64 {
 	behind, firsts := make(map[uint64]uint64), m.firstTasks()
 	for _, t := range m.all {
 		if t.idle() && m.waitsBehind(t, firsts) {
@@ -72,7 +72,7 @@ func (m *Table) Behind() map[uint64]uint64 {
 }
 
 // BlockedKeys counts a queue's keys whose first task has failed, and those of them where it is dead.
-func (m *Table) BlockedKeys(queue string) (failed, dead int64) {
+func (m *Machine) BlockedKeys(queue string) (failed, dead int64) {
 	for _, t := range m.firstTasks() {
 		if t.Queue == queue && (t.State == Dead || t.Failures > 0) {
 			failed++
@@ -86,7 +86,7 @@ func (m *Table) BlockedKeys(queue string) (failed, dead int64) {
 
 // checkCycles checks the dependencies between the tasks of a batch. They get their ids as they are
 // listed, so in an ordered queue each also waits for the one of its key before it.
-func (m *Table) checkCycles(specs []*fsmpb.TaskSpec, r *Result) {
+func (m *Machine) checkCycles(specs []*fsmpb.TaskSpec, r *Result) {
 	last := make(map[line]uint32)
 	var ordered []*fsmpb.TaskSpec
 	for i, s := range specs {

@@ -17,7 +17,7 @@ type pace struct {
 }
 
 // isNew reports whether a task does not belong to a workflow that has begun.
-func (m *Table) isNew(t *Task) bool {
+func (m *Machine) isNew(t *Task) bool {
 	for _, s := range t.steps {
 		if s.kind != aSignal {
 			return false
@@ -27,23 +27,23 @@ func (m *Table) isNew(t *Task) bool {
 }
 
 // waitsForRoom reports whether the pace of its queue keeps a task from starting.
-func (m *Table) waitsForRoom(t *Task) bool {
+func (m *Machine) waitsForRoom(t *Task) bool {
 	return m.waitsForPace(t) || m.stoppedForDisk(t.Queue)
 }
 
 // waitsForPace reports whether a task is new, and its queue waits for the new task that it has started last.
-func (m *Table) waitsForPace(t *Task) bool {
+func (m *Machine) waitsForPace(t *Task) bool {
 	p := m.paces[t.Queue]
 	return p != nil && p.awaited != 0 && m.isNew(t)
 }
 
-func (m *Table) stoppedForDisk(queue string) bool {
+func (m *Machine) stoppedForDisk(queue string) bool {
 	p := m.paces[queue]
 	return p != nil && m.exhausted && p.grown && p.lacking == queue
 }
 
 // stored is the weight of a queue's unfinished tasks, and the blobs of its finished ones.
-func (m *Table) stored(queue string) (n int) {
+func (m *Machine) stored(queue string) (n int) {
 	for _, t := range m.all {
 		switch {
 		case t.Queue != queue:
@@ -57,17 +57,17 @@ func (m *Table) stored(queue string) (n int) {
 }
 
 // hasGrown reports whether a queue's attempts have used up the headroom of this shortage.
-func (m *Table) hasGrown(queue string) bool {
+func (m *Machine) hasGrown(queue string) bool {
 	most, known := m.mayStore[queue]
 	return known && m.short && m.stored(queue) > most
 }
 
-func (m *Table) lacksRoom(queue string) bool {
+func (m *Machine) lacksRoom(queue string) bool {
 	return m.hasGrown(queue) || !m.withinShare(queue, 0, m.blobBytes()/4)
 }
 
 // paceAfterStart follows the start of a task.
-func (m *Table) paceAfterStart(t *Task) {
+func (m *Machine) paceAfterStart(t *Task) {
 	if m.level < 6 || (len(m.blobs) == 0 && !m.short) {
 		return
 	}
@@ -85,7 +85,7 @@ func (m *Table) paceAfterStart(t *Task) {
 }
 
 // paceAfterCalls follows the creation of child tasks.
-func (m *Table) paceAfterCalls(caller *Task, all []begun) {
+func (m *Machine) paceAfterCalls(caller *Task, all []begun) {
 	for _, b := range all {
 		if s := b.asked.GetCall(); m.level >= 6 && len(blobsOf(s)) > 0 {
 			outermost := caller
@@ -98,7 +98,7 @@ func (m *Table) paceAfterCalls(caller *Task, all []begun) {
 }
 
 // paceFor slows the queue of a task down if some queue lacks room.
-func (m *Table) paceFor(t *Task, lacking string) {
+func (m *Machine) paceFor(t *Task, lacking string) {
 	m.freeShare(lacking, 0, m.blobBytes()/4)
 	if !m.lacksRoom(lacking) {
 		return
@@ -110,7 +110,7 @@ func (m *Table) paceFor(t *Task, lacking string) {
 }
 
 // reviewPaces is the end of a tick.
-func (m *Table) reviewPaces(c *fsmpb.Tick) {
+func (m *Machine) reviewPaces(c *fsmpb.Tick) {
 	m.exhausted = c.GetExhausted()
 	if !m.short {
 		clear(m.mayStore)

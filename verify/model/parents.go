@@ -12,7 +12,7 @@ import (
 type place func(item uint32) uint64
 
 // noParent returns a task to wait for that is not there.
-func (m *Table) noParent(s *fsmpb.TaskSpec) (id uint64, missing bool) {
+func (m *Machine) noParent(s *fsmpb.TaskSpec) (id uint64, missing bool) {
 	for _, id := range s.GetAfter() {
 		if m.tasks[id] == nil {
 			return id, true
@@ -83,7 +83,7 @@ func parentsOf(s *fsmpb.TaskSpec, at place) []uint64 {
 
 // after makes a new task wait for those of its parents that have not ended (S15). It is cancelled
 // at once if one has ended without success and it must not run then.
-func (m *Table) after(t *Task, s *fsmpb.TaskSpec, at place) {
+func (m *Machine) after(t *Task, s *fsmpb.TaskSpec, at place) {
 	if len(s.GetAfter())+len(s.GetAfterItems()) == 0 {
 		return
 	}
@@ -113,13 +113,13 @@ func (m *Table) after(t *Task, s *fsmpb.TaskSpec, at place) {
 	}
 }
 
-func (m *Table) cancelWithParent(t *Task, parent uint64, how string) {
+func (m *Machine) cancelWithParent(t *Task, parent uint64, how string) {
 	t.Error = fmt.Sprintf("task %d is %s", parent, how)
 	m.finish(t, Cancelled, "parent")
 }
 
 // endParent records that a task has ended and its children are to be notified.
-func (m *Table) endParent(t *Task) {
+func (m *Machine) endParent(t *Task) {
 	if !t.awaited {
 		return
 	}
@@ -132,7 +132,7 @@ func (m *Table) endParent(t *Task) {
 
 // notifyChildren applies the ends of parents to their children, which may end them, too, as far as
 // the entry goes.
-func (m *Table) notifyChildren() {
+func (m *Machine) notifyChildren() {
 	for len(m.notifying) > 0 {
 		parent := slices.Min(slices.Collect(maps.Keys(m.notifying)))
 		how := m.notifying[parent]
@@ -158,7 +158,7 @@ func (m *Table) notifyChildren() {
 }
 
 // awaited reports whether a task waits for one that has ended, or will.
-func (m *Table) awaited(id uint64) bool {
+func (m *Machine) awaited(id uint64) bool {
 	for _, b := range m.batches {
 		for _, c := range b.chunks {
 			if slices.ContainsFunc(c.GetTasks(), func(s *fsmpb.TaskSpec) bool { return slices.Contains(s.GetAfter(), id) }) {

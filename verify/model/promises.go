@@ -26,7 +26,7 @@ type turn struct {
 }
 
 // checkStart checks every promise that a start can break.
-func (m *Table) checkStart(s *session, t *Task) {
+func (m *Machine) checkStart(s *session, t *Task) {
 	if t.Of != 0 {
 		return
 	}
@@ -69,7 +69,7 @@ func (m *Table) checkStart(s *session, t *Task) {
 
 // checkChild: no more children of a fan-out run than the largest of their limits (S37). A child that has no place
 // in its key's order starts only while a caller with its queue and key has begun and not finished (S27).
-func (m *Table) checkChild(t *Task) {
+func (m *Machine) checkChild(t *Task) {
 	running, limit := 0, t.atOnce
 	for _, o := range m.live {
 		if t.depth > 0 && o.depth > 0 && o.Follows == t.Follows && o.fanOut == t.fanOut && o.held() {
@@ -91,7 +91,7 @@ func (m *Table) checkChild(t *Task) {
 }
 
 // checkCallers: no suspended workflow waits for a child that nothing will ever resume (S35).
-func (m *Table) checkCallers() {
+func (m *Machine) checkCallers() {
 	for _, t := range m.live {
 		for _, w := range t.waits {
 			if child := m.tasks[w.task]; t.parked && w.kind == aCall && m.reviews[w.task] == 0 && (child == nil || child.Terminal() && child.deferral == nil) {
@@ -102,21 +102,21 @@ func (m *Table) checkCallers() {
 }
 
 // rememberEnd notes the state of a task that has no record any more.
-func (m *Table) rememberEnd(id uint64, state string) {
+func (m *Machine) rememberEnd(id uint64, state string) {
 	if m.level >= 4 && state != Succeeded {
 		m.past.failed[id] = true
 	}
 }
 
 // hasFailed reports whether a task has finished without success, however long ago.
-func (m *Table) hasFailed(id uint64) bool {
+func (m *Machine) hasFailed(id uint64) bool {
 	t := m.tasks[id]
 	return m.past.failed[id] || t != nil && t.Terminal() && t.State != Succeeded
 }
 
 // checkRetry: a late retry does what an early one does. It finds its batch, and does not give a first start to a
 // task whose parent has failed (S34).
-func (m *Table) checkRetry(t *Task, atOnce bool) {
+func (m *Machine) checkRetry(t *Task, atOnce bool) {
 	if m.past.droppedBatches[t.Batch] {
 		breach("S34", "task %d is retried, and its batch %d is gone", t.ID, t.Batch)
 	}
@@ -127,7 +127,7 @@ func (m *Table) checkRetry(t *Task, atOnce bool) {
 
 // checkOrder: the tasks of a key have their first starts by id, unless they were retried or moved,
 // and each has finished before the next one starts. In a strict queue none passes a dead one (S27).
-func (m *Table) checkOrder(t *Task) {
+func (m *Machine) checkOrder(t *Task) {
 	ordering := m.queues[t.Queue].set.GetOrdered()
 	if ordering == unordered || t.Key == "" || t.nested || t.Attempts > 0 {
 		return
@@ -149,12 +149,12 @@ func (m *Table) checkOrder(t *Task) {
 }
 
 // forgetTurns begins the promise of order again, for a queue whose setting changes.
-func (m *Table) forgetTurns(queue string) {
+func (m *Machine) forgetTurns(queue string) {
 	maps.DeleteFunc(m.past.turns, func(in line, _ turn) bool { return in.queue == queue })
 }
 
 // noteVersion numbers a debounced submit. That of a token promises nothing about the tasks of others.
-func (m *Table) noteVersion(t *Task) {
+func (m *Machine) noteVersion(t *Task) {
 	if m.past.submits++; m.caller == nil {
 		t.version = m.past.submits
 	}
@@ -162,7 +162,7 @@ func (m *Table) noteVersion(t *Task) {
 
 // checkVersion: once a debounced submit has started, no earlier one of its key starts. Nor does one still
 // run then (S28).
-func (m *Table) checkVersion(t *Task) {
+func (m *Machine) checkVersion(t *Task) {
 	if t.version == 0 {
 		return
 	}
@@ -178,7 +178,7 @@ func (m *Table) checkVersion(t *Task) {
 }
 
 // checkUniqueKeys: of the tasks with one unique key, at most one waits for its first start (S20).
-func (m *Table) checkUniqueKeys() {
+func (m *Machine) checkUniqueKeys() {
 	waiting := make(map[string]uint64)
 	for _, t := range m.live {
 		if t.Unique == "" || t.Terminal() || t.started || t.ReplacedBy != 0 {

@@ -22,7 +22,7 @@ type queue struct {
 }
 
 // queue returns a queue, made on first use.
-func (m *Table) queue(name string) *queue {
+func (m *Machine) queue(name string) *queue {
 	q := m.queues[name]
 	if q == nil {
 		q = &queue{name: name, set: new(fsmpb.QueueSettings)}
@@ -32,7 +32,7 @@ func (m *Table) queue(name string) *queue {
 }
 
 // setQueue changes what the command names: what it unsets first, then what it sets.
-func (m *Table) setQueue(c *fsmpb.SetQueue) Result {
+func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 	knownFields(c.GetSettings().ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 30, 40, 50, 51, 60, 61, 62)
 	set := new(fsmpb.QueueSettings)
 	if q := m.queues[c.GetQueue()]; q != nil {
@@ -81,7 +81,7 @@ func (m *Table) setQueue(c *fsmpb.SetQueue) Result {
 // stopping still has its place (S9).
 type usage map[[2]string]int
 
-func (m *Table) usage() usage {
+func (m *Machine) usage() usage {
 	u := make(usage)
 	for _, t := range m.live {
 		if t.held() && t.Of == 0 {
@@ -96,7 +96,7 @@ func (m *Table) usage() usage {
 
 // room reports whether the queue's own limits let one more task of a concurrency
 // key run.
-func (u usage) room(m *Table, q *queue, key string) bool {
+func (u usage) room(m *Machine, q *queue, key string) bool {
 	if q.set.MaxRunning != nil && u[[2]string{q.name}] >= int(q.set.GetMaxRunning()) {
 		return false
 	}
@@ -107,7 +107,7 @@ var keyWithLimit = regexp.MustCompile(`^limit=0*([1-9][0-9]*):`)
 
 // keyLimit is how many tasks of a concurrency key may run. From level 4 on, a key such as
 // "limit=8:name" replaces the default, but neither a limit that the queue sets nor that of an ordered queue.
-func (m *Table) keyLimit(q *queue, key string) int {
+func (m *Machine) keyLimit(q *queue, key string) int {
 	ofQueue := int(pick(nil, q.set.MaxRunningPerKey, 1))
 	if own := q.set.GetKeyLimits()[key]; own > 0 && q.set.GetOrdered() == unordered {
 		return int(own)
@@ -125,7 +125,7 @@ func (m *Table) keyLimit(q *queue, key string) int {
 
 // token reports whether the queue's rate limit lets an attempt start now, and
 // takes what that costs if take is set.
-func (m *Table) token(q *queue, take bool) bool {
+func (m *Machine) token(q *queue, take bool) bool {
 	next, ok := m.earned(q.set.GetRate(), q.earned)
 	if ok && take {
 		q.earned = next
@@ -134,7 +134,7 @@ func (m *Table) token(q *queue, take bool) bool {
 }
 
 // keyToken is the same for the rate limit of a concurrency key.
-func (m *Table) keyToken(q *queue, key string, take bool) bool {
+func (m *Machine) keyToken(q *queue, key string, take bool) bool {
 	if key == "" {
 		return true
 	}
@@ -150,7 +150,7 @@ func (m *Table) keyToken(q *queue, key string, take bool) bool {
 
 // earned returns when one token more is earned than those that were at a time, and whether it may be
 // taken now.
-func (m *Table) earned(rate *fsmpb.RateLimit, at int64) (next int64, ok bool) {
+func (m *Machine) earned(rate *fsmpb.RateLimit, at int64) (next int64, ok bool) {
 	if rate == nil {
 		return 0, true
 	}

@@ -39,21 +39,21 @@ func (l *byIDs) sorted(match func(*Task) bool, less func(a, b *Task) int) []*Tas
 }
 
 // put adds a task's record, or replaces the record with its id.
-func (m *Table) put(t *Task) {
+func (m *Machine) put(t *Task) {
 	m.tasks[t.ID] = t
 	m.all.put(t)
 	m.live.put(t)
 }
 
 // remove deletes a task's record. A loop over m.all or m.live must not call it.
-func (m *Table) remove(id uint64) {
+func (m *Machine) remove(id uint64) {
 	delete(m.tasks, id)
 	m.all.remove(id)
 	m.live.remove(id)
 }
 
 // touch notes that an entry changes the task. It may be retried, so it is live again.
-func (m *Table) touch(t *Task) {
+func (m *Machine) touch(t *Task) {
 	m.touched[t.ID] = true
 	if m.tasks[t.ID] == t {
 		m.live.put(t)
@@ -62,7 +62,7 @@ func (m *Table) touch(t *Task) {
 
 // pruneLive takes the tasks out of m.live that can neither run, nor block a key, nor have targets. Most records of a
 // long history are such, and to search them in every entry would take longer than the run itself.
-func (m *Table) pruneLive() {
+func (m *Machine) pruneLive() {
 	m.live = slices.DeleteFunc(m.live, func(t *Task) bool {
 		return (t.State == Succeeded || t.State == Cancelled) && t.broadcast == nil
 	})

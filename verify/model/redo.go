@@ -56,7 +56,7 @@ func (t *Task) handled(failure int) bool {
 }
 
 // wanted reports whether the workflow that has called t, if one has, waits for it or would after a retry.
-func (m *Table) wanted(t *Task) bool {
+func (m *Machine) wanted(t *Task) bool {
 	if !t.child {
 		return true
 	}
@@ -116,7 +116,7 @@ func (t *Task) goBack(name string) {
 
 // retrySteps lets a retried task try again what has failed. From level 4 on that is only what its
 // handler has not handled, and a call goes on with the same task (S25).
-func (m *Table) retrySteps(t *Task) {
+func (m *Machine) retrySteps(t *Task) {
 	var kept []step
 	waits := slices.Clone(t.waits)
 	for i, s := range t.steps {
@@ -157,7 +157,7 @@ func numbered(steps []step) []step {
 
 // resumeCalled looks at the tasks that a retried one has called: it takes their results, or retries
 // them. For one that is still stopping, that happens when it has stopped.
-func (m *Table) resumeCalled(caller *Task) {
+func (m *Machine) resumeCalled(caller *Task) {
 	m.touch(caller)
 	before := m.catchUp(caller)
 	var over, again []*wait
@@ -187,7 +187,7 @@ func (m *Table) resumeCalled(caller *Task) {
 }
 
 // restart lets a handler begin anew, at the end of its queue, with the signals that it has not received.
-func (m *Table) restart(t *Task, i *fsmpb.Failure) {
+func (m *Machine) restart(t *Task, i *fsmpb.Failure) {
 	c := i.GetRestart()
 	steps := []step{{label: label{kind: aRestart}, result: string(c.GetPayload()), blob: c.GetPayloadBlob(), fence: t.Fence, at: m.now}}
 	for _, s := range withoutReplaced(t.steps) {

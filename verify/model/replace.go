@@ -22,7 +22,7 @@ func (t *Task) untouched() bool {
 }
 
 // givesWay reports whether a debounced submit takes a task's place in some way.
-func (m *Table) givesWay(t *Task) bool {
+func (m *Machine) givesWay(t *Task) bool {
 	return t.untouched() || m.level >= 4 && t.broadcast == nil && t.Batch == 0
 }
 
@@ -32,7 +32,7 @@ func (t *Task) goesOn() bool { return t.held() || !t.Terminal() && t.isWorkflow(
 
 // heldKey says why a submit is refused on account of its unique key or its queue's limits; "": it is not.
 // becomes has what earlier tasks of the same call make of each key's task, and added what they add.
-func (m *Table) heldKey(s *fsmpb.TaskSpec, becomes map[string]*fsmpb.TaskSpec, added loads) (outcome string, id uint64) {
+func (m *Machine) heldKey(s *fsmpb.TaskSpec, becomes map[string]*fsmpb.TaskSpec, added loads) (outcome string, id uint64) {
 	key := s.GetUniqueKey()
 	t, before := m.holder(key), becomes[key]
 	if key == "" {
@@ -74,7 +74,7 @@ func (m *Table) heldKey(s *fsmpb.TaskSpec, becomes map[string]*fsmpb.TaskSpec, a
 // debounce makes a submit the last version of its key (S28), from level 4 on. A holder that has never
 // started becomes it, unless it could then overtake an older version. Otherwise a new task does. Older
 // versions are marked; those that go on are waited for, and the other unfinished ones are cancelled.
-func (m *Table) debounce(s *fsmpb.TaskSpec) (outcome string, id uint64) {
+func (m *Machine) debounce(s *fsmpb.TaskSpec) (outcome string, id uint64) {
 	holder := m.holder(s.GetUniqueKey())
 	older := m.all.sorted(func(t *Task) bool {
 		return t.Unique == s.GetUniqueKey() && t != holder && t.State != Succeeded && m.givesWay(t) &&
@@ -110,7 +110,7 @@ func (m *Table) debounce(s *fsmpb.TaskSpec) (outcome string, id uint64) {
 
 // replace makes the task what a submit says. Only what others have given it stays: its id, its first
 // submit, its maker, its schedule, its parents and its signals.
-func (m *Table) replace(t *Task, s *fsmpb.TaskSpec) {
+func (m *Machine) replace(t *Task, s *fsmpb.TaskSpec) {
 	if s.GetQueue() != t.Queue { // of two tasks of a call with one request id only the first is checked
 		s = proto.CloneOf(s)
 		s.Queue = t.Queue

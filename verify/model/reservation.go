@@ -12,7 +12,7 @@ import (
 func (s *session) stopMakingRoom() { s.makesRoom, s.roomFor = false, 0 }
 
 // besideReserved decides which task the session is reserved for, and returns which tasks may start.
-func (m *Table) besideReserved(s *session) func(*Task) bool {
+func (m *Machine) besideReserved(s *session) func(*Task) bool {
 	free := m.free(s)
 	if len(s.amounts) == 0 {
 		s.stopMakingRoom()
@@ -39,13 +39,13 @@ func (m *Table) besideReserved(s *session) func(*Task) bool {
 // comparable reports whether priorities and ages decide between two tasks, not the weights of queues.
 func (s *session) comparable(a, b *Task) bool { return a.Queue == b.Queue || s.shares.turn == nil }
 
-func (m *Table) outranks(s *session, a, b *Task) bool {
+func (m *Machine) outranks(s *session, a, b *Task) bool {
 	return s.comparable(a, b) && m.agedPriority(a) > m.agedPriority(b)
 }
 
 // firstOfEach returns the first task of each of the session's queues, among those that may run beside
 // others.
-func (m *Table) firstOfEach(s *session, match func(*Task) bool, fits func(*Task, usage) bool) (all []*Task) {
+func (m *Machine) firstOfEach(s *session, match func(*Task) bool, fits func(*Task, usage) bool) (all []*Task) {
 	for _, q := range s.queues {
 		if t := m.firstOf(s, func(t *Task) bool { return t.Queue == q.GetQueue() && t.Crashes < soloAfter && match(t) }, fits); t != nil {
 			all = append(all, t)
@@ -55,12 +55,12 @@ func (m *Table) firstOfEach(s *session, match func(*Task) bool, fits func(*Task,
 }
 
 // suits reports whether the session could run a ready task, if no limit and no other task were in the way.
-func (m *Table) suits(s *session, t *Task) bool {
+func (m *Machine) suits(s *session, t *Task) bool {
 	return s.serves(t.Queue) && !m.queues[t.Queue].paused && s.has(t.Require) && m.usable(s).cover(t.needs) && s.can.runs(t) && !m.shuns(t, s)
 }
 
 // keyOpen reports whether the limits of its concurrency key let a task start.
-func (m *Table) keyOpen(t *Task, running usage) bool {
+func (m *Machine) keyOpen(t *Task, running usage) bool {
 	q := m.queues[t.Queue]
 	return t.Key == "" || running[[2]string{q.name, t.Key}] < m.keyLimit(q, t.Key) && m.keyToken(q, t.Key, false)
 }
@@ -68,7 +68,7 @@ func (m *Table) keyOpen(t *Task, running usage) bool {
 // reservedFor returns the task that the session's reservation is for by now: the first with the same
 // labels and needs. If their keys hold them all back, it lasts only while the key lacks a token or is in
 // use in this session.
-func (m *Table) reservedFor(s *session) (t *Task, keyOpen bool) {
+func (m *Machine) reservedFor(s *session) (t *Task, keyOpen bool) {
 	t = m.tasks[s.roomFor]
 	if t == nil || t.State != Ready || t.Crashes >= soloAfter || len(t.needs) == 0 || !m.suits(s, t) {
 		return nil, false
@@ -96,7 +96,7 @@ func labelSet(labels []*fsmpb.Label) map[[2]string]bool {
 }
 
 // reserve returns the task for which a reservation begins, if any. small are the first tasks that fit.
-func (m *Table) reserve(s *session, small []*Task) (best *Task) {
+func (m *Machine) reserve(s *session, small []*Task) (best *Task) {
 	free := m.free(s)
 	soon := func(t *Task, running usage) bool {
 		q := m.queues[t.Queue]
@@ -121,7 +121,7 @@ func (m *Table) reserve(s *session, small []*Task) (best *Task) {
 
 // worthReserving reports whether a session is the first for a task, or expects room in less than half the
 // time of one other session, a quarter of that of two, and so on.
-func (m *Table) worthReserving(s *session, t *Task) bool {
+func (m *Machine) worthReserving(s *session, t *Task) bool {
 	var others []int64
 	for _, o := range m.sessions {
 		if o == s || o.roomFor != t.ID {
@@ -136,7 +136,7 @@ func (m *Table) worthReserving(s *session, t *Task) bool {
 
 // expectedWait is how long a session needs until a task fits, if each attempt runs for as long again, or
 // until its timeout. It is at least half a minute.
-func (m *Table) expectedWait(s *session, t *Task) int64 {
+func (m *Machine) expectedWait(s *session, t *Task) int64 {
 	left := func(o *Task) int64 { return min(m.now-o.Started, o.Deadline-m.now) }
 	waits := []int64{smallFirst / 2}
 	for _, o := range m.holding(s) {
@@ -161,7 +161,7 @@ func (m *Table) expectedWait(s *session, t *Task) int64 {
 
 // lastStartKept reports whether the limits of a queue allow only one more start, and another session has
 // made room for a task of that queue.
-func (m *Table) lastStartKept(s *session, q *queue, running usage) bool {
+func (m *Machine) lastStartKept(s *session, q *queue, running usage) bool {
 	afterOne, _ := m.earned(q.set.GetRate(), q.earned)
 	_, secondToken := m.earned(q.set.GetRate(), afterOne)
 	if secondToken && (q.set.MaxRunning == nil || running[[2]string{q.name}]+1 < int(q.set.GetMaxRunning())) {
@@ -180,7 +180,7 @@ func (m *Table) lastStartKept(s *session, q *queue, running usage) bool {
 
 // checkReserved checks a start against what a reservation promises (S31): no task takes resources from
 // the large one, unless it has a higher priority or must run alone.
-func (m *Table) checkReserved(s *session, t *Task) {
+func (m *Machine) checkReserved(s *session, t *Task) {
 	large := m.tasks[s.roomFor]
 	if large != nil && t != large && len(t.needs) > 0 && t.Crashes < soloAfter && m.agedPriority(t) <= m.agedPriority(large) {
 		breach("S31", "session %d is reserved for task %d, and starts task %d", s.id, large.ID, t.ID)
@@ -188,7 +188,7 @@ func (m *Table) checkReserved(s *session, t *Task) {
 }
 
 // ReservedFor returns the task that a session is reserved for; 0: none.
-func (m *Table) ReservedFor(session uint64) uint64 {
+func (m *Machine) ReservedFor(session uint64) uint64 {
 	if s := m.sessions[session]; s != nil {
 		return s.roomFor
 	}

@@ -22,7 +22,7 @@ const (
 )
 
 // kindOf returns the kind of a record. A target has that of its broadcast.
-func (m *Table) kindOf(t *Task) int {
+func (m *Machine) kindOf(t *Task) int {
 	if t.Of != 0 {
 		t = m.tasks[t.Of]
 	}
@@ -41,7 +41,7 @@ func (m *Table) kindOf(t *Task) int {
 }
 
 // keptUntil is when a finished task's record is removed.
-func (m *Table) keptUntil(t *Task) int64 {
+func (m *Machine) keptUntil(t *Task) int64 {
 	kind := m.kindOf(t)
 	if kind == retryRecord && t.State == Succeeded || t.child && m.needed[t.ID] == forRetry { // as long as it is needed
 		return t.Finished + 36500*24*hour
@@ -64,12 +64,12 @@ func (m *Table) keptUntil(t *Task) int64 {
 	return t.Finished + asDead
 }
 
-func (m *Table) byRetention(a, b *Task) int {
+func (m *Machine) byRetention(a, b *Task) int {
 	return cmp.Or(cmp.Compare(m.keptUntil(a), m.keptUntil(b)), byID(a, b))
 }
 
 // mostKept is how many records of a kind a queue keeps.
-func (m *Table) mostKept(q *queue, kind int) int {
+func (m *Machine) mostKept(q *queue, kind int) int {
 	if kind != otherRecord && m.level >= 4 {
 		return int(pick(nil, q.set.RetainDeadCount, max(100_000, q.set.GetRetainCount())))
 	}
@@ -80,7 +80,7 @@ func (m *Table) mostKept(q *queue, kind int) int {
 }
 
 // trim removes records above the queue's limits.
-func (m *Table) trim(q *queue, most int) {
+func (m *Machine) trim(q *queue, most int) {
 	for kind := range usedRecord {
 		m.trimSome(q, kind, most)
 	}
@@ -88,7 +88,7 @@ func (m *Table) trim(q *queue, most int) {
 
 // trimSome removes records of a kind above the queue's limit: those whose time comes
 // first before the others; of a broadcast its targets, the newest first, and then it.
-func (m *Table) trimSome(q *queue, kind int, most int) {
+func (m *Machine) trimSome(q *queue, kind int, most int) {
 	for ; most > 0 && len(m.tasks) > m.mostKept(q, kind); most-- {
 		next, over := m.nextRecord(q, kind)
 		if !over || !m.evict(next, most) {
@@ -99,7 +99,7 @@ func (m *Table) trimSome(q *queue, kind int, most int) {
 
 // nextRecord returns the record of a kind that a queue loses next, nil if it has none that can go, and
 // whether it has too many.
-func (m *Table) nextRecord(q *queue, kind int) (next *Task, over bool) {
+func (m *Machine) nextRecord(q *queue, kind int) (next *Task, over bool) {
 	m.findNeeds()
 	kept := 0
 	for _, t := range m.all {
@@ -114,7 +114,7 @@ func (m *Table) nextRecord(q *queue, kind int) (next *Task, over bool) {
 
 // nextToTrim returns the queue whose records a tick removes first: one that has too many, else the one
 // with the record whose time has passed first; nil: none.
-func (m *Table) nextToTrim() (first *queue) {
+func (m *Machine) nextToTrim() (first *queue) {
 	type list struct {
 		q    *queue
 		kind int
@@ -143,7 +143,7 @@ func (m *Table) nextToTrim() (first *queue) {
 }
 
 // trimDue removes, queue by queue, the records that are too many or past their time.
-func (m *Table) trimDue() {
+func (m *Machine) trimDue() {
 	for q := m.nextToTrim(); q != nil; q = m.nextToTrim() {
 		for kind := range usedRecord {
 			for next, over := m.nextRecord(q, kind); over || next != nil && m.keptUntil(next) <= m.now; next, over = m.nextRecord(q, kind) {
@@ -156,7 +156,7 @@ func (m *Table) trimDue() {
 }
 
 // evict removes a record, or first a target of it, unless the entry has ended before that.
-func (m *Table) evict(t *Task, most int) bool {
+func (m *Machine) evict(t *Task, most int) bool {
 	if t.broadcast != nil {
 		if targets := m.targetsOf(t.ID); len(targets) > 0 {
 			t = targets[len(targets)-1]
@@ -170,7 +170,7 @@ func (m *Table) evict(t *Task, most int) bool {
 }
 
 // mostRecords returns the limit over all queues: unless it is set, what one queue may keep fits.
-func (m *Table) mostRecords() int {
+func (m *Machine) mostRecords() int {
 	if m.retainAll > 0 {
 		return m.retainAll
 	}
@@ -183,7 +183,7 @@ func (m *Table) mostRecords() int {
 
 // trimOverAll removes records above that limit, at most so many, and dead letters last. A removal can change the
 // kind of the records that it needed. With again, those go before the next dead letter.
-func (m *Table) trimOverAll(most int, again bool) {
+func (m *Machine) trimOverAll(most int, again bool) {
 	limit := m.mostRecords()
 	for kind := 0; kind < usedRecord; kind++ {
 		for ; m.level >= 2 && len(m.tasks) > limit && most > 0; most-- {
@@ -211,7 +211,7 @@ func (m *Table) trimOverAll(most int, again bool) {
 // firstToGo returns the record that goes next, given how many each queue keeps: one of a queue that
 // keeps more than it may, else the one whose time comes first. From level 7 on, a record whose time has not
 // come yet goes only from the queue that has the most records to lose.
-func (m *Table) firstToGo(kind int, kept map[string]int) (first *Task) {
+func (m *Machine) firstToGo(kind int, kept map[string]int) (first *Task) {
 	at := func(t *Task) int64 {
 		if kept[t.Queue] > m.mostKept(m.queues[t.Queue], kind) {
 			return 0
@@ -231,7 +231,7 @@ func (m *Table) firstToGo(kind int, kept map[string]int) (first *Task) {
 }
 
 // firstOfLongestQueue returns the next record of the queue that has the most removable records of a kind.
-func (m *Table) firstOfLongestQueue(kind int) *Task {
+func (m *Machine) firstOfLongestQueue(kind int) *Task {
 	var removable []*Task
 	lengths := make(map[string]int)
 	for _, t := range m.all {

@@ -31,7 +31,7 @@ func (t *Task) level() int {
 }
 
 // hasRoom reports whether a queue takes more children of a level. Tasks above that level do not count.
-func (m *Table) hasRoom(queue string, level int, all load) bool {
+func (m *Machine) hasRoom(queue string, level int, all load) bool {
 	q := m.queues[queue]
 	tooLarge := (q != nil && q.set.MaxBytes != nil && all.bytes > int(q.set.GetMaxBytes())) || (m.short && all.bytes > 4<<20)
 	if m.level >= 6 && all.tasks == 1 && tooLarge { // it needs only a queue that is within its limits
@@ -63,7 +63,7 @@ func (t *Task) wants() (queue string, level int) {
 func (t *Task) defersUnder(fence uint64) bool { return t.deferral != nil && t.deferral.fence == fence }
 
 // mayCall reports whether a task may start one more child, beside those that the same command adds.
-func (m *Table) mayCall(t *Task, s *fsmpb.TaskSpec, added loads) bool {
+func (m *Machine) mayCall(t *Task, s *fsmpb.TaskSpec, added loads) bool {
 	queue, open := s.GetQueue(), len(t.calls())
 	added[queue] = load{added[queue].tasks + 1, added[queue].bytes + loadOf(s).bytes}
 	if open == 0 && m.meetsOrder(t, queue) {
@@ -77,14 +77,14 @@ func (m *Table) mayCall(t *Task, s *fsmpb.TaskSpec, added loads) bool {
 }
 
 // meetsOrder reports whether a task calls into an ordered queue, or runs in the turn of a key.
-func (m *Table) meetsOrder(t *Task, queue string) bool {
+func (m *Machine) meetsOrder(t *Task, queue string) bool {
 	ordered := func(name string) bool { return m.queues[name] != nil && m.queues[name].set.GetOrdered() != unordered }
 	return ordered(queue) || t.Key != "" && ordered(t.Queue) ||
 		t.child && m.waiterOf(t.Follows, t.ID) != nil && m.meetsOrder(m.tasks[t.Follows], queue)
 }
 
 // deferCalls notes the first call of an attempt that was left out. why may be nil.
-func (m *Table) deferCalls(t *Task, fence uint64, why *fsmpb.Deferral) {
+func (m *Machine) deferCalls(t *Task, fence uint64, why *fsmpb.Deferral) {
 	if why == nil || t.defersUnder(fence) {
 		return
 	}
@@ -114,7 +114,7 @@ func (t *Task) missingCalls(asked []*fsmpb.Park, leftOut *fsmpb.Deferral) uint64
 }
 
 // withRoom returns the tasks that a tick lets continue: in each queue and level the oldest that fit together.
-func (m *Table) withRoom() (admitted []*Task) {
+func (m *Machine) withRoom() (admitted []*Task) {
 	if m.nextOffer > m.now {
 		return nil
 	}
@@ -135,7 +135,7 @@ func (m *Table) withRoom() (admitted []*Task) {
 	return admitted
 }
 
-func (m *Table) offerRoom() {
+func (m *Machine) offerRoom() {
 	for _, t := range m.all {
 		if _, level := t.wants(); level > 0 && m.needsNoRoom(t) {
 			m.letContinue(t)
@@ -147,7 +147,7 @@ func (m *Table) offerRoom() {
 	}
 }
 
-func (m *Table) letContinue(t *Task) {
+func (m *Machine) letContinue(t *Task) {
 	if m.touch(t); t.parked {
 		t.wake()
 	} else {
@@ -157,16 +157,16 @@ func (m *Table) letContinue(t *Task) {
 }
 
 // needsNoRoom reports whether a task was deferred for a queue, and has met an order since.
-func (m *Table) needsNoRoom(t *Task) bool {
+func (m *Machine) needsNoRoom(t *Task) bool {
 	return t.deferral != nil && t.deferral.queue != "" && (t.Terminal() || len(t.calls()) == 0) && m.meetsOrder(t, t.deferral.queue)
 }
 
 // takesTask is takes for a new task, whose callbacks need room too.
-func (m *Table) takesTask(added loads, s *fsmpb.TaskSpec) string {
+func (m *Machine) takesTask(added loads, s *fsmpb.TaskSpec) string {
 	return cmp.Or(m.takes(added, s.GetQueue(), loadOf(s)), m.takesCallbacks(s.GetOnSuccess()))
 }
 
-func (m *Table) takesCallbacks(lists ...[]*fsmpb.TaskSpec) string {
+func (m *Machine) takesCallbacks(lists ...[]*fsmpb.TaskSpec) string {
 	for _, s := range slices.Concat(lists...) {
 		if m.level >= 5 && m.takes(make(loads), s.GetQueue(), loadOf(s)) != "" {
 			return "CALLBACK_QUEUE_FULL"

@@ -48,7 +48,7 @@ const (
 const unwellInARow = 5
 
 // handBack returns a running task to its place in the queue.
-func (m *Table) handBack(t *Task, h *fsmpb.Handback) {
+func (m *Machine) handBack(t *Task, h *fsmpb.Handback) {
 	m.touch(t)
 	cause := "released"
 	switch h.GetReason() {
@@ -72,7 +72,7 @@ func (m *Table) handBack(t *Task, h *fsmpb.Handback) {
 
 // unwellBefore counts the latest attempts that ended so. Attempts whose ends were nobody's fault do
 // not interrupt the row.
-func (m *Table) unwellBefore(t *Task) (n int) {
+func (m *Machine) unwellBefore(t *Task) (n int) {
 	for _, e := range slices.Backward(t.ended) {
 		switch e.cause {
 		case "unwell":
@@ -87,7 +87,7 @@ func (m *Table) unwellBefore(t *Task) (n int) {
 
 // stuckSlots counts the slots whose handlers do not return, though the session no longer holds
 // their attempts.
-func (m *Table) stuckSlots(s *session) (n int) {
+func (m *Machine) stuckSlots(s *session) (n int) {
 	for _, fence := range s.stuck {
 		if !slices.ContainsFunc(m.holding(s), func(t *Task) bool { return t.Fence == fence }) {
 			n++
@@ -98,7 +98,7 @@ func (m *Table) stuckSlots(s *session) (n int) {
 
 // hasAlternative reports whether a session that the task does not shun could run it (S47), also after it has
 // gained steps, or blobs that the shunned one could read.
-func (m *Table) hasAlternative(t *Task, to *session) bool {
+func (m *Machine) hasAlternative(t *Task, to *session) bool {
 	for id, s := range m.sessions {
 		can := s.can
 		can.blobs = true // the sessions are compared instead
@@ -110,6 +110,6 @@ func (m *Table) hasAlternative(t *Task, to *session) bool {
 	return false
 }
 
-func (m *Table) shuns(t *Task, s *session) bool {
+func (m *Machine) shuns(t *Task, s *session) bool {
 	return slices.ContainsFunc(t.shunned, func(id uint64) bool { return m.sessions[id] == s }) && m.hasAlternative(t, s)
 }

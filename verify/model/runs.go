@@ -23,28 +23,28 @@ type finishedRun struct {
 	run      Run
 }
 
-func (m *Table) unfinishedRuns(schedule string) []*Task {
+func (m *Machine) unfinishedRuns(schedule string) []*Task {
 	return m.all.sorted(func(t *Task) bool { return t.Schedule == schedule && !t.Terminal() }, byID)
 }
 
 // exclusive reports whether a schedule promises that its tasks do not overlap.
-func (m *Table) exclusive(schedule string) bool {
+func (m *Machine) exclusive(schedule string) bool {
 	s := m.schedules[schedule]
 	return m.level >= 4 && s != nil && s.set.GetOverlap() != overlapAllow
 }
 
 // waitsItsTurn reports whether a task that the schedule gets now, new or retried, must wait for others.
-func (m *Table) waitsItsTurn(schedule string) bool {
+func (m *Machine) waitsItsTurn(schedule string) bool {
 	return m.exclusive(schedule) && len(m.unfinishedRuns(schedule)) > 0
 }
 
-func (m *Table) noteRun(t *Task) {
+func (m *Machine) noteRun(t *Task) {
 	if t.Schedule != "" && m.level >= 4 {
 		m.finishedRuns = append(m.finishedRuns, finishedRun{t.Schedule, Run{FireTime: t.FireTime, At: m.now, Task: t.ID, State: t.State}})
 	}
 }
 
-func (m *Table) noteSkip(s *Schedule, at int64, why string) {
+func (m *Machine) noteSkip(s *Schedule, at int64, why string) {
 	if m.level < 4 {
 		return
 	}
@@ -62,7 +62,7 @@ func (s *Schedule) remember(run Run) {
 
 // tellSchedules lets the schedules know of their finished tasks. For each, the oldest task that waits
 // for its turn gets it, if no other has it.
-func (m *Table) tellSchedules() {
+func (m *Machine) tellSchedules() {
 	for len(m.finishedRuns) > 0 {
 		f := m.finishedRuns[0]
 		m.finishedRuns = m.finishedRuns[1:]
@@ -87,7 +87,7 @@ func (m *Table) tellSchedules() {
 }
 
 // checkHeldRuns checks that no task waits for its turn unless another one has it (S30).
-func (m *Table) checkHeldRuns() {
+func (m *Machine) checkHeldRuns() {
 	waits, hasTurn := make(map[string]uint64), make(map[string]bool)
 	for _, t := range m.live {
 		switch {
@@ -107,7 +107,7 @@ func (m *Table) checkHeldRuns() {
 
 // checkOverlap checks that a task which is about to start does so alone (S30). The promise covers the tasks
 // since the policy was set, but no retry by hand of a task with a key.
-func (m *Table) checkOverlap(t *Task) {
+func (m *Machine) checkOverlap(t *Task) {
 	covered := func(t *Task) bool {
 		return t.ID > m.schedules[t.Schedule].exclusiveAfter && (t.Generation == 1 || t.Key == "")
 	}

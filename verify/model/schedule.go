@@ -40,15 +40,15 @@ type Schedule struct {
 	replacedUpTo   uint64 // its unfinished tasks up to this id are yet to be cancelled; 0: none
 }
 
-// Breach is a log entry that breaks an invariant, whatever the table does with it.
-type Breach struct{ ID, Text string }
+// Violation is a log entry that breaks an invariant, whatever the table does with it.
+type Violation struct{ ID, Text string }
 
-func (b *Breach) Error() string { return fmt.Sprintf("%s (%s)", b.Text, b.ID) }
+func (b *Violation) Error() string { return fmt.Sprintf("%s (%s)", b.Text, b.ID) }
 
-func breach(id, format string, args ...any) { panic(&Breach{id, fmt.Sprintf(format, args...)}) }
+func breach(id, format string, args ...any) { panic(&Violation{id, fmt.Sprintf(format, args...)}) }
 
 // setSchedule creates or replaces a schedule. It takes effect now.
-func (m *Table) setSchedule(c *fsmpb.SetSchedule) Result {
+func (m *Machine) setSchedule(c *fsmpb.SetSchedule) Result {
 	set := proto.CloneOf(c)
 	set.Replace = false
 	if set.Task == nil {
@@ -96,14 +96,14 @@ func (m *Table) setSchedule(c *fsmpb.SetSchedule) Result {
 }
 
 // begin makes a schedule start again from now on.
-func (m *Table) begin(s *Schedule) {
+func (m *Machine) begin(s *Schedule) {
 	m.lastVersion++
 	s.Version, s.Paused = m.lastVersion, s.set.GetPaused()
 	s.Planned, s.Next, s.From, s.InARow = false, 0, m.now, 0
 }
 
 // pauseSchedule pauses a schedule, or resumes it from now: no fire time is missed during a pause.
-func (m *Table) pauseSchedule(c *fsmpb.PauseSchedule) Result {
+func (m *Machine) pauseSchedule(c *fsmpb.PauseSchedule) Result {
 	s := m.schedules[c.GetSchedule()]
 	switch {
 	case s == nil:
@@ -116,7 +116,7 @@ func (m *Table) pauseSchedule(c *fsmpb.PauseSchedule) Result {
 	return Result{Outcome: "ACCEPTED"}
 }
 
-func (m *Table) deleteSchedule(c *fsmpb.DeleteSchedule) Result {
+func (m *Machine) deleteSchedule(c *fsmpb.DeleteSchedule) Result {
 	if s := m.schedules[c.GetSchedule()]; s == nil || m.guarded(s) {
 		return Result{Outcome: "NO_SCHEDULE"}
 	}
@@ -125,7 +125,7 @@ func (m *Table) deleteSchedule(c *fsmpb.DeleteSchedule) Result {
 }
 
 // triggerSchedule submits the task now, or one for each of some times; no nominal time is touched.
-func (m *Table) triggerSchedule(c *fsmpb.TriggerSchedule) Result {
+func (m *Machine) triggerSchedule(c *fsmpb.TriggerSchedule) Result {
 	s := m.schedules[c.GetSchedule()]
 	if s == nil {
 		return Result{Outcome: "NO_SCHEDULE"}
@@ -140,7 +140,7 @@ func (m *Table) triggerSchedule(c *fsmpb.TriggerSchedule) Result {
 
 // fire decides nominal times: each at most once (S11), since it must be the one
 // that the table waits for.
-func (m *Table) fire(c *fsmpb.Fire) Result {
+func (m *Machine) fire(c *fsmpb.Fire) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for _, i := range c.GetItems() {
 		outcome, id := m.fireOne(m.schedules[i.GetSchedule()], i)
@@ -149,7 +149,7 @@ func (m *Table) fire(c *fsmpb.Fire) Result {
 	return r
 }
 
-func (m *Table) fireOne(s *Schedule, i *fsmpb.FireItem) (outcome string, id uint64) {
+func (m *Machine) fireOne(s *Schedule, i *fsmpb.FireItem) (outcome string, id uint64) {
 	at, next, skip := i.GetFireTime(), i.GetNextFire(), i.GetSkip()
 	switch {
 	case s == nil:
@@ -209,7 +209,7 @@ const (
 
 // nominal compares the leader's decision with the rule: no time is skipped that should have made a
 // task, and none makes one that is not in the rule (S11).
-func (m *Table) nominal(s *Schedule, i *fsmpb.FireItem) {
+func (m *Machine) nominal(s *Schedule, i *fsmpb.FireItem) {
 	at, next := i.GetFireTime(), i.GetNextFire()
 	say := func(what string, t int64) {
 		breach("S11", "schedule %s (%s in %q), after %v: %s %v", i.GetSchedule(), s.set.GetCron(), s.set.GetTimeZone(),
@@ -253,7 +253,7 @@ func (s *Schedule) misfires(from, before int64, most int) (n int) {
 
 // launch submits the schedule's task for each of some times (0: none), unless an earlier one or its
 // unique key is in the way. Tasks that line up are not skipped for earlier ones, and cancel none.
-func (m *Table) launch(s *Schedule, times []int64, byHand, lineUp bool) (outcome string, ids []uint64) {
+func (m *Machine) launch(s *Schedule, times []int64, byHand, lineUp bool) (outcome string, ids []uint64) {
 	name := s.set.GetSchedule()
 	open := m.unfinishedRuns(name)
 	if len(open) > 0 && s.set.GetOverlap() == overlapSkip && !lineUp {
@@ -300,7 +300,7 @@ func (m *Table) launch(s *Schedule, times []int64, byHand, lineUp bool) (outcome
 }
 
 // cancelReplaced cancels the tasks that a newer one of the schedule replaces, as far as the entry goes.
-func (m *Table) cancelReplaced(s *Schedule) {
+func (m *Machine) cancelReplaced(s *Schedule) {
 	if s.replacedUpTo == 0 {
 		return
 	}
@@ -318,7 +318,7 @@ func (m *Table) cancelReplaced(s *Schedule) {
 
 // forbidden reports whether a schedule's token could no longer submit its task. At level 4 a time then
 // makes none.
-func (m *Table) forbidden(s *Schedule) bool {
+func (m *Machine) forbidden(s *Schedule) bool {
 	task := s.set.GetTask()
 	for _, spec := range slices.Concat(task.GetOnSuccess(), task.GetOnDead(), []*fsmpb.TaskSpec{task}) {
 		if m.level >= 4 && !m.numbered(s.Maker).may(submitRole(spec.GetKind()), cmp.Or(spec.GetQueue(), "default")) {
@@ -329,7 +329,7 @@ func (m *Table) forbidden(s *Schedule) bool {
 }
 
 // refusesRuns returns why a schedule cannot submit n tasks; "" if it can.
-func (m *Table) refusesRuns(s *Schedule, n int, byHand bool) string {
+func (m *Machine) refusesRuns(s *Schedule, n int, byHand bool) string {
 	task := s.set.GetTask()
 	if !byHand && m.forbidden(s) {
 		return "TOKEN_CHANGED"

@@ -55,7 +55,7 @@ func TestFireTimes(t *testing.T) {
 			}
 			fire := &fsmpb.Command{Kind: &fsmpb.Command_Fire{Fire: &fsmpb.Fire{Items: c.items}}}
 			done, err := m.Apply(2, 1, entry(t, 1, c.now*second, fire))
-			var broken *Breach
+			var broken *Violation
 			switch {
 			case errors.As(err, &broken):
 				if c.want != broken.ID {

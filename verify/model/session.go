@@ -29,7 +29,7 @@ type session struct {
 	polled       []uint64 // what the poll of that number got
 }
 
-func (m *Table) sessionOf(name string) *session {
+func (m *Machine) sessionOf(name string) *session {
 	for _, s := range m.sessions {
 		if s.worker == name {
 			return s
@@ -39,12 +39,12 @@ func (m *Table) sessionOf(name string) *session {
 }
 
 // holding returns the tasks that a session holds, by fence.
-func (m *Table) holding(s *session) []*Task {
+func (m *Machine) holding(s *session) []*Task {
 	return m.live.sorted(func(t *Task) bool { return t.held() && t.Session == s.id }, byFence)
 }
 
 // open registers a worker process, or attaches it again.
-func (m *Table) open(c *fsmpb.OpenSession) Result {
+func (m *Machine) open(c *fsmpb.OpenSession) Result {
 	if m.foreign(c.GetWorker()) {
 		return Result{Outcome: "OTHER_TOKEN"}
 	}
@@ -87,7 +87,7 @@ func (m *Table) open(c *fsmpb.OpenSession) Result {
 	return m.attach(s, c.GetHeld())
 }
 
-func (m *Table) describe(s *session, queues []*fsmpb.QueueWeight, labels map[string]string, slots uint32) {
+func (m *Machine) describe(s *session, queues []*fsmpb.QueueWeight, labels map[string]string, slots uint32) {
 	was := s.queues
 	s.queues, s.labels, s.slots = nil, labels, int(slots)
 	for _, q := range queues {
@@ -103,7 +103,7 @@ func (m *Table) describe(s *session, queues []*fsmpb.QueueWeight, labels map[str
 
 // attach compares what the process has with what it holds: lost attempts are
 // taken back, unknown ones aborted, what never arrived is sent again.
-func (m *Table) attach(s *session, listed []uint64) Result {
+func (m *Machine) attach(s *session, listed []uint64) Result {
 	r := Result{Outcome: "ACCEPTED", Session: s.id}
 	listed = slices.Compact(slices.Sorted(slices.Values(listed)))
 	for _, fence := range listed {
@@ -125,7 +125,7 @@ func (m *Table) attach(s *session, listed []uint64) Result {
 
 // known reports whether the session may keep a listed fence, and takes back one
 // that was lost with an earlier session of the same process.
-func (m *Table) known(s *session, fence uint64) bool {
+func (m *Machine) known(s *session, fence uint64) bool {
 	for _, t := range m.all {
 		if t.Fence != fence || t.Worker != s.worker || t.Boot != s.boot {
 			continue
@@ -152,7 +152,7 @@ func (m *Table) known(s *session, fence uint64) bool {
 }
 
 // update changes what is set.
-func (m *Table) update(c *fsmpb.UpdateSession) Result {
+func (m *Machine) update(c *fsmpb.UpdateSession) Result {
 	s := m.sessions[c.GetSession()]
 	if s == nil {
 		return Result{Outcome: "NO_SESSION"}
@@ -192,7 +192,7 @@ func (m *Table) update(c *fsmpb.UpdateSession) Result {
 
 // poll gives the same number the same tasks, as far as the session still has them,
 // and a new one first those that the process should know of and does not.
-func (m *Table) poll(s *session, c *fsmpb.UpdateSession) []Grant {
+func (m *Machine) poll(s *session, c *fsmpb.UpdateSession) []Grant {
 	seq, most := c.GetPollSeq(), int(c.GetPollMax())
 	if seq < s.pollSeq {
 		return nil
@@ -228,7 +228,7 @@ func (m *Table) poll(s *session, c *fsmpb.UpdateSession) []Grant {
 // end ends a session: what it held returns to its old place. Only the loss of the
 // process is a crash, and from feature level 2 on only if the process had not said that
 // it goes; unless another process has replaced it, it may still redeem its fences.
-func (m *Table) end(id uint64, cause string) Result {
+func (m *Machine) end(id uint64, cause string) Result {
 	s := m.sessions[id]
 	if s == nil {
 		return Result{Outcome: "NO_SESSION"}

@@ -82,7 +82,7 @@ func (h *queueShares) sooner(queues []*fsmpb.QueueWeight, a, b string) bool {
 
 // chargeStart records that a task is about to start, and checks the weights: while two queues both
 // have tasks, neither gets ahead of its share by more than one start of each (S9).
-func (m *Table) chargeStart(s *session, t *Task, beside func(*Task) bool) {
+func (m *Machine) chargeStart(s *session, t *Task, beside func(*Task) bool) {
 	h := &s.shares
 	if h.turn == nil {
 		return

@@ -11,7 +11,7 @@ import (
 // From feature level 6 on, each queue has a share of the room for blobs (OpenBlob in log.proto).
 
 // BlobCharges returns how many bytes of blobs each queue is charged.
-func (m *Table) BlobCharges() map[string]int64 {
+func (m *Machine) BlobCharges() map[string]int64 {
 	users := make(map[string][]string) // reference → queues
 	use := func(queue string, all []string) {
 		for _, ref := range all {
@@ -43,10 +43,10 @@ func (m *Table) BlobCharges() map[string]int64 {
 	return charges
 }
 
-func (m *Table) blobBytes() int64 { return cmp.Or(m.blobLimit, 2<<30) }
+func (m *Machine) blobBytes() int64 { return cmp.Or(m.blobLimit, 2<<30) }
 
 // withinShare reports whether a queue can hold more bytes, if it may exceed its share by some.
-func (m *Table) withinShare(queue string, more, excess int64) bool {
+func (m *Machine) withinShare(queue string, more, excess int64) bool {
 	if len(m.blobs) == 0 {
 		return more <= m.blobBytes()+excess
 	}
@@ -62,7 +62,7 @@ func (m *Table) withinShare(queue string, more, excess int64) bool {
 }
 
 // freeShare removes records until withinShare holds, and reports whether it does.
-func (m *Table) freeShare(queue string, more, excess int64) bool {
+func (m *Machine) freeShare(queue string, more, excess int64) bool {
 	for !m.withinShare(queue, more, excess) {
 		t := m.nextToGiveWay(queue, more)
 		if t == nil {
@@ -75,7 +75,7 @@ func (m *Table) freeShare(queue string, more, excess int64) bool {
 }
 
 // nextToGiveWay returns the record that is removed next so that a queue can hold more bytes, or nil.
-func (m *Table) nextToGiveWay(queue string, more int64) *Task {
+func (m *Machine) nextToGiveWay(queue string, more int64) *Task {
 	charges := m.BlobCharges()
 	largestFirst := func(a, b string) int { return cmp.Or(cmp.Compare(charges[b], charges[a]), cmp.Compare(a, b)) }
 	for _, name := range slices.SortedFunc(maps.Keys(charges), largestFirst) {
@@ -88,7 +88,7 @@ func (m *Table) nextToGiveWay(queue string, more int64) *Task {
 }
 
 // ofCancelledBatch reports whether nothing but the callback of a cancelled batch without dead tasks needs a record.
-func (m *Table) ofCancelledBatch(t *Task) bool {
+func (m *Machine) ofCancelledBatch(t *Task) bool {
 	b := m.batches[t.Batch]
 	if m.level < 6 || b == nil || b.Cancelled == 0 || m.kindOf(t) != retryRecord || m.needed[t.ID] != unneeded {
 		return false
@@ -97,7 +97,7 @@ func (m *Table) ofCancelledBatch(t *Task) bool {
 }
 
 // archivedWithValues reports whether the archive of a table at level 6 would take a record with its values.
-func (m *Table) archivedWithValues(t *Task) bool {
+func (m *Machine) archivedWithValues(t *Task) bool {
 	const all, failed = 0, 1
 	set := m.queues[t.Queue].set
 	switch {
@@ -112,7 +112,7 @@ func (m *Table) archivedWithValues(t *Task) bool {
 }
 
 // exceedsAllRoom reports whether the blobs of some tasks could never be stored together.
-func (m *Table) exceedsAllRoom(specs []*fsmpb.TaskSpec) bool {
+func (m *Machine) exceedsAllRoom(specs []*fsmpb.TaskSpec) bool {
 	var total int64
 	for _, ref := range slices.Compact(slices.Sorted(slices.Values(blobsOf(specs...)))) {
 		total += int64(max(sizeOf(ref), minBlobSpace))

@@ -9,7 +9,7 @@ import (
 
 // signal gives a task what it waits for, or will wait for. From level 4 on the signals of a name are
 // numbered, and the table decides who may send one.
-func (m *Table) signal(c *fsmpb.Signal) Result {
+func (m *Machine) signal(c *fsmpb.Signal) Result {
 	id := c.GetTask()
 	if t := m.addressee(c); t != nil {
 		id = t.ID
@@ -64,7 +64,7 @@ func (m *Table) signal(c *fsmpb.Signal) Result {
 }
 
 // maySend reports whether the caller may signal a task, and read it if it asks.
-func (m *Table) maySend(t *Task, c *fsmpb.Signal) bool {
+func (m *Machine) maySend(t *Task, c *fsmpb.Signal) bool {
 	if c.GetAsk() && m.caller.number() != t.Maker && !m.caller.may("read", t.Queue) {
 		return false
 	}
@@ -80,7 +80,7 @@ func (t *Task) hasReceived(c *fsmpb.Signal) bool {
 func (w *wait) isOver(now int64) bool { return w.until != 0 && w.until <= now }
 
 // endsWait reports whether a task waits for the next signal of a name.
-func (m *Table) endsWait(t *Task, name string) bool {
+func (m *Machine) endsWait(t *Task, name string) bool {
 	for l := (label{kind: aSignal, name: name}); ; l.index++ {
 		if w := t.waitFor(l); t.known(l) == nil && (w == nil || !w.isOver(m.now)) {
 			return w != nil
@@ -90,7 +90,7 @@ func (m *Table) endsWait(t *Task, name string) bool {
 
 // addressee returns a task of a signal's unique key. From level 5 on that is the version that has it already,
 // else the oldest one that waits for it, else the newest.
-func (m *Table) addressee(c *fsmpb.Signal) *Task {
+func (m *Machine) addressee(c *fsmpb.Signal) *Task {
 	holder := m.holder(c.GetUniqueKey())
 	if m.level < 5 || c.GetUniqueKey() == "" {
 		return holder
@@ -118,7 +118,7 @@ func (m *Table) addressee(c *fsmpb.Signal) *Task {
 }
 
 // signalOrStart sends a signal by unique key, to a new task if no other has the key.
-func (m *Table) signalOrStart(c *fsmpb.Signal, s *fsmpb.TaskSpec) Result {
+func (m *Machine) signalOrStart(c *fsmpb.Signal, s *fsmpb.TaskSpec) Result {
 	if m.addressee(c) != nil || m.requests[askedAs(c)] != nil {
 		return m.signal(c)
 	}
@@ -161,7 +161,7 @@ func (t *Task) leaveSignals(read []*fsmpb.ReceivedSignals) (succeeds bool) {
 }
 
 // bidFarewell signals a child that has begun, once in each generation, if its caller has asked for that and may.
-func (m *Table) bidFarewell(t *Task) bool {
+func (m *Machine) bidFarewell(t *Task) bool {
 	begun := t.Attempts > 0 || len(t.waits) > 0 || slices.ContainsFunc(t.steps, func(s step) bool { return s.kind != aSignal })
 	s, from := step{label: label{kind: aSignal, name: t.farewell}, request: fmt.Sprint("cancellation ", t.Generation)}, m.numbered(t.Maker)
 	if t.farewell == "" || !begun {

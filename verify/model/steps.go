@@ -109,7 +109,7 @@ func (t *Task) stepBytes() (n int) {
 }
 
 // hasStepRoom reports whether a task has room for a step of so many bytes.
-func (m *Table) hasStepRoom(t *Task, size int) bool {
+func (m *Machine) hasStepRoom(t *Task, size int) bool {
 	if m.level < 4 {
 		return len(t.steps) < 1000 && t.stepBytes()+size <= 1<<20
 	}
@@ -122,7 +122,7 @@ func (m *Table) hasStepRoom(t *Task, size int) bool {
 // checkpoint records what attempts have done. The fence decides, as it does for completions; but a
 // refused step is no sign that an attempt has stopped. From level 4 on, what an attempt has done while
 // it should stop is recorded all the same.
-func (m *Table) checkpoint(c *fsmpb.Checkpoint) Result {
+func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
 	if m.foreign(c.GetWorker()) {
 		return Result{Outcome: "OTHER_TOKEN"}
 	}
@@ -164,7 +164,7 @@ func (m *Table) checkpoint(c *fsmpb.Checkpoint) Result {
 }
 
 // progress forgives a task that gets on its crashes, and from level 4 on its failures.
-func (m *Table) progress(t *Task) {
+func (m *Machine) progress(t *Task) {
 	t.Crashes, t.Solo = 0, 0
 	if m.level >= 4 {
 		t.Failures = 0
@@ -172,7 +172,7 @@ func (m *Table) progress(t *Task) {
 }
 
 // record adds a step of an attempt, once.
-func (m *Table) record(t *Task, i *fsmpb.StepDone) string {
+func (m *Machine) record(t *Task, i *fsmpb.StepDone) string {
 	if i.GetAnswers() != "" {
 		return m.answerRequest(t, i)
 	}
@@ -196,7 +196,7 @@ func (m *Table) record(t *Task, i *fsmpb.StepDone) string {
 }
 
 // admitStep says whether a step is new, and fits.
-func (m *Table) admitStep(t *Task, s step) string {
+func (m *Machine) admitStep(t *Task, s step) string {
 	switch old := t.known(s.label); {
 	case old != nil && old.result == s.result && old.blob == s.blob && old.error == s.error:
 		return "DUPLICATE"
@@ -212,7 +212,7 @@ func (m *Table) admitStep(t *Task, s step) string {
 
 // endSteps is what the end of a task means for its steps, for the tasks that it has called, and for
 // the one that has called it.
-func (m *Table) endSteps(t *Task) {
+func (m *Machine) endSteps(t *Task) {
 	for _, w := range t.calls() {
 		m.giveUp(w.task)
 	}

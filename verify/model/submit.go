@@ -23,7 +23,7 @@ type request struct {
 
 // newRequest returns the key of a task that is submitted now. From level 6 on it follows the window of the task's queue,
 // unless the submit has an until and that window is at most 24 hours.
-func (m *Table) newRequest(t *Task, s *fsmpb.TaskSpec) *request {
+func (m *Machine) newRequest(t *Task, s *fsmpb.TaskSpec) *request {
 	r := &request{task: t.ID, digest: s.GetContentDigest(), created: m.now}
 	if m.level >= 6 && (m.until == 0 || m.windowOf(t.Queue) > keepRequest) {
 		r.queue = t.Queue
@@ -32,18 +32,18 @@ func (m *Table) newRequest(t *Task, s *fsmpb.TaskSpec) *request {
 }
 
 // windowOf returns the idempotency window that a queue has now.
-func (m *Table) windowOf(queue string) int64 {
+func (m *Machine) windowOf(queue string) int64 {
 	if q := m.queues[queue]; q != nil && q.set.IdempotencyWindow != nil {
 		return q.set.GetIdempotencyWindow()
 	}
 	return keepRequest
 }
 
-func (m *Table) windowEnd(r *request) int64 { return r.created + m.windowOf(r.queue) }
+func (m *Machine) windowEnd(r *request) int64 { return r.created + m.windowOf(r.queue) }
 
 // expireRequests drops the keys whose windows and tasks have ended: the earliest first, and those of one instant together,
 // until it has dropped a number of them.
-func (m *Table) expireRequests(most int) {
+func (m *Machine) expireRequests(most int) {
 	expired := make(map[int64][]string)
 	for id, r := range m.requests {
 		t, end := m.tasks[r.task], m.windowEnd(r)
@@ -63,7 +63,7 @@ func (m *Table) expireRequests(most int) {
 }
 
 // RequestIDs returns how many idempotency keys are stored.
-func (m *Table) RequestIDs() int { return len(m.requests) }
+func (m *Machine) RequestIDs() int { return len(m.requests) }
 
 // clientCalls are the results of an SDK client's calls.
 type clientCalls struct {
@@ -79,7 +79,7 @@ type answered struct {
 }
 
 // answer applies a command, or repeats the first answer to the same call.
-func (m *Table) answer(c *fsmpb.Command) Result {
+func (m *Machine) answer(c *fsmpb.Command) Result {
 	if !m.identify(c) {
 		return Result{Outcome: "TOKEN_CHANGED"}
 	}
@@ -127,7 +127,7 @@ func (m *Table) answer(c *fsmpb.Command) Result {
 }
 
 // submit adds all tasks or, if one is refused, none (S3). One that comes too late does nothing.
-func (m *Table) submit(c *fsmpb.Submit) Result {
+func (m *Machine) submit(c *fsmpb.Submit) Result {
 	if c.GetUntil() != 0 && c.GetUntil() < m.now {
 		return Result{Outcome: "TOO_LATE"}
 	}
@@ -222,7 +222,7 @@ func (m *Table) submit(c *fsmpb.Submit) Result {
 }
 
 // create adds a task that the caller has submitted.
-func (m *Table) create(s *fsmpb.TaskSpec, at place) {
+func (m *Machine) create(s *fsmpb.TaskSpec, at place) {
 	t := m.enter(s)
 	if t.Maker = m.caller.number(); t.RequestID != "" {
 		m.requests[t.RequestID].maker = t.Maker
@@ -232,12 +232,12 @@ func (m *Table) create(s *fsmpb.TaskSpec, at place) {
 }
 
 // enter creates one task; the caller completes it and calls admit.
-func (m *Table) enter(s *fsmpb.TaskSpec) *Task {
+func (m *Machine) enter(s *fsmpb.TaskSpec) *Task {
 	m.lastTask++
 	return m.enterAs(m.lastTask, s, m.now)
 }
 
-func (m *Table) enterAs(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
+func (m *Machine) enterAs(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
 	t := m.build(id, s, at)
 	m.put(t)
 	m.use(t.Queue)
@@ -252,7 +252,7 @@ func (m *Table) enterAs(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
 }
 
 // build returns the record of a task that was submitted at a time.
-func (m *Table) build(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
+func (m *Machine) build(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
 	knownFields(s.ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 25, 26, 27, 28, 29, 40, 55, 56, 60, 61, 62, 63, 64, 65, 66, 67)
 	q := m.queue(s.GetQueue())
 	t := &Task{
@@ -288,7 +288,7 @@ func (m *Table) build(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
 }
 
 // admit lets a new task go on that waits for nothing.
-func (m *Table) admit(t *Task) {
+func (m *Machine) admit(t *Task) {
 	if t.State == Ready {
 		m.ready(t)
 	}
@@ -296,7 +296,7 @@ func (m *Table) admit(t *Task) {
 
 // follow submits the follow-up tasks of a task or batch, for a maker. Nothing may refuse them, so
 // they have no request id, unique key or parents.
-func (m *Table) follow(specs []*fsmpb.TaskSpec, task, batch, maker uint64) {
+func (m *Machine) follow(specs []*fsmpb.TaskSpec, task, batch, maker uint64) {
 	for _, s := range specs {
 		s = proto.CloneOf(s)
 		s.RequestId, s.UniqueKey, s.UniqueUntilStart, s.After, s.AfterItems = "", "", false, nil, nil
@@ -332,7 +332,7 @@ func knownFields(m protoreflect.Message, numbers ...protoreflect.FieldNumber) {
 
 // forgetRequests drops the idempotency keys that are the caller's, or those of queues that he may
 // submit to. Of a task that is gone, that takes the right in all queues.
-func (m *Table) forgetRequests(c *fsmpb.ForgetRequests) Result {
+func (m *Machine) forgetRequests(c *fsmpb.ForgetRequests) Result {
 	before := len(m.requests)
 	for _, id := range c.GetRequestIds() {
 		old := m.requests[id]
@@ -363,7 +363,7 @@ func (m *Table) forgetRequests(c *fsmpb.ForgetRequests) Result {
 
 // forgetRequest drops an idempotency key that is older than it must be kept and
 // whose task has ended.
-func (m *Table) forgetRequest(t *Task) {
+func (m *Machine) forgetRequest(t *Task) {
 	if r := m.requests[t.RequestID]; t.RequestID != "" && r != nil && r.task == t.ID && m.windowEnd(r) <= m.now {
 		delete(m.requests, t.RequestID)
 	}

@@ -32,8 +32,8 @@ const (
 	maxClientCalls = 1024
 )
 
-// Table is the whole model. It is not safe for concurrent use.
-type Table struct {
+// Machine is the whole model. It is not safe for concurrent use.
+type Machine struct {
 	index uint64
 	now   int64
 
@@ -102,8 +102,8 @@ type Table struct {
 }
 
 // New returns the empty table.
-func New() *Table {
-	return &Table{
+func New() *Machine {
+	return &Machine{
 		reviewsLeft: math.MaxInt, placesLeft: math.MaxInt,
 		level: 1, members: make(map[string]member),
 		tasks:    make(map[uint64]*Task),
@@ -178,7 +178,7 @@ func Decode(entry []byte) (term uint64, now int64, commands []*fsmpb.Command, er
 
 // Apply carries out the entry at an index of the log. After an error, which may be
 // ErrUnmodelled or a *Breach, the table is of no more use.
-func (m *Table) Apply(index, term uint64, entry []byte) (done *Applied, err error) {
+func (m *Machine) Apply(index, term uint64, entry []byte) (done *Applied, err error) {
 	if index <= m.index {
 		return nil, fmt.Errorf("entry %d after entry %d (C2)", index, m.index)
 	}
@@ -197,7 +197,7 @@ func (m *Table) Apply(index, term uint64, entry []byte) (done *Applied, err erro
 		case nil:
 		case unmodelled:
 			done, err = nil, fmt.Errorf("entry %d: %s: %w", index, string(p), ErrUnmodelled)
-		case *Breach:
+		case *Violation:
 			done, err = nil, fmt.Errorf("entry %d: %w", index, p)
 		default:
 			panic(p)
@@ -228,7 +228,7 @@ func (m *Table) Apply(index, term uint64, entry []byte) (done *Applied, err erro
 }
 
 // passOn passes the ends of tasks on to called tasks, callers and dependents.
-func (m *Table) passOn() {
+func (m *Machine) passOn() {
 	for again := true; again; again = len(m.later) > 0 || m.placesLeft > 0 && m.misplaced() != nil {
 		m.doChores()
 		m.sharePlaces()
@@ -240,7 +240,7 @@ func (m *Table) passOn() {
 // unmodelled is panicked with for what the model does not cover.
 type unmodelled string
 
-func (m *Table) do(c *fsmpb.Command) Result {
+func (m *Machine) do(c *fsmpb.Command) Result {
 	switch k := c.GetKind().(type) {
 	case *fsmpb.Command_Submit:
 		return m.submit(k.Submit)
@@ -361,7 +361,7 @@ func (m *Table) do(c *fsmpb.Command) Result {
 
 // Task returns a copy of a task's record. If there is none, known reports whether that id ever
 // existed.
-func (m *Table) Task(id uint64) (t Task, known bool) {
+func (m *Machine) Task(id uint64) (t Task, known bool) {
 	if r := m.tasks[id]; r != nil {
 		t = *r
 		t.Steps, t.Deferred = r.describeSteps(), r.deferral != nil && (r.parked || r.Terminal())
@@ -377,29 +377,29 @@ func (m *Table) Task(id uint64) (t Task, known bool) {
 }
 
 // Tasks returns the ids of all tasks with a record, ascending.
-func (m *Table) Tasks() []uint64 { return idsOf(m.all) }
+func (m *Machine) Tasks() []uint64 { return idsOf(m.all) }
 
 // Queues returns the names of all queues.
-func (m *Table) Queues() []string { return slices.Sorted(maps.Keys(m.queues)) }
+func (m *Machine) Queues() []string { return slices.Sorted(maps.Keys(m.queues)) }
 
 // Schedules returns the names of all schedules.
-func (m *Table) Schedules() []string { return slices.Sorted(maps.Keys(m.schedules)) }
+func (m *Machine) Schedules() []string { return slices.Sorted(maps.Keys(m.schedules)) }
 
 // Schedule returns a copy of a schedule's record, which must be there.
-func (m *Table) Schedule(name string) Schedule { return *m.schedules[name] }
+func (m *Machine) Schedule(name string) Schedule { return *m.schedules[name] }
 
 // Batches returns the ids of all batches, ascending.
-func (m *Table) Batches() []uint64 { return slices.Sorted(maps.Keys(m.batches)) }
+func (m *Machine) Batches() []uint64 { return slices.Sorted(maps.Keys(m.batches)) }
 
 // Batch returns a copy of a batch's record, which must be there.
-func (m *Table) Batch(id uint64) Batch {
+func (m *Machine) Batch(id uint64) Batch {
 	b := *m.batches[id]
 	b.Counts, b.HoldsResults = m.count(&b), b.holdsResults()
 	return b
 }
 
 // Sweeps returns copies of all sweeps that are remembered, oldest first.
-func (m *Table) Sweeps() (all []Sweep) {
+func (m *Machine) Sweeps() (all []Sweep) {
 	for _, s := range m.sweeps {
 		all = append(all, *s)
 	}
@@ -407,19 +407,19 @@ func (m *Table) Sweeps() (all []Sweep) {
 }
 
 // Tokens returns the names of all tokens.
-func (m *Table) Tokens() []string { return slices.Sorted(maps.Keys(m.tokens)) }
+func (m *Machine) Tokens() []string { return slices.Sorted(maps.Keys(m.tokens)) }
 
 // Token returns a copy of a token, which must be there.
-func (m *Table) Token(name string) Token { return *m.tokens[name] }
+func (m *Machine) Token(name string) Token { return *m.tokens[name] }
 
 // Workers returns the names of all workers that are remembered.
-func (m *Table) Workers() []string { return slices.Sorted(maps.Keys(m.workers)) }
+func (m *Machine) Workers() []string { return slices.Sorted(maps.Keys(m.workers)) }
 
 // Worker returns a copy of a worker's record, which must be there.
-func (m *Table) Worker(name string) Worker { return *m.workers[name] }
+func (m *Machine) Worker(name string) Worker { return *m.workers[name] }
 
 // Counts recounts a queue's tasks by state (S16).
-func (m *Table) Counts(name string) map[string]int64 {
+func (m *Machine) Counts(name string) map[string]int64 {
 	counts := make(map[string]int64)
 	for _, t := range m.all {
 		if t.Queue == name {
@@ -430,4 +430,4 @@ func (m *Table) Counts(name string) map[string]int64 {
 }
 
 // Now returns the table's time.
-func (m *Table) Now() int64 { return m.now }
+func (m *Machine) Now() int64 { return m.now }

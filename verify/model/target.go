@@ -11,7 +11,7 @@ import (
 // deadline (Until), in a slot of its own. The queue's limits do not apply.
 
 // addTarget makes a worker a target, with the broadcast's options.
-func (m *Table) addTarget(t *Task, worker string) {
+func (m *Machine) addTarget(t *Task, worker string) {
 	m.lastTask++
 	m.touch(t)
 	t.broadcast.targeted = true
@@ -26,7 +26,7 @@ func (m *Table) addTarget(t *Task, worker string) {
 
 // join makes a worker that attaches, or has other labels now, a target of the broadcasts that
 // accept late joiners: even if they have succeeded, but not after the deadline.
-func (m *Table) join(s *session) {
+func (m *Machine) join(s *session) {
 	if s.draining {
 		return
 	}
@@ -41,14 +41,14 @@ func (m *Table) join(s *session) {
 }
 
 // hasTarget reports whether a worker has, or will have, a target.
-func (m *Table) hasTarget(t *Task, worker string) bool {
+func (m *Machine) hasTarget(t *Task, worker string) bool {
 	return slices.Contains(t.broadcast.audience, worker) ||
 		slices.ContainsFunc(m.targetsOf(t.ID), func(o *Task) bool { return o.For == worker })
 }
 
 // startTarget gives a session the next target of its worker, however many slots are in use, but
 // only one at a time and not beside a task that runs alone.
-func (m *Table) startTarget(s *session) []Grant {
+func (m *Machine) startTarget(s *session) []Grant {
 	for t := m.nextTarget(s); t != nil; t = m.nextTarget(s) {
 		if !m.mayContinueIf(t.ID, Change.startedOrExpired) {
 			return nil
@@ -63,7 +63,7 @@ func (m *Table) startTarget(s *session) []Grant {
 }
 
 // nextTarget returns the worker's next target: by priority, without ageing, then by place.
-func (m *Table) nextTarget(s *session) (next *Task) {
+func (m *Machine) nextTarget(s *session) (next *Task) {
 	for _, t := range m.live {
 		if t.held() && t.Session == s.id && (t.Of != 0 || t.Alone) {
 			return nil
@@ -80,7 +80,7 @@ func (m *Table) nextTarget(s *session) (next *Task) {
 }
 
 // expire cancels a task that has not started in time, or a target that is not done in time.
-func (m *Table) expire(t *Task) {
+func (m *Machine) expire(t *Task) {
 	switch {
 	case t.unstartedBy() == t.LimitAt:
 		m.finish(t, Dead, "deadline")
@@ -95,15 +95,15 @@ func (m *Table) expire(t *Task) {
 
 // retryOutcome returns why an ended task cannot be retried: an unfinished task holds its key, or
 // that of its broadcast, which would open again; or the broadcast is being cancelled or removed.
-func (m *Table) retryOutcome(t *Task) string { return m.retryOutcomeWith(t, nil, 0) }
+func (m *Machine) retryOutcome(t *Task) string { return m.retryOutcomeWith(t, nil, 0) }
 
 // retryOutcomeWith is the same for a retry that changes the task, unless c is nil.
-func (m *Table) retryOutcomeWith(t *Task, c *fsmpb.Change, by uint64) string {
+func (m *Machine) retryOutcomeWith(t *Task, c *fsmpb.Change, by uint64) string {
 	return m.retryOutcomeOf(t, t.steps, c, by)
 }
 
 // retryOutcomeOf is retryOutcomeWith for a retry that keeps these steps.
-func (m *Table) retryOutcomeOf(t *Task, kept []step, c *fsmpb.Change, by uint64) string {
+func (m *Machine) retryOutcomeOf(t *Task, kept []step, c *fsmpb.Change, by uint64) string {
 	lives := t
 	if t.Of != 0 {
 		lives = m.tasks[t.Of]
@@ -132,7 +132,7 @@ func (m *Table) retryOutcomeOf(t *Task, kept []step, c *fsmpb.Change, by uint64)
 }
 
 // retryTarget opens the broadcast of a retried target again if it had ended without success.
-func (m *Table) retryTarget(target *Task) {
+func (m *Machine) retryTarget(target *Task) {
 	t := m.tasks[target.Of]
 	target.Until = m.now + t.broadcast.patience
 	switch t.State {
@@ -147,7 +147,7 @@ func (m *Table) retryTarget(target *Task) {
 }
 
 // discard removes the record of an ended task; with a broadcast also those of its targets.
-func (m *Table) discard(t *Task) {
+func (m *Machine) discard(t *Task) {
 	for _, target := range m.targetsOf(t.ID) {
 		m.clearDeadlines(target.blobs()...)
 		m.drop(target)
@@ -158,10 +158,10 @@ func (m *Table) discard(t *Task) {
 
 // trimmable reports whether retention may remove a record: a target's goes with its
 // broadcast's, and that one's when all targets have ended.
-func (m *Table) trimmable(t *Task) bool { return t.Terminal() && t.Of == 0 && m.idle(t) }
+func (m *Machine) trimmable(t *Task) bool { return t.Terminal() && t.Of == 0 && m.idle(t) }
 
 // heldByBroadcast reports whether an ended task cannot be deleted, alone or with its targets.
-func (m *Table) heldByBroadcast(t *Task) bool {
+func (m *Machine) heldByBroadcast(t *Task) bool {
 	if t.Of != 0 || !m.idle(t) {
 		return true
 	}

@@ -80,7 +80,7 @@ type Task struct {
 	labels            []*fsmpb.Label
 	needs             amounts
 	broadcast         *broadcast      // nil: it is none
-	spec              *fsmpb.TaskSpec // of a task that has no record yet; see Table.makeTasks
+	spec              *fsmpb.TaskSpec // of a task that has no record yet; see Machine.makeTasks
 
 	afterRun bool // a parent that did not succeed does not cancel it
 	parents  []uint64
@@ -182,7 +182,7 @@ func (t *Task) clearAttempt() {
 }
 
 // finish ends the task's generation.
-func (m *Table) finish(t *Task, state, reason string) {
+func (m *Machine) finish(t *Task, state, reason string) {
 	m.touch(t)
 	t.clearAttempt()
 	t.State, t.Reason, t.Finished, t.pending = state, reason, m.now, nil
@@ -212,7 +212,7 @@ func (m *Table) finish(t *Task, state, reason string) {
 }
 
 // drop removes the record of a task that has ended.
-func (m *Table) drop(t *Task) {
+func (m *Machine) drop(t *Task) {
 	m.rememberEnd(t.ID, t.State)
 	m.touch(t)
 	m.remove(t.ID)
@@ -233,7 +233,7 @@ func (m *Table) drop(t *Task) {
 }
 
 // wait sends the task back to wait until a time, with a new place in the queue.
-func (m *Table) wait(t *Task, until int64) {
+func (m *Machine) wait(t *Task, until int64) {
 	if t.ReplacedBy != 0 && !t.isWorkflow() { // the newer version runs instead
 		m.finish(t, Cancelled, "replaced")
 		return

@@ -8,7 +8,7 @@ import (
 )
 
 // cancel ends waiting tasks and makes running ones stop (S14).
-func (m *Table) cancel(c *fsmpb.Cancel) Result {
+func (m *Machine) cancel(c *fsmpb.Cancel) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for _, id := range c.GetTasks() {
 		r.Outcomes = append(r.Outcomes, m.cancelOne(id, reasonOf(c.GetReason())))
@@ -17,7 +17,7 @@ func (m *Table) cancel(c *fsmpb.Cancel) Result {
 }
 
 // absent is the answer for a task without a record.
-func (m *Table) absent(id uint64) string {
+func (m *Machine) absent(id uint64) string {
 	if id > 0 && id <= m.lastTask {
 		return "FORGOTTEN"
 	}
@@ -27,7 +27,7 @@ func (m *Table) absent(id uint64) string {
 func reasonOf(said string) string { return cmp.Or(said, "cancelled") }
 
 // kill makes tasks dead that no worker has.
-func (m *Table) kill(c *fsmpb.Kill) Result {
+func (m *Machine) kill(c *fsmpb.Kill) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for _, id := range c.GetTasks() {
 		t, outcome := m.find(id), "ACCEPTED"
@@ -48,7 +48,7 @@ func (m *Table) kill(c *fsmpb.Kill) Result {
 	return r
 }
 
-func (m *Table) cancelOne(id uint64, reason string) string {
+func (m *Machine) cancelOne(id uint64, reason string) string {
 	t := m.find(id)
 	switch {
 	case t == nil:
@@ -72,7 +72,7 @@ func (m *Table) cancelOne(id uint64, reason string) string {
 }
 
 // retry begins the next generation of dead and cancelled tasks.
-func (m *Table) retry(c *fsmpb.Retry) Result {
+func (m *Machine) retry(c *fsmpb.Retry) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for i, id := range c.GetTasks() {
 		retry := m.retryByID
@@ -93,7 +93,7 @@ func (m *Table) retry(c *fsmpb.Retry) Result {
 }
 
 // retryByID retries one task of a command. cause is the task that a rejection names, or 0.
-func (m *Table) retryByID(id uint64, c *fsmpb.Retry) (outcome string, cause uint64) {
+func (m *Machine) retryByID(id uint64, c *fsmpb.Retry) (outcome string, cause uint64) {
 	t := m.find(id)
 	switch {
 	case t == nil:
@@ -128,7 +128,7 @@ func (m *Table) retryByID(id uint64, c *fsmpb.Retry) (outcome string, cause uint
 }
 
 // retryTask begins the next generation of a task, at once or after its parents.
-func (m *Table) retryTask(t *Task, atOnce bool) {
+func (m *Machine) retryTask(t *Task, atOnce bool) {
 	m.checkRetry(t, atOnce)
 	if t.Of != 0 {
 		m.retryTarget(t)
@@ -150,7 +150,7 @@ func (m *Table) retryTask(t *Task, atOnce bool) {
 	m.ready(t)
 }
 
-func (m *Table) startGeneration(t *Task) {
+func (m *Machine) startGeneration(t *Task) {
 	t.shunned = nil
 	m.touch(t)
 	m.removeFromSweeps(t.ID)
@@ -169,7 +169,7 @@ func (m *Table) startGeneration(t *Task) {
 }
 
 // deleteTasks removes the records of ended tasks before their time.
-func (m *Table) deleteTasks(c *fsmpb.Delete) Result {
+func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for _, id := range c.GetTasks() {
 		t := m.find(id)
@@ -203,7 +203,7 @@ func (m *Table) deleteTasks(c *fsmpb.Delete) Result {
 
 // tick does what is due, in the order of the times. Attempts that timed out while no master led
 // are spared: their workers could not report.
-func (m *Table) tick(c *fsmpb.Tick) Result {
+func (m *Machine) tick(c *fsmpb.Tick) Result {
 	m.short, m.headroom = c.GetShortage() != 0, int(c.GetHeadroom())
 	m.expireTokens()
 	if m.level >= 6 {
@@ -225,7 +225,7 @@ func (m *Table) tick(c *fsmpb.Tick) Result {
 	return Result{Outcome: "ACCEPTED"}
 }
 
-func (m *Table) tickOnce(c *fsmpb.Tick) {
+func (m *Machine) tickOnce(c *fsmpb.Tick) {
 	m.continueUnfinished()
 	for t := m.nextDue(c.GetSpareBefore()); t != nil && m.mayContinueIf(t.ID, t.wasDue); t = m.nextDue(c.GetSpareBefore()) {
 		switch {
@@ -268,7 +268,7 @@ func (m *Table) tickOnce(c *fsmpb.Tick) {
 }
 
 // nextDue returns the task whose time has passed first.
-func (m *Table) nextDue(spareBefore int64) (first *Task) {
+func (m *Machine) nextDue(spareBefore int64) (first *Task) {
 	for _, t := range m.live {
 		at := t.due()
 		if at == 0 || at > m.now || t.State == Running && at <= spareBefore {
@@ -325,7 +325,7 @@ func sooner(a, b int64) int64 {
 }
 
 // forget drops idempotency keys, clients and workers that are no longer needed.
-func (m *Table) forget() {
+func (m *Machine) forget() {
 	if m.level < 6 {
 		m.expireRequests(len(m.requests))
 	}

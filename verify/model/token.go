@@ -62,7 +62,7 @@ func (t *Token) number() uint64 {
 }
 
 // numbered returns the token of a number, nil if it is gone or 0.
-func (m *Table) numbered(n uint64) *Token {
+func (m *Machine) numbered(n uint64) *Token {
 	for _, t := range m.tokens {
 		if t.Number == n {
 			return t
@@ -73,27 +73,27 @@ func (m *Table) numbered(n uint64) *Token {
 
 // identify finds the caller of a command. It returns false if the table does not have his token as
 // it was when his rights were looked up; revision 0 stands for any.
-func (m *Table) identify(c *fsmpb.Command) bool {
+func (m *Machine) identify(c *fsmpb.Command) bool {
 	m.caller = m.numbered(c.GetToken())
 	return c.GetToken() == 0 || m.caller != nil && (c.GetTokenRevision() == 0 || c.GetTokenRevision() == m.caller.Revision)
 }
 
 // foreign reports whether a worker belongs to another token than the caller's: it does while the
 // table knows both.
-func (m *Table) foreign(worker string) bool {
+func (m *Machine) foreign(worker string) bool {
 	w := m.workers[worker]
 	return m.caller != nil && w != nil && w.Token != m.caller.Number && m.numbered(w.Token) != nil
 }
 
 // works reports whether the token of a session's worker may work on a queue.
-func (m *Table) works(s *session, queue string) bool {
+func (m *Machine) works(s *session, queue string) bool {
 	n := m.workers[s.worker].Token
 	return n == 0 || m.numbered(n) != nil && m.numbered(n).may("work", queue)
 }
 
 // mayReceive reports whether permissions let a session run a broadcast. At level 4, one that a token
 // has submitted is only for workers of its queue, and of the queues where that token could submit the task.
-func (m *Table) mayReceive(s *session, t *Task) bool {
+func (m *Machine) mayReceive(s *session, t *Task) bool {
 	allowed := m.level < 4 || t.Maker == 0
 	role := submitRole(t.Kind)
 	for _, q := range s.queues {
@@ -113,14 +113,14 @@ func submitRole(kind string) string {
 
 // guarded reports whether the caller cannot replace or delete a schedule: at level 4 that takes the
 // token that has set it, or the role operate in its queue.
-func (m *Table) guarded(s *Schedule) bool {
+func (m *Machine) guarded(s *Schedule) bool {
 	queue := cmp.Or(s.set.GetTask().GetQueue(), "default")
 	return m.level >= 4 && m.caller != nil && m.caller.Number != s.Maker && !m.caller.may("operate", queue)
 }
 
 // hidden reports whether the caller may not learn of a task: he has neither made nor replaced it, and
 // may not watch its queue. The queue of one without a record is no longer known.
-func (m *Table) hidden(id, maker uint64) bool {
+func (m *Machine) hidden(id, maker uint64) bool {
 	switch t := m.tasks[id]; {
 	case m.caller == nil || m.caller.Number == maker || t != nil && m.caller.Number == t.Maker:
 		return false
@@ -157,7 +157,7 @@ func lines(c *fsmpb.SetToken) (all []string) {
 	return all
 }
 
-func (m *Table) setToken(c *fsmpb.SetToken) Result {
+func (m *Machine) setToken(c *fsmpb.SetToken) Result {
 	old := m.tokens[c.GetName()]
 	if old.person() {
 		c = proto.CloneOf(c)
@@ -197,7 +197,7 @@ func hasLine(c *fsmpb.SetToken, s *fsmpb.TokenSecret) bool {
 }
 
 // lineTaken reports whether a line of a token is another's, or has ended before.
-func (m *Table) lineTaken(c *fsmpb.SetToken) bool {
+func (m *Machine) lineTaken(c *fsmpb.SetToken) bool {
 	for _, s := range c.GetSecrets() {
 		if _, ended := m.endedLines[string(s.GetId())]; ended {
 			return true
@@ -212,7 +212,7 @@ func (m *Table) lineTaken(c *fsmpb.SetToken) bool {
 }
 
 // endLines remembers which lines have ended.
-func (m *Table) endLines(c *fsmpb.SetToken, which func(*fsmpb.TokenSecret) bool) {
+func (m *Machine) endLines(c *fsmpb.SetToken, which func(*fsmpb.TokenSecret) bool) {
 	for _, s := range c.GetSecrets() {
 		if which(s) {
 			m.endedLines[string(s.GetId())] = m.now
@@ -220,7 +220,7 @@ func (m *Table) endLines(c *fsmpb.SetToken, which func(*fsmpb.TokenSecret) bool)
 	}
 }
 
-func (m *Table) removeToken(c *fsmpb.RemoveToken) Result {
+func (m *Machine) removeToken(c *fsmpb.RemoveToken) Result {
 	t := m.tokens[c.GetName()]
 	if t == nil {
 		return Result{Outcome: "NO_TOKEN"}
@@ -231,7 +231,7 @@ func (m *Table) removeToken(c *fsmpb.RemoveToken) Result {
 }
 
 // stopSchedules pauses schedules of a token that is about to end. Its end never lifts a prohibition.
-func (m *Table) stopSchedules(token uint64, all bool) {
+func (m *Machine) stopSchedules(token uint64, all bool) {
 	for _, name := range m.Schedules() {
 		if s := m.schedules[name]; s.Maker == token && !s.Paused && (all || m.forbidden(s)) {
 			s.set.Paused = true
@@ -240,7 +240,7 @@ func (m *Table) stopSchedules(token uint64, all bool) {
 	}
 }
 
-func (m *Table) dropToken(name string) {
+func (m *Machine) dropToken(name string) {
 	t := m.tokens[name]
 	m.endLines(t.set, func(*fsmpb.TokenSecret) bool { return true })
 	delete(m.tokens, name)
@@ -250,7 +250,7 @@ func (m *Table) dropToken(name string) {
 // endRightless ends the sessions of a token that may no longer work on each of their queues, or
 // where they have tasks, as if an operator had closed them: no crash is counted, and no fence is
 // worth anything afterwards.
-func (m *Table) endRightless(token uint64) {
+func (m *Machine) endRightless(token uint64) {
 	for id := range m.lastSession {
 		s := m.sessions[id+1]
 		if s == nil || m.workers[s.worker].Token != token {
@@ -264,7 +264,7 @@ func (m *Table) endRightless(token uint64) {
 }
 
 // expireTokens ends tokens and lines whose time has passed, and forgets those that ended long ago.
-func (m *Table) expireTokens() {
+func (m *Machine) expireTokens() {
 	over := func(at int64) bool { return at != 0 && at <= m.now }
 	for _, name := range m.Tokens() {
 		t := m.tokens[name]

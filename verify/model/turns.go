@@ -54,7 +54,7 @@ func (q *queue) turnsOf(priority int32) *keyTurns {
 func (q *queue) weight(key string) int64 { return int64(max(q.set.GetWeights()[key], 1)) }
 
 // keyTurn returns the next turn of a task's key.
-func (m *Table) keyTurn(t *Task) moment {
+func (m *Machine) keyTurn(t *Task) moment {
 	q := m.queues[t.Queue]
 	k := q.turnsOf(t.Priority)
 	if at, ok := k.next[t.Key]; ok {
@@ -65,7 +65,7 @@ func (m *Table) keyTurn(t *Task) moment {
 
 // settleTurns gives turns to the keys that have come since the last start, and takes them from
 // those that have no more tasks waiting.
-func (m *Table) settleTurns(q *queue) {
+func (m *Machine) settleTurns(q *queue) {
 	waiting := make(map[int32]map[string]bool)
 	firsts := m.firstTasks()
 	for _, t := range m.live {
@@ -86,7 +86,7 @@ func (m *Table) settleTurns(q *queue) {
 }
 
 // changeTurns prepares for other settings: only turns that keys have already are by the old weights.
-func (m *Table) changeTurns(q *queue, share bool) {
+func (m *Machine) changeTurns(q *queue, share bool) {
 	if !share || !q.set.GetShare() {
 		q.turns = nil
 		return
@@ -98,7 +98,7 @@ func (m *Table) changeTurns(q *queue, share bool) {
 }
 
 // takeTurn notes that a task of a queue that shares is about to start.
-func (m *Table) takeTurn(s *session, t *Task, beside func(*Task) bool) {
+func (m *Machine) takeTurn(s *session, t *Task, beside func(*Task) bool) {
 	q := m.queues[t.Queue]
 	if !q.set.GetShare() {
 		return
@@ -115,7 +115,7 @@ func (m *Table) takeTurn(s *session, t *Task, beside func(*Task) bool) {
 // checkTurns checks the weights, whatever the turns are: while two keys both have tasks that could
 // start, neither gets ahead of its share by more than one start of each (S24). A key that was held
 // back may start one task at once, from where its share counts.
-func (m *Table) checkTurns(s *session, k *keyTurns, t *Task, beside func(*Task) bool) {
+func (m *Machine) checkTurns(s *session, k *keyTurns, t *Task, beside func(*Task) bool) {
 	q, running, firsts := m.queues[t.Queue], m.usage(), m.firstTasks()
 	could := map[string]bool{t.Key: true}
 	for _, o := range m.live {
@@ -144,7 +144,7 @@ type lane struct {
 	priority          int32
 }
 
-func (m *Table) laneOf(t *Task) lane {
+func (m *Machine) laneOf(t *Task) lane {
 	if !m.queues[t.Queue].set.GetShare() {
 		return lane{queue: t.Queue}
 	}

@@ -46,7 +46,7 @@ type bulkOperation struct {
 }
 
 // addBulkOp starts a new bulk operation, after unfinished ones of its kind.
-func (m *Table) addBulkOp(k *bulkOperation) {
+func (m *Machine) addBulkOp(k *bulkOperation) {
 	m.bulkOps = append(m.bulkOps, k)
 	slices.SortStableFunc(m.bulkOps, func(a, b *bulkOperation) int { return cmp.Compare(a.kind, b.kind) })
 	if k.kind != ofSweep || !m.batchesHaveWork() {
@@ -56,7 +56,7 @@ func (m *Table) addBulkOp(k *bulkOperation) {
 
 // continueUnfinished continues what earlier entries have left: batch by batch its records and its
 // cancellation, then children of ended tasks, bulk retries, sweeps.
-func (m *Table) continueUnfinished() {
+func (m *Machine) continueUnfinished() {
 	for _, id := range m.Batches() {
 		b := m.batches[id]
 		m.makeTasks(b)
@@ -73,7 +73,7 @@ func (m *Table) continueUnfinished() {
 
 // batchesHaveWork reports whether some batch has tasks without records, or tasks to cancel: sweeps
 // wait for that.
-func (m *Table) batchesHaveWork() bool {
+func (m *Machine) batchesHaveWork() bool {
 	for _, b := range m.batches {
 		if m.batchHasWork(b) {
 			return true
@@ -83,12 +83,12 @@ func (m *Table) batchesHaveWork() bool {
 }
 
 // batchHasWork reports whether ticks have tasks of a batch to create or cancel.
-func (m *Table) batchHasWork(b *Batch) bool {
+func (m *Machine) batchHasWork(b *Batch) bool {
 	return b.Committed != 0 && b.made < b.Total || slices.ContainsFunc(m.bulkOps, func(k *bulkOperation) bool { return k.batch == b })
 }
 
 // advance continues some of the bulk operations, as far as the entry goes.
-func (m *Table) advance(which func(*bulkOperation) bool) {
+func (m *Machine) advance(which func(*bulkOperation) bool) {
 	var first, others []*bulkOperation
 	for _, k := range m.bulkOps {
 		if k.kind == ofSweep && m.hurries(k.action, k.sweep.Matched) {
@@ -129,7 +129,7 @@ func (k *bulkOperation) changeBy(t *Task) func(Change) bool {
 
 // stillApplies reports whether a bulk operation still has to change a task: not if it has ended by
 // itself, or is no longer dead.
-func (m *Table) stillApplies(k *bulkOperation, id uint64) bool {
+func (m *Machine) stillApplies(k *bulkOperation, id uint64) bool {
 	t := m.tasks[id]
 	switch {
 	case t == nil, m.leftToCaller(k, t), slices.Contains(k.closed, cmp.Or(k.change.GetQueue(), t.Queue)):
@@ -144,7 +144,7 @@ func (m *Table) stillApplies(k *bulkOperation, id uint64) bool {
 	return !t.Terminal() && !t.stopsForGood()
 }
 
-func (m *Table) turn(k *bulkOperation, id uint64) {
+func (m *Machine) turn(k *bulkOperation, id uint64) {
 	meant, later := m.stillApplies(k, id), m.leftToCaller(k, m.tasks[id])
 	done := meant || later && (k.change == nil || m.changeChild(m.tasks[id], k))
 	if k.sweep != nil {
@@ -167,7 +167,7 @@ func (m *Table) turn(k *bulkOperation, id uint64) {
 }
 
 // leftToCaller reports whether a bulk retry leaves a child as it is, because a workflow above it is retried as well.
-func (m *Table) leftToCaller(k *bulkOperation, t *Task) bool {
+func (m *Machine) leftToCaller(k *bulkOperation, t *Task) bool {
 	if m.level < 5 || k.kind != ofDead && k.action != retries || t == nil || !t.child || !t.Terminal() || t.State == Succeeded || !m.wanted(t) {
 		return false
 	}
@@ -179,7 +179,7 @@ func (m *Table) leftToCaller(k *bulkOperation, t *Task) bool {
 }
 
 // keepOrder ends a bulk retry for an ordered queue if a task was skipped only because that queue is full.
-func (m *Table) keepOrder(k *bulkOperation, t *Task) {
+func (m *Machine) keepOrder(k *bulkOperation, t *Task) {
 	if t == nil || m.level < 5 || k.action != retries && (k.kind != ofDead || t.State != Dead || t.Finished > k.until) {
 		return
 	}
@@ -192,7 +192,7 @@ func (m *Table) keepOrder(k *bulkOperation, t *Task) {
 
 // awaitsCancel reports whether a task must not start because a bulk operation is still to cancel
 // it.
-func (m *Table) awaitsCancel(id uint64) bool {
+func (m *Machine) awaitsCancel(id uint64) bool {
 	return slices.ContainsFunc(m.bulkOps, func(k *bulkOperation) bool { return k.action == cancels && k.has(id) })
 }
 
@@ -210,7 +210,7 @@ func (k *bulkOperation) drop(id uint64) {
 // cancelReached cancels at once the tasks that a command found while it looked for tasks to start, or
 // to replace, and that a bulk operation is still to cancel; expired ones expire. It keeps their order,
 // which decides the ids of their follow-ups.
-func (m *Table) cancelReached() {
+func (m *Machine) cancelReached() {
 	type found struct {
 		k     *bulkOperation
 		id    uint64
@@ -244,7 +244,7 @@ func (m *Table) cancelReached() {
 
 // removeFromSweeps removes a retried task from the sweeps that were to cancel its earlier
 // generation.
-func (m *Table) removeFromSweeps(id uint64) {
+func (m *Machine) removeFromSweeps(id uint64) {
 	for _, k := range m.bulkOps {
 		if k.sweep != nil && k.has(id) {
 			k.drop(id)
@@ -254,7 +254,7 @@ func (m *Table) removeFromSweeps(id uint64) {
 }
 
 // remaining lists what is left to following ticks.
-func (m *Table) remaining() (names []string) {
+func (m *Machine) remaining() (names []string) {
 	for _, b := range m.batches {
 		if b.Committed != 0 && b.made < b.Total {
 			names = append(names, "records of a batch")

@@ -15,7 +15,7 @@ const (
 	retries
 )
 
-func (m *Table) updateTasks(c *fsmpb.Update) Result {
+func (m *Machine) updateTasks(c *fsmpb.Update) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for _, id := range c.GetTasks() {
 		t, outcome := m.find(id), m.absent(id)
@@ -31,7 +31,7 @@ func (m *Table) updateTasks(c *fsmpb.Update) Result {
 }
 
 // sweepChanging updates or retries the tasks that match at its log index, by id.
-func (m *Table) sweepChanging(c *fsmpb.Sweep) Result {
+func (m *Machine) sweepChanging(c *fsmpb.Sweep) Result {
 	meant := m.all.sorted(func(t *Task) bool { return m.matches(t, c.GetWhat()) }, byID)
 	m.lastSweep++
 	s := &Sweep{ID: m.lastSweep, Started: m.now, Matched: uint64(len(meant))}
@@ -44,7 +44,7 @@ func (m *Table) sweepChanging(c *fsmpb.Sweep) Result {
 	return Result{Outcome: "ACCEPTED", IDs: []uint64{s.ID}, Count: s.Matched}
 }
 
-func (m *Table) updateOutcome(t *Task, c *fsmpb.Change, by uint64) string {
+func (m *Machine) updateOutcome(t *Task, c *fsmpb.Change, by uint64) string {
 	switch {
 	case !t.idle(), !t.accepts(c), t.parked && (c.Delay != nil || c.RunAt != 0):
 		return "NOT_CHANGEABLE"
@@ -57,7 +57,7 @@ func (m *Table) updateOutcome(t *Task, c *fsmpb.Change, by uint64) string {
 }
 
 // distrust says why a token may not move the history of a task (S38); "": it may.
-func (m *Table) distrust(t *Task, c *fsmpb.Change, by uint64) string {
+func (m *Machine) distrust(t *Task, c *fsmpb.Change, by uint64) string {
 	if m.level < 5 || c == nil || pick(c.Queue, nil, t.Queue) == t.Queue {
 		return ""
 	}
@@ -84,7 +84,7 @@ func (t *Task) accepts(c *fsmpb.Change) bool {
 }
 
 // fitsAfter reports whether the queue that a task is in after a change has room for it as one more.
-func (m *Table) fitsAfter(t *Task, c *fsmpb.Change) bool {
+func (m *Machine) fitsAfter(t *Task, c *fsmpb.Change) bool {
 	queue, size := t.Queue, len(t.Payload)
 	if c != nil {
 		queue = pick(c.Queue, nil, queue)
@@ -100,7 +100,7 @@ func (m *Table) fitsAfter(t *Task, c *fsmpb.Change) bool {
 
 // retryWith retries a task, and applies a change, which may be nil. With keep_start, a task that has had no attempt is due
 // when it was due before, unless that time has passed or the change names another.
-func (m *Table) retryWith(t *Task, atOnce bool, c *fsmpb.Change) {
+func (m *Machine) retryWith(t *Task, atOnce bool, c *fsmpb.Change) {
 	due := t.Eligible
 	keeps := c.GetKeepStart() && c.Delay == nil && c.RunAt == 0 && t.Attempts == 0 && due > m.now
 	m.retryTask(t, atOnce)
@@ -111,7 +111,7 @@ func (m *Table) retryWith(t *Task, atOnce bool, c *fsmpb.Change) {
 }
 
 // change sets what c names, and nothing else (S29). c may be nil.
-func (m *Table) change(t *Task, c *fsmpb.Change) {
+func (m *Machine) change(t *Task, c *fsmpb.Change) {
 	if c == nil {
 		return
 	}
@@ -155,7 +155,7 @@ func (m *Table) change(t *Task, c *fsmpb.Change) {
 }
 
 // changeChild applies the changes of a bulk retry to a finished child, except for a start time.
-func (m *Table) changeChild(t *Task, k *bulkOperation) bool {
+func (m *Machine) changeChild(t *Task, k *bulkOperation) bool {
 	c := k.change
 	if !t.accepts(c) || m.distrust(t, c, k.by) != "" {
 		return false

@@ -14,14 +14,14 @@ const (
 )
 
 // BlobSpace returns how much of their limit the blobs and uploads take.
-func (m *Table) BlobSpace() (n int64) {
+func (m *Machine) BlobSpace() (n int64) {
 	for _, b := range m.blobs {
 		n += int64(max(b.Size, minBlobSpace))
 	}
 	return n
 }
 
-func (m *Table) openBlob(c *fsmpb.OpenBlob) Result {
+func (m *Machine) openBlob(c *fsmpb.OpenBlob) Result {
 	size, by, q := int(c.GetSize()), Grant{c.GetTask(), c.GetFence()}, m.queues[c.GetQueue()]
 	queue := cmp.Or(c.GetQueue(), "default")
 	if t := m.tasks[by.Task]; t != nil {
@@ -58,7 +58,7 @@ func (m *Table) openBlob(c *fsmpb.OpenBlob) Result {
 }
 
 // restartTimeout gives the running attempt of a task, which may be nil, its time again, and at least 30 s.
-func (m *Table) restartTimeout(t *Task) {
+func (m *Machine) restartTimeout(t *Task) {
 	if t == nil || t.State != Running {
 		return
 	}
@@ -71,7 +71,7 @@ func (m *Table) restartTimeout(t *Task) {
 }
 
 // makeBlobRoom removes records until an upload fits, and reports whether it does.
-func (m *Table) makeBlobRoom(queue string, size int, by Grant) bool {
+func (m *Machine) makeBlobRoom(queue string, size int, by Grant) bool {
 	limit, space := m.blobBytes(), int64(max(size, minBlobSpace))
 	switch {
 	case m.level >= 6 && by.Task != 0:
@@ -94,7 +94,7 @@ func (m *Table) makeBlobRoom(queue string, size int, by Grant) bool {
 	return true
 }
 
-func (m *Table) writeBlob(upload uint64, c *fsmpb.WriteBlob) (outcome string) {
+func (m *Machine) writeBlob(upload uint64, c *fsmpb.WriteBlob) (outcome string) {
 	i := slices.IndexFunc(m.blobs, func(b *Blob) bool { return b.Upload == upload && b.Ref == "" && b.tokens[0] == m.caller.number() })
 	if i < 0 {
 		return "NO_BLOB"
@@ -118,7 +118,7 @@ func (m *Table) writeBlob(upload uint64, c *fsmpb.WriteBlob) (outcome string) {
 }
 
 // uploaded notes that the caller has uploaded a blob, for an attempt or as a producer.
-func (m *Table) uploaded(b *Blob, by Grant) {
+func (m *Machine) uploaded(b *Blob, by Grant) {
 	b.tokens, b.attempts = append(b.tokens, m.caller.number()), append(b.attempts, by)
 	if by.Task == 0 {
 		b.Deadline = m.now + 10*minute

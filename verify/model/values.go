@@ -22,7 +22,7 @@ func DescribeReplay(calls uint32) string {
 }
 
 // publish adds a value, unless its attempt has published it before, or a later one.
-func (m *Table) publish(t *Task, i *fsmpb.StepDone) string {
+func (m *Machine) publish(t *Task, i *fsmpb.StepDone) string {
 	s := step{label: label{kind: aValue, index: 1, name: i.GetName()}, result: string(i.GetResult()), blob: i.GetResultBlob(), fence: i.GetFence(), at: m.now}
 	if !i.GetNested() {
 		s.skips = i.GetPublish()
@@ -55,7 +55,7 @@ func (s step) hasContentOf(later step) bool {
 }
 
 // answerRequest adds the first answer to a signal of the history.
-func (m *Table) answerRequest(t *Task, i *fsmpb.StepDone) string {
+func (m *Machine) answerRequest(t *Task, i *fsmpb.StepDone) string {
 	has := func(kind uint32) bool {
 		return slices.ContainsFunc(t.steps, func(s step) bool { return s.kind == kind && s.name == i.GetName() && s.request == i.GetAnswers() })
 	}
@@ -68,7 +68,7 @@ func (m *Table) answerRequest(t *Task, i *fsmpb.StepDone) string {
 	})
 }
 
-func (m *Table) addPublished(t *Task, s step) string {
+func (m *Machine) addPublished(t *Task, s step) string {
 	m.hasStepRoom(t, s.size())
 	if !m.attemptHas(t, refs(nil, s.blob)) {
 		return "NO_BLOB"

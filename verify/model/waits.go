@@ -66,7 +66,7 @@ func (t *Task) firstTimer() (first *wait) {
 }
 
 // closeWait closes a wait, and lets the next call of its group run.
-func (m *Table) closeWait(t *Task, w *wait) {
+func (m *Machine) closeWait(t *Task, w *wait) {
 	t.waits = slices.DeleteFunc(slices.Clone(t.waits), func(o *wait) bool { return o == w })
 	if rest := t.callsIn(w.group); w.limit > 0 && len(rest) >= w.limit && m.level < 5 {
 		m.later = append(m.later, chore{"release", rest[w.limit-1].task})
@@ -74,7 +74,7 @@ func (m *Table) closeWait(t *Task, w *wait) {
 }
 
 // deliver adds a step from outside.
-func (m *Table) deliver(t *Task, s step) {
+func (m *Machine) deliver(t *Task, s step) {
 	m.touch(t)
 	w := t.waitFor(s.label)
 	if w != nil {
@@ -87,7 +87,7 @@ func (m *Table) deliver(t *Task, s step) {
 }
 
 // endTimers ends the waits whose time has passed.
-func (m *Table) endTimers(t *Task) {
+func (m *Machine) endTimers(t *Task) {
 	for w := t.firstTimer(); w != nil && w.until <= m.now; w = t.firstTimer() {
 		s := step{label: w.label}
 		if w.kind == aSignal {
@@ -107,7 +107,7 @@ func (t *Task) NextTimer() int64 {
 
 // catchUp comes before a step from outside: from level 4 on, times that have passed come first. It
 // returns how many steps there were.
-func (m *Table) catchUp(t *Task) int {
+func (m *Machine) catchUp(t *Task) int {
 	before := len(t.steps)
 	if m.level >= 4 {
 		m.endTimers(t)
@@ -116,7 +116,7 @@ func (m *Table) catchUp(t *Task) int {
 }
 
 // wakeFor makes a parked task ready, in its old place, if the steps from a position on matter to it.
-func (m *Table) wakeFor(t *Task, from int) {
+func (m *Machine) wakeFor(t *Task, from int) {
 	if t.parked && m.matter(t, t.steps[from:]) {
 		m.rouse(t)
 	} else if t.parked && t.alive.againAt != 0 && t.alive.againAt <= m.now {
@@ -131,7 +131,7 @@ func (m *Table) wakeFor(t *Task, from int) {
 
 // matter reports whether a handler has to run for these steps. A group wakes it as a whole, and among
 // more than 64 calls a success wakes it later.
-func (m *Table) matter(t *Task, news []step) (now bool) {
+func (m *Machine) matter(t *Task, news []step) (now bool) {
 	for _, s := range news {
 		switch {
 		case s.wait == nil || s.fence != 0:
@@ -156,7 +156,7 @@ type begun struct {
 }
 
 // beginWaits opens the waits that are new. there: the step of one is recorded already.
-func (m *Table) beginWaits(t *Task, fence uint64, asked []*fsmpb.Park, leftOut *fsmpb.Deferral) (all []begun, there bool) {
+func (m *Machine) beginWaits(t *Task, fence uint64, asked []*fsmpb.Park, leftOut *fsmpb.Deferral) (all []begun, there bool) {
 	added, before, origin := make(loads), t.deferral, wait{fence: fence, since: m.now}
 	if before != nil && before.calls == t.missingCalls(asked, leftOut) {
 		origin = before.first
@@ -224,7 +224,7 @@ func (t *Task) beyondLimit(w *wait) bool {
 
 // submitCalled creates the tasks of new calls. From level 4 on they belong to the worker, and take the
 // caller's priority and labels.
-func (m *Table) submitCalled(caller *Task, all []begun) {
+func (m *Machine) submitCalled(caller *Task, all []begun) {
 	held := make(map[uint64]bool)
 	for _, b := range all {
 		held[b.task] = caller.beyondLimit(b.wait)
@@ -264,7 +264,7 @@ func (m *Table) submitCalled(caller *Task, all []begun) {
 }
 
 // park ends an attempt that waits. Its task keeps its place in the queue.
-func (m *Table) park(t *Task, digest uint64, c *fsmpb.Suspend) {
+func (m *Machine) park(t *Task, digest uint64, c *fsmpb.Suspend) {
 	m.touch(t)
 	if !m.hasStepRoom(t, 0) {
 		m.failedAs(t, "fail", &fsmpb.Failure{Digest: digest, Error: "it has recorded as many steps, or bytes of them, as a task may", Permanent: true})
@@ -314,7 +314,7 @@ func (m *Table) park(t *Task, digest uint64, c *fsmpb.Suspend) {
 }
 
 // tellCaller passes the end of a task on to an unfinished one that waits for it.
-func (m *Table) tellCaller(t *Task) {
+func (m *Machine) tellCaller(t *Task) {
 	caller := m.tasks[t.Follows]
 	if caller == nil || caller.Terminal() {
 		return
@@ -334,7 +334,7 @@ func (m *Table) tellCaller(t *Task) {
 }
 
 // answerCall ends a call by what has become of its task.
-func (m *Table) answerCall(caller *Task, w *wait) {
+func (m *Machine) answerCall(caller *Task, w *wait) {
 	s := step{label: w.label, task: w.task}
 	switch t := m.tasks[w.task]; {
 	case t == nil:
@@ -351,7 +351,7 @@ func (m *Table) answerCall(caller *Task, w *wait) {
 }
 
 // doChores does what the command has left for called tasks and their callers, and so on.
-func (m *Table) doChores() {
+func (m *Machine) doChores() {
 	for len(m.later) > 0 {
 		c := m.later[0]
 		m.later = m.later[1:]

@@ -13,7 +13,7 @@ type Worker struct {
 }
 
 // drainWorker stops or resumes the assignment of tasks to a worker, for all its processes.
-func (m *Table) drainWorker(c *fsmpb.DrainWorker) Result {
+func (m *Machine) drainWorker(c *fsmpb.DrainWorker) Result {
 	w := m.workers[c.GetWorker()]
 	switch {
 	case w == nil:
@@ -32,7 +32,7 @@ func (m *Table) drainWorker(c *fsmpb.DrainWorker) Result {
 // removeWorker ends a worker's session and refuses its process for ever. If the worker holds
 // tasks, this needs force: they return to their places in the queue and their fences expire. A new
 // process of the worker is not drained.
-func (m *Table) removeWorker(c *fsmpb.RemoveWorker) Result {
+func (m *Machine) removeWorker(c *fsmpb.RemoveWorker) Result {
 	w, s := m.workers[c.GetWorker()], m.sessionOf(c.GetWorker())
 	switch {
 	case w == nil:
@@ -50,7 +50,7 @@ func (m *Table) removeWorker(c *fsmpb.RemoveWorker) Result {
 
 // voidOtherProcesses expires the redeemable fences of a worker's other processes, even if the
 // table has no record of them (S6).
-func (m *Table) voidOtherProcesses(worker, boot string) {
+func (m *Machine) voidOtherProcesses(worker, boot string) {
 	for _, t := range m.all {
 		if t.Redeemable && t.Worker == worker && t.Boot != boot {
 			m.touch(t)

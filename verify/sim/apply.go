@@ -27,7 +27,7 @@ func (env *simEnv) commit(h fsm.Header, batch []proposal, answered bool) {
 	}
 	env.index++
 	env.traceEntry(h, batch)
-	busy := env.table.HasUnfinished()
+	busy := env.table.HasPendingWork()
 	done := env.table.Apply(env.index, env.leader.term, decoded)
 	if env.onCommit != nil {
 		env.onCommit(LogEntry{env.leader.term, data})
@@ -35,7 +35,7 @@ func (env *simEnv) commit(h fsm.Header, batch []proposal, answered bool) {
 	checkCost(env.table, decoded)
 	env.archive.record(done)
 	env.checkRoles(e.Commands, done)
-	env.model.Follow(env.changes(done.Events), busy || env.table.HasUnfinished() || env.table.Touched() > fsm.MaxTransitions/2)
+	env.model.Follow(env.changes(done.Events), busy || env.table.HasPendingWork() || env.table.TaskAccesses() > fsm.MaxTransitions/2)
 	want, err := env.model.Apply(env.index, env.leader.term, data)
 	if err != nil {
 		failf("model: %v", err)
@@ -85,7 +85,7 @@ func (env *simEnv) compare(done *fsm.Applied, want *model.Applied) {
 	}
 	for i, r := range want.Results {
 		env.countCommand(want.Commands[i], r)
-		if diff := model.DiffResult(ResultOf(&done.Results[i]), r); diff != "" {
+		if diff := model.DiffResult(ToModelResult(&done.Results[i]), r); diff != "" {
 			failf("entry %d, command %d (%v): %s", env.index, i, want.Commands[i], diff)
 		}
 	}

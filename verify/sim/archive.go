@@ -83,7 +83,7 @@ func (a *archive) value(m *fsm.Machine, task uint64, ref string) (data []byte) {
 func (a *archive) bring(m *fsm.Machine, retry *fsmpb.Retry, t *fsm.Task, own *archivedTask, upload func(queue string, data []byte)) {
 	brought := &fsmpb.ArchivedTasks{Erased: m.Archive().Erased}
 	add := func(to *[]*fsmpb.ArchivedTask, r archivedTask, refs []string) {
-		record, err := fsm.ArchivedTaskOf(r.Task, r.number)
+		record, err := fsm.ArchivedTaskToProto(r.Task, r.number)
 		if err != nil {
 			failf("encode task %d: %v", r.ID, err)
 		}

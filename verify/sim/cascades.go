@@ -16,8 +16,8 @@ const maxTouched, touchedPerCommand = 8 * fsm.MaxTransitions, 16
 
 // checkCost checks that the last entry has not taken time in proportion to the backlog (S36).
 func checkCost(m *fsm.Machine, e *fsm.Entry) {
-	if m.FeatureLevel() >= feature.Cascades && m.Touched() > maxTouched+touchedPerCommand*len(e.Commands) {
-		failf("an entry has touched %d records (S36): %.200v", m.Touched(), e.Commands)
+	if m.FeatureLevel() >= feature.Cascades && m.TaskAccesses() > maxTouched+touchedPerCommand*len(e.Commands) {
+		failf("an entry has touched %d records (S36): %.200v", m.TaskAccesses(), e.Commands)
 	}
 }
 
@@ -38,8 +38,8 @@ type tree struct {
 	treeShape
 	env    *simEnv
 	tables [2]*fsm.Machine
-	model  *model.Table // nil for the large tree
-	filler uint64       // a task that is updated only to use up an entry's budget
+	model  *model.Machine // nil for the large tree
+	filler uint64         // a task that is updated only to use up an entry's budget
 	index  uint64
 	now    int64
 }
@@ -79,7 +79,7 @@ func (env *simEnv) playCascades(shape treeShape) {
 		move := &fsmpb.Change{Queue: new([]string{"b", "a"}[round%2])}
 		w.doLate(&fsmpb.Command{Kind: &fsmpb.Command_Update{Update: &fsmpb.Update{Tasks: root, Change: move}}})
 	}
-	for w.work(1000) > 0 || w.tables[0].HasUnfinished() {
+	for w.work(1000) > 0 || w.tables[0].HasPendingWork() {
 		w.tick(1)
 	}
 	if n := w.tables[0].Count(&fsmpb.TaskFilter{States: []uint32{uint32(fsm.Succeeded)}}); int(n) != 1+w.parts*(1+w.leaves) {
@@ -124,13 +124,13 @@ func (w *tree) compare(e *fsm.Entry) {
 		failf("encode: %v", err)
 	}
 	m := w.tables[0]
-	w.model.FollowCascades(m.Cascaded())
+	w.model.FollowCascades(m.CascadeProgress())
 	want, err := w.model.Apply(w.index, 1, data)
 	if err != nil {
 		failf("model of a workflow: %v", err)
 	}
-	if m.HasUnfinished() != (len(want.Left) > 0) {
-		failf("entry %d of a workflow leaves work: %t; the model leaves %v (S36)", w.index, m.HasUnfinished(), want.Left)
+	if m.HasPendingWork() != (len(want.Left) > 0) {
+		failf("entry %d of a workflow leaves work: %t; the model leaves %v (S36)", w.index, m.HasPendingWork(), want.Left)
 	}
 	for _, what := range want.Left {
 		w.env.cover["left to ticks: "+what]++
@@ -150,7 +150,7 @@ func (w *tree) tick(n int) {
 			tick.Most = 1 + w.env.rng.Uint32N(3)
 		}
 		w.do(&fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: tick}})
-		if w.tables[0].HasUnfinished() && w.env.chance(0.05) {
+		if w.tables[0].HasPendingWork() && w.env.chance(0.05) {
 			var err error
 			if w.tables[1], err = fsm.Restore(bytes.NewReader(snapshot(w.tables[0]))); err != nil {
 				failf("restore a workflow: %v (C3)", err)
@@ -162,7 +162,7 @@ func (w *tree) tick(n int) {
 // work runs the handlers of at most n tasks, and returns how many.
 func (w *tree) work(n uint32) int {
 	do := w.do
-	if n == 1 && !w.tables[0].HasUnfinished() { // the start of a retried caller begins a cascade
+	if n == 1 && !w.tables[0].HasPendingWork() { // the start of a retried caller begins a cascade
 		do = w.doLate
 	}
 	tasks := do(&fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: 1, N: n}}}).Tasks

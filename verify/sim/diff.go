@@ -5,8 +5,8 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// ResultOf converts the machine's answer for comparison with the model's.
-func ResultOf(r *fsm.Result) model.Result {
+// ToModelResult converts the machine's answer for comparison with the model's.
+func ToModelResult(r *fsm.Result) model.Result {
 	out := model.Result{Outcome: r.Outcome.String(), IDs: r.IDs, Aborts: r.Aborts, Batch: r.Batch, Count: r.Count}
 	for _, o := range r.Outcomes {
 		out.Outcomes = append(out.Outcomes, o.String())
@@ -32,7 +32,7 @@ func taskOf(t *fsm.Task) model.Task {
 		Result: t.Result, Error: t.Error, Reason: t.Reason, Maker: t.Maker, ContentType: t.ContentType, SelfFence: t.SelfFence,
 		PayloadBlob: t.Blobs().GetPayload(), ResultBlob: t.Blobs().GetResult(), Attachments: t.Blobs().GetAttachments(),
 	}
-	for s := range t.Steps().AsSeen(0) {
+	for s := range t.Steps().InReplayOrder(0) {
 		out.Steps += model.DescribeStep(uint32(s.Kind), s.Index, s.Name, string(s.Result)+s.Blob, s.Error, s.Sender, s.Fence, s.Task) + model.DescribeReplay(s.Ordinal)
 		if s.Unreceived {
 			out.Steps += model.Unreceived

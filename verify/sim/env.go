@@ -41,7 +41,7 @@ type simEnv struct {
 	comparesLater bool // the table is not compared with the model after each entry: see age
 
 	table    *fsm.Machine
-	model    *model.Table
+	model    *model.Machine
 	follower *follower
 	index    uint64
 	leader   leader

@@ -180,7 +180,7 @@ func (env *simEnv) assignments() (add []proposal) {
 		if env.chance(0.2) {
 			n = env.rng.IntN(s.Slots + 2)
 		}
-		if n == 0 && !env.table.Deliverable(s.ID) {
+		if n == 0 && !env.table.CanStartTarget(s.ID) {
 			continue
 		}
 		session := s.ID

@@ -19,8 +19,8 @@ type Plan struct {
 	Failures     int // stop at so many
 }
 
-// Sum is what many seeds showed.
-type Sum struct {
+// Summary is what many seeds showed.
+type Summary struct {
 	Seeds, Entries uint64
 	Simulated      time.Duration
 	Took           time.Duration
@@ -36,10 +36,10 @@ const (
 	plentySeeds = 10 * enoughSeeds
 )
 
-// PlayMany plays seeds until the plan is done or too many have failed.
-func PlayMany(p Plan) *Sum {
+// RunSeeds plays seeds until the plan is done or too many have failed.
+func RunSeeds(p Plan) *Summary {
 	began := time.Now()
-	sum := &Sum{Cover: make(Coverage)}
+	sum := &Summary{Cover: make(Coverage)}
 	var mu sync.Mutex
 	next := func() (seed uint64, ok bool) {
 		mu.Lock()
@@ -72,7 +72,7 @@ func PlayMany(p Plan) *Sum {
 	return sum
 }
 
-func (s *Sum) add(r Report) {
+func (s *Summary) add(r Report) {
 	s.Entries += r.Entries
 	s.Simulated += time.Duration(r.Simulated)
 	for name, n := range r.Cover {
@@ -84,7 +84,7 @@ func (s *Sum) add(r Report) {
 }
 
 // Missed returns what no seed reached and some should have.
-func (s *Sum) Missed() (names []string) {
+func (s *Summary) Missed() (names []string) {
 	if !s.Complete {
 		return nil
 	}
@@ -101,10 +101,10 @@ func (s *Sum) Missed() (names []string) {
 }
 
 // Failed reports whether something did not hold, or was never put to the test.
-func (s *Sum) Failed() bool { return len(s.Failures)+len(s.Missed()) > 0 }
+func (s *Summary) Failed() bool { return len(s.Failures)+len(s.Missed()) > 0 }
 
 // Print writes what was played, and how to play what failed again.
-func (s *Sum) Print(w io.Writer, cover bool) {
+func (s *Summary) Print(w io.Writer, cover bool) {
 	s.printPairs(w, cover)
 	if cover {
 		for _, name := range slices.Sorted(maps.Keys(s.Cover)) {

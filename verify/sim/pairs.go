@@ -133,7 +133,7 @@ func (env *simEnv) countPair(t *fsm.Task, action string) {
 }
 
 // MissedPairs returns the pairs that are possible and were not covered, and how many are possible.
-func (s *Sum) MissedPairs() (missed []string, possible int) {
+func (s *Summary) MissedPairs() (missed []string, possible int) {
 	for _, name := range features() {
 		for _, action := range actions {
 			if slices.Contains(notDrawn, name) || slices.Contains(impossible[name], action) {
@@ -148,7 +148,7 @@ func (s *Sum) MissedPairs() (missed []string, possible int) {
 }
 
 // printPairs writes how many pairs were covered, and with table set how often each was.
-func (s *Sum) printPairs(w io.Writer, table bool) {
+func (s *Summary) printPairs(w io.Writer, table bool) {
 	if table {
 		for i, action := range actions {
 			fmt.Fprintf(w, "  %2d: %s\n", i+1, action)

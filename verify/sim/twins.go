@@ -84,7 +84,7 @@ func (w *twins) doEach(keeping, archiving *fsmpb.Command) fsm.Result {
 	if keeping.GetCancel() != nil || keeping.GetOpenBlob() != nil { // only the archive knows a finished task, or has a blob
 		return want
 	}
-	if diff := model.DiffResult(ResultOf(&got), ResultOf(&want)); diff != "" {
+	if diff := model.DiffResult(ToModelResult(&got), ToModelResult(&want)); diff != "" {
 		failf("with an archive, %v has another answer (S54): %s", keeping, diff)
 	}
 	return want

@@ -219,7 +219,7 @@ func (env *simEnv) suspendedWithKey() (id uint64) {
 // replaceAndSignal may debounce a workflow that has just begun to wait for a signal, and then signal its key. Such
 // waits are too short for clients to do both by chance.
 func (env *simEnv) replaceAndSignal(t *fsm.Task) {
-	w, key := t.Steps().ParkedFor(), t.Extras.UniqueKey
+	w, key := t.Steps().BlockingWait(), t.Extras.UniqueKey
 	if w == nil || w.Kind != fsm.StepSignal || key == "" || env.faultsOver || !env.has(feature.VersionSignals) || env.chance(0.5) {
 		return
 	}
@@ -287,7 +287,7 @@ func (env *simEnv) countWorkflow(e fsm.Event) {
 		"queue held for its follow-ups": e.Kind == fsm.TaskSubmitted && env.table.HeldBy(t) == fsm.HeldByDisk,
 		"retried child held":            e.Kind == fsm.TaskScheduled && t.Extras.FanOut != nil && t.Extras.Waiting,
 		"older version signalled":       e.Kind == fsm.StepRecorded && e.Fence == 0 && t.Extras.ReplacedBy != 0,
-		"kept handler resumed":          e.Kind == fsm.TaskAssigned && t.Resumes() != 0,
+		"kept handler resumed":          e.Kind == fsm.TaskAssigned && t.ResumedFence() != 0,
 		"success waits for a signal":    e.Cause == fsm.CauseParked && t.Ended[len(t.Ended)-1].Verb == fsm.VerbComplete,
 		"cancel signal sent":            e.Kind == fsm.StepRecorded && strings.HasPrefix(s.Done[len(s.Done)-1].RequestID, "cancellation"),
 		"value kept by a restart":       e.Cause == fsm.CauseParked && t.HasRestarted() && s.Done[0].Fence == e.Fence && s.Published().Names > 0,

@@ -13,9 +13,9 @@ import (
 // maxAsked is how much of another master's answer is read.
 const maxAsked = 16 << 20
 
-// Ask reads what another master answers to GET path, for this master itself: nobody's rights are
+// QueryPeer reads what another master answers to GET path, for this master itself: nobody's rights are
 // looked at. to is the other one's HTTP address.
-func (h *Handler) Ask(ctx context.Context, to, path string, answer proto.Message) error {
+func (h *Handler) QueryPeer(ctx context.Context, to, path string, answer proto.Message) error {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+to+path, nil) // the transport knows when it is TLS
 	if err != nil {
 		return fmt.Errorf("ask %s: %w", to, err)

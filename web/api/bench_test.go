@@ -48,7 +48,7 @@ func BenchmarkPost64(b *testing.B) {
 
 func benchmarkPost(b *testing.B, path, body string) {
 	h := New(Config{
-		Conn: accepting{}, Name: "n1", MaxPayload: 64 << 10, Level: func() uint32 { return feature.CallHeader },
+		Conn: accepting{}, Name: "n1", MaxPayload: 64 << 10, FeatureLevel: func() uint32 { return feature.CallHeader },
 		Leader: func() (leader.Leader, <-chan struct{}) {
 			return leader.Leader{Name: "n1", HTTP: "127.0.0.1:7402", Self: true}, nil
 		},

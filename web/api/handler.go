@@ -37,14 +37,14 @@ type Config struct {
 	Conn Conn
 	// Leader returns the present leader and a channel closed at the next change.
 	Leader func() (leader.Leader, <-chan struct{})
-	// Level returns the feature level of this master's table.
-	Level func() uint32
+	// FeatureLevel returns the feature level of this master's table.
+	FeatureLevel func() uint32
 	// Name of this master.
 	Name string
 	// MaxPayload is the largest payload or result in bytes.
 	MaxPayload int
-	// Gate says how other masters are called; nil: in plain text.
-	Gate *trust.Gate
+	// Negotiator says how other masters are called; nil: in plain text.
+	Negotiator *trust.Negotiator
 }
 
 // Handler is the API. Close it after use.
@@ -64,7 +64,7 @@ var setQueryParser = sync.OnceFunc(func() { runtime.NewServeMux(runtime.SetQuery
 
 // New returns the API of one master.
 func New(cfg Config) *Handler {
-	h := &Handler{cfg: cfg, conn: calls{cfg.Conn}, forward: newForwarder(cfg.Name, cfg.Gate, cfg.Leader)}
+	h := &Handler{cfg: cfg, conn: calls{cfg.Conn}, forward: newForwarder(cfg.Name, cfg.Negotiator, cfg.Leader)}
 	h.closed, h.close = context.WithCancel(context.Background())
 	setQueryParser()
 	h.mux = runtime.NewServeMux(
@@ -134,16 +134,16 @@ func (h *Handler) Close() {
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodOptions {
 		if has := h.methods(r); len(has) > 0 {
-			problem.Methods(w, r, has...)
+			problem.WriteAllowedMethods(w, r, has...)
 			return
 		}
 	}
 	switch r.URL.Path {
 	case documentPath:
-		problem.Reads(http.HandlerFunc(serveDocument)).ServeHTTP(w, r)
+		problem.ReadOnly(http.HandlerFunc(serveDocument)).ServeHTTP(w, r)
 		return
 	case document3Path:
-		problem.Reads(http.HandlerFunc(serveDocument3)).ServeHTTP(w, r)
+		problem.ReadOnly(http.HandlerFunc(serveDocument3)).ServeHTTP(w, r)
 		return
 	}
 	req, refused := h.read(w, r)
@@ -181,7 +181,7 @@ func (h *Handler) serve(w http.ResponseWriter, req *request) {
 			return
 		}
 		if req.forwarded { // the master that sent it here finds the leader again
-			problem.Write(w, problem.Of(err))
+			problem.Write(w, problem.FromError(err))
 			return
 		}
 		var lost error
@@ -227,7 +227,7 @@ func giveUp(w http.ResponseWriter, req *request, noLeader error) {
 		problem.Write(w, outcomeUnknown)
 		return
 	}
-	problem.Write(w, problem.Of(noLeader))
+	problem.Write(w, problem.FromError(noLeader))
 }
 
 // lookAgain is the pause before a leader that did not answer is asked again.
@@ -259,7 +259,7 @@ func refuse(ctx context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w htt
 	if _, asked := ctx.Value(questionKey{}).(*question); asked {
 		return
 	}
-	p := problem.Of(err)
+	p := problem.FromError(err)
 	if t, tried := ctx.Value(trialKey{}).(*trial); tried {
 		switch why := t.req.withhold(p.Status, p.Reason); {
 		case errors.Is(why, errInconclusive):
@@ -286,10 +286,10 @@ func (h *Handler) noRoute(ctx context.Context, _ *runtime.ServeMux, _ runtime.Ma
 		return
 	}
 	if status == http.StatusMethodNotAllowed {
-		problem.Methods(w, r, h.methods(r)...)
+		problem.WriteAllowedMethods(w, r, h.methods(r)...)
 		return
 	}
-	p := problem.Problem{Status: status, Reason: reason.NoRoute, Detail: "no such path: " + problem.Quoted(r.URL.Path) + "; see /openapi.json"}
+	p := problem.Problem{Status: status, Reason: reason.NoRoute, Detail: "no such path: " + problem.Quote(r.URL.Path) + "; see /openapi.json"}
 	if status == http.StatusBadRequest {
 		p.Reason = reason.MalformedRequest
 	}

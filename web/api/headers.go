@@ -63,7 +63,7 @@ func (req *request) readHeaders() *problem.Problem {
 	if req.headers.last != "" && strings.HasSuffix(req.URL.Path, ":follow") {
 		at, err := parsePlace(req.headers.last)
 		if err != nil {
-			p := problem.Of(err)
+			p := problem.FromError(err)
 			return &p
 		}
 		req.headers.at = at
@@ -71,7 +71,7 @@ func (req *request) readHeaders() *problem.Problem {
 	if v, asked := req.URL.Query()[redirectParam]; asked {
 		on, err := strconv.ParseBool(v[0])
 		if err != nil {
-			return refusal(http.StatusBadRequest, reason.MalformedRequest, "redirect: got "+problem.Quoted(v[0])+", want 1 or 0")
+			return refusal(http.StatusBadRequest, reason.MalformedRequest, "redirect: got "+problem.Quote(v[0])+", want 1 or 0")
 		}
 		req.redirect = on
 	}

@@ -40,7 +40,7 @@ type onward struct {
 
 type onwardKey struct{}
 
-func newForwarder(name string, gate *trust.Gate, present leaderSignal) *forwarder {
+func newForwarder(name string, gate *trust.Negotiator, present leaderSignal) *forwarder {
 	dialer := &net.Dialer{Timeout: time.Second}
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		return gate.Dial(ctx, trust.HTTP, func(ctx context.Context) (net.Conn, error) { return dialer.DialContext(ctx, network, addr) })
@@ -56,7 +56,7 @@ func newForwarder(name string, gate *trust.Gate, present leaderSignal) *forwarde
 			r.SetXForwarded()
 			r.Out.Header.Set(forwardedHeader, name)
 			writeCall(r.Out.Header, o.req.headers.call)
-			identify(r.Out.Header, auth.Of(r.In.Context()), gate)
+			identify(r.Out.Header, auth.FromContext(r.In.Context()), gate)
 			// Whether the page may call was decided here, for the name that it used.
 			for _, h := range []string{"Origin", "Sec-Fetch-Site", "Sec-Fetch-Mode", "Sec-Fetch-Dest"} {
 				r.Out.Header.Del(h)
@@ -76,18 +76,18 @@ func newForwarder(name string, gate *trust.Gate, present leaderSignal) *forwarde
 // headers: without a token the leader would take the request for this master's. A caller may have
 // its header dropped on the way (Connection: Authorization), and forms of the dashboard send none.
 // What a certificate or a browser's session has proved here is passed on as a pass.
-func identify(h http.Header, c *auth.Caller, gate *trust.Gate) {
+func identify(h http.Header, c *auth.Caller, gate *trust.Negotiator) {
 	for _, name := range []string{"Authorization", "Cookie", auth.PassHeader} {
 		h.Del(name)
 	}
 	switch {
-	case c == nil || c.Stranger():
-		h.Set(auth.StrangerHeader, "1")
+	case c == nil || c.IsAnonymous():
+		h.Set(auth.AnonymousHeader, "1")
 	case c.Token == nil:
 	case c.Bearer() != "":
 		h.Set("Authorization", "Bearer "+c.Bearer())
 	default:
-		pass, err := c.Pass(gate.Party)
+		pass, err := c.Pass(gate.Credentials)
 		if err != nil {
 			pass = "none" // which the leader refuses
 		}
@@ -120,7 +120,7 @@ var errPlainLeader = errors.New("the leader uses plaintext, and the request has 
 
 // RoundTrip implements http.RoundTripper.
 func (f *forwarder) RoundTrip(r *http.Request) (*http.Response, error) {
-	if c := auth.Of(r.Context()); c != nil && c.Token != nil {
+	if c := auth.FromContext(r.Context()); c != nil && c.Token != nil {
 		return f.secret.RoundTrip(r)
 	}
 	return f.transport.RoundTrip(r)
@@ -206,6 +206,6 @@ func (h *Handler) stream(w http.ResponseWriter, req *request) {
 		})
 	}
 	if err != nil {
-		problem.Write(w, problem.Of(err))
+		problem.Write(w, problem.FromError(err))
 	}
 }

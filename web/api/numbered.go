@@ -74,7 +74,7 @@ func (req *request) readCall() *problem.Problem {
 func (req *request) sentBefore() {
 	req.sent = true
 	if c := req.headers.call; c != nil && !c.GetRepeat() {
-		callpool.Repeat(c)
+		callpool.MarkRetry(c)
 	}
 }
 
@@ -83,7 +83,7 @@ func writeCall(h http.Header, c *taskraftv1.Call) {
 	if c == nil {
 		return
 	}
-	h.Set(callHeader, callpool.Header(c))
+	h.Set(callHeader, callpool.FormatHeader(c))
 	if c.GetNonce() != 0 {
 		h.Set(nonceHeader, fmt.Sprintf("%016x", c.GetNonce()))
 	}

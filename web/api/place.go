@@ -35,7 +35,7 @@ func parsePlace(id string) (place, error) {
 	p.end = end
 	_, err := fmt.Sscanf(numbers, "%d.%d.%d.%d.%d.%d", &p.generation, &p.attempts, &p.state, &p.fence, &p.offset, &p.reported)
 	if err != nil || p.String() != id {
-		return place{}, malformed("Last-Event-ID: " + problem.Quoted(id) + " is not an event id of this stream")
+		return place{}, malformed("Last-Event-ID: " + problem.Quote(id) + " is not an event id of this stream")
 	}
 	return p, nil
 }

@@ -31,12 +31,12 @@ func (q query) Parse(msg proto.Message, values url.Values, filter *utilities.Dou
 		path := strings.Split(name, ".")
 		field := find(msg.ProtoReflect().Descriptor(), path)
 		if filter.HasCommonPrefix(path) || field == nil {
-			return fmt.Errorf("%s is not a parameter of this path", problem.Quoted(name))
+			return fmt.Errorf("%s is not a parameter of this path", problem.Quote(name))
 		}
 		for _, text := range texts {
 			value, err := typed(field, text)
 			if err != nil {
-				return fmt.Errorf("%s: got %s: %w", name, problem.Quoted(text), err)
+				return fmt.Errorf("%s: got %s: %w", name, problem.Quote(text), err)
 			}
 			read.Add(name, value)
 		}
@@ -56,7 +56,7 @@ func typed(field protoreflect.FieldDescriptor, text string) (string, error) {
 	case field.Name() == "consistency":
 		return strings.ToUpper(text), nil
 	case field.Kind() == protoreflect.BoolKind:
-		on, err := quantity.Switch(text)
+		on, err := quantity.ParseBool(text)
 		return strconv.FormatBool(on), err
 	case field.Message() == nil:
 		return text, nil
@@ -66,10 +66,10 @@ func typed(field protoreflect.FieldDescriptor, text string) (string, error) {
 		if text == "0" {
 			return "0s", nil
 		}
-		d, err := quantity.Duration(text)
+		d, err := quantity.ParseDuration(text)
 		return d.String(), err
 	case "google.protobuf.Timestamp":
-		t, err := quantity.Time(text, time.UTC)
+		t, err := quantity.ParseTime(text, time.UTC)
 		return t.Format(time.RFC3339Nano), err
 	}
 	return text, nil
@@ -111,7 +111,7 @@ func checkDryRun(u *url.URL, m any) error {
 	}
 	values := u.Query()
 	for _, name := range []string{"validate_only", "validateOnly", "dry_run", "dryRun", "dry-run"} {
-		switch on, err := quantity.Switch(values.Get(name)); {
+		switch on, err := quantity.ParseBool(values.Get(name)); {
 		case !values.Has(name), err == nil && !on:
 		case can:
 			return malformed(name + ` is not a parameter of this path: send "validate_only": true in the body`)

@@ -27,9 +27,9 @@ func (h *Handler) protect(req *request, m any) {
 	case *taskraftv1.SubmitBatchRequest:
 		req.deduplicated = req.headers.key != "" || m.GetBatch().GetRequestId() != ""
 	case interface{ GetCall() *taskraftv1.Call }:
-		keyLasts := req.headers.key != "" && h.cfg.Level() < feature.KeyWindows
+		keyLasts := req.headers.key != "" && h.cfg.FeatureLevel() < feature.KeyWindows
 		bare := !keyLasts && req.headers.call == nil && m.GetCall() == nil
-		if bare && !req.forwarded && !req.sent && h.cfg.Level() >= feature.CallHeader {
+		if bare && !req.forwarded && !req.sent && h.cfg.FeatureLevel() >= feature.CallHeader {
 			req.headers.call, req.numberedAt = h.numbers.Take(), time.Now()
 			req.headers.call.Nonce = rand.Uint64()
 		}

@@ -57,7 +57,7 @@ func (h *Handler) read(w http.ResponseWriter, r *http.Request) (*request, *probl
 	}
 	if e := r.Header.Get("Content-Encoding"); e != "" && e != "identity" {
 		w.Header().Set("Accept-Encoding", "identity")
-		return nil, refusal(http.StatusUnsupportedMediaType, reason.UnsupportedMedia, "Content-Encoding "+problem.Quoted(e)+": send the body uncompressed")
+		return nil, refusal(http.StatusUnsupportedMediaType, reason.UnsupportedMedia, "Content-Encoding "+problem.Quote(e)+": send the body uncompressed")
 	}
 	media, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	switch {
@@ -67,7 +67,7 @@ func (h *Handler) read(w http.ResponseWriter, r *http.Request) (*request, *probl
 	case err == nil && media == mimePatch && r.Method == http.MethodPatch:
 	case err != nil || media != mimeJSON:
 		return nil, refusal(http.StatusUnsupportedMediaType, reason.UnsupportedMedia,
-			"Content-Type "+problem.Quoted(r.Header.Get("Content-Type"))+": want "+mimeJSON+", as curl --json sends it")
+			"Content-Type "+problem.Quote(r.Header.Get("Content-Type"))+": want "+mimeJSON+", as curl --json sends it")
 	}
 	return req, req.readBody(w, max(maxBody, int64(h.cfg.MaxPayload)*3/2))
 }

@@ -125,7 +125,7 @@ func (s *socket) close(err error) {
 		_ = s.conn.Close(websocket.StatusNormalClosure, "")
 		return
 	}
-	p := problem.Of(err).Complete()
+	p := problem.FromError(err).Complete()
 	ctx, cancel := context.WithTimeout(s.ctx, bodyWithin)
 	defer cancel()
 	if data, err := json.Marshal(object{"error": p}); err == nil {

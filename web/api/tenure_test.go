@@ -52,7 +52,7 @@ func (l *pipeListener) Close() error { return nil }
 
 // forwardingTo returns a follower's API whose leaders are handlers, by their HTTP addresses.
 func forwardingTo(known *notify.Value[leader.Leader], leaders map[string]http.HandlerFunc) *Handler {
-	h := New(Config{Conn: following{}, Name: "n3", MaxPayload: 1 << 10, Leader: known.Get, Level: func() uint32 { return feature.CallHeader }})
+	h := New(Config{Conn: following{}, Name: "n3", MaxPayload: 1 << 10, Leader: known.Get, FeatureLevel: func() uint32 { return feature.CallHeader }})
 	h.forward.transport.DialContext = func(_ context.Context, _, addr string) (net.Conn, error) {
 		near, far := net.Pipe()
 		_ = http.Serve(&pipeListener{conn: far}, leaders[addr])
@@ -104,7 +104,7 @@ func TestSilentLeaderIsLeft(t *testing.T) {
 						time.Sleep(after)
 						w.WriteHeader(http.StatusCreated)
 						number := r.Header.Get(callHeader)
-						if c, _ := parseCall(number); callpool.Pooled(c.GetClientId()) {
+						if c, _ := parseCall(number); callpool.IsPooled(c.GetClientId()) {
 							number = "pooled" + number[2*clientID:]
 						}
 						_, _ = io.WriteString(w, name+" "+number)

@@ -15,7 +15,7 @@ func TestRetriedFailuresRaiseAnAlert(t *testing.T) {
 	h := newHandler(t, n)
 	fail := func(queue, text string, ago time.Duration) {
 		f := cluster.Failure{At: time.Now().Add(-ago).UnixNano(), Error: text, Count: 1}
-		n.endings = append(n.endings, cluster.Endings{Queue: queue, Failures: []cluster.Failure{f}})
+		n.endings = append(n.endings, cluster.AttemptStats{Queue: queue, Failures: []cluster.Failure{f}})
 	}
 	fail("mail", "mailbox ada@example.com is full", 3*24*time.Hour)
 	fail("mail", "mailbox bob@example.com is full", time.Minute) // not new
@@ -25,7 +25,7 @@ func TestRetriedFailuresRaiseAnAlert(t *testing.T) {
 	fail("bill", "KeyError: 'price'", 4*time.Minute)
 	(&sampler{h: h}).look(t.Context(), time.Now())
 	var got []any
-	for _, a := range alertsFor(&sight{alerts: h.alerts(auth.With(t.Context(), keyHolder.caller))}, keyHolder) {
+	for _, a := range alertsFor(&sight{alerts: h.alerts(auth.NewContext(t.Context(), keyHolder.caller))}, keyHolder) {
 		got = append(got, a.Fact, a.Detail, a.Others)
 	}
 	if want := "[New error KeyError 1]"; fmt.Sprint(got) != want {

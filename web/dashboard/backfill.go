@@ -36,11 +36,11 @@ func (h *Handler) backfillForm(r *http.Request) (string, any, error) {
 // moment reads a time in the schedule's zone, and replaces it with an absolute one. The tasks that are
 // submitted are therefore those of the preview, however much later it is confirmed.
 func (f *backfillForm) moment(name string) string {
-	zone, err := cron.Zone(f.Zone)
+	zone, err := cron.LoadZone(f.Zone)
 	if err != nil { // of another version's database
 		zone = time.UTC
 	}
-	at, err := quantity.Ago(f.word(name), time.Now(), zone)
+	at, err := quantity.ParseTimeOrAgo(f.word(name), time.Now(), zone)
 	for _, layout := range []string{time.DateOnly, "2006-01-02 15:04", time.DateTime} { // Ago wants a zone
 		if local, bad := time.ParseInLocation(layout, strings.Replace(f.word(name), "T", " ", 1), zone); bad == nil {
 			at, err = local, nil

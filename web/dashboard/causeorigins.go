@@ -70,7 +70,7 @@ func originOf(m stateview.View, t *fsm.Task) (o *errorOrigin) {
 		return &errorOrigin{causeID: id, message: message, step: step, queues: slices.Clone(queues)}
 	}
 	for depth := 0; t != nil && depth < deepestOrigin; depth++ {
-		step := leader.Origin(t, t.Error)
+		step := leader.FailureOrigin(t, t.Error)
 		if step == nil {
 			break
 		}

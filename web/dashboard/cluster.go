@@ -51,7 +51,7 @@ func (h *Handler) cluster(r *http.Request) (string, any, error) {
 		return "Cluster", p, nil
 	}
 	members := s.cluster.Members
-	p.Spare = findings.Spare(members)
+	p.Spare = findings.FailureTolerance(members)
 	p.Level, p.Possible = s.cluster.Levels()
 	known := h.members.get(r.Context(), h.cfg.Node)
 	for _, m := range s.cluster.Masters {
@@ -63,7 +63,7 @@ func (h *Handler) cluster(r *http.Request) (string, any, error) {
 		if i := slices.IndexFunc(members, func(x *taskraftv1.Member) bool { return x.GetName() == m.Name }); i >= 0 && row.Answers {
 			off := members[i].GetClockOffset().AsDuration()
 			row.Clock.Text = fmt.Sprintf("%d ms", off.Milliseconds())
-			row.Clock.Bad = row.Clock.Bad || findings.ClockOff(off)
+			row.Clock.Bad = row.Clock.Bad || findings.IsClockSkewed(off)
 		}
 		if row.Answers {
 			p.Answer++
@@ -89,14 +89,14 @@ func rowOf(m findings.Master, leader string) masterRow {
 	alarmed := func(name string) bool { return slices.Contains(s.GetAlarms(), name) }
 	row.Behind = judged{"up to date", false}
 	if m.Lag > onTheWay {
-		row.Behind = judged{number(m.Lag) + " entries behind", findings.Lags(m.Lag)}
+		row.Behind = judged{number(m.Lag) + " entries behind", findings.IsLagging(m.Lag)}
 	}
 	if total := s.GetDiskTotal(); total > 0 {
 		row.Disk = judged{storage(s.GetDiskFree()) + "\u00a0free", alarmed(cluster.AlarmDiskLow)}
 		row.DiskUsed = int(100 - 100*s.GetDiskFree()/total)
 	}
 	if p99 := s.GetFsyncP99().AsDuration(); p99 > 0 {
-		row.Write = judged{quantity.Rough(s.GetFsyncP50().AsDuration()) + ", p99 " + quantity.Rough(p99), alarmed(cluster.AlarmSlowDisk)}
+		row.Write = judged{quantity.FormatApproxDuration(s.GetFsyncP50().AsDuration()) + ", p99 " + quantity.FormatApproxDuration(p99), alarmed(cluster.AlarmSlowDisk)}
 	}
 	row.Clock.Bad = alarmed(cluster.AlarmClockSkew)
 	if t := s.GetStartTime(); t != nil {

@@ -78,7 +78,7 @@ func (h *Handler) preview(r *http.Request, c *confirmation) (status int, why str
 		for i, target := range c.Targets {
 			some, err := h.matching(r.Context(), c.Verb, target, mostSorted)
 			if err != nil {
-				return http.StatusBadRequest, problem.Of(err).Detail
+				return http.StatusBadRequest, problem.FromError(err).Detail
 			}
 			if len(some) == 0 {
 				continue

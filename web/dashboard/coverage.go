@@ -16,7 +16,7 @@ type coverage struct {
 	Missing time.Duration // of Length; 0 if it is less than leastGap
 }
 
-// coverageOf measures the finest steps between two times, in Unix seconds. oldest is History.Oldest.
+// coverageOf measures the finest steps between two times, in Unix seconds. oldest is Store.Oldest.
 func coverageOf(steps []history.Step, from, to, oldest int64) coverage {
 	if oldest == 0 {
 		return coverage{Young: true}

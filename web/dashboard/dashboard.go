@@ -48,7 +48,7 @@ type Node interface {
 	Leader() (leader.Leader, <-chan struct{})
 	Members(context.Context) []cluster.Member
 	Erased() *erasure.Set
-	TakeEndings() []cluster.Endings
+	TakeAttemptStats() []cluster.AttemptStats
 	Events(cluster.EventsFrom, events.Filter) (*events.Stream, error)
 	MoreEvents(context.Context, *events.Stream) error
 	EventRange() (oldest, last uint64)
@@ -63,7 +63,7 @@ type Config struct {
 	// Ask reads what another master, by its HTTP address, answers to this one.
 	Ask func(ctx context.Context, to, path string, answer proto.Message) error
 	// Callers tells who logs in.
-	Callers *auth.Callers
+	Callers *auth.Authenticator
 	SignIn  sso.SignIn
 	Name    string
 	// History is the directory of what the charts show; "": they forget it with the process.
@@ -80,7 +80,7 @@ type Handler struct {
 	schedules taskraftv1.ScheduleServiceClient
 	dead      taskraftv1.DeadServiceClient
 	clusters  taskraftv1.ClusterServiceClient
-	history   *history.History
+	history   *history.Store
 	traces    *traces
 	drawings  drawings
 	trends    trendCache
@@ -180,10 +180,10 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, pattern := h.mux.Handler(r)
 	if pattern == "" {
 		if has := h.methods(r); len(has) > 0 {
-			problem.Methods(w, r, has...)
+			problem.WriteAllowedMethods(w, r, has...)
 			return
 		}
-		if auth.Of(r.Context()) == nil { // the layout names the masters
+		if auth.FromContext(r.Context()) == nil { // the layout names the masters
 			http.NotFound(w, r)
 			return
 		}
@@ -228,7 +228,7 @@ func (h *Handler) methods(r *http.Request) []string {
 func (h *Handler) policy(r *http.Request) string {
 	var connect strings.Builder
 	connect.WriteString("connect-src 'self'")
-	if auth.Of(r.Context()) != nil {
+	if auth.FromContext(r.Context()) != nil {
 		for _, m := range h.members.get(r.Context(), h.cfg.Node) {
 			if m.HTTP != "" && m.Name != h.cfg.Name {
 				connect.WriteString(" " + scheme(r) + m.HTTP)
@@ -316,9 +316,9 @@ func (h *Handler) page(name string, load func(*http.Request) (title string, data
 func (h *Handler) view(r *http.Request, name, title string) *view {
 	pos := h.cfg.Node.Position()
 	leader, _ := h.cfg.Node.Leader()
-	caller, seen := auth.Of(r.Context()), h.watch.get(r.Context())
+	caller, seen := auth.FromContext(r.Context()), h.watch.get(r.Context())
 	v := &view{
-		viewer: viewer{caller, caller != nil && caller.LoggedIn() || r.Header.Get(auth.UIHeader) != ""},
+		viewer: viewer{caller, caller != nil && caller.HasBrowserSession() || r.Header.Get(auth.UIHeader) != ""},
 		Page:   name, Title: title, Name: h.cfg.Name, Leader: leader,
 		Root: root(r), Here: strings.TrimPrefix(r.URL.RequestURI(), "/"), Static: "ui/static/" + static.version,
 		Term: pos.Term, Index: pos.Index, Age: pos.Age, Stale: pos.Age > 2*time.Second || leader.Name == "", Trouble: troubleOf(seen, viewerOf(r)),
@@ -340,7 +340,7 @@ func (h *Handler) view(r *http.Request, name, title string) *view {
 func (h *Handler) render(w http.ResponseWriter, status int, v *view) {
 	var buf bytes.Buffer
 	pages := templates
-	if !v.May("watch", auth.Every) {
+	if !v.May("watch", auth.AllQueues) {
 		pages = teamTemplates
 	}
 	if err := pages[v.Page]().ExecuteTemplate(&buf, "layout.html", v); err != nil {

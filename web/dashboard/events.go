@@ -98,7 +98,7 @@ func (h *Handler) eventsOf(r *http.Request, p *eventPage) (*eventsBack, error) {
 		case "by":
 			b.by = authored(v)
 		case "until":
-			at, err := quantity.Ago(v, time.Now(), time.UTC)
+			at, err := quantity.ParseTimeOrAgo(v, time.Now(), time.UTC)
 			if err != nil {
 				f.Fault = err.Error()
 			} else if b.at, err = h.entryAt(r.Context(), at); err != nil {
@@ -149,7 +149,7 @@ func (p *eventPage) query() url.Values {
 
 // faulty reports whether a field is explained. It also finds the fields that the API refuses.
 func (p *eventPage) faulty(err error) bool {
-	for _, bad := range problem.Of(err).Fields {
+	for _, bad := range problem.FromError(err).Fields {
 		if bad.Field == "types" {
 			p.Fault = bad.Description
 		}

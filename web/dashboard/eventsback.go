@@ -46,7 +46,7 @@ func (b *eventsBack) start() error {
 	_, b.mark = next.Unmarked()
 	b.filter = events.Filter{Task: b.ask.GetTask(), Queue: b.ask.GetQueue(), Worker: b.ask.GetWorkerId(), Batch: b.ask.GetBatch()}
 	for _, name := range b.ask.GetTypes() {
-		b.filter.Want(events.TypeOf(name))
+		b.filter.Want(events.ParseType(name))
 	}
 	oldest, last := b.h.cfg.Node.EventRange()
 	if newest := (events.Cursor{Index: last + 1}); b.at == (events.Cursor{}) || newest.Before(b.at) {

@@ -103,7 +103,7 @@ func (f *taskFilter) value(name string) string {
 
 // onlyArchived reports whether the filter leaves out the tasks that retention still keeps.
 func (f *taskFilter) onlyArchived() bool {
-	only, _ := quantity.Switch(f.value("archived")) // the API explains a bad value
+	only, _ := quantity.ParseBool(f.value("archived")) // the API explains a bad value
 	return only
 }
 
@@ -198,7 +198,7 @@ func (f *taskFilter) search(now time.Time) *fsmpb.TaskFilter {
 
 func (f *filterField) add(out *fsmpb.TaskFilter, v string, now time.Time) {
 	id, _ := strconv.ParseUint(v, 10, 64)
-	at, _ := quantity.Ago(v, now, time.UTC)
+	at, _ := quantity.ParseTimeOrAgo(v, now, time.UTC)
 	switch f.Name {
 	case "queue":
 		out.Queue = v

@@ -45,7 +45,7 @@ func (h *Handler) known(ctx context.Context) known {
 		}
 		for t := range first(m.Sample().TasksBefore(0), tasksForThem) {
 			add("kinds", t.Kind, "")
-			if wait := t.Steps().ParkedFor(); wait != nil {
+			if wait := t.Steps().BlockingWait(); wait != nil {
 				add("waits", wait.Name, "")
 			}
 			if t.Extras == nil {

@@ -31,14 +31,14 @@ func (l *leaderLog) note(name string, term uint64, at time.Time) {
 		return
 	}
 	if l.term > 0 {
-		l.list = append(l.list, &taskraftv1.Event{Type: tasklife.Led, Term: term, Member: name, Time: timestamppb.New(at)})
+		l.list = append(l.list, &taskraftv1.Event{Type: tasklife.LeaderChanged, Term: term, Member: name, Time: timestamppb.New(at)})
 		l.list = l.list[max(len(l.list)-mostLeaders, 0):]
 	}
 	l.term = term
 }
 
 // load takes in what the history knows of the last hour.
-func (l *leaderLog) load(h *history.History, now time.Time) {
+func (l *leaderLog) load(h *history.Store, now time.Time) {
 	for _, s := range h.Read(now.Add(-time.Hour).Unix(), now.Unix(), int64(history.StepLength/time.Second)) {
 		l.note(s.Leader, s.Term, time.Unix(s.At, 0))
 	}

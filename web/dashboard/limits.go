@@ -66,7 +66,7 @@ func typedRate(r *taskraftv1.RateLimit) string {
 // rate reads a field in the form of typedRate.
 func (f *limitsForm) rate(name string) map[string]any {
 	text, burst, hasBurst := strings.Cut(f.word(name), "burst")
-	tokens, period, err := quantity.Rate(strings.TrimSpace(text))
+	tokens, period, err := quantity.ParseRate(strings.TrimSpace(text))
 	if err != nil {
 		f.wrong(name, upper(err.Error()))
 	}

@@ -19,7 +19,7 @@ const (
 	quietFor  = 10 * time.Second       // a stream that sends nothing is dead
 	catchUp   = 5 * time.Second        // to the index at which another master was left
 
-	ticketsEvery = auth.CodeLife / 10
+	ticketsEvery = auth.CodeTTL / 10
 )
 
 // news is one event of the stream.
@@ -38,7 +38,7 @@ func (h *Handler) live(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	defer context.AfterFunc(h.ended, cancel)()
-	caller := func() *auth.Caller { return auth.Of(ctx) }
+	caller := func() *auth.Caller { return auth.FromContext(ctx) }
 	if caller().Token != nil { // it may lose some of its queues while the page is open
 		_, call, err := h.cfg.Callers.Begin(ctx, caller())
 		if err != nil {
@@ -104,8 +104,8 @@ func (h *Handler) live(w http.ResponseWriter, r *http.Request) {
 // sendTickets sends a page by what it logs in at each other master, should this one be lost. There the
 // browser has no session.
 func (h *Handler) sendTickets(w http.ResponseWriter, r *http.Request) {
-	caller := auth.Of(r.Context())
-	if proxied(r) || caller == nil || !caller.LoggedIn() {
+	caller := auth.FromContext(r.Context())
+	if proxied(r) || caller == nil || !caller.HasBrowserSession() {
 		return
 	}
 	tickets := make(map[string]string)

@@ -68,7 +68,7 @@ func (h *Handler) showLogin(w http.ResponseWriter, r *http.Request, status int, 
 }
 
 func (h *Handler) loginForm(w http.ResponseWriter, r *http.Request) {
-	if caller := auth.Of(r.Context()); caller != nil && caller.Stranger() && len(h.cfg.SignIn.Issuers()) == 0 { // nobody has to
+	if caller := auth.FromContext(r.Context()); caller != nil && caller.IsAnonymous() && len(h.cfg.SignIn.Issuers()) == 0 { // nobody has to
 		show(w, r, "/ui/")
 		return
 	}
@@ -89,21 +89,21 @@ func (h *Handler) logIn(w http.ResponseWriter, r *http.Request) {
 	to := ours(r.PostForm.Get("to")).String()
 	cookie, caller, end, err := h.logins.LogIn(r.Context(), r.PostForm.Get("code"), addrOf(r))
 	if err == nil {
-		err = h.cfg.Callers.Authorize(caller, rights.Watch, auth.Some)
+		err = h.cfg.Callers.Authorize(caller, rights.Watch, auth.AnyQueue)
 	}
 	if err != nil {
-		h.cfg.Callers.Refused(r.Method+" "+r.URL.Path, r.RemoteAddr, err)
+		h.cfg.Callers.AuditRejection(r.Method+" "+r.URL.Path, r.RemoteAddr, err)
 		h.showLogin(w, r, refusalStatus(err), loginPage{To: to, Why: err.Error()})
 		return
 	}
-	h.cfg.Callers.LoggedIn(caller, r.RemoteAddr)
+	h.cfg.Callers.AuditLogin(caller, r.RemoteAddr)
 	http.SetCookie(w, h.sessionCookie(cookie, end))
 	show(w, r, to)
 }
 
 func (h *Handler) logOut(w http.ResponseWriter, r *http.Request) {
 	http.SetCookie(w, h.sessionCookie("", time.Unix(1, 0)))
-	if err := h.cfg.SignIn.LogOut(r.Context(), auth.Of(r.Context()), r.RemoteAddr); err != nil {
+	if err := h.cfg.SignIn.LogOut(r.Context(), auth.FromContext(r.Context()), r.RemoteAddr); err != nil {
 		h.showLogin(w, r, http.StatusServiceUnavailable, loginPage{
 			To: "/ui/", Why: "This browser is logged out. The cluster has no leader, so a copy of its cookie would work until the login expires.",
 		})
@@ -121,15 +121,15 @@ func (h *Handler) sessionCookie(value string, end time.Time) *http.Cookie {
 
 // code answers taskraft ui --code.
 func (h *Handler) code(w http.ResponseWriter, r *http.Request) {
-	caller := auth.Of(r.Context())
-	err := h.cfg.Callers.Authorize(caller, rights.Watch, auth.Some)
+	caller := auth.FromContext(r.Context())
+	err := h.cfg.Callers.Authorize(caller, rights.Watch, auth.AnyQueue)
 	var code string
 	if err == nil {
 		code, err = h.logins.Code(caller)
 	}
 	if err != nil {
 		p := problem.Problem{Status: refusalStatus(err), Detail: err.Error()}
-		if why, ok := errors.AsType[*auth.Refusal](err); ok {
+		if why, ok := errors.AsType[*auth.Rejection](err); ok {
 			p.Reason = why.Reason
 		}
 		problem.Write(w, p)
@@ -141,7 +141,7 @@ func (h *Handler) code(w http.ResponseWriter, r *http.Request) {
 
 // refusalStatus is the HTTP status of a failed login.
 func refusalStatus(err error) int {
-	if auth.Temporary(err) {
+	if auth.IsTemporary(err) {
 		return http.StatusServiceUnavailable
 	}
 	return http.StatusForbidden

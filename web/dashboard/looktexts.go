@@ -72,8 +72,8 @@ func (l *look) output(token string) foundGroup {
 	resp, err := l.h.tasks.SearchOutput(l.r.Context(), &taskraftv1.SearchOutputRequest{
 		Text: l.text, IgnoreCase: true, PageSize: 4 * mostFound, PageToken: token, Consistency: stale,
 	})
-	if err != nil && (token != "" || problem.Of(err).Status >= http.StatusInternalServerError) {
-		l.cut = append(l.cut, "The output cannot be searched: "+visible(problem.Of(err).Detail))
+	if err != nil && (token != "" || problem.FromError(err).Status >= http.StatusInternalServerError) {
+		l.cut = append(l.cut, "The output cannot be searched: "+visible(problem.FromError(err).Detail))
 	}
 	l.warn(resp.GetWarning())
 	for _, line := range resp.GetLines() {

@@ -75,8 +75,8 @@ func (h *Handler) outputCards(r *http.Request, t *taskraftv1.Task) (out outputCa
 			out.Older = link
 		}
 	}
-	if err != nil && problem.Of(err).Status >= http.StatusInternalServerError {
-		out.Fault = problem.Of(err).Detail
+	if err != nil && problem.FromError(err).Status >= http.StatusInternalServerError {
+		out.Fault = problem.FromError(err).Detail
 	}
 	return out
 }

@@ -35,7 +35,7 @@ func (h *Handler) attemptOutput(w http.ResponseWriter, r *http.Request) {
 		h.fail(w, r, http.StatusNotFound, noSuchOutput)
 	}
 	if err != nil {
-		p := problem.Of(err)
+		p := problem.FromError(err)
 		h.fail(w, r, p.Status, p.Detail)
 	}
 }

@@ -53,7 +53,7 @@ type family struct {
 
 // nameOf is what people know a task by: the line of a program, else its kind.
 func nameOf(kind string, payload []byte) string {
-	return cmp.Or(cmdline.Of(kind, payload), kind)
+	return cmp.Or(cmdline.FromPayload(kind, payload), kind)
 }
 
 // relations finds the tasks around one.

@@ -15,12 +15,12 @@ type viewer struct {
 }
 
 // viewerOf returns who asks for a page.
-func viewerOf(r *http.Request) viewer { return viewer{caller: auth.Of(r.Context())} }
+func viewerOf(r *http.Request) viewer { return viewer{caller: auth.FromContext(r.Context())} }
 
 // Who is how the page calls the viewer; "" where nobody has to say who he is.
 func (v viewer) Who() string {
 	switch {
-	case v.caller == nil || v.caller.Stranger():
+	case v.caller == nil || v.caller.IsAnonymous():
 		return ""
 	case v.caller.Token == nil:
 		return "cluster key"
@@ -42,7 +42,7 @@ type taskRows struct {
 }
 
 func rows(v *view, tasks []*taskraftv1.Task, choose bool) taskRows {
-	some := len(tasks) == 0 && v.May("operate", auth.Some)
+	some := len(tasks) == 0 && v.May("operate", auth.AnyQueue)
 	for _, t := range tasks {
 		some = some || v.May("operate", t.GetSpec().GetQueue())
 	}

@@ -66,7 +66,7 @@ func (h *Handler) sample(ctx context.Context) {
 // look adds a step with what has happened since the last look.
 func (s *sampler) look(ctx context.Context, now time.Time) {
 	step, workers := s.read()
-	s.h.history.Forget(s.h.cfg.Node.Erased().Has)
+	s.h.history.RemoveErrors(s.h.cfg.Node.Erased().Has)
 	submitted, before, at := step.Submitted, s.submitted, s.at
 	s.submitted, s.at = submitted, now
 	if s.behind(ctx) || at.IsZero() && step.Leader == "" { // a master that starts reads its log first
@@ -108,7 +108,7 @@ func (s *sampler) read() (history.Step, map[string]int) {
 		return &step.Queues[i]
 	}
 	kinds := make(map[string]int)
-	for _, e := range s.h.cfg.Node.TakeEndings() {
+	for _, e := range s.h.cfg.Node.TakeAttemptStats() {
 		step.Succeeded += uint64(e.Succeeded)
 		step.Dead += uint64(e.Dead)
 		step.Cancelled += uint64(e.Cancelled)
@@ -158,14 +158,14 @@ func (s *sampler) read() (history.Step, map[string]int) {
 
 // attempts returns the attempts of a queue and kind, and counts their errors. A failure has its own
 // time, so it counts even while the master catches up.
-func (s *sampler) attempts(e *cluster.Endings) *history.Attempts {
+func (s *sampler) attempts(e *cluster.AttemptStats) *history.Attempts {
 	a := &history.Attempts{Failed: uint64(e.PassedOn)}
 	for b := range e.Runs {
 		a.Runs[b], a.Waits[b] = uint64(e.Runs[b]), uint64(e.Waits[b])
 	}
 	for _, f := range e.Failures {
 		a.Failed += uint64(f.Count)
-		s.h.history.Fail(history.ErrorKey{Queue: e.Queue, Kind: e.Kind, Title: cmp.Or(traceback.Title(f.Error), noMessage)}, f)
+		s.h.history.RecordFailure(history.ErrorKey{Queue: e.Queue, Kind: e.Kind, Title: cmp.Or(traceback.Title(f.Error), noMessage)}, f)
 	}
 	return a
 }

@@ -29,7 +29,7 @@ type table struct {
 	index   uint64
 	age     time.Duration
 	others  uint64 // how far another master is
-	endings []cluster.Endings
+	endings []cluster.AttemptStats
 	erased  erasure.Set
 	alone   bool // no leader is known
 }
@@ -63,7 +63,7 @@ func (n *table) Events(cluster.EventsFrom, events.Filter) (*events.Stream, error
 func (n *table) MoreEvents(context.Context, *events.Stream) error                 { return nil }
 func (n *table) EventRange() (oldest, last uint64)                                { return 0, 0 }
 
-func (n *table) TakeEndings() []cluster.Endings {
+func (n *table) TakeAttemptStats() []cluster.AttemptStats {
 	list := n.endings
 	n.endings = nil
 	return list
@@ -129,7 +129,7 @@ func TestSampler(t *testing.T) {
 		}
 	}
 	ended := func(queue string, tasks uint32) {
-		n.endings = append(n.endings, cluster.Endings{Queue: queue, Kind: "send", Succeeded: tasks})
+		n.endings = append(n.endings, cluster.AttemptStats{Queue: queue, Kind: "send", Succeeded: tasks})
 	}
 	n.alone = true // it starts
 	look(0)
@@ -222,7 +222,7 @@ func TestTraces(t *testing.T) {
 }
 
 // busy is a handler with a thousand busy queues.
-func busy(b *testing.B) (*Handler, []cluster.Endings) {
+func busy(b *testing.B) (*Handler, []cluster.AttemptStats) {
 	const count = 1000
 	var names []string
 	for i := range count {
@@ -231,9 +231,9 @@ func busy(b *testing.B) (*Handler, []cluster.Endings) {
 	n := newTable(b, names...)
 	n.submit(b, names...)
 	n.assign(b, count/2)
-	endings := make([]cluster.Endings, count)
+	endings := make([]cluster.AttemptStats, count)
 	for i := range endings {
-		endings[i] = cluster.Endings{Queue: names[i], Kind: fmt.Sprint("kind-", i%50), Succeeded: 500}
+		endings[i] = cluster.AttemptStats{Queue: names[i], Kind: fmt.Sprint("kind-", i%50), Succeeded: 500}
 		for j := range 10 {
 			endings[i].Runs[j+i%10] = 50
 		}
@@ -274,7 +274,7 @@ func BenchmarkCharts(b *testing.B) {
 			size, before := 0, cpu()
 			for b.Loop() {
 				h.drawings.made = nil
-				c := h.charts(httptest.NewRequestWithContext(auth.With(b.Context(), keyHolder.caller), "GET", "/ui/?span="+span.Name, nil), "")
+				c := h.charts(httptest.NewRequestWithContext(auth.NewContext(b.Context(), keyHolder.caller), "GET", "/ui/?span="+span.Name, nil), "")
 				size = len(c.Heat)
 				for _, l := range c.Lines {
 					size += len(l)
@@ -346,7 +346,7 @@ func BenchmarkOverview(b *testing.B) {
 		}
 		n++
 		w := httptest.NewRecorder()
-		page(w, httptest.NewRequestWithContext(auth.With(b.Context(), keyHolder.caller), "GET", "/ui/", nil))
+		page(w, httptest.NewRequestWithContext(auth.NewContext(b.Context(), keyHolder.caller), "GET", "/ui/", nil))
 		size = w.Body.Len()
 	}
 	cost := float64(cpu()-before) / float64(b.N)

@@ -88,12 +88,12 @@ func (h *Handler) schedule(ctx context.Context, name string) (*taskraftv1.Schedu
 
 // look finds the next times, or what is wrong with the rule.
 func (f *scheduleForm) look() {
-	zone, err := cron.TypedZone(f.word("time_zone"))
+	zone, err := cron.NormalizeZone(f.word("time_zone"))
 	if err != nil {
 		f.wrong("time_zone", upper(err.Error()))
 		return
 	}
-	rule, zone, err := cron.Typed(f.word("cron"), zone)
+	rule, zone, err := cron.Normalize(f.word("cron"), zone)
 	if err != nil {
 		f.wrong("cron", upper(err.Error()))
 		return

@@ -58,7 +58,7 @@ func times(in []*timestamppb.Timestamp) []time.Time {
 
 // inZone writes times of one schedule, with seconds where the rule has some.
 func inZone(all []time.Time, zone string) []zoned {
-	at, err := cron.Zone(zone)
+	at, err := cron.LoadZone(zone)
 	if err != nil { // of another version's database
 		at = time.UTC
 	}

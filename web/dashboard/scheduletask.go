@@ -13,7 +13,7 @@ import (
 // typedTask is a task as somebody would have typed it into the form.
 func typedTask(t *taskraftv1.TaskSpec) map[string]string {
 	out := map[string]string{"queue": t.GetQueue(), "cmd": "", "kind": t.GetKind(), "payload": ""}
-	switch line := cmdline.Of(t.GetKind(), t.GetPayload()); {
+	switch line := cmdline.FromPayload(t.GetKind(), t.GetPayload()); {
 	case line != "":
 		out["kind"], out["cmd"] = "", line
 	case !opaque(t):
@@ -87,7 +87,7 @@ func (f *scheduleForm) editedCommand(payload []byte, shown string) []byte {
 		f.wrong("cmd", upper(err.Error()))
 	}
 	fields := make(map[string]any)
-	_ = json.Unmarshal(payload, &fields) // cmdline.Of has read it
+	_ = json.Unmarshal(payload, &fields) // cmdline.FromPayload has read it
 	fields["argv"] = argv
 	var out bytes.Buffer
 	enc := json.NewEncoder(&out)

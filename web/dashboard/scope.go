@@ -12,7 +12,7 @@ import (
 
 // scopeOf returns the part of the state in which a request's viewer has a role.
 func scopeOf(ctx context.Context, role rights.Role) stateview.Scope {
-	return stateview.For(auth.Of(ctx), role)
+	return stateview.For(auth.FromContext(ctx), role)
 }
 
 // table reads the viewer's part of this master's state. A stale read of a running node cannot fail, and a
@@ -46,7 +46,7 @@ func (h *Handler) trend(scope stateview.Scope, queue string) queueTrend {
 // countedErrors returns the history's errors that the viewer may read.
 func (h *Handler) countedErrors(ctx context.Context) []history.Error {
 	scope := scopeOf(ctx, rights.Read)
-	h.history.Forget(h.cfg.Node.Erased().Has)
+	h.history.RemoveErrors(h.cfg.Node.Erased().Has)
 	return slices.DeleteFunc(h.history.Errors(), func(e history.Error) bool { return !scope.Queue(e.Queue) })
 }
 

@@ -46,11 +46,11 @@ func (h *Handler) inspect(ctx context.Context) *sight {
 		s.cluster.Members = h.asTheLeader(ctx, lead, members, s.cluster.Masters)
 		workers = h.allWorkers(ctx, lead)
 	}
-	s.found.Masters(&s.cluster)
-	s.found.Workers(workers)
+	s.found.CheckMasters(&s.cluster)
+	s.found.CheckWorkers(workers)
 	if h.cfg.Node.CaughtUp() {
 		if queues, err := h.allQueues(ctx); err == nil { // else this master has just stopped
-			s.found.Queues(queues)
+			s.found.CheckQueues(queues)
 		}
 		s.alerts = h.alerts(ctx)
 	}
@@ -61,11 +61,11 @@ func (h *Handler) inspect(ctx context.Context) *sight {
 
 // itself returns a context for calls that this master makes for itself.
 func (h *Handler) itself(ctx context.Context) context.Context {
-	own, err := h.cfg.Callers.Identify(auth.Shown{Secure: true, Who: trust.Identity{Role: trust.Master}})
+	own, err := h.cfg.Callers.Identify(auth.CallCredentials{Secure: true, Who: trust.Identity{Role: trust.Master}})
 	if err != nil { // a master may always
 		return ctx
 	}
-	return auth.With(ctx, own)
+	return auth.NewContext(ctx, own)
 }
 
 func (h *Handler) ownMembers(ctx context.Context) []*taskraftv1.Member {

@@ -70,7 +70,7 @@ func (h *Handler) beginSignIn(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	http.SetCookie(w, &http.Cookie{
-		Name: flowCookie, Value: browser, Path: "/", MaxAge: int(sso.FlowLife / time.Second),
+		Name: flowCookie, Value: browser, Path: "/", MaxAge: int(sso.FlowTimeout / time.Second),
 		Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode,
 	})
 	w.Header().Set("Location", provider)
@@ -93,13 +93,13 @@ func (h *Handler) finishSignIn(w http.ResponseWriter, r *http.Request) {
 		cookie, caller, err = h.logins.SignIn(login.Secret, login.Until, addrOf(r))
 	}
 	if err == nil && login.To != cliLogin {
-		err = h.cfg.Callers.Authorize(caller, rights.Watch, auth.Some)
+		err = h.cfg.Callers.Authorize(caller, rights.Watch, auth.AnyQueue)
 	}
 	if err != nil {
 		h.signInFailed(w, r, login.To, err)
 		return
 	}
-	h.cfg.Callers.LoggedIn(caller, r.RemoteAddr)
+	h.cfg.Callers.AuditLogin(caller, r.RemoteAddr)
 	page := loginPage{Done: "You are signed in as " + caller.Token.Name + ".", Warning: login.Warning}
 	if login.To == cliLogin {
 		var masters []string
@@ -123,7 +123,7 @@ func (h *Handler) readyForSignIn(w http.ResponseWriter, r *http.Request) bool {
 	defer cancel()
 	switch {
 	case r.TLS == nil:
-		h.signInFailed(w, r, "", &auth.Refusal{Reason: reason.TLSOnly, Message: "single sign-on requires TLS, also between a proxy and the masters"})
+		h.signInFailed(w, r, "", &auth.Rejection{Reason: reason.TLSOnly, Message: "single sign-on requires TLS, also between a proxy and the masters"})
 	case h.cfg.Node.CatchUp(ctx) != nil:
 		w.Header().Set("Refresh", "2") // the provider's code is still unused
 		h.showLogin(w, r, http.StatusServiceUnavailable, loginPage{To: "/ui/", Why: "This master cannot reach a leader. The page will try again."})
@@ -134,9 +134,9 @@ func (h *Handler) readyForSignIn(w http.ResponseWriter, r *http.Request) bool {
 }
 
 func (h *Handler) signInFailed(w http.ResponseWriter, r *http.Request, to string, err error) {
-	h.cfg.Callers.Refused(r.Method+" "+r.URL.Path, r.RemoteAddr, err)
+	h.cfg.Callers.AuditRejection(r.Method+" "+r.URL.Path, r.RemoteAddr, err)
 	status, page := refusalStatus(err), loginPage{To: ours(to).String(), Why: err.Error()}
-	switch why, ok := errors.AsType[*auth.Refusal](err); {
+	switch why, ok := errors.AsType[*auth.Rejection](err); {
 	case !ok:
 		h.cfg.Logger.Error("sign-in failed", "err", err)
 		status, page.Why = http.StatusInternalServerError, "The sign-in failed. The log of the master "+h.cfg.Name+" has the cause."

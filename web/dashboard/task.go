@@ -50,7 +50,7 @@ func (v *taskView) Waiting() bool { return slices.Contains(waiting, v.GetState()
 
 // Suspended reports whether the task is a workflow that waits for a step, or for room for its children.
 func (v *taskView) Suspended() bool {
-	return v.GetParkedFor() != nil || tasklife.WhyDeferred(v.Task) != "" && v.GetState() != taskraftv1.TaskState_READY
+	return v.GetParkedFor() != nil || tasklife.DeferralReason(v.Task) != "" && v.GetState() != taskraftv1.TaskState_READY
 }
 
 // Delayed reports whether only its start time or its backoff keeps the task from being ready.
@@ -88,7 +88,7 @@ func (h *Handler) task(r *http.Request) (string, any, error) {
 	ctx, id := r.Context(), taskID(r)
 	index := h.cfg.Node.Position().Index
 	t, err := h.taskNow(ctx, id)
-	if problem.Of(err).Reason == reason.Forgotten {
+	if problem.FromError(err).Reason == reason.Forgotten {
 		return h.removedTask(r, id, err)
 	}
 	if err != nil {
@@ -112,7 +112,7 @@ func (h *Handler) task(r *http.Request) (string, any, error) {
 	}
 	facts.ErrorsHidden = h.hidesErrors(ctx, t)
 	facts.Leaders = sooner(facts.Leaders, h.led.leaders())
-	v := &taskView{Task: t, Own: h.made(ctx, id), Command: cmdline.Of(t.GetSpec().GetKind(), t.GetSpec().GetPayload())}
+	v := &taskView{Task: t, Own: h.made(ctx, id), Command: cmdline.FromPayload(t.GetSpec().GetKind(), t.GetSpec().GetPayload())}
 	v.Related = h.relations(ctx, t)
 	v.Output = h.outputCards(r, t)
 	var output []byte
@@ -143,7 +143,7 @@ func (h *Handler) removedTask(r *http.Request, id uint64, gone error) (string, a
 	if err != nil {
 		return "", nil, err
 	}
-	t := tasklife.Remembered(id, facts.Events)
+	t := tasklife.TaskFromEvents(id, facts.Events)
 	if t == nil {
 		return "", nil, gone
 	}
@@ -174,13 +174,13 @@ func (h *Handler) hidesErrors(ctx context.Context, t *taskraftv1.Task) bool {
 
 // made reports whether a task was made with the token of who looks at it.
 func (h *Handler) made(ctx context.Context, id uint64) (own bool) {
-	caller := auth.Of(ctx)
+	caller := auth.FromContext(ctx)
 	if caller == nil || caller.Token == nil {
 		return false
 	}
 	h.table(ctx, func(m stateview.View) {
 		t, _ := m.Task(id)
-		own = t != nil && caller.Made(t.Maker)
+		own = t != nil && caller.IsCreator(t.Maker)
 	})
 	return own
 }

@@ -55,10 +55,10 @@ type bar struct{ X, Width, Class string }
 
 // lineOf lays a task's life out. With the parameter all, nothing is folded.
 func (h *Handler) lineOf(r *http.Request, t *taskraftv1.Task, f tasklife.Facts) *lifeLine {
-	if flow := tasklife.WorkflowOf(t, f, time.Now()); flow != nil {
+	if flow := tasklife.BuildWorkflow(t, f, time.Now()); flow != nil {
 		return h.workflowLine(r, t, flow)
 	}
-	life := tasklife.Of(t, f, time.Now())
+	life := tasklife.Build(t, f, time.Now())
 	l := &lifeLine{Life: life, All: r.URL.Query().Has("all"), Count: len(life.Parts)}
 	parts := l.Parts
 	if !l.All {

@@ -105,7 +105,7 @@ func (h *Handler) explain(ctx context.Context, f *taskFilter) (found bool) {
 			return ""
 		}
 		found = true
-		p := problem.Of(err)
+		p := problem.FromError(err)
 		if len(p.Fields) > 0 {
 			return p.Fields[0].Description
 		}

@@ -18,7 +18,7 @@ const noSuchOutput = "The task has no such output, or you do not have permission
 func (h *Handler) taskPart(w http.ResponseWriter, r *http.Request) {
 	t, err := h.taskNow(r.Context(), taskID(r))
 	if err != nil {
-		p := problem.Of(err)
+		p := problem.FromError(err)
 		h.fail(w, r, p.Status, p.Detail)
 		return
 	}

@@ -119,7 +119,7 @@ func (b *workflowRows) child(e *tasklife.Entry) *taskraftv1.Task {
 
 // stepsOfChild returns the last steps and waits of a child task. Its own page has the rest.
 func (b *workflowRows) stepsOfChild(t *taskraftv1.Task) []tasklife.Entry {
-	flow := tasklife.WorkflowOf(t, tasklife.Facts{ErrorsHidden: b.h.hidesErrors(b.ctx, t)}, time.Now())
+	flow := tasklife.BuildWorkflow(t, tasklife.Facts{ErrorsHidden: b.h.hidesErrors(b.ctx, t)}, time.Now())
 	if flow == nil {
 		return nil
 	}

@@ -165,6 +165,6 @@ func problemOf(err error) (status int, detail string) {
 	if refused, ok := err.(*refusedError); ok {
 		return refused.status, refused.detail
 	}
-	p := problem.Of(err)
+	p := problem.FromError(err)
 	return p.Status, p.Detail
 }

@@ -61,7 +61,7 @@ func (t *traces) add(s *history.Step, workers map[string]int) {
 }
 
 // load takes in what the history has of the time before this process began.
-func (t *traces) load(h *history.History, began int64) {
+func (t *traces) load(h *history.Store, began int64) {
 	const length = int64(history.StepLength / time.Second)
 	for _, s := range h.Read(began-traceStep*tracePoints, began/length*length, length) {
 		t.add(&s, nil)

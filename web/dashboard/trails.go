@@ -31,7 +31,7 @@ type keptTrail struct {
 	used time.Time // guarded by trails.mu
 
 	mu    sync.Mutex // guards the rest
-	trail tasklife.Trail
+	trail tasklife.EventReader
 }
 
 // of returns the trail of a task. The one that nobody has looked at for longest makes room.

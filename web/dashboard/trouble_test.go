@@ -26,13 +26,13 @@ func everyTrouble() []findings.Finding {
 	a.Blobs = &taskraftv1.BlobStatus{Waiting: 1}
 	masters := []findings.Master{{Name: "a", Status: a}, {Name: "b", Status: b, Lag: 5000}, {Name: "c", Status: c, Stalled: true, Sees: []*taskraftv1.Member{{Name: "b"}}}, {Name: "d", Address: "d:1", Error: "no answer"}}
 	var l findings.List
-	l.Masters(&findings.Cluster{Masters: masters})
-	l.Masters(&findings.Cluster{Leader: "a", Masters: masters, Members: []*taskraftv1.Member{
+	l.CheckMasters(&findings.Cluster{Masters: masters})
+	l.CheckMasters(&findings.Cluster{Leader: "a", Masters: masters, Members: []*taskraftv1.Member{
 		{Name: "a", Reachable: true, Version: "v1", FeatureLevel: 2}, {Name: "b", Reachable: true, Version: "v2", FeatureLevel: 2, ClockOffset: durationpb.New(time.Hour)}, {Name: "d", FeatureLevel: 2},
 	}})
-	l.Masters(&findings.Cluster{Leader: "a", Masters: masters[:1], Members: []*taskraftv1.Member{{Name: "a", Voter: true, Reachable: true, FeatureLevel: 2}}})
-	l.Workers([]*taskraftv1.Worker{{WorkerId: "w", State: taskraftv1.WorkerState_WORKER_AWAY}})
-	l.Queues([]*taskraftv1.Queue{{Name: "mail", RequestIds: 18_000_000, Unserved: []*taskraftv1.Unserved{{Kind: "<b>send</b>", Tasks: 3}}}})
+	l.CheckMasters(&findings.Cluster{Leader: "a", Masters: masters[:1], Members: []*taskraftv1.Member{{Name: "a", Voter: true, Reachable: true, FeatureLevel: 2}}})
+	l.CheckWorkers([]*taskraftv1.Worker{{WorkerId: "w", State: taskraftv1.WorkerState_WORKER_AWAY}})
+	l.CheckQueues([]*taskraftv1.Queue{{Name: "mail", RequestIds: 18_000_000, Unserved: []*taskraftv1.Unserved{{Kind: "<b>send</b>", Tasks: 3}}}})
 	l.Finish()
 	return l.Findings
 }
@@ -72,13 +72,13 @@ func TestBanner(t *testing.T) {
 		t.Errorf("first comes %s", first)
 	}
 	var typed findings.List
-	typed.Queues([]*taskraftv1.Queue{{Name: "mail", Unserved: []*taskraftv1.Unserved{{Kind: "<b>send</b>", Tasks: 3}}}})
+	typed.CheckQueues([]*taskraftv1.Queue{{Name: "mail", Unserved: []*taskraftv1.Unserved{{Kind: "<b>send</b>", Tasks: 3}}}})
 	if html = h.banner(&sight{found: typed}, keyHolder); !strings.Contains(html, "&lt;b&gt;send") || strings.Contains(html, "<b>send") {
 		t.Errorf("a kind is not text: %s", html)
 	}
 	lacking := findings.List{Findings: everyTrouble()[:1]}
 	for range 1000 {
-		lacking.Queues([]*taskraftv1.Queue{{Name: "q", Unserved: []*taskraftv1.Unserved{{Tasks: 1}}}})
+		lacking.CheckQueues([]*taskraftv1.Queue{{Name: "q", Unserved: []*taskraftv1.Unserved{{Tasks: 1}}}})
 	}
 	html = h.banner(&sight{found: lacking}, keyHolder)
 	if !strings.Contains(html, "and 1\u202f000 notes more") || len(html) > 20<<10 {

@@ -73,7 +73,7 @@ func cpuProfile(w http.ResponseWriter, r *http.Request) {
 		if seconds, err = strconv.Atoi(text); err != nil || seconds < 1 || seconds > maxSeconds {
 			problem.Write(w, problem.Problem{
 				Status: http.StatusBadRequest, Reason: reason.InvalidField,
-				Detail: "seconds: got " + problem.Quoted(text) + ", want 1 to " + strconv.Itoa(maxSeconds),
+				Detail: "seconds: got " + problem.Quote(text) + ", want 1 to " + strconv.Itoa(maxSeconds),
 			})
 			return
 		}

@@ -26,16 +26,16 @@ type Node interface {
 	Leader() (leader.Leader, <-chan struct{})
 }
 
-// Checks answers for one node.
-type Checks struct{ node Node }
+// Checker answers for one node.
+type Checker struct{ node Node }
 
 // New returns the checks of a node.
-func New(n Node) *Checks { return &Checks{node: n} }
+func New(n Node) *Checker { return &Checker{node: n} }
 
-// Live answers 200 as long as the process serves at all: it needs no quorum, so
+// ServeLive answers 200 as long as the process serves at all: it needs no quorum, so
 // that masters are not restarted because others are gone. While the master knows no
 // leader, a header says so: SDKs then move their calls to a master that does.
-func (c *Checks) Live(w http.ResponseWriter, _ *http.Request) {
+func (c *Checker) ServeLive(w http.ResponseWriter, _ *http.Request) {
 	if l, _ := c.node.Leader(); l.Name == "" {
 		w.Header().Set("Taskraft-Leaderless", "true")
 	}
@@ -59,8 +59,8 @@ type Report struct {
 	Checks []Check `json:"checks"`
 }
 
-// Ready answers 200 if every check holds, else 503. Strangers are not told why one does not.
-func (c *Checks) Ready(w http.ResponseWriter, stranger bool) {
+// ServeReady answers 200 if every check holds, else 503. Strangers are not told why one does not.
+func (c *Checker) ServeReady(w http.ResponseWriter, stranger bool) {
 	r := c.Report()
 	for i := range r.Checks {
 		if stranger {
@@ -76,7 +76,7 @@ func (c *Checks) Ready(w http.ResponseWriter, stranger bool) {
 }
 
 // Report makes every check.
-func (c *Checks) Report() Report {
+func (c *Checker) Report() Report {
 	st, pos := c.node.Status(), c.node.Position()
 	leader, _ := c.node.Leader()
 	r := Report{Ready: true, Name: st.Name, Role: st.Role}

@@ -23,7 +23,7 @@ var errNoFile = errors.New("not a regular file")
 
 // disk reads the files once and then writes what is new, in a goroutine of its own.
 type disk struct {
-	h      *History
+	h      *Store
 	dir    string
 	log    *slog.Logger
 	bell   chan struct{} // there is something new
@@ -33,7 +33,7 @@ type disk struct {
 	once   sync.Once
 }
 
-func (d *disk) start(h *History, dir string, log *slog.Logger) {
+func (d *disk) start(h *Store, dir string, log *slog.Logger) {
 	d.h, d.dir, d.log = h, dir, log
 	d.bell, d.ends = make(chan struct{}, 1), make(chan struct{})
 	d.loaded, d.done = make(chan struct{}), make(chan struct{})

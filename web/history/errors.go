@@ -46,9 +46,9 @@ type errorLog struct {
 	savedAt time.Time
 }
 
-// Fail counts a failure. It ignores one that an earlier process has counted, because a master applies
+// RecordFailure counts a failure. It ignores one that an earlier process has counted, because a master applies
 // the end of its log again when it starts.
-func (h *History) Fail(key ErrorKey, f cluster.Failure) {
+func (h *Store) RecordFailure(key ErrorKey, f cluster.Failure) {
 	l, at, n := &h.errors, time.Unix(0, f.At), uint64(f.Count)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -99,8 +99,8 @@ func addPoint(points []Point, at time.Time, n uint64, keep time.Duration) []Poin
 	return append(points, Point{at.Unix(), n})
 }
 
-// Forget removes the errors whose latest task was deleted: it may have been the last one with that text.
-func (h *History) Forget(deleted func(task uint64, queue string) bool) {
+// RemoveErrors removes the errors whose latest task was deleted: it may have been the last one with that text.
+func (h *Store) RemoveErrors(deleted func(task uint64, queue string) bool) {
 	l := &h.errors
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -113,7 +113,7 @@ func (h *History) Forget(deleted func(task uint64, queue string) bool) {
 }
 
 // Errors returns copies of the errors of the last week, in no order.
-func (h *History) Errors() []Error { return h.errors.list() }
+func (h *Store) Errors() []Error { return h.errors.list() }
 
 func (l *errorLog) list() []Error {
 	l.mu.Lock()

@@ -8,16 +8,16 @@ import (
 )
 
 func TestErrorOfADeletedTaskLeavesTheFile(t *testing.T) {
-	var h History
+	var h Store
 	dir := t.TempDir()
 	for task, title := range []string{"secret", "timeout"} {
-		h.Fail(ErrorKey{Title: title}, cluster.Failure{Task: uint64(task + 1), At: time.Now().UnixNano(), Count: 1})
+		h.RecordFailure(ErrorKey{Title: title}, cluster.Failure{Task: uint64(task + 1), At: time.Now().UnixNano(), Count: 1})
 	}
 	for range 2 {
 		if err := h.errors.save(dir, time.Hour); err != nil {
 			t.Fatal(err)
 		}
-		h.Forget(func(task uint64, _ string) bool { return task == 1 })
+		h.RemoveErrors(func(task uint64, _ string) bool { return task == 1 })
 	}
 	var saved errorLog
 	saved.load(dir)

@@ -12,8 +12,8 @@ import (
 // TestErrorsSurviveARestart also checks that failures that the master applies again are not counted twice.
 func TestErrorsSurviveARestart(t *testing.T) {
 	dir, key, began := t.TempDir(), ErrorKey{"mail", "send", "mailbox # is full"}, time.Unix(begin(3*time.Hour), 0)
-	fail := func(h *History, task uint64, after time.Duration, worker string) {
-		h.Fail(key, cluster.Failure{Task: task, At: began.Add(after).UnixNano(), Worker: worker, Count: 2})
+	fail := func(h *Store, task uint64, after time.Duration, worker string) {
+		h.RecordFailure(key, cluster.Failure{Task: task, At: began.Add(after).UnixNano(), Worker: worker, Count: 2})
 	}
 	h := open(t, dir)
 	fail(h, 1, 0, "w1")
@@ -32,9 +32,9 @@ func TestErrorsSurviveARestart(t *testing.T) {
 
 func TestSingleErrorsDoNotDisplaceOthers(t *testing.T) {
 	h := open(t, "")
-	h.Fail(ErrorKey{Title: "often"}, cluster.Failure{At: time.Now().Add(-time.Hour).UnixNano(), Count: 30})
+	h.RecordFailure(ErrorKey{Title: "often"}, cluster.Failure{At: time.Now().Add(-time.Hour).UnixNano(), Count: 30})
 	for i := range 2 * errorsKept {
-		h.Fail(ErrorKey{Title: fmt.Sprint(i)}, cluster.Failure{At: time.Now().UnixNano(), Count: 1})
+		h.RecordFailure(ErrorKey{Title: fmt.Sprint(i)}, cluster.Failure{At: time.Now().UnixNano(), Count: 1})
 	}
 	if all := h.Errors(); len(all) != errorsKept || !slices.ContainsFunc(all, func(e Error) bool { return e.Title == "often" }) {
 		t.Errorf("%d errors are kept, want %d with the frequent one", len(all), errorsKept)

@@ -7,7 +7,7 @@ import (
 	"github.com/taskraft/taskraft/cluster"
 )
 
-// Histogram counts durations in the buckets of cluster.Endings, each twice as wide as the one before.
+// Histogram counts durations in the buckets of cluster.AttemptStats, each twice as wide as the one before.
 type Histogram [cluster.RunBuckets]uint64
 
 // Count returns the number of durations.

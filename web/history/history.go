@@ -9,8 +9,8 @@ import (
 // StepLength is that of the steps that Put takes.
 const StepLength = 5 * time.Second
 
-// History keeps steps. All methods may be called at the same time.
-type History struct {
+// Store keeps steps. All methods may be called at the same time.
+type Store struct {
 	disk   disk
 	errors errorLog
 
@@ -24,17 +24,17 @@ type History struct {
 // Open returns the history whose files are in a directory, which is made if needed; "" keeps it in
 // memory alone. It returns at once: what the files hold is there when Loaded is closed. Close it
 // after use.
-func Open(dir string, log *slog.Logger) *History {
-	h := &History{rings: newRings(), changed: make(chan struct{})}
+func Open(dir string, log *slog.Logger) *Store {
+	h := &Store{rings: newRings(), changed: make(chan struct{})}
 	h.disk.start(h, dir, log)
 	return h
 }
 
 // Loaded is closed once the files have been read, or cannot be.
-func (h *History) Loaded() <-chan struct{} { return h.disk.loaded }
+func (h *Store) Loaded() <-chan struct{} { return h.disk.loaded }
 
 // Put adds the newest step, which begins at a multiple of StepLength.
-func (h *History) Put(s Step) {
+func (h *Store) Put(s Step) {
 	s.sort()
 	h.mu.Lock()
 	h.rings[0].put(&s)
@@ -52,7 +52,7 @@ func (h *History) Put(s Step) {
 
 // Newest returns when the newest step begins, 0 if there is none yet, and a channel that is closed
 // by the next one.
-func (h *History) Newest() (int64, <-chan struct{}) {
+func (h *Store) Newest() (int64, <-chan struct{}) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.last, h.changed
@@ -60,7 +60,7 @@ func (h *History) Newest() (int64, <-chan struct{}) {
 
 // Oldest returns when the oldest step begins, or 0 if there is none. A coarse step counts only if it
 // ends before the finer ones begin, because it may begin long before the master did.
-func (h *History) Oldest() (oldest int64) {
+func (h *Store) Oldest() (oldest int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, r := range h.rings {
@@ -75,7 +75,7 @@ func (h *History) Oldest() (oldest int64) {
 }
 
 // fold makes a step of a ring from those of the finer one; with mu held.
-func (h *History) fold(i int, at int64) {
+func (h *Store) fold(i int, at int64) {
 	if steps := decodeAll(h.rings[i-1].records(at, at+h.rings[i].step)); len(steps) > 0 {
 		sum := Sum(at, steps)
 		h.rings[i].put(&sum)
@@ -83,7 +83,7 @@ func (h *History) fold(i int, at int64) {
 }
 
 // foldAll makes the steps that an earlier process could not, since it ended.
-func (h *History) foldAll(now int64) {
+func (h *Store) foldAll(now int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.loaded = true
@@ -100,7 +100,7 @@ func (h *History) foldAll(now int64) {
 
 // Read returns what is kept from one time to another, in Unix seconds, as steps of a length that is
 // a multiple of StepLength. Times that the master did not watch are missing.
-func (h *History) Read(from, to, length int64) []Step {
+func (h *Store) Read(from, to, length int64) []Step {
 	var records [][]byte
 	h.mu.Lock()
 	i := len(h.rings) - 1
@@ -142,4 +142,4 @@ func decodeAll(records [][]byte) []Step {
 }
 
 // Close has the last steps written and ends the goroutine; it does not wait for a disk that hangs.
-func (h *History) Close() { h.disk.stop() }
+func (h *Store) Close() { h.disk.stop() }

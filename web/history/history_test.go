@@ -15,7 +15,7 @@ import (
 var quiet = slog.New(slog.DiscardHandler)
 
 // open returns a history that has read its files.
-func open(t *testing.T, dir string) *History {
+func open(t *testing.T, dir string) *Store {
 	t.Helper()
 	h := Open(dir, quiet)
 	select {

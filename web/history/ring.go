@@ -60,7 +60,7 @@ func (r *ring) newest(from, to int64) int64 {
 }
 
 // restore takes in a step from a file, unless there is a newer one by now.
-func (h *History) restore(r *ring, s slot) {
+func (h *Store) restore(r *ring, s slot) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if at := r.slot(s.at); at.record == nil {
@@ -69,7 +69,7 @@ func (h *History) restore(r *ring, s slot) {
 }
 
 // unsaved returns the slots that have something new, by their place.
-func (h *History) unsaved(r *ring) map[int]slot {
+func (h *Store) unsaved(r *ring) map[int]slot {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	out := make(map[int]slot)
@@ -82,7 +82,7 @@ func (h *History) unsaved(r *ring) map[int]slot {
 }
 
 // wrote says that a file has what unsaved returned.
-func (h *History) wrote(r *ring, i int, s slot) {
+func (h *Store) wrote(r *ring, i int, s slot) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if now := &r.slots[i]; &now.record[0] == &s.record[0] {

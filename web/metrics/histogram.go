@@ -29,7 +29,7 @@ func (s sink) histogram(name, help string, h leader.Histogram, labels ...string)
 	positive := make(map[int]int64)
 	for i, n := range h.Buckets {
 		if n > 0 {
-			positive[i+leader.FirstBucket] = int64(n)
+			positive[i+leader.FirstBucketExponent] = int64(n)
 		}
 	}
 	native := prometheus.MustNewConstNativeHistogram(desc(name, help, names), h.Count, h.Sum, positive, nil, 0, schema, 1e-9, time.Time{}, values...)
@@ -43,7 +43,7 @@ func (h histogram) Write(m *dto.Metric) error {
 	}
 	next, below := 0, uint64(0)
 	for exp := classicFirst; exp <= classicLast; exp += classicStep {
-		for ; next <= exp*4-leader.FirstBucket; next++ {
+		for ; next <= exp*4-leader.FirstBucketExponent; next++ {
 			below += h.data.Buckets[next]
 		}
 		m.Histogram.Bucket = append(m.Histogram.Bucket, &dto.Bucket{

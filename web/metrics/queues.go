@@ -36,7 +36,7 @@ var perQueue = []struct {
 // table says which are named, and counts for the rest.
 func (c *collector) queues(s sink, now int64) {
 	byTable, n := false, 0
-	rest := &fsm.Queue{Name: leader.Other}
+	rest := &fsm.Queue{Name: leader.OverflowName}
 	_, _ = c.node.Read(context.Background(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
 		if byTable = m.FeatureLevel() >= feature.NamedQueues; byTable {
 			rest.SubmittedTotal, rest.TrimmedTotal = m.UnnamedTotals()
@@ -72,7 +72,7 @@ func (s sink) queue(q *fsm.Queue, now int64) {
 		}
 		make(x.name, x.help, x.value(q, now), "queue", q.Name)
 	}
-	if q.Name == leader.Other {
+	if q.Name == leader.OverflowName {
 		return
 	}
 	s.counter("queue_dead_evicted_total", "Dead letters removed before their retention period ended, because of a limit on their number or size; only for queues that are reported by name (table).",

@@ -8,9 +8,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// Methods answers a request whose method its path does not have: OPTIONS with those
+// WriteAllowedMethods answers a request whose method its path does not have: OPTIONS with those
 // that it has, any other one with 405. HEAD is wherever GET is.
-func Methods(w http.ResponseWriter, r *http.Request, has ...string) {
+func WriteAllowedMethods(w http.ResponseWriter, r *http.Request, has ...string) {
 	allow := slices.Clone(has)
 	if slices.Contains(allow, http.MethodGet) {
 		allow = append(allow, http.MethodHead)
@@ -28,11 +28,11 @@ func Methods(w http.ResponseWriter, r *http.Request, has ...string) {
 	})
 }
 
-// Reads answers GET and HEAD with h.
-func Reads(h http.Handler) http.Handler {
+// ReadOnly answers GET and HEAD with h.
+func ReadOnly(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {
-			Methods(w, r, http.MethodGet)
+			WriteAllowedMethods(w, r, http.MethodGet)
 			return
 		}
 		h.ServeHTTP(w, r)

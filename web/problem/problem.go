@@ -61,8 +61,8 @@ func Write(w http.ResponseWriter, p Problem) {
 // ReasonHeader has the reason of a refusal, for clients that do not read bodies.
 const ReasonHeader = "Taskraft-Reason"
 
-// Of makes a problem of an error of the gRPC API.
-func Of(err error) Problem {
+// FromError makes a problem of an error of the gRPC API.
+func FromError(err error) Problem {
 	st := status.Convert(err)
 	p := Problem{Detail: st.Message()}
 	for _, d := range st.Details() {
@@ -132,8 +132,8 @@ var reasons = map[codes.Code]string{
 	codes.Unavailable:      reason.Stopping,
 }
 
-// Quoted shows a caller's text safely and shortly.
-func Quoted(s string) string {
+// Quote shows a caller's text safely and shortly.
+func Quote(s string) string {
 	const most = 80
 	if len(s) > most {
 		s = s[:most] + "…"

@@ -303,7 +303,7 @@ func exitError(cause error, p *payload, res result, state *os.ProcessState) erro
 	return err
 }
 
-func isRun(t *worker.Task) bool { return t.ContentType == cmdpayload.RunType }
+func isRun(t *worker.Task) bool { return t.ContentType == cmdpayload.RunContentType }
 
 // quickFailure is how soon a command fails that its machine cannot run at all.
 const quickFailure = 10 * time.Second

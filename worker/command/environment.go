@@ -37,7 +37,7 @@ func ofWorker(name string) bool {
 
 // checkNeeds returns an error if a command's environment has no value for a variable that its task requires.
 func checkNeeds(p *payload, env []string) error {
-	for name := range strings.FieldsSeq(p.Env[cmdpayload.NeedsVariable]) {
+	for name := range strings.FieldsSeq(p.Env[cmdpayload.RequiredEnvVariable]) {
 		hasValue := func(variable string) bool {
 			key, value, _ := strings.Cut(variable, "=")
 			return sameVariable(key, name) && value != ""

@@ -22,7 +22,7 @@ func executeRun(t *testing.T, ctx context.Context, p payload) error {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = newTestRunner(t, "*").handle(ctx, &worker.Task{Payload: data, ContentType: cmdpayload.RunType})
+	_, err = newTestRunner(t, "*").handle(ctx, &worker.Task{Payload: data, ContentType: cmdpayload.RunContentType})
 	return err
 }
 

@@ -53,7 +53,7 @@ func (p *stepPort) environ() []string {
 	if p == nil {
 		return nil
 	}
-	return []string{stepport.Variable + "=" + p.socket.Addr().String()}
+	return []string{stepport.SocketVariable + "=" + p.socket.Addr().String()}
 }
 
 func (p *stepPort) accept() {

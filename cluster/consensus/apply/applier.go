@@ -27,21 +27,21 @@ import (
 
 // Config has the table, and everything that learns of its changes.
 type Config struct {
-	Name    string // of this master
-	GetLog  func(index uint64, l *raft.Log) error
-	Table   *leader.Table
-	Log     *slog.Logger
-	Applied func(*fsm.Applied) // in log order, with the table's write lock held
-	Renewed func(*fsm.Machine) // the table was replaced, with the table's write lock held
-	News    func()             // a term's first entry, or a change of the members, was applied; must not block
-	Locked  func(fsm.Lock)     // whether the cluster requires TLS, with the table's write lock held; must not block
-	Tokens  *notify.Value[*fsm.Tokens]
-	Fatal   func(*fault.Error)
-	Spill   func() *fsm.Spill // for a new table
-	Spills  *spill.Store      // behind it
-	Local   *snapshots.LocalWriter
+	Name            string // of this master
+	GetLog          func(index uint64, l *raft.Log) error
+	State           *leader.State
+	Log             *slog.Logger
+	OnApplied       func(*fsm.Applied) // in log order, with the table's write lock held
+	OnReplaced      func(*fsm.Machine) // the table was replaced, with the table's write lock held
+	OnClusterChange func()             // a term's first entry, or a change of the members, was applied; must not block
+	OnClusterLock   func(fsm.Lock)     // whether the cluster requires TLS, with the table's write lock held; must not block
+	Tokens          *notify.Value[*fsm.Tokens]
+	Fatal           func(*fault.Error)
+	NewSpill        func() *fsm.Spill // for a new table
+	SpillStore      *spill.Store      // behind it
+	LocalWriter     *snapshots.LocalWriter
 
-	AwaitHistory func() error // see snapshots.Table
+	AwaitHistory func() error // see snapshots.StateWriter
 
 	// A simulator's; nil when there is none.
 	ApplyHook   func(l *raft.Log, done *fsm.Applied, hash uint64)
@@ -82,13 +82,13 @@ func New(ctx context.Context, cfg Config) *Applier {
 	return &Applier{Config: cfg, ctx: ctx, recorder: newApplyRecorder(cfg.Name, cfg.Log), stage: RestoreStage{GetLog: cfg.GetLog}}
 }
 
-// RecordTo sets the stores of the history. Call it before Raft starts.
-func (a *Applier) RecordTo(ring *events.Ring, finished *archive.Archive, out *output.Store) {
+// SetHistoryStores sets the stores of the history. Call it before Raft starts.
+func (a *Applier) SetHistoryStores(ring *events.Ring, finished *archive.Archive, out *output.Store) {
 	a.events.ring, a.archive, a.output.store = ring, finished, out
 }
 
-// RejectBefore makes Restore reject snapshots that end before an index, while Raft starts.
-func (a *Applier) RejectBefore(index uint64) { a.oldest = index }
+// SetMinSnapshotIndex makes Restore reject snapshots that end before an index, while Raft starts.
+func (a *Applier) SetMinSnapshotIndex(index uint64) { a.oldest = index }
 
 // response of an entry that the table has not seen: the outcome is unknown.
 type unseen struct{}
@@ -98,9 +98,9 @@ func (a *Applier) Apply(l *raft.Log) any { return a.ApplyBatch([]*raft.Log{l})[0
 
 // ApplyBatch implements raft.BatchingFSM: small entries share one lock, and are decoded before it.
 func (a *Applier) ApplyBatch(logs []*raft.Log) []any {
-	if a.Spills != nil { // nil in tests of the applier alone
-		if wait := a.Spills.Delay(); wait > 0 {
-			await.Pause(a.ctx, wait)
+	if a.SpillStore != nil { // nil in tests of the applier alone
+		if wait := a.SpillStore.Delay(); wait > 0 {
+			await.Sleep(a.ctx, wait)
 		}
 	}
 	out := make([]any, len(logs))
@@ -146,13 +146,13 @@ func (a *Applier) applyLarge(l *raft.Log, out []any) {
 	}
 }
 
-// Expect announces entries that are being written to the log. Any goroutine may call it.
-func (a *Applier) Expect(logs []*raft.Log) { a.ahead.start(logs, a.index.Load()) }
+// DecodeAhead announces entries that are being written to the log. Any goroutine may call it.
+func (a *Applier) DecodeAhead(logs []*raft.Log) { a.ahead.start(logs, a.index.Load()) }
 
 // applyRestore applies an entry of a restore. The new table is built outside the lock: only this
 // goroutine changes the present one.
 func (a *Applier) applyRestore(l *raft.Log) any {
-	table, err := a.stage.Apply(a.ctx, l, a.Table.Unguarded(), a.Spill)
+	table, err := a.stage.Apply(a.ctx, l, a.State.Unguarded(), a.NewSpill)
 	switch {
 	case err != nil && a.ctx.Err() != nil: // the node is stopping, and applies the entry again when it starts
 		a.failed = true
@@ -163,12 +163,12 @@ func (a *Applier) applyRestore(l *raft.Log) any {
 	case table == nil:
 		a.commit([]*raft.Log{l}, []*fsm.Entry{nil}, nil)
 	default:
-		a.Table.Replace(table, func() {
+		a.State.Replace(table, func() {
 			a.publishReplacement(table)
 			a.output.restored()
 			a.recorder.entry(l, nil)
 			a.callApplyHook(table, l, nil)
-			a.Applied(&fsm.Applied{Index: l.Index, Term: l.Term})
+			a.OnApplied(&fsm.Applied{Index: l.Index, Term: l.Term})
 			a.Log.Info("table restored from a backup in the log", slog.Uint64("index", l.Index), slog.Uint64("term", l.Term))
 		})
 	}
@@ -204,7 +204,7 @@ func (a *Applier) commit(logs []*raft.Log, entries []*fsm.Entry, out []any) {
 	if len(logs) == 0 {
 		return
 	}
-	a.Table.Update(func(m *fsm.Machine) { a.commitLocked(m, logs, entries, out) })
+	a.State.Update(func(m *fsm.Machine) { a.commitLocked(m, logs, entries, out) })
 }
 
 // commitLocked applies decoded entries to m, publishes their effects, and stores their results in out. A nil
@@ -213,21 +213,21 @@ func (a *Applier) commitLocked(m *fsm.Machine, logs []*raft.Log, entries []*fsm.
 	for i, l := range logs {
 		if entries[i] == nil {
 			m.SetApplied(l.Index, l.Term)
-			a.events.ring.Reached(l.Index)
+			a.events.ring.AppendEmpty(l.Index)
 			a.recorder.entry(l, nil)
 			a.callApplyHook(m, l, nil)
-			a.Applied(&fsm.Applied{Index: l.Index, Term: l.Term}) // readers may wait for this index
+			a.OnApplied(&fsm.Applied{Index: l.Index, Term: l.Term}) // readers may wait for this index
 			if l.Type == raft.LogConfiguration {
-				a.News()
+				a.OnClusterChange()
 			}
 			continue
 		}
 		done := m.Apply(l.Index, l.Term, entries[i])
-		a.stage.Passed(l.Term, m)
+		a.stage.ObserveEntry(l.Term, m)
 		a.hashes.note(peers.StateHash{Index: l.Index, Hash: m.Hash()})
 		a.Tokens.Set(m.Tokens()) // before the answer: who has it may use his token at once
 		a.erased.Update(new(m.Archive()))
-		a.Applied(done)
+		a.OnApplied(done)
 		_, _, now := m.Position()
 		a.events.entry(done, entries[i].Commands, now)
 		if a.archive != nil {
@@ -240,7 +240,7 @@ func (a *Applier) commitLocked(m *fsm.Machine, logs []*raft.Log, entries []*fsm.
 		done.Release()
 		out[i] = done
 	}
-	a.Locked(m.Lock())
+	a.OnClusterLock(m.Lock())
 	a.events.ring.Publish()
 	a.recorder.flush()
 	last := logs[len(logs)-1]
@@ -262,7 +262,7 @@ func (a *Applier) moved(m *fsm.Machine, index, term uint64) {
 	a.staging.Store(a.stage.active())
 	a.index.Store(index)
 	if a.term.Swap(term) != term {
-		a.News()
+		a.OnClusterChange()
 	}
 }
 
@@ -270,7 +270,7 @@ func (a *Applier) moved(m *fsm.Machine, index, term uint64) {
 // applied either.
 func (a *Applier) fail(index uint64, err error) {
 	a.failed = true
-	a.Fatal(fault.OfEntry(fmt.Errorf("apply entry %d: %w", index, err)))
+	a.Fatal(fault.FromDecodeError(fmt.Errorf("apply entry %d: %w", index, err)))
 }
 
 // Restore implements raft.FSM: the new table is complete before it takes the
@@ -280,10 +280,10 @@ func (a *Applier) Restore(r io.ReadCloser) error {
 	if a.failed {
 		return errors.New("the table has stopped")
 	}
-	m, err := snapshots.ReadTable(r, a.Spill())
+	m, err := snapshots.ReadState(r, a.NewSpill())
 	if err != nil {
 		if errors.Is(err, fsm.ErrNewer) {
-			a.Fatal(fault.OfEntry(err))
+			a.Fatal(fault.FromDecodeError(err))
 		}
 		return fmt.Errorf("restore snapshot: %w", err)
 	}
@@ -291,7 +291,7 @@ func (a *Applier) Restore(r io.ReadCloser) error {
 	if index < a.oldest {
 		return fmt.Errorf("restore snapshot: it ends at entry %d, at least %d is needed", index, a.oldest)
 	}
-	a.Table.Replace(m, func() {
+	a.State.Replace(m, func() {
 		a.stage.reset()
 		a.publishReplacement(m)
 		a.base.Store(&peers.LogEnd{Term: term, Index: index})
@@ -309,15 +309,15 @@ func (a *Applier) publishReplacement(m *fsm.Machine) {
 	index, term, now := m.Position()
 	a.hashes.restart(peers.StateHash{Index: index, Hash: m.Hash()})
 	a.erased.Reset(new(m.Archive()))
-	a.events.ring.Jump(index)
+	a.events.ring.SkipTo(index)
 	if a.archive != nil {
-		a.archive.Jump(m.Archive(), now)
+		a.archive.ResetState(m.Archive(), now)
 	}
 	a.output.jump(m.Archive(), now)
 	a.moved(m, index, term)
-	a.Locked(m.Lock())
+	a.OnClusterLock(m.Lock())
 	a.Tokens.Set(m.Tokens())
-	a.Renewed(m)
+	a.OnReplaced(m)
 }
 
 // Snapshot implements raft.FSM: it freezes the table, which takes an instant.
@@ -328,9 +328,9 @@ func (a *Applier) Snapshot() (raft.FSMSnapshot, error) {
 	if a.stage.active() {
 		return nil, errStaging
 	}
-	a.Local.SealIfDue(a.Spills)
+	a.LocalWriter.SealIfRequested(a.SpillStore)
 	var frozen *fsm.Snapshot
-	a.Table.Update(func(m *fsm.Machine) { frozen = m.SnapshotWithIndexes() })
-	view := func(read func()) { a.Table.View(func(*fsm.Machine) { read() }) }
-	return snapshots.Table{Frozen: frozen, Local: a.Local, Fatal: a.Fatal, View: view, AwaitHistory: a.AwaitHistory}, nil
+	a.State.Update(func(m *fsm.Machine) { frozen = m.SnapshotWithIndexes() })
+	view := func(read func()) { a.State.View(func(*fsm.Machine) { read() }) }
+	return snapshots.StateWriter{Frozen: frozen, Local: a.LocalWriter, Fatal: a.Fatal, View: view, AwaitHistory: a.AwaitHistory}, nil
 }

@@ -31,13 +31,13 @@ func memoryRing() *events.Ring {
 func testApplier() (a *Applier, applied *[]*fsm.Applied, faults *[]*fault.Error) {
 	applied, faults = new([]*fsm.Applied), new([]*fault.Error)
 	a = New(context.Background(), Config{
-		Spill:  func() *fsm.Spill { return nil },
-		Tokens: notify.NewValue[*fsm.Tokens](nil),
-		Table:  leader.NewTable(fsm.New()), Log: discard, Renewed: func(*fsm.Machine) {}, News: func() {}, Locked: func(fsm.Lock) {},
-		Applied: func(x *fsm.Applied) { *applied = append(*applied, x) },
-		Fatal:   func(f *fault.Error) { *faults = append(*faults, f) },
+		NewSpill: func() *fsm.Spill { return nil },
+		Tokens:   notify.NewValue[*fsm.Tokens](nil),
+		State:    leader.NewState(fsm.New()), Log: discard, OnReplaced: func(*fsm.Machine) {}, OnClusterChange: func() {}, OnClusterLock: func(fsm.Lock) {},
+		OnApplied: func(x *fsm.Applied) { *applied = append(*applied, x) },
+		Fatal:     func(f *fault.Error) { *faults = append(*faults, f) },
 	})
-	a.RecordTo(memoryRing(), nil, nil)
+	a.SetHistoryStores(memoryRing(), nil, nil)
 	return a, applied, faults
 }
 
@@ -83,7 +83,7 @@ func TestTokensAreKnownBeforeTheAnswer(t *testing.T) {
 	a, _, faults := testApplier()
 	var known []int
 	a.Tokens = notify.NewValue(new(fsm.Tokens))
-	a.Applied = func(*fsm.Applied) {
+	a.OnApplied = func(*fsm.Applied) {
 		tokens, _ := a.Tokens.Get()
 		known = append(known, tokens.Len())
 	}
@@ -151,9 +151,9 @@ func TestApplyStopsBeforeWhatItCannotRead(t *testing.T) {
 func TestRestoreKeepsTheOldTableOnErrors(t *testing.T) {
 	a, _, faults := testApplier()
 	a.ApplyBatch([]*raft.Log{entryLog(t, 2, 2, fsm.Entry{Header: fsm.Header{Term: 2, Now: 5}, Commands: []*fsmpb.Command{oneTask("a")}})})
-	before := a.Table.Unguarded()
+	before := a.State.Unguarded()
 	var good bytes.Buffer
-	if err := (snapshots.Table{Frozen: before.Snapshot()}).WriteWhole(&good); err != nil {
+	if err := (snapshots.StateWriter{Frozen: before.Snapshot()}).WriteFull(&good); err != nil {
 		t.Fatal(err)
 	}
 	cut := good.Bytes()[:good.Len()-5]
@@ -164,13 +164,13 @@ func TestRestoreKeepsTheOldTableOnErrors(t *testing.T) {
 			t.Errorf("%s: restored", name)
 		}
 	}
-	if a.Table.Unguarded() != before || len(*faults) > 0 {
+	if a.State.Unguarded() != before || len(*faults) > 0 {
 		t.Errorf("a refused snapshot changed the table, or ended the node: %v", *faults)
 	}
 	if err := a.Restore(io.NopCloser(bytes.NewReader(good.Bytes()))); err != nil {
 		t.Fatal(err)
 	}
-	if digestOf(t, a.Table.Unguarded()) != digestOf(t, before) {
+	if digestOf(t, a.State.Unguarded()) != digestOf(t, before) {
 		t.Error(invariant.Violation("C3", "the restored table differs"))
 	}
 	a.oldest = 3

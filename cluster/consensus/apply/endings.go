@@ -9,8 +9,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Endings says how tasks of one queue and kind ended, and how long their attempts ran.
-type Endings struct {
+// AttemptStats says how tasks of one queue and kind ended, and how long their attempts ran.
+type AttemptStats struct {
 	Queue, Kind string // both "": all beyond the first few thousand pairs
 	// Succeeded, Dead and Cancelled count tasks.
 	Succeeded, Dead, Cancelled uint32
@@ -41,7 +41,7 @@ type Failure struct {
 const maxFailures = 512
 
 // fail adds a failure. When the sample is full, every second one stands for its successor too.
-func (x *Endings) fail(f Failure) {
+func (x *AttemptStats) fail(f Failure) {
 	if n := len(x.Failures); n > 0 && x.Failures[n-1].Count <= x.stride {
 		x.Failures[n-1].Count++
 		return
@@ -57,10 +57,10 @@ func (x *Endings) fail(f Failure) {
 	x.Failures = append(x.Failures, f)
 }
 
-// bucket returns the index in Endings.Runs for a duration in nanoseconds.
+// bucket returns the index in AttemptStats.Runs for a duration in nanoseconds.
 func bucket(d int64) int { return min(bits.Len64(uint64(max(d, 0))/fsm.Millisecond), RunBuckets-1) }
 
-// RunBuckets is the number of buckets of Endings.Runs; the last one begins at 70 minutes.
+// RunBuckets is the number of buckets of AttemptStats.Runs; the last one begins at 70 minutes.
 const RunBuckets = 24
 
 // maxEndings bounds how many pairs of queue and kind are counted apart.
@@ -73,7 +73,7 @@ type pair struct{ queue, kind string }
 // counts, since they begin with a master's leadership.
 type endings struct {
 	mu   sync.Mutex
-	list []Endings
+	list []AttemptStats
 	at   map[pair]int // in list
 
 	byOptions map[*fsm.Options]int // in list; tasks of one queue and kind mostly share their options
@@ -119,7 +119,7 @@ func (e *endings) ran(ev *fsm.Event) {
 	case fsm.CauseCompleted, fsm.CauseFailed, fsm.CauseTimedOut:
 		x := e.of(ev.Task.Options)
 		x.Runs[bucket(a.At-a.StartedAt)]++
-		if ev.Kind == fsm.TaskFinished && !leader.Resumed(ev.Task) { // before a retry, EligibleAt is already the next attempt's
+		if ev.Kind == fsm.TaskFinished && !leader.WasSuspended(ev.Task) { // before a retry, EligibleAt is already the next attempt's
 			x.Waits[bucket(a.StartedAt-ev.Task.EligibleAt)]++
 		}
 		switch failed, origin := leader.FailedAttempt(ev); {
@@ -131,7 +131,7 @@ func (e *endings) ran(ev *fsm.Event) {
 	}
 }
 
-func (e *endings) of(o *fsm.Options) *Endings {
+func (e *endings) of(o *fsm.Options) *AttemptStats {
 	if i, ok := e.byOptions[o]; ok {
 		return &e.list[i]
 	}
@@ -147,7 +147,7 @@ func (e *endings) of(o *fsm.Options) *Endings {
 		}
 		i = len(e.list)
 		e.at[p] = i
-		e.list = append(e.list, Endings{Queue: p.queue, Kind: p.kind})
+		e.list = append(e.list, AttemptStats{Queue: p.queue, Kind: p.kind})
 	}
 	if e.byOptions == nil || len(e.byOptions) >= maxEndings {
 		e.byOptions = make(map[*fsm.Options]int)
@@ -156,11 +156,11 @@ func (e *endings) of(o *fsm.Options) *Endings {
 	return &e.list[i]
 }
 
-func (e *endings) take() []Endings {
+func (e *endings) take() []AttemptStats {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	list := e.list
-	e.list = make([]Endings, 0, len(list))
+	e.list = make([]AttemptStats, 0, len(list))
 	clear(e.byOptions)
 	clear(e.at)
 	return list

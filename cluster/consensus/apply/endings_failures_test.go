@@ -9,7 +9,7 @@ import (
 
 // TestFailuresAreSampled checks that a storm of failures takes bounded memory, and keeps its count and its shares.
 func TestFailuresAreSampled(t *testing.T) {
-	var x Endings
+	var x AttemptStats
 	for i := range 10_000 {
 		x.fail(Failure{Error: []string{"early", "late"}[i/5000]})
 	}

@@ -29,12 +29,12 @@ func TestEndings(t *testing.T) {
 		{Kind: fsm.TaskScheduled, Fence: 5, Task: endedTask(mail, fsm.Scheduled, 5*time.Millisecond, fsm.CauseParked)},
 		{Kind: fsm.TaskSubmitted, Task: &fsm.Task{Options: bill, State: fsm.Ready}},
 	})
-	want := []Endings{{Queue: "mail", Kind: "send", Succeeded: 1, Dead: 1}, {Queue: "bill", Kind: "send", Cancelled: 1}}
+	want := []AttemptStats{{Queue: "mail", Kind: "send", Succeeded: 1, Dead: 1}, {Queue: "bill", Kind: "send", Cancelled: 1}}
 	want[0].Runs[0], want[0].Runs[3], want[1].Runs[RunBuckets-1] = 1, 2, 1
 	want[0].Waits[0] = 2
 	want[0].Failures = []Failure{{At: 1000 + 5*fsm.Millisecond, Count: 1}}
 	want[1].Failures = []Failure{{At: 1000 + 30*24*fsm.Hour, Count: 1}}
-	whole := cmp.AllowUnexported(Endings{})
+	whole := cmp.AllowUnexported(AttemptStats{})
 	if diff := cmp.Diff(want, e.take(), whole); diff != "" {
 		t.Error(diff)
 	}
@@ -49,7 +49,7 @@ func TestEndings(t *testing.T) {
 	}
 	e.entry(events)
 	list := e.take()
-	rest := Endings{Succeeded: maxEndings}
+	rest := AttemptStats{Succeeded: maxEndings}
 	if diff := cmp.Diff(rest, list[len(list)-1], whole, cmpopts.EquateEmpty()); len(list) != maxEndings+1 || diff != "" {
 		t.Errorf("%d pairs, the last one:\n%s", len(list), diff)
 	}

@@ -24,8 +24,8 @@ type eventWriter struct {
 
 // entry records an applied entry; now is the table's clock after it.
 func (r *eventWriter) entry(done *fsm.Applied, commands []*fsmpb.Command, now int64) {
-	if len(done.Events) == 0 || r.ring.Knows(done.Index) {
-		r.ring.Reached(done.Index)
+	if len(done.Events) == 0 || r.ring.HasEntry(done.Index) {
+		r.ring.AppendEmpty(done.Index)
 		return
 	}
 	r.enc.Begin(done.Index, done.Term, now)
@@ -39,10 +39,10 @@ func (r *eventWriter) entry(done *fsm.Applied, commands []*fsmpb.Command, now in
 		case !ev.Ordinary:
 			last, other = nil, nil
 		case last != nil && alike(last, ev):
-			r.enc.Again(ev.ID, ev.Fence, ev.Options.Queue, ev.Options.Kind)
+			r.enc.AddSimilar(ev.ID, ev.Fence, ev.Options.Queue, ev.Options.Kind)
 			continue
 		case other != nil && alike(other, ev):
-			r.enc.Alternate(ev.ID, ev.Fence, ev.Options.Queue, ev.Options.Kind)
+			r.enc.AddAlternating(ev.ID, ev.Fence, ev.Options.Queue, ev.Options.Kind)
 			last, other = other, last
 			continue
 		default:
@@ -63,11 +63,11 @@ func (r *eventWriter) entry(done *fsm.Applied, commands []*fsmpb.Command, now in
 	if record, n := r.enc.Record(); n > 0 {
 		r.ring.Append(done.Index, record, n)
 	} else {
-		r.ring.Reached(done.Index)
+		r.ring.AppendEmpty(done.Index)
 	}
 }
 
-// alike reports whether two ordinary events differ only in what Encoder.Again is given.
+// alike reports whether two ordinary events differ only in what Encoder.AddSimilar is given.
 func alike(a, b *fsm.Event) bool {
 	return a.Kind == b.Kind && a.Command == b.Command && a.Session == b.Session && a.Trim == b.Trim
 }
@@ -148,7 +148,7 @@ func waitText(t *fsm.Task) string {
 	if d := t.WaitsForRoom(); d != nil {
 		return "room " + fsm.HoldReason(d.GetReason()).String()
 	}
-	w := t.Steps().ParkedFor()
+	w := t.Steps().BlockingWait()
 	if w == nil {
 		return "its worker"
 	}
@@ -384,8 +384,8 @@ func ofSchedule(command *fsmpb.Command) (events.Type, string) {
 
 // capped shortens what people wrote, between two characters.
 func capped(s string) string {
-	if len(s) <= events.MaxError {
+	if len(s) <= events.MaxErrorBytes {
 		return s
 	}
-	return fsm.Clip(s, events.MaxError-len("…")) + "…"
+	return fsm.Clip(s, events.MaxErrorBytes-len("…")) + "…"
 }

@@ -123,13 +123,13 @@ func TestQuickEventsAreTheSame(t *testing.T) {
 }
 
 func TestCapped(t *testing.T) {
-	for _, s := range []string{"", strings.Repeat("x", events.MaxError)} {
+	for _, s := range []string{"", strings.Repeat("x", events.MaxErrorBytes)} {
 		if capped(s) != s {
 			t.Errorf("%d bytes are cut", len(s))
 		}
 	}
-	for _, s := range []string{strings.Repeat("x", events.MaxError+1), strings.Repeat("é", events.MaxError)} {
-		if got := capped(s); len(got) > events.MaxError || len(got) < events.MaxError-5 || !strings.HasSuffix(got, "…") || strings.ContainsRune(got, '\ufffd') {
+	for _, s := range []string{strings.Repeat("x", events.MaxErrorBytes+1), strings.Repeat("é", events.MaxErrorBytes)} {
+		if got := capped(s); len(got) > events.MaxErrorBytes || len(got) < events.MaxErrorBytes-5 || !strings.HasSuffix(got, "…") || strings.ContainsRune(got, '\ufffd') {
 			t.Errorf("%d bytes are cut to %q", len(s), got)
 		}
 	}

@@ -68,10 +68,10 @@ func (h *Hashes) find(index uint64) (i int, found bool) {
 	return low, low < h.n && h.ring[low%keepHashes].Index == index
 }
 
-// Until returns the hash after the entry at an index, which is that of the entry before
+// LatestUpTo returns the hash after the entry at an index, which is that of the entry before
 // it when this one was none of the table's. It is zero, and oldest says from which entry
 // on hashes are known, when that entry is too old.
-func (h *Hashes) Until(index uint64) (m peers.StateHash, oldest uint64) {
+func (h *Hashes) LatestUpTo(index uint64) (m peers.StateHash, oldest uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	from := max(0, h.n-keepHashes)

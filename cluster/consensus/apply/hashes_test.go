@@ -25,7 +25,7 @@ func TestStateHashes(t *testing.T) {
 	for index, want := range map[uint64]peers.StateHash{
 		21: {}, 22: {Index: 22, Hash: 11}, 23: {Index: 22, Hash: 11}, 24: {Index: 24, Hash: 12}, 2*keepHashes + 25: {Index: 2*keepHashes + 20, Hash: keepHashes + 10},
 	} {
-		if got, oldest := h.Until(index); got != want || (got.Index == 0) != (oldest == 22) {
+		if got, oldest := h.LatestUpTo(index); got != want || (got.Index == 0) != (oldest == 22) {
 			t.Errorf("until %d: %v (oldest %d), want %v", index, got, oldest, want)
 		}
 	}

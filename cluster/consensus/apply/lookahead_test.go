@@ -25,12 +25,12 @@ func TestEntriesDecodedAhead(t *testing.T) {
 	}
 	logs[8].Data = logs[8].Data[:largeEntry]
 	a, _, faults := testApplier()
-	a.Expect(logs[:1])
-	if a.Expect(lost[1:]); len(a.ahead.started) != mostAhead {
+	a.DecodeAhead(logs[:1])
+	if a.DecodeAhead(lost[1:]); len(a.ahead.started) != mostAhead {
 		t.Errorf("%d entries are decoded ahead", len(a.ahead.started))
 	}
 	for i, answer := range a.ApplyBatch(logs) {
-		task, _ := a.Table.Unguarded().Task(uint64(i + 1))
+		task, _ := a.State.Unguarded().Task(uint64(i + 1))
 		if done, ok := answer.(*fsm.Applied); ok != (i < 8) || ok != (task != nil) {
 			t.Errorf("entry %d has the answer %v", i+1, answer)
 		} else if ok && (done.Index != logs[i].Index || !bytes.Equal(task.Payload, bytes.Repeat([]byte{byte(33 + i)}, sizes[i]))) {

@@ -33,7 +33,7 @@ func (w *outputWatch) entry(events []fsm.Event, state fsm.Archive, now int64) {
 		low, high = 1, math.MaxUint64
 	}
 	if w.erased, w.retain = state.Erased, state.Retain; high > 0 && w.store != nil {
-		w.store.Removed(low, high)
+		w.store.NotifyRemoved(low, high)
 	}
 }
 
@@ -41,13 +41,13 @@ func (w *outputWatch) entry(events []fsm.Event, state fsm.Archive, now int64) {
 func (w *outputWatch) jump(state fsm.Archive, now int64) {
 	w.now.Store(now)
 	if w.erased, w.retain = state.Erased, state.Retain; w.store != nil {
-		w.store.Removed(1, math.MaxUint64)
+		w.store.NotifyRemoved(1, math.MaxUint64)
 	}
 }
 
 // restored notes that the table has come from a backup, which can lack output.
 func (w *outputWatch) restored() {
 	if w.store != nil {
-		w.store.LostBefore(w.now.Load())
+		w.store.AdvanceHorizon(w.now.Load())
 	}
 }

@@ -38,9 +38,9 @@ func (s *RestoreStage) active() bool { return len(s.parts) > 0 }
 
 func (s *RestoreStage) reset() { s.parts, s.size = nil, 0 }
 
-// Passed notes that the table has applied an entry of a term. A restore ends with the term of its
+// ObserveEntry notes that the table has applied an entry of a term. A restore ends with the term of its
 // leader, and when the table is used.
-func (s *RestoreStage) Passed(term uint64, table *fsm.Machine) {
+func (s *RestoreStage) ObserveEntry(term uint64, table *fsm.Machine) {
 	if s.active() && (term != s.term || !table.NeverUsed()) {
 		s.reset()
 	}
@@ -53,7 +53,7 @@ func (s *RestoreStage) Apply(ctx context.Context, l *raft.Log, present *fsm.Mach
 	if err != nil {
 		return nil, err
 	}
-	s.Passed(l.Term, present)
+	s.ObserveEntry(l.Term, present)
 	if e.Offset == 0 {
 		s.reset()
 		s.id, s.term = e.ID, l.Term
@@ -84,7 +84,7 @@ func (s *RestoreStage) table(ctx context.Context, spill *fsm.Spill) (m *fsm.Mach
 	if err != nil {
 		return nil, "", err
 	}
-	m, err = a.Table(ctx, spill)
+	m, err = a.LoadState(ctx, spill)
 	return m, a.Info.ClusterID, err
 }
 

@@ -19,11 +19,11 @@ func (a *Applier) Level() uint32 { return a.level.Load() }
 // Now returns the table's time in Unix nanoseconds, or 0 before the first entry.
 func (a *Applier) Now() int64 { return a.output.now.Load() }
 
-// Staging reports whether a restore is under way, whose entries must stay in the log.
-func (a *Applier) Staging() bool { return a.staging.Load() }
+// IsRestoring reports whether a restore is under way, whose entries must stay in the log.
+func (a *Applier) IsRestoring() bool { return a.staging.Load() }
 
-// Base returns the end of the snapshot that the table was last read from, or nil.
-func (a *Applier) Base() *peers.LogEnd { return a.base.Load() }
+// SnapshotEnd returns the end of the snapshot that the table was last read from, or nil.
+func (a *Applier) SnapshotEnd() *peers.LogEnd { return a.base.Load() }
 
 // Hashes returns the state hashes after the latest entries.
 func (a *Applier) Hashes() *Hashes { return &a.hashes }
@@ -31,6 +31,6 @@ func (a *Applier) Hashes() *Hashes { return &a.hashes }
 // Erased returns the tasks that were deleted.
 func (a *Applier) Erased() *erasure.Set { return &a.erased }
 
-// TakeEndings returns what ended on this master's table since the last call, in no order. Its one
+// TakeAttemptStats returns what ended on this master's table since the last call, in no order. Its one
 // caller draws charts. What ended while the master was down counts when it is made up for.
-func (a *Applier) TakeEndings() []Endings { return a.endings.take() }
+func (a *Applier) TakeAttemptStats() []AttemptStats { return a.endings.take() }

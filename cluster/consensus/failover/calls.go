@@ -25,12 +25,12 @@ func Register(p *transport.Port, current func() *Watcher, enabled bool) {
 		if f == nil {
 			return struct{}{}, errors.New("raft does not run yet")
 		}
-		f.Heard(from.ID, r)
+		f.HandleReport(from.ID, r)
 		return struct{}{}, nil
 	})
 	transport.Handle(p, transport.Members, methodStands, func(_ context.Context, _ transport.Caller, after Death) (bool, error) {
 		f := current()
-		return f != nil && f.Stands(after), nil
+		return f != nil && f.HasStood(after), nil
 	})
 	transport.Handle(p, transport.Members, methodSilence, func(_ context.Context, _ transport.Caller, q silenceQuery) (silenceAnswer, error) {
 		if f := current(); f != nil && enabled {

@@ -134,11 +134,11 @@ func (w *silenceWatch) probe(ctx context.Context) {
 	w.probes.Go(func() {
 		ctx, cancel := context.WithTimeout(ctx, w.period.timeout)
 		defer cancel()
-		if w.Peers.Leads(ctx, w.leader.server, w.leader.term) {
+		if w.Peers.ConfirmsLeadership(ctx, w.leader.server, w.leader.term) {
 			w.answers <- time.Now()
 			return
 		}
-		await.Pause(ctx, w.period.beat()/2) // a refused dial fails immediately
+		await.Sleep(ctx, w.period.beat()/2) // a refused dial fails immediately
 		w.answers <- time.Time{}
 	})
 }
@@ -212,7 +212,7 @@ func (f *Watcher) suspects(leader electionKey) bool {
 // answerSilence answers another voter's question. A voter whose Raft timer has already expired
 // follows no leader and watches none, but it agrees.
 func (f *Watcher) answerSilence(q silenceQuery) silenceAnswer {
-	a := silenceAnswer{Stands: f.Stands(Death{Leader: q.Leader, Term: q.Term})}
+	a := silenceAnswer{Stands: f.HasStood(Death{Leader: q.Leader, Term: q.Term})}
 	if f.Raft.CurrentTerm() != q.Term {
 		return a
 	}
@@ -232,7 +232,7 @@ func (f *Watcher) checkDeposed(ctx context.Context, t watchedLeader, heard time.
 			return
 		}
 		// Only now: Raft forgets its leader, which ends the watch, before it has stored the new term.
-		if f.Raft.CurrentTerm() > t.term || f.Stands(Death{Leader: string(t.server.ID), Term: t.term}) {
+		if f.Raft.CurrentTerm() > t.term || f.HasStood(Death{Leader: string(t.server.ID), Term: t.term}) {
 			f.period.mistaken()
 			f.Log.Warn("the replaced leader was only slow: waiting longer for a silent leader",
 				slog.String("leader", peers.NameOf(t.server.ID)), slog.Duration("dur", f.period.length(f.FsyncP99())))

@@ -32,7 +32,7 @@ type leaderPause struct {
 }
 
 // beat returns the time between two heartbeats.
-func (p *silencePeriod) beat() time.Duration { return p.timeout / BeatsPerTimeout }
+func (p *silencePeriod) beat() time.Duration { return p.timeout / HeartbeatsPerTimeout }
 
 // length returns the period: three heartbeats, three times the leader's usual pause, or eight
 // times the p99 of fsync, whichever is longest. It is doubled after a mistake, and never exceeds
@@ -76,6 +76,6 @@ func (p *silencePeriod) mistaken() {
 	p.mistake = time.Now()
 }
 
-// BeatsPerTimeout heartbeats go to each follower within a HeartbeatTimeout: as
+// HeartbeatsPerTimeout heartbeats go to each follower within a HeartbeatTimeout: as
 // many as Raft sends at least.
-const BeatsPerTimeout = 5
+const HeartbeatsPerTimeout = 5

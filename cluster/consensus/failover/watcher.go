@@ -27,8 +27,8 @@ type Config struct {
 	Peers        *peers.Roster
 	Log          *slog.Logger
 	FsyncP99     func() time.Duration
-	LeastStagger time.Duration                   // the shortest turn of a candidate; 0: leastStagger
-	VotedIn      func() (term uint64, err error) // this node's last vote
+	MinStagger   time.Duration                   // the shortest turn of a candidate; 0: leastStagger
+	LastVoteTerm func() (term uint64, err error) // this node's last vote
 	Heartbeat    time.Duration                   // Raft's timeout
 }
 
@@ -63,7 +63,7 @@ type Watcher struct {
 
 // New returns a Watcher, which only answers other masters before Run.
 func New(cfg Config) *Watcher {
-	cfg.LeastStagger = cmp.Or(cfg.LeastStagger, leastStagger)
+	cfg.MinStagger = cmp.Or(cfg.MinStagger, leastStagger)
 	return &Watcher{
 		Config: cfg, period: silencePeriod{timeout: cfg.Heartbeat},
 		wake: notify.NewWakeup(), arrived: notify.NewWakeup(), reports: map[Death]map[raft.ServerID]peers.LogEnd{},
@@ -204,7 +204,7 @@ func (f *Watcher) watchProcess(ctx context.Context, t watchedLeader) (died bool)
 			}
 		}
 		f.Log.Debug("leader not watched", slog.String("leader", string(t.server.ID)), slog.Any("err", err))
-		await.Pause(ctx, rewatch)
+		await.Sleep(ctx, rewatch)
 	}
 	return false
 }
@@ -214,7 +214,7 @@ func (f *Watcher) watchProcess(ctx context.Context, t watchedLeader) (died bool)
 func (f *Watcher) reportDeath(ctx context.Context, t watchedLeader, d transport.Death) {
 	f.Log.Debug("leader's process died", slog.String("leader", d.Peer.ID), slog.String("how", d.How.String()))
 	drained, cancel := context.WithTimeout(ctx, drainFor)
-	f.Port.AwaitRaftEnd(drained, d.Peer.ID)
+	f.Port.AwaitRaftConnsClosed(drained, d.Peer.ID)
 	cancel()
 	key := Death{Leader: d.Peer.ID, Boot: d.Boot, Term: t.term}
 	end := peers.EndOfLog(f.Raft)
@@ -282,15 +282,15 @@ func (f *Watcher) otherStands(ctx context.Context, key Death) bool {
 	})
 }
 
-// Stands reports whether this node has stood for election after a death.
-func (f *Watcher) Stands(after Death) bool {
+// HasStood reports whether this node has stood for election after a death.
+func (f *Watcher) HasStood(after Death) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.lastDone == electionKey{after.Leader, after.Term}
 }
 
 // stagger is how long one observer waits for the one before it.
-func (f *Watcher) stagger() time.Duration { return max(f.LeastStagger, 8*f.FsyncP99()) }
+func (f *Watcher) stagger() time.Duration { return max(f.MinStagger, 8*f.FsyncP99()) }
 
 // standAgain stands for election after another observer did and lost, because this
 // node's log had grown after both told its end. That try began a new term, and no other
@@ -306,7 +306,7 @@ func (f *Watcher) standAgain(ctx context.Context, t watchedLeader) (stood bool) 
 		select {
 		case <-f.wake:
 		case <-turn:
-			if voted, err := f.VotedIn(); err == nil && voted <= t.term && f.Raft.CurrentTerm() == t.term+1 {
+			if voted, err := f.LastVoteTerm(); err == nil && voted <= t.term && f.Raft.CurrentTerm() == t.term+1 {
 				// Not later: by then another may lead.
 				ctx, cancel := context.WithTimeout(ctx, f.stagger())
 				defer cancel()
@@ -398,13 +398,13 @@ func (f *Watcher) addReport(key Death, from raft.ServerID, end peers.LogEnd) {
 	f.arrived.Notify()
 }
 
-// Heard takes another observer's report.
-func (f *Watcher) Heard(from string, r DeathReport) {
+// HandleReport takes another observer's report.
+func (f *Watcher) HandleReport(from string, r DeathReport) {
 	f.addReport(r.Death, raft.ServerID(from), peers.LogEnd{Term: r.LogTerm, Index: r.LogIndex})
 }
 
-// Saw reports whether this master has observed a death itself.
-func (f *Watcher) Saw(d Death) bool {
+// HasObserved reports whether this master has observed a death itself.
+func (f *Watcher) HasObserved(d Death) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	_, own := f.reports[d][f.Peers.Self]

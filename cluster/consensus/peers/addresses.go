@@ -32,8 +32,8 @@ func (p *Roster) OwnAddress() string {
 	return ""
 }
 
-// CalledFrom notes the address that a member advertises.
-func (p *Roster) CalledFrom(c transport.Caller) {
+// RecordCaller notes the address that a member advertises.
+func (p *Roster) RecordCaller(c transport.Caller) {
 	if slices.ContainsFunc(p.Others(), func(s raft.Server) bool { return string(s.ID) == c.ID }) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -78,7 +78,7 @@ func (p *Roster) Find(ctx context.Context, listed []Peer, limit time.Duration) {
 	cluster, _ := p.Port.Identity()
 	var wg sync.WaitGroup
 	for _, s := range p.Others() {
-		if _, ok := p.Fresh(s.ID); ok {
+		if _, ok := p.FreshState(s.ID); ok {
 			continue
 		}
 		for _, addr := range p.alternatives(s, listed) {
@@ -94,9 +94,9 @@ func (p *Roster) Find(ctx context.Context, listed []Peer, limit time.Duration) {
 	wg.Wait()
 }
 
-// Track looks for members, and remembers on disk where they are, until ctx ends.
-func (p *Roster) Track(ctx context.Context, listed []Peer, dir *datadir.Dir) {
-	for await.Pause(ctx, aligned.Next(PingEvery)) {
+// TrackAddresses looks for members, and remembers on disk where they are, until ctx ends.
+func (p *Roster) TrackAddresses(ctx context.Context, listed []Peer, dir *datadir.Dir) {
+	for await.Sleep(ctx, aligned.Next(PingInterval)) {
 		p.Find(ctx, listed, PingTimeout)
 		known, changed := p.learn()
 		if !changed {

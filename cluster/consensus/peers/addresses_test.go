@@ -28,14 +28,14 @@ func TestFindFollowsEachHint(t *testing.T) {
 			case "list":
 				listed = list
 			case "call":
-				n1.CalledFrom(transport.Caller{ID: "n3/a", Addr: "new:1"})
+				n1.RecordCaller(transport.Caller{ID: "n3/a", Addr: "new:1"})
 			case "disk":
 				n1.Adopt(identity("n1"), datadir.Members{Addresses: map[string]string{"n3/a": "new:1"}})
 			case "another member":
 				n2.Find(t.Context(), list, peers.PingTimeout)
 				n2.Answer(peers.Pong{Moved: n2.Moved()})
 			}
-			n1.Round(t.Context(), peers.PingTimeout)
+			n1.PingAll(t.Context(), peers.PingTimeout)
 			n1.Find(t.Context(), listed, peers.PingTimeout)
 			if got := n1.Moved(); !maps.Equal(got, map[raft.ServerID]string{"n3/a": "new:1"}) {
 				t.Errorf("%s: moved: %v, want n3 at new:1", hint, got)
@@ -70,9 +70,9 @@ func TestTrackRemembersMembersOnDisk(t *testing.T) {
 		defer dir.Close()
 		n1.Adopt(identity("n1"), datadir.Members{Addresses: map[string]string{"n2/a": "last:2", "n3/a": "last:3"}, Unheard: []string{"n2/a", "n3/a"}})
 		n3.Port.Isolate()
-		n1.Round(t.Context(), peers.PingTimeout)
-		go n1.Track(t.Context(), nil, dir)
-		time.Sleep(peers.FreshFor)
+		n1.PingAll(t.Context(), peers.PingTimeout)
+		go n1.TrackAddresses(t.Context(), nil, dir)
+		time.Sleep(peers.PongTTL)
 		want := datadir.Members{Addresses: map[string]string{"n2/a": "n2:1", "n3/a": "last:3"}, Unheard: []string{"n3/a"}}
 		if diff := cmp.Diff(want, dir.Members()); diff != "" {
 			t.Errorf("members (-want +got):\n%s", diff)

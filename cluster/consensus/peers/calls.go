@@ -30,7 +30,7 @@ func (p *Roster) ReadIndex(ctx context.Context, to raft.Server) (index uint64, e
 
 // ConfirmTerm returns nil when the voter's current term is term.
 func (p *Roster) ConfirmTerm(ctx context.Context, to raft.Server, term uint64) error {
-	var a TermAnswer
+	var a TermResponse
 	if err := p.Call(ctx, to, MethodTerm, TermQuery{Term: term}, &a); err != nil {
 		return err
 	}
@@ -40,9 +40,9 @@ func (p *Roster) ConfirmTerm(ctx context.Context, to raft.Server, term uint64) e
 	return nil
 }
 
-// Leads reports whether a master answers, and still leads in term.
-func (p *Roster) Leads(ctx context.Context, to raft.Server, term uint64) bool {
-	var a TermAnswer
+// ConfirmsLeadership reports whether a master answers, and still leads in term.
+func (p *Roster) ConfirmsLeadership(ctx context.Context, to raft.Server, term uint64) bool {
+	var a TermResponse
 	err := p.Call(ctx, to, MethodTerm, TermQuery{Term: term}, &a)
 	return err == nil && a.Term == term && !a.Follows
 }
@@ -64,8 +64,8 @@ func Endpoint(s raft.Server) transport.Peer {
 	return transport.Peer{ID: string(s.ID), Addr: string(s.Address)}
 }
 
-// AskAll asks every other master of the list for its identity; nil where none answered.
-func (p *Roster) AskAll(ctx context.Context, list []Peer) []*Identity {
+// IdentifyAll asks every other master of the list for its identity; nil where none answered.
+func (p *Roster) IdentifyAll(ctx context.Context, list []Peer) []*Identity {
 	ctx, cancel := context.WithTimeout(ctx, IdentifyTimeout)
 	defer cancel()
 	answers := make([]*Identity, len(list))
@@ -78,7 +78,7 @@ func (p *Roster) AskAll(ctx context.Context, list []Peer) []*Identity {
 			a, err := p.Identify(ctx, to.Raft)
 			if err != nil {
 				p.Log.Debug("master not reached", slog.String("peer", to.Name), slog.Any("err", err))
-				p.Unreached(to.Name, err)
+				p.OnUnreachable(to.Name, err)
 				return
 			}
 			answers[i] = &a

@@ -18,7 +18,7 @@ import (
 func setClock(t *testing.T, m *peerstest.Member, ahead, roundTrip time.Duration) {
 	m.AnswerWith(func(context.Context) peers.Pong {
 		wall := time.Now().Add(roundTrip/2 + ahead)
-		await.Pause(t.Context(), roundTrip)
+		await.Sleep(t.Context(), roundTrip)
 		return peers.Pong{Wall: wall.UnixNano()}
 	})
 }
@@ -35,7 +35,7 @@ func TestClocksRevealAJumpSinceTheLastPing(t *testing.T) {
 		setClock(t, n2, 0, 20*time.Millisecond)
 		setClock(t, n3, time.Minute, 200*time.Millisecond)
 		n1.EnsureClocks(t.Context())
-		await.Pause(t.Context(), time.Second)
+		await.Sleep(t.Context(), time.Second)
 		wantClocks(t, n1.Clocks(), 3, 0, time.Minute)
 		n1.WallClock = func() time.Time { return time.Now().Add(time.Hour) }
 		wantClocks(t, n1.Clocks(), 3, -time.Hour, time.Minute-time.Hour)
@@ -44,7 +44,7 @@ func TestClocksRevealAJumpSinceTheLastPing(t *testing.T) {
 
 func TestReadClocksIgnoresEarlierPongs(t *testing.T) {
 	withMembers(t, func(t *testing.T, n1, n2, n3 *peerstest.Member) {
-		n1.Round(t.Context(), peers.PingTimeout)
+		n1.PingAll(t.Context(), peers.PingTimeout)
 		setClock(t, n2, time.Hour, 0)
 		n3.Port.Isolate()
 		wantClocks(t, n1.ReadClocks(t.Context()), 3, time.Hour)
@@ -60,12 +60,12 @@ func TestReadClocksWaitsForAMajorityOfVoters(t *testing.T) {
 		setClock(t, n3, time.Hour, 2*peers.OptionalTimeout)
 		wantClocks(t, n1.ReadClocks(t.Context()), 3, time.Minute)
 
-		members := peers.Configuration(identity("n1")).Servers
+		members := peers.InitialConfiguration(identity("n1")).Servers
 		members[1].Suffrage = raft.Nonvoter
-		n1.KnownAtStart(members)
+		n1.SetInitialMembers(members)
 		wantClocks(t, n1.ReadClocks(t.Context()), 2, time.Hour)
 
-		setClock(t, n3, time.Hour, 2*peers.FreshFor)
+		setClock(t, n3, time.Hour, 2*peers.PongTTL)
 		wantClocks(t, n1.ReadClocks(t.Context()), 2)
 	})
 }

@@ -85,8 +85,8 @@ type Serving struct{ Term uint64 }
 // TermQuery asks a master for its current term.
 type TermQuery struct{ Term uint64 }
 
-// TermAnswer answers a TermQuery.
-type TermAnswer struct {
+// TermResponse answers a TermQuery.
+type TermResponse struct {
 	Term    uint64
 	Follows bool `json:",omitempty"` // it does not lead; older versions do not say
 }

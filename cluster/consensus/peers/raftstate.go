@@ -52,8 +52,8 @@ func Voters(r *raft.Raft) []raft.Server {
 	return slices.DeleteFunc(slices.Clone(all), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 }
 
-// Configuration is the one that every master of a cluster begins with.
-func Configuration(s datadir.State) raft.Configuration {
+// InitialConfiguration is the one that every master of a cluster begins with.
+func InitialConfiguration(s datadir.State) raft.Configuration {
 	var c raft.Configuration
 	for _, p := range s.Peers {
 		c.Servers = append(c.Servers, raft.Server{

@@ -41,7 +41,7 @@ func (p *Roster) RollCall(ctx context.Context, limit time.Duration, enough func(
 				p.Log.Debug("peer does not answer", slog.String("peer", NameOf(r.from)), slog.Any("err", r.err))
 				continue
 			}
-			got[r.from], _ = p.Of(r.from)
+			got[r.from], _ = p.LastState(r.from)
 		}
 		if graceOver && enough(got) {
 			cancel()
@@ -50,5 +50,5 @@ func (p *Roster) RollCall(ctx context.Context, limit time.Duration, enough func(
 	return got
 }
 
-// Round updates what this master knows of the others, and waits at most limit for them.
-func (p *Roster) Round(ctx context.Context, limit time.Duration) { p.RollCall(ctx, limit, nil) }
+// PingAll updates what this master knows of the others, and waits at most limit for them.
+func (p *Roster) PingAll(ctx context.Context, limit time.Duration) { p.RollCall(ctx, limit, nil) }

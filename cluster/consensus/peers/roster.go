@@ -27,14 +27,14 @@ type State struct {
 
 // Roster asks the other masters and remembers what they said.
 type Roster struct {
-	Port      *transport.Port
-	Name      string        // of this master
-	Self      raft.ServerID // set at adoption, before any use
-	Log       *slog.Logger
-	WallClock func() time.Time             // this master's wall clock
-	Heard     func()                       // something new about a peer
-	Upgraded  func()                       // a peer has come back with a newer version
-	Unreached func(name string, err error) // a master did not answer AskAll
+	Port          *transport.Port
+	Name          string        // of this master
+	Self          raft.ServerID // set at adoption, before any use
+	Log           *slog.Logger
+	WallClock     func() time.Time             // this master's wall clock
+	OnChange      func()                       // something new about a peer
+	OnUpgrade     func()                       // a peer has come back with a newer version
+	OnUnreachable func(name string, err error) // a master did not answer IdentifyAll
 	// Removed: the leader says that this node is no member any more.
 	Removed func()
 
@@ -51,10 +51,10 @@ type Roster struct {
 }
 
 const (
-	PingEvery   = time.Second // the interval of pings
-	PingTimeout = time.Second // bounds one round of them
-	// FreshFor is how long a pong counts as "reachable".
-	FreshFor = 3 * PingEvery
+	PingInterval = time.Second // the interval of pings
+	PingTimeout  = time.Second // bounds one round of them
+	// PongTTL is how long a pong counts as "reachable".
+	PongTTL = 3 * PingInterval
 	// removedAfter pongs of a leader that does not know this node, it was removed.
 	removedAfter = 2
 )
@@ -65,15 +65,15 @@ func (p *Roster) Adopt(self datadir.State, known datadir.Members) {
 	defer p.mu.Unlock()
 	p.Self = raft.ServerID(self.ServerID())
 	p.seen, p.served, p.applied = map[raft.ServerID]State{}, map[raft.ServerID]uint64{}, map[raft.ServerID]uint64{}
-	p.adopted, p.known, p.callers = Configuration(self).Servers, known, map[raft.ServerID]string{}
+	p.adopted, p.known, p.callers = InitialConfiguration(self).Servers, known, map[raft.ServerID]string{}
 }
 
 // Start takes the members from Raft's configuration from now on.
 func (p *Roster) Start(r *raft.Raft) { p.raft.Store(r) }
 
-// KnownAtStart sets the members that the data names, which may have changed since the cluster was
+// SetInitialMembers sets the members that the data names, which may have changed since the cluster was
 // formed.
-func (p *Roster) KnownAtStart(members []raft.Server) {
+func (p *Roster) SetInitialMembers(members []raft.Server) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.adopted = members
@@ -109,24 +109,24 @@ func (p *Roster) Others() []raft.Server {
 
 // Run pings every other master once a second until ctx ends.
 func (p *Roster) Run(ctx context.Context) {
-	p.Round(ctx, PingTimeout)
-	for await.Pause(ctx, aligned.Next(PingEvery)) {
-		p.Round(ctx, PingTimeout)
+	p.PingAll(ctx, PingTimeout)
+	for await.Sleep(ctx, aligned.Next(PingInterval)) {
+		p.PingAll(ctx, PingTimeout)
 	}
 }
 
-// KeepReady keeps connections ready for an election that this master may win, to all members
+// KeepConnectionsReady keeps connections ready for an election that this master may win, to all members
 // that answer.
-func (p *Roster) KeepReady(ctx context.Context) {
+func (p *Roster) KeepConnectionsReady(ctx context.Context) {
 	for {
 		var to []transport.Peer
 		for _, o := range p.Others() {
-			if s, ok := p.Fresh(o.ID); ok && s.Running {
+			if s, ok := p.FreshState(o.ID); ok && s.Running {
 				to = append(to, Endpoint(o))
 			}
 		}
-		p.Port.KeepReady(ctx, to)
-		if !await.Pause(ctx, aligned.Next(PingEvery)) {
+		p.Port.MaintainSpareConns(ctx, to)
+		if !await.Sleep(ctx, aligned.Next(PingInterval)) {
 			return
 		}
 	}
@@ -159,17 +159,17 @@ func (p *Roster) Ping(ctx context.Context, to raft.Server) error {
 		p.Removed()
 	}
 	if known && before.Level < a.Level {
-		p.Upgraded()
+		p.OnUpgrade()
 	}
-	p.Serving(id, a.Serves)
+	p.RecordServing(id, a.Serves)
 	if !known || before.Info != a.Info || before.Running != a.Running {
-		p.Heard()
+		p.OnChange()
 	}
 	return nil
 }
 
-// Serving notes the term that a master says it serves in.
-func (p *Roster) Serving(id raft.ServerID, term uint64) {
+// RecordServing notes the term that a master says it serves in.
+func (p *Roster) RecordServing(id raft.ServerID, term uint64) {
 	p.mu.Lock()
 	news := term > p.served[id]
 	if news {
@@ -177,12 +177,12 @@ func (p *Roster) Serving(id raft.ServerID, term uint64) {
 	}
 	p.mu.Unlock()
 	if news {
-		p.Heard()
+		p.OnChange()
 	}
 }
 
-// ServedIn returns the last term that a master was heard to serve in.
-func (p *Roster) ServedIn(id raft.ServerID) uint64 {
+// LastServingTerm returns the last term that a master was heard to serve in.
+func (p *Roster) LastServingTerm(id raft.ServerID) uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.served[id]
@@ -203,24 +203,24 @@ func (p *Roster) AnnounceServing(ctx context.Context, term uint64) {
 	wg.Wait()
 }
 
-// Of returns the last sight of a master.
-func (p *Roster) Of(id raft.ServerID) (State, bool) {
+// LastState returns the last sight of a master.
+func (p *Roster) LastState(id raft.ServerID) (State, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s, ok := p.seen[id]
 	return s, ok
 }
 
-// Fresh returns the last sight of a master if it is reachable.
-func (p *Roster) Fresh(id raft.ServerID) (State, bool) {
-	s, ok := p.Of(id)
-	return s, ok && time.Since(s.At) < FreshFor
+// FreshState returns the last sight of a master if it is reachable.
+func (p *Roster) FreshState(id raft.ServerID) (State, bool) {
+	s, ok := p.LastState(id)
+	return s, ok && time.Since(s.At) < PongTTL
 }
 
 // AllRunning reports whether the Raft of every other master runs.
 func (p *Roster) AllRunning() bool {
 	for _, o := range p.Others() {
-		if s, ok := p.Fresh(o.ID); !ok || !s.Running {
+		if s, ok := p.FreshState(o.ID); !ok || !s.Running {
 			return false
 		}
 	}
@@ -229,7 +229,7 @@ func (p *Roster) AllRunning() bool {
 
 // Clocks returns the clocks of the voters that respond. They are compared with this master's clock as it is
 // now: if that has just jumped, the offsets of the last pings would make all clocks seem to agree with it.
-func (p *Roster) Clocks() leader.Clocks { return p.clocksBy(p.Fresh) }
+func (p *Roster) Clocks() leader.Clocks { return p.clocksBy(p.FreshState) }
 
 func (p *Roster) clocksBy(stateOf func(raft.ServerID) (State, bool)) leader.Clocks {
 	c, wall := leader.Clocks{Voters: 1}, p.WallClock().Round(0)
@@ -253,28 +253,28 @@ func (p *Roster) ReadClocks(ctx context.Context) leader.Clocks {
 			return s, ok
 		})
 	}
-	return clocksOf(p.RollCall(ctx, FreshFor, func(got Responses) bool { return clocksOf(got).HasMajority() }))
+	return clocksOf(p.RollCall(ctx, PongTTL, func(got Responses) bool { return clocksOf(got).HasMajority() }))
 }
 
 // EnsureClocks briefly pings the other masters, unless a majority of the clocks is known.
 func (p *Roster) EnsureClocks(ctx context.Context) {
 	if !p.Clocks().HasMajority() {
-		p.Round(ctx, OptionalTimeout)
+		p.PingAll(ctx, OptionalTimeout)
 	}
 }
 
-// Silent returns the names of the members that do not respond.
-func (p *Roster) Silent() (names []string) {
+// Unresponsive returns the names of the members that do not respond.
+func (p *Roster) Unresponsive() (names []string) {
 	for _, s := range p.Others() {
-		if _, ok := p.Fresh(s.ID); !ok {
+		if _, ok := p.FreshState(s.ID); !ok {
 			names = append(names, NameOf(s.ID))
 		}
 	}
 	return names
 }
 
-// HeardOf returns the last entry that each other master is known to have applied.
-func (p *Roster) HeardOf() map[string]uint64 {
+// AppliedIndexes returns the last entry that each other master is known to have applied.
+func (p *Roster) AppliedIndexes() map[string]uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	out := make(map[string]uint64, len(p.applied))

@@ -51,12 +51,12 @@ func TestPongsExpire(t *testing.T) {
 		go n1.Run(t.Context())
 		synctest.Wait()
 		n3.Port.Isolate()
-		time.Sleep(peers.FreshFor - 1)
+		time.Sleep(peers.PongTTL - 1)
 		if !n1.AllRunning() {
-			t.Errorf("%v are silent before their pongs have expired", n1.Silent())
+			t.Errorf("%v are silent before their pongs have expired", n1.Unresponsive())
 		}
 		time.Sleep(time.Nanosecond)
-		if got := n1.Silent(); n1.AllRunning() || !slices.Equal(got, []string{"n3"}) {
+		if got := n1.Unresponsive(); n1.AllRunning() || !slices.Equal(got, []string{"n3"}) {
 			t.Errorf("silent: %v, all running: %t; want only n3 to be down", got, n1.AllRunning())
 		}
 	})
@@ -81,7 +81,7 @@ func TestRemovalNeedsTwoPongsOfTheLeader(t *testing.T) {
 			n1.Removed = func() { removed = true }
 			for _, pong := range tt.pongs {
 				n2.Answer(pong)
-				n1.Round(t.Context(), peers.PingTimeout)
+				n1.PingAll(t.Context(), peers.PingTimeout)
 			}
 			if removed != tt.want {
 				t.Errorf("%s: removed is %t", name, removed)
@@ -93,8 +93,8 @@ func TestRemovalNeedsTwoPongsOfTheLeader(t *testing.T) {
 func TestPingReportsOnlyNews(t *testing.T) {
 	withMembers(t, func(t *testing.T, n1, n2, _ *peerstest.Member) {
 		var calls []string
-		n1.Heard = func() { calls = append(calls, "heard") }
-		n1.Upgraded = func() { calls = append(calls, "upgraded") }
+		n1.OnChange = func() { calls = append(calls, "heard") }
+		n1.OnUpgrade = func() { calls = append(calls, "upgraded") }
 		older, newer := peers.Info{Level: 1}, peers.Info{Level: 2}
 		for _, step := range []struct {
 			pong peers.Pong
@@ -114,7 +114,7 @@ func TestPingReportsOnlyNews(t *testing.T) {
 				t.Errorf("after %+v: got %q, want %q", step.pong, got, step.want)
 			}
 		}
-		if applied, term := n1.HeardOf()["n2/a"], n1.ServedIn(n2.Self); applied != 9 || term != 3 {
+		if applied, term := n1.AppliedIndexes()["n2/a"], n1.LastServingTerm(n2.Self); applied != 9 || term != 3 {
 			t.Errorf("it remembers entry %d and term %d, want the highest: 9 and 3", applied, term)
 		}
 	})
@@ -138,8 +138,8 @@ func TestTermIsConfirmedOnlyIfEqual(t *testing.T) {
 		network := new(peerstest.Network)
 		n1 := start(t, network, identity("n1"), "n1:1")
 		n2 := network.NewMember(t, identity("n2"), "n2:1")
-		transport.Handle(n2.Port, transport.Members, peers.MethodTerm, func(context.Context, transport.Caller, peers.TermQuery) (peers.TermAnswer, error) {
-			return peers.TermAnswer{Term: 2, Follows: true}, nil
+		transport.Handle(n2.Port, transport.Members, peers.MethodTerm, func(context.Context, transport.Caller, peers.TermQuery) (peers.TermResponse, error) {
+			return peers.TermResponse{Term: 2, Follows: true}, nil
 		})
 		must(t, n2.Port.Listen())
 		for term, want := range map[uint64]bool{1: false, 2: true, 3: false} {
@@ -147,7 +147,7 @@ func TestTermIsConfirmedOnlyIfEqual(t *testing.T) {
 				t.Errorf("term %d: %v", term, err)
 			}
 		}
-		if n1.Leads(t.Context(), n1.Others()[0], 2) {
+		if n1.ConfirmsLeadership(t.Context(), n1.Others()[0], 2) {
 			t.Error("a follower was taken for the leader")
 		}
 	})

@@ -2,17 +2,17 @@ package peers
 
 import "time"
 
-// TellWithin bounds a notice to another master.
-const TellWithin = 500 * time.Millisecond
+// NotifyTimeout bounds a notice to another master.
+const NotifyTimeout = 500 * time.Millisecond
 
-// RetryEvery is the pause before other masters are asked again.
-const RetryEvery = 100 * time.Millisecond
+// RetryInterval is the pause before other masters are asked again.
+const RetryInterval = 100 * time.Millisecond
 
-// IdentifyTimeout bounds one round of AskAll.
+// IdentifyTimeout bounds one round of IdentifyAll.
 const IdentifyTimeout = time.Second
 
-// MeetWithin bounds the leader's look at a master that wants to join.
-const MeetWithin = 3 * time.Second
+// JoinerProbeTimeout bounds the leader's look at a master that wants to join.
+const JoinerProbeTimeout = 3 * time.Second
 
 // ConfirmTimeout is far beyond any healthy round trip.
 const ConfirmTimeout = 2 * time.Second

@@ -32,7 +32,7 @@ type Replica struct {
 
 // enqueueTimeout bounds how long an entry waits for Raft's main loop, which a
 // hung write holds up: the entry is then certainly not in the log.
-const enqueueTimeout = IsolateAfter
+const enqueueTimeout = IsolationTimeout
 
 // Start provides Raft, once the master belongs to a cluster.
 func (r *Replica) Start(rf *raft.Raft) { r.raft.Store(rf) }
@@ -210,6 +210,6 @@ func (r *Replica) outcome(af raft.ApplyFuture) (*fsm.Applied, error) {
 	return a, nil
 }
 
-// IsolateAfter a write has not returned, the node keeps apart; after
+// IsolationTimeout a write has not returned, the node keeps apart; after
 // giveUpAfter it stops.
-const IsolateAfter = 2 * time.Second
+const IsolationTimeout = 2 * time.Second

@@ -13,12 +13,12 @@ import (
 // sent one snapshot after another for as long as the load lasts.
 type RetainingLog struct {
 	*logstore.Store
-	CatchingUp    func() map[raft.ServerID]uint64
-	BackupNeeds   func() uint64 // the oldest entry that backups may need; 0: none
-	Snapshots     *Store
-	SnapshotBytes int64
-	LowDisk       func() bool
-	Log           *slog.Logger
+	CatchingUp        func() map[raft.ServerID]uint64
+	OldestBackupIndex func() uint64 // the oldest entry that backups may need; 0: none
+	Snapshots         *Store
+	SnapshotBytes     int64
+	LowDisk           func() bool
+	Log               *slog.Logger
 }
 
 // DeleteRange implements raft.LogStore. Only compaction deletes a range that ends before the log does.
@@ -55,7 +55,7 @@ func (l *RetainingLog) oldestNeeded(hi uint64) uint64 {
 		}
 	}
 	// Beyond the same limits, backups continue with a new full backup.
-	if index := l.BackupNeeds(); index > 0 && !l.LowDisk() && l.BytesSince(index) <= l.limit() {
+	if index := l.OldestBackupIndex(); index > 0 && !l.LowDisk() && l.BytesSince(index) <= l.limit() {
 		oldest = min(oldest, index)
 	}
 	return oldest

@@ -35,7 +35,7 @@ func TestRetainedLogIsBounded(t *testing.T) {
 	} {
 		l := &RetainingLog{
 			Store: store, Snapshots: new(Store), SnapshotBytes: tt.snapshotBytes, Log: discard,
-			LowDisk: func() bool { return tt.lowDisk }, BackupNeeds: func() uint64 { return 0 },
+			LowDisk: func() bool { return tt.lowDisk }, OldestBackupIndex: func() uint64 { return 0 },
 			CatchingUp: func() map[raft.ServerID]uint64 { return map[raft.ServerID]uint64{"n2": tt.needs} },
 		}
 		l.Snapshots.newestIndex.Store(15)

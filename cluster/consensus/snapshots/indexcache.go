@@ -16,7 +16,7 @@ import (
 const IndexCacheName = "indexes.bin"
 
 // writeIndexCache adds the index cache to a local snapshot that is otherwise written.
-func (f Table) writeIndexCache(sink *snapshotSink) {
+func (f StateWriter) writeIndexCache(sink *snapshotSink) {
 	if !f.Frozen.HasIndexes() || f.Local.LowDisk() {
 		return
 	}
@@ -24,7 +24,7 @@ func (f Table) writeIndexCache(sink *snapshotSink) {
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
 		err = f.Frozen.WriteIndexes(file, f.View)
-		err = errors.Join(err, datadir.Trickle(file), file.Close())
+		err = errors.Join(err, datadir.FlushGradually(file), file.Close())
 	}
 	if err != nil {
 		f.Local.Log.Warn("index cache not written, so the next restart takes longer", slog.Any("err", errors.Join(err, os.Remove(path))))
@@ -54,12 +54,12 @@ func (l *LocalSnapshot) readWithIndexCache(s *fsm.Spill) *fsm.Machine {
 }
 
 func (l *LocalSnapshot) tryIndexCache(s *fsm.Spill) (*fsm.Machine, error) {
-	cache, err := os.Open(filepath.Join(l.Folder(), IndexCacheName))
+	cache, err := os.Open(filepath.Join(l.Dir(), IndexCacheName))
 	if err != nil {
 		return nil, err
 	}
 	defer cache.Close()
-	state, err := os.Open(filepath.Join(l.Folder(), "state.bin"))
+	state, err := os.Open(filepath.Join(l.Dir(), "state.bin"))
 	if err != nil {
 		return nil, err
 	}

@@ -18,11 +18,11 @@ import (
 // Installs decides which snapshots of other masters this one needs, and ends the node
 // when they cannot help: it implements transport.Replica.
 type Installs struct {
-	Raft     *raft.Raft
-	Store    *logstore.Store
-	Dir      *datadir.Dir
-	KeepsLog func(upTo uint64) bool // whether a snapshot would replace committed entries by others
-	Fatal    func(*fault.Error)
+	Raft        *raft.Raft
+	Store       *logstore.Store
+	Dir         *datadir.Dir
+	MustKeepLog func(upTo uint64) bool // whether a snapshot would replace committed entries by others
+	Fatal       func(*fault.Error)
 
 	IsAhead func(index, term uint64) bool
 
@@ -61,7 +61,7 @@ func (i *Installs) Compacted(index uint64) (end, term uint64) {
 }
 
 // Keeps implements transport.Replica.
-func (i *Installs) Keeps(index uint64) bool { return i.KeepsLog(index) }
+func (i *Installs) Keeps(index uint64) bool { return i.MustKeepLog(index) }
 
 // Contradicts implements transport.Replica.
 func (i *Installs) Contradicts(index, term uint64) bool { return i.IsAhead(index, term) }

@@ -28,7 +28,7 @@ const maxMetaBytes = 1 << 20
 // So this store lists and removes snapshots itself.
 func (s *Store) List() ([]*raft.SnapshotMeta, error) {
 	list, _, err := s.scan()
-	return list[:min(len(list), KeepSnapshots)], err
+	return list[:min(len(list), RetainedSnapshots)], err
 }
 
 // scan returns all snapshots, newest first, and the names of everything else in their directory.
@@ -73,7 +73,7 @@ func (s *Store) readMeta(e os.DirEntry) *raft.SnapshotMeta {
 
 // removeOld removes the snapshots that List no longer returns.
 func (s *Store) removeOld() error {
-	return s.removeUnless(func(place int, _ *raft.SnapshotMeta) bool { return place < KeepSnapshots })
+	return s.removeUnless(func(place int, _ *raft.SnapshotMeta) bool { return place < RetainedSnapshots })
 }
 
 // removeReplaced removes the snapshots that are older than the last one written. That is not always the newest:
@@ -111,5 +111,5 @@ func (s *Store) reportUnknown(log *slog.Logger) {
 	}
 }
 
-// KeepSnapshots is how many snapshots stay on disk.
-const KeepSnapshots = 2
+// RetainedSnapshots is how many snapshots stay on disk.
+const RetainedSnapshots = 2

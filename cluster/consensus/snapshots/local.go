@@ -41,33 +41,33 @@ func isLocal(r *bufio.Reader) bool {
 
 // LocalWriter writes local snapshots, one at a time.
 type LocalWriter struct {
-	Store   *spill.Store // for blocks that are in memory
-	Least   int64
-	Log     *slog.Logger
-	LowDisk func() bool
+	Store    *spill.Store // for blocks that are in memory
+	MinBytes int64
+	Log      *slog.Logger
+	LowDisk  func() bool
 
-	sealing  atomic.Bool                // the next snapshot ends the files that are being filled, so that they can go
-	checkAll atomic.Bool                // all such blocks are read back, not a share
-	noLinks  atomic.Bool                // the file system has no hard links
-	wrote    atomic.Bool                // the last snapshot was local
-	order    atomic.Pointer[SweepOrder] // for the next snapshot
+	sealing  atomic.Bool                  // the next snapshot ends the files that are being filled, so that they can go
+	checkAll atomic.Bool                  // all such blocks are read back, not a share
+	noLinks  atomic.Bool                  // the file system has no hard links
+	wrote    atomic.Bool                  // the last snapshot was local
+	order    atomic.Pointer[SweepRequest] // for the next snapshot
 
 	turn    uint32 // counts the snapshots
 	unnamed bool   // a piece could not be moved out of a file without a name: the next snapshot is whole
 }
 
-// SealIfDue ends the files that are being filled, if the next snapshot is to sweep them. Call it while no entry
+// SealIfRequested ends the files that are being filled, if the next snapshot is to sweep them. Call it while no entry
 // is being applied, and no snapshot written.
-func (l *LocalWriter) SealIfDue(spills *spill.Store) {
+func (l *LocalWriter) SealIfRequested(spills *spill.Store) {
 	if l != nil && l.sealing.Swap(false) {
 		spills.Seal()
 		l.Store.Seal()
 	}
 }
 
-// Suits reports whether the snapshot is to be local.
-func (l *LocalWriter) Suits(s *fsm.Snapshot) bool {
-	return l.possible(s.Level()) && !l.unnamed && s.LocalBytes() >= l.Least
+// ShouldWriteLocal reports whether the snapshot is to be local.
+func (l *LocalWriter) ShouldWriteLocal(s *fsm.Snapshot) bool {
+	return l.possible(s.Level()) && !l.unnamed && s.LocalBytes() >= l.MinBytes
 }
 
 // possible reports whether snapshots at a feature level can be local. Any goroutine may call it.
@@ -79,7 +79,7 @@ func (l *LocalWriter) possible(level uint32) bool {
 // keep large files.
 func (l *LocalWriter) skip(s *fsm.Snapshot) {
 	l.wrote.Store(false)
-	s.ForgetKept()
+	s.ForgetDiskCopies()
 	for piece := range s.Spilled {
 		l.Store.Gather(piece)
 	}
@@ -146,8 +146,8 @@ type LocalSnapshot struct {
 	meta  *raft.SnapshotMeta
 }
 
-// Folder is where the snapshot's files are.
-func (l *LocalSnapshot) Folder() string { return filepath.Join(l.store.path, l.meta.ID) }
+// Dir is where the snapshot's files are.
+func (l *LocalSnapshot) Dir() string { return filepath.Join(l.store.path, l.meta.ID) }
 
 // localFiles is what the files of local snapshots are opened with.
 type localFiles struct {
@@ -156,9 +156,9 @@ type localFiles struct {
 	log *slog.Logger
 }
 
-// ReadTable builds a table from a snapshot that a Store has opened, as it is or as Raft
+// ReadState builds a table from a snapshot that a Store has opened, as it is or as Raft
 // hands it on.
-func ReadTable(r io.ReadCloser, s *fsm.Spill) (*fsm.Machine, error) {
+func ReadState(r io.ReadCloser, s *fsm.Spill) (*fsm.Machine, error) {
 	source := r
 	for {
 		w, ok := source.(raft.ReadCloserWrapper)
@@ -173,9 +173,9 @@ func ReadTable(r io.ReadCloser, s *fsm.Spill) (*fsm.Machine, error) {
 	}
 	files := &spill.Files{Log: l.store.own.log}
 	if dir := l.store.own.dir; dir != nil {
-		files.Share = dir.Share
+		files.Share = dir.LinkSpool
 	}
-	if err := files.OpenDir(l.Folder()); err != nil {
+	if err := files.OpenDir(l.Dir()); err != nil {
 		return nil, err
 	}
 	defer files.Close()
@@ -190,7 +190,7 @@ func ReadTable(r io.ReadCloser, s *fsm.Spill) (*fsm.Machine, error) {
 		}
 	}
 	l.store.newest.Store(l.meta.Size + files.Size())
-	l.store.newestOwn.Store(l.meta.Size + indexCacheBytes(l.Folder()))
+	l.store.newestOwn.Store(l.meta.Size + indexCacheBytes(l.Dir()))
 	return m, nil
 }
 

@@ -91,7 +91,7 @@ func TestLocalSnapshotSurvivesPowerCuts(t *testing.T) {
 	}
 	whole, err := os.Create(filepath.Join(t.TempDir(), "whole"))
 	if err == nil {
-		err = errors.Join(Table{Frozen: m.Snapshot()}.WriteWhole(whole), whole.Close())
+		err = errors.Join(StateWriter{Frozen: m.Snapshot()}.WriteFull(whole), whole.Close())
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -140,7 +140,7 @@ func onPowerlessDisk(t *testing.T, path, whole string, index uint64, end string)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if m, err = ReadTable(r, spills()); err != nil || m.Hash() != want {
+		if m, err = ReadState(r, spills()); err != nil || m.Hash() != want {
 			t.Fatalf("snapshot %d: %v", meta.Index, err)
 		}
 		_ = r.Close()
@@ -151,7 +151,7 @@ func onPowerlessDisk(t *testing.T, path, whole string, index uint64, end string)
 	sink := createSnapshot(t, snaps, index)
 	if end != "begun" && end != "checked" {
 		l := &LocalWriter{Store: &spill.Store{Spool: dir.Spool, Log: discard}, Log: discard}
-		if l.Least = 1; !l.Suits(m.Snapshot()) {
+		if l.MinBytes = 1; !l.ShouldWriteLocal(m.Snapshot()) {
 			t.Fatal("the snapshot would name no file")
 		}
 		if err := l.write(m.Snapshot(), sink.(*snapshotSink)); err != nil {

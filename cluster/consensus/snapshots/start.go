@@ -14,11 +14,11 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Fit checks that snapshots and log fit together, and drops a log that the
+// ReconcileWithLog checks that snapshots and log fit together, and drops a log that the
 // newest snapshot replaces. It returns the snapshots, newest first, and the lowest
 // index of one that leaves no hole before the log. Only a master that has joined may
 // begin with nothing: fresh.
-func Fit(snaps raft.SnapshotStore, store *logstore.Store, fresh bool, log *slog.Logger) (list []*raft.SnapshotMeta, oldest uint64, err error) {
+func ReconcileWithLog(snaps raft.SnapshotStore, store *logstore.Store, fresh bool, log *slog.Logger) (list []*raft.SnapshotMeta, oldest uint64, err error) {
 	if list, err = snaps.List(); err != nil {
 		return nil, 0, &fault.Error{Kind: fault.Disk, Err: fmt.Errorf("list snapshots: %w", err)}
 	}
@@ -27,12 +27,12 @@ func Fit(snaps raft.SnapshotStore, store *logstore.Store, fresh bool, log *slog.
 		newest = list[0].Index
 	}
 	if err := store.CheckFloor(newest, fresh); err != nil {
-		return nil, 0, fault.Of(err)
+		return nil, 0, fault.FromDataDirError(err)
 	}
 	if len(list) > 0 {
 		dropped, err := store.DropSuperseded(list[0].Index, list[0].Term)
 		if err != nil {
-			return nil, 0, fault.Of(err)
+			return nil, 0, fault.FromDataDirError(err)
 		}
 		if dropped {
 			log.Warn("log dropped, the newest snapshot replaces it")
@@ -41,24 +41,24 @@ func Fit(snaps raft.SnapshotStore, store *logstore.Store, fresh bool, log *slog.
 	first, err := store.FirstIndex()
 	switch {
 	case err != nil:
-		return nil, 0, fault.Of(err)
+		return nil, 0, fault.FromDataDirError(err)
 	case first == 0:
 		return list, newest, nil
 	case newest < first-1:
-		return nil, 0, &fault.Error{Kind: fault.Disk, Err: datadir.Lost(fmt.Errorf("the log begins at entry %d and no snapshot reaches it", first))}
+		return nil, 0, &fault.Error{Kind: fault.Disk, Err: datadir.MarkDamaged(fmt.Errorf("the log begins at entry %d and no snapshot reaches it", first))}
 	}
 	return list, first - 1, nil
 }
 
-// NewestTable restores, as a start does, the newest snapshot that can be read and
+// LoadNewestState restores, as a start does, the newest snapshot that can be read and
 // that leaves no hole before the log; a table that never had one is empty.
-func NewestTable(path string, store *logstore.Store, fresh bool, newSpill func() *fsm.Spill, log *slog.Logger) (*fsm.Machine, error) {
+func LoadNewestState(path string, store *logstore.Store, fresh bool, newSpill func() *fsm.Spill, log *slog.Logger) (*fsm.Machine, error) {
 	snaps, err := Open(path, store.RaiseFloor, raftlogger.New(log))
 	if err != nil {
 		return nil, &fault.Error{Kind: fault.Disk, Err: err}
 	}
 	snaps.own.log = log
-	list, oldest, err := Fit(snaps, store, fresh, log)
+	list, oldest, err := ReconcileWithLog(snaps, store, fresh, log)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +70,7 @@ func NewestTable(path string, store *logstore.Store, fresh bool, newSpill func()
 		_, r, err := snaps.Open(meta.ID)
 		if err == nil {
 			var m *fsm.Machine
-			m, err = ReadTable(r, newSpill())
+			m, err = ReadState(r, newSpill())
 			if err = errors.Join(err, r.Close()); err == nil {
 				return m, nil
 			}

@@ -86,17 +86,17 @@ func Open(parent string, kept func(index uint64) error, log hclog.Logger) (*Stor
 
 // Owner is the running master that a Store belongs to.
 type Owner struct {
-	Dir   *datadir.Dir
-	Log   *slog.Logger
-	Renew func() error  // takes a snapshot in place of a damaged one
-	Scrub notify.Wakeup // notified when a snapshot cannot be opened
-	Fatal func(*fault.Error)
+	Dir    *datadir.Dir
+	Log    *slog.Logger
+	Retake func() error  // takes a snapshot in place of a damaged one
+	Scrub  notify.Wakeup // notified when a snapshot cannot be opened
+	Fatal  func(*fault.Error)
 }
 
 // Attach prepares the store for a master that runs until ctx ends.
 func (s *Store) Attach(ctx context.Context, o Owner) {
 	s.reportUnknown(o.Log)
-	s.own, s.renew, s.fatal, s.scrub = localFiles{o.Dir, ctx, o.Log}, o.Renew, o.Fatal, o.Scrub
+	s.own, s.renew, s.fatal, s.scrub = localFiles{o.Dir, ctx, o.Log}, o.Retake, o.Fatal, o.Scrub
 }
 
 // NewestBytes returns the size of the newest snapshot with the files that it names, or 0 if there is none.
@@ -124,7 +124,7 @@ func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, c raft.
 	return &snapshotSink{SnapshotSink: sink, store: s, index: index}, nil
 }
 
-// Open implements raft.SnapshotStore. A local snapshot is read by ReadTable; the transport sends it
+// Open implements raft.SnapshotStore. A local snapshot is read by ReadState; the transport sends it
 // whole.
 func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, source, err := s.FileSnapshotStore.Open(id)
@@ -228,7 +228,7 @@ func (s *snapshotSink) trickle() error {
 	if err != nil {
 		return nil // Raft closes a sink twice; and its sync does without this
 	}
-	return errors.Join(datadir.Trickle(f), f.Close())
+	return errors.Join(datadir.FlushGradually(f), f.Close())
 }
 
 // Cancel implements raft.SnapshotSink.

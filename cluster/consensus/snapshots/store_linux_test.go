@@ -57,7 +57,7 @@ func TestB14SnapshotOnAFullDiskLeavesNothing(t *testing.T) {
 	t.Run("taken", func(t *testing.T) {
 		sink := createSnapshot(t, s, 7)
 		fill(t, dir)
-		if err := (Table{Frozen: fsm.New().Snapshot()}).Persist(sink); !errors.Is(err, unix.ENOSPC) {
+		if err := (StateWriter{Frozen: fsm.New().Snapshot()}).Persist(sink); !errors.Is(err, unix.ENOSPC) {
 			t.Errorf("got %v, want %v", err, unix.ENOSPC)
 		}
 	})

@@ -117,7 +117,7 @@ func TestOtherDirectoriesAreReportedAndLeftAlone(t *testing.T) {
 			t.Errorf("%s: %v; want it kept, and named once in the log:\n%s", name, err, &logged)
 		}
 	}
-	if left, _ := os.ReadDir(at("")); len(left) != len(others)+KeepSnapshots {
+	if left, _ := os.ReadDir(at("")); len(left) != len(others)+RetainedSnapshots {
 		t.Errorf("the directory has %v: old snapshots were not removed", left)
 	}
 }

@@ -8,15 +8,15 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/spill"
 )
 
-// SweepOrder asks that the next snapshot replace all others, and that its files be swept. That happens while the
+// SweepRequest asks that the next snapshot replace all others, and that its files be swept. That happens while the
 // snapshot is persisted, because only then is everything that it names known to be in use.
-type SweepOrder struct {
+type SweepRequest struct {
 	Evacuate bool  // see spill.Sweep.Run
 	Left     error // why files still have data that the snapshot does not need
 }
 
-// TakeSweeping takes such a snapshot, with a tail of so many entries.
-func (s *Taker) TakeSweeping(ctx context.Context, entries uint64, order *SweepOrder) error {
+// TakeAndSweep takes such a snapshot, with a tail of so many entries.
+func (s *Taker) TakeAndSweep(ctx context.Context, entries uint64, order *SweepRequest) error {
 	defer s.Local.order.CompareAndSwap(order, nil)
 	return s.takeAfter(ctx, entries, func() {
 		s.Local.sealing.Store(true)
@@ -29,14 +29,14 @@ func (s *Store) sweepFiles(sweep *spill.Sweep, linked, evacuate bool) error {
 	if err := errors.Join(s.removeReplaced(), datadir.SyncDir(s.path)); err != nil {
 		return err
 	}
-	if s.Sending() { // a transfer reads a removed snapshot through its open files; later ones send the newest
+	if s.IsSending() { // a transfer reads a removed snapshot through its open files; later ones send the newest
 		return spill.ErrInUse
 	}
 	return sweep.Run(linked, evacuate)
 }
 
-// Sending reports whether a snapshot is being made whole for another master.
-func (s *Store) Sending() bool {
+// IsSending reports whether a snapshot is being made whole for another master.
+func (s *Store) IsSending() bool {
 	if !s.sending.TryLock() {
 		return true
 	}

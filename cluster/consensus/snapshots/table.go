@@ -12,9 +12,9 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Table writes one snapshot of the table, compressed, while entries go on
+// StateWriter writes one snapshot of the table, compressed, while entries go on
 // being applied.
-type Table struct {
+type StateWriter struct {
 	Frozen *fsm.Snapshot
 	Local  *LocalWriter // nil: it is to be whole
 	Fatal  func(*fault.Error)
@@ -26,12 +26,12 @@ type Table struct {
 }
 
 // Persist implements raft.FSMSnapshot.
-func (f Table) Persist(sink raft.SnapshotSink) error {
+func (f StateWriter) Persist(sink raft.SnapshotSink) error {
 	own, ok := sink.(*snapshotSink)
 	if !ok || f.Local == nil {
 		return f.persist(sink, false)
 	}
-	local, order := f.Local.Suits(f.Frozen), f.Local.order.Swap(nil)
+	local, order := f.Local.ShouldWriteLocal(f.Frozen), f.Local.order.Swap(nil)
 	if order == nil {
 		return f.persist(sink, local)
 	}
@@ -47,7 +47,7 @@ func (f Table) Persist(sink raft.SnapshotSink) error {
 // persist uses one encoder goroutine: a snapshot must
 // not take the cores from the work. A restart replays only the entries after the newest
 // snapshot, so the history of earlier entries must be durable first (S33).
-func (f Table) persist(sink raft.SnapshotSink, local bool) error {
+func (f StateWriter) persist(sink raft.SnapshotSink, local bool) error {
 	write := func() error { return f.write(sink, forOneself) }
 	if local {
 		write = func() error { return f.Local.write(f.Frozen, sink.(*snapshotSink)) }
@@ -73,7 +73,7 @@ func (f Table) persist(sink raft.SnapshotSink, local bool) error {
 	return sink.Close()
 }
 
-func (f Table) write(w io.Writer, worth worth) error {
+func (f StateWriter) write(w io.Writer, worth worth) error {
 	return compressTo(w, worth, func(w io.Writer) error {
 		_, err := f.Frozen.WriteTo(w)
 		return err
@@ -81,7 +81,7 @@ func (f Table) write(w io.Writer, worth worth) error {
 }
 
 // Release implements raft.FSMSnapshot.
-func (Table) Release() {}
+func (StateWriter) Release() {}
 
 // ReadSnapshot builds a table from a compressed snapshot. Payloads of long queues go to spill,
 // unless that is nil.

@@ -20,26 +20,26 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/aligned"
 )
 
-// WriteWhole writes the snapshot in the form that is sent to other masters.
-func (f Table) WriteWhole(w io.Writer) error { return f.write(w, forOthers) }
+// WriteFull writes the snapshot in the form that is sent to other masters.
+func (f StateWriter) WriteFull(w io.Writer) error { return f.write(w, forOthers) }
 
-// MinTrailing is the least number of entries that stay behind a snapshot.
-const MinTrailing = 128
+// MinTrailingEntries is the least number of entries that stay behind a snapshot.
+const MinTrailingEntries = 128
 
 // Config says when snapshots are taken, and where they go.
 type Config struct {
-	Raft  *raft.Raft
-	Self  raft.ServerID
-	Store *logstore.Store
-	Kept  *Store
-	Local *LocalWriter
-	Low   func() bool // the disk is: a snapshot lets the log be cut
-	Held  func() bool // a restore is under way, whose entries must stay in the log
-	Log   *slog.Logger
-	Bytes int64         // of log that trigger a snapshot
-	Age   time.Duration // after which any new entry triggers one
-	Tail  int64         // bytes of log that stay behind a snapshot
-	Least uint64        // entries that stay behind a snapshot whatever their size; 0: MinTrailing
+	Raft              *raft.Raft
+	Self              raft.ServerID
+	Store             *logstore.Store
+	Snapshots         *Store
+	Local             *LocalWriter
+	LowDisk           func() bool // the disk is: a snapshot lets the log be cut
+	RestoreInProgress func() bool // a restore is under way, whose entries must stay in the log
+	Log               *slog.Logger
+	Bytes             int64         // of log that trigger a snapshot
+	Age               time.Duration // after which any new entry triggers one
+	TailBytes         int64         // bytes of log that stay behind a snapshot
+	MinEntries        uint64        // entries that stay behind a snapshot whatever their size; 0: MinTrailingEntries
 
 	ApplyBeyond func(ctx context.Context, index uint64) error // has a later entry written and applied
 }
@@ -54,7 +54,7 @@ type Taker struct {
 
 // NewTaker returns a Taker, which takes no snapshot by itself before Run.
 func NewTaker(cfg Config) *Taker {
-	cfg.Least = cmp.Or(cfg.Least, MinTrailing)
+	cfg.MinEntries = cmp.Or(cfg.MinEntries, MinTrailingEntries)
 	return &Taker{Config: cfg, taking: chanmutex.New()}
 }
 
@@ -68,17 +68,17 @@ const snapshotRetry = 10 * time.Second
 // Run looks once a second until ctx ends.
 func (s *Taker) Run(ctx context.Context) {
 	last, before := time.Now(), int64(0)
-	for await.Pause(ctx, aligned.Next(time.Second)) {
+	for await.Sleep(ctx, aligned.Next(time.Second)) {
 		behind := s.Store.BytesSince(peers.NewestSnapshot(s.Raft).Index)
 		grown := behind - before
-		if before = behind; s.Held() || !s.full(behind, grown) && (behind == 0 || time.Since(last) < s.Age) {
+		if before = behind; s.RestoreInProgress() || !s.full(behind, grown) && (behind == 0 || time.Since(last) < s.Age) {
 			continue
 		}
 		if err := s.Take(ctx); err != nil {
 			if ctx.Err() == nil {
 				s.Log.Warn("snapshot not taken", slog.Any("err", err))
 			}
-			if !await.Pause(ctx, snapshotRetry) {
+			if !await.Sleep(ctx, snapshotRetry) {
 				return
 			}
 			continue
@@ -95,7 +95,7 @@ func (s *Taker) full(behind, grown int64) bool {
 	members := s.Raft.GetConfiguration().Configuration().Servers
 	bytes := s.Bytes
 	if s.putsOff(grown) {
-		bytes = dueBytes(bytes, s.Kept.newestOwn.Load())
+		bytes = dueBytes(bytes, s.Snapshots.newestOwn.Load())
 	}
 	return behind >= turnBytes(bytes, members, s.Self)
 }
@@ -104,7 +104,7 @@ func (s *Taker) full(behind, grown int64) bool {
 // little of the table, and shortens the next restart.
 func (s *Taker) putsOff(grown int64) bool {
 	cheap := 0 <= grown && grown < s.Bytes/quietSeconds && s.Local != nil && s.Local.wrote.Load()
-	return !cheap && !s.Low()
+	return !cheap && !s.LowDisk()
 }
 
 // dueBytes is how much log makes the next snapshot after one that has written size bytes: three times that, so that
@@ -129,25 +129,25 @@ const stopBytes = 8 << 20
 // would be a whole snapshot of a large table, which outlasts a supervisor's patience.
 func (s *Taker) TakeBeforeStop(ctx context.Context, level uint32) error {
 	behind := s.Store.BytesSince(peers.NewestSnapshot(s.Raft).Index)
-	helps := behind >= stopBytes || (behind > 0 && s.Kept.uncached.Load())
-	if !helps || s.Held() || s.Low() || !s.Local.possible(level) {
+	helps := behind >= stopBytes || (behind > 0 && s.Snapshots.uncached.Load())
+	if !helps || s.RestoreInProgress() || s.LowDisk() || !s.Local.possible(level) {
 		return nil
 	}
 	return s.Take(ctx)
 }
 
 // Take makes one snapshot; Raft then compacts the log down to the tail.
-func (s *Taker) Take(ctx context.Context) error { return s.TakeKeeping(ctx, s.Trailing(s.Tail)) }
+func (s *Taker) Take(ctx context.Context) error { return s.TakeWithTail(ctx, s.Trailing(s.TailBytes)) }
 
 // Trailing returns how many entries make a tail of so many bytes.
-func (s *Taker) Trailing(bytes int64) uint64 { return max(s.Store.TailEntries(bytes), s.Least) }
+func (s *Taker) Trailing(bytes int64) uint64 { return max(s.Store.TailEntries(bytes), s.MinEntries) }
 
-// TakeKeeping is take with a tail of so many entries.
-func (s *Taker) TakeKeeping(ctx context.Context, entries uint64) error {
+// TakeWithTail is take with a tail of so many entries.
+func (s *Taker) TakeWithTail(ctx context.Context, entries uint64) error {
 	return s.takeAfter(ctx, entries, func() {})
 }
 
-// takeAfter is TakeKeeping, and calls prepare when it is this snapshot's turn.
+// takeAfter is TakeWithTail, and calls prepare when it is this snapshot's turn.
 func (s *Taker) takeAfter(ctx context.Context, entries uint64, prepare func()) error {
 	select {
 	case s.taking <- struct{}{}:
@@ -192,5 +192,5 @@ func (s *Taker) Replace(ctx context.Context) error {
 	if err := s.Take(ctx); err != nil {
 		return err
 	}
-	return s.Kept.removeReplaced()
+	return s.Snapshots.removeReplaced()
 }

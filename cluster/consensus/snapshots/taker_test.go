@@ -61,7 +61,7 @@ func TestWhichSnapshotsArePutOff(t *testing.T) {
 		"quiet, but whole":      {want: true},
 		"busy, on a low disk":   {grown: 100, low: true},
 	} {
-		s := NewTaker(Config{Bytes: 100 * quietSeconds, Local: new(LocalWriter), Low: func() bool { return tt.low }})
+		s := NewTaker(Config{Bytes: 100 * quietSeconds, Local: new(LocalWriter), LowDisk: func() bool { return tt.low }})
 		if s.Local.wrote.Store(tt.local); s.putsOff(tt.grown) != tt.want {
 			t.Errorf("%s: put off: %t", name, !tt.want)
 		}

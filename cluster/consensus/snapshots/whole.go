@@ -31,8 +31,8 @@ const sameDamage = time.Hour
 const stallLimit = time.Minute
 
 var (
-	errStalled = errors.New("the other master takes nothing more of the snapshot")
-	ErrNewer   = errors.New("there is a newer snapshot") // only the newest snapshot is sent
+	errStalled    = errors.New("the other master takes nothing more of the snapshot")
+	ErrSuperseded = errors.New("there is a newer snapshot") // only the newest snapshot is sent
 )
 
 // Whole implements transport.LocalSnapshot: the same table, as every master can read it. One is made at
@@ -84,18 +84,18 @@ func (l *LocalSnapshot) reopen() (*spill.Files, io.ReadCloser, error) {
 	s := l.store
 	_, again, err := s.FileSnapshotStore.Open(l.meta.ID)
 	if errors.Is(err, fs.ErrNotExist) { // it has been replaced, or else the next Open fails too
-		err = ErrNewer
+		err = ErrSuperseded
 	}
 	if err != nil {
 		return nil, nil, err
 	}
 	files := &spill.Files{Log: s.own.log}
-	if err := files.OpenDir(l.Folder()); err != nil {
+	if err := files.OpenDir(l.Dir()); err != nil {
 		return nil, nil, errors.Join(err, again.Close())
 	}
 	list, err := s.List()
 	if err == nil && (len(list) == 0 || list[0].ID != l.meta.ID) {
-		err = ErrNewer
+		err = ErrSuperseded
 	}
 	if err != nil {
 		files.Close()
@@ -122,7 +122,7 @@ func (s *Store) madeWhole(err error) {
 		s.own.log.Warn("snapshot is damaged and is taken anew", slog.Any("err", err))
 		if err := s.renew(); err != nil {
 			s.own.log.Warn("snapshot not taken", slog.Any("err", err))
-			await.Pause(s.own.ctx, snapshotRetry)
+			await.Sleep(s.own.ctx, snapshotRetry)
 			return
 		}
 		s.renewed.Store(new(time.Now()))

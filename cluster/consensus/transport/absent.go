@@ -20,9 +20,9 @@ type absences struct {
 	back       map[raft.ServerID]chan struct{}          // of absent followers; closed when one answers
 }
 
-// Replicates tells the transport how to find out whether Raft still leads in a term and has a
+// SetReplicationCheck tells the transport how to find out whether Raft still leads in a term and has a
 // server as its follower. Raft cannot stop replicating to a server while a call to it waits.
-func (r *Raft) Replicates(f func(to raft.ServerID, term uint64) bool) {
+func (r *Raft) SetReplicationCheck(f func(to raft.ServerID, term uint64) bool) {
 	r.absent.mu.Lock()
 	defer r.absent.mu.Unlock()
 	r.absent.replicates = f

@@ -60,7 +60,7 @@ func (p *Port) greet(c *conn) error {
 	case ownErr != nil:
 		return ownErr
 	case !own:
-		a = answer{reason: OtherUser, server: p.cfg.Owner.Refusal()}
+		a = answer{reason: OtherUser, server: p.cfg.Owner.RejectionText()}
 	case err == nil:
 		a = p.admit(c, h)
 	}

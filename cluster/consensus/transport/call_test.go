@@ -44,7 +44,7 @@ func TestCallErrors(t *testing.T) {
 	started := make(chan time.Duration, 1)
 	Handle(n2, Members, "fail", func(context.Context, Caller, text) (text, error) { return text{}, errors.New("not today") })
 	Handle(n2, Members, "huge", func(context.Context, Caller, text) (text, error) {
-		return text{strings.Repeat("x", MaxCall)}, nil
+		return text{strings.Repeat("x", MaxCallBytes)}, nil
 	})
 	Handle(n2, Members, "hang", func(ctx context.Context, _ Caller, _ text) (text, error) {
 		d, _ := ctx.Deadline()
@@ -70,7 +70,7 @@ func TestCallErrors(t *testing.T) {
 	if _, ok := errors.AsType[*RemoteError](err); !ok {
 		t.Errorf("arguments of another shape: %v", err)
 	}
-	if err := n1.Call(ctx, n2.self(), "fail", text{strings.Repeat("x", MaxCall)}, nil); err == nil {
+	if err := n1.Call(ctx, n2.self(), "fail", text{strings.Repeat("x", MaxCallBytes)}, nil); err == nil {
 		t.Error("sent more than MaxCall")
 	}
 

@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// AwaitRaftEnd waits until no raft connection from a server is open any more, or
+// AwaitRaftConnsClosed waits until no raft connection from a server is open any more, or
 // for ctx. After the server's process has died this means that everything it had
 // still sent has been read and handled by the local Raft, whose log can be
 // compared with others'.
-func (p *Port) AwaitRaftEnd(ctx context.Context, serverID string) {
+func (p *Port) AwaitRaftConnsClosed(ctx context.Context, serverID string) {
 	const look = time.Millisecond
 	tick := time.NewTicker(look)
 	defer tick.Stop()

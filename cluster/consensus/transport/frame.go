@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// MaxCall is the largest encoded argument or reply of a call, in bytes.
-const MaxCall = 1 << 20
+// MaxCallBytes is the largest encoded argument or reply of a call, in bytes.
+const MaxCallBytes = 1 << 20
 
 // The types of a frame after the handshake. Layout: length of the rest (4 bytes,
 // big-endian), type (1), call number (8), then what the type says.
@@ -24,7 +24,7 @@ const (
 
 const (
 	frameHead = 4 + 1 + 8
-	maxFrame  = frameHead + 4 + 1 + maxField + MaxCall
+	maxFrame  = frameHead + 4 + 1 + maxField + MaxCallBytes
 )
 
 var errFrame = errors.New("malformed frame")
@@ -40,8 +40,8 @@ type frame struct {
 
 // encode returns the frame's bytes, to be written at once.
 func (f frame) encode() ([]byte, error) {
-	if len(f.body) > MaxCall || len(f.method) > maxField {
-		return nil, fmt.Errorf("message of %d bytes, at most %d are allowed", len(f.body), MaxCall)
+	if len(f.body) > MaxCallBytes || len(f.method) > maxField {
+		return nil, fmt.Errorf("message of %d bytes, at most %d are allowed", len(f.body), MaxCallBytes)
 	}
 	b := make([]byte, frameHead, frameHead+5+len(f.method)+len(f.body))
 	b[4] = f.kind

@@ -13,13 +13,13 @@ import (
 // answer, and the part from that offset on.
 const (
 	largeHead = 8
-	largePart = MaxCall - largeHead
+	largePart = MaxCallBytes - largeHead
 	maxLarge  = 128 << 20
 )
 
 var errAnswerChanged = errors.New("the answer changed between its parts")
 
-// HandleLarge is Handle for a method that only reads, and whose answer is bytes that can exceed MaxCall. Nothing
+// HandleLarge is Handle for a method that only reads, and whose answer is bytes that can exceed MaxCallBytes. Nothing
 // is kept between the parts of such an answer: f runs again for each, so they should be rare.
 func HandleLarge[A any](p *Port, method string, f func(ctx context.Context, args A) ([]byte, error)) {
 	HandleBytes(p, Members, method, func(ctx context.Context, _ Caller, body []byte) ([]byte, error) {
@@ -56,15 +56,15 @@ func (p *Port) CallLarge(ctx context.Context, to Peer, method string, args any) 
 		if uint32(len(answer)) == binary.BigEndian.Uint32(reply) && crc32.ChecksumIEEE(answer) == binary.BigEndian.Uint32(reply[4:]) {
 			return answer, nil
 		}
-		if len(reply) < MaxCall {
+		if len(reply) < MaxCallBytes {
 			break
 		}
 	}
 	return nil, fmt.Errorf("call %s of %s: %w", method, to, errAnswerChanged)
 }
 
-// IsUnknown reports whether a call has failed because the peer's version lacks the method.
-func IsUnknown(err error) bool {
+// IsUnknownMethod reports whether a call has failed because the peer's version lacks the method.
+func IsUnknownMethod(err error) bool {
 	remote, ok := errors.AsType[*RemoteError](err)
 	return ok && remote.Unknown
 }

@@ -22,7 +22,7 @@ func TestMasterOfAnotherUser(t *testing.T) {
 	owned, foreign := config(), config()
 	owned.Owner = owner
 	foreign.Dial = func(ctx context.Context, addr string) (c net.Conn, err error) {
-		err = localcluster.As(54321, func() (err error) {
+		err = localcluster.RunAsUser(54321, func() (err error) {
 			c, err = new(net.Dialer).DialContext(ctx, "tcp", addr)
 			return err
 		})
@@ -37,7 +37,7 @@ func TestMasterOfAnotherUser(t *testing.T) {
 		t.Skip("only root can play another user")
 	}
 	wantRefused(t, err, OtherUser)
-	if !strings.HasSuffix(err.Error(), "refused: "+owner.Refusal()) {
+	if !strings.HasSuffix(err.Error(), "refused: "+owner.RejectionText()) {
 		t.Errorf("another user's master hears: %v", err)
 	}
 	wantRefused(t, n3.Call(ctx, Peer{Addr: n2.Addr()}, "identify", struct{}{}, nil), OtherUser)
@@ -61,7 +61,7 @@ func TestAddressTakenByAnotherUser(t *testing.T) {
 	for uid, want := range map[int]Reason{0: 0, 54321: OtherUser} {
 		answered := make(chan error, 1)
 		go func() {
-			answered <- localcluster.As(uid, func() error {
+			answered <- localcluster.RunAsUser(uid, func() error {
 				c, err := l.Accept() // the socket is made here
 				if err != nil {
 					return err

@@ -31,11 +31,11 @@ type Config struct {
 	// OnRefused hears of every dial that a handshake ended, from the dialling
 	// goroutine; it must not block. Reason Duplicate means: stop this node.
 	OnRefused func(*RefusedError)
-	// Beat is the time between Raft's heartbeats to a follower, a fifth of its
+	// HeartbeatInterval is the time between Raft's heartbeats to a follower, a fifth of its
 	// HeartbeatTimeout; 0 sends each when Raft asks for it.
-	Beat time.Duration
-	// Gate says which connections are TLS; nil: none is.
-	Gate *trust.Gate
+	HeartbeatInterval time.Duration
+	// Negotiator says which connections are TLS; nil: none is.
+	Negotiator *trust.Negotiator
 	// Owner is the only user of this machine, besides root, whose masters are answered and called; nil: all are.
 	Owner *localuser.Owner
 	// Dial replaces net.Dialer's DialContext on "tcp"; tests put faults here.

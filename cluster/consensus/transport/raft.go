@@ -92,7 +92,7 @@ func (p *Port) Raft(log hclog.Logger) (*Raft, error) {
 			MsgpackUseNewTimeFormat: true,
 		}),
 	}
-	r.pacer = heartbeatPacer{every: p.cfg.Beat, epoch: aligned.Epoch, stop: r.done}
+	r.pacer = heartbeatPacer{every: p.cfg.HeartbeatInterval, epoch: aligned.Epoch, stop: r.done}
 	r.absent.back = map[raft.ServerID]chan struct{}{}
 	p.raft = r
 	return r, nil

@@ -21,10 +21,10 @@ type readyConn struct {
 	dead bool          // valid once over is closed
 }
 
-// KeepReady keeps connections for Raft's RPCs ready to these peers and to no others. Whoever
+// MaintainSpareConns keeps connections for Raft's RPCs ready to these peers and to no others. Whoever
 // stands for election has none else, and the next leader would begin with a handshake for
 // each, on machines that are busy with what the old one has left. It returns after one try.
-func (p *Port) KeepReady(ctx context.Context, peers []Peer) {
+func (p *Port) MaintainSpareConns(ctx context.Context, peers []Peer) {
 	p.mu.Lock()
 	for to, conns := range p.spare {
 		if !slices.Contains(peers, to) {

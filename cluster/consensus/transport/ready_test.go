@@ -26,8 +26,8 @@ func TestReadyConnections(t *testing.T) {
 		defer n1.mu.Unlock()
 		return len(n1.spare[to])
 	}
-	n1.KeepReady(ctx, []Peer{to})
-	n1.KeepReady(ctx, []Peer{to})
+	n1.MaintainSpareConns(ctx, []Peer{to})
+	n1.MaintainSpareConns(ctx, []Peer{to})
 	if got, dials := ready(), wire.Dials(to.Addr); got != readyConns || dials != readyConns {
 		t.Fatalf("%d connections are ready after %d dials, want %d of both", got, dials, readyConns)
 	}
@@ -42,8 +42,8 @@ func TestReadyConnections(t *testing.T) {
 		t.Error("a dead connection was handed out")
 	}
 	wire.Allow(to.Addr)
-	n1.KeepReady(ctx, []Peer{to})
-	n1.KeepReady(ctx, nil)
+	n1.MaintainSpareConns(ctx, []Peer{to})
+	n1.MaintainSpareConns(ctx, nil)
 	eventually(t, "connections to a former member end", func() bool {
 		n2.mu.Lock()
 		defer n2.mu.Unlock()

@@ -9,10 +9,10 @@ import (
 
 // secure puts the gate in front of the hello, in both directions.
 func (c *Config) secure() {
-	if c.Gate == nil {
+	if c.Negotiator == nil {
 		return
 	}
-	gate, dial, listen := c.Gate, c.Dial, c.Listen
+	gate, dial, listen := c.Negotiator, c.Dial, c.Listen
 	c.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		return gate.Dial(ctx, trust.Raft, func(ctx context.Context) (net.Conn, error) { return dial(ctx, addr) })
 	}

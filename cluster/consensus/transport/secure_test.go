@@ -12,13 +12,13 @@ import (
 )
 
 // gateOf returns the gate of a master that has a key.
-func gateOf(t *testing.T, k *trust.Key) *trust.Gate {
+func gateOf(t *testing.T, k *trust.Key) *trust.Negotiator {
 	t.Helper()
-	p, err := trust.NewParty([]*trust.Key{k}, trust.Master, "n1")
+	p, err := trust.FromKeys([]*trust.Key{k}, trust.Master, "n1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return trust.NewGate(p, false)
+	return trust.NewNegotiator(p, false)
 }
 
 func newKey(t *testing.T) *trust.Key {
@@ -30,9 +30,9 @@ func newKey(t *testing.T) *trust.Key {
 	return k
 }
 
-func secured(g *trust.Gate) Config {
+func secured(g *trust.Negotiator) Config {
 	c := config()
-	c.Gate = g
+	c.Negotiator = g
 	return c
 }
 

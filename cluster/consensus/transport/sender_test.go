@@ -160,7 +160,7 @@ func (*fakeLeader) Index() uint64                                { return 0 }
 // begin begins to write a new entry.
 func (l *fakeLeader) begin(size int) []*raft.Log {
 	logs := []*raft.Log{{Index: l.last + 1, Term: fakeTerm, Data: make([]byte, size)}}
-	l.tr.Storing(l, logs)
+	l.tr.SendAhead(l, logs)
 	return logs
 }
 
@@ -242,8 +242,8 @@ func TestNotSentAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newFakeLeader(t, time.Second/2)
 		f, began := l.followers[0], time.Now()
-		l.tr.Storing(l, []*raft.Log{{Index: 2, Term: fakeTerm + 1}})
-		l.tr.Storing(l, []*raft.Log{{Index: 3, Term: fakeTerm}})
+		l.tr.SendAhead(l, []*raft.Log{{Index: 2, Term: fakeTerm + 1}})
+		l.tr.SendAhead(l, []*raft.Log{{Index: 3, Term: fakeTerm}})
 		if n, _ := f.got(); n != 0 {
 			t.Errorf("%d requests that do not continue the pipeline", n)
 		}

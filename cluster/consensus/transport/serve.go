@@ -120,7 +120,7 @@ func (p *Port) answerCall(ctx context.Context, c *conn, f frame) []byte {
 			answer.kind, body = frameExpired, nil
 		case err != nil:
 			answer.kind, body = frameError, []byte(err.Error())
-			body = body[:min(len(body), MaxCall)]
+			body = body[:min(len(body), MaxCallBytes)]
 		}
 		answer.body = body
 	}

@@ -54,9 +54,9 @@ type follower struct {
 // never is the delay of a follower that is not counted on.
 const never = time.Hour
 
-// Storing is given new entries by the main loop of the Raft that leads, before it writes them. They go
+// SendAhead is given new entries by the main loop of the Raft that leads, before it writes them. They go
 // to the followers meanwhile.
-func (r *Raft) Storing(leader Leader, logs []*raft.Log) {
+func (r *Raft) SendAhead(leader Leader, logs []*raft.Log) {
 	now, commit := time.Now(), leader.CommitIndex()
 	all, needed := r.followers(leader.GetConfiguration().Configuration(), logs, now)
 	thrifty := needed > 0 && needed <= len(all) && all[needed-1].delay <= quickAnswer &&

@@ -87,7 +87,7 @@ func TestNotHeldBack(t *testing.T) {
 				t.Fatal("nothing is held back")
 			}
 			log.Index, log.Term = l.last+1, fakeTerm
-			l.tr.Storing(l, []*raft.Log{&log})
+			l.tr.SendAhead(l, []*raft.Log{&log})
 			l.ask([]*raft.Log{&log})
 			if _, last := l.followers[1].got(); last != l.last {
 				t.Errorf("%s: the follower in reserve has entry %d of %d", name, last, l.last)

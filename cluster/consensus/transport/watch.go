@@ -9,18 +9,18 @@ import (
 	"time"
 )
 
-// How says how a death was observed.
-type How uint8
+// DeathKind says how a death was observed.
+type DeathKind uint8
 
 // The ways in which a dead process shows.
 const (
 	// Gone: the connection ended and nothing listens at the address any more.
-	Gone How = iota + 1
+	Gone DeathKind = iota + 1
 	// Restarted: the connection ended and the same server answers in another process.
 	Restarted
 )
 
-func (h How) String() string {
+func (h DeathKind) String() string {
 	switch h {
 	case Gone:
 		return "gone"
@@ -34,7 +34,7 @@ func (h How) String() string {
 type Death struct {
 	Peer Peer
 	Boot string // of the dead process
-	How  How
+	How  DeathKind
 }
 
 // Watch is a silent connection to another master's process.
@@ -104,7 +104,7 @@ func (w *Watch) ended(ctx context.Context) error {
 const redialFor = 2 * time.Second
 
 // redial asks for the process at the address now; 0 is the same process, now watched anew.
-func (w *Watch) redial(ctx context.Context) (How, error) {
+func (w *Watch) redial(ctx context.Context) (DeathKind, error) {
 	ctx, cancel := context.WithTimeout(ctx, redialFor)
 	defer cancel()
 	pause := time.Millisecond

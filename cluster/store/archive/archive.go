@@ -42,31 +42,31 @@ type Config struct {
 	// Space measures the disk: its size, and how much of it an archive that has used bytes may take now.
 	// nil: only Bytes applies.
 	Space func(used int64) (total, limit int64, err error)
-	// Current reports whether the table is up to date. Until then its settings may be obsolete, so nothing
+	// IsCurrent reports whether the table is up to date. Until then its settings may be obsolete, so nothing
 	// expires. nil: it always is.
-	Current func() bool
-	// Restoring reports whether Import may yet bring records to a restored cluster. Until then none is given up for lost.
-	Restoring func() bool
-	Peers     func() []Peer // the other masters
-	// FoundDamage is told of records that the disk did not return intact, with the kind of their file.
-	FoundDamage func(what string, err error)
-	Logger      *slog.Logger
+	IsCurrent func() bool
+	// IsRestoring reports whether Import may yet bring records to a restored cluster. Until then none is given up for lost.
+	IsRestoring func() bool
+	Peers       func() []Peer // the other masters
+	// OnCorruption is told of records that the disk did not return intact, with the kind of their file.
+	OnCorruption func(what string, err error)
+	Logger       *slog.Logger
 
-	Every        time.Duration // how often the background work is looked at
-	BatchAge     time.Duration // a batch is written after this time, even if it is not full
-	FileAge      time.Duration // a file is closed after this time
-	RewriteEvery time.Duration // the least time between two rewrites of a file for deleted tasks
-	VerifyEvery  time.Duration // how often each file is read through
-	HangsAfter   time.Duration // a writer that makes no progress for this long counts as failed
-	BeforeWrite  func() error  // for tests, which make the disk hang or fail
+	PollInterval    time.Duration // how often the background work is looked at
+	BatchAge        time.Duration // a batch is written after this time, even if it is not full
+	FileAge         time.Duration // a file is closed after this time
+	RewriteInterval time.Duration // the least time between two rewrites of a file for deleted tasks
+	VerifyInterval  time.Duration // how often each file is read through
+	HangTimeout     time.Duration // a writer that makes no progress for this long counts as failed
+	BeforeWrite     func() error  // for tests, which make the disk hang or fail
 }
 
 // DefaultConfig returns the settings of a master.
 func DefaultConfig() Config {
 	return Config{
-		Bytes: DefaultBytes, Logger: slog.Default(), Peers: func() []Peer { return nil }, Restoring: func() bool { return false },
-		Every: 5 * time.Second, BatchAge: time.Minute, FileAge: time.Hour, RewriteEvery: 10 * time.Minute, VerifyEvery: 24 * time.Hour,
-		HangsAfter: 30 * time.Second, FoundDamage: func(string, error) {},
+		Bytes: DefaultBytes, Logger: slog.Default(), Peers: func() []Peer { return nil }, IsRestoring: func() bool { return false },
+		PollInterval: 5 * time.Second, BatchAge: time.Minute, FileAge: time.Hour, RewriteInterval: 10 * time.Minute, VerifyInterval: 24 * time.Hour,
+		HangTimeout: 30 * time.Second, OnCorruption: func(string, error) {},
 	}
 }
 
@@ -143,7 +143,7 @@ func Open(cfg Config) *Archive {
 		}
 		var wg sync.WaitGroup
 		wg.Go(func() { a.keep(ctx) })
-		wg.Go(func() { a.backfill.Run(ctx, cfg.Every, (&fetcher{Archive: a}).fetchMissing) })
+		wg.Go(func() { a.backfill.Run(ctx, cfg.PollInterval, (&fetcher{Archive: a}).fetchMissing) })
 		w.run(ctx)
 		wg.Wait()
 	}()
@@ -218,8 +218,8 @@ func (a *Archive) Record(done *fsm.Applied, state fsm.Archive, now int64) {
 	a.moveTo(state, now)
 }
 
-// Jump says that the table was replaced. The records that were passed over are missing.
-func (a *Archive) Jump(state fsm.Archive, now int64) {
+// ResetState says that the table was replaced. The records that were passed over are missing.
+func (a *Archive) ResetState(state fsm.Archive, now int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if state.Origin != a.state.Origin { // a restore brings its own deletions
@@ -261,7 +261,7 @@ func (a *Archive) wakeWriter() {
 	}
 }
 
-func (a *Archive) current() bool { return a.cfg.Current == nil || a.cfg.Current() }
+func (a *Archive) current() bool { return a.cfg.IsCurrent == nil || a.cfg.IsCurrent() }
 
 // insert adds a file, or puts it in its place again after it has grown. With mu held.
 func (a *Archive) insert(f *file) {
@@ -309,7 +309,7 @@ var (
 
 // failure returns why the writer makes no progress, or nil if it works. With mu held.
 func (a *Archive) failure() error {
-	if a.stalledFor(a.cfg.HangsAfter) {
+	if a.stalledFor(a.cfg.HangTimeout) {
 		return errHangs
 	}
 	return a.err

@@ -161,9 +161,9 @@ func TestDamageIsFoundAndRepaired(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
 				good, cfg := w.open(w.config(t.TempDir())), w.config(t.TempDir())
-				cfg.Peers, cfg.VerifyEvery = peers(good), 2*time.Hour
+				cfg.Peers, cfg.VerifyInterval = peers(good), 2*time.Hour
 				var reported atomic.Bool
-				cfg.FoundDamage = func(string, error) { reported.Store(true) }
+				cfg.OnCorruption = func(string, error) { reported.Store(true) }
 				a := w.open(cfg)
 				w.keep("q", 0)
 				w.run("q", 3000, 300)
@@ -212,7 +212,7 @@ func TestTasksExpire(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		cfg := w.config(t.TempDir())
 		var current atomic.Bool
-		cfg.Current = current.Load
+		cfg.IsCurrent = current.Load
 		a := w.open(cfg)
 		w.retain(3 * fsm.Hour)
 		w.keep("q", 0)
@@ -277,10 +277,10 @@ func TestBurstOfOneEntry(t *testing.T) {
 		cfg.BeforeWrite = func() error { <-slow; return nil }
 		a := w.open(cfg)
 		w.run("q", 500, 64<<10)
-		if w.keep("q", 0); !a.Behind() || a.Stats().Dropped != 0 {
-			t.Errorf("behind: %v, %+v", a.Behind(), a.Stats())
+		if w.keep("q", 0); !a.IsBehind() || a.Stats().Dropped != 0 {
+			t.Errorf("behind: %v, %+v", a.IsBehind(), a.Stats())
 		}
-		if time.Sleep(stallsAfter); a.Behind() {
+		if time.Sleep(stallsAfter); a.IsBehind() {
 			t.Error("ticks would wait for a writer that has stalled")
 		}
 		close(slow)
@@ -315,11 +315,11 @@ func TestSlowDiskLosesNothing(t *testing.T) {
 		w.run("q", 300, 64<<10)
 		began := time.Now()
 		mustFlush(t, a)
-		if took := time.Since(began); took < cfg.HangsAfter {
+		if took := time.Since(began); took < cfg.HangTimeout {
 			t.Errorf("the flush has taken only %v", took)
 		}
 		slow.Store(false)
-		if s := a.Stats(); s.Dropped > 0 || s.Bytes == 0 || a.Behind() {
+		if s := a.Stats(); s.Dropped > 0 || s.Bytes == 0 || a.IsBehind() {
 			t.Errorf("after the flush: %+v", s)
 		}
 		wantAll(t, a, 600)
@@ -332,7 +332,7 @@ func TestDiskThatHangsOrFails(t *testing.T) {
 			good, cfg := w.open(w.config(t.TempDir())), w.config(t.TempDir())
 			var logged bytes.Buffer
 			cfg.Logger = slog.New(slog.NewTextHandler(&logged, nil))
-			cfg.HangsAfter = 0
+			cfg.HangTimeout = 0
 			broken, mend := context.WithCancel(context.Background())
 			cfg.Peers, cfg.BeforeWrite = peers(good), func() error {
 				if hangs {
@@ -410,7 +410,7 @@ func TestDeletionOutlastsTheTablesMemoryOfIt(t *testing.T) {
 		w.erase(7)
 		for range 8 {
 			w.erase(slices.Repeat([]uint64{8}, fsm.KeepErasures/8)...)
-			time.Sleep(cfg.Every)
+			time.Sleep(cfg.PollInterval)
 		}
 		a.Close()
 		wantAll(t, w.open(cfg), 98)
@@ -428,7 +428,7 @@ func TestFileThatCannotBeRewrittenHoldsUpNoOther(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.erase(7, 10) // one of each series
-		time.Sleep(cfg.RewriteEvery)
+		time.Sleep(cfg.RewriteInterval)
 		wantOnDisk(t, cfg.Dir, 99)
 	})
 }
@@ -462,7 +462,7 @@ func TestDeletedTasksAreNotMissed(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		whole, cfg := w.open(w.config(t.TempDir())), w.config(t.TempDir())
 		var current atomic.Bool
-		cfg.Peers, cfg.Current, cfg.RewriteEvery = peers(whole), current.Load, time.Hour
+		cfg.Peers, cfg.IsCurrent, cfg.RewriteInterval = peers(whole), current.Load, time.Hour
 		behind := w.open(cfg)
 		w.keep("q", 0)
 		w.run("q", 1, 30)
@@ -470,7 +470,7 @@ func TestDeletedTasksAreNotMissed(t *testing.T) {
 		w.run("q", 1, 30)
 		w.erase(1, 2)
 		time.Sleep(20 * time.Minute)
-		behind.Jump(w.m.Archive(), time.Now().UnixNano())
+		behind.ResetState(w.m.Archive(), time.Now().UnixNano())
 		w.archives = append(w.archives, behind)
 		w.run("q", 1, 30) // its file now has the first and the third
 		current.Store(true)

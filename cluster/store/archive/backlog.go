@@ -33,8 +33,8 @@ func (a *Archive) hasRoomForValues() bool {
 	return a.valueBacklog <= burstBytes || (a.valueBacklog <= a.limit && a.failure() == nil)
 }
 
-// Behind reports whether the writer is working off a burst. It is false if waiting would not help.
-func (a *Archive) Behind() bool {
+// IsBehind reports whether the writer is working off a burst. It is false if waiting would not help.
+func (a *Archive) IsBehind() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	inBurst := a.backlog > backlogBytes/2 || a.valueBacklog > burstBytes/2

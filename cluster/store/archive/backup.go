@@ -17,10 +17,10 @@ func (a *Archive) Streams() (have, kept map[string]segment.Spans) {
 	have, kept = map[string]spans{}, map[string]spans{}
 	for which := range fsm.SeriesCount {
 		name := seriesNames[which]
-		have[name] = a.series[which].have().Within(segment.Between(a.erased.all[which]+1, a.state.Counts[which]))
+		have[name] = a.series[which].have().Intersect(segment.Between(a.erased.all[which]+1, a.state.Counts[which]))
 		kept[name] = have[name].Plus(a.lacks(which)...)
 		for _, o := range a.offers {
-			have[name] = have[name].Plus(o.have[which].Within(kept[name])...)
+			have[name] = have[name].Plus(o.have[which].Intersect(kept[name])...)
 		}
 	}
 	return have, kept
@@ -95,10 +95,10 @@ func (a *Archive) Import(_ context.Context, stream string, span Span, read func(
 	defer a.wakeWriter()
 	var x reader
 	return a.addFile(which, want.Last(), func(out *output) error {
-		return segment.Each(blocks, func(k *segment.Block) error {
+		return segment.ForEachBlock(blocks, func(k *segment.Block) error {
 			covers := Span{From: k.From, To: k.To}
 			raw, err := x.unpack(k)
-			for _, within := range want.Within(spans{covers}) {
+			for _, within := range want.Intersect(spans{covers}) {
 				var b *batch
 				if err == nil {
 					b, err = a.sift(&x, raw, covers, within)
@@ -122,7 +122,7 @@ func (a *Archive) Purge(_ context.Context, stream string, read func() ([]byte, e
 		return nil, err
 	}
 	var x reader
-	err = segment.Each(blocks, func(k *segment.Block) error {
+	err = segment.ForEachBlock(blocks, func(k *segment.Block) error {
 		raw, err := x.unpack(k)
 		if err != nil {
 			return err

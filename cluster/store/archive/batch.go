@@ -63,7 +63,7 @@ func (b *batch) add(p *packer, r Record) {
 		step |= 1
 	}
 	payload := r.Payload
-	if !r.Extras.Plain() && r.Extras.Target != nil { // its broadcast has it
+	if !r.Extras.IsPlain() && r.Extras.Target != nil { // its broadcast has it
 		payload = nil
 	}
 	if isValue(r.Task) && b.count > 0 && number == b.lastNumber {

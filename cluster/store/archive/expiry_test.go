@@ -15,7 +15,7 @@ func TestTasksExpireAtTheirOwnLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		cfg := w.config(t.TempDir())
-		cfg.Every = time.Minute
+		cfg.PollInterval = time.Minute
 		a := w.open(cfg)
 		limited := &fsmpb.QueueSettings{Retain: new(int64(3 * day)), RetainCount: new(uint64(1))}
 		w.do(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: "limited", Settings: limited}}})

@@ -27,7 +27,7 @@ type Peer interface {
 type offer struct {
 	Peer
 	have     [fsm.SeriesCount]spans
-	released bool // see ReleasedInventory
+	released bool // see LegacyInventory
 }
 
 // survey asks the other masters what they have and what is gone. The offers are valid even with an error.
@@ -36,7 +36,7 @@ func (a *Archive) survey(ctx context.Context) (offers []offer, failed error) {
 	all := []Inventory{own}
 	for _, p := range a.cfg.Peers() {
 		v, err := p.Inventory(ctx)
-		if failed = backfill.Worse(failed, err); err == nil {
+		if failed = backfill.WorseError(failed, err); err == nil {
 			all, offers = append(all, v), append(offers, offer{p, v.Have, v.Final[0] == unknown})
 		}
 	}
@@ -70,10 +70,10 @@ func (k *fetcher) fetchMissing(ctx context.Context) (failed error) {
 	k.mu.Unlock()
 	for _, which := range byWorth {
 		for _, o := range offers {
-			for more := true; more; k.backfill.SetLeft(k.Stats().Missing) {
+			for more := true; more; k.backfill.SetRemaining(k.Stats().Missing) {
 				var err error
 				more, err = k.fetchFile(ctx, o, which)
-				failed = backfill.Worse(failed, err)
+				failed = backfill.WorseError(failed, err)
 			}
 		}
 	}
@@ -94,14 +94,14 @@ func (a *Archive) sought(which fsm.Series) spans {
 func (a *Archive) wanted(which fsm.Series, offered spans) (spans, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	want := a.sought(which).Within(offered)
+	want := a.sought(which).Intersect(offered)
 	switch {
 	case len(want) == 0, a.err != nil:
 		return nil, a.err
 	case a.bytes+2*max(a.fileBytes(), batchBytes) <= a.limit:
 		return want, nil
 	}
-	if want = a.missing(which).Within(offered); len(want) == 0 && a.squeezed || len(want) > 0 && a.bytes > a.limit {
+	if want = a.missing(which).Intersect(offered); len(want) == 0 && a.squeezed || len(want) > 0 && a.bytes > a.limit {
 		a.wakeWriter()
 		return nil, errNoRoom
 	}

@@ -21,7 +21,7 @@ const (
 	kindSummary   = 's' // the summary
 	kindEnd       = 'e' // nothing; From and To are the offsets of the directory and the summary
 
-	endSize = segment.HeadSize + 1
+	endSize = segment.BlockHeaderSize + 1
 	suffix  = ".tasks"
 )
 

@@ -70,8 +70,8 @@ func (w *world) erase(ids ...uint64) {
 func (w *world) keep(queue string, n uint64) {
 	set := &fsmpb.QueueSettings{RetainCount: &n, RetainDeadCount: &n, Archive: new(uint32(fsm.ArchiveAll))}
 	w.do(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: queue, Settings: set}}})
-	for before := -1; before != w.m.EndedTasks(); {
-		before = w.m.EndedTasks()
+	for before := -1; before != w.m.FinishedTasks(); {
+		before = w.m.FinishedTasks()
 		w.do(&fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: new(fsmpb.Tick)}})
 	}
 }
@@ -121,7 +121,7 @@ func (w *world) open(cfg Config) *Archive {
 	a := Open(cfg)
 	w.t.Cleanup(a.Close)
 	_, _, now := w.m.Position()
-	a.Jump(w.m.Archive(), now)
+	a.ResetState(w.m.Archive(), now)
 	w.archives = append(w.archives, a)
 	return a
 }

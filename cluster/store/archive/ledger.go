@@ -45,14 +45,14 @@ type Inventory struct {
 	Final [fsm.SeriesCount]uint64
 }
 
-// ReleasedInventory is that of a master whose version keeps no ledger.
-func ReleasedInventory(have [fsm.SeriesCount]segment.Spans) Inventory {
+// LegacyInventory is that of a master whose version keeps no ledger.
+func LegacyInventory(have [fsm.SeriesCount]segment.Spans) Inventory {
 	return Inventory{ledger{Partial: true}, have, [...]uint64{unknown, unknown, unknown}}
 }
 
 // Inventory needs no disk. It fails until the files are loaded.
 func (a *Archive) Inventory(context.Context) (Inventory, error) {
-	restoring := a.cfg.Restoring()
+	restoring := a.cfg.IsRestoring()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !a.loaded {
@@ -108,7 +108,7 @@ func (a *Archive) merge(all []Inventory, everybody bool) {
 		if restored { // the backup begins where the old cluster's archive did
 			excused = max(excused, min(before, inherited))
 		}
-		gone := a.lacks(which).Within(segment.Between(1, final)).Minus(have[which])
+		gone := a.lacks(which).Intersect(segment.Between(1, final)).Minus(have[which])
 		if lost := gone.Minus(segment.Between(1, excused)).Count(); lost > 0 {
 			l.LostAt = time.Now()
 			a.cfg.Logger.Warn("archived tasks are lost: no master has them", slog.Uint64("count", lost))
@@ -134,7 +134,7 @@ func evictedByMost(all []Inventory, which fsm.Series) uint64 {
 // readLedger returns the ledger of an existing directory. Without a readable one, the other masters' will do.
 func readLedger(dir string) (l ledger) {
 	b, err := os.ReadFile(filepath.Join(dir, ledgerName))
-	if err != nil || len(b) == 0 || segment.Each(b, func(k *segment.Block) error { return json.Unmarshal(k.Body, &l) }) != nil {
+	if err != nil || len(b) == 0 || segment.ForEachBlock(b, func(k *segment.Block) error { return json.Unmarshal(k.Body, &l) }) != nil {
 		return ledger{Partial: true}
 	}
 	return l
@@ -151,7 +151,7 @@ func (w *writer) saveLedger() {
 	}
 	path, k := filepath.Join(w.cfg.Dir, ledgerName), segment.Block{Body: body}
 	if err = os.MkdirAll(w.cfg.Dir, 0o700); err == nil {
-		err = segment.Replace(path, k.Append(nil))
+		err = segment.ReplaceFile(path, k.Append(nil))
 	}
 	if err != nil {
 		w.cfg.Logger.Debug("archive ledger not written", slog.Any("err", err))

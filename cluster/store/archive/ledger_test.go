@@ -106,7 +106,7 @@ func TestSmallArchiveBacksUpThroughItsPeer(t *testing.T) {
 		}
 		restored, counts := Open(w.config(t.TempDir())), [...]uint64{all.To, 0, 0}
 		defer restored.Close()
-		restored.Jump(fsm.Archive{Retain: fsm.Hour, Origin: "old", Counts: counts, Inherited: counts}, time.Now().UnixNano())
+		restored.ResetState(fsm.Archive{Retain: fsm.Hour, Origin: "old", Counts: counts, Inherited: counts}, time.Now().UnixNano())
 		if err := restored.Import(t.Context(), stream, all, func() ([]byte, error) { return blocks, nil }); err != nil {
 			t.Fatal(err)
 		}
@@ -143,10 +143,10 @@ func TestRestoreReportsWhatItLacks(t *testing.T) {
 			state.Origin, state.Inherited = "old", state.Counts
 			w.run("q", 10, 30) // after the restored state
 			var done atomic.Bool
-			cfg.Restoring = func() bool { return !done.Load() }
+			cfg.IsRestoring = func() bool { return !done.Load() }
 			a := Open(cfg)
 			defer a.Close()
-			a.Jump(state, time.Now().UnixNano())
+			a.ResetState(state, time.Now().UnixNano())
 			time.Sleep(time.Minute)
 			err := a.Import(t.Context(), "succeeded", stored, func() ([]byte, error) {
 				blocks, _, err := old.Export(t.Context(), "succeeded", stored, 1<<20)
@@ -178,7 +178,7 @@ func TestBadBlockCostsNoOther(t *testing.T) {
 			}
 			change(t, files(t, crashed)[1], func(b []byte) []byte { b[at] ^= 4; return b })
 			copied, err := OpenReadOnly(crashed)
-			if err != nil || copied.Damage() == nil {
+			if err != nil || copied.Corruption() == nil {
 				t.Fatalf("at %d: the damage is not reported: %v", at, err)
 			}
 			q := Query{Filter: &fsmpb.TaskFilter{Queue: "q"}}

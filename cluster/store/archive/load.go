@@ -85,7 +85,7 @@ func (a *Archive) load() error {
 // loadFile takes in a file, and closes it if a crash has left it open. After an error the keeper tries again.
 func (a *Archive) loadFile(x *reader, found *file) error {
 	// It is verified soon, or a master that restarts daily would never do that.
-	f := &file{path: found.path, series: found.series, verified: time.Now().Add(a.cfg.VerifyEvery/24 - a.cfg.VerifyEvery)}
+	f := &file{path: found.path, series: found.series, verified: time.Now().Add(a.cfg.VerifyInterval/24 - a.cfg.VerifyInterval)}
 	err := x.describe(f)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -172,8 +172,8 @@ func OpenReadOnly(dir string) (*Archive, error) {
 	return a, nil
 }
 
-// Damage describes what OpenReadOnly and the searches since then could not read. It is nil if there was nothing.
-func (a *Archive) Damage() (err error) {
+// Corruption describes what OpenReadOnly and the searches since then could not read. It is nil if there was nothing.
+func (a *Archive) Corruption() (err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for i := range a.series {

@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-const unfinished = segment.Unfinished
+const unfinished = segment.UnfinishedSuffix
 
 // output is a file that is being written.
 type output struct {
@@ -61,26 +61,26 @@ func (o *output) write(b []byte) error {
 		return err
 	}
 	o.size += int64(len(b))
-	o.behind.Grown(o.f, o.size)
+	o.behind.NotifySize(o.f, o.size)
 	return nil
 }
 
 // appendRecords appends the block with a batch's records. Without a codec they stay uncompressed.
 func appendRecords(to []byte, b *batch, codec *segment.Codec) []byte {
 	start := len(to)
-	if to = segment.Begin(to); codec == nil {
+	if to = segment.BeginBlock(to); codec == nil {
 		to = append(append(to, kindRaw), b.raw...)
 	} else {
 		to = codec.Compress(append(to, kindZstd), b.raw)
 	}
-	segment.End(to[start:], uint32(b.count), b.From, b.To)
+	segment.EndBlock(to[start:], uint32(b.count), b.From, b.To)
 	return to
 }
 
 // add writes a batch.
 func (o *output) add(b *batch, codec *segment.Codec) error {
-	buf := appendBloom(b.entry.append(append(segment.Begin(o.buf[:0]), kindFilter)), b.keys.keys)
-	segment.End(buf, 0, b.From, b.To)
+	buf := appendBloom(b.entry.append(append(segment.BeginBlock(o.buf[:0]), kindFilter)), b.keys.keys)
+	segment.EndBlock(buf, 0, b.From, b.To)
 	e, filterSize := b.entry, len(buf)
 	e.filterAt, e.recordsAt = o.size, o.size+int64(filterSize)
 	buf = appendRecords(buf, b, codec)
@@ -90,7 +90,7 @@ func (o *output) add(b *batch, codec *segment.Codec) error {
 	if err := o.write(buf); err != nil {
 		return err
 	}
-	o.summary.add(&e, buf[filterSize+segment.HeadSize])
+	o.summary.add(&e, buf[filterSize+segment.BlockHeaderSize])
 	o.entries = append(o.entries, e)
 	return nil
 }

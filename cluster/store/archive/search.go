@@ -40,8 +40,8 @@ type Query struct {
 	among  *[fsm.SeriesCount]spans // in a search for a peer: the records that it lacks
 }
 
-// Found is the result of a search.
-type Found struct {
+// SearchResult is the result of a search.
+type SearchResult struct {
 	Records []Record // greatest id first
 	// Low is the id from which up Records has all matches. If it is above Query.Low, there may be more below.
 	Low      uint64
@@ -51,7 +51,7 @@ type Found struct {
 }
 
 // Search returns the matching records with the greatest ids. Errors: ErrBusy, and ctx's.
-func (a *Archive) Search(ctx context.Context, q Query) (Found, error) {
+func (a *Archive) Search(ctx context.Context, q Query) (SearchResult, error) {
 	s := a.newSearch(q)
 	if len(s.todo) == 0 && !s.lacking() {
 		return s.result(), nil
@@ -67,7 +67,7 @@ func (a *Archive) Search(ctx context.Context, q Query) (Found, error) {
 	select {
 	case s.reader = <-slots:
 	case <-ctx.Done():
-		return Found{}, context.Cause(ctx)
+		return SearchResult{}, context.Cause(ctx)
 	}
 	done := make(chan struct{})
 	go func() { // it ends with ctx, unless the disk hangs
@@ -82,7 +82,7 @@ func (a *Archive) Search(ctx context.Context, q Query) (Found, error) {
 	case <-ctx.Done():
 	}
 	if ctx.Err() != nil {
-		return Found{}, context.Cause(ctx)
+		return SearchResult{}, context.Cause(ctx)
 	}
 	return s.result(), nil
 }
@@ -93,7 +93,7 @@ type search struct {
 	Query
 	*reader
 	archive *Archive
-	found   Found
+	found   SearchResult
 	low     uint64 // rises when the page is full
 	keys    []uint64
 	expiry  expiry
@@ -171,7 +171,7 @@ func (a *Archive) newSearch(q Query) *search {
 	if q.Filter == nil {
 		q.Filter = new(fsmpb.TaskFilter)
 	}
-	s := &search{Query: q, archive: a, low: max(q.Low, q.Filter.First, 1), keys: q.keys(), found: Found{Low: q.Low}}
+	s := &search{Query: q, archive: a, low: max(q.Low, q.Filter.First, 1), keys: q.keys(), found: SearchResult{Low: q.Low}}
 	if q.Filter.Last != 0 {
 		s.High = min(s.High, q.Filter.Last)
 	}
@@ -206,7 +206,7 @@ func (s *search) concerning(which fsm.Series, x spans) spans {
 	if s.among == nil {
 		return x
 	}
-	return x.Within(s.among[which])
+	return x.Intersect(s.among[which])
 }
 
 // wants reports whether a series can have matches.
@@ -305,7 +305,7 @@ func (s *search) open(p *part) error {
 	listed := make([]Span, len(entries))
 	for i, e := range entries {
 		listed[i] = e.Span
-		if top := e.top(s.High); top >= s.low && s.overlaps(&e.bounds) && len(s.concerning(p.file.series, p.all.Within(listed[i:i+1]))) > 0 {
+		if top := e.top(s.High); top >= s.low && s.overlaps(&e.bounds) && len(s.concerning(p.file.series, p.all.Intersect(listed[i:i+1]))) > 0 {
 			shared.blocks++
 			heap.Push(&s.todo, part{top: top, file: p.file, source: shared, block: new(e), all: listed[i : i+1]})
 		}
@@ -345,7 +345,7 @@ func (s *search) matches(t *fsm.Task) bool {
 		(s.UniqueKey == "" || t.Extras != nil && t.Extras.UniqueKey == s.UniqueKey)
 }
 
-func (s *search) result() Found {
+func (s *search) result() SearchResult {
 	s.found.Incomplete = s.found.Incomplete || s.lacking()
 	s.found.Records = slices.DeleteFunc(s.found.Records, func(r Record) bool { return r.ID < s.low })
 	return s.found

@@ -79,7 +79,7 @@ func (s *search) askPeers(ctx context.Context) {
 	for _, o := range offers {
 		r, count := FindRequest{High: s.High, UniqueKey: s.UniqueKey}, 0
 		for i, have := range o.have {
-			r.Among[i] = s.unread[i].Within(have)
+			r.Among[i] = s.unread[i].Intersect(have)
 			count += len(r.Among[i])
 		}
 		if count > 0 && s.askPeer(ctx, o, r) == nil {

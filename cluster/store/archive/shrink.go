@@ -25,7 +25,7 @@ func (w *writer) shrink() {
 
 // measure sets the limit by the free space, at most once a second.
 func (w *writer) measure() {
-	if w.cfg.Space == nil || time.Since(w.measuredAt) < min(time.Second, w.cfg.Every) {
+	if w.cfg.Space == nil || time.Since(w.measuredAt) < min(time.Second, w.cfg.PollInterval) {
 		return
 	}
 	w.measuredAt = time.Now()

@@ -19,7 +19,7 @@ import (
 const (
 	// restFactor is how much longer the keeper rests than it works.
 	restFactor = 4
-	// retryAfter is the pause, in units of Config.Every, after the keeper has failed on a file.
+	// retryAfter is the pause, in units of Config.PollInterval, after the keeper has failed on a file.
 	retryAfter = 12
 )
 
@@ -32,7 +32,7 @@ type keeper struct {
 
 func (a *Archive) keep(ctx context.Context) {
 	k := keeper{Archive: a}
-	for sleep.For(ctx, aligned.Next(a.cfg.Every)) == nil {
+	for sleep.For(ctx, aligned.Next(a.cfg.PollInterval)) == nil {
 		if !a.current() {
 			continue
 		}
@@ -81,7 +81,7 @@ func (k *keeper) postpone(ctx context.Context, f *file, err error) {
 	k.cfg.Logger.Warn("archive file not rewritten", slog.String("file", f.path), slog.Any("err", err))
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	f.retryAt = time.Now().Add(retryAfter * k.cfg.Every)
+	f.retryAt = time.Now().Add(retryAfter * k.cfg.PollInterval)
 	failed, ok := errors.AsType[*fs.PathError](err)
 	f.unreadable = ok && failed.Path == f.path
 	f.damaged = f.damaged || f.unreadable
@@ -120,7 +120,7 @@ func (k *keeper) rest(ctx context.Context) error {
 // mustRewrite reports whether a file is known to be worth rewriting. With mu held.
 func (k *keeper) mustRewrite(f *file) bool {
 	calm := time.Since(k.rawAt) > k.cfg.BatchAge
-	return f.damaged || f.raw > 0 && calm || f.count > 0 && f.finished.min+uint64(k.cfg.VerifyEvery) < k.expired()
+	return f.damaged || f.raw > 0 && calm || f.count > 0 && f.finished.min+uint64(k.cfg.VerifyInterval) < k.expired()
 }
 
 // untidy returns the files that have work for the keeper: all urgent ones, and one other.
@@ -132,9 +132,9 @@ func (k *keeper) untidy() (urgent []*file) {
 		for _, f := range k.series[i].files {
 			switch {
 			case f.growing, time.Now().Before(f.retryAt):
-			case f.damaged, k.overdue(f.erased), f.erased < k.state.Erased && time.Since(f.rewritten) >= k.cfg.RewriteEvery:
+			case f.damaged, k.overdue(f.erased), f.erased < k.state.Erased && time.Since(f.rewritten) >= k.cfg.RewriteInterval:
 				urgent = append(urgent, f)
-			case k.mustRewrite(f), time.Since(f.verified) >= k.cfg.VerifyEvery:
+			case k.mustRewrite(f), time.Since(f.verified) >= k.cfg.VerifyInterval:
 				other = []*file{f}
 			}
 		}
@@ -147,7 +147,7 @@ func (k *keeper) untidy() (urgent []*file) {
 func (k *keeper) tidy(ctx context.Context, f *file) error {
 	k.mu.Lock()
 	was, erased, rewrite := *f, k.erased.total, k.mustRewrite(f)
-	replaced := f.unreadable && len(f.covers.Within(k.lacks(f.series))) == 0
+	replaced := f.unreadable && len(f.covers.Intersect(k.lacks(f.series))) == 0
 	k.mu.Unlock()
 	if replaced {
 		k.replace(nil, f)
@@ -166,7 +166,7 @@ func (k *keeper) tidy(ctx context.Context, f *file) error {
 		return err
 	}
 	rewrite = rewrite || salvaged
-	verify := time.Since(was.verified) >= k.cfg.VerifyEvery
+	verify := time.Since(was.verified) >= k.cfg.VerifyInterval
 	for i := 0; i < len(entries) && !rewrite; i++ {
 		if rewrite, err = k.inspect(src, f.series, &entries[i], verify); isDamage(err) {
 			k.suspect(f, err)
@@ -278,7 +278,7 @@ func (k *keeper) copyKept(ctx context.Context, f *file, out *output) error {
 				b, err = k.sift(&k.reader, raw, e.Span, within)
 			}
 			if isDamage(err) {
-				k.cfg.FoundDamage("archive", err)
+				k.cfg.OnCorruption("archive", err)
 				k.cfg.Logger.Warn("damaged block of the archive dropped", slog.String("file", f.path), slog.Uint64("tasks", e.count))
 				break
 			} else if err == nil {

@@ -109,7 +109,7 @@ func (w *writer) readTasks(which fsm.Series, b *batch) (read []*batch) {
 		tasks = rest
 	}
 	if unreadable > 0 {
-		w.cfg.FoundDamage("tasks", lastErr)
+		w.cfg.OnCorruption("tasks", lastErr)
 		w.cfg.Logger.Warn("tasks not archived: archive status counts them as missing until another master has supplied them",
 			slog.Int("count", unreadable))
 	}

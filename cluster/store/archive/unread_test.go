@@ -73,7 +73,7 @@ func TestUnreadableTaskCostsNoOther(t *testing.T) {
 		disk := w.spill()
 		var reports atomic.Int32
 		cfg := w.config(t.TempDir())
-		cfg.FoundDamage = func(string, error) { reports.Add(1) }
+		cfg.OnCorruption = func(string, error) { reports.Add(1) }
 		a := w.open(cfg)
 		w.run("mail", 20, 50)
 		disk.damage("<mail-6>")

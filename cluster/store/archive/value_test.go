@@ -182,7 +182,7 @@ func TestValuesAreFetchedRepairedAndRestored(t *testing.T) {
 		state.Origin, state.Inherited = "old", state.Counts
 		restored := Open(w.config(t.TempDir()))
 		defer restored.Close()
-		restored.Jump(state, time.Now().UnixNano())
+		restored.ResetState(state, time.Now().UnixNano())
 		have, _ := first.Streams()
 		all := have["values"][0]
 		err := restored.Import(t.Context(), "values", all, func() ([]byte, error) {

@@ -51,14 +51,14 @@ func (w *writer) start(ctx context.Context, tried func()) bool {
 		if w.loaded { // only this goroutine sets it
 			return true
 		}
-		if sleep.For(ctx, w.cfg.Every) != nil {
+		if sleep.For(ctx, w.cfg.PollInterval) != nil {
 			return false
 		}
 	}
 }
 
 func (w *writer) run(ctx context.Context) {
-	tick := time.NewTimer(aligned.Next(w.cfg.Every))
+	tick := time.NewTimer(aligned.Next(w.cfg.PollInterval))
 	defer tick.Stop()
 	for {
 		select {
@@ -75,7 +75,7 @@ func (w *writer) run(ctx context.Context) {
 			w.shrink()
 			w.probe()
 			w.saveLedger()
-			tick.Reset(aligned.Next(w.cfg.Every))
+			tick.Reset(aligned.Next(w.cfg.PollInterval))
 		case result := <-w.flushes:
 			w.setBusy(time.Now())
 			result <- w.flush(ctx)
@@ -137,7 +137,7 @@ func (w *writer) step(do func() error) bool {
 		w.cfg.Logger.Info("archive is written again")
 	}
 	if err != nil {
-		w.retryAt = time.Now().Add(w.cfg.Every)
+		w.retryAt = time.Now().Add(w.cfg.PollInterval)
 		w.lastErr = err
 	}
 	return err == nil
@@ -289,7 +289,7 @@ func (w *writer) awaitsRewrite(g *growing) bool {
 	touched, _ := w.touched(g.file)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return touched && (w.overdue(g.file.erased) || time.Since(g.began) >= w.cfg.RewriteEvery)
+	return touched && (w.overdue(g.file.erased) || time.Since(g.began) >= w.cfg.RewriteInterval)
 }
 
 // probe tries the disk after an error that has left nothing to write. The error would stay otherwise.

@@ -24,8 +24,8 @@ var (
 	ErrBehind = errors.New("the master has not caught up with the leader")
 )
 
-// Worse returns the error that decides the outcome of a pass: any other before ErrDown, and that before nil.
-func Worse(a, b error) error {
+// WorseError returns the error that decides the outcome of a pass: any other before ErrDown, and that before nil.
+func WorseError(a, b error) error {
 	if a == nil || b != nil && errors.Is(a, ErrDown) {
 		return b
 	}
@@ -93,8 +93,8 @@ func (l *Loop) Restart() {
 	}
 }
 
-// SetLeft is how a pass reports its progress.
-func (l *Loop) SetLeft(left uint64) {
+// SetRemaining is how a pass reports its progress.
+func (l *Loop) SetRemaining(left uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.progress.Done {

@@ -162,10 +162,10 @@ func compareSums(want, got []byte) error {
 	return nil
 }
 
-// Table builds the table, which checks all of it again: every block and count. The backlog goes to
+// LoadState builds the table, which checks all of it again: every block and count. The backlog goes to
 // spill while it is read, as in a running master; with nil it stays in memory. Errors: ErrDamaged,
 // ErrNewer, ctx's.
-func (a *Archive) Table(ctx context.Context, spill *fsm.Spill) (*fsm.Machine, error) {
+func (a *Archive) LoadState(ctx context.Context, spill *fsm.Spill) (*fsm.Machine, error) {
 	if _, err := a.body.Seek(0, io.SeekStart); err != nil {
 		return nil, err
 	}

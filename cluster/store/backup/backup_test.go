@@ -31,11 +31,11 @@ func TestPassingJudgesAsOpen(t *testing.T) {
 	}
 	for name, data := range backups {
 		archive, inFile := Open(bytes.NewReader(data))
-		p := NewPassing()
+		p := NewStreamVerifier()
 		if _, err := io.Copy(p, iotest.HalfReader(bytes.NewReader(data))); err != nil {
 			t.Fatal(err)
 		}
-		info, size, err := p.End()
+		info, size, err := p.Finish()
 		if (err == nil) != (name == "whole") || size != int64(len(data)) {
 			t.Errorf("%s: %v after %d bytes", name, err, size)
 		}

@@ -6,19 +6,19 @@ import (
 	"slices"
 )
 
-// Passing checks a backup whose bytes pass by, on their way to where they cannot be read again.
-type Passing struct {
+// StreamVerifier checks a backup whose bytes pass by, on their way to where they cannot be read again.
+type StreamVerifier struct {
 	begin []byte // as much as the head may take
 	last  []byte // may be the trailer, which is in no sum
 	sum   hash.Hash
 	size  int64
 }
 
-// NewPassing returns a Passing for one backup.
-func NewPassing() *Passing { return &Passing{sum: sha256.New()} }
+// NewStreamVerifier returns a Passing for one backup.
+func NewStreamVerifier() *StreamVerifier { return &StreamVerifier{sum: sha256.New()} }
 
 // Write takes the next bytes. It never fails.
-func (p *Passing) Write(b []byte) (int, error) {
+func (p *StreamVerifier) Write(b []byte) (int, error) {
 	p.size += int64(len(b))
 	if room := headerSize + maxHead - len(p.begin); room > 0 {
 		p.begin = append(p.begin, b[:min(room, len(b))]...)
@@ -31,9 +31,9 @@ func (p *Passing) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// End says what the backup holds, and its size in bytes, once all of it has passed. Errors:
+// Finish says what the backup holds, and its size in bytes, once all of it has passed. Errors:
 // ErrNotBackup, ErrDamaged, ErrNewer.
-func (p *Passing) End() (Info, int64, error) {
+func (p *StreamVerifier) Finish() (Info, int64, error) {
 	end, err := headEnd(p.begin, p.size)
 	if err == nil {
 		err = compareSums(p.last, p.sum.Sum(nil))

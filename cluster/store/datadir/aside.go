@@ -22,8 +22,8 @@ const (
 	asidePrefix = "damaged-"
 )
 
-// Rejoin is what a master whose data was set aside needs to find its cluster.
-type Rejoin struct {
+// RejoinInfo is what a master whose data was set aside needs to find its cluster.
+type RejoinInfo struct {
 	ClusterID   string   `json:"cluster_id"`
 	Incarnation string   `json:"incarnation"` // of the data that was set aside
 	Addresses   []string `json:"addresses"`   // Raft addresses of the other members
@@ -33,20 +33,20 @@ type Rejoin struct {
 // The caller closes d: the next Open draws a new incarnation.
 func (d *Dir) SetAside(addresses []string) (string, error) {
 	own := d.Identity()
-	b, _ := json.Marshal(Rejoin{ClusterID: own.ClusterID, Incarnation: own.Incarnation, Addresses: addresses}) // strings always marshal
+	b, _ := json.Marshal(RejoinInfo{ClusterID: own.ClusterID, Incarnation: own.Incarnation, Addresses: addresses}) // strings always marshal
 	if err := replaceFile(d.file(rejoinName), b); err != nil {
 		return "", diskError(d.path, "set damaged data aside: %w%s", err, remedy(err))
 	}
 	return d.file(asidePrefix + own.Incarnation), d.finishSettingAside()
 }
 
-// Rejoining returns nil unless the data was set aside and Rejoined has not been called since.
-func (d *Dir) Rejoining() (*Rejoin, error) {
+// PendingRejoin returns nil unless the data was set aside and Rejoined has not been called since.
+func (d *Dir) PendingRejoin() (*RejoinInfo, error) {
 	b, err := readFile(d.path, rejoinName, maxIdentity)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errNoFile) {
 		return nil, nil
 	}
-	r := new(Rejoin)
+	r := new(RejoinInfo)
 	if err == nil {
 		err = json.Unmarshal(b, r)
 	}
@@ -56,11 +56,11 @@ func (d *Dir) Rejoining() (*Rejoin, error) {
 	return r, nil
 }
 
-// Rejoined records that the master is a member again.
-func (d *Dir) Rejoined() error { return d.remove(rejoinName) }
+// MarkRejoined records that the master is a member again.
+func (d *Dir) MarkRejoined() error { return d.remove(rejoinName) }
 
 func (d *Dir) finishSettingAside() error {
-	r, err := d.Rejoining()
+	r, err := d.PendingRejoin()
 	if r == nil {
 		return err
 	}
@@ -84,14 +84,14 @@ func (d *Dir) finishSettingAside() error {
 	return nil
 }
 
-// Aside is a directory of data that was set aside.
-type Aside struct {
+// SetAsideDir is a directory of data that was set aside.
+type SetAsideDir struct {
 	Path  string
 	Since time.Time
 }
 
-// Asides lists them. A directory without the identity that its name promises is not ours.
-func (d *Dir) Asides() (all []Aside) {
+// ListSetAside lists them. A directory without the identity that its name promises is not ours.
+func (d *Dir) ListSetAside() (all []SetAsideDir) {
 	list, _ := os.ReadDir(d.path) // what cannot be listed is kept
 	for _, e := range list {
 		incarnation, ok := strings.CutPrefix(e.Name(), asidePrefix)
@@ -100,7 +100,7 @@ func (d *Dir) Asides() (all []Aside) {
 		}
 		id, err := readIdentity(filepath.Join(d.path, e.Name(), identityName))
 		if info, found := e.Info(); err == nil && found == nil && id.Incarnation == incarnation && id.ClusterID == d.Identity().ClusterID {
-			all = append(all, Aside{d.file(e.Name()), info.ModTime()})
+			all = append(all, SetAsideDir{d.file(e.Name()), info.ModTime()})
 		}
 	}
 	return all
@@ -111,8 +111,8 @@ func (d *Dir) MarkSuspect(why string) error {
 	return replaceFile(d.file(suspectName), []byte(why+"\n"))
 }
 
-// Suspect reports whether MarkSuspect was called, and ClearSuspect not since.
-func (d *Dir) Suspect() bool { return exists(d.file(suspectName)) }
+// IsSuspect reports whether MarkSuspect was called, and ClearSuspect not since.
+func (d *Dir) IsSuspect() bool { return exists(d.file(suspectName)) }
 
 // ClearSuspect records that the snapshot is intact.
 func (d *Dir) ClearSuspect() error { return d.remove(suspectName) }

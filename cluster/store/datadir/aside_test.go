@@ -32,7 +32,7 @@ func TestSettingAsideResumes(t *testing.T) {
 		if d, err = Open(path, Options{Create: true, Name: "n1"}); err != nil {
 			t.Fatalf("after %d steps: %v", steps, err)
 		}
-		r, err := d.Rejoining()
+		r, err := d.PendingRejoin()
 		if now := d.Identity(); err != nil || r == nil || r.ClusterID != "c" || now.Formed() || now.Incarnation == old.Incarnation {
 			t.Errorf("after %d steps the master is %+v, with %+v, %v", steps, now, r, err)
 		}
@@ -44,7 +44,7 @@ func TestSettingAsideResumes(t *testing.T) {
 		if !exists(d.file("archive")) {
 			t.Errorf("after %d steps another store has moved", steps)
 		}
-		if err := errors.Join(d.Rejoined(), d.Close()); err != nil || exists(d.file(rejoinName)) {
+		if err := errors.Join(d.MarkRejoined(), d.Close()); err != nil || exists(d.file(rejoinName)) {
 			t.Errorf("after %d steps the master still rejoins: %v", steps, err)
 		}
 	}

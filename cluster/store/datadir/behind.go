@@ -16,8 +16,8 @@ type WriteBehind struct {
 	busy  atomic.Bool
 }
 
-// Grown says how large the file is now, and does not wait for the disk. Calls must not overlap.
-func (w *WriteBehind) Grown(f *os.File, size int64) {
+// NotifySize says how large the file is now, and does not wait for the disk. Calls must not overlap.
+func (w *WriteBehind) NotifySize(f *os.File, size int64) {
 	from, to := w.begun, size-size%trickleBytes // not the page that is still being filled
 	if to <= from || !w.busy.CompareAndSwap(false, true) {
 		return

@@ -39,11 +39,11 @@ type Options struct {
 	Create bool
 	// Name is the master's name; a directory of another name is refused.
 	Name string
-	// Condemned opens a directory that no master may start from, too.
-	Condemned bool
+	// AllowCondemned opens a directory that no master may start from, too.
+	AllowCondemned bool
 
-	// Damaged opens a directory whose log is missing, too.
-	Damaged bool
+	// AllowMissingLog opens a directory whose log is missing, too.
+	AllowMissingLog bool
 
 	// space replaces the measurement of free space in tests.
 	space func(path string) (Space, error)
@@ -157,13 +157,13 @@ func (d *Dir) load(o Options) error {
 		return identityError(d.path, "the data belongs to master %q (%s), this is master %q: give this master its own --data-dir",
 			id.Name, id.describe(), o.Name)
 	}
-	if id.Formed() && !o.Damaged {
+	if id.Formed() && !o.AllowMissingLog {
 		if _, err := os.Stat(d.LogPath()); errors.Is(err, fs.ErrNotExist) {
-			return Lost(diskError(d.LogPath(), "the log of %s is missing: data lost",
+			return MarkDamaged(diskError(d.LogPath(), "the log of %s is missing: data lost",
 				id.describe()))
 		}
 	}
-	if why, err := readFile(d.path, condemnedName, maxReason); o.Condemned {
+	if why, err := readFile(d.path, condemnedName, maxReason); o.AllowCondemned {
 		d.id = id
 		return nil
 	} else if err == nil {
@@ -175,9 +175,9 @@ func (d *Dir) load(o Options) error {
 	return nil
 }
 
-// Condemned returns why no master may start from the data in path, "" if one may. It
+// CondemnedReason returns why no master may start from the data in path, "" if one may. It
 // needs no lock: a master may run there.
-func Condemned(path string) string {
+func CondemnedReason(path string) string {
 	why, _ := readFile(path, condemnedName, maxReason)
 	return strings.TrimSpace(string(why))
 }

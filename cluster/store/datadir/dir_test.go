@@ -256,7 +256,7 @@ func TestSpaceLow(t *testing.T) {
 		{"B15/inodes", inodes(Space{Free: 10 * gib, Total: 100 * gib}, 3), true},
 		{"inodes left", inodes(Space{Free: 10 * gib, Total: 100 * gib}, 300), false},
 	} {
-		if got := tt.s.Low(); got != tt.want {
+		if got := tt.s.IsLow(); got != tt.want {
 			t.Errorf("%s: low = %v, want %v", tt.name, got, tt.want)
 		}
 	}
@@ -293,7 +293,7 @@ func TestFileSystems(t *testing.T) {
 	if fs, err := fsType("/dev/shm"); err != nil || fs != "tmpfs" {
 		t.Skipf("no tmpfs to name: %q, %v", fs, err)
 	}
-	if !Volatile("tmpfs") || Volatile("ext4") || !Network("nfs") || Network("tmpfs") {
+	if !IsVolatileFS("tmpfs") || IsVolatileFS("ext4") || !IsNetworkFS("nfs") || IsNetworkFS("tmpfs") {
 		t.Error("file systems are in the wrong class")
 	}
 }
@@ -327,7 +327,7 @@ func TestSpool(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return len(slices.DeleteFunc(list, func(e os.DirEntry) bool { return !strings.HasPrefix(e.Name(), SpoolName) }))
+		return len(slices.DeleteFunc(list, func(e os.DirEntry) bool { return !strings.HasPrefix(e.Name(), SpoolPrefix) }))
 	}
 	d := open()
 	closed, err := d.Spool()

@@ -10,8 +10,8 @@ import (
 // on the other masters.
 var ErrDamaged = errors.New("damaged")
 
-// Lost marks an error as ErrDamaged without changing its text.
-func Lost(err error) error { return lostError{err} }
+// MarkDamaged marks an error as ErrDamaged without changing its text.
+func MarkDamaged(err error) error { return lostError{err} }
 
 type lostError struct{ error }
 

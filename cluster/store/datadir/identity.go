@@ -175,8 +175,8 @@ func readIdentity(path string) (State, error) {
 	return decodeIdentity(path, b)
 }
 
-// ClusterOf returns the cluster id in a data directory, or "" if none can be read. It takes no lock.
-func ClusterOf(path string) string {
+// ReadClusterID returns the cluster id in a data directory, or "" if none can be read. It takes no lock.
+func ReadClusterID(path string) string {
 	s, _ := readIdentity(filepath.Join(path, identityName))
 	return s.ClusterID
 }

@@ -55,10 +55,10 @@ func probe(f *os.File) (time.Duration, error) {
 	return took[probes/2], nil
 }
 
-// Volatile reports whether a file system of that name forgets at power-off, so
+// IsVolatileFS reports whether a file system of that name forgets at power-off, so
 // that fsync there promises nothing.
-func Volatile(fs string) bool { return fs == "tmpfs" || fs == "ramfs" }
+func IsVolatileFS(fs string) bool { return fs == "tmpfs" || fs == "ramfs" }
 
-// Network reports whether a file system of that name lives on another machine,
+// IsNetworkFS reports whether a file system of that name lives on another machine,
 // where locks and fsync cannot be relied upon.
-func Network(fs string) bool { return fs == "nfs" || fs == "cifs" || fs == "smb2" || fs == "9p" }
+func IsNetworkFS(fs string) bool { return fs == "nfs" || fs == "cifs" || fs == "smb2" || fs == "9p" }

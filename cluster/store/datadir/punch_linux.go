@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Punch durably replaces ranges of the file, each an offset and a size, by zeros that take no disk space. It
+// PunchHoles durably replaces ranges of the file, each an offset and a size, by zeros that take no disk space. It
 // refuses if the file has more than so many names: another name may belong to a copy that needs those bytes.
-func (s *Spool) Punch(names int, holes iter.Seq2[int64, int64]) (err error) {
+func (s *Spool) PunchHoles(names int, holes iter.Seq2[int64, int64]) (err error) {
 	f, err := os.OpenFile(s.Name(), os.O_RDWR, 0) // a shared file is open only for reading
 	if err != nil {
 		return err

@@ -7,5 +7,5 @@ import (
 	"iter"
 )
 
-// Punch fails: other systems cannot punch holes at any offset.
-func (*Spool) Punch(int, iter.Seq2[int64, int64]) error { return errors.ErrUnsupported }
+// PunchHoles fails: other systems cannot punch holes at any offset.
+func (*Spool) PunchHoles(int, iter.Seq2[int64, int64]) error { return errors.ErrUnsupported }

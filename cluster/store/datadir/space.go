@@ -32,13 +32,13 @@ type Space struct {
 	TotalInodes uint64 // 0: the file system does not count them
 }
 
-// Low reports whether new work should be refused (DISK_LOW).
-func (s Space) Low() bool {
+// IsLow reports whether new work should be refused (DISK_LOW).
+func (s Space) IsLow() bool {
 	return s.AboveWatermark() < 0 || s.TotalInodes > 0 && s.FreeInodes < inodeWatermark
 }
 
-// Exhausted reports whether even the large values of running attempts have to wait.
-func (s Space) Exhausted() bool {
+// IsExhausted reports whether even the large values of running attempts have to wait.
+func (s Space) IsExhausted() bool {
 	return s.Free < Watermark/2 || (s.TotalInodes > 0 && s.FreeInodes < inodeWatermark)
 }
 
@@ -47,13 +47,13 @@ func (s Space) AboveWatermark() int64 {
 	return int64(min(s.Free, math.MaxInt64)) - int64(max(Watermark, min(s.Total/100*watermarkPercent, maxWatermark)))
 }
 
-// Room returns how many bytes can be written until only the Reserve is left.
-func (s Space) Room() int64 { return max(int64(min(s.Free, math.MaxInt64))-Reserve, 0) }
+// AboveReserve returns how many bytes can be written until only the Reserve is left.
+func (s Space) AboveReserve() int64 { return max(int64(min(s.Free, math.MaxInt64))-Reserve, 0) }
 
-// Tight reports whether half of the free space would be low: nothing is to be kept in reserve then.
-func (s Space) Tight() bool {
+// IsTight reports whether half of the free space would be low: nothing is to be kept in reserve then.
+func (s Space) IsTight() bool {
 	s.Free /= 2
-	return s.Low()
+	return s.IsLow()
 }
 
 // Space measures the directory's file system now.

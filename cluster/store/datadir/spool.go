@@ -15,21 +15,21 @@ type Spool struct {
 	behind WriteBehind
 }
 
-// SpoolName is what a spool's name begins with. Such files are removed when the directory is opened.
-const SpoolName = "spool-"
+// SpoolPrefix is what a spool's name begins with. Such files are removed when the directory is opened.
+const SpoolPrefix = "spool-"
 
 // Spool returns an empty one.
 func (d *Dir) Spool() (*Spool, error) {
-	f, err := os.CreateTemp(d.Path(), SpoolName+"*.tmp")
+	f, err := os.CreateTemp(d.Path(), SpoolPrefix+"*.tmp")
 	if err != nil {
 		return nil, err
 	}
 	return &Spool{File: f}, nil
 }
 
-// Share gives a file of this file system one more name and returns it under that, to be read.
-func (d *Dir) Share(path string) (*Spool, error) {
-	name := filepath.Join(d.Path(), SpoolName+NewID()+".tmp")
+// LinkSpool gives a file of this file system one more name and returns it under that, to be read.
+func (d *Dir) LinkSpool(path string) (*Spool, error) {
+	name := filepath.Join(d.Path(), SpoolPrefix+NewID()+".tmp")
 	if err := os.Link(path, name); err != nil {
 		return nil, err
 	}
@@ -44,13 +44,13 @@ func (d *Dir) Share(path string) (*Spool, error) {
 // Calls must not overlap.
 func (s *Spool) WriteAt(b []byte, at int64) (int, error) {
 	n, err := s.File.WriteAt(b, at)
-	s.behind.Grown(s.File, at+int64(n))
+	s.behind.NotifySize(s.File, at+int64(n))
 	return n, err
 }
 
 // Sync makes what was written durable, without holding up the log.
 func (s *Spool) Sync() error {
-	if err := Trickle(s.File); err != nil {
+	if err := FlushGradually(s.File); err != nil {
 		return err
 	}
 	return s.File.Sync()
@@ -63,7 +63,7 @@ func (s *Spool) Close() error { return errors.Join(s.File.Close(), os.Remove(s.N
 func (d *Dir) sweep() error {
 	list, err := os.ReadDir(d.Path())
 	for _, e := range list {
-		if strings.HasPrefix(e.Name(), SpoolName) && e.Type().IsRegular() {
+		if strings.HasPrefix(e.Name(), SpoolPrefix) && e.Type().IsRegular() {
 			err = errors.Join(err, os.Remove(filepath.Join(d.Path(), e.Name())))
 		}
 	}

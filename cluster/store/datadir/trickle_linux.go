@@ -7,10 +7,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Trickle has what was written to a file go to the disk, a little at a time. Call it before the sync
+// FlushGradually has what was written to a file go to the disk, a little at a time. Call it before the sync
 // of a large file: that alone would give the disk all at once, and every sync of the log would wait
 // behind it. It makes nothing durable. An error counts as that of a sync: the next one may not repeat it.
-func Trickle(f *os.File) error {
+func FlushGradually(f *os.File) error {
 	info, err := f.Stat()
 	if err != nil {
 		return err

@@ -75,9 +75,9 @@ func (e *Encoder) Add() {
 	e.count++
 }
 
-// Again adds the event that was added last once more, but for what is given. Most events of an entry
+// AddSimilar adds the event that was added last once more, but for what is given. Most events of an entry
 // are so, and it costs less than Next and Add.
-func (e *Encoder) Again(task, fence uint64, queue, kind string) {
+func (e *Encoder) AddSimilar(task, fence uint64, queue, kind string) {
 	v, mask := &e.pair[e.last], uint64(0)
 	tasks, fences := int64(task-v.Task), int64(fence-v.Fence)
 	if tasks != 0 {
@@ -105,9 +105,9 @@ func (e *Encoder) Again(task, fence uint64, queue, kind string) {
 	e.count++
 }
 
-// Alternate is Again for the other one of the last two events that Add has added: in a full queue,
+// AddAlternating is Again for the other one of the last two events that Add has added: in a full queue,
 // ends of tasks and removals of records take turns. Next must not have been called since.
-func (e *Encoder) Alternate(task, fence uint64, queue, kind string) {
+func (e *Encoder) AddAlternating(task, fence uint64, queue, kind string) {
 	last := &e.pair[e.last]
 	e.last = 1 - e.last
 	v, mask := &e.pair[e.last], e.apart&^(hasTask|hasFence|hasQueue|hasKind)

@@ -178,7 +178,7 @@ func (d *disk) erase(g *segment) error {
 	r.mu.Lock()
 	g.replacing = true
 	r.mu.Unlock()
-	err = format.Replace(g.path, contents)
+	err = format.ReplaceFile(g.path, contents)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if i := slices.Index(d.segments, g); i >= 0 && err == nil {

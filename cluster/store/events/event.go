@@ -100,14 +100,14 @@ func (t Type) String() string {
 	return "unknown"
 }
 
-// TypeOf returns the type of a name; 0: there is none.
-func TypeOf(name string) Type { return Type(max(slices.Index(typeNames[1:], name), -1) + 1) }
+// ParseType returns the type of a name; 0: there is none.
+func ParseType(name string) Type { return Type(max(slices.Index(typeNames[1:], name), -1) + 1) }
 
 // TypeNames returns the names of all types.
 func TypeNames() []string { return slices.Clone(typeNames[1:]) }
 
-// MaxError is what of an attempt's error an event says, in bytes.
-const MaxError = 256
+// MaxErrorBytes is what of an attempt's error an event says, in bytes.
+const MaxErrorBytes = 256
 
 // Event is one change of the table and who caused it. What does not concern it is
 // empty.
@@ -130,7 +130,7 @@ type Event struct {
 
 	Cause   fsm.Cause
 	Outcome fsm.Outcome
-	Error   string // at most MaxError bytes
+	Error   string // at most MaxErrorBytes bytes
 	Reason  string // Trimmed: which limit removed the record
 
 	Batch     uint64

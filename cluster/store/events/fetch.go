@@ -56,7 +56,7 @@ func (r *Ring) fetchOlder(ctx context.Context) error {
 	}
 	peers, failed := r.cfg.Peers()
 	for _, p := range peers {
-		failed = backfill.Worse(failed, r.fetchFrom(ctx, p))
+		failed = backfill.WorseError(failed, r.fetchFrom(ctx, p))
 	}
 	return failed
 }
@@ -71,7 +71,7 @@ func (r *Ring) fetchFrom(ctx context.Context, p Peer) error {
 			continue
 		}
 		err := r.extend(ctx, x.Span, func(want format.Span) ([]byte, error) {
-			defer r.backfill.SetLeft(want.From - extents[0].From)
+			defer r.backfill.SetRemaining(want.From - extents[0].From)
 			return fetchSpan(ctx, p, want)
 		})
 		if err != nil {
@@ -86,7 +86,7 @@ func fetchSpan(ctx context.Context, p Peer, want format.Span) (blocks []byte, er
 		var more []byte
 		from = want.From
 		if more, err = p.Read(ctx, want); err == nil {
-			err = format.Each(more, func(k *format.Block) error { want.From = k.To + 1; return nil })
+			err = format.ForEachBlock(more, func(k *format.Block) error { want.From = k.To + 1; return nil })
 		}
 		blocks = append(blocks, more...)
 	}

@@ -20,7 +20,7 @@ func TestOlderEventsAreFetched(t *testing.T) {
 		mustFlush(t, whole)
 		cfg.Owner, cfg.Peers = "c/n2", func() ([]Peer, error) { return []Peer{whole}, nil }
 		r := open(t, cfg)
-		r.Jump(2501)
+		r.SkipTo(2501)
 		fill(r, 2502, 3000)
 		time.Sleep(time.Second)
 		if r.Close(); !r.Backfill().Done {

@@ -28,7 +28,7 @@ func (d *disk) load() uint64 {
 	for _, e := range slices.Backward(entries) {
 		from, ours := segmentFrom(e.Name())
 		path := filepath.Join(cfg.Dir, e.Name())
-		if strings.HasSuffix(path, segmentSuffix+format.Unfinished) {
+		if strings.HasSuffix(path, segmentSuffix+format.UnfinishedSuffix) {
 			d.trash = append(d.trash, path)
 		}
 		if !ours {

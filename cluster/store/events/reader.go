@@ -191,7 +191,7 @@ func (r *Ring) unreadable(g *segment, err error) error {
 		d.drop(i + 1)
 		d.failed++
 	}
-	r.cfg.FoundDamage("events", err)
+	r.cfg.OnCorruption("events", err)
 	r.cfg.Logger.Warn("segments of events dropped", slog.String("segment", g.path), slog.Any("err", err))
 	return nil
 }

@@ -19,12 +19,12 @@ func TestTypesHaveNames(t *testing.T) {
 	seen := make(map[string]bool)
 	for x := Created; x < typeEnd; x++ {
 		name := x.String()
-		if name == "" || seen[name] || TypeOf(name) != x {
+		if name == "" || seen[name] || ParseType(name) != x {
 			t.Errorf("type %d is named %q", x, name)
 		}
 		seen[name] = true
 	}
-	if TypeOf("") != 0 || TypeOf("unknown") != 0 || typeEnd.String() != "unknown" || len(TypeNames()) != len(seen) {
+	if ParseType("") != 0 || ParseType("unknown") != 0 || typeEnd.String() != "unknown" || len(TypeNames()) != len(seen) {
 		t.Error("a name without a type, or a type without a name")
 	}
 }
@@ -78,12 +78,12 @@ func TestRecordsReadBack(t *testing.T) {
 				task, fence, queue, kind := v.Task, v.Fence, v.Queue, v.Kind
 				*v = *last
 				v.Task, v.Fence, v.Queue, v.Kind = task, fence, queue, kind
-				again.Again(task, fence, queue, kind)
+				again.AddSimilar(task, fence, queue, kind)
 			} else if other := &again.pair[1-again.last]; other.Type != 0 && sub > 0 && rng.IntN(2) == 0 {
 				task, fence, queue, kind := v.Task, v.Fence, v.Queue, v.Kind
 				*v = *other
 				v.Task, v.Fence, v.Queue, v.Kind = task, fence, queue, kind
-				again.Alternate(task, fence, queue, kind)
+				again.AddAlternating(task, fence, queue, kind)
 			} else {
 				*again.Next() = *v
 				again.Add()

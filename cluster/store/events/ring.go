@@ -27,8 +27,8 @@ type Config struct {
 	// DiskBytes bounds all segments together, SegmentBytes each.
 	DiskBytes, SegmentBytes int64
 	Logger                  *slog.Logger
-	// FoundDamage is told of a segment that the disk did not return intact, with the kind of its file.
-	FoundDamage func(what string, err error)
+	// OnCorruption is told of a segment that the disk did not return intact, with the kind of its file.
+	OnCorruption func(what string, err error)
 	// Erased has the tasks whose errors and other texts are to be removed; nil: none.
 	Erased *erasure.Set
 	// Peers returns the other masters, or why nothing can be fetched now; nil: there are none.
@@ -43,7 +43,7 @@ type Config struct {
 func DefaultConfig() Config {
 	return Config{
 		MemoryEvents: 64 << 10, MemoryBytes: 32 << 20, DiskBytes: 256 << 20, SegmentBytes: 16 << 20,
-		Logger: slog.Default(), FoundDamage: func(string, error) {},
+		Logger: slog.Default(), OnCorruption: func(string, error) {},
 	}
 }
 
@@ -120,8 +120,8 @@ func (r *Ring) Close() {
 	}
 }
 
-// Knows reports whether the ring has what Append would bring for an entry.
-func (r *Ring) Knows(index uint64) bool {
+// HasEntry reports whether the ring has what Append would bring for an entry.
+func (r *Ring) HasEntry(index uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return index <= r.last
@@ -149,8 +149,8 @@ func (r *Ring) Append(index uint64, record []byte, events int) {
 	}
 }
 
-// Reached says that the entry had no events.
-func (r *Ring) Reached(index uint64) {
+// AppendEmpty says that the entry had no events.
+func (r *Ring) AppendEmpty(index uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if index > r.last {
@@ -174,9 +174,9 @@ func (r *Ring) wake() {
 	}
 }
 
-// Jump says that the table was replaced by one as it is behind an entry. Unless the
+// SkipTo says that the table was replaced by one as it is behind an entry. Unless the
 // ring knows that entry, it forgets everything, and fetches what led there from other masters.
-func (r *Ring) Jump(index uint64) {
+func (r *Ring) SkipTo(index uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if index <= r.last {

@@ -29,14 +29,14 @@ func open(t *testing.T, cfg Config) *Ring {
 }
 
 // text is what makes an event large.
-var text = string(bytes.Repeat([]byte("e"), MaxError))
+var text = string(bytes.Repeat([]byte("e"), MaxErrorBytes))
 
 // entry appends entry index with n events that say which they are.
 func entry(r *Ring, index uint64, n int) {
 	var enc Encoder
 	enc.Begin(index, 1, int64(index))
 	for sub := range n {
-		*enc.Next() = Event{Type: Created, Task: index*1000 + uint64(sub), Queue: "q", Error: text[:index%MaxError]}
+		*enc.Next() = Event{Type: Created, Task: index*1000 + uint64(sub), Queue: "q", Error: text[:index%MaxErrorBytes]}
 		enc.Add()
 	}
 	record, events := enc.Record()
@@ -48,7 +48,7 @@ func entry(r *Ring, index uint64, n int) {
 func fill(r *Ring, from, to uint64) {
 	for i := from; i <= to; i++ {
 		if i%3 == 0 {
-			r.Reached(i)
+			r.AppendEmpty(i)
 		} else {
 			entry(r, i, int(i%5)+1)
 		}
@@ -82,7 +82,7 @@ func follow(t *testing.T, r *Ring, from Cursor, to uint64) (int, error) {
 				}
 				at, sub = at+1, 0
 			}
-			if sub++; e.Sub != sub || e.Task != at*1000+uint64(sub)-1 || e.Now != int64(at) || e.Error != text[:at%MaxError] {
+			if sub++; e.Sub != sub || e.Task != at*1000+uint64(sub)-1 || e.Now != int64(at) || e.Error != text[:at%MaxErrorBytes] {
 				t.Fatalf("event %s is %+v, want %d.%d", e.Cursor(), e, at, sub)
 			}
 			n++
@@ -221,10 +221,10 @@ func TestRestart(t *testing.T) {
 		fill(r, 1, 1000)
 		r.Close()
 		r = open(t, cfg)
-		if oldest, last := r.Range(); oldest != 1 || last != 1000 || !r.Knows(1000) || r.Knows(1001) {
+		if oldest, last := r.Range(); oldest != 1 || last != 1000 || !r.HasEntry(1000) || r.HasEntry(1001) {
 			t.Fatalf("opened with %d to %d", oldest, last)
 		}
-		r.Jump(replayFrom - 1) // the snapshot from which the log goes on
+		r.SkipTo(replayFrom - 1) // the snapshot from which the log goes on
 		fill(r, replayFrom, 3000)
 		mustFollow(t, r, Cursor{}, 3000)
 		if got := bytesOf(t, r, 3000); !bytes.Equal(got, want) {
@@ -242,7 +242,7 @@ func TestJump(t *testing.T) {
 	mustFlush(t, r)
 	waits := make(chan error, 1)
 	go func() { _, err := follow(t, r, Cursor{Index: 1001}, 1001); waits <- err }()
-	r.Jump(2000) // it may wait already, or not yet
+	r.SkipTo(2000) // it may wait already, or not yet
 	if err := <-waits; err == nil {
 		t.Error("a reader did not hear of the gap")
 	}
@@ -256,7 +256,7 @@ func TestJump(t *testing.T) {
 		t.Errorf("opened with %d to %d", oldest, last)
 	}
 	mustFollow(t, r, Cursor{Index: 2001}, 2100)
-	r.Jump(2050) // an older snapshot: it is known what led there
+	r.SkipTo(2050) // an older snapshot: it is known what led there
 	mustFollow(t, r, Cursor{Index: 2001}, 2100)
 }
 
@@ -309,7 +309,7 @@ func TestDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	reports := 0
-	cfg.FoundDamage = func(string, error) { reports++ }
+	cfg.OnCorruption = func(string, error) { reports++ }
 	r = open(t, cfg)
 	fill(r, 4001, 4100)
 	if _, err := follow(t, r, Cursor{}, 4100); !errors.As(err, new(*CompactedError)) {

@@ -41,9 +41,9 @@ func (r *Ring) Export(ctx context.Context, _ string, want format.Span, limit int
 // appendBlock appends a block with some records, as far as they are up to the entry to.
 func (r *Ring) appendBlock(b, records []byte, from, to uint64) ([]byte, error) {
 	start := len(b)
-	b, events, err := appendRedacted(format.Begin(b), records[:skipTo(records, to+1)], r.redacted)
+	b, events, err := appendRedacted(format.BeginBlock(b), records[:skipTo(records, to+1)], r.redacted)
 	if err == nil {
-		format.End(b[start:], uint32(events), from, to)
+		format.EndBlock(b[start:], uint32(events), from, to)
 	}
 	return b, err
 }
@@ -52,7 +52,7 @@ func (r *Ring) appendBlock(b, records []byte, from, to uint64) ([]byte, error) {
 func (r *Ring) build(blocks []byte, from, to uint64) (*segment, []byte, error) {
 	contents := Format.AppendHeader(make([]byte, 0, len(blocks)+256), format.Header{Owner: r.cfg.Owner, From: from})
 	g := &segment{path: segmentPath(r.cfg.Dir, from), from: from, to: from - 1, begin: int64(len(contents))}
-	err := format.Each(blocks, func(k *format.Block) (err error) {
+	err := format.ForEachBlock(blocks, func(k *format.Block) (err error) {
 		if k.From == g.to+1 && g.to < to {
 			g.marks, g.to = addMark(g.marks, k.From, int64(len(contents))), min(k.To, to)
 			contents, err = r.appendBlock(contents, k.Body, k.From, g.to)
@@ -89,11 +89,11 @@ func (r *Ring) Purge(_ context.Context, name string, read func() ([]byte, error)
 		}
 		return e
 	}
-	err = format.Each(blocks, func(k *format.Block) (err error) {
+	err = format.ForEachBlock(blocks, func(k *format.Block) (err error) {
 		start := len(purged)
-		purged, _, err = appendRedacted(format.Begin(purged), k.Body, redact)
+		purged, _, err = appendRedacted(format.BeginBlock(purged), k.Body, redact)
 		if err == nil {
-			format.End(purged[start:], k.Count, k.From, k.To)
+			format.EndBlock(purged[start:], k.Count, k.From, k.To)
 		}
 		return err
 	})
@@ -114,7 +114,7 @@ func (r *Ring) extend(ctx context.Context, span format.Span, read func(format.Sp
 	if err != nil {
 		return err
 	}
-	r.Jump(to)
+	r.SkipTo(to)
 	return r.disk.do(ctx, func() error { return r.disk.prepend(blocks, span.From, to) })
 }
 
@@ -130,7 +130,7 @@ func (d *disk) prepend(blocks []byte, from, to uint64) error {
 	case st.Oldest != to+1:
 		return errMoved
 	}
-	if err := errors.Join(format.Replace(g.path, contents), d.syncNames()); err != nil {
+	if err := errors.Join(format.ReplaceFile(g.path, contents), d.syncNames()); err != nil {
 		return err
 	}
 	r.mu.Lock()

@@ -24,7 +24,7 @@ type Config struct {
 	// than an existing directory's is refused.
 	Kind Kind
 
-	// SegmentBytes is the size of a WAL's files. Default wal.DefaultSegment.
+	// SegmentBytes is the size of a WAL's files. Default wal.DefaultSegmentBytes.
 	SegmentBytes int64
 
 	// CacheBytes and CacheEntries bound the cache of the newest entries, which
@@ -45,10 +45,10 @@ type Config struct {
 	OnResume func(hung time.Duration)
 	OnFatal  func(err error)
 
-	// Storing is given entries before StoreLogs writes them, with their checksums. It must not change them.
-	Storing func(logs []*raft.Log)
-	// Stored is called when StoreLogs has stored entries, before it returns.
-	Stored func()
+	// BeforeStore is given entries before StoreLogs writes them, with their checksums. It must not change them.
+	BeforeStore func(logs []*raft.Log)
+	// AfterStore is called when StoreLogs has stored entries, before it returns.
+	AfterStore func()
 
 	// Committed returns up to which entry the log is known to be committed.
 	Committed func() uint64
@@ -63,9 +63,9 @@ type Config struct {
 	// Disk, for simulators, watches the writes to the files of a WAL.
 	Disk wal.Disk
 
-	// Left, for simulators, runs before Raft is given an error that it panics on: the
+	// BeforeRaftPanic, for simulators, runs before Raft is given an error that it panics on: the
 	// store has failed and is closed, and the process should have ended.
-	Left func()
+	BeforeRaftPanic func()
 
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
@@ -76,7 +76,7 @@ type Config struct {
 
 func (c *Config) setDefaults() {
 	if c.SegmentBytes == 0 {
-		c.SegmentBytes = wal.DefaultSegment
+		c.SegmentBytes = wal.DefaultSegmentBytes
 	}
 	if c.CacheBytes == 0 {
 		c.CacheBytes = 8 << 20
@@ -108,14 +108,14 @@ func (c *Config) setDefaults() {
 	if c.BeforeWrite == nil {
 		c.BeforeWrite = func() error { return nil }
 	}
-	if c.Storing == nil {
-		c.Storing = func([]*raft.Log) {}
+	if c.BeforeStore == nil {
+		c.BeforeStore = func([]*raft.Log) {}
 	}
-	if c.Stored == nil {
-		c.Stored = func() {}
+	if c.AfterStore == nil {
+		c.AfterStore = func() {}
 	}
-	if c.Left == nil {
-		c.Left = func() {}
+	if c.BeforeRaftPanic == nil {
+		c.BeforeRaftPanic = func() {}
 	}
 	if c.Logger == nil {
 		c.Logger = slog.Default()

@@ -148,10 +148,10 @@ func (s *Store) openWAL(id string) error {
 		return diskError(path, "check log: %w", err)
 	}
 	s.span.keep(log.First(), log.Last())
-	if n := log.Torn(); n > 0 {
+	if n := log.TornBytes(); n > 0 {
 		s.cfg.Logger.Warn("an unfinished write at the end of the log was dropped", "bytes", n)
 	}
-	log.Attend(s.cfg.Disk)
+	log.SetDisk(s.cfg.Disk)
 	s.wal, s.entries = log, segments{log}
 	s.deleteEntries, s.deleteBytes = math.MaxUint64, math.MaxInt64 // a deletion is one frame
 	s.quiet = time.AfterFunc(time.Hour, s.mark)
@@ -190,15 +190,15 @@ func (s *Store) fileBytes() int64 {
 		n = info.Size()
 	}
 	if s.wal != nil {
-		n += s.wal.Files()
+		n += s.wal.FileBytes()
 	}
 	return n
 }
 
-// Shed gives back disk space that is kept for later entries: all of it, or what was not needed for a
+// ReleaseSpareSpace gives back disk space that is kept for later entries: all of it, or what was not needed for a
 // while. It does not wait for that.
-func (s *Store) Shed(all bool) {
+func (s *Store) ReleaseSpareSpace(all bool) {
 	if s.wal != nil {
-		s.wal.Shed(all)
+		s.wal.ReleaseSpares(all)
 	}
 }

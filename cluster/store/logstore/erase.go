@@ -11,13 +11,13 @@ func (s *Store) SetErased(n uint64) error { return s.SetUint64(keyErased, n) }
 
 // Cut returns the place where the log ends now. Once the log is compacted past it (see Through), no file of a
 // WAL has anything that was written before. bbolt keeps deleted entries in its free pages until it reuses them.
-func (s *Store) Cut() (p Place, err error) {
+func (s *Store) Cut() (p ScrubPosition, err error) {
 	if s.wal == nil {
-		return Place(s.Stats().Last), nil
+		return ScrubPosition(s.Stats().Last), nil
 	}
 	err = s.guard.write("begin a segment", func() error {
 		number, err := s.wal.Cut()
-		p = Place(number)
+		p = ScrubPosition(number)
 		return err
 	})
 	return p, err

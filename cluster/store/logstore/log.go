@@ -50,7 +50,7 @@ func (s *Store) GetLog(index uint64, out *raft.Log) error {
 	})
 	switch {
 	case err == ErrClosed:
-		s.cfg.Left()
+		s.cfg.BeforeRaftPanic()
 		return err
 	case err == nil:
 		return nil
@@ -101,7 +101,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 		if err := s.admit(logs); err != nil {
 			return err
 		}
-		s.cfg.Storing(logs)
+		s.cfg.BeforeStore(logs)
 		return s.entries.StoreLogs(logs)
 	})
 	if err != nil {
@@ -116,7 +116,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	if s.quiet != nil {
 		s.quiet.Reset(markAfter)
 	}
-	s.cfg.Stored()
+	s.cfg.AfterStore()
 	return nil
 }
 

@@ -9,23 +9,23 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
-// Damage is a part of the log that cannot be read back. Unlike a failed read of Raft's, it does not stop
+// Corruption is a part of the log that cannot be read back. Unlike a failed read of Raft's, it does not stop
 // the store: the entries have usually been applied, and compaction can remove them.
-type Damage struct {
+type Corruption struct {
 	Err   error
-	place Place
+	place ScrubPosition
 }
 
-// Place is a part of the log: the number of a segment, or the index of an entry in bbolt.
-type Place uint64
+// ScrubPosition is a part of the log: the number of a segment, or the index of an entry in bbolt.
+type ScrubPosition uint64
 
 // Scrub reads the entries back, and returns the newest damage or nil. It calls read with the size of each
 // piece, and stops when that returns false.
-func (s *Store) Scrub(read func(bytes int) bool) (newest *Damage) {
+func (s *Store) Scrub(read func(bytes int) bool) (newest *Corruption) {
 	if s.wal != nil {
-		for _, number := range s.wal.Numbers() {
+		for _, number := range s.wal.SegmentNumbers() {
 			if err := s.wal.Check(number, read); err != nil {
-				newest = &Damage{err, Place(number)}
+				newest = &Corruption{err, ScrubPosition(number)}
 			}
 		}
 		return newest
@@ -40,7 +40,7 @@ func (s *Store) Scrub(read func(bytes int) bool) (newest *Damage) {
 			return verifyChecksum(&l)
 		})
 		if err != nil && !errors.Is(err, raft.ErrLogNotFound) && s.has(i) {
-			newest = &Damage{fmt.Errorf("%s: read entry %d: %w", s.cfg.Path, i, err), Place(i)}
+			newest = &Corruption{fmt.Errorf("%s: read entry %d: %w", s.cfg.Path, i, err), ScrubPosition(i)}
 		}
 		if !read(int(entrySize(&l))) {
 			break
@@ -49,13 +49,13 @@ func (s *Store) Scrub(read func(bytes int) bool) (newest *Damage) {
 	return newest
 }
 
-// Retire returns the entry through which the log must be compacted to be rid of some damage, or gone if it is.
-func (s *Store) Retire(d *Damage) (through uint64, gone bool, err error) {
-	return s.Through(d.place)
+// CompactionTargetFor returns the entry through which the log must be compacted to be rid of some damage, or gone if it is.
+func (s *Store) CompactionTargetFor(d *Corruption) (through uint64, gone bool, err error) {
+	return s.CompactionTarget(d.place)
 }
 
-// Through returns the entry through which the log must be compacted to be rid of a place, or 0 and gone if it is.
-func (s *Store) Through(p Place) (through uint64, gone bool, err error) {
+// CompactionTarget returns the entry through which the log must be compacted to be rid of a place, or 0 and gone if it is.
+func (s *Store) CompactionTarget(p ScrubPosition) (through uint64, gone bool, err error) {
 	switch {
 	case s.wal != nil:
 	case s.has(uint64(p)):

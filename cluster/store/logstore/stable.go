@@ -54,7 +54,7 @@ func (s *Store) SetUint64(key []byte, value uint64) error {
 	if !bytes.Equal(key, keyVoteTerm) {
 		err := s.put(key, binary.BigEndian.AppendUint64(nil, value))
 		if errors.Is(err, ErrClosed) {
-			s.cfg.Left()
+			s.cfg.BeforeRaftPanic()
 		}
 		return err
 	}
@@ -96,8 +96,8 @@ func (s *Store) GetUint64(key []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(value), nil
 }
 
-// VotedIn returns the term of the last vote, 0 when there is none.
-func (s *Store) VotedIn() (uint64, error) { return s.GetUint64(keyVoteTerm) }
+// LastVoteTerm returns the term of the last vote, 0 when there is none.
+func (s *Store) LastVoteTerm() (uint64, error) { return s.GetUint64(keyVoteTerm) }
 
 // get reads a value and checks its CRC and shape.
 func (s *Store) get(key []byte) (value []byte, err error) {

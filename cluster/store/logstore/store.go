@@ -199,7 +199,7 @@ func diskError(path, format string, args ...any) error {
 
 // lostError is a diskError for data that the master once had.
 func lostError(path, format string, args ...any) error {
-	return datadir.Lost(diskError(path, format, args...))
+	return datadir.MarkDamaged(diskError(path, format, args...))
 }
 
 func identityError(path, format string, args ...any) error {

@@ -83,7 +83,7 @@ func (s *Store) Purge(ctx context.Context, stream string, read func() ([]byte, e
 		return nil, err
 	}
 	reported := map[uint64]bool{}
-	err = segment.Each(blocks, func(k *segment.Block) error {
+	err = segment.ForEachBlock(blocks, func(k *segment.Block) error {
 		extents, _, err := extentsOf(k)
 		for _, e := range extents {
 			if deleted(segment.Item{Task: e.task}) {
@@ -95,11 +95,11 @@ func (s *Store) Purge(ctx context.Context, stream string, read func() ([]byte, e
 	if err != nil || len(reported) == 0 {
 		return blocks, err
 	}
-	gone, err := s.cfg.Gone(ctx, slices.Sorted(maps.Keys(reported)))
+	gone, err := s.cfg.FindRemoved(ctx, slices.Sorted(maps.Keys(reported)))
 	if err != nil {
 		return nil, err
 	}
-	err = segment.Each(blocks, func(k *segment.Block) error {
+	err = segment.ForEachBlock(blocks, func(k *segment.Block) error {
 		purged = s.appendWithout(purged, k, gone)
 		return nil
 	})

@@ -87,7 +87,7 @@ func (s *Store) appendBlock(b []byte, number uint64, at int64, runs []*run) []by
 	x := s.scratches.Get().(*scratch)
 	defer s.scratches.Put(x)
 	start := len(b)
-	b, x.raw = segment.Begin(b), x.raw[:0]
+	b, x.raw = segment.BeginBlock(b), x.raw[:0]
 	for _, r := range runs {
 		b = r.append(b)
 		for _, c := range r.chunks {
@@ -95,7 +95,7 @@ func (s *Store) appendBlock(b []byte, number uint64, at int64, runs []*run) []by
 		}
 	}
 	b = x.codec.Compress(b, x.raw)
-	segment.End(b[start:], uint32(len(runs)), number, uint64(at))
+	segment.EndBlock(b[start:], uint32(len(runs)), number, uint64(at))
 	return b
 }
 

@@ -15,11 +15,11 @@ const catchUpWithin = 2 * time.Second
 
 // fetchMissing is a pass of the backfill. It fetches the blocks that this master has missed.
 func (s *Store) fetchMissing(ctx context.Context) (failed error) {
-	if !s.cfg.Current() {
+	if !s.cfg.IsCurrent() {
 		return backfill.ErrBehind
 	}
 	for _, p := range s.cfg.Peers() {
-		failed = backfill.Worse(failed, s.fetchOffers(ctx, p.files(ctx)))
+		failed = backfill.WorseError(failed, s.fetchOffers(ctx, p.files(ctx)))
 	}
 	return failed
 }
@@ -68,7 +68,7 @@ func (s *Store) fetchOffers(ctx context.Context, a answer) error {
 	if a.err != nil {
 		return a.err
 	}
-	s.LostBefore(a.horizon)
+	s.AdvanceHorizon(a.horizon)
 	offers, left := slices.DeleteFunc(a.offers, s.covers), uint64(0)
 	for _, o := range offers {
 		left += uint64(o.size)
@@ -78,7 +78,7 @@ func (s *Store) fetchOffers(ctx context.Context, a answer) error {
 			return err
 		}
 		left -= uint64(o.size)
-		s.backfill.SetLeft(left)
+		s.backfill.SetRemaining(left)
 	}
 	return nil
 }

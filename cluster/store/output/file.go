@@ -149,7 +149,7 @@ func (s *Store) writeAtEnd(f *file, b []byte) error {
 		return err
 	}
 	if _, err = w.WriteAt(b, f.size); err == nil {
-		f.behind.Grown(w, f.size+int64(len(b)))
+		f.behind.NotifySize(w, f.size+int64(len(b)))
 	}
 	return errors.Join(err, w.Close())
 }
@@ -255,5 +255,5 @@ func (s *Store) replace(path string, contents []byte) error {
 	if err := errors.Join(s.cfg.BeforeWrite(), os.MkdirAll(s.cfg.Dir, 0o700)); err != nil {
 		return err
 	}
-	return segment.Replace(path, contents)
+	return segment.ReplaceFile(path, contents)
 }

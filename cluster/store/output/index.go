@@ -125,7 +125,7 @@ func (s *Store) loadIndex(f *file) error {
 	}
 	r, err := os.OpenFile(f.path+dataSuffix, os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {
-		s.LostBefore(f.newest)
+		s.AdvanceHorizon(f.newest)
 		return cmp.Or(s.remove(f), errRemoved)
 	} else if err != nil {
 		return err

@@ -15,13 +15,13 @@ const idleAfter = 30 * time.Second
 
 // tick waits for the next round of background work, and reports false when ctx has ended.
 func (s *Store) tick(ctx context.Context) bool {
-	return sleep.For(ctx, aligned.Next(s.cfg.Every)) == nil
+	return sleep.For(ctx, aligned.Next(s.cfg.PollInterval)) == nil
 }
 
 // keep does the background work that takes little time.
 func (s *Store) keep(ctx context.Context) {
 	for s.tick(ctx) {
-		s.storeTails(s.cfg.Running)
+		s.storeTails(s.cfg.IsRunning)
 		s.measure()
 		s.makeRoom()
 		s.saveIndexes(idleAfter)
@@ -70,7 +70,7 @@ func (s *Store) makeRoom() {
 	}
 	for _, f := range s.filesWhere(func(*file) bool { return true }) {
 		f.io.Lock()
-		s.LostBefore(f.newest)
+		s.AdvanceHorizon(f.newest)
 		s.saveHorizon()
 		err := s.bury(f)
 		s.noteEvicted(f)

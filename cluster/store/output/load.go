@@ -26,7 +26,7 @@ func (s *Store) load() {
 		case !e.Type().IsRegular():
 		case e.Name() == horizonName:
 			err = errors.Join(err, s.loadHorizon(path))
-		case strings.HasSuffix(path, segment.Unfinished):
+		case strings.HasSuffix(path, segment.UnfinishedSuffix):
 			err = errors.Join(err, unlink(path))
 		case strings.HasSuffix(path, dataSuffix):
 			err = errors.Join(err, s.loadFile(e))
@@ -34,7 +34,7 @@ func (s *Store) load() {
 	}
 	if err != nil {
 		s.note(err)
-		s.LostBefore(s.cfg.Now())
+		s.AdvanceHorizon(s.cfg.Now())
 	}
 }
 
@@ -66,7 +66,7 @@ func (s *Store) loadHorizon(path string) error {
 	}
 	h, _, err := format.ReadHeader(bytes.NewReader(b))
 	s.horizonKept = int64(h.From)
-	s.LostBefore(s.horizonKept)
+	s.AdvanceHorizon(s.horizonKept)
 	return err
 }
 

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// askWithin is how long AskPeers waits for a majority, and askOthersWithin for the rest after that.
+	// askWithin is how long QueryPeers waits for a majority, and askOthersWithin for the rest after that.
 	askWithin       = 3 * time.Second
 	askOthersWithin = 100 * time.Millisecond
 	cachedBlocks    = 2
@@ -20,7 +20,7 @@ const (
 // Reader reads stored output. It is for one goroutine.
 type Reader struct {
 	s       *Store
-	remote  []source        // what AskPeers has found
+	remote  []source        // what QueryPeers has found
 	horizon int64           // the latest of the peers
 	failed  map[string]bool // peers that did not answer
 	cache   []decoded
@@ -42,9 +42,9 @@ type decoded struct {
 // NewReader returns a Reader of this master's output.
 func (s *Store) NewReader() *Reader { return &Reader{s: s, failed: map[string]bool{}} }
 
-// AskPeers makes later views include the output of a task that the other masters have now. It reports
+// QueryPeers makes later views include the output of a task that the other masters have now. It reports
 // whether a majority has answered, so that the views have all durable output.
-func (r *Reader) AskPeers(ctx context.Context, task uint64) bool {
+func (r *Reader) QueryPeers(ctx context.Context, task uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()
 	return r.askAll(ctx, func(p Peer) answer { return p.extents(ctx, task) }, func(a answer) {
@@ -101,8 +101,8 @@ func (p Peer) extents(ctx context.Context, task uint64) answer {
 	return a
 }
 
-// SkipSilent lowers an exclusive upper bound of task ids past tasks of which this master has no output.
-func (r *Reader) SkipSilent(before uint64) (lowered uint64) {
+// SkipTasksWithoutOutput lowers an exclusive upper bound of task ids past tasks of which this master has no output.
+func (r *Reader) SkipTasksWithoutOutput(before uint64) (lowered uint64) {
 	select {
 	case <-r.s.loaded:
 	default:
@@ -131,9 +131,9 @@ func (r *Reader) SkipSilent(before uint64) (lowered uint64) {
 	return lowered
 }
 
-// KeptSince reports whether no attempt that started at a time has lost its output without a trace, as far
+// IsCompleteSince reports whether no attempt that started at a time has lost its output without a trace, as far
 // as this master and the peers that it has asked know. Call it after View.
-func (r *Reader) KeptSince(started int64) bool {
+func (r *Reader) IsCompleteSince(started int64) bool {
 	r.s.mu.Lock()
 	defer r.s.mu.Unlock()
 	return started > max(r.horizon, r.s.horizon)
@@ -224,7 +224,7 @@ func (s *Store) extentsIn(f *file, task uint64) []extent {
 		return f.index.byTask[task]
 	}
 	if !f.removed {
-		s.LostBefore(f.newest)
+		s.AdvanceHorizon(f.newest)
 	}
 	return nil
 }

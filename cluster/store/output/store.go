@@ -41,38 +41,38 @@ type Config struct {
 
 	// Limit returns how much of the disk a store that has used bytes may take now.
 	Limit func(used int64) (int64, error)
-	// Current reports whether the table is up to date, and with it Peers.
-	Current func() bool
+	// IsCurrent reports whether the table is up to date, and with it Peers.
+	IsCurrent func() bool
 	// Peers returns the other masters.
 	Peers func() []Peer
-	// Running reports whether an attempt can still write.
-	Running func(task, fence uint64) bool
-	// Gone returns which of some tasks, in ascending order, certainly have no record any more.
-	Gone func(ctx context.Context, tasks []uint64) (map[uint64]bool, error)
+	// IsRunning reports whether an attempt can still write.
+	IsRunning func(task, fence uint64) bool
+	// FindRemoved returns which of some tasks, in ascending order, certainly have no record any more.
+	FindRemoved func(ctx context.Context, tasks []uint64) (map[uint64]bool, error)
 	// Now returns the clock by which attempts start, in Unix nanoseconds.
 	Now    func() int64
 	Logger *slog.Logger
-	// FoundDamage is told of blocks that the disk did not return intact, with the kind of their file.
-	FoundDamage func(what string, err error)
+	// OnCorruption is told of blocks that the disk did not return intact, with the kind of their file.
+	OnCorruption func(what string, err error)
 
-	Every       time.Duration // how often the background work is looked at
-	BatchAge    time.Duration // how long output that nobody waits for stays in memory
-	FetchEvery  time.Duration // how often files are compared with those of the peers
-	SweepEvery  time.Duration // the least time between two sweeps of a file
-	BeforeWrite func() error  // for tests, which make the disk hang or fail
+	PollInterval  time.Duration // how often the background work is looked at
+	BatchAge      time.Duration // how long output that nobody waits for stays in memory
+	FetchInterval time.Duration // how often files are compared with those of the peers
+	MinGCInterval time.Duration // the least time between two sweeps of a file
+	BeforeWrite   func() error  // for tests, which make the disk hang or fail
 }
 
 // DefaultConfig returns the settings of a store that has no peers, and whose tasks stay.
 func DefaultConfig() Config {
 	return Config{
-		Bytes: DefaultBytes, Logger: slog.Default(), FoundDamage: func(string, error) {},
-		Limit:   func(int64) (int64, error) { return 1 << 60, nil },
-		Current: func() bool { return true },
-		Peers:   func() []Peer { return nil },
-		Running: func(_, _ uint64) bool { return true },
-		Gone:    func(context.Context, []uint64) (map[uint64]bool, error) { return nil, nil },
-		Now:     func() int64 { return time.Now().UnixNano() },
-		Every:   5 * time.Second, BatchAge: 500 * time.Millisecond, FetchEvery: time.Minute, SweepEvery: 10 * time.Minute,
+		Bytes: DefaultBytes, Logger: slog.Default(), OnCorruption: func(string, error) {},
+		Limit:        func(int64) (int64, error) { return 1 << 60, nil },
+		IsCurrent:    func() bool { return true },
+		Peers:        func() []Peer { return nil },
+		IsRunning:    func(_, _ uint64) bool { return true },
+		FindRemoved:  func(context.Context, []uint64) (map[uint64]bool, error) { return nil, nil },
+		Now:          func() int64 { return time.Now().UnixNano() },
+		PollInterval: 5 * time.Second, BatchAge: 500 * time.Millisecond, FetchInterval: time.Minute, MinGCInterval: 10 * time.Minute,
 		BeforeWrite: func() error { return nil },
 	}
 }
@@ -139,7 +139,7 @@ func (s *Store) run(ctx context.Context) {
 	wg.Go(func() { s.keep(ctx) })
 	wg.Go(func() { s.keepSyncing(ctx) })
 	wg.Go(func() { s.keepSweeping(ctx) })
-	wg.Go(func() { s.backfill.Run(ctx, s.cfg.FetchEvery, s.fetchMissing) })
+	wg.Go(func() { s.backfill.Run(ctx, s.cfg.FetchInterval, s.fetchMissing) })
 	newWriter(s).run(ctx)
 	wg.Wait()
 	for range diskSlots {
@@ -210,8 +210,8 @@ func (s *Store) refusal() error {
 	return nil
 }
 
-// LostBefore notes that the output of attempts that started before a time may be missing.
-func (s *Store) LostBefore(at int64) {
+// AdvanceHorizon notes that the output of attempts that started before a time may be missing.
+func (s *Store) AdvanceHorizon(at int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.horizon = max(s.horizon, at)

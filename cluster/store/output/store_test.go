@@ -62,11 +62,11 @@ func TestAcknowledgedOutputIsOnAMajority(t *testing.T) {
 		g.stop(0)
 		g.start(2) // it has nothing, and may be the next leader
 		r := g.store(2).NewReader()
-		if !r.AskPeers(t.Context(), 1) {
+		if !r.QueryPeers(t.Context(), 1) {
 			t.Fatal("no majority has answered")
 		}
 		g.wantWhole(r, 1, data)
-		if g.stop(1); g.store(2).NewReader().AskPeers(t.Context(), 1) {
+		if g.stop(1); g.store(2).NewReader().QueryPeers(t.Context(), 1) {
 			t.Error("one of three counts as a majority")
 		}
 	})
@@ -96,7 +96,7 @@ func TestEndlessOutputTakesItsLimit(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			const limit, step = 100_000, 30_000
 			var over atomic.Bool
-			g := newGroup(t, 1, func(_ int, cfg *Config) { cfg.Running = func(_, _ uint64) bool { return !over.Load() } })
+			g := newGroup(t, 1, func(_ int, cfg *Config) { cfg.IsRunning = func(_, _ uint64) bool { return !over.Load() } })
 			data := noise(1, 50*step)
 			for at := 0; at < len(data); at += step {
 				must(t, g.write(0, Rule{Limit: limit}, 1, at, data[at:at+step], !crashes && at+step == len(data)))
@@ -160,7 +160,7 @@ func TestFullAndFailingDisks(t *testing.T) {
 		g.start(0)
 		r := g.store(0).NewReader()
 		g.wantWhole(r, 6, data)
-		if n, _ := g.check(r, 1, data); n > 0 || r.KeptSince(began) || !r.KeptSince(time.Now().UnixNano()) || g.store(0).Stats().Bytes > 1<<20 {
+		if n, _ := g.check(r, 1, data); n > 0 || r.IsCompleteSince(began) || !r.IsCompleteSince(time.Now().UnixNano()) || g.store(0).Stats().Bytes > 1<<20 {
 			t.Fatalf("%d bytes of the oldest task, %+v", n, g.store(0).Stats())
 		}
 		for i, fault := range []*atomic.Bool{&failing, &full} {
@@ -194,7 +194,7 @@ func TestRemovedTasksLeaveEveryDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var deleted atomic.Bool
 		g := newGroup(t, 3, func(_ int, cfg *Config) {
-			cfg.Gone = func(_ context.Context, tasks []uint64) (map[uint64]bool, error) {
+			cfg.FindRemoved = func(_ context.Context, tasks []uint64) (map[uint64]bool, error) {
 				if deleted.Load() && slices.Contains(tasks, 1) {
 					return map[uint64]bool{1: true}, nil
 				}
@@ -215,8 +215,8 @@ func TestRemovedTasksLeaveEveryDisk(t *testing.T) {
 		settle()
 		g.stop(2) // it misses the deletion
 		deleted.Store(true)
-		g.store(0).Removed(1, 1)
-		g.store(1).Removed(1, 1)
+		g.store(0).NotifyRemoved(1, 1)
+		g.store(1).NotifyRemoved(1, 1)
 		if settle(); holders() != 1 {
 			t.Fatalf("%d disks have the output, want that of the stopped master", holders())
 		}
@@ -240,7 +240,7 @@ func TestDamageIsRepaired(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var reports [2]atomic.Int64
 				g := newGroup(t, 2, func(i int, cfg *Config) {
-					cfg.FoundDamage = func(string, error) { reports[i].Add(1) }
+					cfg.OnCorruption = func(string, error) { reports[i].Add(1) }
 				})
 				data := noise(1, blockBytes+100_000)
 				must(t, g.write(0, durable, 1, 0, data, true))
@@ -250,7 +250,7 @@ func TestDamageIsRepaired(t *testing.T) {
 				}
 				g.start(0)
 				r := g.store(0).NewReader()
-				r.AskPeers(t.Context(), 1)
+				r.QueryPeers(t.Context(), 1)
 				g.wantWhole(r, 1, data)
 				settle()
 				g.stop(1)

@@ -17,8 +17,8 @@ import (
 // expired from the archive. Every file is also swept after a start, so deletions need no record here.
 const verifyEvery = 24 * time.Hour
 
-// Removed notes that tasks with ids from low to high may have lost their records. It does not wait.
-func (s *Store) Removed(low, high uint64) {
+// NotifyRemoved notes that tasks with ids from low to high may have lost their records. It does not wait.
+func (s *Store) NotifyRemoved(low, high uint64) {
 	s.removedMu.Lock()
 	defer s.removedMu.Unlock()
 	s.removed = span{min(cmp.Or(s.removed.low, low), low), max(s.removed.high, high)}
@@ -35,7 +35,7 @@ func (s *Store) keepSweeping(ctx context.Context) {
 		suspect := s.filesWhere(func(f *file) bool {
 			// Output of a removed task can still be on its way into a file that is growing.
 			f.suspect = f.suspect || removed.high > 0 && (!f.saved || f.mayHave(removed))
-			return f.suspect && time.Since(f.sweptAt) >= s.cfg.SweepEvery
+			return f.suspect && time.Since(f.sweptAt) >= s.cfg.MinGCInterval
 		})
 		old := s.filesWhere(func(f *file) bool { return !f.suspect && time.Since(f.sweptAt) >= verifyEvery })
 		began := time.Now()
@@ -46,7 +46,7 @@ func (s *Store) keepSweeping(ctx context.Context) {
 				s.cfg.Logger.Debug("output file not swept", slog.String("file", f.path), slog.Any("err", err))
 				break
 			}
-			if time.Since(began) > s.cfg.Every/20 {
+			if time.Since(began) > s.cfg.PollInterval/20 {
 				break
 			}
 		}
@@ -70,7 +70,7 @@ func (s *Store) sweep(ctx context.Context, f *file) error {
 	if err != nil {
 		return err
 	}
-	gone, err := s.cfg.Gone(ctx, tasks)
+	gone, err := s.cfg.FindRemoved(ctx, tasks)
 	if err != nil {
 		return err
 	}
@@ -95,9 +95,9 @@ func (s *Store) rewrite(f *file, gone map[uint64]bool) error {
 		return err
 	}
 	if damaged {
-		s.cfg.FoundDamage("output", segment.ErrDamaged)
+		s.cfg.OnCorruption("output", segment.ErrDamaged)
 		s.cfg.Logger.Warn("output file is damaged, fetching its blocks again", slog.String("file", f.path+dataSuffix))
-		s.LostBefore(f.newest)
+		s.AdvanceHorizon(f.newest)
 	}
 	x, m, err := s.scan(bytes.NewReader(contents), int64(len(contents)))
 	switch {

@@ -25,8 +25,8 @@ func (v *View) sort() {
 	})
 }
 
-// Only removes all attempts but one from the view.
-func (v *View) Only(fence uint64) {
+// KeepOnly removes all attempts but one from the view.
+func (v *View) KeepOnly(fence uint64) {
 	v.sources = slices.DeleteFunc(v.sources, func(s source) bool { return s.fence != fence })
 }
 

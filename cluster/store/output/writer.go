@@ -70,7 +70,7 @@ func (w *writer) next(age time.Duration) (*batch, <-chan time.Time) {
 		return nil, time.After(left)
 	}
 	b.closed, w.busyAt = true, time.Now()
-	refused := time.Since(w.began) > w.cfg.Every && w.refused.Swap(false)
+	refused := time.Since(w.began) > w.cfg.PollInterval && w.refused.Swap(false)
 	_, buried := w.buried[w.id]
 	if f := w.files[w.id]; buried || refused || f != nil && f.broken != nil || time.Since(w.began) >= fileAge ||
 		w.blocks == fileBlocks || w.runs >= fileRuns || int64(w.taken) >= min(fileBytes, w.limit/8) {

@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// HeadSize is the size of a block without its body.
-	HeadSize = 4 + 4 + 4 + 8 + 8
-	// MaxBody limits the body of a block.
-	MaxBody = 64 << 20
+	// BlockHeaderSize is the size of a block without its body.
+	BlockHeaderSize = 4 + 4 + 4 + 8 + 8
+	// MaxBodyBytes limits the body of a block.
+	MaxBodyBytes = 64 << 20
 )
 
 // Block is a unit of writing, reading and verification.
@@ -24,22 +24,22 @@ type Block struct {
 }
 
 // Size returns how many bytes the block takes in a segment.
-func (k *Block) Size() int64 { return HeadSize + int64(len(k.Body)) }
+func (k *Block) Size() int64 { return BlockHeaderSize + int64(len(k.Body)) }
 
 // Append appends the block to b.
 func (k *Block) Append(b []byte) []byte {
 	start := len(b)
-	b = append(Begin(b), k.Body...)
-	End(b[start:], k.Count, k.From, k.To)
+	b = append(BeginBlock(b), k.Body...)
+	EndBlock(b[start:], k.Count, k.From, k.To)
 	return b
 }
 
-// Begin appends room for the head of a block. Append the body, and then call End.
-func Begin(b []byte) []byte { return append(b, make([]byte, HeadSize)...) }
+// BeginBlock appends room for the head of a block. Append the body, and then call End.
+func BeginBlock(b []byte) []byte { return append(b, make([]byte, BlockHeaderSize)...) }
 
-// End fills in the head of a block.
-func End(block []byte, count uint32, from, to uint64) {
-	binary.BigEndian.PutUint32(block[4:], uint32(len(block)-HeadSize))
+// EndBlock fills in the head of a block.
+func EndBlock(block []byte, count uint32, from, to uint64) {
+	binary.BigEndian.PutUint32(block[4:], uint32(len(block)-BlockHeaderSize))
 	binary.BigEndian.PutUint32(block[8:], count)
 	binary.BigEndian.PutUint64(block[12:], from)
 	binary.BigEndian.PutUint64(block[20:], to)
@@ -48,20 +48,20 @@ func End(block []byte, count uint32, from, to uint64) {
 
 // Read replaces k with the block at offset of a segment that has size bytes. It reuses the memory of Body.
 func (k *Block) Read(r io.ReaderAt, offset, size int64) error {
-	var head [HeadSize]byte
-	if offset+HeadSize > size {
+	var head [BlockHeaderSize]byte
+	if offset+BlockHeaderSize > size {
 		return ErrDamaged
 	}
 	if _, err := r.ReadAt(head[:], offset); err != nil {
 		return short(err)
 	}
 	length := binary.BigEndian.Uint32(head[4:])
-	if length > MaxBody || offset+HeadSize+int64(length) > size {
+	if length > MaxBodyBytes || offset+BlockHeaderSize+int64(length) > size {
 		return ErrDamaged
 	}
 	k.Count, k.From, k.To = binary.BigEndian.Uint32(head[8:]), binary.BigEndian.Uint64(head[12:]), binary.BigEndian.Uint64(head[20:])
 	k.Body = slices.Grow(k.Body[:0], int(length))[:length]
-	if n, err := r.ReadAt(k.Body, offset+HeadSize); n < len(k.Body) {
+	if n, err := r.ReadAt(k.Body, offset+BlockHeaderSize); n < len(k.Body) {
 		return short(err)
 	}
 	if crc32.Update(crc32.Checksum(head[4:], castagnoli), castagnoli, k.Body) != binary.BigEndian.Uint32(head[:]) {
@@ -82,8 +82,8 @@ func Scan(r io.ReaderAt, begin, size int64, visit func(offset int64, k *Block) b
 	return end, nil
 }
 
-// Each visits the blocks that b consists of, until one is damaged or visit fails.
-func Each(b []byte, visit func(k *Block) error) (failed error) {
+// ForEachBlock visits the blocks that b consists of, until one is damaged or visit fails.
+func ForEachBlock(b []byte, visit func(k *Block) error) (failed error) {
 	_, err := Scan(bytes.NewReader(b), 0, int64(len(b)), func(_ int64, k *Block) bool {
 		failed = visit(k)
 		return failed == nil

@@ -22,10 +22,10 @@ func (c *Codec) Compress(b, raw []byte) []byte {
 	return c.encoder.EncodeAll(raw, b)
 }
 
-// Decompress appends the contents of a frame to b. They may have up to MaxBody bytes.
+// Decompress appends the contents of a frame to b. They may have up to MaxBodyBytes bytes.
 func (c *Codec) Decompress(b, frame []byte) ([]byte, error) {
 	if c.decoder == nil { // the options are valid constants
-		c.decoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(MaxBody))
+		c.decoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(MaxBodyBytes))
 	}
 	b, err := c.decoder.DecodeAll(frame, b)
 	if err != nil {

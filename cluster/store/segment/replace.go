@@ -5,13 +5,13 @@ import (
 	"os"
 )
 
-// Unfinished is the suffix of a file that takes its name when it is complete.
-const Unfinished = ".tmp"
+// UnfinishedSuffix is the suffix of a file that takes its name when it is complete.
+const UnfinishedSuffix = ".tmp"
 
-// Replace gives a file new contents: after a crash it has either these or the old ones.
-func Replace(path string, contents []byte) error {
-	_ = os.Remove(path + Unfinished) // if it stays, the next line fails
-	w, err := os.OpenFile(path+Unfinished, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+// ReplaceFile gives a file new contents: after a crash it has either these or the old ones.
+func ReplaceFile(path string, contents []byte) error {
+	_ = os.Remove(path + UnfinishedSuffix) // if it stays, the next line fails
+	w, err := os.OpenFile(path+UnfinishedSuffix, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ func Salvage(r io.ReaderAt, begin, size int64, visit func(offset int64, k *Block
 // claimedSize returns the size of the block that begins with b, and whether b looks like a head.
 func claimedSize(b []byte) (size int64, plausible bool) {
 	length, count := binary.BigEndian.Uint32(b[4:]), binary.BigEndian.Uint32(b[8:])
-	return HeadSize + int64(length), length > 0 && length <= MaxBody && count <= maxCount && binary.BigEndian.Uint64(b[12:]) <= maxPosition
+	return BlockHeaderSize + int64(length), length > 0 && length <= MaxBodyBytes && count <= maxCount && binary.BigEndian.Uint64(b[12:]) <= maxPosition
 }
 
 // blockAfter returns the offset of the first intact block after a damaged one, or size. A payload can look like a
@@ -39,23 +39,23 @@ func blockAfter(r io.ReaderAt, damaged, size int64) (int64, error) {
 	var k, other Block
 	var end int64
 	var trusted bool
-	window := make([]byte, salvageWindow+HeadSize)
+	window := make([]byte, salvageWindow+BlockHeaderSize)
 	for base := damaged; base < size; base += salvageWindow {
 		n, err := r.ReadAt(window, base)
 		if err != nil && !errors.Is(err, io.EOF) {
 			return 0, err
 		}
-		for i := range n - HeadSize {
+		for i := range n - BlockHeaderSize {
 			at := base + int64(i)
 			claimed, plausible := claimedSize(window[i:])
 			if at == damaged {
 				end, trusted = at+claimed, plausible
 			}
-			if at < damaged+HeadSize || !plausible {
+			if at < damaged+BlockHeaderSize || !plausible {
 				continue
 			}
 			if err = k.Read(r, at, size); err == nil && at != end {
-				err = other.Read(resized{r, damaged, uint32(at - damaged - HeadSize)}, damaged, size)
+				err = other.Read(resized{r, damaged, uint32(at - damaged - BlockHeaderSize)}, damaged, size)
 				if next := at + claimed; (at > end || !trusted) && (next == size || other.Read(r, next, size) == nil) {
 					err = nil
 				}

@@ -47,8 +47,8 @@ func (s Spans) Minus(other Spans) (out Spans) {
 	return out
 }
 
-// Within returns the positions that other has too.
-func (s Spans) Within(other Spans) Spans { return s.Minus(s.Minus(other)) }
+// Intersect returns the positions that other has too.
+func (s Spans) Intersect(other Spans) Spans { return s.Minus(s.Minus(other)) }
 
 // Has reports whether a position is in the set.
 func (s Spans) Has(n uint64) bool {

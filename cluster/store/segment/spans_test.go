@@ -10,7 +10,7 @@ func TestSpans(t *testing.T) {
 	for i, c := range [][2]Spans{
 		{s, {{1, 5}, {8, 9}}},
 		{s.Minus(Spans{{2, 2}, {5, 8}}), {{1, 1}, {3, 4}, {9, 9}}},
-		{s.Within(Spans{{5, 8}}), {{5, 5}, {8, 8}}},
+		{s.Intersect(Spans{{5, 8}}), {{5, 5}, {8, 8}}},
 		{Spans{{1, 0}}.Minus(s), nil},
 	} {
 		if !slices.Equal(c[0], c[1]) {

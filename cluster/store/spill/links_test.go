@@ -13,10 +13,10 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// share is datadir.Dir.Share for a directory.
+// share is datadir.Dir.LinkSpool for a directory.
 func share(dir string) func(string) (*datadir.Spool, error) {
 	return func(path string) (*datadir.Spool, error) {
-		name := filepath.Join(dir, datadir.SpoolName+filepath.Base(path)+".tmp")
+		name := filepath.Join(dir, datadir.SpoolPrefix+filepath.Base(path)+".tmp")
 		if err := os.Link(path, name); err != nil {
 			return nil, err
 		}

@@ -20,8 +20,8 @@ func (s *Store) Delay() time.Duration {
 	}
 	s.paced += bytes
 	space := s.space()
-	if !space.Low() {
+	if !space.IsLow() {
 		return 0
 	}
-	return min(time.Duration(float64(roomLasts)*float64(bytes)/float64(max(space.Room(), leastRoom))), mostDelay)
+	return min(time.Duration(float64(roomLasts)*float64(bytes)/float64(max(space.AboveReserve(), leastRoom))), mostDelay)
 }

@@ -31,7 +31,7 @@ func NewScratch(spool func() (*datadir.Spool, error)) *Scratch {
 // since /tmp is often in memory. Where no file can be made, payloads stay in memory.
 func NewTemp() *Scratch {
 	return NewScratch(func() (*datadir.Spool, error) {
-		const pattern = "taskraft-" + datadir.SpoolName + "*.tmp"
+		const pattern = "taskraft-" + datadir.SpoolPrefix + "*.tmp"
 		if os.Getenv("TMPDIR") == "" {
 			if f, err := os.CreateTemp("/var/tmp", pattern); err == nil {
 				return &datadir.Spool{File: f}, nil

@@ -24,7 +24,7 @@ const (
 	retryAfter = 10 * time.Second
 )
 
-// Store keeps pieces in files that begin with datadir.SpoolName. A Store needs no Close: each
+// Store keeps pieces in files that begin with datadir.SpoolPrefix. A Store needs no Close: each
 // file goes when it holds nothing any more, and at the latest when the directory is opened again.
 type Store struct {
 	// Spool makes an empty file.
@@ -57,7 +57,7 @@ func (s *Store) Keep(b []byte) io.ReaderAt {
 	s.offered.Add(int64(len(b)))
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.space().Room() < int64(len(b)) || time.Since(s.failedAt) < retryAfter {
+	if s.space().AboveReserve() < int64(len(b)) || time.Since(s.failedAt) < retryAfter {
 		return nil
 	}
 	if s.open != nil && s.open.length+int64(len(b)) > segmentBytes {
@@ -84,7 +84,7 @@ func (s *Store) Keep(b []byte) io.ReaderAt {
 func (s *Store) Gather(r io.ReaderAt) {
 	if p, ok := r.(*piece); ok {
 		p.move(s, func(from *segment) bool {
-			return from.sparse() && s.space().Room() > 2*segmentBytes || from.evacuate && s.space().AboveWatermark() > segmentBytes
+			return from.sparse() && s.space().AboveReserve() > 2*segmentBytes || from.evacuate && s.space().AboveWatermark() > segmentBytes
 		})
 	}
 }

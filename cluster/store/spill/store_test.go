@@ -17,7 +17,7 @@ import (
 func newStore(dir string) *Store {
 	return &Store{
 		Spool: func() (*datadir.Spool, error) {
-			f, err := os.CreateTemp(dir, datadir.SpoolName+"*.tmp")
+			f, err := os.CreateTemp(dir, datadir.SpoolPrefix+"*.tmp")
 			return &datadir.Spool{File: f}, err
 		},
 		Log: slog.New(slog.DiscardHandler),

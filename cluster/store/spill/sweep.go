@@ -119,7 +119,7 @@ func (s *segment) punch(holes []span, names int) error {
 	if !ok {
 		return errors.ErrUnsupported
 	}
-	err := spool.Punch(names, func(yield func(at, size int64) bool) {
+	err := spool.PunchHoles(names, func(yield func(at, size int64) bool) {
 		for _, h := range holes {
 			if _, made := slices.BinarySearchFunc(s.holes, h, compareSpans); !made && !yield(h.at, h.size) {
 				return

@@ -38,12 +38,12 @@ const (
 func (c *Checker) noteCommitted(ctx context.Context) {
 	noted := uint64(0)
 	for more := true; more; {
-		more = await.Pause(ctx, aligned.Next(noteCommittedEvery))
+		more = await.Sleep(ctx, aligned.Next(noteCommittedEvery))
 		at := c.Applier.Index()
 		if at == noted || c.DiskHangs() {
 			continue
 		}
-		wait, cancel := context.WithTimeout(context.Background(), replica.IsolateAfter)
+		wait, cancel := context.WithTimeout(context.Background(), replica.IsolationTimeout)
 		if err := await.Call(wait, func() error { return c.Store.RaiseCommitted(at) }); err != nil {
 			c.Log.Debug("committed index not remembered", slog.Any("err", err))
 		} else {
@@ -53,9 +53,9 @@ func (c *Checker) noteCommitted(ctx context.Context) {
 	}
 }
 
-// KeepCommitted is called by the log store, which must not wait, when the leader has other
+// OnCommittedConflict is called by the log store, which must not wait, when the leader has other
 // entries in the place of committed ones.
-func (c *Checker) KeepCommitted(from, to uint64) {
+func (c *Checker) OnCommittedConflict(from, to uint64) {
 	c.Log.Error("the leader has other entries in the place of committed ones, which are kept", slog.Uint64("from", from), slog.Uint64("to", to))
 	c.compareDue.Notify()
 }
@@ -71,7 +71,7 @@ func (c *Checker) endForGood(r atRisk, why error) {
 // keepForGood makes this master's data one that none starts from, and tells the others.
 func (c *Checker) keepForGood(r atRisk, why error) error {
 	err := errors.Join(why, c.Dir.Condemn(why.Error()))
-	ctx, cancel := context.WithTimeout(context.Background(), peers.TellWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), peers.NotifyTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, s := range c.Peers.Others() {

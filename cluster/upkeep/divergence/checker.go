@@ -38,7 +38,7 @@ type Config struct {
 	Store   *logstore.Store
 	Peers   *peers.Roster
 	Applier *apply.Applier
-	Table   *leader.Table
+	State   *leader.State
 	Leader  *notify.Value[leader.Leader]
 
 	FormedBefore bool // this start found the data of a cluster

@@ -85,7 +85,7 @@ func (c *Checker) lastCommitted() (logstore.Mark, error) {
 		return logstore.Mark{}, err
 	}
 	var last logstore.Mark
-	c.Table.View(func(m *fsm.Machine) { last.Index, last.Term, _ = m.Position() })
+	c.State.View(func(m *fsm.Machine) { last.Index, last.Term, _ = m.Position() })
 	if s := c.snapshotAtStart.Load(); s != nil && s.Index > last.Index {
 		last = logstore.Mark{Index: s.Index, Term: s.Term}
 	}
@@ -202,7 +202,7 @@ func outOfOrder(earlier, later logstore.Mark) bool {
 // leaves it. This master then acknowledges nothing, raises cluster.AlarmDiverged, and exits once a majority
 // agrees with the leader.
 func (c *Checker) Contradicts(index, term uint64) bool {
-	base := c.Applier.Base()
+	base := c.Applier.SnapshotEnd()
 	if base == nil || !outOfOrder(logstore.Mark{Index: index, Term: term}, logstore.Mark{Index: base.Index, Term: base.Term}) {
 		return false
 	}
@@ -221,13 +221,13 @@ func (c *Checker) checkHistory(ctx context.Context) error {
 		h, err := c.compareHistories(ctx, historyTimeout)
 		switch {
 		case err != nil:
-			return fault.Of(err)
+			return fault.FromDataDirError(err)
 		case h.outvoted():
 			return &fault.Error{Kind: fault.Disk, Err: c.keepForGood(c.outvoted(&h))}
 		case h.settled() || h.silent == 0:
 			c.tellDiffering(h.differ)
 			return nil
-		case time.Now().After(until) || !await.Pause(ctx, peers.RetryEvery):
+		case time.Now().After(until) || !await.Sleep(ctx, peers.RetryInterval):
 			return &fault.Error{Kind: fault.Disk, Err: fmt.Errorf(
 				"%s has committed other entries than this master, for example %d, perhaps because one was started from an old copy of its data: start the other masters, which decide whose entries go on",
 				peers.NameOf(h.differ[0].ID), h.from)}
@@ -245,7 +245,7 @@ func (c *Checker) outvoted(h *histories) (atRisk, error) {
 
 // tellDiffering has masters compare their entries that have others than the majority.
 func (c *Checker) tellDiffering(differ []raft.Server) {
-	ctx, cancel := context.WithTimeout(c.ctx, peers.TellWithin)
+	ctx, cancel := context.WithTimeout(c.ctx, peers.NotifyTimeout)
 	defer cancel()
 	for _, s := range differ {
 		c.Log.Error("a master has committed other entries than this one", slog.String("peer", string(s.ID)))
@@ -284,7 +284,7 @@ func (c *Checker) settleHistory(ctx context.Context) {
 			c.Log.Error("masters have committed different entries, and no majority agrees: start the others", slog.Uint64("index", h.from))
 			c.compareDue.Notify()
 		}
-		if !await.Pause(ctx, compareEvery) {
+		if !await.Sleep(ctx, compareEvery) {
 			return
 		}
 	}

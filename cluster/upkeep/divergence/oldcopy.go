@@ -22,7 +22,7 @@ func (c *Checker) CheckData(snapshots []*raft.SnapshotMeta) error {
 	}
 	members, err := c.Store.Configuration()
 	if err != nil {
-		return fault.Of(err)
+		return fault.FromDataDirError(err)
 	}
 	if len(snapshots) > 0 {
 		c.snapshotAtStart.Store(&peers.LogEnd{Term: snapshots[0].Term, Index: snapshots[0].Index})
@@ -31,7 +31,7 @@ func (c *Checker) CheckData(snapshots []*raft.SnapshotMeta) error {
 		}
 	}
 	if members != nil && len(members.Servers) > 0 {
-		c.Peers.KnownAtStart(members.Servers)
+		c.Peers.SetInitialMembers(members.Servers)
 	}
 	if err := c.checkOldAddress(c.ctx); err != nil {
 		return err
@@ -58,11 +58,11 @@ func (c *Checker) CheckData(snapshots []*raft.SnapshotMeta) error {
 func (c *Checker) checkCopy(ctx context.Context, snapshots []*raft.SnapshotMeta) error {
 	end, err := c.Store.LastIndex()
 	if err != nil {
-		return fault.Of(err)
+		return fault.FromDataDirError(err)
 	}
 	floor, err := c.Store.Floor() // a snapshot that is lost is no sign of an old copy
 	if err != nil {
-		return fault.Of(err)
+		return fault.FromDataDirError(err)
 	}
 	if end = max(end, floor); len(snapshots) > 0 {
 		end = max(end, snapshots[0].Index)
@@ -70,7 +70,7 @@ func (c *Checker) checkCopy(ctx context.Context, snapshots []*raft.SnapshotMeta)
 	ctx, cancel := context.WithTimeout(ctx, peers.OptionalTimeout)
 	defer cancel()
 	own := c.Dir.Identity()
-	for _, a := range c.Peers.AskAll(ctx, c.Peers.List()) {
+	for _, a := range c.Peers.IdentifyAll(ctx, c.Peers.List()) {
 		if a == nil || a.ClusterID != own.ClusterID || a.Heard[own.ServerID()] <= end {
 			continue
 		}
@@ -86,7 +86,7 @@ func (c *Checker) checkCopy(ctx context.Context, snapshots []*raft.SnapshotMeta)
 // connects first, and might stop the original.
 func (c *Checker) checkOldAddress(ctx context.Context) error {
 	old := c.Peers.OwnAddress()
-	moved, limit := old != c.Self.Raft, peers.MeetWithin
+	moved, limit := old != c.Self.Raft, peers.JoinerProbeTimeout
 	if old == "" || !moved && old == c.Bind {
 		return nil
 	}

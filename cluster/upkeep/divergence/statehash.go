@@ -22,7 +22,7 @@ import (
 // checkDivergence compares the others' hashes with this node's while it leads.
 func (c *Checker) checkDivergence(ctx context.Context) {
 	open := false // masters differ and no majority agrees: it was said
-	for await.Pause(ctx, aligned.Next(peers.PingEvery)) {
+	for await.Sleep(ctx, aligned.Next(peers.PingInterval)) {
 		if l, _ := c.Leader.Get(); !l.Self {
 			open = false
 			c.undecided.Store(false)
@@ -47,7 +47,7 @@ func (c *Checker) tablesDiffer() bool {
 	}
 	for _, s := range c.Peers.Others() {
 		if peers.NameOf(s.ID) == l.Name {
-			said, ok := c.Peers.Fresh(s.ID)
+			said, ok := c.Peers.FreshState(s.ID)
 			return ok && said.Undecided
 		}
 	}
@@ -142,7 +142,7 @@ func (c *Checker) handleDiverged(_ context.Context, _ transport.Caller, agreed p
 // another version may count another hash.
 func ReportedHashes(p *peers.Roster, version string) (out []peers.StateHash) {
 	for _, s := range p.Others() {
-		if x, ok := p.Fresh(s.ID); ok && x.Version == version && x.State.Index != 0 {
+		if x, ok := p.FreshState(s.ID); ok && x.Version == version && x.State.Index != 0 {
 			out = append(out, x.State)
 		}
 	}

@@ -27,9 +27,9 @@ const (
 
 // TransferOffSlowDisk hands leadership over when the other masters would commit much faster without
 // this one. It runs until ctx ends.
-func (h *Mover) TransferOffSlowDisk(ctx context.Context) {
+func (h *Transferrer) TransferOffSlowDisk(ctx context.Context) {
 	slow, before := 0, uint64(0)
-	for await.Pause(ctx, aligned.Next(time.Second)) {
+	for await.Sleep(ctx, aligned.Next(time.Second)) {
 		own, writes := h.Store.RecentFsync()
 		l, _ := h.Leader.Get()
 		to := ""
@@ -54,11 +54,11 @@ func (h *Mover) TransferOffSlowDisk(ctx context.Context) {
 
 // fasterLeader returns the name of the voter with the fastest disk, if a quorum of the voters writes much
 // faster than own, and otherwise "".
-func (h *Mover) fasterLeader(rf *raft.Raft, own time.Duration) (name string) {
+func (h *Transferrer) fasterLeader(rf *raft.Raft, own time.Duration) (name string) {
 	voters, fast, best := peers.Voters(rf), 0, own
 	end := peers.EndOfLog(rf)
 	for _, s := range voters {
-		seen, ok := h.Peers.Fresh(s.ID)
+		seen, ok := h.Peers.FreshState(s.ID)
 		if !ok || !seen.Running || seen.Fsync()*muchFaster > own || entriesLacked(end, h.Applier.Index(), seen) > nearlyWhole {
 			continue
 		}
@@ -73,7 +73,7 @@ func (h *Mover) fasterLeader(rf *raft.Raft, own time.Duration) (name string) {
 }
 
 // TransferOffFullDisk hands leadership to a master with more space, if there is one.
-func (h *Mover) TransferOffFullDisk(ctx context.Context) {
+func (h *Transferrer) TransferOffFullDisk(ctx context.Context) {
 	if l, _ := h.Leader.Get(); !l.Self {
 		return
 	}

@@ -33,16 +33,16 @@ type Config struct {
 	SendTimeoutNow func(to raft.Server) error // makes a follower stand for election
 }
 
-// Mover moves leadership away from this master.
-type Mover struct {
+// Transferrer moves leadership away from this master.
+type Transferrer struct {
 	Config
 	transferring chanmutex.Mutex // one hand-over at a time
 }
 
 // New returns a Mover.
-func New(cfg Config) *Mover {
-	return &Mover{Config: cfg, transferring: chanmutex.New()}
+func New(cfg Config) *Transferrer {
+	return &Transferrer{Config: cfg, transferring: chanmutex.New()}
 }
 
 // Locker returns the lock that holds off hand-overs, for another caller of Replica.Pause.
-func (h *Mover) Locker() sync.Locker { return h.transferring }
+func (h *Transferrer) Locker() sync.Locker { return h.transferring }

@@ -41,7 +41,7 @@ func (s successor) handicap() int {
 // successors returns the voters that leadership can go to now, the best first: those that
 // answer and have nearly the whole log, rather with space on their disks, then rather with
 // fast disks, then by what they lack and by member order. There is at least one if there is no error.
-func (h *Mover) successors(ctx context.Context, rf *raft.Raft, to string) ([]raft.Server, error) {
+func (h *Transferrer) successors(ctx context.Context, rf *raft.Raft, to string) ([]raft.Server, error) {
 	end := peers.EndOfLog(rf) // before the roll call, or an early response would seem to lag
 	// A voter that needs more than an election timeout to respond would fail in handOver.
 	got := h.Peers.RollCall(ctx, max(peers.OptionalTimeout, h.Heartbeat), func(got peers.Responses) bool {
@@ -51,7 +51,7 @@ func (h *Mover) successors(ctx context.Context, rf *raft.Raft, to string) ([]raf
 	return h.successorsAmong(got, end, rf, to)
 }
 
-func (h *Mover) successorsAmong(got peers.Responses, end peers.LogEnd, rf *raft.Raft, to string) ([]raft.Server, error) {
+func (h *Transferrer) successorsAmong(got peers.Responses, end peers.LogEnd, rf *raft.Raft, to string) ([]raft.Server, error) {
 	var able []successor
 	var problems []error
 	named := false

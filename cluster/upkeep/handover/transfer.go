@@ -26,7 +26,7 @@ const (
 // Transfer moves leadership to the named member, or to the best follower, and
 // returns once the new leader is known here. Errors: *NotLeaderError; others say
 // why it did not move.
-func (h *Mover) Transfer(ctx context.Context, to string) error {
+func (h *Transferrer) Transfer(ctx context.Context, to string) error {
 	rf := h.Replica.Raft()
 	if rf == nil || rf.State() != raft.Leader {
 		return h.Replica.NotLeader()
@@ -48,7 +48,7 @@ func (h *Mover) Transfer(ctx context.Context, to string) error {
 // The library's own LeadershipTransfer is never used. It can wait for ever for a follower
 // that takes no entries; when this master leads again, Raft then refuses every entry and
 // keeps its followers from electing another (hashicorp/raft#696).
-func (h *Mover) TransferLeadership(ctx context.Context, to string) error {
+func (h *Transferrer) TransferLeadership(ctx context.Context, to string) error {
 	h.transferring.Lock()
 	defer h.transferring.Unlock()
 	rf := h.Replica.Raft()
@@ -72,7 +72,7 @@ func (h *Mover) TransferLeadership(ctx context.Context, to string) error {
 
 // handOver lets a follower stand for election once it has the whole log, and waits until
 // this master no longer leads. Each step gets one election timeout.
-func (h *Mover) handOver(ctx context.Context, rf *raft.Raft, to raft.Server) error {
+func (h *Transferrer) handOver(ctx context.Context, rf *raft.Raft, to raft.Server) error {
 	term := rf.CurrentTerm()
 	if err := h.awaitLog(ctx, rf, to, followsClosely); err != nil {
 		return err
@@ -94,7 +94,7 @@ func standDown(ctx context.Context, r *raft.Raft, term uint64, timeoutNow func()
 		return fmt.Errorf("ask it to stand for election: %w", err)
 	}
 	for r.State() == raft.Leader && r.CurrentTerm() == term {
-		if !await.Pause(ctx, handOverTick) {
+		if !await.Sleep(ctx, handOverTick) {
 			return errors.New("it was not elected in time")
 		}
 	}
@@ -102,27 +102,27 @@ func standDown(ctx context.Context, r *raft.Raft, term uint64, timeoutNow func()
 }
 
 // awaitLog waits until a follower lacks at most so many entries of this master's log.
-func (h *Mover) awaitLog(ctx context.Context, rf *raft.Raft, to raft.Server, most uint64) error {
+func (h *Transferrer) awaitLog(ctx context.Context, rf *raft.Raft, to raft.Server, most uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, h.Heartbeat)
 	defer cancel()
 	problem := errors.New("it does not answer")
 	for {
 		if err := h.Peers.Ping(ctx, to); err == nil {
-			seen, _ := h.Peers.Of(to.ID)
+			seen, _ := h.Peers.LastState(to.ID)
 			lacks := entriesLacked(peers.EndOfLog(rf), h.Applier.Index(), seen)
 			if lacks <= most {
 				return nil
 			}
 			problem = fmt.Errorf("it lacks %d entries", lacks)
 		}
-		if !await.Pause(ctx, handOverTick) {
+		if !await.Sleep(ctx, handOverTick) {
 			return problem
 		}
 	}
 }
 
 // AwaitNewLeader waits until the new leader is known and streams were told.
-func (h *Mover) AwaitNewLeader(ctx context.Context) {
+func (h *Transferrer) AwaitNewLeader(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, newLeaderWithin)
 	defer cancel()
 	for {

@@ -120,7 +120,7 @@ func (h *Healer) serveExports(ctx context.Context) {
 				return
 			}
 			close(e.chunks)
-			await.Pause(e.ctx, exportPatience) // until the caller has seen the end
+			await.Sleep(e.ctx, exportPatience) // until the caller has seen the end
 			e.cancel()
 		case <-ctx.Done():
 			return
@@ -184,12 +184,12 @@ func (h *Healer) exportSnapshot(e *export) (exportHeader, io.ReadCloser, error) 
 	if applied := h.Applier.Index(); applied < least {
 		return exportHeader{}, nil, fmt.Errorf("it has applied the log only up to entry %d", applied)
 	}
-	if s.Kept.NewestIndex() < least {
+	if s.Snapshots.NewestIndex() < least {
 		if err := s.Take(e.ctx); err != nil {
 			return exportHeader{}, nil, err
 		}
 	}
-	meta, content, err := s.Kept.OpenNewest()
+	meta, content, err := s.Snapshots.OpenNewest()
 	if err != nil {
 		return exportHeader{}, nil, err
 	}

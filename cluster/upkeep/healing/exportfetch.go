@@ -55,7 +55,7 @@ func (r *exportReader) Read(b []byte) (int, error) {
 // close frees the other master for the next export.
 func (r *exportReader) close() {
 	if !r.last.Done {
-		ctx, cancel := context.WithTimeout(r.ctx, peers.TellWithin)
+		ctx, cancel := context.WithTimeout(r.ctx, peers.NotifyTimeout)
 		defer cancel()
 		_ = r.port.Call(ctx, r.from, methodExportRead, exportRead{ID: r.id, Cancel: true}, nil) // or else it gives up by itself
 	}
@@ -77,7 +77,7 @@ func fetchAny(ctx context.Context, p *peers.Roster, r exportRequest, use func(ex
 				failed = append(failed, fmt.Errorf("%s: %w", peers.NameOf(s.ID), err))
 			}
 		}
-		if left = busy; len(busy) > 0 && !await.Pause(ctx, peers.RetryEvery) {
+		if left = busy; len(busy) > 0 && !await.Sleep(ctx, peers.RetryInterval) {
 			return errExportBusy
 		}
 	}

@@ -42,7 +42,7 @@ type Config struct {
 	Peers     *peers.Roster
 	Replica   *replica.Replica
 	Applier   *apply.Applier
-	Table     *leader.Table
+	State     *leader.State
 	Engine    *leader.Engine
 	Leader    *notify.Value[leader.Leader]
 	Snapshots func() *snapshots.Taker // returns nil before Raft runs

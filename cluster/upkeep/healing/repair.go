@@ -71,7 +71,7 @@ func (h *Healer) repairBlocks(ctx context.Context) {
 func (h *Healer) repairBlock(ctx context.Context, b fsm.DiskBlock) error {
 	var wanted *fsm.Wanted
 	var index uint64
-	h.Table.UpdateOrStayLocked(func(m *fsm.Machine) {
+	h.State.UpdateOrStayLocked(func(m *fsm.Machine) {
 		wanted = m.Salvage(b)
 		index, _, _ = m.Position()
 	})
@@ -89,7 +89,7 @@ func (h *Healer) repairBlock(ctx context.Context, b fsm.DiskBlock) error {
 			return err
 		}
 		var repaired bool
-		h.Table.Update(func(m *fsm.Machine) { repaired = m.Repair(b, items) })
+		h.State.Update(func(m *fsm.Machine) { repaired = m.Repair(b, items) })
 		if !repaired {
 			return errors.New("it has no intact copy")
 		}
@@ -102,18 +102,18 @@ func (h *Healer) repairBlock(ctx context.Context, b fsm.DiskBlock) error {
 }
 
 // repairLog compacts the log past some damage. The table has what the entries did.
-func (h *Healer) repairLog(ctx context.Context, d *logstore.Damage) error {
-	through, gone, err := h.Store.Retire(d)
+func (h *Healer) repairLog(ctx context.Context, d *logstore.Corruption) error {
+	through, gone, err := h.Store.CompactionTargetFor(d)
 	if gone || err != nil {
 		return err
 	}
 	if err := h.ApplyBeyond(ctx, through); err != nil {
 		return fmt.Errorf("wait for an entry after entry %d: %w", through, err)
 	}
-	if err := h.Snapshots().TakeKeeping(ctx, max(h.Replica.Raft().LastIndex(), through+1)-through); err != nil {
+	if err := h.Snapshots().TakeWithTail(ctx, max(h.Replica.Raft().LastIndex(), through+1)-through); err != nil {
 		return err
 	}
-	if _, gone, err = h.Store.Retire(d); !gone && err == nil {
+	if _, gone, err = h.Store.CompactionTargetFor(d); !gone && err == nil {
 		err = errors.New("the damaged entries are still needed")
 	}
 	return err
@@ -142,7 +142,7 @@ func (h *Healer) ApplyBeyond(ctx context.Context, index uint64) error {
 
 // handleNudge writes an entry that changes nothing: the leader's own record, again.
 func (h *Healer) handleNudge(ctx context.Context, _ transport.Caller, _ struct{}) (struct{}, error) {
-	own := h.Table.Member(h.Name)
+	own := h.State.Member(h.Name)
 	if own == nil {
 		return struct{}{}, h.Replica.NotLeader()
 	}

@@ -43,7 +43,7 @@ type scrubber struct {
 
 	// What is not repaired yet; only runScrubber uses these.
 	blocks                     []fsm.DiskBlock
-	log                        *logstore.Damage
+	log                        *logstore.Corruption
 	snapshot, identity, stable bool
 	complained                 bool
 }
@@ -59,7 +59,7 @@ func (s *scrubber) pacer(ctx context.Context, rate int64) func(bytes int) bool {
 	return func(bytes int) bool {
 		s.bytes.Add(uint64(bytes))
 		if owed += bytes; owed >= paceBytes {
-			await.Pause(ctx, time.Duration(float64(owed)/float64(rate)*float64(time.Second)))
+			await.Sleep(ctx, time.Duration(float64(owed)/float64(rate)*float64(time.Second)))
 			owed = 0
 		}
 		return ctx.Err() == nil
@@ -153,7 +153,7 @@ func (h *Healer) scrubAll(ctx context.Context, read func(bytes int) bool) {
 		}
 	}
 	if !s.snapshot {
-		s.snapshot = isNew(false, "snapshot", h.Snapshots().Kept.CheckNewest(read))
+		s.snapshot = isNew(false, "snapshot", h.Snapshots().Snapshots.CheckNewest(read))
 	}
 }
 
@@ -166,7 +166,7 @@ func (h *Healer) damagedBlocks(read func(bytes int) bool) iter.Seq2[fsm.DiskBloc
 			var b fsm.DiskBlock
 			var next int
 			var ok bool
-			h.Table.View(func(m *fsm.Machine) { b, next, ok = m.NextDiskBlock(at) })
+			h.State.View(func(m *fsm.Machine) { b, next, ok = m.NextDiskBlock(at) })
 			if !ok {
 				return
 			}

@@ -33,7 +33,7 @@ func startHealers(t *testing.T, n int) (all []fixture) {
 	for _, m := range upkeeptest.NewMasters(t, n) {
 		h := New(t.Context(), Config{
 			Name: m.Peers.Name, ScrubRate: 1 << 30, ScrubInterval: scrubInterval, Log: m.Log,
-			Dir: m.Dir, Store: m.Store, Disk: m.Disk, Peers: m.Peers.Roster, Replica: m.Replica, Applier: m.Applier, Table: m.Table,
+			Dir: m.Dir, Store: m.Store, Disk: m.Disk, Peers: m.Peers.Roster, Replica: m.Replica, Applier: m.Applier, State: m.State,
 			Engine: m.Engine, Leader: m.Leader, Snapshots: func() *snapshots.Taker { return m.Snapshots },
 			Propose: m.Engine.Propose, CaughtUp: m.CaughtUp, CheckData: func([]*raft.SnapshotMeta) error { return nil },
 		})
@@ -92,7 +92,7 @@ func TestFailedRepairKeepsTheAlarmAndIsRetried(t *testing.T) {
 		f.master.Submit("last entry")
 		f.damage(t, "wal/*.wal", "last entry")
 		f.Leader.Set(leader.Leader{Name: "n2"}) // which is down, so no entry can follow the damaged one
-		f.Peers.KnownAtStart([]raft.Server{{ID: "n2/a", Address: "n2:1"}})
+		f.Peers.SetInitialMembers([]raft.Server{{ID: "n2/a", Address: "n2:1"}})
 		time.Sleep(scrubInterval * 5 / 2)
 		f.wantStats(t, Stats{Scrubs: 2, Found: 1, Damaged: true})
 		f.Leader.Set(leader.Leader{Name: "n1", Self: true})
@@ -122,7 +122,7 @@ func TestOnlyUnreadableTasksCauseChecks(t *testing.T) {
 			f.NoteFault(&fault.Error{Kind: fault.Disk, Err: step.err})
 			time.Sleep(time.Second)
 			f.wantStats(t, Stats{Scrubs: step.scrubs})
-			if got := f.Dir.Suspect(); got != step.suspect {
+			if got := f.Dir.IsSuspect(); got != step.suspect {
 				t.Errorf("after %v the snapshot is suspect: %t", step.err, got)
 			}
 		}

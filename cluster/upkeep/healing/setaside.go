@@ -26,8 +26,8 @@ import (
 const (
 	// quorumWithin is how long a damaged master waits for the others to elect a leader.
 	quorumWithin = 10 * time.Second
-	// KeepAside is how long data that was set aside is kept for whoever looks for the cause.
-	KeepAside = 7 * 24 * time.Hour
+	// AsideRetention is how long data that was set aside is kept for whoever looks for the cause.
+	AsideRetention = 7 * 24 * time.Hour
 )
 
 // AsideConfig is what SetAside needs. cluster.Config explains the settings.
@@ -46,7 +46,7 @@ func SetAside(ctx context.Context, cfg *AsideConfig, damage error) error {
 	if !cfg.AutoRejoin {
 		return manual
 	}
-	dir, err := datadir.Open(cfg.DataDir, datadir.Options{Name: cfg.Name, Damaged: true})
+	dir, err := datadir.Open(cfg.DataDir, datadir.Options{Name: cfg.Name, AllowMissingLog: true})
 	if err != nil {
 		return manual
 	}
@@ -99,7 +99,7 @@ func awaitQuorum(ctx context.Context, cfg *AsideConfig, own datadir.State, addre
 				return errors.New("this master has been removed from the cluster: to bring it back, empty its data directory and start it with --join")
 			}
 		}
-		if !await.Pause(ctx, peers.RetryEvery) {
+		if !await.Sleep(ctx, peers.RetryInterval) {
 			return errors.New("the other masters have no quorum: start them and then this one, or see taskraft cluster recover --help if a majority is permanently lost")
 		}
 	}
@@ -112,8 +112,8 @@ func (h *Healer) RemoveAsides() {
 	if l, _ := h.Leader.Get(); !voter || l.Name == "" || !h.CaughtUp() || h.scrub.alarm.Load() {
 		return
 	}
-	for _, a := range h.Dir.Asides() {
-		if !h.Disk.Low() && time.Since(a.Since) < KeepAside {
+	for _, a := range h.Dir.ListSetAside() {
+		if !h.Disk.Low() && time.Since(a.Since) < AsideRetention {
 			continue
 		}
 		if err := os.RemoveAll(a.Path); err != nil {

@@ -65,13 +65,13 @@ func TestAsidesAreRemovedOnlyByAHealthyVoter(t *testing.T) {
 		change func(fixture)
 		kept   int
 	}{
-		"old":       {KeepAside, func(fixture) {}, 0},
+		"old":       {AsideRetention, func(fixture) {}, 0},
 		"recent":    {time.Hour, func(fixture) {}, 1},
 		"disk full": {time.Hour, func(f fixture) { f.master.FillDisk() }, 0},
-		"behind":    {KeepAside, func(f fixture) { f.master.Behind.Store(true) }, 1},
-		"no leader": {KeepAside, func(f fixture) { f.Leader.Set(leader.Leader{}) }, 1},
-		"no voter":  {KeepAside, func(f fixture) { f.Peers.Start(nil) }, 1},
-		"damaged":   {KeepAside, func(f fixture) { f.scrub.alarm.Store(true) }, 1},
+		"behind":    {AsideRetention, func(f fixture) { f.master.Behind.Store(true) }, 1},
+		"no leader": {AsideRetention, func(f fixture) { f.Leader.Set(leader.Leader{}) }, 1},
+		"no voter":  {AsideRetention, func(f fixture) { f.Peers.Start(nil) }, 1},
+		"damaged":   {AsideRetention, func(f fixture) { f.scrub.alarm.Store(true) }, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f := startHealers(t, 1)[0]
@@ -82,7 +82,7 @@ func TestAsidesAreRemovedOnlyByAHealthyVoter(t *testing.T) {
 			must(t, os.Chtimes(path, time.Time{}, time.Now().Add(-tt.age-time.Second)))
 			tt.change(f)
 			f.RemoveAsides()
-			if got := len(f.Dir.Asides()); got != tt.kept {
+			if got := len(f.Dir.ListSetAside()); got != tt.kept {
 				t.Errorf("%s: %d directories are kept, want %d", name, got, tt.kept)
 			}
 		})

@@ -25,7 +25,7 @@ func (h *Healer) NoteFault(f *fault.Error) {
 	if _, lost := errors.AsType[*fsm.SpillError](f); !lost && !errors.Is(f, fsm.ErrCorrupt) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), replica.IsolateAfter)
+	ctx, cancel := context.WithTimeout(context.Background(), replica.IsolationTimeout)
 	defer cancel()
 	if err := await.Call(ctx, func() error { return h.Dir.MarkSuspect(f.Error()) }); err != nil {
 		h.Log.Warn("damage not recorded for the next start", slog.Any("err", err))
@@ -41,7 +41,7 @@ func (h *Healer) RepairSnapshot(snaps *snapshots.Store, tr raft.Transport) (dama
 	}
 	need, err := h.snapshotNeeded()
 	if err != nil {
-		return false, fault.Of(err)
+		return false, fault.FromDataDirError(err)
 	}
 	var damage error
 	switch {
@@ -51,7 +51,7 @@ func (h *Healer) RepairSnapshot(snaps *snapshots.Store, tr raft.Transport) (dama
 		damage = fmt.Errorf("the snapshot up to entry %d is missing", need)
 	}
 	if damage == nil {
-		return false, fault.Of(h.Dir.ClearSuspect())
+		return false, fault.FromDataDirError(h.Dir.ClearSuspect())
 	}
 	h.foundDamage("snapshot", damage)
 	if err := h.CheckData(list); err != nil { // another master's snapshot would hide that this is an old copy
@@ -64,7 +64,7 @@ func (h *Healer) RepairSnapshot(snaps *snapshots.Store, tr raft.Transport) (dama
 		h.scrub.due.Notify()
 		return true, nil
 	}
-	return false, fault.Of(h.Dir.ClearSuspect())
+	return false, fault.FromDataDirError(h.Dir.ClearSuspect())
 }
 
 // snapshotNeeded returns the entry that a snapshot must reach for this master to have all that it once had.

@@ -18,7 +18,7 @@ import (
 func (f fixture) loseSnapshot(t *testing.T) {
 	f.stop() // RepairSnapshot precedes Run
 	f.submitTasks()
-	must(t, f.Snapshots().TakeKeeping(t.Context(), 1))
+	must(t, f.Snapshots().TakeWithTail(t.Context(), 1))
 	f.damage(t, "snapshots/*/state.bin", "taskraft")
 	must(t, f.Dir.MarkSuspect("damaged"))
 	time.Sleep(time.Second) // the name of a snapshot has its time
@@ -43,17 +43,17 @@ func TestSnapshotIsCopiedFromAPeerThatReachesTheLog(t *testing.T) {
 		all := startHealers(t, 3)
 		f := all[0]
 		f.loseSnapshot(t)
-		if damaged, err := f.repairSnapshot(); err != nil || !damaged || !f.Dir.Suspect() {
-			t.Fatalf("beside peers that are behind: damaged: %t, suspect: %t, %v", damaged, f.Dir.Suspect(), err)
+		if damaged, err := f.repairSnapshot(); err != nil || !damaged || !f.Dir.IsSuspect() {
+			t.Fatalf("beside peers that are behind: damaged: %t, suspect: %t, %v", damaged, f.Dir.IsSuspect(), err)
 		}
 		all[2].submitTasks()
-		if damaged, err := f.repairSnapshot(); err != nil || damaged || f.Dir.Suspect() {
-			t.Fatalf("after one has caught up: damaged: %t, suspect: %t, %v", damaged, f.Dir.Suspect(), err)
+		if damaged, err := f.repairSnapshot(); err != nil || damaged || f.Dir.IsSuspect() {
+			t.Fatalf("after one has caught up: damaged: %t, suspect: %t, %v", damaged, f.Dir.IsSuspect(), err)
 		}
 		_, content, err := f.master.Kept.OpenNewest()
 		must(t, err)
 		defer content.Close()
-		table, err := snapshots.ReadTable(content, nil)
+		table, err := snapshots.ReadState(content, nil)
 		must(t, err)
 		if tasks, _, _ := table.Counts(); tasks != 3 {
 			t.Errorf("the snapshot has %d tasks, want 3", tasks)

@@ -14,7 +14,7 @@ import (
 func (h *Stores) openArchive(clusterID string) {
 	cfg := archive.DefaultConfig()
 	cfg.Dir, cfg.Owner, cfg.Bytes, cfg.Logger = filepath.Join(h.Dir.ArchivePath(), clusterID), clusterID, h.ArchiveBytes, h.Log
-	cfg.Current, cfg.Restoring = h.CaughtUp, h.restoresHistory
+	cfg.IsCurrent, cfg.IsRestoring = h.CaughtUp, h.restoresHistory
 	cfg.Space = func(used int64) (total, limit int64, err error) {
 		s, err := h.Disk.Measure()
 		if err != nil {
@@ -23,7 +23,7 @@ func (h *Stores) openArchive(clusterID string) {
 		return int64(s.Total), h.quota.Limit(quota.Archive, used, s), nil
 	}
 	cfg.Peers = h.ArchivePeers
-	cfg.FoundDamage = h.FoundDamage
+	cfg.OnCorruption = h.FoundDamage
 	if h.TuneArchive != nil {
 		h.TuneArchive(&cfg)
 	}
@@ -40,10 +40,10 @@ func (h *Stores) ArchivePeers() (peers []archive.Peer) {
 
 // SearchArchive searches the archive, on other masters too if this one lacks a part. Errors: *NotLeaderError before there is a
 // cluster, archive.ErrBusy, and ctx's.
-func (h *Stores) SearchArchive(ctx context.Context, q archive.Query) (archive.Found, error) {
+func (h *Stores) SearchArchive(ctx context.Context, q archive.Query) (archive.SearchResult, error) {
 	a := h.archive.Load()
 	if a == nil {
-		return archive.Found{}, &leader.NotLeaderError{}
+		return archive.SearchResult{}, &leader.NotLeaderError{}
 	}
 	return a.Search(ctx, q)
 }
@@ -59,5 +59,5 @@ func (h *Stores) ArchiveStats() archive.Stats {
 // ArchiveBehind reports whether the archive has fallen behind the table.
 func (h *Stores) ArchiveBehind() bool {
 	a := h.archive.Load()
-	return a != nil && a.Behind()
+	return a != nil && a.IsBehind()
 }

@@ -16,8 +16,8 @@ import (
 // lostAlarmFor is how long cluster.AlarmHistoryLost lasts.
 const lostAlarmFor = 24 * time.Hour
 
-// Copy is a master's progress in copying the archive, stored output and events.
-type Copy struct {
+// CopyProgress is a master's progress in copying the archive, stored output and events.
+type CopyProgress struct {
 	Done bool
 	// What is known to remain on the other masters, and after a restore in the backup store.
 	ArchivedTasks, OutputBytes, EventEntries, BackupBytes uint64
@@ -29,14 +29,14 @@ type Copy struct {
 }
 
 // Copy returns this master's progress in copying the history.
-func (h *Stores) Copy() Copy {
+func (h *Stores) Copy() CopyProgress {
 	a, o, r := h.archive.Load(), h.output.Load(), h.ring.Load()
 	if a == nil || o == nil || r == nil {
-		return Copy{}
+		return CopyProgress{}
 	}
-	c := Copy{Done: true, Waiting: true}
+	c := CopyProgress{Done: true, Waiting: true}
 	add := func(left *uint64, p backfill.Progress) {
-		*left, c.Done, c.Err = *left+p.Left, c.Done && p.Done, backfill.Worse(c.Err, p.Err)
+		*left, c.Done, c.Err = *left+p.Left, c.Done && p.Done, backfill.WorseError(c.Err, p.Err)
 		c.Waiting = c.Waiting && (p.Done || errors.Is(p.Err, backfill.ErrDown))
 	}
 	add(&c.ArchivedTasks, a.Backfill())
@@ -62,7 +62,7 @@ func (h *Stores) Copying() bool {
 
 // lacksHistory reports whether another master may have history that this one has yet to copy. A founding member is
 // not held up by the comparison after each start, unless that finds something.
-func (h *Stores) lacksHistory(c Copy) bool {
+func (h *Stores) lacksHistory(c CopyProgress) bool {
 	return !c.Done && (h.joined.Load() || h.unrestored.Err() != nil && h.restoresHistory() || c.ArchivedTasks+c.OutputBytes+c.EventEntries > 0)
 }
 
@@ -70,10 +70,10 @@ func (h *Stores) lacksHistory(c Copy) bool {
 type Status struct {
 	Archive archive.Stats
 	Output  output.Stats
-	Copy    *Copy // nil unless it has yet to copy some
-	AtRisk  bool  // the disk is so full that some may have to go
-	Unsaved bool  // some is only in memory, and no longer in the log
-	Lost    bool  // some has gone before its time, within lostAlarmFor
+	Copy    *CopyProgress // nil unless it has yet to copy some
+	AtRisk  bool          // the disk is so full that some may have to go
+	Unsaved bool          // some is only in memory, and no longer in the log
+	Lost    bool          // some has gone before its time, within lostAlarmFor
 }
 
 // Status returns the current state.
@@ -81,7 +81,7 @@ func (h *Stores) Status() Status {
 	s := Status{Archive: h.ArchiveStats(), Output: h.OutputStats(), AtRisk: h.quota.AtRisk(), Unsaved: h.unsavedSnapshots.Load() > 0}
 	if c := h.Copy(); h.lacksHistory(c) {
 		c.Unready = !c.Waiting && slices.ContainsFunc(h.Peers.Others(), func(o raft.Server) bool {
-			seen, ok := h.Peers.Fresh(o.ID)
+			seen, ok := h.Peers.FreshState(o.ID)
 			return ok && seen.Running && !seen.CopiesHistory
 		})
 		s.Copy = &c

@@ -84,7 +84,7 @@ func TestOnlyAJoinedMasterIsUnreadyUntilItHasCompared(t *testing.T) {
 		}
 		for _, peerServes := range []bool{false, true} {
 			founder.Peers.Answer(peers.Pong{Running: true, CopiesHistory: !peerServes})
-			joiner.Peers.Round(t.Context(), peers.PingTimeout)
+			joiner.Peers.PingAll(t.Context(), peers.PingTimeout)
 			if c := joiner.History.Status().Copy; c == nil || c.Unready != peerServes {
 				t.Errorf("another master serves: %t; got %+v", peerServes, c)
 			}
@@ -143,7 +143,7 @@ func TestRestoreOfHistoryOutlastsAnOutage(t *testing.T) {
 		if s := m.History.Status(); s.Copy != nil || s.Lost || s.Archive.Tasks[fsm.SeriesFailed] != 1 {
 			t.Errorf("got %+v, want a complete archive of one task", s)
 		}
-		if got := nextCreated(t, openFeed(t, m, history.EventsFrom{Inherited: true, Oldest: true})); got != 1 {
+		if got := nextCreated(t, openFeed(t, m, history.EventsStart{Inherited: true, Oldest: true})); got != 1 {
 			t.Errorf("the inherited events begin with task %d, want 1", got)
 		}
 	})

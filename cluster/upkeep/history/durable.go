@@ -54,16 +54,16 @@ func (h *Stores) AwaitDurable(ctx context.Context) error {
 
 // watchLogGrowth gives up once the log after an entry is larger than the free space that is left.
 func (h *Stores) watchLogGrowth(ctx context.Context, from uint64, giveUp context.CancelCauseFunc) {
-	for await.Pause(ctx, pressure.SpaceEvery) {
-		if space := h.Disk.Space(); space.Total > 0 && h.LogBytesSince(from) > space.Room() {
+	for await.Sleep(ctx, pressure.SpaceCheckInterval) {
+		if space := h.Disk.Space(); space.Total > 0 && h.LogBytesSince(from) > space.AboveReserve() {
 			giveUp(errLogFillsDisk)
 		}
 	}
 }
 
-// KeepSaving clears Status.Unsaved whenever the stores have caught up, until ctx ends.
-func (h *Stores) KeepSaving(ctx context.Context) {
-	for await.Pause(ctx, unsavedRetryInterval) {
+// RetryUnsaved clears Status.Unsaved whenever the stores have caught up, until ctx ends.
+func (h *Stores) RetryUnsaved(ctx context.Context) {
+	for await.Sleep(ctx, unsavedRetryInterval) {
 		if unsaved := h.unsavedSnapshots.Load(); unsaved > 0 && h.Flush(ctx) == nil {
 			h.unsavedSnapshots.Add(-unsaved)
 		}

@@ -15,7 +15,7 @@ func (h *Stores) ringConfig(owner string, inherited bool) events.Config {
 	cfg := events.DefaultConfig()
 	cfg.Dir, cfg.Owner, cfg.Logger = h.Dir.EventsPath(), owner, h.Log
 	cfg.DiskBytes, cfg.Erased = h.EventBytes, h.Applier.Erased()
-	cfg.FoundDamage = h.FoundDamage
+	cfg.OnCorruption = h.FoundDamage
 	cfg.SegmentBytes = max(min(cfg.SegmentBytes, cfg.DiskBytes/4), 1)
 	cfg.Peers = func() (peers []events.Peer, _ error) {
 		switch {
@@ -58,8 +58,8 @@ func (h *Stores) openRing(owner string) {
 	h.Log.Debug("ring of events opened", slog.Uint64("oldest", oldest), slog.Uint64("index", last))
 }
 
-// EventsFrom is a place to read events from. Any master has its own ring.
-type EventsFrom struct {
+// EventsStart is a place to read events from. Any master has its own ring.
+type EventsStart struct {
 	Cursor events.Cursor
 	Issued bool // a master wrote the cursor, so it has a mark; otherwise it is a plain log index
 	Oldest bool // or the oldest that is kept
@@ -71,7 +71,7 @@ type EventsFrom struct {
 // Events returns this node's events from a place on: gap-free, or *events.CompactedError.
 // A place that this node has not reached yet is waited for. Errors: ErrNotRestored, and *NotLeaderError
 // before there is a cluster.
-func (h *Stores) Events(from EventsFrom, f events.Filter) (*events.Stream, error) {
+func (h *Stores) Events(from EventsStart, f events.Filter) (*events.Stream, error) {
 	r := h.ringOf(from.Inherited)
 	switch {
 	case r == nil && from.Inherited:

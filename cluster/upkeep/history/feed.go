@@ -29,7 +29,7 @@ type logIdentity struct {
 
 func (h *Stores) logIdentity() logIdentity {
 	var identity logIdentity
-	h.Table.View(func(m *fsm.Machine) {
+	h.State.View(func(m *fsm.Machine) {
 		index, _, _ := m.Position()
 		identity = logIdentity{index: index, mark: events.Mark(m.RestoreMark()), restored: m.RestoreID() != "", restorable: m.NeverUsed()}
 	})
@@ -37,7 +37,7 @@ func (h *Stores) logIdentity() logIdentity {
 }
 
 // foreign reports whether a position is from another log, provided that the table is up to date.
-func (id logIdentity) foreign(from EventsFrom) bool {
+func (id logIdentity) foreign(from EventsStart) bool {
 	_, mark := from.Cursor.Unmarked()
 	return from.Issued && mark != id.mark || id.restored && from.Cursor.Index > id.index+foreignLead
 }
@@ -55,7 +55,7 @@ func (h *Stores) catchUpBriefly(ctx context.Context) error {
 
 // CheckMinIndex returns a *events.CompactedError for an index that is far beyond the log of a restored cluster.
 func (h *Stores) CheckMinIndex(ctx context.Context, index uint64) error {
-	at := EventsFrom{Cursor: events.Cursor{Index: index}}
+	at := EventsStart{Cursor: events.Cursor{Index: index}}
 	if index > 0 && h.logIdentity().foreign(at) && h.catchUpBriefly(ctx) == nil && h.logIdentity().foreign(at) {
 		return h.foreignError()
 	}
@@ -71,11 +71,11 @@ type Feed struct {
 
 // Feed is Events for a position that a client has given. Errors: *events.CompactedError for a position in
 // another log, and *NotLeaderError if this master cannot tell.
-func (h *Stores) Feed(ctx context.Context, from EventsFrom, f events.Filter) (*Feed, error) {
+func (h *Stores) Feed(ctx context.Context, from EventsStart, f events.Filter) (*Feed, error) {
 	id := h.logIdentity()
 	if _, mark := from.Cursor.Unmarked(); from.Inherited || mark == events.InheritedMark {
 		from.Inherited, id = true, logIdentity{mark: events.InheritedMark}
-	} else if id.foreign(from) || h.Applier.Staging() { // this master may have yet to apply the restore
+	} else if id.foreign(from) || h.Applier.IsRestoring() { // this master may have yet to apply the restore
 		if err := h.catchUpBriefly(ctx); err != nil {
 			return nil, err
 		}

@@ -20,7 +20,7 @@ func startMaster(t *testing.T) *upkeeptest.Master {
 }
 
 // openFeed returns a feed of the tasks that are created.
-func openFeed(t *testing.T, m *upkeeptest.Master, from history.EventsFrom) *history.Feed {
+func openFeed(t *testing.T, m *upkeeptest.Master, from history.EventsStart) *history.Feed {
 	t.Helper()
 	feed, err := m.History.Feed(t.Context(), from, events.Filter{Types: 1 << events.Created})
 	must(t, err)
@@ -51,15 +51,15 @@ func TestFeedStartsWhereItIsAskedTo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := startMaster(t)
 		first := m.Submit("first")
-		oldest := openFeed(t, m, history.EventsFrom{Oldest: true})
-		now := openFeed(t, m, history.EventsFrom{Now: true})
+		oldest := openFeed(t, m, history.EventsStart{Oldest: true})
+		now := openFeed(t, m, history.EventsStart{Now: true})
 		second := m.Submit("second")
 		for feed, want := range map[*history.Feed]uint64{oldest: first, now: second} {
 			if got := nextCreated(t, feed); got != want {
 				t.Errorf("got task %d, want %d", got, want)
 			}
 		}
-		if _, err := m.History.Feed(t.Context(), history.EventsFrom{Inherited: true}, events.Filter{}); !errors.Is(err, fault.ErrNotRestored) {
+		if _, err := m.History.Feed(t.Context(), history.EventsStart{Inherited: true}, events.Filter{}); !errors.Is(err, fault.ErrNotRestored) {
 			t.Errorf("got %v, want %v", err, fault.ErrNotRestored)
 		}
 	})
@@ -68,7 +68,7 @@ func TestFeedStartsWhereItIsAskedTo(t *testing.T) {
 func TestFeedEndsAtARestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := startMaster(t)
-		feed := openFeed(t, m, history.EventsFrom{Now: true})
+		feed := openFeed(t, m, history.EventsStart{Now: true})
 		m.Restore(m.Backup())
 		if err := feed.More(t.Context()); !isForeign(err) {
 			t.Errorf("got %v, want to hear of the restore", err)
@@ -86,13 +86,13 @@ func TestPositionsOfTheLostClusterAreRejected(t *testing.T) {
 		if err := m.History.CheckMinIndex(t.Context(), farAhead); !isForeign(err) {
 			t.Errorf("an index far ahead: %v", err)
 		}
-		old := history.EventsFrom{Cursor: events.Cursor{Index: m.Applier.Index()}, Issued: true}
+		old := history.EventsStart{Cursor: events.Cursor{Index: m.Applier.Index()}, Issued: true}
 		if _, err := m.History.Feed(t.Context(), old, events.Filter{}); !isForeign(err) {
 			t.Errorf("an old cursor: %v", err)
 		}
-		marked, err := events.ParseCursor(openFeed(t, m, history.EventsFrom{Now: true}).Format(old.Cursor))
+		marked, err := events.ParseCursor(openFeed(t, m, history.EventsStart{Now: true}).Format(old.Cursor))
 		must(t, err)
-		openFeed(t, m, history.EventsFrom{Cursor: marked, Issued: true})
+		openFeed(t, m, history.EventsStart{Cursor: marked, Issued: true})
 
 		m.Behind.Store(true) // it cannot tell
 		must(t, m.History.CheckMinIndex(t.Context(), farAhead))

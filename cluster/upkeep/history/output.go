@@ -30,8 +30,8 @@ const (
 func (h *Stores) openOutput(clusterID string) {
 	cfg := output.DefaultConfig()
 	cfg.Dir, cfg.Owner, cfg.Bytes, cfg.Logger = filepath.Join(h.Dir.OutputPath(), clusterID), clusterID, h.OutputBytes, h.Log
-	cfg.Peers, cfg.Gone, cfg.Current = h.outputPeers, h.goneTasks, h.CaughtUp
-	cfg.FoundDamage = h.FoundDamage
+	cfg.Peers, cfg.FindRemoved, cfg.IsCurrent = h.outputPeers, h.goneTasks, h.CaughtUp
+	cfg.OnCorruption = h.FoundDamage
 	cfg.Limit = func(used int64) (int64, error) {
 		s, err := h.Disk.Measure()
 		if err != nil {
@@ -40,9 +40,9 @@ func (h *Stores) openOutput(clusterID string) {
 		return h.quota.Limit(quota.Output, used, s), nil
 	}
 	cfg.Now = func() int64 { return cmp.Or(h.Applier.Now(), h.WallClock().UnixNano()) }
-	cfg.Running = func(id, fence uint64) bool {
+	cfg.IsRunning = func(id, fence uint64) bool {
 		var running bool
-		h.Table.View(func(m *fsm.Machine) {
+		h.State.View(func(m *fsm.Machine) {
 			t, _ := m.Task(id)
 			running = t != nil && t.Fence == fence && !t.Redeemable
 		})
@@ -85,7 +85,7 @@ func (h *Stores) goneTasks(ctx context.Context, ids []uint64) (map[uint64]bool, 
 	var removed []uint64
 	var state fsm.Archive
 	for some := range slices.Chunk(ids, goneStep) {
-		h.Table.View(func(m *fsm.Machine) {
+		h.State.View(func(m *fsm.Machine) {
 			for _, id := range some {
 				if t, known := m.Task(id); t == nil && (known || m.SkippedByRestore(id)) {
 					removed = append(removed, id)
@@ -119,7 +119,7 @@ func (h *Stores) goneTasks(ctx context.Context, ids []uint64) (map[uint64]bool, 
 		}
 		removed = removed[near:]
 	}
-	now := h.Table.Archive()
+	now := h.State.Archive()
 	meanwhile, _ := now.ErasuresSince(state.Erased)
 	for _, e := range meanwhile {
 		if fsm.IsReload(e) { // it has left the archive for the table

@@ -92,7 +92,7 @@ func (p historyPeer) explain(err error) error {
 	if err == nil {
 		return nil
 	}
-	seen, fresh := p.h.Peers.Fresh(p.to.ID)
+	seen, fresh := p.h.Peers.FreshState(p.to.ID)
 	if l, _ := p.h.Leader.Get(); fresh && seen.Running || l.Name == "" || l.Name == peers.NameOf(p.to.ID) {
 		return err
 	}
@@ -101,7 +101,7 @@ func (p historyPeer) explain(err error) error {
 
 // call fails at once if the master does not answer pings, because searches wait for it.
 func (p historyPeer) call(ctx context.Context, within time.Duration, method string, args any) ([]byte, error) {
-	if seen, ok := p.h.Peers.Of(p.to.ID); ok && time.Since(seen.At) >= peers.FreshFor {
+	if seen, ok := p.h.Peers.LastState(p.to.ID); ok && time.Since(seen.At) >= peers.PongTTL {
 		return nil, p.explain(fmt.Errorf("%s does not answer", peers.NameOf(p.to.ID)))
 	}
 	ctx, cancel := context.WithTimeout(ctx, within)
@@ -122,7 +122,7 @@ func (p historyPeer) list(ctx context.Context, method string, args, reply any) e
 type archivePeer struct{ historyPeer }
 
 func (p archivePeer) Inventory(ctx context.Context) (v archive.Inventory, err error) {
-	if err = p.list(ctx, methodArchiveInventory, struct{}{}, &v); transport.IsUnknown(err) {
+	if err = p.list(ctx, methodArchiveInventory, struct{}{}, &v); transport.IsUnknownMethod(err) {
 		return p.releasedInventory(ctx)
 	}
 	return v, err
@@ -130,7 +130,7 @@ func (p archivePeer) Inventory(ctx context.Context) (v archive.Inventory, err er
 
 func (p archivePeer) Read(ctx context.Context, r archive.ReadRequest) ([]byte, error) {
 	block, err := p.call(ctx, historyReadWithin, methodArchiveBlock, r)
-	if transport.IsUnknown(err) {
+	if transport.IsUnknownMethod(err) {
 		return p.ReleasedRead(ctx, r)
 	}
 	return block, err
@@ -147,7 +147,7 @@ type ringPeer struct {
 }
 
 func (p ringPeer) Extents(ctx context.Context) (list []events.Extent, err error) {
-	if err = p.list(ctx, methodEventExtents, ringRequest{Inherited: p.inherited}, &list); transport.IsUnknown(err) {
+	if err = p.list(ctx, methodEventExtents, ringRequest{Inherited: p.inherited}, &list); transport.IsUnknownMethod(err) {
 		return nil, nil // its version does not share its events
 	}
 	return list, err

@@ -50,7 +50,7 @@ func (p archivePeer) releasedInventory(ctx context.Context) (archive.Inventory, 
 	defer cancel()
 	var have archiveHoldings
 	err := p.h.Peers.Call(ctx, p.to, methodArchiveHoldings, struct{}{}, &have)
-	return archive.ReleasedInventory(have), err
+	return archive.LegacyInventory(have), err
 }
 
 func (p archivePeer) ReleasedRead(ctx context.Context, r archive.ReadRequest) (block []byte, _ error) {
@@ -61,7 +61,7 @@ func (p archivePeer) ReleasedRead(ctx context.Context, r archive.ReadRequest) (b
 		if err := p.h.Peers.Call(ctx, p.to, methodArchiveRead, archivePartRequest{r, uint(len(block))}, &part); err != nil {
 			return nil, err
 		}
-		if size = part.Size; len(part.Data) == 0 || size > segment.HeadSize+segment.MaxBody {
+		if size = part.Size; len(part.Data) == 0 || size > segment.BlockHeaderSize+segment.MaxBodyBytes {
 			return nil, segment.ErrDamaged
 		}
 		block = append(block, part.Data...)

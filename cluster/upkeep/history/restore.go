@@ -46,7 +46,7 @@ func (h *Stores) Run(ctx context.Context) {
 	case <-ctx.Done():
 		return
 	}
-	state := h.Table.Archive()
+	state := h.State.Archive()
 	if state.Origin != "" {
 		cfg := h.ringConfig(state.Origin, true)
 		cfg.Dir, cfg.Until = filepath.Join(cfg.Dir, inheritedDir), state.OriginIndex
@@ -70,17 +70,17 @@ func (h *Stores) restoreHistory(ctx context.Context, state *fsm.Archive) error {
 		return nil
 	}
 	if failed := h.inherited.restore.Progress().Err; failed != nil && !errors.Is(failed, backfill.ErrBehind) {
-		await.Pause(ctx, restoreRetry)
+		await.Sleep(ctx, restoreRetry)
 	}
 	err := mirror.Restore{
-		Repository: h.Backups.Repository, Origin: state.Origin, Archive: h.Table.Archive, Left: h.inherited.restore.SetLeft, Log: h.Log,
+		Repository: h.Backups.Repository, Origin: state.Origin, Archive: h.State.Archive, Left: h.inherited.restore.SetRemaining, Log: h.Log,
 		Sources: []mirror.Source{h.archive.Load(), h.output.Load(), h.inherited.ring.Load()},
 	}.Run(ctx)
 	switch {
 	case errors.Is(err, mirror.ErrSkipped):
 		h.inherited.skippedAt.Store(new(time.Now()))
 		fallthrough
-	case errors.Is(err, mirror.ErrNone): // the next start looks again
+	case errors.Is(err, mirror.ErrNoHistory): // the next start looks again
 		h.Log.Warn("history not restored", slog.String("of", state.Origin), slog.Any("err", err))
 		return nil
 	case err != nil:
@@ -88,5 +88,5 @@ func (h *Stores) restoreHistory(ctx context.Context, state *fsm.Archive) error {
 		return err
 	}
 	h.Log.Info("history restored from the backup store", slog.String("of", state.Origin))
-	return errors.Join(os.MkdirAll(filepath.Dir(done), 0o700), segment.Replace(done, nil))
+	return errors.Join(os.MkdirAll(filepath.Dir(done), 0o700), segment.ReplaceFile(done, nil))
 }

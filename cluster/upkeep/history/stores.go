@@ -31,7 +31,7 @@ type Config struct {
 	Disk    *pressure.Disk
 	Peers   *peers.Roster
 	Applier *apply.Applier
-	Table   *leader.Table
+	State   *leader.State
 	Leader  *notify.Value[leader.Leader]
 
 	CatchUp   func(context.Context) error
@@ -80,7 +80,7 @@ func (h *Stores) Open(own datadir.State) {
 	h.openRing(own.Owner())
 	h.openArchive(own.ClusterID)
 	h.openOutput(own.ClusterID)
-	h.Applier.RecordTo(h.ring.Load(), h.archive.Load(), h.output.Load())
+	h.Applier.SetHistoryStores(h.ring.Load(), h.archive.Load(), h.output.Load())
 }
 
 // Close closes the stores that are open.

@@ -21,9 +21,9 @@ const (
 
 // tendMembers keeps the configuration in step with the members while this node leads, and says what to do
 // while none does.
-func (k *Keeper) tendMembers(ctx context.Context) {
+func (k *Manager) tendMembers(ctx context.Context) {
 	complain := time.Now().Add(leaderlessAfter)
-	for await.Pause(ctx, aligned.Next(peers.PingEvery)) {
+	for await.Sleep(ctx, aligned.Next(peers.PingInterval)) {
 		l, _ := k.Leader.Get()
 		switch {
 		case l.Name != "":
@@ -31,7 +31,7 @@ func (k *Keeper) tendMembers(ctx context.Context) {
 		case time.Now().After(complain):
 			complain = time.Now().Add(leaderlessEvery)
 			k.Log.Error("no leader: start the masters that are down and check the network; if a majority is permanently lost, see taskraft cluster recover --help",
-				slog.Any("unreachable", k.Peers.Silent()))
+				slog.Any("unreachable", k.Peers.Unresponsive()))
 		}
 		if l.Self {
 			k.recordAddresses()
@@ -42,13 +42,13 @@ func (k *Keeper) tendMembers(ctx context.Context) {
 
 // recordAddresses puts the new address of one member into the configuration. Raft allows no address twice, so
 // members that have swapped theirs keep the old ones there, and are found all the same.
-func (k *Keeper) recordAddresses() {
+func (k *Manager) recordAddresses() {
 	conf := k.Replica.Raft().GetConfiguration()
 	servers := conf.Configuration().Servers
 	for _, s := range servers {
 		addr := k.Self.Raft
 		if s.ID != k.Peers.Self {
-			seen, ok := k.Peers.Fresh(s.ID)
+			seen, ok := k.Peers.FreshState(s.ID)
 			if addr = k.Port.AddrOf(peers.Endpoint(s)); !ok || seen.Raft != addr {
 				continue
 			}
@@ -69,7 +69,7 @@ func (k *Keeper) recordAddresses() {
 }
 
 // Replacement returns nil if all members have responded since this master joined.
-func (k *Keeper) Replacement() *peers.Replacement {
+func (k *Manager) Replacement() *peers.Replacement {
 	if unheard := k.Peers.Unheard(); len(unheard) > 0 {
 		return &peers.Replacement{Unheard: unheard, Before: len(k.Dir.Identity().Peers) - 1}
 	}
@@ -78,13 +78,13 @@ func (k *Keeper) Replacement() *peers.Replacement {
 
 // Replaced returns the members that a healthy voter has replaced. Removing one leaves at least as many voters as
 // there were before its replacement joined.
-func (k *Keeper) Replaced(servers []raft.Server) (ids []string) {
+func (k *Manager) Replaced(servers []raft.Server) (ids []string) {
 	voters := slices.DeleteFunc(slices.Clone(servers), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 	for _, s := range voters {
 		var r *peers.Replacement
 		if s.ID == k.Peers.Self {
 			r = k.Replacement()
-		} else if seen, ok := k.Peers.Fresh(s.ID); ok && seen.Running && !seen.DiskLow {
+		} else if seen, ok := k.Peers.FreshState(s.ID); ok && seen.Running && !seen.DiskLow {
 			r = seen.Replacement
 		}
 		if r != nil && len(voters) > r.Before {
@@ -96,7 +96,7 @@ func (k *Keeper) Replaced(servers []raft.Server) (ids []string) {
 
 // removeReplaced removes one voter that has been down for long, if a healthy voter has replaced it. One that may
 // have the only copy of some tasks stays, because its alarm would go with it.
-func (k *Keeper) removeReplaced(ctx context.Context) {
+func (k *Manager) removeReplaced(ctx context.Context) {
 	if k.RemoveReplacedAfter == 0 {
 		return
 	}
@@ -104,10 +104,10 @@ func (k *Keeper) removeReplaced(ctx context.Context) {
 	replaced := k.Replaced(conf.Configuration().Servers)
 	for _, s := range k.Peers.Others() {
 		since := k.Started
-		if seen, ok := k.Peers.Of(s.ID); ok {
+		if seen, ok := k.Peers.LastState(s.ID); ok {
 			since = seen.At
 		}
-		if k.AtRisk(s.ID) || !slices.Contains(replaced, string(s.ID)) || time.Since(since) < max(k.RemoveReplacedAfter, peers.FreshFor) {
+		if k.AtRisk(s.ID) || !slices.Contains(replaced, string(s.ID)) || time.Since(since) < max(k.RemoveReplacedAfter, peers.PongTTL) {
 			continue
 		}
 		err := k.change(func(rf *raft.Raft) error {

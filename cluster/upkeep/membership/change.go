@@ -29,8 +29,8 @@ const (
 
 // AddMember takes a master in, without a vote until it has caught up. Taking in a
 // member again changes nothing. Errors: *NotLeaderError, ErrUncertain,
-// ErrChangeUnderWay, ErrMemberExists, ErrUnreachable, ErrForeign, ErrQuorum.
-func (k *Keeper) AddMember(ctx context.Context, j Joiner) (Admission, error) {
+// ErrChangeInProgress, ErrMemberExists, ErrUnreachable, ErrCannotAdd, ErrWouldLoseQuorum.
+func (k *Manager) AddMember(ctx context.Context, j Joiner) (Admission, error) {
 	var out Admission
 	err := k.change(func(rf *raft.Raft) error {
 		found, err := k.dialBack(ctx, &j)
@@ -49,7 +49,7 @@ func (k *Keeper) AddMember(ctx context.Context, j Joiner) (Admission, error) {
 		}
 		recordedThere := func(s raft.Server) bool { return s.ID != id && string(s.Address) == j.Raft }
 		if err == nil && slices.ContainsFunc(rf.GetConfiguration().Configuration().Servers, recordedThere) {
-			err = fmt.Errorf("%w: a member's move from %s is not recorded yet", fault.ErrChangeUnderWay, j.Raft)
+			err = fmt.Errorf("%w: a member's move from %s is not recorded yet", fault.ErrChangeInProgress, j.Raft)
 		}
 		// Also for one that is present: no majority may have the entry that made it so yet.
 		// A barrier would wait for that, too, but the library shows it to no state machine:
@@ -71,7 +71,7 @@ func (k *Keeper) AddMember(ctx context.Context, j Joiner) (Admission, error) {
 
 // atCurrentAddresses returns the members with the addresses at which they are reached. The configuration can have
 // older ones: see recordAddresses.
-func (k *Keeper) atCurrentAddresses(servers []raft.Server) []raft.Server {
+func (k *Manager) atCurrentAddresses(servers []raft.Server) []raft.Server {
 	servers = slices.Clone(servers)
 	for i, s := range servers {
 		addr := k.Port.AddrOf(peers.Endpoint(s))
@@ -84,13 +84,13 @@ func (k *Keeper) atCurrentAddresses(servers []raft.Server) []raft.Server {
 }
 
 // change runs f while this node leads and no other change of the members is under way.
-func (k *Keeper) change(f func(*raft.Raft) error) error {
+func (k *Manager) change(f func(*raft.Raft) error) error {
 	rf := k.Replica.Raft()
 	if l, _ := k.Leader.Get(); rf == nil || !l.Self {
 		return k.Replica.NotLeader()
 	}
 	if !k.changing.TryLock() {
-		return fault.ErrChangeUnderWay
+		return fault.ErrChangeInProgress
 	}
 	defer k.recordsDue.Notify() // after the change: recordLock is one, too
 	defer k.changing.Unlock()
@@ -99,8 +99,8 @@ func (k *Keeper) change(f func(*raft.Raft) error) error {
 
 // dialBack dials the joiner back: a member that the leader cannot reach would only cost
 // the majority. It fills in the incarnation where the caller does not know it.
-func (k *Keeper) dialBack(ctx context.Context, j *Joiner) (peers.Identity, error) {
-	ctx, cancel := context.WithTimeout(ctx, peers.MeetWithin)
+func (k *Manager) dialBack(ctx context.Context, j *Joiner) (peers.Identity, error) {
+	ctx, cancel := context.WithTimeout(ctx, peers.JoinerProbeTimeout)
 	defer cancel()
 	a, err := k.Peers.Identify(ctx, j.Raft)
 	switch {
@@ -109,9 +109,9 @@ func (k *Keeper) dialBack(ctx context.Context, j *Joiner) (peers.Identity, error
 	case err != nil:
 		return a, fmt.Errorf("%w: %s at %s: %w", fault.ErrUnreachable, j.Name, j.Raft, err)
 	case a.Name != j.Name || j.Incarnation != "" && a.Incarnation != j.Incarnation:
-		return a, fmt.Errorf("%w: %s/%s answers at %s, not %s/%s", fault.ErrForeign, a.Name, a.Incarnation, j.Raft, j.Name, j.Incarnation)
+		return a, fmt.Errorf("%w: %s/%s answers at %s, not %s/%s", fault.ErrCannotAdd, a.Name, a.Incarnation, j.Raft, j.Name, j.Incarnation)
 	case a.ClusterID != "" && a.ClusterID != k.Dir.Identity().ClusterID:
-		return a, fmt.Errorf("%w: %s belongs to cluster %s, this is %s", fault.ErrForeign, j.Name, a.ClusterID, k.Dir.Identity().ClusterID)
+		return a, fmt.Errorf("%w: %s belongs to cluster %s, this is %s", fault.ErrCannotAdd, j.Name, a.ClusterID, k.Dir.Identity().ClusterID)
 	}
 	j.Incarnation = a.Incarnation
 	return a, nil
@@ -134,19 +134,19 @@ func placeFor(servers []raft.Server, id raft.ServerID, j Joiner) (present bool, 
 		case string(s.Address) == j.Raft:
 			return false, rival, fmt.Errorf("%w: %s is %s", fault.ErrMemberExists, j.Raft, s.ID)
 		case s.Suffrage != raft.Voter:
-			err = fmt.Errorf("%w: %s is not a voter yet", fault.ErrChangeUnderWay, s.ID)
+			err = fmt.Errorf("%w: %s is not a voter yet", fault.ErrChangeInProgress, s.ID)
 		}
 	}
 	return false, rival, err
 }
 
 // checkJoiner looks at what a new member says of itself.
-func (k *Keeper) checkJoiner(a peers.Identity, id raft.ServerID) error {
+func (k *Manager) checkJoiner(a peers.Identity, id raft.ServerID) error {
 	if a.ClusterID != "" {
-		return fmt.Errorf("%w: %s has the data of a removed member: empty its data directory", fault.ErrForeign, id)
+		return fmt.Errorf("%w: %s has the data of a removed member: empty its data directory", fault.ErrCannotAdd, id)
 	}
 	var err error
-	k.Table.View(func(m *fsm.Machine) { err = checkLevelAndAddress(m, a) })
+	k.State.View(func(m *fsm.Machine) { err = checkLevelAndAddress(m, a) })
 	return err
 }
 
@@ -154,7 +154,7 @@ func (k *Keeper) checkJoiner(a peers.Identity, id raft.ServerID) error {
 // another member's gRPC address.
 func checkLevelAndAddress(m *fsm.Machine, a peers.Identity) error {
 	if level := m.FeatureLevel(); a.Level < uint32(level) {
-		return fmt.Errorf("%w: its version supports feature level %d, but the cluster is at %d: upgrade it", fault.ErrForeign, a.Level, level)
+		return fmt.Errorf("%w: its version supports feature level %d, but the cluster is at %d: upgrade it", fault.ErrCannotAdd, a.Level, level)
 	}
 	for r := range m.Members() {
 		if a.GRPC != "" && r.GetGrpc() == a.GRPC && r.GetName() != a.Name {
@@ -166,7 +166,7 @@ func checkLevelAndAddress(m *fsm.Machine, a peers.Identity) error {
 
 // ReplaceMember removes the member whose place another incarnation takes, unless it is
 // alive, and returns the index of the new configuration.
-func (k *Keeper) ReplaceMember(ctx context.Context, rf *raft.Raft, old raft.Server, index uint64) (uint64, error) {
+func (k *Manager) ReplaceMember(ctx context.Context, rf *raft.Raft, old raft.Server, index uint64) (uint64, error) {
 	ping, cancel := context.WithTimeout(ctx, peers.MemberTimeout)
 	err := k.Peers.Ping(ping, old)
 	cancel()
@@ -189,17 +189,17 @@ func (k *Keeper) ReplaceMember(ctx context.Context, rf *raft.Raft, old raft.Serv
 
 // RemoveMember removes a member. A leader that removes itself hands leadership over
 // first, and the next one does it. Errors: *NotLeaderError, ErrUncertain,
-// ErrChangeUnderWay, ErrNoMember, ErrNoSuccessor, ErrQuorum.
-func (k *Keeper) RemoveMember(ctx context.Context, name string) error {
+// ErrChangeInProgress, ErrNoMember, ErrNoSuccessor, ErrWouldLoseQuorum.
+func (k *Manager) RemoveMember(ctx context.Context, name string) error {
 	return k.removeMember(ctx, name, false)
 }
 
 // ForceRemoveMember is RemoveMember even while another master is copying history.
-func (k *Keeper) ForceRemoveMember(ctx context.Context, name string) error {
+func (k *Manager) ForceRemoveMember(ctx context.Context, name string) error {
 	return k.removeMember(ctx, name, true)
 }
 
-func (k *Keeper) removeMember(ctx context.Context, name string, force bool) error {
+func (k *Manager) removeMember(ctx context.Context, name string, force bool) error {
 	return k.change(func(rf *raft.Raft) error {
 		conf := rf.GetConfiguration()
 		servers := conf.Configuration().Servers
@@ -231,7 +231,7 @@ func (k *Keeper) removeMember(ctx context.Context, name string, force bool) erro
 
 // CheckQuorumWithout returns nil if the cluster can do without a member: of the voters
 // that are left, a majority answers now.
-func (k *Keeper) CheckQuorumWithout(ctx context.Context, rf *raft.Raft, who raft.Server) error {
+func (k *Manager) CheckQuorumWithout(ctx context.Context, rf *raft.Raft, who raft.Server) error {
 	if who.Suffrage != raft.Voter {
 		return nil
 	}
@@ -239,8 +239,8 @@ func (k *Keeper) CheckQuorumWithout(ctx context.Context, rf *raft.Raft, who raft
 	return k.quorumAmong(got, rf, who)
 }
 
-// quorumAmong returns ErrQuorum unless a majority of the voters other than who is running and has responded.
-func (k *Keeper) quorumAmong(got peers.Responses, rf *raft.Raft, who raft.Server) error {
+// quorumAmong returns ErrWouldLoseQuorum unless a majority of the voters other than who is running and has responded.
+func (k *Manager) quorumAmong(got peers.Responses, rf *raft.Raft, who raft.Server) error {
 	var silent []string
 	left := 0
 	for _, s := range peers.Voters(rf) {
@@ -254,15 +254,15 @@ func (k *Keeper) quorumAmong(got peers.Responses, rf *raft.Raft, who raft.Server
 	}
 	switch {
 	case left == 0:
-		return fmt.Errorf("%w: %s is its last voter", fault.ErrQuorum, peers.NameOf(who.ID))
+		return fmt.Errorf("%w: %s is its last voter", fault.ErrWouldLoseQuorum, peers.NameOf(who.ID))
 	case left-len(silent) < left/2+1:
-		return fmt.Errorf("%w: of the %d voters left, %v would not answer", fault.ErrQuorum, left, silent)
+		return fmt.Errorf("%w: of the %d voters left, %v would not answer", fault.ErrWouldLoseQuorum, left, silent)
 	}
 	return nil
 }
 
 // awaitChange waits for a change of the configuration and says what became of it.
-func (k *Keeper) awaitChange(f raft.Future) error {
+func (k *Manager) awaitChange(f raft.Future) error {
 	ctx, cancel := context.WithTimeout(k.ctx, 2*changeWithin)
 	defer cancel()
 	switch err := await.Future(ctx, f); {
@@ -271,15 +271,15 @@ func (k *Keeper) awaitChange(f raft.Future) error {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return k.Replica.NotLeader()
 	case errors.Is(err, raft.ErrEnqueueTimeout):
-		return fmt.Errorf("%w: %w", fault.ErrChangeUnderWay, err)
+		return fmt.Errorf("%w: %w", fault.ErrChangeInProgress, err)
 	case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrRaftShutdown), ctx.Err() != nil:
 		return fmt.Errorf("%w: %w", leader.ErrUncertain, err)
 	default: // the configuration is another one by now
-		return fmt.Errorf("%w: %w", fault.ErrChangeUnderWay, err)
+		return fmt.Errorf("%w: %w", fault.ErrChangeInProgress, err)
 	}
 }
 
-func (k *Keeper) admission(rf *raft.Raft, id raft.ServerID) Admission {
+func (k *Manager) admission(rf *raft.Raft, id raft.ServerID) Admission {
 	a := Admission{ClusterID: k.Dir.Identity().ClusterID, ServerID: string(id), Lock: k.presentLock()}
 	for _, s := range rf.GetConfiguration().Configuration().Servers {
 		a.Members = append(a.Members, Member{
@@ -289,22 +289,22 @@ func (k *Keeper) admission(rf *raft.Raft, id raft.ServerID) Admission {
 	return a
 }
 
-// checkHistoryWithout returns ErrChangeUnderWay if a master other than who is still copying history. It gives
+// checkHistoryWithout returns ErrChangeInProgress if a master other than who is still copying history. It gives
 // a copy that is nearly done a moment.
-func (k *Keeper) checkHistoryWithout(ctx context.Context, who raft.Server) error {
+func (k *Manager) checkHistoryWithout(ctx context.Context, who raft.Server) error {
 	for began := time.Now(); ; {
-		k.Peers.Round(ctx, peers.OptionalTimeout)
+		k.Peers.PingAll(ctx, peers.OptionalTimeout)
 		servers := k.Peers.Servers()
 		i := slices.IndexFunc(servers, func(s raft.Server) bool {
-			seen, _ := k.Peers.Of(s.ID) // one that has gone down meanwhile has not finished either
+			seen, _ := k.Peers.LastState(s.ID) // one that has gone down meanwhile has not finished either
 			return s.ID != who.ID && (seen.CopiesHistory || s.ID == k.Peers.Self && k.CopiesHistory())
 		})
 		if i < 0 {
 			return nil
 		}
-		if time.Since(began) >= peers.MeetWithin || !await.Pause(ctx, promoteSoon) {
+		if time.Since(began) >= peers.JoinerProbeTimeout || !await.Sleep(ctx, promoteSoon) {
 			return fmt.Errorf("%w: %s is still copying the archive, stored output and events: wait until the cluster is healthy, or force the removal",
-				fault.ErrChangeUnderWay, peers.NameOf(servers[i].ID))
+				fault.ErrChangeInProgress, peers.NameOf(servers[i].ID))
 		}
 	}
 }

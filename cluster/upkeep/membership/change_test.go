@@ -30,7 +30,7 @@ func TestD05SeatsOfJoiners(t *testing.T) {
 		{"name taken", []raft.Server{voter("n2/b", "b:1")}, Joiner{Name: "n2", Incarnation: "new", Raft: "x:1"}, false, "", fault.ErrMemberExists},
 		{"address taken", []raft.Server{voter("n2/b", "b:1")}, Joiner{Name: "n3", Incarnation: "c", Raft: "b:1"}, false, "", fault.ErrMemberExists},
 		{"replaced", []raft.Server{voter("n2/b", "b:1")}, Joiner{Name: "n2", Incarnation: "new", Raft: "b:1", Replace: true}, false, "n2/b", nil},
-		{"another waits", []raft.Server{voter("n1/a", "a:1"), waiting}, Joiner{Name: "n2", Incarnation: "b", Raft: "b:1"}, false, "", fault.ErrChangeUnderWay},
+		{"another waits", []raft.Server{voter("n1/a", "a:1"), waiting}, Joiner{Name: "n2", Incarnation: "b", Raft: "b:1"}, false, "", fault.ErrChangeInProgress},
 		{"replaced while it waits itself", []raft.Server{voter("n1/a", "a:1"), waiting}, Joiner{Name: "n3", Incarnation: "new", Raft: "c:1", Replace: true}, false, "n3/c", nil},
 	}
 	for _, tt := range tests {

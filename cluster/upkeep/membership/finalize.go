@@ -23,21 +23,21 @@ import (
 // its version now, and its record, by which the table decides, is brought in step
 // first. A level that the table has been raised to already is accepted again, so that a
 // script that asks for one works on a newer cluster. Errors: *NotLeaderError, ErrUncertain,
-// ErrChangeUnderWay, ErrLevel, and those of Propose.
-func (k *Keeper) Finalize(ctx context.Context, level uint32, dryRun bool) error {
+// ErrChangeInProgress, ErrCannotRaiseLevel, and those of Propose.
+func (k *Manager) Finalize(ctx context.Context, level uint32, dryRun bool) error {
 	return k.change(func(*raft.Raft) error {
-		now := k.Table.FeatureLevel()
+		now := k.State.FeatureLevel()
 		switch {
 		case level == now, level > 1 && level < now:
 			return nil
 		case level < now:
-			return fmt.Errorf("%w to %d: it is at %d and cannot be lowered", fault.ErrLevel, level, now)
+			return fmt.Errorf("%w to %d: it is at %d and cannot be lowered", fault.ErrCannotRaiseLevel, level, now)
 		}
-		if err := k.Supported(ctx, level, peers.MemberTimeout); err != nil {
+		if err := k.CheckLevelSupported(ctx, level, peers.MemberTimeout); err != nil {
 			return err
 		}
 		var err error
-		k.Table.View(func(m *fsm.Machine) { err = KeepsDeadLetters(m, level) })
+		k.State.View(func(m *fsm.Machine) { err = CheckDeadLettersKept(m, level) })
 		if err != nil || dryRun {
 			return err
 		}
@@ -49,16 +49,16 @@ func (k *Keeper) Finalize(ctx context.Context, level uint32, dryRun bool) error 
 		case err != nil:
 			return fmt.Errorf("raise the feature level: %w", err)
 		case res.Outcome != fsm.Accepted:
-			return fmt.Errorf("%w to %d: not every member has reported support for that level yet: try again", fault.ErrLevel, level)
+			return fmt.Errorf("%w to %d: not every member has reported support for that level yet: try again", fault.ErrCannotRaiseLevel, level)
 		}
 		k.Log.Info("feature level raised", slog.Uint64("level", uint64(level)))
 		return nil
 	})
 }
 
-// KeepsDeadLetters returns ErrLevel if raising a table to a level would delete dead letters. Below
+// CheckDeadLettersKept returns ErrCannotRaiseLevel if raising a table to a level would delete dead letters. Below
 // feature.DeadLetterFloor their limits ignore those that the operator has set for the queue.
-func KeepsDeadLetters(m *fsm.Machine, level uint32) error {
+func CheckDeadLettersKept(m *fsm.Machine, level uint32) error {
 	if m.FeatureLevel() >= feature.DeadRetention || level < feature.DeadRetention || level >= feature.DeadLetterFloor {
 		return nil
 	}
@@ -70,28 +70,28 @@ func KeepsDeadLetters(m *fsm.Machine, level uint32) error {
 		return nil
 	}
 	return fmt.Errorf("%w to %d, whose limits would delete dead letters (%s): run taskraft cluster finalize --level %d, which keeps them",
-		fault.ErrLevel, level, strings.Join(losses[:min(len(losses), 10)], ", "), feature.DeadLetterFloor)
+		fault.ErrCannotRaiseLevel, level, strings.Join(losses[:min(len(losses), 10)], ", "), feature.DeadLetterFloor)
 }
 
 // foundingTimeout is how long the first leader waits for the members' versions. It is generous because they
 // are asked only once, and a busy machine must not leave a new cluster at level 1.
 const foundingTimeout = 5 * time.Second
 
-// Found returns what the first entry of a new cluster's log says: who its members are,
+// InitialCommands returns what the first entry of a new cluster's log says: who its members are,
 // the newest feature level that all of them know, that it has an archive, and that it is locked, if
 // they have a key.
 // A cluster that was formed with a silent member stays at level
 // 1 until Finalize, and only its masters remember the lock until then (recordLock).
-func (k *Keeper) Found() []*fsmpb.Command {
+func (k *Manager) InitialCommands() []*fsmpb.Command {
 	if k.logHasCommands() {
 		return nil
 	}
 	for len(k.Peers.Servers()) == 0 { // Raft may elect before it has told who its members are
-		if !await.Pause(k.ctx, time.Millisecond) {
+		if !await.Sleep(k.ctx, time.Millisecond) {
 			return nil
 		}
 	}
-	if err := k.Supported(k.ctx, feature.Lock, foundingTimeout); err != nil {
+	if err := k.CheckLevelSupported(k.ctx, feature.Lock, foundingTimeout); err != nil {
 		k.Log.Info("formed at feature level 1", slog.Any("err", err))
 		return nil
 	}
@@ -113,7 +113,7 @@ func (k *Keeper) Found() []*fsmpb.Command {
 	if level >= feature.Archive {
 		add(&fsmpb.Command{Kind: &fsmpb.Command_SetArchive{SetArchive: &fsmpb.SetArchive{Retain: fsm.DefaultArchiveFor}}})
 	}
-	if k.Gate != nil {
+	if k.Negotiator != nil {
 		add(k.lockCommand(true))
 	}
 	return cmds
@@ -121,7 +121,7 @@ func (k *Keeper) Found() []*fsmpb.Command {
 
 // logHasCommands reports whether a leader has written to the log before. The table does not tell: after a
 // start of all masters it is empty until the new leader has committed something. In doubt it has.
-func (k *Keeper) logHasCommands() bool {
+func (k *Manager) logHasCommands() bool {
 	span := k.Store.Stats()
 	var l raft.Log
 	for i := span.First; i > 0 && i <= span.Last; i++ {
@@ -132,9 +132,9 @@ func (k *Keeper) logHasCommands() bool {
 	return false
 }
 
-// Supported asks every member now, and returns ErrLevel with the names of those that
+// CheckLevelSupported asks every member now, and returns ErrCannotRaiseLevel with the names of those that
 // do not say within limit that they know a feature level.
-func (k *Keeper) Supported(ctx context.Context, level uint32, limit time.Duration) error {
+func (k *Manager) CheckLevelSupported(ctx context.Context, level uint32, limit time.Duration) error {
 	got := k.Peers.RollCall(ctx, limit, nil)
 	var silent, old []string
 	for _, s := range k.Peers.Servers() {
@@ -153,9 +153,9 @@ func (k *Keeper) Supported(ctx context.Context, level uint32, limit time.Duratio
 	}
 	switch {
 	case len(old) > 0:
-		return fmt.Errorf("%w to %d: %s: upgrade first", fault.ErrLevel, level, strings.Join(old, ", "))
+		return fmt.Errorf("%w to %d: %s: upgrade first", fault.ErrCannotRaiseLevel, level, strings.Join(old, ", "))
 	case len(silent) > 0:
-		return fmt.Errorf("%w to %d: no answer from %s: start it, or remove it first", fault.ErrLevel, level, strings.Join(silent, ", "))
+		return fmt.Errorf("%w to %d: no answer from %s: start it, or remove it first", fault.ErrCannotRaiseLevel, level, strings.Join(silent, ", "))
 	}
 	return nil
 }

@@ -17,10 +17,10 @@ func TestLevelThatDeletesDeadLettersIsRejected(t *testing.T) {
 		{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{Queue: "mail", Payload: make([]byte, fsm.DefaultRetainBytes+1)}}}}},
 		{Kind: &fsmpb.Command_Kill{Kill: &fsmpb.Kill{Tasks: []uint64{1}}}},
 	}})
-	if err := KeepsDeadLetters(m, 3); !errors.Is(err, fault.ErrLevel) || !strings.Contains(err.Error(), "1 in queue mail") {
+	if err := CheckDeadLettersKept(m, 3); !errors.Is(err, fault.ErrCannotRaiseLevel) || !strings.Contains(err.Error(), "1 in queue mail") {
 		t.Errorf("level 3: got %v, want a rejection that names the queue", err)
 	}
-	if err := errors.Join(KeepsDeadLetters(m, 2), KeepsDeadLetters(m, fsm.Level)); err != nil {
+	if err := errors.Join(CheckDeadLettersKept(m, 2), CheckDeadLettersKept(m, fsm.Level)); err != nil {
 		t.Error(err)
 	}
 }

@@ -32,10 +32,10 @@ import (
 
 // form returns once this node has adopted a cluster; fixed tells whether it was
 // the one to fix it.
-func (k *Keeper) form(ctx context.Context) (fixed bool, err error) {
+func (k *Manager) form(ctx context.Context) (fixed bool, err error) {
 	for {
 		own := k.identity()
-		answers := k.Peers.AskAll(ctx, own.List)
+		answers := k.Peers.IdentifyAll(ctx, own.List)
 		if k.AutoJoin && k.Admit != nil && slices.ContainsFunc(answers, func(a *peers.Identity) bool { return cameLate(own, a) }) {
 			return false, k.joinPeers(ctx)
 		}
@@ -45,12 +45,12 @@ func (k *Keeper) form(ctx context.Context) (fixed bool, err error) {
 		}
 		if v.clusterID != "" {
 			if err := k.Dir.Adopt(v.clusterID, v.peers); err != nil {
-				return false, fault.Of(err)
+				return false, fault.FromDataDirError(err)
 			}
 			k.Log.Info("cluster formed", slog.String("cluster", v.clusterID), slog.Int("masters", len(v.peers)))
 			return v.fixed, nil
 		}
-		if !await.Pause(ctx, peers.RetryEvery) {
+		if !await.Sleep(ctx, peers.RetryInterval) {
 			return false, ctx.Err()
 		}
 	}
@@ -121,7 +121,7 @@ func checkAnswer(own peers.Identity, want peers.Peer, a *peers.Identity) error {
 			a.Name, a.ClusterID, own.Name, own.Incarnation)
 	}
 	if !slices.Equal(a.List, own.List) {
-		return fmt.Errorf("lists of peers differ: this master has %s, %s has %s", ListText(own.List), a.Name, ListText(a.List))
+		return fmt.Errorf("lists of peers differ: this master has %s, %s has %s", FormatPeerList(own.List), a.Name, FormatPeerList(a.List))
 	}
 	return nil
 }
@@ -133,8 +133,8 @@ func listOf(members []datadir.Peer) (list []peers.Peer) {
 	return list
 }
 
-// ListText formats masters as the value of --peers.
-func ListText(list []peers.Peer) string {
+// FormatPeerList formats masters as the value of --peers.
+func FormatPeerList(list []peers.Peer) string {
 	var parts []string
 	for _, p := range list {
 		parts = append(parts, p.Name+"="+p.Raft)
@@ -144,7 +144,7 @@ func ListText(list []peers.Peer) string {
 
 // warnOfEditedPeers reports a --peers list that names neither the original nor the current members. Its
 // author probably expects it to change the membership.
-func (k *Keeper) warnOfEditedPeers(members []peers.Peer) {
+func (k *Manager) warnOfEditedPeers(members []peers.Peer) {
 	list := k.Listed
 	same := func(other []peers.Peer) bool {
 		return len(list) == len(other) && !slices.ContainsFunc(list, func(p peers.Peer) bool {
@@ -153,14 +153,14 @@ func (k *Keeper) warnOfEditedPeers(members []peers.Peer) {
 	}
 	if len(list) > 0 && !same(members) && !same(listOf(k.Dir.Identity().Peers)) {
 		k.Log.Warn("--peers does not change the members of an existing cluster: use --join and taskraft cluster remove",
-			slog.String("peers", ListText(list)), slog.String("members", ListText(members)))
+			slog.String("peers", FormatPeerList(list)), slog.String("members", FormatPeerList(members)))
 	}
 }
 
 // ConfirmIdentity looks, after a start with a formed identity, whether the others agree
 // with it, until a majority does. When a majority says otherwise this data is in
 // the wrong place; fewer are strays, which no connection with an identity reaches.
-func (k *Keeper) ConfirmIdentity(ctx context.Context) {
+func (k *Manager) ConfirmIdentity(ctx context.Context) {
 	own := k.Dir.Identity()
 	list := listOf(own.Peers)
 	if servers := k.Peers.Servers(); len(servers) > 0 { // members have come and gone since
@@ -173,7 +173,7 @@ func (k *Keeper) ConfirmIdentity(ctx context.Context) {
 	majority := len(list)/2 + 1
 	warned := false
 	for {
-		agree, differ := countAgreement(own, k.Peers.AskAll(ctx, k.Peers.List()))
+		agree, differ := countAgreement(own, k.Peers.IdentifyAll(ctx, k.Peers.List()))
 		switch {
 		case len(differ) >= majority:
 			k.Fail(&fault.Error{Kind: fault.Identity, Err: errors.Join(differ...)})
@@ -184,7 +184,7 @@ func (k *Keeper) ConfirmIdentity(ctx context.Context) {
 		case agree+1 >= majority:
 			return
 		}
-		if !await.Pause(ctx, peers.IdentifyTimeout) {
+		if !await.Sleep(ctx, peers.IdentifyTimeout) {
 			return
 		}
 	}
@@ -206,26 +206,26 @@ func countAgreement(own datadir.State, answers []*peers.Identity) (agree int, di
 }
 
 // handleIdentify returns this node's identity to any caller.
-func (k *Keeper) handleIdentify(context.Context, transport.Caller, struct{}) (peers.Identity, error) {
+func (k *Manager) handleIdentify(context.Context, transport.Caller, struct{}) (peers.Identity, error) {
 	return k.identity(), nil
 }
 
-func (k *Keeper) identity() peers.Identity {
+func (k *Manager) identity() peers.Identity {
 	s := k.Dir.Identity()
 	return peers.Identity{
 		Info: k.Info(), Incarnation: s.Incarnation, ClusterID: s.ClusterID, Formed: s.Peers, Joined: s.Joined, List: k.Listed,
-		Heard: k.Peers.HeardOf(),
+		Heard: k.Peers.AppliedIndexes(),
 	}
 }
 
 // Info describes this master to the others.
-func (k *Keeper) Info() peers.Info {
+func (k *Manager) Info() peers.Info {
 	m := peers.Info{
 		Name: k.Self.Name, Boot: k.Port.Boot(), Version: k.Version, Level: fsm.Level,
 		Raft: k.Self.Raft, GRPC: k.GRPC, HTTP: k.HTTP,
 	}
-	if g := k.Gate; g != nil {
-		m.Key, m.Plain, m.Strict = g.Pin().Short(), g.Plain(), g.Strict()
+	if g := k.Negotiator; g != nil {
+		m.Key, m.Plain, m.Strict = g.Pin().Short(), g.AllowsPlaintext(), g.IsStrict()
 	}
 	return m
 }

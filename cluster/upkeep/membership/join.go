@@ -46,10 +46,10 @@ type Admission struct {
 const joinAgain = time.Second
 
 // FormOrJoin forms a cluster or joins one.
-func (k *Keeper) FormOrJoin(ctx context.Context) (fixed bool, err error) {
-	switch r, err := k.Dir.Rejoining(); {
+func (k *Manager) FormOrJoin(ctx context.Context) (fixed bool, err error) {
+	switch r, err := k.Dir.PendingRejoin(); {
 	case err != nil:
-		return false, fault.Of(err)
+		return false, fault.FromDataDirError(err)
 	case r != nil:
 		return false, k.rejoinAfterDamage(ctx, r)
 	case k.Join != nil:
@@ -58,8 +58,8 @@ func (k *Keeper) FormOrJoin(ctx context.Context) (fixed bool, err error) {
 	return k.form(ctx)
 }
 
-// Entering says what a node without a cluster is doing.
-func (k *Keeper) Entering() string {
+// StartupPhase says what a node without a cluster is doing.
+func (k *Manager) StartupPhase() string {
 	if k.Join != nil || k.joining.Load() {
 		return "joining"
 	}
@@ -72,12 +72,12 @@ type joinPlan struct {
 	at      []peers.Peer // masters that know the leader
 	cluster string       // "": whichever they belong to
 	replace bool
-	retries func(error) bool // besides ErrChangeUnderWay; nil: no other error
+	retries func(error) bool // besides ErrChangeInProgress; nil: no other error
 }
 
 // joinPeers joins the cluster of the masters in the list of peers. No operator is waiting for the result, so
 // it outlasts an election, and a host name that the leader cannot resolve yet.
-func (k *Keeper) joinPeers(ctx context.Context) error {
+func (k *Manager) joinPeers(ctx context.Context) error {
 	return k.join(ctx, joinPlan{ask: k.Admit, at: k.Listed, retries: func(err error) bool {
 		f, ok := errors.AsType[*fault.Error](err)
 		return ok && f.Kind == fault.NoLeader || errors.Is(err, fault.ErrUnreachable)
@@ -85,7 +85,7 @@ func (k *Keeper) joinPeers(ctx context.Context) error {
 }
 
 // join returns once the cluster has taken this node in.
-func (k *Keeper) join(ctx context.Context, plan joinPlan) error {
+func (k *Manager) join(ctx context.Context, plan joinPlan) error {
 	k.joining.Store(true)
 	own := k.Dir.Identity()
 	j := Joiner{Name: own.Name, Incarnation: own.Incarnation, Raft: k.Self.Raft, Replace: plan.replace}
@@ -94,7 +94,7 @@ func (k *Keeper) join(ctx context.Context, plan joinPlan) error {
 		if err == nil {
 			return k.admitted(own, a, plan.replace)
 		}
-		if !errors.Is(err, fault.ErrChangeUnderWay) && (plan.retries == nil || !plan.retries(err)) {
+		if !errors.Is(err, fault.ErrChangeInProgress) && (plan.retries == nil || !plan.retries(err)) {
 			if _, ok := errors.AsType[*fault.Error](err); ok {
 				return err
 			}
@@ -104,14 +104,14 @@ func (k *Keeper) join(ctx context.Context, plan joinPlan) error {
 			logged = err.Error()
 			k.Log.Info("waiting to join", slog.Any("err", err))
 		}
-		if !await.Pause(ctx, joinAgain) {
+		if !await.Sleep(ctx, joinAgain) {
 			return ctx.Err()
 		}
 	}
 }
 
 // admitted makes this node a member, durably.
-func (k *Keeper) admitted(own datadir.State, a Admission, replaces bool) error {
+func (k *Manager) admitted(own datadir.State, a Admission, replaces bool) error {
 	var members []datadir.Peer
 	var known datadir.Members
 	for _, m := range a.Members {
@@ -125,15 +125,15 @@ func (k *Keeper) admitted(own datadir.State, a Admission, replaces bool) error {
 		}
 	}
 	if err := k.Dir.SetMembers(known); err != nil {
-		return fault.Of(err)
+		return fault.FromDataDirError(err)
 	}
-	if k.Gate != nil {
+	if k.Negotiator != nil {
 		if err := k.Lock.keep(datadir.Security{Locked: a.Lock.Locked, Changes: a.Lock.Changes}); err != nil {
 			return err
 		}
 	}
 	if err := k.Dir.Join(a.ClusterID, members); err != nil {
-		return fault.Of(err)
+		return fault.FromDataDirError(err)
 	}
 	k.Log.Info("cluster joined", slog.String("cluster", a.ClusterID), slog.Int("masters", len(members)))
 	return nil
@@ -141,9 +141,9 @@ func (k *Keeper) admitted(own datadir.State, a Admission, replaces bool) error {
 
 // awaitFirstEntry remembers durably that a master which joined has a log now: from then on
 // an empty one is a lost one. Until then it counts as not running, and gets no vote.
-func (k *Keeper) awaitFirstEntry(ctx context.Context) {
+func (k *Manager) awaitFirstEntry(ctx context.Context) {
 	for k.Dir.Identity().Joined && k.Replica.Raft().LastIndex() == 0 {
-		if !await.Pause(ctx, peers.RetryEvery/4) {
+		if !await.Sleep(ctx, peers.RetryInterval/4) {
 			return
 		}
 	}
@@ -157,8 +157,8 @@ func (k *Keeper) awaitFirstEntry(ctx context.Context) {
 }
 
 // knownAddresses returns the gRPC addresses of the plan's masters that answer.
-func (k *Keeper) knownAddresses(ctx context.Context, plan *joinPlan) (grpc []string) {
-	for _, a := range k.Peers.AskAll(ctx, plan.at) {
+func (k *Manager) knownAddresses(ctx context.Context, plan *joinPlan) (grpc []string) {
+	for _, a := range k.Peers.IdentifyAll(ctx, plan.at) {
 		if a != nil && a.GRPC != "" && (plan.cluster == "" || a.ClusterID == plan.cluster) {
 			grpc = append(grpc, a.GRPC)
 		}
@@ -168,14 +168,14 @@ func (k *Keeper) knownAddresses(ctx context.Context, plan *joinPlan) (grpc []str
 
 // Removed is called when the leader says again and again that this node is no
 // member: it was removed.
-func (k *Keeper) Removed() {
+func (k *Manager) Removed() {
 	k.Fail(&fault.Error{Kind: fault.Identity, Err: fmt.Errorf("%s was removed from cluster %s: to bring it back, empty its data directory and start it with --join",
 		k.Peers.Self, k.Dir.Identity().ClusterID)})
 }
 
 // rejoinAfterDamage takes the place of the member whose data was set aside. It never gives up: the data is out of
 // the way, so a new start could do nothing better.
-func (k *Keeper) rejoinAfterDamage(ctx context.Context, r *datadir.Rejoin) error {
+func (k *Manager) rejoinAfterDamage(ctx context.Context, r *datadir.RejoinInfo) error {
 	plan := joinPlan{ask: k.Admit, at: k.Listed, cluster: r.ClusterID, replace: true, retries: func(error) bool { return true }}
 	if plan.ask == nil {
 		return &fault.Error{Kind: fault.Config, Err: errors.New("this master's data was set aside, and it has no way to rejoin")}

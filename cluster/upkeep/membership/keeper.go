@@ -32,7 +32,7 @@ type Config struct {
 	Join, Admit                    JoinFunc
 	AutoJoin, Rejoin               bool
 	Heartbeat, RemoveReplacedAfter time.Duration
-	Gate                           *trust.Gate
+	Negotiator                     *trust.Negotiator
 	Log                            *slog.Logger
 
 	Dir      *datadir.Dir
@@ -41,9 +41,9 @@ type Config struct {
 	Peers    *peers.Roster
 	Replica  *replica.Replica
 	Applier  *apply.Applier
-	Table    *leader.Table
+	State    *leader.State
 	Leader   *notify.Value[leader.Leader]
-	Handover *handover.Mover
+	Handover *handover.Transferrer
 	Lock     *Lock
 
 	Started       time.Time // of this master
@@ -53,8 +53,8 @@ type Config struct {
 	CopiesHistory func() bool              // this master still needs the other masters' history
 }
 
-// Keeper forms or joins a cluster, and keeps its members, their records and its feature level.
-type Keeper struct {
+// Manager forms or joins a cluster, and keeps its members, their records and its feature level.
+type Manager struct {
 	Config
 	ctx context.Context // ends when the master begins to stop
 
@@ -65,17 +65,17 @@ type Keeper struct {
 }
 
 // New returns the Keeper of a master that runs until ctx ends.
-func New(ctx context.Context, cfg Config) *Keeper {
-	return &Keeper{Config: cfg, ctx: ctx, changing: chanmutex.New(), recordsDue: notify.NewWakeup()}
+func New(ctx context.Context, cfg Config) *Manager {
+	return &Manager{Config: cfg, ctx: ctx, changing: chanmutex.New(), recordsDue: notify.NewWakeup()}
 }
 
 // Register tells any caller who this master is.
-func (k *Keeper) Register(p *transport.Port) {
+func (k *Manager) Register(p *transport.Port) {
 	transport.Handle(p, transport.Anyone, peers.MethodIdentify, k.handleIdentify)
 }
 
 // Run does the background work from the start of Raft until ctx ends.
-func (k *Keeper) Run(ctx context.Context) {
+func (k *Manager) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { k.Lock.run(ctx, k.Fail) })
 	wg.Go(func() { k.recordMembers(ctx) })
@@ -86,10 +86,10 @@ func (k *Keeper) Run(ctx context.Context) {
 }
 
 // Wake reports that the members' records may be out of date. It does not block.
-func (k *Keeper) Wake() { k.recordsDue.Notify() }
+func (k *Manager) Wake() { k.recordsDue.Notify() }
 
 // HasLog reports whether this master has durably noted that it has a log, so that a loss would be detected.
-func (k *Keeper) HasLog() bool { return k.hasLog.Load() }
+func (k *Manager) HasLog() bool { return k.hasLog.Load() }
 
 // Locker returns the lock that holds off all changes of the members.
-func (k *Keeper) Locker() sync.Locker { return k.changing }
+func (k *Manager) Locker() sync.Locker { return k.changing }

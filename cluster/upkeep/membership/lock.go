@@ -32,7 +32,7 @@ import (
 
 // Lock has the gate, and the data directory, follow the table.
 type Lock struct {
-	gate *trust.Gate
+	gate *trust.Negotiator
 	dir  *datadir.Dir
 	log  *slog.Logger
 
@@ -45,7 +45,7 @@ type Lock struct {
 }
 
 // OpenLock sets the gate by what the data directory says. Call it before any port answers.
-func OpenLock(gate *trust.Gate, dir *datadir.Dir, log *slog.Logger) (*Lock, error) {
+func OpenLock(gate *trust.Negotiator, dir *datadir.Dir, log *slog.Logger) (*Lock, error) {
 	k := &Lock{gate: gate, dir: dir, log: log, wake: notify.NewWakeup()}
 	return k, k.open()
 }
@@ -81,7 +81,7 @@ var ErrNoKey = errors.New("this data belongs to a locked cluster: start the mast
 func (k *Lock) open() error {
 	kept, known, err := k.dir.Security()
 	if err != nil {
-		return fault.Of(err)
+		return fault.FromDataDirError(err)
 	}
 	formed := k.dir.Identity().Formed()
 	if k.gate == nil && formed && kept.Locked {
@@ -91,17 +91,17 @@ func (k *Lock) open() error {
 		return k.keep(datadir.Security{Locked: k.gate != nil})
 	}
 	k.kept.Store(&kept)
-	k.gate.Lock(kept.Locked)
+	k.gate.SetLocked(kept.Locked)
 	return nil
 }
 
 // keep writes the lock down before the gate follows it.
 func (k *Lock) keep(s datadir.Security) error {
 	if err := k.dir.SetSecurity(s); err != nil {
-		return fault.Of(err)
+		return fault.FromDataDirError(err)
 	}
 	k.kept.Store(&s)
-	k.gate.Lock(s.Locked)
+	k.gate.SetLocked(s.Locked)
 	return nil
 }
 
@@ -141,8 +141,8 @@ func (k *Lock) run(ctx context.Context, fatal func(error)) {
 // presentLock is the lock that a new member has to follow. A table that never had one says
 // nothing: a cluster that was formed while a member was silent is locked only by what its
 // masters remember.
-func (k *Keeper) presentLock() fsm.Lock {
-	if l := k.Table.ClusterLock(); l.Changes > 0 {
+func (k *Manager) presentLock() fsm.Lock {
+	if l := k.State.ClusterLock(); l.Changes > 0 {
 		return l
 	}
 	kept := k.Lock.kept.Load()
@@ -151,9 +151,9 @@ func (k *Keeper) presentLock() fsm.Lock {
 
 // recordLock has the table say that the cluster is locked, once its level allows that, where
 // so far only its masters remember it.
-func (k *Keeper) recordLock(ctx context.Context) {
+func (k *Manager) recordLock(ctx context.Context) {
 	due := func() bool {
-		return k.Table.FeatureLevel() >= feature.Lock && k.Table.ClusterLock().Changes == 0 && k.Lock.kept.Load().Locked
+		return k.State.FeatureLevel() >= feature.Lock && k.State.ClusterLock().Changes == 0 && k.Lock.kept.Load().Locked
 	}
 	if !due() || !k.changing.TryLock() {
 		return
@@ -169,7 +169,7 @@ func (k *Keeper) recordLock(ctx context.Context) {
 	}
 }
 
-func (k *Keeper) lockCommand(locked bool) *fsmpb.Command {
+func (k *Manager) lockCommand(locked bool) *fsmpb.Command {
 	return &fsmpb.Command{
 		Principal: "master:" + k.Self.Name, Kind: &fsmpb.Command_SetLock{SetLock: &fsmpb.SetLock{Locked: locked}},
 	}
@@ -180,11 +180,11 @@ const lockedWithin = 10 * time.Second
 
 // SetLock has all masters speak TLS only, or plain text as well, and returns when all do.
 // With dryRun it only says whether it could. Errors: *NotLeaderError, ErrUncertain,
-// ErrChangeUnderWay, ErrLock, ErrLevel, and those of Propose.
-func (k *Keeper) SetLock(ctx context.Context, locked, dryRun bool) error {
+// ErrChangeInProgress, ErrCannotChangeLock, ErrCannotRaiseLevel, and those of Propose.
+func (k *Manager) SetLock(ctx context.Context, locked, dryRun bool) error {
 	return k.change(func(*raft.Raft) error {
-		if k.Table.FeatureLevel() < feature.Lock {
-			return fmt.Errorf("%w: that needs feature level 2: see taskraft cluster finalize", fault.ErrLevel)
+		if k.State.FeatureLevel() < feature.Lock {
+			return fmt.Errorf("%w: that needs feature level 2: see taskraft cluster finalize", fault.ErrCannotRaiseLevel)
 		}
 		lacking := func(about peers.Info) string {
 			switch {
@@ -203,14 +203,14 @@ func (k *Keeper) SetLock(ctx context.Context, locked, dryRun bool) error {
 		case err != nil:
 			return fmt.Errorf("change the lock: %w", err)
 		case res.Outcome != fsm.Accepted:
-			return fmt.Errorf("%w: %s", fault.ErrLock, res.Outcome)
+			return fmt.Errorf("%w: %s", fault.ErrCannotChangeLock, res.Outcome)
 		}
 		return k.awaitLock(ctx, locked)
 	})
 }
 
-// askMembers asks every member now, and returns ErrLock with what is lacking there.
-func (k *Keeper) askMembers(ctx context.Context, lacking func(peers.Info) string) error {
+// askMembers asks every member now, and returns ErrCannotChangeLock with what is lacking there.
+func (k *Manager) askMembers(ctx context.Context, lacking func(peers.Info) string) error {
 	got := k.Peers.RollCall(ctx, peers.MemberTimeout, nil)
 	var problems []string
 	for _, s := range k.Peers.Servers() {
@@ -229,13 +229,13 @@ func (k *Keeper) askMembers(ctx context.Context, lacking func(peers.Info) string
 		}
 	}
 	if len(problems) > 0 {
-		return fmt.Errorf("%w: %s", fault.ErrLock, strings.Join(problems, "; "))
+		return fmt.Errorf("%w: %s", fault.ErrCannotChangeLock, strings.Join(problems, "; "))
 	}
 	return nil
 }
 
 // awaitLock waits until every member has followed the table.
-func (k *Keeper) awaitLock(ctx context.Context, locked bool) error {
+func (k *Manager) awaitLock(ctx context.Context, locked bool) error {
 	ctx, cancel := context.WithTimeout(ctx, lockedWithin)
 	defer cancel()
 	for {
@@ -245,7 +245,7 @@ func (k *Keeper) awaitLock(ctx context.Context, locked bool) error {
 			}
 			return ""
 		})
-		if err == nil || !await.Pause(ctx, peers.RetryEvery) {
+		if err == nil || !await.Sleep(ctx, peers.RetryInterval) {
 			return err
 		}
 	}

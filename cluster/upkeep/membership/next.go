@@ -11,6 +11,6 @@ import (
 
 // describe and noteLed are where a version with the tag vnext writes what the level
 // above fsm.Level of this one allows.
-func (k *Keeper) describe(*fsmpb.SetMember, peers.Info) {}
+func (k *Manager) describe(*fsmpb.SetMember, peers.Info) {}
 
-func (k *Keeper) noteLed(context.Context) {}
+func (k *Manager) noteLed(context.Context) {}

@@ -13,19 +13,19 @@ import (
 
 // describe sets the field that the next level has added to a member's record, and keeps what
 // Led has written there.
-func (k *Keeper) describe(m *fsmpb.SetMember, of peers.Info) {
-	if k.Table.FeatureLevel() < fsm.Level {
+func (k *Manager) describe(m *fsmpb.SetMember, of peers.Info) {
+	if k.State.FeatureLevel() < fsm.Level {
 		return
 	}
-	m.Version, m.LedTerm = of.Version, k.Table.Member(m.GetName()).GetLedTerm()
+	m.Version, m.LedTerm = of.Version, k.State.Member(m.GetName()).GetLedTerm()
 }
 
 // noteLed writes the command that the next level has added, once in each term that this node
 // leads.
-func (k *Keeper) noteLed(ctx context.Context) {
+func (k *Manager) noteLed(ctx context.Context) {
 	l, _ := k.Leader.Get()
-	r := k.Table.Member(k.Self.Name)
-	if !l.Self || r == nil || r.GetLedTerm() >= l.Term || k.Table.FeatureLevel() < fsm.Level {
+	r := k.State.Member(k.Self.Name)
+	if !l.Self || r == nil || r.GetLedTerm() >= l.Term || k.State.FeatureLevel() < fsm.Level {
 		return
 	}
 	led := &fsmpb.Led{Name: k.Self.Name, Term: l.Term}

@@ -22,7 +22,7 @@ const (
 // promote gives members without a vote theirs once they have caught up, while this
 // node leads. Every leader does so: a member that was added needs nothing but to catch up,
 // whatever becomes of the leader that added it.
-func (k *Keeper) promote(ctx context.Context) {
+func (k *Manager) promote(ctx context.Context) {
 	for {
 		wait := aligned.Next(promoteEvery)
 		if l, _ := k.Leader.Get(); l.Self {
@@ -33,14 +33,14 @@ func (k *Keeper) promote(ctx context.Context) {
 				k.promoteOne(ctx, servers[i], conf.Index())
 			}
 		}
-		if !await.Pause(ctx, wait) {
+		if !await.Sleep(ctx, wait) {
 			return
 		}
 	}
 }
 
 // promoteOne gives one member its vote if it has caught up by now.
-func (k *Keeper) promoteOne(ctx context.Context, s raft.Server, index uint64) {
+func (k *Manager) promoteOne(ctx context.Context, s raft.Server, index uint64) {
 	if !k.caughtUp(ctx, s) || !k.changing.TryLock() {
 		return
 	}
@@ -55,7 +55,7 @@ func (k *Keeper) promoteOne(ctx context.Context, s raft.Server, index uint64) {
 
 // caughtUp reports whether a member applies within a heartbeat's time everything that
 // this node had applied when it was asked: from then on the majority can rest on it.
-func (k *Keeper) caughtUp(ctx context.Context, s raft.Server) bool {
+func (k *Manager) caughtUp(ctx context.Context, s raft.Server) bool {
 	target := k.Applier.Index()
 	ctx, cancel := context.WithTimeout(ctx, k.Heartbeat)
 	defer cancel()
@@ -63,10 +63,10 @@ func (k *Keeper) caughtUp(ctx context.Context, s raft.Server) bool {
 		if err := k.Peers.Ping(ctx, s); err != nil {
 			return false
 		}
-		if seen, ok := k.Peers.Of(s.ID); ok && seen.Running && seen.Applied >= target {
+		if seen, ok := k.Peers.LastState(s.ID); ok && seen.Running && seen.Applied >= target {
 			return true
 		}
-		if !await.Pause(ctx, peers.RetryEvery/4) {
+		if !await.Sleep(ctx, peers.RetryInterval/4) {
 			return false
 		}
 	}

@@ -32,12 +32,12 @@ const membersWait = 250 * time.Millisecond
 
 // Members asks every master how it is; ctx bounds the wait for slow ones, as
 // does a second. It is empty before formation.
-func (k *Keeper) Members(ctx context.Context) []Member {
+func (k *Manager) Members(ctx context.Context) []Member {
 	rf := k.Replica.Raft()
 	if rf == nil {
 		return nil
 	}
-	k.Peers.Round(ctx, membersWait)
+	k.Peers.PingAll(ctx, membersWait)
 	leader, _ := k.Leader.Get()
 	var out []Member
 	for _, s := range rf.GetConfiguration().Configuration().Servers {
@@ -48,8 +48,8 @@ func (k *Keeper) Members(ctx context.Context) []Member {
 		x.GRPC, x.HTTP = k.Locate(s.ID)
 		if s.ID == k.Peers.Self {
 			x.Reachable, x.AppliedIndex, x.Version, x.Level = true, k.Applier.Index(), k.Version, fsm.Level
-		} else if seen, ok := k.Peers.Of(s.ID); ok {
-			x.Reachable = time.Since(seen.At) < peers.FreshFor
+		} else if seen, ok := k.Peers.LastState(s.ID); ok {
+			x.Reachable = time.Since(seen.At) < peers.PongTTL
 			x.AppliedIndex, x.ClockOffset, x.Version, x.Level = seen.Applied, seen.Offset, seen.Version, seen.Level
 		}
 		out = append(out, x)
@@ -58,14 +58,14 @@ func (k *Keeper) Members(ctx context.Context) []Member {
 }
 
 // Locate finds where a master serves: what it says itself, or else its record.
-func (k *Keeper) Locate(id raft.ServerID) (grpc, http string) {
+func (k *Manager) Locate(id raft.ServerID) (grpc, http string) {
 	if id == k.Peers.Self {
 		return k.GRPC, k.HTTP
 	}
-	if s, ok := k.Peers.Of(id); ok {
+	if s, ok := k.Peers.LastState(id); ok {
 		return s.GRPC, s.HTTP
 	}
-	if r := k.Table.Member(peers.NameOf(id)); r.GetServerId() == string(id) {
+	if r := k.State.Member(peers.NameOf(id)); r.GetServerId() == string(id) {
 		return r.GetGrpc(), r.GetHttp()
 	}
 	return "", ""
@@ -76,7 +76,7 @@ const recordEvery = 10 * time.Second
 
 // recordMembers keeps the members' records in step with what they say of
 // themselves, while this node leads.
-func (k *Keeper) recordMembers(ctx context.Context) {
+func (k *Manager) recordMembers(ctx context.Context) {
 	tick := time.NewTicker(recordEvery)
 	defer tick.Stop()
 	for {
@@ -94,9 +94,9 @@ func (k *Keeper) recordMembers(ctx context.Context) {
 	}
 }
 
-func (k *Keeper) recordAll(ctx context.Context) {
+func (k *Manager) recordAll(ctx context.Context) {
 	servers := k.Peers.Servers()
-	for _, r := range k.Table.Members() {
+	for _, r := range k.State.Members() {
 		if slices.ContainsFunc(servers, func(s raft.Server) bool { return string(s.ID) == r.GetServerId() }) {
 			continue
 		}
@@ -107,7 +107,7 @@ func (k *Keeper) recordAll(ctx context.Context) {
 	}
 	for _, s := range servers {
 		want, ok := k.wanted(s)
-		if !ok || proto.Equal(want, k.Table.Member(want.GetName())) {
+		if !ok || proto.Equal(want, k.State.Member(want.GetName())) {
 			continue
 		}
 		if !k.recordOne(ctx, want.GetName(), &fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: want}}) {
@@ -118,7 +118,7 @@ func (k *Keeper) recordAll(ctx context.Context) {
 
 // recordOne orders one change of the records. After an error nothing else is
 // tried: leadership is gone, or the next look tries again.
-func (k *Keeper) recordOne(ctx context.Context, name string, cmd *fsmpb.Command) bool {
+func (k *Manager) recordOne(ctx context.Context, name string, cmd *fsmpb.Command) bool {
 	cmd.Principal = "master:" + k.Self.Name
 	ctx, cancel := context.WithTimeout(ctx, recordEvery)
 	defer cancel()
@@ -130,10 +130,10 @@ func (k *Keeper) recordOne(ctx context.Context, name string, cmd *fsmpb.Command)
 }
 
 // wanted is the record that a server should have, unless it was never heard.
-func (k *Keeper) wanted(s raft.Server) (*fsmpb.SetMember, bool) {
+func (k *Manager) wanted(s raft.Server) (*fsmpb.SetMember, bool) {
 	about := k.Info()
 	if s.ID != k.Peers.Self {
-		seen, ok := k.Peers.Of(s.ID)
+		seen, ok := k.Peers.LastState(s.ID)
 		if !ok {
 			return nil, false
 		}

@@ -17,13 +17,13 @@ import (
 // submits are refused, completions are not, and leadership moves on. Enough
 // space must stay for a while before it counts, or the node would flap.
 type Disk struct {
-	Refuse   func(bool) // new submits
-	Exhaust  func(bool) // see datadir.Space.Exhausted
-	Log      *slog.Logger
-	Measure  func() (datadir.Space, error)
-	Shed     func(all bool) // what the log keeps for later
-	FsyncP99 func() time.Duration
-	Limit    time.Duration // of fsyncP99; beyond it leadership becomes unstable
+	SetLow       func(bool) // new submits
+	SetExhausted func(bool) // see datadir.Space.IsExhausted
+	Log          *slog.Logger
+	Measure      func() (datadir.Space, error)
+	Shed         func(all bool) // what the log keeps for later
+	FsyncP99     func() time.Duration
+	Limit        time.Duration // of fsyncP99; beyond it leadership becomes unstable
 
 	space atomic.Pointer[datadir.Space] // at the last look
 
@@ -32,8 +32,8 @@ type Disk struct {
 }
 
 const (
-	SpaceEvery = time.Second // the interval of measurements
-	spaceCalm  = 10          // looks in a row with enough space
+	SpaceCheckInterval = time.Second // the interval of measurements
+	spaceCalm          = 10          // looks in a row with enough space
 	// transferOffFullDiskEvery is the pause between attempts to hand leadership over.
 	transferOffFullDiskEvery = 10 * time.Second
 )
@@ -44,13 +44,13 @@ func (d *Disk) Run(ctx context.Context, handOver func(context.Context)) {
 	var last time.Time
 	for {
 		calm = d.look(calm)
-		d.Shed(d.Space().Tight())
+		d.Shed(d.Space().IsTight())
 		d.checkLatency()
 		if d.low.Load() && time.Since(last) >= transferOffFullDiskEvery {
 			last = time.Now()
 			handOver(ctx)
 		}
-		if !await.Pause(ctx, aligned.Next(SpaceEvery)) {
+		if !await.Sleep(ctx, aligned.Next(SpaceCheckInterval)) {
 			return
 		}
 	}
@@ -62,7 +62,7 @@ func (d *Disk) Low() bool { return d.low.Load() }
 // Filling reports whether the free space is less than twice the watermark, and submits are still accepted.
 func (d *Disk) Filling() bool {
 	s := d.space.Load()
-	return s != nil && s.Tight() && !d.Low()
+	return s != nil && s.IsTight() && !d.Low()
 }
 
 // Slow reports whether writes take too long for the heartbeat.
@@ -73,7 +73,7 @@ func (d *Disk) Space() *datadir.Space { return cmp.Or(d.space.Load(), new(datadi
 
 // Now returns the free space. It measures again unless there was plenty at the last look.
 func (d *Disk) Now() datadir.Space {
-	if last := d.Space(); !last.Tight() {
+	if last := d.Space(); !last.IsTight() {
 		return *last
 	}
 	s, err := d.Measure()
@@ -91,18 +91,18 @@ func (d *Disk) look(calm int) int {
 		return calm
 	}
 	d.space.Store(&s)
-	d.Exhaust(s.Exhausted())
-	if s.Low() {
+	d.SetExhausted(s.IsExhausted())
+	if s.IsLow() {
 		if !d.low.Load() {
 			d.Log.Warn("disk is low, refusing submits", slog.Uint64("free", s.Free), slog.Uint64("total", s.Total))
-			d.Refuse(true) // before the alarm says so
+			d.SetLow(true) // before the alarm says so
 			d.low.Store(true)
 		}
 		return 0
 	}
 	if calm++; calm >= spaceCalm && d.low.Load() {
 		d.Log.Info("disk has space again", slog.Uint64("free", s.Free))
-		d.Refuse(false)
+		d.SetLow(false)
 		d.low.Store(false)
 	}
 	return calm

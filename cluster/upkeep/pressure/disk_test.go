@@ -8,7 +8,7 @@ import (
 )
 
 func TestDiskWarning(t *testing.T) {
-	d := &Disk{Refuse: func(bool) {}, Exhaust: func(bool) {}, Log: slog.New(slog.DiscardHandler)}
+	d := &Disk{SetLow: func(bool) {}, SetExhausted: func(bool) {}, Log: slog.New(slog.DiscardHandler)}
 	if d.Filling() {
 		t.Error("filling before the first measurement")
 	}

@@ -59,7 +59,7 @@ func (w *Memory) Run(ctx context.Context) {
 			collected = time.Now()
 		}
 		w.look()
-		if !await.Pause(ctx, aligned.Next(memoryEvery)) {
+		if !await.Sleep(ctx, aligned.Next(memoryEvery)) {
 			return
 		}
 	}

@@ -21,7 +21,7 @@ import (
 
 const (
 	// leastTailBytes caps the entries that a compaction keeps for followers even if no tail is wanted. With large
-	// entries, MinTrailing of them would be most of the directory.
+	// entries, MinTrailingEntries of them would be most of the directory.
 	leastTailBytes = 4 << 20
 	// cleanupsWithin is how long the cleanups of a collection are given to close their files.
 	cleanupsWithin = 200 * time.Millisecond
@@ -52,7 +52,7 @@ func (c *Compactor) Compact(ctx context.Context) (before, after int64, err error
 func (c *Compactor) compact(ctx context.Context, tail int64, through uint64, erase bool) (before, after int64, err error) {
 	s := c.Snapshots()
 	for !c.compacting.CompareAndSwap(false, true) { // two would count on the same room
-		if !await.Pause(ctx, cleanupsWithin) {
+		if !await.Sleep(ctx, cleanupsWithin) {
 			return 0, 0, ctx.Err()
 		}
 	}
@@ -62,8 +62,8 @@ func (c *Compactor) compact(ctx context.Context, tail int64, through uint64, era
 		stale := c.repack(ctx)
 		collect(ctx) // so that the snapshot knows which files are nearly empty, and moves the rest out of them
 		entries := min(s.Trailing(tail), c.Store.TailEntries(max(tail, leastTailBytes)), c.Replica.Raft().LastIndex()-through)
-		order := &snapshots.SweepOrder{Evacuate: erase}
-		if err = s.TakeSweeping(ctx, max(entries, 1), order); err != nil || !erase {
+		order := &snapshots.SweepRequest{Evacuate: erase}
+		if err = s.TakeAndSweep(ctx, max(entries, 1), order); err != nil || !erase {
 			break
 		}
 		if err = cmp.Or(stale, order.Left); err == nil {
@@ -71,7 +71,7 @@ func (c *Compactor) compact(ctx context.Context, tail int64, through uint64, era
 		}
 		err = fmt.Errorf("erase deleted tasks: %w", err)
 	}
-	c.Store.Shed(true)
+	c.Store.ReleaseSpareSpace(true)
 	collect(ctx)
 	if err != nil {
 		return 0, 0, fmt.Errorf("compact the data directory: %w", err)
@@ -85,23 +85,23 @@ func (c *Compactor) compact(ctx context.Context, tail int64, through uint64, era
 // half of the room, and does not make the disk low. It leaves the table's lock free for two thirds of the time.
 func (c *Compactor) repack(ctx context.Context) (err error) {
 	space := c.Disk.Now()
-	room := space.Room()
-	if !space.Low() {
+	room := space.AboveReserve()
+	if !space.IsLow() {
 		room = space.AboveWatermark()
 	}
 	limit := c.Spills.Offered() + room/2
 	var stale []fsm.StaleBlock
-	c.Table.View(func(m *fsm.Machine) { stale = m.StaleBlocks() })
+	c.State.View(func(m *fsm.Machine) { stale = m.StaleBlocks() })
 	for some := range slices.Chunk(stale, repackAtOnce) {
 		if c.Spills.Offered() >= limit {
 			return errors.New("the disk has no room to rewrite the tasks beside them")
 		}
 		var start time.Time
-		c.Table.UpdateOrStayLocked(func(m *fsm.Machine) {
+		c.State.UpdateOrStayLocked(func(m *fsm.Machine) {
 			start = time.Now()
 			err = cmp.Or(m.Repack(some), err)
 		})
-		if !await.Pause(ctx, 2*time.Since(start)) {
+		if !await.Sleep(ctx, 2*time.Since(start)) {
 			return ctx.Err()
 		}
 	}
@@ -111,5 +111,5 @@ func (c *Compactor) repack(ctx context.Context) (err error) {
 // collect frees the files that nothing refers to any more.
 func collect(ctx context.Context) {
 	runtime.GC()
-	await.Pause(ctx, cleanupsWithin)
+	await.Sleep(ctx, cleanupsWithin)
 }

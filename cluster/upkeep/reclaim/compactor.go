@@ -26,7 +26,7 @@ type Config struct {
 	Disk      *pressure.Disk
 	Replica   *replica.Replica
 	Applier   *apply.Applier
-	Table     *leader.Table
+	State     *leader.State
 	Snapshots func() *snapshots.Taker // returns nil before Raft runs
 
 	CatchUp      func(context.Context) error

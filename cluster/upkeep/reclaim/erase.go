@@ -30,7 +30,7 @@ const (
 // Erasure is a round that has begun.
 type Erasure struct {
 	deletions uint64 // fsm.Archive.Erased before the cut
-	cut       logstore.Place
+	cut       logstore.ScrubPosition
 }
 
 // eraseDeleted runs rounds until ctx ends.
@@ -41,20 +41,20 @@ func (c *Compactor) eraseDeleted(ctx context.Context) {
 		}
 		return err != nil
 	}
-	for await.Pause(ctx, eraseLook+rand.N(eraseLook)) {
+	for await.Sleep(ctx, eraseLook+rand.N(eraseLook)) {
 		e, err := c.BeginErasure(ctx)
 		if failed(err) || e == nil {
 			continue
 		}
-		for await.Pause(ctx, eraseDelay) && failed(c.FinishErasure(ctx, e)) {
+		for await.Sleep(ctx, eraseDelay) && failed(c.FinishErasure(ctx, e)) {
 		}
-		await.Pause(ctx, erasePause)
+		await.Sleep(ctx, erasePause)
 	}
 }
 
 // deletions returns how many deletions the table has counted, and whether files may still have the data of some.
 func (c *Compactor) deletions(ctx context.Context) (count uint64, pending bool) {
-	count = c.Table.Archive().Erased
+	count = c.State.Archive().Erased
 	erased, err := await.Value(ctx, c.Store.Erased)
 	return count, err != nil || erased != count
 }
@@ -63,13 +63,13 @@ func (c *Compactor) deletions(ctx context.Context) (count uint64, pending bool) 
 func (c *Compactor) BeginErasure(ctx context.Context) (*Erasure, error) {
 	count, pending := c.deletions(ctx)
 	var early bool
-	c.Table.View(func(m *fsm.Machine) {
-		early = pending && m.DeletesQueue() // it counts as one deletion, at its beginning
+	c.State.View(func(m *fsm.Machine) {
+		early = pending && m.IsDeletingQueue() // it counts as one deletion, at its beginning
 	})
 	if !pending || early {
 		return nil, nil
 	}
-	if c.Disk.Now().Room() < wal.DefaultSegment {
+	if c.Disk.Now().AboveReserve() < wal.DefaultSegmentBytes {
 		return nil, errors.New("the disk has no room for a new log segment")
 	}
 	cut, err := await.Value(ctx, c.Store.Cut)
@@ -83,7 +83,7 @@ func (c *Compactor) BeginErasure(ctx context.Context) (*Erasure, error) {
 // FinishErasure compacts the data directory past the cut of a round. After an error it can be called again.
 func (c *Compactor) FinishErasure(ctx context.Context, e *Erasure) error {
 	left := func() (uint64, error) { // 0: the log is past the cut
-		through, gone, err := c.Store.Through(e.cut)
+		through, gone, err := c.Store.CompactionTarget(e.cut)
 		if through == 0 && !gone { // an installed snapshot has emptied the log, but its files are still there
 			through = c.Applier.Index()
 		}

@@ -54,18 +54,18 @@ func (c *Compactor) Run(ctx context.Context) {
 
 // reclaimRemoved compacts after the table has shrunk.
 func (c *Compactor) reclaimRemoved(ctx context.Context) {
-	table := shrinkage{peak: c.Snapshots().Kept.NewestBytes()}
-	for await.Pause(ctx, aligned.Next(reclaimEvery)) {
+	table := shrinkage{peak: c.Snapshots().Snapshots.NewestBytes()}
+	for await.Sleep(ctx, aligned.Next(reclaimEvery)) {
 		_ = await.Call(ctx, func() error { c.RemoveAsides(); return nil })
 		var size int64
-		c.Table.View(func(m *fsm.Machine) { size = m.PackedBytes() })
+		c.State.View(func(m *fsm.Machine) { size = m.PackedBytes() })
 		if !table.due(size, c.Disk.Low()) {
 			continue
 		}
 		if c.reclaim(ctx, 0) {
 			table.peak = size
 		}
-		await.Pause(ctx, reclaimPause)
+		await.Sleep(ctx, reclaimPause)
 	}
 }
 
@@ -74,18 +74,18 @@ func (c *Compactor) reclaimRemoved(ctx context.Context) {
 func (c *Compactor) reclaimChanged(ctx context.Context) {
 	s := c.Snapshots()
 	var offered int64 // at the last compaction
-	for await.Pause(ctx, aligned.Next(pressure.SpaceEvery)) {
+	for await.Sleep(ctx, aligned.Next(pressure.SpaceCheckInterval)) {
 		space := c.Disk.Space()
-		grown := c.Spills.Offered() - offered + c.Store.BytesSince(s.Kept.NewestIndex())
-		if !c.Disk.Low() || c.Applier.Staging() || grown < max(space.Room()/4, reclaimBytes/8) {
+		grown := c.Spills.Offered() - offered + c.Store.BytesSince(s.Snapshots.NewestIndex())
+		if !c.Disk.Low() || c.Applier.IsRestoring() || grown < max(space.AboveReserve()/4, reclaimBytes/8) {
 			continue
 		}
 		// A whole snapshot may not fit. The tail is for followers, which may have no room to receive one.
-		list, _ := await.Value(ctx, s.Kept.List)
-		if (len(list) == 0 || uint64(list[0].Size) < space.Free) && c.reclaim(ctx, space.Room()/8) {
+		list, _ := await.Value(ctx, s.Snapshots.List)
+		if (len(list) == 0 || uint64(list[0].Size) < space.Free) && c.reclaim(ctx, space.AboveReserve()/8) {
 			offered = c.Spills.Offered()
 		} else {
-			await.Pause(ctx, reclaimPause)
+			await.Sleep(ctx, reclaimPause)
 		}
 	}
 }

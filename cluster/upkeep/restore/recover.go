@@ -47,14 +47,14 @@ type Recovery struct {
 func OpenRecovery(ctx context.Context, path, version string, log *slog.Logger) (*Recovery, error) {
 	// The table of a retired directory lives on; of others that no master may start from it
 	// may be all that is left.
-	retired := strings.HasPrefix(datadir.Condemned(path), recoveredInto)
-	dir, err := datadir.Open(path, datadir.Options{Condemned: !retired})
+	retired := strings.HasPrefix(datadir.CondemnedReason(path), recoveredInto)
+	dir, err := datadir.Open(path, datadir.Options{AllowCondemned: !retired})
 	if err != nil {
-		return nil, fault.Of(err)
+		return nil, fault.FromDataDirError(err)
 	}
 	s := &Recovery{Dir: path, dir: dir, scratch: spill.NewTemp()}
 	if err := s.read(ctx, log); err != nil {
-		return nil, errors.Join(fault.Of(err), s.Close())
+		return nil, errors.Join(fault.FromDataDirError(err), s.Close())
 	}
 	own := dir.Identity()
 	s.Info = backup.Info{
@@ -74,7 +74,7 @@ func (s *Recovery) read(ctx context.Context, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	s.table, err = snapshots.NewestTable(s.dir.SnapshotPath(), store, own.Joined, s.spill, log)
+	s.table, err = snapshots.LoadNewestState(s.dir.SnapshotPath(), store, own.Joined, s.spill, log)
 	if err == nil {
 		err = s.replay(ctx, store)
 	}
@@ -110,7 +110,7 @@ func (s *Recovery) replay(ctx context.Context, store *logstore.Store) (err error
 			return err
 		}
 		if err := s.apply(ctx, &l, &decoder, &stage); err != nil {
-			return fault.OfEntry(fmt.Errorf("apply entry %d: %w", i, err))
+			return fault.FromDecodeError(fmt.Errorf("apply entry %d: %w", i, err))
 		}
 	}
 	return nil
@@ -123,7 +123,7 @@ func (s *Recovery) apply(ctx context.Context, l *raft.Log, decoder *fsm.Decoder,
 		e, err := decoder.Entry(l.Data)
 		if err == nil {
 			s.table.Apply(l.Index, l.Term, e)
-			stage.Passed(l.Term, s.table)
+			stage.ObserveEntry(l.Term, s.table)
 		}
 		return err
 	}
@@ -138,8 +138,8 @@ func (s *Recovery) apply(ctx context.Context, l *raft.Log, decoder *fsm.Decoder,
 	return err
 }
 
-// Table returns the recovered state, which is valid until Close.
-func (s *Recovery) Table() *fsm.Machine { return s.table }
+// Machine returns the recovered state, which is valid until Close.
+func (s *Recovery) Machine() *fsm.Machine { return s.table }
 
 // Counts returns how many tasks, sessions and queues the table has.
 func (s *Recovery) Counts() (tasks, sessions, queues int) { return s.table.Counts() }
@@ -155,7 +155,7 @@ func (s *Recovery) Write(ctx context.Context, w io.Writer) error {
 // Retire makes the directory one that no master starts from: a member of the old
 // cluster beside the new one would hand the same tasks out.
 func (s *Recovery) Retire(file string) error {
-	return fault.Of(s.dir.Condemn(fmt.Sprintf(recoveredInto+"%s and lives on in another cluster: give this master another --data-dir", file)))
+	return fault.FromDataDirError(s.dir.Condemn(fmt.Sprintf(recoveredInto+"%s and lives on in another cluster: give this master another --data-dir", file)))
 }
 
 // Close removes the temporary files and gives the directory's lock back.

@@ -39,7 +39,7 @@ func TestRecoveryRefuses(t *testing.T) {
 
 func TestRecoveryReplaysARestoreBehindTheSnapshot(t *testing.T) {
 	withBackup(t, func(t *testing.T, m *upkeeptest.Master, s *Service, file []byte) {
-		must(t, m.Snapshots.TakeKeeping(t.Context(), 1))
+		must(t, m.Snapshots.TakeWithTail(t.Context(), 1))
 		_, err := s.RestoreWith(t.Context(), bytes.NewReader(file), Options{})
 		must(t, err)
 		m.Submit("after the restore")
@@ -47,7 +47,7 @@ func TestRecoveryReplaysARestoreBehindTheSnapshot(t *testing.T) {
 		recovery, err := OpenRecovery(t.Context(), m.Dir.Path(), "test", m.Log)
 		must(t, err)
 		defer recovery.Close()
-		if tasks, _, _ := recovery.Counts(); tasks != 3 || recovery.Table().Hash() != m.Table.Unguarded().Hash() {
+		if tasks, _, _ := recovery.Counts(); tasks != 3 || recovery.Machine().Hash() != m.State.Unguarded().Hash() {
 			t.Errorf("got %d tasks at entry %d, want the master's 3 at %d", tasks, recovery.Info.Index, m.Applier.Index())
 		}
 	})

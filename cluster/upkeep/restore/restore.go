@@ -42,7 +42,7 @@ type Config struct {
 	Dir          *datadir.Dir
 	Disk         *pressure.Disk
 	Replica      *replica.Replica
-	Table        *leader.Table
+	State        *leader.State
 	Transferring sync.Locker // holds off hand-overs of leadership
 
 	Read     func(context.Context, leader.ReadOptions, func(*fsm.Machine)) (leader.Position, error)
@@ -84,7 +84,7 @@ type Restored struct {
 
 // RestoreWith makes a backup the table of this cluster, which must be unused (fsm.Machine.Rebase says
 // what changes). The restore takes effect on all masters or on none. The cluster keeps its members, its
-// lock and its tokens. Errors: *NotLeaderError, ErrNotEmpty, ErrLevel and those of package backup, after
+// lock and its tokens. Errors: *NotLeaderError, ErrNotEmpty, ErrCannotRaiseLevel and those of package backup, after
 // which nothing has changed; ErrUncertain, after which a retry with the same id tells.
 func (s *Service) RestoreWith(ctx context.Context, r io.Reader, o Options) (Restored, error) {
 	if o.ID == (apply.RestoreID{}) {
@@ -94,7 +94,7 @@ func (s *Service) RestoreWith(ctx context.Context, r io.Reader, o Options) (Rest
 	if err != nil {
 		return done, fmt.Errorf("restore a backup: %w", err)
 	}
-	done.RetentionPaused = o.Paused && s.Table.FeatureLevel() >= feature.PausedRetention
+	done.RetentionPaused = o.Paused && s.State.FeatureLevel() >= feature.PausedRetention
 	return done, nil
 }
 
@@ -123,7 +123,7 @@ func (s *Service) restore(ctx context.Context, r io.Reader, o Options) (Restored
 	if err != nil || retry {
 		return about, err
 	}
-	if level := max(feature.LoggedRestore, about.Level); s.Table.FeatureLevel() < level {
+	if level := max(feature.LoggedRestore, about.Level); s.State.FeatureLevel() < level {
 		if err := s.Finalize(ctx, level, false); err != nil {
 			return about, err
 		}
@@ -145,7 +145,7 @@ func (s *Service) AwaitsRestore() bool {
 		return false
 	}
 	var unused bool
-	s.Table.View(func(m *fsm.Machine) { unused = m.NeverUsed() })
+	s.State.View(func(m *fsm.Machine) { unused = m.NeverUsed() })
 	return unused
 }
 
@@ -170,14 +170,14 @@ func (s *Service) checkBackup(ctx context.Context, file backup.File) (about Rest
 	}
 	scratch := spill.NewScratch(s.Dir.Spool)
 	defer scratch.Close()
-	table, err := a.Table(ctx, &fsm.Spill{Above: s.PayloadMemory, Keep: scratch.Keep})
+	table, err := a.LoadState(ctx, &fsm.Spill{Above: s.PayloadMemory, Keep: scratch.Keep})
 	if err != nil {
 		return about, 0, err
 	}
 	about.Info = a.Info
 	about.Level = uint32(table.FeatureLevel())
-	level := max(feature.LoggedRestore, about.Level, s.Table.FeatureLevel())
-	if err := membership.KeepsDeadLetters(table, level); err != nil {
+	level := max(feature.LoggedRestore, about.Level, s.State.FeatureLevel())
+	if err := membership.CheckDeadLettersKept(table, level); err != nil {
 		return about, 0, err
 	}
 	for _, lost := range table.DeadLossAt(uint16(level), s.Now()) {
@@ -251,7 +251,7 @@ func (s *Service) commitRestore(ctx context.Context, o Options, size int64) erro
 		return err
 	}
 	var outcome error
-	s.Table.View(func(m *fsm.Machine) {
+	s.State.View(func(m *fsm.Machine) {
 		switch {
 		case m.RestoreID() == string(o.ID[:]): // the restore took effect
 		case !m.NeverUsed():

@@ -37,7 +37,7 @@ func withBackup(t *testing.T, test func(t *testing.T, m *upkeeptest.Master, s *S
 		origin.Submit("second")
 		m := startMaster(t)
 		s := New(Config{
-			Log: m.Log, Dir: m.Dir, Disk: m.Disk, Replica: m.Replica, Table: m.Table, Transferring: new(sync.Mutex),
+			Log: m.Log, Dir: m.Dir, Disk: m.Disk, Replica: m.Replica, State: m.State, Transferring: new(sync.Mutex),
 			Read: m.Engine.Read, Now: m.Engine.Now,
 		})
 		test(t, m, s, origin.Backup())
@@ -88,8 +88,8 @@ func TestFullDiskAbandonsTheRestore(t *testing.T) {
 			t.Errorf("got %v, want %v", err, leader.ErrDiskLow)
 		}
 		synctest.Wait()
-		if m.Tasks() > 0 || m.Applier.Staging() {
-			t.Errorf("%d tasks, staging: %t; want nothing of the backup", m.Tasks(), m.Applier.Staging())
+		if m.Tasks() > 0 || m.Applier.IsRestoring() {
+			t.Errorf("%d tasks, staging: %t; want nothing of the backup", m.Tasks(), m.Applier.IsRestoring())
 		}
 	})
 }

@@ -35,7 +35,7 @@ func (s *Service) freezeForBackup() (backup.Info, *fsm.Snapshot, int64) {
 	var frozen *fsm.Snapshot
 	var level uint32
 	var stamp int64
-	s.Table.UpdateOrStayLocked(func(m *fsm.Machine) {
+	s.State.UpdateOrStayLocked(func(m *fsm.Machine) {
 		frozen = m.Snapshot()
 		level = uint32(m.FeatureLevel())
 		_, _, stamp = m.Position()

@@ -48,7 +48,7 @@ type Config struct {
 	Disk    *pressure.Disk
 	Peers   *peers.Roster
 	Applier *apply.Applier
-	Table   *leader.Table
+	State   *leader.State
 	Leader  *notify.Value[leader.Leader]
 	History *history.Stores
 
@@ -97,7 +97,7 @@ func (s *Service) Stats() Stats {
 	if u := s.uploader.Load(); u != nil && u.Age() > backupAlarmAfter {
 		out.Stale = true
 	}
-	backsUp := func(o raft.Server) bool { seen, _ := s.Peers.Of(o.ID); return seen.BacksUp }
+	backsUp := func(o raft.Server) bool { seen, _ := s.Peers.LastState(o.ID); return seen.BacksUp }
 	if since := s.ledSince.Load(); since != nil && slices.ContainsFunc(s.Peers.Others(), backsUp) {
 		out.Age, out.FullAge, out.Stale = time.Since(*since), time.Since(*since), true
 	}
@@ -170,7 +170,7 @@ func (s *Service) startShipper(ctx context.Context) (stop func()) {
 
 // keepUploading leaves nothing in the store while the cluster is unused.
 func (s *Service) keepUploading(ctx context.Context, u *mirror.Uploader) {
-	for ok := true; ok; ok = await.Pause(ctx, s.Backups.LogInterval) {
+	for ok := true; ok; ok = await.Sleep(ctx, s.Backups.LogInterval) {
 		if _, unused := s.position(); unused {
 			continue
 		}
@@ -183,15 +183,15 @@ func (s *Service) keepUploading(ctx context.Context, u *mirror.Uploader) {
 
 // keepNotingDeletions keeps up with bulk deletions, whatever the store does.
 func (s *Service) keepNotingDeletions(ctx context.Context, u *mirror.Uploader) {
-	for await.Pause(ctx, noteDeletionsEvery) {
-		state := s.Table.Archive()
-		u.NoteDeletions(mirror.State{Erased: state.Erased, Erasures: state.Erasures})
+	for await.Sleep(ctx, noteDeletionsEvery) {
+		state := s.State.Archive()
+		u.RecordDeletions(mirror.State{Erased: state.Erased, Erasures: state.Erasures})
 	}
 }
 
 // keepSavingDeletions uploads them, also during a long pass.
 func (s *Service) keepSavingDeletions(ctx context.Context, u *mirror.Uploader) {
-	for await.Pause(ctx, time.Second) {
+	for await.Sleep(ctx, time.Second) {
 		_ = u.SaveDeletions(ctx, s.historyState()) // the next pass tries the same, and reports a failure
 	}
 }
@@ -201,13 +201,13 @@ func (s *Service) uploadHistory(ctx context.Context, u *mirror.Uploader) error {
 }
 
 func (s *Service) historyState() mirror.State {
-	state := s.Table.Archive() // the archive knows all deletions that the table has
+	state := s.State.Archive() // the archive knows all deletions that the table has
 	return mirror.State{Now: time.Unix(0, s.Now()), Erased: state.Erased, Erasures: state.Erasures, Complete: s.History.Copy().Done}
 }
 
 func (s *Service) trackRecent(ctx context.Context) {
 	var samples []uint64
-	for ok := true; ok; ok = await.Pause(ctx, s.Backups.LogInterval) {
+	for ok := true; ok; ok = await.Sleep(ctx, s.Backups.LogInterval) {
 		samples = append(samples[max(0, len(samples)-recentIntervals):], max(s.Applier.Index(), 1))
 		s.recent.Store(samples[0])
 	}
@@ -215,7 +215,7 @@ func (s *Service) trackRecent(ctx context.Context) {
 
 // position returns the last applied entry, and whether the cluster has never been used.
 func (s *Service) position() (index uint64, unused bool) {
-	s.Table.View(func(m *fsm.Machine) {
+	s.State.View(func(m *fsm.Machine) {
 		index, _, _ = m.Position()
 		unused = m.NeverUsed()
 	})

@@ -34,7 +34,7 @@ func newFixture(t *testing.T, m *upkeeptest.Master) fixture {
 	return fixture{master: m, bucket: bucket, Service: New(Config{
 		Name: "n1", Log: m.Log,
 		Backups: chain.Config{Repository: chain.Repository{Store: bucket}, FullInterval: time.Hour, LogInterval: logInterval, Retention: time.Hour, History: true},
-		Dir:     m.Dir, Store: m.Store, Disk: m.Disk, Peers: m.Peers.Roster, Applier: m.Applier, Table: m.Table, Leader: m.Leader, History: m.History,
+		Dir:     m.Dir, Store: m.Store, Disk: m.Disk, Peers: m.Peers.Roster, Applier: m.Applier, State: m.State, Leader: m.Leader, History: m.History,
 		Read: m.Engine.Read, Now: m.Engine.Now, NoteDamage: func(error) {}, Faulty: func() bool { return false },
 	})}
 }
@@ -55,7 +55,7 @@ func (f fixture) wantStored(t *testing.T, want int) {
 	if len(files) > 0 {
 		state, err := f.Backups.Replay(t.Context(), files, time.Time{}, scratch)
 		must(t, err)
-		got, _, _ = state.Table.Counts()
+		got, _, _ = state.Machine.Counts()
 	}
 	if got != want {
 		t.Errorf("the store has %d tasks, want %d", got, want)
@@ -154,7 +154,7 @@ func TestLeaderWithoutAStoreIsStaleIfAPeerHasOne(t *testing.T) {
 		synctest.Wait()
 		for _, backsUp := range []bool{false, true} {
 			masters[1].Peers.Answer(peers.Pong{BacksUp: backsUp})
-			f.Peers.Round(t.Context(), peers.PingTimeout)
+			f.Peers.PingAll(t.Context(), peers.PingTimeout)
 			if s := f.Stats(); s.Stale != backsUp {
 				t.Errorf("the peer has a store: %t; got %+v", backsUp, s)
 			}
@@ -181,10 +181,10 @@ func TestFullDiskHoldsOffAFullBackup(t *testing.T) {
 
 func TestRestoreAndCompactedEntriesAreNotShipped(t *testing.T) {
 	withService(t, func(t *testing.T, f fixture) {
-		must(t, f.master.Snapshots.TakeKeeping(t.Context(), 1))
+		must(t, f.master.Snapshots.TakeWithTail(t.Context(), 1))
 		last := f.Applier.Index()
 		f.master.Restore(f.master.Backup())
-		for index, want := range map[uint64]error{1: chain.ErrGone, last: nil, last + 1: chain.ErrGone} {
+		for index, want := range map[uint64]error{1: chain.ErrEntryUnavailable, last: nil, last + 1: chain.ErrEntryUnavailable} {
 			if _, err := (source{f.Service}).Entry(index); !errors.Is(err, want) {
 				t.Errorf("entry %d: got %v, want %v", index, err, want)
 			}

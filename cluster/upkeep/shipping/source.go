@@ -36,18 +36,18 @@ func (s source) Applied(ctx context.Context) (index uint64, used bool, err error
 func (s source) Entry(index uint64) (chain.Entry, error) {
 	var l raft.Log
 	err := s.of.Store.GetLog(index, &l)
-	base := s.of.Applier.Base()
+	base := s.of.Applier.SnapshotEnd()
 	switch {
 	case errors.Is(err, raft.ErrLogNotFound):
-		return chain.Entry{}, chain.ErrGone
+		return chain.Entry{}, chain.ErrEntryUnavailable
 	case err != nil:
 		return chain.Entry{}, err
 	case base != nil && index < base.Index: // a snapshot may have overruled the log before it
-		return chain.Entry{}, chain.ErrGone
+		return chain.Entry{}, chain.ErrEntryUnavailable
 	case l.Type != raft.LogCommand:
 		l.Data = nil
 	case apply.IsRestoreEntry(l.Data): // a chain holds the result of a restore, not its parts
-		return chain.Entry{}, chain.ErrGone
+		return chain.Entry{}, chain.ErrEntryUnavailable
 	}
 	return chain.Entry{Index: index, Term: l.Term, Data: l.Data}, nil
 }

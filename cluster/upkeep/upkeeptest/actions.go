@@ -40,14 +40,14 @@ func (m *Master) Submit(payload string) uint64 {
 // Tasks returns the number of tasks in the table.
 func (m *Master) Tasks() int {
 	var tasks int
-	m.Table.View(func(machine *fsm.Machine) { tasks, _, _ = machine.Counts() })
+	m.State.View(func(machine *fsm.Machine) { tasks, _, _ = machine.Counts() })
 	return tasks
 }
 
 // Backup returns a backup of the table.
 func (m *Master) Backup() []byte {
 	m.t.Helper()
-	frozen := m.Table.Snapshot()
+	frozen := m.State.Snapshot()
 	info := backup.Info{ClusterID: m.Dir.Identity().ClusterID, Level: fsm.Level, TakenAt: time.Now()}
 	info.Index, info.Term = frozen.Position()
 	var file bytes.Buffer

@@ -37,7 +37,7 @@ type Master struct {
 	Dir       *datadir.Dir
 	Store     *logstore.Store
 	Disk      *pressure.Disk
-	Table     *leader.Table
+	State     *leader.State
 	Leader    *notify.Value[leader.Leader] // only the test sets it
 	Replica   *replica.Replica
 	Engine    *leader.Engine
@@ -94,27 +94,27 @@ func (m *Master) openStores(clusterID string, members []datadir.Peer) {
 	Must(m.t, m.Store.Adopt(m.Dir.Identity().Owner()))
 	m.Kept, err = snapshots.Open(m.Dir.SnapshotPath(), m.Store.RaiseFloor, raftlogger.New(m.Log))
 	Must(m.t, err)
-	m.Kept.Attach(m.ctx, snapshots.Owner{Dir: m.Dir, Log: m.Log, Scrub: notify.NewWakeup(), Fatal: m.fail, Renew: func() error { return errors.ErrUnsupported }})
+	m.Kept.Attach(m.ctx, snapshots.Owner{Dir: m.Dir, Log: m.Log, Scrub: notify.NewWakeup(), Fatal: m.fail, Retake: func() error { return errors.ErrUnsupported }})
 }
 
 func (m *Master) wire() {
 	fsync := func() time.Duration { return 0 }
 	machine := fsm.New()
-	m.Table = leader.NewTable(machine)
+	m.State = leader.NewState(machine)
 	m.Leader = notify.NewValue(leader.Leader{})
-	m.Disk = &pressure.Disk{Log: m.Log, Measure: m.space, FsyncP99: fsync, Refuse: func(bool) {}, Exhaust: func(bool) {}, Shed: func(bool) {}}
+	m.Disk = &pressure.Disk{Log: m.Log, Measure: m.space, FsyncP99: fsync, SetLow: func(bool) {}, SetExhausted: func(bool) {}, Shed: func(bool) {}}
 	m.Replica = &replica.Replica{Peers: m.Peers.Roster, Leader: m.Leader, Isolated: notify.NewValue(false), Closing: m.ctx.Done(), Fsync: fsync, Fatal: m.fail}
-	m.Engine = leader.NewEngine(leader.Config{Name: m.Peers.Name, Wall: time.Now}, m.Table, m.Replica)
+	m.Engine = leader.NewEngine(leader.Config{Name: m.Peers.Name, Wall: time.Now}, m.State, m.Replica)
 	spills := &spill.Store{Spool: m.Dir.Spool, Space: m.Disk.Now, Log: m.Log}
 	m.Applier = apply.New(m.ctx, apply.Config{
-		Name: m.Peers.Name, Log: m.Log, Table: m.Table, GetLog: m.Store.GetLog, Tokens: notify.NewValue(machine.Tokens()),
-		Spill: func() *fsm.Spill { return nil }, Spills: spills, Local: &snapshots.LocalWriter{Store: spills, Least: snapshots.MinLocalBytes, Log: m.Log, LowDisk: func() bool { return false }},
-		Applied: m.Engine.Applied, Renewed: m.tableReplaced, News: func() {}, Locked: func(fsm.Lock) {}, Fatal: m.fail,
+		Name: m.Peers.Name, Log: m.Log, State: m.State, GetLog: m.Store.GetLog, Tokens: notify.NewValue(machine.Tokens()),
+		NewSpill: func() *fsm.Spill { return nil }, SpillStore: spills, LocalWriter: &snapshots.LocalWriter{Store: spills, MinBytes: snapshots.MinLocalBytes, Log: m.Log, LowDisk: func() bool { return false }},
+		OnApplied: m.Engine.Applied, OnReplaced: m.tableReplaced, OnClusterChange: func() {}, OnClusterLock: func(fsm.Lock) {}, Fatal: m.fail,
 		AwaitHistory: func() error { return m.History.AwaitDurable(m.ctx) },
 	})
 	m.History = history.New(history.Config{
 		ArchiveBytes: 1 << 30, OutputBytes: 1 << 30, EventBytes: 1 << 30, Log: m.Log,
-		Dir: m.Dir, Disk: m.Disk, Peers: m.Peers.Roster, Applier: m.Applier, Table: m.Table, Leader: m.Leader,
+		Dir: m.Dir, Disk: m.Disk, Peers: m.Peers.Roster, Applier: m.Applier, State: m.State, Leader: m.Leader,
 		CatchUp: m.catchUp, CaughtUp: m.CaughtUp, WallClock: time.Now, LogBytesSince: m.Store.BytesSince,
 		FoundDamage: func(string, error) {},
 	})
@@ -148,7 +148,7 @@ func (m *Master) start(joined bool) {
 	Must(m.t, err)
 	m.Replica.Start(r)
 	m.Snapshots = snapshots.NewTaker(snapshots.Config{
-		Raft: r, Self: cfg.LocalID, Store: m.Store, Kept: m.Kept, Local: m.Applier.Local, Low: m.Disk.Low, Held: m.Applier.Staging, Log: m.Log,
+		Raft: r, Self: cfg.LocalID, Store: m.Store, Snapshots: m.Kept, Local: m.Applier.LocalWriter, LowDisk: m.Disk.Low, RestoreInProgress: m.Applier.IsRestoring, Log: m.Log,
 	})
 	<-r.LeaderCh()
 	Must(m.t, m.Engine.Begin(r.CurrentTerm()))

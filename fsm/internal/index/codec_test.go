@@ -24,7 +24,7 @@ func TestFrozenCopiesOutliveChanges(t *testing.T) {
 		rnd := rand.New(rand.NewPCG(ids, 1))
 		var set IDSet
 		var list Sorted
-		var terms Terms
+		var terms TermIndex
 		of := func(id uint64) [][]byte { return [][]byte{strconv.AppendUint(nil, id%3, 10)} }
 		for round := range 30 {
 			frozenSet, frozenList, frozenTerms := set.Freeze(), list.Freeze(), terms.Freeze()
@@ -50,7 +50,7 @@ func TestFrozenCopiesOutliveChanges(t *testing.T) {
 				frozenList.Encode(e, nil, nil)
 				frozenTerms.Encode(e)
 			})
-			gotSet, gotList, gotTerms := DecodeIDSet(d), DecodeSorted(d), DecodeTerms(d)
+			gotSet, gotList, gotTerms := DecodeIDSet(d), DecodeSorted(d), DecodeTermIndex(d)
 			if d.Err() != nil || !slices.Equal(slices.Collect(gotSet.From(0)), wantSet) || gotSet.Len() != len(wantSet) {
 				t.Fatalf("%d ids, round %d: the set has changed: %v", ids, round, d.Err())
 			}
@@ -65,7 +65,7 @@ func TestFrozenCopiesOutliveChanges(t *testing.T) {
 }
 
 func TestRemovedTermsAreNotStored(t *testing.T) {
-	var x Terms
+	var x TermIndex
 	x.Add(1, []byte("kept"), nil)
 	x.Add(2, []byte("secret"), nil)
 	x.Remove(2)
@@ -78,24 +78,24 @@ func TestRemovedTermsAreNotStored(t *testing.T) {
 }
 
 func TestStoredHashesSurviveTheirProcess(t *testing.T) {
-	x := Hashed{seed: seed{1, 2}}
-	var only, decoded Marks
+	x := HashTable{seed: seed{1, 2}}
+	var only, decoded Bitmap
 	for id := uint64(1); id <= 5000; id++ {
-		x.Add(x.HashOf(strconv.FormatUint(id, 10)), id)
+		x.Add(x.HashKey(strconv.FormatUint(id, 10)), id)
 		if id%2 == 0 {
 			only.Add(id)
 		}
 	}
 	later := uint64(5000)
-	y := DecodeHashed(encoded(t, func(e *Encoder) {
+	y := DecodeHashTable(encoded(t, func(e *Encoder) {
 		x.Encode(e, &only, func(read func()) {
 			later++
-			x.Add(x.HashOf("later"), later)
+			x.Add(x.HashKey("later"), later)
 			read()
 		})
 	}), &decoded)
 	for id := uint64(1); id <= later; id++ {
-		found := slices.Contains(slices.Collect(y.Find(y.HashOf(strconv.FormatUint(id, 10)))), id)
+		found := slices.Contains(slices.Collect(y.Find(y.HashKey(strconv.FormatUint(id, 10)))), id)
 		if found != only.Has(id) || decoded.Has(id) != found {
 			t.Fatalf("id %d: found %v, marked %v", id, found, decoded.Has(id))
 		}

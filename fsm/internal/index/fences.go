@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// Fences is a list of attempts by fence. New fences are the greatest, so adding is an append.
+// FenceList is a list of attempts by fence. New fences are the greatest, so adding is an append.
 // Removing leaves a gap that is compacted later. Both cost O(log n) amortised and no allocation.
-type Fences struct {
+type FenceList struct {
 	items []fencedTask
 	live  int
 	next  int // index after the one removed last: attempts often end in order
@@ -18,16 +18,16 @@ type Fences struct {
 type fencedTask struct{ fence, task uint64 }
 
 // Len returns the number of attempts.
-func (f *Fences) Len() int { return f.live }
+func (f *FenceList) Len() int { return f.live }
 
-func (f *Fences) find(fence uint64) (int, bool) {
+func (f *FenceList) find(fence uint64) (int, bool) {
 	return slices.BinarySearchFunc(f.items, fence, func(a fencedTask, fence uint64) int {
 		return cmp.Compare(a.fence, fence)
 	})
 }
 
 // Get returns the task of a fence.
-func (f *Fences) Get(fence uint64) (task uint64, ok bool) {
+func (f *FenceList) Get(fence uint64) (task uint64, ok bool) {
 	i, ok := f.find(fence)
 	if !ok || f.items[i].task == 0 {
 		return 0, false
@@ -36,7 +36,7 @@ func (f *Fences) Get(fence uint64) (task uint64, ok bool) {
 }
 
 // Add adds an attempt.
-func (f *Fences) Add(fence, task uint64) {
+func (f *FenceList) Add(fence, task uint64) {
 	f.live++
 	if n := len(f.items); n == 0 || f.items[n-1].fence < fence {
 		f.items = append(f.items, fencedTask{fence, task})
@@ -51,7 +51,7 @@ func (f *Fences) Add(fence, task uint64) {
 }
 
 // Remove removes an attempt; it may be missing.
-func (f *Fences) Remove(fence uint64) {
+func (f *FenceList) Remove(fence uint64) {
 	i := f.next
 	if i >= len(f.items) || f.items[i].fence != fence {
 		i, _ = f.find(fence)
@@ -67,7 +67,7 @@ func (f *Fences) Remove(fence uint64) {
 
 // All yields fence and task in the order of fences. The list must not change
 // while it runs.
-func (f *Fences) All() iter.Seq2[uint64, uint64] {
+func (f *FenceList) All() iter.Seq2[uint64, uint64] {
 	return func(yield func(fence, task uint64) bool) {
 		for _, a := range f.items {
 			if a.task != 0 && !yield(a.fence, a.task) {
@@ -78,7 +78,7 @@ func (f *Fences) All() iter.Seq2[uint64, uint64] {
 }
 
 // Tasks returns the tasks in the order of fences, as a copy.
-func (f *Fences) Tasks() []uint64 {
+func (f *FenceList) Tasks() []uint64 {
 	ids := make([]uint64, 0, f.live)
 	for _, id := range f.All() {
 		ids = append(ids, id)

@@ -9,7 +9,7 @@ import (
 // TestFences compares the list with a map.
 func TestFences(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var f Fences
+		var f FenceList
 		want := map[uint64]uint64{}
 		for range rapid.IntRange(0, 300).Draw(t, "steps") {
 			fence := rapid.Uint64Range(1, 90).Draw(t, "fence")

@@ -2,10 +2,10 @@ package index
 
 import "iter"
 
-// Hashed finds ids by a key without storing the key: it takes about 11 bytes for each, and has no
+// HashTable finds ids by a key without storing the key: it takes about 11 bytes for each, and has no
 // pointers. It keeps 31 bits of the key's hash, so the caller has to compare the key of each id that it
 // gets. One key may have a few ids. The zero value is ready for use.
-type Hashed struct {
+type HashTable struct {
 	shards *[hashShards]hashShard // each grows by itself, so that no entry waits for all of them
 	last   uint64                 // the greatest id so far
 	n      int
@@ -29,8 +29,8 @@ const (
 // Hash is the hash of a key of a Hashed.
 type Hash uint64
 
-// HashOf hashes a key. The result is valid only for this index.
-func (x *Hashed) HashOf(key string) Hash { return Hash(hashOf(x.seed, key)) }
+// HashKey hashes a key. The result is valid only for this index.
+func (x *HashTable) HashKey(key string) Hash { return Hash(hashOf(x.seed, key)) }
 
 // idOfSlot returns the id in a slot of an index whose greatest id is last.
 func idOfSlot(slot, last uint64) uint64 { return last - (last-slot)&slotIDMask }
@@ -71,7 +71,7 @@ func (s *hashShard) resize(slots int) {
 }
 
 // Add adds an id that is not there with this hash.
-func (x *Hashed) Add(h Hash, id uint64) {
+func (x *HashTable) Add(h Hash, id uint64) {
 	if x.shards == nil {
 		x.shards = new([hashShards]hashShard)
 	}
@@ -85,7 +85,7 @@ func (x *Hashed) Add(h Hash, id uint64) {
 }
 
 // Remove removes an id; it may be missing.
-func (x *Hashed) Remove(h Hash, id uint64) {
+func (x *HashTable) Remove(h Hash, id uint64) {
 	if x.n == 0 || x.shards[h%hashShards].n == 0 {
 		return
 	}
@@ -109,7 +109,7 @@ func (x *Hashed) Remove(h Hash, id uint64) {
 }
 
 // Find yields the ids that may have a key with this hash, in no order that a result may depend on.
-func (x *Hashed) Find(h Hash) iter.Seq[uint64] {
+func (x *HashTable) Find(h Hash) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
 		if x.n == 0 || x.shards[h%hashShards].n == 0 {
 			return
@@ -124,4 +124,4 @@ func (x *Hashed) Find(h Hash) iter.Seq[uint64] {
 }
 
 // Len returns the number of entries.
-func (x *Hashed) Len() int { return x.n }
+func (x *HashTable) Len() int { return x.n }

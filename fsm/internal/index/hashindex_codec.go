@@ -3,7 +3,7 @@ package index
 // Encode writes the entries whose ids are in only. A Hashed changes at random places, so a frozen copy would soon double
 // its memory. Instead, view must call its argument while nothing changes x, and gets called for one shard at a time. An
 // entry that is removed meanwhile can be missing.
-func (x *Hashed) Encode(e *Encoder, only *Marks, view func(read func())) {
+func (x *HashTable) Encode(e *Encoder, only *Bitmap, view func(read func())) {
 	x.seed.encode(e)
 	var slots []uint64
 	var last uint64
@@ -26,8 +26,8 @@ func (x *Hashed) Encode(e *Encoder, only *Marks, view func(read func())) {
 	}
 }
 
-// DecodeHashed reads what Encode has written, and adds its ids to ids.
-func DecodeHashed(d *Decoder, ids *Marks) (x Hashed) {
+// DecodeHashTable reads what Encode has written, and adds its ids to ids.
+func DecodeHashTable(d *Decoder, ids *Bitmap) (x HashTable) {
 	x.seed = decodeSeed(d)
 	x.shards = new([hashShards]hashShard)
 	for i := range x.shards {

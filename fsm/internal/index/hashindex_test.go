@@ -16,7 +16,7 @@ func TestHashIndex(t *testing.T) {
 	for range 300 {
 		hashes = append(hashes, Hash(rnd.Uint64()&^(hashShards-2)))
 	}
-	var x Hashed
+	var x HashTable
 	want := map[uint64]Hash{}
 	for i := range 60_000 {
 		id, h := first+rnd.Uint64N(2000), hashes[rnd.IntN(len(hashes))]

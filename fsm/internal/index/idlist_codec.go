@@ -28,7 +28,7 @@ func (r *idRange) ownIDs() {
 }
 
 // Encode writes the ids that are also in only.
-func (l *IDList) Encode(e *Encoder, only *Marks) {
+func (l *IDList) Encode(e *Encoder, only *Bitmap) {
 	var kept []uint16
 	for _, r := range l.ranges {
 		kept = kept[:0]

@@ -41,7 +41,7 @@ func TestIDList(t *testing.T) {
 				t.Fatalf("%d ids, round %d: the list differs from the map", ids, round)
 			}
 
-			var only Marks
+			var only Bitmap
 			wantFrozen = slices.DeleteFunc(wantFrozen, func(id uint64) bool { return id%5 == 0 })
 			for _, id := range wantFrozen {
 				only.Add(id)

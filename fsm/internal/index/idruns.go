@@ -69,8 +69,8 @@ func (s *IDSet) Runs() (out []uint64) {
 	return out
 }
 
-// IDsOfRuns is the inverse. It is ok only for what runs returns for ids from 1 to last.
-func IDsOfRuns(runs []uint64, last uint64) (s *IDSet, ok bool) {
+// IDSetFromRuns is the inverse. It is ok only for what runs returns for ids from 1 to last.
+func IDSetFromRuns(runs []uint64, last uint64) (s *IDSet, ok bool) {
 	s = new(IDSet)
 	if len(runs)%2 != 0 {
 		return s, false

@@ -227,8 +227,8 @@ func (s *IDSet) From(id uint64) func(yield func(uint64) bool) {
 // Blocks returns how many blocks have ids.
 func (s *IDSet) Blocks() int { return len(s.blocks) }
 
-// Base returns the first id of the i-th block, divided by BlockIDs.
-func (s *IDSet) Base(i int) uint64 { return s.blocks[i].base }
+// BlockBase returns the first id of the i-th block, divided by BlockIDs.
+func (s *IDSet) BlockBase(i int) uint64 { return s.blocks[i].base }
 
 // Lowest returns the lowest id of the set; 0 if it is empty.
 func (s *IDSet) Lowest() uint64 {

@@ -1,8 +1,8 @@
 package index
 
-// Marks is a set of dense ids that are added in any order. It takes a bitmap for each block of ids, so IDSet is better
+// Bitmap is a set of dense ids that are added in any order. It takes a bitmap for each block of ids, so IDSet is better
 // for a set that lasts. The zero value is ready for use.
-type Marks struct {
+type Bitmap struct {
 	blocks map[uint64]*BlockMask
 
 	recentBase uint64
@@ -12,7 +12,7 @@ type Marks struct {
 var noMarks BlockMask
 
 // block returns the bitmap of a block, which is noMarks if it has no ids.
-func (m *Marks) block(base uint64) *BlockMask {
+func (m *Bitmap) block(base uint64) *BlockMask {
 	if m.recent == nil || m.recentBase != base {
 		found := m.blocks[base]
 		if found == nil {
@@ -24,15 +24,15 @@ func (m *Marks) block(base uint64) *BlockMask {
 }
 
 // Add adds an id.
-func (m *Marks) Add(id uint64) { m.addWord(id/64, 1<<(id%64)) }
+func (m *Bitmap) Add(id uint64) { m.addWord(id/64, 1<<(id%64)) }
 
 // Has reports whether the set contains an id.
-func (m *Marks) Has(id uint64) bool { return m.word(id/64)&(1<<(id%64)) != 0 }
+func (m *Bitmap) Has(id uint64) bool { return m.word(id/64)&(1<<(id%64)) != 0 }
 
 // word returns the bitmap of the ids from 64*n on.
-func (m *Marks) word(n uint64) uint64 { return m.block(n / blockWords)[n%blockWords] }
+func (m *Bitmap) word(n uint64) uint64 { return m.block(n / blockWords)[n%blockWords] }
 
-func (m *Marks) addWord(n, ids uint64) {
+func (m *Bitmap) addWord(n, ids uint64) {
 	b := m.block(n / blockWords)
 	if b == &noMarks {
 		if m.blocks == nil {

@@ -113,8 +113,8 @@ func (s *Sorted) First() (p Key, ok bool) {
 	return s.lowest.key(bits.TrailingZeros32(s.lowest.ids)), true
 }
 
-// FirstOf returns the first key with that priority.
-func (s *Sorted) FirstOf(priority int32) (p Key, ok bool) {
+// FirstWithPriority returns the first key with that priority.
+func (s *Sorted) FirstWithPriority(priority int32) (p Key, ok bool) {
 	p, ok = s.First()
 	if ok && p.Priority > priority {
 		p, ok = s.Next(Key{Priority: priority, At: math.MinInt64})

@@ -35,7 +35,7 @@ func (l *bucketList) writable(i int) *bucketChunk {
 }
 
 // Encode writes the list. If only is not nil, it leaves out the tasks that are not in there, and adds the others to written.
-func (s *Sorted) Encode(e *Encoder, only, written *Marks) {
+func (s *Sorted) Encode(e *Encoder, only, written *Bitmap) {
 	var last idBucket
 	encode := func(b *idBucket) bool {
 		ids := b.ids

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// Terms finds ids by their terms, such as the labels of tasks. It takes 4 bytes for each term of an id. The zero
+// TermIndex finds ids by their terms, such as the labels of tasks. It takes 4 bytes for each term of an id. The zero
 // value is ready for use.
 //
 // Each block of ids has an index of its own, which is built at once while the processor's cache has it, and is
@@ -14,15 +14,15 @@ import (
 //
 // The index keeps only 19 bits of a term's hash, but it knows which ids of a block have the same term. A search
 // reads the terms of one id of each such group, and is exact.
-type Terms struct {
+type TermIndex struct {
 	seed   seed
 	ids    IDSet
 	blocks []termBlock // by base
 	open   openBlock
 }
 
-// TermsOf returns the terms that an id has now.
-type TermsOf func(id uint64) [][]byte
+// TermsFunc returns the terms that an id has now.
+type TermsFunc func(id uint64) [][]byte
 
 // termBlock is the index of one block of ids.
 type termBlock struct {
@@ -46,17 +46,17 @@ func (p posting) fingerprint() posting { return p &^ (2*sameTerm - 1) }
 func (s seed) fingerprintOf(term []byte) posting { return posting(hashOf(s, term)).fingerprint() }
 
 // Has reports whether an id has a term.
-func (x *Terms) Has(id uint64) bool { return x.ids.Has(id) }
+func (x *TermIndex) Has(id uint64) bool { return x.ids.Has(id) }
 
 // Len returns how many ids have terms.
-func (x *Terms) Len() int { return x.ids.Len() }
+func (x *TermIndex) Len() int { return x.ids.Len() }
 
-func (x *Terms) find(base uint64) (int, bool) {
+func (x *TermIndex) find(base uint64) (int, bool) {
 	return slices.BinarySearchFunc(x.blocks, base, func(b termBlock, base uint64) int { return cmp.Compare(b.base, base) })
 }
 
 // Add gives an id a term that it does not have. That is cheapest in the order of the ids.
-func (x *Terms) Add(id uint64, term []byte, of TermsOf) {
+func (x *TermIndex) Add(id uint64, term []byte, of TermsFunc) {
 	base, p := id>>BlockBits, x.seed.fingerprintOf(term)|posting(id%BlockIDs)
 	if x.ids.Add(id); !x.open.is(base) {
 		if i, ok := x.find(base); ok {
@@ -78,7 +78,7 @@ func (x *Terms) Add(id uint64, term []byte, of TermsOf) {
 }
 
 // Remove removes an id for good; it may be missing.
-func (x *Terms) Remove(id uint64) {
+func (x *TermIndex) Remove(id uint64) {
 	base := id >> BlockBits
 	x.ids.Remove(id)
 	left := x.ids.lenOfBlock(base)
@@ -94,8 +94,8 @@ func (x *Terms) Remove(id uint64) {
 	}
 }
 
-// Change follows an id that had other terms before.
-func (x *Terms) Change(id uint64, before [][]byte, of TermsOf) {
+// Update follows an id that had other terms before.
+func (x *TermIndex) Update(id uint64, before [][]byte, of TermsFunc) {
 	now, changed := of(id), map[posting]bool{}
 	for _, term := range slices.Concat(before, now) {
 		same := func(other []byte) bool { return bytes.Equal(other, term) }
@@ -120,7 +120,7 @@ func (x *Terms) Change(id uint64, before [][]byte, of TermsOf) {
 }
 
 // compact frees the memory of removed ids.
-func (x *Terms) compact(b *termBlock) {
+func (x *TermIndex) compact(b *termBlock) {
 	var live BlockMask
 	x.ids.Block(b.base, &live)
 	b.drop(func(p posting) bool { return !live.has(p.in()) })
@@ -139,7 +139,7 @@ func (b *termBlock) drop(gone func(posting) bool) {
 }
 
 // seal finishes the open block.
-func (x *Terms) seal() {
+func (x *TermIndex) seal() {
 	var live BlockMask
 	base := x.open.base
 	if n := x.ids.lenOfBlock(base); n > 0 && x.open.is(base) {
@@ -168,7 +168,7 @@ func (b *termBlock) search(fingerprint posting) int {
 
 // match calls f with the ranges of postings whose ids have a term, unless they were removed. An id speaks for the
 // rest of its group only if no other term of that id has the same fingerprint.
-func (x *Terms) match(b *termBlock, term []byte, of TermsOf, f func(from, to int, group bool)) {
+func (x *TermIndex) match(b *termBlock, term []byte, of TermsFunc, f func(from, to int, group bool)) {
 	all, fingerprint := b.postings, x.seed.fingerprintOf(term)
 	for from := b.search(fingerprint); from < len(all) && all[from].fingerprint() == fingerprint; {
 		to, alike, has := from+1, 0, false
@@ -189,8 +189,8 @@ func (x *Terms) match(b *termBlock, term []byte, of TermsOf, f func(from, to int
 	}
 }
 
-// Bases returns the blocks from low to high in which an id may have a term, in order.
-func (x *Terms) Bases(term []byte, low, high uint64) (bases []uint64) {
+// CandidateBlocks returns the blocks from low to high in which an id may have a term, in order.
+func (x *TermIndex) CandidateBlocks(term []byte, low, high uint64) (bases []uint64) {
 	fingerprint := x.seed.fingerprintOf(term)
 	for i, _ := x.find(low); i < len(x.blocks) && x.blocks[i].base <= high; i++ {
 		b := &x.blocks[i]
@@ -206,7 +206,7 @@ func (x *Terms) Bases(term []byte, low, high uint64) (bases []uint64) {
 }
 
 // Block returns the ids of a block that have a term.
-func (x *Terms) Block(term []byte, base uint64, of TermsOf) (found BlockMask) {
+func (x *TermIndex) Block(term []byte, base uint64, of TermsFunc) (found BlockMask) {
 	var live BlockMask
 	x.ids.Block(base, &live)
 	add := func(p posting) { found[p.in()/64] |= live[p.in()/64] & (1 << (p.in() % 64)) }

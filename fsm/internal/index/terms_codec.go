@@ -4,12 +4,12 @@ import "slices"
 
 // Freeze returns a copy, which another goroutine may encode while x changes. It shares the postings of all blocks but
 // the open one.
-func (x *Terms) Freeze() Terms {
+func (x *TermIndex) Freeze() TermIndex {
 	for i := range x.blocks {
 		x.blocks[i].shared = true
 	}
 	open := openBlock{base: x.open.base, entries: slices.Clone(x.open.entries), text: slices.Clone(x.open.text)}
-	return Terms{seed: x.seed, ids: x.ids.Freeze(), blocks: slices.Clone(x.blocks), open: open}
+	return TermIndex{seed: x.seed, ids: x.ids.Freeze(), blocks: slices.Clone(x.blocks), open: open}
 }
 
 // ownPostings prepares a change of the postings.
@@ -21,7 +21,7 @@ func (b *termBlock) ownPostings() {
 }
 
 // Encode writes the index.
-func (x *Terms) Encode(e *Encoder) {
+func (x *TermIndex) Encode(e *Encoder) {
 	x.seed.encode(e)
 	x.ids.Encode(e)
 	e.Len(len(x.blocks))
@@ -45,8 +45,8 @@ func (x *Terms) Encode(e *Encoder) {
 	}
 }
 
-// DecodeTerms reads what Encode has written.
-func DecodeTerms(d *Decoder) (x Terms) {
+// DecodeTermIndex reads what Encode has written.
+func DecodeTermIndex(d *Decoder) (x TermIndex) {
 	x.seed = decodeSeed(d)
 	x.ids = DecodeIDSet(d)
 	for range d.Items() {

@@ -20,9 +20,9 @@ func colliding() [][]byte {
 	}
 }
 
-func search(x *Terms, term []byte, of TermsOf) []uint64 {
+func search(x *TermIndex, term []byte, of TermsFunc) []uint64 {
 	var found IDSet
-	for _, base := range x.Bases(term, 0, 1<<40) {
+	for _, base := range x.CandidateBlocks(term, 0, 1<<40) {
 		found.Append(base, new(x.Block(term, base, of)))
 	}
 	return slices.Collect(found.From(0))
@@ -32,7 +32,7 @@ func search(x *Terms, term []byte, of TermsOf) []uint64 {
 func TestTermsAreExact(t *testing.T) {
 	terms := append(colliding(), []byte("a"), []byte("b"))
 	for seed := range uint64(6) {
-		var x Terms
+		var x TermIndex
 		rnd, has, ids := rand.New(rand.NewPCG(seed, 1)), map[uint64][][]byte{}, []uint64{}
 		of := func(id uint64) [][]byte { return has[id] }
 		draw := func() [][]byte {
@@ -53,7 +53,7 @@ func TestTermsAreExact(t *testing.T) {
 			case what == 3:
 				before := has[ids[at]]
 				has[ids[at]] = draw()
-				x.Change(ids[at], before, of)
+				x.Update(ids[at], before, of)
 			default:
 				x.Remove(ids[at])
 				delete(has, ids[at])
@@ -75,7 +75,7 @@ func TestTermsAreExact(t *testing.T) {
 
 // TestTermsCost: a search reads one id of a block, and survivors do not keep the memory of their neighbours.
 func TestTermsCost(t *testing.T) {
-	var x Terms
+	var x TermIndex
 	reads, term := 0, []byte("tenant")
 	of := func(uint64) [][]byte { reads++; return [][]byte{term} }
 	for id := range uint64(3*BlockIDs + 1) {
@@ -93,7 +93,7 @@ func TestTermsCost(t *testing.T) {
 	for range 1000 {
 		before := of(0)
 		term = strconv.AppendInt(nil, int64(reads), 10)
-		x.Change(3*BlockIDs, before, of)
+		x.Update(3*BlockIDs, before, of)
 	}
 	if len(x.open.text) > 20 {
 		t.Errorf("one term takes %d bytes", len(x.open.text))

@@ -75,15 +75,15 @@ func (d *Decoder) command(b []byte, c *fsmpb.Command) bool {
 
 // submitTasks allocates a Submit.Tasks list of n items for the generated code.
 func (d *Decoder) submitTasks(n int) protofast.List[fsmpb.TaskSpec] {
-	return protofast.ListOf(d.specs.Take(n))
+	return protofast.NewList(d.specs.Take(n))
 }
 
 // completeItems allocates a Complete.Items list of n items for the generated code.
 func (d *Decoder) completeItems(n int) protofast.List[fsmpb.Completion] {
-	return protofast.ListOf(d.completions.Take(n))
+	return protofast.NewList(d.completions.Take(n))
 }
 
 // taskSpecLabels allocates a TaskSpec.Labels list of n items for the generated code.
 func (d *Decoder) taskSpecLabels(n int) protofast.List[fsmpb.Label] {
-	return protofast.ListIn(d.labels.Take(n), d.labelLists.Take(n))
+	return protofast.NewListWithPointers(d.labels.Take(n), d.labelLists.Take(n))
 }

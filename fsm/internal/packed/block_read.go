@@ -114,7 +114,7 @@ func (r *blockReader) headBytes(b *block, at, size int) ([]byte, error) {
 		return b.heads[at : at+size], nil
 	case size > BlockBytes: // the cache would keep its memory
 		own := make([]byte, size)
-		return own, ReadAll(b.extent, own, int64(at))
+		return own, ReadFull(b.extent, own, int64(at))
 	}
 	return r.heads.read(b, at, size, 0, int(b.headBytes))
 }
@@ -185,7 +185,7 @@ func (c *readCache) read(b *block, at, size, begin, end int) ([]byte, error) {
 		n = max(size, min(n, end-from))
 		w.at = from
 		w.b = slices.Grow(w.b[:0], n)[:n]
-		if err := ReadAll(w.block.extent, w.b, int64(from)); err != nil {
+		if err := ReadFull(w.block.extent, w.b, int64(from)); err != nil {
 			w.block = nil
 			return nil, err
 		}

@@ -39,25 +39,25 @@ func (e *SpillError) Error() string {
 
 func (e *SpillError) Unwrap() error { return e.Err }
 
-// DamagedFile wraps the error from reading a file of a local snapshot in base.ErrCorrupt. It returns nil for nil.
-func DamagedFile(err error) error {
+// WrapCorrupt wraps the error from reading a file of a local snapshot in base.ErrCorrupt. It returns nil for nil.
+func WrapCorrupt(err error) error {
 	if err == nil {
 		return nil
 	}
 	return fmt.Errorf("a file of the snapshot: %w: %w", base.ErrCorrupt, err)
 }
 
-// ReadAll fills b from an offset of r, or returns an error.
-func ReadAll(r io.ReaderAt, b []byte, at int64) error {
+// ReadFull fills b from an offset of r, or returns an error.
+func ReadFull(r io.ReaderAt, b []byte, at int64) error {
 	if n, err := r.ReadAt(b, at); n < len(b) {
 		return fmt.Errorf("%d of %d bytes: %w", n, len(b), err)
 	}
 	return nil
 }
 
-// ReadChecked is ReadAll for bytes that must have this CRC32C.
+// ReadChecked is ReadFull for bytes that must have this CRC32C.
 func ReadChecked(r io.ReaderAt, b []byte, at int64, sum uint32) error {
-	if err := ReadAll(r, b, at); err != nil {
+	if err := ReadFull(r, b, at); err != nil {
 		return err
 	}
 	return VerifyChecksum(b, sum)

@@ -41,9 +41,9 @@ const NoBuffer = -1
 type Class uint8
 
 const (
-	Waiting  Class = iota // unfinished tasks, and all items that are not tasks
-	Finished              // finished tasks
-	Classes               // the number of classes
+	Waiting    Class = iota // unfinished tasks, and all items that are not tasks
+	Finished                // finished tasks
+	NumClasses              // the number of classes
 )
 
 // Part says whether the payload of a packed item is read.

@@ -1,8 +1,8 @@
 package packed
 
-// Numbering numbers distinct values from 1, so that a reference to one needs only a few bits, and no pointer. The zero
+// Interner numbers distinct values from 1, so that a reference to one needs only a few bits, and no pointer. The zero
 // value is ready for use.
-type Numbering[V comparable] struct {
+type Interner[V comparable] struct {
 	all     []numberedValue[V]
 	numbers map[V]uint32
 	unused  []uint32
@@ -15,7 +15,7 @@ type numberedValue[V comparable] struct {
 }
 
 // Acquire adds a reference to a value, and returns its number, or 0 if that would be above limit.
-func (t *Numbering[V]) Acquire(value V, limit int) uint32 {
+func (t *Interner[V]) Acquire(value V, limit int) uint32 {
 	n := t.last
 	if n == 0 || t.Value(n) != value {
 		n = t.numbers[value]
@@ -43,7 +43,7 @@ func (t *Numbering[V]) Acquire(value V, limit int) uint32 {
 }
 
 // Release undoes Acquire. It ignores the number 0.
-func (t *Numbering[V]) Release(n uint32) {
+func (t *Interner[V]) Release(n uint32) {
 	if n == 0 {
 		return
 	}
@@ -58,7 +58,7 @@ func (t *Numbering[V]) Release(n uint32) {
 }
 
 // Value returns the value of a number that is in use.
-func (t *Numbering[V]) Value(n uint32) V { return t.all[n-1].value }
+func (t *Interner[V]) Value(n uint32) V { return t.all[n-1].value }
 
 // Len returns how many numbers are in use.
-func (t *Numbering[V]) Len() int { return len(t.numbers) }
+func (t *Interner[V]) Len() int { return len(t.numbers) }

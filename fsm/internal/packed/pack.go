@@ -34,7 +34,7 @@ const (
 
 // memoryFactors is how many times Config.Above the blocks of a class may take in memory. What one queue
 // retains by default fits, so a busy queue does not write each task to disk only to remove it.
-var memoryFactors = [Classes]int64{Waiting: 1, Finished: 3}
+var memoryFactors = [NumClasses]int64{Waiting: 1, Finished: 3}
 
 // packer holds the state for packing and compaction, which read-only copies of a store do not need.
 type packer struct {
@@ -49,14 +49,14 @@ type packer struct {
 	packsLong bool // see Store.PackLong
 
 	queues     [queueKinds]packQueue // the records that wait to be packed
-	inMemory   [Classes]int64        // bytes of blocks
-	blockBytes [Classes]int64        // the same with those on disk
+	inMemory   [NumClasses]int64     // bytes of blocks
+	blockBytes [NumClasses]int64     // the same with those on disk
 	unused     []uint32              // block numbers that can be reused
 	sparse     []uint32              // blocks that have become half empty, oldest first
 
 	summaryBytes int64 // of all blocks
 
-	outlines Numbering[any] // the distinct Format.Outline values of packed items
+	outlines Interner[any] // the distinct Format.Outline values of packed items
 
 	shares  bool                   // new blocks may refer to payloads that are already on disk
 	origins map[uint64]extentRange // by id: where the payloads of records were on disk
@@ -77,7 +77,7 @@ func (s *pagedStore[T]) PackAndCompact() {
 		}
 		packer.sparse = packer.sparse[1:]
 	}
-	for class := range Classes {
+	for class := range NumClasses {
 		kind := queueKind(class)
 		queue := &packer.queues[kind]
 		limit := packer.recordLimit(kind)

@@ -4,7 +4,7 @@ package packed
 type queueKind uint8
 
 const (
-	longQueue  = queueKind(Classes) // the records of all classes for which Format.IsLong holds
+	longQueue  = queueKind(NumClasses) // the records of all classes for which Format.IsLong holds
 	queueKinds = longQueue + 1
 )
 

@@ -35,7 +35,7 @@ func (d DiskBlock) Check(buf *[]byte) error {
 // CheckBlock reads a block from disk into buf, which it grows as needed, and verifies all of its checksums.
 func CheckBlock(extent io.ReaderAt, headBytes, size uint32, buf *[]byte) error {
 	*buf = slices.Grow((*buf)[:0], int(size))[:size]
-	if err := ReadAll(extent, *buf, 0); err != nil {
+	if err := ReadFull(extent, *buf, 0); err != nil {
 		return err
 	}
 	payloads := (*buf)[headBytes:]

@@ -112,7 +112,7 @@ func (p *packer) takeRun(items []blockItem) (run extentRange, n int) {
 func (p *packer) holdsPayloads(run extentRange, payloads [][]byte) bool {
 	p.scratch = slices.Grow(p.scratch[:0], int(run.size))[:run.size]
 	rest := p.scratch
-	ok := run.extent != nil && ReadAll(run.extent, p.scratch, run.at) == nil
+	ok := run.extent != nil && ReadFull(run.extent, p.scratch, run.at) == nil
 	for i := 0; ok && i < len(payloads); i++ {
 		rest, ok = bytes.CutPrefix(rest, payloads[i])
 	}

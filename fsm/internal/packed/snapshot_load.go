@@ -153,7 +153,7 @@ func (l *Loader[T]) readItems(out []loadedItem[T], firstBuffer, n int) []loadedI
 		l.reader.buffer = firstBuffer + len(out)
 		item, err := l.store.unpack(l.reader, l.id, at, Part(l.options.Stream))
 		if err != nil {
-			l.readErr = DamagedFile(err)
+			l.readErr = WrapCorrupt(err)
 			break
 		}
 		bytes += l.store.format.MemorySize(item) - len(l.store.format.Payload(item))

@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// CheckTurns is the number of snapshots over which every disk copy is verified once.
-const CheckTurns = 32
+// SnapshotsPerCheck is the number of snapshots over which every disk copy is verified once.
+const SnapshotsPerCheck = 32
 
 // Local says where a local snapshot stores the blocks that it refers to.
 type Local struct {
@@ -160,7 +160,7 @@ func (w *localWriter) copyToDisk(b *block) io.ReaderAt {
 // foundDamaged verifies the disk copy of a block if it is the copy's turn, and reports whether that has failed. The
 // turn depends on the checksum, which unlike the block's number is the same in each snapshot.
 func (w *localWriter) foundDamaged(b *block) bool {
-	if !w.CheckAll && b.diskCopy.sum%CheckTurns != w.Turn%CheckTurns {
+	if !w.CheckAll && b.diskCopy.sum%SnapshotsPerCheck != w.Turn%SnapshotsPerCheck {
 		return false
 	}
 	w.scratch = slices.Grow(w.scratch[:0], int(b.size))[:b.size]

@@ -96,7 +96,7 @@ func TestStoreIsAMap(t *testing.T) {
 	copies := map[Store[note]]map[uint64]*note{s: want}
 	for i := range 10_000 {
 		id := 1 + rnd.Uint64N(3*pageIDs)
-		class := Class(rnd.IntN(int(Classes)))
+		class := Class(rnd.IntN(int(NumClasses)))
 		switch {
 		case i%1000 == 999:
 			copies[s.Copy()] = maps.Clone(want)

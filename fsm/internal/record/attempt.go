@@ -71,7 +71,7 @@ func (t *Task) EndAttempt(e EndedAttempt) {
 	if e.Cause != CauseParked && e.Cause != CauseCompleted {
 		t.RepublishLastValues()
 	}
-	t.DescribeAttempt(&e)
+	t.CopyAttemptTo(&e)
 	t.AddEnded(e)
 	t.ClearAttempt()
 }
@@ -87,7 +87,7 @@ func (t *Task) WithAttemptEnded(e EndedAttempt) *Task {
 	c := new(endedTask)
 	c.Task = *t
 	c.ended[0] = e
-	t.DescribeAttempt(&c.ended[0])
+	t.CopyAttemptTo(&c.ended[0])
 	c.Ended = c.ended[:]
 	c.ClearAttempt()
 	return &c.Task
@@ -99,8 +99,8 @@ type endedTask struct {
 	ended [1]EndedAttempt
 }
 
-// DescribeAttempt copies the fence, worker and start time of t's attempt into e.
-func (t *Task) DescribeAttempt(e *EndedAttempt) {
+// CopyAttemptTo copies the fence, worker and start time of t's attempt into e.
+func (t *Task) CopyAttemptTo(e *EndedAttempt) {
 	e.Fence = t.Fence
 	e.Worker = t.Worker
 	e.Boot = t.Boot

@@ -71,8 +71,8 @@ func NewBlobs(payload, result string, attachments []string) *fsmpb.BlobsRecord {
 	return &fsmpb.BlobsRecord{Payload: payload, Result: result, Attachments: attachments}
 }
 
-// BlobsOfSpec returns the references in a submitted task, or nil.
-func BlobsOfSpec(spec *fsmpb.TaskSpec) *fsmpb.BlobsRecord {
+// BlobsFromSpec returns the references in a submitted task, or nil.
+func BlobsFromSpec(spec *fsmpb.TaskSpec) *fsmpb.BlobsRecord {
 	return NewBlobs(spec.GetPayloadBlob(), "", spec.GetAttachments())
 }
 

@@ -22,14 +22,14 @@ func (t *Task) Expiry() int64 {
 
 // TimeLimitAt returns the deadline of the whole task, over all of its attempts, or 0.
 func (t *Task) TimeLimitAt() int64 {
-	if t.Extras.Plain() {
+	if t.Extras.IsPlain() {
 		return 0
 	}
 	return t.Extras.TimeLimitAt
 }
 
-// PastTimeLimit reports whether the deadline of the whole task has passed.
-func (t *Task) PastTimeLimit(now int64) bool { return t.TimeLimitAt() != 0 && t.TimeLimitAt() <= now }
+// IsPastTimeLimit reports whether the deadline of the whole task has passed.
+func (t *Task) IsPastTimeLimit(now int64) bool { return t.TimeLimitAt() != 0 && t.TimeLimitAt() <= now }
 
 // NextDeadline returns when the next timer of t fires, such as its start time, expiry or timeout. 0 means never.
 func (t *Task) NextDeadline() int64 {

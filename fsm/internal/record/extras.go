@@ -75,9 +75,9 @@ type RareExtras struct {
 // NoRareExtras is shared by all extras without rare fields. It is never written to.
 var NoRareExtras RareExtras
 
-// Plain is a quick test that x, which may be nil, has no rare fields. If it returns false, those fields can still all
+// IsPlain is a quick test that x, which may be nil, has no rare fields. If it returns false, those fields can still all
 // be empty.
-func (x *TaskExtras) Plain() bool { return x == nil || x.RareExtras == &NoRareExtras }
+func (x *TaskExtras) IsPlain() bool { return x == nil || x.RareExtras == &NoRareExtras }
 
 // EditExtras replaces the extras of the draft t with a copy, which the caller may change.
 func (t *Task) EditExtras() *TaskExtras {
@@ -131,7 +131,7 @@ func NewFanOut(group string, limit uint32) *FanOut {
 
 // IsBlocked reports whether t waits for other tasks: for its dependencies, for a place in its fan-out, or for an
 // earlier run of its schedule.
-func (t *Task) IsBlocked() bool { return !t.Extras.Plain() && t.Extras.Waiting }
+func (t *Task) IsBlocked() bool { return !t.Extras.IsPlain() && t.Extras.Waiting }
 
 // ConcurrencyKey returns t's concurrency key, or "".
 func (t *Task) ConcurrencyKey() string {
@@ -161,7 +161,7 @@ func (t *Task) Depth() uint32 {
 }
 
 // IsReplaced reports whether a newer task of its unique key has replaced t.
-func (t *Task) IsReplaced() bool { return !t.Extras.Plain() && t.Extras.ReplacedBy != 0 }
+func (t *Task) IsReplaced() bool { return !t.Extras.IsPlain() && t.Extras.ReplacedBy != 0 }
 
 // Deferral returns RareExtras.Deferral, or nil.
 func (t *Task) Deferral() *fsmpb.DeferralRecord {

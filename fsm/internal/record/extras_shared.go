@@ -35,7 +35,7 @@ func (s *SharedExtras) Add(x *TaskExtras) {
 
 // isOnlyKey reports whether x has a concurrency key and nothing else.
 func (x *TaskExtras) isOnlyKey() bool {
-	return x.ConcurrencyKey != "" && len(x.Labels) == 0 && x.Trace == nil && x.Plain()
+	return x.ConcurrencyKey != "" && len(x.Labels) == 0 && x.Trace == nil && x.IsPlain()
 }
 
 // SharedNumber returns the small number that a SharedExtras has given x, or 0 if x is not shared. Numbers are reused, so

@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/base"
 )
 
-// CheapReplay is the number of steps below which a replay is cheaper than keeping the handler in memory.
-const CheapReplay = 20
+// CheapReplaySteps is the number of steps below which a replay is cheaper than keeping the handler in memory.
+const CheapReplaySteps = 20
 
 // keepBase and keepPerStep give the time for which a suspended handler stays in memory. It grows with the history, so
 // that a replay is short compared with the wait before it.
@@ -106,8 +106,8 @@ func (t *Task) KeptAttempt() *EndedAttempt {
 	return nil
 }
 
-// Resumes returns the fence of the attempt whose handler the current attempt continues; 0: it replays.
-func (t *Task) Resumes() uint64 {
+// ResumedFence returns the fence of the attempt whose handler the current attempt continues; 0: it replays.
+func (t *Task) ResumedFence() uint64 {
 	if e := t.KeptAttempt(); e != nil && e.Worker == t.Worker && e.Boot == t.Boot {
 		return e.Fence
 	}
@@ -117,7 +117,7 @@ func (t *Task) Resumes() uint64 {
 // IsSecondRun reports whether the current attempt replays a handler that is known to have had more to do.
 func (t *Task) IsSecondRun() bool {
 	handler := &t.Steps().Handler
-	return handler.Reported && t.Resumes() == 0 &&
+	return handler.Reported && t.ResumedFence() == 0 &&
 		(handler.Asked == handler.Fence || (handler.TimedOut && handler.CutOff == handler.Fence))
 }
 
@@ -125,19 +125,19 @@ func (t *Task) IsSecondRun() bool {
 // A kept handler would continue to use the resources that its task requests.
 func (t *Task) KeepAdvice() (keep int64, allowed bool) {
 	switch s := t.Steps(); {
-	case len(t.Needs()) > 0 || t.KeepLapsed():
+	case len(t.Needs()) > 0 || t.WasKeptNeedlessly():
 		return 0, false
-	case len(s.Done) < CheapReplay || t.Attempts < s.Handler.AdvisedFrom:
+	case len(s.Done) < CheapReplaySteps || t.Attempts < s.Handler.AdvisedFrom:
 		return 0, true
 	default:
 		return keepBase + keepPerStep*int64(len(s.Done)), true
 	}
 }
 
-// KeepLapsed reports whether a worker of level 5 has kept t's handler in vain: the current attempt replays it, or
+// WasKeptNeedlessly reports whether a worker of level 5 has kept t's handler in vain: the current attempt replays it, or
 // continues it although no step has arrived.
-func (t *Task) KeepLapsed() bool {
+func (t *Task) WasKeptNeedlessly() bool {
 	s := t.Steps()
-	return !s.Handler.Reported && t.KeptAttempt() != nil && (t.Resumes() == 0 || s.Handler.Asked < s.Handler.Fence) &&
+	return !s.Handler.Reported && t.KeptAttempt() != nil && (t.ResumedFence() == 0 || s.Handler.Asked < s.Handler.Fence) &&
 		!slices.ContainsFunc(s.AddedSince(s.Handler.Fence), func(d Step) bool { return d.Fence == 0 && d.LastFence < t.Fence })
 }

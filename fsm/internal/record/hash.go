@@ -65,7 +65,7 @@ func (t *Task) HashChanging() base.Hash {
 		e := &t.Ended[i]
 		h = h.Word(e.Fence).Word(e.Digest).Word(uint64(e.At)).Word(uint64(e.Cause) | uint64(e.Verb)<<8)
 	}
-	if x := t.Extras; !x.Plain() {
+	if x := t.Extras; !x.IsPlain() {
 		w := uint64(len(x.After)) | base.Bit(x.Waiting)<<32 | uint64(len(x.Superseded))<<33
 		w |= uint64(len(x.OnSuccess))<<40 | uint64(len(x.OnDead))<<52
 		if w != 0 {
@@ -77,7 +77,7 @@ func (t *Task) HashChanging() base.Hash {
 		}
 		if s := x.Steps; s != nil && (s.Len() > 0 || s.Round != 0) {
 			h = h.Word(uint64(s.hash))
-			if w := s.ParkedFor(); w != nil {
+			if w := s.BlockingWait(); w != nil {
 				h = h.Word(uint64(w.Kind) | w.Task<<8).Word(uint64(w.Since)).Word(uint64(w.Until)).Text(w.Name)
 			}
 			if s.openHash != 0 || s.Round != 0 || s.WakeAt != 0 {

@@ -25,7 +25,7 @@ func (t *Task) MemorySize() int {
 		return n
 	}
 	n += extrasBytes
-	if t.Extras.Plain() {
+	if t.Extras.IsPlain() {
 		return n
 	}
 	if t.Broadcast() != nil || t.Target() != nil {
@@ -41,5 +41,5 @@ func (s *Steps) overhead() int { return stepBytes*len(s.Done) + waitBytes*(len(s
 
 // IsLong reports whether t has many steps, waits and parents. Each of them can cause a read of t.
 func (t *Task) IsLong() bool {
-	return !t.Extras.Plain() && t.Steps().Len()+len(t.Extras.After) > longParts
+	return !t.Extras.IsPlain() && t.Steps().Len()+len(t.Extras.After) > longParts
 }

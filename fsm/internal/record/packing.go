@@ -35,7 +35,7 @@ func (p *Packer) AppendHead(w *packed.HeadWriter, t *Task) {
 	}
 	switch x := t.Extras; {
 	case x == nil:
-	case x.Plain() || x.isOrdinary():
+	case x.IsPlain() || x.isOrdinary():
 		has |= hasOrdinaryExtras
 	default:
 		has |= hasOtherExtras

@@ -96,8 +96,8 @@ func (o *ordinaryExtras) decode(r *packed.HeadReader) *TaskExtras {
 	return x
 }
 
-// PlainExtrasOfSpec returns the concurrency key, labels and trace of a submitted task.
-func PlainExtrasOfSpec(spec *fsmpb.TaskSpec) *TaskExtras {
+// PlainExtrasFromSpec returns the concurrency key, labels and trace of a submitted task.
+func PlainExtrasFromSpec(spec *fsmpb.TaskSpec) *TaskExtras {
 	o := new(ordinaryExtras)
 	o.ConcurrencyKey = spec.GetConcurrencyKey()
 	o.RareExtras = &NoRareExtras

@@ -86,7 +86,7 @@ func AmountsToProto(in []Amount) (out []*fsmpb.Amount) {
 
 // Needs returns the resources that t requests, which is nil for most tasks.
 func (t *Task) Needs() []Amount {
-	if t.Extras.Plain() {
+	if t.Extras.IsPlain() {
 		return nil
 	}
 	return t.Extras.Needs
@@ -135,7 +135,7 @@ func (g GPUs) Numbers() (out []uint32) {
 
 // GPUs returns the GPUs that t's latest attempt was given.
 func (t *Task) GPUs() GPUs {
-	if t.Extras.Plain() {
+	if t.Extras.IsPlain() {
 		return 0
 	}
 	return t.Extras.GPUs

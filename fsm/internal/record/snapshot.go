@@ -89,15 +89,15 @@ func (e *SnapshotEncoder) NextTask(t, last *Task) {
 	e.Bool(111, true)
 }
 
-// Continues reports whether t has the id after last and differs from it only in payload and time
+// IsContinuationOf reports whether t has the id after last and differs from it only in payload and time
 // of submission.
-func (t *Task) Continues(last *Task) bool {
-	return t.ID == last.ID+1 && last.AsSubmitted() && t.AsSubmitted() && (t.Options == last.Options || *t.Options == *last.Options)
+func (t *Task) IsContinuationOf(last *Task) bool {
+	return t.ID == last.ID+1 && last.IsAsSubmitted() && t.IsAsSubmitted() && (t.Options == last.Options || *t.Options == *last.Options)
 }
 
-// AsSubmitted reports whether t is ready and has nothing but its options, its payload and the time
+// IsAsSubmitted reports whether t is ready and has nothing but its options, its payload and the time
 // of its submit.
-func (t *Task) AsSubmitted() bool {
+func (t *Task) IsAsSubmitted() bool {
 	return t.State == Ready && t.Generation == 1 && t.Extras == nil && t.RequestID == "" &&
 		t.Attempts|t.Failures|t.Crashes|t.SoloCrashes == 0 && len(t.Ended) == 0 && *t.Attempt == NoAttempt && t.noResult() &&
 		t.EligibleAt == t.SubmittedAt && t.SubmittedAt != 0 && t.ExpiresAt == 0

@@ -4,7 +4,7 @@ import "github.com/taskraft/taskraft/fsm/fsmpb"
 
 // toProto returns a TaskRecord with only the fields of s.
 func (s *Steps) toProto() *fsmpb.TaskRecord {
-	r := &fsmpb.TaskRecord{WakeAt: s.WakeAt, Round: s.Round, Parked: s.Parked && s.ParkedFor() == nil, Kept: s.Handler.toProto()}
+	r := &fsmpb.TaskRecord{WakeAt: s.WakeAt, Round: s.Round, Parked: s.Parked && s.BlockingWait() == nil, Kept: s.Handler.toProto()}
 	for i := range s.Done {
 		d := &s.Done[i]
 		r.Steps = append(r.Steps, &fsmpb.StepRecord{

@@ -98,7 +98,7 @@ type Steps struct {
 	earlySignals, earlyBytes int       // see EarlySignals
 	hash                     base.Hash // of Done, so that a change of the task need not hash all steps again
 	openHash                 base.Hash // of Waits and Calls
-	published                PublishedUse
+	published                PublishedUsage
 
 	blobs          []string // see OwnedBlobs
 	lastBundle     string   // the steps of one bundle follow each other
@@ -240,10 +240,10 @@ func (t *Task) ReplaceSteps(done []Step, open []*Wait) *Steps {
 	return s
 }
 
-// AsSeen yields the steps in the order in which handlers have seen them. A step that arrives during an attempt comes
+// InReplayOrder yields the steps in the order in which handlers have seen them. A step that arrives during an attempt comes
 // after all steps of that attempt, so that a replay decides a race in the same way. If since is a fence, it skips the
 // steps that this attempt was started with.
-func (s *Steps) AsSeen(since uint64) iter.Seq[*Step] {
+func (s *Steps) InReplayOrder(since uint64) iter.Seq[*Step] {
 	done := s.AddedSince(since)
 	return func(yield func(*Step) bool) {
 		next := 0 // the arrivals before it have been yielded

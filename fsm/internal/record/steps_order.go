@@ -2,28 +2,28 @@ package record
 
 import "slices"
 
-// Beginning says when a handler began a step or a call. A retry uses it to tell whether that was a reaction to an
+// StartPoint says when a handler began a step or a call. A retry uses it to tell whether that was a reaction to an
 // earlier step.
-type Beginning struct {
+type StartPoint struct {
 	Fence    uint64 // of the attempt; 0 before level 4
 	At       int64
 	Position int // the step's index in Steps.Done, or -1 if it began earlier than that suggests
 }
 
-// BeginningOf returns when the handler began the step at a position.
-func (s *Steps) BeginningOf(i int) Beginning {
+// StartPointAt returns when the handler began the step at a position.
+func (s *Steps) StartPointAt(i int) StartPoint {
 	d := &s.Done[i]
 	if d.Ends != nil && d.Ends.Fence != 0 {
-		return d.Ends.Beginning()
+		return d.Ends.StartPoint()
 	}
-	return Beginning{d.Fence, d.At, i}
+	return StartPoint{d.Fence, d.At, i}
 }
 
-// Beginning returns when the handler started the wait.
-func (w *Wait) Beginning() Beginning { return Beginning{w.Fence, w.Since, -1} }
+// StartPoint returns when the handler started the wait.
+func (w *Wait) StartPoint() StartPoint { return StartPoint{w.Fence, w.Since, -1} }
 
 // Follows reports whether the handler had seen the step at position i when it began b.
-func (b Beginning) Follows(s *Steps, i int) bool {
+func (b StartPoint) Follows(s *Steps, i int) bool {
 	switch d := &s.Done[i]; {
 	case d.LastFence != 0:
 		return b.Fence > d.LastFence
@@ -40,9 +40,9 @@ func (b Beginning) Follows(s *Steps, i int) bool {
 // Only the answer to a signal that is dropped goes with it, so that its sender can ask again.
 func (s *Steps) Before(name string) (done []Step, calls []*Wait) {
 	first := slices.IndexFunc(s.Done, func(d Step) bool { return d.Name == name && !d.IsPublished() })
-	dropped := func(n string, start Beginning) bool { return n == name || (first >= 0 && start.Follows(s, first)) }
-	began := make(map[string]Beginning) // the tries of a step stay or go together
-	undone := make(map[string]bool)     // the request ids of the signals that are dropped
+	dropped := func(n string, start StartPoint) bool { return n == name || (first >= 0 && start.Follows(s, first)) }
+	began := make(map[string]StartPoint) // the tries of a step stay or go together
+	undone := make(map[string]bool)      // the request ids of the signals that are dropped
 	for i, d := range s.Done {
 		if d.Name == name && d.IsSignal() {
 			undone[d.RequestID] = true
@@ -50,7 +50,7 @@ func (s *Steps) Before(name string) (done []Step, calls []*Wait) {
 		if d.Name == name && d.Kind == StepAnswer && undone[d.RequestID] {
 			continue
 		}
-		start := s.BeginningOf(i)
+		start := s.StartPointAt(i)
 		if d.Kind == StepRun || d.Kind == StepFailure || d.Kind == StepBackoff {
 			if _, tried := began[d.Name]; !tried {
 				began[d.Name] = start
@@ -64,5 +64,5 @@ func (s *Steps) Before(name string) (done []Step, calls []*Wait) {
 			done = append(done, d)
 		}
 	}
-	return done, slices.DeleteFunc(slices.Clone(s.Calls), func(w *Wait) bool { return dropped(w.Name, w.Beginning()) })
+	return done, slices.DeleteFunc(slices.Clone(s.Calls), func(w *Wait) bool { return dropped(w.Name, w.StartPoint()) })
 }

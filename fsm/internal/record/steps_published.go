@@ -15,8 +15,8 @@ func (s *Step) IsPublished() bool { return s.Kind == StepValue || s.Kind == Step
 // ResultSize returns the size of a step's result, whether it is small or large.
 func (s *Step) ResultSize() int64 { return int64(len(s.Result)) + BlobSize(s.Blob) }
 
-// PublishedUse adds up the values and answers of a history.
-type PublishedUse struct {
+// PublishedUsage adds up the values and answers of a history.
+type PublishedUsage struct {
 	Steps  int   // their part of Steps.Len
 	Inline int   // their part of Steps.Size
 	Large  int64 // their part of Steps.BlobBytes
@@ -29,7 +29,7 @@ type PublishedUse struct {
 }
 
 // Published returns the amounts of the values and answers.
-func (s *Steps) Published() PublishedUse { return s.published }
+func (s *Steps) Published() PublishedUsage { return s.published }
 
 // countPublished counts a value or an answer that is about to be added.
 func (s *Steps) countPublished(step *Step) {
@@ -84,8 +84,8 @@ func (s *Steps) ReplayedValue(name string) *Step {
 	return nil
 }
 
-// Request returns the answer to a signal, or else the signal, or nil.
-func (s *Steps) Request(name, requestID string) *Step {
+// FindRequest returns the answer to a signal, or else the signal, or nil.
+func (s *Steps) FindRequest(name, requestID string) *Step {
 	for i := len(s.Done) - 1; i >= 0; i-- {
 		if d := &s.Done[i]; d.RequestID == requestID && d.Name == name && (d.Kind == StepAnswer || d.IsSignal()) {
 			return d

@@ -11,15 +11,15 @@ import (
 // 2 bytes each for its RecordBytes, the number of its options, and the number of its ending.
 
 const (
-	// SummarizedBytes is the RecordBytes from which a task has no summary. Its head is read, which costs little beside
+	// MaxSummarizedBytes is the RecordBytes from which a task has no summary. Its head is read, which costs little beside
 	// its payload.
-	SummarizedBytes = 4 << 10
+	MaxSummarizedBytes = 4 << 10
 	// maxShared bounds the memory of the options, and of the endings, that only summaries refer to.
 	maxShared = 1 << 14
 )
 
 // filler stands for the data of a summarized task. It is never written.
-var filler [SummarizedBytes]byte
+var filler [MaxSummarizedBytes]byte
 
 // ending is how a task has finished, as far as indexes and events need it.
 type ending struct {
@@ -30,18 +30,18 @@ type ending struct {
 
 // Summarizer implements packed.Summarizer for tasks. The zero value is ready for use.
 type Summarizer struct {
-	options packed.Numbering[*Options]
-	endings packed.Numbering[ending]
+	options packed.Interner[*Options]
+	endings packed.Interner[ending]
 }
 
 // Summarize implements packed.Summarizer. Dead letters and tasks with rare extras are in further indexes, so they have no
 // summary.
 func (x *Summarizer) Summarize(t *Task) (s packed.Summary, ok bool) {
-	if t.State == Dead || !t.Extras.Plain() {
+	if t.State == Dead || !t.Extras.IsPlain() {
 		return s, false
 	}
 	size := t.RecordBytes()
-	if size >= SummarizedBytes {
+	if size >= MaxSummarizedBytes {
 		return s, false
 	}
 	options := x.options.Acquire(t.Options, maxShared)

@@ -88,8 +88,8 @@ func (t *Task) Unfinished() bool { return t.State != 0 && !t.State.Terminal() }
 // IsPending reports whether t is Scheduled or Ready.
 func (t *Task) IsPending() bool { return t.State == Scheduled || t.State == Ready }
 
-// HeldBySession reports whether t occupies a slot of a worker's session. An open broadcast is Running without one.
-func (t *Task) HeldBySession() bool {
+// IsHeldBySession reports whether t occupies a slot of a worker's session. An open broadcast is Running without one.
+func (t *Task) IsHeldBySession() bool {
 	return (t.State == Running || t.State == Stopping) && t.Session != 0
 }
 
@@ -114,7 +114,7 @@ func (t *Task) Detach() *Task {
 	if t.Extras != nil && t.Extras.shared == 0 {
 		x := new(*t.Extras)
 		c.Extras = x
-		if !x.Plain() {
+		if !x.IsPlain() {
 			x.RareExtras = new(*x.RareExtras)
 		}
 		x.Labels = slices.Clone(x.Labels)
@@ -133,7 +133,7 @@ func (t *Task) WithoutPayload() *Task {
 	if len(c.Result) > 0 {
 		c.EditResultFields().Result = nil
 	}
-	if x := c.Extras; !x.Plain() && !x.isOrdinary() {
+	if x := c.Extras; !x.IsPlain() && !x.isOrdinary() {
 		x = c.EditExtras()
 		x.Steps = nil
 		x.Superseded = nil

@@ -47,9 +47,9 @@ func (s *Steps) Open() iter.Seq[*Wait] {
 	}
 }
 
-// ParkedFor returns the first wait of a suspended task. It returns nil for other tasks, and for a task that waits only
+// BlockingWait returns the first wait of a suspended task. It returns nil for other tasks, and for a task that waits only
 // for room for its children.
-func (s *Steps) ParkedFor() *Wait {
+func (s *Steps) BlockingWait() *Wait {
 	switch {
 	case !s.Parked, len(s.Waits)+len(s.Calls) == 0:
 		return nil

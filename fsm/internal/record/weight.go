@@ -20,7 +20,7 @@ func (w Weight) Total() int64 { return w.Inline + w.Large }
 // Weight returns what t weighs. Its cost does not depend on the length of the history.
 func (t *Task) Weight() Weight {
 	w := Weight{Inline: int64(len(t.Payload) + len(t.Result)), Result: int64(len(t.Result))}
-	if t.Extras.Plain() {
+	if t.Extras.IsPlain() {
 		return w
 	}
 	s := t.Steps()
@@ -33,7 +33,7 @@ func (t *Task) Weight() Weight {
 
 // CallbackBytes returns the size that the payloads of t's callbacks had when it was submitted.
 func (t *Task) CallbackBytes() int64 {
-	if t.Extras.Plain() {
+	if t.Extras.IsPlain() {
 		return 0
 	}
 	return int64(t.Extras.FollowUpBytes)
@@ -64,7 +64,7 @@ func (x *TaskExtras) recordBytes() int {
 	if x.Trace != nil {
 		n += len(x.Trace.Parent) + len(x.Trace.State)
 	}
-	if x.Plain() {
+	if x.IsPlain() {
 		return n
 	}
 	for _, specs := range [][]*fsmpb.TaskSpec{x.OnSuccess, x.OnDead} {

@@ -29,7 +29,7 @@ func Decode(d *index.Decoder) Index {
 	}
 	x.kinds.decode(d)
 	x.workers.decode(d)
-	x.labels = index.DecodeTerms(d)
+	x.labels = index.DecodeTermIndex(d)
 	return x
 }
 

@@ -12,11 +12,11 @@ import (
 type Index struct {
 	states  [record.Cancelled + 1]index.IDSet
 	kinds   idSets
-	labels  index.Terms // its terms are labels in the form of Label.Append
-	term    []byte      // a buffer for one such term
-	workers idSets      // by the worker that holds a task, or held it last
-	waits   idSets      // by the step that a suspended task waits for
-	empty   index.IDSet // always empty
+	labels  index.TermIndex // its terms are labels in the form of Label.Append
+	term    []byte          // a buffer for one such term
+	workers idSets          // by the worker that holds a task, or held it last
+	waits   idSets          // by the step that a suspended task waits for
+	empty   index.IDSet     // always empty
 }
 
 // NewIndex returns an empty index.

@@ -18,7 +18,7 @@ func Terms(labels []record.Label) [][]byte {
 
 // AddLabels indexes the labels of a task, unless that was done while it was staged. The index keeps only hashes of
 // labels, so it calls termsOf to get the Terms of other tasks.
-func (x *Index) AddLabels(id uint64, labels []record.Label, termsOf index.TermsOf) {
+func (x *Index) AddLabels(id uint64, labels []record.Label, termsOf index.TermsFunc) {
 	if len(labels) == 0 || x.labels.Has(id) {
 		return
 	}
@@ -29,9 +29,9 @@ func (x *Index) AddLabels(id uint64, labels []record.Label, termsOf index.TermsO
 }
 
 // ChangeLabels updates the indexes for the replacement of old with t. termsOf must already return the labels of t.
-func (x *Index) ChangeLabels(old, t *record.Task, termsOf index.TermsOf) {
+func (x *Index) ChangeLabels(old, t *record.Task, termsOf index.TermsFunc) {
 	if !slices.Equal(old.Labels(), t.Labels()) {
-		x.labels.Change(t.ID, Terms(old.Labels()), termsOf)
+		x.labels.Update(t.ID, Terms(old.Labels()), termsOf)
 	}
 }
 

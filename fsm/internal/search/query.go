@@ -15,7 +15,7 @@ import (
 // the tasks that it shows.
 type Query struct {
 	index            *Index
-	termsOf          index.TermsOf
+	termsOf          index.TermsFunc
 	required, states []*index.IDSet
 	labels           [][]byte // the terms of the required labels
 	low, high        uint64
@@ -23,7 +23,7 @@ type Query struct {
 
 // Query translates a filter, in which unset fields match all tasks up to lastID. The caller has to apply the filter's
 // queue, dead-letter group, batch and times, with Require, From and UpTo.
-func (x *Index) Query(f *fsmpb.TaskFilter, lastID uint64, termsOf index.TermsOf) Query {
+func (x *Index) Query(f *fsmpb.TaskFilter, lastID uint64, termsOf index.TermsFunc) Query {
 	q := Query{index: x, termsOf: termsOf, low: max(f.GetFirst(), 1), high: lastID}
 	if f.GetLast() != 0 {
 		q.UpTo(f.GetLast())
@@ -52,7 +52,7 @@ func (x *Index) Query(f *fsmpb.TaskFilter, lastID uint64, termsOf index.TermsOf)
 		q.Require(x.waits.all[f.GetWaitsFor()])
 	}
 	if len(f.GetRuns()) > 0 {
-		ids, _ := index.IDsOfRuns(f.GetRuns(), lastID) // up to the first run that is invalid
+		ids, _ := index.IDSetFromRuns(f.GetRuns(), lastID) // up to the first run that is invalid
 		q.Require(ids)
 	}
 	return q
@@ -81,7 +81,7 @@ func (q *Query) StatesBefore(end record.State) {
 func (q *Query) candidateBlocks() []uint64 {
 	var out []uint64
 	for i, label := range q.labels {
-		if in := q.index.labels.Bases(label, q.low>>index.BlockBits, q.high>>index.BlockBits); i == 0 || len(in) < len(out) {
+		if in := q.index.labels.CandidateBlocks(label, q.low>>index.BlockBits, q.high>>index.BlockBits); i == 0 || len(in) < len(out) {
 			out = in
 		}
 	}
@@ -90,7 +90,7 @@ func (q *Query) candidateBlocks() []uint64 {
 	}
 	take := func(set *index.IDSet) {
 		for i := range set.Blocks() {
-			if base := set.Base(i); base >= q.low>>index.BlockBits && base <= q.high>>index.BlockBits {
+			if base := set.BlockBase(i); base >= q.low>>index.BlockBits && base <= q.high>>index.BlockBits {
 				out = append(out, base)
 			}
 		}

@@ -41,8 +41,8 @@ func (t *Table) RemoveIssuer(name string) {
 	}
 }
 
-// OfIssuer returns the tokens that are bound to an issuer.
-func (t *Table) OfIssuer(name string) []*Token {
+// TokensOfIssuer returns the tokens that are bound to an issuer.
+func (t *Table) TokensOfIssuer(name string) []*Token {
 	return slices.DeleteFunc(slices.Clone(t.all), func(v *Token) bool { return v.Issuer != name })
 }
 

@@ -86,9 +86,9 @@ func (t *Table) UnusedName(wanted string) string {
 	return name
 }
 
-// SecretTaken reports whether one of the secrets belongs to a token other than old, or has a tombstone. A late retry of
+// IsSecretTaken reports whether one of the secrets belongs to a token other than old, or has a tombstone. A late retry of
 // a command must not bring a removed token back.
-func (t *Table) SecretTaken(secrets []Secret, old *Token) bool {
+func (t *Table) IsSecretTaken(secrets []Secret, old *Token) bool {
 	return slices.ContainsFunc(secrets, func(s Secret) bool {
 		a, b := t.byID[s.ID], t.bySum[s.Sum]
 		return (a != nil && a != old) || (b != nil && b != old) || t.removedID[s.ID] != nil || t.removedSum[s.Sum] != nil

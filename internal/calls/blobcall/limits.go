@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	// Small is the size up to which a value is sent inline without asking the masters.
-	Small = 64 << 10
-	// MaxInline is the largest value that any master accepts inside a message.
-	MaxInline = 1 << 20
+	// AlwaysInlineBytes is the size up to which a value is sent inline without asking the masters.
+	AlwaysInlineBytes = 64 << 10
+	// MaxInlineBytes is the largest value that any master accepts inside a message.
+	MaxInlineBytes = 1 << 20
 	// SealedType is the content type of an encrypted value, which may be a little larger than others.
 	SealedType = "application/vnd.taskraft.sealed"
 
@@ -26,15 +26,15 @@ const (
 )
 
 // Limits returns the leader's limits, which may be cached, or nil if the cluster has no blobs yet.
-func (c *Caller) Limits(ctx context.Context) (*taskraftv1.BlobStatus, error) {
+func (c *Client) Limits(ctx context.Context) (*taskraftv1.BlobStatus, error) {
 	if s := c.status.Load(); s != nil && (s.blobs != nil || time.Since(s.read) < absenceMemory) {
 		return s.blobs, nil
 	}
 	return c.Status(ctx)
 }
 
-// Status is like [Caller.Limits], and always asks the leader.
-func (c *Caller) Status(ctx context.Context) (blobs *taskraftv1.BlobStatus, err error) {
+// Status is like [Client.Limits], and always asks the leader.
+func (c *Client) Status(ctx context.Context) (blobs *taskraftv1.BlobStatus, err error) {
 	err = c.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		s, err := taskraftv1.NewClusterServiceClient(conn).GetStatus(ctx, &taskraftv1.GetStatusRequest{})
 		if blobs = s.GetBlobs(); err != nil || blobs != nil || s.GetNewestFeatureLevel() < level {
@@ -42,7 +42,7 @@ func (c *Caller) Status(ctx context.Context) (blobs *taskraftv1.BlobStatus, err 
 		}
 		// Any master answers, also one that has not applied the feature level yet. A linearizable read finds the leader.
 		_, err = taskraftv1.NewTaskServiceClient(conn).GetTask(ctx, &taskraftv1.GetTaskRequest{Id: math.MaxInt64, Consistency: taskraftv1.Consistency_LINEARIZABLE})
-		if leaderconn.Transient(err) {
+		if leaderconn.IsRetryable(err) {
 			return err
 		}
 		s, err = taskraftv1.NewClusterServiceClient(conn).GetStatus(ctx, &taskraftv1.GetStatusRequest{})

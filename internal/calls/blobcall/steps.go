@@ -20,7 +20,7 @@ func FillSteps(steps []*taskraftv1.Step, download func(ref string) ([]byte, erro
 		}
 		byRef[ref] = append(byRef[ref], s)
 	}
-	return Each(refs, func(ref string) error {
+	return ForEachConcurrently(refs, func(ref string) error {
 		data, err := download(ref)
 		if err != nil || len(data) == 0 {
 			return err

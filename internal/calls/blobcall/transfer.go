@@ -20,24 +20,24 @@ import (
 const (
 	chunkSize    = 256 << 10
 	prepareAbove = 1 << 20
-	// Parallel is how many transfers a Caller makes concurrently in each direction.
-	Parallel = 4
+	// MaxConcurrentTransfers is how many transfers a Caller makes concurrently in each direction.
+	MaxConcurrentTransfers = 4
 )
 
-// Caller transfers the blobs of one cluster. Its methods retry like leaderconn.Follower.Do, and return its errors.
-type Caller struct {
-	follow             *leaderconn.Follower
+// Client transfers the blobs of one cluster. Its methods retry like leaderconn.Tracker.Do, and return its errors.
+type Client struct {
+	follow             *leaderconn.Tracker
 	status             atomic.Pointer[knownStatus]
 	uploads, downloads chan struct{} // hold a token for each transfer
 }
 
 // New returns a Caller that uses the connections of f.
-func New(f *leaderconn.Follower) *Caller {
-	return &Caller{follow: f, uploads: make(chan struct{}, Parallel), downloads: make(chan struct{}, Parallel)}
+func New(f *leaderconn.Tracker) *Client {
+	return &Client{follow: f, uploads: make(chan struct{}, MaxConcurrentTransfers), downloads: make(chan struct{}, MaxConcurrentTransfers)}
 }
 
-// Announce returns a context whose calls tell the masters that the caller can download blobs.
-func Announce(ctx context.Context) context.Context {
+// WithBlobSupport returns a context whose calls tell the masters that the caller can download blobs.
+func WithBlobSupport(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, blobref.Header, "1")
 }
 
@@ -48,7 +48,7 @@ type Owner struct {
 }
 
 // Upload stores data, whose reference is ref.
-func (c *Caller) Upload(ctx context.Context, o Owner, ref string, data []byte) error {
+func (c *Client) Upload(ctx context.Context, o Owner, ref string, data []byte) error {
 	digest, _, _ := blobref.Parse(ref)
 	u := &taskraftv1.Upload{
 		Size: uint32(len(data)), Sha256: digest, Queue: o.Queue, Task: o.Task, Fence: o.Fence,
@@ -77,7 +77,7 @@ func (c *Caller) Upload(ctx context.Context, o Owner, ref string, data []byte) e
 }
 
 // Download returns a blob of a task, or of its input or child if that is not 0. It verifies the digest.
-func (c *Caller) Download(ctx context.Context, task, input uint64, ref string) ([]byte, error) {
+func (c *Client) Download(ctx context.Context, task, input uint64, ref string) ([]byte, error) {
 	var data []byte
 	size := blobref.Size(ref)
 	err := c.transfer(ctx, c.downloads, func(ctx context.Context, service taskraftv1.BlobServiceClient) error {
@@ -101,7 +101,7 @@ func (c *Caller) Download(ctx context.Context, task, input uint64, ref string) (
 	return data, nil
 }
 
-func (c *Caller) transfer(ctx context.Context, turns chan struct{}, try func(context.Context, taskraftv1.BlobServiceClient) error) error {
+func (c *Client) transfer(ctx context.Context, turns chan struct{}, try func(context.Context, taskraftv1.BlobServiceClient) error) error {
 	select {
 	case turns <- struct{}{}:
 		defer func() { <-turns }()
@@ -112,12 +112,12 @@ func (c *Caller) transfer(ctx context.Context, turns chan struct{}, try func(con
 	})
 }
 
-// Each calls transfer for the items, a few at a time. It starts no further call after an error, and returns the first.
-func Each[T any](items []T, transfer func(T) error) error {
+// ForEachConcurrently calls transfer for the items, a few at a time. It starts no further call after an error, and returns the first.
+func ForEachConcurrently[T any](items []T, transfer func(T) error) error {
 	var next atomic.Int64
 	var failure atomic.Pointer[error]
 	var wg sync.WaitGroup
-	for range min(Parallel, len(items)) {
+	for range min(MaxConcurrentTransfers, len(items)) {
 		wg.Go(func() {
 			for i := next.Add(1); i <= int64(len(items)) && failure.Load() == nil; i = next.Add(1) {
 				if err := transfer(items[i-1]); err != nil {

@@ -12,8 +12,8 @@ import (
 // mark begins the client ids of pools. Their other 12 bytes are random.
 const mark = "pool"
 
-// Pooled reports whether a client id is from a Pool, and so says nothing about who has called.
-func Pooled(clientID []byte) bool { return bytes.HasPrefix(clientID, []byte(mark)) }
+// IsPooled reports whether a client id is from a Pool, and so says nothing about who has called.
+func IsPooled(clientID []byte) bool { return bytes.HasPrefix(clientID, []byte(mark)) }
 
 // Pool has the client ids of one master. Each makes one call at a time, so the cluster keeps one outcome
 // for it. The zero value is ready for concurrent use.
@@ -43,19 +43,19 @@ func (p *Pool) Put(c *taskraftv1.Call) {
 	p.free = append(p.free, c)
 }
 
-// Repeat marks any call as one that may have been sent before.
+// MarkRetry marks any call as one that may have been sent before.
 //
 // The cluster rejects a repeat that acknowledges earlier calls of a client that it does not know. It may
 // never have known a pooled id, whose earlier calls can have been invalid or made with another token. So
 // such a repeat acknowledges nothing, and must follow its first try well within fsm.KeepClient.
-func Repeat(c *taskraftv1.Call) {
-	if c.Repeat = true; Pooled(c.ClientId) {
+func MarkRetry(c *taskraftv1.Call) {
+	if c.Repeat = true; IsPooled(c.ClientId) {
 		c.AckedBelow = 1
 	}
 }
 
-// Header returns a call as the value of the HTTP header Taskraft-Call.
-func Header(c *taskraftv1.Call) string {
+// FormatHeader returns a call as the value of the HTTP header Taskraft-Call.
+func FormatHeader(c *taskraftv1.Call) string {
 	h := fmt.Sprintf("%x %d %d", c.ClientId, c.Seq, c.AckedBelow)
 	if c.Repeat {
 		h += " again"

@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// Places returns the names of the clusters that workers serve a queue on. Submits go to the first.
+// ClustersFor returns the names of the clusters that workers serve a queue on. Submits go to the first.
 // An entry with the queue's name counts before those with a *, and of these the longest.
-func (m *Map) Places(queue string) []string {
+func (m *Map) ClustersFor(queue string) []string {
 	if queue == "" {
 		queue = "default"
 	}

@@ -45,7 +45,7 @@ func TestRead(t *testing.T) {
 		t.Error(diff)
 	}
 	for queue, want := range c.Places {
-		if diff := cmp.Diff(want, m.Places(queue)); diff != "" {
+		if diff := cmp.Diff(want, m.ClustersFor(queue)); diff != "" {
 			t.Errorf("queue %q: %s", queue, diff)
 		}
 	}

@@ -25,11 +25,11 @@ func IsOwnTask(ctx context.Context, cluster string, id uint64) bool {
 // definedQueues maps a task kind to the function that returns the queue of its definition.
 var definedQueues sync.Map
 
-// DefineQueue records how to find the queue to which the definition of a kind submits.
-func DefineQueue(kind string, queue func() string) { definedQueues.Store(kind, queue) }
+// RegisterQueue records how to find the queue to which the definition of a kind submits.
+func RegisterQueue(kind string, queue func() string) { definedQueues.Store(kind, queue) }
 
-// DefinedQueue returns the queue to which the definition of a kind submits, or "" if that is not known.
-func DefinedQueue(kind string) string {
+// RegisteredQueue returns the queue to which the definition of a kind submits, or "" if that is not known.
+func RegisteredQueue(kind string) string {
 	queue, ok := definedQueues.Load(kind)
 	if !ok {
 		return ""

@@ -15,9 +15,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// ErrBehind is for calls to return when the answer is older than one seen
+// ErrStaleResponse is for calls to return when the answer is older than one seen
 // before: another master may have a newer one.
-var ErrBehind = errors.New("the response is older than an earlier one")
+var ErrStaleResponse = errors.New("the response is older than an earlier one")
 
 // unsentError is the failure of a call that never reached a connection.
 type unsentError struct{ error }
@@ -72,7 +72,7 @@ func classify(err error) errorClass {
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return errorClass{again: true, cut: true, maybe: !unsent, noLeader: unsent}
 	}
-	if errors.Is(err, ErrBehind) {
+	if errors.Is(err, ErrStaleResponse) {
 		return errorClass{again: true}
 	}
 	st, ok := status.FromError(err)
@@ -102,11 +102,11 @@ func classify(err error) errorClass {
 	return errorClass{}
 }
 
-// Maybe reports whether a try that failed with err may have taken effect.
-func Maybe(err error) bool { return classify(err).maybe }
+// MayHaveApplied reports whether a try that failed with err may have taken effect.
+func MayHaveApplied(err error) bool { return classify(err).maybe }
 
-// Transient reports whether Do would retry after err.
-func Transient(err error) bool { return classify(err).again }
+// IsRetryable reports whether Do would retry after err.
+func IsRetryable(err error) bool { return classify(err).again }
 
 // Reason returns the reason of package reason that err carries, or "".
 func Reason(err error) string {

@@ -30,7 +30,7 @@ const (
 // every address, and no master has answered since New.
 var ErrNoMaster = errors.New("none of the addresses belongs to a master")
 
-// contact is what is known of whoever answers at an address. Guarded by Follower.mu.
+// contact is what is known of whoever answers at an address. Guarded by Tracker.mu.
 type contact struct {
 	up       bool      // a master, now
 	why      string    // why not, in plain words; empty: no attempt has ended yet
@@ -47,7 +47,7 @@ func (c *contact) tried() {
 }
 
 // reached notes that m has answered as a master.
-func (f *Follower) reached(m *master) {
+func (f *Tracker) reached(m *master) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	m.tried()
@@ -56,7 +56,7 @@ func (f *Follower) reached(m *master) {
 }
 
 // missed notes why m's watch stream could not be opened, or ended.
-func (f *Follower) missed(m *master, err error) {
+func (f *Tracker) missed(m *master, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	m.miss(err)
@@ -77,7 +77,7 @@ func (c *contact) miss(err error) {
 // stranger reports whether err, which ended a call to m, only means that m is no master:
 // another address may have one. A master that lacks the method answers its watcher, for
 // which a first call may have to wait.
-func (f *Follower) stranger(ctx context.Context, m *master, err error) bool {
+func (f *Tracker) stranger(ctx context.Context, m *master, err error) bool {
 	if status.Code(err) != codes.Unimplemented || Reason(err) != "" {
 		return false
 	}
@@ -103,7 +103,7 @@ func (f *Follower) stranger(ctx context.Context, m *master, err error) bool {
 // untrusted reports whether repeating a call is of no use: every address has been tried, one
 // side does not trust the other at some of them, and the others do not answer. Once a master has
 // answered, a key may only be late; but a token that all masters bar has ended with its key.
-func (f *Follower) untrusted() bool {
+func (f *Tracker) untrusted() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	barred := 0
@@ -115,7 +115,7 @@ func (f *Follower) untrusted() bool {
 		}
 	}
 	if f.met || f.known.term > 0 {
-		return barred == len(f.order) && f.cfg.Party.HasToken()
+		return barred == len(f.order) && f.cfg.Credentials.HasToken()
 	}
 	return barred > 0
 }
@@ -123,7 +123,7 @@ func (f *Follower) untrusted() bool {
 // hopeless reports whether repeating a call is of no use: something else than a master
 // answers at every address, and has for a while. Whoever has met a master once goes on:
 // its addresses were right.
-func (f *Follower) hopeless() bool {
+func (f *Tracker) hopeless() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.met || f.known.term > 0 {
@@ -139,7 +139,7 @@ func (f *Follower) hopeless() bool {
 
 // Unreachable returns an error that says of each address why no master answers there, or
 // nil while one answers at any.
-func (f *Follower) Unreachable() error {
+func (f *Tracker) Unreachable() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.anyUp() {
@@ -153,11 +153,11 @@ func (f *Follower) Unreachable() error {
 }
 
 // anyUp is called with mu held. A call's handshake can fail before the watcher has noticed that its stream has closed.
-func (f *Follower) anyUp() bool {
+func (f *Tracker) anyUp() bool {
 	return slices.ContainsFunc(f.order, func(m *master) bool { return m.up && m.barred.Load() == nil })
 }
 
-// reason says why no master answers at m's address. Called with Follower.mu held.
+// reason says why no master answers at m's address. Called with Tracker.mu held.
 func (m *master) reason() string {
 	if why := m.barred.Load(); why != nil {
 		return *why
@@ -206,7 +206,7 @@ type outage struct {
 }
 
 // watch logs an outage that lasts, rarely while it goes on, and its end.
-func (o *outage) watch(f *Follower) {
+func (o *outage) watch(f *Tracker) {
 	f.mu.Lock()
 	up := f.anyUp()
 	f.mu.Unlock()

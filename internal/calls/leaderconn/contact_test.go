@@ -166,19 +166,19 @@ func TestHopeless(t *testing.T) {
 	refused := status.Error(codes.Unavailable, "connection refused")
 	for _, tt := range []struct {
 		name string
-		news func(f *Follower, a, b *master)
+		news func(f *Tracker, a, b *master)
 		want bool
 	}{
-		{"nothing is known", func(*Follower, *master, *master) {}, false},
-		{"both are strangers", func(f *Follower, a, b *master) { f.missed(a, web); f.missed(b, web) }, true},
-		{"one is", func(f *Follower, a, b *master) { f.missed(a, web); f.missed(b, refused) }, false},
-		{"one was", func(f *Follower, a, b *master) { f.missed(a, web); f.missed(b, web); f.missed(b, refused) }, false},
-		{"a master was met before", func(f *Follower, a, b *master) { f.reached(a); f.missed(a, web); f.missed(b, web) }, false},
+		{"nothing is known", func(*Tracker, *master, *master) {}, false},
+		{"both are strangers", func(f *Tracker, a, b *master) { f.missed(a, web); f.missed(b, web) }, true},
+		{"one is", func(f *Tracker, a, b *master) { f.missed(a, web); f.missed(b, refused) }, false},
+		{"one was", func(f *Tracker, a, b *master) { f.missed(a, web); f.missed(b, web); f.missed(b, refused) }, false},
+		{"a master was met before", func(f *Tracker, a, b *master) { f.reached(a); f.missed(a, web); f.missed(b, web) }, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				a, b := new(master), new(master)
-				f := &Follower{order: []*master{a, b}}
+				f := &Tracker{order: []*master{a, b}}
 				tt.news(f, a, b)
 				if time.Sleep(strangerLimit - time.Nanosecond); f.hopeless() {
 					t.Error("hopeless too soon")
@@ -196,7 +196,7 @@ func TestOutageLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		a := &master{addr: "127.0.0.1:1"}
-		f := &Follower{order: []*master{a}, log: slog.New(slog.NewTextHandler(&log, nil))}
+		f := &Tracker{order: []*master{a}, log: slog.New(slog.NewTextHandler(&log, nil))}
 		a.f = f
 		var o outage
 		lines := func(d time.Duration) int {

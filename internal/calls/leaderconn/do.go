@@ -31,21 +31,21 @@ type Call func(ctx context.Context, conn grpc.ClientConnInterface) error
 // Do makes a call on the leader and repeats it until it is answered. It returns
 // nil, the error of an answer that repeating cannot change, or a *GaveUpError when
 // ctx ended or the Follower was closed first.
-func (f *Follower) Do(ctx context.Context, call Call) error {
+func (f *Tracker) Do(ctx context.Context, call Call) error {
 	t := tries{f: f, ctx: ctx}
 	return t.onLeader(call)
 }
 
 // DoOnce is Do for calls that are not safe to repeat: it repeats only tries that
 // took no effect for certain.
-func (f *Follower) DoOnce(ctx context.Context, call Call) error {
+func (f *Tracker) DoOnce(ctx context.Context, call Call) error {
 	t := tries{f: f, ctx: ctx, once: true}
 	return t.onLeader(call)
 }
 
 // DoAny is Do for calls that every master answers from its own table. It begins
 // with the next master in rotation and goes on to the others.
-func (f *Follower) DoAny(ctx context.Context, call Call) error {
+func (f *Tracker) DoAny(ctx context.Context, call Call) error {
 	t := tries{f: f, ctx: ctx}
 	for n := 1; ; n++ {
 		to, masters := f.nextMaster()
@@ -64,9 +64,9 @@ func (f *Follower) DoAny(ctx context.Context, call Call) error {
 
 // tries is the course of one Do.
 type tries struct {
-	f    *Follower
+	f    *Tracker
 	ctx  context.Context
-	p    Pause
+	p    Backoff
 	hops int
 	last error
 	errorClass
@@ -99,7 +99,7 @@ func (t *tries) one(to target, call Call) (done bool, err error) {
 	}
 	ctx, cancel := context.WithCancelCause(t.ctx)
 	unbind := context.AfterFunc(to.bound, func() { cancel(errNewLeader) })
-	began, jwt := time.Now(), t.f.cfg.Party.JWT()
+	began, jwt := time.Now(), t.f.cfg.Credentials.JWT()
 	err = call(ctx, to.master)
 	switch took := time.Since(began); {
 	case took > maxPause: // a stream that was served: what ended it is new
@@ -183,20 +183,20 @@ func (t *tries) gaveUpFor(cause error) error {
 	return err
 }
 
-// Pause makes full-jitter back-off: between zero and a limit that doubles from
+// Backoff makes full-jitter back-off: between zero and a limit that doubles from
 // 20 ms to 1 s.
-type Pause struct{ limit time.Duration }
+type Backoff struct{ limit time.Duration }
 
 // Reset starts over with the shortest limit.
-func (p *Pause) Reset() { p.limit = 0 }
+func (p *Backoff) Reset() { p.limit = 0 }
 
 // Wait pauses until the time is over, ctx ends, or early is closed. It reports
 // whether the time was over.
-func (p *Pause) Wait(ctx context.Context, early <-chan struct{}) bool {
+func (p *Backoff) Wait(ctx context.Context, early <-chan struct{}) bool {
 	return p.waitAtLeast(ctx, early, 0)
 }
 
-func (p *Pause) waitAtLeast(ctx context.Context, early <-chan struct{}, least time.Duration) bool {
+func (p *Backoff) waitAtLeast(ctx context.Context, early <-chan struct{}, least time.Duration) bool {
 	p.limit = min(max(2*p.limit, minPause), maxPause)
 	timer := time.NewTimer(least + rand.N(p.limit))
 	defer timer.Stop()

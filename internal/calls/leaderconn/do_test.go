@@ -303,7 +303,7 @@ func TestAServedCallStartsOver(t *testing.T) {
 		served time.Duration
 		want   time.Duration
 	}{{0, maxPause}, {maxPause + time.Millisecond, 0}} {
-		tr := tries{f: f, ctx: t.Context(), p: Pause{limit: maxPause}}
+		tr := tries{f: f, ctx: t.Context(), p: Backoff{limit: maxPause}}
 		done, err := tr.one(f.leader(), func(context.Context, grpc.ClientConnInterface) error {
 			timer := time.NewTimer(tt.served)
 			defer timer.Stop()

@@ -66,8 +66,8 @@ func explain(err error) (why string, stranger bool) {
 	if found := proxyStatus.FindStringSubmatch(text); found != nil {
 		return proxyAnswers + found[1], false
 	}
-	if _, why, rejected := strings.Cut(text, tunnel.Rejected); rejected {
-		return tunnel.Rejected + strings.TrimSuffix(why, `"`), true
+	if _, why, rejected := strings.Cut(text, tunnel.RejectedPrefix); rejected {
+		return tunnel.RejectedPrefix + strings.TrimSuffix(why, `"`), true
 	}
 	for _, m := range meanings {
 		if strings.Contains(text, m.text) {

@@ -31,9 +31,9 @@ type Config struct {
 	Masters []string
 	// CAFile adds to the system's CAs for an https URL without a Party.
 	CAFile string
-	// Party has the cluster key or a token, with which TLS is spoken; nil: plain text is. The
+	// Credentials has the cluster key or a token, with which TLS is spoken; nil: plain text is. The
 	// Follower has it read its file anew.
-	Party *trust.Party
+	Credentials *trust.Credentials
 	// AwaitJWT retries TOKEN_EXPIRED until the context is done, as a worker must.
 	AwaitJWT bool
 	// Dial adds to the options of every connection.
@@ -41,9 +41,9 @@ type Config struct {
 	Logger *slog.Logger // nil: discard
 }
 
-// Follower knows the masters and the leader. Its methods may be called from any
+// Tracker knows the masters and the leader. Its methods may be called from any
 // goroutine.
-type Follower struct {
+type Tracker struct {
 	cfg   Config
 	log   *slog.Logger
 	began time.Time
@@ -70,7 +70,7 @@ type Follower struct {
 }
 
 // New checks the addresses and starts to connect; it does not wait for an answer.
-func New(cfg Config) (*Follower, error) {
+func New(cfg Config) (*Tracker, error) {
 	if len(cfg.Masters) == 0 {
 		return nil, errors.New("no master address given: want host:port,…")
 	}
@@ -88,7 +88,7 @@ func New(cfg Config) (*Follower, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	f := &Follower{cfg: cfg, log: cfg.Logger, began: time.Now(), masters: map[string]*master{}, extra: map[string]*master{}, next: rand.IntN(maxMasters)}
+	f := &Tracker{cfg: cfg, log: cfg.Logger, began: time.Now(), masters: map[string]*master{}, extra: map[string]*master{}, next: rand.IntN(maxMasters)}
 	f.outerTLS = outer
 	f.ctx, f.stop = context.WithCancel(context.Background())
 	f.current = &leadership{over: make(chan struct{})}
@@ -101,12 +101,12 @@ func New(cfg Config) (*Follower, error) {
 		return nil, fmt.Errorf("no usable master address in %q", cfg.Masters)
 	}
 	f.wg.Go(f.watchdog)
-	f.wg.Go(func() { cfg.Party.Follow(f.ctx, f.log) })
+	f.wg.Go(func() { cfg.Credentials.WatchFiles(f.ctx, f.log) })
 	return f, nil
 }
 
 // Close ends every call and waits until nothing of the Follower runs any more.
-func (f *Follower) Close() {
+func (f *Tracker) Close() {
 	f.stop()
 	f.mu.Lock()
 	for _, m := range f.masters {
@@ -120,7 +120,7 @@ func (f *Follower) Close() {
 }
 
 // Masters returns the gRPC addresses known now, in rotation order.
-func (f *Follower) Masters() []string {
+func (f *Tracker) Masters() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	addrs := make([]string, len(f.order))
@@ -133,7 +133,7 @@ func (f *Follower) Masters() []string {
 // Conn returns the connection to one master by address. An address that is not
 // known as a master's gets a connection of its own until Close. Its answers do not
 // change the known leader, since it may belong to another cluster.
-func (f *Follower) Conn(addr string) (grpc.ClientConnInterface, error) {
+func (f *Tracker) Conn(addr string) (grpc.ClientConnInterface, error) {
 	if err := checkConfigured(addr); err != nil {
 		return nil, err
 	}
@@ -164,7 +164,7 @@ func (f *Follower) Conn(addr string) (grpc.ClientConnInterface, error) {
 // setMasters makes the set of masters what was configured plus learned. The
 // addresses given by the user stay: the advertised ones may not be reachable
 // from here. Called with mu held.
-func (f *Follower) setMasters(learned []string) {
+func (f *Tracker) setMasters(learned []string) {
 	want := slices.Concat(f.cfg.Masters, learned)
 	for addr, m := range f.masters {
 		if !slices.Contains(want, addr) {
@@ -184,7 +184,7 @@ func (f *Follower) setMasters(learned []string) {
 }
 
 // addMaster connects to addr and watches it. Called with mu held.
-func (f *Follower) addMaster(addr string) (*master, error) {
+func (f *Tracker) addMaster(addr string) (*master, error) {
 	if f.ctx.Err() != nil {
 		return nil, errClosed
 	}

@@ -19,7 +19,7 @@ const (
 )
 
 // bearer adds the party's current JWT to each call, so a rotation needs no new connection.
-type bearer struct{ party *trust.Party }
+type bearer struct{ party *trust.Credentials }
 
 // GetRequestMetadata implements credentials.PerRPCCredentials.
 func (b bearer) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
@@ -38,7 +38,7 @@ func (t *tries) awaitsJWT(sent string, began time.Time, err error) bool {
 	if sent == "" || status.Code(err) != codes.Unauthenticated {
 		return false
 	}
-	party := t.f.cfg.Party
+	party := t.f.cfg.Credentials
 	renewable := party.RereadJWT()
 	if party.JWT() != sent {
 		t.expired = time.Time{}
@@ -61,17 +61,17 @@ func (t *tries) stillExpired() error {
 	case t.expired.IsZero() || Reason(t.last) != reason.TokenExpired || cancelled:
 		return nil
 	case t.unknown:
-		return &GaveUpError{Cause: Refused(t.last), Maybe: true}
+		return &GaveUpError{Cause: WrapAuthError(t.last), Maybe: true}
 	}
 	return t.last
 }
 
 // warnExpired logs at most once a minute.
-func (f *Follower) warnExpired(err error) {
+func (f *Tracker) warnExpired(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if time.Since(f.warnedOfJWT) >= time.Minute {
 		f.warnedOfJWT = time.Now()
-		f.log.Warn("the masters reject the JWT, and there is no newer one", "err", Refused(err))
+		f.log.Warn("the masters reject the JWT, and there is no newer one", "err", WrapAuthError(err))
 	}
 }

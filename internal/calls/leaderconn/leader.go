@@ -24,12 +24,12 @@ type knownLeader struct {
 
 // leadership is the time from one known leader to the next.
 type leadership struct {
-	master *master       // nil: no leader is known; guarded by Follower.mu
+	master *master       // nil: no leader is known; guarded by Tracker.mu
 	over   chan struct{} // closed when another leadership begins
 }
 
 // Leader returns the known leader; without an address there is none.
-func (f *Follower) Leader() *taskraftv1.LeaderInfo {
+func (f *Tracker) Leader() *taskraftv1.LeaderInfo {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	b := f.known
@@ -38,7 +38,7 @@ func (f *Follower) Leader() *taskraftv1.LeaderInfo {
 
 // Learn takes in a LeaderInfo that came over a stream, from the master with the
 // address from (empty: the present leader).
-func (f *Follower) Learn(info *taskraftv1.LeaderInfo, from string) {
+func (f *Tracker) Learn(info *taskraftv1.LeaderInfo, from string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if from == "" {
@@ -48,7 +48,7 @@ func (f *Follower) Learn(info *taskraftv1.LeaderInfo, from string) {
 }
 
 // learn is Learn with mu held.
-func (f *Follower) learn(info *taskraftv1.LeaderInfo, from string) {
+func (f *Tracker) learn(info *taskraftv1.LeaderInfo, from string) {
 	if f.ctx.Err() != nil {
 		return
 	}
@@ -83,7 +83,7 @@ func (f *Follower) learn(info *taskraftv1.LeaderInfo, from string) {
 }
 
 // followLeader makes the known leader the target of calls. Called with mu held.
-func (f *Follower) followLeader() {
+func (f *Tracker) followLeader() {
 	if f.known.leader == "" {
 		// Calls under way on the old leader go on: it is alive or its connection
 		// breaks, and either answers them.
@@ -115,13 +115,13 @@ func (f *Follower) followLeader() {
 	}
 }
 
-func (f *Follower) beginLeadership(m *master) {
+func (f *Tracker) beginLeadership(m *master) {
 	close(f.current.over)
 	f.current = &leadership{master: m, over: make(chan struct{})}
 }
 
 // hung marks m as hung: calls that wait for it are repeated elsewhere.
-func (f *Follower) hung(m *master) {
+func (f *Tracker) hung(m *master) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.log.Warn("a master does not answer", "addr", m.addr)
@@ -146,7 +146,7 @@ type target struct {
 
 // leader returns the leader as a target, or, when none is known, the next master
 // in rotation.
-func (f *Follower) leader() target {
+func (f *Tracker) leader() target {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	m := f.current.master
@@ -159,14 +159,14 @@ func (f *Follower) leader() target {
 }
 
 // leads reports whether m is the leader, as far as is known.
-func (f *Follower) leads(m *master) bool {
+func (f *Tracker) leads(m *master) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.current.master == m
 }
 
 // nextMaster returns the next master in rotation as a target, and how many there are.
-func (f *Follower) nextMaster() (target, int) {
+func (f *Tracker) nextMaster() (target, int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	m := f.rotate()
@@ -175,7 +175,7 @@ func (f *Follower) nextMaster() (target, int) {
 
 // rotate returns the next usable master. While a leader is known, which can answer every call, it skips
 // followers that have hung lately. Called with mu held.
-func (f *Follower) rotate() *master {
+func (f *Tracker) rotate() *master {
 	m := f.order[0] // a configured address
 	for range f.order {
 		f.next++
@@ -202,13 +202,13 @@ func (p Position) Before(q Position) bool {
 	return p.Cluster == q.Cluster && (p.Term < q.Term || p.Term == q.Term && p.Index < q.Index)
 }
 
-// PositionOf converts the API's message.
-func PositionOf(p *taskraftv1.Position) Position {
+// PositionFromProto converts the API's message.
+func PositionFromProto(p *taskraftv1.Position) Position {
 	return Position{Cluster: p.GetClusterId(), Term: p.GetTerm(), Index: p.GetIndex()}
 }
 
 // Position returns the furthest position seen in an answer.
-func (f *Follower) Position() Position {
+func (f *Tracker) Position() Position {
 	f.posMu.Lock()
 	defer f.posMu.Unlock()
 	return f.pos
@@ -216,7 +216,7 @@ func (f *Follower) Position() Position {
 
 // Observe notes the position of an answer. It never goes back within a cluster;
 // another cluster starts over.
-func (f *Follower) Observe(p Position) {
+func (f *Tracker) Observe(p Position) {
 	if p.Cluster == "" {
 		return
 	}

@@ -28,7 +28,7 @@ func echo(_ context.Context, m *leaderconntest.Master, req proto.Message) (proto
 	return &taskraftv1.GetTaskResponse{Task: &taskraftv1.Task{Id: req.(*taskraftv1.GetTaskRequest).GetId(), Reason: m.Name}}, nil
 }
 
-func start(t *testing.T, masters ...string) *Follower {
+func start(t *testing.T, masters ...string) *Tracker {
 	t.Helper()
 	f, err := New(Config{Masters: masters})
 	if err != nil {
@@ -48,7 +48,7 @@ func ask(ctx context.Context, do func(context.Context, Call) error) (name string
 	return name, err
 }
 
-func wantAnswerOf(t *testing.T, f *Follower, want string) {
+func wantAnswerOf(t *testing.T, f *Tracker, want string) {
 	t.Helper()
 	if got, err := ask(t.Context(), f.Do); err != nil || got != want {
 		t.Fatalf("answered by %q, %v; want %q", got, err, want)
@@ -286,7 +286,7 @@ func TestFailoversAreNoHops(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				tr := tries{f: &Follower{ctx: t.Context()}, ctx: t.Context()}
+				tr := tries{f: &Tracker{ctx: t.Context()}, ctx: t.Context()}
 				for range 3 * maxHops {
 					done, err := tr.one(target{master: &master{}, bound: t.Context()}, func(context.Context, grpc.ClientConnInterface) error {
 						<-time.After(tt.served)

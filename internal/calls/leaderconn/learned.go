@@ -18,14 +18,14 @@ const introductionTime = 500 * time.Millisecond
 // usable reports whether calls may go to m. Behind a proxy or a port-forward, a learned address can be
 // unreachable or lead to another cluster, so its watch stream must have reported the known cluster.
 // Called with mu held.
-func (f *Follower) usable(m *master) bool {
+func (f *Tracker) usable(m *master) bool {
 	return m.cluster == f.known.cluster || f.configured(m)
 }
 
-func (f *Follower) configured(m *master) bool { return slices.Contains(f.cfg.Masters, m.addr) }
+func (f *Tracker) configured(m *master) bool { return slices.Contains(f.cfg.Masters, m.addr) }
 
 // watched takes in a message of m's watch stream, unless that comes from a foreign cluster.
-func (f *Follower) watched(m *master, info *taskraftv1.LeaderInfo) {
+func (f *Tracker) watched(m *master, info *taskraftv1.LeaderInfo) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	m.introduced()
@@ -47,14 +47,14 @@ func (f *Follower) watched(m *master, info *taskraftv1.LeaderInfo) {
 
 // restoredAt reports whether the other cluster at m has replaced the known one, as after a restore: it has
 // the cluster key and a member's address, and no other master answers. Called with mu held.
-func (f *Follower) restoredAt(m *master) bool {
+func (f *Tracker) restoredAt(m *master) bool {
 	otherUp := slices.ContainsFunc(f.order, func(other *master) bool { return other != m && other.up && f.usable(other) })
-	return f.cfg.Party != nil && m.wasMember && m.cluster != "" && !otherUp
+	return f.cfg.Credentials != nil && m.wasMember && m.cluster != "" && !otherUp
 }
 
 // watchEnded forgets m's cluster, because another process may answer there next. A member that rejects
 // the credentials stays usable, so that calls report the rejection or bring new credentials.
-func (f *Follower) watchEnded(m *master, conn *grpc.ClientConn, err error) {
+func (f *Tracker) watchEnded(m *master, conn *grpc.ClientConn, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	m.introduced()
@@ -71,7 +71,7 @@ func (f *Follower) watchEnded(m *master, conn *grpc.ClientConn, err error) {
 
 // awaitIntroduction lets a leader that was just learned report its cluster. On a detour, a follower would
 // answer some calls from its own view.
-func (f *Follower) awaitIntroduction(ctx context.Context) {
+func (f *Tracker) awaitIntroduction(ctx context.Context) {
 	f.mu.Lock()
 	m := f.current.master
 	pending := m != nil && !f.usable(m)
@@ -85,7 +85,7 @@ func (f *Follower) awaitIntroduction(ctx context.Context) {
 }
 
 // awaitAddress gives the masters a moment to name an address, and the address or a relay a moment to answer.
-func (f *Follower) awaitAddress(addr string) {
+func (f *Tracker) awaitAddress(addr string) {
 	for range 2 {
 		f.mu.Lock()
 		m := f.masters[addr]
@@ -105,7 +105,7 @@ func (f *Follower) awaitAddress(addr string) {
 
 // possibleRelays returns the configured masters if addr has never answered, and none of them is known to be up. A call
 // can learn an address before the watch stream of the master that has named it reports that master as up.
-func (f *Follower) possibleRelays(addr string) (relays []*master) {
+func (f *Tracker) possibleRelays(addr string) (relays []*master) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if m := f.masters[addr]; m == nil || f.usable(m) || m.answeredDirectly {
@@ -124,7 +124,7 @@ func (f *Follower) possibleRelays(addr string) (relays []*master) {
 }
 
 // redirected takes in the leader that a master has named instead of answering a call.
-func (f *Follower) redirected(to *taskraftv1.LeaderInfo, from string) {
+func (f *Tracker) redirected(to *taskraftv1.LeaderInfo, from string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.learn(to, from)
@@ -133,7 +133,7 @@ func (f *Follower) redirected(to *taskraftv1.LeaderInfo, from string) {
 
 // detour returns where calls go while the leader's own address is not usable: to a master that answers,
 // or a proxy before the leader. Called with mu held.
-func (f *Follower) detour() *master {
+func (f *Tracker) detour() *master {
 	for range f.order {
 		m := f.rotate()
 		if m.up {

@@ -45,7 +45,7 @@ func TestARestoreAtLearnedAddressesIsFollowedWithTheKey(t *testing.T) {
 	c, all := withToken(t, 2)
 	c.Call = echo
 	c.Lead(c.Masters[1])
-	f, err := New(Config{Masters: c.Addrs()[:1], Party: all.cfg.Party})
+	f, err := New(Config{Masters: c.Addrs()[:1], Credentials: all.cfg.Credentials})
 	if err != nil {
 		t.Fatal(err)
 	}

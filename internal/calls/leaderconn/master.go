@@ -54,7 +54,7 @@ const (
 // master is one address: its connection, its watch stream, and when it last answered.
 // It is a grpc.ClientConnInterface that notes the answers.
 type master struct {
-	f    *Follower
+	f    *Tracker
 	addr string
 	conn atomic.Pointer[grpc.ClientConn]
 	ctx  context.Context // ends when the address is dropped
@@ -62,18 +62,18 @@ type master struct {
 	bulk bulkConn
 
 	entry            atomic.Pointer[string] // see entryAddr
-	answeredDirectly bool                   // as a member, without a tunnel; guarded by Follower.mu
+	answeredDirectly bool                   // as a member, without a tunnel; guarded by Tracker.mu
 
 	contact                         // who answers there
-	accepted atomic.Int64           // when the last dial was accepted, ns since Follower.began; 0: it was not
+	accepted atomic.Int64           // when the last dial was accepted, ns since Tracker.began; 0: it was not
 	barred   atomic.Pointer[string] // why one side does not trust the other; nil: it does
 
 	verification     atomic.Uint32 // selects among the party's verifications
 	failedHandshakes atomic.Uint32 // in a row
 
-	// cluster is the id that the open watch stream has reported: see Follower.usable. Guarded by Follower.mu.
+	// cluster is the id that the open watch stream has reported: see Tracker.usable. Guarded by Tracker.mu.
 	cluster   string
-	wasMember bool          // it has once reported the known cluster; guarded by Follower.mu
+	wasMember bool          // it has once reported the known cluster; guarded by Tracker.mu
 	rewatch   chan struct{} // ends the pause before the next watch stream
 
 	// introducing ends with the first outcome of the watch stream, or after introductionTime.
@@ -81,7 +81,7 @@ type master struct {
 	introduced  context.CancelFunc
 
 	waiting atomic.Int64 // unary calls without an answer
-	active  atomic.Int64 // when an answer last arrived, or a call began to wait: ns since Follower.began
+	active  atomic.Int64 // when an answer last arrived, or a call began to wait: ns since Tracker.began
 	probing atomic.Bool
 
 	// Only the goroutine that is probing uses these.
@@ -90,9 +90,9 @@ type master struct {
 
 	// All calls to m are cancelled when it is taken for hung; those meant for the
 	// leader also when another master leads. Later calls have new scopes, which begin
-	// at once. Guarded by Follower.mu.
+	// at once. Guarded by Tracker.mu.
 	calls, leaderCalls cancelScope
-	avoidUntil         time.Time // it was taken for hung; guarded by Follower.mu
+	avoidUntil         time.Time // it was taken for hung; guarded by Tracker.mu
 }
 
 type cancelScope struct {
@@ -105,7 +105,7 @@ func newCancelScope(parent context.Context) (s cancelScope) {
 	return s
 }
 
-func newMaster(f *Follower, addr string) (*master, error) {
+func newMaster(f *Tracker, addr string) (*master, error) {
 	m := &master{f: f, addr: addr, rewatch: make(chan struct{}, 1), contact: contact{first: make(chan struct{})}}
 	m.entry.Store(new(f.usualEntry(addr)))
 	conn, err := m.dial()
@@ -151,7 +151,7 @@ func (m *master) dial() (*grpc.ClientConn, error) {
 		grpc.WithDisableServiceConfig(),
 		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(grpccodec.Proto{}), grpc.MaxCallRecvMsgSize(maxMessage), grpc.MaxCallSendMsgSize(maxMessage)),
 	)
-	if party := m.f.cfg.Party; party.MayHaveJWT() {
+	if party := m.f.cfg.Credentials; party.MayHaveJWT() {
 		opts = append(opts, grpc.WithPerRPCCredentials(bearer{party}))
 	}
 	opts = append(opts, m.f.cfg.Dial...)
@@ -175,14 +175,14 @@ func proxyFor(addr string) (*url.URL, error) {
 
 // reconnect replaces a connection that waits for its next attempt. (grpc's
 // ResetConnectBackoff would do, but walks a map that another goroutine may write.)
-// Called with Follower.mu held.
+// Called with Tracker.mu held.
 func (m *master) reconnect() {
 	if m.conn.Load().GetState() == connectivity.TransientFailure {
 		m.redial()
 	}
 }
 
-// redial replaces the connection. Called with Follower.mu held.
+// redial replaces the connection. Called with Tracker.mu held.
 func (m *master) redial() {
 	old := m.conn.Load()
 	conn, err := m.dial()
@@ -209,7 +209,7 @@ func (m *master) close() {
 	m.bulk.close()
 }
 
-// cancelCalls and cancelLeaderCalls are called with Follower.mu held.
+// cancelCalls and cancelLeaderCalls are called with Tracker.mu held.
 func (m *master) cancelCalls() {
 	m.calls.end(errNewLeader)
 	m.calls = newCancelScope(m.ctx)
@@ -231,7 +231,7 @@ func (m *master) watchNow() {
 
 // watch holds the WatchLeader stream until m is closed.
 func (m *master) watch() {
-	var p Pause
+	var p Backoff
 	for m.ctx.Err() == nil {
 		conn := m.conn.Load()
 		stream, err := taskraftv1.NewClusterServiceClient(conn).WatchLeader(m.ctx, &taskraftv1.WatchLeaderRequest{})
@@ -247,10 +247,10 @@ func (m *master) watch() {
 		}
 		m.f.watchEnded(m, conn, err)
 		if status.Code(err) == codes.Unauthenticated { // a push worker makes no other call that would find out
-			m.f.cfg.Party.CloseOutdated(time.Now())
+			m.f.cfg.Credentials.CloseOutdated(time.Now())
 		}
 		if Reason(err) == reason.TokenExpired { // the master is up
-			m.f.cfg.Party.RereadJWT()
+			m.f.cfg.Credentials.RereadJWT()
 			m.f.reached(m)
 		} else {
 			m.f.missed(m, err)
@@ -324,7 +324,7 @@ func (m *master) silent() time.Duration {
 }
 
 // watchdog probes masters that have calls waiting and send nothing.
-func (f *Follower) watchdog() {
+func (f *Tracker) watchdog() {
 	tick := time.NewTicker(probeAfter / 4)
 	defer tick.Stop()
 	var o outage

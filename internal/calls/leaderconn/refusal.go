@@ -19,8 +19,8 @@ var (
 	ErrNotAllowed = errors.New("permission denied for this token")
 )
 
-// RefusalOf returns ErrNotTrusted or ErrNotAllowed if a master answered with that, else nil.
-func RefusalOf(code codes.Code) error {
+// AuthErrorForCode returns ErrNotTrusted or ErrNotAllowed if a master answered with that, else nil.
+func AuthErrorForCode(code codes.Code) error {
 	switch code {
 	case codes.Unauthenticated:
 		return ErrNotTrusted
@@ -30,11 +30,11 @@ func RefusalOf(code codes.Code) error {
 	return nil
 }
 
-// Refused returns err, which errors.Is then finds to be an ErrNotTrusted or ErrNotAllowed if that is
+// WrapAuthError returns err, which errors.Is then finds to be an ErrNotTrusted or ErrNotAllowed if that is
 // what a master answered; its text is the master's.
-func Refused(err error) error {
+func WrapAuthError(err error) error {
 	st, ok := status.FromError(err)
-	if is := RefusalOf(st.Code()); ok && is != nil {
+	if is := AuthErrorForCode(st.Code()); ok && is != nil {
 		return &refusal{st.Message(), err, is}
 	}
 	return err
@@ -56,7 +56,7 @@ const lag = 300 * time.Millisecond
 
 // lags reports whether err, the answer of m, may only mean that m is behind the leader.
 func (t *tries) lags(m *master, err error) bool {
-	if status.Code(err) != codes.Unauthenticated || Reason(err) == reason.TLSOnly || t.f.cfg.Party == nil || t.f.leads(m) {
+	if status.Code(err) != codes.Unauthenticated || Reason(err) == reason.TLSOnly || t.f.cfg.Credentials == nil || t.f.leads(m) {
 		return false
 	}
 	if t.refused.IsZero() {
@@ -68,5 +68,5 @@ func (t *tries) lags(m *master, err error) bool {
 // showedOldToken reports whether err may be about a token that the token file has replaced since the
 // connection was made. The next try then has a new connection.
 func (t *tries) showedOldToken(began time.Time, err error) bool {
-	return status.Code(err) == codes.Unauthenticated && t.f.cfg.Party.CloseOutdated(began)
+	return status.Code(err) == codes.Unauthenticated && t.f.cfg.Credentials.CloseOutdated(began)
 }

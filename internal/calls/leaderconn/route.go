@@ -28,9 +28,9 @@ func outerTLS(cfg *Config) (*tls.Config, error) {
 	switch {
 	case !slices.ContainsFunc(cfg.Masters, tunnel.IsURL):
 		return nil, nil
-	case cfg.Party == nil:
-		return trust.ByNameWith(cfg.CAFile)
-	case cfg.Party.Pin() == trust.Pin{}:
+	case cfg.Credentials == nil:
+		return trust.StandardTLSConfig(cfg.CAFile)
+	case cfg.Credentials.Pin() == trust.Pin{}:
 		return nil, errJWTNeedsClusterCA
 	}
 	// Nothing but the party's own TLS passes through it, which verifies the master.
@@ -38,7 +38,7 @@ func outerTLS(cfg *Config) (*tls.Config, error) {
 }
 
 // usualEntry returns the address through which a master is reached until a call needs another: "" if there is none.
-func (f *Follower) usualEntry(addr string) string {
+func (f *Tracker) usualEntry(addr string) string {
 	switch {
 	case tunnel.IsURL(addr):
 		return addr
@@ -49,7 +49,7 @@ func (f *Follower) usualEntry(addr string) string {
 }
 
 // openTunnel connects to a master's address through the master at entry.
-func (f *Follower) openTunnel(ctx context.Context, entry, to string) (net.Conn, error) {
+func (f *Tracker) openTunnel(ctx context.Context, entry, to string) (net.Conn, error) {
 	if to == entry {
 		to = ""
 	}
@@ -71,7 +71,7 @@ func (m *master) entryAddr() string {
 }
 
 // needTunnel has m reached through a configured address, if that is the only way. Called with mu held.
-func (f *Follower) needTunnel(m *master) {
+func (f *Tracker) needTunnel(m *master) {
 	if m == nil || f.usable(m) || m.answeredDirectly || m.entryAddr() != "" {
 		return
 	}
@@ -84,7 +84,7 @@ func (f *Follower) needTunnel(m *master) {
 	}
 }
 
-// reroute replaces m's connections with those through entry, or with direct ones. Called with Follower.mu held.
+// reroute replaces m's connections with those through entry, or with direct ones. Called with Tracker.mu held.
 func (m *master) reroute(entry string) {
 	if m.ctx.Err() != nil {
 		return
@@ -106,7 +106,7 @@ func DialMember(ctx context.Context, cfg Config, addr string) (net.Conn, error) 
 		}
 		failure = err
 	}
-	f := &Follower{cfg: cfg}
+	f := &Tracker{cfg: cfg}
 	var err error
 	if f.outerTLS, err = outerTLS(&cfg); err != nil {
 		return nil, err

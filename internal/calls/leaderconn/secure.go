@@ -12,18 +12,18 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// Proof is how a program that is no master proves who it is: at most one of the first three fields is
+// CredentialSource is how a program that is no master proves who it is: at most one of the first three fields is
 // set. With none it speaks plain text.
-type Proof struct {
+type CredentialSource struct {
 	Token          string // the line itself
 	TokenFile      string
 	ClusterKeyFile string
 	CAFile         string // ignored unless the token is a JWT
 }
 
-// Party returns the party that proves itself so, nil for plain text. A secret that is none is an
+// LoadCredentials returns the party that proves itself so, nil for plain text. A secret that is none is an
 // ErrNotTrusted.
-func (p Proof) Party(name string) (*trust.Party, error) {
+func (p CredentialSource) LoadCredentials(name string) (*trust.Credentials, error) {
 	given := 0
 	for _, s := range []string{p.Token, p.TokenFile, p.ClusterKeyFile} {
 		if s != "" {
@@ -34,34 +34,34 @@ func (p Proof) Party(name string) (*trust.Party, error) {
 		return nil, errors.New("more than one of token, token file and cluster key file is set: want only one")
 	}
 	party, err := p.party(name)
-	if errors.Is(err, trust.ErrDamaged) || errors.Is(err, trust.ErrOtherKind) {
+	if errors.Is(err, trust.ErrCorrupted) || errors.Is(err, trust.ErrWrongKind) {
 		err = &refusal{err.Error(), err, ErrNotTrusted}
 	}
 	return party, err
 }
 
-func (p Proof) party(name string) (*trust.Party, error) {
+func (p CredentialSource) party(name string) (*trust.Credentials, error) {
 	switch {
 	case p.TokenFile != "":
-		return trust.ReadHolder(p.TokenFile, p.CAFile)
-	case trust.JWTIn(p.Token) != "":
-		return trust.NewWorkload(trust.JWTIn(p.Token), p.CAFile)
+		return trust.FromTokenFile(p.TokenFile, p.CAFile)
+	case trust.ExtractJWT(p.Token) != "":
+		return trust.FromJWT(trust.ExtractJWT(p.Token), p.CAFile)
 	case p.Token == "":
-		return trust.ReadParty(p.ClusterKeyFile, name)
+		return trust.RootFromKeyFile(p.ClusterKeyFile, name)
 	}
 	t, err := trust.ParseToken(p.Token)
 	if err != nil {
 		return nil, fmt.Errorf("read the token: %w", err)
 	}
-	return trust.NewHolder(t)
+	return trust.FromToken(t)
 }
 
-// Name returns what logs may have of a token's line.
-func Name(token string) string {
+// RedactToken returns what logs may have of a token's line.
+func RedactToken(token string) string {
 	if token == "" {
 		return ""
 	}
-	if trust.JWTIn(token) != "" {
+	if trust.ExtractJWT(token) != "" {
 		return "(JWT)"
 	}
 	t, err := trust.ParseToken(token)
@@ -79,7 +79,7 @@ type secured struct {
 }
 
 func (m *master) credentials(tunnelled bool) credentials.TransportCredentials {
-	if m.f.cfg.Party == nil {
+	if m.f.cfg.Credentials == nil {
 		return insecure.NewCredentials()
 	}
 	return secured{insecure.NewCredentials(), m, tunnelled}
@@ -88,7 +88,7 @@ func (m *master) credentials(tunnelled bool) credentials.TransportCredentials {
 // ClientHandshake implements credentials.TransportCredentials. After a failure, gRPC's next connection
 // uses the party's next verification. A master is barred once all have failed.
 func (s secured) ClientHandshake(ctx context.Context, _ string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	party := s.m.f.cfg.Party
+	party := s.m.f.cfg.Credentials
 	all := party.Verifications()
 	if s.tunnelled {
 		all = []trust.Verification{trust.ByKey}

@@ -35,12 +35,12 @@ func TestAProxyIsVerifiedByName(t *testing.T) {
 			if err := os.WriteFile(file, cas, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			connect := func(host string) *Follower {
-				party, err := Proof{Token: "eyJ9.e30." + strings.Repeat("s", 86), CAFile: file}.Party("")
+			connect := func(host string) *Tracker {
+				party, err := CredentialSource{Token: "eyJ9.e30." + strings.Repeat("s", 86), CAFile: file}.LoadCredentials("")
 				if err != nil {
 					t.Fatal(err)
 				}
-				f, err := New(Config{Masters: []string{strings.Replace(proxy.URL, "https://127.0.0.1", host, 1)}, Party: party})
+				f, err := New(Config{Masters: []string{strings.Replace(proxy.URL, "https://127.0.0.1", host, 1)}, Credentials: party})
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -16,33 +16,33 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-func newGate(t *testing.T) *trust.Gate {
+func newGate(t *testing.T) *trust.Negotiator {
 	t.Helper()
 	k, err := trust.ParseKey(trust.NewKey())
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := trust.NewParty([]*trust.Key{k}, trust.Master, "n1")
+	p, err := trust.FromKeys([]*trust.Key{k}, trust.Master, "n1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return trust.NewGate(p, false)
+	return trust.NewNegotiator(p, false)
 }
 
 // withToken returns masters that speak TLS, and a Follower with a token for them.
-func withToken(t *testing.T, n int) (*leaderconntest.Cluster, *Follower) {
+func withToken(t *testing.T, n int) (*leaderconntest.Cluster, *Tracker) {
 	t.Helper()
 	c := leaderconntest.New(t, n)
-	c.Gate = newGate(t)
+	c.Negotiator = newGate(t)
 	for _, m := range c.Masters {
 		m.Kill()
 		m.Start()
 	}
-	party, err := Proof{Token: trust.NewToken(c.Gate.Pin())}.Party("")
+	party, err := CredentialSource{Token: trust.NewToken(c.Negotiator.Pin())}.LoadCredentials("")
 	if err != nil {
 		t.Fatal(err)
 	}
-	f, err := New(Config{Masters: c.Addrs(), Party: party})
+	f, err := New(Config{Masters: c.Addrs(), Credentials: party})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,14 +69,14 @@ func TestTokenThatIsNotKnown(t *testing.T) {
 		t.Errorf("after the answer of a master that is behind: %v after %d calls", err, calls.Load())
 	}
 	strange.Store(1000)
-	if _, err := ask(t.Context(), f.Do); !errors.Is(Refused(err), ErrNotTrusted) {
+	if _, err := ask(t.Context(), f.Do); !errors.Is(WrapAuthError(err), ErrNotTrusted) {
 		t.Errorf("a token that no master knows: %v", err)
 	}
 	c.Silent.Store(false)
 	c.Lead(c.Masters[0])
 	eventually(t, "the leader is known", func() bool { return f.Leader().GetGrpc() != "" })
 	calls.Store(0)
-	if _, err := ask(t.Context(), f.Do); !errors.Is(Refused(err), ErrNotTrusted) || calls.Load() != 1 {
+	if _, err := ask(t.Context(), f.Do); !errors.Is(WrapAuthError(err), ErrNotTrusted) || calls.Load() != 1 {
 		t.Errorf("a token that the leader does not know: %v after %d calls", err, calls.Load())
 	}
 }
@@ -89,11 +89,11 @@ func TestTokenEndsWithItsKey(t *testing.T) {
 	wantAnswerOf(t, f, "n1")
 	want := c.Addrs()[0] + " has cluster key "
 	c.Masters[0].Kill()
-	c.Gate = newGate(t)
+	c.Negotiator = newGate(t)
 	c.Masters[0].Start()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if _, err := ask(ctx, f.Do); !errors.Is(err, ErrNotTrusted) || !strings.Contains(err.Error(), want+c.Gate.Pin().Short()+", but the token is for ") {
+	if _, err := ask(ctx, f.Do); !errors.Is(err, ErrNotTrusted) || !strings.Contains(err.Error(), want+c.Negotiator.Pin().Short()+", but the token is for ") {
 		t.Errorf("got %v, want ErrNotTrusted and both keys", err)
 	}
 }
@@ -101,7 +101,7 @@ func TestTokenEndsWithItsKey(t *testing.T) {
 func TestFailedHandshakeIsReportedBeforeTheWatcherNotices(t *testing.T) {
 	m := &master{addr: "n1:7400", contact: contact{up: true}}
 	m.barred.Store(new("has another key"))
-	f := &Follower{order: []*master{m}}
+	f := &Tracker{order: []*master{m}}
 	if err := f.Unreachable(); err == nil || err.Error() != "n1:7400 has another key" {
 		t.Errorf("got %v, want the address and the reason", err)
 	}

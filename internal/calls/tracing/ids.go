@@ -9,16 +9,16 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// AttemptSpan is the id of an attempt's span: the same on every master.
-func AttemptSpan(t trace.TraceID, fence uint64) (id trace.SpanID) {
+// AttemptSpanID is the id of an attempt's span: the same on every master.
+func AttemptSpanID(t trace.TraceID, fence uint64) (id trace.SpanID) {
 	sum := derived("attempt", t[:], fence)
 	copy(id[:], sum[:])
 	return id
 }
 
-// Fired is the trace of a task that a schedule submitted at that time, and the id
+// ScheduledTaskIDs is the trace of a task that a schedule submitted at that time, and the id
 // of its first span: the same on every master.
-func Fired(task uint64, schedule string, submittedAt int64) (t trace.TraceID, id trace.SpanID) {
+func ScheduledTaskIDs(task uint64, schedule string, submittedAt int64) (t trace.TraceID, id trace.SpanID) {
 	sum := derived("fired", []byte(schedule), task, uint64(submittedAt))
 	copy(t[:], sum[:])
 	copy(id[:], sum[len(t):])
@@ -33,9 +33,9 @@ func derived(what string, of []byte, numbers ...uint64) [sha256.Size]byte {
 	return sha256.Sum256(b)
 }
 
-// IDs makes ids for OpenTelemetry's SDK, as its IDGenerator: those of WithIDs, or
+// IDGenerator makes ids for OpenTelemetry's SDK, as its IDGenerator: those of WithIDs, or
 // random ones.
-type IDs struct{}
+type IDGenerator struct{}
 
 type idsKey struct{}
 
@@ -51,7 +51,7 @@ func WithIDs(ctx context.Context, t trace.TraceID, s trace.SpanID) context.Conte
 }
 
 // NewIDs returns the ids of a trace's first span.
-func (IDs) NewIDs(ctx context.Context) (t trace.TraceID, s trace.SpanID) {
+func (IDGenerator) NewIDs(ctx context.Context) (t trace.TraceID, s trace.SpanID) {
 	if given, ok := ctx.Value(idsKey{}).(ids); ok {
 		return given.trace, given.span
 	}
@@ -59,19 +59,19 @@ func (IDs) NewIDs(ctx context.Context) (t trace.TraceID, s trace.SpanID) {
 		binary.NativeEndian.PutUint64(t[:8], rand.Uint64())
 		binary.NativeEndian.PutUint64(t[8:], rand.Uint64())
 	}
-	return t, RandomSpan()
+	return t, RandomSpanID()
 }
 
 // NewSpanID returns the id of a further span.
-func (IDs) NewSpanID(ctx context.Context, _ trace.TraceID) trace.SpanID {
+func (IDGenerator) NewSpanID(ctx context.Context, _ trace.TraceID) trace.SpanID {
 	if given, ok := ctx.Value(idsKey{}).(ids); ok {
 		return given.span
 	}
-	return RandomSpan()
+	return RandomSpanID()
 }
 
-// RandomSpan returns a random id of a span.
-func RandomSpan() (s trace.SpanID) {
+// RandomSpanID returns a random id of a span.
+func RandomSpanID() (s trace.SpanID) {
 	for !s.IsValid() {
 		binary.NativeEndian.PutUint64(s[:], rand.Uint64())
 	}

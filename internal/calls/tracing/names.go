@@ -35,5 +35,5 @@ const (
 	ReportKey   = attribute.Key("taskraft.report") // complete, fail or release
 )
 
-// Number is an id as an attribute, which can be a signed number only.
-func Number(k attribute.Key, n uint64) attribute.KeyValue { return k.Int64(int64(n)) }
+// Uint64Attribute is an id as an attribute, which can be a signed number only.
+func Uint64Attribute(k attribute.Key, n uint64) attribute.KeyValue { return k.Int64(int64(n)) }

@@ -56,22 +56,22 @@ func TestParseAsTheStandardSays(t *testing.T) {
 }
 
 func TestIDs(t *testing.T) {
-	tid, sid := Fired(7, "nightly", 1700000000)
-	if again, same := Fired(7, "nightly", 1700000000); again != tid || same != sid || !tid.IsValid() || !sid.IsValid() {
+	tid, sid := ScheduledTaskIDs(7, "nightly", 1700000000)
+	if again, same := ScheduledTaskIDs(7, "nightly", 1700000000); again != tid || same != sid || !tid.IsValid() || !sid.IsValid() {
 		t.Error("ids of a fired task are not the same everywhere")
 	}
-	if other, _ := Fired(8, "nightly", 1700000000); other == tid {
+	if other, _ := ScheduledTaskIDs(8, "nightly", 1700000000); other == tid {
 		t.Error("two tasks have one trace")
 	}
-	if first, again := AttemptSpan(tid, 1), AttemptSpan(tid, 1); first == AttemptSpan(tid, 2) || first != again {
+	if first, again := AttemptSpanID(tid, 1), AttemptSpanID(tid, 1); first == AttemptSpanID(tid, 2) || first != again {
 		t.Error("an attempt's span is not told by trace and fence")
 	}
 	ctx := WithIDs(context.Background(), tid, sid)
-	if gotT, gotS := (IDs{}).NewIDs(ctx); gotT != tid || gotS != sid || (IDs{}).NewSpanID(ctx, trace.TraceID{}) != sid {
+	if gotT, gotS := (IDGenerator{}).NewIDs(ctx); gotT != tid || gotS != sid || (IDGenerator{}).NewSpanID(ctx, trace.TraceID{}) != sid {
 		t.Error("given ids are not taken")
 	}
-	a, s := IDs{}.NewIDs(context.Background())
-	b, _ := IDs{}.NewIDs(context.Background())
+	a, s := IDGenerator{}.NewIDs(context.Background())
+	b, _ := IDGenerator{}.NewIDs(context.Background())
 	if !a.IsValid() || !s.IsValid() || a == b {
 		t.Error("ids are not random")
 	}

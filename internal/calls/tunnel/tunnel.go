@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// OpenWithin is how long opening a tunnel may take. A load balancer may have chosen a master that hangs.
-	OpenWithin = 4 * time.Second
+	// OpenTimeout is how long opening a tunnel may take. A load balancer may have chosen a master that hangs.
+	OpenTimeout = 4 * time.Second
 	// chunkSize is the most that one message carries, in bytes.
 	chunkSize = 32 << 10
 )
@@ -21,9 +21,9 @@ type Stream interface {
 	Recv() (*taskraftv1.TunnelMessage, error)
 }
 
-// Join copies bytes between a stream and a connection until either ends, and closes the connection. The caller
+// Relay copies bytes between a stream and a connection until either ends, and closes the connection. The caller
 // must then end the stream, from which a goroutine may still be receiving.
-func Join(s Stream, conn net.Conn) {
+func Relay(s Stream, conn net.Conn) {
 	defer conn.Close()
 	go func() {
 		defer conn.Close()
@@ -49,7 +49,7 @@ func Join(s Stream, conn net.Conn) {
 // open returns a connection to a master's address. start begins a stream that ends with its context. ctx bounds
 // only the opening.
 func open(ctx context.Context, to string, start func(context.Context) (Stream, error)) (net.Conn, error) {
-	ctx, stopOpening := context.WithTimeout(ctx, OpenWithin)
+	ctx, stopOpening := context.WithTimeout(ctx, OpenTimeout)
 	defer stopOpening()
 	life, end := context.WithCancel(context.Background())
 	detach := context.AfterFunc(ctx, end)
@@ -68,7 +68,7 @@ func open(ctx context.Context, to string, start func(context.Context) (Stream, e
 	near, far := net.Pipe()
 	go func() {
 		defer end()
-		Join(s, far)
+		Relay(s, far)
 	}()
 	return pipeEnd{near, end}, nil
 }

@@ -20,8 +20,8 @@ import (
 // Path is the route of the WebSocket.
 const Path = "/v1/cluster:tunnel"
 
-// Rejected begins the text of an answer that another try will not change.
-const Rejected = "opens no tunnel: "
+// RejectedPrefix begins the text of an answer that another try will not change.
+const RejectedPrefix = "opens no tunnel: "
 
 // maxMessage bounds what a master may send, in bytes of JSON.
 const maxMessage = 1 << 20
@@ -95,7 +95,7 @@ func dialFailure(resp *http.Response, err error) error {
 	case p.Reason != "" && (code == http.StatusNotFound || code == http.StatusUnauthorized):
 		text = "the URL has a wrong path, or the master is too old for a tunnel"
 	}
-	return errors.New(Rejected + text)
+	return errors.New(RejectedPrefix + text)
 }
 
 // problem is an error of the HTTP API.

@@ -25,8 +25,8 @@ type Footprint struct {
 // Sizes in memory.
 const structBytes, fieldBytes, numberBytes = 48, 16, 8
 
-// FootprintOf measures an encoded message of m's type, until it has found more than maxParts.
-func FootprintOf(encoded []byte, m proto.Message, maxParts int) (f Footprint) {
+// EstimateFootprint measures an encoded message of m's type, until it has found more than maxParts.
+func EstimateFootprint(encoded []byte, m proto.Message, maxParts int) (f Footprint) {
 	f.add(encoded, layoutOf(m.ProtoReflect().Descriptor()), maxParts, protowire.DefaultRecursionLimit)
 	return f
 }

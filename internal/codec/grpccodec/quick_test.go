@@ -83,7 +83,7 @@ func TestDone(t *testing.T) {
 		for _, task := range got.Tasks {
 			task.Kind, task.RequestId = "left", "behind"
 		}
-		Done(got)
+		ReleaseRequest(got)
 	}
 }
 

@@ -55,9 +55,9 @@ func read(b []byte, v any) bool {
 // calls holds calls that were answered, for the memory of their tasks.
 var calls sync.Pool
 
-// Done releases a call and its tasks for reuse: the caller must not use them any more.
+// ReleaseRequest releases a call and its tasks for reuse: the caller must not use them any more.
 // What their fields point to stays as it is.
-func Done(m *taskraftv1.SubmitTasksRequest) { calls.Put(m) }
+func ReleaseRequest(m *taskraftv1.SubmitTasksRequest) { calls.Put(m) }
 
 func (r *reader) masterMessageAssignments(n int) protofast.List[taskraftv1.Assignment] {
 	return protofast.Reuse(r.assignments, n)

@@ -8,11 +8,11 @@ type List[T any] struct {
 	reused bool
 }
 
-// ListOf returns a list that decodes into items, which are zero.
-func ListOf[T any](items []T) List[T] { return ListIn(items, make([]*T, len(items))) }
+// NewList returns a list that decodes into items, which are zero.
+func NewList[T any](items []T) List[T] { return NewListWithPointers(items, make([]*T, len(items))) }
 
-// ListIn is ListOf with memory for as many pointers.
-func ListIn[T any](items []T, pointers []*T) List[T] {
+// NewListWithPointers is NewList with memory for as many pointers.
+func NewListWithPointers[T any](items []T, pointers []*T) List[T] {
 	for i := range pointers {
 		pointers[i] = &items[i]
 	}
@@ -24,7 +24,7 @@ func Reuse[T any](old []*T, n int) List[T] {
 	if old = old[:cap(old)]; n <= len(old) && !slices.Contains(old[:n], nil) {
 		return List[T]{Items: old[:0], reused: true}
 	}
-	return ListOf(make([]T, n))
+	return NewList(make([]T, n))
 }
 
 // Full reports whether there is no memory for another item.

@@ -13,16 +13,16 @@ import (
 	"unicode/utf8"
 )
 
-// RunType is the content type of a task of taskraft run. Such a task lasts until all its processes have exited, and its
+// RunContentType is the content type of a task of taskraft run. Such a task lasts until all its processes have exited, and its
 // retries prefer another worker. Older workers would reject a new field of the payload, and ignore this.
-const RunType = "application/json; run=1"
+const RunContentType = "application/json; run=1"
 
 // taskraft run passes further options as variables. Older workers ignore them, and accept their prefix together with files.
 const (
 	// ReturnVariable, unless it is empty, asks for the files of Return after the task's last failure too.
 	ReturnVariable = "RUN_INPUT_RETURN"
-	// NeedsVariable lists, between spaces, the variables without which the command must not start.
-	NeedsVariable = "RUN_INPUT_NEEDS"
+	// RequiredEnvVariable lists, between spaces, the variables without which the command must not start.
+	RequiredEnvVariable = "RUN_INPUT_NEEDS"
 )
 
 // Payload is what a task asks for.

@@ -32,8 +32,8 @@ type Discarded struct {
 	Names []string `json:"names,omitempty"` // the first few, possibly shortened
 }
 
-// FilesOf returns the files in a result, and none if it is malformed. Their names are the worker's, and unchecked.
-func FilesOf(result []byte) Files {
+// ParseFiles returns the files in a result, and none if it is malformed. Their names are the worker's, and unchecked.
+func ParseFiles(result []byte) Files {
 	var files Files
 	if json.Unmarshal(result, &files) != nil {
 		return Files{}

@@ -11,8 +11,8 @@ import (
 // Kind is the kind of tasks that run a command.
 const Kind = "command"
 
-// Whole returns the standard output and standard error in a result, if it has every byte of both.
-func Whole(result []byte) (stdout, stderr []byte, ok bool) {
+// CompleteOutput returns the standard output and standard error in a result, if it has every byte of both.
+func CompleteOutput(result []byte) (stdout, stderr []byte, ok bool) {
 	var r struct {
 		Stdout          *string `json:"stdout"`
 		Stderr          *string `json:"stderr"`
@@ -38,17 +38,17 @@ func exact(text string, raw []byte) ([]byte, bool) {
 	return []byte(text), !strings.Contains(text, string(utf8.RuneError))
 }
 
-// Of is Whole for the last attempt of a task. It reports false if the task is running, runs no command, or
+// LastAttemptOutput is Whole for the last attempt of a task. It reports false if the task is running, runs no command, or
 // has the result of an earlier attempt.
-func Of(t *taskraftv1.Task) (stdout, stderr []byte, ok bool) {
+func LastAttemptOutput(t *taskraftv1.Task) (stdout, stderr []byte, ok bool) {
 	ended := t.GetEnded()
-	if t.GetSpec().GetKind() != Kind || t.GetAttempt() != nil || len(ended) == 0 || !Reported(ended[len(ended)-1]) {
+	if t.GetSpec().GetKind() != Kind || t.GetAttempt() != nil || len(ended) == 0 || !HasResult(ended[len(ended)-1]) {
 		return nil, nil, false
 	}
-	return Whole(t.GetResult())
+	return CompleteOutput(t.GetResult())
 }
 
-// Reported reports whether an attempt finished with its worker's result.
-func Reported(a *taskraftv1.EndedAttempt) bool {
+// HasResult reports whether an attempt finished with its worker's result.
+func HasResult(a *taskraftv1.EndedAttempt) bool {
 	return a.GetCause() == "completed" || a.GetCause() == "failed"
 }

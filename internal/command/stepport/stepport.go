@@ -7,8 +7,8 @@ import (
 	"net"
 )
 
-// Variable names the socket in the environment of programs.
-const Variable = "TASKRAFT_STEPS"
+// SocketVariable names the socket in the environment of programs.
+const SocketVariable = "TASKRAFT_STEPS"
 
 // KeyVariable is the step's idempotency key in the environment of what does it.
 const KeyVariable = "TASKRAFT_STEP_KEY"

@@ -16,7 +16,7 @@ import (
 func TestEvictedDeadLetters(t *testing.T) {
 	ago := func(d time.Duration) *timestamppb.Timestamp { return timestamppb.New(time.Now().Add(-d)) }
 	var l findings.List
-	l.Queues([]*taskraftv1.Queue{
+	l.CheckQueues([]*taskraftv1.Queue{
 		{Name: "never"},
 		{Name: "friday", DeadEvictedTotal: 2, DeadEvictedTime: ago(60 * time.Hour)},
 		{Name: "long-ago", DeadEvictedTotal: 2, DeadEvictedTime: ago(100 * time.Hour)},
@@ -33,7 +33,7 @@ func TestEvictedDeadLetters(t *testing.T) {
 
 func TestLoweredLimitIsNotCalledFull(t *testing.T) {
 	var l findings.List
-	l.Queues([]*taskraftv1.Queue{{
+	l.CheckQueues([]*taskraftv1.Queue{{
 		Name: "q", DeadEvictedTotal: 2, DeadEvictedTime: timestamppb.Now(), Settings: &taskraftv1.QueueSettings{RetainDeadCount: new(uint64(5))},
 	}})
 	if got := fmt.Sprint(l.Findings); !strings.Contains(got, "within the configured limits") {

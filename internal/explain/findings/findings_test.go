@@ -46,14 +46,14 @@ func TestMasters(t *testing.T) {
 			{"problem", "quorum", "e", "does not answer the leader: 1 more can fail", "start it, or remove it from the cluster"},
 		}},
 		"no majority": {three("", true, false, false), []row{
-			{"problem", "quorum", "", "there is no leader: 1 of 3 masters respond", findings.RegainQuorum},
+			{"problem", "quorum", "", "there is no leader: 1 of 3 masters respond", findings.RegainQuorumAdvice},
 			{"problem", "reachable", "b", "does not answer at b:1: connection refused", "start it"},
 			{"problem", "reachable", "c", "does not answer at c:1: connection refused", "start it"},
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var l findings.List
-			l.Masters(tt.cluster)
+			l.CheckMasters(tt.cluster)
 			l.Finish()
 			var got []row
 			for _, f := range l.Findings {
@@ -72,7 +72,7 @@ func TestMasters(t *testing.T) {
 // A finding about a queue says which, so that a page can lead there.
 func TestQueues(t *testing.T) {
 	var l findings.List
-	l.Queues([]*taskraftv1.Queue{
+	l.CheckQueues([]*taskraftv1.Queue{
 		{Name: "served"},
 		{Name: "mail", Unserved: []*taskraftv1.Unserved{
 			{Kind: "send", Require: map[string]string{"zone": "eu", "arch": "arm64"}, Tasks: 3}, {Kind: "bounce", Tasks: 1},
@@ -89,7 +89,7 @@ func TestQueues(t *testing.T) {
 
 func TestMastersWithOldAndNewAddressesCountOnce(t *testing.T) {
 	var l findings.List
-	l.Masters(&findings.Cluster{Masters: []findings.Master{
+	l.CheckMasters(&findings.Cluster{Masters: []findings.Master{
 		{Name: "n1", Address: "new:1", Status: &taskraftv1.GetStatusResponse{}},
 		{Address: "new:2"},
 		{Address: "new:3"},
@@ -105,7 +105,7 @@ func TestTasksThatWaitForBlobRoom(t *testing.T) {
 	c := three("a", true, true, true)
 	c.Masters[0].Status.Blobs = &taskraftv1.BlobStatus{Waiting: 2}
 	var l findings.List
-	if l.Masters(c); len(l.Findings) != 1 || l.Findings[0].Text != "has no room for the large values of 2 running tasks" {
+	if l.CheckMasters(c); len(l.Findings) != 1 || l.Findings[0].Text != "has no room for the large values of 2 running tasks" {
 		t.Errorf("got %v", l.Findings)
 	}
 }
@@ -115,7 +115,7 @@ func TestArchiveThatIsShortOfRoom(t *testing.T) {
 	c := three("a", true, true, true)
 	c.Masters[0].Status.Archive = &taskraftv1.ArchiveStatus{Retain: durationpb.New(30 * day), ValuesRemovedUntil: timestamppb.New(time.Now().Add(-3 * day))}
 	var l findings.List
-	l.Masters(c)
+	l.CheckMasters(c)
 	if len(l.Findings) != 1 || l.Findings[0].Text != "has room to archive large values for only 3d00h of 30d00h" {
 		t.Errorf("got %v", l.Findings)
 	}
@@ -126,7 +126,7 @@ func TestJoiningMasterIsNoOtherCluster(t *testing.T) {
 		c := three("a", true, true, true)
 		c.Masters[2].Status.ClusterId = id
 		var l findings.List
-		l.Masters(c)
+		l.CheckMasters(c)
 		if got := strings.Contains(fmt.Sprint(l.Findings), "different clusters"); got != want {
 			t.Errorf("cluster id %q: got the findings %v", id, l.Findings)
 		}

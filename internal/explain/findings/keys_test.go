@@ -15,8 +15,8 @@ func TestKeysAreNamedWhenAMasterLacksRoom(t *testing.T) {
 	} {
 		status := &taskraftv1.GetStatusResponse{Name: "a", Alarms: []string{alarm}}
 		var l findings.List
-		l.Masters(&findings.Cluster{Leader: "a", Masters: []findings.Master{{Name: "a", Status: status}}})
-		l.Queues([]*taskraftv1.Queue{{Name: "mail", RequestIds: 500}, {Name: "clicks", RequestIds: 18_000_000}})
+		l.CheckMasters(&findings.Cluster{Leader: "a", Masters: []findings.Master{{Name: "a", Status: status}}})
+		l.CheckQueues([]*taskraftv1.Queue{{Name: "mail", RequestIds: 500}, {Name: "clicks", RequestIds: 18_000_000}})
 		var got []string
 		for _, f := range l.Findings {
 			if strings.Contains(f.Do, "--idempotency-window") {

@@ -13,14 +13,14 @@ import (
 // mostLag is how many entries behind the leader a healthy master may be.
 const mostLag = 1000
 
-// Lags reports whether a master is too many entries behind the leader.
-func Lags(entries uint64) bool { return entries > mostLag }
+// IsLagging reports whether a master is too many entries behind the leader.
+func IsLagging(entries uint64) bool { return entries > mostLag }
 
 // master checks one master's own status.
 func (l *List) master(m *Master) {
 	s := m.Status
 	who := s.GetName()
-	if Lags(m.Lag) {
+	if IsLagging(m.Lag) {
 		l.Add(Problem, "lag", who, "wait; if the lag grows, check its disk and its log", "is %d entries behind the leader", m.Lag)
 	}
 	switch s.GetRole() {
@@ -52,7 +52,7 @@ func (l *List) master(m *Master) {
 // shortArchive reports that a master has removed a part of its archive before its time.
 func (l *List) shortArchive(s *taskraftv1.GetStatusResponse, what string, until time.Time) {
 	l.Add(Note, "archive_reach", s.GetName(), "raise --archive-bytes, give it a larger disk, or shorten taskraft cluster retention --archive",
-		"has room to archive %s for only %s of %s", what, quantity.Rough(time.Since(until)), quantity.Rough(s.GetArchive().GetRetain().AsDuration()))
+		"has room to archive %s for only %s of %s", what, quantity.FormatApproxDuration(time.Since(until)), quantity.FormatApproxDuration(s.GetArchive().GetRetain().AsDuration()))
 }
 
 // alarm says what an alarm of a master means.
@@ -69,7 +69,7 @@ func (l *List) alarm(m *Master, alarm string) {
 	case "MEMORY_FILLING":
 		l.Add(Note, "memory_filling", who, "give the masters more memory, or find what grows: taskraft queue list", "uses about half of its memory limit or more: it will reject submits at three quarters")
 	case "SLOW_DISK":
-		l.Add(Note, "disk_speed", who, "use a faster disk, or a slower --raft-timing on every master", "takes %s for a durable write (p99)", quantity.Rough(s.GetFsyncP99().AsDuration()))
+		l.Add(Note, "disk_speed", who, "use a faster disk, or a slower --raft-timing on every master", "takes %s for a durable write (p99)", quantity.FormatApproxDuration(s.GetFsyncP99().AsDuration()))
 	case "ARCHIVE_FAILED":
 		l.Add(Problem, "archive", who, "check its disk; it fetches what it has missed from the other masters", "cannot write its archive: %s", s.GetArchive().GetError())
 	case "BACKUP_STALE":
@@ -95,10 +95,10 @@ func (l *List) alarm(m *Master, alarm string) {
 		off := s.GetClusterTimeOffset().AsDuration()
 		if off > 0 {
 			l.Add(Problem, "time", "", "check the masters' time synchronization; the cluster's time runs slower until the clocks have caught up",
-				"the cluster's time is %s ahead of the masters' clocks, which were set back: schedules and tasks that were already waiting start early", quantity.Rough(off))
+				"the cluster's time is %s ahead of the masters' clocks, which were set back: schedules and tasks that were already waiting start early", quantity.FormatApproxDuration(off))
 		} else {
 			l.Add(Problem, "time", "", "check the masters' time synchronization; the cluster's time catches up when a majority of the clocks agree",
-				"the cluster's time is %s behind the masters' clocks, which were set forward or suspended: scheduled tasks start late", quantity.Rough(-off))
+				"the cluster's time is %s behind the masters' clocks, which were set forward or suspended: scheduled tasks start late", quantity.FormatApproxDuration(-off))
 		}
 	case "DATA_DAMAGED":
 		l.Add(Problem, "damage", who, "check its log and its disk, and start any masters that are down; if the alarm stays, restart it", "has damaged data that it has not been able to repair yet")

@@ -13,15 +13,15 @@ import (
 // mostOffset is how far a healthy master's clock may be off.
 const mostOffset = 2 * time.Second
 
-// ClockOff reports whether a clock is too far off the leader's.
-func ClockOff(offset time.Duration) bool { return offset.Abs() > mostOffset }
+// IsClockSkewed reports whether a clock is too far off the leader's.
+func IsClockSkewed(offset time.Duration) bool { return offset.Abs() > mostOffset }
 
 // members checks the leader's view of the others, and their versions.
 func (l *List) members(c *Cluster) {
 	versions := map[string][]string{}
 	for _, m := range c.Members {
-		if off := m.GetClockOffset().AsDuration(); ClockOff(off) {
-			l.Add(Problem, "clock", m.GetName(), "check its time synchronization", "is %s off the leader's clock", quantity.Rough(off.Abs()))
+		if off := m.GetClockOffset().AsDuration(); IsClockSkewed(off) {
+			l.Add(Problem, "clock", m.GetName(), "check its time synchronization", "is %s off the leader's clock", quantity.FormatApproxDuration(off.Abs()))
 		}
 		if !m.GetVoter() {
 			l.Add(Problem, "membership", m.GetName(), "wait", "is not a voter until it has caught up")

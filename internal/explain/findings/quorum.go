@@ -26,12 +26,12 @@ type Master struct {
 	Stalled bool                          // it was watched for some seconds, and applied none of the entries that it lacks
 }
 
-// RegainQuorum is the advice for a cluster without a leader.
-const RegainQuorum = "start a majority of the masters, and check in their logs that they reach each other; " +
+// RegainQuorumAdvice is the advice for a cluster without a leader.
+const RegainQuorumAdvice = "start a majority of the masters, and check in their logs that they reach each other; " +
 	"if a majority is permanently lost, see taskraft cluster recover --help"
 
-// Masters checks what the masters say of themselves and of each other.
-func (l *List) Masters(c *Cluster) {
+// CheckMasters checks what the masters say of themselves and of each other.
+func (l *List) CheckMasters(c *Cluster) {
 	l.quorum(c)
 	l.silent(c)
 	l.replication(c)
@@ -56,13 +56,13 @@ func (l *List) quorum(c *Cluster) {
 		}
 	}
 	if c.Leader == "" {
-		l.Add(Problem, "quorum", "", RegainQuorum, "there is no leader: %d of %d masters respond", answers, c.size())
+		l.Add(Problem, "quorum", "", RegainQuorumAdvice, "there is no leader: %d of %d masters respond", answers, c.size())
 	}
 	if len(clusters) > 1 {
 		l.Add(Problem, "identity", "", "correct --masters", "the masters belong to %d different clusters", len(clusters))
 	}
 	spare := "the cluster cannot survive another failure"
-	if n := Spare(c.Members); n > 0 {
+	if n := FailureTolerance(c.Members); n > 0 {
 		spare = fmt.Sprintf("%d more can fail", n)
 	}
 	for _, m := range c.Members {
@@ -92,8 +92,8 @@ func (c *Cluster) size() int {
 	return len(c.Masters)
 }
 
-// Spare is how many more masters may fail before the rest is no majority.
-func Spare(members []*taskraftv1.Member) int {
+// FailureTolerance is how many more masters may fail before the rest is no majority.
+func FailureTolerance(members []*taskraftv1.Member) int {
 	voters, up := 0, 0
 	for _, m := range members {
 		if m.GetVoter() {

@@ -22,8 +22,8 @@ func (l *List) replication(c *Cluster) {
 			continue
 		}
 		if age := m.Status.GetPosition().GetAge().AsDuration(); age > mostAge {
-			l.Add(Problem, "replication", who, "check its log, and the network between the masters", "has not heard from the leader for %s", quantity.Rough(age))
-		} else if m.Stalled && !Lags(m.Lag) {
+			l.Add(Problem, "replication", who, "check its log, and the network between the masters", "has not heard from the leader for %s", quantity.FormatApproxDuration(age))
+		} else if m.Stalled && !IsLagging(m.Lag) {
 			l.Add(Problem, "replication", who, "check its log and its disk, and the network between the masters", "is behind the leader and is not catching up")
 		}
 		for _, other := range m.Sees {

@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Workers finds those that are away.
-func (l *List) Workers(workers []*taskraftv1.Worker) {
+// CheckWorkers finds those that are away.
+func (l *List) CheckWorkers(workers []*taskraftv1.Worker) {
 	for _, w := range workers {
 		if w.GetState() == taskraftv1.WorkerState_WORKER_AWAY {
 			ttl := quantity.FormatDuration(w.GetTtl().AsDuration())
@@ -21,9 +21,9 @@ func (l *List) Workers(workers []*taskraftv1.Worker) {
 	}
 }
 
-// Queues finds tasks that no worker at their queue can run, dead letters that were evicted, keys
+// CheckQueues finds tasks that no worker at their queue can run, dead letters that were evicted, keys
 // that dead tasks block, and idempotency keys that fill a master. Call it after Masters.
-func (l *List) Queues(queues []*taskraftv1.Queue) {
+func (l *List) CheckQueues(queues []*taskraftv1.Queue) {
 	for _, q := range queues {
 		l.deadLetters(q)
 		l.deadKeys(q)
@@ -36,7 +36,7 @@ func (l *List) Queues(queues []*taskraftv1.Queue) {
 			continue
 		}
 		needs := ""
-		if first := NeededBy(q.GetUnserved()[0]); first != "" {
+		if first := DescribeRequirements(q.GetUnserved()[0]); first != "" {
 			needs = ": " + first
 			if more := len(q.GetUnserved()) - 1; more > 0 {
 				needs += fmt.Sprintf(", and %d more", more)
@@ -47,8 +47,8 @@ func (l *List) Queues(queues []*taskraftv1.Queue) {
 	}
 }
 
-// NeededBy says what a worker must have for tasks that wait for one.
-func NeededBy(u *taskraftv1.Unserved) string {
+// DescribeRequirements says what a worker must have for tasks that wait for one.
+func DescribeRequirements(u *taskraftv1.Unserved) string {
 	var needs []string
 	if u.GetKind() != "" {
 		needs = append(needs, "kind "+u.GetKind())

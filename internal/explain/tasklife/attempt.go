@@ -70,7 +70,7 @@ func (n *narrator) stop(e *taskraftv1.Event) {
 // UsedAttempts returns a task's assignments, unless some were suspended or went to workers that could not run it. Those
 // have no limit, and the record keeps only the last ones, so it then counts the failures and the attempt after them.
 func UsedAttempts(t *taskraftv1.Task) uint32 {
-	if !slices.ContainsFunc(t.GetEnded(), func(e *taskraftv1.EndedAttempt) bool { return IsRefusal(e) || e.GetCause() == "parked" }) {
+	if !slices.ContainsFunc(t.GetEnded(), func(e *taskraftv1.EndedAttempt) bool { return WasDeclined(e) || e.GetCause() == "parked" }) {
 		return t.GetAttempts()
 	}
 	used := t.GetFailures()
@@ -78,14 +78,14 @@ func UsedAttempts(t *taskraftv1.Task) uint32 {
 	case taskraftv1.TaskState_RUNNING, taskraftv1.TaskState_STOPPING, taskraftv1.TaskState_SUCCEEDED:
 		used++
 	default:
-		if slices.ContainsFunc(t.GetEnded(), func(e *taskraftv1.EndedAttempt) bool { return !IsRefusal(e) }) {
+		if slices.ContainsFunc(t.GetEnded(), func(e *taskraftv1.EndedAttempt) bool { return !WasDeclined(e) }) {
 			used = max(used, 1)
 		}
 	}
 	return min(used, t.GetAttempts())
 }
 
-// IsRefusal reports whether a worker has released an attempt because it cannot run the task, at all or for now.
-func IsRefusal(e *taskraftv1.EndedAttempt) bool {
+// WasDeclined reports whether a worker has released an attempt because it cannot run the task, at all or for now.
+func WasDeclined(e *taskraftv1.EndedAttempt) bool {
 	return e.GetCause() == "cannot_run" || e.GetCause() == "unwell"
 }

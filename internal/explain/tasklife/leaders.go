@@ -14,7 +14,7 @@ const mostLeaders = 20
 // findLeaders finds when the leader changed during the task's life. Events have the term in which
 // they happened, and terms only rise: between two events of different terms, the first event of
 // the later one is searched for.
-func (r *Trail) findLeaders(ctx context.Context, list Lister, t *taskraftv1.Task) error {
+func (r *EventReader) findLeaders(ctx context.Context, list Lister, t *taskraftv1.Task) error {
 	now, err := list(ctx, &taskraftv1.ListEventsRequest{Since: "now", PageSize: 1})
 	if err != nil {
 		return err
@@ -35,7 +35,7 @@ func (r *Trail) findLeaders(ctx context.Context, list Lister, t *taskraftv1.Task
 		if err != nil {
 			return err
 		}
-		r.led = append(r.led, &taskraftv1.Event{Type: Led, Index: e.GetIndex(), Term: e.GetTerm(), Time: e.GetTime(), Member: name})
+		r.led = append(r.led, &taskraftv1.Event{Type: LeaderChanged, Index: e.GetIndex(), Term: e.GetTerm(), Time: e.GetTime(), Member: name})
 		r.term, low = e.GetTerm(), e.GetIndex()
 	}
 	return nil

@@ -82,8 +82,8 @@ type Facts struct {
 	withoutSteps bool // the record's steps, of which there can be thousands, do not become parts
 }
 
-// Of tells the life of a task until now. The record must not be older than the events.
-func Of(t *taskraftv1.Task, f Facts, now time.Time) *Life {
+// Build tells the life of a task until now. The record must not be older than the events.
+func Build(t *taskraftv1.Task, f Facts, now time.Time) *Life {
 	n := narrator{task: t, facts: f, now: now, open: -1}
 	if t.GetFinishTime() != nil {
 		n.now = t.GetFinishTime().AsTime()

@@ -158,7 +158,7 @@ func TestLives(t *testing.T) {
 			on(20*time.Second, &event{Type: "requeued", State: ready, Fence: 1, Cause: "expired"}),
 			on(30*time.Second, &event{Type: "resumed", Fence: 1, WorkerId: "w1", Attempt: 1, Cause: "expired"}),
 			on(60*time.Second, &event{Type: "completed", Fence: 1, WorkerId: "w1", Cause: "completed"}),
-		}, Leaders: []*event{on(ms, &event{Type: tasklife.Led, Term: 2, Member: "n1"}), on(5*time.Second, &event{Type: tasklife.Led, Term: 3, Member: "n2"}), on(day, &event{Type: tasklife.Led, Term: 4, Member: "n3"})}}, day, []string{
+		}, Leaders: []*event{on(ms, &event{Type: tasklife.LeaderChanged, Term: 2, Member: "n1"}), on(5*time.Second, &event{Type: tasklife.LeaderChanged, Term: 3, Member: "n2"}), on(day, &event{Type: tasklife.LeaderChanged, Term: 4, Member: "n3"})}}, day, []string{
 			"+0s submitted",
 			"+0s attempt 1 on w1 worker lost after 20s",
 			"+5s new leader in term 3: n2",
@@ -231,7 +231,7 @@ func TestLives(t *testing.T) {
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			l := tasklife.Of(tt.task, tt.facts, began.Add(tt.now))
+			l := tasklife.Build(tt.task, tt.facts, began.Add(tt.now))
 			if diff := cmp.Diff(tt.want, read(l.Parts)); diff != "" {
 				t.Errorf("(-want +got):\n%s", diff)
 			}
@@ -278,7 +278,7 @@ func hundred() (*task, tasklife.Facts) {
 
 func TestAHundredAttempts(t *testing.T) {
 	x, f := hundred()
-	l := tasklife.Of(x, f, began.Add(day))
+	l := tasklife.Build(x, f, began.Add(day))
 	whole(t, l)
 	if l.Attempts != 100 || len(l.Parts) != 201 {
 		t.Errorf("%d attempts in %d parts", l.Attempts, len(l.Parts))
@@ -301,7 +301,7 @@ func TestAHundredAttempts(t *testing.T) {
 	}
 
 	// Without events the last sixteen are known, and that there were others.
-	l = tasklife.Of(x, tasklife.Facts{KnownFrom: began.Add(day)}, began.Add(day))
+	l = tasklife.Build(x, tasklife.Facts{KnownFrom: began.Add(day)}, began.Add(day))
 	whole(t, l)
 	if diff := cmp.Diff([]string{"+0s submitted", "+0s attempts 1 to 84 after 2m48s (no longer recorded)", "+2m48s attempt 85 on w1 failed after 1s “port 84 is closed”"}, read(l.Parts[:3])); diff != "" {
 		t.Errorf("without events (-want +got):\n%s", diff)
@@ -313,7 +313,7 @@ func TestScale(t *testing.T) {
 	x := &task{Id: 7, Generation: 1, State: succeeded, SubmitTime: at(0), EligibleTime: at(0), FinishTime: at(3*day + 8*ms), Attempts: 1, Ended: []*ended{
 		{Fence: 1, Cause: "completed", StartTime: at(3 * day), EndTime: at(3*day + 8*ms)},
 	}}
-	l := tasklife.Of(x, tasklife.Facts{}, began.Add(5*day))
+	l := tasklife.Build(x, tasklife.Facts{}, began.Add(5*day))
 	s := tasklife.NewScale(l.Parts, 0.05)
 	for _, tt := range []struct {
 		at   time.Duration

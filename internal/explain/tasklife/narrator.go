@@ -74,7 +74,7 @@ func (n *narrator) around(e *taskraftv1.Event) {
 	at := e.GetTime().AsTime()
 	waits := n.open >= 0 && n.parts[n.open].Kind == Wait
 	switch {
-	case e.GetType() == Led && len(n.parts) > 0:
+	case e.GetType() == LeaderChanged && len(n.parts) > 0:
 		n.add(Part{From: at, What: fmt.Sprintf("new leader in term %d:", e.GetTerm()), Name: cmp.Or(e.GetMember(), "not known")})
 	case !waits:
 	case e.GetType() == "session_opened":

@@ -6,9 +6,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Remembered returns what the events tell of a task whose record is removed, nil if not even its
-// submit is told any more. Trail.Read finds them for a task that has nothing but an id.
-func Remembered(id uint64, events []*taskraftv1.Event) *taskraftv1.Task {
+// TaskFromEvents returns what the events tell of a task whose record is removed, nil if not even its
+// submit is told any more. EventReader.Read finds them for a task that has nothing but an id.
+func TaskFromEvents(id uint64, events []*taskraftv1.Event) *taskraftv1.Task {
 	var t *taskraftv1.Task
 	for _, e := range events {
 		if e.GetTask() != id {

@@ -30,9 +30,9 @@ const (
 // aroundTypes explain why a task waits.
 var aroundTypes = []string{"queue_paused", "queue_resumed", "queue_set", "session_opened"}
 
-// Trail is the events that concern one task, as far as they were read. The zero value has read
+// EventReader is the events that concern one task, as far as they were read. The zero value has read
 // none. It is not safe for concurrent use.
-type Trail struct {
+type EventReader struct {
 	knownFrom   time.Time
 	own, around track
 	led         []*taskraftv1.Event
@@ -48,7 +48,7 @@ type track struct {
 }
 
 // Facts is what was read, for Of.
-func (r *Trail) Facts() Facts {
+func (r *EventReader) Facts() Facts {
 	f := Facts{KnownFrom: r.knownFrom, Leaders: slices.Clone(r.led)}
 	f.Events = slices.Concat(r.own.events, r.around.events)
 	slices.SortStableFunc(f.Events, func(a, b *taskraftv1.Event) int {
@@ -58,11 +58,11 @@ func (r *Trail) Facts() Facts {
 }
 
 // Complete reports whether all events were read that there were.
-func (r *Trail) Complete() bool { return r.ended || r.own.caught && r.around.caught }
+func (r *EventReader) Complete() bool { return r.ended || r.own.caught && r.around.caught }
 
 // Read reads on, for a record of the task that was read before. What it could not read is read the
 // next time.
-func (r *Trail) Read(ctx context.Context, list Lister, t *taskraftv1.Task) error {
+func (r *EventReader) Read(ctx context.Context, list Lister, t *taskraftv1.Task) error {
 	if r.ended && r.over(t) {
 		return nil
 	}
@@ -70,7 +70,7 @@ func (r *Trail) Read(ctx context.Context, list Lister, t *taskraftv1.Task) error
 	defer cancel()
 	err := r.read(ctx, list, t)
 	if status.Code(err) == codes.OutOfRange { // the events behind the cursor are gone
-		*r = Trail{}
+		*r = EventReader{}
 		err = r.read(ctx, list, t)
 	}
 	if ctx.Err() != nil {
@@ -79,7 +79,7 @@ func (r *Trail) Read(ctx context.Context, list Lister, t *taskraftv1.Task) error
 	return err
 }
 
-func (r *Trail) read(ctx context.Context, list Lister, t *taskraftv1.Task) error {
+func (r *EventReader) read(ctx context.Context, list Lister, t *taskraftv1.Task) error {
 	if r.own.next == "" {
 		from, err := r.begin(ctx, list, t.GetSubmitTime().AsTime())
 		if err != nil {
@@ -117,7 +117,7 @@ func (r *Trail) read(ctx context.Context, list Lister, t *taskraftv1.Task) error
 }
 
 // over reports whether the end of the present generation was read.
-func (r *Trail) over(t *taskraftv1.Task) bool {
+func (r *EventReader) over(t *taskraftv1.Task) bool {
 	n := len(r.own.events)
 	return t.GetFinishTime() != nil && n > 0 && r.own.events[n-1].GetGeneration() == t.GetGeneration() &&
 		slices.Contains([]string{"completed", "dead", "cancelled", "expired", "refused"}, r.own.events[n-1].GetType())
@@ -163,7 +163,7 @@ func placeOf(e *taskraftv1.Event) uint64 {
 }
 
 // begin finds the entry in which the task was submitted, or the oldest one that is kept.
-func (r *Trail) begin(ctx context.Context, list Lister, submitted time.Time) (string, error) {
+func (r *EventReader) begin(ctx context.Context, list Lister, submitted time.Time) (string, error) {
 	resp, err := list(ctx, &taskraftv1.ListEventsRequest{PageSize: 1})
 	if err != nil || len(resp.GetEvents()) == 0 {
 		return resp.GetNext(), err

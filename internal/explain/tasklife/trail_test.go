@@ -83,7 +83,7 @@ func busy() *ring {
 func TestTrail(t *testing.T) {
 	r := busy()
 	x := &task{Id: 7, Generation: 1, State: running, SubmitTime: at(0), Attempts: 1, Spec: &spec{Queue: "q"}, Attempt: &taskraftv1.Attempt{Number: 1, Fence: 1, WorkerId: "w1", StartTime: at(1000 * time.Second)}}
-	var trail tasklife.Trail
+	var trail tasklife.EventReader
 	life := func() []string {
 		t.Helper()
 		if err := trail.Read(t.Context(), r.list, x); err != nil {
@@ -92,7 +92,7 @@ func TestTrail(t *testing.T) {
 		if !trail.Complete() {
 			t.Error("something is left to read")
 		}
-		return read(tasklife.Of(x, trail.Facts(), began.Add(1600*time.Second)).Parts)
+		return read(tasklife.Build(x, trail.Facts(), began.Add(1600*time.Second)).Parts)
 	}
 	want := []string{
 		"+0s submitted by client:ada",
@@ -131,7 +131,7 @@ func TestTrail(t *testing.T) {
 func TestOlderEventsAreGone(t *testing.T) {
 	r := busy()
 	x := &task{Id: 7, Generation: 1, State: running, SubmitTime: at(0), EligibleTime: at(0), Attempts: 1, Attempt: &taskraftv1.Attempt{Number: 1, Fence: 1, WorkerId: "w1", StartTime: at(1000 * time.Second)}}
-	var trail tasklife.Trail
+	var trail tasklife.EventReader
 	if err := trail.Read(t.Context(), r.list, x); err != nil {
 		t.Fatal(err)
 	}
@@ -142,7 +142,7 @@ func TestOlderEventsAreGone(t *testing.T) {
 	if err := trail.Read(t.Context(), r.list, x); err != nil {
 		t.Fatal(err)
 	}
-	l := tasklife.Of(x, trail.Facts(), began.Add(1600*time.Second))
+	l := tasklife.Build(x, trail.Facts(), began.Add(1600*time.Second))
 	if !l.KnownFrom.Equal(began.Add(1600 * time.Second)) {
 		t.Errorf("it is known from %v on", l.KnownFrom)
 	}
@@ -158,17 +158,17 @@ func TestRecordRemoved(t *testing.T) {
 	r.add(&event{Task: 7, Type: "dead", State: dead, Generation: 1, Attempt: 1, Fence: 1, Cause: "failed", Queue: "q", Kind: "k", Error: "no", Reason: "max_attempts", Time: at(1700 * time.Second), Term: 3})
 	r.add(&event{Task: 7, Type: "trimmed", State: dead, Generation: 1, Attempt: 1, Queue: "q", Kind: "k", Reason: "count", Time: at(1800 * time.Second), Term: 3})
 	told := func() *task {
-		var trail tasklife.Trail
+		var trail tasklife.EventReader
 		if err := trail.Read(t.Context(), r.list, &task{Id: 7}); err != nil {
 			t.Fatal(err)
 		}
-		x := tasklife.Remembered(7, trail.Facts().Events)
+		x := tasklife.TaskFromEvents(7, trail.Facts().Events)
 		if x != nil {
 			want := []string{
 				"+0s submitted by client:ada", "+0s waited for a worker after 16m40s (the queue was paused)", "+1m40s queue paused by client:bo",
 				"+11m41s new leader in term 3: n2", "+16m40s attempt 1 on w1 failed after 11m40s “no”", "+28m20s dead (no attempts are left)",
 			}
-			if diff := cmp.Diff(want, read(tasklife.Of(x, trail.Facts(), began.Add(day)).Parts)); diff != "" {
+			if diff := cmp.Diff(want, read(tasklife.Build(x, trail.Facts(), began.Add(day)).Parts)); diff != "" {
 				t.Errorf("(-want +got):\n%s", diff)
 			}
 		}

@@ -88,7 +88,7 @@ func (n *narrator) present() {
 	p.What = "waits " + p.What
 	switch t.GetState() {
 	case taskraftv1.TaskState_SCHEDULED:
-		if why := WhyDeferred(t); why != "" {
+		if why := DeferralReason(t); why != "" {
 			p.Why, p.Bad = why, true
 		} else if w := t.GetParkedFor(); w != nil {
 			p.Until = timeOf(w.GetUntil())
@@ -109,9 +109,9 @@ func (n *narrator) present() {
 	}
 }
 
-// WhyDeferred says why the child tasks of a suspended workflow, or what the tasks of a ready task's queue add, have no
+// DeferralReason says why the child tasks of a suspended workflow, or what the tasks of a ready task's queue add, have no
 // room; "" if they have.
-func WhyDeferred(t *taskraftv1.Task) string {
+func DeferralReason(t *taskraftv1.Task) string {
 	switch t.GetHeldBy() {
 	case "queue_full":
 		return "the queue " + cmp.Or(t.GetFullQueue(), "of its child tasks") + " is full"
@@ -136,8 +136,8 @@ func (n *narrator) whyReady(p *Part) {
 		p.Why = "the queue is paused"
 	case n.task.GetWaitsForWorker() != "":
 		p.Why, p.Text = "no connected worker can run it; it needs", n.task.GetWaitsForWorker()
-	case WhyDeferred(n.task) != "":
-		p.Why = "the queue's tasks add to the stored data, and " + WhyDeferred(n.task)
+	case DeferralReason(n.task) != "":
+		p.Why = "the queue's tasks add to the stored data, and " + DeferralReason(n.task)
 	case q.GetHeldBy() == "concurrency":
 		p.Why = fmt.Sprintf("the queue is at its concurrency limit of %d", q.GetSettings().GetMaxRunning())
 	case q.GetHeldBy() == "rate":

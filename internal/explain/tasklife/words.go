@@ -1,8 +1,8 @@
 package tasklife
 
-// Led is the type of an event that Trail adds: from here on, another master leads, or the same
+// LeaderChanged is the type of an event that Trail adds: from here on, another master leads, or the same
 // one again in a later term. Member is its name.
-const Led = "led"
+const LeaderChanged = "led"
 
 // ends are the events with which a task ends.
 var ends = map[string]string{"completed": "succeeded", "dead": "dead", "cancelled": "cancelled", "expired": "cancelled"}

@@ -40,14 +40,14 @@ func IsWorkflow(t *taskraftv1.Task) bool {
 		slices.ContainsFunc(t.GetEnded(), func(a *taskraftv1.EndedAttempt) bool { return a.GetCause() == "parked" })
 }
 
-// WorkflowOf returns the timeline of a task, or nil if it is no workflow. Its arguments are those of Of.
-func WorkflowOf(t *taskraftv1.Task, f Facts, now time.Time) *Workflow {
+// BuildWorkflow returns the timeline of a task, or nil if it is no workflow. Its arguments are those of Of.
+func BuildWorkflow(t *taskraftv1.Task, f Facts, now time.Time) *Workflow {
 	aboutStep := func(e *taskraftv1.Event) bool { return e.GetType() == stepRecorded || e.GetStep() != "" }
 	if !IsWorkflow(t) && !slices.ContainsFunc(f.Events, aboutStep) {
 		return nil
 	}
 	f.withoutSteps = true
-	h := newHistory(t, Of(t, f, now))
+	h := newHistory(t, Build(t, f, now))
 	h.errorsHidden = f.ErrorsHidden
 	h.readTries(f.Events)
 	for i, s := range t.GetSteps() {

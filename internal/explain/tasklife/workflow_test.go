@@ -77,7 +77,7 @@ func TestWorkflowOf(t *testing.T) {
 		}},
 	} {
 		tt.task.SubmitTime, tt.task.Generation = second(0), 1
-		got := entryLines(WorkflowOf(tt.task, Facts{}, second(10).AsTime()).Entries, "")
+		got := entryLines(BuildWorkflow(tt.task, Facts{}, second(10).AsTime()).Entries, "")
 		if diff := cmp.Diff(tt.want, got); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
@@ -145,7 +145,7 @@ func TestWorkflowWithEvents(t *testing.T) {
 		},
 	} {
 		task := &taskraftv1.Task{SubmitTime: second(0), EligibleTime: second(0), Generation: 1, Steps: tt.steps}
-		entries := WorkflowOf(task, Facts{Events: tt.events}, second(10).AsTime()).Entries
+		entries := BuildWorkflow(task, Facts{Events: tt.events}, second(10).AsTime()).Entries
 		entries = slices.DeleteFunc(entries[1:], func(e Entry) bool { return e.Open })
 		if diff := cmp.Diff(tt.want, entryLines(entries, "")); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
@@ -182,7 +182,7 @@ func TestFoldedWorkflowKeepsWhatIsNotable(t *testing.T) {
 		"14697 more steps s5001 … s19697 0s all succeeded", "step s19698 0s", "step s19699 0s",
 		"300 child tasks s19700 … s19999 0s 299 succeeded, 1 failed", "  child task s19800 failed 0s no mailbox", "waits for a worker 0s",
 	}
-	if diff := cmp.Diff(want, entryLines(WorkflowOf(task, Facts{}, second(0).AsTime()).Folded(8), "")); diff != "" {
+	if diff := cmp.Diff(want, entryLines(BuildWorkflow(task, Facts{}, second(0).AsTime()).Folded(8), "")); diff != "" {
 		t.Error(diff)
 	}
 }

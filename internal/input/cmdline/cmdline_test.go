@@ -109,7 +109,7 @@ func TestLinesOfTasks(t *testing.T) {
 		{"command", `no JSON`, ""},
 		{"send", `{"argv": ["grep"]}`, ""},
 	} {
-		if got := Of(tt.kind, []byte(tt.payload)); got != tt.want {
+		if got := FromPayload(tt.kind, []byte(tt.payload)); got != tt.want {
 			t.Errorf("%s %s: got %q, want %q", tt.kind, tt.payload, got, tt.want)
 		}
 	}

@@ -11,7 +11,7 @@ const maxSummary = 200
 // Summary returns one short line that tells a task from others of its kind: its command line, or its
 // payload. It returns "" for a payload that is not text, such as an encrypted one.
 func Summary(kind string, payload []byte) string {
-	text := Of(kind, payload)
+	text := FromPayload(kind, payload)
 	if text == "" {
 		text = Shorten(string(payload[:min(len(payload), 4*maxSummary+1)]), 4*maxSummary)
 		if !utf8.ValidString(text) || strings.ContainsFunc(text, func(r rune) bool { return r < '\t' || r > '\r' && r < ' ' }) {

@@ -3,9 +3,9 @@ package nearest
 
 import "iter"
 
-// Word returns the known name that is most like the given one, "" if none is
+// Closest returns the known name that is most like the given one, "" if none is
 // close enough to be meant.
-func Word(given string, known iter.Seq[string]) string {
+func Closest(given string, known iter.Seq[string]) string {
 	best, bestCost := "", max(len(given)/3, min(len(given)/2, 2))+1
 	for name := range known {
 		if cost := distance(given, name); cost < bestCost {

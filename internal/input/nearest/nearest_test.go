@@ -11,7 +11,7 @@ func TestWord(t *testing.T) {
 		"dta-dir": "data-dir", "datadir": "data-dir", "peer": "peers", "nmae": "name", "grpc-adr": "grpc-addr",
 		"zzz": "", "": "", "something-else": "",
 	} {
-		if got := Word(given, slices.Values(known)); got != want {
+		if got := Closest(given, slices.Values(known)); got != want {
 			t.Errorf("Word(%q) = %q, want %q", given, got, want)
 		}
 	}

@@ -168,7 +168,7 @@ func (t *Template) Bind(first argsource.Input) (warnings []string, err error) {
 				warnings = append(warnings, fmt.Sprintf("{%s} is not a column, and is passed as text", names[0]))
 			}
 		case p.name != "" && column(first.Names, p.name) < 0:
-			if near := nearest.Word(p.name, slices.Values(first.Names)); near != "" {
+			if near := nearest.Closest(p.name, slices.Values(first.Names)); near != "" {
 				return nil, fmt.Errorf("%s: there is no such column (did you mean {%s}?)", p.text, near)
 			}
 			if p.holder = false; first.Names != nil {

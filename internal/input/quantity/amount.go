@@ -7,11 +7,11 @@ import (
 	"strconv"
 )
 
-// Amount reads how much there is of something that tasks share: a whole number, or a size.
-func Amount(s string) (uint64, error) {
-	n, err := Size(s)
-	if bad, ok := err.(*Invalid); ok && bad.Problem == "not a size" {
-		return 0, &Invalid{Problem: "not an amount", Want: "a whole number, or a size like 64GiB"}
+// ParseAmount reads how much there is of something that tasks share: a whole number, or a size.
+func ParseAmount(s string) (uint64, error) {
+	n, err := ParseSize(s)
+	if bad, ok := err.(*ParseError); ok && bad.Problem == "not a size" {
+		return 0, &ParseError{Problem: "not an amount", Want: "a whole number, or a size like 64GiB"}
 	}
 	return uint64(n), err
 }

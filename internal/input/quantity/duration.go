@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-// Invalid is why a text is refused.
-type Invalid struct {
+// ParseError is why a text is refused.
+type ParseError struct {
 	// Problem says what is wrong with it, as in "not a size".
 	Problem string
 	// Want is the right form.
 	Want string
 }
 
-func (e *Invalid) Error() string { return e.Problem + ", want " + e.Want }
+func (e *ParseError) Error() string { return e.Problem + ", want " + e.Want }
 
 // term is a number with its unit, and what stands around them.
 var term = regexp.MustCompile(`^\s*([0-9]+(?:\.[0-9]+)?)\s*([A-Za-zµμ]+)\s*`)
@@ -35,14 +35,14 @@ var units = map[string]time.Duration{
 	"d": day, "day": day, "w": week, "week": week,
 }
 
-// Duration reads numbers with their units: what time.ParseDuration takes, also with
+// ParseDuration reads numbers with their units: what time.ParseDuration takes, also with
 // blanks, with whole words, and with days of 24 hours and weeks. A number without a
 // unit is refused, also 0, and so is M, which is a minute to some and a month to others.
-func Duration(s string) (time.Duration, error) {
+func ParseDuration(s string) (time.Duration, error) {
 	if d, err := time.ParseDuration(s); err == nil && strings.Trim(s, "+-0") != "" {
 		return d, nil
 	}
-	invalid := &Invalid{Problem: "not a duration with a unit", Want: "ms, s, m, h, d or w after each number, as in 90s or 1d12h"}
+	invalid := &ParseError{Problem: "not a duration with a unit", Want: "ms, s, m, h, d or w after each number, as in 90s or 1d12h"}
 	if strings.TrimSpace(s) == "" {
 		return 0, invalid
 	}
@@ -58,7 +58,7 @@ func Duration(s string) (time.Duration, error) {
 		}
 		part, ok := times(m[1], unit)
 		if !ok || sum > math.MaxInt64-part {
-			return 0, &Invalid{Problem: "too long", Want: "less than 292 years"}
+			return 0, &ParseError{Problem: "too long", Want: "less than 292 years"}
 		}
 		sum += part
 		rest = rest[len(m[0]):]

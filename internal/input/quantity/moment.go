@@ -28,10 +28,10 @@ var printed = []string{
 
 var weekday = regexp.MustCompile(`^(?i:mon|tue|wed|thu|fri|sat|sun)[a-z]*,? `)
 
-// Time reads a moment: RFC 3339, the same with a blank or lower-case letters, with or
+// ParseTime reads a moment: RFC 3339, the same with a blank or lower-case letters, with or
 // without seconds, with an offset such as +0100, and what date prints. Names of zones
 // are known if they are UTC, GMT or one of here. A time without a zone is refused.
-func Time(s string, here *time.Location) (time.Time, error) {
+func ParseTime(s string, here *time.Location) (time.Time, error) {
 	s = strings.Join(strings.Fields(s), " ")
 	if m := stamp.FindStringSubmatch(s); m != nil {
 		return stamped(m[1], m[2], m[3], here)
@@ -47,16 +47,16 @@ func Time(s string, here *time.Location) (time.Time, error) {
 		}
 		return known(t, here)
 	}
-	return time.Time{}, &Invalid{Problem: "not a time", Want: momentForm}
+	return time.Time{}, &ParseError{Problem: "not a time", Want: momentForm}
 }
 
 // stamped joins the parts of a moment again, as RFC 3339 has them.
 func stamped(date, clock, zone string, here *time.Location) (time.Time, error) {
 	switch {
 	case clock == "" && zone == "":
-		return time.Time{}, &Invalid{Problem: "a date without a time and a zone", Want: "both, as in " + date + "T00:00:00Z"}
+		return time.Time{}, &ParseError{Problem: "a date without a time and a zone", Want: "both, as in " + date + "T00:00:00Z"}
 	case clock == "":
-		return time.Time{}, &Invalid{Problem: "not a time", Want: momentForm}
+		return time.Time{}, &ParseError{Problem: "not a time", Want: momentForm}
 	}
 	clock = strings.Replace(clock, ",", ".", 1)
 	for len(clock) < len("15:04:05") {
@@ -78,13 +78,13 @@ func stamped(date, clock, zone string, here *time.Location) (time.Time, error) {
 	}
 	t, err := time.ParseInLocation(form, text, here)
 	if err != nil {
-		return time.Time{}, &Invalid{Problem: "not a time", Want: momentForm}
+		return time.Time{}, &ParseError{Problem: "not a time", Want: momentForm}
 	}
 	return known(t, here)
 }
 
 func noZone(example string) error {
-	return &Invalid{Problem: "a time without a zone", Want: example + "Z for UTC, or an offset as in " + example + "+01:00"}
+	return &ParseError{Problem: "a time without a zone", Want: example + "Z for UTC, or an offset as in " + example + "+01:00"}
 }
 
 // known refuses a time whose zone has a name that means nothing here: package time
@@ -94,20 +94,20 @@ func known(t time.Time, here *time.Location) (time.Time, error) {
 	if name == "" || name == "UTC" || name == "GMT" || seconds != 0 || t.Location() == here {
 		return t, nil
 	}
-	return time.Time{}, &Invalid{Problem: "unknown time zone " + name, Want: "an offset, as in 2026-01-31T09:00:00+01:00"}
+	return time.Time{}, &ParseError{Problem: "unknown time zone " + name, Want: "an offset, as in 2026-01-31T09:00:00+01:00"}
 }
 
-// Ago reads a moment as Time does, or a duration for so long before now.
-func Ago(s string, now time.Time, here *time.Location) (time.Time, error) {
+// ParseTimeOrAgo reads a moment as Time does, or a duration for so long before now.
+func ParseTimeOrAgo(s string, now time.Time, here *time.Location) (time.Time, error) {
 	text := strings.TrimSpace(s)
 	if strings.EqualFold(text, "now") {
 		return now, nil
 	}
-	if d, err := Duration(strings.TrimSuffix(text, " ago")); err == nil && d >= 0 {
+	if d, err := ParseDuration(strings.TrimSuffix(text, " ago")); err == nil && d >= 0 {
 		return now.Add(-d), nil
 	}
-	t, err := Time(text, here)
-	if bad, ok := errors.AsType[*Invalid](err); ok && bad.Want == momentForm {
+	t, err := ParseTime(text, here)
+	if bad, ok := errors.AsType[*ParseError](err); ok && bad.Want == momentForm {
 		bad.Want += ", or a duration like 90m or 1d, meaning that long ago"
 	}
 	return t, err

@@ -32,13 +32,13 @@ func FormatDuration(d time.Duration) string {
 	return s
 }
 
-// Rough prints d with two significant units at most, "-" for zero.
-func Rough(d time.Duration) string {
+// FormatApproxDuration prints d with two significant units at most, "-" for zero.
+func FormatApproxDuration(d time.Duration) string {
 	switch {
 	case d == 0:
 		return "-"
 	case d < 0:
-		return "-" + Rough(-d)
+		return "-" + FormatApproxDuration(-d)
 	case d < time.Millisecond:
 		return fmt.Sprintf("%.0fµs", float64(d)/1e3)
 	case d < time.Second:

@@ -10,7 +10,7 @@ import (
 // refused checks that an error says what is wrong, and the right form.
 func refused(t *testing.T, err error, want string) {
 	t.Helper()
-	bad, ok := errors.AsType[*Invalid](err)
+	bad, ok := errors.AsType[*ParseError](err)
 	switch {
 	case !ok:
 		t.Errorf("the error is no *Invalid: %v", err)
@@ -29,7 +29,7 @@ func TestDuration(t *testing.T) {
 		"1 week 2 days": 9 * day, "100ms": 100 * time.Millisecond, "3 hrs": 3 * time.Hour, "2H": 2 * time.Hour, "5 Minutes": 5 * time.Minute,
 		"-5s": -5 * time.Second, "0s": 0, "7µs": 7 * time.Microsecond, "1 us": time.Microsecond, "0.1w": 16*time.Hour + 48*time.Minute,
 	} {
-		if got, err := Duration(text); err != nil || got != want {
+		if got, err := ParseDuration(text); err != nil || got != want {
 			t.Errorf("Duration(%q) = %v, %v, want %v", text, got, err, want)
 		}
 	}
@@ -38,7 +38,7 @@ func TestDuration(t *testing.T) {
 		"5M": "unit", "1 month": "unit", "2y": "unit", "1,5h": "unit", "1:30": "unit", "1s,2s": "unit", "1ds": "unit",
 		"300y": "unit", "200000d": "292 years", "100000d 100000d": "292 years",
 	} {
-		if got, err := Duration(text); err == nil {
+		if got, err := ParseDuration(text); err == nil {
 			t.Errorf("Duration(%q) = %v", text, got)
 		} else {
 			refused(t, err, want)
@@ -51,7 +51,7 @@ func TestSize(t *testing.T) {
 		"10 MB": 10_000_000, "10mb": 10_000_000, "10Mi": 10 << 20, "1.5GiB": 3 << 29, "64KiB": 64 << 10, "1kB": 1000, "1KB": 1000,
 		"0": 0, "0B": 0, "1000": 1000, "12 bytes": 12, "2 tib": 2 << 40, "1.3GiB": 1395864371, "0.1kB": 100, "9223372036854775807": 1<<63 - 1,
 	} {
-		if got, err := Size(text); err != nil || got != want {
+		if got, err := ParseSize(text); err != nil || got != want {
 			t.Errorf("Size(%q) = %d, %v, want %d", text, got, err, want)
 		}
 	}
@@ -61,7 +61,7 @@ func TestSize(t *testing.T) {
 		"10M": "10MB for powers of 1000, or 10MiB", "4k": "4KB for powers of 1000, or 4KiB", "1.5g": "1.5GB",
 		"99999999999999TiB": "too large", "9223372036854775808": "too large",
 	} {
-		if got, err := Size(text); err == nil {
+		if got, err := ParseSize(text); err == nil {
 			t.Errorf("Size(%q) = %d", text, got)
 		} else {
 			refused(t, err, want)
@@ -74,12 +74,12 @@ func TestRate(t *testing.T) {
 		"100/s": time.Second, "100/sec": time.Second, "100/min": time.Minute, "100 per minute": time.Minute, "100/10s": 10 * time.Second,
 		"100 / h": time.Hour, "100/second": time.Second, "100 Per Day": 24 * time.Hour, "100/100ms": 100 * time.Millisecond,
 	} {
-		if n, period, err := Rate(text); err != nil || n != 100 || period != want {
+		if n, period, err := ParseRate(text); err != nil || n != 100 || period != want {
 			t.Errorf("Rate(%q) = %d, %v, %v, want 100 and %v", text, n, period, err, want)
 		}
 	}
 	for _, text := range []string{"", "100", "100/", "/s", "-1/s", "1.5/s", "100/0s", "100/-1s", "100/M", "100s", "100pers", "99999999999999999999/s"} {
-		if n, period, err := Rate(text); err == nil {
+		if n, period, err := ParseRate(text); err == nil {
 			t.Errorf("Rate(%q) = %d, %v", text, n, period)
 		} else {
 			refused(t, err, "N/PERIOD")
@@ -92,12 +92,12 @@ func TestSwitch(t *testing.T) {
 		"true": true, "TRUE": true, "True": true, "yes": true, "on": true, "1": true,
 		"false": false, "False": false, "FALSE": false, "no": false, "Off": false, "0": false,
 	} {
-		if got, err := Switch(text); err != nil || got != want {
+		if got, err := ParseBool(text); err != nil || got != want {
 			t.Errorf("Switch(%q) = %v, %v, want %v", text, got, err, want)
 		}
 	}
 	for _, text := range []string{"", "2", "maybe", "truee"} {
-		if got, err := Switch(text); err == nil {
+		if got, err := ParseBool(text); err == nil {
 			t.Errorf("Switch(%q) = %v", text, got)
 		} else {
 			refused(t, err, "true or false")
@@ -132,7 +132,7 @@ func TestTime(t *testing.T) {
 		"Thu, 24 Dec 2026 18:00:00 GMT":   six, // HTTP
 		"Sat Jul 4 20:00:00 CEST 2026":    "2026-07-04T18:00:00Z",
 	} {
-		if got, err := Time(text, berlin); err != nil || got.UTC().Format(time.RFC3339Nano) != want {
+		if got, err := ParseTime(text, berlin); err != nil || got.UTC().Format(time.RFC3339Nano) != want {
 			t.Errorf("Time(%q) = %v, %v, want %s", text, got, err, want)
 		}
 	}
@@ -146,7 +146,7 @@ func TestTime(t *testing.T) {
 		"":                             "RFC 3339", "tomorrow": "RFC 3339", "24.12.2026 18:00": "RFC 3339", "12/24/2026": "RFC 3339", "1798135200": "RFC 3339",
 		"2026-13-24T18:00:00Z": "RFC 3339", "2026-12-24T25:00:00Z": "RFC 3339", "2026-12-24 06:00 PM": "RFC 3339", "2026-12-24 Z": "RFC 3339",
 	} {
-		if got, err := Time(text, berlin); err == nil {
+		if got, err := ParseTime(text, berlin); err == nil {
 			t.Errorf("Time(%q) = %v", text, got)
 		} else {
 			refused(t, err, want)
@@ -160,12 +160,12 @@ func TestAgo(t *testing.T) {
 		"1d": now.AddDate(0, 0, -1), "90m": now.Add(-90 * time.Minute), "0s": now, "now": now, "2 days ago": now.AddDate(0, 0, -2),
 		"2026-12-21T00:00:00Z": now.Add(-36 * time.Hour),
 	} {
-		if got, err := Ago(text, now, time.UTC); err != nil || !got.Equal(want) {
+		if got, err := ParseTimeOrAgo(text, now, time.UTC); err != nil || !got.Equal(want) {
 			t.Errorf("Ago(%q) = %v, %v, want %v", text, got, err, want)
 		}
 	}
 	for text, want := range map[string]string{"2026-12-21": "both", "10": "meaning that long ago", "-1h": "meaning that long ago"} {
-		if got, err := Ago(text, now, time.UTC); err == nil {
+		if got, err := ParseTimeOrAgo(text, now, time.UTC); err == nil {
 			t.Errorf("Ago(%q) = %v", text, got)
 		} else {
 			refused(t, err, want)

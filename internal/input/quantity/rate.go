@@ -8,9 +8,9 @@ import (
 
 var rate = regexp.MustCompile(`^\s*([0-9]+)\s*(?:/|(?i:per)\s)\s*(\S.*)$`)
 
-// Rate reads a number for a period: 100/s, 10/min, 5 per minute, 5/10s.
-func Rate(s string) (n uint64, period time.Duration, err error) {
-	invalid := &Invalid{Problem: "not a rate", Want: "N/PERIOD, as in 100/s, 10/m or 5/10s"}
+// ParseRate reads a number for a period: 100/s, 10/min, 5 per minute, 5/10s.
+func ParseRate(s string) (n uint64, period time.Duration, err error) {
+	invalid := &ParseError{Problem: "not a rate", Want: "N/PERIOD, as in 100/s, 10/m or 5/10s"}
 	m := rate.FindStringSubmatch(s)
 	if m == nil {
 		return 0, 0, invalid
@@ -22,7 +22,7 @@ func Rate(s string) (n uint64, period time.Duration, err error) {
 	if text[0] < '0' || text[0] > '9' {
 		text = "1" + text
 	}
-	if period, err = Duration(text); err != nil || period <= 0 {
+	if period, err = ParseDuration(text); err != nil || period <= 0 {
 		return 0, 0, invalid
 	}
 	return n, period, nil

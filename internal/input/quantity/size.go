@@ -17,12 +17,12 @@ var sizes = map[string]int64{
 	"ki": 1 << 10, "mi": 1 << 20, "gi": 1 << 30, "ti": 1 << 40,
 }
 
-// Size reads a number of bytes, with or without a unit, in any case: 10 MB is ten
+// ParseSize reads a number of bytes, with or without a unit, in any case: 10 MB is ten
 // million, 10MiB or 10Mi is ten times 2²⁰. The letter alone means the one to some
 // programs and the other to others, so that 10M is refused. Fractions of a unit are
 // rounded down to whole bytes.
-func Size(s string) (int64, error) {
-	invalid := &Invalid{Problem: "not a size", Want: "a number of B, KiB, MiB, GiB, kB, MB or GB"}
+func ParseSize(s string) (int64, error) {
+	invalid := &ParseError{Problem: "not a size", Want: "a number of B, KiB, MiB, GiB, kB, MB or GB"}
 	m := size.FindStringSubmatch(s)
 	if m == nil {
 		return 0, invalid
@@ -30,7 +30,7 @@ func Size(s string) (int64, error) {
 	number, name := m[1], strings.ToLower(m[2])
 	if len(name) == 1 && strings.Contains("kmgt", name) {
 		letter := strings.ToUpper(name)
-		return 0, &Invalid{
+		return 0, &ParseError{
 			Problem: fmt.Sprintf("%s can mean %sB or %siB", letter, letter, letter),
 			Want:    fmt.Sprintf("%s%sB for powers of 1000, or %s%siB for powers of 1024", number, letter, number, letter),
 		}
@@ -43,7 +43,7 @@ func Size(s string) (int64, error) {
 	n.Mul(n, new(big.Rat).SetInt64(unit))
 	bytes := new(big.Int).Quo(n.Num(), n.Denom())
 	if !bytes.IsInt64() {
-		return 0, &Invalid{Problem: "too large", Want: "less than 8 EiB"}
+		return 0, &ParseError{Problem: "too large", Want: "less than 8 EiB"}
 	}
 	return bytes.Int64(), nil
 }

@@ -55,7 +55,7 @@ func (o Options) form(head []byte, whole bool) form {
 		return formUnknown
 	case slices.Contains(tableEndings, ending):
 		return formTable
-	case syntaxhint.TOML(head) && !o.hasHeader(head):
+	case syntaxhint.LooksLikeTOML(head) && !o.hasHeader(head):
 		return formTOML
 	case lines[0][0] == '{' || lines[0][0] == '[':
 		if (commented(head) || flow.Match(bytes.Join(lines, []byte("\n")))) && !slices.Contains(jsonEndings, ending) {

@@ -8,12 +8,12 @@ import (
 	"iter"
 )
 
-// MaxRecord is the largest record in bytes of text. A YAML document counts as one record. It has room for the
+// MaxRecordBytes is the largest record in bytes of text. A YAML document counts as one record. It has room for the
 // largest payload in base64.
-const MaxRecord = 24 << 20
+const MaxRecordBytes = 24 << 20
 
-// ErrNone: the input is empty.
-var ErrNone = errors.New("the input is empty")
+// ErrEmpty: the input is empty.
+var ErrEmpty = errors.New("the input is empty")
 
 // Record is one of the values that a file holds.
 type Record struct {
@@ -65,7 +65,7 @@ type next func() (Record, error)
 
 // Read reads JSON values one after the other, the elements of one JSON array, YAML documents and lists, or the
 // rows of a table below their header. It holds one record at a time, and ends after the first error, an *Error
-// or ErrNone.
+// or ErrEmpty.
 func Read(in io.Reader, o Options) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		text, err := decode(in)
@@ -80,7 +80,7 @@ func Read(in io.Reader, o Options) iter.Seq2[Record, error] {
 				return
 			}
 			if errors.Is(err, io.EOF) && n == 0 && text.empty {
-				err = ErrNone // also a file of comments
+				err = ErrEmpty // also a file of comments
 			}
 		}
 		if !errors.Is(err, io.EOF) {
@@ -98,7 +98,7 @@ func (o Options) reader(text *text) (next, error) {
 	}
 	switch o.form(head, whole) {
 	case formNone:
-		return nil, ErrNone
+		return nil, ErrEmpty
 	case formJSON:
 		return newJSON(text, o.opens(head)), nil
 	case formYAML:

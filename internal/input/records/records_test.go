@@ -245,8 +245,8 @@ func TestRefusals(t *testing.T) {
 		})
 	}
 	for _, text := range []string{"", " \n", "\ufeff", "# nothing\n", "---\n---\n"} {
-		if _, err := read(text, options); !errors.Is(err, ErrNone) {
-			t.Errorf("%q: error %v, want %v", text, err, ErrNone)
+		if _, err := read(text, options); !errors.Is(err, ErrEmpty) {
+			t.Errorf("%q: error %v, want %v", text, err, ErrEmpty)
 		}
 	}
 }
@@ -378,7 +378,7 @@ func TestTooLong(t *testing.T) {
 			if !errors.Is(failed, errTooLong) {
 				t.Errorf("error %v, want %v", failed, errTooLong)
 			}
-			if read := 64<<10 - rest.n; read > 2*MaxRecord>>10 {
+			if read := 64<<10 - rest.n; read > 2*MaxRecordBytes>>10 {
 				t.Errorf("%d KiB were read", read)
 			}
 		})

@@ -31,7 +31,7 @@ func Lines(in io.Reader) iter.Seq2[string, error] {
 			return
 		}
 		lines := bufio.NewScanner(t)
-		lines.Buffer(nil, MaxRecord+1)
+		lines.Buffer(nil, MaxRecordBytes+1)
 		for ; lines.Scan() && t.err == nil; t.begin() {
 			if _, err := t.whole(Record{Line: t.line, Data: lines.Bytes()}); !yield(lines.Text(), err) || err != nil {
 				return

@@ -33,9 +33,9 @@ type text struct {
 	err   error // why no more can be read, unless that is the end
 }
 
-// Text returns a text of at most MaxRecord bytes as UTF-8 without a byte order mark, with \n at the end of each line.
+// NewTextReader returns a text of at most MaxRecordBytes bytes as UTF-8 without a byte order mark, with \n at the end of each line.
 // An error of its reader is an *Error.
-func Text(in io.Reader) (io.Reader, error) { return decode(in) }
+func NewTextReader(in io.Reader) (io.Reader, error) { return decode(in) }
 
 // decode finds out how a file is encoded: by its mark, or because of zero bytes, which no other text has.
 func decode(in io.Reader) (*text, error) {
@@ -47,7 +47,7 @@ func decode(in io.Reader) (*text, error) {
 	if kind := packed(head); kind != "" {
 		return nil, wrong(0, "this is %s: save or unpack it as text, for example as CSV", kind)
 	}
-	t := &text{ended: true, empty: true, left: MaxRecord}
+	t := &text{ended: true, empty: true, left: MaxRecordBytes}
 	var decoder transform.Transformer = encoding.UTF8Validator
 	if order, wide := byteOrder(head); wide {
 		t.utf16, decoder = true, unicode.UTF16(order, unicode.IgnoreBOM).NewDecoder()
@@ -154,7 +154,7 @@ func (t *text) skipMark() error {
 
 // begin allows the next record.
 func (t *text) begin() {
-	t.left, t.first = MaxRecord, t.line
+	t.left, t.first = MaxRecordBytes, t.line
 	if t.ended {
 		t.first++
 	}

@@ -79,6 +79,6 @@ func (y *yamlText) fault(err error) error {
 	if y.text.err != nil {
 		return y.text.fault(err)
 	}
-	line, cause := syntaxhint.YAML(err, y.head)
+	line, cause := syntaxhint.ExplainYAMLError(err, y.head)
 	return wrong(min(line, max(y.text.line, 1)), "YAML: %s", cause)
 }

@@ -91,7 +91,7 @@ func (e *expansion) value(n *yaml.Node) (any, error) {
 	case yaml.MappingNode:
 		return e.object(n)
 	default:
-		if n.Style == 0 && e.aliases == 0 && syntaxhint.CurlyQuoted(n.Value) {
+		if n.Style == 0 && e.aliases == 0 && syntaxhint.IsCurlyQuoted(n.Value) {
 			if e.reading == byKey && e.options.Texts != nil { // a setting, such as a cron expression, and not free text
 				return nil, wrong(n.Line, "%.60s: %s", n.Value, syntaxhint.CurlyQuotes)
 			}

@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// Overdue replaces a negative delay, so that a provider whose clock is behind gets no flood of requests.
-	Overdue = time.Second
-	// Longest is the longest delay that a task can have between two attempts.
-	Longest = 364 * 24 * time.Hour
+	// OverdueDelay replaces a negative delay, so that a provider whose clock is behind gets no flood of requests.
+	OverdueDelay = time.Second
+	// MaxDelay is the longest delay that a task can have between two attempts.
+	MaxDelay = 364 * 24 * time.Hour
 )
 
 // Parse returns the delay of a header's value, which is a number of seconds or a date. Some providers send a Unix time,
@@ -21,10 +21,10 @@ const (
 func Parse(value string, now time.Time) (delay time.Duration, ok bool) {
 	value = strings.TrimSpace(value)
 	if seconds, err := strconv.ParseFloat(value, 64); err == nil && !math.IsNaN(seconds) && !math.IsInf(seconds, 0) {
-		if untilUnixTime := seconds - float64(now.UnixMilli())/1000; math.Abs(untilUnixTime) < Longest.Seconds() {
+		if untilUnixTime := seconds - float64(now.UnixMilli())/1000; math.Abs(untilUnixTime) < MaxDelay.Seconds() {
 			seconds = untilUnixTime
 		}
-		seconds = min(max(seconds, -1), Longest.Seconds())
+		seconds = min(max(seconds, -1), MaxDelay.Seconds())
 		return Clamp(time.Duration(seconds * float64(time.Second))), true
 	}
 	if at, err := http.ParseTime(value); err == nil {
@@ -36,7 +36,7 @@ func Parse(value string, now time.Time) (delay time.Duration, ok bool) {
 // Clamp returns the delay that a task gets if its handler asks for d.
 func Clamp(d time.Duration) time.Duration {
 	if d < 0 {
-		return Overdue
+		return OverdueDelay
 	}
-	return min(d, Longest)
+	return min(d, MaxDelay)
 }

@@ -19,11 +19,11 @@ var (
 	early = regexp.MustCompile(`^did not find expected (node content|'-' indicator|key|',' or|<)`)
 )
 
-// CurlyQuoted reports whether one pair of typographic quotes encloses all of s.
-func CurlyQuoted(s string) bool { return curlyQuoted.MatchString(s) }
+// IsCurlyQuoted reports whether one pair of typographic quotes encloses all of s.
+func IsCurlyQuoted(s string) bool { return curlyQuoted.MatchString(s) }
 
-// TOML reports whether a text begins like a TOML or INI file.
-func TOML(text []byte) bool { return toml.Match(text) }
+// LooksLikeTOML reports whether a text begins like a TOML or INI file.
+func LooksLikeTOML(text []byte) bool { return toml.Match(text) }
 
 const (
 	tabs = "a tab in the indentation: indent with spaces, not tabs"
@@ -55,9 +55,9 @@ var byMessage = map[string]string{
 
 const backslash = "a backslash within double quotes begins an escape: use single quotes, or double the backslash"
 
-// YAML returns the line, from 1, and the cause of an error of the YAML parser. text is the file, or its
+// ExplainYAMLError returns the line, from 1, and the cause of an error of the YAML parser. text is the file, or its
 // beginning. Without a known cause it returns the parser's words.
-func YAML(err error, text []byte) (line int, cause string) {
+func ExplainYAMLError(err error, text []byte) (line int, cause string) {
 	line, cause = 1, strings.TrimPrefix(err.Error(), "yaml: ")
 	if m := faultLine.FindStringSubmatch(cause); m != nil {
 		line, _ = strconv.Atoi(m[1])

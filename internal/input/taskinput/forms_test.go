@@ -160,7 +160,7 @@ func TestRefusals(t *testing.T) {
 		"{\"payload\": {\"city\": \"K\xf6ln\"}}":               `not UTF-8 (line 1:24)`,
 		strings.Repeat(`{"onDead":`, 16) + `{"timeout": "5m"}` + strings.Repeat("}", 16): strings.Repeat("onDead.", 15) + `onDead: objects are nested more than 16`,
 	} {
-		if spec, _, err := Task([]byte(text)); err == nil || !strings.HasPrefix(err.Error(), want) {
+		if spec, _, err := ParseTask([]byte(text)); err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("%s\n got %v %v\nwant %s", text, spec, err, want)
 		}
 	}
@@ -195,7 +195,7 @@ func TestWarnings(t *testing.T) {
 		`{"payload": "AAAAAAAAAAE="}`:                             "",
 		`{"text": "test"}`:                                        "",
 	} {
-		spec, warnings, err := Task([]byte(text))
+		spec, warnings, err := ParseTask([]byte(text))
 		if err != nil {
 			t.Errorf("%s: %v", text, err)
 			continue

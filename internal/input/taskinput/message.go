@@ -131,7 +131,7 @@ var synonyms = map[string]string{"command": "cmd", "idempotency_key": "request_i
 // unknown names the key that was probably meant, in the spelling of the API.
 func unknown(at, name string, d protoreflect.MessageDescriptor) error {
 	known := keysOf(d)
-	near := nearest.Word(snake(clip(name)), slices.Values(known))
+	near := nearest.Closest(snake(clip(name)), slices.Values(known))
 	if ours := synonyms[snake(name)]; slices.Contains(known, ours) {
 		near = ours
 	}

@@ -29,9 +29,9 @@ func (e *Error) Error() string {
 	return e.Field + ": " + e.Problem
 }
 
-// Task reads one task. Command lines are split, here and in its follow-ups: Cmd is empty.
+// ParseTask reads one task. Command lines are split, here and in its follow-ups: Cmd is empty.
 // Each warning names its field. What is wrong with a value is an *Error.
-func Task(data []byte) (spec *taskraftv1.TaskSpec, warnings []string, err error) {
+func ParseTask(data []byte) (spec *taskraftv1.TaskSpec, warnings []string, err error) {
 	spec = new(taskraftv1.TaskSpec)
 	if warnings, err = Unmarshal(data, spec); err != nil {
 		return nil, nil, err

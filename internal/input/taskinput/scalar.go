@@ -56,7 +56,7 @@ func (r *reader) scalar(at string, raw []byte, f protoreflect.FieldDescriptor) (
 	if f.Kind() == protoreflect.Uint64Kind && f.ContainingMessage().IsMapEntry() { // what a task needs, or a worker has
 		kind.want = "a whole number, or a size like 64GiB"
 		if s, ok := text(raw); ok {
-			n, err := quantity.Amount(s)
+			n, err := quantity.ParseAmount(s)
 			if err != nil {
 				return protoreflect.Value{}, refuse(at, "got %s: %v", shown(raw), err)
 			}
@@ -93,7 +93,7 @@ func clean(raw []byte, k protoreflect.Kind) []byte {
 		}
 	case !isText:
 	case k == protoreflect.BoolKind:
-		if on, err := quantity.Switch(s); err == nil {
+		if on, err := quantity.ParseBool(s); err == nil {
 			return strconv.AppendBool(nil, on)
 		}
 	case k == protoreflect.BytesKind:

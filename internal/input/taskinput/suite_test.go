@@ -24,7 +24,7 @@ func TestPublicTexts(t *testing.T) {
 			keys = append(keys, "payload")
 		}
 		for _, key := range keys {
-			spec, _, err := Task([]byte(`{"on_dead": [{"` + key + `": ` + string(data) + `, "kind": "k"}]}`))
+			spec, _, err := ParseTask([]byte(`{"on_dead": [{"` + key + `": ` + string(data) + `, "kind": "k"}]}`))
 			if err != nil {
 				t.Errorf("%s as %s: %v", filepath.Base(name), key, err)
 			} else if got := spec.GetOnDead()[0]; string(got.GetPayload()) != want || got.GetContentType() != "application/json" {

@@ -21,7 +21,7 @@ func duration(at string, raw []byte, m proto.Message) error {
 	if !ok {
 		s = string(raw)
 	}
-	d, err := quantity.Duration(strings.TrimSpace(s))
+	d, err := quantity.ParseDuration(strings.TrimSpace(s))
 	if err != nil && s != "0" {
 		return refuse(at, "got %s: %v", shown(raw), err)
 	}
@@ -36,7 +36,7 @@ func timestamp(at string, raw []byte, m proto.Message) error {
 		return nil
 	}
 	s, _ := text(raw)
-	t, err := quantity.Time(s, time.UTC)
+	t, err := quantity.ParseTime(s, time.UTC)
 	if err != nil {
 		return refuse(at, "got %s: %v", shown(raw), err)
 	}

@@ -72,8 +72,8 @@ func (o *Owner) Owns(c net.Conn) (bool, error) {
 	return found && (uid == o.uid || uid == 0), err
 }
 
-// Refusal is what others are told.
-func (o *Owner) Refusal() string { return "this master accepts connections only from " + o.name }
+// RejectionText is what others are told.
+func (o *Owner) RejectionText() string { return "this master accepts connections only from " + o.name }
 
 // addressOf returns a TCP address as the kernel knows it: one of IPv4 that is written as IPv6 is one
 // of IPv4.

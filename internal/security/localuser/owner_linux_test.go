@@ -19,7 +19,7 @@ const stranger = 54321
 // as has a function make sockets for a user.
 func as(t *testing.T, uid int, do func()) {
 	t.Helper()
-	if err := localcluster.As(uid, func() error { do(); return nil }); err != nil {
+	if err := localcluster.RunAsUser(uid, func() error { do(); return nil }); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -206,7 +206,7 @@ func TestOtherNetwork(t *testing.T) {
 	defer ns.Close()
 	o := &Owner{uid: uint32(os.Geteuid())}
 	var in net.Conn
-	if err := localcluster.Within(ns, func() error {
+	if err := localcluster.RunInNetwork(ns, func() error {
 		if err := loopbackUp(); err != nil {
 			return err
 		}
@@ -244,7 +244,7 @@ func TestSelf(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if text := o.Refusal(); !strings.HasPrefix(text, "this master accepts connections only from user ") || len(text) == len("this master accepts connections only from user ") {
+	if text := o.RejectionText(); !strings.HasPrefix(text, "this master accepts connections only from user ") || len(text) == len("this master accepts connections only from user ") {
 		t.Errorf("others are told %q", text)
 	}
 }

@@ -19,7 +19,7 @@ type Found struct {
 // Find returns the token with a name. If the name is an address, Find also returns the token of every person who is
 // known by it, verified or not.
 func Find(all []*taskraftv1.Token, name string) (found Found) {
-	address := Lower(name)
+	address := LowerASCII(name)
 	for _, t := range all {
 		switch {
 		case t.GetName() == name:
@@ -45,8 +45,8 @@ func (f Found) MoveLast(name string) {
 	}
 }
 
-// Unchecked explains a WithoutAddress list that is not empty, in one line.
-func Unchecked(names []string) string {
+// DescribeUnchecked explains a WithoutAddress list that is not empty, in one line.
+func DescribeUnchecked(names []string) string {
 	const most = 10
 	list := strings.Join(names[:min(len(names), most)], " ")
 	if len(names) > most {

@@ -12,8 +12,8 @@ const maxName = 59
 // UsernameClaims often hold an address too. Version 1.0 of Entra ID's tokens has only the last two.
 var UsernameClaims = []string{"preferred_username", "upn", "unique_name"}
 
-// Lower changes only ASCII letters. Unicode's rules would make different addresses equal, by the Kelvin sign for example.
-func Lower(s string) string {
+// LowerASCII changes only ASCII letters. Unicode's rules would make different addresses equal, by the Kelvin sign for example.
+func LowerASCII(s string) string {
 	return strings.Map(func(r rune) rune {
 		if 'A' <= r && r <= 'Z' {
 			return r + 'a' - 'A'
@@ -30,7 +30,7 @@ func NameByAddress(address string) string {
 			return r
 		}
 		return '_'
-	}, Lower(address))
+	}, LowerASCII(address))
 	user, domain, _ := strings.Cut(name, "@")
 	name = fmt.Sprintf("%.40s@%s", cmp.Or(strings.TrimLeft(user, "-"), "_"), domain) // a leading - would be a flag
 	return name[:min(len(name), maxName)]

@@ -88,12 +88,12 @@ func TestConnIsChargedWhileItIsAnonymous(t *testing.T) {
 		{"the handshake's start", c.BeginProtocol, socketBytes + protocolBytes},
 		{"input", func() { receive(10) }, socketBytes + protocolBytes + inputFactor*10},
 		{"years of health checks", func() { receive(1 << 20); receive(1) }, mostBytes},
-		{"Leave", c.Leave, 0},
+		{"Leave", c.LeaveBudget, 0},
 		{"authenticated input", func() { receive(10) }, 0},
-		{"Reenter", func() { c.Reenter(20) }, socketBytes + protocolBytes + inputFactor*20},
-		{"a second Reenter", func() { c.Reenter(30) }, socketBytes + protocolBytes + inputFactor*20},
+		{"Reenter", func() { c.ReenterBudget(20) }, socketBytes + protocolBytes + inputFactor*20},
+		{"a second Reenter", func() { c.ReenterBudget(30) }, socketBytes + protocolBytes + inputFactor*20},
 		{"Close", func() { c.Close() }, 0},
-		{"Reenter after Close", func() { c.Leave(); c.Reenter(0) }, 0},
+		{"Reenter after Close", func() { c.LeaveBudget(); c.ReenterBudget(0) }, 0},
 	} {
 		step.do()
 		if b.usedBytes != step.wantBytes {

@@ -41,7 +41,7 @@ func (b *Budget) Admit(raw net.Conn) *Conn {
 // Replace takes c out of the budget, and admits a connection that runs inside c. The inner connection
 // is charged for the protocols of both, and inherits the function of OnEvict.
 func (c *Conn) Replace(inner net.Conn) *Conn {
-	c.Leave()
+	c.LeaveBudget()
 	admitted := c.budget.Admit(inner)
 	admitted.onEvict.Store(c.onEvict.Load())
 	admitted.Grow(protocolBytes)
@@ -58,23 +58,23 @@ func (c *Conn) Grow(bytes int) {
 	}
 }
 
-// Anonymous reports whether the connection counts against the budget.
-func (c *Conn) Anonymous() bool { return c.claim.Load() != nil }
+// IsAnonymous reports whether the connection counts against the budget.
+func (c *Conn) IsAnonymous() bool { return c.claim.Load() != nil }
 
 // InputBytes returns how many bytes have been read while the client was anonymous.
 func (c *Conn) InputBytes() int { return int(c.inputBytes.Load()) }
 
-// Leave takes the connection out of the budget, because its client has authenticated.
-func (c *Conn) Leave() {
+// LeaveBudget takes the connection out of the budget, because its client has authenticated.
+func (c *Conn) LeaveBudget() {
 	if claim := c.claim.Swap(nil); claim != nil {
 		claim.Release()
 	}
 }
 
-// Reenter puts the connection back into the budget, because a proxy has reused it for an anonymous
+// ReenterBudget puts the connection back into the budget, because a proxy has reused it for an anonymous
 // request. headBytes is the part of that request that has already been read.
-func (c *Conn) Reenter(headBytes int) {
-	if c.Anonymous() {
+func (c *Conn) ReenterBudget(headBytes int) {
+	if c.IsAnonymous() {
 		return
 	}
 	c.inputBytes.Store(int64(headBytes))
@@ -98,7 +98,7 @@ func (c *Conn) evict() {
 // Read implements net.Conn.
 func (c *Conn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if n > 0 && c.Anonymous() {
+	if n > 0 && c.IsAnonymous() {
 		before := c.InputBytes()
 		c.inputBytes.Add(int64(n))
 		if before < MaxInputBytes {

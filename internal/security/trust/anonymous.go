@@ -9,26 +9,26 @@ import (
 )
 
 // SetBudget replaces the gate's budget for unauthenticated clients, before the gate is used.
-func (g *Gate) SetBudget(b *preauth.Budget) { g.budget = b }
+func (g *Negotiator) SetBudget(b *preauth.Budget) { g.budget = b }
 
 // Budget returns the budget for unauthenticated clients. A nil Gate has none, and returns nil.
-func (g *Gate) Budget() *preauth.Budget {
+func (g *Negotiator) Budget() *preauth.Budget {
 	if g == nil {
 		return nil
 	}
 	return g.budget
 }
 
-// Anonymous reports whether a connection of Gate.Accept counts against the gate's budget.
-func (c *Conn) Anonymous() bool { return c.admitted.Anonymous() }
+// IsAnonymous reports whether a connection of Negotiator.Accept counts against the gate's budget.
+func (c *Conn) IsAnonymous() bool { return c.admitted.IsAnonymous() }
 
-// MarkAuthenticated takes a connection of Gate.Accept out of the gate's budget. Accept does that for
+// MarkAuthenticated takes a connection of Negotiator.Accept out of the gate's budget. Accept does that for
 // a client certificate. The protocol above does it for every other credential.
 func (c *Conn) MarkAuthenticated() {
-	if !c.Anonymous() {
+	if !c.IsAnonymous() {
 		return
 	}
-	c.admitted.Leave()
+	c.admitted.LeaveBudget()
 	if c.records != nil {
 		c.records.unbuffered.Store(false)
 	}
@@ -37,11 +37,11 @@ func (c *Conn) MarkAuthenticated() {
 	}
 }
 
-// MarkAnonymous puts a connection of Gate.Accept back into the gate's budget, for a request without a
+// MarkAnonymous puts a connection of Negotiator.Accept back into the gate's budget, for a request without a
 // credential, of which headBytes have been read. The connection may then be closed, so it must carry no
 // other request.
 func (c *Conn) MarkAnonymous(headBytes int) {
-	c.admitted.Reenter(headBytes)
+	c.admitted.ReenterBudget(headBytes)
 	if c.records != nil {
 		c.records.unbuffered.Store(true)
 	}
@@ -51,7 +51,7 @@ func (c *Conn) MarkAnonymous(headBytes int) {
 func (c *Conn) Charge(bytes int) { c.admitted.Grow(bytes) }
 
 // OnEvict sets a function that is called if the gate's budget closes the connection.
-func (a *Accepted) OnEvict(stop func()) { a.admitted.OnEvict(stop) }
+func (a *LazyConn) OnEvict(stop func()) { a.admitted.OnEvict(stop) }
 
 type anonymousKey struct{}
 

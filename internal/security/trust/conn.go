@@ -23,10 +23,10 @@ var errPlain = errors.New("plaintext connection, but this cluster requires TLS")
 type Conn struct {
 	net.Conn // the TLS connection, or the raw one
 	raw      net.Conn
-	admitted *preauth.Conn // raw, if Gate.Accept has returned the connection
+	admitted *preauth.Conn // raw, if Negotiator.Accept has returned the connection
 	records  *gathered     // below TLS; nil: plain text
-	gate     *Gate         // that knows of it, as a change of the lock ends it; nil: it has proved itself
-	party    *Party        // that knows of it, as it ends with a key; nil: no key vouches for it
+	gate     *Negotiator   // that knows of it, as a change of the lock ends it; nil: it has proved itself
+	party    *Credentials  // that knows of it, as it ends with a key; nil: no key vouches for it
 	service  Service
 	who      Identity
 	proved   bool
@@ -34,9 +34,9 @@ type Conn struct {
 	outdated bool // the party has another token by now; guarded by party.mu
 }
 
-// Proved reports whether the other side has proved to have the cluster key or a token that the
+// IsTLSAuthenticated reports whether the other side has proved to have the cluster key or a token that the
 // cluster knows, which is never so in plain text.
-func (c *Conn) Proved() bool { return c.proved }
+func (c *Conn) IsTLSAuthenticated() bool { return c.proved }
 
 // Identity returns who the other side has proved to be; a Holder's token may be unknown.
 func (c *Conn) Identity() Identity { return c.who }
@@ -79,19 +79,21 @@ func (c *Conn) Close() error {
 // is Refused; others end. The caller closes raw after an error.
 //
 // The connection counts against the gate's budget until it is marked as authenticated.
-func (g *Gate) Accept(of Service, raw net.Conn) (*Conn, error) { return g.AcceptInTurn(of, raw, nil) }
+func (g *Negotiator) Accept(of Service, raw net.Conn) (*Conn, error) {
+	return g.AcceptPaced(of, raw, nil)
+}
 
-// AcceptInTurn is Accept for a port that paces its handshakes. It calls awaitTurn after the first byte,
+// AcceptPaced is Accept for a port that paces its handshakes. It calls awaitTurn after the first byte,
 // so a silent connection takes nobody's turn.
-func (g *Gate) AcceptInTurn(of Service, raw net.Conn, awaitTurn func() error) (*Conn, error) {
+func (g *Negotiator) AcceptPaced(of Service, raw net.Conn, awaitTurn func() error) (*Conn, error) {
 	return g.acceptAdmitted(of, g.budget.Admit(raw), awaitTurn)
 }
 
-// acceptAdmitted is AcceptInTurn for a connection that already counts against the budget.
-func (g *Gate) acceptAdmitted(of Service, raw *preauth.Conn, awaitTurn func() error) (*Conn, error) {
+// acceptAdmitted is AcceptPaced for a connection that already counts against the budget.
+func (g *Negotiator) acceptAdmitted(of Service, raw *preauth.Conn, awaitTurn func() error) (*Conn, error) {
 	c, err := g.negotiate(of, raw, awaitTurn)
 	if err != nil {
-		raw.Leave()
+		raw.LeaveBudget()
 		return nil, err
 	}
 	c.admitted = raw
@@ -105,14 +107,14 @@ func (g *Gate) acceptAdmitted(of Service, raw *preauth.Conn, awaitTurn func() er
 			g.remember(c)
 		}
 	}
-	if c.proved || g.Plain() { // a cluster that is not locked trusts every client
+	if c.proved || g.AllowsPlaintext() { // a cluster that is not locked trusts every client
 		c.MarkAuthenticated()
 	}
 	return c, nil
 }
 
 // negotiate reads the first byte, and carries out the TLS handshake if that byte begins one.
-func (g *Gate) negotiate(of Service, raw *preauth.Conn, awaitTurn func() error) (*Conn, error) {
+func (g *Negotiator) negotiate(of Service, raw *preauth.Conn, awaitTurn func() error) (*Conn, error) {
 	first := make([]byte, 1)
 	if _, err := raw.Read(first); err != nil {
 		return nil, err
@@ -144,7 +146,7 @@ func (g *Gate) negotiate(of Service, raw *preauth.Conn, awaitTurn func() error) 
 
 // AcceptMaster carries out the handshake of a connection to a push worker, whom nobody calls but
 // masters. The caller closes raw after an error.
-func (p *Party) AcceptMaster(raw net.Conn) (*Conn, error) {
+func (p *Credentials) AcceptMaster(raw net.Conn) (*Conn, error) {
 	c, err := p.accept(GRPC, true, raw, &gathered{Conn: raw})
 	if err == nil {
 		c.proved = true
@@ -153,7 +155,7 @@ func (p *Party) AcceptMaster(raw net.Conn) (*Conn, error) {
 }
 
 // accept carries out the handshake of a connection that reads from records.
-func (p *Party) accept(of Service, mastersOnly bool, raw net.Conn, records *gathered) (*Conn, error) {
+func (p *Credentials) accept(of Service, mastersOnly bool, raw net.Conn, records *gathered) (*Conn, error) {
 	c := &Conn{raw: raw, records: records, service: of}
 	t := tls.Server(c.records, p.server(of, mastersOnly, &c.who))
 	ctx, cancel := context.WithTimeout(context.Background(), handshakeWithin)
@@ -186,7 +188,7 @@ func (r *replayed) Read(b []byte) (int, error) {
 
 // Listen returns a listener whose connections find out with their first Read what Accept
 // does: until then whoever accepts them is not held up. They have to be read first.
-func (g *Gate) Listen(of Service, l net.Listener) net.Listener {
+func (g *Negotiator) Listen(of Service, l net.Listener) net.Listener {
 	if g == nil {
 		return l
 	}
@@ -195,7 +197,7 @@ func (g *Gate) Listen(of Service, l net.Listener) net.Listener {
 
 type listener struct {
 	net.Listener
-	gate *Gate
+	gate *Negotiator
 	of   Service
 }
 
@@ -205,14 +207,14 @@ func (l *listener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	admitted := l.gate.budget.Admit(raw)
-	return &Accepted{Conn: admitted, admitted: admitted, gate: l.gate, of: l.of}, nil
+	return &LazyConn{Conn: admitted, admitted: admitted, gate: l.gate, of: l.of}, nil
 }
 
-// Accepted is a connection of Gate.Listen.
-type Accepted struct {
+// LazyConn is a connection of Negotiator.Listen.
+type LazyConn struct {
 	net.Conn               // raw
 	admitted *preauth.Conn // raw too
-	gate     *Gate
+	gate     *Negotiator
 	of       Service
 
 	once   sync.Once
@@ -222,7 +224,7 @@ type Accepted struct {
 	closed bool
 }
 
-func (a *Accepted) greet() {
+func (a *LazyConn) greet() {
 	c, err := a.gate.acceptAdmitted(a.of, a.admitted, nil)
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -233,14 +235,14 @@ func (a *Accepted) greet() {
 }
 
 // State returns the connection once the handshake is over, nil before.
-func (a *Accepted) State() *Conn {
+func (a *LazyConn) State() *Conn {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.c
 }
 
 // Read implements net.Conn.
-func (a *Accepted) Read(b []byte) (int, error) {
+func (a *LazyConn) Read(b []byte) (int, error) {
 	a.once.Do(a.greet)
 	if a.err != nil {
 		return 0, a.err
@@ -249,7 +251,7 @@ func (a *Accepted) Read(b []byte) (int, error) {
 }
 
 // Write implements net.Conn.
-func (a *Accepted) Write(b []byte) (int, error) {
+func (a *LazyConn) Write(b []byte) (int, error) {
 	a.once.Do(a.greet)
 	if a.err != nil {
 		return 0, a.err
@@ -258,7 +260,7 @@ func (a *Accepted) Write(b []byte) (int, error) {
 }
 
 // Close implements net.Conn.
-func (a *Accepted) Close() error {
+func (a *LazyConn) Close() error {
 	a.mu.Lock()
 	a.closed = true
 	c := a.c
@@ -270,4 +272,4 @@ func (a *Accepted) Close() error {
 }
 
 // SetDeadline implements net.Conn. The deadlines of TLS are those of the socket.
-func (a *Accepted) SetDeadline(t time.Time) error { return a.Conn.SetDeadline(t) }
+func (a *LazyConn) SetDeadline(t time.Time) error { return a.Conn.SetDeadline(t) }

@@ -17,7 +17,7 @@ var text64 = base64.RawURLEncoding.Strict()
 
 // Encrypt encrypts a text that every holder of the cluster key can read, and nobody else can make.
 // What was encrypted for one purpose is good for no other. It ends with the key that signs now.
-func (p *Party) Encrypt(purpose string, text []byte) (string, error) {
+func (p *Credentials) Encrypt(purpose string, text []byte) (string, error) {
 	keys := p.secrets().keys
 	if len(keys) == 0 {
 		return "", errors.New("encrypt: there is no cluster key")
@@ -30,7 +30,7 @@ func (p *Party) Encrypt(purpose string, text []byte) (string, error) {
 }
 
 // Decrypt is the opposite of Encrypt, for all cluster keys that are trusted.
-func (p *Party) Decrypt(purpose, encrypted string) ([]byte, error) {
+func (p *Credentials) Decrypt(purpose, encrypted string) ([]byte, error) {
 	b, err := text64.DecodeString(encrypted)
 	if err != nil || text64.EncodeToString(b) != encrypted { // a text has one form, so that it can be used once
 		return nil, errNotOurs

@@ -6,8 +6,8 @@ import "testing"
 // one is taken out, that ends what was encrypted with it.
 func TestEncryptedTextsEndWithTheirKey(t *testing.T) {
 	old, next := keyOf(t), keyOf(t)
-	party := func(keys ...*Key) *Party { return partyOf(t, Master, keys...) }
-	encrypt := func(p *Party) string {
+	party := func(keys ...*Key) *Credentials { return partyOf(t, Master, keys...) }
+	encrypt := func(p *Credentials) string {
 		s, err := p.Encrypt("test", []byte("text"))
 		if err != nil {
 			t.Fatal(err)
@@ -17,7 +17,7 @@ func TestEncryptedTextsEndWithTheirKey(t *testing.T) {
 	byOld, byNext := encrypt(party(old, next)), encrypt(party(next, old))
 	for _, tt := range []struct {
 		name, purpose, encrypted string
-		by                       *Party
+		by                       *Credentials
 		want                     bool
 	}{
 		{"another master", "test", byOld, party(old), true},
@@ -42,7 +42,7 @@ func TestHoldersOfTokensEncryptNothing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := NewHolder(token)
+	p, err := FromToken(token)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,10 +14,10 @@ const (
 	lookAgain = time.Second
 )
 
-// Follow has the party use what its file has, until ctx ends. It reads the file every ten seconds,
+// WatchFiles has the party use what its file has, until ctx ends. It reads the file every ten seconds,
 // and soon after a handshake has failed. A content that is no use changes nothing, and is logged
 // once. Connections end when the only key that vouches for them is gone.
-func (p *Party) Follow(ctx context.Context, log *slog.Logger) {
+func (p *Credentials) WatchFiles(ctx context.Context, log *slog.Logger) {
 	if p == nil || p.file == nil {
 		return
 	}
@@ -57,7 +57,7 @@ func follow(ctx context.Context, doubt <-chan struct{}, used look, read func() l
 }
 
 // suspect has Follow read the file soon.
-func (p *Party) suspect() {
+func (p *Credentials) suspect() {
 	select {
 	case p.doubt <- struct{}{}:
 	default:
@@ -76,7 +76,7 @@ func (f *secretFile) look() look {
 }
 
 // use takes what a file has from now on.
-func (p *Party) use(now look, log *slog.Logger) {
+func (p *Credentials) use(now look, log *slog.Logger) {
 	why := now.err
 	var has secrets
 	if why == "" {
@@ -110,7 +110,7 @@ func (p *Party) use(now look, log *slog.Logger) {
 // CloseOutdated closes the connections that were authenticated with a token that the file no longer has. It
 // reports whether any were closed since a time: a call that began then and was rejected is worth a retry.
 // Until a master rejects the old token, its connections stay open, so that a rotation interrupts nothing.
-func (p *Party) CloseOutdated(since time.Time) bool {
+func (p *Credentials) CloseOutdated(since time.Time) bool {
 	if p == nil {
 		return false
 	}
@@ -127,7 +127,7 @@ func (p *Party) CloseOutdated(since time.Time) bool {
 }
 
 // keep registers a connection that ends with the key that vouches for it, which may be gone by now.
-func (p *Party) keep(c *Conn) error {
+func (p *Credentials) keep(c *Conn) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.has.vouchesFor(c) {
@@ -138,7 +138,7 @@ func (p *Party) keep(c *Conn) error {
 	return nil
 }
 
-func (p *Party) forget(c *Conn) {
+func (p *Credentials) forget(c *Conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.open, c)

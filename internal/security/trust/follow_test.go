@@ -17,7 +17,7 @@ import (
 type rewritten struct {
 	t     *testing.T
 	path  string
-	party *Party
+	party *Credentials
 	log   *logged
 }
 
@@ -41,7 +41,7 @@ func (l *logged) take() string {
 	return l.text.String()
 }
 
-func following(t *testing.T, read func(string) (*Party, error), lines ...string) *rewritten {
+func following(t *testing.T, read func(string) (*Credentials, error), lines ...string) *rewritten {
 	t.Helper()
 	r := &rewritten{t: t, path: filepath.Join(t.TempDir(), "secret"), log: new(logged)}
 	r.write(lines...)
@@ -53,7 +53,7 @@ func following(t *testing.T, read func(string) (*Party, error), lines ...string)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		r.party.Follow(ctx, slog.New(slog.NewTextHandler(r.log, nil)))
+		r.party.WatchFiles(ctx, slog.New(slog.NewTextHandler(r.log, nil)))
 	}()
 	t.Cleanup(func() { stop(); <-done })
 	return r
@@ -82,7 +82,7 @@ func pins(t *testing.T, lines ...string) string {
 	return has.String()
 }
 
-func asMaster(path string) (*Party, error) { return ReadMaster(path, "n1") }
+func asMaster(path string) (*Credentials, error) { return MasterFromKeyFile(path, "n1") }
 
 // A new content counts when it was there twice; one that cannot reload is logged once.
 func TestKeyFileIsReadAnew(t *testing.T) {
@@ -163,7 +163,7 @@ func TestFailedHandshakeReadsTheKeyFile(t *testing.T) {
 }
 
 // connect has a master call a locked master, and returns both ends.
-func connect(t *testing.T, server, client *Party) (here, there *Conn, err error) {
+func connect(t *testing.T, server, client *Credentials) (here, there *Conn, err error) {
 	t.Helper()
 	a, b := net.Pipe()
 	t.Cleanup(func() { a.Close(); b.Close() })
@@ -172,7 +172,7 @@ func connect(t *testing.T, server, client *Party) (here, there *Conn, err error)
 		defer close(called)
 		there, _ = client.Secure(t.Context(), Raft, b)
 	}()
-	here, err = NewGate(server, false).Accept(Raft, a)
+	here, err = NewNegotiator(server, false).Accept(Raft, a)
 	if err != nil {
 		a.Close()
 	}
@@ -215,7 +215,7 @@ func TestConnectionsEndWithTheirKey(t *testing.T) {
 func TestTokenFileIsReadAnew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := keyOf(t)
-		r := following(t, func(path string) (*Party, error) { return ReadHolder(path, "") }, NewToken(k.Pin()))
+		r := following(t, func(path string) (*Credentials, error) { return FromTokenFile(path, "") }, NewToken(k.Pin()))
 		line := NewToken(k.Pin())
 		r.write(line)
 		token, err := ParseToken(line)

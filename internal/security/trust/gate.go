@@ -26,12 +26,12 @@ const (
 	plainMemory = 24 * time.Hour
 )
 
-// Gate decides at a master's ports, and when it calls others, between TLS and plain text.
+// Negotiator decides at a master's ports, and when it calls others, between TLS and plain text.
 // A locked cluster speaks TLS alone. One that is not locked, because it was formed without a
 // key or was unlocked, speaks TLS with who does, which the first byte shows, and plain text
 // with others. A nil Gate is that of a master without a key: plain text alone.
-type Gate struct {
-	*Party
+type Negotiator struct {
+	*Credentials
 	budget *preauth.Budget
 
 	mu     sync.Mutex
@@ -48,41 +48,41 @@ type plainKey struct {
 	called  bool // this master called
 }
 
-// NewGate returns a gate that is locked. strict keeps plain text out for good.
-func NewGate(p *Party, strict bool) *Gate {
-	return &Gate{
-		Party: p, budget: preauth.NewBudget(preauth.MaxBytes, math.MaxInt),
+// NewNegotiator returns a gate that is locked. strict keeps plain text out for good.
+func NewNegotiator(p *Credentials, strict bool) *Negotiator {
+	return &Negotiator{
+		Credentials: p, budget: preauth.NewBudget(preauth.MaxBytes, math.MaxInt),
 		locked: true, strict: strict, open: map[*Conn]struct{}{}, spoke: map[plainKey]time.Time{},
 	}
 }
 
-// Show has callers who do not name the cluster see a certificate of the operator's, before the gate
+// SetPublicCert has callers who do not name the cluster see a certificate of the operator's, before the gate
 // is used.
-func (g *Gate) Show(c *Public) { g.public = c }
+func (g *Negotiator) SetPublicCert(c *Public) { g.public = c }
 
 // Public returns the certificate of Show, nil if there is none.
-func (g *Gate) Public() *Public {
+func (g *Negotiator) Public() *Public {
 	if g == nil {
 		return nil
 	}
 	return g.public
 }
 
-// Certified reports whether one of the certificates that the gate shows is for a host.
-func (g *Gate) Certified(host string) bool {
+// HasCertFor reports whether one of the certificates that the gate shows is for a host.
+func (g *Negotiator) HasCertFor(host string) bool {
 	if g == nil {
 		return false
 	}
 	if pin, ok := strings.CutSuffix(host, zone); ok {
-		g.Party.mu.Lock()
-		defer g.Party.mu.Unlock()
+		g.Credentials.mu.Lock()
+		defer g.Credentials.mu.Unlock()
 		return slices.ContainsFunc(g.has.keys, func(k *Key) bool { return k.pin.String() == pin })
 	}
 	return g.public != nil && g.public.certificate().Leaf.VerifyHostname(host) == nil
 }
 
-// Tokens says how the gate finds out whether the cluster has a token with an id.
-func (g *Gate) Tokens(has func(id Pin) bool) {
+// SetTokenLookup says how the gate finds out whether the cluster has a token with an id.
+func (g *Negotiator) SetTokenLookup(has func(id Pin) bool) {
 	if g == nil {
 		return
 	}
@@ -91,20 +91,20 @@ func (g *Gate) Tokens(has func(id Pin) bool) {
 	g.tokens = has
 }
 
-// Follow has the gate use what the files of its party and of its public certificate have, until ctx
+// WatchFiles has the gate use what the files of its party and of its public certificate have, until ctx
 // ends.
-func (g *Gate) Follow(ctx context.Context, log *slog.Logger) {
+func (g *Negotiator) WatchFiles(ctx context.Context, log *slog.Logger) {
 	if g == nil {
 		return
 	}
 	var both sync.WaitGroup
 	both.Go(func() { g.public.follow(ctx, log) })
-	g.Party.Follow(ctx, log)
+	g.Credentials.WatchFiles(ctx, log)
 	both.Wait()
 }
 
 // knows reports whether a proved identity is one of this cluster's.
-func (g *Gate) knows(who Identity) bool {
+func (g *Negotiator) knows(who Identity) bool {
 	if who.Role != Holder {
 		return who.Role != ""
 	}
@@ -114,10 +114,10 @@ func (g *Gate) knows(who Identity) bool {
 	return has != nil && has(who.Token)
 }
 
-// Lock says whether the cluster is locked. A change ends all connections in plain text, and
+// SetLocked says whether the cluster is locked. A change ends all connections in plain text, and
 // those with TLS whose other side showed no certificate: some may be no longer, such as a
 // browser's that follows events, and others were let in only to be told so and now may try again.
-func (g *Gate) Lock(on bool) {
+func (g *Negotiator) SetLocked(on bool) {
 	if g == nil {
 		return
 	}
@@ -133,8 +133,8 @@ func (g *Gate) Lock(on bool) {
 	}
 }
 
-// Plain reports whether plain text is spoken here.
-func (g *Gate) Plain() bool {
+// AllowsPlaintext reports whether plain text is spoken here.
+func (g *Negotiator) AllowsPlaintext() bool {
 	if g == nil {
 		return true
 	}
@@ -143,38 +143,38 @@ func (g *Gate) Plain() bool {
 	return g.plain()
 }
 
-func (g *Gate) plain() bool { return !g.locked && !g.strict }
+func (g *Negotiator) plain() bool { return !g.locked && !g.strict }
 
-// Strict reports whether plain text is refused even in a cluster that is not locked.
-func (g *Gate) Strict() bool { return g.strict }
+// IsStrict reports whether plain text is refused even in a cluster that is not locked.
+func (g *Negotiator) IsStrict() bool { return g.strict }
 
-// Talk is who spoke plain text with a master, and when last.
-type Talk struct {
+// PlaintextPeer is who spoke plain text with a master, and when last.
+type PlaintextPeer struct {
 	Host    string // without a port
 	Service Service
 	Called  bool // the master called, as it does with push workers and other masters
 	Last    time.Time
 }
 
-// PlainTalks returns who spoke plain text within the last day, the latest first.
-func (g *Gate) PlainTalks() []Talk {
+// PlaintextPeers returns who spoke plain text within the last day, the latest first.
+func (g *Negotiator) PlaintextPeers() []PlaintextPeer {
 	if g == nil {
 		return nil
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	var out []Talk
+	var out []PlaintextPeer
 	for k, last := range g.spoke {
 		if time.Since(last) < plainMemory {
-			out = append(out, Talk{k.host, k.service, k.called, last})
+			out = append(out, PlaintextPeer{k.host, k.service, k.called, last})
 		}
 	}
-	slices.SortFunc(out, func(a, b Talk) int { return cmp.Or(b.Last.Compare(a.Last), cmp.Compare(a.Host, b.Host)) })
+	slices.SortFunc(out, func(a, b PlaintextPeer) int { return cmp.Or(b.Last.Compare(a.Last), cmp.Compare(a.Host, b.Host)) })
 	return out
 }
 
 // admit registers a connection in plain text, and reports whether there may be one.
-func (g *Gate) admit(c *Conn, called bool) bool {
+func (g *Negotiator) admit(c *Conn, called bool) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.open[c] = struct{}{}
@@ -197,13 +197,13 @@ func (g *Gate) admit(c *Conn, called bool) bool {
 }
 
 // remember registers a connection with TLS that ends with a change of the lock.
-func (g *Gate) remember(c *Conn) {
+func (g *Negotiator) remember(c *Conn) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.open[c] = struct{}{}
 }
 
-func (g *Gate) forget(c *Conn) {
+func (g *Negotiator) forget(c *Conn) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.open, c)
@@ -211,13 +211,13 @@ func (g *Gate) forget(c *Conn) {
 
 // Dial has dial connect to a service of another master, and speaks TLS there. An unlocked
 // cluster speaks plain text with who hangs up on TLS; one that does not answer is not asked twice.
-func (g *Gate) Dial(ctx context.Context, to Service, dial func(context.Context) (net.Conn, error)) (net.Conn, error) {
+func (g *Negotiator) Dial(ctx context.Context, to Service, dial func(context.Context) (net.Conn, error)) (net.Conn, error) {
 	return g.dial(ctx, to, dial, keyHolder)
 }
 
 // DialWorker is Dial for a push worker, which has the cluster key or a token that the cluster knows.
 // The connection is a *Conn, but for a nil Gate.
-func (g *Gate) DialWorker(ctx context.Context, dial func(context.Context) (net.Conn, error)) (net.Conn, error) {
+func (g *Negotiator) DialWorker(ctx context.Context, dial func(context.Context) (net.Conn, error)) (net.Conn, error) {
 	return g.dial(ctx, GRPC, dial, func(who Identity) error {
 		if who.Role != Holder {
 			return keyHolder(who)
@@ -229,7 +229,7 @@ func (g *Gate) DialWorker(ctx context.Context, dial func(context.Context) (net.C
 	})
 }
 
-func (g *Gate) dial(ctx context.Context, to Service, dial func(context.Context) (net.Conn, error), accept func(Identity) error) (net.Conn, error) {
+func (g *Negotiator) dial(ctx context.Context, to Service, dial func(context.Context) (net.Conn, error), accept func(Identity) error) (net.Conn, error) {
 	raw, err := dial(ctx)
 	if err != nil || g == nil {
 		return raw, err
@@ -238,7 +238,7 @@ func (g *Gate) dial(ctx context.Context, to Service, dial func(context.Context) 
 	switch {
 	case err == nil:
 		return c, nil
-	case ctx.Err() != nil || !speaksPlain(err) || !g.Plain():
+	case ctx.Err() != nil || !speaksPlain(err) || !g.AllowsPlaintext():
 		return nil, err
 	}
 	if raw, err = dial(ctx); err != nil {

@@ -23,9 +23,9 @@ func keyOf(t testing.TB) *Key {
 	return k
 }
 
-func partyOf(t testing.TB, role Role, keys ...*Key) *Party {
+func partyOf(t testing.TB, role Role, keys ...*Key) *Credentials {
 	t.Helper()
-	p, err := NewParty(keys, role, "n1", "127.0.0.1", "localhost")
+	p, err := FromKeys(keys, role, "n1", "127.0.0.1", "localhost")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,7 +33,7 @@ func partyOf(t testing.TB, role Role, keys ...*Key) *Party {
 }
 
 // echo serves lines behind a gate and returns its address.
-func echo(t testing.TB, g *Gate, of Service) string {
+func echo(t testing.TB, g *Negotiator, of Service) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -59,7 +59,7 @@ func echo(t testing.TB, g *Gate, of Service) string {
 					if err != nil {
 						return
 					}
-					if a, ok := c.(*Accepted); ok && a.State().Refused() {
+					if a, ok := c.(*LazyConn); ok && a.State().Refused() {
 						line = "refused\n"
 					}
 					_, _ = io.WriteString(c, line)
@@ -98,8 +98,8 @@ func talk(c net.Conn) (string, error) {
 // Each service of a locked master, against everybody who may call it.
 func TestLockedServices(t *testing.T) {
 	k, other := keyOf(t), keyOf(t)
-	g := NewGate(partyOf(t, Master, k), false)
-	with := func(p *Party, of Service, change func(*tls.Config)) func(string) (net.Conn, error) {
+	g := NewNegotiator(partyOf(t, Master, k), false)
+	with := func(p *Credentials, of Service, change func(*tls.Config)) func(string) (net.Conn, error) {
 		return func(addr string) (net.Conn, error) {
 			c := p.Client(of)
 			if change != nil {
@@ -143,7 +143,7 @@ func TestForgedCertificate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	addr := echo(t, NewGate(partyOf(t, Master, k), false), Raft)
+	addr := echo(t, NewNegotiator(partyOf(t, Master, k), false), Raft)
 	forged.Certificate[1] = k.root.Raw
 	c := &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{*forged}, NextProtos: []string{string(Raft)}}
 	if got, err := say(tls.Dial("tcp", addr, c)); err == nil {
@@ -153,9 +153,9 @@ func TestForgedCertificate(t *testing.T) {
 
 func TestOtherClusterIsNamed(t *testing.T) {
 	k, other := keyOf(t), keyOf(t)
-	addr := echo(t, NewGate(partyOf(t, Master, k), false), GRPC)
+	addr := echo(t, NewNegotiator(partyOf(t, Master, k), false), GRPC)
 	_, err := tls.Dial("tcp", addr, partyOf(t, Root, other).Client(GRPC))
-	if e, ok := errors.AsType[*OtherKeyError](err); !ok || e.Got != k.Pin() || e.Want != other.Pin() {
+	if e, ok := errors.AsType[*KeyMismatchError](err); !ok || e.Got != k.Pin() || e.Want != other.Pin() {
 		t.Errorf("%v; want both keys", err)
 	}
 }
@@ -169,7 +169,7 @@ func TestTwoKeys(t *testing.T) {
 			if j < 0 || j == len(steps) {
 				continue
 			}
-			addr := echo(t, NewGate(partyOf(t, Master, server...), false), Raft)
+			addr := echo(t, NewNegotiator(partyOf(t, Master, server...), false), Raft)
 			if _, err := say(tls.Dial("tcp", addr, partyOf(t, Master, steps[j]...).Client(Raft))); err != nil {
 				t.Errorf("step %d calls step %d: %v", j, i, err)
 			}
@@ -190,7 +190,7 @@ func TestClocks(t *testing.T) {
 		server.certs[k.pin] = made
 		client.Time = func() time.Time { return now }
 		client.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return made, nil }
-		if _, err := say(tls.Dial("tcp", echo(t, NewGate(server, false), Raft), client)); err != nil {
+		if _, err := say(tls.Dial("tcp", echo(t, NewNegotiator(server, false), Raft), client)); err != nil {
 			t.Errorf("in %d: %v", year, err)
 		}
 	}
@@ -199,16 +199,16 @@ func TestClocks(t *testing.T) {
 // A cluster that is not locked speaks as the other side does, and both ways end with the lock.
 func TestUnlocked(t *testing.T) {
 	k := keyOf(t)
-	open, caller := NewGate(partyOf(t, Master, k), false), NewGate(partyOf(t, Master, k), false)
-	open.Lock(false)
-	caller.Lock(false)
+	open, caller := NewNegotiator(partyOf(t, Master, k), false), NewNegotiator(partyOf(t, Master, k), false)
+	open.SetLocked(false)
+	caller.SetLocked(false)
 	withKey, without := echo(t, open, Raft), echo(t, nil, Raft)
 	for name, addr := range map[string]string{"with a key": withKey, "without": without} {
 		if got, err := say(caller.Dial(t.Context(), Raft, dialTo(addr))); err != nil || got != "hello\n" {
 			t.Errorf("to a master %s: %q, %v", name, got, err)
 		}
 	}
-	if talks := caller.PlainTalks(); len(talks) != 1 || !talks[0].Called || talks[0].Host != "127.0.0.1" {
+	if talks := caller.PlaintextPeers(); len(talks) != 1 || !talks[0].Called || talks[0].Host != "127.0.0.1" {
 		t.Errorf("the caller knows of %v; want one call in plain text", talks)
 	}
 	plain, err := dialTo(withKey)(t.Context())
@@ -219,8 +219,8 @@ func TestUnlocked(t *testing.T) {
 	if got, err := talk(plain); err != nil || got != "hello\n" {
 		t.Fatalf("a caller in plain text: %q, %v", got, err)
 	}
-	open.Lock(true)
-	caller.Lock(true)
+	open.SetLocked(true)
+	caller.SetLocked(true)
 	_ = plain.SetDeadline(time.Now().Add(5 * time.Second))
 	if _, err := plain.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("a connection in plain text outlives the lock: %v", err)
@@ -236,13 +236,13 @@ func TestUnlocked(t *testing.T) {
 	if got, err := talk(refused); got != "refused\n" {
 		t.Fatalf("a caller in plain text: %q, %v", got, err)
 	}
-	open.Lock(false)
+	open.SetLocked(false)
 	if _, err := refused.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("a refused connection outlives the lock: %v", err)
 	}
-	strict := NewGate(partyOf(t, Master, k), true)
-	strict.Lock(false)
-	if strict.Plain() {
+	strict := NewNegotiator(partyOf(t, Master, k), true)
+	strict.SetLocked(false)
+	if strict.AllowsPlaintext() {
 		t.Error("plain text where it was never allowed")
 	}
 }
@@ -251,8 +251,8 @@ func TestUnlocked(t *testing.T) {
 // does not count as one who speaks plain text. Who has the key stays.
 func TestLockEndsStrangers(t *testing.T) {
 	k := keyOf(t)
-	g := NewGate(partyOf(t, Master, k), false)
-	g.Lock(false)
+	g := NewNegotiator(partyOf(t, Master, k), false)
+	g.SetLocked(false)
 	addr := echo(t, g, HTTP)
 	call := func(c *tls.Config) net.Conn {
 		t.Helper()
@@ -267,10 +267,10 @@ func TestLockEndsStrangers(t *testing.T) {
 		return conn
 	}
 	stranger, root := call(&tls.Config{InsecureSkipVerify: true}), call(partyOf(t, Root, k).Client(HTTP))
-	if talks := g.PlainTalks(); len(talks) > 0 {
+	if talks := g.PlaintextPeers(); len(talks) > 0 {
 		t.Errorf("with TLS alone, %v spoke plain text", talks)
 	}
-	g.Lock(true)
+	g.SetLocked(true)
 	if _, err := stranger.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("a stranger's connection outlives the lock: %v", err)
 	}
@@ -281,7 +281,7 @@ func TestLockEndsStrangers(t *testing.T) {
 
 // A gate has no memory of connections that have ended.
 func TestClosedStrangersAreForgotten(t *testing.T) {
-	g := NewGate(partyOf(t, Master, keyOf(t)), false)
+	g := NewNegotiator(partyOf(t, Master, keyOf(t)), false)
 	here, there := net.Pipe()
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = tls.Client(there, &tls.Config{InsecureSkipVerify: true}).HandshakeContext(t.Context()) })
@@ -300,7 +300,7 @@ func TestClosedStrangersAreForgotten(t *testing.T) {
 }
 
 func TestSilentConnections(t *testing.T) {
-	g := NewGate(partyOf(t, Master, keyOf(t)), false)
+	g := NewNegotiator(partyOf(t, Master, keyOf(t)), false)
 	addr := echo(t, g, GRPC)
 	for range 300 {
 		c, err := dialTo(addr)(t.Context())
@@ -316,7 +316,7 @@ func TestSilentConnections(t *testing.T) {
 
 func FuzzFirstByte(f *testing.F) {
 	k := keyOf(f)
-	g := NewGate(partyOf(f, Master, k), false)
+	g := NewNegotiator(partyOf(f, Master, k), false)
 	for _, s := range []string{"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "GET / HTTP/1.1\r\n\r\n", "TKRF\x01\x01", "\x16\x03\x01\x00\x05hello", "\x16", "\x80\x2e\x01"} {
 		f.Add([]byte(s))
 	}
@@ -335,7 +335,7 @@ func FuzzFirstByte(f *testing.F) {
 			return
 		}
 		defer c.Close()
-		if c.Proved() || !c.Refused() {
+		if c.IsTLSAuthenticated() || !c.Refused() {
 			t.Errorf("%q was let in", sent)
 		}
 		if got, _ := io.ReadAll(c); strings.TrimSuffix(string(got), string(sent)) != "" || len(got) != len(sent) {
@@ -348,7 +348,7 @@ func FuzzFirstByte(f *testing.F) {
 func TestGuestsServeNobody(t *testing.T) {
 	k := keyOf(t)
 	for role, want := range map[Role]bool{Master: true, Root: true, Guest: false} {
-		addr := echo(t, NewGate(partyOf(t, role, k), false), GRPC)
+		addr := echo(t, NewNegotiator(partyOf(t, role, k), false), GRPC)
 		raw, err := net.Dial("tcp", addr)
 		if err != nil {
 			t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 )
 
 // Client is the configuration of who calls a service of a master or push worker.
-func (p *Party) Client(to Service) *tls.Config { return p.client(to, nil, keyHolder) }
+func (p *Credentials) Client(to Service) *tls.Config { return p.client(to, nil, keyHolder) }
 
 // keyHolder refuses who could otherwise stand between callers and masters.
 func keyHolder(who Identity) error {
@@ -22,7 +22,7 @@ func keyHolder(who Identity) error {
 
 // client calls accept with who serves. It keeps that in who, unless that is nil, as it must be for
 // more than one handshake.
-func (p *Party) client(to Service, who *Identity, accept func(Identity) error) *tls.Config {
+func (p *Credentials) client(to Service, who *Identity, accept func(Identity) error) *tls.Config {
 	protocols := []string{string(to)}
 	if to == relay {
 		protocols = relayProtocols()
@@ -65,7 +65,7 @@ func (s secrets) common(authorities [][]byte) Pin {
 
 // server keeps in who as whom the other side has proved itself. HTTP and gRPC also talk to
 // strangers: who sends a bearer has no certificate. The others end the handshake without one.
-func (p *Party) server(of Service, mastersOnly bool, who *Identity) *tls.Config {
+func (p *Credentials) server(of Service, mastersOnly bool, who *Identity) *tls.Config {
 	c := &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{string(of)}, SessionTicketsDisabled: true,
 		ClientAuth: tls.RequireAnyClientCert,

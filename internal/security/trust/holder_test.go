@@ -19,9 +19,9 @@ func tokenFor(t testing.TB, k *Key) *Token {
 	return token
 }
 
-func holderOf(t testing.TB, token *Token) *Party {
+func holderOf(t testing.TB, token *Token) *Credentials {
 	t.Helper()
-	p, err := NewHolder(token)
+	p, err := FromToken(token)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,7 +29,7 @@ func holderOf(t testing.TB, token *Token) *Party {
 }
 
 // accepted returns what a handshake of g's had to say of who called.
-func accepted(t *testing.T, g *Gate, of Service, c *tls.Config) (who Identity, proved bool) {
+func accepted(t *testing.T, g *Negotiator, of Service, c *tls.Config) (who Identity, proved bool) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -54,15 +54,15 @@ func accepted(t *testing.T, g *Gate, of Service, c *tls.Config) (who Identity, p
 	if err != nil {
 		return Identity{}, false
 	}
-	return conn.Identity(), conn.Proved()
+	return conn.Identity(), conn.IsTLSAuthenticated()
 }
 
 // A token opens the ports for callers, once the cluster knows it, and never the masters' own.
 func TestTokensAtThePorts(t *testing.T) {
 	k, other := keyOf(t), keyOf(t)
 	known, unknown, foreign := tokenFor(t, k), tokenFor(t, k), tokenFor(t, other)
-	g := NewGate(partyOf(t, Master, k), false)
-	g.Tokens(func(id Pin) bool { return id == known.ID() || id == foreign.ID() })
+	g := NewNegotiator(partyOf(t, Master, k), false)
+	g.SetTokenLookup(func(id Pin) bool { return id == known.ID() || id == foreign.ID() })
 	for _, of := range []Service{Raft, GRPC, HTTP} {
 		for _, c := range []struct {
 			name   string
@@ -99,11 +99,11 @@ func TestHoldersChooseMasters(t *testing.T) {
 	for _, c := range []struct {
 		name, addr, want string
 	}{
-		{"a master", echo(t, NewGate(partyOf(t, Master, k), false), GRPC), ""},
-		{"another cluster", echo(t, NewGate(partyOf(t, Master, other), false), GRPC), "has cluster key " + other.Pin().Short() + ", but the token is for " + k.Pin().Short()},
+		{"a master", echo(t, NewNegotiator(partyOf(t, Master, k), false), GRPC), ""},
+		{"another cluster", echo(t, NewNegotiator(partyOf(t, Master, other), false), GRPC), "has cluster key " + other.Pin().Short() + ", but the token is for " + k.Pin().Short()},
 		{"plain text", greeter(t), "uses plaintext, but the token requires TLS"},
-		{"a guest", echo(t, NewGate(partyOf(t, Guest, k), false), GRPC), "-"},
-		{"another holder", echo(t, NewGate(holderOf(t, tokenFor(t, k)), false), GRPC), "presents no Taskraft cluster certificate"},
+		{"a guest", echo(t, NewNegotiator(partyOf(t, Guest, k), false), GRPC), "-"},
+		{"another holder", echo(t, NewNegotiator(holderOf(t, tokenFor(t, k)), false), GRPC), "presents no Taskraft cluster certificate"},
 	} {
 		raw, err := dialTo(c.addr)(t.Context())
 		if err != nil {
@@ -140,7 +140,7 @@ func greeter(t *testing.T) string {
 }
 
 // pushWorker answers masters that call who has a push worker's listener.
-func pushWorker(t *testing.T, p *Party) string {
+func pushWorker(t *testing.T, p *Credentials) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -180,15 +180,15 @@ func greeted(c net.Conn, err error) bool {
 func TestPushWorkers(t *testing.T) {
 	k, next, other := keyOf(t), keyOf(t), keyOf(t)
 	known, late, unknown, foreign := tokenFor(t, k), tokenFor(t, next), tokenFor(t, k), tokenFor(t, other)
-	gate := func(keys ...*Key) *Gate {
-		g := NewGate(partyOf(t, Master, keys...), false)
-		g.Tokens(func(id Pin) bool { return id == known.ID() || id == late.ID() || id == foreign.ID() })
+	gate := func(keys ...*Key) *Negotiator {
+		g := NewNegotiator(partyOf(t, Master, keys...), false)
+		g.SetTokenLookup(func(id Pin) bool { return id == known.ID() || id == late.ID() || id == foreign.ID() })
 		return g
 	}
 	for _, c := range []struct {
 		name   string
-		worker *Party
-		gate   *Gate
+		worker *Credentials
+		gate   *Negotiator
 		want   bool
 	}{
 		{"the cluster key", partyOf(t, Root, k), gate(k), true},
@@ -234,8 +234,8 @@ func TestClocksOfHolders(t *testing.T) {
 		}
 		master := partyOf(t, Master, k)
 		master.certs[k.pin] = made
-		g := NewGate(master, false)
-		g.Tokens(func(Pin) bool { return true })
+		g := NewNegotiator(master, false)
+		g.SetTokenLookup(func(Pin) bool { return true })
 		client := holderOf(t, token).Client(GRPC)
 		client.Time = func() time.Time { return now }
 		if who, proved := accepted(t, g, GRPC, client); !proved || who.Token != token.ID() {
@@ -252,12 +252,12 @@ func FuzzToken(f *testing.F) {
 	f.Fuzz(func(t *testing.T, line string) {
 		token, err := ParseToken(line)
 		if err != nil {
-			if !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrOtherKind) {
+			if !errors.Is(err, ErrCorrupted) && !errors.Is(err, ErrWrongKind) {
 				t.Errorf("%q: %v", line, err)
 			}
 			return
 		}
-		if token.Sum() != SumOf(strings.TrimSpace(line)) || strings.Contains(line, token.String()) {
+		if token.Sum() != HashBearer(strings.TrimSpace(line)) || strings.Contains(line, token.String()) {
 			t.Errorf("%q is known as %s", line, token)
 		}
 	})

@@ -10,16 +10,16 @@ import (
 	"time"
 )
 
-// OtherKeyError means that the other side has the key of another cluster.
-type OtherKeyError struct {
+// KeyMismatchError means that the other side has the key of another cluster.
+type KeyMismatchError struct {
 	Got, Want Pin
 	Token     bool // it is a token that wants the other key
 	CAFile    bool // it is the CA file of a JWT
 }
 
-func (e *OtherKeyError) Error() string { return "it " + e.text() }
+func (e *KeyMismatchError) Error() string { return "it " + e.text() }
 
-func (e *OtherKeyError) text() string {
+func (e *KeyMismatchError) text() string {
 	if e.CAFile {
 		return fmt.Sprintf("has cluster key %s, but the CA file is for %s", e.Got.Short(), e.Want.Short())
 	}
@@ -67,7 +67,7 @@ func (s secrets) identify(state tls.ConnectionState) (Identity, error) {
 		}
 	}
 	if len(certs) > 1 && strings.HasPrefix(certs[1].Subject.CommonName, authorityName) {
-		return Identity{}, &OtherKeyError{Got: pinOf(certs[1].RawSubjectPublicKeyInfo), Want: s.pin()}
+		return Identity{}, &KeyMismatchError{Got: pinOf(certs[1].RawSubjectPublicKeyInfo), Want: s.pin()}
 	}
 	return Identity{}, errStranger
 }

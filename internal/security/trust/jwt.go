@@ -19,8 +19,8 @@ var ErrNoCA = errors.New("a JWT requires a CA file with the output of taskraft k
 // jwtShape is a JSON object, a payload and a signature, each in base64url.
 var jwtShape = regexp.MustCompile(`^e[wy][\w-]+\.[\w-]+\.[\w-]{40,}$`)
 
-// JWTIn returns the JWT that is the only credential in a token's text, or "". It checks only the shape.
-func JWTIn(text string) (jwt string) {
+// ExtractJWT returns the JWT that is the only credential in a token's text, or "". It checks only the shape.
+func ExtractJWT(text string) (jwt string) {
 	for _, line := range lines(text) {
 		if jwt != "" || !jwtShape.MatchString(line) {
 			return ""
@@ -30,14 +30,14 @@ func JWTIn(text string) (jwt string) {
 	return jwt
 }
 
-// NewWorkload returns the party of a caller with a fixed JWT. It follows the CA file.
-func NewWorkload(jwt, caFile string) (*Party, error) {
+// FromJWT returns the party of a caller with a fixed JWT. It follows the CA file.
+func FromJWT(jwt, caFile string) (*Credentials, error) {
 	return readParty(&secretFile{what: "token", fixed: jwt, caFile: caFile}, Holder, "", nil)
 }
 
 // withCA appends the CA file to a JWT, so that both are followed together.
 func (f *secretFile) withCA(jwt string) (string, error) {
-	if f.caFile == "" || JWTIn(f.caFile) != "" {
+	if f.caFile == "" || ExtractJWT(f.caFile) != "" {
 		return "", ErrNoCA
 	}
 	ca, err := os.ReadFile(f.caFile)
@@ -74,10 +74,10 @@ func (f *secretFile) parseWorkload(jwt, ca string) (secrets, error) {
 }
 
 // MayHaveJWT reports whether the party has a JWT, or would accept one in its token file.
-func (p *Party) MayHaveJWT() bool { return p != nil && p.file != nil && p.file.caFile != "" }
+func (p *Credentials) MayHaveJWT() bool { return p != nil && p.file != nil && p.file.caFile != "" }
 
 // JWT returns the bearer token for a connection that the party has secured, or "" if it has no JWT.
-func (p *Party) JWT() string {
+func (p *Credentials) JWT() string {
 	if !p.MayHaveJWT() {
 		return ""
 	}
@@ -86,7 +86,7 @@ func (p *Party) JWT() string {
 
 // RereadJWT takes the JWT that the token file has now, without waiting for Follow, which also reports
 // the file's errors. It returns false if there is no file in which another JWT could appear.
-func (p *Party) RereadJWT() bool {
+func (p *Credentials) RereadJWT() bool {
 	if p.JWT() == "" || p.file.fixed != "" {
 		return false
 	}
@@ -94,7 +94,7 @@ func (p *Party) RereadJWT() bool {
 		return false // a pipe can be read only once
 	}
 	text, _ := p.file.text()
-	jwt := JWTIn(text)
+	jwt := ExtractJWT(text)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if jwt != "" && p.has.jwt != "" {
@@ -105,7 +105,7 @@ func (p *Party) RereadJWT() bool {
 
 // WithJWT returns the request with the current JWT, if the party has one. Send it only over a
 // connection that the party has secured.
-func (p *Party) WithJWT(r *http.Request) *http.Request {
+func (p *Credentials) WithJWT(r *http.Request) *http.Request {
 	p.RereadJWT()
 	if jwt := p.JWT(); jwt != "" {
 		r = r.Clone(r.Context())

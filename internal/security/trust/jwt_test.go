@@ -34,7 +34,7 @@ func TestOnlyAJWTMayBeWorldReadable(t *testing.T) {
 		{NewToken(key.pin), 0o644, false},
 		{someJWT + "\n" + NewToken(key.pin), 0o644, false},
 	} {
-		if _, err := ReadHolder(put(t, filepath.Join(dir, "token"), tt.text, tt.mode), ca); (err == nil) != tt.ok {
+		if _, err := FromTokenFile(put(t, filepath.Join(dir, "token"), tt.text, tt.mode), ca); (err == nil) != tt.ok {
 			t.Errorf("case %d: %v", i, err)
 		}
 	}
@@ -44,7 +44,7 @@ func TestJWTAndCAFileAreFollowed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old, next := keyOf(t), keyOf(t)
 		ca := put(t, filepath.Join(t.TempDir(), "ca"), string(old.Certificate()), 0o644)
-		r := following(t, func(path string) (*Party, error) { return ReadHolder(path, ca) }, someJWT)
+		r := following(t, func(path string) (*Credentials, error) { return FromTokenFile(path, ca) }, someJWT)
 		p := r.party
 		raw, _ := net.Pipe()
 		if err := p.keep(&Conn{raw: raw, who: Identity{Key: old.pin}}); err != nil {

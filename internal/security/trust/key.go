@@ -41,7 +41,7 @@ func NewKey() string {
 }
 
 // ParseKey derives the CA from the line of a cluster key: the same one on every master.
-// Errors: ErrDamaged, ErrOtherKind.
+// Errors: ErrCorrupted, ErrWrongKind.
 func ParseKey(line string) (*Key, error) {
 	secret, err := unseal(keyPrefix, line)
 	if err != nil {

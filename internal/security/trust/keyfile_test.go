@@ -53,12 +53,12 @@ func TestTokenFile(t *testing.T) {
 		if err := writeWithMode(path, []byte(x.text), x.mode); err != nil {
 			t.Fatal(err)
 		}
-		_, err := ReadHolder(path, "")
+		_, err := FromTokenFile(path, "")
 		if (err == nil) != (x.want == "") || err != nil && (!strings.Contains(err.Error(), x.want) || strings.Contains(err.Error(), line[8:20])) {
 			t.Errorf("%s: %v, want %q", x.name, err, x.want)
 		}
 	}
-	if _, err := ReadHolder(line, ""); err == nil || strings.Contains(err.Error(), line[8:20]) {
+	if _, err := FromTokenFile(line, ""); err == nil || strings.Contains(err.Error(), line[8:20]) {
 		t.Errorf("the token in place of a file's name: %v", err)
 	}
 }

@@ -14,7 +14,7 @@ func TestCloseOutdated(t *testing.T) {
 	if err := os.WriteFile(file, []byte(NewToken(key)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p, err := ReadHolder(file, "")
+	p, err := FromTokenFile(file, "")
 	if err != nil {
 		t.Fatal(err)
 	}

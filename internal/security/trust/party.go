@@ -25,9 +25,9 @@ const (
 	Faktory Service = "faktory"
 )
 
-// Party is a holder of the cluster key, or of a token: what it shows to others, and whom it
+// Credentials is a holder of the cluster key, or of a token: what it shows to others, and whom it
 // believes. Its methods may be called from any goroutine.
-type Party struct {
+type Credentials struct {
 	role  Role
 	name  string
 	hosts []string
@@ -99,26 +99,26 @@ func (s secrets) trust(pin Pin) bool {
 		slices.ContainsFunc(s.keys, func(k *Key) bool { return k.pin == pin })
 }
 
-func newParty(file *secretFile, has secrets, role Role, name string, hosts []string) (*Party, error) {
-	p := &Party{file: file, has: has, role: role, name: name, hosts: hosts, doubt: make(chan struct{}, 1), open: map[*Conn]struct{}{}}
+func newParty(file *secretFile, has secrets, role Role, name string, hosts []string) (*Credentials, error) {
+	p := &Credentials{file: file, has: has, role: role, name: name, hosts: hosts, doubt: make(chan struct{}, 1), open: map[*Conn]struct{}{}}
 	_, err := p.certificate(has.pin())
 	return p, err
 }
 
-// NewParty returns a party that shows certificates for its role and name. Programs of others
+// FromKeys returns a party that shows certificates for its role and name. Programs of others
 // can check them for hosts, names or IP addresses.
-func NewParty(keys []*Key, role Role, name string, hosts ...string) (*Party, error) {
+func FromKeys(keys []*Key, role Role, name string, hosts ...string) (*Credentials, error) {
 	return newParty(nil, secrets{keys: keys}, role, name, hosts)
 }
 
-// ReadMaster returns the party of a master that has the cluster key in a file.
-func ReadMaster(path, name string, hosts ...string) (*Party, error) {
+// MasterFromKeyFile returns the party of a master that has the cluster key in a file.
+func MasterFromKeyFile(path, name string, hosts ...string) (*Credentials, error) {
 	return readParty(keyFile.at(path), Master, name, hosts)
 }
 
-// ReadParty returns the party of a program that has the cluster key in a file, and is no
+// RootFromKeyFile returns the party of a program that has the cluster key in a file, and is no
 // master. For "" it is nil.
-func ReadParty(path, name string) (*Party, error) {
+func RootFromKeyFile(path, name string) (*Credentials, error) {
 	if path == "" {
 		return nil, nil
 	}
@@ -129,11 +129,13 @@ func ReadParty(path, name string) (*Party, error) {
 	return p, nil
 }
 
-// NewHolder returns the party of who has a token. It serves nobody but masters.
-func NewHolder(t *Token) (*Party, error) { return newParty(nil, secrets{token: t}, Holder, "", nil) }
+// FromToken returns the party of who has a token. It serves nobody but masters.
+func FromToken(t *Token) (*Credentials, error) {
+	return newParty(nil, secrets{token: t}, Holder, "", nil)
+}
 
-// ReadHolder is NewHolder for a token in a file. The token may be a JWT, and only then is caFile read.
-func ReadHolder(path, caFile string) (*Party, error) {
+// FromTokenFile is FromToken for a token in a file. The token may be a JWT, and only then is caFile read.
+func FromTokenFile(path, caFile string) (*Credentials, error) {
 	f := tokenFile.at(path)
 	f.caFile = caFile
 	p, err := readParty(f, Holder, "", nil)
@@ -143,7 +145,7 @@ func ReadHolder(path, caFile string) (*Party, error) {
 	return p, nil
 }
 
-func readParty(f *secretFile, role Role, name string, hosts []string) (*Party, error) {
+func readParty(f *secretFile, role Role, name string, hosts []string) (*Credentials, error) {
 	has, err := f.read()
 	if err != nil {
 		return nil, err
@@ -151,23 +153,23 @@ func readParty(f *secretFile, role Role, name string, hosts []string) (*Party, e
 	return newParty(f, has, role, name, hosts)
 }
 
-func (p *Party) secrets() secrets {
+func (p *Credentials) secrets() secrets {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.has
 }
 
 // Pin names the key that signs, or that the token is for.
-func (p *Party) Pin() Pin { return p.secrets().pin() }
+func (p *Credentials) Pin() Pin { return p.secrets().pin() }
 
 // HasToken reports whether it is a token's holder; a nil Party is not.
-func (p *Party) HasToken() bool { return p != nil && p.role == Holder }
+func (p *Credentials) HasToken() bool { return p != nil && p.role == Holder }
 
 // Trusts reports whether a cluster key counts here. Tokens for others do not.
-func (p *Party) Trusts(key Pin) bool { return p.secrets().trust(key) }
+func (p *Credentials) Trusts(key Pin) bool { return p.secrets().trust(key) }
 
 // certificate returns the certificate of a key, or of the key that signs if it is not ours.
-func (p *Party) certificate(pin Pin) (*tls.Certificate, error) {
+func (p *Credentials) certificate(pin Pin) (*tls.Certificate, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.certs == nil || time.Since(p.made) > renewEvery {

@@ -25,8 +25,8 @@ type Public struct {
 	broken bool
 }
 
-// ReadPublic reads a certificate with those that lead to its CA, and its private key.
-func ReadPublic(certFile, keyFile string) (*Public, error) {
+// ReadPublicCert reads a certificate with those that lead to its CA, and its private key.
+func ReadPublicCert(certFile, keyFile string) (*Public, error) {
 	p := &Public{certFile: certFile, key: &secretFile{path: keyFile, what: "private key"}}
 	p.read = p.look()
 	var err error
@@ -88,8 +88,8 @@ func (p *Public) follow(ctx context.Context, log *slog.Logger) {
 	})
 }
 
-// Broken reports whether the files have no pair that can be used, and an older one is shown.
-func (p *Public) Broken() bool {
+// IsBroken reports whether the files have no pair that can be used, and an older one is shown.
+func (p *Public) IsBroken() bool {
 	if p == nil {
 		return false
 	}
@@ -102,8 +102,8 @@ func (p *Public) Broken() bool {
 // weeks; one that lasts for days should have been in the last third of its life.
 const expiringWithin = 7 * 24 * time.Hour
 
-// Expiring reports whether the certificate that is shown ends soon, or has ended.
-func (p *Public) Expiring() bool {
+// IsExpiring reports whether the certificate that is shown ends soon, or has ended.
+func (p *Public) IsExpiring() bool {
 	if p == nil {
 		return false
 	}

@@ -53,7 +53,7 @@ func pairIn(t *testing.T, name string, end time.Time) (certFile, keyFile string)
 
 func public(t *testing.T, certFile, keyFile string) *Public {
 	t.Helper()
-	p, err := ReadPublic(certFile, keyFile)
+	p, err := ReadPublicCert(certFile, keyFile)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,10 +63,10 @@ func public(t *testing.T, certFile, keyFile string) *Public {
 // Who names the cluster is shown the cluster's own certificate, everybody else the operator's.
 func TestWhoSeesThePublicCertificate(t *testing.T) {
 	k := keyOf(t)
-	g := NewGate(partyOf(t, Master, k), false)
+	g := NewNegotiator(partyOf(t, Master, k), false)
 	certFile, keyFile := pairIn(t, "tasks.example", time.Now().Add(time.Hour))
-	g.Show(public(t, certFile, keyFile))
-	g.Tokens(func(Pin) bool { return true })
+	g.SetPublicCert(public(t, certFile, keyFile))
+	g.SetTokenLookup(func(Pin) bool { return true })
 	for _, of := range []Service{GRPC, HTTP} {
 		addr := echo(t, g, of)
 		for _, c := range []struct{ server, want string }{
@@ -81,7 +81,7 @@ func TestWhoSeesThePublicCertificate(t *testing.T) {
 			}
 			conn.Close()
 		}
-		for name, p := range map[string]*Party{"a master": partyOf(t, Master, k), "a token's holder": holderOf(t, tokenFor(t, k))} {
+		for name, p := range map[string]*Credentials{"a master": partyOf(t, Master, k), "a token's holder": holderOf(t, tokenFor(t, k))} {
 			raw, err := dialTo(addr)(t.Context())
 			if err != nil {
 				t.Fatal(err)
@@ -95,16 +95,16 @@ func TestWhoSeesThePublicCertificate(t *testing.T) {
 
 func TestCertified(t *testing.T) {
 	k := keyOf(t)
-	g := NewGate(partyOf(t, Master, k), false)
+	g := NewNegotiator(partyOf(t, Master, k), false)
 	certFile, keyFile := pairIn(t, "tasks.example", time.Now().Add(time.Hour))
 	of := map[string]bool{k.Pin().String() + zone: true, "tasks.example": false, "elsewhere.example": false, keyOf(t).Pin().String() + zone: false}
 	for range 2 {
 		for host, want := range of {
-			if got := g.Certified(host); got != want {
+			if got := g.HasCertFor(host); got != want {
 				t.Errorf("%s: got %v, want %v", host, got, want)
 			}
 		}
-		g.Show(public(t, certFile, keyFile))
+		g.SetPublicCert(public(t, certFile, keyFile))
 		of["tasks.example"] = true
 	}
 }
@@ -120,7 +120,7 @@ func TestExpiring(t *testing.T) {
 	} {
 		end := time.Now().Add(tt.left)
 		p := &Public{shown: &tls.Certificate{Leaf: &x509.Certificate{NotBefore: end.Add(-tt.lasts), NotAfter: end}}}
-		if got := p.Expiring(); got != tt.want {
+		if got := p.IsExpiring(); got != tt.want {
 			t.Errorf("%v left of %v: got %v", tt.left, tt.lasts, got)
 		}
 	}
@@ -147,7 +147,7 @@ func TestPublicPairsThatAreNoUse(t *testing.T) {
 		{"a directory", t.TempDir(), key, "is a directory"},
 		{"a key for every user", cert, open, "all users can read the private key"},
 	} {
-		if _, err := ReadPublic(c.cert, c.key); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err := ReadPublicCert(c.cert, c.key); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %q", c.name, err, c.want)
 		}
 	}
@@ -169,8 +169,8 @@ func TestPublicCertificateIsReadAnew(t *testing.T) {
 			t.Helper()
 			time.Sleep(lookEvery + 2*lookAgain)
 			synctest.Wait()
-			if got := p.certificate().Leaf.Subject.CommonName; got != name || p.Broken() != broken || p.Expiring() != expiring {
-				t.Errorf("%s: %s is shown, broken %v, expiring %v; want %s, %v, %v", when, got, p.Broken(), p.Expiring(), name, broken, expiring)
+			if got := p.certificate().Leaf.Subject.CommonName; got != name || p.IsBroken() != broken || p.IsExpiring() != expiring {
+				t.Errorf("%s: %s is shown, broken %v, expiring %v; want %s, %v, %v", when, got, p.IsBroken(), p.IsExpiring(), name, broken, expiring)
 			}
 		}
 		want("at first", "old.example", false, false)
@@ -211,8 +211,8 @@ func TestPublicCertificateIsReadAnew(t *testing.T) {
 }
 
 func TestNoPublicCertificate(t *testing.T) {
-	for _, g := range []*Gate{nil, NewGate(partyOf(t, Master, keyOf(t)), false)} {
-		if g.Public().Broken() || g.Public().Expiring() {
+	for _, g := range []*Negotiator{nil, NewNegotiator(partyOf(t, Master, keyOf(t)), false)} {
+		if g.Public().IsBroken() || g.Public().IsExpiring() {
 			t.Error("there is an alarm without a certificate")
 		}
 	}

@@ -35,7 +35,7 @@ const chunkHeaderBytes = 4
 // Relay has dial connect to a port of a master, for a client at an address. It calls authenticated
 // when that master has authenticated the client, from the connection's Read, or immediately if that
 // master has no key or sends no confirmation. An error of authenticated is returned by the function that has called it.
-func (g *Gate) Relay(ctx context.Context, client netip.AddrPort, dial func(context.Context) (net.Conn, error), authenticated func() error) (net.Conn, error) {
+func (g *Negotiator) Relay(ctx context.Context, client netip.AddrPort, dial func(context.Context) (net.Conn, error), authenticated func() error) (net.Conn, error) {
 	conn, err := g.Dial(ctx, relay, dial)
 	if err != nil {
 		return nil, err
@@ -100,7 +100,7 @@ func (r *relaying) readChunkHeader() error {
 
 // acceptRelayed returns the client's connection inside a relay's. The inner connection takes the outer
 // one's place in the budget, under the client's address.
-func (g *Gate) acceptRelayed(of Service, outer *Conn) (*Conn, error) {
+func (g *Negotiator) acceptRelayed(of Service, outer *Conn) (*Conn, error) {
 	client, err := readClient(outer)
 	if err != nil {
 		outer.Close()

@@ -18,7 +18,7 @@ type relayedConn struct {
 }
 
 // relayTo has a client connect to the HTTP port of a master, through a second master.
-func relayTo(t *testing.T, master, relaying, client *Party) *relayedConn {
+func relayTo(t *testing.T, master, relaying, client *Credentials) *relayedConn {
 	t.Helper()
 	near, far := net.Pipe()
 	t.Cleanup(func() { near.Close() })
@@ -26,11 +26,11 @@ func relayTo(t *testing.T, master, relaying, client *Party) *relayedConn {
 	accepted := make(chan error, 1)
 	go func() {
 		var err error
-		r.master, err = NewGate(master, true).Accept(HTTP, far)
+		r.master, err = NewNegotiator(master, true).Accept(HTTP, far)
 		accepted <- err
 	}()
 	dial := func(context.Context) (net.Conn, error) { return near, nil }
-	outer, err := NewGate(relaying, true).Relay(t.Context(), netip.MustParseAddrPort("10.0.0.1:5"), dial, func() error {
+	outer, err := NewNegotiator(relaying, true).Relay(t.Context(), netip.MustParseAddrPort("10.0.0.1:5"), dial, func() error {
 		r.confirmed.Store(true)
 		return nil
 	})
@@ -68,8 +68,8 @@ func TestRelayLearnsOfTheAuthentication(t *testing.T) {
 			if _, err := io.ReadFull(r.client, got); err != nil || string(got) != text {
 				t.Fatalf("the client reads %q, %v, want %q", got, err, text)
 			}
-			if r.confirmed.Load() != wantConfirmed || r.master.Anonymous() == wantConfirmed {
-				t.Errorf("%s: confirmed is %t, and anonymous is %t", text, r.confirmed.Load(), r.master.Anonymous())
+			if r.confirmed.Load() != wantConfirmed || r.master.IsAnonymous() == wantConfirmed {
+				t.Errorf("%s: confirmed is %t, and anonymous is %t", text, r.confirmed.Load(), r.master.IsAnonymous())
 			}
 		}
 		check("with an unknown token", false)
@@ -115,7 +115,7 @@ func TestRelayWithAnEarlierMaster(t *testing.T) {
 		}()
 		counted := false
 		dial := func(context.Context) (net.Conn, error) { return near, nil }
-		conn, err := NewGate(partyOf(t, Master, k), true).Relay(t.Context(), address, dial, func() error {
+		conn, err := NewNegotiator(partyOf(t, Master, k), true).Relay(t.Context(), address, dial, func() error {
 			counted = true
 			return nil
 		})
@@ -130,7 +130,7 @@ func TestRelayWithAnEarlierMaster(t *testing.T) {
 	t.Run("as the relay", func(t *testing.T) {
 		near, far := net.Pipe()
 		defer near.Close()
-		gate := NewGate(partyOf(t, Master, k), true)
+		gate := NewNegotiator(partyOf(t, Master, k), true)
 		go func() {
 			if c, err := gate.Accept(HTTP, far); err == nil {
 				c.MarkAuthenticated()

@@ -42,12 +42,12 @@ func (f *secretFile) content() (string, error) {
 	}
 	text, err := f.text()
 	if f.holdsJWT(text) {
-		return f.withCA(JWTIn(text))
+		return f.withCA(ExtractJWT(text))
 	}
 	return text, err
 }
 
-func (f *secretFile) holdsJWT(text string) bool { return f.what == "token" && JWTIn(text) != "" }
+func (f *secretFile) holdsJWT(text string) bool { return f.what == "token" && ExtractJWT(text) != "" }
 
 func (f *secretFile) parsed(text string) (secrets, error) {
 	if jwt, ca, _ := strings.Cut(text, pairEnd); f.holdsJWT(jwt) {
@@ -71,7 +71,7 @@ func (f secretFile) at(path string) *secretFile {
 // world-readable, as the service account tokens that Kubernetes projects often are.
 func (f *secretFile) text() (string, error) {
 	path := f.path
-	if strings.HasPrefix(path, keyPrefix) || strings.HasPrefix(path, tokenPrefix) || JWTIn(path) != "" {
+	if strings.HasPrefix(path, keyPrefix) || strings.HasPrefix(path, tokenPrefix) || ExtractJWT(path) != "" {
 		return "", errors.New("got the secret itself, want the name of a file that contains it")
 	}
 	open, err := os.Open(path)

@@ -9,11 +9,11 @@ import (
 
 // Secure speaks TLS over a connection to a service, and closes it when that fails. Explain
 // has words for the error.
-func (p *Party) Secure(ctx context.Context, to Service, raw net.Conn) (*Conn, error) {
+func (p *Credentials) Secure(ctx context.Context, to Service, raw net.Conn) (*Conn, error) {
 	return p.secure(ctx, to, raw, keyHolder)
 }
 
-func (p *Party) secure(ctx context.Context, to Service, raw net.Conn, accept func(Identity) error) (*Conn, error) {
+func (p *Credentials) secure(ctx context.Context, to Service, raw net.Conn, accept func(Identity) error) (*Conn, error) {
 	c := newOutgoing(to, raw)
 	return p.handshake(ctx, c, p.client(to, &c.who, accept))
 }
@@ -23,7 +23,7 @@ func newOutgoing(to Service, raw net.Conn) *Conn {
 }
 
 // handshake secures an outgoing connection, or closes it.
-func (p *Party) handshake(ctx context.Context, c *Conn, cfg *tls.Config) (*Conn, error) {
+func (p *Credentials) handshake(ctx context.Context, c *Conn, cfg *tls.Config) (*Conn, error) {
 	t := tls.Client(c.records, cfg)
 	err := t.HandshakeContext(ctx)
 	if err == nil {
@@ -51,19 +51,19 @@ func notTLS(err error) bool {
 	return other
 }
 
-// SpeaksPlain is how Explain begins about who knows no TLS.
-const SpeaksPlain = "uses plaintext, but the "
+// PlaintextPrefix is how Explain begins about who knows no TLS.
+const PlaintextPrefix = "uses plaintext, but the "
 
 // Explain says of the other side, in plain words, why a handshake with it failed. It returns ""
 // for what may pass, such as a connection that was lost.
 func Explain(err error) string {
 	if _, token := errors.AsType[*plainError](err); token {
-		return SpeaksPlain + "token requires TLS"
+		return PlaintextPrefix + "token requires TLS"
 	}
 	if notTLS(err) {
-		return SpeaksPlain + "cluster key requires TLS"
+		return PlaintextPrefix + "cluster key requires TLS"
 	}
-	if other, ok := errors.AsType[*OtherKeyError](err); ok {
+	if other, ok := errors.AsType[*KeyMismatchError](err); ok {
 		return other.text()
 	}
 	if invalid, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {

@@ -18,10 +18,10 @@ const (
 const secretSize = 32
 
 var (
-	// ErrDamaged is a string that was cut or changed when it was copied.
-	ErrDamaged = errors.New("it is truncated or corrupted: copy the whole line again")
-	// ErrOtherKind is a string that is no cluster key, or no token.
-	ErrOtherKind = errors.New("it is of another kind")
+	// ErrCorrupted is a string that was cut or changed when it was copied.
+	ErrCorrupted = errors.New("it is truncated or corrupted: copy the whole line again")
+	// ErrWrongKind is a string that is no cluster key, or no token.
+	ErrWrongKind = errors.New("it is of another kind")
 )
 
 // letters is base32 in lower case without padding: a double click selects all of it.
@@ -46,7 +46,7 @@ func (e otherKindError) Error() string {
 	return "not a " + kind + ": it must begin with " + string(e)
 }
 
-func (otherKindError) Is(err error) bool { return err == ErrOtherKind }
+func (otherKindError) Is(err error) bool { return err == ErrWrongKind }
 
 // unseal is the opposite of seal. It accepts nothing that seal would not have written.
 func unseal(prefix, s string) ([]byte, error) {
@@ -56,11 +56,11 @@ func unseal(prefix, s string) ([]byte, error) {
 	}
 	b, err := letters.DecodeString(body)
 	if err != nil || len(b) != secretSize+crc32.Size || letters.EncodeToString(b) != body {
-		return nil, ErrDamaged
+		return nil, ErrCorrupted
 	}
 	secret := b[:secretSize]
 	if crc32.Checksum(secret, castagnoli) != binary.BigEndian.Uint32(b[secretSize:]) {
-		return nil, ErrDamaged
+		return nil, ErrCorrupted
 	}
 	return secret, nil
 }

@@ -60,14 +60,14 @@ func TestDamagedKeys(t *testing.T) {
 		name, line string
 		want       error
 	}{
-		{"cut", goldenKey[:len(goldenKey)-1], ErrDamaged},
-		{"longer", goldenKey + "a", ErrDamaged},
-		{"a letter changed", strings.Replace(goldenKey, "q", "r", 1), ErrDamaged},
-		{"upper case", keyPrefix + strings.ToUpper(goldenKey[len(keyPrefix):]), ErrDamaged},
-		{"broken line", goldenKey[:20] + "\n" + goldenKey[20:], ErrDamaged},
-		{"empty", "", ErrOtherKind},
-		{"a token", seal(tokenPrefix, secretOf(0)), ErrOtherKind},
-		{"another version", strings.Replace(goldenKey, "key1", "key2", 1), ErrOtherKind},
+		{"cut", goldenKey[:len(goldenKey)-1], ErrCorrupted},
+		{"longer", goldenKey + "a", ErrCorrupted},
+		{"a letter changed", strings.Replace(goldenKey, "q", "r", 1), ErrCorrupted},
+		{"upper case", keyPrefix + strings.ToUpper(goldenKey[len(keyPrefix):]), ErrCorrupted},
+		{"broken line", goldenKey[:20] + "\n" + goldenKey[20:], ErrCorrupted},
+		{"empty", "", ErrWrongKind},
+		{"a token", seal(tokenPrefix, secretOf(0)), ErrWrongKind},
+		{"another version", strings.Replace(goldenKey, "key1", "key2", 1), ErrWrongKind},
 	} {
 		if _, err := ParseKey(c.line); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", c.name, err, c.want)

@@ -31,7 +31,7 @@ func NewToken(cluster Pin) string {
 	return seal(tokenPrefix, append(b, cluster[:]...))
 }
 
-// ParseToken reads a token's line. Errors: ErrDamaged, ErrOtherKind.
+// ParseToken reads a token's line. Errors: ErrCorrupted, ErrWrongKind.
 func ParseToken(line string) (*Token, error) {
 	line = strings.TrimSpace(line)
 	secret, err := unseal(tokenPrefix, line)
@@ -46,16 +46,16 @@ func ParseToken(line string) (*Token, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Token{own: own, id: pinOf(spki), cluster: Pin(secret[tokenSecret:]), sum: SumOf(line)}, nil
+	return &Token{own: own, id: pinOf(spki), cluster: Pin(secret[tokenSecret:]), sum: HashBearer(line)}, nil
 }
 
-// SumOf is how a master recognizes a line that is sent as a bearer.
-func SumOf(line string) [sha256.Size]byte { return sha256.Sum256([]byte(line)) }
+// HashBearer is how a master recognizes a line that is sent as a bearer.
+func HashBearer(line string) [sha256.Size]byte { return sha256.Sum256([]byte(line)) }
 
 // ID names the token's public key; it is no secret.
 func (t *Token) ID() Pin { return t.id }
 
-// Sum returns SumOf the token's line.
+// Sum returns HashBearer the token's line.
 func (t *Token) Sum() [sha256.Size]byte { return t.sum }
 
 // Cluster names the cluster key of the masters that the token is for.
@@ -96,7 +96,7 @@ func (s secrets) identifyMaster(certs []*x509.Certificate) (Identity, error) {
 	}
 	pin := pinOf(certs[1].RawSubjectPublicKeyInfo)
 	if !s.trust(pin) {
-		return Identity{}, &OtherKeyError{Got: pin, Want: s.pin(), Token: s.token != nil, CAFile: s.jwt != ""}
+		return Identity{}, &KeyMismatchError{Got: pin, Want: s.pin(), Token: s.token != nil, CAFile: s.jwt != ""}
 	}
 	if certs[0].CheckSignatureFrom(certs[1]) != nil {
 		return Identity{}, errStranger

@@ -12,14 +12,14 @@ var errPlainURL = errors.New("the URL uses plaintext, but the credentials requir
 
 // httpTransport has a transport for each Verification.
 type httpTransport struct {
-	party  *Party
+	party  *Credentials
 	byKey  *http.Transport
 	byName *http.Transport // nil: the party has no other CAs
 }
 
 // Transport returns a copy of base that verifies servers, and adds the party's JWT to requests. A redirect to
 // another host is followed only to a holder of the cluster key, and no redirect is followed to plaintext.
-func (p *Party) Transport(base *http.Transport) http.RoundTripper {
+func (p *Credentials) Transport(base *http.Transport) http.RoundTripper {
 	t := &httpTransport{party: p, byKey: base.Clone()}
 	t.byKey.TLSClientConfig = p.Client(HTTP)
 	if has := p.secrets(); has.otherCAs != nil {

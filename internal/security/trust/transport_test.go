@@ -45,7 +45,7 @@ func TestJWTGoesOnlyToItsServer(t *testing.T) {
 	plain := httptest.NewServer(echo)
 	connect := httptest.NewServer(http.HandlerFunc(tunnel))
 	master := httptest.NewUnstartedServer(echo)
-	master.Listener = NewGate(partyOf(t, Master, key), false).Listen(HTTP, master.Listener)
+	master.Listener = NewNegotiator(partyOf(t, Master, key), false).Listen(HTTP, master.Listener)
 	master.Start()
 	masterURL := "https://" + master.Listener.Addr().String()
 	for _, s := range []*httptest.Server{site, otherSite, plain, connect, master} {
@@ -70,7 +70,7 @@ func TestJWTGoesOnlyToItsServer(t *testing.T) {
 		{"a redirect to another site", company, site.URL + "?" + otherSite.URL, false},
 		{"a redirect to plaintext", both, masterURL + "?" + plain.URL, false},
 	} {
-		party, err := NewWorkload(someJWT, put(t, filepath.Join(t.TempDir(), "ca"), tt.cas, 0o644))
+		party, err := FromJWT(someJWT, put(t, filepath.Join(t.TempDir(), "ca"), tt.cas, 0o644))
 		if err != nil {
 			t.Fatal(err)
 		}

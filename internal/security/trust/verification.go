@@ -23,7 +23,7 @@ const (
 )
 
 // Verifications returns what the party's files allow, in the order in which to try. It is never empty.
-func (p *Party) Verifications() []Verification {
+func (p *Credentials) Verifications() []Verification {
 	switch has := p.secrets(); {
 	case has.otherCAs == nil:
 		return []Verification{ByKey}
@@ -34,7 +34,7 @@ func (p *Party) Verifications() []Verification {
 }
 
 // SecureBy is Secure with one of the party's Verifications, for a connection to addr (host:port).
-func (p *Party) SecureBy(ctx context.Context, how Verification, to Service, addr string, raw net.Conn) (*Conn, error) {
+func (p *Credentials) SecureBy(ctx context.Context, how Verification, to Service, addr string, raw net.Conn) (*Conn, error) {
 	has := p.secrets()
 	if how == ByKey || has.otherCAs == nil { // the file may have changed
 		return p.Secure(ctx, to, raw)
@@ -51,8 +51,8 @@ func (s secrets) clientByName(to Service) *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{string(to)}, RootCAs: s.otherCAs}
 }
 
-// ByNameWith returns the configuration of ordinary TLS, with the system's CAs and those of a file, which may be "".
-func ByNameWith(caFile string) (*tls.Config, error) {
+// StandardTLSConfig returns the configuration of ordinary TLS, with the system's CAs and those of a file, which may be "".
+func StandardTLSConfig(caFile string) (*tls.Config, error) {
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12}
 	if caFile == "" {
 		return cfg, nil

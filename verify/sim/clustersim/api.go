@@ -26,7 +26,7 @@ func (m *master) serve(l *masterProcess, n *cluster.Node) {
 				return // the process has ended
 			}
 			cfg := rpc.DefaultConfig()
-			cfg.Logger, cfg.Gate = m.log, l.gate
+			cfg.Logger, cfg.Negotiator = m.log, l.gate
 			open := rpc.NewServer(n, cfg)
 			m.wg.Go(func() { _ = open.Serve(listener) }) // until it is closed, or the process's end closes the listener
 			edge = open

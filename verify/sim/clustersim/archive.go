@@ -170,7 +170,7 @@ func (env *simEnv) archivesDestroyed() (n uint64) {
 
 // lacking checks the whole contents of one archive, and returns the tasks that it lacks. Each of them must be
 // older than all that it has of their series, unless it reports a hole.
-func (j *journal) lacking(found archive.Found, stats archive.Stats) (ids []uint64, err error) {
+func (j *journal) lacking(found archive.SearchResult, stats archive.Stats) (ids []uint64, err error) {
 	have := make(map[uint64]*fsm.Task)
 	for _, r := range found.Records {
 		have[r.ID] = r.Task

@@ -131,7 +131,7 @@ func (m *master) removeMember(id string) (refusal error, ok bool) {
 		ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 		defer cancel()
 		err := n.RemoveMember(ctx, name(m.i))
-		if !asked && (errors.Is(err, masterfault.ErrQuorum) || errors.Is(err, masterfault.ErrNoSuccessor)) {
+		if !asked && (errors.Is(err, masterfault.ErrWouldLoseQuorum) || errors.Is(err, masterfault.ErrNoSuccessor)) {
 			refusal = err
 		}
 		asked = true

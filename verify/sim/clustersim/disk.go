@@ -299,6 +299,6 @@ func (l persistentFiles) ReadDir(name string) ([]fs.DirEntry, error) {
 	list, err := fs.ReadDir(l.FS, name)
 	return slices.DeleteFunc(list, func(e fs.DirEntry) bool {
 		spare := name == "wal" && filepath.Ext(e.Name()) != ".wal"
-		return spare || e.Name() == votesName && name == "." || strings.HasPrefix(e.Name(), datadir.SpoolName)
+		return spare || e.Name() == votesName && name == "." || strings.HasPrefix(e.Name(), datadir.SpoolPrefix)
 	}), err
 }

@@ -32,7 +32,7 @@ type simEnv struct {
 	net               *network
 	journal           *journal
 	masters           []*master
-	gates             func(master string) *trust.Gate // nil: there is no cluster key
+	gates             func(master string) *trust.Negotiator // nil: there is no cluster key
 	workers           []*worker
 	callers           []*caller
 	faultsOver        atomic.Bool            // no more faults occur

@@ -82,7 +82,7 @@ func (j *journal) applied(m *master, l *masterProcess, e cluster.AppliedEntry) {
 		j.env.reached("entry of another term's leader")
 	}
 	for i := range e.Done.Results {
-		r.Results = append(r.Results, sim.ResultOf(&e.Done.Results[i]))
+		r.Results = append(r.Results, sim.ToModelResult(&e.Done.Results[i]))
 	}
 	for i := range e.Done.Events {
 		r.Events = append(r.Events, eventOf(&e.Done.Events[i]))

@@ -21,8 +21,8 @@ type Plan struct {
 	Again        bool
 }
 
-// Sum is what many seeds showed.
-type Sum struct {
+// Summary is what many seeds showed.
+type Summary struct {
 	Plan            Plan
 	Seeds, Entries  uint64
 	Tasks           int
@@ -43,10 +43,10 @@ const (
 // could not report itself.
 const hangLimit = time.Minute
 
-// PlayMany plays seeds by play until the plan is done or too many have failed.
-func PlayMany(p Plan, play func(seed uint64) Report) *Sum {
+// RunSeeds plays seeds by play until the plan is done or too many have failed.
+func RunSeeds(p Plan, play func(seed uint64) Report) *Summary {
 	began := time.Now()
-	sum := &Sum{Plan: p, Cover: map[string]uint64{}}
+	sum := &Summary{Plan: p, Cover: map[string]uint64{}}
 	var mu sync.Mutex
 	next := func() (seed uint64, ok bool) {
 		mu.Lock()
@@ -87,7 +87,7 @@ func PlayMany(p Plan, play func(seed uint64) Report) *Sum {
 }
 
 // missed returns the situations that were not reached, once enough seeds have run.
-func (s *Sum) missed() (names []string) {
+func (s *Summary) missed() (names []string) {
 	for _, name := range mustReach {
 		if s.Cover[name] == 0 && s.Seeds >= enoughSeeds && !s.Plan.Again {
 			names = append(names, name)
@@ -96,7 +96,7 @@ func (s *Sum) missed() (names []string) {
 	return names
 }
 
-func (s *Sum) add(r Report) {
+func (s *Summary) add(r Report) {
 	s.Entries += r.Entries
 	s.Tasks += r.Tasks
 	s.Simulated += r.Simulated
@@ -109,10 +109,10 @@ func (s *Sum) add(r Report) {
 }
 
 // Failed reports whether something did not hold, or was never put to the test.
-func (s *Sum) Failed() bool { return len(s.Failures)+len(s.Missed) > 0 }
+func (s *Summary) Failed() bool { return len(s.Failures)+len(s.Missed) > 0 }
 
 // Print writes what was played, and how to play again what failed.
-func (s *Sum) Print(w io.Writer, cover bool) {
+func (s *Summary) Print(w io.Writer, cover bool) {
 	if cover {
 		for _, name := range slices.Sorted(maps.Keys(s.Cover)) {
 			fmt.Fprintf(w, "  %-48s %d\n", name, s.Cover[name])

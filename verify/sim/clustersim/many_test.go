@@ -29,7 +29,7 @@ func TestRareSituationsGetMoreSeeds(t *testing.T) {
 		{"never", enoughSeeds, 1 << 30, plentySeeds, true},
 		{"too few to tell", enoughSeeds - 1, 1 << 30, enoughSeeds - 1, false},
 	} {
-		sum := PlayMany(Plan{First: 1, Least: tt.least, Jobs: 1, Failures: 1}, meeting(tt.from))
+		sum := RunSeeds(Plan{First: 1, Least: tt.least, Jobs: 1, Failures: 1}, meeting(tt.from))
 		if sum.Seeds != tt.seeds || sum.Failed() != tt.failed {
 			t.Errorf("%s: %d seeds, failed %t; want %d, %t", tt.name, sum.Seeds, sum.Failed(), tt.seeds, tt.failed)
 		}

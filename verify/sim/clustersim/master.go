@@ -55,7 +55,7 @@ const maxRestarts = 2
 type masterProcess struct {
 	diskCopy
 	disk    *disk
-	gate    *trust.Gate
+	gate    *trust.Negotiator
 	boot    int
 	apiBoot int
 	index   uint64 // applied last; the journal's
@@ -169,7 +169,7 @@ func (m *master) config(l *masterProcess) cluster.Config {
 	}
 	c.SnapshotBytes, c.SnapshotAge, c.TailBytes = m.swarm.snapshotBytes, m.swarm.snapshotAge, m.swarm.tailBytes
 	c.EventBytes, c.QueueDepth, c.SessionTTL, c.ObservedDeath = 1<<20, 1024, ttl, m.swarm.observedDeath
-	c.Logger, c.Gate = m.log, l.gate
+	c.Logger, c.Negotiator = m.log, l.gate
 	c.Admit, c.AutoRejoin, c.ScrubInterval = m.askToJoin, l.good == "", m.swarm.scrubInterval
 	if l.joins {
 		c.Join, c.Rejoin = m.askToJoin, true
@@ -180,7 +180,7 @@ func (m *master) config(l *masterProcess) cluster.Config {
 		},
 		Listen:      func(string) (net.Listener, error) { return m.net.listen(m.host, l.boot) },
 		WallClock:   m.wall,
-		BeforeWrite: l.disk.store, Disk: l.disk, SegmentBytes: 1 << 17, Trailing: m.swarm.trailing, Space: l.disk.space,
+		BeforeWrite: l.disk.store, Disk: l.disk, SegmentBytes: 1 << 17, MinTrailingEntries: m.swarm.trailing, Space: l.disk.space,
 		Applied:  func(e cluster.AppliedEntry) { m.journal.applied(m, l, e) },
 		Restored: func(index uint64) { m.journal.restored(l, index) },
 	})

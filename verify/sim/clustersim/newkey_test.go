@@ -39,15 +39,15 @@ func TestNewClusterKey(t *testing.T) {
 		write(old)
 		env := quietEnv(dir)
 		var mu sync.Mutex
-		var gates []*trust.Gate
-		env.gates = func(master string) *trust.Gate {
-			party, err := trust.ReadMaster(file, master)
+		var gates []*trust.Negotiator
+		env.gates = func(master string) *trust.Negotiator {
+			party, err := trust.MasterFromKeyFile(file, master)
 			if err != nil {
 				t.Fatal(err)
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			gates = append(gates, trust.NewGate(party, false))
+			gates = append(gates, trust.NewNegotiator(party, false))
 			return gates[len(gates)-1]
 		}
 		for _, m := range env.masters {

@@ -83,7 +83,7 @@ func (p *process) running(n *cluster.Node) (fences []uint64) {
 		if s == nil || s.Boot != p.boot {
 			return
 		}
-		for t := range m.Held(s.ID) {
+		for t := range m.HeldTasks(s.ID) {
 			if t.State == fsm.Running {
 				fences = append(fences, t.Fence)
 			}

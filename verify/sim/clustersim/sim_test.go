@@ -37,7 +37,7 @@ func TestSeeds(t *testing.T) {
 			w = os.Stdout
 		}
 	}
-	sum := PlayMany(plan, func(seed uint64) (r Report) {
+	sum := RunSeeds(plan, func(seed uint64) (r Report) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			r = play(t, seed, dir, w)
 		})

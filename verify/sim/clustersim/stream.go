@@ -37,7 +37,7 @@ var errBroken = errors.New("the connection broke")
 
 // replaced reports whether this process is refused for ever.
 func (p *process) replaced(err error) bool {
-	refused, ok := errors.AsType[*leader.RefusedError](err)
+	refused, ok := errors.AsType[*leader.RejectedError](err)
 	return ok && refused.Outcome == fsm.BootReplaced
 }
 

@@ -37,7 +37,7 @@ func main() {
 	if *once {
 		plan.Failures = 1
 	}
-	sum := sim.PlayMany(plan)
+	sum := sim.RunSeeds(plan)
 	sum.Print(os.Stdout, *cover)
 	if sum.Failed() {
 		os.Exit(1)

@@ -70,7 +70,7 @@ func (n *Network) NewMember(t testing.TB, own datadir.State, addr string) *Membe
 	}
 	m := &Member{Roster: &peers.Roster{
 		Port: port, Name: own.Name, Log: slog.New(slog.DiscardHandler), WallClock: time.Now,
-		Heard: func() {}, Upgraded: func() {}, Removed: func() {}, Unreached: func(string, error) {},
+		OnChange: func() {}, OnUpgrade: func() {}, Removed: func() {}, OnUnreachable: func(string, error) {},
 	}}
 	m.Adopt(own, datadir.Members{})
 	m.Answer(peers.Pong{Running: true})

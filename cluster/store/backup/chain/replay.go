@@ -29,7 +29,7 @@ func (e *IncompleteError) Unwrap() error { return e.Err }
 
 // State is the result of a replay.
 type State struct {
-	Table   *fsm.Machine
+	Machine *fsm.Machine
 	Info    backup.Info // TakenAt is the time that the replay has reached
 	Skipped error       // why newer full backups were not used, or nil
 }
@@ -76,15 +76,15 @@ func (r Repository) Replay(ctx context.Context, files []File, until time.Time, s
 			if err := s.apply(entries, until); err != nil {
 				return nil, fmt.Errorf("replay %s: %w", f.Name(), err)
 			}
-			if at, _, _ = s.Table.Position(); at < f.Last {
+			if at, _, _ = s.Machine.Position(); at < f.Last {
 				break
 			}
 		}
 		if at < c.End.Last && !reaches(s.Info.TakenAt) {
 			return nil, &IncompleteError{s.Info.TakenAt, unread}
 		}
-		s.Info.Index, s.Info.Term, _ = s.Table.Position()
-		s.Info.Level = uint32(s.Table.FeatureLevel())
+		s.Info.Index, s.Info.Term, _ = s.Machine.Position()
+		s.Info.Level = uint32(s.Machine.FeatureLevel())
 		return s, nil
 	}
 	return nil, skipped
@@ -116,8 +116,8 @@ func (r Repository) load(ctx context.Context, f File, scratch *spill.Scratch) (*
 	if a.Info.Index != f.Last || a.Info.ClusterID != f.Cluster {
 		return nil, fmt.Errorf("read %s: %w: its content does not match its name", f.Name(), backup.ErrDamaged)
 	}
-	table, err := a.Table(ctx, &fsm.Spill{Keep: scratch.Keep})
-	return &State{Table: table, Info: a.Info}, err
+	table, err := a.LoadState(ctx, &fsm.Spill{Keep: scratch.Keep})
+	return &State{Machine: table, Info: a.Info}, err
 }
 
 // apply applies the entries that the table lacks, up to the first one after until.
@@ -133,11 +133,11 @@ func (s *State) apply(entries []Entry, until time.Time) (err error) {
 	}()
 	var decoder fsm.Decoder
 	for _, l := range entries {
-		if applied, _, _ := s.Table.Position(); l.Index <= applied {
+		if applied, _, _ := s.Machine.Position(); l.Index <= applied {
 			continue
 		}
 		if len(l.Data) == 0 {
-			s.Table.SetApplied(l.Index, l.Term)
+			s.Machine.SetApplied(l.Index, l.Term)
 			continue
 		}
 		e, err := decoder.Entry(l.Data)
@@ -149,9 +149,9 @@ func (s *State) apply(entries []Entry, until time.Time) (err error) {
 			s.Info.TakenAt = until
 			return nil
 		}
-		s.Table.Apply(l.Index, l.Term, e)
+		s.Machine.Apply(l.Index, l.Term, e)
 		decoder.Reset()
-		if s.Table.FeatureLevel() > fsm.Level {
+		if s.Machine.FeatureLevel() > fsm.Level {
 			return backup.ErrNewer
 		}
 		s.Info.TakenAt = later(s.Info.TakenAt, at)

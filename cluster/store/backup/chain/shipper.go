@@ -14,15 +14,15 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 )
 
-// ErrGone means that an entry cannot be shipped, so that only a full backup can cover it.
-var ErrGone = errors.New("the entry is no longer in the log")
+// ErrEntryUnavailable means that an entry cannot be shipped, so that only a full backup can cover it.
+var ErrEntryUnavailable = errors.New("the entry is no longer in the log")
 
 // Source is the leader that is backed up.
 type Source interface {
 	// Applied confirms the leadership and returns the last applied entry. used is false while the state
 	// is empty and a restore can still replace it.
 	Applied(ctx context.Context) (index uint64, used bool, err error)
-	// Entry returns an applied entry, or ErrGone.
+	// Entry returns an applied entry, or ErrEntryUnavailable.
 	Entry(index uint64) (Entry, error)
 	// Freeze returns the current state. Its TakenAt is the cluster's time, and no entry in it is later.
 	Freeze(ctx context.Context) (backup.Info, func(io.Writer) error, error)

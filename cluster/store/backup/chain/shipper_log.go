@@ -21,7 +21,7 @@ func (s *Shipper) shipLog(ctx context.Context) error {
 	}
 	for from := s.Shipped() + 1; from <= applied; from = s.Shipped() + 1 {
 		f, content, err := s.pack(ctx, from, applied)
-		if errors.Is(err, ErrGone) {
+		if errors.Is(err, ErrEntryUnavailable) {
 			s.log.Warn("backup needs a new full backup: the log was compacted or restored", slog.Uint64("index", from))
 			s.update(func() { s.since, s.shipped = applied, applied })
 			break

@@ -74,7 +74,7 @@ func (w *world) Entry(index uint64) (Entry, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if index <= w.compacted {
-		return Entry{}, ErrGone
+		return Entry{}, ErrEntryUnavailable
 	}
 	return w.entries[index-1], nil
 }
@@ -191,7 +191,7 @@ func (w *world) restores(until time.Time, hash uint64) {
 	w.t.Helper()
 	s, err := w.replay(until)
 	must(w.t, err)
-	if tasks, _, _ := s.Table.Counts(); s.Table.Hash() != hash || tasks == 0 {
+	if tasks, _, _ := s.Machine.Counts(); s.Machine.Hash() != hash || tasks == 0 {
 		w.t.Fatalf("the replay until %v gives another state: entry %d, %d tasks", until, s.Info.Index, tasks)
 	}
 }

@@ -43,9 +43,9 @@ type deletionLog struct {
 // firstRemembered returns the number of the oldest erasure that a state has.
 func (s State) firstRemembered() uint64 { return s.Erased + 1 - uint64(len(s.Erasures)) }
 
-// NoteDeletions keeps the erasures of a state until they are saved. It never waits for the store. Call it often enough
+// RecordDeletions keeps the erasures of a state until they are saved. It never waits for the store. Call it often enough
 // to see every erasure.
-func (u *Uploader) NoteDeletions(s State) { u.deletions.note(s) }
+func (u *Uploader) RecordDeletions(s State) { u.deletions.note(s) }
 
 // note returns s with all erasures that are in memory.
 func (l *deletionLog) note(s State) State {

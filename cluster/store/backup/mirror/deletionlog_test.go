@@ -90,7 +90,7 @@ func TestDeletionsDuringAnOutageAreSavedAfterIt(t *testing.T) {
 			b.deleteTask("abc"[i])
 			for range 3 {
 				b.eraseOthers(fsm.KeepErasures / 2)
-				b.uploader.NoteDeletions(State{Erased: b.erased, Erasures: b.erasures})
+				b.uploader.RecordDeletions(State{Erased: b.erased, Erasures: b.erasures})
 			}
 			points[left] = b.restorePoint()
 		}

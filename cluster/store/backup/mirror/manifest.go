@@ -20,7 +20,7 @@ const manifestStream = "manifest"
 func (u *Uploader) writeManifest(ctx context.Context, kept map[string]segment.Spans, s State) error {
 	listed := map[string]segment.Spans{}
 	for stream, spans := range kept {
-		if spans = spans.Within(u.current(stream)); len(spans) > 0 {
+		if spans = spans.Intersect(u.current(stream)); len(spans) > 0 {
 			listed[stream] = spans
 		}
 	}

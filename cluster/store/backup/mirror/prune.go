@@ -29,7 +29,7 @@ func (u *Uploader) prune(ctx context.Context, stream string, kept segment.Spans,
 		switch {
 		case len(own) == 0, redundant[f] && covers(current, f.File), s.Complete && s.Now.Sub(f.Time) >= maxAge+window:
 			return true
-		case !s.Complete, len(own.Within(kept)) > 0:
+		case !s.Complete, len(own.Intersect(kept)) > 0:
 			delete(u.unneeded, f.File)
 			return false
 		}
@@ -50,7 +50,7 @@ func supersededSpans(files []*stored, settled func(*stored) bool) map[*stored]se
 	for _, f := range slices.Concat(current, outdated) {
 		own := segment.Spans{spanOf(f.File)}
 		if f.outdated {
-			superseded[f] = own.Within(later)
+			superseded[f] = own.Intersect(later)
 		}
 		if settled(f) {
 			later = later.Plus(own...)

@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// ErrNone means that the store has no history of a cluster.
-var ErrNone = errors.New("the backup store has no history of the restored cluster")
+// ErrNoHistory means that the store has no history of a cluster.
+var ErrNoHistory = errors.New("the backup store has no history of the restored cluster")
 
 // ErrSkipped means that everything was restored except for files that another try would not change.
 var ErrSkipped = errors.New("some files of the history are missing, damaged or outdated")
@@ -37,7 +37,7 @@ type Restore struct {
 func (r Restore) Run(ctx context.Context) error {
 	listed, err := r.List(ctx, Dir(r.Origin))
 	if err != nil || len(listed) == 0 {
-		return cmp.Or(err, ErrNone)
+		return cmp.Or(err, ErrNoHistory)
 	}
 	r.forgotten = new(forgottenDeletions)
 	r.forgotten.files, listed = splitDeletionFiles(listed)

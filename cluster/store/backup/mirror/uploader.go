@@ -33,7 +33,7 @@ type State struct {
 	Erasures []*fsmpb.Erasure // see fsm.Archive
 }
 
-// Uploader backs up the history during one term of a leader. Only Age, NoteDeletions and
+// Uploader backs up the history during one term of a leader. Only Age, RecordDeletions and
 // SaveDeletions are safe for concurrent use.
 type Uploader struct {
 	cfg       chain.Config
@@ -163,7 +163,7 @@ func (u *Uploader) upload(ctx context.Context, source Source, stream string, hav
 	// No file mixes new positions with those of outdated files, so that a restore can do without the replacement.
 	missing := have.Minus(u.current(stream))
 	outdated := u.spansWhere(stream, func(f *stored) bool { return f.outdated })
-	for _, want := range slices.Concat(missing.Minus(outdated), missing.Within(outdated)) {
+	for _, want := range slices.Concat(missing.Minus(outdated), missing.Intersect(outdated)) {
 		for want.From <= want.To {
 			blocks, last, err := source.Export(ctx, stream, want, fileBytes)
 			if ctx.Err() != nil {
@@ -193,7 +193,7 @@ func (u *Uploader) upload(ctx context.Context, source Source, stream string, hav
 // firstExportable returns the first position of a span that a source has now, or the position after the span.
 func firstExportable(source Source, stream string, span segment.Span) uint64 {
 	have, _ := source.Streams()
-	if rest := have[stream].Within(segment.Spans{span}); len(rest) > 0 {
+	if rest := have[stream].Intersect(segment.Spans{span}); len(rest) > 0 {
 		return rest[0].From
 	}
 	return span.To + 1

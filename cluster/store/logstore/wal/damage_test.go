@@ -51,7 +51,7 @@ func TestTornWrite(t *testing.T) {
 		must(t, os.WriteFile(path, torn, 0o600))
 		l := open(t, dir, small)
 		holds(t, l, batch(1, n-3, 50))
-		if cut > end-size+frameHead && l.Torn() == 0 {
+		if cut > end-size+frameHead && l.TornBytes() == 0 {
 			t.Errorf("cut at %d: nothing is said of the torn write", cut)
 		}
 		must(t, l.Append(batch(n-2, n-1, 20)))

@@ -18,8 +18,8 @@ type Disk interface {
 	SyncingNames(dir string) error
 }
 
-// Attend has d watch the log from now on. Call it before any write.
-func (l *Log) Attend(d Disk) { l.disk = d }
+// SetDisk has d watch the log from now on. Call it before any write.
+func (l *Log) SetDisk(d Disk) { l.disk = d }
 
 // put writes the frame in buf, and zeros to the end of its last page: for a part of a page that it does not
 // have in memory, the kernel would first read the rest.

@@ -11,9 +11,9 @@ import (
 	"github.com/taskraft/taskraft/cluster/chanmutex"
 )
 
-// DefaultSegment is the size of a segment file in bytes. A batch that does not
+// DefaultSegmentBytes is the size of a segment file in bytes. A batch that does not
 // fit gets a larger one of its own.
-const DefaultSegment = 32 << 20
+const DefaultSegmentBytes = 32 << 20
 
 // ID tells one log's files from another's.
 type ID [16]byte
@@ -53,8 +53,8 @@ func (l *Log) Last() uint64 {
 	return l.last
 }
 
-// Files returns the size of all files in bytes.
-func (l *Log) Files() int64 {
+// FileBytes returns the size of all files in bytes.
+func (l *Log) FileBytes() int64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	n := l.spares.bytes()
@@ -64,8 +64,8 @@ func (l *Log) Files() int64 {
 	return n
 }
 
-// Torn returns how many bytes of an unfinished write Open dropped.
-func (l *Log) Torn() int64 { return l.tornOff }
+// TornBytes returns how many bytes of an unfinished write Open dropped.
+func (l *Log) TornBytes() int64 { return l.tornOff }
 
 // Append makes entries durable, all or none. Their indexes must be contiguous and
 // continue the log, unless it is empty.
@@ -302,9 +302,9 @@ func (l *Log) Cut() (number uint64, err error) {
 	return tail.number, err
 }
 
-// Shed gives back the space of files that are kept for later segments: all but one, or else one that was
+// ReleaseSpares gives back the space of files that are kept for later segments: all but one, or else one that was
 // not needed for some minutes. It does not wait for that.
-func (l *Log) Shed(all bool) { l.spares.shed(all) }
+func (l *Log) ReleaseSpares(all bool) { l.spares.shed(all) }
 
 // Mark makes it durable that everything before was durable: from here on damage
 // to the last batch is told from a torn write. It does nothing if the last frame

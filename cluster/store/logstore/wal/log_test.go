@@ -261,7 +261,7 @@ func TestFilesAreFreed(t *testing.T) {
 	if n := len(files(t, l.dir)); n > 4 {
 		t.Errorf("%d segments hold 20 entries", n)
 	}
-	if n := l.Files(); n > 6*small {
+	if n := l.FileBytes(); n > 6*small {
 		t.Errorf("files take %d bytes", n)
 	}
 	holds(t, reopen(t, l), batch(381, 400, 200))
@@ -294,7 +294,7 @@ func TestIdentify(t *testing.T) {
 
 // BenchmarkAppend writes one batch of 8 KiB, durably.
 func BenchmarkAppend(b *testing.B) {
-	l := open(b, create(b, DefaultSegment), DefaultSegment)
+	l := open(b, create(b, DefaultSegmentBytes), DefaultSegmentBytes)
 	data := make([]byte, 8<<10)
 	next := uint64(1)
 	b.ReportAllocs()

@@ -55,7 +55,7 @@ func TestNamesSurviveAPowerCut(t *testing.T) {
 	l := open(t, create(t, small), small)
 	p := &powerless{t: t, log: l, durable: filepath.Join(t.TempDir(), "durable")}
 	must(t, os.CopyFS(p.durable, os.DirFS(l.dir)))
-	l.Attend(p)
+	l.SetDisk(p)
 	must(t, p.SyncingNames(l.dir))
 	for i := uint64(1); i <= 400; i++ {
 		must(t, l.Append(batch(i, i, 200)))

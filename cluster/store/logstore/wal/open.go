@@ -93,7 +93,7 @@ func list(dir string) ([]uint64, error) {
 
 // Open reads the whole log and checks it. Each entry that was ever written is
 // shown to check, in the order of writing; what it points to is valid during the
-// call. Size is that of new segments, DefaultSegment outside tests.
+// call. Size is that of new segments, DefaultSegmentBytes outside tests.
 //
 // Everything that Open returns is durable, including a batch that the previous
 // process wrote and did not sync.

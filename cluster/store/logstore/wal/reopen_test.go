@@ -63,7 +63,7 @@ func TestOpenSyncsWhatItRead(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			cache := &pageCache{dirty: map[string][]int64{}, lost: map[string][]int64{}}
 			l := open(t, create(t, small), small)
-			l.Attend(cache)
+			l.SetDisk(cache)
 			must(t, l.Append(batch(1, 1, small/2)))
 			cache.failSync = errors.New("input/output error")
 			if l.Append(batch(2, 2, size)) == nil {

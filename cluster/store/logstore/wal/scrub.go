@@ -9,8 +9,8 @@ import (
 	"slices"
 )
 
-// Numbers returns the numbers of the segments, oldest first.
-func (l *Log) Numbers() (numbers []uint64) {
+// SegmentNumbers returns the numbers of the segments, oldest first.
+func (l *Log) SegmentNumbers() (numbers []uint64) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	for _, s := range l.segments {

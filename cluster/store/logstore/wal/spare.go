@@ -17,7 +17,7 @@ import (
 
 // keptName begins the names of spares that were segments. They lie beside the log's directory, where every
 // version removes them at its start: the first one refuses a log with files that it does not know.
-const keptName = datadir.SpoolName + "log-"
+const keptName = datadir.SpoolPrefix + "log-"
 
 // spareFor is how long files are kept that no segment has needed.
 const spareFor = 10 * time.Minute

@@ -62,8 +62,8 @@ func TestFilesAreUsedAgain(t *testing.T) {
 			t.Errorf("%s is a new file", f.Name())
 		}
 	}
-	if len(after) != len(before) || l.Files() != int64(len(after))*small {
-		t.Errorf("%d files of %d bytes, there were %d", len(after), l.Files(), len(before))
+	if len(after) != len(before) || l.FileBytes() != int64(len(after))*small {
+		t.Errorf("%d files of %d bytes, there were %d", len(after), l.FileBytes(), len(before))
 	}
 	last := l.Last()
 	if l = reopen(t, l); l.First() != last || l.Last() != last {
@@ -83,12 +83,12 @@ func TestSparesAreShed(t *testing.T) {
 		cycle(t, l)
 		cycle(t, l)
 		_, all := filesOf(t, l)
-		l.Shed(false)
+		l.ReleaseSpares(false)
 		want("at once", all)
 		time.Sleep(spareFor)
-		l.Shed(false)
+		l.ReleaseSpares(false)
 		want("after a while", all-1)
-		l.Shed(true)
+		l.ReleaseSpares(true)
 		want("on a full disk", 1)
 		cycle(t, l)
 		must(t, l.Close())

@@ -91,7 +91,7 @@ values are checked when a master starts.`,
 				name = args[0]
 			}
 			if name == "" || len(args) > 1 {
-				return app.Missing("FILE", "taskraft config validate taskraft.yaml")
+				return app.MissingArg("FILE", "taskraft config validate taskraft.yaml")
 			}
 			rows := optional(new(app.Config))
 			file, bad := settings.ReadFile(name, rows)
@@ -116,7 +116,7 @@ func tokenView(c *app.Caller) settingView {
 	v := settingView{Path: "token", Value: "damaged", Origin: c.Origin.String(), Env: app.TokenVariable, Doc: "an access token; only its id is shown"}
 	if t, err := trust.ParseToken(c.Token); err == nil {
 		v.Value = t.String()
-	} else if trust.JWTIn(c.Token) != "" {
+	} else if trust.ExtractJWT(c.Token) != "" {
 		v.Value = "JWT"
 	}
 	return v

@@ -80,7 +80,7 @@ func TestExamplesInErrorsAreValid(t *testing.T) {
 	everyCommand(t, func(cmd *cobra.Command) {
 		a := &app.App{Program: program(), IO: app.IO{Out: new(bytes.Buffer), Err: new(bytes.Buffer)}, CheckOnly: true}
 		if err := a.Execute(t.Context(), app.CommandWords(cmd)); err != nil && cmd.Name() != "validate" {
-			if m := example.FindStringSubmatch(err.Error()); m != nil && !a.Accepts(shellWords(t, m[1])) {
+			if m := example.FindStringSubmatch(err.Error()); m != nil && !a.IsValidCommand(shellWords(t, m[1])) {
 				t.Errorf("%s: %s is not valid", cmd.CommandPath(), m[0])
 			}
 		}

@@ -127,7 +127,7 @@ func TestSameUser(t *testing.T) {
 	runIn(t, []string{"TASKRAFT_MASTERS=" + m.grpc}, "", "queue", "list").wantCode(t, exit.OK)
 
 	dial := func(ctx context.Context, _, addr string) (c net.Conn, err error) {
-		err = localcluster.As(54321, func() (err error) {
+		err = localcluster.RunAsUser(54321, func() (err error) {
 			c, err = new(net.Dialer).DialContext(ctx, "tcp", addr)
 			return err
 		})
@@ -145,7 +145,7 @@ func TestSameUser(t *testing.T) {
 		whose string
 	}{
 		{"/livez", http.DefaultClient, http.StatusOK, `"live":true`},
-		{"/livez", &http.Client{Transport: &http.Transport{DialContext: dial}}, http.StatusForbidden, owner.Refusal()},
+		{"/livez", &http.Client{Transport: &http.Transport{DialContext: dial}}, http.StatusForbidden, owner.RejectionText()},
 		{"/v1/queues", &http.Client{Transport: &http.Transport{DialContext: dial}}, http.StatusForbidden, `"reason":"OTHER_USER"`},
 	} {
 		resp, err := c.as.Get("http://" + m.http + c.path)
@@ -175,7 +175,7 @@ func TestSameUser(t *testing.T) {
 		},
 	} {
 		err := call()
-		if status.Code(err) != codes.Unauthenticated || status.Convert(err).Message() != owner.Refusal() || leaderconn.Reason(err) != reason.OtherUser {
+		if status.Code(err) != codes.Unauthenticated || status.Convert(err).Message() != owner.RejectionText() || leaderconn.Reason(err) != reason.OtherUser {
 			t.Errorf("%s: %v", name, err)
 		}
 		if f := exit.Classify(err); f.Code != exit.NotTrusted || !strings.Contains(f.Try, "--same-user") {

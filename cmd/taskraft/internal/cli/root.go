@@ -92,7 +92,7 @@ Get started:
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return exit.BadArguments(err.Error(), "see "+cmd.CommandPath()+" --help")
 	})
-	app.Explain(root)
+	app.InstallHelp(root)
 	return root
 }
 

@@ -47,7 +47,7 @@ func startTokenMaster(t *testing.T) *tokenMaster {
 		t.Fatal(err)
 	}
 	m.pin = key.Pin()
-	party, err := trust.NewParty([]*trust.Key{key}, trust.Master, "n1")
+	party, err := trust.FromKeys([]*trust.Key{key}, trust.Master, "n1")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,8 +56,8 @@ func startTokenMaster(t *testing.T) *tokenMaster {
 		t.Fatal(err)
 	}
 	m.addr = l.Addr().String()
-	gate := trust.NewGate(party, true)
-	gate.Tokens(func(trust.Pin) bool { return true }) // calls of others are refused
+	gate := trust.NewNegotiator(party, true)
+	gate.SetTokenLookup(func(trust.Pin) bool { return true }) // calls of others are refused
 	s := grpc.NewServer(grpc.Creds(gated{insecure.NewCredentials(), gate}))
 	taskraftv1.RegisterTokenServiceServer(s, m)
 	taskraftv1.RegisterClusterServiceServer(s, m)
@@ -74,7 +74,7 @@ func startTokenMaster(t *testing.T) *tokenMaster {
 // gated has a gate find out who connects.
 type gated struct {
 	credentials.TransportCredentials
-	gate *trust.Gate
+	gate *trust.Negotiator
 }
 
 func (g gated) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {

@@ -62,7 +62,7 @@ func printVersion(a *app.App) error {
 	if a.Config.Output == "" {
 		a.Config.Output = "table"
 	}
-	return a.Printer().Object(b, b.Version, func(w io.Writer) error {
+	return a.Printer().PrintObject(b, b.Version, func(w io.Writer) error {
 		_, err := fmt.Fprintf(w, "taskraft %s %s %s\n", b.Version, b.Go, b.Platform)
 		return err
 	})

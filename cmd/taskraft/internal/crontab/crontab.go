@@ -29,8 +29,8 @@ type Job struct {
 	Jitter  time.Duration // of RANDOM_DELAY
 }
 
-// Left is something that was not taken over, and why.
-type Left struct {
+// Skipped is something that was not taken over, and why.
+type Skipped struct {
 	Line int
 	Job  bool // a command that will not run
 	Why  string
@@ -38,7 +38,7 @@ type Left struct {
 	Mistake bool
 }
 
-func (l Left) String() string { return fmt.Sprintf("line %d: %s", l.Line, l.Why) }
+func (l Skipped) String() string { return fmt.Sprintf("line %d: %s", l.Line, l.Why) }
 
 // setting is a line like NAME = value. Quotes keep white space around either.
 var setting = regexp.MustCompile(`^(?:"([^"=]+)"|'([^'=]+)'|([^\s="'][^\s=]*))\s*=\s*(?:"([^"]*)"|'([^']*)'|([^"'].*|))\s*$`)
@@ -56,7 +56,7 @@ var ignored = map[string]string{
 }
 
 // Read reads a table. With system the sixth field is the user, as in /etc/crontab.
-func Read(in io.Reader, system bool) (jobs []Job, left []Left, err error) {
+func Read(in io.Reader, system bool) (jobs []Job, left []Skipped, err error) {
 	env := make(map[string]string)
 	lines := bufio.NewScanner(in)
 	lines.Buffer(nil, 1<<20)
@@ -72,23 +72,23 @@ func Read(in io.Reader, system bool) (jobs []Job, left []Left, err error) {
 			if why, known := ignored[name]; !known {
 				env[name] = value
 			} else if value != "" {
-				left = append(left, Left{Line: n, Why: name + ": " + why})
+				left = append(left, Skipped{Line: n, Why: name + ": " + why})
 			}
 			continue
 		}
 		job, err := entry(line, system)
 		if last := len(jobs) - 1; err != nil && !errors.Is(err, errReboot) && last >= 0 && jobs[last].Line == n-1 && strings.HasSuffix(jobs[last].Command, `\`) {
 			jobs = jobs[:last] // half a command must not run
-			left = append(left, Left{Line: n - 1, Job: true, Why: "a command cannot continue on the next line: join the lines", Mistake: true})
+			left = append(left, Skipped{Line: n - 1, Job: true, Why: "a command cannot continue on the next line: join the lines", Mistake: true})
 			continue
 		}
 		if err != nil {
-			left = append(left, Left{Line: n, Job: true, Why: err.Error(), Mistake: !errors.Is(err, errReboot)})
+			left = append(left, Skipped{Line: n, Job: true, Why: err.Error(), Mistake: !errors.Is(err, errReboot)})
 			continue
 		}
 		job.Line = n
 		if err := job.surround(env); err != nil {
-			left = append(left, Left{Line: n, Job: true, Why: err.Error(), Mistake: true})
+			left = append(left, Skipped{Line: n, Job: true, Why: err.Error(), Mistake: true})
 			continue
 		}
 		jobs = append(jobs, job)
@@ -108,7 +108,7 @@ func (j *Job) surround(env map[string]string) error {
 	}
 	delete(j.Env, "CRON_TZ")
 	delete(j.Env, "RANDOM_DELAY")
-	if _, err := cron.Zone(j.Zone); err != nil {
+	if _, err := cron.LoadZone(j.Zone); err != nil {
 		return fmt.Errorf("CRON_TZ: %w", err)
 	}
 	if text := env["RANDOM_DELAY"]; text != "" {

@@ -119,7 +119,7 @@ func TestSavedForms(t *testing.T) {
 	const clean = "A=b\n@daily one\n\n0 3 * * * two%in\n"
 	want, _, _ := Read(strings.NewReader(clean), false)
 	for _, saved := range []string{"\ufeff" + strings.ReplaceAll(clean, "\n", "\r\n"), strings.TrimSpace(clean), strings.ReplaceAll(clean, "\n", " \t\n")} {
-		text, err := records.Text(strings.NewReader(saved))
+		text, err := records.NewTextReader(strings.NewReader(saved))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -134,7 +134,7 @@ func TestScript(t *testing.T) {
 	jobs, _, _ := Read(strings.NewReader("PATH=/o'k:/bin\nA=b\nRANDOM_DELAY=5\n@daily -n backup; true\nHOME=/srv\nSHELL=/bin/tcsh\n@daily backup"), false)
 	for i, want := range []string{`cd; export PATH='/o'\''k:/bin'; backup; true`, `setenv PATH '/o'\''k:/bin'; backup`} {
 		script, env := jobs[i].Script()
-		if script != want || env["A"] != "b" || env["PATH"] != "" || CommandOf(script) != jobs[i].Command || jobs[i].Jitter != 5*time.Minute {
+		if script != want || env["A"] != "b" || env["PATH"] != "" || StripPrelude(script) != jobs[i].Command || jobs[i].Jitter != 5*time.Minute {
 			t.Errorf("job %+v: got %s with %v, want %s", jobs[i], script, env, want)
 		}
 	}

@@ -15,8 +15,8 @@ var (
 	serviceUser = regexp.MustCompile(`^(root|www-data|nobody)\s+[^\s-]`)
 )
 
-// Doubt says why a job probably fails, although cron reads its line the same way; "" if there is no doubt.
-func (j *Job) Doubt() string {
+// Warning says why a job probably fails, although cron reads its line the same way; "" if there is no doubt.
+func (j *Job) Warning() string {
 	switch {
 	case j.Stdin != "" && cutFormat.MatchString(j.Command):
 		return `as in cron, the command ends at its first %, and the rest is its input: write \% for a percent sign`

@@ -11,10 +11,10 @@ import (
 // other, as when a script was renamed.
 const minSimilarity = 0.5
 
-// Edits finds the jobs of after that are edited jobs of before, and maps their indexes to those in before. An
+// MatchEditedJobs finds the jobs of after that are edited jobs of before, and maps their indexes to those in before. An
 // edit keeps the program, or else the rule and most of the command. The most similar commands are paired
 // first. The rule only breaks ties, because people move jobs to each other's times.
-func Edits(before, after []Job) map[int]int {
+func MatchEditedJobs(before, after []Job) map[int]int {
 	type pair struct {
 		from, to   int
 		similarity float64

@@ -30,7 +30,7 @@ func TestEdits(t *testing.T) {
 		{"another job at that time", "1 /opt/backup.sh db", "1 /opt/report.py --weekly", nil},
 		{"another job in the same wrapping", "1 cd /srv/app && ./a >>log 2>&1", "2 cd /srv/app && ./b >>log 2>&1", nil},
 	} {
-		if got := Edits(jobs(tt.before), jobs(tt.after)); !maps.Equal(got, tt.want) {
+		if got := MatchEditedJobs(jobs(tt.before), jobs(tt.after)); !maps.Equal(got, tt.want) {
 			t.Errorf("%s: got %v, want %v", tt.name, got, tt.want)
 		}
 	}

@@ -32,7 +32,7 @@ func ruleOf(fields []string, seed string) (string, error) {
 			fields[i] = strings.Join(items, ",")
 		}
 	}
-	rule, _, err := cron.Typed(strings.Join(fields, " "), "")
+	rule, _, err := cron.Normalize(strings.Join(fields, " "), "")
 	return rule, err
 }
 

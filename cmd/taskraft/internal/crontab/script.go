@@ -41,5 +41,5 @@ func (j *Job) Script() (script string, env map[string]string) {
 // prelude matches what Script puts before a command.
 var prelude = regexp.MustCompile(`^(cd; )?((export \w+=|setenv \w+ )('[^']*'|\\')+; )*`)
 
-// CommandOf returns the command of a script that Script has made.
-func CommandOf(script string) string { return prelude.ReplaceAllString(script, "") }
+// StripPrelude returns the command of a script that Script has made.
+func StripPrelude(script string) string { return prelude.ReplaceAllString(script, "") }

@@ -53,7 +53,7 @@ func Start(ctx context.Context, env func(string) string, s Service, log *slog.Lo
 		log.Warn("part of OTEL_RESOURCE_ATTRIBUTES is ignored", "err", err)
 	}
 	return &Provider{sdktrace.NewTracerProvider(
-		sdktrace.WithBatcher(exporter), sdktrace.WithResource(res), sdktrace.WithIDGenerator(tracing.IDs{}),
+		sdktrace.WithBatcher(exporter), sdktrace.WithResource(res), sdktrace.WithIDGenerator(tracing.IDGenerator{}),
 	)}
 }
 

@@ -94,5 +94,5 @@ func reasonRow(spec *ast.ValueSpec) ([]string, error) {
 		return nil, err
 	}
 	exit := cli.ExitCode(&client.Error{Code: grpcCode, Reason: name})
-	return []string{code(name), code(comment[1]), strconv.Itoa(problem.Of(st.Err()).Status), strconv.Itoa(exit), prose(comment[2])}, nil
+	return []string{code(name), code(comment[1]), strconv.Itoa(problem.FromError(st.Err()).Status), strconv.Itoa(exit), prose(comment[2])}, nil
 }

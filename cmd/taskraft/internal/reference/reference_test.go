@@ -26,7 +26,7 @@ func TestPagesAreCurrent(t *testing.T) {
 			t.Errorf("%s is out of date: run make generate (-committed +generated):\n%s", name, diff)
 		}
 	}
-	for _, variable := range app.OtherVariables {
+	for _, variable := range app.NonSettingVariables {
 		if !strings.Contains(string(pages[filepath.Base("docs/reference/configuration.md")]), code(variable)) {
 			t.Errorf("pages/configuration.tmpl does not describe %s", variable)
 		}

@@ -12,15 +12,15 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/tunnel"
 )
 
-// Listen checks an address to listen on: host:port, where an empty host means
+// CheckListenAddr checks an address to listen on: host:port, where an empty host means
 // every interface. Port 0 lets the system choose.
-func Listen(s string) error {
+func CheckListenAddr(s string) error {
 	_, _, err := hostPort(s, 0)
 	return err
 }
 
-// Dial checks an address that others connect to: host:port with both present.
-func Dial(s string) error {
+// CheckDialAddr checks an address that others connect to: host:port with both present.
+func CheckDialAddr(s string) error {
 	host, _, err := hostPort(s, 1)
 	if err != nil {
 		return err
@@ -40,18 +40,18 @@ type addressesValue struct {
 // Addresses is a list of gRPC addresses to connect to. A host without a port gets port. A URL is
 // rejected with the address that it probably stands for, given that httpPort belongs to port.
 func Addresses(p *[]string, port, httpPort int) Value {
-	return addressesValue{List(p, Dial), port, httpPort, false}
+	return addressesValue{List(p, CheckDialAddr), port, httpPort, false}
 }
 
 // AddressesOrURLs is Addresses that also takes the URLs of HTTP ports, or of a proxy in front of them.
 func AddressesOrURLs(p *[]string, port, httpPort int) Value {
-	return addressesValue{List(p, DialOrURL), port, httpPort, true}
+	return addressesValue{List(p, CheckDialAddrOrURL), port, httpPort, true}
 }
 
-// DialOrURL is Dial that also accepts an http or https URL.
-func DialOrURL(s string) error {
+// CheckDialAddrOrURL is Dial that also accepts an http or https URL.
+func CheckDialAddrOrURL(s string) error {
 	if !tunnel.IsURL(s) {
-		return Dial(s)
+		return CheckDialAddr(s)
 	}
 	if tunnel.CheckURL(s) != nil {
 		return &Invalid{Problem: "not a usable URL", Want: "https://HOST[:PORT][/PATH]"}

@@ -17,7 +17,7 @@ type amountsValue struct {
 func Amounts(p *map[string]uint64, most int) Value { return &amountsValue{p, most} }
 
 func (v *amountsValue) Set(texts []string) error {
-	texts = Alternatives(texts)
+	texts = TrimTrailingEmpty(texts)
 	if len(texts) > v.most {
 		return &Invalid{Problem: "too many", Want: fmt.Sprintf("at most %d", v.most)}
 	}
@@ -28,9 +28,9 @@ func (v *amountsValue) Set(texts []string) error {
 		if !found || name == "" || strings.ContainsFunc(name, unicode.IsControl) {
 			return fmt.Errorf("%q: %w", s, &Invalid{Problem: "not a resource name with an amount", Want: "name=amount"})
 		}
-		n, err := quantity.Amount(text)
+		n, err := quantity.ParseAmount(text)
 		if err != nil {
-			return fmt.Errorf("%q: %w", s, Refused(err))
+			return fmt.Errorf("%q: %w", s, FromQuantityError(err))
 		}
 		if old, twice := m[name]; twice && old != n {
 			return fmt.Errorf("%q: %w", s, &Invalid{Problem: "name given twice with different amounts", Want: "each name once"})

@@ -74,7 +74,7 @@ func parseFile(name string, data []byte, all Table) (*File, []Problem) {
 	if at := invalidUTF8(data); at >= 0 {
 		return nil, []Problem{{Where: name, Problem: fmt.Sprintf("not UTF-8 at byte %d", at), Do: "save it as UTF-8"}}
 	}
-	if syntaxhint.TOML(data) {
+	if syntaxhint.LooksLikeTOML(data) {
 		return nil, []Problem{{Where: name, Problem: "looks like TOML or INI (key = value)", Want: "YAML (key: value)", Do: "see taskraft config show -o yaml"}}
 	}
 	dec := yaml.NewDecoder(bytes.NewReader(data))
@@ -84,7 +84,7 @@ func parseFile(name string, data []byte, all Table) (*File, []Problem) {
 		f.Warnings = append(f.Warnings, name+" is empty: using defaults")
 		return f, nil
 	case err != nil:
-		line, cause := syntaxhint.YAML(err, data)
+		line, cause := syntaxhint.ExplainYAMLError(err, data)
 		return nil, []Problem{{Where: name, Problem: fmt.Sprintf("line %d: %s", line, cause), Do: "fix the YAML syntax"}}
 	}
 	if !errors.Is(dec.Decode(new(yaml.Node)), io.EOF) {

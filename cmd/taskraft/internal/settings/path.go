@@ -18,7 +18,7 @@ type pathValue struct{ p *string }
 func Path(p *string) Value { return pathValue{p} }
 
 func (v pathValue) Set(texts []string) error {
-	name, err := InHome(texts[0])
+	name, err := ExpandHome(texts[0])
 	if err != nil {
 		return err
 	}
@@ -51,7 +51,7 @@ func checkLiteral(name string) error {
 			Do: "replace " + m[1] + " with its value",
 		}
 	}
-	if syntaxhint.CurlyQuoted(name) && missing(name) {
+	if syntaxhint.IsCurlyQuoted(name) && missing(name) {
 		return &Invalid{Problem: "has curly quotes around it", Want: "straight quotes, or none", Do: "remove them"}
 	}
 	return nil
@@ -75,8 +75,8 @@ func (v pathsValue) Set(texts []string) error {
 
 func (v pathsValue) String() string { return strings.Join(*v.p, ",") }
 
-// InHome puts the home directory in place of a ~ at the beginning of a path.
-func InHome(name string) (string, error) {
+// ExpandHome puts the home directory in place of a ~ at the beginning of a path.
+func ExpandHome(name string) (string, error) {
 	rest, ok := strings.CutPrefix(name, "~")
 	if !ok {
 		return name, nil

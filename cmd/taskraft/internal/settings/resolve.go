@@ -200,7 +200,7 @@ func (r *Row) problem(texts []string, o Origin, err error) Problem {
 			p.Do = bad.Do
 		}
 	}
-	if slices.ContainsFunc(texts, syntaxhint.CurlyQuoted) && !strings.Contains(p.Problem, "quotes") {
+	if slices.ContainsFunc(texts, syntaxhint.IsCurlyQuoted) && !strings.Contains(p.Problem, "quotes") {
 		p.Do = syntaxhint.CurlyQuotes
 	}
 	return p

@@ -27,11 +27,11 @@ func (s *settingsUnderTest) table() Table {
 		{Flag: "payload", Arg: "TEXT", Whole: true, Bytes: true, Value: Text(&s.payload, nil)},
 		{Flag: "dir", Env: "T_DIR", Path: "dir", Arg: "DIR", Value: Path(&s.dir)},
 		{Flag: "file", Arg: "FILE", List: true, Whole: true, Value: Paths(&s.files)},
-		{Flag: "masters", Env: "T_MASTERS", Path: "masters", Arg: "HOST:PORT,…", List: true, Value: List(&s.masters, Dial)},
+		{Flag: "masters", Env: "T_MASTERS", Path: "masters", Arg: "HOST:PORT,…", List: true, Value: List(&s.masters, CheckDialAddr)},
 		{Flag: "label", Env: "T_LABEL", Path: "labels", Arg: "KEY=VALUE", List: true, Value: Pairs(&s.labels, 16)},
 		{Flag: "have", Arg: "KEY=VALUE", List: true, Value: JoinedPairs(&s.have, 16)},
 		{Flag: "deep", Path: "deep", Env: "T_DEEP", Value: Switch(&s.deep)},
-		{Flag: "fence", Value: GivenSwitch(&s.fence, &s.fenceGiven)},
+		{Flag: "fence", Value: OptionalSwitch(&s.fence, &s.fenceGiven)},
 		{Flag: "ttl", Path: "ttl", Env: "T_TTL", Arg: "DURATION", Value: Duration(&s.ttl, time.Second, 24*time.Hour)},
 	}
 }

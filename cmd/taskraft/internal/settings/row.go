@@ -47,17 +47,17 @@ type Row struct {
 // Table is the settings of one command, in the order of its usage text.
 type Table []*Row
 
-// Narrow makes the settings conditions.
-func (t Table) Narrow() Table {
+// MarkAsFilters makes the settings conditions.
+func (t Table) MarkAsFilters() Table {
 	for _, r := range t {
 		r.Narrows = true
 	}
 	return t
 }
 
-// FromFlags reports whether the command line gives one of the settings. It is known
+// AnySetByFlag reports whether the command line gives one of the settings. It is known
 // once they are resolved.
-func (t Table) FromFlags() bool {
+func (t Table) AnySetByFlag() bool {
 	return slices.ContainsFunc(t, func(r *Row) bool { return r.origin.Kind == "flag" })
 }
 
@@ -80,9 +80,9 @@ func (r *Row) Where() string {
 	return where
 }
 
-// Words are the values to choose from: Among, or those that Arg lists, as in "text|json";
+// Choices are the values to choose from: Among, or those that Arg lists, as in "text|json";
 // nil if there is no such choice. Capitals in Arg stand for something else.
-func (r *Row) Words() []string {
+func (r *Row) Choices() []string {
 	if r.Among != nil || !strings.Contains(r.Arg, "|") || strings.Contains(r.Arg, "FILE") {
 		return r.Among
 	}

@@ -11,7 +11,7 @@ import (
 
 // Nearest returns the known name that is most like the given one, "" if none is
 // close enough to be meant.
-func Nearest(given string, known iter.Seq[string]) string { return nearest.Word(given, known) }
+func Nearest(given string, known iter.Seq[string]) string { return nearest.Closest(given, known) }
 
 // suggest adds a guess at the intended value to an *Invalid. The guess need not be valid.
 func suggest(err error, wrong, right string) error {

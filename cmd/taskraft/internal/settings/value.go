@@ -19,12 +19,12 @@ type switchValue struct{ p, given *bool }
 // value.
 func Switch(p *bool) Value { return &switchValue{p, nil} }
 
-// GivenSwitch is a Switch whose absence means something else than false: given becomes
+// OptionalSwitch is a Switch whose absence means something else than false: given becomes
 // true once it is there.
-func GivenSwitch(p, given *bool) Value { return &switchValue{p, given} }
+func OptionalSwitch(p, given *bool) Value { return &switchValue{p, given} }
 
 func (v *switchValue) Set(texts []string) error {
-	on, err := quantity.Switch(texts[0])
+	on, err := quantity.ParseBool(texts[0])
 	if err != nil {
 		return &Invalid{Problem: "not a boolean", Want: "true or false"}
 	}
@@ -42,11 +42,11 @@ type modeValue struct {
 	mode string
 }
 
-// SwitchOr is a switch with a third position, as in --ordered=strict. It sets "on", "off" or that mode.
-func SwitchOr(p *string, mode string) Value { return &modeValue{p, mode} }
+// SwitchOrMode is a switch with a third position, as in --ordered=strict. It sets "on", "off" or that mode.
+func SwitchOrMode(p *string, mode string) Value { return &modeValue{p, mode} }
 
 func (v *modeValue) Set(texts []string) error {
-	switch on, err := quantity.Switch(texts[0]); {
+	switch on, err := quantity.ParseBool(texts[0]); {
 	case strings.EqualFold(texts[0], v.mode):
 		*v.p = v.mode
 	case err != nil:
@@ -61,9 +61,9 @@ func (v *modeValue) Set(texts []string) error {
 
 func (v *modeValue) String() string { return *v.p }
 
-// Refused is why package quantity could not read a value, as a setting says it.
-func Refused(err error) error {
-	bad, ok := errors.AsType[*quantity.Invalid](err)
+// FromQuantityError is why package quantity could not read a value, as a setting says it.
+func FromQuantityError(err error) error {
+	bad, ok := errors.AsType[*quantity.ParseError](err)
 	if !ok {
 		return err
 	}
@@ -72,7 +72,7 @@ func Refused(err error) error {
 
 // unread is why package quantity could not read a value that has to be in a range.
 func unread(err error, want string) error {
-	bad, ok := errors.AsType[*quantity.Invalid](err)
+	bad, ok := errors.AsType[*quantity.ParseError](err)
 	if !ok {
 		return err
 	}
@@ -176,7 +176,7 @@ func Duration(p *time.Duration, low, high time.Duration) Value {
 
 func (v *durationValue) Set(texts []string) error {
 	want := fmt.Sprintf("duration like 500ms, min %s max %s", ShortDuration(v.low), ShortDuration(v.high))
-	d, err := quantity.Duration(texts[0])
+	d, err := quantity.ParseDuration(texts[0])
 	if err != nil {
 		return suggest(unread(err, want), texts[0], texts[0]+"s")
 	}
@@ -207,7 +207,7 @@ func Size(p *int64, low, high int64) Value { return &sizeValue{p, low, high} }
 
 func (v *sizeValue) Set(texts []string) error {
 	want := fmt.Sprintf("%s to %s", FormatSize(v.low), FormatSize(v.high))
-	n, err := quantity.Size(texts[0])
+	n, err := quantity.ParseSize(texts[0])
 	if err != nil {
 		return unread(err, want)
 	}
@@ -232,7 +232,7 @@ type listValue struct {
 func List(p *[]string, check func(string) error) Value { return &listValue{p, check} }
 
 func (v *listValue) Set(texts []string) error {
-	texts = Alternatives(texts)
+	texts = TrimTrailingEmpty(texts)
 	for _, s := range texts {
 		if v.check == nil {
 			continue
@@ -245,9 +245,9 @@ func (v *listValue) Set(texts []string) error {
 	return nil
 }
 
-// Alternatives leaves out the nothing behind a last comma, as in a:1,b:1, where it adds
+// TrimTrailingEmpty leaves out the nothing behind a last comma, as in a:1,b:1, where it adds
 // nothing. It is not for lists of conditions: without one of them more would match.
-func Alternatives(texts []string) []string {
+func TrimTrailingEmpty(texts []string) []string {
 	if n := len(texts) - 1; n > 0 && texts[n] == "" {
 		return texts[:n]
 	}
@@ -262,9 +262,9 @@ type timeValue struct{ p *time.Time }
 func Time(p *time.Time) Value { return &timeValue{p} }
 
 func (v *timeValue) Set(texts []string) error {
-	t, err := quantity.Time(texts[0], time.Local)
+	t, err := quantity.ParseTime(texts[0], time.Local)
 	if err != nil {
-		return suggest(Refused(err), texts[0], guessTime(texts[0], time.Now()))
+		return suggest(FromQuantityError(err), texts[0], guessTime(texts[0], time.Now()))
 	}
 	*v.p = t
 	return nil

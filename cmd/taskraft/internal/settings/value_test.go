@@ -95,10 +95,10 @@ func TestAddresses(t *testing.T) {
 		"h:+1":           {false, false},
 		"h:http":         {false, false},
 	} {
-		if got := Listen(addr) == nil; got != want[0] {
+		if got := CheckListenAddr(addr) == nil; got != want[0] {
 			t.Errorf("Listen(%q): accepted %v, want %v", addr, got, want[0])
 		}
-		if got := Dial(addr) == nil; got != want[1] {
+		if got := CheckDialAddr(addr) == nil; got != want[1] {
 			t.Errorf("Dial(%q): accepted %v, want %v", addr, got, want[1])
 		}
 	}
@@ -106,7 +106,7 @@ func TestAddresses(t *testing.T) {
 
 func TestListsFromEverywhere(t *testing.T) {
 	var list []string
-	all := Table{{Flag: "masters", Env: "TASKRAFT_MASTERS", Path: "masters", Arg: "HOST:PORT", List: true, Value: List(&list, Dial)}}
+	all := Table{{Flag: "masters", Env: "TASKRAFT_MASTERS", Path: "masters", Arg: "HOST:PORT", List: true, Value: List(&list, CheckDialAddr)}}
 	for text, want := range map[string][]string{
 		"masters: [a:1, 'b:2']":    {"a:1", "b:2"},
 		"masters: a:1, b:2":        {"a:1", "b:2"},
@@ -130,7 +130,7 @@ func FuzzFile(f *testing.F) {
 		var list []string
 		var text string
 		all := Table{
-			{Flag: "masters", Env: "M", Path: "masters", List: true, Value: List(&list, Dial)},
+			{Flag: "masters", Env: "M", Path: "masters", List: true, Value: List(&list, CheckDialAddr)},
 			{Flag: "level", Env: "L", Path: "log.level", Value: Text(&text, nil)},
 		}
 		parseFile("f", data, all)

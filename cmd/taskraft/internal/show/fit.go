@@ -15,11 +15,11 @@ const (
 	minWidth = 8
 )
 
-// Gap is the blanks between two columns.
-const Gap = 2
+// ColumnGap is the blanks between two columns.
+const ColumnGap = 2
 
-// Flow is how a column gives way where a table is too wide.
-type Flow struct {
+// ColumnLayout is how a column gives way where a table is too wide.
+type ColumnLayout struct {
 	Flex bool // its cells are cut
 	Room int  // it keeps so much before others are left out; 0: a little
 	Drop int  // it is left out, the highest first; 0: never
@@ -27,26 +27,26 @@ type Flow struct {
 }
 
 // least is how far the column is cut before others are left out.
-func (f *Flow) least() int { return max(f.Room, minFlex) }
+func (f *ColumnLayout) least() int { return max(f.Room, minFlex) }
 
 // rank is the higher the sooner the column goes; 0: it stays.
-func (f *Flow) rank() int {
+func (f *ColumnLayout) rank() int {
 	if f.Void {
 		return math.MaxInt
 	}
 	return f.Drop
 }
 
-// Fit returns which columns of a table have room in so many columns of a terminal, and how wide
+// FitColumns returns which columns of a table have room in so many columns of a terminal, and how wide
 // they are then. Flexible ones are cut before others are left out.
-func Fit(flows []Flow, widths []int, room int) (kept, narrowed []int) {
+func FitColumns(flows []ColumnLayout, widths []int, room int) (kept, narrowed []int) {
 	for i := range flows {
 		kept = append(kept, i)
 	}
 	for {
-		need, flexible := -Gap, 0
+		need, flexible := -ColumnGap, 0
 		for _, i := range kept {
-			need += widths[i] + Gap
+			need += widths[i] + ColumnGap
 			if flows[i].Flex {
 				flexible += max(widths[i]-flows[i].least(), 0)
 			}
@@ -66,12 +66,12 @@ func Fit(flows []Flow, widths []int, room int) (kept, narrowed []int) {
 
 // shrink takes what is too much from the flexible columns, the widest first: down to what they
 // ask for, and further only if that is still too much.
-func shrink(flows []Flow, widths, kept []int, by int) []int {
+func shrink(flows []ColumnLayout, widths, kept []int, by int) []int {
 	out := make([]int, len(kept))
 	for at, i := range kept {
 		out[at] = widths[i]
 	}
-	widest := func(least func(*Flow) int) int {
+	widest := func(least func(*ColumnLayout) int) int {
 		best := -1
 		for at, i := range kept {
 			if flows[i].Flex && out[at] > least(&flows[i]) && (best < 0 || out[at] > out[best]) {
@@ -80,10 +80,10 @@ func shrink(flows []Flow, widths, kept []int, by int) []int {
 		}
 		return best
 	}
-	for _, least := range []func(*Flow) int{
-		(*Flow).least,
-		func(*Flow) int { return minFlex },
-		func(*Flow) int { return minWidth },
+	for _, least := range []func(*ColumnLayout) int{
+		(*ColumnLayout).least,
+		func(*ColumnLayout) int { return minFlex },
+		func(*ColumnLayout) int { return minWidth },
 	} {
 		for ; by > 0; by-- {
 			at := widest(least)
@@ -100,8 +100,8 @@ func shrink(flows []Flow, widths, kept []int, by int) []int {
 // and for emoji.
 func Width(s string) int { return ansi.StringWidth(s) }
 
-// Cut shortens a text to so many columns of a terminal.
-func Cut(s string, width int) string { return ansi.Truncate(s, max(width, 0), "…") }
+// Truncate shortens a text to so many columns of a terminal.
+func Truncate(s string, width int) string { return ansi.Truncate(s, max(width, 0), "…") }
 
 // Pad brings a text to so many columns of a terminal.
 func Pad(s string, width int, right bool) string {

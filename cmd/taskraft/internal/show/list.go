@@ -33,7 +33,7 @@ func NewList[T any](p *Printer, key string, name func(T) string, columns []Colum
 			continue
 		}
 		l.columns = append(l.columns, c)
-		l.grid.flows = append(l.grid.flows, Flow{Flex: !c.Right && !c.Full, Room: c.Room, Drop: c.Drop})
+		l.grid.flows = append(l.grid.flows, ColumnLayout{Flex: !c.Right && !c.Full, Room: c.Room, Drop: c.Drop})
 		l.grid.right = append(l.grid.right, c.Right)
 		l.grid.widths = append(l.grid.widths, c.Least)
 		head = append(head, cell{text: c.Head})
@@ -117,7 +117,7 @@ func (l *List[T]) row(v T) []cell {
 
 // flush prints the rows. The first of them decide which columns a terminal has room for.
 func (l *List[T]) flush() error {
-	room := WidthOf(l.p.Out)
+	room := TerminalWidth(l.p.Out)
 	if l.p.Format == Wide {
 		room = 0
 	}
@@ -126,7 +126,7 @@ func (l *List[T]) flush() error {
 			l.grid.measure(l.rows)
 			l.grid.findVoid(l.rows[1:])
 		}
-		kept, _ := Fit(l.grid.flows, l.grid.widths, room)
+		kept, _ := FitColumns(l.grid.flows, l.grid.widths, room)
 		l.grid.keep(kept)
 		l.columns = chosen(l.columns, kept)
 		for i, row := range l.rows {
@@ -144,7 +144,7 @@ func (l *List[T]) Count() int { return l.count }
 // Close prints what is left.
 func (l *List[T]) Close() error {
 	switch {
-	case l.p.People() && l.count > 0 && len(l.rows) > 0:
+	case l.p.IsHumanReadable() && l.count > 0 && len(l.rows) > 0:
 		return l.flush()
 	case l.p.Format == JSON && l.count == 0:
 		_, err := fmt.Fprintf(l.p.Out, "{\n  %q: []\n}\n", l.key)

@@ -33,12 +33,12 @@ type Printer struct {
 	Color  bool
 }
 
-// People reports whether a person reads the output.
-func (p *Printer) People() bool { return p.Format == Tabular || p.Format == Wide }
+// IsHumanReadable reports whether a person reads the output.
+func (p *Printer) IsHumanReadable() bool { return p.Format == Tabular || p.Format == Wide }
 
-// Object prints one thing: by name for -o name, by people for table and wide,
+// PrintObject prints one thing: by name for -o name, by people for table and wide,
 // and its JSON form otherwise.
-func (p *Printer) Object(v any, name string, people func(io.Writer) error) error {
+func (p *Printer) PrintObject(v any, name string, people func(io.Writer) error) error {
 	switch p.Format {
 	case Tabular, Wide:
 		return people(p.Out)

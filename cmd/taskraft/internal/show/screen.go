@@ -45,8 +45,8 @@ func (s *Screen) Reset() {
 	}
 }
 
-// WidthOf returns the columns of the terminal that w shows text on, 0 for a file or a pipe.
-func WidthOf(w io.Writer) int {
+// TerminalWidth returns the columns of the terminal that w shows text on, 0 for a file or a pipe.
+func TerminalWidth(w io.Writer) int {
 	if s, ok := w.(*Screen); ok {
 		return s.width()
 	}

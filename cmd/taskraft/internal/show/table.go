@@ -40,7 +40,7 @@ type cell struct {
 
 // grid is the columns of a table as they are printed.
 type grid struct {
-	flows  []Flow
+	flows  []ColumnLayout
 	right  []bool
 	widths []int // of the widest cells so far
 	stream bool  // rows come one by one: on a terminal no column gets narrower
@@ -52,17 +52,17 @@ func (g *grid) print(w io.Writer, rows [][]cell, room int) error {
 	if room > 0 && g.stream {
 		g.grow(rows, room)
 	} else if g.measure(rows); room > 0 {
-		_, widths = Fit(g.flows, widths, room)
+		_, widths = FitColumns(g.flows, widths, room)
 	}
 	out := bufio.NewWriter(w)
 	for _, row := range rows {
 		var line strings.Builder
 		for i, c := range row {
 			if i > 0 {
-				line.WriteString(strings.Repeat(" ", Gap))
+				line.WriteString(strings.Repeat(" ", ColumnGap))
 			}
 			if g.flows[i].Flex {
-				c.text = Cut(c.text, widths[i])
+				c.text = Truncate(c.text, widths[i])
 			}
 			blanks := strings.Repeat(" ", max(widths[i]-Width(c.text), 0))
 			if c.tint != 0 && c.text != "" {
@@ -90,7 +90,7 @@ func (g *grid) measure(rows [][]cell) {
 // grow widens columns for the cells of rows as long as there is room; the last one has the rest.
 func (g *grid) grow(rows [][]cell, room int) {
 	last := len(g.widths) - 1
-	spare := room - minFlex - last*Gap
+	spare := room - minFlex - last*ColumnGap
 	for _, width := range g.widths[:last] {
 		spare -= width
 	}
@@ -129,7 +129,7 @@ func chosen[T any](all []T, places []int) []T {
 }
 
 // Duration prints d with two significant units at most, "-" for zero.
-func Duration(d time.Duration) string { return quantity.Rough(d) }
+func Duration(d time.Duration) string { return quantity.FormatApproxDuration(d) }
 
 // Fields prints label and value pairs below each other, leaving out empty values. A terminal gets
 // long values in several lines.
@@ -144,7 +144,7 @@ func Fields(w io.Writer, pairs ...string) error {
 		if pairs[i+1] == "" {
 			continue
 		}
-		if err := Line(w, width+Gap, "%-*s  %s", width, pairs[i], pairs[i+1]); err != nil {
+		if err := Line(w, width+ColumnGap, "%-*s  %s", width, pairs[i], pairs[i+1]); err != nil {
 			return err
 		}
 	}
@@ -153,6 +153,6 @@ func Fields(w io.Writer, pairs ...string) error {
 
 // Line prints a line. On a terminal it is broken between words, and goes on behind indent blanks.
 func Line(w io.Writer, indent int, format string, args ...any) error {
-	_, err := fmt.Fprintln(w, Wrap(fmt.Sprintf(format, args...), WidthOf(w), indent))
+	_, err := fmt.Fprintln(w, Wrap(fmt.Sprintf(format, args...), TerminalWidth(w), indent))
 	return err
 }

@@ -25,7 +25,7 @@ type Batch struct {
 	Submitted                      time.Time
 }
 
-func (l *Look) readBatches(ctx context.Context, c *client.Client) error {
+func (l *Snapshot) readBatches(ctx context.Context, c *client.Client) error {
 	for b, err := range c.Batches(ctx) {
 		if err != nil || len(l.Batches) == batchesRead {
 			return err

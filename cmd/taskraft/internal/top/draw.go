@@ -21,7 +21,7 @@ const (
 // draw is the whole screen.
 func (m *Model) draw() string {
 	if m.width < 40 || m.height < 10 {
-		return show.Cut(fmt.Sprintf("taskraft top: %d × %d is too small; it needs 80 × 24", m.width, m.height), max(m.width, 1))
+		return show.Truncate(fmt.Sprintf("taskraft top: %d × %d is too small; it needs 80 × 24", m.width, m.height), max(m.width, 1))
 	}
 	body := m.height - headerLines - footerLines
 	lines := m.header()
@@ -48,7 +48,7 @@ func (m *Model) draw() string {
 // waiting is what there is before the first answer.
 func (m *Model) waiting() string {
 	if m.fault != nil {
-		return bad.Render(show.Cut("no answer yet: "+m.fault.Error(), m.width-2))
+		return bad.Render(show.Truncate("no answer yet: "+m.fault.Error(), m.width-2))
 	}
 	return faint.Render("asking the masters …")
 }
@@ -57,7 +57,7 @@ func (m *Model) waiting() string {
 func (m *Model) header() []string {
 	l := m.look
 	if l == nil {
-		l = &Look{At: m.now()}
+		l = &Snapshot{At: m.now()}
 	}
 	s := l.sums()
 	title := " " + bold.Render("taskraft top")
@@ -77,7 +77,7 @@ func (m *Model) header() []string {
 		if n.bad {
 			style = bad
 		}
-		lines = append(lines, style.Reverse(true).Render(show.Pad(show.Cut(" ◆ "+n.text, m.width), m.width, false)))
+		lines = append(lines, style.Reverse(true).Render(show.Pad(show.Truncate(" ◆ "+n.text, m.width), m.width, false)))
 	} else {
 		lines = append(lines, "")
 	}
@@ -85,7 +85,7 @@ func (m *Model) header() []string {
 }
 
 // leadership is the line about the leader.
-func (m *Model) leadership(l *Look) string {
+func (m *Model) leadership(l *Snapshot) string {
 	if leader := l.leader(); leader != nil {
 		return good.Render("● "+leader.Name+" leads") + faint.Render(fmt.Sprintf("  term %d", leader.Term))
 	}
@@ -130,7 +130,7 @@ func (m *Model) tabs() string {
 	case m.paused:
 		state = warn.Bold(true).Render("PAUSED ")
 	case m.fault != nil:
-		state = bad.Render(show.Cut("! "+m.fault.Error(), max(m.width-60, 12)) + " ")
+		state = bad.Render(show.Truncate("! "+m.fault.Error(), max(m.width-60, 12)) + " ")
 	}
 	tabs := func(named bool) string {
 		var line strings.Builder
@@ -221,7 +221,7 @@ func (m *Model) newsLines(most int) []string {
 		if n.bad {
 			style = bad
 		}
-		lines = append(lines, " "+faint.Render(n.at.Format("15:04:05"))+"  "+style.Render(show.Cut(n.text, m.width-12)))
+		lines = append(lines, " "+faint.Render(n.at.Format("15:04:05"))+"  "+style.Render(show.Truncate(n.text, m.width-12)))
 	}
 	return lines
 }

@@ -20,7 +20,7 @@ type Failure struct {
 	First, Last        time.Time
 }
 
-func (l *Look) readFailures(ctx context.Context, c *client.Client) error {
+func (l *Snapshot) readFailures(ctx context.Context, c *client.Client) error {
 	for g, err := range c.DeadGroups(ctx, client.DeadFilter{}) {
 		if err != nil {
 			return err

@@ -25,7 +25,7 @@ type news struct {
 
 // history turns Looks into rates, charts and news.
 type history struct {
-	last    *Look
+	last    *Snapshot
 	samples []sample
 	news    []news
 	leader  string // the last one that was seen
@@ -37,14 +37,14 @@ type history struct {
 }
 
 // add takes the next Look in and fills its rates.
-func (h *history) add(l *Look) {
+func (h *history) add(l *Snapshot) {
 	h.compare(l)
 	h.tell(l)
 	h.last = l
 }
 
 // compare works out rates against the Look before.
-func (h *history) compare(l *Look) {
+func (h *history) compare(l *Snapshot) {
 	if h.last == nil {
 		return
 	}
@@ -94,7 +94,7 @@ func rate(before, now uint64, seconds float64) float64 {
 }
 
 // tell notes changes of masters and leadership as news.
-func (h *history) tell(l *Look) {
+func (h *history) tell(l *Snapshot) {
 	silent := make(map[string]bool, len(l.Masters))
 	if h.names == nil {
 		h.names = make(map[string]string)

@@ -12,8 +12,8 @@ import (
 	"github.com/taskraft/taskraft/internal/explain/tasklife"
 )
 
-// Show shows the life of a task until somebody goes back to the lists.
-func (m *Model) Show(id uint64) { m.task, m.scrolled = id, 0 }
+// ShowTask shows the life of a task until somebody goes back to the lists.
+func (m *Model) ShowTask(id uint64) { m.task, m.scrolled = id, 0 }
 
 // lifeKey does what a key is for while a life is shown, or opens one.
 func (m *Model) lifeKey(k string) (done bool, cmd tea.Cmd) {
@@ -23,9 +23,9 @@ func (m *Model) lifeKey(k string) (done bool, cmd tea.Cmd) {
 		}
 		switch at := min(m.offset[m.page], m.rows()-1); m.page {
 		case tasksPage:
-			m.Show(m.sortedTasks()[at].ID)
+			m.ShowTask(m.sortedTasks()[at].ID)
 		case failuresPage:
-			m.Show(m.sortedFailures()[at].Example)
+			m.ShowTask(m.sortedFailures()[at].Example)
 		default:
 			return false, nil
 		}
@@ -65,7 +65,7 @@ func (m *Model) lifeBody(height int) []string {
 	case l == nil || l.Fault == "" && l.Task.GetId() != m.task:
 		return []string{"", " " + faint.Render(fmt.Sprintf("asking for task %d …", m.task))}
 	case l.Fault != "":
-		return []string{"", " " + bad.Render(show.Cut(fmt.Sprintf("task %d: %s", m.task, l.Fault), m.width-2))}
+		return []string{"", " " + bad.Render(show.Truncate(fmt.Sprintf("task %d: %s", m.task, l.Fault), m.width-2))}
 	}
 	state := strings.ToLower(l.Task.GetState().String())
 	end := span(l.To.Sub(l.From))
@@ -85,7 +85,7 @@ func (m *Model) lifeBody(height int) []string {
 }
 
 // lane draws the whole life in one line.
-func (m *Model) lane(l *Life) string {
+func (m *Model) lane(l *TaskTimeline) string {
 	width := max(m.width-2, 1)
 	parts := l.Folded(width / 3)
 	scale := tasklife.NewScale(parts, 1.5/float64(width))
@@ -135,7 +135,7 @@ func partStyle(p *tasklife.Part) lipgloss.Style {
 }
 
 // lifeRows are the parts, each with a second line for why it was if all of them have room.
-func (m *Model) lifeRows(l *Life, height int) []string {
+func (m *Model) lifeRows(l *TaskTimeline, height int) []string {
 	const when = 25
 	zone, room, day := m.now().Location(), max(m.width-when-9, 10), ""
 	var short, long []string
@@ -151,12 +151,12 @@ func (m *Model) lifeRows(l *Life, height int) []string {
 		begin := " " + at.Format("15:04:05.000") + faint.Render(show.Pad("+"+strings.Replace(span(p.From.Sub(l.From)), "·", "0", 1), when-14, true)) + " "
 		what, why := partText(&p, zone)
 		end := show.Pad(took, 8, true)
-		long = append(long, begin+show.Pad(partStyle(&p).Render(show.Cut(what, room)), room, false)+end)
+		long = append(long, begin+show.Pad(partStyle(&p).Render(show.Truncate(what, room)), room, false)+end)
 		if why != "" {
-			long = append(long, strings.Repeat(" ", when+2)+faint.Render(show.Cut(why, room+6)))
+			long = append(long, strings.Repeat(" ", when+2)+faint.Render(show.Truncate(why, room+6)))
 			what += ": " + why
 		}
-		short = append(short, begin+show.Pad(partStyle(&p).Render(show.Cut(what, room)), room, false)+end)
+		short = append(short, begin+show.Pad(partStyle(&p).Render(show.Truncate(what, room)), room, false)+end)
 	}
 	if len(long) <= height {
 		return long

@@ -12,7 +12,7 @@ import (
 )
 
 // lived is a task that has waited for two days and runs for the second time.
-func lived() *Look {
+func lived() *Snapshot {
 	l := at(30)
 	since := func(d time.Duration) *timestamppb.Timestamp { return timestamppb.New(l.At.Add(-50 * time.Hour).Add(d)) }
 	x := &taskraftv1.Task{
@@ -27,7 +27,7 @@ func lived() *Look {
 		{Type: "failed", State: taskraftv1.TaskState_SCHEDULED, Fence: 8, Cause: "failed", Error: "no such file\x1b]0;title\a\u202e", Time: since(48*time.Hour + 80*time.Millisecond)},
 		{Type: "assigned", Attempt: 2, Fence: 9, WorkerId: "w1", Time: since(49 * time.Hour)},
 	}}
-	l.Life = &Life{Life: tasklife.Of(x, f, l.At), Task: x}
+	l.Life = &TaskTimeline{Life: tasklife.Build(x, f, l.At), Task: x}
 	return l
 }
 
@@ -51,9 +51,9 @@ func TestLifeOfATask(t *testing.T) {
 	if s := screen(t, m); m.task != 0 || !strings.Contains(s, "PROGRESS") {
 		t.Errorf("esc does not lead back:\n%s", s)
 	}
-	m.Show(7)
+	m.ShowTask(7)
 	l := at(31)
-	l.Life = &Life{Fault: "there is no task 7"}
+	l.Life = &TaskTimeline{Fault: "there is no task 7"}
 	m.look1(l)
 	if s := screen(t, m); !strings.Contains(s, "task 7: there is no task 7") {
 		t.Errorf("a task that is not there:\n%s", s)
@@ -64,7 +64,7 @@ func TestLifeFitsEverySize(t *testing.T) {
 	for width := 40; width <= 200; width += 16 {
 		for _, height := range []int{10, 24, 60} {
 			m := watched(width, height, 1)
-			m.Show(120_331)
+			m.ShowTask(120_331)
 			m.look1(lived())
 			screen(t, m)
 		}

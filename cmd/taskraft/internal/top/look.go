@@ -2,17 +2,17 @@ package top
 
 import "time"
 
-// Look is what one refresh saw.
-type Look struct {
+// Snapshot is what one refresh saw.
+type Snapshot struct {
 	At      time.Time
 	Cluster string // id
 	Stale   bool   // no leader has confirmed that the lists are fresh
 	Masters []Master
 	Queues  []Queue
 	Workers []Worker
-	Tasks   []Task // that run, longest first; only when asked for
-	More    bool   // there are more tasks than these
-	Life    *Life  // of the task that was asked for; nil: none was
+	Tasks   []Task        // that run, longest first; only when asked for
+	More    bool          // there are more tasks than these
+	Life    *TaskTimeline // of the task that was asked for; nil: none was
 
 	Failures []Failure // only when asked for
 	Batches  []Batch   // the newest; only when asked for
@@ -66,7 +66,7 @@ type Task struct {
 }
 
 // leader returns the master that leads and serves, nil if none does.
-func (l *Look) leader() *Master {
+func (l *Snapshot) leader() *Master {
 	for i := range l.Masters {
 		if l.Masters[i].Leads {
 			return &l.Masters[i]
@@ -82,7 +82,7 @@ type sums struct {
 	oldest                          time.Duration
 }
 
-func (l *Look) sums() (s sums) {
+func (l *Snapshot) sums() (s sums) {
 	for i := range l.Queues {
 		q := &l.Queues[i]
 		s.scheduled += q.Scheduled

@@ -44,8 +44,8 @@ type Model struct {
 	ticks         int // of which the newest leads to a refresh
 
 	history history
-	look    *Look // shown; nil before the first
-	fault   error // of the last refresh
+	look    *Snapshot // shown; nil before the first
+	fault   error     // of the last refresh
 }
 
 // New returns the model of a cluster that read reads.
@@ -55,7 +55,7 @@ func New(ctx context.Context, read Reader) *Model {
 
 // looked is a refresh that is over.
 type looked struct {
-	look *Look
+	look *Snapshot
 	err  error
 	took time.Duration
 }
@@ -69,7 +69,7 @@ func (m *Model) Init() tea.Cmd { return m.refresh() }
 // refresh reads in the background.
 func (m *Model) refresh() tea.Cmd {
 	m.reading = true
-	want := Wanted{Tasks: m.page == tasksPage && m.task == 0, Life: m.task}
+	want := ReadOptions{Tasks: m.page == tasksPage && m.task == 0, Life: m.task}
 	want.Failures, want.Batches = m.page == failuresPage && m.task == 0, m.page == batchesPage && m.task == 0
 	return func() tea.Msg {
 		began := time.Now()

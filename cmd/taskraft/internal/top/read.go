@@ -23,8 +23,8 @@ const (
 	tasksRead = 200
 )
 
-// Wanted is what a Look needs beyond the cluster.
-type Wanted struct {
+// ReadOptions is what a Look needs beyond the cluster.
+type ReadOptions struct {
 	Tasks bool   // those that run
 	Life  uint64 // of this task; 0: none
 
@@ -32,14 +32,14 @@ type Wanted struct {
 }
 
 // Reader reads a Look.
-type Reader func(context.Context, Wanted) (*Look, error)
+type Reader func(context.Context, ReadOptions) (*Snapshot, error)
 
-// Read returns a Reader of the cluster that c is a client of. known are the addresses
+// NewReader returns a Reader of the cluster that c is a client of. known are the addresses
 // that were given.
-func Read(c *client.Client, known []string) Reader {
+func NewReader(c *client.Client, known []string) Reader {
 	var life lifeReader
-	return func(ctx context.Context, want Wanted) (*Look, error) {
-		l := &Look{}
+	return func(ctx context.Context, want ReadOptions) (*Snapshot, error) {
+		l := &Snapshot{}
 		var wg sync.WaitGroup
 		var errs [5]error
 		ctx, cancel := context.WithTimeout(ctx, readLimit)
@@ -89,7 +89,7 @@ func refusal(err error) string {
 }
 
 // readMasters asks every master at once: a dead one does not delay the rest for long.
-func (l *Look) readMasters(ctx context.Context, c *client.Client, known []string) {
+func (l *Snapshot) readMasters(ctx context.Context, c *client.Client, known []string) {
 	addrs := c.Masters()
 	for _, addr := range known {
 		if !slices.Contains(addrs, addr) {
@@ -167,7 +167,7 @@ func distinct(found []Master, named []string) []Master {
 }
 
 // lag finds the leader of the highest term and how far the others are behind it.
-func (l *Look) lag() {
+func (l *Snapshot) lag() {
 	var leader *Master
 	for i := range l.Masters {
 		if m := &l.Masters[i]; m.Leads && (leader == nil || m.Term > leader.Term) {
@@ -195,7 +195,7 @@ func fault(err error) string {
 	return show.Clean(text)
 }
 
-func (l *Look) readQueues(ctx context.Context, c *client.Client) error {
+func (l *Snapshot) readQueues(ctx context.Context, c *client.Client) error {
 	queues, err := c.Queues(ctx, client.WithStale())
 	if err != nil {
 		return err
@@ -215,7 +215,7 @@ func (l *Look) readQueues(ctx context.Context, c *client.Client) error {
 	return nil
 }
 
-func (l *Look) readWorkers(ctx context.Context, c *client.Client) error {
+func (l *Snapshot) readWorkers(ctx context.Context, c *client.Client) error {
 	workers, err := c.Workers(ctx, false, client.WithStale())
 	if err != nil {
 		return err
@@ -239,7 +239,7 @@ func (l *Look) readWorkers(ctx context.Context, c *client.Client) error {
 	return nil
 }
 
-func (l *Look) readTasks(ctx context.Context, c *client.Client) error {
+func (l *Snapshot) readTasks(ctx context.Context, c *client.Client) error {
 	for _, state := range []string{"RUNNING", "STOPPING"} {
 		tasks, next, err := c.ListPage(ctx, "state="+state, tasksRead, "")
 		if err != nil {

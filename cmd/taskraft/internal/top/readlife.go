@@ -17,8 +17,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Life is one task and what became of it.
-type Life struct {
+// TaskTimeline is one task and what became of it.
+type TaskTimeline struct {
 	*tasklife.Life
 	Task  *taskraftv1.Task
 	Fault string // why there is none
@@ -27,11 +27,11 @@ type Life struct {
 // lifeReader reads the life of one task, each time what is new.
 type lifeReader struct {
 	task  uint64
-	trail tasklife.Trail
+	trail tasklife.EventReader
 }
 
 // read returns the life of a task as the masters tell it now.
-func (r *lifeReader) read(ctx context.Context, c *client.Client, id uint64) *Life {
+func (r *lifeReader) read(ctx context.Context, c *client.Client, id uint64) *TaskTimeline {
 	if r.task != id {
 		*r = lifeReader{task: id}
 	}
@@ -41,7 +41,7 @@ func (r *lifeReader) read(ctx context.Context, c *client.Client, id uint64) *Lif
 	if removed {
 		t = &taskraftv1.Task{Id: id}
 	} else if err != nil {
-		return &Life{Fault: fault(err)}
+		return &TaskTimeline{Fault: fault(err)}
 	}
 	list := func(ctx context.Context, req *taskraftv1.ListEventsRequest) (*taskraftv1.ListEventsResponse, error) {
 		resp, err := c.EventPage(ctx, client.EventQuery{Since: req.GetSince(), Task: req.GetTask(), Types: req.GetTypes()}, int(req.GetPageSize()))
@@ -51,17 +51,17 @@ func (r *lifeReader) read(ctx context.Context, c *client.Client, id uint64) *Lif
 		return resp, err
 	}
 	if err := r.trail.Read(ctx, list, t); err != nil {
-		return &Life{Fault: fault(err)}
+		return &TaskTimeline{Fault: fault(err)}
 	}
 	if removed { // events may still tell of it
 		facts := r.trail.Facts()
-		if t = tasklife.Remembered(id, facts.Events); t == nil {
-			return &Life{Fault: fault(e)}
+		if t = tasklife.TaskFromEvents(id, facts.Events); t == nil {
+			return &TaskTimeline{Fault: fault(e)}
 		}
-		return &Life{Life: tasklife.Of(t, tasklife.Facts{Events: facts.Events, Leaders: facts.Leaders}, time.Now()), Task: t}
+		return &TaskTimeline{Life: tasklife.Build(t, tasklife.Facts{Events: facts.Events, Leaders: facts.Leaders}, time.Now()), Task: t}
 	}
 	if t, err = c.Get(ctx, id, client.WithStale()); err != nil { // again: it must not be older than the events
-		return &Life{Fault: fault(err)}
+		return &TaskTimeline{Fault: fault(err)}
 	}
 	facts := r.trail.Facts()
 	if t.GetState() == taskraftv1.TaskState_READY {
@@ -69,11 +69,11 @@ func (r *lifeReader) read(ctx context.Context, c *client.Client, id uint64) *Lif
 			facts.Queue = q
 		}
 	}
-	return &Life{Life: tasklife.Of(t, facts, time.Now()), Task: t}
+	return &TaskTimeline{Life: tasklife.Build(t, facts, time.Now()), Task: t}
 }
 
 // name is what people know the task by.
-func (l *Life) name() string {
+func (l *TaskTimeline) name() string {
 	s := l.Task.GetSpec()
-	return show.Clean(cmp.Or(cmdline.Of(s.GetKind(), s.GetPayload()), s.GetKind()))
+	return show.Clean(cmp.Or(cmdline.FromPayload(s.GetKind(), s.GetPayload()), s.GetKind()))
 }

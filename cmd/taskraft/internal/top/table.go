@@ -33,7 +33,7 @@ func table[T any](columns []column[T], rows []T, offset, width, height int, mark
 		if c.head == marked {
 			style = accent.Bold(true)
 		}
-		put(&head, i, style.Render(show.Cut(c.head, widths[i])), widths[i], c.right)
+		put(&head, i, style.Render(show.Truncate(c.head, widths[i])), widths[i], c.right)
 	}
 	lines = append(lines, head.String())
 	for _, row := range shown {
@@ -43,7 +43,7 @@ func table[T any](columns []column[T], rows []T, offset, width, height int, mark
 			if c.style != nil {
 				style = c.style(row)
 			}
-			put(&line, i, style.Render(show.Cut(c.cell(row), widths[i])), widths[i], c.right)
+			put(&line, i, style.Render(show.Truncate(c.cell(row), widths[i])), widths[i], c.right)
 		}
 		lines = append(lines, strings.TrimRight(line.String(), " "))
 	}
@@ -52,7 +52,7 @@ func table[T any](columns []column[T], rows []T, offset, width, height int, mark
 
 func put(b *strings.Builder, i int, text string, width int, right bool) {
 	if i > 0 {
-		b.WriteString(strings.Repeat(" ", show.Gap))
+		b.WriteString(strings.Repeat(" ", show.ColumnGap))
 	} else {
 		b.WriteByte(' ')
 	}
@@ -68,11 +68,11 @@ func layout[T any](columns []column[T], rows []T, width int) ([]column[T], []int
 			widths[i] = max(widths[i], lipgloss.Width(c.cell(row)))
 		}
 	}
-	flows := make([]show.Flow, len(columns))
+	flows := make([]show.ColumnLayout, len(columns))
 	for i, c := range columns {
-		flows[i] = show.Flow{Flex: c.flex, Drop: c.drop}
+		flows[i] = show.ColumnLayout{Flex: c.flex, Drop: c.drop}
 	}
-	kept, widths := show.Fit(flows, widths, width-2) // a blank on either side
+	kept, widths := show.FitColumns(flows, widths, width-2) // a blank on either side
 	out := make([]column[T], len(kept))
 	for i, at := range kept {
 		out[i] = columns[at]

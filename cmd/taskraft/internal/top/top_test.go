@@ -24,7 +24,7 @@ var update = flag.Bool("update", false, "rewrite the golden screens from what th
 var began = time.Date(2026, 11, 26, 14, 3, 0, 0, time.UTC)
 
 // at is a Look of a busy cluster so many seconds after the beginning.
-func at(s int) *Look {
+func at(s int) *Snapshot {
 	now := began.Add(time.Duration(s) * time.Second)
 	n := uint64(s)
 	master := func(name, role string, lag uint64) Master {
@@ -34,7 +34,7 @@ func at(s int) *Look {
 			Records: 120_331, Started: began.Add(-3 * time.Hour), Version: "v1.0.0",
 		}
 	}
-	return &Look{
+	return &Snapshot{
 		At: now, Cluster: "06a978840a047d59",
 		Masters: []Master{master("n1", "leader", 0), master("n2", "follower", 3), master("n3", "follower", 0)},
 		Queues: []Queue{
@@ -73,7 +73,7 @@ func watched(width, height, seconds int) *Model {
 	return m
 }
 
-func (m *Model) look1(l *Look) {
+func (m *Model) look1(l *Snapshot) {
 	m.now = func() time.Time { return l.At }
 	m.Update(looked{look: l, took: time.Millisecond})
 }
@@ -214,7 +214,7 @@ func TestNewsOfTheLeader(t *testing.T) {
 // A refresh that fails keeps what was seen; a slow one makes the next one wait.
 func TestRefreshes(t *testing.T) {
 	reads := 0
-	m := New(context.Background(), func(_ context.Context, _ Wanted) (*Look, error) {
+	m := New(context.Background(), func(_ context.Context, _ ReadOptions) (*Snapshot, error) {
 		reads++
 		return at(reads), nil
 	})
@@ -226,7 +226,7 @@ func TestRefreshes(t *testing.T) {
 	if reads != 1 || m.look == nil || m.reading {
 		t.Fatalf("%d reads, look %v", reads, m.look)
 	}
-	m.Update(looked{look: &Look{At: began.Add(time.Minute)}, err: errors.New("no leader")})
+	m.Update(looked{look: &Snapshot{At: began.Add(time.Minute)}, err: errors.New("no leader")})
 	if len(m.look.Queues) != 3 || !strings.Contains(screen(t, m), "! no leader") {
 		t.Errorf("the last answer is gone, or nobody is told:\n%s", screen(t, m))
 	}
@@ -289,7 +289,7 @@ func TestCharts(t *testing.T) {
 // TestTicksDoNotMultiply: a page that is read at once has a tick of its own; the one
 // that was under way leads to nothing any more.
 func TestTicksDoNotMultiply(t *testing.T) {
-	m := New(t.Context(), func(context.Context, Wanted) (*Look, error) { return at(2), nil })
+	m := New(t.Context(), func(context.Context, ReadOptions) (*Snapshot, error) { return at(2), nil })
 	m.Update(looked{look: at(0)})
 	if m.key("4") == nil {
 		t.Fatal("running tasks are not read at once")

@@ -7,10 +7,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Hide keeps the memory and the environment of this process, where tokens and keys are, from other
+// HideProcessMemory keeps the memory and the environment of this process, where tokens and keys are, from other
 // processes of its user: of /proc they then see what every user may see, and no debugger attaches.
 // It leaves no core dump either, so who asks the runtime for one (GOTRACEBACK=crash) is not hidden.
-func Hide() error {
+func HideProcessMemory() error {
 	if os.Getenv("GOTRACEBACK") == "crash" {
 		return nil
 	}

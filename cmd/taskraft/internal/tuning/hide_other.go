@@ -2,5 +2,5 @@
 
 package tuning
 
-// Hide does nothing: other systems have no such setting.
-func Hide() error { return nil }
+// HideProcessMemory does nothing: other systems have no such setting.
+func HideProcessMemory() error { return nil }

@@ -18,9 +18,9 @@ func folder() string {
 	return home
 }
 
-// WriteFile writes a page that leads a browser to an address, in a folder that only this user may
+// WriteRedirectFile writes a page that leads a browser to an address, in a folder that only this user may
 // enter. The caller calls remove.
-func WriteFile(address string) (name string, remove func() error, err error) {
+func WriteRedirectFile(address string) (name string, remove func() error, err error) {
 	dir, err := os.MkdirTemp(folder(), "taskraft-ui-")
 	if err != nil {
 		return "", nil, err

@@ -18,9 +18,9 @@ const (
 	answerWithin = 15 * time.Second // more than a master waits for a leader
 )
 
-// Masters sends requests to one master, and to another one when that is lost. Close it after use.
-type Masters struct {
-	party     *trust.Party
+// MasterTransport sends requests to one master, and to another one when that is lost. Close it after use.
+type MasterTransport struct {
+	party     *trust.Credentials
 	open      func(ctx context.Context, addr string) (net.Conn, error)
 	transport *http.Transport
 
@@ -28,10 +28,10 @@ type Masters struct {
 	addrs []string // the one that answers first
 }
 
-// NewMasters returns the way to masters with these HTTP addresses, for who is a party of their cluster. open
+// NewMasterTransport returns the way to masters with these HTTP addresses, for who is a party of their cluster. open
 // connects to an address, within a few seconds.
-func NewMasters(party *trust.Party, addrs []string, open func(ctx context.Context, addr string) (net.Conn, error)) *Masters {
-	m := &Masters{party: party, open: open, addrs: slices.Clone(addrs)}
+func NewMasterTransport(party *trust.Credentials, addrs []string, open func(ctx context.Context, addr string) (net.Conn, error)) *MasterTransport {
+	m := &MasterTransport{party: party, open: open, addrs: slices.Clone(addrs)}
 	m.transport = &http.Transport{
 		DialContext:           func(ctx context.Context, _, _ string) (net.Conn, error) { return m.dial(ctx) },
 		ResponseHeaderTimeout: answerWithin, DisableCompression: true, MaxIdleConnsPerHost: 16, IdleConnTimeout: time.Minute,
@@ -40,10 +40,10 @@ func NewMasters(party *trust.Party, addrs []string, open func(ctx context.Contex
 }
 
 // Close closes the connections that wait for the next request.
-func (m *Masters) Close() { m.transport.CloseIdleConnections() }
+func (m *MasterTransport) Close() { m.transport.CloseIdleConnections() }
 
 // Set says where the masters are now.
-func (m *Masters) Set(addrs []string) {
+func (m *MasterTransport) Set(addrs []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	kept := slices.DeleteFunc(slices.Clone(m.addrs), func(a string) bool { return !slices.Contains(addrs, a) })
@@ -57,7 +57,7 @@ func (m *Masters) Set(addrs []string) {
 
 // RoundTrip implements http.RoundTripper. What only reads is asked of another master if one is lost
 // on the way.
-func (m *Masters) RoundTrip(r *http.Request) (*http.Response, error) {
+func (m *MasterTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	m.mu.Lock()
 	tries := len(m.addrs)
 	m.mu.Unlock()
@@ -71,7 +71,7 @@ func (m *Masters) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // dial connects to the first master that answers.
-func (m *Masters) dial(ctx context.Context) (net.Conn, error) {
+func (m *MasterTransport) dial(ctx context.Context) (net.Conn, error) {
 	m.mu.Lock()
 	addrs := slices.Clone(m.addrs)
 	m.mu.Unlock()
@@ -89,7 +89,7 @@ func (m *Masters) dial(ctx context.Context) (net.Conn, error) {
 	return nil, all
 }
 
-func (m *Masters) connect(ctx context.Context, addr string, how trust.Verification) (net.Conn, error) {
+func (m *MasterTransport) connect(ctx context.Context, addr string, how trust.Verification) (net.Conn, error) {
 	raw, err := m.open(ctx, addr)
 	if err != nil {
 		return nil, err
@@ -104,7 +104,7 @@ func (m *Masters) connect(ctx context.Context, addr string, how trust.Verificati
 }
 
 // prefer has the next connection tried there first.
-func (m *Masters) prefer(addr string) {
+func (m *MasterTransport) prefer(addr string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if i := slices.Index(m.addrs, addr); i > 0 {

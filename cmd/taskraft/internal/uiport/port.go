@@ -25,7 +25,7 @@ const cookieName = "taskraft-ui"
 // Port is the loopback port. Serve serves it.
 type Port struct {
 	listener net.Listener
-	masters  *Masters
+	masters  *MasterTransport
 	proxy    *httputil.ReverseProxy
 	below    string // the path of everything, between slashes
 	cookie   string
@@ -37,7 +37,7 @@ type Port struct {
 }
 
 // Listen opens a port to some masters on loopback.
-func Listen(ctx context.Context, masters *Masters) (*Port, error) {
+func Listen(ctx context.Context, masters *MasterTransport) (*Port, error) {
 	var c net.ListenConfig
 	l, err := c.Listen(ctx, "tcp", "127.0.0.1:0")
 	if err != nil {
@@ -61,8 +61,8 @@ func Listen(ctx context.Context, masters *Masters) (*Port, error) {
 	return p, nil
 }
 
-// Address is what lets a browser in, once.
-func (p *Port) Address() string {
+// LoginURL is what lets a browser in, once.
+func (p *Port) LoginURL() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return "http://" + p.listener.Addr().String() + p.below + "?code=" + p.code

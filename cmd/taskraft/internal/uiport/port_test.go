@@ -22,7 +22,7 @@ import (
 // masterOf serves what a master would with TLS, and says its name and what it was asked.
 func masterOf(t *testing.T, key *trust.Key, name string) (addr string, stop func()) {
 	t.Helper()
-	party, err := trust.NewParty([]*trust.Key{key}, trust.Master, name)
+	party, err := trust.FromKeys([]*trust.Key{key}, trust.Master, name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func masterOf(t *testing.T, key *trust.Key, name string) (addr string, stop func
 		_, _ = io.WriteString(w, name+" "+r.Host+r.URL.Path+" ui="+r.Header.Get(auth.UIHeader)+" cookie="+r.Header.Get("Cookie")+" bearer="+r.Header.Get("Authorization"))
 	})}
 	served := make(chan error, 1)
-	go func() { served <- s.Serve(trust.NewGate(party, true).Listen(trust.HTTP, l)) }()
+	go func() { served <- s.Serve(trust.NewNegotiator(party, true).Listen(trust.HTTP, l)) }()
 	stop = func() { s.Close() }
 	t.Cleanup(func() { stop(); <-served })
 	return l.Addr().String(), stop
@@ -83,13 +83,13 @@ func TestPort(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	root, err := trust.NewParty([]*trust.Key{key}, trust.Root, "test")
+	root, err := trust.FromKeys([]*trust.Key{key}, trust.Root, "test")
 	if err != nil {
 		t.Fatal(err)
 	}
 	first, stopFirst := masterOf(t, key, "n1")
 	second, _ := masterOf(t, key, "n2")
-	masters := NewMasters(root, []string{first, second}, func(ctx context.Context, addr string) (net.Conn, error) {
+	masters := NewMasterTransport(root, []string{first, second}, func(ctx context.Context, addr string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", addr)
 	})
 	defer masters.Close()
@@ -100,7 +100,7 @@ func TestPort(t *testing.T) {
 	served := make(chan error, 1)
 	go func() { served <- port.Serve(context.WithoutCancel(t.Context())) }()
 
-	address := port.Address()
+	address := port.LoginURL()
 	pages, _, _ := strings.Cut(address, "?")
 	own, other := newBrowser(t), newBrowser(t)
 	if status, body := own.ask("GET", address); status != http.StatusOK {
@@ -192,7 +192,7 @@ func (wireTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 // The file leads to the address, and nobody else may read it.
 func TestFile(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
-	name, remove, err := WriteFile("http://127.0.0.1:1/x/?code=a")
+	name, remove, err := WriteRedirectFile("http://127.0.0.1:1/x/?code=a")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -33,8 +33,8 @@ type Cluster struct {
 	EveryMaster func(req proto.Message) bool
 	// Work serves a stream that reaches the leader.
 	Work func(m *Master, s WorkStream) error
-	// Gate has the masters that start from now on speak TLS; nil: plain text.
-	Gate *trust.Gate
+	// Negotiator has the masters that start from now on speak TLS; nil: plain text.
+	Negotiator *trust.Negotiator
 	// Silent keeps the masters from informing their watchers.
 	Silent atomic.Bool
 

@@ -59,8 +59,8 @@ func (m *Master) Start() {
 	g := &gate{Listener: l, open: make(chan struct{}), gone: make(chan struct{})}
 	close(g.open)
 	served, serving := make(chan struct{}), net.Listener(g)
-	if m.cluster.Gate != nil {
-		serving = m.cluster.Gate.Listen(trust.GRPC, g)
+	if m.cluster.Negotiator != nil {
+		serving = m.cluster.Negotiator.Listen(trust.GRPC, g)
 	}
 	go func() {
 		defer close(served)

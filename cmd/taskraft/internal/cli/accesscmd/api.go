@@ -44,11 +44,11 @@ An error response is printed like any other, and the exit code identifies the ki
 			{Flag: "data", Short: "d", Arg: "JSON|@FILE|-", Whole: true, Bytes: true, Value: settings.Text(&req.data, nil), Doc: "request body, or the file to read it from"},
 			{Flag: "header", Short: "H", Arg: "NAME:VALUE", List: true, Whole: true, Bytes: true, Value: settings.List(&req.headers, checkHeader), Doc: "request header; may be repeated"},
 			{Flag: "include", Short: "i", Value: settings.Switch(&req.include), Doc: "print the status line and headers before the body"},
-			{Flag: "http", Arg: "HOST:PORT", Value: settings.Text(&req.http, settings.Dial), Doc: "send the request to this master instead of finding the leader through --masters", Example: "127.0.0.1:7402"},
+			{Flag: "http", Arg: "HOST:PORT", Value: settings.Text(&req.http, settings.CheckDialAddr), Doc: "send the request to this master instead of finding the leader through --masters", Example: "127.0.0.1:7402"},
 		}, a.Config.ClientRows()),
 		Args: func(_ *cobra.Command, args []string) []settings.Problem {
 			if len(args) != 2 || !strings.HasPrefix(args[1], "/") {
-				return app.Missing("METHOD PATH", "taskraft api GET /v1/queues")
+				return app.MissingArg("METHOD PATH", "taskraft api GET /v1/queues")
 			}
 			return nil
 		},
@@ -74,7 +74,7 @@ func runAPI(ctx context.Context, a *app.App, req *apiRequest, method, path strin
 		return askAPI(ctx, a, req, true, method, path, body)
 	}
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-		call, cancel := a.Call(ctx)
+		call, cancel := a.CallContext(ctx)
 		defer cancel()
 		leader, err := c.Leader(call)
 		if err != nil {
@@ -94,7 +94,7 @@ func apiBody(a *app.App, data string) ([]byte, error) {
 	case data == "-":
 		return io.ReadAll(a.Stdin())
 	case file:
-		name, err := settings.InHome(name)
+		name, err := settings.ExpandHome(name)
 		if err != nil {
 			return nil, exit.With(exit.Usage, "", "--data: %w", err)
 		}
@@ -165,7 +165,7 @@ func apiRefusal(a *app.App, resp *http.Response) error {
 	} else if c, ok := statusExits[resp.StatusCode]; ok {
 		code = c
 	}
-	return exit.Advised(code, errors.New(strings.TrimSpace(resp.Status+" "+p.Detail)), "")
+	return exit.ExtractHint(code, errors.New(strings.TrimSpace(resp.Status+" "+p.Detail)), "")
 }
 
 var statusExits = map[int]int{

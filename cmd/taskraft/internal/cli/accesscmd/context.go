@@ -50,7 +50,7 @@ ever sent to that context's masters.`,
 		Example: "  taskraft context\n  taskraft context prod",
 		Rows:    a.Config.OutputRows(), Args: contextArgs("context"), Names: a.ContextNames,
 		Run: func(_ context.Context, args []string) error {
-			f, err := a.Contexts()
+			f, err := a.ReadContexts()
 			if err != nil {
 				return err
 			}
@@ -74,7 +74,7 @@ func printContexts(a *app.App, f *contexts.File) error {
 	type V = contextView
 	list := show.NewList(a.Printer(), "contexts", func(v V) string { return v.Name }, []show.Column[V]{
 		{Head: "CONTEXT", Cell: func(v V) string { return v.Name }},
-		{Head: "CURRENT", Cell: func(v V) string { return phrase.Yes(v.Current) }},
+		{Head: "CURRENT", Cell: func(v V) string { return phrase.YesNo(v.Current) }},
 		{Head: "MASTERS", Cell: func(v V) string { return strings.Join(v.Masters, ",") }},
 		{Head: "TOKEN", Cell: func(v V) string { return v.Token }},
 	})
@@ -88,7 +88,7 @@ func printContexts(a *app.App, f *contexts.File) error {
 			return err
 		}
 	}
-	if list.Count() == 0 && a.Printer().People() {
+	if list.Count() == 0 && a.Printer().IsHumanReadable() {
 		a.Info("no contexts: see taskraft login --help")
 	}
 	return list.Close()
@@ -102,7 +102,7 @@ func LogoutCommand(a *app.App) *cobra.Command {
 The token itself stays valid until you revoke it with taskraft token remove.`,
 		Args: contextArgs("logout"), Names: a.ContextNames,
 		Run: func(_ context.Context, args []string) error {
-			f, err := a.Contexts()
+			f, err := a.ReadContexts()
 			if err != nil {
 				return err
 			}

@@ -32,16 +32,16 @@ func issuerArgs(verb string, flags ...string) func(*cobra.Command, []string) []s
 
 func issuerNames(a *app.App) func(context.Context, *client.Client) ([]string, error) {
 	return func(ctx context.Context, _ *client.Client) (names []string, err error) {
-		err = a.WithTokens(ctx, func(ctx context.Context, t *app.TokenCalls) error {
+		err = a.WithTokenClient(ctx, func(ctx context.Context, t *app.TokenClient) error {
 			all, err := listIssuers(ctx, t)
-			names, err = app.Texts(all, err, (*taskraftv1.Issuer).GetName)
+			names, err = app.CollectStrings(all, err, (*taskraftv1.Issuer).GetName)
 			return err
 		})
 		return names, err
 	}
 }
 
-func listIssuers(ctx context.Context, t *app.TokenCalls) ([]*taskraftv1.Issuer, error) {
+func listIssuers(ctx context.Context, t *app.TokenClient) ([]*taskraftv1.Issuer, error) {
 	resp, err := app.CallLeader(ctx, t, "list issuers", func(ctx context.Context, c taskraftv1.TokenServiceClient) (*taskraftv1.ListIssuersResponse, error) {
 		return c.ListIssuers(ctx, &taskraftv1.ListIssuersRequest{})
 	})
@@ -49,9 +49,9 @@ func listIssuers(ctx context.Context, t *app.TokenCalls) ([]*taskraftv1.Issuer, 
 }
 
 // withIssuer runs a command on an existing issuer.
-func withIssuer(a *app.App, f func(context.Context, *app.TokenCalls, *taskraftv1.Issuer) error) func(context.Context, []string) error {
+func withIssuer(a *app.App, f func(context.Context, *app.TokenClient, *taskraftv1.Issuer) error) func(context.Context, []string) error {
 	return func(ctx context.Context, args []string) error {
-		return a.WithTokens(ctx, func(ctx context.Context, t *app.TokenCalls) error {
+		return a.WithTokenClient(ctx, func(ctx context.Context, t *app.TokenClient) error {
 			all, err := listIssuers(ctx, t)
 			if err != nil {
 				return err
@@ -72,7 +72,7 @@ func issuerListCommand(a *app.App) *cobra.Command {
 		Use: "list [flags]", Short: "List issuers",
 		Rows: a.DataRows(),
 		Run: func(ctx context.Context, _ []string) error {
-			return a.WithTokens(ctx, func(ctx context.Context, t *app.TokenCalls) error {
+			return a.WithTokenClient(ctx, func(ctx context.Context, t *app.TokenClient) error {
 				all, err := listIssuers(ctx, t)
 				if err != nil {
 					return err
@@ -94,19 +94,19 @@ func keySource(i *taskraftv1.Issuer) string {
 	if i.GetKeysFetchTime() == nil {
 		return "fixed"
 	}
-	return "fetched " + phrase.Stamp(i.GetKeysFetchTime())
+	return "fetched " + phrase.Timestamp(i.GetKeysFetchTime())
 }
 
 func issuerGetCommand(a *app.App) *cobra.Command {
 	return a.Command(app.Spec{
 		Use: "get NAME [flags]", Short: "Show an issuer and its rules",
 		Rows: a.DataRows(), Args: issuerArgs("get"), Names: issuerNames(a),
-		Run: withIssuer(a, func(_ context.Context, _ *app.TokenCalls, i *taskraftv1.Issuer) error { return printIssuer(a, i) }),
+		Run: withIssuer(a, func(_ context.Context, _ *app.TokenClient, i *taskraftv1.Issuer) error { return printIssuer(a, i) }),
 	})
 }
 
 func printIssuer(a *app.App, i *taskraftv1.Issuer) error {
-	return a.Printer().Object(i, i.GetName(), func(w io.Writer) error {
+	return a.Printer().PrintObject(i, i.GetName(), func(w io.Writer) error {
 		pairs := []string{"issuer", i.GetName(), "url", i.GetUrl(), "audience", i.GetAudience(), "keys", keySource(i), "key ids", strings.Join(i.GetKeyIds(), " ")}
 		if i.GetProviderCa() != "" {
 			pairs = append(pairs, "provider ca", phrase.Plural(strings.Count(i.GetProviderCa(), "-----BEGIN"), "certificate"))
@@ -137,13 +137,13 @@ does. Their tasks and schedules continue.`,
 		Example: "  taskraft issuer remove corp --yes",
 		Rows:    slices.Concat(settings.Table{{Flag: "yes", Short: "y", Value: settings.Switch(&sure), Doc: "do not ask for confirmation"}}, a.Config.ClientRows()),
 		Args:    issuerArgs("remove"), Names: issuerNames(a),
-		Run: withIssuer(a, func(ctx context.Context, t *app.TokenCalls, i *taskraftv1.Issuer) error {
+		Run: withIssuer(a, func(ctx context.Context, t *app.TokenClient, i *taskraftv1.Issuer) error {
 			tokens, err := t.List(ctx)
 			if err != nil {
 				return err
 			}
 			warnOfSchedules(ctx, a, slices.DeleteFunc(tokens, func(token *taskraftv1.Token) bool { return token.GetIssuer() != i.GetName() })...)
-			if !sure && !a.Agreed("remove issuer "+i.GetName()+"? its people and workloads lose access immediately") {
+			if !sure && !a.Confirm("remove issuer "+i.GetName()+"? its people and workloads lose access immediately") {
 				return exit.With(exit.Error, "{same} --yes", "nothing was removed")
 			}
 			_, err = app.CallLeader(ctx, t, "remove issuer", func(ctx context.Context, c taskraftv1.TokenServiceClient) (any, error) {

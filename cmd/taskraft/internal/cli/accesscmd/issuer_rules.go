@@ -42,7 +42,7 @@ The roles are:` + rolesHelp,
 			{Flag: "only", Value: settings.Switch(&only), Doc: "replace the rule's roles with --may instead of adding to them"},
 		}, a.DataRows()),
 		Args: issuerArgs("allow", "--claim", "groups=oncall", "--may", "operate"), Names: issuerNames(a),
-		Run: withIssuer(a, func(ctx context.Context, t *app.TokenCalls, i *taskraftv1.Issuer) error {
+		Run: withIssuer(a, func(ctx context.Context, t *app.TokenClient, i *taskraftv1.Issuer) error {
 			return setRule(ctx, a, t, &taskraftv1.SetIssuerRuleRequest{Name: i.GetName(), Claim: claim, May: f.may, Add: !only})
 		}),
 	})
@@ -56,7 +56,7 @@ func issuerRevokeCommand(a *app.App) *cobra.Command {
 		Example: "  taskraft issuer revoke corp --claim groups=oncall",
 		Rows:    slices.Concat(settings.Table{claimRow(&claim)}, a.DataRows()),
 		Args:    issuerArgs("revoke", "--claim", "groups=oncall"), Names: issuerNames(a),
-		Run: withIssuer(a, func(ctx context.Context, t *app.TokenCalls, i *taskraftv1.Issuer) error {
+		Run: withIssuer(a, func(ctx context.Context, t *app.TokenClient, i *taskraftv1.Issuer) error {
 			if !slices.ContainsFunc(i.GetRules(), func(r *taskraftv1.IssuerRule) bool { return r.GetClaim() == claim }) {
 				return exit.With(exit.NotFound, "taskraft issuer get "+i.GetName(), "there is no rule for %s", phrase.Quoted(claim))
 			}
@@ -65,7 +65,7 @@ func issuerRevokeCommand(a *app.App) *cobra.Command {
 	})
 }
 
-func setRule(ctx context.Context, a *app.App, t *app.TokenCalls, req *taskraftv1.SetIssuerRuleRequest) error {
+func setRule(ctx context.Context, a *app.App, t *app.TokenClient, req *taskraftv1.SetIssuerRuleRequest) error {
 	resp, err := app.CallLeader(ctx, t, "set rule", func(ctx context.Context, c taskraftv1.TokenServiceClient) (*taskraftv1.SetIssuerRuleResponse, error) {
 		return c.SetIssuerRule(ctx, req)
 	})

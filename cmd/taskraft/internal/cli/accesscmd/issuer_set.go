@@ -38,7 +38,7 @@ func (f *issuerFlags) rows() settings.Table {
 		{Flag: "scopes", Arg: "SCOPE,...", List: true, Value: settings.List(&f.scopes, settings.Match("a scope", `[ -~]+`)), Doc: "scopes to request besides openid (default email,profile)", Example: "email,profile,groups"},
 		{Flag: "login-for", Arg: "DURATION", Value: settings.Duration(&f.loginFor, time.Second, 30*24*time.Hour), Doc: "how long new logins last (default 12h)", Example: "8h"},
 		{
-			Flag: "allow-unverified-email", Value: settings.GivenSwitch(&f.unverifiedEmail, &f.unverifiedEmailGiven),
+			Flag: "allow-unverified-email", Value: settings.OptionalSwitch(&f.unverifiedEmail, &f.unverifiedEmailGiven),
 			Doc: "let email rules match addresses that the provider has not verified; =false turns it off",
 		},
 		{Flag: "audience", Arg: "AUDIENCE", Value: settings.Text(&f.audience, nil), Doc: "accept the JWTs of workloads that have this aud claim", Example: "taskraft"},
@@ -71,7 +71,7 @@ must give them again whenever the provider rotates them.`,
 			if err != nil {
 				return err
 			}
-			return a.WithTokens(ctx, func(ctx context.Context, t *app.TokenCalls) error {
+			return a.WithTokenClient(ctx, func(ctx context.Context, t *app.TokenClient) error {
 				resp, err := app.CallLeader(ctx, t, "set issuer", func(ctx context.Context, c taskraftv1.TokenServiceClient) (*taskraftv1.SetIssuerResponse, error) {
 					return c.SetIssuer(ctx, req)
 				})

@@ -23,7 +23,7 @@ func KeyCommand(a *app.App) *cobra.Command {
 
 func newFile(_ *cobra.Command, args []string) []settings.Problem {
 	if len(args) != 1 || args[0] == "" {
-		return app.Missing("FILE", "taskraft key new cluster.key")
+		return app.MissingArg("FILE", "taskraft key new cluster.key")
 	}
 	return nil
 }
@@ -49,8 +49,8 @@ cluster.`,
 	})
 }
 
-// Keys reads the cluster keys that a command is given.
-func Keys(a *app.App) ([]*trust.Key, error) {
+// ReadKeys reads the cluster keys that a command is given.
+func ReadKeys(a *app.App) ([]*trust.Key, error) {
 	if a.Config.KeyFile == "" {
 		return nil, exit.With(exit.Usage, "set --cluster-key-file or TASKRAFT_CLUSTER_KEY_FILE", "no cluster key is configured")
 	}
@@ -69,7 +69,7 @@ masters. The certificate is not secret. Do not add it to a browser's or a system
 store, because anyone with the cluster key could then impersonate any website.`,
 		Example: "  taskraft key ca > ca.pem", Rows: a.Config.KeyRows(),
 		Run: func(context.Context, []string) error {
-			keys, err := Keys(a)
+			keys, err := ReadKeys(a)
 			if err != nil {
 				return err
 			}
@@ -98,7 +98,7 @@ master.`,
 			Flag: "expires", Arg: "DURATION", Default: "720h", Value: settings.Duration(&life, time.Minute, 10*365*24*time.Hour), Doc: "validity period",
 		}}),
 		Run: func(_ context.Context, args []string) error {
-			keys, err := Keys(a)
+			keys, err := ReadKeys(a)
 			if err != nil {
 				return err
 			}

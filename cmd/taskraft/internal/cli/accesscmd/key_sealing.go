@@ -28,7 +28,7 @@ producers.`,
   taskraft key sealing sealing.json --rotate`,
 		Args: func(_ *cobra.Command, args []string) []settings.Problem {
 			if len(args) != 1 || args[0] == "" {
-				return app.Missing("FILE", "taskraft key sealing sealing.json")
+				return app.MissingArg("FILE", "taskraft key sealing sealing.json")
 			}
 			return nil
 		},

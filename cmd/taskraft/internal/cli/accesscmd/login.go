@@ -62,7 +62,7 @@ clusters. Commands use the most recent login until you switch with taskraft cont
 
 // login saves a token. public is the URL at which it was obtained, or "".
 func login(ctx context.Context, a *app.App, name string, masters *settings.Row, public string) error {
-	file, err := a.Contexts()
+	file, err := a.ReadContexts()
 	if err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func login(ctx context.Context, a *app.App, name string, masters *settings.Row, 
 	if err := readPasted(a, &next, masters.Origin().Kind == "flag", len(next.Masters) > 0); err != nil {
 		return err
 	}
-	if trust.JWTIn(next.Token) != "" {
+	if trust.ExtractJWT(next.Token) != "" {
 		return exit.With(exit.Usage, "set TASKRAFT_TOKEN_FILE and TASKRAFT_CA_FILE instead", "a JWT expires too soon to be saved")
 	}
 	token, err := trust.ParseToken(next.Token)
@@ -91,7 +91,7 @@ func login(ctx context.Context, a *app.App, name string, masters *settings.Row, 
 	if public != "" && masters.Origin().Kind != "flag" && opensTunnels(ctx, a, public, token) {
 		next.Masters = []string{public}
 	}
-	who, err := TryToken(ctx, a, next.Masters, token)
+	who, err := VerifyToken(ctx, a, next.Masters, token)
 	if err != nil {
 		return err
 	}
@@ -101,14 +101,14 @@ func login(ctx context.Context, a *app.App, name string, masters *settings.Row, 
 	}
 	a.Info("logged in as %s, which may %s; context %s is in %s", who.GetToken(), strings.Join(who.GetMay(), ", "), name, file.Path())
 	if who.GetExpireTime() != nil {
-		a.Info("it expires at %s", phrase.Stamp(who.GetExpireTime()))
+		a.Info("it expires at %s", phrase.Timestamp(who.GetExpireTime()))
 	}
-	WarnOfVariables(a)
+	WarnOfEnvOverrides(a)
 	return nil
 }
 
-// WarnOfVariables names the environment variables that keep a context from having an effect.
-func WarnOfVariables(a *app.App) {
+// WarnOfEnvOverrides names the environment variables that keep a context from having an effect.
+func WarnOfEnvOverrides(a *app.App) {
 	for _, variable := range []string{app.TokenVariable, "TASKRAFT_TOKEN_FILE", "TASKRAFT_CLUSTER_KEY_FILE", "TASKRAFT_MASTERS"} {
 		if a.Getenv(variable) != "" {
 			a.Warn("%s is set and takes precedence over the context", variable)
@@ -116,15 +116,15 @@ func WarnOfVariables(a *app.App) {
 	}
 }
 
-// TryToken asks the masters what a token is for.
-func TryToken(ctx context.Context, a *app.App, masters []string, token *trust.Token) (who *taskraftv1.WhoAmIResponse, err error) {
-	party, err := trust.NewHolder(token)
+// VerifyToken asks the masters what a token is for.
+func VerifyToken(ctx context.Context, a *app.App, masters []string, token *trust.Token) (who *taskraftv1.WhoAmIResponse, err error) {
+	party, err := trust.FromToken(token)
 	if err != nil {
 		return nil, err
 	}
 	ctx, stop := app.Interruptible(ctx)
 	defer stop()
-	err = a.CallTokens(ctx, masters, party, func(ctx context.Context, t *app.TokenCalls) error {
+	err = a.WithTokenClientFor(ctx, masters, party, func(ctx context.Context, t *app.TokenClient) error {
 		who, err = t.WhoAmI(ctx)
 		return err
 	})
@@ -184,7 +184,7 @@ func pasted(text string) (token string, masters []string, err error) {
 		case name == app.TokenVariable:
 			token = value
 		case name == "TASKRAFT_MASTERS":
-			if err := settings.List(&masters, settings.DialOrURL).Set(strings.Split(value, ",")); err != nil {
+			if err := settings.List(&masters, settings.CheckDialAddrOrURL).Set(strings.Split(value, ",")); err != nil {
 				return "", nil, exit.With(exit.Usage, "--masters HOST:PORT,…", "TASKRAFT_MASTERS: %w", err)
 			}
 		default:

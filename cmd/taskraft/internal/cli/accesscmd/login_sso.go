@@ -38,11 +38,11 @@ func dashboardURL(dashboard string) string {
 
 // opensTunnels reports whether commands can reach the masters through a URL, and warns if not.
 func opensTunnels(ctx context.Context, a *app.App, public string, token *trust.Token) bool {
-	party, err := trust.NewHolder(token)
+	party, err := trust.FromToken(token)
 	if err != nil {
 		return false // the next use reports it
 	}
-	conn, err := leaderconn.DialMember(ctx, leaderconn.Config{Masters: []string{public}, Party: party}, "")
+	conn, err := leaderconn.DialMember(ctx, leaderconn.Config{Masters: []string{public}, Credentials: party}, "")
 	if err != nil {
 		a.Warn("using the masters' own addresses, because of %s: %v", public, err)
 		return false

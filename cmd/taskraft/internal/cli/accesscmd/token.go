@@ -74,7 +74,7 @@ func newTokenList(a *app.App, keyInUse string, all []*taskraftv1.Token) *show.Li
 
 // markLiteral marks a subject or a rule in which a * is no wildcard.
 func markLiteral(text string, isPattern bool) string {
-	if wildcard.In(text) && !isPattern {
+	if wildcard.IsPattern(text) && !isPattern {
 		return text + " (literal *)"
 	}
 	return text
@@ -121,7 +121,7 @@ key being rotated out. Run taskraft token renew to give it a new secret. The tok
 marked as renewed until its previous secret expires.`,
 		Rows: a.DataRows(),
 		Run: func(ctx context.Context, _ []string) error {
-			return a.WithTokens(ctx, func(ctx context.Context, t *app.TokenCalls) error {
+			return a.WithTokenClient(ctx, func(ctx context.Context, t *app.TokenClient) error {
 				tokens, err := t.List(ctx)
 				if err != nil {
 					return err
@@ -142,7 +142,7 @@ func tokenGetCommand(a *app.App) *cobra.Command {
 		Long: "Show a token and its roles. For a person, NAME can also be an email address.",
 		Rows: a.DataRows(), Args: tokenArgs("get"), Names: a.TokenNames,
 		Run: func(ctx context.Context, args []string) error {
-			return a.WithTokens(ctx, func(ctx context.Context, t *app.TokenCalls) error {
+			return a.WithTokenClient(ctx, func(ctx context.Context, t *app.TokenClient) error {
 				token, err := findOneToken(ctx, t, args[0])
 				if err != nil {
 					return err
@@ -158,7 +158,7 @@ func tokenGetCommand(a *app.App) *cobra.Command {
 }
 
 // findOneToken returns the token with a name, or else that of the only person with this address.
-func findOneToken(ctx context.Context, t *app.TokenCalls, name string) (*taskraftv1.Token, error) {
+func findOneToken(ctx context.Context, t *app.TokenClient, name string) (*taskraftv1.Token, error) {
 	all, err := t.List(ctx)
 	if err != nil {
 		return nil, err
@@ -187,7 +187,7 @@ func findTokens(all []*taskraftv1.Token, name string, exact bool) (people.Found,
 	case len(found.Tokens) > 0:
 		return found, nil
 	case len(found.WithoutAddress) > 0:
-		return found, exit.With(exit.NotFound, "taskraft token list -o wide", "there is no token %s; %s", show.Clean(name), people.Unchecked(found.WithoutAddress))
+		return found, exit.With(exit.NotFound, "taskraft token list -o wide", "there is no token %s; %s", show.Clean(name), people.DescribeUnchecked(found.WithoutAddress))
 	}
 	return found, exit.With(exit.NotFound, "taskraft token list", "there is no token %s", show.Clean(name))
 }
@@ -200,17 +200,17 @@ func tokenNames(tokens []*taskraftv1.Token) (names []string) {
 }
 
 func printToken(a *app.App, t *taskraftv1.Token, keyInUse string) error {
-	return a.Printer().Object(t, t.GetName(), func(w io.Writer) error {
+	return a.Printer().PrintObject(t, t.GetName(), func(w io.Writer) error {
 		from := strings.Join(t.GetFrom(), " ")
 		if from == "" {
 			from = "anywhere"
 		}
 		at, end := endOf(t)
 		if at != nil {
-			end = phrase.Stamp(at)
+			end = phrase.Timestamp(at)
 		}
 		subject := markLiteral(show.Clean(t.GetSubject()), t.GetSubjectIsPattern())
-		pairs := []string{"token", t.GetName(), "issuer", t.GetIssuer(), "subject", subject, "last sign-in", phrase.Stamp(t.GetLoginTime())}
+		pairs := []string{"token", t.GetName(), "issuer", t.GetIssuer(), "subject", subject, "last sign-in", phrase.Timestamp(t.GetLoginTime())}
 		for _, address := range t.GetAddresses() {
 			pairs = append(pairs, "address", show.Clean(address))
 		}
@@ -224,9 +224,9 @@ func printToken(a *app.App, t *taskraftv1.Token, keyInUse string) error {
 			pairs = append(pairs, "submits at most", submitRateText(t.GetRate()))
 		}
 		pairs = append(pairs, "expires", end, "from", from,
-			"made", fmt.Sprintf("%s by %s", phrase.Stamp(t.GetCreateTime()), show.Clean(t.GetCreatedBy())), "id", t.GetId())
+			"made", fmt.Sprintf("%s by %s", phrase.Timestamp(t.GetCreateTime()), show.Clean(t.GetCreatedBy())), "id", t.GetId())
 		if t.GetRenewedUntil() != nil {
-			pairs = append(pairs, "former secret", "valid until "+phrase.Stamp(t.GetRenewedUntil()))
+			pairs = append(pairs, "former secret", "valid until "+phrase.Timestamp(t.GetRenewedUntil()))
 		}
 		if old := oldKey(keyInUse, t); old != "" {
 			pairs = append(pairs, "cluster key", old)

@@ -43,8 +43,8 @@ The roles are:` + rolesHelp,
 			return nil
 		},
 		Run: func(ctx context.Context, args []string) error {
-			return a.WithTokens(ctx, func(ctx context.Context, t *app.TokenCalls) error {
-				before, err := t.Named(ctx, args[0])
+			return a.WithTokenClient(ctx, func(ctx context.Context, t *app.TokenClient) error {
+				before, err := t.Get(ctx, args[0])
 				if err != nil {
 					return err
 				}

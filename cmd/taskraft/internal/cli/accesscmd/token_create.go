@@ -99,11 +99,11 @@ The roles are:` + rolesHelp,
 				return err
 			}
 			defer func() { err = errors.Join(err, out.discard()) }()
-			return a.WithTokens(ctx, func(ctx context.Context, t *app.TokenCalls) (err error) {
+			return a.WithTokenClient(ctx, func(ctx context.Context, t *app.TokenClient) (err error) {
 				req := &taskraftv1.CreateTokenRequest{Name: args[0], May: f.may, ExpireTime: f.expires.stamp(), From: f.from, Rate: f.rate.n, Issuer: issuer, Subject: subject}
 				var line string
 				if issuer == "" {
-					if line, req.NewSecret, err = DrawSecret(ctx, a, t); err != nil {
+					if line, req.NewSecret, err = GenerateSecret(ctx, a, t); err != nil {
 						return err
 					}
 				}
@@ -114,9 +114,9 @@ The roles are:` + rolesHelp,
 				case issuer != "" && err == nil:
 					return printToken(a, resp.GetToken(), "")
 				case issuer != "":
-					return exit.Hinted(err, exit.Conflict, "taskraft token list -o wide")
+					return exit.WithDefaultHint(err, exit.Conflict, "taskraft token list -o wide")
 				case err != nil:
-					return exit.Hinted(err, exit.Conflict, fmt.Sprintf("taskraft token get %s\nchange its roles with taskraft token allow, or rotate its secret with taskraft token renew", args[0]))
+					return exit.WithDefaultHint(err, exit.Conflict, fmt.Sprintf("taskraft token get %s\nchange its roles with taskraft token allow, or rotate its secret with taskraft token renew", args[0]))
 				}
 				return printSecret(ctx, a, t, resp.GetToken(), line+resp.GetSecret(), out)
 			})
@@ -150,8 +150,8 @@ overwrite the file that the clients use, and they reload it automatically.`,
 				return err
 			}
 			defer func() { err = errors.Join(err, out.discard()) }()
-			return a.WithTokens(ctx, func(ctx context.Context, t *app.TokenCalls) error {
-				line, secret, err := DrawSecret(ctx, a, t)
+			return a.WithTokenClient(ctx, func(ctx context.Context, t *app.TokenClient) error {
+				line, secret, err := GenerateSecret(ctx, a, t)
 				if err != nil {
 					return err
 				}
@@ -163,10 +163,10 @@ overwrite the file that the clients use, and they reload it automatically.`,
 					return c.RenewToken(ctx, req)
 				})
 				if err != nil {
-					return exit.Hinted(err, exit.NotFound, "taskraft token list")
+					return exit.WithDefaultHint(err, exit.NotFound, "taskraft token list")
 				}
 				if until := resp.GetToken().GetRenewedUntil(); until != nil {
-					a.Info("the previous secret is valid until %s", phrase.Stamp(until))
+					a.Info("the previous secret is valid until %s", phrase.Timestamp(until))
 				}
 				return printSecret(ctx, a, t, resp.GetToken(), line+resp.GetSecret(), out)
 			})

@@ -27,7 +27,7 @@ func (v submitRateValue) Set(texts []string) error {
 		*v.p = submitRate{given: true}
 		return nil
 	}
-	n, period, err := quantity.Rate(s)
+	n, period, err := quantity.ParseRate(s)
 	if err != nil || period != time.Second || n == 0 || n > maxSubmitRate {
 		return &settings.Invalid{Problem: "not a task rate", Want: "N/s, as in 100/s, up to 1000000/s; or none"}
 	}

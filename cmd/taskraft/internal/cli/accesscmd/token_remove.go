@@ -35,7 +35,7 @@ address, verified or not.`,
 		}, a.Config.ClientRows()),
 		Args: tokenArgs("remove"), Names: a.TokenNames,
 		Run: func(ctx context.Context, args []string) error {
-			return a.WithTokens(ctx, func(ctx context.Context, t *app.TokenCalls) error {
+			return a.WithTokenClient(ctx, func(ctx context.Context, t *app.TokenClient) error {
 				all, err := t.List(ctx)
 				if err != nil {
 					return err
@@ -45,13 +45,13 @@ address, verified or not.`,
 					return err
 				}
 				if len(found.WithoutAddress) > 0 {
-					a.Warn("%s", people.Unchecked(found.WithoutAddress))
+					a.Warn("%s", people.DescribeUnchecked(found.WithoutAddress))
 				}
 				if !pause {
 					warnOfSchedules(ctx, a, found.Tokens...)
 				}
 				warnOfPatterns(a, all, found.Tokens[0])
-				if !sure && !a.Agreed(revokeQuestion(tokenNames(found.Tokens))) {
+				if !sure && !a.Confirm(revokeQuestion(tokenNames(found.Tokens))) {
 					return exit.With(exit.Error, "{same} --yes", "nothing was revoked")
 				}
 				return revoke(ctx, a, t, found, pause)
@@ -68,7 +68,7 @@ func revokeQuestion(names []string) string {
 }
 
 // revoke removes the tokens by name, so that it removes exactly those that the user has agreed to.
-func revoke(ctx context.Context, a *app.App, t *app.TokenCalls, found people.Found, pauseSchedules bool) error {
+func revoke(ctx context.Context, a *app.App, t *app.TokenClient, found people.Found, pauseSchedules bool) error {
 	if len(found.Tokens) > 1 {
 		me, err := t.WhoAmI(ctx)
 		if err != nil {
@@ -103,7 +103,7 @@ func warnOfSchedules(ctx context.Context, a *app.App, owners ...*taskraftv1.Toke
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // a revocation may be urgent
 	defer cancel()
 	active := make(map[string][]string)
-	err := a.Connected(ctx, func(ctx context.Context, c *client.Client) error {
+	err := a.WithQuietClient(ctx, func(ctx context.Context, c *client.Client) error {
 		all, err := c.Schedules(ctx)
 		for _, s := range all {
 			if !s.GetPaused() {

@@ -80,13 +80,13 @@ func (v expiryValue) Set(texts []string) error {
 	if strings.EqualFold(s, "never") {
 		return nil
 	}
-	d, err := quantity.Duration(s)
+	d, err := quantity.ParseDuration(s)
 	v.p.at = time.Now().Add(d)
 	if err != nil && strings.ContainsAny(s, "-:") { // as moments have
-		v.p.at, err = quantity.Time(s, time.Local)
+		v.p.at, err = quantity.ParseTime(s, time.Local)
 	}
 	if err != nil {
-		return settings.Refused(err)
+		return settings.FromQuantityError(err)
 	}
 	if !v.p.at.After(time.Now()) {
 		return &settings.Invalid{Problem: "the time is in the past", Want: "a duration like 90d, a future time, or never"}
@@ -106,7 +106,7 @@ type networks struct{ p *[]string }
 
 func (v networks) Set(texts []string) error {
 	var all []string
-	for _, s := range settings.Alternatives(texts) {
+	for _, s := range settings.TrimTrailingEmpty(texts) {
 		prefix, err := netip.ParsePrefix(s)
 		if ip, alone := netip.ParseAddr(s); alone == nil {
 			prefix, err = ip.Prefix(ip.BitLen())

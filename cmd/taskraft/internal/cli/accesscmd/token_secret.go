@@ -16,18 +16,18 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// DrawSecret makes a token's line for the cluster key that is in use, so that a repeated request asks
+// GenerateSecret makes a token's line for the cluster key that is in use, so that a repeated request asks
 // for the same one. Who cannot name that key, because a token names another one, has the leader
 // make the line: then both are empty.
-func DrawSecret(ctx context.Context, a *app.App, t *app.TokenCalls) (line string, s *taskraftv1.NewSecret, err error) {
-	if t.Party == nil {
-		return "", nil, exit.With(exit.Usage, exit.TryKey, "tokens require a cluster key, and none is configured")
+func GenerateSecret(ctx context.Context, a *app.App, t *app.TokenClient) (line string, s *taskraftv1.NewSecret, err error) {
+	if t.Credentials == nil {
+		return "", nil, exit.With(exit.Usage, exit.LoginHint, "tokens require a cluster key, and none is configured")
 	}
 	inUse, err := t.ClusterKey(ctx)
 	if err != nil {
 		return "", nil, err
 	}
-	pins := []trust.Pin{t.Party.Pin()}
+	pins := []trust.Pin{t.Credentials.Pin()}
 	if a.Caller.KeyFile != "" {
 		keys, err := trust.ReadKeys(a.Caller.KeyFile)
 		if err != nil {
@@ -58,7 +58,7 @@ type issued struct {
 }
 
 // printSecret prints what the holder of a token needs.
-func printSecret(ctx context.Context, a *app.App, t *app.TokenCalls, token *taskraftv1.Token, line string, out *tokenOut) error {
+func printSecret(ctx context.Context, a *app.App, t *app.TokenClient, token *taskraftv1.Token, line string, out *tokenOut) error {
 	masters, err := t.Addresses(ctx)
 	if err != nil || len(masters) == 0 || publicURL(a) != "" { // the secret is there, and must not be lost for that
 		masters = a.Config.Masters
@@ -76,7 +76,7 @@ func printSecret(ctx context.Context, a *app.App, t *app.TokenCalls, token *task
 	} else {
 		a.Info("secret, shown once")
 	}
-	return a.Printer().Object(issued{text, line, masters}, cmp.Or(line, token.GetName()), func(w io.Writer) error {
+	return a.Printer().PrintObject(issued{text, line, masters}, cmp.Or(line, token.GetName()), func(w io.Writer) error {
 		_, err := fmt.Fprintf(w, "%s\nTASKRAFT_MASTERS=%s\n", variable, strings.Join(masters, ","))
 		return err
 	})

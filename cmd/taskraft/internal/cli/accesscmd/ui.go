@@ -48,7 +48,7 @@ five minutes.`,
 		Rows: slices.Concat(settings.Table{
 			{Flag: "no-browser", Value: settings.Switch(&u.printOnly), Doc: "print the address without opening a browser"},
 			{Flag: "code", Value: settings.Switch(&u.code), Doc: "print a one-time code for logging in at a master's own address"},
-			{Flag: "http", Arg: "HOST:PORT", Value: settings.Text(&u.http, settings.Dial), Doc: "with --code: HTTP address of the master (default the leader's)", Example: "127.0.0.1:7402"},
+			{Flag: "http", Arg: "HOST:PORT", Value: settings.Text(&u.http, settings.CheckDialAddr), Doc: "with --code: HTTP address of the master (default the leader's)", Example: "127.0.0.1:7402"},
 		}, a.Config.ClientRows()),
 		Check: func() []settings.Problem {
 			if u.http == "" || u.code {
@@ -57,7 +57,7 @@ five minutes.`,
 			return []settings.Problem{{Where: "--http", Problem: "without --code", Do: "remove it: taskraft ui finds a master automatically"}}
 		},
 		Run: func(ctx context.Context, _ []string) error {
-			party, err := a.Caller.Party("taskraft ui")
+			party, err := a.Caller.Credentials("taskraft ui")
 			if err != nil {
 				return err
 			}
@@ -92,7 +92,7 @@ func publicURL(a *app.App) string {
 
 // dashboards returns the HTTP addresses of the masters: the leader's first, then those that answer.
 func dashboards(ctx context.Context, a *app.App, c *client.Client) ([]string, error) {
-	call, cancel := a.Call(ctx)
+	call, cancel := a.CallContext(ctx)
 	defer cancel()
 	members, err := c.Members(call)
 	if err != nil {
@@ -121,17 +121,17 @@ func dashboards(ctx context.Context, a *app.App, c *client.Client) ([]string, er
 }
 
 // serveUI serves the dashboard to one browser until ctx ends or it logs out.
-func serveUI(ctx context.Context, a *app.App, c *client.Client, party *trust.Party, addrs []string, u *uiRequest) error {
-	masters := uiport.NewMasters(party, addrs, a.MemberDialer(party))
+func serveUI(ctx context.Context, a *app.App, c *client.Client, party *trust.Credentials, addrs []string, u *uiRequest) error {
+	masters := uiport.NewMasterTransport(party, addrs, a.MemberDialer(party))
 	defer masters.Close()
 	port, err := uiport.Listen(ctx, masters)
 	if err != nil {
 		return exit.With(exit.Bind, "", "open a loopback port: %w", err)
 	}
-	address := port.Address()
+	address := port.LoginURL()
 	file, remove := "", func() error { return nil }
 	if !u.printOnly {
-		if file, remove, err = uiport.WriteFile(address); err != nil {
+		if file, remove, err = uiport.WriteRedirectFile(address); err != nil {
 			a.Warn("cannot open a browser: %v", err)
 			remove = func() error { return nil }
 		}
@@ -148,7 +148,7 @@ func serveUI(ctx context.Context, a *app.App, c *client.Client, party *trust.Par
 	read := make(chan struct{})
 	go func() {
 		defer close(read)
-		party.Follow(serving, slog.New(slog.DiscardHandler))
+		party.WatchFiles(serving, slog.New(slog.DiscardHandler))
 	}()
 	err = port.Serve(serving)
 	stop()
@@ -158,7 +158,7 @@ func serveUI(ctx context.Context, a *app.App, c *client.Client, party *trust.Par
 }
 
 // followMasters learns of masters that come and go.
-func followMasters(ctx context.Context, a *app.App, c *client.Client, masters *uiport.Masters) {
+func followMasters(ctx context.Context, a *app.App, c *client.Client, masters *uiport.MasterTransport) {
 	again := time.NewTicker(lookForMasters)
 	defer again.Stop()
 	for {

@@ -17,7 +17,7 @@ import (
 
 // printCode has a master make a code by which a browser logs in there.
 func printCode(ctx context.Context, a *app.App, c *client.Client, master string) error {
-	call, cancel := a.Call(ctx)
+	call, cancel := a.CallContext(ctx)
 	defer cancel()
 	named := master != ""
 	if !named {
@@ -69,5 +69,5 @@ func askForCode(ctx context.Context, a *app.App, master string, named bool) (str
 	if c, known := statusExits[resp.StatusCode]; known {
 		code = c
 	}
-	return "", exit.Advised(code, errors.New(answer.Detail), "taskraft whoami")
+	return "", exit.ExtractHint(code, errors.New(answer.Detail), "taskraft whoami")
 }

@@ -18,12 +18,12 @@ func WhoamiCommand(a *app.App) *cobra.Command {
 		Use: "whoami [flags]", Short: "Show your identity and permissions",
 		Rows: a.DataRows(),
 		Run: func(ctx context.Context, _ []string) error {
-			return a.WithTokens(ctx, func(ctx context.Context, t *app.TokenCalls) error {
+			return a.WithTokenClient(ctx, func(ctx context.Context, t *app.TokenClient) error {
 				who, err := t.WhoAmI(ctx)
 				if err != nil {
 					return err
 				}
-				return a.Printer().Object(who, who.GetPrincipal(), func(w io.Writer) error { return describeMe(a, w, who) })
+				return a.Printer().PrintObject(who, who.GetPrincipal(), func(w io.Writer) error { return describeMe(a, w, who) })
 			})
 		},
 	})
@@ -35,8 +35,8 @@ func describeMe(a *app.App, w io.Writer, who *taskraftv1.WhoAmIResponse) error {
 		pairs = append(pairs, "may", grant)
 	}
 	by := a.Caller.Origin.String()
-	if !a.Caller.Secured() {
+	if !a.Caller.UsesTLS() {
 		by = "nothing: the connection is plaintext"
 	}
-	return show.Fields(w, append(pairs, "expires", phrase.Stamp(who.GetExpireTime()), "known by", by)...)
+	return show.Fields(w, append(pairs, "expires", phrase.Timestamp(who.GetExpireTime()), "known by", by)...)
 }

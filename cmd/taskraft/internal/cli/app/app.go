@@ -106,11 +106,11 @@ func (a *App) DeferWarnings() (flush func()) {
 
 // Printer prints data in the format of -o.
 func (a *App) Printer() *show.Printer {
-	return &show.Printer{Out: a.Out, Format: show.Format(a.Config.Output), Color: a.Color(a.Out)}
+	return &show.Printer{Out: a.Out, Format: show.Format(a.Config.Output), Color: a.UseColor(a.Out)}
 }
 
-// Color reports whether w is a terminal that may be coloured.
-func (a *App) Color(w io.Writer) bool {
+// UseColor reports whether w is a terminal that may be coloured.
+func (a *App) UseColor(w io.Writer) bool {
 	return a.Getenv("NO_COLOR") == "" && a.Getenv("TERM") != "dumb" && IsTerminal(w)
 }
 

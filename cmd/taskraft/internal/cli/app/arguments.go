@@ -27,8 +27,8 @@ func ParseIDs(args []string) ([]uint64, []settings.Problem) {
 	return ids, bad
 }
 
-// Missing is the problem of a command that needs arguments and got none.
-func Missing(what, example string) []settings.Problem {
+// MissingArg is the problem of a command that needs arguments and got none.
+func MissingArg(what, example string) []settings.Problem {
 	return []settings.Problem{{Where: "argument " + what, Problem: "missing", Want: what, Do: "for example " + example}}
 }
 
@@ -45,14 +45,14 @@ func NameArgs(arg, kind, example, list string, most int) func(*cobra.Command, []
 
 // ScheduleArgs checks the names of at most most schedules.
 func ScheduleArgs(example string, most int) func(*cobra.Command, []string) []settings.Problem {
-	return formArgs("SCHEDULE", "schedule", ScheduleForm, example, "taskraft schedule list", most)
+	return formArgs("SCHEDULE", "schedule", ScheduleNamePattern, example, "taskraft schedule list", most)
 }
 
 // formArgs checks at most most names against the regular expression form.
 func formArgs(arg, kind, form, example, list string, most int) func(*cobra.Command, []string) []settings.Problem {
 	return func(_ *cobra.Command, args []string) []settings.Problem {
 		if len(args) == 0 {
-			return Missing(arg, example)
+			return MissingArg(arg, example)
 		}
 		var bad []settings.Problem
 		for i, name := range args {
@@ -69,8 +69,8 @@ func formArgs(arg, kind, form, example, list string, most int) func(*cobra.Comma
 
 const (
 	queueForm = `[a-z0-9][a-z0-9_.-]{0,63}`
-	// ScheduleForm is the regular expression for a schedule's name.
-	ScheduleForm = `[A-Za-z0-9][A-Za-z0-9_.-]{0,127}`
+	// ScheduleNamePattern is the regular expression for a schedule's name.
+	ScheduleNamePattern = `[A-Za-z0-9][A-Za-z0-9_.-]{0,127}`
 )
 
 // CheckQueue accepts what a queue can be called.

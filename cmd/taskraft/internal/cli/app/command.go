@@ -63,14 +63,14 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 type Spec struct {
 	Use, Short, Long, Example string
 	Rows                      settings.Table
-	// First is called before anything is read; nil: nothing is.
-	First func()
-	// Masters: it starts masters, which do not run on every system.
-	Masters bool
-	// Programs: it runs those of tasks, which must not see what this process knows.
-	Programs bool
-	// Idle reports whether the call names nothing to do, and only wants to know how; nil: never.
-	Idle func(cmd *cobra.Command, args []string) bool
+	// Init is called before anything is read; nil: nothing is.
+	Init func()
+	// StartsMasters: it starts masters, which do not run on every system.
+	StartsMasters bool
+	// RunsTasks: it runs those of tasks, which must not see what this process knows.
+	RunsTasks bool
+	// WantsUsage reports whether the call names nothing to do, and only wants to know how; nil: never.
+	WantsUsage func(cmd *cobra.Command, args []string) bool
 	// Args checks the arguments; nil allows none.
 	Args func(cmd *cobra.Command, args []string) []settings.Problem
 	// Names completes the first argument; nil: the word for it in use decides.
@@ -92,23 +92,23 @@ func (a *App) Command(c Spec) *cobra.Command {
 			if a.CheckOnly {
 				return a.prepare(cmd, args, c)
 			}
-			if c.First != nil && a.Process {
-				c.First()
+			if c.Init != nil && a.Process {
+				c.Init()
 			}
 			if a.Process {
 				runtime.UnlockOSThread() // main has locked it
 			}
-			if a.Process && (c.Masters || c.Programs) {
-				if err := tuning.Hide(); err != nil {
+			if a.Process && (c.StartsMasters || c.RunsTasks) {
+				if err := tuning.HideProcessMemory(); err != nil {
 					return err
 				}
 			}
-			if c.Masters {
-				if err := CheckSystem(); err != nil {
+			if c.StartsMasters {
+				if err := CheckMasterOS(); err != nil {
 					return err
 				}
 			}
-			if c.Idle != nil && c.Idle(cmd, args) {
+			if c.WantsUsage != nil && c.WantsUsage(cmd, args) {
 				return a.showUsage(cmd)
 			}
 			if err := a.prepare(cmd, args, c); err != nil {
@@ -166,7 +166,7 @@ func (a *App) input(cmd *cobra.Command) (settings.Input, []settings.Problem) {
 	problems := settings.UnknownFlags(cmd.Flags(), a.Args)
 	problems = append(problems, a.Config.FileRows().Resolve(in)...)
 	all := a.Program.Settings()
-	unknown := settings.UnknownEnv(in.Env, all, OtherVariables)
+	unknown := settings.UnknownEnv(in.Env, all, NonSettingVariables)
 	if a.Config.strictEnv {
 		problems = append(problems, unknown...)
 	} else {
@@ -187,8 +187,8 @@ func (a *App) input(cmd *cobra.Command) (settings.Input, []settings.Problem) {
 	return in, append(problems, bad...)
 }
 
-// CheckSystem refuses to start masters where none run.
-func CheckSystem() error {
+// CheckMasterOS refuses to start masters where none run.
+func CheckMasterOS() error {
 	if runtime.GOOS == "windows" {
 		return exit.With(exit.Usage, "run the masters on Linux or macOS, and connect to them with --masters HOST:PORT", "masters run on Linux and macOS, not on Windows")
 	}

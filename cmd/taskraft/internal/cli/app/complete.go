@@ -84,7 +84,7 @@ func argumentNames(use string) (completion, bool) {
 
 // flagNames are the words for a flag.
 func flagNames(r *settings.Row) completion {
-	c := completion{words: r.Words(), list: r.List}
+	c := completion{words: r.Choices(), list: r.List}
 	if strings.Contains(r.Arg, "|") && r.Flag != "broadcast" {
 		return c
 	}
@@ -149,7 +149,7 @@ func (a *App) ask(cmd *cobra.Command, names func(context.Context, *client.Client
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), cmp.Or(a.CompletionTimeout, completeWithin))
 	defer cancel()
-	cfg, err := a.Caller.Client(a.Config.Masters)
+	cfg, err := a.Caller.ClientConfig(a.Config.Masters)
 	if err != nil {
 		return nil
 	}
@@ -165,8 +165,8 @@ func (a *App) ask(cmd *cobra.Command, names func(context.Context, *client.Client
 	return found
 }
 
-// Texts are what get returns of each item.
-func Texts[T any](items []T, err error, get func(T) string) ([]string, error) {
+// CollectStrings are what get returns of each item.
+func CollectStrings[T any](items []T, err error, get func(T) string) ([]string, error) {
 	var out []string
 	for _, item := range items {
 		if s := get(item); s != "" {

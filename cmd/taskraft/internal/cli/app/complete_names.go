@@ -26,27 +26,27 @@ func caughtUp(ctx context.Context, c *client.Client) client.ReadOption {
 // QueueNames completes the names of queues.
 func QueueNames(ctx context.Context, c *client.Client) ([]string, error) {
 	queues, err := c.Queues(ctx, caughtUp(ctx, c))
-	return Texts(queues, err, (*taskraftv1.Queue).GetName)
+	return CollectStrings(queues, err, (*taskraftv1.Queue).GetName)
 }
 
 func scheduleNames(ctx context.Context, c *client.Client) ([]string, error) {
 	schedules, err := c.Schedules(ctx, caughtUp(ctx, c))
-	return Texts(schedules, err, (*taskraftv1.Schedule).GetName)
+	return CollectStrings(schedules, err, (*taskraftv1.Schedule).GetName)
 }
 
 func workerNames(ctx context.Context, c *client.Client) ([]string, error) {
 	workers, err := c.Workers(ctx, false, caughtUp(ctx, c))
-	return Texts(workers, err, (*taskraftv1.Worker).GetWorkerId)
+	return CollectStrings(workers, err, (*taskraftv1.Worker).GetWorkerId)
 }
 
 func masterNames(ctx context.Context, c *client.Client) ([]string, error) {
 	members, err := c.Members(ctx)
-	return Texts(members, err, (*taskraftv1.Member).GetName)
+	return CollectStrings(members, err, (*taskraftv1.Member).GetName)
 }
 
 func masterAddresses(ctx context.Context, c *client.Client) ([]string, error) {
 	members, err := c.Members(ctx)
-	return Texts(members, err, (*taskraftv1.Member).GetGrpc)
+	return CollectStrings(members, err, (*taskraftv1.Member).GetGrpc)
 }
 
 // workerLabels are the labels that a task can require of a worker.
@@ -75,7 +75,7 @@ func amountNames(ctx context.Context, c *client.Client) ([]string, error) {
 
 func kindNames(ctx context.Context, c *client.Client) ([]string, error) {
 	tasks, _, err := c.ListPage(ctx, "", completeTasks, "", caughtUp(ctx, c))
-	return Texts(tasks, err, func(t *taskraftv1.Task) string { return t.GetSpec().GetKind() })
+	return CollectStrings(tasks, err, func(t *taskraftv1.Task) string { return t.GetSpec().GetKind() })
 }
 
 func labelKeys(ctx context.Context, c *client.Client) ([]string, error) {
@@ -91,7 +91,7 @@ func labelKeys(ctx context.Context, c *client.Client) ([]string, error) {
 
 // ContextNames completes the name of a context.
 func (a *App) ContextNames(context.Context, *client.Client) ([]string, error) {
-	f, err := a.Contexts()
+	f, err := a.ReadContexts()
 	if err != nil {
 		return nil, err
 	}
@@ -100,14 +100,14 @@ func (a *App) ContextNames(context.Context, *client.Client) ([]string, error) {
 
 // TokenNames completes the name of a token.
 func (a *App) TokenNames(ctx context.Context, _ *client.Client) ([]string, error) {
-	party, err := a.Caller.Party("client")
+	party, err := a.Caller.Credentials("client")
 	if err != nil {
 		return nil, err
 	}
 	var names []string
-	err = a.CallTokens(ctx, a.Config.Masters, party, func(ctx context.Context, t *TokenCalls) error {
+	err = a.WithTokenClientFor(ctx, a.Config.Masters, party, func(ctx context.Context, t *TokenClient) error {
 		all, err := t.List(ctx)
-		names, err = Texts(all, err, (*taskraftv1.Token).GetName)
+		names, err = CollectStrings(all, err, (*taskraftv1.Token).GetName)
 		return err
 	})
 	return names, err

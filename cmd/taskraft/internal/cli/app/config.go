@@ -98,14 +98,14 @@ func (c *Config) LogRows() settings.Table {
 // ResumeVariable is the default of run --resume.
 const ResumeVariable = "TASKRAFT_RESUME"
 
-// OtherVariables are TASKRAFT_ variables that are no settings: a token, those that only the
+// NonSettingVariables are TASKRAFT_ variables that are no settings: a token, those that only the
 // SDKs read, and what a program gets from the worker that runs it.
-var OtherVariables = []string{
+var NonSettingVariables = []string{
 	TokenVariable, ResumeVariable, exit.SupervisedVariable,
 	"TASKRAFT_HTTP", "TASKRAFT_CERT_FILE", "TASKRAFT_TRUST_PROXY", "TASKRAFT_BINARY", "TASKRAFT_TEST_PORT",
 	"TASKRAFT_TASK", "TASKRAFT_FENCE", "TASKRAFT_ATTEMPT", "TASKRAFT_FAILURES", "TASKRAFT_LAST_ATTEMPT", "TASKRAFT_WORKER",
 	"TASKRAFT_SCHEDULE", "TASKRAFT_FIRE_TIME", "TASKRAFT_GPUS", "TASKRAFT_LEADER", "TASKRAFT_LEADER_GRPC",
-	"TASKRAFT_RUN", stepport.Variable, stepport.KeyVariable,
+	"TASKRAFT_RUN", stepport.SocketVariable, stepport.KeyVariable,
 }
 
 // LookupEnv is os.LookupEnv for a given environment.

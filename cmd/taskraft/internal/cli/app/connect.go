@@ -17,7 +17,7 @@ const waitsAfter = time.Second
 // WithClient is connected for commands that do not draw on the whole terminal: they say
 // what they wait for.
 func (a *App) WithClient(ctx context.Context, f func(context.Context, *client.Client) error) error {
-	return a.Connected(ctx, func(ctx context.Context, c *client.Client) error {
+	return a.WithQuietClient(ctx, func(ctx context.Context, c *client.Client) error {
 		defer a.explainWaiting(c.Unreachable)()
 		return f(ctx, c)
 	})
@@ -40,12 +40,12 @@ func (a *App) explainWaiting(why func() error) (stop func()) {
 	}
 }
 
-// Connected connects to the masters, runs f until it ends or the user interrupts it, and
+// WithQuietClient connects to the masters, runs f until it ends or the user interrupts it, and
 // disconnects.
-func (a *App) Connected(ctx context.Context, f func(context.Context, *client.Client) error) error {
+func (a *App) WithQuietClient(ctx context.Context, f func(context.Context, *client.Client) error) error {
 	traces := a.clientTracing(ctx)
 	defer traces.Close()
-	cfg, err := a.Caller.Client(a.Config.Masters)
+	cfg, err := a.Caller.ClientConfig(a.Config.Masters)
 	if err != nil {
 		return err
 	}
@@ -69,32 +69,32 @@ func (a *App) Connected(ctx context.Context, f func(context.Context, *client.Cli
 // WithCall is WithClient for a command that the call timeout bounds as a whole.
 func (a *App) WithCall(ctx context.Context, f func(context.Context, *client.Client) error) error {
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-		ctx, cancel := a.Call(ctx)
+		ctx, cancel := a.CallContext(ctx)
 		defer cancel()
 		return f(ctx, c)
 	})
 }
 
-// Call bounds one call by --call-timeout.
-func (a *App) Call(ctx context.Context) (context.Context, context.CancelFunc) {
+// CallContext bounds one call by --call-timeout.
+func (a *App) CallContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, a.Config.CallTimeout)
 }
 
-// Transfer is Call with additional time for so many bytes on a slow link.
-func (a *App) Transfer(ctx context.Context, bytes int) (context.Context, context.CancelFunc) {
+// TransferContext is Call with additional time for so many bytes on a slow link.
+func (a *App) TransferContext(ctx context.Context, bytes int) (context.Context, context.CancelFunc) {
 	const bytesPerSecond = 128 << 10
 	return context.WithTimeout(ctx, a.Config.CallTimeout+time.Duration(bytes/bytesPerSecond)*time.Second)
 }
 
-// Sending is Transfer for a call that submits tasks.
-func (a *App) Sending(ctx context.Context, tasks ...client.Task) (context.Context, context.CancelFunc) {
-	return a.Transfer(ctx, LargeBytes(tasks))
+// SubmitContext is Transfer for a call that submits tasks.
+func (a *App) SubmitContext(ctx context.Context, tasks ...client.Task) (context.Context, context.CancelFunc) {
+	return a.TransferContext(ctx, LargePayloadBytes(tasks))
 }
 
-// LargeBytes returns the size of the payloads that may need an upload.
-func LargeBytes(tasks []client.Task) (bytes int) {
+// LargePayloadBytes returns the size of the payloads that may need an upload.
+func LargePayloadBytes(tasks []client.Task) (bytes int) {
 	for i := range tasks {
-		if size := len(tasks[i].Payload); size > blobcall.Small {
+		if size := len(tasks[i].Payload); size > blobcall.AlwaysInlineBytes {
 			bytes += size
 		}
 	}

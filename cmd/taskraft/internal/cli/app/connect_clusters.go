@@ -43,14 +43,14 @@ func (a *App) chooseCluster(c Spec) []settings.Problem {
 		return []settings.Problem{{Where: file.Where(), Problem: err.Error(), Do: "fix the file, or use --masters"}}
 	}
 	if name == "" {
-		name = places.Places(*c.Queue)[0]
+		name = places.ClustersFor(*c.Queue)[0]
 	}
 	cluster := places.Cluster(name)
 	if cluster == nil {
 		return []settings.Problem{{Where: c.Rows.Find("cluster").Where(), Problem: "there is no such cluster", Got: phrase.Quoted(name), Want: places.Names()}}
 	}
 	nearer := slices.Index(nearness, a.Caller.Origin.Kind) <= slices.Index(nearness, file.Origin().Kind)
-	if a.Caller.Secured() && nearer {
+	if a.Caller.UsesTLS() && nearer {
 		return []settings.Problem{{Where: a.Caller.Origin.At + " and " + file.Where(), Problem: "both provide credentials", Do: "put the credentials file in the cluster map, or use --masters"}}
 	}
 	a.Cluster, a.Config.Masters = name, cluster.Masters

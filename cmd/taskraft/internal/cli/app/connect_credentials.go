@@ -43,13 +43,13 @@ func (c *Config) tokenRows() settings.Table {
 	})}
 }
 
-// Secured reports whether TLS is spoken.
-func (c *Caller) Secured() bool { return c.KeyFile != "" || c.Token != "" || c.tokenFile != "" }
+// UsesTLS reports whether TLS is spoken.
+func (c *Caller) UsesTLS() bool { return c.KeyFile != "" || c.Token != "" || c.tokenFile != "" }
 
-// Party returns what speaks TLS for the caller; nil: plain text is spoken. name is for the masters'
+// Credentials returns what speaks TLS for the caller; nil: plain text is spoken. name is for the masters'
 // logs.
-func (c *Caller) Party(name string) (*trust.Party, error) {
-	p, err := leaderconn.Proof{Token: c.Token, TokenFile: c.tokenFile, ClusterKeyFile: c.KeyFile, CAFile: c.caFile}.Party(name)
+func (c *Caller) Credentials(name string) (*trust.Credentials, error) {
+	p, err := leaderconn.CredentialSource{Token: c.Token, TokenFile: c.tokenFile, ClusterKeyFile: c.KeyFile, CAFile: c.caFile}.LoadCredentials(name)
 	switch {
 	case err == nil:
 		return p, nil
@@ -67,21 +67,21 @@ func tokenFailure(err error) error {
 		return exit.With(exit.Usage, "chmod "+command, "%s", text)
 	case errors.Is(err, trust.ErrNoCA):
 		return exit.With(exit.Usage, "set --ca-file or "+caVariable+" to that file", "%w", err)
-	case errors.Is(err, trust.ErrOtherKind):
+	case errors.Is(err, trust.ErrWrongKind):
 		return exit.With(exit.Usage, "provide only the token or the JWT, without a variable name in front or JSON around it", "%w", err)
 	}
 	return exit.With(exit.Usage, "taskraft login", "%w", err)
 }
 
-// Client returns how a Client of package client calls these masters.
-func (c *Caller) Client(masters []string) (client.Config, error) {
-	_, err := c.Party("") // says better what is wrong
+// ClientConfig returns how a Client of package client calls these masters.
+func (c *Caller) ClientConfig(masters []string) (client.Config, error) {
+	_, err := c.Credentials("") // says better what is wrong
 	return client.Config{Masters: masters, ClusterKeyFile: c.KeyFile, Token: c.Token, TokenFile: c.tokenFile, CAFile: c.caFile}, err
 }
 
-// Worker has a worker call the masters as this caller.
-func (c *Caller) Worker(cfg *worker.Config) error {
-	_, err := c.Party("")
+// ConfigureWorker has a worker call the masters as this caller.
+func (c *Caller) ConfigureWorker(cfg *worker.Config) error {
+	_, err := c.Credentials("")
 	cfg.ClusterKeyFile, cfg.Token, cfg.TokenFile, cfg.CAFile = c.KeyFile, c.Token, c.tokenFile, c.caFile
 	return err
 }
@@ -95,15 +95,15 @@ func KeyFileFailure(err error) error {
 type Dialer func(ctx context.Context, addr string) (net.Conn, error)
 
 // MemberDialer returns the way to the addresses that the masters have named: through --masters if that is the only one.
-func (a *App) MemberDialer(party *trust.Party) Dialer {
-	cfg := leaderconn.Config{Masters: a.Config.Masters, Party: party, CAFile: a.Caller.caFile}
+func (a *App) MemberDialer(party *trust.Credentials) Dialer {
+	cfg := leaderconn.Config{Masters: a.Config.Masters, Credentials: party, CAFile: a.Caller.caFile}
 	return func(ctx context.Context, addr string) (net.Conn, error) { return leaderconn.DialMember(ctx, cfg, addr) }
 }
 
 // HTTPClient calls the HTTP port of masters: with the cluster key or a token, if there is one. named says that the
 // user has named the address, which is then called directly.
 func (a *App) HTTPClient(named bool) (scheme string, c *http.Client, err error) {
-	party, err := a.Caller.Party("taskraft api")
+	party, err := a.Caller.Credentials("taskraft api")
 	if err != nil {
 		return "", nil, err
 	}

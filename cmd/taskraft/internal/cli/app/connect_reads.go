@@ -16,7 +16,7 @@ func (a *App) WithRead(ctx context.Context, read func(context.Context, *client.C
 		fresh := a.CatchUp(ctx, c)
 		err := read(ctx, c)
 		if err == nil && !fresh {
-			a.WarnOfStaleAnswer()
+			a.WarnOfStaleRead()
 		}
 		return err
 	})
@@ -25,7 +25,7 @@ func (a *App) WithRead(ctx context.Context, read func(context.Context, *client.C
 // WithReadCall is WithRead for a command that the call timeout bounds as a whole.
 func (a *App) WithReadCall(ctx context.Context, read func(context.Context, *client.Client) error) error {
 	return a.WithRead(ctx, func(ctx context.Context, c *client.Client) error {
-		ctx, cancel := a.Call(ctx)
+		ctx, cancel := a.CallContext(ctx)
 		defer cancel()
 		return read(ctx, c)
 	})
@@ -33,12 +33,12 @@ func (a *App) WithReadCall(ctx context.Context, read func(context.Context, *clie
 
 // CatchUp is [client.Client.CatchUp], within the call timeout.
 func (a *App) CatchUp(ctx context.Context, c *client.Client) bool {
-	ctx, cancel := a.Call(ctx)
+	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	return c.CatchUp(ctx)
 }
 
-// WarnOfStaleAnswer reports that no leader has confirmed the command's output.
-func (a *App) WarnOfStaleAnswer() {
+// WarnOfStaleRead reports that no leader has confirmed the command's output.
+func (a *App) WarnOfStaleRead() {
 	a.Warn("no leader has answered, so this may be stale: see taskraft cluster status")
 }

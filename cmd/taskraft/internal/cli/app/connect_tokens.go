@@ -18,33 +18,33 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TokenCalls are calls about tokens, which no SDK has: programs are given tokens, they make none.
-type TokenCalls struct {
-	Masters *leaderconn.Follower
-	Party   *trust.Party  // nil: plain text is spoken
-	timeout time.Duration // of each call
+// TokenClient are calls about tokens, which no SDK has: programs are given tokens, they make none.
+type TokenClient struct {
+	Masters     *leaderconn.Tracker
+	Credentials *trust.Credentials // nil: plain text is spoken
+	timeout     time.Duration      // of each call
 }
 
-// WithTokens connects to the masters for calls about tokens.
-func (a *App) WithTokens(ctx context.Context, f func(context.Context, *TokenCalls) error) error {
-	party, err := a.Caller.Party("client")
+// WithTokenClient connects to the masters for calls about tokens.
+func (a *App) WithTokenClient(ctx context.Context, f func(context.Context, *TokenClient) error) error {
+	party, err := a.Caller.Credentials("client")
 	if err != nil {
 		return err
 	}
 	ctx, stop := Interruptible(ctx)
 	defer stop()
-	return a.CallTokens(ctx, a.Config.Masters, party, f)
+	return a.WithTokenClientFor(ctx, a.Config.Masters, party, f)
 }
 
-// CallTokens is WithTokens for the given masters and credentials.
-func (a *App) CallTokens(ctx context.Context, masters []string, party *trust.Party, f func(context.Context, *TokenCalls) error) error {
-	follow, err := leaderconn.New(leaderconn.Config{Masters: masters, Party: party, CAFile: a.Caller.caFile, Logger: slog.New(slog.DiscardHandler)})
+// WithTokenClientFor is WithTokenClient for the given masters and credentials.
+func (a *App) WithTokenClientFor(ctx context.Context, masters []string, party *trust.Credentials, f func(context.Context, *TokenClient) error) error {
+	follow, err := leaderconn.New(leaderconn.Config{Masters: masters, Credentials: party, CAFile: a.Caller.caFile, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return err
 	}
 	defer follow.Close()
 	defer a.explainWaiting(follow.Unreachable)()
-	err = f(ctx, &TokenCalls{follow, party, a.Config.CallTimeout})
+	err = f(ctx, &TokenClient{follow, party, a.Config.CallTimeout})
 	if _, said := errors.AsType[*exit.Failure](err); err != nil && !said && errors.Is(context.Cause(ctx), ErrInterrupted) {
 		return &exit.Failure{Code: exit.Interrupted, Err: ErrInterrupted}
 	}
@@ -52,7 +52,7 @@ func (a *App) CallTokens(ctx context.Context, masters []string, party *trust.Par
 }
 
 // CallLeader has the leader answer a call, which may be repeated.
-func CallLeader[Resp any](ctx context.Context, t *TokenCalls, op string, call func(context.Context, taskraftv1.TokenServiceClient) (Resp, error)) (Resp, error) {
+func CallLeader[Resp any](ctx context.Context, t *TokenClient, op string, call func(context.Context, taskraftv1.TokenServiceClient) (Resp, error)) (Resp, error) {
 	var out Resp
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
@@ -64,7 +64,7 @@ func CallLeader[Resp any](ctx context.Context, t *TokenCalls, op string, call fu
 }
 
 // askAny has any master answer a call about the cluster.
-func askAny[Resp any](ctx context.Context, t *TokenCalls, op string, call func(context.Context, taskraftv1.ClusterServiceClient) (Resp, error)) (Resp, error) {
+func askAny[Resp any](ctx context.Context, t *TokenClient, op string, call func(context.Context, taskraftv1.ClusterServiceClient) (Resp, error)) (Resp, error) {
 	var out Resp
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
@@ -93,15 +93,15 @@ func answered(op string, err error) error {
 }
 
 // List returns all tokens by name.
-func (t *TokenCalls) List(ctx context.Context) ([]*taskraftv1.Token, error) {
+func (t *TokenClient) List(ctx context.Context) ([]*taskraftv1.Token, error) {
 	resp, err := CallLeader(ctx, t, "list tokens", func(ctx context.Context, c taskraftv1.TokenServiceClient) (*taskraftv1.ListTokensResponse, error) {
 		return c.ListTokens(ctx, &taskraftv1.ListTokensRequest{})
 	})
 	return resp.GetTokens(), err
 }
 
-// Named returns one token.
-func (t *TokenCalls) Named(ctx context.Context, name string) (*taskraftv1.Token, error) {
+// Get returns one token.
+func (t *TokenClient) Get(ctx context.Context, name string) (*taskraftv1.Token, error) {
 	all, err := t.List(ctx)
 	if err != nil {
 		return nil, err
@@ -115,7 +115,7 @@ func (t *TokenCalls) Named(ctx context.Context, name string) (*taskraftv1.Token,
 }
 
 // ClusterKey returns the beginning of the name of the cluster key that is in use.
-func (t *TokenCalls) ClusterKey(ctx context.Context) (string, error) {
+func (t *TokenClient) ClusterKey(ctx context.Context) (string, error) {
 	resp, err := askAny(ctx, t, "get status", func(ctx context.Context, c taskraftv1.ClusterServiceClient) (*taskraftv1.GetStatusResponse, error) {
 		return c.GetStatus(ctx, &taskraftv1.GetStatusRequest{})
 	})
@@ -123,34 +123,34 @@ func (t *TokenCalls) ClusterKey(ctx context.Context) (string, error) {
 }
 
 // Addresses returns where the masters' holders of tokens find them.
-func (t *TokenCalls) Addresses(ctx context.Context) ([]string, error) {
+func (t *TokenClient) Addresses(ctx context.Context) ([]string, error) {
 	resp, err := t.Members(ctx)
-	return Texts(resp.GetMembers(), err, (*taskraftv1.Member).GetGrpc)
+	return CollectStrings(resp.GetMembers(), err, (*taskraftv1.Member).GetGrpc)
 }
 
 // Members lists the members of the cluster.
-func (t *TokenCalls) Members(ctx context.Context) (*taskraftv1.ListMembersResponse, error) {
+func (t *TokenClient) Members(ctx context.Context) (*taskraftv1.ListMembersResponse, error) {
 	return askAny(ctx, t, "list members", func(ctx context.Context, c taskraftv1.ClusterServiceClient) (*taskraftv1.ListMembersResponse, error) {
 		return c.ListMembers(ctx, &taskraftv1.ListMembersRequest{})
 	})
 }
 
 // WhoAmI returns the caller's identity and roles.
-func (t *TokenCalls) WhoAmI(ctx context.Context) (*taskraftv1.WhoAmIResponse, error) {
+func (t *TokenClient) WhoAmI(ctx context.Context) (*taskraftv1.WhoAmIResponse, error) {
 	return CallLeader(ctx, t, "identify the caller", func(ctx context.Context, c taskraftv1.TokenServiceClient) (*taskraftv1.WhoAmIResponse, error) {
 		return c.WhoAmI(ctx, &taskraftv1.WhoAmIRequest{})
 	})
 }
 
 // Remove ends a token. That it is gone when the call is repeated means that it was carried out.
-func (t *TokenCalls) Remove(ctx context.Context, name string, pauseSchedules bool) error {
+func (t *TokenClient) Remove(ctx context.Context, name string, pauseSchedules bool) error {
 	perhaps := false
 	_, err := CallLeader(ctx, t, "remove token", func(ctx context.Context, c taskraftv1.TokenServiceClient) (*taskraftv1.RemoveTokenResponse, error) {
 		resp, err := c.RemoveToken(ctx, &taskraftv1.RemoveTokenRequest{Name: name, PauseSchedules: pauseSchedules, Exact: true})
 		if perhaps && status.Code(err) == codes.NotFound {
 			return resp, nil
 		}
-		perhaps = perhaps || err != nil && leaderconn.Maybe(err)
+		perhaps = perhaps || err != nil && leaderconn.MayHaveApplied(err)
 		return resp, err
 	})
 	return err

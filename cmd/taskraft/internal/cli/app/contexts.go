@@ -31,8 +31,8 @@ func (a *App) UserDir(variable, inHome string) string {
 	return ""
 }
 
-// Contexts reads the user's contexts.
-func (a *App) Contexts() (*contexts.File, error) {
+// ReadContexts reads the user's contexts.
+func (a *App) ReadContexts() (*contexts.File, error) {
 	path := a.contextsPath()
 	if path == "" {
 		return nil, exit.With(exit.Usage, "set XDG_CONFIG_HOME to a directory that you own", "cannot locate the contexts file: HOME is not set")

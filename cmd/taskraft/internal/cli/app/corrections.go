@@ -43,7 +43,7 @@ func (a *App) reportUsage(problems []settings.Problem) {
 	var best guess
 	for _, g := range guesses {
 		for _, words := range g.commands {
-			if words = withoutMistakes(root, ExpandAliases(root, words)); len(words) > 0 && a.Accepts(words) {
+			if words = withoutMistakes(root, ExpandAliases(root, words)); len(words) > 0 && a.IsValidCommand(words) {
 				best.commands, best.why = append(best.commands, words), g.why
 			}
 		}

@@ -13,21 +13,21 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// DeadLossFlags are the flags of a command that can make retention delete dead letters.
-type DeadLossFlags struct{ Sure, DryRun bool }
+// DeadLetterLossFlags are the flags of a command that can make retention delete dead letters.
+type DeadLetterLossFlags struct{ Sure, DryRun bool }
 
 // Rows binds the flags.
-func (f *DeadLossFlags) Rows() settings.Table {
+func (f *DeadLetterLossFlags) Rows() settings.Table {
 	return settings.Table{
 		{Flag: "yes", Short: "y", Value: settings.Switch(&f.Sure), Doc: "do not ask for confirmation"},
 		{Flag: "dry-run", Value: settings.Switch(&f.DryRun), Doc: "only print how many dead letters the change would delete"},
 	}
 }
 
-// CheckDeadLoss reports how many dead letters a change deletes, and returns whether to make it. It asks only
+// ConfirmDeadLetterLoss reports how many dead letters a change deletes, and returns whether to make it. It asks only
 // on a terminal, so that scripts keep working. where completes the message, as in "in queue mail".
-func (a *App) CheckDeadLoss(ctx context.Context, f DeadLossFlags, where string, preview func(context.Context) (uint64, error)) (proceed bool, err error) {
-	ctx, cancel := a.Call(ctx)
+func (a *App) ConfirmDeadLetterLoss(ctx context.Context, f DeadLetterLossFlags, where string, preview func(context.Context) (uint64, error)) (proceed bool, err error) {
+	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	n, err := preview(ctx)
 	lost := phrase.Plural(int(n), "dead letter") + " " + where
@@ -36,28 +36,28 @@ func (a *App) CheckDeadLoss(ctx context.Context, f DeadLossFlags, where string, 
 	case err != nil:
 		return false, err
 	case f.DryRun:
-		return false, a.Printer().Object(map[string]uint64{"dead_letters_deleted": n}, strconv.FormatUint(n, 10), func(w io.Writer) error {
+		return false, a.Printer().PrintObject(map[string]uint64{"dead_letters_deleted": n}, strconv.FormatUint(n, 10), func(w io.Writer) error {
 			_, err := fmt.Fprintln(w, "this would delete", lost)
 			return err
 		})
 	case n == 0:
 	case f.Sure || !IsTerminal(a.In):
 		a.Warn("this deletes %s", lost)
-	case !a.Agreed("this deletes " + lost + ": continue?"):
+	case !a.Confirm("this deletes " + lost + ": continue?"):
 		return false, exit.With(exit.Error, "retry them first (taskraft dead retry), or keep them (taskraft queue set --retain-dead)", "nothing was changed %s", where)
 	}
 	return true, nil
 }
 
-// CheckResume is CheckDeadLoss for queues whose retention a restore may have paused.
-func (a *App) CheckResume(ctx context.Context, c *client.Client, f DeadLossFlags, queues []string) (proceed bool, err error) {
+// ConfirmResume is ConfirmDeadLetterLoss for queues whose retention a restore may have paused.
+func (a *App) ConfirmResume(ctx context.Context, c *client.Client, f DeadLetterLossFlags, queues []string) (proceed bool, err error) {
 	where := "in queue " + queues[0]
 	if len(queues) > 1 {
 		where = "in these queues"
 	}
-	return a.CheckDeadLoss(ctx, f, where, func(context.Context) (all uint64, err error) {
+	return a.ConfirmDeadLetterLoss(ctx, f, where, func(context.Context) (all uint64, err error) {
 		for _, name := range queues {
-			ctx, cancel := a.Call(ctx)
+			ctx, cancel := a.CallContext(ctx)
 			n, err := c.PreviewResumeQueue(ctx, name)
 			if cancel(); err != nil {
 				return 0, err

@@ -20,8 +20,8 @@ const (
 	namesWidth = 28
 )
 
-// Explain has the commands below root print their help in this form.
-func Explain(root *cobra.Command) {
+// InstallHelp has the commands below root print their help in this form.
+func InstallHelp(root *cobra.Command) {
 	root.SetUsageFunc(func(cmd *cobra.Command) error {
 		_, err := fmt.Fprint(cmd.OutOrStderr(), usageText(cmd, helpColumns(cmd.OutOrStderr())))
 		return err
@@ -37,7 +37,7 @@ func Explain(root *cobra.Command) {
 
 // helpColumns is as many as the terminal has, up to HelpWidth.
 func helpColumns(w io.Writer) int {
-	if columns := show.WidthOf(w); columns > 0 {
+	if columns := show.TerminalWidth(w); columns > 0 {
 		return min(columns, HelpWidth)
 	}
 	return HelpWidth
@@ -132,11 +132,11 @@ func beside(names, texts []string, width int) string {
 			column = max(column, n)
 		}
 	}
-	column += show.Gap
+	column += show.ColumnGap
 	var b strings.Builder
 	for i, name := range names {
 		begin := show.Pad(name, column, false)
-		if show.Width(name) > column-show.Gap {
+		if show.Width(name) > column-show.ColumnGap {
 			b.WriteString(name + "\n")
 			begin = strings.Repeat(" ", column)
 		}

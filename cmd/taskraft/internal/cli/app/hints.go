@@ -55,7 +55,7 @@ func (a *App) PrintHint(hint, arg string) {
 func (a *App) printRerun(flag []string) {
 	words := a.CommandLine().with(flag[0], flag[1:]...).words()
 	if slices.Contains(words, "-") || len(ShellCommand(words)) > maxCommandLength { // pasted, "-" would lack its pipe
-		if a.Accepts(words) {
+		if a.IsValidCommand(words) {
 			a.Info("  hint: run the command again with %s", shellquote.Join(flag...))
 		}
 		return
@@ -65,7 +65,7 @@ func (a *App) printRerun(flag []string) {
 
 // printCommand suggests a command if it is valid, and reports whether it did.
 func (a *App) printCommand(words []string) bool {
-	ok := len(ShellCommand(words)) <= maxCommandLength && a.Accepts(words)
+	ok := len(ShellCommand(words)) <= maxCommandLength && a.IsValidCommand(words)
 	if ok {
 		a.Info("  try: %s", ShellCommand(words))
 	}
@@ -89,8 +89,8 @@ func (a *App) onSameCluster(words []string) []string {
 	return theirs.words()
 }
 
-// Accepts reports whether a command line passes every check that precedes running it.
-func (a *App) Accepts(words []string) bool {
+// IsValidCommand reports whether a command line passes every check that precedes running it.
+func (a *App) IsValidCommand(words []string) bool {
 	std := IO{In: strings.NewReader(""), Out: io.Discard, Err: io.Discard, Env: a.Env}
 	return (&App{IO: std, Program: a.Program, CheckOnly: true}).Execute(context.Background(), words) == nil
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/exit"
 )
 
-// Agreed asks a question on a terminal; elsewhere the answer is no.
-func (a *App) Agreed(question string) bool {
+// Confirm asks a question on a terminal; elsewhere the answer is no.
+func (a *App) Confirm(question string) bool {
 	if !IsTerminal(a.In) {
 		a.Info("%s", question)
 		return false

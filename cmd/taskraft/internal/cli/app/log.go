@@ -19,7 +19,7 @@ func (a *App) logger() *slog.Logger { return a.loggerTo(a.Err) }
 // ServiceLogger is logger for a master or worker, which must keep running whatever happens to the
 // reader of its log. From now on, nothing that is written to stderr waits for that reader.
 func (a *App) ServiceLogger() *slog.Logger {
-	OutliveLog()
+	SurviveBrokenPipe()
 	a.LogQueue = logqueue.New(a.Err)
 	logger := a.loggerTo(a.LogQueue)
 	a.LogQueue.ReportTo(logger)
@@ -36,8 +36,8 @@ func (a *App) ServiceLogger() *slog.Logger {
 // Finish reports the error of a command, flushes the log, and returns the exit code.
 func (a *App) Finish(err error) int {
 	code := a.Report(err)
-	if a.Supervised() {
-		code = exit.Supervised(err, code)
+	if a.IsSupervised() {
+		code = exit.SupervisedStatus(err, code)
 	}
 	if a.LogQueue != nil {
 		a.LogQueue.Flush()
@@ -54,7 +54,7 @@ func (a *App) loggerTo(w io.Writer) *slog.Logger {
 	if a.Config.logFormat == "json" {
 		return slog.New(slog.NewJSONHandler(w, &slog.HandlerOptions{Level: level}))
 	}
-	o := &tint.Options{Level: level, NoColor: !a.Color(a.Err), TimeFormat: time.StampMilli}
+	o := &tint.Options{Level: level, NoColor: !a.UseColor(a.Err), TimeFormat: time.StampMilli}
 	if !IsTerminal(a.Err) {
 		o.TimeFormat = "2006-01-02T15:04:05.000Z07:00"
 	}

@@ -52,8 +52,8 @@ func payloadMistake(l CommandLine) (warning string, instead []string) {
 
 const shellOperators = "| || && > >> < 2>&1"
 
-// AssignmentForm matches a word that a shell takes for the assignment of a variable.
-var AssignmentForm = regexp.MustCompile(`^[A-Za-z_]\w*=`)
+// ShellAssignmentPattern matches a word that a shell takes for the assignment of a variable.
+var ShellAssignmentPattern = regexp.MustCompile(`^[A-Za-z_]\w*=`)
 
 // shellMistake finds a command that only a shell could run.
 func shellMistake(l CommandLine) (warning string, instead []string) {
@@ -80,7 +80,7 @@ func shellMistake(l CommandLine) (warning string, instead []string) {
 		operator = shellSyntaxIn(l.program)
 	}
 	switch name, _, spaced := strings.Cut(program, " "); {
-	case AssignmentForm.MatchString(name) && len(l.program) > 1:
+	case ShellAssignmentPattern.MatchString(name) && len(l.program) > 1:
 		l.program = slices.Concat([]string{"env"}, l.program, inputs)
 		return noShell + phrase.Quoted(program) + " is taken as the name of a program", l.words()
 	case spaced && len(l.program) == 1 && !strings.ContainsAny(name, `/\`):

@@ -16,7 +16,7 @@ func (a *App) PrintFindings(l *findings.List) error {
 	if !l.Healthy {
 		name = "unhealthy"
 	}
-	err := a.Printer().Object(l, name, func(w io.Writer) error { return describeFindings(w, l) })
+	err := a.Printer().PrintObject(l, name, func(w io.Writer) error { return describeFindings(w, l) })
 	if err == nil && !l.Healthy {
 		return exit.Silent(exit.Error)
 	}

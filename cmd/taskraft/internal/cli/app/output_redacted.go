@@ -11,15 +11,15 @@ import (
 	"github.com/taskraft/taskraft/internal/explain/findings"
 )
 
-// Hidden is what a command leaves out because the caller's token does not allow to see it.
-type Hidden struct {
+// DeniedReads is what a command leaves out because the caller's token does not allow to see it.
+type DeniedReads struct {
 	What []string
 	Why  error // the masters' first refusal
 }
 
-// Or returns the error of a list, unless the list was refused for want of a right: then it counts as
+// IgnoreDenied returns the error of a list, unless the list was refused for want of a right: then it counts as
 // hidden, and the command goes on with the others.
-func (h *Hidden) Or(what string, err error) error {
+func (h *DeniedReads) IgnoreDenied(what string, err error) error {
 	if e, ok := errors.AsType[*client.Error](err); !ok || e.Code != codes.PermissionDenied {
 		return err
 	}
@@ -30,12 +30,12 @@ func (h *Hidden) Or(what string, err error) error {
 	return nil
 }
 
-// Hide notes what was not looked at.
-func Hide(l *findings.List, h *Hidden) {
+// AddDeniedNote notes what was not looked at.
+func AddDeniedNote(l *findings.List, h *DeniedReads) {
 	if h.Why == nil {
 		return
 	}
 	refused, _ := errors.AsType[*client.Error](h.Why)
-	told := exit.Advised(exit.Conflict, errors.New(refused.Message), "")
+	told := exit.ExtractHint(exit.Conflict, errors.New(refused.Message), "")
 	l.Add(findings.Note, "rights", "", told.Try, "%s were not checked: %v", strings.Join(h.What, " and "), told.Err)
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/show"
 )
 
-// ProgressEvery is how often a long submit prints how far it is.
-const ProgressEvery = 2 * time.Second
+// ProgressInterval is how often a long submit prints how far it is.
+const ProgressInterval = 2 * time.Second
 
 // StatusLine is a line on stderr that is overwritten on a terminal; elsewhere it
 // is written at most every few seconds. Nil shows nothing.
@@ -23,14 +23,14 @@ type StatusLine struct {
 
 // StatusLine returns a line for progress; nil when it would not be read.
 func (a *App) StatusLine() *StatusLine {
-	if !a.Printer().People() {
+	if !a.Printer().IsHumanReadable() {
 		return nil
 	}
-	return &StatusLine{w: a.Err, terminal: a.Animated(), Width: show.WidthOf(a.Err)}
+	return &StatusLine{w: a.Err, terminal: a.CanAnimate(), Width: show.TerminalWidth(a.Err)}
 }
 
-// Animated reports whether a line on stderr may be overwritten.
-func (a *App) Animated() bool {
+// CanAnimate reports whether a line on stderr may be overwritten.
+func (a *App) CanAnimate() bool {
 	return IsTerminal(a.Err) && a.Getenv("TERM") != "dumb"
 }
 
@@ -39,9 +39,9 @@ func (l *StatusLine) Set(text string) {
 	switch {
 	case l == nil:
 	case l.terminal:
-		fmt.Fprintf(Terminal(l.w), "\r\x1b[K%s", show.Cut(text, l.Width-1))
+		fmt.Fprintf(RawTerminal(l.w), "\r\x1b[K%s", show.Truncate(text, l.Width-1))
 		l.stands = true
-	case time.Since(l.printedAt) > ProgressEvery:
+	case time.Since(l.printedAt) > ProgressInterval:
 		l.printedAt = time.Now()
 		fmt.Fprintln(l.w, text)
 	}
@@ -50,7 +50,7 @@ func (l *StatusLine) Set(text string) {
 // Clear removes the line from the terminal.
 func (l *StatusLine) Clear() {
 	if l != nil && l.stands {
-		fmt.Fprint(Terminal(l.w), "\r\x1b[K")
+		fmt.Fprint(RawTerminal(l.w), "\r\x1b[K")
 		l.stands = false
 	}
 }

@@ -28,8 +28,8 @@ func onScreen(w io.Writer) io.Writer {
 	})
 }
 
-// Terminal is w for what this program draws itself: moves of the cursor reach it.
-func Terminal(w io.Writer) io.Writer {
+// RawTerminal is w for what this program draws itself: moves of the cursor reach it.
+func RawTerminal(w io.Writer) io.Writer {
 	if s, ok := w.(*show.Screen); ok {
 		return s.Terminal()
 	}
@@ -80,7 +80,7 @@ func PrintList[T any](a *App, list *show.List[T], items []T, none string) error 
 			return err
 		}
 	}
-	if len(items) == 0 && a.Printer().People() {
+	if len(items) == 0 && a.Printer().IsHumanReadable() {
 		a.Info("%s", none)
 	}
 	return list.Close()

@@ -13,11 +13,11 @@ func (a *App) Report(err error) int {
 	if err == nil {
 		return exit.OK
 	}
-	return a.ReportAbout(append(a.CommandLine().args, "")[0], err)
+	return a.ReportForArg(append(a.CommandLine().args, "")[0], err)
 }
 
-// ReportAbout is report for an error that concerns one of several arguments.
-func (a *App) ReportAbout(arg string, err error) int {
+// ReportForArg is report for an error that concerns one of several arguments.
+func (a *App) ReportForArg(arg string, err error) int {
 	if q, ok := errors.AsType[exit.Silent](err); ok {
 		return int(q)
 	}
@@ -31,8 +31,8 @@ func (a *App) ReportAbout(arg string, err error) int {
 	return f.Code
 }
 
-// Supervised reports whether a supervisor decides by this process's exit status whether to restart it.
-func (a *App) Supervised() bool {
+// IsSupervised reports whether a supervisor decides by this process's exit status whether to restart it.
+func (a *App) IsSupervised() bool {
 	var on bool
 	err := settings.Switch(&on).Set([]string{a.Getenv(exit.SupervisedVariable)})
 	return err == nil && on

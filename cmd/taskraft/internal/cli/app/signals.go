@@ -97,8 +97,8 @@ func Drainable(ctx context.Context) (drain context.Context, now <-chan struct{},
 	}
 }
 
-// OutliveLog keeps a process alive whose stdout or stderr is a pipe without a reader:
+// SurviveBrokenPipe keeps a process alive whose stdout or stderr is a pipe without a reader:
 // writes then fail, and nothing else. Programs that it starts get the signal as ever.
-func OutliveLog() {
+func SurviveBrokenPipe() {
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 }

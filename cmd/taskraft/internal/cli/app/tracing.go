@@ -12,14 +12,14 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/tracing"
 )
 
-// Tracing starts the export of spans, if the environment asks for it; nil: not.
-func (a *App) Tracing(ctx context.Context, role, instance string, log *slog.Logger) *otlp.Provider {
+// StartTracing starts the export of spans, if the environment asks for it; nil: not.
+func (a *App) StartTracing(ctx context.Context, role, instance string, log *slog.Logger) *otlp.Provider {
 	return otlp.Start(ctx, a.Getenv, otlp.Service{Name: "taskraft-" + role, Instance: instance, Version: a.Version}, log)
 }
 
 // clientTracing is tracing for a command that makes calls.
 func (a *App) clientTracing(ctx context.Context) *otlp.Provider {
-	return a.Tracing(ctx, "client", strconv.Itoa(os.Getpid()), a.logger())
+	return a.StartTracing(ctx, "client", strconv.Itoa(os.Getpid()), a.logger())
 }
 
 // callerTrace is ctx with the trace that this process was started in: a program

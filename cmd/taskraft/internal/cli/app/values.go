@@ -57,7 +57,7 @@ type DelayValue struct {
 // Set implements settings.Value.
 func (v DelayValue) Set(texts []string) error {
 	magnitude, negative := strings.CutPrefix(texts[0], "-")
-	delay, err := quantity.Duration(magnitude)
+	delay, err := quantity.ParseDuration(magnitude)
 	if err != nil || delay < 0 || (!negative && delay >= time.Millisecond) {
 		return settings.Duration(v.P, 0, tasklimit.MaxDelay).Set(texts)
 	}
@@ -78,42 +78,42 @@ func WaitRow(p *time.Duration) *settings.Row {
 	}
 }
 
-// ForAtMost applies the limit of WaitRow, if there is one.
-func ForAtMost(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+// WithWaitLimit applies the limit of WaitRow, if there is one.
+func WithWaitLimit(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	if d == 0 {
 		return context.WithCancel(ctx)
 	}
 	return context.WithTimeout(ctx, d)
 }
 
-// MomentValue is a time, or a duration before now.
-type MomentValue struct{ P *time.Time }
+// TimeOrAgoValue is a time, or a duration before now.
+type TimeOrAgoValue struct{ P *time.Time }
 
 // Set implements settings.Value.
-func (v MomentValue) Set(texts []string) error {
-	t, err := quantity.Ago(texts[0], time.Now(), time.Local)
+func (v TimeOrAgoValue) Set(texts []string) error {
+	t, err := quantity.ParseTimeOrAgo(texts[0], time.Now(), time.Local)
 	if err != nil {
-		return settings.Refused(err)
+		return settings.FromQuantityError(err)
 	}
 	*v.P = t
 	return nil
 }
 
-func (v MomentValue) String() string {
+func (v TimeOrAgoValue) String() string {
 	if v.P.IsZero() {
 		return ""
 	}
 	return v.P.Format(time.RFC3339Nano)
 }
 
-// QueueWeights takes NAME or NAME=WEIGHT texts.
-type QueueWeights struct{ P *[]worker.Queue }
+// QueueWeightsValue takes NAME or NAME=WEIGHT texts.
+type QueueWeightsValue struct{ P *[]worker.Queue }
 
 // Set implements settings.Value.
-func (v QueueWeights) Set(texts []string) error {
+func (v QueueWeightsValue) Set(texts []string) error {
 	var queues []worker.Queue
 	seen := make(map[string]bool)
-	for _, s := range settings.Alternatives(texts) {
+	for _, s := range settings.TrimTrailingEmpty(texts) {
 		name, weight, weighted := strings.Cut(s, "=")
 		q := worker.Queue{Name: name, Weight: 1}
 		if err := CheckQueue(name); err != nil {
@@ -134,7 +134,7 @@ func (v QueueWeights) Set(texts []string) error {
 	return nil
 }
 
-func (v QueueWeights) String() string {
+func (v QueueWeightsValue) String() string {
 	var out []string
 	for _, q := range *v.P {
 		s := q.Name

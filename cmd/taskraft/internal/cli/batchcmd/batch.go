@@ -28,8 +28,8 @@ func Command(a *app.App) *cobra.Command {
 		batchListCommand(a), batchGetCommand(a), batchWaitCommand(a), batchResultsCommand(a), batchLogsCommand(a), batchSetCommand(a), batchRetryCommand(a), batchCancelCommand(a))
 }
 
-// BatchName returns a batch's id as text.
-func BatchName(b *taskraftv1.Batch) string { return strconv.FormatUint(b.GetId(), 10) }
+// FormatBatchID returns a batch's id as text.
+func FormatBatchID(b *taskraftv1.Batch) string { return strconv.FormatUint(b.GetId(), 10) }
 
 func newBatchList(a *app.App) *show.List[*taskraftv1.Batch] {
 	now := time.Now()
@@ -40,8 +40,8 @@ func newBatchList(a *app.App) *show.List[*taskraftv1.Batch] {
 			Tint: func(b B) int { return min(int(get(b)), 1) * tint },
 		}
 	}
-	return show.NewList(a.Printer(), "batches", BatchName, []show.Column[B]{
-		{Head: "ID", Right: true, Cell: BatchName},
+	return show.NewList(a.Printer(), "batches", FormatBatchID, []show.Column[B]{
+		{Head: "ID", Right: true, Cell: FormatBatchID},
 		{Head: "NAME", Cell: B.GetName},
 		{Head: "STATE", Cell: batchState},
 		number("TASKS", 0, 0, B.GetTotal), app.Wide(number("SCHEDULED", 0, 0, B.GetScheduled)), app.Wide(number("READY", 0, 0, B.GetReady)),
@@ -75,7 +75,7 @@ func batchListCommand(a *app.App) *cobra.Command {
 						break
 					}
 				}
-				if list.Count() == 0 && a.Printer().People() {
+				if list.Count() == 0 && a.Printer().IsHumanReadable() {
 					a.Info("no batches: create one with taskraft submit --batch NAME")
 				}
 				return list.Close()
@@ -102,7 +102,7 @@ func batchGetCommand(a *app.App) *cobra.Command {
 func oneID(ids *[]uint64, verb string) func(*cobra.Command, []string) []settings.Problem {
 	return func(_ *cobra.Command, args []string) []settings.Problem {
 		if len(args) == 0 {
-			return app.Missing("ID", "taskraft "+verb+" 7")
+			return app.MissingArg("ID", "taskraft "+verb+" 7")
 		}
 		if len(args) > 1 {
 			return []settings.Problem{{Where: "argument ID", Problem: "too many", Got: fmt.Sprintf("%q", args[1:]), Want: "one id", Do: "remove the extra arguments"}}
@@ -118,7 +118,7 @@ func oneID(ids *[]uint64, verb string) func(*cobra.Command, []string) []settings
 
 // PrintBatch prints a batch in the format of -o.
 func PrintBatch(a *app.App, b *taskraftv1.Batch) error {
-	return a.Printer().Object(b, BatchName(b), func(w io.Writer) error {
+	return a.Printer().PrintObject(b, FormatBatchID(b), func(w io.Writer) error {
 		tasks := ""
 		if hasParts(b) { // other tasks may lie between its parts
 			tasks = fmt.Sprintf("%d in all parts, from id %d", b.GetTotal(), b.GetFirstTask())
@@ -127,15 +127,15 @@ func PrintBatch(a *app.App, b *taskraftv1.Batch) error {
 		}
 		count := func(n uint64) string { return strconv.FormatUint(n, 10) }
 		return show.Fields(w,
-			"batch", BatchName(b),
+			"batch", FormatBatchID(b),
 			"name", show.Clean(b.GetName()),
 			"state", batchState(b),
 			"request id", show.Clean(b.GetRequestId()),
 			"tasks", tasks,
 			"scheduled", count(b.GetScheduled()), "ready", count(b.GetReady()), "running", count(b.GetRunning()), "stopping", phrase.NonZero(b.GetStopping()),
 			"succeeded", count(b.GetSucceeded()), "dead", count(b.GetDead()), "cancelled", count(b.GetCancelled()),
-			"submitted", phrase.Stamp(b.GetSubmitTime()), "cancelled at", phrase.Stamp(b.GetCancelTime()), "reason", show.Clean(b.GetReason()),
-			"finished", phrase.Stamp(b.GetFinishTime()),
+			"submitted", phrase.Timestamp(b.GetSubmitTime()), "cancelled at", phrase.Timestamp(b.GetCancelTime()), "reason", show.Clean(b.GetReason()),
+			"finished", phrase.Timestamp(b.GetFinishTime()),
 		)
 	})
 }
@@ -152,7 +152,7 @@ tasks SUCCEEDED, 3 if any is DEAD, and otherwise 4 if any is CANCELLED.`,
 		Rows:    slices.Concat(rows, a.DataRows()),
 		Args:    oneID(&ids, "batch wait"),
 		Run: func(ctx context.Context, _ []string) error {
-			ctx, cancel := app.ForAtMost(ctx, most)
+			ctx, cancel := app.WithWaitLimit(ctx, most)
 			defer cancel()
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error { return WaitBatch(ctx, a, c, ids[0]) })
 		},
@@ -164,12 +164,12 @@ func WaitBatch(ctx context.Context, a *app.App, c *client.Client, id uint64) err
 	first, err := c.Batch(ctx, id) // like the wait, it outlasts an outage
 	var parts Parts
 	if err == nil {
-		parts, err = PartsOf(ctx, a, c, first)
+		parts, err = LoadParts(ctx, a, c, first)
 	}
 	if err != nil {
 		return batchWaitFailure(ctx, err, id)
 	}
-	_, stop := showProgress(ctx, a, c, closedFeed(parts), !a.Printer().People(), nil)
+	_, stop := showProgress(ctx, a, c, closedFeed(parts), !a.Printer().IsHumanReadable(), nil)
 	defer stop()
 	for i, b := range parts {
 		if parts[i], err = c.WaitBatch(ctx, b.GetId()); err != nil {
@@ -182,7 +182,7 @@ func WaitBatch(ctx context.Context, a *app.App, c *client.Client, id uint64) err
 	if err := PrintBatch(a, all); err != nil {
 		return err
 	}
-	if a.Printer().People() {
+	if a.Printer().IsHumanReadable() {
 		listFailures(a, someDead(ctx, a, c, parts), all.GetDead())
 	}
 	return cmp.Or(batchFailure(all), parts.missing())
@@ -190,7 +190,7 @@ func WaitBatch(ctx context.Context, a *app.App, c *client.Client, id uint64) err
 
 // someDead returns enough DEAD tasks for a summary, or none if the caller is not allowed to list them.
 func someDead(ctx context.Context, a *app.App, c *client.Client, parts Parts) (dead []*taskraftv1.Task) {
-	ctx, cancel := a.Call(ctx)
+	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	for _, b := range parts {
 		if b.GetDead() > 0 && len(dead) < listedFailures {
@@ -245,7 +245,7 @@ func batchCancelCommand(a *app.App) *cobra.Command {
 				if err != nil && !errors.Is(err, client.ErrNotAllowed) { // the cancel itself names the missing role
 					return err
 				}
-				callCtx, cancel := a.Call(ctx)
+				callCtx, cancel := a.CallContext(ctx)
 				defer cancel()
 				outcome, count, err := c.CancelBatch(callCtx, ids[0], because)
 				switch {

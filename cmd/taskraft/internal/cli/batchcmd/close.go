@@ -19,18 +19,18 @@ const (
 // MaxLabels is the masters' limit for the labels of a task.
 const MaxLabels = 16
 
-// FirstSpec returns the options of a run's first task, or nil if they cannot be read.
-func FirstSpec(ctx context.Context, a *app.App, c *client.Client, first *taskraftv1.Batch) *taskraftv1.TaskSpec {
-	ctx, cancel := a.Call(ctx)
+// FirstTaskSpec returns the options of a run's first task, or nil if they cannot be read.
+func FirstTaskSpec(ctx context.Context, a *app.App, c *client.Client, first *taskraftv1.Batch) *taskraftv1.TaskSpec {
+	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	t, _ := c.Get(ctx, first.GetFirstTask()) // it may have been deleted
 	return t.GetSpec()
 }
 
-// KeepsKey reports whether a run keeps its idempotency key for as long as it is partly done. Such a run began with --resume,
+// KeepsIdempotencyKey reports whether a run keeps its idempotency key for as long as it is partly done. Such a run began with --resume,
 // or with a client of feature level 5, which always resumes, or it has no room for the labels.
-func KeepsKey(ctx context.Context, a *app.App, c *client.Client, first *taskraftv1.Batch) bool {
-	labels := FirstSpec(ctx, a, c, first).GetLabels()
+func KeepsIdempotencyKey(ctx context.Context, a *app.App, c *client.Client, first *taskraftv1.Batch) bool {
+	labels := FirstTaskSpec(ctx, a, c, first).GetLabels()
 	return labels[DigestLabel] == "" && (labels[LineLabel] != "" || len(labels) == MaxLabels)
 }
 
@@ -39,13 +39,13 @@ func IsPartlyDone(all *taskraftv1.Batch) bool {
 	return all.GetSucceeded() > 0 && all.GetDead()+all.GetCancelled() > 0
 }
 
-// CloseRun follows the report of a run's end, and releases it as [ReleaseRun] does, unless it [KeepsKey].
+// CloseRun follows the report of a run's end, and releases it as [ReleaseRun] does, unless it [KeepsIdempotencyKey].
 func CloseRun(ctx context.Context, a *app.App, c *client.Client, parts Parts, results bool) error {
-	if err := Refresh(ctx, a, c, parts); err != nil {
+	if err := RefreshParts(ctx, a, c, parts); err != nil {
 		return err
 	}
 	ResetJobs(ctx, a, c, parts)
-	if IsPartlyDone(parts.Sum()) && KeepsKey(ctx, a, c, parts[0]) {
+	if IsPartlyDone(parts.Sum()) && KeepsIdempotencyKey(ctx, a, c, parts[0]) {
 		return nil
 	}
 	return ReleaseRun(ctx, a, c, parts, results)

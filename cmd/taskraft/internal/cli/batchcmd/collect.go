@@ -51,9 +51,9 @@ func (f *CollectFlags) Rows() settings.Table {
 	}
 }
 
-// PrepareResults creates the directory for the results of so many tasks, so that a wrong one is found before any
+// PrepareResultsDir creates the directory for the results of so many tasks, so that a wrong one is found before any
 // task runs. It warns of results that they will not replace, which may be the only copy and are therefore kept.
-func PrepareResults(a *app.App, f CollectFlags, tasks uint64) error {
+func PrepareResultsDir(a *app.App, f CollectFlags, tasks uint64) error {
 	if f.Results == "" {
 		return nil
 	}
@@ -166,18 +166,18 @@ func withCommandResult(ctx context.Context, a *app.App, c *client.Client, t *tas
 	return loaded
 }
 
-// TooManyFailures is the reason with which Halt cancels.
-const TooManyFailures = "too many failures"
+// TooManyFailuresReason is the reason with which Halt cancels.
+const TooManyFailuresReason = "too many failures"
 
 // Halt cancels the remaining tasks after too many failures.
 func Halt(ctx context.Context, a *app.App, c *client.Client, parts Parts, how CollectFlags) error {
 	if !how.Drain {
-		_, err := CancelParts(ctx, a, c, parts, TooManyFailures)
+		_, err := CancelParts(ctx, a, c, parts, TooManyFailuresReason)
 		return err
 	}
 	for _, b := range slices.Backward(parts) {
 		filter := client.TaskFilter{Queue: how.Queue, Batch: b.GetId(), States: []string{"READY", "SCHEDULED"}}
-		if _, _, err := c.CancelAll(ctx, filter.String(), TooManyFailures); err != nil {
+		if _, _, err := c.CancelAll(ctx, filter.String(), TooManyFailuresReason); err != nil {
 			return err
 		}
 	}
@@ -254,7 +254,7 @@ func (s *summary) report(a *app.App) error {
 func listFailures(a *app.App, some []*taskraftv1.Task, all uint64) {
 	slices.SortFunc(some, func(x, y *taskraftv1.Task) int { return cmp.Compare(x.GetId(), y.GetId()) })
 	for _, t := range some {
-		name := "task " + taskcmd.TaskName(t)
+		name := "task " + taskcmd.FormatID(t)
 		if worker := taskcmd.LastWorker(t); worker != "" {
 			name += " on " + worker
 		}

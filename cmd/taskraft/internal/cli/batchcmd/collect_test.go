@@ -23,10 +23,10 @@ func TestResultsOfAnEarlierRunAreReported(t *testing.T) {
 	}
 	var errOut bytes.Buffer
 	a := &app.App{IO: app.IO{Err: &errOut}}
-	if err := PrepareResults(a, CollectFlags{Results: dir}, 10); err != nil || errOut.Len() > 0 {
+	if err := PrepareResultsDir(a, CollectFlags{Results: dir}, 10); err != nil || errOut.Len() > 0 {
 		t.Errorf("a run that replaces all results: %v, %s", err, &errOut)
 	}
-	if err := PrepareResults(a, CollectFlags{Results: dir}, 1); err != nil || !strings.Contains(errOut.String(), "2 tasks of an earlier run, numbered from 2") {
+	if err := PrepareResultsDir(a, CollectFlags{Results: dir}, 1); err != nil || !strings.Contains(errOut.String(), "2 tasks of an earlier run, numbered from 2") {
 		t.Errorf("a smaller run: %v, %s", err, &errOut)
 	}
 }

@@ -21,14 +21,14 @@ type discardReport struct {
 
 // add warns of a task's discarded files. hasFiles is true in a run with files.
 func (r *discardReport) add(a *app.App, t *taskraftv1.Task, hasFiles bool) {
-	if ended := t.GetEnded(); hasFiles && t.GetState() == taskraftv1.TaskState_DEAD && len(ended) > 0 && !commandresult.Reported(ended[len(ended)-1]) {
+	if ended := t.GetEnded(); hasFiles && t.GetState() == taskraftv1.TaskState_DEAD && len(ended) > 0 && !commandresult.HasResult(ended[len(ended)-1]) {
 		r.cutOff++
 		return
 	}
 	if t.GetSpec().GetKind() != taskcmd.ProgramKind || len(t.GetResult()) == 0 {
 		return
 	}
-	discarded := commandresult.FilesOf(t.GetResult()).Discarded
+	discarded := commandresult.ParseFiles(t.GetResult()).Discarded
 	if discarded == nil && hasFiles {
 		r.oldWorker = taskcmd.LastWorker(t)
 	}

@@ -41,8 +41,8 @@ func closedFeed(parts Parts) *Feed {
 // Add appends a part.
 func (f *Feed) Add(b *taskraftv1.Batch) { f.change(func() { f.parts = append(f.parts, b) }) }
 
-// Fetched lets a task be printed with this outcome. missing is reported with it.
-func (f *Feed) Fetched(e client.Ended, missing error) {
+// MarkFetched lets a task be printed with this outcome. missing is reported with it.
+func (f *Feed) MarkFetched(e client.Ended, missing error) {
 	t := fetchedTask{missing: missing}
 	if e.Task.GetGeneration() > 1 || e.Task.GetState() != taskraftv1.TaskState_SUCCEEDED {
 		t.record = e.Task

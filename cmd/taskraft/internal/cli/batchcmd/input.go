@@ -15,27 +15,27 @@ import (
 // InputLabel is the label that holds a task's input, by which output is tagged and failures are listed.
 const InputLabel = "input"
 
-// MaxLabel is the masters' limit for the value of a label.
-const MaxLabel = 256
+// MaxLabelBytes is the masters' limit for the value of a label.
+const MaxLabelBytes = 256
 
 // An input that is too long for its label is kept in one of these variables of the payload, to which no field can be added.
 const (
 	InputVariable      = "RUN_INPUT"
-	InputPlaceVariable = "RUN_INPUT_AT" // its offset and length in the joined arguments
+	InputRangeVariable = "RUN_INPUT_AT" // its offset and length in the joined arguments
 )
 
-// WholeInput returns the input of a task. If whole is false, only its beginning is known.
-func WholeInput(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) (input string, whole bool) {
+// FullInput returns the input of a task. If whole is false, only its beginning is known.
+func FullInput(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) (input string, whole bool) {
 	label := t.GetSpec().GetLabels()[InputLabel]
-	if len(label) < MaxLabel-3 || !strings.HasSuffix(label, "…") {
+	if len(label) < MaxLabelBytes-3 || !strings.HasSuffix(label, "…") {
 		return label, true
 	}
 	t, _ = c.Get(ctx, t.GetId()) // without its payload, the label is all
-	t, _ = taskcmd.Load(ctx, a, c, t)
+	t, _ = taskcmd.LoadBlobs(ctx, a, c, t)
 	if command, err := cmdpayload.Parse(t.GetSpec().GetPayload()); err == nil {
 		var at, size uint32
 		args := strings.Join(command.Argv, " ")
-		if _, err := fmt.Sscan(command.Env[InputPlaceVariable], &at, &size); err == nil && int64(at)+int64(size) <= int64(len(args)) {
+		if _, err := fmt.Sscan(command.Env[InputRangeVariable], &at, &size); err == nil && int64(at)+int64(size) <= int64(len(args)) {
 			return args[at:][:size], true
 		}
 		if input, kept := command.Env[InputVariable]; kept {
@@ -47,9 +47,9 @@ func WholeInput(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1
 
 // inputOf returns the whole input of a task, or warns that only its beginning is known.
 func (p *taskPrinter) inputOf(ctx context.Context, t *taskraftv1.Task) string {
-	input, whole := WholeInput(ctx, p.app, p.client, t)
+	input, whole := FullInput(ctx, p.app, p.client, t)
 	if !whole {
-		p.app.Warn("input %d is truncated to %d bytes in the results", p.feed.current().number(t.GetId()), MaxLabel)
+		p.app.Warn("input %d is truncated to %d bytes in the results", p.feed.current().number(t.GetId()), MaxLabelBytes)
 	}
 	return input
 }

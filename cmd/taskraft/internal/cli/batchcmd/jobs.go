@@ -40,7 +40,7 @@ func batchSetCommand(a *app.App) *cobra.Command {
 				if parts.Sum().GetState() != taskraftv1.BatchState_BATCH_RUNNING {
 					return exit.With(exit.Conflict, "", "batch %d is not running", ids[0])
 				}
-				ctx, cancel := a.Call(ctx)
+				ctx, cancel := a.CallContext(ctx)
 				defer cancel()
 				return setJobs(ctx, a, c, parts, jobs)
 			})
@@ -69,13 +69,13 @@ func setJobs(ctx context.Context, a *app.App, c *client.Client, parts Parts, job
 		return err
 	}
 	a.Info("batch %d: at most %s at a time", parts[0].GetId(), phrase.Plural(jobs, "task"))
-	CheckSlots(ctx, a, c, queue, jobs)
+	WarnOfMissingSlots(ctx, a, c, queue, jobs)
 	return nil
 }
 
 // ResetJobs undoes setJobs, because a queue has room for only so many limits.
 func ResetJobs(ctx context.Context, a *app.App, c *client.Client, parts Parts) {
-	ctx, cancel := a.Call(ctx)
+	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	queue, key, _ := jobsKeyOf(ctx, c, parts)
 	if key == "" {
@@ -89,13 +89,13 @@ func ResetJobs(ctx context.Context, a *app.App, c *client.Client, parts Parts) {
 	}
 }
 
-// CheckSlots reports that the workers of a queue cannot run so many tasks at a time, if the token may see them.
-func CheckSlots(ctx context.Context, a *app.App, c *client.Client, queue string, jobs int) {
+// WarnOfMissingSlots reports that the workers of a queue cannot run so many tasks at a time, if the token may see them.
+func WarnOfMissingSlots(ctx context.Context, a *app.App, c *client.Client, queue string, jobs int) {
 	_, notProgram := exec.LookPath(queue)
 	if jobs < 2 && notProgram != nil {
 		return
 	}
-	ctx, cancel := a.Call(ctx)
+	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	workers, err := c.Workers(ctx, false, client.WithLinearizable())
 	slots := 0

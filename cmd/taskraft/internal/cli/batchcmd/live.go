@@ -50,7 +50,7 @@ func (p *taskPrinter) followLive(ctx context.Context, above func(func()), fail f
 		l.free = 1
 	}
 	l.followMore(ctx)
-	l.stop = taskcmd.Every(ctx, progressPoll, func(context.Context) {
+	l.stop = taskcmd.RunPeriodically(ctx, progressPoll, func(context.Context) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.followMore(ctx)

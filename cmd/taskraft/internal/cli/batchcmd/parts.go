@@ -24,11 +24,11 @@ type Parts []*taskraftv1.Batch
 // PartSuffix ends the names of a large run's batches.
 const PartSuffix = " (part %d of %d)"
 
-// FedSuffix takes its place in a run with files, whose parts depend on the room in the cluster.
-const FedSuffix = " (part %d; tasks with files: %d)"
+// FilesPartSuffix takes its place in a run with files, whose parts depend on the room in the cluster.
+const FilesPartSuffix = " (part %d; tasks with files: %d)"
 
 // fedTotal returns the number of tasks in the run with files that begins with this batch, or 0.
-func fedTotal(b *taskraftv1.Batch) uint64 { return uint64(countIn(b, FedSuffix)) }
+func fedTotal(b *taskraftv1.Batch) uint64 { return uint64(countIn(b, FilesPartSuffix)) }
 
 // HasFiles reports whether a run with files begins with this batch.
 func HasFiles(b *taskraftv1.Batch) bool { return fedTotal(b) > 0 }
@@ -50,22 +50,22 @@ func countIn(b *taskraftv1.Batch, suffix string) int {
 
 // findParts returns the batch with an id, and its further parts.
 func findParts(ctx context.Context, a *app.App, c *client.Client, id uint64) (Parts, error) {
-	callCtx, cancel := a.Call(ctx)
+	callCtx, cancel := a.CallContext(ctx)
 	defer cancel()
 	first, err := c.Batch(callCtx, id)
 	if err != nil {
 		return nil, err
 	}
-	return PartsOf(ctx, a, c, first)
+	return LoadParts(ctx, a, c, first)
 }
 
-// PartsOf returns a batch with those of its further parts that exist.
-func PartsOf(ctx context.Context, a *app.App, c *client.Client, first *taskraftv1.Batch) (Parts, error) {
+// LoadParts returns a batch with those of its further parts that exist.
+func LoadParts(ctx context.Context, a *app.App, c *client.Client, first *taskraftv1.Batch) (Parts, error) {
 	parts := Parts{first}
 	if !hasParts(first) {
 		return parts, nil
 	}
-	ctx, cancel := a.Call(ctx)
+	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	prefix := strings.TrimSuffix(PartKey(first.GetId(), 0), "0")
 	for b, err := range c.Batches(ctx, client.WithLinearizable()) {
@@ -139,9 +139,9 @@ func (p Parts) number(id uint64) (n uint64) {
 	return 0
 }
 
-// Refresh reads the counters of the batches that had not finished again.
-func Refresh(ctx context.Context, a *app.App, c *client.Client, parts Parts) error {
-	ctx, cancel := a.Call(ctx)
+// RefreshParts reads the counters of the batches that had not finished again.
+func RefreshParts(ctx context.Context, a *app.App, c *client.Client, parts Parts) error {
+	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	for i, old := range parts {
 		if old.GetState() == taskraftv1.BatchState_BATCH_FINISHED {
@@ -160,7 +160,7 @@ func Refresh(ctx context.Context, a *app.App, c *client.Client, parts Parts) err
 // tasks do not start in the slots that the first one frees.
 func CancelParts(ctx context.Context, a *app.App, c *client.Client, parts Parts, why string) (count uint64, err error) {
 	for _, b := range slices.Backward(parts) {
-		ctx, cancel := a.Call(ctx)
+		ctx, cancel := a.CallContext(ctx)
 		_, n, err := c.CancelBatch(ctx, b.GetId(), why)
 		if cancel(); err != nil {
 			return count, err
@@ -186,7 +186,7 @@ func RetryParts(ctx context.Context, a *app.App, c *client.Client, parts Parts, 
 			a.Warn("batch %d: only tasks in the queue %s were retried, because the token may not operate all queues", b.GetId(), queue)
 		}
 		if sweep.GetChanged() < b.GetDead()+b.GetCancelled() {
-			taskcmd.NoteArchived(ctx, a, c, client.TaskFilter{Batch: b.GetId(), States: []string{"DEAD", "CANCELLED"}}.String())
+			taskcmd.ReportSkippedArchived(ctx, a, c, client.TaskFilter{Batch: b.GetId(), States: []string{"DEAD", "CANCELLED"}}.String())
 		}
 		if b, err = c.Batch(ctx, b.GetId()); err != nil {
 			return count, err
@@ -199,7 +199,7 @@ func RetryParts(ctx context.Context, a *app.App, c *client.Client, parts Parts, 
 // startRetry starts the bulk retry of a batch. If the token may not operate all queues, the retry is limited to
 // the queue of the first task, which it returns. All tasks of a run are submitted to that queue.
 func startRetry(ctx context.Context, a *app.App, c *client.Client, b *taskraftv1.Batch, o client.RetryOptions) (sweep uint64, queue string, err error) {
-	ctx, cancel := a.Call(ctx)
+	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	filter := client.TaskFilter{Batch: b.GetId(), States: []string{"DEAD", "CANCELLED"}}
 	if sweep, _, err = c.RetryAll(ctx, filter.String(), o); errors.Is(err, client.ErrNotAllowed) {
@@ -214,7 +214,7 @@ func startRetry(ctx context.Context, a *app.App, c *client.Client, b *taskraftv1
 // ReleaseRun lets the same command line start a new run. With results, the tasks' records are also left to the
 // retention of their queue.
 func ReleaseRun(ctx context.Context, a *app.App, c *client.Client, parts Parts, results bool) error {
-	ctx, cancel := a.Call(ctx)
+	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	requests, ids := []uint64{parts[0].GetId()}, []uint64(nil)
 	for _, b := range parts {

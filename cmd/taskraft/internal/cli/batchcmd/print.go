@@ -49,7 +49,7 @@ type taskResult struct {
 
 func newTaskPrinter(a *app.App, c *client.Client, feed *Feed, how CollectFlags) *taskPrinter {
 	p := &taskPrinter{app: a, client: c, feed: feed, how: how}
-	if printer := a.Printer(); !printer.People() && !how.logs {
+	if printer := a.Printer(); !printer.IsHumanReadable() && !how.logs {
 		p.splicer = outputSplicer{to: printer.Out, enabled: printer.Format == show.JSON || printer.Format == show.JSONL}
 		printer.Out = &p.splicer
 		p.list = show.NewList(printer, "results", func(r *taskResult) string { return r.Task }, nil)
@@ -83,7 +83,7 @@ func (p *taskPrinter) print(ctx context.Context, t *taskraftv1.Task, printed pri
 	}
 	ran, _ := taskcmd.RunTime(t, time.Now())
 	r := &taskResult{
-		Number: p.feed.current().number(t.GetId()), Input: p.inputOf(ctx, t), Task: taskcmd.TaskName(t), State: t.GetState().String(),
+		Number: p.feed.current().number(t.GetId()), Input: p.inputOf(ctx, t), Task: taskcmd.FormatID(t), State: t.GetState().String(),
 		ExitCode: exitCodeOf(t), Error: cmp.Or(t.GetError(), t.GetReason()), Worker: taskcmd.LastWorker(t), Seconds: ran.Seconds(),
 	}
 	var unread [2]error
@@ -97,7 +97,7 @@ func (p *taskPrinter) print(ctx context.Context, t *taskraftv1.Task, printed pri
 
 // exitCodeOf returns the exit status of a task's command, or nil if it did not exit by itself.
 func exitCodeOf(t *taskraftv1.Task) *int {
-	if r := taskcmd.KeptOutput(t); r != nil && r.Signal == "" && t.GetState() != taskraftv1.TaskState_CANCELLED {
+	if r := taskcmd.RecordedOutput(t); r != nil && r.Signal == "" && t.GetState() != taskraftv1.TaskState_CANCELLED {
 		return &r.ExitCode
 	}
 	return nil
@@ -110,7 +110,7 @@ func (p *taskPrinter) copy(ctx context.Context, t *taskraftv1.Task, stdout, stde
 	case t.GetState() == taskraftv1.TaskState_CANCELLED: // it was cut off at any point
 		return nil
 	case t.GetResultRestricted() && t.GetState() == taskraftv1.TaskState_SUCCEEDED:
-		return taskcmd.Restricted(t)
+		return taskcmd.RestrictedResultError(t)
 	case t.GetSpec().GetKind() != taskcmd.ProgramKind:
 		t, err := taskcmd.LoadResult(ctx, p.app, p.client, t)
 		if exit.HasReason(err, reason.BlobGone) {
@@ -131,7 +131,7 @@ func (p *taskPrinter) copy(ctx context.Context, t *taskraftv1.Task, stdout, stde
 func (p *taskPrinter) streams(t *taskraftv1.Task) [2]*lineWriter {
 	var tag string
 	if p.how.Tag {
-		tag = show.Clean(cmp.Or(t.GetSpec().GetLabels()[InputLabel], taskcmd.TaskName(t))) + "\t"
+		tag = show.Clean(cmp.Or(t.GetSpec().GetLabels()[InputLabel], taskcmd.FormatID(t))) + "\t"
 	}
 	out, errOut := taskcmd.ProgramStreams(p.app)
 	return [2]*lineWriter{{to: out, tag: tag}, {to: errOut, tag: tag}}

@@ -33,7 +33,7 @@ type batchProgress struct {
 	quiet  bool  // only problems are shown
 	seen   func(all *taskraftv1.Batch)
 
-	explainer taskcmd.Explainer
+	explainer taskcmd.WaitExplainer
 	askedAt   time.Time // why nothing starts
 	explained uint64    // were finished then
 	since     time.Time // when the tasks began to run
@@ -51,13 +51,13 @@ type batchProgress struct {
 func showProgress(ctx context.Context, a *app.App, c *client.Client, feed *Feed, quiet bool, seen func(*taskraftv1.Batch)) (p *batchProgress, stop func()) {
 	now, parts := time.Now(), feed.current()
 	p = &batchProgress{
-		app: a, client: c, feed: feed, parts: slices.Clone(parts), quiet: quiet, seen: seen, explainer: taskcmd.Explainer{App: a, Began: now},
+		app: a, client: c, feed: feed, parts: slices.Clone(parts), quiet: quiet, seen: seen, explainer: taskcmd.WaitExplainer{App: a, Began: now},
 		askedAt: now, since: now, before: finishedIn(parts.Sum()), explained: finishedIn(parts.Sum()), printedAt: now,
 	}
-	if a.Animated() && !quiet {
+	if a.CanAnimate() && !quiet {
 		p.line = a.StatusLine()
 	}
-	end := taskcmd.Every(ctx, progressPoll, p.poll)
+	end := taskcmd.RunPeriodically(ctx, progressPoll, p.poll)
 	return p, sync.OnceFunc(func() {
 		end()
 		p.line.Clear()
@@ -78,7 +78,7 @@ func (p *batchProgress) above(print func()) {
 
 func (p *batchProgress) poll(ctx context.Context) {
 	p.parts = append(p.parts, p.feed.current()[len(p.parts):]...)
-	err := Refresh(ctx, p.app, p.client, p.parts)
+	err := RefreshParts(ctx, p.app, p.client, p.parts)
 	was := p.lost
 	if p.lost = errors.Is(err, client.ErrNoLeader) && ctx.Err() == nil; p.lost && !was {
 		p.above(func() {
@@ -95,7 +95,7 @@ func (p *batchProgress) poll(ctx context.Context) {
 	if all.GetRunning() == 0 && finishedIn(all) == p.before {
 		p.since = now
 	}
-	if now.Sub(p.askedAt) >= taskcmd.ExplainEvery {
+	if now.Sub(p.askedAt) >= taskcmd.ExplainInterval {
 		p.askedAt = now
 		p.explain(ctx, all)
 	}
@@ -124,17 +124,19 @@ func (p *batchProgress) explain(ctx context.Context, all *taskraftv1.Batch) {
 		return
 	}
 	b := p.parts[at]
-	ctx, cancel := p.app.Call(ctx)
+	ctx, cancel := p.app.CallContext(ctx)
 	defer cancel()
 	// Tasks mostly start in their order, and this one can be read without the permission to list.
 	next, _ := p.client.Get(ctx, b.GetFirstTask()+b.GetTotal()-max(b.GetReady()+b.GetScheduled(), 1))
 	tasks := []*taskraftv1.Task{next}
-	if _, routine := taskcmd.WhyWaiting(next); b.GetTotal() > 1 && (stalled || !routine) { // the others may have other programs
+	if _, routine := taskcmd.ExplainWaiting(next); b.GetTotal() > 1 && (stalled || !routine) { // the others may have other programs
 		filter := client.TaskFilter{Batch: b.GetId(), States: []string{"READY", "SCHEDULED", "RUNNING"}}
 		others, _, _ := p.client.ListPage(ctx, filter.String(), explainedTasks, "")
 		tasks = append(tasks, others...)
 	}
-	p.above(func() { p.explainer.Explain(ctx, p.client, "batch "+BatchName(all), all.GetRunning() == 0, tasks...) })
+	p.above(func() {
+		p.explainer.Explain(ctx, p.client, "batch "+FormatBatchID(all), all.GetRunning() == 0, tasks...)
+	})
 }
 
 // describeBatchProgress returns the counters, with the rate at which recent tasks have finished within a time.

@@ -48,10 +48,10 @@ otherwise 4 if any is CANCELLED, and 1 if output is missing.`,
 		Rows:    slices.Concat(how.Rows(), settings.Table{app.WaitRow(&most), a.RawRow()}, a.DataRows()),
 		Args:    oneID(&ids, "batch results"),
 		Run: func(ctx context.Context, _ []string) error {
-			ctx, cancel := app.ForAtMost(ctx, most)
+			ctx, cancel := app.WithWaitLimit(ctx, most)
 			defer cancel()
 			return withParts(ctx, a, ids[0], func(ctx context.Context, c *client.Client, parts Parts) error {
-				if err := errors.Join(committed(parts), parts.missing(), PrepareResults(a, how, parts.Sum().GetTotal())); err != nil {
+				if err := errors.Join(committed(parts), parts.missing(), PrepareResultsDir(a, how, parts.Sum().GetTotal())); err != nil {
 					return err
 				}
 				returns := returnsFiles(ctx, a, c, parts[0])
@@ -79,7 +79,7 @@ func returnsFiles(ctx context.Context, a *app.App, c *client.Client, first *task
 	if !HasFiles(first) || (first.GetRequestId() == "" && !first.GetHoldsResults()) {
 		return false
 	}
-	ctx, cancel := a.Call(ctx)
+	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	t, _ := c.Get(ctx, first.GetFirstTask()) // without a payload, it may
 	p, err := cmdpayload.Parse(t.GetSpec().GetPayload())
@@ -157,7 +157,7 @@ func showBatchLogs(ctx context.Context, a *app.App, c *client.Client, parts Part
 			}
 		}
 	}
-	return taskcmd.IncompleteFailure(incomplete)
+	return taskcmd.IncompleteOutputError(incomplete)
 }
 
 // maybeSilent reports whether a task's handler has left no trace of output, as most handlers do. Only complete
@@ -166,7 +166,7 @@ func maybeSilent(ctx context.Context, a *app.App, c *client.Client, t *taskraftv
 	if t == nil || t.GetSpec().GetKind() == taskcmd.ProgramKind || t.GetSpec().GetCompleteOutput() {
 		return false
 	}
-	last, err := taskcmd.LastOutput(ctx, a, c, t)
+	last, err := taskcmd.LastAttemptOutput(ctx, a, c, t)
 	return err == nil && last.GetSize() == 0
 }
 
@@ -199,10 +199,10 @@ func batchRetryCommand(a *app.App) *cobra.Command {
 				if wait {
 					return WaitBatch(ctx, a, c, ids[0])
 				}
-				if !a.Printer().People() {
+				if !a.Printer().IsHumanReadable() {
 					return PrintBatch(a, parts.Sum())
 				}
-				a.PrintHint("taskraft batch results {arg}", BatchName(all))
+				a.PrintHint("taskraft batch results {arg}", FormatBatchID(all))
 				return nil
 			})
 		},

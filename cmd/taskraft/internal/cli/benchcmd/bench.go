@@ -147,7 +147,7 @@ func runBench(ctx context.Context, a *app.App, f *benchFlags) error {
 	} else if err := b.reach(ctx); err != nil {
 		return err
 	}
-	caller, err := a.Caller.Client(b.masters)
+	caller, err := a.Caller.ClientConfig(b.masters)
 	if err != nil {
 		return err
 	}

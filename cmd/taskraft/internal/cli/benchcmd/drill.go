@@ -114,7 +114,7 @@ func runDrill(ctx context.Context, a *app.App, f *drillFlags) error {
 	} else if err := b.start(ctx); err != nil {
 		return err
 	}
-	caller, err := a.Caller.Client(b.masters)
+	caller, err := a.Caller.ClientConfig(b.masters)
 	if err != nil {
 		return err
 	}
@@ -131,7 +131,7 @@ func runDrill(ctx context.Context, a *app.App, f *drillFlags) error {
 	}
 	v := b.drillView(report)
 	v.judge(b.faults, report.History)
-	if err := a.Printer().Object(v, strconv.FormatFloat(v.GapP50, 'f', -1, 64), v.describe); err != nil {
+	if err := a.Printer().PrintObject(v, strconv.FormatFloat(v.GapP50, 'f', -1, 64), v.describe); err != nil {
 		return err
 	}
 	err = b.verdict(report)

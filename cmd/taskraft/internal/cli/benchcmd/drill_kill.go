@@ -35,7 +35,7 @@ func (b *benchRun) startedVictim(ctx context.Context) (*victim, error) {
 			name: leader.Name,
 			kill: func(context.Context) error { return leader.Process().Freeze() },
 			thaw: func(context.Context) error { return leader.Process().Thaw() },
-			back: func(ctx context.Context) error { return b.cluster.Rejoined(ctx, leader) },
+			back: func(ctx context.Context) error { return b.cluster.AwaitCatchUp(ctx, leader) },
 		}, nil
 	}
 	return &victim{
@@ -45,7 +45,7 @@ func (b *benchRun) startedVictim(ctx context.Context) (*victim, error) {
 			if err := leader.Start(); err != nil {
 				return err
 			}
-			return b.cluster.Rejoined(ctx, leader)
+			return b.cluster.AwaitCatchUp(ctx, leader)
 		},
 	}, nil
 }
@@ -59,7 +59,7 @@ const (
 // remoteVictim is the leader of a cluster that runs elsewhere: a command kills it, and
 // its supervisor starts it again, or one command freezes it and another thaws it.
 func remoteVictim(ctx context.Context, a *app.App, masters []string, f *drillFlags) (*victim, error) {
-	cfg, err := a.Caller.Client(masters)
+	cfg, err := a.Caller.ClientConfig(masters)
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +108,7 @@ func remoteVictim(ctx context.Context, a *app.App, masters []string, f *drillFla
 
 // whole reports whether the master at an address follows a leader closely again.
 func whole(ctx context.Context, a *app.App, c *client.Client, addr string) bool {
-	v := survey.Take(ctx, a, c)
+	v := survey.Collect(ctx, a, c)
 	for _, m := range v.Masters {
 		if m.Answer.GetLeader().GetGrpc() == addr && m.Answer.GetServing() || m.Address == addr && m.Reachable {
 			return v.Leader != "" && m.Lag < closeBehind

@@ -98,7 +98,7 @@ func seconds(d time.Duration) float64 { return math.Round(d.Seconds()*100) / 100
 // finish prints the report and judges it.
 func (b *benchRun) finish(r *loadgen.Report) error {
 	v := b.view(r)
-	if err := b.app.Printer().Object(v, fmt.Sprint(v.LifecyclesPerSecond), v.describe); err != nil {
+	if err := b.app.Printer().PrintObject(v, fmt.Sprint(v.LifecyclesPerSecond), v.describe); err != nil {
 		return err
 	}
 	return b.verdict(r)

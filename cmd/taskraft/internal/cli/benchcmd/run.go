@@ -53,10 +53,10 @@ type benchRun struct {
 
 // start starts a cluster on a real disk.
 func (b *benchRun) start(ctx context.Context) error {
-	if err := app.CheckSystem(); err != nil {
+	if err := app.CheckMasterOS(); err != nil {
 		return err
 	}
-	dir, storage, err := localcluster.Scratch(b.flags.dataDir)
+	dir, storage, err := localcluster.MakeRunDir(b.flags.dataDir)
 	if err != nil {
 		return exit.With(exit.Data, "set --data-dir to a directory on a real disk", "%w", err)
 	}
@@ -100,7 +100,7 @@ func (b *benchRun) start(ctx context.Context) error {
 
 // reach makes sure that the given cluster has a leader.
 func (b *benchRun) reach(ctx context.Context) error {
-	cfg, err := b.app.Caller.Client(b.masters)
+	cfg, err := b.app.Caller.ClientConfig(b.masters)
 	if err != nil {
 		return err
 	}
@@ -166,7 +166,7 @@ func (b *benchRun) kill(ctx context.Context, gaps *loadgen.Gaps, i int) error {
 	at := time.Now()
 	if err = leader.kill(ctx); err == nil {
 		err = localcluster.Poll(ctx, 10*time.Millisecond, "completions flow again", func() bool {
-			return time.Since(at) > settle && gaps.Silence() < flowing
+			return time.Since(at) > settle && gaps.SinceLastCompletion() < flowing
 		})
 	}
 	gap := gaps.Longest()

@@ -14,13 +14,13 @@ import (
 func Listen(ctx context.Context, flag, addr string) (net.Listener, error) {
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", addr)
 	if err != nil {
-		return nil, Failure(flag, addr, err)
+		return nil, ListenFailure(flag, addr, err)
 	}
 	return l, nil
 }
 
-// Failure is why addr cannot be bound, and the process that has it.
-func Failure(flag, addr string, err error) error {
+// ListenFailure is why addr cannot be bound, and the process that has it.
+func ListenFailure(flag, addr string, err error) error {
 	host, port, _ := net.SplitHostPort(addr)
 	if host == "" {
 		addr = "0.0.0.0:" + port
@@ -28,7 +28,7 @@ func Failure(flag, addr string, err error) error {
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
 		holder := ""
-		if pid, name := Listener(port); pid != 0 {
+		if pid, name := PortOwner(port); pid != 0 {
 			holder = fmt.Sprintf(" by pid %d (%s)", pid, name)
 		} else if name != "" {
 			holder = " by another " + name
@@ -45,8 +45,8 @@ func Failure(flag, addr string, err error) error {
 	return exit.With(exit.Bind, "choose another address with --"+flag, "--%s: bind %s: %w", flag, addr, err)
 }
 
-// Address is the configured address with the port that was really bound.
-func Address(configured, bound string) string {
+// WithBoundPort is the configured address with the port that was really bound.
+func WithBoundPort(configured, bound string) string {
 	host, _, err := net.SplitHostPort(configured)
 	if err != nil {
 		return bound

@@ -12,10 +12,10 @@ import (
 // stateListen is TCP_LISTEN in /proc/net/tcp.
 const stateListen = "0A"
 
-// Listener returns pid and name of the process that listens on a TCP port, as
+// PortOwner returns pid and name of the process that listens on a TCP port, as
 // far as this user may see it; 0 and "" if not. Masters and workers do not show their
 // files: where several may be the one, there is only the name.
-func Listener(port string) (pid int, name string) {
+func PortOwner(port string) (pid int, name string) {
 	n, err := strconv.Atoi(port)
 	if err != nil {
 		return 0, ""

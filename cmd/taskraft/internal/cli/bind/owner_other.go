@@ -2,5 +2,5 @@
 
 package bind
 
-// Listener cannot find the process that listens on a port here.
-func Listener(string) (pid int, name string) { return 0, "" }
+// PortOwner cannot find the process that listens on a port here.
+func PortOwner(string) (pid int, name string) { return 0, "" }

@@ -36,15 +36,15 @@ exit code is 7 if there is no leader.`,
 		Rows: a.DataRows(),
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				view := survey.Take(ctx, a, c)
+				view := survey.Collect(ctx, a, c)
 				if err := printCluster(a, view); err != nil {
 					return err
 				}
 				if view.Leader == "" {
-					if err := survey.NotLetIn(ctx, c); err != nil {
+					if err := survey.CheckTrust(ctx, c); err != nil {
 						return err
 					}
-					return exit.With(exit.NoLeader, findings.RegainQuorum, "the cluster has no leader")
+					return exit.With(exit.NoLeader, findings.RegainQuorumAdvice, "the cluster has no leader")
 				}
 				return nil
 			})
@@ -64,9 +64,9 @@ func clusterMembersCommand(a *app.App) *cobra.Command {
 				type M = *taskraftv1.Member
 				list := show.NewList(a.Printer(), "members", M.GetName, []show.Column[M]{
 					{Head: "NAME", Cell: M.GetName},
-					{Head: "LEADER", Cell: func(m M) string { return phrase.Yes(m.GetLeader()) }},
-					{Head: "VOTER", Cell: func(m M) string { return phrase.Yes(m.GetVoter()) }},
-					{Head: "REACHABLE", Cell: func(m M) string { return phrase.Yes(m.GetReachable()) }},
+					{Head: "LEADER", Cell: func(m M) string { return phrase.YesNo(m.GetLeader()) }},
+					{Head: "VOTER", Cell: func(m M) string { return phrase.YesNo(m.GetVoter()) }},
+					{Head: "REACHABLE", Cell: func(m M) string { return phrase.YesNo(m.GetReachable()) }},
 					{Head: "APPLIED", Drop: 1, Right: true, Cell: func(m M) string { return phrase.NonZero(m.GetAppliedIndex()) }},
 					{Head: "CLOCK", Drop: 3, Right: true, Cell: func(m M) string { return show.Duration(m.GetClockOffset().AsDuration()) }},
 					{Head: "GRPC", Full: true, Cell: M.GetGrpc},
@@ -101,7 +101,7 @@ func leadersMembers(ctx context.Context, a *app.App, c *client.Client) ([]*taskr
 			return confirmed, nil
 		}
 	}
-	a.WarnOfStaleAnswer()
+	a.WarnOfStaleRead()
 	return members, nil
 }
 
@@ -128,7 +128,7 @@ func clusterTransferCommand(a *app.App) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return a.Printer().Object(l, l.GetName(), func(w io.Writer) error {
+				return a.Printer().PrintObject(l, l.GetName(), func(w io.Writer) error {
 					_, err := fmt.Fprintf(w, "%s is the leader in term %d at %s\n", l.GetName(), l.GetTerm(), l.GetGrpc())
 					return err
 				})

@@ -46,9 +46,9 @@ Masters compact automatically after a large purge, so you rarely need this comma
 		Args:    func(*cobra.Command, []string) []settings.Problem { return nil },
 		Run: func(ctx context.Context, names []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				masters := survey.Take(ctx, a, c).Masters
+				masters := survey.Collect(ctx, a, c).Masters
 				if !slices.ContainsFunc(masters, func(m *survey.Master) bool { return m.Reachable }) {
-					return cmp.Or(survey.NotLetIn(ctx, c), exit.With(exit.NoLeader, "taskraft cluster status", "no master answered"))
+					return cmp.Or(survey.CheckTrust(ctx, c), exit.With(exit.NoLeader, "taskraft cluster status", "no master answered"))
 				}
 				for _, name := range names {
 					if !slices.ContainsFunc(masters, func(m *survey.Master) bool { return m.Name == name }) {
@@ -76,12 +76,12 @@ func compact(ctx context.Context, a *app.App, c *client.Client, masters []*surve
 		{Head: "RESULT", Cell: compactView.result},
 	})
 	for _, m := range masters {
-		callCtx, cancel := a.Call(ctx)
+		callCtx, cancel := a.CallContext(ctx)
 		got, err := c.Compact(callCtx, m.Address)
 		cancel()
 		v := compactView{Name: m.Name, Address: m.Address, Before: got.GetBytesBefore(), After: got.GetBytesAfter()}
 		if err != nil {
-			v.Error, failed = survey.Brief(err, a.Config.CallTimeout), cmp.Or(failed, err)
+			v.Error, failed = survey.ShortError(err, a.Config.CallTimeout), cmp.Or(failed, err)
 		}
 		if err := list.Add(v); err != nil {
 			return err

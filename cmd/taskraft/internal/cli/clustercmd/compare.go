@@ -33,7 +33,7 @@ that it could not compare.`,
 		Rows: a.DataRows(),
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				return compareDigests(ctx, a, c, survey.Take(ctx, a, c).Masters)
+				return compareDigests(ctx, a, c, survey.Collect(ctx, a, c).Masters)
 			})
 		},
 	})
@@ -83,7 +83,7 @@ automatically once a second, and this command lets you see the result.`,
 		}, a.DataRows()),
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				masters := survey.Take(ctx, a, c).Masters
+				masters := survey.Collect(ctx, a, c).Masters
 				first, last := applied(masters)
 				switch {
 				case at == 0:
@@ -140,16 +140,16 @@ func hashAt(c *client.Client, index uint64) tableQuery {
 }
 
 // askTables returns an answer or an error for each master.
-func askTables(ctx context.Context, a *app.App, masters []*survey.Master, ask tableQuery) (all []tableView, unseen *app.Hidden) {
-	unseen = new(app.Hidden)
+func askTables(ctx context.Context, a *app.App, masters []*survey.Master, ask tableQuery) (all []tableView, unseen *app.DeniedReads) {
+	unseen = new(app.DeniedReads)
 	for _, m := range masters {
 		v := tableView{Error: m.Error}
 		if m.Reachable {
-			callCtx, cancel := a.Call(ctx)
+			callCtx, cancel := a.CallContext(ctx)
 			var err error
 			if v, err = ask(callCtx, m); err != nil {
-				v = tableView{Error: survey.Brief(err, a.Config.CallTimeout)}
-				_ = unseen.Or(m.Name, err) // the others are asked, too
+				v = tableView{Error: survey.ShortError(err, a.Config.CallTimeout)}
+				_ = unseen.IgnoreDenied(m.Name, err) // the others are asked, too
 			}
 			cancel()
 		}

@@ -40,7 +40,7 @@ error and in the bundle's missing.txt. The default file name is taskraft-debug-T
 			if len(args) == 0 {
 				return nil
 			}
-			return snapshotcmd.OneFile(cmd, args)
+			return snapshotcmd.CheckOneFileArg(cmd, args)
 		},
 		Run: func(ctx context.Context, args []string) error {
 			name := "taskraft-debug-" + time.Now().UTC().Format("20060102T150405Z") + ".zip"
@@ -73,12 +73,12 @@ func saveBundle(ctx context.Context, a *app.App, c *client.Client, name string, 
 	p := a.Printer()
 	var err error
 	switch {
-	case name != snapshotcmd.Piped:
+	case name != snapshotcmd.StdioName:
 		err = createPrivate(name, write)
 	case app.IsTerminal(a.Out):
 		err = exit.With(exit.Usage, "taskraft debug bundle\nor redirect the output to a file or a pipe", "refusing to write a zip file to a terminal")
 	default:
-		p.Out, p.Color = a.Err, a.Color(a.Err)
+		p.Out, p.Color = a.Err, a.UseColor(a.Err)
 		err = write(a.Out)
 	}
 	if err != nil {
@@ -88,7 +88,7 @@ func saveBundle(ctx context.Context, a *app.App, c *client.Client, name string, 
 	for _, line := range v.Missing {
 		a.Warn("not collected: %s", show.Clean(line))
 	}
-	return p.Object(v, name, func(w io.Writer) error {
+	return p.PrintObject(v, name, func(w io.Writer) error {
 		_, err := fmt.Fprintf(w, "%s: %s\n", name, phrase.Plural(v.Files, "file"))
 		return err
 	})

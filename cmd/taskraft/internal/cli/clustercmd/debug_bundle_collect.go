@@ -37,9 +37,9 @@ var masterParts = map[string]string{
 
 // collectBundle fails only if no master responds: a bundle is needed most when parts of a cluster do not.
 func collectBundle(ctx context.Context, a *app.App, c *client.Client, cpu time.Duration) (*bundle, error) {
-	view := survey.Take(ctx, a, c)
+	view := survey.Collect(ctx, a, c)
 	if !slices.ContainsFunc(view.Masters, func(m *survey.Master) bool { return m.Reachable }) {
-		if err := cmp.Or(ctx.Err(), survey.NotLetIn(ctx, c)); err != nil {
+		if err := cmp.Or(ctx.Err(), survey.CheckTrust(ctx, c)); err != nil {
 			return nil, err
 		}
 		return nil, exit.With(exit.NoLeader, "taskraft cluster status\nread the masters' logs on their machines", "no master responds")
@@ -74,7 +74,7 @@ func collectBundle(ctx context.Context, a *app.App, c *client.Client, cpu time.D
 
 // collectCluster adds the files about the whole cluster, and returns its members.
 func collectCluster(ctx context.Context, a *app.App, c *client.Client, view *survey.Cluster, b *bundle) []*taskraftv1.Member {
-	ctx, cancel := a.Call(ctx)
+	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	b.add("cli-version.txt", []byte(a.Version+"\n"), nil)
 	b.addJSON("status.json", view, nil)
@@ -87,8 +87,8 @@ func collectCluster(ctx context.Context, a *app.App, c *client.Client, view *sur
 		workers, err = c.Workers(ctx, false)
 	}
 	addMessages(b, "workers.json", workers, err)
-	health := healthOf(view, view.Examine(ctx, c), workers, new(app.Hidden))
-	health.Queues(queues)
+	health := healthOf(view, view.Examine(ctx, c), workers, new(app.DeniedReads))
+	health.CheckQueues(queues)
 	b.addJSON("health.json", health, nil)
 	return members
 }

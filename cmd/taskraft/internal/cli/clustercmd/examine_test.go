@@ -51,7 +51,7 @@ func TestHealthAsksEveryMaster(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		found := healthOf(v, v.Examine(t.Context(), c), nil, new(app.Hidden)).Findings
+		found := healthOf(v, v.Examine(t.Context(), c), nil, new(app.DeniedReads)).Findings
 		c.Close()
 		if len(found) != 1 || found[0].Check+" "+found[0].Who != want {
 			t.Errorf("%s misses n3: got %+v, want %s", from, found, want)

@@ -68,7 +68,7 @@ func finalize(ctx context.Context, a *app.App, c *client.Client, level uint32) e
 		return err
 	}
 	v := &levelsView{Level: now, Possible: now}
-	return a.Printer().Object(v, strconv.FormatUint(uint64(now), 10), func(w io.Writer) error {
+	return a.Printer().PrintObject(v, strconv.FormatUint(uint64(now), 10), func(w io.Writer) error {
 		_, err := fmt.Fprintf(w, "the cluster is at feature level %d\n", now)
 		return err
 	})
@@ -84,7 +84,7 @@ func printLevels(ctx context.Context, a *app.App, c *client.Client) error {
 		return err
 	}
 	v := levelsOf(level, members)
-	return a.Printer().Object(v, strconv.FormatUint(uint64(v.Level), 10), v.describe)
+	return a.Printer().PrintObject(v, strconv.FormatUint(uint64(v.Level), 10), v.describe)
 }
 
 // levelsOf finds what all members support, and what is to be done next.

@@ -37,33 +37,33 @@ notes.`,
 }
 
 func health(ctx context.Context, a *app.App, c *client.Client) error {
-	view := survey.Take(ctx, a, c)
+	view := survey.Collect(ctx, a, c)
 	var members []*taskraftv1.Member
 	var workers []*taskraftv1.Worker
 	var queues []*taskraftv1.Queue
-	var unseen app.Hidden
+	var unseen app.DeniedReads
 	if view.Leader != "" {
 		members = view.Examine(ctx, c)
-		ctx, cancel := a.Call(ctx)
+		ctx, cancel := a.CallContext(ctx)
 		defer cancel()
 		var err error
 		workers, err = c.Workers(ctx, false)
-		if err := unseen.Or("workers", err); err != nil {
+		if err := unseen.IgnoreDenied("workers", err); err != nil {
 			return err
 		}
 		queues, err = c.Queues(ctx)
-		if err := unseen.Or("queues", err); err != nil {
+		if err := unseen.IgnoreDenied("queues", err); err != nil {
 			return err
 		}
 	}
 	found := healthOf(view, members, workers, &unseen)
-	found.Queues(queues)
+	found.CheckQueues(queues)
 	for i := range found.Findings { // programs get them without control characters, too
 		found.Findings[i].Text = show.Clean(found.Findings[i].Text)
 	}
 	err := a.PrintFindings(found)
 	if view.Leader == "" {
-		if err := survey.NotLetIn(ctx, c); err != nil {
+		if err := survey.CheckTrust(ctx, c); err != nil {
 			return err
 		}
 		return exit.Silent(exit.NoLeader)
@@ -72,15 +72,15 @@ func health(ctx context.Context, a *app.App, c *client.Client) error {
 }
 
 // healthOf checks the masters' own status, the leader's view of them, and the workers.
-func healthOf(v *survey.Cluster, members []*taskraftv1.Member, workers []*taskraftv1.Worker, unseen *app.Hidden) *findings.List {
+func healthOf(v *survey.Cluster, members []*taskraftv1.Member, workers []*taskraftv1.Worker, unseen *app.DeniedReads) *findings.List {
 	c := &findings.Cluster{Leader: v.Leader, Members: members, Given: true}
 	for _, m := range v.Masters {
 		c.Masters = append(c.Masters, findings.Master{Name: m.Name, Address: m.Address, Error: m.Error, Lag: m.Lag, Status: m.Answer, Sees: m.Sees, Stalled: m.Stalled})
 	}
 	l := new(findings.List)
-	l.Masters(c)
-	l.Workers(workers)
-	app.Hide(l, unseen)
+	l.CheckMasters(c)
+	l.CheckWorkers(workers)
+	app.AddDeniedNote(l, unseen)
 	l.Summary = fmt.Sprintf("%s, %s leads", phrase.Plural(len(v.Masters), "master"), v.Leader)
 	if !slices.Contains(unseen.What, "workers") {
 		l.Summary += ", " + phrase.Plural(len(workers), "worker")

@@ -73,7 +73,7 @@ func TestHealthFindings(t *testing.T) {
 			var out strings.Builder
 			a := &app.App{IO: app.IO{Out: &out}}
 			a.Config.Output = "table"
-			err := a.PrintFindings(healthOf(v, ms, []*taskraftv1.Worker{w}, new(app.Hidden)))
+			err := a.PrintFindings(healthOf(v, ms, []*taskraftv1.Worker{w}, new(app.DeniedReads)))
 			if (err == nil) != c.healthy || !strings.HasPrefix(out.String(), c.want) {
 				t.Errorf("ended with %v, want %q first in:\n%s", err, c.want, out.String())
 			}
@@ -84,11 +84,11 @@ func TestHealthFindings(t *testing.T) {
 // A token that may not see everything gets what it may see, and one line about the rest.
 func TestHealthOfWhatMayBeSeen(t *testing.T) {
 	refused := &client.Error{Op: "list workers", Code: codes.PermissionDenied, Message: "ada may watch build, not all queues: taskraft token allow ada --may watch"}
-	var unseen app.Hidden
-	if err := errors.Join(unseen.Or("workers", refused), unseen.Or("queues", refused)); err != nil {
+	var unseen app.DeniedReads
+	if err := errors.Join(unseen.IgnoreDenied("workers", refused), unseen.IgnoreDenied("queues", refused)); err != nil {
 		t.Fatal(err)
 	}
-	if err := unseen.Or("queues", client.ErrNoLeader); !errors.Is(err, client.ErrNoLeader) {
+	if err := unseen.IgnoreDenied("queues", client.ErrNoLeader); !errors.Is(err, client.ErrNoLeader) {
 		t.Errorf("another error became %v", err)
 	}
 	var out strings.Builder

@@ -50,13 +50,13 @@ then refuse to start without the key. taskraft cluster unlock reverses this.`,
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				v := &lockView{Plain: plainCallers(ctx, a, c)}
-				call, cancel := a.Call(ctx)
+				call, cancel := a.CallContext(ctx)
 				defer cancel()
 				if err := c.SetLock(call, true, !confirm); err != nil {
 					return err
 				}
 				v.Locked = confirm
-				return a.Printer().Object(v, phrase.Yes(v.Locked), v.describe)
+				return a.Printer().PrintObject(v, phrase.YesNo(v.Locked), v.describe)
 			})
 		},
 	})
@@ -71,7 +71,7 @@ Afterwards you can restart the masters without the key.`,
 		Rows: a.DataRows(),
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				call, cancel := a.Call(ctx)
+				call, cancel := a.CallContext(ctx)
 				defer cancel()
 				if err := c.SetLock(call, false, false); err != nil {
 					return err
@@ -86,7 +86,7 @@ Afterwards you can restart the masters without the key.`,
 // plainCallers asks every master who has spoken plain text with it.
 func plainCallers(ctx context.Context, a *app.App, c *client.Client) []plainCaller {
 	out := []plainCaller{}
-	for _, m := range survey.Take(ctx, a, c).Masters {
+	for _, m := range survey.Collect(ctx, a, c).Masters {
 		for _, p := range m.Answer.GetPlainCallers() {
 			out = append(out, plainCaller{m.Answer.GetName(), p.GetPort(), p.GetHost(), p.GetCalled(), p.GetLast().AsTime()})
 		}

@@ -39,7 +39,7 @@ automatically, so this command mainly tells you when it is done. It is safe to r
 		}),
 		Args: func(_ *cobra.Command, args []string) []settings.Problem {
 			if len(args) == 0 {
-				return app.Missing("NAME=HOST:PORT", "n4=10.0.0.4:7401")
+				return app.MissingArg("NAME=HOST:PORT", "n4=10.0.0.4:7401")
 			}
 			if err := mastercmd.CheckPeer(args[0]); err != nil || len(args) > 1 {
 				return []settings.Problem{{Where: "argument NAME=HOST:PORT", Problem: "expected exactly one master", Got: fmt.Sprintf("%q", args), Want: "its name and Raft address", Do: "for example n4=10.0.0.4:7401"}}
@@ -63,8 +63,8 @@ automatically, so this command mainly tells you when it is done. It is safe to r
 						return err
 					}
 				}
-				return a.Printer().Object(resp, name, func(w io.Writer) error {
-					_, err := fmt.Fprintf(w, "%s is a member of cluster %s, voter: %s\n", resp.GetServerId(), resp.GetClusterId(), phrase.Yes(voter))
+				return a.Printer().PrintObject(resp, name, func(w io.Writer) error {
+					_, err := fmt.Fprintf(w, "%s is a member of cluster %s, voter: %s\n", resp.GetServerId(), resp.GetClusterId(), phrase.YesNo(voter))
 					return err
 				})
 			})
@@ -104,7 +104,7 @@ exits with status 13, and its data directory cannot be used again.`,
 		Example: "  taskraft cluster remove n4", Rows: slices.Concat(rows, a.DataRows()),
 		Args: func(_ *cobra.Command, args []string) []settings.Problem {
 			if len(args) == 0 {
-				return app.Missing("NAME", "taskraft cluster remove n4")
+				return app.MissingArg("NAME", "taskraft cluster remove n4")
 			}
 			if len(args) > 1 {
 				return []settings.Problem{{Where: "argument NAME", Problem: "too many: remove one master at a time", Got: fmt.Sprintf("%q", args), Want: "one master", Do: "see taskraft cluster members"}}
@@ -121,7 +121,7 @@ exits with status 13, and its data directory cannot be used again.`,
 					return err
 				}
 				removed := map[string]string{"removed": args[0]}
-				return a.Printer().Object(removed, args[0], func(w io.Writer) error {
+				return a.Printer().PrintObject(removed, args[0], func(w io.Writer) error {
 					_, err := fmt.Fprintf(w, "%s has been removed from the cluster\n", args[0])
 					return err
 				})

@@ -44,12 +44,12 @@ masters, because they would assign the same tasks.`,
 			{Flag: "confirm", Arg: "CLUSTER", Value: settings.Text(&confirm, nil), Doc: "id of the lost cluster; confirms the export"},
 		}),
 		Args: func(cmd *cobra.Command, args []string) []settings.Problem {
-			problems := snapshotcmd.OneFile(cmd, args)
-			if len(args) > 0 && args[0] == snapshotcmd.Piped {
-				problems = append(problems, settings.Problem{Where: "argument FILE", Problem: "not a file", Got: phrase.Quoted(snapshotcmd.Piped), Want: "FILE", Do: "specify a file: the backup may be the only remaining copy"})
+			problems := snapshotcmd.CheckOneFileArg(cmd, args)
+			if len(args) > 0 && args[0] == snapshotcmd.StdioName {
+				problems = append(problems, settings.Problem{Where: "argument FILE", Problem: "not a file", Got: phrase.Quoted(snapshotcmd.StdioName), Want: "FILE", Do: "specify a file: the backup may be the only remaining copy"})
 			}
 			if dir == "" {
-				problems = append(problems, app.Missing("--data-dir", "--data-dir /var/lib/taskraft")...)
+				problems = append(problems, app.MissingArg("--data-dir", "--data-dir /var/lib/taskraft")...)
 			}
 			return problems
 		},
@@ -69,11 +69,11 @@ func recoverTable(ctx context.Context, a *app.App, dir, confirm, file string) (e
 	switch {
 	case confirm == "":
 		v.Next = fmt.Sprintf("taskraft cluster recover --data-dir %s --confirm %s %s", dir, s.Info.ClusterID, file)
-		return a.Printer().Object(v, s.Info.ClusterID, v.describe)
+		return a.Printer().PrintObject(v, s.Info.ClusterID, v.describe)
 	case confirm != s.Info.ClusterID:
 		return exit.With(exit.Conflict, "--confirm "+s.Info.ClusterID, "%s holds cluster %s, not %s", dir, s.Info.ClusterID, confirm)
 	}
-	written, err := snapshotcmd.NewBackup(file, func(f *os.File) error { return s.Write(ctx, f) })
+	written, err := snapshotcmd.CreateBackupFile(file, func(f *os.File) error { return s.Write(ctx, f) })
 	if err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func recoverTable(ctx context.Context, a *app.App, dir, confirm, file string) (e
 	}
 	v.File, v.Size = written.File, written.Size
 	v.Next = "taskraft snapshot restore " + file
-	return a.Printer().Object(v, file, v.describe)
+	return a.Printer().PrintObject(v, file, v.describe)
 }
 
 // recoverView is what `cluster recover` prints.

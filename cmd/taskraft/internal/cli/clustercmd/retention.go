@@ -36,7 +36,7 @@ type retentionFlags struct {
 	countGiven bool
 	archive    archiveValue
 	blobBytes  int64 // 0: unchanged
-	app.DeadLossFlags
+	app.DeadLetterLossFlags
 }
 
 // archiveValue takes a duration, or off.
@@ -88,7 +88,7 @@ accepted. The output lists the tasks that have the most, by queue and state.`,
 				}
 				if f.countGiven {
 					preview := func(ctx context.Context) (uint64, error) { return c.PreviewRetention(ctx, f.count) }
-					if proceed, err := a.CheckDeadLoss(ctx, f.DeadLossFlags, "across all queues", preview); !proceed {
+					if proceed, err := a.ConfirmDeadLetterLoss(ctx, f.DeadLetterLossFlags, "across all queues", preview); !proceed {
 						return err
 					}
 				}
@@ -96,7 +96,7 @@ accepted. The output lists the tasks that have the most, by queue and state.`,
 				if err != nil {
 					return err
 				}
-				return a.Printer().Object(v, strconv.FormatUint(v.Retain, 10), v.describe)
+				return a.Printer().PrintObject(v, strconv.FormatUint(v.Retain, 10), v.describe)
 			})
 		},
 	})
@@ -109,10 +109,10 @@ func retention(ctx context.Context, a *app.App, c *client.Client, f *retentionFl
 		return nil, err
 	}
 	retain := status.GetArchive().GetRetain().AsDuration()
-	if f.archive.given && f.archive.retain < retain && !f.Sure && !a.Agreed("delete the archived tasks that are no longer within the retention period?") {
+	if f.archive.given && f.archive.retain < retain && !f.Sure && !a.Confirm("delete the archived tasks that are no longer within the retention period?") {
 		return nil, exit.With(exit.Error, "add --yes", "nothing was changed")
 	}
-	ctx, cancel := a.Call(ctx)
+	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	v := &retentionView{Ended: new(status.GetEndedTasks()), Retain: status.GetRetainCount()}
 	v.BlobLimit, v.BlobsUsed = status.GetBlobs().GetLimit(), status.GetBlobs().GetUsed()
@@ -133,7 +133,7 @@ func retention(ctx context.Context, a *app.App, c *client.Client, f *retentionFl
 }
 
 func leaderStatus(ctx context.Context, a *app.App, c *client.Client) (*taskraftv1.GetStatusResponse, error) {
-	ctx, cancel := a.Call(ctx)
+	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	leader, err := c.Leader(ctx)
 	if err != nil {

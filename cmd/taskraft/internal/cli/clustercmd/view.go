@@ -15,8 +15,8 @@ import (
 
 func printCluster(a *app.App, v *survey.Cluster) error {
 	p := a.Printer()
-	if !p.People() && p.Format != show.Name {
-		return p.Object(v, v.Leader, nil)
+	if !p.IsHumanReadable() && p.Format != show.Name {
+		return p.PrintObject(v, v.Leader, nil)
 	}
 	list := show.NewList(p, "masters", func(m *survey.Master) string { return m.Name }, masterColumns(time.Now()))
 	for _, m := range v.Masters {

@@ -42,7 +42,7 @@ func TestDeadMastersAreNamed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			v := &survey.Cluster{Masters: tt.masters}
-			v.NameFrom(members)
+			v.MergeMembers(members)
 			var out bytes.Buffer
 			a := &app.App{IO: app.IO{Out: show.NewScreen(&out, func() int { return 59 }), Env: []string{"NO_COLOR=1"}}}
 			a.Config.Output = string(show.Tabular)

@@ -19,8 +19,8 @@ import (
 // The default ports of a master.
 const GRPCPort, HTTPPort = 7400, 7402
 
-// ClientFailure classifies what the SDK returns; nil if err is not from it.
-func ClientFailure(err error) *Failure {
+// ClassifyClientError classifies what the SDK returns; nil if err is not from it.
+func ClassifyClientError(err error) *Failure {
 	if e, ok := errors.AsType[*client.Error](err); ok {
 		return answerFailure(e, err)
 	}
@@ -71,8 +71,8 @@ var ReasonExits = map[string]struct {
 	Try  string
 }{
 	reason.InvalidField:      {Usage, "{help}"},
-	reason.TLSOnly:           {NotTrusted, TryKey},
-	reason.NoClusterKey:      {NotTrusted, TryKey},
+	reason.TLSOnly:           {NotTrusted, LoginHint},
+	reason.NoClusterKey:      {NotTrusted, LoginHint},
 	reason.TokenExpired:      {NotTrusted, "get a new JWT, and check that its token file is being renewed"},
 	reason.OtherUser:         {NotTrusted, "give the masters a cluster key, or run them without --same-user"},
 	reason.CrossOrigin:       {Error, "remove the Origin header"},
@@ -168,20 +168,20 @@ func answerFailure(e *client.Error, err error) *Failure {
 	return &Failure{Error, err, ""}
 }
 
-// TryKey is for who is not let in.
-const TryKey = "taskraft login\nlog in with a token, or set --cluster-key-file to the masters' key file"
+// LoginHint is for who is not let in.
+const LoginHint = "taskraft login\nlog in with a token, or set --cluster-key-file to the masters' key file"
 
 // Untrusted is the failure of a command that the masters do not let in, or that does not
 // believe them.
 func Untrusted(err error) *Failure {
-	try := TryKey
-	if strings.Contains(err.Error(), trust.SpeaksPlain) {
+	try := LoginHint
+	if strings.Contains(err.Error(), trust.PlaintextPrefix) {
 		try = "start the masters with --cluster-key-file, or connect without a key or token"
 	}
 	if strings.Contains(err.Error(), "login --sso") {
 		try = "taskraft login --sso URL"
 	}
-	return Advised(NotTrusted, err, try)
+	return ExtractHint(NotTrusted, err, try)
 }
 
 // NotAllowed is the failure of a command to which the caller's token has no right.
@@ -190,11 +190,11 @@ func NotAllowed(err error) *Failure {
 	if strings.Contains(err.Error(), "it takes the cluster key itself") {
 		try = "set --cluster-key-file to the masters' key file"
 	}
-	return Advised(Conflict, err, try)
+	return ExtractHint(Conflict, err, try)
 }
 
-// Advised is a failure with the command that the masters' message ends with, or else with try.
-func Advised(code int, err error, try string) *Failure {
+// ExtractHint is a failure with the command that the masters' message ends with, or else with try.
+func ExtractHint(code int, err error, try string) *Failure {
 	if text, command, found := strings.Cut(err.Error(), ": taskraft "); found {
 		return &Failure{code, errors.New(text), "taskraft " + command}
 	}

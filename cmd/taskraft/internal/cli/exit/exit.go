@@ -84,8 +84,8 @@ func BadArguments(problem, do string) error {
 	return &UsageError{[]settings.Problem{{Where: "arguments", Problem: problem, Do: do}}}
 }
 
-// Hinted gives an error that ends with a code the next command to try, if it has none.
-func Hinted(err error, code int, try string) error {
+// WithDefaultHint gives an error that ends with a code the next command to try, if it has none.
+func WithDefaultHint(err error, code int, try string) error {
 	f := Classify(err)
 	if f.Code == code && f.Try == "" {
 		return &Failure{code, f.Err, try}
@@ -101,7 +101,7 @@ func Classify(err error) *Failure {
 	if f, ok := errors.AsType[*fault.Error](err); ok {
 		return &Failure{Code: faultCode(f.Kind), Err: err}
 	}
-	if f := ClientFailure(err); f != nil {
+	if f := ClassifyClientError(err); f != nil {
 		return f
 	}
 	switch {

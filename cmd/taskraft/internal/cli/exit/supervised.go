@@ -17,8 +17,8 @@ func PreventsRestart(status int) bool {
 	return status == WrongSetting || status == Identity || status == WorkDone
 }
 
-// Supervised returns the status with which a supervised process exits after err, whose usual status is code.
-func Supervised(err error, code int) int {
+// SupervisedStatus returns the status with which a supervised process exits after err, whose usual status is code.
+func SupervisedStatus(err error, code int) int {
 	if errors.Is(err, fault.ErrUnreachable) && code == Identity { // a joining master's name or route may come later
 		return NoLeader
 	}

@@ -31,7 +31,7 @@ func TestUnitsRestartLikeTheSupervisor(t *testing.T) {
 
 func TestUnreachableJoinerIsRestarted(t *testing.T) {
 	err := &fault.Error{Kind: fault.Identity, Err: fault.ErrUnreachable}
-	if status := Supervised(err, Classify(err).Code); PreventsRestart(status) {
+	if status := SupervisedStatus(err, Classify(err).Code); PreventsRestart(status) {
 		t.Errorf("got status %d", status)
 	}
 }

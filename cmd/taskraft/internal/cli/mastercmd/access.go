@@ -83,14 +83,14 @@ func (m *masterConfig) checkSameUser(add addProblem) {
 }
 
 // showCertificate has callers who do not know the cluster see the operator's own certificate, if there is one.
-func (m *masterConfig) showCertificate(g *trust.Gate) error {
+func (m *masterConfig) showCertificate(g *trust.Negotiator) error {
 	if m.certFile == "" {
 		return nil
 	}
-	public, err := trust.ReadPublic(m.certFile, m.certKeyFile)
+	public, err := trust.ReadPublicCert(m.certFile, m.certKeyFile)
 	if err != nil {
 		return exit.With(exit.Usage, "provide the certificate chain and its matching private key, both in PEM format", "--tls-cert, --tls-key: %w", err)
 	}
-	g.Show(public)
+	g.SetPublicCert(public)
 	return nil
 }

@@ -30,10 +30,10 @@ func TestEvenNumberOfMasters(t *testing.T) { // A14
 
 func TestTypedVariables(t *testing.T) {
 	c, m := new(app.Config), new(masterConfig)
-	if bad := settingstest.Given(c.MastersRows(), map[string]string{"TASKRAFT_MASTERS": "127.0.0.1:7400,"}); bad != "" || len(c.Masters) != 1 {
+	if bad := settingstest.Resolve(c.MastersRows(), map[string]string{"TASKRAFT_MASTERS": "127.0.0.1:7400,"}); bad != "" || len(c.Masters) != 1 {
 		t.Errorf("got masters %q, %s", c.Masters, bad)
 	}
-	if bad := settingstest.Given(m.tuningRows(), map[string]string{"TASKRAFT_OBSERVED_DEATH": "False"}); bad != "" || m.observedDeath {
+	if bad := settingstest.Resolve(m.tuningRows(), map[string]string{"TASKRAFT_OBSERVED_DEATH": "False"}); bad != "" || m.observedDeath {
 		t.Errorf("got observed death %v, %s", m.observedDeath, bad)
 	}
 }

@@ -47,14 +47,14 @@ processes: the others continue, and the killed process is restarted.`,
 			{Flag: "masters", Arg: "1|3|5", Default: "3", Value: settings.Text(&f.masters, settings.OneOf("1", "3", "5")), Doc: "number of masters"},
 			{Flag: "workers", Arg: "N", Default: "2", Value: settings.Int(&f.workers, 0, 100, nil), Doc: "number of workers"},
 			{Flag: "slots", Arg: "N", Default: "8", Value: settings.Int(&f.slots, 1, 4096, nil), Doc: "concurrency of each worker"},
-			{Flag: "queue", Arg: "QUEUE[=WEIGHT]", List: true, Default: "default", Value: app.QueueWeights{P: &f.queues}, Doc: "queues that the workers serve", Example: "mail=3"},
+			{Flag: "queue", Arg: "QUEUE[=WEIGHT]", List: true, Default: "default", Value: app.QueueWeightsValue{P: &f.queues}, Doc: "queues that the workers serve", Example: "mail=3"},
 			{Flag: "log-level", Arg: "debug|info|warn|error", Default: "error", Value: settings.Text(&f.level, settings.OneOf("debug", "info", "warn", "error")), Doc: "minimum level of the processes' logs to show"},
 			{Flag: "keep", Arg: "DIR", Value: settings.Path(&f.keep), Doc: "keep the data in this directory, and reuse it on the next run", Example: "taskraft-dev"},
-			{Flag: "fwp-addr", Arg: "HOST:PORT", Value: settings.Text(&f.fwpAddr, settings.Listen), Doc: "listen address for Faktory clients, on the first master (default disabled)", Example: "127.0.0.1:7419"},
+			{Flag: "fwp-addr", Arg: "HOST:PORT", Value: settings.Text(&f.fwpAddr, settings.CheckListenAddr), Doc: "listen address for Faktory clients, on the first master (default disabled)", Example: "127.0.0.1:7419"},
 			{Flag: "fwp-password-file", Arg: "FILE", Value: settings.Path(&f.fwpPasswordFile), Doc: "file of passwords for Faktory clients, as for taskraft master", Example: "faktory.passwords"},
 		}, a.Config.KeyRows()),
-		Masters: true,
-		Run:     func(ctx context.Context, _ []string) error { return runDev(ctx, a, f) },
+		StartsMasters: true,
+		Run:           func(ctx context.Context, _ []string) error { return runDev(ctx, a, f) },
 	})
 }
 
@@ -72,7 +72,7 @@ type devState struct {
 }
 
 func runDev(ctx context.Context, a *app.App, f *devFlags) (err error) {
-	app.OutliveLog()
+	app.SurviveBrokenPipe()
 	masters, err := strconv.Atoi(f.masters)
 	if err != nil {
 		return err
@@ -201,7 +201,7 @@ func newDev(a *app.App, dir string, state devState, f *devFlags) *dev {
 		d.workers = append(d.workers, &child{name: name, args: []string{
 			"worker", "run", "--id", name, "--masters", strings.Join(d.addrs, ","), "--slots", strconv.Itoa(f.slots),
 			"--allow-command", "*", "--drain-timeout", devStop.String(), "--log-level", f.level,
-			"--queue", app.QueueWeights{P: &f.queues}.String(),
+			"--queue", app.QueueWeightsValue{P: &f.queues}.String(),
 		}})
 	}
 	if a.Config.KeyFile != "" {
@@ -209,7 +209,7 @@ func newDev(a *app.App, dir string, state devState, f *devFlags) *dev {
 			ch.args = append(ch.args, "--cluster-key-file", a.Config.KeyFile)
 		}
 	}
-	d.queues, d.slots, d.dir, d.kept = app.QueueWeights{P: &f.queues}.String(), f.slots, dir, f.keep != ""
+	d.queues, d.slots, d.dir, d.kept = app.QueueWeightsValue{P: &f.queues}.String(), f.slots, dir, f.keep != ""
 	return d
 }
 

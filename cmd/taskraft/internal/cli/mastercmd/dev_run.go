@@ -125,7 +125,7 @@ func (d *dev) summary(leader client.Leader) {
 		data += " (removed at the end; --keep DIR keeps it)"
 	}
 	fmt.Fprintf(out, "\n%s and %s are up, data in %s\n\n", phrase.Plural(len(d.masters), "master"), phrase.Plural(len(d.workers), "worker"), data)
-	printer := &show.Printer{Out: out, Format: show.Tabular, Color: d.app.Color(out)}
+	printer := &show.Printer{Out: out, Format: show.Tabular, Color: d.app.UseColor(out)}
 	list := show.NewList(printer, "processes", nil, []show.Column[*child]{
 		{Head: "NAME", Cell: func(c *child) string { return c.name }},
 		{Head: "PID", Right: true, Drop: 2, Cell: func(c *child) string { return fmt.Sprint(c.proc.PID()) }},

@@ -103,7 +103,7 @@ func findInDirectory(f *findings.List, path string, heartbeat time.Duration) str
 	case info.Mode().Perm()&0o002 != 0:
 		f.Add(findings.Problem, check, path, "chmod 700 "+path, "is writable by other users (mode %04o)", info.Mode().Perm())
 	}
-	if why := datadir.Condemned(path); why != "" {
+	if why := datadir.CondemnedReason(path); why != "" {
 		f.Add(findings.Problem, check, path, "", "must not be used: %s", why)
 	}
 	fs, p50, err := datadir.Probe(at)
@@ -112,9 +112,9 @@ func findInDirectory(f *findings.List, path string, heartbeat time.Duration) str
 		return path
 	}
 	switch {
-	case datadir.Volatile(fs):
+	case datadir.IsVolatileFS(fs):
 		f.Add(findings.Note, "file_system", at, "use a real disk, except in tests", "is on %s, which loses all data at power-off", fs)
-	case datadir.Network(fs):
+	case datadir.IsNetworkFS(fs):
 		f.Add(findings.Problem, "file_system", at, "use a local disk", "is on %s, where locks and fsync are unreliable", fs)
 	}
 	took := show.Duration(p50)
@@ -134,7 +134,7 @@ func findRoom(f *findings.List, at string) {
 		f.Add(findings.Problem, "disk_space", at, "use a local disk", "does not report its free space: %v", err)
 	case s.Free < datadir.StartMinimum:
 		f.Add(findings.Problem, "disk_space", at, "free some disk space", "has %d MiB free: a master needs at least %d to start", s.Free>>20, datadir.StartMinimum>>20)
-	case s.Low():
+	case s.IsLow():
 		f.Add(findings.Problem, "disk_space", at, "free some disk space", "has %d MiB of %d free: submits would be rejected", s.Free>>20, s.Total>>20)
 	}
 }
@@ -149,9 +149,9 @@ func findPort(f *findings.List, ctx context.Context, flag, addr string) {
 		_ = l.Close()
 		return
 	}
-	bad, _ := errors.AsType[*exit.Failure](bind.Failure(flag, addr, err))
+	bad, _ := errors.AsType[*exit.Failure](bind.ListenFailure(flag, addr, err))
 	text := strings.TrimPrefix(bad.Error(), "--"+flag+": ")
-	if _, holder := bind.Listener(portOf(addr)); holder == "taskraft" && errors.Is(err, syscall.EADDRINUSE) {
+	if _, holder := bind.PortOwner(portOf(addr)); holder == "taskraft" && errors.Is(err, syscall.EADDRINUSE) {
 		f.Add(findings.Note, "port", "--"+flag, "", "%s: a master is running here", text)
 		return
 	}

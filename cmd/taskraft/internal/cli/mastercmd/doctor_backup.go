@@ -18,7 +18,7 @@ func findInStore(ctx context.Context, a *app.App, m *masterConfig, f *findings.L
 		err = r.Probe(ctx)
 	}
 	if dir, ok := r.Store.(chain.Dir); ok && err == nil {
-		err = checkClusterDirs(ctx, dir, datadir.ClusterOf(m.dataDir))
+		err = checkClusterDirs(ctx, dir, datadir.ReadClusterID(m.dataDir))
 	}
 	if err != nil {
 		f.Add(findings.Problem, "backup", location, "check the backup settings, and run this as the user that the master runs as", "cannot be used as a backup store: %v", err)

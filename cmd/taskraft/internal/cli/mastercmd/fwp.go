@@ -13,7 +13,7 @@ import (
 // fwpRows are the port for libraries of Faktory.
 func (m *masterConfig) fwpRows() settings.Table {
 	m.fwpRow = app.Setting("master.fwp_addr", settings.Row{
-		Flag: "fwp-addr", Arg: "HOST:PORT", Value: settings.Text(&m.fwpAddr, settings.Listen),
+		Flag: "fwp-addr", Arg: "HOST:PORT", Value: settings.Text(&m.fwpAddr, settings.CheckListenAddr),
 		Doc: "listen address for Faktory clients and workers (default disabled)", Example: "127.0.0.1:7419",
 	})
 	m.fwpPasswordRow = app.Setting("master.fwp_password_file", settings.Row{

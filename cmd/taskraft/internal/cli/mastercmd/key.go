@@ -12,15 +12,15 @@ import (
 )
 
 // gate returns what decides about TLS at a master's ports, nil without a cluster key.
-func openGate(a *app.App, m *masterConfig) (*trust.Gate, error) {
+func openGate(a *app.App, m *masterConfig) (*trust.Negotiator, error) {
 	if a.Config.KeyFile == "" {
 		return nil, nil
 	}
-	party, err := trust.ReadMaster(a.Config.KeyFile, m.name, m.reachedBy()...)
+	party, err := trust.MasterFromKeyFile(a.Config.KeyFile, m.name, m.reachedBy()...)
 	if err != nil {
 		return nil, app.KeyFileFailure(err)
 	}
-	g := trust.NewGate(party, !m.plainAllowed())
+	g := trust.NewNegotiator(party, !m.plainAllowed())
 	if files, err := openFiles(); err == nil && files >= leastFiles { // checkLimits reports the other cases
 		// A tunnel has two descriptors, so unauthenticated clients can take at most half of them.
 		g.SetBudget(preauth.NewBudget(preauth.MaxBytes, int(min(files/4, math.MaxInt32))))

@@ -74,8 +74,8 @@ var raftTimings = map[string]time.Duration{
 	"wan":     2 * time.Second,
 }
 
-// NameForm is the pattern of a master's name.
-const NameForm = `[a-z0-9][a-z0-9-]{0,62}`
+// NamePattern is the pattern of a master's name.
+const NamePattern = `[a-z0-9][a-z0-9-]{0,62}`
 
 func (m *masterConfig) rows() settings.Table {
 	return slices.Concat(m.placeRows(), m.fwpRows(), m.accessRows(), m.ssoRows(), m.healingRows(), m.backups.rows(), m.tuningRows())
@@ -88,36 +88,36 @@ func (m *masterConfig) placeRows() settings.Table {
 		Doc: "form a new cluster: the name and Raft address of every master; use the same list on all masters", Example: "n1=127.0.0.1:7401",
 	})
 	m.joinRow = app.Setting("master.join", settings.Row{
-		Flag: "join", Arg: "HOST:PORT,...", List: true, Value: settings.List(&m.join, settings.Dial),
+		Flag: "join", Arg: "HOST:PORT,...", List: true, Value: settings.List(&m.join, settings.CheckDialAddr),
 		Doc: "join a running cluster: the gRPC address of any of its masters", Example: "127.0.0.1:7400",
 	})
 	m.grpcRow = app.Setting("master.grpc_addr", settings.Row{
-		Flag: "grpc-addr", Arg: "HOST:PORT", Default: "127.0.0.1:7400", Value: settings.Text(&m.grpcAddr, settings.Listen),
+		Flag: "grpc-addr", Arg: "HOST:PORT", Default: "127.0.0.1:7400", Value: settings.Text(&m.grpcAddr, settings.CheckListenAddr),
 		Doc: "listen address for workers and clients (gRPC)", Example: "127.0.0.1:7400",
 	})
 	m.raftRow = app.Setting("master.raft_addr", settings.Row{
-		Flag: "raft-addr", Arg: "HOST:PORT", Default: "127.0.0.1:7401", Value: settings.Text(&m.raftAddr, settings.Listen),
+		Flag: "raft-addr", Arg: "HOST:PORT", Default: "127.0.0.1:7401", Value: settings.Text(&m.raftAddr, settings.CheckListenAddr),
 		Doc: "listen address for other masters (Raft)", Example: "127.0.0.1:7401",
 	})
 	m.httpRow = app.Setting("master.http_addr", settings.Row{
-		Flag: "http-addr", Arg: "HOST:PORT", Default: "127.0.0.1:7402", Value: settings.Text(&m.httpAddr, settings.Listen),
+		Flag: "http-addr", Arg: "HOST:PORT", Default: "127.0.0.1:7402", Value: settings.Text(&m.httpAddr, settings.CheckListenAddr),
 		Doc: "listen address for the HTTP API, dashboard, health checks and metrics", Example: "127.0.0.1:7402",
 	})
 	m.adGRPCRow = app.Setting("master.advertise_grpc", settings.Row{
-		Flag: "advertise-grpc", Arg: "HOST:PORT", Value: settings.Text(&m.advertiseGRPC, settings.Dial),
+		Flag: "advertise-grpc", Arg: "HOST:PORT", Value: settings.Text(&m.advertiseGRPC, settings.CheckDialAddr),
 		Doc: "gRPC address to advertise (default --grpc-addr; if that is a wildcard address, the host of the Raft address is used)", Example: "n1.example:7400",
 	})
 	m.adRaftRow = app.Setting("master.advertise_raft", settings.Row{
-		Flag: "advertise-raft", Arg: "HOST:PORT", Value: settings.Text(&m.advertiseRaft, settings.Dial),
+		Flag: "advertise-raft", Arg: "HOST:PORT", Value: settings.Text(&m.advertiseRaft, settings.CheckDialAddr),
 		Doc: "Raft address to advertise (default this master's entry in --peers, or --raft-addr)", Example: "n1.example:7401",
 	})
 	m.adHTTPRow = app.Setting("master.advertise_http", settings.Row{
-		Flag: "advertise-http", Arg: "HOST:PORT", Value: settings.Text(&m.advertiseHTTP, settings.Dial),
+		Flag: "advertise-http", Arg: "HOST:PORT", Value: settings.Text(&m.advertiseHTTP, settings.CheckDialAddr),
 		Doc: "HTTP address to advertise (default --http-addr; a wildcard address is handled as for gRPC)", Example: "n1.example:7402",
 	})
 	return settings.Table{
 		app.Setting("master.name", settings.Row{
-			Flag: "name", Arg: "NAME", Required: true, Value: settings.Text(&m.name, settings.Match("a name", NameForm)),
+			Flag: "name", Arg: "NAME", Required: true, Value: settings.Text(&m.name, settings.Match("a name", NamePattern)),
 			Doc: "name of this master, as listed in --peers", Example: "n1",
 		}),
 		app.Setting("master.data_dir", settings.Row{
@@ -212,10 +212,10 @@ func CheckPeer(s string) error {
 	if !found {
 		return bad
 	}
-	if err := settings.Match("a name", NameForm)(name); err != nil {
+	if err := settings.Match("a name", NamePattern)(name); err != nil {
 		return err
 	}
-	return settings.Dial(addr)
+	return settings.CheckDialAddr(addr)
 }
 
 func checkHost(s string) error {
@@ -243,8 +243,8 @@ a member whose disk was lost.`,
 		Example: `  taskraft master --name n1 --data-dir data/n1 --peers n1=127.0.0.1:7401
   taskraft master --name n2 --data-dir data/n2 --join 127.0.0.1:7400 \
     --grpc-addr 127.0.0.1:7410 --raft-addr 127.0.0.1:7411`,
-		Rows:  rows,
-		First: tuning.RelaxTimers, Masters: true,
+		Rows: rows,
+		Init: tuning.RelaxTimers, StartsMasters: true,
 		Check: func() []settings.Problem {
 			m.masterRows = own
 			return append(refuseToken(a), checkMaster(a, m, net.DefaultResolver)...)

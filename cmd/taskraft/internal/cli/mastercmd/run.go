@@ -80,7 +80,7 @@ func runMaster(ctx context.Context, a *app.App, m *masterConfig, rows settings.T
 		return masterFailure(err)
 	}
 	addrs := listeners.Addrs()
-	traces := a.Tracing(ctx, "master", m.name, log)
+	traces := a.StartTracing(ctx, "master", m.name, log)
 	defer traces.Close()
 	var spans *rpc.Tracing
 	if p := traces.Tracer(); p != nil {
@@ -112,16 +112,16 @@ func runMaster(ctx context.Context, a *app.App, m *masterConfig, rows settings.T
 
 // serverConfig translates the settings of a master that listens on addrs. Without a cluster key
 // gate is nil, and without tracing spans is.
-func serverConfig(a *app.App, m *masterConfig, addrs server.Addrs, gate *trust.Gate, spans *rpc.Tracing, sources debug.Sources, log *slog.Logger) server.Config {
+func serverConfig(a *app.App, m *masterConfig, addrs server.Addrs, gate *trust.Negotiator, spans *rpc.Tracing, sources debug.Sources, log *slog.Logger) server.Config {
 	api := rpc.DefaultConfig()
 	api.MaxPayload, api.MaxResult, api.Logger = int(m.maxPayload), int(m.maxResult), log
-	api.Tracing, api.Gate, api.Owner, api.Audit = spans, gate, m.owner, m.audit
+	api.Tracing, api.Negotiator, api.Owner, api.Audit = spans, gate, m.owner, m.audit
 	api.SSO = func(n *cluster.Node) rpc.SSO { return sso.New(n, log) }
 
 	node := m.clusterConfig(a.Version)
-	node.Logger, node.Gate, node.Owner, node.PushDialer = log, gate, m.owner, rpc.NewPushDialer(api)
-	node.GRPC = m.reachedAt(m.advertiseGRPC, bind.Address(m.grpcAddr, addrs.GRPC))
-	node.HTTP = m.reachedAt(m.advertiseHTTP, bind.Address(m.httpAddr, addrs.HTTP))
+	node.Logger, node.Negotiator, node.Owner, node.PushDialer = log, gate, m.owner, rpc.NewPushDialer(api)
+	node.GRPC = m.reachedAt(m.advertiseGRPC, bind.WithBoundPort(m.grpcAddr, addrs.GRPC))
+	node.HTTP = m.reachedAt(m.advertiseHTTP, bind.WithBoundPort(m.httpAddr, addrs.HTTP))
 	node.DroppedLogLines = a.LogQueue.Dropped
 	node.Crash = func(f *fault.Error) {
 		log.Error("master is shutting down", "node", m.name, "err", f)
@@ -144,10 +144,10 @@ func serverConfig(a *app.App, m *masterConfig, addrs server.Addrs, gate *trust.G
 // masterFailure adds an exit status and advice to the errors of a server that have one.
 func masterFailure(err error) error {
 	if e, ok := errors.AsType[*server.BindError](err); ok {
-		return bind.Failure(e.Port+"-addr", e.Addr, e.Err)
+		return bind.ListenFailure(e.Port+"-addr", e.Addr, e.Err)
 	}
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Reason == reason.OtherUser { // from a join
-		return exit.ClientFailure(e)
+		return exit.ClassifyClientError(e)
 	}
 	return err
 }

@@ -26,8 +26,8 @@ func ArchiveRetention(retain time.Duration) string {
 	return "the archive keeps tasks for " + settings.ShortDuration(retain) + " after they finish"
 }
 
-// Yes formats a boolean for a table.
-func Yes(b bool) string {
+// YesNo formats a boolean for a table.
+func YesNo(b bool) string {
 	if b {
 		return "yes"
 	}
@@ -65,8 +65,8 @@ func NonZero(n uint64) string {
 	return strconv.FormatUint(n, 10)
 }
 
-// Stamp formats a point in time.
-func Stamp(at *timestamppb.Timestamp) string {
+// Timestamp formats a point in time.
+func Timestamp(at *timestamppb.Timestamp) string {
 	if at == nil {
 		return ""
 	}

@@ -36,7 +36,7 @@ Unused queues without settings are removed automatically.`,
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				code := exit.OK
 				for _, name := range names {
-					callCtx, cancel := a.Call(ctx)
+					callCtx, cancel := a.CallContext(ctx)
 					n, err := c.DeleteQueue(callCtx, name, records)
 					cancel()
 					switch {
@@ -47,7 +47,7 @@ Unused queues without settings are removed automatically.`,
 					case len(names) == 1 || ctx.Err() != nil:
 						return err
 					default:
-						code = taskcmd.Worse(code, a.ReportAbout(name, fmt.Errorf("queue %s: %w", name, err)))
+						code = taskcmd.WorseExitCode(code, a.ReportForArg(name, fmt.Errorf("queue %s: %w", name, err)))
 					}
 				}
 				if code != exit.OK {

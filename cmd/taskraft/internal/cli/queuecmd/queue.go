@@ -82,7 +82,7 @@ func queueGetCommand(a *app.App) *cobra.Command {
 }
 
 func printQueue(a *app.App, q *taskraftv1.Queue) error {
-	return a.Printer().Object(q, q.GetName(), func(w io.Writer) error {
+	return a.Printer().PrintObject(q, q.GetName(), func(w io.Writer) error {
 		list := newQueueList(a)
 		if err := list.Add(q); err != nil {
 			return err
@@ -177,7 +177,7 @@ func trimmedOf(q *taskraftv1.Queue) []string {
 }
 
 func queueSwitchCommand(a *app.App, verb, short string, do func(*client.Client, context.Context, string) (*taskraftv1.Queue, error)) *cobra.Command {
-	var loss app.DeadLossFlags
+	var loss app.DeadLetterLossFlags
 	rows, resumes := a.DataRows(), verb == "resume"
 	if resumes {
 		rows = slices.Concat(loss.Rows(), rows)
@@ -187,16 +187,16 @@ func queueSwitchCommand(a *app.App, verb, short string, do func(*client.Client, 
 		Run: func(ctx context.Context, args []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				if resumes {
-					if proceed, err := a.CheckResume(ctx, c, loss, args); !proceed {
+					if proceed, err := a.ConfirmResume(ctx, c, loss, args); !proceed {
 						return err
 					}
 				}
 				list := newQueueList(a)
 				for _, name := range args {
-					if note := taskcmd.UnknownQueue(ctx, a, c, name); note != "" {
+					if note := taskcmd.UnknownQueueWarning(ctx, a, c, name); note != "" {
 						a.Warn("%s: creating it", note)
 					}
-					callCtx, cancel := a.Call(ctx)
+					callCtx, cancel := a.CallContext(ctx)
 					q, err := do(c, callCtx, name)
 					cancel()
 					if err != nil {

@@ -19,7 +19,7 @@ import (
 
 // queueFlags are the flags of `queue set`.
 type queueFlags struct {
-	loss app.DeadLossFlags
+	loss app.DeadLetterLossFlags
 
 	set                                   client.QueueSettings
 	priority                              int32
@@ -73,24 +73,24 @@ func (f *queueFlags) rows() settings.Table {
 		{Flag: "retain-dead-bytes", Arg: "SIZE", Value: givenSize(&f.deadBytes, &f.deadBytesGiven), Doc: "maximum total size of the dead letters that are kept, with their large values (default 64MiB without them, or --retain-bytes if that is higher)", Example: "64MiB"},
 		{Flag: "idempotency-window", Arg: "DURATION", Value: settings.Duration(&f.set.IdempotencyWindow, time.Second, year), Doc: "how long idempotency keys (--request-id) are kept, also those already stored (default 24h)", Example: "30m"},
 		{Flag: "archive", Arg: "WHICH", Among: app.ArchiveChoices, Value: settings.Text(&f.archive, settings.OneOf(app.ArchiveChoices...)), Doc: "which tasks are archived when retention removes them: all, failed or none (by default all, but a retention period that you set also applies in the archive, and one of 24h or less keeps tasks out of it)"},
-		{Flag: "archive-payloads", Value: settings.GivenSwitch(&f.payloads, &f.payloadsGiven), Doc: "with =false, archive tasks without their payloads, results and steps"},
+		{Flag: "archive-payloads", Value: settings.OptionalSwitch(&f.payloads, &f.payloadsGiven), Doc: "with =false, archive tasks without their payloads, results and steps"},
 		{Flag: "keep-output", Arg: "SIZE", Value: sizeGiven{settings.Size(&f.keepOutput, 0, 1<<30), &f.keepOutputGiven}, Doc: "how much of each attempt's output is stored while the archive is on, besides its last 64KiB; 0B stores none (default 1MiB)", Example: "16MiB"},
 		{Flag: "max-running", Arg: "N", Value: settings.Int(&f.set.MaxRunning, 1, 1_000_000, nil), Doc: "concurrency limit: maximum number of running tasks across all workers"},
 		{Flag: "max-running-per-key", Arg: "N", Value: settings.Int(&f.set.MaxRunningPerKey, 1, 1_000_000, nil), Doc: "concurrency limit for each concurrency key (default 1)"},
-		{Flag: "ordered", Value: settings.SwitchOr(&f.ordered, "strict"), Doc: "run the tasks of each concurrency key in order (FIFO), also across retries; with --ordered=strict a DEAD task blocks its key until it is retried or deleted"},
+		{Flag: "ordered", Value: settings.SwitchOrMode(&f.ordered, "strict"), Doc: "run the tasks of each concurrency key in order (FIFO), also across retries; with --ordered=strict a DEAD task blocks its key until it is retried or deleted"},
 		{Flag: "rate", Arg: "N/PERIOD", Value: rateValue{&f.rate}, Doc: "rate limit: maximum number of attempts started per period, across all workers", Example: "100/s"},
 		{Flag: "burst", Arg: "N", Value: settings.Int(&f.burst, 1, 1_000_000, nil), Doc: "with --rate: number of attempts that can start together (default 1)"},
 		{Flag: "ageing", Arg: "DURATION", Value: settings.Duration(&f.set.Ageing, time.Millisecond, year), Doc: "raise a task's priority by one level each time it has waited this long", Example: "1m"},
-		{Flag: "share", Value: settings.GivenSwitch(&f.set.Share, &f.shareGiven), Doc: "fair scheduling: serve concurrency keys round-robin, regardless of their backlog"},
+		{Flag: "share", Value: settings.OptionalSwitch(&f.set.Share, &f.shareGiven), Doc: "fair scheduling: serve concurrency keys round-robin, regardless of their backlog"},
 		{Flag: "key-limit", Arg: "KEY=N", List: true, Whole: true, Value: settings.List(&f.keyLimits, nil), Doc: "concurrency limit of one key, in place of --max-running-per-key; may be repeated; 0 removes it", Example: "tenant-7=20"},
 		{Flag: "weight", Arg: "KEY=N", List: true, Value: settings.Pairs(&f.weights, 1000), Doc: "with --share: relative weight of a concurrency key; may be repeated; 1 resets it", Example: "tenant-7=3"},
 		{Flag: "rate-per-key", Arg: "N/PERIOD", Value: rateValue{&f.ratePerKey}, Doc: "rate limit for each concurrency key", Example: "10/s"},
 		{Flag: "burst-per-key", Arg: "N", Value: settings.Int(&f.burstPerKey, 1, 1_000_000, nil), Doc: "with --rate-per-key: number of attempts per key that can start together (default 1)"},
 		{Flag: "max-tasks", Arg: "N", Value: settings.Int(&f.maxTasks, 0, 1<<40, &f.maxTasksGiven), Doc: "maximum number of unfinished tasks; further submits are rejected"},
 		{Flag: "max-bytes", Arg: "SIZE", Value: givenSize(&f.maxBytes, &f.maxBytesGiven), Doc: "maximum total size of unfinished tasks: payloads, steps, signals and waiting follow-ups", Example: "64MiB"},
-		{Flag: "self-fence", Value: settings.GivenSwitch(&f.set.SelfFence, &f.fenceGiven), Doc: "stop attempts on a worker that has lost contact with the masters, before their tasks are reassigned"},
-		{Flag: "require-signal-role", Value: settings.GivenSwitch(&f.signalRole, &f.signalRoleGiven), Doc: "accept signals only from tokens with the role signal or admin, so that a submitter cannot approve their own task"},
-		{Flag: "keep-steps", Value: settings.GivenSwitch(&f.keepSteps, &f.keepStepsGiven), Doc: "keep the results of a workflow's steps after it has succeeded"},
+		{Flag: "self-fence", Value: settings.OptionalSwitch(&f.set.SelfFence, &f.fenceGiven), Doc: "stop attempts on a worker that has lost contact with the masters, before their tasks are reassigned"},
+		{Flag: "require-signal-role", Value: settings.OptionalSwitch(&f.signalRole, &f.signalRoleGiven), Doc: "accept signals only from tokens with the role signal or admin, so that a submitter cannot approve their own task"},
+		{Flag: "keep-steps", Value: settings.OptionalSwitch(&f.keepSteps, &f.keepStepsGiven), Doc: "keep the results of a workflow's steps after it has succeeded"},
 		{Flag: "unset", Arg: "NAME,...", List: true, Among: settingNames, Value: settings.List(&f.unset, settings.OneOf(settingNames...)), Doc: "reset these settings to their defaults: " + strings.Join(settingNames, ", ")},
 	}
 }
@@ -124,7 +124,7 @@ are left unchanged. The queue is created if it does not exist.`,
   taskraft queue set imports --share --weight tenant-7=3 --rate-per-key 10/s`,
 		Rows: slices.Concat(rows, f.loss.Rows(), a.DataRows()), Args: app.NameArgs("QUEUE", "queue", "taskraft queue set mail --max-running 20", "taskraft queue list", 1),
 		Check: func() []settings.Problem {
-			if !rows.FromFlags() {
+			if !rows.AnySetByFlag() {
 				return []settings.Problem{{Where: "queue set", Problem: "nothing is set", Want: "at least one setting", Do: "for example --max-running 20"}}
 			}
 			return f.check()
@@ -132,10 +132,10 @@ are left unchanged. The queue is created if it does not exist.`,
 		Run: func(ctx context.Context, args []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				preview := func(ctx context.Context) (uint64, error) { return c.PreviewUpdateQueue(ctx, args[0], f.settings()) }
-				if proceed, err := a.CheckDeadLoss(ctx, f.loss, "in queue "+args[0], preview); !proceed {
+				if proceed, err := a.ConfirmDeadLetterLoss(ctx, f.loss, "in queue "+args[0], preview); !proceed {
 					return err
 				}
-				ctx, cancel := a.Call(ctx)
+				ctx, cancel := a.CallContext(ctx)
 				defer cancel()
 				q, err := c.UpdateQueue(ctx, args[0], f.settings())
 				if err != nil {
@@ -239,7 +239,7 @@ type rateValue struct{ p *client.RateLimit }
 
 func (v rateValue) Set(texts []string) error {
 	invalid := &settings.Invalid{Problem: "not a rate", Want: "N/PERIOD, as in 100/s, 10/m or 5/10s; N at most 1000000, PERIOD 1ms to 24h, at most one per microsecond"}
-	n, d, err := quantity.Rate(texts[0])
+	n, d, err := quantity.ParseRate(texts[0])
 	if err != nil || n == 0 || n > 1_000_000 || d < max(time.Millisecond, time.Duration(n)*time.Microsecond) || d > 24*time.Hour {
 		return invalid
 	}

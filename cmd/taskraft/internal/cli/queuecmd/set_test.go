@@ -21,7 +21,7 @@ func TestTypedLimits(t *testing.T) {
 		{"rate", "5 per minute", "5/m"},
 	} {
 		f := new(queueFlags)
-		problems := settingstest.Given(f.rows(), nil, "--"+tt.flag+"="+tt.typed)
+		problems := settingstest.Resolve(f.rows(), nil, "--"+tt.flag+"="+tt.typed)
 		got := map[string]any{"max-bytes": f.maxBytes, "rate": rateValue{&f.rate}.String()}[tt.flag]
 		settingstest.Check(t, tt.flag, tt.typed, problems, got, tt.want)
 	}

@@ -33,16 +33,16 @@ The terminal must be at least 80 × 24. The view works over ssh and respects NO_
 			if len(args) == 0 {
 				return nil
 			}
-			return taskcmd.OneTask(&ids, "taskraft top 1042")(cmd, args)
+			return taskcmd.SingleIDArg(&ids, "taskraft top 1042")(cmd, args)
 		},
 		Run: func(ctx context.Context, _ []string) error {
 			if !app.IsTerminal(a.Out) || !app.IsTerminal(a.In) || a.Getenv("TERM") == "dumb" {
 				return exit.With(exit.Usage, "taskraft cluster status\ntaskraft queue list", "top needs a terminal")
 			}
-			return a.Connected(ctx, func(ctx context.Context, c *client.Client) error {
-				model := top.New(ctx, top.Read(c, a.Config.Masters))
+			return a.WithQuietClient(ctx, func(ctx context.Context, c *client.Client) error {
+				model := top.New(ctx, top.NewReader(c, a.Config.Masters))
 				if len(ids) > 0 {
-					model.Show(ids[0])
+					model.ShowTask(ids[0])
 				}
 				return runTop(ctx, a, model)
 			})
@@ -51,7 +51,7 @@ The terminal must be at least 80 × 24. The view works over ssh and respects NO_
 }
 
 func runTop(ctx context.Context, a *app.App, model *top.Model) error {
-	_, err := tea.NewProgram(model, tea.WithContext(ctx), tea.WithInput(a.In), tea.WithOutput(app.Terminal(a.Out)), tea.WithEnvironment(a.Env), tea.WithoutSignalHandler()).Run()
+	_, err := tea.NewProgram(model, tea.WithContext(ctx), tea.WithInput(a.In), tea.WithOutput(app.RawTerminal(a.Out)), tea.WithEnvironment(a.Env), tea.WithoutSignalHandler()).Run()
 	if ctx.Err() != nil || errors.Is(err, tea.ErrInterrupted) {
 		return exit.Silent(exit.Interrupted)
 	}

@@ -11,7 +11,7 @@ import (
 func unservedOf(q *taskraftv1.Queue) (out []string) {
 	for _, u := range q.GetUnserved() {
 		text := phrase.Plural(int(u.GetTasks()), "task")
-		if needs := show.Clean(findings.NeededBy(u)); needs != "" {
+		if needs := show.Clean(findings.DescribeRequirements(u)); needs != "" {
 			text += " of " + needs
 		}
 		out = append(out, "waits for a worker", text)

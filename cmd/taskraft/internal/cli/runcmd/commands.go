@@ -78,7 +78,7 @@ func checkStdinUnused(a *app.App, f *runFlags) error {
 	if f.task.Stdin {
 		return nil
 	}
-	switch unread, inherited := submitcmd.UnreadStdin(a); {
+	switch unread, inherited := submitcmd.HasUnreadStdin(a); {
 	case unread && inherited:
 		a.Warn("standard input is not read: add --each-line - for its lines or --stdin to pass it on, or < /dev/null to silence this warning")
 	case unread:
@@ -203,7 +203,7 @@ func (b *commandBuilder) build(in argsource.Input) (t runTask, err error) {
 // encode completes a task from its typed command.
 func (b *commandBuilder) encode(t *runTask, input string) (err error) {
 	t.wholeInput = input
-	t.input = cmdline.Shorten(input, batchcmd.MaxLabel)
+	t.input = cmdline.Shorten(input, batchcmd.MaxLabelBytes)
 	if t.typed.Env == nil {
 		t.typed.Env = make(map[string]string)
 	}
@@ -257,7 +257,7 @@ func (b *commandBuilder) payload(t *runTask, join func(dir, path string) string)
 // showCommands prints the commands of a run, as a shell would run them.
 func showCommands(a *app.App, f *runFlags) error {
 	out := bufio.NewWriter(a.Out)
-	if p := a.Printer(); !p.People() {
+	if p := a.Printer(); !p.IsHumanReadable() {
 		p.Out = out
 		list := show.NewList(p, "tasks", func(d submitcmd.Draft) string { return d.Spec.GetLabels()[batchcmd.InputLabel] }, nil)
 		base, err := baseTask(a, f)

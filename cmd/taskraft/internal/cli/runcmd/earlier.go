@@ -122,7 +122,7 @@ func (r *runner) runOf(ctx context.Context, id uint64) (batchcmd.Parts, error) {
 		}
 		known = batchcmd.Parts{first, b}
 	}
-	if all, err := batchcmd.PartsOf(ctx, r.app, r.client, known[0]); !errors.Is(err, client.ErrNotAllowed) {
+	if all, err := batchcmd.LoadParts(ctx, r.app, r.client, known[0]); !errors.Is(err, client.ErrNotAllowed) {
 		return all, err
 	}
 	return known, nil
@@ -172,9 +172,9 @@ func (r *runner) mayRepeat(ctx context.Context, all *taskraftv1.Batch, now time.
 
 // hasFailedWithKey reports whether a run has ended in failures, and has kept its key even if that was reported.
 func (r *runner) hasFailedWithKey(ctx context.Context, all *taskraftv1.Batch) bool {
-	interrupted := batchcmd.WasCancelled(all) && all.GetReason() != batchcmd.TooManyFailures
+	interrupted := batchcmd.WasCancelled(all) && all.GetReason() != batchcmd.TooManyFailuresReason
 	finished := all.GetState() == taskraftv1.BatchState_BATCH_FINISHED
-	return finished && !interrupted && batchcmd.IsPartlyDone(all) && batchcmd.KeepsKey(ctx, r.app, r.client, all)
+	return finished && !interrupted && batchcmd.IsPartlyDone(all) && batchcmd.KeepsIdempotencyKey(ctx, r.app, r.client, all)
 }
 
 func stillRunning(id uint64) error {
@@ -193,7 +193,7 @@ func (r *runner) sharesInput(ctx context.Context, earlier batchcmd.Parts, succee
 			return true, err
 		}
 		if r.flags.inputs.maxArgs > 1 { // one input fewer changes all groups, so their words are compared
-			group, whole := batchcmd.WholeInput(ctx, r.app, r.client, t)
+			group, whole := batchcmd.FullInput(ctx, r.app, r.client, t)
 			if !whole || slices.ContainsFunc(strings.Fields(group), r.plan.hasInput) {
 				return true, nil
 			}

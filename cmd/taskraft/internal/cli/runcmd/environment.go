@@ -49,7 +49,7 @@ func (b *commandBuilder) adapt(p *cmdpayload.Payload, t *runTask) {
 	// The worker can check too, and hand the task on, unless something may set variables before the script starts.
 	direct := needs.Script == 0 || (app.HasWord("sh bash", p.Argv[0]) && p.Argv[1] == "-c")
 	if direct && len(required) > 0 {
-		p.Env[cmdpayload.NeedsVariable] = strings.Join(required, " ")
+		p.Env[cmdpayload.RequiredEnvVariable] = strings.Join(required, " ")
 	}
 	if b.bash && p.Argv[0] == "sh" {
 		p.Argv, p.Env["IN_BASH"] = slices.Insert(p.Argv, 2, cmdline.ViaBash), cmdline.InBash

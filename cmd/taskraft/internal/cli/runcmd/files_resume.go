@@ -25,7 +25,7 @@ func (f *feeder) setAsideSkipped(group []client.Ended) []client.Ended {
 
 // retrySkipped retries one such task, and watches it again. Its result is like that of addPart.
 func (f *feeder) retrySkipped(ctx context.Context, ids chan<- uint64) bool {
-	ctx, cancel := f.app.Call(context.WithoutCancel(ctx)) // it must not overtake the cancellation of Ctrl-C
+	ctx, cancel := f.app.CallContext(context.WithoutCancel(ctx)) // it must not overtake the cancellation of Ctrl-C
 	defer cancel()
 	switch _, err := f.client.Retry(ctx, f.skipped[0].ID); {
 	case err == nil || exit.HasReason(err, reason.NotTerminal):

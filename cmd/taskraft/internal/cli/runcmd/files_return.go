@@ -15,12 +15,12 @@ import (
 
 // settle collects the files of finished tasks, and then frees their room. A failed task keeps its files for a retry.
 func (f *feeder) settle(ctx context.Context, group []client.Ended) error {
-	err := blobcall.Each(group, func(e client.Ended) error {
+	err := blobcall.ForEachConcurrently(group, func(e client.Ended) error {
 		err := f.fetch(ctx, e.Task, f.watched[e.ID].returned)
 		if err != nil && !errors.Is(err, client.ErrOutputIncomplete) {
 			return err
 		}
-		f.feed.Fetched(e, err)
+		f.feed.MarkFetched(e, err)
 		return nil
 	})
 	if err != nil {
@@ -52,7 +52,7 @@ func (f *feeder) fetch(ctx context.Context, t *taskraftv1.Task, names []string) 
 		task:     t.GetId(),
 		failed:   t.GetState() != taskraftv1.TaskState_SUCCEEDED,
 		asked:    names,
-		listed:   commandresult.FilesOf(t.GetResult()).Returned,
+		listed:   commandresult.ParseFiles(t.GetResult()).Returned,
 		download: func(ref string) ([]byte, error) { return f.client.Download(ctx, t.GetId(), ref) },
 	})
 }

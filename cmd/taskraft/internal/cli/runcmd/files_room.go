@@ -39,7 +39,7 @@ func (u *blobUse) add(refs []string, n int) {
 
 // readLimits finds out how much room the run has.
 func (f *feeder) readLimits(ctx context.Context) error {
-	ctx, cancel := f.app.Call(ctx)
+	ctx, cancel := f.app.CallContext(ctx)
 	defer cancel()
 	status, err := f.client.Blobs(ctx)
 	if err != nil {

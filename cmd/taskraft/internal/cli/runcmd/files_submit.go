@@ -96,7 +96,7 @@ func (f *feeder) offer(ctx context.Context, upload bool) (*taskraftv1.Batch, par
 	if err != nil {
 		return nil, 0, err
 	}
-	suffix := fmt.Sprintf(batchcmd.FedSuffix, len(f.batches)+1, f.plan.total)
+	suffix := fmt.Sprintf(batchcmd.FilesPartSuffix, len(f.batches)+1, f.plan.total)
 	b, found, err := f.submitBatch(ctx, suffix, part)
 	if upload && exit.HasReason(err, reason.NoBlob) {
 		if err = f.upload(ctx, f.ahead[:len(part)]); err == nil {
@@ -155,7 +155,7 @@ func (f *feeder) upload(ctx context.Context, part []fileTask) error {
 		}
 	}
 	// In a fixed order, so that a retry finds its earlier uploads instead of taking more room.
-	return blobcall.Each(slices.Sorted(maps.Keys(names)), func(ref string) (err error) {
+	return blobcall.ForEachConcurrently(slices.Sorted(maps.Keys(names)), func(ref string) (err error) {
 		data := []byte(filler)
 		if name := names[ref]; name != "" {
 			if data, _, err = cmdpayload.ReadFile(os.OpenFile, name); err == nil && blobOf(data) != ref {
@@ -165,7 +165,7 @@ func (f *feeder) upload(ctx context.Context, part []fileTask) error {
 		if err != nil {
 			return exit.With(exit.Conflict, "restore the file to continue, or add --again to start over", "transfer a file: %w", err)
 		}
-		ctx, cancel := f.app.Transfer(ctx, blobcall.Parallel*len(data))
+		ctx, cancel := f.app.TransferContext(ctx, blobcall.MaxConcurrentTransfers*len(data))
 		defer cancel()
 		_, err = f.client.Upload(ctx, f.plan.queue(), data)
 		return err

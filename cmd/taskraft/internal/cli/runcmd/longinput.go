@@ -15,13 +15,13 @@ const maxCommand = 1 << 20
 // encodeWithInput encodes a payload, with a long input unless that makes it too large.
 func encodeWithInput(p *cmdpayload.Payload, input string) ([]byte, error) {
 	plain, err := p.Encode()
-	if err != nil || len(input) <= batchcmd.MaxLabel {
+	if err != nil || len(input) <= batchcmd.MaxLabelBytes {
 		return plain, err
 	}
-	room := blobcall.Small
+	room := blobcall.AlwaysInlineBytes
 	if at := strings.Index(strings.Join(p.Argv, " "), input); at < 0 {
 		p.Env[batchcmd.InputVariable] = input
-	} else if p.Env[batchcmd.InputPlaceVariable] = fmt.Sprint(at, len(input)); len(plain) > room {
+	} else if p.Env[batchcmd.InputRangeVariable] = fmt.Sprint(at, len(input)); len(plain) > room {
 		room = maxCommand
 	}
 	if data, err := p.Encode(); err != nil || len(data) <= room {

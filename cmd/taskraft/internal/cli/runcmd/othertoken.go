@@ -14,7 +14,7 @@ import (
 
 // findTwinOfOneCommand sets r.twin for a command without inputs. It only serves a warning, so it ignores errors.
 func (r *runner) findTwinOfOneCommand(ctx context.Context) {
-	ctx, cancel := r.app.Call(ctx)
+	ctx, cancel := r.app.CallContext(ctx)
 	defer cancel()
 	for t, err := range r.tasksOfLine(ctx) {
 		if err != nil || t.GetFinishTime() != nil { // a cron job can have thousands of finished runs
@@ -33,7 +33,7 @@ func (r *runner) warnOfOtherToken(ctx context.Context, first *taskraftv1.Batch, 
 	if r.twin == nil || r.isOver(r.twin.Sum(), now) {
 		return
 	}
-	ctx, cancel := r.app.Call(ctx)
+	ctx, cancel := r.app.CallContext(ctx)
 	defer cancel()
 	// This token's own run releases its key when it is collected or replaced, also since it was found.
 	twin, err := r.client.Batch(ctx, r.twin[0].GetId())

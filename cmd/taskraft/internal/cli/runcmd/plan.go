@@ -59,7 +59,7 @@ type runPlan struct {
 
 // baseTask returns the options that all tasks of a run have.
 func baseTask(a *app.App, f *runFlags) (client.Task, error) {
-	t, err := submitcmd.TaskOf(a, &f.task)
+	t, err := submitcmd.BuildTask(a, &f.task)
 	t.Kind, t.ContentType, t.CompleteOutput = taskcmd.ProgramKind, taskcmd.JSONType, true
 	t.Timeout, t.MaxAttempts = cmp.Or(t.Timeout, batchcmd.RunTimeout), cmp.Or(t.MaxAttempts, 1)
 	return t, err
@@ -99,7 +99,7 @@ func planRun(a *app.App, f *runFlags) (*runPlan, error) {
 		p.base.Labels = map[string]string{batchcmd.LineLabel: p.line}
 		maps.Copy(p.base.Labels, base.Labels)
 	}
-	slow := time.AfterFunc(taskcmd.ExplainRoutineAfter, func() { a.Info("taskraft: still reading the inputs; the tasks start when all have been read") })
+	slow := time.AfterFunc(taskcmd.ExplainTransientDelay, func() { a.Info("taskraft: still reading the inputs; the tasks start when all have been read") })
 	defer slow.Stop()
 	var record []byte
 	size := 0

@@ -24,7 +24,7 @@ func (r *runner) checkReported(ctx context.Context, earlier batchcmd.Parts, now 
 	if finished && r.sawSame && batchcmd.IsPartlyDone(all) { // older runs have been repeated since, and a cron job can have thousands
 		return nil
 	}
-	digest := batchcmd.FirstSpec(ctx, r.app, r.client, all).GetLabels()[batchcmd.DigestLabel]
+	digest := batchcmd.FirstTaskSpec(ctx, r.app, r.client, all).GetLabels()[batchcmd.DigestLabel]
 	same := digest == r.plan.digestLabel()
 	r.sawSame = r.sawSame || (same && batchcmd.IsPartlyDone(all))
 	if finished {
@@ -101,7 +101,7 @@ func (r *runner) wantsRest(ctx context.Context, all *taskraftv1.Batch) bool {
 		question = fmt.Sprintf("Batch %d from %s has succeeded after a retry. Collect its output (--resume), instead of running all inputs?", all.GetId(), submitTime(all))
 	}
 	answer := make(chan bool, 1)
-	go func() { answer <- r.app.Agreed(question) }() // after Ctrl-C, the read ends with the process
+	go func() { answer <- r.app.Confirm(question) }() // after Ctrl-C, the read ends with the process
 	select {
 	case r.flags.resume = <-answer:
 	case <-ctx.Done():

@@ -127,7 +127,7 @@ Exit codes: 0 if every task succeeded and all output was printed, 3 if any task 
   taskraft run --transferfile {} --return {}.gz -- gzip {} ::: *.log
   find . -name '*.log' -print0 | taskraft run -0 -j 4 'gzip < {} > {}.gz'`,
 		Rows: slices.Concat(f.rows(), settings.Table{a.RawRow()}, a.DataRows()), Queue: &f.task.Queue,
-		Idle: func(cmd *cobra.Command, args []string) bool {
+		WantsUsage: func(cmd *cobra.Command, args []string) bool {
 			return len(args) == 0 && cmd.Flags().NFlag() == 0 && app.IsTerminal(a.In)
 		},
 		Args: f.checkArgs, Check: f.check,

@@ -90,7 +90,7 @@ func (r *runner) hasOtherOptions(ctx context.Context, first *taskraftv1.Batch, f
 	if found != partHadOtherOptions && r.adopted == nil {
 		return false
 	}
-	old, given := batchcmd.FirstSpec(ctx, r.app, r.client, first), r.plan.base
+	old, given := batchcmd.FirstTaskSpec(ctx, r.app, r.client, first), r.plan.base
 	if r.adopted == nil && old.GetLabels()[batchcmd.DigestLabel] == given.Labels[batchcmd.DigestLabel] {
 		return true
 	}
@@ -116,7 +116,7 @@ func (r *runner) rewind() {
 
 // checkCluster makes sure that the masters can do what a run needs, and returns their time.
 func (r *runner) checkCluster(ctx context.Context) (time.Time, error) {
-	ctx, cancel := r.app.Call(ctx)
+	ctx, cancel := r.app.CallContext(ctx)
 	defer cancel()
 	tooOld := exit.With(exit.Conflict, "taskraft cluster finalize\nuntil all masters are upgraded, use taskraft submit", "taskraft run needs a cluster at feature level %d", feature.Output)
 	err := r.client.ReleaseBatches(ctx, []uint64{0}, nil) // there is no such batch
@@ -144,7 +144,7 @@ func (r *runner) chooseType(ctx context.Context) error {
 		return m.GetFeatureLevel() > 0 && m.GetFeatureLevel() < feature.Avoidance
 	}
 	if !slices.ContainsFunc(members, isOld) {
-		r.plan.base.ContentType = cmdpayload.RunType
+		r.plan.base.ContentType = cmdpayload.RunContentType
 	} else if r.plan.background {
 		r.app.Warn("until the masters are upgraded, background processes are killed when their script exits: end it with wait")
 	}
@@ -185,7 +185,7 @@ func (r *runner) submitBatch(ctx context.Context, suffix string, tasks []client.
 	if b := r.adoptedPart(batch.RequestID); b != nil {
 		return b, partExisted, nil
 	}
-	ctx, cancel := r.app.Transfer(context.WithoutCancel(ctx), 128*len(batch.Tasks)+app.LargeBytes(batch.Tasks))
+	ctx, cancel := r.app.TransferContext(context.WithoutCancel(ctx), 128*len(batch.Tasks)+app.LargePayloadBytes(batch.Tasks))
 	defer cancel()
 	for {
 		receipt, err := r.client.SubmitBatch(ctx, batch)
@@ -215,7 +215,7 @@ func (r *runner) dropEarlier(ctx context.Context, first *taskraftv1.Batch, now t
 	if r.adopted != nil {
 		return false, nil
 	}
-	earlier, err := batchcmd.PartsOf(ctx, r.app, r.client, first)
+	earlier, err := batchcmd.LoadParts(ctx, r.app, r.client, first)
 	if errors.Is(err, client.ErrNotAllowed) && !r.flags.again && !r.flags.detach && !hasExpired(first, now) {
 		return false, nil // attaching needs no list of the parts
 	} else if err != nil {
@@ -255,7 +255,7 @@ func (r *runner) resume(ctx context.Context) error {
 	}
 	_, err := batchcmd.RetryParts(ctx, r.app, r.client, r.batches, client.RetryOptions{})
 	if err != nil {
-		return exit.Hinted(err, exit.Conflict, "{same} --again")
+		return exit.WithDefaultHint(err, exit.Conflict, "{same} --again")
 	}
 	return nil
 }
@@ -263,7 +263,7 @@ func (r *runner) resume(ctx context.Context) error {
 // awaitStopped waits until the workers have stopped the cancelled tasks of a run.
 func (r *runner) awaitStopped(ctx context.Context, parts batchcmd.Parts) error {
 	for {
-		if err := batchcmd.Refresh(ctx, r.app, r.client, parts); err != nil || parts.Sum().GetStopping() == 0 {
+		if err := batchcmd.RefreshParts(ctx, r.app, r.client, parts); err != nil || parts.Sum().GetStopping() == 0 {
 			return err
 		}
 		if err := sleep.For(ctx, 100*time.Millisecond); err != nil {

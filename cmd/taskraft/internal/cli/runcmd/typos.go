@@ -66,7 +66,7 @@ func (f *runFlags) checkProgram() error {
 		return nil
 	}
 	program := f.command[0]
-	if app.HasWord("cd export source . exit exec eval set unset", program) || app.AssignmentForm.MatchString(program) && !app.AllExist(f.command[:1]) {
+	if app.HasWord("cd export source . exit exec eval set unset", program) || app.ShellAssignmentPattern.MatchString(program) && !app.AllExist(f.command[:1]) {
 		return exit.With(exit.Usage, "add --shell, or use --env or --dir", "%s is not a program", phrase.Quoted(program))
 	}
 	return app.CheckOneCommand(f.command)

@@ -47,9 +47,9 @@ type runner struct {
 
 func (r *runner) run(ctx context.Context) error {
 	if r.app.Process {
-		app.OutliveLog() // so that "| head" can cancel the run
+		app.SurviveBrokenPipe() // so that "| head" can cancel the run
 	}
-	if err := batchcmd.PrepareResults(r.app, r.flags.collect, uint64(r.plan.total)); err != nil {
+	if err := batchcmd.PrepareResultsDir(r.app, r.flags.collect, uint64(r.plan.total)); err != nil {
 		return err
 	}
 	if r.flags.files.given() {
@@ -75,7 +75,7 @@ func (r *runner) run(ctx context.Context) error {
 		r.app.Info("taskraft: batch %d has %d of %d tasks; run the same command again to continue", r.batches[0].GetId(), r.batches.Sum().GetTotal(), r.plan.total)
 		return err
 	}
-	batchcmd.CheckSlots(ctx, r.app, r.client, r.plan.queue(), min(r.flags.jobs, r.plan.total))
+	batchcmd.WarnOfMissingSlots(ctx, r.app, r.client, r.plan.queue(), min(r.flags.jobs, r.plan.total))
 	if r.flags.detach {
 		return r.detach()
 	}
@@ -106,7 +106,7 @@ func (r *runner) wait(ctx context.Context) (reported bool, err error) {
 	how := r.flags.collect
 	how.Live, how.Queue = how.Live || r.flags.task.Follow, r.plan.queue()
 	live := (how.Live || app.IsTerminal(r.app.Out)) && !how.Tag && how.Results == ""
-	if r.plan.once && live && r.feeder == nil && r.app.Printer().People() {
+	if r.plan.once && live && r.feeder == nil && r.app.Printer().IsHumanReadable() {
 		err := taskcmd.FollowTask(ctx, r.app, r.client, r.batches[0].GetFirstTask())
 		if err != nil && ctx.Err() != nil {
 			return false, err
@@ -129,14 +129,14 @@ func (r *runner) wait(ctx context.Context) (reported bool, err error) {
 
 func (r *runner) detach() error {
 	b := r.batches[0]
-	if r.app.Printer().People() {
+	if r.app.Printer().IsHumanReadable() {
 		r.app.Info("batch %d: %s", b.GetId(), phrase.Plural(r.plan.total, "task"))
 		if len(r.flags.files.returned) > 0 {
 			r.app.Info("taskraft: run the same command without --detach to collect the returned files")
 		} else {
-			r.app.PrintHint("taskraft batch results {arg}", batchcmd.BatchName(b))
+			r.app.PrintHint("taskraft batch results {arg}", batchcmd.FormatBatchID(b))
 		}
-		_, err := fmt.Fprintln(r.app.Out, batchcmd.BatchName(b))
+		_, err := fmt.Fprintln(r.app.Out, batchcmd.FormatBatchID(b))
 		return err
 	}
 	return batchcmd.PrintBatch(r.app, r.batches.Sum())

@@ -48,7 +48,7 @@ func scheduleApplyCommand(a *app.App) *cobra.Command {
 	rows := settings.Table{
 		{Flag: "file", Short: "f", Arg: "FILE|-", List: true, Whole: true, Required: true, Value: settings.Paths(&files), Doc: "file of schedules in JSON, YAML, CSV or TSV; may be repeated", Example: "schedules.yaml"},
 		{Flag: "prune", Value: settings.Switch(&prune), Doc: "delete the schedules that are not in the files"},
-		{Flag: "prefix", Arg: "TEXT", Value: settings.Text(&prefix, settings.Match("the start of a schedule's name", app.ScheduleForm)), Doc: "with --prune: delete only schedules whose names start with this text", Example: "billing-"},
+		{Flag: "prefix", Arg: "TEXT", Value: settings.Text(&prefix, settings.Match("the start of a schedule's name", app.ScheduleNamePattern)), Doc: "with --prune: delete only schedules whose names start with this text", Example: "billing-"},
 		dryRunRow(&dryRun),
 	}
 	return a.Command(app.Spec{
@@ -120,7 +120,7 @@ func dryRunRow(p *bool) *settings.Row {
 }
 
 func schedules(ctx context.Context, a *app.App, c *client.Client) ([]*taskraftv1.Schedule, error) {
-	ctx, cancel := a.Call(ctx)
+	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	return c.Schedules(ctx)
 }
@@ -149,11 +149,11 @@ func changeSchedules(ctx context.Context, a *app.App, c *client.Client, change s
 		return err
 	}
 	w := submitcmd.Warnings{App: a}
-	defer w.End()
+	defer w.PrintSummary()
 	list := newAppliedList(a, change.dryRun)
 	for i, s := range change.apply {
 		w.Add(s.at, s.doubts)
-		callCtx, cancel := a.Call(ctx)
+		callCtx, cancel := a.CallContext(ctx)
 		var row appliedSchedule
 		var err error
 		if change.dryRun {
@@ -168,7 +168,7 @@ func changeSchedules(ctx context.Context, a *app.App, c *client.Client, change s
 		if err != nil {
 			if e, ok := errors.AsType[*client.Error](err); ok {
 				f := *exit.Classify(err)
-				f.Err = s.at.Fault(e)
+				f.Err = s.at.WrapError(e)
 				err = &f
 			}
 			if i > 0 && !change.dryRun {
@@ -180,7 +180,7 @@ func changeSchedules(ctx context.Context, a *app.App, c *client.Client, change s
 	for _, s := range change.remove {
 		var err error
 		if !change.dryRun {
-			callCtx, cancel := a.Call(ctx)
+			callCtx, cancel := a.CallContext(ctx)
 			err = c.DeleteSchedule(callCtx, s.GetName())
 			cancel()
 		}
@@ -207,21 +207,21 @@ func scheduleIsGone(err error) bool {
 // checkSchedules returns the schedules as masters will show them, or the first mistake.
 func checkSchedules(all []fileSchedule) ([]*taskraftv1.ScheduleSpec, error) {
 	specs := make([]*taskraftv1.ScheduleSpec, len(all))
-	names := make(map[string]submitcmd.Place)
+	names := make(map[string]submitcmd.Location)
 	for i, s := range all {
 		if s.Name == "" {
-			return nil, s.at.Refuse(errors.New("name: missing"), applyHelp)
+			return nil, s.at.UsageError(errors.New("name: missing"), applyHelp)
 		}
 		if s.Cron == "" {
-			return nil, s.at.Refuse(errors.New("cron: missing, want a cron expression like 30 2 * * *, or every with a duration"), applyHelp)
+			return nil, s.at.UsageError(errors.New("cron: missing, want a cron expression like 30 2 * * *, or every with a duration"), applyHelp)
 		}
 		if first, twice := names[s.Name]; twice {
-			return nil, s.at.Refuse(fmt.Errorf("name: %s is defined twice, first in %s", s.Name, first), applyHelp)
+			return nil, s.at.UsageError(fmt.Errorf("name: %s is defined twice, first in %s", s.Name, first), applyHelp)
 		}
 		names[s.Name] = s.at
 		var err error
 		if specs[i], err = rpc.CheckSchedule(s.Name, s.Spec()); err != nil {
-			return nil, s.at.Refuse(err, applyHelp)
+			return nil, s.at.UsageError(err, applyHelp)
 		}
 	}
 	return specs, nil
@@ -239,7 +239,7 @@ func newAppliedList(a *app.App, dryRun bool) *show.List[appliedSchedule] {
 		{Head: "RESULT", Cell: result},
 		{Head: "CRON", Cell: func(r appliedSchedule) string { return r.Cron }},
 		{Head: "ZONE", Cell: func(r appliedSchedule) string { return orUTC(r.TimeZone) }},
-		{Head: "PAUSED", Cell: func(r appliedSchedule) string { return phrase.Yes(r.Paused) }, Tint: func(appliedSchedule) int { return show.Yellow }},
+		{Head: "PAUSED", Cell: func(r appliedSchedule) string { return phrase.YesNo(r.Paused) }, Tint: func(appliedSchedule) int { return show.Yellow }},
 		{Head: "NEXT", Cell: func(r appliedSchedule) string { return r.Next }},
 	})
 }

@@ -32,7 +32,7 @@ func (f *scheduleFlags) rows() settings.Table {
 	rows := settings.Table{
 		{
 			Flag: "cron", Arg: "RULE", Whole: true, Doc: "cron expression: minute hour day-of-month month day-of-week; or @hourly, @daily, @every 90s", Example: "30 2 * * MON-FRI",
-			Value: settings.Text(&f.cron, func(s string) error { _, _, err := cron.Typed(s, ""); return invalidRule(err) }),
+			Value: settings.Text(&f.cron, func(s string) error { _, _, err := cron.Normalize(s, ""); return invalidRule(err) }),
 		},
 		{
 			Flag: "time-zone", Arg: "ZONE", Doc: "time zone of the cron expression (default UTC)", Example: "Europe/Berlin",
@@ -58,7 +58,7 @@ func (f *scheduleFlags) rows() settings.Table {
 type zoneValue struct{ p *string }
 
 func (v zoneValue) Set(texts []string) error {
-	name, err := cron.TypedZone(texts[0])
+	name, err := cron.NormalizeZone(texts[0])
 	if err != nil {
 		return invalidRule(err)
 	}
@@ -112,7 +112,7 @@ func (f *scheduleFlags) checkArgs(cmd *cobra.Command, args []string) []settings.
 	out := app.ScheduleArgs("taskraft schedule create nightly --cron @daily -- date", 1)(cmd, names)
 	f.name = strings.Join(names, " ")
 	if dash >= 0 {
-		out = append(out, f.TakeProgram(args[dash:])...)
+		out = append(out, f.SetProgram(args[dash:])...)
 	}
 	return out
 }
@@ -122,7 +122,7 @@ func (f *scheduleFlags) check() []settings.Problem {
 	if f.cron == "" {
 		out = append(out, settings.Problem{Where: "--cron", Problem: "missing", Want: "a cron expression", Do: "for example --cron '30 2 * * *'"})
 	}
-	if rule, zone, err := cron.Typed(f.cron, f.zone); err == nil {
+	if rule, zone, err := cron.Normalize(f.cron, f.zone); err == nil {
 		f.cron, f.zone = rule, zone
 	} else if f.cron != "" && f.zone != "" {
 		out = append(out, settings.Problem{Where: "--time-zone", Problem: err.Error(), Got: phrase.Quoted(f.zone), Do: "remove one of them"})
@@ -134,11 +134,11 @@ func (f *scheduleFlags) check() []settings.Problem {
 }
 
 func createSchedule(ctx context.Context, a *app.App, c *client.Client, f *scheduleFlags) error {
-	t, err := submitcmd.TaskOf(a, &f.Flags)
+	t, err := submitcmd.BuildTask(a, &f.Flags)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := a.Call(ctx)
+	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	r, err := c.CreateSchedule(ctx, client.Schedule{
 		Name: f.name, Cron: f.cron, TimeZone: f.zone, Task: t, MaxMisfires: f.maxMisfires, Replace: f.replace, Paused: f.paused, Jitter: f.jitter,
@@ -148,10 +148,10 @@ func createSchedule(ctx context.Context, a *app.App, c *client.Client, f *schedu
 	if err != nil {
 		return err
 	}
-	if r.Existing && a.Printer().People() {
+	if r.Existing && a.Printer().IsHumanReadable() {
 		a.Info("schedule %s already exists with the same definition", f.name)
 	}
-	if r.Schedule.GetPaused() && !f.paused && a.Printer().People() {
+	if r.Schedule.GetPaused() && !f.paused && a.Printer().IsHumanReadable() {
 		a.Info("it stays paused until you run taskraft schedule resume %s", f.name)
 	}
 	return printSchedule(a, r.Schedule)

@@ -21,7 +21,7 @@ import (
 // fileSchedule is a schedule of a file.
 type fileSchedule struct {
 	client.Schedule
-	at     submitcmd.Place
+	at     submitcmd.Location
 	doubts []string // about values that can be read in two ways
 }
 
@@ -42,8 +42,8 @@ func readSchedules(in io.Reader, file string) ([]fileSchedule, error) {
 	o.Name, o.Texts = file, append(o.Texts, "name")
 	var all []fileSchedule
 	for r, err := range records.Read(in, o) {
-		at := submitcmd.Place{File: file, Line: r.Line}
-		if errors.Is(err, records.ErrNone) {
+		at := submitcmd.Location{File: file, Line: r.Line}
+		if errors.Is(err, records.ErrEmpty) {
 			err = errors.New("the input contains no schedule")
 		}
 		s := fileSchedule{at: at}
@@ -51,7 +51,7 @@ func readSchedules(in io.Reader, file string) ([]fileSchedule, error) {
 			s.Schedule, s.doubts, err = decodeSchedule(r.Data)
 		}
 		if err != nil {
-			return nil, at.Refuse(err, applyHelp)
+			return nil, at.UsageError(err, applyHelp)
 		}
 		all = append(all, s)
 	}
@@ -135,7 +135,7 @@ func setScheduleKey(s *client.Schedule, key string, raw json.RawMessage) error {
 	case "overlap":
 		s.Overlap, err = policy[taskraftv1.OverlapPolicy](text, "OVERLAP_", taskraftv1.OverlapPolicy_value, "allow, skip, queue or cancel_old")
 	case "jitter":
-		if s.Jitter, err = quantity.Duration(text); err != nil {
+		if s.Jitter, err = quantity.ParseDuration(text); err != nil {
 			err = fmt.Errorf("got %q, want a duration such as 5m", text)
 		}
 	case "max_misfires":

@@ -65,7 +65,7 @@ RANDOM_DELAY the jitter.`,
 		Rows:    slices.Concat(rows, a.DataRows()),
 		Args: func(_ *cobra.Command, args []string) []settings.Problem {
 			if len(args) != 1 {
-				return app.Missing("FILE", "crontab -l | taskraft import crontab -")
+				return app.MissingArg("FILE", "crontab -l | taskraft import crontab -")
 			}
 			return nil
 		},
@@ -79,14 +79,14 @@ func importCrontab(ctx context.Context, a *app.App, file string, f *crontabFlags
 		return err
 	}
 	defer in.Close()
-	text, err := records.Text(in)
+	text, err := records.NewTextReader(in)
 	if err != nil {
-		return exit.With(exit.Usage, "", "%w", submitcmd.Place{File: submitcmd.InputName(file)}.Fault(err))
+		return exit.With(exit.Usage, "", "%w", submitcmd.Location{File: submitcmd.InputName(file)}.WrapError(err))
 	}
 	system := cmp.Or(f.form, formOf(file)) == "system"
 	jobs, left, err := crontab.Read(text, system)
 	if err != nil {
-		return exit.With(exit.Usage, "", "%w", submitcmd.Place{File: submitcmd.InputName(file)}.Fault(err))
+		return exit.With(exit.Usage, "", "%w", submitcmd.Location{File: submitcmd.InputName(file)}.WrapError(err))
 	}
 	if f.form == "" && !system && usersFirst(jobs) {
 		return exit.With(exit.Usage, "{same} --form system\n{same} --form user",
@@ -101,15 +101,15 @@ func importCrontab(ctx context.Context, a *app.App, file string, f *crontabFlags
 	table := importedCrontab{crontabFlags: f, file: file, localZone: zone, jobs: jobs}
 	lost := 0
 	for _, l := range left {
-		a.Warn("%s: %s", submitcmd.Place{File: submitcmd.InputName(file), Line: l.Line}, l.Why)
+		a.Warn("%s: %s", submitcmd.Location{File: submitcmd.InputName(file), Line: l.Line}, l.Why)
 		table.mistakes = table.mistakes || l.Mistake
 		if l.Job {
 			lost++
 		}
 	}
 	for _, j := range jobs {
-		if doubt := j.Doubt(); doubt != "" {
-			a.Warn("%s: %s", submitcmd.Place{File: submitcmd.InputName(file), Line: j.Line}, doubt)
+		if doubt := j.Warning(); doubt != "" {
+			a.Warn("%s: %s", submitcmd.Location{File: submitcmd.InputName(file), Line: j.Line}, doubt)
 		}
 	}
 	if system && len(jobs) > 0 {

@@ -98,7 +98,7 @@ func (t *importedCrontab) schedule(j crontab.Job, name string) (fileSchedule, er
 	if err != nil {
 		return fileSchedule{}, fmt.Errorf("encode the command: %w", err)
 	}
-	return fileSchedule{at: submitcmd.Place{File: submitcmd.InputName(t.file), Line: j.Line}, Schedule: client.Schedule{
+	return fileSchedule{at: submitcmd.Location{File: submitcmd.InputName(t.file), Line: j.Line}, Schedule: client.Schedule{
 		Name: name, Cron: j.Rule, TimeZone: cmp.Or(j.Zone, t.localZone), Jitter: j.Jitter, Replace: true,
 		Task: client.Task{
 			Queue: t.queue, Kind: taskcmd.ProgramKind, Payload: payload, ContentType: taskcmd.JSONType,
@@ -112,13 +112,13 @@ func importedJob(s *taskraftv1.Schedule) crontab.Job {
 	j := crontab.Job{Rule: s.GetSpec().GetCron()}
 	var p commandPayload
 	if json.Unmarshal(s.GetSpec().GetTask().GetPayload(), &p) == nil && len(p.Argv) == 3 {
-		j.Command, j.Stdin = crontab.CommandOf(p.Argv[2]), p.Stdin
+		j.Command, j.Stdin = crontab.StripPrelude(p.Argv[2]), p.Stdin
 	}
 	return j
 }
 
 func sameCommand(imported, j crontab.Job) bool {
-	return imported.Command == crontab.CommandOf(j.Command) && imported.Stdin == j.Stdin
+	return imported.Command == crontab.StripPrelude(j.Command) && imported.Stdin == j.Stdin
 }
 
 // sameSettings reports whether a schedule has the shell, directory, variables, time zone and queue of a job.
@@ -179,7 +179,7 @@ func (t *importedCrontab) match(have []*taskraftv1.Schedule) []*taskraftv1.Sched
 			after, lines = append(after, j), append(lines, i)
 		}
 	}
-	for to, from := range crontab.Edits(before, after) {
+	for to, from := range crontab.MatchEditedJobs(before, after) {
 		matches[lines[to]] = have[schedules[from]]
 	}
 	return matches
@@ -206,7 +206,7 @@ func scheduleNames(a *app.App, t *importedCrontab, have []*taskraftv1.Schedule) 
 		} else {
 			names[i] = s.GetName()
 		}
-		switch at := (submitcmd.Place{File: submitcmd.InputName(t.file), Line: j.Line}); {
+		switch at := (submitcmd.Location{File: submitcmd.InputName(t.file), Line: j.Line}); {
 		case s == nil:
 			if k := slices.IndexFunc(have, func(o *taskraftv1.Schedule) bool {
 				return t.ofOtherFile(o) && o.GetSpec().GetCron() == j.Rule && sameCommand(importedJob(o), j)

@@ -46,7 +46,7 @@ func TestTypedRules(t *testing.T) {
 			args = append(args, "--time-zone="+tt.zone)
 		}
 		var problems strings.Builder
-		problems.WriteString(settingstest.Given(f.rows(), nil, args...))
+		problems.WriteString(settingstest.Resolve(f.rows(), nil, args...))
 		for _, p := range f.check() {
 			problems.WriteString(p.String())
 		}

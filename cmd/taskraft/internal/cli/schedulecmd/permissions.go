@@ -27,10 +27,10 @@ type scheduleToken struct {
 
 // callerToken returns nil if the caller may do everything.
 func callerToken(ctx context.Context, a *app.App) (token *scheduleToken, err error) {
-	if !a.Caller.Secured() {
+	if !a.Caller.UsesTLS() {
 		return nil, nil
 	}
-	err = a.WithTokens(ctx, func(ctx context.Context, t *app.TokenCalls) error {
+	err = a.WithTokenClient(ctx, func(ctx context.Context, t *app.TokenClient) error {
 		who, err := t.WhoAmI(ctx)
 		if hasCode(err, codes.Unimplemented) { // a master without tokens
 			return nil
@@ -59,7 +59,7 @@ func checkPermissions(ctx context.Context, a *app.App, c *client.Client, change 
 	preview := change.dryRun && !token.may.Somewhere(rights.Submit)
 	for i, s := range change.apply {
 		task := change.specs[i].GetTask()
-		callCtx, cancel := a.Call(ctx)
+		callCtx, cancel := a.CallContext(ctx)
 		old, err := c.Schedule(callCtx, s.Name, 1)
 		cancel()
 		hidden := hasCode(err, codes.PermissionDenied)
@@ -85,7 +85,7 @@ func checkPermissions(ctx context.Context, a *app.App, c *client.Client, change 
 			}
 		}
 		if err != nil {
-			return exit.NotAllowed(s.at.Fault(err))
+			return exit.NotAllowed(s.at.WrapError(err))
 		}
 	}
 	for _, s := range change.remove {

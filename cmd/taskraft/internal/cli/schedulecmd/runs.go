@@ -33,7 +33,7 @@ func (v *scheduleTime) Set(texts []string) error {
 	if _, ok := wallTime(v.text, time.UTC); ok {
 		return nil
 	}
-	return app.MomentValue{P: new(time.Time)}.Set(texts)
+	return app.TimeOrAgoValue{P: new(time.Time)}.Set(texts)
 }
 
 func (v *scheduleTime) String() string { return v.text }
@@ -46,14 +46,14 @@ func (v *scheduleTime) in(s *taskraftv1.Schedule, now time.Time) (time.Time, err
 	if at, ok := wallTime(v.text, zoneOf(s)); ok {
 		return at, nil
 	}
-	return quantity.Ago(v.text, now, time.Local)
+	return quantity.ParseTimeOrAgo(v.text, now, time.Local)
 }
 
 // wallTime reads a date, or a date and a time, that names no zone, as a schedule in zone would.
 func wallTime(text string, zone *time.Location) (time.Time, bool) {
 	for _, layout := range []string{time.DateOnly, "2006-01-02 15:04", time.DateTime} {
 		if at, err := time.Parse(layout, strings.Replace(text, "T", " ", 1)); err == nil {
-			return cron.Instant(at, zone), true
+			return cron.ResolveLocalTime(at, zone), true
 		}
 	}
 	return time.Time{}, false
@@ -76,7 +76,7 @@ func scheduleTriggerCommand(a *app.App) *cobra.Command {
 }
 
 func triggerSchedule(ctx context.Context, a *app.App, c *client.Client, name string, given scheduleTime) error {
-	ctx, cancel := a.Call(ctx)
+	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	var at time.Time
 	if given.text != "" {
@@ -93,7 +93,7 @@ func triggerSchedule(ctx context.Context, a *app.App, c *client.Client, name str
 		return err
 	}
 	r := submitcmd.Receipt{ID: strconv.FormatUint(id, 10)}
-	return a.Printer().Object(r, r.ID, func(w io.Writer) error {
+	return a.Printer().PrintObject(r, r.ID, func(w io.Writer) error {
 		_, err := fmt.Fprintln(w, r.ID)
 		return err
 	})
@@ -132,7 +132,7 @@ overlap policy is allow. A time without a zone is in the schedule's time zone.`,
 }
 
 func backfillSchedule(ctx context.Context, a *app.App, c *client.Client, name string, f *backfillFlags) error {
-	ctx, cancel := a.Call(ctx)
+	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	s, err := c.Schedule(ctx, name, 1)
 	if err != nil {
@@ -161,7 +161,7 @@ func backfillSchedule(ctx context.Context, a *app.App, c *client.Client, name st
 			return err
 		}
 	}
-	if len(runs) == 0 && a.Printer().People() {
+	if len(runs) == 0 && a.Printer().IsHumanReadable() {
 		a.Info("schedule %s has no fire time in this range", name)
 	}
 	return list.Close()
@@ -214,7 +214,7 @@ func printHistory(a *app.App, s *taskraftv1.Schedule) error {
 		}
 	}
 	switch more := int(s.GetActiveCount()) - len(active); {
-	case !a.Printer().People():
+	case !a.Printer().IsHumanReadable():
 	case list.Count() == 0:
 		a.Info("schedule %s has no recorded runs", s.GetName())
 	case more > 0:
@@ -245,9 +245,9 @@ func lastOutcome(r *taskraftv1.ScheduleRun) string {
 	if r == nil {
 		return ""
 	}
-	text := fmt.Sprintf("task %d %s at %s", r.GetTask(), r.GetState(), phrase.Stamp(r.GetFinishTime()))
+	text := fmt.Sprintf("task %d %s at %s", r.GetTask(), r.GetState(), phrase.Timestamp(r.GetFinishTime()))
 	if r.GetFireTime() != nil {
-		text += ", for " + phrase.Stamp(r.GetFireTime())
+		text += ", for " + phrase.Timestamp(r.GetFireTime())
 	}
 	if r.GetError() != "" {
 		text += ": " + show.Clean(r.GetError())

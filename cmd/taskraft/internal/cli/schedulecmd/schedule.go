@@ -39,7 +39,7 @@ func newScheduleList(ctx context.Context, a *app.App, c *client.Client) *show.Li
 	}
 	lookups := true // until one has timed out
 	outcome := func(s S) string {
-		ctx, cancel := a.Call(ctx)
+		ctx, cancel := a.CallContext(ctx)
 		defer cancel()
 		if !lookups {
 			cancel()
@@ -52,7 +52,7 @@ func newScheduleList(ctx context.Context, a *app.App, c *client.Client) *show.Li
 		{Head: "SCHEDULE", Cell: S.GetName},
 		{Head: "CRON", Cell: func(s S) string { return s.GetSpec().GetCron() }},
 		{Head: "ZONE", Drop: 2, Cell: func(s S) string { return orUTC(s.GetSpec().GetTimeZone()) }},
-		{Head: "PAUSED", Drop: 1, Cell: func(s S) string { return phrase.Yes(s.GetPaused()) }, Tint: func(S) int { return show.Yellow }},
+		{Head: "PAUSED", Drop: 1, Cell: func(s S) string { return phrase.YesNo(s.GetPaused()) }, Tint: func(S) int { return show.Yellow }},
 		{Head: "NEXT", Right: true, Cell: func(s S) string { return until(now, s) }},
 		{Head: "LAST", Drop: 4, Right: true, Cell: func(s S) string { return phrase.Since(now, s.GetLastTime()) }},
 		{Head: "LAST TASK", Drop: 5, Right: true, Cell: func(s S) string { return phrase.NonZero(s.GetLastTask()) }},
@@ -163,7 +163,7 @@ func fireTimeOf(s *taskraftv1.Schedule, at time.Time) fireTime {
 }
 
 func zoneOf(s *taskraftv1.Schedule) *time.Location {
-	zone, err := cron.Zone(s.GetSpec().GetTimeZone())
+	zone, err := cron.LoadZone(s.GetSpec().GetTimeZone())
 	if err != nil {
 		return time.UTC
 	}
@@ -180,7 +180,7 @@ func printTimes(a *app.App, s *taskraftv1.Schedule) error {
 			return err
 		}
 	}
-	if list.Count() == 0 && a.Printer().People() {
+	if list.Count() == 0 && a.Printer().IsHumanReadable() {
 		why := "its cron expression matches no future time"
 		if s.GetPaused() {
 			why = "it is paused"
@@ -191,7 +191,7 @@ func printTimes(a *app.App, s *taskraftv1.Schedule) error {
 }
 
 func printSchedule(a *app.App, s *taskraftv1.Schedule) error {
-	return a.Printer().Object(s, s.GetName(), func(w io.Writer) error { return DescribeSchedule(w, s) })
+	return a.Printer().PrintObject(s, s.GetName(), func(w io.Writer) error { return DescribeSchedule(w, s) })
 }
 
 // DescribeSchedule writes the details that `schedule get` shows.
@@ -208,15 +208,15 @@ func DescribeSchedule(w io.Writer, s *taskraftv1.Schedule) error {
 	pairs := []string{
 		"schedule", s.GetName(),
 		"cron", show.Clean(spec.GetCron()) + " in " + show.Clean(orUTC(spec.GetTimeZone())),
-		"paused", phrase.Yes(s.GetPaused()),
+		"paused", phrase.YesNo(s.GetPaused()),
 		"misfires", misfire,
 		"overlap", strings.ToLower(strings.TrimPrefix(spec.GetOverlap().String(), "OVERLAP_")),
-		"jitter", taskcmd.Lasting(spec.GetJitter()),
+		"jitter", taskcmd.FormatDuration(spec.GetJitter()),
 		"owner", ownerOf(s),
-		"created", phrase.Stamp(s.GetCreateTime()),
-		"changed", fmt.Sprintf("%s, version %d", phrase.Stamp(s.GetUpdateTime()), s.GetVersion()),
+		"created", phrase.Timestamp(s.GetCreateTime()),
+		"changed", fmt.Sprintf("%s, version %d", phrase.Timestamp(s.GetUpdateTime()), s.GetVersion()),
 		"fired", fmt.Sprintf("%d, %d skipped for overlap, %d rejected, %s with skipped misfires", s.GetFiredTotal(), s.GetOverlapsTotal(), s.GetRefusedTotal(), phrase.Plural(int(s.GetMisfiresTotal()), "outage")),
-		"last time", phrase.Stamp(s.GetLastTime()),
+		"last time", phrase.Timestamp(s.GetLastTime()),
 		"last task", phrase.NonZero(s.GetLastTask()),
 		"last outcome", lastOutcome(newest),
 		"finished last", finishedLast,
@@ -241,7 +241,7 @@ func scheduleSwitchCommand(a *app.App, verb, short string, do func(*client.Clien
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				list := newScheduleList(ctx, a, c)
 				for i, name := range args {
-					callCtx, cancel := a.Call(ctx)
+					callCtx, cancel := a.CallContext(ctx)
 					s, err := do(c, callCtx, name)
 					cancel()
 					if err != nil {
@@ -267,7 +267,7 @@ func scheduleDeleteCommand(a *app.App) *cobra.Command {
 		Run: func(ctx context.Context, args []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				for _, name := range args {
-					callCtx, cancel := a.Call(ctx)
+					callCtx, cancel := a.CallContext(ctx)
 					err := c.DeleteSchedule(callCtx, name)
 					cancel()
 					if err != nil {

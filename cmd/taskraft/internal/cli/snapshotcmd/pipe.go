@@ -14,29 +14,29 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// Piped is the FILE that stands for standard input or output.
-const Piped = "-"
+// StdioName is the FILE that stands for standard input or output.
+const StdioName = "-"
 
 // savePiped writes a backup to standard output. What it holds goes to standard error.
 func savePiped(ctx context.Context, a *app.App, c *client.Client, from string, minIndex uint64) error {
 	if app.IsTerminal(a.Out) {
 		return exit.With(exit.Usage, "taskraft snapshot save monday.backup\nor redirect the output to a file or a pipe", "refusing to write a backup to a terminal")
 	}
-	passing := backup.NewPassing()
+	passing := backup.NewStreamVerifier()
 	shown := &counted{to: io.MultiWriter(a.Out, passing), line: a.StatusLine()}
 	defer shown.line.Clear()
 	if err := c.SaveSnapshot(ctx, from, minIndex, shown); err != nil {
 		return fmt.Errorf("the output is not a valid backup: %w", err)
 	}
-	info, size, err := passing.End()
+	info, size, err := passing.Finish()
 	if err != nil {
 		return backupFailure("standard output", err)
 	}
 	shown.line.Clear()
-	v := &BackupView{File: Piped, Size: size, Info: info}
+	v := &BackupView{File: StdioName, Size: size, Info: info}
 	p := a.Printer()
-	p.Out, p.Color = a.Err, a.Color(a.Err)
-	return p.Object(v, v.File, v.describe)
+	p.Out, p.Color = a.Err, a.UseColor(a.Err)
+	return p.PrintObject(v, v.File, v.describe)
 }
 
 // counted shows how much was written.

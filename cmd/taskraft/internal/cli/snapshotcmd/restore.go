@@ -60,10 +60,10 @@ for point-in-time recovery.`,
 					return err
 				}
 				warnOfExpired(a, resp)
-				if from.location != "" && a.Printer().People() {
+				if from.location != "" && a.Printer().IsHumanReadable() {
 					a.Info("the archive, stored output and events are restored only if the masters have this store as their --backup-store: see taskraft cluster health")
 				}
-				return a.Printer().Object(resp, resp.GetClusterId(), func(w io.Writer) error { return describeRestore(w, resp, at, o.Paused) })
+				return a.Printer().PrintObject(resp, resp.GetClusterId(), func(w io.Writer) error { return describeRestore(w, resp, at, o.Paused) })
 			})
 		},
 	})

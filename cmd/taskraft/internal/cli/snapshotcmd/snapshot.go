@@ -32,10 +32,10 @@ func Command(a *app.App) *cobra.Command {
 		snapshotRestoreCommand(a), snapshotListCommand(a))
 }
 
-// OneFile checks that a command got one file.
-func OneFile(_ *cobra.Command, args []string) []settings.Problem {
+// CheckOneFileArg checks that a command got one file.
+func CheckOneFileArg(_ *cobra.Command, args []string) []settings.Problem {
 	if len(args) == 0 {
-		return app.Missing("FILE", "monday.backup")
+		return app.MissingArg("FILE", "monday.backup")
 	}
 	if len(args) > 1 {
 		return []settings.Problem{{Where: "argument FILE", Problem: "too many", Got: fmt.Sprintf("%q", args), Want: "one file", Do: "run the command once for each file"}}
@@ -61,13 +61,13 @@ lack recently acknowledged changes. Unless --from names the master, it is the on
 applied the most.`,
 		Example: "  taskraft snapshot save monday.backup\n  taskraft snapshot save - | ssh vault 'cat > monday.backup'",
 		Rows: slices.Concat(a.DataRows(), settings.Table{
-			{Flag: "from", Arg: "HOST:PORT", Value: settings.Text(&from, settings.Dial), Doc: "gRPC address of the master to take the backup from"},
+			{Flag: "from", Arg: "HOST:PORT", Value: settings.Text(&from, settings.CheckDialAddr), Doc: "gRPC address of the master to take the backup from"},
 			{Flag: "stale", Value: settings.Switch(&stale), Doc: "save a master's state as it is, without a leader"},
 			{Flag: "leave-room-for", Arg: "DIR", Value: settings.Text(&dataDir, nil), Doc: "fail before the file would make the disk of this data directory low"},
 		}),
-		Args: OneFile,
+		Args: CheckOneFileArg,
 		Run: func(ctx context.Context, args []string) error {
-			if args[0] == Piped && dataDir != "" {
+			if args[0] == StdioName && dataDir != "" {
 				return exit.With(exit.Usage, "name a file", "--leave-room-for does not work with standard output")
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
@@ -79,14 +79,14 @@ applied the most.`,
 				if err != nil {
 					return err
 				}
-				if args[0] == Piped {
+				if args[0] == StdioName {
 					return savePiped(ctx, a, c, source.addr, source.minIndex)
 				}
 				v, err := save(ctx, a, c, source.addr, source.minIndex, args[0], dataDir)
 				if err != nil {
 					return err
 				}
-				return a.Printer().Object(v, v.File, v.describe)
+				return a.Printer().PrintObject(v, v.File, v.describe)
 			})
 		},
 	})
@@ -94,7 +94,7 @@ applied the most.`,
 
 // save has a master write its table to a file.
 func save(ctx context.Context, a *app.App, c *client.Client, from string, minIndex uint64, name, dataDir string) (*BackupView, error) {
-	return NewBackup(name, func(f *os.File) error {
+	return CreateBackupFile(name, func(f *os.File) error {
 		w, err := leavingRoom(f, dataDir)
 		if err != nil {
 			return exit.With(exit.Data, "check --leave-room-for", "measure the free space of %s: %w", dataDir, err)
@@ -103,8 +103,8 @@ func save(ctx context.Context, a *app.App, c *client.Client, from string, minInd
 	})
 }
 
-// NewBackup has a backup written to a temporary name, checks it, and gives it its name.
-func NewBackup(name string, write func(*os.File) error) (*BackupView, error) {
+// CreateBackupFile has a backup written to a temporary name, checks it, and gives it its name.
+func CreateBackupFile(name string, write func(*os.File) error) (*BackupView, error) {
 	if _, err := os.Lstat(name); err == nil {
 		return nil, exit.With(exit.Conflict, "choose another file name", "%s already exists", name)
 	}
@@ -186,7 +186,7 @@ their checksums, and replay the log as a restore would. This needs no running cl
 			v := &BackupView{File: args[0], Size: archive.Size, Info: archive.Info}
 			scratch := spill.NewTemp()
 			defer scratch.Close()
-			m, err := archive.Table(ctx, &fsm.Spill{Keep: scratch.Keep})
+			m, err := archive.LoadState(ctx, &fsm.Spill{Keep: scratch.Keep})
 			switch {
 			case err == nil:
 				v.Counts = new(BackupCounts)
@@ -199,7 +199,7 @@ their checksums, and replay the log as a restore would. This needs no running cl
 			default: // the header still says which version can read it
 				a.Warn("cannot list the backup's contents: %v", err)
 			}
-			return a.Printer().Object(v, v.File, v.describe)
+			return a.Printer().PrintObject(v, v.File, v.describe)
 		},
 	})
 }
@@ -208,7 +208,7 @@ their checksums, and replay the log as a restore would. This needs no running cl
 func openBackup(a *app.App, name string) (backupFile, *backup.Archive, error) {
 	var f backupFile
 	var err error
-	if name == Piped {
+	if name == StdioName {
 		f, err = openPiped(a)
 	} else if f, err = os.Open(name); err != nil {
 		err = exit.With(exit.Data, "specify a file written by taskraft snapshot save", "%w", err)
@@ -225,7 +225,7 @@ func openBackup(a *app.App, name string) (backupFile, *backup.Archive, error) {
 }
 
 func backupFailure(name string, err error) error {
-	if name == Piped {
+	if name == StdioName {
 		name = "standard input"
 	}
 	if errors.Is(err, backup.ErrNewer) {

@@ -21,7 +21,7 @@ type backupSource struct {
 // currentSource returns a source that has every acknowledged change: the leader, or the master at from
 // when it has caught up.
 func currentSource(ctx context.Context, a *app.App, c *client.Client, from string) (backupSource, error) {
-	asked, cancel := a.Call(ctx)
+	asked, cancel := a.CallContext(ctx)
 	defer cancel()
 	leader, err := c.Leader(asked)
 	if err != nil && !errors.Is(err, client.ErrNoLeader) || ctx.Err() != nil {
@@ -39,7 +39,7 @@ func currentSource(ctx context.Context, a *app.App, c *client.Client, from strin
 		return backupSource{addr: leader.Addr}, nil
 	case err == nil:
 		return backupSource{from, s.GetAppliedIndex()}, nil
-	case survey.Take(ctx, a, c).Leader == "": // the masters still name the leader that they have just lost
+	case survey.Collect(ctx, a, c).Leader == "": // the masters still name the leader that they have just lost
 		return backupSource{}, noLeaderForBackup()
 	}
 	return backupSource{}, err
@@ -55,9 +55,9 @@ func noLeaderForBackup() error {
 func staleSource(ctx context.Context, a *app.App, c *client.Client, from string) (backupSource, error) {
 	var masters []*survey.Master
 	if from == "" {
-		masters = survey.Take(ctx, a, c).Masters
+		masters = survey.Collect(ctx, a, c).Masters
 	} else {
-		masters = append(masters, survey.AskMaster(ctx, c, from))
+		masters = append(masters, survey.QueryMaster(ctx, c, from))
 	}
 	m := slices.MaxFunc(masters, func(x, y *survey.Master) int {
 		return cmp.Or(cmp.Compare(x.Answer.GetAppliedIndex(), y.Answer.GetAppliedIndex()), cmp.Compare(y.Error, x.Error))
@@ -65,7 +65,7 @@ func staleSource(ctx context.Context, a *app.App, c *client.Client, from string)
 	applied := m.Answer.GetAppliedIndex()
 	switch {
 	case !m.Reachable:
-		return backupSource{}, cmp.Or(survey.NotLetIn(ctx, c), exit.With(exit.NoLeader, "taskraft cluster status\nfor a master that is not running, see taskraft cluster recover --help", "%s: %s", m.Address, m.Error))
+		return backupSource{}, cmp.Or(survey.CheckTrust(ctx, c), exit.With(exit.NoLeader, "taskraft cluster status\nfor a master that is not running, see taskraft cluster recover --help", "%s: %s", m.Address, m.Error))
 	case applied == 0:
 		return backupSource{}, exit.With(exit.NoLeader, "taskraft cluster recover --help", "%s has not applied any log entry since it started, so its backup would be empty", m.Name)
 	}

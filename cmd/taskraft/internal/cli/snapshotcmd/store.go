@@ -33,12 +33,12 @@ func storeRows(from *storeChoice) settings.Table {
 	return slices.Concat(settings.Table{
 		{Flag: "store", Arg: "STORE", Value: settings.Text(&from.location, mastercmd.CheckStore), Doc: "backup store to read: s3://BUCKET/PREFIX or a directory", Example: "/mnt/backups"},
 		{Flag: "cluster-id", Arg: "ID", Value: settings.Text(&from.cluster, settings.Match("a cluster id", `[0-9a-f]+`)), Doc: "cluster whose backups to read, if the store has several"},
-	}.Narrow(), from.access.AccessRows())
+	}.MarkAsFilters(), from.access.AccessRows())
 }
 
 func replayRows(from *storeChoice) settings.Table {
 	return append(storeRows(from), &settings.Row{
-		Flag: "until", Arg: "TIME", Narrows: true, Value: app.MomentValue{P: &from.until}, Doc: "with --store, stop at this time; 1h or 2d means that long ago (default the latest state)",
+		Flag: "until", Arg: "TIME", Narrows: true, Value: app.TimeOrAgoValue{P: &from.until}, Doc: "with --store, stop at this time; 1h or 2d means that long ago (default the latest state)",
 	})
 }
 
@@ -55,7 +55,7 @@ func fileOrStore(cmd *cobra.Command, args []string) []settings.Problem {
 			return []settings.Problem{{Where: "--" + flag, Problem: "requires --store", Do: "remove it, or read a backup store instead of a file"}}
 		}
 	}
-	return OneFile(cmd, args)
+	return CheckOneFileArg(cmd, args)
 }
 
 func listStore(ctx context.Context, a *app.App, from storeChoice) (chain.Repository, []chain.File, error) {
@@ -158,8 +158,8 @@ func verifyStore(ctx context.Context, a *app.App, from storeChoice) error {
 			return err
 		}
 		v.Info = s.Info
-		v.Counts.Tasks, v.Counts.Sessions, v.Counts.Queues = s.Table.Counts()
-		return a.Printer().Object(v, v.File, v.describe)
+		v.Counts.Tasks, v.Counts.Sessions, v.Counts.Queues = s.Machine.Counts()
+		return a.Printer().PrintObject(v, v.File, v.describe)
 	})
 }
 
@@ -192,7 +192,7 @@ func replayToFile(ctx context.Context, a *app.App, from storeChoice) (backupFile
 	}
 	err = replay(ctx, a, r, files, from, func(s *chain.State) error {
 		at = s.Info.TakenAt
-		if err := backup.Write(io.NewOffsetWriter(f, 0), s.Info, s.Table.Snapshot()); err != nil {
+		if err := backup.Write(io.NewOffsetWriter(f, 0), s.Info, s.Machine.Snapshot()); err != nil {
 			return exit.With(exit.Data, "set TMPDIR to a directory with enough free space", "write the replayed backup: %w", err)
 		}
 		return nil

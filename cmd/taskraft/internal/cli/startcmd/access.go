@@ -39,11 +39,11 @@ type clusterAccess struct {
 func grantAccess(ctx context.Context, a *app.App, home *clusterHome, addr string) (access clusterAccess, err error) {
 	a.Caller = app.Caller{KeyFile: home.keyFile()}
 	a.Config.CallTimeout = app.NoCallTimeout
-	party, err := a.Caller.Party("client")
+	party, err := a.Caller.Credentials("client")
 	if err != nil {
 		return access, err
 	}
-	err = a.CallTokens(ctx, []string{addr}, party, func(ctx context.Context, t *app.TokenCalls) error {
+	err = a.WithTokenClientFor(ctx, []string{addr}, party, func(ctx context.Context, t *app.TokenClient) error {
 		masters, err := awaitMember(ctx, a, t, addr)
 		if err != nil {
 			return err
@@ -69,7 +69,7 @@ func grantAccess(ctx context.Context, a *app.App, home *clusterHome, addr string
 }
 
 // awaitMember waits until the cluster has a leader, and the master at addr is a voter. It returns all masters' addresses.
-func awaitMember(ctx context.Context, a *app.App, t *app.TokenCalls, addr string) ([]string, error) {
+func awaitMember(ctx context.Context, a *app.App, t *app.TokenClient, addr string) ([]string, error) {
 	notice := time.AfterFunc(5*time.Second, func() {
 		a.Info("waiting for a majority of the masters; if their addresses have changed, start again with --peers NAME=HOST:7401,… listing all of them")
 	})
@@ -102,15 +102,15 @@ func grpcAddresses(list *taskraftv1.ListMembersResponse) (addrs []string) {
 }
 
 // ensureToken returns the token in a file of home. If that is missing or revoked, it issues a new secret.
-func ensureToken(ctx context.Context, a *app.App, t *app.TokenCalls, home *clusterHome, file, role string, masters []string) (line string, issued bool, err error) {
+func ensureToken(ctx context.Context, a *app.App, t *app.TokenClient, home *clusterHome, file, role string, masters []string) (line string, issued bool, err error) {
 	saved, _ := os.ReadFile(home.path(file)) // an unreadable token is replaced
 	line = strings.TrimSpace(string(saved))
 	if token, err := trust.ParseToken(line); err == nil {
-		if _, err := accesscmd.TryToken(ctx, a, masters, token); err == nil || exit.Classify(err).Code != exit.NotTrusted {
+		if _, err := accesscmd.VerifyToken(ctx, a, masters, token); err == nil || exit.Classify(err).Code != exit.NotTrusted {
 			return line, false, err
 		}
 	}
-	line, secret, err := accesscmd.DrawSecret(ctx, a, t)
+	line, secret, err := accesscmd.GenerateSecret(ctx, a, t)
 	if err != nil {
 		return "", false, err
 	}
@@ -134,7 +134,7 @@ func ensureToken(ctx context.Context, a *app.App, t *app.TokenCalls, home *clust
 
 // saveLogin saves a context. A new one becomes the current one.
 func saveLogin(a *app.App, name string, c contexts.Context) error {
-	file, err := a.Contexts()
+	file, err := a.ReadContexts()
 	if err != nil {
 		return err
 	}
@@ -150,18 +150,18 @@ func saveLogin(a *app.App, name string, c contexts.Context) error {
 	} else {
 		a.Warn("your commands do not use this cluster; switch to it with taskraft context %s", name)
 	}
-	accesscmd.WarnOfVariables(a)
+	accesscmd.WarnOfEnvOverrides(a)
 	return nil
 }
 
 // updateLogin keeps the members in the user's context until ctx ends, so that commands work without this machine's master.
 func updateLogin(ctx context.Context, a *app.App, home *clusterHome, access clusterAccess) error {
-	party, err := a.Caller.Party("client")
+	party, err := a.Caller.Credentials("client")
 	if err != nil {
 		return err
 	}
 	known := strings.Split(access.masters, ",")
-	return a.CallTokens(ctx, known, party, func(ctx context.Context, t *app.TokenCalls) error {
+	return a.WithTokenClientFor(ctx, known, party, func(ctx context.Context, t *app.TokenClient) error {
 		for sleep.For(ctx, 2*time.Second) == nil {
 			list, _ := t.Members(ctx) // the next round asks again
 			current := grpcAddresses(list)
@@ -172,7 +172,7 @@ func updateLogin(ctx context.Context, a *app.App, home *clusterHome, access clus
 			if err := home.write(mastersFile, strings.Join(known, ",")); err != nil {
 				return err
 			}
-			file, err := a.Contexts()
+			file, err := a.ReadContexts()
 			if err != nil {
 				return err
 			}

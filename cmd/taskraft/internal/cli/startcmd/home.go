@@ -71,11 +71,11 @@ func readHome(a *app.App, f *startFlags) (*clusterHome, error) {
 	default:
 		h.Join = f.join
 	}
-	if h.Name = cmp.Or(f.name, h.Name, shortHostname()); settings.Match("a name", mastercmd.NameForm)(h.Name) != nil {
+	if h.Name = cmp.Or(f.name, h.Name, shortHostname()); settings.Match("a name", mastercmd.NamePattern)(h.Name) != nil {
 		return nil, exit.With(exit.Usage, "add --name n1", "the host name %q is not valid as the name of a master", h.Name)
 	}
 	if a.Config.KeyFile != "" {
-		if _, err := accesscmd.Keys(a); err != nil {
+		if _, err := accesscmd.ReadKeys(a); err != nil {
 			return nil, err
 		}
 		if h.KeyFile, err = filepath.Abs(a.Config.KeyFile); err != nil {

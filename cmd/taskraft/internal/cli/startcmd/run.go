@@ -24,7 +24,7 @@ type localNode struct {
 }
 
 func startCluster(ctx context.Context, a *app.App, f *startFlags) error {
-	app.OutliveLog()
+	app.SurviveBrokenPipe()
 	home, err := readHome(a, f)
 	if err != nil {
 		return err

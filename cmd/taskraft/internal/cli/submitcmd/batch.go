@@ -39,7 +39,7 @@ func submitBatch(ctx context.Context, a *app.App, c *client.Client, f *Flags) er
 		return err
 	}
 	b.Tasks = tasks
-	callCtx, cancel := a.Sending(ctx, tasks...)
+	callCtx, cancel := a.SubmitContext(ctx, tasks...)
 	r, err := c.SubmitBatch(callCtx, b)
 	if b.KeepResults != f.keepResults && exit.NeedsUpgrade(err) {
 		b.KeepResults = 0
@@ -50,7 +50,7 @@ func submitBatch(ctx context.Context, a *app.App, c *client.Client, f *Flags) er
 		return nameItems(err, places)
 	}
 	if f.wait {
-		ctx, cancel := app.ForAtMost(ctx, f.most)
+		ctx, cancel := app.WithWaitLimit(ctx, f.most)
 		defer cancel()
 		return batchcmd.WaitBatch(ctx, a, c, r.ID)
 	}
@@ -68,7 +68,7 @@ func submitBatch(ctx context.Context, a *app.App, c *client.Client, f *Flags) er
 		{Head: "BATCH", Right: true, Cell: func(r batchReceipt) string { return r.Batch }},
 		{Head: "FIRST", Right: true, Cell: func(r batchReceipt) string { return r.FirstTask }},
 		{Head: "TASKS", Right: true, Cell: func(r batchReceipt) string { return strconv.FormatUint(r.Total, 10) }},
-		{Head: "EXISTING", Cell: func(r batchReceipt) string { return phrase.Yes(r.Existing) }},
+		{Head: "EXISTING", Cell: func(r batchReceipt) string { return phrase.YesNo(r.Existing) }},
 	})
 	if err := list.Add(out); err != nil {
 		return err
@@ -77,9 +77,9 @@ func submitBatch(ctx context.Context, a *app.App, c *client.Client, f *Flags) er
 }
 
 // readBatch returns all tasks that the flags or files describe, and the places of those from files.
-func readBatch(a *app.App, f *Flags) (tasks []client.Task, places []Place, err error) {
+func readBatch(a *app.App, f *Flags) (tasks []client.Task, places []Location, err error) {
 	if len(f.files) == 0 {
-		base, err := TaskOf(a, f)
+		base, err := BuildTask(a, f)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -94,7 +94,7 @@ func readBatch(a *app.App, f *Flags) (tasks []client.Task, places []Place, err e
 	}
 	defer closeAll()
 	w := Warnings{App: a}
-	defer w.End()
+	defer w.PrintSummary()
 	for t, err := range files.tasks() {
 		if err != nil {
 			return nil, nil, err

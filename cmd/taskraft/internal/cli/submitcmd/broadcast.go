@@ -128,7 +128,7 @@ func BroadcastCommand(a *app.App) *cobra.Command {
 			},
 			Run: func(ctx context.Context, _ []string) error {
 				return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-					callCtx, cancel := a.Call(ctx)
+					callCtx, cancel := a.CallContext(ctx)
 					defer cancel()
 					t, targets, err := c.Targets(callCtx, ids[0])
 					if err != nil {
@@ -143,10 +143,10 @@ func BroadcastCommand(a *app.App) *cobra.Command {
 // loadTargets downloads large results, unless the output is for people.
 func loadTargets(ctx context.Context, a *app.App, c *client.Client, targets []*taskraftv1.Target) error {
 	for _, x := range targets {
-		if x.GetResultBlob() == "" || a.Printer().People() {
+		if x.GetResultBlob() == "" || a.Printer().IsHumanReadable() {
 			continue
 		}
-		t, err := taskcmd.Load(ctx, a, c, &taskraftv1.Task{Id: x.GetTask(), ResultBlob: x.GetResultBlob()})
+		t, err := taskcmd.LoadBlobs(ctx, a, c, &taskraftv1.Task{Id: x.GetTask(), ResultBlob: x.GetResultBlob()})
 		if err != nil {
 			return err
 		}
@@ -158,7 +158,7 @@ func loadTargets(ctx context.Context, a *app.App, c *client.Client, targets []*t
 // printBroadcast prints a broadcast and its targets.
 func printBroadcast(a *app.App, t *taskraftv1.Task, targets []*taskraftv1.Target) error {
 	all := &taskraftv1.GetBroadcastResponse{Task: t, Targets: targets}
-	return a.Printer().Object(all, taskcmd.TaskName(t), func(w io.Writer) error {
+	return a.Printer().PrintObject(all, taskcmd.FormatID(t), func(w io.Writer) error {
 		spec, b := t.GetSpec().GetBroadcast(), t.GetBroadcast()
 		to := "all workers"
 		if len(spec.GetSelector()) > 0 {
@@ -169,17 +169,17 @@ func printBroadcast(a *app.App, t *taskraftv1.Task, targets []*taskraftv1.Target
 			late = "until the deadline"
 		}
 		if err := show.Fields(w,
-			"broadcast", taskcmd.TaskName(t),
+			"broadcast", taskcmd.FormatID(t),
 			"state", t.GetState().String(),
 			"reason", show.Clean(t.GetReason()),
 			"error", show.Clean(t.GetError()),
 			"to", to,
 			"required", (&requireValue{int(spec.GetRequire())}).String(),
 			"late joiners", late,
-			"submitted", phrase.Stamp(t.GetSubmitTime()),
-			"deadline", phrase.Stamp(b.GetDeadline()),
-			"ended", phrase.Stamp(t.GetFinishTime()),
-			"workers", taskcmd.TargetsOf(&taskraftv1.BroadcastState{Acked: b.GetAcked(), Failed: b.GetFailed(), Open: b.GetOpen(), Targets: b.GetTargets()}),
+			"submitted", phrase.Timestamp(t.GetSubmitTime()),
+			"deadline", phrase.Timestamp(b.GetDeadline()),
+			"ended", phrase.Timestamp(t.GetFinishTime()),
+			"workers", taskcmd.DescribeTargets(&taskraftv1.BroadcastState{Acked: b.GetAcked(), Failed: b.GetFailed(), Open: b.GetOpen(), Targets: b.GetTargets()}),
 		); err != nil {
 			return err
 		}
@@ -257,16 +257,16 @@ const (
 // waitBroadcast shows each worker's answer as it comes, until the broadcast has
 // ended: a table that is kept up to date on a terminal, lines elsewhere.
 func waitBroadcast(ctx context.Context, a *app.App, c *client.Client, id uint64) error {
-	board := &board{app: a, live: app.IsTerminal(a.Out) && a.Printer().People(), printed: make(map[string]taskraftv1.TargetState)}
+	board := &board{app: a, live: app.IsTerminal(a.Out) && a.Printer().IsHumanReadable(), printed: make(map[string]taskraftv1.TargetState)}
 	pause := soonestLook
 	for {
-		callCtx, cancel := a.Call(ctx)
+		callCtx, cancel := a.CallContext(ctx)
 		t, targets, err := c.Targets(callCtx, id)
 		late := callCtx.Err() != nil && ctx.Err() == nil
 		cancel()
 		switch {
 		case err != nil && !late:
-			return taskcmd.WaitFailure(ctx, err, id)
+			return taskcmd.WaitError(ctx, err, id)
 		case err != nil && errors.Is(err, client.ErrNoLeader):
 			a.Info("no leader for %s; still waiting for broadcast %d", a.Config.CallTimeout, id)
 		case err == nil:
@@ -282,7 +282,7 @@ func waitBroadcast(ctx context.Context, a *app.App, c *client.Client, id uint64)
 			}
 		}
 		if err := sleep.For(ctx, pause); err != nil {
-			return taskcmd.WaitFailure(ctx, err, id)
+			return taskcmd.WaitError(ctx, err, id)
 		}
 	}
 }
@@ -304,7 +304,7 @@ func (b *board) show(t *taskraftv1.Task, targets []*taskraftv1.Target) (bool, er
 		}
 		b.printed[x.GetWorkerId()] = x.GetState()
 		changed = true
-		if !b.live && b.app.Printer().People() && x.GetFinishTime() != nil {
+		if !b.live && b.app.Printer().IsHumanReadable() && x.GetFinishTime() != nil {
 			if _, err := fmt.Fprintf(b.app.Out, "%s  %s  %s\n", x.GetWorkerId(), targetState(x), show.Clean(targetAnswer(x))); err != nil {
 				return true, err
 			}
@@ -319,7 +319,7 @@ func (b *board) show(t *taskraftv1.Task, targets []*taskraftv1.Target) (bool, er
 // draw replaces the table on the terminal.
 func (b *board) draw(t *taskraftv1.Task, targets []*taskraftv1.Target) error {
 	if b.rows > 0 {
-		fmt.Fprintf(app.Terminal(b.app.Out), "\x1b[%dA\x1b[J", b.rows)
+		fmt.Fprintf(app.RawTerminal(b.app.Out), "\x1b[%dA\x1b[J", b.rows)
 	}
 	b.rows = len(targets) + 1
 	return listTargets(b.app, t, targets)
@@ -327,8 +327,8 @@ func (b *board) draw(t *taskraftv1.Task, targets []*taskraftv1.Target) error {
 
 // end prints the outcome. Workers without an answer yet are printed, too.
 func (b *board) end(t *taskraftv1.Task, targets []*taskraftv1.Target) error {
-	if !b.app.Printer().People() {
-		return errors.Join(printBroadcast(b.app, t, targets), taskcmd.StateFailure(t))
+	if !b.app.Printer().IsHumanReadable() {
+		return errors.Join(printBroadcast(b.app, t, targets), taskcmd.StateError(t))
 	}
 	for _, x := range targets {
 		if !b.live && x.GetFinishTime() == nil {
@@ -339,5 +339,5 @@ func (b *board) end(t *taskraftv1.Task, targets []*taskraftv1.Target) error {
 	if t.GetState() == taskraftv1.TaskState_SUCCEEDED {
 		b.app.Info("%d of %s acknowledged", n.GetAcked(), phrase.Plural(int(n.GetTargets()), "worker"))
 	}
-	return taskcmd.StateFailure(t)
+	return taskcmd.StateError(t)
 }

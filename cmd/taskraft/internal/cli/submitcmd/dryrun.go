@@ -51,7 +51,7 @@ func showTasks(a *app.App, f *Flags) error {
 	})
 	add := func(t client.Task) error { return list.Add(Draft{t.Spec()}) }
 	if len(f.files) == 0 {
-		t, err := TaskOf(a, f)
+		t, err := BuildTask(a, f)
 		for n := 0; err == nil && n < f.count; n++ {
 			err = add(t)
 		}
@@ -66,7 +66,7 @@ func showTasks(a *app.App, f *Flags) error {
 		return err
 	}
 	w := Warnings{App: a}
-	defer w.End()
+	defer w.PrintSummary()
 	for t, err := range files.tasks() {
 		w.Add(t.at, t.doubts)
 		if err == nil {

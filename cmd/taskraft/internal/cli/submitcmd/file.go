@@ -30,7 +30,7 @@ type taskFiles struct {
 
 // openTasks opens the files that the flags name, each once.
 func openTasks(a *app.App, f *Flags) (files *taskFiles, closeAll func(), err error) {
-	base, err := TaskOf(a, f)
+	base, err := BuildTask(a, f)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -98,11 +98,11 @@ func (files *taskFiles) parse(in *input) iter.Seq2[fileTask, error] {
 				return
 			}
 			if err == nil && len(t.AfterItems) > 0 && !files.batch {
-				err = t.at.Refuse(errors.New("after_items: tasks in a file can depend on each other only with --batch"), submitHelp)
+				err = t.at.UsageError(errors.New("after_items: tasks in a file can depend on each other only with --batch"), submitHelp)
 			}
 			if err == nil {
 				if bad := checkTask(t.Spec()); bad != nil {
-					err = t.at.Refuse(bad, submitHelp)
+					err = t.at.UsageError(bad, submitHelp)
 				}
 			}
 			if !yield(t, err) || err != nil {
@@ -114,7 +114,7 @@ func (files *taskFiles) parse(in *input) iter.Seq2[fileTask, error] {
 
 // checkTask returns what every master rejects in a task, whose payload may become a blob.
 func checkTask(spec *taskraftv1.TaskSpec) error {
-	if len(spec.GetPayload()) > blobcall.MaxInline && spec.GetBroadcast() == nil {
+	if len(spec.GetPayload()) > blobcall.MaxInlineBytes && spec.GetBroadcast() == nil {
 		if err := blobcall.CheckSize(spec.GetPayload(), spec.GetContentType()); err != nil {
 			return fmt.Errorf("payload: %w", err)
 		}
@@ -140,7 +140,7 @@ func submitFiles(ctx context.Context, a *app.App, f *Flags) error {
 		s := newSubmitter(a, c, f)
 		s.resume(f.resume)
 		w := Warnings{App: a}
-		defer w.End()
+		defer w.PrintSummary()
 		for t, err := range files.tasks() {
 			w.Add(t.at, t.doubts)
 			if err == nil {

@@ -60,7 +60,7 @@ func (c *checkedTasks) all(file string, base client.Task) iter.Seq2[fileTask, er
 		n := 0
 		each := func(group *taskraftv1.SubmitTasksRequest) bool {
 			for _, spec := range group.GetTasks() {
-				if !yield(fileTask{taskjson.Overlay(base, spec), spec, Place{file, c.lines[n]}, c.doubts[n]}, nil) {
+				if !yield(fileTask{taskjson.Overlay(base, spec), spec, Location{file, c.lines[n]}, c.doubts[n]}, nil) {
 					return false
 				}
 				n++

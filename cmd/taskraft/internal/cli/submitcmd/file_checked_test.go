@@ -43,7 +43,7 @@ func TestKeptTasksEqualThoseThatAreParsedAgain(t *testing.T) {
 		if want == nil {
 			want = got
 		}
-		if diff := cmp.Diff(want, got, cmp.AllowUnexported(fileTask{}, Place{}), protocmp.Transform()); diff != "" || len(got) != 2*checkedGroup+3 {
+		if diff := cmp.Diff(want, got, cmp.AllowUnexported(fileTask{}, Location{}), protocmp.Transform()); diff != "" || len(got) != 2*checkedGroup+3 {
 			t.Errorf("with %d bytes, %d tasks (-parsed again +got):\n%s", tt.keep, len(got), diff)
 		}
 	}

@@ -20,41 +20,41 @@ const submitHelp = "taskraft submit"
 // errNoTask: the input is empty. A batch may be.
 var errNoTask = errors.New("the input contains no task")
 
-// Place is where a file describes something.
-type Place struct {
+// Location is where a file describes something.
+type Location struct {
 	File string
 	Line int // 0: not known
 }
 
-func (p Place) String() string {
+func (p Location) String() string {
 	if p.Line == 0 {
 		return p.File
 	}
 	return fmt.Sprintf("%s:%d", p.File, p.Line)
 }
 
-// Fault adds the place to what is wrong there. Package records may know a better line.
-func (p Place) Fault(err error) error {
+// WrapError adds the place to what is wrong there. Package records may know a better line.
+func (p Location) WrapError(err error) error {
 	if bad, ok := errors.AsType[*records.Error](err); ok {
 		p.Line, err = bad.Line, bad.Err
 	}
 	return fmt.Errorf("%s: %w", p, err)
 }
 
-// Refuse ends the command because of what is wrong there. help is the command that tells the keys.
-func (p Place) Refuse(err error, help string) error {
+// UsageError ends the command because of what is wrong there. help is the command that tells the keys.
+func (p Location) UsageError(err error, help string) error {
 	try := help + " --help"
-	if _, unread := errors.AsType[*records.Error](err); unread || errors.Is(err, records.ErrNone) {
+	if _, unread := errors.AsType[*records.Error](err); unread || errors.Is(err, records.ErrEmpty) {
 		try = "" // no key is wrong
 	}
-	return exit.With(exit.Usage, try, "%w", p.Fault(err))
+	return exit.With(exit.Usage, try, "%w", p.WrapError(err))
 }
 
 // fileTask is a task of a file.
 type fileTask struct {
 	client.Task
 	spec   *taskraftv1.TaskSpec // as in the file, without the flags
-	at     Place
+	at     Location
 	doubts []string // about values that can be read in two ways
 }
 
@@ -90,9 +90,9 @@ func readTasks(in io.Reader, file string, base client.Task) iter.Seq2[fileTask, 
 		o := taskRecords
 		o.Name = file
 		for r, err := range records.Read(in, o) {
-			t := fileTask{at: Place{file, r.Line}}
+			t := fileTask{at: Location{file, r.Line}}
 			switch {
-			case errors.Is(err, records.ErrNone):
+			case errors.Is(err, records.ErrEmpty):
 				err = errNoTask
 			case err == nil:
 				if t.spec, t.doubts, err = taskjson.Parse(r.Data); err == nil {
@@ -100,7 +100,7 @@ func readTasks(in io.Reader, file string, base client.Task) iter.Seq2[fileTask, 
 				}
 			}
 			if err != nil {
-				err = t.at.Refuse(err, submitHelp)
+				err = t.at.UsageError(err, submitHelp)
 			}
 			if !yield(t, err) || err != nil {
 				return

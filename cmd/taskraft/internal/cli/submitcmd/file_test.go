@@ -10,7 +10,7 @@ import (
 
 // TestRefusalNamesTheLine: masters know a task by its place in the call.
 func TestRefusalNamesTheLine(t *testing.T) {
-	places := []Place{{"a.csv", 2}, {"a.csv", 9}}
+	places := []Location{{"a.csv", 2}, {"a.csv", 9}}
 	tests := []struct{ name, message, item, want string }{
 		{"field", "tasks[1].queue: the queue is full", "1", "a.csv:9: queue: the queue is full"},
 		{"several fields", "tasks[0].kind: too long; tasks[1].kind: too long", "", "a.csv:2: kind: too long; a.csv:9: kind: too long"},

@@ -28,7 +28,7 @@ func TestTypedValues(t *testing.T) {
 		{"at", "2026-12-24 18:00", "a time without a zone"},
 	} {
 		f := new(Flags)
-		problems := settingstest.Given(f.Rows(), nil, "--"+tt.flag+"="+tt.typed)
+		problems := settingstest.Resolve(f.Rows(), nil, "--"+tt.flag+"="+tt.typed)
 		got := map[string]any{"timeout": f.timeout, "delay": f.delay, "at": f.at.UTC()}[tt.flag]
 		settingstest.Check(t, tt.flag, tt.typed, problems, got, tt.want)
 	}

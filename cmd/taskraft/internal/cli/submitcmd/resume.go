@@ -52,7 +52,7 @@ func (p *progress) String() string {
 type submittedFiles struct {
 	from   progress // where this submit goes on
 	now    progress
-	last   Place      // of the task that was submitted last
+	last   Location   // of the task that was submitted last
 	read   int        // tasks, also those that earlier submits have done
 	unsure []fileTask // the group whose answer an earlier submit has lost, as far as it is read
 }
@@ -81,7 +81,7 @@ func (s *submitter) addFrom(ctx context.Context, t fileTask) error {
 
 // send submits a group of tasks. One from files gets an id, so that a later submit can find out whether the group was
 // accepted if this one does not learn it.
-func (s *submitter) send(ctx context.Context, group []client.Task, places []Place, id string) ([]client.Receipt, error) {
+func (s *submitter) send(ctx context.Context, group []client.Task, places []Location, id string) ([]client.Receipt, error) {
 	if len(places) == 0 {
 		return s.client.SubmitMany(ctx, group)
 	}
@@ -136,7 +136,7 @@ func unmark(group []client.Task, id string) (changed bool) {
 // id again, so that this can be repeated, too.
 func (s *submitter) settle(ctx context.Context) error {
 	f := &s.files
-	group, places := make([]client.Task, len(f.unsure)), make([]Place, len(f.unsure))
+	group, places := make([]client.Task, len(f.unsure)), make([]Location, len(f.unsure))
 	for i, t := range f.unsure {
 		group[i], places[i] = t.Task, t.at
 	}
@@ -153,7 +153,7 @@ func (s *submitter) settle(ctx context.Context) error {
 		}
 		f.now = progress{done: f.from.done}
 	}
-	ctx, cancel := s.app.Call(ctx)
+	ctx, cancel := s.app.CallContext(ctx)
 	defer cancel()
 	receipts, err := s.send(ctx, group, places, f.from.id)
 	if err != nil {
@@ -164,8 +164,8 @@ func (s *submitter) settle(ctx context.Context) error {
 
 // arrived reports whether the witness of the group in question is there. The call that asks has the request id twice,
 // with different tasks. Masters refuse that in any case, so that it creates nothing, and say which task has the id.
-func (s *submitter) arrived(ctx context.Context, t client.Task, at Place) (bool, error) {
-	ctx, cancel := s.app.Call(ctx)
+func (s *submitter) arrived(ctx context.Context, t client.Task, at Location) (bool, error) {
+	ctx, cancel := s.app.CallContext(ctx)
 	defer cancel()
 	id := s.files.from.id
 	t.RequestID = id
@@ -173,7 +173,7 @@ func (s *submitter) arrived(ctx context.Context, t client.Task, at Place) (bool,
 	refused, ok := errors.AsType[*client.Error](err)
 	switch {
 	case !ok || refused.Reason != reason.RequestIDConflict:
-		return false, nameItems(err, []Place{at})
+		return false, nameItems(err, []Location{at})
 	case refused.Metadata["item"] == "0":
 		return false, exit.With(exit.Conflict, "", "%s: this task differs from the one submitted earlier: resume with the same files and flags", at)
 	}
@@ -209,7 +209,7 @@ func (f *submittedFiles) explain(a *app.App) {
 var item = regexp.MustCompile(`tasks\[(\d+)\](\.?)`)
 
 // nameItems names the places in files of the tasks that an error is about.
-func nameItems(err error, places []Place) error {
+func nameItems(err error, places []Location) error {
 	if err == nil || len(places) == 0 {
 		return err
 	}

@@ -38,7 +38,7 @@ type submitter struct {
 	silent    bool          // --wait prints results instead of ids
 	batch     []client.Task
 	bytes     int
-	places    []Place // of the batch, if it is from files
+	places    []Location // of the batch, if it is from files
 	files     submittedFiles
 	printedAt time.Time
 }
@@ -55,14 +55,14 @@ func newSubmitter(a *app.App, c *client.Client, f *Flags) *submitter {
 	}
 	return &submitter{app: a, client: c, out: out, printedAt: time.Now(), silent: f.wait || f.Follow, list: show.NewList(p, "receipts", name, []show.Column[Receipt]{
 		{Head: "ID", Right: true, Cell: name},
-		{Head: "EXISTING", Cell: func(r Receipt) string { return phrase.Yes(r.Existing) }},
-		{Head: "REPLACED", Wide: true, Cell: func(r Receipt) string { return phrase.Yes(r.Replaced) }},
+		{Head: "EXISTING", Cell: func(r Receipt) string { return phrase.YesNo(r.Existing) }},
+		{Head: "REPLACED", Wide: true, Cell: func(r Receipt) string { return phrase.YesNo(r.Replaced) }},
 	})}
 }
 
 // one submits a single task by itself.
 func (s *submitter) one(ctx context.Context, t client.Task) error {
-	ctx, cancel := s.app.Sending(ctx, t)
+	ctx, cancel := s.app.SubmitContext(ctx, t)
 	defer cancel()
 	r, err := s.client.Submit(ctx, t)
 	if err != nil {
@@ -72,7 +72,7 @@ func (s *submitter) one(ctx context.Context, t client.Task) error {
 }
 
 // add puts a task into the batch, with its place if it is from a file, and sends the batch when it is full.
-func (s *submitter) add(ctx context.Context, t client.Task, at ...Place) error {
+func (s *submitter) add(ctx context.Context, t client.Task, at ...Location) error {
 	size := len(t.Payload) + 128
 	if len(s.batch) > 0 && s.bytes+size > batchBytes {
 		if err := s.flush(ctx); err != nil {
@@ -91,7 +91,7 @@ func (s *submitter) flush(ctx context.Context) error {
 	if len(s.batch) == 0 {
 		return nil
 	}
-	ctx, cancel := s.app.Sending(ctx, s.batch...)
+	ctx, cancel := s.app.SubmitContext(ctx, s.batch...)
 	defer cancel()
 	batch, places := s.batch, s.places
 	s.batch, s.bytes, s.places = s.batch[:0], 0, s.places[:0]
@@ -102,7 +102,7 @@ func (s *submitter) flush(ctx context.Context) error {
 	if err := s.took(receipts); err != nil {
 		return err
 	}
-	if time.Since(s.printedAt) > app.ProgressEvery {
+	if time.Since(s.printedAt) > app.ProgressInterval {
 		s.printedAt = time.Now()
 		s.app.Info("%d submitted …", s.accepted)
 	}
@@ -113,7 +113,7 @@ func (s *submitter) took(receipts []client.Receipt) error {
 	for _, r := range receipts {
 		s.accepted++
 		s.ids = append(s.ids, r.ID)
-		if r.Existing && s.app.Printer().People() {
+		if r.Existing && s.app.Printer().IsHumanReadable() {
 			if err := s.out.Flush(); err != nil { // the note follows the ids before it
 				return err
 			}
@@ -162,13 +162,13 @@ func (s *submitter) finish(ctx context.Context, f *Flags) error {
 	if !f.wait && !f.Follow || len(s.ids) == 0 { // an earlier submit has done all
 		return s.close()
 	}
-	ctx, cancel := app.ForAtMost(ctx, f.most)
+	ctx, cancel := app.WithWaitLimit(ctx, f.most)
 	defer cancel()
 	if f.Follow {
 		s.app.Info("task %d", s.ids[0])
 		return taskcmd.FollowTask(ctx, s.app, s.client, s.ids[0])
 	}
-	if app.IsTerminal(s.app.Err) && s.app.Printer().People() {
+	if app.IsTerminal(s.app.Err) && s.app.Printer().IsHumanReadable() {
 		s.app.Info("waiting for %s, starting at id %d", phrase.Plural(len(s.ids), "task"), s.ids[0])
 	}
 	if len(s.ids) == 1 && f.broadcast.selector.given {

@@ -37,9 +37,9 @@ func ReadStdin(a *app.App, asked bool) (string, error) {
 // pipePatience is how long the writer of a pipe may take to start.
 const pipePatience = 200 * time.Millisecond
 
-// UnreadStdin reports whether standard input holds data, without reading any. inherited reports that the parent
+// HasUnreadStdin reports whether standard input holds data, without reading any. inherited reports that the parent
 // process has the same standard input, as a shell has in a loop.
-func UnreadStdin(a *app.App) (unread, inherited bool) {
+func HasUnreadStdin(a *app.App) (unread, inherited bool) {
 	f, ok := a.In.(*os.File)
 	if !ok {
 		return false, false
@@ -67,7 +67,7 @@ func warnAboutStdin(a *app.App, f *Flags) {
 	if f.Stdin || f.payloadFile != "" || len(f.files) > 0 || len(f.argv) == 0 && f.payload != "" {
 		return
 	}
-	if unread, inherited := UnreadStdin(a); unread && (!inherited || f.wait || f.Follow) {
+	if unread, inherited := HasUnreadStdin(a); unread && (!inherited || f.wait || f.Follow) {
 		flag := "--payload-file -"
 		if len(f.argv) > 0 {
 			flag = "--stdin"

@@ -146,7 +146,7 @@ succeeded but a part of its output is missing.`,
   seq 1000 | jq -c '{queue:"numbers",kind:"square",payload:{n:.}}' |
     taskraft submit -f -`,
 		Rows: slices.Concat(f.Rows(), settings.Table{a.RawRow()}, a.DataRows()), Queue: &f.Queue,
-		Idle: func(cmd *cobra.Command, args []string) bool {
+		WantsUsage: func(cmd *cobra.Command, args []string) bool {
 			given := slices.ContainsFunc(f.Rows(), func(r *settings.Row) bool { return cmd.Flags().Changed(r.Flag) })
 			return !given && len(args) == 0 && app.IsTerminal(a.In) && app.IsTerminal(a.Out)
 		},
@@ -162,7 +162,7 @@ succeeded but a part of its output is missing.`,
 			if len(f.files) > 0 && f.batch == "" {
 				return submitFiles(ctx, a, f)
 			}
-			if a.Cluster != "" && a.Printer().People() {
+			if a.Cluster != "" && a.Printer().IsHumanReadable() {
 				a.Info("cluster %s", a.Cluster)
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
@@ -194,14 +194,14 @@ func (f *Flags) checkArgs(cmd *cobra.Command, args []string) []settings.Problem 
 	if dash < 0 {
 		return nil
 	}
-	return f.TakeProgram(args)
+	return f.SetProgram(args)
 }
 
-// TakeProgram takes the program to run, which stood behind --.
-func (f *Flags) TakeProgram(args []string) []settings.Problem {
+// SetProgram takes the program to run, which stood behind --.
+func (f *Flags) SetProgram(args []string) []settings.Problem {
 	f.argv = args
 	if len(args) == 0 {
-		return app.Missing("PROGRAM", "taskraft submit -- echo hello")
+		return app.MissingArg("PROGRAM", "taskraft submit -- echo hello")
 	}
 	out := taskcmd.CheckArgv(args)
 	exclude := func(flag, why string) {
@@ -275,7 +275,7 @@ func (f *Flags) Check() []settings.Problem {
 
 // checkFollow refuses a form that the output of a task does not have.
 func checkFollow(a *app.App, f *Flags) []settings.Problem {
-	if !f.Follow || a.Printer().People() {
+	if !f.Follow || a.Printer().IsHumanReadable() {
 		return nil
 	}
 	return []settings.Problem{{
@@ -290,8 +290,8 @@ func (f *Flags) printsOutput() bool {
 	return f.Follow && f.batch == "" || f.wait && single && (len(f.argv) > 0 || f.kind == taskcmd.ProgramKind)
 }
 
-// TaskOf is what the flags describe.
-func TaskOf(a *app.App, f *Flags) (client.Task, error) {
+// BuildTask is what the flags describe.
+func BuildTask(a *app.App, f *Flags) (client.Task, error) {
 	t := client.Task{
 		Queue: f.Queue, Kind: f.kind, Payload: []byte(f.payload), ContentType: f.contentType,
 		Delay: f.delay, RunAt: f.at, Timeout: f.timeout, MaxAttempts: f.maxAttempts,
@@ -334,7 +334,7 @@ func TaskOf(a *app.App, f *Flags) (client.Task, error) {
 
 // submitSame submits --count equal tasks.
 func submitSame(ctx context.Context, a *app.App, c *client.Client, f *Flags) error {
-	t, err := TaskOf(a, f)
+	t, err := BuildTask(a, f)
 	if err != nil {
 		return err
 	}

@@ -15,7 +15,7 @@ type Warnings struct {
 const shownWarnings = 5
 
 // Add reports the warnings about one record.
-func (w *Warnings) Add(at Place, texts []string) {
+func (w *Warnings) Add(at Location, texts []string) {
 	for _, text := range texts {
 		if w.n++; w.n <= shownWarnings {
 			w.App.Warn("%s: %s", at, text)
@@ -23,8 +23,8 @@ func (w *Warnings) Add(at Place, texts []string) {
 	}
 }
 
-// End reports how many warnings were not shown.
-func (w *Warnings) End() {
+// PrintSummary reports how many warnings were not shown.
+func (w *Warnings) PrintSummary() {
 	if more := w.n - shownWarnings; more > 0 {
 		w.App.Warn("%s more like these", phrase.Plural(more, "value"))
 	}

@@ -39,11 +39,11 @@ func (m *Master) examine(ctx context.Context, c *client.Client) {
 	defer cancel()
 	var err error
 	if m.Sees, err = c.MembersSeenBy(asking, m.Address); err != nil {
-		m.Answer, m.Error = nil, Brief(err, askTimeout)
+		m.Answer, m.Error = nil, ShortError(err, askTimeout)
 		return
 	}
 	m.Stalled = m.Lag > 0 && !advances(ctx, m.Answer.GetAppliedIndex(), func(ctx context.Context) uint64 {
-		return AskMaster(ctx, c, m.Address).Answer.GetAppliedIndex()
+		return QueryMaster(ctx, c, m.Address).Answer.GetAppliedIndex()
 	})
 }
 

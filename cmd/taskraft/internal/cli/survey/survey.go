@@ -39,15 +39,15 @@ type Cluster struct {
 	Masters []*Master `json:"masters"`
 }
 
-// Take asks the given masters, then those that they list.
-func Take(ctx context.Context, a *app.App, c *client.Client) *Cluster {
+// Collect asks the given masters, then those that they list.
+func Collect(ctx context.Context, a *app.App, c *client.Client) *Cluster {
 	v := new(Cluster)
 	var asked []string
 	for todo := slices.Clone(a.Config.Masters); len(todo) > 0; {
 		found := make([]*Master, len(todo))
 		var wg sync.WaitGroup
 		for i, addr := range todo {
-			wg.Go(func() { found[i] = AskMaster(ctx, c, addr) })
+			wg.Go(func() { found[i] = QueryMaster(ctx, c, addr) })
 		}
 		wg.Wait()
 		asked = append(asked, todo...)
@@ -85,11 +85,11 @@ func (v *Cluster) nameSilent(ctx context.Context, c *client.Client) {
 	if err != nil {
 		return // the addresses say it, too
 	}
-	v.NameFrom(members)
+	v.MergeMembers(members)
 }
 
-// NameFrom takes names from the list of members, and adds those whose addresses nobody gave.
-func (v *Cluster) NameFrom(members []*taskraftv1.Member) {
+// MergeMembers takes names from the list of members, and adds those whose addresses nobody gave.
+func (v *Cluster) MergeMembers(members []*taskraftv1.Member) {
 	for _, member := range members {
 		i := slices.IndexFunc(v.Masters, func(m *Master) bool {
 			return m.Name == member.GetName() || !m.Reachable && m.Address == member.GetGrpc()
@@ -118,22 +118,22 @@ func (v *Cluster) onlyNamed() {
 	})
 }
 
-// AskMaster fetches one master's status. A failure is part of the result.
-func AskMaster(ctx context.Context, c *client.Client, addr string) *Master {
+// QueryMaster fetches one master's status. A failure is part of the result.
+func QueryMaster(ctx context.Context, c *client.Client, addr string) *Master {
 	m := &Master{Address: addr}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	s, err := c.Status(ctx, addr)
 	if err != nil {
-		m.Error = Brief(err, askTimeout)
+		m.Error = ShortError(err, askTimeout)
 		return m
 	}
 	m.Name, m.Reachable, m.Answer = s.GetName(), true, s
 	return m
 }
 
-// Brief is why a master did not answer, without the layers that it came through.
-func Brief(err error, timeout time.Duration) string {
+// ShortError is why a master did not answer, without the layers that it came through.
+func ShortError(err error, timeout time.Duration) string {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return "no answer within " + timeout.String()
 	}
@@ -202,9 +202,9 @@ func FeatureLevel(ctx context.Context, c *client.Client) (uint32, error) {
 	return status.GetFeatureLevel(), err
 }
 
-// NotLetIn returns why the masters and this program do not trust each other, nil if that is
+// CheckTrust returns why the masters and this program do not trust each other, nil if that is
 // not what keeps a command from finding a leader.
-func NotLetIn(ctx context.Context, c *client.Client) error {
+func CheckTrust(ctx context.Context, c *client.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	if _, err := c.Leader(ctx); err != nil && exit.Classify(err).Code == exit.NotTrusted {

@@ -29,10 +29,10 @@ func TestUnreachableInPlainWords(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	if m := AskMaster(t.Context(), c, "127.0.0.1:1"); m.Error != "connection refused" {
+	if m := QueryMaster(t.Context(), c, "127.0.0.1:1"); m.Error != "connection refused" {
 		t.Errorf("got %q", m.Error)
 	}
-	if got := Brief(errors.New("no colon in this"), askTimeout); got != "no colon in this" {
+	if got := ShortError(errors.New("no colon in this"), askTimeout); got != "no colon in this" {
 		t.Errorf("got %q", got)
 	}
 }

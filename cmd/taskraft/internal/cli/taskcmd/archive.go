@@ -49,14 +49,14 @@ taskraft cluster retention --archive sets how long tasks are kept.`,
 }
 
 func printArchives(ctx context.Context, a *app.App, c *client.Client) error {
-	ctx, cancel := a.Call(ctx)
+	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	if _, err := c.Leader(ctx); err != nil {
 		return err
 	}
 	list := show.NewList(a.Printer(), "masters", func(v *archiveView) string { return v.Master }, archiveColumns())
 	var retain time.Duration
-	for _, m := range survey.Take(ctx, a, c).Masters {
+	for _, m := range survey.Collect(ctx, a, c).Masters {
 		v := &archiveView{Master: m.Name, Error: m.Error, status: m.Answer.GetArchive()}
 		var err error
 		if v.status != nil {
@@ -68,7 +68,7 @@ func printArchives(ctx context.Context, a *app.App, c *client.Client) error {
 		}
 	}
 	err := list.Close()
-	if a.Printer().People() {
+	if a.Printer().IsHumanReadable() {
 		a.Info("%s", phrase.ArchiveRetention(retain))
 	}
 	return err

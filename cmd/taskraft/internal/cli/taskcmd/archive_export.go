@@ -63,7 +63,7 @@ with status 1.`,
 					if len(t.GetSpec().GetPayload()) == 0 && t.GetSpec().GetPayloadBlob() == "" {
 						bare[t.GetSpec().GetQueue()] = true
 					}
-					t, err := Load(ctx, a, c, t)
+					t, err := LoadBlobs(ctx, a, c, t)
 					if err != nil {
 						return err
 					}
@@ -84,10 +84,10 @@ with status 1.`,
 // warnOfUnreadable names the queues in which the caller lacks the read role. The masters list their tasks
 // without payloads, so the export would look complete.
 func warnOfUnreadable(ctx context.Context, a *app.App, queues []string) error {
-	if len(queues) == 0 || !a.Caller.Secured() {
+	if len(queues) == 0 || !a.Caller.UsesTLS() {
 		return nil
 	}
-	return a.WithTokens(ctx, func(ctx context.Context, t *app.TokenCalls) error {
+	return a.WithTokenClient(ctx, func(ctx context.Context, t *app.TokenClient) error {
 		who, err := t.WhoAmI(ctx)
 		if err != nil {
 			return err

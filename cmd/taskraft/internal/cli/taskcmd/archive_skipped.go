@@ -9,16 +9,16 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 )
 
-// NoteArchived tells that a bulk retry leaves out the archived tasks that match a filter, if there are any.
+// ReportSkippedArchived tells that a bulk retry leaves out the archived tasks that match a filter, if there are any.
 // A filter without a state is about DEAD tasks. This is only a hint, so an error is ignored.
-func NoteArchived(ctx context.Context, a *app.App, c *client.Client, filter string) {
+func ReportSkippedArchived(ctx context.Context, a *app.App, c *client.Client, filter string) {
 	if strings.Contains(" "+filter, " archived=") {
 		return
 	}
 	if !strings.Contains(" "+filter, " state=") {
 		filter += " state=DEAD"
 	}
-	ctx, cancel := a.Call(ctx)
+	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	for t, err := range c.List(ctx, filter+" archived=true") {
 		if err == nil {

@@ -31,7 +31,7 @@ the task finishes without answering it.`,
 		Rows:    slices.Concat(signalRows(&signal, &payload), settings.Table{app.WaitRow(&most), a.RawRow()}, a.DataRows()),
 		Args:    taskAndName(&signal.Task, &signal.Name, example),
 		Run: func(ctx context.Context, _ []string) error {
-			ctx, cancel := app.ForAtMost(ctx, most)
+			ctx, cancel := app.WithWaitLimit(ctx, most)
 			defer cancel()
 			signal.Value = app.JSONOrText(payload)
 			signal.RequestID = cmp.Or(signal.RequestID, rand.Text())

@@ -39,7 +39,7 @@ starts afterwards. The number of cancelled tasks is printed.`,
 		Example: "  taskraft task cancel 1042 --reason 'wrong input'\n  taskraft task cancel --queue mail --label tenant=7 \\\n    --state scheduled,ready --yes",
 		Rows:    slices.Concat(f.rows(liveStates), rows, a.DataRows()),
 		Args: func(_ *cobra.Command, args []string) (bad []settings.Problem) {
-			ids, bad = idsOrFlags(args, all || f.table.FromFlags(), "taskraft task cancel 1042 (or select tasks with --queue, --label, … or --all)")
+			ids, bad = idsOrFlags(args, all || f.table.AnySetByFlag(), "taskraft task cancel 1042 (or select tasks with --queue, --label, … or --all)")
 			return bad
 		},
 		Check: f.check,
@@ -65,7 +65,7 @@ starts afterwards. The number of cancelled tasks is printed.`,
 // cancelEach cancels tasks by their ids and shows them.
 func cancelEach(ctx context.Context, a *app.App, ids []uint64, reason string) error {
 	return eachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
-		ctx, cancel := a.Call(ctx)
+		ctx, cancel := a.CallContext(ctx)
 		defer cancel()
 		outcome, t, err := c.Cancel(ctx, id, reason)
 		if err == nil && outcome == taskraftv1.Outcome_ALREADY_TERMINAL {
@@ -127,18 +127,18 @@ func (s *sweeping) tasks(n uint64) string {
 // sweep shows how many tasks are meant, asks for confirmation on a terminal, handles
 // them and prints how many it were.
 func sweep(ctx context.Context, a *app.App, c *client.Client, s sweeping) error {
-	callCtx, cancel := a.Call(ctx)
+	callCtx, cancel := a.CallContext(ctx)
 	n, err := s.count(callCtx)
 	cancel()
 	if err != nil {
 		return err
 	}
-	if n > 0 && !s.sure && !a.Agreed(fmt.Sprintf("%s %s?", s.verb, s.tasks(n))) {
+	if n > 0 && !s.sure && !a.Confirm(fmt.Sprintf("%s %s?", s.verb, s.tasks(n))) {
 		return exit.With(exit.Error, "{same} --yes", "nothing was %s", s.done)
 	}
 	var sweep *taskraftv1.Sweep
 	if n > 0 {
-		callCtx, cancel = a.Call(ctx)
+		callCtx, cancel = a.CallContext(ctx)
 		id, _, err := s.begin(callCtx)
 		cancel()
 		if err != nil {
@@ -169,7 +169,7 @@ func followSweep(ctx context.Context, a *app.App, c *client.Client, id uint64, o
 	again := time.NewTicker(look)
 	defer again.Stop()
 	for printedAt := time.Now(); ; {
-		callCtx, cancel := a.Call(ctx)
+		callCtx, cancel := a.CallContext(ctx)
 		s, err := c.Sweep(callCtx, id)
 		cancel()
 		if err != nil || s.GetFinishTime() != nil {
@@ -195,7 +195,7 @@ func idsOrFlags(args []string, flags bool, try string) ([]uint64, []settings.Pro
 	case len(args) > 0 && flags:
 		return nil, []settings.Problem{{Where: "argument ID", Problem: "given together with filter flags", Want: "one of them", Do: "choose one"}}
 	case len(args) == 0 && !flags:
-		return nil, app.Missing("ID", try)
+		return nil, app.MissingArg("ID", try)
 	}
 	return app.ParseIDs(args)
 }

@@ -39,7 +39,7 @@ func (f *deadFlags) rows() settings.Table {
 		{Flag: "queue", Short: "q", Arg: "QUEUE", Value: settings.Text(&f.filter.Queue, app.CheckQueue), Doc: "only tasks in this queue"},
 		{Flag: "kind", Arg: "KIND", Value: settings.Text(&f.kind, nil), Doc: "only tasks of this kind"},
 		{Flag: "group", Short: "g", Arg: "GROUP", Value: settings.Text(&f.filter.Group, groupID), Doc: "only tasks in this error group, as listed by taskraft dead groups"},
-	}.Narrow()
+	}.MarkAsFilters()
 	return f.table
 }
 
@@ -71,7 +71,7 @@ func deadListCommand(a *app.App) *cobra.Command {
 						break
 					}
 				}
-				if list.Count() == 0 && a.Printer().People() {
+				if list.Count() == 0 && a.Printer().IsHumanReadable() {
 					a.Info("no dead tasks")
 				}
 				return list.Close()
@@ -142,7 +142,7 @@ func printGroups(a *app.App, groups []*taskraftv1.DeadGroup, limit int) error {
 	switch {
 	case len(groups) > limit:
 		a.Info("%s not shown: raise --limit", phrase.Plural(len(groups)-limit, "more group"))
-	case len(groups) == 0 && a.Printer().People():
+	case len(groups) == 0 && a.Printer().IsHumanReadable():
 		a.Info("no dead tasks")
 	}
 	return err
@@ -187,13 +187,13 @@ without it. taskraft task retry has more filters, and can change the tasks.`,
 		Rows:    slices.Concat(f.rows(), rows, a.DataRows()),
 		Args: func(_ *cobra.Command, args []string) []settings.Problem {
 			var bad []settings.Problem
-			ids, bad = idsOrFlags(args, all || f.table.FromFlags(), "taskraft dead retry 1042 (or select tasks with --queue, --kind, --group or --all)")
+			ids, bad = idsOrFlags(args, all || f.table.AnySetByFlag(), "taskraft dead retry 1042 (or select tasks with --queue, --kind, --group or --all)")
 			return bad
 		},
 		Run: func(ctx context.Context, _ []string) error {
 			if len(ids) > 0 {
 				return eachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
-					ctx, cancel := a.Call(ctx)
+					ctx, cancel := a.CallContext(ctx)
 					defer cancel()
 					return c.RetryWith(ctx, id, retry.options())
 				})
@@ -208,7 +208,7 @@ without it. taskraft task retry has more filters, and can change the tasks.`,
 // retryDead shows how many tasks are meant, asks for confirmation on a terminal, and
 // retries them.
 func retryDead(ctx context.Context, a *app.App, c *client.Client, f client.DeadFilter, o client.RetryOptions, sure bool) error {
-	callCtx, cancel := a.Call(ctx)
+	callCtx, cancel := a.CallContext(ctx)
 	defer cancel()
 	n, err := c.CountDead(callCtx, f)
 	if err != nil {
@@ -231,10 +231,10 @@ func retryDead(ctx context.Context, a *app.App, c *client.Client, f client.DeadF
 	if n == 0 {
 		return printRetried(a, 0)
 	}
-	if !sure && !a.Agreed(fmt.Sprintf("retry %s?", phrase.Plural(int(n), "dead task"))) {
+	if !sure && !a.Confirm(fmt.Sprintf("retry %s?", phrase.Plural(int(n), "dead task"))) {
 		return exit.With(exit.Error, "{same} --yes", "nothing was retried")
 	}
-	callCtx, cancel = a.Call(ctx)
+	callCtx, cancel = a.CallContext(ctx)
 	defer cancel()
 	n, err = c.RetryDeadWith(callCtx, f, o)
 	if err != nil {
@@ -252,7 +252,7 @@ func printRetried(a *app.App, n uint64) error {
 // printCount prints a number for scripts. A person reads it in the message that follows, and would
 // take a bare number for an id.
 func printCount(a *app.App, n uint64) error {
-	if app.IsTerminal(a.Out) && app.IsTerminal(a.Err) && a.Printer().People() {
+	if app.IsTerminal(a.Out) && app.IsTerminal(a.Err) && a.Printer().IsHumanReadable() {
 		return nil
 	}
 	_, err := fmt.Fprintln(a.Out, n)

@@ -23,7 +23,7 @@ func taskDeleteCommand(a *app.App) *cobra.Command {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				code := exit.OK
 				for _, id := range ids {
-					callCtx, cancel := a.Call(ctx)
+					callCtx, cancel := a.CallContext(ctx)
 					err := c.Delete(callCtx, id)
 					cancel()
 					switch {
@@ -32,7 +32,7 @@ func taskDeleteCommand(a *app.App) *cobra.Command {
 					case len(ids) == 1 || ctx.Err() != nil:
 						return err
 					default:
-						code = Worse(code, a.ReportAbout(fmt.Sprint(id), fmt.Errorf("task %d: %w", id, err)))
+						code = WorseExitCode(code, a.ReportForArg(fmt.Sprint(id), fmt.Errorf("task %d: %w", id, err)))
 					}
 				}
 				if code != exit.OK {

@@ -30,7 +30,7 @@ func EventsCommand(a *app.App) *cobra.Command {
 		{Flag: "batch", Arg: "ID", Value: settings.Int(&q.Batch, 1, math.MaxInt64, nil), Doc: "only events for this batch"},
 		{Flag: "type", Arg: "TYPE,…", List: true, Among: events.TypeNames(), Value: settings.List(&q.Types, checkType), Doc: "only these event types: " + strings.Join(events.TypeNames(), ", ")},
 		{Flag: "limit", Arg: "N", Default: "0", Value: settings.Int(&q.Limit, 0, 1<<40, nil), Doc: "maximum number of events to show; 0 for all"},
-	}.Narrow()
+	}.MarkAsFilters()
 	return a.Command(app.Spec{
 		Use: "events [flags]", Short: "Show the event log: what happened, and who requested it",
 		Long: `Show the event log in order: task state changes, worker sessions, and every administrative
@@ -62,7 +62,7 @@ func taskHistoryCommand(a *app.App) *cobra.Command {
 cluster that includes the events from before the restore.`,
 		Example: "  taskraft task history 1042",
 		Rows:    a.DataRows(),
-		Args:    OneTask(&ids, "taskraft task history 1042"),
+		Args:    SingleIDArg(&ids, "taskraft task history 1042"),
 		Run: func(ctx context.Context, _ []string) error {
 			return showEvents(ctx, a, client.EventQuery{Task: ids[0]}, true)
 		},
@@ -94,7 +94,7 @@ func showEvents(ctx context.Context, a *app.App, q client.EventQuery, inherited 
 				}
 			}
 		}
-		if out.Count() == 0 && a.Printer().People() {
+		if out.Count() == 0 && a.Printer().IsHumanReadable() {
 			a.Info("no events")
 		}
 		return out.Close()
@@ -124,7 +124,7 @@ func checkSince(s string) error {
 }
 
 func checkType(name string) error {
-	if events.TypeOf(name) != 0 {
+	if events.ParseType(name) != 0 {
 		return nil
 	}
 	if near := settings.Nearest(name, slices.Values(events.TypeNames())); near != "" {

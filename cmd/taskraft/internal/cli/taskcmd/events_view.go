@@ -32,7 +32,7 @@ func newEventList(a *app.App, follow bool) *show.List[*taskraftv1.Event] {
 }
 
 func eventTint(e *taskraftv1.Event) int {
-	switch events.TypeOf(e.GetType()) {
+	switch events.ParseType(e.GetType()) {
 	case events.Completed, events.BatchFinished:
 		return show.Green
 	case events.Dead, events.SessionExpired:
@@ -48,7 +48,7 @@ func eventTint(e *taskraftv1.Event) int {
 // subject is what an event is about.
 func subject(e *taskraftv1.Event) string {
 	id := func(what string, n uint64) string { return what + " " + strconv.FormatUint(n, 10) }
-	switch t := events.TypeOf(e.GetType()); {
+	switch t := events.ParseType(e.GetType()); {
 	case e.GetTask() != 0:
 		return id("task", e.GetTask())
 	case e.GetMember() != "":
@@ -84,7 +84,7 @@ func how(e *taskraftv1.Event, wide bool) string {
 	if e.GetOutcome() != "" {
 		say("%s", e.GetOutcome())
 	}
-	if t := events.TypeOf(e.GetType()); e.GetKind() != "" && (t == events.Created || wide) {
+	if t := events.ParseType(e.GetType()); e.GetKind() != "" && (t == events.Created || wide) {
 		say("kind %s", e.GetKind())
 	}
 	if e.GetTask() != 0 && e.GetWorkerId() != "" {

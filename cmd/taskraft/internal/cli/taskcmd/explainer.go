@@ -18,8 +18,8 @@ import (
 // maxReasons is how many reasons are reported for the tasks of one batch at a time.
 const maxReasons = 5
 
-// Explainer tells the user why something does not start, whenever that changes.
-type Explainer struct {
+// WaitExplainer tells the user why something does not start, whenever that changes.
+type WaitExplainer struct {
 	App      *app.App
 	Began    time.Time
 	said     []string          // the keys of the last reasons
@@ -35,8 +35,8 @@ type waitReason struct {
 
 // Explain prints why some tasks are waiting. subject is the task or batch that the user waits for. Reasons that
 // pass by themselves are reported only if it is idle, and there is no other.
-func (e *Explainer) Explain(ctx context.Context, c *client.Client, subject string, idle bool, tasks ...*taskraftv1.Task) {
-	reasons := e.reasons(tasks, idle && time.Since(e.Began) >= ExplainRoutineAfter)
+func (e *WaitExplainer) Explain(ctx context.Context, c *client.Client, subject string, idle bool, tasks ...*taskraftv1.Task) {
+	reasons := e.reasons(tasks, idle && time.Since(e.Began) >= ExplainTransientDelay)
 	if len(reasons) == 0 {
 		return
 	}
@@ -50,7 +50,7 @@ func (e *Explainer) Explain(ctx context.Context, c *client.Client, subject strin
 }
 
 // reasons returns the different reasons that need the user's attention, or else perhaps the first routine one.
-func (e *Explainer) reasons(tasks []*taskraftv1.Task, withRoutine bool) (reasons []waitReason) {
+func (e *WaitExplainer) reasons(tasks []*taskraftv1.Task, withRoutine bool) (reasons []waitReason) {
 	before := e.assigned
 	e.assigned = make(map[uint64]uint32, len(tasks))
 	var routine []waitReason
@@ -58,7 +58,7 @@ func (e *Explainer) reasons(tasks []*taskraftv1.Task, withRoutine bool) (reasons
 		e.assigned[t.GetId()] = t.GetAttempts()
 		r := waitReason{task: t}
 		var passes bool
-		r.text, passes = WhyWaiting(t)
+		r.text, passes = ExplainWaiting(t)
 		// Until every worker has released a task, it is either running or waiting for one that has not tried it.
 		// With many or busy workers that takes long, and it begins again whenever one of them attaches.
 		was, seen := before[t.GetId()]
@@ -92,13 +92,13 @@ func (e *Explainer) reasons(tasks []*taskraftv1.Task, withRoutine bool) (reasons
 
 // latestRefusal returns a task's last finished attempt if its worker could not run the task, or nil.
 func latestRefusal(t *taskraftv1.Task) *taskraftv1.EndedAttempt {
-	if ended := t.GetEnded(); len(ended) > 0 && tasklife.IsRefusal(ended[len(ended)-1]) && ended[len(ended)-1].GetError() != "" {
+	if ended := t.GetEnded(); len(ended) > 0 && tasklife.WasDeclined(ended[len(ended)-1]) && ended[len(ended)-1].GetError() != "" {
 		return ended[len(ended)-1]
 	}
 	return nil
 }
 
-func (e *Explainer) print(ctx context.Context, c *client.Client, subject string, r waitReason) {
+func (e *WaitExplainer) print(ctx context.Context, c *client.Client, subject string, r waitReason) {
 	t, why := r.task, r.text
 	if strings.HasPrefix(why, "waits ") || strings.HasPrefix(why, "starts ") {
 		why = "it " + why

@@ -52,7 +52,7 @@ func TestWaitReasons(t *testing.T) {
 		"its result has no room": {[]look{{{Id: 1, State: running, UploadHeldBy: "BLOBS_FULL"}}}, []string{"waits for room to upload a large value (BLOBS_FULL)"}},
 		"no problem":             {[]look{{nil, refusedTask(1, ready, "a"), refusedTask(2, ready, "b")}}, []string{"waits for a free worker"}},
 	} {
-		var e Explainer
+		var e WaitExplainer
 		var got []string
 		for _, tasks := range c.looks {
 			got = nil

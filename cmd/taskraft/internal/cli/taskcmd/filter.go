@@ -31,8 +31,8 @@ func (f *filterFlags) rows(states []string) settings.Table {
 		{Flag: "batch", Arg: "ID", Value: settings.Int(&f.filter.Batch, 1, 1<<62, nil), Doc: "only tasks in this batch"},
 		{Flag: "worker", Arg: "WORKER", Value: settings.Text(&f.filter.Worker, nil), Doc: "only tasks that are running, or last ran, on this worker"},
 		{Flag: "waits-for", Arg: "NAME", Value: settings.Text(&f.filter.WaitsFor, nil), Doc: "only tasks suspended on this signal, sleep or call"},
-		{Flag: "since", Arg: "TIME", Value: app.MomentValue{P: &f.filter.Since}, Doc: "only tasks submitted at or after this time; 1h or 2d means that long ago", Example: "2026-01-31T09:00:00Z"},
-		{Flag: "until", Arg: "TIME", Value: app.MomentValue{P: &f.filter.Until}, Doc: "only tasks submitted before this time; 1h or 2d means that long ago"},
+		{Flag: "since", Arg: "TIME", Value: app.TimeOrAgoValue{P: &f.filter.Since}, Doc: "only tasks submitted at or after this time; 1h or 2d means that long ago", Example: "2026-01-31T09:00:00Z"},
+		{Flag: "until", Arg: "TIME", Value: app.TimeOrAgoValue{P: &f.filter.Until}, Doc: "only tasks submitted before this time; 1h or 2d means that long ago"},
 		{Flag: "text", Arg: "TEXT", Whole: true, Value: settings.Text(&f.filter.Text, checkTerms), Doc: "only tasks with this text in their payload, result, errors or keys, in any case", Example: "ada@example.org"},
 		{Flag: "unique", Arg: "KEY", Whole: true, Value: settings.Text(&f.filter.UniqueKey, checkTerms), Doc: "only tasks that were submitted with this unique key"},
 		{Flag: "filter", Arg: "TERMS", Whole: true, Value: settings.Text(&f.terms, checkTerms), Doc: "additional filter terms, for example 'id>=1000 label.tenant=7'"},
@@ -43,9 +43,9 @@ func (f *filterFlags) rows(states []string) settings.Table {
 		})
 	}
 	if slices.Contains(states, "SUCCEEDED") { // bulk operations never touch the archive
-		rows = append(rows, &settings.Row{Flag: "archived", Value: settings.GivenSwitch(&f.archived, &f.archivedGiven), Doc: "only archived tasks; with =false, none of them"})
+		rows = append(rows, &settings.Row{Flag: "archived", Value: settings.OptionalSwitch(&f.archived, &f.archivedGiven), Doc: "only archived tasks; with =false, none of them"})
 	}
-	f.table = rows.Narrow()
+	f.table = rows.MarkAsFilters()
 	return rows
 }
 

@@ -162,7 +162,7 @@ func (f *follower) finish(ctx context.Context, c *client.Client, opts ...client.
 	f.reportCut()
 	whole := f.last.fence == LastFence(t) && f.last.ended || !t.GetSpec().GetCompleteOutput() || t.GetState() != taskraftv1.TaskState_SUCCEEDED
 	if !whole && f.last.fence != LastFence(t) { // only the masters know whether it wrote nothing
-		last, err := LastOutput(ctx, f.app, c, t, opts...)
+		last, err := LastAttemptOutput(ctx, f.app, c, t, opts...)
 		if err != nil && !storesNoOutput(err) {
 			return err
 		}
@@ -172,14 +172,14 @@ func (f *follower) finish(ctx context.Context, c *client.Client, opts ...client.
 }
 
 func (f *follower) finishCommand() error {
-	t, kept := f.task, KeptOutput(f.task)
+	t, kept := f.task, RecordedOutput(f.task)
 	ended := t.GetEnded()
-	reported := kept != nil && t.GetAttempt() == nil && len(ended) > 0 && commandresult.Reported(ended[len(ended)-1])
+	reported := kept != nil && t.GetAttempt() == nil && len(ended) > 0 && commandresult.HasResult(ended[len(ended)-1])
 	if reported {
 		f.enter(LastFence(t), int(t.GetAttempts()))
 	}
 	last := f.last
-	if stdout, stderr, whole := commandresult.Of(t); whole && !last.holes && last.stdout <= len(stdout) && last.stderr <= len(stderr) {
+	if stdout, stderr, whole := commandresult.LastAttemptOutput(t); whole && !last.holes && last.stdout <= len(stdout) && last.stderr <= len(stderr) {
 		f.last.cut = 0
 		rest := []client.Output{{Fence: last.fence, Data: stdout[last.stdout:]}, {Fence: last.fence, Data: stderr[last.stderr:], Stderr: true}}
 		return cmp.Or(f.show(client.Update{Output: rest}), f.verdict(true))
@@ -247,14 +247,14 @@ func LastFence(t *taskraftv1.Task) uint64 {
 	return t.GetAttempt().GetFence()
 }
 
-// LastOutput describes the output of a task's last attempt; nil if it never ran.
-func LastOutput(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task, opts ...client.ReadOption) (*taskraftv1.AttemptOutput, error) {
+// LastAttemptOutput describes the output of a task's last attempt; nil if it never ran.
+func LastAttemptOutput(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task, opts ...client.ReadOption) (*taskraftv1.AttemptOutput, error) {
 	return attemptOutput(ctx, a, c, t.GetId(), LastFence(t), opts...)
 }
 
 // attemptOutput describes the output of one attempt; nil if there is no such attempt.
 func attemptOutput(ctx context.Context, a *app.App, c *client.Client, id, fence uint64, opts ...client.ReadOption) (*taskraftv1.AttemptOutput, error) {
-	ctx, cancel := a.Call(ctx)
+	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	for page, err := range c.ReadOutput(ctx, id, client.OutputSelector{Fence: fence}, opts...) {
 		if err != nil {
@@ -277,7 +277,7 @@ func storesNoOutput(err error) bool {
 // It makes no call if the result has all of it.
 func printCommandOutput(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) error {
 	f := follower{app: a, task: t}
-	if _, _, whole := commandresult.Of(t); !whole && LastFence(t) != 0 {
+	if _, _, whole := commandresult.LastAttemptOutput(t); !whole && LastFence(t) != 0 {
 		if _, err := f.read(ctx, c, client.OutputSelector{Fence: LastFence(t)}); err != nil && !storesNoOutput(err) {
 			return err
 		}
@@ -288,7 +288,7 @@ func printCommandOutput(ctx context.Context, a *app.App, c *client.Client, t *ta
 // outcomeOf returns how a command exits that has printed a finished task's output. The task's own failure
 // decides the exit code, also if output is missing.
 func outcomeOf(a *app.App, t *taskraftv1.Task, printed error) error {
-	failed := StateFailure(t)
+	failed := StateError(t)
 	if failed != nil && errors.Is(printed, client.ErrOutputIncomplete) {
 		a.Warn("%v", printed)
 		return failed

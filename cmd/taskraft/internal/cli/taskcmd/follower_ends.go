@@ -19,8 +19,8 @@ func (f *follower) checkEnds(ctx context.Context, c *client.Client, opts ...clie
 			continue
 		}
 		ended := endedAttempt(t, shown.fence)
-		reported := commandresult.Reported(ended)
-		if reported && shown.fence == LastFence(t) && KeptOutput(t) != nil { // finishCommand compares it with the result
+		reported := commandresult.HasResult(ended)
+		if reported && shown.fence == LastFence(t) && RecordedOutput(t) != nil { // finishCommand compares it with the result
 			continue
 		}
 		if !reported && !f.history {

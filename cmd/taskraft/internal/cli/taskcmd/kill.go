@@ -30,7 +30,7 @@ it.`,
 		Args:    IDArgs(&ids, "taskraft task kill 1042"),
 		Run: func(ctx context.Context, _ []string) error {
 			return eachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
-				ctx, cancel := a.Call(ctx)
+				ctx, cancel := a.CallContext(ctx)
 				defer cancel()
 				outcome, t, err := c.Kill(ctx, id, reason)
 				if err == nil && outcome == taskraftv1.Outcome_ALREADY_TERMINAL {

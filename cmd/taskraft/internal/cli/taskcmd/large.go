@@ -17,18 +17,18 @@ func LoadResult(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1
 	if t.GetResultBlob() == "" {
 		return t, nil
 	}
-	ctx, cancel := a.Transfer(ctx, blobref.Size(t.GetResultBlob()))
+	ctx, cancel := a.TransferContext(ctx, blobref.Size(t.GetResultBlob()))
 	defer cancel()
 	return c.LoadResult(ctx, t)
 }
 
-// Load downloads all large values of a task, and warns of those that are gone.
-func Load(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) (*taskraftv1.Task, error) {
+// LoadBlobs downloads all large values of a task, and warns of those that are gone.
+func LoadBlobs(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) (*taskraftv1.Task, error) {
 	size := blobBytes(t)
 	if size == 0 {
 		return t, nil
 	}
-	ctx, cancel := a.Transfer(ctx, size)
+	ctx, cancel := a.TransferContext(ctx, size)
 	defer cancel()
 	t, err := c.Load(ctx, t)
 	if err == nil && blobBytes(t) > 0 {
@@ -39,10 +39,10 @@ func Load(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task)
 
 // loadForScripts is Load for the output formats that have whole values.
 func loadForScripts(ctx context.Context, a *app.App, c *client.Client, t *taskraftv1.Task) (*taskraftv1.Task, error) {
-	if p := a.Printer(); p.People() || p.Format == show.Name {
+	if p := a.Printer(); p.IsHumanReadable() || p.Format == show.Name {
 		return t, nil
 	}
-	return Load(ctx, a, c, t)
+	return LoadBlobs(ctx, a, c, t)
 }
 
 func blobBytes(t *taskraftv1.Task) int {

@@ -70,13 +70,13 @@ byte.`,
 		Example: "  taskraft task logs 1042\n  taskraft task logs -f 1042\n  taskraft task logs 1042 --attempt 1\n  taskraft task logs --queue import --since 7d --grep 'no such host'",
 		Rows:    slices.Concat(f.rows(), settings.Table{a.RawRow()}, f.filter.rows(taskStates), a.Config.ClientRows()), Check: f.check,
 		Args: func(cmd *cobra.Command, args []string) []settings.Problem {
-			if len(args) == 0 && (f.grep != "" || f.filter.table.FromFlags()) {
+			if len(args) == 0 && (f.grep != "" || f.filter.table.AnySetByFlag()) {
 				return nil
 			}
-			if f.filter.table.FromFlags() {
+			if f.filter.table.AnySetByFlag() {
 				return []settings.Problem{{Where: "argument ID", Problem: "given together with a filter", Do: "remove one of them"}}
 			}
-			return OneTask(&f.ids, "taskraft task logs -f 1042")(cmd, args)
+			return SingleIDArg(&f.ids, "taskraft task logs -f 1042")(cmd, args)
 		},
 		Run: func(ctx context.Context, _ []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
@@ -102,7 +102,7 @@ func showLogs(ctx context.Context, a *app.App, c *client.Client, id uint64, flag
 			return c.Follow(ctx, id, client.WithoutWaiting())
 		}, f.show)
 	} else {
-		limited, cancel := a.Call(ctx)
+		limited, cancel := a.CallContext(ctx)
 		defer cancel()
 		if f.task, err = c.Get(limited, id, flags.consistency()); err != nil {
 			return err
@@ -116,7 +116,7 @@ func showLogs(ctx context.Context, a *app.App, c *client.Client, id uint64, flag
 	if err != nil {
 		return err
 	}
-	if !f.shown && KeptOutput(f.task) == nil && len(f.task.GetResult()) == 0 && f.task.GetResultBlob() == "" {
+	if !f.shown && RecordedOutput(f.task) == nil && len(f.task.GetResult()) == 0 && f.task.GetResultBlob() == "" {
 		a.Info("taskraft: task %d has no output; it is %s", id, f.task.GetState())
 		if e := f.task.GetError(); e != "" {
 			a.Info("  error: %s", show.Clean(e))
@@ -124,7 +124,7 @@ func showLogs(ctx context.Context, a *app.App, c *client.Client, id uint64, flag
 		if f.task.GetSpec().GetKind() != ProgramKind && LastFence(f.task) != 0 {
 			a.Info("  hint: what a handler prints goes to its worker's log; to store output, use write (Python, TypeScript) or worker.Output (Go)")
 		}
-	} else if !f.shown && KeptOutput(f.task) == nil {
+	} else if !f.shown && RecordedOutput(f.task) == nil {
 		a.Info("taskraft: task %d has no stored output; this is its result. What a handler prints goes to its worker's log", id)
 	}
 	return f.finish(ctx, c, flags.consistency())
@@ -147,9 +147,9 @@ func FollowTask(ctx context.Context, a *app.App, c *client.Client, id uint64) er
 	return outcomeOf(a, f.task, f.finish(ctx, c))
 }
 
-// followFailure is WaitFailure after some output was shown.
+// followFailure is WaitError after some output was shown.
 func followFailure(ctx context.Context, err error, id uint64) error {
-	err = WaitFailure(ctx, err, id)
+	err = WaitError(ctx, err, id)
 	if f, ok := errors.AsType[*exit.Failure](err); ok && ctx.Err() != nil {
 		f.Try = fmt.Sprintf("taskraft task logs -f %d", id)
 	}

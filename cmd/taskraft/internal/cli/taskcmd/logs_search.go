@@ -21,7 +21,7 @@ func grepLogs(ctx context.Context, a *app.App, c *client.Client, f *logsFlags) e
 	search := client.OutputSearch{Text: f.grep, IgnoreCase: f.ignoreCase, Filter: f.filter.String(), PageTimeout: a.Config.CallTimeout}
 	search.Warn = func(warning string) { a.Warn("%s", warning) }
 	if len(f.ids) > 0 {
-		limited, cancel := a.Call(ctx)
+		limited, cancel := a.CallContext(ctx)
 		defer cancel()
 		if _, err := c.Get(limited, f.ids[0], f.consistency()); err != nil {
 			return err
@@ -90,7 +90,7 @@ func showManyLogs(ctx context.Context, a *app.App, c *client.Client, f *logsFlag
 	case shown == 0:
 		a.Info("taskraft: no matching task has run")
 	}
-	return cmp.Or(denied, IncompleteFailure(incomplete))
+	return cmp.Or(denied, IncompleteOutputError(incomplete))
 }
 
 // inWholeLines ends the last line that write leaves open on stdout, so that the next task does not continue it.
@@ -121,8 +121,8 @@ func (w *lineWatcher) Write(b []byte) (int, error) {
 	return w.to.Write(b)
 }
 
-// IncompleteFailure fails a command that has printed incomplete output for some tasks.
-func IncompleteFailure(tasks int) error {
+// IncompleteOutputError fails a command that has printed incomplete output for some tasks.
+func IncompleteOutputError(tasks int) error {
 	if tasks == 0 {
 		return nil
 	}

@@ -46,10 +46,10 @@ func (r *ProgramResult) leastSize() int {
 	return int(r.StdoutDropped+r.StderrDropped) + size(r.Stdout, r.StdoutBytes) + size(r.Stderr, r.StderrBytes)
 }
 
-// KeptOutput returns what the table has of the last output of a task's program: the result, or
+// RecordedOutput returns what the table has of the last output of a task's program: the result, or
 // the piece of a later one that did not count because the task had timed out or was cancelled.
 // It returns nil when there is none.
-func KeptOutput(t *taskraftv1.Task) *ProgramResult {
+func RecordedOutput(t *taskraftv1.Task) *ProgramResult {
 	if t.GetSpec().GetKind() != ProgramKind {
 		return nil
 	}
@@ -150,7 +150,7 @@ func printOutput(a *app.App, r *ProgramResult) error {
 // ProgramStreams are where the output of programs goes.
 func ProgramStreams(a *app.App) (out, err io.Writer) {
 	if a.Raw {
-		return app.Terminal(a.Out), app.Terminal(a.Err)
+		return app.RawTerminal(a.Out), app.RawTerminal(a.Err)
 	}
 	return a.Out, a.Err
 }

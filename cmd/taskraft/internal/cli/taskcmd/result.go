@@ -23,9 +23,9 @@ if the task SUCCEEDED, 3 if it is DEAD, and 4 if it is CANCELLED. It is 1 if the
 SUCCEEDED but a part of its command's output is missing, and 6 if the token may not read the result.`,
 		Example: "  taskraft task result 1042\n  taskraft task result 1042 --for 10s > report.json",
 		Rows:    slices.Concat(settings.Table{app.WaitRow(&most), a.RawRow()}, a.DataRows()),
-		Args:    OneTask(&ids, "taskraft task result 1042"),
+		Args:    SingleIDArg(&ids, "taskraft task result 1042"),
 		Run: func(ctx context.Context, _ []string) error {
-			ctx, cancel := app.ForAtMost(ctx, most)
+			ctx, cancel := app.WithWaitLimit(ctx, most)
 			defer cancel()
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error { return WaitOne(ctx, a, c, ids[0]) })
 		},

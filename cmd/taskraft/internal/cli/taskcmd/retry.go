@@ -49,13 +49,13 @@ func (f *payloadFlags) rows() settings.Table {
 	return append(slices.Clip(f.sources), &settings.Row{Flag: "content-type", Arg: "TYPE", Value: settings.Text(&f.contentType, nil), Doc: "content type of the new payload (default the task's)"})
 }
 
-func (f *payloadFlags) given() bool { return f.sources.FromFlags() || len(f.argv) > 0 }
+func (f *payloadFlags) given() bool { return f.sources.AnySetByFlag() || len(f.argv) > 0 }
 
 func (f *payloadFlags) check(ids []uint64) []settings.Problem {
 	switch {
-	case f.sources[:1].FromFlags() && f.file != "", f.sources.FromFlags() && len(f.argv) > 0:
+	case f.sources[:1].AnySetByFlag() && f.file != "", f.sources.AnySetByFlag() && len(f.argv) > 0:
 		return []settings.Problem{{Where: "--payload", Problem: "more than one new payload", Want: "one of --payload, --payload-file and a command", Do: "choose one"}}
-	case f.contentType != "" && !f.sources.FromFlags():
+	case f.contentType != "" && !f.sources.AnySetByFlag():
 		return []settings.Problem{{Where: "--content-type", Problem: "given without a payload", Do: "add --payload or --payload-file"}}
 	case f.given() && len(ids) != 1:
 		return []settings.Problem{{Where: "argument ID", Problem: "a new payload is for a single task", Want: "one id", Do: "retry the tasks one by one"}}
@@ -72,11 +72,11 @@ func newPayload(ctx context.Context, a *app.App, c *client.Client, id uint64, f 
 		data, err := ReadPayload(a, []byte(f.text), f.file)
 		return &client.Payload{Data: data, ContentType: f.contentType}, err
 	}
-	callCtx, cancel := a.Call(ctx)
+	callCtx, cancel := a.CallContext(ctx)
 	defer cancel()
 	old, err := c.Get(callCtx, id)
 	if err == nil {
-		old, err = Load(ctx, a, c, old)
+		old, err = LoadBlobs(ctx, a, c, old)
 	}
 	if err != nil {
 		return nil, err
@@ -131,7 +131,7 @@ An archived task is retried by its id only, without its archived dependents.`,
 			if ids, bad = bulk.ids(args, "taskraft task retry 1042"); bad != nil {
 				return bad
 			}
-			if len(ids) == 0 && single.FromFlags() {
+			if len(ids) == 0 && single.AnySetByFlag() {
 				bad = append(bad, settings.Problem{Where: "--at-once, --from", Problem: "given together with filter flags", Want: "task ids", Do: "name the tasks"})
 			}
 			return append(bad, payload.check(ids)...)
@@ -144,7 +144,7 @@ An archived task is retried by its id only, without its archived dependents.`,
 				return retryEach(ctx, a, ids, o, payload)
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-				NoteArchived(ctx, a, c, bulk.terms())
+				ReportSkippedArchived(ctx, a, c, bulk.terms())
 				warnOfMatches(ctx, a, c, bulk.terms(), taskStates[5:6], o.Changes)
 				return changeAll(ctx, a, c, bulk, taskStates[5:6], sweeping{
 					what: "matching task", verb: "retry", done: "retried",
@@ -165,7 +165,7 @@ func retryEach(ctx context.Context, a *app.App, ids []uint64, o client.RetryOpti
 		if o.Payload, err = newPayload(ctx, a, c, id, payload); err != nil {
 			return nil, err
 		}
-		ctx, cancel := a.Transfer(ctx, len(cmp.Or(o.Payload, new(client.Payload)).Data))
+		ctx, cancel := a.TransferContext(ctx, len(cmp.Or(o.Payload, new(client.Payload)).Data))
 		defer cancel()
 		warnOfMove(ctx, a, c, id, o.Changes.Queue, checked)
 		t, err = c.RetryWith(ctx, id, o)

@@ -17,7 +17,7 @@ func searchTasks(ctx context.Context, a *app.App, c *client.Client, s client.Sea
 		if s.Size = pageSize; limit > 0 {
 			s.Size = min(pageSize, limit-found)
 		}
-		callCtx, cancel := a.Call(ctx)
+		callCtx, cancel := a.CallContext(ctx)
 		page, err := c.Search(callCtx, s)
 		cancel()
 		if err != nil {

@@ -64,7 +64,7 @@ func taskAndName(id *uint64, name *string, example string) func(*cobra.Command, 
 		}
 		switch {
 		case len(args) < len(want):
-			return app.Missing(strings.Join(want, " and "), example)
+			return app.MissingArg(strings.Join(want, " and "), example)
 		case len(args) > len(want) && cmd.Flags().Lookup("payload") == nil:
 			return []settings.Problem{{Where: "arguments", Problem: "too many", Got: fmt.Sprintf("%q", args), Want: strings.Join(want, " "), Do: "for example " + example}}
 		case len(args) > len(want):

@@ -58,9 +58,9 @@ func describeWait(w *taskraftv1.StepWait) string {
 	if w.GetTask() != 0 {
 		text += fmt.Sprintf(" (task %d)", w.GetTask())
 	}
-	text += " since " + phrase.Stamp(w.GetSince())
+	text += " since " + phrase.Timestamp(w.GetSince())
 	if w.GetUntil() != nil {
-		text += " until " + phrase.Stamp(w.GetUntil())
+		text += " until " + phrase.Timestamp(w.GetUntil())
 	}
 	return text
 }
@@ -69,7 +69,7 @@ func describeWait(w *taskraftv1.StepWait) string {
 func runningFields(t *taskraftv1.Task) (fields []string) {
 	for _, s := range t.GetRunningSteps() {
 		took := show.Duration(max(time.Since(s.GetStartTime().AsTime()), 0))
-		fields = append(fields, "running step", fmt.Sprintf("%s for %s, since %s", show.Clean(s.GetName()), took, phrase.Stamp(s.GetStartTime())))
+		fields = append(fields, "running step", fmt.Sprintf("%s for %s, since %s", show.Clean(s.GetName()), took, phrase.Timestamp(s.GetStartTime())))
 	}
 	return fields
 }
@@ -95,7 +95,7 @@ func describeWorkflow(w io.Writer, flow *tasklife.Workflow) error {
 func describeEntries(w io.Writer, entries []tasklife.Entry, indent string, traces *errorPrinter) error {
 	for i := range entries {
 		e := &entries[i]
-		if err := show.Line(w, 4, "  %s  %s%s", phrase.Stamp(timestamppb.New(e.From)), indent, describeEntry(e)); err != nil {
+		if err := show.Line(w, 4, "  %s  %s%s", phrase.Timestamp(timestamppb.New(e.From)), indent, describeEntry(e)); err != nil {
 			return err
 		}
 		if err := traces.printRest(w, 6, e.Text); err != nil {
@@ -128,7 +128,7 @@ func describeEntry(e *tasklife.Entry) string {
 	note(tasklife.IsSignal(e.Step.GetKind()) && e.Step.GetIndex() > 0, fmt.Sprint("number ", e.Step.GetIndex()+1))
 	note(e.Name != "" && e.Step.GetRequestId() != "", "request "+e.Step.GetRequestId())
 	note(e.By != "", "from "+e.Who())
-	note(!e.Until.IsZero(), "until "+phrase.Stamp(timestamppb.New(e.Until)))
+	note(!e.Until.IsZero(), "until "+phrase.Timestamp(timestamppb.New(e.Until)))
 	text := strings.Join(slices.DeleteFunc([]string{e.What, name, e.State}, func(s string) bool { return s == "" }), " ")
 	if len(notes) > 0 {
 		text += " (" + strings.Join(notes, ", ") + ")"

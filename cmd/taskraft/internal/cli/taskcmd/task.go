@@ -58,10 +58,10 @@ func listTasks(ctx context.Context, a *app.App, c *client.Client, f *filterFlags
 	if more {
 		defer a.Info("… and more: the first %d are shown; --limit 0 shows all", limit)
 	}
-	if list.Count() == 0 && a.Printer().People() {
+	if list.Count() == 0 && a.Printer().IsHumanReadable() {
 		a.Info("no tasks")
-		if queue := f.filter.Queue; queue != "" && a.CatchUp(ctx, c) { // UnknownQueue would wait for a leader
-			if note := UnknownQueue(ctx, a, c, queue); note != "" {
+		if queue := f.filter.Queue; queue != "" && a.CatchUp(ctx, c) { // UnknownQueueWarning would wait for a leader
+			if note := UnknownQueueWarning(ctx, a, c, queue); note != "" {
 				a.Warn("%s", note)
 			}
 		}
@@ -97,7 +97,7 @@ func taskGetCommand(a *app.App) *cobra.Command {
 				if stale {
 					opts = append(opts, client.WithStale())
 				}
-				callCtx, cancel := a.Call(ctx)
+				callCtx, cancel := a.CallContext(ctx)
 				defer cancel()
 				var t *taskraftv1.Task
 				var err error
@@ -111,7 +111,7 @@ func taskGetCommand(a *app.App) *cobra.Command {
 				}
 				return loadForScripts(ctx, a, c, t)
 			}
-			if len(ids) == 1 && a.Printer().People() {
+			if len(ids) == 1 && a.Printer().IsHumanReadable() {
 				return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error { return printWithEvents(ctx, a, c, ids[0], get) })
 			}
 			return eachTask(ctx, a, ids, get)
@@ -128,7 +128,7 @@ func uniqueKeyRow(key *string) *settings.Row {
 func IDArgs(ids *[]uint64, example string) func(*cobra.Command, []string) []settings.Problem {
 	return func(_ *cobra.Command, args []string) []settings.Problem {
 		if len(args) == 0 {
-			return app.Missing("ID", example)
+			return app.MissingArg("ID", example)
 		}
 		var bad []settings.Problem
 		*ids, bad = app.ParseIDs(args)
@@ -136,8 +136,8 @@ func IDArgs(ids *[]uint64, example string) func(*cobra.Command, []string) []sett
 	}
 }
 
-// OneTask is IDArgs for commands about a single task.
-func OneTask(ids *[]uint64, example string) func(*cobra.Command, []string) []settings.Problem {
+// SingleIDArg is IDArgs for commands about a single task.
+func SingleIDArg(ids *[]uint64, example string) func(*cobra.Command, []string) []settings.Problem {
 	return func(cmd *cobra.Command, args []string) []settings.Problem {
 		if len(args) > 1 {
 			return []settings.Problem{{Where: "argument ID", Problem: "given more than once", Got: fmt.Sprintf("%q", args), Want: "one task", Do: "see taskraft task list"}}
@@ -165,7 +165,7 @@ func eachTask(ctx context.Context, a *app.App, ids []uint64, do taskCall) error 
 		for _, id := range ids {
 			t, err := do(ctx, c, id)
 			if err != nil && ctx.Err() == nil {
-				code = exit.Silent(Worse(int(code), a.ReportAbout(fmt.Sprint(id), fmt.Errorf("task %d: %w", id, err))))
+				code = exit.Silent(WorseExitCode(int(code), a.ReportForArg(fmt.Sprint(id), fmt.Errorf("task %d: %w", id, err))))
 			} else if err != nil {
 				return errors.Join(list.Close(), err)
 			}
@@ -183,9 +183,9 @@ func eachTask(ctx context.Context, a *app.App, ids []uint64, do taskCall) error 
 	})
 }
 
-// Worse is the more important exit code: DEAD before CANCELLED, any other error
+// WorseExitCode is the more important exit code: DEAD before CANCELLED, any other error
 // before both.
-func Worse(a, b int) int {
+func WorseExitCode(a, b int) int {
 	rank := func(code int) int {
 		switch code {
 		case exit.OK:
@@ -215,21 +215,21 @@ and otherwise 4 if any is CANCELLED.`,
 		Rows:    slices.Concat(rows, a.DataRows()),
 		Args:    IDArgs(&ids, "taskraft task wait 1042"),
 		Run: func(ctx context.Context, _ []string) error {
-			ctx, cancel := app.ForAtMost(ctx, most)
+			ctx, cancel := app.WithWaitLimit(ctx, most)
 			defer cancel()
 			return eachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
 				t, err := await(ctx, a, c, id)
 				if err != nil {
-					return nil, WaitFailure(ctx, err, id)
+					return nil, WaitError(ctx, err, id)
 				}
-				return t, StateFailure(t)
+				return t, StateError(t)
 			})
 		},
 	})
 }
 
-// WaitFailure is the error of a wait that was cut short, with how to go on.
-func WaitFailure(ctx context.Context, err error, id uint64) error {
+// WaitError is the error of a wait that was cut short, with how to go on.
+func WaitError(ctx context.Context, err error, id uint64) error {
 	try := fmt.Sprintf("taskraft task wait %d", id)
 	switch {
 	case ctx.Err() == nil:
@@ -242,8 +242,8 @@ func WaitFailure(ctx context.Context, err error, id uint64) error {
 	return err
 }
 
-// StateFailure is nil for a task that SUCCEEDED, and its exit code otherwise.
-func StateFailure(t *taskraftv1.Task) error {
+// StateError is nil for a task that SUCCEEDED, and its exit code otherwise.
+func StateError(t *taskraftv1.Task) error {
 	why := t.GetError()
 	if why == "" {
 		why = t.GetReason()

@@ -81,7 +81,7 @@ func (f *bulkFlags) ids(args []string, try string) ([]uint64, []settings.Problem
 	case len(args) > 0 && f.dryRun:
 		return nil, []settings.Problem{{Where: "--dry-run", Problem: "given together with ids", Want: "filter flags", Do: "use taskraft task get to look at a task"}}
 	}
-	return idsOrFlags(args, f.all || f.table.FromFlags(), try+" (or select tasks with --queue, --label, … or --all)")
+	return idsOrFlags(args, f.all || f.table.AnySetByFlag(), try+" (or select tasks with --queue, --label, … or --all)")
 }
 
 func (f *bulkFlags) terms() string { return cmp.Or(f.String(), "id>=1") }
@@ -97,7 +97,7 @@ func changeAll(ctx context.Context, a *app.App, c *client.Client, f *bulkFlags, 
 	}
 	flushWarnings := a.DeferWarnings()
 	defer flushWarnings()
-	callCtx, cancel := a.Call(ctx)
+	callCtx, cancel := a.CallContext(ctx)
 	defer cancel()
 	n, err := s.count(callCtx)
 	if err != nil {
@@ -151,7 +151,7 @@ confirm. --dry-run lists them. The number of updated tasks is printed.`,
 			chosen, checked := changes.chosen(), make(map[string]bool)
 			if len(ids) > 0 {
 				return eachTask(ctx, a, ids, func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
-					ctx, cancel := a.Call(ctx)
+					ctx, cancel := a.CallContext(ctx)
 					defer cancel()
 					warnOfMove(ctx, a, c, id, chosen.Queue, checked)
 					return c.Update(ctx, id, chosen)

@@ -60,7 +60,7 @@ func warnOfMatches(ctx context.Context, a *app.App, c *client.Client, filter str
 		filter += " " + client.TaskFilter{States: usual}.String()
 	}
 	a.CatchUp(ctx, c) // without a leader, the change itself fails
-	ctx, cancel := a.Call(ctx)
+	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	seen, checked, checkStart := 0, make(map[string]bool), !start.IsZero()
 	for t, err := range c.List(ctx, filter) {

@@ -45,7 +45,7 @@ waits for the value, and not for a task with the unique key to be submitted.`,
 			if !wait && !follow && most == 0 {
 				limit = a.Config.CallTimeout
 			}
-			ctx, cancel := app.ForAtMost(ctx, limit)
+			ctx, cancel := app.WithWaitLimit(ctx, limit)
 			defer cancel()
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				read := c.Value
@@ -91,8 +91,8 @@ func valueFailure(ctx context.Context, err error) error {
 func printValue(a *app.App, kind taskraftv1.StepKind, name string, v client.Value) error {
 	step := &taskraftv1.Step{Kind: kind, Name: name, Index: v.Version, Time: timestamppb.New(v.Time), Result: v.Data, ContentType: v.ContentType}
 	record := &taskraftv1.GetValueResponse{Id: v.Task, State: v.State, Queue: v.Queue, Kind: v.Kind, Value: step}
-	if !a.Printer().People() {
-		return a.Printer().Object(record, strconv.FormatUint(v.Task, 10), func(io.Writer) error { return nil })
+	if !a.Printer().IsHumanReadable() {
+		return a.Printer().PrintObject(record, strconv.FormatUint(v.Task, 10), func(io.Writer) error { return nil })
 	}
 	data := v.Data
 	switch {

@@ -39,8 +39,8 @@ func stateTint(s taskraftv1.TaskState) int {
 func newTaskList(a *app.App) *show.List[*taskraftv1.Task] {
 	now := time.Now()
 	type T = *taskraftv1.Task
-	return show.NewList(a.Printer(), "tasks", TaskName, []show.Column[T]{
-		{Head: "ID", Right: true, Cell: TaskName},
+	return show.NewList(a.Printer(), "tasks", FormatID, []show.Column[T]{
+		{Head: "ID", Right: true, Cell: FormatID},
 		{Head: "STATE", Cell: func(t T) string { return t.GetState().String() }, Tint: func(t T) int { return stateTint(t.GetState()) }},
 		{Head: "QUEUE", Cell: func(t T) string { return t.GetSpec().GetQueue() }},
 		{Head: "KIND", Drop: 1, Cell: func(t T) string { return t.GetSpec().GetKind() }},
@@ -57,8 +57,8 @@ func newTaskList(a *app.App) *show.List[*taskraftv1.Task] {
 	})
 }
 
-// TaskName returns a task's id as text.
-func TaskName(t *taskraftv1.Task) string { return strconv.FormatUint(t.GetId(), 10) }
+// FormatID returns a task's id as text.
+func FormatID(t *taskraftv1.Task) string { return strconv.FormatUint(t.GetId(), 10) }
 
 func attempts(t *taskraftv1.Task) string {
 	return fmt.Sprintf("%d/%d", tasklife.UsedAttempts(t), t.GetSpec().GetMaxAttempts())
@@ -78,7 +78,7 @@ func why(t *taskraftv1.Task) string {
 	if t.GetState() == taskraftv1.TaskState_DEAD && t.GetReplacedBy() != 0 { // first, because no retry can run it
 		return "replaced by task " + phrase.NonZero(t.GetReplacedBy()) + ": " + cmp.Or(t.GetError(), t.GetReason())
 	}
-	waiting, _ := WhyWaiting(t)
+	waiting, _ := ExplainWaiting(t)
 	return cmp.Or(waiting, t.GetError(), t.GetReason())
 }
 
@@ -88,7 +88,7 @@ func summary(a *app.App, t *taskraftv1.Task) string {
 	if a.Config.Output == string(show.Wide) {
 		return text
 	}
-	return show.Cut(show.Clean(text), 60)
+	return show.Truncate(show.Clean(text), 60)
 }
 
 // RunTime returns the duration of a task's current or last attempt, and false if there is none.
@@ -132,7 +132,7 @@ func took(t *taskraftv1.Task) string {
 
 // printTask prints one task in full.
 func printTask(a *app.App, t *taskraftv1.Task) error {
-	return a.Printer().Object(t, TaskName(t), func(w io.Writer) error { return DescribeTask(w, t) })
+	return a.Printer().PrintObject(t, FormatID(t), func(w io.Writer) error { return DescribeTask(w, t) })
 }
 
 // DescribeTask writes the details that `task get` shows of a record.
@@ -146,10 +146,10 @@ func describeTask(w io.Writer, t *taskraftv1.Task, facts tasklife.Facts) error {
 		generation = fmt.Sprintf(" (generation %d)", t.GetGeneration())
 	}
 	if t.GetState() == taskraftv1.TaskState_SCHEDULED && t.GetParkedFor() == nil && !t.GetHeld() && t.GetHeldBy() == "" {
-		eligible = phrase.Stamp(t.GetEligibleTime())
+		eligible = phrase.Timestamp(t.GetEligibleTime())
 	}
 	if err := show.Fields(w, slices.Concat([]string{
-		"task", TaskName(t) + generation,
+		"task", FormatID(t) + generation,
 		"state", t.GetState().String(),
 		"archived", archivedText(t),
 		"waits behind", waitsBehind(t),
@@ -162,19 +162,19 @@ func describeTask(w io.Writer, t *taskraftv1.Task, facts tasklife.Facts) error {
 		"reason", show.Clean(t.GetReason()),
 		"error", show.Clean(traceback.Headline(t.GetError())),
 		"attempts", describeAttempts(t),
-		"submitted", phrase.Stamp(t.GetSubmitTime()),
+		"submitted", phrase.Timestamp(t.GetSubmitTime()),
 		"not before", eligible,
-		"expires", phrase.Stamp(t.GetExpireTime()),
-		"deadline", phrase.Stamp(t.GetDeadlineTime()),
-		"ended", phrase.Stamp(t.GetFinishTime()),
-		"kept until", phrase.Stamp(t.GetKeptUntil()),
+		"expires", phrase.Timestamp(t.GetExpireTime()),
+		"deadline", phrase.Timestamp(t.GetDeadlineTime()),
+		"ended", phrase.Timestamp(t.GetFinishTime()),
+		"kept until", phrase.Timestamp(t.GetKeptUntil()),
 		"schedule", t.GetSchedule(),
-		"nominal time", phrase.Stamp(t.GetFireTime()),
+		"nominal time", phrase.Timestamp(t.GetFireTime()),
 		"gpus", strings.Trim(fmt.Sprint(t.GetAttempt().GetGpus()), "[]"),
 		"batch", phrase.NonZero(t.GetBatch()),
 		"follows", follows(t),
 		"called by", phrase.NonZero(t.GetCaller()),
-		"workers", TargetsOf(t.GetBroadcast()),
+		"workers", DescribeTargets(t.GetBroadcast()),
 		"part of", partOf(t.GetTargetOf()),
 	}, attemptFields(t), ownFields(t), []string{
 		"result type", show.Clean(t.GetResultContentType()),
@@ -186,7 +186,7 @@ func describeTask(w io.Writer, t *taskraftv1.Task, facts tasklife.Facts) error {
 		return err
 	}
 	describePast := describeEnded
-	if flow := tasklife.WorkflowOf(t, facts, time.Now()); flow != nil {
+	if flow := tasklife.BuildWorkflow(t, facts, time.Now()); flow != nil {
 		describePast = func(w io.Writer, _ *taskraftv1.Task) error { return describeWorkflow(w, flow) }
 	}
 	if err := describePast(w, t); err != nil {
@@ -261,11 +261,11 @@ func attemptFields(t *taskraftv1.Task) []string {
 		counted = "run"
 	}
 	return []string{
-		"running at", fmt.Sprintf("%s since %s", show.Clean(a.GetWorkerId()), phrase.Stamp(a.GetStartTime())),
+		"running at", fmt.Sprintf("%s since %s", show.Clean(a.GetWorkerId()), phrase.Timestamp(a.GetStartTime())),
 		counted, strconv.Itoa(int(a.GetNumber())),
 		"fence", phrase.NonZero(a.GetFence()),
 		"progress", describeProgress(t.GetProgress()),
-		"deadline", phrase.Stamp(a.GetDeadline()),
+		"deadline", phrase.Timestamp(a.GetDeadline()),
 	}
 }
 
@@ -282,7 +282,7 @@ func describeEnded(w io.Writer, t *taskraftv1.Task) error {
 		if e.GetStartTime() != nil {
 			ran = " after " + show.Duration(e.GetEndTime().AsTime().Sub(e.GetStartTime().AsTime()))
 		}
-		if err := show.Line(w, 4, "  %s  on %s (fence %d): %s%s %s", phrase.Stamp(e.GetEndTime()), show.Clean(e.GetWorkerId()),
+		if err := show.Line(w, 4, "  %s  on %s (fence %d): %s%s %s", phrase.Timestamp(e.GetEndTime()), show.Clean(e.GetWorkerId()),
 			e.GetFence(), e.GetCause(), ran, show.Clean(traceback.Headline(e.GetError()))); err != nil {
 			return err
 		}
@@ -300,7 +300,7 @@ func describeLateResults(w io.Writer, t *taskraftv1.Task) error {
 		if s.GetTruncated() {
 			cut = " … (truncated)"
 		}
-		if err := show.Line(w, 4, "  %s  on %s (fence %d): result arrived too late (%s): %s%s", phrase.Stamp(s.GetTime()), show.Clean(s.GetWorkerId()),
+		if err := show.Line(w, 4, "  %s  on %s (fence %d): result arrived too late (%s): %s%s", phrase.Timestamp(s.GetTime()), show.Clean(s.GetWorkerId()),
 			s.GetFence(), s.GetOutcome(), DescribeBytes(s.GetResult(), ""), cut); err != nil {
 			return err
 		}

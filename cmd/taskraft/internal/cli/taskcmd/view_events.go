@@ -30,7 +30,7 @@ func printWithEvents(ctx context.Context, a *app.App, c *client.Client, id uint6
 			return err
 		}
 	}
-	return a.Printer().Object(t, TaskName(t), func(w io.Writer) error { return describeTask(w, t, facts) })
+	return a.Printer().PrintObject(t, FormatID(t), func(w io.Writer) error { return describeTask(w, t, facts) })
 }
 
 // mayHaveSteps also holds for a task whose first step has failed, because that records nothing.
@@ -43,7 +43,7 @@ func mayHaveSteps(t *taskraftv1.Task) bool {
 func readEvents(ctx context.Context, c *client.Client, t *taskraftv1.Task) tasklife.Facts {
 	ctx, cancel := context.WithTimeout(ctx, eventsTimeout)
 	defer cancel()
-	var trail tasklife.Trail
+	var trail tasklife.EventReader
 	err := trail.Read(ctx, func(ctx context.Context, req *taskraftv1.ListEventsRequest) (*taskraftv1.ListEventsResponse, error) {
 		return c.EventPage(ctx, client.EventQuery{Since: req.GetSince(), Task: req.GetTask(), Types: req.GetTypes()}, int(req.GetPageSize()))
 	}, t)

@@ -39,14 +39,14 @@ func follows(t *taskraftv1.Task) string {
 	return ""
 }
 
-// TargetsOf counts what became of a broadcast.
-func TargetsOf(b *taskraftv1.BroadcastState) string {
+// DescribeTargets counts what became of a broadcast.
+func DescribeTargets(b *taskraftv1.BroadcastState) string {
 	if b == nil {
 		return ""
 	}
 	out := fmt.Sprintf("%d acknowledged, %d failed, %d open, of %d", b.GetAcked(), b.GetFailed(), b.GetOpen(), b.GetTargets())
 	if b.GetDeadline() != nil {
-		out += ", until " + phrase.Stamp(b.GetDeadline())
+		out += ", until " + phrase.Timestamp(b.GetDeadline())
 	}
 	return out
 }
@@ -56,7 +56,7 @@ func partOf(x *taskraftv1.TargetOf) string {
 	if x == nil {
 		return ""
 	}
-	return fmt.Sprintf("broadcast %d, for worker %s until %s", x.GetBroadcast(), show.Clean(x.GetWorkerId()), phrase.Stamp(x.GetDeadline()))
+	return fmt.Sprintf("broadcast %d, for worker %s until %s", x.GetBroadcast(), show.Clean(x.GetWorkerId()), phrase.Timestamp(x.GetDeadline()))
 }
 
 // replacedBy names the newer version of a debounced task.

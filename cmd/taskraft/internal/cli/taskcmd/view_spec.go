@@ -20,9 +20,9 @@ func SpecFields(spec *taskraftv1.TaskSpec) []string {
 	if spec == nil {
 		return nil
 	}
-	start := phrase.Stamp(spec.GetRunAt())
+	start := phrase.Timestamp(spec.GetRunAt())
 	if spec.GetDelay() != nil {
-		start = Lasting(spec.GetDelay()) + " after its submit"
+		start = FormatDuration(spec.GetDelay()) + " after its submit"
 	}
 	priority, attempts, backoff := "", "", ""
 	if spec.Priority != nil {
@@ -44,12 +44,12 @@ func SpecFields(spec *taskraftv1.TaskSpec) []string {
 		"program", show.Clean(spec.GetCmd()),
 		"priority", priority,
 		"starts", start,
-		"timeout", Lasting(spec.GetTimeout()),
+		"timeout", FormatDuration(spec.GetTimeout()),
 		"max attempts", attempts,
 		"backoff", backoff,
-		"expires in", Lasting(spec.GetExpiresIn()),
-		"time limit", Lasting(spec.GetDeadline()),
-		"kept for", Lasting(spec.GetRetain()),
+		"expires in", FormatDuration(spec.GetExpiresIn()),
+		"time limit", FormatDuration(spec.GetDeadline()),
+		"kept for", FormatDuration(spec.GetRetain()),
 		"output", output,
 		"request id", show.Clean(spec.GetRequestId()),
 		"labels", show.Clean(LabelsText(spec.GetLabels())),
@@ -77,8 +77,8 @@ func SpecFields(spec *taskraftv1.TaskSpec) []string {
 	)
 }
 
-// Lasting is a duration, "" for none.
-func Lasting(d *durationpb.Duration) string {
+// FormatDuration is a duration, "" for none.
+func FormatDuration(d *durationpb.Duration) string {
 	if d == nil {
 		return ""
 	}
@@ -94,7 +94,7 @@ func uniqueKey(spec *taskraftv1.TaskSpec) string {
 		key += ", replaces a waiting task"
 	}
 	if spec.GetAtLatest() != nil {
-		key += ", starts at the latest " + Lasting(spec.GetAtLatest()) + " after the first submit"
+		key += ", starts at the latest " + FormatDuration(spec.GetAtLatest()) + " after the first submit"
 	}
 	return key
 }
@@ -112,7 +112,7 @@ func broadcastTo(b *taskraftv1.BroadcastSpec) string {
 		out += fmt.Sprintf(", %d must acknowledge", b.GetRequire())
 	}
 	if b.GetDeadline() != nil {
-		out += ", within " + Lasting(b.GetDeadline())
+		out += ", within " + FormatDuration(b.GetDeadline())
 	}
 	if b.GetLateJoiners() {
 		out += ", including workers that join later"

@@ -16,9 +16,9 @@ import (
 func await(ctx context.Context, a *app.App, c *client.Client, id uint64) (*taskraftv1.Task, error) {
 	defer explainWait(ctx, a, c, id)()
 	for {
-		round, cancel := a.Call(ctx)
+		round, cancel := a.CallContext(ctx)
 		wait := c.Wait
-		if a.Animated() && a.Printer().People() {
+		if a.CanAnimate() && a.Printer().IsHumanReadable() {
 			wait = func(ctx context.Context, id uint64) (*taskraftv1.Task, error) { return waitShown(ctx, a, c, id) }
 		}
 		t, err := wait(round, id)
@@ -38,7 +38,7 @@ func await(ctx context.Context, a *app.App, c *client.Client, id uint64) (*taskr
 func WaitOne(ctx context.Context, a *app.App, c *client.Client, id uint64) error {
 	t, err := await(ctx, a, c, id)
 	if err != nil {
-		return WaitFailure(ctx, err, id)
+		return WaitError(ctx, err, id)
 	}
 	return outcomeOf(a, t, printResult(ctx, a, c, t))
 }
@@ -52,13 +52,13 @@ func printResult(ctx context.Context, a *app.App, c *client.Client, t *taskraftv
 	if err != nil {
 		return err
 	}
-	if !a.Printer().People() {
+	if !a.Printer().IsHumanReadable() {
 		return printTask(a, t)
 	}
 	switch {
 	case t.GetState() != taskraftv1.TaskState_SUCCEEDED:
 	case t.GetResultRestricted():
-		return Restricted(t)
+		return RestrictedResultError(t)
 	case t.GetPayloadRemoved():
 		a.Warn("task %d was archived without its result", t.GetId())
 	}
@@ -68,13 +68,13 @@ func printResult(ctx context.Context, a *app.App, c *client.Client, t *taskraftv
 	return printLeft(a, t)
 }
 
-// Restricted is the error for a result that the token may not read.
-func Restricted(t *taskraftv1.Task) error {
+// RestrictedResultError is the error for a result that the token may not read.
+func RestrictedResultError(t *taskraftv1.Task) error {
 	return exit.With(exit.Conflict, "use a token with read:"+t.GetSpec().GetQueue(), "task %d has succeeded, but this token may not read its result", t.GetId())
 }
 
 func printLeft(a *app.App, t *taskraftv1.Task) error {
-	if r := KeptOutput(t); r != nil {
+	if r := RecordedOutput(t); r != nil {
 		return printOutput(a, r)
 	}
 	result := t.GetResult()
@@ -101,13 +101,13 @@ func WaitMany(ctx context.Context, a *app.App, c *client.Client, ids []uint64) e
 		}
 		if err != nil {
 			a.Info("%d of %s finished", i, phrase.Plural(len(ids), "task"))
-			return errors.Join(list.Close(), WaitFailure(ctx, err, id))
+			return errors.Join(list.Close(), WaitError(ctx, err, id))
 		}
 		if err := list.Add(t); err != nil {
 			return err
 		}
-		if err := StateFailure(t); err != nil {
-			code = Worse(code, exit.Classify(err).Code)
+		if err := StateError(t); err != nil {
+			code = WorseExitCode(code, exit.Classify(err).Code)
 		}
 	}
 	if err := list.Close(); err != nil || code == exit.OK {

@@ -19,15 +19,15 @@ import (
 )
 
 const (
-	// ExplainEvery is how often a command that waits asks why its task has not started.
-	ExplainEvery = 2 * time.Second
-	// ExplainRoutineAfter is when it also reports reasons that pass by themselves, such as busy workers.
-	ExplainRoutineAfter = 5 * time.Second
+	// ExplainInterval is how often a command that waits asks why its task has not started.
+	ExplainInterval = 2 * time.Second
+	// ExplainTransientDelay is when it also reports reasons that pass by themselves, such as busy workers.
+	ExplainTransientDelay = 5 * time.Second
 )
 
-// WhyWaiting returns why a task does not proceed, or "" if it is not waiting. routine reports that the reason is
+// ExplainWaiting returns why a task does not proceed, or "" if it is not waiting. routine reports that the reason is
 // expected to pass without anyone's help.
-func WhyWaiting(t *taskraftv1.Task) (why string, routine bool) {
+func ExplainWaiting(t *taskraftv1.Task) (why string, routine bool) {
 	queue, key := t.GetSpec().GetQueue(), t.GetSpec().GetConcurrencyKey()
 	switch state := t.GetState(); {
 	case t.GetUploadHeldBy() != "":
@@ -38,10 +38,10 @@ func WhyWaiting(t *taskraftv1.Task) (why string, routine bool) {
 		return "no connected worker can run it (" + t.GetWaitsForWorker() + ")" + lastRefusal(t), false
 	case t.GetHeldBy() == "paused":
 		return "the queue " + queue + " is paused", false
-	case state == taskraftv1.TaskState_READY && tasklife.WhyDeferred(t) != "":
-		return "the queue " + queue + " is held, because its tasks add to the stored data and " + tasklife.WhyDeferred(t), false
-	case tasklife.WhyDeferred(t) != "":
-		return "waits for room for its child tasks: " + tasklife.WhyDeferred(t), true
+	case state == taskraftv1.TaskState_READY && tasklife.DeferralReason(t) != "":
+		return "the queue " + queue + " is held, because its tasks add to the stored data and " + tasklife.DeferralReason(t), false
+	case tasklife.DeferralReason(t) != "":
+		return "waits for room for its child tasks: " + tasklife.DeferralReason(t), true
 	case t.GetWaitsBehind() != 0:
 		return "waits behind task " + phrase.NonZero(t.GetWaitsBehind()) + " of the key " + key, true
 	case t.GetHeldBy() == "concurrency":
@@ -75,7 +75,7 @@ func WhyWaiting(t *taskraftv1.Task) (why string, routine bool) {
 // lastRefusal returns what the last worker that could not run a task has said, as the end of a sentence.
 func lastRefusal(t *taskraftv1.Task) string {
 	for _, e := range slices.Backward(t.GetEnded()) {
-		if tasklife.IsRefusal(e) && e.GetError() != "" {
+		if tasklife.WasDeclined(e) && e.GetError() != "" {
 			return "; " + e.GetWorkerId() + " reports: " + e.GetError()
 		}
 	}
@@ -84,16 +84,16 @@ func lastRefusal(t *taskraftv1.Task) string {
 
 // explainWait reports on stderr why a task does not start, until the function that it returns is called.
 func explainWait(ctx context.Context, a *app.App, c *client.Client, id uint64) (stop func()) {
-	e := Explainer{App: a, Began: time.Now()}
-	return Every(ctx, ExplainEvery, func(ctx context.Context) {
+	e := WaitExplainer{App: a, Began: time.Now()}
+	return RunPeriodically(ctx, ExplainInterval, func(ctx context.Context) {
 		if t, err := c.Get(ctx, id); err == nil {
 			e.Explain(ctx, c, fmt.Sprint("task ", id), true, t)
 		}
 	})
 }
 
-// Every calls f periodically in a goroutine, until the function that it returns is called.
-func Every(ctx context.Context, period time.Duration, f func(context.Context)) (stop func()) {
+// RunPeriodically calls f periodically in a goroutine, until the function that it returns is called.
+func RunPeriodically(ctx context.Context, period time.Duration, f func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -136,10 +136,10 @@ func nearestKind(ctx context.Context, c *client.Client, kind string) string {
 	return settings.Nearest(kind, slices.Values(kinds))
 }
 
-// UnknownQueue describes a queue that does not exist, which is usually a typo. It returns "" if the
+// UnknownQueueWarning describes a queue that does not exist, which is usually a typo. It returns "" if the
 // queue exists or the caller cannot see it.
-func UnknownQueue(ctx context.Context, a *app.App, c *client.Client, name string) string {
-	ctx, cancel := a.Call(ctx)
+func UnknownQueueWarning(ctx context.Context, a *app.App, c *client.Client, name string) string {
+	ctx, cancel := a.CallContext(ctx)
 	defer cancel()
 	_, err := c.Queue(ctx, name)
 	if e, ok := errors.AsType[*client.Error](err); !ok || e.Reason != reason.QueueNotFound {

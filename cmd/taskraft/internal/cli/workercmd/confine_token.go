@@ -16,7 +16,7 @@ func (c *confineConfig) checkTokenFiles(cfg *worker.Config) error {
 	files := []string{cfg.TokenFile}
 	if places, err := clustermap.Read(cfg.Clusters); err == nil { // the worker reports a bad map
 		for _, q := range cfg.Queues {
-			for _, name := range places.Places(q.Name) {
+			for _, name := range places.ClustersFor(q.Name) {
 				files = append(files, places.Cluster(name).TokenFile)
 			}
 		}

@@ -56,7 +56,7 @@ until you use --undo. A drained worker still receives broadcasts.`,
 func drainWorkers(ctx context.Context, a *app.App, c *client.Client, ids []string, do func(*client.Client, context.Context, string) (*taskraftv1.Worker, error), wait bool, most time.Duration) error {
 	workers := make([]*taskraftv1.Worker, len(ids))
 	for i, id := range ids {
-		callCtx, cancel := a.Call(ctx)
+		callCtx, cancel := a.CallContext(ctx)
 		w, err := do(c, callCtx, id)
 		cancel()
 		if err != nil {
@@ -64,7 +64,7 @@ func drainWorkers(ctx context.Context, a *app.App, c *client.Client, ids []strin
 		}
 		workers[i] = w
 	}
-	ctx, cancel := app.ForAtMost(ctx, most)
+	ctx, cancel := app.WithWaitLimit(ctx, most)
 	defer cancel()
 	list := newWorkerList(a)
 	for _, w := range workers {
@@ -96,7 +96,7 @@ func awaitDrained(ctx context.Context, a *app.App, c *client.Client, w *taskraft
 			}
 			return nil, exit.With(exit.Deadline, try, "worker %s still holds %s", id, phrase.Plural(int(w.GetHeld()), "task"))
 		}
-		callCtx, cancel := a.Call(ctx)
+		callCtx, cancel := a.CallContext(ctx)
 		now, err := c.Worker(callCtx, id)
 		cancel()
 		switch {
@@ -122,7 +122,7 @@ machine that is permanently gone, instead of waiting for its TTL to expire.`,
 		Run: func(ctx context.Context, args []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				for _, id := range args {
-					callCtx, cancel := a.Call(ctx)
+					callCtx, cancel := a.CallContext(ctx)
 					err := c.RemoveWorker(callCtx, id, force)
 					cancel()
 					if err != nil {

@@ -23,7 +23,7 @@ Each line is a JSON object with id, state, queue, kind, payload, result, error a
 or result that is not JSON is given as a string, or in payload_base64 or result_base64 if it is binary.`,
 		Example: "  taskraft inputs | jq -r .result.stdout",
 		Run: func(context.Context, []string) error {
-			socket := os.Getenv(stepport.Variable)
+			socket := os.Getenv(stepport.SocketVariable)
 			if socket == "" {
 				return exit.With(exit.Usage, "taskraft submit --after 17 -- sh script.sh", "not running inside a task, or the worker does not support steps")
 			}

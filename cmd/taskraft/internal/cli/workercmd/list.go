@@ -148,14 +148,14 @@ func workerArgs(verb string, most int) func(*cobra.Command, []string) []settings
 	form := settings.Match("a worker's id", workerIDForm)
 	return func(_ *cobra.Command, args []string) []settings.Problem {
 		if len(args) == 0 {
-			return app.Missing("WORKER", "taskraft worker "+verb+" w1")
+			return app.MissingArg("WORKER", "taskraft worker "+verb+" w1")
 		}
 		var bad []settings.Problem
 		for i, id := range args {
 			switch {
 			case i >= most:
 				bad = append(bad, settings.Problem{Where: "argument WORKER", Problem: "too many", Got: phrase.Quoted(id), Want: phrase.Plural(most, "worker"), Do: "remove it"})
-			case form(id) != nil && !(strings.HasPrefix(id, "[") && settings.Dial(id) == nil): // a push worker may be listed by its address
+			case form(id) != nil && !(strings.HasPrefix(id, "[") && settings.CheckDialAddr(id) == nil): // a push worker may be listed by its address
 				bad = append(bad, settings.Problem{Where: "argument WORKER", Problem: "not a valid worker id", Got: phrase.Quoted(id), Want: workerIDForm, Do: "see taskraft worker list"})
 			}
 		}
@@ -165,7 +165,7 @@ func workerArgs(verb string, most int) func(*cobra.Command, []string) []settings
 
 // printWorker prints the status report of one worker.
 func printWorker(a *app.App, w *taskraftv1.Worker) error {
-	return a.Printer().Object(w, w.GetWorkerId(), func(out io.Writer) error { return describeWorker(out, w) })
+	return a.Printer().PrintObject(w, w.GetWorkerId(), func(out io.Writer) error { return describeWorker(out, w) })
 }
 
 func describeWorker(out io.Writer, w *taskraftv1.Worker) error {
@@ -197,7 +197,7 @@ func describeWorker(out io.Writer, w *taskraftv1.Worker) error {
 		"refused", show.Clean(strings.Join(w.GetRefused(), ", ")),
 		"ttl", ttl,
 		"last heard", ago(heardText(now, w)),
-		"session since", phrase.Stamp(w.GetOpenTime()),
+		"session since", phrase.Timestamp(w.GetOpenTime()),
 		"slots", inSession(w, fmt.Sprintf("%d of %d in use", w.GetHeld(), w.GetSlots())),
 		"stuck slots", phrase.NonZero(uint64(w.GetStuck())),
 		"tasks", inSession(w, fmt.Sprintf("%d assigned, %d completed, %d failed in this session", w.GetAssignedTotal(), w.GetCompletedTotal(), w.GetFailedTotal())),

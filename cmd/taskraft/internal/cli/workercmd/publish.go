@@ -26,14 +26,14 @@ not JSON is published as a JSON string.`,
 		Args: func(_ *cobra.Command, args []string) []settings.Problem {
 			switch {
 			case len(args) < 2:
-				return app.Missing("NAME and VALUE", example)
+				return app.MissingArg("NAME and VALUE", example)
 			case len(args) > 2:
 				return []settings.Problem{{Where: "arguments", Problem: "too many", Got: fmt.Sprintf("%q", args), Want: "NAME VALUE", Do: "put the value in quotes"}}
 			}
 			return nil
 		},
 		Run: func(_ context.Context, args []string) error {
-			socket := os.Getenv(stepport.Variable)
+			socket := os.Getenv(stepport.SocketVariable)
 			if socket == "" {
 				return exit.With(exit.Usage, "taskraft submit -- sh script.sh", "not running inside a task, or the worker does not support steps")
 			}

@@ -24,11 +24,11 @@ type pushConfig struct {
 
 func (p *pushConfig) rows() settings.Table {
 	p.row = inWorker("push", settings.Row{
-		Flag: "push", Arg: "HOST:PORT", Value: settings.Text(&p.addr, settings.Listen),
+		Flag: "push", Arg: "HOST:PORT", Value: settings.Text(&p.addr, settings.CheckListenAddr),
 		Doc: "listen at this address for connections from the leader, instead of connecting to it", Example: "127.0.0.1:7500",
 	})
 	p.adRow = inWorker("advertise_push", settings.Row{
-		Flag: "advertise-push", Arg: "HOST:PORT", Value: settings.Text(&p.advertise, settings.Dial),
+		Flag: "advertise-push", Arg: "HOST:PORT", Value: settings.Text(&p.advertise, settings.CheckDialAddr),
 		Doc: "address to advertise to the masters (default --push)", Example: "w1.example:7500",
 	})
 	return settings.Table{p.row, p.adRow, inWorker("insecure_push", settings.Row{
@@ -65,13 +65,13 @@ func (p *pushConfig) advertised(l net.Listener) string {
 	if p.advertise != "" {
 		return p.advertise
 	}
-	return bind.Address(p.addr, l.Addr().String())
+	return bind.WithBoundPort(p.addr, l.Addr().String())
 }
 
 func workerAddCommand(a *app.App) *cobra.Command {
 	var addr string
 	rows := settings.Table{{
-		Flag: "push", Arg: "HOST:PORT", Required: true, Value: settings.Text(&addr, settings.Dial),
+		Flag: "push", Arg: "HOST:PORT", Required: true, Value: settings.Text(&addr, settings.CheckDialAddr),
 		Doc: "address at which the worker serves TaskExecutor", Example: "10.0.0.7:7500",
 	}}
 	return a.Command(app.Spec{

@@ -37,9 +37,9 @@ Use --no-output if you do not need the output.`,
 		Args: func(cmd *cobra.Command, args []string) []settings.Problem {
 			switch {
 			case len(args) == 0 || cmd.ArgsLenAtDash() == 0:
-				return app.Missing("NAME", example)
+				return app.MissingArg("NAME", example)
 			case len(args) == 1:
-				return app.Missing("COMMAND", example)
+				return app.MissingArg("COMMAND", example)
 			case cmd.ArgsLenAtDash() != 1:
 				return []settings.Problem{{Where: "arguments", Problem: "no -- between the step's name and the command", Got: fmt.Sprintf("%q", args), Want: "NAME -- COMMAND…", Do: "for example " + example}}
 			}
@@ -52,7 +52,7 @@ Use --no-output if you do not need the output.`,
 
 // step does a step of the task that runs this program, or repeats what it had written.
 func step(a *app.App, name string, argv []string, noOutput bool) error {
-	socket := os.Getenv(stepport.Variable)
+	socket := os.Getenv(stepport.SocketVariable)
 	if socket == "" {
 		return exit.With(exit.Usage, "taskraft submit -- sh script.sh", "not running inside a task, or the worker does not support steps")
 	}

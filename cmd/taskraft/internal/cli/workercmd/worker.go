@@ -63,7 +63,7 @@ func (w *workerConfig) runRows() settings.Table {
 			Doc: "worker id (default generated from the host name, pid and a random number)", Example: "w1",
 		}),
 		inWorker("queues", settings.Row{
-			Flag: "queue", Arg: "QUEUE[=WEIGHT]", List: true, Default: "default", Value: app.QueueWeights{P: &w.queues},
+			Flag: "queue", Arg: "QUEUE[=WEIGHT]", List: true, Default: "default", Value: app.QueueWeightsValue{P: &w.queues},
 			Doc: "queue to take tasks from, with an optional weight; may be repeated", Example: "mail=3",
 		}),
 		inWorker("slots", settings.Row{
@@ -148,7 +148,7 @@ func (l programList) Set(texts []string) error {
 		return err
 	}
 	for i, name := range *l.p {
-		path, err := settings.InHome(name)
+		path, err := settings.ExpandHome(name)
 		if err != nil {
 			return fmt.Errorf("%q: %w", name, err)
 		}
@@ -197,9 +197,9 @@ and the response becomes the task's result.
 With --push, the worker listens at that address and registers it with the masters, and the
 leader connects to the worker.`,
 		Example: "  taskraft worker run --allow-command gzip,sha256sum --slots 16 \\\n    --queue mail=3 --queue default\n  taskraft worker run --queue mail --post http://127.0.0.1:3000/task \\\n    --sign-key sign.key",
-		Rows:    slices.Concat(rows, masters, settings.Table{a.Config.ClustersRow()}, a.Config.LogRows()), Programs: true,
+		Rows:    slices.Concat(rows, masters, settings.Table{a.Config.ClustersRow()}, a.Config.LogRows()), RunsTasks: true,
 		Check: func() []settings.Problem {
-			out := slices.Concat(w.push.check(w.exitWhenDone, a.Caller.Secured()), w.confined.check(w.processesRow, w.limits.Processes > 0), w.post.check())
+			out := slices.Concat(w.push.check(w.exitWhenDone, a.Caller.UsesTLS()), w.confined.check(w.processesRow, w.limits.Processes > 0), w.post.check())
 			if len(w.allow) > 0 || w.post.url != "" {
 				return out
 			}
@@ -223,7 +223,7 @@ func runWorker(ctx context.Context, a *app.App, w *workerConfig, ownMasters bool
 	if err := w.handlers(&cfg, command.Config{Logger: log, Stop: drain.Done(), StopNow: now}); err != nil {
 		return err
 	}
-	if err := a.Caller.Worker(&cfg); err != nil {
+	if err := a.Caller.ConfigureWorker(&cfg); err != nil {
 		return err
 	}
 	if !ownMasters {
@@ -239,7 +239,7 @@ func runWorker(ctx context.Context, a *app.App, w *workerConfig, ownMasters bool
 	if cfg.ID == "" {
 		cfg.ID = defaultWorkerID()
 	}
-	traces := a.Tracing(ctx, "worker", cfg.ID, log)
+	traces := a.StartTracing(ctx, "worker", cfg.ID, log)
 	defer traces.Close()
 	cfg.TracerProvider = traces.Tracer()
 	if w.journal != "" {
@@ -258,7 +258,7 @@ func runWorker(ctx context.Context, a *app.App, w *workerConfig, ownMasters bool
 		cfg.Push = &worker.Push{Listener: l, Advertise: w.push.advertised(l)}
 	}
 	err := worker.Run(drain, cfg)
-	if err == nil && drain.Err() == nil && a.Supervised() {
+	if err == nil && drain.Err() == nil && a.IsSupervised() {
 		return exit.Silent(exit.WorkDone)
 	}
 	if f := exit.Classify(err); err != nil && f.Code == exit.Conflict && strings.HasPrefix(f.Try, "taskraft token allow ") {

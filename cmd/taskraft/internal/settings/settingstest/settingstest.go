@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
 )
 
-// Given resolves flags and variables and returns what is wrong.
-func Given(rows settings.Table, env map[string]string, args ...string) string {
+// Resolve resolves flags and variables and returns what is wrong.
+func Resolve(rows settings.Table, env map[string]string, args ...string) string {
 	flags := pflag.NewFlagSet("t", pflag.ContinueOnError)
 	rows.Bind(flags)
 	if err := flags.Parse(args); err != nil {
