@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// recorded waits until each master's configuration has every master at the address that it listens on.
-func (c *testCluster) recorded() {
+// awaitAddressesRecorded waits until each master's configuration has every master at the address that it listens on.
+func (c *testCluster) awaitAddressesRecorded() {
 	c.t.Helper()
 	for _, n := range c.nodes {
 		eventually(c.t, "the configuration of "+n.cfg.Name+" has the new addresses", func() bool {
@@ -45,10 +45,10 @@ func TestMastersFindEachOtherAtNewAddresses(t *testing.T) {
 		c.cfgs[i].Peers = moved
 	}
 	c.startAll()
-	if !has(c.nodes[c.leader()], id) {
+	if !hasTask(c.nodes[c.leader()], id) {
 		t.Error(invariant.Violation("S1", "the task is lost"))
 	}
-	c.recorded()
+	c.awaitAddressesRecorded()
 
 	// One moves again, and the others' lists are not updated.
 	i := c.follower()
@@ -56,8 +56,8 @@ func TestMastersFindEachOtherAtNewAddresses(t *testing.T) {
 	c.cfgs[i].Bind, c.cfgs[i].Peers = freeAddr(t), slices.Clone(moved)
 	c.cfgs[i].Peers[i].Raft = c.cfgs[i].Bind
 	c.start(i)
-	c.recorded()
-	c.sameDigest()
+	c.awaitAddressesRecorded()
+	c.checkDigestsEqual()
 
 	// A copy of a master that still runs has not moved.
 	clone := c.cfgs[i]
@@ -87,15 +87,15 @@ func TestAutoJoinScalesFromThreeToFive(t *testing.T) {
 	c.startAll()
 	c.submit("before")
 	five := append(slices.Clone(c.cfgs[0].Peers), peers.Peer{Name: "n4", Raft: freeAddr(t)}, peers.Peer{Name: "n5", Raft: freeAddr(t)})
-	admit := c.knock()
+	admit := c.joinFunc()
 	for i := 3; i < 5; i++ {
 		cfg := testConfig(t, five, i)
 		cfg.AutoJoin, cfg.Admit = true, admit
 		c.cfgs, c.nodes = append(c.cfgs, cfg), append(c.nodes, nil)
 		c.start(i)
 	}
-	c.voters("n1", "n2", "n3", "n4", "n5")
-	c.sameDigest()
+	c.awaitVoters("n1", "n2", "n3", "n4", "n5")
+	c.checkDigestsEqual()
 }
 
 func TestDeadVoterIsRemovedOnceItIsReplaced(t *testing.T) {
@@ -111,10 +111,10 @@ func TestDeadVoterIsRemovedOnceItIsReplaced(t *testing.T) {
 	if got := lead.members.Replaced(lead.peers.Servers()); len(got) > 0 {
 		t.Errorf("%v counts as replaced, and nobody has joined", got)
 	}
-	i := c.joiner("n4")
+	i := c.addJoiner("n4")
 	c.cfgs[i].RemoveReplacedAfter = time.Millisecond
 	c.start(i)
-	c.voters("n1", "n2", "n4")
+	c.awaitVoters("n1", "n2", "n4")
 	n := c.nodes[i]
 	if got := n.members.Replaced(lead.peers.Servers()); len(got) > 0 {
 		t.Errorf("%v counts as replaced, and the cluster has its earlier size", got)
@@ -122,7 +122,7 @@ func TestDeadVoterIsRemovedOnceItIsReplaced(t *testing.T) {
 }
 
 // D06: it has no list of peers, and the other master has no quorum without it.
-func TestD06JoinedMasterMoves(t *testing.T) {
+func TestJoinedMasterChangesAddress(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -130,13 +130,13 @@ func TestD06JoinedMasterMoves(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	c.startAll()
 	c.leader()
-	at := c.joiner("n2")
+	at := c.addJoiner("n2")
 	c.start(at)
-	c.voters("n1", "n2")
+	c.awaitVoters("n1", "n2")
 	c.stop(at)
 	c.cfgs[at].Bind = freeAddr(t)
 	c.start(at)
-	c.recorded()
+	c.awaitAddressesRecorded()
 }
 
 func TestRejoinAfterTwoMastersSwapAddresses(t *testing.T) {
@@ -156,15 +156,15 @@ func TestRejoinAfterTwoMastersSwapAddresses(t *testing.T) {
 		c.start(i)
 	}
 	c.submit("after the swap")
-	c.sameDigest()
+	c.checkDigestsEqual()
 
 	c.crash(0)
 	if err := os.RemoveAll(c.cfgs[0].DataDir); err != nil {
 		t.Fatal(err)
 	}
 	c.leader()
-	c.cfgs[0].Join, c.cfgs[0].Rejoin = c.knock(), true
+	c.cfgs[0].Join, c.cfgs[0].Rejoin = c.joinFunc(), true
 	n := c.start(0)
-	eventually(t, "the wiped master has the task", func() bool { return has(n, id) })
-	c.recorded()
+	eventually(t, "the wiped master has the task", func() bool { return hasTask(n, id) })
+	c.awaitAddressesRecorded()
 }

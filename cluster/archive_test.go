@@ -10,13 +10,13 @@ import (
 )
 
 // The archive's disk never answers, so a commit that waited for it would hang, and so would a snapshot that never gave up.
-func TestHungArchiveHoldsUpNoCommit(t *testing.T) {
+func TestHungArchiveDoesNotBlockCommits(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	hung, mended := make(chan struct{}), make(chan struct{})
-	defer close(mended)
-	hang := sync.OnceFunc(func() { close(hung); <-mended })
+	hung, released := make(chan struct{}), make(chan struct{})
+	defer close(released)
+	hang := sync.OnceFunc(func() { close(hung); <-released })
 	c := newTestCluster(t, 1, func(_ int, cfg *Config) {
 		cfg.SnapshotBytes = 8 << 20
 		cfg.hooks.archive = func(a *archive.Config) { a.HangTimeout, a.BeforeWrite = 0, func() error { hang(); return nil } }

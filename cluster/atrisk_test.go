@@ -15,11 +15,11 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// TestOldCopyOfADirectory: a master comes back from an old copy of its data and elects a
+// TestStaleDataDirectoryRaisesTasksAtRisk: a master comes back from an old copy of its data and elects a
 // leader with one that was behind, so that they lack an acknowledged task. The third master,
 // which has it, keeps it when it returns, whatever Raft would make of the logs, and the others go
 // on and raise an alarm.
-func TestOldCopyOfADirectory(t *testing.T) {
+func TestStaleDataDirectoryRaisesTasksAtRisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -32,29 +32,29 @@ func TestOldCopyOfADirectory(t *testing.T) {
 	}{
 		{
 			name:  "its log is older",
-			after: func(c *testCluster) { c.laterTerm(5) },
+			after: func(c *testCluster) { c.advanceTerm(5) },
 		},
 		{
 			name:   "its log is of a later term",
-			before: func(c *testCluster) { c.laterTerm(5) },
+			before: func(c *testCluster) { c.advanceTerm(5) },
 			after:  func(*testCluster) {},
 		},
 		{
 			name:   "its log is of a later term and the others come later",
-			before: func(c *testCluster) { c.laterTerm(5) },
+			before: func(c *testCluster) { c.advanceTerm(5) },
 			after:  func(*testCluster) {},
-			back:   returnsFirst,
+			back:   startSecondMasterFirst,
 		},
 		{
 			name:   "the others have a snapshot in the place of their log",
-			adjust: smallSnapshots,
+			adjust: withFrequentSnapshots,
 			after:  compactOthers,
 		},
 		{
 			name:   "the others have a snapshot and come later",
-			adjust: smallSnapshots,
+			adjust: withFrequentSnapshots,
 			after:  compactOthers,
-			back:   returnsFirst,
+			back:   startSecondMasterFirst,
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -64,17 +64,17 @@ func TestOldCopyOfADirectory(t *testing.T) {
 			for i := range c.nodes {
 				c.stop(i)
 			}
-			old := copyOf(t, c.cfgs[0].DataDir)
+			old := copyDataDir(t, c.cfgs[0].DataDir)
 			c.start(0)
 			c.start(1)
 			if tt.before != nil {
 				tt.before(c)
 			}
 			lost := c.submit("on two masters")
-			eventually(t, "both have it", func() bool { return has(c.nodes[0], lost) && has(c.nodes[1], lost) })
+			eventually(t, "both have it", func() bool { return hasTask(c.nodes[0], lost) && hasTask(c.nodes[1], lost) })
 			c.stop(0)
 			c.stop(1)
-			putBack(t, old, c.cfgs[0].DataDir)
+			replaceDataDir(t, old, c.cfgs[0].DataDir)
 			c.start(0)
 			c.start(2)
 			for range 3 {
@@ -84,7 +84,7 @@ func TestOldCopyOfADirectory(t *testing.T) {
 			c.submit("in the end")
 
 			if tt.back == nil {
-				tt.back = func(c *testCluster) error { return startThatEnds(c, 1) }
+				tt.back = func(c *testCluster) error { return startExpectingDiskFault(c, 1) }
 			}
 			if err := tt.back(c); !strings.Contains(err.Error(), "cluster recover") {
 				t.Errorf("it ended with %v", err)
@@ -94,7 +94,7 @@ func TestOldCopyOfADirectory(t *testing.T) {
 				eventually(t, "the alarm is raised", func() bool { return slices.Contains(c.nodes[i].Status().Alarms, AlarmTasksAtRisk) })
 			}
 			c.submit("the others go on")
-			s, err := restore.OpenRecovery(t.Context(), c.cfgs[1].DataDir, "test", discard)
+			s, err := restore.OpenRecovery(t.Context(), c.cfgs[1].DataDir, "test", discardLogger)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -106,8 +106,8 @@ func TestOldCopyOfADirectory(t *testing.T) {
 	}
 }
 
-// returnsFirst starts the second master while the others do not run.
-func returnsFirst(c *testCluster) error {
+// startSecondMasterFirst starts the second master while the others do not run.
+func startSecondMasterFirst(c *testCluster) error {
 	c.stop(0)
 	c.stop(2)
 	c.start(1)
@@ -116,20 +116,20 @@ func returnsFirst(c *testCluster) error {
 		wg.Go(func() { c.start(i) })
 	}
 	wg.Wait()
-	return ended(c.t, c.nodes[1], fault.Disk)
+	return awaitFault(c.t, c.nodes[1], fault.Disk)
 }
 
 // compactOthers has the first and the third master delete the log that the second one would need.
 func compactOthers(c *testCluster) {
 	at := c.nodes[0].Status().Applied
-	c.bulk(snapshots.MinTrailingEntries + 100)
+	c.submitBulk(snapshots.MinTrailingEntries + 100)
 	for _, i := range []int{0, 2} {
-		compacted(c.t, c.nodes[i], at)
+		awaitCompaction(c.t, c.nodes[i], at)
 	}
 }
 
-// laterTerm moves the running masters on by some elections.
-func (c *testCluster) laterTerm(by uint64) {
+// advanceTerm moves the running masters on by some elections.
+func (c *testCluster) advanceTerm(by uint64) {
 	c.t.Helper()
 	term := c.nodes[c.leader()].Status().Term
 	eventually(c.t, "a later term", func() bool {
@@ -143,12 +143,12 @@ func (c *testCluster) laterTerm(by uint64) {
 	c.submit("in a later term")
 }
 
-// startThatEnds starts a master that does not go on, and returns why.
-func startThatEnds(c *testCluster, i int) error {
+// startExpectingDiskFault starts a master that does not go on, and returns why.
+func startExpectingDiskFault(c *testCluster, i int) error {
 	c.t.Helper()
 	n, err := Start(c.t.Context(), c.cfgs[i])
 	if err == nil {
-		return ended(c.t, n, fault.Disk)
+		return awaitFault(c.t, n, fault.Disk)
 	}
 	if f, ok := errors.AsType[*fault.Error](err); !ok || f.Kind != fault.Disk {
 		c.t.Errorf("it ended with %v", err)
@@ -156,8 +156,8 @@ func startThatEnds(c *testCluster, i int) error {
 	return err
 }
 
-// copyOf copies the directory of a master that does not run.
-func copyOf(t *testing.T, dir string) string {
+// copyDataDir copies the directory of a master that does not run.
+func copyDataDir(t *testing.T, dir string) string {
 	t.Helper()
 	to := filepath.Join(t.TempDir(), "old")
 	if err := os.CopyFS(to, os.DirFS(dir)); err != nil {
@@ -166,17 +166,17 @@ func copyOf(t *testing.T, dir string) string {
 	return to
 }
 
-// putBack puts a copy in the place of a master's directory.
-func putBack(t *testing.T, from, dir string) {
+// replaceDataDir puts a copy in the place of a master's directory.
+func replaceDataDir(t *testing.T, from, dir string) {
 	t.Helper()
 	if err := errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(from)), os.Chmod(dir, 0o700)); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// TestOldCopyThatAnotherKnows: a master that comes back from an old copy of its data does not
+// TestStaleDataDirectoryIsDetectedByPeer: a master that comes back from an old copy of its data does not
 // vote when another one knows that it had more.
-func TestOldCopyThatAnotherKnows(t *testing.T) {
+func TestStaleDataDirectoryIsDetectedByPeer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -185,7 +185,7 @@ func TestOldCopyThatAnotherKnows(t *testing.T) {
 	c.submit("everywhere")
 	at := c.follower()
 	c.stop(at)
-	old := copyOf(t, c.cfgs[at].DataDir)
+	old := copyDataDir(t, c.cfgs[at].DataDir)
 	c.start(at)
 	c.submit("later")
 	end := c.nodes[c.leader()].Status().Applied
@@ -193,7 +193,7 @@ func TestOldCopyThatAnotherKnows(t *testing.T) {
 	id := c.nodes[at].dir.Identity().ServerID()
 	eventually(t, "another master has heard that it has all", func() bool { return other.peers.AppliedIndexes()[id] >= end })
 	c.stop(at)
-	putBack(t, old, c.cfgs[at].DataDir)
+	replaceDataDir(t, old, c.cfgs[at].DataDir)
 	for range 2 { // for good, whoever answers the next time
 		n, err := Start(t.Context(), c.cfgs[at])
 		if err == nil {

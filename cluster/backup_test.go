@@ -35,7 +35,7 @@ func TestBackupAndRestore(t *testing.T) {
 	if _, err := c.nodes[c.follower()].Restore(t.Context(), bytes.NewReader(file.Bytes())); err == nil {
 		t.Error("a follower restored")
 	}
-	for _, bad := range [][]byte{nil, []byte("hello, this is no backup"), file.Bytes()[:file.Len()/2], flipped(file.Bytes())} {
+	for _, bad := range [][]byte{nil, []byte("hello, this is no backup"), file.Bytes()[:file.Len()/2], flipMiddleBit(file.Bytes())} {
 		if _, err := lead.Restore(t.Context(), bytes.NewReader(bad)); !errors.Is(err, backup.ErrNotBackup) && !errors.Is(err, backup.ErrDamaged) {
 			t.Errorf("B19: %d bytes that are no whole backup: %v", len(bad), err)
 		}
@@ -44,10 +44,10 @@ func TestBackupAndRestore(t *testing.T) {
 	if _, err := lead.Restore(t.Context(), bytes.NewReader(file.Bytes())); err != nil {
 		t.Fatal(err)
 	}
-	c.kept(first, second)
+	c.checkTasksReplicated(first, second)
 	for _, n := range c.nodes {
-		if has(n, lost) || n.ClusterID() != cluster || cluster == info.ClusterID {
-			t.Errorf("%s: has a task from after the backup (%v), or a wrong cluster id %s", n.cfg.Name, has(n, lost), n.ClusterID())
+		if hasTask(n, lost) || n.ClusterID() != cluster || cluster == info.ClusterID {
+			t.Errorf("%s: has a task from after the backup (%v), or a wrong cluster id %s", n.cfg.Name, hasTask(n, lost), n.ClusterID())
 		}
 	}
 	if id := c.submit("new"); id <= 1_000_000_000 {
@@ -56,14 +56,14 @@ func TestBackupAndRestore(t *testing.T) {
 	if _, err := c.nodes[c.leader()].Restore(t.Context(), bytes.NewReader(file.Bytes())); !errors.Is(err, fault.ErrNotEmpty) {
 		t.Errorf("restored over tasks: %v", err)
 	}
-	c.sameDigest()
+	c.checkDigestsEqual()
 	// It survives a restart of all masters, and goes on.
 	for i := range c.nodes {
 		c.crash(i)
 	}
 	c.startAll()
 	c.submit("after the restart")
-	c.kept(first, second)
+	c.checkTasksReplicated(first, second)
 	for _, n := range c.nodes {
 		var fence uint64
 		_, _ = n.Read(t.Context(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { fence = m.LastFence() })
@@ -71,11 +71,11 @@ func TestBackupAndRestore(t *testing.T) {
 			t.Error(invariant.Violation("S6", "%s goes on with fence %d, which the old cluster may have given out", n.cfg.Name, fence))
 		}
 	}
-	eventually(t, "the members are the new ones", func() bool { return len(c.nodes[c.leader()].table.Members()) == 3 })
-	c.sameDigest()
+	eventually(t, "the members are the new ones", func() bool { return len(c.nodes[c.leader()].state.Members()) == 3 })
+	c.checkDigestsEqual()
 }
 
-func flipped(b []byte) []byte {
+func flipMiddleBit(b []byte) []byte {
 	bad := bytes.Clone(b)
 	bad[len(bad)/2] ^= 1
 	return bad

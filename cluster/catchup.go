@@ -21,26 +21,26 @@ import (
 // Until it has caught up once, it gives no "yes" either: a token in its table may have been revoked.
 
 const (
-	// catchUpRetry is the pause before a leader that did not answer is asked again.
-	catchUpRetry = 50 * time.Millisecond
-	// catchUpEvery is how often a master catches up although no caller needs it, to renew StateAge.
-	catchUpEvery = 15 * time.Second
+	// catchUpRetryDelay is the pause before a leader that did not answer is asked again.
+	catchUpRetryDelay = 50 * time.Millisecond
+	// catchUpInterval is how often a master catches up although no caller needs it, to renew StateAge.
+	catchUpInterval = 15 * time.Second
 )
 
-// catchUp lets concurrent callers share one question to the leader.
-type catchUp struct {
-	asking chanmutex.Mutex
-	rounds atomic.Uint64             // questions begun
-	last   atomic.Pointer[time.Time] // when the last successful CatchUp began; nil: there was none
+// catchUpState lets concurrent callers share one question to the leader.
+type catchUpState struct {
+	requestMu     chanmutex.Mutex
+	roundsStarted atomic.Uint64             // questions begun
+	lastSuccess   atomic.Pointer[time.Time] // when the last successful CatchUp began; nil: there was none
 
 	// Under asking: the last round that was answered, and its answer.
-	round, index uint64
+	answeredRound, readIndex uint64
 }
 
 // CatchUp returns nil once this node's table has every change that was acknowledged before the
 // call. Otherwise it returns a *leader.NotLeaderError when ctx ends: only a leader can know.
 func (n *Node) CatchUp(ctx context.Context) error {
-	began := time.Now()
+	startTime := time.Now()
 	index, err := n.acknowledgedIndex(ctx)
 	if err == nil {
 		_, err = n.engine.Read(ctx, leader.ReadOptions{Level: leader.Stale, MinIndex: index}, func(*fsm.Machine) {})
@@ -48,7 +48,7 @@ func (n *Node) CatchUp(ctx context.Context) error {
 	if err != nil {
 		return n.replica.NotLeader()
 	}
-	n.catchUp.last.Store(&began)
+	n.catchUp.lastSuccess.Store(&startTime)
 	return nil
 }
 
@@ -65,18 +65,18 @@ func (n *Node) StateAge() time.Duration {
 	if l, _ := n.leader.Get(); l.Self {
 		return 0
 	}
-	if at := n.catchUp.last.Load(); at != nil {
+	if at := n.catchUp.lastSuccess.Load(); at != nil {
 		return time.Since(*at)
 	}
 	return unknownAge
 }
 
-// keepCaughtUp catches up as soon as it can, and then regularly, until ctx ends.
-func (n *Node) keepCaughtUp(ctx context.Context) {
+// catchUpLoop catches up as soon as it can, and then regularly, until ctx ends.
+func (n *Node) catchUpLoop(ctx context.Context) {
 	for wait := time.Duration(0); await.Sleep(ctx, wait); {
 		attempt, cancel := context.WithTimeout(ctx, peers.ConfirmTimeout)
-		if wait = catchUpEvery; n.CatchUp(attempt) != nil {
-			wait = catchUpRetry
+		if wait = catchUpInterval; n.CatchUp(attempt) != nil {
+			wait = catchUpRetryDelay
 		}
 		cancel()
 	}
@@ -86,23 +86,23 @@ func (n *Node) keepCaughtUp(ctx context.Context) {
 // It waits for a leader until ctx ends.
 func (n *Node) acknowledgedIndex(ctx context.Context) (uint64, error) {
 	c := &n.catchUp
-	before := c.rounds.Load()
+	startedBefore := c.roundsStarted.Load()
 	select {
-	case c.asking <- struct{}{}:
-		defer c.asking.Unlock()
+	case c.requestMu <- struct{}{}:
+		defer c.requestMu.Unlock()
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}
-	for c.round <= before {
+	for c.answeredRound <= startedBefore {
 		l, changed := n.leader.Get()
 		var retry <-chan time.Time
 		if l.Name != "" {
-			round := c.rounds.Add(1)
-			if index, err := n.askIndex(ctx, l); err == nil {
-				c.round, c.index = round, index
+			round := c.roundsStarted.Add(1)
+			if index, err := n.requestReadIndex(ctx, l); err == nil {
+				c.answeredRound, c.readIndex = round, index
 				break
 			}
-			retry = time.After(catchUpRetry)
+			retry = time.After(catchUpRetryDelay)
 		}
 		select {
 		case <-changed:
@@ -111,11 +111,11 @@ func (n *Node) acknowledgedIndex(ctx context.Context) (uint64, error) {
 			return 0, ctx.Err()
 		}
 	}
-	return c.index, nil
+	return c.readIndex, nil
 }
 
-// askIndex asks the leader, which may be this node, how far it has applied the log.
-func (n *Node) askIndex(ctx context.Context, l leader.Leader) (index uint64, err error) {
+// requestReadIndex asks the leader, which may be this node, how far it has applied the log.
+func (n *Node) requestReadIndex(ctx context.Context, l leader.Leader) (index uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Heartbeat) // by then a silent leader has a successor
 	defer cancel()
 	if l.Self {

@@ -21,15 +21,15 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// children are masters in processes of their own, so that they can be killed.
-type children struct {
-	t     *testing.T
-	list  []peers.Peer
-	dir   string
-	procs []*child
+// processCluster are masters in processes of their own, so that they can be killed.
+type processCluster struct {
+	t        *testing.T
+	peerList []peers.Peer
+	dir      string
+	procs    []*masterProcess
 }
 
-type child struct {
+type masterProcess struct {
 	cmd *exec.Cmd
 	in  io.WriteCloser
 	out *bufio.Scanner
@@ -52,13 +52,13 @@ type childStatus struct {
 	Since  int64 // when it last began to lead, Unix nanoseconds
 }
 
-func (s childStatus) since() time.Time { return time.Unix(0, s.Since) }
+func (s childStatus) leaderSince() time.Time { return time.Unix(0, s.Since) }
 
-func startChildren(t *testing.T, n int) *children {
+func startProcessCluster(t *testing.T, n int) *processCluster {
 	t.Helper()
-	c := &children{t: t, dir: t.TempDir(), procs: make([]*child, n)}
+	c := &processCluster{t: t, dir: t.TempDir(), procs: make([]*masterProcess, n)}
 	for i := range n {
-		c.list = append(c.list, peers.Peer{Name: fmt.Sprintf("n%d", i+1), Raft: freeAddr(t)})
+		c.peerList = append(c.peerList, peers.Peer{Name: fmt.Sprintf("n%d", i+1), Raft: freeAddr(t)})
 	}
 	for i := range n {
 		c.start(i)
@@ -73,13 +73,13 @@ func startChildren(t *testing.T, n int) *children {
 	return c
 }
 
-func (c *children) start(i int) {
+func (c *processCluster) start(i int) {
 	c.t.Helper()
-	cfg, err := json.Marshal(childConfig{Name: c.list[i].Name, Dir: c.dir + "/" + c.list[i].Name, Peers: c.list})
+	cfg, err := json.Marshal(childConfig{Name: c.peerList[i].Name, Dir: c.dir + "/" + c.peerList[i].Name, Peers: c.peerList})
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	p := &child{cmd: exec.Command(os.Args[0], "-test.run=^TestChildMaster$", "-test.timeout=10m")}
+	p := &masterProcess{cmd: exec.Command(os.Args[0], "-test.run=^TestChildMaster$", "-test.timeout=10m")}
 	p.cmd.Env = append(os.Environ(), childEnv+"="+string(cfg))
 	p.cmd.Stderr = c.t.Output()
 	in, err := p.cmd.StdinPipe()
@@ -98,20 +98,20 @@ func (c *children) start(i int) {
 }
 
 // kill is kill -9.
-func (c *children) kill(i int) {
+func (c *processCluster) kill(i int) {
 	p := c.procs[i]
 	c.procs[i] = nil
 	_ = p.cmd.Process.Kill()
 	_ = p.cmd.Wait()
 }
 
-// ask sends a line and reads one of JSON.
-func (c *children) ask(i int, line string) childStatus {
+// request sends a line and reads one of JSON.
+func (c *processCluster) request(i int, line string) childStatus {
 	c.t.Helper()
 	var s childStatus
 	p := c.procs[i]
 	if _, err := io.WriteString(p.in, line+"\n"); err != nil {
-		c.t.Fatalf("%s: %v", c.list[i].Name, err)
+		c.t.Fatalf("%s: %v", c.peerList[i].Name, err)
 	}
 	for p.out.Scan() {
 		if strings.HasPrefix(p.out.Text(), "{") {
@@ -121,13 +121,13 @@ func (c *children) ask(i int, line string) childStatus {
 			return s
 		}
 	}
-	c.t.Fatalf("%s ended", c.list[i].Name)
+	c.t.Fatalf("%s ended", c.peerList[i].Name)
 	return s
 }
 
-func (c *children) status(i int) childStatus { return c.ask(i, "status") }
+func (c *processCluster) status(i int) childStatus { return c.request(i, "status") }
 
-func (c *children) leader() int {
+func (c *processCluster) leader() int {
 	c.t.Helper()
 	at := -1
 	eventually(c.t, "a child serves", func() bool {
@@ -141,18 +141,18 @@ func (c *children) leader() int {
 	return at
 }
 
-// load lets every child propose as fast as it can, and returns once that works.
-func (c *children) load() {
+// startLoad lets every child propose as fast as it can, and returns once that works.
+func (c *processCluster) startLoad() {
 	c.t.Helper()
 	for i := range c.procs {
-		c.ask(i, "load")
+		c.request(i, "load")
 	}
 	from := c.status(c.leader()).Index
 	eventually(c.t, "load", func() bool { return c.status(c.leader()).Index > from+500 })
 }
 
-// deaths sums the elections after observed deaths.
-func (c *children) deaths() (sum uint64) {
+// deathFailovers sums the elections after observed deaths.
+func (c *processCluster) deathFailovers() (sum uint64) {
 	for i, p := range c.procs {
 		if p != nil {
 			sum += c.status(i).Status.Counters["observed_death_failovers"]
@@ -161,16 +161,16 @@ func (c *children) deaths() (sum uint64) {
 	return sum
 }
 
-// agree ends the load and compares all tables (C1).
-func (c *children) agree() {
+// checkDigestsEqual ends the load and compares all tables (C1).
+func (c *processCluster) checkDigestsEqual() {
 	c.t.Helper()
 	for i := range c.procs {
-		c.ask(i, "calm")
+		c.request(i, "calm")
 	}
 	eventually(c.t, "equal digests", func() bool {
 		var first childStatus
 		for i := range c.procs {
-			s := c.ask(i, "digest")
+			s := c.request(i, "digest")
 			if i == 0 {
 				first = s
 			} else if s.Index != first.Index {
@@ -183,7 +183,7 @@ func (c *children) agree() {
 	})
 }
 
-// TestChildMaster is a master in a process of its own; see startChildren.
+// TestChildMaster is a master in a process of its own; see startProcessCluster.
 func TestChildMaster(t *testing.T) {
 	text, ok := os.LookupEnv(childEnv)
 	if !ok {
@@ -194,7 +194,7 @@ func TestChildMaster(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg := DefaultConfig()
-	cfg.Name, cfg.DataDir, cfg.Peers, cfg.Heartbeat = cc.Name, cc.Dir, cc.Peers, slowTimers
+	cfg.Name, cfg.DataDir, cfg.Peers, cfg.Heartbeat = cc.Name, cc.Dir, cc.Peers, longHeartbeat
 	cfg.Bind = cfg.self().Raft
 	cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelInfo}))
 	n, err := Start(t.Context(), cfg)
@@ -215,8 +215,8 @@ func TestChildMaster(t *testing.T) {
 }
 
 func serveChild(t *testing.T, n *Node, since *atomic.Int64) {
-	ctx, calm := context.WithCancel(t.Context())
-	defer calm()
+	ctx, stopLoad := context.WithCancel(t.Context())
+	defer stopLoad()
 	var load sync.WaitGroup
 	out := json.NewEncoder(os.Stdout)
 	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
@@ -224,10 +224,10 @@ func serveChild(t *testing.T, n *Node, since *atomic.Int64) {
 		switch in.Text() {
 		case "load":
 			for i := range 8 {
-				load.Go(func() { propose(ctx, n, i) })
+				load.Go(func() { proposeLoop(ctx, n, i) })
 			}
 		case "calm":
-			calm()
+			stopLoad()
 			load.Wait()
 		case "digest":
 			index, sum, err := n.Digest(t.Context())
@@ -247,12 +247,12 @@ func serveChild(t *testing.T, n *Node, since *atomic.Int64) {
 	}
 }
 
-// propose submits until ctx ends; while this node does not lead, whenever it does.
-func propose(ctx context.Context, n *Node, seed int) {
+// proposeLoop submits until ctx ends; while this node does not lead, whenever it does.
+func proposeLoop(ctx context.Context, n *Node, seed int) {
 	for i := 0; ctx.Err() == nil; i++ {
 		_, changed := n.Leader()
 		call, cancel := context.WithTimeout(ctx, time.Second)
-		_, _, err := n.Propose(call, oneTask(fmt.Sprintf("%s-%d-%d", n.cfg.Name, seed, i)))
+		_, _, err := n.Propose(call, submitCommand(fmt.Sprintf("%s-%d-%d", n.cfg.Name, seed, i)))
 		cancel()
 		if _, moved := errors.AsType[*leader.NotLeaderError](err); moved {
 			select {

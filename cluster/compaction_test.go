@@ -35,8 +35,8 @@ func TestLogIsKeptDuringASnapshotTransfer(t *testing.T) {
 	var inTransit atomic.Bool
 	release := make(chan struct{})
 	c := newTestCluster(t, 3, func(i int, cfg *Config) {
-		steadyLeader(i, cfg)
-		cfg.SnapshotBytes, cfg.TailBytes, cfg.hooks.trailing = 1<<30, 0, 1
+		withSteadyLeader(i, cfg)
+		cfg.SnapshotBytes, cfg.TailBytes, cfg.hooks.minTrailingEntries = 1<<30, 0, 1
 		cfg.hooks.dial = func(ctx context.Context, addr string) (net.Conn, error) {
 			conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 			if to := slow.Load(); err == nil && to != nil && *to == addr {
@@ -54,14 +54,14 @@ func TestLogIsKeptDuringASnapshotTransfer(t *testing.T) {
 	lead := c.nodes[c.leader()]
 	snapshot := func() {
 		t.Helper()
-		c.bulk(3)
+		c.submitBulk(3)
 		if err := lead.raftNode.Load().snapshots.Take(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
 	// Raft's deadline for a transfer grows with its size, which random payloads keep up.
 	for range 100 {
-		cmd := oneTask("")
+		cmd := submitCommand("")
 		cmd.GetSubmit().Tasks[0].Payload = make([]byte, 60<<10)
 		rand.Read(cmd.GetSubmit().Tasks[0].Payload)
 		if _, _, err := lead.Propose(t.Context(), cmd); err != nil {
@@ -81,7 +81,7 @@ func TestLogIsKeptDuringASnapshotTransfer(t *testing.T) {
 		t.Errorf("the log begins at entry %d while a snapshot up to %d is in transit", first, sent)
 	}
 	resume()
-	c.sameDigest()
+	c.checkDigestsEqual()
 	if n := c.nodes[behind].Status().Counters["snapshots_installed"]; n != 1 {
 		t.Errorf("the follower installed %d snapshots, want 1", n)
 	}

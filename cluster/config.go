@@ -90,7 +90,7 @@ type Config struct {
 	// or "bolt"; another than an existing directory's is refused.
 	LogStore string
 	// SnapshotBytes of log since the last snapshot, or SnapshotAge with anything
-	// new in it, trigger the next one; see dueBytes and turnBytes.
+	// new in it, trigger the next one; see thresholdBytes and staggerBytes.
 	SnapshotBytes int64
 	SnapshotAge   time.Duration
 	// TailBytes of log are kept behind a snapshot, so that a follower that was
@@ -126,15 +126,15 @@ type Config struct {
 	// Logger takes everything the node has to say.
 	Logger *slog.Logger
 
-	hooks hooks
+	hooks testHooks
 }
 
-// hooks let tests put faults between the node and its disk and network.
-type hooks struct {
+// testHooks let tests put faults between the node and its disk and network.
+type testHooks struct {
 	beforeWrite   func() error
 	beforePong    func(context.Context)
 	writeDeadline time.Duration
-	leastStagger  time.Duration
+	minStagger    time.Duration
 	space         func() (datadir.Space, error)
 	probe         func(dir string) (fs string, fsyncP50 time.Duration, err error)
 	dial          func(ctx context.Context, addr string) (net.Conn, error)
@@ -144,15 +144,15 @@ type hooks struct {
 	memory        func() pressure.Usage
 
 	// A simulator's; see Environment.
-	listen       func(addr string) (net.Listener, error)
-	now          func() time.Time
-	disk         wal.Disk
-	segmentBytes int64
-	trailing     uint64
-	localBytes   int64
-	applied      func(l *raft.Log, done *fsm.Applied, hash uint64)
-	restored     func(index uint64)
-	left         func()
+	listen             func(addr string) (net.Listener, error)
+	now                func() time.Time
+	disk               wal.Disk
+	segmentBytes       int64
+	minTrailingEntries uint64
+	minLocalBytes      int64
+	applied            func(l *raft.Log, done *fsm.Applied, hash uint64)
+	restored           func(index uint64)
+	beforeRaftPanic    func()
 }
 
 // DefaultConfig returns the settings that a master uses unless told otherwise.
@@ -182,114 +182,114 @@ func DefaultConfig() Config {
 	}
 }
 
-var nameForm = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,62}$`)
+var namePattern = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,62}$`)
 
 // validate checks the whole configuration and reports every problem, one per line.
 func (c *Config) validate() error {
 	var problems []error
-	bad := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
-	inRange := func(what string, got, low, high time.Duration) {
+	addProblem := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
+	checkRange := func(setting string, got, low, high time.Duration) {
 		if got < low || got > high {
-			bad("%s: got %s, want %s to %s", what, got, low, high)
+			addProblem("%s: got %s, want %s to %s", setting, got, low, high)
 		}
 	}
-	if !nameForm.MatchString(c.Name) {
-		bad("name: got %q, want %s", c.Name, nameForm)
+	if !namePattern.MatchString(c.Name) {
+		addProblem("name: got %q, want %s", c.Name, namePattern)
 	}
 	if c.DataDir == "" {
-		bad("data directory: missing")
+		addProblem("data directory: missing")
 	}
-	if err := hostPort(c.Bind, true); err != nil {
-		bad("raft address: %w", err)
+	if err := validateHostPort(c.Bind, true); err != nil {
+		addProblem("raft address: %w", err)
 	}
 	if c.Advertise != "" {
-		if err := hostPort(c.Advertise, false); err != nil {
-			bad("advertised raft address: %w", err)
+		if err := validateHostPort(c.Advertise, false); err != nil {
+			addProblem("advertised raft address: %w", err)
 		}
 	}
 	problems = append(problems, c.validatePeers()...)
-	inRange("heartbeat", c.Heartbeat, 50*time.Millisecond, time.Minute)
-	inRange("session ttl", c.SessionTTL, time.Second, 24*time.Hour)
-	inRange("snapshot age", c.SnapshotAge, time.Second, 30*24*time.Hour)
+	checkRange("heartbeat", c.Heartbeat, 50*time.Millisecond, time.Minute)
+	checkRange("session ttl", c.SessionTTL, time.Second, 24*time.Hour)
+	checkRange("snapshot age", c.SnapshotAge, time.Second, 30*24*time.Hour)
 	if c.LogStore != "" && c.LogStore != string(logstore.WAL) && c.LogStore != string(logstore.Bolt) {
-		bad("log store: got %q, want wal or bolt", c.LogStore)
+		addProblem("log store: got %q, want wal or bolt", c.LogStore)
 	}
 	if c.SnapshotBytes < 1<<16 {
-		bad("snapshot bytes: got %d, want at least %d", c.SnapshotBytes, 1<<16)
+		addProblem("snapshot bytes: got %d, want at least %d", c.SnapshotBytes, 1<<16)
 	}
 	if c.TailBytes < 0 {
-		bad("tail bytes: got %d, want 0 or more", c.TailBytes)
+		addProblem("tail bytes: got %d, want 0 or more", c.TailBytes)
 	}
 	if c.PayloadMemory < 0 {
-		bad("payload memory: got %d, want 0 or more", c.PayloadMemory)
+		addProblem("payload memory: got %d, want 0 or more", c.PayloadMemory)
 	}
 	if c.OutputBytes <= 0 {
-		bad("output bytes: got %d, want 1 or more", c.OutputBytes)
+		addProblem("output bytes: got %d, want 1 or more", c.OutputBytes)
 	}
 	if c.ArchiveBytes <= 0 {
-		bad("archive bytes: got %d, want 1 or more", c.ArchiveBytes)
+		addProblem("archive bytes: got %d, want 1 or more", c.ArchiveBytes)
 	}
 	if c.EventBytes < 0 {
-		bad("event bytes: got %d, want 0 or more", c.EventBytes)
+		addProblem("event bytes: got %d, want 0 or more", c.EventBytes)
 	}
 	if c.ScrubRate > 0 {
-		inRange("scrub interval", c.ScrubInterval, time.Millisecond, 30*24*time.Hour)
+		checkRange("scrub interval", c.ScrubInterval, time.Millisecond, 30*24*time.Hour)
 	}
 	if b := c.Backups; b.Store != nil && min(b.FullInterval, b.LogInterval, b.Retention) <= 0 {
-		bad("backup intervals and retention: got %v, %v and %v, want more than 0", b.FullInterval, b.LogInterval, b.Retention)
+		addProblem("backup intervals and retention: got %v, %v and %v, want more than 0", b.FullInterval, b.LogInterval, b.Retention)
 	}
 	if c.QueueDepth < 1 {
-		bad("queue depth: got %d, want at least 1", c.QueueDepth)
+		addProblem("queue depth: got %d, want at least 1", c.QueueDepth)
 	}
 	if c.Logger == nil {
-		bad("logger: missing")
+		addProblem("logger: missing")
 	}
 	return errors.Join(problems...)
 }
 
 // validatePeers checks the list by itself and that this node is on it.
 func (c *Config) validatePeers() (problems []error) {
-	bad := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
+	addProblem := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
 	names, addresses := map[string]bool{}, map[string]bool{}
-	self := false
+	selfListed := false
 	for _, p := range c.Peers {
-		if !nameForm.MatchString(p.Name) {
-			bad("peers: name %q, want %s", p.Name, nameForm)
+		if !namePattern.MatchString(p.Name) {
+			addProblem("peers: name %q, want %s", p.Name, namePattern)
 		}
-		if err := hostPort(p.Raft, false); err != nil {
-			bad("peers: %s: %w", p.Name, err)
+		if err := validateHostPort(p.Raft, false); err != nil {
+			addProblem("peers: %s: %w", p.Name, err)
 		}
 		if names[p.Name] {
-			bad("peers: %s is listed twice", p.Name)
+			addProblem("peers: %s is listed twice", p.Name)
 		}
 		if addresses[p.Raft] {
-			bad("peers: address %s is listed twice", p.Raft)
+			addProblem("peers: address %s is listed twice", p.Raft)
 		}
 		names[p.Name], addresses[p.Raft] = true, true
 		if p.Name != c.Name {
 			continue
 		}
-		self = true
+		selfListed = true
 		if c.Advertise != "" && c.Advertise != p.Raft {
-			bad("peers: %s is listed at %s, but this node advertises %s", p.Name, p.Raft, c.Advertise)
+			addProblem("peers: %s is listed at %s, but this node advertises %s", p.Name, p.Raft, c.Advertise)
 		}
 	}
-	if !self && (c.Join == nil || len(c.Peers) > 0) {
-		bad("peers: this node, %q, is not on the list", c.Name)
+	if !selfListed && (c.Join == nil || len(c.Peers) > 0) {
+		addProblem("peers: this node, %q, is not on the list", c.Name)
 	}
 	if len(c.Peers) == 0 && c.Join != nil {
-		if err := hostPort(c.self().Raft, false); err != nil {
-			bad("raft address of a master that joins: %w", err)
+		if err := validateHostPort(c.self().Raft, false); err != nil {
+			addProblem("raft address of a master that joins: %w", err)
 		}
 	}
 	if len(c.Peers) == 2 && !c.AllowTwo {
-		bad("peers: two masters cannot lose one: list one, three or five")
+		addProblem("peers: two masters cannot lose one: list one, three or five")
 	}
 	return problems
 }
 
-// ordered returns the peers by name, the order that every node agrees on.
-func (c *Config) ordered() []peers.Peer {
+// sortedPeers returns the peers by name, the order that every node agrees on.
+func (c *Config) sortedPeers() []peers.Peer {
 	return slices.SortedFunc(slices.Values(c.Peers), func(a, b peers.Peer) int { return strings.Compare(a.Name, b.Name) })
 }
 
@@ -302,17 +302,17 @@ func (c *Config) self() peers.Peer {
 	return c.Peers[i]
 }
 
-// hostPort checks an address; any allows port 0 and an empty host.
-func hostPort(s string, any bool) error {
+// validateHostPort checks an address; any allows port 0 and an empty host.
+func validateHostPort(s string, allowWildcard bool) error {
 	host, port, err := net.SplitHostPort(s)
 	if err != nil {
 		return fmt.Errorf("got %q, want host:port", s)
 	}
 	n, err := net.LookupPort("tcp", port)
-	if err != nil || n < 0 || (n == 0 && !any) {
+	if err != nil || n < 0 || (n == 0 && !allowWildcard) {
 		return fmt.Errorf("got %q, want a port from 1 to 65535", s)
 	}
-	if ip := net.ParseIP(host); !any && (host == "" || (ip != nil && ip.IsUnspecified())) {
+	if ip := net.ParseIP(host); !allowWildcard && (host == "" || (ip != nil && ip.IsUnspecified())) {
 		return fmt.Errorf("got %q, want an address that peers can dial", s)
 	}
 	return nil

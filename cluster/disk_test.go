@@ -68,7 +68,7 @@ func newFaultyCluster(t *testing.T, n int, heartbeat time.Duration) (*testCluste
 	c := newTestCluster(t, n, func(i int, cfg *Config) {
 		disks[i] = &faultyDisk{}
 		cfg.Heartbeat = heartbeat
-		cfg.hooks = hooks{beforeWrite: disks[i].write, writeDeadline: 300 * time.Millisecond, space: disks[i].space}
+		cfg.hooks = testHooks{beforeWrite: disks[i].write, writeDeadline: 300 * time.Millisecond, space: disks[i].space}
 	})
 	t.Cleanup(func() { // before the nodes stop, which waits for their writes
 		for _, d := range disks {
@@ -78,19 +78,19 @@ func newFaultyCluster(t *testing.T, n int, heartbeat time.Duration) (*testCluste
 	return c, disks
 }
 
-func TestB16HungDiskOfTheLeader(t *testing.T) {
+func TestLeaderWithHungDiskIsolatesItself(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	c, disks := newFaultyCluster(t, 3, slowTimers)
+	c, disks := newFaultyCluster(t, 3, longHeartbeat)
 	c.startAll()
 	first := c.submit("before")
 	old := c.leader()
-	c.watched()
+	c.awaitLeaderWatched()
 	disks[old].hang()
 	done := make(chan error, 1)
 	go func() {
-		_, _, err := c.nodes[old].Propose(t.Context(), oneTask("during"))
+		_, _, err := c.nodes[old].Propose(t.Context(), submitCommand("during"))
 		done <- err
 	}()
 	eventually(t, "the leader keeps apart", func() bool { on, _ := c.nodes[old].Isolated(); return on })
@@ -110,14 +110,14 @@ func TestB16HungDiskOfTheLeader(t *testing.T) {
 		on, _ := c.nodes[old].Isolated()
 		return !on
 	})
-	c.kept(first, second)
+	c.checkTasksReplicated(first, second)
 	if l := c.leader(); l == old {
 		t.Error("the hung master leads again")
 	}
-	c.sameDigest()
+	c.checkDigestsEqual()
 }
 
-func TestB16AllDisksHangAtOnce(t *testing.T) {
+func TestClusterRecoversAfterAllDisksHang(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -128,7 +128,7 @@ func TestB16AllDisksHangAtOnce(t *testing.T) {
 	for _, d := range disks {
 		d.hang()
 	}
-	go func() { _, _, _ = c.nodes[lead].Propose(t.Context(), oneTask("during")) }()
+	go func() { _, _, _ = c.nodes[lead].Propose(t.Context(), submitCommand("during")) }()
 	eventually(t, "the leader keeps apart, or has lost the others first", func() bool {
 		apart, _ := c.nodes[lead].Isolated()
 		l, _ := c.nodes[lead].Leader()
@@ -138,39 +138,39 @@ func TestB16AllDisksHangAtOnce(t *testing.T) {
 		d.release()
 	}
 	c.submit("after")
-	c.sameDigest()
+	c.checkDigestsEqual()
 }
 
-func TestB16HungDiskOfASingleMaster(t *testing.T) {
+func TestSingleMasterRecoversFromHungDisk(t *testing.T) {
 	c, disks := newFaultyCluster(t, 1, 500*time.Millisecond)
 	c.startAll()
 	c.submit("before")
 	disks[0].hang()
-	go func() { _, _, _ = c.nodes[0].Propose(t.Context(), oneTask("during")) }()
+	go func() { _, _, _ = c.nodes[0].Propose(t.Context(), submitCommand("during")) }()
 	eventually(t, "it keeps apart", func() bool { l, _ := c.nodes[0].Leader(); return !l.Self })
 	disks[0].release()
 	c.submit("after")
 }
 
-func TestB15FailedWriteEndsTheNode(t *testing.T) {
-	c, disks := newFaultyCluster(t, 3, slowTimers)
+func TestFailedWriteStopsNode(t *testing.T) {
+	c, disks := newFaultyCluster(t, 3, longHeartbeat)
 	c.startAll()
 	c.submit("before")
 	old := c.leader()
-	c.watched()
+	c.awaitLeaderWatched()
 	broken := errors.New("input/output error")
 	disks[old].fail(broken)
 	node := c.nodes[old]
-	go func() { _, _, _ = node.Propose(t.Context(), oneTask("during")) }()
-	if err := ended(t, node, fault.Disk); !errors.Is(err, broken) {
+	go func() { _, _, _ = node.Propose(t.Context(), submitCommand("during")) }()
+	if err := awaitFault(t, node, fault.Disk); !errors.Is(err, broken) {
 		t.Errorf("ended with %v, want %v", err, broken)
 	}
 	c.nodes[old] = nil
 	c.submit("after")
 }
 
-func TestB14LowDiskMovesLeadershipOn(t *testing.T) {
-	c, disks := newFaultyCluster(t, 3, slowTimers)
+func TestLowDiskTransfersLeadership(t *testing.T) {
+	c, disks := newFaultyCluster(t, 3, longHeartbeat)
 	c.startAll()
 	old := c.leader()
 	disks[old].low.Store(true)
@@ -181,15 +181,15 @@ func TestB14LowDiskMovesLeadershipOn(t *testing.T) {
 	c.submit("on a master with space")
 }
 
-func TestB14LowDisksEverywhereRefuseSubmits(t *testing.T) {
-	c, disks := newFaultyCluster(t, 3, slowTimers)
+func TestSubmitsAreRejectedWhenAllDisksAreLow(t *testing.T) {
+	c, disks := newFaultyCluster(t, 3, longHeartbeat)
 	for _, d := range disks {
 		d.low.Store(true)
 	}
 	c.startAll()
 	lead := c.nodes[c.leader()]
 	eventually(t, "submits are refused", func() bool {
-		_, _, err := lead.Propose(t.Context(), oneTask("a"))
+		_, _, err := lead.Propose(t.Context(), submitCommand("a"))
 		return errors.Is(err, leader.ErrDiskLow)
 	})
 }

@@ -20,7 +20,7 @@ func TestAnAttemptUploadsOnALowDiskAndWaitsOnAFullOne(t *testing.T) {
 	})
 	c.startAll()
 	n := c.nodes[c.leader()]
-	c.accepted(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{Queue: "q", Timeout: new(int64(time.Hour))}}}}})
+	c.mustPropose(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{Queue: "q", Timeout: new(int64(time.Hour))}}}}})
 	hello := leader.Hello{Worker: "w", Boot: "b", Slots: 1, Queues: []fsm.QueueWeight{{Queue: "q", Weight: 1}}}
 	got, _, err := n.Poll(t.Context(), leader.Poll{Hello: hello, Seq: 1, Max: 1, Wait: time.Minute})
 	if err != nil || len(got.Tasks) != 1 {
@@ -46,7 +46,7 @@ func TestAnAttemptUploadsOnALowDiskAndWaitsOnAFullOne(t *testing.T) {
 		o, _ := open(task.ID, task.Fence)
 		return o == fsm.BlobsFull
 	})
-	n.table.View(func(m *fsm.Machine) {
+	n.state.View(func(m *fsm.Machine) {
 		if now, _ := m.Task(task.ID); now.Fence != task.Fence || now.Deadline <= task.Deadline {
 			t.Errorf("the waiting attempt has the deadline %d, and had %d", now.Deadline, task.Deadline)
 		}

@@ -12,18 +12,18 @@ import (
 // The shares of the heartbeat that writes may take; near the whole of it,
 // followers lose patience.
 const (
-	slowDisk    = 0.2 // at the 99th percentile, while the node runs: warn
-	tooSlowDisk = 0.4 // at the median, at the start: refuse
+	slowDiskFraction    = 0.2 // at the 99th percentile, while the node runs: warn
+	tooSlowDiskFraction = 0.4 // at the median, at the start: refuse
 )
 
-// shortHeartbeat asks for a disk to match; longer ones forgive a slow disk.
-const shortHeartbeat = 250 * time.Millisecond
+// maxProbedHeartbeat asks for a disk to match; longer ones forgive a slow disk.
+const maxProbedHeartbeat = 250 * time.Millisecond
 
 // checkDiskLatency measures the disk before a start with a short heartbeat, which a slow
 // one would turn into endless elections. The median of a few writes says less
 // than the 99th percentile of many, but no passing load of the disk raises it.
 func (n *Node) checkDiskLatency() error {
-	if n.cfg.Heartbeat > shortHeartbeat {
+	if n.cfg.Heartbeat > maxProbedHeartbeat {
 		return nil
 	}
 	probe := datadir.Probe
@@ -35,7 +35,7 @@ func (n *Node) checkDiskLatency() error {
 		n.log.Warn("speed of the disk unknown", slog.Any("err", err))
 		return nil
 	}
-	limit := time.Duration(tooSlowDisk * float64(n.cfg.Heartbeat))
+	limit := time.Duration(tooSlowDiskFraction * float64(n.cfg.Heartbeat))
 	if p50 <= limit {
 		return nil
 	}

@@ -11,20 +11,20 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// spoil changes a master's table behind the log's back.
-func (c *testCluster) spoil(n *Node) {
+// corruptState changes a master's table behind the log's back.
+func (c *testCluster) corruptState(n *Node) {
 	c.t.Helper()
-	n.table.Update(func(m *fsm.Machine) {
+	n.state.Update(func(m *fsm.Machine) {
 		index, term, now := m.Position()
 		m.Rebase(fsm.RebasePoint{Index: index, Term: term, Now: now})
 	})
 }
 
-// condemned waits until a master has ended because its table differs, and sees that
+// awaitDivergenceExit waits until a master has ended because its table differs, and sees that
 // it does not start again.
-func (c *testCluster) condemned(at int) {
+func (c *testCluster) awaitDivergenceExit(at int) {
 	c.t.Helper()
-	err := ended(c.t, c.nodes[at], fault.Disk)
+	err := awaitFault(c.t, c.nodes[at], fault.Disk)
 	if !strings.Contains(err.Error(), "differs from the other masters'") {
 		c.t.Errorf("it ended with %v", err)
 	}
@@ -48,14 +48,14 @@ func TestDivergedFollowerStops(t *testing.T) {
 	c.startAll()
 	c.submit("before")
 	leader, at := c.leader(), c.follower()
-	c.spoil(c.nodes[at])
+	c.corruptState(c.nodes[at])
 	c.submit("after")
-	c.condemned(at)
+	c.awaitDivergenceExit(at)
 	if got := c.leader(); got != leader {
 		t.Errorf("%s leads, it was %s", c.cfgs[got].Name, c.cfgs[leader].Name)
 	}
 	c.submit("without it")
-	c.sameDigest()
+	c.checkDigestsEqual()
 }
 
 // TestDivergedLeaderStops: C1. Another leads on.
@@ -67,13 +67,13 @@ func TestDivergedLeaderStops(t *testing.T) {
 	c.startAll()
 	c.submit("before")
 	at := c.leader()
-	c.spoil(c.nodes[at])
-	if _, _, err := c.nodes[at].Propose(t.Context(), oneTask("noticed")); err != nil {
+	c.corruptState(c.nodes[at])
+	if _, _, err := c.nodes[at].Propose(t.Context(), submitCommand("noticed")); err != nil {
 		t.Fatal(err)
 	}
-	c.condemned(at)
+	c.awaitDivergenceExit(at)
 	c.submit("by the next")
-	c.sameDigest()
+	c.checkDigestsEqual()
 }
 
 // TestDivergenceWithoutMajority: of two that differ it is not known which one is wrong.
@@ -90,7 +90,7 @@ func TestDivergenceWithoutMajority(t *testing.T) {
 	c.stop(down)
 	c.leader()
 	at := c.follower()
-	c.spoil(c.nodes[at])
+	c.corruptState(c.nodes[at])
 	id := c.submit("after")
 	eventually(t, "the leader knows that they differ", func() bool {
 		l := c.nodes[c.leader()]
@@ -108,10 +108,10 @@ func TestDivergenceWithoutMajority(t *testing.T) {
 		}
 	}
 	c.start(down)
-	eventually(t, "the third has caught up", func() bool { return has(c.nodes[down], id) })
+	eventually(t, "the third has caught up", func() bool { return hasTask(c.nodes[down], id) })
 	c.submit("now there is a majority")
-	c.condemned(at)
-	c.sameDigest()
+	c.awaitDivergenceExit(at)
+	c.checkDigestsEqual()
 	for _, n := range c.nodes {
 		if n != nil {
 			eventually(t, n.cfg.Name+" takes the alarm back", func() bool { return !slices.Contains(n.Status().Alarms, AlarmDiverged) })

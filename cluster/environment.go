@@ -47,18 +47,18 @@ type AppliedEntry struct {
 }
 
 // Simulate has the node run in an environment of the caller's; every field must be set.
-func (c *Config) Simulate(w Environment) {
-	c.hooks = hooks{
-		dial: w.Dial, listen: w.Listen, now: w.WallClock, beforeWrite: w.BeforeWrite, disk: w.Disk,
-		segmentBytes: w.SegmentBytes, trailing: w.MinTrailingEntries, space: w.Space, left: runtime.Goexit,
+func (c *Config) Simulate(env Environment) {
+	c.hooks = testHooks{
+		dial: env.Dial, listen: env.Listen, now: env.WallClock, beforeWrite: env.BeforeWrite, disk: env.Disk,
+		segmentBytes: env.SegmentBytes, minTrailingEntries: env.MinTrailingEntries, space: env.Space, beforeRaftPanic: runtime.Goexit,
 		applied: func(l *raft.Log, done *fsm.Applied, hash uint64) {
 			e := AppliedEntry{Index: l.Index, Term: l.Term, Done: done, Hash: hash}
 			if done != nil {
 				e.Data = l.Data
 			}
-			w.Applied(e)
+			env.Applied(e)
 		},
-		restored: w.Restored,
+		restored: env.Restored,
 		archive: func(a *archive.Config) { // a simulation lasts minutes
 			a.PollInterval, a.BatchAge, a.FileAge, a.RewriteInterval = time.Second, 4*time.Second, 30*time.Second, 10*time.Second
 		},

@@ -12,8 +12,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// filesWith returns the files below a directory that contain some bytes.
-func filesWith(dir string, text []byte) (names []string) {
+// filesContaining returns the files below a directory that contain some bytes.
+func filesContaining(dir string, text []byte) (names []string) {
 	_ = fs.WalkDir(os.DirFS(dir), ".", func(name string, _ fs.DirEntry, _ error) error {
 		if b, _ := os.ReadFile(filepath.Join(dir, name)); bytes.Contains(b, text) {
 			names = append(names, name)
@@ -30,23 +30,23 @@ func TestDeletedTasksAreErased(t *testing.T) {
 		t.Skip("too slow for -short")
 	}
 	t.Parallel()
-	c := newTestCluster(t, 1, onDisk)
+	c := newTestCluster(t, 1, withTasksOnDisk)
 	c.startAll()
-	c.spilled()
+	c.submitSpilledTasks()
 	large := []byte("<a large value>")
 	c.submitBlob(large)
-	c.snapshot(0)
+	c.takeSnapshot(0)
 	remove := func(id uint64) (mark []byte) {
-		c.accepted(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{id}}}})
-		c.accepted(&fsmpb.Command{Kind: &fsmpb.Command_Delete{Delete: &fsmpb.Delete{Tasks: []uint64{id, id}, Archived: true}}})
-		return spilledMark(int(id) - 1)
+		c.mustPropose(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{id}}}})
+		c.mustPropose(&fsmpb.Command{Kind: &fsmpb.Command_Delete{Delete: &fsmpb.Delete{Tasks: []uint64{id, id}, Archived: true}}})
+		return payloadMarker(int(id) - 1)
 	}
 	dir, first := c.cfgs[0].DataDir, remove(700)
 	if _, _, err := c.nodes[0].Compact(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "only the log has the task", func() bool {
-		return !slices.ContainsFunc(filesWith(dir, first), func(name string) bool {
+		return !slices.ContainsFunc(filesContaining(dir, first), func(name string) bool {
 			return !strings.HasPrefix(name, "wal/") && !strings.HasPrefix(name, "spool-log-")
 		})
 	})
@@ -54,7 +54,7 @@ func TestDeletedTasksAreErased(t *testing.T) {
 	marks, copies := [][]byte{first, remove(900), remove(2048)}, t.TempDir()
 	remove(2049)
 	marks = append(marks, large)
-	for _, path := range pieces(t, c.snapshot(0)) {
+	for _, path := range listLinkedSegments(t, c.takeSnapshot(0)) {
 		if err := os.Link(path, filepath.Join(copies, filepath.Base(path))); err != nil {
 			t.Fatal(err)
 		}
@@ -70,15 +70,15 @@ func TestDeletedTasksAreErased(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, mark := range marks {
-		eventually(t, "no file has "+string(mark), func() bool { return filesWith(dir, mark) == nil })
+		eventually(t, "no file has "+string(mark), func() bool { return filesContaining(dir, mark) == nil })
 	}
-	if filesWith(copies, marks[1]) == nil {
+	if filesContaining(copies, marks[1]) == nil {
 		t.Error("a hard-linked copy was changed")
 	}
 	c.crash(0)
 	n = c.start(0)
 	c.submit("")
-	c.sameDigest() // it reads every payload
+	c.checkDigestsEqual() // it reads every payload
 	if e, err := n.compactor.BeginErasure(t.Context()); e != nil || err != nil {
 		t.Errorf("another round begins: %v", err)
 	}

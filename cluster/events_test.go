@@ -16,10 +16,10 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// eventHistory reads a node's events from a place up to the end of an entry.
-func eventHistory(t *testing.T, n *Node, from history.EventsStart, to uint64) ([]events.Event, error) {
+// readEvents reads a node's events from a place up to the end of an entry.
+func readEvents(t *testing.T, n *Node, from history.EventsStart, to uint64) ([]events.Event, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	s, err := n.Events(from, events.Filter{})
 	if err != nil {
@@ -47,9 +47,9 @@ func eventHistory(t *testing.T, n *Node, from history.EventsStart, to uint64) ([
 	return all, nil
 }
 
-func wholeHistory(t *testing.T, n *Node, to uint64) []events.Event {
+func readAllEvents(t *testing.T, n *Node, to uint64) []events.Event {
 	t.Helper()
-	all, err := eventHistory(t, n, history.EventsStart{Cursor: events.Cursor{Index: 1}}, to)
+	all, err := readEvents(t, n, history.EventsStart{Cursor: events.Cursor{Index: 1}}, to)
 	if err != nil || len(all) == 0 {
 		t.Fatalf("%d events, %v", len(all), err)
 	}
@@ -59,7 +59,7 @@ func wholeHistory(t *testing.T, n *Node, to uint64) []events.Event {
 // propose orders a command on the leader and returns its index.
 func (c *testCluster) propose(cmd *fsmpb.Command) (fsm.Result, uint64) {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), testTimeout)
 	defer cancel()
 	for {
 		r, pos, err := c.nodes[c.leader()].Propose(ctx, cmd)
@@ -72,10 +72,10 @@ func (c *testCluster) propose(cmd *fsmpb.Command) (fsm.Result, uint64) {
 	}
 }
 
-// happen makes one of many things happen, and returns the index of the last.
-func (c *testCluster) happen(round int) uint64 {
+// generateEvents makes one of many things happen, and returns the index of the last.
+func (c *testCluster) generateEvents(round int) uint64 {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), testTimeout)
 	defer cancel()
 	id := c.submit(fmt.Sprintf("r%d", round))
 	c.submit(fmt.Sprintf("s%d", round))
@@ -100,28 +100,28 @@ func (c *testCluster) happen(round int) uint64 {
 	return index
 }
 
-// TestEventsAreTheSameEverywhere (B8): every master tells the same; a reader that loses
+// TestEventsAreEqualOnAllMasters (B8): every master tells the same; a reader that loses
 // one goes on with another; a restart, with or without a snapshot, changes nothing.
-func TestEventsAreTheSameEverywhere(t *testing.T) {
-	c := newTestCluster(t, 3, steadyLeader)
+func TestEventsAreEqualOnAllMasters(t *testing.T) {
+	c := newTestCluster(t, 3, withSteadyLeader)
 	c.startAll()
 	var last uint64
 	for i := range 5 {
-		last = c.happen(i)
+		last = c.generateEvents(i)
 	}
 	watched := c.leader()
-	before := wholeHistory(t, c.nodes[watched], last)
+	before := readAllEvents(t, c.nodes[watched], last)
 	from := before[len(before)-1].Cursor()
 	c.crash(watched)
 	for i := range 5 {
-		last = c.happen(5 + i)
+		last = c.generateEvents(5 + i)
 	}
 	other := c.leader()
-	rest, err := eventHistory(t, c.nodes[other], history.EventsStart{Cursor: from}, last)
+	rest, err := readEvents(t, c.nodes[other], history.EventsStart{Cursor: from}, last)
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := wholeHistory(t, c.nodes[c.follower()], last)
+	want := readAllEvents(t, c.nodes[c.follower()], last)
 	if diff := cmp.Diff(want, append(before, rest...)); diff != "" {
 		t.Errorf("what was told by two masters (-want +got):\n%s", diff)
 	}
@@ -132,16 +132,16 @@ func TestEventsAreTheSameEverywhere(t *testing.T) {
 	c.stop(other)
 	c.start(other)
 	for i, n := range c.nodes {
-		if diff := cmp.Diff(want, wholeHistory(t, n, last)); diff != "" {
+		if diff := cmp.Diff(want, readAllEvents(t, n, last)); diff != "" {
 			t.Errorf("n%d tells something else (-want +got):\n%s", i+1, diff)
 		}
 	}
-	counted(t, c.nodes[c.leader()], c.nodes[other], last)
+	checkEventCounts(t, c.nodes[c.leader()], c.nodes[other], last)
 }
 
-// counted compares what the events of one master say with what the table of another
+// checkEventCounts compares what the events of one master say with what the table of another
 // counts, at the same index: time goes on, and tasks become ready with it.
-func counted(t *testing.T, n, other *Node, last uint64) {
+func checkEventCounts(t *testing.T, n, other *Node, last uint64) {
 	t.Helper()
 	var want [fsm.Cancelled + 1]int64
 	at, err := n.Read(t.Context(), leader.ReadOptions{Level: leader.Stale, MinIndex: last}, func(m *fsm.Machine) {
@@ -152,7 +152,7 @@ func counted(t *testing.T, n, other *Node, last uint64) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	all := wholeHistory(t, other, at.Index)
+	all := readAllEvents(t, other, at.Index)
 	states := make(map[uint64]fsm.State)
 	types := make(map[events.Type]int)
 	for _, e := range all {
@@ -181,9 +181,9 @@ func counted(t *testing.T, n, other *Node, last uint64) {
 	}
 }
 
-// TestSlowWatcherHoldsNothingUp is case 14: a reader that does not read keeps neither
+// TestSlowEventReaderDoesNotBlockCompaction is case 14: a reader that does not read keeps neither
 // the log nor the ring from being compacted, and hears of it.
-func TestSlowWatcherHoldsNothingUp(t *testing.T) {
+func TestSlowEventReaderDoesNotBlockCompaction(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -218,7 +218,7 @@ func TestSlowWatcherHoldsNothingUp(t *testing.T) {
 	}
 	_, last := n.EventRange()
 	eventually(t, "what is kept can be read from its oldest entry on", func() bool { // the writer still removes segments
-		_, err := eventHistory(t, n, history.EventsStart{Oldest: true}, last)
+		_, err := readEvents(t, n, history.EventsStart{Oldest: true}, last)
 		return err == nil
 	})
 	if st := n.EventStats(); st.SegmentsFailed > 0 || st.Compacted == 0 {
@@ -226,20 +226,20 @@ func TestSlowWatcherHoldsNothingUp(t *testing.T) {
 	}
 }
 
-// TestEventsBehindAnInstalledSnapshot: a master that was away too long does not know
+// TestEventsBeforeInstalledSnapshotAreCompacted: a master that was away too long does not know
 // what happened meanwhile, and says so.
-func TestEventsBehindAnInstalledSnapshot(t *testing.T) {
+func TestEventsBeforeInstalledSnapshotAreCompacted(t *testing.T) {
 	c := newTestCluster(t, 3, func(i int, cfg *Config) {
-		steadyLeader(i, cfg)
+		withSteadyLeader(i, cfg)
 		cfg.SnapshotBytes, cfg.TailBytes = 1<<20, 0
 	})
 	c.startAll()
-	last := c.happen(0)
+	last := c.generateEvents(0)
 	away := c.follower()
 	c.crash(away)
 	big := make([]byte, 16<<10)
 	for i := range 200 {
-		cmd := oneTask(fmt.Sprintf("big%d", i))
+		cmd := submitCommand(fmt.Sprintf("big%d", i))
 		cmd.GetSubmit().Tasks[0].Payload = big
 		_, last = c.propose(cmd)
 	}
@@ -249,19 +249,19 @@ func TestEventsBehindAnInstalledSnapshot(t *testing.T) {
 	}
 	c.start(away)
 	eventually(t, "the snapshot is installed", func() bool { _, at := c.nodes[away].EventRange(); return at >= last })
-	_, err := eventHistory(t, c.nodes[away], history.EventsStart{Cursor: events.Cursor{Index: 1}}, last)
+	_, err := readEvents(t, c.nodes[away], history.EventsStart{Cursor: events.Cursor{Index: 1}}, last)
 	gone, ok := errors.AsType[*events.CompactedError](err)
 	if !ok || gone.Oldest < 2 {
 		t.Fatalf("it tells %v", err)
 	}
-	last = c.happen(1)
-	want, err := eventHistory(t, c.nodes[lead], history.EventsStart{Cursor: events.Cursor{Index: gone.Oldest}}, last)
+	last = c.generateEvents(1)
+	want, err := readEvents(t, c.nodes[lead], history.EventsStart{Cursor: events.Cursor{Index: gone.Oldest}}, last)
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := eventHistory(t, c.nodes[away], history.EventsStart{Cursor: events.Cursor{Index: gone.Oldest}}, last)
+	got, err := readEvents(t, c.nodes[away], history.EventsStart{Cursor: events.Cursor{Index: gone.Oldest}}, last)
 	if diff := cmp.Diff(want, got); err != nil || diff != "" {
 		t.Errorf("from entry %d on: %v (-want +got):\n%s", gone.Oldest, err, diff)
 	}
-	wholeHistory(t, c.nodes[lead], last)
+	readAllEvents(t, c.nodes[lead], last)
 }

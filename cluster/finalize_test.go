@@ -21,10 +21,10 @@ func TestFinalizeAsksEveryMember(t *testing.T) {
 	c.startAll()
 	lead := c.nodes[c.leader()]
 	follower := c.follower()
-	refused := func(level uint32, dryRun bool, why string) {
+	wantRejected := func(level uint32, dryRun bool, reason string) {
 		t.Helper()
-		if err := lead.Finalize(t.Context(), level, dryRun); !errors.Is(err, fault.ErrCannotRaiseLevel) || !strings.Contains(err.Error(), why) {
-			t.Errorf("finalize %d: got %v, want a refusal with %q", level, err, why)
+		if err := lead.Finalize(t.Context(), level, dryRun); !errors.Is(err, fault.ErrCannotRaiseLevel) || !strings.Contains(err.Error(), reason) {
+			t.Errorf("finalize %d: got %v, want a refusal with %q", level, err, reason)
 		}
 		if got := lead.FeatureLevel(); got != fsm.Level {
 			t.Fatalf("the table is at level %d", got)
@@ -34,11 +34,11 @@ func TestFinalizeAsksEveryMember(t *testing.T) {
 		if err := lead.Finalize(t.Context(), fsm.Level, dryRun); err != nil {
 			t.Errorf("the present level: %v", err)
 		}
-		refused(fsm.Level+1, dryRun, fmt.Sprintf("n1 runs version test, which supports level %d", fsm.Level))
+		wantRejected(fsm.Level+1, dryRun, fmt.Sprintf("n1 runs version test, which supports level %d", fsm.Level))
 		if err := lead.Finalize(t.Context(), 2, dryRun); err != nil {
 			t.Errorf("a level that it has passed: %v", err)
 		}
-		refused(0, dryRun, "cannot be lowered")
+		wantRejected(0, dryRun, "cannot be lowered")
 	}
 	if _, moved := errors.AsType[*leader.NotLeaderError](c.nodes[follower].Finalize(t.Context(), fsm.Level, false)); !moved {
 		t.Error("a follower took it")
@@ -50,9 +50,9 @@ func TestFinalizeAsksEveryMember(t *testing.T) {
 	}
 }
 
-// TestRaisedAboveThisVersion: a node that applies a finalize above what it knows stops
+// TestNodeStopsAtUnsupportedFeatureLevel: a node that applies a finalize above what it knows stops
 // with that entry, though the entry itself is one that it can read (D08).
-func TestRaisedAboveThisVersion(t *testing.T) {
+func TestNodeStopsAtUnsupportedFeatureLevel(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	c.startAll()
 	n := c.nodes[c.leader()]
@@ -62,7 +62,7 @@ func TestRaisedAboveThisVersion(t *testing.T) {
 		res, _, err := n.Propose(t.Context(), &fsmpb.Command{Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: fsm.Level + 1}}})
 		return err != nil || res.Outcome == fsm.Accepted
 	})
-	if err := ended(t, n, fault.Identity); !errors.Is(err, fsm.ErrNewer) || !strings.Contains(err.Error(), fmt.Sprint("raised to ", fsm.Level+1)) {
+	if err := awaitFault(t, n, fault.Identity); !errors.Is(err, fsm.ErrNewer) || !strings.Contains(err.Error(), fmt.Sprint("raised to ", fsm.Level+1)) {
 		t.Errorf("ended with %v", err)
 	}
 }
@@ -77,13 +77,13 @@ func TestRestartDoesNotFinalize(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Negotiator = gateOf(t, key, cfg.Name) })
-	c.adoptLocked()
+	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Negotiator = newMasterGate(t, key, cfg.Name) })
+	c.prepareLockedDirectories()
 	c.start(0)
 	c.start(1) // and the third is silent
 	c.submit("before")
 	c.start(2)
-	c.sameDigest()
+	c.checkDigestsEqual()
 	for i := range c.nodes {
 		c.crash(i)
 	}

@@ -13,15 +13,15 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// TestForeignFiles: what others leave in the data directory stops no start, and a link is
+// TestStrayFilesInDataDirectory: what others leave in the data directory stops no start, and a link is
 // never followed out of it.
-func TestForeignFiles(t *testing.T) {
+func TestStrayFilesInDataDirectory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	c := newTestCluster(t, 1, smallSnapshots)
+	c := newTestCluster(t, 1, withFrequentSnapshots)
 	c.startAll()
-	c.bulk(snapshots.MinTrailingEntries + 30)
+	c.submitBulk(snapshots.MinTrailingEntries + 30)
 	eventually(t, "a snapshot", func() bool { return c.nodes[0].Status().Counters["snapshots"] > 0 })
 	task := c.submit("before")
 	outside := filepath.Join(t.TempDir(), "outside")
@@ -32,15 +32,15 @@ func TestForeignFiles(t *testing.T) {
 		c.stop(0)
 		dir := c.cfgs[0].DataDir
 		for _, sub := range []string{"", "wal", "snapshots", "events"} {
-			litter(t, filepath.Join(dir, sub), outside, round)
+			createStrayFiles(t, filepath.Join(dir, sub), outside, round)
 		}
 		c.startAll()
 		c.leader() // it serves what its log holds
-		if !has(c.nodes[0], task) {
+		if !hasTask(c.nodes[0], task) {
 			t.Error(invariant.Violation("S1", "an acknowledged task is lost"))
 		}
 		before := c.nodes[0].Status().Counters["snapshots"]
-		c.bulk(snapshots.MinTrailingEntries + 30)
+		c.submitBulk(snapshots.MinTrailingEntries + 30)
 		eventually(t, "another snapshot", func() bool { return c.nodes[0].Status().Counters["snapshots"] > before })
 	}
 	if b, err := os.ReadFile(outside); err != nil || string(b) != "precious" {
@@ -48,8 +48,8 @@ func TestForeignFiles(t *testing.T) {
 	}
 }
 
-// litter leaves files of every kind in a directory, under names of a master's files too.
-func litter(t *testing.T, dir, outside string, round int) {
+// createStrayFiles leaves files of every kind in a directory, under names of a master's files too.
+func createStrayFiles(t *testing.T, dir, outside string, round int) {
 	t.Helper()
 	var problems []error
 	do := func(err error) { problems = append(problems, err) }

@@ -30,10 +30,10 @@ func errText(err error) string {
 	return err.Error()
 }
 
-// TestWipedMasterElectsNobody is the case of a master that lost its disk and came
+// TestWipedMasterDoesNotVote is the case of a master that lost its disk and came
 // back at its old address: an entry is on A and B, B is wiped, A is down. C lacks
 // the entry and must not win with B's vote.
-func TestWipedMasterElectsNobody(t *testing.T) {
+func TestWipedMasterDoesNotVote(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -56,10 +56,10 @@ func TestWipedMasterElectsNobody(t *testing.T) {
 		}
 	}
 	c.submit("on all")
-	c.sameDigest()
+	c.checkDigestsEqual()
 	c.crash(2)
 	id := c.submit("on A and B")
-	eventually(t, "B has it", func() bool { return has(c.nodes[b], id) })
+	eventually(t, "B has it", func() bool { return hasTask(c.nodes[b], id) })
 	c.crash(a)
 	c.crash(b)
 
@@ -80,16 +80,16 @@ func TestWipedMasterElectsNobody(t *testing.T) {
 	c.crash(wiped)
 
 	c.cfgs[b] = normal
-	err := ended(t, c.start(wiped), fault.Identity)
+	err := awaitFault(t, c.start(wiped), fault.Identity)
 	if !strings.Contains(err.Error(), "remove and re-add this member") {
 		t.Errorf("the wiped master ended with %v", err)
 	}
 	c.nodes[wiped] = nil
 	c.start(a)
-	c.kept(id)
+	c.checkTasksReplicated(id)
 }
 
-func TestDifferentListsNeverForm(t *testing.T) {
+func TestDifferentPeerListsPreventFormation(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	c.cfgs[1].Peers = append([]peers.Peer(nil), c.cfgs[1].Peers...)
 	c.cfgs[1].Peers[2].Raft = freeAddr(t)
@@ -101,14 +101,14 @@ func TestDifferentListsNeverForm(t *testing.T) {
 		return fault != nil
 	})
 	for _, cfg := range c.cfgs[:2] {
-		if text := membership.FormatPeerList(cfg.ordered()); !strings.Contains(fault.Error(), text) {
+		if text := membership.FormatPeerList(cfg.sortedPeers()); !strings.Contains(fault.Error(), text) {
 			t.Errorf("%q does not show the list %s", fault, text)
 		}
 	}
 }
 
 // D01: data of another cluster.
-func TestD01ForeignDataEndsOnContact(t *testing.T) {
+func TestMasterOfAnotherClusterStopsOnContact(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -128,7 +128,7 @@ func TestD01ForeignDataEndsOnContact(t *testing.T) {
 	c.start(0)
 	c.start(1)
 	stray := foreign.start(2)
-	err := ended(t, stray, fault.Identity)
+	err := awaitFault(t, stray, fault.Identity)
 	foreign.nodes[2] = nil
 	if !strings.Contains(err.Error(), ours) || !strings.Contains(err.Error(), theirs) {
 		t.Errorf("%q does not show both cluster ids, %s and %s", err, ours, theirs)
@@ -136,7 +136,7 @@ func TestD01ForeignDataEndsOnContact(t *testing.T) {
 	c.submit("the cluster works on")
 }
 
-func TestB12CloneOfALiveMasterEnds(t *testing.T) {
+func TestCloneOfLiveMasterFailsToStart(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	c.leader()
@@ -160,17 +160,17 @@ func TestB12CloneOfALiveMasterEnds(t *testing.T) {
 		t.Fatalf("the clone starts with %v, want a fault of its identity", err)
 	}
 	id := c.submit("the cluster works on")
-	eventually(t, "the original has the task", func() bool { return has(c.nodes[at], id) })
+	eventually(t, "the original has the task", func() bool { return hasTask(c.nodes[at], id) })
 }
 
 // A clone that cannot reach its original learns of it from the other masters.
-func TestMasterRejectedAsADuplicateEnds(t *testing.T) {
+func TestMasterRejectedAsDuplicateStops(t *testing.T) {
 	n := newTestCluster(t, 1, nil).start(0)
-	n.handshakeRefused(&transport.RefusedError{Reason: transport.Duplicate})
-	ended(t, n, fault.Identity)
+	n.onHandshakeRejected(&transport.RefusedError{Reason: transport.Duplicate})
+	awaitFault(t, n, fault.Identity)
 }
 
-func TestD06SingleMasterMoves(t *testing.T) {
+func TestSingleMasterChangesAddress(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	c.startAll()
 	c.leader()
@@ -178,7 +178,7 @@ func TestD06SingleMasterMoves(t *testing.T) {
 	c.cfgs[0].Bind = freeAddr(t)
 	c.cfgs[0].Peers = []peers.Peer{{Name: "n1", Raft: c.cfgs[0].Bind}}
 	c.start(0)
-	c.recorded()
+	c.awaitAddressesRecorded()
 }
 
 func TestEditedPeersDoNotStopAMemberOrAddOne(t *testing.T) {
@@ -193,7 +193,7 @@ func TestEditedPeersDoNotStopAMemberOrAddOne(t *testing.T) {
 	logged := &testOutput{w: new(strings.Builder)}
 	c.cfgs[0].Peers, c.cfgs[0].Logger = list, slog.New(slog.NewTextHandler(logged, nil))
 	c.start(0)
-	if !has(c.nodes[c.leader()], task) {
+	if !hasTask(c.nodes[c.leader()], task) {
 		t.Error(invariant.Violation("S1", "the task is lost"))
 	}
 	eventually(t, "a warning about --peers", func() bool {
@@ -202,11 +202,11 @@ func TestEditedPeersDoNotStopAMemberOrAddOne(t *testing.T) {
 		return strings.Contains(fmt.Sprint(logged.w), "--peers does not change the members")
 	})
 	c.cfgs, c.nodes = append(c.cfgs, testConfig(t, list, 1)), append(c.nodes, nil)
-	if err := ended(t, c.start(1), fault.Identity); !strings.Contains(err.Error(), "start this one with --join") {
+	if err := awaitFault(t, c.start(1), fault.Identity); !strings.Contains(err.Error(), "start this one with --join") {
 		t.Errorf("the new master exited with %v", err)
 	}
 	c.nodes[1] = nil
-	c.voters("n1")
+	c.awaitVoters("n1")
 }
 
 // TestFormationResumes crashes a single master between the steps of its formation.
@@ -259,7 +259,7 @@ func TestFormationResumes(t *testing.T) {
 
 func openLog(t *testing.T, d *datadir.Dir) *logstore.Store {
 	t.Helper()
-	s, err := logstore.Open(logstore.Config{Path: d.LogPath(), Owner: d.Identity().Owner(), Logger: discard})
+	s, err := logstore.Open(logstore.Config{Path: d.LogPath(), Owner: d.Identity().Owner(), Logger: discardLogger})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -31,8 +31,8 @@ var freeze = flag.Bool("freeze", false, "write data directories into testdata/vN
 // frozenAddr is the Raft address of every frozen master: it is part of its identity.
 const frozenAddr = "127.84.65.83:17401"
 
-// frozenFacts is what a frozen directory's version said of its table.
-type frozenFacts struct {
+// frozenSummary is what a frozen directory's version said of its table.
+type frozenSummary struct {
 	Index, Hash             uint64
 	Tasks, Sessions, Queues int
 }
@@ -44,10 +44,10 @@ func TestFrozenDirectories(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	needFrozenAddr(t)
+	requireFrozenAddr(t)
 	if *freeze {
 		for _, store := range []string{"wal", "bolt"} {
-			keepFrozen(t, busyDirectory(t, store), store)
+			saveFrozen(t, createWorkloadDirectory(t, store), store)
 		}
 	}
 	archives, err := filepath.Glob("testdata/v*/*.tar.zst")
@@ -56,7 +56,7 @@ func TestFrozenDirectories(t *testing.T) {
 	}
 	for _, archive := range archives {
 		t.Run(strings.TrimPrefix(archive, "testdata/"), func(t *testing.T) {
-			var want frozenFacts
+			var want frozenSummary
 			b, err := os.ReadFile(strings.TrimSuffix(archive, "tar.zst") + "json")
 			if err == nil {
 				err = json.Unmarshal(b, &want)
@@ -65,19 +65,19 @@ func TestFrozenDirectories(t *testing.T) {
 				t.Fatal(err)
 			}
 			dir := filepath.Join(t.TempDir(), "n1")
-			thaw(t, archive, dir)
-			openFrozen(t, dir, want)
+			unpackArchive(t, archive, dir)
+			checkFrozenDirectory(t, dir, want)
 		})
 	}
 }
 
-// TestBusyLifeHasEveryCommand keeps the next release able to write its directories.
-func TestBusyLifeHasEveryCommand(t *testing.T) {
-	needFrozenAddr(t)
-	busyDirectory(t, "wal")
+// TestFrozenWorkloadHasEveryCommand keeps the next release able to write its directories.
+func TestFrozenWorkloadHasEveryCommand(t *testing.T) {
+	requireFrozenAddr(t)
+	createWorkloadDirectory(t, "wal")
 }
 
-func needFrozenAddr(t *testing.T) {
+func requireFrozenAddr(t *testing.T) {
 	t.Helper()
 	l, err := net.Listen("tcp", strings.TrimSuffix(frozenAddr, "17401")+"0")
 	if err != nil {
@@ -86,14 +86,14 @@ func needFrozenAddr(t *testing.T) {
 	_ = l.Close()
 }
 
-// openFrozen reads a directory as a recovery does, then starts a master from it.
-func openFrozen(t *testing.T, dir string, want frozenFacts) {
+// checkFrozenDirectory reads a directory as a recovery does, then starts a master from it.
+func checkFrozenDirectory(t *testing.T, dir string, want frozenSummary) {
 	t.Helper()
 	s, err := restore.OpenRecovery(t.Context(), dir, "test", testLogger(t))
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := frozenFacts{Index: s.Info.Index, Hash: s.Machine().Hash()}
+	got := frozenSummary{Index: s.Info.Index, Hash: s.Machine().Hash()}
 	got.Tasks, got.Sessions, got.Queues = s.Counts()
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
@@ -105,7 +105,7 @@ func openFrozen(t *testing.T, dir string, want frozenFacts) {
 	if own, _ := n.applier.Hashes().LatestUpTo(want.Index); own.Hash != want.Hash {
 		t.Errorf("started with state hash %016x at %d, want %016x", own.Hash, own.Index, want.Hash)
 	}
-	if res, _, err := n.Propose(t.Context(), oneTask("later")); err != nil || len(res.IDs) != 1 || int(res.IDs[0]) <= want.Tasks {
+	if res, _, err := n.Propose(t.Context(), submitCommand("later")); err != nil || len(res.IDs) != 1 || int(res.IDs[0]) <= want.Tasks {
 		t.Errorf("a submit: %+v, %v", res, err)
 	}
 	n.shutdown(nil)
@@ -131,8 +131,8 @@ func startFrozen(t *testing.T, dir, store string) *Node {
 	return n
 }
 
-// thaw unpacks an archive.
-func thaw(t *testing.T, archive, dir string) {
+// unpackArchive unpacks an archive.
+func unpackArchive(t *testing.T, archive, dir string) {
 	t.Helper()
 	f, err := os.Open(archive)
 	if err != nil {
@@ -167,24 +167,24 @@ func thaw(t *testing.T, archive, dir string) {
 	}
 }
 
-// busyDirectory has a master live a short, busy life and returns what it leaves: a
+// createWorkloadDirectory has a master live a short, busy life and returns what it leaves: a
 // snapshot of its first half, and the log of all of it.
-func busyDirectory(t *testing.T, store string) string {
+func createWorkloadDirectory(t *testing.T, store string) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "n1")
 	n := startFrozen(t, dir, store)
-	life := &busyLife{t: t, n: n}
-	life.first()
+	workload := &frozenWorkload{t: t, n: n}
+	workload.firstHalf()
 	eventually(t, "a snapshot is taken", func() bool { return n.raftNode.Load().raft.Snapshot().Error() == nil })
-	life.second()
+	workload.secondHalf()
 	log := logstore.Config{Path: n.dir.LogPath(), Owner: n.dir.Identity().Owner(), Logger: testLogger(t)}
 	n.shutdown(nil)
-	everyKind(t, log)
+	checkLogHasEveryCommand(t, log)
 	return dir
 }
 
-// everyKind fails unless the log holds every kind of command.
-func everyKind(t *testing.T, cfg logstore.Config) {
+// checkLogHasEveryCommand fails unless the log holds every kind of command.
+func checkLogHasEveryCommand(t *testing.T, cfg logstore.Config) {
 	t.Helper()
 	store, err := logstore.Open(cfg)
 	if err != nil {
@@ -219,7 +219,7 @@ func everyKind(t *testing.T, cfg logstore.Config) {
 	}
 }
 
-func pack(dir, file string) (err error) {
+func packArchive(dir, file string) (err error) {
 	f, err := os.Create(file)
 	if err != nil {
 		return err
@@ -245,22 +245,22 @@ func pack(dir, file string) (err error) {
 	return errors.Join(err, w.Close(), z.Close(), f.Close())
 }
 
-// busyLife proposes every kind of command.
-type busyLife struct {
+// frozenWorkload proposes every kind of command.
+type frozenWorkload struct {
 	t     *testing.T
 	n     *Node
 	calls uint64
 }
 
-// do proposes one command, which must be accepted.
-func (b *busyLife) do(c *fsmpb.Command) fsm.Result {
-	b.t.Helper()
+// propose proposes one command, which must be accepted.
+func (w *frozenWorkload) propose(c *fsmpb.Command) fsm.Result {
+	w.t.Helper()
 	c.Principal = "client:frozen"
-	ctx, cancel := context.WithTimeout(b.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(w.t.Context(), testTimeout)
 	defer cancel()
-	res, _, err := b.n.Propose(ctx, c)
+	res, _, err := w.n.Propose(ctx, c)
 	if err != nil || res.Outcome != fsm.Accepted {
-		b.t.Fatalf("%T: outcome %d, %v", c.Kind, res.Outcome, err)
+		w.t.Fatalf("%T: outcome %d, %v", c.Kind, res.Outcome, err)
 	}
 	return res
 }

@@ -55,7 +55,7 @@ func TestFrozenBackups(t *testing.T) {
 			t.Fatal(err)
 		}
 		dir := filepath.Join(t.TempDir(), "n1")
-		thaw(t, filepath.Join(filepath.Dir(name), "restoring.tar.zst"), dir)
+		unpackArchive(t, filepath.Join(filepath.Dir(name), "restoring.tar.zst"), dir)
 		n := startFrozen(t, dir, "")
 		if _, err := n.RestoreWith(t.Context(), bytes.NewReader(file), restore.Options{ID: apply.RestoreID{1}}); err != nil {
 			t.Fatalf("%s: %v", name, err)
@@ -64,7 +64,7 @@ func TestFrozenBackups(t *testing.T) {
 			t.Errorf("%s: feature level %d after the restore, want %d: the cluster cannot roll back", name, got, a.Info.Level)
 		}
 		found := 0
-		n.table.View(func(m *fsm.Machine) {
+		n.state.View(func(m *fsm.Machine) {
 			for task := range want.TasksBefore(1 << 62) {
 				if got, _ := m.Task(task.ID); task.Queue == "backlog" && got != nil && bytes.Equal(got.Payload, task.Payload) && got.RequestID == task.RequestID {
 					found++
@@ -92,7 +92,7 @@ func freezeRestores(t *testing.T) {
 		if n.shutdown(nil); size == len(file) {
 			appendToStoppedLog(t, log, apply.RestoreEntry{ID: apply.RestoreID{1}, Offset: int64(size), Commit: true, Now: time.Now().UnixNano(), KeepTokens: true, Paused: true}.Encode())
 		}
-		keepFrozen(t, dir, name)
+		saveFrozen(t, dir, name)
 	}
 	if err := os.WriteFile(fmt.Sprintf("testdata/v%d/spilled.backup", fsm.Level), file, 0o644); err != nil {
 		t.Fatal(err)
@@ -102,23 +102,23 @@ func freezeRestores(t *testing.T) {
 func freezeSpilled(t *testing.T) (backupFile []byte) {
 	t.Helper()
 	cfg := testConfig(t, []peers.Peer{{Name: "n1", Raft: frozenAddr}}, 0)
-	localSnapshots(0, &cfg)
+	withLocalSnapshots(0, &cfg)
 	n, err := Start(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { n.shutdown(nil) })
 	eventually(t, "it serves", func() bool { l, _ := n.Leader(); return l.Self })
-	life := &busyLife{t: t, n: n}
-	life.first()
+	workload := &frozenWorkload{t: t, n: n}
+	workload.firstHalf()
 	var specs []*fsmpb.TaskSpec
 	for i := range frozenBacklog {
 		spec := &fsmpb.TaskSpec{Queue: "backlog", Kind: "resize", Payload: fmt.Appendf(nil, "image %d", i%1000)}
 		if i%1000 == 7 {
 			spec.RequestId, spec.Labels = fmt.Sprint("upload-", i), []*fsmpb.Label{{Key: "tenant", Value: "7"}}
 		}
-		if specs = append(specs, spec); len(specs) == backlogStep {
-			life.do(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs}}})
+		if specs = append(specs, spec); len(specs) == backlogBatchSize {
+			workload.propose(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs}}})
 			specs = nil
 		}
 	}
@@ -128,13 +128,13 @@ func freezeSpilled(t *testing.T) (backupFile []byte) {
 	if files, _ := filepath.Glob(filepath.Join(cfg.DataDir, "snapshots", "*", "*")); len(files) <= 2 {
 		t.Fatalf("the snapshot names no spilled tasks: %s", strings.Join(files, " "))
 	}
-	life.second()
+	workload.secondHalf()
 	var file bytes.Buffer
 	if _, err := n.Backup(t.Context(), 0, &file); err != nil {
 		t.Fatal(err)
 	}
 	n.shutdown(nil)
-	keepFrozen(t, cfg.DataDir, "spilled")
+	saveFrozen(t, cfg.DataDir, "spilled")
 	return file.Bytes()
 }
 
@@ -153,18 +153,18 @@ func appendToStoppedLog(t *testing.T, cfg logstore.Config, data []byte) {
 	}
 }
 
-// keepFrozen packs a stopped master's directory, and notes what this version finds in it.
-func keepFrozen(t *testing.T, dir, name string) {
+// saveFrozen packs a stopped master's directory, and notes what this version finds in it.
+func saveFrozen(t *testing.T, dir, name string) {
 	t.Helper()
 	s, err := restore.OpenRecovery(t.Context(), dir, "test", testLogger(t))
 	if err != nil {
 		t.Fatal(err)
 	}
-	facts := frozenFacts{Index: s.Info.Index, Hash: s.Machine().Hash()}
-	facts.Tasks, facts.Sessions, facts.Queues = s.Counts()
-	b, _ := json.MarshalIndent(facts, "", "  ")
+	summary := frozenSummary{Index: s.Info.Index, Hash: s.Machine().Hash()}
+	summary.Tasks, summary.Sessions, summary.Queues = s.Counts()
+	b, _ := json.MarshalIndent(summary, "", "  ")
 	to := fmt.Sprintf("testdata/v%d/%s", fsm.Level, name)
-	if err := errors.Join(s.Close(), os.MkdirAll(filepath.Dir(to), 0o755), os.WriteFile(to+".json", append(b, '\n'), 0o644), pack(dir, to+".tar.zst")); err != nil {
+	if err := errors.Join(s.Close(), os.MkdirAll(filepath.Dir(to), 0o755), os.WriteFile(to+".json", append(b, '\n'), 0o644), packArchive(dir, to+".tar.zst")); err != nil {
 		t.Fatal(err)
 	}
 }

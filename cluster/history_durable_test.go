@@ -49,10 +49,10 @@ func (d *archiveDisk) beforeWrite() error {
 // archiveDeadLetters has retention move so many tasks to the archive.
 func (c *testCluster) archiveDeadLetters(count int) {
 	c.t.Helper()
-	c.accepted(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: oneTask("").GetSubmit().Tasks[0].Queue, Settings: &fsmpb.QueueSettings{RetainDeadCount: new(uint64(0))}}}})
+	c.mustPropose(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: submitCommand("").GetSubmit().Tasks[0].Queue, Settings: &fsmpb.QueueSettings{RetainDeadCount: new(uint64(0))}}}})
 	for range count {
 		ids := []uint64{c.submit("")}
-		c.accepted(&fsmpb.Command{Kind: &fsmpb.Command_Kill{Kill: &fsmpb.Kill{Tasks: ids}}})
+		c.mustPropose(&fsmpb.Command{Kind: &fsmpb.Command_Kill{Kill: &fsmpb.Kill{Tasks: ids}}})
 	}
 }
 
@@ -103,7 +103,7 @@ func TestSnapshotWaitsForASlowArchive(t *testing.T) {
 	}
 }
 
-func TestSnapshotGivesUpOnAnArchiveThatFails(t *testing.T) {
+func TestSnapshotProceedsWhenArchiveFails(t *testing.T) {
 	t.Parallel()
 	disk := newArchiveDisk()
 	disk.fails.Store(true)
@@ -121,7 +121,7 @@ func TestSnapshotGivesUpOnAnArchiveThatFails(t *testing.T) {
 	}
 }
 
-func TestSnapshotGivesUpBeforeTheLogFillsTheDisk(t *testing.T) {
+func TestSnapshotStopsWaitingBeforeLogFillsDisk(t *testing.T) {
 	t.Parallel()
 	const room = 1 << 20
 	disk := newArchiveDisk()
@@ -141,7 +141,7 @@ func TestSnapshotGivesUpBeforeTheLogFillsTheDisk(t *testing.T) {
 	taken := takeSnapshotInBackground(t.Context(), n)
 	<-disk.waiting
 	for range 4 {
-		c.accepted(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{Payload: make([]byte, room/2)}}}}})
+		c.mustPropose(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{Payload: make([]byte, room/2)}}}}})
 	}
 	nearlyFull.Store(true)
 	if err := <-taken; err != nil || !hasUnsavedHistory(n) {

@@ -19,10 +19,10 @@ func TestNoRemovalWhileHistoryIsCopied(t *testing.T) {
 	lead := c.nodes[c.leader()]
 	var stuck atomic.Bool
 	stuck.Store(true)
-	at := c.joiner("n2")
+	at := c.addJoiner("n2")
 	c.cfgs[at].hooks.archive = func(a *archive.Config) { a.IsCurrent = func() bool { return !stuck.Load() } }
 	joined := c.start(at)
-	c.voters("n1", "n2")
+	c.awaitVoters("n1", "n2")
 	if err := lead.RemoveMember(t.Context(), "n1"); !errors.Is(err, fault.ErrChangeInProgress) || !slices.Contains(joined.Status().Alarms, AlarmHistoryCopying) {
 		t.Errorf("removing the only master with the history: %v; alarms %v", err, joined.Status().Alarms)
 	}
@@ -34,18 +34,18 @@ func TestForcedRemovalWhileHistoryIsCopied(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	lead := c.start(0)
 	c.leader()
-	at := c.joiner("n2")
+	at := c.addJoiner("n2")
 	c.cfgs[at].hooks.archive = func(a *archive.Config) { a.IsCurrent = func() bool { return false } }
 	copying := c.start(at)
-	c.voters("n1", "n2")
-	c.start(c.joiner("n3"))
-	c.voters("n1", "n2", "n3")
+	c.awaitVoters("n1", "n2")
+	c.start(c.addJoiner("n3"))
+	c.awaitVoters("n1", "n2", "n3")
 	eventually(t, "the removal succeeds during the copy", func() bool {
 		return copying.history.Copying() && lead.ForceRemoveMember(t.Context(), "n3") == nil
 	})
 }
 
-func TestBackupsDoNotStopInSilence(t *testing.T) {
+func TestLeaderWithoutBackupStoreRaisesAlarm(t *testing.T) {
 	repo := chain.Repository{Store: chain.Dir(t.TempDir())}
 	c := newTestCluster(t, 3, func(i int, cfg *Config) {
 		if cfg.Shared = map[string]string{"same": "", "store": ""}; i == 0 {

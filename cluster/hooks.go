@@ -3,4 +3,4 @@
 package cluster
 
 // buildHooks returns the hooks that this build always has.
-func buildHooks() hooks { return hooks{} }
+func buildHooks() testHooks { return testHooks{} }

@@ -13,17 +13,17 @@ import (
 )
 
 // buildHooks delays each write of the archive by the duration in the tap file archive-<pid>.
-func buildHooks() hooks {
+func buildHooks() testHooks {
 	delay := func() error {
-		time.Sleep(tappedDuration("archive")) // simulates a slow disk
+		time.Sleep(readTapDuration("archive")) // simulates a slow disk
 		return nil
 	}
-	return hooks{archive: func(cfg *archive.Config) { cfg.BeforeWrite = delay }}
+	return testHooks{archive: func(cfg *archive.Config) { cfg.BeforeWrite = delay }}
 }
 
-// tappedDuration returns the duration in the file <name>-<pid>, in the directory that CHAOS_TAP names. It is 0 if there
+// readTapDuration returns the duration in the file <name>-<pid>, in the directory that CHAOS_TAP names. It is 0 if there
 // is no such file, or while the file is being written.
-func tappedDuration(name string) time.Duration {
+func readTapDuration(name string) time.Duration {
 	text, err := os.ReadFile(filepath.Join(os.Getenv("CHAOS_TAP"), fmt.Sprintf("%s-%d", name, os.Getpid())))
 	if err != nil {
 		return 0

@@ -17,8 +17,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// started runs Start, which must return.
-func started(t *testing.T, ctx context.Context, cfg Config) (*Node, error) {
+// startWithTimeout runs Start, which must return.
+func startWithTimeout(t *testing.T, ctx context.Context, cfg Config) (*Node, error) {
 	t.Helper()
 	type outcome struct {
 		node *Node
@@ -32,14 +32,14 @@ func started(t *testing.T, ctx context.Context, cfg Config) (*Node, error) {
 	select {
 	case o := <-done:
 		return o.node, o.err
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("Start does not return")
 		return nil, nil
 	}
 }
 
-// formedMaster forms a cluster of one and stops it again.
-func formedMaster(t *testing.T) (*testCluster, *faultyDisk) {
+// newStoppedMaster forms a cluster of one and stops it again.
+func newStoppedMaster(t *testing.T) (*testCluster, *faultyDisk) {
 	t.Helper()
 	c, disks := newFaultyCluster(t, 1, 500*time.Millisecond)
 	c.startAll()
@@ -48,11 +48,11 @@ func formedMaster(t *testing.T) (*testCluster, *faultyDisk) {
 	return c, disks[0]
 }
 
-func TestB15DiskThatFailsAtTheStart(t *testing.T) {
+func TestDiskFailureAtStartup(t *testing.T) {
 	t.Run("formed", func(t *testing.T) {
-		c, disk := formedMaster(t)
+		c, disk := newStoppedMaster(t)
 		disk.fail(syscall.EIO)
-		_, err := started(t, t.Context(), c.cfgs[0])
+		_, err := startWithTimeout(t, t.Context(), c.cfgs[0])
 		wantFault(t, err, fault.Disk)
 		if !errors.Is(err, syscall.EIO) {
 			t.Errorf("got %v, want %v", err, syscall.EIO)
@@ -63,25 +63,25 @@ func TestB15DiskThatFailsAtTheStart(t *testing.T) {
 		disks[0].fail(syscall.EIO)
 		n := c.start(0)
 		c.nodes[0] = nil
-		if err := ended(t, n, fault.Disk); !errors.Is(err, syscall.EIO) {
+		if err := awaitFault(t, n, fault.Disk); !errors.Is(err, syscall.EIO) {
 			t.Errorf("ended with %v, want %v", err, syscall.EIO)
 		}
 	})
 }
 
-// TestB16DiskThatHangsAtTheStart ends a start by its context, and an unformed
+// TestHungDiskAtStartup ends a start by its context, and an unformed
 // node by Stop, while the first write hangs.
-func TestB16DiskThatHangsAtTheStart(t *testing.T) {
+func TestHungDiskAtStartup(t *testing.T) {
 	t.Run("formed", func(t *testing.T) {
-		c, disk := formedMaster(t)
+		c, disk := newStoppedMaster(t)
 		disk.hang()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if _, err := started(t, ctx, c.cfgs[0]); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := startWithTimeout(t, ctx, c.cfgs[0]); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v, want %v", err, context.DeadlineExceeded)
 		}
 		disk.release()
-		startAgain(t, c)
+		restartAfterHang(t, c)
 	})
 	t.Run("unformed", func(t *testing.T) {
 		c, disks := newFaultyCluster(t, 1, 500*time.Millisecond)
@@ -96,16 +96,16 @@ func TestB16DiskThatHangsAtTheStart(t *testing.T) {
 			if err != nil {
 				t.Error(err)
 			}
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Error("Stop does not return")
 		}
 		disks[0].release()
-		startAgain(t, c)
+		restartAfterHang(t, c)
 	})
 }
 
-// startAgain starts a master whose last write hung until now, as soon as that is over.
-func startAgain(t *testing.T, c *testCluster) {
+// restartAfterHang starts a master whose last write hung until now, as soon as that is over.
+func restartAfterHang(t *testing.T, c *testCluster) {
 	t.Helper()
 	eventually(t, "the directory is free again", func() bool {
 		n, err := Start(t.Context(), c.cfgs[0])
@@ -115,14 +115,14 @@ func startAgain(t *testing.T, c *testCluster) {
 	c.leader()
 }
 
-// TestB10NewerSnapshot is D07 too: the operator must hear that the node is too
+// TestSnapshotOfNewerVersionPreventsStart is D07 too: the operator must hear that the node is too
 // old, not that its disk is damaged.
-func TestB10NewerSnapshot(t *testing.T) {
+func TestSnapshotOfNewerVersionPreventsStart(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	c.startAll()
 	c.leader()
 	c.stop(0)
-	store, err := snapshots.Open(c.cfgs[0].DataDir, func(uint64) error { return nil }, raftlogger.New(discard))
+	store, err := snapshots.Open(c.cfgs[0].DataDir, func(uint64) error { return nil }, raftlogger.New(discardLogger))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -147,7 +147,7 @@ func TestB10NewerSnapshot(t *testing.T) {
 	if err := errors.Join(z.Close(), sink.Close()); err != nil {
 		t.Fatal(err)
 	}
-	_, err = started(t, t.Context(), c.cfgs[0])
+	_, err = startWithTimeout(t, t.Context(), c.cfgs[0])
 	wantFault(t, err, fault.Identity)
 	if !errors.Is(err, fsm.ErrNewer) {
 		t.Errorf("got %v, want %v", err, fsm.ErrNewer)

@@ -8,13 +8,13 @@ import (
 	"github.com/taskraft/taskraft/cluster/fault"
 )
 
-// TestLaggardDoesNotLead: leadership does not go to a master whose disk takes no entries,
+// TestLeadershipIsNotTransferredToLaggingMaster: leadership does not go to a master whose disk takes no entries,
 // although it answers. The leader goes on, and hands over to the other one.
-func TestLaggardDoesNotLead(t *testing.T) {
+func TestLeadershipIsNotTransferredToLaggingMaster(t *testing.T) {
 	var hangs [3]atomic.Bool
 	release := make(chan struct{})
 	c := newTestCluster(t, 3, func(i int, cfg *Config) {
-		cfg.hooks.writeDeadline = patience
+		cfg.hooks.writeDeadline = testTimeout
 		cfg.hooks.beforeWrite = func() error {
 			if hangs[i].Load() {
 				<-release

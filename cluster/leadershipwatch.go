@@ -23,99 +23,99 @@ import (
 //
 // One goroutine, run, makes all calls to the engine, so they never overlap.
 type leadershipWatch struct {
-	raft   *raft.Raft
-	engine *leader.Engine
-	log    *slog.Logger
-	self   raft.ServerID
-	known  *notify.Value[leader.Leader]
+	raft        *raft.Raft
+	engine      *leader.Engine
+	log         *slog.Logger
+	self        raft.ServerID
+	knownLeader *notify.Value[leader.Leader]
 	// locate finds a master's addresses; empty when unknown.
 	locate func(id raft.ServerID) (grpc, http string)
-	// serves reports whether another master serves as the leader of a term. Until
+	// isServing reports whether another master serves as the leader of a term. Until
 	// then no leader is named: clients that go there would be turned away.
-	serves func(id raft.ServerID, term uint64) bool
+	isServing func(id raft.ServerID, term uint64) bool
 	// transfer hands leadership over after a failed begin.
 	transfer func(context.Context) error
 	// readClocks finds out the time by a majority of the masters, which a term begins with.
-	readClocks func(context.Context)
-	wake       notify.Wakeup
-	elected    atomic.Uint64 // terms that this node served in
+	readClocks  func(context.Context)
+	wake        notify.Wakeup
+	termsServed atomic.Uint64 // terms that this node served in
 
 	mu       sync.Mutex
-	now      claim
+	latest   leadershipClaim
 	isolated bool
 }
 
-// claim is what Raft last said: a new generation with each notice, since "true"
+// leadershipClaim is what Raft last said: a new generation with each notice, since "true"
 // while already leading means lost and won again.
-type claim struct {
-	leads      bool
+type leadershipClaim struct {
+	isLeader   bool
 	generation uint64
 	term       uint64
 }
 
-// retryBegin is the pause after a failed begin: within it a hand-over moves on.
-const retryBegin = 100 * time.Millisecond
+// beginRetryDelay is the pause after a failed begin: within it a hand-over moves on.
+const beginRetryDelay = 100 * time.Millisecond
 
-// listen drains Raft's notices, which block its main loop, until they end.
-func (g *leadershipWatch) listen(ctx context.Context, notices <-chan bool) {
+// receiveNotifications drains Raft's notices, which block its main loop, until they end.
+func (w *leadershipWatch) receiveNotifications(ctx context.Context, notifyCh <-chan bool) {
 	for {
 		select {
-		case leads := <-notices:
-			g.mu.Lock()
-			g.now = claim{leads: leads, generation: g.now.generation + 1, term: g.raft.CurrentTerm()}
-			g.mu.Unlock()
-			g.wake.Notify()
+		case isLeader := <-notifyCh:
+			w.mu.Lock()
+			w.latest = leadershipClaim{isLeader: isLeader, generation: w.latest.generation + 1, term: w.raft.CurrentTerm()}
+			w.mu.Unlock()
+			w.wake.Notify()
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// isolate withdraws the claim while the node keeps apart. A single master still
+// setIsolated withdraws the claim while the node keeps apart. A single master still
 // leads when it comes back, in a new generation.
-func (g *leadershipWatch) isolate(on bool) {
-	g.mu.Lock()
-	g.isolated = on
-	g.now.generation++
-	g.mu.Unlock()
-	g.wake.Notify()
+func (w *leadershipWatch) setIsolated(isolated bool) {
+	w.mu.Lock()
+	w.isolated = isolated
+	w.latest.generation++
+	w.mu.Unlock()
+	w.wake.Notify()
 }
 
-func (g *leadershipWatch) claim() claim {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	c := g.now
-	c.leads = c.leads && !g.isolated
+func (w *leadershipWatch) currentClaim() leadershipClaim {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	c := w.latest
+	c.isLeader = c.isLeader && !w.isolated
 	return c
 }
 
 // run serves whatever is claimed until ctx ends.
-func (g *leadershipWatch) run(ctx context.Context) {
-	var serving claim
+func (w *leadershipWatch) run(ctx context.Context) {
+	var serving leadershipClaim
 	defer func() {
-		if serving.leads {
-			g.engine.End(g.other())
+		if serving.isLeader {
+			w.engine.End(w.remoteLeader())
 		}
 	}()
 	var retry <-chan time.Time
 	for {
-		c := g.claim()
-		if serving.leads && c != serving {
-			serving = claim{}
-			g.engine.End(g.other())
-			g.log.Debug("leadership lost", slog.Uint64("term", c.term))
+		c := w.currentClaim()
+		if serving.isLeader && c != serving {
+			serving = leadershipClaim{}
+			w.engine.End(w.remoteLeader())
+			w.log.Debug("leadership lost", slog.Uint64("term", c.term))
 		}
 		retry = nil
-		if c.leads && !serving.leads {
-			if g.begin(ctx, c) {
+		if c.isLeader && !serving.isLeader {
+			if w.beginServing(ctx, c) {
 				serving = c
-			} else if g.claim().leads {
-				retry = time.After(retryBegin)
+			} else if w.currentClaim().isLeader {
+				retry = time.After(beginRetryDelay)
 			}
 		}
-		g.announce(serving)
+		w.publishLeader(serving)
 		select {
-		case <-g.wake:
+		case <-w.wake:
 		case <-retry:
 		case <-ctx.Done():
 			return
@@ -123,55 +123,55 @@ func (g *leadershipWatch) run(ctx context.Context) {
 	}
 }
 
-// begin has the engine serve, or revokes and offers leadership to another master.
-func (g *leadershipWatch) begin(ctx context.Context, c claim) bool {
-	g.readClocks(ctx)
-	err := g.engine.Begin(c.term)
+// beginServing has the engine serve, or revokes and offers leadership to another master.
+func (w *leadershipWatch) beginServing(ctx context.Context, c leadershipClaim) bool {
+	w.readClocks(ctx)
+	err := w.engine.Begin(c.term)
 	if err == nil {
-		g.elected.Add(1)
+		w.termsServed.Add(1)
 		return true
 	}
-	g.engine.End(g.other())
-	if g.claim() != c || ctx.Err() != nil {
+	w.engine.End(w.remoteLeader())
+	if w.currentClaim() != c || ctx.Err() != nil {
 		return false // lost in the meantime: nothing to revoke
 	}
-	g.log.Warn("leadership could not be taken up", slog.Uint64("term", c.term), slog.Any("err", err))
-	if err := g.transfer(ctx); err != nil {
-		g.log.Debug("leadership not handed over", slog.Any("err", err))
+	w.log.Warn("leadership could not be taken up", slog.Uint64("term", c.term), slog.Any("err", err))
+	if err := w.transfer(ctx); err != nil {
+		w.log.Debug("leadership not handed over", slog.Any("err", err))
 	}
 	return false
 }
 
-// announce publishes which master leads, as far as this node knows.
-func (g *leadershipWatch) announce(serving claim) {
-	var lead leader.Leader
-	if serving.leads {
-		lead = leader.Leader{Name: peers.NameOf(g.self), Term: serving.term, Self: true}
-		lead.GRPC, lead.HTTP = g.locate(g.self)
+// publishLeader publishes which master leads, as far as this node knows.
+func (w *leadershipWatch) publishLeader(serving leadershipClaim) {
+	var current leader.Leader
+	if serving.isLeader {
+		current = leader.Leader{Name: peers.NameOf(w.self), Term: serving.term, Self: true}
+		current.GRPC, current.HTTP = w.locate(w.self)
 	} else {
-		lead = g.other()
+		current = w.remoteLeader()
 	}
-	before, _ := g.known.Get()
-	if lead == before {
+	previous, _ := w.knownLeader.Get()
+	if current == previous {
 		return
 	}
 	// The engine comes first, so that a caller who has seen the leader in the status is also redirected to it.
-	if !lead.Self {
-		g.engine.LeaderChanged(lead)
+	if !current.Self {
+		w.engine.LeaderChanged(current)
 	}
-	g.known.Set(lead)
-	if lead.Name != "" && (lead.Name != before.Name || lead.Term != before.Term) {
-		g.log.Info("leader", slog.String("leader", lead.Name), slog.Uint64("term", lead.Term), slog.Bool("self", lead.Self))
+	w.knownLeader.Set(current)
+	if current.Name != "" && (current.Name != previous.Name || current.Term != previous.Term) {
+		w.log.Info("leader", slog.String("leader", current.Name), slog.Uint64("term", current.Term), slog.Bool("self", current.Self))
 	}
 }
 
-// other returns the leader if it is another master, and serves.
-func (g *leadershipWatch) other() leader.Leader {
-	_, id := g.raft.LeaderWithID()
-	term := g.raft.CurrentTerm()
-	if id == "" || id == g.self || !g.serves(id, term) {
+// remoteLeader returns the leader if it is another master, and serves.
+func (w *leadershipWatch) remoteLeader() leader.Leader {
+	_, id := w.raft.LeaderWithID()
+	term := w.raft.CurrentTerm()
+	if id == "" || id == w.self || !w.isServing(id, term) {
 		return leader.Leader{Term: term}
 	}
-	grpc, http := g.locate(id)
+	grpc, http := w.locate(id)
 	return leader.Leader{Name: peers.NameOf(id), GRPC: grpc, HTTP: http, Term: term}
 }

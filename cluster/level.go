@@ -10,7 +10,7 @@ import (
 
 // FeatureLevel returns the level of this node's table: no leader writes commands or
 // fields above it.
-func (n *Node) FeatureLevel() uint32 { return n.table.FeatureLevel() }
+func (n *Node) FeatureLevel() uint32 { return n.state.FeatureLevel() }
 
 // LevelError reports that a call needs a higher feature level than the cluster has. It matches ErrCannotRaiseLevel.
 type LevelError fsm.Requirement

@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-func gateOf(t *testing.T, k *trust.Key, name string) *trust.Negotiator {
+func newMasterGate(t *testing.T, k *trust.Key, name string) *trust.Negotiator {
 	t.Helper()
 	p, err := trust.FromKeys([]*trust.Key{k}, trust.Master, name)
 	if err != nil {
@@ -30,7 +30,7 @@ func TestLock(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Negotiator = gateOf(t, key, cfg.Name) })
+	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Negotiator = newMasterGate(t, key, cfg.Name) })
 	c.startAll()
 	plain := func(want bool, nodes ...*Node) {
 		t.Helper()
@@ -40,7 +40,7 @@ func TestLock(t *testing.T) {
 			}
 		}
 	}
-	eventually(t, "the table says that the cluster is locked", func() bool { return c.nodes[c.leader()].table.ClusterLock().Locked })
+	eventually(t, "the table says that the cluster is locked", func() bool { return c.nodes[c.leader()].state.ClusterLock().Locked })
 	plain(false, c.nodes...)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -53,7 +53,7 @@ func TestLock(t *testing.T) {
 		err := c.nodes[c.leader()].SetLock(ctx, true, false)
 		return errors.Is(err, fault.ErrCannotChangeLock) && strings.Contains(err.Error(), "does not answer")
 	})
-	c.cfgs[down].Negotiator = gateOf(t, key, c.cfgs[down].Name)
+	c.cfgs[down].Negotiator = newMasterGate(t, key, c.cfgs[down].Name)
 	c.start(down)
 	plain(true, c.nodes[down])
 	eventually(t, "all answer", func() bool { return c.nodes[c.leader()].SetLock(ctx, true, false) == nil })
@@ -67,9 +67,9 @@ func TestLock(t *testing.T) {
 	}
 }
 
-// adoptLocked leaves the data directories as they are when a cluster with a key has been
+// prepareLockedDirectories leaves the data directories as they are when a cluster with a key has been
 // formed, and none of its masters has started Raft.
-func (c *testCluster) adoptLocked() {
+func (c *testCluster) prepareLockedDirectories() {
 	c.t.Helper()
 	var dirs []*datadir.Dir
 	var peers []datadir.Peer
@@ -98,32 +98,32 @@ func (c *testCluster) adoptLocked() {
 
 // A member that is silent at the first election keeps the table from saying that the cluster is
 // locked. Who joins then is locked all the same, and the table says so once its level allows it.
-func TestJoinLockedClusterWithoutLockInTable(t *testing.T) {
+func TestJoinLockedClusterWithoutLockInState(t *testing.T) {
 	key, err := trust.ParseKey(trust.NewKey())
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Negotiator = gateOf(t, key, cfg.Name) })
-	c.adoptLocked()
+	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Negotiator = newMasterGate(t, key, cfg.Name) })
+	c.prepareLockedDirectories()
 	c.start(0)
 	c.start(1)
 	lead := c.nodes[c.leader()]
-	if l := lead.table.ClusterLock(); l.Changes != 0 || lead.FeatureLevel() != 1 {
+	if l := lead.state.ClusterLock(); l.Changes != 0 || lead.FeatureLevel() != 1 {
 		t.Fatalf("the table has %+v at level %d, want none at level 1", l, lead.FeatureLevel())
 	}
-	at := c.joiner("n4")
-	c.cfgs[at].Negotiator = gateOf(t, key, "n4")
+	at := c.addJoiner("n4")
+	c.cfgs[at].Negotiator = newMasterGate(t, key, "n4")
 	joined := c.start(at)
 	eventually(t, "n4 is a member", func() bool { return joined.ClusterID() == lead.ClusterID() })
 	if joined.cfg.Negotiator.AllowsPlaintext() {
 		t.Error("a master that joined a locked cluster speaks plain text")
 	}
 	c.start(2)
-	c.voters("n1", "n2", "n3", "n4")
+	c.awaitVoters("n1", "n2", "n3", "n4")
 	eventually(t, "the level is raised", func() bool { return c.nodes[c.leader()].Finalize(t.Context(), 2, false) == nil })
 	for _, n := range c.nodes {
 		eventually(t, "every master has the lock from the table", func() bool { kept, _, _ := n.dir.Security(); return kept.Changes > 0 })
-		if l := n.table.ClusterLock(); !l.Locked || n.cfg.Negotiator.AllowsPlaintext() {
+		if l := n.state.ClusterLock(); !l.Locked || n.cfg.Negotiator.AllowsPlaintext() {
 			t.Errorf("%s has %+v and speaks plain text: %t", n.cfg.Name, l, n.cfg.Negotiator.AllowsPlaintext())
 		}
 	}

@@ -22,17 +22,17 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-func (c *testCluster) joiner(name string) int {
+func (c *testCluster) addJoiner(name string) int {
 	c.t.Helper()
 	cfg := testConfig(c.t, []peers.Peer{{Name: name, Raft: freeAddr(c.t)}}, 0)
 	cfg.Peers = nil
-	cfg.Join = c.knock()
+	cfg.Join = c.joinFunc()
 	c.cfgs, c.nodes = append(c.cfgs, cfg), append(c.nodes, nil)
 	return len(c.cfgs) - 1
 }
 
-// knock is Config.Join, as package client would do it, on the masters that run now.
-func (c *testCluster) knock() func(context.Context, []string, membership.Joiner) (membership.Admission, error) {
+// joinFunc is Config.Join, as package client would do it, on the masters that run now.
+func (c *testCluster) joinFunc() func(context.Context, []string, membership.Joiner) (membership.Admission, error) {
 	nodes := slices.Clone(c.nodes)
 	return func(ctx context.Context, _ []string, j membership.Joiner) (membership.Admission, error) {
 		for {
@@ -52,8 +52,8 @@ func (c *testCluster) knock() func(context.Context, []string, membership.Joiner)
 	}
 }
 
-// voters waits until the leader's configuration has these voters, by name, and no others.
-func (c *testCluster) voters(names ...string) {
+// awaitVoters waits until the leader's configuration has these voters, by name, and no others.
+func (c *testCluster) awaitVoters(names ...string) {
 	c.t.Helper()
 	eventually(c.t, fmt.Sprintf("the voters are %v", names), func() bool {
 		for _, n := range c.nodes {
@@ -82,14 +82,14 @@ func TestMasterJoinsAndVotes(t *testing.T) {
 	c.startAll()
 	ids := []uint64{c.submit("a")}
 	for _, name := range []string{"n2", "n3"} {
-		c.start(c.joiner(name))
+		c.start(c.addJoiner(name))
 		eventually(t, name+" knows its cluster", func() bool { return c.nodes[len(c.nodes)-1].ClusterID() == c.nodes[0].ClusterID() })
 	}
-	c.voters("n1", "n2", "n3")
+	c.awaitVoters("n1", "n2", "n3")
 	ids = append(ids, c.submit("b"))
 	for _, n := range c.nodes {
-		eventually(t, "every table has both tasks", func() bool { return has(n, ids[0]) && has(n, ids[1]) })
-		eventually(t, "every member is recorded", func() bool { return len(n.table.Members()) == 3 })
+		eventually(t, "every table has both tasks", func() bool { return hasTask(n, ids[0]) && hasTask(n, ids[1]) })
+		eventually(t, "every member is recorded", func() bool { return len(n.state.Members()) == 3 })
 	}
 	// It is a member like any other: it restarts from its own data, leads, and the
 	// cluster goes on without the master that was there first.
@@ -102,10 +102,10 @@ func TestMasterJoinsAndVotes(t *testing.T) {
 	}
 	c.submit("c")
 	c.start(0)
-	c.sameDigest()
+	c.checkDigestsEqual()
 }
 
-func TestRemovedMasterEndsAndIsForgotten(t *testing.T) {
+func TestRemovedMasterStopsAndItsRecordIsDeleted(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -114,29 +114,29 @@ func TestRemovedMasterEndsAndIsForgotten(t *testing.T) {
 	leader := c.nodes[c.leader()]
 	at := c.follower()
 	name := c.cfgs[at].Name
-	eventually(t, "all are recorded", func() bool { return len(leader.table.Members()) == 3 })
+	eventually(t, "all are recorded", func() bool { return len(leader.state.Members()) == 3 })
 	if err := leader.RemoveMember(t.Context(), name); err != nil {
 		t.Fatal(err)
 	}
-	err := ended(t, c.nodes[at], fault.Identity)
+	err := awaitFault(t, c.nodes[at], fault.Identity)
 	if !strings.Contains(err.Error(), "--join") {
 		t.Errorf("the removed master ended with %v", err)
 	}
 	c.nodes[at] = nil
-	eventually(t, "its record is gone", func() bool { return leader.table.Member(name) == nil })
+	eventually(t, "its record is gone", func() bool { return leader.state.Member(name) == nil })
 	if got := len(leader.Members(t.Context())); got != 2 {
 		t.Errorf("%d members, want 2", got)
 	}
 	// Its data is of no use any more.
-	ended(t, c.start(at), fault.Identity)
+	awaitFault(t, c.start(at), fault.Identity)
 	c.nodes[at] = nil
 	c.submit("the cluster works on")
-	c.sameDigest()
+	c.checkDigestsEqual()
 }
 
-// TestTakenInAgain: a member that asks again, since it has not heard the answer, keeps its
+// TestRepeatedJoinIsIdempotent: a member that asks again, since it has not heard the answer, keeps its
 // vote, and the log has nothing that the table is not told of.
-func TestTakenInAgain(t *testing.T) {
+func TestRepeatedJoinIsIdempotent(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	c.submit("before")
@@ -148,15 +148,15 @@ func TestTakenInAgain(t *testing.T) {
 			t.Errorf("taken in again: %+v, %v", a, err)
 		}
 	}
-	c.voters("n1", "n2", "n3")
+	c.awaitVoters("n1", "n2", "n3")
 	eventually(t, "the table was told of the log's last entry", func() bool {
 		return leader.Position().Index == leader.raftNode.Load().raft.LastIndex()
 	})
-	c.sameDigest()
+	c.checkDigestsEqual()
 }
 
 // D05: changes that must be refused, or that the leader hands over for.
-func TestOneJoinsAfterTheOther(t *testing.T) {
+func TestConcurrentJoinsAreSerialized(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -165,7 +165,7 @@ func TestOneJoinsAfterTheOther(t *testing.T) {
 	c.leader()
 	slow := make(chan struct{})
 	for _, name := range []string{"n2", "n3", "n4"} {
-		at := c.joiner(name)
+		at := c.addJoiner(name)
 		c.cfgs[at].hooks.beforeWrite = func() error { <-slow; return nil }
 	}
 	for i := 1; i < 4; i++ {
@@ -182,9 +182,9 @@ func TestOneJoinsAfterTheOther(t *testing.T) {
 		return busy == 2
 	})
 	close(slow)
-	c.voters("n1", "n2", "n3", "n4")
+	c.awaitVoters("n1", "n2", "n3", "n4")
 	c.submit("after")
-	c.sameDigest()
+	c.checkDigestsEqual()
 }
 
 // TestWipedMasterRejoins takes a follower's disk away: with Rejoin, and a majority of
@@ -200,19 +200,19 @@ func TestWipedMasterRejoins(t *testing.T) {
 	if err := os.RemoveAll(c.cfgs[at].DataDir); err != nil {
 		t.Fatal(err)
 	}
-	c.cfgs[at].Join, c.cfgs[at].Rejoin = c.knock(), true
+	c.cfgs[at].Join, c.cfgs[at].Rejoin = c.joinFunc(), true
 	n := c.start(at)
-	c.voters("n1", "n2", "n3")
-	eventually(t, "it has what was there", func() bool { return has(n, id) })
+	c.awaitVoters("n1", "n2", "n3")
+	eventually(t, "it has what was there", func() bool { return hasTask(n, id) })
 	if got := string(n.peers.Self); got == old || peers.NameOf(n.peers.Self) != peers.NameOf(raft.ServerID(old)) {
 		t.Errorf("%s came back as %s", old, got)
 	}
 	eventually(t, "its record is the new one's", func() bool {
-		r := n.table.Member(c.cfgs[at].Name)
+		r := n.state.Member(c.cfgs[at].Name)
 		return r.GetServerId() == string(n.peers.Self)
 	})
 	c.submit("after")
-	c.sameDigest()
+	c.checkDigestsEqual()
 	// A restart, with or without --rejoin, changes nothing any more.
 	now := n.peers.Self
 	c.stop(at)
@@ -224,7 +224,7 @@ func TestWipedMasterRejoins(t *testing.T) {
 	}
 }
 
-// TestD05RemovalCountsWhoAnswers: of five, two are down; the third that is down must
+// TestRemovalRequiresReachableQuorum: of five, two are down; the third that is down must
 // not be replaced, nor any other removed, since of the four left only two answer.
 func TestMembersChangeUnderLoadAndLeaderChange(t *testing.T) {
 	if testing.Short() {
@@ -243,7 +243,7 @@ func TestMembersChangeUnderLoadAndLeaderChange(t *testing.T) {
 		load.Go(func() {
 			for i := 0; ctx.Err() == nil; i++ {
 				for _, n := range nodes {
-					res, _, err := n.Propose(ctx, oneTask(fmt.Sprintf("%d-%d", w, i)))
+					res, _, err := n.Propose(ctx, submitCommand(fmt.Sprintf("%d-%d", w, i)))
 					if err == nil && res.Outcome == fsm.Accepted {
 						mu.Lock()
 						acked = append(acked, res.IDs...)
@@ -261,7 +261,7 @@ func TestMembersChangeUnderLoadAndLeaderChange(t *testing.T) {
 		eventually(t, "load goes on", func() bool { mu.Lock(); defer mu.Unlock(); return len(acked) > from+100 })
 	}
 	busy()
-	fourth := c.joiner("n4")
+	fourth := c.addJoiner("n4")
 	c.start(fourth)
 	// The leader that took it in dies: the next one goes on with it.
 	c.crash(c.leader())
@@ -282,22 +282,22 @@ func TestMembersChangeUnderLoadAndLeaderChange(t *testing.T) {
 			c.start(i)
 		}
 	}
-	c.voters("n1", "n2", "n3", "n4")
-	c.sameDigest()
+	c.awaitVoters("n1", "n2", "n3", "n4")
+	c.checkDigestsEqual()
 	for _, id := range acked {
-		if !has(c.nodes[fourth], id) {
+		if !hasTask(c.nodes[fourth], id) {
 			t.Fatal(invariant.Violation("S1", "task %d was acknowledged and is not in the new member's table", id))
 		}
 	}
 }
 
-// TestNonVoterIsNoMajority holds the new member back from the others: it must not
+// TestNonVoterDoesNotCountForQuorum holds the new member back from the others: it must not
 // count for anything, and the cluster goes on without it.
-func TestNonVoterIsNoMajority(t *testing.T) {
+func TestNonVoterDoesNotCountForQuorum(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	c.startAll()
 	c.leader()
-	at := c.joiner("n2")
+	at := c.addJoiner("n2")
 	release := make(chan struct{})
 	c.cfgs[at].hooks.beforeWrite = func() error { <-release; return nil }
 	c.start(at)
@@ -309,7 +309,7 @@ func TestNonVoterIsNoMajority(t *testing.T) {
 		}
 	}
 	close(release)
-	c.voters("n1", "n2")
+	c.awaitVoters("n1", "n2")
 }
 
-// TestB05JoinedMasterWithoutItsLog never starts anew under its old identity.
+// TestJoinedMasterWithoutLogFailsToStart never starts anew under its old identity.

@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/upkeep/membership"
 )
 
-func TestD05ChangesThatWouldStopTheCluster(t *testing.T) {
+func TestUnsafeMembershipChangesAreRejected(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -52,31 +52,31 @@ func TestD05ChangesThatWouldStopTheCluster(t *testing.T) {
 	if err := c.nodes[other].RemoveMember(t.Context(), c.cfgs[at].Name); err != nil {
 		t.Fatal(err)
 	}
-	ended(t, lead, fault.Identity)
+	awaitFault(t, lead, fault.Identity)
 	c.nodes[at] = nil
-	c.voters(c.cfgs[other].Name)
+	c.awaitVoters(c.cfgs[other].Name)
 	if err := c.nodes[other].RemoveMember(t.Context(), c.cfgs[other].Name); !errors.Is(err, fault.ErrWouldLoseQuorum) {
 		t.Errorf("removed the last voter: %v", err)
 	}
 	c.submit("the cluster works on")
 }
 
-func TestJoinersThatAreRefused(t *testing.T) {
+func TestInvalidJoinersAreRejected(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	lead := c.nodes[c.leader()]
-	eventually(t, "all are recorded", func() bool { return len(lead.table.Members()) == 3 })
+	eventually(t, "all are recorded", func() bool { return len(lead.state.Members()) == 3 })
 	before := len(lead.peers.Servers())
 	refused := func(row string, change func(cfg *Config), want string) {
 		t.Run(row, func(t *testing.T) {
-			cfg := c.cfgs[c.joiner("n4")]
+			cfg := c.cfgs[c.addJoiner("n4")]
 			c.cfgs, c.nodes = c.cfgs[:3], c.nodes[:3]
 			change(&cfg)
 			n, err := Start(t.Context(), cfg)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := ended(t, n, fault.Identity); !strings.Contains(err.Error(), want) {
+			if err := awaitFault(t, n, fault.Identity); !strings.Contains(err.Error(), want) {
 				t.Errorf("ended with %q, want %q", err, want)
 			}
 			if got := len(lead.peers.Servers()); got != before {
@@ -95,7 +95,7 @@ func TestJoinersThatAreRefused(t *testing.T) {
 }
 
 // D03: a follower names the leader.
-func TestD03JoinToAFollowerIsRedirected(t *testing.T) {
+func TestJoinAtFollowerIsRedirected(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	at := c.follower()
@@ -105,9 +105,9 @@ func TestD03JoinToAFollowerIsRedirected(t *testing.T) {
 	}
 }
 
-// TestOneJoinsAfterTheOther starts three masters at once: each waits for its turn,
+// TestConcurrentJoinsAreSerialized starts three masters at once: each waits for its turn,
 // and all become voters.
-func TestD05RemovalCountsWhoAnswers(t *testing.T) {
+func TestRemovalRequiresReachableQuorum(t *testing.T) {
 	c := newTestCluster(t, 5, nil)
 	c.startAll()
 	at := c.leader()
@@ -135,11 +135,11 @@ func TestD05RemovalCountsWhoAnswers(t *testing.T) {
 
 // TestMembersChangeUnderLoadAndLeaderChange adds and removes while clients submit and
 // the leader dies in between; nothing that was acknowledged may be missing.
-func TestB05JoinedMasterWithoutItsLog(t *testing.T) {
+func TestJoinedMasterWithoutLogFailsToStart(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	c.startAll()
 	c.leader()
-	at := c.joiner("n2")
+	at := c.addJoiner("n2")
 	n := c.start(at)
 	eventually(t, "it is adopted", func() bool { return n.ClusterID() != "" })
 	c.crash(at)
@@ -158,10 +158,10 @@ func TestB05JoinedMasterWithoutItsLog(t *testing.T) {
 // TestNoClusterToJoin ends with its own kind of fault.
 func TestNoClusterToJoin(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
-	at := c.joiner("n2")
+	at := c.addJoiner("n2")
 	c.cfgs[at].Join = func(context.Context, []string, membership.Joiner) (membership.Admission, error) {
 		return membership.Admission{}, &fault.Error{Kind: fault.NoLeader, Err: syscall.ECONNREFUSED}
 	}
-	ended(t, c.start(at), fault.NoLeader)
+	awaitFault(t, c.start(at), fault.NoLeader)
 	c.nodes[at] = nil
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestLowMemoryRefusesSubmitsOnly: what ends tasks, or changes settings, is accepted.
-func TestLowMemoryRefusesSubmitsOnly(t *testing.T) {
+// TestLowMemoryRejectsOnlySubmits: what ends tasks, or changes settings, is accepted.
+func TestLowMemoryRejectsOnlySubmits(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -28,7 +28,7 @@ func TestLowMemoryRefusesSubmitsOnly(t *testing.T) {
 	c.submit("warned")
 	live.Store(900)
 	eventually(t, "the alarm is on", func() bool { return slices.Contains(n.Status().Alarms, AlarmMemoryLow) })
-	if _, _, err := n.Propose(t.Context(), oneTask("refused")); !errors.Is(err, leader.ErrMemoryLow) {
+	if _, _, err := n.Propose(t.Context(), submitCommand("refused")); !errors.Is(err, leader.ErrMemoryLow) {
 		t.Errorf("a submit: %v", err)
 	}
 	res, _, err := n.Propose(t.Context(), &fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{id}}}})

@@ -31,20 +31,20 @@ func TestThreeMastersFormElectAndServe(t *testing.T) {
 		t.Error("the leader has no cluster id")
 	}
 	for _, n := range c.nodes {
-		eventually(t, "every table has the task", func() bool { return has(n, id) })
+		eventually(t, "every table has the task", func() bool { return hasTask(n, id) })
 		if n.ClusterID() != cluster {
 			t.Errorf("%s has cluster id %q, the leader %q", n.cfg.Name, n.ClusterID(), cluster)
 		}
 	}
-	c.sameDigest()
+	c.checkDigestsEqual()
 }
 
-func TestFollowerNamesTheLeader(t *testing.T) {
+func TestFollowerRedirectsToLeader(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	lead := c.leader()
 	follower := c.nodes[c.follower()]
-	_, _, err := follower.Propose(t.Context(), oneTask("a"))
+	_, _, err := follower.Propose(t.Context(), submitCommand("a"))
 	nl, ok := errors.AsType[*leader.NotLeaderError](err)
 	if !ok {
 		t.Fatalf("got %v, want *NotLeaderError", err)
@@ -65,7 +65,7 @@ func TestMembersAreRecorded(t *testing.T) {
 	for _, n := range c.nodes {
 		for _, cfg := range c.cfgs {
 			eventually(t, "every member is in every table", func() bool {
-				r := n.table.Member(cfg.Name)
+				r := n.state.Member(cfg.Name)
 				return r.GetGrpc() == cfg.GRPC && r.GetHttp() == cfg.HTTP && r.GetRaft() == cfg.Bind && r.GetLevel() == fsm.Level
 			})
 		}
@@ -91,7 +91,7 @@ func TestSingleMaster(t *testing.T) {
 	c.stop(0)
 	c.startAll()
 	c.leader()
-	if !has(c.nodes[0], id) {
+	if !hasTask(c.nodes[0], id) {
 		t.Error(invariant.Violation("S1", "the task is gone after a restart"))
 	}
 	st := c.nodes[0].Status()
@@ -109,18 +109,18 @@ func TestRestartOfOneAndOfAll(t *testing.T) {
 	c.crash(at)
 	second := c.submit("b")
 	n := c.start(at)
-	eventually(t, "the restarted node catches up", func() bool { return has(n, first) && has(n, second) })
+	eventually(t, "the restarted node catches up", func() bool { return hasTask(n, first) && hasTask(n, second) })
 
 	for i := range c.nodes {
 		c.crash(i)
 	}
 	c.startAll()
 	third := c.submit("c")
-	c.kept(first, second, third)
-	c.sameDigest()
+	c.checkTasksReplicated(first, second, third)
+	c.checkDigestsEqual()
 }
 
-func TestStopHandsLeadershipOver(t *testing.T) {
+func TestStopTransfersLeadership(t *testing.T) {
 	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Heartbeat = 5 * time.Second }) // timers would show
 	c.startAll()
 	old := c.leader()
@@ -156,7 +156,7 @@ func TestStopUnderLoadLeavesNoCallUncertain(t *testing.T) {
 	for range 16 {
 		wg.Go(func() {
 			for ctx.Err() == nil {
-				_, _, err := node.Propose(ctx, oneTask(""))
+				_, _, err := node.Propose(ctx, submitCommand(""))
 				switch {
 				case err == nil:
 					done.Add(1)
@@ -176,7 +176,7 @@ func TestStopUnderLoadLeavesNoCallUncertain(t *testing.T) {
 		t.Errorf("%d calls ended uncertain", uncertain.Load())
 	}
 	c.leader()
-	c.sameDigest()
+	c.checkDigestsEqual()
 }
 
 func TestTransferToANamedMember(t *testing.T) {
@@ -206,7 +206,7 @@ func TestSecondProcessOnTheSameDirectory(t *testing.T) {
 	}
 }
 
-func TestA09PortInUse(t *testing.T) {
+func TestStartFailsIfPortIsInUse(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	c.startAll()
 	cfg := c.cfgs[0]

@@ -175,9 +175,9 @@ func (c *testCluster) follower() int {
 	return at
 }
 
-// watched waits until all followers watch the leader's process. One that does not yet,
+// awaitLeaderWatched waits until all followers watch the leader's process. One that does not yet,
 // because it has just heard of the leader, does not see it die: then timers decide.
-func (c *testCluster) watched() {
+func (c *testCluster) awaitLeaderWatched() {
 	c.t.Helper()
 	eventually(c.t, "the followers watch the leader", func() bool {
 		for _, n := range c.nodes {
@@ -195,10 +195,10 @@ func (c *testCluster) watched() {
 // submit puts one task through the leader, repeating what is safe to repeat.
 func (c *testCluster) submit(requestID string) uint64 {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), testTimeout)
 	defer cancel()
 	for {
-		res, _, err := c.nodes[c.leader()].Propose(ctx, oneTask(requestID))
+		res, _, err := c.nodes[c.leader()].Propose(ctx, submitCommand(requestID))
 		if err == nil && len(res.IDs) == 1 {
 			return res.IDs[0]
 		}
@@ -208,7 +208,7 @@ func (c *testCluster) submit(requestID string) uint64 {
 	}
 }
 
-func oneTask(requestID string) *fsmpb.Command {
+func submitCommand(requestID string) *fsmpb.Command {
 	return &fsmpb.Command{
 		Principal: "client:test",
 		Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{
@@ -217,8 +217,8 @@ func oneTask(requestID string) *fsmpb.Command {
 	}
 }
 
-// has reports whether a node's own table has the task.
-func has(n *Node, id uint64) (found bool) {
+// hasTask reports whether a node's own table has the task.
+func hasTask(n *Node, id uint64) (found bool) {
 	_, _ = n.Read(context.Background(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
 		task, _ := m.Task(id)
 		found = task != nil
@@ -226,9 +226,9 @@ func has(n *Node, id uint64) (found bool) {
 	return found
 }
 
-// kept checks that the leader has these acknowledged tasks, and waits until all running nodes have them.
+// checkTasksReplicated checks that the leader has these acknowledged tasks, and waits until all running nodes have them.
 // The linearizable read tells a lost task from a slow node.
-func (c *testCluster) kept(ids ...uint64) {
+func (c *testCluster) checkTasksReplicated(ids ...uint64) {
 	c.t.Helper()
 	for _, id := range ids {
 		var task *fsm.Task
@@ -240,14 +240,14 @@ func (c *testCluster) kept(ids ...uint64) {
 			c.t.Fatal(invariant.Violation("S1", "task %d is lost", id))
 		}
 		for _, n := range c.nodes {
-			eventually(c.t, "every master has the task", func() bool { return n == nil || has(n, id) })
+			eventually(c.t, "every master has the task", func() bool { return n == nil || hasTask(n, id) })
 		}
 	}
 }
 
-// sameDigest waits until all running nodes have applied the same entries and
+// checkDigestsEqual waits until all running nodes have applied the same entries and
 // compares their tables (C1).
-func (c *testCluster) sameDigest() {
+func (c *testCluster) checkDigestsEqual() {
 	c.t.Helper()
 	eventually(c.t, "equal digests", func() bool {
 		var first [32]byte
@@ -273,17 +273,17 @@ func (c *testCluster) sameDigest() {
 	})
 }
 
-// steadyLeader is for tests that write much and expect every write to succeed. Their masters share one process,
+// withSteadyLeader is for tests that write much and expect every write to succeed. Their masters share one process,
 // which a busy machine can stall for longer than the default heartbeat timeout: the leader would step down.
-func steadyLeader(_ int, cfg *Config) { cfg.Heartbeat = 5 * time.Second }
+func withSteadyLeader(_ int, cfg *Config) { cfg.Heartbeat = 5 * time.Second }
 
-// patience is far more than anything takes on a busy machine.
-const patience = 60 * time.Second
+// testTimeout is far more than anything takes on a busy machine.
+const testTimeout = 60 * time.Second
 
 // eventually polls until ok, and fails the test after a long time.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
@@ -296,12 +296,12 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-// ended waits for a node's fatal error.
-func ended(t *testing.T, n *Node, kind fault.Kind) error {
+// awaitFault waits for a node's fatal error.
+func awaitFault(t *testing.T, n *Node, kind fault.Kind) error {
 	t.Helper()
 	select {
 	case <-n.Done():
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("the node runs on")
 	}
 	f, ok := errors.AsType[*fault.Error](n.Err())
@@ -311,9 +311,9 @@ func ended(t *testing.T, n *Node, kind fault.Kind) error {
 	return f
 }
 
-var discard = slog.New(slog.NewTextHandler(io.Discard, nil))
+var discardLogger = slog.New(slog.NewTextHandler(io.Discard, nil))
 
-func digestOf(t *testing.T, m *fsm.Machine) [32]byte {
+func computeDigest(t *testing.T, m *fsm.Machine) [32]byte {
 	t.Helper()
 	h := sha256.New()
 	if _, err := m.Snapshot().WriteTo(h); err != nil {
@@ -322,8 +322,8 @@ func digestOf(t *testing.T, m *fsm.Machine) [32]byte {
 	return [32]byte(h.Sum(nil))
 }
 
-// logAt returns what Raft would hand to the table for one entry.
-func logAt(t *testing.T, n *Node, index uint64) []*raft.Log {
+// logsToApply returns what Raft would hand to the table for one entry.
+func logsToApply(t *testing.T, n *Node, index uint64) []*raft.Log {
 	t.Helper()
 	l := new(raft.Log)
 	if err := n.store.GetLog(index, l); err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// runPrinting runs a task that writes some output, on a worker of its own.
-func (c *testCluster) runPrinting(worker string) uint64 {
+// runTaskWithOutput runs a task that writes some output, on a worker of its own.
+func (c *testCluster) runTaskWithOutput(worker string) uint64 {
 	c.t.Helper()
 	id, n := c.submit(worker), c.nodes[c.leader()]
 	hello := leader.Hello{Worker: worker, Boot: "b", Slots: 1, Queues: []fsm.QueueWeight{{Queue: "default", Weight: 1}}}
@@ -27,8 +27,8 @@ func (c *testCluster) runPrinting(worker string) uint64 {
 	return id
 }
 
-// outputHolders counts the masters whose own store has output of a task.
-func (c *testCluster) outputHolders(id uint64) (count int) {
+// countOutputCopies counts the masters whose own store has output of a task.
+func (c *testCluster) countOutputCopies(id uint64) (count int) {
 	for _, n := range c.nodes {
 		if r, err := n.OutputReader(); err == nil {
 			if v, err := r.View(c.t.Context(), id, output.Position{}, nil); err == nil {
@@ -44,7 +44,7 @@ func (c *testCluster) outputHolders(id uint64) (count int) {
 func TestOutputLivesAsLongAsItsTask(t *testing.T) {
 	hung := make(chan struct{})
 	c := newTestCluster(t, 3, func(i int, cfg *Config) {
-		steadyLeader(i, cfg)
+		withSteadyLeader(i, cfg)
 		cfg.hooks.output = func(o *output.Config) {
 			o.PollInterval, o.BatchAge, o.MinGCInterval, o.FetchInterval = 20*time.Millisecond, 0, 0, time.Second
 			o.BeforeWrite = func() error { <-hung; return nil }
@@ -52,16 +52,16 @@ func TestOutputLivesAsLongAsItsTask(t *testing.T) {
 	})
 	c.startAll()
 	c.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: "default", Settings: &fsmpb.QueueSettings{RetainCount: new(uint64(1))}}}})
-	kept, erased, deleted := c.runPrinting("a"), c.runPrinting("b"), c.runPrinting("c")
+	kept, erased, deleted := c.runTaskWithOutput("a"), c.runTaskWithOutput("b"), c.runTaskWithOutput("c")
 	close(hung)
 	eventually(t, "output on all masters, and two archived tasks", func() bool {
-		return c.outputHolders(kept)+c.outputHolders(erased)+c.outputHolders(deleted) == 9 && !has(c.nodes[c.leader()], erased)
+		return c.countOutputCopies(kept)+c.countOutputCopies(erased)+c.countOutputCopies(deleted) == 9 && !hasTask(c.nodes[c.leader()], erased)
 	})
 	for _, id := range []uint64{erased, deleted} {
 		c.propose(&fsmpb.Command{Kind: &fsmpb.Command_Delete{Delete: &fsmpb.Delete{Tasks: []uint64{id}, Archived: id == erased}}})
-		eventually(t, "the output of a deleted task is gone", func() bool { return c.outputHolders(id) == 0 })
+		eventually(t, "the output of a deleted task is gone", func() bool { return c.countOutputCopies(id) == 0 })
 	}
-	if n := c.outputHolders(kept); n != 3 {
+	if n := c.countOutputCopies(kept); n != 3 {
 		t.Errorf("%d masters have the output of an archived task", n)
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/transport"
 )
 
-// register sets the handlers of everything that other masters can ask.
-func (n *Node) register(p *transport.Port) {
+// registerPeerHandlers sets the handlers of everything that other masters can ask.
+func (n *Node) registerPeerHandlers(p *transport.Port) {
 	transport.Handle(p, transport.Members, peers.MethodPing, n.handlePing)
 	transport.Handle(p, transport.Members, peers.MethodTerm, n.handleTerm)
 	transport.Handle(p, transport.Members, peers.MethodReadIndex, n.handleReadIndex)
@@ -33,11 +33,11 @@ func (n *Node) handlePing(ctx context.Context, from transport.Caller, _ struct{}
 	}
 	p := peers.Pong{
 		Info: n.members.Info(), Wall: n.cfg.wallClock().UnixNano(), Applied: n.applier.Index(),
-		State: n.applier.Hashes().Last(), FsyncP99: n.fsyncP99(), FsyncNow: n.fsyncNow(), DiskLow: n.disk.Low(),
+		State: n.applier.Hashes().Last(), FsyncP99: n.fsyncP99(), FsyncNow: n.recentFsync(), DiskLow: n.disk.Low(),
 		Undecided: n.divergence.Undecided(), CopiesHistory: n.history.Copying(), BacksUp: n.cfg.Backups.Store != nil, Shared: n.cfg.Shared,
 	}
-	if m := n.raftNode.Load(); m != nil {
-		p.Running, p.Term, p.Log = n.members.HasLog(), m.raft.CurrentTerm(), peers.EndOfLog(m.raft)
+	if rn := n.raftNode.Load(); rn != nil {
+		p.Running, p.Term, p.Log = n.members.HasLog(), rn.raft.CurrentTerm(), peers.EndOfLog(rn.raft)
 	}
 	if l, _ := n.leader.Get(); l.Self {
 		p.Serves = l.Term
@@ -51,11 +51,11 @@ func (n *Node) handlePing(ctx context.Context, from transport.Caller, _ struct{}
 
 // handleTerm tells Raft's current term, read after the question arrived.
 func (n *Node) handleTerm(context.Context, transport.Caller, peers.TermQuery) (peers.TermResponse, error) {
-	m := n.raftNode.Load()
-	if m == nil {
+	rn := n.raftNode.Load()
+	if rn == nil {
 		return peers.TermResponse{}, errors.New("raft does not run yet")
 	}
-	return peers.TermResponse{Term: m.raft.CurrentTerm(), Follows: m.raft.State() != raft.Leader}, nil
+	return peers.TermResponse{Term: rn.raft.CurrentTerm(), Follows: rn.raft.State() != raft.Leader}, nil
 }
 
 // handleServing takes the news that a new leader serves.
@@ -67,9 +67,9 @@ func (n *Node) handleServing(_ context.Context, from transport.Caller, s peers.S
 	return struct{}{}, nil
 }
 
-// serves reports whether another master is known to serve as the leader in a
+// isServing reports whether another master is known to serve as the leader in a
 // term: it said so, or an entry of the term was applied here.
-func (n *Node) serves(id raft.ServerID, term uint64) bool {
+func (n *Node) isServing(id raft.ServerID, term uint64) bool {
 	return n.peers.LastServingTerm(id) == term || n.applier.Term() == term
 }
 

@@ -21,12 +21,12 @@ const (
 	// as many as its bound in bytes allows: Raft has none of its own.
 	maxAppendEntries = 16
 	commitTimeout    = 50 * time.Millisecond
-	giveUpAfter      = 30 * time.Second
+	hungWriteTimeout = 30 * time.Second
 )
 
 // raftConfig returns the settings of Raft. Its own triggers for snapshots are
 // off: they count entries, and ours count bytes.
-func raftConfig(cfg Config, id string, log *raftlogger.Logger, notices chan<- bool) *raft.Config {
+func raftConfig(cfg Config, id string, log *raftlogger.Logger, notifyCh chan<- bool) *raft.Config {
 	c := raft.DefaultConfig()
 	c.ProtocolVersion = 3
 	c.LocalID = raft.ServerID(id)
@@ -42,25 +42,25 @@ func raftConfig(cfg Config, id string, log *raftlogger.Logger, notices chan<- bo
 	c.TrailingLogs = math.MaxUint64 / 2 // until the first snapshot sets it by bytes
 	c.ShutdownOnRemove = false
 	c.NoLegacyTelemetry = true
-	c.NotifyCh = notices
+	c.NotifyCh = notifyCh
 	c.Logger = log
 	return c
 }
 
 // startRaft opens Raft on the adopted identity.
 func (n *Node) startRaft() (*raftNode, error) {
-	own := n.dir.Identity()
+	identity := n.dir.Identity()
 	if err := n.dir.MarkRejoined(); err != nil {
 		return nil, fault.FromDataDirError(err)
 	}
-	if err := n.store.Adopt(own.Owner()); err != nil {
+	if err := n.store.Adopt(identity.Owner()); err != nil {
 		return nil, fault.FromDataDirError(err)
 	}
-	n.peers.Adopt(own, n.dir.Members())
-	if err := n.port.Adopt(own.ClusterID, own.ServerID()); err != nil {
+	n.peers.Adopt(identity, n.dir.Members())
+	if err := n.port.Adopt(identity.ClusterID, identity.ServerID()); err != nil {
 		return nil, fault.FromDataDirError(err)
 	}
-	n.history.Open(own)
+	n.history.Open(identity)
 	log := raftlogger.New(n.log)
 	snaps, err := snapshots.Open(n.dir.SnapshotPath(), n.store.RaiseFloor, log)
 	if err != nil {
@@ -74,40 +74,40 @@ func (n *Node) startRaft() (*raftNode, error) {
 	if err := transport.CheckRaft(tr); err != nil {
 		return nil, errors.Join(err, tr.Close())
 	}
-	notices := make(chan bool, 8)
-	cfg := raftConfig(n.cfg, own.ServerID(), log, notices)
-	begin := peers.InitialConfiguration(own)
-	if own.Joined {
-		begin = raft.Configuration{}
+	notifyCh := make(chan bool, 8)
+	cfg := raftConfig(n.cfg, identity.ServerID(), log, notifyCh)
+	initial := peers.InitialConfiguration(identity)
+	if identity.Joined {
+		initial = raft.Configuration{}
 	}
-	r, err := n.openRaft(cfg, snaps, tr, begin)
+	r, err := n.openRaft(cfg, snaps, tr, initial)
 	if err != nil {
 		return nil, errors.Join(err, tr.Close())
 	}
-	m := n.newRaftNode(r, tr, snaps, notices)
-	tr.Serve(m.installs)
-	return m, nil
+	rn := n.newRaftNode(r, tr, snaps, notifyCh)
+	tr.Serve(rn.installs)
+	return rn, nil
 }
 
 // openRaft bootstraps where needed (a master that joins gets its configuration
 // from the leader: begin is empty), checks that snapshots and log fit together, and
 // starts Raft, which restores the table. If that fails, or the last process could not read its tasks, it
 // repairs the snapshot first.
-func (n *Node) openRaft(cfg *raft.Config, snaps *snapshots.Store, tr *transport.Raft, begin raft.Configuration) (*raft.Raft, error) {
-	if len(begin.Servers) > 0 {
-		if err := n.store.Bootstrap(cfg, snaps, tr, begin); err != nil {
+func (n *Node) openRaft(cfg *raft.Config, snaps *snapshots.Store, tr *transport.Raft, initial raft.Configuration) (*raft.Raft, error) {
+	if len(initial.Servers) > 0 {
+		if err := n.store.Bootstrap(cfg, snaps, tr, initial); err != nil {
 			return nil, fault.FromDataDirError(err)
 		}
 	}
-	fresh, damaged := len(begin.Servers) == 0, false
-	for check := n.dir.IsSuspect(); ; check = true {
-		if check {
+	joined, corrupt := len(initial.Servers) == 0, false
+	for repair := n.dir.IsSuspect(); ; repair = true {
+		if repair {
 			var err error
-			if damaged, err = n.healer.RepairSnapshot(snaps, tr); err != nil {
+			if corrupt, err = n.healer.RepairSnapshot(snaps, tr); err != nil {
 				return nil, err
 			}
 		}
-		list, oldest, err := snapshots.ReconcileWithLog(snaps, n.store, fresh, n.log)
+		list, oldest, err := snapshots.ReconcileWithLog(snaps, n.store, joined, n.log)
 		if err == nil {
 			if err := n.divergence.CheckData(list); err != nil {
 				return nil, err
@@ -117,10 +117,10 @@ func (n *Node) openRaft(cfg *raft.Config, snaps *snapshots.Store, tr *transport.
 				return r, nil
 			}
 		}
-		if damaged {
+		if corrupt {
 			return nil, datadir.MarkDamaged(err)
 		}
-		if check || !n.formedBefore {
+		if repair || !n.alreadyFormed {
 			return nil, err
 		}
 	}

@@ -14,32 +14,32 @@ import (
 // TestRecovery loses two masters of three with their disks: what the third has goes on
 // in a new cluster, and the third's directory is of no use any more.
 func TestRecovery(t *testing.T) {
-	for name, change := range map[string]func(int, *Config){"log alone": nil, "snapshot and log": smallSnapshots} {
+	for name, change := range map[string]func(int, *Config){"log alone": nil, "snapshot and log": withFrequentSnapshots} {
 		t.Run(name, func(t *testing.T) {
 			c := newTestCluster(t, 3, func(i int, cfg *Config) {
-				if steadyLeader(i, cfg); change != nil {
+				if withSteadyLeader(i, cfg); change != nil {
 					change(i, cfg)
 				}
 			})
 			c.startAll()
 			ids := []uint64{c.submit("a")}
 			if change != nil {
-				c.bulk(snapshots.MinTrailingEntries + 100)
+				c.submitBulk(snapshots.MinTrailingEntries + 100)
 				eventually(t, "a snapshot is there", func() bool {
 					list, _ := filepath.Glob(filepath.Join(c.cfgs[0].DataDir, "snapshots", "*", "state.bin"))
 					return len(list) > 0
 				})
 			}
 			ids = append(ids, c.submit("b"))
-			eventually(t, "the first master has it", func() bool { return has(c.nodes[0], ids[1]) })
+			eventually(t, "the first master has it", func() bool { return hasTask(c.nodes[0], ids[1]) })
 			dir := c.cfgs[0].DataDir
-			if _, err := restore.OpenRecovery(t.Context(), dir, "test", discard); !strings.Contains(err.Error(), "in use") {
+			if _, err := restore.OpenRecovery(t.Context(), dir, "test", discardLogger); !strings.Contains(err.Error(), "in use") {
 				t.Errorf("recovered a running master: %v", err)
 			}
 			for i := range c.nodes {
 				c.crash(i)
 			}
-			s, err := restore.OpenRecovery(t.Context(), dir, "test", discard)
+			s, err := restore.OpenRecovery(t.Context(), dir, "test", discardLogger)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -62,9 +62,9 @@ func TestRecovery(t *testing.T) {
 			if info.Index != s.Info.Index || info.Master != "n1" || info.Index == 0 {
 				t.Errorf("the backup says %+v", info)
 			}
-			next.kept(ids...)
+			next.checkTasksReplicated(ids...)
 			next.submit("goes on")
-			next.sameDigest()
+			next.checkDigestsEqual()
 		})
 	}
 }

@@ -27,13 +27,13 @@ func TestRestartWithAndWithoutTheIndexCache(t *testing.T) {
 	const tasks = backlogTasks / 10
 	var warnings cacheWarnings
 	c := newTestCluster(t, 1, func(i int, cfg *Config) {
-		localSnapshots(i, cfg)
+		withLocalSnapshots(i, cfg)
 		cfg.PayloadMemory /= 10
 		cfg.Logger = slog.New(slog.NewTextHandler(&warnings, nil))
 	})
 	c.startAll()
-	c.backlogOf(tasks)
-	path := filepath.Join(c.snapshot(0), snapshots.IndexCacheName)
+	c.submitBacklogOfSize(tasks)
+	path := filepath.Join(c.takeSnapshot(0), snapshots.IndexCacheName)
 	cache, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -66,7 +66,7 @@ func TestRestartWithAndWithoutTheIndexCache(t *testing.T) {
 		if got := warnings.Swap(0); got != tt.warnings {
 			t.Errorf("%s: %d warnings, want %d", tt.name, got, tt.warnings)
 		}
-		wantPayloadOf(t, c.nodes[0], tasks)
+		checkTaskPayload(t, c.nodes[0], tasks)
 	}
 	c.nodes[0].PrepareStop()
 	if caches, _ := filepath.Glob(filepath.Join(filepath.Dir(path), "..", "*", snapshots.IndexCacheName)); len(caches) != 1 {
@@ -74,13 +74,13 @@ func TestRestartWithAndWithoutTheIndexCache(t *testing.T) {
 	}
 }
 
-func TestStopTakesASnapshotOnlyAfterMuchLog(t *testing.T) {
-	c := newTestCluster(t, 1, localSnapshots)
+func TestStopTakesSnapshotOnlyIfLogIsLarge(t *testing.T) {
+	c := newTestCluster(t, 1, withLocalSnapshots)
 	c.startAll()
 	for want, tasks := range []int{1, 200} {
 		for range tasks {
 			spec := &fsmpb.TaskSpec{Queue: "work", Payload: make([]byte, 50_000)}
-			c.accepted(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{spec}}}})
+			c.mustPropose(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{spec}}}})
 		}
 		c.nodes[0].PrepareStop()
 		if got := c.nodes[0].raftNode.Load().snapshots.Taken(); got != uint64(want) {

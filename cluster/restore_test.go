@@ -25,8 +25,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// backupOf returns a backup of a table of feature level 1 that has applied the commands.
-func backupOf(t *testing.T, cmds ...*fsmpb.Command) []byte {
+// buildBackup returns a backup of a table of feature level 1 that has applied the commands.
+func buildBackup(t *testing.T, cmds ...*fsmpb.Command) []byte {
 	t.Helper()
 	m := fsm.New()
 	for i, c := range cmds {
@@ -40,7 +40,7 @@ func backupOf(t *testing.T, cmds ...*fsmpb.Command) []byte {
 }
 
 func TestAwaitedAndPausedRestore(t *testing.T) {
-	file := backupOf(t, oneTask("a"),
+	file := buildBackup(t, submitCommand("a"),
 		&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: "held", Paused: new(true)}}},
 		&fsmpb.Command{Kind: &fsmpb.Command_SetSchedule{SetSchedule: &fsmpb.SetSchedule{Schedule: "often", Cron: "@every 1s"}}})
 	c := newTestCluster(t, 1, func(_ int, cfg *Config) { cfg.AwaitRestore = true })
@@ -90,12 +90,12 @@ func TestRestoreKeepsBacklogOnDisk(t *testing.T) {
 	}
 	old := newTestCluster(t, 1, nil)
 	old.startAll()
-	old.backlog()
+	old.submitBacklog()
 	var file bytes.Buffer
 	if _, err := old.nodes[0].Backup(t.Context(), 0, &file); err != nil {
 		t.Fatal(err)
 	}
-	c := newTestCluster(t, 1, localSnapshots)
+	c := newTestCluster(t, 1, withLocalSnapshots)
 	c.startAll()
 	if _, err := c.nodes[c.leader()].Restore(t.Context(), &file); err != nil {
 		t.Fatal(err)
@@ -104,7 +104,7 @@ func TestRestoreKeepsBacklogOnDisk(t *testing.T) {
 		t.Error("the restored backlog is in memory")
 	}
 	c.crash(0)
-	s, err := restore.OpenRecovery(t.Context(), c.cfgs[0].DataDir, "test", discard)
+	s, err := restore.OpenRecovery(t.Context(), c.cfgs[0].DataDir, "test", discardLogger)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -125,12 +125,12 @@ func TestMasterAheadOfItsLeaderExits(t *testing.T) {
 	term, members := c.nodes[at].Status().Term, c.nodes[at].raftNode.Load().raft.GetConfiguration().Configuration()
 	path := c.nodes[at].dir.SnapshotPath()
 	c.crash(at)
-	plantSnapshot(t, path, peers.LogEnd{Term: term, Index: 1 << 20}, members)
+	writeEmptySnapshot(t, path, peers.LogEnd{Term: term, Index: 1 << 20}, members)
 	c.submit("acknowledged by the other two")
 
 	n, err := Start(t.Context(), c.cfgs[at])
 	if err == nil {
-		err = ended(t, n, fault.Disk)
+		err = awaitFault(t, n, fault.Disk)
 	}
 	if !strings.Contains(err.Error(), "--rejoin") {
 		t.Errorf("it exited with %v", err)
@@ -141,9 +141,9 @@ func TestMasterAheadOfItsLeaderExits(t *testing.T) {
 	eventually(t, "the others raise an alarm", func() bool { return slices.Contains(c.nodes[c.leader()].Status().Alarms, AlarmTasksAtRisk) })
 }
 
-func plantSnapshot(t *testing.T, path string, at peers.LogEnd, members raft.Configuration) {
+func writeEmptySnapshot(t *testing.T, path string, at peers.LogEnd, members raft.Configuration) {
 	t.Helper()
-	store, err := snapshots.Open(path, func(uint64) error { return nil }, raftlogger.New(discard))
+	store, err := snapshots.Open(path, func(uint64) error { return nil }, raftlogger.New(discardLogger))
 	if err != nil {
 		t.Fatal(err)
 	}

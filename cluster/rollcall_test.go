@@ -28,7 +28,7 @@ func TestSlowMembers(t *testing.T) {
 	}
 	c := newTestCluster(t, 3, func(_ int, cfg *Config) {
 		cfg.Heartbeat = 2 * time.Second // as with --raft-timing wan
-		cfg.Negotiator = gateOf(t, key, cfg.Name)
+		cfg.Negotiator = newMasterGate(t, key, cfg.Name)
 		cfg.hooks.beforePong = func(ctx context.Context) { await.Sleep(ctx, 2*peers.OptionalTimeout) }
 	})
 	c.startAll()
@@ -69,7 +69,7 @@ func TestSlowMembers(t *testing.T) {
 }
 
 // A member that never responds blocks only the changes that need every member.
-func TestChangesBesideASilentMember(t *testing.T) {
+func TestChangesWithUnresponsiveMember(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}

@@ -17,14 +17,14 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// watchedDisk calls a function before each sync, once there is one.
-type watchedDisk struct{ syncing atomic.Pointer[func()] }
+// syncHookDisk calls a function before each sync, once there is one.
+type syncHookDisk struct{ beforeSync atomic.Pointer[func()] }
 
-func (*watchedDisk) Writing(*os.File, []byte, int64) error { return nil }
-func (*watchedDisk) SyncingNames(string) error             { return nil }
+func (*syncHookDisk) Writing(*os.File, []byte, int64) error { return nil }
+func (*syncHookDisk) SyncingNames(string) error             { return nil }
 
-func (d *watchedDisk) Syncing(*os.File) error {
-	if f := d.syncing.Load(); f != nil {
+func (d *syncHookDisk) Syncing(*os.File) error {
+	if f := d.beforeSync.Load(); f != nil {
 		(*f)()
 	}
 	return nil
@@ -32,13 +32,13 @@ func (d *watchedDisk) Syncing(*os.File) error {
 
 // Followers have an entry that their leader has not synced yet, also under the next leaders.
 func TestFollowersWriteWhileTheLeaderDoes(t *testing.T) {
-	var disks [3]watchedDisk
+	var disks [3]syncHookDisk
 	c := newTestCluster(t, len(disks), func(i int, cfg *Config) { cfg.hooks.disk = &disks[i] })
 	c.startAll()
 	for term := range 3 {
 		at, nodes := c.leader(), slices.Clone(c.nodes)
 		var ahead atomic.Bool
-		disks[at].syncing.Store(new(func() {
+		disks[at].beforeSync.Store(new(func() {
 			own := nodes[at].store.Stats().Last
 			for i := 0; i < 50 && !ahead.Load() && await.Sleep(t.Context(), time.Millisecond); i++ {
 				ahead.Store(slices.ContainsFunc(nodes, func(n *Node) bool { return n.store.Stats().Last > own }))
@@ -50,35 +50,35 @@ func TestFollowersWriteWhileTheLeaderDoes(t *testing.T) {
 			c.submit(fmt.Sprintf("t%d-%d", term, sent))
 			return ahead.Load()
 		})
-		disks[at].syncing.Store(nil)
-		c.sameDigest()
+		disks[at].beforeSync.Store(nil)
+		c.checkDigestsEqual()
 		c.crash(at)
 		c.submit(fmt.Sprintf("t%d-after", term))
 		c.start(at)
 	}
-	c.sameDigest()
+	c.checkDigestsEqual()
 }
 
 // A leader whose disk stalls, but not for so long that it gives up, goes on afterwards.
-func TestLeaderGoesOnAfterASlowSync(t *testing.T) {
-	var disks [3]watchedDisk
+func TestLeaderContinuesAfterSlowSync(t *testing.T) {
+	var disks [3]syncHookDisk
 	c := newTestCluster(t, len(disks), func(i int, cfg *Config) { cfg.hooks.disk = &disks[i] })
 	c.startAll()
 	c.submit("before")
-	c.sameDigest()
+	c.checkDigestsEqual()
 	disk := &disks[c.leader()]
-	disk.syncing.Store(new(func() {
-		disk.syncing.Store(nil)
+	disk.beforeSync.Store(new(func() {
+		disk.beforeSync.Store(nil)
 		await.Sleep(t.Context(), 1500*time.Millisecond)
 	}))
 	c.submit("slow")
 	c.submit("after")
-	c.sameDigest()
+	c.checkDigestsEqual()
 }
 
-// orphan puts an entry on the disk of a stopped master as its leader would have
+// appendOrphanEntry puts an entry on the disk of a stopped master as its leader would have
 // sent it ahead before it died: a submit of a task, or what no leader sends again.
-func (c *testCluster) orphan(i int, requestID string) {
+func (c *testCluster) appendOrphanEntry(i int, requestID string) {
 	c.t.Helper()
 	open := func(cfg logstore.Config) *logstore.Store {
 		s, err := logstore.Open(cfg)
@@ -89,7 +89,7 @@ func (c *testCluster) orphan(i int, requestID string) {
 	}
 	n := c.nodes[i]
 	c.nodes[i] = nil
-	s := open(n.storeConfig())
+	s := open(n.logStoreConfig())
 	defer s.Close()
 	last := new(raft.Log)
 	index, err := s.LastIndex()
@@ -100,7 +100,7 @@ func (c *testCluster) orphan(i int, requestID string) {
 		c.t.Fatal(err)
 	}
 	e := &fsm.Entry{Header: fsm.Header{Level: 1, Term: last.Term, Now: time.Now().UnixNano()}}
-	e.Commands = append(e.Commands, oneTask(requestID))
+	e.Commands = append(e.Commands, submitCommand(requestID))
 	data, err := fsm.EncodeEntry(nil, e)
 	if err != nil {
 		c.t.Fatal(err)
@@ -118,7 +118,7 @@ func (c *testCluster) orphan(i int, requestID string) {
 
 // A leader that dies after it sent an entry ahead and before it wrote it leaves the
 // entry on a follower's disk only. Whichever leads next, all have it or none.
-func TestOrphanAhead(t *testing.T) {
+func TestOrphanEntryIsOnAllMastersOrNone(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -127,13 +127,13 @@ func TestOrphanAhead(t *testing.T) {
 			c := newTestCluster(t, 3, nil)
 			c.startAll()
 			c.submit("before")
-			c.sameDigest()
+			c.checkDigestsEqual()
 			stopped := append([]*Node(nil), c.nodes...)
 			for i := range c.nodes {
 				c.crash(i)
 			}
 			c.nodes[0] = stopped[0]
-			c.orphan(0, "orphan")
+			c.appendOrphanEntry(0, "orphan")
 			if !alone { // the others elect one that does not have it, and go on
 				c.start(1)
 				c.start(2)
@@ -145,11 +145,11 @@ func TestOrphanAhead(t *testing.T) {
 				c.submit("after")
 				c.start(2)
 			}
-			c.sameDigest()
+			c.checkDigestsEqual()
 			again := c.submit("orphan")
-			c.sameDigest()
+			c.checkDigestsEqual()
 			for _, n := range c.nodes {
-				if !has(n, again) {
+				if !hasTask(n, again) {
 					t.Error(invariant.Violation("S1", "%s lacks the task", n.cfg.Name))
 				}
 			}

@@ -54,20 +54,20 @@ func (n *Node) CallOthers(ctx context.Context, service string, request []byte) [
 func (n *Node) CallLeader(ctx context.Context, service string, request []byte) (reply []byte, err error) {
 	for {
 		l, changed := n.leader.Get()
-		tenure, end := context.WithCancel(ctx)
+		callCtx, cancel := context.WithCancel(ctx)
 		go func() { // a silent leader would keep the call until ctx ends
-			defer end()
+			defer cancel()
 			select {
 			case <-changed:
-			case <-tenure.Done():
+			case <-callCtx.Done():
 			}
 		}()
-		reply, err = n.callLeader(tenure, l, serviceCall{Service: service, Request: request, ToLeader: true})
-		if end(); err == nil {
+		reply, err = n.callLeader(callCtx, l, serviceCall{Service: service, Request: request, ToLeader: true})
+		if cancel(); err == nil {
 			return reply, n.CatchUp(ctx)
 		}
 		select {
-		case <-time.After(catchUpRetry):
+		case <-time.After(catchUpRetryDelay):
 		case <-ctx.Done():
 			return nil, err
 		}

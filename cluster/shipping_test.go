@@ -50,14 +50,14 @@ func TestContinuousBackups(t *testing.T) {
 			}
 			n := c.nodes[c.leader()]
 			var same bool
-			n.table.View(func(m *fsm.Machine) {
+			n.state.View(func(m *fsm.Machine) {
 				got, _, _ := s.Machine.Counts()
 				same = got == tasks && s.Machine.Hash() == m.Hash()
 			})
 			return same
 		})
 	}
-	if _, err := c.nodes[c.leader()].Restore(t.Context(), bytes.NewReader(backupOf(t, oneTask("restored")))); err != nil {
+	if _, err := c.nodes[c.leader()].Restore(t.Context(), bytes.NewReader(buildBackup(t, submitCommand("restored")))); err != nil {
 		t.Fatal(err)
 	}
 	caughtUp(1)

@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// spoolsOf returns the files in which a master has tasks.
-func spoolsOf(t *testing.T, cfg Config) []string {
+// listSpoolFiles returns the files in which a master has tasks.
+func listSpoolFiles(t *testing.T, cfg Config) []string {
 	t.Helper()
 	list, err := filepath.Glob(filepath.Join(cfg.DataDir, datadir.SpoolPrefix+"*.tmp"))
 	if err != nil {
@@ -20,34 +20,34 @@ func spoolsOf(t *testing.T, cfg Config) []string {
 	return list
 }
 
-// TestWholeSnapshotsFreeFiles: tasks in memory keep no file once snapshots are whole again.
-func TestWholeSnapshotsFreeFiles(t *testing.T) {
-	c := newTestCluster(t, 1, func(_ int, cfg *Config) { cfg.hooks.localBytes = 1 })
+// TestFullSnapshotsFreeSpillFiles: tasks in memory keep no file once snapshots are whole again.
+func TestFullSnapshotsFreeSpillFiles(t *testing.T) {
+	c := newTestCluster(t, 1, func(_ int, cfg *Config) { cfg.hooks.minLocalBytes = 1 })
 	n := c.start(0)
-	c.backlog()
-	c.snapshot(0)
-	if len(spoolsOf(t, c.cfgs[0])) == 0 {
+	c.submitBacklog()
+	c.takeSnapshot(0)
+	if len(listSpoolFiles(t, c.cfgs[0])) == 0 {
 		t.Fatal("no block is on disk")
 	}
-	n.local.MinBytes = math.MaxInt64
+	n.localWriter.MinBytes = math.MaxInt64
 	c.submit("")
-	c.snapshot(0)
+	c.takeSnapshot(0)
 	eventually(t, "the file of the blocks goes", func() bool {
 		runtime.GC()
-		return len(spoolsOf(t, c.cfgs[0])) == 0
+		return len(listSpoolFiles(t, c.cfgs[0])) == 0
 	})
 }
 
-// TestRemovedSpools: snapshots stay local when the files of the table lose their names. Without room to
+// TestSnapshotsAfterSpoolFilesAreUnlinked: snapshots stay local when the files of the table lose their names. Without room to
 // move their pieces, one is whole.
-func TestRemovedSpools(t *testing.T) {
-	c := newTestCluster(t, 1, localSnapshots)
+func TestSnapshotsAfterSpoolFilesAreUnlinked(t *testing.T) {
+	c := newTestCluster(t, 1, withLocalSnapshots)
 	n := c.start(0)
-	c.backlog()
-	c.snapshot(0)
+	c.submitBacklog()
+	c.takeSnapshot(0)
 	remove := func() {
 		t.Helper()
-		for _, file := range spoolsOf(t, c.cfgs[0]) {
+		for _, file := range listSpoolFiles(t, c.cfgs[0]) {
 			if err := os.Remove(file); err != nil && !os.IsNotExist(err) {
 				t.Fatal(err)
 			}
@@ -56,22 +56,22 @@ func TestRemovedSpools(t *testing.T) {
 	wantLocal := func(want bool) {
 		t.Helper()
 		c.submit("")
-		if got := len(pieces(t, c.snapshot(0))) > 0; got != want {
+		if got := len(listLinkedSegments(t, c.takeSnapshot(0))) > 0; got != want {
 			t.Fatalf("the snapshot is local: %t, want %t", got, want)
 		}
 	}
 	remove()
 	wantLocal(true)
 	remove()
-	n.local.Store.Space = func() datadir.Space { return datadir.Space{} }
+	n.localWriter.Store.Space = func() datadir.Space { return datadir.Space{} }
 	if err := n.raftNode.Load().snapshots.Take(t.Context()); err == nil {
 		t.Fatal("a file without a name was linked")
 	}
 	wantLocal(false)
-	n.local.Store.Space = nil
+	n.localWriter.Store.Space = nil
 	wantLocal(true)
 	c.crash(0)
 	c.startAll()
 	c.leader()
-	wantPayload(t, c.nodes[0])
+	checkBacklogPayload(t, c.nodes[0])
 }

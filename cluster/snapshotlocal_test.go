@@ -24,24 +24,24 @@ import (
 
 const (
 	// backlogTasks are so many that most are on disk.
-	backlogTasks = 70_000
-	backlogStep  = 500 // at a time
+	backlogTasks     = 70_000
+	backlogBatchSize = 500 // at a time
 )
 
-// localSnapshots has a master write what waits to disk, and local snapshots.
-func localSnapshots(i int, cfg *Config) {
-	steadyLeader(i, cfg)
+// withLocalSnapshots has a master write what waits to disk, and local snapshots.
+func withLocalSnapshots(i int, cfg *Config) {
+	withSteadyLeader(i, cfg)
 	cfg.PayloadMemory, cfg.TailBytes = 1<<20, 0
-	cfg.hooks.localBytes = 1
+	cfg.hooks.minLocalBytes = 1
 }
 
-// backlog submits tasks that wait, with payloads that tell them apart, after having ended some others.
-func (c *testCluster) backlog() {
+// submitBacklog submits tasks that wait, with payloads that tell them apart, after having ended some others.
+func (c *testCluster) submitBacklog() {
 	c.t.Helper()
-	c.backlogOf(backlogTasks)
+	c.submitBacklogOfSize(backlogTasks)
 }
 
-func (c *testCluster) backlogOf(tasks int) {
+func (c *testCluster) submitBacklogOfSize(tasks int) {
 	c.t.Helper()
 	do := func(cmd *fsmpb.Command) fsm.Result {
 		c.t.Helper()
@@ -59,32 +59,32 @@ func (c *testCluster) backlogOf(tasks int) {
 		}
 		do(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: s}})
 	}
-	submit("ended", 0, backlogStep)
+	submit("ended", 0, backlogBatchSize)
 	session := do(&fsmpb.Command{Kind: &fsmpb.Command_OpenSession{OpenSession: &fsmpb.OpenSession{
-		Worker: "w", Boot: "b", Slots: backlogStep, Queues: []*fsmpb.QueueWeight{{Queue: "ended"}},
+		Worker: "w", Boot: "b", Slots: backlogBatchSize, Queues: []*fsmpb.QueueWeight{{Queue: "ended"}},
 	}}}).Session.ID
 	done := &fsmpb.Complete{Worker: "w", Boot: "b"}
-	for _, t := range do(&fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: session, N: backlogStep}}}).Tasks {
+	for _, t := range do(&fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: session, N: backlogBatchSize}}}).Tasks {
 		done.Items = append(done.Items, &fsmpb.Completion{Task: t.ID, Fence: t.Fence, Digest: 1})
 	}
 	do(&fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: done}})
-	for n := 0; n < tasks; n += backlogStep {
-		submit("work", n, backlogStep)
+	for n := 0; n < tasks; n += backlogBatchSize {
+		submit("work", n, backlogBatchSize)
 	}
 }
 
-// snapshot has a node take a snapshot, and returns its folder.
-func (c *testCluster) snapshot(i int) string {
+// takeSnapshot has a node take a snapshot, and returns its folder.
+func (c *testCluster) takeSnapshot(i int) string {
 	c.t.Helper()
 	if err := c.nodes[i].raftNode.Load().snapshots.Take(c.t.Context()); err != nil {
 		c.t.Fatal(err)
 	}
-	list := snapshotsOf(c.t, c.cfgs[i])
+	list := listSnapshotDirs(c.t, c.cfgs[i])
 	return list[len(list)-1]
 }
 
-// pieces returns the files of a snapshot that the table shares.
-func pieces(t *testing.T, snapshot string) []string {
+// listLinkedSegments returns the files of a snapshot that the table shares.
+func listLinkedSegments(t *testing.T, snapshot string) []string {
 	t.Helper()
 	list, err := filepath.Glob(filepath.Join(snapshot, "tasks-*"))
 	if err != nil {
@@ -93,11 +93,11 @@ func pieces(t *testing.T, snapshot string) []string {
 	return list
 }
 
-// wantSize fails unless a node takes its newest snapshot for as large as all that it has and names.
-func wantSize(t *testing.T, n *Node, snapshot string) {
+// checkSnapshotSize fails unless a node takes its newest snapshot for as large as all that it has and names.
+func checkSnapshotSize(t *testing.T, n *Node, snapshot string) {
 	t.Helper()
 	want := int64(0)
-	for _, file := range append(pieces(t, snapshot), filepath.Join(snapshot, "state.bin")) {
+	for _, file := range append(listLinkedSegments(t, snapshot), filepath.Join(snapshot, "state.bin")) {
 		info, err := os.Stat(file)
 		if err != nil {
 			t.Fatal(err)
@@ -109,19 +109,19 @@ func wantSize(t *testing.T, n *Node, snapshot string) {
 	}
 }
 
-// wantPayload fails unless a task near the end of the backlog is as it was submitted.
-func wantPayload(t *testing.T, n *Node) {
+// checkBacklogPayload fails unless a task near the end of the backlog is as it was submitted.
+func checkBacklogPayload(t *testing.T, n *Node) {
 	t.Helper()
-	wantPayloadOf(t, n, backlogTasks)
+	checkTaskPayload(t, n, backlogTasks)
 }
 
-func wantPayloadOf(t *testing.T, n *Node, id uint64) {
+func checkTaskPayload(t *testing.T, n *Node, id uint64) {
 	t.Helper()
 	var got *fsm.Task
 	if _, err := n.Read(t.Context(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { got, _ = m.Task(id) }); err != nil {
 		t.Fatal(err)
 	}
-	if got == nil || string(got.Payload) != fmt.Sprintf("payload %d", id-backlogStep-1) {
+	if got == nil || string(got.Payload) != fmt.Sprintf("payload %d", id-backlogBatchSize-1) {
 		t.Errorf("task %d is %+v", id, got)
 	}
 }
@@ -129,12 +129,12 @@ func wantPayloadOf(t *testing.T, n *Node, id uint64) {
 // TestLocalSnapshots: a master restarts from a snapshot that names files, the next snapshot has the same
 // ones, and a copy of the directory without hard links is as good.
 func TestLocalSnapshots(t *testing.T) {
-	c := newTestCluster(t, 1, localSnapshots)
+	c := newTestCluster(t, 1, withLocalSnapshots)
 	c.startAll()
-	c.backlog()
-	snapshot := c.snapshot(0)
-	wantSize(t, c.nodes[0], snapshot)
-	first := pieces(t, snapshot)
+	c.submitBacklog()
+	snapshot := c.takeSnapshot(0)
+	checkSnapshotSize(t, c.nodes[0], snapshot)
+	first := listLinkedSegments(t, snapshot)
 	if len(first) < 2 {
 		t.Fatalf("the snapshot has the files %v, want those of waiting and of ended tasks", first)
 	}
@@ -150,15 +150,15 @@ func TestLocalSnapshots(t *testing.T) {
 		if at, got, err := c.nodes[0].StateHash(t.Context(), index); err != nil || at != index || got != want {
 			t.Errorf("after the restart the hash of entry %d is %x, %v, want %x of %d", at, got, err, want, index)
 		}
-		wantPayload(t, c.nodes[0])
+		checkBacklogPayload(t, c.nodes[0])
 	}
 	restart()
-	wantSize(t, c.nodes[0], snapshot)
-	snapshot = c.snapshot(0)
-	wantSize(t, c.nodes[0], snapshot)
-	next := pieces(t, snapshot)
+	checkSnapshotSize(t, c.nodes[0], snapshot)
+	snapshot = c.takeSnapshot(0)
+	checkSnapshotSize(t, c.nodes[0], snapshot)
+	next := listLinkedSegments(t, snapshot)
 	for _, file := range first {
-		if !sameAsOne(t, file, next) {
+		if !isHardLinkToAny(t, file, next) {
 			t.Errorf("%s was written anew", file)
 		}
 	}
@@ -169,12 +169,12 @@ func TestLocalSnapshots(t *testing.T) {
 	}
 	c.cfgs[0].DataDir = dir
 	c.startAll()
-	wantPayload(t, c.nodes[0])
+	checkBacklogPayload(t, c.nodes[0])
 	restart()
 }
 
-// sameAsOne reports whether a file is one of others under another name.
-func sameAsOne(t *testing.T, path string, others []string) bool {
+// isHardLinkToAny reports whether a file is one of others under another name.
+func isHardLinkToAny(t *testing.T, path string, others []string) bool {
 	t.Helper()
 	info, err := os.Stat(path)
 	if err != nil {
@@ -188,8 +188,8 @@ func sameAsOne(t *testing.T, path string, others []string) bool {
 	return false
 }
 
-// TestLocalSnapshotForOthers: a master without data, a recovery and a backup get the whole table.
-func TestLocalSnapshotForOthers(t *testing.T) {
+// TestLocalSnapshotIsExportedInFull: a master without data, a recovery and a backup get the whole table.
+func TestLocalSnapshotIsExportedInFull(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -197,33 +197,33 @@ func TestLocalSnapshotForOthers(t *testing.T) {
 	// provide in time. A tenth of the tasks spill as well if they get a tenth of the memory.
 	const tasks = backlogTasks / 10
 	c := newTestCluster(t, 3, func(i int, cfg *Config) {
-		localSnapshots(i, cfg)
+		withLocalSnapshots(i, cfg)
 		cfg.PayloadMemory /= 10
 	})
 	c.startAll()
-	c.backlogOf(tasks)
+	c.submitBacklogOfSize(tasks)
 	away := c.follower()
 	c.crash(away)
 	for range snapshots.MinTrailingEntries + 1 {
 		c.submit("")
 	}
 	at := c.leader()
-	if len(spoolsOf(t, c.cfgs[at])) == 0 {
+	if len(listSpoolFiles(t, c.cfgs[at])) == 0 {
 		t.Fatal("the leader has spilled no task")
 	}
-	if len(pieces(t, c.snapshot(at))) == 0 {
+	if len(listLinkedSegments(t, c.takeSnapshot(at))) == 0 {
 		t.Fatal("the leader's snapshot is whole")
 	}
 	if err := os.RemoveAll(c.cfgs[away].DataDir); err != nil {
 		t.Fatal(err)
 	}
-	c.cfgs[away].Join, c.cfgs[away].Rejoin = c.knock(), true
+	c.cfgs[away].Join, c.cfgs[away].Rejoin = c.joinFunc(), true
 	c.start(away)
 	eventually(t, "the master without data gets a snapshot", func() bool {
 		return c.nodes[away].Status().Counters["snapshots_installed"] > 0
 	})
-	c.sameDigest()
-	wantPayloadOf(t, c.nodes[away], tasks)
+	c.checkDigestsEqual()
+	checkTaskPayload(t, c.nodes[away], tasks)
 
 	ended := c.nodes[at]
 	c.crash(at) // first: what it still appends alone is not applied
@@ -232,9 +232,9 @@ func TestLocalSnapshotForOthers(t *testing.T) {
 			c.crash(i)
 		}
 	}
-	index, _, _ := ended.table.Unguarded().Position()
-	want := ended.table.Unguarded().Hash()
-	s, err := restore.OpenRecovery(t.Context(), c.cfgs[at].DataDir, "test", discard)
+	index, _, _ := ended.state.Unguarded().Position()
+	want := ended.state.Unguarded().Hash()
+	s, err := restore.OpenRecovery(t.Context(), c.cfgs[at].DataDir, "test", discardLogger)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -263,15 +263,15 @@ func TestLocalSnapshotsNeedLevel2(t *testing.T) {
 	}
 }
 
-// TestDamagedPieces: what a snapshot names may be damaged as the snapshot may. Payloads are read when
+// TestCorruptPiecesOfLocalSnapshot: what a snapshot names may be damaged as the snapshot may. Payloads are read when
 // they are needed.
-func TestDamagedPieces(t *testing.T) {
-	c := newTestCluster(t, 1, localSnapshots)
+func TestCorruptPiecesOfLocalSnapshot(t *testing.T) {
+	c := newTestCluster(t, 1, withLocalSnapshots)
 	c.startAll()
-	c.backlog()
-	snapshot := c.snapshot(0)
+	c.submitBacklog()
+	snapshot := c.takeSnapshot(0)
 	c.stop(0)
-	damage(t, snapshot)
+	corruptPayload(t, snapshot)
 	c.startAll()
 	c.leader()
 	a := c.nodes[0].applier
@@ -285,7 +285,7 @@ func TestDamagedPieces(t *testing.T) {
 		t.Errorf("a damaged payload: %v", err)
 	}
 	c.stop(0)
-	for _, file := range pieces(t, snapshot) {
+	for _, file := range listLinkedSegments(t, snapshot) {
 		if err := os.Truncate(file, 1000); err != nil {
 			t.Fatal(err)
 		}
@@ -294,13 +294,13 @@ func TestDamagedPieces(t *testing.T) {
 	wantFault(t, err, fault.Disk)
 }
 
-// TestFailedSyncEndsTheMaster: no later snapshot could name what was written to that file. The next
+// TestFailedSpillSyncStopsMaster: no later snapshot could name what was written to that file. The next
 // process has it all.
-func TestFailedSyncEndsTheMaster(t *testing.T) {
-	c := newTestCluster(t, 1, localSnapshots)
+func TestFailedSpillSyncStopsMaster(t *testing.T) {
+	c := newTestCluster(t, 1, withLocalSnapshots)
 	n := c.start(0)
-	c.backlog()
-	n.local.Store.Spool = func() (*datadir.Spool, error) {
+	c.submitBacklog()
+	n.localWriter.Store.Spool = func() (*datadir.Spool, error) {
 		f, err := n.dir.Spool()
 		if err != nil {
 			return nil, err
@@ -312,20 +312,20 @@ func TestFailedSyncEndsTheMaster(t *testing.T) {
 	if err := n.raftNode.Load().snapshots.Take(t.Context()); err == nil {
 		t.Fatal("a snapshot was taken")
 	}
-	if err := ended(t, n, fault.Disk); !errors.Is(err, spill.ErrLost) {
+	if err := awaitFault(t, n, fault.Disk); !errors.Is(err, spill.ErrLost) {
 		t.Errorf("the master ended with %v", err)
 	}
 	c.start(0)
 	c.leader()
-	wantPayload(t, c.nodes[0])
-	c.snapshot(0)
+	checkBacklogPayload(t, c.nodes[0])
+	c.takeSnapshot(0)
 }
 
-// damage changes a payload near the end of the backlog in the files that a snapshot shares with the table.
-func damage(t *testing.T, snapshot string) {
+// corruptPayload changes a payload near the end of the backlog in the files that a snapshot shares with the table.
+func corruptPayload(t *testing.T, snapshot string) {
 	t.Helper()
 	done := false
-	for _, file := range pieces(t, snapshot) {
+	for _, file := range listLinkedSegments(t, snapshot) {
 		b, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
@@ -345,30 +345,30 @@ func damage(t *testing.T, snapshot string) {
 	}
 }
 
-// damagedTask is the task whose payload damage changes.
-const damagedTask = backlogTasks - 10_000 + backlogStep + 1
+// corruptTaskID is the task whose payload damage changes.
+const corruptTaskID = backlogTasks - 10_000 + backlogBatchSize + 1
 
-// TestLostTasksEndTheMaster: whoever needs a task that cannot be read back, a caller or an entry, the
+// TestUnreadableTaskCrashesMaster: whoever needs a task that cannot be read back, a caller or an entry, the
 // master ends as for any fault of its disk.
-func TestLostTasksEndTheMaster(t *testing.T) {
+func TestUnreadableTaskCrashesMaster(t *testing.T) {
 	crashed := make(chan *fault.Error)
 	c := newTestCluster(t, 1, func(i int, cfg *Config) {
-		localSnapshots(i, cfg)
+		withLocalSnapshots(i, cfg)
 		cfg.Crash = func(f *fault.Error) {
 			crashed <- f
 			runtime.Goexit() // the process would end
 		}
 	})
 	n := c.start(0)
-	c.backlog()
-	snapshot := c.snapshot(0)
-	damage(t, snapshot)
+	c.submitBacklog()
+	snapshot := c.takeSnapshot(0)
+	corruptPayload(t, snapshot)
 	watched := make(chan error, 1)
 	go func() {
 		w, err := n.WatchTasks(t.Context())
 		if err == nil {
 			defer w.Close()
-			err = w.Add(t.Context(), []uint64{damagedTask})
+			err = w.Add(t.Context(), []uint64{corruptTaskID})
 		}
 		watched <- err
 	}()
@@ -380,13 +380,13 @@ func TestLostTasksEndTheMaster(t *testing.T) {
 	case f := <-crashed:
 		t.Errorf("who only watches a task needs it: %v", f)
 	}
-	cancel := &fsmpb.Command{Principal: "client:test", Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{damagedTask}}}}
+	cancel := &fsmpb.Command{Principal: "client:test", Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{corruptTaskID}}}}
 	for what, need := range map[string]func(){
 		"reads": func() {
-			_, _ = n.Read(t.Context(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { m.Task(damagedTask) })
+			_, _ = n.Read(t.Context(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { m.Task(corruptTaskID) })
 		},
 		"applies": func() {
-			n.table.Update(func(m *fsm.Machine) {
+			n.state.Update(func(m *fsm.Machine) {
 				index, term, now := m.Position()
 				m.Apply(index+1, term, &fsm.Entry{Header: fsm.Header{Level: fsm.Level, Term: term, Now: now}, Commands: []*fsmpb.Command{cancel}})
 			})
@@ -399,35 +399,35 @@ func TestLostTasksEndTheMaster(t *testing.T) {
 			if !strings.Contains(f.Error(), "--rejoin") {
 				t.Errorf("who %s: the operator is told %v", what, f)
 			}
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Fatalf("who %s a damaged task goes on", what)
 		}
 	}
 }
 
-// TestRecoveryOfLostTasks: what the log needs and cannot be read is an error of the recovery.
-func TestRecoveryOfLostTasks(t *testing.T) {
-	c := newTestCluster(t, 1, localSnapshots)
+// TestRecoveryFailsOnUnreadableTask: what the log needs and cannot be read is an error of the recovery.
+func TestRecoveryFailsOnUnreadableTask(t *testing.T) {
+	c := newTestCluster(t, 1, withLocalSnapshots)
 	c.startAll()
-	c.backlog()
-	snapshot := c.snapshot(0)
+	c.submitBacklog()
+	snapshot := c.takeSnapshot(0)
 	if _, _, err := c.nodes[0].Propose(t.Context(), &fsmpb.Command{
-		Principal: "client:test", Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{damagedTask}}},
+		Principal: "client:test", Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{corruptTaskID}}},
 	}); err != nil {
 		t.Fatal(err)
 	}
 	c.crash(0)
-	damage(t, snapshot)
-	s, err := restore.OpenRecovery(t.Context(), c.cfgs[0].DataDir, "test", discard)
+	corruptPayload(t, snapshot)
+	s, err := restore.OpenRecovery(t.Context(), c.cfgs[0].DataDir, "test", discardLogger)
 	if err == nil {
 		s.Close()
 	}
 	wantFault(t, err, fault.Disk)
 }
 
-// TestStragglersKeepNoFiles: a few small tasks between large ones that have gone do not keep their files,
+// TestFewSurvivingTasksDoNotPinSpillFiles: a few small tasks between large ones that have gone do not keep their files,
 // also where the table is so small that snapshots are whole.
-func TestStragglersKeepNoFiles(t *testing.T) {
+func TestFewSurvivingTasksDoNotPinSpillFiles(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -453,7 +453,7 @@ func TestStragglersKeepNoFiles(t *testing.T) {
 	eventually(t, "the full file is gone", func() bool {
 		c.submit("")
 		runtime.GC()
-		c.snapshot(0)
+		c.takeSnapshot(0)
 		files, _ := filepath.Glob(filepath.Join(c.cfgs[0].DataDir, "spool-[0-9]*"))
 		size := int64(0)
 		for _, file := range files {

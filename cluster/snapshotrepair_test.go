@@ -11,7 +11,7 @@ import (
 func TestRepairedSnapshotAheadOfTheLeaders(t *testing.T) {
 	t.Parallel()
 	const donor, damaged, lead = 0, 1, 2 // a master asks the others in the order of their names
-	c := newTestCluster(t, 3, onDisk)
+	c := newTestCluster(t, 3, withTasksOnDisk)
 	c.startAll()
 	eventually(t, "n3 leads", func() bool {
 		at := c.leader()
@@ -26,19 +26,19 @@ func TestRepairedSnapshotAheadOfTheLeaders(t *testing.T) {
 		}
 	}
 	submit("a")
-	c.sameDigest()
-	c.snapshot(lead)
-	own := c.snapshot(damaged)
+	c.checkDigestsEqual()
+	c.takeSnapshot(lead)
+	own := c.takeSnapshot(damaged)
 	c.crash(damaged)
-	flipAt(t, filepath.Join(own, "state.bin"), []byte("taskraft"))
+	flipBitAt(t, filepath.Join(own, "state.bin"), []byte("taskraft"))
 	submit("b")
 	last := c.nodes[lead].applier.Index()
 	eventually(t, "n1 has applied the tasks", func() bool { return c.nodes[donor].applier.Index() >= last })
-	c.snapshot(donor)
+	c.takeSnapshot(donor)
 
 	n := c.start(damaged)
 	c.submit("after the repair")
-	c.sameDigest()
+	c.checkDigestsEqual()
 	if repaired, installed := n.healer.Stats().Repaired, n.Status().Counters["snapshots_installed"]; repaired != 1 || installed != 0 {
 		t.Errorf("%d repairs and %d snapshots from the leader, want 1 and 0", repaired, installed)
 	}

@@ -13,24 +13,24 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// TestB09LostSnapshotOfAnEmptyLog is a master that has installed a snapshot, after
+// TestLostSnapshotWithEmptyLogPreventsStart is a master that has installed a snapshot, after
 // which Raft deletes the log, and then loses it: empty or rolled back, it must
 // not vote.
-func TestB09LostSnapshotOfAnEmptyLog(t *testing.T) {
+func TestLostSnapshotWithEmptyLogPreventsStart(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
 	for _, keep := range []int{0, 1} {
 		t.Run(strconv.Itoa(keep)+" older left", func(t *testing.T) {
-			c := newTestCluster(t, 1, smallSnapshots)
+			c := newTestCluster(t, 1, withFrequentSnapshots)
 			c.startAll()
 			for taken := range uint64(keep + 1) {
-				c.bulk(snapshots.MinTrailingEntries + 30)
+				c.submitBulk(snapshots.MinTrailingEntries + 30)
 				eventually(t, "a snapshot", func() bool { return c.nodes[0].Status().Counters["snapshots"] > taken })
 			}
 			c.stop(0)
-			emptyLog(t, c.cfgs[0])
-			for i, s := range snapshotsOf(t, c.cfgs[0]) {
+			deleteAllEntries(t, c.cfgs[0])
+			for i, s := range listSnapshotDirs(t, c.cfgs[0]) {
 				if i >= keep {
 					if err := os.RemoveAll(s); err != nil {
 						t.Fatal(err)
@@ -46,8 +46,8 @@ func TestB09LostSnapshotOfAnEmptyLog(t *testing.T) {
 	}
 }
 
-// snapshotsOf returns the snapshots of a stopped master, the oldest first.
-func snapshotsOf(t *testing.T, cfg Config) []string {
+// listSnapshotDirs returns the snapshots of a stopped master, the oldest first.
+func listSnapshotDirs(t *testing.T, cfg Config) []string {
 	t.Helper()
 	list, err := filepath.Glob(filepath.Join(cfg.DataDir, "snapshots", "*"))
 	if err != nil {
@@ -57,8 +57,8 @@ func snapshotsOf(t *testing.T, cfg Config) []string {
 	return list
 }
 
-// emptyLog deletes the log of a stopped master.
-func emptyLog(t *testing.T, cfg Config) {
+// deleteAllEntries deletes the log of a stopped master.
+func deleteAllEntries(t *testing.T, cfg Config) {
 	t.Helper()
 	d, err := datadir.Open(cfg.DataDir, datadir.Options{Name: cfg.Name})
 	if err != nil {

@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// TestSnapshotsEndWithTheNode: while a disk hangs Raft is still at one snapshot, and
+// TestSnapshotRequestIsCancelableWhileDiskHangs: while a disk hangs Raft is still at one snapshot, and
 // takes no wish for the next. The goroutine that makes it must not keep the node from
 // its end.
-func TestSnapshotsEndWithTheNode(t *testing.T) {
+func TestSnapshotRequestIsCancelableWhileDiskHangs(t *testing.T) {
 	hung := make(chan struct{})
 	armed := make(chan struct{})
 	c := newTestCluster(t, 1, func(_ int, cfg *Config) {
@@ -28,7 +28,7 @@ func TestSnapshotsEndWithTheNode(t *testing.T) {
 	close(armed)
 	defer close(hung)
 	ctx, cancel := context.WithCancel(t.Context())
-	go func() { _, _, _ = n.Propose(ctx, oneTask("b")) }()
+	go func() { _, _, _ = n.Propose(ctx, submitCommand("b")) }()
 	ended := make(chan error)
 	for range 2 {
 		go func() { ended <- n.raftNode.Load().snapshots.Take(ctx) }()
@@ -37,7 +37,7 @@ func TestSnapshotsEndWithTheNode(t *testing.T) {
 	for range 2 {
 		select {
 		case <-ended:
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Fatal("a snapshot is waited for although the node ends")
 		}
 	}

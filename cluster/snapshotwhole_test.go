@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/fault"
 )
 
-// filesIn returns what is in a data directory.
-func filesIn(t *testing.T, cfg Config) (names []string) {
+// listDataDir returns what is in a data directory.
+func listDataDir(t *testing.T, cfg Config) (names []string) {
 	t.Helper()
 	list, err := os.ReadDir(cfg.DataDir)
 	if err != nil {
@@ -26,16 +26,16 @@ func filesIn(t *testing.T, cfg Config) (names []string) {
 	return names
 }
 
-// TestWholeSnapshotNeedsNoRoom: a master makes its snapshot whole for another one without a file, which
+// TestFullSnapshotNeedsNoDiskSpace: a master makes its snapshot whole for another one without a file, which
 // could fill its disk, and for one master at a time.
-func TestWholeSnapshotNeedsNoRoom(t *testing.T) {
+func TestFullSnapshotNeedsNoDiskSpace(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	c := newTestCluster(t, 1, localSnapshots)
+	c := newTestCluster(t, 1, withLocalSnapshots)
 	c.startAll()
-	c.backlog()
-	c.snapshot(0)
+	c.submitBacklog()
+	c.takeSnapshot(0)
 	kept := c.nodes[0].raftNode.Load().snapshots.Snapshots
 	kept.HeldBytes = 100 // it is made twice
 	list, err := kept.List()
@@ -51,7 +51,7 @@ func TestWholeSnapshotNeedsNoRoom(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer source.Close()
-	before := filesIn(t, c.cfgs[0])
+	before := listDataDir(t, c.cfgs[0])
 	whole, _, err := source.(transport.LocalSnapshot).Whole()
 	if err != nil {
 		t.Fatal(err)
@@ -60,7 +60,7 @@ func TestWholeSnapshotNeedsNoRoom(t *testing.T) {
 	if _, err := io.ReadFull(whole, make([]byte, 10)); err != nil {
 		t.Fatal(err)
 	}
-	if after := filesIn(t, c.cfgs[0]); !slices.Equal(after, before) {
+	if after := listDataDir(t, c.cfgs[0]); !slices.Equal(after, before) {
 		t.Errorf("the data directory has %v, and had %v", after, before)
 	}
 	if !kept.IsSending() {
@@ -86,7 +86,7 @@ func TestWholeSnapshotNeedsNoRoom(t *testing.T) {
 		t.Errorf("%d of %d bytes are another table, %v", sent.Len(), size, err)
 	}
 	c.submit("")
-	c.snapshot(0)
+	c.takeSnapshot(0)
 	if _, _, err := source.(transport.LocalSnapshot).Whole(); !errors.Is(err, snapshots.ErrSuperseded) {
 		t.Errorf("a snapshot that is not the newest one: %v", err)
 	}
@@ -108,8 +108,8 @@ func openNewest(t *testing.T, n *Node) *snapshots.LocalSnapshot {
 	return source.(*snapshots.LocalSnapshot)
 }
 
-// receiveWhole reads a snapshot as another master would.
-func receiveWhole(l *snapshots.LocalSnapshot) error {
+// receiveFull reads a snapshot as another master would.
+func receiveFull(l *snapshots.LocalSnapshot) error {
 	whole, _, err := l.Whole()
 	if err != nil {
 		return err
@@ -119,80 +119,80 @@ func receiveWhole(l *snapshots.LocalSnapshot) error {
 	return err
 }
 
-// atEnd is an empty reader that tells when it is reached. Behind a snapshot, that is when the first pass
+// onReadHook is an empty reader that tells when it is reached. Behind a snapshot, that is when the first pass
 // has read all pieces but those of the last page table.
-type atEnd func()
+type onReadHook func()
 
-func (f atEnd) Read([]byte) (int, error) {
+func (f onReadHook) Read([]byte) (int, error) {
 	f()
 	return 0, io.EOF
 }
 
-// TestSmallSnapshotIsMadeWholeOnce: nothing is read from disk while Raft's deadline runs.
-func TestSmallSnapshotIsMadeWholeOnce(t *testing.T) {
+// TestSmallSnapshotIsExpandedOnce: nothing is read from disk while Raft's deadline runs.
+func TestSmallSnapshotIsExpandedOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	c := newTestCluster(t, 1, localSnapshots)
+	c := newTestCluster(t, 1, withLocalSnapshots)
 	n := c.start(0)
-	c.backlog()
-	snapshot := c.snapshot(0)
+	c.submitBacklog()
+	snapshot := c.takeSnapshot(0)
 	l := openNewest(t, n)
-	l.Reader = io.MultiReader(l.Reader, atEnd(func() { damage(t, snapshot) }))
-	if err := receiveWhole(l); err != nil {
+	l.Reader = io.MultiReader(l.Reader, onReadHook(func() { corruptPayload(t, snapshot) }))
+	if err := receiveFull(l); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestDamageEndsTheSender: a leader that cannot give others a copy makes way, whichever pass finds it out.
-func TestDamageEndsTheSender(t *testing.T) {
+// TestCorruptPayloadStopsSnapshotSender: a leader that cannot give others a copy makes way, whichever pass finds it out.
+func TestCorruptPayloadStopsSnapshotSender(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
 	for _, pass := range []string{"first", "second"} {
 		t.Run(pass, func(t *testing.T) {
-			c := newTestCluster(t, 1, localSnapshots)
+			c := newTestCluster(t, 1, withLocalSnapshots)
 			n := c.start(0)
-			c.backlog()
-			snapshot := c.snapshot(0)
+			c.submitBacklog()
+			snapshot := c.takeSnapshot(0)
 			l := openNewest(t, n)
 			if pass == "first" {
-				damage(t, snapshot)
+				corruptPayload(t, snapshot)
 			} else {
 				n.snapshots().Snapshots.HeldBytes = 0
-				l.Reader = io.MultiReader(l.Reader, atEnd(func() { damage(t, snapshot) }))
+				l.Reader = io.MultiReader(l.Reader, onReadHook(func() { corruptPayload(t, snapshot) }))
 			}
-			if receiveWhole(l) == nil || receiveWhole(openNewest(t, n)) == nil {
+			if receiveFull(l) == nil || receiveFull(openNewest(t, n)) == nil {
 				t.Fatal("a damaged payload was sent")
 			}
-			_ = ended(t, n, fault.Disk)
+			_ = awaitFault(t, n, fault.Disk)
 		})
 	}
 }
 
-// TestSenderHealsGroups: neither damage to what memory has intact nor a snapshot that is being removed
+// TestSnapshotSenderRepairsGroupsFromMemory: neither damage to what memory has intact nor a snapshot that is being removed
 // ends a leader, however often.
-func TestSenderHealsGroups(t *testing.T) {
+func TestSnapshotSenderRepairsGroupsFromMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	c := newTestCluster(t, 1, func(_ int, cfg *Config) { cfg.hooks.localBytes = 1 })
+	c := newTestCluster(t, 1, func(_ int, cfg *Config) { cfg.hooks.minLocalBytes = 1 })
 	n := c.start(0)
-	c.backlog()
-	c.snapshot(0)
+	c.submitBacklog()
+	c.takeSnapshot(0)
 	for range 2 {
 		old := openNewest(t, n)
-		file := pieces(t, old.Dir())[0]
+		file := listLinkedSegments(t, old.Dir())[0]
 		if err := os.Truncate(file, 0); err != nil {
 			t.Fatal(err)
 		}
-		if receiveWhole(openNewest(t, n)) == nil {
+		if receiveFull(openNewest(t, n)) == nil {
 			t.Fatal("a damaged group was sent")
 		}
-		if err := receiveWhole(old); !errors.Is(err, snapshots.ErrSuperseded) {
+		if err := receiveFull(old); !errors.Is(err, snapshots.ErrSuperseded) {
 			t.Fatalf("a snapshot that is being removed: %v", err)
 		}
-		if err := receiveWhole(openNewest(t, n)); err != nil {
+		if err := receiveFull(openNewest(t, n)); err != nil {
 			t.Fatal(err)
 		}
 		c.submit("")

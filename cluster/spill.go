@@ -11,32 +11,32 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// newSpills returns what gives each new table a Spill: packed tasks go to this master's data
+// newSpillFactory returns what gives each new table a Spill: packed tasks go to this master's data
 // directory, also while the disk is low. The tables share a store, since a store keeps its last file. The
 // node does not survive what a table cannot read back, whoever asked for it.
-func (n *Node) newSpills() func() *fsm.Spill {
+func (n *Node) newSpillFactory() func() *fsm.Spill {
 	n.spills = n.newSpillStore()
-	lost := func(err *fsm.SpillError) { n.crash(&fault.Error{Kind: fault.Disk, Err: err}) }
-	var refused atomic.Int64 // bytes since the last piece that was kept
+	onLost := func(err *fsm.SpillError) { n.crash(&fault.Error{Kind: fault.Disk, Err: err}) }
+	var rejectedBytes atomic.Int64 // bytes since the last piece that was kept
 	keep := func(b []byte) io.ReaderAt {
 		piece := n.spills.Keep(b)
 		if piece != nil {
-			refused.Store(0)
-		} else if refused.Add(int64(len(b))) > mostRefused && n.memory.LowNow() {
-			n.crash(&fault.Error{Kind: fault.Disk, Err: errNoRoom})
+			rejectedBytes.Store(0)
+		} else if rejectedBytes.Add(int64(len(b))) > maxRejectedSpillBytes && n.memory.LowNow() {
+			n.crash(&fault.Error{Kind: fault.Disk, Err: errSpillNoSpace})
 		}
 		return piece
 	}
 	return func() *fsm.Spill {
-		return &fsm.Spill{Above: n.cfg.PayloadMemory, Keep: keep, Join: spill.Join, CacheLock: new(sync.Mutex), Lost: lost}
+		return &fsm.Spill{Above: n.cfg.PayloadMemory, Keep: keep, Join: spill.Join, CacheLock: new(sync.Mutex), Lost: onLost}
 	}
 }
 
-// mostRefused is how many bytes of tasks may find no room on disk while memory is low. Then the master exits with
+// maxRejectedSpillBytes is how many bytes of tasks may find no room on disk while memory is low. Then the master exits with
 // the cause, before the kernel kills it without one.
-const mostRefused = 8 << 20
+const maxRejectedSpillBytes = 8 << 20
 
-var errNoRoom = errors.New("tasks cannot be written to the data directory and do not fit into memory: make room on its file system")
+var errSpillNoSpace = errors.New("tasks cannot be written to the data directory and do not fit into memory: make room on its file system")
 
 // crash ends the process at once.
 func (n *Node) crash(f *fault.Error) {

@@ -15,8 +15,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// parkedLiveBytes is the live heap from which a master with a limit of 400 MiB rejects new work.
-const parkedLiveBytes = 400 << 20 * 3 / 4
+// maxParkedLiveBytes is the live heap from which a master with a limit of 400 MiB rejects new work.
+const maxParkedLiveBytes = 400 << 20 * 3 / 4
 
 // BenchmarkParked reports the live heap of a state with suspended workflows, with a master's default settings and
 // spill files: the largest while they are created, and after a snapshot of them is restored.
@@ -34,9 +34,9 @@ func BenchmarkParked(b *testing.B) {
 				config := benchSpill(b)
 				state := newParkedState(b, config)
 				peak := 0.0
-				for i := range tt.workflows / parkedAtOnce {
+				for i := range tt.workflows / parkBatchSize {
 					state.park(b, tt.steps, tt.size)
-					if (i+1)*parkedAtOnce%(tt.workflows/20) == 0 {
+					if (i+1)*parkBatchSize%(tt.workflows/20) == 0 {
 						peak = max(peak, liveMiB(b))
 					}
 				}
@@ -65,14 +65,14 @@ func liveMiB(b *testing.B) float64 {
 	runtime.GC()
 	var stats runtime.MemStats
 	runtime.ReadMemStats(&stats)
-	if stats.HeapAlloc > parkedLiveBytes {
-		b.Fatalf("the live heap has %d MiB, want at most %d", stats.HeapAlloc>>20, parkedLiveBytes>>20)
+	if stats.HeapAlloc > maxParkedLiveBytes {
+		b.Fatalf("the live heap has %d MiB, want at most %d", stats.HeapAlloc>>20, maxParkedLiveBytes>>20)
 	}
 	return float64(stats.HeapAlloc) / (1 << 20)
 }
 
-// parkedAtOnce is how many workflows run concurrently.
-const parkedAtOnce = 100
+// parkBatchSize is how many workflows run concurrently.
+const parkBatchSize = 100
 
 type parkedState struct {
 	machine *fsm.Machine
@@ -85,7 +85,7 @@ func newParkedState(b *testing.B, config *fsm.Spill) *parkedState {
 	s.apply(b, &fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Level: fsm.Level}}})
 	s.apply(b, &fsmpb.Command{Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: fsm.Level}}})
 	s.apply(b, &fsmpb.Command{Kind: &fsmpb.Command_OpenSession{OpenSession: &fsmpb.OpenSession{
-		Worker: "w", Boot: "b", Slots: parkedAtOnce, Steps: true, Queues: []*fsmpb.QueueWeight{{Queue: fsm.DefaultQueue, Weight: 1}},
+		Worker: "w", Boot: "b", Slots: parkBatchSize, Steps: true, Queues: []*fsmpb.QueueWeight{{Queue: fsm.DefaultQueue, Weight: 1}},
 	}}})
 	return s
 }
@@ -100,14 +100,14 @@ func (s *parkedState) apply(b *testing.B, c *fsmpb.Command) fsm.Result {
 	return result
 }
 
-// park runs parkedAtOnce new workflows until they wait for a signal.
+// park runs parkBatchSize new workflows until they wait for a signal.
 func (s *parkedState) park(b *testing.B, steps, size int) {
 	submit := new(fsmpb.Submit)
-	for range parkedAtOnce {
+	for range parkBatchSize {
 		submit.Tasks = append(submit.Tasks, &fsmpb.TaskSpec{Kind: "agent", Payload: []byte("{}")})
 	}
 	s.apply(b, &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: submit}})
-	assign := &fsmpb.Assign{Session: s.machine.SessionOf("w").ID, N: parkedAtOnce}
+	assign := &fsmpb.Assign{Session: s.machine.SessionOf("w").ID, N: parkBatchSize}
 	tasks := s.apply(b, &fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: assign}}).Tasks
 	for step := range steps {
 		checkpoint := &fsmpb.Checkpoint{Worker: "w", Boot: "b"}

@@ -10,15 +10,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestSpillsOfOneNode: tables that follow one another leave no file behind for each.
-func TestSpillsOfOneNode(t *testing.T) {
+// TestStateMachinesShareOneSpillFile: tables that follow one another leave no file behind for each.
+func TestStateMachinesShareOneSpillFile(t *testing.T) {
 	dir, err := datadir.Open(t.TempDir(), datadir.Options{Create: true, Name: "n1"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer dir.Close()
 	n := &Node{dir: dir, upkeep: upkeep{disk: &pressure.Disk{Measure: dir.Space}}, log: slog.New(slog.DiscardHandler)}
-	spills := n.newSpills()
+	spills := n.newSpillFactory()
 	for range 3 {
 		if spills().Keep([]byte("payloads")) == nil {
 			t.Fatal("payloads were not kept")
@@ -33,10 +33,10 @@ func TestSpillsOfOneNode(t *testing.T) {
 // TestChangesOnALowDisk: changed tasks leave memory, and their payloads are not written again.
 func TestChangesOnALowDisk(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, 1, onDisk)
+	c := newTestCluster(t, 1, withTasksOnDisk)
 	c.startAll()
-	c.spilled()
-	c.snapshot(0)
+	c.submitSpilledTasks()
+	c.takeSnapshot(0)
 	c.crash(0)
 	c.cfgs[0].hooks.space = func() (datadir.Space, error) { return datadir.Space{Free: 256 << 20}, nil }
 	n := c.start(0)
@@ -47,12 +47,12 @@ func TestChangesOnALowDisk(t *testing.T) {
 	for id := range uint64(1500) {
 		ids = append(ids, 1+id*7%1500)
 	}
-	c.accepted(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: ids}}})
-	c.snapshot(0)
-	if written, inMemory := n.spills.Offered()-before, n.local.Store.Offered(); written == 0 || written+inMemory > 2<<20 {
+	c.mustPropose(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: ids}}})
+	c.takeSnapshot(0)
+	if written, inMemory := n.spills.Offered()-before, n.localWriter.Store.Offered(); written == 0 || written+inMemory > 2<<20 {
 		t.Errorf("%d bytes were spilled and %d stayed in memory, for changes of 6 MiB of tasks", written, inMemory)
 	}
 	c.crash(0)
 	c.start(0)
-	c.sameDigest()
+	c.checkDigestsEqual()
 }

@@ -20,8 +20,8 @@ func (c *testCluster) setToken(name string) {
 	}
 }
 
-// tokensOf returns the names of the tokens that a node knows.
-func tokensOf(n *Node) string {
+// tokenNames returns the names of the tokens that a node knows.
+func tokenNames(n *Node) string {
 	var names []string
 	known, _ := n.Tokens()
 	for t := range known.All() {
@@ -48,7 +48,7 @@ func TestRestoreTokens(t *testing.T) {
 		c.startAll()
 		c.setToken("admin")
 		for _, n := range c.nodes {
-			eventually(t, "every master knows the token", func() bool { return tokensOf(n) == "[admin]" })
+			eventually(t, "every master knows the token", func() bool { return tokenNames(n) == "[admin]" })
 		}
 		_, changed := c.nodes[c.follower()].Tokens()
 		if _, err := c.nodes[c.leader()].RestoreWith(t.Context(), bytes.NewReader(file.Bytes()), restore.Options{KeepTokens: keep}); err != nil {
@@ -56,8 +56,8 @@ func TestRestoreTokens(t *testing.T) {
 		}
 		<-changed
 		for _, n := range c.nodes {
-			eventually(t, fmt.Sprintf("keep %v: %s knows %s", keep, n.cfg.Name, want), func() bool { return tokensOf(n) == want })
+			eventually(t, fmt.Sprintf("keep %v: %s knows %s", keep, n.cfg.Name, want), func() bool { return tokenNames(n) == want })
 		}
-		c.sameDigest()
+		c.checkDigestsEqual()
 	}
 }

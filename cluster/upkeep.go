@@ -38,7 +38,7 @@ func (n *Node) wireUpkeep() {
 	c := &n.cfg
 	n.history = history.New(history.Config{
 		ArchiveBytes: c.ArchiveBytes, OutputBytes: c.OutputBytes, EventBytes: c.EventBytes, Backups: c.Backups, Log: n.log,
-		Dir: n.dir, Disk: n.disk, Peers: n.peers, Applier: n.applier, State: n.table, Leader: n.leader,
+		Dir: n.dir, Disk: n.disk, Peers: n.peers, Applier: n.applier, State: n.state, Leader: n.leader,
 		CatchUp: n.CatchUp, CaughtUp: n.CaughtUp, WallClock: c.wallClock, LogBytesSince: n.store.BytesSince,
 		FoundDamage: func(what string, err error) { n.healer.ReportDamage(what, err) },
 		TuneArchive: c.hooks.archive, TuneOutput: c.hooks.output, TuneEvents: c.hooks.events,
@@ -50,35 +50,35 @@ func (n *Node) wireUpkeep() {
 	})
 	n.divergence = divergence.New(n.ctx, divergence.Config{
 		Self: c.self(), Listed: c.Peers, Bind: c.Bind, DataDir: c.DataDir, Version: c.Version, Log: n.log,
-		Dir: n.dir, Store: n.store, Peers: n.peers, Applier: n.applier, State: n.table, Leader: n.leader,
-		FormedBefore: n.formedBefore, DiskHangs: n.diskHangs, Fail: n.fail,
+		Dir: n.dir, Store: n.store, Peers: n.peers, Applier: n.applier, State: n.state, Leader: n.leader,
+		FormedBefore: n.alreadyFormed, DiskHangs: n.isDiskHung, Fail: n.fail,
 	})
 	n.members = membership.New(n.ctx, membership.Config{
-		Self: c.self(), Listed: c.ordered(), GRPC: c.GRPC, HTTP: c.HTTP, Version: c.Version, Join: c.Join, Admit: c.Admit,
+		Self: c.self(), Listed: c.sortedPeers(), GRPC: c.GRPC, HTTP: c.HTTP, Version: c.Version, Join: c.Join, Admit: c.Admit,
 		AutoJoin: c.AutoJoin, Rejoin: c.Rejoin, Heartbeat: c.Heartbeat, RemoveReplacedAfter: c.RemoveReplacedAfter, Negotiator: c.Negotiator, Log: n.log,
-		Dir: n.dir, Store: n.store, Port: n.port, Peers: n.peers, Replica: n.replica, Applier: n.applier, State: n.table,
+		Dir: n.dir, Store: n.store, Port: n.port, Peers: n.peers, Replica: n.replica, Applier: n.applier, State: n.state,
 		Leader: n.leader, Handover: n.handover, Lock: n.lock,
-		Started: n.started, Propose: n.Propose, Fail: n.failWith, AtRisk: n.divergence.AtRisk, CopiesHistory: n.history.Copying,
+		Started: n.started, Propose: n.Propose, Fail: n.failWithError, AtRisk: n.divergence.AtRisk, CopiesHistory: n.history.Copying,
 	})
 	n.healer = healing.New(n.ctx, healing.Config{
 		Name: c.Name, ScrubRate: c.ScrubRate, ScrubInterval: c.ScrubInterval, Log: n.log,
-		Dir: n.dir, Store: n.store, Disk: n.disk, Peers: n.peers, Replica: n.replica, Applier: n.applier, State: n.table,
+		Dir: n.dir, Store: n.store, Disk: n.disk, Peers: n.peers, Replica: n.replica, Applier: n.applier, State: n.state,
 		Engine: n.engine, Leader: n.leader, Snapshots: n.snapshots,
 		Propose: n.Propose, CaughtUp: n.CaughtUp, CheckData: n.divergence.CheckData,
 	})
 	n.compactor = reclaim.New(reclaim.Config{
 		TailBytes: c.TailBytes, Log: n.log,
-		Dir: n.dir, Store: n.store, Spills: n.spills, Disk: n.disk, Replica: n.replica, Applier: n.applier, State: n.table, Snapshots: n.snapshots,
+		Dir: n.dir, Store: n.store, Spills: n.spills, Disk: n.disk, Replica: n.replica, Applier: n.applier, State: n.state, Snapshots: n.snapshots,
 		CatchUp: n.CatchUp, ApplyBeyond: n.healer.ApplyBeyond, RemoveAsides: n.healer.RemoveAsides,
 	})
 	n.restore = restore.New(restore.Config{
 		AwaitRestore: c.AwaitRestore, PayloadMemory: c.PayloadMemory, Log: n.log,
-		Dir: n.dir, Disk: n.disk, Replica: n.replica, State: n.table, Transferring: n.handover.Locker(),
+		Dir: n.dir, Disk: n.disk, Replica: n.replica, State: n.state, Transferring: n.handover.Locker(),
 		Read: n.Read, Now: n.Now, Finalize: n.members.Finalize,
 	})
 	n.shipping = shipping.New(shipping.Config{
 		Name: c.Name, Version: c.Version, Backups: c.Backups, Log: n.log,
-		Dir: n.dir, Store: n.store, Disk: n.disk, Peers: n.peers, Applier: n.applier, State: n.table, Leader: n.leader, History: n.history,
+		Dir: n.dir, Store: n.store, Disk: n.disk, Peers: n.peers, Applier: n.applier, State: n.state, Leader: n.leader, History: n.history,
 		Read: n.Read, Now: n.Now, NoteDamage: n.healer.NoteDamage, Faulty: func() bool { return n.err != nil },
 	})
 }

@@ -25,26 +25,26 @@ import (
 // port listens.
 
 func (n *Node) wireEngine() {
-	n.table = leader.NewState(fsm.New())
+	n.state = leader.NewState(fsm.New())
 	n.peers = &peers.Roster{
-		Name: n.cfg.Name, Log: n.log, WallClock: n.cfg.wallClock, OnChange: n.peersChanged, OnUnreachable: n.lock.Failed,
+		Name: n.cfg.Name, Log: n.log, WallClock: n.cfg.wallClock, OnChange: n.onPeersChanged, OnUnreachable: n.lock.Failed,
 		Removed: func() { n.members.Removed() }, OnUpgrade: func() { n.history.RefetchEvents() },
 	}
-	n.replica = &replica.Replica{Peers: n.peers, Leader: n.leader, Isolated: n.isolated, Closing: n.ctx.Done(), Fsync: n.fsyncNow, Fatal: n.fail}
+	n.replica = &replica.Replica{Peers: n.peers, Leader: n.leader, Isolated: n.isolated, Closing: n.ctx.Done(), Fsync: n.recentFsync, Fatal: n.fail}
 	n.engine = leader.NewEngine(leader.Config{
 		ClusterID: n.ClusterID, Name: n.cfg.Name, GRPC: n.cfg.GRPC, HTTP: n.cfg.HTTP, SessionTTL: n.cfg.SessionTTL, QueueDepth: n.cfg.QueueDepth,
 		PushDialer: n.cfg.PushDialer, TraceEvents: n.cfg.TraceEvents, Logger: n.cfg.Logger, Wall: n.cfg.wallClock,
 		InitialCommands: func() []*fsmpb.Command { return n.members.InitialCommands() },
 		Output:          func() *output.Store { return n.history.Output() },
 		ArchiveBehind:   func() bool { return n.history.ArchiveBehind() },
-	}, n.table, n.replica)
+	}, n.state, n.replica)
 }
 
 func (n *Node) wirePressure() {
 	n.disk = &pressure.Disk{
 		SetLow: n.engine.SetDiskLow, SetExhausted: n.engine.SetDiskExhausted,
 		Log: n.log, Measure: n.dir.Space, FsyncP99: n.fsyncP99, Shed: func(all bool) { n.store.ReleaseSpareSpace(all) },
-		Limit: time.Duration(slowDisk * float64(n.cfg.Heartbeat)),
+		Limit: time.Duration(slowDiskFraction * float64(n.cfg.Heartbeat)),
 	}
 	if n.cfg.hooks.space != nil {
 		n.disk.Measure = n.cfg.hooks.space
@@ -56,42 +56,42 @@ func (n *Node) wirePressure() {
 }
 
 func (n *Node) wireApplier() {
-	newSpill := n.newSpills()
-	n.table.Update(func(m *fsm.Machine) { m.Spill(newSpill()) })
-	n.local = &snapshots.LocalWriter{Store: n.newSpillStore(), MinBytes: cmp.Or(n.cfg.hooks.localBytes, snapshots.MinLocalBytes), Log: n.log, LowDisk: n.disk.Low}
+	newSpill := n.newSpillFactory()
+	n.state.Update(func(m *fsm.Machine) { m.Spill(newSpill()) })
+	n.localWriter = &snapshots.LocalWriter{Store: n.newSpillStore(), MinBytes: cmp.Or(n.cfg.hooks.minLocalBytes, snapshots.MinLocalBytes), Log: n.log, LowDisk: n.disk.Low}
 	n.applier = apply.New(n.ctx, apply.Config{
-		Name: n.cfg.Name, Log: n.log, State: n.table, Tokens: n.tokens, NewSpill: newSpill, SpillStore: n.spills, LocalWriter: n.local,
-		OnApplied: n.engine.Applied, OnReplaced: n.tableReplaced, OnClusterChange: n.peersChanged, OnClusterLock: n.lock.Applied, Fatal: n.fail,
+		Name: n.cfg.Name, Log: n.log, State: n.state, Tokens: n.tokens, NewSpill: newSpill, SpillStore: n.spills, LocalWriter: n.localWriter,
+		OnApplied: n.engine.Applied, OnReplaced: n.onStateReplaced, OnClusterChange: n.onPeersChanged, OnClusterLock: n.lock.Applied, Fatal: n.fail,
 		GetLog:       func(index uint64, l *raft.Log) error { return n.store.GetLog(index, l) },
 		AwaitHistory: func() error { return n.history.AwaitDurable(n.ctx) },
 		ApplyHook:    n.cfg.hooks.applied, RestoreHook: n.cfg.hooks.restored,
 	})
 	n.cfg.Negotiator.SetTokenLookup(func(id trust.Pin) bool {
-		known, _ := n.tokens.Get()
-		t := known.WithID(id)
+		tokens, _ := n.tokens.Get()
+		t := tokens.WithID(id)
 		return t != nil && slices.ContainsFunc(t.Secrets, func(s fsm.TokenSecret) bool {
 			return s.ID == id && n.cfg.Negotiator.Trusts(s.ClusterKey) // a token ends with the key that it is for
 		})
 	})
 }
 
-// tableReplaced is called with the new state machine, under the table's write lock.
-func (n *Node) tableReplaced(m *fsm.Machine) {
+// onStateReplaced is called with the new state machine, under the table's write lock.
+func (n *Node) onStateReplaced(m *fsm.Machine) {
 	n.engine.Restored()
 	if m.RestoreID() != "" {
 		n.history.Restored()
 	}
 }
 
-func (n *Node) storeConfig() logstore.Config {
+func (n *Node) logStoreConfig() logstore.Config {
 	c := logstore.Config{
 		Path: n.dir.LogPath(), Owner: n.dir.Identity().Owner(), Kind: logstore.Kind(n.cfg.LogStore), Logger: n.log,
-		WriteDeadline: replica.IsolationTimeout, HangLimit: giveUpAfter, BeforeWrite: n.cfg.hooks.beforeWrite,
-		SegmentBytes: n.cfg.hooks.segmentBytes, Disk: n.cfg.hooks.disk, BeforeRaftPanic: n.cfg.hooks.left,
-		OnHang: n.isolate, OnResume: n.rejoin, BeforeStore: n.storing, AfterStore: func() { n.port.Wake() },
+		WriteDeadline: replica.IsolationTimeout, HangLimit: hungWriteTimeout, BeforeWrite: n.cfg.hooks.beforeWrite,
+		SegmentBytes: n.cfg.hooks.segmentBytes, Disk: n.cfg.hooks.disk, BeforeRaftPanic: n.cfg.hooks.beforeRaftPanic,
+		OnHang: n.isolate, OnResume: n.endIsolation, BeforeStore: n.onStoringEntries, AfterStore: func() { n.port.Wake() },
 		Committed: n.applier.Index, OnReplaced: func(from, to uint64) { n.divergence.OnCommittedConflict(from, to) },
 		OnFatal: func(err error) {
-			n.storeDead.Store(true)
+			n.storeFailed.Store(true)
 			n.fail(&fault.Error{Kind: fault.Disk, Err: err})
 		},
 	}
@@ -101,17 +101,17 @@ func (n *Node) storeConfig() logstore.Config {
 	return c
 }
 
-// storing has the followers write a leader's new entries while it writes them itself, and has any master decode them.
-func (n *Node) storing(logs []*raft.Log) {
-	if m := n.raftNode.Load(); m != nil && m.raft.State() == raft.Leader && logs[0].Term == m.raft.CurrentTerm() {
-		m.transport.SendAhead(m.raft, logs)
+// onStoringEntries has the followers write a leader's new entries while it writes them itself, and has any master decode them.
+func (n *Node) onStoringEntries(logs []*raft.Log) {
+	if rn := n.raftNode.Load(); rn != nil && rn.raft.State() == raft.Leader && logs[0].Term == rn.raft.CurrentTerm() {
+		rn.transport.SendAhead(rn.raft, logs)
 	}
 	n.applier.DecodeAhead(logs)
 }
 
 func (n *Node) fsyncP99() time.Duration { return n.store.FsyncP99() }
 
-func (n *Node) fsyncNow() time.Duration {
+func (n *Node) recentFsync() time.Duration {
 	median, _ := n.store.RecentFsync()
 	return median
 }

@@ -17,11 +17,11 @@ type Writer struct {
 }
 
 // Write implements io.Writer.
-func (c Writer) Write(p []byte) (int, error) {
-	if err := c.Ctx.Err(); err != nil {
+func (w Writer) Write(p []byte) (int, error) {
+	if err := w.Ctx.Err(); err != nil {
 		return 0, err
 	}
-	return c.To.Write(p)
+	return w.To.Write(p)
 }
 
 // Future waits for a Raft future, which may never resolve, or for ctx.
@@ -48,8 +48,8 @@ func Value[T any](ctx context.Context, call func() (T, error)) (T, error) {
 	case r := <-done:
 		return r.value, r.err
 	case <-ctx.Done():
-		var none T
-		return none, ctx.Err()
+		var zero T
+		return zero, ctx.Err()
 	}
 }
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestLogThatNeverAnswers: a log that has failed holds nobody up.
-func TestLogThatNeverAnswers(t *testing.T) {
+// TestValueAbandonsHungCall: a log that has failed holds nobody up.
+func TestValueAbandonsHungCall(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	stuck := make(chan struct{})
 	defer close(stuck)

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// TestVirtualTimePasses: a goroutine that waits for a Mutex does not hold up the time
+// TestWaitersDoNotBlockVirtualTime: a goroutine that waits for a Mutex does not hold up the time
 // that its holder waits for.
-func TestVirtualTimePasses(t *testing.T) {
+func TestWaitersDoNotBlockVirtualTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New()
 		var held, got sync.WaitGroup

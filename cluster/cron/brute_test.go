@@ -7,35 +7,35 @@ import (
 	"time"
 )
 
-// matcher answers by the book whether a wall-clock minute is in an expression; it
+// referenceMatcher answers by the book whether a wall-clock minute is in an expression; it
 // shares nothing with the package or with gronx.
-type matcher struct {
+type referenceMatcher struct {
 	minute, hour, dom, month, dow [60]bool
-	either                        bool // both days are restricted
-	last                          bool // L as day of month
+	eitherDay                     bool // both days are restricted
+	lastDay                       bool // L as day of month
 	nth                           int  // of the weekday in dow; 0: any
-	wholeDay                      bool
+	everyHour                     bool
 }
 
-func newMatcher(expr string) *matcher {
+func newReferenceMatcher(expr string) *referenceMatcher {
 	f := strings.Fields(expr)
-	m := &matcher{minute: setOf(f[0], 0, 59), hour: setOf(f[1], 0, 23), month: setOf(f[3], 1, 12)}
-	if m.last = f[2] == "L"; !m.last {
-		m.dom = setOf(f[2], 1, 31)
+	m := &referenceMatcher{minute: parseValueSet(f[0], 0, 59), hour: parseValueSet(f[1], 0, 23), month: parseValueSet(f[3], 1, 12)}
+	if m.lastDay = f[2] == "L"; !m.lastDay {
+		m.dom = parseValueSet(f[2], 1, 31)
 	}
 	weekday, n, _ := strings.Cut(f[4], "#")
 	m.nth, _ = strconv.Atoi(n)
-	m.dow = setOf(weekday, 0, 6)
+	m.dow = parseValueSet(weekday, 0, 6)
 	m.dow[0] = m.dow[0] || m.dow[7]
-	m.either = f[2][0] != '*' && f[4] != "*" && !strings.HasPrefix(f[4], "*/")
-	m.wholeDay = true
+	m.eitherDay = f[2][0] != '*' && f[4] != "*" && !strings.HasPrefix(f[4], "*/")
+	m.everyHour = true
 	for _, on := range m.hour[:24] {
-		m.wholeDay = m.wholeDay && on
+		m.everyHour = m.everyHour && on
 	}
 	return m
 }
 
-func setOf(s string, low, high int) (out [60]bool) {
+func parseValueSet(s string, low, high int) (out [60]bool) {
 	for item := range strings.SplitSeq(s, ",") {
 		span, stepText, _ := strings.Cut(item, "/")
 		step, err := strconv.Atoi(stepText)
@@ -59,46 +59,46 @@ func setOf(s string, low, high int) (out [60]bool) {
 	return out
 }
 
-// wall is what a clock on the wall shows, in minutes since 1970.
-type wall int64
+// wallMinute is what a clock on the wall shows, in minutes since 1970.
+type wallMinute int64
 
-func (m *matcher) matches(w wall) bool {
+func (m *referenceMatcher) matches(w wallMinute) bool {
 	if !m.minute[w%60] || !m.hour[w/60%24] {
 		return false
 	}
 	t := time.Unix(int64(w)*60, 0).UTC()
-	dom := m.dom[t.Day()] || m.last && t.AddDate(0, 0, 1).Day() == 1
+	dom := m.dom[t.Day()] || m.lastDay && t.AddDate(0, 0, 1).Day() == 1
 	dow := m.dow[t.Weekday()] && (m.nth == 0 || (t.Day()+6)/7 == m.nth)
-	if m.either {
+	if m.eitherDay {
 		return m.month[t.Month()] && (dom || dow)
 	}
 	return m.month[t.Month()] && dom && dow
 }
 
-// minuteOf is one minute that passes: the instant, what the wall clock shows, and
+// minuteSample is one minute that passes: the instant, what the wall clock shows, and
 // what it should have shown next.
-type minuteOf struct {
-	at             int64
-	shows, awaited wall
-	again          bool // it has shown that before
+type minuteSample struct {
+	at              int64
+	shows, expected wallMinute
+	repeated        bool // it has shown that before
 }
 
-func (m *minuteOf) jumps() bool { return m.again || m.awaited != m.shows }
+func (m *minuteSample) isJump() bool { return m.repeated || m.expected != m.shows }
 
-func minutes(t *testing.T, zone string, from time.Time, years int) []minuteOf {
+func sampleMinutes(t *testing.T, zone string, from time.Time, years int) []minuteSample {
 	t.Helper()
 	loc, err := time.LoadLocation(zone)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var out []minuteOf
-	newest := wall(0)
+	var out []minuteSample
+	newest := wallMinute(0)
 	for at, end := from, from.AddDate(years, 0, 0); at.Before(end); at = at.Add(time.Minute) {
 		_, offset := at.In(loc).Zone()
-		shows := wall(at.Unix()+int64(offset)) / 60
-		m := minuteOf{at: at.Unix(), shows: shows, awaited: shows, again: shows <= newest}
-		if !m.again && newest != 0 {
-			m.awaited = newest + 1
+		shows := wallMinute(at.Unix()+int64(offset)) / 60
+		m := minuteSample{at: at.Unix(), shows: shows, expected: shows, repeated: shows <= newest}
+		if !m.repeated && newest != 0 {
+			m.expected = newest + 1
 		}
 		newest = max(newest, shows)
 		out = append(out, m)
@@ -107,14 +107,14 @@ func minutes(t *testing.T, zone string, from time.Time, years int) []minuteOf {
 }
 
 // fires says by the book whether a rule fires at this minute.
-func (m *minuteOf) fires(x *matcher) bool {
+func (m *minuteSample) fires(x *referenceMatcher) bool {
 	switch {
-	case x.wholeDay:
+	case x.everyHour:
 		return x.matches(m.shows)
-	case m.again:
+	case m.repeated:
 		return false
 	}
-	for w := m.awaited; w <= m.shows; w++ { // more than one behind a gap
+	for w := m.expected; w <= m.shows; w++ { // more than one behind a gap
 		if x.matches(w) {
 			return true
 		}
@@ -122,9 +122,9 @@ func (m *minuteOf) fires(x *matcher) bool {
 	return false
 }
 
-// TestBruteForce compares Next with every minute of several years in zones whose
+// TestNextMatchesBruteForce compares Next with every minute of several years in zones whose
 // clocks jump by an hour, half an hour, at midnight, by a day, or for Ramadan (S11).
-func TestBruteForce(t *testing.T) {
+func TestNextMatchesBruteForce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -148,24 +148,24 @@ func TestBruteForce(t *testing.T) {
 	for _, zone := range zones {
 		t.Run(zone.name, func(t *testing.T) {
 			t.Parallel()
-			all := minutes(t, zone.name, time.Date(zone.from, 1, 1, 0, 0, 0, 0, time.UTC), zone.years)
+			all := sampleMinutes(t, zone.name, time.Date(zone.from, 1, 1, 0, 0, 0, 0, time.UTC), zone.years)
 			for _, expr := range exprs {
-				compare(t, expr, zone.name, all)
+				compareWithReference(t, expr, zone.name, all)
 			}
 			for i := range all { // the densest rules, around each jump
-				if all[i].jumps() && !all[max(i-1, 0)].jumps() {
+				if all[i].isJump() && !all[max(i-1, 0)].isJump() {
 					around := all[max(i-180, 0):min(i+180, len(all))]
-					compare(t, "* * * * *", zone.name, around)
-					compare(t, "* 0-22 * * *", zone.name, around)
+					compareWithReference(t, "* * * * *", zone.name, around)
+					compareWithReference(t, "* 0-22 * * *", zone.name, around)
 				}
 			}
 		})
 	}
 }
 
-func compare(t *testing.T, expr, zone string, all []minuteOf) {
+func compareWithReference(t *testing.T, expr, zone string, all []minuteSample) {
 	t.Helper()
-	x, r := newMatcher(expr), rule(t, expr, zone)
+	x, r := newReferenceMatcher(expr), mustParse(t, expr, zone)
 	next, ok := r.Next(time.Unix(all[0].at, 0))
 	n := 0
 	for i := range all[1:] {

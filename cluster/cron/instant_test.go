@@ -7,7 +7,7 @@ import (
 )
 
 // Instant agrees with the fire time of a daily rule, also where the clocks jump.
-func TestInstant(t *testing.T) {
+func TestResolveLocalTime(t *testing.T) {
 	for _, tt := range []struct{ zone, local, want string }{
 		{"Europe/Berlin", "2026-03-28 02:30", "2026-03-28T02:30:00+01:00"},
 		{"Europe/Berlin", "2026-03-29 02:00", "2026-03-29T03:00:00+02:00"},

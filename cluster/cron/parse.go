@@ -13,18 +13,18 @@ import (
 // MaxExprBytes is the length in bytes of the longest expression.
 const MaxExprBytes = 256
 
-// maxEvery bounds an interval.
-const maxEvery = 365 * 24 * time.Hour
+// maxInterval bounds an interval.
+const maxInterval = 365 * 24 * time.Hour
 
-// field is one of the five parts of an expression.
-type field struct {
+// fieldSpec is one of the five parts of an expression.
+type fieldSpec struct {
 	name     string
 	min, max int
 	names    []string       // of the values from min on
 	special  *regexp.Regexp // forms of this field alone
 }
 
-var fields = [5]field{
+var fields = [5]fieldSpec{
 	{name: "minute", max: 59},
 	{name: "hour", max: 23},
 	{name: "day of month", min: 1, max: 31, special: regexp.MustCompile(`^(L|([1-9]|[12][0-9]|3[01])W)$`)},
@@ -63,12 +63,12 @@ func Parse(expr, zone string) (*Rule, error) {
 	}
 	for i, f := range fields {
 		parts[i] = strings.ToUpper(parts[i])
-		if err := f.check(parts[i]); err != nil {
+		if err := f.validate(parts[i]); err != nil {
 			return nil, fmt.Errorf("field %d (%s): %w", i+1, f.name, err)
 		}
 	}
 	r.expr = strings.Join(parts, " ")
-	r.byWallClock = !everyHour(parts[1])
+	r.byWallClock = !matchesEveryHour(parts[1])
 	return r, nil
 }
 
@@ -76,17 +76,17 @@ func parseShorthand(r *Rule, expr string) (*Rule, error) {
 	name, arg, _ := strings.Cut(expr, " ")
 	if name == "@every" {
 		d, err := time.ParseDuration(strings.TrimSpace(arg))
-		if err != nil || d < time.Second || d > maxEvery || d%time.Second != 0 {
-			return nil, fmt.Errorf("@every %s: want whole seconds from 1s to %s, like @every 90s", arg, maxEvery)
+		if err != nil || d < time.Second || d > maxInterval || d%time.Second != 0 {
+			return nil, fmt.Errorf("@every %s: want whole seconds from 1s to %s, like @every 90s", arg, maxInterval)
 		}
-		r.every = d
+		r.interval = d
 		return r, nil
 	}
-	five, ok := shorthands[strings.ToLower(expr)]
+	expanded, ok := shorthands[strings.ToLower(expr)]
 	if !ok {
 		return nil, fmt.Errorf("%s is not supported, want five fields, @every DURATION, @hourly, @daily, @weekly, @monthly or @yearly", expr)
 	}
-	r.expr, r.byWallClock = five, name != "@hourly"
+	r.expr, r.byWallClock = expanded, name != "@hourly"
 	return r, nil
 }
 
@@ -95,34 +95,34 @@ func LoadZone(name string) (*time.Location, error) {
 	if name == "Local" {
 		return nil, errors.New(`time zone "Local" differs between masters, want a name like Europe/Berlin`)
 	}
-	if loc, ok := zones.Load(name); ok {
+	if loc, ok := zoneCache.Load(name); ok {
 		return loc.(*time.Location), nil
 	}
 	loc, err := time.LoadLocation(name)
 	if err != nil {
 		return nil, fmt.Errorf("unknown time zone %.64q, want a name like Europe/Berlin", name)
 	}
-	zones.Store(name, loc)
+	zoneCache.Store(name, loc)
 	return loc, nil
 }
 
-// zones keeps what was read from the tz database.
-var zones sync.Map
+// zoneCache keeps what was read from the tz database.
+var zoneCache sync.Map
 
-// check accepts what one field may hold.
-func (f *field) check(s string) error {
+// validate accepts what one field may hold.
+func (f *fieldSpec) validate(s string) error {
 	for item := range strings.SplitSeq(s, ",") {
-		if f.special != nil && f.special.MatchString(f.numeric(item)) {
+		if f.special != nil && f.special.MatchString(f.nameToNumber(item)) {
 			continue
 		}
-		if err := f.checkItem(item); err != nil {
+		if err := f.validateItem(item); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (f *field) checkItem(item string) error {
+func (f *fieldSpec) validateItem(item string) error {
 	span, step, stepped := strings.Cut(item, "/")
 	if stepped {
 		if n, err := strconv.Atoi(step); err != nil || n < 1 || n > f.max || step[0] == '+' {
@@ -133,33 +133,33 @@ func (f *field) checkItem(item string) error {
 		return nil
 	}
 	low, high, ranged := strings.Cut(span, "-")
-	a, err := f.value(low)
+	first, err := f.parseValue(low)
 	if err != nil {
 		return err
 	}
 	if !ranged {
 		return nil
 	}
-	b, err := f.value(high)
+	last, err := f.parseValue(high)
 	switch {
 	case err != nil:
 		return err
-	case b < a:
+	case last < first:
 		return fmt.Errorf("%q: the range runs backwards", item)
 	}
 	return nil
 }
 
-func (f *field) value(s string) (int, error) {
-	n, err := strconv.Atoi(f.numeric(s))
+func (f *fieldSpec) parseValue(s string) (int, error) {
+	n, err := strconv.Atoi(f.nameToNumber(s))
 	if err != nil || n < f.min || n > f.max || s[0] == '+' {
 		return 0, fmt.Errorf("%q: want %d to %d", s, f.min, f.max)
 	}
 	return n, nil
 }
 
-// numeric puts the number for a name at the beginning of s.
-func (f *field) numeric(s string) string {
+// nameToNumber puts the number for a name at the beginning of s.
+func (f *fieldSpec) nameToNumber(s string) string {
 	for i, name := range f.names {
 		if rest, ok := strings.CutPrefix(s, name); ok {
 			return strconv.Itoa(f.min+i) + rest
@@ -168,8 +168,8 @@ func (f *field) numeric(s string) string {
 	return s
 }
 
-// everyHour reports whether the hour field leaves no hour out.
-func everyHour(s string) bool {
+// matchesEveryHour reports whether the hour field leaves no hour out.
+func matchesEveryHour(s string) bool {
 	var hours [24]bool
 	for item := range strings.SplitSeq(s, ",") {
 		span, stepText, stepped := strings.Cut(item, "/")
@@ -178,22 +178,22 @@ func everyHour(s string) bool {
 			step, _ = strconv.Atoi(stepText)
 		}
 		low, high, ranged := strings.Cut(span, "-")
-		a, b := 0, 23
+		first, last := 0, 23
 		if span != "*" {
-			a, _ = strconv.Atoi(low)
+			first, _ = strconv.Atoi(low)
 			switch {
 			case ranged:
-				b, _ = strconv.Atoi(high)
+				last, _ = strconv.Atoi(high)
 			case !stepped:
-				b = a
+				last = first
 			}
 		}
-		for h := a; h <= b; h += step {
+		for h := first; h <= last; h += step {
 			hours[h] = true
 		}
 	}
-	for _, on := range hours {
-		if !on {
+	for _, matched := range hours {
+		if !matched {
 			return false
 		}
 	}

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestParseRefuses: each refusal says which field is wrong and what it wants.
-func TestParseRefuses(t *testing.T) {
+// TestParseRejectsInvalidRules: each refusal says which field is wrong and what it wants.
+func TestParseRejectsInvalidRules(t *testing.T) {
 	tests := []struct{ row, expr, zone, want string }{
 		{"E24", "* * * * * *", "", "got 6 fields, want 5: minute hour"},
 		{"E24", "61 * * * *", "", `field 1 (minute): "61": want 0 to 59`},
@@ -52,7 +52,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		now := at(t, "2026-03-28T12:00:00Z")
+		now := mustParseTime(t, "2026-03-28T12:00:00Z")
 		for _, next := range r.Upcoming(now, 3) {
 			if !next.After(now) || next.Nanosecond() != 0 {
 				t.Fatalf("%q in %q: %s after %s", expr, zone, next, now)

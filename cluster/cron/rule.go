@@ -14,7 +14,7 @@ const HorizonYears = 10 // years
 // Rule is a parsed expression in its time zone.
 type Rule struct {
 	expr        string // five fields; empty for an interval
-	every       time.Duration
+	interval    time.Duration
 	zone        *time.Location
 	byWallClock bool // the hour field names hours: see the package comment
 }
@@ -22,15 +22,15 @@ type Rule struct {
 // Next returns the first fire time after t; ok is false when there is none
 // within the Horizon.
 func (r *Rule) Next(t time.Time) (next time.Time, ok bool) {
-	if r.every > 0 {
-		since := t.Unix()
-		step := int64(r.every / time.Second)
-		return time.Unix(since+step-floorMod(since, step), 0).UTC(), true
+	if r.interval > 0 {
+		unix := t.Unix()
+		step := int64(r.interval / time.Second)
+		return time.Unix(unix+step-floorMod(unix, step), 0).UTC(), true
 	}
 	t = time.Unix(t.Unix(), 0).In(r.zone)
 	local, inclusive := wallClock(t), false
-	if shown := r.shown(t); local.Before(shown) {
-		local, inclusive = shown, true
+	if repeatEnd := r.repeatedPeriodEnd(t); local.Before(repeatEnd) {
+		local, inclusive = repeatEnd, true
 	}
 	for end := t.AddDate(HorizonYears, 0, 0); t.Before(end); {
 		n, err := gronx.NextTickAfter(r.expr, local, inclusive)
@@ -47,17 +47,17 @@ func (r *Rule) Next(t time.Time) (next time.Time, ok bool) {
 			return t.UTC(), true
 		}
 		local, inclusive = wallClock(t), true
-		if shown := r.shown(t); local.Before(shown) {
-			local = shown
+		if repeatEnd := r.repeatedPeriodEnd(t); local.Before(repeatEnd) {
+			local = repeatEnd
 		}
 	}
 	return time.Time{}, false
 }
 
-// shown is the first time that the wall clock has not shown at t: later than
+// repeatedPeriodEnd is the first time that the wall clock has not shown at t: later than
 // what it shows, when it was put back a while ago. Rules that do not go by the
 // wall clock do not look at it.
-func (r *Rule) shown(t time.Time) time.Time {
+func (r *Rule) repeatedPeriodEnd(t time.Time) time.Time {
 	if !r.byWallClock {
 		return time.Time{}
 	}
@@ -92,15 +92,15 @@ func (r *Rule) Latest(from, to time.Time, n int) []time.Time {
 	}
 	for span := time.Minute; ; span *= 4 {
 		start := to.Add(-span)
-		whole := !start.After(from)
-		if whole {
+		coversRange := !start.After(from)
+		if coversRange {
 			start = from
 		}
 		var all []time.Time
 		for at, ok := r.Next(start); ok && !at.After(to); at, ok = r.Next(at) {
 			all = append(all, at)
 		}
-		if whole || len(all) >= n {
+		if coversRange || len(all) >= n {
 			return all[max(len(all)-n, 0):]
 		}
 	}
@@ -170,8 +170,8 @@ func floorMod(a, b int64) int64 { return (a%b + b) % b }
 
 // String is the rule as people write it.
 func (r *Rule) String() string {
-	if r.every > 0 {
-		return fmt.Sprintf("@every %s", r.every)
+	if r.interval > 0 {
+		return fmt.Sprintf("@every %s", r.interval)
 	}
 	return r.expr
 }

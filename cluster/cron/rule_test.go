@@ -8,7 +8,7 @@ import (
 	gocmp "github.com/google/go-cmp/cmp"
 )
 
-func rule(t *testing.T, expr, zone string) *Rule {
+func mustParse(t *testing.T, expr, zone string) *Rule {
 	t.Helper()
 	r, err := Parse(expr, zone)
 	if err != nil {
@@ -17,7 +17,7 @@ func rule(t *testing.T, expr, zone string) *Rule {
 	return r
 }
 
-func at(t *testing.T, text string) time.Time {
+func mustParseTime(t *testing.T, text string) time.Time {
 	t.Helper()
 	tm, err := time.Parse(time.RFC3339Nano, text)
 	if err != nil {
@@ -26,9 +26,9 @@ func at(t *testing.T, text string) time.Time {
 	return tm
 }
 
-// TestNominalTimes is the table of what jumps of the wall clock and the calendar
+// TestFireTimesAcrossClockJumps is the table of what jumps of the wall clock and the calendar
 // mean (G04, S11).
-func TestNominalTimes(t *testing.T) {
+func TestFireTimesAcrossClockJumps(t *testing.T) {
 	tests := []struct {
 		row, name, expr, zone, after string
 		want                         []string // UTC
@@ -90,7 +90,7 @@ func TestNominalTimes(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.row+" "+tt.name, func(t *testing.T) {
 			var got []string
-			for _, at := range rule(t, tt.expr, tt.zone).Upcoming(at(t, tt.after), len(tt.want)) {
+			for _, at := range mustParse(t, tt.expr, tt.zone).Upcoming(mustParseTime(t, tt.after), len(tt.want)) {
 				got = append(got, at.Format(time.RFC3339))
 			}
 			if diff := gocmp.Diff(tt.want, got); diff != "" {
@@ -100,10 +100,10 @@ func TestNominalTimes(t *testing.T) {
 	}
 }
 
-// TestNever: a date that does not exist never comes, and is found out quickly.
-func TestNever(t *testing.T) {
+// TestImpossibleDateNeverFires: a date that does not exist never comes, and is found out quickly.
+func TestImpossibleDateNeverFires(t *testing.T) {
 	for _, expr := range []string{"0 0 30 2 *", "0 0 31 4,6,9,11 *"} {
-		if next, ok := rule(t, expr, "Europe/Berlin").Next(at(t, "2026-01-01T00:00:00Z")); ok {
+		if next, ok := mustParse(t, expr, "Europe/Berlin").Next(mustParseTime(t, "2026-01-01T00:00:00Z")); ok {
 			t.Errorf("%s fires at %s", expr, next)
 		}
 	}
@@ -111,9 +111,9 @@ func TestNever(t *testing.T) {
 
 // TestLatest compares Latest with an enumeration.
 func TestLatest(t *testing.T) {
-	from, to := at(t, "2026-10-20T03:10:00Z"), at(t, "2026-10-27T00:00:00Z")
+	from, to := mustParseTime(t, "2026-10-20T03:10:00Z"), mustParseTime(t, "2026-10-27T00:00:00Z")
 	for _, expr := range []string{"*/7 * * * *", "30 2 * * *", "0 0 1 * *", "@every 11m"} {
-		r := rule(t, expr, "Europe/Berlin")
+		r := mustParse(t, expr, "Europe/Berlin")
 		var all []time.Time
 		for next, ok := r.Next(from); ok && !next.After(to); next, ok = r.Next(next) {
 			all = append(all, next)

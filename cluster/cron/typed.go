@@ -20,7 +20,7 @@ var zonePrefix = regexp.MustCompile(`^(?:CRON_TZ|TZ)=(\S+)\s+(.*)$`)
 //
 // It is for the entrances of the API. A rule that is stored was read by the version that
 // stored it, and keeps its meaning.
-func Normalize(expr, zone string) (rule, in string, err error) {
+func Normalize(expr, zone string) (rule, zoneName string, err error) {
 	rule = strings.TrimSpace(expr)
 	if m := zonePrefix.FindStringSubmatch(rule); m != nil {
 		rule = m[2]
@@ -29,11 +29,11 @@ func Normalize(expr, zone string) (rule, in string, err error) {
 		}
 		zone = m[1]
 	}
-	if in, err = NormalizeZone(zone); err != nil {
+	if zoneName, err = NormalizeZone(zone); err != nil {
 		return "", "", err
 	}
-	if _, err := Parse(rule, in); err == nil {
-		return rule, in, nil
+	if _, err := Parse(rule, zoneName); err == nil {
+		return rule, zoneName, nil
 	}
 	name, arg, _ := strings.Cut(rule, " ")
 	if strings.EqualFold(name, "@every") {
@@ -42,26 +42,26 @@ func Normalize(expr, zone string) (rule, in string, err error) {
 		}
 	} else if parts := strings.Fields(rule); len(parts) == len(fields) {
 		for i, f := range fields {
-			parts[i] = f.typed(parts[i])
+			parts[i] = f.normalize(parts[i])
 		}
 		rule = strings.Join(parts, " ")
 	}
-	_, err = Parse(rule, in)
-	return rule, in, err
+	_, err = Parse(rule, zoneName)
+	return rule, zoneName, err
 }
 
-var word = regexp.MustCompile(`[A-Za-z]{3,}`)
+var namePattern = regexp.MustCompile(`[A-Za-z]{3,}`)
 
 // longNames are the names of which fields have the first three letters.
 var longNames = strings.Fields("SUNDAY MONDAY TUESDAY WEDNESDAY THURSDAY FRIDAY SATURDAY " +
 	"JANUARY FEBRUARY MARCH APRIL MAY JUNE JULY AUGUST SEPTEMBER OCTOBER NOVEMBER DECEMBER")
 
-// typed shortens names, and lists the days of a range across Sunday.
-func (f *field) typed(s string) string {
+// normalize shortens names, and lists the days of a range across Sunday.
+func (f *fieldSpec) normalize(s string) string {
 	if f.names == nil {
 		return s
 	}
-	s = word.ReplaceAllStringFunc(strings.ToUpper(s), func(name string) string {
+	s = namePattern.ReplaceAllStringFunc(strings.ToUpper(s), func(name string) string {
 		if slices.ContainsFunc(longNames, func(long string) bool { return strings.HasPrefix(long, name) }) {
 			return name[:3]
 		}
@@ -72,16 +72,16 @@ func (f *field) typed(s string) string {
 	}
 	items := strings.Split(s, ",")
 	for i, item := range items {
-		items[i] = f.acrossSunday(item)
+		items[i] = f.expandWrappingRange(item)
 	}
 	return strings.Join(items, ",")
 }
 
-func (f *field) acrossSunday(item string) string {
+func (f *fieldSpec) expandWrappingRange(item string) string {
 	span, stepText, stepped := strings.Cut(item, "/")
 	low, high, _ := strings.Cut(span, "-")
-	from, err1 := f.value(low)
-	to, err2 := f.value(high)
+	from, err1 := f.parseValue(low)
+	to, err2 := f.parseValue(high)
 	step, err3 := strconv.Atoi(stepText)
 	if !stepped {
 		step, err3 = 1, nil

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestTyped(t *testing.T) {
+func TestNormalize(t *testing.T) {
 	tests := []struct{ expr, zone, rule, in string }{
 		{"30 2 * * MON-FRI", "Europe/Berlin", "30 2 * * MON-FRI", "Europe/Berlin"},
 		{"30 2 * * mon-fri", "", "30 2 * * mon-fri", ""}, // Parse takes it, and it may be stored so
@@ -37,13 +37,13 @@ func TestTyped(t *testing.T) {
 	}
 }
 
-// TestWeekendsFire: a range across Sunday has all of its days.
-func TestWeekendsFire(t *testing.T) {
+// TestRangeAcrossSundayFires: a range across Sunday has all of its days.
+func TestRangeAcrossSundayFires(t *testing.T) {
 	expr, zone, err := Normalize("0 9 * * SAT-SUN", "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, next := range rule(t, expr, zone).Upcoming(at(t, "2026-12-21T00:00:00Z"), 4) {
+	for i, next := range mustParse(t, expr, zone).Upcoming(mustParseTime(t, "2026-12-21T00:00:00Z"), 4) {
 		want := []string{"2026-12-26", "2026-12-27", "2027-01-02", "2027-01-03"}[i]
 		if got := next.Format("2006-01-02"); got != want {
 			t.Errorf("fires on %s, want %s", got, want)
@@ -51,7 +51,7 @@ func TestWeekendsFire(t *testing.T) {
 	}
 }
 
-func TestTypedRefuses(t *testing.T) {
+func TestNormalizeRejectsInvalidInput(t *testing.T) {
 	for _, tt := range []struct{ expr, zone, want string }{
 		{"* * * * *", "Local", "differs between masters"},
 		{"* * * * *", "localtime", "differs between masters"},
@@ -71,8 +71,8 @@ func TestTypedRefuses(t *testing.T) {
 	}
 }
 
-// TestEveryZoneInSmallLetters reads the names from the database that Go comes with.
-func TestEveryZoneInSmallLetters(t *testing.T) {
+// TestNormalizeZoneRestoresCase reads the names from the database that Go comes with.
+func TestNormalizeZoneRestoresCase(t *testing.T) {
 	goroot, err := exec.CommandContext(t.Context(), "go", "env", "GOROOT").Output() // -trimpath removes it from the binary
 	if err != nil {
 		t.Skip(err)

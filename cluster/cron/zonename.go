@@ -20,28 +20,28 @@ func NormalizeZone(name string) (string, error) {
 	if err == nil {
 		return name, nil
 	}
-	for _, as := range []string{strings.ToUpper(name), titled(name)} {
-		if _, err := LoadZone(as); err == nil {
-			return as, nil
+	for _, candidate := range []string{strings.ToUpper(name), titleCase(name)} {
+		if _, err := LoadZone(candidate); err == nil {
+			return candidate, nil
 		}
 	}
 	for _, area := range []string{"Europe", "America", "Asia", "Africa", "Australia", "Pacific", "Atlantic", "Indian"} {
-		if whole := area + "/" + titled(strings.ReplaceAll(name, " ", "_")); !strings.Contains(name, "/") && known(whole) {
-			return "", fmt.Errorf("unknown time zone %.64q, want %s", name, whole)
+		if fullName := area + "/" + titleCase(strings.ReplaceAll(name, " ", "_")); !strings.Contains(name, "/") && isKnownZone(fullName) {
+			return "", fmt.Errorf("unknown time zone %.64q, want %s", name, fullName)
 		}
 	}
 	return "", err
 }
 
-func known(zone string) bool {
+func isKnownZone(zone string) bool {
 	_, err := LoadZone(zone)
 	return err == nil
 }
 
 var zoneWord = regexp.MustCompile(`[A-Za-z]+`)
 
-// irregular are the words of zones' names that are not one capital and small letters.
-var irregular = func() map[string]string {
+// irregularWords are the words of zones' names that are not one capital and small letters.
+var irregularWords = func() map[string]string {
 	words := make(map[string]string)
 	for w := range strings.FieldsSeq("of au es US GB NZ CHAT SU UTC UCT GMT ACT LHI NSW IN McMurdo DumontDUrville ComodRivadavia " +
 		"BajaNorte BajaSur DeNoronha EasterIsland") {
@@ -50,10 +50,10 @@ var irregular = func() map[string]string {
 	return words
 }()
 
-func titled(name string) string {
+func titleCase(name string) string {
 	return zoneWord.ReplaceAllStringFunc(strings.ToLower(name), func(w string) string {
-		if as, ok := irregular[w]; ok {
-			return as
+		if spelling, ok := irregularWords[w]; ok {
+			return spelling
 		}
 		return strings.ToUpper(w[:1]) + w[1:]
 	})

@@ -13,15 +13,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// raise brings the table to the newest feature level.
-func (r *rig) raise() {
+// raiseFeatureLevel brings the table to the newest feature level.
+func (r *rig) raiseFeatureLevel() {
 	r.t.Helper()
 	r.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Level: fsm.Level}}})
 	r.apply(&fsmpb.Command{Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: fsm.Level}}})
 }
 
-// someKinds are what a worker names, or nothing.
-func someKinds(rnd *rand.Rand) []string {
+// randomKinds are what a worker names, or nothing.
+func randomKinds(rnd *rand.Rand) []string {
 	return [][]string{nil, {""}, {"x"}, {"", "y"}}[rnd.IntN(4)]
 }
 
@@ -39,7 +39,7 @@ func TestExitWhenNothingRunnableIsLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		r.raise()
+		r.raiseFeatureLevel()
 		r.apply(submitKind("q", "other", 3))
 		h := hello("w", "b", 4, "q")
 		h.Kinds, h.ExitWhenDone = []string{"mail"}, true
@@ -65,7 +65,7 @@ func TestEmptyKindIsNotAllKinds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		r.raise()
+		r.raiseFeatureLevel()
 		plain := hello("plain", "b", 4, "q")
 		plain.Kinds = []string{""}
 		r.attach(plain)
@@ -78,11 +78,11 @@ func TestEmptyKindIsNotAllKinds(t *testing.T) {
 	})
 }
 
-func TestTasksGoToWhoRunsTheirKind(t *testing.T) {
+func TestTasksGoToWorkersOfTheirKind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		r.raise()
+		r.raiseFeatureLevel()
 		video, mail := hello("video", "b", 4, "q"), hello("mail", "b", 4, "q")
 		video.Kinds, mail.Kinds = []string{"video"}, []string{"sum", "mail"}
 		a, b := r.attach(video), r.attach(mail)
@@ -102,21 +102,21 @@ func TestTasksGoToWhoRunsTheirKind(t *testing.T) {
 		}
 		r.apply(submitKind("q", "other", 100))
 		synctest.Wait()
-		r.noIdleWork()
-		_, n := r.raft.since(0)
+		r.checkNoIdleSlots()
+		_, n := r.raft.entriesSince(0)
 		time.Sleep(3 * time.Second)
-		if entries, _ := r.raft.since(n); len(entries) != 0 {
+		if entries, _ := r.raft.entriesSince(n); len(entries) != 0 {
 			t.Errorf("%d entries for tasks that nobody runs", len(entries))
 		}
 	})
 }
 
 // A worker that names no kinds learns nothing of what it refuses: the table does.
-func TestARefusedKindGoesToAnotherWorker(t *testing.T) {
+func TestRejectedKindGoesToAnotherWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		r.raise()
+		r.raiseFeatureLevel()
 		a := r.attach(hello("a", "b", 2, "q"))
 		r.apply(submitKind("q", "video", 2))
 		for _, x := range r.next(a).Assignments {
@@ -126,7 +126,7 @@ func TestARefusedKindGoesToAnotherWorker(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		r.noIdleWork()
+		r.checkNoIdleSlots()
 		b := r.attach(hello("b", "b", 2, "q"))
 		if got := r.next(b).Assignments; len(got) != 2 {
 			t.Errorf("the other worker got %v", got)
@@ -139,7 +139,7 @@ func TestARefusedKindGoesToAnotherWorker(t *testing.T) {
 
 // A worker that attached before the level was raised is asked to attach again, so that the table
 // learns what it runs.
-func TestRaisedLevelAsksForKinds(t *testing.T) {
+func TestRaisedLevelMakesWorkersReattach(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -149,7 +149,7 @@ func TestRaisedLevelAsksForKinds(t *testing.T) {
 		if rec := r.session("w"); len(rec.Kinds) != 0 {
 			t.Errorf("the log has %v at level 1", rec.Kinds)
 		}
-		r.raise()
+		r.raiseFeatureLevel()
 		_, err := s.Next(t.Context())
 		if _, retried := errors.AsType[*NotLeaderError](err); !retried {
 			t.Errorf("the stream ended with %v, want an error after which workers attach again", err)
@@ -165,7 +165,7 @@ func TestRaisedLevelAsksForKinds(t *testing.T) {
 	})
 }
 
-func TestRaisedLevelEndsAWaitingPoll(t *testing.T) {
+func TestRaisedLevelRenewsWaitingPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -178,7 +178,7 @@ func TestRaisedLevelEndsAWaitingPoll(t *testing.T) {
 			}
 		}()
 		synctest.Wait()
-		r.raise()
+		r.raiseFeatureLevel()
 		time.Sleep(time.Second)
 		if !r.session("w").Blobs {
 			t.Error("the session still lacks blobs")
@@ -186,11 +186,11 @@ func TestRaisedLevelEndsAWaitingPoll(t *testing.T) {
 	})
 }
 
-func TestStuckSlotsStayTaken(t *testing.T) {
+func TestStuckHandlersOccupySlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		r.raise()
+		r.raiseFeatureLevel()
 		h := hello("w", "b", 2, "q")
 		h.Stuck = []uint64{77}
 		s := r.attach(h)
@@ -204,12 +204,12 @@ func TestStuckSlotsStayTaken(t *testing.T) {
 		if got := r.next(s).Assignments; len(got) != 1 {
 			t.Errorf("then it got %v", got)
 		}
-		r.noIdleWork()
+		r.checkNoIdleSlots()
 	})
 }
 
 // C5: below feature level 2 the log has nothing of it, whatever workers send.
-func TestTheFormerLevelHasNothingNew(t *testing.T) {
+func TestLevel1LogHasNoNewerFields(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -232,10 +232,10 @@ func TestTheFormerLevelHasNothingNew(t *testing.T) {
 				t.Errorf("a poll got %v, %v", res.Tasks, err)
 			}
 		}
-		entries, _ := r.raft.since(0)
+		entries, _ := r.raft.entriesSince(0)
 		for i, e := range entries {
 			for _, c := range e.Commands {
-				if name := newField(c.ProtoReflect()); name != "" {
+				if name := findLevel2Field(c.ProtoReflect()); name != "" {
 					t.Errorf("entry %d has %s at level 1", i+1, name)
 				}
 			}
@@ -243,8 +243,8 @@ func TestTheFormerLevelHasNothingNew(t *testing.T) {
 	})
 }
 
-// newField returns the name of a field that feature level 2 has added, if one is set.
-func newField(m protoreflect.Message) (found protoreflect.FullName) {
+// findLevel2Field returns the name of a field that feature level 2 has added, if one is set.
+func findLevel2Field(m protoreflect.Message) (found protoreflect.FullName) {
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		added := map[protoreflect.FullName]bool{
 			"taskraft.fsm.OpenSession.kinds": true, "taskraft.fsm.OpenSession.programs": true, "taskraft.fsm.OpenSession.stuck": true,
@@ -254,7 +254,7 @@ func newField(m protoreflect.Message) (found protoreflect.FullName) {
 		case added[f.FullName()]:
 			found = f.FullName()
 		case f.Message() != nil && !f.IsList() && !f.IsMap():
-			found = newField(v.Message())
+			found = findLevel2Field(v.Message())
 		}
 		return found == ""
 	})

@@ -12,20 +12,20 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// admission checks what only the leader knows, before a command enters the log: its disk, its memory and the rate
+// admissionState checks what only the leader knows, before a command enters the log: its disk, its memory and the rate
 // limits of tokens (S35). The state machine checks the limits of queues.
-type admission struct {
-	rates          rates
-	tokens         atomic.Pointer[fsm.Tokens] // of the table, for use without its lock
-	tableShortage  fsm.HoldReason             // guarded by leadership.mu
-	tableExhausted bool                       // the same
+type admissionState struct {
+	rateLimiter          tokenRateLimiter
+	tokens               atomic.Pointer[fsm.Tokens] // of the table, for use without its lock
+	appliedShortage      fsm.HoldReason             // guarded by leadership.mu
+	appliedDiskExhausted bool                       // the same
 }
 
-// observe copies what admission needs of the table.
-func (a *admission) observe(m *fsm.Machine) {
+// observeState copies what admission needs of the table.
+func (a *admissionState) observeState(m *fsm.Machine) {
 	a.tokens.Store(m.Tokens())
-	a.tableShortage = m.Shortage()
-	a.tableExhausted = m.DiskExhausted()
+	a.appliedShortage = m.Shortage()
+	a.appliedDiskExhausted = m.DiskExhausted()
 }
 
 // shortage returns what this master is low on, and the error for new work; fsm.NotHeld and nil if nothing.
@@ -39,38 +39,38 @@ func (e *Engine) shortage() (fsm.HoldReason, error) {
 	return fsm.NotHeld, nil
 }
 
-func (e *Engine) setShort(of *atomic.Bool, on bool) {
-	changed := of.Swap(on) != on
+func (e *Engine) setShortageFlag(flag *atomic.Bool, on bool) {
+	changed := flag.Swap(on) != on
 	if l := e.leadership.Load(); l != nil && changed {
 		l.nextDueChanged.Notify()
 	}
 }
 
-// exhausted returns Tick.exhausted. Called with mu held.
-func (l *leadership) exhausted() bool {
+// isDiskExhausted returns Tick.exhausted. Called with mu held.
+func (l *leadership) isDiskExhausted() bool {
 	return l.e.diskExhausted.Load() && l.e.diskLow.Load() && l.level >= feature.Shares
 }
 
-// shortageHeadroom is how many bytes follow-ups, or steps and results, may add to a queue during a shortage, before the
+// shortageHeadroomBytes is how many bytes follow-ups, or steps and results, may add to a queue during a shortage, before the
 // queues that produce them are held.
-const shortageHeadroom = 16 << 20
+const shortageHeadroomBytes = 16 << 20
 
-// tickAt returns the table time of the next Tick; 0: none. A Tick is also how the table learns that a shortage has
+// nextTickTime returns the table time of the next Tick; 0: none. A Tick is also how the table learns that a shortage has
 // begun or ended.
-func (l *leadership) tickAt() int64 {
-	if short, _ := l.e.shortage(); short != l.tableShortage && l.level >= feature.Admission {
+func (l *leadership) nextTickTime() int64 {
+	if shortage, _ := l.e.shortage(); shortage != l.appliedShortage && l.level >= feature.Admission {
 		return 1
 	}
-	if l.exhausted() != l.tableExhausted {
+	if l.isDiskExhausted() != l.appliedDiskExhausted {
 		return 1
 	}
 	return l.nextDue
 }
 
 // admit returns the command to propose in place of cmd, which is cmd itself except for a snooze.
-func (l *leadership) admit(ctx context.Context, cmd *fsmpb.Command, d demand) (*fsmpb.Command, error) {
+func (l *leadership) admit(ctx context.Context, cmd *fsmpb.Command, d commandDemand) (*fsmpb.Command, error) {
 	switch d.class {
-	case upkeep:
+	case upkeepWork:
 		return cmd, nil
 	case acceptedWork:
 		l.admitReports(cmd.Token, cmd.GetComplete().GetItems(), cmd.GetFail().GetItems())
@@ -78,12 +78,12 @@ func (l *leadership) admit(ctx context.Context, cmd *fsmpb.Command, d demand) (*
 	case acceptedUpload:
 		return cmd, l.admitUpload(cmd.GetOpenBlob())
 	}
-	if _, short := l.e.shortage(); short != nil && !l.isAwaited(cmp.Or(cmd.GetSignal(), cmd.GetSubmit().GetSignal())) {
-		if repeats, err := l.repeatsCall(ctx, cmd); !repeats {
-			return nil, cmp.Or(err, short)
+	if _, shortageErr := l.e.shortage(); shortageErr != nil && !l.isAwaited(cmp.Or(cmd.GetSignal(), cmd.GetSubmit().GetSignal())) {
+		if duplicate, err := l.isDuplicateCall(ctx, cmd); !duplicate {
+			return nil, cmp.Or(err, shortageErr)
 		}
 	}
-	if limited := l.takeRate(cmd.Token, d.tasks, d.begun); limited != nil {
+	if limited := l.chargeRateLimit(cmd.Token, d.tasks, d.continuation); limited != nil {
 		return nil, limited
 	}
 	return cmd, nil
@@ -96,9 +96,9 @@ func (l *leadership) admitUpload(open *fsmpb.OpenBlob) error {
 		return nil
 	}
 	l.mu.Lock()
-	paced, exhausted := l.level >= feature.Shares, l.exhausted()
+	hasShares, exhausted := l.level >= feature.Shares, l.isDiskExhausted()
 	l.mu.Unlock()
-	if !paced || (exhausted && open == nil) {
+	if !hasShares || (exhausted && open == nil) {
 		return ErrDiskLow
 	}
 	if exhausted {
@@ -108,19 +108,19 @@ func (l *leadership) admitUpload(open *fsmpb.OpenBlob) error {
 	return nil
 }
 
-// repeatsCall reports whether a command would only get the answer of an earlier try. That try may still be queued or
+// isDuplicateCall reports whether a command would only get the answer of an earlier try. That try may still be queued or
 // in flight, so an empty command goes through the log behind it first.
-func (l *leadership) repeatsCall(ctx context.Context, cmd *fsmpb.Command) (bool, error) {
+func (l *leadership) isDuplicateCall(ctx context.Context, cmd *fsmpb.Command) (bool, error) {
 	if !cmd.GetCall().GetRepeat() {
 		return false, nil
 	}
 	barrier := &fsmpb.Command{Principal: l.principal, Kind: &fsmpb.Command_Cancel{Cancel: new(fsmpb.Cancel)}}
-	if _, _, err := l.commit(ctx, barrier, onApply{}); err != nil {
+	if _, _, err := l.commit(ctx, barrier, applyHooks{}); err != nil {
 		return false, err
 	}
-	l.e.table.mu.RLock()
-	defer l.e.table.mu.RUnlock()
-	return !l.e.table.machine.IsNewCall(cmd), nil
+	l.e.state.mu.RLock()
+	defer l.e.state.mu.RUnlock()
+	return !l.e.state.machine.IsNewCall(cmd), nil
 }
 
 // isAwaited reports whether a signal, which may be nil, lets a task continue and thus helps to free room.
@@ -128,18 +128,18 @@ func (l *leadership) isAwaited(s *fsmpb.Signal) bool {
 	if s == nil {
 		return false
 	}
-	l.e.table.mu.RLock()
-	defer l.e.table.mu.RUnlock()
-	return l.e.table.machine.IsAwaited(s)
+	l.e.state.mu.RLock()
+	defer l.e.state.mu.RUnlock()
+	return l.e.state.machine.IsAwaited(s)
 }
 
-// takeRate counts tasks of a token as rates.take does. It returns nil if they are admitted.
-func (l *leadership) takeRate(token uint64, n int, begun bool) *RateLimitError {
+// chargeRateLimit counts tasks of a token as tokenRateLimiter.reserve does. It returns nil if they are admitted.
+func (l *leadership) chargeRateLimit(token uint64, n int, force bool) *RateLimitError {
 	if token == 0 {
 		return nil
 	}
 	t := l.tokens.Load().Numbered(token)
-	if wait := l.rates.take(t, n, begun, time.Now()); wait > 0 {
+	if wait := l.rateLimiter.reserve(t, n, force, time.Now()); wait > 0 {
 		return &RateLimitError{t, wait}
 	}
 	return nil
@@ -149,7 +149,7 @@ func (l *leadership) takeRate(token uint64, n int, begun bool) *RateLimitError {
 func (l *leadership) admitReports(token uint64, done []*fsmpb.Completion, failed []*fsmpb.Failure) {
 	for _, c := range done {
 		if len(c.FollowUp) > 0 {
-			l.takeRate(token, withCallbacks(c.FollowUp), true)
+			l.chargeRateLimit(token, countWithCallbacks(c.FollowUp), true)
 		}
 	}
 	for i, f := range failed {
@@ -157,12 +157,12 @@ func (l *leadership) admitReports(token uint64, done []*fsmpb.Completion, failed
 		if f.Park != nil {
 			start = []*fsmpb.Park{f.Park}
 		}
-		switch kept, why, deferrable := l.admitCalls(token, f.Task, f.Fence, start); {
-		case why == nil:
+		switch admitted, deferral, deferrable := l.admitChildTasks(token, f.Task, f.Fence, start); {
+		case deferral == nil:
 		case deferrable:
-			f.Park, f.Suspend = nil, &fsmpb.Suspend{Start: kept, Cancel: f.GetSuspend().GetCancel(), Keep: f.GetSuspend().GetKeep(), Handler: f.GetSuspend().GetHandler(), Deferral: why}
+			f.Park, f.Suspend = nil, &fsmpb.Suspend{Start: admitted, Cancel: f.GetSuspend().GetCancel(), Keep: f.GetSuspend().GetKeep(), Handler: f.GetSuspend().GetHandler(), Deferral: deferral}
 		default:
-			failed[i] = snooze(f.Task, f.Fence, f.Digest, why)
+			failed[i] = snoozeFailure(f.Task, f.Fence, f.Digest, deferral)
 		}
 	}
 }
@@ -171,51 +171,51 @@ func (l *leadership) admitReports(token uint64, done []*fsmpb.Completion, failed
 func (l *leadership) admitCheckpoint(cmd *fsmpb.Command) *fsmpb.Command {
 	c := cmd.GetCheckpoint()
 	for _, s := range c.GetItems() {
-		switch kept, why, deferrable := l.admitCalls(cmd.Token, s.Task, s.Fence, s.Start); {
-		case why == nil:
+		switch admitted, deferral, deferrable := l.admitChildTasks(cmd.Token, s.Task, s.Fence, s.Start); {
+		case deferral == nil:
 		case deferrable:
-			s.Start, s.Deferral = kept, why
+			s.Start, s.Deferral = admitted, deferral
 		default:
-			fail := &fsmpb.Fail{Worker: c.Worker, Boot: c.Boot, Items: []*fsmpb.Failure{snooze(s.Task, s.Fence, 0, why)}}
+			fail := &fsmpb.Fail{Worker: c.Worker, Boot: c.Boot, Items: []*fsmpb.Failure{snoozeFailure(s.Task, s.Fence, 0, deferral)}}
 			return &fsmpb.Command{Principal: cmd.Principal, Token: cmd.Token, Kind: &fsmpb.Command_Fail{Fail: fail}}
 		}
 	}
 	return cmd
 }
 
-// admitCalls returns waits without the child tasks that have to wait, and why they do. A table below
+// admitChildTasks returns waits without the child tasks that have to wait, and why they do. A table below
 // feature.Admission cannot defer a part of a message, so there a message is admitted whole if any child has room.
-func (l *leadership) admitCalls(token, task, fence uint64, start []*fsmpb.Park) (kept []*fsmpb.Park, why *fsmpb.Deferral, deferrable bool) {
+func (l *leadership) admitChildTasks(token, task, fence uint64, start []*fsmpb.Park) (admitted []*fsmpb.Park, deferral *fsmpb.Deferral, deferrable bool) {
 	isCall := func(p *fsmpb.Park) bool { return p.Call != nil }
 	if !slices.ContainsFunc(start, isCall) {
 		return start, nil, false
 	}
-	short, _ := l.e.shortage()
-	l.e.table.mu.RLock()
-	defer l.e.table.mu.RUnlock()
-	kept, why = l.e.table.machine.AdmissibleWaits(task, fence, start, short)
-	deferrable = l.e.table.machine.FeatureLevel() >= feature.Admission
-	if slices.ContainsFunc(kept, isCall) {
+	shortage, _ := l.e.shortage()
+	l.e.state.mu.RLock()
+	defer l.e.state.mu.RUnlock()
+	admitted, deferral = l.e.state.machine.AdmissibleWaits(task, fence, start, shortage)
+	deferrable = l.e.state.machine.FeatureLevel() >= feature.Admission
+	if slices.ContainsFunc(admitted, isCall) {
 		if !deferrable {
-			kept, why = start, nil
+			admitted, deferral = start, nil
 		}
-		if limited := l.takeRate(token, withCallbacks(fsmpb.ChildSpecs(kept)), false); limited != nil {
-			kept, why = slices.DeleteFunc(slices.Clone(kept), isCall), &fsmpb.Deferral{Reason: uint32(fsm.HeldByTokenRate), Wait: int64(limited.Wait)}
+		if limited := l.chargeRateLimit(token, countWithCallbacks(fsmpb.ChildSpecs(admitted)), false); limited != nil {
+			admitted, deferral = slices.DeleteFunc(slices.Clone(admitted), isCall), &fsmpb.Deferral{Reason: uint32(fsm.HeldByTokenRate), Wait: int64(limited.Wait)}
 		}
 	}
-	if why != nil { // a copy, because it can be the table's
-		why = &fsmpb.Deferral{Reason: why.Reason, Queue: why.Queue, Bytes: why.Bytes, Wait: why.Wait, Calls: fsmpb.HashCalls(start) - fsmpb.HashCalls(kept)}
+	if deferral != nil { // a copy, because it can be the table's
+		deferral = &fsmpb.Deferral{Reason: deferral.Reason, Queue: deferral.Queue, Bytes: deferral.Bytes, Wait: deferral.Wait, Calls: fsmpb.HashCalls(start) - fsmpb.HashCalls(admitted)}
 	}
-	return kept, why, deferrable
+	return admitted, deferral, deferrable
 }
 
-// snoozeFor is how often a workflow tries again below feature.Admission.
-const snoozeFor = 2 * fsm.Second
+// minSnoozeDelay is how often a workflow tries again below feature.Admission.
+const minSnoozeDelay = 2 * fsm.Second
 
-// snooze stands in for a deferral below feature.Admission: the attempt ends, and does not count as failed.
-func snooze(task, fence, digest uint64, why *fsmpb.Deferral) *fsmpb.Failure {
+// snoozeFailure stands in for a deferral below feature.Admission: the attempt ends, and does not count as failed.
+func snoozeFailure(task, fence, digest uint64, deferral *fsmpb.Deferral) *fsmpb.Failure {
 	return &fsmpb.Failure{
-		Task: task, Fence: fence, Digest: digest, Snooze: true, RetryAfter: max(why.Wait, snoozeFor),
-		Error: "its child tasks wait for room: " + fsm.HoldReason(why.Reason).String(),
+		Task: task, Fence: fence, Digest: digest, Snooze: true, RetryAfter: max(deferral.Wait, minSnoozeDelay),
+		Error: "its child tasks wait for room: " + fsm.HoldReason(deferral.Reason).String(),
 	}
 }

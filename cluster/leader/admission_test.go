@@ -19,7 +19,7 @@ func TestEveryCommandDeclaresItsClass(t *testing.T) {
 	kinds := new(fsmpb.Command).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
 	for i := range kinds.Len() {
 		cmd := new(fsmpb.Command)
-		if cmd.ProtoReflect().Mutable(kinds.Get(i)); demandOf(cmd).class == undeclaredWork {
+		if cmd.ProtoReflect().Mutable(kinds.Get(i)); classifyDemand(cmd).class == undeclaredWork {
 			t.Errorf("%s: say in demandOf whether it adds tasks or bytes", kinds.Get(i).Name())
 		}
 	}
@@ -40,7 +40,7 @@ func TestNewWorkIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		r.raise()
+		r.raiseFeatureLevel()
 		limited, ids := r.limitedToken(), r.submit("q", 1)
 		signal := func(name string) *fsmpb.Command {
 			return &fsmpb.Command{Kind: &fsmpb.Command_Signal{Signal: &fsmpb.Signal{Task: ids[0], Name: name}}}
@@ -57,16 +57,16 @@ func TestNewWorkIsRejected(t *testing.T) {
 			{Kind: &fsmpb.Command_OpenBatch{OpenBatch: new(fsmpb.OpenBatch)}},
 		} {
 			r.e.SetDiskLow(false)
-			if _, ok := errors.AsType[*RateLimitError](third(r.e.Propose(limited, cmd))); !ok {
+			if _, ok := errors.AsType[*RateLimitError](errOfThree(r.e.Propose(limited, cmd))); !ok {
 				t.Errorf("%v passes the rate limit", cmd)
 			}
 			r.e.SetDiskLow(true)
-			if err := third(r.e.Propose(t.Context(), cmd)); !errors.Is(err, ErrDiskLow) {
+			if err := errOfThree(r.e.Propose(t.Context(), cmd)); !errors.Is(err, ErrDiskLow) {
 				t.Errorf("%v on a low disk: %v", cmd, err)
 			}
 		}
 		for _, cmd := range []*fsmpb.Command{signal("awaited"), {Kind: &fsmpb.Command_Sweep{Sweep: new(fsmpb.Sweep)}}} {
-			if err := third(r.e.Propose(t.Context(), cmd)); err != nil {
+			if err := errOfThree(r.e.Propose(t.Context(), cmd)); err != nil {
 				t.Errorf("%v on a low disk: %v", cmd, err)
 			}
 		}
@@ -74,25 +74,25 @@ func TestNewWorkIsRejected(t *testing.T) {
 }
 
 // Child tasks without room stay out of the log, and their caller continues by itself without a failed attempt.
-func TestChildTasksAreHeldBack(t *testing.T) {
+func TestChildTasksAreDeferred(t *testing.T) {
 	for _, level := range []uint32{4, fsm.Level} {
-		for _, why := range []fsm.HoldReason{fsm.HeldByDisk, fsm.HeldByMemory, fsm.HeldByTokenRate} {
-			for _, beside := range []bool{false, true} {
-				t.Run(fmt.Sprint(level, " ", why, " ", beside), func(t *testing.T) {
-					synctest.Test(t, func(t *testing.T) { holdBack(t, level, why, beside) })
+		for _, reason := range []fsm.HoldReason{fsm.HeldByDisk, fsm.HeldByMemory, fsm.HeldByTokenRate} {
+			for _, inCheckpoint := range []bool{false, true} {
+				t.Run(fmt.Sprint(level, " ", reason, " ", inCheckpoint), func(t *testing.T) {
+					synctest.Test(t, func(t *testing.T) { checkChildTasksDeferred(t, level, reason, inCheckpoint) })
 				})
 			}
 		}
 	}
 }
 
-func holdBack(t *testing.T, level uint32, why fsm.HoldReason, beside bool) {
+func checkChildTasksDeferred(t *testing.T, level uint32, reason fsm.HoldReason, inCheckpoint bool) {
 	r := newRig(t, nil)
 	defer r.close()
 	r.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Name: "n1", Level: level}}})
 	r.apply(&fsmpb.Command{Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: level}}})
 	ctx := t.Context()
-	if why == fsm.HeldByTokenRate {
+	if reason == fsm.HeldByTokenRate {
 		ctx = r.limitedToken()
 	}
 	s, err := r.e.Attach(ctx, hello("w", "b", 1, "q"))
@@ -109,11 +109,11 @@ func holdBack(t *testing.T, level uint32, why fsm.HoldReason, beside bool) {
 	for i := range 101 {
 		calls = append(calls, &fsmpb.Park{Kind: uint32(fsm.StepCall), Name: fmt.Sprint(i), Call: &fsmpb.TaskSpec{Queue: "parts"}})
 	}
-	r.e.SetDiskLow(why == fsm.HeldByDisk)
-	r.e.SetMemoryLow(why == fsm.HeldByMemory)
+	r.e.SetDiskLow(reason == fsm.HeldByDisk)
+	r.e.SetMemoryLow(reason == fsm.HeldByMemory)
 	r.apply(start(calls[:100]...)) // a shortage leaves room for these
-	entries, suspend := r.raft.count(), &fsmpb.Suspend{Start: calls[100:]}
-	if beside {
+	entries, suspend := r.raft.entryCount(), &fsmpb.Suspend{Start: calls[100:]}
+	if inCheckpoint {
 		res, _, err := r.e.Propose(ctx, start(calls[100]))
 		if suspend.Start = nil; err != nil || res.Outcomes[0] == fsm.Accepted {
 			t.Fatal(res.Outcomes, err)
@@ -123,7 +123,7 @@ func holdBack(t *testing.T, level uint32, why fsm.HoldReason, beside bool) {
 		t.Fatal(err)
 	}
 	time.Sleep(time.Second)
-	written, _ := r.raft.since(entries)
+	written, _ := r.raft.entriesSince(entries)
 	for _, e := range written {
 		if text := fmt.Sprint(e.Commands); strings.Contains(text, "call:") {
 			t.Errorf("the log has a child without room: %s", text)
@@ -133,8 +133,8 @@ func holdBack(t *testing.T, level uint32, why fsm.HoldReason, beside bool) {
 		time.Sleep(6 * time.Second)
 	}
 	got := r.task(task.ID)
-	if says := got.Error + fsm.HoldReason(got.WaitsForRoom().GetReason()).String(); got.State != fsm.Scheduled || len(got.Steps().Calls) != 100 || !strings.Contains(says, why.String()) {
-		t.Fatal(invariant.Violation("S35", "the caller is %v with %d children, and says %q", got.State, len(got.Steps().Calls), says))
+	if message := got.Error + fsm.HoldReason(got.WaitsForRoom().GetReason()).String(); got.State != fsm.Scheduled || len(got.Steps().Calls) != 100 || !strings.Contains(message, reason.String()) {
+		t.Fatal(invariant.Violation("S35", "the caller is %v with %d children, and says %q", got.State, len(got.Steps().Calls), message))
 	}
 	r.e.SetDiskLow(false)
 	r.e.SetMemoryLow(false)

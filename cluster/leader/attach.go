@@ -40,10 +40,10 @@ type Attached struct {
 	HeartbeatEvery time.Duration
 }
 
-// attach is an OpenSession command in progress. Its stream is registered while the command
+// pendingAttach is an OpenSession command in progress. Its stream is registered while the command
 // is applied, so that the stream first repeats what the session holds at that index and
 // then gets all later changes as events.
-type attach struct {
+type pendingAttach struct {
 	hello     Hello
 	token     Token
 	level     uint32  // the feature level before the command was built
@@ -51,11 +51,11 @@ type attach struct {
 	abandoned bool    // the caller has stopped waiting
 }
 
-// openCommand registers a worker process.
-func (l *leadership) openCommand(ctx context.Context, h Hello, takeover, pull bool) *fsmpb.Command {
+// openSessionCommand registers a worker process.
+func (l *leadership) openSessionCommand(ctx context.Context, h Hello, takeover, pull bool) *fsmpb.Command {
 	open := &fsmpb.OpenSession{
-		Worker: h.Worker, Boot: h.Boot, Queues: queueWeights(h.Queues), Labels: h.Labels,
-		Slots: uint32(h.Slots), Ttl: int64(l.e.ttl(h)), Held: h.Held, Takeover: takeover, Pull: pull,
+		Worker: h.Worker, Boot: h.Boot, Queues: toProtoQueueWeights(h.Queues), Labels: h.Labels,
+		Slots: uint32(h.Slots), Ttl: int64(l.e.sessionTTL(h)), Held: h.Held, Takeover: takeover, Pull: pull,
 		Host: h.Host, Pid: h.PID, Version: h.Version, Push: h.Push,
 	}
 	if l.featureLevel() >= feature.TaskMatching {
@@ -73,7 +73,7 @@ func (l *leadership) featureLevel() uint32 {
 	return uint32(l.level)
 }
 
-func queueWeights(in []fsm.QueueWeight) []*fsmpb.QueueWeight {
+func toProtoQueueWeights(in []fsm.QueueWeight) []*fsmpb.QueueWeight {
 	out := make([]*fsmpb.QueueWeight, len(in))
 	for i, q := range in {
 		out[i] = &fsmpb.QueueWeight{Queue: q.Queue, Weight: q.Weight}
@@ -81,7 +81,7 @@ func queueWeights(in []fsm.QueueWeight) []*fsmpb.QueueWeight {
 	return out
 }
 
-func (e *Engine) ttl(h Hello) time.Duration {
+func (e *Engine) sessionTTL(h Hello) time.Duration {
 	if h.TTL > 0 {
 		return h.TTL
 	}
@@ -90,18 +90,18 @@ func (e *Engine) ttl(h Hello) time.Duration {
 
 // Attach opens the worker's session, or resumes it, and returns its stream.
 func (e *Engine) Attach(ctx context.Context, h Hello) (*Stream, error) {
-	l, err := e.serving()
+	l, err := e.activeLeadership()
 	if err != nil {
 		return nil, err
 	}
-	takeover, err := l.mayTakeOver(ctx, h.Worker, h.Boot)
+	takeover, err := l.checkTakeover(ctx, h.Worker, h.Boot)
 	if err != nil {
 		return nil, err
 	}
-	at := &attach{hello: h, token: TokenFromContext(ctx), level: l.featureLevel()}
-	res, _, err := l.propose(ctx, l.openCommand(ctx, h, takeover, false), onApply{attach: at})
+	pending := &pendingAttach{hello: h, token: TokenFromContext(ctx), level: l.featureLevel()}
+	res, _, err := l.propose(ctx, l.openSessionCommand(ctx, h, takeover, false), applyHooks{attach: pending})
 	if err != nil {
-		l.abandonAttach(at)
+		l.abandonAttach(pending)
 		return nil, err
 	}
 	if res.Outcome != fsm.Accepted {
@@ -109,18 +109,18 @@ func (e *Engine) Attach(ctx context.Context, h Hello) (*Stream, error) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if at.stream == nil { // the entry that opened the session also closed it
+	if pending.stream == nil { // the entry that opened the session also closed it
 		return nil, &RejectedError{Outcome: fsm.NoSession}
 	}
-	return at.stream, nil
+	return pending.stream, nil
 }
 
 // abandonAttach closes the stream of an attach whose caller has given up, whether it is
 // open already or opens later.
-func (l *leadership) abandonAttach(at *attach) {
+func (l *leadership) abandonAttach(pending *pendingAttach) {
 	l.mu.Lock()
-	at.abandoned = true
-	s := at.stream
+	pending.abandoned = true
+	s := pending.stream
 	l.mu.Unlock()
 	if s != nil {
 		s.Close()
@@ -129,52 +129,52 @@ func (l *leadership) abandonAttach(at *attach) {
 
 // registerStream makes the stream of an accepted attach, with the state at the end of the
 // entry that was just applied. Called by applied.
-func (l *leadership) registerStream(m *fsm.Machine, at *attach, res *fsm.Result) {
-	if res.Outcome != fsm.Accepted || res.Session == nil || at.abandoned {
+func (l *leadership) registerStream(m *fsm.Machine, pending *pendingAttach, res *fsm.Result) {
+	if res.Outcome != fsm.Accepted || res.Session == nil || pending.abandoned {
 		return
 	}
 	rec := m.Session(res.Session.ID)
 	if rec == nil || rec.Ending != fsm.CauseNone {
 		return
 	}
-	sess := l.sessionOpened(rec)
+	sess := l.trackSession(rec)
 	if sess.stream != nil {
-		l.endStream(sess.stream, ErrStreamReplaced)
+		l.closeStream(sess.stream, ErrStreamReplaced)
 	}
 	if sess.poll != nil {
-		l.endPoll(sess.poll, ErrStreamReplaced)
+		l.failPoll(sess.poll, ErrStreamReplaced)
 	}
 	s := &Stream{
-		l: l, session: sess, slots: rec.Slots, ttl: sess.ttl, exitWhenDone: at.hello.ExitWhenDone,
-		token: at.token, principal: at.token.Principal("worker:" + rec.Worker), wake: notify.NewWakeup(), room: notify.NewWakeup(),
+		l: l, session: sess, slots: rec.Slots, ttl: sess.ttl, exitWhenDone: pending.hello.ExitWhenDone,
+		token: pending.token, principal: pending.token.Principal("worker:" + rec.Worker), wake: notify.NewWakeup(), unblocked: notify.NewWakeup(),
 	}
-	s.consumer = consumer{session: rec.ID, stream: s, slots: max(rec.Slots-at.hello.Withheld, 0), hadTask: rec.AssignedTotal > 0}
-	at.stream, sess.stream, sess.detached = s, s, false
-	s.drained, s.stuck = rec.Drained, at.hello.Stuck
-	s.outdatedFrom = at.hello.outdatedFrom(rec)
+	s.consumer = consumer{session: rec.ID, stream: s, slots: max(rec.Slots-pending.hello.Withheld, 0), hadTask: rec.AssignedTotal > 0}
+	pending.stream, sess.stream, sess.detached = s, s, false
+	s.drained, s.stuck = rec.Drained, pending.hello.Stuck
+	s.outdatedAtLevel = pending.hello.outdatedAtLevel(rec)
 	s.updateBlocked()
-	s.resend(m, at.hello, res.Aborts)
-	s.countSlots()
+	s.resync(m, pending.hello, res.Aborts)
+	s.updateHeldSlots()
 	l.subscribe(m, &s.consumer, rec.Queues)
 	if s.exitWhenDone {
 		l.exitWhenDone[&s.consumer] = struct{}{}
-		l.tellIfFinished(&s.consumer)
+		l.notifyIfExhausted(&s.consumer)
 	}
 	l.flushLater(s)
-	l.e.count.attaches.Add(1)
-	if at.level < uint32(l.level) {
+	l.e.counters.attaches.Add(1)
+	if pending.level < uint32(l.level) {
 		l.renewIfOutdated(sess)
 	}
 }
 
-// resend puts into the outbox what the session holds and the worker does not know about. A
+// resync puts into the outbox what the session holds and the worker does not know about. A
 // push worker is called again for everything: it joins the executions that it already has.
-func (s *Stream) resend(m *fsm.Machine, h Hello, void []uint64) {
+func (s *Stream) resync(m *fsm.Machine, h Hello, voidFences []uint64) {
 	known := make(map[uint64]struct{}, len(h.Held))
 	for _, f := range h.Held {
 		known[f] = struct{}{}
 	}
-	s.attempts.begin(known)
+	s.attempts.init(known)
 	for t := range m.HeldTasks(s.session.id) {
 		s.addAttempt(t)
 		if _, ok := known[t.Fence]; !ok || h.Push != "" {
@@ -182,13 +182,13 @@ func (s *Stream) resend(m *fsm.Machine, h Hello, void []uint64) {
 		}
 		if t.State == fsm.Stopping {
 			s.outbox.aborts = append(s.outbox.aborts, Abort{Task: t.ID, Fence: t.Fence, Cause: t.StopCause})
-			s.attempts.markAborted(t.Fence, s.l.aliveNow())
+			s.attempts.markAborted(t.Fence, s.l.sessionNow())
 		}
 	}
-	for _, f := range void {
+	for _, f := range voidFences {
 		if !s.attempts.has(f) {
 			s.outbox.aborts = append(s.outbox.aborts, Abort{Fence: f})
-			s.attempts.markAborted(f, s.l.aliveNow())
+			s.attempts.markAborted(f, s.l.sessionNow())
 		}
 	}
 }

@@ -12,11 +12,11 @@ type attemptSet struct {
 	fences map[uint64]struct{}
 	hash   uint64 // XOR of splitmix64 of the fences
 
-	// sent has the state of the set after each delivery, starting with the last one before
+	// sentDigests has the state of the set after each delivery, starting with the last one before
 	// the previous heartbeat. Deliveries arrive in order, so a worker in step matches one
 	// of them.
-	sent       []attemptDigest
-	overflowed bool // sent became too long: the next heartbeat proves nothing
+	sentDigests []attemptDigest
+	overflowed  bool // sent became too long: the next heartbeat proves nothing
 
 	aborted    map[uint64]time.Duration // told to stop, not yet reported: the worker may list them or not
 	mismatches int
@@ -29,8 +29,8 @@ type attemptDigest struct {
 
 const (
 	maxSentDigests = 1024
-	// abortGrace is how long an aborted execution excuses a mismatch.
-	abortGrace = 30 * time.Second
+	// abortGracePeriod is how long an aborted execution excuses a mismatch.
+	abortGracePeriod = 30 * time.Second
 )
 
 func (a *attemptSet) len() int { return len(a.fences) }
@@ -40,14 +40,14 @@ func (a *attemptSet) has(fence uint64) bool {
 	return ok
 }
 
-// begin starts with the fences that the worker lists when it attaches.
-func (a *attemptSet) begin(listed map[uint64]struct{}) {
+// init starts with the fences that the worker lists when it attaches.
+func (a *attemptSet) init(listed map[uint64]struct{}) {
 	a.fences = make(map[uint64]struct{}, len(listed))
 	var hash uint64
 	for f := range listed {
 		hash ^= splitmix64(f)
 	}
-	a.sent = append(a.sent, attemptDigest{len(listed), hash})
+	a.sentDigests = append(a.sentDigests, attemptDigest{len(listed), hash})
 }
 
 func (a *attemptSet) add(fence uint64) {
@@ -75,23 +75,23 @@ func (a *attemptSet) markAborted(fence uint64, now time.Duration) {
 
 // markSent notes that the worker is now sent everything up to this state.
 func (a *attemptSet) markSent() {
-	at := attemptDigest{len(a.fences), a.hash}
-	if a.sent[len(a.sent)-1] == at {
+	digest := attemptDigest{len(a.fences), a.hash}
+	if a.sentDigests[len(a.sentDigests)-1] == digest {
 		return
 	}
-	if len(a.sent) == maxSentDigests {
-		a.sent, a.overflowed = a.sent[:0], true
+	if len(a.sentDigests) == maxSentDigests {
+		a.sentDigests, a.overflowed = a.sentDigests[:0], true
 	}
-	a.sent = append(a.sent, at)
+	a.sentDigests = append(a.sentDigests, digest)
 }
 
-// outOfStep compares the set with a heartbeat. It reports whether the worker should attach
+// checkHeartbeat compares the set with a heartbeat. It reports whether the worker should attach
 // again: the sets differed in two heartbeats in a row.
-func (a *attemptSet) outOfStep(n int, hash uint64, now time.Duration) bool {
-	match := slices.Contains(a.sent, attemptDigest{n, hash})
-	a.sent = append(a.sent[:0], a.sent[len(a.sent)-1])
+func (a *attemptSet) checkHeartbeat(n int, hash uint64, now time.Duration) bool {
+	match := slices.Contains(a.sentDigests, attemptDigest{n, hash})
+	a.sentDigests = append(a.sentDigests[:0], a.sentDigests[len(a.sentDigests)-1])
 	for f, at := range a.aborted {
-		if now-at > abortGrace {
+		if now-at > abortGracePeriod {
 			delete(a.aborted, f)
 		}
 	}

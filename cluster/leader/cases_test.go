@@ -16,7 +16,7 @@ import (
 // Case 3 (polls are given up under load): a worker that ends its request, at any
 // moment, and asks again with the same number finds what it was given meanwhile.
 // Every task is done once, in its first attempt.
-func TestPollsGivenUpUnderLoadLoseNothing(t *testing.T) {
+func TestAbandonedPollsLoseNoTasks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -31,7 +31,7 @@ func TestPollsGivenUpUnderLoadLoseNothing(t *testing.T) {
 			wg.Go(func() {
 				for seq := uint64(1); ; {
 					ctx, cancel := context.WithTimeout(t.Context(), time.Duration(1+random.IntN(5000))*time.Microsecond)
-					res, _, err := r.e.Poll(ctx, pollOf(worker, seq, time.Minute))
+					res, _, err := r.e.Poll(ctx, newPoll(worker, seq, time.Minute))
 					cancel()
 					mu.Lock()
 					over := len(done) == tasks
@@ -70,7 +70,7 @@ func TestPollsGivenUpUnderLoadLoseNothing(t *testing.T) {
 		if givenUp < tasks/10 {
 			t.Errorf("only %d polls were given up", givenUp)
 		}
-		r.sameTables()
+		r.checkFollowerMatches()
 	})
 }
 
@@ -104,7 +104,7 @@ func TestTwoLeadersExpireOnce(t *testing.T) {
 				break
 			}
 		}
-		r.sameTables()
+		r.checkFollowerMatches()
 	})
 }
 
@@ -120,7 +120,7 @@ func TestHeartbeatsCostNoEntries(t *testing.T) {
 				streams[i] = r.attach(hello(fmt.Sprint("w", i), "b", 1, "q"))
 			}
 			synctest.Wait()
-			before := r.raft.count()
+			before := r.raft.entryCount()
 			for seq := range uint64(150) { // five minutes
 				for _, s := range streams {
 					s.Heartbeat(seq+1, 0, 0)
@@ -128,10 +128,10 @@ func TestHeartbeatsCostNoEntries(t *testing.T) {
 				time.Sleep(2 * time.Second)
 			}
 			synctest.Wait()
-			if entries := r.raft.count() - before; entries != 0 {
+			if entries := r.raft.entryCount() - before; entries != 0 {
 				t.Errorf("%d workers: %d entries for 150 heartbeats of each", n, entries)
 			}
-			if _, sessions, _ := r.table.machine.Counts(); sessions != n {
+			if _, sessions, _ := r.state.machine.Counts(); sessions != n {
 				t.Errorf("%d sessions of %d live", sessions, n)
 			}
 			for _, s := range streams {

@@ -11,12 +11,12 @@ import (
 // one without. So chunks get only every other entry while there is other work, and never cause a second entry in flight:
 // what a small command waits for does not grow with the number of uploads.
 type chunkLane struct {
-	inbox   *inbox
-	backlog []*proposal // taken out of the inbox, oldest first
-	hadTurn bool        // the last entry has chunks
+	inbox       *inbox
+	backlog     []*proposal // taken out of the inbox, oldest first
+	inLastEntry bool        // the last entry has chunks
 }
 
-func (c *chunkLane) waiting() bool { return c.inbox.waiting.Load() > 0 }
+func (c *chunkLane) hasWaiting() bool { return c.inbox.waiting.Load() > 0 }
 
 // hasChunk reports whether a command has bytes of a blob.
 func hasChunk(cmd *fsmpb.Command) bool {
@@ -24,12 +24,12 @@ func hasChunk(cmd *fsmpb.Command) bool {
 }
 
 // addChunks adds the oldest chunk to the entry, or as many short ones as make up a whole one.
-func (l *leadership) addChunks(d *draft) {
+func (l *leadership) addChunks(d *entryDraft) {
 	c := &l.chunks
-	if !c.waiting() {
+	if !c.hasWaiting() {
 		return
 	}
-	c.backlog = c.inbox.take(c.backlog)
+	c.backlog = c.inbox.drain(c.backlog)
 	n, before := 0, d.bytes
 	for ; n < len(c.backlog); n++ {
 		p := c.backlog[n]
@@ -45,7 +45,7 @@ func (l *leadership) addChunks(d *draft) {
 // close fails the chunks that are not in an entry.
 func (c *chunkLane) close(err error) {
 	c.inbox.close()
-	for _, p := range c.inbox.take(c.backlog) {
+	for _, p := range c.inbox.drain(c.backlog) {
 		p.reject(err)
 	}
 	c.backlog = nil

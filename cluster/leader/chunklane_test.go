@@ -12,12 +12,12 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-func chunkOf(size int) *fsmpb.Command {
+func chunkCommand(size int) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_WriteBlob{WriteBlob: &fsmpb.WriteBlob{Upload: 1, Data: make([]byte, size)}}}
 }
 
 // Commands arrive while the first is in flight: C is a chunk, c a short one, s a submit, and S a large one.
-func TestChunksTakeTurnsWithOtherWork(t *testing.T) {
+func TestChunksAlternateWithOtherWork(t *testing.T) {
 	for arrivals, want := range map[string]string{
 		"CCCC":   "C C C C",
 		"CCCss":  "C ss C C",
@@ -31,27 +31,27 @@ func TestChunksTakeTurnsWithOtherWork(t *testing.T) {
 			var cmds []*fsmpb.Command
 			letters := map[int]rune{}
 			for _, letter := range arrivals {
-				c := map[rune]*fsmpb.Command{'C': chunkOf(fsm.BlobChunk), 'c': chunkOf(2000), 's': submitTo("q", 1), 'S': submitTo("q", 1)}[letter]
+				c := map[rune]*fsmpb.Command{'C': chunkCommand(fsm.BlobChunk), 'c': chunkCommand(2000), 's': submitTo("q", 1), 'S': submitTo("q", 1)}[letter]
 				if letter == 'S' {
 					c.GetSubmit().Tasks[0].Payload = make([]byte, 1<<20)
 				}
 				cmds, letters[fsm.EncodedSize(c)] = append(cmds, c), letter
 			}
 			r.raft.pause()
-			_, n := r.raft.since(0)
-			wait := r.propose(t.Context(), cmds...)
+			_, n := r.raft.entriesSince(0)
+			wait := r.proposeAsync(t.Context(), cmds...)
 			r.raft.resume()
 			err := errors.Join(wait()...)
 			var got strings.Builder
-			entries, _ := r.raft.since(n)
+			entries, _ := r.raft.entriesSince(n)
 			for _, e := range entries {
 				for _, c := range e.Commands {
 					got.WriteRune(letters[fsm.EncodedSize(c)])
 				}
 				got.WriteByte(' ')
 			}
-			if err != nil || got.String() != want+" " || r.raft.most > 1 && !strings.Contains(arrivals, "S") {
-				t.Errorf("%s: entries %q, %d in flight, %v; want %q", arrivals, &got, r.raft.most, err, want)
+			if err != nil || got.String() != want+" " || r.raft.peakInFlight > 1 && !strings.Contains(arrivals, "S") {
+				t.Errorf("%s: entries %q, %d in flight, %v; want %q", arrivals, &got, r.raft.peakInFlight, err, want)
 			}
 		})
 	}
@@ -61,26 +61,26 @@ func TestWithdrawnChunksDoNotDelayOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		filled := r.fill()
-		_, n := r.raft.since(0)
+		filled := r.fillPipeline()
+		_, n := r.raft.entriesSince(0)
 		ctx, cancel := context.WithCancel(t.Context())
-		withdrawn := r.propose(ctx, chunkOf(fsm.BlobChunk), chunkOf(fsm.BlobChunk))
-		wait := r.propose(t.Context(), chunkOf(fsm.BlobChunk))
+		withdrawn := r.proposeAsync(ctx, chunkCommand(fsm.BlobChunk), chunkCommand(fsm.BlobChunk))
+		wait := r.proposeAsync(t.Context(), chunkCommand(fsm.BlobChunk))
 		cancel()
 		withdrawn()
 		r.raft.resume()
-		if err := errors.Join(slices.Concat(filled(), wait())...); err != nil || r.raft.count() != n+1 {
-			t.Errorf("%d entries, %v; want 1", r.raft.count()-n, err)
+		if err := errors.Join(slices.Concat(filled(), wait())...); err != nil || r.raft.entryCount() != n+1 {
+			t.Errorf("%d entries, %v; want 1", r.raft.entryCount()-n, err)
 		}
 	})
 }
 
-func TestQueuedChunksFailWithTheLeadership(t *testing.T) {
+func TestQueuedChunksFailWhenLeadershipIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		filled := r.fill()
-		wait := r.propose(t.Context(), chunkOf(1))
+		filled := r.fillPipeline()
+		wait := r.proposeAsync(t.Context(), chunkCommand(1))
 		r.e.End(Leader{})
 		if _, ok := errors.AsType[*NotLeaderError](wait()[0]); !ok {
 			t.Errorf("got %v, want NotLeaderError", wait())

@@ -11,19 +11,19 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// hands is a clock source that tests set.
-type hands struct {
+// fakeTime is a clock source that tests set.
+type fakeTime struct {
 	wall int64
 	mono time.Duration
 }
 
-func (h *hands) source() source {
-	return source{wall: func() int64 { return h.wall }, mono: func() time.Duration { return h.mono }, slept: func() time.Duration { return 0 }}
+func (f *fakeTime) source() timeSource {
+	return timeSource{wall: func() int64 { return f.wall }, mono: func() time.Duration { return f.mono }, slept: func() time.Duration { return 0 }}
 }
 
-func (h *hands) pass(d time.Duration) {
-	h.wall += int64(d)
-	h.mono += d
+func (f *fakeTime) advance(d time.Duration) {
+	f.wall += int64(d)
+	f.mono += d
 }
 
 // allClocks returns the clocks of a cluster in which every master responds.
@@ -53,8 +53,8 @@ func TestClockBaseAtElection(t *testing.T) {
 		"far from the median, table is beyond": {table: wall + 3600, peers: []time.Duration{-year, -year}, want: wall + 3600},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := &hands{wall: seconds(wall)}
-			c := newClock(h.source())
+			h := &fakeTime{wall: seconds(wall)}
+			c := newClusterClock(h.source())
 			c.beginTerm(seconds(test.table), Clocks{test.peers, len(test.peers) + 1 + test.down})
 			if got := c.Now() / int64(time.Second); got != test.want {
 				t.Errorf("got %d, want %d", got, test.want)
@@ -63,11 +63,11 @@ func TestClockBaseAtElection(t *testing.T) {
 	}
 }
 
-func TestClockIgnoresStepsWithinATerm(t *testing.T) {
-	h := &hands{wall: seconds(1000)}
-	c := newClock(h.source())
+func TestClockIgnoresWallJumpsWithinTerm(t *testing.T) {
+	h := &fakeTime{wall: seconds(1000)}
+	c := newClusterClock(h.source())
 	c.beginTerm(0, allClocks())
-	h.pass(10 * time.Second)
+	h.advance(10 * time.Second)
 	for _, step := range []int64{seconds(-900), seconds(5000), seconds(1 << 30)} {
 		h.wall += step
 		if got := c.Now(); got != seconds(1010) {
@@ -96,12 +96,12 @@ func TestClockSlews(t *testing.T) {
 		"the minority is far away":  {[]time.Duration{0, time.Hour}, 100 * time.Second, 100 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := &hands{wall: seconds(1000)}
-			c := newClock(h.source())
+			h := &fakeTime{wall: seconds(1000)}
+			c := newClusterClock(h.source())
 			c.beginTerm(0, allClocks())
 			c.adjust(allClocks(test.peers...))
 			before := c.Now()
-			h.pass(test.after)
+			h.advance(test.after)
 			if got := time.Duration(c.Now() - before); got != test.want {
 				t.Errorf("advanced by %v, want %v", got, test.want)
 			}
@@ -109,9 +109,9 @@ func TestClockSlews(t *testing.T) {
 	}
 }
 
-func TestStampsOnlyGrow(t *testing.T) {
-	h := &hands{wall: seconds(1000)}
-	c := newClock(h.source())
+func TestStampsStrictlyIncrease(t *testing.T) {
+	h := &fakeTime{wall: seconds(1000)}
+	c := newClusterClock(h.source())
 	c.beginTerm(0, allClocks())
 	last := int64(0)
 	for i := range 1000 {
@@ -123,9 +123,9 @@ func TestStampsOnlyGrow(t *testing.T) {
 			c.beginTerm(last, allClocks())
 		}
 		if i%3 == 0 {
-			h.pass(time.Microsecond)
+			h.advance(time.Microsecond)
 		}
-		s := c.stamp()
+		s := c.nextStamp()
 		if s <= last {
 			t.Fatalf("stamp %d after %d", s, last)
 		}
@@ -148,7 +148,7 @@ func TestClockSkewAlarm(t *testing.T) {
 		{allClocks(0, time.Hour), false}, // that one is alarmed
 		{Clocks{[]time.Duration{time.Hour}, 3}, true},
 	} {
-		if got := test.clocks.skewed(); got != test.want {
+		if got := test.clocks.isSkewed(); got != test.want {
 			t.Errorf("%+v: got %v", test, got)
 		}
 	}
@@ -165,21 +165,21 @@ func TestClockStepsWhenAMajorityAgreesForLongEnough(t *testing.T) {
 		"all have slept":              {8 * time.Hour, allClocks(0, 0), 0, 0},
 		"a single master has":         {8 * time.Hour, allClocks(), 0, 0},
 		"the two others are ahead":    {0, allClocks(8*time.Hour, 8*time.Hour), 0, 0},
-		"a year takes longer":         {365 * 24 * time.Hour, allClocks(0, 0), 0, largeStepAfter},
+		"a year takes longer":         {365 * 24 * time.Hour, allClocks(0, 0), 0, largeStepDelay},
 		"only this one":               {8 * time.Hour, allClocks(-8*time.Hour, -8*time.Hour), 0, never},
 		"this one, and one is down":   {8 * time.Hour, Clocks{[]time.Duration{-8 * time.Hour}, 3}, 0, never},
 		"this one, and it is cut off": {8 * time.Hour, Clocks{nil, 3}, 0, never},
 		"two of five":                 {8 * time.Hour, allClocks(0, -8*time.Hour, -8*time.Hour, -8*time.Hour), 0, never},
 		"two, by different amounts":   {0, allClocks(8*time.Hour, 9*time.Hour), 0, never},
-		"a year, for minutes":         {365 * 24 * time.Hour, allClocks(0, 0), largeStepAfter / 2, never},
+		"a year, for minutes":         {365 * 24 * time.Hour, allClocks(0, 0), largeStepDelay / 2, never},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := &hands{wall: seconds(1_700_000_000)}
-			c := newClock(h.source())
+			h := &fakeTime{wall: seconds(1_700_000_000)}
+			c := newClusterClock(h.source())
 			c.beginTerm(0, allClocks())
 			h.wall += int64(test.own)
 			got := never
-			for at := time.Duration(0); at < time.Hour && got == never; at += adjustEvery {
+			for at := time.Duration(0); at < time.Hour && got == never; at += clockAdjustInterval {
 				if at == test.lasts && at > 0 {
 					h.wall -= int64(test.own)
 				}
@@ -187,7 +187,7 @@ func TestClockStepsWhenAMajorityAgreesForLongEnough(t *testing.T) {
 					c.step(by)
 					got = at
 				}
-				h.pass(adjustEvery)
+				h.advance(clockAdjustInterval)
 			}
 			if off := c.offset(test.clocks); got != test.after || got != never && off != 0 {
 				t.Errorf("stepped after %v to an offset of %v, want after %v", got, off, test.after)
@@ -197,10 +197,10 @@ func TestClockStepsWhenAMajorityAgreesForLongEnough(t *testing.T) {
 }
 
 // A step starts what has become due, and takes no time away from an attempt that is running.
-func TestStepOfTheClockSparesRunningAttempts(t *testing.T) {
+func TestClockStepDoesNotTimeOutRunningAttempts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var slept atomic.Int64
-		src := systemSource()
+		src := systemTimeSource()
 		src.wall = func() int64 { return time.Now().UnixNano() + slept.Load() }
 		r := newIdleRig(t, nil, src)
 		defer r.close()
@@ -219,7 +219,7 @@ func TestStepOfTheClockSparesRunningAttempts(t *testing.T) {
 		began := time.Now()
 		slept.Store(int64(8 * time.Hour))
 		b, err := s.Next(t.Context())
-		if err != nil || len(running) != 2 || len(b.Assignments) != 1 || len(b.Aborts) > 0 || time.Since(began) > 2*adjustEvery {
+		if err != nil || len(running) != 2 || len(b.Assignments) != 1 || len(b.Aborts) > 0 || time.Since(began) > 2*clockAdjustInterval {
 			t.Fatalf("got %+v, %v after %v, want the delayed task", b, err, time.Since(began))
 		}
 		time.Sleep(4 * time.Minute)
@@ -236,9 +236,9 @@ func TestStepOfTheClockSparesRunningAttempts(t *testing.T) {
 
 // After a full restart the log is applied only with the new term's first entry:
 // what it stamped counts, though the wall clock has stepped back since.
-func TestStampsOfALogThatIsReplayedCount(t *testing.T) {
+func TestClockAdvancesPastReplayedStamps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		src := systemSource()
+		src := systemTimeSource()
 		src.wall = func() int64 { return time.Now().Add(-time.Hour).UnixNano() }
 		r := newIdleRig(t, nil, src)
 		defer r.close()
@@ -268,8 +268,8 @@ func TestStampsOfALogThatIsReplayedCount(t *testing.T) {
 		if err != nil || len(b.Assignments) != 1 || time.Since(began) > 70*time.Second { // a clock that is ahead runs slower
 			t.Errorf("got %+v, %v after %v, want the delayed task after 1m", b, err, time.Since(began))
 		}
-		r.noIdleWork()
-		entries, _ := r.raft.since(0)
+		r.checkNoIdleSlots()
+		entries, _ := r.raft.entriesSince(0)
 		if first, second := entries[0], entries[1]; first.Now >= stamp || second.Now <= stamp {
 			t.Errorf("stamps %d and %d around the log's %d", first.Now, second.Now, stamp)
 		}
@@ -278,12 +278,12 @@ func TestStampsOfALogThatIsReplayedCount(t *testing.T) {
 
 // A step is due while a schedule's Fire waits for the entry before it. The schedule still makes up for its
 // newest misfires, and spends none of them on the time before the step.
-func TestStepOfTheClockBesideADueSchedule(t *testing.T) {
+func TestClockStepDuringScheduleFire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const early, step, misfires = 50 * time.Millisecond, 8 * time.Hour, 2
 		var ahead atomic.Int64
 		ahead.Store(int64(early)) // the schedule is due just before each adjustment of the clock
-		src := systemSource()
+		src := systemTimeSource()
 		src.wall = func() int64 { return time.Now().UnixNano() + ahead.Load() }
 		r := newIdleRig(t, nil, src)
 		defer r.close()
@@ -293,14 +293,14 @@ func TestStepOfTheClockBesideADueSchedule(t *testing.T) {
 		if _, _, err := r.e.Propose(t.Context(), setSchedule(set)); err != nil {
 			t.Fatal(err)
 		}
-		stepAt := time.Now().Truncate(adjustEvery).Add(10 * adjustEvery)
+		stepAt := time.Now().Truncate(clockAdjustInterval).Add(10 * clockAdjustInterval)
 		time.Sleep(time.Until(stepAt) - 4*early)
 		time.AfterFunc(4*early-early/2, func() { ahead.Add(int64(step)) })
 		r.submit("other", 1)
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
 		got := 0
-		for _, at := range r.fires("s") {
+		for _, at := range r.fireTimes("s") {
 			if late := stepAt.Add(step + early).Sub(at); time.Duration(fsm.MisfireAfter) < late && late < time.Hour {
 				got++
 			}

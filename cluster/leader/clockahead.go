@@ -25,11 +25,11 @@ func (e *Engine) ToClusterTime(at int64) int64 {
 	if lead <= clockTolerance || wait <= 0 {
 		return at
 	}
-	return at + int64(leadAfter(lead, wait))
+	return at + int64(remainingLead(lead, wait))
 }
 
-// leadAfter returns what adjust leaves of a lead after some time.
-func leadAfter(lead, elapsed time.Duration) time.Duration {
-	lost := min(max(lead-farAhead, 0), elapsed/farAheadShare)
-	return max(lead-lost-(elapsed-lost*farAheadShare)/aheadShare, 0)
+// remainingLead returns what adjust leaves of a lead after some time.
+func remainingLead(lead, elapsed time.Duration) time.Duration {
+	lost := min(max(lead-farAheadThreshold, 0), elapsed/farAheadSlewDivisor)
+	return max(lead-lost-(elapsed-lost*farAheadSlewDivisor)/aheadSlewDivisor, 0)
 }

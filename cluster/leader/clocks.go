@@ -49,8 +49,8 @@ func (m majorityTime) distance(t time.Duration) time.Duration {
 	return t - min(max(t, m.reached), m.notPassed)
 }
 
-// skewed reports whether this master's clock is too far from the median of the known clocks.
-func (c Clocks) skewed() bool {
+// isSkewed reports whether this master's clock is too far from the median of the known clocks.
+func (c Clocks) isSkewed() bool {
 	all := c.sorted()
 	low, high := all[(len(all)-1)/2], all[len(all)/2]
 	return (low + (high-low)/2).Abs() > clockTolerance

@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// readClocksWithin is how long the leader tries to read a majority of the clocks. Commands may be waiting for that.
-	readClocksWithin = 10 * time.Second
-	readClocksPause  = 100 * time.Millisecond
+	// readClocksTimeout is how long the leader tries to read a majority of the clocks. Commands may be waiting for that.
+	readClocksTimeout    = 10 * time.Second
+	readClocksRetryDelay = 100 * time.Millisecond
 )
 
 // awaitClock delays a command while the table's clock may be behind, as after the machine has slept. Delays,
@@ -20,7 +20,7 @@ const (
 func (l *leadership) awaitClock(ctx context.Context) error {
 	for l.e.clock.mayBeBehind() {
 		select {
-		case l.clockWanted <- struct{}{}:
+		case l.clockCheckRequests <- struct{}{}:
 		case <-l.closed:
 			return nil // the caller finds the gate closed
 		case <-ctx.Done():
@@ -32,25 +32,25 @@ func (l *leadership) awaitClock(ctx context.Context) error {
 
 // watchClock keeps the table's clock with the masters' clocks until the leadership ends.
 func (l *leadership) watchClock() {
-	adjust := time.NewTimer(aligned.Next(adjustEvery))
-	defer adjust.Stop()
-	spare := time.NewTimer(l.e.cfg.SessionTTL)
-	defer spare.Stop()
+	adjustTimer := time.NewTimer(aligned.Next(clockAdjustInterval))
+	defer adjustTimer.Stop()
+	graceTimer := time.NewTimer(l.e.cfg.SessionTTL)
+	defer graceTimer.Stop()
 	for {
 		select {
-		case <-adjust.C:
-			adjust.Reset(aligned.Next(adjustEvery))
-		case <-l.clockWanted:
-		case skip := <-l.timeSkips:
-			spare.Reset(l.skipTime(skip))
-		case <-spare.C:
-			l.endSparing()
+		case <-adjustTimer.C:
+			adjustTimer.Reset(aligned.Next(clockAdjustInterval))
+		case <-l.clockCheckRequests:
+		case skip := <-l.skipRequests:
+			graceTimer.Reset(l.skipTime(skip))
+		case <-graceTimer.C:
+			l.endTimeoutGrace()
 		case <-l.closed:
 			return
 		}
 		origin := l.e.clock.src.origin()
-		if by := l.dueStep(); by > 0 {
-			spare.Reset(l.stepClock(by))
+		if by := l.adjustClock(); by > 0 {
+			graceTimer.Reset(l.stepClock(by))
 			l.e.log.Warn("cluster time moved forward to the masters' clocks", slog.Duration("dur", by))
 		}
 		l.e.clock.checkedOrigin.Store(origin)
@@ -58,9 +58,9 @@ func (l *leadership) watchClock() {
 	}
 }
 
-// dueStep slews the table's clock, and returns the step that two readings of the masters' clocks call for, or 0.
+// adjustClock slews the table's clock, and returns the step that two readings of the masters' clocks call for, or 0.
 // A single reading may be outdated, or distorted by a pause of this process.
-func (l *leadership) dueStep() time.Duration {
+func (l *leadership) adjustClock() time.Duration {
 	clocks := l.e.replicator.PeerClocks()
 	if l.e.clock.mayBeBehind() {
 		clocks = l.readClocks()
@@ -72,13 +72,13 @@ func (l *leadership) dueStep() time.Duration {
 	return min(by, l.e.clock.adjust(l.readClocks()))
 }
 
-// readClocks asks the masters for their clocks until a majority has responded, or readClocksWithin has passed.
+// readClocks asks the masters for their clocks until a majority has responded, or readClocksTimeout has passed.
 func (l *leadership) readClocks() Clocks {
-	ctx, cancel := context.WithTimeout(l.ctx, readClocksWithin)
+	ctx, cancel := context.WithTimeout(l.ctx, readClocksTimeout)
 	defer cancel()
 	for {
 		clocks := l.e.replicator.ReadClocks(ctx)
-		if clocks.HasMajority() || sleep.For(ctx, readClocksPause) != nil {
+		if clocks.HasMajority() || sleep.For(ctx, readClocksRetryDelay) != nil {
 			return clocks
 		}
 	}
@@ -86,27 +86,27 @@ func (l *leadership) readClocks() Clocks {
 
 // logTimeOffset logs when the table's time begins or ceases to differ from the masters' clocks.
 func (l *leadership) logTimeOffset() {
-	switch offset, wrong := l.e.TimeOffset(); {
-	case wrong == l.timeWrong:
-	case wrong:
-		l.timeWrong = true
+	switch offset, differs := l.e.TimeOffset(); {
+	case differs == l.timeDiffers:
+	case differs:
+		l.timeDiffers = true
 		l.e.log.Warn("cluster time differs from the masters' clocks", slog.Duration("offset", offset))
 	default:
-		l.timeWrong = false
+		l.timeDiffers = false
 		l.e.log.Info("cluster time agrees with the masters' clocks again")
 	}
 }
 
 // stepClock moves the table's clock forward. The attempts whose deadlines it passes have not had that time,
 // so their timeouts are spared until the last of them would have been due, and for a TTL at least.
-func (l *leadership) stepClock(by time.Duration) (spare time.Duration) {
+func (l *leadership) stepClock(by time.Duration) (grace time.Duration) {
 	select {
-	case l.firing <- struct{}{}:
-		defer func() { <-l.firing }()
+	case l.fireLock <- struct{}{}:
+		defer func() { <-l.fireLock }()
 	case <-l.closed:
 		return 0
 	}
-	t := l.e.table
+	t := l.e.state
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	l.mu.Lock() // no entry is built meanwhile
@@ -114,26 +114,26 @@ func (l *leadership) stepClock(by time.Duration) (spare time.Duration) {
 	before := l.e.clock.Now()
 	l.e.clock.step(by)
 	l.spareBefore = l.e.clock.Now()
-	spare = max(l.e.cfg.SessionTTL, l.sparedUntil-l.aliveNow())
-	for id := range l.byID { // order-free: a maximum
+	grace = max(l.e.cfg.SessionTTL, l.sparedUntil-l.sessionNow())
+	for id := range l.sessionsByID { // order-free: a maximum
 		for held := range t.machine.HeldTasks(id) {
 			if held.Deadline <= l.spareBefore {
-				spare = max(spare, time.Duration(held.Deadline-before))
+				grace = max(grace, time.Duration(held.Deadline-before))
 			}
 		}
 	}
-	l.sparedUntil = l.aliveNow() + spare
+	l.sparedUntil = l.sessionNow() + grace
 	l.nextDue = t.machine.NextDueSparing(l.spareBefore)
 	l.nextDueChanged.Notify()
 	l.schedulesChanged.Notify()
-	return spare
+	return grace
 }
 
-// endSparing ends the period of one TTL in which the attempts are spared whose timeouts
+// endTimeoutGrace ends the period of one TTL in which the attempts are spared whose timeouts
 // fell due while there was no leader: it was their workers' time to report. It also ends the period
 // after a step of the clock.
-func (l *leadership) endSparing() {
-	t := l.e.table
+func (l *leadership) endTimeoutGrace() {
+	t := l.e.state
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	l.mu.Lock()

@@ -12,20 +12,20 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// slowClocks are three masters, whose clocks the leader learns only by asking, which takes a while.
-type slowClocks struct {
+// slowClockReplicator are three masters, whose clocks the leader learns only by asking, which takes a while.
+type slowClockReplicator struct {
 	*fakeRaft
-	answer Clocks
+	clocks Clocks
 }
 
-func (slowClocks) PeerClocks() Clocks { return Clocks{Voters: 3} }
+func (slowClockReplicator) PeerClocks() Clocks { return Clocks{Voters: 3} }
 
-func (c slowClocks) ReadClocks(context.Context) Clocks {
+func (c slowClockReplicator) ReadClocks(context.Context) Clocks {
 	time.Sleep(time.Second)
-	return c.answer
+	return c.clocks
 }
 
-func TestDurationsCountFromTheTimeAfterAJump(t *testing.T) {
+func TestDelaysCountFromTimeAfterClockJump(t *testing.T) {
 	const night, month = 8 * time.Hour, 30 * 24 * time.Hour
 	for name, test := range map[string]struct {
 		jump, slept time.Duration
@@ -44,12 +44,12 @@ func TestDurationsCountFromTheTimeAfterAJump(t *testing.T) {
 			t.Run(name+"/"+via, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					var jump, slept atomic.Int64
-					src := systemSource()
+					src := systemTimeSource()
 					src.wall = func() int64 { return time.Now().UnixNano() + jump.Load() }
 					src.slept = func() time.Duration { return time.Duration(slept.Load()) }
 					r := newIdleRig(t, nil, src)
 					defer r.close()
-					r.e.replicator = slowClocks{r.raft, test.answer}
+					r.e.replicator = slowClockReplicator{r.raft, test.answer}
 					r.begin(1)
 					r.submit("q", 1)
 					if test.newTerm {
@@ -81,10 +81,10 @@ func TestDurationsCountFromTheTimeAfterAJump(t *testing.T) {
 					if step := time.Until(time.Unix(0, r.e.Now())); (step - test.wantStep).Abs() > time.Second {
 						t.Errorf("the clock has stepped by %v, want %v", step, test.wantStep)
 					}
-					r.e.table.mu.RLock()
-					defer r.e.table.mu.RUnlock()
-					delayed, _ := r.e.table.machine.Task(2)
-					expiring, _ := r.e.table.machine.Task(3)
+					r.e.state.mu.RLock()
+					defer r.e.state.mu.RUnlock()
+					delayed, _ := r.e.state.machine.Task(2)
+					expiring, _ := r.e.state.machine.Task(3)
 					if delayed.State != fsm.Scheduled || expiring.State != fsm.Ready {
 						t.Error(invariant.Violation("S10", "the delayed task is %v, and the expiring one %v", delayed.State, expiring.State))
 					}

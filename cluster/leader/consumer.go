@@ -4,34 +4,34 @@ import "github.com/taskraft/taskraft/fsm"
 
 // queueDemand is how many tasks a queue has for the consumers of one ability.
 type queueDemand struct {
-	name         string
-	ability      *fsm.Capabilities
-	table        fsm.Demand // as the table reported it after the last apply
-	searchLabels bool       // a consumer may match tasks that require labels or amounts: not all have been tried
-	incoming     int        // tasks that become ready by submits in flight
-	reserved     int        // tasks taken by assignments planned or in flight
-	push, pull   roundRobin
-	consumers    int // subscriptions, in a round robin or not
-	countedAt    int // its index in what expectSubmitted returned last, if it is there
-	applySeq     uint64
-	toRecheck    bool
-	toSpread     bool
+	name                string
+	ability             *fsm.Capabilities
+	applied             fsm.Demand // as the table reported it after the last apply
+	hasUntriedConsumers bool       // a consumer may match tasks that require labels or amounts: not all have been tried
+	incoming            int        // tasks that become ready by submits in flight
+	reserved            int        // tasks taken by assignments planned or in flight
+	streams, polls      roundRobin
+	consumers           int // subscriptions, in a round robin or not
+	submitIndex         int // its index in what expectSubmitted returned last, if it is there
+	applySeq            uint64
+	needsRecheck        bool
+	needsSpread         bool
 }
 
 // unreserved is how many tasks can be assigned and are not reserved yet; with ahead, tasks
 // of submits in flight count as well.
-func (q *queueDemand) unreserved(ahead bool) int {
-	n := q.table.Ready
-	if ahead {
+func (q *queueDemand) unreserved(includeIncoming bool) int {
+	n := q.applied.Ready
+	if includeIncoming {
 		n += q.incoming
 	}
-	return max(min(n, q.table.Room)-q.reserved, 0)
+	return max(min(n, q.applied.Room)-q.reserved, 0)
 }
 
-// wantsConsumers reports whether to try the consumers one after the other: there are
+// needsConsumers reports whether to try the consumers one after the other: there are
 // unreserved tasks, and not only some that require what no consumer has.
-func (q *queueDemand) wantsConsumers() bool {
-	return q.unreserved(false) > 0 && (q.searchLabels || q.table.Ready-q.table.Restricted > q.reserved)
+func (q *queueDemand) needsConsumers() bool {
+	return q.unreserved(false) > 0 && (q.hasUntriedConsumers || q.applied.Ready-q.applied.Restricted > q.reserved)
 }
 
 // consumer is a stream or a waiting poll that can be given tasks.
@@ -48,13 +48,13 @@ type consumer struct {
 	subscriptions  []subscription
 	hadTask        bool // its session has been given a task before
 	blocked        bool // it drains, runs a task alone, or its poll is being proposed
-	target         bool // its plan includes the target of a broadcast
+	targetPlanned  bool // its plan includes the target of a broadcast
 	targetInFlight bool // an Assign for such a target is in flight
 	removed        bool
 	applySeq       uint64
 }
 
-func (c *consumer) free() int {
+func (c *consumer) freeSlots() int {
 	if c.blocked || c.removed {
 		return 0
 	}
@@ -90,7 +90,7 @@ type roundRobin struct {
 	n    int
 }
 
-func (r *roundRobin) push(s *subscription) {
+func (r *roundRobin) pushBack(s *subscription) {
 	if r.root.next == nil {
 		r.root.next, r.root.prev = &r.root, &r.root
 	}
@@ -106,37 +106,37 @@ func (r *roundRobin) remove(s *subscription) {
 	r.n--
 }
 
-// next returns the first subscription and moves it to the end.
-func (r *roundRobin) next() *subscription {
+// rotate returns the first subscription and moves it to the end.
+func (r *roundRobin) rotate() *subscription {
 	s := r.root.next
 	r.remove(s)
-	r.push(s)
+	r.pushBack(s)
 	return s
 }
 
 func (s *subscription) roundRobin() *roundRobin {
 	if s.consumer.poll != nil {
-		return &s.queue.pull
+		return &s.queue.polls
 	}
-	return &s.queue.push
+	return &s.queue.streams
 }
 
 func (q *queueDemand) refresh(m *fsm.Machine) {
 	d := m.Demand(q.name, q.ability)
-	if d.Restricted > 0 && (d.Gains != q.table.Gains || d.Room > q.table.Room) {
-		q.searchLabels = true
+	if d.Restricted > 0 && (d.Gains != q.applied.Gains || d.Room > q.applied.Room) {
+		q.hasUntriedConsumers = true
 	}
-	q.table = d
+	q.applied = d
 }
 
-// queuesFinished reports whether the consumer has had a task and its queues have no
+// hasExhaustedQueues reports whether the consumer has had a task and its queues have no
 // unfinished ones left.
-func (c *consumer) queuesFinished() bool {
+func (c *consumer) hasExhaustedQueues() bool {
 	if !c.hadTask {
 		return false
 	}
 	for i := range c.subscriptions {
-		if c.subscriptions[i].queue.table.Unfinished > 0 {
+		if c.subscriptions[i].queue.applied.Unfinished > 0 {
 			return false
 		}
 	}

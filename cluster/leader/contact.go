@@ -11,18 +11,18 @@ type Contact struct {
 // Contact describes a session's connection; false when this master does not lead or does
 // not know the session.
 func (e *Engine) Contact(session uint64) (Contact, bool) {
-	l, err := e.serving()
+	l, err := e.activeLeadership()
 	if err != nil {
 		return Contact{}, false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s := l.byID[session]
+	s := l.sessionsByID[session]
 	if s == nil {
 		return Contact{}, false
 	}
 	return Contact{
-		Silent:   l.aliveNow() - s.lastAlive,
-		Attached: s.stream != nil || s.poll != nil || s.pull && !l.silent(s),
+		Silent:   l.sessionNow() - s.lastContact,
+		Attached: s.stream != nil || s.poll != nil || s.pull && !l.isUnresponsive(s),
 	}, true
 }

@@ -4,20 +4,20 @@ import "sync/atomic"
 
 // counters of the engine since the process started, for Status and metrics.
 type counters struct {
-	entries, commands atomic.Uint64 // proposed
-	assigns, assigned atomic.Uint64 // commands, and the tasks that they assigned
-	reports           atomic.Uint64 // completions, failures and releases of streams
-	ticks, rounds     atomic.Uint64
-	attaches, expired atomic.Uint64
-	heartbeats        atomic.Uint64
-	overloaded, slow  atomic.Uint64
-	mismatches        atomic.Uint64
-	unobserved        atomic.Uint64 // trace events that Config.TraceEvents did not get
+	entries, commands         atomic.Uint64 // proposed
+	assigns, assigned         atomic.Uint64 // commands, and the tasks that they assigned
+	reports                   atomic.Uint64 // completions, failures and releases of streams
+	ticks, readRounds         atomic.Uint64
+	attaches, expiredSessions atomic.Uint64
+	heartbeats                atomic.Uint64
+	overloaded, slowConsumers atomic.Uint64
+	mismatches                atomic.Uint64
+	droppedTraceEvents        atomic.Uint64 // trace events that Config.TraceEvents did not get
 }
 
 // Counters returns the engine's counters by name.
 func (e *Engine) Counters() map[string]uint64 {
-	c := &e.count
+	c := &e.counters
 	return map[string]uint64{
 		"entries":              c.entries.Load(),
 		"commands":             c.commands.Load(),
@@ -25,13 +25,13 @@ func (e *Engine) Counters() map[string]uint64 {
 		"assigned":             c.assigned.Load(),
 		"reports":              c.reports.Load(),
 		"ticks":                c.ticks.Load(),
-		"read_rounds":          c.rounds.Load(),
+		"read_rounds":          c.readRounds.Load(),
 		"attaches":             c.attaches.Load(),
-		"sessions_expired":     c.expired.Load(),
+		"sessions_expired":     c.expiredSessions.Load(),
 		"heartbeats":           c.heartbeats.Load(),
 		"proposals_overloaded": c.overloaded.Load(),
-		"slow_consumers":       c.slow.Load(),
+		"slow_consumers":       c.slowConsumers.Load(),
 		"attach_again":         c.mismatches.Load(),
-		"steps_unobserved":     c.unobserved.Load(),
+		"steps_unobserved":     c.droppedTraceEvents.Load(),
 	}
 }

@@ -7,7 +7,7 @@ import "github.com/taskraft/taskraft/fsm"
 // consumer is checked again. An Assign delivers a waiting target whatever its n is.
 
 // recheckWorker has a worker's consumer checked at the end of this apply.
-func (l *leadership) recheckWorker(worker string) { l.recheckSession(l.byWorker[worker]) }
+func (l *leadership) recheckWorker(worker string) { l.recheckSession(l.sessionsByWorker[worker]) }
 
 // recheckSession does so for a session, which may be nil.
 func (l *leadership) recheckSession(s *session) {
@@ -22,28 +22,28 @@ func (l *leadership) recheckSession(s *session) {
 
 // recheckAllWorkers does so for every worker: a queue with targets may have been resumed.
 func (l *leadership) recheckAllWorkers() {
-	for worker := range l.byWorker {
+	for worker := range l.sessionsByWorker {
 		l.recheckWorker(worker)
 	}
 }
 
 // planTarget plans an Assign for a consumer whose worker has a target waiting.
 func (l *leadership) planTarget(m *fsm.Machine, c *consumer) {
-	if c.target || c.targetInFlight || !m.CanStartTarget(c.session) {
+	if c.targetPlanned || c.targetInFlight || !m.CanStartTarget(c.session) {
 		return
 	}
 	if c.poll != nil {
-		c.target = true
+		c.targetPlanned = true
 		c.poll.wake.Notify()
 		return
 	}
 	l.addPlanned(c)
-	c.target = true
+	c.targetPlanned = true
 }
 
 // addPlanned puts the consumer's plan into the next entry.
 func (l *leadership) addPlanned(c *consumer) {
-	if c.stream != nil && c.planned == 0 && !c.target {
+	if c.stream != nil && c.planned == 0 && !c.targetPlanned {
 		l.planned = append(l.planned, c)
 	}
 }

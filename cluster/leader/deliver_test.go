@@ -21,8 +21,8 @@ func (r *rig) broadcast(queue string) uint64 {
 	return res.IDs[0]
 }
 
-// delivered returns the one target in a delivery.
-func delivered(t *testing.T, b Delivery) *fsm.Task {
+// deliveredTarget returns the one target in a delivery.
+func deliveredTarget(t *testing.T, b Delivery) *fsm.Task {
 	t.Helper()
 	for _, x := range b.Assignments {
 		if isTarget(x) {
@@ -33,7 +33,7 @@ func delivered(t *testing.T, b Delivery) *fsm.Task {
 	return nil
 }
 
-func TestABusyWorkerGetsBroadcastsOneAtATime(t *testing.T) {
+func TestBusyWorkerGetsBroadcastsOneAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -41,7 +41,7 @@ func TestABusyWorkerGetsBroadcastsOneAtATime(t *testing.T) {
 		r.submit("q", 3)
 		held := r.next(s).Assignments // its only slot
 		first, second := r.broadcast("ops"), r.broadcast("ops")
-		x := delivered(t, r.next(s))
+		x := deliveredTarget(t, r.next(s))
 		if x.Extras.Target.Broadcast != first {
 			t.Fatalf("got the target of %d, want %d's", x.Extras.Target.Broadcast, first)
 		}
@@ -50,7 +50,7 @@ func TestABusyWorkerGetsBroadcastsOneAtATime(t *testing.T) {
 		if len(b.Assignments) == 0 { // the outcome may travel alone
 			b = r.next(s)
 		}
-		y := delivered(t, b)
+		y := deliveredTarget(t, b)
 		if y.Extras.Target.Broadcast != second || len(b.Assignments) != 1 {
 			t.Fatalf("then got %d assignments, the target of %d", len(b.Assignments), y.Extras.Target.Broadcast)
 		}
@@ -66,11 +66,11 @@ func TestABusyWorkerGetsBroadcastsOneAtATime(t *testing.T) {
 				t.Errorf("broadcast %d is %v", id, got.State)
 			}
 		}
-		r.sameTables()
+		r.checkFollowerMatches()
 	})
 }
 
-func TestBroadcastsReachPollsAndThoseWhoComeBack(t *testing.T) {
+func TestBroadcastsReachPollsAndReattachedStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -80,10 +80,10 @@ func TestBroadcastsReachPollsAndThoseWhoComeBack(t *testing.T) {
 		}
 		s := r.attach(hello("w", "b", 1, "q"))
 		id := r.broadcast("q")
-		x := delivered(t, r.next(s))
+		x := deliveredTarget(t, r.next(s))
 		s.Close()
 		s = r.attach(hello("w", "b", 1, "q")) // nothing listed: the assignment was lost
-		if again := delivered(t, r.next(s)); again.Fence != x.Fence {
+		if again := deliveredTarget(t, r.next(s)); again.Fence != x.Fence {
 			t.Errorf("after the attach got fence %d, want %d again", again.Fence, x.Fence)
 		}
 		r.complete(s, x)
@@ -98,7 +98,7 @@ func TestBroadcastsReachPollsAndThoseWhoComeBack(t *testing.T) {
 		}
 		waits := make(chan PollResult, 1)
 		go func() {
-			poll.Seq, poll.Wait, poll.Held = 3, time.Minute, fences(res.Tasks)
+			poll.Seq, poll.Wait, poll.Held = 3, time.Minute, sortedFences(res.Tasks)
 			res, _, _ := r.e.Poll(t.Context(), poll)
 			waits <- res
 		}()
@@ -117,11 +117,11 @@ func TestBroadcastsReachPollsAndThoseWhoComeBack(t *testing.T) {
 		if res := <-waits; len(res.Tasks) != 1 || res.Tasks[0].Extras.Target.Broadcast != next {
 			t.Errorf("the waiting poll got %v", res.Tasks)
 		}
-		r.sameTables()
+		r.checkFollowerMatches()
 	})
 }
 
-func TestABroadcastWaitsForItsQueue(t *testing.T) {
+func TestBroadcastWaitsForPausedQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -140,11 +140,11 @@ func TestABroadcastWaitsForItsQueue(t *testing.T) {
 			t.Fatalf("%d attempts in a paused queue", n)
 		}
 		pause(false)
-		delivered(t, r.next(s))
+		deliveredTarget(t, r.next(s))
 	})
 }
 
-func TestADeliveryWhoseEntryFailedIsMadeAgain(t *testing.T) {
+func TestTargetIsAssignedAgainAfterFailedEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -161,6 +161,6 @@ func TestADeliveryWhoseEntryFailedIsMadeAgain(t *testing.T) {
 		r.raft.fail(ErrUncertain, false) // the assignment's entry fails, and no other leader is announced
 		synctest.Wait()
 		r.raft.fail(nil, false)
-		delivered(t, r.next(s))
+		deliveredTarget(t, r.next(s))
 	})
 }

@@ -5,7 +5,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// workClass is how admission treats a command. Every kind of command has to declare one in demandOf.
+// workClass is how admission treats a command. Every kind of command has to declare one in classifyDemand.
 type workClass uint8
 
 const (
@@ -16,55 +16,55 @@ const (
 	acceptedWork
 	// acceptedUpload is a large value of a running attempt, or the rest of any upload. It waits only for an exhausted disk.
 	acceptedUpload
-	// upkeep frees room or steers the cluster, and adds only records of which there is a fixed maximum.
-	upkeep
+	// upkeepWork frees room or steers the cluster, and adds only records of which there is a fixed maximum.
+	upkeepWork
 )
 
-// demand is what a command asks of the cluster.
-type demand struct {
-	class workClass
-	tasks int  // that count towards its token's rate limit
-	begun bool // it continues a call that the rate limit has admitted
-	bulk  bool // only its result tells the number of tasks
+// commandDemand is what a command asks of the cluster.
+type commandDemand struct {
+	class        workClass
+	tasks        int  // that count towards its token's rate limit
+	continuation bool // it continues a call that the rate limit has admitted
+	bulk         bool // only its result tells the number of tasks
 }
 
-func demandOf(cmd *fsmpb.Command) demand {
+func classifyDemand(cmd *fsmpb.Command) commandDemand {
 	switch k := cmd.GetKind().(type) {
 	case *fsmpb.Command_Submit:
-		return demand{class: newWork, tasks: withCallbacks(k.Submit.GetTasks()) + callbacksOf(k.Submit.GetBatch())}
+		return commandDemand{class: newWork, tasks: countWithCallbacks(k.Submit.GetTasks()) + countBatchCallbacks(k.Submit.GetBatch())}
 	case *fsmpb.Command_OpenBatch:
-		return demand{class: newWork, tasks: callbacksOf(k.OpenBatch.GetBatch())}
+		return commandDemand{class: newWork, tasks: countBatchCallbacks(k.OpenBatch.GetBatch())}
 	case *fsmpb.Command_StageBatch:
-		return demand{class: newWork, tasks: withCallbacks(k.StageBatch.GetTasks()), begun: true}
+		return commandDemand{class: newWork, tasks: countWithCallbacks(k.StageBatch.GetTasks()), continuation: true}
 	case *fsmpb.Command_TriggerSchedule:
-		return demand{class: newWork, tasks: max(len(k.TriggerSchedule.GetFireTimes()), 1)}
-	case *fsmpb.Command_Fire: // each schedule has its own token: see withinRate
-		return demand{class: newWork}
+		return commandDemand{class: newWork, tasks: max(len(k.TriggerSchedule.GetFireTimes()), 1)}
+	case *fsmpb.Command_Fire: // each schedule has its own token: see limitToRate
+		return commandDemand{class: newWork}
 	case *fsmpb.Command_Signal:
-		return demand{class: newWork, tasks: 1}
+		return commandDemand{class: newWork, tasks: 1}
 	case *fsmpb.Command_Retry:
-		return demand{class: newWork, tasks: len(k.Retry.GetTasks())}
+		return commandDemand{class: newWork, tasks: len(k.Retry.GetTasks())}
 	case *fsmpb.Command_Update:
-		return demand{class: newWork, tasks: len(k.Update.GetTasks())}
+		return commandDemand{class: newWork, tasks: len(k.Update.GetTasks())}
 	case *fsmpb.Command_OpenBlob:
 		if k.OpenBlob.GetTask() != 0 {
-			return demand{class: acceptedUpload}
+			return commandDemand{class: acceptedUpload}
 		}
-		return demand{class: newWork}
+		return commandDemand{class: newWork}
 	case *fsmpb.Command_WriteBlob:
 		if len(k.WriteBlob.GetData()) == 0 { // it ends the upload
-			return demand{class: upkeep}
+			return commandDemand{class: upkeepWork}
 		}
-		return demand{class: acceptedUpload}
+		return commandDemand{class: acceptedUpload}
 	case *fsmpb.Command_RetryDead:
-		return demand{class: newWork, bulk: true}
+		return commandDemand{class: newWork, bulk: true}
 	case *fsmpb.Command_Sweep:
 		if fsm.SweepAction(k.Sweep.GetAction()) == fsm.SweepCancel {
-			return demand{class: upkeep}
+			return commandDemand{class: upkeepWork}
 		}
-		return demand{class: newWork, bulk: true}
+		return commandDemand{class: newWork, bulk: true}
 	case *fsmpb.Command_Complete, *fsmpb.Command_Fail, *fsmpb.Command_Checkpoint, *fsmpb.Command_Release:
-		return demand{class: acceptedWork}
+		return commandDemand{class: acceptedWork}
 	case *fsmpb.Command_CommitBatch, // its tasks are stored already, and cannot finish without it
 		*fsmpb.Command_Cancel, *fsmpb.Command_CancelBatch, *fsmpb.Command_Kill, *fsmpb.Command_Delete, *fsmpb.Command_ForgetRequests,
 		*fsmpb.Command_Assign, *fsmpb.Command_Tick, *fsmpb.Command_ReleaseAttachments,
@@ -75,22 +75,22 @@ func demandOf(cmd *fsmpb.Command) demand {
 		*fsmpb.Command_SetToken, *fsmpb.Command_RemoveToken, *fsmpb.Command_SetLock,
 		*fsmpb.Command_SetIssuer, *fsmpb.Command_RemoveIssuer, *fsmpb.Command_Login, *fsmpb.Command_Logout,
 		*fsmpb.Command_SetMember, *fsmpb.Command_RemoveMember, *fsmpb.Command_Finalize:
-		return demand{class: upkeep}
+		return commandDemand{class: upkeepWork}
 	}
-	return demand{class: undeclaredWork}
+	return commandDemand{class: undeclaredWork}
 }
 
-// withCallbacks counts tasks and all that may follow them.
-func withCallbacks(tasks []*fsmpb.TaskSpec) int {
+// countWithCallbacks counts tasks and all that may follow them.
+func countWithCallbacks(tasks []*fsmpb.TaskSpec) int {
 	n := len(tasks)
 	for _, t := range tasks {
 		if len(t.OnSuccess)+len(t.OnDead) > 0 {
-			n += withCallbacks(t.OnSuccess) + withCallbacks(t.OnDead)
+			n += countWithCallbacks(t.OnSuccess) + countWithCallbacks(t.OnDead)
 		}
 	}
 	return n
 }
 
-func callbacksOf(b *fsmpb.BatchSpec) int {
-	return withCallbacks(b.GetFollowUp()) + withCallbacks(b.GetOnSuccess())
+func countBatchCallbacks(b *fsmpb.BatchSpec) int {
+	return countWithCallbacks(b.GetFollowUp()) + countWithCallbacks(b.GetOnSuccess())
 }

@@ -18,12 +18,12 @@ func TestSubmitToAnIdleWorkerCostsOneEntry(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		s := r.attach(hello("w", "b", 4, "q"))
-		_, n := r.raft.since(0)
+		_, n := r.raft.entriesSince(0)
 		ids := r.submit("q", 3)
 		synctest.Wait()
-		entries, _ := r.raft.since(n)
-		if len(entries) != 1 || !slices.Equal(kinds(entries[0]), []string{"submit", "assign"}) {
-			t.Fatalf("got %d entries, the first %v", len(entries), kinds(entries[0]))
+		entries, _ := r.raft.entriesSince(n)
+		if len(entries) != 1 || !slices.Equal(commandKinds(entries[0]), []string{"submit", "assign"}) {
+			t.Fatalf("got %d entries, the first %v", len(entries), commandKinds(entries[0]))
 		}
 		b := r.next(s)
 		var got []uint64
@@ -48,12 +48,12 @@ func TestCompletionAndTheNextTaskCostOneEntry(t *testing.T) {
 		}
 		for range 4 {
 			synctest.Wait()
-			_, n := r.raft.since(0)
+			_, n := r.raft.entriesSince(0)
 			r.complete(s, held...)
 			synctest.Wait()
-			entries, _ := r.raft.since(n)
-			if len(entries) != 1 || !slices.Equal(kinds(entries[0]), []string{"complete", "assign"}) {
-				t.Fatalf("got %d entries, the first %v", len(entries), kinds(entries[0]))
+			entries, _ := r.raft.entriesSince(n)
+			if len(entries) != 1 || !slices.Equal(commandKinds(entries[0]), []string{"complete", "assign"}) {
+				t.Fatalf("got %d entries, the first %v", len(entries), commandKinds(entries[0]))
 			}
 			b := r.next(s) // outcomes and new tasks travel together
 			if len(b.Outcomes) != 2 || len(b.Assignments) != 2 {
@@ -64,7 +64,7 @@ func TestCompletionAndTheNextTaskCostOneEntry(t *testing.T) {
 	})
 }
 
-func TestTasksSpreadEvenlyAndInTurns(t *testing.T) {
+func TestTasksSpreadEvenlyInRoundRobin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -97,10 +97,10 @@ func TestPausedQueueCausesNoEntries(t *testing.T) {
 		r.setPaused("q", true)
 		r.submit("q", 3)
 		synctest.Wait()
-		_, n := r.raft.since(0)
+		_, n := r.raft.entriesSince(0)
 		r.submit("other", 1)
 		time.Sleep(3 * time.Second)
-		if entries, _ := r.raft.since(n); len(entries) != 1 {
+		if entries, _ := r.raft.entriesSince(n); len(entries) != 1 {
 			t.Errorf("%d entries beside a paused queue", len(entries))
 		}
 		if got := len(r.next(s).Assignments); got != 1 {
@@ -131,7 +131,7 @@ func TestDelayedTaskIsTickedAndAssigned(t *testing.T) {
 		if _, _, err := r.e.Propose(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
-		_, n := r.raft.since(0)
+		_, n := r.raft.entriesSince(0)
 		b, err := s.Next(t.Context())
 		if err != nil || len(b.Assignments) != 1 {
 			t.Fatalf("got %v, %v", b, err)
@@ -139,7 +139,7 @@ func TestDelayedTaskIsTickedAndAssigned(t *testing.T) {
 		if d := time.Since(began); d < time.Minute || d > time.Minute+10*time.Millisecond {
 			t.Errorf("assigned after %v", d)
 		}
-		if entries, _ := r.raft.since(n); len(entries) > 2 {
+		if entries, _ := r.raft.entriesSince(n); len(entries) > 2 {
 			t.Errorf("%d entries for one tick and one assignment", len(entries))
 		}
 	})
@@ -147,7 +147,7 @@ func TestDelayedTaskIsTickedAndAssigned(t *testing.T) {
 
 // A task that lost two workers runs alone: in an idle worker if there is one,
 // otherwise one clears for it, and meanwhile nothing spins.
-func TestTaskThatRunsAlone(t *testing.T) {
+func TestSoloTaskRunsAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -167,26 +167,26 @@ func TestTaskThatRunsAlone(t *testing.T) {
 		r.submit("q", 2)
 		r.submit("other", 1)
 		time.Sleep(time.Second)
-		r.table.mu.RLock()
-		running := slices.Collect(r.table.machine.HeldTasks(busy.session.id))
-		r.table.mu.RUnlock()
+		r.state.mu.RLock()
+		running := slices.Collect(r.state.machine.HeldTasks(busy.session.id))
+		r.state.mu.RUnlock()
 		if len(running) != 1 {
 			t.Errorf("%d tasks run beside one that must be alone", len(running))
 		}
-		_, n := r.raft.since(0)
+		_, n := r.raft.entriesSince(0)
 		time.Sleep(5 * time.Second)
-		if entries, _ := r.raft.since(n); len(entries) != 0 {
+		if entries, _ := r.raft.entriesSince(n); len(entries) != 0 {
 			t.Errorf("%d entries while nothing can be assigned", len(entries))
 		}
 		r.complete(busy, running...)
 		synctest.Wait()
-		r.noIdleWork()
+		r.checkNoIdleSlots()
 	})
 }
 
 // L6: a session that clears for a task that must run alone goes on with its
 // other queues once that task is gone, though nothing happens there.
-func TestClearingEndsWithItsTask(t *testing.T) {
+func TestClearingEndsWhenSoloTaskIsGone(t *testing.T) {
 	gone := map[string]func(*rig, uint64){
 		"cancelled": func(r *rig, id uint64) {
 			r.apply(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{id}}}})
@@ -223,7 +223,7 @@ func TestClearingEndsWithItsTask(t *testing.T) {
 				if rec := r.session("busy"); rec.Held != 2 {
 					t.Errorf("holds %d of 2 with a task waiting", rec.Held)
 				}
-				r.noIdleWork()
+				r.checkNoIdleSlots()
 			})
 		})
 	}

@@ -39,18 +39,18 @@ type Future interface {
 // of the small ones.
 type Engine struct {
 	cfg         Config
-	table       *State
+	state       *State
 	replicator  replicator
 	log         *slog.Logger
-	clock       *clock
+	clock       *clusterClock
 	mono        func() time.Duration
-	waiters     *waiters
-	trimmed     trimmed
-	count       counters
-	latencies   latencies
-	traceEvents traceEvents
+	waiters     *waiterRegistry
+	trimmed     trimmedCache
+	counters    counters
+	latencies   latencyRecorder
+	traceEvents traceEventQueue
 
-	proposals sync.Pool
+	proposalPool sync.Pool
 
 	diskLow       atomic.Bool
 	diskExhausted atomic.Bool
@@ -66,12 +66,12 @@ type Engine struct {
 
 // NewEngine returns an engine with its gate closed.
 func NewEngine(cfg Config, t *State, r replicator) *Engine {
-	src := systemSource()
+	src := systemTimeSource()
 	src.wall = func() int64 { return cfg.Wall().UnixNano() }
-	return newEngineAt(cfg, t, r, src)
+	return newEngineWithSource(cfg, t, r, src)
 }
 
-func newEngineAt(cfg Config, t *State, r replicator, src source) *Engine {
+func newEngineWithSource(cfg Config, t *State, r replicator, src timeSource) *Engine {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -88,12 +88,12 @@ func newEngineAt(cfg Config, t *State, r replicator, src source) *Engine {
 		cfg.QueueDepth = defaultQueueDepth
 	}
 	e := &Engine{
-		cfg: cfg, table: t, replicator: r, log: cfg.Logger,
-		clock: newClock(src), mono: src.mono,
-		waiters: newWaiters(), stopping: make(chan struct{}),
+		cfg: cfg, state: t, replicator: r, log: cfg.Logger,
+		clock: newClusterClock(src), mono: src.mono,
+		waiters: newWaiterRegistry(), stopping: make(chan struct{}),
 	}
 	if cfg.TraceEvents != nil {
-		e.traceEvents.waiting = make(chan TraceEvent, maxTraceEvents)
+		e.traceEvents.events = make(chan TraceEvent, maxQueuedTraceEvents)
 		e.wg.Go(e.sendTraceEvents)
 	}
 	return e
@@ -102,16 +102,16 @@ func newEngineAt(cfg Config, t *State, r replicator, src source) *Engine {
 // Begin proposes the first entry of the term, waits until it is applied, gives every
 // session one full TTL and opens the gate.
 func (e *Engine) Begin(term uint64) error {
-	e.table.mu.RLock()
-	_, _, now := e.table.machine.Position()
-	level := e.table.machine.FeatureLevel()
-	e.table.mu.RUnlock()
+	e.state.mu.RLock()
+	_, _, now := e.state.machine.Position()
+	level := e.state.machine.FeatureLevel()
+	e.state.mu.RUnlock()
 	var first []*fsmpb.Command
 	if now == 0 && e.cfg.InitialCommands != nil { // no command is applied
 		first = e.cfg.InitialCommands()
 	}
 	e.clock.beginTerm(now, e.replicator.PeerClocks())
-	b, err := fsm.EncodeEntry(nil, &fsm.Entry{Header: fsm.Header{Level: level, Term: term, Now: e.clock.stamp()}, Commands: first})
+	b, err := fsm.EncodeEntry(nil, &fsm.Entry{Header: fsm.Header{Level: level, Term: term, Now: e.clock.nextStamp()}, Commands: first})
 	if err != nil {
 		return fmt.Errorf("encode the first entry of term %d: %w", term, err)
 	}
@@ -124,12 +124,12 @@ func (e *Engine) Begin(term uint64) error {
 		return fmt.Errorf("order the first entry of term %d: %w", term, err)
 	}
 	if a.NotLeader {
-		return fmt.Errorf("order the first entry of term %d: %w", term, e.notLeader())
+		return fmt.Errorf("order the first entry of term %d: %w", term, e.notLeaderError())
 	}
 
 	l := newLeadership(e, term)
-	e.table.mu.RLock() // nothing is applied until the leadership sees it
-	defer e.table.mu.RUnlock()
+	e.state.mu.RLock() // nothing is applied until the leadership sees it
+	defer e.state.mu.RUnlock()
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.stopped {
@@ -140,9 +140,9 @@ func (e *Engine) Begin(term uint64) error {
 	if old := e.leadership.Load(); old != nil { // its streams may attach here again
 		old.close(Leader{Name: e.cfg.Name, GRPC: e.cfg.GRPC, HTTP: e.cfg.HTTP, Term: term}, nil)
 	}
-	_, _, now = e.table.machine.Position()
+	_, _, now = e.state.machine.Position()
 	e.clock.advanceTo(now)
-	l.load(e.table.machine)
+	l.load(e.state.machine)
 	e.leadership.Store(l)
 	l.start()
 	return nil
@@ -176,33 +176,33 @@ func (e *Engine) LeaderChanged(to Leader) {
 // writing.
 func (e *Engine) Applied(a *fsm.Applied) {
 	if e.memoryLow.Load() {
-		e.trimmed = trimmed{} // tasks that have not ended need the memory more
+		e.trimmed = trimmedCache{} // tasks that have not ended need the memory more
 	} else {
-		e.trimmed.applied(a)
-		e.trimmed.erase(e.table.machine.Archive())
+		e.trimmed.addTrimmed(a)
+		e.trimmed.applyErasures(e.state.machine.Archive())
 	}
 	e.waiters.applied(a)
 	if l := e.leadership.Load(); l != nil {
-		l.applied(e.table.machine, a)
+		l.applied(e.state.machine, a)
 	}
 }
 
 // Restored is called when the table was replaced, from the callback of [State.Replace].
 func (e *Engine) Restored() {
-	e.waiters.restored(e.table.machine)
+	e.waiters.restored(e.state.machine)
 	if l := e.leadership.Load(); l != nil {
-		l.reload(e.table.machine)
+		l.reload(e.state.machine)
 	}
 }
 
 // SetDiskLow holds back new work while free disk space is low.
-func (e *Engine) SetDiskLow(on bool) { e.setShort(&e.diskLow, on) }
+func (e *Engine) SetDiskLow(on bool) { e.setShortageFlag(&e.diskLow, on) }
 
 // SetDiskExhausted says whether the disk is so low that accepted work has to wait too.
-func (e *Engine) SetDiskExhausted(on bool) { e.setShort(&e.diskExhausted, on) }
+func (e *Engine) SetDiskExhausted(on bool) { e.setShortageFlag(&e.diskExhausted, on) }
 
 // SetMemoryLow holds back new work while the process's memory is nearly full.
-func (e *Engine) SetMemoryLow(on bool) { e.setShort(&e.memoryLow, on) }
+func (e *Engine) SetMemoryLow(on bool) { e.setShortageFlag(&e.memoryLow, on) }
 
 // Now is the table's time by this master's clock, Unix nanoseconds.
 func (e *Engine) Now() int64 { return e.clock.Now() }
@@ -210,9 +210,9 @@ func (e *Engine) Now() int64 { return e.clock.Now() }
 // Stop ends all goroutines of the engine and waits for them.
 func (e *Engine) Stop() {
 	e.mu.Lock()
-	again := e.stopped
+	alreadyStopped := e.stopped
 	e.stopped = true
-	if !again {
+	if !alreadyStopped {
 		close(e.stopping)
 	}
 	e.mu.Unlock()
@@ -222,15 +222,15 @@ func (e *Engine) Stop() {
 	e.wg.Wait()
 }
 
-// serving returns the leadership whose gate is open.
-func (e *Engine) serving() (*leadership, error) {
+// activeLeadership returns the leadership whose gate is open.
+func (e *Engine) activeLeadership() (*leadership, error) {
 	if l := e.leadership.Load(); l != nil && l.open.Load() {
 		return l, nil
 	}
-	return nil, e.notLeader()
+	return nil, e.notLeaderError()
 }
 
-func (e *Engine) notLeader() error {
+func (e *Engine) notLeaderError() error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.stopped {
@@ -240,11 +240,11 @@ func (e *Engine) notLeader() error {
 }
 
 // ClockSkewed reports the CLOCK_SKEW alarm.
-func (e *Engine) ClockSkewed() bool { return e.replicator.PeerClocks().skewed() }
+func (e *Engine) ClockSkewed() bool { return e.replicator.PeerClocks().isSkewed() }
 
 // TimeOffset returns how far the table's time is ahead of a majority of the masters' clocks, and whether
 // that is too far in either direction. It is 0 unless this master leads.
-func (e *Engine) TimeOffset() (offset time.Duration, wrong bool) {
+func (e *Engine) TimeOffset() (offset time.Duration, tooLarge bool) {
 	if l := e.leadership.Load(); l != nil && l.open.Load() {
 		offset = e.clock.offset(e.replicator.PeerClocks())
 	}

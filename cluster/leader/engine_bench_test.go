@@ -14,10 +14,10 @@ import (
 // The fake applies on one goroutine without a disk: what is measured is the
 // engine and the table, the ceiling of one master.
 
-func benchRig(b *testing.B, latency time.Duration) *rig {
+func newBenchRig(b *testing.B, latency time.Duration) *rig {
 	b.Helper()
-	r := newIdleRig(b, nil, systemSource())
-	r.raft.lean, r.raft.latency = true, latency
+	r := newIdleRig(b, nil, systemTimeSource())
+	r.raft.skipChecks, r.raft.latency = true, latency
 	r.begin(1)
 	b.Cleanup(r.close)
 	return r
@@ -27,7 +27,7 @@ func benchRig(b *testing.B, latency time.Duration) *rig {
 func BenchmarkPropose(b *testing.B) {
 	for _, callers := range []int{1, 64, 256} {
 		b.Run(fmt.Sprintf("callers=%d", callers), func(b *testing.B) {
-			r := benchRig(b, 0)
+			r := newBenchRig(b, 0)
 			var left atomic.Int64
 			left.Store(int64(b.N))
 			b.ReportAllocs()
@@ -44,7 +44,7 @@ func BenchmarkPropose(b *testing.B) {
 				})
 			}
 			wg.Wait()
-			b.ReportMetric(float64(r.e.count.commands.Load())/float64(r.e.count.entries.Load()), "commands/entry")
+			b.ReportMetric(float64(r.e.counters.commands.Load())/float64(r.e.counters.entries.Load()), "commands/entry")
 		})
 	}
 }
@@ -54,7 +54,7 @@ func BenchmarkPropose(b *testing.B) {
 func BenchmarkLifecycle(b *testing.B) {
 	for _, load := range []struct{ batch, queues int }{{1, 1}, {500, 1}, {500, 100}} {
 		b.Run(fmt.Sprintf("batch=%d/queues=%d", load.batch, load.queues), func(b *testing.B) {
-			r := benchRig(b, 0)
+			r := newBenchRig(b, 0)
 			const producers, streams = 64, 4
 			batch, served := load.batch, make([][]string, streams)
 			for i := range max(load.queues, streams) {
@@ -70,7 +70,7 @@ func BenchmarkLifecycle(b *testing.B) {
 				if err != nil {
 					b.Fatal(err)
 				}
-				workers.Go(func() { echo(ctx, s, &settled) })
+				workers.Go(func() { completeAll(ctx, s, &settled) })
 			}
 			var left atomic.Int64
 			left.Store(int64(b.N))
@@ -103,15 +103,15 @@ func BenchmarkLifecycle(b *testing.B) {
 			look.Stop()
 			b.StopTimer()
 			b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "lifecycles/s")
-			b.ReportMetric(float64(b.N)/float64(r.e.count.entries.Load()), "tasks/entry")
+			b.ReportMetric(float64(b.N)/float64(r.e.counters.entries.Load()), "tasks/entry")
 			cancel()
 			workers.Wait()
 		})
 	}
 }
 
-// echo completes every task at once.
-func echo(ctx context.Context, s *Stream, settled *atomic.Int64) {
+// completeAll completes every task at once.
+func completeAll(ctx context.Context, s *Stream, settled *atomic.Int64) {
 	for {
 		batch, err := s.Next(ctx)
 		if err != nil {
@@ -133,7 +133,7 @@ func echo(ctx context.Context, s *Stream, settled *atomic.Int64) {
 
 // BenchmarkIdleWorkers: what a task costs beside 10,000 idle workers.
 func BenchmarkIdleWorkers(b *testing.B) {
-	r := benchRig(b, 0)
+	r := newBenchRig(b, 0)
 	var wg sync.WaitGroup
 	for i := range 10_000 {
 		h := hello(fmt.Sprint("w", i), "b", 8, "q")

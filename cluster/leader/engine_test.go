@@ -18,7 +18,7 @@ func TestEngineLeavesNoGoroutines(t *testing.T) {
 	s := r.attach(hello("w", "b", 2, "q"))
 	r.submit("q", 5)
 	r.complete(s, r.next(s).Assignments...)
-	go r.e.Poll(t.Context(), pollOf("p", 1, time.Minute))
+	go r.e.Poll(t.Context(), newPoll("p", 1, time.Minute))
 	r.e.End(Leader{Name: "n2"})
 	r.begin(2)
 	r.attach(hello("w", "b", 2, "q"))
@@ -44,9 +44,9 @@ func TestFailingEntriesDoNotSpin(t *testing.T) {
 		}
 		r.raft.fail(&NotLeaderError{}, false)
 		time.Sleep(time.Second)
-		n := r.raft.count()
+		n := r.raft.entryCount()
 		time.Sleep(time.Second)
-		if tries := r.raft.count() - n; tries < 2 || tries > 30 {
+		if tries := r.raft.entryCount() - n; tries < 2 || tries > 30 {
 			t.Errorf("%d entries in a second of failures", tries)
 		}
 		r.raft.fail(nil, false)
@@ -57,7 +57,7 @@ func TestFailingEntriesDoNotSpin(t *testing.T) {
 	})
 }
 
-func TestLeadershipLostAndWonAgainMovesStreamsBack(t *testing.T) {
+func TestReelectionRedirectsStreamsToSameMaster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -78,8 +78,8 @@ func TestLeadershipLostAndWonAgainMovesStreamsBack(t *testing.T) {
 	})
 }
 
-func TestBeginFailsWithItsFirstEntry(t *testing.T) {
-	r := newIdleRig(t, nil, systemSource())
+func TestBeginFailsIfFirstEntryFails(t *testing.T) {
+	r := newIdleRig(t, nil, systemTimeSource())
 	defer r.close()
 	r.raft.fail(ErrUncertain, false)
 	if err := r.e.Begin(1); !errors.Is(err, ErrUncertain) {
@@ -89,7 +89,7 @@ func TestBeginFailsWithItsFirstEntry(t *testing.T) {
 	if err := r.e.Begin(7); err == nil { // the log is in term 1
 		t.Error("an entry of another term opened the gate")
 	}
-	if _, err := r.e.serving(); err == nil {
+	if _, err := r.e.activeLeadership(); err == nil {
 		t.Error("the gate is open")
 	}
 	r.begin(1)
@@ -104,15 +104,15 @@ func TestFinalizeRaisesTheLevelOfEntries(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.submit("q", 1)
-	entries, _ := r.raft.since(0)
-	if got := entries[len(entries)-1].Level; got != r.table.machine.FeatureLevel() {
-		t.Errorf("level %d, the table has %d", got, r.table.machine.FeatureLevel())
+	entries, _ := r.raft.entriesSince(0)
+	if got := entries[len(entries)-1].Level; got != r.state.machine.FeatureLevel() {
+		t.Errorf("level %d, the table has %d", got, r.state.machine.FeatureLevel())
 	}
 }
 
 // An entry that a leadership did not see apply is answered all the same: its
 // outcomes are sent, and its queues looked at again.
-func TestAnEntryAppliedUnseenIsSettled(t *testing.T) {
+func TestUnobservedAppliedEntryIsSettled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -131,7 +131,7 @@ func TestAnEntryAppliedUnseenIsSettled(t *testing.T) {
 		r.raft.resume()
 		synctest.Wait()
 		r.e.leadership.Store(l)
-		if b, err := s.take(); err != nil || b == nil || len(b.Outcomes) != 1 {
+		if b, err := s.takeDelivery(); err != nil || b == nil || len(b.Outcomes) != 1 {
 			t.Fatalf("got %+v, %v", b, err)
 		}
 		select {

@@ -18,7 +18,7 @@ import (
 type rig struct {
 	t        testing.TB
 	e        *Engine
-	table    *State
+	state    *State
 	follower *fsm.Machine
 	raft     *fakeRaft
 }
@@ -26,22 +26,22 @@ type rig struct {
 // newRig starts an engine that leads in term 1. cfg may be nil.
 func newRig(t testing.TB, cfg *Config) *rig {
 	t.Helper()
-	r := newIdleRig(t, cfg, systemSource())
+	r := newIdleRig(t, cfg, systemTimeSource())
 	r.begin(1)
 	return r
 }
 
 // newIdleRig starts an engine that does not lead.
-func newIdleRig(t testing.TB, cfg *Config, src source) *rig {
+func newIdleRig(t testing.TB, cfg *Config, src timeSource) *rig {
 	t.Helper()
 	if cfg == nil {
 		cfg = &Config{}
 	}
 	cfg.Name = "n1"
-	r := &rig{t: t, table: NewState(fsm.New()), follower: fsm.New()}
+	r := &rig{t: t, state: NewState(fsm.New()), follower: fsm.New()}
 	r.raft = &fakeRaft{rig: r, term: 1, queue: make(chan *fakeFuture, 1024), resumed: make(chan struct{})}
 	close(r.raft.resumed)
-	r.e = newEngineAt(*cfg, r.table, r.raft, src)
+	r.e = newEngineWithSource(*cfg, r.state, r.raft, src)
 	r.raft.wg.Go(r.raft.run)
 	return r
 }
@@ -67,25 +67,25 @@ func (r *rig) close() {
 
 // fakeRaft applies what is appended, in order, after a delay.
 type fakeRaft struct {
-	rig     *rig
-	queue   chan *fakeFuture
-	latency time.Duration
-	lean    bool   // for benchmarks: no follower, no record of entries
-	replay  func() // applies what the log holds of earlier terms, before the next entry
-	wg      sync.WaitGroup
+	rig        *rig
+	queue      chan *fakeFuture
+	latency    time.Duration
+	skipChecks bool   // for benchmarks: no follower, no record of entries
+	replay     func() // applies what the log holds of earlier terms, before the next entry
+	wg         sync.WaitGroup
 
-	mu       sync.Mutex
-	term     uint64
-	index    uint64
-	verdict  error // not nil: entries are answered with it
-	applies  bool  // with a verdict: they are applied all the same
-	resumed  chan struct{}
-	entries  []*fsm.Entry // appended, in order
-	sizes    []int
-	confirm  func(ctx context.Context, term uint64) error
-	confirms int
-	most     int // entries in flight at a time
-	now      int
+	mu           sync.Mutex
+	term         uint64
+	index        uint64
+	failWith     error // not nil: entries are answered with it
+	applyFailed  bool  // with a verdict: they are applied all the same
+	resumed      chan struct{}
+	entries      []*fsm.Entry // appended, in order
+	sizes        []int
+	confirm      func(ctx context.Context, term uint64) error
+	confirms     int
+	peakInFlight int // entries in flight at a time
+	inFlight     int
 }
 
 type fakeFuture struct {
@@ -103,7 +103,7 @@ func (f *fakeFuture) Wait() (*fsm.Applied, error) {
 func (f *fakeRaft) Append(b []byte) Future {
 	x := &fakeFuture{entry: b, done: make(chan struct{})}
 	f.mu.Lock()
-	if !f.lean {
+	if !f.skipChecks {
 		e, err := fsm.DecodeEntry(b)
 		if err != nil {
 			panic(err)
@@ -111,8 +111,8 @@ func (f *fakeRaft) Append(b []byte) Future {
 		f.entries = append(f.entries, e)
 		f.sizes = append(f.sizes, len(b))
 	}
-	f.now++
-	f.most = max(f.most, f.now)
+	f.inFlight++
+	f.peakInFlight = max(f.peakInFlight, f.inFlight)
 	f.mu.Unlock()
 	f.queue <- x
 	return x
@@ -128,8 +128,8 @@ func (f *fakeRaft) run() {
 		f.mu.Unlock()
 		<-resumed
 		f.mu.Lock()
-		f.now--
-		term, verdict, applies := f.term, f.verdict, f.applies
+		f.inFlight--
+		term, verdict, applies := f.term, f.failWith, f.applyFailed
 		f.mu.Unlock()
 		if f.replay != nil {
 			f.replay()
@@ -148,12 +148,12 @@ func (f *fakeRaft) run() {
 func (f *fakeRaft) apply(term uint64, b []byte) *fsm.Applied {
 	f.index++
 	e, _ := fsm.DecodeEntry(b)
-	t := f.rig.table
+	t := f.rig.state
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	a := t.machine.Apply(f.index, term, e)
 	f.rig.e.Applied(a)
-	if f.lean {
+	if f.skipChecks {
 		return a
 	}
 	e, _ = fsm.DecodeEntry(b)
@@ -200,18 +200,18 @@ func (f *fakeRaft) resume() {
 func (f *fakeRaft) fail(err error, applies bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.verdict, f.applies = err, applies
+	f.failWith, f.applyFailed = err, applies
 }
 
-// since returns the entries appended after the first n, and how many there are.
-func (f *fakeRaft) since(n int) ([]*fsm.Entry, int) {
+// entriesSince returns the entries appended after the first n, and how many there are.
+func (f *fakeRaft) entriesSince(n int) ([]*fsm.Entry, int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.entries[n:], len(f.entries)
 }
 
-func (f *fakeRaft) count() int {
-	_, n := f.since(0)
+func (f *fakeRaft) entryCount() int {
+	_, n := f.entriesSince(0)
 	return n
 }
 
@@ -281,41 +281,41 @@ func (r *rig) complete(s *Stream, tasks ...*fsm.Task) {
 
 // task returns a task's record.
 func (r *rig) task(id uint64) *fsm.Task {
-	r.table.mu.RLock()
-	defer r.table.mu.RUnlock()
-	t, _ := r.table.machine.Task(id)
+	r.state.mu.RLock()
+	defer r.state.mu.RUnlock()
+	t, _ := r.state.machine.Task(id)
 	return t
 }
 
-// sameTables fails the test when the follower's table differs.
-func (r *rig) sameTables() {
+// checkFollowerMatches fails the test when the follower's table differs.
+func (r *rig) checkFollowerMatches() {
 	r.t.Helper()
-	r.table.mu.Lock()
-	defer r.table.mu.Unlock()
-	if a, b := dump(r.t, r.table.machine), dump(r.t, r.follower); string(a) != string(b) {
+	r.state.mu.Lock()
+	defer r.state.mu.Unlock()
+	if a, b := snapshotBytes(r.t, r.state.machine), snapshotBytes(r.t, r.follower); string(a) != string(b) {
 		r.t.Error(invariant.Violation("C1", "the two tables differ"))
 	}
 }
 
-func dump(t testing.TB, m *fsm.Machine) []byte {
-	var b writer
+func snapshotBytes(t testing.TB, m *fsm.Machine) []byte {
+	var b sliceWriter
 	if _, err := m.Snapshot().WriteTo(&b); err != nil {
 		t.Fatal(err)
 	}
 	return b
 }
 
-type writer []byte
+type sliceWriter []byte
 
-var _ io.Writer = (*writer)(nil)
+var _ io.Writer = (*sliceWriter)(nil)
 
-func (w *writer) Write(p []byte) (int, error) {
+func (w *sliceWriter) Write(p []byte) (int, error) {
 	*w = append(*w, p...)
 	return len(p), nil
 }
 
-// kinds names an entry's commands.
-func kinds(e *fsm.Entry) []string {
+// commandKinds names an entry's commands.
+func commandKinds(e *fsm.Entry) []string {
 	var out []string
 	for _, c := range e.Commands {
 		switch c.Kind.(type) {

@@ -28,7 +28,7 @@ func RecordedFailure(ev *fsm.Event) *fsm.Step {
 // FailedTry is RecordedFailure, but returns nil for a step that only passes on the failure of a step inside it.
 func FailedTry(ev *fsm.Event) *fsm.Step {
 	step, done := RecordedFailure(ev), ev.Task.Steps().Done
-	if step == nil || namedFailure(done[:len(done)-1], step.Error) != nil {
+	if step == nil || findNamedFailure(done[:len(done)-1], step.Error) != nil {
 		return nil
 	}
 	return step
@@ -57,7 +57,7 @@ func FailureOrigin(t *fsm.Task, message string) *fsm.Step {
 	if len(done) == 0 {
 		return nil
 	}
-	if step := namedFailure(done, message); step != nil {
+	if step := findNamedFailure(done, message); step != nil {
 		return step
 	}
 	if t.State != fsm.Dead || t.Reason != fsm.ReasonPermanent {
@@ -66,7 +66,7 @@ func FailureOrigin(t *fsm.Task, message string) *fsm.Step {
 	// A saga records the permanent error of a step without a policy, compensates, and then fails with the same error.
 	for i := len(done) - 1; i >= 0; i-- {
 		if step := &done[i]; step.Kind == fsm.StepFailure {
-			if summary := summaryOf(step.Error); summary != "" && strings.HasSuffix(summaryOf(message), summary) {
+			if summary := errorSummary(step.Error); summary != "" && strings.HasSuffix(errorSummary(message), summary) {
 				return step
 			}
 			return nil
@@ -75,17 +75,17 @@ func FailureOrigin(t *fsm.Task, message string) *fsm.Step {
 	return nil
 }
 
-// passedOn matches how all SDKs begin the error for a step that has given up, and for a child task that is DEAD.
-var passedOn = regexp.MustCompile(`\bstep (["'].*?["']) failed: |\btask (\d+) is DEAD\b`)
+// propagatedErrorPattern matches how all SDKs begin the error for a step that has given up, and for a child task that is DEAD.
+var propagatedErrorPattern = regexp.MustCompile(`\bstep (["'].*?["']) failed: |\btask (\d+) is DEAD\b`)
 
-// namedFailure returns the innermost of the failures that a message names, or nil. It reads only the message's summary,
+// findNamedFailure returns the innermost of the failures that a message names, or nil. It reads only the message's summary,
 // because a stack trace also has the errors that were handled before another one was raised.
-func namedFailure(done []fsm.Step, message string) (innermost *fsm.Step) {
+func findNamedFailure(done []fsm.Step, message string) (innermost *fsm.Step) {
 	if !strings.Contains(message, " failed: ") && !strings.Contains(message, " is DEAD") {
 		return nil
 	}
-	for _, match := range passedOn.FindAllStringSubmatch(summaryOf(message), -1) {
-		i := lastFailure(done, match[1], match[2])
+	for _, match := range propagatedErrorPattern.FindAllStringSubmatch(errorSummary(message), -1) {
+		i := lastFailureIndex(done, match[1], match[2])
 		if i < 0 {
 			break
 		}
@@ -97,8 +97,8 @@ func namedFailure(done []fsm.Step, message string) (innermost *fsm.Step) {
 	return innermost
 }
 
-// lastFailure returns the position of the last failure of the step with this quoted name, or of the call of this child task.
-func lastFailure(done []fsm.Step, quotedName, child string) int {
+// lastFailureIndex returns the position of the last failure of the step with this quoted name, or of the call of this child task.
+func lastFailureIndex(done []fsm.Step, quotedName, child string) int {
 	id, _ := strconv.ParseUint(child, 10, 64) // 0: it is about a step
 	name, err := strconv.Unquote(quotedName)
 	if err != nil && quotedName != "" { // Python's single quotes, or TypeScript's, which escapes nothing
@@ -115,11 +115,11 @@ func lastFailure(done []fsm.Step, quotedName, child string) int {
 	return -1
 }
 
-// summaryOf returns an error without its stack trace. Of a Python exception group, it returns the first member.
-func summaryOf(message string) string {
+// errorSummary returns an error without its stack trace. Of a Python exception group, it returns the first member.
+func errorSummary(message string) string {
 	summary, rest, _ := strings.Cut(strings.TrimSpace(message), "\n\n")
 	if _, member, ok := strings.Cut("\n\n"+rest, "\n\nMember 1 of "); ok && strings.Contains(summary, "ExceptionGroup") {
-		return summaryOf(member)
+		return errorSummary(member)
 	}
 	return summary
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-func TestNamedFailure(t *testing.T) {
+func TestFindNamedFailure(t *testing.T) {
 	done := []fsm.Step{
 		{StepKey: fsm.StepKey{Kind: fsm.StepFailure, Name: "inner"}, Error: "down"},
 		{StepKey: fsm.StepKey{Kind: fsm.StepFailure, Name: `say "hi"`}, Error: "down"},
@@ -26,7 +26,7 @@ func TestNamedFailure(t *testing.T) {
 		"down": "",
 	} {
 		got := ""
-		if step := namedFailure(done, message); step != nil {
+		if step := findNamedFailure(done, message); step != nil {
 			got = step.Name
 		}
 		if got != want {

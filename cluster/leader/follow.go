@@ -10,12 +10,12 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-// followGrace is how long a new leader waits for the last output of a task that ended
+// followGracePeriod is how long a new leader waits for the last output of a task that ended
 // before this leader got any: the worker sends it again when it attaches.
-const followGrace = 3 * time.Second
+const followGracePeriod = 3 * time.Second
 
-// resentFor is how long workers can send the output of an attempt again after its end.
-const resentFor = 10 * time.Second
+// outputResendWindow is how long workers can send the output of an attempt again after its end.
+const outputResendWindow = 10 * time.Second
 
 // FollowOptions chooses where a Follow begins and what it includes.
 type FollowOptions struct {
@@ -44,10 +44,10 @@ type Follow struct {
 	e    *Engine
 	l    *leadership
 	id   uint64
-	from FollowOptions
+	opts FollowOptions
 	wake notify.Wakeup
 
-	at       outputPosition
+	position outputPosition
 	state    fsm.State
 	fence    uint64
 	progress *Progress
@@ -55,22 +55,22 @@ type Follow struct {
 
 // Follow returns a Follow of one task, once a majority has confirmed that this master
 // leads. Errors: *NotLeaderError, and ctx's.
-func (e *Engine) Follow(ctx context.Context, id uint64, from FollowOptions) (*Follow, error) {
-	l, err := e.confirm(ctx)
+func (e *Engine) Follow(ctx context.Context, id uint64, opts FollowOptions) (*Follow, error) {
+	l, err := e.confirmLeadership(ctx)
 	if err != nil {
 		return nil, err
 	}
-	f := &Follow{e: e, l: l, id: id, from: from, wake: notify.NewWakeup(), at: outputPosition{from.Fence, from.Offset}}
-	if from.NoOutput {
-		f.at.fence = math.MaxUint64
+	f := &Follow{e: e, l: l, id: id, opts: opts, wake: notify.NewWakeup(), position: outputPosition{opts.Fence, opts.Offset}}
+	if opts.NoOutput {
+		f.position.fence = math.MaxUint64
 	}
 	v := l.live
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	t := v.touch(id)
 	t.follows = append(t.follows, f)
-	v.followed.Add(1)
-	v.known.Store(int64(len(v.tasks)))
+	v.followCount.Add(1)
+	v.taskCount.Store(int64(len(v.tasks)))
 	return f, nil
 }
 
@@ -79,12 +79,12 @@ func (f *Follow) Close() {
 	v := f.l.live
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.followed.Add(-1)
+	v.followCount.Add(-1)
 	t := v.tasks[f.id] // a task stays in memory while it is followed
 	t.follows = slices.DeleteFunc(t.follows, func(x *Follow) bool { return x == f })
 	if len(t.follows) == 0 && t.progress == nil && t.end == (outputPosition{}) {
-		v.forget(t)
-		v.known.Store(int64(len(v.tasks)))
+		v.remove(t)
+		v.taskCount.Store(int64(len(v.tasks)))
 	}
 }
 
@@ -92,44 +92,44 @@ func (f *Follow) Close() {
 // in fsm.Machine.Task. Errors: *NotLeaderError when leadership ended, and ctx's.
 func (f *Follow) Next(ctx context.Context) (u *FollowUpdate, known bool, p Position, err error) {
 	for {
-		t, known, p := f.e.lookUp(f.id)
+		t, known, p := f.e.lookUpTask(f.id)
 		if t == nil {
 			return nil, known, p, nil
 		}
-		u, grace := f.changes(t)
+		u, grace := f.collectChanges(t)
 		if u != nil {
 			return u, known, p, nil
 		}
-		if err := f.pause(ctx, grace); err != nil {
+		if err := f.waitForChange(ctx, grace); err != nil {
 			return nil, false, Position{}, err
 		}
 	}
 }
 
-// pause waits until something changes, at most for grace if that is not zero.
-func (f *Follow) pause(ctx context.Context, grace time.Duration) error {
-	var over <-chan time.Time
+// waitForChange waits until something changes, at most for grace if that is not zero.
+func (f *Follow) waitForChange(ctx context.Context, grace time.Duration) error {
+	var timeout <-chan time.Time
 	if grace > 0 {
 		timer := time.NewTimer(grace)
 		defer timer.Stop()
-		over = timer.C
+		timeout = timer.C
 	}
 	select {
 	case <-f.wake:
-	case <-over:
+	case <-timeout:
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-f.l.closed:
-		return f.e.notLeader()
+		return f.e.notLeaderError()
 	}
 	return nil
 }
 
-// changes returns what is new in t, which was read a moment ago, and in its attempts since
+// collectChanges returns what is new in t, which was read a moment ago, and in its attempts since
 // the last update. It returns nil when nothing is new, or when the task's last output may
 // still come, within grace.
-func (f *Follow) changes(t *fsm.Task) (u *FollowUpdate, grace time.Duration) {
-	out, over, progress := f.l.live.read(f.id, f.at)
+func (f *Follow) collectChanges(t *fsm.Task) (u *FollowUpdate, grace time.Duration) {
+	out, completeFence, progress := f.l.live.read(f.id, f.position)
 	u = &FollowUpdate{Current: t, Output: out}
 	if t.State != f.state || t.Fence != f.fence {
 		u.Task = t
@@ -138,16 +138,16 @@ func (f *Follow) changes(t *fsm.Task) (u *FollowUpdate, grace time.Duration) {
 		u.Progress = progress
 	}
 	switch {
-	case f.from.Once:
+	case f.opts.Once:
 		if len(out) == 0 {
-			grace = f.resentOutputGrace(t, over)
+			grace = f.resentOutputGrace(t, completeFence)
 		}
 		if grace > 0 {
 			return nil, grace
 		}
 		u.Done, u.Task = true, t
 	case t.State.Terminal():
-		if grace = f.lastOutputGrace(t, over); grace == 0 {
+		if grace = f.lastOutputGrace(t, completeFence); grace == 0 {
 			u.Done, u.Task = true, t
 		} else {
 			u.Task = nil // the end is reported together with the last output
@@ -157,7 +157,7 @@ func (f *Follow) changes(t *fsm.Task) (u *FollowUpdate, grace time.Duration) {
 		return nil, grace
 	}
 	if n := len(out); n > 0 {
-		f.at = positionAfter(out[n-1])
+		f.position = positionAfter(out[n-1])
 	}
 	if u.Task != nil {
 		f.state, f.fence = t.State, t.Fence
@@ -169,24 +169,24 @@ func (f *Follow) changes(t *fsm.Task) (u *FollowUpdate, grace time.Duration) {
 }
 
 // lastOutputGrace returns how much longer to wait for the last output of a terminal task.
-func (f *Follow) lastOutputGrace(t *fsm.Task, over uint64) time.Duration {
+func (f *Follow) lastOutputGrace(t *fsm.Task, completeFence uint64) time.Duration {
 	n := len(t.Ended)
-	if !f.from.Resumed || f.from.NoOutput || n == 0 || over == t.Ended[n-1].Fence {
+	if !f.opts.Resumed || f.opts.NoOutput || n == 0 || completeFence == t.Ended[n-1].Fence {
 		return 0
 	}
-	return max(followGrace-(f.e.mono()-f.l.startedAt), 0)
+	return max(followGracePeriod-(f.e.mono()-f.l.startedAt), 0)
 }
 
 // resentOutputGrace returns how much longer to wait for the first output of an attempt that began
 // under another leader, unless its worker no longer has it.
-func (f *Follow) resentOutputGrace(t *fsm.Task, over uint64) time.Duration {
-	fence, began, ended := t.Fence, t.StartedAt, f.l.loadedAt
+func (f *Follow) resentOutputGrace(t *fsm.Task, completeFence uint64) time.Duration {
+	fence, startedAt, endedAt := t.Fence, t.StartedAt, f.l.loadedAt
 	if n := len(t.Ended); fence == 0 && n > 0 {
 		last := &t.Ended[n-1]
-		fence, began, ended = last.Fence, last.StartedAt, last.At
+		fence, startedAt, endedAt = last.Fence, last.StartedAt, last.At
 	}
-	if f.from.NoOutput || fence == 0 || fence == over || began > f.l.loadedAt || ended < f.l.loadedAt-int64(resentFor) {
+	if f.opts.NoOutput || fence == 0 || fence == completeFence || startedAt > f.l.loadedAt || endedAt < f.l.loadedAt-int64(outputResendWindow) {
 		return 0
 	}
-	return max(followGrace-(f.e.mono()-f.l.startedAt), 0)
+	return max(followGracePeriod-(f.e.mono()-f.l.startedAt), 0)
 }

@@ -11,7 +11,7 @@ import (
 
 // Whoever looks at a task right after a change of leader sees the output that its worker sends
 // again, and waits no longer than it may take.
-func TestFollowOnceAfterAChangeOfLeader(t *testing.T) {
+func TestFollowOnceAfterLeaderChange(t *testing.T) {
 	for name, tt := range map[string]struct {
 		ended  time.Duration // before the change; 0: it runs
 		again  time.Duration // when the worker sends it again; 0: never
@@ -20,7 +20,7 @@ func TestFollowOnceAfterAChangeOfLeader(t *testing.T) {
 		waited time.Duration
 	}{
 		"it runs":                   {again: time.Second, want: "hello", waited: time.Second},
-		"it runs and says nothing":  {waited: followGrace},
+		"it runs and says nothing":  {waited: followGracePeriod},
 		"it has just ended":         {ended: time.Second, again: time.Second, want: "hello", waited: time.Second},
 		"it has ended long ago":     {ended: time.Minute},
 		"it began after the change": {begins: true},
@@ -32,7 +32,7 @@ func TestFollowOnceAfterAChangeOfLeader(t *testing.T) {
 				r.submit("q", 1)
 				var task *fsm.Task
 				if !tt.begins {
-					task = r.poll(pollOf("w", 1, 0)).Tasks[0]
+					task = r.poll(newPoll("w", 1, 0)).Tasks[0]
 				}
 				if tt.ended > 0 {
 					r.completeUnary("w", task)
@@ -41,7 +41,7 @@ func TestFollowOnceAfterAChangeOfLeader(t *testing.T) {
 				r.e.End(Leader{})
 				r.begin(2)
 				if tt.begins {
-					task = r.poll(pollOf("w", 1, 0)).Tasks[0]
+					task = r.poll(newPoll("w", 1, 0)).Tasks[0]
 				}
 				if tt.again > 0 {
 					time.AfterFunc(tt.again, func() {

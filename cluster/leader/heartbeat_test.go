@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/aligned"
 )
 
-func TestHeartbeatsKeepTheSessionAndSilenceEndsIt(t *testing.T) {
+func TestSessionExpiresWhenHeartbeatsStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -18,7 +18,7 @@ func TestHeartbeatsKeepTheSessionAndSilenceEndsIt(t *testing.T) {
 		r.submit("q", 1)
 		held := r.next(s).Assignments
 		stop := make(chan struct{})
-		go beat(s, stop, func() []uint64 { return fences(held) })
+		go sendHeartbeats(s, stop, func() []uint64 { return sortedFences(held) })
 		for range 60 / 2 {
 			if b := r.next(s); b.HeartbeatSeq == 0 || b.AttachAgain {
 				t.Fatalf("got %+v", b)
@@ -29,7 +29,7 @@ func TestHeartbeatsKeepTheSessionAndSilenceEndsIt(t *testing.T) {
 		}
 		close(stop)
 		quiet := time.Now()
-		if _, err := s.Next(t.Context()); refused(err) != fsm.NoSession {
+		if _, err := s.Next(t.Context()); rejectionOutcome(err) != fsm.NoSession {
 			t.Errorf("got %v", err)
 		}
 		if d := time.Since(quiet); d < 9*time.Second || d > 11*time.Second {
@@ -39,7 +39,7 @@ func TestHeartbeatsKeepTheSessionAndSilenceEndsIt(t *testing.T) {
 			t.Errorf("the task is %v after %d crashes", x.State, x.Crashes)
 		}
 		h := hello("w", "b", 1, "q") // the same process was only cut off
-		h.Held = fences(held)
+		h.Held = sortedFences(held)
 		r.attach(h)
 		if x := r.task(held[0].ID); x.State != fsm.Running || x.Crashes != 0 {
 			t.Errorf("taken back: the task is %v after %d crashes", x.State, x.Crashes)
@@ -48,16 +48,16 @@ func TestHeartbeatsKeepTheSessionAndSilenceEndsIt(t *testing.T) {
 }
 
 // Of many heartbeats at one time a few are answered together, the others at once.
-func TestManyHeartbeats(t *testing.T) {
+func TestDeferredHeartbeatsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		const more = 8
-		streams := make([]*Stream, maxHeartbeatsOwed+more)
+		streams := make([]*Stream, maxDeferredHeartbeats+more)
 		for i := range streams {
 			streams[i] = r.attach(hello(fmt.Sprint("w", i), "b", 1, "q"))
 		}
-		time.Sleep(sweepEvery - time.Since(aligned.Epoch)%sweepEvery + time.Millisecond)
+		time.Sleep(sessionCheckInterval - time.Since(aligned.Epoch)%sessionCheckInterval + time.Millisecond)
 		began := time.Now()
 		took := make(chan time.Duration, len(streams))
 		for _, s := range streams {
@@ -78,21 +78,21 @@ func TestManyHeartbeats(t *testing.T) {
 				waited++
 			}
 		}
-		if waited != maxHeartbeatsOwed {
-			t.Errorf("%d waited for the sweep, want %d", waited, maxHeartbeatsOwed)
+		if waited != maxDeferredHeartbeats {
+			t.Errorf("%d waited for the sweep, want %d", waited, maxDeferredHeartbeats)
 		}
 	})
 }
 
-func TestTwoMismatchesInARowAskForAnAttach(t *testing.T) {
+func TestTwoConsecutiveMismatchesRequestAttach(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		s := r.attach(hello("w", "b", 4, "q"))
 		r.submit("q", 2)
-		held := fences(r.next(s).Assignments)
+		held := sortedFences(r.next(s).Assignments)
 		say := func(seq uint64, fences ...uint64) Delivery {
-			n, hash := hashOf(fences...)
+			n, hash := heartbeatDigest(fences...)
 			s.Heartbeat(seq, n, hash)
 			return r.next(s)
 		}
@@ -114,7 +114,7 @@ func TestTwoMismatchesInARowAskForAnAttach(t *testing.T) {
 	})
 }
 
-func TestAbortedExecutionsExcuseAMismatch(t *testing.T) {
+func TestMismatchIsIgnoredAfterAbort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -123,7 +123,7 @@ func TestAbortedExecutionsExcuseAMismatch(t *testing.T) {
 		s := r.attach(h)
 		r.next(s)
 		for seq := range uint64(5) {
-			n, hash := hashOf(42)
+			n, hash := heartbeatDigest(42)
 			s.Heartbeat(seq+1, n, hash)
 			if r.next(s).AttachAgain {
 				t.Fatal("attach asked for")

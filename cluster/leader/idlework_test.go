@@ -14,31 +14,31 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// noIdleWork checks L6: no free slot of a live stream beside an eligible task.
-func (r *rig) noIdleWork() {
+// checkNoIdleSlots checks L6: no free slot of a live stream beside an eligible task.
+func (r *rig) checkNoIdleSlots() {
 	r.t.Helper()
-	r.table.mu.Lock()
-	defer r.table.mu.Unlock()
+	r.state.mu.Lock()
+	defer r.state.mu.Unlock()
 	l := r.e.leadership.Load()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, s := range l.byID {
+	for _, s := range l.sessionsByID {
 		if s.stream == nil || s.stream.draining {
 			continue
 		}
-		if n := r.table.machine.Assignable(s.id, fsm.MaxSlots); n > 0 {
+		if n := r.state.machine.Assignable(s.id, fsm.MaxSlots); n > 0 {
 			r.t.Errorf("worker %s could have %d tasks more", s.worker, n)
 			c := &s.stream.consumer
-			r.t.Logf("consumer: free %d slots %d held %d reported %d reserved %d blocked %v", c.free(), c.slots, c.held, c.reported, c.reserved, c.blocked)
+			r.t.Logf("consumer: free %d slots %d held %d reported %d reserved %d blocked %v", c.freeSlots(), c.slots, c.held, c.reported, c.reserved, c.blocked)
 			for i := range c.subscriptions {
 				q := c.subscriptions[i].queue
-				r.t.Logf("  queue %s demand %+v search %v reserved %d incoming %d subscribed %v consumers %d known %v; table %+v", q.name, q.table, q.searchLabels, q.reserved, q.incoming, c.subscriptions[i].next != nil, q.push.n, slices.Contains(l.queues[q.name], q), r.table.machine.Queue(q.name))
+				r.t.Logf("  queue %s demand %+v search %v reserved %d incoming %d subscribed %v consumers %d known %v; table %+v", q.name, q.applied, q.hasUntriedConsumers, q.reserved, q.incoming, c.subscriptions[i].next != nil, q.streams.n, slices.Contains(l.queues[q.name], q), r.state.machine.Queue(q.name))
 			}
 		}
 		if s.stream.consumer.reserved != 0 || s.stream.consumer.reported != 0 {
 			r.t.Errorf("worker %s: %d reserved and %d freeing at rest", s.worker, s.stream.consumer.reserved, s.stream.consumer.reported)
 		}
-		if rec := r.table.machine.Session(s.id); rec.Held != s.stream.attempts.len() || rec.Held != s.stream.consumer.held {
+		if rec := r.state.machine.Session(s.id); rec.Held != s.stream.attempts.len() || rec.Held != s.stream.consumer.held {
 			r.t.Errorf("worker %s holds %d, the stream thinks %d", s.worker, rec.Held, s.stream.attempts.len())
 		}
 	}
@@ -46,21 +46,21 @@ func (r *rig) noIdleWork() {
 		if q.reserved != 0 || q.incoming != 0 {
 			r.t.Errorf("queue %s: %d reserved and %d incoming at rest", q.name, q.reserved, q.incoming)
 		}
-		if d := r.table.machine.Demand(q.name, q.ability); d != q.table {
-			r.t.Errorf("queue %s demands %+v, the line thinks %+v", q.name, d, q.table)
+		if d := r.state.machine.Demand(q.name, q.ability); d != q.applied {
+			r.t.Errorf("queue %s demands %+v, the line thinks %+v", q.name, d, q.applied)
 		}
 	}
 }
 
 // L6: whatever happens, once all is quiet no free slot is beside an eligible
 // task, and quiet means no entries.
-func TestNoIdleWork(t *testing.T) {
+func TestNoSlotIdlesWhileTasksAreEligible(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
 	for seed := range uint64(30) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { idleWork(t, rand.New(rand.NewPCG(seed, 6))) })
+			synctest.Test(t, func(t *testing.T) { runRandomWorkload(t, rand.New(rand.NewPCG(seed, 6))) })
 		})
 	}
 }
@@ -70,10 +70,10 @@ func TestNoIdleWork(t *testing.T) {
 func (r *rig) awaitQuiet() {
 	r.t.Helper()
 	for range 20 {
-		n := r.raft.count()
+		n := r.raft.entryCount()
 		time.Sleep(20 * time.Millisecond)
 		synctest.Wait()
-		if r.raft.count() == n {
+		if r.raft.entryCount() == n {
 			return
 		}
 	}
@@ -91,8 +91,8 @@ func (r *rig) loseLeadership(rnd *rand.Rand) {
 	r.begin(r.e.leadership.Load().term + 1)
 }
 
-// restrict gives some tasks a key, or labels to require.
-func restrict(rnd *rand.Rand, specs []*fsmpb.TaskSpec) {
+// addRandomConstraints gives some tasks a key, or labels to require.
+func addRandomConstraints(rnd *rand.Rand, specs []*fsmpb.TaskSpec) {
 	for _, spec := range specs {
 		if rnd.IntN(4) == 0 {
 			spec.ConcurrencyKey = string(rune('k' + rnd.IntN(3)))
@@ -103,7 +103,7 @@ func restrict(rnd *rand.Rand, specs []*fsmpb.TaskSpec) {
 	}
 }
 
-func limitQueue(queue string, s *fsmpb.QueueSettings) *fsmpb.Command {
+func setQueueCommand(queue string, s *fsmpb.QueueSettings) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: queue, Settings: s}}}
 }
 
@@ -113,13 +113,13 @@ type simWorker struct {
 	held map[uint64]*fsm.Task // by fence
 }
 
-func idleWork(t *testing.T, rnd *rand.Rand) {
+func runRandomWorkload(t *testing.T, rnd *rand.Rand) {
 	r := newRig(t, nil)
 	defer r.close()
 	r.raft.latency = time.Duration(rnd.IntN(3)) * time.Millisecond
 	kinds := rnd.IntN(2) == 0
 	if kinds {
-		r.raise()
+		r.raiseFeatureLevel()
 	}
 	queues := []string{"a", "b", "c"}
 	var workers []*simWorker
@@ -133,7 +133,7 @@ func idleWork(t *testing.T, rnd *rand.Rand) {
 			w.h.Queues[0].Weight = 3
 		}
 		if kinds {
-			w.h.Kinds = someKinds(rnd)
+			w.h.Kinds = randomKinds(rnd)
 		}
 		workers = append(workers, w)
 	}
@@ -145,7 +145,7 @@ func idleWork(t *testing.T, rnd *rand.Rand) {
 			w.attach(r)
 		case k < 8:
 			cmd := submitTo(queues[rnd.IntN(3)], 1+rnd.IntN(6))
-			restrict(rnd, cmd.GetSubmit().GetTasks())
+			addRandomConstraints(rnd, cmd.GetSubmit().GetTasks())
 			for _, spec := range cmd.GetSubmit().GetTasks() {
 				if kinds && rnd.IntN(2) == 0 {
 					spec.Kind = string(rune('x' + rnd.IntN(3))) // no worker names z
@@ -153,17 +153,17 @@ func idleWork(t *testing.T, rnd *rand.Rand) {
 			}
 			go r.e.Propose(t.Context(), cmd)
 		case k < 15:
-			w.settle(t, rnd)
+			w.receiveAndReport(t, rnd)
 		case k == 15:
 			w.s.Close()
 			w.s = nil
 		case k == 16 && rnd.IntN(3) == 0:
-			go r.e.Propose(t.Context(), limitQueue(queues[rnd.IntN(3)], &fsmpb.QueueSettings{
+			go r.e.Propose(t.Context(), setQueueCommand(queues[rnd.IntN(3)], &fsmpb.QueueSettings{
 				Share: new(rnd.IntN(3) > 0), MaxRunningPerKey: new(uint32(1 + rnd.IntN(4))), Ageing: new(int64(0)),
 				RatePerKey: &fsmpb.RateLimit{Tokens: 1, Period: int64(1+rnd.IntN(5)) * int64(time.Millisecond), Burst: uint32(1 + rnd.IntN(3))},
 			}))
 		case k == 16 && rnd.IntN(2) == 0:
-			go r.e.Propose(t.Context(), limitQueue(queues[rnd.IntN(3)], &fsmpb.QueueSettings{
+			go r.e.Propose(t.Context(), setQueueCommand(queues[rnd.IntN(3)], &fsmpb.QueueSettings{
 				MaxRunning: new(uint32(1 + rnd.IntN(8))), MaxRunningPerKey: new(uint32(1 + rnd.IntN(2))), Ageing: new(int64(rnd.IntN(2)) * int64(time.Millisecond)),
 			}))
 		case k == 16:
@@ -184,15 +184,15 @@ func idleWork(t *testing.T, rnd *rand.Rand) {
 		}
 		if step%50 == 49 {
 			r.awaitQuiet()
-			r.noIdleWork()
-			n := r.raft.count()
+			r.checkNoIdleSlots()
+			n := r.raft.entryCount()
 			time.Sleep(400 * time.Millisecond)
-			if now := r.raft.count(); now != n {
+			if now := r.raft.entryCount(); now != n {
 				t.Errorf("%d entries although all was quiet", now-n)
 			}
 		}
 	}
-	r.sameTables()
+	r.checkFollowerMatches()
 }
 
 func (w *simWorker) attach(r *rig) {
@@ -203,10 +203,10 @@ func (w *simWorker) attach(r *rig) {
 	w.s = r.attach(w.h)
 }
 
-// settle reads what came and reports on some of what is held.
-func (w *simWorker) settle(t *testing.T, rnd *rand.Rand) {
+// receiveAndReport reads what came and reports on some of what is held.
+func (w *simWorker) receiveAndReport(t *testing.T, rnd *rand.Rand) {
 	for {
-		b, err := w.s.take()
+		b, err := w.s.takeDelivery()
 		if err != nil {
 			w.s = nil
 			return

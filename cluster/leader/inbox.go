@@ -8,52 +8,52 @@ import (
 // inbox is the bounded queue in front of the proposer. Callers never wait while an entry
 // is built: the proposer takes the whole queue at once.
 type inbox struct {
-	depth   int
-	waiting atomic.Int64  // in the inbox or in the proposer's backlog
-	arrived atomic.Uint64 // since the start
+	capacity int
+	waiting  atomic.Int64  // in the inbox or in the proposer's backlog
+	arrived  atomic.Uint64 // since the start
 
-	mu   sync.Mutex
-	shut bool
-	news []*proposal
+	mu      sync.Mutex
+	closed  bool
+	pending []*proposal
 }
 
-type inboxState uint8
+type putResult uint8
 
 const (
-	inboxTaken inboxState = iota
+	inboxAccepted putResult = iota
 	inboxFull
 	inboxClosed
 )
 
-func newInbox(depth int) *inbox { return &inbox{depth: depth} }
+func newInbox(capacity int) *inbox { return &inbox{capacity: capacity} }
 
-func (in *inbox) put(p *proposal) inboxState {
+func (in *inbox) put(p *proposal) putResult {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.shut {
+	if in.closed {
 		return inboxClosed
 	}
-	if in.waiting.Load() >= int64(in.depth) {
+	if in.waiting.Load() >= int64(in.capacity) {
 		return inboxFull
 	}
 	in.waiting.Add(1)
 	in.arrived.Add(1)
-	in.news = append(in.news, p)
-	return inboxTaken
+	in.pending = append(in.pending, p)
+	return inboxAccepted
 }
 
-// take moves all new proposals to the end of into.
-func (in *inbox) take(into []*proposal) []*proposal {
+// drain moves all new proposals to the end of into.
+func (in *inbox) drain(into []*proposal) []*proposal {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	into = append(into, in.news...)
-	clear(in.news)
-	in.news = in.news[:0]
+	into = append(into, in.pending...)
+	clear(in.pending)
+	in.pending = in.pending[:0]
 	return into
 }
 
 func (in *inbox) close() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.shut = true
+	in.closed = true
 }

@@ -23,7 +23,7 @@ type inflightEntry struct {
 type entryCommand struct {
 	cmd            *fsmpb.Command
 	proposal       *proposal
-	report         report
+	report         inflightReport
 	reservation    reservation
 	expire         *session
 	tick           bool
@@ -45,49 +45,49 @@ func (l *leadership) findInflight(a *fsm.Applied) *inflightEntry {
 	return nil
 }
 
-// answerCommands passes the results of an applied entry on.
-func (l *leadership) answerCommands(m *fsm.Machine, f *inflightEntry, a *fsm.Applied) {
+// deliverResults passes the results of an applied entry on.
+func (l *leadership) deliverResults(m *fsm.Machine, f *inflightEntry, a *fsm.Applied) {
 	pos := Position{Term: a.Term, Index: a.Index}
 	for i := range f.commands {
 		x, res := &f.commands[i], &a.Results[i]
 		switch {
 		case x.proposal != nil:
-			l.answerProposal(m, x, res, pos)
+			l.completeProposal(m, x, res, pos)
 		case x.report.stream != nil:
 			l.sendOutcomes(x, res)
 		case x.reservation.consumer != nil:
-			l.e.count.assigned.Add(uint64(len(res.Tasks)))
+			l.e.counters.assigned.Add(uint64(len(res.Tasks)))
 		}
 	}
 }
 
-// answerProposal answers a caller, after what must happen in the same apply.
-func (l *leadership) answerProposal(m *fsm.Machine, x *entryCommand, res *fsm.Result, pos Position) {
+// completeProposal answers a caller, after what must happen in the same apply.
+func (l *leadership) completeProposal(m *fsm.Machine, x *entryCommand, res *fsm.Result, pos Position) {
 	p := x.proposal
-	if p.onApply.attach != nil && m != nil {
-		l.registerStream(m, p.onApply.attach, res)
+	if p.hooks.attach != nil && m != nil {
+		l.registerStream(m, p.hooks.attach, res)
 	}
-	if p.onApply.poll != nil {
-		l.pollApplied(p.onApply.poll)
+	if p.hooks.poll != nil {
+		l.pollApplied(p.hooks.poll)
 	}
-	p.finish(answer{res: *res, pos: pos})
+	p.finish(proposalResult{res: *res, pos: pos})
 }
 
-// retryPause keeps the leader's own commands from being retried in a busy loop while
+// tickRetryDelay keeps the leader's own commands from being retried in a busy loop while
 // entries fail and no change of leader is known yet.
-const retryPause = 50 * time.Millisecond
+const tickRetryDelay = 50 * time.Millisecond
 
 // failEntry reports to all callers of an entry that it was not applied, or that this is
 // unknown.
 func (l *leadership) failEntry(f *inflightEntry, err error) {
-	l.ticksFrom = l.e.mono() + retryPause
+	l.tickRetryAt = l.e.mono() + tickRetryDelay
 	for i := range f.commands {
 		x := &f.commands[i]
 		switch {
 		case x.proposal != nil:
-			x.proposal.finish(answer{err: err})
+			x.proposal.finish(proposalResult{err: err})
 		case x.report.stream != nil:
-			l.entryFailed(x.report.stream)
+			l.markEntryFailed(x.report.stream)
 		case x.firstHeartbeat != nil:
 			x.firstHeartbeat.sendsHeartbeats = false // recorded with its next heartbeat
 		}
@@ -117,28 +117,28 @@ func (l *leadership) settleEntry(f *inflightEntry) {
 		x := &f.commands[i]
 		for _, tc := range x.incoming {
 			tc.queue.incoming -= tc.n
-			l.dropUnused(tc.queue)
+			l.dropIfUnused(tc.queue)
 		}
 		switch {
 		case x.report.stream != nil:
-			l.reportSettled(&x.report)
+			l.settleReport(&x.report)
 		case x.reservation.consumer != nil:
-			l.endReservation(&x.reservation)
+			l.releaseReservation(&x.reservation)
 		case x.expire != nil:
 			x.expire.expiring = false
 		case x.tick:
-			l.ticking, l.tickedAt = false, l.e.mono()
+			l.tickInFlight, l.lastTickAt = false, l.e.mono()
 			l.nextDueChanged.Notify()
 		}
 	}
 }
 
-// reuse keeps the memory of an entry that neither the proposer nor awaitEntries needs any
+// recycleEntry keeps the memory of an entry that neither the proposer nor awaitEntries needs any
 // more.
-func (l *leadership) reuse(f *inflightEntry) {
+func (l *leadership) recycleEntry(f *inflightEntry) {
 	clear(f.commands)
 	f.commands, f.future, f.settled = f.commands[:0], nil, false
-	if len(l.unused) < 2*maxInFlight {
-		l.unused = append(l.unused, f)
+	if len(l.freeEntries) < 2*maxInFlight {
+		l.freeEntries = append(l.freeEntries, f)
 	}
 }

@@ -23,8 +23,8 @@ const (
 	NumBuckets = 181
 )
 
-// quarters are the bounds of the buckets within a power of two.
-var quarters = [...]float64{0.5, 0.5 * 1.189207115002721, 0.5 * math.Sqrt2, 0.5 * 1.681792830507429}
+// quarterBounds are the bounds of the buckets within a power of two.
+var quarterBounds = [...]float64{0.5, 0.5 * 1.189207115002721, 0.5 * math.Sqrt2, 0.5 * 1.681792830507429}
 
 // add counts a duration in nanoseconds.
 func (h *Histogram) add(ns int64) {
@@ -37,10 +37,10 @@ func (h *Histogram) add(ns int64) {
 	}
 	frac, exp := math.Frexp(s)
 	i := 0
-	for i < len(quarters) && frac > quarters[i] {
+	for i < len(quarterBounds) && frac > quarterBounds[i] {
 		i++
 	}
-	h.Buckets[min(max((exp-1)*len(quarters)+i-FirstBucketExponent, 0), NumBuckets-1)]++
+	h.Buckets[min(max((exp-1)*len(quarterBounds)+i-FirstBucketExponent, 0), NumBuckets-1)]++
 }
 
 // QueueLatencies has the latencies and results of a queue's tasks while this master led,
@@ -60,17 +60,17 @@ type QueueLatencies struct {
 // has this name.
 const OverflowName = "_other"
 
-// maxQueuesApart bounds how many queues are counted separately, and how many kinds in all
+// maxTrackedNames bounds how many queues are counted separately, and how many kinds in all
 // queues together.
-const maxQueuesApart = 1000
+const maxTrackedNames = 1000
 
-// latencies has the QueueLatencies, and how long entries take to be applied.
-type latencies struct {
-	mu     sync.Mutex
-	queues map[string]*QueueLatencies
-	last   *QueueLatencies // most events are about the same queue as the one before
-	kinds  int
-	commit Histogram
+// latencyRecorder has the QueueLatencies, and how long entries take to be applied.
+type latencyRecorder struct {
+	mu        sync.Mutex
+	queues    map[string]*QueueLatencies
+	lastQueue *QueueLatencies // most events are about the same queue as the one before
+	numKinds  int
+	commit    Histogram
 }
 
 // QueueLatencies calls f with each queue's latencies. f must be quick: nothing is applied
@@ -98,8 +98,8 @@ func WasSuspended(t *fsm.Task) bool {
 	return slices.ContainsFunc(t.Ended, func(a fsm.EndedAttempt) bool { return a.Cause == fsm.CauseParked && a.At > t.EligibleAt })
 }
 
-// applied counts the events of one entry.
-func (l *latencies) applied(a *fsm.Applied, now int64) {
+// recordEntry counts the events of one entry.
+func (l *latencyRecorder) recordEntry(a *fsm.Applied, now int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(a.Results) > 0 {
@@ -113,9 +113,9 @@ func (l *latencies) applied(a *fsm.Applied, now int64) {
 				l.queueLatencies(ev.Task.Queue).Wait.add(ev.Task.StartedAt - ev.Task.EligibleAt)
 			}
 		case fsm.TaskFinished:
-			l.finished(ev)
+			l.recordFinishedTask(ev)
 		case fsm.TaskReady, fsm.TaskScheduled:
-			l.ran(ev)
+			l.recordAttempt(ev)
 		case fsm.StepRecorded:
 			if FailedTry(ev) != nil {
 				l.queueLatencies(ev.Task.Queue).FailedTries++
@@ -124,28 +124,28 @@ func (l *latencies) applied(a *fsm.Applied, now int64) {
 	}
 }
 
-func (l *latencies) finished(ev *fsm.Event) {
+func (l *latencyRecorder) recordFinishedTask(ev *fsm.Event) {
 	t := ev.Task
 	q := l.queueLatencies(t.Queue)
 	q.Total.add(t.FinishedAt - t.SubmittedAt)
-	l.ran(ev)
+	l.recordAttempt(ev)
 	states := q.Ended[t.Kind]
 	if states == nil {
 		kind := t.Kind
-		if l.kinds >= maxQueuesApart {
+		if l.numKinds >= maxTrackedNames {
 			kind = OverflowName
 		}
 		if states = q.Ended[kind]; states == nil {
 			states = new([fsm.Cancelled + 1]uint64)
 			q.Ended[kind] = states
-			l.kinds++
+			l.numKinds++
 		}
 	}
 	states[t.State]++
 }
 
-// ran counts the attempt that an event ended, if it ended one.
-func (l *latencies) ran(ev *fsm.Event) {
+// recordAttempt counts the attempt that an event ended, if it ended one.
+func (l *latencyRecorder) recordAttempt(ev *fsm.Event) {
 	if n := len(ev.Task.Ended); ev.Fence != 0 && n > 0 {
 		e := &ev.Task.Ended[n-1]
 		q := l.queueLatencies(ev.Task.Queue)
@@ -156,12 +156,12 @@ func (l *latencies) ran(ev *fsm.Event) {
 	}
 }
 
-func (l *latencies) queueLatencies(queue string) *QueueLatencies {
-	if l.last != nil && l.last.Queue == queue {
-		return l.last
+func (l *latencyRecorder) queueLatencies(queue string) *QueueLatencies {
+	if l.lastQueue != nil && l.lastQueue.Queue == queue {
+		return l.lastQueue
 	}
 	q := l.queues[queue]
-	if q == nil && len(l.queues) >= maxQueuesApart {
+	if q == nil && len(l.queues) >= maxTrackedNames {
 		queue = OverflowName
 		q = l.queues[queue]
 	}
@@ -172,6 +172,6 @@ func (l *latencies) queueLatencies(queue string) *QueueLatencies {
 		}
 		l.queues[queue] = q
 	}
-	l.last = q
+	l.lastQueue = q
 	return q
 }

@@ -30,14 +30,14 @@ func TestHistogramBuckets(t *testing.T) {
 
 // TestLatenciesAreBounded counts more queues and kinds than are counted separately.
 func TestLatenciesAreBounded(t *testing.T) {
-	var l latencies
-	const n = 3 * maxQueuesApart
+	var l latencyRecorder
+	const n = 3 * maxTrackedNames
 	for i := range n {
 		task := &fsm.Task{Options: &fsm.Options{Queue: fmt.Sprint("q", i), Kind: fmt.Sprint("k", i)}, State: fsm.Succeeded}
-		l.applied(&fsm.Applied{Events: []fsm.Event{{Kind: fsm.TaskFinished, Task: task}}}, 0)
+		l.recordEntry(&fsm.Applied{Events: []fsm.Event{{Kind: fsm.TaskFinished, Task: task}}}, 0)
 	}
-	if len(l.queues) != maxQueuesApart+1 {
-		t.Errorf("%d queues are told apart, want %d and the rest", len(l.queues), maxQueuesApart)
+	if len(l.queues) != maxTrackedNames+1 {
+		t.Errorf("%d queues are told apart, want %d and the rest", len(l.queues), maxTrackedNames)
 	}
 	kinds, ended := 0, uint64(0)
 	for _, q := range l.queues {
@@ -46,12 +46,12 @@ func TestLatenciesAreBounded(t *testing.T) {
 			ended += states[fsm.Succeeded]
 		}
 	}
-	if kinds > maxQueuesApart+2 || ended != n || l.queues[OverflowName].Total.Count != n-maxQueuesApart {
-		t.Errorf("%d kinds, %d ended, %d in other queues; want at most %d, %d, %d", kinds, ended, l.queues[OverflowName].Total.Count, maxQueuesApart+2, n, n-maxQueuesApart)
+	if kinds > maxTrackedNames+2 || ended != n || l.queues[OverflowName].Total.Count != n-maxTrackedNames {
+		t.Errorf("%d kinds, %d ended, %d in other queues; want at most %d, %d, %d", kinds, ended, l.queues[OverflowName].Total.Count, maxTrackedNames+2, n, n-maxTrackedNames)
 	}
 }
 
-func TestSuspensionIsNoQueueWait(t *testing.T) {
+func TestSuspensionDoesNotCountAsQueueWait(t *testing.T) {
 	parked := []fsm.EndedAttempt{{Cause: fsm.CauseParked, At: 20}}
 	for name, tt := range map[string]struct {
 		task    fsm.Task
@@ -61,9 +61,9 @@ func TestSuspensionIsNoQueueWait(t *testing.T) {
 		"resumed":                {fsm.Task{EligibleAt: 10, Ended: parked}, false},
 		"retried after resuming": {fsm.Task{EligibleAt: 30, Ended: parked}, true},
 	} {
-		var l latencies
+		var l latencyRecorder
 		tt.task.Options, tt.task.Attempt = &fsm.Options{Queue: "orders"}, &fsm.Attempt{StartedAt: 40}
-		l.applied(&fsm.Applied{Events: []fsm.Event{{Kind: fsm.TaskAssigned, Task: &tt.task}}}, 40)
+		l.recordEntry(&fsm.Applied{Events: []fsm.Event{{Kind: fsm.TaskAssigned, Task: &tt.task}}}, 40)
 		if counted := l.queueLatencies("orders").Wait.Count > 0; counted != tt.counted {
 			t.Errorf("%s: counted as a wait: %v, want %v", name, counted, tt.counted)
 		}

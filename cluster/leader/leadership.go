@@ -17,50 +17,50 @@ type leadership struct {
 	e    *Engine
 	term uint64
 
-	ctx          context.Context // for calls to the other masters
-	cancel       context.CancelFunc
-	closed       chan struct{}
-	open         atomic.Bool // false once closed is closed; cheaper to check
-	streamsEnded chan struct{}
+	ctx           context.Context // for calls to the other masters
+	cancel        context.CancelFunc
+	closed        chan struct{}
+	open          atomic.Bool // false once closed is closed; cheaper to check
+	streamsClosed chan struct{}
 
-	inbox          *inbox
-	rounds         *rounds
-	live           *live
-	startedAt      time.Duration // monotonic
-	loadedAt       int64         // table time of the last entry before it
-	work           notify.Wakeup // the proposer may have something to do
-	nextDueChanged notify.Wakeup // nextDue has changed
-	pushesChanged  notify.Wakeup // the list of push workers changed
-	clockWanted    chan struct{} // unbuffered; see awaitClock
-	timeSkips      chan timeSkip // unbuffered
+	inbox              *inbox
+	readRounds         *readRounds
+	live               *liveStore
+	startedAt          time.Duration    // monotonic
+	loadedAt           int64            // table time of the last entry before it
+	workReady          notify.Wakeup    // the proposer may have something to do
+	nextDueChanged     notify.Wakeup    // nextDue has changed
+	pushesChanged      notify.Wakeup    // the list of push workers changed
+	clockCheckRequests chan struct{}    // unbuffered; see awaitClock
+	skipRequests       chan skipRequest // unbuffered
 
 	mu sync.Mutex // locked after State.mu
-	dispatch
-	sessions
+	dispatcher
+	sessionTracker
 	entryBuilder
 	scheduler
-	admission
-	linger
-	nextDue     int64         // table time of the next Tick, 0: none
-	spareBefore int64         // Ticks ignore timeouts due before this table time for now; 0: none
-	sparedUntil time.Duration // alive time until which it does so after a step of the clock
-	ticksFrom   time.Duration // monotonic time from which Ticks are proposed again after a failure
-	closeCause  error         // why it was closed; nil: another master may lead
-	ended       bool          // all streams have been ended
-	timeWrong   bool          // the table's time differs from the masters' clocks; only watchClock uses it
+	admissionState
+	lingerState
+	nextDue         int64         // table time of the next Tick, 0: none
+	spareBefore     int64         // Ticks ignore timeouts due before this table time for now; 0: none
+	sparedUntil     time.Duration // alive time until which it does so after a step of the clock
+	tickRetryAt     time.Duration // monotonic time from which Ticks are proposed again after a failure
+	closeCause      error         // why it was closed; nil: another master may lead
+	didCloseStreams bool          // all streams have been ended
+	timeDiffers     bool          // the table's time differs from the masters' clocks; only watchClock uses it
 }
 
 func newLeadership(e *Engine, term uint64) *leadership {
 	l := &leadership{
 		e: e, term: term,
-		closed: make(chan struct{}), streamsEnded: make(chan struct{}),
-		inbox: newInbox(e.cfg.QueueDepth), rounds: newRounds(), live: newLive(), startedAt: e.mono(),
-		work: notify.NewWakeup(), nextDueChanged: notify.NewWakeup(), pushesChanged: notify.NewWakeup(), clockWanted: make(chan struct{}),
-		timeSkips: make(chan timeSkip),
+		closed: make(chan struct{}), streamsClosed: make(chan struct{}),
+		inbox: newInbox(e.cfg.QueueDepth), readRounds: newReadRounds(), live: newLiveStore(), startedAt: e.mono(),
+		workReady: notify.NewWakeup(), nextDueChanged: notify.NewWakeup(), pushesChanged: notify.NewWakeup(), clockCheckRequests: make(chan struct{}),
+		skipRequests: make(chan skipRequest),
 	}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
-	l.dispatch.init()
-	l.sessions.init()
+	l.dispatcher.init()
+	l.sessionTracker.init()
 	l.entryBuilder.init()
 	l.chunks.inbox = newInbox(e.cfg.QueueDepth)
 	l.scheduler.init()
@@ -88,7 +88,7 @@ func (l *leadership) load(m *fsm.Machine) {
 	l.loadSessions(m)
 	_, _, l.loadedAt = m.Position()
 	l.spareBefore = l.loadedAt
-	l.observe(m)
+	l.observeState(m)
 	l.nextDue = m.NextDueSparing(l.spareBefore)
 }
 
@@ -97,16 +97,16 @@ func (l *leadership) load(m *fsm.Machine) {
 func (l *leadership) reload(m *fsm.Machine) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, s := range l.byID {
+	for _, s := range l.sessionsByID {
 		if s.stream != nil {
-			l.endStream(s.stream, ErrUncertain)
+			l.closeStream(s.stream, ErrUncertain)
 		}
 		if s.poll != nil {
-			l.endPoll(s.poll, ErrUncertain)
+			l.failPoll(s.poll, ErrUncertain)
 		}
 	}
 	l.loadSessions(m)
-	l.observe(m)
+	l.observeState(m)
 	l.nextDue = m.NextDueSparing(l.spareBefore)
 	l.nextDueChanged.Notify()
 	l.schedulesChanged.Notify()
@@ -123,10 +123,10 @@ func (l *leadership) close(to Leader, cause error) {
 		close(l.closed)
 		l.cancel()
 		l.failQueued(l.closingError(to))
-		l.endPolls(l.closingError(to))
+		l.failPolls(l.closingError(to))
 	}
 	if to.Name != "" || cause != nil {
-		l.endStreams(to, cause)
+		l.closeStreams(to, cause)
 	}
 }
 
@@ -135,25 +135,25 @@ func (l *leadership) redirectStreams(to Leader) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.open.Load() {
-		l.endStreams(to, nil)
+		l.closeStreams(to, nil)
 	}
 }
 
-// endStreams ends all streams, once. Called with l.mu held.
-func (l *leadership) endStreams(to Leader, cause error) {
-	if l.ended {
+// closeStreams ends all streams, once. Called with l.mu held.
+func (l *leadership) closeStreams(to Leader, cause error) {
+	if l.didCloseStreams {
 		return
 	}
-	l.ended = true
-	close(l.streamsEnded)
-	for _, s := range l.byID {
+	l.didCloseStreams = true
+	close(l.streamsClosed)
+	for _, s := range l.sessionsByID {
 		switch {
 		case s.stream == nil:
 		case cause != nil:
-			l.endStream(s.stream, cause)
+			l.closeStream(s.stream, cause)
 		default:
 			s.stream.outbox.moved = &to
-			l.endStream(s.stream, &NotLeaderError{Leader: to})
+			l.closeStream(s.stream, &NotLeaderError{Leader: to})
 		}
 	}
 }
@@ -171,88 +171,88 @@ func (l *leadership) applied(m *fsm.Machine, a *fsm.Applied) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.applySeq++
-	l.unread += max(len(a.Events)-m.TaskAccesses(), 0)
-	l.followLevel(m.FeatureLevel())
-	l.observe(m) // before the answers: a caller's next submit must meet a token's new rate
+	l.cheapTransitions += max(len(a.Events)-m.TaskAccesses(), 0)
+	l.updateFeatureLevel(m.FeatureLevel())
+	l.observeState(m) // before the answers: a caller's next submit must meet a token's new rate
 	for i := range a.Events {
-		l.noteEvent(m, &a.Events[i])
+		l.handleEvent(m, &a.Events[i])
 	}
 	if l.open.Load() { // after closing, the next leader counts them
-		l.e.latencies.applied(a, l.e.clock.Now())
-		if l.e.traceEvents.waiting != nil {
+		l.e.latencies.recordEntry(a, l.e.clock.Now())
+		if l.e.traceEvents.events != nil {
 			l.e.queueTraceEvents(a)
 		}
 	}
 	if f := l.findInflight(a); f != nil {
 		arrived := l.inbox.arrived.Load() // callers may return as soon as they are answered
-		l.answerCommands(m, f, a)
-		l.noteAnswered(f, arrived)
+		l.deliverResults(m, f, a)
+		l.recordResponses(f, arrived)
 		l.settleEntry(f)
 	}
-	l.refresh(m)
+	l.updatePlans(m)
 	if next := m.NextDueSparing(l.spareBefore); next != l.nextDue {
 		l.nextDue = next
 		l.nextDueChanged.Notify()
 	}
 	l.flushStreams()
-	if l.hasWork() || l.chunks.waiting() {
-		l.work.Notify()
+	if l.hasWork() || l.chunks.hasWaiting() {
+		l.workReady.Notify()
 	}
 }
 
-// noteEvent follows one change in the table.
-func (l *leadership) noteEvent(m *fsm.Machine, ev *fsm.Event) {
+// handleEvent follows one change in the table.
+func (l *leadership) handleEvent(m *fsm.Machine, ev *fsm.Event) {
 	if ev.Task != nil {
-		l.queueChanged(ev.Options.Queue)
-		l.live.changed(ev.ID)
+		l.markQueueChanged(ev.Options.Queue)
+		l.live.notifyChanged(ev.ID)
 		if !ev.Ordinary && isTarget(ev.Task) {
 			l.recheckWorker(ev.Task.Extras.Target.Worker)
 		}
 	}
 	switch ev.Kind {
 	case fsm.TaskAssigned:
-		if s := l.byID[ev.Session]; s != nil && s.stream != nil {
+		if s := l.sessionsByID[ev.Session]; s != nil && s.stream != nil {
 			l.sendAssignment(s.stream, ev.Task)
 		}
 	case fsm.TaskStopping:
-		if s := l.byID[ev.Session]; s != nil && s.stream != nil {
+		if s := l.sessionsByID[ev.Session]; s != nil && s.stream != nil {
 			l.sendAbort(s.stream, Abort{Task: ev.Task.ID, Fence: ev.Fence, Cause: ev.Cause})
 		}
 	case fsm.TaskReady, fsm.TaskScheduled, fsm.TaskFinished, fsm.AttemptVoid:
 		if ev.Fence == 0 {
 			break
 		}
-		switch s := l.byID[ev.Session]; {
+		switch s := l.sessionsByID[ev.Session]; {
 		case s == nil:
 		case s.stream != nil:
-			l.attemptEnded(s.stream, ev.Fence)
+			l.removeAttempt(s.stream, ev.Fence)
 			if ev.Cause == fsm.CauseCannot {
-				l.abilityChanged(m, &s.stream.consumer)
+				l.resubscribe(m, &s.stream.consumer)
 			}
 		case s.poll != nil: // its slot is free for its other queues as well
 			l.recheckConsumer(&s.poll.consumer)
 		}
 	case fsm.TaskUpdated: // it may have left that queue
-		l.queueChanged(ev.Name)
+		l.markQueueChanged(ev.Name)
 	case fsm.SessionAwaited:
-		l.recheckSession(l.byID[ev.Session])
+		l.recheckSession(l.sessionsByID[ev.Session])
 	case fsm.SessionOpened:
 		if rec := m.Session(ev.Session); rec != nil {
-			l.sessionOpened(rec)
+			l.trackSession(rec)
 		}
 	case fsm.SessionClosed:
 		l.live.setSteps(ev.Name, workerSteps{})
-		l.sessionClosed(ev.Session, ev.Cause)
+		l.untrackSession(ev.Session, ev.Cause)
 	case fsm.ScheduleChanged:
 		l.schedulesChanged.Notify()
 	case fsm.QueueChanged, fsm.QueueOpened:
-		l.queueChanged(ev.Name)
+		l.markQueueChanged(ev.Name)
 		l.recheckAllWorkers()
 	case fsm.TokenSet: // its workers may get targets that waited for a right
 		l.recheckAllWorkers()
 	case fsm.PushChanged:
 		l.pushesChanged.Notify()
 	case fsm.WorkerChanged:
-		l.workerChanged(m, ev.Session)
+		l.handleWorkerChanged(m, ev.Session)
 	}
 }

@@ -12,14 +12,14 @@ import (
 
 // S7: what a worker held that said that it stops is free soon after its stream is gone, and
 // that is no crash.
-func TestAWorkerThatLeavesDidNotCrash(t *testing.T) {
+func TestDrainingWorkerDisconnectIsNotCrash(t *testing.T) {
 	cases := map[string]struct {
 		level2, recorded, selfFence bool
 		after                       time.Duration // until another worker gets its task
 		crashes                     uint32
 	}{
-		"recorded":            {true, true, false, leaveGrace, 0},
-		"not in the log yet":  {true, false, false, leaveGrace, 0},
+		"recorded":            {true, true, false, disconnectGracePeriod, 0},
+		"not in the log yet":  {true, false, false, disconnectGracePeriod, 0},
 		"fences itself":       {true, true, true, 10 * time.Second, 0},
 		"at the former level": {false, true, false, 10 * time.Second, 1},
 	}
@@ -29,9 +29,9 @@ func TestAWorkerThatLeavesDidNotCrash(t *testing.T) {
 				r := newRig(t, &Config{SessionTTL: 10 * time.Second})
 				defer r.close()
 				if c.level2 {
-					r.raise()
+					r.raiseFeatureLevel()
 				}
-				r.apply(limitQueue("q", &fsmpb.QueueSettings{SelfFence: new(c.selfFence)}))
+				r.apply(setQueueCommand("q", &fsmpb.QueueSettings{SelfFence: new(c.selfFence)}))
 				a := r.attach(hello("a", "b", 1, "q"))
 				r.submit("q", 1)
 				r.next(a)
@@ -65,11 +65,11 @@ func TestAWorkerThatLeavesDidNotCrash(t *testing.T) {
 
 // A worker that attaches again in time keeps all: after a cut of the network, or because it had
 // only paused. Later it goes on with what nobody else has.
-func TestALeavingWorkerMayComeBack(t *testing.T) {
+func TestDrainingWorkerCanReattach(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		r.raise()
+		r.raiseFeatureLevel()
 		h := hello("a", "b", 1, "q")
 		s := r.attach(h)
 		r.submit("q", 1)
@@ -78,10 +78,10 @@ func TestALeavingWorkerMayComeBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.Close()
-		time.Sleep(leaveGrace / 2)
-		h.Held = fences(held)
+		time.Sleep(disconnectGracePeriod / 2)
+		h.Held = sortedFences(held)
 		s = r.attach(h)
-		time.Sleep(2 * leaveGrace)
+		time.Sleep(2 * disconnectGracePeriod)
 		if x := r.task(held[0].ID); x.State != fsm.Running {
 			t.Errorf("after a short cut the task is %v", x.State)
 		}
@@ -89,7 +89,7 @@ func TestALeavingWorkerMayComeBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.Close()
-		time.Sleep(2 * leaveGrace)
+		time.Sleep(2 * disconnectGracePeriod)
 		if x := r.task(held[0].ID); x.State != fsm.Ready || !x.Redeemable {
 			t.Errorf("after a long cut the task is %v", x.State)
 		}
@@ -102,11 +102,11 @@ func TestALeavingWorkerMayComeBack(t *testing.T) {
 }
 
 // A new leader gives a draining worker its TTL to attach: until then its stream is gone, too.
-func TestANewLeaderWaitsForLeavingWorkers(t *testing.T) {
+func TestNewLeaderGivesDrainingWorkersFullTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, &Config{SessionTTL: 10 * time.Second})
 		defer r.close()
-		r.raise()
+		r.raiseFeatureLevel()
 		s := r.attach(hello("a", "b", 1, "q"))
 		r.submit("q", 1)
 		held := r.next(s).Assignments

@@ -10,9 +10,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-func (r *rig) limit(queue string, s *fsmpb.QueueSettings) {
+func (r *rig) setQueueSettings(queue string, s *fsmpb.QueueSettings) {
 	r.t.Helper()
-	if _, _, err := r.e.Propose(r.t.Context(), limitQueue(queue, s)); err != nil {
+	if _, _, err := r.e.Propose(r.t.Context(), setQueueCommand(queue, s)); err != nil {
 		r.t.Fatal(err)
 	}
 }
@@ -23,7 +23,7 @@ func TestRateLimitWakesTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		r.limit("q", &fsmpb.QueueSettings{Rate: &fsmpb.RateLimit{Tokens: 10, Period: int64(time.Second), Burst: 2}})
+		r.setQueueSettings("q", &fsmpb.QueueSettings{Rate: &fsmpb.RateLimit{Tokens: 10, Period: int64(time.Second), Burst: 2}})
 		h := hello("w", "b", 16, "q")
 		h.TTL = time.Hour
 		s := r.attach(h)
@@ -40,21 +40,21 @@ func TestRateLimitWakesTheLeader(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Second) // the last token is announced
-		n := r.raft.count()
+		n := r.raft.entryCount()
 		time.Sleep(time.Minute)
-		if more := r.raft.count() - n; more != 0 {
+		if more := r.raft.entryCount() - n; more != 0 {
 			t.Errorf("%d entries although nothing waits", more)
 		}
-		r.noIdleWork()
+		r.checkNoIdleSlots()
 	})
 }
 
 // A freed limit lets the next task go out at once, to any worker with a free slot.
-func TestFreedLimitStartsTheNext(t *testing.T) {
+func TestFreedLimitStartsNextTask(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		r.limit("q", &fsmpb.QueueSettings{MaxRunning: new(uint32(1))})
+		r.setQueueSettings("q", &fsmpb.QueueSettings{MaxRunning: new(uint32(1))})
 		var all []*Stream
 		for i := range 40 { // more than are tried in one apply
 			all = append(all, r.attach(hello(fmt.Sprint("w", i), "b", 4, "q")))
@@ -66,14 +66,14 @@ func TestFreedLimitStartsTheNext(t *testing.T) {
 			var running []*fsm.Task
 			var at *Stream
 			for _, s := range all {
-				if b, err := s.take(); err == nil && b != nil && len(b.Assignments) > 0 {
+				if b, err := s.takeDelivery(); err == nil && b != nil && len(b.Assignments) > 0 {
 					running, at = append(running, b.Assignments...), s
 				}
 			}
 			if len(running) != 1 {
 				t.Fatalf("%d tasks run at once after %d are done, want 1", len(running), done)
 			}
-			r.noIdleWork()
+			r.checkNoIdleSlots()
 			r.complete(at, running[0])
 		}
 	})
@@ -102,10 +102,10 @@ func TestLabelFindsItsWorker(t *testing.T) {
 				t.Errorf("worker %d got %d tasks", i, len(b.Assignments))
 			}
 		}
-		if took := time.Since(begin); took > sweepEvery/2 {
+		if took := time.Since(begin); took > sessionCheckInterval/2 {
 			t.Errorf("three tasks found their workers in %v", took)
 		}
 		synctest.Wait()
-		r.noIdleWork()
+		r.checkNoIdleSlots()
 	})
 }

@@ -7,16 +7,16 @@ import (
 	"time"
 )
 
-const commit = time.Millisecond // of the fake
+const commitLatency = time.Millisecond // of the fake
 
-// submitInTurns has so many callers submit so many tasks each, one after the other. Each
+// submitInLoops has so many callers submit so many tasks each, one after the other. Each
 // caller is a little later than the one before it.
-func (r *rig) submitInTurns(callers, tasks int) {
+func (r *rig) submitInLoops(callers, tasks int) {
 	var wg sync.WaitGroup
 	for i := range callers {
 		wg.Go(func() {
 			for range tasks {
-				<-time.After(time.Duration(i) * commit / 10)
+				<-time.After(time.Duration(i) * commitLatency / 10)
 				if _, _, err := r.e.Propose(r.t.Context(), submitTo("q", 1)); err != nil {
 					r.t.Error(err)
 				}
@@ -30,9 +30,9 @@ func TestReturningCallersShareEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		r.raft.latency = commit
-		r.submitInTurns(5, 50)
-		if n, most := r.raft.count(), 50+4*minStreak; n > most { // without waiting: two for each round
+		r.raft.latency = commitLatency
+		r.submitInLoops(5, 50)
+		if n, most := r.raft.entryCount(), 50+4*minStreak; n > most { // without waiting: two for each round
 			t.Errorf("5 callers with 50 tasks each took %d entries, want at most %d", n, most)
 		}
 	})
@@ -43,9 +43,9 @@ func TestMissingCallerIsAwaitedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		r.raft.latency = commit
-		r.submitInTurns(2, 2*minStreak)
-		for i, most := range []time.Duration{commit + maxLinger, commit, commit} {
+		r.raft.latency = commitLatency
+		r.submitInLoops(2, 2*minStreak)
+		for i, most := range []time.Duration{commitLatency + maxLinger, commitLatency, commitLatency} {
 			before := time.Now()
 			r.submit("q", 1)
 			if took := time.Since(before); took > most {
@@ -60,7 +60,7 @@ func TestTasksAndSubmitsShareEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		r.raft.latency = commit
+		r.raft.latency = commitLatency
 		s := r.attach(hello("w", "b", 4, "q"))
 		done := make(chan struct{})
 		go func() {
@@ -68,17 +68,17 @@ func TestTasksAndSubmitsShareEntries(t *testing.T) {
 			for n := 0; n < 50; {
 				if got := r.next(s).Assignments; len(got) > 0 {
 					n += len(got)
-					<-time.After(commit / 10)
+					<-time.After(commitLatency / 10)
 					r.complete(s, got...)
 				}
 			}
 		}()
 		for range 50 {
 			r.submit("q", 1)
-			<-time.After(commit / 5)
+			<-time.After(commitLatency / 5)
 		}
 		<-done
-		if n, most := r.raft.count(), 50+4*minStreak; n > most { // without waiting: two for each task
+		if n, most := r.raft.entryCount(), 50+4*minStreak; n > most { // without waiting: two for each task
 			t.Errorf("50 tasks took %d entries, want at most %d", n, most)
 		}
 	})

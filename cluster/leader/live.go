@@ -17,9 +17,9 @@ const (
 	MaxLiveOutputBytes = 64 << 10
 	// maxLiveBytes and maxLiveTasks bound what is kept of all tasks together. The task
 	// without news for the longest time is dropped first.
-	maxLiveBytes = 32 << 20
-	maxLiveTasks = 16 << 10
-	chunkBytes   = 96 // counted for each chunk in addition to its data
+	maxLiveBytes       = 32 << 20
+	maxLiveTasks       = 16 << 10
+	chunkOverheadBytes = 96 // counted for each chunk in addition to its data
 )
 
 // Progress is how far an attempt has come, as reported by its handler.
@@ -43,70 +43,70 @@ func (p outputPosition) before(q outputPosition) bool {
 	return p.fence < q.fence || p.fence == q.fence && p.offset < q.offset
 }
 
-// live is the leader's memory of progress, output and running steps.
-type live struct {
-	followed  atomic.Int64 // open Follows; with none, applied has nothing to do
-	known     atomic.Int64 // tasks in memory; with none, a read has nothing to do
-	stepCount atomic.Int64 // running steps in memory; changed under mu
+// liveStore is the leader's memory of progress, output and running steps.
+type liveStore struct {
+	followCount atomic.Int64 // open Follows; with none, applied has nothing to do
+	taskCount   atomic.Int64 // tasks in memory; with none, a read has nothing to do
+	stepCount   atomic.Int64 // running steps in memory; changed under mu
 
-	mu      sync.Mutex // locked after State.mu and leadership.mu
-	tasks   map[uint64]*liveTask
-	recency *list.List // of *liveTask, the one with the latest news in front
-	bytes   int
-	steps   map[string]workerSteps // by worker
+	mu    sync.Mutex // locked after State.mu and leadership.mu
+	tasks map[uint64]*liveTask
+	lru   *list.List // of *liveTask, the one with the latest news in front
+	bytes int
+	steps map[string]workerSteps // by worker
 }
 
 type liveTask struct {
-	id         uint64
-	element    *list.Element
-	progress   *Progress // frozen
-	chunks     []Output  // in order of their positions; their data is frozen
-	bytes      int
-	end        outputPosition // after the last chunk
-	endedFence uint64         // the attempt whose output is complete
-	follows    []*Follow
+	id            uint64
+	element       *list.Element
+	progress      *Progress // frozen
+	chunks        []Output  // in order of their positions; their data is frozen
+	bytes         int
+	end           outputPosition // after the last chunk
+	completeFence uint64         // the attempt whose output is complete
+	follows       []*Follow
 }
 
-func newLive() *live {
-	return &live{tasks: make(map[uint64]*liveTask), recency: list.New(), steps: make(map[string]workerSteps)}
+func newLiveStore() *liveStore {
+	return &liveStore{tasks: make(map[uint64]*liveTask), lru: list.New(), steps: make(map[string]workerSteps)}
 }
 
 // add stores progress and output of attempts that were found to be the worker's own.
-func (v *live) add(progress []*Progress, output []Output) {
+func (v *liveStore) add(progress []*Progress, output []Output) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for _, p := range progress {
 		if t := v.touch(p.Task); t.progress == nil || t.progress.Fence <= p.Fence {
 			t.progress = p
-			t.wake()
+			t.wakeFollows()
 		}
 	}
 	for i := range output {
-		v.write(v.touch(output[i].Task), output[i])
+		v.appendOutput(v.touch(output[i].Task), output[i])
 	}
 	for v.bytes > maxLiveBytes || len(v.tasks) > maxLiveTasks {
-		if !v.evict() {
+		if !v.evictOldest() {
 			break
 		}
 	}
-	v.known.Store(int64(len(v.tasks)))
+	v.taskCount.Store(int64(len(v.tasks)))
 }
 
 // touch returns the task and makes it the one with the latest news.
-func (v *live) touch(id uint64) *liveTask {
+func (v *liveStore) touch(id uint64) *liveTask {
 	t := v.tasks[id]
 	if t == nil {
 		t = &liveTask{id: id}
-		t.element = v.recency.PushFront(t)
+		t.element = v.lru.PushFront(t)
 		v.tasks[id] = t
 	} else {
-		v.recency.MoveToFront(t.element)
+		v.lru.MoveToFront(t.element)
 	}
 	return t
 }
 
-// write appends the new part of a chunk and drops the oldest output beyond the bounds.
-func (v *live) write(t *liveTask, o Output) {
+// appendOutput appends the new part of a chunk and drops the oldest output beyond the bounds.
+func (v *liveStore) appendOutput(t *liveTask, o Output) {
 	if o.Fence < t.end.fence {
 		return // of an attempt before the present one
 	}
@@ -115,7 +115,7 @@ func (v *live) write(t *liveTask, o Output) {
 		o.Offset = t.end.offset
 	}
 	if o.End {
-		t.endedFence = o.Fence
+		t.completeFence = o.Fence
 		if n := len(t.chunks); n > 0 && t.end == positionAfter(o) { // the mark must outlast the next attempt
 			t.chunks[n-1].End = true
 		}
@@ -123,32 +123,32 @@ func (v *live) write(t *liveTask, o Output) {
 	if len(o.Data) > 0 || t.end.before(positionAfter(o)) { // an empty chunk is kept if it marks an end after lost output
 		t.chunks = append(t.chunks, o)
 		t.end = positionAfter(o)
-		v.grow(t, len(o.Data)+chunkBytes)
+		v.addBytes(t, len(o.Data)+chunkOverheadBytes)
 		n := 0
 		for ; t.bytes > MaxLiveOutputBytes && n < len(t.chunks)-1; n++ {
-			v.grow(t, -len(t.chunks[n].Data)-chunkBytes)
+			v.addBytes(t, -len(t.chunks[n].Data)-chunkOverheadBytes)
 		}
 		t.chunks = slices.Delete(t.chunks, 0, n)
 	}
-	t.wake()
+	t.wakeFollows()
 }
 
-func (v *live) grow(t *liveTask, n int) {
+func (v *liveStore) addBytes(t *liveTask, n int) {
 	t.bytes += n
 	v.bytes += n
 }
 
-// evict drops the task without news for the longest time. A task that is followed loses
+// evictOldest drops the task without news for the longest time. A task that is followed loses
 // only its output.
-func (v *live) evict() bool {
-	for at := v.recency.Back(); at != nil; at = at.Prev() {
-		t := at.Value.(*liveTask)
+func (v *liveStore) evictOldest() bool {
+	for elem := v.lru.Back(); elem != nil; elem = elem.Prev() {
+		t := elem.Value.(*liveTask)
 		if len(t.follows) == 0 {
-			v.forget(t)
+			v.remove(t)
 			return true
 		}
 		if t.bytes > 0 && v.bytes > maxLiveBytes {
-			v.grow(t, -t.bytes)
+			v.addBytes(t, -t.bytes)
 			t.chunks = nil
 			return true
 		}
@@ -156,32 +156,32 @@ func (v *live) evict() bool {
 	return false
 }
 
-func (v *live) forget(t *liveTask) {
-	v.grow(t, -t.bytes)
-	v.recency.Remove(t.element)
+func (v *liveStore) remove(t *liveTask) {
+	v.addBytes(t, -t.bytes)
+	v.lru.Remove(t.element)
 	delete(v.tasks, t.id)
 }
 
-func (t *liveTask) wake() {
+func (t *liveTask) wakeFollows() {
 	for _, f := range t.follows {
 		f.wake.Notify()
 	}
 }
 
-// changed wakes the Follows of a task whose record changed.
-func (v *live) changed(id uint64) {
-	if v.followed.Load() == 0 {
+// notifyChanged wakes the Follows of a task whose record changed.
+func (v *liveStore) notifyChanged(id uint64) {
+	if v.followCount.Load() == 0 {
 		return
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if t := v.tasks[id]; t != nil {
-		t.wake()
+		t.wakeFollows()
 	}
 }
 
 // read returns the output after p, the fence whose output is complete, and the progress.
-func (v *live) read(id uint64, p outputPosition) (out []Output, over uint64, progress *Progress) {
+func (v *liveStore) read(id uint64, p outputPosition) (out []Output, completeFence uint64, progress *Progress) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	t := v.tasks[id]
@@ -197,11 +197,11 @@ func (v *live) read(id uint64, p outputPosition) (out []Output, over uint64, pro
 		}
 		out = append(out, o)
 	}
-	return out, t.endedFence, t.progress
+	return out, t.completeFence, t.progress
 }
 
-// all returns the output of a task, with a last chunk if its attempt writes no more.
-func (v *live) all(id uint64) []Output {
+// allOutput returns the output of a task, with a last chunk if its attempt writes no more.
+func (v *liveStore) allOutput(id uint64) []Output {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	t := v.tasks[id]
@@ -209,7 +209,7 @@ func (v *live) all(id uint64) []Output {
 		return nil
 	}
 	out := slices.Clone(t.chunks)
-	if n := len(out); n > 0 && out[n-1].Fence == t.endedFence {
+	if n := len(out); n > 0 && out[n-1].Fence == t.completeFence {
 		out[n-1].End = true
 	}
 	return out
@@ -219,7 +219,7 @@ func (v *live) all(id uint64) []Output {
 // this master does not lead.
 func (e *Engine) Progress(t *fsm.Task) *Progress {
 	l := e.leadership.Load()
-	if l == nil || l.live.known.Load() == 0 || !l.open.Load() || (t.State != fsm.Running && t.State != fsm.Stopping) {
+	if l == nil || l.live.taskCount.Load() == 0 || !l.open.Load() || (t.State != fsm.Running && t.State != fsm.Stopping) {
 		return nil
 	}
 	l.live.mu.Lock()

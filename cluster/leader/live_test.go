@@ -9,12 +9,12 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-func chunk(fence, offset uint64, text string) Output {
+func outputChunk(fence, offset uint64, text string) Output {
 	return Output{Task: 1, Fence: fence, Offset: offset, Data: []byte(text)}
 }
 
-// readBehind is what a reader at p gets, with the gaps.
-func readBehind(v *live, p outputPosition) string {
+// readAfter is what a reader at p gets, with the gaps.
+func readAfter(v *liveStore, p outputPosition) string {
 	out, over, _ := v.read(1, p)
 	var b strings.Builder
 	for i := range out {
@@ -38,20 +38,20 @@ func TestLiveOutput(t *testing.T) {
 		from   outputPosition
 		want   string
 	}{
-		"in order":          {[]Output{chunk(7, 0, "ab"), chunk(7, 2, "cd")}, outputPosition{}, "abcd"},
-		"from the middle":   {[]Output{chunk(7, 0, "ab"), chunk(7, 2, "cd")}, outputPosition{7, 1}, "bcd"},
-		"from the end":      {[]Output{chunk(7, 0, "ab")}, outputPosition{7, 2}, ""},
-		"said again":        {[]Output{chunk(7, 0, "ab"), chunk(7, 0, "ab"), chunk(7, 1, "bcd")}, outputPosition{}, "abcd"},
-		"with a gap":        {[]Output{chunk(7, 0, "ab"), chunk(7, 9, "c")}, outputPosition{}, "ab[7]c"},
-		"the next attempt":  {[]Output{chunk(7, 0, "ab"), chunk(9, 0, "c")}, outputPosition{7, 1}, "bc"},
-		"an older attempt":  {[]Output{chunk(9, 0, "c"), chunk(7, 0, "ab")}, outputPosition{}, "c"},
-		"its end":           {[]Output{chunk(7, 0, "ab"), {Task: 1, Fence: 7, Offset: 2, End: true}}, outputPosition{}, "ab|7"},
-		"a lost end":        {[]Output{chunk(7, 0, "ab"), {Task: 1, Fence: 7, Offset: 9, End: true}}, outputPosition{}, "ab[7]|7"},
+		"in order":          {[]Output{outputChunk(7, 0, "ab"), outputChunk(7, 2, "cd")}, outputPosition{}, "abcd"},
+		"from the middle":   {[]Output{outputChunk(7, 0, "ab"), outputChunk(7, 2, "cd")}, outputPosition{7, 1}, "bcd"},
+		"from the end":      {[]Output{outputChunk(7, 0, "ab")}, outputPosition{7, 2}, ""},
+		"said again":        {[]Output{outputChunk(7, 0, "ab"), outputChunk(7, 0, "ab"), outputChunk(7, 1, "bcd")}, outputPosition{}, "abcd"},
+		"with a gap":        {[]Output{outputChunk(7, 0, "ab"), outputChunk(7, 9, "c")}, outputPosition{}, "ab[7]c"},
+		"the next attempt":  {[]Output{outputChunk(7, 0, "ab"), outputChunk(9, 0, "c")}, outputPosition{7, 1}, "bc"},
+		"an older attempt":  {[]Output{outputChunk(9, 0, "c"), outputChunk(7, 0, "ab")}, outputPosition{}, "c"},
+		"its end":           {[]Output{outputChunk(7, 0, "ab"), {Task: 1, Fence: 7, Offset: 2, End: true}}, outputPosition{}, "ab|7"},
+		"a lost end":        {[]Output{outputChunk(7, 0, "ab"), {Task: 1, Fence: 7, Offset: 9, End: true}}, outputPosition{}, "ab[7]|7"},
 		"no output, an end": {[]Output{{Task: 1, Fence: 7, End: true}}, outputPosition{}, "|7"},
 	} {
-		v := newLive()
+		v := newLiveStore()
 		v.add(nil, tt.chunks)
-		if got := readBehind(v, tt.from); got != tt.want {
+		if got := readAfter(v, tt.from); got != tt.want {
 			t.Errorf("%s: got %q, want %q", name, got, tt.want)
 		}
 	}
@@ -60,7 +60,7 @@ func TestLiveOutput(t *testing.T) {
 // However much is sent about however many tasks, memory is bounded, and the counts are
 // right.
 func TestLiveIsBounded(t *testing.T) {
-	v := newLive()
+	v := newLiveStore()
 	followed := &Follow{id: 1, wake: notify.NewWakeup()}
 	v.touch(1).follows = []*Follow{followed}
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -75,14 +75,14 @@ func TestLiveIsBounded(t *testing.T) {
 	for id, task := range v.tasks {
 		bytes := 0
 		for _, o := range task.chunks {
-			bytes += len(o.Data) + chunkBytes
+			bytes += len(o.Data) + chunkOverheadBytes
 		}
 		if bytes != task.bytes || bytes > MaxLiveOutputBytes+8<<10 {
 			t.Fatalf("task %d: %d bytes counted, %d kept", id, task.bytes, bytes)
 		}
 		sum += bytes
 	}
-	if sum != v.bytes || v.bytes > maxLiveBytes || len(v.tasks) > maxLiveTasks || v.recency.Len() != len(v.tasks) {
+	if sum != v.bytes || v.bytes > maxLiveBytes || len(v.tasks) > maxLiveTasks || v.lru.Len() != len(v.tasks) {
 		t.Errorf("%d bytes of %d tasks counted, %d kept", v.bytes, len(v.tasks), sum)
 	}
 	if v.tasks[1] == nil {

@@ -30,30 +30,30 @@ type Abort struct {
 }
 
 // outbox gathers the next Delivery of a stream. A worker's slots bound what it holds, and
-// maxUnanswered what it may report before it gets the outcomes. If a worker does not read
+// maxUnacked what it may report before it gets the outcomes. If a worker does not read
 // its stream, checkStream ends it long before more comes together.
 type outbox struct {
-	assignments []*fsm.Task
-	outcomes    []TaskOutcome
-	aborts      []Abort
-	heartbeat   uint64
-	again       bool
-	noMore      bool
-	moved       *Leader
+	assignments  []*fsm.Task
+	outcomes     []TaskOutcome
+	aborts       []Abort
+	heartbeatSeq uint64
+	attachAgain  bool
+	noMoreTasks  bool
+	moved        *Leader
 }
 
-func (o *outbox) empty() bool {
+func (o *outbox) isEmpty() bool {
 	return len(o.assignments) == 0 && len(o.outcomes) == 0 && len(o.aborts) == 0 &&
-		o.heartbeat == 0 && !o.again && !o.noMore && o.moved == nil
+		o.heartbeatSeq == 0 && !o.attachAgain && !o.noMoreTasks && o.moved == nil
 }
 
 func (o *outbox) len() int { return len(o.assignments) + len(o.outcomes) + len(o.aborts) }
 
-// fill makes b show the outbox's content.
-func (o *outbox) fill(b *Delivery) {
-	*b = Delivery{
+// toDelivery makes b show the outbox's content.
+func (o *outbox) toDelivery(d *Delivery) {
+	*d = Delivery{
 		Assignments: o.assignments, Outcomes: o.outcomes, Aborts: o.aborts,
-		HeartbeatSeq: o.heartbeat, AttachAgain: o.again, NoMoreTasks: o.noMore, Moved: o.moved,
+		HeartbeatSeq: o.heartbeatSeq, AttachAgain: o.attachAgain, NoMoreTasks: o.noMoreTasks, Moved: o.moved,
 	}
 }
 
@@ -65,17 +65,17 @@ func (o *outbox) reset() {
 
 // flushLater wakes the stream's sender at the end of this apply.
 func (l *leadership) flushLater(s *Stream) {
-	if !s.toFlush {
-		s.toFlush = true
+	if !s.needsFlush {
+		s.needsFlush = true
 		l.streamsToFlush = append(l.streamsToFlush, s)
 	}
 }
 
 func (l *leadership) flushStreams() {
 	for _, s := range l.streamsToFlush {
-		s.toFlush = false
-		if s.unreadSince == 0 && !s.outbox.empty() {
-			s.unreadSince = max(l.aliveNow(), 1)
+		s.needsFlush = false
+		if s.unreadSince == 0 && !s.outbox.isEmpty() {
+			s.unreadSince = max(l.sessionNow(), 1)
 		}
 		s.wake.Notify()
 	}
@@ -86,23 +86,23 @@ func (l *leadership) flushStreams() {
 // checkStream ends a stream whose worker does not read, or whose entry failed although no
 // other master leads.
 func (l *leadership) checkStream(s *Stream) {
-	now := l.aliveNow()
+	now := l.sessionNow()
 	switch {
-	case s.outbox.len() > 4*s.slots+maxUnanswered,
+	case s.outbox.len() > 4*s.slots+maxUnacked,
 		s.unreadSince != 0 && now-s.unreadSince > s.session.ttl:
-		l.e.count.slow.Add(1)
-		l.endStream(s, ErrSlowConsumer)
-	case s.failedAt != 0 && now-s.failedAt > failedEntryGrace:
-		l.endStream(s, ErrUncertain)
+		l.e.counters.slowConsumers.Add(1)
+		l.closeStream(s, ErrSlowConsumer)
+	case s.entryFailedAt != 0 && now-s.entryFailedAt > failedEntryGracePeriod:
+		l.closeStream(s, ErrUncertain)
 	}
 }
 
-// failedEntryGrace is how long a stream whose entry failed waits for news of another
+// failedEntryGracePeriod is how long a stream whose entry failed waits for news of another
 // leader. After that it ends, and the worker attaches again and learns what was applied.
-const failedEntryGrace = time.Second
+const failedEntryGracePeriod = time.Second
 
-func (l *leadership) entryFailed(s *Stream) {
-	if s.failedAt == 0 {
-		s.failedAt = max(l.aliveNow(), 1)
+func (l *leadership) markEntryFailed(s *Stream) {
+	if s.entryFailedAt == 0 {
+		s.entryFailedAt = max(l.sessionNow(), 1)
 	}
 }

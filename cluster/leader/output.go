@@ -12,8 +12,8 @@ import (
 const (
 	// MaxStoredOutputBytes is how many bytes from the beginning of an attempt's output can be stored.
 	MaxStoredOutputBytes = 1 << 30
-	// defaultKeepOutput is how many are stored if neither the task nor its queue says otherwise.
-	defaultKeepOutput = 1 << 20
+	// defaultStoredOutputBytes is how many are stored if neither the task nor its queue says otherwise.
+	defaultStoredOutputBytes = 1 << 20
 )
 
 // Output is a piece of what an attempt wrote.
@@ -28,7 +28,7 @@ func (s *Stream) AddLive(progress []*Progress, chunks []Output) {
 // AddLive takes in progress and output of a worker's attempts, running or ended last, and ignores those of
 // other attempts. It waits for no disk, and keeps the slices and what is in them.
 func (e *Engine) AddLive(ctx context.Context, worker string, progress []*Progress, chunks []Output) error {
-	_, _, err := e.takeOutput(ctx, worker, progress, chunks, false)
+	_, _, err := e.ingestOutput(ctx, worker, progress, chunks, false)
 	return err
 }
 
@@ -36,7 +36,7 @@ func (e *Engine) AddLive(ctx context.Context, worker string, progress []*Progres
 // It returns the rule for each of the worker's own attempts, by fence. Errors: *NotLeaderError,
 // output.ErrBusy, and ctx's.
 func (e *Engine) WriteOutput(ctx context.Context, worker string, chunks []Output) (map[uint64]output.Rule, error) {
-	rules, receipt, err := e.takeOutput(ctx, worker, nil, chunks, true)
+	rules, receipt, err := e.ingestOutput(ctx, worker, nil, chunks, true)
 	if err != nil {
 		return nil, err
 	}
@@ -48,55 +48,55 @@ func (e *Engine) WriteOutput(ctx context.Context, worker string, chunks []Output
 	}
 	// A deposed leader must not acknowledge: its successor may have looked for this output already, and may
 	// know attempts that this table lacks.
-	if _, deposed := e.confirm(ctx); deposed != nil {
+	if _, deposed := e.confirmLeadership(ctx); deposed != nil {
 		return nil, deposed
 	}
 	return rules, err
 }
 
-func (e *Engine) takeOutput(ctx context.Context, worker string, progress []*Progress, chunks []Output, acknowledged bool) (rules map[uint64]output.Rule, receipt output.Receipt, err error) {
-	l, err := e.serving()
+func (e *Engine) ingestOutput(ctx context.Context, worker string, progress []*Progress, chunks []Output, acknowledged bool) (rules map[uint64]output.Rule, receipt output.Receipt, err error) {
+	l, err := e.activeLeadership()
 	if err != nil {
 		return nil, receipt, err
 	}
 	now := e.clock.Now()
-	e.table.mu.RLock()
-	if err := TokenFromContext(ctx).refuseForeign(e.table.machine, worker); err != nil {
-		e.table.mu.RUnlock()
+	e.state.mu.RLock()
+	if err := TokenFromContext(ctx).checkWorkerOwner(e.state.machine, worker); err != nil {
+		e.state.mu.RUnlock()
 		return nil, receipt, err
 	}
 	progress = slices.DeleteFunc(progress, func(p *Progress) bool {
 		p.At = now
-		t, _ := e.table.machine.Task(p.Task)
+		t, _ := e.state.machine.Task(p.Task)
 		return !isAttemptOf(t, worker, p.Fence)
 	})
-	chunks, rules = ownOutput(e.table.machine, worker, chunks, acknowledged)
-	e.table.mu.RUnlock()
+	chunks, rules = filterOwnOutput(e.state.machine, worker, chunks, acknowledged)
+	e.state.mu.RUnlock()
 	if len(chunks) > 0 && e.cfg.Output != nil { // before any Follow wakes and reads the store
 		receipt, err = e.cfg.Output().Add(chunks, rules)
 	}
 	if err == nil && len(progress)+len(chunks) > 0 {
-		l.live.add(progress, inPieces(chunks))
+		l.live.add(progress, splitLargeChunks(chunks))
 	}
 	return rules, receipt, err
 }
 
-// inPieces cuts large chunks. The leader's memory drops whole chunks, and would otherwise keep little.
-func inPieces(chunks []Output) (pieces []Output) {
+// splitLargeChunks cuts large chunks. The leader's memory drops whole chunks, and would otherwise keep little.
+func splitLargeChunks(chunks []Output) (parts []Output) {
 	const size = MaxLiveOutputBytes / 8
 	for _, c := range chunks {
 		for ; len(c.Data) > size; c.Offset, c.Data = c.Offset+size, c.Data[size:] {
-			piece := c
-			piece.Data, piece.End = c.Data[:size], false
-			pieces = append(pieces, piece)
+			part := c
+			part.Data, part.End = c.Data[:size], false
+			parts = append(parts, part)
 		}
-		pieces = append(pieces, c)
+		parts = append(parts, c)
 	}
-	return pieces
+	return parts
 }
 
-// ownOutput returns the chunks that belong to a worker's attempts, and how these are stored.
-func ownOutput(m *fsm.Machine, worker string, chunks []Output, acknowledged bool) ([]Output, map[uint64]output.Rule) {
+// filterOwnOutput returns the chunks that belong to a worker's attempts, and how these are stored.
+func filterOwnOutput(m *fsm.Machine, worker string, chunks []Output, acknowledged bool) ([]Output, map[uint64]output.Rule) {
 	own, rules := chunks[:0], map[uint64]output.Rule{}
 	var t *fsm.Task
 	for _, c := range chunks {
@@ -128,7 +128,7 @@ func outputLimit(m *fsm.Machine, t *fsm.Task) uint64 {
 	if q := m.Queue(t.Queue); q != nil && q.Settings.KeepOutput != nil {
 		return *q.Settings.KeepOutput
 	}
-	return defaultKeepOutput
+	return defaultStoredOutputBytes
 }
 
 // isAttemptOf reports whether a task's present or last attempt is this one. The task may be nil.
@@ -146,7 +146,7 @@ func isAttemptOf(t *fsm.Task, worker string, fence uint64) bool {
 // LiveOutput returns the output of a task that this master has in memory as the leader.
 func (e *Engine) LiveOutput(id uint64) []Output {
 	if l := e.leadership.Load(); l != nil && l.open.Load() {
-		return l.live.all(id)
+		return l.live.allOutput(id)
 	}
 	return nil
 }

@@ -6,40 +6,40 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// maxPlannedAtOnce bounds how many consumers of one queue are tried in one apply.
-const maxPlannedAtOnce = 32
+// maxConsumersPerApply bounds how many consumers of one queue are tried in one apply.
+const maxConsumersPerApply = 32
 
-// refresh updates queues and consumers after an apply, so that no slot stays free while
+// updatePlans updates queues and consumers after an apply, so that no slot stays free while
 // there is an eligible task for it (L6). Called with State.mu held.
-func (l *leadership) refresh(m *fsm.Machine) {
+func (l *leadership) updatePlans(m *fsm.Machine) {
 	finished := false
 	for _, q := range l.changedQueues {
 		q.refresh(m)
-		finished = finished || q.table.Unfinished == 0
+		finished = finished || q.applied.Unfinished == 0
 	}
 	if len(l.changedQueues) > 0 {
-		l.recheckClearing(m)
+		l.recheckClearingSessions(m)
 	}
 	for _, c := range l.consumersToRecheck {
 		l.planConsumer(m, c)
 	}
 	for _, q := range l.changedQueues {
-		l.planQueue(m, q, maxPlannedAtOnce)
+		l.planQueue(m, q, maxConsumersPerApply)
 	}
-	l.planRechecked(m, maxPlannedAtOnce)
+	l.planRechecked(m, maxConsumersPerApply)
 	if finished {
-		l.tellNoMoreTasks()
+		l.notifyNoMoreTasks()
 	}
 	clear(l.changedQueues)
 	clear(l.consumersToRecheck)
 	l.changedQueues, l.consumersToRecheck = l.changedQueues[:0], l.consumersToRecheck[:0]
 }
 
-// recheckClearing has the sessions checked that keep slots free so that a task can run
+// recheckClearingSessions has the sessions checked that keep slots free so that a task can run
 // alone: if that task has left its queue, they can take tasks from all their queues again.
-func (l *leadership) recheckClearing(m *fsm.Machine) {
+func (l *leadership) recheckClearingSessions(m *fsm.Machine) {
 	for id := range m.ClearingSessions() {
-		l.recheckSession(l.byID[id])
+		l.recheckSession(l.sessionsByID[id])
 	}
 }
 
@@ -51,17 +51,17 @@ func (l *leadership) planConsumer(m *fsm.Machine, c *consumer) {
 	l.planTarget(m, c)
 	l.planResumed(m, c)
 	for i := range c.subscriptions {
-		if c.free() == 0 {
+		if c.freeSlots() == 0 {
 			return
 		}
 		q := c.subscriptions[i].queue
 		switch {
 		case q.unreserved(false) > 0:
-			if !l.planFrom(m, c, q) {
+			if !l.planFromQueue(m, c, q) {
 				return
 			}
-		case q.table.Restricted > 0:
-			q.searchLabels = true // tasks planned for other consumers may be the ones that only this one can run
+		case q.applied.Restricted > 0:
+			q.hasUntriedConsumers = true // tasks planned for other consumers may be the ones that only this one can run
 		}
 	}
 }
@@ -69,7 +69,7 @@ func (l *leadership) planConsumer(m *fsm.Machine, c *consumer) {
 // planResumed plans slots for the tasks whose handlers the consumer's worker has kept alive. They are in no queue's
 // demand, and any Assign for the session wakes them.
 func (l *leadership) planResumed(m *fsm.Machine, c *consumer) {
-	if n := min(m.Reserved(c.session)-c.reserved, c.free()); n > 0 {
+	if n := min(m.Reserved(c.session)-c.reserved, c.freeSlots()); n > 0 {
 		l.reserveSlots(c, n)
 		if c.poll != nil {
 			c.poll.wake.Notify()
@@ -77,15 +77,15 @@ func (l *leadership) planResumed(m *fsm.Machine, c *consumer) {
 	}
 }
 
-// planFrom asks the table how many of the queue's tasks the consumer would get, and
+// planFromQueue asks the table how many of the queue's tasks the consumer would get, and
 // reserves them. It reports whether there were any.
-func (l *leadership) planFrom(m *fsm.Machine, c *consumer, q *queueDemand) bool {
-	n := min(q.unreserved(false), c.free())
+func (l *leadership) planFromQueue(m *fsm.Machine, c *consumer, q *queueDemand) bool {
+	n := min(q.unreserved(false), c.freeSlots())
 	n = min(n, m.Assignable(c.session, c.reserved+n)-c.reserved)
 	if n <= 0 {
 		return false
 	}
-	l.reserve(c, q, n)
+	l.reserveTasks(c, q, n)
 	if c.poll != nil {
 		c.poll.wake.Notify()
 	}
@@ -95,20 +95,20 @@ func (l *leadership) planFrom(m *fsm.Machine, c *consumer, q *queueDemand) bool 
 // planQueue looks for consumers of a queue's tasks and tries at most limit. Streams come
 // first: the next entry can assign tasks to them, while a poll proposes an entry itself.
 func (l *leadership) planQueue(m *fsm.Machine, q *queueDemand, limit int) {
-	for _, r := range []*roundRobin{&q.push, &q.pull} {
-		for k := r.n; k > 0 && r.n > 0 && q.wantsConsumers(); k-- {
+	for _, r := range []*roundRobin{&q.streams, &q.polls} {
+		for k := r.n; k > 0 && r.n > 0 && q.needsConsumers(); k-- {
 			if limit--; limit < 0 {
 				l.recheckQueueNow(q)
 				return
 			}
-			l.planFrom(m, r.next().consumer, q)
+			l.planFromQueue(m, r.rotate().consumer, q)
 		}
 	}
 	if q.unreserved(false) > 0 {
-		q.searchLabels = false
+		q.hasUntriedConsumers = false
 	}
-	if q.table.Avoiding && q.consumers > 0 {
-		q.searchLabels = true
+	if q.applied.Avoiding && q.consumers > 0 {
+		q.hasUntriedConsumers = true
 		l.recheckQueue(q)
 	}
 }
@@ -122,8 +122,8 @@ func (l *leadership) recheckQueueNow(q *queueDemand) {
 // recheckQueue has a queue checked again by the next apply or by the timer loop, whichever
 // comes first.
 func (l *leadership) recheckQueue(q *queueDemand) {
-	if !q.toRecheck {
-		q.toRecheck = true
+	if !q.needsRecheck {
+		q.needsRecheck = true
 		l.queuesToRecheck = append(l.queuesToRecheck, q)
 	}
 }
@@ -132,13 +132,13 @@ func (l *leadership) planRechecked(m *fsm.Machine, limit int) {
 	if len(l.queuesToRecheck) == 0 {
 		return
 	}
-	again := l.queuesToRecheck
+	pending := l.queuesToRecheck
 	l.queuesToRecheck = nil
-	for _, q := range again {
-		q.toRecheck = false
+	for _, q := range pending {
+		q.needsRecheck = false
 		q.refresh(m)
 		l.planQueue(m, q, limit)
-		l.dropUnused(q)
+		l.dropIfUnused(q)
 	}
 }
 
@@ -146,12 +146,12 @@ func (l *leadership) planRechecked(m *fsm.Machine, limit int) {
 // timer loop.
 func (l *leadership) recheckPending() {
 	l.mu.Lock()
-	open := len(l.queuesToRecheck) > 0 || len(l.consumersToRecheck) > 0
+	hasPending := len(l.queuesToRecheck) > 0 || len(l.consumersToRecheck) > 0
 	l.mu.Unlock()
-	if !open {
+	if !hasPending {
 		return
 	}
-	t := l.e.table
+	t := l.e.state
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	l.mu.Lock()
@@ -163,28 +163,28 @@ func (l *leadership) recheckPending() {
 	l.consumersToRecheck = l.consumersToRecheck[:0]
 	l.planRechecked(t.machine, 1<<20)
 	if len(l.planned) > 0 {
-		l.work.Notify()
+		l.workReady.Notify()
 	}
 }
 
-// sweepEvery is how often the timer loop checks sessions and open queues.
-const sweepEvery = 250 * time.Millisecond
+// sessionCheckInterval is how often the timer loop checks sessions and open queues.
+const sessionCheckInterval = 250 * time.Millisecond
 
-// tellNoMoreTasks informs the consumers that want to exit when nothing is left for them.
-func (l *leadership) tellNoMoreTasks() {
+// notifyNoMoreTasks informs the consumers that want to exit when nothing is left for them.
+func (l *leadership) notifyNoMoreTasks() {
 	for c := range l.exitWhenDone {
-		l.tellIfFinished(c)
+		l.notifyIfExhausted(c)
 	}
 }
 
-func (l *leadership) tellIfFinished(c *consumer) {
+func (l *leadership) notifyIfExhausted(c *consumer) {
 	switch {
-	case !c.queuesFinished():
+	case !c.hasExhaustedQueues():
 	case c.poll != nil:
-		c.poll.noMore = true
+		c.poll.noMoreTasks = true
 		c.poll.wake.Notify()
-	case !c.stream.toldNoMoreTasks:
-		c.stream.toldNoMoreTasks, c.stream.outbox.noMore = true, true
+	case !c.stream.sentNoMoreTasks:
+		c.stream.sentNoMoreTasks, c.stream.outbox.noMoreTasks = true, true
 		l.flushLater(c.stream)
 	}
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // Poll is a unary request for tasks. Its Hello lists the attempts that the process runs.
-// If the session runs others, the answer has them at once. Slots may be 0: see pollSlots.
+// If the session runs others, the answer has them at once. Slots may be 0: see inferPollSlots.
 type Poll struct {
 	Hello
 	Seq  uint64 // the same seq returns the same tasks
@@ -37,34 +37,34 @@ type PollResult struct {
 // with as many slots as it asks for. When tasks are ready it is woken and proposes the
 // poll itself, so that waiting costs no entries.
 type pendingPoll struct {
-	session  *session
-	seq      uint64
-	ttl      time.Duration
-	unlisted bool          // its session runs attempts that its process does not list
-	wake     notify.Wakeup // the fields below have changed
+	session             *session
+	seq                 uint64
+	ttl                 time.Duration
+	hasUnlistedAttempts bool          // its session runs attempts that its process does not list
+	wake                notify.Wakeup // the fields below have changed
 
-	outdatedFrom uint16 // see Hello.outdatedFrom
+	outdatedAtLevel uint16 // see Hello.outdatedAtLevel
 
 	// Guarded by leadership.mu.
-	consumer consumer
-	recheck  bool // an earlier poll of the session may have got tasks
-	noMore   bool
-	outdated bool  // see renewIfOutdated
-	err      error // why it ended
+	consumer    consumer
+	recheck     bool // an earlier poll of the session may have got tasks
+	noMoreTasks bool
+	outdated    bool  // see renewIfOutdated
+	err         error // why it ended
 }
 
 // Poll opens the session when needed and waits for tasks.
 func (e *Engine) Poll(ctx context.Context, p Poll) (PollResult, Position, error) {
-	l, err := e.serving()
+	l, err := e.activeLeadership()
 	if err != nil {
 		return PollResult{}, Position{}, err
 	}
-	batch, err := e.pollBatch(p.Batch)
+	batch, err := e.watchBatch(p.Batch)
 	if err != nil {
 		return PollResult{}, Position{}, err
 	}
-	defer batch.drop()
-	rec, err := l.pollSession(ctx, p)
+	defer batch.close()
+	rec, err := l.ensurePollSession(ctx, p)
 	if err != nil {
 		return PollResult{}, Position{}, err
 	}
@@ -74,27 +74,27 @@ func (e *Engine) Poll(ctx context.Context, p Poll) (PollResult, Position, error)
 	}
 	if w == nil { // the process has sent a later poll: no caller waits for this one
 		pos, err := e.Read(ctx, ReadOptions{Level: Stale}, func(*fsm.Machine) {})
-		return PollResult{TTL: e.ttl(p.Hello)}, pos, err
+		return PollResult{TTL: e.sessionTTL(p.Hello)}, pos, err
 	}
 	defer l.removePoll(w)
 	// The table still has the tasks of the first request, so a repeat is answered from it.
 	// So is a process that does not list all attempts of its session.
-	if p.Seq < rec.PollSeq || (p.Seq == rec.PollSeq && len(rec.PollTasks) > 0) || w.unlisted {
+	if p.Seq < rec.PollSeq || (p.Seq == rec.PollSeq && len(rec.PollTasks) > 0) || w.hasUnlistedAttempts {
 		return l.proposePoll(ctx, w, p)
 	}
-	if batch.finished() {
-		return l.answerNoTasks(ctx, w, batch)
+	if batch.isFinished() {
+		return l.emptyPollResult(ctx, w, batch)
 	}
-	patience := time.NewTimer(p.Wait)
-	defer patience.Stop()
+	timeout := time.NewTimer(p.Wait)
+	defer timeout.Stop()
 	for {
-		act, err := l.nextPollAct(w)
+		action, err := l.nextPollAction(w)
 		switch {
 		case err != nil:
 			return PollResult{}, Position{}, err
-		case act == pollDone:
-			return l.answerNoTasks(ctx, w, batch)
-		case act == pollNow:
+		case action == pollReturnEmpty:
+			return l.emptyPollResult(ctx, w, batch)
+		case action == pollPropose:
 			r, pos, err := l.proposePoll(ctx, w, p)
 			if err != nil || len(r.Tasks) > 0 {
 				return r, pos, err
@@ -105,47 +105,47 @@ func (e *Engine) Poll(ctx context.Context, p Poll) (PollResult, Position, error)
 		select {
 		case <-w.wake:
 		case <-batch.changed():
-			return l.answerNoTasks(ctx, w, batch)
-		case <-patience.C:
-			return l.answerNoTasks(ctx, w, batch)
+			return l.emptyPollResult(ctx, w, batch)
+		case <-timeout.C:
+			return l.emptyPollResult(ctx, w, batch)
 		case <-ctx.Done():
 			return PollResult{}, Position{}, ctx.Err()
 		}
 	}
 }
 
-// pollSession returns the session of a polling process; it opens or updates it when
+// ensurePollSession returns the session of a polling process; it opens or updates it when
 // needed.
-func (l *leadership) pollSession(ctx context.Context, p Poll) (*fsm.Session, error) {
+func (l *leadership) ensurePollSession(ctx context.Context, p Poll) (*fsm.Session, error) {
 	h := p.Hello
 	token := TokenFromContext(ctx)
-	l.e.table.mu.RLock()
-	rec, err := l.e.table.machine.SessionOf(h.Worker), token.refuseForeign(l.e.table.machine, h.Worker)
-	l.e.table.mu.RUnlock()
+	l.e.state.mu.RLock()
+	rec, err := l.e.state.machine.SessionOf(h.Worker), token.checkWorkerOwner(l.e.state.machine, h.Worker)
+	l.e.state.mu.RUnlock()
 	if err != nil {
 		return nil, err
 	}
 	if h.Slots == 0 {
-		h.Slots = pollSlots(rec, p)
+		h.Slots = inferPollSlots(rec, p)
 	}
 	var cmd *fsmpb.Command
 	switch {
 	case rec == nil || rec.Boot != h.Boot || rec.Ending != fsm.CauseNone:
-		takeover, err := l.mayTakeOver(ctx, h.Worker, h.Boot)
+		takeover, err := l.checkTakeover(ctx, h.Worker, h.Boot)
 		if err != nil {
 			return nil, err
 		}
-		cmd = l.openCommand(ctx, h, takeover, true)
-	case l.featureLevel() >= uint32(h.outdatedFrom(rec)), token.Number != 0 && token.Number != rec.Token:
-		cmd = l.openCommand(ctx, h, false, true)
+		cmd = l.openSessionCommand(ctx, h, takeover, true)
+	case l.featureLevel() >= uint32(h.outdatedAtLevel(rec)), token.Number != 0 && token.Number != rec.Token:
+		cmd = l.openSessionCommand(ctx, h, false, true)
 	case rec.Slots != h.Slots || !slices.Equal(rec.Queues, h.Queues) || (len(h.Labels) > 0 && !maps.Equal(rec.Labels, h.Labels)):
-		cmd = updateCommand(ctx, h.Worker, &fsmpb.UpdateSession{
-			Session: rec.ID, Queues: queueWeights(h.Queues), Labels: h.Labels, Slots: uint32(h.Slots),
+		cmd = updateSessionCommand(ctx, h.Worker, &fsmpb.UpdateSession{
+			Session: rec.ID, Queues: toProtoQueueWeights(h.Queues), Labels: h.Labels, Slots: uint32(h.Slots),
 		})
 	default:
 		return rec, nil
 	}
-	res, _, err := l.propose(ctx, cmd, onApply{})
+	res, _, err := l.propose(ctx, cmd, applyHooks{})
 	switch {
 	case err != nil:
 		return nil, err
@@ -155,10 +155,10 @@ func (l *leadership) pollSession(ctx context.Context, p Poll) (*fsm.Session, err
 	return res.Session, nil
 }
 
-// pollSlots returns how many slots a process has that does not say so: as many as it has asked
+// inferPollSlots returns how many slots a process has that does not say so: as many as it has asked
 // tasks for at once. Some ask for all of them each time, others for those that are free. The
 // latter run more than they ask for, and have room for both.
-func pollSlots(rec *fsm.Session, p Poll) int {
+func inferPollSlots(rec *fsm.Session, p Poll) int {
 	slots := p.Max
 	if len(p.Held) > p.Max {
 		slots += len(p.Held)
@@ -169,7 +169,7 @@ func pollSlots(rec *fsm.Session, p Poll) int {
 	return min(slots, fsm.MaxSlots)
 }
 
-func updateCommand(ctx context.Context, worker string, u *fsmpb.UpdateSession) *fsmpb.Command {
+func updateSessionCommand(ctx context.Context, worker string, u *fsmpb.UpdateSession) *fsmpb.Command {
 	return &fsmpb.Command{
 		Principal: TokenFromContext(ctx).Principal("worker:" + worker),
 		Kind:      &fsmpb.Command_UpdateSession{UpdateSession: u},
@@ -179,12 +179,12 @@ func updateCommand(ctx context.Context, worker string, u *fsmpb.UpdateSession) *
 // addPoll makes this the session's only open poll. It returns nil when the session's
 // process has already sent a later one.
 func (l *leadership) addPoll(session uint64, p Poll) (*pendingPoll, error) {
-	l.e.table.mu.RLock()
-	defer l.e.table.mu.RUnlock()
-	rec := l.e.table.machine.Session(session)
+	l.e.state.mu.RLock()
+	defer l.e.state.mu.RUnlock()
+	rec := l.e.state.machine.Session(session)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s := l.byID[session]
+	s := l.sessionsByID[session]
 	if s == nil || rec == nil {
 		return nil, &RejectedError{Outcome: fsm.NoSession}
 	}
@@ -196,62 +196,62 @@ func (l *leadership) addPoll(session uint64, p Poll) (*pendingPoll, error) {
 	}
 	s.lastPollSeq = p.Seq
 	if s.poll != nil {
-		l.endPoll(s.poll, ErrStreamReplaced)
+		l.failPoll(s.poll, ErrStreamReplaced)
 	}
 	w := &pendingPoll{
-		session: s, seq: p.Seq, ttl: s.ttl, unlisted: l.e.table.machine.HasUnlisted(session, p.Held), wake: notify.NewWakeup(),
-		recheck:      s.proposedPoll != nil, // only an entry behind that one can tell what it gets
-		outdatedFrom: p.outdatedFrom(rec),
+		session: s, seq: p.Seq, ttl: s.ttl, hasUnlistedAttempts: l.e.state.machine.HasUnlisted(session, p.Held), wake: notify.NewWakeup(),
+		recheck:         s.proposedPoll != nil, // only an entry behind that one can tell what it gets
+		outdatedAtLevel: p.outdatedAtLevel(rec),
 	}
 	w.consumer = consumer{session: session, poll: w, slots: p.Max, hadTask: rec.AssignedTotal > 0}
 	s.poll = w
 	l.keepAlive(s)
-	l.subscribe(l.e.table.machine, &w.consumer, rec.Queues)
-	l.planConsumer(l.e.table.machine, &w.consumer)
+	l.subscribe(l.e.state.machine, &w.consumer, rec.Queues)
+	l.planConsumer(l.e.state.machine, &w.consumer)
 	if p.ExitWhenDone {
 		l.exitWhenDone[&w.consumer] = struct{}{}
-		l.tellIfFinished(&w.consumer)
+		l.notifyIfExhausted(&w.consumer)
 	}
 	return w, nil
 }
 
 // resumePoll lets a poll that got nothing wait again.
 func (l *leadership) resumePoll(w *pendingPoll) {
-	l.e.table.mu.RLock()
-	defer l.e.table.mu.RUnlock()
+	l.e.state.mu.RLock()
+	defer l.e.state.mu.RUnlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	w.consumer.blocked = false
 	if !w.consumer.removed {
 		l.updateRoundRobins(&w.consumer)
-		l.planConsumer(l.e.table.machine, &w.consumer)
+		l.planConsumer(l.e.state.machine, &w.consumer)
 	}
 }
 
-type pollAct uint8
+type pollAction uint8
 
 const (
-	pollWaits pollAct = iota
-	pollNow
-	pollDone
+	pollKeepWaiting pollAction = iota
+	pollPropose
+	pollReturnEmpty
 )
 
-// nextPollAct decides what a poll does after it was woken.
-func (l *leadership) nextPollAct(w *pendingPoll) (pollAct, error) {
+// nextPollAction decides what a poll does after it was woken.
+func (l *leadership) nextPollAction(w *pendingPoll) (pollAction, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
 	case w.err != nil:
 		return 0, w.err
-	case w.consumer.planned > 0 || w.recheck || w.consumer.target:
-		w.recheck, w.consumer.target = false, false
+	case w.consumer.planned > 0 || w.recheck || w.consumer.targetPlanned:
+		w.recheck, w.consumer.targetPlanned = false, false
 		w.consumer.blocked = true // until this request is answered
 		l.updateRoundRobins(&w.consumer)
-		return pollNow, nil
-	case w.noMore || w.outdated:
-		return pollDone, nil
+		return pollPropose, nil
+	case w.noMoreTasks || w.outdated:
+		return pollReturnEmpty, nil
 	}
-	return pollWaits, nil
+	return pollKeepWaiting, nil
 }
 
 // proposePoll asks the table for tasks: the same seq gets the same tasks.
@@ -262,9 +262,9 @@ func (l *leadership) proposePoll(ctx context.Context, w *pendingPoll, p Poll) (P
 	if err := ctx.Err(); err != nil { // its repeat may have been answered already
 		return PollResult{}, Position{}, err
 	}
-	res, pos, err := l.propose(ctx, updateCommand(ctx, p.Worker, &fsmpb.UpdateSession{
-		Session: w.session.id, PollSeq: p.Seq, PollMax: uint32(l.pollMax(p)), PollHeld: &fsmpb.PollHeld{Fences: p.Held},
-	}), onApply{poll: w})
+	res, pos, err := l.propose(ctx, updateSessionCommand(ctx, p.Worker, &fsmpb.UpdateSession{
+		Session: w.session.id, PollSeq: p.Seq, PollMax: uint32(l.maxPollTasks(p)), PollHeld: &fsmpb.PollHeld{Fences: p.Held},
+	}), applyHooks{poll: w})
 	switch {
 	case err != nil:
 		return PollResult{}, Position{}, err
@@ -274,39 +274,39 @@ func (l *leadership) proposePoll(ctx context.Context, w *pendingPoll, p Poll) (P
 	return PollResult{Tasks: res.Tasks, TTL: w.ttl}, pos, nil
 }
 
-// taskBytes is more than a task takes in an answer besides its payload.
-const taskBytes = 1280
+// taskOverheadBytes is more than a task takes in an answer besides its payload.
+const taskOverheadBytes = 1280
 
-// pollMax returns how many tasks a poll may ask for, so that the answer can carry them
+// maxPollTasks returns how many tasks a poll may ask for, so that the answer can carry them
 // whichever they are: a task that has been assigned and does not arrive loses some of its
 // time. Either each of them may have the largest payload, or all that its queues have fits.
-func (l *leadership) pollMax(p Poll) int {
-	fit := p.MaxBytes / (taskBytes + p.MaxPayload)
+func (l *leadership) maxPollTasks(p Poll) int {
+	fit := p.MaxBytes / (taskOverheadBytes + p.MaxPayload)
 	if p.MaxBytes == 0 || p.Max <= fit {
 		return p.Max
 	}
-	l.e.table.mu.RLock()
-	defer l.e.table.mu.RUnlock()
+	l.e.state.mu.RLock()
+	defer l.e.state.mu.RUnlock()
 	payloads := int64(p.MaxPayload) // the target of a broadcast may be in another queue
 	for _, w := range p.Queues {
-		if q := l.e.table.machine.Queue(w.Queue); q != nil {
+		if q := l.e.state.machine.Queue(w.Queue); q != nil {
 			payloads += q.LiveBytes
 		}
 	}
-	return min(p.Max, max(fit, int(int64(p.MaxBytes)-payloads)/taskBytes, 1))
+	return min(p.Max, max(fit, int(int64(p.MaxBytes)-payloads)/taskOverheadBytes, 1))
 }
 
-// answerNoTasks answers without tasks. It says that nothing is left only after a majority
+// emptyPollResult answers without tasks. It says that nothing is left only after a majority
 // has confirmed it.
-func (l *leadership) answerNoTasks(ctx context.Context, w *pendingPoll, batch *pollBatch) (PollResult, Position, error) {
+func (l *leadership) emptyPollResult(ctx context.Context, w *pendingPoll, batch *batchWatch) (PollResult, Position, error) {
 	l.mu.Lock()
-	r := PollResult{TTL: w.ttl, NoMoreTasks: w.consumer.queuesFinished()}
+	r := PollResult{TTL: w.ttl, NoMoreTasks: w.consumer.hasExhaustedQueues()}
 	l.mu.Unlock()
 	if batch != nil {
-		r.NoMoreTasks = batch.finished()
+		r.NoMoreTasks = batch.isFinished()
 	}
 	if r.NoMoreTasks {
-		if _, err := l.e.confirm(ctx); err != nil {
+		if _, err := l.e.confirmLeadership(ctx); err != nil {
 			return PollResult{}, Position{}, err
 		}
 	}
@@ -321,23 +321,23 @@ func (l *leadership) pollApplied(w *pendingPoll) {
 	if w.session.proposedPoll == w {
 		w.session.proposedPoll = nil
 	}
-	if now := w.session.poll; now != nil && now != w {
-		now.recheck = true
-		now.wake.Notify()
+	if current := w.session.poll; current != nil && current != w {
+		current.recheck = true
+		current.wake.Notify()
 	}
 }
 
-// endPoll ends a poll with an error.
-func (l *leadership) endPoll(w *pendingPoll, err error) {
+// failPoll ends a poll with an error.
+func (l *leadership) failPoll(w *pendingPoll, err error) {
 	w.err = err
 	l.detachPoll(w)
 	w.wake.Notify()
 }
 
-func (l *leadership) endPolls(err error) {
-	for _, s := range l.byID {
+func (l *leadership) failPolls(err error) {
+	for _, s := range l.sessionsByID {
 		if s.poll != nil {
-			l.endPoll(s.poll, err)
+			l.failPoll(s.poll, err)
 		}
 	}
 }
@@ -360,16 +360,16 @@ func (l *leadership) detachPoll(w *pendingPoll) {
 
 // Heartbeat is a unary heartbeat: it returns which of the held fences are void.
 func (e *Engine) Heartbeat(ctx context.Context, worker, boot string, held []uint64) ([]Abort, time.Duration, error) {
-	l, err := e.serving()
+	l, err := e.activeLeadership()
 	if err != nil {
 		return nil, 0, err
 	}
-	e.table.mu.RLock()
-	defer e.table.mu.RUnlock()
-	if err := TokenFromContext(ctx).refuseForeign(e.table.machine, worker); err != nil {
+	e.state.mu.RLock()
+	defer e.state.mu.RUnlock()
+	if err := TokenFromContext(ctx).checkWorkerOwner(e.state.machine, worker); err != nil {
 		return nil, 0, err
 	}
-	rec := e.table.machine.SessionOf(worker)
+	rec := e.state.machine.SessionOf(worker)
 	switch {
 	case rec == nil || rec.Ending != fsm.CauseNone:
 		return nil, 0, &RejectedError{Outcome: fsm.NoSession}
@@ -377,7 +377,7 @@ func (e *Engine) Heartbeat(ctx context.Context, worker, boot string, held []uint
 		return nil, 0, &RejectedError{Outcome: fsm.BootReplaced}
 	}
 	valid := make(map[uint64]*fsm.Task, rec.Held)
-	for t := range e.table.machine.HeldTasks(rec.ID) {
+	for t := range e.state.machine.HeldTasks(rec.ID) {
 		valid[t.Fence] = t
 	}
 	var aborts []Abort
@@ -391,7 +391,7 @@ func (e *Engine) Heartbeat(ctx context.Context, worker, boot string, held []uint
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s := l.byID[rec.ID]
+	s := l.sessionsByID[rec.ID]
 	if s == nil {
 		return nil, 0, &RejectedError{Outcome: fsm.NoSession}
 	}
@@ -399,9 +399,9 @@ func (e *Engine) Heartbeat(ctx context.Context, worker, boot string, held []uint
 	if s.pull && !s.sendsHeartbeats {
 		s.sendsHeartbeats = true
 		l.firstHeartbeats = append(l.firstHeartbeats, s)
-		l.work.Notify()
+		l.workReady.Notify()
 	}
-	e.count.heartbeats.Add(1)
+	e.counters.heartbeats.Add(1)
 	return aborts, s.ttl, nil
 }
 
@@ -410,7 +410,7 @@ func (l *leadership) keepWorkerAlive(ctx context.Context, worker, boot string) {
 	token := TokenFromContext(ctx).Number
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if s := l.byWorker[worker]; s != nil && s.boot == boot && (token == 0 || token == s.token) {
+	if s := l.sessionsByWorker[worker]; s != nil && s.boot == boot && (token == 0 || token == s.token) {
 		l.keepAlive(s)
 	}
 }

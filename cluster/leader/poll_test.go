@@ -13,13 +13,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-func pollOf(worker string, seq uint64, wait time.Duration) Poll {
+func newPoll(worker string, seq uint64, wait time.Duration) Poll {
 	return Poll{Hello: hello(worker, "b", 1, "q"), Seq: seq, Max: 1, Wait: wait}
 }
 
-// listing is the poll of a process that runs these.
-func listing(p Poll, tasks ...*fsm.Task) Poll {
-	p.Held = fences(tasks)
+// withHeld is the poll of a process that runs these.
+func withHeld(p Poll, tasks ...*fsm.Task) Poll {
+	p.Held = sortedFences(tasks)
 	return p
 }
 
@@ -48,30 +48,30 @@ func TestPollReturnsTheSameTasksForTheSameSeq(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		r.submit("q", 3)
-		first := r.poll(pollOf("w", 1, 0))
+		first := r.poll(newPoll("w", 1, 0))
 		if len(first.Tasks) != 1 || first.TTL != fsm.SessionTTL {
 			t.Fatalf("got %+v", first)
 		}
-		again := r.poll(pollOf("w", 1, 0))
-		if !slices.Equal(fences(again.Tasks), fences(first.Tasks)) {
-			t.Errorf("the same seq got %v, then %v", fences(first.Tasks), fences(again.Tasks))
+		again := r.poll(newPoll("w", 1, 0))
+		if !slices.Equal(sortedFences(again.Tasks), sortedFences(first.Tasks)) {
+			t.Errorf("the same seq got %v, then %v", sortedFences(first.Tasks), sortedFences(again.Tasks))
 		}
 		r.e.End(Leader{}) // on any leader
 		r.begin(2)
-		again = r.poll(pollOf("w", 1, 0))
-		if !slices.Equal(fences(again.Tasks), fences(first.Tasks)) {
-			t.Errorf("another leader gave %v", fences(again.Tasks))
+		again = r.poll(newPoll("w", 1, 0))
+		if !slices.Equal(sortedFences(again.Tasks), sortedFences(first.Tasks)) {
+			t.Errorf("another leader gave %v", sortedFences(again.Tasks))
 		}
 		if o := r.completeUnary("w", first.Tasks[0]); o != fsm.Accepted {
 			t.Errorf("complete: %v", o)
 		}
-		if old := r.poll(pollOf("w", 1, 0)); len(old.Tasks) != 0 {
+		if old := r.poll(newPoll("w", 1, 0)); len(old.Tasks) != 0 {
 			t.Errorf("what is over was given again: %+v", old.Tasks)
 		}
-		if next := r.poll(pollOf("w", 2, 0)); len(next.Tasks) != 1 || next.Tasks[0].ID == first.Tasks[0].ID {
+		if next := r.poll(newPoll("w", 2, 0)); len(next.Tasks) != 1 || next.Tasks[0].ID == first.Tasks[0].ID {
 			t.Errorf("the next seq got %+v", next.Tasks)
 		}
-		if old := r.poll(pollOf("w", 1, 0)); len(old.Tasks) != 0 {
+		if old := r.poll(newPoll("w", 1, 0)); len(old.Tasks) != 0 {
 			t.Errorf("an old seq got %+v", old.Tasks)
 		}
 	})
@@ -79,7 +79,7 @@ func TestPollReturnsTheSameTasksForTheSameSeq(t *testing.T) {
 
 // A process that does not say how many slots it has gets tasks for those that it shows, whether it
 // asks for all of them each time or for the free ones.
-func TestPollSlots(t *testing.T) {
+func TestPollSlotsAreInferred(t *testing.T) {
 	type ask struct{ slots, max, done int } // done: tasks completed before
 	for name, tt := range map[string]struct {
 		asks []ask
@@ -104,7 +104,7 @@ func TestPollSlots(t *testing.T) {
 						r.completeUnary("w", held[0])
 						held = held[1:]
 					}
-					p := listing(pollOf("w", uint64(i+1), time.Millisecond), held...)
+					p := withHeld(newPoll("w", uint64(i+1), time.Millisecond), held...)
 					p.Slots, p.Max = a.slots, a.max
 					got := r.poll(p).Tasks
 					if len(got) != tt.want[i] {
@@ -112,7 +112,7 @@ func TestPollSlots(t *testing.T) {
 					}
 					held = append(held, got...)
 				}
-				if s := r.table.machine.SessionOf("w"); s.Slots != tt.show || s.Held != len(held) {
+				if s := r.state.machine.SessionOf("w"); s.Slots != tt.show || s.Held != len(held) {
 					t.Errorf("shows %d of %d slots, want %d of %d", s.Held, s.Slots, len(held), tt.show)
 				}
 			})
@@ -121,7 +121,7 @@ func TestPollSlots(t *testing.T) {
 }
 
 // After a change of leader a process that asks for its free slots shows the others, too.
-func TestPollSlotsOfARunningProcess(t *testing.T) {
+func TestInferPollSlotsCountsHeldTasks(t *testing.T) {
 	for name, tt := range map[string]struct {
 		held, max, before int // before: slots that the session had
 		want              int
@@ -133,10 +133,10 @@ func TestPollSlotsOfARunningProcess(t *testing.T) {
 		"very many":               {3, 5000, 0, fsm.MaxSlots},
 	} {
 		p := Poll{Hello: Hello{Boot: "b", Held: make([]uint64, tt.held)}, Max: tt.max}
-		if got := pollSlots(&fsm.Session{Boot: "b", Slots: tt.before}, p); got != tt.want {
+		if got := inferPollSlots(&fsm.Session{Boot: "b", Slots: tt.before}, p); got != tt.want {
 			t.Errorf("%s: %d slots, want %d", name, got, tt.want)
 		}
-		if got := pollSlots(&fsm.Session{Boot: "a", Slots: 900}, p); got == 900 {
+		if got := inferPollSlots(&fsm.Session{Boot: "a", Slots: 900}, p); got == 900 {
 			t.Errorf("%s: has the slots of the process before it", name)
 		}
 	}
@@ -147,13 +147,13 @@ func TestPollWaitsWithoutEntries(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		before := time.Now()
-		if res := r.poll(pollOf("w", 1, 20*time.Second)); len(res.Tasks) != 0 || res.NoMoreTasks {
+		if res := r.poll(newPoll("w", 1, 20*time.Second)); len(res.Tasks) != 0 || res.NoMoreTasks {
 			t.Errorf("got %+v", res)
 		}
 		if d := time.Since(before); d != 20*time.Second {
 			t.Errorf("waited %v", d)
 		}
-		if n := r.raft.count(); n != 2 { // the term's first entry, the session
+		if n := r.raft.entryCount(); n != 2 { // the term's first entry, the session
 			t.Errorf("%d entries", n)
 		}
 		go func() {
@@ -161,7 +161,7 @@ func TestPollWaitsWithoutEntries(t *testing.T) {
 			r.e.Propose(t.Context(), submitTo("q", 1))
 		}()
 		before = time.Now()
-		if res := r.poll(pollOf("w", 2, 20*time.Second)); len(res.Tasks) != 1 {
+		if res := r.poll(newPoll("w", 2, 20*time.Second)); len(res.Tasks) != 1 {
 			t.Errorf("got %+v", res)
 		}
 		if d := time.Since(before); d != time.Second {
@@ -179,7 +179,7 @@ func TestOneTaskWakesOnePoll(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range 20 {
 			wg.Go(func() {
-				res, _, err := r.e.Poll(t.Context(), pollOf(string(rune('a'+i)), 1, time.Minute))
+				res, _, err := r.e.Poll(t.Context(), newPoll(string(rune('a'+i)), 1, time.Minute))
 				if err != nil {
 					t.Error(err)
 				}
@@ -189,10 +189,10 @@ func TestOneTaskWakesOnePoll(t *testing.T) {
 			})
 		}
 		synctest.Wait()
-		n := r.raft.count()
+		n := r.raft.entryCount()
 		r.submit("q", 1)
 		synctest.Wait()
-		if now := r.raft.count(); now != n+2 {
+		if now := r.raft.entryCount(); now != n+2 {
 			t.Errorf("%d entries for a submit and a poll", now-n)
 		}
 		r.submit("q", 19)
@@ -203,18 +203,18 @@ func TestOneTaskWakesOnePoll(t *testing.T) {
 	})
 }
 
-func TestANewerPollEndsTheOlder(t *testing.T) {
+func TestNewerPollReplacesOlder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		old := make(chan error, 1)
 		go func() {
-			_, _, err := r.e.Poll(t.Context(), pollOf("w", 1, time.Minute))
+			_, _, err := r.e.Poll(t.Context(), newPoll("w", 1, time.Minute))
 			old <- err
 		}()
 		synctest.Wait()
 		newer := make(chan PollResult, 1)
-		go func() { newer <- r.poll(pollOf("w", 1, time.Minute)) }()
+		go func() { newer <- r.poll(newPoll("w", 1, time.Minute)) }()
 		if err := <-old; !errors.Is(err, ErrStreamReplaced) {
 			t.Errorf("the older: %v", err)
 		}
@@ -227,17 +227,17 @@ func TestANewerPollEndsTheOlder(t *testing.T) {
 
 // The older request is answered into a dead connection: the newer one with the
 // same seq gets its tasks.
-func TestAPollThatWasUnderWayFeedsItsRepeat(t *testing.T) {
+func TestRetriedPollGetsTasksOfInflightPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		r.poll(pollOf("w", 1, 0))
+		r.poll(newPoll("w", 1, 0))
 		r.submit("q", 1)
 		r.raft.pause()
-		go r.e.Poll(t.Context(), pollOf("w", 2, time.Minute))
+		go r.e.Poll(t.Context(), newPoll("w", 2, time.Minute))
 		synctest.Wait()
 		newer := make(chan PollResult, 1)
-		go func() { newer <- r.poll(pollOf("w", 2, time.Minute)) }()
+		go func() { newer <- r.poll(newPoll("w", 2, time.Minute)) }()
 		synctest.Wait()
 		r.raft.resume()
 		if res := <-newer; len(res.Tasks) != 1 {
@@ -246,24 +246,24 @@ func TestAPollThatWasUnderWayFeedsItsRepeat(t *testing.T) {
 	})
 }
 
-func TestPollThatGoesAwayLeavesItsTurnToOthers(t *testing.T) {
+func TestCancelledPollLeavesTasksToOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		ctx, cancel := context.WithCancel(t.Context())
 		gone := make(chan error, 1)
 		go func() {
-			_, _, err := r.e.Poll(ctx, pollOf("a", 1, time.Minute))
+			_, _, err := r.e.Poll(ctx, newPoll("a", 1, time.Minute))
 			gone <- err
 		}()
 		synctest.Wait()
 		other := make(chan PollResult, 1)
-		go func() { other <- r.poll(pollOf("b", 1, time.Minute)) }()
+		go func() { other <- r.poll(newPoll("b", 1, time.Minute)) }()
 		synctest.Wait()
 		// Its request ends in the moment between its turn and its proposal.
 		l := r.e.leadership.Load()
 		l.mu.Lock()
-		w := l.byWorker["a"].poll
+		w := l.sessionsByWorker["a"].poll
 		l.mu.Unlock()
 		cancel()
 		if err := <-gone; !errors.Is(err, context.Canceled) {
@@ -279,21 +279,21 @@ func TestPollThatGoesAwayLeavesItsTurnToOthers(t *testing.T) {
 	})
 }
 
-func TestPollSaysWhenNothingIsLeft(t *testing.T) {
+func TestPollReportsNoMoreTasks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		if res := r.poll(pollOf("w", 1, time.Second)); res.NoMoreTasks {
+		if res := r.poll(newPoll("w", 1, time.Second)); res.NoMoreTasks {
 			t.Error("before it has seen a task")
 		}
 		r.submit("q", 1)
-		got := r.poll(pollOf("w", 2, 0))
-		if res := r.poll(listing(pollOf("w", 3, time.Second), got.Tasks...)); res.NoMoreTasks {
+		got := r.poll(newPoll("w", 2, 0))
+		if res := r.poll(withHeld(newPoll("w", 3, time.Second), got.Tasks...)); res.NoMoreTasks {
 			t.Error("while a task runs")
 		}
 		exits := make(chan PollResult, 1)
 		go func() {
-			p := listing(pollOf("w", 4, time.Minute), got.Tasks...)
+			p := withHeld(newPoll("w", 4, time.Minute), got.Tasks...)
 			p.ExitWhenDone = true
 			exits <- r.poll(p)
 		}()
@@ -304,20 +304,20 @@ func TestPollSaysWhenNothingIsLeft(t *testing.T) {
 			t.Errorf("got %+v after %v", res, time.Since(before))
 		}
 		before = time.Now()
-		if res := r.poll(pollOf("w", 5, time.Second)); !res.NoMoreTasks || time.Since(before) != time.Second {
+		if res := r.poll(newPoll("w", 5, time.Second)); !res.NoMoreTasks || time.Since(before) != time.Second {
 			t.Errorf("without exit-when-done: got %+v after %v", res, time.Since(before))
 		}
 	})
 }
 
-// TestPollOfABatch: a poll that names a batch is told the moment the batch has finished,
+// TestPollReturnsWhenBatchFinishes: a poll that names a batch is told the moment the batch has finished,
 // whatever else its queues have.
-func TestPollOfABatch(t *testing.T) {
+func TestPollReturnsWhenBatchFinishes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		named := func(seq, batch uint64, wait time.Duration) Poll {
-			p := pollOf("w", seq, wait)
+			p := newPoll("w", seq, wait)
 			p.Batch = batch
 			return p
 		}
@@ -336,11 +336,11 @@ func TestPollOfABatch(t *testing.T) {
 		if len(got.Tasks) != 1 || got.NoMoreTasks {
 			t.Fatalf("got %+v", got)
 		}
-		if got := r.poll(listing(named(2, res.Batch, time.Second), got.Tasks...)); got.NoMoreTasks {
+		if got := r.poll(withHeld(named(2, res.Batch, time.Second), got.Tasks...)); got.NoMoreTasks {
 			t.Error("while its task runs")
 		}
 		told := make(chan PollResult, 1)
-		go func() { told <- r.poll(listing(named(3, res.Batch, time.Minute), got.Tasks...)) }()
+		go func() { told <- r.poll(withHeld(named(3, res.Batch, time.Minute), got.Tasks...)) }()
 		synctest.Wait()
 		before := time.Now()
 		r.completeUnary("w", got.Tasks[0])
@@ -354,13 +354,13 @@ func TestPollOfABatch(t *testing.T) {
 	})
 }
 
-func TestPollsEndWithLeadership(t *testing.T) {
+func TestPollsFailWhenLeadershipIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		ended := make(chan error, 1)
 		go func() {
-			_, _, err := r.e.Poll(t.Context(), pollOf("w", 1, time.Minute))
+			_, _, err := r.e.Poll(t.Context(), newPoll("w", 1, time.Minute))
 			ended <- err
 		}()
 		synctest.Wait()

@@ -2,44 +2,44 @@ package leader
 
 import "github.com/taskraft/taskraft/fsm"
 
-// pollBatch is the batch that a poll asks about; nil: none.
-type pollBatch struct {
-	e    *Engine
-	wait *batchWaiter
+// batchWatch is the batch that a poll asks about; nil: none.
+type batchWatch struct {
+	e      *Engine
+	waiter *batchWaiter
 }
 
-// pollBatch begins to watch a batch; 0: none.
-func (e *Engine) pollBatch(id uint64) (*pollBatch, error) {
+// watchBatch begins to watch a batch; 0: none.
+func (e *Engine) watchBatch(id uint64) (*batchWatch, error) {
 	if id == 0 {
 		return nil, nil
 	}
 	if b, _ := e.lookUpBatch(id); b == nil {
 		return nil, &RejectedError{Outcome: fsm.NoBatch}
 	}
-	return &pollBatch{e: e, wait: e.waiters.addBatch(id)}, nil
+	return &batchWatch{e: e, waiter: e.waiters.addBatch(id)}, nil
 }
 
-// finished reports whether all tasks of the batch have ended. If the batch has been
+// isFinished reports whether all tasks of the batch have ended. If the batch has been
 // deleted meanwhile, they had.
-func (b *pollBatch) finished() bool {
+func (b *batchWatch) isFinished() bool {
 	if b == nil {
 		return false
 	}
-	now, _ := b.e.lookUpBatch(b.wait.id)
+	now, _ := b.e.lookUpBatch(b.waiter.id)
 	return now == nil || now.FinishedAt != 0
 }
 
 // changed is closed when the batch may have finished.
-func (b *pollBatch) changed() <-chan struct{} {
+func (b *batchWatch) changed() <-chan struct{} {
 	if b == nil {
 		return nil
 	}
-	return b.wait.done
+	return b.waiter.done
 }
 
-// drop ends the watch.
-func (b *pollBatch) drop() {
+// close ends the watch.
+func (b *batchWatch) close() {
 	if b != nil {
-		b.e.waiters.dropBatch(b.wait)
+		b.e.waiters.removeBatch(b.waiter)
 	}
 }

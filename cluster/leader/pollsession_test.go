@@ -19,7 +19,7 @@ func TestPullSessionWithoutHeartbeatsLivesAsLongAsItsAttempts(t *testing.T) {
 		if _, _, err := r.e.Propose(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
-		got := r.poll(pollOf("w", 1, 0)).Tasks[0]
+		got := r.poll(newPoll("w", 1, 0)).Tasks[0]
 		time.Sleep(55 * time.Second)
 		if r.session("w") == nil {
 			t.Fatal("expired while its attempt may run")
@@ -35,17 +35,17 @@ func TestPullSessionWithoutHeartbeatsLivesAsLongAsItsAttempts(t *testing.T) {
 }
 
 // L6: a slot that a task of one queue leaves is filled from the others.
-func TestAWaitingPollGetsTheSlotThatAnotherQueueLeft(t *testing.T) {
+func TestWaitingPollUsesSlotFreedInAnotherQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		p := pollOf("w", 1, 0)
+		p := newPoll("w", 1, 0)
 		p.Hello = hello("w", "b", 1, "q", "other")
 		r.submit("other", 1)
 		held := r.poll(p).Tasks
 		r.submit("q", 1)
 		p.Seq, p.Wait = 2, time.Minute
-		p = listing(p, held...)
+		p = withHeld(p, held...)
 		next := make(chan PollResult, 1)
 		go func() { next <- r.poll(p) }()
 		synctest.Wait()
@@ -62,12 +62,12 @@ func TestUnaryHeartbeat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		if _, _, err := r.e.Heartbeat(t.Context(), "w", "b", nil); refused(err) != fsm.NoSession {
+		if _, _, err := r.e.Heartbeat(t.Context(), "w", "b", nil); rejectionOutcome(err) != fsm.NoSession {
 			t.Errorf("no session: %v", err)
 		}
 		ids := r.submit("q", 1)
-		got := r.poll(pollOf("w", 1, 0)).Tasks[0]
-		if _, _, err := r.e.Heartbeat(t.Context(), "w", "b2", nil); refused(err) != fsm.BootReplaced {
+		got := r.poll(newPoll("w", 1, 0)).Tasks[0]
+		if _, _, err := r.e.Heartbeat(t.Context(), "w", "b2", nil); rejectionOutcome(err) != fsm.BootReplaced {
 			t.Errorf("another boot: %v", err)
 		}
 		for range 15 {
@@ -94,12 +94,12 @@ func TestUnaryHeartbeat(t *testing.T) {
 
 // That a pulling process sends heartbeats is known to the next leader: it waits
 // one TTL for them and not for the timeout of what the process runs.
-func TestTheNextLeaderWaitsForAPullersHeartbeats(t *testing.T) {
+func TestNextLeaderExpectsPullHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		r.submit("q", 1)
-		got := r.poll(pollOf("w", 1, 0)).Tasks[0]
+		got := r.poll(newPoll("w", 1, 0)).Tasks[0]
 		beat := func() {
 			if _, _, err := r.e.Heartbeat(t.Context(), "w", "b", []uint64{got.Fence}); err != nil {
 				t.Fatal(err)
@@ -109,13 +109,13 @@ func TestTheNextLeaderWaitsForAPullersHeartbeats(t *testing.T) {
 		beat() // received, but cannot be recorded
 		synctest.Wait()
 		r.raft.fail(nil, false)
-		n := r.raft.count()
+		n := r.raft.entryCount()
 		for range 5 {
 			time.Sleep(2 * time.Second)
 			beat()
 		}
 		synctest.Wait()
-		if entries, _ := r.raft.since(n); len(entries) != 1 {
+		if entries, _ := r.raft.entriesSince(n); len(entries) != 1 {
 			t.Errorf("%d entries for several heartbeats", len(entries))
 		}
 		r.e.End(Leader{})
@@ -131,13 +131,13 @@ func TestTheNextLeaderWaitsForAPullersHeartbeats(t *testing.T) {
 	})
 }
 
-func TestPollBringsTheSessionUpToDate(t *testing.T) {
+func TestPollUpdatesSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		r.poll(pollOf("w", 1, 0))
+		r.poll(newPoll("w", 1, 0))
 		r.submit("other", 2)
-		p := pollOf("w", 2, 0)
+		p := newPoll("w", 2, 0)
 		p.Hello = hello("w", "b", 2, "other")
 		p.Max = 2
 		if res := r.poll(p); len(res.Tasks) != 2 {

@@ -11,7 +11,7 @@ import (
 // A request that the network kept until its repeat was answered is given a task of
 // which the process knows nothing: the next poll gets it, at once and before others,
 // also from another leader.
-func TestThePollAfterALateOneGetsWhatThatGot(t *testing.T) {
+func TestNextPollGetsTasksOfDelayedPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -32,27 +32,27 @@ func TestThePollAfterALateOneGetsWhatThatGot(t *testing.T) {
 		before := time.Now()
 		got := r.poll(two(2, time.Minute)).Tasks
 		if len(got) != 2 || got[0].Fence != late[0].Fence || got[0].Attempts != 1 || time.Since(before) > 0 {
-			t.Fatalf("the next poll got %v after %v, want fence %d first", fences(got), time.Since(before), late[0].Fence)
+			t.Fatalf("the next poll got %v after %v, want fence %d first", sortedFences(got), time.Since(before), late[0].Fence)
 		}
 		before = time.Now()
-		if res := r.poll(listing(two(3, time.Second), got...)); len(res.Tasks) != 0 || time.Since(before) != time.Second {
-			t.Errorf("a process that lists all that it runs got %v after %v", fences(res.Tasks), time.Since(before))
+		if res := r.poll(withHeld(two(3, time.Second), got...)); len(res.Tasks) != 0 || time.Since(before) != time.Second {
+			t.Errorf("a process that lists all that it runs got %v after %v", sortedFences(res.Tasks), time.Since(before))
 		}
-		r.sameTables()
+		r.checkFollowerMatches()
 	})
 }
 
 // A request that arrives after a later one is given nothing and leaves the later one
 // in its place.
-func TestALatePollLeavesTheLaterOneAlone(t *testing.T) {
+func TestDelayedPollDoesNotReplaceNewerPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		next := make(chan PollResult, 1)
-		go func() { next <- r.poll(pollOf("w", 5, time.Minute)) }()
+		go func() { next <- r.poll(newPoll("w", 5, time.Minute)) }()
 		synctest.Wait()
-		before, n := time.Now(), r.raft.count()
-		if late := r.poll(pollOf("w", 4, time.Minute)); len(late.Tasks) != 0 || late.NoMoreTasks || time.Since(before) > 0 || r.raft.count() != n {
+		before, n := time.Now(), r.raft.entryCount()
+		if late := r.poll(newPoll("w", 4, time.Minute)); len(late.Tasks) != 0 || late.NoMoreTasks || time.Since(before) > 0 || r.raft.entryCount() != n {
 			t.Errorf("the late one got %+v after %v", late, time.Since(before))
 		}
 		r.submit("q", 1)
@@ -64,22 +64,22 @@ func TestALatePollLeavesTheLaterOneAlone(t *testing.T) {
 
 // A poll that waits while the request that it replaced is on its way into the log is
 // told what that was given.
-func TestAWaitingPollGetsWhatTheOneItReplacedIsGiven(t *testing.T) {
+func TestWaitingPollGetsTasksOfReplacedPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		r.poll(pollOf("w", 1, 0)) // opens the session
+		r.poll(newPoll("w", 1, 0)) // opens the session
 		r.raft.pause()
-		go r.e.Poll(t.Context(), pollOf("w", 2, time.Minute))
+		go r.e.Poll(t.Context(), newPoll("w", 2, time.Minute))
 		go r.e.Propose(t.Context(), submitTo("q", 1))
 		synctest.Wait()
 		got := make(chan PollResult, 1)
-		go func() { got <- r.poll(pollOf("w", 3, time.Minute)) }()
+		go func() { got <- r.poll(newPoll("w", 3, time.Minute)) }()
 		synctest.Wait()
 		r.raft.resume()
 		before := time.Now()
 		if res := <-got; len(res.Tasks) != 1 || time.Since(before) > time.Second {
-			t.Errorf("got %v after %v", fences(res.Tasks), time.Since(before))
+			t.Errorf("got %v after %v", sortedFences(res.Tasks), time.Since(before))
 		}
 	})
 }
@@ -88,51 +88,51 @@ func TestAWaitingPollGetsWhatTheOneItReplacedIsGiven(t *testing.T) {
 // It returns the task's id.
 func abandonPoll(t *testing.T, r *rig) uint64 {
 	t.Helper()
-	r.poll(pollOf("w", 1, 0)) // opens the sessions
-	r.poll(pollOf("other", 1, 0))
+	r.poll(newPoll("w", 1, 0)) // opens the sessions
+	r.poll(newPoll("other", 1, 0))
 	id := r.submit("q", 1)[0]
 	r.raft.pause()
 	ctx, giveUp := context.WithCancel(t.Context())
-	go r.e.Poll(ctx, pollOf("w", 2, time.Minute))
+	go r.e.Poll(ctx, newPoll("w", 2, time.Minute))
 	synctest.Wait()
 	giveUp()
 	synctest.Wait()
-	go r.e.Poll(t.Context(), pollOf("other", 2, time.Minute)) // the task is now planned for this one
+	go r.e.Poll(t.Context(), newPoll("other", 2, time.Minute)) // the task is now planned for this one
 	synctest.Wait()
 	return id
 }
 
 // A repeat that does not wait must not answer "no tasks" while the request that its caller
 // gave up is on its way into the log. The process may never poll again.
-func TestRepeatGetsTheTasksOfAnAbandonedPoll(t *testing.T) {
+func TestRetryGetsTasksOfAbandonedPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		abandonPoll(t, r)
 		got := make(chan PollResult, 1)
-		go func() { got <- r.poll(pollOf("w", 2, 0)) }()
+		go func() { got <- r.poll(newPoll("w", 2, 0)) }()
 		synctest.Wait()
 		r.raft.resume()
 		if res := <-got; len(res.Tasks) != 1 {
-			t.Fatalf("the repeat got %v, want the task of the first request", fences(res.Tasks))
+			t.Fatalf("the repeat got %v, want the task of the first request", sortedFences(res.Tasks))
 		}
 		synctest.Wait()
-		n := r.raft.count()
-		if r.poll(pollOf("other", 3, 0)); r.raft.count() != n {
-			t.Errorf("a later poll without tasks wrote %d entries, want 0", r.raft.count()-n)
+		n := r.raft.entryCount()
+		if r.poll(newPoll("other", 3, 0)); r.raft.entryCount() != n {
+			t.Errorf("a later poll without tasks wrote %d entries, want 0", r.raft.entryCount()-n)
 		}
 	})
 }
 
 // If leadership is lost at that moment, the repeat fails, and the next leader has the task.
-func TestRepeatOfAnAbandonedPollAcrossLeaders(t *testing.T) {
+func TestRetryOfAbandonedPollAcrossLeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		id := abandonPoll(t, r)
 		failed := make(chan error, 1)
 		go func() {
-			_, _, err := r.e.Poll(t.Context(), pollOf("w", 2, 0))
+			_, _, err := r.e.Poll(t.Context(), newPoll("w", 2, 0))
 			failed <- err
 		}()
 		synctest.Wait()
@@ -146,13 +146,13 @@ func TestRepeatOfAnAbandonedPollAcrossLeaders(t *testing.T) {
 		synctest.Wait()
 		r.raft.fail(nil, false)
 		r.begin(r.e.leadership.Load().term + 1)
-		if res := r.poll(pollOf("w", 2, 0)); len(res.Tasks) != 1 || res.Tasks[0].ID != id {
-			t.Errorf("the new leader answered %v, want the attempt of task %d", fences(res.Tasks), id)
+		if res := r.poll(newPoll("w", 2, 0)); len(res.Tasks) != 1 || res.Tasks[0].ID != id {
+			t.Errorf("the new leader answered %v, want the attempt of task %d", sortedFences(res.Tasks), id)
 		}
 	})
 }
 
-func TestUnlistedAttemptsAreAnswered(t *testing.T) {
+func TestPollReturnsUnlistedAttempts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -160,9 +160,9 @@ func TestUnlistedAttemptsAreAnswered(t *testing.T) {
 		all := r.poll(Poll{Hello: hello("w", "b", 3, "q"), Seq: 1, Max: 3}).Tasks
 		for i := range all {
 			p := Poll{Hello: hello("w", "b", 3, "q"), Seq: uint64(i + 2), Max: 1, Wait: time.Minute}
-			p.Held = fences(slices.Delete(slices.Clone(all), i, i+1))
+			p.Held = sortedFences(slices.Delete(slices.Clone(all), i, i+1))
 			if got := r.poll(p).Tasks; len(got) != 1 || got[0].Fence != all[i].Fence {
-				t.Errorf("without fence %d got %v", all[i].Fence, fences(got))
+				t.Errorf("without fence %d got %v", all[i].Fence, sortedFences(got))
 			}
 		}
 	})

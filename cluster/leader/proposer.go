@@ -15,12 +15,12 @@ import (
 // entry therefore waits until it is large enough: this delays a caller less than the
 // fsyncs of many small entries would.
 const (
-	eagerInFlight    = 1         // entries, however small
-	maxInFlight      = 4         // entries, when worthwhile bytes wait
-	worthwhile       = 64 << 10  // bytes of proposals
-	maxInFlightBytes = 4 << 20   // of these entries
-	maxEntryBytes    = 256 << 10 // of several commands
-	maxCommandBytes  = 1280 << 10
+	eagerInFlight     = 1         // entries, however small
+	maxInFlight       = 4         // entries, when worthwhile bytes wait
+	minPipelinedBytes = 64 << 10  // bytes of proposals
+	maxInFlightBytes  = 4 << 20   // of these entries
+	maxEntryBytes     = 256 << 10 // of several commands
+	maxCommandBytes   = 1280 << 10
 
 	defaultQueueDepth = 8192
 )
@@ -28,40 +28,40 @@ const (
 // errTooLarge is a bug in the caller: such commands are refused before they get here.
 var errTooLarge = errors.New("command is larger than an entry may be")
 
-// class is a command's place inside an entry.
-type class uint8
+// entryPhase is a command's place inside an entry.
+type entryPhase uint8
 
 const (
-	classSession class = iota
-	classReport
-	classTick
+	phaseSession entryPhase = iota
+	phaseReport
+	phaseTick
 	// A worker cancels its handler at the attempt's deadline, and reports the handler's error at once. Ahead of the Tick,
 	// that report would turn the timeout into an ordinary failure.
-	classFailure
-	classSubmit
-	classAssign
-	classes
+	phaseFailure
+	phaseSubmit
+	phaseAssign
+	numPhases
 )
 
-func classOf(cmd *fsmpb.Command) class {
+func commandPhase(cmd *fsmpb.Command) entryPhase {
 	switch cmd.GetKind().(type) {
 	case *fsmpb.Command_OpenSession, *fsmpb.Command_UpdateSession, *fsmpb.Command_CloseSession, *fsmpb.Command_ExpireSession:
-		return classSession
+		return phaseSession
 	case *fsmpb.Command_Complete, *fsmpb.Command_Release, *fsmpb.Command_Cancel, *fsmpb.Command_CancelBatch:
-		return classReport
+		return phaseReport
 	case *fsmpb.Command_Tick:
-		return classTick
+		return phaseTick
 	case *fsmpb.Command_Fail:
-		return classFailure
+		return phaseFailure
 	case *fsmpb.Command_Assign:
-		return classAssign
+		return phaseAssign
 	default:
-		return classSubmit
+		return phaseSubmit
 	}
 }
 
-// weightOf bounds how many transitions a command makes, where that is known.
-func weightOf(cmd *fsmpb.Command) int {
+// estimateTransitions bounds how many transitions a command makes, where that is known.
+func estimateTransitions(cmd *fsmpb.Command) int {
 	switch k := cmd.GetKind().(type) {
 	case *fsmpb.Command_Submit:
 		return len(k.Submit.GetTasks())
@@ -93,7 +93,7 @@ func weightOf(cmd *fsmpb.Command) int {
 		}
 		return len(k.Retry.GetTasks())
 	case *fsmpb.Command_Fire:
-		return transitionsAFire * len(k.Fire.GetItems())
+		return transitionsPerFireItem * len(k.Fire.GetItems())
 	case *fsmpb.Command_Delete:
 		return len(k.Delete.GetTasks())
 	case *fsmpb.Command_ReleaseAttachments:
@@ -107,29 +107,29 @@ func weightOf(cmd *fsmpb.Command) int {
 
 // The states of a proposal.
 const (
-	queued uint32 = iota
-	taken         // in an entry: only the log can tell whether it is applied
-	withdrawn
+	proposalQueued uint32 = iota
+	proposalTaken         // in an entry: only the log can tell whether it is applied
+	proposalWithdrawn
 )
 
 // proposal is one command on its way into the log, and where its caller waits.
 type proposal struct {
-	cmd     *fsmpb.Command
-	class   class
-	size    int
-	weight  int
-	onApply onApply
-	state   atomic.Uint32
-	done    chan answer // buffered: 1
+	cmd         *fsmpb.Command
+	phase       entryPhase
+	size        int
+	transitions int
+	hooks       applyHooks
+	state       atomic.Uint32
+	done        chan proposalResult // buffered: 1
 }
 
-// onApply is what must happen while a command is applied.
-type onApply struct {
-	attach *attach      // a stream is registered
-	poll   *pendingPoll // a poll's reservation ends
+// applyHooks is what must happen while a command is applied.
+type applyHooks struct {
+	attach *pendingAttach // a stream is registered
+	poll   *pendingPoll   // a poll's reservation ends
 }
 
-type answer struct {
+type proposalResult struct {
 	res fsm.Result
 	pos Position
 	err error
@@ -137,30 +137,30 @@ type answer struct {
 
 // newProposal returns one from the pool, or a new one.
 func (e *Engine) newProposal() *proposal {
-	if p, ok := e.proposals.Get().(*proposal); ok {
+	if p, ok := e.proposalPool.Get().(*proposal); ok {
 		return p
 	}
-	return &proposal{done: make(chan answer, 1)}
+	return &proposal{done: make(chan proposalResult, 1)}
 }
 
-// recycle takes a proposal back whose answer was received.
-func (e *Engine) recycle(p *proposal) {
-	p.cmd, p.onApply = nil, onApply{}
-	e.proposals.Put(p)
+// recycleProposal takes a proposal back whose answer was received.
+func (e *Engine) recycleProposal(p *proposal) {
+	p.cmd, p.hooks = nil, applyHooks{}
+	e.proposalPool.Put(p)
 }
 
-func (p *proposal) finish(a answer) { p.done <- a }
+func (p *proposal) finish(a proposalResult) { p.done <- a }
 
 // reject fails a proposal that is not in an entry, unless it is withdrawn.
 func (p *proposal) reject(err error) {
-	if p.state.CompareAndSwap(queued, taken) {
-		p.finish(answer{err: err})
+	if p.state.CompareAndSwap(proposalQueued, proposalTaken) {
+		p.finish(proposalResult{err: err})
 	}
 }
 
 // Propose has one command applied and returns its result.
 func (e *Engine) Propose(ctx context.Context, cmd *fsmpb.Command) (fsm.Result, Position, error) {
-	l, err := e.serving()
+	l, err := e.activeLeadership()
 	if err != nil {
 		return fsm.Result{}, Position{}, err
 	}
@@ -173,23 +173,23 @@ func (e *Engine) Propose(ctx context.Context, cmd *fsmpb.Command) (fsm.Result, P
 	if err := l.awaitClock(ctx); err != nil {
 		return fsm.Result{}, Position{}, err
 	}
-	return l.propose(ctx, cmd, onApply{})
+	return l.propose(ctx, cmd, applyHooks{})
 }
 
 // propose queues a command of the context's caller and waits for its result.
-func (l *leadership) propose(ctx context.Context, cmd *fsmpb.Command, t onApply) (fsm.Result, Position, error) {
-	TokenFromContext(ctx).sign(cmd)
-	d := demandOf(cmd)
+func (l *leadership) propose(ctx context.Context, cmd *fsmpb.Command, hooks applyHooks) (fsm.Result, Position, error) {
+	TokenFromContext(ctx).attachTo(cmd)
+	d := classifyDemand(cmd)
 	admitted, err := l.admit(ctx, cmd, d)
 	if err != nil {
 		return fsm.Result{}, Position{}, err
 	}
-	res, pos, err := l.commit(ctx, admitted, t)
+	res, pos, err := l.commit(ctx, admitted, hooks)
 	switch {
 	case d.bulk:
-		l.takeRate(cmd.Token, int(res.Count), true)
+		l.chargeRateLimit(cmd.Token, int(res.Count), true)
 	case res.Outcome == fsm.NoBlob, slices.Contains(res.Outcomes, fsm.NoBlob): // the caller uploads it, and calls again
-		l.takeRate(cmd.Token, -d.tasks, true)
+		l.chargeRateLimit(cmd.Token, -d.tasks, true)
 	case res.Outcome == fsm.BlobsFull && cmd.GetOpenBlob().GetNoDisk():
 		err = ErrDiskLow
 	case admitted != cmd && len(res.Outcomes) == 1: // see snooze
@@ -199,21 +199,21 @@ func (l *leadership) propose(ctx context.Context, cmd *fsmpb.Command, t onApply)
 }
 
 // commit is propose for a command that has been admitted.
-func (l *leadership) commit(ctx context.Context, cmd *fsmpb.Command, t onApply) (fsm.Result, Position, error) {
+func (l *leadership) commit(ctx context.Context, cmd *fsmpb.Command, hooks applyHooks) (fsm.Result, Position, error) {
 	size := fsm.EncodedSize(cmd) + 8 // and its frame
 	if size > maxCommandBytes {
 		return fsm.Result{}, Position{}, fmt.Errorf("propose %d bytes: %w", size, errTooLarge)
 	}
 	p := l.e.newProposal()
-	p.cmd, p.class, p.size, p.weight, p.onApply = cmd, classOf(cmd), size, weightOf(cmd), t
-	p.state.Store(queued)
+	p.cmd, p.phase, p.size, p.transitions, p.hooks = cmd, commandPhase(cmd), size, estimateTransitions(cmd), hooks
+	p.state.Store(proposalQueued)
 	if err := l.enqueue(p); err != nil {
-		l.e.recycle(p)
+		l.e.recycleProposal(p)
 		return fsm.Result{}, Position{}, err
 	}
 	select {
 	case a := <-p.done:
-		l.e.recycle(p)
+		l.e.recycleProposal(p)
 		return a.res, a.pos, a.err
 	case <-ctx.Done():
 		return p.abandon(ctx)
@@ -223,7 +223,7 @@ func (l *leadership) commit(ctx context.Context, cmd *fsmpb.Command, t onApply) 
 // abandon withdraws a proposal whose caller has stopped waiting. Before it is in an entry
 // it is not applied; afterwards its outcome is unknown.
 func (p *proposal) abandon(ctx context.Context) (fsm.Result, Position, error) {
-	if p.state.CompareAndSwap(queued, withdrawn) {
+	if p.state.CompareAndSwap(proposalQueued, proposalWithdrawn) {
 		return fsm.Result{}, Position{}, ctx.Err() // the proposer drops it
 	}
 	select {
@@ -242,12 +242,12 @@ func (l *leadership) enqueue(p *proposal) error {
 	}
 	switch in.put(p) {
 	case inboxFull:
-		l.e.count.overloaded.Add(1)
+		l.e.counters.overloaded.Add(1)
 		return ErrOverloaded
 	case inboxClosed:
-		return l.e.notLeader()
+		return l.e.notLeaderError()
 	}
-	l.work.Notify()
+	l.workReady.Notify()
 	return nil
 }
 
@@ -256,10 +256,10 @@ func (l *leadership) enqueue(p *proposal) error {
 func (l *leadership) proposeEntries() {
 	defer close(l.toSettle)
 	for {
-		f, entry := l.build()
+		f, entry := l.buildEntry()
 		if f == nil {
 			select {
-			case <-l.work:
+			case <-l.workReady:
 				continue
 			case <-l.closed:
 				return
@@ -289,21 +289,21 @@ func (l *leadership) awaitEntries() {
 			err = &NotLeaderError{}
 		}
 		if nl, ok := errors.AsType[*NotLeaderError](err); ok && nl.Leader.Name == "" {
-			err = l.e.notLeader()
+			err = l.e.notLeaderError()
 		}
 		l.mu.Lock()
 		if !f.settled {
 			if err == nil { // applied, but not seen by this leadership
-				l.answerCommands(nil, f, a)
+				l.deliverResults(nil, f, a)
 				l.recheckPlanned(f)
 				l.flushStreams()
 			} else {
 				l.failEntry(f, err)
 			}
 			l.settleEntry(f)
-			l.work.Notify()
+			l.workReady.Notify()
 		}
-		l.reuse(f)
+		l.recycleEntry(f)
 		l.mu.Unlock()
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-func TestOneCallerAloneGoesAtOnce(t *testing.T) {
+func TestSingleCallerIsNotDelayed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -24,15 +24,15 @@ func TestOneCallerAloneGoesAtOnce(t *testing.T) {
 		if d := time.Since(before); d != 0 {
 			t.Errorf("the submit waited %v", d)
 		}
-		if n := r.raft.count(); n != 2 { // the term's first entry, and this
+		if n := r.raft.entryCount(); n != 2 { // the term's first entry, and this
 			t.Errorf("got %d entries, want 2", n)
 		}
-		r.sameTables()
+		r.checkFollowerMatches()
 	})
 }
 
-// propose orders commands without waiting and returns a function that does.
-func (r *rig) propose(ctx context.Context, cmds ...*fsmpb.Command) (wait func() []error) {
+// proposeAsync orders commands without waiting and returns a function that does.
+func (r *rig) proposeAsync(ctx context.Context, cmds ...*fsmpb.Command) (wait func() []error) {
 	errs := make([]error, len(cmds))
 	var wg sync.WaitGroup
 	for i, c := range cmds {
@@ -45,28 +45,28 @@ func (r *rig) propose(ctx context.Context, cmds ...*fsmpb.Command) (wait func() 
 	}
 }
 
-// fill puts small entries into flight until no more of them may be.
-func (r *rig) fill() (wait func() []error) {
+// fillPipeline puts small entries into flight until no more of them may be.
+func (r *rig) fillPipeline() (wait func() []error) {
 	r.raft.pause()
 	var cmds []*fsmpb.Command
 	for range eagerInFlight {
 		cmds = append(cmds, submitTo("fill", 1))
 	}
-	return r.propose(r.t.Context(), cmds...)
+	return r.proposeAsync(r.t.Context(), cmds...)
 }
 
-func TestCoalescesWhatQueuesWhileEntriesAreInFlight(t *testing.T) {
+func TestQueuedCommandsShareNextEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		filled := r.fill()
-		_, n := r.raft.since(0)
+		filled := r.fillPipeline()
+		_, n := r.raft.entriesSince(0)
 		var cmds []*fsmpb.Command
 		for range 100 {
 			cmds = append(cmds, submitTo("q", 1))
 		}
-		wait := r.propose(t.Context(), cmds...)
-		if got := r.raft.count(); got != n {
+		wait := r.proposeAsync(t.Context(), cmds...)
+		if got := r.raft.entryCount(); got != n {
 			t.Fatalf("%d entries went into flight beyond the limit", got-n)
 		}
 		r.raft.resume()
@@ -75,12 +75,12 @@ func TestCoalescesWhatQueuesWhileEntriesAreInFlight(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		entries, _ := r.raft.since(n)
+		entries, _ := r.raft.entriesSince(n)
 		if len(entries) != 1 || len(entries[0].Commands) != 100 {
 			t.Errorf("got %d entries, want one of 100 commands", len(entries))
 		}
-		if r.raft.most > eagerInFlight {
-			t.Errorf("%d entries were in flight", r.raft.most)
+		if r.raft.peakInFlight > eagerInFlight {
+			t.Errorf("%d entries were in flight", r.raft.peakInFlight)
 		}
 	})
 }
@@ -89,16 +89,16 @@ func TestLargeProposalsFillThePipeline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		filled := r.fill()
-		_, n := r.raft.since(0)
+		filled := r.fillPipeline()
+		_, n := r.raft.entriesSince(0)
 		var cmds []*fsmpb.Command
 		for range maxInFlight {
 			c := submitTo("q", 1)
 			c.GetSubmit().Tasks[0].Payload = make([]byte, maxEntryBytes/2+1) // two do not share an entry
 			cmds = append(cmds, c)
 		}
-		wait := r.propose(t.Context(), cmds...)
-		if got := r.raft.count() - n; got != maxInFlight-eagerInFlight {
+		wait := r.proposeAsync(t.Context(), cmds...)
+		if got := r.raft.entryCount() - n; got != maxInFlight-eagerInFlight {
 			t.Errorf("%d more entries went into flight, want %d", got, maxInFlight-eagerInFlight)
 		}
 		r.raft.resume()
@@ -122,15 +122,15 @@ func TestOrderInsideAnEntry(t *testing.T) {
 		if _, _, err := r.e.Propose(t.Context(), delayed); err != nil {
 			t.Fatal(err)
 		}
-		filled := r.fill()
-		_, n := r.raft.since(0)
+		filled := r.fillPipeline()
+		_, n := r.raft.entriesSince(0)
 		paused := true
-		wait := r.propose(t.Context(),
+		wait := r.proposeAsync(t.Context(),
 			submitTo("work", 1),
 			&fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: &fsmpb.Retry{Tasks: []uint64{1}}}},
 			&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: "other", Paused: &paused}}},
 			&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{99}}}},
-			r.e.leadership.Load().openCommand(t.Context(), hello("w2", "b", 1, "work"), false, false),
+			r.e.leadership.Load().openSessionCommand(t.Context(), hello("w2", "b", 1, "work"), false, false),
 		)
 		r.complete(s, held...)
 		time.Sleep(2 * time.Second) // the delayed task falls due
@@ -140,12 +140,12 @@ func TestOrderInsideAnEntry(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		entries, _ := r.raft.since(n)
+		entries, _ := r.raft.entriesSince(n)
 		want := []string{"open", "complete", "cancel", "tick", "submit", "retry", "set-queue", "assign"}
-		if diff := cmp.Diff(want, kinds(entries[0])); diff != "" {
+		if diff := cmp.Diff(want, commandKinds(entries[0])); diff != "" {
 			t.Errorf("order inside the entry (-want +got):\n%s", diff)
 		}
-		r.sameTables()
+		r.checkFollowerMatches()
 	})
 }
 
@@ -164,12 +164,12 @@ func TestFailureAtTheDeadlineIsATimeout(t *testing.T) {
 		failure := func(x *fsm.Task) []*fsmpb.Failure {
 			return []*fsmpb.Failure{{Task: x.ID, Fence: x.Fence, Digest: 1, Error: "context deadline exceeded"}}
 		}
-		filled := r.fill()
+		filled := r.fillPipeline()
 		time.Sleep(time.Second + time.Millisecond)
 		if err := s.Report(t.Context(), nil, failure(held[0]), nil); err != nil {
 			t.Fatal(err)
 		}
-		unary := r.propose(t.Context(), &fsmpb.Command{Kind: &fsmpb.Command_Fail{Fail: &fsmpb.Fail{Worker: "w", Boot: "b", Items: failure(held[1])}}})
+		unary := r.proposeAsync(t.Context(), &fsmpb.Command{Kind: &fsmpb.Command_Fail{Fail: &fsmpb.Fail{Worker: "w", Boot: "b", Items: failure(held[1])}}})
 		r.complete(s, held[2])
 		r.raft.resume()
 		if err := errors.Join(append(filled(), unary()...)...); err != nil {
@@ -190,8 +190,8 @@ func TestReportsOfAStreamMergeIntoOneCommand(t *testing.T) {
 		s := r.attach(hello("w", "b", 100, "q"))
 		r.submit("q", 100)
 		held := r.next(s).Assignments
-		filled := r.fill()
-		_, n := r.raft.since(0)
+		filled := r.fillPipeline()
+		_, n := r.raft.entriesSince(0)
 		for _, x := range held {
 			r.complete(s, x)
 		}
@@ -200,9 +200,9 @@ func TestReportsOfAStreamMergeIntoOneCommand(t *testing.T) {
 		if got := len(r.next(s).Outcomes); got != 100 {
 			t.Errorf("got %d outcomes, want 100", got)
 		}
-		entries, _ := r.raft.since(n)
+		entries, _ := r.raft.entriesSince(n)
 		if len(entries) != 1 || len(entries[0].Commands) != 1 || len(entries[0].Commands[0].GetComplete().GetItems()) != 100 {
-			t.Errorf("got %v", kinds(entries[0]))
+			t.Errorf("got %v", commandKinds(entries[0]))
 		}
 	})
 }
@@ -211,8 +211,8 @@ func TestEntriesStayWithinBounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		filled := r.fill()
-		_, n := r.raft.since(0)
+		filled := r.fillPipeline()
+		_, n := r.raft.entriesSince(0)
 		var cmds []*fsmpb.Command
 		for i := range 40 {
 			c := submitTo("q", 1+i%3*400)
@@ -220,14 +220,14 @@ func TestEntriesStayWithinBounds(t *testing.T) {
 			c.GetSubmit().Tasks[0].Payload = make([]byte, size)
 			cmds = append(cmds, c)
 		}
-		wait := r.propose(t.Context(), cmds...)
+		wait := r.proposeAsync(t.Context(), cmds...)
 		r.raft.resume()
 		for _, err := range append(filled(), wait()...) {
 			if err != nil {
 				t.Error(err)
 			}
 		}
-		entries, _ := r.raft.since(n)
+		entries, _ := r.raft.entriesSince(n)
 		for i, e := range entries {
 			size, tasks := r.raft.sizes[n+i], 0
 			for _, c := range e.Commands {
@@ -254,14 +254,14 @@ func TestBytesInFlightAreBounded(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		r.raft.pause()
-		_, n := r.raft.since(0)
+		_, n := r.raft.entriesSince(0)
 		var cmds []*fsmpb.Command
 		for range 6 {
 			c := submitTo("q", 1)
 			c.GetSubmit().Tasks[0].Payload = make([]byte, 1200<<10)
 			cmds = append(cmds, c)
 		}
-		wait := r.propose(t.Context(), cmds...)
+		wait := r.proposeAsync(t.Context(), cmds...)
 		sum := 0
 		for _, size := range r.raft.sizes[n:] {
 			sum += size
@@ -278,13 +278,13 @@ func TestBytesInFlightAreBounded(t *testing.T) {
 	})
 }
 
-func TestThreeOutcomes(t *testing.T) {
+func TestProposeErrorTellsWhetherApplied(t *testing.T) {
 	isNotLeader := func(err error) bool {
 		_, ok := errors.AsType[*NotLeaderError](err)
 		return ok
 	}
 	t.Run("before any term", func(t *testing.T) {
-		r := newIdleRig(t, nil, systemSource())
+		r := newIdleRig(t, nil, systemTimeSource())
 		defer r.close()
 		r.e.LeaderChanged(Leader{Name: "n2", GRPC: "a:1"})
 		_, _, err := r.e.Propose(t.Context(), submitTo("q", 1))
@@ -325,8 +325,8 @@ func TestThreeOutcomes(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRig(t, nil)
 			defer r.close()
-			filled := r.fill()
-			wait := r.propose(t.Context(), submitTo("q", 1))
+			filled := r.fillPipeline()
+			wait := r.proposeAsync(t.Context(), submitTo("q", 1))
 			r.e.End(Leader{Name: "n3"})
 			for _, err := range wait() {
 				if nl, ok := errors.AsType[*NotLeaderError](err); !ok || nl.Leader.Name != "n3" {
@@ -347,7 +347,7 @@ func TestThreeOutcomes(t *testing.T) {
 			defer r.close()
 			r.raft.pause()
 			ctx, cancel := context.WithCancel(t.Context())
-			wait := r.propose(ctx, submitTo("q", 1))
+			wait := r.proposeAsync(ctx, submitTo("q", 1))
 			cancel()
 			if err := wait()[0]; !errors.Is(err, ErrUncertain) {
 				t.Errorf("got %v", err)
@@ -363,9 +363,9 @@ func TestThreeOutcomes(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRig(t, nil)
 			defer r.close()
-			filled := r.fill()
+			filled := r.fillPipeline()
 			ctx, cancel := context.WithCancel(t.Context())
-			wait := r.propose(ctx, submitTo("withdrawn", 1))
+			wait := r.proposeAsync(ctx, submitTo("withdrawn", 1))
 			cancel()
 			if err := wait()[0]; !errors.Is(err, context.Canceled) || errors.Is(err, ErrUncertain) {
 				t.Errorf("got %v", err)
@@ -373,25 +373,25 @@ func TestThreeOutcomes(t *testing.T) {
 			r.raft.resume()
 			filled()
 			r.submit("q", 1)
-			r.table.mu.RLock()
-			defer r.table.mu.RUnlock()
-			if r.table.machine.Queue("withdrawn") != nil {
+			r.state.mu.RLock()
+			defer r.state.mu.RUnlock()
+			if r.state.machine.Queue("withdrawn") != nil {
 				t.Error("a withdrawn command was applied")
 			}
 		})
 	})
 }
 
-func TestTheQueueIsBounded(t *testing.T) {
+func TestProposalQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, &Config{QueueDepth: 10})
 		defer r.close()
-		filled := r.fill()
+		filled := r.fillPipeline()
 		var cmds []*fsmpb.Command
 		for range 13 {
 			cmds = append(cmds, submitTo("q", 1))
 		}
-		wait := r.propose(t.Context(), cmds...)
+		wait := r.proposeAsync(t.Context(), cmds...)
 		r.raft.resume()
 		errs := wait()
 		filled()
@@ -410,8 +410,8 @@ func TestTheQueueIsBounded(t *testing.T) {
 	})
 }
 
-// TestMemoryLowRefusesSubmits: as low disks do, with a reason of its own.
-func TestMemoryLowRefusesSubmits(t *testing.T) {
+// TestMemoryLowRejectsSubmits: as low disks do, with a reason of its own.
+func TestMemoryLowRejectsSubmits(t *testing.T) {
 	r := newRig(t, nil)
 	defer r.close()
 	r.e.SetMemoryLow(true)
@@ -422,7 +422,7 @@ func TestMemoryLowRefusesSubmits(t *testing.T) {
 	r.submit("q", 1)
 }
 
-func TestDiskLowRefusesSubmitsOnly(t *testing.T) {
+func TestDiskLowRejectsOnlyNewSubmits(t *testing.T) {
 	r := newRig(t, nil)
 	defer r.close()
 	ids := r.submit("q", 1)
@@ -514,7 +514,7 @@ func TestResultsComeInLogOrderWithTheirPositions(t *testing.T) {
 	if len(all) != 400 || all[len(all)-1] != 400 {
 		t.Errorf("got %d tasks up to %d", len(all), all[len(all)-1])
 	}
-	r.sameTables()
+	r.checkFollowerMatches()
 }
 
 func TestReportsAreNotStarvedAndDoNotStarve(t *testing.T) {
@@ -524,15 +524,15 @@ func TestReportsAreNotStarvedAndDoNotStarve(t *testing.T) {
 		s := r.attach(hello("w", "b", 200, "work"))
 		r.submit("work", 200)
 		held := r.next(s).Assignments
-		filled := r.fill()
-		_, n := r.raft.since(0)
+		filled := r.fillPipeline()
+		_, n := r.raft.entriesSince(0)
 		var cmds []*fsmpb.Command
 		for range 8 {
 			c := submitTo("q", 1)
 			c.GetSubmit().Tasks[0].Payload = make([]byte, 250<<10)
 			cmds = append(cmds, c)
 		}
-		wait := r.propose(t.Context(), cmds...)
+		wait := r.proposeAsync(t.Context(), cmds...)
 		items := make([]*fsmpb.Completion, len(held))
 		for i, x := range held {
 			items[i] = &fsmpb.Completion{Task: x.ID, Fence: x.Fence, Result: make([]byte, 8<<10)}
@@ -547,10 +547,10 @@ func TestReportsAreNotStarvedAndDoNotStarve(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		entries, _ := r.raft.since(n)
+		entries, _ := r.raft.entriesSince(n)
 		first := map[string]int{}
 		for i, e := range entries[:4] {
-			for _, k := range kinds(e) {
+			for _, k := range commandKinds(e) {
 				first[k] += i + 1
 			}
 		}

@@ -81,11 +81,11 @@ func (l *leadership) runPushLinks() {
 	links := make(map[string]*pushLink)
 	for {
 		want := make(map[string]bool)
-		l.e.table.mu.RLock()
-		for p := range l.e.table.machine.Pushes() {
+		l.e.state.mu.RLock()
+		for p := range l.e.state.machine.Pushes() {
 			want[p.Addr] = true
 		}
-		l.e.table.mu.RUnlock()
+		l.e.state.mu.RUnlock()
 		for addr := range want {
 			if links[addr] == nil {
 				links[addr] = l.startPushLink(ctx, addr)
@@ -108,7 +108,7 @@ func (l *leadership) runPushLinks() {
 
 // startPushLink starts the link to one address.
 func (l *leadership) startPushLink(ctx context.Context, addr string) *pushLink {
-	k := &pushLink{l: l, addr: addr, from: PushCaller{ClusterID: l.e.cfg.ClusterID(), Term: l.term}}
+	k := &pushLink{l: l, addr: addr, caller: PushCaller{ClusterID: l.e.cfg.ClusterID(), Term: l.term}}
 	ctx, k.cancel = context.WithCancel(ctx)
 	l.e.wg.Go(func() { k.run(ctx) })
 	return k
@@ -118,10 +118,10 @@ func (l *leadership) startPushLink(ctx context.Context, addr string) *pushLink {
 func (l *leadership) expirePushWorker(addr string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, s := range l.byID {
+	for _, s := range l.sessionsByID {
 		if s.pushAddr == addr && s.stream == nil && !s.expiring {
-			s.refused = true
-			l.expire(s)
+			s.connRefused = true
+			l.expireSession(s)
 		}
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// pushHost is where a push worker's processes run: a dialer of one address.
-type pushHost struct {
+// fakePushHost is where a push worker's processes run: a dialer of one address.
+type fakePushHost struct {
 	mu       sync.Mutex
 	hello    Hello // of the process that runs; no boot: none does
 	started  map[uint64]int
@@ -24,17 +24,17 @@ type pushHost struct {
 	goodbye  bool
 }
 
-func newPushHost(boot string) *pushHost {
-	h := &pushHost{started: make(map[uint64]int), release: make(chan struct{})}
+func newFakePushHost(boot string) *fakePushHost {
+	h := &fakePushHost{started: make(map[uint64]int), release: make(chan struct{})}
 	h.hello = hello("p", boot, 2, "q")
 	return h
 }
 
-func (h *pushHost) Dial(string) (PushWorker, error) { return h, nil }
-func (h *pushHost) Close() error                    { return nil }
+func (h *fakePushHost) Dial(string) (PushWorker, error) { return h, nil }
+func (h *fakePushHost) Close() error                    { return nil }
 
-// boots replaces the process; "" ends it.
-func (h *pushHost) boots(boot string) {
+// restart replaces the process; "" ends it.
+func (h *fakePushHost) restart(boot string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.hello.Boot, h.hello.Held = boot, nil
@@ -42,7 +42,7 @@ func (h *pushHost) boots(boot string) {
 	h.release = make(chan struct{})
 }
 
-func (h *pushHost) Describe(_ context.Context, from PushCaller) (Hello, error) {
+func (h *fakePushHost) Describe(_ context.Context, from PushCaller) (Hello, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.hello.Boot == "" {
@@ -52,7 +52,7 @@ func (h *pushHost) Describe(_ context.Context, from PushCaller) (Hello, error) {
 	return h.hello, nil
 }
 
-func (h *pushHost) check(boot string) error {
+func (h *fakePushHost) checkBoot(boot string) error {
 	switch h.hello.Boot {
 	case boot:
 		return nil
@@ -62,9 +62,9 @@ func (h *pushHost) check(boot string) error {
 	return ErrProcessChanged
 }
 
-func (h *pushHost) Do(ctx context.Context, _ PushCaller, boot string, t *fsm.Task, _ int64, join bool) (PushReport, error) {
+func (h *fakePushHost) Do(ctx context.Context, _ PushCaller, boot string, t *fsm.Task, _ int64, join bool) (PushReport, error) {
 	h.mu.Lock()
-	if err := h.check(boot); err != nil {
+	if err := h.checkBoot(boot); err != nil {
 		h.mu.Unlock()
 		return PushReport{}, err
 	}
@@ -83,20 +83,20 @@ func (h *pushHost) Do(ctx context.Context, _ PushCaller, boot string, t *fsm.Tas
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if err := h.check(boot); err != nil {
+	if err := h.checkBoot(boot); err != nil {
 		return PushReport{}, err
 	}
 	return PushReport{Done: &fsmpb.Completion{Task: t.ID, Fence: t.Fence, Digest: 1}}, nil
 }
 
-func (h *pushHost) Stop(_ context.Context, _ PushCaller, boot string, a Abort) error {
+func (h *fakePushHost) Stop(_ context.Context, _ PushCaller, boot string, a Abort) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.stopped = append(h.stopped, a.Fence)
-	return h.check(boot)
+	return h.checkBoot(boot)
 }
 
-func (h *pushHost) Check(ctx context.Context, _ PushCaller, boot string, outcomes []TaskOutcome) (PushState, error) {
+func (h *fakePushHost) Check(ctx context.Context, _ PushCaller, boot string, outcomes []TaskOutcome) (PushState, error) {
 	if len(outcomes) == 0 {
 		select {
 		case <-time.After(time.Second):
@@ -107,11 +107,11 @@ func (h *pushHost) Check(ctx context.Context, _ PushCaller, boot string, outcome
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.settled = append(h.settled, outcomes...)
-	return PushState{Draining: h.draining, Goodbye: h.goodbye}, h.check(boot)
+	return PushState{Draining: h.draining, Goodbye: h.goodbye}, h.checkBoot(boot)
 }
 
 // newPushRig is a rig whose leader calls a worker at host.
-func newPushRig(t *testing.T, host *pushHost) *rig {
+func newPushRig(t *testing.T, host *fakePushHost) *rig {
 	t.Helper()
 	r := newRig(t, &Config{PushDialer: host})
 	_, _, err := r.e.Propose(t.Context(), &fsmpb.Command{Kind: &fsmpb.Command_SetPush{SetPush: &fsmpb.SetPush{Addr: "p:1"}}})
@@ -122,9 +122,9 @@ func newPushRig(t *testing.T, host *pushHost) *rig {
 	return r
 }
 
-func TestPushWorkersAreCalledAndTheirReportsCount(t *testing.T) {
+func TestPushWorkerRunsTasks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		host := newPushHost("a")
+		host := newFakePushHost("a")
 		r := newPushRig(t, host)
 		defer r.close()
 		ids := r.submit("q", 3) // two slots
@@ -144,13 +144,13 @@ func TestPushWorkersAreCalledAndTheirReportsCount(t *testing.T) {
 		if len(host.settled) != 3 {
 			t.Errorf("%d outcomes were told, want 3", len(host.settled))
 		}
-		r.sameTables()
+		r.checkFollowerMatches()
 	})
 }
 
-func TestTheNextLeaderJoinsAPushExecution(t *testing.T) {
+func TestNextLeaderJoinsPushExecution(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		host := newPushHost("a")
+		host := newFakePushHost("a")
 		r := newPushRig(t, host)
 		defer r.close()
 		id := r.submit("q", 1)[0]
@@ -171,20 +171,20 @@ func TestTheNextLeaderJoinsAPushExecution(t *testing.T) {
 	})
 }
 
-func TestADeadPushWorkersTasksAreRequeuedBeforeItsTTL(t *testing.T) {
+func TestDeadPushWorkerExpiresBeforeTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		host := newPushHost("a")
+		host := newFakePushHost("a")
 		r := newPushRig(t, host)
 		defer r.close()
 		id := r.submit("q", 1)[0]
 		synctest.Wait()
-		host.boots("")
+		host.restart("")
 		time.Sleep(4 * time.Second)
 		synctest.Wait()
 		if got := r.task(id); got.State != fsm.Ready || got.Crashes != 1 {
 			t.Fatalf("4 s after its worker's death the task is %v, %d crashes", got.State, got.Crashes)
 		}
-		host.boots("b") // another process at the same place
+		host.restart("b") // another process at the same place
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		if got := r.task(id); got.State != fsm.Running || got.Boot != "b" {
@@ -195,19 +195,19 @@ func TestADeadPushWorkersTasksAreRequeuedBeforeItsTTL(t *testing.T) {
 		if got := r.task(id); got.State != fsm.Succeeded {
 			t.Errorf("the task is %v", got.State)
 		}
-		r.sameTables()
+		r.checkFollowerMatches()
 	})
 }
 
-func TestAnotherProcessTakesAPushWorkerOver(t *testing.T) {
+func TestNewProcessTakesOverPushWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		host := newPushHost("a")
+		host := newFakePushHost("a")
 		r := newPushRig(t, host)
 		defer r.close()
 		id := r.submit("q", 1)[0]
 		synctest.Wait()
 		first := r.task(id).Fence
-		host.boots("b")
+		host.restart("b")
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		if got := r.task(id); got.State != fsm.Running || got.Boot != "b" || got.Fence <= first {
@@ -218,7 +218,7 @@ func TestAnotherProcessTakesAPushWorkerOver(t *testing.T) {
 
 func TestPushWorkersDrainStopAndLeave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		host := newPushHost("a")
+		host := newFakePushHost("a")
 		r := newPushRig(t, host)
 		defer r.close()
 		id := r.submit("q", 1)[0]
@@ -250,10 +250,10 @@ func TestPushWorkersDrainStopAndLeave(t *testing.T) {
 		host.mu.Unlock()
 		time.Sleep(3 * time.Second)
 		synctest.Wait()
-		if s := r.table.machine.SessionOf("p"); s != nil {
+		if s := r.state.machine.SessionOf("p"); s != nil {
 			t.Errorf("after the goodbye its session is %+v", s)
 		}
-		for p := range r.table.machine.Pushes() {
+		for p := range r.state.machine.Pushes() {
 			t.Errorf("after the goodbye %s is on the list", p.Addr)
 		}
 	})

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	firstRedial = 20 * time.Millisecond
-	lastRedial  = time.Second
+	minRedialDelay = 20 * time.Millisecond
+	maxRedialDelay = time.Second
 	// refusalsUntilDead is how many connections in a row must be refused before a worker
 	// counts as dead: during a restart it may not listen for a moment.
 	refusalsUntilDead = 5
@@ -25,30 +25,30 @@ const (
 type pushLink struct {
 	l      *leadership
 	addr   string
-	from   PushCaller
+	caller PushCaller
 	cancel context.CancelFunc
 
 	// These belong to the present attachment.
-	w      PushWorker
-	boot   string
-	shown  [16]byte // the id of the token that the worker has proved to have; zero: none
-	stream *Stream
-	fail   context.CancelCauseFunc
-	wg     sync.WaitGroup
-	mu     sync.Mutex
-	calls  map[uint64]bool // fences with a running call of Do
+	worker      PushWorker
+	boot        string
+	tokenID     [16]byte // the id of the token that the worker has proved to have; zero: none
+	stream      *Stream
+	fail        context.CancelCauseFunc
+	wg          sync.WaitGroup
+	mu          sync.Mutex
+	activeCalls map[uint64]bool // fences with a running call of Do
 }
 
 // run attaches again and again until the leadership ends or the address is removed from
 // the list.
 func (k *pushLink) run(ctx context.Context) {
 	defer k.cancel()
-	refused, pause, warned := 0, firstRedial, false
+	refused, delay, warned := 0, minRedialDelay, false
 	for ctx.Err() == nil {
-		began := k.l.e.mono()
+		start := k.l.e.mono()
 		err := k.attach(ctx)
-		if k.l.e.mono()-began > lastRedial {
-			pause, refused = firstRedial, 0
+		if k.l.e.mono()-start > maxRedialDelay {
+			delay, refused = minRedialDelay, 0
 		}
 		if errors.Is(err, ErrConnRefused) {
 			if refused++; refused == refusalsUntilDead {
@@ -58,17 +58,17 @@ func (k *pushLink) run(ctx context.Context) {
 			refused = 0
 		}
 		level := slog.LevelDebug
-		if _, known := errors.AsType[*RejectedError](err); known && !warned {
+		if _, rejected := errors.AsType[*RejectedError](err); rejected && !warned {
 			level, warned = slog.LevelWarn, true // its id is in use, or it was replaced: one warning is enough
 		}
 		k.l.e.log.Log(ctx, level, "push worker is not attached", slog.String("worker", k.addr), slog.Any("err", err))
-		timer := time.NewTimer(pause)
+		timer := time.NewTimer(delay)
 		select {
 		case <-timer.C:
 		case <-ctx.Done():
 			timer.Stop()
 		}
-		pause = min(2*pause, lastRedial)
+		delay = min(2*delay, maxRedialDelay)
 	}
 }
 
@@ -82,13 +82,13 @@ func (k *pushLink) attach(ctx context.Context) error {
 	defer w.Close()
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	k.w, k.fail, k.calls = w, fail, make(map[uint64]bool)
+	k.worker, k.fail, k.activeCalls = w, fail, make(map[uint64]bool)
 	hello, err := k.describe(ctx)
 	if err != nil {
 		return err
 	}
 	hello.Push = k.addr
-	if ctx, err = k.letIn(ctx, hello); err != nil {
+	if ctx, err = k.authorize(ctx, hello); err != nil {
 		return err
 	}
 	if k.stream, err = k.l.e.Attach(ctx, hello); err != nil {
@@ -105,60 +105,60 @@ func (k *pushLink) attach(ctx context.Context) error {
 func (k *pushLink) describe(ctx context.Context) (Hello, error) {
 	ctx, cancel := context.WithTimeout(ctx, pushCallTimeout)
 	defer cancel()
-	return k.w.Describe(ctx, k.from)
+	return k.worker.Describe(ctx, k.caller)
 }
 
 // serve sends the stream's deliveries to the worker.
 func (k *pushLink) serve(ctx context.Context) error {
 	for {
-		b, err := k.stream.Next(ctx)
+		delivery, err := k.stream.Next(ctx)
 		if err != nil {
 			if cause := context.Cause(ctx); cause != nil {
 				return cause
 			}
 			return err
 		}
-		for _, t := range b.Assignments {
-			k.start(ctx, t, false)
+		for _, t := range delivery.Assignments {
+			k.startAttempt(ctx, t, false)
 		}
-		for _, a := range b.Aborts {
+		for _, a := range delivery.Aborts {
 			k.wg.Go(func() { k.abort(ctx, a) })
 		}
-		if len(b.Outcomes) > 0 {
-			outcomes := append([]TaskOutcome(nil), b.Outcomes...) // the delivery is reused
+		if len(delivery.Outcomes) > 0 {
+			outcomes := append([]TaskOutcome(nil), delivery.Outcomes...) // the delivery is reused
 			k.wg.Go(func() { k.sendOutcomes(ctx, outcomes) })
 		}
-		if b.Moved != nil {
-			return errMoved
+		if delivery.Moved != nil {
+			return errLeadershipMoved
 		}
 	}
 }
 
-// errMoved ends an attachment because another master may lead.
-var errMoved = errors.New("leadership moved")
+// errLeadershipMoved ends an attachment because another master may lead.
+var errLeadershipMoved = errors.New("leadership moved")
 
-// start calls do for an attempt, unless such a call is running.
-func (k *pushLink) start(ctx context.Context, t *fsm.Task, join bool) {
+// startAttempt calls do for an attempt, unless such a call is running.
+func (k *pushLink) startAttempt(ctx context.Context, t *fsm.Task, join bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.calls[t.Fence] {
+	if k.activeCalls[t.Fence] {
 		return
 	}
-	k.calls[t.Fence] = true
+	k.activeCalls[t.Fence] = true
 	k.wg.Go(func() {
-		k.do(ctx, t, join)
+		k.runAttempt(ctx, t, join)
 		k.mu.Lock()
 		defer k.mu.Unlock()
-		delete(k.calls, t.Fence)
+		delete(k.activeCalls, t.Fence)
 	})
 }
 
-// do calls the worker and passes its report on. An error ends the attachment: the next one
+// runAttempt calls the worker and passes its report on. An error ends the attachment: the next one
 // finds out what happened to the worker and calls again.
-func (k *pushLink) do(ctx context.Context, t *fsm.Task, join bool) {
-	from := k.from
-	from.Level = k.l.featureLevel()
-	r, err := k.w.Do(ctx, from, k.boot, t, k.l.e.clock.Now(), join)
+func (k *pushLink) runAttempt(ctx context.Context, t *fsm.Task, join bool) {
+	caller := k.caller
+	caller.Level = k.l.featureLevel()
+	r, err := k.worker.Do(ctx, caller, k.boot, t, k.l.e.clock.Now(), join)
 	switch {
 	case errors.Is(err, ErrNoExecution):
 		return
@@ -170,14 +170,14 @@ func (k *pushLink) do(ctx context.Context, t *fsm.Task, join bool) {
 	k.l.e.ConvertStartTimes(r.Failed.Calls())
 	var done []*fsmpb.Completion
 	var failed []*fsmpb.Failure
-	var back []*fsmpb.Handback
+	var released []*fsmpb.Handback
 	switch {
-	case r.Done != nil && !k.maySubmit(&ctx, r.Done.GetFollowUp()):
+	case r.Done != nil && !k.authorizeSubmit(&ctx, r.Done.GetFollowUp()):
 		failed = append(failed, &fsmpb.Failure{
 			Task: r.Done.GetTask(), Fence: r.Done.GetFence(), Digest: r.Done.GetDigest(), Permanent: true,
 			Error: "its follow-up goes to a queue that the worker's token may not submit to",
 		})
-	case r.Failed != nil && !k.maySubmit(&ctx, r.Failed.Calls()):
+	case r.Failed != nil && !k.authorizeSubmit(&ctx, r.Failed.Calls()):
 		failed = append(failed, &fsmpb.Failure{
 			Task: r.Failed.GetTask(), Fence: r.Failed.GetFence(), Digest: r.Failed.GetDigest(), Permanent: true,
 			Error: "its child task goes to a queue that the worker's token may not submit to",
@@ -187,9 +187,9 @@ func (k *pushLink) do(ctx context.Context, t *fsm.Task, join bool) {
 	case r.Failed != nil:
 		failed = append(failed, r.Failed)
 	default:
-		back = append(back, r.Back)
+		released = append(released, r.Back)
 	}
-	if err := k.stream.Report(ctx, done, failed, back); err != nil {
+	if err := k.stream.Report(ctx, done, failed, released); err != nil {
 		k.fail(err)
 	}
 }
@@ -197,13 +197,13 @@ func (k *pushLink) do(ctx context.Context, t *fsm.Task, join bool) {
 // abort stops an execution. If its fence was void before the attach, no call waits for its
 // report. Such a call is made then, because that report must be settled as well.
 func (k *pushLink) abort(ctx context.Context, a Abort) {
-	call, cancel := context.WithTimeout(ctx, pushCallTimeout)
+	callCtx, cancel := context.WithTimeout(ctx, pushCallTimeout)
 	defer cancel()
-	if err := k.w.Stop(call, k.from, k.boot, a); err != nil {
+	if err := k.worker.Stop(callCtx, k.caller, k.boot, a); err != nil {
 		k.fail(err)
 		return
 	}
-	k.start(ctx, &fsm.Task{
+	k.startAttempt(ctx, &fsm.Task{
 		ID: a.Task, Options: new(fsm.Options), Attempt: &fsm.Attempt{Fence: a.Fence}, ResultFields: new(fsm.ResultFields),
 	}, true)
 }
@@ -212,7 +212,7 @@ func (k *pushLink) abort(ctx context.Context, a Abort) {
 func (k *pushLink) sendOutcomes(ctx context.Context, outcomes []TaskOutcome) {
 	ctx, cancel := context.WithTimeout(ctx, pushCallTimeout)
 	defer cancel()
-	if _, err := k.w.Check(ctx, k.from, k.boot, outcomes); err != nil {
+	if _, err := k.worker.Check(ctx, k.caller, k.boot, outcomes); err != nil {
 		k.fail(err)
 	}
 }
@@ -222,8 +222,8 @@ func (k *pushLink) keepAlive(ctx context.Context) {
 	drained := false
 	hadSteps := true // an earlier link may have left some
 	for ctx.Err() == nil {
-		call, cancel := context.WithTimeout(ctx, k.stream.Attached().HeartbeatEvery+pushCallTimeout)
-		state, err := k.w.Check(call, k.from, k.boot, nil)
+		callCtx, cancel := context.WithTimeout(ctx, k.stream.Attached().HeartbeatEvery+pushCallTimeout)
+		state, err := k.worker.Check(callCtx, k.caller, k.boot, nil)
 		cancel()
 		if err != nil {
 			k.fail(err)

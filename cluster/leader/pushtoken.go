@@ -12,34 +12,34 @@ import (
 // No request of a push worker passes the edge, where the rights of others are looked up. So it is
 // done here for workers that have shown a token, or have registered their address with one.
 
-// token returns the token that limits the worker at the link's address, nil if none does. It fails
+// lookUpToken returns the token that limits the worker at the link's address, nil if none does. It fails
 // if that token is gone, or is not the one with which the address was registered.
-func (k *pushLink) token() (*fsm.Token, error) {
-	k.l.e.table.mu.RLock()
-	defer k.l.e.table.mu.RUnlock()
-	tokens, listed := k.l.e.table.machine.Tokens(), uint64(0)
-	for p := range k.l.e.table.machine.Pushes() {
+func (k *pushLink) lookUpToken() (*fsm.Token, error) {
+	k.l.e.state.mu.RLock()
+	defer k.l.e.state.mu.RUnlock()
+	tokens, registered := k.l.e.state.machine.Tokens(), uint64(0)
+	for p := range k.l.e.state.machine.Pushes() {
 		if p.Addr == k.addr {
-			listed = p.Token
+			registered = p.Token
 		}
 	}
-	t := tokens.Numbered(listed)
-	if k.shown != ([16]byte{}) {
-		t = tokens.WithID(k.shown)
+	t := tokens.Numbered(registered)
+	if k.tokenID != ([16]byte{}) {
+		t = tokens.WithID(k.tokenID)
 	}
 	switch {
-	case t == nil && (listed != 0 || k.shown != [16]byte{}):
+	case t == nil && (registered != 0 || k.tokenID != [16]byte{}):
 		return nil, fmt.Errorf("the token of %s has ended: %w", k.addr, &RejectedError{Outcome: fsm.TokenChanged})
-	case t != nil && listed != 0 && t.Number != listed:
+	case t != nil && registered != 0 && t.Number != registered:
 		return nil, fmt.Errorf("%s was registered with another token: %w", k.addr, &RejectedError{Outcome: fsm.OtherToken})
 	}
 	return t, nil
 }
 
-// letIn returns the context of the worker's calls, if it may work on its queues.
-func (k *pushLink) letIn(ctx context.Context, h Hello) (context.Context, error) {
-	k.shown = h.Token
-	t, err := k.token()
+// authorize returns the context of the worker's calls, if it may work on its queues.
+func (k *pushLink) authorize(ctx context.Context, h Hello) (context.Context, error) {
+	k.tokenID = h.Token
+	t, err := k.lookUpToken()
 	if t == nil || err != nil {
 		return ctx, err
 	}
@@ -48,34 +48,34 @@ func (k *pushLink) letIn(ctx context.Context, h Hello) (context.Context, error) 
 			return ctx, fmt.Errorf("token %s may not work on queue %s: %w", t.Name, q.Queue, &RejectedError{Outcome: fsm.OtherToken})
 		}
 	}
-	return contextOf(ctx, t), nil
+	return withTokenRecord(ctx, t), nil
 }
 
-// maySubmit reports whether the worker may submit these tasks, and makes ctx say under which
+// authorizeSubmit reports whether the worker may submit these tasks, and makes ctx say under which
 // revision of its token.
-func (k *pushLink) maySubmit(ctx *context.Context, specs []*fsmpb.TaskSpec) bool {
+func (k *pushLink) authorizeSubmit(ctx *context.Context, specs []*fsmpb.TaskSpec) bool {
 	if len(specs) == 0 {
 		return true
 	}
-	t, err := k.token()
+	t, err := k.lookUpToken()
 	if t != nil {
-		*ctx = contextOf(*ctx, t)
+		*ctx = withTokenRecord(*ctx, t)
 	}
-	return err == nil && (t == nil || submits(t, specs))
+	return err == nil && (t == nil || canSubmit(t, specs))
 }
 
-func contextOf(ctx context.Context, t *fsm.Token) context.Context {
+func withTokenRecord(ctx context.Context, t *fsm.Token) context.Context {
 	return WithToken(ctx, Token{Number: t.Number, Revision: t.Revision, Name: t.Name})
 }
 
-// submits reports whether a token may submit these tasks and all that follow them.
-func submits(t *fsm.Token, specs []*fsmpb.TaskSpec) bool {
+// canSubmit reports whether a token may submit these tasks and all that follow them.
+func canSubmit(t *fsm.Token, specs []*fsmpb.TaskSpec) bool {
 	for _, s := range specs {
-		may := t.Rights.May(rights.Submit, s.GetQueue())
+		allowed := t.Rights.May(rights.Submit, s.GetQueue())
 		if s.GetKind() == fsm.KindCommand {
-			may = t.Rights.May(rights.Command, s.GetQueue())
+			allowed = t.Rights.May(rights.Command, s.GetQueue())
 		}
-		if !may || !submits(t, s.GetOnSuccess()) || !submits(t, s.GetOnDead()) {
+		if !allowed || !canSubmit(t, s.GetOnSuccess()) || !canSubmit(t, s.GetOnDead()) {
 			return false
 		}
 	}

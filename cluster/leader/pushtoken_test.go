@@ -14,7 +14,7 @@ import (
 // long as the token may work on its queues (S21).
 func TestPushWorkerWithToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, &Config{PushDialer: newPushHost("a")})
+		r := newRig(t, &Config{PushDialer: newFakePushHost("a")})
 		defer r.close()
 		ctx := r.setToken("pusher", "work:elsewhere")
 		if _, _, err := r.e.Propose(ctx, &fsmpb.Command{Kind: &fsmpb.Command_SetPush{SetPush: &fsmpb.SetPush{Addr: "p:1"}}}); err != nil {
@@ -27,7 +27,7 @@ func TestPushWorkerWithToken(t *testing.T) {
 			if r.token("pusher").Rights.Strings()[0] != step.may {
 				r.setToken("pusher", step.may)
 			}
-			time.Sleep(2 * lastRedial)
+			time.Sleep(2 * maxRedialDelay)
 			synctest.Wait()
 			if s := r.session("p"); (s != nil) != step.attached || s != nil && s.Token != 1 {
 				t.Errorf("with %s the worker has the session %+v", step.may, s)
@@ -36,7 +36,7 @@ func TestPushWorkerWithToken(t *testing.T) {
 	})
 }
 
-func TestSubmits(t *testing.T) {
+func TestCanSubmit(t *testing.T) {
 	may, err := rights.Parse([]string{"submit:a", "command:b"})
 	if err != nil {
 		t.Fatal(err)
@@ -52,7 +52,7 @@ func TestSubmits(t *testing.T) {
 		{&fsmpb.TaskSpec{Queue: "a", OnDead: []*fsmpb.TaskSpec{{Queue: "c"}}}, false},
 		{&fsmpb.TaskSpec{Queue: "a", OnSuccess: []*fsmpb.TaskSpec{{Queue: "b"}}}, true},
 	} {
-		if got := submits(&fsm.Token{Rights: may}, []*fsmpb.TaskSpec{tt.spec}); got != tt.want {
+		if got := canSubmit(&fsm.Token{Rights: may}, []*fsmpb.TaskSpec{tt.spec}); got != tt.want {
 			t.Errorf("%v: %t", tt.spec, got)
 		}
 	}
@@ -61,14 +61,14 @@ func TestSubmits(t *testing.T) {
 // A push worker that shows a token which the table does not know gets no session.
 func TestPushWorkerWithUnknownToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		host := newPushHost("a")
+		host := newFakePushHost("a")
 		host.hello.Token = [16]byte{1}
 		r := newPushRig(t, host)
 		defer r.close()
 		id := r.submit("q", 1)[0]
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
-		if s := r.table.machine.SessionOf("p"); s != nil || r.task(id).State != fsm.Ready {
+		if s := r.state.machine.SessionOf("p"); s != nil || r.task(id).State != fsm.Ready {
 			t.Errorf("its session is %+v, and the task is %v", s, r.task(id).State)
 		}
 	})

@@ -32,36 +32,36 @@ type Position struct {
 	Age         time.Duration // since the last contact with the leader; 0 on the leader
 }
 
-// rounds lets linearizable reads share confirmations of leadership: a read that arrives
+// readRounds lets linearizable reads share confirmations of leadership: a read that arrives
 // before a round begins takes part in it, a later one waits for the next. One round runs
 // at a time.
-type rounds struct {
+type readRounds struct {
 	wake notify.Wakeup
 
 	mu   sync.Mutex
-	next *round
+	next *readRound
 }
 
-type round struct {
+type readRound struct {
 	done chan struct{}
 	err  error // set before done is closed
 }
 
-func newRounds() *rounds { return &rounds{wake: notify.NewWakeup()} }
+func newReadRounds() *readRounds { return &readRounds{wake: notify.NewWakeup()} }
 
 // join returns the round that has not begun yet.
-func (r *rounds) join() *round {
+func (r *readRounds) join() *readRound {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.next == nil {
-		r.next = &round{done: make(chan struct{})}
+		r.next = &readRound{done: make(chan struct{})}
 		r.wake.Notify()
 	}
 	return r.next
 }
 
-// begin starts the next round: later reads wait for another one.
-func (r *rounds) begin() *round {
+// startNext starts the next round: later reads wait for another one.
+func (r *readRounds) startNext() *readRound {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	x := r.next
@@ -73,34 +73,34 @@ func (r *rounds) begin() *round {
 func (l *leadership) confirmReads() {
 	for {
 		select {
-		case <-l.rounds.wake:
+		case <-l.readRounds.wake:
 		case <-l.closed:
 			return
 		}
-		x := l.rounds.begin()
-		l.e.count.rounds.Add(1)
+		x := l.readRounds.startNext()
+		l.e.counters.readRounds.Add(1)
 		x.err = l.e.replicator.ConfirmTerm(l.ctx, l.term)
 		close(x.done)
 	}
 }
 
-// confirm returns the leadership after a majority has confirmed it; they are asked after
+// confirmLeadership returns the leadership after a majority has confirmed it; they are asked after
 // this call.
-func (e *Engine) confirm(ctx context.Context) (*leadership, error) {
-	l, err := e.serving()
+func (e *Engine) confirmLeadership(ctx context.Context) (*leadership, error) {
+	l, err := e.activeLeadership()
 	if err != nil {
 		return nil, err
 	}
 	if mutant.On("M9") { // S12
 		return l, nil
 	}
-	x := l.rounds.join()
+	x := l.readRounds.join()
 	select {
 	case <-x.done:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	case <-l.closed:
-		return nil, e.notLeader()
+		return nil, e.notLeaderError()
 	}
 	if x.err != nil { // no majority answered: whether there is a leader is unknown
 		return nil, &NotLeaderError{}
@@ -111,7 +111,7 @@ func (e *Engine) confirm(ctx context.Context) (*leadership, error) {
 // Read calls f with the table once the level is met.
 func (e *Engine) Read(ctx context.Context, o ReadOptions, f func(*fsm.Machine)) (Position, error) {
 	if o.Level == Linearizable {
-		if _, err := e.confirm(ctx); err != nil {
+		if _, err := e.confirmLeadership(ctx); err != nil {
 			return Position{}, err
 		}
 	}
@@ -121,9 +121,9 @@ func (e *Engine) Read(ctx context.Context, o ReadOptions, f func(*fsm.Machine)) 
 		}
 	}
 	var p Position
-	e.table.mu.RLock()
-	defer e.table.mu.RUnlock()
-	p.Index, p.Term, _ = e.table.machine.Position()
-	f(e.table.machine)
+	e.state.mu.RLock()
+	defer e.state.mu.RUnlock()
+	p.Index, p.Term, _ = e.state.machine.Position()
+	f(e.state.machine)
 	return p, nil
 }

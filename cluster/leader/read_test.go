@@ -52,7 +52,7 @@ func TestLinearizableReadsShareARound(t *testing.T) {
 	})
 }
 
-func TestLinearizableReadIsRefusedAfterTheTermChanged(t *testing.T) {
+func TestLinearizableReadFailsAfterTermChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -74,7 +74,7 @@ func TestLinearizableReadIsRefusedAfterTheTermChanged(t *testing.T) {
 	})
 }
 
-func TestReadEndsWithLeadershipOrCtx(t *testing.T) {
+func TestReadFailsOnLostLeadershipOrCancellation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -98,7 +98,7 @@ func TestReadEndsWithLeadershipOrCtx(t *testing.T) {
 	})
 }
 
-func TestMinIndex(t *testing.T) {
+func TestReadWaitsForMinIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -125,7 +125,7 @@ func TestMinIndex(t *testing.T) {
 		if err != nil || p.Index != pos.Index+2 || time.Since(before) != 2*time.Second {
 			t.Errorf("got %+v, %v after %v", p, err, time.Since(before))
 		}
-		if n := r.e.waiters.n.Load(); n != 0 {
+		if n := r.e.waiters.total.Load(); n != 0 {
 			t.Errorf("%d waiters are left", n)
 		}
 	})
@@ -174,13 +174,13 @@ func TestWaitTask(t *testing.T) {
 		if _, ok := errors.AsType[*NotLeaderError](err); !ok {
 			t.Errorf("leadership moved: %v", err)
 		}
-		if n := r.e.waiters.n.Load(); n != 0 {
+		if n := r.e.waiters.total.Load(); n != 0 {
 			t.Errorf("%d waiters are left", n)
 		}
 	})
 }
 
-func TestRestoredTable(t *testing.T) {
+func TestRestoreWakesWaitersAndClosesStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -206,10 +206,10 @@ func TestRestoredTable(t *testing.T) {
 			}
 			m.Apply(i+1, 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: int64(i)}, Commands: []*fsmpb.Command{c}})
 		}
-		r.table.mu.Lock()
-		r.table.machine, r.raft.index = m, 10
+		r.state.mu.Lock()
+		r.state.machine, r.raft.index = m, 10
 		r.e.Restored()
-		r.table.mu.Unlock()
+		r.state.mu.Unlock()
 		if x := <-done; x == nil || x.State != fsm.Cancelled {
 			t.Errorf("waiting for a task: %v", x)
 		}

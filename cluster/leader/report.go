@@ -10,24 +10,24 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// maxUnanswered bounds how many items a worker may report before it reads their outcomes.
-const maxUnanswered = 2 * fsm.MaxSlots
+// maxUnacked bounds how many items a worker may report before it reads their outcomes.
+const maxUnacked = 2 * fsm.MaxSlots
 
-// itemBytes is the most that an item of a report takes without its texts.
-const itemBytes = 64
+// reportItemOverheadBytes is the most that an item of a report takes without its texts.
+const reportItemOverheadBytes = 64
 
-// unproposedReports are a stream's reports that are not in an entry yet.
-type unproposedReports struct {
+// pendingReports are a stream's reports that are not in an entry yet.
+type pendingReports struct {
 	done     []*fsmpb.Completion
 	failed   []*fsmpb.Failure
 	released []*fsmpb.Handback
 	revision uint64 // of the stream's token, when the rights for the oldest were looked up
 }
 
-func (p *unproposedReports) len() int { return len(p.done) + len(p.failed) + len(p.released) }
+func (p *pendingReports) len() int { return len(p.done) + len(p.failed) + len(p.released) }
 
-// report is a stream's part in an entry.
-type report struct {
+// inflightReport is a stream's part in an entry.
+type inflightReport struct {
 	stream *Stream
 	n      int // items
 }
@@ -36,7 +36,7 @@ type report struct {
 // to the stream afterwards. It blocks only while too many are unanswered or the clock is being
 // checked, and fails when the stream has ended.
 func (s *Stream) Report(ctx context.Context, c []*fsmpb.Completion, f []*fsmpb.Failure, r []*fsmpb.Handback) error {
-	if err := s.wait(ctx, func() bool { return s.unanswered < maxUnanswered }); err != nil {
+	if err := s.waitUntil(ctx, func() bool { return s.unacked < maxUnacked }); err != nil {
 		return err
 	}
 	l := s.l
@@ -56,13 +56,13 @@ func (s *Stream) Report(ctx context.Context, c []*fsmpb.Completion, f []*fsmpb.F
 	s.reports.done = appendReports(s.reports.done, c)
 	s.reports.failed = appendReports(s.reports.failed, f)
 	s.reports.released = appendReports(s.reports.released, r)
-	s.unanswered += len(c) + len(f) + len(r)
+	s.unacked += len(c) + len(f) + len(r)
 	l.reportsReceived += uint64(len(c) + len(f) + len(r))
-	if !s.dirty && s.reports.len() > 0 {
-		s.dirty = true
-		l.dirty = append(l.dirty, s)
+	if !s.hasQueuedReports && s.reports.len() > 0 {
+		s.hasQueuedReports = true
+		l.reportingStreams = append(l.reportingStreams, s)
 	}
-	l.work.Notify()
+	l.workReady.Notify()
 	return nil
 }
 
@@ -74,20 +74,20 @@ func appendReports[T any](have, more []T) []T {
 	return append(have, more...)
 }
 
-// takeReports moves a stream's reports into the entry: all items of a kind in one command.
+// addStreamReports moves a stream's reports into the entry: all items of a kind in one command.
 // It reports whether all fitted. An empty entry takes at least one.
-func (l *leadership) takeReports(d *draft, s *Stream, bytes, transitions int) bool {
+func (l *leadership) addStreamReports(d *entryDraft, s *Stream, bytes, transitions int) bool {
 	p := &s.reports
-	room := func(size int) bool {
+	fits := func(size int) bool {
 		if l.inflightBytes+d.bytes+size > maxInFlightBytes {
 			return false
 		}
 		return d.bytes == 0 || (d.bytes+size <= bytes && d.transitions < transitions)
 	}
-	n := s.session.worker
-	frame := len(s.principal) + len(n) + len(s.session.boot) + 48
-	done := prefix(p.done, func(c *fsmpb.Completion) bool {
-		size := itemBytes + len(c.GetResult()) + len(c.GetContentType()) + len(c.GetResultBlob())
+	worker := s.session.worker
+	frame := len(s.principal) + len(worker) + len(s.session.boot) + 48
+	done := takeWhile(p.done, func(c *fsmpb.Completion) bool {
+		size := reportItemOverheadBytes + len(c.GetResult()) + len(c.GetContentType()) + len(c.GetResultBlob())
 		for _, ref := range c.GetAttachments() {
 			size += len(ref) + 4
 		}
@@ -97,7 +97,7 @@ func (l *leadership) takeReports(d *draft, s *Stream, bytes, transitions int) bo
 		for _, r := range c.GetSignals() {
 			size += proto.Size(r) + 4
 		}
-		if !d.tryAdd(room, size) {
+		if !d.tryAdd(fits, size) {
 			return false
 		}
 		d.add(0, len(c.GetFollowUp()))
@@ -106,15 +106,15 @@ func (l *leadership) takeReports(d *draft, s *Stream, bytes, transitions int) bo
 	if len(done) > 0 {
 		p.done = p.done[len(done):]
 		l.addReport(d, s, len(done), frame, &fsmpb.Command{Kind: &fsmpb.Command_Complete{
-			Complete: &fsmpb.Complete{Worker: n, Boot: s.session.boot, Items: done},
+			Complete: &fsmpb.Complete{Worker: worker, Boot: s.session.boot, Items: done},
 		}})
 	}
-	failed := prefix(p.failed, func(f *fsmpb.Failure) bool {
-		size := itemBytes + len(f.GetResult()) + len(f.GetContentType()) + len(f.GetError()) + len(f.GetResultBlob())
+	failed := takeWhile(p.failed, func(f *fsmpb.Failure) bool {
+		size := reportItemOverheadBytes + len(f.GetResult()) + len(f.GetContentType()) + len(f.GetError()) + len(f.GetResultBlob())
 		if f.Park != nil || f.Suspend != nil || f.Restart != nil {
-			size = itemBytes + proto.Size(f)
+			size = reportItemOverheadBytes + proto.Size(f)
 		}
-		if !d.tryAdd(room, size) {
+		if !d.tryAdd(fits, size) {
 			return false
 		}
 		d.add(0, len(f.GetSuspend().GetStart())+len(f.GetSuspend().GetCancel()))
@@ -123,35 +123,35 @@ func (l *leadership) takeReports(d *draft, s *Stream, bytes, transitions int) bo
 	if len(failed) > 0 {
 		p.failed = p.failed[len(failed):]
 		l.addReport(d, s, len(failed), frame, &fsmpb.Command{Kind: &fsmpb.Command_Fail{
-			Fail: &fsmpb.Fail{Worker: n, Boot: s.session.boot, Items: failed},
+			Fail: &fsmpb.Fail{Worker: worker, Boot: s.session.boot, Items: failed},
 		}})
 	}
-	back := prefix(p.released, func(*fsmpb.Handback) bool { return d.tryAdd(room, itemBytes) })
-	if len(back) > 0 {
-		p.released = p.released[len(back):]
-		l.addReport(d, s, len(back), frame, &fsmpb.Command{Kind: &fsmpb.Command_Release{
-			Release: &fsmpb.Release{Worker: n, Boot: s.session.boot, Items: back},
+	released := takeWhile(p.released, func(*fsmpb.Handback) bool { return d.tryAdd(fits, reportItemOverheadBytes) })
+	if len(released) > 0 {
+		p.released = p.released[len(released):]
+		l.addReport(d, s, len(released), frame, &fsmpb.Command{Kind: &fsmpb.Command_Release{
+			Release: &fsmpb.Release{Worker: worker, Boot: s.session.boot, Items: released},
 		}})
 	}
 	if p.len() > 0 {
 		return false
 	}
-	*p = unproposedReports{}
-	s.room.Notify() // Goodbye waits for this
+	*p = pendingReports{}
+	s.unblocked.Notify() // Goodbye waits for this
 	return true
 }
 
 // tryAdd adds an item to the entry if there is room.
-func (d *draft) tryAdd(room func(int) bool, size int) bool {
-	if !room(size) {
+func (d *entryDraft) tryAdd(fits func(int) bool, size int) bool {
+	if !fits(size) {
 		return false
 	}
 	d.add(size, 1)
 	return true
 }
 
-// prefix returns the first items, up to the first that does not fit.
-func prefix[T any](items []T, fits func(T) bool) []T {
+// takeWhile returns the first items, up to the first that does not fit.
+func takeWhile[T any](items []T, fits func(T) bool) []T {
 	for i, it := range items {
 		if !fits(it) {
 			return items[:i:i]
@@ -160,30 +160,30 @@ func prefix[T any](items []T, fits func(T) bool) []T {
 	return items
 }
 
-func (l *leadership) addReport(d *draft, s *Stream, n, frame int, cmd *fsmpb.Command) {
+func (l *leadership) addReport(d *entryDraft, s *Stream, n, frame int, cmd *fsmpb.Command) {
 	cmd.Principal = s.principal
-	Token{Number: s.token.Number, Revision: s.reports.revision}.sign(cmd)
+	Token{Number: s.token.Number, Revision: s.reports.revision}.attachTo(cmd)
 	d.bytes += frame
-	place := classOf(cmd)
-	l.byClass[place] = append(l.byClass[place], entryCommand{cmd: cmd, report: report{stream: s, n: n}})
-	l.e.count.reports.Add(uint64(n))
+	phase := commandPhase(cmd)
+	l.commandsByPhase[phase] = append(l.commandsByPhase[phase], entryCommand{cmd: cmd, report: inflightReport{stream: s, n: n}})
+	l.e.counters.reports.Add(uint64(n))
 	if mutant.On("M1") {
 		early := fsm.Result{Outcome: fsm.Accepted}
-		l.sendOutcomes(&l.byClass[place][len(l.byClass[place])-1], &early)
+		l.sendOutcomes(&l.commandsByPhase[phase][len(l.commandsByPhase[phase])-1], &early)
 		l.flushStreams()
 	}
 	c := &s.consumer
 	c.reported += n
 	l.updateRoundRobins(c)
 	for i := range c.subscriptions {
-		if q := c.subscriptions[i].queue; c.free() > 0 && q.unreserved(true) > 0 {
+		if q := c.subscriptions[i].queue; c.freeSlots() > 0 && q.unreserved(true) > 0 {
 			l.spreadLater(q)
 		}
 	}
 }
 
-// reportSettled ends a report in flight: the table now shows the slots that it freed.
-func (l *leadership) reportSettled(r *report) {
+// settleReport ends a report in flight: the table now shows the slots that it freed.
+func (l *leadership) settleReport(r *inflightReport) {
 	c := &r.stream.consumer
 	c.reported -= r.n
 	if !c.removed {
@@ -199,10 +199,10 @@ func (l *leadership) sendOutcomes(x *entryCommand, res *fsm.Result) {
 		return // the worker reports again on its new stream
 	}
 	if res.Outcome != fsm.Accepted { // its token has changed: its rights are looked up when it attaches again
-		l.endStream(s, &RejectedError{Outcome: fsm.NoSession})
+		l.closeStream(s, &RejectedError{Outcome: fsm.NoSession})
 		return
 	}
-	answer := func(i int, task, fence uint64) {
+	addOutcome := func(i int, task, fence uint64) {
 		o := res.Outcome
 		if i < len(res.Outcomes) {
 			o = res.Outcomes[i]
@@ -213,15 +213,15 @@ func (l *leadership) sendOutcomes(x *entryCommand, res *fsm.Result) {
 	switch k := x.cmd.Kind.(type) {
 	case *fsmpb.Command_Complete:
 		for i, it := range k.Complete.GetItems() {
-			answer(i, it.GetTask(), it.GetFence())
+			addOutcome(i, it.GetTask(), it.GetFence())
 		}
 	case *fsmpb.Command_Fail:
 		for i, it := range k.Fail.GetItems() {
-			answer(i, it.GetTask(), it.GetFence())
+			addOutcome(i, it.GetTask(), it.GetFence())
 		}
 	case *fsmpb.Command_Release:
 		for i, it := range k.Release.GetItems() {
-			answer(i, it.GetTask(), it.GetFence())
+			addOutcome(i, it.GetTask(), it.GetFence())
 		}
 	}
 	l.flushLater(s)
@@ -234,12 +234,12 @@ func (s *Stream) KeepAlive() {
 	defer l.mu.Unlock()
 	if s.err == nil && l.open.Load() {
 		l.keepAlive(s.session)
-		l.e.count.heartbeats.Add(1)
+		l.e.counters.heartbeats.Add(1)
 	}
 }
 
-// maxHeartbeatsOwed is how many heartbeats the timer loop answers together at most.
-const maxHeartbeatsOwed = 32
+// maxDeferredHeartbeats is how many heartbeats the timer loop answers together at most.
+const maxDeferredHeartbeats = 32
 
 // Heartbeat keeps the session alive; count and hash describe what the worker holds. The
 // answer goes out with the next delivery, or with the next sweep of the timer loop: if an
@@ -256,17 +256,17 @@ func (s *Stream) Heartbeat(seq uint64, count int, hash uint64) {
 		return
 	}
 	l.keepAlive(s.session)
-	l.e.count.heartbeats.Add(1)
-	s.outbox.heartbeat = seq
-	if s.attempts.outOfStep(count, hash, l.aliveNow()) {
-		s.outbox.again = true
-		l.e.count.mismatches.Add(1)
+	l.e.counters.heartbeats.Add(1)
+	s.outbox.heartbeatSeq = seq
+	if s.attempts.checkHeartbeat(count, hash, l.sessionNow()) {
+		s.outbox.attachAgain = true
+		l.e.counters.mismatches.Add(1)
 	}
 	switch {
-	case heartbeatEvery(s.session.ttl) < 2*sweepEvery, !s.heartbeatOwed && len(l.heartbeatsOwed) == maxHeartbeatsOwed:
+	case heartbeatInterval(s.session.ttl) < 2*sessionCheckInterval, !s.heartbeatDeferred && len(l.deferredHeartbeats) == maxDeferredHeartbeats:
 		s.wake.Notify()
-	case !s.heartbeatOwed:
-		s.heartbeatOwed = true
-		l.heartbeatsOwed = append(l.heartbeatsOwed, s)
+	case !s.heartbeatDeferred:
+		s.heartbeatDeferred = true
+		l.deferredHeartbeats = append(l.deferredHeartbeats, s)
 	}
 }

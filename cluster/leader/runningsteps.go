@@ -10,8 +10,8 @@ import (
 
 // Like progress, running steps never enter the log. A new leader has them after each worker's next heartbeat.
 const (
-	// maxStepsOfAttempt is how many running steps of one attempt are kept: the oldest.
-	maxStepsOfAttempt = 16
+	// maxStepsPerAttempt is how many running steps of one attempt are kept: the oldest.
+	maxStepsPerAttempt = 16
 	// maxRunningSteps bounds those of all workers together.
 	maxRunningSteps = 128 << 10
 )
@@ -44,24 +44,24 @@ func (s *Stream) SetRunningSteps(reports []StepReport) {
 // SetRunningSteps replaces the running steps of a worker, and ignores reports about anything but its present attempts.
 // Errors: *NotLeaderError, and a refusal if the worker belongs to another token.
 func (e *Engine) SetRunningSteps(ctx context.Context, worker string, reports []StepReport) error {
-	l, err := e.serving()
+	l, err := e.activeLeadership()
 	if err != nil {
 		return err
 	}
 	now := e.clock.Now()
-	e.table.mu.RLock() // until the list is stored, so that it cannot outlast its session
-	defer e.table.mu.RUnlock()
-	if err := TokenFromContext(ctx).refuseForeign(e.table.machine, worker); err != nil {
+	e.state.mu.RLock() // until the list is stored, so that it cannot outlast its session
+	defer e.state.mu.RUnlock()
+	if err := TokenFromContext(ctx).checkWorkerOwner(e.state.machine, worker); err != nil {
 		return err
 	}
 	steps := workerSteps{byFence: make(map[uint64][]RunningStep)}
 	var t *fsm.Task
 	for _, r := range reports {
-		if len(steps.byFence[r.Fence]) == maxStepsOfAttempt {
+		if len(steps.byFence[r.Fence]) == maxStepsPerAttempt {
 			continue
 		}
 		if t == nil || t.ID != r.Task {
-			t, _ = e.table.machine.Task(r.Task)
+			t, _ = e.state.machine.Task(r.Task)
 		}
 		if !isAttemptOf(t, worker, r.Fence) || t.Fence == 0 {
 			continue
@@ -75,7 +75,7 @@ func (e *Engine) SetRunningSteps(ctx context.Context, worker string, reports []S
 }
 
 // setSteps replaces a worker's running steps. A list for which there is no room only removes the earlier one.
-func (v *live) setSteps(worker string, steps workerSteps) {
+func (v *liveStore) setSteps(worker string, steps workerSteps) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	others := int(v.stepCount.Load()) - v.steps[worker].count
@@ -97,11 +97,11 @@ func (e *Engine) RunningSteps(t *fsm.Task) []RunningStep {
 	l.live.mu.Lock()
 	reported := l.live.steps[t.Worker].byFence[t.Fence]
 	l.live.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(reported), func(r RunningStep) bool { return hasEnded(t, r) })
+	return slices.DeleteFunc(slices.Clone(reported), func(r RunningStep) bool { return isStepRecorded(t, r) })
 }
 
-// hasEnded reports whether the result of a reported step, or the failure of that try, has been recorded since.
-func hasEnded(t *fsm.Task, r RunningStep) bool {
+// isStepRecorded reports whether the result of a reported step, or the failure of that try, has been recorded since.
+func isStepRecorded(t *fsm.Task, r RunningStep) bool {
 	s := t.Steps()
 	if s.Find(fsm.StepKey{Kind: fsm.StepRun, Name: r.Name}) != nil {
 		return true

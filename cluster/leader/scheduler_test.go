@@ -23,51 +23,51 @@ func setSchedule(s *fsmpb.SetSchedule) *fsmpb.Command {
 	return &fsmpb.Command{Principal: "client:t", Kind: &fsmpb.Command_SetSchedule{SetSchedule: s}}
 }
 
-// leaderless is a table that a leader looks at only now and then.
-type leaderless struct {
+// scheduleSim is a table that a leader looks at only now and then.
+type scheduleSim struct {
 	t     *testing.T
 	m     *fsm.Machine
 	index uint64
 	fired []int64 // nominal times that made a task
 }
 
-func (l *leaderless) apply(now int64, c *fsmpb.Command) {
-	l.t.Helper()
-	l.index++
-	a := l.m.Apply(l.index, 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: now}, Commands: []*fsmpb.Command{c}})
+func (sim *scheduleSim) apply(now int64, c *fsmpb.Command) {
+	sim.t.Helper()
+	sim.index++
+	a := sim.m.Apply(sim.index, 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: now}, Commands: []*fsmpb.Command{c}})
 	for _, e := range a.Events {
 		if e.Kind == fsm.TaskSubmitted {
-			l.fired = append(l.fired, e.Task.Extras.FireTime)
+			sim.fired = append(sim.fired, e.Task.Extras.FireTime)
 		}
 	}
 	for _, o := range a.Results[0].Outcomes {
 		if o != fsm.Accepted {
-			l.t.Fatalf("what the leader proposed is answered %s", o)
+			sim.t.Fatalf("what the leader proposed is answered %s", o)
 		}
 	}
 }
 
-// look is the leader's: it proposes until nothing is due.
-func (l *leaderless) look(now int64) {
-	l.t.Helper()
+// fireDue is the leader's: it proposes until nothing is due.
+func (sim *scheduleSim) fireDue(now int64) {
+	sim.t.Helper()
 	for range 1000 {
-		s := l.m.Schedule("s")
+		s := sim.m.Schedule("s")
 		rule, err := cron.Parse(s.Cron, s.TimeZone)
 		if err != nil {
-			l.t.Fatal(err)
+			sim.t.Fatal(err)
 		}
-		items := fireItems(s, rule, now)
+		items := buildFireItems(s, rule, now)
 		if len(items) == 0 {
 			return
 		}
-		l.apply(now, &fsmpb.Command{Kind: &fsmpb.Command_Fire{Fire: &fsmpb.Fire{Items: items}}})
+		sim.apply(now, &fsmpb.Command{Kind: &fsmpb.Command_Fire{Fire: &fsmpb.Fire{Items: items}}})
 	}
-	l.t.Fatal("the leader has no end")
+	sim.t.Fatal("the leader has no end")
 }
 
-// TestMisfiresExactly compares what makes a task with the words of the policies,
+// TestMisfirePoliciesMatchReference compares what makes a task with the words of the policies,
 // over outages of random length (S11).
-func TestMisfiresExactly(t *testing.T) {
+func TestMisfirePoliciesMatchReference(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -76,7 +76,7 @@ func TestMisfiresExactly(t *testing.T) {
 		for _, policy := range []fsm.Misfire{fsm.MisfireLast, fsm.MisfireSkip, fsm.MisfireAll} {
 			t.Run(fmt.Sprint(rule, " ", policy), func(t *testing.T) {
 				now := time.Date(2026, 3, 28, 22, 0, 0, 0, time.UTC).UnixNano()
-				l := &leaderless{t: t, m: fsm.New()}
+				l := &scheduleSim{t: t, m: fsm.New()}
 				set := &fsmpb.SetSchedule{Schedule: "s", Cron: rule, TimeZone: "Europe/Berlin", Misfire: uint32(policy), MaxMisfires: 4}
 				l.apply(now, setSchedule(set))
 				parsed, err := cron.Parse(rule, "Europe/Berlin")
@@ -90,8 +90,8 @@ func TestMisfiresExactly(t *testing.T) {
 					if random.IntN(4) == 0 {
 						now += int64(time.Duration(random.IntN(120)) * time.Minute)
 					}
-					want = append(want, byTheBook(parsed, policy, 4, before, now)...)
-					l.look(now)
+					want = append(want, expectedFireTimes(parsed, policy, 4, before, now)...)
+					l.fireDue(now)
 				}
 				if !slices.Equal(want, l.fired) {
 					t.Errorf("fired at\n%v, want\n%v", l.fired, want)
@@ -101,8 +101,8 @@ func TestMisfiresExactly(t *testing.T) {
 	}
 }
 
-// byTheBook says which of the times that passed between two looks make a task.
-func byTheBook(rule *cron.Rule, policy fsm.Misfire, most int, before, now int64) []int64 {
+// expectedFireTimes says which of the times that passed between two looks make a task.
+func expectedFireTimes(rule *cron.Rule, policy fsm.Misfire, maxMisfires int, before, now int64) []int64 {
 	var missed, onTime []int64
 	for at, ok := rule.Next(time.Unix(0, before)); ok && at.UnixNano() <= now; at, ok = rule.Next(at) {
 		if now-at.UnixNano() > fsm.MisfireAfter {
@@ -113,18 +113,18 @@ func byTheBook(rule *cron.Rule, policy fsm.Misfire, most int, before, now int64)
 	}
 	switch {
 	case policy == fsm.MisfireAll:
-		return append(missed[max(len(missed)-most, 0):], onTime...)
+		return append(missed[max(len(missed)-maxMisfires, 0):], onTime...)
 	case policy == fsm.MisfireLast && len(onTime) == 0:
 		return missed[max(len(missed)-1, 0):]
 	}
 	return onTime
 }
 
-// fires returns the nominal times of all tasks of a schedule, sorted.
-func (r *rig) fires(name string) (at []time.Time) {
-	r.table.mu.RLock()
-	defer r.table.mu.RUnlock()
-	for t := range r.table.machine.TasksBefore(0) {
+// fireTimes returns the nominal times of all tasks of a schedule, sorted.
+func (r *rig) fireTimes(name string) (at []time.Time) {
+	r.state.mu.RLock()
+	defer r.state.mu.RUnlock()
+	for t := range r.state.machine.TasksBefore(0) {
 		if t.Extras != nil && t.Extras.Schedule == name {
 			at = append(at, time.Unix(0, t.Extras.FireTime).UTC())
 		}
@@ -133,17 +133,17 @@ func (r *rig) fires(name string) (at []time.Time) {
 	return at
 }
 
-// every returns times from the first one on, at most n.
-func every(first time.Time, d time.Duration, n int) (out []time.Time) {
+// evenlySpaced returns times from the first one on, at most n.
+func evenlySpaced(first time.Time, d time.Duration, n int) (out []time.Time) {
 	for i := range n {
 		out = append(out, first.Add(time.Duration(i)*d).UTC())
 	}
 	return out
 }
 
-// TestSchedulesFireThroughChangesOfLeader: each time once, whichever leads, and
+// TestSchedulesFireAcrossLeaderChanges: each time once, whichever leads, and
 // nothing is proposed in between.
-func TestSchedulesFireThroughChangesOfLeader(t *testing.T) {
+func TestSchedulesFireAcrossLeaderChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -159,13 +159,13 @@ func TestSchedulesFireThroughChangesOfLeader(t *testing.T) {
 		}
 		synctest.Wait()
 		n := int(time.Since(first)/(10*time.Second)) + 1
-		if diff := gocmp.Diff(every(first, 10*time.Second, n), r.fires("s")); diff != "" {
+		if diff := gocmp.Diff(evenlySpaced(first, 10*time.Second, n), r.fireTimes("s")); diff != "" {
 			t.Error(invariant.Violation("S11", "fire times (-want +got):\n%s", diff))
 		}
-		if entries := r.raft.count(); entries > n+2+5 { // the times, set and plan, the first entry of each term
+		if entries := r.raft.entryCount(); entries > n+2+5 { // the times, set and plan, the first entry of each term
 			t.Errorf("%d entries for %d times", entries, n)
 		}
-		r.sameTables()
+		r.checkFollowerMatches()
 	})
 }
 
@@ -187,15 +187,15 @@ func TestTwoLeadersFireOnce(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		synctest.Wait()
-		got := r.fires("s")
-		if diff := gocmp.Diff(every(first, time.Second, len(got)), got); diff != "" || len(got) < 20 {
+		got := r.fireTimes("s")
+		if diff := gocmp.Diff(evenlySpaced(first, time.Second, len(got)), got); diff != "" || len(got) < 20 {
 			t.Error(invariant.Violation("S11", "%d fire times (-want +got):\n%s", len(got), diff))
 		}
 	})
 }
 
-// TestManySchedulesAtOnce: they share entries.
-func TestManySchedulesAtOnce(t *testing.T) {
+// TestSimultaneousSchedulesShareEntries: they share entries.
+func TestSimultaneousSchedulesShareEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -206,21 +206,21 @@ func TestManySchedulesAtOnce(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		before := r.raft.count()
+		before := r.raft.entryCount()
 		time.Sleep(time.Hour)
 		synctest.Wait()
-		if tasks, _, _ := r.table.machine.Counts(); tasks != n {
+		if tasks, _, _ := r.state.machine.Counts(); tasks != n {
 			t.Errorf("%d tasks, want %d", tasks, n)
 		}
-		if entries := r.raft.count() - before; entries > 10 {
+		if entries := r.raft.entryCount() - before; entries > 10 {
 			t.Errorf("%d entries for %d schedules", entries, n)
 		}
 	})
 }
 
-// TestScheduleOfAnUnknownZone: a rule that this master cannot evaluate holds up
+// TestInvalidScheduleDoesNotBlockOthers: a rule that this master cannot evaluate holds up
 // no other one.
-func TestScheduleOfAnUnknownZone(t *testing.T) {
+func TestInvalidScheduleDoesNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -230,7 +230,7 @@ func TestScheduleOfAnUnknownZone(t *testing.T) {
 			}
 		}
 		time.Sleep(3*time.Minute + 30*time.Second)
-		if a, b := len(r.fires("a")), len(r.fires("b")); a != 0 || b != 3 {
+		if a, b := len(r.fireTimes("a")), len(r.fireTimes("b")); a != 0 || b != 3 {
 			t.Errorf("%d and %d fire times, want 0 and 3", a, b)
 		}
 	})

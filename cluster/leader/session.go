@@ -10,21 +10,21 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 )
 
-// sessions is what the leader knows about the table's sessions, and when it last heard
+// sessionTracker is what the leader knows about the table's sessions, and when it last heard
 // from them. Heartbeats never go through the log. Only a pulling process's first one is
 // recorded there, so that the next leader waits for them as well.
-type sessions struct {
-	level          uint16
-	principal      string // of the leader's own commands
-	byID           map[uint64]*session
-	byWorker       map[string]*session
-	heartbeatsOwed []*Stream // their heartbeats are answered by the next sweep
+type sessionTracker struct {
+	level              uint16
+	principal          string // of the leader's own commands
+	sessionsByID       map[uint64]*session
+	sessionsByWorker   map[string]*session
+	deferredHeartbeats []*Stream // their heartbeats are answered by the next sweep
 
 	// Sessions have a time of their own, which runs at most one sweep interval beyond the
 	// last sweep. If this process was frozen, it could not receive heartbeats, and no
 	// session expires for that. If a sweep is late, every deadline moves by as much.
-	aliveTime   time.Duration // the sessions' time
-	aliveTimeAt time.Duration // at this monotonic time
+	sessionTime     time.Duration // the sessions' time
+	sessionTimeMono time.Duration // at this monotonic time
 }
 
 // session is a worker process as seen by the leader.
@@ -34,7 +34,7 @@ type session struct {
 	boot            string
 	token           uint64 // the number of its process's; 0: none
 	ttl             time.Duration
-	lastAlive       time.Duration // alive time of the last sign of life
+	lastContact     time.Duration // alive time of the last sign of life
 	aliveUntil      time.Duration // pull: alive until then even without a message; 0: not looked up
 	stream          *Stream       // nil: none attached here
 	poll            *pendingPoll  // nil: none outstanding
@@ -45,187 +45,187 @@ type session struct {
 	sendsHeartbeats bool          // pull: it sends heartbeats, so their absence counts
 	expiring        bool          // an ExpireSession is in progress
 	pushAddr        string        // the address at which the leader reached it
-	refused         bool          // connections to pushAddr are refused: the process is dead
+	connRefused     bool          // connections to pushAddr are refused: the process is dead
 	draining        bool          // its process has said that it stops
-	leftAt          time.Duration // and its stream is gone since this session time; 0: it is not
+	disconnectedAt  time.Duration // and its stream is gone since this session time; 0: it is not
 }
 
-func (d *sessions) init() {
-	d.byID = make(map[uint64]*session)
-	d.byWorker = make(map[string]*session)
+func (t *sessionTracker) init() {
+	t.sessionsByID = make(map[uint64]*session)
+	t.sessionsByWorker = make(map[string]*session)
 }
 
-// heartbeatEvery is the interval that workers are asked to keep.
-func heartbeatEvery(ttl time.Duration) time.Duration { return min(ttl/4, 2*time.Second) }
+// heartbeatInterval is the interval that workers are asked to keep.
+func heartbeatInterval(ttl time.Duration) time.Duration { return min(ttl/4, 2*time.Second) }
 
 // loadSessions gives every session in the table one full TTL.
 func (l *leadership) loadSessions(m *fsm.Machine) {
-	l.sessions.init()
+	l.sessionTracker.init()
 	l.level = m.FeatureLevel()
 	l.principal = "master:" + l.e.cfg.Name
-	l.aliveTimeAt = l.e.mono()
+	l.sessionTimeMono = l.e.mono()
 	for rec := range m.Sessions() {
 		if rec.Ending == fsm.CauseNone {
-			l.sessionOpened(rec)
+			l.trackSession(rec)
 			if mutant.On("M8") {
-				l.byID[rec.ID].lastAlive -= time.Duration(rec.TTL)
+				l.sessionsByID[rec.ID].lastContact -= time.Duration(rec.TTL)
 			}
 		}
 	}
 }
 
-// sessionOpened adds a session, or updates what an attach changed in it.
-func (l *leadership) sessionOpened(rec *fsm.Session) *session {
-	s := l.byID[rec.ID]
+// trackSession adds a session, or updates what an attach changed in it.
+func (l *leadership) trackSession(rec *fsm.Session) *session {
+	s := l.sessionsByID[rec.ID]
 	if s == nil {
 		s = &session{id: rec.ID, worker: rec.Worker, boot: rec.Boot}
-		l.byID[rec.ID] = s
-		l.byWorker[rec.Worker] = s
+		l.sessionsByID[rec.ID] = s
+		l.sessionsByWorker[rec.Worker] = s
 	}
-	s.ttl, s.pull, s.pushAddr, s.refused = time.Duration(rec.TTL), rec.Pull, rec.Push, false
+	s.ttl, s.pull, s.pushAddr, s.connRefused = time.Duration(rec.TTL), rec.Pull, rec.Push, false
 	s.token = rec.Token
 	s.sendsHeartbeats = s.sendsHeartbeats || rec.Beats
-	s.draining, s.leftAt = rec.Draining, 0
-	s.lastAlive, s.aliveUntil, s.detached = l.aliveNow(), 0, false
+	s.draining, s.disconnectedAt = rec.Draining, 0
+	s.lastContact, s.aliveUntil, s.detached = l.sessionNow(), 0, false
 	return s
 }
 
-// sessionClosed ends the stream and poll of a session that the table has closed.
-func (l *leadership) sessionClosed(id uint64, cause fsm.Cause) {
-	s := l.byID[id]
+// untrackSession ends the stream and poll of a session that the table has closed.
+func (l *leadership) untrackSession(id uint64, cause fsm.Cause) {
+	s := l.sessionsByID[id]
 	if s == nil {
 		return
 	}
-	delete(l.byID, id)
-	if l.byWorker[s.worker] == s {
-		delete(l.byWorker, s.worker)
+	delete(l.sessionsByID, id)
+	if l.sessionsByWorker[s.worker] == s {
+		delete(l.sessionsByWorker, s.worker)
 	}
-	refused := &RejectedError{Outcome: fsm.NoSession}
+	rejection := &RejectedError{Outcome: fsm.NoSession}
 	if cause == fsm.CauseTakenOver || cause == fsm.CauseRemoved {
-		refused.Outcome = fsm.BootReplaced
+		rejection.Outcome = fsm.BootReplaced
 	}
 	if s.stream != nil {
-		l.endStream(s.stream, refused)
+		l.closeStream(s.stream, rejection)
 	}
 	if s.poll != nil {
-		l.endPoll(s.poll, refused)
+		l.failPoll(s.poll, rejection)
 	}
 }
 
-// aliveNow is the sessions' time.
-func (l *leadership) aliveNow() time.Duration {
+// sessionNow is the sessions' time.
+func (l *leadership) sessionNow() time.Duration {
 	if mutant.On("M7") {
 		return time.Duration(l.e.cfg.Wall().UnixNano())
 	}
-	return l.aliveTime + min(l.e.mono()-l.aliveTimeAt, 2*sweepEvery)
+	return l.sessionTime + min(l.e.mono()-l.sessionTimeMono, 2*sessionCheckInterval)
 }
 
 // keepAlive notes a sign of life.
-func (l *leadership) keepAlive(s *session) { s.lastAlive, s.aliveUntil = l.aliveNow(), 0 }
+func (l *leadership) keepAlive(s *session) { s.lastContact, s.aliveUntil = l.sessionNow(), 0 }
 
-// silent reports whether two heartbeats in a row are missing.
-func (l *leadership) silent(s *session) bool {
+// isUnresponsive reports whether two heartbeats in a row are missing.
+func (l *leadership) isUnresponsive(s *session) bool {
 	if s.poll != nil {
 		return false
 	}
-	every := heartbeatEvery(s.ttl)
+	interval := heartbeatInterval(s.ttl)
 	if s.pull { // it chooses how often it sends them
-		every = max(every, s.ttl/8)
+		interval = max(interval, s.ttl/8)
 	}
-	return l.aliveNow()-s.lastAlive > 2*every+every/4
+	return l.sessionNow()-s.lastContact > 2*interval+interval/4
 }
 
-// overdue reports whether the session has been silent for longer than it may be.
-func (l *leadership) overdue(s *session) bool {
-	if l.byID[s.id] != s || s.poll != nil {
+// isOverdue reports whether the session has been silent for longer than it may be.
+func (l *leadership) isOverdue(s *session) bool {
+	if l.sessionsByID[s.id] != s || s.poll != nil {
 		return false
 	}
-	now := l.aliveNow()
-	if s.refused || s.leftAt != 0 && now > s.leftAt+leaveGrace {
+	now := l.sessionNow()
+	if s.connRefused || s.disconnectedAt != 0 && now > s.disconnectedAt+disconnectGracePeriod {
 		return true
 	}
 	if s.pull && !s.sendsHeartbeats {
-		return s.aliveUntil != 0 && now > s.aliveUntil && now > s.lastAlive+s.ttl
+		return s.aliveUntil != 0 && now > s.aliveUntil && now > s.lastContact+s.ttl
 	}
-	return now > s.lastAlive+s.ttl
+	return now > s.lastContact+s.ttl
 }
 
-// mayTakeOver decides whether a new process of a worker may replace the old one at once:
+// checkTakeover decides whether a new process of a worker may replace the old one at once:
 // only when the old one has no live stream. A refusal costs no entry.
-func (l *leadership) mayTakeOver(ctx context.Context, worker, boot string) (bool, error) {
-	t := l.e.table
+func (l *leadership) checkTakeover(ctx context.Context, worker, boot string) (bool, error) {
+	t := l.e.state
 	t.mu.RLock()
-	foreign, replaced := TokenFromContext(ctx).refuseForeign(t.machine, worker), t.machine.IsBootRetired(worker, boot)
+	ownerErr, replaced := TokenFromContext(ctx).checkWorkerOwner(t.machine, worker), t.machine.IsBootRetired(worker, boot)
 	t.mu.RUnlock()
-	if foreign != nil {
-		return false, foreign
+	if ownerErr != nil {
+		return false, ownerErr
 	}
 	if replaced {
 		return false, &RejectedError{Outcome: fsm.BootReplaced}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s := l.byWorker[worker]
+	s := l.sessionsByWorker[worker]
 	if s == nil || s.boot == boot {
 		return false, nil
 	}
-	if s.detached || l.silent(s) {
+	if s.detached || l.isUnresponsive(s) {
 		return true, nil
 	}
 	return false, &RejectedError{Outcome: fsm.WorkerIDInUse}
 }
 
-// sweep proposes the end of overdue sessions and ends broken streams.
-func (l *leadership) sweep() {
+// checkSessions proposes the end of overdue sessions and ends broken streams.
+func (l *leadership) checkSessions() {
 	l.mu.Lock()
 	mono := l.e.mono()
-	l.aliveTime, l.aliveTimeAt = l.aliveNow(), mono
-	owing := l.heartbeatsOwed
-	l.heartbeatsOwed = nil
+	l.sessionTime, l.sessionTimeMono = l.sessionNow(), mono
+	deferred := l.deferredHeartbeats
+	l.deferredHeartbeats = nil
 	var pulls []*session
-	for _, s := range l.byID {
+	for _, s := range l.sessionsByID {
 		if s.stream != nil {
 			l.checkStream(s.stream)
 		}
 		switch {
 		case s.expiring:
-		case l.overdue(s):
-			l.expire(s)
-		case s.pull && !s.sendsHeartbeats && s.poll == nil && l.aliveTime > s.lastAlive+s.ttl && l.aliveTime > s.aliveUntil:
+		case l.isOverdue(s):
+			l.expireSession(s)
+		case s.pull && !s.sendsHeartbeats && s.poll == nil && l.sessionTime > s.lastContact+s.ttl && l.sessionTime > s.aliveUntil:
 			pulls = append(pulls, s)
 		}
 	}
-	for _, s := range owing {
-		s.heartbeatOwed = false
+	for _, s := range deferred {
+		s.heartbeatDeferred = false
 	}
 	l.mu.Unlock()
-	for _, s := range owing { // without the lock: the streams take it at once
+	for _, s := range deferred { // without the lock: the streams take it at once
 		s.wake.Notify()
 	}
 	if len(pulls) > 0 {
-		l.sweepPulls(pulls)
+		l.checkPullSessions(pulls)
 	}
 }
 
-func (l *leadership) expire(s *session) {
+func (l *leadership) expireSession(s *session) {
 	s.expiring = true
-	l.expired = append(l.expired, s)
-	l.e.count.expired.Add(1)
+	l.sessionsToExpire = append(l.sessionsToExpire, s)
+	l.e.counters.expiredSessions.Add(1)
 	l.e.log.Debug("session missed its heartbeats", slog.String("worker", s.worker), slog.Uint64("session", s.id))
-	l.work.Notify()
+	l.workReady.Notify()
 }
 
-// leaveGrace is how long a process that has said that it stops may be without a stream. It
+// disconnectGracePeriod is how long a process that has said that it stops may be without a stream. It
 // is long enough to attach again: after a short cut of the network, or because a worker
 // that had paused takes tasks again.
-const leaveGrace = time.Second
+const disconnectGracePeriod = time.Second
 
-// streamClosed notes that a process which has said that it stops has no stream any more:
+// handleStreamClosed notes that a process which has said that it stops has no stream any more:
 // its tasks need not wait for the TTL. Where tasks of a queue with self_fence may still
 // run, they must: no other worker may have them before that. A push worker is called again,
 // and found dead soon enough.
-func (l *leadership) streamClosed(m *fsm.Machine, s *session) {
-	if l.level < feature.TaskMatching || !s.draining || s.stream != nil || s.pushAddr != "" || l.byID[s.id] != s {
+func (l *leadership) handleStreamClosed(m *fsm.Machine, s *session) {
+	if l.level < feature.TaskMatching || !s.draining || s.stream != nil || s.pushAddr != "" || l.sessionsByID[s.id] != s {
 		return
 	}
 	for t := range m.HeldTasks(s.id) {
@@ -233,29 +233,29 @@ func (l *leadership) streamClosed(m *fsm.Machine, s *session) {
 			return
 		}
 	}
-	s.leftAt = max(l.aliveNow(), 1)
+	s.disconnectedAt = max(l.sessionNow(), 1)
 }
 
-// sweepPulls finds out how long sessions live that pull and send no heartbeats: until the
+// checkPullSessions finds out how long sessions live that pull and send no heartbeats: until the
 // last deadline of their attempts.
-func (l *leadership) sweepPulls(pulls []*session) {
-	t := l.e.table
+func (l *leadership) checkPullSessions(pulls []*session) {
+	t := l.e.state
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	clock := l.e.clock.Now()
+	now := l.e.clock.Now()
 	for _, s := range pulls {
-		last := s.lastAlive + s.ttl
+		last := s.lastContact + s.ttl
 		for held := range t.machine.HeldTasks(s.id) {
-			last = max(last, l.aliveTime+time.Duration(held.Deadline-clock))
+			last = max(last, l.sessionTime+time.Duration(held.Deadline-now))
 			if held.Deadline <= l.spareBefore {
 				last = max(last, l.sparedUntil)
 			}
 		}
 		s.aliveUntil = last + fsm.PullSessionSlop
-		if !s.expiring && l.overdue(s) {
-			l.expire(s)
+		if !s.expiring && l.isOverdue(s) {
+			l.expireSession(s)
 		}
 	}
 }

@@ -10,12 +10,12 @@ import (
 )
 
 func (r *rig) session(worker string) *fsm.Session {
-	r.table.mu.RLock()
-	defer r.table.mu.RUnlock()
-	return r.table.machine.SessionOf(worker)
+	r.state.mu.RLock()
+	defer r.state.mu.RUnlock()
+	return r.state.machine.SessionOf(worker)
 }
 
-func TestANewLeaderGivesEverySessionOneTTL(t *testing.T) {
+func TestNewLeaderGivesEverySessionOneTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -38,66 +38,66 @@ func TestANewLeaderGivesEverySessionOneTTL(t *testing.T) {
 
 // A process that was stopped and continues (SIGSTOP, SIGCONT, a suspended machine) could
 // not receive heartbeats: its lateness is added to every deadline.
-func TestASweeperThatWakesLateExpiresNobody(t *testing.T) {
-	r := newIdleRig(t, nil, systemSource())
+func TestLeaderPauseDoesNotExpireSessions(t *testing.T) {
+	r := newIdleRig(t, nil, systemTimeSource())
 	defer r.close()
-	h := &hands{wall: time.Now().UnixNano()}
+	h := &fakeTime{wall: time.Now().UnixNano()}
 	l := newLeadership(r.e, 1)
 	r.e.mono = h.source().mono
-	l.load(r.table.machine)
-	s := l.sessionOpened(&fsm.Session{ID: 1, Worker: "w", TTL: int64(10 * time.Second)})
-	look := func(d time.Duration) bool {
-		h.pass(d)
-		l.sweep()
-		return l.overdue(s)
+	l.load(r.state.machine)
+	s := l.trackSession(&fsm.Session{ID: 1, Worker: "w", TTL: int64(10 * time.Second)})
+	checkAfter := func(d time.Duration) bool {
+		h.advance(d)
+		l.checkSessions()
+		return l.isOverdue(s)
 	}
 	for range 4 * 9 {
-		if look(sweepEvery) {
+		if checkAfter(sessionCheckInterval) {
 			t.Fatal("overdue before its TTL")
 		}
 	}
-	h.pass(time.Hour) // frozen
-	if l.silent(s) != true || l.overdue(s) {
+	h.advance(time.Hour) // frozen
+	if l.isUnresponsive(s) != true || l.isOverdue(s) {
 		t.Error("the frozen hour counts before the sweeper has run")
 	}
-	if look(0) {
+	if checkAfter(0) {
 		t.Error("the frozen hour counts")
 	}
 	for range 2 {
-		look(sweepEvery)
+		checkAfter(sessionCheckInterval)
 	}
-	if !look(sweepEvery) {
+	if !checkAfter(sessionCheckInterval) {
 		t.Error("never overdue")
 	}
 }
 
-func TestTakeoverAfterAFreezeWaitsForTheOldProcess(t *testing.T) {
-	r := newIdleRig(t, nil, systemSource())
+func TestLeaderPauseDoesNotAllowTakeover(t *testing.T) {
+	r := newIdleRig(t, nil, systemTimeSource())
 	defer r.close()
-	h := &hands{}
+	h := &fakeTime{}
 	l := newLeadership(r.e, 1)
 	r.e.mono = h.source().mono
-	l.load(r.table.machine)
-	s := l.sessionOpened(&fsm.Session{ID: 1, Worker: "w", Boot: "b", TTL: int64(10 * time.Second)})
-	h.pass(time.Hour)
-	if l.silent(s) {
+	l.load(r.state.machine)
+	s := l.trackSession(&fsm.Session{ID: 1, Worker: "w", Boot: "b", TTL: int64(10 * time.Second)})
+	h.advance(time.Hour)
+	if l.isUnresponsive(s) {
 		t.Error("two heartbeats count as missed, though they could not be received")
 	}
-	if _, err := l.mayTakeOver(t.Context(), "w", "b2"); refused(err) != fsm.WorkerIDInUse {
+	if _, err := l.checkTakeover(t.Context(), "w", "b2"); rejectionOutcome(err) != fsm.WorkerIDInUse {
 		t.Errorf("got %v", err)
 	}
 }
 
 // A replaced process is told so by a poll, too, and not that its id is in use.
-func TestAReplacedProcessThatPollsIsToldSo(t *testing.T) {
+func TestPollOfReplacedProcessFailsWithBootReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		r.attach(hello("w", "old", 1, "q")).Close()
 		r.attach(hello("w", "b", 1, "q"))
-		p := pollOf("w", 1, 0)
+		p := newPoll("w", 1, 0)
 		p.Boot = "old"
-		if _, _, err := r.e.Poll(t.Context(), p); refused(err) != fsm.BootReplaced {
+		if _, _, err := r.e.Poll(t.Context(), p); rejectionOutcome(err) != fsm.BootReplaced {
 			t.Errorf("beside the live stream of its successor: %v", err)
 		}
 	})
@@ -108,7 +108,7 @@ func TestHeartbeatBeforeTheExpiryIsProposedSavesTheSession(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		s := r.attach(hello("w", "b", 1, "q"))
-		filled := r.fill() // the proposer has no room for an expiry
+		filled := r.fillPipeline() // the proposer has no room for an expiry
 		time.Sleep(12 * time.Second)
 		s.Heartbeat(1, 0, 0)
 		r.raft.resume()
@@ -122,7 +122,7 @@ func TestHeartbeatBeforeTheExpiryIsProposedSavesTheSession(t *testing.T) {
 
 // A heartbeat counts for the worker once it is answered. Attempts that fence themselves
 // end 0.99 TTL − 500 ms after the newest one that was: the next must be answered by then.
-func TestHeartbeatsAreAnsweredInTime(t *testing.T) {
+func TestHeartbeatsAreAcknowledgedInTime(t *testing.T) {
 	for _, ttl := range []time.Duration{time.Second, 1200 * time.Millisecond, 2 * time.Second, 10 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRig(t, nil)
@@ -186,7 +186,7 @@ func TestTimeoutsOfALeaderlessGapFireOneTTLLater(t *testing.T) {
 
 // Only those timeouts wait: everything else that falls due meanwhile does so in time, and
 // nothing spins.
-func TestASparedAttemptHoldsBackNothingElse(t *testing.T) {
+func TestPostponedTimeoutsDoNotDelayOtherTimers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -204,9 +204,9 @@ func TestASparedAttemptHoldsBackNothingElse(t *testing.T) {
 		r.e.End(Leader{})
 		time.Sleep(10 * time.Second) // there is no leader
 		r.begin(2)
-		h.Held = fences(held)
+		h.Held = sortedFences(held)
 		s = r.attach(h)
-		_, n := r.raft.since(0)
+		_, n := r.raft.entriesSince(0)
 		if b := r.next(s); len(b.Assignments) != 1 || b.Assignments[0].ID != 4 {
 			t.Errorf("the task whose delay ended in the gap: %+v", b)
 		}
@@ -224,13 +224,13 @@ func TestASparedAttemptHoldsBackNothingElse(t *testing.T) {
 		if b := r.next(s); len(b.Aborts) != 1 || b.Aborts[0].Task != 2 || time.Since(before) < 9*time.Second || time.Since(before) > 11*time.Second {
 			t.Errorf("the spared attempt: %+v after %v, want 10s", b, time.Since(before))
 		}
-		if entries, _ := r.raft.since(n); len(entries) > 10 {
+		if entries, _ := r.raft.entriesSince(n); len(entries) > 10 {
 			t.Errorf("%d entries", len(entries))
 		}
 	})
 }
 
-func TestEntriesOfATermComeAfterTheFormerTermsClock(t *testing.T) {
+func TestStampsIncreaseAcrossTerms(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -238,7 +238,7 @@ func TestEntriesOfATermComeAfterTheFormerTermsClock(t *testing.T) {
 		r.e.End(Leader{})
 		r.begin(2)
 		r.submit("q", 1)
-		entries, _ := r.raft.since(0)
+		entries, _ := r.raft.entriesSince(0)
 		if !slices.IsSortedFunc(entries, func(a, b *fsm.Entry) int { return int(a.Now - b.Now) }) {
 			t.Error("the table's clock went back")
 		}

@@ -24,32 +24,32 @@ type Stream struct {
 	token        Token
 	principal    string // of its reports
 
-	wake notify.Wakeup // Next has something to return
-	room notify.Wakeup // Report has room, Goodbye may go on
+	wake      notify.Wakeup // Next has something to return
+	unblocked notify.Wakeup // Report has room, Goodbye may go on
 
 	// The rest is guarded by leadership.mu.
-	consumer        consumer
-	outbox          outbox
-	attempts        attemptSet
-	delivery        Delivery // the last one that Next returned; its slices are reused
-	spareOutbox     outbox
-	toFlush         bool // to be woken at the end of this apply
-	err             error
-	soloFence       uint64 // the fence of a task that runs alone
-	targetFence     uint64 // the fence in the slot reserved for targets
-	toldNoMoreTasks bool   // NoMoreTasks
-	heartbeatOwed   bool   // in sessions.heartbeatsOwed
+	consumer          consumer
+	outbox            outbox
+	attempts          attemptSet
+	delivery          Delivery // the last one that Next returned; its slices are reused
+	spareOutbox       outbox
+	needsFlush        bool // to be woken at the end of this apply
+	err               error
+	soloFence         uint64 // the fence of a task that runs alone
+	targetFence       uint64 // the fence in the slot reserved for targets
+	sentNoMoreTasks   bool   // NoMoreTasks
+	heartbeatDeferred bool   // in sessionTracker.deferredHeartbeats
 
-	draining     bool          // its process ends
-	drained      bool          // an operator keeps tasks from its worker
-	stuck        []uint64      // void fences whose handlers do not return: each keeps a slot
-	outdatedFrom uint16        // see Hello.outdatedFrom
-	failedAt     time.Duration // session time when an entry of it failed; 0: none
-	unreadSince  time.Duration // session time since when the outbox has waited to be read; 0: empty
+	draining        bool          // its process ends
+	drained         bool          // an operator keeps tasks from its worker
+	stuck           []uint64      // void fences whose handlers do not return: each keeps a slot
+	outdatedAtLevel uint16        // see Hello.outdatedAtLevel
+	entryFailedAt   time.Duration // session time when an entry of it failed; 0: none
+	unreadSince     time.Duration // session time since when the outbox has waited to be read; 0: empty
 
-	reports    unproposedReports
-	dirty      bool // in entryBuilder.dirty
-	unanswered int  // items reported whose outcomes Next has not returned
+	reports          pendingReports
+	hasQueuedReports bool // in entryBuilder.reportingStreams
+	unacked          int  // items reported whose outcomes Next has not returned
 }
 
 func (s *Stream) addAttempt(t *fsm.Task) {
@@ -57,15 +57,15 @@ func (s *Stream) addAttempt(t *fsm.Task) {
 	if isTarget(t) {
 		s.targetFence = t.Fence
 	}
-	s.countSlots()
+	s.updateHeldSlots()
 	if t.Solo {
 		s.soloFence = t.Fence
 		s.updateBlocked()
 	}
 }
 
-// countSlots brings the number of slots in use up to date.
-func (s *Stream) countSlots() {
+// updateHeldSlots brings the number of slots in use up to date.
+func (s *Stream) updateHeldSlots() {
 	if s.consumer.held = s.attempts.len(); s.targetFence != 0 {
 		s.consumer.held--
 	}
@@ -79,9 +79,9 @@ func (s *Stream) countSlots() {
 // updateBlocked decides whether the stream may get tasks.
 func (s *Stream) updateBlocked() { s.consumer.blocked = s.draining || s.drained || s.soloFence != 0 }
 
-// workerChanged follows a worker that an operator drained, resumed or removed.
-func (l *leadership) workerChanged(m *fsm.Machine, id uint64) {
-	s, rec := l.byID[id], m.Session(id)
+// handleWorkerChanged follows a worker that an operator drained, resumed or removed.
+func (l *leadership) handleWorkerChanged(m *fsm.Machine, id uint64) {
+	s, rec := l.sessionsByID[id], m.Session(id)
 	switch {
 	case s == nil || rec == nil:
 	case s.stream != nil:
@@ -107,20 +107,20 @@ func (l *leadership) sendAssignment(s *Stream, t *fsm.Task) {
 // sendAbort tells the worker to stop an execution.
 func (l *leadership) sendAbort(s *Stream, a Abort) {
 	s.outbox.aborts = append(s.outbox.aborts, a)
-	s.attempts.markAborted(a.Fence, l.aliveNow())
+	s.attempts.markAborted(a.Fence, l.sessionNow())
 	l.flushLater(s)
 }
 
-// attemptEnded removes an attempt. The worker learns of it by an outcome, or was told to
+// removeAttempt removes an attempt. The worker learns of it by an outcome, or was told to
 // stop before.
-func (l *leadership) attemptEnded(s *Stream, fence uint64) {
+func (l *leadership) removeAttempt(s *Stream, fence uint64) {
 	if !s.attempts.remove(fence) {
 		return
 	}
 	if s.targetFence == fence {
 		s.targetFence = 0
 	}
-	s.countSlots()
+	s.updateHeldSlots()
 	if s.soloFence == fence {
 		s.soloFence = 0
 		s.updateBlocked()
@@ -129,8 +129,8 @@ func (l *leadership) attemptEnded(s *Stream, fence uint64) {
 	l.recheckConsumer(&s.consumer)
 }
 
-// endStream ends a stream: what is in its outbox still goes out, then Next fails.
-func (l *leadership) endStream(s *Stream, err error) {
+// closeStream ends a stream: what is in its outbox still goes out, then Next fails.
+func (l *leadership) closeStream(s *Stream, err error) {
 	if s.err != nil {
 		return
 	}
@@ -140,26 +140,26 @@ func (l *leadership) endStream(s *Stream, err error) {
 	if s.session.stream == s {
 		s.session.stream, s.session.detached = nil, true
 	}
-	s.reports = unproposedReports{}
-	if s.dirty {
-		s.dirty = false
-		l.dirty = slices.DeleteFunc(l.dirty, func(x *Stream) bool { return x == s })
+	s.reports = pendingReports{}
+	if s.hasQueuedReports {
+		s.hasQueuedReports = false
+		l.reportingStreams = slices.DeleteFunc(l.reportingStreams, func(x *Stream) bool { return x == s })
 	}
 	s.wake.Notify()
-	s.room.Notify()
+	s.unblocked.Notify()
 }
 
 // Attached returns what the session was opened with.
 func (s *Stream) Attached() Attached {
-	return Attached{Session: s.session.id, TTL: s.ttl, HeartbeatEvery: heartbeatEvery(s.ttl)}
+	return Attached{Session: s.session.id, TTL: s.ttl, HeartbeatEvery: heartbeatInterval(s.ttl)}
 }
 
 // Next waits for something to send. It returns an error when the stream has ended:
 // replaced, session closed, node stopped, ctx. The delivery is valid until the next call.
 func (s *Stream) Next(ctx context.Context) (*Delivery, error) {
 	for {
-		if b, err := s.take(); b != nil || err != nil {
-			return b, err
+		if delivery, err := s.takeDelivery(); delivery != nil || err != nil {
+			return delivery, err
 		}
 		select {
 		case <-s.wake:
@@ -169,23 +169,23 @@ func (s *Stream) Next(ctx context.Context) (*Delivery, error) {
 	}
 }
 
-func (s *Stream) take() (*Delivery, error) {
+func (s *Stream) takeDelivery() (*Delivery, error) {
 	s.l.mu.Lock()
 	defer s.l.mu.Unlock()
-	if s.outbox.empty() {
+	if s.outbox.isEmpty() {
 		return nil, s.err
 	}
 	if errors.Is(s.err, ErrSlowConsumer) || errors.Is(s.err, ErrStreamReplaced) {
 		return nil, s.err
 	}
 	s.outbox, s.spareOutbox = s.spareOutbox, s.outbox
-	s.spareOutbox.fill(&s.delivery)
+	s.spareOutbox.toDelivery(&s.delivery)
 	s.outbox.reset()
 	s.unreadSince = 0
 	s.attempts.markSent()
 	if n := len(s.delivery.Outcomes); n > 0 {
-		s.unanswered -= n
-		s.room.Notify()
+		s.unacked -= n
+		s.unblocked.Notify()
 	}
 	return &s.delivery, nil
 }
@@ -193,12 +193,12 @@ func (s *Stream) take() (*Delivery, error) {
 // Close unregisters the stream. The session stays until its TTL, unless its process had
 // said that it stops.
 func (s *Stream) Close() {
-	s.l.e.table.mu.RLock()
-	defer s.l.e.table.mu.RUnlock()
+	s.l.e.state.mu.RLock()
+	defer s.l.e.state.mu.RUnlock()
 	s.l.mu.Lock()
 	defer s.l.mu.Unlock()
-	s.l.endStream(s, ErrStreamReplaced)
-	s.l.streamClosed(s.l.e.table.machine, s.session)
+	s.l.closeStream(s, ErrStreamReplaced)
+	s.l.handleStreamClosed(s.l.e.state.machine, s.session)
 }
 
 // Drain stops further assignments.
@@ -208,7 +208,7 @@ func (s *Stream) Drain(ctx context.Context) error {
 	s.updateBlocked()
 	s.l.updateRoundRobins(&s.consumer)
 	s.l.mu.Unlock()
-	return s.change(ctx, &fsmpb.Command{
+	return s.proposeSessionChange(ctx, &fsmpb.Command{
 		Principal: s.principal,
 		Kind:      &fsmpb.Command_UpdateSession{UpdateSession: &fsmpb.UpdateSession{Session: s.session.id, Draining: true}},
 	})
@@ -221,7 +221,7 @@ func (s *Stream) Stuck(ctx context.Context, fences []uint64) error {
 	if s.l.featureLevel() < feature.TaskMatching {
 		return nil
 	}
-	err := s.change(ctx, updateCommand(ctx, s.session.worker, &fsmpb.UpdateSession{
+	err := s.proposeSessionChange(ctx, updateSessionCommand(ctx, s.session.worker, &fsmpb.UpdateSession{
 		Session: s.session.id, Stuck: &fsmpb.StuckSlots{Fences: fences},
 	}))
 	s.setStuck(fences) // the table may give it more now
@@ -232,7 +232,7 @@ func (s *Stream) setStuck(fences []uint64) {
 	s.l.mu.Lock()
 	defer s.l.mu.Unlock()
 	s.stuck = fences
-	s.countSlots()
+	s.updateHeldSlots()
 	s.l.updateRoundRobins(&s.consumer)
 	s.l.recheckConsumer(&s.consumer)
 	s.l.nextDueChanged.Notify() // the timer loop does that if no entry is applied
@@ -241,32 +241,32 @@ func (s *Stream) setStuck(fences []uint64) {
 // Withhold sets how many of its slots the worker has for other clusters at the moment. The leader
 // alone knows it: the table has all of them, and gives as many tasks as it is asked for.
 func (s *Stream) Withhold(slots int) {
-	s.l.e.table.mu.RLock()
-	defer s.l.e.table.mu.RUnlock()
+	s.l.e.state.mu.RLock()
+	defer s.l.e.state.mu.RUnlock()
 	s.l.mu.Lock()
 	defer s.l.mu.Unlock()
 	s.consumer.slots = max(s.slots-slots, 0)
 	s.l.updateRoundRobins(&s.consumer)
-	s.l.planConsumer(s.l.e.table.machine, &s.consumer)
+	s.l.planConsumer(s.l.e.state.machine, &s.consumer)
 	if len(s.l.planned) > 0 {
-		s.l.work.Notify()
+		s.l.workReady.Notify()
 	}
 }
 
 // Goodbye closes the session: its tasks return to their queues at once. Reports made
 // before go into the log before it.
 func (s *Stream) Goodbye(ctx context.Context) error {
-	if err := s.wait(ctx, func() bool { return s.reports.len() == 0 }); err != nil {
+	if err := s.waitUntil(ctx, func() bool { return s.reports.len() == 0 }); err != nil {
 		return err
 	}
-	return s.change(ctx, &fsmpb.Command{
+	return s.proposeSessionChange(ctx, &fsmpb.Command{
 		Principal: s.principal,
 		Kind:      &fsmpb.Command_CloseSession{CloseSession: &fsmpb.CloseSession{Session: s.session.id}},
 	})
 }
 
-func (s *Stream) change(ctx context.Context, cmd *fsmpb.Command) error {
-	res, _, err := s.l.propose(ctx, cmd, onApply{})
+func (s *Stream) proposeSessionChange(ctx context.Context, cmd *fsmpb.Command) error {
+	res, _, err := s.l.propose(ctx, cmd, applyHooks{})
 	if err != nil {
 		return fmt.Errorf("change session %d: %w", s.session.id, err)
 	}
@@ -276,12 +276,12 @@ func (s *Stream) change(ctx context.Context, cmd *fsmpb.Command) error {
 	return nil
 }
 
-// wait blocks until ok, called with leadership.mu held, returns true or the stream has
+// waitUntil blocks until ok, called with leadership.mu held, returns true or the stream has
 // ended.
-func (s *Stream) wait(ctx context.Context, ok func() bool) error {
+func (s *Stream) waitUntil(ctx context.Context, cond func() bool) error {
 	for {
 		s.l.mu.Lock()
-		err, done := s.err, ok()
+		err, done := s.err, cond()
 		s.l.mu.Unlock()
 		if err != nil {
 			return err
@@ -290,7 +290,7 @@ func (s *Stream) wait(ctx context.Context, ok func() bool) error {
 			return nil
 		}
 		select {
-		case <-s.room:
+		case <-s.unblocked:
 		case <-ctx.Done():
 			return ctx.Err()
 		}

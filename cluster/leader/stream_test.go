@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-func fences(tasks []*fsm.Task) []uint64 {
+func sortedFences(tasks []*fsm.Task) []uint64 {
 	out := make([]uint64, len(tasks))
 	for i, t := range tasks {
 		out[i] = t.Fence
@@ -22,21 +22,21 @@ func fences(tasks []*fsm.Task) []uint64 {
 	return out
 }
 
-func hashOf(fences ...uint64) (n int, hash uint64) {
+func heartbeatDigest(fences ...uint64) (n int, hash uint64) {
 	for _, f := range fences {
 		hash ^= splitmix64(f)
 	}
 	return len(fences), hash
 }
 
-// beat sends heartbeats every interval until stop.
-func beat(s *Stream, stop <-chan struct{}, held func() []uint64) {
+// sendHeartbeats sends heartbeats every interval until stop.
+func sendHeartbeats(s *Stream, stop <-chan struct{}, held func() []uint64) {
 	tick := time.NewTicker(s.Attached().HeartbeatEvery)
 	defer tick.Stop()
 	for seq := uint64(1); ; seq++ {
 		select {
 		case <-tick.C:
-			n, hash := hashOf(held()...)
+			n, hash := heartbeatDigest(held()...)
 			s.Heartbeat(seq, n, hash)
 		case <-stop:
 			return
@@ -44,14 +44,14 @@ func beat(s *Stream, stop <-chan struct{}, held func() []uint64) {
 	}
 }
 
-func refused(err error) fsm.Outcome {
+func rejectionOutcome(err error) fsm.Outcome {
 	if e, ok := errors.AsType[*RejectedError](err); ok {
 		return e.Outcome
 	}
 	return fsm.OutcomeNone
 }
 
-func TestAttachAgainResendsWhatWasLost(t *testing.T) {
+func TestReattachResendsLostAssignments(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -64,8 +64,8 @@ func TestAttachAgainResendsWhatWasLost(t *testing.T) {
 		h.Held = []uint64{got[0].Fence, 999} // the other two never arrived; 999 was never assigned
 		s = r.attach(h)
 		b := r.next(s)
-		if want := fences(got[1:]); !slices.Equal(fences(b.Assignments), want) {
-			t.Errorf("resent %v, want %v", fences(b.Assignments), want)
+		if want := sortedFences(got[1:]); !slices.Equal(sortedFences(b.Assignments), want) {
+			t.Errorf("resent %v, want %v", sortedFences(b.Assignments), want)
 		}
 		if len(b.Aborts) != 1 || b.Aborts[0].Fence != 999 {
 			t.Errorf("aborts %v", b.Aborts)
@@ -80,7 +80,7 @@ func TestAttachAgainResendsWhatWasLost(t *testing.T) {
 	})
 }
 
-func TestANewerStreamOfTheSameProcessReplacesTheOlder(t *testing.T) {
+func TestNewerStreamOfSameProcessReplacesOlder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -102,7 +102,7 @@ func TestANewerStreamOfTheSameProcessReplacesTheOlder(t *testing.T) {
 			t.Error("the newer stream got nothing")
 		}
 		_, err := r.e.Attach(t.Context(), hello("w", "b2", 1, "q"))
-		if refused(err) != fsm.WorkerIDInUse {
+		if rejectionOutcome(err) != fsm.WorkerIDInUse {
 			t.Errorf("the worker counts as gone: %v", err)
 		}
 	})
@@ -115,11 +115,11 @@ func TestTakeover(t *testing.T) {
 		s := r.attach(hello("w", "b1", 1, "q"))
 		r.submit("q", 1)
 		held := r.next(s).Assignments
-		n := r.raft.count()
-		if _, err := r.e.Attach(t.Context(), hello("w", "b2", 1, "q")); refused(err) != fsm.WorkerIDInUse {
+		n := r.raft.entryCount()
+		if _, err := r.e.Attach(t.Context(), hello("w", "b2", 1, "q")); rejectionOutcome(err) != fsm.WorkerIDInUse {
 			t.Fatalf("beside a live stream: %v", err)
 		}
-		if r.raft.count() != n {
+		if r.raft.entryCount() != n {
 			t.Error("the refusal was proposed")
 		}
 
@@ -128,17 +128,17 @@ func TestTakeover(t *testing.T) {
 		if b := r.next(s2); len(b.Assignments) != 1 || b.Assignments[0].Fence == held[0].Fence {
 			t.Errorf("got %v", b.Assignments)
 		}
-		if _, err := r.e.Attach(t.Context(), hello("w", "b1", 1, "q")); refused(err) != fsm.BootReplaced {
+		if _, err := r.e.Attach(t.Context(), hello("w", "b1", 1, "q")); rejectionOutcome(err) != fsm.BootReplaced {
 			t.Errorf("the replaced process: %v", err)
 		}
 
 		time.Sleep(5 * time.Second) // two heartbeats of 2 s are missing
 		s3 := r.attach(hello("w", "b3", 1, "q"))
-		if _, err := s2.Next(t.Context()); refused(err) != fsm.BootReplaced {
+		if _, err := s2.Next(t.Context()); rejectionOutcome(err) != fsm.BootReplaced {
 			t.Errorf("the silent stream: %v", err)
 		}
 		s3.Close()
-		if _, err := r.e.Attach(t.Context(), hello("w", "b2", 1, "q")); refused(err) != fsm.BootReplaced {
+		if _, err := r.e.Attach(t.Context(), hello("w", "b2", 1, "q")); rejectionOutcome(err) != fsm.BootReplaced {
 			t.Errorf("a replaced boot id: %v", err)
 		}
 	})
@@ -151,7 +151,7 @@ func TestTakeoverOnANewLeader(t *testing.T) {
 		r.attach(hello("w", "b1", 1, "q")).Close()
 		r.e.End(Leader{})
 		r.begin(2)
-		if _, err := r.e.Attach(t.Context(), hello("w", "b2", 1, "q")); refused(err) != fsm.WorkerIDInUse {
+		if _, err := r.e.Attach(t.Context(), hello("w", "b2", 1, "q")); rejectionOutcome(err) != fsm.WorkerIDInUse {
 			t.Errorf("before the old process had time to come: %v", err)
 		}
 		time.Sleep(5 * time.Second)
@@ -159,7 +159,7 @@ func TestTakeoverOnANewLeader(t *testing.T) {
 	})
 }
 
-func TestOutcomes(t *testing.T) {
+func TestEveryReportGetsAnOutcome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -191,7 +191,7 @@ func TestOutcomes(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		r.noIdleWork() // the released one came back
+		r.checkNoIdleSlots() // the released one came back
 	})
 }
 
@@ -211,9 +211,9 @@ func TestCancelAndTimeoutAbort(t *testing.T) {
 		}
 		var held []uint64
 		for len(held) < 2 {
-			held = append(held, fences(r.next(s).Assignments)...)
+			held = append(held, sortedFences(r.next(s).Assignments)...)
 		}
-		go beat(s, stop, func() []uint64 { return held })
+		go sendHeartbeats(s, stop, func() []uint64 { return held })
 		_, _, err := r.e.Propose(t.Context(), &fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: ids}}})
 		if err != nil {
 			t.Fatal(err)
@@ -265,12 +265,12 @@ func TestDrainAndGoodbye(t *testing.T) {
 		if len(b.Outcomes) != 1 {
 			t.Errorf("got %+v", b)
 		}
-		if _, err := s.Next(t.Context()); refused(err) != fsm.NoSession {
+		if _, err := s.Next(t.Context()); rejectionOutcome(err) != fsm.NoSession {
 			t.Errorf("after goodbye: %v", err)
 		}
-		r.table.mu.RLock()
-		defer r.table.mu.RUnlock()
-		if r.table.machine.SessionOf("w") != nil {
+		r.state.mu.RLock()
+		defer r.state.mu.RUnlock()
+		if r.state.machine.SessionOf("w") != nil {
 			t.Error("the session is still there")
 		}
 	})
@@ -327,13 +327,13 @@ func TestNoMoreTasks(t *testing.T) {
 	})
 }
 
-func TestSlowConsumerIsEnded(t *testing.T) {
+func TestSlowConsumerIsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		s := r.attach(hello("w", "b", 1, "q"))
 		stop := make(chan struct{})
-		go beat(s, stop, func() []uint64 { return nil })
+		go sendHeartbeats(s, stop, func() []uint64 { return nil })
 		r.submit("q", 1)
 		time.Sleep(12 * time.Second) // it sends heartbeats, but does not read
 		close(stop)
@@ -343,12 +343,12 @@ func TestSlowConsumerIsEnded(t *testing.T) {
 	})
 }
 
-func TestReportBlocksWhenTooManyAreUnanswered(t *testing.T) {
+func TestReportBlocksWhenTooManyAreUnacked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		s := r.attach(hello("w", "b", 1, "q"))
-		many := make([]*fsmpb.Handback, maxUnanswered)
+		many := make([]*fsmpb.Handback, maxUnacked)
 		for i := range many {
 			many[i] = &fsmpb.Handback{Task: 1, Fence: uint64(i + 1)}
 		}
@@ -360,7 +360,7 @@ func TestReportBlocksWhenTooManyAreUnanswered(t *testing.T) {
 		if err := s.Report(ctx, nil, nil, many[:1]); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v", err)
 		}
-		for n := 0; n < maxUnanswered; n += len(r.next(s).Outcomes) {
+		for n := 0; n < maxUnacked; n += len(r.next(s).Outcomes) {
 			synctest.Wait()
 		}
 		if err := s.Report(t.Context(), nil, nil, many[:1]); err != nil {
@@ -369,7 +369,7 @@ func TestReportBlocksWhenTooManyAreUnanswered(t *testing.T) {
 	})
 }
 
-func TestStreamsAreToldWhereTheLeaderIs(t *testing.T) {
+func TestStreamsAreRedirectedToNewLeader(t *testing.T) {
 	for name, test := range map[string]struct {
 		end, later Leader
 		want       string
@@ -401,7 +401,7 @@ func TestStreamsAreToldWhereTheLeaderIs(t *testing.T) {
 	}
 }
 
-func TestStopEndsStreams(t *testing.T) {
+func TestStopClosesStreams(t *testing.T) {
 	r := newRig(t, nil)
 	s := r.attach(hello("w", "b", 1, "q"))
 	r.close()
@@ -415,7 +415,7 @@ func TestStopEndsStreams(t *testing.T) {
 
 // A report whose entry failed while leadership stays is answered by ending the
 // stream: the worker attaches again and learns what held.
-func TestFailedReportEndsTheStream(t *testing.T) {
+func TestFailedReportClosesStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -429,7 +429,7 @@ func TestFailedReportEndsTheStream(t *testing.T) {
 		}
 		r.raft.fail(nil, false)
 		h := hello("w", "b", 1, "q")
-		h.Held = fences(held)
+		h.Held = sortedFences(held)
 		s = r.attach(h)
 		r.complete(s, held...)
 		if b := r.next(s); len(b.Outcomes) != 1 || b.Outcomes[0].Outcome != fsm.Accepted {
@@ -452,7 +452,7 @@ func TestAbandonedAttachLeavesNoStream(t *testing.T) {
 		synctest.Wait()
 		l := r.e.leadership.Load()
 		l.mu.Lock()
-		s := l.byWorker["w"]
+		s := l.sessionsByWorker["w"]
 		l.mu.Unlock()
 		if s == nil || s.stream != nil {
 			t.Errorf("got session %v", s)

@@ -19,66 +19,66 @@ type State struct {
 func NewState(m *fsm.Machine) *State { return &State{machine: m} }
 
 // View calls read with the read lock held. A panic releases the lock.
-func (t *State) View(read func(*fsm.Machine)) {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	read(t.machine)
+func (s *State) View(read func(*fsm.Machine)) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	read(s.machine)
 }
 
 // Update calls change with the write lock held. A panic releases the lock.
-func (t *State) Update(change func(*fsm.Machine)) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	change(t.machine)
+func (s *State) Update(change func(*fsm.Machine)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	change(s.machine)
 }
 
 // UpdateOrStayLocked is like Update, but a panic leaves the lock held. A half-changed machine is then
 // never read, even if a request handler recovers from the panic.
-func (t *State) UpdateOrStayLocked(change func(*fsm.Machine)) {
-	t.mu.Lock()
-	change(t.machine)
-	t.mu.Unlock()
+func (s *State) UpdateOrStayLocked(change func(*fsm.Machine)) {
+	s.mu.Lock()
+	change(s.machine)
+	s.mu.Unlock()
 }
 
 // Replace installs m as the state machine and then calls installed, both under one hold of the write lock.
 // A panic releases the lock.
-func (t *State) Replace(m *fsm.Machine, installed func()) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.machine = m
+func (s *State) Replace(m *fsm.Machine, installed func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.machine = m
 	installed()
 }
 
 // Unguarded returns the state machine without locking. It is for the goroutine that applies the log, to
 // read state that only log entries change, and for tests in which no other goroutine uses the table.
-func (t *State) Unguarded() *fsm.Machine { return t.machine }
+func (s *State) Unguarded() *fsm.Machine { return s.machine }
 
 // Snapshot returns a point-in-time snapshot of the state machine. It takes the write lock.
-func (t *State) Snapshot() *fsm.Snapshot {
-	var frozen *fsm.Snapshot
-	t.UpdateOrStayLocked(func(m *fsm.Machine) { frozen = m.Snapshot() })
-	return frozen
+func (s *State) Snapshot() *fsm.Snapshot {
+	var snapshot *fsm.Snapshot
+	s.UpdateOrStayLocked(func(m *fsm.Machine) { snapshot = m.Snapshot() })
+	return snapshot
 }
 
 // Archive returns the replicated state of the task archive. It takes the read lock.
-func (t *State) Archive() fsm.Archive {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	return t.machine.Archive()
+func (s *State) Archive() fsm.Archive {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.machine.Archive()
 }
 
 // FeatureLevel returns the table's feature level. It takes the read lock.
-func (t *State) FeatureLevel() uint32 {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	return uint32(t.machine.FeatureLevel())
+func (s *State) FeatureLevel() uint32 {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return uint32(s.machine.FeatureLevel())
 }
 
 // Member returns a member's record in the table, nil when there is none. It takes the read lock.
-func (t *State) Member(name string) *fsmpb.SetMember {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	for r := range t.machine.Members() {
+func (s *State) Member(name string) *fsmpb.SetMember {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for r := range s.machine.Members() {
 		if r.GetName() == name {
 			return r
 		}
@@ -87,15 +87,15 @@ func (t *State) Member(name string) *fsmpb.SetMember {
 }
 
 // Members returns all members' records. It takes the read lock.
-func (t *State) Members() []*fsmpb.SetMember {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	return slices.Collect(t.machine.Members())
+func (s *State) Members() []*fsmpb.SetMember {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return slices.Collect(s.machine.Members())
 }
 
 // ClusterLock returns whether the cluster requires TLS. It takes the read lock.
-func (t *State) ClusterLock() fsm.Lock {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	return t.machine.Lock()
+func (s *State) ClusterLock() fsm.Lock {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.machine.Lock()
 }

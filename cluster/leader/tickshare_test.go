@@ -11,23 +11,23 @@ import (
 )
 
 // Ticks are short for as long as other work is expected, and otherwise take their whole entry.
-func TestTicksShareEntries(t *testing.T) {
+func TestTicksAreLimitedDuringOtherWork(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		raised bool
 		delay  time.Duration
 		want   uint32
 	}{
-		{"soon after a submit", true, otherWorkLasts / 2, leastTick},
-		{"idle", true, 2 * otherWorkLasts, 0},
-		{"older masters know no limit", false, otherWorkLasts / 2, 0},
+		{"soon after a submit", true, otherWorkWindow / 2, minTickTransitions},
+		{"idle", true, 2 * otherWorkWindow, 0},
+		{"older masters know no limit", false, otherWorkWindow / 2, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newRig(t, nil)
 				defer r.close()
 				if tt.raised {
-					r.raise()
+					r.raiseFeatureLevel()
 				}
 				c := submitTo("reminders", 500)
 				for _, spec := range c.GetSubmit().Tasks {
@@ -37,9 +37,9 @@ func TestTicksShareEntries(t *testing.T) {
 				if _, _, err := r.e.Propose(t.Context(), c); err != nil {
 					t.Fatal(err)
 				}
-				_, n := r.raft.since(0)
+				_, n := r.raft.entriesSince(0)
 				time.Sleep(tt.delay + time.Second)
-				entries, _ := r.raft.since(n)
+				entries, _ := r.raft.entriesSince(n)
 				if most := entries[len(entries)-1].Commands[0].GetTick().GetMost(); most != tt.want {
 					t.Errorf("the last tick has the limit %d, want %d", most, tt.want)
 				}
@@ -51,13 +51,13 @@ func TestTicksShareEntries(t *testing.T) {
 	}
 }
 
-func TestTicksLeaveTheArchiveTime(t *testing.T) {
+func TestTicksSlowDownWhileArchiveIsBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var behind atomic.Bool
 		behind.Store(true)
 		r := newRig(t, &Config{ArchiveBehind: behind.Load})
 		defer r.close()
-		r.raise()
+		r.raiseFeatureLevel()
 		c := submitTo("reminders", 1000)
 		for _, spec := range c.GetSubmit().Tasks[1:] {
 			spec.Delay = int64(3 * time.Second)
@@ -66,42 +66,42 @@ func TestTicksLeaveTheArchiveTime(t *testing.T) {
 		if _, _, err := r.e.Propose(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(3*time.Second + archiveHoldsTicks*3/2)
-		if second, third := r.task(2*leastTick).State, r.task(3*leastTick).State; second != fsm.Ready || third != fsm.Scheduled {
+		time.Sleep(3*time.Second + archiveTickInterval*3/2)
+		if second, third := r.task(2*minTickTransitions).State, r.task(3*minTickTransitions).State; second != fsm.Ready || third != fsm.Scheduled {
 			t.Errorf("the tasks of the second tick are %v, and those of the third %v", second, third)
 		}
 		behind.Store(false)
-		time.Sleep(2 * archivePoll)
+		time.Sleep(2 * archivePollInterval)
 		if last := r.task(1000); last.State != fsm.Ready {
 			t.Errorf("when the archive has caught up, the last reminder is %v", last.State)
 		}
 	})
 }
 
-func TestTicksThatReadNoTaskGrow(t *testing.T) {
+func TestTickLimitGrowsForCheapTransitions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
-		r.raise()
-		r.e.table.mu.Lock()
-		r.e.table.machine.Spill(&fsm.Spill{Eager: true})
-		r.e.table.mu.Unlock()
+		r.raiseFeatureLevel()
+		r.e.state.mu.Lock()
+		r.e.state.machine.Spill(&fsm.Spill{Eager: true})
+		r.e.state.mu.Unlock()
 		c := submitTo("reminders", 1000)
 		for _, spec := range c.GetSubmit().Tasks {
-			spec.Delay = int64(otherWorkLasts / 2)
+			spec.Delay = int64(otherWorkWindow / 2)
 		}
 		c.GetSubmit().Tasks[0].Delay /= 2 // the first tick is as long as the submit
 		if _, _, err := r.e.Propose(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
-		_, n := r.raft.since(0)
-		time.Sleep(otherWorkLasts)
-		entries, _ := r.raft.since(n + 1)
+		_, n := r.raft.entriesSince(0)
+		time.Sleep(otherWorkWindow)
+		entries, _ := r.raft.entriesSince(n + 1)
 		var limits []uint32
 		for _, e := range entries {
 			limits = append(limits, e.Commands[0].GetTick().GetMost())
 		}
-		if !slices.Equal(limits, []uint32{leastTick, 2 * leastTick, 4 * leastTick}) {
+		if !slices.Equal(limits, []uint32{minTickTransitions, 2 * minTickTransitions, 4 * minTickTransitions}) {
 			t.Errorf("the ticks have the limits %v", limits)
 		}
 	})

@@ -9,67 +9,67 @@ import (
 // runTimers is the timer loop. It watches the sessions' deadlines and the table's next due
 // time, and after closing it ends the streams.
 func (l *leadership) runTimers() {
-	look := time.NewTimer(aligned.Next(sweepEvery))
-	defer look.Stop()
-	due := time.NewTimer(time.Hour)
-	defer due.Stop()
+	checkTimer := time.NewTimer(aligned.Next(sessionCheckInterval))
+	defer checkTimer.Stop()
+	tickTimer := time.NewTimer(time.Hour)
+	defer tickTimer.Stop()
 	for {
-		due.Reset(l.untilDue())
+		tickTimer.Reset(l.timeUntilTick())
 		select {
-		case <-look.C:
-			look.Reset(aligned.Next(sweepEvery))
-			l.sweep()
-		case <-due.C:
-			l.work.Notify()
+		case <-checkTimer.C:
+			checkTimer.Reset(aligned.Next(sessionCheckInterval))
+			l.checkSessions()
+		case <-tickTimer.C:
+			l.workReady.Notify()
 		case <-l.nextDueChanged:
 		case <-l.closed:
-			l.endStreamsAfterClose()
+			l.closeStreamsAfterGrace()
 			return
 		}
 		l.recheckPending()
 	}
 }
 
-// endStreamsAfterClose waits a moment for news of the next leader, so that the streams can
+// closeStreamsAfterGrace waits a moment for news of the next leader, so that the streams can
 // be told, and then ends them.
-func (l *leadership) endStreamsAfterClose() {
-	patience := time.NewTimer(time.Second)
-	defer patience.Stop()
+func (l *leadership) closeStreamsAfterGrace() {
+	timeout := time.NewTimer(time.Second)
+	defer timeout.Stop()
 	select {
-	case <-l.streamsEnded:
-	case <-patience.C:
+	case <-l.streamsClosed:
+	case <-timeout.C:
 		l.redirectStreams(Leader{})
 	case <-l.e.stopping:
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.endStreams(Leader{}, ErrStopped)
+		l.closeStreams(Leader{}, ErrStopped)
 	}
 }
 
-// untilDue is how long the timer loop may sleep before a Tick is due.
-func (l *leadership) untilDue() time.Duration {
+// timeUntilTick is how long the timer loop may sleep before a Tick is due.
+func (l *leadership) timeUntilTick() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	at := l.tickAt()
-	if at == 0 || l.ticking {
+	at := l.nextTickTime()
+	if at == 0 || l.tickInFlight {
 		return time.Hour // applied notifies nextDueChanged
 	}
 	if wait := l.tickDelay(); wait > 0 {
 		return wait
 	}
-	left := time.Duration(at - l.e.clock.Now())
-	if left <= 0 {
-		l.work.Notify()
-		return sweepEvery // the proposer may have no room now
+	remaining := time.Duration(at - l.e.clock.Now())
+	if remaining <= 0 {
+		l.workReady.Notify()
+		return sessionCheckInterval // the proposer may have no room now
 	}
-	return min(left, time.Hour)
+	return min(remaining, time.Hour)
 }
 
 // tickDelay is how long Ticks are still held back after an entry failed, or for the archive.
 func (l *leadership) tickDelay() time.Duration {
 	now := l.e.mono()
-	if now >= l.ticksFrom && now < l.tickedAt+archiveHoldsTicks && l.archiveBehind() {
-		return archivePoll
+	if now >= l.tickRetryAt && now < l.lastTickAt+archiveTickInterval && l.isArchiveBehind() {
+		return archivePollInterval
 	}
-	return l.ticksFrom - now
+	return l.tickRetryAt - now
 }

@@ -29,28 +29,28 @@ func TokenFromContext(ctx context.Context) Token {
 }
 
 // Principal adds the token's name to who somebody says that he is, as in "worker:w1/builder".
-func (t Token) Principal(who string) string {
+func (t Token) Principal(identity string) string {
 	if t.Name == "" {
-		return who
+		return identity
 	}
-	return who + "/" + t.Name
+	return identity + "/" + t.Name
 }
 
-// sign puts the token into a command of its holder.
-func (t Token) sign(cmd *fsmpb.Command) {
+// attachTo puts the token into a command of its holder.
+func (t Token) attachTo(cmd *fsmpb.Command) {
 	if t.Number == 0 {
 		return
 	}
 	cmd.Token = t.Number
-	if needsRights(cmd) {
+	if needsPermissionCheck(cmd) {
 		cmd.TokenRevision = t.Revision
 	}
 }
 
-// needsRights reports whether a command depends on the rights of its caller as they are now. What
+// needsPermissionCheck reports whether a command depends on the rights of its caller as they are now. What
 // a session does does not: it ends with its rights. So a change of a token disturbs none of its
 // workers that may go on.
-func needsRights(cmd *fsmpb.Command) bool {
+func needsPermissionCheck(cmd *fsmpb.Command) bool {
 	switch k := cmd.GetKind().(type) {
 	case *fsmpb.Command_Complete:
 		for _, c := range k.Complete.GetItems() {
@@ -67,8 +67,8 @@ func needsRights(cmd *fsmpb.Command) bool {
 	return true
 }
 
-// refuseForeign returns an error if a worker belongs to the holder of another token.
-func (t Token) refuseForeign(m *fsm.Machine, worker string) error {
+// checkWorkerOwner returns an error if a worker belongs to the holder of another token.
+func (t Token) checkWorkerOwner(m *fsm.Machine, worker string) error {
 	if m.BelongsToOther(worker, t.Number) {
 		return &RejectedError{Outcome: fsm.OtherToken}
 	}

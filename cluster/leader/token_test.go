@@ -11,9 +11,9 @@ import (
 )
 
 // setToken makes or changes a token and returns a context of its holder.
-func (r *rig) setToken(name string, may ...string) context.Context {
+func (r *rig) setToken(name string, permissions ...string) context.Context {
 	r.t.Helper()
-	set := &fsmpb.SetToken{Name: name, Rights: may, Secrets: []*fsmpb.TokenSecret{{Id: []byte(name), Sum: []byte(name)}}}
+	set := &fsmpb.SetToken{Name: name, Rights: permissions, Secrets: []*fsmpb.TokenSecret{{Id: []byte(name), Sum: []byte(name)}}}
 	if old := r.token(name); old != nil {
 		set.Revision = old.Revision
 	}
@@ -26,14 +26,14 @@ func (r *rig) setToken(name string, may ...string) context.Context {
 }
 
 func (r *rig) token(name string) *fsm.Token {
-	r.table.mu.RLock()
-	defer r.table.mu.RUnlock()
-	return r.table.machine.Tokens().Named(name)
+	r.state.mu.RLock()
+	defer r.state.mu.RUnlock()
+	return r.state.machine.Tokens().Named(name)
 }
 
-// TestTokenOfWorker: every way in refuses the holder of another token (S22), and a worker whose
+// TestWorkerIsBoundToItsToken: every way in refuses the holder of another token (S22), and a worker whose
 // token may no longer work is told so as if its session had been closed (S21).
-func TestTokenOfWorker(t *testing.T) {
+func TestWorkerIsBoundToItsToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -48,13 +48,13 @@ func TestTokenOfWorker(t *testing.T) {
 			Worker: "w", Boot: "b", Items: []*fsmpb.Completion{{Task: task.ID, Fence: task.Fence}},
 		}}}
 		for name, err := range map[string]error{
-			"attach":    second(r.e.Attach(other, hello("w", "b", 1, "work"))),
-			"take over": second(r.e.Attach(other, hello("w", "b2", 1, "work"))),
-			"poll":      third(r.e.Poll(other, Poll{Hello: hello("w", "b", 1, "work"), Seq: 1, Max: 1})),
-			"heartbeat": third(r.e.Heartbeat(other, "w", "b", nil)),
+			"attach":    errOfTwo(r.e.Attach(other, hello("w", "b", 1, "work"))),
+			"take over": errOfTwo(r.e.Attach(other, hello("w", "b2", 1, "work"))),
+			"poll":      errOfThree(r.e.Poll(other, Poll{Hello: hello("w", "b", 1, "work"), Seq: 1, Max: 1})),
+			"heartbeat": errOfThree(r.e.Heartbeat(other, "w", "b", nil)),
 			"live":      r.e.AddLive(other, "w", []*Progress{{Task: task.ID, Fence: task.Fence}}, nil),
 		} {
-			if refused(err) != fsm.OtherToken {
+			if rejectionOutcome(err) != fsm.OtherToken {
 				t.Errorf("%s with another token: %v", name, err)
 			}
 		}
@@ -62,15 +62,15 @@ func TestTokenOfWorker(t *testing.T) {
 			t.Errorf("complete with another token: %v, %v", res.Outcome, err)
 		}
 		r.setToken("own", "work:elsewhere")
-		if _, err := s.Next(t.Context()); refused(err) != fsm.NoSession {
+		if _, err := s.Next(t.Context()); rejectionOutcome(err) != fsm.NoSession {
 			t.Errorf("the stream of a worker without rights: %v", err)
 		}
 	})
 }
 
-// TestTokenChangesUnderStream: a report counts though the token has changed meanwhile, as long as
+// TestTokenChangeDuringStream: a report counts though the token has changed meanwhile, as long as
 // nothing in it depends on the token's rights. Otherwise the worker has to attach again.
-func TestTokenChangesUnderStream(t *testing.T) {
+func TestTokenChangeDuringStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
@@ -95,12 +95,12 @@ func TestTokenChangesUnderStream(t *testing.T) {
 		if err := s.Report(ctx, []*fsmpb.Completion{{Task: got[1].ID, Fence: got[1].Fence, FollowUp: follow}}, nil, nil); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := s.Next(t.Context()); refused(err) != fsm.NoSession {
+		if _, err := s.Next(t.Context()); rejectionOutcome(err) != fsm.NoSession {
 			t.Errorf("a report with a follow-up under old rights: %v", err)
 		}
-		r.table.mu.RLock()
-		defer r.table.mu.RUnlock()
-		if task, _ := r.table.machine.Task(got[1].ID); task.State != fsm.Running {
+		r.state.mu.RLock()
+		defer r.state.mu.RUnlock()
+		if task, _ := r.state.machine.Task(got[1].ID); task.State != fsm.Running {
 			t.Errorf("the task is %v", task.State)
 		}
 	})
@@ -127,12 +127,12 @@ func TestTokenPrincipal(t *testing.T) {
 	})
 }
 
-func second[T any](_ T, err error) error { return err }
+func errOfTwo[T any](_ T, err error) error { return err }
 
-func third[T, U any](_ T, _ U, err error) error { return err }
+func errOfThree[T, U any](_ T, _ U, err error) error { return err }
 
-// TestTokenOfContext: a context without a token is that of somebody who has none.
-func TestTokenOfContext(t *testing.T) {
+// TestContextWithoutToken: a context without a token is that of somebody who has none.
+func TestContextWithoutToken(t *testing.T) {
 	if got := TokenFromContext(t.Context()); got != (Token{}) || got.Principal("client:1") != "client:1" {
 		t.Errorf("a context without a token has %+v", got)
 	}

@@ -8,12 +8,12 @@ import (
 )
 
 // A token's holders have the tasks of a second at once, and then its rate.
-func TestRate(t *testing.T) {
+func TestTokenRateAllowsOneSecondBurst(t *testing.T) {
 	now := time.Unix(1_000_000, 0)
-	var r rates
+	var r tokenRateLimiter
 	submits := func(token *fsm.Token, n int, begun bool, want time.Duration) {
 		t.Helper()
-		if got := r.take(token, n, begun, now); got != want {
+		if got := r.reserve(token, n, begun, now); got != want {
 			t.Fatalf("%d tasks at %d/s: wait %s, want %s", n, token.Rate, got, want)
 		}
 	}
@@ -44,14 +44,14 @@ func TestRate(t *testing.T) {
 	submits(faster, 1, false, 0)
 }
 
-func TestRatesAreForgotten(t *testing.T) {
-	var r rates
+func TestIdleTokenRatesAreEvicted(t *testing.T) {
+	var r tokenRateLimiter
 	now := time.Unix(1_000_000, 0)
 	for n := range uint64(3 * fsm.MaxTokens) {
-		r.take(&fsm.Token{Number: n + 1, Rate: 1}, 1, false, now)
+		r.reserve(&fsm.Token{Number: n + 1, Rate: 1}, 1, false, now)
 		now = now.Add(time.Second)
 	}
-	if len(r.earned) > fsm.MaxTokens {
-		t.Errorf("%d tokens are remembered, want at most %d", len(r.earned), fsm.MaxTokens)
+	if len(r.states) > fsm.MaxTokens {
+		t.Errorf("%d tokens are remembered, want at most %d", len(r.states), fsm.MaxTokens)
 	}
 }

@@ -15,15 +15,15 @@ type TraceEvent struct {
 	Task  *fsm.Task // frozen, as the change left it
 }
 
-// maxTraceEvents is how many events may wait for Config.TraceEvents.
-const maxTraceEvents = 8192
+// maxQueuedTraceEvents is how many events may wait for Config.TraceEvents.
+const maxQueuedTraceEvents = 8192
 
-// traceEvents passes changes under this node's leadership to Config.TraceEvents, outside
+// traceEventQueue passes changes under this node's leadership to Config.TraceEvents, outside
 // of Apply. Nothing waits for that function: events that it cannot take in time are lost,
 // and counted.
-type traceEvents struct {
-	waiting chan TraceEvent // nil: Config.TraceEvents is not set
-	warned  bool            // the loss was logged
+type traceEventQueue struct {
+	events chan TraceEvent // nil: Config.TraceEvents is not set
+	warned bool            // the loss was logged
 }
 
 // queueTraceEvents queues the trace events of one entry. Called in log order with State.mu
@@ -35,9 +35,9 @@ func (e *Engine) queueTraceEvents(a *fsm.Applied) {
 			continue
 		}
 		select {
-		case e.traceEvents.waiting <- TraceEvent{ev.Kind, ev.Cause, ev.Fence, ev.Task}:
+		case e.traceEvents.events <- TraceEvent{ev.Kind, ev.Cause, ev.Fence, ev.Task}:
 		default:
-			e.count.unobserved.Add(1)
+			e.counters.droppedTraceEvents.Add(1)
 		}
 	}
 }
@@ -47,13 +47,13 @@ func (e *Engine) queueTraceEvents(a *fsm.Applied) {
 func (e *Engine) sendTraceEvents() {
 	for {
 		select {
-		case s := <-e.traceEvents.waiting:
+		case s := <-e.traceEvents.events:
 			e.cfg.TraceEvents(s)
-			e.warnOfLoss()
+			e.warnIfTraceEventsDropped()
 		case <-e.stopping:
 			for {
 				select {
-				case s := <-e.traceEvents.waiting:
+				case s := <-e.traceEvents.events:
 					e.cfg.TraceEvents(s)
 				default:
 					return
@@ -63,9 +63,9 @@ func (e *Engine) sendTraceEvents() {
 	}
 }
 
-// warnOfLoss warns once that traces have gaps; the counter continues.
-func (e *Engine) warnOfLoss() {
-	if n := e.count.unobserved.Load(); n > 0 && !e.traceEvents.warned {
+// warnIfTraceEventsDropped warns once that traces have gaps; the counter continues.
+func (e *Engine) warnIfTraceEventsDropped() {
+	if n := e.counters.droppedTraceEvents.Load(); n > 0 && !e.traceEvents.warned {
 		e.traceEvents.warned = true
 		e.log.Warn("more traced tasks than can be observed: traces have holes", slog.Uint64("lost", n))
 	}

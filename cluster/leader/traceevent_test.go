@@ -26,13 +26,13 @@ func TestTraceEvents(t *testing.T) {
 		r.apply(traced)
 		s := r.attach(hello("w", "b", 2, "q"))
 		r.complete(s, r.next(s).Assignments...)
-		for range maxTraceEvents { // more than can wait, while the function does not return
+		for range maxQueuedTraceEvents { // more than can wait, while the function does not return
 			many := submitTo("p", 1)
 			many.GetSubmit().Tasks[0].Traceparent = []byte("trace")
 			r.apply(many)
 		}
 		synctest.Wait()
-		if lost := r.e.count.unobserved.Load(); lost == 0 || lost > maxTraceEvents {
+		if lost := r.e.counters.droppedTraceEvents.Load(); lost == 0 || lost > maxQueuedTraceEvents {
 			t.Errorf("%d events were lost", lost)
 		}
 		close(gate)

@@ -10,7 +10,7 @@ import (
 
 // Whoever asks for a task's end a moment late gets it, though its queue keeps no records. A
 // deleted record is gone.
-func TestEndOfTrimmedTask(t *testing.T) {
+func TestWaitFindsRecentlyTrimmedTask(t *testing.T) {
 	r := newRig(t, nil)
 	defer r.close()
 	order := func(c *fsmpb.Command) {
@@ -60,7 +60,7 @@ func TestEndOfTrimmedTask(t *testing.T) {
 
 // Trimmed records take a bounded amount of memory; the newest stay.
 func TestTrimmedRecordsAreBounded(t *testing.T) {
-	var x trimmed
+	var x trimmedCache
 	large := &fsm.ResultFields{Result: make([]byte, 1<<20)}
 	for id := range uint64(100) {
 		x.add(&fsm.Task{ID: id + 1, ResultFields: large})
@@ -70,17 +70,17 @@ func TestTrimmedRecordsAreBounded(t *testing.T) {
 	}
 }
 
-// TestTrimmedRecordsMakeRoom: a master that is short of memory keeps none.
-func TestTrimmedRecordsMakeRoom(t *testing.T) {
+// TestLowMemoryClearsTrimmedCache: a master that is short of memory keeps none.
+func TestLowMemoryClearsTrimmedCache(t *testing.T) {
 	r := newRig(t, nil)
 	defer r.close()
-	r.table.mu.Lock()
+	r.state.mu.Lock()
 	r.e.trimmed.add(&fsm.Task{ID: 7, Options: new(fsm.Options), ResultFields: new(fsm.ResultFields)})
-	r.table.mu.Unlock()
+	r.state.mu.Unlock()
 	r.e.SetMemoryLow(true)
 	r.apply(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{1}}}})
-	r.table.mu.RLock()
-	defer r.table.mu.RUnlock()
+	r.state.mu.RLock()
+	defer r.state.mu.RUnlock()
 	if r.e.trimmed.get(7) != nil {
 		t.Error("it is still kept")
 	}
@@ -90,11 +90,11 @@ func TestTrimmedRecordsMakeRoom(t *testing.T) {
 // table keeps for longer takes no memory here.
 func TestOnlyRecentRecordsAreKept(t *testing.T) {
 	for kept, want := range map[uint64]bool{0: true, trimmedSlots - 1: true, fsm.DefaultRetainCount: false} {
-		var x trimmed
+		var x trimmedCache
 		const n = 3 * trimmedSlots
 		for id := uint64(1); id <= n; id++ {
 			task := &fsm.Task{ID: id, FinishedAt: int64(id), ResultFields: new(fsm.ResultFields)}
-			x.applied(&fsm.Applied{Stamp: int64(id + kept), Events: []fsm.Event{{Kind: fsm.TaskTrimmed, Trim: fsm.TrimCount, Task: task, ID: id}}})
+			x.addTrimmed(&fsm.Applied{Stamp: int64(id + kept), Events: []fsm.Event{{Kind: fsm.TaskTrimmed, Trim: fsm.TrimCount, Task: task, ID: id}}})
 			if want && x.get(id) == nil {
 				t.Fatalf("record %d of a queue that keeps %d is gone", id, kept)
 			}

@@ -10,16 +10,16 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// waiters are calls that wait for the table to reach an index, for a task or batch to end, or for a task's
+// waiterRegistry are calls that wait for the table to reach an index, for a task or batch to end, or for a task's
 // value. They are served by Applied, on every master.
-type waiters struct {
-	n atomic.Int64 // their number; with none, applied has nothing to do
+type waiterRegistry struct {
+	total atomic.Int64 // their number; with none, applied has nothing to do
 
-	mu      sync.Mutex
-	indexes []*indexWaiter
-	tasks   map[uint64][]*taskWaiter
-	batches map[uint64][]*batchWaiter
-	queries int // how many of tasks have a query
+	mu         sync.Mutex
+	indexes    []*indexWaiter
+	tasks      map[uint64][]*taskWaiter
+	batches    map[uint64][]*batchWaiter
+	numQueries int // how many of tasks have a query
 }
 
 type indexWaiter struct {
@@ -35,101 +35,101 @@ type taskWaiter struct {
 	query *fsm.ValueQuery // if set, its result also ends the wait
 }
 
-// end reports that the task has ended; nil: its record has been deleted.
-func (x *taskWaiter) end(t *fsm.Task) {
+// notify reports that the task has ended; nil: its record has been deleted.
+func (x *taskWaiter) notify(t *fsm.Task) {
 	if x.watch != nil {
-		x.watch.end(Ended{ID: x.id, Task: t, Known: true})
+		x.watch.markFinished(Ended{ID: x.id, Task: t, Known: true})
 		return
 	}
 	x.done <- t
 }
 
-func newWaiters() *waiters {
-	return &waiters{tasks: make(map[uint64][]*taskWaiter), batches: make(map[uint64][]*batchWaiter)}
+func newWaiterRegistry() *waiterRegistry {
+	return &waiterRegistry{tasks: make(map[uint64][]*taskWaiter), batches: make(map[uint64][]*batchWaiter)}
 }
 
 // applied wakes the calls that waited for this entry. Called with State.mu held.
-func (w *waiters) applied(a *fsm.Applied) {
-	if w.n.Load() == 0 {
+func (w *waiterRegistry) applied(a *fsm.Applied) {
+	if w.total.Load() == 0 {
 		return
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.reached(a.Index)
+	w.wakeIndexWaiters(a.Index)
 	if len(w.tasks) == 0 && len(w.batches) == 0 {
 		return
 	}
 	for i := range a.Events {
 		ev := &a.Events[i]
 		if ev.Kind == fsm.BatchFinished {
-			w.endBatch(ev.Batch)
+			w.wakeBatchWaiters(ev.Batch)
 		}
 		switch {
 		case ev.Task == nil:
 		case ev.Kind == fsm.TaskFinished:
-			w.endTask(ev.Task.ID, ev.Task)
-		case w.queries > 0 && (ev.Kind == fsm.StepRecorded || ev.Cause == fsm.CauseParked):
-			w.endQueries(ev)
+			w.wakeTaskWaiters(ev.Task.ID, ev.Task)
+		case w.numQueries > 0 && (ev.Kind == fsm.StepRecorded || ev.Cause == fsm.CauseParked):
+			w.wakeQueryWaiters(ev)
 		}
 	}
 }
 
-// endTask ends all waits for a task.
-func (w *waiters) endTask(id uint64, t *fsm.Task) {
+// wakeTaskWaiters ends all waits for a task.
+func (w *waiterRegistry) wakeTaskWaiters(id uint64, t *fsm.Task) {
 	for _, x := range w.tasks[id] {
-		x.end(t)
-		w.count(x, -1)
+		x.notify(t)
+		w.adjustCounts(x, -1)
 	}
 	delete(w.tasks, id)
 }
 
-// endQueries ends the waits for the values that an event has decided.
-func (w *waiters) endQueries(ev *fsm.Event) {
+// wakeQueryWaiters ends the waits for the values that an event has decided.
+func (w *waiterRegistry) wakeQueryWaiters(ev *fsm.Event) {
 	list := w.tasks[ev.Task.ID]
 	if len(list) == 0 {
 		return
 	}
-	left := slices.DeleteFunc(list, func(x *taskWaiter) bool {
+	remaining := slices.DeleteFunc(list, func(x *taskWaiter) bool {
 		if x.query == nil || !x.query.IsEndedBy(ev) {
 			return false
 		}
-		x.end(ev.Task)
-		w.count(x, -1)
+		x.notify(ev.Task)
+		w.adjustCounts(x, -1)
 		return true
 	})
-	if len(left) == 0 {
+	if len(remaining) == 0 {
 		delete(w.tasks, ev.Task.ID)
 		return
 	}
-	w.tasks[ev.Task.ID] = left
+	w.tasks[ev.Task.ID] = remaining
 }
 
-// count notes that a task's waiter comes (1) or goes (-1).
-func (w *waiters) count(x *taskWaiter, change int) {
-	w.n.Add(int64(change))
+// adjustCounts notes that a task's waiter comes (1) or goes (-1).
+func (w *waiterRegistry) adjustCounts(x *taskWaiter, delta int) {
+	w.total.Add(int64(delta))
 	if x.query != nil {
-		w.queries += change
+		w.numQueries += delta
 	}
 }
 
-func (w *waiters) reached(index uint64) {
+func (w *waiterRegistry) wakeIndexWaiters(index uint64) {
 	w.indexes = slices.DeleteFunc(w.indexes, func(x *indexWaiter) bool {
 		if x.index > index {
 			return false
 		}
 		close(x.done)
-		w.n.Add(-1)
+		w.total.Add(-1)
 		return true
 	})
 }
 
 // restored checks everything again, because the table was replaced. Called with State.mu
 // held.
-func (w *waiters) restored(m *fsm.Machine) {
+func (w *waiterRegistry) restored(m *fsm.Machine) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	index, _, _ := m.Position()
-	w.reached(index)
+	w.wakeIndexWaiters(index)
 	for id := range w.tasks {
 		if m.IsReady(id) {
 			continue
@@ -138,63 +138,63 @@ func (w *waiters) restored(m *fsm.Machine) {
 		if (t != nil && !t.State.Terminal()) || (t == nil && !known) {
 			continue
 		}
-		w.endTask(id, t)
+		w.wakeTaskWaiters(id, t)
 	}
 	for id := range w.batches { // the calls check their batches themselves
-		w.endBatch(id)
+		w.wakeBatchWaiters(id)
 	}
 }
 
-func (w *waiters) addIndex(index uint64) *indexWaiter {
+func (w *waiterRegistry) addIndex(index uint64) *indexWaiter {
 	x := &indexWaiter{index: index, done: make(chan struct{})}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.indexes = append(w.indexes, x)
-	w.n.Add(1)
+	w.total.Add(1)
 	return x
 }
 
-func (w *waiters) dropIndex(x *indexWaiter) {
+func (w *waiterRegistry) removeIndex(x *indexWaiter) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if i := slices.Index(w.indexes, x); i >= 0 {
 		w.indexes = slices.Delete(w.indexes, i, i+1)
-		w.n.Add(-1)
+		w.total.Add(-1)
 	}
 }
 
-func (w *waiters) addTask(id uint64, query *fsm.ValueQuery) *taskWaiter {
+func (w *waiterRegistry) addTask(id uint64, query *fsm.ValueQuery) *taskWaiter {
 	x := &taskWaiter{id: id, done: make(chan *fsm.Task, 1), query: query}
 	w.addTasks(x)
 	return x
 }
 
-func (w *waiters) addTasks(all ...*taskWaiter) {
+func (w *waiterRegistry) addTasks(all ...*taskWaiter) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, x := range all {
 		w.tasks[x.id] = append(w.tasks[x.id], x)
-		w.count(x, 1)
+		w.adjustCounts(x, 1)
 	}
 }
 
-func (w *waiters) dropTask(x *taskWaiter) { w.dropTasks(x) }
+func (w *waiterRegistry) removeTask(x *taskWaiter) { w.removeTasks(x) }
 
-func (w *waiters) dropTasks(all ...*taskWaiter) {
+func (w *waiterRegistry) removeTasks(all ...*taskWaiter) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, x := range all {
-		w.drop(x)
+		w.removeTaskLocked(x)
 	}
 }
 
-func (w *waiters) drop(x *taskWaiter) {
+func (w *waiterRegistry) removeTaskLocked(x *taskWaiter) {
 	list := w.tasks[x.id]
 	i := slices.Index(list, x)
 	if i < 0 {
 		return
 	}
-	w.count(x, -1)
+	w.adjustCounts(x, -1)
 	if len(list) == 1 {
 		delete(w.tasks, x.id)
 		return
@@ -205,11 +205,11 @@ func (w *waiters) drop(x *taskWaiter) {
 // waitIndex returns once the table has applied index.
 func (e *Engine) waitIndex(ctx context.Context, index uint64) error {
 	x := e.waiters.addIndex(index)
-	defer e.waiters.dropIndex(x)
-	e.table.mu.RLock()
-	have, _, _ := e.table.machine.Position()
-	e.table.mu.RUnlock()
-	if have >= index {
+	defer e.waiters.removeIndex(x)
+	e.state.mu.RLock()
+	applied, _, _ := e.state.machine.Position()
+	e.state.mu.RUnlock()
+	if applied >= index {
 		return nil
 	}
 	select {
@@ -233,13 +233,13 @@ func (e *Engine) WaitValue(ctx context.Context, id uint64, query fsm.ValueQuery,
 }
 
 func (e *Engine) waitTask(ctx context.Context, id uint64, query *fsm.ValueQuery, wait time.Duration) (*fsm.Task, bool, Position, error) {
-	l, err := e.confirm(ctx)
+	l, err := e.confirmLeadership(ctx)
 	if err != nil {
 		return nil, false, Position{}, err
 	}
 	x := e.waiters.addTask(id, query)
-	defer e.waiters.dropTask(x)
-	t, known, pos := e.lookUp(id)
+	defer e.waiters.removeTask(x)
+	t, known, pos := e.lookUpTask(id)
 	if t == nil || t.State.Terminal() {
 		return t, known, pos, nil
 	}
@@ -248,26 +248,26 @@ func (e *Engine) waitTask(ctx context.Context, id uint64, query *fsm.ValueQuery,
 			return t, known, pos, nil
 		}
 	}
-	enough := time.NewTimer(wait)
-	defer enough.Stop()
+	timeout := time.NewTimer(wait)
+	defer timeout.Stop()
 	select {
 	case t = <-x.done:
-		_, _, pos = e.lookUp(id)
+		_, _, pos = e.lookUpTask(id)
 		return t, true, pos, nil
-	case <-enough.C:
-		t, known, pos = e.lookUp(id)
+	case <-timeout.C:
+		t, known, pos = e.lookUpTask(id)
 		return t, known, pos, nil
 	case <-ctx.Done():
 		return nil, false, Position{}, ctx.Err()
 	case <-l.closed:
-		return nil, false, Position{}, e.notLeader()
+		return nil, false, Position{}, e.notLeaderError()
 	}
 }
 
-func (e *Engine) lookUp(id uint64) (t *fsm.Task, known bool, p Position) {
-	e.table.mu.RLock()
-	defer e.table.mu.RUnlock()
-	t, known = e.record(id)
-	p.Index, p.Term, _ = e.table.machine.Position()
+func (e *Engine) lookUpTask(id uint64) (t *fsm.Task, known bool, p Position) {
+	e.state.mu.RLock()
+	defer e.state.mu.RUnlock()
+	t, known = e.taskRecord(id)
+	p.Index, p.Term, _ = e.state.machine.Position()
 	return t, known, p
 }

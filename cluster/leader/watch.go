@@ -29,16 +29,16 @@ type Watch struct {
 	l    *leadership
 	wake notify.Wakeup
 
-	mu    sync.Mutex // locked after State.mu and waiters.mu
-	tasks map[uint64]*taskWaiter
-	ended []Ended
-	bytes int // of results in ended
+	mu       sync.Mutex // locked after State.mu and waiterRegistry.mu
+	tasks    map[uint64]*taskWaiter
+	finished []Ended
+	bytes    int // of results in ended
 }
 
 // Watch returns a Watch of no task yet, once a majority has confirmed that this
 // master leads. Errors: *NotLeaderError, and ctx's.
 func (e *Engine) Watch(ctx context.Context) (*Watch, error) {
-	l, err := e.confirm(ctx)
+	l, err := e.confirmLeadership(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -48,67 +48,67 @@ func (e *Engine) Watch(ctx context.Context) (*Watch, error) {
 // Add watches more tasks. It reports a task as finished or unknown only after a majority has
 // confirmed that this node leads. Errors: ErrWatchFull, *NotLeaderError, and ctx's.
 func (w *Watch) Add(ctx context.Context, ids []uint64) error {
-	waits, err := w.addWaiters(ids)
+	waiters, err := w.addWaiters(ids)
 	if err != nil {
 		return err
 	}
-	w.e.waiters.addTasks(waits...)
-	if over, _ := w.over(waits); len(over) == 0 {
+	w.e.waiters.addTasks(waiters...)
+	if done, _ := w.findFinished(waiters); len(done) == 0 {
 		return nil // nothing is read from the table: Next reports these tasks, or the loss of leadership
 	}
-	if l, err := w.e.confirm(ctx); err != nil {
+	if l, err := w.e.confirmLeadership(ctx); err != nil {
 		return err
 	} else if l != w.l {
-		return w.e.notLeader()
+		return w.e.notLeaderError()
 	}
-	over, found := w.over(waits)
-	w.e.waiters.dropTasks(over...)
+	done, found := w.findFinished(waiters)
+	w.e.waiters.removeTasks(done...)
 	for _, e := range found {
-		w.end(e)
+		w.markFinished(e)
 	}
 	return nil
 }
 
-// over returns the waiters whose tasks have ended already, and what is to be said of these.
-func (w *Watch) over(waits []*taskWaiter) (over []*taskWaiter, found []Ended) {
-	w.e.table.mu.RLock()
-	defer w.e.table.mu.RUnlock()
-	for _, x := range waits {
-		if w.e.table.machine.IsReady(x.id) {
+// findFinished returns the waiters whose tasks have ended already, and what is to be said of these.
+func (w *Watch) findFinished(waiters []*taskWaiter) (done []*taskWaiter, found []Ended) {
+	w.e.state.mu.RLock()
+	defer w.e.state.mu.RUnlock()
+	for _, x := range waiters {
+		if w.e.state.machine.IsReady(x.id) {
 			continue
 		}
-		t, known := w.e.record(x.id)
+		t, known := w.e.taskRecord(x.id)
 		if t == nil || t.State.Terminal() {
-			over, found = append(over, x), append(found, Ended{ID: x.id, Task: t, Known: known})
+			done, found = append(done, x), append(found, Ended{ID: x.id, Task: t, Known: known})
 		}
 	}
-	return over, found
+	return done, found
 }
 
 // addWaiters makes waiters for the ids that are not watched yet.
 func (w *Watch) addWaiters(ids []uint64) ([]*taskWaiter, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	waits := make([]*taskWaiter, 0, len(ids))
+	waiters := make([]*taskWaiter, 0, len(ids))
 	for _, id := range ids {
 		if w.tasks[id] != nil {
 			continue
 		}
 		if len(w.tasks) == MaxWatched {
-			for _, x := range waits {
+			for _, x := range waiters {
 				delete(w.tasks, x.id)
 			}
 			return nil, ErrWatchFull
 		}
 		x := &taskWaiter{id: id, watch: w}
 		w.tasks[id] = x
-		waits = append(waits, x)
+		waiters = append(waiters, x)
 	}
-	return waits, nil
+	return waiters, nil
 }
 
-// end notes that a task has ended, if it is still watched.
-func (w *Watch) end(e Ended) {
+// markFinished notes that a task has ended, if it is still watched.
+func (w *Watch) markFinished(e Ended) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.tasks[e.ID] == nil {
@@ -122,67 +122,67 @@ func (w *Watch) end(e Ended) {
 			w.bytes += n
 		}
 	}
-	w.ended = append(w.ended, e)
+	w.finished = append(w.finished, e)
 	w.wake.Notify()
 }
 
 // Forget stops watching tasks.
 func (w *Watch) Forget(ids []uint64) {
 	w.mu.Lock()
-	var waits []*taskWaiter
+	var waiters []*taskWaiter
 	for _, id := range ids {
 		if x := w.tasks[id]; x != nil {
 			delete(w.tasks, id)
-			waits = append(waits, x)
+			waiters = append(waiters, x)
 		}
 	}
 	w.mu.Unlock()
-	w.e.waiters.dropTasks(waits...)
+	w.e.waiters.removeTasks(waiters...)
 }
 
 // Next waits until tasks have ended and returns all there are. Errors:
 // *NotLeaderError when leadership ended, and ctx's.
 func (w *Watch) Next(ctx context.Context) ([]Ended, Position, error) {
 	for {
-		if ended, pos := w.take(); len(ended) > 0 {
-			return ended, pos, nil
+		if finished, pos := w.takeFinished(); len(finished) > 0 {
+			return finished, pos, nil
 		}
 		select {
 		case <-w.wake:
 		case <-ctx.Done():
 			return nil, Position{}, ctx.Err()
 		case <-w.l.closed:
-			return nil, Position{}, w.e.notLeader()
+			return nil, Position{}, w.e.notLeaderError()
 		}
 	}
 }
 
-// take returns the tasks that have ended, and looks up the records that were not kept.
-func (w *Watch) take() ([]Ended, Position) {
+// takeFinished returns the tasks that have ended, and looks up the records that were not kept.
+func (w *Watch) takeFinished() ([]Ended, Position) {
 	w.mu.Lock()
-	ended := w.ended
-	w.ended, w.bytes = nil, 0
+	finished := w.finished
+	w.finished, w.bytes = nil, 0
 	w.mu.Unlock()
 	var p Position
-	w.e.table.mu.RLock()
-	defer w.e.table.mu.RUnlock()
-	for i := range ended {
-		if e := &ended[i]; e.Task == nil && e.Known {
-			e.Task, _ = w.e.record(e.ID)
+	w.e.state.mu.RLock()
+	defer w.e.state.mu.RUnlock()
+	for i := range finished {
+		if e := &finished[i]; e.Task == nil && e.Known {
+			e.Task, _ = w.e.taskRecord(e.ID)
 		}
 	}
-	p.Index, p.Term, _ = w.e.table.machine.Position()
-	return ended, p
+	p.Index, p.Term, _ = w.e.state.machine.Position()
+	return finished, p
 }
 
 // Close ends the watch.
 func (w *Watch) Close() {
 	w.mu.Lock()
-	waits := make([]*taskWaiter, 0, len(w.tasks))
+	waiters := make([]*taskWaiter, 0, len(w.tasks))
 	for _, x := range w.tasks {
-		waits = append(waits, x)
+		waiters = append(waiters, x)
 	}
 	clear(w.tasks)
 	w.mu.Unlock()
-	w.e.waiters.dropTasks(waits...)
+	w.e.waiters.removeTasks(waiters...)
 }

@@ -9,7 +9,7 @@ import (
 
 // Results that the caller does not fetch take a bounded amount of memory: beyond it they
 // are looked up when they are fetched.
-func TestWatchKeepsFewResults(t *testing.T) {
+func TestWatchBuffersBoundedResults(t *testing.T) {
 	r := newRig(t, nil)
 	defer r.close()
 	w, err := r.e.Watch(t.Context())
@@ -20,17 +20,17 @@ func TestWatchKeepsFewResults(t *testing.T) {
 	large := make([]byte, maxWatchBytes/2)
 	for id := range uint64(4) {
 		w.tasks[id] = &taskWaiter{id: id, watch: w}
-		w.end(Ended{ID: id, Known: true, Task: &fsm.Task{ID: id, ResultFields: &fsm.ResultFields{Result: large}}})
-		w.end(Ended{ID: id, Known: true}) // no longer watched
+		w.markFinished(Ended{ID: id, Known: true, Task: &fsm.Task{ID: id, ResultFields: &fsm.ResultFields{Result: large}}})
+		w.markFinished(Ended{ID: id, Known: true}) // no longer watched
 	}
 	kept := 0
-	for _, e := range w.ended {
+	for _, e := range w.finished {
 		if e.Task != nil {
 			kept++
 		}
 	}
-	if len(w.ended) != 4 || kept != 2 {
-		t.Fatalf("%d ends, %d with their results, want 4 and 2", len(w.ended), kept)
+	if len(w.finished) != 4 || kept != 2 {
+		t.Fatalf("%d ends, %d with their results, want 4 and 2", len(w.finished), kept)
 	}
 	got, _, err := w.Next(t.Context())
 	if err != nil || len(got) != 4 || got[0].Task == nil || got[3].Task != nil { // the table has none of them
@@ -39,7 +39,7 @@ func TestWatchKeepsFewResults(t *testing.T) {
 }
 
 // A caller that submits and waits would otherwise cost a round to the followers for each task.
-func TestWatchAsksTheFollowersOnlyBeforeItReports(t *testing.T) {
+func TestWatchAddConfirmsLeadershipOnlyToReport(t *testing.T) {
 	r := newRig(t, nil)
 	defer r.close()
 	w, err := r.e.Watch(t.Context())
@@ -50,11 +50,11 @@ func TestWatchAsksTheFollowersOnlyBeforeItReports(t *testing.T) {
 	ids := r.submit("q", 2)
 	rounds := func(id uint64) uint64 {
 		t.Helper()
-		before := r.e.count.rounds.Load()
+		before := r.e.counters.readRounds.Load()
 		if err := w.Add(t.Context(), []uint64{id}); err != nil {
 			t.Fatal(err)
 		}
-		return r.e.count.rounds.Load() - before
+		return r.e.counters.readRounds.Load() - before
 	}
 	if n := rounds(ids[0]); n != 0 {
 		t.Errorf("%d rounds for an unfinished task, want none", n)

@@ -54,27 +54,27 @@ type Applier struct {
 	Config
 	ctx context.Context // ends when the node begins to stop
 
-	hashes   Hashes
-	events   eventWriter
-	archive  *archive.Archive // nil in tests of the applier alone
-	output   outputWatch
-	erased   erasure.Set
-	endings  endings
-	recorder applyRecorder
-	failed   bool
-	decoder  fsm.Decoder // of small entries
-	ahead    lookahead
-	stage    RestoreStage
+	hashes    Hashes
+	events    eventWriter
+	archive   *archive.Archive // nil in tests of the applier alone
+	output    outputNotifier
+	erased    erasure.Set
+	attempts  attemptCounter
+	recorder  applyRecorder
+	failed    bool
+	decoder   fsm.Decoder // of small entries
+	lookahead lookahead
+	stage     RestoreStage
 
-	// oldest is the lowest snapshot index that leaves no hole before the log. Set
+	// minSnapshotIndex is the lowest snapshot index that leaves no hole before the log. Set
 	// while Raft starts, 0 afterwards.
-	oldest uint64
+	minSnapshotIndex uint64
 
 	// Raft's AppliedIndex means "sent to the applier"; this is applied.
 	index, term atomic.Uint64
 	level       atomic.Uint32                // the table's feature level
 	staging     atomic.Bool                  // stage is active
-	base        atomic.Pointer[peers.LogEnd] // the end of the snapshot that the table was last read from
+	snapshotEnd atomic.Pointer[peers.LogEnd] // the end of the snapshot that the table was last read from
 }
 
 // New returns an Applier that gives up long work when ctx ends.
@@ -83,15 +83,15 @@ func New(ctx context.Context, cfg Config) *Applier {
 }
 
 // SetHistoryStores sets the stores of the history. Call it before Raft starts.
-func (a *Applier) SetHistoryStores(ring *events.Ring, finished *archive.Archive, out *output.Store) {
-	a.events.ring, a.archive, a.output.store = ring, finished, out
+func (a *Applier) SetHistoryStores(ring *events.Ring, taskArchive *archive.Archive, out *output.Store) {
+	a.events.ring, a.archive, a.output.store = ring, taskArchive, out
 }
 
 // SetMinSnapshotIndex makes Restore reject snapshots that end before an index, while Raft starts.
-func (a *Applier) SetMinSnapshotIndex(index uint64) { a.oldest = index }
+func (a *Applier) SetMinSnapshotIndex(index uint64) { a.minSnapshotIndex = index }
 
 // response of an entry that the table has not seen: the outcome is unknown.
-type unseen struct{}
+type notApplied struct{}
 
 // Apply implements raft.FSM; with ApplyBatch there, Raft does not call it.
 func (a *Applier) Apply(l *raft.Log) any { return a.ApplyBatch([]*raft.Log{l})[0] }
@@ -105,11 +105,11 @@ func (a *Applier) ApplyBatch(logs []*raft.Log) []any {
 	}
 	out := make([]any, len(logs))
 	for i := range out {
-		out[i] = unseen{}
+		out[i] = notApplied{}
 	}
 	for done := 0; done < len(logs) && !a.failed; {
 		n := slices.IndexFunc(logs[done:], func(l *raft.Log) bool { return isLarge(l) || l.Type == raft.LogCommand && IsRestoreEntry(l.Data) })
-		a.ahead.start(logs[done+1:], logs[done].Index-1)
+		a.lookahead.start(logs[done+1:], logs[done].Index-1)
 		switch {
 		case n == 0 && isLarge(logs[done]):
 			n = 1
@@ -120,14 +120,14 @@ func (a *Applier) ApplyBatch(logs []*raft.Log) []any {
 			n = len(logs) - done
 			fallthrough
 		default:
-			a.applyToTable(logs[done:done+n], out[done:])
+			a.applySmall(logs[done:done+n], out[done:])
 		}
 		done += n
 	}
 	return out
 }
 
-func (a *Applier) applyToTable(logs []*raft.Log, out []any) {
+func (a *Applier) applySmall(logs []*raft.Log, out []any) {
 	entries, err := a.decode(logs)
 	defer a.decoder.Reset()
 	a.commit(logs[:len(entries)], entries, out)
@@ -137,7 +137,7 @@ func (a *Applier) applyToTable(logs []*raft.Log, out []any) {
 }
 
 func (a *Applier) applyLarge(l *raft.Log, out []any) {
-	d := a.ahead.take(l)
+	d := a.lookahead.take(l)
 	defer d.release()
 	if e, err := d.entry(); err != nil {
 		a.fail(l.Index, err)
@@ -147,27 +147,27 @@ func (a *Applier) applyLarge(l *raft.Log, out []any) {
 }
 
 // DecodeAhead announces entries that are being written to the log. Any goroutine may call it.
-func (a *Applier) DecodeAhead(logs []*raft.Log) { a.ahead.start(logs, a.index.Load()) }
+func (a *Applier) DecodeAhead(logs []*raft.Log) { a.lookahead.start(logs, a.index.Load()) }
 
 // applyRestore applies an entry of a restore. The new table is built outside the lock: only this
 // goroutine changes the present one.
 func (a *Applier) applyRestore(l *raft.Log) any {
-	table, err := a.stage.Apply(a.ctx, l, a.State.Unguarded(), a.NewSpill)
+	restored, err := a.stage.Apply(a.ctx, l, a.State.Unguarded(), a.NewSpill)
 	switch {
 	case err != nil && a.ctx.Err() != nil: // the node is stopping, and applies the entry again when it starts
 		a.failed = true
-		return unseen{}
+		return notApplied{}
 	case err != nil:
 		a.fail(l.Index, err)
-		return unseen{}
-	case table == nil:
+		return notApplied{}
+	case restored == nil:
 		a.commit([]*raft.Log{l}, []*fsm.Entry{nil}, nil)
 	default:
-		a.State.Replace(table, func() {
-			a.publishReplacement(table)
-			a.output.restored()
-			a.recorder.entry(l, nil)
-			a.callApplyHook(table, l, nil)
+		a.State.Replace(restored, func() {
+			a.publishReplacement(restored)
+			a.output.backupRestored()
+			a.recorder.record(l, nil)
+			a.callApplyHook(restored, l, nil)
 			a.OnApplied(&fsm.Applied{Index: l.Index, Term: l.Term})
 			a.Log.Info("table restored from a backup in the log", slog.Uint64("index", l.Index), slog.Uint64("term", l.Term))
 		})
@@ -175,9 +175,9 @@ func (a *Applier) applyRestore(l *raft.Log) any {
 	return &fsm.Applied{Index: l.Index, Term: l.Term}
 }
 
-// stopAbove stops the node when an entry has raised the feature level above what this
+// stopIfLevelUnsupported stops the node when an entry has raised the feature level above what this
 // binary knows: it could not read its own next snapshot. With the table's lock held.
-func (a *Applier) stopAbove(m *fsm.Machine, index uint64) {
+func (a *Applier) stopIfLevelUnsupported(m *fsm.Machine, index uint64) {
 	if level := m.FeatureLevel(); level > fsm.Level && !a.failed {
 		a.fail(index, fmt.Errorf("the feature level was raised to %d, this version knows %d: %w", level, fsm.Level, fsm.ErrNewer))
 	}
@@ -214,7 +214,7 @@ func (a *Applier) commitLocked(m *fsm.Machine, logs []*raft.Log, entries []*fsm.
 		if entries[i] == nil {
 			m.SetApplied(l.Index, l.Term)
 			a.events.ring.AppendEmpty(l.Index)
-			a.recorder.entry(l, nil)
+			a.recorder.record(l, nil)
 			a.callApplyHook(m, l, nil)
 			a.OnApplied(&fsm.Applied{Index: l.Index, Term: l.Term}) // readers may wait for this index
 			if l.Type == raft.LogConfiguration {
@@ -224,18 +224,18 @@ func (a *Applier) commitLocked(m *fsm.Machine, logs []*raft.Log, entries []*fsm.
 		}
 		done := m.Apply(l.Index, l.Term, entries[i])
 		a.stage.ObserveEntry(l.Term, m)
-		a.hashes.note(peers.StateHash{Index: l.Index, Hash: m.Hash()})
+		a.hashes.add(peers.StateHash{Index: l.Index, Hash: m.Hash()})
 		a.Tokens.Set(m.Tokens()) // before the answer: who has it may use his token at once
 		a.erased.Update(new(m.Archive()))
 		a.OnApplied(done)
 		_, _, now := m.Position()
-		a.events.entry(done, entries[i].Commands, now)
+		a.events.writeEntry(done, entries[i].Commands, now)
 		if a.archive != nil {
 			a.archive.Record(done, m.Archive(), now)
 		}
-		a.output.entry(done.Events, m.Archive(), now)
-		a.endings.entry(done.Events)
-		a.recorder.entry(l, done)
+		a.output.entryApplied(done.Events, m.Archive(), now)
+		a.attempts.countEvents(done.Events)
+		a.recorder.record(l, done)
 		a.callApplyHook(m, l, done)
 		done.Release()
 		out[i] = done
@@ -244,8 +244,8 @@ func (a *Applier) commitLocked(m *fsm.Machine, logs []*raft.Log, entries []*fsm.
 	a.events.ring.Publish()
 	a.recorder.flush()
 	last := logs[len(logs)-1]
-	a.moved(m, last.Index, last.Term)
-	a.stopAbove(m, last.Index)
+	a.publishPosition(m, last.Index, last.Term)
+	a.stopIfLevelUnsupported(m, last.Index)
 }
 
 // callApplyHook tells a simulator of an applied entry; done is nil for one that is not for
@@ -256,10 +256,10 @@ func (a *Applier) callApplyHook(m *fsm.Machine, l *raft.Log, done *fsm.Applied) 
 	}
 }
 
-// moved publishes the applied position; with the table's write lock held.
-func (a *Applier) moved(m *fsm.Machine, index, term uint64) {
+// publishPosition publishes the applied position; with the table's write lock held.
+func (a *Applier) publishPosition(m *fsm.Machine, index, term uint64) {
 	a.level.Store(uint32(m.FeatureLevel()))
-	a.staging.Store(a.stage.active())
+	a.staging.Store(a.stage.isActive())
 	a.index.Store(index)
 	if a.term.Swap(term) != term {
 		a.OnClusterChange()
@@ -288,13 +288,13 @@ func (a *Applier) Restore(r io.ReadCloser) error {
 		return fmt.Errorf("restore snapshot: %w", err)
 	}
 	index, term, _ := m.Position()
-	if index < a.oldest {
-		return fmt.Errorf("restore snapshot: it ends at entry %d, at least %d is needed", index, a.oldest)
+	if index < a.minSnapshotIndex {
+		return fmt.Errorf("restore snapshot: it ends at entry %d, at least %d is needed", index, a.minSnapshotIndex)
 	}
 	a.State.Replace(m, func() {
 		a.stage.reset()
 		a.publishReplacement(m)
-		a.base.Store(&peers.LogEnd{Term: term, Index: index})
+		a.snapshotEnd.Store(&peers.LogEnd{Term: term, Index: index})
 		if a.RestoreHook != nil {
 			a.RestoreHook(index)
 		}
@@ -307,14 +307,14 @@ func (a *Applier) Restore(r io.ReadCloser) error {
 // The caller holds the table's write lock.
 func (a *Applier) publishReplacement(m *fsm.Machine) {
 	index, term, now := m.Position()
-	a.hashes.restart(peers.StateHash{Index: index, Hash: m.Hash()})
+	a.hashes.reset(peers.StateHash{Index: index, Hash: m.Hash()})
 	a.erased.Reset(new(m.Archive()))
 	a.events.ring.SkipTo(index)
 	if a.archive != nil {
 		a.archive.ResetState(m.Archive(), now)
 	}
-	a.output.jump(m.Archive(), now)
-	a.moved(m, index, term)
+	a.output.stateReplaced(m.Archive(), now)
+	a.publishPosition(m, index, term)
 	a.OnClusterLock(m.Lock())
 	a.Tokens.Set(m.Tokens())
 	a.OnReplaced(m)
@@ -325,8 +325,8 @@ func (a *Applier) Snapshot() (raft.FSMSnapshot, error) {
 	if a.failed {
 		return nil, errors.New("the table has stopped")
 	}
-	if a.stage.active() {
-		return nil, errStaging
+	if a.stage.isActive() {
+		return nil, errRestoreInProgress
 	}
 	a.LocalWriter.SealIfRequested(a.SpillStore)
 	var frozen *fsm.Snapshot

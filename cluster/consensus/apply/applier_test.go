@@ -22,22 +22,22 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// memoryRing returns a ring of events that needs no closing.
-func memoryRing() *events.Ring {
-	return events.Open(events.Config{MemoryEvents: 1000, MemoryBytes: 1 << 20, Logger: discard})
+// newMemoryRing returns a ring of events that needs no closing.
+func newMemoryRing() *events.Ring {
+	return events.Open(events.Config{MemoryEvents: 1000, MemoryBytes: 1 << 20, Logger: discardLogger})
 }
 
-// testApplier returns an applier of an empty table and what it reports.
-func testApplier() (a *Applier, applied *[]*fsm.Applied, faults *[]*fault.Error) {
+// newTestApplier returns an applier of an empty table and what it reports.
+func newTestApplier() (a *Applier, applied *[]*fsm.Applied, faults *[]*fault.Error) {
 	applied, faults = new([]*fsm.Applied), new([]*fault.Error)
 	a = New(context.Background(), Config{
 		NewSpill: func() *fsm.Spill { return nil },
 		Tokens:   notify.NewValue[*fsm.Tokens](nil),
-		State:    leader.NewState(fsm.New()), Log: discard, OnReplaced: func(*fsm.Machine) {}, OnClusterChange: func() {}, OnClusterLock: func(fsm.Lock) {},
+		State:    leader.NewState(fsm.New()), Log: discardLogger, OnReplaced: func(*fsm.Machine) {}, OnClusterChange: func() {}, OnClusterLock: func(fsm.Lock) {},
 		OnApplied: func(x *fsm.Applied) { *applied = append(*applied, x) },
 		Fatal:     func(f *fault.Error) { *faults = append(*faults, f) },
 	})
-	a.SetHistoryStores(memoryRing(), nil, nil)
+	a.SetHistoryStores(newMemoryRing(), nil, nil)
 	return a, applied, faults
 }
 
@@ -52,16 +52,16 @@ func entryLog(t *testing.T, index, term uint64, e fsm.Entry) *raft.Log {
 }
 
 func TestApplyBatch(t *testing.T) {
-	a, applied, faults := testApplier()
+	a, applied, faults := newTestApplier()
 	out := a.ApplyBatch([]*raft.Log{
 		{Index: 1, Term: 1, Type: raft.LogConfiguration},
-		entryLog(t, 2, 2, fsm.Entry{Header: fsm.Header{Term: 2, Now: 5}, Commands: []*fsmpb.Command{oneTask("a")}}),
-		entryLog(t, 4, 3, fsm.Entry{Header: fsm.Header{Term: 2, Now: 6}, Commands: []*fsmpb.Command{oneTask("b")}}),
+		entryLog(t, 2, 2, fsm.Entry{Header: fsm.Header{Term: 2, Now: 5}, Commands: []*fsmpb.Command{submitCommand("a")}}),
+		entryLog(t, 4, 3, fsm.Entry{Header: fsm.Header{Term: 2, Now: 6}, Commands: []*fsmpb.Command{submitCommand("b")}}),
 	})
 	if len(*faults) > 0 {
 		t.Fatal(*faults)
 	}
-	if _, ok := out[0].(unseen); !ok {
+	if _, ok := out[0].(notApplied); !ok {
 		t.Errorf("a configuration entry was answered with %v", out[0])
 	}
 	if x := out[1].(*fsm.Applied); len(x.Results) != 1 || x.Results[0].Outcome != fsm.Accepted || x.NotLeader {
@@ -79,8 +79,8 @@ func TestApplyBatch(t *testing.T) {
 }
 
 // Who has been told that a token is there, or gone, must not meet a master that knows less.
-func TestTokensAreKnownBeforeTheAnswer(t *testing.T) {
-	a, _, faults := testApplier()
+func TestTokensArePublishedBeforeResponse(t *testing.T) {
+	a, _, faults := newTestApplier()
 	var known []int
 	a.Tokens = notify.NewValue(new(fsm.Tokens))
 	a.OnApplied = func(*fsm.Applied) {
@@ -108,7 +108,7 @@ func TestTokensAreKnownBeforeTheAnswer(t *testing.T) {
 	}
 }
 
-func TestApplyStopsBeforeWhatItCannotRead(t *testing.T) {
+func TestApplyStopsAtUndecodableEntry(t *testing.T) {
 	newer := func(t *testing.T) []byte {
 		b := entryLog(t, 3, 2, fsm.Entry{Header: fsm.Header{Term: 2, Now: 6}}).Data
 		binary.BigEndian.PutUint16(b[1:], fsm.Level+1)
@@ -124,7 +124,7 @@ func TestApplyStopsBeforeWhatItCannotRead(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			a, applied, faults := testApplier()
+			a, applied, faults := newTestApplier()
 			good := entryLog(t, 2, 2, fsm.Entry{Header: fsm.Header{Term: 2, Now: 5}})
 			later := entryLog(t, 4, 2, fsm.Entry{Header: fsm.Header{Term: 2, Now: 7}})
 			bad := &raft.Log{Index: 3, Term: 2, Type: raft.LogCommand, Data: tt.data(t)}
@@ -134,7 +134,7 @@ func TestApplyStopsBeforeWhatItCannotRead(t *testing.T) {
 				t.Errorf("%d entries applied up to %d, want 1 up to 2", len(*applied), a.index.Load())
 			}
 			for _, o := range out[1:] {
-				if _, ok := o.(unseen); !ok {
+				if _, ok := o.(notApplied); !ok {
 					t.Errorf("an entry after the stop was answered with %v", o)
 				}
 			}
@@ -148,9 +148,9 @@ func TestApplyStopsBeforeWhatItCannotRead(t *testing.T) {
 	}
 }
 
-func TestRestoreKeepsTheOldTableOnErrors(t *testing.T) {
-	a, _, faults := testApplier()
-	a.ApplyBatch([]*raft.Log{entryLog(t, 2, 2, fsm.Entry{Header: fsm.Header{Term: 2, Now: 5}, Commands: []*fsmpb.Command{oneTask("a")}})})
+func TestFailedRestoreKeepsOldState(t *testing.T) {
+	a, _, faults := newTestApplier()
+	a.ApplyBatch([]*raft.Log{entryLog(t, 2, 2, fsm.Entry{Header: fsm.Header{Term: 2, Now: 5}, Commands: []*fsmpb.Command{submitCommand("a")}})})
 	before := a.State.Unguarded()
 	var good bytes.Buffer
 	if err := (snapshots.StateWriter{Frozen: before.Snapshot()}).WriteFull(&good); err != nil {
@@ -170,18 +170,18 @@ func TestRestoreKeepsTheOldTableOnErrors(t *testing.T) {
 	if err := a.Restore(io.NopCloser(bytes.NewReader(good.Bytes()))); err != nil {
 		t.Fatal(err)
 	}
-	if digestOf(t, a.State.Unguarded()) != digestOf(t, before) {
+	if computeDigest(t, a.State.Unguarded()) != computeDigest(t, before) {
 		t.Error(invariant.Violation("C3", "the restored table differs"))
 	}
-	a.oldest = 3
+	a.minSnapshotIndex = 3
 	if err := a.Restore(io.NopCloser(bytes.NewReader(good.Bytes()))); err == nil {
 		t.Error("a snapshot before the log was taken")
 	}
 }
 
-var discard = slog.New(slog.DiscardHandler)
+var discardLogger = slog.New(slog.DiscardHandler)
 
-func digestOf(t *testing.T, m *fsm.Machine) [32]byte {
+func computeDigest(t *testing.T, m *fsm.Machine) [32]byte {
 	t.Helper()
 	h := sha256.New()
 	if _, err := m.Snapshot().WriteTo(h); err != nil {
@@ -190,7 +190,7 @@ func digestOf(t *testing.T, m *fsm.Machine) [32]byte {
 	return [32]byte(h.Sum(nil))
 }
 
-func oneTask(requestID string) *fsmpb.Command {
+func submitCommand(requestID string) *fsmpb.Command {
 	return &fsmpb.Command{
 		Principal: "client:test",
 		Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{

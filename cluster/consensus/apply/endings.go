@@ -20,12 +20,12 @@ type AttemptStats struct {
 	// Waits counts, in the same buckets, how long finished tasks waited for their last attempt.
 	Waits [RunBuckets]uint32
 	// Failures are the attempts that failed or timed out, and the failed tries of steps, oldest first, whether or not
-	// they are retried. Of more than maxFailures it is an even sample.
+	// they are retried. Of more than maxFailureSamples it is an even sample.
 	Failures []Failure
 	// PassedOn counts the other failed attempts: their errors are those of a child task or a try, whose Failures have them.
 	PassedOn uint32
 
-	stride uint32 // how many attempts a Failure stands for, less one
+	extraPerSample uint32 // how many attempts a Failure stands for, less one
 }
 
 // Failure is an attempt that failed or timed out, or a failed try of a step.
@@ -37,77 +37,77 @@ type Failure struct {
 	Count         uint32 // attempts that it stands for in a sample
 }
 
-// maxFailures bounds the sample of one queue and kind.
-const maxFailures = 512
+// maxFailureSamples bounds the sample of one queue and kind.
+const maxFailureSamples = 512
 
-// fail adds a failure. When the sample is full, every second one stands for its successor too.
-func (x *AttemptStats) fail(f Failure) {
-	if n := len(x.Failures); n > 0 && x.Failures[n-1].Count <= x.stride {
-		x.Failures[n-1].Count++
+// addFailure adds a failure. When the sample is full, every second one stands for its successor too.
+func (s *AttemptStats) addFailure(f Failure) {
+	if n := len(s.Failures); n > 0 && s.Failures[n-1].Count <= s.extraPerSample {
+		s.Failures[n-1].Count++
 		return
 	}
-	if len(x.Failures) == maxFailures {
-		for i := range maxFailures / 2 {
-			x.Failures[i] = x.Failures[2*i]
-			x.Failures[i].Count *= 2
+	if len(s.Failures) == maxFailureSamples {
+		for i := range maxFailureSamples / 2 {
+			s.Failures[i] = s.Failures[2*i]
+			s.Failures[i].Count *= 2
 		}
-		x.Failures, x.stride = x.Failures[:maxFailures/2], 2*x.stride+1
+		s.Failures, s.extraPerSample = s.Failures[:maxFailureSamples/2], 2*s.extraPerSample+1
 	}
 	f.Count = 1
-	x.Failures = append(x.Failures, f)
+	s.Failures = append(s.Failures, f)
 }
 
-// bucket returns the index in AttemptStats.Runs for a duration in nanoseconds.
-func bucket(d int64) int { return min(bits.Len64(uint64(max(d, 0))/fsm.Millisecond), RunBuckets-1) }
+// toBucket returns the index in AttemptStats.Runs for a duration in nanoseconds.
+func toBucket(d int64) int { return min(bits.Len64(uint64(max(d, 0))/fsm.Millisecond), RunBuckets-1) }
 
 // RunBuckets is the number of buckets of AttemptStats.Runs; the last one begins at 70 minutes.
 const RunBuckets = 24
 
-// maxEndings bounds how many pairs of queue and kind are counted apart.
-const maxEndings = 4096
+// maxStatsKeys bounds how many pairs of queue and kind are counted apart.
+const maxStatsKeys = 4096
 
-// pair is what endings are counted by.
-type pair struct{ queue, kind string }
+// statsKey is what endings are counted by.
+type statsKey struct{ queue, kind string }
 
-// endings counts what the applied entries ended, until somebody takes it. Metrics have their own
+// attemptCounter counts what the applied entries ended, until somebody takes it. Metrics have their own
 // counts, since they begin with a master's leadership.
-type endings struct {
-	mu   sync.Mutex
-	list []AttemptStats
-	at   map[pair]int // in list
+type attemptCounter struct {
+	mu         sync.Mutex
+	list       []AttemptStats
+	indexByKey map[statsKey]int // in list
 
-	byOptions map[*fsm.Options]int // in list; tasks of one queue and kind mostly share their options
+	indexByOptions map[*fsm.Options]int // in list; tasks of one queue and kind mostly share their options
 }
 
-// entry counts the events of an applied entry.
-func (e *endings) entry(events []fsm.Event) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+// countEvents counts the events of an applied entry.
+func (c *attemptCounter) countEvents(events []fsm.Event) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	for i := range events {
 		switch ev := &events[i]; ev.Kind {
 		case fsm.TaskFinished:
-			x := e.of(ev.Task.Options)
+			stats := c.statsFor(ev.Task.Options)
 			switch ev.Task.State {
 			case fsm.Succeeded:
-				x.Succeeded++
+				stats.Succeeded++
 			case fsm.Dead:
-				x.Dead++
+				stats.Dead++
 			default:
-				x.Cancelled++
+				stats.Cancelled++
 			}
-			e.ran(ev)
+			c.countAttempt(ev)
 		case fsm.TaskReady, fsm.TaskScheduled:
-			e.ran(ev)
+			c.countAttempt(ev)
 		case fsm.StepRecorded:
 			if try := leader.FailedTry(ev); try != nil {
-				e.of(ev.Task.Options).fail(Failure{Task: ev.Task.ID, At: try.At, Worker: ev.Task.Worker, Error: try.Error, Step: try.Name})
+				c.statsFor(ev.Task.Options).addFailure(Failure{Task: ev.Task.ID, At: try.At, Worker: ev.Task.Worker, Error: try.Error, Step: try.Name})
 			}
 		}
 	}
 }
 
-// ran counts the attempt that an event ended, if it ended one by itself.
-func (e *endings) ran(ev *fsm.Event) {
+// countAttempt counts the attempt that an event ended, if it ended one by itself.
+func (c *attemptCounter) countAttempt(ev *fsm.Event) {
 	n := len(ev.Task.Ended)
 	if ev.Fence == 0 || n == 0 {
 		return
@@ -115,53 +115,53 @@ func (e *endings) ran(ev *fsm.Event) {
 	a := &ev.Task.Ended[n-1]
 	switch a.Cause {
 	case fsm.CauseParked: // without these, workflows that wait would leave only their failures to count
-		e.of(ev.Task.Options).Runs[bucket(a.At-a.StartedAt)]++
+		c.statsFor(ev.Task.Options).Runs[toBucket(a.At-a.StartedAt)]++
 	case fsm.CauseCompleted, fsm.CauseFailed, fsm.CauseTimedOut:
-		x := e.of(ev.Task.Options)
-		x.Runs[bucket(a.At-a.StartedAt)]++
+		stats := c.statsFor(ev.Task.Options)
+		stats.Runs[toBucket(a.At-a.StartedAt)]++
 		if ev.Kind == fsm.TaskFinished && !leader.WasSuspended(ev.Task) { // before a retry, EligibleAt is already the next attempt's
-			x.Waits[bucket(a.StartedAt-ev.Task.EligibleAt)]++
+			stats.Waits[toBucket(a.StartedAt-ev.Task.EligibleAt)]++
 		}
 		switch failed, origin := leader.FailedAttempt(ev); {
 		case failed && origin != nil:
-			x.PassedOn++
+			stats.PassedOn++
 		case failed:
-			x.fail(Failure{Task: ev.Task.ID, At: a.At, Worker: a.Worker, Error: cmp.Or(ev.Task.Error, a.Error)})
+			stats.addFailure(Failure{Task: ev.Task.ID, At: a.At, Worker: a.Worker, Error: cmp.Or(ev.Task.Error, a.Error)})
 		}
 	}
 }
 
-func (e *endings) of(o *fsm.Options) *AttemptStats {
-	if i, ok := e.byOptions[o]; ok {
-		return &e.list[i]
+func (c *attemptCounter) statsFor(o *fsm.Options) *AttemptStats {
+	if i, ok := c.indexByOptions[o]; ok {
+		return &c.list[i]
 	}
-	p := pair{o.Queue, o.Kind}
-	i, ok := e.at[p]
-	if !ok && len(e.list) >= maxEndings {
-		p = pair{}
-		i, ok = e.at[p]
+	key := statsKey{o.Queue, o.Kind}
+	i, ok := c.indexByKey[key]
+	if !ok && len(c.list) >= maxStatsKeys {
+		key = statsKey{}
+		i, ok = c.indexByKey[key]
 	}
 	if !ok {
-		if e.at == nil {
-			e.at = make(map[pair]int)
+		if c.indexByKey == nil {
+			c.indexByKey = make(map[statsKey]int)
 		}
-		i = len(e.list)
-		e.at[p] = i
-		e.list = append(e.list, AttemptStats{Queue: p.queue, Kind: p.kind})
+		i = len(c.list)
+		c.indexByKey[key] = i
+		c.list = append(c.list, AttemptStats{Queue: key.queue, Kind: key.kind})
 	}
-	if e.byOptions == nil || len(e.byOptions) >= maxEndings {
-		e.byOptions = make(map[*fsm.Options]int)
+	if c.indexByOptions == nil || len(c.indexByOptions) >= maxStatsKeys {
+		c.indexByOptions = make(map[*fsm.Options]int)
 	}
-	e.byOptions[o] = i
-	return &e.list[i]
+	c.indexByOptions[o] = i
+	return &c.list[i]
 }
 
-func (e *endings) take() []AttemptStats {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	list := e.list
-	e.list = make([]AttemptStats, 0, len(list))
-	clear(e.byOptions)
-	clear(e.at)
+func (c *attemptCounter) take() []AttemptStats {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	list := c.list
+	c.list = make([]AttemptStats, 0, len(list))
+	clear(c.indexByOptions)
+	clear(c.indexByKey)
 	return list
 }

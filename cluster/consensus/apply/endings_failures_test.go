@@ -11,13 +11,13 @@ import (
 func TestFailuresAreSampled(t *testing.T) {
 	var x AttemptStats
 	for i := range 10_000 {
-		x.fail(Failure{Error: []string{"early", "late"}[i/5000]})
+		x.addFailure(Failure{Error: []string{"early", "late"}[i/5000]})
 	}
 	counts := make(map[string]uint32)
 	for _, f := range x.Failures {
 		counts[f.Error] += f.Count
 	}
-	if len(x.Failures) > maxFailures || counts["early"]+counts["late"] != 10_000 || counts["late"] < 4900 || counts["late"] > 5100 {
+	if len(x.Failures) > maxFailureSamples || counts["early"]+counts["late"] != 10_000 || counts["late"] < 4900 || counts["late"] > 5100 {
 		t.Errorf("%d samples stand for %v", len(x.Failures), counts)
 	}
 }
@@ -29,14 +29,14 @@ func TestFailedTriesCountOnce(t *testing.T) {
 		return task
 	}
 	diedOf := func(message string) *fsm.Task {
-		task := endedTask(options, fsm.Dead, 0, fsm.CauseFailed)
+		task := taskWithAttempt(options, fsm.Dead, 0, fsm.CauseFailed)
 		task.Error, task.Reason = message, fsm.ReasonPermanent
 		return task
 	}
 	try := fsm.Step{StepKey: fsm.StepKey{Kind: fsm.StepFailure, Name: "charge"}, Error: "declined", Fence: 1, At: 5}
 	call := fsm.Step{StepKey: fsm.StepKey{Kind: fsm.StepCall, Name: "mail"}, Error: "DEAD: no mailbox", Task: 7}
-	var e endings
-	e.entry([]fsm.Event{
+	var e attemptCounter
+	e.countEvents([]fsm.Event{
 		{Kind: fsm.StepRecorded, Fence: 1, Name: "charge", Task: withStep(&fsm.Task{Options: options, Attempt: &fsm.Attempt{Worker: "w"}}, try)},
 		{Kind: fsm.TaskFinished, Fence: 1, Task: withStep(diedOf(`step "charge" failed: declined`), try)},
 		{Kind: fsm.TaskFinished, Fence: 1, Task: withStep(diedOf("declined"), try)}, // as a saga does

@@ -12,21 +12,21 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// endedTask is a task whose attempt took a time and ended for a reason.
-func endedTask(o *fsm.Options, state fsm.State, took time.Duration, cause fsm.Cause) *fsm.Task {
+// taskWithAttempt is a task whose attempt took a time and ended for a reason.
+func taskWithAttempt(o *fsm.Options, state fsm.State, took time.Duration, cause fsm.Cause) *fsm.Task {
 	return &fsm.Task{Options: o, State: state, ResultFields: new(fsm.ResultFields), Ended: []fsm.EndedAttempt{{Cause: cause, StartedAt: 1000, At: 1000 + int64(took)}}}
 }
 
-func TestEndings(t *testing.T) {
+func TestAttemptStats(t *testing.T) {
 	mail, bill := &fsm.Options{Queue: "mail", Kind: "send"}, &fsm.Options{Queue: "bill", Kind: "send"}
-	var e endings
-	e.entry([]fsm.Event{
-		{Kind: fsm.TaskFinished, Fence: 1, Task: endedTask(mail, fsm.Succeeded, 300*time.Microsecond, fsm.CauseCompleted)},
-		{Kind: fsm.TaskFinished, Fence: 2, Task: endedTask(mail, fsm.Dead, 5*time.Millisecond, fsm.CauseFailed)},
-		{Kind: fsm.TaskFinished, Task: endedTask(bill, fsm.Cancelled, time.Hour, fsm.CauseFailed)}, // its attempt had ended before
-		{Kind: fsm.TaskScheduled, Fence: 3, Task: endedTask(bill, fsm.Scheduled, 30*24*time.Hour, fsm.CauseTimedOut)},
-		{Kind: fsm.TaskReady, Fence: 4, Task: endedTask(bill, fsm.Ready, time.Second, fsm.CauseExpired)}, // its worker was lost
-		{Kind: fsm.TaskScheduled, Fence: 5, Task: endedTask(mail, fsm.Scheduled, 5*time.Millisecond, fsm.CauseParked)},
+	var e attemptCounter
+	e.countEvents([]fsm.Event{
+		{Kind: fsm.TaskFinished, Fence: 1, Task: taskWithAttempt(mail, fsm.Succeeded, 300*time.Microsecond, fsm.CauseCompleted)},
+		{Kind: fsm.TaskFinished, Fence: 2, Task: taskWithAttempt(mail, fsm.Dead, 5*time.Millisecond, fsm.CauseFailed)},
+		{Kind: fsm.TaskFinished, Task: taskWithAttempt(bill, fsm.Cancelled, time.Hour, fsm.CauseFailed)}, // its attempt had ended before
+		{Kind: fsm.TaskScheduled, Fence: 3, Task: taskWithAttempt(bill, fsm.Scheduled, 30*24*time.Hour, fsm.CauseTimedOut)},
+		{Kind: fsm.TaskReady, Fence: 4, Task: taskWithAttempt(bill, fsm.Ready, time.Second, fsm.CauseExpired)}, // its worker was lost
+		{Kind: fsm.TaskScheduled, Fence: 5, Task: taskWithAttempt(mail, fsm.Scheduled, 5*time.Millisecond, fsm.CauseParked)},
 		{Kind: fsm.TaskSubmitted, Task: &fsm.Task{Options: bill, State: fsm.Ready}},
 	})
 	want := []AttemptStats{{Queue: "mail", Kind: "send", Succeeded: 1, Dead: 1}, {Queue: "bill", Kind: "send", Cancelled: 1}}
@@ -43,40 +43,40 @@ func TestEndings(t *testing.T) {
 	}
 
 	var events []fsm.Event
-	for i := range 2 * maxEndings {
+	for i := range 2 * maxStatsKeys {
 		o := &fsm.Options{Queue: fmt.Sprint("q", i)}
 		events = append(events, fsm.Event{Kind: fsm.TaskFinished, Task: &fsm.Task{Options: o, State: fsm.Succeeded}})
 	}
-	e.entry(events)
+	e.countEvents(events)
 	list := e.take()
-	rest := AttemptStats{Succeeded: maxEndings}
-	if diff := cmp.Diff(rest, list[len(list)-1], whole, cmpopts.EquateEmpty()); len(list) != maxEndings+1 || diff != "" {
+	rest := AttemptStats{Succeeded: maxStatsKeys}
+	if diff := cmp.Diff(rest, list[len(list)-1], whole, cmpopts.EquateEmpty()); len(list) != maxStatsKeys+1 || diff != "" {
 		t.Errorf("%d pairs, the last one:\n%s", len(list), diff)
 	}
 }
 
-// BenchmarkEndings counts, in each round, the 100,000 tasks of a busy second: in a thousand queues,
+// BenchmarkAttemptStats counts, in each round, the 100,000 tasks of a busy second: in a thousand queues,
 // one after the other, which is the worst order.
-func BenchmarkEndings(b *testing.B) {
+func BenchmarkAttemptStats(b *testing.B) {
 	const entries, tasks, queues = 200, 500, 1000
 	events := make([]fsm.Event, queues)
 	for i := range events {
 		o := &fsm.Options{Queue: fmt.Sprint("queue-", i), Kind: fmt.Sprint("kind-", i%20)}
-		events[i] = fsm.Event{Kind: fsm.TaskFinished, Fence: 1, Task: endedTask(o, fsm.Succeeded, time.Duration(i)*time.Millisecond, fsm.CauseCompleted)}
+		events[i] = fsm.Event{Kind: fsm.TaskFinished, Fence: 1, Task: taskWithAttempt(o, fsm.Succeeded, time.Duration(i)*time.Millisecond, fsm.CauseCompleted)}
 	}
-	var e endings
-	before := cpu()
+	var e attemptCounter
+	before := cpuTime()
 	for b.Loop() {
 		for i := range entries {
-			e.entry(events[i%2*tasks:][:tasks])
+			e.countEvents(events[i%2*tasks:][:tasks])
 		}
 		e.take()
 	}
-	b.ReportMetric(100*float64(cpu()-before)/float64(b.N)/1e9, "%core")
+	b.ReportMetric(100*float64(cpuTime()-before)/float64(b.N)/1e9, "%core")
 }
 
-// cpu returns the processor's time that the process has used, in nanoseconds.
-func cpu() int64 {
+// cpuTime returns the processor's time that the process has used, in nanoseconds.
+func cpuTime() int64 {
 	var u syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)
 	return u.Utime.Nano() + u.Stime.Nano()

@@ -22,14 +22,14 @@ type eventWriter struct {
 	enc  events.Encoder
 }
 
-// entry records an applied entry; now is the table's clock after it.
-func (r *eventWriter) entry(done *fsm.Applied, commands []*fsmpb.Command, now int64) {
-	if len(done.Events) == 0 || r.ring.HasEntry(done.Index) {
-		r.ring.AppendEmpty(done.Index)
+// writeEntry records an applied entry; now is the table's clock after it.
+func (w *eventWriter) writeEntry(done *fsm.Applied, commands []*fsmpb.Command, now int64) {
+	if len(done.Events) == 0 || w.ring.HasEntry(done.Index) {
+		w.ring.AppendEmpty(done.Index)
 		return
 	}
-	r.enc.Begin(done.Index, done.Term, now)
-	var last, other *fsm.Event // the encoder's two, if they are like most
+	w.enc.Begin(done.Index, done.Term, now)
+	var last, previous *fsm.Event // the encoder's two, if they are like most
 	for i := range done.Events {
 		ev := &done.Events[i]
 		if ev.Kind == fsm.QueueOpened || ev.Kind == fsm.SessionAwaited { // time alone does it, also in entries without commands
@@ -37,50 +37,50 @@ func (r *eventWriter) entry(done *fsm.Applied, commands []*fsmpb.Command, now in
 		}
 		switch {
 		case !ev.Ordinary:
-			last, other = nil, nil
-		case last != nil && alike(last, ev):
-			r.enc.AddSimilar(ev.ID, ev.Fence, ev.Options.Queue, ev.Options.Kind)
+			last, previous = nil, nil
+		case last != nil && canEncodeAsRepeat(last, ev):
+			w.enc.AddSimilar(ev.ID, ev.Fence, ev.Options.Queue, ev.Options.Kind)
 			continue
-		case other != nil && alike(other, ev):
-			r.enc.AddAlternating(ev.ID, ev.Fence, ev.Options.Queue, ev.Options.Kind)
-			last, other = other, last
+		case previous != nil && canEncodeAsRepeat(previous, ev):
+			w.enc.AddAlternating(ev.ID, ev.Fence, ev.Options.Queue, ev.Options.Kind)
+			last, previous = previous, last
 			continue
 		default:
-			last, other = ev, last
+			last, previous = ev, last
 		}
-		v := r.enc.Next()
+		v := w.enc.Next()
 		command := commands[ev.Command]
 		v.Principal = command.GetPrincipal()
 		if ev.Task != nil {
-			ofTask(v, ev, command)
+			fillTaskEvent(v, ev, command)
 		} else {
-			ofOther(v, ev, command, &done.Results[ev.Command])
+			fillNonTaskEvent(v, ev, command, &done.Results[ev.Command])
 		}
 		if v.Type != 0 {
-			r.enc.Add()
+			w.enc.Add()
 		}
 	}
-	if record, n := r.enc.Record(); n > 0 {
-		r.ring.Append(done.Index, record, n)
+	if record, n := w.enc.Record(); n > 0 {
+		w.ring.Append(done.Index, record, n)
 	} else {
-		r.ring.AppendEmpty(done.Index)
+		w.ring.AppendEmpty(done.Index)
 	}
 }
 
-// alike reports whether two ordinary events differ only in what Encoder.AddSimilar is given.
-func alike(a, b *fsm.Event) bool {
+// canEncodeAsRepeat reports whether two ordinary events differ only in what Encoder.AddSimilar is given.
+func canEncodeAsRepeat(a, b *fsm.Event) bool {
 	return a.Kind == b.Kind && a.Command == b.Command && a.Session == b.Session && a.Trim == b.Trim
 }
 
-// ofTask fills in what happened to a task.
-func ofTask(v *events.Event, ev *fsm.Event, command *fsmpb.Command) {
+// fillTaskEvent fills in what happened to a task.
+func fillTaskEvent(v *events.Event, ev *fsm.Event, command *fsmpb.Command) {
 	t := ev.Task
-	v.Type = typeOfTask(ev, command)
+	v.Type = taskEventType(ev, command)
 	v.Task, v.Generation, v.State, v.Attempt = t.ID, t.Generation, t.State, t.Attempts
 	v.Queue, v.Kind = t.Queue, t.Kind
 	v.Fence, v.Session, v.Cause, v.Outcome = ev.Fence, ev.Session, ev.Cause, ev.Outcome
 	if ev.Fence != 0 {
-		v.Worker = workerOf(ev)
+		v.Worker = eventWorker(ev)
 	}
 	if x := t.Extras; x != nil {
 		v.Batch, v.Schedule = x.Batch, x.Schedule
@@ -95,16 +95,16 @@ func ofTask(v *events.Event, ev *fsm.Event, command *fsmpb.Command) {
 	case events.StepRecorded, events.Signalled:
 		v.Detail = ev.Name
 		if try := leader.RecordedFailure(ev); try != nil {
-			v.Error = capped(try.Error)
+			v.Error = truncateText(try.Error)
 		}
 	case events.Updated:
 		v.Detail = changeText(ev)
 	case events.Parked:
 		v.Detail = waitText(t)
 	case events.Failed, events.TimedOut, events.Dead, events.Cancelled, events.Expired:
-		v.Error, v.Reason = capped(t.Error), capped(t.Reason)
+		v.Error, v.Reason = truncateText(t.Error), truncateText(t.Reason)
 	case events.Stopping:
-		v.Reason = capped(t.Reason)
+		v.Reason = truncateText(t.Reason)
 	case events.Trimmed:
 		v.Reason = ev.Trim.String()
 	}
@@ -125,11 +125,11 @@ func changeText(ev *fsm.Event) string {
 	add(fsm.ChangedAttempts, "max_attempts=%d", t.MaxAttempts)
 	add(fsm.ChangedStart, "run_at=%s", time.Unix(0, t.EligibleAt).UTC().Format(time.RFC3339))
 	add(fsm.ChangedPayload, "new payload")
-	return capped(strings.Join(words, ", "))
+	return truncateText(strings.Join(words, ", "))
 }
 
-// workerOf returns the worker that had the attempt that an event is about.
-func workerOf(ev *fsm.Event) string {
+// eventWorker returns the worker that had the attempt that an event is about.
+func eventWorker(ev *fsm.Event) string {
 	t := ev.Task
 	if ev.Name != "" && ev.Kind != fsm.StepRecorded {
 		return ev.Name
@@ -164,8 +164,8 @@ func waitText(t *fsm.Task) string {
 	}
 }
 
-// typeOfTask says what happened in the words of the events.
-func typeOfTask(ev *fsm.Event, command *fsmpb.Command) events.Type {
+// taskEventType says what happened in the words of the events.
+func taskEventType(ev *fsm.Event, command *fsmpb.Command) events.Type {
 	switch ev.Kind {
 	case fsm.TaskSubmitted:
 		return events.Created
@@ -190,18 +190,18 @@ func typeOfTask(ev *fsm.Event, command *fsmpb.Command) events.Type {
 		}
 		return events.Trimmed
 	case fsm.TaskFinished:
-		return typeOfEnd(ev.Task)
+		return finishedEventType(ev.Task)
 	case fsm.StepRecorded:
 		if ev.Fence == 0 {
 			return events.Signalled
 		}
 		return events.StepRecorded
 	default:
-		return typeOfReturn(ev, command)
+		return waitingEventType(ev, command)
 	}
 }
 
-func typeOfEnd(t *fsm.Task) events.Type {
+func finishedEventType(t *fsm.Task) events.Type {
 	switch {
 	case t.State == fsm.Succeeded:
 		return events.Completed
@@ -214,8 +214,8 @@ func typeOfEnd(t *fsm.Task) events.Type {
 	}
 }
 
-// typeOfReturn is for a task that is Ready or Scheduled (again).
-func typeOfReturn(ev *fsm.Event, command *fsmpb.Command) events.Type {
+// waitingEventType is for a task that is Ready or Scheduled (again).
+func waitingEventType(ev *fsm.Event, command *fsmpb.Command) events.Type {
 	switch ev.Cause {
 	case fsm.CauseFailed:
 		return events.Failed
@@ -231,7 +231,7 @@ func typeOfReturn(ev *fsm.Event, command *fsmpb.Command) events.Type {
 		}
 		return events.Ready // what it waited for was there
 	case fsm.CauseNone:
-		if t := ev.Task; t.Generation > 1 && t.Attempts == 0 && !ev.Due && !parentsEnded(ev, command) {
+		if t := ev.Task; t.Generation > 1 && t.Attempts == 0 && !ev.Due && !isReadyAfterDependencies(ev, command) {
 			return events.Retried
 		}
 		return events.Ready
@@ -240,22 +240,22 @@ func typeOfReturn(ev *fsm.Event, command *fsmpb.Command) events.Type {
 	}
 }
 
-// parentsEnded reports whether a task of a later generation is ready since its parents, or the earlier
+// isReadyAfterDependencies reports whether a task of a later generation is ready since its parents, or the earlier
 // tasks of its schedule, have ended: that it was retried was said before.
-func parentsEnded(ev *fsm.Event, command *fsmpb.Command) bool {
+func isReadyAfterDependencies(ev *fsm.Event, command *fsmpb.Command) bool {
 	x := ev.Task.Extras
 	return ev.Kind == fsm.TaskReady && x != nil && (len(x.After) > 0 || x.Schedule != "") && command.GetRetry() == nil && command.GetRetryDead() == nil && command.GetSweep() == nil
 }
 
-// ofOther fills in what happened to something else than a task. It leaves QueueOpened
+// fillNonTaskEvent fills in what happened to something else than a task. It leaves QueueOpened
 // out, which is for the dispatcher: it comes with every token of a rate limit.
-func ofOther(v *events.Event, ev *fsm.Event, command *fsmpb.Command, result *fsm.Result) {
+func fillNonTaskEvent(v *events.Event, ev *fsm.Event, command *fsmpb.Command, result *fsm.Result) {
 	switch ev.Kind {
 	case fsm.ArchivedDeleted:
 		v.Type, v.Task, v.Queue = events.Deleted, ev.ID, ev.Name
 	case fsm.SessionOpened:
 		v.Type, v.Session, v.Worker = events.SessionOpened, ev.Session, ev.Name
-		v.Detail = capped(command.GetOpenSession().GetHost())
+		v.Detail = truncateText(command.GetOpenSession().GetHost())
 	case fsm.SessionClosed:
 		v.Type, v.Session, v.Worker, v.Cause = events.SessionClosed, ev.Session, ev.Name, ev.Cause
 		if ev.Cause == fsm.CauseExpired {
@@ -273,7 +273,7 @@ func ofOther(v *events.Event, ev *fsm.Event, command *fsmpb.Command, result *fsm
 		}
 	case fsm.QueueChanged:
 		v.Queue = ev.Name
-		v.Type, v.Detail = ofQueue(command.GetSetQueue())
+		v.Type, v.Detail = describeQueueChange(command.GetSetQueue())
 	case fsm.QueueRemoved:
 		v.Type, v.Queue = events.QueueDeleted, ev.Name
 		if command.GetDeleteQueue() == nil {
@@ -281,17 +281,17 @@ func ofOther(v *events.Event, ev *fsm.Event, command *fsmpb.Command, result *fsm
 		}
 	case fsm.ScheduleChanged:
 		v.Schedule = ev.Name
-		v.Type, v.Detail = ofSchedule(command)
+		v.Type, v.Detail = describeScheduleChange(command)
 	case fsm.BatchAccepted:
 		v.Type, v.Batch, v.Count = events.BatchCreated, ev.Batch, result.Count
 	case fsm.BatchCancelled:
 		v.Type, v.Batch, v.Count = events.BatchCancelled, ev.Batch, result.Count
-		v.Reason = capped(command.GetCancelBatch().GetReason())
+		v.Reason = truncateText(command.GetCancelBatch().GetReason())
 	case fsm.BatchFinished:
 		v.Type, v.Batch = events.BatchFinished, ev.Batch
 	case fsm.SweepStarted:
 		c := command.GetSweep()
-		v.Type, v.Number, v.Count, v.Reason, v.Queue = events.SweepStarted, result.IDs[0], result.Count, capped(c.GetReason()), c.GetWhat().GetQueue()
+		v.Type, v.Number, v.Count, v.Reason, v.Queue = events.SweepStarted, result.IDs[0], result.Count, truncateText(c.GetReason()), c.GetWhat().GetQueue()
 		if action := fsm.SweepAction(c.GetAction()); action != fsm.SweepCancel {
 			v.Detail = action.String()
 		}
@@ -303,7 +303,7 @@ func ofOther(v *events.Event, ev *fsm.Event, command *fsmpb.Command, result *fsm
 			v.Type = events.MemberRemoved
 		}
 	case fsm.PushChanged:
-		v.Type, v.Detail = events.PushRemoved, capped(ev.Name)
+		v.Type, v.Detail = events.PushRemoved, truncateText(ev.Name)
 		if c := command.GetSetPush(); c != nil && !c.GetRemove() {
 			v.Type = events.PushAdded
 		}
@@ -314,11 +314,11 @@ func ofOther(v *events.Event, ev *fsm.Event, command *fsmpb.Command, result *fsm
 		}
 	case fsm.TokenSet:
 		v.Type, v.Detail = events.TokenSet, ev.Name
-		switch may := command.GetSetToken().GetRights(); {
-		case len(may) > 0:
-			v.Detail = capped(ev.Name + " may " + strings.Join(may, " "))
+		switch rights := command.GetSetToken().GetRights(); {
+		case len(rights) > 0:
+			v.Detail = truncateText(ev.Name + " may " + strings.Join(rights, " "))
 		case command.GetLogin() != nil && result.Outcome == fsm.Accepted:
-			v.Detail = capped(ev.Name + " signed in with " + strings.Join(command.GetLogin().GetClaims(), " "))
+			v.Detail = truncateText(ev.Name + " signed in with " + strings.Join(command.GetLogin().GetClaims(), " "))
 		case command.GetLogout() != nil:
 			v.Detail += " logged out"
 		}
@@ -336,8 +336,8 @@ func ofOther(v *events.Event, ev *fsm.Event, command *fsmpb.Command, result *fsm
 	}
 }
 
-// ofQueue says what a SetQueue set.
-func ofQueue(c *fsmpb.SetQueue) (events.Type, string) {
+// describeQueueChange says what a SetQueue set.
+func describeQueueChange(c *fsmpb.SetQueue) (events.Type, string) {
 	var words []string
 	c.GetSettings().ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		switch {
@@ -356,7 +356,7 @@ func ofQueue(c *fsmpb.SetQueue) (events.Type, string) {
 			words = append(words, string(f.Name())+" unset")
 		}
 	}
-	detail := capped(strings.Join(slices.Sorted(slices.Values(words)), ", "))
+	detail := truncateText(strings.Join(slices.Sorted(slices.Values(words)), ", "))
 	switch {
 	case c == nil || c.Paused == nil || detail != "":
 		return events.QueueSet, detail
@@ -367,8 +367,8 @@ func ofQueue(c *fsmpb.SetQueue) (events.Type, string) {
 	}
 }
 
-// ofSchedule says what became of a schedule.
-func ofSchedule(command *fsmpb.Command) (events.Type, string) {
+// describeScheduleChange says what became of a schedule.
+func describeScheduleChange(command *fsmpb.Command) (events.Type, string) {
 	switch {
 	case command.GetDeleteSchedule() != nil:
 		return events.ScheduleDeleted, ""
@@ -378,12 +378,12 @@ func ofSchedule(command *fsmpb.Command) (events.Type, string) {
 		return events.ScheduleResumed, ""
 	default:
 		c := command.GetSetSchedule()
-		return events.ScheduleSet, capped(strings.TrimSpace(c.GetCron() + " " + c.GetTimeZone()))
+		return events.ScheduleSet, truncateText(strings.TrimSpace(c.GetCron() + " " + c.GetTimeZone()))
 	}
 }
 
-// capped shortens what people wrote, between two characters.
-func capped(s string) string {
+// truncateText shortens what people wrote, between two characters.
+func truncateText(s string) string {
 	if len(s) <= events.MaxErrorBytes {
 		return s
 	}

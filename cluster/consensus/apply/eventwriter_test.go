@@ -14,7 +14,7 @@ import (
 )
 
 // TestEveryKindIsRecorded fails when the table tells of something new and the events
-// does not: give it a type in package events and a case in ofTask or ofOther.
+// does not: give it a type in package events and a case in fillTaskEvent or fillNonTaskEvent.
 func TestEveryKindIsRecorded(t *testing.T) {
 	const unknown = "unknown"
 	about := map[fsm.EventKind]bool{fsm.TaskTrimmed: true, fsm.ReportRefused: true, fsm.StepRecorded: true, fsm.TaskReplaced: true, fsm.TaskUpdated: true}
@@ -26,9 +26,9 @@ func TestEveryKindIsRecorded(t *testing.T) {
 		v := new(events.Event)
 		if about[k] {
 			ev.Task = &fsm.Task{ID: 1, State: fsm.Dead, Options: &fsm.Options{}, Attempt: &fsm.Attempt{}, ResultFields: &fsm.ResultFields{}}
-			ofTask(v, ev, &fsmpb.Command{})
+			fillTaskEvent(v, ev, &fsmpb.Command{})
 		} else {
-			ofOther(v, ev, &fsmpb.Command{}, &fsm.Result{IDs: []uint64{1}})
+			fillNonTaskEvent(v, ev, &fsmpb.Command{}, &fsm.Result{IDs: []uint64{1}})
 		}
 		if (v.Type == 0) != (k == fsm.QueueOpened || k == fsm.SessionAwaited) || v.Type.String() == unknown {
 			t.Errorf("%s is recorded as %q", k, v.Type)
@@ -40,11 +40,11 @@ func TestEveryKindIsRecorded(t *testing.T) {
 // opens with it.
 func TestEntryWithoutCommands(t *testing.T) {
 	m, now, index := fsm.New(), int64(1_750_000_000*fsm.Second), uint64(0)
-	w := eventWriter{ring: memoryRing()}
+	w := eventWriter{ring: newMemoryRing()}
 	apply := func(commands ...*fsmpb.Command) *fsm.Applied {
 		index++
 		done := m.Apply(index, 1, &fsm.Entry{Header: fsm.Header{Level: 2, Term: 1, Now: now}, Commands: commands})
-		w.entry(done, commands, now)
+		w.writeEntry(done, commands, now)
 		return done
 	}
 	limit := &fsmpb.RateLimit{Tokens: 1, Period: fsm.Second, Burst: 1}
@@ -59,23 +59,23 @@ func TestEntryWithoutCommands(t *testing.T) {
 	}
 }
 
-// TestQuickEventsAreTheSame records entries of ordinary tasks and of others among them, once with and once
+// TestRepeatEncodingMatchesFullEncoding records entries of ordinary tasks and of others among them, once with and once
 // without the quick way.
-func TestQuickEventsAreTheSame(t *testing.T) {
+func TestRepeatEncodingMatchesFullEncoding(t *testing.T) {
 	rng, m := rand.New(rand.NewPCG(3, 4)), fsm.New()
-	quick, plain := eventWriter{ring: memoryRing()}, eventWriter{ring: memoryRing()}
+	quick, plain := eventWriter{ring: newMemoryRing()}, eventWriter{ring: newMemoryRing()}
 	index, ordinary := uint64(0), 0
 	apply := func(commands ...*fsmpb.Command) *fsm.Applied {
 		index++
 		now := int64(1_750_000_000+index) * fsm.Second
 		done := m.Apply(index, 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: now}, Commands: commands})
-		quick.entry(done, commands, now)
+		quick.writeEntry(done, commands, now)
 		for i := range done.Events {
 			if done.Events[i].Ordinary {
 				done.Events[i].Ordinary, ordinary = false, ordinary+1
 			}
 		}
-		plain.entry(done, commands, now)
+		plain.writeEntry(done, commands, now)
 		got, _ := quick.enc.Record()
 		if want, _ := plain.enc.Record(); !bytes.Equal(got, want) {
 			t.Fatalf("entry %d:\n got %x\nwant %x", index, got, want)
@@ -122,14 +122,14 @@ func TestQuickEventsAreTheSame(t *testing.T) {
 	}
 }
 
-func TestCapped(t *testing.T) {
+func TestTruncateText(t *testing.T) {
 	for _, s := range []string{"", strings.Repeat("x", events.MaxErrorBytes)} {
-		if capped(s) != s {
+		if truncateText(s) != s {
 			t.Errorf("%d bytes are cut", len(s))
 		}
 	}
 	for _, s := range []string{strings.Repeat("x", events.MaxErrorBytes+1), strings.Repeat("é", events.MaxErrorBytes)} {
-		if got := capped(s); len(got) > events.MaxErrorBytes || len(got) < events.MaxErrorBytes-5 || !strings.HasSuffix(got, "…") || strings.ContainsRune(got, '\ufffd') {
+		if got := truncateText(s); len(got) > events.MaxErrorBytes || len(got) < events.MaxErrorBytes-5 || !strings.HasSuffix(got, "…") || strings.ContainsRune(got, '\ufffd') {
 			t.Errorf("%d bytes are cut to %q", len(s), got)
 		}
 	}
@@ -137,7 +137,7 @@ func TestCapped(t *testing.T) {
 
 func TestQueueDetail(t *testing.T) {
 	set := func(c *fsmpb.SetQueue) string {
-		typ, detail := ofQueue(c)
+		typ, detail := describeQueueChange(c)
 		return strings.TrimSpace(typ.String() + " " + detail)
 	}
 	for want, c := range map[string]*fsmpb.SetQueue{
@@ -181,7 +181,7 @@ func BenchmarkEvents(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				done.Index++
-				w.entry(done, commands, 1)
+				w.writeEntry(done, commands, 1)
 			}
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*tasks), "ns/task")
 		})

@@ -14,20 +14,20 @@ import (
 // one that cannot be decoded.
 func TestEntriesDecodedAhead(t *testing.T) {
 	entry := func(index, term uint64, size int) *raft.Log {
-		c := oneTask("")
+		c := submitCommand("")
 		c.GetSubmit().Tasks[0].Payload = bytes.Repeat([]byte{byte(16*term + index)}, size)
 		return entryLog(t, index, term, fsm.Entry{Header: fsm.Header{Level: 1, Term: term, Now: 1}, Commands: []*fsmpb.Command{c}})
 	}
 	var lost, logs []*raft.Log
-	sizes := []int{largeEntry, largeEntry, 1, largeEntry, 1, 1, largeEntry, largeEntry, largeEntry, largeEntry}
+	sizes := []int{largeEntryBytes, largeEntryBytes, 1, largeEntryBytes, 1, 1, largeEntryBytes, largeEntryBytes, largeEntryBytes, largeEntryBytes}
 	for i, size := range sizes {
-		lost, logs = append(lost, entry(uint64(i+1), 1, largeEntry)), append(logs, entry(uint64(i+1), 2, size))
+		lost, logs = append(lost, entry(uint64(i+1), 1, largeEntryBytes)), append(logs, entry(uint64(i+1), 2, size))
 	}
-	logs[8].Data = logs[8].Data[:largeEntry]
-	a, _, faults := testApplier()
+	logs[8].Data = logs[8].Data[:largeEntryBytes]
+	a, _, faults := newTestApplier()
 	a.DecodeAhead(logs[:1])
-	if a.DecodeAhead(lost[1:]); len(a.ahead.started) != mostAhead {
-		t.Errorf("%d entries are decoded ahead", len(a.ahead.started))
+	if a.DecodeAhead(lost[1:]); len(a.lookahead.pending) != maxLookaheadEntries {
+		t.Errorf("%d entries are decoded ahead", len(a.lookahead.pending))
 	}
 	for i, answer := range a.ApplyBatch(logs) {
 		task, _ := a.State.Unguarded().Task(uint64(i + 1))

@@ -16,5 +16,5 @@ type applyRecorder struct{}
 
 func newApplyRecorder(string, *slog.Logger) applyRecorder { return applyRecorder{} }
 
-func (applyRecorder) entry(*raft.Log, *fsm.Applied) {}
-func (applyRecorder) flush()                        {}
+func (applyRecorder) record(*raft.Log, *fsm.Applied) {}
+func (applyRecorder) flush()                         {}

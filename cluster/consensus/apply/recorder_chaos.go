@@ -77,8 +77,8 @@ func newApplyRecorder(name string, log *slog.Logger) applyRecorder {
 	return applyRecorder{w: bufio.NewWriter(f), log: log}
 }
 
-// entry notes an applied entry; done is nil for one that is not for the table.
-func (t applyRecorder) entry(l *raft.Log, done *fsm.Applied) {
+// record notes an applied entry; done is nil for one that is not for the table.
+func (t applyRecorder) record(l *raft.Log, done *fsm.Applied) {
 	if t.w == nil {
 		return
 	}
@@ -86,10 +86,10 @@ func (t applyRecorder) entry(l *raft.Log, done *fsm.Applied) {
 	if done != nil {
 		line.Entry, line.NotLeader = l.Data, done.NotLeader
 		for _, r := range done.Results {
-			line.Results = append(line.Results, resultOf(&r))
+			line.Results = append(line.Results, toRecordedResult(&r))
 		}
 		for _, e := range done.Events {
-			line.Events = append(line.Events, eventOf(e))
+			line.Events = append(line.Events, toRecordedEvent(e))
 		}
 	}
 	text, err := json.Marshal(line)
@@ -107,7 +107,7 @@ func (t applyRecorder) flush() {
 	}
 }
 
-func resultOf(r *fsm.Result) recordedResult {
+func toRecordedResult(r *fsm.Result) recordedResult {
 	out := recordedResult{Outcome: r.Outcome.String(), IDs: r.IDs, Aborts: r.Aborts, Batch: r.Batch, Count: r.Count}
 	for _, o := range r.Outcomes {
 		out.Outcomes = append(out.Outcomes, o.String())
@@ -121,7 +121,7 @@ func resultOf(r *fsm.Result) recordedResult {
 	return out
 }
 
-func eventOf(e fsm.Event) recordedEvent {
+func toRecordedEvent(e fsm.Event) recordedEvent {
 	out := recordedEvent{Kind: e.Kind.String(), Cause: e.Cause.String(), Fence: e.Fence, Session: e.Session}
 	if t := e.Task; t != nil {
 		out.Task, out.State, out.Generation = t.ID, t.State.String(), t.Generation

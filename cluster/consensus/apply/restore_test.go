@@ -35,14 +35,14 @@ func TestRestoreEntryFormat(t *testing.T) {
 	if _, err := decodeRestoreEntry(unknownFlag); !errors.Is(err, fsm.ErrNewer) {
 		t.Errorf("an unknown flag: %v", err)
 	}
-	if _, err := decodeRestoreEntry(unknownFlag[:restoreHead-1]); !errors.Is(err, fsm.ErrCorrupt) {
+	if _, err := decodeRestoreEntry(unknownFlag[:restoreHeaderBytes-1]); !errors.Is(err, fsm.ErrCorrupt) {
 		t.Errorf("a short entry: %v", err)
 	}
 }
 
 // A commit takes effect only behind all parts of its own backup, in their term, on an unused table.
 func TestRestoreStage(t *testing.T) {
-	file := backupOf(t, oneTask("a"))
+	file := buildBackup(t, submitCommand("a"))
 	size := int64(len(file))
 	head, tail := RestoreEntry{ID: RestoreID{1}, Data: file[:20]}, RestoreEntry{ID: RestoreID{1}, Offset: 20, Data: file[20:]}
 	commit, other := RestoreEntry{ID: RestoreID{1}, Offset: size, Commit: true}, RestoreEntry{ID: RestoreID{2}, Data: file[:20]}
@@ -70,7 +70,7 @@ func TestRestoreStage(t *testing.T) {
 					l.Term++
 				}
 				if e.Commit && tt.used {
-					table.Apply(1, 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: 1}, Commands: []*fsmpb.Command{oneTask("b")}})
+					table.Apply(1, 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: 1}, Commands: []*fsmpb.Command{submitCommand("b")}})
 				}
 				err := log.StoreLog(l)
 				if err == nil {
@@ -87,7 +87,7 @@ func TestRestoreStage(t *testing.T) {
 	}
 }
 
-func backupOf(t *testing.T, cmds ...*fsmpb.Command) []byte {
+func buildBackup(t *testing.T, cmds ...*fsmpb.Command) []byte {
 	t.Helper()
 	m := fsm.New()
 	for i, c := range cmds {

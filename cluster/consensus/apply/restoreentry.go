@@ -16,10 +16,10 @@ import (
 // A part at offset 0 discards all earlier parts, so an empty one abandons a restore. To a master that
 // does not know these entries, 0xFF is a newer format of the table's entries.
 const (
-	restoreMark   = 0xFF
-	restorePart   = 1
-	restoreCommit = 2
-	restoreHead   = 2 + len(RestoreID{}) + 8
+	restoreMagic       = 0xFF
+	restoreKindPart    = 1
+	restoreKindCommit  = 2
+	restoreHeaderBytes = 2 + len(RestoreID{}) + 8
 
 	flagKeepTokens = 1 << 0
 	flagPaused     = 1 << 1
@@ -42,16 +42,16 @@ type RestoreEntry struct {
 }
 
 // IsRestoreEntry reports whether the data of a command is part of a restore, and not for the table.
-func IsRestoreEntry(b []byte) bool { return len(b) > 0 && b[0] == restoreMark }
+func IsRestoreEntry(b []byte) bool { return len(b) > 0 && b[0] == restoreMagic }
 
 // Encode returns the data of the log entry.
 func (e RestoreEntry) Encode() []byte {
-	b := append(make([]byte, 0, restoreHead+9+len(e.Data)), restoreMark, restorePart)
+	b := append(make([]byte, 0, restoreHeaderBytes+9+len(e.Data)), restoreMagic, restoreKindPart)
 	b = binary.BigEndian.AppendUint64(append(b, e.ID[:]...), uint64(e.Offset))
 	if !e.Commit {
 		return append(b, e.Data...)
 	}
-	b[1] = restoreCommit
+	b[1] = restoreKindCommit
 	var flags byte
 	if e.KeepTokens {
 		flags |= flagKeepTokens
@@ -64,14 +64,14 @@ func (e RestoreEntry) Encode() []byte {
 
 // decodeRestoreEntry is the inverse; data aliases b. Errors: fsm.ErrCorrupt, fsm.ErrNewer.
 func decodeRestoreEntry(b []byte) (RestoreEntry, error) {
-	if len(b) < restoreHead || b[1] == 0 {
+	if len(b) < restoreHeaderBytes || b[1] == 0 {
 		return RestoreEntry{}, fmt.Errorf("restore entry of %d bytes: %w", len(b), fsm.ErrCorrupt)
 	}
-	e := RestoreEntry{ID: RestoreID(b[2:]), Offset: int64(binary.BigEndian.Uint64(b[restoreHead-8:]))}
-	switch rest := b[restoreHead:]; {
-	case b[1] == restorePart:
+	e := RestoreEntry{ID: RestoreID(b[2:]), Offset: int64(binary.BigEndian.Uint64(b[restoreHeaderBytes-8:]))}
+	switch rest := b[restoreHeaderBytes:]; {
+	case b[1] == restoreKindPart:
 		e.Data = rest
-	case b[1] == restoreCommit && len(rest) == 9 && rest[8]&^(flagKeepTokens|flagPaused) == 0:
+	case b[1] == restoreKindCommit && len(rest) == 9 && rest[8]&^(flagKeepTokens|flagPaused) == 0:
 		e.Commit, e.Now = true, int64(binary.BigEndian.Uint64(rest))
 		e.KeepTokens, e.Paused = rest[8]&flagKeepTokens != 0, rest[8]&flagPaused != 0
 	default:

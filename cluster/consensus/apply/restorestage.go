@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// errStaging is why no snapshot is taken during a restore: the log behind a snapshot is cut.
-var errStaging = errors.New("a backup is being restored")
+// errRestoreInProgress is why no snapshot is taken during a restore: the log behind a snapshot is cut.
+var errRestoreInProgress = errors.New("a backup is being restored")
 
 // RestoreStage follows the entries of a restore. It holds no data, only where the parts are in the
 // log. It is a function of the log alone, and empty at every snapshot, so all masters agree on whether
@@ -34,52 +34,52 @@ type stagedPart struct {
 	index  uint64 // of its entry
 }
 
-func (s *RestoreStage) active() bool { return len(s.parts) > 0 }
+func (s *RestoreStage) isActive() bool { return len(s.parts) > 0 }
 
 func (s *RestoreStage) reset() { s.parts, s.size = nil, 0 }
 
 // ObserveEntry notes that the table has applied an entry of a term. A restore ends with the term of its
 // leader, and when the table is used.
-func (s *RestoreStage) ObserveEntry(term uint64, table *fsm.Machine) {
-	if s.active() && (term != s.term || !table.NeverUsed()) {
+func (s *RestoreStage) ObserveEntry(term uint64, m *fsm.Machine) {
+	if s.isActive() && (term != s.term || !m.NeverUsed()) {
 		s.reset()
 	}
 }
 
 // Apply takes an entry of a restore. At a commit that takes effect it returns the table that replaces
 // the present one; otherwise nil.
-func (s *RestoreStage) Apply(ctx context.Context, l *raft.Log, present *fsm.Machine, spill func() *fsm.Spill) (*fsm.Machine, error) {
+func (s *RestoreStage) Apply(ctx context.Context, l *raft.Log, current *fsm.Machine, spill func() *fsm.Spill) (*fsm.Machine, error) {
 	e, err := decodeRestoreEntry(l.Data)
 	if err != nil {
 		return nil, err
 	}
-	s.ObserveEntry(l.Term, present)
+	s.ObserveEntry(l.Term, current)
 	if e.Offset == 0 {
 		s.reset()
 		s.id, s.term = e.ID, l.Term
-	} else if !s.active() || e.ID != s.id || e.Offset != s.size {
+	} else if !s.isActive() || e.ID != s.id || e.Offset != s.size {
 		return nil, nil
 	}
-	if len(e.Data) > 0 && present.NeverUsed() {
+	if len(e.Data) > 0 && current.NeverUsed() {
 		s.parts = append(s.parts, stagedPart{e.Offset, l.Index})
 		s.size += int64(len(e.Data))
 	}
-	if !e.Commit || !s.active() {
+	if !e.Commit || !s.isActive() {
 		return nil, nil
 	}
 	defer s.reset()
-	table, origin, err := s.table(ctx, spill())
+	restored, origin, err := s.readBackup(ctx, spill())
 	if err != nil {
 		return nil, fmt.Errorf("read the backup in the log: %w", err)
 	}
-	at := present.RebasePoint()
+	at := current.RebasePoint()
 	at.Index, at.Term, at.Now, at.Origin = l.Index, l.Term, e.Now, origin
 	at.KeepTokens, at.Paused, at.RestoreID = e.KeepTokens, e.Paused, string(e.ID[:])
-	table.Rebase(at)
-	return table, nil
+	restored.Rebase(at)
+	return restored, nil
 }
 
-func (s *RestoreStage) table(ctx context.Context, spill *fsm.Spill) (m *fsm.Machine, origin string, err error) {
+func (s *RestoreStage) readBackup(ctx context.Context, spill *fsm.Spill) (m *fsm.Machine, origin string, err error) {
 	a, err := backup.Open(io.NewSectionReader(&stagedFile{stage: s}, 0, s.size))
 	if err != nil {
 		return nil, "", err
@@ -95,18 +95,18 @@ type stagedFile struct {
 }
 
 // ReadAt implements io.ReaderAt, but not for concurrent calls.
-func (f *stagedFile) ReadAt(b []byte, at int64) (n int, err error) {
+func (f *stagedFile) ReadAt(b []byte, offset int64) (n int, err error) {
 	for n < len(b) {
-		if at >= f.stage.size {
+		if offset >= f.stage.size {
 			return n, io.EOF
 		}
-		if at < f.part.Offset || at >= f.part.Offset+int64(len(f.part.Data)) {
-			if err := f.load(at); err != nil {
+		if offset < f.part.Offset || offset >= f.part.Offset+int64(len(f.part.Data)) {
+			if err := f.load(offset); err != nil {
 				return n, err
 			}
 		}
-		copied := copy(b[n:], f.part.Data[at-f.part.Offset:])
-		n, at = n+copied, at+int64(copied)
+		copied := copy(b[n:], f.part.Data[offset-f.part.Offset:])
+		n, offset = n+copied, offset+int64(copied)
 	}
 	return n, nil
 }

@@ -23,7 +23,7 @@ func (a *Applier) Now() int64 { return a.output.now.Load() }
 func (a *Applier) IsRestoring() bool { return a.staging.Load() }
 
 // SnapshotEnd returns the end of the snapshot that the table was last read from, or nil.
-func (a *Applier) SnapshotEnd() *peers.LogEnd { return a.base.Load() }
+func (a *Applier) SnapshotEnd() *peers.LogEnd { return a.snapshotEnd.Load() }
 
 // Hashes returns the state hashes after the latest entries.
 func (a *Applier) Hashes() *Hashes { return &a.hashes }
@@ -33,4 +33,4 @@ func (a *Applier) Erased() *erasure.Set { return &a.erased }
 
 // TakeAttemptStats returns what ended on this master's table since the last call, in no order. Its one
 // caller draws charts. What ended while the master was down counts when it is made up for.
-func (a *Applier) TakeAttemptStats() []AttemptStats { return a.endings.take() }
+func (a *Applier) TakeAttemptStats() []AttemptStats { return a.attempts.take() }

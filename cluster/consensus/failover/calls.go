@@ -21,22 +21,22 @@ const (
 // never agrees that the leader is silent.
 func Register(p *transport.Port, current func() *Watcher, enabled bool) {
 	transport.Handle(p, transport.Members, methodDeath, func(_ context.Context, from transport.Caller, r DeathReport) (struct{}, error) {
-		f := current()
-		if f == nil {
+		w := current()
+		if w == nil {
 			return struct{}{}, errors.New("raft does not run yet")
 		}
-		f.HandleReport(from.ID, r)
+		w.HandleReport(from.ID, r)
 		return struct{}{}, nil
 	})
 	transport.Handle(p, transport.Members, methodStands, func(_ context.Context, _ transport.Caller, after Death) (bool, error) {
-		f := current()
-		return f != nil && f.HasStood(after), nil
+		w := current()
+		return w != nil && w.HasStood(after), nil
 	})
-	transport.Handle(p, transport.Members, methodSilence, func(_ context.Context, _ transport.Caller, q silenceQuery) (silenceAnswer, error) {
-		if f := current(); f != nil && enabled {
-			return f.answerSilence(q), nil
+	transport.Handle(p, transport.Members, methodSilence, func(_ context.Context, _ transport.Caller, q silenceQuery) (silenceView, error) {
+		if w := current(); w != nil && enabled {
+			return w.answerSilence(q), nil
 		}
-		return silenceAnswer{}, nil
+		return silenceView{}, nil
 	})
 }
 
@@ -45,9 +45,9 @@ func sendReport(ctx context.Context, p *peers.Roster, to raft.Server, d DeathRep
 	return p.Call(ctx, to, methodDeath, d, nil)
 }
 
-// saysItStands reports whether a voter says that it stands for election after a death. The first version
+// queryStands reports whether a voter says that it stands for election after a death. The first version
 // does not know the question.
-func saysItStands(ctx context.Context, p *peers.Roster, to raft.Server, after Death) bool {
+func queryStands(ctx context.Context, p *peers.Roster, to raft.Server, after Death) bool {
 	var yes bool
 	err := p.Call(ctx, to, methodStands, after, &yes)
 	return err == nil && yes

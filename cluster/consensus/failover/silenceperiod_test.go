@@ -22,18 +22,18 @@ func TestSilencePeriod(t *testing.T) {
 		{name: "very slow disk", timeout: 500 * ms, fsync: 200 * ms, want: 500 * ms},
 		{name: "one pause", timeout: 2000 * ms, pauses: []time.Duration{900 * ms}, want: 1200 * ms},
 		{name: "usual pauses", timeout: 2000 * ms, pauses: []time.Duration{500 * ms, 900 * ms, 600 * ms}, want: 1800 * ms},
-		{name: "old pauses", timeout: 2000 * ms, pauses: []time.Duration{900 * ms, 900 * ms}, later: pauseMemory, want: 1200 * ms},
-		{name: "a mistake", timeout: 500 * ms, mistaken: true, later: mistakeMemory - ms, want: 500 * ms},
-		{name: "an old mistake", timeout: 500 * ms, mistaken: true, later: mistakeMemory, want: 300 * ms},
+		{name: "old pauses", timeout: 2000 * ms, pauses: []time.Duration{900 * ms, 900 * ms}, later: pauseWindow, want: 1200 * ms},
+		{name: "a mistake", timeout: 500 * ms, mistaken: true, later: falseSuspicionWindow - ms, want: 500 * ms},
+		{name: "an old mistake", timeout: 500 * ms, mistaken: true, later: falseSuspicionWindow, want: 300 * ms},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				p := silencePeriod{timeout: tt.timeout}
 				for _, d := range tt.pauses {
-					p.paused(d)
+					p.recordPause(d)
 				}
 				if tt.mistaken {
-					p.mistaken()
+					p.recordFalseSuspicion()
 				}
 				time.Sleep(tt.later)
 				if got := p.length(tt.fsync); got != tt.want {

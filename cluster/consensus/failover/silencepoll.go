@@ -18,108 +18,110 @@ import (
 // that has left a question unanswered is absent: it is still asked, but not waited for. The first
 // question goes out with the first probe, so the absent voters are known when the silence period ends.
 
-// absences are the voters that did not answer this follower's last question about the present leader.
-type absences struct {
-	mu     sync.Mutex
-	asking map[raft.ServerID]bool // by absent voter: whether another question is on its way
+// absentVoters are the voters that did not answer this follower's last question about the present leader.
+type absentVoters struct {
+	mu            sync.Mutex
+	queryInFlight map[raft.ServerID]bool // by absent voter: whether another question is on its way
 }
 
-// begin reports whether a voter is absent, and whether to ask it. An absent one gets one question at a time.
-func (a *absences) begin(id raft.ServerID) (absent, ask bool) {
+// beginQuery reports whether a voter is absent, and whether to ask it. An absent one gets one question at a time.
+func (a *absentVoters) beginQuery(id raft.ServerID) (absent, shouldQuery bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	asking, absent := a.asking[id]
+	inFlight, absent := a.queryInFlight[id]
 	if absent {
-		a.asking[id] = true
+		a.queryInFlight[id] = true
 	}
-	return absent, !asking
+	return absent, !inFlight
 }
 
-// end takes the outcome of a question.
-func (a *absences) end(id raft.ServerID, answered bool) {
+// endQuery takes the outcome of a question.
+func (a *absentVoters) endQuery(id raft.ServerID, answered bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if answered {
-		delete(a.asking, id)
+		delete(a.queryInFlight, id)
 		return
 	}
-	if a.asking == nil {
-		a.asking = map[raft.ServerID]bool{}
+	if a.queryInFlight == nil {
+		a.queryInFlight = map[raft.ServerID]bool{}
 	}
-	a.asking[id] = false
+	a.queryInFlight[id] = false
 }
 
-func (a *absences) list() []raft.ServerID {
+func (a *absentVoters) list() []raft.ServerID {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return slices.Sorted(maps.Keys(a.asking))
+	return slices.Sorted(maps.Keys(a.queryInFlight))
 }
 
-func (a *absences) clear() {
+func (a *absentVoters) clear() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.asking = nil
+	a.queryInFlight = nil
 }
 
-// ask puts the question to the other followers in the background, and returns where the answers of those
+// queryVoters puts the question to the other followers in the background, and returns where the answers of those
 // that are not absent arrive within a heartbeat. A failed question has the zero answer.
-func (w *silenceWatch) ask(ctx context.Context, voters []raft.Server) map[raft.ServerID]<-chan silenceAnswer {
-	awaited := map[raft.ServerID]<-chan silenceAnswer{}
+func (w *silenceWatch) queryVoters(ctx context.Context, voters []raft.Server) map[raft.ServerID]<-chan silenceView {
+	awaited := map[raft.ServerID]<-chan silenceView{}
 	for _, s := range voters {
 		if s.ID == w.Peers.Self || s.ID == w.leader.server.ID {
 			continue
 		}
-		answer := make(chan silenceAnswer, 1)
-		absent, ask := w.absences.begin(s.ID)
+		answer := make(chan silenceView, 1)
+		absent, shouldQuery := w.absent.beginQuery(s.ID)
 		if !absent {
 			awaited[s.ID] = answer
 		}
-		if ask {
-			w.probes.Go(func() { answer <- w.askOne(ctx, s) })
+		if shouldQuery {
+			w.requests.Go(func() { answer <- w.queryVoter(ctx, s) })
 		}
 	}
 	return awaited
 }
 
-func (w *silenceWatch) askOne(ctx context.Context, to raft.Server) (a silenceAnswer) {
-	ctx, cancel := context.WithTimeout(ctx, w.period.beat())
+func (w *silenceWatch) queryVoter(ctx context.Context, to raft.Server) (a silenceView) {
+	ctx, cancel := context.WithTimeout(ctx, w.period.heartbeatInterval())
 	defer cancel()
 	err := w.Port.Call(ctx, peers.Endpoint(to), methodSilence, silenceQuery{string(w.leader.server.ID), w.leader.term}, &a)
-	_, older := errors.AsType[*transport.RemoteError](err) // its version does not know the question
-	w.absences.end(to.ID, err == nil || older)
+	_, isOlderVersion := errors.AsType[*transport.RemoteError](err) // its version does not know the question
+	w.absent.endQuery(to.ID, err == nil || isOlderVersion)
 	if a.InTerm {
-		w.witnessed.Store(true)
+		w.sawPeerInTerm.Store(true)
 	}
 	return a
 }
 
 // silencePoll has the answers of one round, with the follower's own.
-type silencePoll map[raft.ServerID]silenceAnswer
+type silencePoll map[raft.ServerID]silenceView
 
 // poll runs one round of a follower that finds the leader silent.
 func (w *silenceWatch) poll(ctx context.Context, voters []raft.Server) silencePoll {
 	p := silencePoll{}
-	for id, answer := range w.ask(ctx, voters) {
+	for id, answer := range w.queryVoters(ctx, voters) {
 		p[id] = <-answer
 	}
-	p[w.Peers.Self] = silenceAnswer{Silent: true, InTerm: true, Log: peers.EndOfLog(w.Raft), Absent: w.absences.list()}
+	p[w.Peers.Self] = silenceView{Silent: true, InTerm: true, Log: peers.EndOfLog(w.Raft), Absent: w.absent.list()}
 	return p
 }
 
-func (p silencePoll) count(is func(silenceAnswer) bool) (n int) {
+func (p silencePoll) count(match func(silenceView) bool) (n int) {
 	for _, a := range p {
-		if is(a) {
+		if match(a) {
 			n++
 		}
 	}
 	return n
 }
 
-// silent returns how many voters find the leader silent.
-func (p silencePoll) silent() int { return p.count(func(a silenceAnswer) bool { return a.Silent }) }
+// countSilent returns how many voters find the leader silent.
+func (p silencePoll) countSilent() int { return p.count(func(a silenceView) bool { return a.Silent }) }
 
-// rival reports whether another voter already stands for election.
-func (p silencePoll) rival() bool { return p.count(func(a silenceAnswer) bool { return a.Stands }) > 0 }
+// hasRival reports whether another voter already stands for election.
+func (p silencePoll) hasRival() bool {
+	return p.count(func(a silenceView) bool { return a.Stands }) > 0
+}
 
 // rank returns how many turns self waits, and whether a voter ahead of it has not found the leader silent
 // yet. A follower whose answer is missing may be ahead, too, unless it is absent for all that answered.
@@ -130,12 +132,12 @@ func (p silencePoll) rank(self raft.ServerID, voters []raft.Server) (turns int, 
 			ends[id] = a.Log
 		}
 	}
-	order := byLog(voters, ends)
+	order := sortByLog(voters, ends)
 	turns = max(slices.Index(order, self), 0)
 	yielding = slices.ContainsFunc(order[:turns], func(id raft.ServerID) bool { return !p[id].Silent })
 	missing := len(voters) - 1 - len(order)
 	for _, id := range p[self].Absent {
-		if p.count(func(a silenceAnswer) bool { return slices.Contains(a.Absent, id) }) == len(order) {
+		if p.count(func(a silenceView) bool { return slices.Contains(a.Absent, id) }) == len(order) {
 			missing--
 		}
 	}

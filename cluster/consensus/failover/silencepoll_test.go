@@ -10,10 +10,10 @@ import (
 
 func TestRankInSilence(t *testing.T) {
 	voters := []raft.Server{{ID: "leader"}, {ID: "a"}, {ID: "b"}, {ID: "c"}, {ID: "d"}}
-	silent := func(index uint64, absent ...raft.ServerID) silenceAnswer {
-		return silenceAnswer{Silent: true, InTerm: true, Log: peers.LogEnd{Term: 1, Index: index}, Absent: absent}
+	silent := func(index uint64, absent ...raft.ServerID) silenceView {
+		return silenceView{Silent: true, InTerm: true, Log: peers.LogEnd{Term: 1, Index: index}, Absent: absent}
 	}
-	unaware := silenceAnswer{InTerm: true, Log: peers.LogEnd{Term: 1, Index: 8}}
+	unaware := silenceView{InTerm: true, Log: peers.LogEnd{Term: 1, Index: 8}}
 	for name, tt := range map[string]struct {
 		poll     silencePoll
 		turns    int

@@ -27,7 +27,7 @@ type Config struct {
 	Peers        *peers.Roster
 	Log          *slog.Logger
 	FsyncP99     func() time.Duration
-	MinStagger   time.Duration                   // the shortest turn of a candidate; 0: leastStagger
+	MinStagger   time.Duration                   // the shortest turn of a candidate; 0: defaultMinStagger
 	LastVoteTerm func() (term uint64, err error) // this node's last vote
 	Heartbeat    time.Duration                   // Raft's timeout
 }
@@ -42,31 +42,31 @@ type Config struct {
 // A leader whose machine falls silent is replaced in the same way: see silence.go.
 type Watcher struct {
 	Config
-	period   silencePeriod
-	absences absences
+	period silencePeriod
+	absent absentVoters
 
-	wake     notify.Wakeup // leader, term or members may have changed
-	acted    atomic.Uint64 // elections stood for after a death
-	passed   atomic.Uint64 // elections left to another
-	watching atomic.Bool   // the leader's process, right now
+	wake            notify.Wakeup // leader, term or members may have changed
+	stoodAfterDeath atomic.Uint64 // elections stood for after a death
+	yielded         atomic.Uint64 // elections left to another
+	watching        atomic.Bool   // the leader's process, right now
 
-	actedOnSilence atomic.Uint64  // elections stood for after a silence
-	background     sync.WaitGroup // run waits for it
+	stoodAfterSilence atomic.Uint64  // elections stood for after a silence
+	background        sync.WaitGroup // run waits for it
 
-	mu        sync.Mutex
-	reports   map[Death]map[raft.ServerID]peers.LogEnd
-	arrived   notify.Wakeup
-	lastDone  electionKey
-	lastTime  time.Time
-	suspicion suspicion
+	mu            sync.Mutex
+	reports       map[Death]map[raft.ServerID]peers.LogEnd
+	reportArrived notify.Wakeup
+	lastStood     electionKey
+	lastStoodAt   time.Time
+	suspicion     suspicion
 }
 
 // New returns a Watcher, which only answers other masters before Run.
 func New(cfg Config) *Watcher {
-	cfg.MinStagger = cmp.Or(cfg.MinStagger, leastStagger)
+	cfg.MinStagger = cmp.Or(cfg.MinStagger, defaultMinStagger)
 	return &Watcher{
 		Config: cfg, period: silencePeriod{timeout: cfg.Heartbeat},
-		wake: notify.NewWakeup(), arrived: notify.NewWakeup(), reports: map[Death]map[raft.ServerID]peers.LogEnd{},
+		wake: notify.NewWakeup(), reportArrived: notify.NewWakeup(), reports: map[Death]map[raft.ServerID]peers.LogEnd{},
 	}
 }
 
@@ -81,7 +81,7 @@ type Stats struct {
 
 // Stats returns the figures since the start.
 func (f *Watcher) Stats() Stats {
-	return Stats{AfterDeath: f.acted.Load(), AfterSilence: f.actedOnSilence.Load(), Passed: f.passed.Load(), Watching: f.watching.Load()}
+	return Stats{AfterDeath: f.stoodAfterDeath.Load(), AfterSilence: f.stoodAfterSilence.Load(), Passed: f.yielded.Load(), Watching: f.watching.Load()}
 }
 
 // Death is one process's end: the leader, its process, the term it led.
@@ -111,15 +111,15 @@ type watchedLeader struct {
 func (t watchedLeader) key() electionKey { return electionKey{string(t.server.ID), t.term} }
 
 const (
-	leastStagger = 60 * time.Millisecond
-	actAtMost    = 5 * time.Second
-	// drainFor bounds the wait for what the dead leader had still sent.
-	drainFor = 50 * time.Millisecond
-	rewatch  = 100 * time.Millisecond
-	// lookAgain is how long a node that watches no leader waits for a wakeup. One comes
+	defaultMinStagger   = 60 * time.Millisecond
+	minElectionInterval = 5 * time.Second
+	// drainTimeout bounds the wait for what the dead leader had still sent.
+	drainTimeout = 50 * time.Millisecond
+	rewatchDelay = 100 * time.Millisecond
+	// idlePollInterval is how long a node that watches no leader waits for a wakeup. One comes
 	// for all that is in the log; a vote may also come with a snapshot, whose members
 	// Raft takes over after the table, and says nothing.
-	lookAgain = time.Second
+	idlePollInterval = time.Second
 )
 
 // Run watches the leader, whichever it is, until ctx ends.
@@ -127,17 +127,17 @@ func (f *Watcher) Run(ctx context.Context) {
 	defer f.background.Wait()
 	for {
 		if t, ok := f.Target(); ok {
-			switch died, silent := f.follow(ctx, t); {
-			case died && f.standAgain(ctx, t):
-				f.acted.Add(1)
-			case !died && silent && f.standAgain(ctx, t):
-				f.actedOnSilence.Add(1)
+			switch died, silent := f.watchLeader(ctx, t); {
+			case died && f.standAfterFailedCandidate(ctx, t):
+				f.stoodAfterDeath.Add(1)
+			case !died && silent && f.standAfterFailedCandidate(ctx, t):
+				f.stoodAfterSilence.Add(1)
 			}
 			f.wake.Notify() // it may have been notified of a leader
 		}
 		select {
 		case <-f.wake:
-		case <-time.After(lookAgain):
+		case <-time.After(idlePollInterval):
 		case <-ctx.Done():
 			return
 		}
@@ -161,17 +161,17 @@ func (f *Watcher) Target() (watchedLeader, bool) {
 	return t, voter && t.server.ID != ""
 }
 
-// follow watches t until it is no longer the leader of this term, and reports whether
+// watchLeader watches t until it is no longer the leader of this term, and reports whether
 // it died or was silent.
-func (f *Watcher) follow(running context.Context, t watchedLeader) (died, silent bool) {
-	ctx, cancel := context.WithCancel(running)
+func (f *Watcher) watchLeader(runCtx context.Context, t watchedLeader) (died, silent bool) {
+	ctx, cancel := context.WithCancel(runCtx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		defer cancel()
 		for {
 			select {
 			case <-f.wake:
-				if now, ok := f.Target(); !ok || now != t {
+				if current, ok := f.Target(); !ok || current != t {
 					return
 				}
 			case <-ctx.Done():
@@ -182,8 +182,8 @@ func (f *Watcher) follow(running context.Context, t watchedLeader) (died, silent
 	wg.Go(func() { died = f.watchProcess(ctx, t) })
 	watch, silent := f.watchSilence(ctx, t)
 	wg.Wait()
-	if silent && !died && watch.witnessed.Load() {
-		f.checkDeposed(running, t, watch.heard)
+	if silent && !died && watch.sawPeerInTerm.Load() {
+		f.checkFalseSuspicion(runCtx, t, watch.lastHeard)
 	}
 	return died, silent
 }
@@ -204,7 +204,7 @@ func (f *Watcher) watchProcess(ctx context.Context, t watchedLeader) (died bool)
 			}
 		}
 		f.Log.Debug("leader not watched", slog.String("leader", string(t.server.ID)), slog.Any("err", err))
-		await.Sleep(ctx, rewatch)
+		await.Sleep(ctx, rewatchDelay)
 	}
 	return false
 }
@@ -213,12 +213,12 @@ func (f *Watcher) watchProcess(ctx context.Context, t watchedLeader) (died bool)
 // election. ctx ends when leader or term change.
 func (f *Watcher) reportDeath(ctx context.Context, t watchedLeader, d transport.Death) {
 	f.Log.Debug("leader's process died", slog.String("leader", d.Peer.ID), slog.String("how", d.How.String()))
-	drained, cancel := context.WithTimeout(ctx, drainFor)
-	f.Port.AwaitRaftConnsClosed(drained, d.Peer.ID)
+	drainCtx, cancel := context.WithTimeout(ctx, drainTimeout)
+	f.Port.AwaitRaftConnsClosed(drainCtx, d.Peer.ID)
 	cancel()
 	key := Death{Leader: d.Peer.ID, Boot: d.Boot, Term: t.term}
 	end := peers.EndOfLog(f.Raft)
-	told, cancel := context.WithTimeout(context.WithoutCancel(ctx), peers.PingTimeout)
+	reportCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), peers.PingTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, s := range peers.Voters(f.Raft) {
@@ -226,7 +226,7 @@ func (f *Watcher) reportDeath(ctx context.Context, t watchedLeader, d transport.
 			continue
 		}
 		wg.Go(func() {
-			if err := sendReport(told, f.Peers, s, DeathReport{key, end.Term, end.Index}); err != nil {
+			if err := sendReport(reportCtx, f.Peers, s, DeathReport{key, end.Term, end.Index}); err != nil {
 				f.Log.Debug("death not reported", slog.String("peer", string(s.ID)), slog.Any("err", err))
 			}
 		})
@@ -240,37 +240,37 @@ func (f *Watcher) reportDeath(ctx context.Context, t watchedLeader, d transport.
 
 // awaitTurn waits for this node's turn and takes it, unless another has taken its own.
 func (f *Watcher) awaitTurn(ctx context.Context, t watchedLeader, key Death) {
-	var agreed time.Time
+	var quorumSince time.Time
 	for ctx.Err() == nil {
 		var turn <-chan time.Time
 		if rank, ok := f.Rank(key); ok {
-			if agreed.IsZero() {
-				agreed = time.Now()
+			if quorumSince.IsZero() {
+				quorumSince = time.Now()
 			}
 			wait := time.Duration(rank) * f.stagger()
-			left := wait - time.Since(agreed)
-			if left <= 0 {
-				if rank > 0 && f.otherStands(ctx, key) {
-					f.passed.Add(1)
+			remaining := wait - time.Since(quorumSince)
+			if remaining <= 0 {
+				if rank > 0 && f.hasRival(ctx, key) {
+					f.yielded.Add(1)
 				} else if f.standForElection(ctx, t) {
-					f.acted.Add(1)
+					f.stoodAfterDeath.Add(1)
 				}
 				return
 			}
-			turn = time.After(left)
+			turn = time.After(remaining)
 		}
 		select {
-		case <-f.arrived:
+		case <-f.reportArrived:
 		case <-turn:
 		case <-ctx.Done():
 		}
 	}
 }
 
-// otherStands reports whether another observer stands for election already. A candidate writes its
+// hasRival reports whether another observer stands for election already. A candidate writes its
 // term before it asks for votes, so on a disk that stalls it is not heard from. A second one would
 // split the vote, which only the timers end.
-func (f *Watcher) otherStands(ctx context.Context, key Death) bool {
+func (f *Watcher) hasRival(ctx context.Context, key Death) bool {
 	ctx, cancel := context.WithTimeout(ctx, f.stagger())
 	defer cancel()
 	f.mu.Lock()
@@ -278,7 +278,7 @@ func (f *Watcher) otherStands(ctx context.Context, key Death) bool {
 	f.mu.Unlock()
 	return slices.ContainsFunc(peers.Voters(f.Raft), func(s raft.Server) bool {
 		_, observes := observers[s.ID]
-		return observes && s.ID != f.Peers.Self && saysItStands(ctx, f.Peers, s, key)
+		return observes && s.ID != f.Peers.Self && queryStands(ctx, f.Peers, s, key)
 	})
 }
 
@@ -286,19 +286,19 @@ func (f *Watcher) otherStands(ctx context.Context, key Death) bool {
 func (f *Watcher) HasStood(after Death) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.lastDone == electionKey{after.Leader, after.Term}
+	return f.lastStood == electionKey{after.Leader, after.Term}
 }
 
 // stagger is how long one observer waits for the one before it.
 func (f *Watcher) stagger() time.Duration { return max(f.MinStagger, 8*f.FsyncP99()) }
 
-// standAgain stands for election after another observer did and lost, because this
+// standAfterFailedCandidate stands for election after another observer did and lost, because this
 // node's log had grown after both told its end. That try began a new term, and no other
 // node would try before the timers do. The winner says so long before it is this node's
 // turn.
-func (f *Watcher) standAgain(ctx context.Context, t watchedLeader) (stood bool) {
-	place := slices.IndexFunc(peers.Voters(f.Raft), func(s raft.Server) bool { return s.ID == f.Peers.Self })
-	turn := time.After(time.Duration(place+1) * f.stagger())
+func (f *Watcher) standAfterFailedCandidate(ctx context.Context, t watchedLeader) (stood bool) {
+	position := slices.IndexFunc(peers.Voters(f.Raft), func(s raft.Server) bool { return s.ID == f.Peers.Self })
+	turn := time.After(time.Duration(position+1) * f.stagger())
 	for {
 		if _, leader := f.Raft.LeaderWithID(); leader != "" || f.Raft.State() != raft.Follower || f.Raft.CurrentTerm() > t.term+1 {
 			return false
@@ -324,15 +324,15 @@ func (f *Watcher) Rank(key Death) (int, bool) {
 	voters := peers.Voters(f.Raft)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return place(f.Peers.Self, voters, f.reports[key])
+	return rankByLog(f.Peers.Self, voters, f.reports[key])
 }
 
-// place orders the voters that report a death by the ends of their logs, ties by
+// rankByLog orders the voters that report a death by the ends of their logs, ties by
 // member order, and returns where self stands: 0 goes first. It is not ok
 // without self or without a majority of all voters. While a report is missing nobody goes
 // first: of five voters, two majorities would each have a candidate.
-func place(self raft.ServerID, voters []raft.Server, reports map[raft.ServerID]peers.LogEnd) (int, bool) {
-	seen := byLog(voters, reports)
+func rankByLog(self raft.ServerID, voters []raft.Server, reports map[raft.ServerID]peers.LogEnd) (int, bool) {
+	seen := sortByLog(voters, reports)
 	if len(seen) < len(voters)/2+1 {
 		return 0, false
 	}
@@ -343,8 +343,8 @@ func place(self raft.ServerID, voters []raft.Server, reports map[raft.ServerID]p
 	return i, i >= 0
 }
 
-// byLog returns the voters whose log ends are known: the longest log first, ties by member order.
-func byLog(voters []raft.Server, ends map[raft.ServerID]peers.LogEnd) (order []raft.ServerID) {
+// sortByLog returns the voters whose log ends are known: the longest log first, ties by member order.
+func sortByLog(voters []raft.Server, ends map[raft.ServerID]peers.LogEnd) (order []raft.ServerID) {
 	for _, v := range voters {
 		if _, ok := ends[v.ID]; ok {
 			order = append(order, v.ID)
@@ -356,18 +356,18 @@ func byLog(voters []raft.Server, ends map[raft.ServerID]peers.LogEnd) (order []r
 
 // standForElection stands for election if nothing has changed since the watch began.
 func (f *Watcher) standForElection(ctx context.Context, t watchedLeader) (stood bool) {
-	now, ok := f.Target()
-	return ok && now == t && f.timeoutNow(ctx, t.key())
+	current, ok := f.Target()
+	return ok && current == t && f.timeoutNow(ctx, t.key())
 }
 
 // timeoutNow has Raft stand for election at once, by a TimeoutNow: once per (leader, term)
-// and at most every actAtMost.
-func (f *Watcher) timeoutNow(ctx context.Context, once electionKey) (stood bool) {
+// and at most every minElectionInterval.
+func (f *Watcher) timeoutNow(ctx context.Context, key electionKey) (stood bool) {
 	f.mu.Lock()
-	done, at := f.lastDone, f.lastTime
-	allowed := once != done && (at.IsZero() || time.Since(at) >= actAtMost)
+	previous, previousAt := f.lastStood, f.lastStoodAt
+	allowed := key != previous && (previousAt.IsZero() || time.Since(previousAt) >= minElectionInterval)
 	if allowed {
-		f.lastDone, f.lastTime = once, time.Now()
+		f.lastStood, f.lastStoodAt = key, time.Now()
 	}
 	f.mu.Unlock()
 	if !allowed {
@@ -381,7 +381,7 @@ func (f *Watcher) timeoutNow(ctx context.Context, once electionKey) (stood bool)
 	f.Log.Debug("not standing for election", slog.Any("err", err))
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.lastDone, f.lastTime = done, at // Raft was busy: the others must not wait for this node
+	f.lastStood, f.lastStoodAt = previous, previousAt // Raft was busy: the others must not wait for this node
 	return false
 }
 
@@ -389,13 +389,13 @@ func (f *Watcher) timeoutNow(ctx context.Context, once electionKey) (stood bool)
 func (f *Watcher) addReport(key Death, from raft.ServerID, end peers.LogEnd) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	now := f.Raft.CurrentTerm()
-	maps.DeleteFunc(f.reports, func(k Death, _ map[raft.ServerID]peers.LogEnd) bool { return k.Term < now })
+	term := f.Raft.CurrentTerm()
+	maps.DeleteFunc(f.reports, func(k Death, _ map[raft.ServerID]peers.LogEnd) bool { return k.Term < term })
 	if f.reports[key] == nil {
 		f.reports[key] = map[raft.ServerID]peers.LogEnd{}
 	}
 	f.reports[key][from] = end
-	f.arrived.Notify()
+	f.reportArrived.Notify()
 }
 
 // HandleReport takes another observer's report.

@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/peers"
 )
 
-func TestPlace(t *testing.T) {
+func TestRankByLog(t *testing.T) {
 	voter := func(id string) raft.Server { return raft.Server{ID: raft.ServerID(id)} }
 	three := []raft.Server{voter("a"), voter("b"), voter("c")}
 	five := append(append([]raft.Server(nil), three...), voter("d"), voter("e"))
@@ -35,7 +35,7 @@ func TestPlace(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			got, ok := place(tt.self, tt.voters, tt.seen)
+			got, ok := rankByLog(tt.self, tt.voters, tt.seen)
 			if got != tt.want || ok != tt.ok {
 				t.Errorf("place = %d, %v; want %d, %v", got, ok, tt.want, tt.ok)
 			}

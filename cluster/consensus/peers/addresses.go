@@ -20,14 +20,14 @@ import (
 // start at another address, and even all may at once, when no leader could change the configuration. A member
 // that does not respond is looked for in --peers, at the address that it gave when it last called, where it
 // was last reached, and where the others have found it. Once there is a leader, it
-// records the addresses in the configuration (tendMembers).
+// records the addresses in the configuration (runAutopilot).
 
 // OwnAddress returns where the configuration had this master at its start.
 func (p *Roster) OwnAddress() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if i := slices.IndexFunc(p.adopted, func(s raft.Server) bool { return s.ID == p.Self }); i >= 0 {
-		return string(p.adopted[i].Address)
+	if i := slices.IndexFunc(p.initial, func(s raft.Server) bool { return s.ID == p.Self }); i >= 0 {
+		return string(p.initial[i].Address)
 	}
 	return ""
 }
@@ -37,7 +37,7 @@ func (p *Roster) RecordCaller(c transport.Caller) {
 	if slices.ContainsFunc(p.Others(), func(s raft.Server) bool { return string(s.ID) == c.ID }) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.callers[raft.ServerID(c.ID)] = c.Addr
+		p.advertised[raft.ServerID(c.ID)] = c.Addr
 	}
 }
 
@@ -53,12 +53,12 @@ func (p *Roster) Moved() map[raft.ServerID]string {
 	return moved
 }
 
-// alternatives returns the addresses at which a member may be, besides the one that is dialled.
-func (p *Roster) alternatives(s raft.Server, listed []Peer) []string {
+// candidateAddresses returns the addresses at which a member may be, besides the one that is dialled.
+func (p *Roster) candidateAddresses(s raft.Server, listed []Peer) []string {
 	dialled := p.Port.AddrOf(Endpoint(s))
 	p.mu.Lock()
-	all := []string{string(s.Address), p.callers[s.ID], p.known.Addresses[string(s.ID)]}
-	for _, other := range p.seen {
+	all := []string{string(s.Address), p.advertised[s.ID], p.saved.Addresses[string(s.ID)]}
+	for _, other := range p.states {
 		all = append(all, other.Moved[s.ID])
 	}
 	p.mu.Unlock()
@@ -72,8 +72,8 @@ func (p *Roster) alternatives(s raft.Server, listed []Peer) []string {
 }
 
 // Find looks for the members that do not respond.
-func (p *Roster) Find(ctx context.Context, listed []Peer, limit time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+func (p *Roster) Find(ctx context.Context, listed []Peer, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	cluster, _ := p.Port.Identity()
 	var wg sync.WaitGroup
@@ -81,7 +81,7 @@ func (p *Roster) Find(ctx context.Context, listed []Peer, limit time.Duration) {
 		if _, ok := p.FreshState(s.ID); ok {
 			continue
 		}
-		for _, addr := range p.alternatives(s, listed) {
+		for _, addr := range p.candidateAddresses(s, listed) {
 			wg.Go(func() {
 				a, err := p.Identify(ctx, addr)
 				if err == nil && a.ClusterID == cluster && a.Name+"/"+a.Incarnation == string(s.ID) && a.Raft == addr {
@@ -98,7 +98,7 @@ func (p *Roster) Find(ctx context.Context, listed []Peer, limit time.Duration) {
 func (p *Roster) TrackAddresses(ctx context.Context, listed []Peer, dir *datadir.Dir) {
 	for await.Sleep(ctx, aligned.Next(PingInterval)) {
 		p.Find(ctx, listed, PingTimeout)
-		known, changed := p.learn()
+		known, changed := p.currentMembers()
 		if !changed {
 			continue
 		}
@@ -107,33 +107,33 @@ func (p *Roster) TrackAddresses(ctx context.Context, listed []Peer, dir *datadir
 			continue
 		}
 		p.mu.Lock()
-		p.known = known
+		p.saved = known
 		p.mu.Unlock()
 	}
 }
 
-// learn returns what is known of the members now, and whether that is news.
-func (p *Roster) learn() (now datadir.Members, changed bool) {
-	now = datadir.Members{Addresses: map[string]string{}, Unheard: p.Unheard()}
+// currentMembers returns what is known of the members now, and whether that is news.
+func (p *Roster) currentMembers() (current datadir.Members, changed bool) {
+	current = datadir.Members{Addresses: map[string]string{}, Unheard: p.Unheard()}
 	for _, s := range p.Others() {
-		now.Addresses[string(s.ID)] = p.Port.AddrOf(Endpoint(s))
+		current.Addresses[string(s.ID)] = p.Port.AddrOf(Endpoint(s))
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for id := range now.Addresses {
-		if _, heard := p.seen[raft.ServerID(id)]; !heard && p.known.Addresses[id] != "" {
-			now.Addresses[id] = p.known.Addresses[id]
+	for id := range current.Addresses {
+		if _, heard := p.states[raft.ServerID(id)]; !heard && p.saved.Addresses[id] != "" {
+			current.Addresses[id] = p.saved.Addresses[id]
 		}
 	}
-	return now, !maps.Equal(now.Addresses, p.known.Addresses) || !slices.Equal(now.Unheard, p.known.Unheard)
+	return current, !maps.Equal(current.Addresses, p.saved.Addresses) || !slices.Equal(current.Unheard, p.saved.Unheard)
 }
 
 // Unheard returns the members that have not responded since this master joined.
 func (p *Roster) Unheard() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(p.known.Unheard), func(id string) bool {
-		_, heard := p.seen[raft.ServerID(id)]
+	return slices.DeleteFunc(slices.Clone(p.saved.Unheard), func(id string) bool {
+		_, heard := p.states[raft.ServerID(id)]
 		return heard
 	})
 }

@@ -19,9 +19,9 @@ func TestFindFollowsEachHint(t *testing.T) {
 	for _, hint := range []string{"list", "call", "disk", "another member"} {
 		synctest.Test(t, func(t *testing.T) {
 			network := new(peerstest.Network)
-			n1 := start(t, network, identity("n1"), "n1:1")
-			n2 := start(t, network, identity("n2"), "n2:1")
-			start(t, network, identity("n3"), "new:1")
+			n1 := startMember(t, network, identity("n1"), "n1:1")
+			n2 := startMember(t, network, identity("n2"), "n2:1")
+			startMember(t, network, identity("n3"), "new:1")
 			list := []peers.Peer{{Name: "n3", Raft: "new:1"}}
 			var listed []peers.Peer
 			switch hint {
@@ -53,8 +53,8 @@ func TestFindRejectsAnotherMaster(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			network := new(peerstest.Network)
-			n1 := start(t, network, identity("n1"), "n1:1")
-			start(t, network, other, "new:1")
+			n1 := startMember(t, network, identity("n1"), "n1:1")
+			startMember(t, network, other, "new:1")
 			n1.Find(t.Context(), []peers.Peer{{Name: "n3", Raft: "new:1"}}, peers.PingTimeout)
 			if got := n1.Moved(); len(got) > 0 {
 				t.Errorf("%+v was taken for %v", other, got)
@@ -63,7 +63,7 @@ func TestFindRejectsAnotherMaster(t *testing.T) {
 	}
 }
 
-func TestTrackRemembersMembersOnDisk(t *testing.T) {
+func TestTrackAddressesSavesMembers(t *testing.T) {
 	withMembers(t, func(t *testing.T, n1, _, n3 *peerstest.Member) {
 		dir, err := datadir.Open(t.TempDir(), datadir.Options{Name: "n1", Create: true})
 		must(t, err)

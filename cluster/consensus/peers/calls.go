@@ -18,14 +18,14 @@ func (p *Roster) ReadIndex(ctx context.Context, to raft.Server) (index uint64, e
 	if remote, ok := errors.AsType[*transport.RemoteError](err); !ok || !remote.Unknown {
 		return index, err
 	}
-	var a Pong
-	if err := p.Call(ctx, to, MethodPing, struct{}{}, &a); err != nil {
+	var pong Pong
+	if err := p.Call(ctx, to, MethodPing, struct{}{}, &pong); err != nil {
 		return 0, err
 	}
-	if a.Serves == 0 || a.Serves != a.Term {
+	if pong.Serves == 0 || pong.Serves != pong.Term {
 		return 0, fmt.Errorf("%s does not lead", to.ID)
 	}
-	return a.Applied, nil
+	return pong.Applied, nil
 }
 
 // ConfirmTerm returns nil when the voter's current term is term.

@@ -23,7 +23,7 @@ func (e LogEnd) Compare(o LogEnd) int {
 // EndOfLog returns the end of this node's log, which a snapshot may have replaced.
 func EndOfLog(r *raft.Raft) LogEnd {
 	stats := r.Stats()
-	end := LogEnd{Term: number(stats["last_log_term"]), Index: number(stats["last_log_index"])}
+	end := LogEnd{Term: parseStat(stats["last_log_term"]), Index: parseStat(stats["last_log_index"])}
 	if s := snapshotEnd(stats); s.Index > end.Index {
 		return s
 	}
@@ -34,17 +34,17 @@ func EndOfLog(r *raft.Raft) LogEnd {
 func NewestSnapshot(r *raft.Raft) LogEnd { return snapshotEnd(r.Stats()) }
 
 func snapshotEnd(stats map[string]string) LogEnd {
-	return LogEnd{Term: number(stats["last_snapshot_term"]), Index: number(stats["last_snapshot_index"])}
+	return LogEnd{Term: parseStat(stats["last_snapshot_term"]), Index: parseStat(stats["last_snapshot_index"])}
 }
 
-// number reads a figure that Raft itself formatted.
-func number(s string) uint64 {
+// parseStat reads a figure that Raft itself formatted.
+func parseStat(s string) uint64 {
 	n, _ := strconv.ParseUint(s, 10, 64)
 	return n
 }
 
 // LastLogIndex returns the last entry that Raft believes its log to have, whatever the snapshots hold.
-func LastLogIndex(r *raft.Raft) uint64 { return number(r.Stats()["last_log_index"]) }
+func LastLogIndex(r *raft.Raft) uint64 { return parseStat(r.Stats()["last_log_index"]) }
 
 // Voters returns the members that have a vote.
 func Voters(r *raft.Raft) []raft.Server {

@@ -14,8 +14,8 @@ type Responses map[raft.ServerID]State
 // RollCall pings all other members at once, and waits at most limit for them. After OptionalTimeout it also returns
 // when it has enough responses, so that an unreachable member does not delay a caller that can do without it.
 // If enough is nil, every member is needed.
-func (p *Roster) RollCall(ctx context.Context, limit time.Duration, enough func(Responses) bool) Responses {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+func (p *Roster) RollCall(ctx context.Context, timeout time.Duration, enough func(Responses) bool) Responses {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	type result struct {
 		from raft.ServerID
@@ -51,4 +51,4 @@ func (p *Roster) RollCall(ctx context.Context, limit time.Duration, enough func(
 }
 
 // PingAll updates what this master knows of the others, and waits at most limit for them.
-func (p *Roster) PingAll(ctx context.Context, limit time.Duration) { p.RollCall(ctx, limit, nil) }
+func (p *Roster) PingAll(ctx context.Context, timeout time.Duration) { p.RollCall(ctx, timeout, nil) }

@@ -40,14 +40,14 @@ type Roster struct {
 
 	raft atomic.Pointer[raft.Raft] // its configuration has the members; nil before it runs
 
-	mu        sync.Mutex
-	adopted   []raft.Server // the members before Raft has a configuration
-	seen      map[raft.ServerID]State
-	served    map[raft.ServerID]uint64 // the last term each was heard to serve in
-	applied   map[raft.ServerID]uint64 // the last entry each was heard to have applied
-	known     datadir.Members          // as on disk; replaced, not changed
-	callers   map[raft.ServerID]string // the address that each gave in its last ping
-	unknownTo int                      // pongs in a row in which the leader did not know this node
+	mu             sync.Mutex
+	initial        []raft.Server // the members before Raft has a configuration
+	states         map[raft.ServerID]State
+	servingTerms   map[raft.ServerID]uint64 // the last term each was heard to serve in
+	appliedIndexes map[raft.ServerID]uint64 // the last entry each was heard to have applied
+	saved          datadir.Members          // as on disk; replaced, not changed
+	advertised     map[raft.ServerID]string // the address that each gave in its last ping
+	nonMemberPongs int                      // pongs in a row in which the leader did not know this node
 }
 
 const (
@@ -55,8 +55,8 @@ const (
 	PingTimeout  = time.Second // bounds one round of them
 	// PongTTL is how long a pong counts as "reachable".
 	PongTTL = 3 * PingInterval
-	// removedAfter pongs of a leader that does not know this node, it was removed.
-	removedAfter = 2
+	// pongsUntilRemoved pongs of a leader that does not know this node, it was removed.
+	pongsUntilRemoved = 2
 )
 
 // Adopt sets which masters to ask.
@@ -64,8 +64,8 @@ func (p *Roster) Adopt(self datadir.State, known datadir.Members) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.Self = raft.ServerID(self.ServerID())
-	p.seen, p.served, p.applied = map[raft.ServerID]State{}, map[raft.ServerID]uint64{}, map[raft.ServerID]uint64{}
-	p.adopted, p.known, p.callers = InitialConfiguration(self).Servers, known, map[raft.ServerID]string{}
+	p.states, p.servingTerms, p.appliedIndexes = map[raft.ServerID]State{}, map[raft.ServerID]uint64{}, map[raft.ServerID]uint64{}
+	p.initial, p.saved, p.advertised = InitialConfiguration(self).Servers, known, map[raft.ServerID]string{}
 }
 
 // Start takes the members from Raft's configuration from now on.
@@ -76,7 +76,7 @@ func (p *Roster) Start(r *raft.Raft) { p.raft.Store(r) }
 func (p *Roster) SetInitialMembers(members []raft.Server) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.adopted = members
+	p.initial = members
 }
 
 // List returns the other members by name and by the address at which they are dialled.
@@ -102,7 +102,7 @@ func (p *Roster) Others() []raft.Server {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(all) == 0 {
-		all = p.adopted
+		all = p.initial
 	}
 	return slices.DeleteFunc(slices.Clone(all), func(s raft.Server) bool { return s.ID == p.Self })
 }
@@ -135,34 +135,34 @@ func (p *Roster) KeepConnectionsReady(ctx context.Context) {
 // Ping asks a member for its state, and remembers the answer.
 func (p *Roster) Ping(ctx context.Context, to raft.Server) error {
 	start, wall := time.Now(), p.WallClock()
-	var a Pong
-	if err := p.Call(ctx, to, MethodPing, struct{}{}, &a); err != nil {
+	var pong Pong
+	if err := p.Call(ctx, to, MethodPing, struct{}{}, &pong); err != nil {
 		return err
 	}
 	now := time.Now()
 	middle := wall.Add(now.Sub(start) / 2)
-	s := State{Pong: a, At: now, wall: time.Unix(0, a.Wall).Add(now.Sub(start) / 2), Offset: time.Unix(0, a.Wall).Sub(middle.Round(0))}
+	s := State{Pong: pong, At: now, wall: time.Unix(0, pong.Wall).Add(now.Sub(start) / 2), Offset: time.Unix(0, pong.Wall).Sub(middle.Round(0))}
 	id := to.ID
 	p.mu.Lock()
-	before, known := p.seen[id]
-	p.seen[id] = s
-	p.applied[id] = max(p.applied[id], a.Applied)
-	if a.Serves > 0 && a.Serves == a.Term { // only the leader knows the members for certain
-		p.unknownTo++
-		if !a.Stranger {
-			p.unknownTo = 0
+	previous, known := p.states[id]
+	p.states[id] = s
+	p.appliedIndexes[id] = max(p.appliedIndexes[id], pong.Applied)
+	if pong.Serves > 0 && pong.Serves == pong.Term { // only the leader knows the members for certain
+		p.nonMemberPongs++
+		if !pong.Stranger {
+			p.nonMemberPongs = 0
 		}
 	}
-	out := p.unknownTo >= removedAfter
+	removed := p.nonMemberPongs >= pongsUntilRemoved
 	p.mu.Unlock()
-	if out {
+	if removed {
 		p.Removed()
 	}
-	if known && before.Level < a.Level {
+	if known && previous.Level < pong.Level {
 		p.OnUpgrade()
 	}
-	p.RecordServing(id, a.Serves)
-	if !known || before.Info != a.Info || before.Running != a.Running {
+	p.RecordServing(id, pong.Serves)
+	if !known || previous.Info != pong.Info || previous.Running != pong.Running {
 		p.OnChange()
 	}
 	return nil
@@ -171,12 +171,12 @@ func (p *Roster) Ping(ctx context.Context, to raft.Server) error {
 // RecordServing notes the term that a master says it serves in.
 func (p *Roster) RecordServing(id raft.ServerID, term uint64) {
 	p.mu.Lock()
-	news := term > p.served[id]
-	if news {
-		p.served[id] = term
+	changed := term > p.servingTerms[id]
+	if changed {
+		p.servingTerms[id] = term
 	}
 	p.mu.Unlock()
-	if news {
+	if changed {
 		p.OnChange()
 	}
 }
@@ -185,7 +185,7 @@ func (p *Roster) RecordServing(id raft.ServerID, term uint64) {
 func (p *Roster) LastServingTerm(id raft.ServerID) uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.served[id]
+	return p.servingTerms[id]
 }
 
 // AnnounceServing tells every other master that this one serves.
@@ -207,7 +207,7 @@ func (p *Roster) AnnounceServing(ctx context.Context, term uint64) {
 func (p *Roster) LastState(id raft.ServerID) (State, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s, ok := p.seen[id]
+	s, ok := p.states[id]
 	return s, ok
 }
 
@@ -229,16 +229,16 @@ func (p *Roster) AllRunning() bool {
 
 // Clocks returns the clocks of the voters that respond. They are compared with this master's clock as it is
 // now: if that has just jumped, the offsets of the last pings would make all clocks seem to agree with it.
-func (p *Roster) Clocks() leader.Clocks { return p.clocksBy(p.FreshState) }
+func (p *Roster) Clocks() leader.Clocks { return p.clocksFrom(p.FreshState) }
 
-func (p *Roster) clocksBy(stateOf func(raft.ServerID) (State, bool)) leader.Clocks {
+func (p *Roster) clocksFrom(status func(raft.ServerID) (State, bool)) leader.Clocks {
 	c, wall := leader.Clocks{Voters: 1}, p.WallClock().Round(0)
 	for _, o := range p.Others() {
 		if o.Suffrage != raft.Voter {
 			continue
 		}
 		c.Voters++
-		if s, ok := stateOf(o.ID); ok {
+		if s, ok := status(o.ID); ok {
 			c.Others = append(c.Others, s.wall.Add(time.Since(s.At)).Sub(wall))
 		}
 	}
@@ -248,7 +248,7 @@ func (p *Roster) clocksBy(stateOf func(raft.ServerID) (State, bool)) leader.Cloc
 // ReadClocks pings the other masters, and returns the clocks of only those voters that respond to this ping.
 func (p *Roster) ReadClocks(ctx context.Context) leader.Clocks {
 	clocksOf := func(got Responses) leader.Clocks {
-		return p.clocksBy(func(id raft.ServerID) (State, bool) {
+		return p.clocksFrom(func(id raft.ServerID) (State, bool) {
 			s, ok := got[id]
 			return s, ok
 		})
@@ -277,8 +277,8 @@ func (p *Roster) Unresponsive() (names []string) {
 func (p *Roster) AppliedIndexes() map[string]uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	out := make(map[string]uint64, len(p.applied))
-	for id, index := range p.applied {
+	out := make(map[string]uint64, len(p.appliedIndexes))
+	for id, index := range p.appliedIndexes {
 		out[string(id)] = index
 	}
 	return out

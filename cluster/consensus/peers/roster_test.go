@@ -30,7 +30,7 @@ func identity(name string) datadir.State {
 	return own
 }
 
-func start(t *testing.T, network *peerstest.Network, own datadir.State, addr string) *peerstest.Member {
+func startMember(t *testing.T, network *peerstest.Network, own datadir.State, addr string) *peerstest.Member {
 	t.Helper()
 	m := network.NewMember(t, own, addr)
 	must(t, m.Port.Listen())
@@ -41,7 +41,7 @@ func start(t *testing.T, network *peerstest.Network, own datadir.State, addr str
 func withMembers(t *testing.T, test func(t *testing.T, n1, n2, n3 *peerstest.Member)) {
 	synctest.Test(t, func(t *testing.T) {
 		network := new(peerstest.Network)
-		member := func(name string) *peerstest.Member { return start(t, network, identity(name), name+":1") }
+		member := func(name string) *peerstest.Member { return startMember(t, network, identity(name), name+":1") }
 		test(t, member("n1"), member("n2"), member("n3"))
 	})
 }
@@ -90,7 +90,7 @@ func TestRemovalNeedsTwoPongsOfTheLeader(t *testing.T) {
 	}
 }
 
-func TestPingReportsOnlyNews(t *testing.T) {
+func TestPingReportsOnlyChanges(t *testing.T) {
 	withMembers(t, func(t *testing.T, n1, n2, _ *peerstest.Member) {
 		var calls []string
 		n1.OnChange = func() { calls = append(calls, "heard") }
@@ -136,7 +136,7 @@ func TestReadIndexOfAnOlderVersion(t *testing.T) {
 func TestTermIsConfirmedOnlyIfEqual(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := new(peerstest.Network)
-		n1 := start(t, network, identity("n1"), "n1:1")
+		n1 := startMember(t, network, identity("n1"), "n1:1")
 		n2 := network.NewMember(t, identity("n2"), "n2:1")
 		transport.Handle(n2.Port, transport.Members, peers.MethodTerm, func(context.Context, transport.Caller, peers.TermQuery) (peers.TermResponse, error) {
 			return peers.TermResponse{Term: 2, Follows: true}, nil

@@ -18,7 +18,7 @@ import (
 type Logger struct {
 	hclog.Logger // answers what Raft never asks
 	log          *slog.Logger
-	quiet        *rateLimiter
+	limiter      *rateLimiter
 }
 
 // rateLimiter remembers when a message was last let through.
@@ -27,10 +27,10 @@ type rateLimiter struct {
 	last map[string]time.Time
 }
 
-const quietFor = 10 * time.Second
+const minRepeatInterval = 10 * time.Second
 
-// expected are errors that belong to every end of a peer's process.
-var expected = map[string]bool{
+// expectedErrors are errors that belong to every end of a peer's process.
+var expectedErrors = map[string]bool{
 	"failed to decode incoming command": true,
 	"failed to flush response":          true,
 }
@@ -38,9 +38,9 @@ var expected = map[string]bool{
 // New returns a Logger that writes to l.
 func New(l *slog.Logger) *Logger {
 	return &Logger{
-		Logger: hclog.NewNullLogger(),
-		log:    l.With(slog.String("part", "raft")),
-		quiet:  &rateLimiter{last: map[string]time.Time{}},
+		Logger:  hclog.NewNullLogger(),
+		log:     l.With(slog.String("part", "raft")),
+		limiter: &rateLimiter{last: map[string]time.Time{}},
 	}
 }
 
@@ -49,7 +49,7 @@ func (q *rateLimiter) allow(msg string) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := time.Now()
-	if now.Sub(q.last[msg]) < quietFor {
+	if now.Sub(q.last[msg]) < minRepeatInterval {
 		return false
 	}
 	q.last[msg] = now
@@ -58,19 +58,19 @@ func (q *rateLimiter) allow(msg string) bool {
 
 // Log implements hclog.Logger.
 func (l *Logger) Log(level hclog.Level, msg string, args ...any) {
-	to := slog.LevelDebug
-	if level >= hclog.Error && !expected[msg] {
-		to = slog.LevelWarn
+	slogLevel := slog.LevelDebug
+	if level >= hclog.Error && !expectedErrors[msg] {
+		slogLevel = slog.LevelWarn
 	}
 	ctx := context.Background()
-	if !l.log.Enabled(ctx, to) || (to > slog.LevelDebug && !l.quiet.allow(msg)) {
+	if !l.log.Enabled(ctx, slogLevel) || (slogLevel > slog.LevelDebug && !l.limiter.allow(msg)) {
 		return
 	}
-	l.log.Log(ctx, to, msg, plain(args)...)
+	l.log.Log(ctx, slogLevel, msg, toSlogArgs(args)...)
 }
 
-// plain turns hclog's formatted values into text and cuts an odd last key.
-func plain(args []any) []any {
+// toSlogArgs turns hclog's formatted values into text and cuts an odd last key.
+func toSlogArgs(args []any) []any {
 	out := make([]any, 0, len(args))
 	for i, a := range args {
 		if f, ok := a.(hclog.Format); ok && len(f) > 0 {
@@ -101,7 +101,7 @@ func (l *Logger) Error(msg string, args ...any) { l.Log(hclog.Error, msg, args..
 
 // With implements hclog.Logger.
 func (l *Logger) With(args ...any) hclog.Logger {
-	return &Logger{Logger: l.Logger, log: l.log.With(plain(args)...), quiet: l.quiet}
+	return &Logger{Logger: l.Logger, log: l.log.With(toSlogArgs(args)...), limiter: l.limiter}
 }
 
 // Named implements hclog.Logger; the part attribute says enough.

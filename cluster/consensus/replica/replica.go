@@ -26,7 +26,7 @@ type Replica struct {
 	Fsync    func() time.Duration // of a write to this node's log
 	Fatal    func(*fault.Error)
 
-	refusing atomic.Bool  // leadership is being handed over: no new entries
+	paused   atomic.Bool  // leadership is being handed over: no new entries
 	inFlight atomic.Int64 // entries without an answer
 }
 
@@ -42,23 +42,23 @@ func (r *Replica) Raft() *raft.Raft { return r.raft.Load() }
 
 // Pause rejects new entries until Resume, and waits briefly for the entries in flight.
 func (r *Replica) Pause(ctx context.Context) {
-	r.refusing.Store(true)
+	r.paused.Store(true)
 	r.drain(ctx)
 }
 
 // Resume accepts entries again.
-func (r *Replica) Resume() { r.refusing.Store(false) }
+func (r *Replica) Resume() { r.paused.Store(false) }
 
 // Append implements replicator.
-func (r *Replica) Append(entry []byte) leader.Future { return r.append(entry, &r.refusing) }
+func (r *Replica) Append(entry []byte) leader.Future { return r.append(entry, &r.paused) }
 
 // AppendAnyway is Append for the caller of Pause.
 func (r *Replica) AppendAnyway(entry []byte) leader.Future { return r.append(entry, new(atomic.Bool)) }
 
-func (r *Replica) append(entry []byte, refusing *atomic.Bool) leader.Future {
+func (r *Replica) append(entry []byte, paused *atomic.Bool) leader.Future {
 	rf := r.raft.Load()
 	r.inFlight.Add(1) // before the look at refusing: a hand-over then either sees this entry, or is seen
-	if isolated, _ := r.Isolated.Get(); rf == nil || isolated || refusing.Load() {
+	if isolated, _ := r.Isolated.Get(); rf == nil || isolated || paused.Load() {
 		r.inFlight.Add(-1)
 		return &entryFuture{err: r.NotLeader()}
 	}
@@ -88,8 +88,8 @@ func (r *Replica) ConfirmTerm(ctx context.Context, term uint64) error {
 	if rf == nil || rf.State() != raft.Leader || rf.CurrentTerm() != term {
 		return r.NotLeader()
 	}
-	others, need := r.otherVoters(rf)
-	if need == 0 {
+	others, needed := r.otherVoters(rf)
+	if needed == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, peers.ConfirmTimeout)
@@ -102,7 +102,7 @@ func (r *Replica) ConfirmTerm(ctx context.Context, term uint64) error {
 	for range others {
 		if err := <-answers; err != nil {
 			problems = append(problems, err)
-		} else if need--; need == 0 {
+		} else if needed--; needed == 0 {
 			return nil
 		}
 	}
@@ -114,7 +114,7 @@ func (r *Replica) ConfirmTerm(ctx context.Context, term uint64) error {
 
 // otherVoters returns the other voters and how many of them make a majority
 // together with this node.
-func (r *Replica) otherVoters(rf *raft.Raft) (others []raft.Server, need int) {
+func (r *Replica) otherVoters(rf *raft.Raft) (others []raft.Server, needed int) {
 	voters := 0
 	for _, s := range rf.GetConfiguration().Configuration().Servers {
 		if s.Suffrage != raft.Voter {
@@ -134,12 +134,12 @@ func (r *Replica) PeerClocks() leader.Clocks { return r.Peers.Clocks() }
 // ReadClocks implements replicator.
 func (r *Replica) ReadClocks(ctx context.Context) leader.Clocks { return r.Peers.ReadClocks(ctx) }
 
-// drainEntriesFor is far more than a commit takes, apart from the writes of a slow disk.
-const drainEntriesFor = 500 * time.Millisecond
+// drainTimeout is far more than a commit takes, apart from the writes of a slow disk.
+const drainTimeout = 500 * time.Millisecond
 
 // drain waits, for a moment, until every entry has its answer.
 func (r *Replica) drain(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, drainEntriesFor+4*r.Fsync())
+	ctx, cancel := context.WithTimeout(ctx, drainTimeout+4*r.Fsync())
 	defer cancel()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
@@ -211,5 +211,5 @@ func (r *Replica) outcome(af raft.ApplyFuture) (*fsm.Applied, error) {
 }
 
 // IsolationTimeout a write has not returned, the node keeps apart; after
-// giveUpAfter it stops.
+// hungWriteTimeout it stops.
 const IsolationTimeout = 2 * time.Second

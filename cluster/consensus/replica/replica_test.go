@@ -11,12 +11,12 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-// TestStuckRaftEndsTheMaster: when Raft refuses entries for a hand-over that nobody asked
+// TestStuckLeadershipTransferStopsMaster: when Raft refuses entries for a hand-over that nobody asked
 // for, the master ends, so that another one can lead and its service manager starts it anew.
-func TestStuckRaftEndsTheMaster(t *testing.T) {
+func TestStuckLeadershipTransferStopsMaster(t *testing.T) {
 	var got *fault.Error
 	r := &Replica{Leader: notify.NewValue(leader.Leader{}), Fatal: func(f *fault.Error) { got = f }}
-	_, err := r.outcome(refusedEntry{})
+	_, err := r.outcome(rejectedFuture{})
 	if _, ok := errors.AsType[*leader.NotLeaderError](err); !ok {
 		t.Errorf("the caller got %v, want a NotLeaderError", err)
 	}
@@ -25,6 +25,6 @@ func TestStuckRaftEndsTheMaster(t *testing.T) {
 	}
 }
 
-type refusedEntry struct{ raft.ApplyFuture }
+type rejectedFuture struct{ raft.ApplyFuture }
 
-func (refusedEntry) Error() error { return raft.ErrLeadershipTransferInProgress }
+func (rejectedFuture) Error() error { return raft.ErrLeadershipTransferInProgress }

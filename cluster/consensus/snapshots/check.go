@@ -24,7 +24,7 @@ var errCheckStopped = errors.New("the check was stopped")
 
 // CheckNewest reads the snapshot that the next start would use, and returns its damage or nil. It calls read with
 // the size of each piece, and stops when that returns false or a newer snapshot replaces this one.
-func (s *Store) CheckNewest(read func(bytes int) bool) error {
+func (s *Store) CheckNewest(progress func(bytes int) bool) error {
 	index := s.newestIndex.Load()
 	list, err := s.List()
 	switch {
@@ -33,8 +33,8 @@ func (s *Store) CheckNewest(read func(bytes int) bool) error {
 	case len(list) == 0 || list[0].Index < index:
 		return fmt.Errorf("the snapshot up to entry %d is missing, or its meta.json is damaged", index)
 	}
-	err = s.Check(list[0], func(bytes int) bool { return read(bytes) && s.newestIndex.Load() == index })
-	if now, _ := s.List(); len(now) > 0 && now[0].ID != list[0].ID {
+	err = s.Check(list[0], func(bytes int) bool { return progress(bytes) && s.newestIndex.Load() == index })
+	if current, _ := s.List(); len(current) > 0 && current[0].ID != list[0].ID {
 		return nil
 	}
 	return err
@@ -42,21 +42,21 @@ func (s *Store) CheckNewest(read func(bytes int) bool) error {
 
 // Check returns the damage of a snapshot, or nil. An error that says nothing about the data, such as a missing
 // permission, is no damage.
-func (s *Store) Check(meta *raft.SnapshotMeta, read func(bytes int) bool) error {
-	folder := filepath.Join(s.path, meta.ID)
-	local, err := checkStateFile(folder, meta, read)
+func (s *Store) Check(meta *raft.SnapshotMeta, progress func(bytes int) bool) error {
+	dir := filepath.Join(s.path, meta.ID)
+	local, err := checkStateFile(dir, meta, progress)
 	if err == nil && local {
-		err = s.checkLinkedFiles(folder, read)
+		err = s.checkLinkedFiles(dir, progress)
 	}
 	if errors.Is(err, fsm.ErrCorrupt) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EIO) {
-		return fmt.Errorf("%s: %w", folder, err)
+		return fmt.Errorf("%s: %w", dir, err)
 	}
 	return nil
 }
 
 // checkStateFile compares state.bin with the checksum that Raft keeps in meta.json.
-func checkStateFile(folder string, meta *raft.SnapshotMeta, read func(bytes int) bool) (local bool, err error) {
-	text, err := os.ReadFile(filepath.Join(folder, "meta.json"))
+func checkStateFile(dir string, meta *raft.SnapshotMeta, progress func(bytes int) bool) (local bool, err error) {
+	text, err := os.ReadFile(filepath.Join(dir, "meta.json"))
 	if err != nil {
 		return false, err
 	}
@@ -64,12 +64,12 @@ func checkStateFile(folder string, meta *raft.SnapshotMeta, read func(bytes int)
 	if json.Unmarshal(text, &stored) != nil || !strings.HasPrefix(meta.ID, fmt.Sprintf("%d-%d-", meta.Term, meta.Index)) {
 		return false, fmt.Errorf("meta.json: %w", fsm.ErrCorrupt)
 	}
-	f, err := os.Open(filepath.Join(folder, "state.bin"))
+	f, err := os.Open(filepath.Join(dir, "state.bin"))
 	if err != nil {
 		return false, err
 	}
 	defer f.Close()
-	r, sum := bufio.NewReaderSize(pacedReader{f, read}, 64<<10), crc64.New(crc64.MakeTable(crc64.ECMA))
+	r, sum := bufio.NewReaderSize(pacedReader{f, progress}, 64<<10), crc64.New(crc64.MakeTable(crc64.ECMA))
 	local = isLocal(r)
 	size, err := r.WriteTo(sum)
 	if err == nil && (size != meta.Size || !bytes.Equal(sum.Sum(nil), stored.CRC)) {
@@ -79,29 +79,29 @@ func checkStateFile(folder string, meta *raft.SnapshotMeta, read func(bytes int)
 }
 
 // checkLinkedFiles reads the blocks that a local snapshot names.
-func (s *Store) checkLinkedFiles(folder string, read func(bytes int) bool) error {
-	files := &spill.Files{Log: s.own.log}
-	if err := files.OpenDir(folder); err != nil {
+func (s *Store) checkLinkedFiles(dir string, progress func(bytes int) bool) error {
+	files := &spill.Files{Log: s.env.log}
+	if err := files.OpenDir(dir); err != nil {
 		return err
 	}
 	defer files.Close()
-	f, err := os.Open(filepath.Join(folder, "state.bin"))
+	f, err := os.Open(filepath.Join(dir, "state.bin"))
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	return checkContent(pacedReader{f, read}, &fsm.Spill{Open: files.Open}, read)
+	return checkContent(pacedReader{f, progress}, &fsm.Spill{Open: files.Open}, progress)
 }
 
 // checkContent verifies the checksums inside a compressed snapshot.
-func checkContent(r io.Reader, s *fsm.Spill, read func(bytes int) bool) error {
-	plain, end, err := decompress(r)
+func checkContent(r io.Reader, s *fsm.Spill, progress func(bytes int) bool) error {
+	plain, closeReader, err := decompress(r)
 	if err != nil {
 		return err
 	}
-	defer end()
+	defer closeReader()
 	return s.Check(plain, func(bytes int) error {
-		if !read(bytes) {
+		if !progress(bytes) {
 			return errCheckStopped
 		}
 		return nil
@@ -110,15 +110,15 @@ func checkContent(r io.Reader, s *fsm.Spill, read func(bytes int) bool) error {
 
 // pacedReader reports what it reads, and fails once the report returns false.
 type pacedReader struct {
-	r    io.Reader
-	read func(bytes int) bool
+	r        io.Reader
+	progress func(bytes int) bool
 }
 
 func (p pacedReader) Read(b []byte) (int, error) {
-	if !p.read(0) {
+	if !p.progress(0) {
 		return 0, errCheckStopped
 	}
 	n, err := p.r.Read(b)
-	p.read(n)
+	p.progress(n)
 	return n, err
 }

@@ -43,27 +43,27 @@ func (l *RetainingLog) oldestNeeded(hi uint64) uint64 {
 			continue
 		}
 		bytes := l.BytesSince(index)
-		about := []any{slog.String("peer", string(id)), slog.Uint64("index", index), slog.Int64("bytes", bytes)}
+		attrs := []any{slog.String("peer", string(id)), slog.Uint64("index", index), slog.Int64("bytes", bytes)}
 		switch {
 		case l.LowDisk():
-			l.Log.Warn("follower needs another snapshot: the disk is too low to keep the log for it", about...)
-		case bytes > l.limit():
-			l.Log.Warn("follower needs another snapshot: it receives data more slowly than the log grows", about...)
+			l.Log.Warn("follower needs another snapshot: the disk is too low to keep the log for it", attrs...)
+		case bytes > l.maxRetainedBytes():
+			l.Log.Warn("follower needs another snapshot: it receives data more slowly than the log grows", attrs...)
 		default:
-			l.Log.Info("log kept for a follower that is catching up", about...)
+			l.Log.Info("log kept for a follower that is catching up", attrs...)
 			oldest = min(oldest, index)
 		}
 	}
 	// Beyond the same limits, backups continue with a new full backup.
-	if index := l.OldestBackupIndex(); index > 0 && !l.LowDisk() && l.BytesSince(index) <= l.limit() {
+	if index := l.OldestBackupIndex(); index > 0 && !l.LowDisk() && l.BytesSince(index) <= l.maxRetainedBytes() {
 		oldest = min(oldest, index)
 	}
 	return oldest
 }
 
-// limit is how many bytes of log are kept for a follower. A link that is faster than the load
+// maxRetainedBytes is how many bytes of log are kept for a follower. A link that is faster than the load
 // transfers a snapshot before the log has grown by the snapshot's size. The factor leaves time to
 // create and install the snapshot.
-func (l *RetainingLog) limit() int64 {
-	return max(2*l.Snapshots.newest.Load(), 8*l.SnapshotBytes)
+func (l *RetainingLog) maxRetainedBytes() int64 {
+	return max(2*l.Snapshots.newestBytes.Load(), 8*l.SnapshotBytes)
 }

@@ -10,7 +10,7 @@ import (
 )
 
 func TestRetainedLogIsBounded(t *testing.T) {
-	store, err := logstore.Open(logstore.Config{Path: filepath.Join(t.TempDir(), "raft.db"), Logger: discard})
+	store, err := logstore.Open(logstore.Config{Path: filepath.Join(t.TempDir(), "raft.db"), Logger: discardLogger})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,12 +34,12 @@ func TestRetainedLogIsBounded(t *testing.T) {
 		{"ahead of the compaction", 18, 1 << 20, 0, false, 15},
 	} {
 		l := &RetainingLog{
-			Store: store, Snapshots: new(Store), SnapshotBytes: tt.snapshotBytes, Log: discard,
+			Store: store, Snapshots: new(Store), SnapshotBytes: tt.snapshotBytes, Log: discardLogger,
 			LowDisk: func() bool { return tt.lowDisk }, OldestBackupIndex: func() uint64 { return 0 },
 			CatchingUp: func() map[raft.ServerID]uint64 { return map[raft.ServerID]uint64{"n2": tt.needs} },
 		}
 		l.Snapshots.newestIndex.Store(15)
-		l.Snapshots.newest.Store(tt.snapshot)
+		l.Snapshots.newestBytes.Store(tt.snapshot)
 		if got := l.oldestNeeded(15); got != tt.want {
 			t.Errorf("%s: the log is kept from entry %d, want %d", tt.name, got, tt.want)
 		}

@@ -12,37 +12,37 @@ import (
 const (
 	// frameBytes is how much of a snapshot is compressed at a time.
 	frameBytes = 1 << 20
-	// unpacked is how many frames follow as they are one that was not worth compressing: payloads are most
+	// rawFramesAfterMiss is how many frames follow as they are one that was not worth compressing: payloads are most
 	// of a large table, and those that are images, compressed or encrypted take as long to compress as all else.
-	unpacked = 15
+	rawFramesAfterMiss = 15
 )
 
-// worth is to how many percent of its length a frame must shrink to be worth compressing.
-type worth int
+// maxRatioPercent is to how many percent of its length a frame must shrink to be worth compressing.
+type maxRatioPercent int
 
 const (
-	// forOthers is for what is made to cross a network, or to be kept for long.
-	forOthers worth = 75
-	// forOneself is for a master's own snapshots, of which a busy one writes one every few seconds. Few of
+	// transferMaxRatio is for what is made to cross a network, or to be kept for long.
+	transferMaxRatio maxRatioPercent = 75
+	// localMaxRatio is for a master's own snapshots, of which a busy one writes one every few seconds. Few of
 	// them are ever sent.
-	forOneself worth = 50
+	localMaxRatio maxRatioPercent = 50
 )
 
 // compressor writes what it is given as zstd frames (RFC 8878), which any version of
 // this program and of zstd reads.
 type compressor struct {
-	w     io.Writer
-	z     *zstd.Encoder
-	worth worth
-	in    []byte // the frame that is being filled
-	out   []byte
-	asIs  int // so many frames more
+	w             io.Writer
+	z             *zstd.Encoder
+	maxRatio      maxRatioPercent
+	in            []byte // the frame that is being filled
+	out           []byte
+	rawFramesLeft int // so many frames more
 }
 
 // newCompressor returns one of a single goroutine. Flush ends what was written.
-func newCompressor(w io.Writer, worth worth) (*compressor, error) {
+func newCompressor(w io.Writer, maxRatio maxRatioPercent) (*compressor, error) {
 	z, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(frameBytes))
-	return &compressor{w: w, z: z, worth: worth}, err
+	return &compressor{w: w, z: z, maxRatio: maxRatio}, err
 }
 
 func (c *compressor) Write(b []byte) (n int, err error) {
@@ -65,13 +65,13 @@ func (c *compressor) Flush() error {
 	if len(c.in) == 0 {
 		return nil
 	}
-	if c.asIs > 0 {
-		c.asIs--
-		c.out = appendRaw(c.out[:0], c.in)
+	if c.rawFramesLeft > 0 {
+		c.rawFramesLeft--
+		c.out = appendRawFrame(c.out[:0], c.in)
 	} else {
 		c.out = c.z.EncodeAll(c.in, c.out[:0])
-		if len(c.out) > len(c.in)*int(c.worth)/100 {
-			c.asIs = unpacked
+		if len(c.out) > len(c.in)*int(c.maxRatio)/100 {
+			c.rawFramesLeft = rawFramesAfterMiss
 		}
 	}
 	c.in = c.in[:0]
@@ -80,8 +80,8 @@ func (c *compressor) Flush() error {
 }
 
 // compressTo compresses what write writes.
-func compressTo(w io.Writer, worth worth, write func(io.Writer) error) error {
-	c, err := newCompressor(w, worth)
+func compressTo(w io.Writer, maxRatio maxRatioPercent, write func(io.Writer) error) error {
+	c, err := newCompressor(w, maxRatio)
 	if err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ func compressTo(w io.Writer, worth worth, write func(io.Writer) error) error {
 }
 
 // decompress returns what was compressed. Call end when it is read.
-func decompress(r io.Reader) (plain io.Reader, end func(), err error) {
+func decompress(r io.Reader) (plain io.Reader, closeReader func(), err error) {
 	z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(1<<30))
 	if err != nil {
 		return nil, nil, err
@@ -100,16 +100,16 @@ func decompress(r io.Reader) (plain io.Reader, end func(), err error) {
 	return bufio.NewReaderSize(z, 256<<10), z.Close, nil
 }
 
-// appendRaw appends a frame whose blocks are what they hold.
-func appendRaw(dst, b []byte) []byte {
+// appendRawFrame appends a frame whose blocks are what they hold.
+func appendRawFrame(dst, b []byte) []byte {
 	const (
-		magic     = 0xfd2fb528
-		window    = 7 << 3 // 128 KiB: the least that allows blocks of that size
-		blockMost = 128 << 10
+		magic         = 0xfd2fb528
+		window        = 7 << 3 // 128 KiB: the least that allows blocks of that size
+		maxBlockBytes = 128 << 10
 	)
 	dst = append(binary.LittleEndian.AppendUint32(dst, magic), 0, window)
 	for {
-		n := min(len(b), blockMost)
+		n := min(len(b), maxBlockBytes)
 		last := uint32(0)
 		if n == len(b) {
 			last = 1

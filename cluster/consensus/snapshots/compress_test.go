@@ -10,8 +10,8 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// TestCompressorRepeatsItself: whoever is sent a snapshot is told its size, which was counted before.
-func TestCompressorRepeatsItself(t *testing.T) {
+// TestCompressorIsDeterministic: whoever is sent a snapshot is told its size, which was counted before.
+func TestCompressorIsDeterministic(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -29,7 +29,7 @@ func TestCompressorRepeatsItself(t *testing.T) {
 	}
 	var first, second bytes.Buffer
 	for _, out := range []*bytes.Buffer{&first, &second} {
-		if err := compressTo(out, forOthers, func(w io.Writer) error {
+		if err := compressTo(out, transferMaxRatio, func(w io.Writer) error {
 			_, err := w.Write(in)
 			return err
 		}); err != nil {
@@ -63,11 +63,11 @@ func TestCompressor(t *testing.T) {
 		"text":             {text(5 * frameBytes), 1, frameBytes / 100},
 		"one frame":        {noise(frameBytes), frameBytes, frameBytes + 100},
 		"noise":            {noise(20*frameBytes + 7), 20 * frameBytes, 20*frameBytes + 2000},
-		"noise, then text": {append(noise(frameBytes), text(40*frameBytes)...), (1 + unpacked) * frameBytes, (2 + unpacked) * frameBytes},
+		"noise, then text": {append(noise(frameBytes), text(40*frameBytes)...), (1 + rawFramesAfterMiss) * frameBytes, (2 + rawFramesAfterMiss) * frameBytes},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out bytes.Buffer
-			c, err := newCompressor(&out, forOthers)
+			c, err := newCompressor(&out, transferMaxRatio)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -16,24 +16,24 @@ import (
 const IndexCacheName = "indexes.bin"
 
 // writeIndexCache adds the index cache to a local snapshot that is otherwise written.
-func (f StateWriter) writeIndexCache(sink *snapshotSink) {
-	if !f.Frozen.HasIndexes() || f.Local.LowDisk() {
+func (t StateWriter) writeIndexCache(sink *snapshotSink) {
+	if !t.Frozen.HasIndexes() || t.Local.LowDisk() {
 		return
 	}
-	path := filepath.Join(sink.folder(), IndexCacheName)
+	path := filepath.Join(sink.dir(), IndexCacheName)
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
-		err = f.Frozen.WriteIndexes(file, f.View)
+		err = t.Frozen.WriteIndexes(file, t.View)
 		err = errors.Join(err, datadir.FlushGradually(file), file.Close())
 	}
 	if err != nil {
-		f.Local.Log.Warn("index cache not written, so the next restart takes longer", slog.Any("err", errors.Join(err, os.Remove(path))))
+		t.Local.Log.Warn("index cache not written, so the next restart takes longer", slog.Any("err", errors.Join(err, os.Remove(path))))
 	}
 }
 
 // indexCacheBytes returns the size of a snapshot's index cache, or 0.
-func indexCacheBytes(folder string) int64 {
-	info, err := os.Stat(filepath.Join(folder, IndexCacheName))
+func indexCacheBytes(dir string) int64 {
+	info, err := os.Stat(filepath.Join(dir, IndexCacheName))
 	if err != nil {
 		return 0
 	}
@@ -43,12 +43,12 @@ func indexCacheBytes(folder string) int64 {
 // readWithIndexCache builds the table of a local snapshot with its index cache, or returns nil. It opens the snapshot
 // again, so that the caller can still read its own from the start.
 func (l *LocalSnapshot) readWithIndexCache(s *fsm.Spill) *fsm.Machine {
-	if l.store.own.dir == nil { // a recovery has no second try, so it checks every head while it can still choose an older snapshot
+	if l.store.env.dir == nil { // a recovery has no second try, so it checks every head while it can still choose an older snapshot
 		return nil
 	}
 	m, err := l.tryIndexCache(s)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		l.store.own.log.Warn("index cache not used, so all tasks are read", slog.Any("err", err))
+		l.store.env.log.Warn("index cache not used, so all tasks are read", slog.Any("err", err))
 	}
 	return m
 }

@@ -28,20 +28,20 @@ type Installs struct {
 
 	installed, skipped atomic.Uint64 // for Status
 
-	mu          sync.Mutex
-	at          uint64    // applied when a snapshot was last refused
-	since, last time.Time // the first and the last one refused there
-	idle        int       // how many were refused there
+	mu                          sync.Mutex
+	stalledAt                   uint64    // applied when a snapshot was last refused
+	firstRejected, lastRejected time.Time // the first and the last one refused there
+	rejections                  int       // how many were refused there
 }
 
 const (
-	// maxIdleInstalls are refused without any progress, over idleFor at least and none
-	// later than apartFor after the one before, until the node restarts: the leader
+	// maxUselessSnapshots are refused without any progress, over minStallDuration at least and none
+	// later than maxRejectionGap after the one before, until the node restarts: the leader
 	// takes this log for one that only a snapshot can continue. Copies that were late
 	// come all at once.
-	maxIdleInstalls = 3
-	idleFor         = 10 * time.Second
-	apartFor        = 10 * time.Minute
+	maxUselessSnapshots = 3
+	minStallDuration    = 10 * time.Second
+	maxRejectionGap     = 10 * time.Minute
 )
 
 // Counts returns how many snapshots were installed, and how many were not needed.
@@ -67,7 +67,7 @@ func (i *Installs) Keeps(index uint64) bool { return i.MustKeepLog(index) }
 func (i *Installs) Contradicts(index, term uint64) bool { return i.IsAhead(index, term) }
 
 // Installed implements transport.Replica. The library keeps the end of a log that it
-// has deleted (installSnapshot in raft.go of v1.7.3 sets all but the last log entry):
+// has deleted (rpcInstallSnapshot in raft.go of v1.7.3 sets all but the last log entry):
 // if that was not before the snapshot's, it finds nothing to continue until it starts
 // anew.
 func (i *Installs) Installed(index uint64) {
@@ -81,25 +81,25 @@ func (i *Installs) Installed(index uint64) {
 func (i *Installs) Skipped(index uint64, inLog bool) {
 	i.skipped.Add(1)
 	if !inLog { // else the leader goes on from there
-		i.refused(index, i.Raft.AppliedIndex(), time.Now())
+		i.recordRejection(index, i.Raft.AppliedIndex(), time.Now())
 	}
 }
 
 // Spool implements transport.Replica.
 func (i *Installs) Spool() (transport.Spool, error) { return i.Dir.Spool() }
 
-// refused counts a snapshot up to index that brings nothing.
-func (i *Installs) refused(index, applied uint64, now time.Time) {
+// recordRejection counts a snapshot up to index that brings nothing.
+func (i *Installs) recordRejection(index, applied uint64, now time.Time) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if i.idle == 0 || i.at != applied || now.Sub(i.last) > apartFor {
-		i.at, i.since, i.idle = applied, now, 0
+	if i.rejections == 0 || i.stalledAt != applied || now.Sub(i.lastRejected) > maxRejectionGap {
+		i.stalledAt, i.firstRejected, i.rejections = applied, now, 0
 	}
-	i.last = now
-	i.idle++
-	if i.idle >= maxIdleInstalls && now.Sub(i.since) >= idleFor {
-		i.idle = 0
+	i.lastRejected = now
+	i.rejections++
+	if i.rejections >= maxUselessSnapshots && now.Sub(i.firstRejected) >= minStallDuration {
+		i.rejections = 0
 		i.Fatal(&fault.Error{Kind: fault.Disk, Err: fmt.Errorf("%d snapshots up to entry %d came, entry %d is applied and nothing follows it: restart this node, and if it ends so again, remove it and re-add it with --rejoin",
-			maxIdleInstalls, index, applied)})
+			maxUselessSnapshots, index, applied)})
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// snapshotName is how Raft names a snapshot's directory: term, index and time.
-var snapshotName = regexp.MustCompile(`^\d+-\d+-\d+$`)
+// snapshotNamePattern is how Raft names a snapshot's directory: term, index and time.
+var snapshotNamePattern = regexp.MustCompile(`^\d+-\d+-\d+$`)
 
 // maxMetaBytes is far more than a snapshot's meta.json has.
 const maxMetaBytes = 1 << 20
@@ -52,7 +52,7 @@ func (s *Store) scan() (list []*raft.SnapshotMeta, unknown []string, err error) 
 
 // readMeta returns nil unless e is a snapshot's directory under the name that Raft gave it.
 func (s *Store) readMeta(e os.DirEntry) *raft.SnapshotMeta {
-	if !e.IsDir() || !snapshotName.MatchString(e.Name()) {
+	if !e.IsDir() || !snapshotNamePattern.MatchString(e.Name()) {
 		return nil
 	}
 	f, err := os.Open(filepath.Join(s.path, e.Name(), "meta.json"))
@@ -65,7 +65,7 @@ func (s *Store) readMeta(e os.DirEntry) *raft.SnapshotMeta {
 	if err != nil || meta.ID != e.Name() || meta.Version < raft.SnapshotVersionMin || meta.Version > raft.SnapshotVersionMax {
 		return nil
 	}
-	if seal := readSeal(filepath.Join(s.path, e.Name())); seal != "" && seal != sealOf(meta) {
+	if seal := readSeal(filepath.Join(s.path, e.Name())); seal != "" && seal != computeSeal(meta) {
 		return nil
 	}
 	return meta
@@ -73,7 +73,7 @@ func (s *Store) readMeta(e os.DirEntry) *raft.SnapshotMeta {
 
 // removeOld removes the snapshots that List no longer returns.
 func (s *Store) removeOld() error {
-	return s.removeUnless(func(place int, _ *raft.SnapshotMeta) bool { return place < RetainedSnapshots })
+	return s.removeUnless(func(position int, _ *raft.SnapshotMeta) bool { return position < RetainedSnapshots })
 }
 
 // removeReplaced removes the snapshots that are older than the last one written. That is not always the newest:
@@ -88,10 +88,10 @@ func (s *Store) removeReplaced() error {
 }
 
 // removeUnless removes the snapshots that keep does not choose. The newest has place 0.
-func (s *Store) removeUnless(keep func(place int, meta *raft.SnapshotMeta) bool) error {
+func (s *Store) removeUnless(keep func(position int, meta *raft.SnapshotMeta) bool) error {
 	list, _, err := s.scan()
-	for place, meta := range list {
-		if !keep(place, meta) {
+	for position, meta := range list {
+		if !keep(position, meta) {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(s.path, meta.ID)))
 		}
 	}
@@ -101,13 +101,13 @@ func (s *Store) removeUnless(keep func(place int, meta *raft.SnapshotMeta) bool)
 	return nil
 }
 
-// reportUnknown logs what else is in the directory of snapshots: another program's files, or a snapshot
+// logUnknownFiles logs what else is in the directory of snapshots: another program's files, or a snapshot
 // whose meta.json is damaged.
-func (s *Store) reportUnknown(log *slog.Logger) {
-	const shown = 10
+func (s *Store) logUnknownFiles(log *slog.Logger) {
+	const maxShown = 10
 	if _, unknown, _ := s.scan(); len(unknown) > 0 { // Open has reported a failed scan
 		log.Warn("ignoring files that are not readable snapshots",
-			slog.String("dir", s.path), slog.Int("count", len(unknown)), slog.Any("names", unknown[:min(len(unknown), shown)]))
+			slog.String("dir", s.path), slog.Int("count", len(unknown)), slog.Any("names", unknown[:min(len(unknown), maxShown)]))
 	}
 }
 

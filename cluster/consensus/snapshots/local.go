@@ -33,7 +33,7 @@ const MinLocalBytes = 4 << 20
 // snapshots, so that an older version reads that a newer one has written it.
 func isLocal(r *bufio.Reader) bool {
 	return slices.ContainsFunc(fsm.LocalHeaders[:], func(header string) bool {
-		want := appendRaw(nil, []byte(header))
+		want := appendRawFrame(nil, []byte(header))
 		head, _ := r.Peek(len(want))
 		return bytes.Equal(head, want)
 	})
@@ -46,20 +46,20 @@ type LocalWriter struct {
 	Log      *slog.Logger
 	LowDisk  func() bool
 
-	sealing  atomic.Bool                  // the next snapshot ends the files that are being filled, so that they can go
-	checkAll atomic.Bool                  // all such blocks are read back, not a share
-	noLinks  atomic.Bool                  // the file system has no hard links
-	wrote    atomic.Bool                  // the last snapshot was local
-	order    atomic.Pointer[SweepRequest] // for the next snapshot
+	sealRequested    atomic.Bool                  // the next snapshot ends the files that are being filled, so that they can go
+	checkAll         atomic.Bool                  // all such blocks are read back, not a share
+	linksUnsupported atomic.Bool                  // the file system has no hard links
+	lastWasLocal     atomic.Bool                  // the last snapshot was local
+	sweepRequest     atomic.Pointer[SweepRequest] // for the next snapshot
 
-	turn    uint32 // counts the snapshots
-	unnamed bool   // a piece could not be moved out of a file without a name: the next snapshot is whole
+	round     uint32 // counts the snapshots
+	forceFull bool   // a piece could not be moved out of a file without a name: the next snapshot is whole
 }
 
 // SealIfRequested ends the files that are being filled, if the next snapshot is to sweep them. Call it while no entry
 // is being applied, and no snapshot written.
 func (l *LocalWriter) SealIfRequested(spills *spill.Store) {
-	if l != nil && l.sealing.Swap(false) {
+	if l != nil && l.sealRequested.Swap(false) {
 		spills.Seal()
 		l.Store.Seal()
 	}
@@ -67,73 +67,73 @@ func (l *LocalWriter) SealIfRequested(spills *spill.Store) {
 
 // ShouldWriteLocal reports whether the snapshot is to be local.
 func (l *LocalWriter) ShouldWriteLocal(s *fsm.Snapshot) bool {
-	return l.possible(s.Level()) && !l.unnamed && s.LocalBytes() >= l.MinBytes
+	return l.canWriteLocal(s.Level()) && !l.forceFull && s.LocalBytes() >= l.MinBytes
 }
 
-// possible reports whether snapshots at a feature level can be local. Any goroutine may call it.
-func (l *LocalWriter) possible(level uint32) bool {
-	return l != nil && !l.noLinks.Load() && level >= feature.PackedStorage
+// canWriteLocal reports whether snapshots at a feature level can be local. Any goroutine may call it.
+func (l *LocalWriter) canWriteLocal(level uint32) bool {
+	return l != nil && !l.linksUnsupported.Load() && level >= feature.PackedStorage
 }
 
-// skip is called for a snapshot that is whole. Like a local one, it sees to it that a few blocks do not
+// prepareForFull is called for a snapshot that is whole. Like a local one, it sees to it that a few blocks do not
 // keep large files.
-func (l *LocalWriter) skip(s *fsm.Snapshot) {
-	l.wrote.Store(false)
+func (l *LocalWriter) prepareForFull(s *fsm.Snapshot) {
+	l.lastWasLocal.Store(false)
 	s.ForgetDiskCopies()
 	for piece := range s.Spilled {
 		l.Store.Gather(piece)
 	}
 	l.Store.Seal()
-	l.unnamed = false
+	l.forceFull = false
 }
 
 // write writes a local snapshot to the sink.
 func (l *LocalWriter) write(s *fsm.Snapshot, sink *snapshotSink) error {
-	links := &spill.Links{Dir: sink.folder(), Store: l.Store}
+	links := &spill.Links{Dir: sink.dir(), Store: l.Store}
 	defer links.Close()
-	c, err := newCompressor(sink, forOneself)
+	c, err := newCompressor(sink, localMaxRatio)
 	if err != nil {
 		return err
 	}
-	l.turn++
+	l.round++
 	var damaged error
-	_, err = s.WriteLocal(&headed{compressor: c}, fsm.Local{
-		Keep: l.Store.Keep, Name: links.Name, Turn: l.turn, CheckAll: l.checkAll.Load(),
+	_, err = s.WriteLocal(&rawHeaderWriter{compressor: c}, fsm.Local{
+		Keep: l.Store.Keep, Name: links.Name, Turn: l.round, CheckAll: l.checkAll.Load(),
 		Damaged: func(err error) { damaged = err },
 	})
 	if damaged != nil {
 		l.Log.Warn("tasks were damaged on disk and are written anew", slog.Any("err", damaged))
 	}
-	sink.linked = links.Size()
+	sink.linkedBytes = links.Size()
 	if err == nil {
 		err = c.Flush()
 	}
 	if err == nil {
 		err = links.Sync()
 	}
-	l.wrote.Store(err == nil)
+	l.lastWasLocal.Store(err == nil)
 	switch _, ok := errors.AsType[*os.LinkError](err); {
 	case !ok, errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 	case errors.Is(err, os.ErrNotExist):
-		l.unnamed = true
+		l.forceFull = true
 	default:
-		l.noLinks.Store(true)
+		l.linksUnsupported.Store(true)
 		l.Log.Warn("snapshots are written whole: this file system has no hard links", slog.Any("err", err))
 	}
 	return err
 }
 
-// headed is a compressor that leaves the first write as it is.
-type headed struct {
+// rawHeaderWriter is a compressor that leaves the first write as it is.
+type rawHeaderWriter struct {
 	*compressor
-	begun bool
+	wroteHeader bool
 }
 
-func (h *headed) Write(b []byte) (int, error) {
-	if h.begun {
+func (h *rawHeaderWriter) Write(b []byte) (int, error) {
+	if h.wroteHeader {
 		return h.compressor.Write(b)
 	}
-	h.begun, h.asIs = true, 1
+	h.wroteHeader, h.rawFramesLeft = true, 1
 	n, err := h.compressor.Write(b)
 	return n, errors.Join(err, h.Flush())
 }
@@ -149,8 +149,8 @@ type LocalSnapshot struct {
 // Dir is where the snapshot's files are.
 func (l *LocalSnapshot) Dir() string { return filepath.Join(l.store.path, l.meta.ID) }
 
-// localFiles is what the files of local snapshots are opened with.
-type localFiles struct {
+// localEnv is what the files of local snapshots are opened with.
+type localEnv struct {
 	dir *datadir.Dir // nil: nobody makes later snapshots of the table
 	ctx context.Context
 	log *slog.Logger
@@ -171,33 +171,33 @@ func ReadState(r io.ReadCloser, s *fsm.Spill) (*fsm.Machine, error) {
 	if !ok {
 		return ReadSnapshot(r, s)
 	}
-	files := &spill.Files{Log: l.store.own.log}
-	if dir := l.store.own.dir; dir != nil {
+	files := &spill.Files{Log: l.store.env.log}
+	if dir := l.store.env.dir; dir != nil {
 		files.Share = dir.LinkSpool
 	}
 	if err := files.OpenDir(l.Dir()); err != nil {
 		return nil, err
 	}
 	defer files.Close()
-	s.Open, s.Beside, s.Prefetch = files.Open, beside, spill.Prefetch
+	s.Open, s.Beside, s.Prefetch = files.Open, runConcurrently, spill.Prefetch
 	defer func() { s.Open = nil }()
 	m := l.readWithIndexCache(s)
-	l.store.uncached.Store(m == nil)
+	l.store.lacksIndexCache.Store(m == nil)
 	if m == nil {
 		var err error
 		if m, err = ReadSnapshot(r, s); err != nil {
 			return nil, err
 		}
 	}
-	l.store.newest.Store(l.meta.Size + files.Size())
-	l.store.newestOwn.Store(l.meta.Size + indexCacheBytes(l.Dir()))
+	l.store.newestBytes.Store(l.meta.Size + files.Size())
+	l.store.newestExclusiveBytes.Store(l.meta.Size + indexCacheBytes(l.Dir()))
 	return m, nil
 }
 
-// beside implements fsm.Spill.Beside.
-func beside(other, own func()) {
+// runConcurrently implements fsm.Spill.Beside.
+func runConcurrently(background, foreground func()) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(other)
-	own()
+	wg.Go(background)
+	foreground()
 }

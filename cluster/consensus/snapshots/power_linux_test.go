@@ -19,8 +19,8 @@ import (
 	"github.com/taskraft/taskraft/verify/faultdisk"
 )
 
-// powerlessDisk mounts a disk that can lose its power, and returns a folder on it.
-func powerlessDisk(t *testing.T) (d *faultdisk.Disk, dir string) {
+// mountFaultDisk mounts a disk that can lose its power, and returns a folder on it.
+func mountFaultDisk(t *testing.T) (d *faultdisk.Disk, dir string) {
 	t.Helper()
 	disk, dir := filepath.Join(t.TempDir(), "disk"), t.TempDir()
 	if err := os.Mkdir(disk, 0o700); err != nil {
@@ -44,8 +44,8 @@ func powerlessDisk(t *testing.T) (d *faultdisk.Disk, dir string) {
 // TestSnapshotSurvivesAPowerCut: when a snapshot is closed, the log that it replaces
 // may be deleted. Raft alone leaves a directory without the names of its files.
 func TestSnapshotSurvivesAPowerCut(t *testing.T) {
-	d, dir := powerlessDisk(t)
-	sink := createSnapshot(t, openedSnapshots(t, dir), 7)
+	d, dir := mountFaultDisk(t)
+	sink := createSnapshot(t, openTestStore(t, dir), 7)
 	if _, err := sink.Write([]byte("the table")); err != nil {
 		t.Fatal(err)
 	}
@@ -55,15 +55,15 @@ func TestSnapshotSurvivesAPowerCut(t *testing.T) {
 	if _, err := d.PowerCut(false); err != nil {
 		t.Fatal(err)
 	}
-	list, err := openedSnapshots(t, dir).List()
+	list, err := openTestStore(t, dir).List()
 	if err != nil || len(list) != 1 || list[0].Index != 7 {
 		t.Errorf("after the power cut: %v, err %v, want the snapshot of entry 7", list, err)
 	}
 }
 
-// lifeOf is set for a process that is one life of a master on a disk that will lose its power: the
+// childArgsEnv is set for a process that is one life of a master on a disk that will lose its power: the
 // disk, a whole snapshot of its table, the index of the snapshot to write, and how that ends.
-const lifeOf = "TASKRAFT_TEST_POWER"
+const childArgsEnv = "TASKRAFT_TEST_POWER"
 
 // TestLocalSnapshotSurvivesPowerCuts: the same for one that names files, whenever the power goes. One
 // that was not closed leaves those before it as they were, and nothing else. What has files open on
@@ -72,9 +72,9 @@ func TestLocalSnapshotSurvivesPowerCuts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	if life := strings.Fields(os.Getenv(lifeOf)); len(life) == 4 {
+	if life := strings.Fields(os.Getenv(childArgsEnv)); len(life) == 4 {
 		index, _ := strconv.ParseUint(life[2], 10, 64)
-		onPowerlessDisk(t, life[0], life[1], index, life[3])
+		runPowerCutChild(t, life[0], life[1], index, life[3])
 		return
 	}
 	m := fsm.New()
@@ -96,10 +96,10 @@ func TestLocalSnapshotSurvivesPowerCuts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d, dir := powerlessDisk(t)
+	d, dir := mountFaultDisk(t)
 	for i, end := range []string{"closed", "written", "closed", "begun", "cancelled", "closed", "checked"} {
 		life := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
-		life.Env = append(os.Environ(), fmt.Sprintf("%s=%s %s %d %s", lifeOf, filepath.Join(dir, "n1"), whole.Name(), i+1, end))
+		life.Env = append(os.Environ(), fmt.Sprintf("%s=%s %s %d %s", childArgsEnv, filepath.Join(dir, "n1"), whole.Name(), i+1, end))
 		if out, err := life.CombinedOutput(); err != nil {
 			t.Fatalf("life %d: %v\n%s", i+1, err, out)
 		}
@@ -109,18 +109,18 @@ func TestLocalSnapshotSurvivesPowerCuts(t *testing.T) {
 	}
 }
 
-// onPowerlessDisk checks the snapshots that earlier lives have closed, and writes the next one.
-func onPowerlessDisk(t *testing.T, path, whole string, index uint64, end string) {
+// runPowerCutChild checks the snapshots that earlier lives have closed, and writes the next one.
+func runPowerCutChild(t *testing.T, path, fullPath string, index uint64, stage string) {
 	dir, err := datadir.Open(path, datadir.Options{Create: true, Name: "n1"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer dir.Close()
-	snaps := openedSnapshots(t, path)
-	snaps.own = localFiles{dir, t.Context(), discard}
-	store := &spill.Store{Spool: dir.Spool, Log: discard}
+	snaps := openTestStore(t, path)
+	snaps.env = localEnv{dir, t.Context(), discardLogger}
+	store := &spill.Store{Spool: dir.Spool, Log: discardLogger}
 	spills := func() *fsm.Spill { return &fsm.Spill{Keep: store.Keep, Join: spill.Join} }
-	f, err := os.Open(whole)
+	f, err := os.Open(fullPath)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -132,8 +132,8 @@ func onPowerlessDisk(t *testing.T, path, whole string, index uint64, end string)
 	want := m.Hash()
 	list, err := snaps.List()
 	closed := []uint64{0, 0, 1, 1, 3, 3, 3, 6}[index]
-	if err != nil || closed > 0 && (len(list) == 0 || list[0].Index != closed) || len(leftovers(t, path)) > 0 {
-		t.Fatalf("there are %v, %v, %v, the newest one must be %d", list, leftovers(t, path), err, closed)
+	if err != nil || closed > 0 && (len(list) == 0 || list[0].Index != closed) || len(unfinishedSnapshots(t, path)) > 0 {
+		t.Fatalf("there are %v, %v, %v, the newest one must be %d", list, unfinishedSnapshots(t, path), err, closed)
 	}
 	for _, meta := range list {
 		_, r, err := snaps.Open(meta.ID)
@@ -149,8 +149,8 @@ func onPowerlessDisk(t *testing.T, path, whole string, index uint64, end string)
 		}
 	}
 	sink := createSnapshot(t, snaps, index)
-	if end != "begun" && end != "checked" {
-		l := &LocalWriter{Store: &spill.Store{Spool: dir.Spool, Log: discard}, Log: discard}
+	if stage != "begun" && stage != "checked" {
+		l := &LocalWriter{Store: &spill.Store{Spool: dir.Spool, Log: discardLogger}, Log: discardLogger}
 		if l.MinBytes = 1; !l.ShouldWriteLocal(m.Snapshot()) {
 			t.Fatal("the snapshot would name no file")
 		}
@@ -158,7 +158,7 @@ func onPowerlessDisk(t *testing.T, path, whole string, index uint64, end string)
 			t.Fatal(err)
 		}
 	}
-	switch end {
+	switch stage {
 	case "closed":
 		err = sink.Close()
 	case "cancelled":

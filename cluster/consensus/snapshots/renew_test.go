@@ -11,20 +11,20 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// TestDamageEndsOnlyAfterRenewal: memory may have the only intact copy, so a master ends only when a new
+// TestCorruptionStopsMasterOnlyAfterRetake: memory may have the only intact copy, so a master ends only when a new
 // snapshot was taken, not long ago, and has not helped.
-func TestDamageEndsOnlyAfterRenewal(t *testing.T) {
+func TestCorruptionStopsMasterOnlyAfterRetake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ended := false
-		s := &Store{own: localFiles{ctx: t.Context(), log: slog.New(slog.DiscardHandler)}, fatal: func(*fault.Error) { ended = true }}
+		s := &Store{env: localEnv{ctx: t.Context(), log: slog.New(slog.DiscardHandler)}, fatal: func(*fault.Error) { ended = true }}
 		for i, step := range []struct {
 			after   time.Duration
 			renewal error
 			ends    bool
-		}{{0, syscall.ENOSPC, false}, {0, nil, false}, {sameDamage, nil, false}, {time.Minute, nil, true}} {
+		}{{0, syscall.ENOSPC, false}, {0, nil, false}, {repeatedCorruptionWindow, nil, false}, {time.Minute, nil, true}} {
 			time.Sleep(step.after)
-			s.renew = func() error { return step.renewal }
-			if s.madeWhole(fsm.ErrCorrupt); ended != step.ends {
+			s.retake = func() error { return step.renewal }
+			if s.handleExpansionResult(fsm.ErrCorrupt); ended != step.ends {
 				t.Fatalf("damage %d ends the master: %t, want %t", i, ended, step.ends)
 			}
 		}

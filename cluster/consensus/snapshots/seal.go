@@ -19,7 +19,7 @@ const (
 	sealBytes = 9
 )
 
-func sealOf(meta *raft.SnapshotMeta) string {
+func computeSeal(meta *raft.SnapshotMeta) string {
 	b := fmt.Appendln(nil, int(meta.Version), meta.Index, meta.Term, meta.ConfigurationIndex)
 	for _, s := range meta.Configuration.Servers {
 		b = fmt.Appendln(b, int(s.Suffrage), s.ID, s.Address)
@@ -28,14 +28,14 @@ func sealOf(meta *raft.SnapshotMeta) string {
 }
 
 // writeSeal does not sync: a seal that a power cut has torn counts as none.
-func writeSeal(folder string, meta *raft.SnapshotMeta) error {
-	seal := sealOf(meta)
-	return os.WriteFile(filepath.Join(folder, SealName), []byte(seal+seal), 0o600)
+func writeSeal(dir string, meta *raft.SnapshotMeta) error {
+	seal := computeSeal(meta)
+	return os.WriteFile(filepath.Join(dir, SealName), []byte(seal+seal), 0o600)
 }
 
 // readSeal returns "" unless the snapshot has an intact seal.
-func readSeal(folder string) string {
-	path := filepath.Join(folder, SealName)
+func readSeal(dir string) string {
+	path := filepath.Join(dir, SealName)
 	if info, err := os.Lstat(path); err != nil || !info.Mode().IsRegular() || info.Size() != 2*sealBytes {
 		return ""
 	}
@@ -52,11 +52,11 @@ func (s *Store) removeUnreadable(index uint64) {
 	_, unknown, err := s.scan()
 	for _, name := range unknown {
 		var term, last uint64
-		_, bad := fmt.Sscanf(name, "%d-%d-", &term, &last)
-		folder := filepath.Join(s.path, name)
+		_, parseErr := fmt.Sscanf(name, "%d-%d-", &term, &last)
+		dir := filepath.Join(s.path, name)
 		// The new snapshot is unreadable too if the process is out of file descriptors.
-		if bad == nil && last <= index && name != *s.lastWritten.Load() && snapshotName.MatchString(name) && readSeal(folder) != "" {
-			err = errors.Join(err, os.RemoveAll(folder))
+		if parseErr == nil && last <= index && name != *s.lastWritten.Load() && snapshotNamePattern.MatchString(name) && readSeal(dir) != "" {
+			err = errors.Join(err, os.RemoveAll(dir))
 		}
 	}
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 // newest snapshot replaces. It returns the snapshots, newest first, and the lowest
 // index of one that leaves no hole before the log. Only a master that has joined may
 // begin with nothing: fresh.
-func ReconcileWithLog(snaps raft.SnapshotStore, store *logstore.Store, fresh bool, log *slog.Logger) (list []*raft.SnapshotMeta, oldest uint64, err error) {
+func ReconcileWithLog(snaps raft.SnapshotStore, store *logstore.Store, mayBeEmpty bool, log *slog.Logger) (list []*raft.SnapshotMeta, oldest uint64, err error) {
 	if list, err = snaps.List(); err != nil {
 		return nil, 0, &fault.Error{Kind: fault.Disk, Err: fmt.Errorf("list snapshots: %w", err)}
 	}
@@ -26,7 +26,7 @@ func ReconcileWithLog(snaps raft.SnapshotStore, store *logstore.Store, fresh boo
 	if len(list) > 0 {
 		newest = list[0].Index
 	}
-	if err := store.CheckFloor(newest, fresh); err != nil {
+	if err := store.CheckFloor(newest, mayBeEmpty); err != nil {
 		return nil, 0, fault.FromDataDirError(err)
 	}
 	if len(list) > 0 {
@@ -52,17 +52,17 @@ func ReconcileWithLog(snaps raft.SnapshotStore, store *logstore.Store, fresh boo
 
 // LoadNewestState restores, as a start does, the newest snapshot that can be read and
 // that leaves no hole before the log; a table that never had one is empty.
-func LoadNewestState(path string, store *logstore.Store, fresh bool, newSpill func() *fsm.Spill, log *slog.Logger) (*fsm.Machine, error) {
+func LoadNewestState(path string, store *logstore.Store, mayBeEmpty bool, newSpill func() *fsm.Spill, log *slog.Logger) (*fsm.Machine, error) {
 	snaps, err := Open(path, store.RaiseFloor, raftlogger.New(log))
 	if err != nil {
 		return nil, &fault.Error{Kind: fault.Disk, Err: err}
 	}
-	snaps.own.log = log
-	list, oldest, err := ReconcileWithLog(snaps, store, fresh, log)
+	snaps.env.log = log
+	list, oldest, err := ReconcileWithLog(snaps, store, mayBeEmpty, log)
 	if err != nil {
 		return nil, err
 	}
-	var failed error
+	var readErrs error
 	for _, meta := range list {
 		if meta.Index < oldest {
 			break
@@ -75,10 +75,10 @@ func LoadNewestState(path string, store *logstore.Store, fresh bool, newSpill fu
 				return m, nil
 			}
 		}
-		failed = errors.Join(failed, fmt.Errorf("read snapshot %s: %w", meta.ID, err))
+		readErrs = errors.Join(readErrs, fmt.Errorf("read snapshot %s: %w", meta.ID, err))
 	}
-	if failed != nil && oldest > 0 {
-		return nil, &fault.Error{Kind: fault.Disk, Err: failed}
+	if readErrs != nil && oldest > 0 {
+		return nil, &fault.Error{Kind: fault.Disk, Err: readErrs}
 	}
 	m := fsm.New() // the log has it all
 	m.Spill(newSpill())

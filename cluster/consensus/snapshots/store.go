@@ -31,37 +31,37 @@ import (
 // snapshot before Raft may delete the log that it replaces.
 type Store struct {
 	*raft.FileSnapshotStore
-	path string
-	kept func(index uint64) error
-	log  hclog.Logger
-	own  localFiles
+	path      string
+	onDurable func(index uint64) error
+	log       hclog.Logger
+	env       localEnv
 
-	newest      atomic.Int64           // bytes of the newest snapshot and of what it names, 0 if there is none
-	newestOwn   atomic.Int64           // of those bytes, the ones that it does not share with other snapshots, and its index cache
-	uncached    atomic.Bool            // this master has started from the newest snapshot, which is local and has no usable index cache
-	newestIndex atomic.Uint64          // of its last entry
-	lastWritten atomic.Pointer[string] // its id; nil: this process has written none
+	newestBytes          atomic.Int64           // bytes of the newest snapshot and of what it names, 0 if there is none
+	newestExclusiveBytes atomic.Int64           // of those bytes, the ones that it does not share with other snapshots, and its index cache
+	lacksIndexCache      atomic.Bool            // this master has started from the newest snapshot, which is local and has no usable index cache
+	newestIndex          atomic.Uint64          // of its last entry
+	lastWritten          atomic.Pointer[string] // its id; nil: this process has written none
 
-	sending   chanmutex.Mutex           // held while a local snapshot is made whole
-	HeldBytes int64                     // maxHeldBytes, but in tests
-	renew     func() error              // takes a snapshot in place of a damaged one
-	renewed   atomic.Pointer[time.Time] // when damage had a snapshot taken anew; nil: one was sent since
+	expandMu  chanmutex.Mutex           // held while a local snapshot is made whole
+	HeldBytes int64                     // maxBufferedBytes, but in tests
+	retake    func() error              // takes a snapshot in place of a damaged one
+	retakenAt atomic.Pointer[time.Time] // when damage had a snapshot taken anew; nil: one was sent since
 	fatal     func(*fault.Error)
 	scrub     notify.Wakeup // notified when a snapshot cannot be opened
 
-	mu   sync.Mutex
-	open map[string]bool // directories of sinks in use
+	mu          sync.Mutex
+	activeSinks map[string]bool // directories of sinks in use
 }
 
-// unfinished ends the names of what is no snapshot yet, in Raft's store.
-const unfinished = ".tmp"
+// tmpSuffix ends the names of what is no snapshot yet, in Raft's store.
+const tmpSuffix = ".tmp"
 
 // Open opens the snapshots folder in parent, whose lock the caller holds.
 // kept is called with the index of every snapshot that is durably in place.
-func Open(parent string, kept func(index uint64) error, log hclog.Logger) (*Store, error) {
-	s := &Store{path: filepath.Join(parent, "snapshots"), kept: kept, log: log, sending: chanmutex.New(), HeldBytes: maxHeldBytes, open: map[string]bool{}}
-	s.sweep() // first: opening writes, which takes space
-	if err := removeForeign(s.path); err != nil {
+func Open(parent string, onDurable func(index uint64) error, log hclog.Logger) (*Store, error) {
+	s := &Store{path: filepath.Join(parent, "snapshots"), onDurable: onDurable, log: log, expandMu: chanmutex.New(), HeldBytes: maxBufferedBytes, activeSinks: map[string]bool{}}
+	s.removeUnfinished() // first: opening writes, which takes space
+	if err := removeSpecialFiles(s.path); err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)
 	}
 	var err error
@@ -77,8 +77,8 @@ func Open(parent string, kept func(index uint64) error, log hclog.Logger) (*Stor
 		return nil, fmt.Errorf("list snapshots: %w", err)
 	}
 	if len(list) > 0 {
-		s.newest.Store(list[0].Size)
-		s.newestOwn.Store(list[0].Size)
+		s.newestBytes.Store(list[0].Size)
+		s.newestExclusiveBytes.Store(list[0].Size)
 		s.newestIndex.Store(list[0].Index)
 	}
 	return s, nil
@@ -95,32 +95,32 @@ type Owner struct {
 
 // Attach prepares the store for a master that runs until ctx ends.
 func (s *Store) Attach(ctx context.Context, o Owner) {
-	s.reportUnknown(o.Log)
-	s.own, s.renew, s.fatal, s.scrub = localFiles{o.Dir, ctx, o.Log}, o.Retake, o.Fatal, o.Scrub
+	s.logUnknownFiles(o.Log)
+	s.env, s.retake, s.fatal, s.scrub = localEnv{o.Dir, ctx, o.Log}, o.Retake, o.Fatal, o.Scrub
 }
 
 // NewestBytes returns the size of the newest snapshot with the files that it names, or 0 if there is none.
-func (s *Store) NewestBytes() int64 { return s.newest.Load() }
+func (s *Store) NewestBytes() int64 { return s.newestBytes.Load() }
 
 // NewestIndex returns the last entry of the newest snapshot, or 0 if there is none.
 func (s *Store) NewestIndex() uint64 { return s.newestIndex.Load() }
 
 // Create implements raft.SnapshotStore.
-func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, at uint64, tr raft.Transport) (raft.SnapshotSink, error) {
+func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, configIndex uint64, tr raft.Transport) (raft.SnapshotSink, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	sink, err := s.FileSnapshotStore.Create(version, index, term, c, at, tr)
+	sink, err := s.FileSnapshotStore.Create(version, index, term, c, configIndex, tr)
 	if err == nil {
-		meta := &raft.SnapshotMeta{Version: version, Index: index, Term: term, Configuration: c, ConfigurationIndex: at}
-		if err = writeSeal(filepath.Join(s.path, sink.ID()+unfinished), meta); err != nil {
+		meta := &raft.SnapshotMeta{Version: version, Index: index, Term: term, Configuration: c, ConfigurationIndex: configIndex}
+		if err = writeSeal(filepath.Join(s.path, sink.ID()+tmpSuffix), meta); err != nil {
 			err = errors.Join(err, sink.Cancel())
 		}
 	}
 	if err != nil {
-		s.sweep()
+		s.removeUnfinished()
 		return nil, err
 	}
-	s.open[sink.ID()+unfinished] = true
+	s.activeSinks[sink.ID()+tmpSuffix] = true
 	return &snapshotSink{SnapshotSink: sink, store: s, index: index}, nil
 }
 
@@ -134,7 +134,7 @@ func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	}
 	r := bufio.NewReader(source)
 	if !isLocal(r) {
-		s.renewed.Store(nil) // this one names nothing that could be damaged
+		s.retakenAt.Store(nil) // this one names nothing that could be damaged
 		return meta, struct {
 			io.Reader
 			io.Closer
@@ -143,23 +143,23 @@ func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return meta, &LocalSnapshot{r, source, s, meta}, nil
 }
 
-// ended removes what the sink of that id has left.
-func (s *Store) ended(id string) {
+// releaseSink removes what the sink of that id has left.
+func (s *Store) releaseSink(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.open, id+unfinished)
-	s.sweep()
+	delete(s.activeSinks, id+tmpSuffix)
+	s.removeUnfinished()
 }
 
-// sweep removes the unfinished snapshots that no sink is writing; with mu held. One that
+// removeUnfinished removes the unfinished snapshots that no sink is writing; with mu held. One that
 // cannot be removed takes space and does no other harm.
-func (s *Store) sweep() {
+func (s *Store) removeUnfinished() {
 	list, err := os.ReadDir(s.path)
 	if errors.Is(err, os.ErrNotExist) {
 		return
 	}
 	for _, e := range list {
-		if id, ok := strings.CutSuffix(e.Name(), unfinished); ok && snapshotName.MatchString(id) && !s.open[e.Name()] {
+		if id, ok := strings.CutSuffix(e.Name(), tmpSuffix); ok && snapshotNamePattern.MatchString(id) && !s.activeSinks[e.Name()] {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(s.path, e.Name())))
 		}
 	}
@@ -171,16 +171,16 @@ func (s *Store) sweep() {
 // snapshotSink is one snapshot that is being written.
 type snapshotSink struct {
 	raft.SnapshotSink
-	store  *Store
-	index  uint64
-	size   int64 // written
-	linked int64 // the size of the files that a local snapshot names
+	store       *Store
+	index       uint64
+	size        int64 // written
+	linkedBytes int64 // the size of the files that a local snapshot names
 
 	replacesAll bool // also newer snapshots, which are damaged
 }
 
-// folder is where the snapshot's files are until it is closed.
-func (s *snapshotSink) folder() string { return filepath.Join(s.store.path, s.ID()+unfinished) }
+// dir is where the snapshot's files are until it is closed.
+func (s *snapshotSink) dir() string { return filepath.Join(s.store.path, s.ID()+tmpSuffix) }
 
 // Write implements io.Writer.
 func (s *snapshotSink) Write(p []byte) (int, error) {
@@ -201,12 +201,12 @@ func (s *snapshotSink) Close() error {
 		err = datadir.SyncDir(filepath.Join(s.store.path, s.ID()))
 	}
 	if err == nil {
-		s.store.newest.Store(s.size + s.linked)
-		s.store.newestOwn.Store(s.size + indexCacheBytes(filepath.Join(s.store.path, s.ID())))
-		s.store.uncached.Store(false)
+		s.store.newestBytes.Store(s.size + s.linkedBytes)
+		s.store.newestExclusiveBytes.Store(s.size + indexCacheBytes(filepath.Join(s.store.path, s.ID())))
+		s.store.lacksIndexCache.Store(false)
 		s.store.newestIndex.Store(s.index)
 		s.store.lastWritten.Store(new(s.ID()))
-		err = s.store.kept(s.index)
+		err = s.store.onDurable(s.index)
 	}
 	switch {
 	case err != nil:
@@ -218,13 +218,13 @@ func (s *snapshotSink) Close() error {
 	if err == nil {
 		s.store.removeUnreadable(s.index)
 	}
-	s.store.ended(s.ID())
+	s.store.releaseSink(s.ID())
 	return err
 }
 
 // trickle writes out the file that Raft is about to sync.
 func (s *snapshotSink) trickle() error {
-	f, err := os.Open(filepath.Join(s.folder(), "state.bin"))
+	f, err := os.Open(filepath.Join(s.dir(), "state.bin"))
 	if err != nil {
 		return nil // Raft closes a sink twice; and its sync does without this
 	}
@@ -233,6 +233,6 @@ func (s *snapshotSink) trickle() error {
 
 // Cancel implements raft.SnapshotSink.
 func (s *snapshotSink) Cancel() error {
-	defer s.store.ended(s.ID())
+	defer s.store.releaseSink(s.ID())
 	return s.SnapshotSink.Cancel()
 }

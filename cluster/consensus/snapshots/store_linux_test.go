@@ -13,11 +13,11 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// openBelow returns the descriptors of this process's open files in a directory.
-func openBelow(dir string) (found []int, err error) {
+// openFDsUnder returns the descriptors of this process's open files in a directory.
+func openFDsUnder(dir string) (found []int, err error) {
 	links, err := filepath.Glob("/proc/self/fd/*")
 	for _, l := range links {
-		if to, gone := os.Readlink(l); gone != nil || !strings.HasPrefix(to, dir) {
+		if to, linkErr := os.Readlink(l); linkErr != nil || !strings.HasPrefix(to, dir) {
 			continue
 		}
 		fd, err := strconv.Atoi(filepath.Base(l))
@@ -29,15 +29,15 @@ func openBelow(dir string) (found []int, err error) {
 	return found, err
 }
 
-// fill makes every further write to the open files below dir fail with ENOSPC.
-func fill(t *testing.T, dir string) {
+// simulateFullDisk makes every further write to the open files below dir fail with ENOSPC.
+func simulateFullDisk(t *testing.T, dir string) {
 	t.Helper()
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer full.Close()
-	open, err := openBelow(dir)
+	open, err := openFDsUnder(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,19 +51,19 @@ func fill(t *testing.T, dir string) {
 	}
 }
 
-func TestB14SnapshotOnAFullDiskLeavesNothing(t *testing.T) {
+func TestSnapshotOnFullDiskLeavesNoFiles(t *testing.T) {
 	dir := t.TempDir()
-	s := openedSnapshots(t, dir)
+	s := openTestStore(t, dir)
 	t.Run("taken", func(t *testing.T) {
 		sink := createSnapshot(t, s, 7)
-		fill(t, dir)
+		simulateFullDisk(t, dir)
 		if err := (StateWriter{Frozen: fsm.New().Snapshot()}).Persist(sink); !errors.Is(err, unix.ENOSPC) {
 			t.Errorf("got %v, want %v", err, unix.ENOSPC)
 		}
 	})
 	t.Run("cut off while written", func(t *testing.T) { // as Raft does on an InstallSnapshot
 		sink := createSnapshot(t, s, 8)
-		fill(t, dir)
+		simulateFullDisk(t, dir)
 		if _, err := sink.Write(make([]byte, 1<<20)); !errors.Is(err, unix.ENOSPC) {
 			t.Errorf("got %v, want %v", err, unix.ENOSPC)
 		}
@@ -71,7 +71,7 @@ func TestB14SnapshotOnAFullDiskLeavesNothing(t *testing.T) {
 			t.Errorf("got %v, want %v: Raft's sink has changed", err, unix.ENOSPC)
 		}
 	})
-	if left := leftovers(t, dir); len(left) > 0 {
+	if left := unfinishedSnapshots(t, dir); len(left) > 0 {
 		t.Errorf("left: %v", left)
 	}
 }

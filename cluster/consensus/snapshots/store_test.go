@@ -23,17 +23,17 @@ func createSnapshot(t *testing.T, s *Store, index uint64) raft.SnapshotSink {
 	return sink
 }
 
-func openedSnapshots(t *testing.T, dir string) *Store {
+func openTestStore(t *testing.T, dir string) *Store {
 	t.Helper()
-	s, err := Open(dir, func(uint64) error { return nil }, raftlogger.New(discard))
+	s, err := Open(dir, func(uint64) error { return nil }, raftlogger.New(discardLogger))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return s
 }
 
-// leftovers returns the unfinished snapshots in a directory.
-func leftovers(t *testing.T, dir string) []string {
+// unfinishedSnapshots returns the unfinished snapshots in a directory.
+func unfinishedSnapshots(t *testing.T, dir string) []string {
 	t.Helper()
 	list, err := filepath.Glob(filepath.Join(dir, "snapshots", "*.tmp"))
 	if err != nil {
@@ -44,19 +44,19 @@ func leftovers(t *testing.T, dir string) []string {
 
 func TestUnfinishedSnapshotsAreRemovedAtTheStart(t *testing.T) {
 	dir := t.TempDir()
-	createSnapshot(t, openedSnapshots(t, dir), 7) // and the process dies
-	if len(leftovers(t, dir)) != 1 {
+	createSnapshot(t, openTestStore(t, dir), 7) // and the process dies
+	if len(unfinishedSnapshots(t, dir)) != 1 {
 		t.Fatal("nothing is left: Raft's store has changed")
 	}
-	openedSnapshots(t, dir)
-	if left := leftovers(t, dir); len(left) > 0 {
+	openTestStore(t, dir)
+	if left := unfinishedSnapshots(t, dir); len(left) > 0 {
 		t.Errorf("left: %v", left)
 	}
 }
 
-func TestSweepSparesWhatIsBeingWritten(t *testing.T) {
+func TestCleanupSparesSnapshotInProgress(t *testing.T) {
 	dir := t.TempDir()
-	s := openedSnapshots(t, dir)
+	s := openTestStore(t, dir)
 	going := createSnapshot(t, s, 7)
 	if err := createSnapshot(t, s, 8).Cancel(); err != nil {
 		t.Fatal(err)
@@ -67,7 +67,7 @@ func TestSweepSparesWhatIsBeingWritten(t *testing.T) {
 	if err := createSnapshot(t, s, 10).Close(); err != nil {
 		t.Fatal(err)
 	}
-	if left := leftovers(t, dir); len(left) != 1 {
+	if left := unfinishedSnapshots(t, dir); len(left) != 1 {
 		t.Errorf("left: %v, want the one that is being written", left)
 	}
 	if err := going.Close(); err != nil {
@@ -80,7 +80,7 @@ func TestSweepSparesWhatIsBeingWritten(t *testing.T) {
 
 func TestOtherDirectoriesAreReportedAndLeftAlone(t *testing.T) {
 	dir := t.TempDir()
-	first := createSnapshot(t, openedSnapshots(t, dir), 7)
+	first := createSnapshot(t, openTestStore(t, dir), 7)
 	if err := first.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -99,8 +99,8 @@ func TestOtherDirectoriesAreReportedAndLeftAlone(t *testing.T) {
 	}
 	others[first.ID()+".bak"] = ""
 	var logged strings.Builder
-	s := openedSnapshots(t, dir)
-	s.reportUnknown(slog.New(slog.NewTextHandler(&logged, nil)))
+	s := openTestStore(t, dir)
+	s.logUnknownFiles(slog.New(slog.NewTextHandler(&logged, nil)))
 	if list, err := s.List(); err != nil || len(list) != 1 || list[0].ID != first.ID() {
 		t.Errorf("snapshots %v, %v; want only %s", list, err, first.ID())
 	}
@@ -122,4 +122,4 @@ func TestOtherDirectoriesAreReportedAndLeftAlone(t *testing.T) {
 	}
 }
 
-var discard = slog.New(slog.DiscardHandler)
+var discardLogger = slog.New(slog.DiscardHandler)

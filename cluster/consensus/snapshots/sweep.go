@@ -16,11 +16,11 @@ type SweepRequest struct {
 }
 
 // TakeAndSweep takes such a snapshot, with a tail of so many entries.
-func (s *Taker) TakeAndSweep(ctx context.Context, entries uint64, order *SweepRequest) error {
-	defer s.Local.order.CompareAndSwap(order, nil)
-	return s.takeAfter(ctx, entries, func() {
-		s.Local.sealing.Store(true)
-		s.Local.order.Store(order)
+func (s *Taker) TakeAndSweep(ctx context.Context, entries uint64, request *SweepRequest) error {
+	defer s.Local.sweepRequest.CompareAndSwap(request, nil)
+	return s.takeWithPrepare(ctx, entries, func() {
+		s.Local.sealRequested.Store(true)
+		s.Local.sweepRequest.Store(request)
 	})
 }
 
@@ -37,9 +37,9 @@ func (s *Store) sweepFiles(sweep *spill.Sweep, linked, evacuate bool) error {
 
 // IsSending reports whether a snapshot is being made whole for another master.
 func (s *Store) IsSending() bool {
-	if !s.sending.TryLock() {
+	if !s.expandMu.TryLock() {
 		return true
 	}
-	s.sending.Unlock()
+	s.expandMu.Unlock()
 	return false
 }

@@ -26,20 +26,20 @@ type StateWriter struct {
 }
 
 // Persist implements raft.FSMSnapshot.
-func (f StateWriter) Persist(sink raft.SnapshotSink) error {
-	own, ok := sink.(*snapshotSink)
-	if !ok || f.Local == nil {
-		return f.persist(sink, false)
+func (t StateWriter) Persist(sink raft.SnapshotSink) error {
+	storeSink, ok := sink.(*snapshotSink)
+	if !ok || t.Local == nil {
+		return t.persist(sink, false)
 	}
-	local, order := f.Local.ShouldWriteLocal(f.Frozen), f.Local.order.Swap(nil)
-	if order == nil {
-		return f.persist(sink, local)
+	local, request := t.Local.ShouldWriteLocal(t.Frozen), t.Local.sweepRequest.Swap(nil)
+	if request == nil {
+		return t.persist(sink, local)
 	}
-	sweep := spill.NewSweep(f.Frozen.Spilled)
+	sweep := spill.NewSweep(t.Frozen.Spilled)
 	defer sweep.Close()
-	err := f.persist(sink, local)
+	err := t.persist(sink, local)
 	if err == nil {
-		order.Left = own.store.sweepFiles(sweep, local, order.Evacuate)
+		request.Left = storeSink.store.sweepFiles(sweep, local, request.Evacuate)
 	}
 	return err
 }
@@ -47,35 +47,35 @@ func (f StateWriter) Persist(sink raft.SnapshotSink) error {
 // persist uses one encoder goroutine: a snapshot must
 // not take the cores from the work. A restart replays only the entries after the newest
 // snapshot, so the history of earlier entries must be durable first (S33).
-func (f StateWriter) persist(sink raft.SnapshotSink, local bool) error {
-	write := func() error { return f.write(sink, forOneself) }
+func (t StateWriter) persist(sink raft.SnapshotSink, local bool) error {
+	write := func() error { return t.write(sink, localMaxRatio) }
 	if local {
-		write = func() error { return f.Local.write(f.Frozen, sink.(*snapshotSink)) }
-	} else if f.Local != nil {
-		f.Local.skip(f.Frozen)
+		write = func() error { return t.Local.write(t.Frozen, sink.(*snapshotSink)) }
+	} else if t.Local != nil {
+		t.Local.prepareForFull(t.Frozen)
 	}
 	if err := write(); err != nil {
 		if lost, ok := errors.AsType[*fsm.SpillError](err); ok {
-			f.Fatal(&fault.Error{Kind: fault.Disk, Err: lost})
+			t.Fatal(&fault.Error{Kind: fault.Disk, Err: lost})
 		} else if errors.Is(err, spill.ErrLost) { // the next process has it from the last snapshot and the log
-			f.Fatal(&fault.Error{Kind: fault.Disk, Err: fmt.Errorf("write snapshot: %w", err)})
+			t.Fatal(&fault.Error{Kind: fault.Disk, Err: fmt.Errorf("write snapshot: %w", err)})
 		}
 		return errors.Join(fmt.Errorf("write snapshot: %w", err), sink.Cancel())
 	}
 	if local {
-		f.writeIndexCache(sink.(*snapshotSink))
+		t.writeIndexCache(sink.(*snapshotSink))
 	}
-	if f.AwaitHistory != nil {
-		if err := f.AwaitHistory(); err != nil {
+	if t.AwaitHistory != nil {
+		if err := t.AwaitHistory(); err != nil {
 			return errors.Join(fmt.Errorf("wait for the history: %w", err), sink.Cancel())
 		}
 	}
 	return sink.Close()
 }
 
-func (f StateWriter) write(w io.Writer, worth worth) error {
-	return compressTo(w, worth, func(w io.Writer) error {
-		_, err := f.Frozen.WriteTo(w)
+func (t StateWriter) write(w io.Writer, maxRatio maxRatioPercent) error {
+	return compressTo(w, maxRatio, func(w io.Writer) error {
+		_, err := t.Frozen.WriteTo(w)
 		return err
 	})
 }
@@ -86,10 +86,10 @@ func (StateWriter) Release() {}
 // ReadSnapshot builds a table from a compressed snapshot. Payloads of long queues go to spill,
 // unless that is nil.
 func ReadSnapshot(r io.Reader, spill *fsm.Spill) (*fsm.Machine, error) {
-	plain, end, err := decompress(r)
+	plain, closeReader, err := decompress(r)
 	if err != nil {
 		return nil, err
 	}
-	defer end()
+	defer closeReader()
 	return spill.Restore(plain)
 }

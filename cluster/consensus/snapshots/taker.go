@@ -21,7 +21,7 @@ import (
 )
 
 // WriteFull writes the snapshot in the form that is sent to other masters.
-func (f StateWriter) WriteFull(w io.Writer) error { return f.write(w, forOthers) }
+func (t StateWriter) WriteFull(w io.Writer) error { return t.write(w, transferMaxRatio) }
 
 // MinTrailingEntries is the least number of entries that stay behind a snapshot.
 const MinTrailingEntries = 128
@@ -48,37 +48,37 @@ type Config struct {
 type Taker struct {
 	Config
 
-	taking chanmutex.Mutex // one at a time, because each sets the length of the tail
+	takeMu chanmutex.Mutex // one at a time, because each sets the length of the tail
 	taken  atomic.Uint64
 }
 
 // NewTaker returns a Taker, which takes no snapshot by itself before Run.
 func NewTaker(cfg Config) *Taker {
 	cfg.MinEntries = cmp.Or(cfg.MinEntries, MinTrailingEntries)
-	return &Taker{Config: cfg, taking: chanmutex.New()}
+	return &Taker{Config: cfg, takeMu: chanmutex.New()}
 }
 
 // Taken counts the snapshots of this process.
 func (s *Taker) Taken() uint64 { return s.taken.Load() }
 
-// snapshotRetry is the pause after a snapshot that failed: the log is kept, so
+// snapshotRetryDelay is the pause after a snapshot that failed: the log is kept, so
 // nothing is lost but space.
-const snapshotRetry = 10 * time.Second
+const snapshotRetryDelay = 10 * time.Second
 
 // Run looks once a second until ctx ends.
 func (s *Taker) Run(ctx context.Context) {
-	last, before := time.Now(), int64(0)
+	last, previousBytes := time.Now(), int64(0)
 	for await.Sleep(ctx, aligned.Next(time.Second)) {
-		behind := s.Store.BytesSince(peers.NewestSnapshot(s.Raft).Index)
-		grown := behind - before
-		if before = behind; s.RestoreInProgress() || !s.full(behind, grown) && (behind == 0 || time.Since(last) < s.Age) {
+		logBytes := s.Store.BytesSince(peers.NewestSnapshot(s.Raft).Index)
+		grown := logBytes - previousBytes
+		if previousBytes = logBytes; s.RestoreInProgress() || !s.exceedsThreshold(logBytes, grown) && (logBytes == 0 || time.Since(last) < s.Age) {
 			continue
 		}
 		if err := s.Take(ctx); err != nil {
 			if ctx.Err() == nil {
 				s.Log.Warn("snapshot not taken", slog.Any("err", err))
 			}
-			if !await.Sleep(ctx, snapshotRetry) {
+			if !await.Sleep(ctx, snapshotRetryDelay) {
 				return
 			}
 			continue
@@ -90,47 +90,47 @@ func (s *Taker) Run(ctx context.Context) {
 // quietSeconds is how long the log of a master with time to spare takes at least to grow by Config.Bytes.
 const quietSeconds = 64
 
-// full reports whether so much log makes the next snapshot, after it has grown by so much in a second.
-func (s *Taker) full(behind, grown int64) bool {
+// exceedsThreshold reports whether so much log makes the next snapshot, after it has grown by so much in a second.
+func (s *Taker) exceedsThreshold(logBytes, grown int64) bool {
 	members := s.Raft.GetConfiguration().Configuration().Servers
 	bytes := s.Bytes
-	if s.putsOff(grown) {
-		bytes = dueBytes(bytes, s.Snapshots.newestOwn.Load())
+	if s.canDefer(grown) {
+		bytes = thresholdBytes(bytes, s.Snapshots.newestExclusiveBytes.Load())
 	}
-	return behind >= turnBytes(bytes, members, s.Self)
+	return logBytes >= staggerBytes(bytes, members, s.Self)
 }
 
-// putsOff reports whether the snapshot of a large table may wait. On a quiet master a local one does not: it writes
+// canDefer reports whether the snapshot of a large table may wait. On a quiet master a local one does not: it writes
 // little of the table, and shortens the next restart.
-func (s *Taker) putsOff(grown int64) bool {
-	cheap := 0 <= grown && grown < s.Bytes/quietSeconds && s.Local != nil && s.Local.wrote.Load()
+func (s *Taker) canDefer(grown int64) bool {
+	cheap := 0 <= grown && grown < s.Bytes/quietSeconds && s.Local != nil && s.Local.lastWasLocal.Load()
 	return !cheap && !s.LowDisk()
 }
 
-// dueBytes is how much log makes the next snapshot after one that has written size bytes: three times that, so that
+// thresholdBytes is how much log makes the next snapshot after one that has written size bytes: three times that, so that
 // writing a large table again and again does not cost more than the work on it. The files that a local snapshot names
 // do not count, because each is written once. It is never less than bytes, and at most four times that: all of it is
 // replayed when the master starts again.
-func dueBytes(bytes, size int64) int64 { return max(bytes, min(3*size, 4*bytes)) }
+func thresholdBytes(bytes, size int64) int64 { return max(bytes, min(3*size, 4*bytes)) }
 
-// turnBytes is how much log makes this member's next snapshot: an eighth less than for
+// staggerBytes is how much log makes this member's next snapshot: an eighth less than for
 // the member before it. All apply the same at the same time, and a master that writes a
 // snapshot is slow to acknowledge and to take over from a leader that dies: one after
 // the other leaves the others at full speed.
-func turnBytes(bytes int64, members []raft.Server, self raft.ServerID) int64 {
-	place := slices.IndexFunc(members, func(s raft.Server) bool { return s.ID == self })
-	return bytes - int64(min(max(place, 0), 4))*(bytes/8)
+func staggerBytes(bytes int64, members []raft.Server, self raft.ServerID) int64 {
+	position := slices.IndexFunc(members, func(s raft.Server) bool { return s.ID == self })
+	return bytes - int64(min(max(position, 0), 4))*(bytes/8)
 }
 
-// stopBytes is how much log makes a snapshot worth it when the master stops. Less is replayed in a moment.
-const stopBytes = 8 << 20
+// minStopSnapshotBytes is how much log makes a snapshot worth it when the master stops. Less is replayed in a moment.
+const minStopSnapshotBytes = 8 << 20
 
 // TakeBeforeStop takes a snapshot, so that the next start has an index cache and little log to replay. It takes none if that
 // would be a whole snapshot of a large table, which outlasts a supervisor's patience.
 func (s *Taker) TakeBeforeStop(ctx context.Context, level uint32) error {
-	behind := s.Store.BytesSince(peers.NewestSnapshot(s.Raft).Index)
-	helps := behind >= stopBytes || (behind > 0 && s.Snapshots.uncached.Load())
-	if !helps || s.RestoreInProgress() || s.LowDisk() || !s.Local.possible(level) {
+	logBytes := s.Store.BytesSince(peers.NewestSnapshot(s.Raft).Index)
+	helps := logBytes >= minStopSnapshotBytes || (logBytes > 0 && s.Snapshots.lacksIndexCache.Load())
+	if !helps || s.RestoreInProgress() || s.LowDisk() || !s.Local.canWriteLocal(level) {
 		return nil
 	}
 	return s.Take(ctx)
@@ -144,14 +144,14 @@ func (s *Taker) Trailing(bytes int64) uint64 { return max(s.Store.TailEntries(by
 
 // TakeWithTail is take with a tail of so many entries.
 func (s *Taker) TakeWithTail(ctx context.Context, entries uint64) error {
-	return s.takeAfter(ctx, entries, func() {})
+	return s.takeWithPrepare(ctx, entries, func() {})
 }
 
-// takeAfter is TakeWithTail, and calls prepare when it is this snapshot's turn.
-func (s *Taker) takeAfter(ctx context.Context, entries uint64, prepare func()) error {
+// takeWithPrepare is TakeWithTail, and calls prepare when it is this snapshot's turn.
+func (s *Taker) takeWithPrepare(ctx context.Context, entries uint64, prepare func()) error {
 	select {
-	case s.taking <- struct{}{}:
-		defer s.taking.Unlock()
+	case s.takeMu <- struct{}{}:
+		defer s.takeMu.Unlock()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -162,7 +162,7 @@ func (s *Taker) takeAfter(ctx context.Context, entries uint64, prepare func()) e
 	}
 	prepare()
 	start := time.Now()
-	if err := s.snapshot(ctx); err != nil {
+	if err := s.requestSnapshot(ctx); err != nil {
 		return err
 	}
 	s.taken.Add(1)
@@ -170,9 +170,9 @@ func (s *Taker) takeAfter(ctx context.Context, entries uint64, prepare func()) e
 	return nil
 }
 
-// snapshot has Raft take a snapshot. After a restart, Raft takes none until it has applied an entry, which an idle
+// requestSnapshot has Raft take a snapshot. After a restart, Raft takes none until it has applied an entry, which an idle
 // cluster must be asked to write.
-func (s *Taker) snapshot(ctx context.Context) error {
+func (s *Taker) requestSnapshot(ctx context.Context) error {
 	// Raft accepts the request only when the previous snapshot is done, which a hung disk delays forever.
 	request := func() error { return s.Raft.Snapshot().Error() }
 	if err := await.Call(ctx, request); !errors.Is(err, raft.ErrNothingNewToSnapshot) {

@@ -7,14 +7,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestLargeTablesAreWrittenLessOften(t *testing.T) {
+func TestLargeStatesAreWrittenLessOften(t *testing.T) {
 	for size, want := range map[int64]int64{0: 100, 33: 100, 50: 150, 133: 399, 134: 400, 1 << 40: 400} {
-		if got := dueBytes(100, size); got != want {
+		if got := thresholdBytes(100, size); got != want {
 			t.Errorf("after a snapshot of %d bytes the next comes with %d of log, want %d", size, got, want)
 		}
 	}
 	dir := t.TempDir()
-	s := openedSnapshots(t, dir)
+	s := openTestStore(t, dir)
 	if got := s.NewestBytes(); got != 0 {
 		t.Errorf("without a snapshot its size is %d", got)
 	}
@@ -26,7 +26,7 @@ func TestLargeTablesAreWrittenLessOften(t *testing.T) {
 		if err := sink.Close(); err != nil {
 			t.Fatal(err)
 		}
-		for _, s := range []*Store{s, openedSnapshots(t, dir)} {
+		for _, s := range []*Store{s, openTestStore(t, dir)} {
 			if got := s.NewestBytes(); got != int64(size) {
 				t.Errorf("the newest snapshot has %d bytes, want %d", got, size)
 			}
@@ -34,23 +34,23 @@ func TestLargeTablesAreWrittenLessOften(t *testing.T) {
 	}
 }
 
-// TestSnapshotsOneAfterTheOther: members write their snapshots at different entries.
-func TestSnapshotsOneAfterTheOther(t *testing.T) {
+// TestSnapshotsAreStaggered: members write their snapshots at different entries.
+func TestSnapshotsAreStaggered(t *testing.T) {
 	var members []raft.Server
 	for i := range 7 {
 		members = append(members, raft.Server{ID: raft.ServerID(fmt.Sprint("n", i))})
 	}
 	for i, want := range []int64{800, 700, 600, 500, 400, 400, 400} {
-		if got := turnBytes(800, members, members[i].ID); got != want {
+		if got := staggerBytes(800, members, members[i].ID); got != want {
 			t.Errorf("member %d: after %d bytes, want %d", i, got, want)
 		}
 	}
-	if got := turnBytes(800, members, "stranger"); got != 800 {
+	if got := staggerBytes(800, members, "stranger"); got != 800 {
 		t.Errorf("no member: after %d bytes, want 800", got)
 	}
 }
 
-func TestWhichSnapshotsArePutOff(t *testing.T) {
+func TestWhichSnapshotsAreDeferred(t *testing.T) {
 	for name, tt := range map[string]struct {
 		grown            int64
 		local, low, want bool
@@ -62,7 +62,7 @@ func TestWhichSnapshotsArePutOff(t *testing.T) {
 		"busy, on a low disk":   {grown: 100, low: true},
 	} {
 		s := NewTaker(Config{Bytes: 100 * quietSeconds, Local: new(LocalWriter), LowDisk: func() bool { return tt.low }})
-		if s.Local.wrote.Store(tt.local); s.putsOff(tt.grown) != tt.want {
+		if s.Local.lastWasLocal.Store(tt.local); s.canDefer(tt.grown) != tt.want {
 			t.Errorf("%s: put off: %t", name, !tt.want)
 		}
 	}

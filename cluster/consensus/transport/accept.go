@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// accept takes connections until ln is closed.
-func (p *Port) accept(ln net.Listener) {
+// acceptLoop takes connections until ln is closed.
+func (p *Port) acceptLoop(ln net.Listener) {
 	backoff := time.NewTimer(0)
 	defer backoff.Stop()
 	for {
@@ -31,7 +31,7 @@ func (p *Port) accept(ln net.Listener) {
 			return
 		}
 		p.wg.Go(func() {
-			if err := p.greet(c); err != nil {
+			if err := p.serverHandshake(c); err != nil {
 				p.log.Debug("raft connection refused", "peer", c.RemoteAddr().String(), "err", err)
 				c.Close()
 				return
@@ -41,26 +41,26 @@ func (p *Port) accept(ln net.Listener) {
 	}
 }
 
-// greet carries out the server's side of the handshake.
-func (p *Port) greet(c *conn) error {
+// serverHandshake carries out the server's side of the handshake.
+func (p *Port) serverHandshake(c *conn) error {
 	if err := c.SetDeadline(time.Now().Add(p.cfg.HandshakeTimeout)); err != nil {
 		return err
 	}
 	h, err := readHello(c)
 	if read, ok := errors.AsType[misdirectedError](err); ok {
-		explain(c, read, p.cfg.HandshakeTimeout)
+		serveWrongPort(c, read, p.cfg.HandshakeTimeout)
 	}
-	var other versionError
-	if err != nil && !errors.As(err, &other) {
+	var versionErr versionError
+	if err != nil && !errors.As(err, &versionErr) {
 		return err
 	}
-	a := answer{reason: WrongVersion}
+	a := helloReply{reason: WrongVersion}
 	own, ownErr := p.cfg.Owner.Owns(c.Conn)
 	switch {
 	case ownErr != nil:
 		return ownErr
 	case !own:
-		a = answer{reason: OtherUser, server: p.cfg.Owner.RejectionText()}
+		a = helloReply{reason: OtherUser, server: p.cfg.Owner.RejectionText()}
 	case err == nil:
 		a = p.admit(c, h)
 	}
@@ -77,13 +77,13 @@ func (p *Port) greet(c *conn) error {
 }
 
 // admit decides about a hello and, when it accepts, marks c as that caller's.
-func (p *Port) admit(c *conn, h hello) answer {
+func (p *Port) admit(c *conn, h hello) helloReply {
 	for {
-		a, older := p.consider(c, h)
+		a, older := p.tryAdmit(c, h)
 		if older == nil {
 			return a
 		}
-		if p.alive(*older) {
+		if p.isAlive(*older) {
 			a.reason = Duplicate
 			return a
 		}
@@ -91,22 +91,22 @@ func (p *Port) admit(c *conn, h hello) answer {
 	}
 }
 
-// consider is one try of admit. A non-nil older is another process of the same
+// tryAdmit is one try of admit. A non-nil older is another process of the same
 // server id that still has connections here: nothing is decided while it lives.
-func (p *Port) consider(c *conn, h hello) (a answer, older *Caller) {
+func (p *Port) tryAdmit(c *conn, h hello) (a helloReply, older *Caller) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	a = answer{cluster: p.cluster, server: p.server, boot: p.cfg.Boot}
+	a = helloReply{cluster: p.clusterID, server: p.serverID, boot: p.cfg.Boot}
 	caller := Caller{ID: h.caller, Boot: h.boot, Addr: h.addr}
 	switch {
 	case h.kind == KindIdentify:
-	case p.server == "":
+	case p.serverID == "":
 		a.reason = NotAdopted
-	case h.cluster != p.cluster:
+	case h.cluster != p.clusterID:
 		a.reason = WrongCluster
-	case h.callee != p.server || h.caller == "":
+	case h.callee != p.serverID || h.caller == "":
 		a.reason = WrongServer
-	case h.caller == p.server && h.boot != p.cfg.Boot: // a copy of this very master
+	case h.caller == p.serverID && h.boot != p.cfg.Boot: // a copy of this very master
 		a.reason = Duplicate
 	case h.kind == KindRaft && p.raft == nil:
 		a.reason = NotReady
@@ -121,22 +121,22 @@ func (p *Port) consider(c *conn, h hello) (a answer, older *Caller) {
 	if a.reason == 0 {
 		c.kind, c.peer = h.kind, caller
 		if h.kind == KindRaft {
-			c.heard = p.arrivalsFrom(h.caller)
+			c.arrivals = p.arrivalClockFor(h.caller)
 		}
 	}
 	return a, nil
 }
 
-// alive asks at a process's own address whether it still runs.
-func (p *Port) alive(who Caller) bool {
+// isAlive asks at a process's own address whether it still runs.
+func (p *Port) isAlive(process Caller) bool {
 	ctx, cancel := context.WithTimeout(p.ctx, p.cfg.HandshakeTimeout/3)
 	defer cancel()
-	c, a, err := p.dial(ctx, KindIdentify, Peer{Addr: who.Addr})
+	c, a, err := p.dial(ctx, KindIdentify, Peer{Addr: process.Addr})
 	if err != nil {
 		return false
 	}
 	c.Close()
-	return a.boot == who.Boot
+	return a.boot == process.Boot
 }
 
 // serve runs an accepted connection until it ends; a raft connection is handed over.

@@ -11,10 +11,10 @@ import (
 // take a slow link longer than the time-out of the call, for ever.
 const maxAppendBytes = 2 << 20
 
-// trim cuts a request to the longest prefix of its entries within maxAppendBytes,
+// trimEntries cuts a request to the longest prefix of its entries within maxAppendBytes,
 // one at least. Raft reads the same request again to see what it has sent
 // (updateLastAppended and pipelineSend in its replication.go).
-func trim(args *raft.AppendEntriesRequest) {
+func trimEntries(args *raft.AppendEntriesRequest) {
 	size := 0
 	for i, l := range args.Entries {
 		size += len(l.Data) + len(l.Extensions)
@@ -43,14 +43,14 @@ func limitCommit(args *raft.AppendEntriesRequest) {
 // rests a while, since its timers cost an idle leader more than the rest of Raft.
 type pipeline struct {
 	raft.AppendPipeline
-	raft   *Raft
-	to     raft.ServerID
-	repeat time.Duration // an unchanged request goes out again after this; 0: always
-	wake   chan struct{} // ends the rest
+	raft           *Raft
+	to             raft.ServerID
+	resendInterval time.Duration // an unchanged request goes out again after this; 0: always
+	wake           chan struct{} // ends the rest
 
-	last   emptyAppend
-	at     time.Time
-	answer raft.AppendFuture // of the request that said it
+	last       emptyAppend
+	lastSentAt time.Time
+	lastFuture raft.AppendFuture // of the request that said it
 }
 
 // emptyAppend is what an AppendEntries without entries says.
@@ -58,28 +58,28 @@ type emptyAppend struct{ term, prev, commit uint64 }
 
 // AppendEntries implements raft.AppendPipeline.
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	trim(args)
-	p.raft.catchUps.sent(p.to, args)
-	now := emptyAppend{args.Term, args.PrevLogEntry, args.LeaderCommitIndex}
+	trimEntries(args)
+	p.raft.catchUps.recordRequest(p.to, args)
+	current := emptyAppend{args.Term, args.PrevLogEntry, args.LeaderCommitIndex}
 	if len(args.Entries) > 0 {
-		p.answer = nil
+		p.lastFuture = nil
 		return p.AppendPipeline.AppendEntries(args, resp)
 	}
-	if rest := p.repeat - time.Since(p.at); p.answer != nil && now == p.last && rest > 0 {
+	if remaining := p.resendInterval - time.Since(p.lastSentAt); p.lastFuture != nil && current == p.last && remaining > 0 {
 		// With entries that are not committed, the commit index is about to change.
-		if now.commit != now.prev || !p.raft.pacer.rest(rest, p.wake) {
-			return p.answer, nil
+		if current.commit != current.prev || !p.raft.pacer.sleep(remaining, p.wake) {
+			return p.lastFuture, nil
 		}
 	}
 	f, err := p.AppendPipeline.AppendEntries(args, resp)
-	p.last, p.at, p.answer = now, time.Now(), f
+	p.last, p.lastSentAt, p.lastFuture = current, time.Now(), f
 	return f, err
 }
 
 // Close ends the pipeline, and the wait of a call in it.
 func (p *pipeline) Close() error {
 	p.raft.mu.Lock()
-	delete(p.raft.pipes, p)
+	delete(p.raft.pipelines, p)
 	p.raft.mu.Unlock()
 	return p.AppendPipeline.Close()
 }

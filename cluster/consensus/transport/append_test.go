@@ -6,7 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func entries(sizes ...int) []*raft.Log {
+func entriesOfSizes(sizes ...int) []*raft.Log {
 	var logs []*raft.Log
 	for i, n := range sizes {
 		logs = append(logs, &raft.Log{Index: uint64(i) + 1, Term: 1, Data: make([]byte, n), Extensions: make([]byte, 16)})
@@ -14,7 +14,7 @@ func entries(sizes ...int) []*raft.Log {
 	return logs
 }
 
-func TestTrim(t *testing.T) {
+func TestTrimEntries(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		sizes []int
@@ -29,8 +29,8 @@ func TestTrim(t *testing.T) {
 		{"just over", []int{1<<20 - 16, 1<<20 - 15}, 1},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			args := &raft.AppendEntriesRequest{Entries: entries(tt.sizes...)}
-			trim(args)
+			args := &raft.AppendEntriesRequest{Entries: entriesOfSizes(tt.sizes...)}
+			trimEntries(args)
 			if got := len(args.Entries); got != tt.want {
 				t.Errorf("%d entries are left, want %d", got, tt.want)
 			}
@@ -41,7 +41,7 @@ func TestTrim(t *testing.T) {
 // TestAppendEntriesAreBounded sends more than one message may hold, in both ways
 // that Raft does, and looks at what arrives.
 func TestAppendEntriesAreBounded(t *testing.T) {
-	from, to := listen(t, "n1/a", config()), listen(t, "n2/b", config())
+	from, to := listen(t, "n1/a", testConfig()), listen(t, "n2/b", testConfig())
 	sender, err := from.Raft(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -50,7 +50,7 @@ func TestAppendEntriesAreBounded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	receiver.Serve(&replica{})
+	receiver.Serve(&testReplica{})
 	arrived := make(chan int, 2)
 	go func() {
 		for {
@@ -66,7 +66,7 @@ func TestAppendEntriesAreBounded(t *testing.T) {
 	id, addr := raft.ServerID("n2/b"), raft.ServerAddress(to.Addr())
 	request := func() *raft.AppendEntriesRequest {
 		return &raft.AppendEntriesRequest{
-			RPCHeader: raft.RPCHeader{ProtocolVersion: 3}, Term: 1, Entries: entries(1<<20, 900<<10, 1<<20, 1<<20),
+			RPCHeader: raft.RPCHeader{ProtocolVersion: 3}, Term: 1, Entries: entriesOfSizes(1<<20, 900<<10, 1<<20, 1<<20),
 		}
 	}
 	args := request()
@@ -90,11 +90,11 @@ func TestAppendEntriesAreBounded(t *testing.T) {
 	}
 }
 
-// TestCloseEndsWhoWaitsInAPipeline: the library reads no answers after one of a later
+// TestCloseUnblocksPipeline: the library reads no answers after one of a later
 // term, and then waits for room in its pipeline for ever. The transport's end must be
 // the end of that, or Raft never shuts down.
-func TestCloseEndsWhoWaitsInAPipeline(t *testing.T) {
-	from, to := listen(t, "n1/a", config()), listen(t, "n2/b", config())
+func TestCloseUnblocksPipeline(t *testing.T) {
+	from, to := listen(t, "n1/a", testConfig()), listen(t, "n2/b", testConfig())
 	sender, err := from.Raft(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -103,7 +103,7 @@ func TestCloseEndsWhoWaitsInAPipeline(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	receiver.Serve(&replica{})
+	receiver.Serve(&testReplica{})
 	go func() {
 		for {
 			select {

@@ -19,29 +19,29 @@ func (p *Port) serveRaft(c *conn) {
 	p.mu.Unlock()
 	switch {
 	case err != nil || tr == nil:
-	case first[0] == appendMark:
-		if err := tr.serveAppends(c); err != nil && !hungUp(err) {
+	case first[0] == appendMagic:
+		if err := tr.serveAppends(c); err != nil && !isHangup(err) {
 			p.log.Debug("connection for entries ended", "peer", c.peer.ID, "err", err)
 		}
-	case tr.stream.deliver(&bounded{Conn: &begun{c, io.MultiReader(bytes.NewReader(first), c)}, port: p}):
+	case tr.stream.deliver(&boundedConn{Conn: &prefixedConn{c, io.MultiReader(bytes.NewReader(first), c)}, port: p}):
 		return
 	}
 	c.Close()
 }
 
-// begun is a connection of which something was read already.
-type begun struct {
+// prefixedConn is a connection of which something was read already.
+type prefixedConn struct {
 	net.Conn
-	all io.Reader
+	reader io.Reader
 }
 
-func (b *begun) Read(p []byte) (int, error) { return b.all.Read(p) }
+func (b *prefixedConn) Read(p []byte) (int, error) { return b.reader.Read(p) }
 
 // serveAppends has Raft answer a leader's requests, one after the other, until the connection ends.
 func (r *Raft) serveAppends(c *conn) error {
 	from := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(c.peer.ID), Addr: []byte(JoinAddr(c.peer.ID, c.peer.Addr))}
-	limited := &bounded{Conn: c, port: c.port}
-	in, out := bufio.NewReader(limited), append(make([]byte, 0, answerSize), appendMark)
+	limited := &boundedConn{Conn: c, port: c.port}
+	in, out := bufio.NewReader(limited), append(make([]byte, 0, responseBytes), appendMagic)
 	answers := make(chan raft.RPCResponse, 1)
 	for {
 		_ = c.SetWriteDeadline(time.Now().Add(rpcTimeout)) // one that is closed fails the write
@@ -63,7 +63,7 @@ func (r *Raft) serveAppends(c *conn) error {
 			if a.Error != nil {
 				return a.Error
 			}
-			out = appendAnswer(out[:0], a.Response.(*raft.AppendEntriesResponse))
+			out = appendResponse(out[:0], a.Response.(*raft.AppendEntriesResponse))
 		case <-r.done:
 			return nil
 		}

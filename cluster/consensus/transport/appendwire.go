@@ -11,21 +11,21 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A raft connection whose first byte is appendMark carries requests of AppendEntries and their answers
+// A raft connection whose first byte is appendMagic carries requests of AppendEntries and their answers
 // in a form of our own. The follower sends the byte back; an older version closes the connection, since
 // it is no RPC of the library. Who sends is known from the hello. Numbers are big-endian.
 //
 //	request  length of the rest 4 · term 8 · previous index 8 · previous term 8 · commit index 8 · entries
 //	entry    term 8 · appended at 8 · type 1 · extensions length 4 · data length 4 · extensions · data
 //	answer   term 8 · last index 8 · flags 1
-const appendMark = 0x80
+const appendMagic = 0x80
 
 const (
-	requestHead = 4 + 4*8
-	entryHead   = 8 + 8 + 1 + 4 + 4
-	answerSize  = 8 + 8 + 1
-	// maxRequest is far above what trim lets through.
-	maxRequest = 64 << 20
+	requestHeaderBytes = 4 + 4*8
+	entryHeaderBytes   = 8 + 8 + 1 + 4 + 4
+	responseBytes      = 8 + 8 + 1
+	// maxRequestBytes is far above what trim lets through.
+	maxRequestBytes = 64 << 20
 )
 
 // The flags of an answer.
@@ -34,19 +34,19 @@ const (
 	flagNoBackoff
 )
 
-var errRequest = errors.New("malformed request")
+var errMalformedRequest = errors.New("malformed request")
 
 // wireSize returns what entries take in a request.
 func wireSize(logs []*raft.Log) (n int) {
 	for _, l := range logs {
-		n += entryHead + len(l.Extensions) + len(l.Data)
+		n += entryHeaderBytes + len(l.Extensions) + len(l.Data)
 	}
 	return n
 }
 
 // appendRequest appends a request whose entries follow the previous one without a gap.
 func appendRequest(b []byte, args *raft.AppendEntriesRequest) []byte {
-	b = binary.BigEndian.AppendUint32(b, uint32(requestHead-4+wireSize(args.Entries)))
+	b = binary.BigEndian.AppendUint32(b, uint32(requestHeaderBytes-4+wireSize(args.Entries)))
 	for _, n := range [...]uint64{args.Term, args.PrevLogEntry, args.PrevLogTerm, args.LeaderCommitIndex} {
 		b = binary.BigEndian.AppendUint64(b, n)
 	}
@@ -65,26 +65,26 @@ func appendRequest(b []byte, args *raft.AppendEntriesRequest) []byte {
 
 // readRequest reads one. Its entries share one new piece of memory.
 func readRequest(r *bufio.Reader) (*raft.AppendEntriesRequest, error) {
-	head, err := r.Peek(requestHead)
+	head, err := r.Peek(requestHeaderBytes)
 	if err != nil {
 		return nil, err
 	}
-	n := int64(binary.BigEndian.Uint32(head)) - (requestHead - 4)
-	if n < 0 || n > maxRequest {
-		return nil, fmt.Errorf("%w: entries of %d bytes", errRequest, n)
+	n := int64(binary.BigEndian.Uint32(head)) - (requestHeaderBytes - 4)
+	if n < 0 || n > maxRequestBytes {
+		return nil, fmt.Errorf("%w: entries of %d bytes", errMalformedRequest, n)
 	}
 	args := &raft.AppendEntriesRequest{
 		Term: binary.BigEndian.Uint64(head[4:]), PrevLogEntry: binary.BigEndian.Uint64(head[12:]),
 		PrevLogTerm: binary.BigEndian.Uint64(head[20:]), LeaderCommitIndex: binary.BigEndian.Uint64(head[28:]),
 	}
-	_, _ = r.Discard(requestHead) // they are in the buffer
+	_, _ = r.Discard(requestHeaderBytes) // they are in the buffer
 	b := make([]byte, n)
 	if _, err := io.ReadFull(r, b); err != nil {
 		return nil, err
 	}
 	for len(b) > 0 {
 		l := &raft.Log{Index: args.PrevLogEntry + 1 + uint64(len(args.Entries))}
-		if b, err = cutEntry(b, l); err != nil {
+		if b, err = decodeEntry(b, l); err != nil {
 			return nil, err
 		}
 		args.Entries = append(args.Entries, l)
@@ -92,10 +92,10 @@ func readRequest(r *bufio.Reader) (*raft.AppendEntriesRequest, error) {
 	return args, nil
 }
 
-// cutEntry sets l to the entry that b begins with, and returns the rest.
-func cutEntry(b []byte, l *raft.Log) ([]byte, error) {
-	if len(b) < entryHead {
-		return nil, fmt.Errorf("%w: entry %d is cut off", errRequest, l.Index)
+// decodeEntry sets l to the entry that b begins with, and returns the rest.
+func decodeEntry(b []byte, l *raft.Log) ([]byte, error) {
+	if len(b) < entryHeaderBytes {
+		return nil, fmt.Errorf("%w: entry %d is cut off", errMalformedRequest, l.Index)
 	}
 	l.Term, l.Type = binary.BigEndian.Uint64(b), raft.LogType(b[16])
 	if at := int64(binary.BigEndian.Uint64(b[8:])); at != 0 {
@@ -103,14 +103,14 @@ func cutEntry(b []byte, l *raft.Log) ([]byte, error) {
 	}
 	data := int64(binary.BigEndian.Uint32(b[17:]))
 	end := data + int64(binary.BigEndian.Uint32(b[21:]))
-	if b = b[entryHead:]; end > int64(len(b)) {
-		return nil, fmt.Errorf("%w: entry %d is cut off", errRequest, l.Index)
+	if b = b[entryHeaderBytes:]; end > int64(len(b)) {
+		return nil, fmt.Errorf("%w: entry %d is cut off", errMalformedRequest, l.Index)
 	}
 	l.Extensions, l.Data = b[:data:data], b[data:end:end]
 	return b[end:], nil
 }
 
-func appendAnswer(b []byte, a *raft.AppendEntriesResponse) []byte {
+func appendResponse(b []byte, a *raft.AppendEntriesResponse) []byte {
 	var flags byte
 	if a.Success {
 		flags |= flagSuccess
@@ -121,7 +121,7 @@ func appendAnswer(b []byte, a *raft.AppendEntriesResponse) []byte {
 	return append(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, a.Term), a.LastLog), flags)
 }
 
-func decodeAnswer(b *[answerSize]byte) raft.AppendEntriesResponse {
+func decodeResponse(b *[responseBytes]byte) raft.AppendEntriesResponse {
 	return raft.AppendEntriesResponse{
 		Term: binary.BigEndian.Uint64(b[:]), LastLog: binary.BigEndian.Uint64(b[8:]),
 		Success: b[16]&flagSuccess != 0, NoRetryBackoff: b[16]&flagNoBackoff != 0,

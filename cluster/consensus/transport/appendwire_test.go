@@ -20,7 +20,7 @@ func sampleRequest() *raft.AppendEntriesRequest {
 }
 
 // Masters of neighbouring versions speak to each other: these bytes stay.
-func TestAppendBytes(t *testing.T) {
+func TestAppendWireFormatIsFrozen(t *testing.T) {
 	const request = "00000057" + "0000000000000003" + "0000000000000009" + "0000000000000002" + "0000000000000008" +
 		"0000000000000002" + "0000000000000000" + "01" + "00000000" + "00000000" +
 		"0000000000000003" + "00000000000000ff" + "00" + "00000001" + "00000004" + "78" + "64617461"
@@ -41,8 +41,8 @@ func TestAppendBytes(t *testing.T) {
 		"0000000000000003000000000000000b01": {Term: 3, LastLog: 11, Success: true},
 		"0000000000000004000000000000000702": {Term: 4, LastLog: 7, NoRetryBackoff: true},
 	} {
-		b := appendAnswer(nil, &a)
-		if got := decodeAnswer((*[answerSize]byte)(b)); hex.EncodeToString(b) != want || !cmp.Equal(got, a) {
+		b := appendResponse(nil, &a)
+		if got := decodeResponse((*[responseBytes]byte)(b)); hex.EncodeToString(b) != want || !cmp.Equal(got, a) {
 			t.Errorf("answer %+v is %x, want %s; read back %+v", a, b, want, got)
 		}
 	}

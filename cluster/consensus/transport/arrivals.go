@@ -5,20 +5,20 @@ import (
 	"time"
 )
 
-// arrivals records when bytes last arrived on the Raft connections from one master.
-type arrivals struct {
+// arrivalClock records when bytes last arrived on the Raft connections from one master.
+type arrivalClock struct {
 	since time.Time    // when the first connection was admitted
 	last  atomic.Int64 // nanoseconds after since
 }
 
-func (a *arrivals) note() { a.last.Store(int64(time.Since(a.since))) }
+func (a *arrivalClock) record() { a.last.Store(int64(time.Since(a.since))) }
 
-// arrivalsFrom returns the record of a master; p.mu is held.
-func (p *Port) arrivalsFrom(serverID string) *arrivals {
-	a := p.heard[serverID]
+// arrivalClockFor returns the record of a master; p.mu is held.
+func (p *Port) arrivalClockFor(serverID string) *arrivalClock {
+	a := p.arrivals[serverID]
 	if a == nil {
-		a = &arrivals{since: time.Now()}
-		p.heard[serverID] = a
+		a = &arrivalClock{since: time.Now()}
+		p.arrivals[serverID] = a
 	}
 	return a
 }
@@ -28,7 +28,7 @@ func (p *Port) arrivalsFrom(serverID string) *arrivals {
 // snapshot is still being read.
 func (p *Port) LastHeard(serverID string) time.Time {
 	p.mu.Lock()
-	a := p.heard[serverID]
+	a := p.arrivals[serverID]
 	p.mu.Unlock()
 	if a == nil {
 		return time.Time{}
@@ -39,8 +39,8 @@ func (p *Port) LastHeard(serverID string) time.Time {
 // Read implements net.Conn, and records the arrival for LastHeard.
 func (c *conn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if n > 0 && c.heard != nil {
-		c.heard.note()
+	if n > 0 && c.arrivals != nil {
+		c.arrivals.record()
 	}
 	return n, err
 }

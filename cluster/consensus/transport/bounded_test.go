@@ -11,18 +11,18 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// connected returns a connection of a kind from one master to another that serves Raft.
-func connected(t *testing.T, kind Kind, timeout time.Duration) net.Conn {
+// dialServingMaster returns a connection of a kind from one master to another that serves Raft.
+func dialServingMaster(t *testing.T, kind Kind, timeout time.Duration) net.Conn {
 	t.Helper()
-	cfg := config()
+	cfg := testConfig()
 	cfg.RequestTimeout = timeout
-	from, to := listen(t, "n1/a", config()), listen(t, "n2/b", cfg)
+	from, to := listen(t, "n1/a", testConfig()), listen(t, "n2/b", cfg)
 	receiver, err := to.Raft(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	receiver.Serve(&replica{})
-	c, _, err := from.dial(within(t), kind, to.self())
+	receiver.Serve(&testReplica{})
+	c, _, err := from.dial(testContext(t), kind, to.self())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,23 +31,23 @@ func connected(t *testing.T, kind Kind, timeout time.Duration) net.Conn {
 
 // A request that has begun and does not finish loses its connection, in each of the three formats.
 func TestStalledRequest(t *testing.T) {
-	entries := appendRequest([]byte{appendMark}, &raft.AppendEntriesRequest{Entries: entries(1000)})
+	entries := appendRequest([]byte{appendMagic}, &raft.AppendEntriesRequest{Entries: entriesOfSizes(1000)})
 	for name, tt := range map[string]struct {
-		kind  Kind
-		begun []byte
+		kind    Kind
+		partial []byte
 	}{
 		"call":               {KindPeer, []byte{0, 0, 1}},
 		"entries":            {KindRaft, entries[:500]},
 		"RPC of the library": {KindRaft, []byte{0, 0x81}},
-		"snapshot":           {KindRaft, []byte{snapshotMark, 0x81}},
+		"snapshot":           {KindRaft, []byte{rpcInstallSnapshot, 0x81}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := connected(t, tt.kind, 50*time.Millisecond)
-			if _, err := c.Write(tt.begun); err != nil {
+			c := dialServingMaster(t, tt.kind, 50*time.Millisecond)
+			if _, err := c.Write(tt.partial); err != nil {
 				t.Fatal(err)
 			}
 			_ = c.SetReadDeadline(time.Now().Add(time.Minute))
-			if _, err := io.Copy(io.Discard, c); err != nil && !hungUp(err) {
+			if _, err := io.Copy(io.Discard, c); err != nil && !isHangup(err) {
 				t.Errorf("read: %v, want the end of the connection", err)
 			}
 		})
@@ -60,15 +60,15 @@ func TestEndlessRequest(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	for _, mark := range []byte{0, snapshotMark} {
-		c := connected(t, KindRaft, time.Hour)
+	for _, mark := range []byte{0, rpcInstallSnapshot} {
+		c := dialServingMaster(t, KindRaft, time.Hour)
 		_, err := c.Write(binary.BigEndian.AppendUint32([]byte{mark, 0xdf}, 1<<30)) // a msgpack map
 		field := append(binary.BigEndian.AppendUint32([]byte("\xa6Leader\xdb"), 1<<17), make([]byte, 1<<17)...)
 		sent := 0
-		for ; err == nil && sent < 2*maxRequest; sent += len(field) {
+		for ; err == nil && sent < 2*maxRequestBytes; sent += len(field) {
 			_, err = c.Write(field)
 		}
-		if err == nil || sent < maxRequest {
+		if err == nil || sent < maxRequestBytes {
 			t.Errorf("RPC %d: %d bytes were taken", mark, sent)
 		}
 	}
@@ -79,10 +79,10 @@ func TestLargeSnapshotIsNotBounded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	const size = maxRequest + 4*readAhead
-	a := startAlone(t, false)
+	const size = maxRequestBytes + 4*maxReadAheadBytes
+	a := startFollower(t, false)
 	var answer raft.InstallSnapshotResponse
-	err := a.by.InstallSnapshot("n1/a", a.to, &raft.InstallSnapshotRequest{
+	err := a.leaderTransport.InstallSnapshot("n1/a", a.addr, &raft.InstallSnapshotRequest{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Size: size, // of term 0, so Raft ignores it
 	}, &answer, bytes.NewReader(make([]byte, size)))
 	if err != nil {
@@ -94,8 +94,8 @@ func TestLargeSnapshotIsNotBounded(t *testing.T) {
 func TestIdleConnectionHasNoDeadline(t *testing.T) {
 	near, far := net.Pipe()
 	defer near.Close()
-	deadlines := &deadlineLog{Conn: far}
-	b := &bounded{Conn: deadlines, port: new(Port)}
+	deadlines := &deadlineRecorder{Conn: far}
+	b := &boundedConn{Conn: deadlines, port: new(Port)}
 	go func() {
 		_, _ = near.Write([]byte("ab"))
 		_, _ = io.Copy(io.Discard, near)
@@ -108,17 +108,17 @@ func TestIdleConnectionHasNoDeadline(t *testing.T) {
 	if deadlines.last.IsZero() {
 		t.Error("a request under way has no deadline")
 	}
-	if _, err := b.Write([]byte("answer")); err != nil || !deadlines.last.IsZero() || b.read != 0 {
-		t.Errorf("after the answer: deadline %v, %d bytes counted (%v)", deadlines.last, b.read, err)
+	if _, err := b.Write([]byte("answer")); err != nil || !deadlines.last.IsZero() || b.bytesRead != 0 {
+		t.Errorf("after the answer: deadline %v, %d bytes counted (%v)", deadlines.last, b.bytesRead, err)
 	}
 }
 
-type deadlineLog struct {
+type deadlineRecorder struct {
 	net.Conn
 	last time.Time
 }
 
-func (d *deadlineLog) SetReadDeadline(t time.Time) error {
+func (d *deadlineRecorder) SetReadDeadline(t time.Time) error {
 	d.last = t
 	return nil
 }

@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// silence is how long a connection may leave calls unanswered before the next
+// unresponsiveTimeout is how long a connection may leave calls unanswered before the next
 // call dials anew: TCP alone would go on for minutes after a cut.
-const silence = 2 * time.Second
+const unresponsiveTimeout = 2 * time.Second
 
 // Call runs a method of a peer and decodes its answer into reply (a pointer, or
 // nil). Calls to one peer share a connection, which is made when needed. ctx
@@ -49,7 +49,7 @@ type route struct {
 }
 
 func (p *Port) call(ctx context.Context, to route, method string, body []byte) ([]byte, error) {
-	l, err := p.link(ctx, to)
+	l, err := p.getCallConn(ctx, to)
 	if err != nil {
 		return nil, p.withPortState(err)
 	}
@@ -71,38 +71,38 @@ func (p *Port) call(ctx context.Context, to route, method string, body []byte) (
 func (p *Port) withPortState(err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if own := p.ready(); own != nil && !errors.Is(err, own) {
-		return fmt.Errorf("%w: %w", own, err)
+	if stateErr := p.checkOpen(); stateErr != nil && !errors.Is(err, stateErr) {
+		return fmt.Errorf("%w: %w", stateErr, err)
 	}
 	return err
 }
 
-// link is a connection for calls, or the wish for one.
-type link struct {
-	made chan struct{} // closed once c or err is set
-	c    *conn
-	err  error
+// callConn is a connection for calls, or the wish for one.
+type callConn struct {
+	dialed chan struct{} // closed once c or err is set
+	c      *conn
+	err    error
 
-	wmu sync.Mutex // one frame at a time
+	writeMu sync.Mutex // one frame at a time
 
-	mu      sync.Mutex
-	last    uint64                // call number
-	pending map[uint64]chan frame // buffered; nil once the connection has ended
-	suspect time.Time             // start of the first call that met silence; zero after each answer
+	mu          sync.Mutex
+	lastCall    uint64                // call number
+	pending     map[uint64]chan frame // buffered; nil once the connection has ended
+	silentSince time.Time             // start of the first call that met silence; zero after each answer
 }
 
-// link returns the peer's connection; the first caller dials, others wait for it.
-func (p *Port) link(ctx context.Context, to route) (*link, error) {
+// getCallConn returns the peer's connection; the first caller dials, others wait for it.
+func (p *Port) getCallConn(ctx context.Context, to route) (*callConn, error) {
 	for {
 		p.mu.Lock()
-		if err := p.ready(); err != nil {
+		if err := p.checkOpen(); err != nil {
 			p.mu.Unlock()
 			return nil, err
 		}
-		l, ok := p.links[to]
+		l, ok := p.callConns[to]
 		if !ok {
-			l = &link{made: make(chan struct{}), pending: map[uint64]chan frame{}}
-			p.links[to] = l
+			l = &callConn{dialed: make(chan struct{}), pending: map[uint64]chan frame{}}
+			p.callConns[to] = l
 		}
 		p.mu.Unlock()
 		if !ok {
@@ -110,7 +110,7 @@ func (p *Port) link(ctx context.Context, to route) (*link, error) {
 			return l, l.err
 		}
 		select {
-		case <-l.made:
+		case <-l.dialed:
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -128,35 +128,35 @@ func (p *Port) link(ctx context.Context, to route) (*link, error) {
 }
 
 // connect fills l, or sets its error and takes it out of the table.
-func (p *Port) connect(ctx context.Context, to route, l *link) {
+func (p *Port) connect(ctx context.Context, to route, l *callConn) {
 	kind := KindPeer
 	if to.ID == "" {
 		kind = KindIdentify
 	}
 	l.c, _, l.err = p.dial(ctx, kind, to.Peer)
-	if l.err == nil && !p.spawn(func() { p.receive(to, l) }) {
+	if l.err == nil && !p.spawn(func() { p.readReplies(to, l) }) {
 		l.c.Close()
 		l.err = ErrClosed
 	}
 	if l.err != nil {
-		p.unlink(to, l)
+		p.removeCallConn(to, l)
 	}
-	close(l.made)
+	close(l.dialed)
 }
 
-func (p *Port) unlink(to route, l *link) {
+func (p *Port) removeCallConn(to route, l *callConn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.links[to] == l {
-		delete(p.links, to)
+	if p.callConns[to] == l {
+		delete(p.callConns, to)
 	}
 }
 
-// receive hands answers to their callers until the connection ends.
-func (p *Port) receive(to route, l *link) {
+// readReplies hands answers to their callers until the connection ends.
+func (p *Port) readReplies(to route, l *callConn) {
 	defer func() {
 		l.c.Close()
-		p.unlink(to, l)
+		p.removeCallConn(to, l)
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		for _, answer := range l.pending {
@@ -171,9 +171,9 @@ func (p *Port) receive(to route, l *link) {
 			return
 		}
 		l.mu.Lock()
-		l.suspect = time.Time{}
-		answer, ok := l.pending[f.call]
-		delete(l.pending, f.call)
+		l.silentSince = time.Time{}
+		answer, ok := l.pending[f.callNumber]
+		delete(l.pending, f.callNumber)
 		l.mu.Unlock()
 		if ok {
 			answer <- f
@@ -181,7 +181,7 @@ func (p *Port) receive(to route, l *link) {
 	}
 }
 
-func (l *link) call(ctx context.Context, f frame) (frame, error) {
+func (l *callConn) call(ctx context.Context, f frame) (frame, error) {
 	start := time.Now()
 	answer := make(chan frame, 1)
 	l.mu.Lock()
@@ -189,12 +189,12 @@ func (l *link) call(ctx context.Context, f frame) (frame, error) {
 		l.mu.Unlock()
 		return frame{}, ErrConnLost
 	}
-	l.last++
-	f.call = l.last
-	l.pending[f.call] = answer
+	l.lastCall++
+	f.callNumber = l.lastCall
+	l.pending[f.callNumber] = answer
 	l.mu.Unlock()
 	if err := l.send(ctx, f); err != nil {
-		l.drop(f.call)
+		l.removePending(f.callNumber)
 		return frame{}, err
 	}
 	select {
@@ -204,17 +204,17 @@ func (l *link) call(ctx context.Context, f frame) (frame, error) {
 		}
 		return f, nil
 	case <-ctx.Done():
-		l.abandon(f.call, start)
+		l.abandon(f.callNumber, start)
 		return frame{}, ctx.Err()
 	}
 }
 
-func (l *link) send(ctx context.Context, f frame) error {
-	limit := time.Now().Add(writeTimeout)
+func (l *callConn) send(ctx context.Context, f frame) error {
+	deadline := time.Now().Add(writeTimeout)
 	if d, ok := ctx.Deadline(); ok {
-		f.budget = max(time.Until(d), time.Millisecond)
-		if d.Before(limit) {
-			limit = d
+		f.timeout = max(time.Until(d), time.Millisecond)
+		if d.Before(deadline) {
+			deadline = d
 		}
 	}
 	b, err := f.encode()
@@ -224,9 +224,9 @@ func (l *link) send(ctx context.Context, f frame) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	l.wmu.Lock()
-	defer l.wmu.Unlock()
-	if err := l.c.SetWriteDeadline(limit); err != nil {
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
+	if err := l.c.SetWriteDeadline(deadline); err != nil {
 		return ErrConnLost
 	}
 	if _, err := l.c.Write(b); err != nil {
@@ -236,7 +236,7 @@ func (l *link) send(ctx context.Context, f frame) error {
 	return nil
 }
 
-func (l *link) drop(call uint64) {
+func (l *callConn) removePending(call uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.pending, call)
@@ -244,17 +244,17 @@ func (l *link) drop(call uint64) {
 
 // abandon gives a call up and closes the connection when it has been silent for
 // long although calls were waiting.
-func (l *link) abandon(call uint64, start time.Time) {
+func (l *callConn) abandon(call uint64, start time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if _, waiting := l.pending[call]; !waiting {
 		return
 	}
 	delete(l.pending, call)
-	if l.suspect.IsZero() {
-		l.suspect = start
+	if l.silentSince.IsZero() {
+		l.silentSince = start
 	}
-	if time.Since(l.suspect) >= silence {
+	if time.Since(l.silentSince) >= unresponsiveTimeout {
 		l.c.Close()
 	}
 }

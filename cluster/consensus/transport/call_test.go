@@ -13,17 +13,17 @@ import (
 )
 
 func TestCallsShareAConnection(t *testing.T) {
-	ctx := within(t)
+	ctx := testContext(t)
 	var faults transporttest.Net
-	cfg := config()
+	cfg := testConfig()
 	cfg.Dial = faults.Dial
-	n1, n2 := listen(t, "n1/a", cfg), listen(t, "n2/b", config())
+	n1, n2 := listen(t, "n1/a", cfg), listen(t, "n2/b", testConfig())
 	var wg sync.WaitGroup
 	for i := range 200 {
 		wg.Go(func() {
 			want := fmt.Sprint(i)
-			var got text
-			if err := n1.Call(ctx, n2.self(), "echo", text{want}, &got); err != nil || got.S != want {
+			var got echoMessage
+			if err := n1.Call(ctx, n2.self(), "echo", echoMessage{want}, &got); err != nil || got.S != want {
 				t.Errorf("echo %s: %q, %v", want, got.S, err)
 			}
 		})
@@ -35,32 +35,34 @@ func TestCallsShareAConnection(t *testing.T) {
 }
 
 func TestCallErrors(t *testing.T) {
-	ctx := within(t)
-	n2, err := New(config())
+	ctx := testContext(t)
+	n2, err := New(testConfig())
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { n2.Close() })
 	started := make(chan time.Duration, 1)
-	Handle(n2, Members, "fail", func(context.Context, Caller, text) (text, error) { return text{}, errors.New("not today") })
-	Handle(n2, Members, "huge", func(context.Context, Caller, text) (text, error) {
-		return text{strings.Repeat("x", MaxCallBytes)}, nil
+	Handle(n2, Members, "fail", func(context.Context, Caller, echoMessage) (echoMessage, error) {
+		return echoMessage{}, errors.New("not today")
 	})
-	Handle(n2, Members, "hang", func(ctx context.Context, _ Caller, _ text) (text, error) {
+	Handle(n2, Members, "huge", func(context.Context, Caller, echoMessage) (echoMessage, error) {
+		return echoMessage{strings.Repeat("x", MaxCallBytes)}, nil
+	})
+	Handle(n2, Members, "hang", func(ctx context.Context, _ Caller, _ echoMessage) (echoMessage, error) {
 		d, _ := ctx.Deadline()
 		started <- time.Until(d)
 		<-ctx.Done()
-		return text{}, ctx.Err()
+		return echoMessage{}, ctx.Err()
 	})
-	if err := errors.Join(n2.Listen(), n2.Adopt(cluster1, "n2/b")); err != nil {
+	if err := errors.Join(n2.Listen(), n2.Adopt(testClusterID, "n2/b")); err != nil {
 		t.Fatal(err)
 	}
-	n1 := listen(t, "n1/a", config())
+	n1 := listen(t, "n1/a", testConfig())
 
 	for method, want := range map[string]string{
 		"fail": "not today", "huge": "at most", "absent": "no such method",
 	} {
-		err := n1.Call(ctx, n2.self(), method, text{}, nil)
+		err := n1.Call(ctx, n2.self(), method, echoMessage{}, nil)
 		remote, ok := errors.AsType[*RemoteError](err)
 		if !ok || !strings.Contains(remote.Message, want) || remote.Unknown != (method == "absent") {
 			t.Errorf("%s: %v", method, err)
@@ -70,13 +72,13 @@ func TestCallErrors(t *testing.T) {
 	if _, ok := errors.AsType[*RemoteError](err); !ok {
 		t.Errorf("arguments of another shape: %v", err)
 	}
-	if err := n1.Call(ctx, n2.self(), "fail", text{strings.Repeat("x", MaxCallBytes)}, nil); err == nil {
+	if err := n1.Call(ctx, n2.self(), "fail", echoMessage{strings.Repeat("x", MaxCallBytes)}, nil); err == nil {
 		t.Error("sent more than MaxCall")
 	}
 
 	short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 	defer cancel()
-	if err := n1.Call(short, n2.self(), "hang", text{}, nil); !errors.Is(err, context.DeadlineExceeded) {
+	if err := n1.Call(short, n2.self(), "hang", echoMessage{}, nil); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("call past its deadline: %v", err)
 	}
 	if left := <-started; left > 100*time.Millisecond {
@@ -84,7 +86,7 @@ func TestCallErrors(t *testing.T) {
 	}
 	lost := make(chan error, 1)
 	hang := func() {
-		go func() { lost <- n1.Call(ctx, n2.self(), "hang", text{}, nil) }()
+		go func() { lost <- n1.Call(ctx, n2.self(), "hang", echoMessage{}, nil) }()
 		<-started
 	}
 	hang()
@@ -104,8 +106,8 @@ func TestCallErrors(t *testing.T) {
 
 // TestCallReconnects: a peer that came back is reached by the next calls.
 func TestCallReconnects(t *testing.T) {
-	ctx := within(t)
-	n1, n2 := listen(t, "n1/a", config()), listen(t, "n2/b", config())
+	ctx := testContext(t)
+	n1, n2 := listen(t, "n1/a", testConfig()), listen(t, "n2/b", testConfig())
 	to := n2.self()
 	if err := ping(ctx, n1, to); err != nil {
 		t.Fatal(err)
@@ -119,11 +121,11 @@ func TestCallReconnects(t *testing.T) {
 // TestSilentConnectionIsReplaced: after a cut, calls do not wait for TCP.
 func TestSilentConnectionIsReplaced(t *testing.T) {
 	t.Parallel()
-	ctx := within(t)
+	ctx := testContext(t)
 	var faults transporttest.Net
-	cfg := config()
+	cfg := testConfig()
 	cfg.Dial = faults.Dial
-	n1, n2 := listen(t, "n1/a", cfg), listen(t, "n2/b", config())
+	n1, n2 := listen(t, "n1/a", cfg), listen(t, "n2/b", testConfig())
 	if err := ping(ctx, n1, n2.self()); err != nil {
 		t.Fatal(err)
 	}
@@ -141,7 +143,7 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 }
 
 func BenchmarkCall(b *testing.B) {
-	n1, n2 := listen(b, "n1/a", config()), listen(b, "n2/b", config())
+	n1, n2 := listen(b, "n1/a", testConfig()), listen(b, "n2/b", testConfig())
 	to := n2.self()
 	b.ReportAllocs()
 	for b.Loop() {

@@ -7,45 +7,45 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// catchUpIdle is how long a follower that has installed its snapshot may make no progress before it
+// catchUpIdleTimeout is how long a follower that has installed its snapshot may make no progress before it
 // stops counting as catching up.
-const catchUpIdle = time.Minute
+const catchUpIdleTimeout = time.Minute
 
-// catchUps tracks each follower from the start of a snapshot transfer until it has also been sent
+// catchUpTracker tracks each follower from the start of a snapshot transfer until it has also been sent
 // the entries that were committed in the meantime.
-type catchUps struct {
+type catchUpTracker struct {
 	mu        sync.Mutex
-	followers map[raft.ServerID]catchUp
+	followers map[raft.ServerID]catchUpProgress
 }
 
-type catchUp struct {
-	index    uint64    // the follower continues after this entry
-	progress time.Time // when index last grew; zero during the transfer, which has its own deadline
+type catchUpProgress struct {
+	index      uint64    // the follower continues after this entry
+	advancedAt time.Time // when index last grew; zero during the transfer, which has its own deadline
 }
 
-// transfer records that a snapshot up to index is being sent. The caller reports the result to done.
-func (c *catchUps) transfer(id raft.ServerID, index uint64) (done func(installed bool)) {
+// beginTransfer records that a snapshot up to index is being sent. The caller reports the result to done.
+func (c *catchUpTracker) beginTransfer(id raft.ServerID, index uint64) (done func(installed bool)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.followers == nil {
-		c.followers = map[raft.ServerID]catchUp{}
+		c.followers = map[raft.ServerID]catchUpProgress{}
 	}
-	c.followers[id] = catchUp{index: index}
+	c.followers[id] = catchUpProgress{index: index}
 	return func(installed bool) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		switch {
-		case c.followers[id] != catchUp{index: index}: // a transfer of a later term has taken its place
+		case c.followers[id] != catchUpProgress{index: index}: // a transfer of a later term has taken its place
 		case installed:
-			c.followers[id] = catchUp{index, time.Now()}
+			c.followers[id] = catchUpProgress{index, time.Now()}
 		default:
 			delete(c.followers, id)
 		}
 	}
 }
 
-// sent records a request to a follower that is no heartbeat.
-func (c *catchUps) sent(id raft.ServerID, args *raft.AppendEntriesRequest) {
+// recordRequest records a request to a follower that is no heartbeat.
+func (c *catchUpTracker) recordRequest(id raft.ServerID, args *raft.AppendEntriesRequest) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch f, ok := c.followers[id]; {
@@ -53,7 +53,7 @@ func (c *catchUps) sent(id raft.ServerID, args *raft.AppendEntriesRequest) {
 	case args.PrevLogEntry+uint64(len(args.Entries)) >= args.LeaderCommitIndex:
 		delete(c.followers, id)
 	case args.PrevLogEntry > f.index:
-		c.followers[id] = catchUp{args.PrevLogEntry, time.Now()}
+		c.followers[id] = catchUpProgress{args.PrevLogEntry, time.Now()}
 	}
 }
 
@@ -65,7 +65,7 @@ func (r *Raft) CatchingUp() map[raft.ServerID]uint64 {
 	defer c.mu.Unlock()
 	needs := map[raft.ServerID]uint64{}
 	for id, f := range c.followers {
-		if !f.progress.IsZero() && time.Since(f.progress) > catchUpIdle {
+		if !f.advancedAt.IsZero() && time.Since(f.advancedAt) > catchUpIdleTimeout {
 			delete(c.followers, id)
 			continue
 		}

@@ -18,36 +18,36 @@ func TestCatchingUp(t *testing.T) {
 			}
 		}
 		send := func(after, commit uint64) {
-			r.catchUps.sent("n2", &raft.AppendEntriesRequest{PrevLogEntry: after, Entries: make([]*raft.Log, 10), LeaderCommitIndex: commit})
+			r.catchUps.recordRequest("n2", &raft.AppendEntriesRequest{PrevLogEntry: after, Entries: make([]*raft.Log, 10), LeaderCommitIndex: commit})
 		}
 		send(5, 500)
 		want("without a snapshot", 0)
 
-		done := r.catchUps.transfer("n2", 100)
-		time.Sleep(10 * catchUpIdle)
+		done := r.catchUps.beginTransfer("n2", 100)
+		time.Sleep(10 * catchUpIdleTimeout)
 		want("during a long transfer", 100)
 		done(false)
 		want("after a failed transfer", 0)
 
-		r.catchUps.transfer("n2", 100)(true)
+		r.catchUps.beginTransfer("n2", 100)(true)
 		want("after the transfer", 100)
 		for after := uint64(110); after <= 140; after += 10 {
-			time.Sleep(catchUpIdle / 2)
+			time.Sleep(catchUpIdleTimeout / 2)
 			send(after, 500)
 			want("during slow progress", after)
 		}
 		send(490, 500)
 		want("when it has caught up", 0)
 
-		r.catchUps.transfer("n2", 600)(true)
+		r.catchUps.beginTransfer("n2", 600)(true)
 		for range 3 {
-			time.Sleep(catchUpIdle / 2)
+			time.Sleep(catchUpIdleTimeout / 2)
 			send(600, 900)
 		}
 		want("when the same request keeps failing", 0)
 
-		earlier := r.catchUps.transfer("n2", 700)
-		r.catchUps.transfer("n2", 800)
+		earlier := r.catchUps.beginTransfer("n2", 700)
+		r.catchUps.beginTransfer("n2", 800)
 		earlier(false)
 		want("when the transfer of an earlier term fails", 800)
 	})

@@ -8,11 +8,11 @@ import (
 // set once its handshake is done, under Port.mu.
 type conn struct {
 	net.Conn
-	port    *Port
-	inbound bool
-	kind    Kind      // 0 during the handshake
-	peer    Caller    // the process at the other end
-	heard   *arrivals // of an inbound raft connection; nil for others
+	port     *Port
+	inbound  bool
+	kind     Kind          // 0 during the handshake
+	peer     Caller        // the process at the other end
+	arrivals *arrivalClock // of an inbound raft connection; nil for others
 }
 
 // Close closes the connection and forgets it.
@@ -27,7 +27,7 @@ func (c *conn) Close() error {
 func (p *Port) track(nc net.Conn, inbound bool) (*conn, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err := p.ready(); err != nil {
+	if err := p.checkOpen(); err != nil {
 		nc.Close()
 		return nil, err
 	}

@@ -12,46 +12,46 @@ import (
 func (p *Port) Redirect(serverID, addr string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.moved[serverID] = addr
+	p.redirects[serverID] = addr
 }
 
 // AddrOf returns the address that a dial of the peer goes to.
 func (p *Port) AddrOf(to Peer) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return cmp.Or(p.moved[to.ID], to.Addr)
+	return cmp.Or(p.redirects[to.ID], to.Addr)
 }
 
 // dial connects to a peer and carries out the caller's side of the handshake.
 // Every error of the network stays visible to errors.Is.
-func (p *Port) dial(ctx context.Context, kind Kind, to Peer) (*conn, answer, error) {
+func (p *Port) dial(ctx context.Context, kind Kind, to Peer) (*conn, helloReply, error) {
 	to.Addr = p.AddrOf(to)
 	p.mu.Lock()
 	h := hello{
-		kind: kind, cluster: p.cluster, caller: p.server, callee: to.ID,
+		kind: kind, cluster: p.clusterID, caller: p.serverID, callee: to.ID,
 		boot: p.cfg.Boot, addr: p.cfg.Advertise,
 	}
-	err := p.ready()
+	err := p.checkOpen()
 	p.mu.Unlock()
 	if err != nil {
-		return nil, answer{}, err
+		return nil, helloReply{}, err
 	}
 	if kind != KindIdentify && h.caller == "" {
-		return nil, answer{}, ErrNotAdopted
+		return nil, helloReply{}, ErrNotAdopted
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.HandshakeTimeout)
 	defer cancel()
 	nc, err := p.cfg.Dial(ctx, to.Addr)
 	if err != nil {
-		return nil, answer{}, fmt.Errorf("dial %s: %w", to, err)
+		return nil, helloReply{}, fmt.Errorf("dial %s: %w", to, err)
 	}
 	c, err := p.track(nc, false)
 	if err != nil {
-		return nil, answer{}, err
+		return nil, helloReply{}, err
 	}
-	a, err := p.introduce(ctx, c, h)
+	a, err := p.clientHandshake(ctx, c, h)
 	if err == nil {
-		err = p.check(h, to, a)
+		err = p.checkHelloReply(h, to, a)
 	}
 	if err == nil {
 		err = p.checkOwner(c, kind, to)
@@ -78,13 +78,13 @@ func (p *Port) checkOwner(c *conn, kind Kind, to Peer) error {
 	return &RefusedError{Kind: kind, Peer: to, Reason: OtherUser, ServerID: "a program of another user listens there"}
 }
 
-// introduce exchanges hello and answer; the end of ctx ends it.
-func (p *Port) introduce(ctx context.Context, c *conn, h hello) (answer, error) {
+// clientHandshake exchanges hello and answer; the end of ctx ends it.
+func (p *Port) clientHandshake(ctx context.Context, c *conn, h hello) (helloReply, error) {
 	stop := context.AfterFunc(ctx, func() { c.Conn.Close() })
 	err := h.write(c)
-	var a answer
+	var a helloReply
 	if err == nil {
-		a, err = readAnswer(c)
+		a, err = readHelloReply(c)
 	}
 	if !stop() {
 		return a, fmt.Errorf("handshake with %s: %w", c.RemoteAddr(), context.Cause(ctx))
@@ -95,9 +95,9 @@ func (p *Port) introduce(ctx context.Context, c *conn, h hello) (answer, error) 
 	return a, nil
 }
 
-// check compares the answer with what was expected. The callee did the same;
+// checkHelloReply compares the answer with what was expected. The callee did the same;
 // both sides check so that neither depends on the other's version.
-func (p *Port) check(h hello, to Peer, a answer) error {
+func (p *Port) checkHelloReply(h hello, to Peer, a helloReply) error {
 	reason := a.reason
 	if reason == 0 && h.kind != KindIdentify {
 		switch {

@@ -6,10 +6,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// fastPath gives heartbeats the way the library would: past Raft's main loop.
-type fastPath struct{ *Raft }
+// fastPathTransport gives heartbeats the way the library would: past Raft's main loop.
+type fastPathTransport struct{ *Raft }
 
-func (f fastPath) SetHeartbeatHandler(h func(raft.RPC)) { f.NetworkTransport.SetHeartbeatHandler(h) }
+func (f fastPathTransport) SetHeartbeatHandler(h func(raft.RPC)) {
+	f.NetworkTransport.SetHeartbeatHandler(h)
+}
 
 // TestNoDivergence is hashicorp/raft#695: a deposed leader that is offered a
 // client's entry right after its successor's heartbeat must not store the entry
@@ -26,22 +28,22 @@ func TestNoDivergence(t *testing.T) {
 // fault is a race that the fast path nearly always loses.
 func TestFastPathDiverges(t *testing.T) {
 	for range 50 {
-		if got := deposeDuringWrite(t, func(r *Raft) raft.Transport { return fastPath{r} }); got == "X" {
+		if got := deposeDuringWrite(t, func(r *Raft) raft.Transport { return fastPathTransport{r} }); got == "X" {
 			return
 		}
 	}
 	t.Error("no divergence in 50 tries: the library changed, or the test does not work any more")
 }
 
-// notingStore tells of every write.
-type notingStore struct {
+// notifyingStore tells of every write.
+type notifyingStore struct {
 	*raft.InmemStore
 	stored chan struct{}
 }
 
-func (s notingStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
+func (s notifyingStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-func (s notingStore) StoreLogs(l []*raft.Log) error {
+func (s notifyingStore) StoreLogs(l []*raft.Log) error {
 	err := s.InmemStore.StoreLogs(l)
 	s.stored <- struct{}{}
 	return err
@@ -53,15 +55,15 @@ func (s notingStore) StoreLogs(l []*raft.Log) error {
 // n1's log has diverged. n2 and n3 are played by the test.
 func deposeDuringWrite(t *testing.T, wrap func(*Raft) raft.Transport) string {
 	t.Helper()
-	members, conf := trio(t)
+	members, conf := openTrio(t)
 	n1, n2 := members[0], members[1]
 	for _, m := range members[1:] {
-		m.tr.Serve(&replica{})
+		m.tr.Serve(&testReplica{})
 		done := make(chan struct{})
-		go func() { defer close(done); agree(m.tr) }()
+		go func() { defer close(done); serveAgreeingFollower(m.tr) }()
 		t.Cleanup(func() { m.tr.Close(); <-done })
 	}
-	store := notingStore{n1.store, make(chan struct{}, 100)}
+	store := notifyingStore{n1.store, make(chan struct{}, 100)}
 	n1.start(t, conf, store, wrap(n1.tr), nil)
 	n1.elect(t)
 	if err := n1.Apply([]byte("W"), 0).Error(); err != nil {
@@ -105,8 +107,8 @@ func deposeDuringWrite(t *testing.T, wrap func(*Raft) raft.Transport) string {
 	return <-n1.fsm
 }
 
-// agree answers for a follower that grants and stores everything.
-func agree(tr *Raft) {
+// serveAgreeingFollower answers for a follower that grants and stores everything.
+func serveAgreeingFollower(tr *Raft) {
 	head := raft.RPCHeader{ProtocolVersion: 3}
 	for {
 		select {

@@ -10,10 +10,10 @@ import (
 // still sent has been read and handled by the local Raft, whose log can be
 // compared with others'.
 func (p *Port) AwaitRaftConnsClosed(ctx context.Context, serverID string) {
-	const look = time.Millisecond
-	tick := time.NewTicker(look)
+	const pollInterval = time.Millisecond
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
-	for p.hearsRaft(serverID) {
+	for p.hasRaftConnFrom(serverID) {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -22,7 +22,7 @@ func (p *Port) AwaitRaftConnsClosed(ctx context.Context, serverID string) {
 	}
 }
 
-func (p *Port) hearsRaft(serverID string) bool {
+func (p *Port) hasRaftConnFrom(serverID string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for c := range p.conns {

@@ -23,32 +23,32 @@ const (
 )
 
 const (
-	frameHead = 4 + 1 + 8
-	maxFrame  = frameHead + 4 + 1 + maxField + MaxCallBytes
+	frameHeaderBytes = 4 + 1 + 8
+	maxFrameBytes    = frameHeaderBytes + 4 + 1 + maxFieldBytes + MaxCallBytes
 )
 
-var errFrame = errors.New("malformed frame")
+var errMalformedFrame = errors.New("malformed frame")
 
 // frame is one message on a peer or identify connection.
 type frame struct {
-	kind   uint8
-	call   uint64
-	budget time.Duration // frameCall: what is left of the caller's time, 0 = no limit
-	method string        // frameCall
-	body   []byte
+	kind       uint8
+	callNumber uint64
+	timeout    time.Duration // frameCall: what is left of the caller's time, 0 = no limit
+	method     string        // frameCall
+	body       []byte
 }
 
 // encode returns the frame's bytes, to be written at once.
 func (f frame) encode() ([]byte, error) {
-	if len(f.body) > MaxCallBytes || len(f.method) > maxField {
+	if len(f.body) > MaxCallBytes || len(f.method) > maxFieldBytes {
 		return nil, fmt.Errorf("message of %d bytes, at most %d are allowed", len(f.body), MaxCallBytes)
 	}
-	b := make([]byte, frameHead, frameHead+5+len(f.method)+len(f.body))
+	b := make([]byte, frameHeaderBytes, frameHeaderBytes+5+len(f.method)+len(f.body))
 	b[4] = f.kind
-	binary.BigEndian.PutUint64(b[5:], f.call)
+	binary.BigEndian.PutUint64(b[5:], f.callNumber)
 	if f.kind == frameCall {
-		ms := min(f.budget.Milliseconds(), 1<<31)
-		if f.budget > 0 && ms == 0 {
+		ms := min(f.timeout.Milliseconds(), 1<<31)
+		if f.timeout > 0 && ms == 0 {
 			ms = 1
 		}
 		b = binary.BigEndian.AppendUint32(b, uint32(ms))
@@ -62,15 +62,15 @@ func (f frame) encode() ([]byte, error) {
 
 func readCallFrame(r *bufio.Reader) (frame, error) {
 	var f frame
-	var head [frameHead]byte
+	var head [frameHeaderBytes]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return f, err
 	}
-	n := int(binary.BigEndian.Uint32(head[:])) - (frameHead - 4)
-	if n < 0 || n > maxFrame-frameHead {
-		return f, errFrame
+	n := int(binary.BigEndian.Uint32(head[:])) - (frameHeaderBytes - 4)
+	if n < 0 || n > maxFrameBytes-frameHeaderBytes {
+		return f, errMalformedFrame
 	}
-	f.kind, f.call = head[4], binary.BigEndian.Uint64(head[5:])
+	f.kind, f.callNumber = head[4], binary.BigEndian.Uint64(head[5:])
 	b := make([]byte, n)
 	if _, err := io.ReadFull(r, b); err != nil {
 		return f, err
@@ -78,13 +78,13 @@ func readCallFrame(r *bufio.Reader) (frame, error) {
 	switch f.kind {
 	case frameCall:
 		if len(b) < 5 || len(b) < 5+int(b[4]) {
-			return f, errFrame
+			return f, errMalformedFrame
 		}
-		f.budget = time.Duration(binary.BigEndian.Uint32(b)) * time.Millisecond
+		f.timeout = time.Duration(binary.BigEndian.Uint32(b)) * time.Millisecond
 		f.method, b = string(b[5:5+int(b[4])]), b[5+int(b[4]):]
 	case frameReply, frameError, frameUnknown, frameExpired:
 	default:
-		return f, errFrame
+		return f, errMalformedFrame
 	}
 	f.body = b
 	return f, nil

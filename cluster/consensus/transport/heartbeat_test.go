@@ -14,7 +14,7 @@ import (
 func TestHeartbeatsShareABeat(t *testing.T) {
 	const every, beats = 100 * time.Millisecond, 50
 	synctest.Test(t, func(t *testing.T) {
-		m := heartbeatPacer{every: every, epoch: time.Now()}
+		m := heartbeatPacer{interval: every, epoch: time.Now()}
 		sent := make([][]time.Duration, 2)
 		var loops sync.WaitGroup
 		for i := range sent {
@@ -46,10 +46,10 @@ func TestHeartbeatsShareABeat(t *testing.T) {
 	})
 }
 
-func TestMetronomeStops(t *testing.T) {
+func TestHeartbeatPacerStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stop := make(chan struct{})
-		m := heartbeatPacer{every: time.Hour, epoch: time.Now().Add(-30 * time.Minute), stop: stop}
+		m := heartbeatPacer{interval: time.Hour, epoch: time.Now().Add(-30 * time.Minute), stop: stop}
 		time.AfterFunc(time.Second, func() { close(stop) })
 		began := time.Now()
 		m.wait()
@@ -61,7 +61,7 @@ func TestMetronomeStops(t *testing.T) {
 	})
 }
 
-func TestHeartbeatIsKnown(t *testing.T) {
+func TestIsHeartbeat(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		args raft.AppendEntriesRequest
@@ -69,44 +69,44 @@ func TestHeartbeatIsKnown(t *testing.T) {
 	}{
 		{"heartbeat", raft.AppendEntriesRequest{Term: 3}, true},
 		{"commit index", raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 7, PrevLogTerm: 2, LeaderCommitIndex: 7}, false},
-		{"first entry of a log", raft.AppendEntriesRequest{Term: 1, Entries: entries(1)}, false},
+		{"first entry of a log", raft.AppendEntriesRequest{Term: 1, Entries: entriesOfSizes(1)}, false},
 	} {
-		if got := heartbeat(&tt.args); got != tt.want {
+		if got := isHeartbeat(&tt.args); got != tt.want {
 			t.Errorf("%s: heartbeat is %t, want %t", tt.name, got, tt.want)
 		}
 	}
 }
 
-// sends counts what a pipeline lets through.
-type sends struct {
+// countingPipeline counts what a pipeline lets through.
+type countingPipeline struct {
 	raft.AppendPipeline
 	n int
 }
 
-func (s *sends) AppendEntries(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+func (s *countingPipeline) AppendEntries(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	s.n++
-	return sent(s.n), nil
+	return numberedFuture(s.n), nil
 }
 
-// sent is the future of the n-th request.
-type sent int
+// numberedFuture is the future of the n-th request.
+type numberedFuture int
 
-func (sent) Error() error                          { return nil }
-func (sent) Start() time.Time                      { return time.Time{} }
-func (sent) Request() *raft.AppendEntriesRequest   { return nil }
-func (sent) Response() *raft.AppendEntriesResponse { return nil }
+func (numberedFuture) Error() error                          { return nil }
+func (numberedFuture) Start() time.Time                      { return time.Time{} }
+func (numberedFuture) Request() *raft.AppendEntriesRequest   { return nil }
+func (numberedFuture) Response() *raft.AppendEntriesResponse { return nil }
 
-// TestPipelineDoesNotRepeatItself: what says nothing new is left out for a while,
+// TestPipelineSuppressesRepeatedRequests: what says nothing new is left out for a while,
 // and what says anything new is not.
-func TestPipelineDoesNotRepeatItself(t *testing.T) {
+func TestPipelineSuppressesRepeatedRequests(t *testing.T) {
 	const repeat = 500 * time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
-		s := new(sends)
-		p := &pipeline{AppendPipeline: s, raft: &Raft{}, repeat: repeat}
+		s := new(countingPipeline)
+		p := &pipeline{AppendPipeline: s, raft: &Raft{}, resendInterval: repeat}
 		send := func(args raft.AppendEntriesRequest) {
 			t.Helper()
 			f, err := p.AppendEntries(&args, new(raft.AppendEntriesResponse))
-			if f != sent(s.n) || err != nil {
+			if f != numberedFuture(s.n) || err != nil {
 				t.Fatalf("future %v, error %v; want that of the last request, %d", f, err, s.n)
 			}
 		}
@@ -120,8 +120,8 @@ func TestPipelineDoesNotRepeatItself(t *testing.T) {
 			{"the first", idle, 0, true},
 			{"the same", idle, 75 * time.Millisecond, false},
 			{"a new commit index", raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 10, LeaderCommitIndex: 10}, 0, true},
-			{"entries", raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 10, LeaderCommitIndex: 10, Entries: entries(1)}, 0, true},
-			{"entries again", raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 10, LeaderCommitIndex: 10, Entries: entries(1)}, 0, true},
+			{"entries", raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 10, LeaderCommitIndex: 10, Entries: entriesOfSizes(1)}, 0, true},
+			{"entries again", raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 10, LeaderCommitIndex: 10, Entries: entriesOfSizes(1)}, 0, true},
 			{"as before the entries", idle, 0, true},
 			{"the same", idle, repeat - time.Millisecond, false},
 			{"the same, long after", idle, time.Millisecond, true},
@@ -138,17 +138,17 @@ func TestPipelineDoesNotRepeatItself(t *testing.T) {
 	})
 }
 
-// TestPipelineRests: a pipeline that has nothing more to say says the same again half a
+// TestIdlePipelineSleeps: a pipeline that has nothing more to say says the same again half a
 // second later, on the beat, or comes back as soon as the log has new entries; one that
 // waits for a commit does not rest.
-func TestPipelineRests(t *testing.T) {
+func TestIdlePipelineSleeps(t *testing.T) {
 	const every = 100 * time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
-		r := &Raft{pacer: heartbeatPacer{every: every, epoch: time.Now()}, pipes: map[*pipeline]struct{}{}}
+		r := &Raft{pacer: heartbeatPacer{interval: every, epoch: time.Now()}, pipelines: map[*pipeline]struct{}{}}
 		port := &Port{raft: r}
-		out := new(sends)
-		p := &pipeline{AppendPipeline: out, raft: r, repeat: repeatBeats * every, wake: make(chan struct{}, 1)}
-		r.pipes[p] = struct{}{}
+		out := new(countingPipeline)
+		p := &pipeline{AppendPipeline: out, raft: r, resendInterval: resendAfterBeats * every, wake: make(chan struct{}, 1)}
+		r.pipelines[p] = struct{}{}
 		took := func(prev, commit uint64) time.Duration {
 			t.Helper()
 			began := time.Now()
@@ -162,19 +162,19 @@ func TestPipelineRests(t *testing.T) {
 		for _, tt := range []struct {
 			what         string
 			prev, commit uint64
-			stir         time.Duration // 0: never
+			wakeAfter    time.Duration // 0: never
 			want         time.Duration
 			sent         bool
 		}{
 			{"an entry is not committed yet", 10, 9, 0, 0, true},
 			{"the same", 10, 9, 0, 0, false},
 			{"it is committed", 10, 10, 0, 0, true},
-			{"nothing new", 10, 10, 0, repeatBeats*every - every/4, true},
+			{"nothing new", 10, 10, 0, resendAfterBeats*every - every/4, true},
 			{"new entries", 10, 10, every / 2, every / 2, false},
 		} {
 			before := out.n
-			if tt.stir > 0 {
-				time.AfterFunc(tt.stir, port.Wake)
+			if tt.wakeAfter > 0 {
+				time.AfterFunc(tt.wakeAfter, port.Wake)
 			}
 			if got := took(tt.prev, tt.commit); got != tt.want {
 				t.Errorf("%s: it took %s, want %s", tt.what, got, tt.want)

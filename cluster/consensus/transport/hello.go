@@ -37,21 +37,21 @@ func (k Kind) String() string {
 // (big-endian), body. The body is a row of strings, each led by its length in
 // one byte.
 const (
-	magic      = "TKRF"
-	version    = 1
-	headerSize = 8
-	maxField   = 255
-	maxHello   = 6 * (1 + maxField)
+	handshakeMagic       = "TKRF"
+	handshakeVersion     = 1
+	handshakeHeaderBytes = 8
+	maxFieldBytes        = 255
+	maxHelloBytes        = 6 * (1 + maxFieldBytes)
 )
 
-// errGarbage is what a peer that does not speak this protocol causes.
-var errGarbage = errors.New("not a taskraft handshake")
+// errNotHandshake is what a peer that does not speak this protocol causes.
+var errNotHandshake = errors.New("not a taskraft handshake")
 
 // versionError reports a well-formed frame of another version.
 type versionError struct{ got uint8 }
 
 func (e versionError) Error() string {
-	return fmt.Sprintf("handshake version %d, this node speaks %d", e.got, version)
+	return fmt.Sprintf("handshake version %d, this node speaks %d", e.got, handshakeVersion)
 }
 
 // hello is the first frame on a connection, sent by the caller.
@@ -64,8 +64,8 @@ type hello struct {
 	addr    string // where the calling process listens
 }
 
-// answer is the second frame, sent by the callee.
-type answer struct {
+// helloReply is the second frame, sent by the callee.
+type helloReply struct {
 	reason  Reason // 0: accepted
 	cluster string
 	server  string
@@ -73,75 +73,75 @@ type answer struct {
 }
 
 func (h hello) write(w io.Writer) error {
-	return writeFrame(w, uint8(h.kind), h.cluster, h.caller, h.callee, h.boot, h.addr)
+	return writeHandshakeFrame(w, uint8(h.kind), h.cluster, h.caller, h.callee, h.boot, h.addr)
 }
 
 func readHello(r io.Reader) (hello, error) {
 	var h hello
-	tag, err := readFrame(r, &h.cluster, &h.caller, &h.callee, &h.boot, &h.addr)
+	tag, err := readHandshakeFrame(r, &h.cluster, &h.caller, &h.callee, &h.boot, &h.addr)
 	h.kind = Kind(tag)
 	if err == nil && (h.kind < KindRaft || h.kind > KindIdentify || h.boot == "") {
-		err = errGarbage
+		err = errNotHandshake
 	}
 	return h, err
 }
 
-func (a answer) write(w io.Writer) error {
-	return writeFrame(w, uint8(a.reason), a.cluster, a.server, a.boot)
+func (a helloReply) write(w io.Writer) error {
+	return writeHandshakeFrame(w, uint8(a.reason), a.cluster, a.server, a.boot)
 }
 
-func readAnswer(r io.Reader) (answer, error) {
-	var a answer
-	tag, err := readFrame(r, &a.cluster, &a.server, &a.boot)
+func readHelloReply(r io.Reader) (helloReply, error) {
+	var a helloReply
+	tag, err := readHandshakeFrame(r, &a.cluster, &a.server, &a.boot)
 	a.reason = Reason(tag)
 	return a, err
 }
 
-func writeFrame(w io.Writer, tag uint8, fields ...string) error {
-	b := make([]byte, headerSize, headerSize+maxHello)
-	copy(b, magic)
-	b[4], b[5] = version, tag
+func writeHandshakeFrame(w io.Writer, tag uint8, fields ...string) error {
+	b := make([]byte, handshakeHeaderBytes, handshakeHeaderBytes+maxHelloBytes)
+	copy(b, handshakeMagic)
+	b[4], b[5] = handshakeVersion, tag
 	for _, f := range fields {
-		if len(f) > maxField {
-			return fmt.Errorf("handshake field of %d bytes, at most %d are allowed", len(f), maxField)
+		if len(f) > maxFieldBytes {
+			return fmt.Errorf("handshake field of %d bytes, at most %d are allowed", len(f), maxFieldBytes)
 		}
 		b = append(b, byte(len(f)))
 		b = append(b, f...)
 	}
-	binary.BigEndian.PutUint16(b[6:], uint16(len(b)-headerSize))
+	binary.BigEndian.PutUint16(b[6:], uint16(len(b)-handshakeHeaderBytes))
 	_, err := w.Write(b)
 	return err
 }
 
-// readFrame reads exactly one frame, never a byte more, and fills the fields.
-func readFrame(r io.Reader, fields ...*string) (tag uint8, err error) {
-	var head [headerSize]byte
+// readHandshakeFrame reads exactly one frame, never a byte more, and fills the fields.
+func readHandshakeFrame(r io.Reader, fields ...*string) (tag uint8, err error) {
+	var head [handshakeHeaderBytes]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return 0, err
 	}
 	n := int(binary.BigEndian.Uint16(head[6:]))
-	if httpStart.Match(head[:]) {
+	if httpPrefixPattern.Match(head[:]) {
 		return 0, misdirectedError(head[:])
 	}
-	if string(head[:4]) != magic || n > maxHello {
-		return 0, errGarbage
+	if string(head[:4]) != handshakeMagic || n > maxHelloBytes {
+		return 0, errNotHandshake
 	}
 	body := make([]byte, n)
 	if _, err := io.ReadFull(r, body); err != nil {
 		return 0, err
 	}
-	if head[4] != version {
+	if head[4] != handshakeVersion {
 		return 0, versionError{head[4]}
 	}
 	for _, f := range fields {
 		if len(body) == 0 || len(body) < 1+int(body[0]) {
-			return 0, errGarbage
+			return 0, errNotHandshake
 		}
 		n := 1 + int(body[0])
 		*f, body = string(body[1:n]), body[n:]
 	}
 	if len(body) != 0 {
-		return 0, errGarbage
+		return 0, errNotHandshake
 	}
 	return head[5], nil
 }

@@ -11,7 +11,7 @@ import (
 )
 
 func TestHelloRoundTrip(t *testing.T) {
-	long := strings.Repeat("x", maxField)
+	long := strings.Repeat("x", maxFieldBytes)
 	for _, h := range []hello{
 		{KindIdentify, "", "", "", "b", ""},
 		{KindRaft, "c", "n1/a", "n2/b", "boot", "127.0.0.1:7401"},
@@ -39,20 +39,20 @@ func TestHelloRoundTrip(t *testing.T) {
 func TestHelloGarbage(t *testing.T) {
 	for name, in := range map[string]string{
 		"http":         "GET / HTTP/1.1\r\nHost: x\r\n\r\n",
-		"too long":     magic + "\x01\x01\xff\xff",
-		"no fields":    magic + "\x01\x01\x00\x00",
-		"short field":  magic + "\x01\x01\x00\x02\x05a",
-		"trailing":     magic + "\x01\x01\x00\x07\x00\x00\x00\x01b\x00z",
-		"kind 0":       magic + "\x01\x00\x00\x06\x00\x00\x00\x01b\x00",
-		"kind 9":       magic + "\x01\x09\x00\x06\x00\x00\x00\x01b\x00",
-		"without boot": magic + "\x01\x01\x00\x05\x00\x00\x00\x00\x00",
+		"too long":     handshakeMagic + "\x01\x01\xff\xff",
+		"no fields":    handshakeMagic + "\x01\x01\x00\x00",
+		"short field":  handshakeMagic + "\x01\x01\x00\x02\x05a",
+		"trailing":     handshakeMagic + "\x01\x01\x00\x07\x00\x00\x00\x01b\x00z",
+		"kind 0":       handshakeMagic + "\x01\x00\x00\x06\x00\x00\x00\x01b\x00",
+		"kind 9":       handshakeMagic + "\x01\x09\x00\x06\x00\x00\x00\x01b\x00",
+		"without boot": handshakeMagic + "\x01\x01\x00\x05\x00\x00\x00\x00\x00",
 	} {
-		if _, err := readHello(strings.NewReader(in)); !errors.Is(err, errGarbage) {
+		if _, err := readHello(strings.NewReader(in)); !errors.Is(err, errNotHandshake) {
 			t.Errorf("%s: %v, want errGarbage", name, err)
 		}
 	}
 	var other versionError
-	if _, err := readHello(strings.NewReader(magic + "\x07\x01\x00\x02zz")); !errors.As(err, &other) || other.got != 7 {
+	if _, err := readHello(strings.NewReader(handshakeMagic + "\x07\x01\x00\x02zz")); !errors.As(err, &other) || other.got != 7 {
 		t.Errorf("version 7: %v", err)
 	}
 }
@@ -61,8 +61,8 @@ func FuzzHello(f *testing.F) {
 	var b bytes.Buffer
 	_ = hello{KindRaft, "c", "n1/a", "n2/b", "boot", "127.0.0.1:7401"}.write(&b)
 	f.Add(b.Bytes())
-	f.Add([]byte(magic + "\x01\x01\x00\x06\x00\x00\x00\x01b\x00"))
-	f.Add([]byte(magic + "\x01\x01\x00\x02\xffa"))
+	f.Add([]byte(handshakeMagic + "\x01\x01\x00\x06\x00\x00\x00\x01b\x00"))
+	f.Add([]byte(handshakeMagic + "\x01\x01\x00\x02\xffa"))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		if h, err := readHello(bytes.NewReader(in)); err == nil {
 			var out bytes.Buffer
@@ -70,14 +70,14 @@ func FuzzHello(f *testing.F) {
 				t.Errorf("%x read as %+v, written as %x, %v", in, h, out.Bytes(), err)
 			}
 		}
-		_, _ = readAnswer(bytes.NewReader(in))
+		_, _ = readHelloReply(bytes.NewReader(in))
 	})
 }
 
 func FuzzFrame(f *testing.F) {
 	for _, fr := range []frame{
-		{kind: frameCall, call: 7, budget: time.Second, method: "echo", body: []byte(`{"S":"x"}`)},
-		{kind: frameReply, call: 1 << 60, body: []byte(`{}`)},
+		{kind: frameCall, callNumber: 7, timeout: time.Second, method: "echo", body: []byte(`{"S":"x"}`)},
+		{kind: frameReply, callNumber: 1 << 60, body: []byte(`{}`)},
 		{kind: frameError, body: []byte("no")},
 	} {
 		b, err := fr.encode()
@@ -92,7 +92,7 @@ func FuzzFrame(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if fr.budget > 1<<31*time.Millisecond {
+		if fr.timeout > 1<<31*time.Millisecond {
 			return // encode caps what no caller sends
 		}
 		out, err := fr.encode()

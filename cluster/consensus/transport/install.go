@@ -31,12 +31,12 @@ type Replica interface {
 	Spool() (Spool, error)
 }
 
-// errAhead is the answer to a leader whose log contradicts what has been applied here.
-var errAhead = errors.New("this master has applied entries that the leader does not have")
+// errAheadOfLeader is the answer to a leader whose log contradicts what has been applied here.
+var errAheadOfLeader = errors.New("this master has applied entries that the leader does not have")
 
-// contradicts reports whether a request shows such a log. The library looks only at the log, not at the
+// contradictsApplied reports whether a request shows such a log. The library looks only at the log, not at the
 // snapshot: it would store and acknowledge entries below the snapshot, and never apply them.
-func contradicts(request any, replica Replica) bool {
+func contradictsApplied(request any, replica Replica) bool {
 	switch args := request.(type) {
 	case *raft.InstallSnapshotRequest:
 		return replica.Contradicts(args.LastLogIndex, args.LastLogTerm)
@@ -54,11 +54,11 @@ func (r *Raft) Serve(replica Replica) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.state != stateClosed { // which waits for what is running
-		p.wg.Go(func() { r.pump(replica) })
+		p.wg.Go(func() { r.deliverLoop(replica) })
 	}
 }
 
-// install hands a snapshot to Raft if it brings anything. The library (installSnapshot
+// installIfUseful hands a snapshot to Raft if it brings anything. The library (rpcInstallSnapshot
 // in raft.go of v1.7.3) takes one whatever the log holds already: the table goes back
 // to the snapshot, and the whole log is deleted, with entries behind the snapshot that
 // this master has acknowledged and that may be committed by it. Such a snapshot comes
@@ -69,45 +69,45 @@ func (r *Raft) Serve(replica Replica) {
 // as the one before. It reports false when the transport is closed.
 //
 // Nothing comes between the question and the snapshot, since all RPCs pass here.
-func (r *Raft) install(rpc raft.RPC, replica Replica) bool {
+func (r *Raft) installIfUseful(rpc raft.RPC, replica Replica) bool {
 	args := rpc.Command.(*raft.InstallSnapshotRequest)
-	if contradicts(args, replica) {
-		rpc.Respond(&raft.InstallSnapshotResponse{RPCHeader: args.RPCHeader, Term: args.Term}, errAhead)
+	if contradictsApplied(args, replica) {
+		rpc.Respond(&raft.InstallSnapshotResponse{RPCHeader: args.RPCHeader, Term: args.Term}, errAheadOfLeader)
 		return true
 	}
-	answer, ok := r.ask(raft.RPC{Command: &raft.AppendEntriesRequest{
+	answer, ok := r.callRaft(raft.RPC{Command: &raft.AppendEntriesRequest{
 		RPCHeader: args.RPCHeader, Term: args.Term,
 		PrevLogEntry: args.LastLogIndex, PrevLogTerm: args.LastLogTerm,
 	}})
 	if !ok {
 		return false
 	}
-	if said, isAnswer := answer.Response.(*raft.AppendEntriesResponse); isAnswer && said.Term == args.Term &&
-		(said.Success || replica.Has(args.LastLogIndex)) && !mutant.On("W6") {
-		replica.Skipped(args.LastLogIndex, said.Success)
-		rpc.Respond(&raft.InstallSnapshotResponse{RPCHeader: said.RPCHeader, Term: said.Term, Success: true}, nil)
+	if probe, isResponse := answer.Response.(*raft.AppendEntriesResponse); isResponse && probe.Term == args.Term &&
+		(probe.Success || replica.Has(args.LastLogIndex)) && !mutant.On("W6") {
+		replica.Skipped(args.LastLogIndex, probe.Success)
+		rpc.Respond(&raft.InstallSnapshotResponse{RPCHeader: probe.RPCHeader, Term: probe.Term, Success: true}, nil)
 		return true
 	}
 	if replica.Keeps(args.LastLogIndex) {
 		rpc.Respond(&raft.InstallSnapshotResponse{RPCHeader: args.RPCHeader, Term: args.Term}, nil)
 		return true
 	}
-	answer, ok = r.ask(raft.RPC{Command: args, Reader: rpc.Reader})
+	answer, ok = r.callRaft(raft.RPC{Command: args, Reader: rpc.Reader})
 	if !ok {
 		return false
 	}
-	if done, isAnswer := answer.Response.(*raft.InstallSnapshotResponse); isAnswer && done.Success {
+	if done, isResponse := answer.Response.(*raft.InstallSnapshotResponse); isResponse && done.Success {
 		replica.Installed(args.LastLogIndex)
 	}
 	rpc.Respond(answer.Response, answer.Error)
 	return true
 }
 
-// ask has Raft answer an RPC; false when the transport is closed.
-func (r *Raft) ask(rpc raft.RPC) (raft.RPCResponse, bool) {
+// callRaft has Raft answer an RPC; false when the transport is closed.
+func (r *Raft) callRaft(rpc raft.RPC) (raft.RPCResponse, bool) {
 	answer := make(chan raft.RPCResponse, 1)
 	rpc.RespChan = answer
-	if !r.hand(rpc) {
+	if !r.deliver(rpc) {
 		return raft.RPCResponse{}, false
 	}
 	select {
@@ -118,8 +118,8 @@ func (r *Raft) ask(rpc raft.RPC) (raft.RPCResponse, bool) {
 	}
 }
 
-// hand gives Raft an RPC; false when the transport is closed.
-func (r *Raft) hand(rpc raft.RPC) bool {
+// deliver gives Raft an RPC; false when the transport is closed.
+func (r *Raft) deliver(rpc raft.RPC) bool {
 	select {
 	case r.rpcs <- rpc:
 		return true
@@ -128,7 +128,7 @@ func (r *Raft) hand(rpc raft.RPC) bool {
 	}
 }
 
-// continueSnapshot removes the part of a request that the newest snapshot covers, so that the
+// skipEntriesInSnapshot removes the part of a request that the newest snapshot covers, so that the
 // library accepts the rest. The library looks for the previous entry only in the log, and a
 // leader answers a rejection by going back, entry by entry and then to a snapshot that brings
 // nothing, for ever. That would happen in two cases:
@@ -140,7 +140,7 @@ func (r *Raft) hand(rpc raft.RPC) bool {
 //
 // A snapshot holds only committed entries, so every later leader has the same ones. A request
 // whose terms do not fit the snapshot stays as it is.
-func continueSnapshot(args *raft.AppendEntriesRequest, replica Replica) {
+func skipEntriesInSnapshot(args *raft.AppendEntriesRequest, replica Replica) {
 	if args.PrevLogEntry == 0 && len(args.Entries) == 0 { // a heartbeat
 		return
 	}

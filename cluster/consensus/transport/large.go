@@ -12,12 +12,12 @@ import (
 // A large call carries an offset and then its arguments. Its reply is the size and the checksum of the whole
 // answer, and the part from that offset on.
 const (
-	largeHead = 8
-	largePart = MaxCallBytes - largeHead
-	maxLarge  = 128 << 20
+	largeHeaderBytes = 8
+	largeChunkBytes  = MaxCallBytes - largeHeaderBytes
+	maxLargeBytes    = 128 << 20
 )
 
-var errAnswerChanged = errors.New("the answer changed between its parts")
+var errResultChanged = errors.New("the answer changed between its parts")
 
 // HandleLarge is Handle for a method that only reads, and whose answer is bytes that can exceed MaxCallBytes. Nothing
 // is kept between the parts of such an answer: f runs again for each, so they should be rare.
@@ -34,7 +34,7 @@ func HandleLarge[A any](p *Port, method string, f func(ctx context.Context, args
 		}
 		reply := binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, uint32(len(answer))), crc32.ChecksumIEEE(answer))
 		rest := answer[min(offset, uint64(len(answer))):]
-		return append(reply, rest[:min(len(rest), largePart)]...), nil
+		return append(reply, rest[:min(len(rest), largeChunkBytes)]...), nil
 	})
 }
 
@@ -44,15 +44,15 @@ func (p *Port) CallLarge(ctx context.Context, to Peer, method string, args any) 
 	if err != nil {
 		return nil, fmt.Errorf("encode arguments of %s: %w", method, err)
 	}
-	for len(answer) <= maxLarge {
+	for len(answer) <= maxLargeBytes {
 		reply, err := p.CallBulk(ctx, to, method, append(binary.AppendUvarint(nil, uint64(len(answer))), body...))
 		if err != nil {
 			return nil, err
 		}
-		if len(reply) < largeHead {
+		if len(reply) < largeHeaderBytes {
 			break
 		}
-		answer = append(answer, reply[largeHead:]...)
+		answer = append(answer, reply[largeHeaderBytes:]...)
 		if uint32(len(answer)) == binary.BigEndian.Uint32(reply) && crc32.ChecksumIEEE(answer) == binary.BigEndian.Uint32(reply[4:]) {
 			return answer, nil
 		}
@@ -60,7 +60,7 @@ func (p *Port) CallLarge(ctx context.Context, to Peer, method string, args any) 
 			break
 		}
 	}
-	return nil, fmt.Errorf("call %s of %s: %w", method, to, errAnswerChanged)
+	return nil, fmt.Errorf("call %s of %s: %w", method, to, errResultChanged)
 }
 
 // IsUnknownMethod reports whether a call has failed because the peer's version lacks the method.

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-const cluster1 = "c1"
+const testClusterID = "c1"
 
 // TestMain lets this binary be a master process of its own: it serves the address
 // of the environment and ends with its standard input.
@@ -32,15 +32,15 @@ func TestMain(m *testing.M) {
 	if err := p.Listen(); err != nil {
 		panic(err)
 	}
-	if err := p.Adopt(cluster1, "n2/b"); err != nil {
+	if err := p.Adopt(testClusterID, "n2/b"); err != nil {
 		panic(err)
 	}
 	fmt.Println(p.Addr())
 	_, _ = io.Copy(io.Discard, os.Stdin)
 }
 
-// process starts this binary as the master n2/b at addr.
-func process(t *testing.T, addr string) (*exec.Cmd, Peer) {
+// startProcess starts this binary as the master n2/b at addr.
+func startProcess(t *testing.T, addr string) (*exec.Cmd, Peer) {
 	t.Helper()
 	exe, err := os.Executable()
 	if err != nil {
@@ -72,11 +72,11 @@ func kill(cmd *exec.Cmd) {
 	_ = cmd.Wait()
 }
 
-type text struct{ S string }
+type echoMessage struct{ S string }
 
-func echo(_ context.Context, _ Caller, a text) (text, error) { return a, nil }
+func echo(_ context.Context, _ Caller, a echoMessage) (echoMessage, error) { return a, nil }
 
-func config() Config { return Config{Bind: "127.0.0.1:0"} }
+func testConfig() Config { return Config{Bind: "127.0.0.1:0"} }
 
 // listen opens a port; a server id adopts it into cluster c1.
 func listen(t testing.TB, server string, cfg Config) *Port {
@@ -94,7 +94,7 @@ func listen(t testing.TB, server string, cfg Config) *Port {
 	}
 	t.Cleanup(func() { p.Close() })
 	if server != "" {
-		if err := p.Adopt(cluster1, server); err != nil {
+		if err := p.Adopt(testClusterID, server); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -106,8 +106,8 @@ func (p *Port) self() Peer {
 	return Peer{id, p.Addr()}
 }
 
-// within returns a context for what should take no time at all.
-func within(t *testing.T) context.Context {
+// testContext returns a context for what should take no time at all.
+func testContext(t *testing.T) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	t.Cleanup(cancel)
@@ -117,7 +117,7 @@ func within(t *testing.T) context.Context {
 // eventually waits until cond holds.
 func eventually(t *testing.T, what string, cond func() bool) {
 	t.Helper()
-	ctx := within(t)
+	ctx := testContext(t)
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
 	for !cond() {
@@ -131,8 +131,8 @@ func eventually(t *testing.T, what string, cond func() bool) {
 
 // ping calls echo and returns its error.
 func ping(ctx context.Context, p *Port, to Peer) error {
-	var got text
-	err := p.Call(ctx, to, "echo", text{"x"}, &got)
+	var got echoMessage
+	err := p.Call(ctx, to, "echo", echoMessage{"x"}, &got)
 	if err == nil && got.S != "x" {
 		err = fmt.Errorf("echo answered %q", got.S)
 	}
@@ -147,7 +147,7 @@ func wantRefused(t *testing.T, err error, want Reason) {
 }
 
 // rawHello connects without a Port.
-func rawHello(t *testing.T, addr string, h hello) (net.Conn, answer) {
+func rawHello(t *testing.T, addr string, h hello) (net.Conn, helloReply) {
 	t.Helper()
 	c, err := net.Dial("tcp", addr)
 	if err != nil {
@@ -157,18 +157,18 @@ func rawHello(t *testing.T, addr string, h hello) (net.Conn, answer) {
 	if err := h.write(c); err != nil {
 		t.Fatal(err)
 	}
-	a, err := readAnswer(c)
+	a, err := readHelloReply(c)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return c, a
 }
 
-// wantEnd fails unless the other side ends the connection.
-func wantEnd(t *testing.T, c net.Conn) {
+// wantHangup fails unless the other side ends the connection.
+func wantHangup(t *testing.T, c net.Conn) {
 	t.Helper()
 	_ = c.SetReadDeadline(time.Now().Add(20 * time.Second))
-	if _, err := c.Read(make([]byte, 1)); !hungUp(err) {
+	if _, err := c.Read(make([]byte, 1)); !isHangup(err) {
 		t.Errorf("read: %v, want the end of the connection", err)
 	}
 }

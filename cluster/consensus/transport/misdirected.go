@@ -11,32 +11,32 @@ import (
 	"time"
 )
 
-// wrongPort is the answer to a client of the API. Package leaderconn looks for "Raft port" in it.
-const wrongPort = "this is a Taskraft master's Raft port: the gRPC port is usually one lower, and the HTTP port one higher"
+// wrongPortMessage is the answer to a client of the API. Package leaderconn looks for "Raft port" in it.
+const wrongPortMessage = "this is a Taskraft master's Raft port: the gRPC port is usually one lower, and the HTTP port one higher"
 
-// httpStart matches the first headerSize bytes of an HTTP request, and of HTTP/2's preface.
-var httpStart = regexp.MustCompile(`^[A-Z]{3,7} [/*]`)
+// httpPrefixPattern matches the first handshakeHeaderBytes bytes of an HTTP request, and of HTTP/2's preface.
+var httpPrefixPattern = regexp.MustCompile(`^[A-Z]{3,7} [/*]`)
 
 // misdirectedError is the garbage of an HTTP or gRPC client. It holds the bytes that were read.
 type misdirectedError string
 
 func (misdirectedError) Error() string { return "an HTTP or gRPC client called the raft port" }
-func (misdirectedError) Unwrap() error { return errGarbage }
+func (misdirectedError) Unwrap() error { return errNotHandshake }
 
-// explain answers a misdirected client's requests in its own protocol, until it disconnects or within
+// serveWrongPort answers a misdirected client's requests in its own protocol, until it disconnects or within
 // has passed. A closed connection would look like a master that is restarting, and be retried.
-func explain(c net.Conn, read misdirectedError, within time.Duration) {
-	l := &oneConn{conns: make(chan net.Conn, 1), addr: c.LocalAddr()}
-	l.conns <- rewound{c, io.MultiReader(strings.NewReader(string(read)), c)}
-	end := sync.OnceFunc(func() { close(l.conns) })
-	defer time.AfterFunc(within, end).Stop()
+func serveWrongPort(c net.Conn, read misdirectedError, timeout time.Duration) {
+	l := &chanListener{conns: make(chan net.Conn, 1), addr: c.LocalAddr()}
+	l.conns <- rewoundConn{c, io.MultiReader(strings.NewReader(string(read)), c)}
+	closeListener := sync.OnceFunc(func() { close(l.conns) })
+	defer time.AfterFunc(timeout, closeListener).Stop()
 	server := &http.Server{
 		Handler: http.HandlerFunc(answerWrongPort), Protocols: new(http.Protocols),
 		MaxHeaderBytes: 16 << 10, ErrorLog: log.New(io.Discard, "", 0),
 		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: 8, MaxReadFrameSize: 16 << 10, MaxReceiveBufferPerConnection: 64 << 10},
 		ConnState: func(_ net.Conn, state http.ConnState) {
 			if state == http.StateClosed {
-				end()
+				closeListener()
 			}
 		},
 	}
@@ -50,33 +50,33 @@ func answerWrongPort(w http.ResponseWriter, r *http.Request) {
 		const unimplemented = "12" // as from any other gRPC server: clients try their next address
 		w.Header().Set("Content-Type", "application/grpc")
 		w.Header().Set("Grpc-Status", unimplemented)
-		w.Header().Set("Grpc-Message", wrongPort)
+		w.Header().Set("Grpc-Message", wrongPortMessage)
 		return
 	}
 	w.Header().Set("Connection", "close")
-	http.Error(w, wrongPort, http.StatusMisdirectedRequest)
+	http.Error(w, wrongPortMessage, http.StatusMisdirectedRequest)
 }
 
-// rewound is a connection whose first bytes can be read again.
-type rewound struct {
+// rewoundConn is a connection whose first bytes can be read again.
+type rewoundConn struct {
 	net.Conn
 	r io.Reader
 }
 
-func (c rewound) Read(b []byte) (int, error) { return c.r.Read(b) }
+func (c rewoundConn) Read(b []byte) (int, error) { return c.r.Read(b) }
 
-// oneConn is a listener that accepts the connections in a channel, until that is closed.
-type oneConn struct {
+// chanListener is a listener that accepts the connections in a channel, until that is closed.
+type chanListener struct {
 	conns chan net.Conn
 	addr  net.Addr
 }
 
-func (l *oneConn) Accept() (net.Conn, error) {
+func (l *chanListener) Accept() (net.Conn, error) {
 	if c, ok := <-l.conns; ok {
 		return c, nil
 	}
 	return nil, net.ErrClosed
 }
 
-func (l *oneConn) Close() error   { return nil }
-func (l *oneConn) Addr() net.Addr { return l.addr }
+func (l *chanListener) Close() error   { return nil }
+func (l *chanListener) Addr() net.Addr { return l.addr }

@@ -8,7 +8,7 @@ import (
 )
 
 func TestClientsOfTheAPIAreToldThatThisIsTheRaftPort(t *testing.T) {
-	n1 := listen(t, "n1/a", config())
+	n1 := listen(t, "n1/a", testConfig())
 	for _, grpc := range []bool{false, true} {
 		tr := &http.Transport{Protocols: new(http.Protocols)}
 		defer tr.CloseIdleConnections()
@@ -20,8 +20,8 @@ func TestClientsOfTheAPIAreToldThatThisIsTheRaftPort(t *testing.T) {
 		}
 		body, _ := io.ReadAll(resp.Body)
 		resp.Body.Close()
-		if grpc && (resp.Header.Get("Grpc-Status") != "12" || resp.Header.Get("Grpc-Message") != wrongPort) ||
-			!grpc && (resp.StatusCode != http.StatusMisdirectedRequest || string(body) != wrongPort+"\n") {
+		if grpc && (resp.Header.Get("Grpc-Status") != "12" || resp.Header.Get("Grpc-Message") != wrongPortMessage) ||
+			!grpc && (resp.StatusCode != http.StatusMisdirectedRequest || string(body) != wrongPortMessage+"\n") {
 			t.Errorf("gRPC %v: status %d, headers %v, body %q", grpc, resp.StatusCode, resp.Header, body)
 		}
 	}

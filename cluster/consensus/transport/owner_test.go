@@ -18,8 +18,8 @@ func TestMasterOfAnotherUser(t *testing.T) {
 	if err != nil {
 		t.Skip(err)
 	}
-	ctx := within(t)
-	owned, foreign := config(), config()
+	ctx := testContext(t)
+	owned, foreign := testConfig(), testConfig()
 	owned.Owner = owner
 	foreign.Dial = func(ctx context.Context, addr string) (c net.Conn, err error) {
 		err = localcluster.RunAsUser(54321, func() (err error) {
@@ -49,7 +49,7 @@ func TestAddressTakenByAnotherUser(t *testing.T) {
 	if err != nil {
 		t.Skip(err)
 	}
-	owned := config()
+	owned := testConfig()
 	owned.Owner = owner
 	n1 := listen(t, "n1/a", owned)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -68,10 +68,10 @@ func TestAddressTakenByAnotherUser(t *testing.T) {
 				}
 				t.Cleanup(func() { c.Close() })
 				_, err = readHello(c)
-				return errors.Join(err, answer{0, cluster1, n2.ID, "x"}.write(c))
+				return errors.Join(err, helloReply{0, testClusterID, n2.ID, "x"}.write(c))
 			})
 		}()
-		c, _, err := n1.dial(within(t), KindPeer, n2)
+		c, _, err := n1.dial(testContext(t), KindPeer, n2)
 		if err == nil {
 			c.Close()
 		}

@@ -66,26 +66,26 @@ type Port struct {
 	cancel   context.CancelFunc
 	wg       sync.WaitGroup // every goroutine of the port
 
-	snapshots atomic.Int32 // how many are being received
+	incomingSnapshots atomic.Int32 // how many are being received
 
-	mu      sync.Mutex
-	state   state
-	bound   string // actual listen address, kept over Isolate
-	ln      net.Listener
-	cluster string
-	server  string // empty: not adopted
-	conns   map[*conn]struct{}
-	links   map[route]*link
-	raft    *Raft
-	spare   map[Peer][]*readyConn
-	heard   map[string]*arrivals // by server id
-	moved   map[string]string    // server id → address; see Redirect
+	mu         sync.Mutex
+	state      portState
+	boundAddr  string // actual listen address, kept over Isolate
+	ln         net.Listener
+	clusterID  string
+	serverID   string // empty: not adopted
+	conns      map[*conn]struct{}
+	callConns  map[route]*callConn
+	raft       *Raft
+	spareConns map[Peer][]*spareConn
+	arrivals   map[string]*arrivalClock // by server id
+	redirects  map[string]string        // server id → address; see Redirect
 }
 
-type state uint8
+type portState uint8
 
 const (
-	stateNew state = iota
+	stateNew portState = iota
 	stateOpen
 	stateIsolated
 	stateClosed
@@ -114,21 +114,21 @@ func New(cfg Config) (*Port, error) {
 	if cfg.Listen == nil {
 		cfg.Listen = func(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
 	}
-	cfg.secure()
+	cfg.applyGate()
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	for _, f := range []string{cfg.Boot, cfg.Advertise} {
-		if len(f) > maxField {
-			return nil, fmt.Errorf("%q is longer than %d bytes", f, maxField)
+		if len(f) > maxFieldBytes {
+			return nil, fmt.Errorf("%q is longer than %d bytes", f, maxFieldBytes)
 		}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Port{
 		cfg: cfg, log: cfg.Logger, handlers: map[string]handler{},
-		ctx: ctx, cancel: cancel, bound: cfg.Bind,
-		conns: map[*conn]struct{}{}, links: map[route]*link{}, spare: map[Peer][]*readyConn{},
-		heard: map[string]*arrivals{}, moved: map[string]string{},
+		ctx: ctx, cancel: cancel, boundAddr: cfg.Bind,
+		conns: map[*conn]struct{}{}, callConns: map[route]*callConn{}, spareConns: map[Peer][]*spareConn{},
+		arrivals: map[string]*arrivalClock{}, redirects: map[string]string{},
 	}, nil
 }
 
@@ -138,7 +138,7 @@ func (p *Port) Listen() error { return p.open(stateNew) }
 // Resume listens again after Isolate, at the same address.
 func (p *Port) Resume() error { return p.open(stateIsolated) }
 
-func (p *Port) open(from state) error {
+func (p *Port) open(from portState) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.state == stateClosed {
@@ -147,15 +147,15 @@ func (p *Port) open(from state) error {
 	if p.state != from {
 		return errors.New("the raft port listens already, or was never opened")
 	}
-	ln, err := p.cfg.Listen(p.bound)
+	ln, err := p.cfg.Listen(p.boundAddr)
 	if err != nil {
 		return err
 	}
-	p.ln, p.bound, p.state = ln, ln.Addr().String(), stateOpen
+	p.ln, p.boundAddr, p.state = ln, ln.Addr().String(), stateOpen
 	if p.cfg.Advertise == "" {
-		p.cfg.Advertise = p.bound
+		p.cfg.Advertise = p.boundAddr
 	}
-	p.wg.Go(func() { p.accept(ln) })
+	p.wg.Go(func() { p.acceptLoop(ln) })
 	return nil
 }
 
@@ -163,7 +163,7 @@ func (p *Port) open(from state) error {
 // lets no dial through until Resume. It does not wait for handlers, which may
 // hang with the disk that this is for. Isolating twice is one isolation.
 func (p *Port) Isolate() {
-	if tr := p.shut(stateIsolated); tr != nil {
+	if tr := p.disconnect(stateIsolated); tr != nil {
 		tr.CloseStreams() // empties Raft's pool of connections that are closed now
 	}
 }
@@ -171,7 +171,7 @@ func (p *Port) Isolate() {
 // Close ends everything and waits for all goroutines, handlers included. A
 // second Close does nothing.
 func (p *Port) Close() error {
-	tr := p.shut(stateClosed)
+	tr := p.disconnect(stateClosed)
 	p.cancel()
 	var err error
 	if tr != nil {
@@ -181,8 +181,8 @@ func (p *Port) Close() error {
 	return err
 }
 
-// shut moves to a state without connections.
-func (p *Port) shut(to state) *Raft {
+// disconnect moves to a state without connections.
+func (p *Port) disconnect(to portState) *Raft {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.state == stateClosed || p.state == to || p.state == stateNew && to == stateIsolated {
@@ -197,7 +197,7 @@ func (p *Port) shut(to state) *Raft {
 		c.Conn.Close()
 	}
 	clear(p.conns)
-	clear(p.links) // their connections are among those closed
+	clear(p.callConns) // their connections are among those closed
 	return p.raft
 }
 
@@ -205,15 +205,15 @@ func (p *Port) shut(to state) *Raft {
 // and watch connections of that cluster that call it by that id. Adopting the
 // same identity again does nothing.
 func (p *Port) Adopt(clusterID, serverID string) error {
-	if clusterID == "" || serverID == "" || len(clusterID) > maxField || len(serverID) > maxField {
-		return fmt.Errorf("cluster id %q and server id %q must have 1 to %d bytes", clusterID, serverID, maxField)
+	if clusterID == "" || serverID == "" || len(clusterID) > maxFieldBytes || len(serverID) > maxFieldBytes {
+		return fmt.Errorf("cluster id %q and server id %q must have 1 to %d bytes", clusterID, serverID, maxFieldBytes)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.server != "" && (p.cluster != clusterID || p.server != serverID) {
-		return fmt.Errorf("already %s of cluster %s", p.server, p.cluster)
+	if p.serverID != "" && (p.clusterID != clusterID || p.serverID != serverID) {
+		return fmt.Errorf("already %s of cluster %s", p.serverID, p.clusterID)
 	}
-	p.cluster, p.server = clusterID, serverID
+	p.clusterID, p.serverID = clusterID, serverID
 	return nil
 }
 
@@ -221,7 +221,7 @@ func (p *Port) Adopt(clusterID, serverID string) error {
 func (p *Port) Identity() (clusterID, serverID string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.cluster, p.server
+	return p.clusterID, p.serverID
 }
 
 // Addr returns the advertised host:port; it is final after Listen.
@@ -234,8 +234,8 @@ func (p *Port) Addr() string {
 // Boot returns the boot id of this process.
 func (p *Port) Boot() string { return p.cfg.Boot }
 
-// ready returns why nothing may be sent now, or nil; p.mu is held.
-func (p *Port) ready() error {
+// checkOpen returns why nothing may be sent now, or nil; p.mu is held.
+func (p *Port) checkOpen() error {
 	switch p.state {
 	case stateClosed:
 		return ErrClosed

@@ -11,8 +11,8 @@ import (
 )
 
 func TestUnadoptedAnswersOnlyIdentify(t *testing.T) {
-	ctx := within(t)
-	n1, blank := listen(t, "n1/a", config()), listen(t, "", config())
+	ctx := testContext(t)
+	n1, blank := listen(t, "n1/a", testConfig()), listen(t, "", testConfig())
 	var from Caller
 	if err := n1.Call(ctx, Peer{Addr: blank.Addr()}, "identify", struct{}{}, &from); err != nil {
 		t.Fatal(err)
@@ -23,7 +23,7 @@ func TestUnadoptedAnswersOnlyIdentify(t *testing.T) {
 	if err := blank.Call(ctx, Peer{Addr: n1.Addr()}, "identify", struct{}{}, &from); err != nil {
 		t.Errorf("identify by a blank node: %v", err)
 	}
-	err := n1.Call(ctx, Peer{Addr: blank.Addr()}, "echo", text{"x"}, nil)
+	err := n1.Call(ctx, Peer{Addr: blank.Addr()}, "echo", echoMessage{"x"}, nil)
 	if remote, ok := errors.AsType[*RemoteError](err); !ok || !remote.Unknown {
 		t.Errorf("a members' method over identify: %v", err)
 	}
@@ -40,7 +40,7 @@ func TestUnadoptedAnswersOnlyIdentify(t *testing.T) {
 		t.Errorf("raft on a blank node: %v", err)
 	}
 
-	if err := blank.Adopt(cluster1, "n2/b"); err != nil {
+	if err := blank.Adopt(testClusterID, "n2/b"); err != nil {
 		t.Fatal(err)
 	}
 	if err := ping(ctx, n1, to); err != nil {
@@ -53,11 +53,11 @@ func TestUnadoptedAnswersOnlyIdentify(t *testing.T) {
 	}
 }
 
-// TestServerRefusesStrangers: no wiped, foreign or misdirected
+// TestServerRejectsWrongIdentities: no wiped, foreign or misdirected
 // master gets a connection.
-func TestServerRefusesStrangers(t *testing.T) {
-	n2 := listen(t, "n2/b", config())
-	good := hello{KindPeer, cluster1, "n1/a", "n2/b", "boot1", "127.0.0.1:1"}
+func TestServerRejectsWrongIdentities(t *testing.T) {
+	n2 := listen(t, "n2/b", testConfig())
+	good := hello{KindPeer, testClusterID, "n1/a", "n2/b", "boot1", "127.0.0.1:1"}
 	for name, tc := range map[string]struct {
 		change func(*hello)
 		want   Reason
@@ -74,10 +74,10 @@ func TestServerRefusesStrangers(t *testing.T) {
 			h.kind = kind
 			tc.change(&h)
 			c, a := rawHello(t, n2.Addr(), h)
-			if want := (answer{tc.want, cluster1, "n2/b", n2.Boot()}); a != want {
+			if want := (helloReply{tc.want, testClusterID, "n2/b", n2.Boot()}); a != want {
 				t.Errorf("%s, %s: answered %+v, want %+v", name, kind, a, want)
 			}
-			wantEnd(t, c)
+			wantHangup(t, c)
 		}
 	}
 	if _, a := rawHello(t, n2.Addr(), good); a.reason != 0 {
@@ -85,26 +85,26 @@ func TestServerRefusesStrangers(t *testing.T) {
 	}
 }
 
-// TestCallerRefusesStrangers: the caller checks too, whatever the callee accepts.
-func TestCallerRefusesStrangers(t *testing.T) {
+// TestCallerRejectsWrongIdentities: the caller checks too, whatever the callee accepts.
+func TestCallerRejectsWrongIdentities(t *testing.T) {
 	for name, tc := range map[string]struct {
-		answer answer
+		answer helloReply
 		want   Reason
 	}{
-		"other cluster": {answer{0, "c2", "n2/b", "x"}, WrongCluster},
-		"other server":  {answer{0, cluster1, "n2/wiped", "x"}, WrongServer},
-		"blank":         {answer{0, "", "", "x"}, WrongCluster},
+		"other cluster": {helloReply{0, "c2", "n2/b", "x"}, WrongCluster},
+		"other server":  {helloReply{0, testClusterID, "n2/wiped", "x"}, WrongServer},
+		"blank":         {helloReply{0, "", "", "x"}, WrongCluster},
 	} {
 		var heard *RefusedError
-		cfg := config()
+		cfg := testConfig()
 		cfg.OnRefused = func(e *RefusedError) { heard = e }
 		n1 := listen(t, "n1/a", cfg)
 		addr := fakePeer(t, func(c net.Conn) {
 			_, _ = readHello(c)
 			_ = tc.answer.write(c)
-			wantEnd(t, c)
+			wantHangup(t, c)
 		})
-		err := ping(within(t), n1, Peer{"n2/b", addr})
+		err := ping(testContext(t), n1, Peer{"n2/b", addr})
 		wantRefused(t, err, tc.want)
 		if heard == nil || heard.Reason != tc.want || heard.ServerID != tc.answer.server {
 			t.Errorf("%s: OnRefused heard %+v", name, heard)
@@ -135,11 +135,11 @@ func fakePeer(t *testing.T, f func(net.Conn)) string {
 	return ln.Addr().String()
 }
 
-func TestGarbageAndSilenceEnd(t *testing.T) {
-	cfg := config()
+func TestInvalidOrMissingHelloClosesConnection(t *testing.T) {
+	cfg := testConfig()
 	cfg.HandshakeTimeout = 50 * time.Millisecond
 	n1 := listen(t, "n1/a", cfg)
-	for _, in := range []string{"", "SSH-2.0-OpenSSH_9.9\r\n", magic, "\x00"} {
+	for _, in := range []string{"", "SSH-2.0-OpenSSH_9.9\r\n", handshakeMagic, "\x00"} {
 		c, err := net.Dial("tcp", n1.Addr())
 		if err != nil {
 			t.Fatal(err)
@@ -147,7 +147,7 @@ func TestGarbageAndSilenceEnd(t *testing.T) {
 		if _, err := c.Write([]byte(in)); err != nil {
 			t.Fatal(err)
 		}
-		wantEnd(t, c)
+		wantHangup(t, c)
 		c.Close()
 	}
 	c, err := net.Dial("tcp", n1.Addr())
@@ -155,28 +155,28 @@ func TestGarbageAndSilenceEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	if _, err := c.Write([]byte(magic + "\x63\x01\x00\x01z")); err != nil {
+	if _, err := c.Write([]byte(handshakeMagic + "\x63\x01\x00\x01z")); err != nil {
 		t.Fatal(err)
 	}
-	if a, err := readAnswer(c); err != nil || a.reason != WrongVersion {
+	if a, err := readHelloReply(c); err != nil || a.reason != WrongVersion {
 		t.Errorf("version 99 was answered %+v, %v", a, err)
 	}
-	silent := fakePeer(t, func(c net.Conn) { _, _ = readHello(c); wantEnd(t, c) })
-	if err := ping(within(t), n1, Peer{"n2/b", silent}); err == nil {
+	silent := fakePeer(t, func(c net.Conn) { _, _ = readHello(c); wantHangup(t, c) })
+	if err := ping(testContext(t), n1, Peer{"n2/b", silent}); err == nil {
 		t.Error("call of a peer that never answers the hello succeeded")
 	}
 }
 
 // TestSecondProcessIsRefused: B12.
 func TestSecondProcessIsRefused(t *testing.T) {
-	ctx := within(t)
-	n2 := listen(t, "n2/b", config())
-	n1 := listen(t, "n1/a", config())
+	ctx := testContext(t)
+	n2 := listen(t, "n2/b", testConfig())
+	n1 := listen(t, "n1/a", testConfig())
 	if err := ping(ctx, n1, n2.self()); err != nil {
 		t.Fatal(err)
 	}
 	var heard *RefusedError
-	cfg := config()
+	cfg := testConfig()
 	cfg.OnRefused = func(e *RefusedError) { heard = e }
 	clone := listen(t, "n1/a", cfg)
 	wantRefused(t, ping(ctx, clone, n2.self()), Duplicate)
@@ -203,20 +203,20 @@ func TestSecondProcessIsRefused(t *testing.T) {
 // TestRestartReplacesDeadProcess: connections of a process that no longer runs
 // do not keep its successor out, even when their end was never heard of.
 func TestRestartReplacesDeadProcess(t *testing.T) {
-	n2, n1 := listen(t, "n2/b", config()), listen(t, "n1/a", config())
-	dead, a := rawHello(t, n2.Addr(), hello{KindWatch, cluster1, "n1/a", "n2/b", "before", n1.Addr()})
+	n2, n1 := listen(t, "n2/b", testConfig()), listen(t, "n1/a", testConfig())
+	dead, a := rawHello(t, n2.Addr(), hello{KindWatch, testClusterID, "n1/a", "n2/b", "before", n1.Addr()})
 	if a.reason != 0 {
 		t.Fatalf("refused: %+v", a)
 	}
-	if err := ping(within(t), n1, n2.self()); err != nil {
+	if err := ping(testContext(t), n1, n2.self()); err != nil {
 		t.Fatal(err)
 	}
-	wantEnd(t, dead)
+	wantHangup(t, dead)
 }
 
 func TestIsolateAndResume(t *testing.T) {
-	ctx := within(t)
-	n1, n2, n3 := listen(t, "n1/a", config()), listen(t, "n2/b", config()), listen(t, "n3/c", config())
+	ctx := testContext(t)
+	n1, n2, n3 := listen(t, "n1/a", testConfig()), listen(t, "n2/b", testConfig()), listen(t, "n3/c", testConfig())
 	for _, pair := range [][2]*Port{{n1, n2}, {n2, n1}} {
 		if err := ping(ctx, pair[0], pair[1].self()); err != nil {
 			t.Fatal(err)
@@ -259,11 +259,11 @@ func TestIsolateAndResume(t *testing.T) {
 }
 
 func TestRejectedDial(t *testing.T) {
-	ctx := within(t)
+	ctx := testContext(t)
 	var faults transporttest.Net
-	cfg := config()
+	cfg := testConfig()
 	cfg.Dial = faults.Dial
-	n1, n2 := listen(t, "n1/a", cfg), listen(t, "n2/b", config())
+	n1, n2 := listen(t, "n1/a", cfg), listen(t, "n2/b", testConfig())
 	w, err := n1.Watch(ctx, n2.self())
 	if err != nil {
 		t.Fatal(err)
@@ -280,14 +280,14 @@ func TestRejectedDial(t *testing.T) {
 }
 
 func TestClosedPort(t *testing.T) {
-	n1, n2 := listen(t, "n1/a", config()), listen(t, "n2/b", config())
+	n1, n2 := listen(t, "n1/a", testConfig()), listen(t, "n2/b", testConfig())
 	if err := n1.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if err := n1.Close(); err != nil {
 		t.Errorf("second close: %v", err)
 	}
-	if err := ping(within(t), n1, n2.self()); !errors.Is(err, ErrClosed) {
+	if err := ping(testContext(t), n1, n2.self()); !errors.Is(err, ErrClosed) {
 		t.Errorf("call: %v", err)
 	}
 	for name, err := range map[string]error{"listen": n1.Listen(), "resume": n1.Resume()} {

@@ -26,23 +26,23 @@ const rpcTimeout = 3 * time.Second
 // which a TimeoutNow can be put locally.
 type Raft struct {
 	*raft.NetworkTransport
-	stream *stream
-	id     raft.ServerID
-	addr   raft.ServerAddress // id@host:port
-	rpcs   chan raft.RPC
-	done   chan struct{}
-	pacer  heartbeatPacer
-	absent absences
-	close  sync.Once
+	stream    *streamLayer
+	id        raft.ServerID
+	addr      raft.ServerAddress // id@host:port
+	rpcs      chan raft.RPC
+	done      chan struct{}
+	pacer     heartbeatPacer
+	absent    absentFollowers
+	closeOnce sync.Once
 
-	catchUps catchUps
+	catchUps catchUpTracker
 
-	appends chan raft.RPC // of serveAppends
-	whole   chan received
-	newest  atomic.Pointer[arrival] // nil: no snapshot has begun to come in
+	appends        chan raft.RPC // of serveAppends
+	spooled        chan spooledSnapshot
+	newestIncoming atomic.Pointer[incomingSnapshot] // nil: no snapshot has begun to come in
 
-	mu    sync.Mutex
-	pipes map[*pipeline]struct{} // nil: closed
+	mu        sync.Mutex
+	pipelines map[*pipeline]struct{} // nil: closed
 }
 
 var (
@@ -75,40 +75,40 @@ func (p *Port) Raft(log hclog.Logger) (*Raft, error) {
 	switch {
 	case p.state == stateClosed:
 		return nil, ErrClosed
-	case p.server == "":
+	case p.serverID == "":
 		return nil, ErrNotAdopted
 	case p.state == stateNew:
 		return nil, errors.New("the raft port does not listen yet")
 	case p.raft != nil:
 		return nil, errors.New("the raft transport is open already")
 	}
-	s := newStream(p)
+	s := newStreamLayer(p)
 	r := &Raft{
-		stream: s, id: raft.ServerID(p.server), addr: JoinAddr(p.server, p.cfg.Advertise),
+		stream: s, id: raft.ServerID(p.serverID), addr: JoinAddr(p.serverID, p.cfg.Advertise),
 		rpcs: make(chan raft.RPC), done: make(chan struct{}),
-		appends: make(chan raft.RPC), whole: make(chan received), pipes: map[*pipeline]struct{}{},
+		appends: make(chan raft.RPC), spooled: make(chan spooledSnapshot), pipelines: map[*pipeline]struct{}{},
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream: s, Logger: log, MaxPool: 3, MaxRPCsInFlight: 2, Timeout: rpcTimeout,
 			MsgpackUseNewTimeFormat: true,
 		}),
 	}
-	r.pacer = heartbeatPacer{every: p.cfg.HeartbeatInterval, epoch: aligned.Epoch, stop: r.done}
-	r.absent.back = map[raft.ServerID]chan struct{}{}
+	r.pacer = heartbeatPacer{interval: p.cfg.HeartbeatInterval, epoch: aligned.Epoch, stop: r.done}
+	r.absent.returned = map[raft.ServerID]chan struct{}{}
 	p.raft = r
 	return r, nil
 }
 
-// pump moves RPCs from the network's channel, to which only the library may
+// deliverLoop moves RPCs from the network's channel, to which only the library may
 // write, into our own, one after the other.
-func (r *Raft) pump(replica Replica) {
+func (r *Raft) deliverLoop(replica Replica) {
 	for open := true; open; {
 		select {
 		case rpc := <-r.NetworkTransport.Consumer():
-			open = r.pass(rpc, replica)
+			open = r.dispatch(rpc, replica)
 		case rpc := <-r.appends:
-			open = r.pass(rpc, replica)
-		case s := <-r.whole:
-			open = r.install(s.rpc, replica)
+			open = r.dispatch(rpc, replica)
+		case s := <-r.spooled:
+			open = r.installIfUseful(s.rpc, replica)
 			go s.spool.Close() // it was read, and its disk may hang
 		case <-r.done:
 			return
@@ -116,21 +116,21 @@ func (r *Raft) pump(replica Replica) {
 	}
 }
 
-// pass hands an RPC on; false when the transport is closed.
-func (r *Raft) pass(rpc raft.RPC, replica Replica) bool {
+// dispatch hands an RPC on; false when the transport is closed.
+func (r *Raft) dispatch(rpc raft.RPC, replica Replica) bool {
 	switch args := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
-		if contradicts(args, replica) {
-			rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: args.RPCHeader, Term: args.Term}, errAhead)
+		if contradictsApplied(args, replica) {
+			rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: args.RPCHeader, Term: args.Term}, errAheadOfLeader)
 			return true
 		}
 		limitCommit(args)
-		continueSnapshot(args, replica)
+		skipEntriesInSnapshot(args, replica)
 	case *raft.InstallSnapshotRequest:
-		r.receive(rpc, args, replica)
+		r.receiveSnapshot(rpc, args, replica)
 		return true
 	}
-	return r.hand(rpc)
+	return r.deliver(rpc)
 }
 
 // Consumer returns the incoming RPCs, heartbeats among them.
@@ -147,9 +147,9 @@ func (r *Raft) SetHeartbeatHandler(h func(raft.RPC)) {
 // Close ends the transport and all raft connections; the port stays open.
 func (r *Raft) Close() error {
 	var err error
-	r.close.Do(func() {
+	r.closeOnce.Do(func() {
 		close(r.done)
-		r.closePipes()
+		r.closePipelines()
 		err = r.NetworkTransport.Close()
 		r.stream.port.mu.Lock()
 		r.stream.port.raft = nil
@@ -163,28 +163,28 @@ func (r *Raft) LocalAddr() raft.ServerAddress { return r.addr }
 
 // EncodePeer returns id@host:port, which is what votes are remembered by.
 func (r *Raft) EncodePeer(id raft.ServerID, addr raft.ServerAddress) []byte {
-	return []byte(join(id, addr))
+	return []byte(ensureServerID(id, addr))
 }
 
 // AppendEntriesPipeline implements raft.Transport.
 func (r *Raft) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
 	var p raft.AppendPipeline
-	p, err := r.newSender(id, join(id, target))
+	p, err := r.newSender(id, ensureServerID(id, target))
 	if errors.Is(err, errOlderFollower) {
 		r.stream.port.log.Debug("entries go by the library's pipeline", "peer", id, "err", err)
-		p, err = r.NetworkTransport.AppendEntriesPipeline(id, join(id, target))
+		p, err = r.NetworkTransport.AppendEntriesPipeline(id, ensureServerID(id, target))
 	}
 	if err != nil {
 		return nil, err
 	}
-	own := &pipeline{AppendPipeline: p, raft: r, to: id, repeat: repeatBeats * r.pacer.every, wake: make(chan struct{}, 1)}
+	wrapped := &pipeline{AppendPipeline: p, raft: r, to: id, resendInterval: resendAfterBeats * r.pacer.interval, wake: make(chan struct{}, 1)}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.pipes == nil {
+	if r.pipelines == nil {
 		return nil, errors.Join(ErrClosed, p.Close())
 	}
-	r.pipes[own] = struct{}{}
-	return own, nil
+	r.pipelines[wrapped] = struct{}{}
+	return wrapped, nil
 }
 
 // Wake tells the pipelines to the followers, if there are any, that the log has new
@@ -202,21 +202,21 @@ func (p *Port) Wake() {
 func (r *Raft) Wake() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for own := range r.pipes {
+	for p := range r.pipelines {
 		select {
-		case own.wake <- struct{}{}:
+		case p.wake <- struct{}{}:
 		default:
 		}
 	}
 }
 
-// closePipes ends what the library's pipelines wait for. One whose peer has answered
+// closePipelines ends what the library's pipelines wait for. One whose peer has answered
 // from a later term reads no more answers, so that a call that sends into it may wait for
 // ever, and Raft's shutdown for that call.
-func (r *Raft) closePipes() {
+func (r *Raft) closePipelines() {
 	r.mu.Lock()
-	all := r.pipes
-	r.pipes = nil
+	all := r.pipelines
+	r.pipelines = nil
 	r.mu.Unlock()
 	for p := range all {
 		_ = p.AppendPipeline.Close() // of the connection, which ends anyway
@@ -225,30 +225,30 @@ func (r *Raft) closePipes() {
 
 // AppendEntries implements raft.Transport.
 func (r *Raft) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if heartbeat(args) {
+	if isHeartbeat(args) {
 		r.pacer.wait()
 	}
-	trim(args)
-	if !heartbeat(args) {
-		r.catchUps.sent(id, args)
+	trimEntries(args)
+	if !isHeartbeat(args) {
+		r.catchUps.recordRequest(id, args)
 	}
-	err := r.NetworkTransport.AppendEntries(id, join(id, target), args, resp)
-	if heartbeat(args) {
-		r.absent.heartbeatEnded(id, err == nil)
+	err := r.NetworkTransport.AppendEntries(id, ensureServerID(id, target), args, resp)
+	if isHeartbeat(args) {
+		r.absent.recordHeartbeat(id, err == nil)
 	} else if err != nil {
-		r.absent.await(id, args.Term, r.done)
+		r.absent.awaitReturn(id, args.Term, r.done)
 	}
 	return err
 }
 
 // RequestVote implements raft.Transport.
 func (r *Raft) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	return r.NetworkTransport.RequestVote(id, join(id, target), args, resp)
+	return r.NetworkTransport.RequestVote(id, ensureServerID(id, target), args, resp)
 }
 
 // RequestPreVote implements raft.WithPreVote.
 func (r *Raft) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	return r.NetworkTransport.RequestPreVote(id, join(id, target), args, resp)
+	return r.NetworkTransport.RequestPreVote(id, ensureServerID(id, target), args, resp)
 }
 
 // LocalSnapshot is a snapshot that other masters cannot read as it is.
@@ -259,7 +259,7 @@ type LocalSnapshot interface {
 
 // InstallSnapshot implements raft.Transport.
 func (r *Raft) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	done := r.catchUps.transfer(id, args.LastLogIndex)
+	done := r.catchUps.beginTransfer(id, args.LastLogIndex)
 	err := r.sendSnapshot(id, target, args, resp, data)
 	done(err == nil && resp.Success)
 	return err
@@ -267,7 +267,7 @@ func (r *Raft) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args
 
 func (r *Raft) sendSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if local, ok := data.(LocalSnapshot); ok {
-		term, err := r.reach(id, target, args)
+		term, err := r.probeTerm(id, target, args)
 		if err != nil || term > args.Term {
 			resp.Term = term
 			return err
@@ -279,20 +279,20 @@ func (r *Raft) sendSnapshot(id raft.ServerID, target raft.ServerAddress, args *r
 		defer whole.Close()
 		args.Size, data = size, whole
 	}
-	return r.NetworkTransport.InstallSnapshot(id, join(id, target), args, resp, data)
+	return r.NetworkTransport.InstallSnapshot(id, ensureServerID(id, target), args, resp, data)
 }
 
-// reach asks a master for its term, with a heartbeat: Raft tries again and again to send a snapshot to one
+// probeTerm asks a master for its term, with a heartbeat: Raft tries again and again to send a snapshot to one
 // that is away, and to make it whole takes long.
-func (r *Raft) reach(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest) (term uint64, err error) {
+func (r *Raft) probeTerm(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest) (term uint64, err error) {
 	var resp raft.AppendEntriesResponse
-	err = r.NetworkTransport.AppendEntries(id, join(id, target), &raft.AppendEntriesRequest{RPCHeader: args.RPCHeader, Term: args.Term}, &resp)
+	err = r.NetworkTransport.AppendEntries(id, ensureServerID(id, target), &raft.AppendEntriesRequest{RPCHeader: args.RPCHeader, Term: args.Term}, &resp)
 	return resp.Term, err
 }
 
 // TimeoutNow implements raft.Transport.
 func (r *Raft) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	return r.NetworkTransport.TimeoutNow(id, join(id, target), args, resp)
+	return r.NetworkTransport.TimeoutNow(id, ensureServerID(id, target), args, resp)
 }
 
 // JoinAddr returns id@host:port, an address as Raft sees it.
@@ -309,8 +309,8 @@ func SplitAddr(a raft.ServerAddress) (serverID, addr string) {
 	return string(a[:i]), string(a[i+1:])
 }
 
-// join puts the id before an address that a configuration gave without one.
-func join(id raft.ServerID, a raft.ServerAddress) raft.ServerAddress {
+// ensureServerID puts the id before an address that a configuration gave without one.
+func ensureServerID(id raft.ServerID, a raft.ServerAddress) raft.ServerAddress {
 	if strings.IndexByte(string(a), '@') >= 0 {
 		return a
 	}

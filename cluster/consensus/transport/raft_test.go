@@ -12,15 +12,15 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/transport/transporttest"
 )
 
-// applied is a state machine that only passes on what it applies.
-type applied chan string
+// chanFSM is a state machine that only passes on what it applies.
+type chanFSM chan string
 
-func (a applied) Apply(l *raft.Log) any {
+func (a chanFSM) Apply(l *raft.Log) any {
 	a <- string(l.Data)
 	return nil
 }
-func (applied) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("no snapshots here") }
-func (applied) Restore(io.ReadCloser) error         { return errors.New("no snapshots here") }
+func (chanFSM) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("no snapshots here") }
+func (chanFSM) Restore(io.ReadCloser) error         { return errors.New("no snapshots here") }
 
 // member is one Raft node of a test.
 type member struct {
@@ -29,17 +29,17 @@ type member struct {
 	tr    *Raft
 	net   *transporttest.Net
 	store *raft.InmemStore
-	fsm   applied
+	fsm   chanFSM
 }
 
-// trio opens three ports with their Raft transports.
-func trio(t *testing.T) ([]*member, raft.Configuration) {
+// openTrio opens three ports with their Raft transports.
+func openTrio(t *testing.T) ([]*member, raft.Configuration) {
 	t.Helper()
 	var members []*member
 	var conf raft.Configuration
 	for _, id := range []string{"n1/a", "n2/b", "n3/c"} {
-		m := &member{net: new(transporttest.Net), store: raft.NewInmemStore(), fsm: make(applied, 10_000)}
-		cfg := config()
+		m := &member{net: new(transporttest.Net), store: raft.NewInmemStore(), fsm: make(chanFSM, 10_000)}
+		cfg := testConfig()
 		cfg.Dial = m.net.Dial
 		m.port = listen(t, id, cfg)
 		var err error
@@ -74,19 +74,19 @@ func (m *member) start(t *testing.T, conf raft.Configuration, logs raft.LogStore
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = m.Shutdown().Error() })
-	m.tr.Serve(&replica{Raft: m.Raft, logs: m.store})
+	m.tr.Serve(&testReplica{Raft: m.Raft, logs: m.store})
 }
 
 // startTrio runs three Rafts and has the first one elected.
 func startTrio(t *testing.T, change func(*raft.Config)) []*member {
 	t.Helper()
-	members, conf := trio(t)
+	members, conf := openTrio(t)
 	for _, m := range members {
 		m.start(t, conf, m.store, m.tr, change)
 	}
 	members[0].elect(t)
 	for _, m := range members {
-		m.follows(t, members[0])
+		m.awaitFollowing(t, members[0])
 	}
 	return members
 }
@@ -98,7 +98,7 @@ func (m *member) elect(t *testing.T) {
 	t.Helper()
 	eventually(t, string(m.tr.id)+" leads", func() bool {
 		if m.State() == raft.Follower {
-			if err := m.tr.InjectTimeoutNow(within(t)); err != nil {
+			if err := m.tr.InjectTimeoutNow(testContext(t)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -106,9 +106,9 @@ func (m *member) elect(t *testing.T) {
 	})
 }
 
-// follows waits until a member knows its leader, is in its term and has its log: with a
+// awaitFollowing waits until a member knows its leader, is in its term and has its log: with a
 // shorter one it could not win an election.
-func (m *member) follows(t *testing.T, leader *member) {
+func (m *member) awaitFollowing(t *testing.T, leader *member) {
 	t.Helper()
 	eventually(t, string(m.tr.id)+" follows "+string(leader.tr.id), func() bool {
 		_, id := m.LeaderWithID()
@@ -124,7 +124,7 @@ func TestInjectTimeoutNow(t *testing.T) {
 		t.Errorf("elected in term %d, the one before was %d", term, before)
 	}
 	for _, m := range members {
-		m.follows(t, members[2])
+		m.awaitFollowing(t, members[2])
 		addr, _ := m.LeaderWithID()
 		if id, hostport := SplitAddr(addr); id != "n3/c" || hostport != members[2].port.Addr() {
 			t.Errorf("%s has its leader at %q", m.tr.id, addr)
@@ -136,7 +136,7 @@ func TestInjectTimeoutNow(t *testing.T) {
 	if err := members[2].Shutdown().Error(); err != nil {
 		t.Error(err)
 	}
-	if err := members[2].tr.InjectTimeoutNow(within(t)); !errors.Is(err, ErrClosed) {
+	if err := members[2].tr.InjectTimeoutNow(testContext(t)); !errors.Is(err, ErrClosed) {
 		t.Errorf("inject after shutdown: %v", err)
 	}
 	if tr, err := members[2].port.Raft(nil); err != nil {
@@ -167,7 +167,7 @@ func TestPreVoteIsKept(t *testing.T) {
 		t.Errorf("the lone member went from term %d to %d", term, got)
 	}
 	before := leader.CurrentTerm()
-	rejoin(lone, members[:2])
+	reconnectMember(lone, members[:2])
 	eventually(t, "the lone member is back", func() bool {
 		_, id := lone.LeaderWithID()
 		return id != "" && lone.State() == raft.Follower
@@ -195,7 +195,7 @@ func isolateMember(lone *member, others []*member) {
 	}
 }
 
-func rejoin(lone *member, others []*member) {
+func reconnectMember(lone *member, others []*member) {
 	for _, m := range others {
 		m.net.Allow(lone.port.Addr())
 		lone.net.Allow(m.port.Addr())
@@ -220,7 +220,7 @@ func TestSerialHeartbeatsAreStable(t *testing.T) {
 		t.Skip("too slow for -short")
 	}
 	t.Parallel()
-	members, conf := trio(t)
+	members, conf := openTrio(t)
 	for _, m := range members {
 		m.start(t, conf, slowStore{m.store, 20 * time.Millisecond}, m.tr, nil)
 	}
@@ -253,11 +253,11 @@ func TestIsolatedLeaderIsReplaced(t *testing.T) {
 	if err := members[0].port.Resume(); err != nil {
 		t.Fatal(err)
 	}
-	members[0].follows(t, members[1])
+	members[0].awaitFollowing(t, members[1])
 }
 
 func TestCheckRaft(t *testing.T) {
-	m, _ := trio(t)
+	m, _ := openTrio(t)
 	if err := CheckRaft(struct{ raft.Transport }{m[0].tr}); err == nil {
 		t.Error("a transport without pre-vote passed")
 	}

@@ -9,16 +9,16 @@ import (
 	"time"
 )
 
-// readyConns is how many connections for Raft's RPCs are ready to each member: one for the
+// spareConnsPerPeer is how many connections for Raft's RPCs are ready to each member: one for the
 // vote, which then carries entries, one for heartbeats and one for the pipeline.
-const readyConns = 3
+const spareConnsPerPeer = 3
 
-// readyConn is a raft connection that nobody has used yet. Its peer says nothing on it, so a
+// spareConn is a raft connection that nobody has used yet. Its peer says nothing on it, so a
 // read only ends with the connection.
-type readyConn struct {
+type spareConn struct {
 	*conn
-	over chan struct{} // closed when nobody reads any more
-	dead bool          // valid once over is closed
+	readDone chan struct{} // closed when nobody reads any more
+	dead     bool          // valid once over is closed
 }
 
 // MaintainSpareConns keeps connections for Raft's RPCs ready to these peers and to no others. Whoever
@@ -26,40 +26,40 @@ type readyConn struct {
 // each, on machines that are busy with what the old one has left. It returns after one try.
 func (p *Port) MaintainSpareConns(ctx context.Context, peers []Peer) {
 	p.mu.Lock()
-	for to, conns := range p.spare {
+	for to, conns := range p.spareConns {
 		if !slices.Contains(peers, to) {
 			for _, r := range conns {
 				r.Conn.Close()
 			}
-			delete(p.spare, to)
+			delete(p.spareConns, to)
 		}
 	}
 	p.mu.Unlock()
 	for _, to := range peers {
-		for p.lacksReady(to) {
+		for p.needsSpareConn(to) {
 			c, _, err := p.dial(ctx, KindRaft, to)
 			if err != nil {
 				p.log.Debug("no connection ready", "peer", to.ID, "err", err)
 				break
 			}
-			if !p.lay(to, c) {
+			if !p.addSpareConn(to, c) {
 				return
 			}
 		}
 	}
 }
 
-func (p *Port) lacksReady(to Peer) bool {
+func (p *Port) needsSpareConn(to Peer) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.raft != nil && len(p.spare[to]) < readyConns
+	return p.raft != nil && len(p.spareConns[to]) < spareConnsPerPeer
 }
 
-// lay adds a connection to those that are ready, until it ends.
-func (p *Port) lay(to Peer, c *conn) bool {
-	r := &readyConn{conn: c, over: make(chan struct{})}
+// addSpareConn adds a connection to those that are ready, until it ends.
+func (p *Port) addSpareConn(to Peer, c *conn) bool {
+	r := &spareConn{conn: c, readDone: make(chan struct{})}
 	p.mu.Lock()
-	p.spare[to] = append(p.spare[to], r)
+	p.spareConns[to] = append(p.spareConns[to], r)
 	p.mu.Unlock()
 	return p.spawn(func() {
 		_, err := io.ReadFull(c, make([]byte, 1))
@@ -67,27 +67,27 @@ func (p *Port) lay(to Peer, c *conn) bool {
 		if r.dead {
 			c.Close()
 			p.mu.Lock()
-			p.spare[to] = slices.DeleteFunc(p.spare[to], func(o *readyConn) bool { return o == r })
+			p.spareConns[to] = slices.DeleteFunc(p.spareConns[to], func(o *spareConn) bool { return o == r })
 			p.mu.Unlock()
 		}
-		close(r.over)
+		close(r.readDone)
 	})
 }
 
-// takeReady returns a connection that is ready and alive, nil if there is none.
-func (p *Port) takeReady(to Peer) *conn {
+// takeSpareConn returns a connection that is ready and alive, nil if there is none.
+func (p *Port) takeSpareConn(to Peer) *conn {
 	for {
 		p.mu.Lock()
-		conns := p.spare[to]
+		conns := p.spareConns[to]
 		if len(conns) == 0 {
 			p.mu.Unlock()
 			return nil
 		}
 		r := conns[len(conns)-1]
-		p.spare[to] = conns[:len(conns)-1]
+		p.spareConns[to] = conns[:len(conns)-1]
 		p.mu.Unlock()
 		_ = r.SetReadDeadline(time.Unix(1, 0)) // one that is closed ends the read as well
-		<-r.over
+		<-r.readDone
 		if !r.dead && r.SetReadDeadline(time.Time{}) == nil {
 			return r.conn
 		}

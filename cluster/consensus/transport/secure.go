@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// secure puts the gate in front of the hello, in both directions.
-func (c *Config) secure() {
+// applyGate puts the gate in front of the hello, in both directions.
+func (c *Config) applyGate() {
 	if c.Negotiator == nil {
 		return
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// gateOf returns the gate of a master that has a key.
-func gateOf(t *testing.T, k *trust.Key) *trust.Negotiator {
+// newMasterGate returns the gate of a master that has a key.
+func newMasterGate(t *testing.T, k *trust.Key) *trust.Negotiator {
 	t.Helper()
 	p, err := trust.FromKeys([]*trust.Key{k}, trust.Master, "n1")
 	if err != nil {
@@ -30,17 +30,17 @@ func newKey(t *testing.T) *trust.Key {
 	return k
 }
 
-func secured(g *trust.Negotiator) Config {
-	c := config()
+func configWithGate(g *trust.Negotiator) Config {
+	c := testConfig()
 	c.Negotiator = g
 	return c
 }
 
 // Every kind of connection works over TLS, and none without the key of the cluster.
 func TestAllKindsAreSecured(t *testing.T) {
-	ctx := within(t)
+	ctx := testContext(t)
 	k := newKey(t)
-	n1, n2 := listen(t, "n1/a", secured(gateOf(t, k))), listen(t, "n2/b", secured(gateOf(t, k)))
+	n1, n2 := listen(t, "n1/a", configWithGate(newMasterGate(t, k))), listen(t, "n2/b", configWithGate(newMasterGate(t, k)))
 	if err := ping(ctx, n1, n2.self()); err != nil {
 		t.Errorf("call: %v", err)
 	}
@@ -59,7 +59,7 @@ func TestAllKindsAreSecured(t *testing.T) {
 		}
 		dead <- err
 	}()
-	for name, cfg := range map[string]Config{"another key": secured(gateOf(t, newKey(t))), "no key": config()} {
+	for name, cfg := range map[string]Config{"another key": configWithGate(newMasterGate(t, newKey(t))), "no key": testConfig()} {
 		stranger := listen(t, "n3/c", cfg)
 		for _, kind := range []Kind{KindRaft, KindPeer, KindWatch, KindIdentify} {
 			if _, _, err := stranger.dial(ctx, kind, n2.self()); err == nil {
@@ -74,13 +74,13 @@ func TestAllKindsAreSecured(t *testing.T) {
 }
 
 // Hundreds of connections that say nothing do not keep a member from getting in.
-func TestSilentStrangers(t *testing.T) {
-	ctx := within(t)
+func TestIdleUnauthenticatedConnectionsDoNotBlockMembers(t *testing.T) {
+	ctx := testContext(t)
 	k := newKey(t)
 	const maxStrangers = 128
-	gate := gateOf(t, k)
+	gate := newMasterGate(t, k)
 	gate.SetBudget(preauth.NewBudget(preauth.MaxBytes, maxStrangers))
-	n1, n2 := listen(t, "n1/a", secured(gateOf(t, k))), listen(t, "n2/b", secured(gate))
+	n1, n2 := listen(t, "n1/a", configWithGate(newMasterGate(t, k))), listen(t, "n2/b", configWithGate(gate))
 	stranger := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 9)}}
 	for range 3 * maxStrangers {
 		c, err := stranger.DialContext(ctx, "tcp", n2.Addr())

@@ -19,9 +19,9 @@ import (
 // fakeFollower answers a sender in virtual time.
 type fakeFollower struct {
 	*sender
-	far   net.Conn
-	takes atomic.Int64 // to answer, in ns
-	term  atomic.Uint64
+	far     net.Conn
+	latency atomic.Int64 // to answer, in ns
+	term    atomic.Uint64
 
 	mu       sync.Mutex
 	requests []*raft.AppendEntriesRequest
@@ -50,11 +50,11 @@ func (f *fakeFollower) serve(t *testing.T) {
 			t.Errorf("%s has entry %d and gets what follows %d", f.to, end, args.PrevLogEntry)
 		}
 		end += uint64(len(args.Entries))
-		if !sleepUnless(time.Duration(f.takes.Load()), f.closed) {
+		if !sleepUnless(time.Duration(f.latency.Load()), f.closed) {
 			return
 		}
 		term := max(f.term.Load(), args.Term)
-		_, _ = f.far.Write(appendAnswer(nil, &raft.AppendEntriesResponse{Term: term, Success: term == args.Term}))
+		_, _ = f.far.Write(appendResponse(nil, &raft.AppendEntriesResponse{Term: term, Success: term == args.Term}))
 	}
 }
 
@@ -67,8 +67,8 @@ func sleepUnless(d time.Duration, end <-chan struct{}) bool {
 	}
 }
 
-// got returns how many requests with entries have come, and the last entry.
-func (f *fakeFollower) got() (requests int, last uint64) {
+// received returns how many requests with entries have come, and the last entry.
+func (f *fakeFollower) received() (requests int, last uint64) {
 	synctest.Wait()
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -93,27 +93,27 @@ type fakeLeader struct {
 const fakeTerm = 2
 
 // newFakeLeader returns one whose followers have entry 1 and take so long to answer.
-func newFakeLeader(t *testing.T, takes ...time.Duration) *fakeLeader {
-	port, err := New(config())
+func newFakeLeader(t *testing.T, latencies ...time.Duration) *fakeLeader {
+	port, err := New(testConfig())
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := &fakeLeader{t: t, tr: &Raft{stream: newStream(port), pipes: map[*pipeline]struct{}{}}, last: 1, answered: make(chan struct{}, 1)}
+	l := &fakeLeader{t: t, tr: &Raft{stream: newStreamLayer(port), pipelines: map[*pipeline]struct{}{}}, last: 1, answered: make(chan struct{}, 1)}
 	l.members.Servers = []raft.Server{{ID: "leader"}}
-	for i, d := range takes {
+	for i, d := range latencies {
 		near, far := net.Pipe()
 		f := &fakeFollower{far: far}
 		if f.sender, err = l.tr.startSender(raft.ServerID(fmt.Sprint("f", i)), near); err != nil {
 			t.Fatal(err)
 		}
-		f.takes.Store(int64(d))
+		f.latency.Store(int64(d))
 		t.Cleanup(func() { f.Close() })
 		go f.serve(t)
 		go l.consume(f)
-		l.tr.pipes[&pipeline{AppendPipeline: f.sender}] = struct{}{}
+		l.tr.pipelines[&pipeline{AppendPipeline: f.sender}] = struct{}{}
 		l.followers, l.members.Servers = append(l.followers, f), append(l.members.Servers, raft.Server{ID: f.to})
 	}
-	l.ask(nil)
+	l.appendEntries(nil)
 	time.Sleep(time.Second)
 	return l
 }
@@ -157,15 +157,15 @@ func (l *fakeLeader) Configuration() raft.Configuration          { return l.memb
 func (*fakeLeader) Error() error                                 { return nil }
 func (*fakeLeader) Index() uint64                                { return 0 }
 
-// begin begins to write a new entry.
-func (l *fakeLeader) begin(size int) []*raft.Log {
+// beginWrite begins to write a new entry.
+func (l *fakeLeader) beginWrite(size int) []*raft.Log {
 	logs := []*raft.Log{{Index: l.last + 1, Term: fakeTerm, Data: make([]byte, size)}}
 	l.tr.SendAhead(l, logs)
 	return logs
 }
 
-// ask asks to send entries that are written.
-func (l *fakeLeader) ask(logs []*raft.Log) {
+// appendEntries asks to send entries that are written.
+func (l *fakeLeader) appendEntries(logs []*raft.Log) {
 	for _, f := range l.followers {
 		args := &raft.AppendEntriesRequest{Term: fakeTerm, PrevLogEntry: l.last, PrevLogTerm: fakeTerm, Entries: logs}
 		if _, err := f.AppendEntries(args, nil); err != nil {
@@ -179,7 +179,7 @@ func (l *fakeLeader) ask(logs []*raft.Log) {
 func (l *fakeLeader) commit(n int) (longest time.Duration) {
 	for range n {
 		began := time.Now()
-		for l.ask(l.begin(100)); l.CommitIndex() < l.last; {
+		for l.appendEntries(l.beginWrite(100)); l.CommitIndex() < l.last; {
 			<-l.answered
 		}
 		longest = max(longest, time.Since(began))
@@ -190,17 +190,17 @@ func (l *fakeLeader) commit(n int) (longest time.Duration) {
 // An entry leaves once: before it is written if it is small. Raft hears of the answer only when it has
 // asked: it would look for the entry before the next one in a log that lacks it.
 func TestSendAhead(t *testing.T) {
-	for size, ahead := range map[int]bool{100: true, maxAheadBytes - entryHead: true, maxAheadBytes: false} {
+	for size, ahead := range map[int]bool{100: true, maxSendAheadBytes - entryHeaderBytes: true, maxSendAheadBytes: false} {
 		synctest.Test(t, func(t *testing.T) {
 			l := newFakeLeader(t, time.Millisecond)
-			logs := l.begin(size)
+			logs := l.beginWrite(size)
 			time.Sleep(time.Second)
-			if n, _ := l.followers[0].got(); (n == 1) != ahead || l.CommitIndex() != 0 {
+			if n, _ := l.followers[0].received(); (n == 1) != ahead || l.CommitIndex() != 0 {
 				t.Errorf("%d bytes, not written yet: %d requests, commit index %d", size, n, l.CommitIndex())
 			}
-			l.ask(logs)
+			l.appendEntries(logs)
 			time.Sleep(time.Second)
-			if n, _ := l.followers[0].got(); n != 1 || l.CommitIndex() != 2 {
+			if n, _ := l.followers[0].received(); n != 1 || l.CommitIndex() != 2 {
 				t.Errorf("%d bytes, written: %d requests, commit index %d; want 1 and 2", size, n, l.CommitIndex())
 			}
 		})
@@ -215,16 +215,16 @@ func TestLoneLargeEntryIsSentInTheBackground(t *testing.T) {
 		synctest.Wait()
 		f.c = slowWrites{f.c}
 		began := time.Now()
-		logs := l.begin(4 * maxAheadBytes)
+		logs := l.beginWrite(4 * maxSendAheadBytes)
 		if d := time.Since(began); d != 0 {
 			t.Errorf("the main loop waited for %v", d)
 		}
 		time.Sleep(time.Second)
-		if _, last := f.got(); last != 3 || l.CommitIndex() != 2 {
+		if _, last := f.received(); last != 3 || l.CommitIndex() != 2 {
 			t.Errorf("not written yet: the follower has entry %d, commit index %d; want 3 and 2", last, l.CommitIndex())
 		}
-		l.ask(logs)
-		if n, _ := f.got(); n != 2 || l.CommitIndex() != 3 {
+		l.appendEntries(logs)
+		if n, _ := f.received(); n != 2 || l.CommitIndex() != 3 {
 			t.Errorf("written: %d requests, commit index %d; want 2 and 3", n, l.CommitIndex())
 		}
 	})
@@ -233,7 +233,7 @@ func TestLoneLargeEntryIsSentInTheBackground(t *testing.T) {
 type slowWrites struct{ net.Conn }
 
 func (c slowWrites) Write(b []byte) (int, error) {
-	time.Sleep(2 * aheadTimeout)
+	time.Sleep(2 * sendAheadTimeout)
 	return c.Conn.Write(b)
 }
 
@@ -244,18 +244,18 @@ func TestNotSentAhead(t *testing.T) {
 		f, began := l.followers[0], time.Now()
 		l.tr.SendAhead(l, []*raft.Log{{Index: 2, Term: fakeTerm + 1}})
 		l.tr.SendAhead(l, []*raft.Log{{Index: 3, Term: fakeTerm}})
-		if n, _ := f.got(); n != 0 {
+		if n, _ := f.received(); n != 0 {
 			t.Errorf("%d requests that do not continue the pipeline", n)
 		}
-		for range maxUnanswered {
-			l.ask(l.begin(1))
+		for range maxInFlight {
+			l.appendEntries(l.beginWrite(1))
 		}
-		logs := l.begin(1)
-		if n, _ := f.got(); n != maxUnanswered || time.Since(began) > 0 {
-			t.Errorf("%d requests after %s, want %d at once", n, time.Since(began), maxUnanswered)
+		logs := l.beginWrite(1)
+		if n, _ := f.received(); n != maxInFlight || time.Since(began) > 0 {
+			t.Errorf("%d requests after %s, want %d at once", n, time.Since(began), maxInFlight)
 		}
-		l.ask(logs)
-		if _, last := f.got(); last != l.last {
+		l.appendEntries(logs)
+		if _, last := f.received(); last != l.last {
 			t.Errorf("the follower has entry %d of %d", last, l.last)
 		}
 	})
@@ -268,7 +268,7 @@ func TestSenderFails(t *testing.T) {
 		term  uint64
 	}{
 		"a later term":        {func(f *fakeFollower) { f.term.Store(7) }, 7},
-		"no answer":           {func(f *fakeFollower) { f.takes.Store(int64(time.Hour)) }, 0},
+		"no answer":           {func(f *fakeFollower) { f.latency.Store(int64(time.Hour)) }, 0},
 		"the connection ends": {func(f *fakeFollower) { time.AfterFunc(time.Microsecond, func() { f.far.Close() }) }, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -276,7 +276,7 @@ func TestSenderFails(t *testing.T) {
 				l := newFakeLeader(t, time.Millisecond)
 				f := l.followers[0]
 				tt.fault(f)
-				l.ask(l.begin(1))
+				l.appendEntries(l.beginWrite(1))
 				time.Sleep(rpcTimeout)
 				synctest.Wait()
 				if len(f.failures) != 1 || f.matched != 0 || f.failures[0].Response().Term != tt.term || (f.failures[0].Error() == nil) != (tt.term != 0) {
@@ -299,7 +299,7 @@ func TestOlderFollower(t *testing.T) {
 	}
 	older := raft.NewNetworkTransport(olderStream{ln}, 1, time.Second, io.Discard)
 	defer older.Close()
-	tr, err := listen(t, "n1/a", config()).Raft(nil)
+	tr, err := listen(t, "n1/a", testConfig()).Raft(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -308,7 +308,7 @@ func TestOlderFollower(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer p.Close()
-	logs := entries(3)
+	logs := entriesOfSizes(3)
 	if _, err := p.AppendEntries(&raft.AppendEntriesRequest{Term: 1, Entries: logs}, new(raft.AppendEntriesResponse)); err != nil {
 		t.Fatal(err)
 	}
@@ -332,7 +332,7 @@ func (s olderStream) Accept() (net.Conn, error) {
 		_, err = readHello(c)
 	}
 	if err == nil {
-		err = answer{cluster: cluster1, server: "n2/b", boot: "old"}.write(c)
+		err = helloReply{cluster: testClusterID, server: "n2/b", boot: "old"}.write(c)
 	}
 	return c, err
 }
@@ -342,15 +342,15 @@ func (s olderStream) Accept() (net.Conn, error) {
 func TestLeaderWritesSlowly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newFakeLeader(t, time.Millisecond)
-		logs := l.begin(1)
-		for range 5 * maxUnanswered {
+		logs := l.beginWrite(1)
+		for range 5 * maxInFlight {
 			time.Sleep(time.Second / 2)
-			l.ask(nil)
+			l.appendEntries(nil)
 		}
 		if l.CommitIndex() != 0 {
 			t.Errorf("commit index %d before the entry is written", l.CommitIndex())
 		}
-		l.ask(logs)
+		l.appendEntries(logs)
 		if synctest.Wait(); l.CommitIndex() != 2 {
 			t.Errorf("commit index %d, want 2", l.CommitIndex())
 		}

@@ -59,7 +59,7 @@ func Handle[A, R any](p *Port, access Access, method string, f func(ctx context.
 func HandleBytes(p *Port, access Access, method string, f func(ctx context.Context, from Caller, args []byte) ([]byte, error)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if _, dup := p.handlers[method]; dup || p.state != stateNew || len(method) > maxField {
+	if _, dup := p.handlers[method]; dup || p.state != stateNew || len(method) > maxFieldBytes {
 		panic("transport: method " + method + " registered twice, after Listen, or with too long a name")
 	}
 	p.handlers[method] = handler{access, f}
@@ -71,7 +71,7 @@ func (p *Port) serveCalls(c *conn) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	defer cancel()
-	var wmu sync.Mutex
+	var writeMu sync.Mutex
 	slots := make(chan struct{}, maxCallsPerConn) // full: not reading on is the back-pressure
 	r := bufio.NewReader(c)
 	for {
@@ -91,9 +91,9 @@ func (p *Port) serveCalls(c *conn) {
 		}
 		calls.Go(func() {
 			defer func() { <-slots }()
-			b := p.answerCall(ctx, c, f)
-			wmu.Lock()
-			defer wmu.Unlock()
+			b := p.handleCall(ctx, c, f)
+			writeMu.Lock()
+			defer writeMu.Unlock()
 			_ = c.SetWriteDeadline(time.Now().Add(writeTimeout))
 			if _, err := c.Write(b); err != nil {
 				c.Close() // half a frame may be out
@@ -102,31 +102,31 @@ func (p *Port) serveCalls(c *conn) {
 	}
 }
 
-// answerCall runs one call and returns the encoded answer.
-func (p *Port) answerCall(ctx context.Context, c *conn, f frame) []byte {
-	answer := frame{kind: frameReply, call: f.call}
+// handleCall runs one call and returns the encoded answer.
+func (p *Port) handleCall(ctx context.Context, c *conn, f frame) []byte {
+	response := frame{kind: frameReply, callNumber: f.callNumber}
 	h, ok := p.handlers[f.method]
 	if !ok || h.access != Anyone && c.kind != KindPeer {
-		answer.kind, answer.body = frameUnknown, []byte("no such method for this caller")
+		response.kind, response.body = frameUnknown, []byte("no such method for this caller")
 	} else {
-		if f.budget > 0 {
+		if f.timeout > 0 {
 			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeout(ctx, f.budget)
+			ctx, cancel = context.WithTimeout(ctx, f.timeout)
 			defer cancel()
 		}
 		body, err := h.call(ctx, c.peer, f.body)
 		switch {
 		case err != nil && ctx.Err() != nil:
-			answer.kind, body = frameExpired, nil
+			response.kind, body = frameExpired, nil
 		case err != nil:
-			answer.kind, body = frameError, []byte(err.Error())
+			response.kind, body = frameError, []byte(err.Error())
 			body = body[:min(len(body), MaxCallBytes)]
 		}
-		answer.body = body
+		response.body = body
 	}
-	b, err := answer.encode()
+	b, err := response.encode()
 	if err != nil { // the reply is too large
-		b, _ = frame{kind: frameError, call: f.call, body: []byte(err.Error())}.encode()
+		b, _ = frame{kind: frameError, callNumber: f.callNumber, body: []byte(err.Error())}.encode()
 	}
 	return b
 }

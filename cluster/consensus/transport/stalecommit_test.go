@@ -9,10 +9,10 @@ import (
 // TestStaleEntryIsNotCommitted: an entry that only a deposed leader has is not
 // committed by a request of its successor that says nothing about it.
 func TestStaleEntryIsNotCommitted(t *testing.T) {
-	members, conf := trio(t)
+	members, conf := openTrio(t)
 	n1, n2 := members[0], members[1]
 	n1.start(t, conf, n1.store, n1.tr, nil)
-	got := succeed(t, n1, func(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	got := simulateLeaderChange(t, n1, func(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 		return n2.tr.AppendEntries(n1.tr.id, conf.Servers[0].Address, req, resp)
 	})
 	if got != "Y" {
@@ -22,13 +22,13 @@ func TestStaleEntryIsNotCommitted(t *testing.T) {
 
 // TestLibraryCommitsStaleEntry shows that the test above looks in the right place.
 func TestLibraryCommitsStaleEntry(t *testing.T) {
-	members, conf := trio(t)
+	members, conf := openTrio(t)
 	n1 := members[0]
 	addr, bare := raft.NewInmemTransport(conf.Servers[0].Address)
 	_, peer := raft.NewInmemTransport("")
 	peer.Connect(addr, bare)
 	n1.start(t, conf, n1.store, bare, nil)
-	got := succeed(t, n1, func(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	got := simulateLeaderChange(t, n1, func(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 		return peer.AppendEntries(n1.tr.id, addr, req, resp)
 	})
 	if got != "X" {
@@ -36,11 +36,11 @@ func TestLibraryCommitsStaleEntry(t *testing.T) {
 	}
 }
 
-// succeed plays two leaders to n1. The first commits W and leaves X, uncommitted,
+// simulateLeaderChange plays two leaders to n1. The first commits W and leaves X, uncommitted,
 // behind it. The second has Y in X's place and commits it with n3, but its first
 // request to n1 has no entries yet, and the commit index already. It returns what n1
 // applies after W.
-func succeed(t *testing.T, n1 *member, send func(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse) error) string {
+func simulateLeaderChange(t *testing.T, n1 *member, send func(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse) error) string {
 	t.Helper()
 	const first, second = 50, 51
 	command := func(index, term uint64, data string) *raft.Log {

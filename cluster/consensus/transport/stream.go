@@ -10,23 +10,23 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// stream is the raft.StreamLayer: it dials through the port and accepts the raft
+// streamLayer is the raft.StreamLayer: it dials through the port and accepts the raft
 // connections that the port has admitted.
-type stream struct {
-	port  *Port
-	addr  net.Addr
-	conns chan net.Conn
-	done  chan struct{}
-	close sync.Once
+type streamLayer struct {
+	port      *Port
+	addr      net.Addr
+	conns     chan net.Conn
+	done      chan struct{}
+	closeOnce sync.Once
 }
 
-// newStream is called with p.mu held.
-func newStream(p *Port) *stream {
-	return &stream{port: p, addr: textAddr(p.cfg.Advertise), conns: make(chan net.Conn), done: make(chan struct{})}
+// newStreamLayer is called with p.mu held.
+func newStreamLayer(p *Port) *streamLayer {
+	return &streamLayer{port: p, addr: textAddr(p.cfg.Advertise), conns: make(chan net.Conn), done: make(chan struct{})}
 }
 
 // deliver hands an admitted connection to Accept and reports whether it was taken.
-func (s *stream) deliver(c net.Conn) bool {
+func (s *streamLayer) deliver(c net.Conn) bool {
 	select {
 	case s.conns <- c:
 		select {
@@ -41,7 +41,7 @@ func (s *stream) deliver(c net.Conn) bool {
 }
 
 // Accept waits also while the port is isolated: Raft would log an error in a loop.
-func (s *stream) Accept() (net.Conn, error) {
+func (s *streamLayer) Accept() (net.Conn, error) {
 	select {
 	case c := <-s.conns:
 		return c, nil
@@ -51,24 +51,24 @@ func (s *stream) Accept() (net.Conn, error) {
 }
 
 // Close ends Accept and closes the raft connections of both directions.
-func (s *stream) Close() error {
-	s.close.Do(func() {
+func (s *streamLayer) Close() error {
+	s.closeOnce.Do(func() {
 		close(s.done)
 		s.port.closeConns(func(c *conn) bool { return c.kind == KindRaft })
 	})
 	return nil
 }
 
-func (s *stream) Addr() net.Addr { return s.addr }
+func (s *streamLayer) Addr() net.Addr { return s.addr }
 
 // Dial connects to id@host:port.
-func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+func (s *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	id, addr := SplitAddr(address)
 	if id == "" {
 		return nil, errors.New("raft dialled an address without a server id")
 	}
 	to := Peer{ID: id, Addr: addr}
-	if c := s.port.takeReady(to); c != nil {
+	if c := s.port.takeSpareConn(to); c != nil {
 		return c, nil
 	}
 	ctx, cancel := context.WithTimeout(s.port.ctx, timeout)

@@ -16,11 +16,11 @@ import (
 // the reserve gets it, too, and the slow follower soon is in the reserve itself.
 
 const (
-	// holdFor is the longest that an entry waits for a request to a follower in reserve.
-	holdFor = 10 * time.Millisecond
-	// quickAnswer is the time within which a majority must answer for anything to be held back. Where
+	// maxBatchDelay is the longest that an entry waits for a request to a follower in reserve.
+	maxBatchDelay = 10 * time.Millisecond
+	// maxThriftyLatency is the time within which a majority must answer for anything to be held back. Where
 	// network or disks are slower, few requests would be saved, and it gains more to have all followers race.
-	quickAnswer = 2 * time.Millisecond
+	maxThriftyLatency = 2 * time.Millisecond
 )
 
 // Leader is what the transport asks of a Raft that leads.
@@ -29,56 +29,56 @@ type Leader interface {
 	GetConfiguration() raft.ConfigurationFuture
 }
 
-// pace is what decides when a sender's requests go. It is guarded by sender.mu.
-type pace struct {
-	usual    time.Duration // from a request to its answer, smoothed; 0: not known
-	sentAt   time.Time     // of the last request
-	deferred bool          // the newest entries are held back
-	leader   Leader        // set with deferred
+// sendPacing is what decides when a sender's requests go. It is guarded by sender.mu.
+type sendPacing struct {
+	avgLatency time.Duration // from a request to its answer, smoothed; 0: not known
+	sentAt     time.Time     // of the last request
+	deferred   bool          // the newest entries are held back
+	leader     Leader        // set with deferred
 }
 
-// noteAnswer takes in how long an answer took.
-func (p *pace) noteAnswer(took time.Duration) {
-	if p.usual == 0 {
-		p.usual = took
+// recordLatency takes in how long an answer took.
+func (p *sendPacing) recordLatency(took time.Duration) {
+	if p.avgLatency == 0 {
+		p.avgLatency = took
 	}
-	p.usual = max(p.usual+(took-p.usual)/8, 1)
+	p.avgLatency = max(p.avgLatency+(took-p.avgLatency)/8, 1)
 }
 
-// follower is a sender with how long its next answer is expected to take.
-type follower struct {
+// rankedFollower is a sender with how long its next answer is expected to take.
+type rankedFollower struct {
 	*sender
 	delay time.Duration
 }
 
-// never is the delay of a follower that is not counted on.
-const never = time.Hour
+// unknownDelay is the delay of a follower that is not counted on.
+const unknownDelay = time.Hour
 
 // SendAhead is given new entries by the main loop of the Raft that leads, before it writes them. They go
 // to the followers meanwhile.
 func (r *Raft) SendAhead(leader Leader, logs []*raft.Log) {
 	now, commit := time.Now(), leader.CommitIndex()
-	all, needed := r.followers(leader.GetConfiguration().Configuration(), logs, now)
-	thrifty := needed > 0 && needed <= len(all) && all[needed-1].delay <= quickAnswer &&
+	all, needed := r.rankFollowers(leader.GetConfiguration().Configuration(), logs, now)
+	thrifty := needed > 0 && needed <= len(all) && all[needed-1].delay <= maxThriftyLatency &&
 		logs[len(logs)-1].Type != raft.LogConfiguration
 	for i, f := range all {
-		var patience time.Duration
+		var commitTimeout time.Duration
 		if thrifty && i >= needed {
-			patience = 2*all[needed-1].delay + time.Millisecond
+			commitTimeout = 2*all[needed-1].delay + time.Millisecond
 		}
-		if !f.holdsBack(leader, patience, now) {
+		if !f.deferIfReserve(leader, commitTimeout, now) {
 			f.sendAhead(logs, commit)
 		}
 	}
 }
 
-// followers returns those that have a sender, the fastest voter first, and how many voters a commit needs
+// rankFollowers returns those that have a sender, the fastest voter first, and how many voters a commit needs
 // beside the leader.
-func (r *Raft) followers(members raft.Configuration, logs []*raft.Log, now time.Time) (all []follower, needed int) {
+func (r *Raft) rankFollowers(members raft.Configuration, logs []*raft.Log, now time.Time) (all []rankedFollower, needed int) {
 	r.mu.Lock()
-	for p := range r.pipes {
+	for p := range r.pipelines {
 		if s, ok := p.AppendPipeline.(*sender); ok {
-			all = append(all, follower{s, never})
+			all = append(all, rankedFollower{s, unknownDelay})
 		}
 	}
 	r.mu.Unlock()
@@ -88,11 +88,11 @@ func (r *Raft) followers(members raft.Configuration, logs []*raft.Log, now time.
 			continue
 		}
 		voters++
-		if i := slices.IndexFunc(all, func(f follower) bool { return f.to == m.ID }); i >= 0 {
+		if i := slices.IndexFunc(all, func(f rankedFollower) bool { return f.to == m.ID }); i >= 0 {
 			all[i].delay = all[i].expectedDelay(logs, now)
 		}
 	}
-	slices.SortFunc(all, func(a, b follower) int { return cmp.Or(cmp.Compare(a.delay, b.delay), cmp.Compare(a.to, b.to)) })
+	slices.SortFunc(all, func(a, b rankedFollower) int { return cmp.Or(cmp.Compare(a.delay, b.delay), cmp.Compare(a.to, b.to)) })
 	return all, voters / 2
 }
 
@@ -101,35 +101,35 @@ func (s *sender) expectedDelay(logs []*raft.Log, now time.Time) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case s.usual == 0 || !s.isNext(logs):
-		return never
-	case len(s.unanswered) > 0:
-		return max(s.usual, now.Sub(s.unanswered[0].sent))
+	case s.avgLatency == 0 || !s.followsEnd(logs):
+		return unknownDelay
+	case len(s.inFlight) > 0:
+		return max(s.avgLatency, now.Sub(s.inFlight[0].sent))
 	}
-	return s.usual
+	return s.avgLatency
 }
 
-// holdsBack decides whether the newest entries wait, and for how long the others may take to commit them.
+// deferIfReserve decides whether the newest entries wait, and for how long the others may take to commit them.
 // Without patience they do not.
-func (s *sender) holdsBack(leader Leader, patience time.Duration, now time.Time) bool {
+func (s *sender) deferIfReserve(leader Leader, commitTimeout time.Duration, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	left, was := holdFor-now.Sub(s.sentAt), s.deferred
-	switch s.deferred, s.leader = patience > 0 && left > 0, leader; {
+	remaining, wasDeferred := maxBatchDelay-now.Sub(s.sentAt), s.deferred
+	switch s.deferred, s.leader = commitTimeout > 0 && remaining > 0, leader; {
 	case s.deferred:
-		s.release.Reset(min(left, patience))
-	case was:
-		s.release.Stop()
+		s.flushTimer.Reset(min(remaining, commitTimeout))
+	case wasDeferred:
+		s.flushTimer.Stop()
 	}
 	return s.deferred
 }
 
-// releaseHeld sends what is held, unless it is committed and may wait for more.
-func (s *sender) releaseHeld() {
+// flushDeferred sends what is held, unless it is committed and may wait for more.
+func (s *sender) flushDeferred() {
 	s.mu.Lock()
-	left := holdFor - time.Since(s.sentAt)
-	if left > 0 && s.held != nil && s.leader.CommitIndex() >= s.end.index {
-		s.release.Reset(left)
+	remaining := maxBatchDelay - time.Since(s.sentAt)
+	if remaining > 0 && s.batch != nil && s.leader.CommitIndex() >= s.end.index {
+		s.flushTimer.Reset(remaining)
 		s.mu.Unlock()
 		return
 	}

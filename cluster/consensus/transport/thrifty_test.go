@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	quick = 400 * time.Microsecond
-	slow  = 700 * time.Microsecond
+	quickLatency = 400 * time.Microsecond
+	slowLatency  = 700 * time.Microsecond
 )
 
-// Who gets every entry at once, and that the others get all within holdFor without delaying any.
+// Who gets every entry at once, and that the others get all within maxBatchDelay without delaying any.
 func TestThrifty(t *testing.T) {
 	const n = 200
 	for _, tt := range []struct {
@@ -23,12 +23,12 @@ func TestThrifty(t *testing.T) {
 		pause    time.Duration
 		each     []bool
 	}{
-		{name: "three masters", takes: []time.Duration{slow, quick}, each: []bool{false, true}},
-		{name: "five", takes: []time.Duration{quick, slow, slow, quick}, each: []bool{true, false, false, true}},
-		{name: "two", takes: []time.Duration{quick}, each: []bool{true}},
-		{name: "the quickest has no vote", takes: []time.Duration{quick / 2, slow, quick}, nonvoter: 1, each: []bool{false, false, true}},
-		{name: "slow disks", takes: []time.Duration{2 * quickAnswer, 2 * quickAnswer}, each: []bool{true, true}},
-		{name: "few entries", takes: []time.Duration{slow, quick}, pause: holdFor, each: []bool{true, true}},
+		{name: "three masters", takes: []time.Duration{slowLatency, quickLatency}, each: []bool{false, true}},
+		{name: "five", takes: []time.Duration{quickLatency, slowLatency, slowLatency, quickLatency}, each: []bool{true, false, false, true}},
+		{name: "two", takes: []time.Duration{quickLatency}, each: []bool{true}},
+		{name: "the quickest has no vote", takes: []time.Duration{quickLatency / 2, slowLatency, quickLatency}, nonvoter: 1, each: []bool{false, false, true}},
+		{name: "slow disks", takes: []time.Duration{2 * maxThriftyLatency, 2 * maxThriftyLatency}, each: []bool{true, true}},
+		{name: "few entries", takes: []time.Duration{slowLatency, quickLatency}, pause: maxBatchDelay, each: []bool{true, true}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -48,9 +48,9 @@ func TestThrifty(t *testing.T) {
 					}
 					time.Sleep(tt.pause)
 				}
-				time.Sleep(holdFor)
+				time.Sleep(maxBatchDelay)
 				for i, f := range l.followers {
-					if requests, last := f.got(); last != l.last || tt.each[i] && requests != n || !tt.each[i] && requests > n/10 {
+					if requests, last := f.received(); last != l.last || tt.each[i] && requests != n || !tt.each[i] && requests > n/10 {
 						t.Errorf("follower %d has entry %d of %d, by %d requests", i, last, l.last, requests)
 					}
 				}
@@ -60,36 +60,36 @@ func TestThrifty(t *testing.T) {
 }
 
 // A follower that stalls delays one entry by a few usual commits, and is then in reserve.
-func TestReserveFollowerStandsIn(t *testing.T) {
+func TestReserveFollowerReplacesStalledOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newFakeLeader(t, quick, slow)
+		l := newFakeLeader(t, quickLatency, slowLatency)
 		l.commit(30)
-		l.followers[0].takes.Store(int64(time.Second))
-		if took, most := l.commit(1), 2*quick+time.Millisecond+slow; took > most {
+		l.followers[0].latency.Store(int64(time.Second))
+		if took, most := l.commit(1), 2*quickLatency+time.Millisecond+slowLatency; took > most {
 			t.Errorf("the first entry took %s, want at most %s", took, most)
 		}
-		if took := l.commit(10); took != slow {
-			t.Errorf("the next ones took up to %s, want %s", took, slow)
+		if took := l.commit(10); took != slowLatency {
+			t.Errorf("the next ones took up to %s, want %s", took, slowLatency)
 		}
 	})
 }
 
 // A change of the members waits for nobody, and neither do many bytes.
-func TestNotHeldBack(t *testing.T) {
+func TestConfigurationAndLargeEntriesAreNotDeferred(t *testing.T) {
 	for name, log := range map[string]raft.Log{
 		"members": {Type: raft.LogConfiguration},
-		"bytes":   {Data: make([]byte, maxHeldBytes)},
+		"bytes":   {Data: make([]byte, maxBatchBytes)},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			l := newFakeLeader(t, quick, slow)
+			l := newFakeLeader(t, quickLatency, slowLatency)
 			l.commit(10)
-			if _, last := l.followers[1].got(); last == l.last {
+			if _, last := l.followers[1].received(); last == l.last {
 				t.Fatal("nothing is held back")
 			}
 			log.Index, log.Term = l.last+1, fakeTerm
 			l.tr.SendAhead(l, []*raft.Log{&log})
-			l.ask([]*raft.Log{&log})
-			if _, last := l.followers[1].got(); last != l.last {
+			l.appendEntries([]*raft.Log{&log})
+			if _, last := l.followers[1].received(); last != l.last {
 				t.Errorf("%s: the follower in reserve has entry %d of %d", name, last, l.last)
 			}
 		})

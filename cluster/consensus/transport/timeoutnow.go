@@ -11,8 +11,8 @@ import (
 // follower that is a voter may do so: a non-voter would depose a healthy leader,
 // and a leader itself. It returns when Raft has taken it.
 func (r *Raft) InjectTimeoutNow(ctx context.Context) error {
-	taken := make(chan raft.RPCResponse, 1) // an unread answer must not block Raft
-	rpc := raft.RPC{Command: r.timeoutNow(), RespChan: taken}
+	response := make(chan raft.RPCResponse, 1) // an unread answer must not block Raft
+	rpc := raft.RPC{Command: r.newTimeoutNowRequest(), RespChan: response}
 	select {
 	case r.rpcs <- rpc:
 	case <-r.done:
@@ -21,7 +21,7 @@ func (r *Raft) InjectTimeoutNow(ctx context.Context) error {
 		return ctx.Err()
 	}
 	select {
-	case resp := <-taken:
+	case resp := <-response:
 		return resp.Error
 	case <-r.done:
 		return ErrClosed
@@ -33,10 +33,10 @@ func (r *Raft) InjectTimeoutNow(ctx context.Context) error {
 // SendTimeoutNow makes a follower that is a voter a candidate at once. It returns when its
 // Raft has taken it, or after the transport's timeout; it may take it even later.
 func (r *Raft) SendTimeoutNow(to raft.Server) error {
-	return r.TimeoutNow(to.ID, to.Address, r.timeoutNow(), &raft.TimeoutNowResponse{})
+	return r.TimeoutNow(to.ID, to.Address, r.newTimeoutNowRequest(), &raft.TimeoutNowResponse{})
 }
 
-func (r *Raft) timeoutNow() *raft.TimeoutNowRequest {
+func (r *Raft) newTimeoutNowRequest() *raft.TimeoutNowRequest {
 	return &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
 		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(r.id), Addr: []byte(r.addr),
 	}}

@@ -20,14 +20,14 @@ const (
 	Restarted
 )
 
-func (h DeathKind) String() string {
-	switch h {
+func (k DeathKind) String() string {
+	switch k {
 	case Gone:
 		return "gone"
 	case Restarted:
 		return "restarted"
 	}
-	return fmt.Sprintf("how %d", uint8(h))
+	return fmt.Sprintf("how %d", uint8(k))
 }
 
 // Death is an observed death.
@@ -68,7 +68,7 @@ func (w *Watch) Close() { w.c.Close() }
 func (w *Watch) Wait(ctx context.Context) (Death, error) {
 	defer func() { w.c.Close() }()
 	for {
-		if err := w.ended(ctx); err != nil {
+		if err := w.awaitHangup(ctx); err != nil {
 			return Death{}, err
 		}
 		how, err := w.redial(ctx)
@@ -81,8 +81,8 @@ func (w *Watch) Wait(ctx context.Context) (Death, error) {
 	}
 }
 
-// ended waits until the other side has ended the connection.
-func (w *Watch) ended(ctx context.Context) error {
+// awaitHangup waits until the other side has ended the connection.
+func (w *Watch) awaitHangup(ctx context.Context) error {
 	c := w.c
 	stop := context.AfterFunc(ctx, func() { c.Close() })
 	defer stop()
@@ -93,21 +93,21 @@ func (w *Watch) ended(ctx context.Context) error {
 	if err == nil {
 		return fmt.Errorf("watch %s: unexpected data", w.to)
 	}
-	if !hungUp(err) {
+	if !isHangup(err) {
 		return fmt.Errorf("watch %s: %w", w.to, err)
 	}
 	return nil
 }
 
-// redialFor bounds how long an unclear answer is asked again: a dying process
+// redialTimeout bounds how long an unclear answer is asked again: a dying process
 // may still complete a dial, and a restarted one has no identity for a moment.
-const redialFor = 2 * time.Second
+const redialTimeout = 2 * time.Second
 
 // redial asks for the process at the address now; 0 is the same process, now watched anew.
 func (w *Watch) redial(ctx context.Context) (DeathKind, error) {
-	ctx, cancel := context.WithTimeout(ctx, redialFor)
+	ctx, cancel := context.WithTimeout(ctx, redialTimeout)
 	defer cancel()
-	pause := time.Millisecond
+	backoff := time.Millisecond
 	retry := time.NewTimer(0)
 	defer retry.Stop()
 	for {
@@ -124,11 +124,11 @@ func (w *Watch) redial(ctx context.Context) (DeathKind, error) {
 		if errors.Is(err, syscall.ECONNREFUSED) {
 			return Gone, nil
 		}
-		if !hungUp(err) && !unadopted(err) {
+		if !isHangup(err) && !isNotAdopted(err) {
 			return 0, err
 		}
-		retry.Reset(pause)
-		pause = min(2*pause, 20*time.Millisecond)
+		retry.Reset(backoff)
+		backoff = min(2*backoff, 20*time.Millisecond)
 		select {
 		case <-retry.C:
 		case <-ctx.Done():
@@ -137,14 +137,14 @@ func (w *Watch) redial(ctx context.Context) (DeathKind, error) {
 	}
 }
 
-// hungUp reports whether the other side ended the connection.
-func hungUp(err error) bool {
+// isHangup reports whether the other side ended the connection.
+func isHangup(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
 		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
-// unadopted reports whether a process without an identity answered.
-func unadopted(err error) bool {
+// isNotAdopted reports whether a process without an identity answered.
+func isNotAdopted(err error) bool {
 	refused, ok := errors.AsType[*RefusedError](err)
 	return ok && refused.Reason == NotAdopted
 }

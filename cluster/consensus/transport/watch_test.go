@@ -19,7 +19,7 @@ type observation struct {
 
 func observe(t *testing.T, p *Port, to Peer) (*Watch, <-chan observation) {
 	t.Helper()
-	w, err := p.Watch(within(t), to)
+	w, err := p.Watch(testContext(t), to)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,13 +42,13 @@ func wantDeath(t *testing.T, seen <-chan observation, want Death) {
 		if o.err != nil || o.death != want {
 			t.Errorf("observed %+v, %v; want %+v", o.death, o.err, want)
 		}
-	case <-within(t).Done():
+	case <-testContext(t).Done():
 		t.Errorf("not observed: %+v", want)
 	}
 }
 
-// gate lets dials pass only after open; the first one always passes.
-func gate(cfg *Config) (open func()) {
+// holdRedials lets dials pass only after open; the first one always passes.
+func holdRedials(cfg *Config) (open func()) {
 	var n transporttest.Net
 	opened := make(chan struct{})
 	cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
@@ -61,8 +61,8 @@ func gate(cfg *Config) (open func()) {
 }
 
 func TestWatchSeesKill(t *testing.T) {
-	n1 := listen(t, "n1/a", config())
-	cmd, to := process(t, "127.0.0.1:0")
+	n1 := listen(t, "n1/a", testConfig())
+	cmd, to := startProcess(t, "127.0.0.1:0")
 	w, seen := observe(t, n1, to)
 	start := time.Now()
 	if err := cmd.Process.Signal(syscall.SIGKILL); err != nil {
@@ -73,13 +73,13 @@ func TestWatchSeesKill(t *testing.T) {
 }
 
 func TestWatchSeesRestartInPlace(t *testing.T) {
-	cfg := config()
-	open := gate(&cfg)
+	cfg := testConfig()
+	open := holdRedials(&cfg)
 	n1 := listen(t, "n1/a", cfg)
-	cmd, to := process(t, "127.0.0.1:0")
+	cmd, to := startProcess(t, "127.0.0.1:0")
 	w, seen := observe(t, n1, to)
 	kill(cmd)
-	_, again := process(t, to.Addr)
+	_, again := startProcess(t, to.Addr)
 	if again != to {
 		t.Fatalf("restarted as %s, want %s", again, to)
 	}
@@ -90,22 +90,22 @@ func TestWatchSeesRestartInPlace(t *testing.T) {
 // TestWatchAwaitsIdentityOfRestarted: a process that has not read its identity
 // yet has no identity; it is asked again.
 func TestWatchAwaitsIdentityOfRestarted(t *testing.T) {
-	cfg := config()
-	open := gate(&cfg)
+	cfg := testConfig()
+	open := holdRedials(&cfg)
 	asked := make(chan struct{}, 1000)
 	cfg.OnRefused = func(e *RefusedError) {
 		if e.Reason == NotAdopted {
 			asked <- struct{}{}
 		}
 	}
-	n1, n2 := listen(t, "n1/a", cfg), listen(t, "n2/b", config())
+	n1, n2 := listen(t, "n1/a", cfg), listen(t, "n2/b", testConfig())
 	to := n2.self()
 	_, seen := observe(t, n1, to)
 	n2.Close()
 	again := listen(t, "", Config{Bind: to.Addr})
 	open()
 	<-asked
-	if err := again.Adopt(cluster1, to.ID); err != nil {
+	if err := again.Adopt(testClusterID, to.ID); err != nil {
 		t.Fatal(err)
 	}
 	wantDeath(t, seen, Death{to, n2.Boot(), Restarted})
@@ -113,9 +113,9 @@ func TestWatchAwaitsIdentityOfRestarted(t *testing.T) {
 
 // TestFrozenProcessIsNotDead: SIGSTOP is for the timers to find.
 func TestFrozenProcessIsNotDead(t *testing.T) {
-	ctx := within(t)
-	n1 := listen(t, "n1/a", config())
-	cmd, to := process(t, "127.0.0.1:0")
+	ctx := testContext(t)
+	n1 := listen(t, "n1/a", testConfig())
+	cmd, to := startProcess(t, "127.0.0.1:0")
 	w, seen := observe(t, n1, to)
 	if err := ping(ctx, n1, to); err != nil {
 		t.Fatal(err)
@@ -147,12 +147,12 @@ func TestFrozenProcessIsNotDead(t *testing.T) {
 	wantDeath(t, seen, Death{to, w.Boot(), Gone})
 }
 
-// TestSameProcessIsWatchedOn: a connection may end for other reasons.
-func TestSameProcessIsWatchedOn(t *testing.T) {
+// TestWatchResumesWithSameProcess: a connection may end for other reasons.
+func TestWatchResumesWithSameProcess(t *testing.T) {
 	var faults transporttest.Net
-	cfg := config()
+	cfg := testConfig()
 	cfg.Dial = faults.Dial
-	n1, n2 := listen(t, "n1/a", cfg), listen(t, "n2/b", config())
+	n1, n2 := listen(t, "n1/a", cfg), listen(t, "n2/b", testConfig())
 	_, seen := observe(t, n1, n2.self())
 	watched := func(c *conn) bool { return c.kind == KindWatch }
 	n2.closeConns(watched)
@@ -178,15 +178,18 @@ func TestSameProcessIsWatchedOn(t *testing.T) {
 	wantDeath(t, seen, Death{Peer{"n2/b", n2.Addr()}, n2.Boot(), Gone})
 }
 
-// TestUnclearEndIsNotDeath: a process that does not answer, or answers as another, is
+// TestInconclusiveRedialIsNotDeath: a process that does not answer, or answers as another, is
 // not known to be dead.
-func TestUnclearEndIsNotDeath(t *testing.T) {
+func TestInconclusiveRedialIsNotDeath(t *testing.T) {
 	for name, second := range map[string]func(net.Conn){
-		"silent":         func(c net.Conn) { _, _ = readHello(c); wantEnd(t, c) },
-		"another server": func(c net.Conn) { _, _ = readHello(c); _ = answer{WrongServer, cluster1, "n9/z", "x"}.write(c) },
-		"garbage":        func(c net.Conn) { _, _ = readHello(c); _, _ = c.Write([]byte("HTTP/1.1 400 Bad Request\r\n\r\n")) },
+		"silent": func(c net.Conn) { _, _ = readHello(c); wantHangup(t, c) },
+		"another server": func(c net.Conn) {
+			_, _ = readHello(c)
+			_ = helloReply{WrongServer, testClusterID, "n9/z", "x"}.write(c)
+		},
+		"garbage": func(c net.Conn) { _, _ = readHello(c); _, _ = c.Write([]byte("HTTP/1.1 400 Bad Request\r\n\r\n")) },
 	} {
-		cfg := config()
+		cfg := testConfig()
 		cfg.HandshakeTimeout = 100 * time.Millisecond
 		n1 := listen(t, "n1/a", cfg)
 		dials := 0
@@ -196,7 +199,7 @@ func TestUnclearEndIsNotDeath(t *testing.T) {
 				return
 			}
 			_, _ = readHello(c)
-			_ = answer{0, cluster1, "n2/b", "boot"}.write(c)
+			_ = helloReply{0, testClusterID, "n2/b", "boot"}.write(c)
 		})
 		_, seen := observe(t, n1, Peer{"n2/b", addr})
 		select {
@@ -204,15 +207,15 @@ func TestUnclearEndIsNotDeath(t *testing.T) {
 			if o.err == nil {
 				t.Errorf("%s: observed %+v", name, o.death)
 			}
-		case <-within(t).Done():
+		case <-testContext(t).Done():
 			t.Errorf("%s: still watching", name)
 		}
 	}
 }
 
 func TestWatchEndsWithItsContext(t *testing.T) {
-	n1, n2 := listen(t, "n1/a", config()), listen(t, "n2/b", config())
-	w, err := n1.Watch(within(t), n2.self())
+	n1, n2 := listen(t, "n1/a", testConfig()), listen(t, "n2/b", testConfig())
+	w, err := n1.Watch(testContext(t), n2.self())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -221,7 +224,7 @@ func TestWatchEndsWithItsContext(t *testing.T) {
 	if _, err := w.Wait(ctx); !errors.Is(err, context.Canceled) {
 		t.Errorf("wait: %v", err)
 	}
-	if _, err := n1.Watch(within(t), Peer{"n2/wiped", n2.Addr()}); err == nil {
+	if _, err := n1.Watch(testContext(t), Peer{"n2/wiped", n2.Addr()}); err == nil {
 		t.Error("watched another server")
 	}
 }

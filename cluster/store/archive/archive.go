@@ -19,8 +19,8 @@ const (
 	// DefaultBytes is the default of Config.Bytes.
 	DefaultBytes = 8 << 30
 
-	loadWithin  = 10 * time.Second
-	closeWithin = 2 * time.Second
+	loadTimeout  = 10 * time.Second
+	closeTimeout = 2 * time.Second
 	// flushPollInterval is how often Flush checks whether the writer has failed.
 	flushPollInterval = time.Second
 )
@@ -30,8 +30,8 @@ type Span = segment.Span
 
 type spans = segment.Spans
 
-// byWorth has the series in the order in which they are written and fetched. They give up room in the opposite order.
-var byWorth = [fsm.SeriesCount]fsm.Series{fsm.SeriesFailed, fsm.SeriesSucceeded, fsm.SeriesValues}
+// seriesByPriority has the series in the order in which they are written and fetched. They give up room in the opposite order.
+var seriesByPriority = [fsm.SeriesCount]fsm.Series{fsm.SeriesFailed, fsm.SeriesSucceeded, fsm.SeriesValues}
 
 // Config configures an Archive.
 type Config struct {
@@ -72,59 +72,59 @@ func DefaultConfig() Config {
 
 // Archive is one master's copy of the archive. It is safe for concurrent use.
 type Archive struct {
-	cfg      Config
-	readOnly bool
-	cancel   context.CancelFunc
-	done     chan struct{}
-	bell     chan struct{}   // there is a batch to write
-	flushes  chan chan error // asks the writer to sync
+	cfg           Config
+	readOnly      bool
+	cancel        context.CancelFunc
+	done          chan struct{}
+	wakeup        chan struct{}   // there is a batch to write
+	flushRequests chan chan error // asks the writer to sync
 	// Slots for searches. Lookups by id have their own, so that they do not wait for long searches.
-	searches, lookups chan *reader
-	serving           chan *reader // slots for other masters, whose own searches hold a slot while they wait
-	backfill          *backfill.Loop
-	adding            chanmutex.Mutex // held while a file is fetched or imported, so that no record arrives twice
+	searchSlots, lookupSlots chan *blockReader
+	peerSlots                chan *blockReader // slots for other masters, whose own searches hold a slot while they wait
+	backfill                 *backfill.Loop
+	addFileMu                chanmutex.Mutex // held while a file is fetched or imported, so that no record arrives twice
 
-	mu       sync.Mutex // never held during I/O
-	loaded   bool
-	state    fsm.Archive
-	now      int64     // the table's time
-	nowAt    time.Time // when it was that
-	series   [fsm.SeriesCount]series
-	erased   erased
-	backlog  int   // bytes in batches
-	bytes    int64 // in files
-	limit    int64
-	squeezed bool // the limit comes from a lack of free space
-	dropped  uint64
-	ledger   ledger
-	offers   []offer // from the last survey, those that Export can read
-	err      error
-	busyAt   time.Time // when the writer last made progress; zero: it is idle
-	rawAt    time.Time // when the writer last had no time to compress
+	mu             sync.Mutex // never held during I/O
+	loaded         bool
+	state          fsm.Archive
+	stateTime      int64     // the table's time
+	stateTimeAt    time.Time // when it was that
+	series         [fsm.SeriesCount]seriesState
+	erased         erasedSet
+	backlogBytes   int   // bytes in batches
+	diskBytes      int64 // in files
+	limitBytes     int64
+	diskLimited    bool // the limit comes from a lack of free space
+	dropped        uint64
+	ledger         ledger
+	offers         []peerOffer // from the last survey, those that Export can read
+	err            error
+	lastProgressAt time.Time // when the writer last made progress; zero: it is idle
+	lastRawWriteAt time.Time // when the writer last had no time to compress
 
-	valueBacklog int64        // bytes of the values in batches, which are in the table's files
-	spareUnread  []unreadTask // empty, for its memory
+	valueBacklogBytes int64        // bytes of the values in batches, which are in the table's files
+	spareUnread       []unreadTask // empty, for its memory
 }
 
-// series is the state of one fsm.Series.
-type series struct {
-	files    []*file  // by their last numbers
-	batches  []*batch // not in a file yet, oldest first
-	found    spans    // what the files had at the start: the log brings some of it again
-	unopened []*file  // that a read error has kept from being loaded
-	evicted  summary  // of the files that were removed for room since the start
+// seriesState is the state of one fsm.Series.
+type seriesState struct {
+	files          []*archiveFile // by their last numbers
+	batches        []*recordBatch // not in a file yet, oldest first
+	foundAtStartup spans          // what the files had at the start: the log brings some of it again
+	unopened       []*archiveFile // that a read error has kept from being loaded
+	evicted        fileSummary    // of the files that were removed for room since the start
 }
 
 func newArchive(cfg Config) *Archive {
 	a := &Archive{
-		cfg: cfg, limit: cfg.Bytes, done: make(chan struct{}), bell: make(chan struct{}, 1), flushes: make(chan chan error),
-		searches: make(chan *reader, readers), lookups: make(chan *reader, readers), serving: make(chan *reader, readers),
-		backfill: backfill.NewLoop(), adding: chanmutex.New(),
+		cfg: cfg, limitBytes: cfg.Bytes, done: make(chan struct{}), wakeup: make(chan struct{}, 1), flushRequests: make(chan chan error),
+		searchSlots: make(chan *blockReader, readersPerPool), lookupSlots: make(chan *blockReader, readersPerPool), peerSlots: make(chan *blockReader, readersPerPool),
+		backfill: backfill.NewLoop(), addFileMu: chanmutex.New(),
 	}
-	for range readers {
-		a.searches <- new(reader)
-		a.lookups <- new(reader)
-		a.serving <- new(reader)
+	for range readersPerPool {
+		a.searchSlots <- new(blockReader)
+		a.lookupSlots <- new(blockReader)
+		a.peerSlots <- new(blockReader)
 	}
 	return a
 }
@@ -134,30 +134,30 @@ func Open(cfg Config) *Archive {
 	a := newArchive(cfg)
 	ctx, cancel := context.WithCancel(context.Background())
 	a.cancel = cancel
-	tried := make(chan struct{})
+	loadAttempted := make(chan struct{})
 	go func() {
 		defer close(a.done)
 		w := writer{Archive: a}
-		if !w.start(ctx, sync.OnceFunc(func() { close(tried) })) {
+		if !w.loadWithRetry(ctx, sync.OnceFunc(func() { close(loadAttempted) })) {
 			return
 		}
 		var wg sync.WaitGroup
-		wg.Go(func() { a.keep(ctx) })
+		wg.Go(func() { a.runMaintenance(ctx) })
 		wg.Go(func() { a.backfill.Run(ctx, cfg.PollInterval, (&fetcher{Archive: a}).fetchMissing) })
 		w.run(ctx)
 		wg.Wait()
 	}()
-	await(tried, loadWithin)
+	waitWithTimeout(loadAttempted, loadTimeout)
 	return a
 }
 
-func await(done <-chan struct{}, within time.Duration) bool {
-	late := time.NewTimer(within)
-	defer late.Stop()
+func waitWithTimeout(done <-chan struct{}, timeout time.Duration) bool {
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
 	select {
 	case <-done:
 		return true
-	case <-late.C:
+	case <-timer.C:
 		return false
 	}
 }
@@ -166,7 +166,7 @@ func await(done <-chan struct{}, within time.Duration) bool {
 // successful Flush.
 func (a *Archive) Close() {
 	a.cancel()
-	if !await(a.done, closeWithin) {
+	if !waitWithTimeout(a.done, closeTimeout) {
 		a.cfg.Logger.Warn("archive not completely written before the stop: the next start continues from the log", slog.String("dir", a.cfg.Dir))
 	}
 }
@@ -177,7 +177,7 @@ func (a *Archive) Flush(ctx context.Context) error {
 	poll := time.NewTicker(flushPollInterval)
 	defer poll.Stop()
 	result := make(chan error, 1)
-	requests := a.flushes
+	requests := a.flushRequests
 	for {
 		select {
 		case requests <- result:
@@ -186,7 +186,7 @@ func (a *Archive) Flush(ctx context.Context) error {
 			return err
 		case <-poll.C:
 			a.mu.Lock()
-			err := a.failure()
+			err := a.writerError()
 			a.mu.Unlock()
 			if err != nil {
 				return err
@@ -200,22 +200,22 @@ func (a *Archive) Flush(ctx context.Context) error {
 }
 
 // Record takes in what an entry has archived, with the state and time of the table after it. It does not wait.
-func (a *Archive) Record(done *fsm.Applied, state fsm.Archive, now int64) {
+func (a *Archive) Record(applied *fsm.Applied, state fsm.Archive, now int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, part := range done.Values {
+	for _, part := range applied.Values {
 		a.addValue(part)
 	}
 	numbers := a.state.Counts
 	numbers[fsm.SeriesValues] = state.Counts[fsm.SeriesValues]
-	for i := 0; i < len(done.Events) && numbers != state.Counts; i++ {
-		if e := &done.Events[i]; e.Archived {
+	for i := 0; i < len(applied.Events) && numbers != state.Counts; i++ {
+		if e := &applied.Events[i]; e.Archived {
 			series := fsm.SeriesOf(e.Task)
 			numbers[series]++
 			a.addTask(series, e, numbers[series])
 		}
 	}
-	a.moveTo(state, now)
+	a.setState(state, now)
 }
 
 // ResetState says that the table was replaced. The records that were passed over are missing.
@@ -223,20 +223,20 @@ func (a *Archive) ResetState(state fsm.Archive, now int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if state.Origin != a.state.Origin { // a restore brings its own deletions
-		a.erased = erased{}
+		a.erased = erasedSet{}
 	}
-	a.moveTo(state, now)
+	a.setState(state, now)
 	a.backfill.Restart()
 }
 
-func (a *Archive) moveTo(state fsm.Archive, now int64) {
-	a.state, a.now, a.nowAt = state, now, time.Now()
+func (a *Archive) setState(state fsm.Archive, now int64) {
+	a.state, a.stateTime, a.stateTimeAt = state, now, time.Now()
 	if state.Erased > a.erased.total {
 		a.erased.update(&state)
 	}
 }
 
-func (a *Archive) batchFor(s *series, number uint64) *batch {
+func (a *Archive) batchFor(s *seriesState, number uint64) *recordBatch {
 	if n := len(s.batches); n > 0 && !s.batches[n-1].closed {
 		if s.batches[n-1].To+1 == number {
 			return s.batches[n-1]
@@ -244,39 +244,39 @@ func (a *Archive) batchFor(s *series, number uint64) *batch {
 		a.closeBatch(s.batches[n-1])
 	}
 	b := newBatch(Span{From: number, To: number})
-	b.began, b.erased = time.Now(), a.erased.total
+	b.startTime, b.erasureCount = time.Now(), a.erased.total
 	s.batches = append(s.batches, b)
 	return b
 }
 
-func (a *Archive) closeBatch(b *batch) {
+func (a *Archive) closeBatch(b *recordBatch) {
 	b.closed = true
 	a.wakeWriter()
 }
 
 func (a *Archive) wakeWriter() {
 	select {
-	case a.bell <- struct{}{}:
+	case a.wakeup <- struct{}{}:
 	default:
 	}
 }
 
-func (a *Archive) current() bool { return a.cfg.IsCurrent == nil || a.cfg.IsCurrent() }
+func (a *Archive) isStateCurrent() bool { return a.cfg.IsCurrent == nil || a.cfg.IsCurrent() }
 
-// insert adds a file, or puts it in its place again after it has grown. With mu held.
-func (a *Archive) insert(f *file) {
+// insertFile adds a file, or puts it in its place again after it has grown. With mu held.
+func (a *Archive) insertFile(f *archiveFile) {
 	s := &a.series[f.series]
 	if i := slices.Index(s.files, f); i >= 0 {
 		s.files = slices.Delete(s.files, i, i+1)
 	} else {
-		a.bytes += f.size
+		a.diskBytes += f.size
 	}
-	i, _ := slices.BinarySearchFunc(s.files, f, func(x, y *file) int { return cmp.Compare(x.covers.Last(), y.covers.Last()) })
+	i, _ := slices.BinarySearchFunc(s.files, f, func(x, y *archiveFile) int { return cmp.Compare(x.covers.Last(), y.covers.Last()) })
 	s.files = slices.Insert(s.files, i, f)
 }
 
-// have returns the numbers that readable files and batches cover.
-func (s *series) have() spans {
+// coveredSpans returns the numbers that readable files and batches cover.
+func (s *seriesState) coveredSpans() spans {
 	var all []Span
 	for _, f := range s.files {
 		if !f.unreadable {
@@ -303,44 +303,44 @@ type Stats struct {
 }
 
 var (
-	errHangs  = errors.New("the disk does not answer")
-	errClosed = errors.New("the archive is closed")
+	errDiskHung = errors.New("the disk does not answer")
+	errClosed   = errors.New("the archive is closed")
 )
 
-// failure returns why the writer makes no progress, or nil if it works. With mu held.
-func (a *Archive) failure() error {
-	if a.stalledFor(a.cfg.HangTimeout) {
-		return errHangs
+// writerError returns why the writer makes no progress, or nil if it works. With mu held.
+func (a *Archive) writerError() error {
+	if a.isStalledFor(a.cfg.HangTimeout) {
+		return errDiskHung
 	}
 	return a.err
 }
 
-// stalledFor reports whether the writer is busy, and has made no progress for this long. With mu held.
-func (a *Archive) stalledFor(d time.Duration) bool {
-	return !a.busyAt.IsZero() && time.Since(a.busyAt) >= d
+// isStalledFor reports whether the writer is busy, and has made no progress for this long. With mu held.
+func (a *Archive) isStalledFor(d time.Duration) bool {
+	return !a.lastProgressAt.IsZero() && time.Since(a.lastProgressAt) >= d
 }
 
 // Stats returns the present figures.
 func (a *Archive) Stats() Stats {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	st := Stats{Retain: time.Duration(a.state.Retain), Bytes: a.bytes, Limit: a.limit, Dropped: a.dropped, LostAt: a.ledger.LostAt, Err: a.failure()}
-	for which := range fsm.SeriesCount {
-		s := &a.series[which]
-		var all bounds
+	st := Stats{Retain: time.Duration(a.state.Retain), Bytes: a.diskBytes, Limit: a.limitBytes, Dropped: a.dropped, LostAt: a.ledger.LostAt, Err: a.writerError()}
+	for seriesID := range fsm.SeriesCount {
+		s := &a.series[seriesID]
+		var all recordBounds
 		for _, f := range s.files {
-			all.join(&f.bounds)
+			all.merge(&f.recordBounds)
 		}
 		for _, b := range s.batches {
-			all.join(&b.bounds)
+			all.merge(&b.recordBounds)
 		}
-		if expired := a.expired(); all.finished.max > expired {
-			st.Tasks[which], st.Oldest[which] = all.count, time.Unix(0, int64(max(all.finished.min, expired)))
+		if expired := a.expiryCutoff(); all.finished.max > expired {
+			st.Tasks[seriesID], st.Oldest[seriesID] = all.count, time.Unix(0, int64(max(all.finished.min, expired)))
 		}
-		if until := a.ledger.EvictedUntil[which]; until > a.expired() && a.ledger.Floor[which] > a.erased.all[which] {
-			st.ShortUntil[which] = time.Unix(0, int64(until))
+		if until := a.ledger.EvictedUntil[seriesID]; until > a.expiryCutoff() && a.ledger.Floor[seriesID] > a.erased.allUpTo[seriesID] {
+			st.ShortUntil[seriesID] = time.Unix(0, int64(until))
 		}
-		st.Missing += a.missing(which).Count()
+		st.Missing += a.missingSpans(seriesID).Count()
 	}
 	return st
 }

@@ -18,14 +18,14 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-func TestFiltersFindWhatTheTableFound(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestFiltersMatchSameTasksAsStateMachine(t *testing.T) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		dir := t.TempDir()
 		a := w.open(w.config(dir))
 		var middle int64
 		for round := range 6 {
-			w.run("fast", 1000, 300)
-			w.run("slow", 150, 20)
+			w.runTasks("fast", 1000, 300)
+			w.runTasks("slow", 150, 20)
 			if round == 2 {
 				middle = time.Now().UnixNano()
 			}
@@ -56,7 +56,7 @@ func TestFiltersFindWhatTheTableFound(t *testing.T) {
 		check := func(when string, a *Archive) {
 			t.Helper()
 			for i, f := range filters {
-				got, incomplete := find(t, a, Query{Filter: f, Limit: 777})
+				got, incomplete := findAll(t, a, Query{Filter: f, Limit: 777})
 				if !slices.Equal(got, want[i]) || incomplete {
 					t.Errorf("%s, %v: %d tasks, want %d; incomplete: %v", when, f, len(got), len(want[i]), incomplete)
 				}
@@ -71,10 +71,10 @@ func TestFiltersFindWhatTheTableFound(t *testing.T) {
 				t.Errorf("%s (-table +archive):\n%s", when, diff)
 			}
 		}
-		w.keep("fast", 2000) // the queues' ids interleave in the files
-		w.keep("slow", 0)
+		w.setRetainCount("fast", 2000) // the queues' ids interleave in the files
+		w.setRetainCount("slow", 0)
 		time.Sleep(2 * time.Hour)
-		w.keep("fast", 0)
+		w.setRetainCount("fast", 0)
 		check("at once", a)
 		a.Close()
 		check("after a restart", w.open(w.config(dir)))
@@ -86,11 +86,11 @@ func TestFiltersFindWhatTheTableFound(t *testing.T) {
 	})
 }
 
-func TestSearchThatRunsOutOfTimeContinues(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestTimedOutSearchCanResume(t *testing.T) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		a := w.open(w.config(t.TempDir()))
-		w.keep("q", 0)
-		w.run("q", 4000, 200)
+		w.setRetainCount("q", 0)
+		w.runTasks("q", 4000, 200)
 		q := Query{High: 4000, Limit: 10, For: time.Second, Match: func(task *fsm.Task) bool {
 			time.Sleep(time.Millisecond)
 			return task.ID == 3
@@ -98,31 +98,31 @@ func TestSearchThatRunsOutOfTimeContinues(t *testing.T) {
 		if found, err := a.Search(t.Context(), q); err != nil || !found.TimedOut || found.Low <= 3 || found.Low > 4000 {
 			t.Errorf("%+v, %v", found, err)
 		}
-		if ids, _ := find(t, a, q); !slices.Equal(ids, []uint64{3}) {
+		if ids, _ := findAll(t, a, q); !slices.Equal(ids, []uint64{3}) {
 			t.Errorf("found %v", ids)
 		}
 	})
 }
 
-func TestReplayAfterACrashAddsWhatWasLost(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestReplayAfterCrashRestoresLostRecords(t *testing.T) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		dir, crashed := t.TempDir(), t.TempDir()
 		a := w.open(w.config(dir))
-		w.keep("q", 0)
-		w.run("q", 3000, 300)
+		w.setRetainCount("q", 0)
+		w.runTasks("q", 3000, 300)
 		mustFlush(t, a)
 		if err := os.CopyFS(crashed, os.DirFS(dir)); err != nil {
 			t.Fatal(err)
 		}
-		for _, path := range files(t, crashed) {
-			change(t, path, func(b []byte) []byte { return b[:len(b)*2/3] })
+		for _, path := range archivePaths(t, crashed) {
+			editFile(t, path, func(b []byte) []byte { return b[:len(b)*2/3] })
 		}
 		again := Open(w.config(crashed))
 		defer again.Close()
 		for _, record := range w.log {
 			record(again)
 		}
-		wantAll(t, again, 3000)
+		wantTaskCount(t, again, 3000)
 		if s := again.Stats(); s.Tasks != [...]uint64{2400, 600, 0} {
 			t.Errorf("records were stored twice: %+v", s)
 		}
@@ -130,47 +130,47 @@ func TestReplayAfterACrashAddsWhatWasLost(t *testing.T) {
 }
 
 func TestMissingRecordsAreFetched(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		first := w.open(w.config(t.TempDir()))
-		w.keep("q", 0)
-		w.run("q", 2000, 300)
-		w.run("q", 2, 700<<10) // more than one call carries
+		w.setRetainCount("q", 0)
+		w.runTasks("q", 2000, 300)
+		w.runTasks("q", 2, 700<<10) // more than one call carries
 		cfg := w.config(t.TempDir())
-		link := &link{Archive: first}
+		link := &flakyPeer{Archive: first}
 		link.down.Store(true)
 		cfg.Peers = link.peers
 		second := w.open(cfg)
 		time.Sleep(time.Minute)
-		if _, incomplete := find(t, second, Query{}); !incomplete || second.Stats().Missing != 2002 || second.Backfill().Done {
+		if _, incomplete := findAll(t, second, Query{}); !incomplete || second.Stats().Missing != 2002 || second.Backfill().Done {
 			t.Fatalf("a new master does not say what it lacks: %+v", second.Stats())
 		}
 		link.down.Store(false)
-		w.run("q", 500, 300)
+		w.runTasks("q", 500, 300)
 		time.Sleep(2 * time.Second)
-		if wantAll(t, second, 2502); !second.Backfill().Done {
+		if wantTaskCount(t, second, 2502); !second.Backfill().Done {
 			t.Errorf("the copy is %+v", second.Backfill())
 		}
 	})
 }
 
-func TestDamageIsFoundAndRepaired(t *testing.T) {
+func TestCorruptionIsDetectedAndRepaired(t *testing.T) {
 	for name, at := range map[string]func(size int) int{
 		"header": func(int) int { return 3 }, "filter": func(int) int { return 90 }, "records": func(size int) int { return size / 2 },
 		"directory": func(size int) int { return size - 130 }, "end": func(size int) int { return size - 1 },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(t *testing.T, w *world) {
+			withTestEnv(t, func(t *testing.T, w *testEnv) {
 				good, cfg := w.open(w.config(t.TempDir())), w.config(t.TempDir())
-				cfg.Peers, cfg.VerifyInterval = peers(good), 2*time.Hour
+				cfg.Peers, cfg.VerifyInterval = staticPeers(good), 2*time.Hour
 				var reported atomic.Bool
 				cfg.OnCorruption = func(string, error) { reported.Store(true) }
 				a := w.open(cfg)
-				w.keep("q", 0)
-				w.run("q", 3000, 300)
+				w.setRetainCount("q", 0)
+				w.runTasks("q", 3000, 300)
 				time.Sleep(70 * time.Minute)
-				change(t, files(t, cfg.Dir)[1], func(b []byte) []byte { b[at(len(b))] ^= 4; return b })
+				editFile(t, archivePaths(t, cfg.Dir)[1], func(b []byte) []byte { b[at(len(b))] ^= 4; return b })
 				time.Sleep(2 * time.Hour)
-				wantAll(t, a, 3000)
+				wantTaskCount(t, a, 3000)
 				if name == "records" && !reported.Load() {
 					t.Error("the damage was not reported")
 				}
@@ -179,70 +179,70 @@ func TestDamageIsFoundAndRepaired(t *testing.T) {
 	}
 }
 
-func TestDeletedTasksLeaveTheFiles(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestDeletedTasksAreRemovedFromFiles(t *testing.T) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		cfg := w.config(t.TempDir())
 		a := w.open(cfg)
-		w.keep("q", 0)
-		w.keep("gone", 0)
-		w.run("q", 100, 30)
-		w.run("gone", 50, 30)
+		w.setRetainCount("q", 0)
+		w.setRetainCount("gone", 0)
+		w.runTasks("q", 100, 30)
+		w.runTasks("gone", 50, 30)
 		w.erase(7, 10)
-		w.do(&fsmpb.Command{Kind: &fsmpb.Command_DeleteQueue{DeleteQueue: &fsmpb.DeleteQueue{Queue: "gone", Archived: true}}})
-		w.keep("gone", 0)
-		w.run("gone", 5, 30) // of a new queue with that name
+		w.apply(&fsmpb.Command{Kind: &fsmpb.Command_DeleteQueue{DeleteQueue: &fsmpb.DeleteQueue{Queue: "gone", Archived: true}}})
+		w.setRetainCount("gone", 0)
+		w.runTasks("gone", 5, 30) // of a new queue with that name
 		seen := 0
-		if find(t, a, Query{Match: func(*fsm.Task) bool { seen++; return false }}); seen != 103 {
+		if findAll(t, a, Query{Match: func(*fsm.Task) bool { seen++; return false }}); seen != 103 {
 			t.Errorf("Match sees %d tasks, so the output of deleted ones would stay", seen)
 		}
-		wantAll(t, a, 103)
+		wantTaskCount(t, a, 103)
 		time.Sleep(2 * time.Hour)
-		wantAll(t, a, 103)
+		wantTaskCount(t, a, 103)
 		onDisk, err := OpenReadOnly(cfg.Dir)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if ids, _ := find(t, onDisk, Query{}); len(ids) != 103 || slices.Contains(ids, 7) {
+		if ids, _ := findAll(t, onDisk, Query{}); len(ids) != 103 || slices.Contains(ids, 7) {
 			t.Errorf("%d tasks are on disk: %v", len(ids), ids)
 		}
 	})
 }
 
 func TestTasksExpire(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		cfg := w.config(t.TempDir())
 		var current atomic.Bool
 		cfg.IsCurrent = current.Load
 		a := w.open(cfg)
-		w.retain(3 * fsm.Hour)
-		w.keep("q", 0)
-		w.run("q", 100, 30)
+		w.setArchiveRetention(3 * fsm.Hour)
+		w.setRetainCount("q", 0)
+		w.runTasks("q", 100, 30)
 		time.Sleep(2 * time.Hour)
-		w.run("q", 10, 30)
-		wantAll(t, a, 110)
+		w.runTasks("q", 10, 30)
+		wantTaskCount(t, a, 110)
 		time.Sleep(90 * time.Minute)
-		wantAll(t, a, 10)
-		if n := len(files(t, cfg.Dir)); n != 4 {
+		wantTaskCount(t, a, 10)
+		if n := len(archivePaths(t, cfg.Dir)); n != 4 {
 			t.Errorf("%d files: a table that may be out of date has had some removed", n)
 		}
 		current.Store(true)
 		time.Sleep(time.Minute)
-		if n := len(files(t, cfg.Dir)); n != 2 {
+		if n := len(archivePaths(t, cfg.Dir)); n != 2 {
 			t.Errorf("%d files, want the 2 newer ones", n)
 		}
-		w.retain(0)
+		w.setArchiveRetention(0)
 		time.Sleep(time.Minute)
-		if wantAll(t, a, 0); len(files(t, cfg.Dir)) > 0 {
+		if wantTaskCount(t, a, 0); len(archivePaths(t, cfg.Dir)) > 0 {
 			t.Error("files are left of an archive that is off")
 		}
 	})
 }
 
-func TestSuccessesMakeRoomFirst(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		roomy, cfg := w.open(w.config(t.TempDir())), w.config(t.TempDir())
+func TestSucceededTasksAreEvictedFirst(t *testing.T) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
+		large, cfg := w.open(w.config(t.TempDir())), w.config(t.TempDir())
 		var full atomic.Bool
-		cfg.Bytes, cfg.Peers = 2<<20, peers(roomy)
+		cfg.Bytes, cfg.Peers = 2<<20, staticPeers(large)
 		cfg.Space = func(int64) (int64, int64, error) {
 			if full.Load() {
 				return 1 << 40, 1 << 20, nil
@@ -250,15 +250,15 @@ func TestSuccessesMakeRoomFirst(t *testing.T) {
 			return 1 << 40, 1 << 30, nil
 		}
 		a := w.open(cfg)
-		w.keep("q", 0)
-		w.run("q", 6000, 1000)
+		w.setRetainCount("q", 0)
+		w.runTasks("q", 6000, 1000)
 		time.Sleep(5 * time.Minute)
-		ids, incomplete := find(t, a, Query{})
+		ids, incomplete := findAll(t, a, Query{})
 		if s := a.Stats(); s.Bytes > cfg.Bytes || s.Tasks[fsm.SeriesFailed] != 1200 || s.Tasks[fsm.SeriesSucceeded] > 2800 || len(ids) != 6000 || incomplete || !s.LostAt.IsZero() {
 			t.Errorf("%+v; incomplete: %v", s, incomplete)
 		}
 		full.Store(true)
-		w.run("q", 10, 10)
+		w.runTasks("q", 10, 10)
 		time.Sleep(5 * time.Minute)
 		if s := a.Stats(); s.Bytes > 1<<20 || s.Bytes < 1<<19 || s.LostAt.IsZero() {
 			t.Errorf("on a full disk: %+v", s)
@@ -271,21 +271,21 @@ func TestSuccessesMakeRoomFirst(t *testing.T) {
 	})
 }
 
-func TestBurstOfOneEntry(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestBurstFromOneEntryIsNotDropped(t *testing.T) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		cfg, slow := w.config(t.TempDir()), make(chan struct{})
 		cfg.BeforeWrite = func() error { <-slow; return nil }
 		a := w.open(cfg)
-		w.run("q", 500, 64<<10)
-		if w.keep("q", 0); !a.IsBehind() || a.Stats().Dropped != 0 {
+		w.runTasks("q", 500, 64<<10)
+		if w.setRetainCount("q", 0); !a.IsBehind() || a.Stats().Dropped != 0 {
 			t.Errorf("behind: %v, %+v", a.IsBehind(), a.Stats())
 		}
-		if time.Sleep(stallsAfter); a.IsBehind() {
+		if time.Sleep(stallTimeout); a.IsBehind() {
 			t.Error("ticks would wait for a writer that has stalled")
 		}
 		close(slow)
 		mustFlush(t, a)
-		wantAll(t, a, 500)
+		wantTaskCount(t, a, 500)
 	})
 }
 
@@ -298,43 +298,43 @@ func mustFlush(t *testing.T, a *Archive) {
 
 // Each write takes longer than the leader delays its ticks, and all of them far longer than a hung disk is waited for.
 func TestSlowDiskLosesNothing(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		cfg := w.config(t.TempDir())
 		var slow atomic.Bool
 		slow.Store(true)
 		cfg.BeforeWrite = func() error {
 			if slow.Load() {
-				time.Sleep(2 * stallsAfter)
+				time.Sleep(2 * stallTimeout)
 			}
 			return nil
 		}
 		a := w.open(cfg)
-		w.keep("q", 0)
-		w.run("q", 300, 64<<10)
-		time.Sleep(stallsAfter + time.Second)
-		w.run("q", 300, 64<<10)
-		began := time.Now()
+		w.setRetainCount("q", 0)
+		w.runTasks("q", 300, 64<<10)
+		time.Sleep(stallTimeout + time.Second)
+		w.runTasks("q", 300, 64<<10)
+		start := time.Now()
 		mustFlush(t, a)
-		if took := time.Since(began); took < cfg.HangTimeout {
+		if took := time.Since(start); took < cfg.HangTimeout {
 			t.Errorf("the flush has taken only %v", took)
 		}
 		slow.Store(false)
 		if s := a.Stats(); s.Dropped > 0 || s.Bytes == 0 || a.IsBehind() {
 			t.Errorf("after the flush: %+v", s)
 		}
-		wantAll(t, a, 600)
+		wantTaskCount(t, a, 600)
 	})
 }
 
-func TestDiskThatHangsOrFails(t *testing.T) {
+func TestRecoversFromHungOrFailingDisk(t *testing.T) {
 	for _, hangs := range []bool{true, false} {
-		inWorld(t, func(t *testing.T, w *world) {
+		withTestEnv(t, func(t *testing.T, w *testEnv) {
 			good, cfg := w.open(w.config(t.TempDir())), w.config(t.TempDir())
 			var logged bytes.Buffer
 			cfg.Logger = slog.New(slog.NewTextHandler(&logged, nil))
 			cfg.HangTimeout = 0
-			broken, mend := context.WithCancel(context.Background())
-			cfg.Peers, cfg.BeforeWrite = peers(good), func() error {
+			broken, repair := context.WithCancel(context.Background())
+			cfg.Peers, cfg.BeforeWrite = staticPeers(good), func() error {
 				if hangs {
 					<-broken.Done()
 				} else if broken.Err() == nil {
@@ -343,10 +343,10 @@ func TestDiskThatHangsOrFails(t *testing.T) {
 				return nil
 			}
 			a := w.open(cfg)
-			w.keep("q", 0)
-			began := time.Now()
-			w.run("q", 600, 60<<10)
-			if took := time.Since(began); took > time.Second {
+			w.setRetainCount("q", 0)
+			start := time.Now()
+			w.runTasks("q", 600, 60<<10)
+			if took := time.Since(start); took > time.Second {
 				t.Errorf("the entries waited for %v", took)
 			}
 			time.Sleep(time.Minute)
@@ -357,10 +357,10 @@ func TestDiskThatHangsOrFails(t *testing.T) {
 			if s.Err == nil || s.Missing == 0 || s.Missing != s.Dropped || s.Tasks[fsm.SeriesFailed] != 120 || s.Tasks[fsm.SeriesSucceeded]+s.Missing != 480 {
 				t.Errorf("hangs %v: %+v", hangs, s)
 			}
-			mend()
+			repair()
 			time.Sleep(5 * time.Minute)
 			synctest.Wait()
-			if wantAll(t, a, 600); a.Stats().Err != nil {
+			if wantTaskCount(t, a, 600); a.Stats().Err != nil {
 				t.Errorf("hangs %v: still %v", hangs, a.Stats().Err)
 			}
 			if bytes.Count(logged.Bytes(), []byte("tasks not archived")) != 1 {
@@ -371,60 +371,60 @@ func TestDiskThatHangsOrFails(t *testing.T) {
 }
 
 func TestLostArchiveOfTheOnlyMasterIsReported(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		w.keep("q", 0)
-		w.run("q", 10, 10)
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
+		w.setRetainCount("q", 0)
+		w.runTasks("q", 10, 10)
 		a := w.open(w.config(t.TempDir() + "/new")) // an existing directory without a ledger would excuse any loss
-		w.run("q", 5, 10)
+		w.runTasks("q", 5, 10)
 		time.Sleep(time.Minute)
-		if wantAll(t, a, 5); a.Stats().LostAt.IsZero() {
+		if wantTaskCount(t, a, 5); a.Stats().LostAt.IsZero() {
 			t.Error("the loss passes for expiry")
 		}
 	})
 }
 
-func TestTurningTheArchiveOffAndOnBringsNothingBack(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestReenablingArchiveRestoresNoRecords(t *testing.T) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		cfg := w.config(t.TempDir())
 		a, away := w.open(w.config(t.TempDir())), w.open(cfg)
-		w.keep("q", 0)
-		w.run("q", 100, 30)
+		w.setRetainCount("q", 0)
+		w.runTasks("q", 100, 30)
 		away.Close()
-		w.retain(0)
-		w.retain(fsm.DefaultArchiveFor)
+		w.setArchiveRetention(0)
+		w.setArchiveRetention(fsm.DefaultArchiveFor)
 		back := w.open(cfg)
-		w.run("q", 10, 30)
-		wantAll(t, a, 10)
-		wantAll(t, back, 10)
+		w.runTasks("q", 10, 30)
+		wantTaskCount(t, a, 10)
+		wantTaskCount(t, back, 10)
 		time.Sleep(2 * time.Minute)
 		wantOnDisk(t, cfg.Dir, 10)
 	})
 }
 
-func TestDeletionOutlastsTheTablesMemoryOfIt(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestDeletionPersistsAfterStateForgetsErasure(t *testing.T) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		cfg := w.config(t.TempDir())
 		a := w.open(cfg)
-		w.keep("q", 0)
-		w.run("q", 100, 30)
+		w.setRetainCount("q", 0)
+		w.runTasks("q", 100, 30)
 		w.erase(7)
 		for range 8 {
 			w.erase(slices.Repeat([]uint64{8}, fsm.KeepErasures/8)...)
 			time.Sleep(cfg.PollInterval)
 		}
 		a.Close()
-		wantAll(t, w.open(cfg), 98)
+		wantTaskCount(t, w.open(cfg), 98)
 	})
 }
 
-func TestFileThatCannotBeRewrittenHoldsUpNoOther(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestFailedRewriteDoesNotBlockOtherFiles(t *testing.T) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		cfg := w.config(t.TempDir())
 		w.open(cfg)
-		w.keep("q", 0)
-		w.run("q", 100, 30)
+		w.setRetainCount("q", 0)
+		w.runTasks("q", 100, 30)
 		time.Sleep(2 * time.Minute)
-		if err := os.Mkdir(files(t, cfg.Dir)[1]+unfinished, 0o700); err != nil {
+		if err := os.Mkdir(archivePaths(t, cfg.Dir)[1]+unfinishedSuffix, 0o700); err != nil {
 			t.Fatal(err)
 		}
 		w.erase(7, 10) // one of each series
@@ -433,8 +433,8 @@ func TestFileThatCannotBeRewrittenHoldsUpNoOther(t *testing.T) {
 	})
 }
 
-func TestErrorEndsWithoutNewRecords(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestDiskErrorClearsWithoutNewRecords(t *testing.T) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		cfg := w.config(t.TempDir())
 		var broken atomic.Bool
 		cfg.FileAge, cfg.BeforeWrite = time.Minute, func() error {
@@ -444,8 +444,8 @@ func TestErrorEndsWithoutNewRecords(t *testing.T) {
 			return nil
 		}
 		a := w.open(cfg)
-		w.keep("q", 0)
-		w.run("q", 10, 30)
+		w.setRetainCount("q", 0)
+		w.runTasks("q", 10, 30)
 		mustFlush(t, a)
 		for _, fails := range []bool{true, false} {
 			broken.Store(fails)
@@ -454,58 +454,58 @@ func TestErrorEndsWithoutNewRecords(t *testing.T) {
 				t.Errorf("the disk fails: %v; the error is %v", fails, err)
 			}
 		}
-		wantAll(t, a, 10)
+		wantTaskCount(t, a, 10)
 	})
 }
 
-func TestDeletedTasksAreNotMissed(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestDeletedTasksDoNotCountAsMissing(t *testing.T) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		whole, cfg := w.open(w.config(t.TempDir())), w.config(t.TempDir())
 		var current atomic.Bool
-		cfg.Peers, cfg.IsCurrent, cfg.RewriteInterval = peers(whole), current.Load, time.Hour
+		cfg.Peers, cfg.IsCurrent, cfg.RewriteInterval = staticPeers(whole), current.Load, time.Hour
 		behind := w.open(cfg)
-		w.keep("q", 0)
-		w.run("q", 1, 30)
+		w.setRetainCount("q", 0)
+		w.runTasks("q", 1, 30)
 		w.archives = []*Archive{whole}
-		w.run("q", 1, 30)
+		w.runTasks("q", 1, 30)
 		w.erase(1, 2)
 		time.Sleep(20 * time.Minute)
 		behind.ResetState(w.m.Archive(), time.Now().UnixNano())
 		w.archives = append(w.archives, behind)
-		w.run("q", 1, 30) // its file now has the first and the third
+		w.runTasks("q", 1, 30) // its file now has the first and the third
 		current.Store(true)
 		time.Sleep(5 * time.Minute)
-		wantAll(t, behind, 1)
+		wantTaskCount(t, behind, 1)
 	})
 }
 
 func TestSteadyDeletionsLeaveFewFiles(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		cfg := w.config(t.TempDir())
 		a := w.open(cfg)
-		w.keep("q", 0)
+		w.setRetainCount("q", 0)
 		for range 10 {
-			w.erase(w.run("q", 5, 30)[0])
+			w.erase(w.runTasks("q", 5, 30)[0])
 			time.Sleep(12 * time.Minute)
 		}
-		if got := files(t, cfg.Dir); len(got) != 4 {
+		if got := archivePaths(t, cfg.Dir); len(got) != 4 {
 			t.Errorf("after two hours: %v", got)
 		}
-		wantAll(t, a, 40)
+		wantTaskCount(t, a, 40)
 		wantOnDisk(t, cfg.Dir, 40)
 	})
 }
 
 func TestMergeDuringASearchOrACrash(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		cfg := w.config(t.TempDir())
-		w.keep("q", 0)
+		w.setRetainCount("q", 0)
 		for range 2 {
 			a := w.open(cfg)
-			w.run("q", 2, 30)
+			w.runTasks("q", 2, 30)
 			a.Close()
 		}
-		second := files(t, cfg.Dir)[1]
+		second := archivePaths(t, cfg.Dir)[1]
 		contents, err := os.ReadFile(second)
 		if err != nil {
 			t.Fatal(err)
@@ -517,10 +517,10 @@ func TestMergeDuringASearchOrACrash(t *testing.T) {
 			a := w.open(cfg)
 			s := a.newSearch(Query{High: 4})
 			time.Sleep(time.Minute)
-			s.reader = new(reader)
+			s.blockReader = new(blockReader)
 			s.run(t.Context())
-			if found := s.result(); len(found.Records) != 4 || found.Incomplete || len(files(t, cfg.Dir)) != 1 || a.Stats().Tasks[fsm.SeriesSucceeded] != 4 {
-				t.Errorf("%s: found %+v in %v; %+v", when, found, files(t, cfg.Dir), a.Stats())
+			if found := s.result(); len(found.Records) != 4 || found.Incomplete || len(archivePaths(t, cfg.Dir)) != 1 || a.Stats().Tasks[fsm.SeriesSucceeded] != 4 {
+				t.Errorf("%s: found %+v in %v; %+v", when, found, archivePaths(t, cfg.Dir), a.Stats())
 			}
 			a.Close()
 		}

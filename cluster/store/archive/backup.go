@@ -11,27 +11,27 @@ import (
 
 // Streams returns the records that this master or a reachable one has, and those that the cluster keeps, by the name of
 // their series. While this master lacks any, the fetcher keeps the offers up to date.
-func (a *Archive) Streams() (have, kept map[string]segment.Spans) {
+func (a *Archive) Streams() (available, retained map[string]segment.Spans) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	have, kept = map[string]spans{}, map[string]spans{}
-	for which := range fsm.SeriesCount {
-		name := seriesNames[which]
-		have[name] = a.series[which].have().Intersect(segment.Between(a.erased.all[which]+1, a.state.Counts[which]))
-		kept[name] = have[name].Plus(a.lacks(which)...)
+	available, retained = map[string]spans{}, map[string]spans{}
+	for seriesID := range fsm.SeriesCount {
+		name := seriesNames[seriesID]
+		available[name] = a.series[seriesID].coveredSpans().Intersect(segment.Between(a.erased.allUpTo[seriesID]+1, a.state.Counts[seriesID]))
+		retained[name] = available[name].Plus(a.absentSpans(seriesID)...)
 		for _, o := range a.offers {
-			have[name] = have[name].Plus(o.have[which].Intersect(kept[name])...)
+			available[name] = available[name].Plus(o.have[seriesID].Intersect(retained[name])...)
 		}
 	}
-	return have, kept
+	return available, retained
 }
 
 // Export returns blocks with the records from the beginning of a span up to last. It stops at about limit bytes.
 func (a *Archive) Export(ctx context.Context, stream string, want Span, limit int) (blocks []byte, last uint64, err error) {
-	var x reader
-	which := fsm.Series(slices.Index(seriesNames[:], stream))
+	var x blockReader
+	seriesID := fsm.Series(slices.Index(seriesNames[:], stream))
 	for want.From <= want.To && len(blocks) < limit && ctx.Err() == nil {
-		b, err := a.firstBatch(ctx, &x, which, want)
+		b, err := a.readFirstBatch(ctx, &x, seriesID, want)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -40,68 +40,68 @@ func (a *Archive) Export(ctx context.Context, stream string, want Span, limit in
 	return blocks, want.From - 1, ctx.Err()
 }
 
-// firstBatch returns the records at the beginning of a span, from another master if this one cannot read them.
-func (a *Archive) firstBatch(ctx context.Context, x *reader, which fsm.Series, want Span) (*batch, error) {
+// readFirstBatch returns the records at the beginning of a span, from another master if this one cannot read them.
+func (a *Archive) readFirstBatch(ctx context.Context, x *blockReader, seriesID fsm.Series, want Span) (*recordBatch, error) {
 	a.mu.Lock()
 	offers := a.offers
 	a.mu.Unlock()
-	b, err := a.batchWith(x, which, want.From, want)
+	b, err := a.readBatchContaining(x, seriesID, want.From, want)
 	for _, o := range offers {
-		if err != nil && o.have[which].Has(want.From) {
-			b, err = a.fetchBatch(ctx, x, o, ReadRequest{Series: which, Span: want, First: true})
+		if err != nil && o.have[seriesID].Has(want.From) {
+			b, err = a.fetchBatch(ctx, x, o, ReadRequest{Series: seriesID, Span: want, First: true})
 		}
 	}
 	if err != nil {
-		a.withdrawEvictedOffers(which)
+		a.withdrawEvictedOffers(seriesID)
 	}
 	return b, err
 }
 
 // withdrawEvictedOffers forgets that other masters have records for which this one has had no room. They have probably
 // removed those too. Otherwise the next survey finds the records again.
-func (a *Archive) withdrawEvictedOffers(which fsm.Series) {
+func (a *Archive) withdrawEvictedOffers(seriesID fsm.Series) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.offers = slices.Clone(a.offers)
 	for i := range a.offers {
-		have := &a.offers[i].have[which]
-		*have = have.Minus(segment.Between(1, a.ledger.Floor[which]))
+		have := &a.offers[i].have[seriesID]
+		*have = have.Minus(segment.Between(1, a.ledger.Floor[seriesID]))
 	}
 }
 
 // Import adds what Export returned in the cluster from whose backup this one was restored. It leaves out what was
 // archived after the restored state, and calls read only if it needs some of the span and has room.
 func (a *Archive) Import(_ context.Context, stream string, span Span, read func() ([]byte, error)) error {
-	which := fsm.Series(slices.Index(seriesNames[:], stream))
-	if which >= fsm.SeriesCount {
+	seriesID := fsm.Series(slices.Index(seriesNames[:], stream))
+	if seriesID >= fsm.SeriesCount {
 		return nil
 	}
-	a.adding.Lock()
-	defer a.adding.Unlock()
+	a.addFileMu.Lock()
+	defer a.addFileMu.Unlock()
 	a.mu.Lock()
-	first := max(span.From, a.erased.all[which]+1, a.ledger.Floor[which]+1)
-	want := segment.Between(first, min(span.To, a.state.Inherited[which])).Minus(a.series[which].have())
-	ready := a.loaded && (!a.squeezed || a.bytes+a.fileBytes() <= a.limit)
+	first := max(span.From, a.erased.allUpTo[seriesID]+1, a.ledger.Floor[seriesID]+1)
+	want := segment.Between(first, min(span.To, a.state.Inherited[seriesID])).Minus(a.series[seriesID].coveredSpans())
+	ready := a.loaded && (!a.diskLimited || a.diskBytes+a.targetFileBytes() <= a.limitBytes)
 	a.mu.Unlock()
 	if len(want) == 0 {
 		return nil
 	} else if !ready {
-		return errNoRoom
+		return errNoSpace
 	}
 	blocks, err := read()
 	if err != nil {
 		return err
 	}
 	defer a.wakeWriter()
-	var x reader
-	return a.addFile(which, want.Last(), func(out *output) error {
+	var x blockReader
+	return a.addFile(seriesID, want.Last(), func(out *fileWriter) error {
 		return segment.ForEachBlock(blocks, func(k *segment.Block) error {
 			covers := Span{From: k.From, To: k.To}
 			raw, err := x.unpack(k)
 			for _, within := range want.Intersect(spans{covers}) {
-				var b *batch
+				var b *recordBatch
 				if err == nil {
-					b, err = a.sift(&x, raw, covers, within)
+					b, err = a.filterRecords(&x, raw, covers, within)
 				}
 				if err == nil {
 					err = out.add(b, &x.codec)
@@ -121,7 +121,7 @@ func (a *Archive) Purge(_ context.Context, stream string, read func() ([]byte, e
 	if err != nil {
 		return nil, err
 	}
-	var x reader
+	var x blockReader
 	err = segment.ForEachBlock(blocks, func(k *segment.Block) error {
 		raw, err := x.unpack(k)
 		if err != nil {
@@ -129,8 +129,8 @@ func (a *Archive) Purge(_ context.Context, stream string, read func() ([]byte, e
 		}
 		kept := newBatch(Span{From: k.From, To: k.To})
 		changed := false
-		err = eachRecord(&x.tasks, raw, k.From, 0, math.MaxUint64, func(r Record) {
-			if deleted(segment.Item{Task: r.ID, Queue: r.Queue, Series: int(seriesOf(r.Task)), Number: r.Number}) {
+		err = forEachRecord(&x.tasks, raw, k.From, 0, math.MaxUint64, func(r Record) {
+			if deleted(segment.Item{Task: r.ID, Queue: r.Queue, Series: int(seriesForRecord(r.Task)), Number: r.Number}) {
 				changed = true
 			} else {
 				kept.add(&x.packer, r)

@@ -8,8 +8,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// batchBytes is the size at which a batch is full.
-const batchBytes = 256 << 10
+// maxBatchBytes is the size at which a batch is full.
+const maxBatchBytes = 256 << 10
 
 // Record is an archived task.
 type Record struct {
@@ -19,7 +19,7 @@ type Record struct {
 	head           []byte // the packed form of Task; nil: not known
 }
 
-// batch is the uncompressed form of a block. Each record is
+// recordBatch is the uncompressed form of a block. Each record is
 //
 //	varint   twice its distance from the number of the record before, plus one if it is without payload
 //	varint   the signed distance from the id before
@@ -28,35 +28,37 @@ type Record struct {
 //
 // where bytes are a varint with the length and then the contents. The first record counts from the
 // beginning of the span and from id 0.
-type batch struct {
-	entry
+type recordBatch struct {
+	blockInfo
 	raw  []byte
-	keys keyList
+	keys bloomKeys
 
 	lastNumber, lastID uint64
 
 	// Of a batch that waits for the writer; Archive.mu guards them.
-	began  time.Time
-	erased uint64 // the number of erasures when it began
-	closed bool   // it does not grow any more
-	shared bool   // a search may be reading raw or unread
+	startTime    time.Time
+	erasureCount uint64 // the number of erasures when it began
+	closed       bool   // it does not grow any more
+	shared       bool   // a search may be reading raw or unread
 
-	backlog int          // what it counts in Archive.backlog
-	unread  []unreadTask // instead of raw and keys; see writer.readTasks
+	backlogBytes int          // what it counts in Archive.backlogBytes
+	unread       []unreadTask // instead of raw and keys; see writer.readTasks
 
 	values     []fsm.ValuePart // instead of raw and keys; see readValues
 	valueBytes int64
 }
 
-func newBatch(covers Span) *batch { return &batch{entry: entry{Span: covers}, lastNumber: covers.From} }
+func newBatch(covers Span) *recordBatch {
+	return &recordBatch{blockInfo: blockInfo{Span: covers}, lastNumber: covers.From}
+}
 
-// packer has the memory for adding records.
-type packer struct {
+// recordPacker has the memory for adding records.
+type recordPacker struct {
 	fsm.Packer
 	head []byte
 }
 
-func (b *batch) add(p *packer, r Record) {
+func (b *recordBatch) add(p *recordPacker, r Record) {
 	number := r.Number
 	step := (number - b.lastNumber) << 1
 	if r.WithoutPayload {
@@ -77,18 +79,18 @@ func (b *batch) add(p *packer, r Record) {
 	b.raw = append(binary.AppendUvarint(b.raw, uint64(len(r.head))), r.head...)
 	b.raw = append(binary.AppendUvarint(b.raw, uint64(len(payload))), payload...)
 	b.lastNumber, b.lastID, b.To = number, r.ID, max(b.To, number)
-	b.entry.add(r.Task)
+	b.blockInfo.add(r.Task)
 	b.keys.add(r.Task)
 }
 
-// eachRecord visits the records with ids from low to high of a batch whose span begins at from. A record is
+// forEachRecord visits the records with ids from low to high of a batch whose span begins at from. A record is
 // valid during its visit only.
-func eachRecord(u *fsm.Unpacker, raw []byte, from, low, high uint64, visit func(Record)) error {
+func forEachRecord(u *fsm.Unpacker, raw []byte, from, low, high uint64, visit func(Record)) error {
 	number, id := from, uint64(0)
 	var lastPayload []byte
 	for c := (segment.Cursor{Rest: raw}); len(c.Rest) > 0; {
-		step, distance := c.Number(), c.Number()
-		number, id = number+step>>1, id+(distance>>1^-(distance&1))
+		step, idDelta := c.Number(), c.Number()
+		number, id = number+step>>1, id+(idDelta>>1^-(idDelta&1))
 		head, payload := c.Bytes(), c.Bytes()
 		if c.Err != nil {
 			return segment.ErrDamaged

@@ -16,12 +16,12 @@ import (
 
 var benchTasks = flag.Uint64("archived", 100_000, "the number of tasks that BenchmarkLookup searches among")
 
-// fill archives n tasks. Each has about 250 bytes of JSON, a label that it alone has, and a common one.
-func fill(b *testing.B, w *world, a *Archive, n uint64) {
-	like, _ := w.m.Task(w.run("mail", 1, 10)[0])
+// fillArchive archives n tasks. Each has about 250 bytes of JSON, a label that it alone has, and a common one.
+func fillArchive(b *testing.B, w *testEnv, a *Archive, n uint64) {
+	template, _ := w.m.Task(w.runTasks("mail", 1, 10)[0])
 	state := w.m.Archive()
 	for id := uint64(1); id <= n; id++ {
-		t := *like
+		t := *template
 		t.ID, t.SubmittedAt, t.FinishedAt = id, time.Now().UnixNano(), time.Now().UnixNano()
 		t.Extras = &fsm.TaskExtras{RareExtras: new(fsm.RareExtras), Labels: []fsm.Label{{Key: "order", Value: strconv.FormatUint(id, 10)}, {Key: "tenant", Value: strconv.FormatUint(id%100, 10)}}}
 		t.Payload = fmt.Appendf(nil, `{"to": "customer-%d@example.org", "order": %d, "token": "%016x%016x", "cents": %d, "currency": "EUR", `+
@@ -42,16 +42,16 @@ func fill(b *testing.B, w *world, a *Archive, n uint64) {
 
 // compressAll does at once what the keeper does slowly after a burst. The archive must be closed.
 func compressAll(b *testing.B, a *Archive) {
-	k := keeper{Archive: a, restAt: time.Now().Add(24 * time.Hour)}
-	a.rawAt = time.Time{}
-	for todo := k.untidy(); len(todo) > 0; todo = k.untidy() {
-		if err := k.tidy(b.Context(), todo[0]); err != nil {
+	m := maintainer{Archive: a, workingSince: time.Now().Add(24 * time.Hour)}
+	a.lastRawWriteAt = time.Time{}
+	for todo := m.filesNeedingWork(); len(todo) > 0; todo = m.filesNeedingWork() {
+		if err := m.maintainFile(b.Context(), todo[0]); err != nil {
 			b.Fatal(err)
 		}
 	}
 }
 
-func liveHeap() float64 {
+func liveHeapBytes() float64 {
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
@@ -61,10 +61,10 @@ func liveHeap() float64 {
 // BenchmarkLookup finds one task among -archived, in compressed files that the page cache may hold. heap-MiB is
 // the live memory of the whole process afterwards.
 func BenchmarkLookup(b *testing.B) {
-	w, n := newWorld(b), *benchTasks
+	w, n := newTestEnv(b), *benchTasks
 	cfg := w.config(b.TempDir())
 	a := w.open(cfg)
-	fill(b, w, a, n)
+	fillArchive(b, w, a, n)
 	a.Close()
 	<-a.done
 	compressAll(b, a)
@@ -77,7 +77,7 @@ func BenchmarkLookup(b *testing.B) {
 					b.Fatalf("task %d: %+v, %v", id, found, err)
 				}
 			}
-			b.ReportMetric(liveHeap()/(1<<20), "heap-MiB")
+			b.ReportMetric(liveHeapBytes()/(1<<20), "heap-MiB")
 			b.ReportMetric(float64(a.Stats().Bytes)/float64(n), "disk-B/task")
 		})
 	}

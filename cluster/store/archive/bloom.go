@@ -35,23 +35,23 @@ func textKey(kind uint64, text string) uint64 { return numberKey(kind, xxhash.Su
 
 func labelKey(name, value string) uint64 { return textKey(xxhash.Sum64String(name), value) }
 
-// keyList collects the keys of a block. It leaves out what a record shares with the one before.
-type keyList struct {
+// bloomKeys collects the keys of a block. It leaves out what a record shares with the one before.
+type bloomKeys struct {
 	keys                []uint64
 	queue, kind, worker string
 	batch               uint64
 	limited             bool
 }
 
-func (l *keyList) add(t *fsm.Task) {
-	text := func(kind uint64, last *string, now string) {
-		if now != *last {
-			l.keys, *last = append(l.keys, textKey(kind, now)), now
+func (l *bloomKeys) add(t *fsm.Task) {
+	addText := func(kind uint64, last *string, current string) {
+		if current != *last {
+			l.keys, *last = append(l.keys, textKey(kind, current)), current
 		}
 	}
-	text(termQueue, &l.queue, t.Queue)
-	text(termKind, &l.kind, t.Kind)
-	text(termWorker, &l.worker, t.LastWorker())
+	addText(termQueue, &l.queue, t.Queue)
+	addText(termKind, &l.kind, t.Kind)
+	addText(termWorker, &l.worker, t.LastWorker())
 	if group := t.DeadGroup(); group != 0 {
 		l.keys = append(l.keys, numberKey(termGroup, group))
 	}
@@ -74,8 +74,8 @@ func (l *keyList) add(t *fsm.Task) {
 	}
 }
 
-// keys returns what the filter of a block must have for a match.
-func (q *Query) keys() (keys []uint64) {
+// requiredKeys returns what the filter of a block must have for a match.
+func (q *Query) requiredKeys() (keys []uint64) {
 	f := q.Filter
 	for kind, text := range [...]string{termQueue: f.GetQueue(), termKind: f.GetKind(), termWorker: f.GetWorker(), termUniqueKey: q.UniqueKey} {
 		if text != "" {
@@ -93,28 +93,28 @@ func (q *Query) keys() (keys []uint64) {
 	return keys
 }
 
-// bloom is a filter: little-endian words, at least one.
-type bloom []byte
+// bloomFilter is a filter: little-endian words, at least one.
+type bloomFilter []byte
 
 func appendBloom(to []byte, keys []uint64) []byte {
 	start := len(to)
 	to = append(to, make([]byte, 8*(len(keys)/keysPerWord+1))...)
 	for _, key := range keys {
-		word, mask := bloom(to[start:]).place(key)
+		word, mask := bloomFilter(to[start:]).wordAndMask(key)
 		binary.LittleEndian.PutUint64(word, binary.LittleEndian.Uint64(word)|mask)
 	}
 	return to
 }
 
-func (b bloom) place(key uint64) (word []byte, mask uint64) {
+func (b bloomFilter) wordAndMask(key uint64) (word []byte, mask uint64) {
 	i := key >> 32 * uint64(len(b)/8) >> 32
 	return b[8*i:], 1<<(key&63) | 1<<(key>>6&63) | 1<<(key>>12&63) | 1<<(key>>18&63) | 1<<(key>>24&63)
 }
 
-// mayHave reports whether the block can have a record with all these keys.
-func (b bloom) mayHave(keys []uint64) bool {
+// mayContain reports whether the block can have a record with all these keys.
+func (b bloomFilter) mayContain(keys []uint64) bool {
 	for _, key := range keys {
-		if word, mask := b.place(key); binary.LittleEndian.Uint64(word)&mask != mask {
+		if word, mask := b.wordAndMask(key); binary.LittleEndian.Uint64(word)&mask != mask {
 			return false
 		}
 	}

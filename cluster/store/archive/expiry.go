@@ -15,33 +15,35 @@ import (
 // limitedKey is in the Bloom filter of a block if one of its records has its own limit.
 var limitedKey = numberKey(termLimited, 1)
 
-// expiry decides which records have expired at one moment. With the zero value none has.
-type expiry struct {
+// expiryCheck decides which records have expired at one moment. With the zero value none has.
+type expiryCheck struct {
 	now    int64  // the table's time
 	cutoff uint64 // the archive's period has passed for tasks that finished up to this time
 }
 
-// expiry returns the present expiry. The table's time stands still between entries, so the time since the last entry is
+// currentExpiry returns the present expiry. The table's time stands still between entries, so the time since the last entry is
 // added. With mu held.
-func (a *Archive) expiry() expiry {
+func (a *Archive) currentExpiry() expiryCheck {
 	switch {
 	case a.readOnly:
-		return expiry{}
+		return expiryCheck{}
 	case a.state.Retain == 0:
-		return expiry{cutoff: math.MaxUint64}
+		return expiryCheck{cutoff: math.MaxUint64}
 	}
-	now := a.now + int64(time.Since(a.nowAt))
-	return expiry{now: now, cutoff: uint64(max(now-a.state.Retain, 0))}
+	now := a.stateTime + int64(time.Since(a.stateTimeAt))
+	return expiryCheck{now: now, cutoff: uint64(max(now-a.state.Retain, 0))}
 }
 
-// expired returns the time up to which finished tasks are no longer kept. With mu held.
-func (a *Archive) expired() uint64 { return a.expiry().cutoff }
+// expiryCutoff returns the time up to which finished tasks are no longer kept. With mu held.
+func (a *Archive) expiryCutoff() uint64 { return a.currentExpiry().cutoff }
 
-// covers reports whether the record of a task has expired.
-func (e expiry) covers(t *fsm.Task) bool { return uint64(t.FinishedAt) <= e.cutoff || e.pastLimit(t) }
+// isExpired reports whether the record of a task has expired.
+func (e expiryCheck) isExpired(t *fsm.Task) bool {
+	return uint64(t.FinishedAt) <= e.cutoff || e.isPastOwnLimit(t)
+}
 
-// pastLimit reports whether the record of a task has its own limit, and has reached it.
-func (e expiry) pastLimit(t *fsm.Task) bool {
+// isPastOwnLimit reports whether the record of a task has its own limit, and has reached it.
+func (e expiryCheck) isPastOwnLimit(t *fsm.Task) bool {
 	return t.ArchiveLimit > 0 && e.now-t.FinishedAt >= t.ArchiveLimit
 }
 
@@ -53,15 +55,15 @@ func (r Record) KeptUntil(period int64) int64 {
 	return r.FinishedAt + period
 }
 
-// limiter gives tasks their limits. Consecutive tasks with equal options share the limited copy of those, because a
+// limitSetter gives tasks their limits. Consecutive tasks with equal options share the limited copy of those, because a
 // packer caches options by their address.
-type limiter struct {
+type limitSetter struct {
 	original, limited *fsm.Options
 	task              fsm.Task
 }
 
 // withLimit returns a copy of t that has a limit. The copy is valid until the next call.
-func (l *limiter) withLimit(t *fsm.Task, limit int64) *fsm.Task {
+func (l *limitSetter) withLimit(t *fsm.Task, limit int64) *fsm.Task {
 	if t.Options != l.original || l.limited.ArchiveLimit != limit {
 		l.original = t.Options
 		l.limited = new(*t.Options)

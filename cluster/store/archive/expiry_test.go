@@ -13,22 +13,22 @@ import (
 func TestTasksExpireAtTheirOwnLimit(t *testing.T) {
 	const day = 24 * time.Hour
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newTestEnv(t)
 		cfg := w.config(t.TempDir())
 		cfg.PollInterval = time.Minute
 		a := w.open(cfg)
 		limited := &fsmpb.QueueSettings{Retain: new(int64(3 * day)), RetainCount: new(uint64(1))}
-		w.do(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: "limited", Settings: limited}}})
-		w.retain(int64(90 * day))
+		w.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: "limited", Settings: limited}}})
+		w.setArchiveRetention(int64(90 * day))
 
 		// Both queues share files and blocks. The last task of the limited queue stays in the table.
-		limitedValue := w.share("limited", 2)
+		limitedValue := w.submitSharedValue("limited", 2)
 		w.cancel(limitedValue.ids...)
-		w.cancel(w.share("limited", 1).ids...)
+		w.cancel(w.submitSharedValue("limited", 1).ids...)
 		otherValue := w.archiveValue("other", 1)
 
 		time.Sleep(3*day - time.Minute)
-		wantAll(t, a, 3)
+		wantTaskCount(t, a, 3)
 		limitedValue.wantReaders(t, a, limitedValue.ids...)
 		id := limitedValue.ids[0]
 		found, err := a.Search(t.Context(), Query{Low: id, High: id, Limit: 1})
@@ -42,7 +42,7 @@ func TestTasksExpireAtTheirOwnLimit(t *testing.T) {
 		}
 
 		time.Sleep(2 * time.Minute)
-		wantAll(t, a, 1)
+		wantTaskCount(t, a, 1)
 		limitedValue.wantReaders(t, a)
 
 		time.Sleep(day + time.Hour)

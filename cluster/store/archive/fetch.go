@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 )
 
-var errNoRoom = errors.New("the archive has no room for the tasks that it lacks")
+var errNoSpace = errors.New("the archive has no room for the tasks that it lacks")
 
 // Peer is another master. Its methods call those of its Archive, with a time limit.
 type Peer interface {
@@ -23,111 +23,111 @@ type Peer interface {
 	Find(ctx context.Context, r FindRequest) ([]byte, error)
 }
 
-// offer is what a peer has.
-type offer struct {
+// peerOffer is what a peer has.
+type peerOffer struct {
 	Peer
-	have     [fsm.SeriesCount]spans
-	released bool // see LegacyInventory
+	have        [fsm.SeriesCount]spans
+	hasNoLedger bool // see LegacyInventory
 }
 
-// survey asks the other masters what they have and what is gone. The offers are valid even with an error.
-func (a *Archive) survey(ctx context.Context) (offers []offer, failed error) {
-	own, failed := a.Inventory(ctx)
+// surveyPeers asks the other masters what they have and what is gone. The offers are valid even with an error.
+func (a *Archive) surveyPeers(ctx context.Context) (offers []peerOffer, worstErr error) {
+	own, worstErr := a.Inventory(ctx)
 	all := []Inventory{own}
 	for _, p := range a.cfg.Peers() {
 		v, err := p.Inventory(ctx)
-		if failed = backfill.WorseError(failed, err); err == nil {
-			all, offers = append(all, v), append(offers, offer{p, v.Have, v.Final[0] == unknown})
+		if worstErr = backfill.WorseError(worstErr, err); err == nil {
+			all, offers = append(all, v), append(offers, peerOffer{p, v.Have, v.Final[0] == unknownNumber})
 		}
 	}
-	a.merge(all, failed == nil && a.current())
+	a.mergeInventories(all, worstErr == nil && a.isStateCurrent())
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.offers = slices.DeleteFunc(slices.Clone(offers), func(o offer) bool { return o.released })
-	return offers, failed
+	a.offers = slices.DeleteFunc(slices.Clone(offers), func(o peerOffer) bool { return o.hasNoLedger })
+	return offers, worstErr
 }
 
 // fetcher is the goroutine that copies records from other masters.
 type fetcher struct {
 	*Archive
-	reader
+	blockReader
 }
 
 // fetchMissing is a pass of the backfill: by the worth of the series, and the newest first.
-func (k *fetcher) fetchMissing(ctx context.Context) (failed error) {
-	if !k.current() {
+func (f *fetcher) fetchMissing(ctx context.Context) (worstErr error) {
+	if !f.isStateCurrent() {
 		return backfill.ErrBehind
 	}
-	var offers []offer
-	k.mu.Lock()
-	lacking := slices.ContainsFunc(byWorth[:], func(which fsm.Series) bool { return len(k.sought(which)) > 0 })
-	k.mu.Unlock()
-	if lacking {
-		offers, failed = k.survey(ctx)
+	var offers []peerOffer
+	f.mu.Lock()
+	needsRecords := slices.ContainsFunc(seriesByPriority[:], func(seriesID fsm.Series) bool { return len(f.spansToSeek(seriesID)) > 0 })
+	f.mu.Unlock()
+	if needsRecords {
+		offers, worstErr = f.surveyPeers(ctx)
 	}
-	k.mu.Lock()
-	k.ledger.Partial = k.ledger.Partial && failed != nil
-	k.mu.Unlock()
-	for _, which := range byWorth {
+	f.mu.Lock()
+	f.ledger.Partial = f.ledger.Partial && worstErr != nil
+	f.mu.Unlock()
+	for _, seriesID := range seriesByPriority {
 		for _, o := range offers {
-			for more := true; more; k.backfill.SetRemaining(k.Stats().Missing) {
+			for more := true; more; f.backfill.SetRemaining(f.Stats().Missing) {
 				var err error
-				more, err = k.fetchFile(ctx, o, which)
-				failed = backfill.WorseError(failed, err)
+				more, err = f.fetchFile(ctx, o, seriesID)
+				worstErr = backfill.WorseError(worstErr, err)
 			}
 		}
 	}
-	return failed
+	return worstErr
 }
 
-// sought returns the records to ask the other masters for. Those from before a restore can count as gone and
+// spansToSeek returns the records to ask the other masters for. Those from before a restore can count as gone and
 // exist all the same, if the backup store was configured late. With mu held.
-func (a *Archive) sought(which fsm.Series) spans {
+func (a *Archive) spansToSeek(seriesID fsm.Series) spans {
 	if a.Backfill().Done {
-		return a.lacks(which)
+		return a.absentSpans(seriesID)
 	}
-	return segment.Between(a.erased.all[which]+1, a.state.Inherited[which]).Minus(a.series[which].have()).Plus(a.lacks(which)...)
+	return segment.Between(a.erased.allUpTo[seriesID]+1, a.state.Inherited[seriesID]).Minus(a.series[seriesID].coveredSpans()).Plus(a.absentSpans(seriesID)...)
 }
 
-// wanted returns those of some records that this master lacks and has room for. What it has removed for
+// spansToFetch returns those of some records that this master lacks and has room for. What it has removed for
 // room comes back only when there is plenty, or it would go again at once.
-func (a *Archive) wanted(which fsm.Series, offered spans) (spans, error) {
+func (a *Archive) spansToFetch(seriesID fsm.Series, offered spans) (spans, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	want := a.sought(which).Intersect(offered)
+	want := a.spansToSeek(seriesID).Intersect(offered)
 	switch {
 	case len(want) == 0, a.err != nil:
 		return nil, a.err
-	case a.bytes+2*max(a.fileBytes(), batchBytes) <= a.limit:
+	case a.diskBytes+2*max(a.targetFileBytes(), maxBatchBytes) <= a.limitBytes:
 		return want, nil
 	}
-	if want = a.missing(which).Intersect(offered); len(want) == 0 && a.squeezed || len(want) > 0 && a.bytes > a.limit {
+	if want = a.missingSpans(seriesID).Intersect(offered); len(want) == 0 && a.diskLimited || len(want) > 0 && a.diskBytes > a.limitBytes {
 		a.wakeWriter()
-		return nil, errNoRoom
+		return nil, errNoSpace
 	}
 	return want, nil
 }
 
 // fetchFile fetches records until they fill a file, and reports whether more may follow.
-func (k *fetcher) fetchFile(ctx context.Context, o offer, which fsm.Series) (more bool, err error) {
-	k.adding.Lock()
-	defer k.adding.Unlock()
-	want, err := k.wanted(which, o.have[which])
+func (f *fetcher) fetchFile(ctx context.Context, o peerOffer, seriesID fsm.Series) (more bool, err error) {
+	f.addFileMu.Lock()
+	defer f.addFileMu.Unlock()
+	want, err := f.spansToFetch(seriesID, o.have[seriesID])
 	if len(want) == 0 {
 		return false, err
 	}
-	k.mu.Lock()
-	most := k.fileBytes()
-	k.mu.Unlock()
-	err = k.addFile(which, want.Last(), func(out *output) error {
-		for len(want) > 0 && (len(out.entries) == 0 || out.size < most) {
-			began := time.Now()
-			b, err := k.fetchBatch(ctx, &k.reader, o, ReadRequest{Series: which, Span: want[len(want)-1]})
+	f.mu.Lock()
+	maxBytes := f.targetFileBytes()
+	f.mu.Unlock()
+	err = f.addFile(seriesID, want.Last(), func(out *fileWriter) error {
+		for len(want) > 0 && (len(out.entries) == 0 || out.size < maxBytes) {
+			start := time.Now()
+			b, err := f.fetchBatch(ctx, &f.blockReader, o, ReadRequest{Series: seriesID, Span: want[len(want)-1]})
 			if err != nil {
 				return err
 			}
 			// It rests as long as it has worked, which leaves both masters time for their tasks.
-			if err := errors.Join(out.add(b, &k.codec), sleep.For(ctx, time.Since(began))); err != nil {
+			if err := errors.Join(out.add(b, &f.codec), sleep.For(ctx, time.Since(start))); err != nil {
 				return err
 			}
 			want = want.Minus(spans{b.Span})
@@ -139,12 +139,12 @@ func (k *fetcher) fetchFile(ctx context.Context, o offer, which fsm.Series) (mor
 
 // addFile adds a file that is named after one of its records. What fill has written before an error is kept.
 // With adding held.
-func (a *Archive) addFile(which fsm.Series, number uint64, fill func(*output) error) error {
+func (a *Archive) addFile(seriesID fsm.Series, number uint64, fill func(*fileWriter) error) error {
 	a.mu.Lock()
-	erased := a.erased.total
+	erasureCount := a.erased.total
 	a.mu.Unlock()
-	path := a.newPath(which, number)
-	out, err := a.create(path+unfinished, 0)
+	path := a.newPath(seriesID, number)
+	out, err := a.createFile(path+unfinishedSuffix, 0)
 	if err != nil {
 		return err
 	}
@@ -155,34 +155,34 @@ func (a *Archive) addFile(which fsm.Series, number uint64, fill func(*output) er
 	if err := out.f.Truncate(out.size); err != nil { // a write may have failed halfway
 		return err
 	}
-	f, failed := a.finish(out, path, which, erased)
-	if failed != nil {
-		return failed
+	f, finishErr := a.commitFile(out, path, seriesID, erasureCount)
+	if finishErr != nil {
+		return finishErr
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.insert(f)
-	if below := f.covers[0].From - 1; below < a.ledger.Floor[which] {
-		a.ledger.Floor[which] = below
-		a.ledger.EvictedUntil[which] = min(a.ledger.EvictedUntil[which], f.finished.min)
+	a.insertFile(f)
+	if below := f.covers[0].From - 1; below < a.ledger.Floor[seriesID] {
+		a.ledger.Floor[seriesID] = below
+		a.ledger.EvictedUntil[seriesID] = min(a.ledger.EvictedUntil[seriesID], f.finished.min)
 	}
 	return err
 }
 
-func (a *Archive) fetchBatch(ctx context.Context, x *reader, peer Peer, r ReadRequest) (*batch, error) {
+func (a *Archive) fetchBatch(ctx context.Context, x *blockReader, peer Peer, r ReadRequest) (*recordBatch, error) {
 	block, err := peer.Read(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	raw, err := x.records(bytes.NewReader(block), 0, int64(len(block)))
+	raw, err := x.readRecords(bytes.NewReader(block), 0, int64(len(block)))
 	if err != nil {
 		return nil, err
 	}
 	covers := Span{From: x.block.From, To: x.block.To}
-	if !(spans{covers}).Has(r.number()) {
-		return nil, fmt.Errorf("got the records %d to %d, want %d", covers.From, covers.To, r.number())
+	if !(spans{covers}).Has(r.requiredNumber()) {
+		return nil, fmt.Errorf("got the records %d to %d, want %d", covers.From, covers.To, r.requiredNumber())
 	}
-	return a.sift(x, raw, covers, r.Span)
+	return a.filterRecords(x, raw, covers, r.Span)
 }
 
 // Backfill returns the progress of the copy from other masters, in tasks.

@@ -21,91 +21,91 @@ const (
 	kindSummary   = 's' // the summary
 	kindEnd       = 'e' // nothing; From and To are the offsets of the directory and the summary
 
-	endSize = segment.BlockHeaderSize + 1
-	suffix  = ".tasks"
+	endBlockSize = segment.BlockHeaderSize + 1
+	fileSuffix   = ".tasks"
 )
 
 var (
-	format      = segment.Format{Magic: "taskraft-archive\n", Version: 1}
+	fileFormat  = segment.Format{Magic: "taskraft-archive\n", Version: 1}
 	seriesNames = [fsm.SeriesCount]string{"succeeded", "failed", "values"}
 )
 
-// summary is all that memory holds of a closed file's contents.
-type summary struct {
-	bounds
-	covers spans
-	raw    uint64 // the number of blocks that are yet to be compressed
+// fileSummary is all that memory holds of a closed file's contents.
+type fileSummary struct {
+	recordBounds
+	covers    spans
+	rawBlocks uint64 // the number of blocks that are yet to be compressed
 }
 
-func (s *summary) add(e *entry, kind byte) {
-	s.join(&e.bounds)
+func (s *fileSummary) add(e *blockInfo, kind byte) {
+	s.merge(&e.recordBounds)
 	s.covers = s.covers.Plus(e.Span)
 	if kind == kindRaw {
-		s.raw++
+		s.rawBlocks++
 	}
 }
 
-func (s *summary) append(to []byte) []byte {
-	to = appendNumbers(s.bounds.append(to), s.raw)
+func (s *fileSummary) append(to []byte) []byte {
+	to = appendNumbers(s.recordBounds.append(to), s.rawBlocks)
 	for _, x := range s.covers {
 		to = appendNumbers(to, x.From, x.To)
 	}
 	return to
 }
 
-func (s *summary) read(c *segment.Cursor) {
-	s.bounds.read(c)
-	for s.raw = c.Number(); len(c.Rest) > 0; {
+func (s *fileSummary) read(c *segment.Cursor) {
+	s.recordBounds.read(c)
+	for s.rawBlocks = c.Number(); len(c.Rest) > 0; {
 		s.covers = append(s.covers, Span{From: c.Number(), To: c.Number()})
 	}
 }
 
-// file is a file of the archive. Archive.mu guards all but its path and series.
-type file struct {
+// archiveFile is a file of the archive. Archive.mu guards all but its path and series.
+type archiveFile struct {
 	path   string
 	series fsm.Series
-	summary
+	fileSummary
 	size    int64
-	entries []entry // of a file that was not closed, and so has no directory
-	growing bool    // the writer has it
+	entries []blockInfo // of a file that was not closed, and so has no directory
+	growing bool        // the writer has it
 
-	erased     uint64 // it has no record that this many erasures have deleted
-	damaged    bool
-	unreadable bool // the disk reports errors, so its records are fetched again before it goes
-	verified   time.Time
-	rewritten  time.Time
-	retryAt    time.Time // after the keeper has failed on it
+	erasureCount uint64 // it has no record that this many erasures have deleted
+	corrupt      bool
+	unreadable   bool // the disk reports errors, so its records are fetched again before it goes
+	verifiedAt   time.Time
+	rewrittenAt  time.Time
+	retryAt      time.Time // after the keeper has failed on it
 }
 
-// source is an open file. It stays the same, even if the file is rewritten or removed.
-type source struct {
+// fileHandle is an open file. It stays the same, even if the file is rewritten or removed.
+type fileHandle struct {
 	*os.File
 	size int64
 }
 
-func openSource(path string) (source, error) {
+func openHandle(path string) (fileHandle, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return source{}, err
+		return fileHandle{}, err
 	}
 	info, err := f.Stat()
 	if err != nil {
-		return source{}, errors.Join(err, f.Close())
+		return fileHandle{}, errors.Join(err, f.Close())
 	}
-	return source{f, info.Size()}, nil
+	return fileHandle{f, info.Size()}, nil
 }
 
-// reader has the memory for reading. What a method returns is valid until the next call.
-type reader struct {
+// blockReader has the memory for reading. What a method returns is valid until the next call.
+type blockReader struct {
 	block  segment.Block
 	codec  segment.Codec
 	raw    []byte
 	tasks  fsm.Unpacker
-	packer packer
+	packer recordPacker
 }
 
-// body reads a block of one kind.
-func (x *reader) body(s source, offset int64, kind byte) (*segment.Cursor, error) {
+// readBody reads a block of one kind.
+func (x *blockReader) readBody(s fileHandle, offset int64, kind byte) (*segment.Cursor, error) {
 	if offset < 0 {
 		return nil, segment.ErrDamaged
 	}
@@ -118,55 +118,55 @@ func (x *reader) body(s source, offset int64, kind byte) (*segment.Cursor, error
 	return &segment.Cursor{Rest: x.block.Body[1:]}, nil
 }
 
-// trailer reads the directory or the summary of a closed file.
-func (x *reader) trailer(s source, kind byte) (*segment.Cursor, error) {
-	if _, err := x.body(s, s.size-endSize, kindEnd); err != nil {
+// readTrailer reads the directory or the summary of a closed file.
+func (x *blockReader) readTrailer(s fileHandle, kind byte) (*segment.Cursor, error) {
+	if _, err := x.readBody(s, s.size-endBlockSize, kindEnd); err != nil {
 		return nil, err
 	}
 	if kind == kindDirectory {
-		return x.body(s, int64(x.block.From), kind)
+		return x.readBody(s, int64(x.block.From), kind)
 	}
-	return x.body(s, int64(x.block.To), kind)
+	return x.readBody(s, int64(x.block.To), kind)
 }
 
-// directory returns the entries of a file. unclosed are those that it had if it was not closed. It may have
+// readDirectory returns the entries of a file. unclosed are those that it had if it was not closed. It may have
 // been closed, and even rewritten, since then. salvaged means that the directory is damaged, so entries may be missing.
-func (x *reader) directory(s source, unclosed []entry) (entries []entry, salvaged bool, err error) {
-	c, err := x.trailer(s, kindDirectory)
+func (x *blockReader) readDirectory(s fileHandle, unclosed []blockInfo) (entries []blockInfo, salvaged bool, err error) {
+	c, err := x.readTrailer(s, kindDirectory)
 	switch {
-	case isDamage(err) && len(unclosed) > 0:
+	case isCorruption(err) && len(unclosed) > 0:
 		return unclosed, false, nil
-	case isDamage(err):
-		var f file
+	case isCorruption(err):
+		var f archiveFile
 		err = x.scan(s, &f)
 		return f.entries, true, err
 	case err != nil:
 		return nil, false, err
 	}
 	for len(c.Rest) > 0 {
-		e := entry{filterAt: int64(c.Number()), recordsAt: int64(c.Number())}
+		e := blockInfo{filterAt: int64(c.Number()), recordsAt: int64(c.Number())}
 		e.read(c)
 		entries = append(entries, e)
 	}
 	return entries, false, c.Err
 }
 
-// isDamage tells wrong bytes from a failure to read them, which may pass.
-func isDamage(err error) bool { return errors.Is(err, segment.ErrDamaged) }
+// isCorruption tells wrong bytes from a failure to read them, which may pass.
+func isCorruption(err error) bool { return errors.Is(err, segment.ErrDamaged) }
 
-func (x *reader) filter(s source, e *entry) (bloom, error) {
-	c, err := x.body(s, e.filterAt, kindFilter)
+func (x *blockReader) readFilter(s fileHandle, e *blockInfo) (bloomFilter, error) {
+	c, err := x.readBody(s, e.filterAt, kindFilter)
 	if err != nil {
 		return nil, err
 	}
-	if new(entry).read(c); len(c.Rest) < 8 {
+	if new(blockInfo).read(c); len(c.Rest) < 8 {
 		return nil, segment.ErrDamaged
 	}
 	return c.Rest, nil
 }
 
-// records returns a block of records as a batch has them.
-func (x *reader) records(r io.ReaderAt, offset, size int64) (raw []byte, err error) {
+// readRecords returns a block of records as a batch has them.
+func (x *blockReader) readRecords(r io.ReaderAt, offset, size int64) (raw []byte, err error) {
 	if err := x.block.Read(r, offset, size); err != nil {
 		return nil, err
 	}
@@ -174,7 +174,7 @@ func (x *reader) records(r io.ReaderAt, offset, size int64) (raw []byte, err err
 }
 
 // unpack is records for a block that has been read.
-func (x *reader) unpack(k *segment.Block) (raw []byte, err error) {
+func (x *blockReader) unpack(k *segment.Block) (raw []byte, err error) {
 	switch body := k.Body; {
 	case len(body) > 0 && body[0] == kindRaw:
 		return body[1:], nil
@@ -185,20 +185,20 @@ func (x *reader) unpack(k *segment.Block) (raw []byte, err error) {
 	return nil, segment.ErrDamaged
 }
 
-// each visits all records of the block that records has just returned.
-func (x *reader) each(raw []byte, visit func(Record)) error {
-	return eachRecord(&x.tasks, raw, x.block.From, 0, math.MaxUint64, visit)
+// forEachInBlock visits all records of the block that records has just returned.
+func (x *blockReader) forEachInBlock(raw []byte, visit func(Record)) error {
+	return forEachRecord(&x.tasks, raw, x.block.From, 0, math.MaxUint64, visit)
 }
 
 // scan describes a file without its directory, by all its intact blocks of records. Its size is then where the
 // last of them ends.
-func (x *reader) scan(s source, f *file) error {
-	_, begin, err := format.ReadHeader(s)
-	if err != nil && !isDamage(err) {
+func (x *blockReader) scan(s fileHandle, f *archiveFile) error {
+	_, begin, err := fileFormat.ReadHeader(s)
+	if err != nil && !isCorruption(err) {
 		return err
 	}
-	var e entry
-	f.damaged, err = segment.Salvage(s, begin, s.size, func(offset int64, k *segment.Block) {
+	var e blockInfo
+	f.corrupt, err = segment.Salvage(s, begin, s.size, func(offset int64, k *segment.Block) {
 		if len(k.Body) > 0 && k.Body[0] == kindFilter {
 			c := segment.Cursor{Rest: k.Body[1:]}
 			if e.read(&c); c.Err == nil {
@@ -207,13 +207,13 @@ func (x *reader) scan(s source, f *file) error {
 			return
 		}
 		if e.recordsAt != offset || len(k.Body) == 0 { // it has lost its filter, or belongs to the trailer
-			e = entry{Span: Span{From: k.From, To: k.To}, recordsAt: offset}
+			e = blockInfo{Span: Span{From: k.From, To: k.To}, recordsAt: offset}
 			raw, err := x.unpack(k)
-			if err != nil || eachRecord(&x.tasks, raw, k.From, 0, math.MaxUint64, func(r Record) { e.add(r.Task) }) != nil {
+			if err != nil || forEachRecord(&x.tasks, raw, k.From, 0, math.MaxUint64, func(r Record) { e.add(r.Task) }) != nil {
 				return
 			}
 		}
-		f.summary.add(&e, k.Body[0])
+		f.fileSummary.add(&e, k.Body[0])
 		f.entries, f.size = append(f.entries, e), offset+k.Size()
 	})
 	return err

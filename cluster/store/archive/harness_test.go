@@ -16,8 +16,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// world is a table whose entries go to some archives. It runs in a synctest bubble.
-type world struct {
+// testEnv is a table whose entries go to some archives. It runs in a synctest bubble.
+type testEnv struct {
 	t        testing.TB
 	m        *fsm.Machine
 	index    uint64
@@ -26,19 +26,19 @@ type world struct {
 	log      []func(*Archive) // every entry, to replay it
 }
 
-func inWorld(t *testing.T, test func(*testing.T, *world)) {
-	synctest.Test(t, func(t *testing.T) { test(t, newWorld(t)) })
+func withTestEnv(t *testing.T, test func(*testing.T, *testEnv)) {
+	synctest.Test(t, func(t *testing.T) { test(t, newTestEnv(t)) })
 }
 
-func newWorld(t testing.TB) *world {
-	w := &world{t: t, m: fsm.New(), rng: rand.New(rand.NewPCG(1, 2))}
-	w.do(&fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Name: "n1", Level: fsm.Level}}})
-	w.do(&fsmpb.Command{Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: fsm.Level}}})
-	w.retain(fsm.DefaultArchiveFor)
+func newTestEnv(t testing.TB) *testEnv {
+	w := &testEnv{t: t, m: fsm.New(), rng: rand.New(rand.NewPCG(1, 2))}
+	w.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Name: "n1", Level: fsm.Level}}})
+	w.apply(&fsmpb.Command{Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: fsm.Level}}})
+	w.setArchiveRetention(fsm.DefaultArchiveFor)
 	return w
 }
 
-func (w *world) do(c *fsmpb.Command) fsm.Result {
+func (w *testEnv) apply(c *fsmpb.Command) fsm.Result {
 	w.index++
 	done := w.m.Apply(w.index, 1, &fsm.Entry{Header: fsm.Header{Level: w.m.FeatureLevel(), Term: 1, Now: time.Now().UnixNano()}, Commands: []*fsmpb.Command{c}})
 	var events []fsm.Event
@@ -58,29 +58,29 @@ func (w *world) do(c *fsmpb.Command) fsm.Result {
 	return done.Results[0]
 }
 
-func (w *world) retain(d int64) {
-	w.do(&fsmpb.Command{Kind: &fsmpb.Command_SetArchive{SetArchive: &fsmpb.SetArchive{Retain: d}}})
+func (w *testEnv) setArchiveRetention(d int64) {
+	w.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetArchive{SetArchive: &fsmpb.SetArchive{Retain: d}}})
 }
 
-func (w *world) erase(ids ...uint64) {
-	w.do(&fsmpb.Command{Kind: &fsmpb.Command_Delete{Delete: &fsmpb.Delete{Tasks: ids, Archived: true}}})
+func (w *testEnv) erase(ids ...uint64) {
+	w.apply(&fsmpb.Command{Kind: &fsmpb.Command_Delete{Delete: &fsmpb.Delete{Tasks: ids, Archived: true}}})
 }
 
-// keep sets how many records a queue keeps, and has the others removed.
-func (w *world) keep(queue string, n uint64) {
+// setRetainCount sets how many records a queue keeps, and has the others removed.
+func (w *testEnv) setRetainCount(queue string, n uint64) {
 	set := &fsmpb.QueueSettings{RetainCount: &n, RetainDeadCount: &n, Archive: new(uint32(fsm.ArchiveAll))}
-	w.do(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: queue, Settings: set}}})
+	w.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: queue, Settings: set}}})
 	for before := -1; before != w.m.FinishedTasks(); {
 		before = w.m.FinishedTasks()
-		w.do(&fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: new(fsmpb.Tick)}})
+		w.apply(&fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: new(fsmpb.Tick)}})
 	}
 }
 
-// run runs tasks with random payloads of a size. Every fifth dies.
-func (w *world) run(queue string, n, size int) (ids []uint64) {
+// runTasks runs tasks with random payloads of a size. Every fifth dies.
+func (w *testEnv) runTasks(queue string, n, size int) (ids []uint64) {
 	worker := fmt.Sprint(queue, "-worker-", w.rng.IntN(3))
 	open := &fsmpb.OpenSession{Worker: worker, Boot: fmt.Sprint(w.index), Takeover: true, Slots: 100, Ttl: fsm.Minute, Queues: []*fsmpb.QueueWeight{{Queue: queue, Weight: 1}}}
-	session := w.do(&fsmpb.Command{Kind: &fsmpb.Command_OpenSession{OpenSession: open}}).Session.ID
+	session := w.apply(&fsmpb.Command{Kind: &fsmpb.Command_OpenSession{OpenSession: open}}).Session.ID
 	for len(ids) < n {
 		submit := new(fsmpb.Submit)
 		for i := range min(100, n-len(ids)) {
@@ -93,31 +93,31 @@ func (w *world) run(queue string, n, size int) (ids []uint64) {
 				Labels: []*fsmpb.Label{{Key: "order", Value: fmt.Sprint(w.rng.IntN(500))}},
 			})
 		}
-		ids = append(ids, w.do(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: submit}}).IDs...)
+		ids = append(ids, w.apply(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: submit}}).IDs...)
 		complete, fail := &fsmpb.Complete{Worker: worker, Boot: open.Boot}, &fsmpb.Fail{Worker: worker, Boot: open.Boot}
-		for _, t := range w.do(&fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: session, N: 100}}}).Tasks {
+		for _, t := range w.apply(&fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: session, N: 100}}}).Tasks {
 			if t.ID%5 == 0 {
 				fail.Items = append(fail.Items, &fsmpb.Failure{Task: t.ID, Fence: t.Fence, Error: "no such host", Permanent: true})
 			} else {
 				complete.Items = append(complete.Items, &fsmpb.Completion{Task: t.ID, Fence: t.Fence, Result: []byte("done")})
 			}
 		}
-		w.do(&fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: complete}})
-		w.do(&fsmpb.Command{Kind: &fsmpb.Command_Fail{Fail: fail}})
+		w.apply(&fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: complete}})
+		w.apply(&fsmpb.Command{Kind: &fsmpb.Command_Fail{Fail: fail}})
 		time.Sleep(time.Millisecond)
 	}
-	w.do(&fsmpb.Command{Kind: &fsmpb.Command_CloseSession{CloseSession: &fsmpb.CloseSession{Session: session}}})
+	w.apply(&fsmpb.Command{Kind: &fsmpb.Command_CloseSession{CloseSession: &fsmpb.CloseSession{Session: session}}})
 	return ids
 }
 
-func (w *world) config(dir string) Config {
+func (w *testEnv) config(dir string) Config {
 	cfg := DefaultConfig()
 	cfg.Dir, cfg.Owner, cfg.Logger = dir, "cluster", slog.New(slog.NewTextHandler(w.t.Output(), nil))
 	return cfg
 }
 
 // open starts an archive, as a master does from a snapshot of the present table.
-func (w *world) open(cfg Config) *Archive {
+func (w *testEnv) open(cfg Config) *Archive {
 	a := Open(cfg)
 	w.t.Cleanup(a.Close)
 	_, _, now := w.m.Position()
@@ -126,7 +126,7 @@ func (w *world) open(cfg Config) *Archive {
 	return a
 }
 
-func peers(all ...*Archive) func() []Peer {
+func staticPeers(all ...*Archive) func() []Peer {
 	return func() (list []Peer) {
 		for _, a := range all {
 			list = append(list, a)
@@ -135,8 +135,8 @@ func peers(all ...*Archive) func() []Peer {
 	}
 }
 
-// find pages through all matches.
-func find(t testing.TB, a *Archive, q Query) (ids []uint64, incomplete bool) {
+// findAll pages through all matches.
+func findAll(t testing.TB, a *Archive, q Query) (ids []uint64, incomplete bool) {
 	t.Helper()
 	for q.High = math.MaxUint64; q.High > 0; {
 		found, err := a.Search(context.Background(), q)
@@ -151,9 +151,9 @@ func find(t testing.TB, a *Archive, q Query) (ids []uint64, incomplete bool) {
 	return ids, incomplete
 }
 
-func wantAll(t *testing.T, a *Archive, n int) {
+func wantTaskCount(t *testing.T, a *Archive, n int) {
 	t.Helper()
-	if ids, incomplete := find(t, a, Query{Limit: 1000}); len(ids) != n || incomplete || a.Stats().Missing != 0 {
+	if ids, incomplete := findAll(t, a, Query{Limit: 1000}); len(ids) != n || incomplete || a.Stats().Missing != 0 {
 		t.Fatalf("%d tasks, want %d; incomplete: %v; %+v", len(ids), n, incomplete, a.Stats())
 	}
 }
@@ -166,19 +166,19 @@ func wantOnDisk(t *testing.T, dir string, n int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantAll(t, a, n)
+	wantTaskCount(t, a, n)
 }
 
-func files(t *testing.T, dir string) []string {
+func archivePaths(t *testing.T, dir string) []string {
 	t.Helper()
-	paths, err := filepath.Glob(filepath.Join(dir, "*"+suffix+"*"))
+	paths, err := filepath.Glob(filepath.Join(dir, "*"+fileSuffix+"*"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return paths
 }
 
-func change(t *testing.T, path string, edit func([]byte) []byte) {
+func editFile(t *testing.T, path string, edit func([]byte) []byte) {
 	t.Helper()
 	b, err := os.ReadFile(path)
 	if err == nil {

@@ -12,52 +12,52 @@ import (
 // ids form a few clusters, and their range alone would say little.
 const bucketBits = 10
 
-// extent is the least and the greatest of some positive numbers; zero: there are none.
-type extent struct{ min, max uint64 }
+// numberRange is the least and the greatest of some positive numbers; zero: there are none.
+type numberRange struct{ min, max uint64 }
 
-func (e *extent) join(o extent) {
+func (e *numberRange) merge(o numberRange) {
 	if o.max != 0 && (e.max == 0 || o.min < e.min) {
 		e.min = o.min
 	}
 	e.max = max(e.max, o.max)
 }
 
-func (e *extent) add(n uint64) { e.join(extent{n, n}) }
+func (e *numberRange) add(n uint64) { e.merge(numberRange{n, n}) }
 
-// bounds describes the records of a block or a file.
-type bounds struct {
+// recordBounds describes the records of a block or a file.
+type recordBounds struct {
 	count                    uint64
-	ids, submitted, finished extent
+	ids, submitted, finished numberRange
 }
 
-func (b *bounds) join(o *bounds) {
+func (b *recordBounds) merge(o *recordBounds) {
 	b.count += o.count
-	b.ids.join(o.ids)
-	b.submitted.join(o.submitted)
-	b.finished.join(o.finished)
+	b.ids.merge(o.ids)
+	b.submitted.merge(o.submitted)
+	b.finished.merge(o.finished)
 }
 
-func (b *bounds) append(to []byte) []byte {
+func (b *recordBounds) append(to []byte) []byte {
 	return appendNumbers(to, b.count, b.ids.min, b.ids.max, b.submitted.min, b.submitted.max, b.finished.min, b.finished.max)
 }
 
-func (b *bounds) read(c *segment.Cursor) {
+func (b *recordBounds) read(c *segment.Cursor) {
 	b.count = c.Number()
-	for _, e := range [...]*extent{&b.ids, &b.submitted, &b.finished} {
+	for _, e := range [...]*numberRange{&b.ids, &b.submitted, &b.finished} {
 		e.min, e.max = c.Number(), c.Number()
 	}
 }
 
-// entry describes a block of records. It covers its span, although records may have been erased from it.
-type entry struct {
+// blockInfo describes a block of records. It covers its span, although records may have been erased from it.
+type blockInfo struct {
 	Span
-	bounds
+	recordBounds
 	buckets []uint64 // of its ids, ascending
 
 	filterAt, recordsAt int64 // offsets in the file
 }
 
-func (e *entry) add(t *fsm.Task) {
+func (e *blockInfo) add(t *fsm.Task) {
 	e.count++
 	e.ids.add(t.ID)
 	e.submitted.add(uint64(t.SubmittedAt))
@@ -67,8 +67,8 @@ func (e *entry) add(t *fsm.Task) {
 	}
 }
 
-// top returns a limit for the block's greatest id up to high; 0: it has none.
-func (e *entry) top(high uint64) uint64 {
+// idUpperBound returns a limit for the block's greatest id up to high; 0: it has none.
+func (e *blockInfo) idUpperBound(high uint64) uint64 {
 	i, found := slices.BinarySearch(e.buckets, high>>bucketBits)
 	switch {
 	case high < e.ids.min || i == 0 && !found:
@@ -80,8 +80,8 @@ func (e *entry) top(high uint64) uint64 {
 }
 
 // append appends all but the offsets.
-func (e *entry) append(to []byte) []byte {
-	to = e.bounds.append(appendNumbers(to, e.From, e.To))
+func (e *blockInfo) append(to []byte) []byte {
+	to = e.recordBounds.append(appendNumbers(to, e.From, e.To))
 	to = binary.AppendUvarint(to, uint64(len(e.buckets)))
 	last := uint64(0)
 	for _, bucket := range e.buckets {
@@ -90,9 +90,9 @@ func (e *entry) append(to []byte) []byte {
 	return to
 }
 
-func (e *entry) read(c *segment.Cursor) {
+func (e *blockInfo) read(c *segment.Cursor) {
 	e.From, e.To = c.Number(), c.Number()
-	e.bounds.read(c)
+	e.recordBounds.read(c)
 	e.buckets = make([]uint64, c.Count())
 	last := uint64(0)
 	for i := range e.buckets {

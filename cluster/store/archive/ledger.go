@@ -19,11 +19,11 @@ import (
 // gone when it has expired, or when all masters have said that they have neither it nor an older one. The set
 // only grows, and masters merge it whenever one of them lacks something, so they agree without the log.
 
-// ledgerName is a file with one block, which is the ledger as JSON.
-const ledgerName = "ledger"
+// ledgerFileName is a file with one block, which is the ledger as JSON.
+const ledgerFileName = "ledger"
 
-// unknown is above every record number.
-const unknown = 1 << 63
+// unknownNumber is above every record number.
+const unknownNumber = 1 << 63
 
 // ledger is what a master knows about the records that it does not have.
 type ledger struct {
@@ -47,7 +47,7 @@ type Inventory struct {
 
 // LegacyInventory is that of a master whose version keeps no ledger.
 func LegacyInventory(have [fsm.SeriesCount]segment.Spans) Inventory {
-	return Inventory{ledger{Partial: true}, have, [...]uint64{unknown, unknown, unknown}}
+	return Inventory{ledger{Partial: true}, have, [...]uint64{unknownNumber, unknownNumber, unknownNumber}}
 }
 
 // Inventory needs no disk. It fails until the files are loaded.
@@ -61,71 +61,71 @@ func (a *Archive) Inventory(context.Context) (Inventory, error) {
 	v := Inventory{ledger: a.ledger}
 	for i := range a.series {
 		s := &a.series[i]
-		v.Have[i] = s.have()
-		if (!restoring || a.state.Origin == "") && len(s.unopened) == 0 && !slices.ContainsFunc(s.files, func(f *file) bool { return f.unreadable }) {
+		v.Have[i] = s.coveredSpans()
+		if (!restoring || a.state.Origin == "") && len(s.unopened) == 0 && !slices.ContainsFunc(s.files, func(f *archiveFile) bool { return f.unreadable }) {
 			v.Final[i] = a.state.Counts[i]
 		}
 	}
 	return v, nil
 }
 
-// lacks returns the records that are neither here nor gone. With mu held.
-func (a *Archive) lacks(which fsm.Series) spans {
+// absentSpans returns the records that are neither here nor gone. With mu held.
+func (a *Archive) absentSpans(seriesID fsm.Series) spans {
 	if a.state.Retain == 0 {
 		return nil
 	}
-	return segment.Between(a.erased.all[which]+1, a.state.Counts[which]).Minus(a.ledger.Gone[which]).Minus(a.series[which].have())
+	return segment.Between(a.erased.allUpTo[seriesID]+1, a.state.Counts[seriesID]).Minus(a.ledger.Gone[seriesID]).Minus(a.series[seriesID].coveredSpans())
 }
 
-// missing returns the records that this master lacks although it had room for them. With mu held.
-func (a *Archive) missing(which fsm.Series) spans {
-	return a.lacks(which).Minus(segment.Between(1, a.ledger.Floor[which]))
+// missingSpans returns the records that this master lacks although it had room for them. With mu held.
+func (a *Archive) missingSpans(seriesID fsm.Series) spans {
+	return a.absentSpans(seriesID).Minus(segment.Between(1, a.ledger.Floor[seriesID]))
 }
 
-// merge learns what is gone from the inventories of some masters. everybody says that they are those of all
+// mergeInventories learns what is gone from the inventories of some masters. everybody says that they are those of all
 // members, including this one.
-func (a *Archive) merge(all []Inventory, everybody bool) {
+func (a *Archive) mergeInventories(all []Inventory, fromAllMembers bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	l := &a.ledger
 	var have [fsm.SeriesCount]spans
 	restored := false // some of what came before a restore is there
-	for which := range fsm.SeriesCount {
+	for seriesID := range fsm.SeriesCount {
 		for _, v := range all {
-			l.Gone[which], have[which] = l.Gone[which].Plus(v.Gone[which]...), have[which].Plus(v.Have[which]...)
+			l.Gone[seriesID], have[seriesID] = l.Gone[seriesID].Plus(v.Gone[seriesID]...), have[seriesID].Plus(v.Have[seriesID]...)
 		}
-		restored = restored || len(have[which]) > 0 && have[which][0].From <= a.state.Inherited[which]
+		restored = restored || len(have[seriesID]) > 0 && have[seriesID][0].From <= a.state.Inherited[seriesID]
 	}
-	for which := fsm.Series(0); everybody && which < fsm.SeriesCount; which++ {
-		before, inherited := a.state.Counts[which], a.state.Inherited[which]
-		if len(have[which]) > 0 {
-			before = have[which][0].From - 1
+	for seriesID := fsm.Series(0); fromAllMembers && seriesID < fsm.SeriesCount; seriesID++ {
+		before, inherited := a.state.Counts[seriesID], a.state.Inherited[seriesID]
+		if len(have[seriesID]) > 0 {
+			before = have[seriesID][0].From - 1
 		}
-		final, excused := max(before, inherited), evictedByMost(all, which) // a later hole stays missing, unless a restore has left it
+		final, explainedUpTo := max(before, inherited), majorityEvictionFloor(all, seriesID) // a later hole stays missing, unless a restore has left it
 		for _, v := range all {
-			final = min(final, v.Final[which])
+			final = min(final, v.Final[seriesID])
 		}
 		if restored { // the backup begins where the old cluster's archive did
-			excused = max(excused, min(before, inherited))
+			explainedUpTo = max(explainedUpTo, min(before, inherited))
 		}
-		gone := a.lacks(which).Intersect(segment.Between(1, final)).Minus(have[which])
-		if lost := gone.Minus(segment.Between(1, excused)).Count(); lost > 0 {
+		gone := a.absentSpans(seriesID).Intersect(segment.Between(1, final)).Minus(have[seriesID])
+		if lost := gone.Minus(segment.Between(1, explainedUpTo)).Count(); lost > 0 {
 			l.LostAt = time.Now()
 			a.cfg.Logger.Warn("archived tasks are lost: no master has them", slog.Uint64("count", lost))
 		}
-		l.Gone[which] = l.Gone[which].Plus(gone...)
+		l.Gone[seriesID] = l.Gone[seriesID].Plus(gone...)
 	}
 }
 
-// evictedByMost returns the number up to which size limits explain why no master has a record. One master's limit
+// majorityEvictionFloor returns the number up to which size limits explain why no master has a record. One master's limit
 // does not, and a new master has never had the record.
-func evictedByMost(all []Inventory, which fsm.Series) uint64 {
+func majorityEvictionFloor(all []Inventory, seriesID fsm.Series) uint64 {
 	var floors []uint64
 	for _, v := range all {
 		if v.Partial {
-			return unknown
+			return unknownNumber
 		}
-		floors = append(floors, v.Floor[which])
+		floors = append(floors, v.Floor[seriesID])
 	}
 	slices.Sort(floors)
 	return floors[len(floors)/2]
@@ -133,7 +133,7 @@ func evictedByMost(all []Inventory, which fsm.Series) uint64 {
 
 // readLedger returns the ledger of an existing directory. Without a readable one, the other masters' will do.
 func readLedger(dir string) (l ledger) {
-	b, err := os.ReadFile(filepath.Join(dir, ledgerName))
+	b, err := os.ReadFile(filepath.Join(dir, ledgerFileName))
 	if err != nil || len(b) == 0 || segment.ForEachBlock(b, func(k *segment.Block) error { return json.Unmarshal(k.Body, &l) }) != nil {
 		return ledger{Partial: true}
 	}
@@ -149,7 +149,7 @@ func (w *writer) saveLedger() {
 	if err != nil || unused || bytes.Equal(body, w.savedLedger) {
 		return
 	}
-	path, k := filepath.Join(w.cfg.Dir, ledgerName), segment.Block{Body: body}
+	path, k := filepath.Join(w.cfg.Dir, ledgerFileName), segment.Block{Body: body}
 	if err = os.MkdirAll(w.cfg.Dir, 0o700); err == nil {
 		err = segment.ReplaceFile(path, k.Append(nil))
 	}

@@ -15,29 +15,29 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// link is a peer that can be out of reach.
-type link struct {
+// flakyPeer is a peer that can be out of reach.
+type flakyPeer struct {
 	*Archive
 	down atomic.Bool
 }
 
-func (l *link) peers() []Peer { return []Peer{l} }
+func (l *flakyPeer) peers() []Peer { return []Peer{l} }
 
-func (l *link) Inventory(ctx context.Context) (Inventory, error) {
+func (l *flakyPeer) Inventory(ctx context.Context) (Inventory, error) {
 	if l.down.Load() {
 		return Inventory{}, backfill.ErrDown
 	}
 	return l.Archive.Inventory(ctx)
 }
 
-func TestExpiredIsNotLacking(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		old := &link{Archive: w.open(w.config(t.TempDir()))}
-		w.retain(3 * fsm.Hour)
-		w.keep("q", 0)
-		w.run("q", 100, 30)
+func TestExpiredRecordsAreNotMissing(t *testing.T) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
+		old := &flakyPeer{Archive: w.open(w.config(t.TempDir()))}
+		w.setArchiveRetention(3 * fsm.Hour)
+		w.setRetainCount("q", 0)
+		w.runTasks("q", 100, 30)
 		time.Sleep(4 * time.Hour)
-		w.run("q", 10, 30)
+		w.runTasks("q", 10, 30)
 		cfg := w.config(t.TempDir())
 		cfg.Peers = old.peers
 		a := w.open(cfg)
@@ -45,49 +45,49 @@ func TestExpiredIsNotLacking(t *testing.T) {
 		a.Close()
 		old.down.Store(true)
 		a = w.open(cfg)
-		if wantAll(t, a, 10); !a.Stats().LostAt.IsZero() {
+		if wantTaskCount(t, a, 10); !a.Stats().LostAt.IsZero() {
 			t.Error("expiry passes for a loss")
 		}
 	})
 }
 
 func TestSmallArchiveSearchesThroughItsPeer(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		roomy, cfg := &link{Archive: w.open(w.config(t.TempDir()))}, w.config(t.TempDir())
-		cfg.Bytes, cfg.Peers = 512<<10, roomy.peers
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
+		large, cfg := &flakyPeer{Archive: w.open(w.config(t.TempDir()))}, w.config(t.TempDir())
+		cfg.Bytes, cfg.Peers = 512<<10, large.peers
 		a := w.open(cfg)
-		w.keep("q", 0)
-		w.run("q", 1500, 1000)
+		w.setRetainCount("q", 0)
+		w.runTasks("q", 1500, 1000)
 		time.Sleep(2 * time.Minute)
 		for _, q := range []Query{{Limit: 400}, {Filter: &fsmpb.TaskFilter{Kind: "kind1"}}, {Limit: 2, Match: func(t *fsm.Task) bool { return t.ID%499 == 1 }}} {
-			want, _ := find(t, roomy.Archive, q)
-			if got, incomplete := find(t, a, q); !slices.Equal(got, want) || incomplete {
+			want, _ := findAll(t, large.Archive, q)
+			if got, incomplete := findAll(t, a, q); !slices.Equal(got, want) || incomplete {
 				t.Errorf("%+v: %d tasks, want %d; incomplete: %v", q, len(got), len(want), incomplete)
 			}
 		}
 		w.archives = []*Archive{a} // the peer lags
 		w.erase(1)
-		wantAll(t, a, 1499)
-		roomy.down.Store(true)
+		wantTaskCount(t, a, 1499)
+		large.down.Store(true)
 		if found, _ := a.Search(t.Context(), Query{High: 1500, Limit: 5}); found.Incomplete {
 			t.Error("the newest tasks need the peer")
 		}
 		a.Close()
-		if _, incomplete := find(t, w.open(cfg), Query{}); !incomplete {
+		if _, incomplete := findAll(t, w.open(cfg), Query{}); !incomplete {
 			t.Error("after a restart, what it has removed for room passes for expired")
 		}
 	})
 }
 
 func TestSmallArchiveBacksUpThroughItsPeer(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		roomy, cfg := &link{Archive: w.open(w.config(t.TempDir()))}, w.config(t.TempDir())
-		cfg.Bytes, cfg.Peers = 8<<10, roomy.peers
-		roomy.down.Store(true)
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
+		large, cfg := &flakyPeer{Archive: w.open(w.config(t.TempDir()))}, w.config(t.TempDir())
+		cfg.Bytes, cfg.Peers = 8<<10, large.peers
+		large.down.Store(true)
 		a := w.open(cfg)
-		w.keep("q", 0)
+		w.setRetainCount("q", 0)
 		for range 5 {
-			w.run("q", 10, 500)
+			w.runTasks("q", 10, 500)
 			time.Sleep(2 * time.Minute)
 		}
 		const stream = "succeeded"
@@ -96,7 +96,7 @@ func TestSmallArchiveBacksUpThroughItsPeer(t *testing.T) {
 		if _, _, err := a.Export(t.Context(), stream, all, 1<<20); err == nil || have[stream].Has(1) || !kept[stream].Has(1) {
 			t.Errorf("without the peer: has %v, keeps %v; %v", have, kept, err)
 		}
-		roomy.down.Store(false)
+		large.down.Store(false)
 		time.Sleep(time.Minute)
 		w.archives = []*Archive{a} // the peer lags
 		w.erase(1)
@@ -110,22 +110,22 @@ func TestSmallArchiveBacksUpThroughItsPeer(t *testing.T) {
 		if err := restored.Import(t.Context(), stream, all, func() ([]byte, error) { return blocks, nil }); err != nil {
 			t.Fatal(err)
 		}
-		wantAll(t, restored, 39)
+		wantTaskCount(t, restored, 39)
 	})
 }
 
-func TestOneSmallArchiveExcusesNoLoss(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		away := new(link)
+func TestOneMastersEvictionDoesNotHideLoss(t *testing.T) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
+		away := new(flakyPeer)
 		away.down.Store(true)
 		dir := t.TempDir() // an existing directory without a ledger would excuse any loss
 		small, empty, cfg := w.config(dir+"/small"), w.config(dir+"/empty"), w.config(dir+"/new")
 		small.Bytes, small.Peers, empty.Peers = 1, away.peers, away.peers
 		first := w.open(small)
-		w.keep("q", 0)
-		w.run("q", 10, 30)
+		w.setRetainCount("q", 0)
+		w.runTasks("q", 10, 30)
 		time.Sleep(2 * time.Minute)
-		cfg.Peers = peers(first, w.open(empty))
+		cfg.Peers = staticPeers(first, w.open(empty))
 		a := w.open(cfg)
 		if time.Sleep(time.Minute); a.Stats().LostAt.IsZero() {
 			t.Error("the loss is not reported")
@@ -133,15 +133,15 @@ func TestOneSmallArchiveExcusesNoLoss(t *testing.T) {
 	})
 }
 
-func TestRestoreReportsWhatItLacks(t *testing.T) {
+func TestRestoreReportsLostRecords(t *testing.T) {
 	for stored, lost := range map[Span]bool{{From: 1, To: 16}: false, {From: 3, To: 8}: false, {From: 1, To: 6}: true, {From: 9, To: 16}: true} {
-		inWorld(t, func(t *testing.T, w *world) {
+		withTestEnv(t, func(t *testing.T, w *testEnv) {
 			old, cfg := w.open(w.config(t.TempDir())), w.config(t.TempDir())
-			w.keep("q", 0)
-			w.run("q", 10, 30)
+			w.setRetainCount("q", 0)
+			w.runTasks("q", 10, 30)
 			state := w.m.Archive()
 			state.Origin, state.Inherited = "old", state.Counts
-			w.run("q", 10, 30) // after the restored state
+			w.runTasks("q", 10, 30) // after the restored state
 			var done atomic.Bool
 			cfg.IsRestoring = func() bool { return !done.Load() }
 			a := Open(cfg)
@@ -154,20 +154,20 @@ func TestRestoreReportsWhatItLacks(t *testing.T) {
 			})
 			done.Store(true)
 			time.Sleep(time.Minute)
-			if wantAll(t, a, int(min(stored.To, 8)+1-stored.From)); err != nil || a.Stats().LostAt.IsZero() == lost {
+			if wantTaskCount(t, a, int(min(stored.To, 8)+1-stored.From)); err != nil || a.Stats().LostAt.IsZero() == lost {
 				t.Errorf("from %v: %v, %+v", stored, err, a.Stats())
 			}
 		})
 	}
 }
 
-func TestBadBlockCostsNoOther(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestCorruptBlockDoesNotAffectOthers(t *testing.T) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		dir := t.TempDir()
 		a := w.open(w.config(dir))
-		w.keep("q", 0)
+		w.setRetainCount("q", 0)
 		for range 3 {
-			w.run("q", 50, 30)
+			w.runTasks("q", 50, 30)
 			mustFlush(t, a)
 		}
 		first := a.locate(fsm.SeriesSucceeded, 1).unclosed[0]
@@ -176,35 +176,35 @@ func TestBadBlockCostsNoOther(t *testing.T) {
 			if err := os.CopyFS(crashed, os.DirFS(dir)); err != nil {
 				t.Fatal(err)
 			}
-			change(t, files(t, crashed)[1], func(b []byte) []byte { b[at] ^= 4; return b })
+			editFile(t, archivePaths(t, crashed)[1], func(b []byte) []byte { b[at] ^= 4; return b })
 			copied, err := OpenReadOnly(crashed)
 			if err != nil || copied.Corruption() == nil {
 				t.Fatalf("at %d: the damage is not reported: %v", at, err)
 			}
 			q := Query{Filter: &fsmpb.TaskFilter{Queue: "q"}}
-			exported, _ := find(t, copied, q)
+			exported, _ := findAll(t, copied, q)
 			again := w.open(w.config(crashed))
 			time.Sleep(time.Minute)
-			if kept, _ := find(t, again, q); len(exported) != want || len(kept) != want {
+			if kept, _ := findAll(t, again, q); len(exported) != want || len(kept) != want {
 				t.Errorf("at %d: %d tasks are exported and %d kept, want %d", at, len(exported), len(kept), want)
 			}
 		}
 	})
 }
 
-func TestReadErrorCostsNothing(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestReadErrorLosesNoRecords(t *testing.T) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		cfg := w.config(t.TempDir())
 		a := w.open(cfg)
-		w.keep("q", 0)
-		w.run("q", 50, 30)
+		w.setRetainCount("q", 0)
+		w.runTasks("q", 50, 30)
 		time.Sleep(2 * time.Hour)
-		path := files(t, cfg.Dir)[1]
+		path := archivePaths(t, cfg.Dir)[1]
 		if err := errors.Join(os.Rename(path, path+"~"), os.Symlink(path, path)); err != nil { // opening it fails
 			t.Fatal(err)
 		}
 		for range 2 {
-			if ids, incomplete := find(t, a, Query{}); len(ids) != 10 || !incomplete {
+			if ids, incomplete := findAll(t, a, Query{}); len(ids) != 10 || !incomplete {
 				t.Errorf("%d tasks; incomplete: %v", len(ids), incomplete)
 			}
 			time.Sleep(5 * time.Minute)
@@ -213,6 +213,6 @@ func TestReadErrorCostsNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(5 * time.Minute)
-		wantAll(t, a, 50)
+		wantTaskCount(t, a, 50)
 	})
 }

@@ -16,40 +16,40 @@ import (
 )
 
 // listFiles returns the files in a directory that have the names of an archive's, without their contents.
-func listFiles(dir string) (files []*file, leftovers []string, err error) {
+func listFiles(dir string) (files []*archiveFile, leftovers []string, err error) {
 	list, err := os.ReadDir(dir)
 	for _, e := range list {
 		prefix, _, _ := strings.Cut(e.Name(), "-")
 		series, path := slices.Index(seriesNames[:], prefix), filepath.Join(dir, e.Name())
 		switch {
 		case series < 0 || !e.Type().IsRegular():
-		case strings.HasSuffix(path, suffix):
-			files = append(files, &file{path: path, series: fsm.Series(series)})
-		case strings.HasSuffix(path, suffix+unfinished):
+		case strings.HasSuffix(path, fileSuffix):
+			files = append(files, &archiveFile{path: path, series: fsm.Series(series)})
+		case strings.HasSuffix(path, fileSuffix+unfinishedSuffix):
 			leftovers = append(leftovers, path)
 		}
 	}
 	return files, leftovers, err
 }
 
-// describe fills in what a file has. If it was not closed, its size is where its whole blocks end.
-func (x *reader) describe(f *file) error {
-	s, err := openSource(f.path)
+// readMetadata fills in what a file has. If it was not closed, its size is where its whole blocks end.
+func (x *blockReader) readMetadata(f *archiveFile) error {
+	s, err := openHandle(f.path)
 	if err != nil {
 		return err
 	}
 	defer s.Close()
-	_, _, err = format.ReadHeader(s)
-	c, bad := x.trailer(s, kindSummary)
+	_, _, err = fileFormat.ReadHeader(s)
+	c, trailerErr := x.readTrailer(s, kindSummary)
 	switch {
-	case bad == nil:
-		f.size, f.damaged = s.size, err != nil
-		f.summary.read(c)
+	case trailerErr == nil:
+		f.size, f.corrupt = s.size, err != nil
+		f.fileSummary.read(c)
 		return c.Err
-	case isDamage(bad):
+	case isCorruption(trailerErr):
 		return x.scan(s, f)
 	}
-	return bad
+	return trailerErr
 }
 
 // load takes in the files of the directory.
@@ -62,9 +62,9 @@ func (a *Archive) load() error {
 		return err
 	}
 	for _, path := range leftovers {
-		a.discard(path)
+		a.removeFile(path)
 	}
-	var x reader
+	var x blockReader
 	for _, f := range found {
 		if err := a.loadFile(&x, f); err != nil {
 			a.cfg.Logger.Warn("archive file not readable", slog.String("file", f.path), slog.Any("err", err))
@@ -74,8 +74,8 @@ func (a *Archive) load() error {
 	defer a.mu.Unlock()
 	for i := range a.series {
 		s := &a.series[i]
-		if s.found = s.have(); l.Partial && len(s.found) > 0 {
-			l.Floor[i] = s.found[0].From - 1
+		if s.foundAtStartup = s.coveredSpans(); l.Partial && len(s.foundAtStartup) > 0 {
+			l.Floor[i] = s.foundAtStartup[0].From - 1
 		}
 	}
 	a.ledger, a.loaded = l, true
@@ -83,61 +83,61 @@ func (a *Archive) load() error {
 }
 
 // loadFile takes in a file, and closes it if a crash has left it open. After an error the keeper tries again.
-func (a *Archive) loadFile(x *reader, found *file) error {
+func (a *Archive) loadFile(x *blockReader, found *archiveFile) error {
 	// It is verified soon, or a master that restarts daily would never do that.
-	f := &file{path: found.path, series: found.series, verified: time.Now().Add(a.cfg.VerifyInterval/24 - a.cfg.VerifyInterval)}
-	err := x.describe(f)
+	f := &archiveFile{path: found.path, series: found.series, verifiedAt: time.Now().Add(a.cfg.VerifyInterval/24 - a.cfg.VerifyInterval)}
+	err := x.readMetadata(f)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case err == nil && len(f.covers) == 0:
 		a.cfg.Logger.Warn("archive file without readable records removed", slog.String("file", f.path))
-		a.discard(f.path)
+		a.removeFile(f.path)
 		return nil
-	case err == nil && f.entries != nil && closeFound(f) != nil:
-		f.damaged = true
+	case err == nil && f.entries != nil && closeRecoveredFile(f) != nil:
+		f.corrupt = true
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if s := &a.series[f.series]; err == nil {
-		a.insert(f)
+		a.insertFile(f)
 	} else if !slices.Contains(s.unopened, found) {
 		s.unopened = append(s.unopened, found)
 	}
 	return err
 }
 
-// loadAgain retries the files that could not be loaded, and removes them once other files have all records.
-func (k *keeper) loadAgain(which fsm.Series) {
-	s := &k.series[which]
-	k.mu.Lock()
+// retryUnopened retries the files that could not be loaded, and removes them once other files have all records.
+func (m *maintainer) retryUnopened(seriesID fsm.Series) {
+	s := &m.series[seriesID]
+	m.mu.Lock()
 	files := slices.Clone(s.unopened)
-	replaced := len(files) > 0 && len(k.lacks(which)) == 0
-	k.mu.Unlock()
+	replaced := len(files) > 0 && len(m.absentSpans(seriesID)) == 0
+	m.mu.Unlock()
 	for _, f := range files {
 		if replaced {
-			k.discard(f.path)
-		} else if k.loadFile(&k.reader, f) != nil {
+			m.removeFile(f.path)
+		} else if m.loadFile(&m.blockReader, f) != nil {
 			continue
 		}
-		k.mu.Lock()
-		s.unopened = slices.DeleteFunc(s.unopened, func(other *file) bool { return other == f })
-		k.mu.Unlock()
+		m.mu.Lock()
+		s.unopened = slices.DeleteFunc(s.unopened, func(other *archiveFile) bool { return other == f })
+		m.mu.Unlock()
 	}
 }
 
-func (a *Archive) discard(path string) {
-	if err := remove(path); err != nil {
+func (a *Archive) removeFile(path string) {
+	if err := removeIfExists(path); err != nil {
 		a.cfg.Logger.Warn("archive file not removed", slog.Any("err", err))
 	}
 }
 
-func closeFound(f *file) error {
+func closeRecoveredFile(f *archiveFile) error {
 	out, err := segment.OpenForWriting(f.path)
 	if err != nil {
 		return err
 	}
-	o := &output{f: out, summary: f.summary, entries: f.entries, size: f.size}
+	o := &fileWriter{f: out, fileSummary: f.fileSummary, entries: f.entries, size: f.size}
 	if err := errors.Join(out.Truncate(f.size), o.close()); err != nil {
 		return err
 	}
@@ -156,18 +156,18 @@ func OpenReadOnly(dir string) (*Archive, error) {
 		return OpenReadOnly(filepath.Join(dir, inner[0].Name()))
 	}
 	if len(files) == 0 {
-		return nil, fmt.Errorf("%s has no archive files (*%s)", dir, suffix)
+		return nil, fmt.Errorf("%s has no archive files (*%s)", dir, fileSuffix)
 	}
 	cfg := DefaultConfig()
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	a := newArchive(cfg)
 	a.loaded, a.readOnly = true, true
-	var x reader
+	var x blockReader
 	for _, f := range files {
-		if err := x.describe(f); err != nil || f.size == 0 {
-			f.damaged = true
+		if err := x.readMetadata(f); err != nil || f.size == 0 {
+			f.corrupt = true
 		}
-		a.insert(f)
+		a.insertFile(f)
 	}
 	return a, nil
 }
@@ -178,11 +178,11 @@ func (a *Archive) Corruption() (err error) {
 	defer a.mu.Unlock()
 	for i := range a.series {
 		for _, f := range a.series[i].files {
-			if f.damaged {
+			if f.corrupt {
 				err = errors.Join(err, fmt.Errorf("%s is damaged or unreadable: only its intact blocks were read", f.path))
 			}
 		}
-		if have := a.series[i].have(); len(have) > 1 && fsm.Series(i) != fsm.SeriesValues {
+		if have := a.series[i].coveredSpans(); len(have) > 1 && fsm.Series(i) != fsm.SeriesValues {
 			err = errors.Join(err, fmt.Errorf("the files have gaps: up to %d %s tasks are missing", have.Last()+1-have[0].From-have.Count(), seriesNames[i]))
 		}
 	}

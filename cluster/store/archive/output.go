@@ -12,30 +12,30 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-const unfinished = segment.UnfinishedSuffix
+const unfinishedSuffix = segment.UnfinishedSuffix
 
-// output is a file that is being written.
-type output struct {
+// fileWriter is a file that is being written.
+type fileWriter struct {
 	f *os.File
-	summary
-	entries      []entry
-	size, synced int64
-	behind       datadir.WriteBehind
-	before       func() error // Config.BeforeWrite
-	buf          []byte
+	fileSummary
+	entries          []blockInfo
+	size, syncedSize int64
+	writeBehind      datadir.WriteBehind
+	beforeWrite      func() error // Config.BeforeWrite
+	buf              []byte
 }
 
 // newPath returns an unused name for a file that begins with a record. Only one goroutine has that record.
 func (a *Archive) newPath(series fsm.Series, from uint64) string {
 	for n := 0; ; n++ {
-		path := filepath.Join(a.cfg.Dir, fmt.Sprintf("%s-%020d-%d%s", seriesNames[series], from, n, suffix))
+		path := filepath.Join(a.cfg.Dir, fmt.Sprintf("%s-%020d-%d%s", seriesNames[series], from, n, fileSuffix))
 		if _, err := os.Lstat(path); err != nil { // creating it reports other errors
 			return path
 		}
 	}
 }
 
-func (a *Archive) create(path string, from uint64) (*output, error) {
+func (a *Archive) createFile(path string, from uint64) (*fileWriter, error) {
 	if err := os.MkdirAll(a.cfg.Dir, 0o700); err != nil {
 		return nil, err
 	}
@@ -43,30 +43,30 @@ func (a *Archive) create(path string, from uint64) (*output, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := &output{f: f, before: a.cfg.BeforeWrite}
-	if err := o.write(format.AppendHeader(nil, segment.Header{Owner: a.cfg.Owner, From: from})); err != nil {
+	o := &fileWriter{f: f, beforeWrite: a.cfg.BeforeWrite}
+	if err := o.write(fileFormat.AppendHeader(nil, segment.Header{Owner: a.cfg.Owner, From: from})); err != nil {
 		o.discard()
 		return nil, err
 	}
 	return o, nil
 }
 
-func (o *output) write(b []byte) error {
-	if o.before != nil {
-		if err := o.before(); err != nil {
+func (w *fileWriter) write(b []byte) error {
+	if w.beforeWrite != nil {
+		if err := w.beforeWrite(); err != nil {
 			return err
 		}
 	}
-	if _, err := o.f.WriteAt(b, o.size); err != nil {
+	if _, err := w.f.WriteAt(b, w.size); err != nil {
 		return err
 	}
-	o.size += int64(len(b))
-	o.behind.NotifySize(o.f, o.size)
+	w.size += int64(len(b))
+	w.writeBehind.NotifySize(w.f, w.size)
 	return nil
 }
 
 // appendRecords appends the block with a batch's records. Without a codec they stay uncompressed.
-func appendRecords(to []byte, b *batch, codec *segment.Codec) []byte {
+func appendRecords(to []byte, b *recordBatch, codec *segment.Codec) []byte {
 	start := len(to)
 	if to = segment.BeginBlock(to); codec == nil {
 		to = append(append(to, kindRaw), b.raw...)
@@ -78,59 +78,59 @@ func appendRecords(to []byte, b *batch, codec *segment.Codec) []byte {
 }
 
 // add writes a batch.
-func (o *output) add(b *batch, codec *segment.Codec) error {
-	buf := appendBloom(b.entry.append(append(segment.BeginBlock(o.buf[:0]), kindFilter)), b.keys.keys)
+func (w *fileWriter) add(b *recordBatch, codec *segment.Codec) error {
+	buf := appendBloom(b.blockInfo.append(append(segment.BeginBlock(w.buf[:0]), kindFilter)), b.keys.keys)
 	segment.EndBlock(buf, 0, b.From, b.To)
-	e, filterSize := b.entry, len(buf)
-	e.filterAt, e.recordsAt = o.size, o.size+int64(filterSize)
+	e, filterSize := b.blockInfo, len(buf)
+	e.filterAt, e.recordsAt = w.size, w.size+int64(filterSize)
 	buf = appendRecords(buf, b, codec)
-	if cap(buf) <= 4*batchBytes {
-		o.buf = buf
+	if cap(buf) <= 4*maxBatchBytes {
+		w.buf = buf
 	}
-	if err := o.write(buf); err != nil {
+	if err := w.write(buf); err != nil {
 		return err
 	}
-	o.summary.add(&e, buf[filterSize+segment.BlockHeaderSize])
-	o.entries = append(o.entries, e)
+	w.fileSummary.add(&e, buf[filterSize+segment.BlockHeaderSize])
+	w.entries = append(w.entries, e)
 	return nil
 }
 
-func (o *output) sync() error {
-	if o.synced == o.size {
+func (w *fileWriter) sync() error {
+	if w.syncedSize == w.size {
 		return nil
 	}
-	err := o.f.Sync()
-	if dir := filepath.Dir(o.f.Name()); err == nil && o.synced == 0 {
+	err := w.f.Sync()
+	if dir := filepath.Dir(w.f.Name()); err == nil && w.syncedSize == 0 {
 		parent := filepath.Dir(dir) // it may be as new as dir
 		err = errors.Join(datadir.SyncDir(dir), datadir.SyncDir(parent), datadir.SyncDir(filepath.Dir(parent)))
 	}
-	o.synced = o.size
+	w.syncedSize = w.size
 	return err
 }
 
 // close writes the end of the file, and makes it durable.
-func (o *output) close() error {
+func (w *fileWriter) close() error {
 	directory := segment.Block{Body: []byte{kindDirectory}}
-	for i := range o.entries {
-		e := &o.entries[i]
+	for i := range w.entries {
+		e := &w.entries[i]
 		directory.Body = e.append(appendNumbers(directory.Body, uint64(e.filterAt), uint64(e.recordsAt)))
 	}
-	sum := segment.Block{Body: o.summary.append([]byte{kindSummary})}
-	end := segment.Block{From: uint64(o.size), To: uint64(o.size + directory.Size()), Body: []byte{kindEnd}}
-	err := o.write(end.Append(sum.Append(directory.Append(nil))))
+	sum := segment.Block{Body: w.fileSummary.append([]byte{kindSummary})}
+	end := segment.Block{From: uint64(w.size), To: uint64(w.size + directory.Size()), Body: []byte{kindEnd}}
+	err := w.write(end.Append(sum.Append(directory.Append(nil))))
 	if err == nil {
-		err = o.sync()
+		err = w.sync()
 	}
-	return errors.Join(err, o.f.Close())
+	return errors.Join(err, w.f.Close())
 }
 
 // discard removes the file. If that fails, the next start does it.
-func (o *output) discard() {
-	_ = o.f.Close()
-	_ = os.Remove(o.f.Name())
+func (w *fileWriter) discard() {
+	_ = w.f.Close()
+	_ = os.Remove(w.f.Name())
 }
 
-func remove(path string) error {
+func removeIfExists(path string) error {
 	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	readers = 4 // searches at a time
-	// foundBytes limits the payloads and results that one search returns.
-	foundBytes = 8 << 20
-	// answerWithin is how long a caller waits for a slot and for the disk.
-	answerWithin = 10 * time.Second
+	readersPerPool = 4 // searches at a time
+	// maxResultBytes limits the payloads and results that one search returns.
+	maxResultBytes = 8 << 20
+	// searchTimeout is how long a caller waits for a slot and for the disk.
+	searchTimeout = 10 * time.Second
 )
 
 // ErrBusy means that the disk does not answer, or that too many searches are under way.
@@ -53,28 +53,28 @@ type SearchResult struct {
 // Search returns the matching records with the greatest ids. Errors: ErrBusy, and ctx's.
 func (a *Archive) Search(ctx context.Context, q Query) (SearchResult, error) {
 	s := a.newSearch(q)
-	if len(s.todo) == 0 && !s.lacking() {
+	if len(s.pending) == 0 && !s.hasRelevantGaps() {
 		return s.result(), nil
 	}
-	slots := a.searches
+	slots := a.searchSlots
 	if q.among != nil {
-		slots = a.serving
+		slots = a.peerSlots
 	} else if q.Low == q.High {
-		slots = a.lookups
+		slots = a.lookupSlots
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, answerWithin+q.For, ErrBusy)
+	ctx, cancel := context.WithTimeoutCause(ctx, searchTimeout+q.For, ErrBusy)
 	defer cancel()
 	select {
-	case s.reader = <-slots:
+	case s.blockReader = <-slots:
 	case <-ctx.Done():
 		return SearchResult{}, context.Cause(ctx)
 	}
 	done := make(chan struct{})
 	go func() { // it ends with ctx, unless the disk hangs
-		if s.run(ctx); q.among == nil && s.lacking() {
-			s.askPeers(ctx)
+		if s.run(ctx); q.among == nil && s.hasRelevantGaps() {
+			s.queryPeers(ctx)
 		}
-		slots <- s.reader
+		slots <- s.blockReader
 		close(done)
 	}()
 	select {
@@ -87,46 +87,46 @@ func (a *Archive) Search(ctx context.Context, q Query) (SearchResult, error) {
 	return s.result(), nil
 }
 
-// search reads files and blocks in the order of the greatest id that they can contribute. So at any moment
+// searchState reads files and blocks in the order of the greatest id that they can contribute. So at any moment
 // it has all matches above some id.
-type search struct {
+type searchState struct {
 	Query
-	*reader
-	archive *Archive
-	found   SearchResult
-	low     uint64 // rises when the page is full
-	keys    []uint64
-	expiry  expiry
-	todo    parts
-	unread  [fsm.SeriesCount]spans // what this master lacks, or has failed to read
+	*blockReader
+	archive    *Archive
+	results    SearchResult
+	low        uint64 // rises when the page is full
+	keys       []uint64
+	expiry     expiryCheck
+	pending    searchHeap
+	unsearched [fsm.SeriesCount]spans // what this master lacks, or has failed to read
 }
 
-// part is something to read: a batch, a file whose directory is unread, or one block of a file.
-type part struct {
-	top uint64 // none of its matches has a greater id
+// searchItem is something to read: a batch, a file whose directory is unread, or one block of a file.
+type searchItem struct {
+	maxID uint64 // none of its matches has a greater id
 
 	raw    []byte          // of a batch
-	unread []unreadTask    // instead of raw, until readBatch
+	unread []unreadTask    // instead of raw, until loadBatch
 	values []fsm.ValuePart // the same
 	covers Span
 
-	file     *file
-	unclosed []entry
-	clean    bool  // the file has no deleted records
-	all      spans // the records of the file or block
+	file        *archiveFile
+	unclosed    []blockInfo
+	noErasures  bool  // the file has no deleted records
+	recordSpans spans // the records of the file or block
 
-	source *sharedSource
-	block  *entry
+	source *sharedHandle
+	block  *blockInfo
 }
 
-// partOf returns a batch as a part. With mu held.
-func partOf(b *batch, top uint64) part {
+// newBatchItem returns a batch as a part. With mu held.
+func newBatchItem(b *recordBatch, top uint64) searchItem {
 	b.shared = true
-	return part{top: top, raw: b.raw, unread: b.unread, values: b.values, covers: b.Span}
+	return searchItem{maxID: top, raw: b.raw, unread: b.unread, values: b.values, covers: b.Span}
 }
 
-// readBatch fills in the records of a batch that only refers to them, at least those with ids from low to high.
-func (p *part) readBatch(low, high uint64) (err error) {
+// loadBatch fills in the records of a batch that only refers to them, at least those with ids from low to high.
+func (p *searchItem) loadBatch(low, high uint64) (err error) {
 	b := newBatch(p.covers)
 	switch {
 	case len(p.values) > 0:
@@ -142,220 +142,220 @@ func (p *part) readBatch(low, high uint64) (err error) {
 	return err
 }
 
-// sharedSource is closed with the last of its blocks.
-type sharedSource struct {
-	source
-	blocks int
+// sharedHandle is closed with the last of its blocks.
+type sharedHandle struct {
+	fileHandle
+	refCount int
 }
 
-func (s *sharedSource) release() {
-	if s.blocks--; s.blocks <= 0 {
+func (s *sharedHandle) release() {
+	if s.refCount--; s.refCount <= 0 {
 		_ = s.Close() // it was only read
 	}
 }
 
-type parts []part
+type searchHeap []searchItem
 
-func (p parts) Len() int           { return len(p) }
-func (p parts) Less(i, j int) bool { return p[i].top > p[j].top }
-func (p parts) Swap(i, j int)      { p[i], p[j] = p[j], p[i] }
-func (p *parts) Push(x any)        { *p = append(*p, x.(part)) }
+func (p searchHeap) Len() int           { return len(p) }
+func (p searchHeap) Less(i, j int) bool { return p[i].maxID > p[j].maxID }
+func (p searchHeap) Swap(i, j int)      { p[i], p[j] = p[j], p[i] }
+func (p *searchHeap) Push(x any)        { *p = append(*p, x.(searchItem)) }
 
-func (p *parts) Pop() any {
+func (p *searchHeap) Pop() any {
 	last := (*p)[len(*p)-1]
 	*p = (*p)[:len(*p)-1]
 	return last
 }
 
-func (a *Archive) newSearch(q Query) *search {
+func (a *Archive) newSearch(q Query) *searchState {
 	if q.Filter == nil {
 		q.Filter = new(fsmpb.TaskFilter)
 	}
-	s := &search{Query: q, archive: a, low: max(q.Low, q.Filter.First, 1), keys: q.keys(), found: SearchResult{Low: q.Low}}
+	s := &searchState{Query: q, archive: a, low: max(q.Low, q.Filter.First, 1), keys: q.requiredKeys(), results: SearchResult{Low: q.Low}}
 	if q.Filter.Last != 0 {
 		s.High = min(s.High, q.Filter.Last)
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	s.expiry = a.expiry()
-	for which := range fsm.SeriesCount {
-		if !s.wants(which) {
+	s.expiry = a.currentExpiry()
+	for seriesID := range fsm.SeriesCount {
+		if !s.mayMatchSeries(seriesID) {
 			continue
 		}
-		series := &a.series[which]
-		if s.unread[which] = a.lacks(which); q.among != nil {
-			s.unread[which] = q.among[which].Minus(series.have())
+		series := &a.series[seriesID]
+		if s.unsearched[seriesID] = a.absentSpans(seriesID); q.among != nil {
+			s.unsearched[seriesID] = q.among[seriesID].Minus(series.coveredSpans())
 		}
 		for _, f := range series.files {
-			if s.overlaps(&f.bounds) && len(s.concerning(which, f.covers)) > 0 {
-				s.todo = append(s.todo, part{top: min(s.High, f.ids.max), file: f, unclosed: f.entries, all: f.covers})
+			if s.overlaps(&f.recordBounds) && len(s.relevantSpans(seriesID, f.covers)) > 0 {
+				s.pending = append(s.pending, searchItem{maxID: min(s.High, f.ids.max), file: f, unclosed: f.entries, recordSpans: f.covers})
 			}
 		}
 		for _, b := range series.batches {
-			if top := b.top(s.High); top >= s.low && s.overlaps(&b.bounds) && len(s.concerning(which, spans{b.Span})) > 0 {
-				s.todo = append(s.todo, partOf(b, top))
+			if top := b.idUpperBound(s.High); top >= s.low && s.overlaps(&b.recordBounds) && len(s.relevantSpans(seriesID, spans{b.Span})) > 0 {
+				s.pending = append(s.pending, newBatchItem(b, top))
 			}
 		}
 	}
-	heap.Init(&s.todo)
+	heap.Init(&s.pending)
 	return s
 }
 
-// concerning returns those of some records that the search is about.
-func (s *search) concerning(which fsm.Series, x spans) spans {
+// relevantSpans returns those of some records that the search is about.
+func (s *searchState) relevantSpans(seriesID fsm.Series, x spans) spans {
 	if s.among == nil {
 		return x
 	}
-	return x.Intersect(s.among[which])
+	return x.Intersect(s.among[seriesID])
 }
 
-// wants reports whether a series can have matches.
-func (s *search) wants(series fsm.Series) bool {
+// mayMatchSeries reports whether a series can have matches.
+func (s *searchState) mayMatchSeries(series fsm.Series) bool {
 	f := s.Filter
-	state := func(x fsm.State) bool { return len(f.States) == 0 || slices.Contains(f.States, uint32(x)) }
+	allowsState := func(x fsm.State) bool { return len(f.States) == 0 || slices.Contains(f.States, uint32(x)) }
 	switch {
 	case f.WaitsFor != "" || s.low > s.High:
 		return false
 	case s.values || series == fsm.SeriesValues:
 		return s.values && series == fsm.SeriesValues
 	case series == fsm.SeriesSucceeded:
-		return state(fsm.Succeeded) && f.Group == 0
+		return allowsState(fsm.Succeeded) && f.Group == 0
 	}
-	return state(fsm.Dead) || state(fsm.Cancelled)
+	return allowsState(fsm.Dead) || allowsState(fsm.Cancelled)
 }
 
-func (s *search) overlaps(b *bounds) bool {
+func (s *searchState) overlaps(b *recordBounds) bool {
 	f := s.Filter
 	return b.ids.max >= s.low && b.ids.min <= s.High && b.finished.max > s.expiry.cutoff &&
 		int64(b.submitted.max) >= f.Since && (f.Until == 0 || int64(b.submitted.min) < f.Until)
 }
 
-func (s *search) run(ctx context.Context) {
-	began := time.Now()
-	for len(s.todo) > 0 && s.todo[0].top >= s.low && ctx.Err() == nil && !s.timeIsUp(began, s.todo[0].top) {
-		p := heap.Pop(&s.todo).(part)
-		switch err := s.read(&p); {
+func (s *searchState) run(ctx context.Context) {
+	start := time.Now()
+	for len(s.pending) > 0 && s.pending[0].maxID >= s.low && ctx.Err() == nil && !s.stopIfTimedOut(start, s.pending[0].maxID) {
+		p := heap.Pop(&s.pending).(searchItem)
+		switch err := s.readItem(&p); {
 		case err == nil:
 		case p.file == nil:
-			s.found.Incomplete = true
+			s.results.Incomplete = true
 		default:
-			which := p.file.series
-			s.unread[which] = s.unread[which].Plus(s.concerning(which, p.all)...)
-			s.archive.suspect(p.file, err)
+			seriesID := p.file.series
+			s.unsearched[seriesID] = s.unsearched[seriesID].Plus(s.relevantSpans(seriesID, p.recordSpans)...)
+			s.archive.markCorrupt(p.file, err)
 		}
 	}
-	for _, p := range s.todo {
+	for _, p := range s.pending {
 		if p.source != nil {
 			p.source.release()
 		}
 	}
 }
 
-// timeIsUp ends the page above top if the search has taken its time, and the next page would begin lower.
-func (s *search) timeIsUp(began time.Time, top uint64) bool {
-	if top >= s.High || s.For == 0 || time.Since(began) < s.For {
+// stopIfTimedOut ends the page above top if the search has taken its time, and the next page would begin lower.
+func (s *searchState) stopIfTimedOut(start time.Time, top uint64) bool {
+	if top >= s.High || s.For == 0 || time.Since(start) < s.For {
 		return false
 	}
-	s.low, s.found.Low, s.found.TimedOut = top+1, top+1, true
+	s.low, s.results.Low, s.results.TimedOut = top+1, top+1, true
 	return true
 }
 
-func (s *search) read(p *part) error {
+func (s *searchState) readItem(p *searchItem) error {
 	switch {
 	case p.file == nil:
-		if err := p.readBatch(s.low, s.High); err != nil {
+		if err := p.loadBatch(s.low, s.High); err != nil {
 			return err
 		}
 		return s.collect(p.raw, p.covers.From)
 	case p.block == nil:
-		return s.open(p)
+		return s.expandFile(p)
 	}
 	defer p.source.release()
 	if len(s.keys) > 0 {
-		if filter, err := s.filter(p.source.source, p.block); err != nil {
-			s.archive.suspect(p.file, err) // the records may be intact
-		} else if !filter.mayHave(s.keys) {
+		if filter, err := s.readFilter(p.source.fileHandle, p.block); err != nil {
+			s.archive.markCorrupt(p.file, err) // the records may be intact
+		} else if !filter.mayContain(s.keys) {
 			return nil
 		}
 	}
-	raw, err := s.records(p.source, p.block.recordsAt, p.source.size)
+	raw, err := s.readRecords(p.source, p.block.recordsAt, p.source.size)
 	if err != nil {
 		return err
 	}
 	return s.collect(raw, s.block.From)
 }
 
-// open replaces a file by those of its blocks that can have matches.
-func (s *search) open(p *part) error {
-	src, err := openSource(p.file.path)
+// expandFile replaces a file by those of its blocks that can have matches.
+func (s *searchState) expandFile(p *searchItem) error {
+	src, err := openHandle(p.file.path)
 	if errors.Is(err, fs.ErrNotExist) { // it may have been merged since the search began
-		if now := s.archive.locate(p.file.series, p.all.Last()); now != nil && now.file != nil {
-			src, err = openSource(now.file.path)
+		if current := s.archive.locate(p.file.series, p.recordSpans.Last()); current != nil && current.file != nil {
+			src, err = openHandle(current.file.path)
 		}
 	}
 	if err != nil {
 		return err
 	}
-	shared := &sharedSource{src, 1}
+	shared := &sharedHandle{src, 1}
 	defer shared.release()
-	entries, salvaged, err := s.directory(src, p.unclosed)
+	entries, salvaged, err := s.readDirectory(src, p.unclosed)
 	if err != nil {
 		return err
 	}
 	listed := make([]Span, len(entries))
 	for i, e := range entries {
 		listed[i] = e.Span
-		if top := e.top(s.High); top >= s.low && s.overlaps(&e.bounds) && len(s.concerning(p.file.series, p.all.Intersect(listed[i:i+1]))) > 0 {
-			shared.blocks++
-			heap.Push(&s.todo, part{top: top, file: p.file, source: shared, block: new(e), all: listed[i : i+1]})
+		if top := e.idUpperBound(s.High); top >= s.low && s.overlaps(&e.recordBounds) && len(s.relevantSpans(p.file.series, p.recordSpans.Intersect(listed[i:i+1]))) > 0 {
+			shared.refCount++
+			heap.Push(&s.pending, searchItem{maxID: top, file: p.file, source: shared, block: new(e), recordSpans: listed[i : i+1]})
 		}
 	}
-	if p.all = p.all.Minus(spans(nil).Plus(listed...)); salvaged || len(p.all) > 0 {
+	if p.recordSpans = p.recordSpans.Minus(spans(nil).Plus(listed...)); salvaged || len(p.recordSpans) > 0 {
 		return segment.ErrDamaged
 	}
 	return nil
 }
 
 // collect adds the matches of a block, and keeps the best of all.
-func (s *search) collect(raw []byte, from uint64) error {
-	found := s.found.Records
-	err := eachRecord(&s.tasks, raw, from, s.low, s.High, func(r Record) {
+func (s *searchState) collect(raw []byte, from uint64) error {
+	found := s.results.Records
+	err := forEachRecord(&s.tasks, raw, from, s.low, s.High, func(r Record) {
 		if s.matches(r.Task) && !s.archive.isErased(r) && (s.Match == nil || s.Match(r.Task)) {
 			found = append(found, Record{r.Detach(), r.WithoutPayload, r.Number, nil})
 		}
 	})
-	if len(found) == len(s.found.Records) {
+	if len(found) == len(s.results.Records) {
 		return err
 	}
 	slices.SortFunc(found, func(a, b Record) int { return cmp.Compare(b.ID, a.ID) })
 	found = slices.CompactFunc(found, func(a, b Record) bool { return a.ID == b.ID })
 	bytes := 0
 	for i, r := range found {
-		if bytes += len(r.Payload) + len(r.Result); i+1 == s.Limit || bytes >= foundBytes || s.among != nil && bytes >= findBytes {
-			found, s.low, s.found.Low = slices.Delete(found, i+1, len(found)), r.ID, r.ID
+		if bytes += len(r.Payload) + len(r.Result); i+1 == s.Limit || bytes >= maxResultBytes || s.among != nil && bytes >= maxPeerPageBytes {
+			found, s.low, s.results.Low = slices.Delete(found, i+1, len(found)), r.ID, r.ID
 			break
 		}
 	}
-	s.found.Records = found
+	s.results.Records = found
 	return err
 }
 
-func (s *search) matches(t *fsm.Task) bool {
-	return !s.expiry.covers(t) && t.Matches(s.Filter) &&
+func (s *searchState) matches(t *fsm.Task) bool {
+	return !s.expiry.isExpired(t) && t.Matches(s.Filter) &&
 		(s.UniqueKey == "" || t.Extras != nil && t.Extras.UniqueKey == s.UniqueKey)
 }
 
-func (s *search) result() SearchResult {
-	s.found.Incomplete = s.found.Incomplete || s.lacking()
-	s.found.Records = slices.DeleteFunc(s.found.Records, func(r Record) bool { return r.ID < s.low })
-	return s.found
+func (s *searchState) result() SearchResult {
+	s.results.Incomplete = s.results.Incomplete || s.hasRelevantGaps()
+	s.results.Records = slices.DeleteFunc(s.results.Records, func(r Record) bool { return r.ID < s.low })
+	return s.results
 }
 
-// suspect has the keeper look at a file that could not be read.
-func (a *Archive) suspect(f *file, err error) {
+// markCorrupt has the keeper look at a file that could not be read.
+func (a *Archive) markCorrupt(f *archiveFile, err error) {
 	a.mu.Lock()
-	known := f.damaged || !slices.Contains(a.series[f.series].files, f) // it may just have been removed
-	f.damaged = true
+	known := f.corrupt || !slices.Contains(a.series[f.series].files, f) // it may just have been removed
+	f.corrupt = true
 	a.mu.Unlock()
 	if !known {
 		a.cfg.Logger.Warn("archive file not readable", slog.String("file", f.path), slog.Any("err", err))

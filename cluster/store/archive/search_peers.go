@@ -20,9 +20,9 @@ import (
 
 // The limits of one page from a peer.
 const (
-	findRecords = 2000
-	findBytes   = 512 << 10
-	findFor     = time.Second
+	maxPeerPageRecords = 2000
+	maxPeerPageBytes   = 512 << 10
+	peerPageTimeout    = time.Second
 )
 
 // FindRequest asks for the matches with the greatest ids among some records.
@@ -36,17 +36,17 @@ type FindRequest struct {
 // Find answers a peer with a block of records whose numbers count from 0. The block has all matches with ids
 // from its From on.
 func (a *Archive) Find(ctx context.Context, r FindRequest) ([]byte, error) {
-	q := Query{Low: r.Low, High: r.High, Filter: new(fsmpb.TaskFilter), UniqueKey: r.UniqueKey, Limit: findRecords, For: findFor, among: &r.Among}
+	q := Query{Low: r.Low, High: r.High, Filter: new(fsmpb.TaskFilter), UniqueKey: r.UniqueKey, Limit: maxPeerPageRecords, For: peerPageTimeout, among: &r.Among}
 	q.values = len(r.Among[fsm.SeriesValues]) > 0
 	if err := proto.Unmarshal(r.Filter, q.Filter); err != nil {
 		return nil, err
 	}
 	found, err := a.Search(ctx, q)
-	if err != nil || found.Incomplete || !a.current() {
-		return nil, cmp.Or(err, errNotHere)
+	if err != nil || found.Incomplete || !a.isStateCurrent() {
+		return nil, cmp.Or(err, errRecordAbsent)
 	}
 	slices.SortFunc(found.Records, func(a, b Record) int { return cmp.Compare(a.Number, b.Number) })
-	b, p := newBatch(Span{}), new(packer)
+	b, p := newBatch(Span{}), new(recordPacker)
 	for _, r := range found.Records {
 		b.add(p, r)
 	}
@@ -54,47 +54,47 @@ func (a *Archive) Find(ctx context.Context, r FindRequest) ([]byte, error) {
 	return k.Append(nil), nil
 }
 
-// lacking reports whether records that were not read can change the result.
-func (s *search) lacking() bool {
-	if s.Low == s.High && len(s.found.Records) > 0 {
+// hasRelevantGaps reports whether records that were not read can change the result.
+func (s *searchState) hasRelevantGaps() bool {
+	if s.Low == s.High && len(s.results.Records) > 0 {
 		return false
 	}
 	a := s.archive
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for i := range s.unread {
-		s.unread[i] = s.unread[i].Minus(a.ledger.Gone[i])
-		if evicted := &a.series[i].evicted; !s.overlaps(&evicted.bounds) {
-			s.unread[i] = s.unread[i].Minus(evicted.covers)
+	for i := range s.unsearched {
+		s.unsearched[i] = s.unsearched[i].Minus(a.ledger.Gone[i])
+		if evicted := &a.series[i].evicted; !s.overlaps(&evicted.recordBounds) {
+			s.unsearched[i] = s.unsearched[i].Minus(evicted.covers)
 		}
 	}
-	return slices.ContainsFunc(s.unread[:], func(x spans) bool { return len(x) > 0 })
+	return slices.ContainsFunc(s.unsearched[:], func(x spans) bool { return len(x) > 0 })
 }
 
-// askPeers adds the matches among the unread records, as far as other masters have those.
-func (s *search) askPeers(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, answerWithin/2+s.For)
+// queryPeers adds the matches among the unread records, as far as other masters have those.
+func (s *searchState) queryPeers(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, searchTimeout/2+s.For)
 	defer cancel()
-	offers, _ := s.archive.survey(ctx) // what only a silent master has stays unread
+	offers, _ := s.archive.surveyPeers(ctx) // what only a silent master has stays unread
 	for _, o := range offers {
 		r, count := FindRequest{High: s.High, UniqueKey: s.UniqueKey}, 0
 		for i, have := range o.have {
-			r.Among[i] = s.unread[i].Intersect(have)
+			r.Among[i] = s.unsearched[i].Intersect(have)
 			count += len(r.Among[i])
 		}
-		if count > 0 && s.askPeer(ctx, o, r) == nil {
-			for i := range s.unread {
-				s.unread[i] = s.unread[i].Minus(r.Among[i])
+		if count > 0 && s.queryPeer(ctx, o, r) == nil {
+			for i := range s.unsearched {
+				s.unsearched[i] = s.unsearched[i].Minus(r.Among[i])
 			}
 		}
 	}
 }
 
-func (s *search) askPeer(ctx context.Context, p Peer, r FindRequest) (err error) {
+func (s *searchState) queryPeer(ctx context.Context, p Peer, r FindRequest) (err error) {
 	if r.Filter, err = proto.Marshal(s.Filter); err != nil {
 		return err
 	}
-	for began := time.Now(); r.High >= s.low && !s.timeIsUp(began, r.High); r.High = s.block.From - 1 {
+	for start := time.Now(); r.High >= s.low && !s.stopIfTimedOut(start, r.High); r.High = s.block.From - 1 {
 		r.Low = s.low
 		page, err := p.Find(ctx, r)
 		if err != nil {

@@ -21,19 +21,19 @@ type unreadTask struct {
 	withoutPayload bool
 }
 
-// headBytes is about what a record takes beyond fsm.Task.RecordBytes.
-const headBytes = 128
+// recordOverheadBytes is about what a record takes beyond fsm.Task.RecordBytes.
+const recordOverheadBytes = 128
 
-// anyTime stands for the submit times of tasks that are not read yet.
-var anyTime = extent{1, math.MaxInt64}
+// unknownTimeRange stands for the submit times of tasks that are not read yet.
+var unknownTimeRange = numberRange{1, math.MaxInt64}
 
 // addTask adds the task of an event to a batch without reading it. With mu held.
-func (a *Archive) addTask(which fsm.Series, e *fsm.Event, number uint64) {
-	s := &a.series[which]
+func (a *Archive) addTask(seriesID fsm.Series, e *fsm.Event, number uint64) {
+	s := &a.series[seriesID]
 	switch {
-	case s.found.Has(number):
+	case s.foundAtStartup.Has(number):
 		return
-	case !a.loaded, !a.hasRoom(which):
+	case !a.loaded, !a.canQueueRecord(seriesID):
 		a.dropped++
 		return
 	}
@@ -44,12 +44,12 @@ func (a *Archive) addTask(which fsm.Series, e *fsm.Event, number uint64) {
 		a.spareUnread = nil
 	}
 	b.unread = append(b.unread, unreadTask{e.Removed(), e.Task.ID, number, e.ArchiveLimit, e.WithoutPayload})
-	b.entry.add(e.Task)
-	b.submitted = anyTime
-	size := int(e.Task.RecordBytes()) + headBytes
-	b.backlog += size
-	a.backlog += size
-	if b.backlog >= batchBytes {
+	b.blockInfo.add(e.Task)
+	b.submitted = unknownTimeRange
+	size := int(e.Task.RecordBytes()) + recordOverheadBytes
+	b.backlogBytes += size
+	a.backlogBytes += size
+	if b.backlogBytes >= maxBatchBytes {
 		a.closeBatch(b)
 	}
 }
@@ -57,13 +57,13 @@ func (a *Archive) addTask(which fsm.Series, e *fsm.Event, number uint64) {
 // taskReader has the memory for reading unread tasks into batches.
 type taskReader struct {
 	removed fsm.RemovedReader
-	packer  packer
-	limiter limiter
+	packer  recordPacker
+	limits  limitSetter
 }
 
 // read adds the tasks with ids from low to high to a batch. It stops at one that it cannot read, and then also returns
 // the tasks after that.
-func (x *taskReader) read(into *batch, tasks []unreadTask, low, high uint64) (rest []unreadTask, _ error) {
+func (x *taskReader) read(into *recordBatch, tasks []unreadTask, low, high uint64) (rest []unreadTask, _ error) {
 	defer x.removed.Release()
 	for i := range tasks {
 		u := &tasks[i]
@@ -79,7 +79,7 @@ func (x *taskReader) read(into *batch, tasks []unreadTask, low, high uint64) (re
 			head = nil
 		}
 		if u.limit > 0 {
-			t = x.limiter.withLimit(t, u.limit)
+			t = x.limits.withLimit(t, u.limit)
 			head = nil
 		}
 		into.add(&x.packer, Record{t, u.withoutPayload, u.number, head})
@@ -89,15 +89,15 @@ func (x *taskReader) read(into *batch, tasks []unreadTask, low, high uint64) (re
 
 // readTasks replaces a closed batch of unread tasks by batches with their records, and returns those. That is one batch,
 // unless a task cannot be read. Such a task is then fetched from another master.
-func (w *writer) readTasks(which fsm.Series, b *batch) (read []*batch) {
+func (w *writer) readTasks(seriesID fsm.Series, b *recordBatch) (read []*recordBatch) {
 	if b.unread == nil {
-		return []*batch{b}
+		return []*recordBatch{b}
 	}
 	w.setBusy(time.Now())
 	var unreadable int
 	var lastErr error
 	for tasks := b.unread; len(tasks) > 0; {
-		into := w.emptyBatch(tasks[0].number, b)
+		into := w.newClosedBatch(tasks[0].number, b)
 		rest, err := w.tasks.read(into, tasks, 0, math.MaxUint64)
 		if err != nil {
 			unreadable++
@@ -113,34 +113,34 @@ func (w *writer) readTasks(which fsm.Series, b *batch) (read []*batch) {
 		w.cfg.Logger.Warn("tasks not archived: archive status counts them as missing until another master has supplied them",
 			slog.Int("count", unreadable))
 	}
-	w.replace(&w.series[which], b, read)
+	w.replaceBatch(&w.series[seriesID], b, read)
 	return read
 }
 
-// emptyBatch returns a closed batch that takes the place of another from a number on.
-func (w *writer) emptyBatch(from uint64, like *batch) *batch {
+// newClosedBatch returns a closed batch that takes the place of another from a number on.
+func (w *writer) newClosedBatch(from uint64, original *recordBatch) *recordBatch {
 	b := newBatch(Span{From: from, To: from})
-	b.began = like.began
-	b.erased = like.erased
+	b.startTime = original.startTime
+	b.erasureCount = original.erasureCount
 	b.closed = true
-	if w.spare != nil {
-		b.raw = w.spare.raw[:0]
-		b.keys.keys = w.spare.keys.keys[:0]
-		w.spare = nil
+	if w.spareBatch != nil {
+		b.raw = w.spareBatch.raw[:0]
+		b.keys.keys = w.spareBatch.keys.keys[:0]
+		w.spareBatch = nil
 	}
 	return b
 }
 
-// replace puts batches in the place of one.
-func (w *writer) replace(s *series, old *batch, with []*batch) {
+// replaceBatch puts batches in the place of one.
+func (w *writer) replaceBatch(s *seriesState, old *recordBatch, with []*recordBatch) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	i := slices.Index(s.batches, old)
 	s.batches = slices.Replace(s.batches, i, i+1, with...)
-	w.backlog -= old.backlog
+	w.backlogBytes -= old.backlogBytes
 	for _, b := range with {
-		b.backlog = len(b.raw)
-		w.backlog += b.backlog
+		b.backlogBytes = len(b.raw)
+		w.backlogBytes += b.backlogBytes
 	}
 	if !old.shared {
 		clear(old.unread)

@@ -14,29 +14,29 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// tableDisk is where a table keeps all its finished tasks.
-type tableDisk struct {
-	pieces []weak.Pointer[tablePiece]
+// fakeSpillDisk is where a table keeps all its finished tasks.
+type fakeSpillDisk struct {
+	pieces []weak.Pointer[fakePiece]
 }
 
-type tablePiece struct{ data []byte }
+type fakePiece struct{ data []byte }
 
-func (p *tablePiece) ReadAt(b []byte, at int64) (int, error) {
+func (p *fakePiece) ReadAt(b []byte, at int64) (int, error) {
 	return bytes.NewReader(p.data).ReadAt(b, at)
 }
 
-func (w *world) spill() *tableDisk {
-	d := new(tableDisk)
+func (w *testEnv) enableSpill() *fakeSpillDisk {
+	d := new(fakeSpillDisk)
 	w.m.Spill(&fsm.Spill{Eager: true, Keep: func(b []byte) io.ReaderAt {
-		p := &tablePiece{bytes.Clone(b)}
+		p := &fakePiece{bytes.Clone(b)}
 		d.pieces = append(d.pieces, weak.Make(p))
 		return p
 	}})
 	return d
 }
 
-// damage changes the payloads that have this text.
-func (d *tableDisk) damage(text string) {
+// corrupt changes the payloads that have this text.
+func (d *fakeSpillDisk) corrupt(text string) {
 	for _, p := range d.pieces {
 		if p := p.Value(); p != nil {
 			p.data = bytes.ReplaceAll(p.data, []byte(text), bytes.ToUpper([]byte(text)))
@@ -44,7 +44,7 @@ func (d *tableDisk) damage(text string) {
 	}
 }
 
-func (d *tableDisk) piecesInUse() (n int) {
+func (d *fakeSpillDisk) piecesInUse() (n int) {
 	runtime.GC()
 	for _, p := range d.pieces {
 		if p.Value() != nil {
@@ -54,43 +54,43 @@ func (d *tableDisk) piecesInUse() (n int) {
 	return n
 }
 
-func TestUnreadTasksAreFoundWhole(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		w.spill()
+func TestSearchReturnsUnreadTasksWithPayload(t *testing.T) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
+		w.enableSpill()
 		a := w.open(w.config(t.TempDir()))
-		ids := w.run("mail", 20, 50)
-		w.keep("mail", 0)
+		ids := w.runTasks("mail", 20, 50)
+		w.setRetainCount("mail", 0)
 		found, err := a.Search(t.Context(), Query{Low: ids[6], High: ids[6], Limit: 1})
 		if err != nil || len(found.Records) != 1 || !bytes.HasPrefix(found.Records[0].Payload, []byte("<mail-6>")) {
 			t.Errorf("found %+v, %v", found, err)
 		}
-		wantAll(t, a, 20)
+		wantTaskCount(t, a, 20)
 	})
 }
 
-func TestUnreadableTaskCostsNoOther(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		disk := w.spill()
+func TestUnreadableTaskDoesNotAffectOthers(t *testing.T) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
+		disk := w.enableSpill()
 		var reports atomic.Int32
 		cfg := w.config(t.TempDir())
 		cfg.OnCorruption = func(string, error) { reports.Add(1) }
 		a := w.open(cfg)
-		w.run("mail", 20, 50)
-		disk.damage("<mail-6>")
-		w.keep("mail", 0)
+		w.runTasks("mail", 20, 50)
+		disk.corrupt("<mail-6>")
+		w.setRetainCount("mail", 0)
 		mustFlush(t, a)
 		if n := reports.Load(); n != 1 {
 			t.Errorf("the damage was reported %d times", n)
 		}
-		if ids, incomplete := find(t, a, Query{Limit: 100}); len(ids) != 19 || !incomplete || a.Stats().Missing != 1 {
+		if ids, incomplete := findAll(t, a, Query{Limit: 100}); len(ids) != 19 || !incomplete || a.Stats().Missing != 1 {
 			t.Errorf("%d tasks, incomplete: %v; %+v", len(ids), incomplete, a.Stats())
 		}
 	})
 }
 
-func TestFullDiskGetsTheTablesFilesBack(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		disk := w.spill()
+func TestFullDiskStillReleasesSpilledPieces(t *testing.T) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
+		disk := w.enableSpill()
 		var full atomic.Bool
 		cfg := w.config(t.TempDir())
 		cfg.BeforeWrite = func() error {
@@ -100,9 +100,9 @@ func TestFullDiskGetsTheTablesFilesBack(t *testing.T) {
 			return nil
 		}
 		a := w.open(cfg)
-		w.run("mail", 2000, 500)
+		w.runTasks("mail", 2000, 500)
 		full.Store(true)
-		w.keep("mail", 0)
+		w.setRetainCount("mail", 0)
 		w.log = nil
 		if a.Flush(t.Context()) == nil {
 			t.Error("a flush to a full disk has succeeded")

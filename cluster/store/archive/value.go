@@ -34,15 +34,15 @@ func partKey(ref string, offset int) string { return fmt.Sprint(ref, "@", offset
 
 func isValue(t *fsm.Task) bool { return t.State == 0 }
 
-func seriesOf(t *fsm.Task) fsm.Series {
+func seriesForRecord(t *fsm.Task) fsm.Series {
 	if isValue(t) {
 		return fsm.SeriesValues
 	}
 	return fsm.SeriesOf(t)
 }
 
-// eachOwner visits the records of a part. A record is valid during its visit only.
-func eachOwner(p *fsm.ValuePart, data []byte, visit func(Record)) {
+// forEachOwnerRecord visits the records of a part. A record is valid during its visit only.
+func forEachOwnerRecord(p *fsm.ValuePart, data []byte, visit func(Record)) {
 	t := &fsm.Task{
 		Options: new(fsm.Options), Attempt: new(fsm.Attempt), ResultFields: new(fsm.ResultFields), Payload: data,
 		Extras: &fsm.TaskExtras{RareExtras: &fsm.RareExtras{UniqueKey: partKey(p.Owners[0].Blob, p.Offset)}},
@@ -61,9 +61,9 @@ func eachOwner(p *fsm.ValuePart, data []byte, visit func(Record)) {
 func (a *Archive) addValue(p fsm.ValuePart) {
 	s := &a.series[fsm.SeriesValues]
 	switch {
-	case s.found.Has(p.Number):
+	case s.foundAtStartup.Has(p.Number):
 		return
-	case !a.loaded, !a.hasRoomForValues():
+	case !a.loaded, !a.canQueueValues():
 		a.dropped++
 		return
 	}
@@ -71,31 +71,31 @@ func (a *Archive) addValue(p fsm.ValuePart) {
 	b.To = p.Number
 	b.values = append(b.values, p)
 	b.valueBytes += int64(p.Size)
-	a.valueBacklog += int64(p.Size)
-	eachOwner(&p, nil, func(r Record) { b.entry.add(r.Task) })
-	if b.valueBytes >= batchBytes {
+	a.valueBacklogBytes += int64(p.Size)
+	forEachOwnerRecord(&p, nil, func(r Record) { b.blockInfo.add(r.Task) })
+	if b.valueBytes >= maxBatchBytes {
 		a.closeBatch(b)
 	}
 }
 
 // readValues returns a batch with the records of consecutive parts.
-func readValues(parts []fsm.ValuePart) (*batch, error) {
+func readValues(parts []fsm.ValuePart) (*recordBatch, error) {
 	b := newBatch(Span{From: parts[0].Number})
-	var p packer
+	var p recordPacker
 	for i := range parts {
 		data, err := parts[i].Read()
 		if err != nil {
 			return nil, fmt.Errorf("read a large value: %w", err)
 		}
-		eachOwner(&parts[i], data, func(r Record) { b.add(&p, r) })
+		forEachOwnerRecord(&parts[i], data, func(r Record) { b.add(&p, r) })
 	}
 	return b, nil
 }
 
 // dropUnreadable gives up the first batch of values, whose parts are then fetched from another master.
-func (w *writer) dropUnreadable(b *batch, err error) {
+func (w *writer) dropUnreadable(b *recordBatch, err error) {
 	w.cfg.Logger.Warn("large values not archived: they are lost unless another master has them", slog.Any("err", err))
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.removeFirst(&w.series[fsm.SeriesValues], b)
+	w.removeFirstBatch(&w.series[fsm.SeriesValues], b)
 }

@@ -19,45 +19,45 @@ import (
 
 const valueBytes = 2*fsm.ValuePartBytes + 1000
 
-// owned is a value with its tasks.
-type owned struct {
+// ownedValue is a value with its tasks.
+type ownedValue struct {
 	data []byte
 	ids  []uint64
 }
 
-// share submits n tasks with the same large payload, which does not compress.
-func (w *world) share(queue string, n int) owned {
+// submitSharedValue submits n tasks with the same large payload, which does not compress.
+func (w *testEnv) submitSharedValue(queue string, n int) ownedValue {
 	data := make([]byte, valueBytes)
 	_, _ = rand.NewChaCha8([32]byte{byte(w.index), byte(w.index >> 8)}).Read(data)
 	ref := blobref.Of(data)
-	upload := w.do(&fsmpb.Command{Kind: &fsmpb.Command_OpenBlob{OpenBlob: &fsmpb.OpenBlob{Size: valueBytes, Queue: queue}}}).IDs[0]
+	upload := w.apply(&fsmpb.Command{Kind: &fsmpb.Command_OpenBlob{OpenBlob: &fsmpb.OpenBlob{Size: valueBytes, Queue: queue}}}).IDs[0]
 	for at := 0; at < len(data); at += fsm.BlobChunk {
 		chunk := &fsmpb.WriteBlob{Upload: upload, Offset: uint32(at), Data: data[at:min(at+fsm.BlobChunk, len(data))], Blob: ref}
-		w.do(&fsmpb.Command{Kind: &fsmpb.Command_WriteBlob{WriteBlob: chunk}})
+		w.apply(&fsmpb.Command{Kind: &fsmpb.Command_WriteBlob{WriteBlob: chunk}})
 	}
 	submit := new(fsmpb.Submit)
 	for range n {
 		submit.Tasks = append(submit.Tasks, &fsmpb.TaskSpec{Queue: queue, PayloadBlob: ref})
 	}
-	return owned{data, w.do(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: submit}}).IDs}
+	return ownedValue{data, w.apply(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: submit}}).IDs}
 }
 
 // cancel finishes tasks, each in an entry of its own.
-func (w *world) cancel(ids ...uint64) {
+func (w *testEnv) cancel(ids ...uint64) {
 	for _, id := range ids {
-		w.do(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{id}}}})
+		w.apply(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{id}}}})
 	}
 }
 
-func (w *world) archiveValue(queue string, n int) owned {
-	w.keep(queue, 0)
-	v := w.share(queue, n)
+func (w *testEnv) archiveValue(queue string, n int) ownedValue {
+	w.setRetainCount(queue, 0)
+	v := w.submitSharedValue(queue, n)
 	w.cancel(v.ids...)
 	return v
 }
 
 // readers returns the tasks through which an archive returns the value.
-func (v owned) readers(t *testing.T, a *Archive) (ids []uint64) {
+func (v ownedValue) readers(t *testing.T, a *Archive) (ids []uint64) {
 	t.Helper()
 	ref := blobref.Of(v.data)
 	for _, id := range v.ids {
@@ -72,14 +72,14 @@ func (v owned) readers(t *testing.T, a *Archive) (ids []uint64) {
 	return ids
 }
 
-func (v owned) wantReaders(t *testing.T, a *Archive, want ...uint64) {
+func (v ownedValue) wantReaders(t *testing.T, a *Archive, want ...uint64) {
 	t.Helper()
 	if got := v.readers(t, a); !slices.Equal(got, want) {
 		t.Fatalf("the tasks %v have the value, want %v", got, want)
 	}
 }
 
-func (v owned) wantOnDisk(t *testing.T, dir string, want ...uint64) {
+func (v ownedValue) wantOnDisk(t *testing.T, dir string, want ...uint64) {
 	t.Helper()
 	synctest.Wait()
 	a, err := OpenReadOnly(dir)
@@ -89,12 +89,12 @@ func (v owned) wantOnDisk(t *testing.T, dir string, want ...uint64) {
 	v.wantReaders(t, a, want...)
 }
 
-func TestValueIsStoredOnceAndLeavesWithItsLastOwner(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestValueIsStoredOnceAndRemovedWithLastOwner(t *testing.T) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		dir := t.TempDir()
 		a := w.open(w.config(dir))
-		w.keep("q", 0)
-		v := w.share("q", 1000)
+		w.setRetainCount("q", 0)
+		v := w.submitSharedValue("q", 1000)
 		w.cancel(v.ids[:500]...)
 		w.erase(v.ids[0]) // while the value is still in the table
 		var snapshot bytes.Buffer
@@ -110,7 +110,7 @@ func TestValueIsStoredOnceAndLeavesWithItsLastOwner(t *testing.T) {
 		if size := a.Stats().Bytes; size > 2*valueBytes || w.m.BlobUsage().Used != 0 {
 			t.Errorf("the archive has %d bytes, and the table %d", size, w.m.BlobUsage().Used)
 		}
-		some := owned{v.data, []uint64{v.ids[0], v.ids[1], v.ids[999]}}
+		some := ownedValue{v.data, []uint64{v.ids[0], v.ids[1], v.ids[999]}}
 		some.wantOnDisk(t, dir, v.ids[1], v.ids[999])
 
 		w.erase(v.ids[:999]...)
@@ -118,7 +118,7 @@ func TestValueIsStoredOnceAndLeavesWithItsLastOwner(t *testing.T) {
 		time.Sleep(time.Hour)
 		some.wantOnDisk(t, dir, v.ids[999])
 
-		w.do(&fsmpb.Command{Kind: &fsmpb.Command_DeleteQueue{DeleteQueue: &fsmpb.DeleteQueue{Queue: "q", Archived: true}}})
+		w.apply(&fsmpb.Command{Kind: &fsmpb.Command_DeleteQueue{DeleteQueue: &fsmpb.DeleteQueue{Queue: "q", Archived: true}}})
 		some.wantReaders(t, a)
 		time.Sleep(time.Hour)
 		if size := a.Stats().Bytes; size > valueBytes/100 {
@@ -128,14 +128,14 @@ func TestValueIsStoredOnceAndLeavesWithItsLastOwner(t *testing.T) {
 }
 
 func TestValuesAreReadOnlyByTheWriter(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		var reads atomic.Int64
-		w.m.Spill(&fsm.Spill{Eager: true, Keep: func(b []byte) io.ReaderAt { return countedReads{bytes.Clone(b), &reads} }})
+		w.m.Spill(&fsm.Spill{Eager: true, Keep: func(b []byte) io.ReaderAt { return countingReader{bytes.Clone(b), &reads} }})
 		cfg, slow := w.config(t.TempDir()), make(chan struct{})
 		cfg.BeforeWrite = func() error { <-slow; return nil }
 		a := w.open(cfg)
-		w.keep("q", 0)
-		w.run("q", 5, 30)
+		w.setRetainCount("q", 0)
+		w.runTasks("q", 5, 30)
 		soon, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := a.Flush(soon); err == nil { // the writer hangs from now on
@@ -152,28 +152,28 @@ func TestValuesAreReadOnlyByTheWriter(t *testing.T) {
 	})
 }
 
-type countedReads struct {
+type countingReader struct {
 	data  []byte
 	bytes *atomic.Int64
 }
 
-func (c countedReads) ReadAt(b []byte, at int64) (int, error) {
+func (c countingReader) ReadAt(b []byte, at int64) (int, error) {
 	c.bytes.Add(int64(len(b)))
 	return bytes.NewReader(c.data).ReadAt(b, at)
 }
 
 func TestValuesAreFetchedRepairedAndRestored(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		first := w.open(w.config(t.TempDir()))
 		v := w.archiveValue("q", 3)
 		cfg := w.config(t.TempDir())
-		cfg.Peers = peers(first)
+		cfg.Peers = staticPeers(first)
 		second := w.open(cfg)
 		time.Sleep(time.Minute)
 		v.wantOnDisk(t, cfg.Dir, v.ids...)
 
 		paths, _ := filepath.Glob(filepath.Join(cfg.Dir, "values-*"))
-		change(t, paths[0], func(b []byte) []byte { b[len(b)/2] ^= 1; return b })
+		editFile(t, paths[0], func(b []byte) []byte { b[len(b)/2] ^= 1; return b })
 		v.wantReaders(t, second, v.ids...) // through its peer
 		time.Sleep(time.Minute)
 		v.wantOnDisk(t, cfg.Dir, v.ids...)
@@ -196,25 +196,25 @@ func TestValuesAreFetchedRepairedAndRestored(t *testing.T) {
 	})
 }
 
-func TestValuesMakeRoomBeforeRecordsAndExpire(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestValuesAreEvictedFirstAndExpire(t *testing.T) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		cfg := w.config(t.TempDir())
 		cfg.Bytes = 3 * valueBytes
 		a := w.open(cfg)
-		w.keep("q", 0)
-		w.run("q", 10, 30)
-		var all []owned
+		w.setRetainCount("q", 0)
+		w.runTasks("q", 10, 30)
+		var all []ownedValue
 		for range 5 {
 			all = append(all, w.archiveValue("q", 1))
 			time.Sleep(2 * time.Hour)
 		}
-		wantAll(t, a, 15)
+		wantTaskCount(t, a, 15)
 		all[0].wantReaders(t, a)
 		all[4].wantReaders(t, a, all[4].ids...)
 		if s := a.Stats().ShortUntil; s[fsm.SeriesValues].IsZero() || !s[fsm.SeriesFailed].IsZero() || !s[fsm.SeriesSucceeded].IsZero() {
 			t.Errorf("it is short until %v", s)
 		}
-		w.retain(fsm.Hour)
+		w.setArchiveRetention(fsm.Hour)
 		all[4].wantReaders(t, a)
 		time.Sleep(time.Minute)
 		if s := a.Stats(); s.Bytes != 0 || !s.ShortUntil[fsm.SeriesValues].IsZero() {

@@ -16,38 +16,38 @@ const (
 	maxFileBytes = 64 << 20
 	// The writer spends at most a twentieth of its time on compression, after a burst. Beyond that it writes
 	// blocks as they are, and they are compressed when the load has passed.
-	compressShare = 20
-	compressBurst = 100 * time.Millisecond
+	compressTimeDivisor = 20
+	compressBurst       = 100 * time.Millisecond
 )
 
 // writer is the goroutine that turns batches into files, and keeps the files within their limits.
 type writer struct {
 	*Archive
-	open        [fsm.SeriesCount]*growing
-	codec       segment.Codec
-	tasks       taskReader
-	spare       *batch    // written, for its memory
-	compressAt  time.Time // from when the writer is within its share again
-	measuredAt  time.Time
-	retryAt     time.Time
-	lastErr     error  // of the last step that has failed
-	reported    uint64 // dropped records that have been logged
-	savedLedger []byte
+	activeFiles       [fsm.SeriesCount]*activeFile
+	codec             segment.Codec
+	tasks             taskReader
+	spareBatch        *recordBatch // written, for its memory
+	compressDebtUntil time.Time    // from when the writer is within its share again
+	measuredAt        time.Time
+	retryAt           time.Time
+	lastErr           error  // of the last step that has failed
+	loggedDrops       uint64 // dropped records that have been logged
+	savedLedger       []byte
 }
 
-// growing is a file with its output.
-type growing struct {
-	file  *file
-	out   *output
-	began time.Time
+// activeFile is a file with its output.
+type activeFile struct {
+	file      *archiveFile
+	out       *fileWriter
+	startTime time.Time
 }
 
-// start loads the files, again and again until that succeeds or ctx ends.
-func (w *writer) start(ctx context.Context, tried func()) bool {
+// loadWithRetry loads the files, again and again until that succeeds or ctx ends.
+func (w *writer) loadWithRetry(ctx context.Context, onAttempt func()) bool {
 	for {
-		w.step(w.load)
+		w.runDiskOp(w.load)
 		w.setBusy(time.Time{})
-		tried()
+		onAttempt()
 		if w.loaded { // only this goroutine sets it
 			return true
 		}
@@ -62,7 +62,7 @@ func (w *writer) run(ctx context.Context) {
 	defer tick.Stop()
 	for {
 		select {
-		case <-w.bell:
+		case <-w.wakeup:
 			w.setBusy(time.Now())
 			w.writeBatches(ctx)
 			w.shrink()
@@ -73,10 +73,10 @@ func (w *writer) run(ctx context.Context) {
 			w.closeFiles(w.cfg.FileAge)
 			w.reportDropped()
 			w.shrink()
-			w.probe()
+			w.probeDisk()
 			w.saveLedger()
 			tick.Reset(aligned.Next(w.cfg.PollInterval))
-		case result := <-w.flushes:
+		case result := <-w.flushRequests:
 			w.setBusy(time.Now())
 			result <- w.flush(ctx)
 		case <-ctx.Done():
@@ -109,31 +109,31 @@ func (w *writer) reportDropped() {
 	w.mu.Lock()
 	dropped, failing := w.dropped, w.err != nil
 	w.mu.Unlock()
-	if dropped > w.reported && !failing {
-		w.cfg.Logger.Warn("tasks not archived: the writer fell behind, and they are lost unless another master has them", slog.Uint64("count", dropped-w.reported))
-		w.reported = dropped
+	if dropped > w.loggedDrops && !failing {
+		w.cfg.Logger.Warn("tasks not archived: the writer fell behind, and they are lost unless another master has them", slog.Uint64("count", dropped-w.loggedDrops))
+		w.loggedDrops = dropped
 	}
 }
 
 func (w *writer) setBusy(since time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.busyAt = since
+	w.lastProgressAt = since
 }
 
-// step uses the disk, and reports whether that succeeded. The outcome is the archive's Err.
-func (w *writer) step(do func() error) bool {
+// runDiskOp uses the disk, and reports whether that succeeded. The outcome is the archive's Err.
+func (w *writer) runDiskOp(op func() error) bool {
 	w.setBusy(time.Now())
-	err := do()
+	err := op()
 	w.mu.Lock()
-	was := w.err
-	w.busyAt = time.Now()
+	prevErr := w.err
+	w.lastProgressAt = time.Now()
 	w.err = err
 	w.mu.Unlock()
 	switch {
-	case err != nil && was == nil:
+	case err != nil && prevErr == nil:
 		w.cfg.Logger.Error("archive not written", slog.String("dir", w.cfg.Dir), slog.Any("err", err))
-	case err == nil && was != nil:
+	case err == nil && prevErr != nil:
 		w.cfg.Logger.Info("archive is written again")
 	}
 	if err != nil {
@@ -148,7 +148,7 @@ func (w *writer) closeBatches(age time.Duration) {
 	defer w.mu.Unlock()
 	for i := range w.series {
 		for _, b := range w.series[i].batches {
-			b.closed = b.closed || time.Since(b.began) >= age || w.overdue(b.erased)
+			b.closed = b.closed || time.Since(b.startTime) >= age || w.isEraseOverdue(b.erasureCount)
 		}
 	}
 }
@@ -158,16 +158,16 @@ func (w *writer) closeBatches(age time.Duration) {
 // may be full.
 func (w *writer) writeBatches(ctx context.Context) (written bool) {
 	mayWrite := true
-	for _, which := range byWorth {
-		for _, closed := range w.closedBatches(which) {
+	for _, seriesID := range seriesByPriority {
+		for _, closed := range w.closedBatches(seriesID) {
 			if ctx.Err() != nil {
 				return false
 			}
-			for _, b := range w.readTasks(which, closed) {
+			for _, b := range w.readTasks(seriesID, closed) {
 				mayWrite = mayWrite && !time.Now().Before(w.retryAt)
 				if mayWrite {
 					w.shrink()
-					mayWrite = w.step(func() error { return w.write(which, b) })
+					mayWrite = w.runDiskOp(func() error { return w.write(seriesID, b) })
 				}
 			}
 		}
@@ -175,83 +175,83 @@ func (w *writer) writeBatches(ctx context.Context) (written bool) {
 	return mayWrite
 }
 
-func (w *writer) closedBatches(which fsm.Series) []*batch {
+func (w *writer) closedBatches(seriesID fsm.Series) []*recordBatch {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(w.series[which].batches), func(b *batch) bool { return !b.closed })
+	return slices.DeleteFunc(slices.Clone(w.series[seriesID].batches), func(b *recordBatch) bool { return !b.closed })
 }
 
-func (w *writer) write(which fsm.Series, b *batch) (err error) {
+func (w *writer) write(seriesID fsm.Series, b *recordBatch) (err error) {
 	records := b
-	if which == fsm.SeriesValues {
+	if seriesID == fsm.SeriesValues {
 		records, err = readValues(b.values)
 	}
 	if err != nil {
 		w.dropUnreadable(b, err)
 		return nil
 	}
-	g := w.open[which]
+	g := w.activeFiles[seriesID]
 	if g == nil {
-		path := w.newPath(which, b.From)
-		out, err := w.create(path, b.From)
+		path := w.newPath(seriesID, b.From)
+		out, err := w.createFile(path, b.From)
 		if err != nil {
 			return err
 		}
-		g = &growing{&file{path: path, series: which, growing: true, erased: b.erased, verified: time.Now()}, out, time.Now()}
-		w.open[which] = g
+		g = &activeFile{&archiveFile{path: path, series: seriesID, growing: true, erasureCount: b.erasureCount, verifiedAt: time.Now()}, out, time.Now()}
+		w.activeFiles[seriesID] = g
 	}
-	began, codec := time.Now(), &w.codec
-	if w.compressAt.Sub(began) > compressBurst*compressShare {
+	start, codec := time.Now(), &w.codec
+	if w.compressDebtUntil.Sub(start) > compressBurst*compressTimeDivisor {
 		codec = nil
 	}
 	if err := g.out.add(records, codec); err != nil {
-		w.abandon(which)
+		w.abandonFile(seriesID)
 		return err
 	}
 	if codec != nil {
-		if w.compressAt.Before(began) {
-			w.compressAt = began
+		if w.compressDebtUntil.Before(start) {
+			w.compressDebtUntil = start
 		}
-		w.compressAt = w.compressAt.Add(min(time.Since(began), compressBurst) * compressShare)
+		w.compressDebtUntil = w.compressDebtUntil.Add(min(time.Since(start), compressBurst) * compressTimeDivisor)
 	}
 	if w.publish(g, b, codec == nil) {
-		return w.closeFile(which)
+		return w.closeFile(seriesID)
 	}
 	return nil
 }
 
 // publish moves a batch's records to their file in one step, and reports whether the file is full.
-func (w *writer) publish(g *growing, b *batch, raw bool) (full bool) {
+func (w *writer) publish(g *activeFile, b *recordBatch, raw bool) (full bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	f, s := g.file, &w.series[g.file.series]
-	f.summary, f.entries = g.out.summary, g.out.entries
-	w.insert(f)
-	w.bytes, f.size = w.bytes+g.out.size-f.size, g.out.size
-	w.removeFirst(s, b)
+	f.fileSummary, f.entries = g.out.fileSummary, g.out.entries
+	w.insertFile(f)
+	w.diskBytes, f.size = w.diskBytes+g.out.size-f.size, g.out.size
+	w.removeFirstBatch(s, b)
 	if raw {
-		w.rawAt = time.Now()
+		w.lastRawWriteAt = time.Now()
 	}
-	return f.size >= w.fileBytes()
+	return f.size >= w.targetFileBytes()
 }
 
-// removeFirst takes b, the first batch of a series, out of the backlog. With mu held.
-func (w *writer) removeFirst(s *series, b *batch) {
+// removeFirstBatch takes b, the first batch of a series, out of the backlog. With mu held.
+func (w *writer) removeFirstBatch(s *seriesState, b *recordBatch) {
 	s.batches = slices.Delete(s.batches, 0, 1)
-	w.backlog -= b.backlog
-	w.valueBacklog -= b.valueBytes
-	if !b.shared && b.values == nil && cap(b.raw) <= 2*batchBytes {
-		w.spare = b
+	w.backlogBytes -= b.backlogBytes
+	w.valueBacklogBytes -= b.valueBytes
+	if !b.shared && b.values == nil && cap(b.raw) <= 2*maxBatchBytes {
+		w.spareBatch = b
 	}
 }
 
-// fileBytes is the size at which a file is closed. With mu held.
-func (a *Archive) fileBytes() int64 { return min(maxFileBytes, a.limit/8) }
+// targetFileBytes is the size at which a file is closed. With mu held.
+func (a *Archive) targetFileBytes() int64 { return min(maxFileBytes, a.limitBytes/8) }
 
-// abandon stops writing to a file after an error. The keeper saves what is readable.
-func (w *writer) abandon(which fsm.Series) {
-	g := w.open[which]
-	w.open[which] = nil
+// abandonFile stops writing to a file after an error. The keeper saves what is readable.
+func (w *writer) abandonFile(seriesID fsm.Series) {
+	g := w.activeFiles[seriesID]
+	w.activeFiles[seriesID] = nil
 	if len(g.out.entries) == 0 {
 		g.out.discard()
 		return
@@ -259,50 +259,50 @@ func (w *writer) abandon(which fsm.Series) {
 	_ = g.out.f.Close() // the first error is reported
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	g.file.growing, g.file.damaged = false, true
+	g.file.growing, g.file.corrupt = false, true
 }
 
-func (w *writer) closeFile(which fsm.Series) error {
-	g := w.open[which]
+func (w *writer) closeFile(seriesID fsm.Series) error {
+	g := w.activeFiles[seriesID]
 	if err := g.out.close(); err != nil {
-		w.abandon(which)
+		w.abandonFile(seriesID)
 		return err
 	}
-	w.open[which] = nil
+	w.activeFiles[seriesID] = nil
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.bytes += g.out.size - g.file.size
+	w.diskBytes += g.out.size - g.file.size
 	g.file.size, g.file.entries, g.file.growing = g.out.size, nil, false
 	return nil
 }
 
 func (w *writer) closeFiles(age time.Duration) {
-	for which := range fsm.SeriesCount {
-		if g := w.open[which]; g != nil && (time.Since(g.began) >= age || w.awaitsRewrite(g)) {
-			w.step(func() error { return w.closeFile(which) })
+	for seriesID := range fsm.SeriesCount {
+		if g := w.activeFiles[seriesID]; g != nil && (time.Since(g.startTime) >= age || w.needsEarlyClose(g)) {
+			w.runDiskOp(func() error { return w.closeFile(seriesID) })
 		}
 	}
 }
 
-// awaitsRewrite reports whether a file must be closed early, so that the keeper can take deleted tasks out of it.
-func (w *writer) awaitsRewrite(g *growing) bool {
-	touched, _ := w.touched(g.file)
+// needsEarlyClose reports whether a file must be closed early, so that the keeper can take deleted tasks out of it.
+func (w *writer) needsEarlyClose(g *activeFile) bool {
+	affected, _ := w.mayHaveNewErasures(g.file)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return touched && (w.overdue(g.file.erased) || time.Since(g.began) >= w.cfg.RewriteInterval)
+	return affected && (w.isEraseOverdue(g.file.erasureCount) || time.Since(g.startTime) >= w.cfg.RewriteInterval)
 }
 
-// probe tries the disk after an error that has left nothing to write. The error would stay otherwise.
-func (w *writer) probe() {
+// probeDisk tries the disk after an error that has left nothing to write. The error would stay otherwise.
+func (w *writer) probeDisk() {
 	if w.err == nil || time.Now().Before(w.retryAt) { // only this goroutine sets err
 		return
 	}
-	w.step(func() error {
-		path := w.newPath(fsm.SeriesFailed, 0) + unfinished // no record has the number 0
-		if err := remove(path); err != nil {
+	w.runDiskOp(func() error {
+		path := w.newPath(fsm.SeriesFailed, 0) + unfinishedSuffix // no record has the number 0
+		if err := removeIfExists(path); err != nil {
 			return err
 		}
-		out, err := w.create(path, 0)
+		out, err := w.createFile(path, 0)
 		if err != nil {
 			return err
 		}
@@ -314,9 +314,9 @@ func (w *writer) probe() {
 // sync makes the open files durable, and reports whether that has succeeded.
 func (w *writer) sync() (synced bool) {
 	synced = true
-	for which := range fsm.SeriesCount {
-		if g := w.open[which]; g != nil && g.out.synced < g.out.size && !w.step(g.out.sync) {
-			w.abandon(which)
+	for seriesID := range fsm.SeriesCount {
+		if g := w.activeFiles[seriesID]; g != nil && g.out.syncedSize < g.out.size && !w.runDiskOp(g.out.sync) {
+			w.abandonFile(seriesID)
 			synced = false
 		}
 	}

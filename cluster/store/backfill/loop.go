@@ -11,10 +11,10 @@ import (
 
 const (
 	// A pass that has failed is retried after a pause that grows between these limits.
-	minRetry = 20 * time.Millisecond
-	maxRetry = time.Second
-	// laterRetry is that pause once the copy has been complete.
-	laterRetry = 5 * time.Second
+	minRetryDelay = 20 * time.Millisecond
+	maxRetryDelay = time.Second
+	// retryDelayWhenDone is that pause once the copy has been complete.
+	retryDelayWhenDone = 5 * time.Second
 )
 
 var (
@@ -51,25 +51,25 @@ type Loop struct {
 func NewLoop() *Loop { return &Loop{restarted: make(chan struct{}, 1)} }
 
 // Run calls pass until ctx ends: at intervals, and sooner after an error. A pass fetches everything that is missing.
-func (l *Loop) Run(ctx context.Context, every time.Duration, pass func(context.Context) error) {
-	for retry := minRetry; ctx.Err() == nil; {
+func (l *Loop) Run(ctx context.Context, interval time.Duration, pass func(context.Context) error) {
+	for retry := minRetryDelay; ctx.Err() == nil; {
 		err := pass(ctx)
-		wait := aligned.Next(every)
-		if done := l.finish(err); !done {
-			wait, retry = retry, min(2*retry, maxRetry)
+		wait := aligned.Next(interval)
+		if done := l.recordPass(err); !done {
+			wait, retry = retry, min(2*retry, maxRetryDelay)
 		} else if err != nil {
-			wait = aligned.Next(min(every, laterRetry))
+			wait = aligned.Next(min(interval, retryDelayWhenDone))
 		}
 		select {
 		case <-time.After(wait):
 		case <-l.restarted:
-			retry = minRetry
+			retry = minRetryDelay
 		case <-ctx.Done():
 		}
 	}
 }
 
-func (l *Loop) finish(err error) (done bool) {
+func (l *Loop) recordPass(err error) (done bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
@@ -94,11 +94,11 @@ func (l *Loop) Restart() {
 }
 
 // SetRemaining is how a pass reports its progress.
-func (l *Loop) SetRemaining(left uint64) {
+func (l *Loop) SetRemaining(remaining uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.progress.Done {
-		l.progress.Left = left
+		l.progress.Left = remaining
 	}
 	if !errors.Is(l.progress.Err, ErrDown) { // that is not disproved by progress with another master
 		l.progress.Err = nil

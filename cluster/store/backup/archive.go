@@ -29,12 +29,12 @@ type Info struct {
 }
 
 const (
-	magic      = "taskback"
-	version    = 1
-	maxHead    = 64 << 10
-	headerSize = len(magic) + 2 + 4
-	// maxWindow bounds what the decoder may be made to allocate.
-	maxWindow = 64 << 20
+	magic         = "taskback"
+	formatVersion = 1
+	maxHeadBytes  = 64 << 10
+	headerSize    = len(magic) + 2 + 4
+	// maxWindowBytes bounds what the decoder may be made to allocate.
+	maxWindowBytes = 64 << 20
 )
 
 var (
@@ -47,14 +47,14 @@ var (
 )
 
 // Write writes a backup of a frozen table.
-func Write(w io.Writer, info Info, table *fsm.Snapshot) error {
+func Write(w io.Writer, info Info, state *fsm.Snapshot) error {
 	head, err := json.Marshal(info)
 	if err != nil {
 		return err
 	}
 	sum := sha256.New()
 	out := bufio.NewWriterSize(io.MultiWriter(w, sum), 256<<10)
-	b := binary.BigEndian.AppendUint16([]byte(magic), version)
+	b := binary.BigEndian.AppendUint16([]byte(magic), formatVersion)
 	b = binary.BigEndian.AppendUint32(b, uint32(len(head)))
 	if _, err := out.Write(append(b, head...)); err != nil {
 		return err
@@ -64,7 +64,7 @@ func Write(w io.Writer, info Info, table *fsm.Snapshot) error {
 		return err
 	}
 	plain := bufio.NewWriterSize(z, 256<<10)
-	if _, err := table.WriteTo(plain); err != nil {
+	if _, err := state.WriteTo(plain); err != nil {
 		return errors.Join(err, z.Close())
 	}
 	if err := errors.Join(plain.Flush(), z.Close(), out.Flush()); err != nil {
@@ -101,12 +101,12 @@ func Open(f File) (*Archive, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	body, err := headEnd(header, size)
+	body, err := parseHeader(header, size)
 	if err != nil {
 		return nil, err
 	}
 	end := size - sha256.Size
-	if err := checkSum(f, end); err != nil {
+	if err := verifyChecksum(f, end); err != nil {
 		return nil, err
 	}
 	a := &Archive{Size: size, body: io.NewSectionReader(f, body, end-body)}
@@ -114,36 +114,36 @@ func Open(f File) (*Archive, error) {
 	if _, err := f.ReadAt(head, 0); err != nil {
 		return nil, err
 	}
-	a.Info, err = readInfo(head)
+	a.Info, err = decodeInfo(head)
 	return a, err
 }
 
-// headEnd returns where the head ends in a backup of so many bytes that begins so.
-func headEnd(begin []byte, size int64) (int64, error) {
-	if len(begin) < headerSize || !bytes.HasPrefix(begin, []byte(magic)) {
+// parseHeader returns where the head ends in a backup of so many bytes that begins so.
+func parseHeader(prefix []byte, size int64) (int64, error) {
+	if len(prefix) < headerSize || !bytes.HasPrefix(prefix, []byte(magic)) {
 		return 0, ErrNotBackup
 	}
-	if v := binary.BigEndian.Uint16(begin[len(magic):]); v != version {
-		return 0, fmt.Errorf("%w (format %d, this one reads %d)", ErrNewer, v, version)
+	if v := binary.BigEndian.Uint16(prefix[len(magic):]); v != formatVersion {
+		return 0, fmt.Errorf("%w (format %d, this one reads %d)", ErrNewer, v, formatVersion)
 	}
-	n := int64(binary.BigEndian.Uint32(begin[len(magic)+2:]))
-	if n > maxHead || int64(headerSize)+n > size-sha256.Size {
+	n := int64(binary.BigEndian.Uint32(prefix[len(magic)+2:]))
+	if n > maxHeadBytes || int64(headerSize)+n > size-sha256.Size {
 		return 0, fmt.Errorf("%w: it ends early", ErrDamaged)
 	}
 	return int64(headerSize) + n, nil
 }
 
-// readInfo reads the head at the end of a backup's first bytes.
-func readInfo(begin []byte) (Info, error) {
+// decodeInfo reads the head at the end of a backup's first bytes.
+func decodeInfo(prefix []byte) (Info, error) {
 	var info Info
-	if err := json.Unmarshal(begin[headerSize:], &info); err != nil {
+	if err := json.Unmarshal(prefix[headerSize:], &info); err != nil {
 		return info, fmt.Errorf("%w: its head: %w", ErrDamaged, err)
 	}
 	return info, nil
 }
 
-// checkSum compares the trailer with the bytes before end.
-func checkSum(f File, end int64) error {
+// verifyChecksum compares the trailer with the bytes before end.
+func verifyChecksum(f File, end int64) error {
 	h := sha256.New()
 	if _, err := io.Copy(h, io.NewSectionReader(f, 0, end)); err != nil {
 		return err
@@ -169,7 +169,7 @@ func (a *Archive) LoadState(ctx context.Context, spill *fsm.Spill) (*fsm.Machine
 	if _, err := a.body.Seek(0, io.SeekStart); err != nil {
 		return nil, err
 	}
-	z, err := zstd.NewReader(a.body, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
+	z, err := zstd.NewReader(a.body, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindowBytes))
 	if err != nil {
 		return nil, err
 	}

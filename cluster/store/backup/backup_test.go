@@ -15,7 +15,7 @@ import (
 )
 
 // A backup that passes by is judged as one in a file: whole, cut off anywhere, or changed.
-func TestPassingJudgesAsOpen(t *testing.T) {
+func TestStreamVerifierAgreesWithOpen(t *testing.T) {
 	want := Info{ClusterID: "c", Master: "n1", Version: "v1", Level: 2, Index: 7, Term: 3, TakenAt: time.Unix(1_800_000_000, 0).UTC()}
 	var whole bytes.Buffer
 	if err := Write(&whole, want, fsm.New().Snapshot()); err != nil {

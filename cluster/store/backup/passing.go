@@ -8,39 +8,39 @@ import (
 
 // StreamVerifier checks a backup whose bytes pass by, on their way to where they cannot be read again.
 type StreamVerifier struct {
-	begin []byte // as much as the head may take
-	last  []byte // may be the trailer, which is in no sum
-	sum   hash.Hash
-	size  int64
+	prefix []byte // as much as the head may take
+	tail   []byte // may be the trailer, which is in no sum
+	sum    hash.Hash
+	size   int64
 }
 
 // NewStreamVerifier returns a Passing for one backup.
 func NewStreamVerifier() *StreamVerifier { return &StreamVerifier{sum: sha256.New()} }
 
 // Write takes the next bytes. It never fails.
-func (p *StreamVerifier) Write(b []byte) (int, error) {
-	p.size += int64(len(b))
-	if room := headerSize + maxHead - len(p.begin); room > 0 {
-		p.begin = append(p.begin, b[:min(room, len(b))]...)
+func (v *StreamVerifier) Write(b []byte) (int, error) {
+	v.size += int64(len(b))
+	if remaining := headerSize + maxHeadBytes - len(v.prefix); remaining > 0 {
+		v.prefix = append(v.prefix, b[:min(remaining, len(b))]...)
 	}
-	p.last = append(p.last, b...)
-	if before := len(p.last) - sha256.Size; before > 0 {
-		p.sum.Write(p.last[:before])
-		p.last = slices.Delete(p.last, 0, before)
+	v.tail = append(v.tail, b...)
+	if before := len(v.tail) - sha256.Size; before > 0 {
+		v.sum.Write(v.tail[:before])
+		v.tail = slices.Delete(v.tail, 0, before)
 	}
 	return len(b), nil
 }
 
 // Finish says what the backup holds, and its size in bytes, once all of it has passed. Errors:
 // ErrNotBackup, ErrDamaged, ErrNewer.
-func (p *StreamVerifier) Finish() (Info, int64, error) {
-	end, err := headEnd(p.begin, p.size)
+func (v *StreamVerifier) Finish() (Info, int64, error) {
+	end, err := parseHeader(v.prefix, v.size)
 	if err == nil {
-		err = compareSums(p.last, p.sum.Sum(nil))
+		err = compareSums(v.tail, v.sum.Sum(nil))
 	}
 	if err != nil {
-		return Info{}, p.size, err
+		return Info{}, v.size, err
 	}
-	info, err := readInfo(p.begin[:end])
-	return info, p.size, err
+	info, err := decodeInfo(v.prefix[:end])
+	return info, v.size, err
 }

@@ -12,9 +12,9 @@ import (
 
 // Bits of a directory's mode that let somebody else change what is in it.
 const (
-	groupWrites  fs.FileMode = 0o020
-	othersWrite  fs.FileMode = 0o002
-	foreignWrite             = groupWrites | othersWrite
+	groupWriteBit     fs.FileMode = 0o020
+	otherWriteBit     fs.FileMode = 0o002
+	nonOwnerWriteBits             = groupWriteBit | otherWriteBit
 )
 
 // checkAccess returns an error if others could change the data directory, or if it is not
@@ -24,26 +24,26 @@ const (
 func checkAccess(path string, info fs.FileInfo) error {
 	mode := info.Mode().Perm()
 	stat, ok := info.Sys().(*syscall.Stat_t)
-	own := !ok || int(stat.Uid) == os.Geteuid()
-	if !own && (stat.Uid != 0 || mode&groupWrites == 0 || !memberOf(int(stat.Gid))) {
+	isOwner := !ok || int(stat.Uid) == os.Geteuid()
+	if !isOwner && (stat.Uid != 0 || mode&groupWriteBit == 0 || !isInGroup(int(stat.Gid))) {
 		return diskError(path, "the data directory (mode %04o) belongs to uid %d and this process runs as uid %d: run as its owner or chown it",
 			mode, stat.Uid, os.Geteuid())
 	}
-	if mode&othersWrite != 0 {
+	if mode&otherWriteBit != 0 {
 		return diskError(path, "the data directory can be written by others (mode %04o): chmod 700 %s", mode, path)
 	}
-	if !own || mode&groupWrites == 0 {
+	if !isOwner || mode&groupWriteBit == 0 {
 		return nil
 	}
 	// Some volumes have one mode for good: then their group is as far as they go.
-	err := os.Chmod(path, info.Mode()&^foreignWrite)
+	err := os.Chmod(path, info.Mode()&^nonOwnerWriteBits)
 	if err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, syscall.EROFS) {
 		return diskError(path, "keep the group from writing to the data directory: %w", err)
 	}
 	return nil
 }
 
-func memberOf(gid int) bool {
+func isInGroup(gid int) bool {
 	groups, _ := os.Getgroups() // without them, the effective one counts
 	return gid == os.Getegid() || slices.Contains(groups, gid)
 }

@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// TestGroupAccess: a directory that its group may write does not stop a start, as that of a
+// TestGroupWritableDirectory: a directory that its group may write does not stop a start, as that of a
 // volume in Kubernetes, whose fsGroup makes it so before each one. Our own is put right.
-func TestGroupAccess(t *testing.T) {
+func TestGroupWritableDirectory(t *testing.T) {
 	const setgid = os.ModeSetgid
 	for _, c := range []struct {
 		name       string
@@ -31,7 +31,7 @@ func TestGroupAccess(t *testing.T) {
 				t.Fatal(err)
 			}
 			for range 2 {
-				d, err := Open(path, forming("n1"))
+				d, err := Open(path, createOptions("n1"))
 				if c.wantErrors != nil {
 					wantError(t, err, Disk, c.wantErrors...)
 				} else if err != nil {
@@ -54,14 +54,14 @@ func TestGroupAccess(t *testing.T) {
 	}
 }
 
-// TestMountPoint: a volume's root holds more than a master's files.
-func TestMountPoint(t *testing.T) {
+// TestOpenIgnoresLostAndFound: a volume's root holds more than a master's files.
+func TestOpenIgnoresLostAndFound(t *testing.T) {
 	path := t.TempDir()
 	if err := os.Mkdir(path+"/lost+found", 0); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
-		d, err := Open(path, forming("n1"))
+		d, err := Open(path, createOptions("n1"))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -32,18 +32,18 @@ type RejoinInfo struct {
 // SetAside moves identity, log and snapshots into a subdirectory, whose path it returns. Nothing is deleted.
 // The caller closes d: the next Open draws a new incarnation.
 func (d *Dir) SetAside(addresses []string) (string, error) {
-	own := d.Identity()
-	b, _ := json.Marshal(RejoinInfo{ClusterID: own.ClusterID, Incarnation: own.Incarnation, Addresses: addresses}) // strings always marshal
-	if err := replaceFile(d.file(rejoinName), b); err != nil {
-		return "", diskError(d.path, "set damaged data aside: %w%s", err, remedy(err))
+	id := d.Identity()
+	b, _ := json.Marshal(RejoinInfo{ClusterID: id.ClusterID, Incarnation: id.Incarnation, Addresses: addresses}) // strings always marshal
+	if err := replaceFile(d.filePath(rejoinName), b); err != nil {
+		return "", diskError(d.path, "set damaged data aside: %w%s", err, errnoAdvice(err))
 	}
-	return d.file(asidePrefix + own.Incarnation), d.finishSettingAside()
+	return d.filePath(asidePrefix + id.Incarnation), d.finishSettingAside()
 }
 
 // PendingRejoin returns nil unless the data was set aside and Rejoined has not been called since.
 func (d *Dir) PendingRejoin() (*RejoinInfo, error) {
-	b, err := readFile(d.path, rejoinName, maxIdentity)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errNoFile) {
+	b, err := readFile(d.path, rejoinName, maxIdentityBytes)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errNotRegularFile) {
 		return nil, nil
 	}
 	r := new(RejoinInfo)
@@ -51,35 +51,35 @@ func (d *Dir) PendingRejoin() (*RejoinInfo, error) {
 		err = json.Unmarshal(b, r)
 	}
 	if err != nil {
-		return nil, diskError(d.file(rejoinName), "read the record of data that was set aside: %w: remove the file, and start with --rejoin", err)
+		return nil, diskError(d.filePath(rejoinName), "read the record of data that was set aside: %w: remove the file, and start with --rejoin", err)
 	}
 	return r, nil
 }
 
 // MarkRejoined records that the master is a member again.
-func (d *Dir) MarkRejoined() error { return d.remove(rejoinName) }
+func (d *Dir) MarkRejoined() error { return d.removeDurably(rejoinName) }
 
 func (d *Dir) finishSettingAside() error {
 	r, err := d.PendingRejoin()
 	if r == nil {
 		return err
 	}
-	if id, err := readIdentity(d.file(identityName)); err != nil || id.Incarnation != r.Incarnation {
+	if id, err := readIdentity(d.filePath(identityName)); err != nil || id.Incarnation != r.Incarnation {
 		return nil // it has moved, or load reports the error
 	}
-	aside := d.file(asidePrefix + r.Incarnation)
+	aside := d.filePath(asidePrefix + r.Incarnation)
 	err = os.MkdirAll(aside, 0o700)
 	// The identity goes last, and only when the other moves are durable: beside a new one they would be refused.
 	for _, names := range [][]string{{logName, walName, snapshotsName, suspectName, membersName}, {identityName}} {
 		for _, name := range names {
-			if _, found := os.Lstat(d.file(name)); err == nil && found == nil {
-				err = os.Rename(d.file(name), filepath.Join(aside, name))
+			if _, statErr := os.Lstat(d.filePath(name)); err == nil && statErr == nil {
+				err = os.Rename(d.filePath(name), filepath.Join(aside, name))
 			}
 		}
 		err = errors.Join(err, SyncDir(aside), SyncDir(d.path))
 	}
 	if err != nil {
-		return diskError(d.path, "set damaged data aside: %w%s", err, remedy(err))
+		return diskError(d.path, "set damaged data aside: %w%s", err, errnoAdvice(err))
 	}
 	return nil
 }
@@ -99,32 +99,32 @@ func (d *Dir) ListSetAside() (all []SetAsideDir) {
 			continue
 		}
 		id, err := readIdentity(filepath.Join(d.path, e.Name(), identityName))
-		if info, found := e.Info(); err == nil && found == nil && id.Incarnation == incarnation && id.ClusterID == d.Identity().ClusterID {
-			all = append(all, SetAsideDir{d.file(e.Name()), info.ModTime()})
+		if info, statErr := e.Info(); err == nil && statErr == nil && id.Incarnation == incarnation && id.ClusterID == d.Identity().ClusterID {
+			all = append(all, SetAsideDir{d.filePath(e.Name()), info.ModTime()})
 		}
 	}
 	return all
 }
 
 // MarkSuspect makes the next start check the snapshot before it relies on it.
-func (d *Dir) MarkSuspect(why string) error {
-	return replaceFile(d.file(suspectName), []byte(why+"\n"))
+func (d *Dir) MarkSuspect(reason string) error {
+	return replaceFile(d.filePath(suspectName), []byte(reason+"\n"))
 }
 
 // IsSuspect reports whether MarkSuspect was called, and ClearSuspect not since.
-func (d *Dir) IsSuspect() bool { return exists(d.file(suspectName)) }
+func (d *Dir) IsSuspect() bool { return existsNonEmpty(d.filePath(suspectName)) }
 
 // ClearSuspect records that the snapshot is intact.
-func (d *Dir) ClearSuspect() error { return d.remove(suspectName) }
+func (d *Dir) ClearSuspect() error { return d.removeDurably(suspectName) }
 
-// remove removes a file durably, if it exists.
-func (d *Dir) remove(name string) error {
-	err := os.Remove(d.file(name))
+// removeDurably removes a file durably, if it exists.
+func (d *Dir) removeDurably(name string) error {
+	err := os.Remove(d.filePath(name))
 	if err == nil {
 		err = SyncDir(d.path)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return diskError(d.file(name), "remove the file: %w", err)
+		return diskError(d.filePath(name), "remove the file: %w", err)
 	}
 	return nil
 }

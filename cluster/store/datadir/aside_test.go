@@ -8,7 +8,7 @@ import (
 )
 
 // A crash after any step of setting data aside ends in a new identity that must rejoin, with the old data whole.
-func TestSettingAsideResumes(t *testing.T) {
+func TestSetAsideResumesAfterCrash(t *testing.T) {
 	moved := []string{logName, walName, snapshotsName, identityName}
 	for steps := range len(moved) + 1 {
 		path := filepath.Join(t.TempDir(), "data")
@@ -19,11 +19,11 @@ func TestSettingAsideResumes(t *testing.T) {
 		old := d.Identity()
 		err = d.Adopt("c", []Peer{{Name: "n1", Incarnation: old.Incarnation}})
 		for _, name := range []string{logName, walName, snapshotsName, "archive"} {
-			err = errors.Join(err, os.WriteFile(d.file(name), []byte(name), 0o600))
+			err = errors.Join(err, os.WriteFile(d.filePath(name), []byte(name), 0o600))
 		}
 		aside, failed := d.SetAside([]string{"n2:7401"})
 		for _, name := range moved[steps:] { // these had not moved yet
-			err = errors.Join(err, os.Rename(filepath.Join(aside, name), d.file(name)))
+			err = errors.Join(err, os.Rename(filepath.Join(aside, name), d.filePath(name)))
 		}
 		if err = errors.Join(err, failed, d.Close()); err != nil {
 			t.Fatal(err)
@@ -37,14 +37,14 @@ func TestSettingAsideResumes(t *testing.T) {
 			t.Errorf("after %d steps the master is %+v, with %+v, %v", steps, now, r, err)
 		}
 		for _, name := range moved {
-			if !exists(filepath.Join(aside, name)) {
+			if !existsNonEmpty(filepath.Join(aside, name)) {
 				t.Errorf("after %d steps %s is not aside", steps, name)
 			}
 		}
-		if !exists(d.file("archive")) {
+		if !existsNonEmpty(d.filePath("archive")) {
 			t.Errorf("after %d steps another store has moved", steps)
 		}
-		if err := errors.Join(d.MarkRejoined(), d.Close()); err != nil || exists(d.file(rejoinName)) {
+		if err := errors.Join(d.MarkRejoined(), d.Close()); err != nil || existsNonEmpty(d.filePath(rejoinName)) {
 			t.Errorf("after %d steps the master still rejoins: %v", steps, err)
 		}
 	}

@@ -28,8 +28,8 @@ const (
 	historyName   = "history"
 )
 
-// maxReason bounds what is read of why a directory is condemned.
-const maxReason = 64 << 10
+// maxReasonBytes bounds what is read of why a directory is condemned.
+const maxReasonBytes = 64 << 10
 
 // Options say what Open may do and for which master.
 type Options struct {
@@ -45,44 +45,44 @@ type Options struct {
 	// AllowMissingLog opens a directory whose log is missing, too.
 	AllowMissingLog bool
 
-	// space replaces the measurement of free space in tests.
-	space func(path string) (Space, error)
+	// measureSpace replaces the measurement of free space in tests.
+	measureSpace func(path string) (Space, error)
 }
 
 // Dir is an open data directory. It holds the lock until Close.
 type Dir struct {
-	path  string
-	fs    string
-	lock  *os.File
-	space func(path string) (Space, error)
+	path         string
+	fsName       string
+	lock         *os.File
+	measureSpace func(path string) (Space, error)
 
 	repaired []error // by Open
 
 	mu sync.Mutex
 	id State
 
-	securing sync.Mutex // held while security.json is read or written
-	security *Security  // what it has; nil: there is no file
+	securityMu sync.Mutex // held while security.json is read or written
+	security   *Security  // what it has; nil: there is no file
 }
 
 // Open checks the directory, locks it and reads or creates its identity. Every
 // error wraps an *Error. The path may be a symbolic link to a directory.
 func Open(path string, o Options) (*Dir, error) {
-	if o.space == nil {
-		o.space = Measure
+	if o.measureSpace == nil {
+		o.measureSpace = Measure
 	}
-	if err := ensure(path, o.Create); err != nil {
+	if err := ensureDir(path, o.Create); err != nil {
 		return nil, err
 	}
 	fsName, err := fsType(path)
 	if err != nil {
 		return nil, diskError(path, "find file system type: %w", err)
 	}
-	d := &Dir{path: path, fs: fsName, space: o.space}
-	if d.lock, err = acquire(path); err != nil {
+	d := &Dir{path: path, fsName: fsName, measureSpace: o.measureSpace}
+	if d.lock, err = acquireLock(path); err != nil {
 		return nil, cmp.Or(d.checkSpace(), err) // a full disk has no room for the lock
 	}
-	if err := d.sweep(); err != nil {
+	if err := d.removeStaleSpools(); err != nil {
 		return nil, errors.Join(diskError(path, "remove what an ended process left: %w", err), d.Close())
 	}
 	if err := d.checkSpace(); err != nil { // only now: the spools of a killed process may have filled the disk
@@ -92,21 +92,21 @@ func Open(path string, o Options) (*Dir, error) {
 	if err := d.finishSettingAside(); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
-	if err := d.load(o); err != nil {
+	if err := d.loadIdentity(o); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil
 }
 
-// ensure makes path a directory that nobody else can change.
-func ensure(path string, create bool) error {
+// ensureDir makes path a directory that nobody else can change.
+func ensureDir(path string, create bool) error {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		if !create {
-			return noData(path)
+			return noDataError(path)
 		}
 		if err := os.MkdirAll(path, 0o700); err != nil {
-			return diskError(path, "create data directory: %w%s", err, remedy(err))
+			return diskError(path, "create data directory: %w%s", err, errnoAdvice(err))
 		}
 		if err := SyncDir(filepath.Dir(path)); err != nil {
 			return diskError(path, "create data directory: %w", err)
@@ -114,7 +114,7 @@ func ensure(path string, create bool) error {
 		info, err = os.Stat(path)
 	}
 	if err != nil {
-		return diskError(path, "open data directory: %w%s", err, remedy(err))
+		return diskError(path, "open data directory: %w%s", err, errnoAdvice(err))
 	}
 	if !info.IsDir() {
 		return diskError(path, "the data directory is a file, not a directory: choose another --data-dir")
@@ -122,12 +122,12 @@ func ensure(path string, create bool) error {
 	return checkAccess(path, info)
 }
 
-func noData(path string) *Error {
+func noDataError(path string) *Error {
 	return diskError(path, "no data at %s: form a cluster with --peers (first start) or --join one; on a restart check --data-dir", path)
 }
 
-// remedy says what to do about an errno, as the tail of a message.
-func remedy(err error) string {
+// errnoAdvice says what to do about an errno, as the tail of a message.
+func errnoAdvice(err error) string {
 	switch {
 	case errors.Is(err, syscall.EROFS):
 		return ": the file system is read-only, remount it or choose another --data-dir"
@@ -143,12 +143,12 @@ func remedy(err error) string {
 	return ""
 }
 
-// load reads the identity, or creates it on a first start, and compares it with
+// loadIdentity reads the identity, or creates it on a first start, and compares it with
 // what else is in the directory.
-func (d *Dir) load(o Options) error {
-	id, err := readIdentity(d.file(identityName))
+func (d *Dir) loadIdentity(o Options) error {
+	id, err := readIdentity(d.filePath(identityName))
 	if errors.Is(err, fs.ErrNotExist) {
-		return d.first(o)
+		return d.createIdentity(o)
 	}
 	if err != nil {
 		return err
@@ -163,13 +163,13 @@ func (d *Dir) load(o Options) error {
 				id.describe()))
 		}
 	}
-	if why, err := readFile(d.path, condemnedName, maxReason); o.AllowCondemned {
+	if reason, err := readFile(d.path, condemnedName, maxReasonBytes); o.AllowCondemned {
 		d.id = id
 		return nil
 	} else if err == nil {
-		return diskError(d.file(condemnedName), "the data of %s is not to be used: %s", id.describe(), strings.TrimSpace(string(why)))
-	} else if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, errNoFile) {
-		return diskError(d.file(condemnedName), "open data directory: %w", err)
+		return diskError(d.filePath(condemnedName), "the data of %s is not to be used: %s", id.describe(), strings.TrimSpace(string(reason)))
+	} else if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, errNotRegularFile) {
+		return diskError(d.filePath(condemnedName), "open data directory: %w", err)
 	}
 	d.id = id
 	return nil
@@ -178,29 +178,29 @@ func (d *Dir) load(o Options) error {
 // CondemnedReason returns why no master may start from the data in path, "" if one may. It
 // needs no lock: a master may run there.
 func CondemnedReason(path string) string {
-	why, _ := readFile(path, condemnedName, maxReason)
-	return strings.TrimSpace(string(why))
+	reason, _ := readFile(path, condemnedName, maxReasonBytes)
+	return strings.TrimSpace(string(reason))
 }
 
 // Condemn makes the directory one that no master starts from; why says the reason,
 // and what to do instead. Errors wrap an *Error.
-func (d *Dir) Condemn(why string) error {
-	if err := replaceFile(d.file(condemnedName), []byte(why+"\n")); err != nil {
+func (d *Dir) Condemn(reason string) error {
+	if err := replaceFile(d.filePath(condemnedName), []byte(reason+"\n")); err != nil {
 		return diskError(d.path, "condemn the data directory: %w", err)
 	}
 	return nil
 }
 
-// first gives an empty directory its identity.
-func (d *Dir) first(o Options) error {
+// createIdentity gives an empty directory its identity.
+func (d *Dir) createIdentity(o Options) error {
 	for _, name := range []string{logName, walName, snapshotsName} {
-		if !exists(d.file(name)) {
+		if !existsNonEmpty(d.filePath(name)) {
 			continue
 		}
-		return diskError(d.file(identityName), "missing beside an existing %s: put the file back from a backup of this directory, or remove this member and re-add it with --rejoin and an empty directory", name)
+		return diskError(d.filePath(identityName), "missing beside an existing %s: put the file back from a backup of this directory, or remove this member and re-add it with --rejoin and an empty directory", name)
 	}
 	if !o.Create {
-		return noData(d.path)
+		return noDataError(d.path)
 	}
 	if o.Name == "" {
 		return diskError(d.path, "open data directory: a first start needs the name of the master")
@@ -209,15 +209,15 @@ func (d *Dir) first(o Options) error {
 	if mutant.On("M22") {
 		id.Incarnation = "0"
 	}
-	if err := writeIdentity(d.file(identityName), id); err != nil {
+	if err := writeIdentity(d.filePath(identityName), id); err != nil {
 		return err
 	}
 	d.id = id
 	return nil
 }
 
-// exists reports whether there is a file, or a directory with something in it.
-func exists(path string) bool {
+// existsNonEmpty reports whether there is a file, or a directory with something in it.
+func existsNonEmpty(path string) bool {
 	info, err := os.Stat(path)
 	if err != nil {
 		return false
@@ -229,13 +229,13 @@ func exists(path string) bool {
 	return err != nil || len(entries) > 0
 }
 
-func (d *Dir) file(name string) string { return filepath.Join(d.path, name) }
+func (d *Dir) filePath(name string) string { return filepath.Join(d.path, name) }
 
 // Path returns the directory as it was given to Open.
 func (d *Dir) Path() string { return d.path }
 
 // LogPath returns where the log store's file is.
-func (d *Dir) LogPath() string { return d.file(logName) }
+func (d *Dir) LogPath() string { return d.filePath(logName) }
 
 // SnapshotPath returns the directory that is to be the parent of Raft's
 // snapshots folder, which Raft names "snapshots" itself.
@@ -243,20 +243,20 @@ func (d *Dir) SnapshotPath() string { return d.path }
 
 // EventsPath returns the directory of the segments with events: a cache, which may be
 // missing beside the rest.
-func (d *Dir) EventsPath() string { return d.file(eventsName) }
+func (d *Dir) EventsPath() string { return d.filePath(eventsName) }
 
 // ArchivePath returns the directory for archived tasks.
-func (d *Dir) ArchivePath() string { return d.file(archiveName) }
+func (d *Dir) ArchivePath() string { return d.filePath(archiveName) }
 
 // OutputPath returns the directory for the output of tasks.
-func (d *Dir) OutputPath() string { return d.file(outputName) }
+func (d *Dir) OutputPath() string { return d.filePath(outputName) }
 
 // HistoryPath returns the directory of what the dashboard's charts show: like the events, it may
 // be missing beside the rest.
-func (d *Dir) HistoryPath() string { return d.file(historyName) }
+func (d *Dir) HistoryPath() string { return d.filePath(historyName) }
 
 // FileSystem names the type of the file system, as Probe does.
-func (d *Dir) FileSystem() string { return d.fs }
+func (d *Dir) FileSystem() string { return d.fsName }
 
 // Close releases the lock.
 func (d *Dir) Close() error {

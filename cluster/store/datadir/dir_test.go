@@ -14,12 +14,14 @@ const (
 	gib = 1 << 30
 )
 
-// plenty is a disk with room.
-func plenty(string) (Space, error) {
+// ampleSpace is a disk with room.
+func ampleSpace(string) (Space, error) {
 	return Space{Free: 100 * gib, Total: 200 * gib, FreeInodes: 1000, TotalInodes: 2000}, nil
 }
 
-func forming(name string) Options { return Options{Create: true, Name: name, space: plenty} }
+func createOptions(name string) Options {
+	return Options{Create: true, Name: name, measureSpace: ampleSpace}
+}
 
 func mustOpen(t *testing.T, path string, o Options) *Dir {
 	t.Helper()
@@ -48,15 +50,15 @@ func wantError(t *testing.T, err error, kind Kind, parts ...string) {
 	}
 }
 
-// formed returns a closed directory of n1 in cluster c1, with a log file.
-func formed(t *testing.T) string {
+// newFormedDir returns a closed directory of n1 in cluster c1, with a log file.
+func newFormedDir(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "data")
-	d := mustOpen(t, path, forming("n1"))
+	d := mustOpen(t, path, createOptions("n1"))
 	if err := d.Adopt("c1", peersWith(d.Identity())); err != nil {
 		t.Fatal(err)
 	}
-	write(t, d.LogPath(), "log")
+	mustWrite(t, d.LogPath(), "log")
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +72,7 @@ func peersWith(s State) []Peer {
 	}
 }
 
-func write(t *testing.T, path, content string) {
+func mustWrite(t *testing.T, path, content string) {
 	t.Helper()
 	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 		t.Fatal(err)
@@ -79,7 +81,7 @@ func write(t *testing.T, path, content string) {
 
 func TestFirstStart(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a", "b")
-	d := mustOpen(t, path, forming("n1"))
+	d := mustOpen(t, path, createOptions("n1"))
 	info, err := os.Stat(path)
 	if err != nil {
 		t.Fatal(err)
@@ -99,19 +101,19 @@ func TestFirstStart(t *testing.T) {
 	}
 
 	// The incarnation is kept from the first start on, formed or not.
-	again := mustOpen(t, path, Options{Name: "n1", space: plenty})
+	again := mustOpen(t, path, Options{Name: "n1", measureSpace: ampleSpace})
 	if got := again.Identity(); got.Incarnation != first.Incarnation {
 		t.Errorf("incarnation = %q, want %q", got.Incarnation, first.Incarnation)
 	}
 }
 
 func TestSymlinkToDirectory(t *testing.T) {
-	path := formed(t)
+	path := newFormedDir(t)
 	link := filepath.Join(t.TempDir(), "link")
 	if err := os.Symlink(path, link); err != nil {
 		t.Fatal(err)
 	}
-	mustOpen(t, link, Options{Name: "n1", space: plenty})
+	mustOpen(t, link, Options{Name: "n1", measureSpace: ampleSpace})
 }
 
 // TestBadInput are the rows of the bad-input table about the directory and its identity.
@@ -130,23 +132,23 @@ func TestBadInput(t *testing.T) {
 	}{
 		{
 			"B01/missing", in("data"), nil,
-			Options{Name: "n1", space: plenty},
+			Options{Name: "n1", measureSpace: ampleSpace},
 			Disk,
 			[]string{"no data at", "--peers", "--join"},
 		},
 		{
-			"B01/empty", private(fresh), nil,
-			Options{Name: "n1", space: plenty},
+			"B01/empty", withPrivateMode(fresh), nil,
+			Options{Name: "n1", measureSpace: ampleSpace},
 			Disk,
 			[]string{"no data at", "--peers", "--join"},
 		},
 		{
-			"B02/file", in("data"), func(t *testing.T, path string) { write(t, path, "x") }, forming("n1"),
+			"B02/file", in("data"), func(t *testing.T, path string) { mustWrite(t, path, "x") }, createOptions("n1"),
 			Disk,
 			[]string{"is a file", "--data-dir"},
 		},
 		{
-			"B02/under a file", in("file/data"), func(t *testing.T, path string) { write(t, filepath.Dir(path), "x") }, forming("n1"),
+			"B02/under a file", in("file/data"), func(t *testing.T, path string) { mustWrite(t, filepath.Dir(path), "x") }, createOptions("n1"),
 			Disk,
 			[]string{"not a directory", "--data-dir"},
 		},
@@ -155,11 +157,11 @@ func TestBadInput(t *testing.T) {
 				if err := os.Symlink(path, path); err != nil {
 					t.Fatal(err)
 				}
-			}, forming("n1"),
+			}, createOptions("n1"),
 			Disk,
 			[]string{"too many levels of symbolic links", "--data-dir"},
 		},
-		{"B02/read-only", fresh, mountReadOnly, forming("n1"), Disk, []string{"read-only", "remount"}},
+		{"B02/read-only", fresh, mountReadOnly, createOptions("n1"), Disk, []string{"read-only", "remount"}},
 		{
 			"B03/not owner", fresh, func(t *testing.T, path string) {
 				if os.Geteuid() != 0 {
@@ -168,28 +170,28 @@ func TestBadInput(t *testing.T) {
 				if err := errors.Join(os.Chmod(path, 0o700), os.Chown(path, 4711, 4711)); err != nil {
 					t.Fatal(err)
 				}
-			}, forming("n1"),
+			}, createOptions("n1"),
 			Disk,
 			[]string{"mode 0700", "uid 4711", "uid 0"},
 		},
-		{"B03/others can write", fresh, chmod(0o707), forming("n1"), Disk, []string{"mode 0707", "chmod 700"}},
-		{"B05/raft.db deleted", formed, remove("raft.db"), forming("n1"), Disk, []string{"data lost", "c1"}},
-		{"B06/identity deleted", formed, remove("identity.json", "identity.json.copy"), forming("n1"), Disk, []string{"identity.json", "missing beside an existing raft.db", "backup"}},
+		{"B03/others can write", fresh, chmod(0o707), createOptions("n1"), Disk, []string{"mode 0707", "chmod 700"}},
+		{"B05/raft.db deleted", newFormedDir, removeFiles("raft.db"), createOptions("n1"), Disk, []string{"data lost", "c1"}},
+		{"B06/identity deleted", newFormedDir, removeFiles("identity.json", "identity.json.copy"), createOptions("n1"), Disk, []string{"identity.json", "missing beside an existing raft.db", "backup"}},
 		{
-			"B06/only snapshots left", formed, func(t *testing.T, path string) {
-				remove("identity.json", "identity.json.copy")(t, path)
-				remove("raft.db")(t, path)
+			"B06/only snapshots left", newFormedDir, func(t *testing.T, path string) {
+				removeFiles("identity.json", "identity.json.copy")(t, path)
+				removeFiles("raft.db")(t, path)
 				if err := os.MkdirAll(filepath.Join(path, "snapshots", "2-1-1"), 0o700); err != nil {
 					t.Fatal(err)
 				}
-			}, forming("n1"),
+			}, createOptions("n1"),
 			Disk,
 			[]string{"missing beside an existing snapshots"},
 		},
-		{"B11/another node", formed, nil, forming("n2"), Identity, []string{`"n1"`, `"n2"`, "c1"}},
+		{"B11/another node", newFormedDir, nil, createOptions("n2"), Identity, []string{`"n1"`, `"n2"`, "c1"}},
 		{
-			"B14/disk full at start", formed, nil,
-			Options{Name: "n1", space: func(string) (Space, error) { return Space{Free: 63 * mib, Total: gib}, nil }},
+			"B14/disk full at start", newFormedDir, nil,
+			Options{Name: "n1", measureSpace: func(string) (Space, error) { return Space{Free: 63 * mib, Total: gib}, nil }},
 			Disk,
 			[]string{"63 MiB free", "≥ 64 MiB free"},
 		},
@@ -209,7 +211,7 @@ func TestBadInput(t *testing.T) {
 	}
 }
 
-func private(path func(*testing.T) string) func(*testing.T) string {
+func withPrivateMode(path func(*testing.T) string) func(*testing.T) string {
 	return func(t *testing.T) string {
 		p := path(t)
 		chmod(0o700)(t, p)
@@ -226,7 +228,7 @@ func chmod(mode os.FileMode) func(*testing.T, string) {
 	}
 }
 
-func remove(names ...string) func(*testing.T, string) {
+func removeFiles(names ...string) func(*testing.T, string) {
 	return func(t *testing.T, path string) {
 		t.Helper()
 		for _, name := range names {
@@ -289,7 +291,7 @@ func TestProbe(t *testing.T) {
 	wantError(t, err, Disk, "no such file")
 }
 
-func TestFileSystems(t *testing.T) {
+func TestFileSystemClasses(t *testing.T) {
 	if fs, err := fsType("/dev/shm"); err != nil || fs != "tmpfs" {
 		t.Skipf("no tmpfs to name: %q, %v", fs, err)
 	}
@@ -298,9 +300,9 @@ func TestFileSystems(t *testing.T) {
 	}
 }
 
-// TestCondemned: data that must not be used is refused with the reason, for good.
-func TestCondemned(t *testing.T) {
-	path := formed(t)
+// TestCondemnedDirectoryIsRejected: data that must not be used is refused with the reason, for good.
+func TestCondemnedDirectoryIsRejected(t *testing.T) {
+	path := newFormedDir(t)
 	d := mustOpen(t, path, Options{})
 	if err := errors.Join(d.Condemn("it differs: use another"), d.Close()); err != nil {
 		t.Fatal(err)
@@ -311,9 +313,9 @@ func TestCondemned(t *testing.T) {
 	}
 }
 
-// TestSpool: a spool is gone when it is closed, and one that a killed process left when
+// TestSpoolsAreRemoved: a spool is gone when it is closed, and one that a killed process left when
 // the directory is opened again.
-func TestSpool(t *testing.T) {
+func TestSpoolsAreRemoved(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a[b?", "n1") // no pattern, whatever it looks like
 	open := func() *Dir {
 		d, err := Open(path, Options{Create: true, Name: "n1"})
@@ -322,7 +324,7 @@ func TestSpool(t *testing.T) {
 		}
 		return d
 	}
-	there := func() int {
+	countSpools := func() int {
 		list, err := os.ReadDir(path)
 		if err != nil {
 			t.Fatal(err)
@@ -342,7 +344,7 @@ func TestSpool(t *testing.T) {
 	if err := closed.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if n := there(); n != 1 {
+	if n := countSpools(); n != 1 {
 		t.Errorf("%d spools are there, want the open one alone", n)
 	}
 	if err := d.Close(); err != nil {
@@ -350,7 +352,7 @@ func TestSpool(t *testing.T) {
 	}
 	d = open()
 	defer d.Close()
-	if n := there(); n != 0 {
+	if n := countSpools(); n != 0 {
 		t.Errorf("%d spools are left", n)
 	}
 }

@@ -11,11 +11,11 @@ import (
 var ErrDamaged = errors.New("damaged")
 
 // MarkDamaged marks an error as ErrDamaged without changing its text.
-func MarkDamaged(err error) error { return lostError{err} }
+func MarkDamaged(err error) error { return damagedError{err} }
 
-type lostError struct{ error }
+type damagedError struct{ error }
 
-func (e lostError) Unwrap() []error { return []error{e.error, ErrDamaged} }
+func (e damagedError) Unwrap() []error { return []error{e.error, ErrDamaged} }
 
 // Kind groups errors by what the operator must do.
 type Kind uint8

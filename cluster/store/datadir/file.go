@@ -10,8 +10,8 @@ import (
 	"syscall"
 )
 
-// errNoFile is returned for what has the name of a file of ours and is none.
-var errNoFile = errors.New("not a regular file of this directory")
+// errNotRegularFile is returned for what has the name of a file of ours and is none.
+var errNotRegularFile = errors.New("not a regular file of this directory")
 
 // readFile returns at most limit bytes of a file in a directory. It follows no symbolic
 // link out of the directory, and does not wait for a writer of a named pipe.
@@ -26,9 +26,9 @@ func readFile(dir, name string, limit int64) ([]byte, error) {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, fs.ErrPermission):
 		return nil, err
 	case err != nil: // it leads out of the directory, or nowhere
-		return nil, fmt.Errorf("%w: %w", errNoFile, err)
+		return nil, fmt.Errorf("%w: %w", errNotRegularFile, err)
 	case !info.Mode().IsRegular():
-		return nil, errNoFile
+		return nil, errNotRegularFile
 	}
 	f, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {

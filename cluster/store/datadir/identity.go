@@ -17,8 +17,8 @@ import (
 // identityFormat is raised when identity.json changes its meaning.
 const identityFormat = 1
 
-// maxIdentity bounds what is read: a list of a few masters is far smaller.
-const maxIdentity = 64 << 10
+// maxIdentityBytes bounds what is read: a list of a few masters is far smaller.
+const maxIdentityBytes = 64 << 10
 
 // Peer is one master of the list that a cluster was formed with.
 type Peer struct {
@@ -125,22 +125,22 @@ func (d *Dir) adopt(next State) error {
 	if err := next.validate(); err != nil {
 		return identityError(d.path, "adopt cluster %s: %w: remove this member and re-add it", clusterID, err)
 	}
-	if err := writeIdentity(d.file(identityName), next); err != nil {
+	if err := writeIdentity(d.filePath(identityName), next); err != nil {
 		return err
 	}
 	d.id = next
 	return nil
 }
 
-// document is identity.json: the state, its format, and a CRC32C over both.
-type document struct {
+// identityDocument is identity.json: the state, its format, and a CRC32C over both.
+type identityDocument struct {
 	Format int `json:"format"`
 	State
 	Checksum string `json:"checksum"`
 }
 
 // encode returns the document with its checksum filled in.
-func (doc document) encode() ([]byte, error) {
+func (doc identityDocument) encode() ([]byte, error) {
 	doc.Checksum = ""
 	b, err := json.MarshalIndent(doc, "", "  ")
 	if err != nil {
@@ -152,12 +152,12 @@ func (doc document) encode() ([]byte, error) {
 }
 
 func writeIdentity(path string, s State) error {
-	b, err := document{Format: identityFormat, State: s}.encode()
+	b, err := identityDocument{Format: identityFormat, State: s}.encode()
 	if err == nil {
 		err = replaceMirrored(path, b)
 	}
 	if err != nil {
-		return diskError(path, "write identity: %w%s", err, remedy(err))
+		return diskError(path, "write identity: %w%s", err, errnoAdvice(err))
 	}
 	return nil
 }
@@ -165,12 +165,12 @@ func writeIdentity(path string, s State) error {
 // readIdentity returns fs.ErrNotExist when there is no file, otherwise an *Error
 // for anything that this program would not have written.
 func readIdentity(path string) (State, error) {
-	b, err := readFile(filepath.Dir(path), filepath.Base(path), maxIdentity+1)
+	b, err := readFile(filepath.Dir(path), filepath.Base(path), maxIdentityBytes+1)
 	if errors.Is(err, fs.ErrNotExist) {
 		return State{}, err
 	}
 	if err != nil {
-		return State{}, diskError(path, "read identity: %w%s", err, remedy(err))
+		return State{}, diskError(path, "read identity: %w%s", err, errnoAdvice(err))
 	}
 	return decodeIdentity(path, b)
 }
@@ -182,36 +182,36 @@ func ReadClusterID(path string) string {
 }
 
 func decodeIdentity(path string, b []byte) (State, error) {
-	const restore = "put the file back from a backup, or remove this member and re-add it with --rejoin"
+	const advice = "put the file back from a backup, or remove this member and re-add it with --rejoin"
 	var version struct{ Format int }
-	if err := json.Unmarshal(b, &version); err != nil || len(b) > maxIdentity {
-		return State{}, diskError(path, "the identity is damaged: %d bytes that are not its JSON: %s", len(b), restore)
+	if err := json.Unmarshal(b, &version); err != nil || len(b) > maxIdentityBytes {
+		return State{}, diskError(path, "the identity is damaged: %d bytes that are not its JSON: %s", len(b), advice)
 	}
 	if version.Format > identityFormat && !onlyFormatDiffers(b) {
 		return State{}, identityError(path, "identity format %d > supported %d: upgrade this node", version.Format, identityFormat)
 	}
-	var doc document
+	var doc identityDocument
 	dec := json.NewDecoder(bytes.NewReader(b))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(&doc); err != nil {
-		return State{}, diskError(path, "the identity is damaged: %w: %s", err, restore)
+		return State{}, diskError(path, "the identity is damaged: %w: %s", err, advice)
 	}
 	want, err := doc.encode()
 	if err != nil {
-		return State{}, diskError(path, "the identity is damaged: %w: %s", err, restore)
+		return State{}, diskError(path, "the identity is damaged: %w: %s", err, advice)
 	}
 	if !bytes.Equal(b, want) {
-		return State{}, diskError(path, "the identity is damaged or was edited (checksum %q): %s", doc.Checksum, restore)
+		return State{}, diskError(path, "the identity is damaged or was edited (checksum %q): %s", doc.Checksum, advice)
 	}
 	if err := doc.validate(); err != nil {
-		return State{}, diskError(path, "the identity is damaged: %w: %s", err, restore)
+		return State{}, diskError(path, "the identity is damaged: %w: %s", err, advice)
 	}
 	return doc.State, nil
 }
 
 // onlyFormatDiffers tells a flipped bit in the format number from a newer format: the checksum fits the current one.
 func onlyFormatDiffers(b []byte) bool {
-	var doc document
+	var doc identityDocument
 	if json.Unmarshal(b, &doc) != nil {
 		return false
 	}
@@ -222,13 +222,13 @@ func onlyFormatDiffers(b []byte) bool {
 
 // CheckIdentity reads identity.json, security.json and their mirrors back.
 func (d *Dir) CheckIdentity() error {
-	if _, err := readIdentity(d.file(identityName)); err != nil {
-		return diskError(d.file(identityName), "the file is missing or damaged")
+	if _, err := readIdentity(d.filePath(identityName)); err != nil {
+		return diskError(d.filePath(identityName), "the file is missing or damaged")
 	}
 	return cmp.Or(d.checkMirror(identityName), d.checkSecurity())
 }
 
 // RewriteIdentity writes those files again, from memory.
 func (d *Dir) RewriteIdentity() error {
-	return cmp.Or(writeIdentity(d.file(identityName), d.Identity()), d.rewriteSecurity())
+	return cmp.Or(writeIdentity(d.filePath(identityName), d.Identity()), d.rewriteSecurity())
 }

@@ -12,7 +12,7 @@ import (
 
 func TestAdopt(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "data")
-	d := mustOpen(t, path, forming("n1"))
+	d := mustOpen(t, path, createOptions("n1"))
 	want := d.Identity()
 	want.ClusterID, want.Peers = "c1", peersWith(want)
 	for range 2 { // the second time changes nothing
@@ -26,18 +26,18 @@ func TestAdopt(t *testing.T) {
 	if got := d.Identity().Owner(); got != "c1/n1/"+want.Incarnation {
 		t.Errorf("owner = %q", got)
 	}
-	write(t, d.LogPath(), "log")
+	mustWrite(t, d.LogPath(), "log")
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
 	}
-	again := mustOpen(t, path, Options{Name: "n1", space: plenty})
+	again := mustOpen(t, path, Options{Name: "n1", measureSpace: ampleSpace})
 	if diff := cmp.Diff(want, again.Identity()); diff != "" {
 		t.Error(diff)
 	}
 }
 
-func TestAdoptRefused(t *testing.T) {
-	d := mustOpen(t, filepath.Join(t.TempDir(), "data"), forming("n1"))
+func TestAdoptRejectsInvalidCluster(t *testing.T) {
+	d := mustOpen(t, filepath.Join(t.TempDir(), "data"), createOptions("n1"))
 	self := peersWith(d.Identity())
 	replaced := []Peer{{Name: "n1", Incarnation: "another", Raft: "127.0.0.1:7401"}}
 	wantError(t, d.Adopt("", self), Identity, "no id")
@@ -54,9 +54,9 @@ func TestAdoptRefused(t *testing.T) {
 	wantError(t, d.Adopt("c1", self[:1]), Identity, "c1")
 }
 
-// TestIdentityDamage flips every bit of an identity, and cuts it everywhere.
-func TestIdentityDamage(t *testing.T) {
-	path := formed(t)
+// TestIdentityCorruptionIsDetected flips every bit of an identity, and cuts it everywhere.
+func TestIdentityCorruptionIsDetected(t *testing.T) {
+	path := newFormedDir(t)
 	file := filepath.Join(path, identityName)
 	good, err := os.ReadFile(file)
 	if err != nil {
@@ -79,8 +79,8 @@ func TestIdentityDamage(t *testing.T) {
 	}
 }
 
-func TestIdentityStrict(t *testing.T) {
-	path := formed(t)
+func TestInvalidIdentityIsRejected(t *testing.T) {
+	path := newFormedDir(t)
 	file := filepath.Join(path, identityName)
 	good, err := os.ReadFile(file)
 	if err != nil {
@@ -97,22 +97,22 @@ func TestIdentityStrict(t *testing.T) {
 		{"unknown field", strings.Replace(string(good), `"name"`, `"nam"`, 1), Disk, "unknown field"},
 		{"trailing data", string(good) + "{}", Disk, "damaged"},
 		{"newer", `{"format": 2, "something": "new"}`, Identity, "identity format 2 > supported 1: upgrade this node"},
-		{"huge", strings.Repeat(" ", maxIdentity) + string(good), Disk, "damaged"},
+		{"huge", strings.Repeat(" ", maxIdentityBytes) + string(good), Disk, "damaged"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			write(t, file, tt.content)
-			write(t, file+mirrorSuffix, tt.content)
-			_, err := Open(path, forming("n1"))
+			mustWrite(t, file, tt.content)
+			mustWrite(t, file+mirrorSuffix, tt.content)
+			_, err := Open(path, createOptions("n1"))
 			wantError(t, err, tt.kind, identityName, tt.part)
 		})
 	}
 }
 
-// TestReplaceInterrupted starts over what a crash while writing left.
-func TestReplaceInterrupted(t *testing.T) {
-	path := formed(t)
-	write(t, filepath.Join(path, identityName+".tmp"), "half an ident")
-	d := mustOpen(t, path, forming("n1"))
+// TestOpenAfterInterruptedReplace starts over what a crash while writing left.
+func TestOpenAfterInterruptedReplace(t *testing.T) {
+	path := newFormedDir(t)
+	mustWrite(t, filepath.Join(path, identityName+".tmp"), "half an ident")
+	d := mustOpen(t, path, createOptions("n1"))
 	if !d.Identity().Formed() {
 		t.Error("the identity is lost")
 	}
@@ -121,6 +121,6 @@ func TestReplaceInterrupted(t *testing.T) {
 	if err := os.Mkdir(fresh, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	write(t, filepath.Join(fresh, identityName+".tmp"), "half an ident")
-	mustOpen(t, fresh, forming("n2"))
+	mustWrite(t, filepath.Join(fresh, identityName+".tmp"), "half an ident")
+	mustOpen(t, fresh, createOptions("n2"))
 }

@@ -11,16 +11,16 @@ import (
 // TestMain turns this binary into a second process when asked to.
 func TestMain(m *testing.M) {
 	if path := os.Getenv("DATADIR_TEST_OPEN"); path != "" {
-		_, err := Open(path, forming("n1"))
+		_, err := Open(path, createOptions("n1"))
 		fmt.Println(err)
 		os.Exit(0)
 	}
 	os.Exit(m.Run())
 }
 
-func TestSecondProcess(t *testing.T) {
+func TestLockExcludesSecondProcess(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "data")
-	d := mustOpen(t, path, forming("n1"))
+	d := mustOpen(t, path, createOptions("n1"))
 	second := func() string {
 		cmd := exec.CommandContext(t.Context(), os.Args[0])
 		cmd.Env = append(os.Environ(), "DATADIR_TEST_OPEN="+path)
@@ -41,15 +41,15 @@ func TestSecondProcess(t *testing.T) {
 		t.Errorf("after close: %q", got)
 	}
 	// The dead process's lock and pid are no obstacle.
-	mustOpen(t, path, forming("n1"))
+	mustOpen(t, path, createOptions("n1"))
 }
 
-func TestLockIsNoSymlink(t *testing.T) {
-	path := formed(t)
-	remove("lock")(t, path)
+func TestLockMustNotBeSymlink(t *testing.T) {
+	path := newFormedDir(t)
+	removeFiles("lock")(t, path)
 	if err := os.Symlink("/etc/passwd", filepath.Join(path, "lock")); err != nil {
 		t.Fatal(err)
 	}
-	_, err := Open(path, forming("n1"))
+	_, err := Open(path, createOptions("n1"))
 	wantError(t, err, Disk, "open lock")
 }

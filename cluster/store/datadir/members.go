@@ -16,13 +16,13 @@ type Members struct {
 // Members returns what SetMembers has stored. Without a readable file, it returns the addresses in the identity.
 func (d *Dir) Members() Members {
 	var m Members
-	if b, err := readFile(d.path, membersName, maxIdentity); err == nil && json.Unmarshal(b, &m) == nil {
+	if b, err := readFile(d.path, membersName, maxIdentityBytes); err == nil && json.Unmarshal(b, &m) == nil {
 		return m
 	}
-	own := d.Identity()
+	id := d.Identity()
 	m = Members{Addresses: map[string]string{}}
-	for _, p := range own.Peers {
-		if p.Name != own.Name {
+	for _, p := range id.Peers {
+		if p.Name != id.Name {
 			m.Addresses[p.ServerID()] = p.Raft
 		}
 	}
@@ -32,8 +32,8 @@ func (d *Dir) Members() Members {
 // SetMembers stores m durably.
 func (d *Dir) SetMembers(m Members) error {
 	b, _ := json.Marshal(m) // strings always marshal
-	if err := replaceFile(d.file(membersName), b); err != nil {
-		return diskError(d.file(membersName), "remember the members: %w", err)
+	if err := replaceFile(d.filePath(membersName), b); err != nil {
+		return diskError(d.filePath(membersName), "remember the members: %w", err)
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ func replaceMirrored(path string, content []byte) error {
 // reconcileMirrors repairs the mirrored files, and brings their mirrors up to date.
 func (d *Dir) reconcileMirrors() {
 	// A mirror must not revive the identity of data that was deleted or set aside.
-	if slices.ContainsFunc([]string{identityName, logName, walName, snapshotsName}, func(name string) bool { return exists(d.file(name)) }) {
+	if slices.ContainsFunc([]string{identityName, logName, walName, snapshotsName}, func(name string) bool { return existsNonEmpty(d.filePath(name)) }) {
 		d.reconcile(identityName, func(b []byte) bool {
 			_, err := decodeIdentity(identityName, b)
 			e, failed := errors.AsType[*Error](err)
@@ -37,18 +37,18 @@ func (d *Dir) reconcileMirrors() {
 }
 
 // reconcile returns no error: the file's reader reports a bad original, and the next scrub a bad mirror.
-func (d *Dir) reconcile(name string, intact func([]byte) bool) {
-	original, err := readFile(d.path, name, maxIdentity+1)
-	mirror, mirrorErr := readFile(d.path, name+mirrorSuffix, maxIdentity+1)
+func (d *Dir) reconcile(name string, isIntact func([]byte) bool) {
+	original, err := readFile(d.path, name, maxIdentityBytes+1)
+	mirror, mirrorErr := readFile(d.path, name+mirrorSuffix, maxIdentityBytes+1)
 	switch {
 	case errors.Is(err, fs.ErrPermission): // it may be intact
-	case err == nil && intact(original):
+	case err == nil && isIntact(original):
 		if !bytes.Equal(original, mirror) {
-			_ = replaceFile(d.file(name+mirrorSuffix), original)
+			_ = replaceFile(d.filePath(name+mirrorSuffix), original)
 		}
-	case mirrorErr == nil && intact(mirror):
-		if replaceFile(d.file(name), mirror) == nil {
-			d.repaired = append(d.repaired, diskError(d.file(name), "the file is missing or damaged"))
+	case mirrorErr == nil && isIntact(mirror):
+		if replaceFile(d.filePath(name), mirror) == nil {
+			d.repaired = append(d.repaired, diskError(d.filePath(name), "the file is missing or damaged"))
 		}
 	}
 }
@@ -58,9 +58,9 @@ func (d *Dir) Repaired() []error { return d.repaired }
 
 // checkMirror compares a mirror with its original, which the caller has checked.
 func (d *Dir) checkMirror(name string) error {
-	original, err := readFile(d.path, name, maxIdentity+1)
-	if mirror, _ := readFile(d.path, name+mirrorSuffix, maxIdentity+1); err == nil && !bytes.Equal(original, mirror) {
-		return diskError(d.file(name+mirrorSuffix), "the file is missing or has changed")
+	original, err := readFile(d.path, name, maxIdentityBytes+1)
+	if mirror, _ := readFile(d.path, name+mirrorSuffix, maxIdentityBytes+1); err == nil && !bytes.Equal(original, mirror) {
+		return diskError(d.filePath(name+mirrorSuffix), "the file is missing or has changed")
 	}
 	return nil
 }

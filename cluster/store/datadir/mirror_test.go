@@ -7,8 +7,8 @@ import (
 )
 
 func TestOpenRepairsFromMirrors(t *testing.T) {
-	path := formed(t)
-	d := mustOpen(t, path, forming("n1"))
+	path := newFormedDir(t)
+	d := mustOpen(t, path, createOptions("n1"))
 	owner, want := d.Identity().Owner(), Security{Locked: true, Changes: 2}
 	if err := d.SetSecurity(want); err != nil {
 		t.Fatal(err)
@@ -25,23 +25,23 @@ func TestOpenRepairsFromMirrors(t *testing.T) {
 		{securityName, "locked", "lockee"},
 		{securityName, ":2", ":6"},
 	} {
-		good, _ := os.ReadFile(d.file(tt.file))
-		if remove(tt.file)(t, path); tt.old != "" {
-			write(t, d.file(tt.file), strings.Replace(string(good), tt.old, tt.damaged, 1))
+		good, _ := os.ReadFile(d.filePath(tt.file))
+		if removeFiles(tt.file)(t, path); tt.old != "" {
+			mustWrite(t, d.filePath(tt.file), strings.Replace(string(good), tt.old, tt.damaged, 1))
 		}
 		if d.CheckIdentity() == nil {
 			t.Errorf("%v: a scrub finds nothing", tt)
 		}
 		d.Close()
-		d = mustOpen(t, path, forming("n1"))
+		d = mustOpen(t, path, createOptions("n1"))
 		if got, _, err := d.Security(); got != want || err != nil || d.Identity().Owner() != owner || d.CheckIdentity() != nil {
 			t.Errorf("%v: got %v of %s (%v), want %v of %s", tt, got, d.Identity().Owner(), err, want, owner)
 		}
 	}
 
-	write(t, d.file(securityName), `{"locked":false,"changes":3}`)
+	mustWrite(t, d.filePath(securityName), `{"locked":false,"changes":3}`)
 	d.Close()
-	if got, _, err := mustOpen(t, path, forming("n1")).Security(); got != (Security{Changes: 3}) {
+	if got, _, err := mustOpen(t, path, createOptions("n1")).Security(); got != (Security{Changes: 3}) {
 		t.Errorf("an older version's change was replaced by %v (%v)", got, err)
 	}
 }

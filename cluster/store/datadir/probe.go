@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// probes is how many writes Probe times: enough for a median, quick on a slow disk.
-const probes = 33
+// probeWrites is how many writes Probe times: enough for a median, quick on a slow disk.
+const probeWrites = 33
 
 // Probe names dir's file system (ext4, xfs, tmpfs, nfs, …, or its magic number)
 // and measures the median time of a 4 KiB write followed by fdatasync. The
@@ -20,18 +20,18 @@ func Probe(dir string) (fs string, fsyncP50 time.Duration, err error) {
 	}
 	f, err := os.CreateTemp(dir, ".probe-*")
 	if err != nil {
-		return fs, 0, diskError(dir, "create probe file: %w%s", err, remedy(err))
+		return fs, 0, diskError(dir, "create probe file: %w%s", err, errnoAdvice(err))
 	}
-	fsyncP50, err = probe(f)
+	fsyncP50, err = measureSyncLatency(f)
 	if err := errors.Join(err, f.Close(), os.Remove(f.Name())); err != nil {
-		return fs, 0, diskError(dir, "probe fsync: %w%s", err, remedy(err))
+		return fs, 0, diskError(dir, "probe fsync: %w%s", err, errnoAdvice(err))
 	}
 	return fs, fsyncP50, nil
 }
 
-// probe overwrites the same page again and again, as bbolt does with its meta
+// measureSyncLatency overwrites the same page again and again, as bbolt does with its meta
 // pages: growing the file would also time the file system's journal.
-func probe(f *os.File) (time.Duration, error) {
+func measureSyncLatency(f *os.File) (time.Duration, error) {
 	page := make([]byte, 4096)
 	if _, err := f.WriteAt(page, 0); err != nil {
 		return 0, err
@@ -39,8 +39,8 @@ func probe(f *os.File) (time.Duration, error) {
 	if err := f.Sync(); err != nil {
 		return 0, err
 	}
-	took := make([]time.Duration, probes)
-	for i := range took {
+	latencies := make([]time.Duration, probeWrites)
+	for i := range latencies {
 		page[0] = byte(i)
 		start := time.Now()
 		if _, err := f.WriteAt(page, 0); err != nil {
@@ -49,10 +49,10 @@ func probe(f *os.File) (time.Duration, error) {
 		if err := fdatasync(f); err != nil {
 			return 0, err
 		}
-		took[i] = time.Since(start)
+		latencies[i] = time.Since(start)
 	}
-	slices.Sort(took)
-	return took[probes/2], nil
+	slices.Sort(latencies)
+	return latencies[probeWrites/2], nil
 }
 
 // IsVolatileFS reports whether a file system of that name forgets at power-off, so

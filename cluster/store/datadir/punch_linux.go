@@ -11,7 +11,7 @@ import (
 
 // PunchHoles durably replaces ranges of the file, each an offset and a size, by zeros that take no disk space. It
 // refuses if the file has more than so many names: another name may belong to a copy that needs those bytes.
-func (s *Spool) PunchHoles(names int, holes iter.Seq2[int64, int64]) (err error) {
+func (s *Spool) PunchHoles(maxLinks int, holes iter.Seq2[int64, int64]) (err error) {
 	f, err := os.OpenFile(s.Name(), os.O_RDWR, 0) // a shared file is open only for reading
 	if err != nil {
 		return err
@@ -21,11 +21,11 @@ func (s *Spool) PunchHoles(names int, holes iter.Seq2[int64, int64]) (err error)
 	if err != nil {
 		return err
 	}
-	if info, err := f.Stat(); err != nil || !os.SameFile(own, info) || int(info.Sys().(*syscall.Stat_t).Nlink) > names {
+	if info, err := f.Stat(); err != nil || !os.SameFile(own, info) || int(info.Sys().(*syscall.Stat_t).Nlink) > maxLinks {
 		return errors.Join(err, errors.New("it has other hard links, or was replaced"))
 	}
-	for at, size := range holes {
-		if err := unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, at, size); err != nil {
+	for offset, size := range holes {
+		if err := unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, offset, size); err != nil {
 			return os.NewSyscallError("fallocate", err)
 		}
 	}

@@ -12,7 +12,7 @@ var errWindows = errors.New("masters run on Linux and macOS, not on Windows")
 
 func checkAccess(path string, _ fs.FileInfo) error { return diskError(path, "%w", errWindows) }
 
-func acquire(path string) (*os.File, error) { return nil, diskError(path, "%w", errWindows) }
+func acquireLock(path string) (*os.File, error) { return nil, diskError(path, "%w", errWindows) }
 
 // LockShared takes a lock that others may share.
 func LockShared(*os.File) (busy bool, err error) { return false, errWindows }
@@ -24,4 +24,4 @@ func fsType(string) (string, error) { return "", errWindows }
 
 func fdatasync(f *os.File) error { return f.Sync() }
 
-func allocated(info fs.FileInfo) int64 { return info.Size() }
+func allocatedBytes(info fs.FileInfo) int64 { return info.Size() }

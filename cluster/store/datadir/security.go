@@ -39,13 +39,13 @@ func decodeSecurity(b []byte) (Security, error) {
 	return doc.Security, nil
 }
 
-// maxSecurity bounds what is read of the file.
-const maxSecurity = 4 << 10
+// maxSecurityBytes bounds what is read of the file.
+const maxSecurityBytes = 4 << 10
 
 // Security returns what SetSecurity wrote last; known is false if it never has.
 func (d *Dir) Security() (s Security, known bool, err error) {
-	d.securing.Lock()
-	defer d.securing.Unlock()
+	d.securityMu.Lock()
+	defer d.securityMu.Unlock()
 	if s, known, err = d.readSecurity(); known {
 		d.security = new(s)
 	}
@@ -53,7 +53,7 @@ func (d *Dir) Security() (s Security, known bool, err error) {
 }
 
 func (d *Dir) readSecurity() (s Security, known bool, err error) {
-	b, err := readFile(d.path, securityName, maxSecurity)
+	b, err := readFile(d.path, securityName, maxSecurityBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return Security{}, false, nil
 	}
@@ -61,35 +61,35 @@ func (d *Dir) readSecurity() (s Security, known bool, err error) {
 		s, err = decodeSecurity(b)
 	}
 	if err != nil {
-		return Security{}, false, diskError(d.file(securityName), "read whether the cluster is locked: %w: write {\"locked\":true} into the file if it is", err)
+		return Security{}, false, diskError(d.filePath(securityName), "read whether the cluster is locked: %w: write {\"locked\":true} into the file if it is", err)
 	}
 	return s, true, nil
 }
 
 // SetSecurity writes s durably.
 func (d *Dir) SetSecurity(s Security) error {
-	d.securing.Lock()
-	defer d.securing.Unlock()
+	d.securityMu.Lock()
+	defer d.securityMu.Unlock()
 	return d.writeSecurity(s)
 }
 
 // checkSecurity compares the file with what it had.
 func (d *Dir) checkSecurity() error {
-	d.securing.Lock()
-	defer d.securing.Unlock()
+	d.securityMu.Lock()
+	defer d.securityMu.Unlock()
 	if d.security == nil {
 		return nil
 	}
 	if s, known, _ := d.readSecurity(); !known || s != *d.security {
-		return diskError(d.file(securityName), "the file is missing or has changed")
+		return diskError(d.filePath(securityName), "the file is missing or has changed")
 	}
 	return d.checkMirror(securityName)
 }
 
 // rewriteSecurity writes the file again, from memory.
 func (d *Dir) rewriteSecurity() error {
-	d.securing.Lock()
-	defer d.securing.Unlock()
+	d.securityMu.Lock()
+	defer d.securityMu.Unlock()
 	if d.security == nil {
 		return nil
 	}
@@ -99,10 +99,10 @@ func (d *Dir) rewriteSecurity() error {
 func (d *Dir) writeSecurity(s Security) error {
 	b, err := json.Marshal(securityDocument{s, s.checksum()})
 	if err == nil {
-		err = replaceMirrored(d.file(securityName), fmt.Appendln(b))
+		err = replaceMirrored(d.filePath(securityName), fmt.Appendln(b))
 	}
 	if err != nil {
-		return diskError(d.file(securityName), "write whether the cluster is locked: %w%s", err, remedy(err))
+		return diskError(d.filePath(securityName), "write whether the cluster is locked: %w%s", err, errnoAdvice(err))
 	}
 	d.security = &s
 	return nil

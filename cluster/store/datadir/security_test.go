@@ -3,13 +3,13 @@ package datadir
 import "testing"
 
 func TestSecurityIsRepaired(t *testing.T) {
-	d := mustOpen(t, formed(t), Options{Name: "n1", space: plenty})
+	d := mustOpen(t, newFormedDir(t), Options{Name: "n1", measureSpace: ampleSpace})
 	want := Security{Locked: true, Changes: 2}
 	if err := d.SetSecurity(want); err != nil {
 		t.Fatal(err)
 	}
 	for _, damaged := range []string{`{"locked":tsue,"changes":2}`, `{"lockee":true,"changes":2}`} {
-		write(t, d.file(securityName), damaged)
+		mustWrite(t, d.filePath(securityName), damaged)
 		if d.CheckIdentity() == nil {
 			t.Errorf("%s was accepted", damaged)
 		}

@@ -58,7 +58,7 @@ func (s Space) IsTight() bool {
 
 // Space measures the directory's file system now.
 func (d *Dir) Space() (Space, error) {
-	s, err := d.space(d.path)
+	s, err := d.measureSpace(d.path)
 	if err != nil {
 		return Space{}, diskError(d.path, "measure free space: %w", err)
 	}
@@ -84,7 +84,7 @@ func (d *Dir) Usage() (bytes int64) {
 		info, err := e.Info()
 		if err == nil && !slices.ContainsFunc(bySize[info.Size()], func(other fs.FileInfo) bool { return os.SameFile(info, other) }) {
 			bySize[info.Size()] = append(bySize[info.Size()], info)
-			bytes += allocated(info)
+			bytes += allocatedBytes(info)
 		}
 		return nil
 	})

@@ -24,5 +24,5 @@ func Measure(path string) (Space, error) {
 	}, nil
 }
 
-// allocated returns the bytes that a file takes on disk, which for a sparse file is less than its size.
-func allocated(info fs.FileInfo) int64 { return info.Sys().(*syscall.Stat_t).Blocks * 512 }
+// allocatedBytes returns the bytes that a file takes on disk, which for a sparse file is less than its size.
+func allocatedBytes(info fs.FileInfo) int64 { return info.Sys().(*syscall.Stat_t).Blocks * 512 }

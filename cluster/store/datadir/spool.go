@@ -12,7 +12,7 @@ import (
 // a file without one be written.
 type Spool struct {
 	*os.File
-	behind WriteBehind
+	writeBehind WriteBehind
 }
 
 // SpoolPrefix is what a spool's name begins with. Such files are removed when the directory is opened.
@@ -42,9 +42,9 @@ func (d *Dir) LinkSpool(path string) (*Spool, error) {
 
 // WriteAt is for files that grow at their end and are likely to be synced: they go to the disk meanwhile.
 // Calls must not overlap.
-func (s *Spool) WriteAt(b []byte, at int64) (int, error) {
-	n, err := s.File.WriteAt(b, at)
-	s.behind.NotifySize(s.File, at+int64(n))
+func (s *Spool) WriteAt(b []byte, offset int64) (int, error) {
+	n, err := s.File.WriteAt(b, offset)
+	s.writeBehind.NotifySize(s.File, offset+int64(n))
 	return n, err
 }
 
@@ -59,8 +59,8 @@ func (s *Spool) Sync() error {
 // Close removes the file, or the name that it was shared under.
 func (s *Spool) Close() error { return errors.Join(s.File.Close(), os.Remove(s.Name())) }
 
-// sweep removes the spools of processes that were killed.
-func (d *Dir) sweep() error {
+// removeStaleSpools removes the spools of processes that were killed.
+func (d *Dir) removeStaleSpools() error {
 	list, err := os.ReadDir(d.Path())
 	for _, e := range list {
 		if strings.HasPrefix(e.Name(), SpoolPrefix) && e.Type().IsRegular() {

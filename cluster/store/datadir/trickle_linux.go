@@ -15,8 +15,8 @@ func FlushGradually(f *os.File) error {
 	if err != nil {
 		return err
 	}
-	for at := int64(0); at < info.Size(); at += trickleBytes {
-		err := unix.SyncFileRange(int(f.Fd()), at, trickleBytes, unix.SYNC_FILE_RANGE_WRITE|unix.SYNC_FILE_RANGE_WAIT_AFTER)
+	for offset := int64(0); offset < info.Size(); offset += writebackChunkBytes {
+		err := unix.SyncFileRange(int(f.Fd()), offset, writebackChunkBytes, unix.SYNC_FILE_RANGE_WRITE|unix.SYNC_FILE_RANGE_WAIT_AFTER)
 		switch {
 		case errors.Is(err, errors.ErrUnsupported), err == unix.EPERM, err == unix.EINVAL, err == unix.EINTR:
 			return nil // as in some sandboxes: the sync does it all
@@ -27,10 +27,10 @@ func FlushGradually(f *os.File) error {
 	return nil
 }
 
-// startWriting has the disk begin with a part of a file. It does not wait, and so leaves it to the next sync
+// startWriteback has the disk begin with a part of a file. It does not wait, and so leaves it to the next sync
 // to report what failed.
-func startWriting(f *os.File, at, size int64) {
+func startWriteback(f *os.File, offset, size int64) {
 	if raw, err := f.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { _ = unix.SyncFileRange(int(fd), at, size, unix.SYNC_FILE_RANGE_WRITE) })
+		_ = raw.Control(func(fd uintptr) { _ = unix.SyncFileRange(int(fd), offset, size, unix.SYNC_FILE_RANGE_WRITE) })
 	}
 }

@@ -7,4 +7,4 @@ import "os"
 // FlushGradually does nothing: other systems cannot write out a part of a file.
 func FlushGradually(*os.File) error { return nil }
 
-func startWriting(*os.File, int64, int64) {}
+func startWriteback(*os.File, int64, int64) {}

@@ -2,9 +2,9 @@ package events
 
 import "encoding/binary"
 
-// chunkBytes is how much a chunk in memory, and so a block on disk, holds of records,
+// maxChunkBytes is how much a chunk in memory, and so a block on disk, holds of records,
 // unless a single record is larger.
-const chunkBytes = 64 << 10
+const maxChunkBytes = 64 << 10
 
 // chunk is a run of records in memory. It covers the entries from and to, and all
 // between them: those without a record had no events. What is in data stays as it is;
@@ -17,7 +17,7 @@ type chunk struct {
 
 // newChunk returns an empty chunk that begins behind entry last.
 func newChunk(last uint64) *chunk {
-	return &chunk{from: last + 1, to: last, data: make([]byte, 0, chunkBytes+chunkBytes/16)}
+	return &chunk{from: last + 1, to: last, data: make([]byte, 0, maxChunkBytes+maxChunkBytes/16)}
 }
 
 func (c *chunk) add(index uint64, record []byte, events int) {
@@ -26,8 +26,8 @@ func (c *chunk) add(index uint64, record []byte, events int) {
 	c.events += events
 }
 
-// skipTo returns where in records those of entry index and later begin.
-func skipTo(records []byte, index uint64) int {
+// offsetOfEntry returns where in records those of entry index and later begin.
+func offsetOfEntry(records []byte, index uint64) int {
 	rest := records
 	for len(rest) > 0 {
 		record, after, ok := cutRecord(rest)

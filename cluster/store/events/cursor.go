@@ -24,22 +24,22 @@ func (c Cursor) Before(d Cursor) bool {
 	return c.Index < d.Index || c.Index == d.Index && c.Sub < d.Sub
 }
 
-var errCursor = errors.New("want INDEX or INDEX.SUB")
+var errCursorSyntax = errors.New("want INDEX or INDEX.SUB")
 
 // ParseCursor reads INDEX.SUB, or INDEX for INDEX.0.
 func ParseCursor(s string) (Cursor, error) {
-	index, sub, cut := strings.Cut(s, ".")
+	index, sub, hasSub := strings.Cut(s, ".")
 	c := Cursor{}
 	var err error
 	if c.Index, err = parseNumber(index, 64); err != nil {
-		return Cursor{}, fmt.Errorf("got %q: %w", s, errCursor)
+		return Cursor{}, fmt.Errorf("got %q: %w", s, errCursorSyntax)
 	}
-	if !cut {
+	if !hasSub {
 		return c, nil
 	}
 	n, err := parseNumber(sub, 32)
 	if err != nil {
-		return Cursor{}, fmt.Errorf("got %q: %w", s, errCursor)
+		return Cursor{}, fmt.Errorf("got %q: %w", s, errCursorSyntax)
 	}
 	c.Sub = uint32(n)
 	return c, nil
@@ -48,7 +48,7 @@ func ParseCursor(s string) (Cursor, error) {
 // parseNumber reads digits only: ParseUint also takes a sign.
 func parseNumber(s string, bits int) (uint64, error) {
 	if strings.Trim(s, "0123456789") != "" {
-		return 0, errCursor
+		return 0, errCursorSyntax
 	}
 	return strconv.ParseUint(s, 10, bits)
 }

@@ -7,15 +7,15 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-var errRecord = errors.New("damaged record")
+var errCorruptRecord = errors.New("damaged record")
 
 // Decoder reads the events of records that follow each other, each with its length
 // before it. The zero value with Reset is ready.
 type Decoder struct {
-	rest   []byte // records
-	record []byte // the rest of the present one
-	last   Event
-	bad    bool
+	rest    []byte // records
+	record  []byte // the rest of the present one
+	last    Event
+	corrupt bool
 }
 
 // Reset begins to read records.
@@ -30,17 +30,17 @@ func (d *Decoder) Next() (*Event, error) {
 		}
 		var ok bool
 		if d.record, d.rest, ok = cutRecord(d.rest); !ok {
-			return nil, errRecord
+			return nil, errCorruptRecord
 		}
-		v := Event{Index: d.number(), Term: d.number(), Now: int64(d.number())}
+		v := Event{Index: d.readUvarint(), Term: d.readUvarint(), Now: int64(d.readUvarint())}
 		d.last = v
-		if d.bad {
-			return nil, errRecord
+		if d.corrupt {
+			return nil, errCorruptRecord
 		}
 	}
-	d.event()
-	if d.bad {
-		return nil, errRecord
+	d.decodeEvent()
+	if d.corrupt {
+		return nil, errCorruptRecord
 	}
 	return &d.last, nil
 }
@@ -60,96 +60,96 @@ func recordIndex(record []byte) uint64 {
 	return index
 }
 
-// event reads one event over the one before.
-func (d *Decoder) event() {
+// decodeEvent reads one event over the one before.
+func (d *Decoder) decodeEvent() {
 	v := &d.last
 	v.Sub++
-	v.Type = Type(d.byte())
-	mask := d.number()
-	if mask >= hasEnd || v.Type == 0 || v.Type >= typeEnd {
-		d.bad = true
+	v.Type = Type(d.readByte())
+	mask := d.readUvarint()
+	if mask >= maskEnd || v.Type == 0 || v.Type >= typeEnd {
+		d.corrupt = true
 		return
 	}
 	if mask&hasTask != 0 {
-		v.Task += uint64(d.signed())
+		v.Task += uint64(d.readVarint())
 	}
 	if mask&hasFence != 0 {
-		v.Fence += uint64(d.signed())
+		v.Fence += uint64(d.readVarint())
 	}
 	if mask&hasState != 0 {
-		v.State = fsm.State(d.byte())
+		v.State = fsm.State(d.readByte())
 	}
 	if mask&hasPrincipal != 0 {
-		v.Principal = d.text()
+		v.Principal = d.readString()
 	}
 	if mask&hasSession != 0 {
-		v.Session += uint64(d.signed())
+		v.Session += uint64(d.readVarint())
 	}
 	if mask&hasWorker != 0 {
-		v.Worker = d.text()
+		v.Worker = d.readString()
 	}
 	if mask>>6 != 0 {
-		d.restOf(v, mask)
+		d.decodeRareFields(v, mask)
 	}
 }
 
-func (d *Decoder) restOf(v *Event, mask uint64) {
+func (d *Decoder) decodeRareFields(v *Event, mask uint64) {
 	if mask&hasQueue != 0 {
-		v.Queue = d.text()
+		v.Queue = d.readString()
 	}
 	if mask&hasKind != 0 {
-		v.Kind = d.text()
+		v.Kind = d.readString()
 	}
 	if mask&hasAttempt != 0 {
-		v.Attempt = uint32(d.number())
+		v.Attempt = uint32(d.readUvarint())
 	}
 	if mask&hasCause != 0 {
-		v.Cause = fsm.Cause(d.byte())
+		v.Cause = fsm.Cause(d.readByte())
 	}
 	if mask&hasGeneration != 0 {
-		v.Generation = uint32(d.number())
+		v.Generation = uint32(d.readUvarint())
 	}
 	if mask&hasError != 0 {
-		v.Error = d.text()
+		v.Error = d.readString()
 	}
 	if mask&hasReason != 0 {
-		v.Reason = d.text()
+		v.Reason = d.readString()
 	}
 	if mask&hasBatch != 0 {
-		v.Batch = d.number()
+		v.Batch = d.readUvarint()
 	}
 	if mask&hasSchedule != 0 {
-		v.Schedule = d.text()
+		v.Schedule = d.readString()
 	}
 	if mask&hasOutcome != 0 {
-		v.Outcome = fsm.Outcome(d.byte())
+		v.Outcome = fsm.Outcome(d.readByte())
 	}
 	if mask&hasMember != 0 {
-		v.Member = d.text()
+		v.Member = d.readString()
 	}
 	if mask&hasNumber != 0 {
-		v.Number = d.number()
+		v.Number = d.readUvarint()
 	}
 	if mask&hasCount != 0 {
-		v.Count = d.number()
+		v.Count = d.readUvarint()
 	}
 	if mask&hasDetail != 0 {
-		v.Detail = d.text()
+		v.Detail = d.readString()
 	}
 	if mask&hasBroadcast != 0 {
-		v.Broadcast = d.number()
+		v.Broadcast = d.readUvarint()
 	}
 	if mask&hasStep != 0 {
-		v.Step = d.text()
+		v.Step = d.readString()
 	}
 	if mask&hasStepElapsed != 0 {
-		v.StepElapsed = d.signed()
+		v.StepElapsed = d.readVarint()
 	}
 }
 
-func (d *Decoder) byte() byte {
+func (d *Decoder) readByte() byte {
 	if len(d.record) == 0 {
-		d.bad = true
+		d.corrupt = true
 		return 0
 	}
 	b := d.record[0]
@@ -157,30 +157,30 @@ func (d *Decoder) byte() byte {
 	return b
 }
 
-func (d *Decoder) number() uint64 {
+func (d *Decoder) readUvarint() uint64 {
 	n, size := binary.Uvarint(d.record)
 	if size <= 0 {
-		d.bad, d.record = true, nil
+		d.corrupt, d.record = true, nil
 		return 0
 	}
 	d.record = d.record[size:]
 	return n
 }
 
-func (d *Decoder) signed() int64 {
+func (d *Decoder) readVarint() int64 {
 	n, size := binary.Varint(d.record)
 	if size <= 0 {
-		d.bad, d.record = true, nil
+		d.corrupt, d.record = true, nil
 		return 0
 	}
 	d.record = d.record[size:]
 	return n
 }
 
-func (d *Decoder) text() string {
-	n := d.number()
+func (d *Decoder) readString() string {
+	n := d.readUvarint()
 	if n > uint64(len(d.record)) {
-		d.bad, d.record = true, nil
+		d.corrupt, d.record = true, nil
 		return ""
 	}
 	s := string(d.record[:n])

@@ -17,71 +17,71 @@ import (
 )
 
 const (
-	// writeAfter is how long a few events wait for more before they are written.
-	writeAfter = 200 * time.Millisecond
-	// failPause is how long the disk is left alone after it failed.
-	failPause = 10 * time.Second
-	// stopWithin bounds the wait for a disk that may hang.
-	stopWithin = 2 * time.Second
-	// flushWithin is how long a working disk takes at most to write the events that memory can hold.
-	flushWithin = 30 * time.Second
+	// writeDelay is how long a few events wait for more before they are written.
+	writeDelay = 200 * time.Millisecond
+	// retryDelay is how long the disk is left alone after it failed.
+	retryDelay = 10 * time.Second
+	// stopTimeout bounds the wait for a disk that may hang.
+	stopTimeout = 2 * time.Second
+	// flushTimeout is how long a working disk takes at most to write the events that memory can hold.
+	flushTimeout = 30 * time.Second
 )
 
-// files is what a ring needs of the file system for writing; tests put faults in.
-type files interface {
-	open(path string) (file, error)
+// fileSystem is what a ring needs of the file system for writing; tests put faults in.
+type fileSystem interface {
+	open(path string) (writableFile, error)
 	remove(path string) error
 }
 
-type file interface {
+type writableFile interface {
 	io.WriteCloser
 	Sync() error
 	Truncate(size int64) error
 	Seek(offset int64, whence int) (int64, error)
 }
 
-type osFiles struct{}
+type osFileSystem struct{}
 
-func (osFiles) open(path string) (file, error) { return format.OpenForWriting(path) }
-func (osFiles) remove(path string) error       { return os.Remove(path) }
+func (osFileSystem) open(path string) (writableFile, error) { return format.OpenForWriting(path) }
+func (osFileSystem) remove(path string) error               { return os.Remove(path) }
 
-// disk writes what the ring has in memory to segments, some time after. Its goroutine
+// diskWriter writes what the ring has in memory to segments, some time after. Its goroutine
 // alone touches files; Ring.mu guards the rest.
-type disk struct {
-	r    *Ring
-	bell chan struct{} // enough is there, or the first of it
-	asks chan func()
-	ends chan struct{}
-	done chan struct{}
+type diskWriter struct {
+	ring     *Ring
+	wakeup   chan struct{} // enough is there, or the first of it
+	requests chan func()
+	stopping chan struct{}
+	done     chan struct{}
 
-	segments []*segment // oldest first; they cover all entries from the first to written
-	written  uint64
-	partly   *chunk // of which so many bytes, and events, are written
-	bytes    int
-	events   int
-	waiting  int      // bytes that are not written
-	epoch    int      // counts how often everything was forgotten
-	trash    []string // files to be removed
-	failed   uint64
+	segments        []*segment // oldest first; they cover all entries from the first to written
+	writtenIndex    uint64
+	lastChunk       *chunk // of which so many bytes, and events, are written
+	lastChunkBytes  int
+	lastChunkEvents int
+	pendingBytes    int      // bytes that are not written
+	epoch           int      // counts how often everything was forgotten
+	pathsToRemove   []string // files to be removed
+	discardCount    uint64
 
 	// The goroutine's own.
-	out  file // the newest segment; nil: the next block begins one
-	seen int  // epoch that out is of
-	buf  []byte
-	rest time.Time // no writes before
-	err  error     // why the last write or sync has failed
+	out      writableFile // the newest segment; nil: the next block begins one
+	outEpoch int          // epoch that out is of
+	buf      []byte
+	retryAt  time.Time // no writes before
+	err      error     // why the last write or sync has failed
 }
 
-func (d *disk) init(r *Ring) {
-	d.r = r
-	d.bell, d.asks = make(chan struct{}, 1), make(chan func())
-	d.ends, d.done = make(chan struct{}), make(chan struct{})
+func (d *diskWriter) init(r *Ring) {
+	d.ring = r
+	d.wakeup, d.requests = make(chan struct{}, 1), make(chan func())
+	d.stopping, d.done = make(chan struct{}), make(chan struct{})
 }
 
-func (d *disk) on() bool { return d.r.cfg.Dir != "" && d.r.cfg.DiskBytes > 0 }
+func (d *diskWriter) isEnabled() bool { return d.ring.cfg.Dir != "" && d.ring.cfg.DiskBytes > 0 }
 
-func (d *disk) start() {
-	if !d.on() {
+func (d *diskWriter) start() {
+	if !d.isEnabled() {
 		close(d.done)
 		return
 	}
@@ -89,78 +89,78 @@ func (d *disk) start() {
 }
 
 // stop has the rest written and waits, but not for a disk that hangs.
-func (d *disk) stop() {
-	close(d.ends)
-	late := time.NewTimer(stopWithin)
-	defer late.Stop()
+func (d *diskWriter) stop() {
+	close(d.stopping)
+	timer := time.NewTimer(stopTimeout)
+	defer timer.Stop()
 	select {
 	case <-d.done:
-	case <-late.C:
-		d.r.cfg.Logger.Warn("events not written: the disk does not answer", slog.String("dir", d.r.cfg.Dir))
+	case <-timer.C:
+		d.ring.cfg.Logger.Warn("events not written: the disk does not answer", slog.String("dir", d.ring.cfg.Dir))
 	}
 }
 
-// grew says that so many bytes were appended; with mu held.
-func (d *disk) grew(n int) {
-	if d.waiting == 0 || d.waiting < chunkBytes && d.waiting+n >= chunkBytes {
+// addPending says that so many bytes were appended; with mu held.
+func (d *diskWriter) addPending(n int) {
+	if d.pendingBytes == 0 || d.pendingBytes < maxChunkBytes && d.pendingBytes+n >= maxChunkBytes {
 		select {
-		case d.bell <- struct{}{}:
+		case d.wakeup <- struct{}{}:
 		default:
 		}
 	}
-	d.waiting += n
+	d.pendingBytes += n
 }
 
-// forget gives all segments up: they end before a gap. With mu held, after the chunks
+// discardSegments gives all segments up: they end before a gap. With mu held, after the chunks
 // were replaced.
-func (d *disk) forget() {
+func (d *diskWriter) discardSegments() {
 	if len(d.segments) > 0 {
-		d.failed++
+		d.discardCount++
 	}
-	d.drop(len(d.segments))
-	d.partly, d.bytes, d.events = nil, 0, 0
-	d.written, d.waiting = d.r.chunks[0].from-1, d.r.bytes
+	d.dropOldest(len(d.segments))
+	d.lastChunk, d.lastChunkBytes, d.lastChunkEvents = nil, 0, 0
+	d.writtenIndex, d.pendingBytes = d.ring.chunks[0].from-1, d.ring.memoryBytes
 	d.epoch++
 	select {
-	case d.bell <- struct{}{}:
+	case d.wakeup <- struct{}{}:
 	default:
 	}
 }
 
-var errHangs = errors.New("the disk does not answer")
+var errDiskHung = errors.New("the disk does not answer")
 
 // Flush makes durable what was appended so far, with the entries that had no events. It returns an error if the disk has
 // failed or hangs, or when ctx ends.
 func (r *Ring) Flush(ctx context.Context) error {
 	d := &r.disk
-	if !d.on() {
+	if !d.isEnabled() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, flushWithin, errHangs)
+	ctx, cancel := context.WithTimeoutCause(ctx, flushTimeout, errDiskHung)
 	defer cancel()
-	return d.do(ctx, func() error {
-		d.write(true)
-		d.closeOut()
+	return d.runInWriter(ctx, func() error {
+		d.writePending(true)
+		d.closeActiveFile()
 		if d.err != nil {
 			return d.err
 		}
-		if err := d.syncNames(); !errors.Is(err, fs.ErrNotExist) { // the first segment creates the directory
+		if err := d.syncDirs(); !errors.Is(err, fs.ErrNotExist) { // the first segment creates the directory
 			return err
 		}
 		return nil
 	})
 }
 
-// syncNames makes the names of the segments durable.
-func (d *disk) syncNames() error {
-	return errors.Join(datadir.SyncDir(d.r.cfg.Dir), datadir.SyncDir(filepath.Dir(d.r.cfg.Dir)))
+// syncDirs makes the names of the segments durable.
+func (d *diskWriter) syncDirs() error {
+	return errors.Join(datadir.SyncDir(d.ring.cfg.Dir), datadir.SyncDir(filepath.Dir(d.ring.cfg.Dir)))
 }
 
-// do runs a function in the goroutine, and waits for it until ctx ends.
-func (d *disk) do(ctx context.Context, f func() error) error {
+// runInWriter runs a function in the goroutine, and waits for it until ctx ends.
+func (d *diskWriter) runInWriter(ctx context.Context, f func() error) error {
 	result := make(chan error, 1)
 	select {
-	case d.asks <- func() { result <- f() }:
+	case d.requests <- func() { result <- f() }:
 	case <-d.done:
 		return ErrClosed
 	case <-ctx.Done():
@@ -175,117 +175,117 @@ func (d *disk) do(ctx context.Context, f func() error) error {
 }
 
 // run is the goroutine.
-func (d *disk) run() {
+func (d *diskWriter) run() {
 	defer close(d.done)
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
 		select {
-		case <-d.bell:
-			d.r.mu.Lock()
-			enough := d.waiting >= chunkBytes || len(d.trash) > 0
-			d.r.mu.Unlock()
+		case <-d.wakeup:
+			d.ring.mu.Lock()
+			enough := d.pendingBytes >= maxChunkBytes || len(d.pathsToRemove) > 0
+			d.ring.mu.Unlock()
 			if !enough {
-				timer.Reset(writeAfter)
+				timer.Reset(writeDelay)
 				continue
 			}
-			d.write(false)
+			d.writePending(false)
 		case <-timer.C:
-			d.write(false)
-		case f := <-d.asks:
+			d.writePending(false)
+		case f := <-d.requests:
 			f()
-		case <-d.ends:
-			d.write(true)
-			d.closeOut()
+		case <-d.stopping:
+			d.writePending(true)
+			d.closeActiveFile()
 			return
 		}
-		if left := time.Until(d.rest); left > 0 {
-			timer.Reset(left)
+		if remaining := time.Until(d.retryAt); remaining > 0 {
+			timer.Reset(remaining)
 		}
 	}
 }
 
-// write writes all that waits, block by block. After a failure it sets d.err, and writes nothing until d.rest.
-func (d *disk) write(cover bool) {
-	d.clear()
-	if time.Now().Before(d.rest) {
+// writePending writes all that waits, block by block. After a failure it sets d.err, and writes nothing until d.rest.
+func (d *diskWriter) writePending(includeEmpty bool) {
+	d.removeDiscarded()
+	if time.Now().Before(d.retryAt) {
 		return
 	}
 	d.err = nil
 	for {
-		b, ok := d.next(cover)
+		b, ok := d.nextBlock(includeEmpty)
 		if !ok {
 			return
 		}
-		if err := d.put(b); err != nil {
-			d.fail(err)
+		if err := d.writeBlock(b); err != nil {
+			d.handleWriteError(err)
 			return
 		}
 	}
 }
 
-// clear removes what was forgotten.
-func (d *disk) clear() {
-	d.r.mu.Lock()
-	trash, epoch := d.trash, d.epoch
-	d.trash = nil
-	d.r.mu.Unlock()
-	if epoch != d.seen {
-		d.closeOut()
-		d.seen = epoch
+// removeDiscarded removes what was forgotten.
+func (d *diskWriter) removeDiscarded() {
+	d.ring.mu.Lock()
+	trash, epoch := d.pathsToRemove, d.epoch
+	d.pathsToRemove = nil
+	d.ring.mu.Unlock()
+	if epoch != d.outEpoch {
+		d.closeActiveFile()
+		d.outEpoch = epoch
 	}
 	for _, path := range trash {
-		if err := d.r.cfg.files.remove(path); err != nil && !os.IsNotExist(err) {
-			d.r.cfg.Logger.Warn("segment of events not removed", slog.Any("err", err))
+		if err := d.ring.cfg.files.remove(path); err != nil && !os.IsNotExist(err) {
+			d.ring.cfg.Logger.Warn("segment of events not removed", slog.Any("err", err))
 		}
 	}
 }
 
-func (d *disk) closeOut() {
+func (d *diskWriter) closeActiveFile() {
 	if d.out != nil {
 		d.err = cmp.Or(d.err, d.out.Sync(), d.out.Close()) // what is lost shows when it is read, and is then fetched
 		d.out = nil
 	}
 }
 
-// piece is what becomes a block.
-type piece struct {
-	chunk    *chunk
-	from, to uint64
-	records  []byte
-	events   int
-	bytes    int // of the chunk, up to its end
-	total    int // events of the chunk, up to its end
-	epoch    int
+// pendingBlock is what becomes a block.
+type pendingBlock struct {
+	chunk          *chunk
+	from, to       uint64
+	records        []byte
+	events         int
+	chunkBytesEnd  int // of the chunk, up to its end
+	chunkEventsEnd int // events of the chunk, up to its end
+	epoch          int
 }
 
-// next returns what is to be written next. With cover, entries without events count.
-func (d *disk) next(cover bool) (piece, bool) {
-	d.r.mu.Lock()
-	defer d.r.mu.Unlock()
-	if d.epoch != d.seen {
-		return piece{}, false // the bell has rung
+// nextBlock returns what is to be written next. With cover, entries without events count.
+func (d *diskWriter) nextBlock(includeEmpty bool) (pendingBlock, bool) {
+	d.ring.mu.Lock()
+	defer d.ring.mu.Unlock()
+	if d.epoch != d.outEpoch {
+		return pendingBlock{}, false // the bell has rung
 	}
-	for _, c := range d.r.chunks {
-		if c.to <= d.written {
+	for _, c := range d.ring.chunks {
+		if c.to <= d.writtenIndex {
 			continue
 		}
-		p := piece{chunk: c, from: d.written + 1, to: c.to, records: c.data, events: c.events, bytes: len(c.data), total: c.events, epoch: d.epoch}
-		if c == d.partly {
-			p.records, p.events = c.data[d.bytes:], c.events-d.events
+		p := pendingBlock{chunk: c, from: d.writtenIndex + 1, to: c.to, records: c.data, events: c.events, chunkBytesEnd: len(c.data), chunkEventsEnd: c.events, epoch: d.epoch}
+		if c == d.lastChunk {
+			p.records, p.events = c.data[d.lastChunkBytes:], c.events-d.lastChunkEvents
 		}
-		if len(p.records) == 0 && !cover {
+		if len(p.records) == 0 && !includeEmpty {
 			continue
 		}
 		return p, true
 	}
-	d.waiting = 0
-	return piece{}, false
+	d.pendingBytes = 0
+	return pendingBlock{}, false
 }
 
-// put writes a block and lets readers see it.
-func (d *disk) put(p piece) error {
-	g, err := d.segmentFor(p.from)
+// writeBlock writes a block and lets readers see it.
+func (d *diskWriter) writeBlock(p pendingBlock) error {
+	seg, err := d.segmentFor(p.from)
 	if err != nil {
 		return err // a file without a block is dropped by the next load
 	}
@@ -294,35 +294,35 @@ func (d *disk) put(p piece) error {
 	if _, err := d.out.Write(d.buf); err != nil {
 		return err
 	}
-	if cap(d.buf) > 4*chunkBytes {
+	if cap(d.buf) > 4*maxChunkBytes {
 		d.buf = nil
 	}
-	d.r.mu.Lock()
-	defer d.r.mu.Unlock()
+	d.ring.mu.Lock()
+	defer d.ring.mu.Unlock()
 	if d.epoch != p.epoch {
 		return nil // forgotten meanwhile
 	}
-	if len(d.segments) == 0 || d.segments[len(d.segments)-1] != g {
-		d.segments = append(d.segments, g)
+	if len(d.segments) == 0 || d.segments[len(d.segments)-1] != seg {
+		d.segments = append(d.segments, seg)
 	}
-	g.marks = addMark(g.marks, p.from, g.size)
-	g.size += k.Size()
-	g.to, d.written = p.to, p.to
-	d.partly, d.bytes, d.events = p.chunk, p.bytes, p.total
-	d.waiting = max(d.waiting-len(p.records), 0)
-	d.bound()
+	seg.index = addToIndex(seg.index, p.from, seg.size)
+	seg.size += k.Size()
+	seg.to, d.writtenIndex = p.to, p.to
+	d.lastChunk, d.lastChunkBytes, d.lastChunkEvents = p.chunk, p.chunkBytesEnd, p.chunkEventsEnd
+	d.pendingBytes = max(d.pendingBytes-len(p.records), 0)
+	d.enforceSizeLimit()
 	return nil
 }
 
 // segmentFor returns the segment that the block of an entry goes to; out is its file.
-func (d *disk) segmentFor(from uint64) (*segment, error) {
-	cfg := &d.r.cfg
-	d.r.mu.Lock()
+func (d *diskWriter) segmentFor(from uint64) (*segment, error) {
+	cfg := &d.ring.cfg
+	d.ring.mu.Lock()
 	var newest *segment
 	if n := len(d.segments); n > 0 {
 		newest = d.segments[n-1]
 	}
-	d.r.mu.Unlock()
+	d.ring.mu.Unlock()
 	if newest != nil && newest.size < cfg.SegmentBytes {
 		if d.out != nil {
 			return newest, nil
@@ -335,7 +335,7 @@ func (d *disk) segmentFor(from uint64) (*segment, error) {
 		_, err = out.Seek(newest.size, io.SeekStart)
 		return newest, errors.Join(err, out.Truncate(newest.size)) // a write may have failed halfway
 	}
-	d.closeOut()
+	d.closeActiveFile()
 	path := segmentPath(cfg.Dir, from)
 	out, err := cfg.files.open(path)
 	if err != nil {
@@ -347,38 +347,38 @@ func (d *disk) segmentFor(from uint64) (*segment, error) {
 		return nil, err
 	}
 	_, err = out.Write(head)
-	return &segment{path: path, from: from, to: from - 1, begin: int64(len(head)), size: int64(len(head))}, err
+	return &segment{path: path, from: from, to: from - 1, firstBlockAt: int64(len(head)), size: int64(len(head))}, err
 }
 
-// size returns that of all segments; with mu held.
-func (d *disk) size() (sum int64) {
-	for _, g := range d.segments {
-		sum += g.size
+// totalBytes returns that of all segments; with mu held.
+func (d *diskWriter) totalBytes() (sum int64) {
+	for _, seg := range d.segments {
+		sum += seg.size
 	}
 	return sum
 }
 
-// bound forgets the oldest segments beyond the bound; with mu held.
-func (d *disk) bound() {
-	sum, n := d.size(), 0
-	for ; sum > d.r.cfg.DiskBytes && n < len(d.segments)-1; n++ {
+// enforceSizeLimit forgets the oldest segments beyond the bound; with mu held.
+func (d *diskWriter) enforceSizeLimit() {
+	sum, n := d.totalBytes(), 0
+	for ; sum > d.ring.cfg.DiskBytes && n < len(d.segments)-1; n++ {
 		sum -= d.segments[n].size
 	}
-	d.drop(n)
+	d.dropOldest(n)
 }
 
-// drop gives up the oldest n segments; with mu held.
-func (d *disk) drop(n int) {
-	for _, g := range d.segments[:n] {
-		d.trash = append(d.trash, g.path)
+// dropOldest gives up the oldest n segments; with mu held.
+func (d *diskWriter) dropOldest(n int) {
+	for _, seg := range d.segments[:n] {
+		d.pathsToRemove = append(d.pathsToRemove, seg.path)
 	}
 	d.segments = slices.Delete(d.segments, 0, n)
 }
 
-// fail leaves the disk alone for a while. The segments stay for as long as memory holds what follows them.
-func (d *disk) fail(err error) {
-	d.r.cfg.Logger.Warn("events not written: they are kept in memory only", slog.String("dir", d.r.cfg.Dir), slog.Any("err", err))
-	d.rest = time.Now().Add(failPause)
+// handleWriteError leaves the disk alone for a while. The segments stay for as long as memory holds what follows them.
+func (d *diskWriter) handleWriteError(err error) {
+	d.ring.cfg.Logger.Warn("events not written: they are kept in memory only", slog.String("dir", d.ring.cfg.Dir), slog.Any("err", err))
+	d.retryAt = time.Now().Add(retryDelay)
 	d.err = err
-	d.closeOut()
+	d.closeActiveFile()
 }

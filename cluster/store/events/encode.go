@@ -38,16 +38,16 @@ const (
 	hasBroadcast
 	hasStep
 	hasStepElapsed
-	hasEnd
+	maskEnd
 )
 
 // Encoder makes records. Its memory is used again for the next record.
 type Encoder struct {
-	buf   []byte
-	pair  [2]Event // the present event and the one before, by turns
-	last  int
-	apart uint64 // mask of the fields in which the two differ
-	count int
+	buf      []byte
+	pair     [2]Event // the present event and the one before, by turns
+	last     int
+	pairDiff uint64 // mask of the fields in which the two differ
+	count    int
 }
 
 // Begin begins the record of an entry.
@@ -70,8 +70,8 @@ func (e *Encoder) Next() *Event {
 func (e *Encoder) Add() {
 	last := &e.pair[e.last]
 	e.last = 1 - e.last
-	e.apart = differences(&e.pair[e.last], last)
-	e.buf = appendEvent(e.buf, e.apart, &e.pair[e.last], last)
+	e.pairDiff = diffMask(&e.pair[e.last], last)
+	e.buf = appendEvent(e.buf, e.pairDiff, &e.pair[e.last], last)
 	e.count++
 }
 
@@ -79,11 +79,11 @@ func (e *Encoder) Add() {
 // are so, and it costs less than Next and Add.
 func (e *Encoder) AddSimilar(task, fence uint64, queue, kind string) {
 	v, mask := &e.pair[e.last], uint64(0)
-	tasks, fences := int64(task-v.Task), int64(fence-v.Fence)
-	if tasks != 0 {
+	taskDelta, fenceDelta := int64(task-v.Task), int64(fence-v.Fence)
+	if taskDelta != 0 {
 		v.Task, mask = task, hasTask
 	}
-	if fences != 0 {
+	if fenceDelta != 0 {
 		v.Fence, mask = fence, mask|hasFence
 	}
 	if queue != v.Queue {
@@ -93,14 +93,14 @@ func (e *Encoder) AddSimilar(task, fence uint64, queue, kind string) {
 		v.Kind, mask = kind, mask|hasKind
 	}
 	e.buf = binary.AppendUvarint(append(e.buf, byte(v.Type)), mask)
-	if tasks != 0 {
-		e.buf = binary.AppendVarint(e.buf, tasks)
+	if taskDelta != 0 {
+		e.buf = binary.AppendVarint(e.buf, taskDelta)
 	}
-	if fences != 0 {
-		e.buf = binary.AppendVarint(e.buf, fences)
+	if fenceDelta != 0 {
+		e.buf = binary.AppendVarint(e.buf, fenceDelta)
 	}
 	if mask >= hasQueue {
-		e.buf = appendRest(e.buf, mask, v)
+		e.buf = appendRareFields(e.buf, mask, v)
 	}
 	e.count++
 }
@@ -110,7 +110,7 @@ func (e *Encoder) AddSimilar(task, fence uint64, queue, kind string) {
 func (e *Encoder) AddAlternating(task, fence uint64, queue, kind string) {
 	last := &e.pair[e.last]
 	e.last = 1 - e.last
-	v, mask := &e.pair[e.last], e.apart&^(hasTask|hasFence|hasQueue|hasKind)
+	v, mask := &e.pair[e.last], e.pairDiff&^(hasTask|hasFence|hasQueue|hasKind)
 	v.Task, v.Fence, v.Queue, v.Kind = task, fence, queue, kind
 	if task != last.Task {
 		mask |= hasTask
@@ -153,12 +153,12 @@ func appendEvent(b []byte, mask uint64, v, last *Event) []byte {
 		b = appendText(b, v.Worker)
 	}
 	if mask>>6 != 0 { // rarely within a record
-		b = appendRest(b, mask, v)
+		b = appendRareFields(b, mask, v)
 	}
 	return b
 }
 
-func appendRest(b []byte, mask uint64, v *Event) []byte {
+func appendRareFields(b []byte, mask uint64, v *Event) []byte {
 	if mask&hasQueue != 0 {
 		b = appendText(b, v.Queue)
 	}
@@ -217,8 +217,8 @@ func appendText(b []byte, s string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-// differences returns the mask of the fields that two events do not have in common.
-func differences(v, last *Event) (mask uint64) {
+// diffMask returns the mask of the fields that two events do not have in common.
+func diffMask(v, last *Event) (mask uint64) {
 	if v.Task != last.Task {
 		mask |= hasTask
 	}
@@ -252,10 +252,10 @@ func differences(v, last *Event) (mask uint64) {
 	if v.Generation != last.Generation {
 		mask |= hasGeneration
 	}
-	return mask | rareDifferences(v, last)
+	return mask | rareDiffMask(v, last)
 }
 
-func rareDifferences(v, last *Event) (mask uint64) {
+func rareDiffMask(v, last *Event) (mask uint64) {
 	if v.Error != last.Error {
 		mask |= hasError
 	}

@@ -19,9 +19,9 @@ import (
 // texts that came from the task: at once for readers, and in the background in memory and in the files.
 
 const (
-	eraseCheck = 5 * time.Second
-	// eraseEvery is the least time between two passes over the ring, unless deletions pile up.
-	eraseEvery = 10 * time.Minute
+	erasePollInterval = 5 * time.Second
+	// minEraseInterval is the least time between two passes over the ring, unless deletions pile up.
+	minEraseInterval = 10 * time.Minute
 )
 
 // redacted returns e, or a copy without its texts if its task was deleted.
@@ -37,10 +37,10 @@ func (e *Event) hasTaskTexts() bool {
 }
 
 func (e *Event) withoutTexts() *Event {
-	bare := *e
-	bare.Error, bare.Reason, bare.Detail = "", "", ""
-	bare.Step = ""
-	return &bare
+	redacted := *e
+	redacted.Error, redacted.Reason, redacted.Detail = "", "", ""
+	redacted.Step = ""
+	return &redacted
 }
 
 // appendRedacted appends some records, and counts their events. Only those that redact changes are encoded again.
@@ -49,10 +49,10 @@ func appendRedacted(to, records []byte, redact func(*Event) *Event) (_ []byte, e
 	for len(records) > 0 {
 		record, rest, ok := cutRecord(records)
 		if !ok {
-			return nil, 0, errRecord
+			return nil, 0, errCorruptRecord
 		}
-		one, dirty := records[:len(records)-len(rest)], false
-		err := eachEvent(one, func(e *Event) {
+		framed, dirty := records[:len(records)-len(rest)], false
+		err := forEachEvent(framed, func(e *Event) {
 			events++
 			dirty = dirty || redact(e) != e
 		})
@@ -60,7 +60,7 @@ func appendRedacted(to, records []byte, redact func(*Event) *Event) (_ []byte, e
 			return nil, 0, err
 		}
 		if dirty {
-			_ = eachEvent(one, func(e *Event) { // it has just been decoded
+			_ = forEachEvent(framed, func(e *Event) { // it has just been decoded
 				if e.Sub == 1 {
 					enc.Begin(e.Index, e.Term, e.Now)
 				}
@@ -74,7 +74,7 @@ func appendRedacted(to, records []byte, redact func(*Event) *Event) (_ []byte, e
 	return to, events, nil
 }
 
-func eachEvent(records []byte, visit func(*Event)) error {
+func forEachEvent(records []byte, visit func(*Event)) error {
 	d := Decoder{rest: records}
 	for {
 		e, err := d.Next()
@@ -85,17 +85,17 @@ func eachEvent(records []byte, visit func(*Event)) error {
 	}
 }
 
-// keepErasing makes a pass after deletions, and after each start if there has ever been one.
-func (r *Ring) keepErasing(ctx context.Context) {
+// runEraser makes a pass after deletions, and after each start if there has ever been one.
+func (r *Ring) runEraser(ctx context.Context) {
 	var done, tried uint64
 	var triedAt time.Time
-	for sleep.For(ctx, aligned.Next(eraseCheck)) == nil {
+	for sleep.For(ctx, aligned.Next(erasePollInterval)) == nil {
 		count := r.cfg.Erased.Count()
-		if count == done || time.Since(triedAt) < eraseEvery && count < tried+fsm.KeepErasures/8 {
+		if count == done || time.Since(triedAt) < minEraseInterval && count < tried+fsm.KeepErasures/8 {
 			continue
 		}
 		tried, triedAt = count, time.Now()
-		if err := r.erase(ctx); err == nil {
+		if err := r.erasePass(ctx); err == nil {
 			done = count
 		} else if ctx.Err() == nil {
 			r.cfg.Logger.Warn("deleted tasks not erased from the event log", slog.Any("err", err))
@@ -103,26 +103,26 @@ func (r *Ring) keepErasing(ctx context.Context) {
 	}
 }
 
-func (r *Ring) erase(ctx context.Context) (failed error) {
+func (r *Ring) erasePass(ctx context.Context) (errs error) {
 	r.mu.Lock()
 	if len(r.chunks[len(r.chunks)-1].data) > 0 { // chunks that are full do not change
-		r.chunks = append(r.chunks, newChunk(r.last))
+		r.chunks = append(r.chunks, newChunk(r.lastIndex))
 	}
-	last := r.last
+	last := r.lastIndex
 	r.mu.Unlock()
-	if !r.disk.on() {
+	if !r.disk.isEnabled() {
 		return r.eraseChunks()
 	}
 	var segments []*segment
-	err := r.disk.do(ctx, func() error {
-		r.disk.write(true)
+	err := r.disk.runInWriter(ctx, func() error {
+		r.disk.writePending(true)
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		for len(r.chunks) > 1 && r.chunks[0].to <= r.disk.written {
-			r.events, r.bytes = r.events-r.chunks[0].events, r.bytes-len(r.chunks[0].data)
+		for len(r.chunks) > 1 && r.chunks[0].to <= r.disk.writtenIndex {
+			r.memoryEvents, r.memoryBytes = r.memoryEvents-r.chunks[0].events, r.memoryBytes-len(r.chunks[0].data)
 			r.chunks = slices.Delete(r.chunks, 0, 1)
 		}
-		if segments = slices.Clone(r.disk.segments); r.disk.written < last {
+		if segments = slices.Clone(r.disk.segments); r.disk.writtenIndex < last {
 			return errors.New("the newest events are not written yet")
 		}
 		return nil
@@ -130,14 +130,14 @@ func (r *Ring) erase(ctx context.Context) (failed error) {
 	if err != nil {
 		return err
 	}
-	for _, g := range segments {
-		began := time.Now()
-		failed = errors.Join(failed, r.disk.do(ctx, func() error { return r.disk.erase(g) }))
-		if err := sleep.For(ctx, 4*time.Since(began)); err != nil {
+	for _, seg := range segments {
+		start := time.Now()
+		errs = errors.Join(errs, r.disk.runInWriter(ctx, func() error { return r.disk.eraseSegment(seg) }))
+		if err := sleep.For(ctx, 4*time.Since(start)); err != nil {
 			return err
 		}
 	}
-	return failed
+	return errs
 }
 
 // eraseChunks is a pass over a ring that has no files.
@@ -152,38 +152,38 @@ func (r *Ring) eraseChunks() error {
 		}
 		r.mu.Lock()
 		if i := slices.Index(r.chunks, c); i >= 0 {
-			r.chunks[i], r.bytes = &chunk{c.from, c.to, c.events, data}, r.bytes+len(data)-len(c.data)
+			r.chunks[i], r.memoryBytes = &chunk{c.from, c.to, c.events, data}, r.memoryBytes+len(data)-len(c.data)
 		}
 		r.mu.Unlock()
 	}
 	return nil
 }
 
-// erase rewrites a segment if it has texts of deleted tasks. It runs in the goroutine.
-func (d *disk) erase(g *segment) error {
-	r := d.r
-	old, err := os.ReadFile(g.path)
+// eraseSegment rewrites a segment if it has texts of deleted tasks. It runs in the goroutine.
+func (d *diskWriter) eraseSegment(seg *segment) error {
+	r := d.ring
+	old, err := os.ReadFile(seg.path)
 	if err != nil {
-		return r.unreadable(g, err)
+		return r.handleReadError(seg, err)
 	}
-	size := min(int64(len(old)), g.size)
-	next, contents, err := r.build(old[min(g.begin, size):size], g.from, g.to)
+	size := min(int64(len(old)), seg.size)
+	next, contents, err := r.buildSegment(old[min(seg.firstBlockAt, size):size], seg.from, seg.to)
 	if err != nil {
-		return r.unreadable(g, err)
+		return r.handleReadError(seg, err)
 	}
 	if slices.Equal(contents, old) {
 		return nil
 	}
-	d.closeOut()
+	d.closeActiveFile()
 	r.mu.Lock()
-	g.replacing = true
+	seg.replacing = true
 	r.mu.Unlock()
-	err = format.ReplaceFile(g.path, contents)
+	err = format.ReplaceFile(seg.path, contents)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if i := slices.Index(d.segments, g); i >= 0 && err == nil {
+	if i := slices.Index(d.segments, seg); i >= 0 && err == nil {
 		d.segments[i] = next
 	}
-	g.replacing = false
+	seg.replacing = false
 	return err
 }

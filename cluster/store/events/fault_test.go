@@ -9,27 +9,27 @@ import (
 	"time"
 )
 
-// badDisk is a file system on which writes fail, or do not return, when told to.
-type badDisk struct {
-	osFiles
+// faultyDisk is a file system on which writes fail, or do not return, when told to.
+type faultyDisk struct {
+	osFileSystem
 	fails atomic.Bool
 	hang  chan struct{} // not nil: writes wait until it is closed
 	stuck chan struct{}
 }
 
-type badFile struct {
-	file
-	disk *badDisk
+type faultyFile struct {
+	writableFile
+	disk *faultyDisk
 }
 
-func (d *badDisk) open(path string) (file, error) {
-	f, err := d.osFiles.open(path)
-	return &badFile{f, d}, err
+func (d *faultyDisk) open(path string) (writableFile, error) {
+	f, err := d.osFileSystem.open(path)
+	return &faultyFile{f, d}, err
 }
 
-func (f *badFile) Write(b []byte) (int, error) {
+func (f *faultyFile) Write(b []byte) (int, error) {
 	if f.disk.fails.Load() {
-		n, _ := f.file.Write(b[:len(b)/2])
+		n, _ := f.writableFile.Write(b[:len(b)/2])
 		return n, syscall.ENOSPC
 	}
 	if f.disk.hang != nil {
@@ -39,7 +39,7 @@ func (f *badFile) Write(b []byte) (int, error) {
 		}
 		<-f.disk.hang
 	}
-	return f.file.Write(b)
+	return f.writableFile.Write(b)
 }
 
 func mustFlush(t *testing.T, r *Ring) {
@@ -49,64 +49,64 @@ func mustFlush(t *testing.T, r *Ring) {
 	}
 }
 
-// TestFullDisk: the ring continues in memory, and writes that when there is room again.
-func TestFullDisk(t *testing.T) {
-	disk := new(badDisk)
-	cfg := small(t)
+// TestRingSurvivesFullDisk: the ring continues in memory, and writes that when there is room again.
+func TestRingSurvivesFullDisk(t *testing.T) {
+	disk := new(faultyDisk)
+	cfg := smallConfig(t)
 	cfg.files, cfg.DiskBytes = disk, 4<<20
 	synctest.Test(t, func(t *testing.T) {
 		r := Open(cfg)
 		defer r.Close()
-		fill(r, 1, 2000)
+		appendEntries(r, 1, 2000)
 		mustFlush(t, r)
-		mustFollow(t, r, Cursor{}, 2000)
+		mustReadAndVerify(t, r, Cursor{}, 2000)
 		disk.fails.Store(true)
-		fill(r, 2001, 4000)
+		appendEntries(r, 2001, 4000)
 		if r.Flush(t.Context()) == nil {
 			t.Error("a flush to a full disk has succeeded")
 		}
 		if st := r.Stats(); st.SegmentsFailed != 0 || st.Last != 4000 {
 			t.Fatalf("on a full disk: %+v", st)
 		}
-		mustFollow(t, r, Cursor{}, 4000)
+		mustReadAndVerify(t, r, Cursor{}, 4000)
 		disk.fails.Store(false)
-		time.Sleep(failPause)
-		fill(r, 4001, 4010)
-		time.Sleep(failPause)
+		time.Sleep(retryDelay)
+		appendEntries(r, 4001, 4010)
+		time.Sleep(retryDelay)
 		if st := r.Stats(); st.Segments == 0 {
 			t.Fatalf("when there is room again: %+v", st)
 		}
-		fill(r, 4011, 8000)
+		appendEntries(r, 4011, 8000)
 		r.Close()
-		mustFollow(t, open(t, cfg), Cursor{}, 8000)
+		mustReadAndVerify(t, openRing(t, cfg), Cursor{}, 8000)
 	})
 }
 
-// TestHungDisk: nothing waits for it, and what it missed is compacted.
-func TestHungDisk(t *testing.T) {
-	disk := &badDisk{hang: make(chan struct{}), stuck: make(chan struct{}, 1)}
-	cfg := small(t)
+// TestHungDiskDoesNotBlockAppends: nothing waits for it, and what it missed is compacted.
+func TestHungDiskDoesNotBlockAppends(t *testing.T) {
+	disk := &faultyDisk{hang: make(chan struct{}), stuck: make(chan struct{}, 1)}
+	cfg := smallConfig(t)
 	cfg.files, cfg.MemoryBytes = disk, 256<<10
 	r := Open(cfg)
 	defer r.Close()
-	fill(r, 1, 1000)
+	appendEntries(r, 1, 1000)
 	<-disk.stuck
-	fill(r, 1001, 8000) // far more than memory holds
-	oldest := compacted(t, r, 1)
-	mustFollow(t, r, Cursor{Index: oldest}, 8000)
+	appendEntries(r, 1001, 8000) // far more than memory holds
+	oldest := wantCompacted(t, r, 1)
+	mustReadAndVerify(t, r, Cursor{Index: oldest}, 8000)
 	close(disk.hang)
-	fill(r, 8001, 8100)
+	appendEntries(r, 8001, 8100)
 	mustFlush(t, r)
-	mustFollow(t, r, Cursor{Index: oldest}, 8100)
+	mustReadAndVerify(t, r, Cursor{Index: oldest}, 8100)
 	if st := r.Stats(); st.Segments == 0 {
 		t.Errorf("after the disk came back: %+v", st)
 	}
 	r.Close()
-	r = open(t, cfg)
+	r = openRing(t, cfg)
 	if got, last := r.Range(); got > oldest || last != 8100 {
 		t.Errorf("opened with %d to %d, want %d to 8100", got, last, oldest)
 	}
-	if _, err := follow(t, r, Cursor{Index: oldest}, 8100); err != nil && !errors.As(err, new(*CompactedError)) {
+	if _, err := readAndVerify(t, r, Cursor{Index: oldest}, 8100); err != nil && !errors.As(err, new(*CompactedError)) {
 		t.Error(err)
 	}
 }

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	fetchEvery = time.Minute
-	readBytes  = 512 << 10
+	fetchInterval = time.Minute
+	maxReadBytes  = 512 << 10
 )
 
 // Peer is another master. Its methods call those of its Ring, with a time limit.
@@ -30,35 +30,35 @@ type Extent struct {
 func (r *Ring) Extents(context.Context) (list []Extent, _ error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, g := range r.disk.segments {
-		list = append(list, Extent{format.Span{From: g.from, To: g.to}, g.size})
+	for _, seg := range r.disk.segments {
+		list = append(list, Extent{format.Span{From: seg.from, To: seg.to}, seg.size})
 	}
 	if len(list) == 0 {
-		list = []Extent{{Span: format.Span{From: r.oldest()}}}
+		list = []Extent{{Span: format.Span{From: r.oldestIndex()}}}
 	}
-	list[len(list)-1].To = r.last
+	list[len(list)-1].To = r.lastIndex
 	return list, nil
 }
 
 // Read returns blocks from the beginning of a span, for a peer.
 func (r *Ring) Read(ctx context.Context, want format.Span) ([]byte, error) {
-	blocks, _, err := r.Export(ctx, stream, want, readBytes)
+	blocks, _, err := r.Export(ctx, streamName, want, maxReadBytes)
 	return blocks, err
 }
 
 // fetchOlder is a pass of the backfill.
 func (r *Ring) fetchOlder(ctx context.Context) error {
-	if r.cfg.Peers == nil || !r.disk.on() {
+	if r.cfg.Peers == nil || !r.disk.isEnabled() {
 		return nil
 	}
 	if oldest, last := r.Range(); oldest == 1 && last > 0 {
 		return nil
 	}
-	peers, failed := r.cfg.Peers()
+	peers, worstErr := r.cfg.Peers()
 	for _, p := range peers {
-		failed = backfill.WorseError(failed, r.fetchFrom(ctx, p))
+		worstErr = backfill.WorseError(worstErr, r.fetchFrom(ctx, p))
 	}
-	return failed
+	return worstErr
 }
 
 func (r *Ring) fetchFrom(ctx context.Context, p Peer) error {
@@ -70,7 +70,7 @@ func (r *Ring) fetchFrom(ctx context.Context, p Peer) error {
 		if r.Stats().SegmentBytes+x.Bytes > r.cfg.DiskBytes {
 			continue
 		}
-		err := r.extend(ctx, x.Span, func(want format.Span) ([]byte, error) {
+		err := r.extendBackward(ctx, x.Span, func(want format.Span) ([]byte, error) {
 			defer r.backfill.SetRemaining(want.From - extents[0].From)
 			return fetchSpan(ctx, p, want)
 		})

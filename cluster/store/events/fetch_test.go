@@ -15,30 +15,30 @@ import (
 
 func TestOlderEventsAreFetched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		whole, cfg := open(t, small(t)), small(t)
-		fill(whole, 1, 3000)
+		whole, cfg := openRing(t, smallConfig(t)), smallConfig(t)
+		appendEntries(whole, 1, 3000)
 		mustFlush(t, whole)
 		cfg.Owner, cfg.Peers = "c/n2", func() ([]Peer, error) { return []Peer{whole}, nil }
-		r := open(t, cfg)
+		r := openRing(t, cfg)
 		r.SkipTo(2501)
-		fill(r, 2502, 3000)
+		appendEntries(r, 2502, 3000)
 		time.Sleep(time.Second)
 		if r.Close(); !r.Backfill().Done {
 			t.Errorf("the copy is %+v", r.Backfill())
 		}
 		cfg.Peers = nil
-		if !bytes.Equal(bytesOf(t, open(t, cfg), 3000), bytesOf(t, whole, 3000)) {
+		if !bytes.Equal(readRecords(t, openRing(t, cfg), 3000), readRecords(t, whole, 3000)) {
 			t.Error("the copy has other bytes")
 		}
 	})
 }
 
-func TestDeletedTasksLoseTheirTexts(t *testing.T) {
+func TestTextsOfDeletedTasksAreErased(t *testing.T) {
 	for _, diskBytes := range []int64{0, 1 << 20} {
 		synctest.Test(t, func(t *testing.T) {
-			cfg := small(t)
+			cfg := smallConfig(t)
 			cfg.DiskBytes, cfg.Erased = diskBytes, new(erasure.Set)
-			r := open(t, cfg)
+			r := openRing(t, cfg)
 			var enc Encoder
 			for index, list := range [][]Event{
 				{{Task: 1, Error: "shared"}, {Task: 2, Error: "shared"}},
@@ -70,9 +70,9 @@ func TestDeletedTasksLoseTheirTexts(t *testing.T) {
 			time.Sleep(time.Minute)
 			cfg.Erased.Reset(new(fsm.Archive))
 			check("after the deletions are forgotten")
-			fill(r, 3, 100)
+			appendEntries(r, 3, 100)
 			mustFlush(t, r)
-			mustFollow(t, r, Cursor{Index: 3}, 100)
+			mustReadAndVerify(t, r, Cursor{Index: 3}, 100)
 			paths, _ := filepath.Glob(filepath.Join(cfg.Dir, "*"))
 			for _, path := range paths {
 				if b, _ := os.ReadFile(path); bytes.Contains(b, []byte("secret")) {

@@ -11,33 +11,33 @@ import (
 	format "github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// page is a run of records: all there are of the entries up to and including to.
-type page struct {
+// recordPage is a run of records: all there are of the entries up to and including to.
+type recordPage struct {
 	records []byte // valid until the reader goes on
 	to      uint64
 }
 
-// reader reads pages one after the other.
-type reader struct {
-	ring *Ring
-	next uint64 // entry
+// pageReader reads pages one after the other.
+type pageReader struct {
+	ring      *Ring
+	nextIndex uint64 // entry
 
-	chunk *chunk // in memory: where it read last
-	at    int
+	chunk       *chunk // in memory: where it read last
+	chunkOffset int
 
-	segment *segment // on disk: the same
-	file    *os.File
-	offset  int64
-	block   format.Block
+	segment    *segment // on disk: the same
+	file       *os.File
+	fileOffset int64
+	block      format.Block
 }
 
 // read returns the next page. It waits until there is one. Errors: *CompactedError,
 // ErrClosed, and ctx's.
-func (x *reader) read(ctx context.Context) (page, error) {
+func (x *pageReader) read(ctx context.Context) (recordPage, error) {
 	for {
-		p, wait, err := x.try()
+		p, wait, err := x.tryRead()
 		if err != nil {
-			return page{}, err
+			return recordPage{}, err
 		}
 		if wait == nil {
 			return p, nil
@@ -45,153 +45,153 @@ func (x *reader) read(ctx context.Context) (page, error) {
 		select {
 		case <-wait:
 		case <-ctx.Done():
-			return page{}, ctx.Err()
+			return recordPage{}, ctx.Err()
 		}
 	}
 }
 
-// always is closed: a reader that waits for it looks again.
-var always = func() <-chan struct{} {
+// closedChan is closed: a reader that waits for it looks again.
+var closedChan = func() <-chan struct{} {
 	c := make(chan struct{})
 	close(c)
 	return c
 }()
 
-// try returns a page, or what to wait for.
-func (x *reader) try() (page, <-chan struct{}, error) {
+// tryRead returns a page, or what to wait for.
+func (x *pageReader) tryRead() (recordPage, <-chan struct{}, error) {
 	r := x.ring
 	r.mu.Lock()
-	switch oldest := r.oldest(); {
+	switch oldest := r.oldestIndex(); {
 	case r.closed:
 		r.mu.Unlock()
-		return page{}, nil, ErrClosed
-	case x.next < oldest:
+		return recordPage{}, nil, ErrClosed
+	case x.nextIndex < oldest:
 		r.mu.Unlock()
-		r.refused.Add(1)
-		return page{}, nil, &CompactedError{Oldest: oldest}
-	case x.next > r.last:
+		r.compactedReads.Add(1)
+		return recordPage{}, nil, &CompactedError{Oldest: oldest}
+	case x.nextIndex > r.lastIndex:
 		defer r.mu.Unlock()
-		return page{}, r.wait(), nil
-	case x.next >= r.chunks[0].from:
-		c := r.chunkOf(x.next)
-		p := page{c.data, c.to}
+		return recordPage{}, r.publishedChan(), nil
+	case x.nextIndex >= r.chunks[0].from:
+		c := r.findChunk(x.nextIndex)
+		p := recordPage{c.data, c.to}
 		r.mu.Unlock()
-		return x.fromMemory(c, p), nil, nil
+		return x.readFromMemory(c, p), nil, nil
 	}
-	g, size := r.disk.segmentOf(x.next), int64(0)
-	marks := g.marks
-	size = g.size
+	seg, size := r.disk.findSegment(x.nextIndex), int64(0)
+	offsets := seg.index
+	size = seg.size
 	r.mu.Unlock()
-	p, err := x.fromDisk(g, marks, size)
+	p, err := x.readFromDisk(seg, offsets, size)
 	if err == nil {
 		return p, nil, nil
 	}
 	x.closeFile()
-	return page{}, always, r.unreadable(g, err)
+	return recordPage{}, closedChan, r.handleReadError(seg, err)
 }
 
-// fromMemory cuts off what was read before.
-func (x *reader) fromMemory(c *chunk, p page) page {
+// readFromMemory cuts off what was read before.
+func (x *pageReader) readFromMemory(c *chunk, p recordPage) recordPage {
 	if x.chunk != c {
-		x.chunk, x.at = c, skipTo(p.records, x.next)
+		x.chunk, x.chunkOffset = c, offsetOfEntry(p.records, x.nextIndex)
 	}
-	p.records = p.records[x.at:]
-	x.at += len(p.records)
-	x.next = p.to + 1
+	p.records = p.records[x.chunkOffset:]
+	x.chunkOffset += len(p.records)
+	x.nextIndex = p.to + 1
 	x.closeFile()
 	return p
 }
 
-// fromDisk reads the block with the next entry.
-func (x *reader) fromDisk(g *segment, marks []mark, size int64) (page, error) {
+// readFromDisk reads the block with the next entry.
+func (x *pageReader) readFromDisk(seg *segment, offsets []blockOffset, size int64) (recordPage, error) {
 	x.chunk = nil
-	if x.segment != g {
+	if x.segment != seg {
 		x.closeFile()
-		f, err := os.Open(g.path)
+		f, err := os.Open(seg.path)
 		if err != nil {
-			return page{}, err
+			return recordPage{}, err
 		}
-		x.segment, x.file, x.offset = g, f, 0
+		x.segment, x.file, x.fileOffset = seg, f, 0
 	}
-	if x.offset == 0 {
-		if marks == nil {
+	if x.fileOffset == 0 {
+		if offsets == nil {
 			var err error
-			if marks, err = x.index(g, size); err != nil {
-				return page{}, err
+			if offsets, err = x.buildIndex(seg, size); err != nil {
+				return recordPage{}, err
 			}
 		}
-		x.offset = near(marks, x.next)
+		x.fileOffset = seekOffset(offsets, x.nextIndex)
 	}
 	for {
 		k := &x.block
-		if err := k.Read(x.file, x.offset, size); err != nil {
-			return page{}, err
+		if err := k.Read(x.file, x.fileOffset, size); err != nil {
+			return recordPage{}, err
 		}
-		x.offset += k.Size()
-		if k.To < x.next {
+		x.fileOffset += k.Size()
+		if k.To < x.nextIndex {
 			continue
 		}
-		if k.From > x.next {
-			return page{}, format.ErrDamaged
+		if k.From > x.nextIndex {
+			return recordPage{}, format.ErrDamaged
 		}
-		p := page{k.Body[skipTo(k.Body, x.next):], k.To}
-		x.next = k.To + 1
+		p := recordPage{k.Body[offsetOfEntry(k.Body, x.nextIndex):], k.To}
+		x.nextIndex = k.To + 1
 		return p, nil
 	}
 }
 
-// index looks for the places of a segment's blocks. It is damaged if they are not what the
+// buildIndex looks for the places of a segment's blocks. It is damaged if they are not what the
 // ring believes.
-func (x *reader) index(g *segment, size int64) ([]mark, error) {
-	to, end, marks, err := g.scan(x.file, size)
+func (x *pageReader) buildIndex(seg *segment, size int64) ([]blockOffset, error) {
+	to, end, offsets, err := seg.scan(x.file, size)
 	if err != nil {
 		return nil, err
 	}
 	x.ring.mu.Lock()
 	defer x.ring.mu.Unlock()
-	if to != g.to || end != size {
+	if to != seg.to || end != size {
 		return nil, format.ErrDamaged
 	}
-	g.marks = marks
-	return marks, nil
+	seg.index = offsets
+	return offsets, nil
 }
 
-func (x *reader) closeFile() {
+func (x *pageReader) closeFile() {
 	if x.file != nil {
 		_ = x.file.Close() // it was only read
 		x.segment, x.file = nil, nil
 	}
 }
 
-// segmentOf returns the segment that covers an entry; with Ring.mu held. There is one
+// findSegment returns the segment that covers an entry; with Ring.mu held. There is one
 // when the entry is not older than the ring, and not in memory.
-func (d *disk) segmentOf(index uint64) *segment {
-	for _, g := range d.segments {
-		if index <= g.to {
-			return g
+func (d *diskWriter) findSegment(index uint64) *segment {
+	for _, seg := range d.segments {
+		if index <= seg.to {
+			return seg
 		}
 	}
 	panic("the segments end before memory begins")
 }
 
-// unreadable handles the failure to read a segment, and returns nil if the reader is to look again. A damaged
+// handleReadError handles the failure to read a segment, and returns nil if the reader is to look again. A damaged
 // segment is given up with those before it, to be fetched again. Other errors may pass.
-func (r *Ring) unreadable(g *segment, err error) error {
+func (r *Ring) handleReadError(seg *segment, err error) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	d := &r.disk
-	switch i := slices.Index(d.segments, g); {
-	case i < 0, g.replacing:
+	switch i := slices.Index(d.segments, seg); {
+	case i < 0, seg.replacing:
 		return nil
 	case !errors.Is(err, format.ErrDamaged) && !errors.Is(err, fs.ErrNotExist):
 		return err
 	case i == len(d.segments)-1:
-		d.forget()
+		d.discardSegments()
 	default:
-		d.drop(i + 1)
-		d.failed++
+		d.dropOldest(i + 1)
+		d.discardCount++
 	}
 	r.cfg.OnCorruption("events", err)
-	r.cfg.Logger.Warn("segments of events dropped", slog.String("segment", g.path), slog.Any("err", err))
+	r.cfg.Logger.Warn("segments of events dropped", slog.String("segment", seg.path), slog.Any("err", err))
 	return nil
 }

@@ -45,8 +45,8 @@ func TestCursor(t *testing.T) {
 	}
 }
 
-// anything fills an event with what often is like the one before.
-func anything(rng *rand.Rand, v *Event) {
+// randomizeEvent fills an event with what often is like the one before.
+func randomizeEvent(rng *rand.Rand, v *Event) {
 	text := func() string { return strings.Repeat("x", rng.IntN(3)) + fmt.Sprint(rng.IntN(2)) }
 	v.Type = Type(1 + rng.IntN(int(typeEnd)-1))
 	v.Principal, v.Queue, v.Kind, v.Worker = text(), text(), text(), text()
@@ -61,8 +61,8 @@ func anything(rng *rand.Rand, v *Event) {
 	v.Step, v.StepElapsed = text(), rng.Int64N(3)<<32
 }
 
-// TestRecordsReadBack: what is encoded is decoded, and equal events have equal bytes.
-func TestRecordsReadBack(t *testing.T) {
+// TestRecordsRoundTrip: what is encoded is decoded, and equal events have equal bytes.
+func TestRecordsRoundTrip(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	var enc, again Encoder
 	var all []byte
@@ -73,7 +73,7 @@ func TestRecordsReadBack(t *testing.T) {
 		again.Begin(index, term, now)
 		for sub := range 1 + rng.IntN(20) {
 			v := enc.Next()
-			anything(rng, v)
+			randomizeEvent(rng, v)
 			if last := &again.pair[again.last]; sub > 0 && rng.IntN(2) == 0 {
 				task, fence, queue, kind := v.Task, v.Fence, v.Queue, v.Kind
 				*v = *last
@@ -117,8 +117,8 @@ func TestRecordsReadBack(t *testing.T) {
 	}
 }
 
-// TestLikeEventsAreSmall: a thousand completions in one entry.
-func TestLikeEventsAreSmall(t *testing.T) {
+// TestSimilarEventsEncodeCompactly: a thousand completions in one entry.
+func TestSimilarEventsEncodeCompactly(t *testing.T) {
 	var enc Encoder
 	enc.Begin(1_000_000, 7, 1_750_000_000_000_000_000)
 	for i := range uint64(1000) {

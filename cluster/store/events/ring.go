@@ -36,7 +36,7 @@ type Config struct {
 	// Until makes this the ring of a log that has ended at that entry. Its events are only fetched and imported.
 	Until uint64
 
-	files files // nil: the operating system's
+	files fileSystem // nil: the operating system's
 }
 
 // DefaultConfig returns 64 Ki events, at most 32 MiB, in memory and 256 MiB of segments.
@@ -66,42 +66,42 @@ func (e *CompactedError) Error() string {
 
 // Ring keeps the newest events. One goroutine appends, any number read.
 type Ring struct {
-	cfg     Config
-	disk    disk
-	streams atomic.Int64
-	refused atomic.Uint64 // with a CompactedError
+	cfg            Config
+	disk           diskWriter
+	streams        atomic.Int64
+	compactedReads atomic.Uint64 // with a CompactedError
 
 	backfill   *backfill.Loop
 	cancel     context.CancelFunc
 	background sync.WaitGroup
 
-	mu       sync.Mutex
-	chunks   []*chunk // oldest first, never empty; the last one is being filled
-	events   int      // in chunks
-	bytes    int
-	appended uint64        // events
-	last     uint64        // all entries up to it are known
-	grown    chan struct{} // closed when last has moved; nil: no reader waits
-	closed   bool
+	mu             sync.Mutex
+	chunks         []*chunk // oldest first, never empty; the last one is being filled
+	memoryEvents   int      // in chunks
+	memoryBytes    int
+	appendedEvents uint64        // events
+	lastIndex      uint64        // all entries up to it are known
+	published      chan struct{} // closed when last has moved; nil: no reader waits
+	closed         bool
 }
 
 // Open returns a ring with what its segments hold. It does not fail: where the disk
 // does, the ring has only its memory, and says so in the log.
 func Open(cfg Config) *Ring {
 	if cfg.files == nil {
-		cfg.files = osFiles{}
+		cfg.files = osFileSystem{}
 	}
 	cfg.Erased = cmp.Or(cfg.Erased, new(erasure.Set))
 	ctx, cancel := context.WithCancel(context.Background())
 	r := &Ring{cfg: cfg, backfill: backfill.NewLoop(), cancel: cancel}
 	r.disk.init(r)
 	if cfg.Dir != "" && cfg.DiskBytes > 0 {
-		r.last = r.disk.load()
+		r.lastIndex = r.disk.load()
 	}
-	r.chunks = []*chunk{newChunk(r.last)}
+	r.chunks = []*chunk{newChunk(r.lastIndex)}
 	r.disk.start()
-	r.background.Go(func() { r.backfill.Run(ctx, fetchEvery, r.fetchOlder) })
-	r.background.Go(func() { r.keepErasing(ctx) })
+	r.background.Go(func() { r.backfill.Run(ctx, fetchInterval, r.fetchOlder) })
+	r.background.Go(func() { r.runEraser(ctx) })
 	return r
 }
 
@@ -109,11 +109,11 @@ func Open(cfg Config) *Ring {
 // that hangs is left behind.
 func (r *Ring) Close() {
 	r.mu.Lock()
-	again := r.closed
+	wasClosed := r.closed
 	r.closed = true
-	r.wake()
+	r.wakeReaders()
 	r.mu.Unlock()
-	if !again {
+	if !wasClosed {
 		r.cancel()
 		r.background.Wait()
 		r.disk.stop()
@@ -124,7 +124,7 @@ func (r *Ring) Close() {
 func (r *Ring) HasEntry(index uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return index <= r.last
+	return index <= r.lastIndex
 }
 
 // Append adds the record of an entry, which it copies. The entries between the last
@@ -132,18 +132,18 @@ func (r *Ring) HasEntry(index uint64) bool {
 func (r *Ring) Append(index uint64, record []byte, events int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if index <= r.last {
+	if index <= r.lastIndex {
 		return
 	}
 	c := r.chunks[len(r.chunks)-1]
 	before := len(c.data)
 	c.add(index, record, events)
-	r.last = index
-	r.events += events
-	r.bytes += len(c.data) - before
-	r.appended += uint64(events)
-	r.disk.grew(len(c.data) - before)
-	if len(c.data) >= chunkBytes {
+	r.lastIndex = index
+	r.memoryEvents += events
+	r.memoryBytes += len(c.data) - before
+	r.appendedEvents += uint64(events)
+	r.disk.addPending(len(c.data) - before)
+	if len(c.data) >= maxChunkBytes {
 		r.chunks = append(r.chunks, newChunk(index))
 		r.evict()
 	}
@@ -153,8 +153,8 @@ func (r *Ring) Append(index uint64, record []byte, events int) {
 func (r *Ring) AppendEmpty(index uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if index > r.last {
-		r.last = index
+	if index > r.lastIndex {
+		r.lastIndex = index
 		r.chunks[len(r.chunks)-1].to = index
 	}
 }
@@ -163,14 +163,14 @@ func (r *Ring) AppendEmpty(index uint64) {
 func (r *Ring) Publish() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.wake()
+	r.wakeReaders()
 }
 
-// wake is Publish with mu held.
-func (r *Ring) wake() {
-	if r.grown != nil {
-		close(r.grown)
-		r.grown = nil
+// wakeReaders is Publish with mu held.
+func (r *Ring) wakeReaders() {
+	if r.published != nil {
+		close(r.published)
+		r.published = nil
 	}
 }
 
@@ -179,14 +179,14 @@ func (r *Ring) wake() {
 func (r *Ring) SkipTo(index uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if index <= r.last {
+	if index <= r.lastIndex {
 		return
 	}
-	r.last = index
-	r.chunks, r.events, r.bytes = []*chunk{newChunk(index)}, 0, 0
-	r.disk.forget()
+	r.lastIndex = index
+	r.chunks, r.memoryEvents, r.memoryBytes = []*chunk{newChunk(index)}, 0, 0
+	r.disk.discardSegments()
 	r.backfill.Restart()
-	r.wake()
+	r.wakeReaders()
 }
 
 // evict keeps the bounds of what is in memory. What is not on disk yet may be more
@@ -195,20 +195,20 @@ func (r *Ring) evict() {
 	n := 0
 	for ; n < len(r.chunks)-1; n++ {
 		c := r.chunks[n]
-		spare := r.events-c.events >= r.cfg.MemoryEvents && (!r.disk.on() || c.to <= r.disk.written)
-		if r.bytes <= r.cfg.MemoryBytes && !spare {
+		evictable := r.memoryEvents-c.events >= r.cfg.MemoryEvents && (!r.disk.isEnabled() || c.to <= r.disk.writtenIndex)
+		if r.memoryBytes <= r.cfg.MemoryBytes && !evictable {
 			break
 		}
-		r.events -= c.events
-		r.bytes -= len(c.data)
+		r.memoryEvents -= c.events
+		r.memoryBytes -= len(c.data)
 	}
 	if n == 0 {
 		return
 	}
-	gone := r.chunks[n-1].to
+	evictedUpTo := r.chunks[n-1].to
 	r.chunks = slices.Delete(r.chunks, 0, n)
-	if r.disk.on() && r.disk.written < gone {
-		r.disk.forget() // it is too slow: a gap would follow
+	if r.disk.isEnabled() && r.disk.writtenIndex < evictedUpTo {
+		r.disk.discardSegments() // it is too slow: a gap would follow
 	}
 }
 
@@ -216,28 +216,28 @@ func (r *Ring) evict() {
 func (r *Ring) Range() (oldest, last uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.oldest(), r.last
+	return r.oldestIndex(), r.lastIndex
 }
 
-// oldest is with mu held.
-func (r *Ring) oldest() uint64 {
+// oldestIndex is with mu held.
+func (r *Ring) oldestIndex() uint64 {
 	if s := r.disk.segments; len(s) > 0 {
 		return s[0].from
 	}
 	return r.chunks[0].from
 }
 
-// chunkOf returns the chunk that covers an entry which memory has; with mu held.
-func (r *Ring) chunkOf(index uint64) *chunk {
+// findChunk returns the chunk that covers an entry which memory has; with mu held.
+func (r *Ring) findChunk(index uint64) *chunk {
 	return r.chunks[sort.Search(len(r.chunks)-1, func(i int) bool { return r.chunks[i].to >= index })]
 }
 
-// wait returns a channel that is closed when there is more; with mu held.
-func (r *Ring) wait() <-chan struct{} {
-	if r.grown == nil {
-		r.grown = make(chan struct{})
+// publishedChan returns a channel that is closed when there is more; with mu held.
+func (r *Ring) publishedChan() <-chan struct{} {
+	if r.published == nil {
+		r.published = make(chan struct{})
 	}
-	return r.grown
+	return r.published
 }
 
 // Stats are a ring's figures.
@@ -258,10 +258,10 @@ func (r *Ring) Stats() Stats {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := Stats{
-		Oldest: r.oldest(), Last: r.last, Appended: r.appended, MemoryEvents: r.events, MemoryBytes: r.bytes,
-		Segments: len(r.disk.segments), SegmentsFailed: r.disk.failed,
-		Streams: r.streams.Load(), Compacted: r.refused.Load(),
+		Oldest: r.oldestIndex(), Last: r.lastIndex, Appended: r.appendedEvents, MemoryEvents: r.memoryEvents, MemoryBytes: r.memoryBytes,
+		Segments: len(r.disk.segments), SegmentsFailed: r.disk.discardCount,
+		Streams: r.streams.Load(), Compacted: r.compactedReads.Load(),
 	}
-	s.SegmentBytes = r.disk.size()
+	s.SegmentBytes = r.disk.totalBytes()
 	return s
 }

@@ -13,30 +13,30 @@ import (
 	"time"
 )
 
-// small is a configuration in which everything happens soon.
-func small(t *testing.T) Config {
+// smallConfig is a configuration in which everything happens soon.
+func smallConfig(t *testing.T) Config {
 	return Config{
 		Dir: t.TempDir(), Owner: "c/n1", MemoryEvents: 64, MemoryBytes: 1 << 20, DiskBytes: 1 << 20, SegmentBytes: 128 << 10,
 		Logger: slog.New(slog.DiscardHandler),
 	}
 }
 
-func open(t *testing.T, cfg Config) *Ring {
+func openRing(t *testing.T, cfg Config) *Ring {
 	t.Helper()
 	r := Open(cfg)
 	t.Cleanup(r.Close)
 	return r
 }
 
-// text is what makes an event large.
-var text = string(bytes.Repeat([]byte("e"), MaxErrorBytes))
+// longText is what makes an event large.
+var longText = string(bytes.Repeat([]byte("e"), MaxErrorBytes))
 
-// entry appends entry index with n events that say which they are.
-func entry(r *Ring, index uint64, n int) {
+// appendEntry appends entry index with n events that say which they are.
+func appendEntry(r *Ring, index uint64, n int) {
 	var enc Encoder
 	enc.Begin(index, 1, int64(index))
 	for sub := range n {
-		*enc.Next() = Event{Type: Created, Task: index*1000 + uint64(sub), Queue: "q", Error: text[:index%MaxErrorBytes]}
+		*enc.Next() = Event{Type: Created, Task: index*1000 + uint64(sub), Queue: "q", Error: longText[:index%MaxErrorBytes]}
 		enc.Add()
 	}
 	record, events := enc.Record()
@@ -44,20 +44,20 @@ func entry(r *Ring, index uint64, n int) {
 	r.Publish()
 }
 
-// fill appends entries, every third of which has no events.
-func fill(r *Ring, from, to uint64) {
+// appendEntries appends entries, every third of which has no events.
+func appendEntries(r *Ring, from, to uint64) {
 	for i := from; i <= to; i++ {
 		if i%3 == 0 {
 			r.AppendEmpty(i)
 		} else {
-			entry(r, i, int(i%5)+1)
+			appendEntry(r, i, int(i%5)+1)
 		}
 	}
 }
 
-// follow reads from a place up to the end of entry to, checks that nothing is missing
+// readAndVerify reads from a place up to the end of entry to, checks that nothing is missing
 // or said twice, and returns how many events it saw.
-func follow(t *testing.T, r *Ring, from Cursor, to uint64) (int, error) {
+func readAndVerify(t *testing.T, r *Ring, from Cursor, to uint64) (int, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -82,7 +82,7 @@ func follow(t *testing.T, r *Ring, from Cursor, to uint64) (int, error) {
 				}
 				at, sub = at+1, 0
 			}
-			if sub++; e.Sub != sub || e.Task != at*1000+uint64(sub)-1 || e.Now != int64(at) || e.Error != text[:at%MaxErrorBytes] {
+			if sub++; e.Sub != sub || e.Task != at*1000+uint64(sub)-1 || e.Now != int64(at) || e.Error != longText[:at%MaxErrorBytes] {
 				t.Fatalf("event %s is %+v, want %d.%d", e.Cursor(), e, at, sub)
 			}
 			n++
@@ -91,17 +91,17 @@ func follow(t *testing.T, r *Ring, from Cursor, to uint64) (int, error) {
 	return n, nil
 }
 
-func mustFollow(t *testing.T, r *Ring, from Cursor, to uint64) {
+func mustReadAndVerify(t *testing.T, r *Ring, from Cursor, to uint64) {
 	t.Helper()
-	if n, err := follow(t, r, from, to); err != nil || n == 0 {
+	if n, err := readAndVerify(t, r, from, to); err != nil || n == 0 {
 		t.Fatalf("from %s to %d: %d events, %v", from, to, n, err)
 	}
 }
 
-// compacted wants a CompactedError and returns the oldest entry.
-func compacted(t *testing.T, r *Ring, from uint64) uint64 {
+// wantCompacted wants a CompactedError and returns the oldest entry.
+func wantCompacted(t *testing.T, r *Ring, from uint64) uint64 {
 	t.Helper()
-	_, err := follow(t, r, Cursor{Index: from}, from)
+	_, err := readAndVerify(t, r, Cursor{Index: from}, from)
 	gone, ok := errors.AsType[*CompactedError](err)
 	if !ok {
 		t.Fatalf("from %d: %v, want it compacted", from, err)
@@ -112,32 +112,32 @@ func compacted(t *testing.T, r *Ring, from uint64) uint64 {
 	return gone.Oldest
 }
 
-func TestMemoryAndSegmentsAreOne(t *testing.T) {
-	r := open(t, small(t))
+func TestReadsSpanSegmentsAndMemory(t *testing.T) {
+	r := openRing(t, smallConfig(t))
 	const last = 4000
-	fill(r, 1, last)
+	appendEntries(r, 1, last)
 	mustFlush(t, r)
 	st := r.Stats()
 	if st.Oldest != 1 || st.Last != last || st.Segments < 2 || st.MemoryEvents > 8000 || st.MemoryEvents < 64 {
 		t.Fatalf("the ring is %+v", st)
 	}
-	mustFollow(t, r, Cursor{}, last)
-	mustFollow(t, r, Cursor{Index: 1001, Sub: 2}, last)
-	mustFollow(t, r, Cursor{Index: last - 3}, last)
+	mustReadAndVerify(t, r, Cursor{}, last)
+	mustReadAndVerify(t, r, Cursor{Index: 1001, Sub: 2}, last)
+	mustReadAndVerify(t, r, Cursor{Index: last - 3}, last)
 }
 
-// TestBounds: what is beyond them is compacted, and said to be.
-func TestBounds(t *testing.T) {
-	cfg := small(t)
+// TestEventsBeyondSizeLimitAreCompacted: what is beyond them is compacted, and said to be.
+func TestEventsBeyondSizeLimitAreCompacted(t *testing.T) {
+	cfg := smallConfig(t)
 	cfg.DiskBytes = 256 << 10
-	r := open(t, cfg)
+	r := openRing(t, cfg)
 	const last = 8000
 	for i := uint64(1); i <= last; i += 100 {
-		fill(r, i, i+99)
+		appendEntries(r, i, i+99)
 		mustFlush(t, r)
 	}
 	st := r.Stats()
-	if most := cfg.DiskBytes + cfg.SegmentBytes + 2*chunkBytes; st.SegmentBytes > most || st.SegmentBytes < cfg.DiskBytes/2 {
+	if most := cfg.DiskBytes + cfg.SegmentBytes + 2*maxChunkBytes; st.SegmentBytes > most || st.SegmentBytes < cfg.DiskBytes/2 {
 		t.Errorf("segments have %d bytes, at most %d may", st.SegmentBytes, most)
 	}
 	files, sum := 0, int64(0)
@@ -149,26 +149,26 @@ func TestBounds(t *testing.T) {
 	if sum != st.SegmentBytes || files != st.Segments {
 		t.Errorf("%d files with %d bytes, the ring says %+v", files, sum, st)
 	}
-	oldest := compacted(t, r, 1)
+	oldest := wantCompacted(t, r, 1)
 	if oldest != st.Oldest || oldest < 2 {
 		t.Errorf("compacted up to %d: %+v", oldest, st)
 	}
-	mustFollow(t, r, Cursor{Index: oldest}, last)
+	mustReadAndVerify(t, r, Cursor{Index: oldest}, last)
 	if got := r.Stats(); got.Compacted != 1 || got.SegmentsFailed != 0 {
 		t.Errorf("counted %+v", got)
 	}
 }
 
-// TestAllThereIs: a reader of the oldest events gets those that are the oldest when it
+// TestStreamAllStartsAtOldestOnFirstRead: a reader of the oldest events gets those that are the oldest when it
 // reads.
-func TestAllThereIs(t *testing.T) {
-	cfg := small(t)
+func TestStreamAllStartsAtOldestOnFirstRead(t *testing.T) {
+	cfg := smallConfig(t)
 	cfg.Dir = ""
-	r := open(t, cfg)
-	fill(r, 1, 10)
+	r := openRing(t, cfg)
+	appendEntries(r, 1, 10)
 	s := r.StreamAll(Filter{})
 	defer s.Close()
-	fill(r, 11, 4000)
+	appendEntries(r, 11, 4000)
 	if err := s.More(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -179,26 +179,26 @@ func TestAllThereIs(t *testing.T) {
 }
 
 func TestMemoryOnly(t *testing.T) {
-	cfg := small(t)
+	cfg := smallConfig(t)
 	cfg.Dir = ""
-	r := open(t, cfg)
-	fill(r, 1, 4000)
+	r := openRing(t, cfg)
+	appendEntries(r, 1, 4000)
 	mustFlush(t, r)
-	oldest := compacted(t, r, 1)
-	mustFollow(t, r, Cursor{Index: oldest}, 4000)
+	oldest := wantCompacted(t, r, 1)
+	mustReadAndVerify(t, r, Cursor{Index: oldest}, 4000)
 	r.Close()
-	if _, err := follow(t, r, Cursor{Index: 4001}, 4001); !errors.Is(err, ErrClosed) {
+	if _, err := readAndVerify(t, r, Cursor{Index: 4001}, 4001); !errors.Is(err, ErrClosed) {
 		t.Errorf("a closed ring: %v", err)
 	}
 }
 
-// bytesOf returns the records of all entries up to to, as they are kept.
-func bytesOf(t *testing.T, r *Ring, to uint64) []byte {
+// readRecords returns the records of all entries up to to, as they are kept.
+func readRecords(t *testing.T, r *Ring, to uint64) []byte {
 	t.Helper()
 	var all []byte
-	x := reader{ring: r, next: 1}
+	x := pageReader{ring: r, nextIndex: 1}
 	defer x.closeFile()
-	for x.next <= to {
+	for x.nextIndex <= to {
 		p, err := x.read(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -208,56 +208,56 @@ func bytesOf(t *testing.T, r *Ring, to uint64) []byte {
 	return all
 }
 
-// TestRestart: what the log brings again is not kept twice, and what a crash took
+// TestReplayAfterRestartAddsNoDuplicates: what the log brings again is not kept twice, and what a crash took
 // comes back from it.
-func TestRestart(t *testing.T) {
-	cfg := small(t)
-	whole := open(t, small(t))
-	fill(whole, 1, 3000)
-	want := bytesOf(t, whole, 3000)
+func TestReplayAfterRestartAddsNoDuplicates(t *testing.T) {
+	cfg := smallConfig(t)
+	whole := openRing(t, smallConfig(t))
+	appendEntries(whole, 1, 3000)
+	want := readRecords(t, whole, 3000)
 	for replayFrom := range map[uint64]bool{1: true, 900: true, 1001: true} {
 		cfg.Dir = filepath.Join(t.TempDir(), "events")
-		r := open(t, cfg)
-		fill(r, 1, 1000)
+		r := openRing(t, cfg)
+		appendEntries(r, 1, 1000)
 		r.Close()
-		r = open(t, cfg)
+		r = openRing(t, cfg)
 		if oldest, last := r.Range(); oldest != 1 || last != 1000 || !r.HasEntry(1000) || r.HasEntry(1001) {
 			t.Fatalf("opened with %d to %d", oldest, last)
 		}
 		r.SkipTo(replayFrom - 1) // the snapshot from which the log goes on
-		fill(r, replayFrom, 3000)
-		mustFollow(t, r, Cursor{}, 3000)
-		if got := bytesOf(t, r, 3000); !bytes.Equal(got, want) {
+		appendEntries(r, replayFrom, 3000)
+		mustReadAndVerify(t, r, Cursor{}, 3000)
+		if got := readRecords(t, r, 3000); !bytes.Equal(got, want) {
 			t.Errorf("replayed from %d, the ring has other bytes", replayFrom)
 		}
 		r.Close()
 	}
 }
 
-// TestJump: a table from elsewhere compacts everything before it, on disk, too.
-func TestJump(t *testing.T) {
-	cfg := small(t)
-	r := open(t, cfg)
-	fill(r, 1, 1000)
+// TestSkipToCompactsEarlierEvents: a table from elsewhere compacts everything before it, on disk, too.
+func TestSkipToCompactsEarlierEvents(t *testing.T) {
+	cfg := smallConfig(t)
+	r := openRing(t, cfg)
+	appendEntries(r, 1, 1000)
 	mustFlush(t, r)
 	waits := make(chan error, 1)
-	go func() { _, err := follow(t, r, Cursor{Index: 1001}, 1001); waits <- err }()
+	go func() { _, err := readAndVerify(t, r, Cursor{Index: 1001}, 1001); waits <- err }()
 	r.SkipTo(2000) // it may wait already, or not yet
 	if err := <-waits; err == nil {
 		t.Error("a reader did not hear of the gap")
 	}
-	if oldest := compacted(t, r, 999); oldest != 2001 {
+	if oldest := wantCompacted(t, r, 999); oldest != 2001 {
 		t.Errorf("compacted up to %d", oldest)
 	}
-	fill(r, 2001, 2100)
+	appendEntries(r, 2001, 2100)
 	r.Close()
-	r = open(t, cfg)
+	r = openRing(t, cfg)
 	if oldest, last := r.Range(); oldest != 2001 || last != 2100 {
 		t.Errorf("opened with %d to %d", oldest, last)
 	}
-	mustFollow(t, r, Cursor{Index: 2001}, 2100)
+	mustReadAndVerify(t, r, Cursor{Index: 2001}, 2100)
 	r.SkipTo(2050) // an older snapshot: it is known what led there
-	mustFollow(t, r, Cursor{Index: 2001}, 2100)
+	mustReadAndVerify(t, r, Cursor{Index: 2001}, 2100)
 }
 
 // TestTornTail cuts the newest segment at every place.
@@ -265,11 +265,11 @@ func TestTornTail(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	cfg := small(t)
-	r := open(t, cfg)
-	fill(r, 1, 20)
+	cfg := smallConfig(t)
+	r := openRing(t, cfg)
+	appendEntries(r, 1, 20)
 	mustFlush(t, r)
-	fill(r, 21, 40)
+	appendEntries(r, 21, 40)
 	r.Close()
 	path := segmentPath(cfg.Dir, 1)
 	good, err := os.ReadFile(path)
@@ -286,18 +286,18 @@ func TestTornTail(t *testing.T) {
 		if want := map[bool]uint64{true: 40, false: 20}[n == len(good)]; oldest != 1 || last != 0 && last != want {
 			t.Fatalf("cut at %d of %d: %d to %d", n, len(good), oldest, last)
 		}
-		fill(r, 1, 60)
-		mustFollow(t, r, Cursor{}, 60)
+		appendEntries(r, 1, 60)
+		mustReadAndVerify(t, r, Cursor{}, 60)
 		r.Close()
 	}
 }
 
-// TestDamage flips a bit in the middle of an old segment: what is before it, and in
+// TestCorruptSegmentIsCompacted flips a bit in the middle of an old segment: what is before it, and in
 // it, is compacted; the rest stays.
-func TestDamage(t *testing.T) {
-	cfg := small(t)
-	r := open(t, cfg)
-	fill(r, 1, 4000)
+func TestCorruptSegmentIsCompacted(t *testing.T) {
+	cfg := smallConfig(t)
+	r := openRing(t, cfg)
+	appendEntries(r, 1, 4000)
 	r.Close()
 	path := segmentPath(cfg.Dir, 1)
 	b, err := os.ReadFile(path)
@@ -310,29 +310,29 @@ func TestDamage(t *testing.T) {
 	}
 	reports := 0
 	cfg.OnCorruption = func(string, error) { reports++ }
-	r = open(t, cfg)
-	fill(r, 4001, 4100)
-	if _, err := follow(t, r, Cursor{}, 4100); !errors.As(err, new(*CompactedError)) {
+	r = openRing(t, cfg)
+	appendEntries(r, 4001, 4100)
+	if _, err := readAndVerify(t, r, Cursor{}, 4100); !errors.As(err, new(*CompactedError)) {
 		t.Fatalf("through the damage: %v", err)
 	}
 	if reports != 1 {
 		t.Errorf("the damage was reported %d times, want once", reports)
 	}
 	oldest, _ := r.Range()
-	mustFollow(t, r, Cursor{Index: oldest}, 4100)
+	mustReadAndVerify(t, r, Cursor{Index: oldest}, 4100)
 	r.Close()
-	r = open(t, cfg)
-	mustFollow(t, r, Cursor{Index: oldest}, 4100)
+	r = openRing(t, cfg)
+	mustReadAndVerify(t, r, Cursor{Index: oldest}, 4100)
 }
 
-// TestForeignSegments: those of another master, or of another version, are dropped.
-func TestForeignSegments(t *testing.T) {
-	cfg := small(t)
-	r := open(t, cfg)
-	fill(r, 1, 100)
+// TestSegmentsOfOtherOwnerAreDropped: those of another master, or of another version, are dropped.
+func TestSegmentsOfOtherOwnerAreDropped(t *testing.T) {
+	cfg := smallConfig(t)
+	r := openRing(t, cfg)
+	appendEntries(r, 1, 100)
 	r.Close()
 	cfg.Owner = "c/n2"
-	r = open(t, cfg)
+	r = openRing(t, cfg)
 	if oldest, last := r.Range(); oldest != 1 || last != 0 {
 		t.Errorf("opened with %d to %d", oldest, last)
 	}
@@ -344,16 +344,16 @@ func TestForeignSegments(t *testing.T) {
 	if err := os.WriteFile(cfg.Dir, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	r = open(t, cfg)
-	fill(r, 1, 100)
-	mustFollow(t, r, Cursor{Index: 1}, 100)
+	r = openRing(t, cfg)
+	appendEntries(r, 1, 100)
+	mustReadAndVerify(t, r, Cursor{Index: 1}, 100)
 }
 
-// TestReadersOfAllSpeeds appends while some read; none misses anything unless told.
-func TestReadersOfAllSpeeds(t *testing.T) {
-	cfg := small(t)
+// TestConcurrentReadersMissNoEvents appends while some read; none misses anything unless told.
+func TestConcurrentReadersMissNoEvents(t *testing.T) {
+	cfg := smallConfig(t)
 	cfg.DiskBytes = 512 << 10
-	r := open(t, cfg)
+	r := openRing(t, cfg)
 	const last = 20_000
 	var wg sync.WaitGroup
 	for k := range 4 {
@@ -361,7 +361,7 @@ func TestReadersOfAllSpeeds(t *testing.T) {
 			from := Cursor{}
 			for from.Index <= last {
 				to := min(from.Index+uint64(1+k*997), last)
-				_, err := follow(t, r, from, to)
+				_, err := readAndVerify(t, r, from, to)
 				if gone, ok := errors.AsType[*CompactedError](err); ok {
 					to, err = gone.Oldest-1, nil
 				}
@@ -373,12 +373,12 @@ func TestReadersOfAllSpeeds(t *testing.T) {
 			}
 		})
 	}
-	fill(r, 1, last)
+	appendEntries(r, 1, last)
 	wg.Wait()
 }
 
 func TestFilter(t *testing.T) {
-	r := open(t, small(t))
+	r := openRing(t, smallConfig(t))
 	var enc Encoder
 	enc.Begin(1, 1, 1)
 	for i := range uint64(10) {

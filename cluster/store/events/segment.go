@@ -18,8 +18,8 @@ import (
 // off when the ring opens.
 
 const (
-	segmentSuffix = ".events"
-	markEvery     = 64 << 10
+	segmentSuffix     = ".events"
+	indexSpacingBytes = 64 << 10
 )
 
 // Format is the format of the ring's files.
@@ -27,18 +27,18 @@ var Format = format.Format{Magic: "taskraft-events\n", Version: 1}
 
 // segment is a file of the ring. Ring.mu guards what changes.
 type segment struct {
-	path  string
-	from  uint64 // first entry that it covers
-	to    uint64
-	begin int64  // where the first block is
-	size  int64  // of what readers may see
-	marks []mark // places of some blocks, from the first on; nil: not looked for yet
+	path         string
+	from         uint64 // first entry that it covers
+	to           uint64
+	firstBlockAt int64         // where the first block is
+	size         int64         // of what readers may see
+	index        []blockOffset // places of some blocks, from the first on; nil: not looked for yet
 
 	replacing bool // its file may have other contents by now
 }
 
-// mark is where the block that begins with an entry is.
-type mark struct {
+// blockOffset is where the block that begins with an entry is.
+type blockOffset struct {
 	from   uint64
 	offset int64
 }
@@ -47,8 +47,8 @@ func segmentPath(dir string, from uint64) string {
 	return filepath.Join(dir, fmt.Sprintf("%020d%s", from, segmentSuffix))
 }
 
-// segmentFrom reads the first entry out of a file's name.
-func segmentFrom(name string) (uint64, bool) {
+// parseSegmentName reads the first entry out of a file's name.
+func parseSegmentName(name string) (uint64, bool) {
 	digits, ok := strings.CutSuffix(name, segmentSuffix)
 	from, err := strconv.ParseUint(digits, 10, 64)
 	return from, ok && err == nil && len(digits) == 20
@@ -72,35 +72,35 @@ func openSegment(path, owner string, from uint64) (*segment, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &segment{path: path, from: from, to: from - 1, begin: begin, size: info.Size()}, nil
+	return &segment{path: path, from: from, to: from - 1, firstBlockAt: begin, size: info.Size()}, nil
 }
 
 // scan reads all blocks up to the end of the file, or the first that is not whole or
 // does not follow the one before. It returns the last entry and where its block ends.
-func (g *segment) scan(f io.ReaderAt, size int64) (to uint64, end int64, marks []mark, err error) {
-	to = g.from - 1
-	end, err = format.Scan(f, g.begin, size, func(offset int64, k *format.Block) bool {
+func (seg *segment) scan(f io.ReaderAt, size int64) (to uint64, end int64, offsets []blockOffset, err error) {
+	to = seg.from - 1
+	end, err = format.Scan(f, seg.firstBlockAt, size, func(offset int64, k *format.Block) bool {
 		if k.From != to+1 || k.To < to {
 			return false
 		}
-		marks, to = addMark(marks, k.From, offset), k.To
+		offsets, to = addToIndex(offsets, k.From, offset), k.To
 		return true
 	})
 	if errors.Is(err, format.ErrDamaged) {
 		err = nil
 	}
-	return to, end, marks, err
+	return to, end, offsets, err
 }
 
-// addMark notes where a block is, unless one shortly before is noted.
-func addMark(marks []mark, from uint64, offset int64) []mark {
-	if n := len(marks); n > 0 && offset-marks[n-1].offset < markEvery {
-		return marks
+// addToIndex notes where a block is, unless one shortly before is noted.
+func addToIndex(offsets []blockOffset, from uint64, offset int64) []blockOffset {
+	if n := len(offsets); n > 0 && offset-offsets[n-1].offset < indexSpacingBytes {
+		return offsets
 	}
-	return append(marks, mark{from, offset})
+	return append(offsets, blockOffset{from, offset})
 }
 
-// near returns a place at or before the block of an entry.
-func near(marks []mark, index uint64) int64 {
-	return marks[max(sort.Search(len(marks), func(i int) bool { return marks[i].from > index })-1, 0)].offset
+// seekOffset returns a place at or before the block of an entry.
+func seekOffset(offsets []blockOffset, index uint64) int64 {
+	return offsets[max(sort.Search(len(offsets), func(i int) bool { return offsets[i].from > index })-1, 0)].offset
 }

@@ -18,7 +18,7 @@ func BenchmarkStoreLogs(b *testing.B) {
 				b.Fatal(err)
 			}
 			b.Cleanup(func() { s.Close() })
-			storeLogs(b, s, n)
+			benchStoreLogs(b, s, n)
 		})
 		b.Run(fmt.Sprintf("boltdb/%d", n), func(b *testing.B) {
 			db, err := openBolt(filepath.Join(b.TempDir(), "raft.db"))
@@ -26,12 +26,12 @@ func BenchmarkStoreLogs(b *testing.B) {
 				b.Fatal(err)
 			}
 			b.Cleanup(func() { db.Close() })
-			storeLogs(b, db, n)
+			benchStoreLogs(b, db, n)
 		})
 	}
 }
 
-func storeLogs(b *testing.B, s raft.LogStore, n int) {
+func benchStoreLogs(b *testing.B, s raft.LogStore, n int) {
 	data := make([]byte, 256)
 	logs := make([]*raft.Log, n)
 	next := uint64(1)
@@ -55,7 +55,7 @@ func BenchmarkGetLog(b *testing.B) {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { s.Close() })
-	fill(b, s, 1, 10_000, 256)
+	storeEntries(b, s, 1, 10_000, 256)
 	for _, bm := range []struct {
 		name  string
 		index uint64
@@ -79,7 +79,7 @@ func BenchmarkInspect(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	fill(b, s, 1, 100_000, 256)
+	storeEntries(b, s, 1, 100_000, 256)
 	if err := s.Close(); err != nil {
 		b.Fatal(err)
 	}

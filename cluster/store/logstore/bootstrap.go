@@ -10,15 +10,15 @@ import (
 // checkOwner compares the file's owner with the directory's identity. The
 // identity adopts a cluster first, then the file is stamped, then it gets its
 // first state; so only an empty file may be without a stamp.
-func (s *Store) checkOwner(f *found) error {
+func (s *Store) checkOwner(f *inspectResult) error {
 	owner, want := string(f.stable[string(keyOwner)]), s.cfg.Owner
-	_, kept := f.stable[string(keyLog)]
-	empty := s.span.empty() && (len(f.stable) == 0 || kept && len(f.stable) == 1)
+	_, hasKind := f.stable[string(keyBackend)]
+	empty := s.span.empty() && (len(f.stable) == 0 || hasKind && len(f.stable) == 1)
 	switch {
 	case owner == want && (want != "" || empty):
 		return nil
 	case empty:
-		err := protect(func() error { return s.db.Set(keyOwner, addValueChecksum(keyOwner, []byte(want))) })
+		err := recoverAsError(func() error { return s.db.Set(keyOwner, addValueChecksum(keyOwner, []byte(want))) })
 		if err != nil {
 			return diskError(s.cfg.Path, "store owner: %w", err)
 		}
@@ -92,7 +92,7 @@ func (s *Store) DropSuperseded(index, term uint64) (bool, error) {
 	case last == 0 || first == index+1:
 		return false, nil
 	case first > index+1:
-		return false, lostError(s.cfg.Path, "the log begins at entry %d and the newest snapshot ends at %d, entries in between are lost",
+		return false, dataLostError(s.cfg.Path, "the log begins at entry %d and the newest snapshot ends at %d, entries in between are lost",
 			first, index)
 	case last >= index:
 		var l raft.Log

@@ -11,16 +11,16 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// node is what raft.BootstrapCluster and raft.NewRaft want besides a store.
-type node struct {
+// raftDeps is what raft.BootstrapCluster and raft.NewRaft want besides a store.
+type raftDeps struct {
 	conf   *raft.Config
 	snaps  *raft.InmemSnapshotStore
 	trans  *raft.InmemTransport
 	config raft.Configuration
 }
 
-func newNode() *node {
-	n := &node{conf: raft.DefaultConfig(), snaps: raft.NewInmemSnapshotStore()}
+func newRaftDeps() *raftDeps {
+	n := &raftDeps{conf: raft.DefaultConfig(), snaps: raft.NewInmemSnapshotStore()}
 	n.conf.LocalID = "n1/x"
 	n.conf.HeartbeatTimeout, n.conf.ElectionTimeout = 50*time.Millisecond, 50*time.Millisecond
 	n.conf.LeaderLeaseTimeout = 50 * time.Millisecond
@@ -31,7 +31,7 @@ func newNode() *node {
 	return n
 }
 
-func (n *node) bootstrap(t *testing.T, s *Store) {
+func (n *raftDeps) bootstrap(t *testing.T, s *Store) {
 	t.Helper()
 	if err := s.Bootstrap(n.conf, n.snaps, n.trans, n.config); err != nil {
 		t.Fatal(err)
@@ -41,7 +41,7 @@ func (n *node) bootstrap(t *testing.T, s *Store) {
 func TestBootstrap(t *testing.T) { eachKind(t, testBootstrap) }
 
 func testBootstrap(t *testing.T) {
-	n, s := newNode(), owned(t, Config{})
+	n, s := newRaftDeps(), openOwned(t, Config{})
 	for range 3 { // only the first does something
 		n.bootstrap(t, s)
 		last, _ := s.LastIndex()
@@ -57,7 +57,7 @@ func testBootstrap(t *testing.T) {
 func TestBootstrapInterrupted(t *testing.T) { eachKind(t, testBootstrapInterrupted) }
 
 func testBootstrapInterrupted(t *testing.T) {
-	n, s := newNode(), owned(t, Config{})
+	n, s := newRaftDeps(), openOwned(t, Config{})
 	if err := s.SetUint64(keyCurrentTerm, 1); err != nil {
 		t.Fatal(err)
 	}
@@ -68,15 +68,15 @@ func testBootstrapInterrupted(t *testing.T) {
 	}
 }
 
-// TestBootstrapNever on a node with any state.
-func TestBootstrapNever(t *testing.T) { eachKind(t, testBootstrapNever) }
+// TestBootstrapSkipsNodeWithState on a node with any state.
+func TestBootstrapSkipsNodeWithState(t *testing.T) { eachKind(t, testBootstrapSkips) }
 
-func testBootstrapNever(t *testing.T) {
-	for name, state := range map[string]func(n *node, s *Store){
-		"term":  func(_ *node, s *Store) { s.SetUint64(keyCurrentTerm, 2) },
-		"vote":  func(_ *node, s *Store) { vote(t, s, 1, "n2/y") },
-		"entry": func(_ *node, s *Store) { fill(t, s, 5, 5, 1) },
-		"snapshot": func(n *node, _ *Store) {
+func testBootstrapSkips(t *testing.T) {
+	for name, state := range map[string]func(n *raftDeps, s *Store){
+		"term":  func(_ *raftDeps, s *Store) { s.SetUint64(keyCurrentTerm, 2) },
+		"vote":  func(_ *raftDeps, s *Store) { storeVote(t, s, 1, "n2/y") },
+		"entry": func(_ *raftDeps, s *Store) { storeEntries(t, s, 5, 5, 1) },
+		"snapshot": func(n *raftDeps, _ *Store) {
 			sink, err := n.snaps.Create(1, 10, 1, n.config, 1, n.trans)
 			if err != nil {
 				t.Fatal(err)
@@ -85,7 +85,7 @@ func testBootstrapNever(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n, s := newNode(), owned(t, Config{})
+			n, s := newRaftDeps(), openOwned(t, Config{})
 			state(n, s)
 			before, _ := s.LastIndex()
 			n.bootstrap(t, s)
@@ -96,15 +96,15 @@ func testBootstrapNever(t *testing.T) {
 	}
 }
 
-// TestRaft runs Raft itself on the store, through two lives.
-func TestRaft(t *testing.T) { eachKind(t, testRaft) }
+// TestRaftRunsOnStore runs Raft itself on the store, through two lives.
+func TestRaftRunsOnStore(t *testing.T) { eachKind(t, testRaftRunsOnStore) }
 
-func testRaft(t *testing.T) {
-	n, s := newNode(), owned(t, Config{})
+func testRaftRunsOnStore(t *testing.T) {
+	n, s := newRaftDeps(), openOwned(t, Config{})
 	n.bootstrap(t, s)
 	want := 0
 	for range 2 {
-		fsm := &counter{}
+		fsm := &countingFSM{}
 		leads := make(chan bool, 4)
 		n.conf.NotifyCh = leads
 		r, err := raft.NewRaft(n.conf, fsm, s, s, n.snaps, n.trans)
@@ -130,11 +130,11 @@ func testRaft(t *testing.T) {
 	}
 }
 
-type counter struct{ n int }
+type countingFSM struct{ n int }
 
-func (c *counter) Apply(*raft.Log) any                 { c.n++; return nil }
-func (c *counter) Snapshot() (raft.FSMSnapshot, error) { return nil, io.EOF }
-func (c *counter) Restore(r io.ReadCloser) error       { return r.Close() }
+func (c *countingFSM) Apply(*raft.Log) any                 { c.n++; return nil }
+func (c *countingFSM) Snapshot() (raft.FSMSnapshot, error) { return nil, io.EOF }
+func (c *countingFSM) Restore(r io.ReadCloser) error       { return r.Close() }
 
 func TestOwner(t *testing.T) { eachKind(t, testOwner) }
 
@@ -184,9 +184,9 @@ func testDropSuperseded(t *testing.T) {
 		{"snapshots lost", 52, 100, 0, 0, false, "begins at entry 52 and the newest snapshot ends at 0"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			s := owned(t, Config{})
+			s := openOwned(t, Config{})
 			if tt.hi > 0 {
-				fill(t, s, tt.lo, tt.hi, 10)
+				storeEntries(t, s, tt.lo, tt.hi, 10)
 			}
 			dropped, err := s.DropSuperseded(tt.index, tt.term)
 			if tt.err != "" {

@@ -6,10 +6,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// cache holds the newest entries, contiguous, within two bounds. It copies the
+// entryCache holds the newest entries, contiguous, within two bounds. It copies the
 // raft.Log values (not their data): a pointer into Raft's futures would keep
 // them and their responses alive.
-type cache struct {
+type entryCache struct {
 	mu       sync.RWMutex
 	slots    []raft.Log // entry i is in slot i % len
 	first    uint64
@@ -18,13 +18,13 @@ type cache struct {
 	maxBytes int
 }
 
-func newCache(entries, bytes int) *cache {
-	return &cache{slots: make([]raft.Log, entries), maxBytes: bytes}
+func newEntryCache(entries, bytes int) *entryCache {
+	return &entryCache{slots: make([]raft.Log, entries), maxBytes: bytes}
 }
 
-func (c *cache) slot(index uint64) *raft.Log { return &c.slots[index%uint64(len(c.slots))] }
+func (c *entryCache) slot(index uint64) *raft.Log { return &c.slots[index%uint64(len(c.slots))] }
 
-func (c *cache) get(index uint64, out *raft.Log) bool {
+func (c *entryCache) get(index uint64, out *raft.Log) bool {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	if index < c.first || index-c.first >= uint64(c.count) {
@@ -34,7 +34,7 @@ func (c *cache) get(index uint64, out *raft.Log) bool {
 	return true
 }
 
-func (c *cache) add(logs []*raft.Log) {
+func (c *entryCache) add(logs []*raft.Log) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, l := range logs {
@@ -58,20 +58,20 @@ func (c *cache) add(logs []*raft.Log) {
 }
 
 // evict empties the slot of the first or the last entry.
-func (c *cache) evict(index uint64) {
+func (c *entryCache) evict(index uint64) {
 	c.bytes -= int(entrySize(c.slot(index)))
 	*c.slot(index) = raft.Log{}
 	c.count--
 }
 
-func (c *cache) clear() {
+func (c *entryCache) clear() {
 	for c.count > 0 {
 		c.evict(c.first + uint64(c.count) - 1)
 	}
 }
 
 // dropThrough forgets the entries up to and including index.
-func (c *cache) dropThrough(index uint64) {
+func (c *entryCache) dropThrough(index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for c.count > 0 && c.first <= index {
@@ -81,7 +81,7 @@ func (c *cache) dropThrough(index uint64) {
 }
 
 // dropFrom forgets the entries from index on.
-func (c *cache) dropFrom(index uint64) {
+func (c *entryCache) dropFrom(index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for c.count > 0 && c.first+uint64(c.count)-1 >= index {

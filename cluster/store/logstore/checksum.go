@@ -16,20 +16,20 @@ import (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // An entry's checksum is in the last checksumSize bytes of its Extensions:
-// checksumMark, then the CRC32C (big-endian) of index, term, type, the length and bytes
+// checksumTag, then the CRC32C (big-endian) of index, term, type, the length and bytes
 // of what other middleware put before it, and data. Raft replicates Extensions with the
 // entry, so the CRC made by the leader is the one that each follower checks: damage in
 // memory or on the way is seen too, not only on disk.
 const checksumSize = 8
 
-var checksumMark = [4]byte{'t', 'k', 'c', '1'}
+var checksumTag = [4]byte{'t', 'k', 'c', '1'}
 
 var errNoChecksum = errors.New("no checksum")
 
 // splitChecksum returns the middleware's part of the extensions and the CRC.
 func splitChecksum(ext []byte) (rest []byte, crc uint32, ok bool) {
 	n := len(ext) - checksumSize
-	if n < 0 || !bytes.Equal(ext[n:n+4], checksumMark[:]) {
+	if n < 0 || !bytes.Equal(ext[n:n+4], checksumTag[:]) {
 		return ext, 0, false
 	}
 	return ext[:n], binary.BigEndian.Uint32(ext[n+4:]), true
@@ -55,7 +55,7 @@ func addChecksum(l *raft.Log, buf []byte) {
 	if len(l.Extensions) > 0 {
 		ext = slices.Clone(l.Extensions)
 	}
-	ext = append(ext, checksumMark[:]...)
+	ext = append(ext, checksumTag[:]...)
 	l.Extensions = binary.BigEndian.AppendUint32(ext, crc)
 }
 
@@ -82,13 +82,13 @@ func valueChecksum(key, value []byte) uint32 {
 	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, value)
 }
 
-// openValue returns a stable value without its CRC.
-func openValue(key, sealed []byte) ([]byte, error) {
-	n := len(sealed) - 4
+// verifyValue returns a stable value without its CRC.
+func verifyValue(key, withChecksum []byte) ([]byte, error) {
+	n := len(withChecksum) - 4
 	if n < 0 {
 		return nil, fmt.Errorf("stable value %q: %w", key, errNoChecksum)
 	}
-	value, stored := sealed[:n], binary.BigEndian.Uint32(sealed[n:])
+	value, stored := withChecksum[:n], binary.BigEndian.Uint32(withChecksum[n:])
 	if computed := valueChecksum(key, value); computed != stored {
 		return nil, fmt.Errorf("stable value %q checksum mismatch (stored %08x, computed %08x)", key, stored, computed)
 	}

@@ -23,10 +23,10 @@ func (s *Store) RaiseCommitted(index uint64) error {
 // Committed returns the index that RaiseCommitted remembered last.
 func (s *Store) Committed() (uint64, error) { return s.GetUint64(keyCommitted) }
 
-// keepCommitted returns an error if committed entries are to be deleted because a leader has
+// protectCommitted returns an error if committed entries are to be deleted because a leader has
 // others in their place. In a cluster whose disks keep what they have confirmed that never
 // happens. Raft then goes on without them, and asks again.
-func (s *Store) keepCommitted(from uint64) error {
+func (s *Store) protectCommitted(from uint64) error {
 	committed, err := s.GetUint64(keyCommitted)
 	if err != nil {
 		return err

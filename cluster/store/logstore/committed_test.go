@@ -20,7 +20,7 @@ func TestCommittedEntriesAreKept(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.cfg.Owner = "c1/n1/x"
-		fill(t, s, 1, 10, 8)
+		storeEntries(t, s, 1, 10, 8)
 		if err := s.DeleteRange(4, 10); err == nil {
 			t.Error("an applied entry was deleted")
 		}

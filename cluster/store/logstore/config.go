@@ -70,8 +70,8 @@ type Config struct {
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
 
-	// compactAbove replaces compactMinimum in tests.
-	compactAbove int64
+	// minCompactBytes replaces defaultMinCompactBytes in tests.
+	minCompactBytes int64
 }
 
 func (c *Config) setDefaults() {
@@ -120,7 +120,7 @@ func (c *Config) setDefaults() {
 	if c.Logger == nil {
 		c.Logger = slog.Default()
 	}
-	if c.compactAbove == 0 {
-		c.compactAbove = compactMinimum
+	if c.minCompactBytes == 0 {
+		c.minCompactBytes = defaultMinCompactBytes
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// flip changes one bit of every place in the file that holds text.
-func flip(t testing.TB, path, text string) {
+// flipBitAtText changes one bit of every place in the file that holds text.
+func flipBitAtText(t testing.TB, path, text string) {
 	t.Helper()
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -45,17 +45,17 @@ func flip(t testing.TB, path, text string) {
 
 // damaged returns the configuration of a closed store with 3,000 entries and a
 // vote, of which entry 2,000 holds marker.
-const marker = "<the entry that will be damaged>"
+const markerText = "<the entry that will be damaged>"
 
-func damaged(t testing.TB) Config {
+func populatedBoltConfig(t testing.TB) Config {
 	t.Helper()
-	s := owned(t, Config{Kind: Bolt})
-	fill(t, s, 1, 1999, 100)
-	if err := s.StoreLog(&raft.Log{Index: 2000, Term: 2, Data: []byte(marker)}); err != nil {
+	s := openOwned(t, Config{Kind: Bolt})
+	storeEntries(t, s, 1, 1999, 100)
+	if err := s.StoreLog(&raft.Log{Index: 2000, Term: 2, Data: []byte(markerText)}); err != nil {
 		t.Fatal(err)
 	}
-	fill(t, s, 2001, 3000, 100)
-	vote(t, s, 5, "n1/aa")
+	storeEntries(t, s, 2001, 3000, 100)
+	storeVote(t, s, 5, "n1/aa")
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -124,28 +124,28 @@ func TestBadInput(t *testing.T) {
 			}
 		}, datadir.Disk, []string{"not a file"}},
 		{"B07/free list of another program", saveFreelist, datadir.Disk, []string{"written by another program"}},
-		{"B07/a bucket too many", inBolt(func(tx *bbolt.Tx) error { _, err := tx.CreateBucket([]byte("more")); return err }), datadir.Disk, []string{`unexpected bucket "more"`}},
-		{"B07/a bucket too few", inBolt(func(tx *bbolt.Tx) error { return tx.DeleteBucket([]byte("conf")) }), datadir.Disk, []string{"1 buckets"}},
-		{"B08/entry", func(t *testing.T, path string) { flip(t, path, marker) }, datadir.Disk, []string{"entry 2000 checksum mismatch (stored ", ", computed ", "damaged"}},
-		{"B08/vote", func(t *testing.T, path string) { flip(t, path, "n1/aa") }, datadir.Disk, []string{`"LastVote" checksum mismatch`}},
-		{"B08/hole", inBolt(func(tx *bbolt.Tx) error { return tx.Bucket([]byte("logs")).Delete(key(1234)) }), datadir.Disk, []string{"entry 1234 is missing, after 1233 comes 1235"}},
-		{"B08/entry under another index", inBolt(func(tx *bbolt.Tx) error {
+		{"B07/a bucket too many", editBolt(func(tx *bbolt.Tx) error { _, err := tx.CreateBucket([]byte("more")); return err }), datadir.Disk, []string{`unexpected bucket "more"`}},
+		{"B07/a bucket too few", editBolt(func(tx *bbolt.Tx) error { return tx.DeleteBucket([]byte("conf")) }), datadir.Disk, []string{"1 buckets"}},
+		{"B08/entry", func(t *testing.T, path string) { flipBitAtText(t, path, markerText) }, datadir.Disk, []string{"entry 2000 checksum mismatch (stored ", ", computed ", "damaged"}},
+		{"B08/vote", func(t *testing.T, path string) { flipBitAtText(t, path, "n1/aa") }, datadir.Disk, []string{`"LastVote" checksum mismatch`}},
+		{"B08/hole", editBolt(func(tx *bbolt.Tx) error { return tx.Bucket([]byte("logs")).Delete(indexKey(1234)) }), datadir.Disk, []string{"entry 1234 is missing, after 1233 comes 1235"}},
+		{"B08/entry under another index", editBolt(func(tx *bbolt.Tx) error {
 			b := tx.Bucket([]byte("logs"))
-			return b.Put(key(3001), bytes.Clone(b.Get(key(3000))))
+			return b.Put(indexKey(3001), bytes.Clone(b.Get(indexKey(3000))))
 		}), datadir.Disk, []string{"entry 3001 says it is entry 3000"}},
-		{"B08/garbage for an entry", inBolt(func(tx *bbolt.Tx) error {
-			return tx.Bucket([]byte("logs")).Put(key(3001), []byte("\xdf\xff\xff\xff\xff garbage"))
+		{"B08/garbage for an entry", editBolt(func(tx *bbolt.Tx) error {
+			return tx.Bucket([]byte("logs")).Put(indexKey(3001), []byte("\xdf\xff\xff\xff\xff garbage"))
 		}), datadir.Disk, []string{"entry 3001"}},
-		{"B08/entry without checksum", inBolt(func(tx *bbolt.Tx) error {
-			return tx.Bucket([]byte("logs")).Put(key(3001), []byte("\x81\xa5Index\xcd\x0b\xb9"))
+		{"B08/entry without checksum", editBolt(func(tx *bbolt.Tx) error {
+			return tx.Bucket([]byte("logs")).Put(indexKey(3001), []byte("\x81\xa5Index\xcd\x0b\xb9"))
 		}), datadir.Disk, []string{"entry 3001: no checksum"}},
-		{"B11/another owner", inBolt(func(tx *bbolt.Tx) error {
+		{"B11/another owner", editBolt(func(tx *bbolt.Tx) error {
 			return tx.Bucket([]byte("conf")).Put(keyOwner, addValueChecksum(keyOwner, []byte("c2/n2/y")))
 		}), datadir.Identity, []string{"c1/n1/x", "c2/n2/y", "not from one directory"}},
-		{"B11/no owner", inBolt(func(tx *bbolt.Tx) error { return tx.Bucket([]byte("conf")).Delete(keyOwner) }), datadir.Identity, []string{"c1/n1/x"}},
+		{"B11/no owner", editBolt(func(tx *bbolt.Tx) error { return tx.Bucket([]byte("conf")).Delete(keyOwner) }), datadir.Identity, []string{"c1/n1/x"}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			cfg := damaged(t)
+			cfg := populatedBoltConfig(t)
 			row.spoil(t, cfg.Path)
 			s, err := Open(cfg)
 			if err == nil {
@@ -156,10 +156,10 @@ func TestBadInput(t *testing.T) {
 	}
 }
 
-func key(index uint64) []byte { return []byte{0, 0, 0, 0, 0, 0, byte(index >> 8), byte(index)} }
+func indexKey(index uint64) []byte { return []byte{0, 0, 0, 0, 0, 0, byte(index >> 8), byte(index)} }
 
-// inBolt changes a file behind the store's back.
-func inBolt(f func(tx *bbolt.Tx) error) func(*testing.T, string) {
+// editBolt changes a file behind the store's back.
+func editBolt(f func(tx *bbolt.Tx) error) func(*testing.T, string) {
 	return func(t *testing.T, path string) {
 		t.Helper()
 		db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoFreelistSync: true, Timeout: time.Second})
@@ -184,16 +184,16 @@ func saveFreelist(t *testing.T, path string) {
 	}
 }
 
-// TestRandomDamage flips bits all over the part of the file that is in use. Opening
+// TestRandomCorruptionIsRejectedOrHarmless flips bits all over the part of the file that is in use. Opening
 // must never panic, hang or crash: it refuses with an error, or what it accepts is
 // a log without holes whose entries are the ones that were stored.
-func TestRandomDamage(t *testing.T) {
-	cfg := damaged(t)
+func TestRandomCorruptionIsRejectedOrHarmless(t *testing.T) {
+	cfg := populatedBoltConfig(t)
 	good, err := os.ReadFile(cfg.Path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := openPages(bytes.NewReader(good), int64(len(good)))
+	p, err := newPageWalker(bytes.NewReader(good), int64(len(good)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -228,9 +228,9 @@ func TestRandomDamage(t *testing.T) {
 			if err := s.GetLog(i, &l); err != nil {
 				t.Fatal(err)
 			}
-			want := entry(i, 100)
+			want := makeEntry(i, 100)
 			if i == 2000 {
-				want = &raft.Log{Index: 2000, Term: 2, Data: []byte(marker)}
+				want = &raft.Log{Index: 2000, Term: 2, Data: []byte(markerText)}
 			}
 			if string(l.Data) != string(want.Data) || l.Term != want.Term || l.Type != want.Type {
 				t.Fatalf("round %d: entry %d is %+v", round, i, l)
@@ -246,44 +246,44 @@ func TestRandomDamage(t *testing.T) {
 	}
 }
 
-// TestDamageWhileRunning: an entry that rots under a running node is neither
+// TestCorruptEntryAtRuntimeIsFatal: an entry that rots under a running node is neither
 // served nor reported to Raft as an error.
-func TestDamageWhileRunning(t *testing.T) {
-	f := newFatal(t)
-	cfg := damaged(t)
+func TestCorruptEntryAtRuntimeIsFatal(t *testing.T) {
+	f := newFatalSpy(t)
+	cfg := populatedBoltConfig(t)
 	cfg.OnFatal = f.report
 	s := mustOpen(t, cfg)
-	flip(t, cfg.Path, marker)
+	flipBitAtText(t, cfg.Path, markerText)
 	var l raft.Log
 	if err := s.GetLog(1999, &l); err != nil {
 		t.Fatal(err)
 	}
-	f.blocks(func() error { return s.GetLog(2000, &l) }, s)
+	f.wantBlocksUntilClose(func() error { return s.GetLog(2000, &l) }, s)
 	wantError(t, f.wait(), datadir.Disk, "read entry 2000", "checksum mismatch")
 }
 
-// TestFaultWhileRunning: a file that shrinks under a running node (or a disk that
+// TestMmapFaultIsReportedAsFatal: a file that shrinks under a running node (or a disk that
 // does not give a page back) is a fault in bbolt's memory map, not the process's end.
-func TestFaultWhileRunning(t *testing.T) {
-	f := newFatal(t)
-	cfg := damaged(t)
+func TestMmapFaultIsReportedAsFatal(t *testing.T) {
+	f := newFatalSpy(t)
+	cfg := populatedBoltConfig(t)
 	cfg.OnFatal = f.report
 	s := mustOpen(t, cfg)
 	if err := os.Truncate(cfg.Path, 8192); err != nil {
 		t.Fatal(err)
 	}
-	f.blocks(func() error { return s.GetLog(2000, new(raft.Log)) }, s)
+	f.wantBlocksUntilClose(func() error { return s.GetLog(2000, new(raft.Log)) }, s)
 	wantError(t, f.wait(), datadir.Disk, "read entry 2000", "damaged file", "invalid memory address")
 }
 
 // FuzzPages: any bytes in the pages of a file never panic the walk.
 func FuzzPages(f *testing.F) {
-	cfg := damaged(f)
+	cfg := populatedBoltConfig(f)
 	good, err := os.ReadFile(cfg.Path)
 	if err != nil {
 		f.Fatal(err)
 	}
-	p, err := openPages(bytes.NewReader(good), int64(len(good)))
+	p, err := newPageWalker(bytes.NewReader(good), int64(len(good)))
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -293,7 +293,7 @@ func FuzzPages(f *testing.F) {
 	f.Fuzz(func(t *testing.T, at uint32, change []byte) {
 		bad := bytes.Clone(good)
 		copy(bad[int(at)%len(bad):], change)
-		p, err := openPages(bytes.NewReader(bad), int64(len(bad)))
+		p, err := newPageWalker(bytes.NewReader(bad), int64(len(bad)))
 		if err != nil {
 			return
 		}
@@ -301,13 +301,13 @@ func FuzzPages(f *testing.F) {
 			if !bucket {
 				return nil
 			}
-			return p.bucket(value, func([]byte, []byte, bool) error { return nil })
+			return p.walkBucket(value, func([]byte, []byte, bool) error { return nil })
 		})
 	})
 }
 
 func TestCheckStableFindsADeletedFile(t *testing.T) {
-	s := owned(t, Config{})
+	s := openOwned(t, Config{})
 	if err := os.Remove(s.cfg.Path); err != nil {
 		t.Fatal(err)
 	}

@@ -25,24 +25,24 @@ const (
 	Bolt Kind = "bolt" // in the file: two fdatasyncs per write
 )
 
-// keyLog holds the kind of the log and, behind a colon, the id of a WAL: without
+// keyBackend holds the kind of the log and, behind a colon, the id of a WAL: without
 // it a directory whose WAL is gone would look new.
-var keyLog = []byte("taskraft/log")
+var keyBackend = []byte("taskraft/log")
 
-// entries is where the log's entries are kept. StoreLogs and DeleteRange are
+// entryBackend is where the log's entries are kept. StoreLogs and DeleteRange are
 // durable when they return; one of DeleteRange's ends is an end of the log.
-type entries interface {
+type entryBackend interface {
 	StoreLogs(logs []*raft.Log) error
 	GetLog(index uint64, out *raft.Log) error
 	DeleteRange(lo, hi uint64) error
 }
 
-// segments is a WAL as the entries of a store.
-type segments struct{ log *wal.Log }
+// walBackend is a WAL as the entries of a store.
+type walBackend struct{ log *wal.Log }
 
-func (s segments) StoreLogs(logs []*raft.Log) error { return s.log.Append(logs) }
+func (s walBackend) StoreLogs(logs []*raft.Log) error { return s.log.Append(logs) }
 
-func (s segments) GetLog(index uint64, out *raft.Log) error {
+func (s walBackend) GetLog(index uint64, out *raft.Log) error {
 	found, err := s.log.Get(index, out)
 	if err == nil && !found {
 		return raft.ErrLogNotFound
@@ -50,16 +50,16 @@ func (s segments) GetLog(index uint64, out *raft.Log) error {
 	return err
 }
 
-func (s segments) DeleteRange(lo, hi uint64) error {
+func (s walBackend) DeleteRange(lo, hi uint64) error {
 	if hi == s.log.Last() {
 		return s.log.DropBack(lo)
 	}
 	return s.log.DropFront(hi)
 }
 
-// openEntries opens what keeps the entries, or decides it for a new file.
-func (s *Store) openEntries(f *found) error {
-	text := string(f.stable[string(keyLog)])
+// openBackend opens what keeps the entries, or decides it for a new file.
+func (s *Store) openBackend(f *inspectResult) error {
+	text := string(f.stable[string(keyBackend)])
 	kind, id, _ := strings.Cut(text, ":")
 	if text == "" && (!f.span.empty() || len(f.stable) > 0) {
 		kind = string(Bolt) // made before there was a choice
@@ -73,22 +73,22 @@ func (s *Store) openEntries(f *found) error {
 	case WAL:
 		return s.openWAL(id)
 	case "":
-		return s.newEntries()
+		return s.createBackend()
 	default:
 		return diskError(s.cfg.Path, "the log is kept by %q, which this version does not know: upgrade this node", kind)
 	}
 	s.useBolt(f.span)
-	s.config = f.config
+	s.configIndex = f.configIndex
 	return nil
 }
 
-// newEntries begins the log of a new file.
-func (s *Store) newEntries() error {
+// createBackend begins the log of a new file.
+func (s *Store) createBackend() error {
 	if s.cfg.Kind == Bolt {
-		if err := s.record(string(Bolt)); err != nil {
+		if err := s.saveBackendKind(string(Bolt)); err != nil {
 			return err
 		}
-		s.useBolt(span{})
+		s.useBolt(logSpan{})
 		return nil
 	}
 	id, err := wal.Identify(s.walPath()) // of a start that was cut off here
@@ -99,24 +99,24 @@ func (s *Store) newEntries() error {
 		return diskError(s.walPath(), "create log: %w", err)
 	}
 	text := hex.EncodeToString(id[:])
-	if err := s.record(string(WAL) + ":" + text); err != nil {
+	if err := s.saveBackendKind(string(WAL) + ":" + text); err != nil {
 		return err
 	}
 	return s.openWAL(text)
 }
 
-// record notes what keeps the entries.
-func (s *Store) record(text string) error {
-	err := protect(func() error { return s.db.Set(keyLog, addValueChecksum(keyLog, []byte(text))) })
+// saveBackendKind notes what keeps the entries.
+func (s *Store) saveBackendKind(text string) error {
+	err := recoverAsError(func() error { return s.db.Set(keyBackend, addValueChecksum(keyBackend, []byte(text))) })
 	if err != nil {
 		return diskError(s.cfg.Path, "record what keeps the entries: %w", err)
 	}
 	return nil
 }
 
-func (s *Store) useBolt(sp span) {
-	s.entries, s.span = s.db, sp
-	s.deleteEntries, s.deleteBytes = deleteEntries, deleteBytes
+func (s *Store) useBolt(sp logSpan) {
+	s.backend, s.span = s.db, sp
+	s.maxDeleteEntries, s.maxDeleteBytes = boltDeleteEntries, boltDeleteBytes
 }
 
 func (s *Store) walPath() string { return filepath.Join(filepath.Dir(s.cfg.Path), "wal") }
@@ -125,7 +125,7 @@ func (s *Store) walPath() string { return filepath.Join(filepath.Dir(s.cfg.Path)
 func (s *Store) openWAL(id string) error {
 	path := s.walPath()
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-		return lostError(path, "the log of %s is missing: data lost", s.cfg.Owner)
+		return dataLostError(path, "the log of %s is missing: data lost", s.cfg.Owner)
 	}
 	found, err := wal.Identify(path)
 	if err != nil {
@@ -138,45 +138,45 @@ func (s *Store) openWAL(id string) error {
 		if err := verifyChecksum(l); err != nil {
 			return fmt.Errorf("%w: %w", err, wal.ErrDamaged)
 		}
-		s.span.follow(l.Index, entrySize(l))
+		s.span.overwrite(l.Index, entrySize(l))
 		if l.Type == raft.LogConfiguration {
-			s.config = l.Index
+			s.configIndex = l.Index
 		}
 		return nil
 	})
 	if err != nil {
 		return diskError(path, "check log: %w", err)
 	}
-	s.span.keep(log.First(), log.Last())
+	s.span.trimTo(log.First(), log.Last())
 	if n := log.TornBytes(); n > 0 {
 		s.cfg.Logger.Warn("an unfinished write at the end of the log was dropped", "bytes", n)
 	}
 	log.SetDisk(s.cfg.Disk)
-	s.wal, s.entries = log, segments{log}
-	s.deleteEntries, s.deleteBytes = math.MaxUint64, math.MaxInt64 // a deletion is one frame
-	s.quiet = time.AfterFunc(time.Hour, s.mark)
-	s.quiet.Stop()
+	s.wal, s.backend = log, walBackend{log}
+	s.maxDeleteEntries, s.maxDeleteBytes = math.MaxUint64, math.MaxInt64 // a deletion is one frame
+	s.endMarkTimer = time.AfterFunc(time.Hour, s.writeEndMark)
+	s.endMarkTimer.Stop()
 	return nil
 }
 
-// markAfter is how long the log must be quiet before a mark follows its last
+// endMarkDelay is how long the log must be quiet before a mark follows its last
 // batch, which until then looks like a torn write if it is damaged.
-const markAfter = time.Second
+const endMarkDelay = time.Second
 
-// mark writes what tells damage to the last batch from a torn write.
-func (s *Store) mark() {
+// writeEndMark writes what tells damage to the last batch from a torn write.
+func (s *Store) writeEndMark() {
 	if s.guard.failed.Load() || s.guard.isClosed() {
 		return
 	}
 	_ = s.guard.write("mark the log's end", s.wal.Mark) // a failure stops the store
 }
 
-// closeEntries closes what is beside the file, with a mark at its end.
-func (s *Store) closeEntries() error {
+// closeWAL closes what is beside the file, with a mark at its end.
+func (s *Store) closeWAL() error {
 	if s.wal == nil {
 		return nil
 	}
-	s.quiet.Stop()
+	s.endMarkTimer.Stop()
 	if !s.guard.failed.Load() {
 		_ = s.guard.write("mark the log's end", s.wal.Mark) // a failure has been reported
 	}

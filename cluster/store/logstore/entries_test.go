@@ -11,17 +11,17 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// segmented returns the configuration of a closed store whose entries are in a
+// populatedWALConfig returns the configuration of a closed store whose entries are in a
 // WAL; entry 2,000 holds marker.
-func segmented(t *testing.T) Config {
+func populatedWALConfig(t *testing.T) Config {
 	t.Helper()
-	s := owned(t, Config{Kind: WAL})
-	fill(t, s, 1, 1999, 100)
-	if err := s.StoreLog(&raft.Log{Index: 2000, Term: 2, Data: []byte(marker)}); err != nil {
+	s := openOwned(t, Config{Kind: WAL})
+	storeEntries(t, s, 1, 1999, 100)
+	if err := s.StoreLog(&raft.Log{Index: 2000, Term: 2, Data: []byte(markerText)}); err != nil {
 		t.Fatal(err)
 	}
-	fill(t, s, 2001, 3000, 100)
-	vote(t, s, 5, "n1/aa")
+	storeEntries(t, s, 2001, 3000, 100)
+	storeVote(t, s, 5, "n1/aa")
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -45,16 +45,16 @@ func TestBadSegments(t *testing.T) {
 		{"B07/0 bytes", func(t *testing.T, cfg Config) { os.Truncate(firstSegment(cfg), 0) }, datadir.Disk, []string{"truncated", "damaged"}},
 		{"B07/half", func(t *testing.T, cfg Config) { os.Truncate(firstSegment(cfg), 100_000) }, datadir.Disk, []string{"100000 bytes instead of", "damaged"}},
 		{"B07/text", func(t *testing.T, cfg Config) { os.WriteFile(firstSegment(cfg), make([]byte, 200), 0o600) }, datadir.Disk, []string{"not a log segment", "damaged"}},
-		{"B08/entry", func(t *testing.T, cfg Config) { flip(t, firstSegment(cfg), marker) }, datadir.Disk, []string{"does not check", "damaged"}},
+		{"B08/entry", func(t *testing.T, cfg Config) { flipBitAtText(t, firstSegment(cfg), markerText) }, datadir.Disk, []string{"does not check", "damaged"}},
 		{"B11/another log", func(t *testing.T, cfg Config) {
-			other := segmented(t)
+			other := populatedWALConfig(t)
 			if err := errors.Join(os.RemoveAll(filepath.Dir(firstSegment(cfg))), os.Rename(filepath.Dir(firstSegment(other)), filepath.Dir(firstSegment(cfg)))); err != nil {
 				t.Fatal(err)
 			}
 		}, datadir.Identity, []string{"not from one directory"}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			cfg := segmented(t)
+			cfg := populatedWALConfig(t)
 			row.spoil(t, cfg)
 			s, err := Open(cfg)
 			if err == nil {
@@ -65,14 +65,14 @@ func TestBadSegments(t *testing.T) {
 	}
 }
 
-// TestKindStays: a directory keeps what it was made with, and says so when asked
+// TestBackendKindCannotChange: a directory keeps what it was made with, and says so when asked
 // for the other.
-func TestKindStays(t *testing.T) {
+func TestBackendKindCannotChange(t *testing.T) {
 	for _, kind := range []Kind{WAL, Bolt} {
 		t.Run(string(kind), func(t *testing.T) {
 			other := map[Kind]Kind{WAL: Bolt, Bolt: WAL}[kind]
-			s := owned(t, Config{Kind: kind})
-			fill(t, s, 1, 10, 50)
+			s := openOwned(t, Config{Kind: kind})
+			storeEntries(t, s, 1, 10, 50)
 			if err := s.Close(); err != nil {
 				t.Fatal(err)
 			}
@@ -94,18 +94,18 @@ func TestKindStays(t *testing.T) {
 	}
 }
 
-// TestDamagedSegmentWhileRunning: an entry that rots under a running node is
+// TestCorruptSegmentAtRuntimeIsFatal: an entry that rots under a running node is
 // neither served nor reported to Raft as an error.
-func TestDamagedSegmentWhileRunning(t *testing.T) {
-	f := newFatal(t)
-	cfg := segmented(t)
+func TestCorruptSegmentAtRuntimeIsFatal(t *testing.T) {
+	f := newFatalSpy(t)
+	cfg := populatedWALConfig(t)
 	cfg.OnFatal = f.report
 	s := mustOpen(t, cfg)
-	flip(t, firstSegment(cfg), marker)
+	flipBitAtText(t, firstSegment(cfg), markerText)
 	var l raft.Log
 	if err := s.GetLog(1999, &l); err != nil {
 		t.Fatal(err)
 	}
-	f.blocks(func() error { return s.GetLog(2000, &l) }, s)
+	f.wantBlocksUntilClose(func() error { return s.GetLog(2000, &l) }, s)
 	wantError(t, f.wait(), datadir.Disk, "read entry 2000", "checksum mismatch")
 }

@@ -14,12 +14,12 @@ import (
 // A file is made under another name and renamed when it is whole and durable: a
 // crash leaves either no raft.db or a sound one.
 const (
-	creating   = ".tmp"
-	compacting = ".compact"
+	createSuffix  = ".tmp"
+	compactSuffix = ".compact"
 )
 
 func removeLeftovers(path string) error {
-	for _, suffix := range []string{creating, compacting} {
+	for _, suffix := range []string{createSuffix, compactSuffix} {
 		if err := os.RemoveAll(path + suffix); err != nil {
 			return err
 		}
@@ -27,20 +27,20 @@ func removeLeftovers(path string) error {
 	return nil
 }
 
-// create makes an empty file.
-func create(path string) error {
-	db, err := openBolt(path + creating)
+// createBoltFile makes an empty file.
+func createBoltFile(path string) error {
+	db, err := openBolt(path + createSuffix)
 	if err != nil {
 		return err
 	}
 	if err := db.Close(); err != nil {
 		return err
 	}
-	return publish(path+creating, path)
+	return syncAndRename(path+createSuffix, path)
 }
 
-// publish makes a finished file durable under its final name.
-func publish(from, to string) error {
+// syncAndRename makes a finished file durable under its final name.
+func syncAndRename(from, to string) error {
 	f, err := os.OpenFile(from, os.O_RDWR, 0)
 	if err != nil {
 		return err
@@ -55,36 +55,36 @@ func publish(from, to string) error {
 }
 
 const (
-	// compactMinimum: smaller files are left as they are, bbolt reuses free pages.
-	compactMinimum = 256 << 20
-	// compactTx is the size of a transaction while copying, in bytes.
-	compactTx = 16 << 20
+	// defaultMinCompactBytes: smaller files are left as they are, bbolt reuses free pages.
+	defaultMinCompactBytes = 256 << 20
+	// compactTxBytes is the size of a transaction while copying, in bytes.
+	compactTxBytes = 16 << 20
 )
 
-// compact replaces a checked file by a copy without its free pages, and was by
+// compactBoltFile replaces a checked file by a copy without its free pages, and was by
 // what the check of the copy saw. On a disk without room for both it does nothing.
-func compact(cfg *Config, was *found) error {
+func compactBoltFile(cfg *Config, original *inspectResult) error {
 	path := cfg.Path
-	if space, err := datadir.Measure(filepath.Dir(path)); err != nil || space.Free < uint64(was.usedBytes)*2+datadir.StartMinimum {
-		cfg.Logger.Warn("log store not compacted, too little space", "bytes", was.fileBytes, "used", was.usedBytes, "free", space.Free, "err", err)
+	if space, err := datadir.Measure(filepath.Dir(path)); err != nil || space.Free < uint64(original.usedBytes)*2+datadir.StartMinimum {
+		cfg.Logger.Warn("log store not compacted, too little space", "bytes", original.fileBytes, "used", original.usedBytes, "free", space.Free, "err", err)
 		return nil
 	}
-	if err := protect(func() error { return copyBolt(path+compacting, path) }); err != nil {
-		return errors.Join(err, os.Remove(path+compacting))
+	if err := recoverAsError(func() error { return copyBolt(path+compactSuffix, path) }); err != nil {
+		return errors.Join(err, os.Remove(path+compactSuffix))
 	}
-	now, err := inspect(path + compacting)
+	copied, err := inspect(path + compactSuffix)
 	if err != nil {
 		return err
 	}
-	if now.span.first != was.span.first || now.span.last() != was.span.last() || len(now.stable) != len(was.stable) {
+	if copied.span.first != original.span.first || copied.span.last() != original.span.last() || len(copied.stable) != len(original.stable) {
 		return fmt.Errorf("the copy has entries %d to %d instead of %d to %d",
-			now.span.first, now.span.last(), was.span.first, was.span.last())
+			copied.span.first, copied.span.last(), original.span.first, original.span.last())
 	}
-	if err := publish(path+compacting, path); err != nil {
+	if err := syncAndRename(path+compactSuffix, path); err != nil {
 		return err
 	}
-	cfg.Logger.Info("log store compacted", "before", was.fileBytes, "after", now.fileBytes)
-	*was = *now
+	cfg.Logger.Info("log store compacted", "before", original.fileBytes, "after", copied.fileBytes)
+	*original = *copied
 	return nil
 }
 
@@ -102,5 +102,5 @@ func copyBolt(to, from string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, dst.Close()) }()
-	return bbolt.Compact(dst, src, compactTx)
+	return bbolt.Compact(dst, src, compactTxBytes)
 }

@@ -14,18 +14,18 @@ func TestInterruptedCreation(t *testing.T) {
 	for name, left := range map[string]string{"empty": "", "half": string(make([]byte, 6000)), "garbage": "garbage"} {
 		t.Run("B07/"+name, func(t *testing.T) {
 			path := tempPath(t)
-			if err := os.WriteFile(path+creating, []byte(left), 0o600); err != nil {
+			if err := os.WriteFile(path+createSuffix, []byte(left), 0o600); err != nil {
 				t.Fatal(err)
 			}
 			s := mustOpen(t, Config{Path: path, Kind: Bolt})
-			fill(t, s, 1, 3, 10)
-			wantFiles(t, path)
+			storeEntries(t, s, 1, 3, 10)
+			wantOnlyFile(t, path)
 		})
 	}
 }
 
-// wantFiles fails unless the file is alone in its directory.
-func wantFiles(t *testing.T, path string) {
+// wantOnlyFile fails unless the file is alone in its directory.
+func wantOnlyFile(t *testing.T, path string) {
 	t.Helper()
 	entries, err := os.ReadDir(filepath.Dir(path))
 	if err != nil {
@@ -46,17 +46,17 @@ func wantFiles(t *testing.T, path string) {
 }
 
 // TestInterruptedCreationOfAnother: leftovers beside a sound file go, the file stays.
-func TestLeftoversBesideAFile(t *testing.T) {
-	s := owned(t, Config{Kind: Bolt})
-	fill(t, s, 1, 100, 10)
-	for _, suffix := range []string{creating, compacting} {
+func TestOpenRemovesLeftoverTempFiles(t *testing.T) {
+	s := openOwned(t, Config{Kind: Bolt})
+	storeEntries(t, s, 1, 100, 10)
+	for _, suffix := range []string{createSuffix, compactSuffix} {
 		if err := os.WriteFile(s.cfg.Path+suffix, []byte("left"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	s = reopen(t, s)
 	wantLog(t, s, 1, 100, 10)
-	wantFiles(t, s.cfg.Path)
+	wantOnlyFile(t, s.cfg.Path)
 }
 
 func TestCreateFails(t *testing.T) {
@@ -64,18 +64,18 @@ func TestCreateFails(t *testing.T) {
 	wantError(t, err, datadir.Disk, "create log store")
 }
 
-func TestSecondOpener(t *testing.T) {
-	s := owned(t, Config{})
+func TestSecondOpenIsRejected(t *testing.T) {
+	s := openOwned(t, Config{})
 	_, err := Open(s.cfg)
 	wantError(t, err, datadir.Disk, "in use by another process")
-	fill(t, s, 1, 10, 10)
+	storeEntries(t, s, 1, 10, 10)
 }
 
 func TestCompaction(t *testing.T) {
-	s := owned(t, Config{Kind: Bolt})
-	fill(t, s, 1, 2000, 4000)
-	vote(t, s, 4, "n1/aa")
-	s.cfg.compactAbove = 1 << 20
+	s := openOwned(t, Config{Kind: Bolt})
+	storeEntries(t, s, 1, 2000, 4000)
+	storeVote(t, s, 4, "n1/aa")
+	s.cfg.minCompactBytes = 1 << 20
 	s = reopen(t, s)
 	before := s.Stats()
 	if err := s.DeleteRange(1, 1500); err != nil {
@@ -86,10 +86,10 @@ func TestCompaction(t *testing.T) {
 	if after.FileBytes > before.FileBytes/2 {
 		t.Errorf("file has %d bytes, had %d", after.FileBytes, before.FileBytes)
 	}
-	wantFiles(t, s.cfg.Path)
+	wantOnlyFile(t, s.cfg.Path)
 	wantLog(t, s, 1501, 2000, 4000)
 	wantVote(t, s, 4, "n1/aa")
-	fill(t, s, 2001, 2100, 4000)
+	storeEntries(t, s, 2001, 2100, 4000)
 	s = reopen(t, s)
 	wantLog(t, s, 1501, 2100, 4000)
 	if got := s.Stats().FileBytes; got < after.FileBytes {
@@ -97,15 +97,15 @@ func TestCompaction(t *testing.T) {
 	}
 }
 
-// TestNoCompaction: small files, and files mostly in use, stay as they are.
-func TestNoCompaction(t *testing.T) {
+// TestSmallOrFullFileIsNotCompacted: small files, and files mostly in use, stay as they are.
+func TestSmallOrFullFileIsNotCompacted(t *testing.T) {
 	for name, tt := range map[string]struct {
 		above  int64
 		delete uint64
 	}{"small": {0, 900}, "in use": {1 << 20, 100}} {
 		t.Run(name, func(t *testing.T) {
-			s := owned(t, Config{Kind: Bolt, compactAbove: tt.above})
-			fill(t, s, 1, 5000, 4000)
+			s := openOwned(t, Config{Kind: Bolt, minCompactBytes: tt.above})
+			storeEntries(t, s, 1, 5000, 4000)
 			if err := s.DeleteRange(1, tt.delete); err != nil {
 				t.Fatal(err)
 			}

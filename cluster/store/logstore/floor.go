@@ -37,10 +37,10 @@ func (s *Store) CheckFloor(newest uint64, fresh bool) error {
 	case err != nil:
 		return err
 	case max(last, newest) < floor:
-		return lostError(s.cfg.Path, "the log ends at entry %d and the newest snapshot at %d, but this master had a snapshot up to %d: data lost",
+		return dataLostError(s.cfg.Path, "the log ends at entry %d and the newest snapshot at %d, but this master had a snapshot up to %d: data lost",
 			last, newest, floor)
 	case last == 0 && newest == 0 && !fresh:
-		return lostError(s.cfg.Path, "the log is empty and there is no snapshot, but this master has taken part in its cluster: data lost")
+		return dataLostError(s.cfg.Path, "the log is empty and there is no snapshot, but this master has taken part in its cluster: data lost")
 	default:
 		return nil
 	}

@@ -27,14 +27,14 @@ func testCheckFloor(t *testing.T) {
 		{"the log ends before", 1, 49, []uint64{50}, 40, "the log ends at entry 49 and the newest snapshot at 40"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			s := owned(t, Config{})
+			s := openOwned(t, Config{})
 			for _, index := range tt.floor {
 				if err := s.RaiseFloor(index); err != nil {
 					t.Fatal(err)
 				}
 			}
 			if tt.hi > 0 {
-				fill(t, s, tt.lo, tt.hi, 10)
+				storeEntries(t, s, tt.lo, tt.hi, 10)
 			}
 			err := reopen(t, s).CheckFloor(tt.newest, false)
 			if tt.err != "" {
@@ -49,8 +49,8 @@ func testCheckFloor(t *testing.T) {
 func TestDropSupersededRaisesTheFloor(t *testing.T) { eachKind(t, testDropSupersededRaisesTheFloor) }
 
 func testDropSupersededRaisesTheFloor(t *testing.T) {
-	s := owned(t, Config{})
-	fill(t, s, 1, 10, 10)
+	s := openOwned(t, Config{})
+	storeEntries(t, s, 1, 10, 10)
 	if _, err := s.DropSuperseded(50, 1); err != nil {
 		t.Fatal(err)
 	}

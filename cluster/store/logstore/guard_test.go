@@ -16,17 +16,17 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// fatal collects what OnFatal was told and checks that it is told once.
-type fatal struct {
+// fatalSpy collects what OnFatal was told and checks that it is told once.
+type fatalSpy struct {
 	t    testing.TB
 	errs chan error
 }
 
-func newFatal(t testing.TB) *fatal { return &fatal{t: t, errs: make(chan error, 8)} }
+func newFatalSpy(t testing.TB) *fatalSpy { return &fatalSpy{t: t, errs: make(chan error, 8)} }
 
-func (f *fatal) report(err error) { f.errs <- err }
+func (f *fatalSpy) report(err error) { f.errs <- err }
 
-func (f *fatal) wait() error {
+func (f *fatalSpy) wait() error {
 	f.t.Helper()
 	err := <-f.errs
 	select {
@@ -37,9 +37,9 @@ func (f *fatal) wait() error {
 	return err
 }
 
-// blocks runs a call that must report a fatal error and come back only when the
+// wantBlocksUntilClose runs a call that must report a fatal error and come back only when the
 // store is closed.
-func (f *fatal) blocks(call func() error, s *Store) {
+func (f *fatalSpy) wantBlocksUntilClose(call func() error, s *Store) {
 	f.t.Helper()
 	done := make(chan error, 1)
 	go func() { done <- call() }()
@@ -58,44 +58,44 @@ func (f *fatal) blocks(call func() error, s *Store) {
 	f.errs <- err // for wait
 }
 
-// hangs is a store whose writes hang while gate is set, in a synctest bubble.
-type hangs struct {
+// hangingStore is a store whose writes hang while gate is set, in a synctest bubble.
+type hangingStore struct {
 	*Store
 	gate  chan struct{}
-	began time.Time
+	start time.Time
 
 	mu     sync.Mutex
 	events []string
 }
 
-func newHangs(t *testing.T) *hangs {
-	h := &hangs{began: time.Now()}
-	say := func(format string, args ...any) {
+func newHangingStore(t *testing.T) *hangingStore {
+	h := &hangingStore{start: time.Now()}
+	record := func(format string, args ...any) {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		h.events = append(h.events, fmt.Sprintf("%v ", time.Since(h.began))+fmt.Sprintf(format, args...))
+		h.events = append(h.events, fmt.Sprintf("%v ", time.Since(h.start))+fmt.Sprintf(format, args...))
 	}
-	h.Store = owned(t, Config{
+	h.Store = openOwned(t, Config{
 		BeforeWrite: func() error {
 			if h.gate != nil {
 				<-h.gate
 			}
 			return nil
 		},
-		OnHang:   func(err error) { say("hang: %s", last(err)) },
-		OnResume: func(d time.Duration) { say("resume after %v", d) },
-		OnFatal:  func(err error) { say("fatal: %s", last(err)) },
+		OnHang:   func(err error) { record("hang: %s", errorTextWithoutPath(err)) },
+		OnResume: func(d time.Duration) { record("resume after %v", d) },
+		OnFatal:  func(err error) { record("fatal: %s", errorTextWithoutPath(err)) },
 	})
 	return h
 }
 
-// last cuts the path off an error's text.
-func last(err error) string {
+// errorTextWithoutPath cuts the path off an error's text.
+func errorTextWithoutPath(err error) string {
 	e, _ := errors.AsType[*datadir.Error](err)
 	return e.Err.Error()
 }
 
-func (h *hangs) want(t *testing.T, want ...string) {
+func (h *hangingStore) wantEvents(t *testing.T, want ...string) {
 	t.Helper()
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -104,15 +104,15 @@ func (h *hangs) want(t *testing.T, want ...string) {
 	}
 }
 
-func TestSlowWriteIsNoHang(t *testing.T) {
+func TestSlowWriteIsNotAHang(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHangs(t)
+		h := newHangingStore(t)
 		h.gate = make(chan struct{})
 		time.AfterFunc(1900*time.Millisecond, func() { close(h.gate) })
-		if err := h.StoreLog(entry(1, 10)); err != nil {
+		if err := h.StoreLog(makeEntry(1, 10)); err != nil {
 			t.Fatal(err)
 		}
-		h.want(t)
+		h.wantEvents(t)
 	})
 }
 
@@ -121,7 +121,7 @@ func TestHangAndResume(t *testing.T) { eachKind(t, testHangAndResume) }
 func testHangAndResume(t *testing.T) {
 	for _, hung := range []time.Duration{3 * time.Second, 29 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
-			h := newHangs(t)
+			h := newHangingStore(t)
 			h.gate = make(chan struct{})
 			time.AfterFunc(hung, func() { close(h.gate) })
 			time.AfterFunc(2500*time.Millisecond, func() {
@@ -129,28 +129,28 @@ func testHangAndResume(t *testing.T) {
 					t.Error("stats do not show the hang")
 				}
 			})
-			if err := h.StoreLog(entry(1, 10)); err != nil {
+			if err := h.StoreLog(makeEntry(1, 10)); err != nil {
 				t.Fatal(err)
 			}
-			h.want(t, "2s hang: store entries: log store write exceeded 2s", fmt.Sprintf("%v resume after %v", hung, hung))
+			h.wantEvents(t, "2s hang: store entries: log store write exceeded 2s", fmt.Sprintf("%v resume after %v", hung, hung))
 			if h.Stats().Hung {
 				t.Error("stats still show the hang")
 			}
 			wantLog(t, h.Store, 1, 1, 10)
-			fill(t, h.Store, 2, 9, 10) // as if nothing had been
+			storeEntries(t, h.Store, 2, 9, 10) // as if nothing had been
 		})
 	}
 }
 
-// TestTwoHungWrites: the disk is back when both are.
-func TestTwoHungWrites(t *testing.T) {
+// TestResumeWaitsForAllHungWrites: the disk is back when both are.
+func TestResumeWaitsForAllHungWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHangs(t)
+		h := newHangingStore(t)
 		h.gate = make(chan struct{})
 		time.AfterFunc(4*time.Second, func() { h.gate <- struct{}{} })
 		time.AfterFunc(7*time.Second, func() { h.gate <- struct{}{} })
 		done := make(chan error)
-		go func() { done <- h.StoreLog(entry(1, 10)) }()
+		go func() { done <- h.StoreLog(makeEntry(1, 10)) }()
 		go func() { done <- h.Set([]byte("k"), []byte("v")) }()
 		if err := errors.Join(<-done, <-done); err != nil {
 			t.Fatal(err)
@@ -170,10 +170,10 @@ func TestHangLimit(t *testing.T) { eachKind(t, testHangLimit) }
 func testHangLimit(t *testing.T) {
 	t.Run("B16", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			h := newHangs(t)
+			h := newHangingStore(t)
 			h.gate = make(chan struct{})
 			done := make(chan error, 1)
-			go func() { done <- h.StoreLog(entry(1, 10)) }()
+			go func() { done <- h.StoreLog(makeEntry(1, 10)) }()
 			time.Sleep(40 * time.Second)
 			if err := h.Close(); err == nil || !strings.Contains(err.Error(), "a write has not come back") {
 				t.Errorf("close = %v", err)
@@ -182,7 +182,7 @@ func testHangLimit(t *testing.T) {
 			if err := <-done; !errors.Is(err, ErrClosed) {
 				t.Errorf("a write past the limit returned %v", err)
 			}
-			h.want(t,
+			h.wantEvents(t,
 				"2s hang: store entries: log store write exceeded 2s",
 				"30s fatal: store entries: log store write exceeded 30s: check the disk")
 			if err := h.db.Close(); err != nil {
@@ -192,23 +192,23 @@ func testHangLimit(t *testing.T) {
 	})
 }
 
-// TestLateReturn: a write that comes back after the limit, before Close, blocks.
-func TestLateReturn(t *testing.T) { eachKind(t, testLateReturn) }
+// TestWriteReturningAfterLimitBlocks: a write that comes back after the limit, before Close, blocks.
+func TestWriteReturningAfterLimitBlocks(t *testing.T) { eachKind(t, testLateReturn) }
 
 func testLateReturn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHangs(t)
+		h := newHangingStore(t)
 		h.gate = make(chan struct{})
 		time.AfterFunc(31*time.Second, func() { close(h.gate) })
 		done := make(chan error, 1)
-		go func() { done <- h.StoreLog(entry(1, 10)) }()
+		go func() { done <- h.StoreLog(makeEntry(1, 10)) }()
 		time.Sleep(60 * time.Second)
 		select {
 		case err := <-done:
 			t.Errorf("a write past the limit returned %v", err)
 		default:
 		}
-		h.want(t,
+		h.wantEvents(t,
 			"2s hang: store entries: log store write exceeded 2s",
 			"30s fatal: store entries: log store write exceeded 30s: check the disk")
 		if err := h.Close(); err != nil {
@@ -223,15 +223,15 @@ func TestHungWriteFails(t *testing.T) { eachKind(t, testHungWriteFails) }
 
 func testHungWriteFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHangs(t)
+		h := newHangingStore(t)
 		h.cfg.BeforeWrite = func() error {
 			time.Sleep(5 * time.Second)
 			return syscall.EIO
 		}
 		done := make(chan error, 1)
-		go func() { done <- h.StoreLog(entry(1, 10)) }()
+		go func() { done <- h.StoreLog(makeEntry(1, 10)) }()
 		time.Sleep(10 * time.Second)
-		h.want(t,
+		h.wantEvents(t,
 			"2s hang: store entries: log store write exceeded 2s",
 			"5s fatal: store entries: input/output error")
 		if err := h.Close(); err != nil {
@@ -241,15 +241,15 @@ func testHungWriteFails(t *testing.T) {
 	})
 }
 
-// TestStoppedProcess: time in which the process did not run is not the disk's.
-func TestStoppedProcess(t *testing.T) {
+// TestProcessPauseIsNotAHang: time in which the process did not run is not the disk's.
+func TestProcessPauseIsNotAHang(t *testing.T) {
 	g := newGuard(&Config{
 		WriteDeadline: 2 * time.Second, HangLimit: 30 * time.Second,
 		OnHang: func(err error) { t.Errorf("hang: %v", err) }, OnFatal: func(err error) { t.Errorf("fatal: %v", err) },
 	})
-	w := g.watch("store entries")
+	w := g.startWatchdog("store entries")
 	g.mu.Lock()
-	w.last = w.last.Add(-time.Hour) // the previous check was an hour ago
+	w.lastCheck = w.lastCheck.Add(-time.Hour) // the previous check was an hour ago
 	g.mu.Unlock()
 	w.check()
 	w.finish(nil)
@@ -260,8 +260,8 @@ func TestWriteErrors(t *testing.T) { eachKind(t, testWriteErrors) }
 
 func testWriteErrors(t *testing.T) {
 	calls := map[string]func(*Store) error{
-		"StoreLog":    func(s *Store) error { return s.StoreLog(entry(11, 10)) },
-		"StoreLogs":   func(s *Store) error { return s.StoreLogs([]*raft.Log{entry(11, 10), entry(12, 10)}) },
+		"StoreLog":    func(s *Store) error { return s.StoreLog(makeEntry(11, 10)) },
+		"StoreLogs":   func(s *Store) error { return s.StoreLogs([]*raft.Log{makeEntry(11, 10), makeEntry(12, 10)}) },
 		"DeleteRange": func(s *Store) error { return s.DeleteRange(1, 5) },
 		"Set":         func(s *Store) error { return s.Set([]byte("k"), []byte("v")) },
 		"SetUint64":   func(s *Store) error { return s.SetUint64(keyCurrentTerm, 3) },
@@ -281,11 +281,11 @@ func testWriteErrors(t *testing.T) {
 	} {
 		for name, call := range calls {
 			t.Run(id+"/"+name, func(t *testing.T) {
-				f := newFatal(t)
-				s := owned(t, Config{OnFatal: f.report})
-				fill(t, s, 1, 10, 10)
+				f := newFatalSpy(t)
+				s := openOwned(t, Config{OnFatal: f.report})
+				storeEntries(t, s, 1, 10, 10)
 				s.cfg.BeforeWrite = fault
-				f.blocks(func() error { return call(s) }, s)
+				f.wantBlocksUntilClose(func() error { return call(s) }, s)
 				err := f.wait()
 				wantError(t, err, datadir.Disk, s.cfg.Path)
 				if id != "B15/panic" && !errors.Is(err, fault()) {
@@ -303,19 +303,19 @@ func testWriteErrors(t *testing.T) {
 	}
 }
 
-// TestNothingAfterFailure: no call gets through any more, none is answered.
-func TestNothingAfterFailure(t *testing.T) { eachKind(t, testNothingAfterFailure) }
+// TestAllCallsBlockAfterFailure: no call gets through any more, none is answered.
+func TestAllCallsBlockAfterFailure(t *testing.T) { eachKind(t, testAllCallsBlock) }
 
-func testNothingAfterFailure(t *testing.T) {
+func testAllCallsBlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFatal(t)
-		s := owned(t, Config{OnFatal: f.report})
-		fill(t, s, 1, 10, 10)
+		f := newFatalSpy(t)
+		s := openOwned(t, Config{OnFatal: f.report})
+		storeEntries(t, s, 1, 10, 10)
 		writes := s.Stats().Writes
 		s.cfg.BeforeWrite = func() error { return syscall.EIO }
 		calls := []func() error{
-			func() error { return s.StoreLog(entry(11, 10)) },
-			func() error { return s.StoreLog(entry(11, 10)) },
+			func() error { return s.StoreLog(makeEntry(11, 10)) },
+			func() error { return s.StoreLog(makeEntry(11, 10)) },
 			func() error { return s.DeleteRange(1, 3) },
 			func() error { return s.GetLog(10, new(raft.Log)) },
 			func() error { return s.Set([]byte("k"), nil) },
@@ -352,15 +352,15 @@ func testNothingAfterFailure(t *testing.T) {
 func TestClosed(t *testing.T) { eachKind(t, testClosed) }
 
 func testClosed(t *testing.T) {
-	s := owned(t, Config{CacheEntries: 1, OnFatal: func(err error) { t.Errorf("fatal: %v", err) }})
-	fill(t, s, 1, 3, 10)
+	s := openOwned(t, Config{CacheEntries: 1, OnFatal: func(err error) { t.Errorf("fatal: %v", err) }})
+	storeEntries(t, s, 1, 3, 10)
 	for range 2 {
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for _, err := range []error{
-		s.StoreLog(entry(4, 1)), s.GetLog(1, new(raft.Log)), s.Set([]byte("k"), nil), s.DeleteRange(1, 2),
+		s.StoreLog(makeEntry(4, 1)), s.GetLog(1, new(raft.Log)), s.Set([]byte("k"), nil), s.DeleteRange(1, 2),
 	} {
 		if !errors.Is(err, ErrClosed) {
 			t.Errorf("error = %v, want ErrClosed", err)

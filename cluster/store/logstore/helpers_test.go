@@ -50,8 +50,8 @@ func reopen(t testing.TB, s *Store) *Store {
 	return mustOpen(t, s.cfg)
 }
 
-// entry makes the entry of an index: its content follows from the index.
-func entry(index uint64, size int) *raft.Log {
+// makeEntry makes the entry of an index: its content follows from the index.
+func makeEntry(index uint64, size int) *raft.Log {
 	data := bytes.Repeat(binary.BigEndian.AppendUint64(nil, index), size/8+1)[:size]
 	return &raft.Log{
 		Index: index, Term: 1 + index/1000, Type: raft.LogCommand, Data: data,
@@ -59,13 +59,13 @@ func entry(index uint64, size int) *raft.Log {
 	}
 }
 
-// fill stores the entries from lo to hi.
-func fill(t testing.TB, s raft.LogStore, lo, hi uint64, size int) {
+// storeEntries stores the entries from lo to hi.
+func storeEntries(t testing.TB, s raft.LogStore, lo, hi uint64, size int) {
 	t.Helper()
 	for lo <= hi {
 		var logs []*raft.Log
 		for ; lo <= hi && len(logs) < 512; lo++ {
-			logs = append(logs, entry(lo, size))
+			logs = append(logs, makeEntry(lo, size))
 		}
 		if err := s.StoreLogs(logs); err != nil {
 			t.Fatal(err)
@@ -92,14 +92,14 @@ func wantLog(t testing.TB, s *Store, lo, hi uint64, size int) {
 		if err := s.GetLog(i, &got); err != nil {
 			t.Fatal(err)
 		}
-		if err := same(&got, entry(i, size)); err != nil {
+		if err := compareEntries(&got, makeEntry(i, size)); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-// same compares two entries without their extensions.
-func same(got, want *raft.Log) error {
+// compareEntries compares two entries without their extensions.
+func compareEntries(got, want *raft.Log) error {
 	if got.Index != want.Index || got.Term != want.Term || got.Type != want.Type ||
 		string(got.Data) != string(want.Data) || !got.AppendedAt.Equal(want.AppendedAt) {
 		return fmt.Errorf("entry %+v, want %+v", got, want)

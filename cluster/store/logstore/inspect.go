@@ -12,17 +12,17 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// found is what the check of a file saw.
-type found struct {
-	span                 span
+// inspectResult is what the check of a file saw.
+type inspectResult struct {
+	span                 logSpan
 	fileBytes, usedBytes int64
 	stable               map[string][]byte // the stable values, without their CRC
-	config               uint64            // index of the newest configuration among the entries, 0: none
+	configIndex          uint64            // index of the newest configuration among the entries, 0: none
 }
 
 // inspect reads the whole file once, entry by entry, and checks it: structure,
 // contiguous indexes, a CRC per entry and per stable value.
-func inspect(path string) (*found, error) {
+func inspect(path string) (*inspectResult, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, diskError(path, "open log store: %w", err)
@@ -41,22 +41,22 @@ func inspect(path string) (*found, error) {
 	if !info.Mode().IsRegular() {
 		return nil, diskError(path, "the log store is not a file: choose another --data-dir")
 	}
-	in := inspector{found: found{fileBytes: info.Size(), stable: map[string][]byte{}}}
-	in.entries = codec.NewDecoderBytes(nil, &codec.MsgpackHandle{})
-	if err := protect(func() error { return in.run(f) }); err != nil {
+	in := inspector{inspectResult: inspectResult{fileBytes: info.Size(), stable: map[string][]byte{}}}
+	in.decoder = codec.NewDecoderBytes(nil, &codec.MsgpackHandle{})
+	if err := recoverAsError(func() error { return in.run(f) }); err != nil {
 		return nil, diskError(path, "check log store: %w", err)
 	}
-	return &in.found, nil
+	return &in.inspectResult, nil
 }
 
 type inspector struct {
-	found
-	entries *codec.Decoder
+	inspectResult
+	decoder *codec.Decoder
 	log     raft.Log // decoded into again and again
 }
 
 func (in *inspector) run(f *os.File) error {
-	p, err := openPages(f, in.fileBytes)
+	p, err := newPageWalker(f, in.fileBytes)
 	if err != nil {
 		return err
 	}
@@ -65,9 +65,9 @@ func (in *inspector) run(f *os.File) error {
 		buckets++
 		switch {
 		case isBucket && string(key) == "logs":
-			return p.bucket(value, in.entry)
+			return p.walkBucket(value, in.checkEntry)
 		case isBucket && string(key) == "conf":
-			return p.bucket(value, in.stableValue)
+			return p.walkBucket(value, in.checkStableValue)
 		default:
 			return fmt.Errorf("unexpected bucket %q: %w", key, errDamaged)
 		}
@@ -82,9 +82,9 @@ func (in *inspector) run(f *os.File) error {
 	return nil
 }
 
-// entry checks one element of the logs bucket.
-func (in *inspector) entry(key, value []byte, bucket bool) error {
-	if bucket || len(key) != 8 {
+// checkEntry checks one element of the logs bucket.
+func (in *inspector) checkEntry(key, value []byte, isBucket bool) error {
+	if isBucket || len(key) != 8 {
 		return fmt.Errorf("unexpected key %x among the entries: %w", key, errDamaged)
 	}
 	index := binary.BigEndian.Uint64(key)
@@ -95,8 +95,8 @@ func (in *inspector) entry(key, value []byte, bucket bool) error {
 		return fmt.Errorf("entry 0: %w", errDamaged)
 	}
 	in.log = raft.Log{Data: in.log.Data[:0], Extensions: in.log.Extensions[:0]}
-	in.entries.ResetBytes(value)
-	if err := in.entries.Decode(&in.log); err != nil {
+	in.decoder.ResetBytes(value)
+	if err := in.decoder.Decode(&in.log); err != nil {
 		return fmt.Errorf("entry %d cannot be decoded: %w: %w", index, err, errDamaged)
 	}
 	if in.log.Index != index {
@@ -107,17 +107,17 @@ func (in *inspector) entry(key, value []byte, bucket bool) error {
 	}
 	in.span.add(index, entrySize(&in.log))
 	if in.log.Type == raft.LogConfiguration {
-		in.config = index
+		in.configIndex = index
 	}
 	return nil
 }
 
-// stableValue checks one element of the conf bucket.
-func (in *inspector) stableValue(key, value []byte, bucket bool) error {
-	if bucket {
+// checkStableValue checks one element of the conf bucket.
+func (in *inspector) checkStableValue(key, value []byte, isBucket bool) error {
+	if isBucket {
 		return fmt.Errorf("unexpected bucket %q among the stable values: %w", key, errDamaged)
 	}
-	v, err := openStable(key, value)
+	v, err := decodeStable(key, value)
 	if err != nil {
 		return fmt.Errorf("%w: %w", err, errDamaged)
 	}

@@ -15,15 +15,15 @@ import (
 // TestMain turns this binary into the process that is to be killed, when asked to.
 func TestMain(m *testing.M) {
 	if role := os.Getenv("LOGSTORE_TEST_ROLE"); role != "" {
-		victim(role, os.Getenv("LOGSTORE_TEST_PATH"))
+		runVictim(role, os.Getenv("LOGSTORE_TEST_PATH"))
 		return
 	}
 	os.Exit(m.Run())
 }
 
-// victim prints a line after each step that a test wants to kill it behind, and
+// runVictim prints a line after each step that a test wants to kill it behind, and
 // never ends by itself.
-func victim(role, path string) {
+func runVictim(role, path string) {
 	writes := 0
 	s, err := Open(Config{Path: path, Owner: "c1/n1/x", BeforeWrite: func() error {
 		if writes++; role == "half a deletion" && writes == 10 {
@@ -46,7 +46,7 @@ func victim(role, path string) {
 	case "entries":
 		for err == nil {
 			last, _ := s.LastIndex()
-			if err = s.StoreLog(entry(last+1, 300)); err == nil {
+			if err = s.StoreLog(makeEntry(last+1, 300)); err == nil {
 				fmt.Println(last + 1)
 			}
 		}
@@ -61,9 +61,9 @@ func victim(role, path string) {
 	select {}
 }
 
-// kill runs a victim until it has printed n lines, kills it with SIGKILL and
+// runAndKill runs a victim until it has printed n lines, kills it with SIGKILL and
 // returns everything it printed.
-func kill(t *testing.T, role, path string, n int) []string {
+func runAndKill(t *testing.T, role, path string, n int) []string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), os.Args[0])
 	cmd.Env = append(os.Environ(), "LOGSTORE_TEST_ROLE="+role, "LOGSTORE_TEST_PATH="+path)
@@ -89,12 +89,12 @@ func kill(t *testing.T, role, path string, n int) []string {
 	return lines
 }
 
-// victimStore returns the configuration of a closed store for a victim.
-func victimStore(t *testing.T, entries uint64) Config {
+// victimConfig returns the configuration of a closed store for a victim.
+func victimConfig(t *testing.T, entries uint64) Config {
 	t.Helper()
-	s := owned(t, Config{})
-	vote(t, s, 5, "n1/aa")
-	fill(t, s, 1, entries, 300)
+	s := openOwned(t, Config{})
+	storeVote(t, s, 5, "n1/aa")
+	storeEntries(t, s, 1, entries, 300)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -104,16 +104,16 @@ func victimStore(t *testing.T, entries uint64) Config {
 // TestKillBetweenTermAndCandidate is hashicorp/raft#661: the new term must not
 // come to stand beside the old candidate.
 func TestKillBetweenTermAndCandidate(t *testing.T) {
-	cfg := victimStore(t, 10)
-	if lines := kill(t, "half a vote", cfg.Path, 1); lines[0] != "ok" {
+	cfg := victimConfig(t, 10)
+	if lines := runAndKill(t, "half a vote", cfg.Path, 1); lines[0] != "ok" {
 		t.Fatal(lines)
 	}
 	wantVote(t, mustOpen(t, cfg), 5, "n1/aa")
 }
 
 func TestKillAfterVote(t *testing.T) {
-	cfg := victimStore(t, 10)
-	if lines := kill(t, "a vote", cfg.Path, 1); lines[0] != "ok" {
+	cfg := victimConfig(t, 10)
+	if lines := runAndKill(t, "a vote", cfg.Path, 1); lines[0] != "ok" {
 		t.Fatal(lines)
 	}
 	wantVote(t, mustOpen(t, cfg), 6, "n2/bb")
@@ -123,9 +123,9 @@ func TestKillAfterVote(t *testing.T) {
 func TestKillWhileStoring(t *testing.T) { eachKind(t, testKillWhileStoring) }
 
 func testKillWhileStoring(t *testing.T) {
-	cfg := victimStore(t, 10)
+	cfg := victimConfig(t, 10)
 	for round := range 4 {
-		lines := kill(t, "entries", cfg.Path, 40+13*round)
+		lines := runAndKill(t, "entries", cfg.Path, 40+13*round)
 		acked, err := strconv.ParseUint(lines[len(lines)-1], 10, 64)
 		if err != nil {
 			t.Fatal(lines)
@@ -147,10 +147,10 @@ func testKillWhileStoring(t *testing.T) {
 func TestKillWhileDeletingAll(t *testing.T) { t.Run(string(Bolt), testKillWhileDeletingAll) } // a WAL deletes in one frame
 
 func testKillWhileDeletingAll(t *testing.T) {
-	cfg := victimStore(t, 20_000)
-	kill(t, "half a deletion", cfg.Path, 1)
+	cfg := victimConfig(t, 20_000)
+	runAndKill(t, "half a deletion", cfg.Path, 1)
 	s := mustOpen(t, cfg)
-	wantLog(t, s, 1, 20_000-9*deleteEntries, 300)
+	wantLog(t, s, 1, 20_000-9*boltDeleteEntries, 300)
 	if dropped, err := s.DropSuperseded(20_001, 30); !dropped || err != nil {
 		t.Errorf("dropped = %v, %v", dropped, err)
 	}

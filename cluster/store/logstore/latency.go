@@ -9,36 +9,36 @@ import (
 // latencyWindow is how many of the newest writes the percentiles cover.
 const latencyWindow = 1024
 
-// latency keeps the durations of the newest durable writes.
-type latency struct {
+// latencyTracker keeps the durations of the newest durable writes.
+type latencyTracker struct {
 	mu    sync.Mutex
 	ring  [latencyWindow]time.Duration
 	total uint64
 
 	// Every ping asks for the percentiles, so they are kept until the next write.
-	p50, p99 time.Duration
-	sorted   uint64 // the total that they are for
+	p50, p99      time.Duration
+	cachedAtTotal uint64 // the total that they are for
 }
 
-func (l *latency) add(d time.Duration) {
+func (l *latencyTracker) add(d time.Duration) {
 	l.mu.Lock()
 	l.ring[l.total%latencyWindow] = d
 	l.total++
 	l.mu.Unlock()
 }
 
-func (l *latency) percentiles() (p50, p99 time.Duration, total uint64) {
+func (l *latencyTracker) percentiles() (p50, p99 time.Duration, total uint64) {
 	l.mu.Lock()
-	if total = l.total; total == l.sorted {
+	if total = l.total; total == l.cachedAtTotal {
 		defer l.mu.Unlock()
 		return l.p50, l.p99, total
 	}
-	took := slices.Clone(l.ring[:min(total, latencyWindow)])
+	durations := slices.Clone(l.ring[:min(total, latencyWindow)])
 	l.mu.Unlock()
-	slices.Sort(took)
+	slices.Sort(durations)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.p50, l.p99, l.sorted = took[len(took)/2], took[len(took)*99/100], total
+	l.p50, l.p99, l.cachedAtTotal = durations[len(durations)/2], durations[len(durations)*99/100], total
 	return l.p50, l.p99, total
 }
 
@@ -46,20 +46,20 @@ func (l *latency) percentiles() (p50, p99 time.Duration, total uint64) {
 // minutes to move the median of latencyWindow writes.
 const recentWindow = 9
 
-func (l *latency) recent() (median time.Duration, total uint64) {
+func (l *latencyTracker) recentMedian() (median time.Duration, total uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.total == 0 {
 		return 0, 0
 	}
-	took := make([]time.Duration, min(l.total, recentWindow))
-	for i := range took {
-		took[i] = l.ring[(l.total-1-uint64(i))%latencyWindow]
+	durations := make([]time.Duration, min(l.total, recentWindow))
+	for i := range durations {
+		durations[i] = l.ring[(l.total-1-uint64(i))%latencyWindow]
 	}
-	slices.Sort(took)
-	return took[len(took)/2], l.total
+	slices.Sort(durations)
+	return durations[len(durations)/2], l.total
 }
 
 // RecentFsync returns the median duration of the last few durable writes, 0 before the first, and the
 // number of all writes since Open.
-func (s *Store) RecentFsync() (median time.Duration, writes uint64) { return s.latency.recent() }
+func (s *Store) RecentFsync() (median time.Duration, writes uint64) { return s.latency.recentMedian() }

@@ -7,12 +7,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// entryOverhead is what an entry costs on disk beside its data and extensions,
+// entryOverheadBytes is what an entry costs on disk beside its data and extensions,
 // about: keys and values of the encoding, and bbolt's element and key.
-const entryOverhead = 96
+const entryOverheadBytes = 96
 
 func entrySize(l *raft.Log) int64 {
-	return int64(len(l.Data) + len(l.Extensions) + entryOverhead)
+	return int64(len(l.Data) + len(l.Extensions) + entryOverheadBytes)
 }
 
 // FirstIndex returns the index of the first entry, 0 when the log is empty.
@@ -35,12 +35,12 @@ func (s *Store) GetLog(index uint64, out *raft.Log) error {
 	if !s.guard.failed.Load() && s.cache.get(index, out) {
 		return nil
 	}
-	if !s.has(index) {
+	if !s.hasEntry(index) {
 		return raft.ErrLogNotFound
 	}
 	*out = raft.Log{} // its slices may be the cache's, and decoding would reuse them
 	err := s.guard.read(func() error {
-		if err := s.entries.GetLog(index, out); err != nil {
+		if err := s.backend.GetLog(index, out); err != nil {
 			return err
 		}
 		if out.Index != index {
@@ -54,7 +54,7 @@ func (s *Store) GetLog(index uint64, out *raft.Log) error {
 		return err
 	case err == nil:
 		return nil
-	case !s.has(index): // deleted in the meantime
+	case !s.hasEntry(index): // deleted in the meantime
 		return raft.ErrLogNotFound
 	case s.wal != nil:
 		return s.guard.fail(fmt.Errorf("read entry %d from the directory wal: %w", index, err))
@@ -63,7 +63,7 @@ func (s *Store) GetLog(index uint64, out *raft.Log) error {
 	}
 }
 
-func (s *Store) has(index uint64) bool {
+func (s *Store) hasEntry(index uint64) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.span.has(index)
@@ -73,7 +73,7 @@ func (s *Store) has(index uint64) bool {
 // it had none.
 func (s *Store) Configuration() (*raft.Configuration, error) {
 	var l raft.Log
-	if err := s.GetLog(s.config, &l); errors.Is(err, raft.ErrLogNotFound) || err == nil && l.Type != raft.LogConfiguration {
+	if err := s.GetLog(s.configIndex, &l); errors.Is(err, raft.ErrLogNotFound) || err == nil && l.Type != raft.LogConfiguration {
 		return nil, nil // it was deleted since, or replaced
 	} else if err != nil {
 		return nil, err
@@ -92,17 +92,17 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
 	}
-	if err := s.guard.pass(); err != nil { // before the lock, which a hung append holds
+	if err := s.guard.blockIfFailed(); err != nil { // before the lock, which a hung append holds
 		return err
 	}
 	s.appendMu.Lock()
 	defer s.appendMu.Unlock()
-	err := s.write("store entries", func() error {
-		if err := s.admit(logs); err != nil {
+	err := s.timedWrite("store entries", func() error {
+		if err := s.prepareAppend(logs); err != nil {
 			return err
 		}
 		s.cfg.BeforeStore(logs)
-		return s.entries.StoreLogs(logs)
+		return s.backend.StoreLogs(logs)
 	})
 	if err != nil {
 		return err
@@ -113,28 +113,28 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	}
 	s.mu.Unlock()
 	s.cache.add(logs)
-	if s.quiet != nil {
-		s.quiet.Reset(markAfter)
+	if s.endMarkTimer != nil {
+		s.endMarkTimer.Reset(endMarkDelay)
 	}
 	s.cfg.AfterStore()
 	return nil
 }
 
-// admit checks that the entries continue the log, and their seals.
-func (s *Store) admit(logs []*raft.Log) error {
+// prepareAppend checks that the entries continue the log, and their seals.
+func (s *Store) prepareAppend(logs []*raft.Log) error {
 	s.mu.RLock()
 	next := s.span.last() + 1
 	if s.span.empty() {
 		next = logs[0].Index
 	}
 	s.mu.RUnlock()
-	seals := make([]byte, checksumSize*len(logs))
+	checksums := make([]byte, checksumSize*len(logs))
 	for i, l := range logs {
 		if l.Index != next+uint64(i) {
 			return fmt.Errorf("entry %d would leave a hole, the log continues at %d", l.Index, next+uint64(i))
 		}
-		if _, _, sealed := splitChecksum(l.Extensions); !sealed {
-			addChecksum(l, seals[checksumSize*i:])
+		if _, _, hasChecksum := splitChecksum(l.Extensions); !hasChecksum {
+			addChecksum(l, checksums[checksumSize*i:])
 		} else if err := verifyChecksum(l); err != nil {
 			return err
 		}
@@ -145,8 +145,8 @@ func (s *Store) admit(logs []*raft.Log) error {
 // The bounds of one bbolt transaction of DeleteRange, so that stores in between
 // wait for a short one only.
 const (
-	deleteEntries = 1024
-	deleteBytes   = 16 << 20
+	boltDeleteEntries = 1024
+	boltDeleteBytes   = 16 << 20
 )
 
 // DeleteRange deletes the entries from lo to hi, both included, of which one must
@@ -155,7 +155,7 @@ const (
 // whole log, which Raft deletes when it installed a snapshot: what a crash leaves
 // is then a log that DropSuperseded recognises.
 func (s *Store) DeleteRange(lo, hi uint64) error {
-	if err := s.guard.pass(); err != nil {
+	if err := s.guard.blockIfFailed(); err != nil {
 		return err
 	}
 	s.appendMu.Lock()
@@ -169,48 +169,48 @@ func (s *Store) DeleteRange(lo, hi uint64) error {
 		return nil
 	case hi == sp.last():
 		defer s.appendMu.Unlock()
-		if err := s.allowReplacing(lo, sp.first); err != nil {
+		if err := s.prepareSuffixDelete(lo, sp.first); err != nil {
 			return err
 		}
-		return s.deleteBack(lo, hi)
+		return s.deleteSuffix(lo, hi)
 	case lo == sp.first:
 		s.appendMu.Unlock()
-		if err := s.rememberTerms(lo, hi); err != nil {
+		if err := s.saveTermStarts(lo, hi); err != nil {
 			return err
 		}
-		return s.deleteFront(lo, hi)
+		return s.deletePrefix(lo, hi)
 	default:
 		s.appendMu.Unlock()
 		return s.guard.fail(fmt.Errorf("delete entries %d to %d would leave a hole in %d to %d", lo, hi, sp.first, sp.last()))
 	}
 }
 
-// allowReplacing prepares for the deletion of the log's end from an entry on. The whole log goes when
+// prepareSuffixDelete prepares for the deletion of the log's end from an entry on. The whole log goes when
 // a newer snapshot has it, or when a leader has other entries right behind the newest one.
-func (s *Store) allowReplacing(from, first uint64) error {
+func (s *Store) prepareSuffixDelete(from, first uint64) error {
 	floor, err := s.GetUint64(keyFloor)
 	if err != nil {
 		return err
 	}
 	if from == first && floor >= from {
-		return s.forgetTerms()
+		return s.clearTermStarts()
 	}
-	return s.keepCommitted(from)
+	return s.protectCommitted(from)
 }
 
-// deleteFront first hides entries, then deletes them: no reader may be given an
+// deletePrefix first hides entries, then deletes them: no reader may be given an
 // entry that is being deleted.
-func (s *Store) deleteFront(lo, hi uint64) error {
+func (s *Store) deletePrefix(lo, hi uint64) error {
 	for lo <= hi {
 		s.mu.Lock()
-		to := lo + min(hi-lo, s.deleteEntries-1)
-		for to > lo && s.span.end(to)-s.span.end(lo-1) > s.deleteBytes {
+		to := lo + min(hi-lo, s.maxDeleteEntries-1)
+		for to > lo && s.span.bytesThrough(to)-s.span.bytesThrough(lo-1) > s.maxDeleteBytes {
 			to = lo + (to-lo)/2
 		}
 		s.span.dropThrough(to)
 		s.mu.Unlock()
 		s.cache.dropThrough(to)
-		if err := s.write("delete entries", func() error { return s.entries.DeleteRange(lo, to) }); err != nil {
+		if err := s.timedWrite("delete entries", func() error { return s.backend.DeleteRange(lo, to) }); err != nil {
 			return err
 		}
 		lo = to + 1
@@ -218,18 +218,18 @@ func (s *Store) deleteFront(lo, hi uint64) error {
 	return nil
 }
 
-// deleteBack does the same from the other end; hi is the last entry.
-func (s *Store) deleteBack(lo, hi uint64) error {
+// deleteSuffix does the same from the other end; hi is the last entry.
+func (s *Store) deleteSuffix(lo, hi uint64) error {
 	for lo <= hi {
 		s.mu.Lock()
-		from := hi - min(hi-lo, s.deleteEntries-1)
-		for from < hi && s.span.end(hi)-s.span.end(from-1) > s.deleteBytes {
+		from := hi - min(hi-lo, s.maxDeleteEntries-1)
+		for from < hi && s.span.bytesThrough(hi)-s.span.bytesThrough(from-1) > s.maxDeleteBytes {
 			from = hi - (hi-from)/2
 		}
 		s.span.dropFrom(from)
 		s.mu.Unlock()
 		s.cache.dropFrom(from)
-		if err := s.write("delete entries", func() error { return s.entries.DeleteRange(from, hi) }); err != nil {
+		if err := s.timedWrite("delete entries", func() error { return s.backend.DeleteRange(from, hi) }); err != nil {
 			return err
 		}
 		hi = from - 1
@@ -242,7 +242,7 @@ func (s *Store) deleteBack(lo, hi uint64) error {
 func (s *Store) BytesSince(index uint64) int64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.span.since(index)
+	return s.span.bytesAfter(index)
 }
 
 // TailEntries returns how many of the newest entries have at most n bytes
@@ -253,5 +253,5 @@ func (s *Store) TailEntries(n int64) uint64 {
 	if s.span.empty() {
 		return 0
 	}
-	return s.span.last() + 1 - s.span.tail(n)
+	return s.span.last() + 1 - s.span.tailStart(n)
 }

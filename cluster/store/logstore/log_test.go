@@ -17,9 +17,9 @@ func testLogRoundTrip(t *testing.T) {
 		t.Error("the store must tell Raft that it has no holes")
 	}
 	wantLog(t, s, 0, 0, 0)
-	fill(t, s, 7, 3000, 50) // the first entry may have any index
+	storeEntries(t, s, 7, 3000, 50) // the first entry may have any index
 	wantLog(t, s, 7, 3000, 50)
-	if err := s.StoreLog(entry(3001, 50)); err != nil {
+	if err := s.StoreLog(makeEntry(3001, 50)); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Adopt("c1/n1/x"); err != nil {
@@ -28,15 +28,15 @@ func testLogRoundTrip(t *testing.T) {
 	s.cfg.Owner = "c1/n1/x"
 	s = reopen(t, s)
 	wantLog(t, s, 7, 3001, 50)
-	fill(t, s, 3002, 3010, 50)
+	storeEntries(t, s, 3002, 3010, 50)
 	wantLog(t, s, 7, 3010, 50)
 	if err := s.StoreLogs(nil); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// owned opens a store that belongs to a cluster, as every store with state does.
-func owned(t testing.TB, cfg Config) *Store {
+// openOwned opens a store that belongs to a cluster, as every store with state does.
+func openOwned(t testing.TB, cfg Config) *Store {
 	t.Helper()
 	cfg.Path = tempPath(t)
 	s := mustOpen(t, cfg)
@@ -68,8 +68,8 @@ func testDeleteRange(t *testing.T) {
 		{"large entries from the back", 4, 34, 1, 3, 3, 1 << 20, 34, 4},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			s := owned(t, Config{})
-			fill(t, s, 1, tt.entries, tt.size)
+			s := openOwned(t, Config{})
+			storeEntries(t, s, 1, tt.entries, tt.size)
 			before := s.Stats().Writes
 			if err := s.DeleteRange(tt.lo, tt.hi); err != nil {
 				t.Fatal(err)
@@ -80,7 +80,7 @@ func testDeleteRange(t *testing.T) {
 			wantLog(t, s, tt.first, tt.last, tt.size)
 			s = reopen(t, s) // the file has no hole and no leftover
 			wantLog(t, s, tt.first, tt.last, tt.size)
-			if err := s.StoreLog(entry(tt.again, tt.size)); err != nil {
+			if err := s.StoreLog(makeEntry(tt.again, tt.size)); err != nil {
 				t.Fatal(err)
 			}
 		})
@@ -91,8 +91,8 @@ func testDeleteRange(t *testing.T) {
 func TestReplaceSuffix(t *testing.T) { eachKind(t, testReplaceSuffix) }
 
 func testReplaceSuffix(t *testing.T) {
-	s := owned(t, Config{})
-	fill(t, s, 1, 100, 20)
+	s := openOwned(t, Config{})
+	storeEntries(t, s, 1, 100, 20)
 	if err := s.DeleteRange(51, 100); err != nil {
 		t.Fatal(err)
 	}
@@ -108,25 +108,25 @@ func testReplaceSuffix(t *testing.T) {
 	}
 }
 
-// TestHoles: whatever would leave a hole in the log stops the store.
-func TestHoles(t *testing.T) { eachKind(t, testHoles) }
+// TestGapInLogIsFatal: whatever would leave a hole in the log stops the store.
+func TestGapInLogIsFatal(t *testing.T) { eachKind(t, testGapIsFatal) }
 
-func testHoles(t *testing.T) {
+func testGapIsFatal(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		do   func(s *Store) error
 		want string
 	}{
-		{"append too far", func(s *Store) error { return s.StoreLog(entry(102, 1)) }, "entry 102 would leave a hole, the log continues at 101"},
-		{"append again", func(s *Store) error { return s.StoreLog(entry(100, 1)) }, "entry 100 would leave a hole"},
-		{"gap in a batch", func(s *Store) error { return s.StoreLogs([]*raft.Log{entry(101, 1), entry(103, 1)}) }, "entry 103 would leave a hole"},
+		{"append too far", func(s *Store) error { return s.StoreLog(makeEntry(102, 1)) }, "entry 102 would leave a hole, the log continues at 101"},
+		{"append again", func(s *Store) error { return s.StoreLog(makeEntry(100, 1)) }, "entry 100 would leave a hole"},
+		{"gap in a batch", func(s *Store) error { return s.StoreLogs([]*raft.Log{makeEntry(101, 1), makeEntry(103, 1)}) }, "entry 103 would leave a hole"},
 		{"delete from the middle", func(s *Store) error { return s.DeleteRange(5, 99) }, "delete entries 5 to 99 would leave a hole"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			f := newFatal(t)
-			s := owned(t, Config{OnFatal: f.report})
-			fill(t, s, 1, 100, 20)
-			f.blocks(func() error { return tt.do(s) }, s)
+			f := newFatalSpy(t)
+			s := openOwned(t, Config{OnFatal: f.report})
+			storeEntries(t, s, 1, 100, 20)
+			f.wantBlocksUntilClose(func() error { return tt.do(s) }, s)
 			if err := f.wait(); err == nil || !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("fatal = %v, want %q", err, tt.want)
 			}
@@ -140,10 +140,10 @@ func TestConcurrentUse(t *testing.T) { eachKind(t, testConcurrentUse) }
 
 func testConcurrentUse(t *testing.T) {
 	const last = 4000
-	s := owned(t, Config{CacheEntries: 64})
+	s := openOwned(t, Config{CacheEntries: 64})
 	var wg sync.WaitGroup
-	fill(t, s, 1, 500, 40)
-	wg.Go(func() { fill(t, s, 501, last, 40) })
+	storeEntries(t, s, 1, 500, 40)
+	wg.Go(func() { storeEntries(t, s, 501, last, 40) })
 	wg.Go(func() {
 		for to := uint64(100); to <= 400; to += 100 {
 			if err := s.DeleteRange(1, to); err != nil {
@@ -162,7 +162,7 @@ func testConcurrentUse(t *testing.T) {
 				case err != nil:
 					t.Errorf("entry %d: %v", i, err)
 				default:
-					if err := same(&l, entry(i, 40)); err != nil {
+					if err := compareEntries(&l, makeEntry(i, 40)); err != nil {
 						t.Error(err)
 					}
 				}
@@ -179,12 +179,12 @@ func testConcurrentUse(t *testing.T) {
 func TestSizes(t *testing.T) { eachKind(t, testSizes) }
 
 func testSizes(t *testing.T) {
-	s := owned(t, Config{})
+	s := openOwned(t, Config{})
 	if s.BytesSince(0) != 0 || s.TailEntries(1<<20) != 0 {
 		t.Error("an empty log has bytes")
 	}
-	const size = 904 + checksumSize + entryOverhead // of one entry
-	fill(t, s, 11, 110, 904)
+	const size = 904 + checksumSize + entryOverheadBytes // of one entry
+	storeEntries(t, s, 11, 110, 904)
 	for range 2 {
 		for _, tt := range []struct {
 			index uint64
@@ -210,12 +210,12 @@ func testSizes(t *testing.T) {
 }
 
 func TestLatency(t *testing.T) {
-	s := owned(t, Config{})
-	fill(t, s, 1, 100, 10)
+	s := openOwned(t, Config{})
+	storeEntries(t, s, 1, 100, 10)
 	if st := s.Stats(); st.Writes < 2 || st.FsyncP50 <= 0 || st.FsyncP99 < st.FsyncP50 || st.Hung {
 		t.Errorf("stats = %+v", st)
 	}
-	var l latency
+	var l latencyTracker
 	for i := range 3 * latencyWindow {
 		l.add(1)
 		if i >= 2*latencyWindow { // only the window counts
@@ -227,8 +227,8 @@ func TestLatency(t *testing.T) {
 	}
 }
 
-// TestConfigurationAtTheStart: who is a member is known before Raft runs.
-func TestConfigurationAtTheStart(t *testing.T) {
+// TestConfigurationIsKnownAtOpen: who is a member is known before Raft runs.
+func TestConfigurationIsKnownAtOpen(t *testing.T) {
 	eachKind(t, func(t *testing.T) {
 		s := mustOpen(t, Config{Path: tempPath(t)})
 		if err := s.Adopt("c1/n1/x"); err != nil {

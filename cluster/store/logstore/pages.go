@@ -11,46 +11,46 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/logstore/wal"
 )
 
-// pages reads a bbolt file without bbolt: its format (version 2) has no
+// pageWalker reads a bbolt file without bbolt: its format (version 2) has no
 // checksums on pages, and bbolt follows whatever they say, in goroutines of its
 // own where a panic cannot be recovered. So every page that bbolt would follow is
 // walked here first: in bounds, of its kind, used once, keys in order. The layout
 // is bbolt's internal/common: native byte order, packed structs.
-type pages struct {
-	file     io.ReaderAt
-	pageSize uint64
-	limit    uint64 // first page number that is not in use
-	root     uint64
-	seen     []uint64 // bit set
-	used     uint64
-	bufs     [][]byte // one per depth
+type pageWalker struct {
+	file      io.ReaderAt
+	pageSize  uint64
+	limit     uint64 // first page number that is not in use
+	root      uint64
+	seen      []uint64 // bit set
+	usedPages uint64
+	bufs      [][]byte // one per depth
 }
 
 const (
-	boltMagic      = 0xED0CDAED
-	boltVersion    = 2
-	pageHeader     = 16
-	elementHeader  = 16 // of branch and leaf elements
-	flagBranch     = 0x01
-	flagLeaf       = 0x02
-	flagMeta       = 0x04
-	flagBucket     = 0x01 // of a leaf element
-	noFreelist     = 1<<64 - 1
-	maxDepth       = 24
-	maxPageBytes   = 64 << 20 // of one page with its overflow: a few of the largest entries
-	minPageSize    = 1 << 10
-	maxBoltPage    = 64 << 10
-	metaEnd        = pageHeader + 64
-	bucketHeader   = 16
-	metaChecksumAt = metaEnd - 8
+	boltMagic          = 0xED0CDAED
+	boltVersion        = 2
+	pageHeaderBytes    = 16
+	elementHeaderBytes = 16 // of branch and leaf elements
+	flagBranch         = 0x01
+	flagLeaf           = 0x02
+	flagMeta           = 0x04
+	flagBucket         = 0x01 // of a leaf element
+	noFreelist         = 1<<64 - 1
+	maxDepth           = 24
+	maxPageBytes       = 64 << 20 // of one page with its overflow: a few of the largest entries
+	minPageSize        = 1 << 10
+	maxPageSize        = 64 << 10
+	metaEnd            = pageHeaderBytes + 64
+	bucketHeaderBytes  = 16
+	metaChecksumAt     = metaEnd - 8
 )
 
 var errDamaged = wal.ErrDamaged
 
 var native = binary.NativeEndian
 
-// openPages checks size and both meta pages.
-func openPages(file io.ReaderAt, size int64) (*pages, error) {
+// newPageWalker checks size and both meta pages.
+func newPageWalker(file io.ReaderAt, size int64) (*pageWalker, error) {
 	if size == 0 {
 		return nil, fmt.Errorf("0 bytes, the content is lost: %w", errDamaged)
 	}
@@ -74,54 +74,54 @@ func openPages(file io.ReaderAt, size int64) (*pages, error) {
 	if m.limit < 4 || m.limit > uint64(size)/m.pageSize || uint64(size)%m.pageSize != 0 {
 		return nil, fmt.Errorf("truncated: %d bytes, %d pages of %d in use: %w", size, m.limit, m.pageSize, errDamaged)
 	}
-	return &pages{
-		file: file, pageSize: m.pageSize, limit: m.limit, root: m.root, used: 2,
+	return &pageWalker{
+		file: file, pageSize: m.pageSize, limit: m.limit, root: m.root, usedPages: 2,
 		seen: make([]uint64, m.limit/64+1),
 	}, nil
 }
 
-type meta struct{ pageSize, root, freelist, limit, txid uint64 }
+type boltMeta struct{ pageSize, root, freelist, limit, txid uint64 }
 
 // readMeta reads the meta page at an offset. Both must be valid: each is smaller
 // than a disk sector, so a crash never damages one, and falling back to the older
 // would silently forget a transaction that was acknowledged.
-func readMeta(file io.ReaderAt, at int64) (meta, error) {
+func readMeta(file io.ReaderAt, offset int64) (boltMeta, error) {
 	b := make([]byte, metaEnd)
-	if _, err := file.ReadAt(b, at); err != nil {
+	if _, err := file.ReadAt(b, offset); err != nil {
 		if errors.Is(err, io.EOF) {
-			return meta{}, fmt.Errorf("truncated: no meta page at byte %d: %w", at, errDamaged)
+			return boltMeta{}, fmt.Errorf("truncated: no meta page at byte %d: %w", offset, errDamaged)
 		}
-		return meta{}, fmt.Errorf("read meta page: %w", err)
+		return boltMeta{}, fmt.Errorf("read meta page: %w", err)
 	}
 	if native.Uint32(b[16:]) != boltMagic || native.Uint16(b[8:]) != flagMeta {
-		return meta{}, fmt.Errorf("no bolt meta page at byte %d: %w", at, errDamaged)
+		return boltMeta{}, fmt.Errorf("no bolt meta page at byte %d: %w", offset, errDamaged)
 	}
 	if v := native.Uint32(b[20:]); v != boltVersion {
-		return meta{}, fmt.Errorf("bolt file version %d is not supported (want %d): %w", v, boltVersion, errDamaged)
+		return boltMeta{}, fmt.Errorf("bolt file version %d is not supported (want %d): %w", v, boltVersion, errDamaged)
 	}
 	h := fnv.New64a()
-	h.Write(b[pageHeader:metaChecksumAt])
+	h.Write(b[pageHeaderBytes:metaChecksumAt])
 	if stored, computed := native.Uint64(b[metaChecksumAt:]), h.Sum64(); stored != computed {
-		return meta{}, fmt.Errorf("meta page at byte %d checksum mismatch (stored %016x, computed %016x): %w", at, stored, computed, errDamaged)
+		return boltMeta{}, fmt.Errorf("meta page at byte %d checksum mismatch (stored %016x, computed %016x): %w", offset, stored, computed, errDamaged)
 	}
-	m := meta{
+	m := boltMeta{
 		pageSize: uint64(native.Uint32(b[24:])),
 		root:     native.Uint64(b[32:]),
 		freelist: native.Uint64(b[48:]),
 		limit:    native.Uint64(b[56:]),
 		txid:     native.Uint64(b[64:]),
 	}
-	if m.pageSize < minPageSize || m.pageSize > maxBoltPage || m.pageSize&(m.pageSize-1) != 0 {
-		return meta{}, fmt.Errorf("page size %d: %w", m.pageSize, errDamaged)
+	if m.pageSize < minPageSize || m.pageSize > maxPageSize || m.pageSize&(m.pageSize-1) != 0 {
+		return boltMeta{}, fmt.Errorf("page size %d: %w", m.pageSize, errDamaged)
 	}
 	return m, nil
 }
 
 // usedBytes returns the size of the pages walked so far, and the meta pages.
-func (p *pages) usedBytes() int64 { return int64(p.used * p.pageSize) }
+func (p *pageWalker) usedBytes() int64 { return int64(p.usedPages * p.pageSize) }
 
-// read returns a page with its overflow, valid until the next read at that depth.
-func (p *pages) read(id uint64, depth int) ([]byte, error) {
+// readPage returns a page with its overflow, valid until the next read at that depth.
+func (p *pageWalker) readPage(id uint64, depth int) ([]byte, error) {
 	if depth >= maxDepth {
 		return nil, fmt.Errorf("page %d: the tree is deeper than %d: %w", id, maxDepth, errDamaged)
 	}
@@ -145,7 +145,7 @@ func (p *pages) read(id uint64, depth int) ([]byte, error) {
 		}
 		p.seen[i/64] |= 1 << (i % 64)
 	}
-	p.used += overflow + 1
+	p.usedPages += overflow + 1
 	if overflow == 0 {
 		return b, nil
 	}
@@ -161,17 +161,17 @@ func (p *pages) read(id uint64, depth int) ([]byte, error) {
 	return b, nil
 }
 
-// visitor receives the leaf elements of a tree in the order of their keys.
-type visitor func(key, value []byte, bucket bool) error
+// elementVisitor receives the leaf elements of a tree in the order of their keys.
+type elementVisitor func(key, value []byte, bucket bool) error
 
 // walk visits the tree below a page. Keys must be ≥ lo and, unless it is nil, < hi.
-func (p *pages) walk(id uint64, depth int, lo, hi []byte, visit visitor) error {
-	b, err := p.read(id, depth)
+func (p *pageWalker) walk(id uint64, depth int, lo, hi []byte, visit elementVisitor) error {
+	b, err := p.readPage(id, depth)
 	if err != nil {
 		return err
 	}
 	if native.Uint16(b[8:]) != flagBranch {
-		return leaf(b, id, lo, hi, visit)
+		return walkLeaf(b, id, lo, hi, visit)
 	}
 	n := int(native.Uint16(b[10:]))
 	if n == 0 {
@@ -202,8 +202,8 @@ func (p *pages) walk(id uint64, depth int, lo, hi []byte, visit visitor) error {
 
 // branchElement returns the key and page of a branch's element.
 func branchElement(b []byte, i int) (key []byte, child uint64, err error) {
-	at := pageHeader + i*elementHeader
-	if at+elementHeader > len(b) {
+	at := pageHeaderBytes + i*elementHeaderBytes
+	if at+elementHeaderBytes > len(b) {
 		return nil, 0, fmt.Errorf("element %d is outside the page: %w", i, errDamaged)
 	}
 	e := b[at:]
@@ -214,15 +214,15 @@ func branchElement(b []byte, i int) (key []byte, child uint64, err error) {
 	return e[pos : pos+size], native.Uint64(e[8:]), nil
 }
 
-// leaf visits the elements of a leaf page, which may be one inside a bucket's value.
-func leaf(b []byte, id uint64, lo, hi []byte, visit visitor) error {
-	if len(b) < pageHeader || native.Uint16(b[8:]) != flagLeaf {
+// walkLeaf visits the elements of a leaf page, which may be one inside a bucket's value.
+func walkLeaf(b []byte, id uint64, lo, hi []byte, visit elementVisitor) error {
+	if len(b) < pageHeaderBytes || native.Uint16(b[8:]) != flagLeaf {
 		return fmt.Errorf("page %d is neither branch nor leaf: %w", id, errDamaged)
 	}
 	n := int(native.Uint16(b[10:]))
 	for i := range n {
-		at := pageHeader + i*elementHeader
-		if at+elementHeader > len(b) {
+		at := pageHeaderBytes + i*elementHeaderBytes
+		if at+elementHeaderBytes > len(b) {
 			return fmt.Errorf("page %d: element %d is outside the page: %w", id, i, errDamaged)
 		}
 		e := b[at:]
@@ -243,13 +243,13 @@ func leaf(b []byte, id uint64, lo, hi []byte, visit visitor) error {
 	return nil
 }
 
-// bucket visits the elements of a bucket, given its value in the parent.
-func (p *pages) bucket(value []byte, visit visitor) error {
-	if len(value) < bucketHeader {
+// walkBucket visits the elements of a bucket, given its value in the parent.
+func (p *pageWalker) walkBucket(value []byte, visit elementVisitor) error {
+	if len(value) < bucketHeaderBytes {
 		return fmt.Errorf("bucket of %d bytes: %w", len(value), errDamaged)
 	}
 	if root := native.Uint64(value); root != 0 {
 		return p.walk(root, 1, nil, nil, visit) // depth 0 holds the parent's page
 	}
-	return leaf(value[bucketHeader:], 0, nil, nil, visit)
+	return walkLeaf(value[bucketHeaderBytes:], 0, nil, nil, visit)
 }

@@ -21,28 +21,28 @@ type ScrubPosition uint64
 
 // Scrub reads the entries back, and returns the newest damage or nil. It calls read with the size of each
 // piece, and stops when that returns false.
-func (s *Store) Scrub(read func(bytes int) bool) (newest *Corruption) {
+func (s *Store) Scrub(onRead func(bytes int) bool) (newest *Corruption) {
 	if s.wal != nil {
 		for _, number := range s.wal.SegmentNumbers() {
-			if err := s.wal.Check(number, read); err != nil {
+			if err := s.wal.Check(number, onRead); err != nil {
 				newest = &Corruption{err, ScrubPosition(number)}
 			}
 		}
 		return newest
 	}
-	span := s.Stats()
-	for i := span.First; i > 0 && i <= span.Last; i++ {
+	stats := s.Stats()
+	for i := stats.First; i > 0 && i <= stats.Last; i++ {
 		var l raft.Log
 		err := s.guard.read(func() error {
-			if err := s.entries.GetLog(i, &l); err != nil {
+			if err := s.backend.GetLog(i, &l); err != nil {
 				return err
 			}
 			return verifyChecksum(&l)
 		})
-		if err != nil && !errors.Is(err, raft.ErrLogNotFound) && s.has(i) {
+		if err != nil && !errors.Is(err, raft.ErrLogNotFound) && s.hasEntry(i) {
 			newest = &Corruption{fmt.Errorf("%s: read entry %d: %w", s.cfg.Path, i, err), ScrubPosition(i)}
 		}
-		if !read(int(entrySize(&l))) {
+		if !onRead(int(entrySize(&l))) {
 			break
 		}
 	}
@@ -58,7 +58,7 @@ func (s *Store) CompactionTargetFor(d *Corruption) (through uint64, gone bool, e
 func (s *Store) CompactionTarget(p ScrubPosition) (through uint64, gone bool, err error) {
 	switch {
 	case s.wal != nil:
-	case s.has(uint64(p)):
+	case s.hasEntry(uint64(p)):
 		return uint64(p), false, nil
 	default:
 		return 0, true, nil
@@ -75,11 +75,11 @@ func (s *Store) CheckStable() error {
 	if _, err := os.Stat(s.cfg.Path); errors.Is(err, os.ErrNotExist) { // the open file would still be readable
 		return err
 	}
-	for _, key := range [][]byte{keyCurrentTerm, keyVote, keyOwner, keyLog, keyFloor, keyCommitted, keyErased} {
+	for _, key := range [][]byte{keyCurrentTerm, keyVote, keyOwner, keyBackend, keyFloor, keyCommitted, keyErased} {
 		err := s.guard.read(func() error {
-			sealed, err := s.db.Get(key)
+			withChecksum, err := s.db.Get(key)
 			if err == nil {
-				_, err = openStable(key, sealed)
+				_, err = decodeStable(key, withChecksum)
 			}
 			return err
 		})

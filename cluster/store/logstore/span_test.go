@@ -14,8 +14,8 @@ import (
 func TestSpanAndCacheModel(t *testing.T) {
 	for seed := range uint64(30) {
 		rng := rand.New(rand.NewPCG(seed, 1))
-		var sp span
-		c := newCache(1+rng.IntN(20), 2000)
+		var sp logSpan
+		c := newEntryCache(1+rng.IntN(20), 2000)
 		model := map[uint64]int64{}
 		lo, hi := uint64(1), uint64(0)
 		for range 400 {
@@ -56,10 +56,10 @@ func TestSpanAndCacheModel(t *testing.T) {
 	}
 }
 
-func checkSpan(t *testing.T, sp *span, model map[uint64]int64, lo, hi uint64) {
+func checkSpan(t *testing.T, sp *logSpan, model map[uint64]int64, lo, hi uint64) {
 	t.Helper()
 	if len(model) == 0 {
-		if !sp.empty() || sp.last() != 0 || sp.since(0) != 0 {
+		if !sp.empty() || sp.last() != 0 || sp.bytesAfter(0) != 0 {
 			t.Errorf("span %+v, want empty", sp)
 		}
 		return
@@ -69,21 +69,21 @@ func checkSpan(t *testing.T, sp *span, model map[uint64]int64, lo, hi uint64) {
 	}
 	var bytes int64
 	for i := hi; i >= lo; i-- {
-		if got := sp.since(i); got != bytes {
+		if got := sp.bytesAfter(i); got != bytes {
 			t.Errorf("since(%d) = %d, want %d", i, got, bytes)
 		}
-		if got := sp.tail(bytes); got != i+1 {
+		if got := sp.tailStart(bytes); got != i+1 {
 			t.Errorf("tail(%d) = %d, want %d", bytes, got, i+1)
 		}
 		bytes += model[i]
 	}
-	if sp.since(0) != bytes || sp.tail(bytes) != lo {
-		t.Errorf("since(0) = %d, want %d; tail = %d, want %d", sp.since(0), bytes, sp.tail(bytes), lo)
+	if sp.bytesAfter(0) != bytes || sp.tailStart(bytes) != lo {
+		t.Errorf("since(0) = %d, want %d; tail = %d, want %d", sp.bytesAfter(0), bytes, sp.tailStart(bytes), lo)
 	}
 }
 
 // checkCache wants what is cached to be in the log, contiguous, within the bounds.
-func checkCache(t *testing.T, c *cache, model map[uint64]int64, hi uint64) {
+func checkCache(t *testing.T, c *entryCache, model map[uint64]int64, hi uint64) {
 	t.Helper()
 	var l raft.Log
 	var bytes int64
@@ -115,7 +115,7 @@ func checkCache(t *testing.T, c *cache, model map[uint64]int64, hi uint64) {
 	}
 }
 
-func TestSeal(t *testing.T) {
+func TestChecksumCoversEveryField(t *testing.T) {
 	l := &raft.Log{Index: 5, Term: 2, Type: raft.LogCommand, Data: []byte("data"), Extensions: []byte("theirs")}
 	addChecksum(l, make([]byte, checksumSize))
 	if rest, _, ok := splitChecksum(l.Extensions); !ok || string(rest) != "theirs" {
@@ -144,10 +144,10 @@ func TestSeal(t *testing.T) {
 	}
 }
 
-// TestSealTravels: followers check what the leader computed, and keep it.
-func TestSealTravels(t *testing.T) {
-	leader, follower := owned(t, Config{}), owned(t, Config{})
-	fill(t, leader, 1, 10, 30)
+// TestFollowerVerifiesLeadersChecksum: followers check what the leader computed, and keep it.
+func TestFollowerVerifiesLeadersChecksum(t *testing.T) {
+	leader, follower := openOwned(t, Config{}), openOwned(t, Config{})
+	storeEntries(t, leader, 1, 10, 30)
 	for i := uint64(1); i <= 10; i++ {
 		var sent, kept raft.Log
 		if err := leader.GetLog(i, &sent); err != nil {
@@ -164,13 +164,13 @@ func TestSealTravels(t *testing.T) {
 		}
 	}
 
-	f := newFatal(t)
-	follower = owned(t, Config{OnFatal: f.report})
+	f := newFatalSpy(t)
+	follower = openOwned(t, Config{OnFatal: f.report})
 	var sent raft.Log
 	if err := leader.GetLog(1, &sent); err != nil {
 		t.Fatal(err)
 	}
 	sent.Data = append([]byte{^sent.Data[0]}, sent.Data[1:]...) // damaged on the way
-	f.blocks(func() error { return follower.StoreLog(&sent) }, follower)
+	f.wantBlocksUntilClose(func() error { return follower.StoreLog(&sent) }, follower)
 	wantError(t, f.wait(), datadir.Disk, "entry 1 checksum mismatch")
 }

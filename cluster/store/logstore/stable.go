@@ -38,14 +38,14 @@ func (s *Store) Set(key, value []byte) error {
 	}
 	s.voteMu.Lock()
 	defer s.voteMu.Unlock()
-	if s.held == nil {
+	if s.pendingVoteTerm == nil {
 		return s.guard.fail(errors.New("store vote: a candidate without a term"))
 	}
-	vote := append(binary.BigEndian.AppendUint64(nil, *s.held), value...)
+	vote := append(binary.BigEndian.AppendUint64(nil, *s.pendingVoteTerm), value...)
 	if err := s.put(keyVote, vote); err != nil {
 		return err
 	}
-	s.held = nil
+	s.pendingVoteTerm = nil
 	return nil
 }
 
@@ -58,17 +58,17 @@ func (s *Store) SetUint64(key []byte, value uint64) error {
 		}
 		return err
 	}
-	if err := s.guard.pass(); err != nil {
+	if err := s.guard.blockIfFailed(); err != nil {
 		return err
 	}
 	s.voteMu.Lock()
 	defer s.voteMu.Unlock()
-	s.held = &value
+	s.pendingVoteTerm = &value
 	return nil
 }
 
 func (s *Store) put(key, value []byte) error {
-	return s.write("store "+string(key), func() error { return s.db.Set(key, addValueChecksum(key, value)) })
+	return s.timedWrite("store "+string(key), func() error { return s.db.Set(key, addValueChecksum(key, value)) })
 }
 
 // Get returns a value, nil when there is none. A vote's parts change together,
@@ -102,14 +102,14 @@ func (s *Store) LastVoteTerm() (uint64, error) { return s.GetUint64(keyVoteTerm)
 // get reads a value and checks its CRC and shape.
 func (s *Store) get(key []byte) (value []byte, err error) {
 	err = s.guard.read(func() error {
-		sealed, err := s.db.Get(key)
+		withChecksum, err := s.db.Get(key)
 		if errors.Is(err, raftboltdb.ErrKeyNotFound) {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		value, err = openStable(key, sealed)
+		value, err = decodeStable(key, withChecksum)
 		return err
 	})
 	if err != nil && !errors.Is(err, ErrClosed) {
@@ -118,10 +118,10 @@ func (s *Store) get(key []byte) (value []byte, err error) {
 	return value, err
 }
 
-// openStable returns a stable value without its CRC. A term, the term in front of
+// decodeStable returns a stable value without its CRC. A term, the term in front of
 // a vote, and the floor take 8 bytes.
-func openStable(key, sealed []byte) ([]byte, error) {
-	value, err := openValue(key, sealed)
+func decodeStable(key, withChecksum []byte) ([]byte, error) {
+	value, err := verifyValue(key, withChecksum)
 	if err != nil {
 		return nil, err
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 func TestStable(t *testing.T) {
-	s := owned(t, Config{})
+	s := openOwned(t, Config{})
 	// Raft's contract for a missing key: zero values, no error.
 	if v, err := s.Get([]byte("k")); err != nil || v != nil {
 		t.Errorf("missing value = %q, %v", v, err)
@@ -37,10 +37,10 @@ func TestStable(t *testing.T) {
 	}
 }
 
-// TestVote: the term alone is neither durable nor visible.
-func TestVote(t *testing.T) {
-	s := owned(t, Config{})
-	vote(t, s, 5, "n1/aa")
+// TestVoteIsStoredAtomically: the term alone is neither durable nor visible.
+func TestVoteIsStoredAtomically(t *testing.T) {
+	s := openOwned(t, Config{})
+	storeVote(t, s, 5, "n1/aa")
 	wantVote(t, s, 5, "n1/aa")
 	writes := s.Stats().Writes
 	if err := s.SetUint64(keyVoteTerm, 6); err != nil {
@@ -60,13 +60,13 @@ func TestVote(t *testing.T) {
 	s = reopen(t, s)
 	wantVote(t, s, 6, "n2/bb")
 
-	f := newFatal(t)
+	f := newFatalSpy(t)
 	s.cfg.OnFatal, s.guard.onFatal = f.report, f.report
-	f.blocks(func() error { return s.Set(keyVoteCand, []byte("n3/cc")) }, s)
+	f.wantBlocksUntilClose(func() error { return s.Set(keyVoteCand, []byte("n3/cc")) }, s)
 	wantError(t, f.wait(), datadir.Disk, "a candidate without a term")
 }
 
-func vote(t testing.TB, s *Store, term uint64, candidate string) {
+func storeVote(t testing.TB, s *Store, term uint64, candidate string) {
 	t.Helper()
 	if err := s.SetUint64(keyVoteTerm, term); err != nil {
 		t.Fatal(err)
@@ -76,37 +76,37 @@ func vote(t testing.TB, s *Store, term uint64, candidate string) {
 	}
 }
 
-// TestStableDamage: every flipped bit of a stable value is seen, and so is a value
+// TestStableValueCorruptionIsDetected: every flipped bit of a stable value is seen, and so is a value
 // under another's key.
-func TestStableDamage(t *testing.T) {
-	sealed := addValueChecksum(keyVote, []byte("\x00\x00\x00\x00\x00\x00\x00\x05n1/aa"))
-	for i := range sealed {
+func TestStableValueCorruptionIsDetected(t *testing.T) {
+	withChecksum := addValueChecksum(keyVote, []byte("\x00\x00\x00\x00\x00\x00\x00\x05n1/aa"))
+	for i := range withChecksum {
 		for bit := range 8 {
-			bad := bytes.Clone(sealed)
+			bad := bytes.Clone(withChecksum)
 			bad[i] ^= 1 << bit
-			if _, err := openStable(keyVote, bad); err == nil {
+			if _, err := decodeStable(keyVote, bad); err == nil {
 				t.Errorf("bit %d of byte %d: not seen", bit, i)
 			}
 		}
 	}
 	for _, tt := range []struct{ key, sealed []byte }{
-		{keyCurrentTerm, sealed},
-		{keyVote, sealed[:3]},
+		{keyCurrentTerm, withChecksum},
+		{keyVote, withChecksum[:3]},
 		{keyVote, addValueChecksum(keyVote, []byte("1234567"))},
 		{keyCurrentTerm, addValueChecksum(keyCurrentTerm, nil)},
 	} {
-		if v, err := openStable(tt.key, tt.sealed); err == nil {
+		if v, err := decodeStable(tt.key, tt.sealed); err == nil {
 			t.Errorf("%s: %q accepted", tt.key, v)
 		}
 	}
 }
 
-// TestStableDamageWhileRunning: a value that rots under a running node stops it.
-func TestStableDamageWhileRunning(t *testing.T) {
-	f := newFatal(t)
-	s := owned(t, Config{OnFatal: f.report})
-	vote(t, s, 5, "candidate-with-a-name")
-	flip(t, s.cfg.Path, "candidate-with-a-name")
-	f.blocks(func() error { _, err := s.GetUint64(keyVoteTerm); return err }, s)
+// TestCorruptStableValueAtRuntimeIsFatal: a value that rots under a running node stops it.
+func TestCorruptStableValueAtRuntimeIsFatal(t *testing.T) {
+	f := newFatalSpy(t)
+	s := openOwned(t, Config{OnFatal: f.report})
+	storeVote(t, s, 5, "candidate-with-a-name")
+	flipBitAtText(t, s.cfg.Path, "candidate-with-a-name")
+	f.wantBlocksUntilClose(func() error { _, err := s.GetUint64(keyVoteTerm); return err }, s)
 	wantError(t, f.wait(), datadir.Disk, "read LastVote", "checksum mismatch")
 }

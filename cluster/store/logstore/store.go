@@ -22,28 +22,28 @@ import (
 type Store struct {
 	cfg     Config
 	db      *raftboltdb.BoltStore
-	guard   *guard
-	cache   *cache
-	latency latency
+	guard   *failStopGuard
+	cache   *entryCache
+	latency latencyTracker
 
-	entries       entries  // where the log's entries are
-	config        uint64   // index of the newest configuration that it had at the start
-	wal           *wal.Log // nil: they are in db
-	quiet         *time.Timer
-	deleteEntries uint64 // of one deletion, at most
-	deleteBytes   int64
+	backend          entryBackend // where the log's entries are
+	configIndex      uint64       // index of the newest configuration that it had at the start
+	wal              *wal.Log     // nil: they are in db
+	endMarkTimer     *time.Timer
+	maxDeleteEntries uint64 // of one deletion, at most
+	maxDeleteBytes   int64
 
 	appendMu chanmutex.Mutex // one change at the end of the log at a time
 
 	mu   sync.RWMutex // guards span
-	span span
+	span logSpan
 
-	voteMu sync.Mutex
-	held   *uint64 // a vote's term that waits for its candidate
+	voteMu          sync.Mutex
+	pendingVoteTerm *uint64 // a vote's term that waits for its candidate
 
 	floorMu chanmutex.Mutex // one change of the floor at a time
 
-	closing sync.Once
+	closeOnce sync.Once
 }
 
 var (
@@ -62,18 +62,18 @@ func Open(cfg Config) (*Store, error) {
 	}
 	if _, err := os.Stat(cfg.Path); errors.Is(err, fs.ErrNotExist) {
 		if cfg.Owner != "" {
-			return nil, lostError(cfg.Path, "the log of %s is missing: data lost", cfg.Owner)
+			return nil, dataLostError(cfg.Path, "the log of %s is missing: data lost", cfg.Owner)
 		}
-		if err := create(cfg.Path); err != nil {
+		if err := createBoltFile(cfg.Path); err != nil {
 			return nil, diskError(cfg.Path, "create log store: %w", err)
 		}
 	}
-	found, err := inspect(cfg.Path)
+	inspected, err := inspect(cfg.Path)
 	if err != nil {
 		return nil, err
 	}
-	if found.fileBytes > cfg.compactAbove && found.usedBytes < found.fileBytes/2 {
-		if err := compact(&cfg, found); err != nil {
+	if inspected.fileBytes > cfg.minCompactBytes && inspected.usedBytes < inspected.fileBytes/2 {
+		if err := compactBoltFile(&cfg, inspected); err != nil {
 			return nil, diskError(cfg.Path, "compact log store: %w", err)
 		}
 	}
@@ -83,12 +83,12 @@ func Open(cfg Config) (*Store, error) {
 	}
 	s := &Store{
 		cfg: cfg, db: db, guard: newGuard(&cfg),
-		cache:    newCache(cfg.CacheEntries, cfg.CacheBytes),
+		cache:    newEntryCache(cfg.CacheEntries, cfg.CacheBytes),
 		appendMu: chanmutex.New(), floorMu: chanmutex.New(),
 	}
-	err = s.openEntries(found)
+	err = s.openBackend(inspected)
 	if err == nil {
-		err = s.checkOwner(found)
+		err = s.checkOwner(inspected)
 	}
 	if err != nil {
 		return nil, errors.Join(err, s.Close())
@@ -102,7 +102,7 @@ const lockTimeout = 3 * time.Second
 // openBolt opens a checked file. NoFreelistSync makes commits cheaper; the
 // mapping is large from the start because growing it waits for all readers.
 func openBolt(path string) (db *raftboltdb.BoltStore, err error) {
-	err = protect(func() error {
+	err = recoverAsError(func() error {
 		db, err = raftboltdb.New(raftboltdb.Options{
 			Path: path,
 			BoltOptions: &bbolt.Options{
@@ -139,11 +139,11 @@ type Stats struct {
 func (s *Store) Stats() Stats {
 	var st Stats
 	s.mu.RLock()
-	st.First, st.Last, st.Bytes = s.span.first, s.span.last(), s.span.since(0)
+	st.First, st.Last, st.Bytes = s.span.first, s.span.last(), s.span.bytesAfter(0)
 	s.mu.RUnlock()
 	st.FileBytes = s.fileBytes()
 	st.FsyncP50, st.FsyncP99, st.Writes = s.latency.percentiles()
-	st.Hung = s.guard.hung.Load() > 0
+	st.Hung = s.guard.hungWrites.Load() > 0
 	return st
 }
 
@@ -158,14 +158,14 @@ func (s *Store) FsyncP99() time.Duration {
 // the file stays open.
 func (s *Store) Close() error {
 	var err error
-	s.closing.Do(func() {
+	s.closeOnce.Do(func() {
 		close(s.guard.closed)
 		done := make(chan error, 1)
-		go func() { done <- errors.Join(s.closeEntries(), s.db.Close()) }()
+		go func() { done <- errors.Join(s.closeWAL(), s.db.Close()) }()
 		select {
 		case err = <-done:
-		case <-s.guard.dead:
-			if s.guard.inside.Load() > 0 {
+		case <-s.guard.failedCh:
+			if s.guard.activeCalls.Load() > 0 {
 				err = errors.New("a write has not come back")
 			} else {
 				err = <-done
@@ -178,9 +178,9 @@ func (s *Store) Close() error {
 	return err
 }
 
-// write runs one durable write and times it.
-func (s *Store) write(what string, f func() error) error {
-	return s.guard.write(what, func() error {
+// timedWrite runs one durable write and times it.
+func (s *Store) timedWrite(operation string, f func() error) error {
+	return s.guard.write(operation, func() error {
 		start := time.Now()
 		if err := s.cfg.BeforeWrite(); err != nil {
 			return err
@@ -197,8 +197,8 @@ func diskError(path, format string, args ...any) error {
 	return &datadir.Error{Kind: datadir.Disk, Path: path, Err: fmt.Errorf(format, args...)}
 }
 
-// lostError is a diskError for data that the master once had.
-func lostError(path, format string, args ...any) error {
+// dataLostError is a diskError for data that the master once had.
+func dataLostError(path, format string, args ...any) error {
 	return datadir.MarkDamaged(diskError(path, format, args...))
 }
 

@@ -15,16 +15,16 @@ import (
 var keyTerms = []byte("taskraft/terms")
 
 const (
-	throughSize   = 8
-	termStartSize = 24
-	// keepTerms bounds how many of them are remembered. A term is an election.
-	keepTerms = 1024
+	termsHeaderSize = 8
+	termStartSize   = 24
+	// maxTermStarts bounds how many of them are remembered. A term is an election.
+	maxTermStarts = 1024
 )
 
 // termStart is the first entry of a term that was deleted, or of what was known of it.
 type termStart struct {
 	index, term uint64
-	began       int64
+	startTime   int64
 }
 
 // Mark tells an entry from others of the same index. The term alone does when no disk forgets:
@@ -58,7 +58,7 @@ func (s *Store) Mark(index uint64) (Mark, error) {
 	if err != nil {
 		return Mark{}, err
 	}
-	starts, err := s.deletedTerms(first)
+	starts, err := s.loadTermStarts(first)
 	if err != nil {
 		return Mark{}, err
 	}
@@ -66,8 +66,8 @@ func (s *Store) Mark(index uint64) (Mark, error) {
 	var l raft.Log
 	switch err := s.GetLog(index, &l); {
 	case err == nil:
-		m.Term, m.Appended = l.Term, nanos(l.AppendedAt)
-		m.Began, err = s.termBegan(starts, index, l.Term)
+		m.Term, m.Appended = l.Term, unixNanoOrZero(l.AppendedAt)
+		m.Began, err = s.termStartTime(starts, index, l.Term)
 		return m, err
 	case !errors.Is(err, raft.ErrLogNotFound):
 		return m, err
@@ -76,55 +76,55 @@ func (s *Store) Mark(index uint64) (Mark, error) {
 		return m, nil
 	}
 	if i := sort.Search(len(starts), func(i int) bool { return starts[i].index > index }); i > 0 {
-		m.Term, m.Began = starts[i-1].term, starts[i-1].began
+		m.Term, m.Began = starts[i-1].term, starts[i-1].startTime
 	}
 	return m, nil
 }
 
-// termBegan returns when the term of an entry in the log began.
-func (s *Store) termBegan(deleted []termStart, index, term uint64) (int64, error) {
+// termStartTime returns when the term of an entry in the log began.
+func (s *Store) termStartTime(deleted []termStart, index, term uint64) (int64, error) {
 	first, err := s.FirstIndex()
 	if err != nil {
 		return 0, err
 	}
 	known := len(deleted) > 0
 	if known && deleted[len(deleted)-1].term == term {
-		return deleted[len(deleted)-1].began, nil
+		return deleted[len(deleted)-1].startTime, nil
 	}
-	at, err := s.firstOf(term, first, index)
+	at, err := s.firstIndexOfTerm(term, first, index)
 	if err != nil || at == first && first > 1 && !known {
 		return 0, err // the term may have begun before the log
 	}
 	var l raft.Log
 	err = s.GetLog(at, &l)
-	return nanos(l.AppendedAt), err
+	return unixNanoOrZero(l.AppendedAt), err
 }
 
-// firstOf returns the first entry from lo to hi of a term or a later one; hi if there is none
+// firstIndexOfTerm returns the first entry from lo to hi of a term or a later one; hi if there is none
 // before.
-func (s *Store) firstOf(term, lo, hi uint64) (uint64, error) {
-	var failed error
+func (s *Store) firstIndexOfTerm(term, lo, hi uint64) (uint64, error) {
+	var errs error
 	n := sort.Search(int(hi-lo), func(i int) bool {
 		var l raft.Log
-		failed = errors.Join(failed, s.GetLog(lo+uint64(i), &l))
+		errs = errors.Join(errs, s.GetLog(lo+uint64(i), &l))
 		return l.Term >= term
 	})
-	return lo + uint64(n), failed
+	return lo + uint64(n), errs
 }
 
-func nanos(t time.Time) int64 {
+func unixNanoOrZero(t time.Time) int64 {
 	if t.IsZero() {
 		return 0
 	}
 	return t.UnixNano()
 }
 
-// rememberTerms keeps where the terms of the entries lo to hi began, the log's first ones, which
+// saveTermStarts keeps where the terms of the entries lo to hi began, the log's first ones, which
 // are about to be deleted.
-func (s *Store) rememberTerms(lo, hi uint64) error {
+func (s *Store) saveTermStarts(lo, hi uint64) error {
 	s.floorMu.Lock()
 	defer s.floorMu.Unlock()
-	starts, err := s.deletedTerms(lo)
+	starts, err := s.loadTermStarts(lo)
 	if err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func (s *Store) rememberTerms(lo, hi uint64) error {
 			next = starts[n-1].term + 1
 		}
 		var l raft.Log
-		at, err := s.firstOf(next, lo, hi)
+		at, err := s.firstIndexOfTerm(next, lo, hi)
 		if err == nil {
 			err = s.GetLog(at, &l)
 		}
@@ -144,34 +144,34 @@ func (s *Store) rememberTerms(lo, hi uint64) error {
 		if l.Term < next {
 			break
 		}
-		start := termStart{at, l.Term, nanos(l.AppendedAt)}
+		start := termStart{at, l.Term, unixNanoOrZero(l.AppendedAt)}
 		if len(starts) == 0 && at > 1 {
-			start.began = 0 // perhaps before it
+			start.startTime = 0 // perhaps before it
 		}
 		starts = append(starts, start)
 	}
-	return s.putTerms(hi, starts[max(0, len(starts)-keepTerms):])
+	return s.putTermStarts(hi, starts[max(0, len(starts)-maxTermStarts):])
 }
 
-// forgetTerms is for a log whose entries are no part of what follows: a snapshot of another master
+// clearTermStarts is for a log whose entries are no part of what follows: a snapshot of another master
 // takes its place.
-func (s *Store) forgetTerms() error {
+func (s *Store) clearTermStarts() error {
 	s.floorMu.Lock()
 	defer s.floorMu.Unlock()
 	value, err := s.get(keyTerms)
-	if err != nil || len(value) <= throughSize {
+	if err != nil || len(value) <= termsHeaderSize {
 		return err
 	}
-	return s.putTerms(0, nil)
+	return s.putTermStarts(0, nil)
 }
 
-// deletedTerms returns where the terms of the entries before first began, none if some are missing.
-func (s *Store) deletedTerms(first uint64) ([]termStart, error) {
+// loadTermStarts returns where the terms of the entries before first began, none if some are missing.
+func (s *Store) loadTermStarts(first uint64) ([]termStart, error) {
 	value, err := s.get(keyTerms)
-	if err != nil || len(value) < throughSize || binary.BigEndian.Uint64(value)+1 < first {
+	if err != nil || len(value) < termsHeaderSize || binary.BigEndian.Uint64(value)+1 < first {
 		return nil, err
 	}
-	value = value[throughSize:]
+	value = value[termsHeaderSize:]
 	starts := make([]termStart, len(value)/termStartSize)
 	for i := range starts {
 		b := value[i*termStartSize:]
@@ -180,12 +180,12 @@ func (s *Store) deletedTerms(first uint64) ([]termStart, error) {
 	return starts, nil
 }
 
-func (s *Store) putTerms(through uint64, starts []termStart) error {
-	value := binary.BigEndian.AppendUint64(make([]byte, 0, throughSize+len(starts)*termStartSize), through)
+func (s *Store) putTermStarts(through uint64, starts []termStart) error {
+	value := binary.BigEndian.AppendUint64(make([]byte, 0, termsHeaderSize+len(starts)*termStartSize), through)
 	for _, t := range starts {
 		value = binary.BigEndian.AppendUint64(value, t.index)
 		value = binary.BigEndian.AppendUint64(value, t.term)
-		value = binary.BigEndian.AppendUint64(value, uint64(t.began))
+		value = binary.BigEndian.AppendUint64(value, uint64(t.startTime))
 	}
 	return s.put(keyTerms, value)
 }

@@ -8,13 +8,13 @@ import (
 )
 
 const (
-	// tailBytes is how much of the end of an attempt's output is stored beyond its limit.
-	tailBytes = 64 << 10
-	allTails  = 32 << 20
+	// maxTailBytes is how much of the end of an attempt's output is stored beyond its limit.
+	maxTailBytes      = 64 << 10
+	maxTotalTailBytes = 32 << 20
 	// The writer may be this far behind. Beyond that, durable output has to wait, and other output is dropped.
-	maxBacklog = 48 << 20
-	maxLossy   = 16 << 20
-	chunkCost  = 96 // counted for each chunk in addition to its data
+	maxBacklogBytes    = 48 << 20
+	maxLossyBytes      = 16 << 20
+	chunkOverheadBytes = 96 // counted for each chunk in addition to its data
 )
 
 // Chunk is a piece of what an attempt wrote. Offsets count the bytes of all its streams together.
@@ -29,16 +29,16 @@ type Chunk struct {
 
 func (c *Chunk) end() uint64 { return c.Offset + uint64(len(c.Data)) }
 
-// from returns the part of the chunk at and after an offset.
-func (c *Chunk) from(offset uint64) Chunk {
+// sliceFrom returns the part of the chunk at and after an offset.
+func (c *Chunk) sliceFrom(offset uint64) Chunk {
 	part := *c
 	part.Offset = min(max(offset, c.Offset), c.end())
 	part.Data = c.Data[part.Offset-c.Offset:]
 	return part
 }
 
-// before returns the part of the chunk before an offset that is not below its own.
-func (c *Chunk) before(offset uint64) Chunk {
+// sliceBefore returns the part of the chunk before an offset that is not below its own.
+func (c *Chunk) sliceBefore(offset uint64) Chunk {
 	part := *c
 	if offset < c.end() {
 		part.Data, part.End = c.Data[:offset-c.Offset], false
@@ -52,41 +52,41 @@ type Rule struct {
 	Durable bool   // it is not dropped, and the Receipt waits for it
 }
 
-// batch is a block that has not been written yet.
-type batch struct {
-	runs        []*run
-	byTask      map[uint64][]*run
-	size, lossy int
-	began       time.Time
-	closed      bool
-	durable     bool
-	done        chan struct{} // closed when err is final
-	err         error
+// pendingBatch is a block that has not been written yet.
+type pendingBatch struct {
+	runs             []*outputRun
+	byTask           map[uint64][]*outputRun
+	size, lossyBytes int
+	startTime        time.Time
+	closed           bool
+	durable          bool
+	done             chan struct{} // closed when err is final
+	err              error
 }
 
-// tail is the newest output of an attempt that has passed its limit.
-type tail struct {
+// attemptTail is the newest output of an attempt that has passed its limit.
+type attemptTail struct {
 	chunks []Chunk // never empty
 	bytes  int
 }
 
 // Receipt stands for the durable chunks of one Add.
 type Receipt struct {
-	batches []*batch
+	batches []*pendingBatch
 	err     error
 }
 
 // Wait returns when the chunks are on the disks of this master and of a majority. Errors: ErrBusy,
 // ErrNotStored, and ctx's.
 func (r Receipt) Wait(ctx context.Context) error {
-	late := time.After(stepWithin)
+	timeout := time.After(ioTimeout)
 	for _, b := range r.batches {
 		select {
 		case <-b.done:
 			if b.err != nil {
 				return b.err
 			}
-		case <-late:
+		case <-timeout:
 			return ErrBusy
 		case <-ctx.Done():
 			return ctx.Err()
@@ -102,9 +102,9 @@ func (s *Store) Add(chunks []Chunk, rules map[uint64]Rule) (Receipt, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var r Receipt
-	if s.refusal() != nil {
+	if s.rejectionError() != nil {
 		r.err = ErrNotStored
-	} else if s.backlog > maxBacklog && slices.ContainsFunc(chunks, func(c Chunk) bool { return rules[c.Fence].Durable }) {
+	} else if s.backlogBytes > maxBacklogBytes && slices.ContainsFunc(chunks, func(c Chunk) bool { return rules[c.Fence].Durable }) {
 		return r, ErrBusy
 	}
 	for _, c := range chunks {
@@ -113,12 +113,12 @@ func (s *Store) Add(chunks []Chunk, rules map[uint64]Rule) (Receipt, error) {
 			continue
 		}
 		if c.Offset < rule.Limit {
-			s.enqueue(&r, c.before(rule.Limit), rule.Durable, now)
+			s.enqueue(&r, c.sliceBefore(rule.Limit), rule.Durable, now)
 			if c.end() <= rule.Limit && s.tails[c.Fence] == nil {
 				continue
 			}
 		}
-		if s.extendTail(c.from(rule.Limit)); c.End {
+		if s.extendTail(c.sliceFrom(rule.Limit)); c.End {
 			s.enqueueTail(&r, c.Fence, rule.Durable, now)
 		}
 	}
@@ -128,37 +128,37 @@ func (s *Store) Add(chunks []Chunk, rules map[uint64]Rule) (Receipt, error) {
 // enqueue gives a chunk to the writer. With mu held.
 func (s *Store) enqueue(r *Receipt, c Chunk, durable bool, now int64) {
 	s.received += uint64(len(c.Data))
-	if r.err != nil || !durable && s.lossy > maxLossy {
+	if r.err != nil || !durable && s.lossyBytes > maxLossyBytes {
 		s.dropped += uint64(len(c.Data))
-		if r.err != nil || s.lossy > maxLossy+maxLossy/8 {
+		if r.err != nil || s.lossyBytes > maxLossyBytes+maxLossyBytes/8 {
 			s.horizon = max(s.horizon, now)
 			return
 		}
 		c.Offset, c.Data = c.end(), nil // readers learn how much is missing
 	}
 	if n := len(s.batches); n == 0 || s.batches[n-1].closed {
-		s.batches = append(s.batches, &batch{byTask: map[uint64][]*run{}, began: time.Now(), done: make(chan struct{})})
-		s.ring()
+		s.batches = append(s.batches, &pendingBatch{byTask: map[uint64][]*outputRun{}, startTime: time.Now(), done: make(chan struct{})})
+		s.wakeWriter()
 	}
-	b, size := s.batches[len(s.batches)-1], len(c.Data)+chunkCost
+	b, size := s.batches[len(s.batches)-1], len(c.Data)+chunkOverheadBytes
 	if runs := b.byTask[c.Task]; len(runs) == 0 || !runs[len(runs)-1].extend(c) {
-		one := runOf(c)
-		b.runs, b.byTask[c.Task] = append(b.runs, &one), append(runs, &one)
+		added := newRun(c)
+		b.runs, b.byTask[c.Task] = append(b.runs, &added), append(runs, &added)
 	}
-	b.size, s.backlog = b.size+size, s.backlog+size
+	b.size, s.backlogBytes = b.size+size, s.backlogBytes+size
 	if !durable {
-		b.lossy, s.lossy = b.lossy+size, s.lossy+size
+		b.lossyBytes, s.lossyBytes = b.lossyBytes+size, s.lossyBytes+size
 	} else if !slices.Contains(r.batches, b) {
 		b.durable, r.batches = true, append(r.batches, b)
 	}
-	if b.closed = b.size >= blockBytes; b.closed || durable {
-		s.ring()
+	if b.closed = b.size >= maxBlockBytes; b.closed || durable {
+		s.wakeWriter()
 	}
 }
 
-func (s *Store) ring() {
+func (s *Store) wakeWriter() {
 	select {
-	case s.bell <- struct{}{}:
+	case s.wakeup <- struct{}{}:
 	default:
 	}
 }
@@ -167,27 +167,27 @@ func (s *Store) ring() {
 func (s *Store) extendTail(c Chunk) {
 	t := s.tails[c.Fence]
 	if t == nil {
-		t = new(tail)
+		t = new(attemptTail)
 		s.tails[c.Fence] = t
 	} else {
-		have := t.chunks[len(t.chunks)-1].end()
-		if c.end() <= have && !c.End { // sent again
+		tailEnd := t.chunks[len(t.chunks)-1].end()
+		if c.end() <= tailEnd && !c.End { // sent again
 			return
 		}
-		c = c.from(have)
+		c = c.sliceFrom(tailEnd)
 	}
 	c.Data = bytes.Clone(c.Data) // it may be a part of a large message
 	t.chunks, t.bytes = append(t.chunks, c), t.bytes+len(c.Data)
-	share := allTails / len(s.tails)
-	most := min(tailBytes, share)
-	for len(t.chunks) > 1 && (t.bytes-len(t.chunks[0].Data) >= most || len(t.chunks)*chunkCost > share) {
+	share := maxTotalTailBytes / len(s.tails)
+	maxBytes := min(maxTailBytes, share)
+	for len(t.chunks) > 1 && (t.bytes-len(t.chunks[0].Data) >= maxBytes || len(t.chunks)*chunkOverheadBytes > share) {
 		t.bytes -= len(t.chunks[0].Data)
 		t.chunks[0] = Chunk{}
 		t.chunks = t.chunks[1:]
 	}
-	if first := &t.chunks[0]; t.bytes > most {
-		*first = first.from(first.Offset + uint64(t.bytes-most))
-		first.Data, t.bytes = bytes.Clone(first.Data), most
+	if first := &t.chunks[0]; t.bytes > maxBytes {
+		*first = first.sliceFrom(first.Offset + uint64(t.bytes-maxBytes))
+		first.Data, t.bytes = bytes.Clone(first.Data), maxBytes
 	}
 }
 
@@ -201,8 +201,8 @@ func (s *Store) enqueueTail(r *Receipt, fence uint64, durable bool, now int64) {
 	}
 }
 
-// storeTails stores the tails of attempts that have finished without a last chunk, as after a worker's crash.
-func (s *Store) storeTails(running func(task, fence uint64) bool) {
+// flushOrphanedTails stores the tails of attempts that have finished without a last chunk, as after a worker's crash.
+func (s *Store) flushOrphanedTails(running func(task, fence uint64) bool) {
 	s.mu.Lock()
 	tasks := make(map[uint64]uint64, len(s.tails))
 	for fence, t := range s.tails {

@@ -11,13 +11,13 @@ import (
 //
 //	for each run   task, fence, attempt, offset, length, 1 if the attempt's output ends with it
 //	a zstd frame   for each chunk of each run: stream, length, data
-var format = segment.Format{Magic: "TKOUTPUT", Version: 1}
+var fileFormat = segment.Format{Magic: "TKOUTPUT", Version: 1}
 
-// blockBytes is the size at which a batch is closed. A block fits into one call between masters.
-const blockBytes = 512 << 10
+// maxBlockBytes is the size at which a batch is closed. A block fits into one call between masters.
+const maxBlockBytes = 512 << 10
 
-// run is consecutive output of one attempt, in one block.
-type run struct {
+// outputRun is consecutive output of one attempt, in one block.
+type outputRun struct {
 	extent
 	chunks []Chunk // only appended to; none is empty
 }
@@ -33,14 +33,14 @@ type extent struct {
 
 func (e *extent) end() uint64 { return e.offset + e.length }
 
-func runOf(c Chunk) run {
-	r := run{extent: extent{task: c.Task, fence: c.Fence, attempt: c.Attempt, offset: c.Offset}}
+func newRun(c Chunk) outputRun {
+	r := outputRun{extent: extent{task: c.Task, fence: c.Fence, attempt: c.Attempt, offset: c.Offset}}
 	r.extend(c)
 	return r
 }
 
 // extend appends a chunk, if it continues the run.
-func (r *run) extend(c Chunk) bool {
+func (r *outputRun) extend(c Chunk) bool {
 	if c.Fence != r.fence || c.Offset != r.end() || r.last {
 		return false
 	}
@@ -58,7 +58,7 @@ func appendNumbers(b []byte, numbers ...uint64) []byte {
 	return b
 }
 
-func bit(set bool) uint64 {
+func boolToUint(set bool) uint64 {
 	if set {
 		return 1
 	}
@@ -66,7 +66,7 @@ func bit(set bool) uint64 {
 }
 
 func (e *extent) append(b []byte) []byte {
-	return appendNumbers(b, e.task, e.fence, uint64(e.attempt), e.offset, e.length, bit(e.last))
+	return appendNumbers(b, e.task, e.fence, uint64(e.attempt), e.offset, e.length, boolToUint(e.last))
 }
 
 func readExtent(d *segment.Cursor, block uint64) extent {
@@ -76,16 +76,16 @@ func readExtent(d *segment.Cursor, block uint64) extent {
 	}
 }
 
-// scratch is the memory for encoding or decoding one block.
-type scratch struct {
+// codecBuffer is the memory for encoding or decoding one block.
+type codecBuffer struct {
 	codec segment.Codec
 	raw   []byte
 }
 
 // appendBlock appends the block that has some runs.
-func (s *Store) appendBlock(b []byte, number uint64, at int64, runs []*run) []byte {
-	x := s.scratches.Get().(*scratch)
-	defer s.scratches.Put(x)
+func (s *Store) appendBlock(b []byte, number uint64, writtenAt int64, runs []*outputRun) []byte {
+	x := s.codecBuffers.Get().(*codecBuffer)
+	defer s.codecBuffers.Put(x)
 	start := len(b)
 	b, x.raw = segment.BeginBlock(b), x.raw[:0]
 	for _, r := range runs {
@@ -95,13 +95,13 @@ func (s *Store) appendBlock(b []byte, number uint64, at int64, runs []*run) []by
 		}
 	}
 	b = x.codec.Compress(b, x.raw)
-	segment.EndBlock(b[start:], uint32(len(runs)), number, uint64(at))
+	segment.EndBlock(b[start:], uint32(len(runs)), number, uint64(writtenAt))
 	return b
 }
 
-// extentsOf returns the extents of a block's runs, and their compressed data.
-func extentsOf(k *segment.Block) (extents []extent, frame []byte, err error) {
-	if k.From >= fileBlocks {
+// decodeExtents returns the extents of a block's runs, and their compressed data.
+func decodeExtents(k *segment.Block) (extents []extent, frame []byte, err error) {
+	if k.From >= maxFileBlocks {
 		return nil, nil, segment.ErrDamaged
 	}
 	d := segment.Cursor{Rest: k.Body}
@@ -111,19 +111,19 @@ func extentsOf(k *segment.Block) (extents []extent, frame []byte, err error) {
 	return extents, d.Rest, d.Err
 }
 
-// runsOf decodes a block. The runs share no memory with it.
-func (s *Store) runsOf(k *segment.Block) ([]*run, error) {
-	extents, frame, err := extentsOf(k)
+// decodeRuns decodes a block. The runs share no memory with it.
+func (s *Store) decodeRuns(k *segment.Block) ([]*outputRun, error) {
+	extents, frame, err := decodeExtents(k)
 	if err != nil {
 		return nil, err
 	}
-	x := s.scratches.Get().(*scratch)
-	defer s.scratches.Put(x)
+	x := s.codecBuffers.Get().(*codecBuffer)
+	defer s.codecBuffers.Put(x)
 	var d segment.Cursor
 	d.Rest, d.Err = x.codec.Decompress(nil, frame)
-	runs := make([]*run, len(extents))
+	runs := make([]*outputRun, len(extents))
 	for i, e := range extents {
-		r := &run{extent: e}
+		r := &outputRun{extent: e}
 		for at := e.offset; at != e.end() && d.Err == nil; {
 			c := Chunk{Task: e.task, Fence: e.fence, Attempt: e.attempt, Offset: at, Stream: uint8(d.Number()), Data: d.Bytes()}
 			r.chunks, at = append(r.chunks, c), c.end()

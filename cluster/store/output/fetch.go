@@ -10,31 +10,31 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// catchUpWithin is how long a page of a search waits for missed blocks.
-const catchUpWithin = 2 * time.Second
+// catchUpTimeout is how long a page of a search waits for missed blocks.
+const catchUpTimeout = 2 * time.Second
 
 // fetchMissing is a pass of the backfill. It fetches the blocks that this master has missed.
-func (s *Store) fetchMissing(ctx context.Context) (failed error) {
+func (s *Store) fetchMissing(ctx context.Context) (worstErr error) {
 	if !s.cfg.IsCurrent() {
 		return backfill.ErrBehind
 	}
 	for _, p := range s.cfg.Peers() {
-		failed = backfill.WorseError(failed, s.fetchOffers(ctx, p.files(ctx)))
+		worstErr = backfill.WorseError(worstErr, s.fetchOffers(ctx, p.listFiles(ctx)))
 	}
-	return failed
+	return worstErr
 }
 
-// offer is a peer's copy of a file.
-type offer struct {
+// fileOffer is a peer's copy of a file.
+type fileOffer struct {
 	id           fileID
 	size         int64
 	blocks, next uint64
 }
 
-func (p Peer) files(ctx context.Context) answer {
-	a := answer{from: p}
-	a.horizon, a.err = p.list(ctx, opFiles, 0, func(id fileID, d *segment.Cursor) {
-		a.offers = append(a.offers, offer{id, int64(d.Number()), d.Number(), min(d.Number(), fileBlocks)})
+func (p Peer) listFiles(ctx context.Context) peerResponse {
+	a := peerResponse{from: p}
+	a.horizon, a.err = p.listPaged(ctx, opFiles, 0, func(id fileID, d *segment.Cursor) {
+		a.offers = append(a.offers, fileOffer{id, int64(d.Number()), d.Number(), min(d.Number(), maxFileBlocks)})
 	})
 	return a
 }
@@ -42,54 +42,54 @@ func (p Peer) files(ctx context.Context) answer {
 // CatchUp fetches what this master has missed, for a search, which cannot ask the peers about every task. It
 // gives up after a few seconds, and reports whether this master now has what a majority has stored.
 func (r *Reader) CatchUp(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, catchUpWithin)
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
-	var answers []answer
-	whole := r.askAll(ctx, func(p Peer) answer { return p.files(ctx) }, func(a answer) { answers = append(answers, a) })
-	for _, a := range answers {
-		if a.offers = slices.DeleteFunc(a.offers, r.s.covers); len(a.offers) == 0 {
+	var responses []peerResponse
+	complete := r.queryAll(ctx, func(p Peer) peerResponse { return p.listFiles(ctx) }, func(a peerResponse) { responses = append(responses, a) })
+	for _, a := range responses {
+		if a.offers = slices.DeleteFunc(a.offers, r.store.hasAllBlocks); len(a.offers) == 0 {
 			continue
 		}
-		_, err := onDisk(ctx, r.s, func() (any, error) { return nil, r.s.fetchOffers(ctx, a) })
-		whole = whole && err == nil && r.s.Stats().Err == nil
+		_, err := runDiskOp(ctx, r.store, func() (any, error) { return nil, r.store.fetchOffers(ctx, a) })
+		complete = complete && err == nil && r.store.Stats().Err == nil
 	}
-	return whole
+	return complete
 }
 
-// covers reports whether this master has every block of an offered file. It needs no disk.
-func (s *Store) covers(o offer) bool {
+// hasAllBlocks reports whether this master has every block of an offered file. It needs no disk.
+func (s *Store) hasAllBlocks(o fileOffer) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f := s.files[o.id]
-	return f != nil && f.blocks == f.next && f.next >= o.next
+	return f != nil && f.blockCount == f.nextBlock && f.nextBlock >= o.next
 }
 
-func (s *Store) fetchOffers(ctx context.Context, a answer) error {
+func (s *Store) fetchOffers(ctx context.Context, a peerResponse) error {
 	if a.err != nil {
 		return a.err
 	}
 	s.AdvanceHorizon(a.horizon)
-	offers, left := slices.DeleteFunc(a.offers, s.covers), uint64(0)
+	offers, remaining := slices.DeleteFunc(a.offers, s.hasAllBlocks), uint64(0)
 	for _, o := range offers {
-		left += uint64(o.size)
+		remaining += uint64(o.size)
 	}
 	for _, o := range slices.Backward(offers) {
 		if err := s.fetchFile(ctx, a.from, o); err != nil {
 			return err
 		}
-		left -= uint64(o.size)
-		s.backfill.SetRemaining(left)
+		remaining -= uint64(o.size)
+		s.backfill.SetRemaining(remaining)
 	}
 	return nil
 }
 
-func (s *Store) fetchFile(ctx context.Context, p Peer, o offer) error {
+func (s *Store) fetchFile(ctx context.Context, p Peer, o fileOffer) error {
 	for range o.blocks { // each round brings at least one
-		wanted := s.wanted(o)
+		wanted := s.blocksToFetch(o)
 		if wanted.Sign() == 0 {
 			break
 		}
-		blocks, err := p.get(ctx, o.id, wanted)
+		blocks, err := p.getBlocks(ctx, o.id, wanted)
 		if err != nil || len(blocks) == 0 {
 			return err
 		}
@@ -102,40 +102,40 @@ func (s *Store) fetchFile(ctx context.Context, p Peer, o offer) error {
 
 // putCopy durably stores blocks from a peer or a backup, which may have the output of deleted tasks.
 func (s *Store) putCopy(id fileID, blocks []byte) error {
-	f, err := s.put(id, blocks)
+	f, err := s.putBlocks(id, blocks)
 	if err != nil {
 		return err
 	}
 	s.mu.Lock()
-	f.suspect = true
+	f.needsGC = true
 	s.mu.Unlock()
 	return s.sync(f)
 }
 
-// wanted returns the numbers of the blocks that this master lacks of a file, and would keep.
-func (s *Store) wanted(o offer) *big.Int {
-	wanted, have := new(big.Int), newIndex()
+// blocksToFetch returns the numbers of the blocks that this master lacks of a file, and would keep.
+func (s *Store) blocksToFetch(o fileOffer) *big.Int {
+	wanted, have := new(big.Int), newFileIndex()
 	s.mu.Lock()
 	f := s.files[o.id]
-	_, buried := s.buried[o.id]
-	fits := s.bytes+o.size <= s.limit
-	skip := buried || s.refusal() != nil || f != nil && (f.broken != nil || f.blocks == f.next && f.next >= o.next)
+	_, tombstoned := s.tombstones[o.id]
+	fits := s.diskBytes+o.size <= s.limitBytes
+	skip := tombstoned || s.rejectionError() != nil || f != nil && (f.writeErr != nil || f.blockCount == f.nextBlock && f.nextBlock >= o.next)
 	s.mu.Unlock()
 	switch {
 	case skip:
 		return wanted
 	case f != nil:
-		f.io.Lock()
-		defer f.io.Unlock()
+		f.ioMu.Lock()
+		defer f.ioMu.Unlock()
 		if s.loadIndex(f) != nil {
 			return wanted
 		}
 		have = f.index
-	case !fits && len(s.filesWhere(func(f *file) bool { return f.id.compare(o.id) < 0 })) == 0:
+	case !fits && len(s.filesWhere(func(f *outputFile) bool { return f.id.compare(o.id) < 0 })) == 0:
 		return wanted // it would be the first to go
 	}
 	for n := range o.next {
-		if have.offsetOf(n) == 0 {
+		if have.blockOffset(n) == 0 {
 			wanted.SetBit(wanted, int(n), 1)
 		}
 	}

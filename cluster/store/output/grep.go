@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	// A line is searched in parts once it began longLine bytes ago. The parts overlap by lineOverlap.
-	longLine    = 256 << 10
-	lineOverlap = 4 << 10
-	shownBytes  = 2 << 10
+	// A line is searched in parts once it began longLineBytes bytes ago. The parts overlap by lineOverlapBytes.
+	longLineBytes    = 256 << 10
+	lineOverlapBytes = 4 << 10
+	maxExcerptBytes  = 2 << 10
 )
 
 // Line is a line of output, as valid UTF-8 and without its line break. A long line is cut around the match.
@@ -40,88 +40,88 @@ type Grep struct {
 	Until      time.Time // the search stops soon after this time
 	Lines      []Line
 
-	needle []byte
-	mark   Mark     // of each stream, what is before this offset has been searched
-	open   [2]Chunk // the unfinished lines; their data is a copy
+	needle       []byte
+	resumeAt     Mark     // of each stream, what is before this offset has been searched
+	partialLines [2]Chunk // the unfinished lines; their data is a copy
 }
 
 // Search searches a view from a mark on. If it stops before the end, it returns where to continue. Errors: as
 // View.Read.
 func (g *Grep) Search(ctx context.Context, v *View, from Mark) (next Mark, done bool, err error) {
-	g.needle, g.mark, g.open = g.fold([]byte(g.Text)), from, [2]Chunk{}
+	g.needle, g.resumeAt, g.partialLines = g.foldCase([]byte(g.Text)), from, [2]Chunk{}
 	at := from.Position()
 	for expected, more := at, true; more; {
 		var chunks []Chunk
-		if chunks, at, more, err = v.Read(ctx, at, 4*longLine); err != nil {
+		if chunks, at, more, err = v.Read(ctx, at, 4*longLineBytes); err != nil {
 			return from, false, err
 		}
 		for _, c := range chunks {
-			if expected != (Position{c.Fence, c.Offset}) && !g.endLines(expected.Offset) { // no line continues across a gap
-				return g.mark, false, nil
+			if expected != (Position{c.Fence, c.Offset}) && !g.finishLines(expected.Offset) { // no line continues across a gap
+				return g.resumeAt, false, nil
 			}
-			if c.Fence != g.mark.Fence {
-				g.mark = Mark{Fence: c.Fence}
+			if c.Fence != g.resumeAt.Fence {
+				g.resumeAt = Mark{Fence: c.Fence}
 			}
-			if !g.take(c) {
-				return g.mark, false, nil
+			if !g.searchChunk(c) {
+				return g.resumeAt, false, nil
 			}
 			expected = Position{c.Fence, c.end()}
 		}
-		if !more && !g.endLines(expected.Offset) || more && g.mark != from && time.Now().After(g.Until) {
-			return g.mark, false, nil
+		if !more && !g.finishLines(expected.Offset) || more && g.resumeAt != from && time.Now().After(g.Until) {
+			return g.resumeAt, false, nil
 		}
 	}
 	return Mark{}, true, nil
 }
 
-// take searches the lines that a chunk finishes. Like endLine, it reports false when there is no room for a match.
-func (g *Grep) take(c Chunk) bool {
+// searchChunk searches the lines that a chunk finishes. Like finishLine, it reports false when there is no room for a match.
+func (g *Grep) searchChunk(c Chunk) bool {
 	i := int(c.Stream & 1)
-	if other := &g.open[1-i]; (len(other.Data) == 0 || c.Offset-other.Offset > longLine) && !g.endLine(1-i, c.end()) {
+	if other := &g.partialLines[1-i]; (len(other.Data) == 0 || c.Offset-other.Offset > longLineBytes) && !g.finishLine(1-i, c.end()) {
 		return false
 	}
-	line := &g.open[i]
-	for c = c.from(g.mark.Offsets[i]); len(c.Data) > 0; {
+	line := &g.partialLines[i]
+	for c = c.sliceFrom(g.resumeAt.Offsets[i]); len(c.Data) > 0; {
 		if buf := line.Data; len(buf) == 0 {
 			*line = c
 			line.Data = buf
 		}
-		text, rest, whole := bytes.Cut(c.Data, []byte{'\n'})
-		line.Data, c = append(line.Data, text...), c.from(c.end()-uint64(len(rest)))
-		if !whole && c.Offset-line.Offset <= longLine {
+		text, rest, hasNewline := bytes.Cut(c.Data, []byte{'\n'})
+		line.Data, c = append(line.Data, text...), c.sliceFrom(c.end()-uint64(len(rest)))
+		if !hasNewline && c.Offset-line.Offset <= longLineBytes {
 			break
 		}
 		found := len(g.Lines)
-		if !g.endLine(i, c.Offset) {
+		if !g.finishLine(i, c.Offset) {
 			return false
 		}
-		if !whole && len(g.Lines) == found {
-			line.Data = append(line.Data, text[max(len(text)-lineOverlap, 0):]...)
+		if !hasNewline && len(g.Lines) == found {
+			line.Data = append(line.Data, text[max(len(text)-lineOverlapBytes, 0):]...)
 			line.Offset = c.Offset - uint64(len(line.Data))
-			g.mark.Offsets[i] = line.Offset
+			g.resumeAt.Offsets[i] = line.Offset
 		}
 	}
 	return true
 }
 
-func (g *Grep) endLines(at uint64) bool { return g.endLine(1, at) && g.endLine(0, at) }
+func (g *Grep) finishLines(at uint64) bool { return g.finishLine(1, at) && g.finishLine(0, at) }
 
-// endLine searches the unfinished line of a stream, whose next line begins at an offset or later.
-func (g *Grep) endLine(i int, at uint64) bool {
-	line := &g.open[i]
-	folded := g.fold(line.Data)
+// finishLine searches the unfinished line of a stream, whose next line begins at an offset or later.
+func (g *Grep) finishLine(i int, at uint64) bool {
+	line := &g.partialLines[i]
+	folded := g.foldCase(line.Data)
 	if before, _, found := bytes.Cut(folded, g.needle); found {
 		if len(g.Lines) == g.Limit {
 			return false
 		}
 		g.Lines = append(g.Lines, Line{line.Task, line.Fence, line.Attempt, line.Stream, excerpt(line.Data, utf8.RuneCount(before))})
 	}
-	line.Data, g.mark.Offsets[i] = line.Data[:0], max(g.mark.Offsets[i], at)
+	line.Data, g.resumeAt.Offsets[i] = line.Data[:0], max(g.resumeAt.Offsets[i], at)
 	return true
 }
 
-// fold keeps the number of characters, though not that of bytes.
-func (g *Grep) fold(b []byte) []byte {
+// foldCase keeps the number of characters, though not that of bytes.
+func (g *Grep) foldCase(b []byte) []byte {
 	if g.IgnoreCase {
 		return bytes.ToLower(b)
 	}
@@ -131,14 +131,14 @@ func (g *Grep) fold(b []byte) []byte {
 // excerpt returns the part of a line around a match that has some characters before it.
 func excerpt(line []byte, before int) string {
 	text := strings.TrimSuffix(string(line), "\r")
-	if len(text) > shownBytes {
+	if len(text) > maxExcerptBytes {
 		match := 0
 		for range before {
 			_, n := utf8.DecodeRuneInString(text[match:])
 			match += n
 		}
-		start := min(max(match-shownBytes/4, 0), len(text)-shownBytes)
-		text = text[runeStart(text, start):runeStart(text, start+shownBytes)]
+		start := min(max(match-maxExcerptBytes/4, 0), len(text)-maxExcerptBytes)
+		text = text[runeStart(text, start):runeStart(text, start+maxExcerptBytes)]
 	}
 	return strings.Clone(strings.ToValidUTF8(text, string(utf8.RuneError)))
 }

@@ -30,7 +30,7 @@ func TestGrep(t *testing.T) {
 		"b NEEDLE", "c \ufffd needle", "a needle", "d needle without an end",
 		strings.Repeat("x", 512) + "needle" + strings.Repeat("é", 765), "e needle", "f needle",
 	}
-	r := newGroup(t, 1, nil).store(0).NewReader()
+	r := newTestCluster(t, 1, nil).store(0).NewReader()
 	for limit, until := range map[int]time.Time{1: {}, 100: time.Now().Add(time.Hour)} {
 		var got []string
 		for mark, done := (Mark{}), false; !done; {

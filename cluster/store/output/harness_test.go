@@ -14,19 +14,19 @@ import (
 )
 
 var (
-	durable = Rule{Limit: 1 << 30, Durable: true}
-	lossy   = Rule{Limit: 1 << 30}
+	durableRule = Rule{Limit: 1 << 30, Durable: true}
+	lossyRule   = Rule{Limit: 1 << 30}
 )
 
-// group is stores that call each other directly. Tests run it in a synctest bubble.
-type group struct {
+// testCluster is stores that call each other directly. Tests run it in a synctest bubble.
+type testCluster struct {
 	t      *testing.T
 	cfgs   []Config
 	stores []atomic.Pointer[Store]
 }
 
-func newGroup(t *testing.T, n int, adjust func(i int, cfg *Config)) *group {
-	g := &group{t: t, stores: make([]atomic.Pointer[Store], n)}
+func newTestCluster(t *testing.T, n int, adjust func(i int, cfg *Config)) *testCluster {
+	g := &testCluster{t: t, stores: make([]atomic.Pointer[Store], n)}
 	for i := range n {
 		cfg := DefaultConfig()
 		cfg.Dir, cfg.Owner, cfg.Logger = t.TempDir(), "cluster", slog.New(slog.DiscardHandler)
@@ -41,7 +41,7 @@ func newGroup(t *testing.T, n int, adjust func(i int, cfg *Config)) *group {
 	return g
 }
 
-func (g *group) peersOf(self int) (peers []Peer) {
+func (g *testCluster) peersOf(self int) (peers []Peer) {
 	for i := range g.stores {
 		if i == self {
 			continue
@@ -61,23 +61,23 @@ func (g *group) peersOf(self int) (peers []Peer) {
 	return peers
 }
 
-func (g *group) store(i int) *Store { return g.stores[i].Load() }
+func (g *testCluster) store(i int) *Store { return g.stores[i].Load() }
 
-func (g *group) start(i int) {
+func (g *testCluster) start(i int) {
 	s := Open(g.cfgs[i])
 	<-s.loaded
 	g.stores[i].Store(s)
 }
 
 // stop cuts a store off first, so that its last output is on its own disk alone.
-func (g *group) stop(i int) {
+func (g *testCluster) stop(i int) {
 	if s := g.stores[i].Swap(nil); s != nil {
 		s.Close()
 	}
 }
 
 // write stores output of a task, whose fence is its id.
-func (g *group) write(i int, rule Rule, task uint64, offset int, data []byte, end bool) error {
+func (g *testCluster) write(i int, rule Rule, task uint64, offset int, data []byte, end bool) error {
 	var chunks []Chunk
 	c := Chunk{Task: task, Fence: task, Attempt: 1, Offset: uint64(offset), Stream: 1}
 	for c.Data = range slices.Chunk(data, 50_000) {
@@ -92,8 +92,8 @@ func (g *group) write(i int, rule Rule, task uint64, offset int, data []byte, en
 	return r.Wait(g.t.Context())
 }
 
-// check reads a task, compares each chunk with what was written there, and returns how many bytes it has read.
-func (g *group) check(r *Reader, task uint64, written []byte) (read int, _ Attempt) {
+// readAndVerify reads a task, compares each chunk with what was written there, and returns how many bytes it has read.
+func (g *testCluster) readAndVerify(r *Reader, task uint64, written []byte) (read int, _ Attempt) {
 	g.t.Helper()
 	v, err := r.View(g.t.Context(), task, Position{}, nil)
 	must(g.t, err)
@@ -116,20 +116,20 @@ func (g *group) check(r *Reader, task uint64, written []byte) (read int, _ Attem
 	return read, a
 }
 
-func (g *group) wantWhole(r *Reader, task uint64, written []byte) {
+func (g *testCluster) wantComplete(r *Reader, task uint64, written []byte) {
 	g.t.Helper()
-	if n, a := g.check(r, task, written); n != len(written) || !a.Ended {
+	if n, a := g.readAndVerify(r, task, written); n != len(written) || !a.Ended {
 		g.t.Fatalf("task %d: %d of %d bytes, %+v", task, n, len(written), a)
 	}
 }
 
-// settle lets all background work happen, in virtual time.
-func settle() {
+// runBackgroundWork lets all background work happen, in virtual time.
+func runBackgroundWork() {
 	time.Sleep(12 * time.Minute)
 	synctest.Wait()
 }
 
-func noise(seed byte, n int) []byte {
+func randomBytes(seed byte, n int) []byte {
 	b := make([]byte, n)
 	_, _ = rand.NewChaCha8([32]byte{seed}).Read(b)
 	return b

@@ -18,38 +18,38 @@ import (
 var indexFormat = segment.Format{Magic: "TKOUTIDX", Version: 1}
 
 const (
-	maxSpans = 32
-	// cachedRuns bounds the saved indexes that stay in memory.
-	cachedRuns = 128 << 10
+	maxTaskRanges = 32
+	// maxCachedRuns bounds the saved indexes that stay in memory.
+	maxCachedRuns = 128 << 10
 )
 
-// span is a range of task ids, inclusive.
-type span struct{ low, high uint64 }
+// taskRange is a range of task ids, inclusive.
+type taskRange struct{ low, high uint64 }
 
-// summary is what memory always has of a file.
-type summary struct {
-	size   int64
-	blocks uint64 // how many it has
-	next   uint64 // the number after that of its highest block
-	newest int64  // the time of its newest block
-	tasks  []span // they cover all its tasks
+// fileSummary is what memory always has of a file.
+type fileSummary struct {
+	size            int64
+	blockCount      uint64      // how many it has
+	nextBlock       uint64      // the number after that of its highest block
+	newestBlockTime int64       // the time of its newest block
+	tasks           []taskRange // they cover all its tasks
 }
 
-func (m *summary) mayHave(tasks span) bool {
-	return slices.ContainsFunc(m.tasks, func(s span) bool { return s.low <= tasks.high && tasks.low <= s.high })
+func (m *fileSummary) mayContain(tasks taskRange) bool {
+	return slices.ContainsFunc(m.tasks, func(s taskRange) bool { return s.low <= tasks.high && tasks.low <= s.high })
 }
 
-// cover adds a task. When there are too many spans, it joins the two that are closest.
-func (m *summary) cover(task uint64) {
-	i, _ := slices.BinarySearchFunc(m.tasks, task, func(s span, task uint64) int { return cmp.Compare(s.high, task) })
+// addTask adds a task. When there are too many spans, it joins the two that are closest.
+func (m *fileSummary) addTask(task uint64) {
+	i, _ := slices.BinarySearchFunc(m.tasks, task, func(s taskRange, task uint64) int { return cmp.Compare(s.high, task) })
 	if i < len(m.tasks) && m.tasks[i].low <= task {
 		return
 	}
-	if m.tasks = slices.Insert(m.tasks, i, span{task, task}); len(m.tasks) <= maxSpans {
+	if m.tasks = slices.Insert(m.tasks, i, taskRange{task, task}); len(m.tasks) <= maxTaskRanges {
 		return
 	}
 	closest, gap := 0, func(i int) uint64 { return m.tasks[i+1].low - m.tasks[i].high }
-	for i := range maxSpans {
+	for i := range maxTaskRanges {
 		if gap(i) < gap(closest) {
 			closest = i
 		}
@@ -58,16 +58,16 @@ func (m *summary) cover(task uint64) {
 	m.tasks = slices.Delete(m.tasks, closest+1, closest+2)
 }
 
-// index says where in a file the output of each task is.
-type index struct {
+// fileIndex says where in a file the output of each task is.
+type fileIndex struct {
 	offsets []int64             // by block number; 0: the block is missing
 	byTask  map[uint64][]extent // only appended to
 	runs    int
 }
 
-func newIndex() *index { return &index{byTask: map[uint64][]extent{}} }
+func newFileIndex() *fileIndex { return &fileIndex{byTask: map[uint64][]extent{}} }
 
-func (x *index) offsetOf(block uint64) int64 {
+func (x *fileIndex) blockOffset(block uint64) int64 {
 	if block >= uint64(len(x.offsets)) {
 		return 0
 	}
@@ -75,23 +75,23 @@ func (x *index) offsetOf(block uint64) int64 {
 }
 
 // add notes the block at the end of a file, also in its summary.
-func (x *index) add(m *summary, at int64, k *segment.Block, extents []extent) {
-	m.size, m.blocks, m.next, m.newest = at+k.Size(), m.blocks+1, max(m.next, k.From+1), max(m.newest, int64(k.To))
-	x.offsets = append(x.offsets, make([]int64, int(m.next)-len(x.offsets))...)
+func (x *fileIndex) add(m *fileSummary, at int64, k *segment.Block, extents []extent) {
+	m.size, m.blockCount, m.nextBlock, m.newestBlockTime = at+k.Size(), m.blockCount+1, max(m.nextBlock, k.From+1), max(m.newestBlockTime, int64(k.To))
+	x.offsets = append(x.offsets, make([]int64, int(m.nextBlock)-len(x.offsets))...)
 	x.offsets[k.From], x.runs = at, x.runs+len(extents)
 	for _, e := range extents {
 		x.byTask[e.task] = append(x.byTask[e.task], e)
-		m.cover(e.task)
+		m.addTask(e.task)
 	}
 }
 
-// scan indexes the intact blocks of a file.
-func (s *Store) scan(r io.ReaderAt, size int64) (x *index, m summary, err error) {
-	x = newIndex()
-	h, begin, err := format.ReadHeader(r)
+// buildIndex indexes the intact blocks of a file.
+func (s *Store) buildIndex(r io.ReaderAt, size int64) (x *fileIndex, m fileSummary, err error) {
+	x = newFileIndex()
+	h, begin, err := fileFormat.ReadHeader(r)
 	if err == nil && h.Owner == s.cfg.Owner {
 		_, err = segment.Salvage(r, begin, size, func(at int64, k *segment.Block) {
-			if extents, _, err := extentsOf(k); err == nil && x.offsetOf(k.From) == 0 {
+			if extents, _, err := decodeExtents(k); err == nil && x.blockOffset(k.From) == 0 {
 				x.add(&m, at, k, extents)
 			}
 		})
@@ -103,15 +103,15 @@ func (s *Store) scan(r io.ReaderAt, size int64) (x *index, m summary, err error)
 }
 
 // setIndex replaces what is known about a file. With f.io held.
-func (s *Store) setIndex(f *file, x *index, m summary, saved bool) {
+func (s *Store) setIndex(f *outputFile, x *fileIndex, m fileSummary, saved bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.bytes += m.size - f.size
-	f.index, f.summary, f.saved, f.usedAt = x, m, saved, time.Now()
+	s.diskBytes += m.size - f.size
+	f.index, f.fileSummary, f.indexSaved, f.usedAt = x, m, saved, time.Now()
 }
 
 // loadIndex brings a file's index into memory. With f.io held.
-func (s *Store) loadIndex(f *file) error {
+func (s *Store) loadIndex(f *outputFile) error {
 	switch {
 	case f.removed:
 		return errRemoved
@@ -125,15 +125,15 @@ func (s *Store) loadIndex(f *file) error {
 	}
 	r, err := os.OpenFile(f.path+dataSuffix, os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {
-		s.AdvanceHorizon(f.newest)
-		return cmp.Or(s.remove(f), errRemoved)
+		s.AdvanceHorizon(f.newestBlockTime)
+		return cmp.Or(s.removeFile(f), errRemoved)
 	} else if err != nil {
 		return err
 	}
 	defer r.Close()
-	x, m, err := s.scan(r, f.size)
+	x, m, err := s.buildIndex(r, f.size)
 	if err == nil {
-		err = errors.Join(unlink(f.path+indexSuffix), r.Truncate(m.size))
+		err = errors.Join(removeIfExists(f.path+indexSuffix), r.Truncate(m.size))
 	}
 	if err == nil {
 		s.setIndex(f, x, m, false)
@@ -142,7 +142,7 @@ func (s *Store) loadIndex(f *file) error {
 }
 
 // readIndex reads the saved summary of a file that has a size, and with whole also its index.
-func (s *Store) readIndex(path string, size int64, whole bool) (x *index, m summary, err error) {
+func (s *Store) readIndex(path string, size int64, withIndex bool) (x *fileIndex, m fileSummary, err error) {
 	r, err := os.Open(path + indexSuffix)
 	if err != nil {
 		return nil, m, err
@@ -150,24 +150,24 @@ func (s *Store) readIndex(path string, size int64, whole bool) (x *index, m summ
 	defer r.Close()
 	h, at, err := indexFormat.ReadHeader(r)
 	var k segment.Block
-	if err != nil || h.From != uint64(size) || k.Read(r, at, fileBytes) != nil {
+	if err != nil || h.From != uint64(size) || k.Read(r, at, maxFileBytes) != nil {
 		return nil, m, segment.ErrDamaged
 	}
-	m = summary{size: size, blocks: uint64(k.Count), next: k.From, newest: int64(k.To)}
+	m = fileSummary{size: size, blockCount: uint64(k.Count), nextBlock: k.From, newestBlockTime: int64(k.To)}
 	d := segment.Cursor{Rest: k.Body}
 	for len(d.Rest) > 0 {
-		m.tasks = append(m.tasks, span{d.Number(), d.Number()})
+		m.tasks = append(m.tasks, taskRange{d.Number(), d.Number()})
 	}
-	if !whole || d.Err != nil {
+	if !withIndex || d.Err != nil {
 		return nil, m, d.Err
 	}
-	if err := k.Read(r, at+k.Size(), fileBytes); err != nil {
+	if err := k.Read(r, at+k.Size(), maxFileBytes); err != nil {
 		return nil, m, err
 	}
-	buf := s.scratches.Get().(*scratch)
-	defer s.scratches.Put(buf)
+	buf := s.codecBuffers.Get().(*codecBuffer)
+	defer s.codecBuffers.Put(buf)
 	d.Rest, d.Err = buf.codec.Decompress(nil, k.Body)
-	x = newIndex()
+	x = newFileIndex()
 	for range d.Count() {
 		x.offsets = append(x.offsets, int64(d.Number()))
 	}
@@ -186,47 +186,47 @@ func appendExtents(b []byte, extents []extent) []byte {
 }
 
 // saveIndex makes a file durable, and saves its index.
-func (s *Store) saveIndex(f *file) error {
-	f.io.Lock()
-	defer f.io.Unlock()
+func (s *Store) saveIndex(f *outputFile) error {
+	f.ioMu.Lock()
+	defer f.ioMu.Unlock()
 	switch {
 	case f.index == nil:
 		return nil
-	case f.blocks == 0:
-		return s.remove(f)
+	case f.blockCount == 0:
+		return s.removeFile(f)
 	}
 	if err := s.sync(f); err != nil {
 		return err
 	}
-	first := segment.Block{Count: uint32(f.blocks), From: f.next, To: uint64(f.newest)}
+	first := segment.Block{Count: uint32(f.blockCount), From: f.nextBlock, To: uint64(f.newestBlockTime)}
 	for _, t := range f.tasks {
 		first.Body = appendNumbers(first.Body, t.low, t.high)
 	}
-	raw := appendNumbers(nil, f.next)
+	raw := appendNumbers(nil, f.nextBlock)
 	for _, at := range f.index.offsets {
 		raw = appendNumbers(raw, uint64(at))
 	}
 	for _, task := range slices.Sorted(maps.Keys(f.index.byTask)) {
 		raw = appendExtents(raw, f.index.byTask[task])
 	}
-	buf := s.scratches.Get().(*scratch)
-	defer s.scratches.Put(buf)
+	buf := s.codecBuffers.Get().(*codecBuffer)
+	defer s.codecBuffers.Put(buf)
 	second := segment.Block{Body: buf.codec.Compress(nil, raw)}
 	header := indexFormat.AppendHeader(nil, segment.Header{Owner: s.cfg.Owner, From: uint64(f.size)})
-	if err := s.replace(f.path+indexSuffix, second.Append(first.Append(header))); err != nil {
+	if err := s.replaceFile(f.path+indexSuffix, second.Append(first.Append(header))); err != nil {
 		return err
 	}
-	s.setIndex(f, f.index, f.summary, true)
+	s.setIndex(f, f.index, f.fileSummary, true)
 	return nil
 }
 
 // saveIndexes saves the indexes of the files that are full, or have not grown for some time.
 func (s *Store) saveIndexes(idle time.Duration) {
-	for _, f := range s.filesWhere(func(f *file) bool {
-		return !f.saved && f.index != nil && (f.broken == nil || f.blocks == 0) && (time.Since(f.grownAt) >= idle || f.index.runs >= fileRuns)
+	for _, f := range s.filesWhere(func(f *outputFile) bool {
+		return !f.indexSaved && f.index != nil && (f.writeErr == nil || f.blockCount == 0) && (time.Since(f.grownAt) >= idle || f.index.runs >= maxFileRuns)
 	}) {
 		if err := s.saveIndex(f); err != nil {
-			s.note(err)
+			s.recordWriteResult(err)
 		}
 	}
 	s.trimCache()
@@ -234,18 +234,18 @@ func (s *Store) saveIndexes(idle time.Duration) {
 
 // trimCache drops the saved indexes that were used least recently.
 func (s *Store) trimCache() {
-	cached := s.filesWhere(func(f *file) bool { return f.index != nil })
+	cached := s.filesWhere(func(f *outputFile) bool { return f.index != nil })
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	slices.SortFunc(cached, func(a, b *file) int { return b.usedAt.Compare(a.usedAt) })
+	slices.SortFunc(cached, func(a, b *outputFile) int { return b.usedAt.Compare(a.usedAt) })
 	runs := 0
 	for _, f := range cached {
-		if f.index == nil || !f.saved {
+		if f.index == nil || !f.indexSaved {
 			continue
 		}
-		if runs += f.index.runs; runs > cachedRuns && f.io.TryLock() {
+		if runs += f.index.runs; runs > maxCachedRuns && f.ioMu.TryLock() {
 			f.index = nil
-			f.io.Unlock()
+			f.ioMu.Unlock()
 		}
 	}
 }

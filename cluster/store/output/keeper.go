@@ -10,75 +10,75 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 )
 
-// idleAfter is how long a file has not grown when its index is saved.
-const idleAfter = 30 * time.Second
+// indexSaveDelay is how long a file has not grown when its index is saved.
+const indexSaveDelay = 30 * time.Second
 
-// tick waits for the next round of background work, and reports false when ctx has ended.
-func (s *Store) tick(ctx context.Context) bool {
+// waitForTick waits for the next round of background work, and reports false when ctx has ended.
+func (s *Store) waitForTick(ctx context.Context) bool {
 	return sleep.For(ctx, aligned.Next(s.cfg.PollInterval)) == nil
 }
 
-// keep does the background work that takes little time.
-func (s *Store) keep(ctx context.Context) {
-	for s.tick(ctx) {
-		s.storeTails(s.cfg.IsRunning)
-		s.measure()
-		s.makeRoom()
-		s.saveIndexes(idleAfter)
+// runMaintenance does the background work that takes little time.
+func (s *Store) runMaintenance(ctx context.Context) {
+	for s.waitForTick(ctx) {
+		s.flushOrphanedTails(s.cfg.IsRunning)
+		s.updateLimit()
+		s.evictToLimit()
+		s.saveIndexes(indexSaveDelay)
 		s.mu.Lock()
-		maps.DeleteFunc(s.buried, func(_ fileID, at time.Time) bool { return time.Since(at) > 2*verifyEvery })
+		maps.DeleteFunc(s.tombstones, func(_ fileID, at time.Time) bool { return time.Since(at) > 2*verifyInterval })
 		s.mu.Unlock()
 	}
 }
 
-// measure adapts the limit to the free space.
-func (s *Store) measure() {
+// updateLimit adapts the limit to the free space.
+func (s *Store) updateLimit() {
 	limit, err := s.cfg.Limit(s.Stats().Bytes)
 	if err != nil {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.limit = max(min(s.cfg.Bytes, limit), 0); limit >= min(s.cfg.Bytes, s.bytes+4*fileBytes) {
+	if s.limitBytes = max(min(s.cfg.Bytes, limit), 0); limit >= min(s.cfg.Bytes, s.diskBytes+4*maxFileBytes) {
 		for _, id := range s.evicted {
-			delete(s.buried, id)
+			delete(s.tombstones, id)
 		}
 		s.evicted = nil
 	}
 }
 
-// noteEvicted reports a file that goes because of the disk, and not because of the configured size.
-func (s *Store) noteEvicted(f *file) {
+// recordEviction reports a file that goes because of the disk, and not because of the configured size.
+func (s *Store) recordEviction(f *outputFile) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.limit < s.cfg.Bytes {
+	if s.limitBytes < s.cfg.Bytes {
 		s.lostAt, s.evicted = time.Now(), append(s.evicted, f.id)
 		s.cfg.Logger.Warn("oldest stored output removed: the disk is nearly full", slog.Int64("bytes", f.size))
 	}
 }
 
-// makeRoom removes the oldest files until the store is within its limit, and saves the horizon.
-func (s *Store) makeRoom() {
-	if !s.room.TryLock() {
+// evictToLimit removes the oldest files until the store is within its limit, and saves the horizon.
+func (s *Store) evictToLimit() {
+	if !s.evictMu.TryLock() {
 		return
 	}
-	defer s.room.Unlock()
+	defer s.evictMu.Unlock()
 	s.saveHorizon()
-	over := func() bool { st := s.Stats(); return st.Bytes > st.Limit }
-	if !over() {
+	isOverLimit := func() bool { st := s.Stats(); return st.Bytes > st.Limit }
+	if !isOverLimit() {
 		return
 	}
-	for _, f := range s.filesWhere(func(*file) bool { return true }) {
-		f.io.Lock()
-		s.AdvanceHorizon(f.newest)
+	for _, f := range s.filesWhere(func(*outputFile) bool { return true }) {
+		f.ioMu.Lock()
+		s.AdvanceHorizon(f.newestBlockTime)
 		s.saveHorizon()
-		err := s.bury(f)
-		s.noteEvicted(f)
-		f.io.Unlock()
+		err := s.removeWithTombstone(f)
+		s.recordEviction(f)
+		f.ioMu.Unlock()
 		if err != nil {
-			s.note(err)
+			s.recordWriteResult(err)
 		}
-		if !over() {
+		if !isOverLimit() {
 			return
 		}
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// horizonName is a file with only a header, whose position is Store.horizon.
-const horizonName = "horizon"
+// horizonFileName is a file with only a header, whose position is Store.horizon.
+const horizonFileName = "horizon"
 
 // load finds the files of earlier runs. What it cannot read counts as lost.
 func (s *Store) load() {
@@ -24,16 +24,16 @@ func (s *Store) load() {
 	for _, e := range entries {
 		switch path := filepath.Join(s.cfg.Dir, e.Name()); {
 		case !e.Type().IsRegular():
-		case e.Name() == horizonName:
+		case e.Name() == horizonFileName:
 			err = errors.Join(err, s.loadHorizon(path))
 		case strings.HasSuffix(path, segment.UnfinishedSuffix):
-			err = errors.Join(err, unlink(path))
+			err = errors.Join(err, removeIfExists(path))
 		case strings.HasSuffix(path, dataSuffix):
 			err = errors.Join(err, s.loadFile(e))
 		}
 	}
 	if err != nil {
-		s.note(err)
+		s.recordWriteResult(err)
 		s.AdvanceHorizon(s.cfg.Now())
 	}
 }
@@ -46,8 +46,8 @@ func (s *Store) loadFile(e fs.DirEntry) error {
 	if err != nil || filepath.Base(f.path)+dataSuffix != e.Name() {
 		return err
 	}
-	f.io.Lock()
-	defer f.io.Unlock()
+	f.ioMu.Lock()
+	defer f.ioMu.Unlock()
 	s.mu.Lock()
 	s.files[id] = f
 	s.mu.Unlock()
@@ -55,7 +55,7 @@ func (s *Store) loadFile(e fs.DirEntry) error {
 		s.setIndex(f, nil, m, true)
 		return nil
 	}
-	s.setIndex(f, nil, summary{size: info.Size()}, false)
+	s.setIndex(f, nil, fileSummary{size: info.Size()}, false)
 	return s.loadIndex(f)
 }
 
@@ -64,9 +64,9 @@ func (s *Store) loadHorizon(path string) error {
 	if err != nil {
 		return err
 	}
-	h, _, err := format.ReadHeader(bytes.NewReader(b))
-	s.horizonKept = int64(h.From)
-	s.AdvanceHorizon(s.horizonKept)
+	h, _, err := fileFormat.ReadHeader(bytes.NewReader(b))
+	s.savedHorizon = int64(h.From)
+	s.AdvanceHorizon(s.savedHorizon)
 	return err
 }
 
@@ -75,11 +75,11 @@ func (s *Store) saveHorizon() {
 	s.mu.Lock()
 	at := s.horizon
 	s.mu.Unlock()
-	if at == s.horizonKept {
+	if at == s.savedHorizon {
 		return
 	}
-	header := format.AppendHeader(nil, segment.Header{Owner: s.cfg.Owner, From: uint64(at)})
-	if s.replace(filepath.Join(s.cfg.Dir, horizonName), header) == nil {
-		s.horizonKept = at
+	header := fileFormat.AppendHeader(nil, segment.Header{Owner: s.cfg.Owner, From: uint64(at)})
+	if s.replaceFile(filepath.Join(s.cfg.Dir, horizonFileName), header) == nil {
+		s.savedHorizon = at
 	}
 }

@@ -17,8 +17,8 @@ const (
 	opExtents            // a task → for each file that has it: its id, the number of extents, the extents
 )
 
-// replyBytes is the size at which a reply takes no further item. With the last one it stays below 1 MiB.
-const replyBytes = 256 << 10
+// maxReplyBytes is the size at which a reply takes no further item. With the last one it stays below 1 MiB.
+const maxReplyBytes = 256 << 10
 
 // Peer is the store of another master.
 type Peer struct {
@@ -28,24 +28,24 @@ type Peer struct {
 	Call func(ctx context.Context, request []byte) ([]byte, error)
 }
 
-func (p Peer) ask(ctx context.Context, request []byte) *segment.Cursor {
-	ctx, cancel := context.WithTimeout(ctx, stepWithin)
+func (p Peer) send(ctx context.Context, request []byte) *segment.Cursor {
+	ctx, cancel := context.WithTimeout(ctx, ioTimeout)
 	defer cancel()
 	reply, err := p.Call(ctx, request)
 	return &segment.Cursor{Rest: reply, Err: err}
 }
 
-// get returns some of the wanted blocks of a file; none if the peer has none of them.
-func (p Peer) get(ctx context.Context, id fileID, wanted *big.Int) ([]byte, error) {
-	d := p.ask(ctx, append(appendNumbers(nil, opGet, id.time, id.random), wanted.Bytes()...))
+// getBlocks returns some of the wanted blocks of a file; none if the peer has none of them.
+func (p Peer) getBlocks(ctx context.Context, id fileID, wanted *big.Int) ([]byte, error) {
+	d := p.send(ctx, append(appendNumbers(nil, opGet, id.time, id.random), wanted.Bytes()...))
 	return d.Rest, d.Err
 }
 
-// list calls item for each file of a paged list, and returns the peer's horizon.
-func (p Peer) list(ctx context.Context, op, task uint64, item func(fileID, *segment.Cursor)) (horizon int64, err error) {
+// listPaged calls item for each file of a paged list, and returns the peer's horizon.
+func (p Peer) listPaged(ctx context.Context, op, task uint64, item func(fileID, *segment.Cursor)) (horizon int64, err error) {
 	var after fileID
 	for more := true; more && err == nil; {
-		d := p.ask(ctx, appendNumbers(nil, op, after.time, after.random, task))
+		d := p.send(ctx, appendNumbers(nil, op, after.time, after.random, task))
 		if d.Err != nil {
 			return 0, d.Err
 		}
@@ -70,29 +70,29 @@ func (s *Store) Serve(ctx context.Context, request []byte) ([]byte, error) {
 	if d.Err != nil {
 		return nil, fmt.Errorf("decode a request for output: %w", d.Err)
 	}
-	return onDisk(ctx, s, func() (reply []byte, _ error) {
+	return runDiskOp(ctx, s, func() (reply []byte, _ error) {
 		switch op {
 		case opPut:
-			f, err := s.put(id, d.Rest)
+			f, err := s.putBlocks(id, d.Rest)
 			if err == nil && argument == 1 {
 				err = s.sync(f)
 			}
-			return appendNumbers(nil, bit(err == nil)), nil
+			return appendNumbers(nil, boolToUint(err == nil)), nil
 		case opGet:
 			wanted := new(big.Int).SetBytes(d.Rest)
-			s.get(id, func(n uint64) bool { return wanted.Bit(int(n)) == 1 }, func(k *segment.Block) bool {
+			s.getBlocks(id, func(n uint64) bool { return wanted.Bit(int(n)) == 1 }, func(k *segment.Block) bool {
 				reply = k.Append(reply)
-				return len(reply) < replyBytes
+				return len(reply) < maxReplyBytes
 			})
 			return reply, nil
 		case opFiles:
-			return s.page(id, span{0, 1<<64 - 1}, func(b []byte, f *file) []byte {
+			return s.encodeListPage(id, taskRange{0, 1<<64 - 1}, func(b []byte, f *outputFile) []byte {
 				s.mu.Lock()
 				defer s.mu.Unlock()
-				return appendNumbers(b, uint64(f.size), f.blocks, f.next)
+				return appendNumbers(b, uint64(f.size), f.blockCount, f.nextBlock)
 			}), nil
 		case opExtents:
-			return s.page(id, span{argument, argument}, func(b []byte, f *file) []byte {
+			return s.encodeListPage(id, taskRange{argument, argument}, func(b []byte, f *outputFile) []byte {
 				extents := s.extentsIn(f, argument)
 				return appendExtents(appendNumbers(b, uint64(len(extents))), extents)
 			}), nil
@@ -101,14 +101,14 @@ func (s *Store) Serve(ctx context.Context, request []byte) ([]byte, error) {
 	})
 }
 
-// page lists the files that may have some tasks.
-func (s *Store) page(after fileID, tasks span, item func([]byte, *file) []byte) []byte {
-	files := s.filesWhere(func(f *file) bool { return f.id.compare(after) > 0 && f.mayHave(tasks) })
+// encodeListPage lists the files that may have some tasks.
+func (s *Store) encodeListPage(after fileID, tasks taskRange, item func([]byte, *outputFile) []byte) []byte {
+	files := s.filesWhere(func(f *outputFile) bool { return f.id.compare(after) > 0 && f.mayContain(tasks) })
 	var items []byte
-	for ; len(files) > 0 && len(items) < replyBytes; files = files[1:] {
+	for ; len(files) > 0 && len(items) < maxReplyBytes; files = files[1:] {
 		items = item(appendNumbers(items, files[0].id.time, files[0].id.random), files[0])
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return append(appendNumbers(nil, uint64(s.horizon), bit(len(files) > 0)), items...)
+	return append(appendNumbers(nil, uint64(s.horizon), boolToUint(len(files) > 0)), items...)
 }

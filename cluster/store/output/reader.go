@@ -11,69 +11,69 @@ import (
 )
 
 const (
-	// askWithin is how long QueryPeers waits for a majority, and askOthersWithin for the rest after that.
-	askWithin       = 3 * time.Second
-	askOthersWithin = 100 * time.Millisecond
-	cachedBlocks    = 2
+	// quorumTimeout is how long QueryPeers waits for a majority, and stragglerTimeout for the rest after that.
+	quorumTimeout    = 3 * time.Second
+	stragglerTimeout = 100 * time.Millisecond
+	maxCachedBlocks  = 2
 )
 
 // Reader reads stored output. It is for one goroutine.
 type Reader struct {
-	s       *Store
-	remote  []source        // what QueryPeers has found
-	horizon int64           // the latest of the peers
-	failed  map[string]bool // peers that did not answer
-	cache   []decoded
+	store       *Store
+	remote      []runSource     // what QueryPeers has found
+	horizon     int64           // the latest of the peers
+	failedPeers map[string]bool // peers that did not answer
+	cache       []decodedBlock
 }
 
-// source is a run and where its data is: in its chunks, or else in a file.
-type source struct {
-	run
+// runSource is a run and where its data is: in its chunks, or else in a file.
+type runSource struct {
+	outputRun
 	file fileID
 	peer string // who has the file; "": this master
 }
 
-type decoded struct {
+type decodedBlock struct {
 	file  fileID
 	block uint16
-	runs  []*run
+	runs  []*outputRun
 }
 
 // NewReader returns a Reader of this master's output.
-func (s *Store) NewReader() *Reader { return &Reader{s: s, failed: map[string]bool{}} }
+func (s *Store) NewReader() *Reader { return &Reader{store: s, failedPeers: map[string]bool{}} }
 
 // QueryPeers makes later views include the output of a task that the other masters have now. It reports
 // whether a majority has answered, so that the views have all durable output.
 func (r *Reader) QueryPeers(ctx context.Context, task uint64) bool {
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()
-	return r.askAll(ctx, func(p Peer) answer { return p.extents(ctx, task) }, func(a answer) {
+	return r.queryAll(ctx, func(p Peer) peerResponse { return p.listExtents(ctx, task) }, func(a peerResponse) {
 		r.remote, r.horizon = append(r.remote, a.found...), max(r.horizon, a.horizon)
 	})
 }
 
-// askAll asks the peers concurrently, passes their answers to take, and reports whether a majority has answered.
-func (r *Reader) askAll(ctx context.Context, ask func(Peer) answer, take func(answer)) bool {
-	peers, voters := r.s.cfg.Peers(), 0
-	answers := make(chan answer, len(peers))
+// queryAll asks the peers concurrently, passes their answers to take, and reports whether a majority has answered.
+func (r *Reader) queryAll(ctx context.Context, query func(Peer) peerResponse, handle func(peerResponse)) bool {
+	peers, voters := r.store.cfg.Peers(), 0
+	responses := make(chan peerResponse, len(peers))
 	for _, p := range peers {
-		voters, r.failed[p.ID] = voters+int(bit(p.Voter)), true
-		go func() { answers <- ask(p) }() // not awaited: sending to a frozen master outlasts ctx
+		voters, r.failedPeers[p.ID] = voters+int(boolToUint(p.Voter)), true
+		go func() { responses <- query(p) }() // not awaited: sending to a frozen master outlasts ctx
 	}
-	need := quorumOf(voters)
-	var late <-chan time.Time
+	need := peersForQuorum(voters)
+	var timeout <-chan time.Time
 	for range peers {
 		select {
-		case a := <-answers:
+		case a := <-responses:
 			if a.err != nil {
 				continue
 			}
-			take(a)
-			r.failed[a.from.ID] = false
-			if need -= int(bit(a.from.Voter)); need == 0 {
-				late = time.After(askOthersWithin)
+			handle(a)
+			r.failedPeers[a.from.ID] = false
+			if need -= int(boolToUint(a.from.Voter)); need == 0 {
+				timeout = time.After(stragglerTimeout)
 			}
-		case <-late:
+		case <-timeout:
 			return true
 		case <-ctx.Done():
 			return need <= 0
@@ -82,20 +82,20 @@ func (r *Reader) askAll(ctx context.Context, ask func(Peer) answer, take func(an
 	return need <= 0
 }
 
-// answer is what a peer has of a task, or which files it has.
-type answer struct {
+// peerResponse is what a peer has of a task, or which files it has.
+type peerResponse struct {
 	from    Peer
-	found   []source
-	offers  []offer
+	found   []runSource
+	offers  []fileOffer
 	horizon int64
 	err     error
 }
 
-func (p Peer) extents(ctx context.Context, task uint64) answer {
-	a := answer{from: p}
-	a.horizon, a.err = p.list(ctx, opExtents, task, func(id fileID, d *segment.Cursor) {
+func (p Peer) listExtents(ctx context.Context, task uint64) peerResponse {
+	a := peerResponse{from: p}
+	a.horizon, a.err = p.listPaged(ctx, opExtents, task, func(id fileID, d *segment.Cursor) {
 		for range d.Count() {
-			a.found = append(a.found, source{run{extent: readExtent(d, d.Number())}, id, p.ID})
+			a.found = append(a.found, runSource{outputRun{extent: readExtent(d, d.Number())}, id, p.ID})
 		}
 	})
 	return a
@@ -104,29 +104,29 @@ func (p Peer) extents(ctx context.Context, task uint64) answer {
 // SkipTasksWithoutOutput lowers an exclusive upper bound of task ids past tasks of which this master has no output.
 func (r *Reader) SkipTasksWithoutOutput(before uint64) (lowered uint64) {
 	select {
-	case <-r.s.loaded:
+	case <-r.store.loaded:
 	default:
 		return before
 	}
-	note := func(tasks span) {
+	include := func(tasks taskRange) {
 		if tasks.low < before {
 			lowered = max(lowered, min(tasks.high+1, before))
 		}
 	}
-	r.s.mu.Lock()
-	defer r.s.mu.Unlock()
-	for _, f := range r.s.files {
+	r.store.mu.Lock()
+	defer r.store.mu.Unlock()
+	for _, f := range r.store.files {
 		for _, tasks := range f.tasks {
-			note(tasks)
+			include(tasks)
 		}
 	}
-	for _, b := range r.s.batches {
+	for _, b := range r.store.batches {
 		for task := range b.byTask {
-			note(span{task, task})
+			include(taskRange{task, task})
 		}
 	}
-	for _, t := range r.s.tails {
-		note(span{t.chunks[0].Task, t.chunks[0].Task})
+	for _, t := range r.store.tails {
+		include(taskRange{t.chunks[0].Task, t.chunks[0].Task})
 	}
 	return lowered
 }
@@ -134,33 +134,33 @@ func (r *Reader) SkipTasksWithoutOutput(before uint64) (lowered uint64) {
 // IsCompleteSince reports whether no attempt that started at a time has lost its output without a trace, as far
 // as this master and the peers that it has asked know. Call it after View.
 func (r *Reader) IsCompleteSince(started int64) bool {
-	r.s.mu.Lock()
-	defer r.s.mu.Unlock()
-	return started > max(r.horizon, r.s.horizon)
+	r.store.mu.Lock()
+	defer r.store.mu.Unlock()
+	return started > max(r.horizon, r.store.horizon)
 }
 
 // View returns the output that a task has now, from a position on, together with some chunks of the caller.
 // Errors: ErrBusy, and ctx's.
-func (r *Reader) View(ctx context.Context, task uint64, from Position, more []Chunk) (*View, error) {
-	s, v := r.s, &View{r: r, from: from}
-	add := func(src source) {
+func (r *Reader) View(ctx context.Context, task uint64, from Position, extra []Chunk) (*View, error) {
+	s, v := r.store, &View{reader: r, from: from}
+	add := func(src runSource) {
 		if src.task == task && (src.fence > from.Fence || src.fence == from.Fence && src.end() >= from.Offset) {
 			v.sources = append(v.sources, src)
 		}
 	}
-	for _, c := range more {
-		add(source{run: runOf(c)})
+	for _, c := range extra {
+		add(runSource{outputRun: newRun(c)})
 	}
-	for _, one := range s.unwritten(task) { // before the files, to which it moves
-		add(source{run: one})
+	for _, pending := range s.unwrittenRuns(task) { // before the files, to which it moves
+		add(runSource{outputRun: pending})
 	}
-	written, err := s.written(ctx, task)
+	written, err := s.writtenExtents(ctx, task)
 	if err != nil {
 		return nil, err
 	}
 	for id, extents := range written {
 		for _, e := range extents {
-			add(source{run: run{extent: e}, file: id})
+			add(runSource{outputRun: outputRun{extent: e}, file: id})
 		}
 	}
 	for _, src := range r.remote {
@@ -170,8 +170,8 @@ func (r *Reader) View(ctx context.Context, task uint64, from Position, more []Ch
 	return v, nil
 }
 
-// unwritten returns the runs of a task that are only in memory.
-func (s *Store) unwritten(task uint64) (runs []run) {
+// unwrittenRuns returns the runs of a task that are only in memory.
+func (s *Store) unwrittenRuns(task uint64) (runs []outputRun) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, b := range s.batches {
@@ -182,18 +182,18 @@ func (s *Store) unwritten(task uint64) (runs []run) {
 	for _, t := range s.tails {
 		if t.chunks[0].Task == task {
 			for _, c := range t.chunks {
-				runs = append(runs, runOf(c))
+				runs = append(runs, newRun(c))
 			}
 		}
 	}
 	return runs
 }
 
-// written returns the extents of a task in this master's files. If memory has their indexes, it needs no disk.
-func (s *Store) written(ctx context.Context, task uint64) (map[fileID][]extent, error) {
+// writtenExtents returns the extents of a task in this master's files. If memory has their indexes, it needs no disk.
+func (s *Store) writtenExtents(ctx context.Context, task uint64) (map[fileID][]extent, error) {
 	found := map[fileID][]extent{}
-	uncached := func(f *file) bool {
-		if !f.mayHave(span{task, task}) {
+	uncached := func(f *outputFile) bool {
+		if !f.mayContain(taskRange{task, task}) {
 			return false
 		}
 		if f.index != nil {
@@ -208,7 +208,7 @@ func (s *Store) written(ctx context.Context, task uint64) (map[fileID][]extent, 
 		}
 	default:
 	}
-	return onDisk(ctx, s, func() (map[fileID][]extent, error) {
+	return runDiskOp(ctx, s, func() (map[fileID][]extent, error) {
 		for _, f := range s.filesWhere(uncached) {
 			found[f.id] = s.extentsIn(f, task)
 		}
@@ -217,64 +217,64 @@ func (s *Store) written(ctx context.Context, task uint64) (map[fileID][]extent, 
 }
 
 // extentsIn returns the extents of a task in a file. A file that cannot be read counts as lost.
-func (s *Store) extentsIn(f *file, task uint64) []extent {
-	f.io.Lock()
-	defer f.io.Unlock()
+func (s *Store) extentsIn(f *outputFile, task uint64) []extent {
+	f.ioMu.Lock()
+	defer f.ioMu.Unlock()
 	if s.loadIndex(f) == nil {
 		return f.index.byTask[task]
 	}
 	if !f.removed {
-		s.AdvanceHorizon(f.newest)
+		s.AdvanceHorizon(f.newestBlockTime)
 	}
 	return nil
 }
 
-// chunksOf returns the data of a source; none if no master can read it.
-func (r *Reader) chunksOf(ctx context.Context, src *source) ([]Chunk, error) {
+// loadChunks returns the data of a source; none if no master can read it.
+func (r *Reader) loadChunks(ctx context.Context, src *runSource) ([]Chunk, error) {
 	if src.file == (fileID{}) || src.length == 0 {
 		return src.chunks, nil
 	}
-	i := slices.IndexFunc(r.cache, func(d decoded) bool { return d.file == src.file && d.block == src.block })
+	i := slices.IndexFunc(r.cache, func(d decodedBlock) bool { return d.file == src.file && d.block == src.block })
 	if i < 0 {
-		k, err := r.block(ctx, src)
+		k, err := r.readBlock(ctx, src)
 		if k == nil {
 			return nil, err
 		}
-		d := decoded{file: src.file, block: src.block}
-		if runs, err := r.s.runsOf(k); err == nil {
+		d := decodedBlock{file: src.file, block: src.block}
+		if runs, err := r.store.decodeRuns(k); err == nil {
 			d.runs = runs
 		}
-		i, r.cache = 0, slices.Insert(r.cache[:min(len(r.cache), cachedBlocks-1)], 0, d)
+		i, r.cache = 0, slices.Insert(r.cache[:min(len(r.cache), maxCachedBlocks-1)], 0, d)
 	}
-	for _, one := range r.cache[i].runs {
-		if one.extent == src.extent {
-			return one.chunks, nil
+	for _, candidate := range r.cache[i].runs {
+		if candidate.extent == src.extent {
+			return candidate.chunks, nil
 		}
 	}
 	return nil, nil
 }
 
-// block reads the block of a source from this master's disk, or else from any other master.
-func (r *Reader) block(ctx context.Context, src *source) (k *segment.Block, err error) {
+// readBlock reads the block of a source from this master's disk, or else from any other master.
+func (r *Reader) readBlock(ctx context.Context, src *runSource) (k *segment.Block, err error) {
 	id, number := src.file, uint64(src.block)
 	if src.peer == "" {
-		k, err = onDisk(ctx, r.s, func() (found *segment.Block, _ error) {
-			r.s.get(id, func(n uint64) bool { return n == number }, func(k *segment.Block) bool { found = k; return false })
+		k, err = runDiskOp(ctx, r.store, func() (found *segment.Block, _ error) {
+			r.store.getBlocks(id, func(n uint64) bool { return n == number }, func(k *segment.Block) bool { found = k; return false })
 			return found, nil
 		})
 		if k != nil {
 			return k, nil
 		}
 	}
-	for _, p := range r.s.cfg.Peers() {
-		if r.failed[p.ID] && p.ID != src.peer {
+	for _, p := range r.store.cfg.Peers() {
+		if r.failedPeers[p.ID] && p.ID != src.peer {
 			continue
 		}
-		b, failure := p.get(ctx, id, new(big.Int).Lsh(big.NewInt(1), uint(number)))
+		b, failure := p.getBlocks(ctx, id, new(big.Int).Lsh(big.NewInt(1), uint(number)))
 		if k = new(segment.Block); failure == nil && k.Read(bytes.NewReader(b), 0, int64(len(b))) == nil {
 			return k, nil
 		}
-		if r.failed[p.ID] = failure != nil; failure != nil && p.ID == src.peer {
+		if r.failedPeers[p.ID] = failure != nil; failure != nil && p.ID == src.peer {
 			err = ErrBusy // the block exists, so it must not be reported as missing
 		}
 	}

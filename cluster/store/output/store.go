@@ -14,13 +14,13 @@ const (
 	// DefaultBytes is the default of Config.Bytes.
 	DefaultBytes = 2 << 30
 
-	closeWithin = 2 * time.Second
-	// hangsAfter is how long one write may take before the store rejects output.
-	hangsAfter = 30 * time.Second
-	// stepWithin limits a caller's wait for one access to a disk or a peer.
-	stepWithin = 10 * time.Second
-	// diskSlots is how many goroutines a disk that hangs can hold up.
-	diskSlots = 64
+	closeTimeout = 2 * time.Second
+	// hangTimeout is how long one write may take before the store rejects output.
+	hangTimeout = 30 * time.Second
+	// ioTimeout limits a caller's wait for one access to a disk or a peer.
+	ioTimeout = 10 * time.Second
+	// maxDiskGoroutines is how many goroutines a disk that hangs can hold up.
+	maxDiskGoroutines = 64
 )
 
 var (
@@ -29,8 +29,8 @@ var (
 	// ErrNotStored means that disks are full or failing, so that a retry would not help.
 	ErrNotStored = errors.New("the output cannot be stored")
 
-	errNoRoom = errors.New("the disk has no room for output")
-	errHangs  = errors.New("the disk does not answer")
+	errNoSpace  = errors.New("the disk has no room for output")
+	errDiskHung = errors.New("the disk does not answer")
 )
 
 // Config configures a Store. Start from DefaultConfig.
@@ -79,53 +79,53 @@ func DefaultConfig() Config {
 
 // Store is one master's copy of the stored output. It is safe for concurrent use.
 type Store struct {
-	cfg    Config
-	cancel context.CancelFunc
-	loaded chan struct{} // closed when the files of earlier runs are known
-	done   chan struct{}
-	bell   chan struct{} // the writer has something to look at
-	grown  chan struct{} // a file needs a sync
-	slots  chan struct{} // see onDisk
+	cfg        Config
+	cancel     context.CancelFunc
+	loaded     chan struct{} // closed when the files of earlier runs are known
+	done       chan struct{}
+	wakeup     chan struct{} // the writer has something to look at
+	syncNeeded chan struct{} // a file needs a sync
+	diskSlots  chan struct{} // see runDiskOp
 
-	backfill  *backfill.Loop
-	scratches sync.Pool // of *scratch
+	backfill     *backfill.Loop
+	codecBuffers sync.Pool // of *scratch
 
-	room        sync.Mutex // held while files are removed for room, and while the horizon is saved
-	horizonKept int64      // as on disk
+	evictMu      sync.Mutex // held while files are removed for room, and while the horizon is saved
+	savedHorizon int64      // as on disk
 
 	// The applier takes this lock and never mu, under which readers go through long indexes.
-	removedMu sync.Mutex
-	removed   span // tasks whose records were removed since the keeper last looked; zero: none
+	removedMu    sync.Mutex
+	removedTasks taskRange // tasks whose records were removed since the keeper last looked; zero: none
 
-	mu      sync.Mutex // never held during I/O
-	batches []*batch   // not in a file yet, oldest first
-	backlog int        // their size
-	lossy   int        // the part of it that nobody waits for
-	tails   map[uint64]*tail
-	files   map[fileID]*file
-	buried  map[fileID]time.Time // files that were removed, and must not be fetched again
-	pushing map[string]int       // blocks on their way, by peer
-	bytes   int64
-	limit   int64
-	lostAt  time.Time // when a file was last removed for a lack of free space
-	evicted []fileID  // those files, until there is room for them again
+	mu             sync.Mutex      // never held during I/O
+	batches        []*pendingBatch // not in a file yet, oldest first
+	backlogBytes   int             // their size
+	lossyBytes     int             // the part of it that nobody waits for
+	tails          map[uint64]*attemptTail
+	files          map[fileID]*outputFile
+	tombstones     map[fileID]time.Time // files that were removed, and must not be fetched again
+	pushesInFlight map[string]int       // blocks on their way, by peer
+	diskBytes      int64
+	limitBytes     int64
+	lostAt         time.Time // when a file was last removed for a lack of free space
+	evicted        []fileID  // those files, until there is room for them again
 	// horizon is a time of Config.Now. An attempt that started before it may have lost its output without a trace.
 	horizon           int64
 	received, dropped uint64
 	err               error
-	busyAt            time.Time // since when the writer has been in its present write; zero: it is idle
+	writeStartedAt    time.Time // since when the writer has been in its present write; zero: it is idle
 }
 
 // Open starts a store. It neither fails nor waits for the disk: see Stats.Err.
 func Open(cfg Config) *Store {
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Store{
-		grown: make(chan struct{}, 1),
-		cfg:   cfg, cancel: cancel, limit: cfg.Bytes, backfill: backfill.NewLoop(),
-		loaded: make(chan struct{}), done: make(chan struct{}), bell: make(chan struct{}, 1), slots: make(chan struct{}, diskSlots),
-		tails: map[uint64]*tail{}, files: map[fileID]*file{}, buried: map[fileID]time.Time{}, pushing: map[string]int{},
+		syncNeeded: make(chan struct{}, 1),
+		cfg:        cfg, cancel: cancel, limitBytes: cfg.Bytes, backfill: backfill.NewLoop(),
+		loaded: make(chan struct{}), done: make(chan struct{}), wakeup: make(chan struct{}, 1), diskSlots: make(chan struct{}, maxDiskGoroutines),
+		tails: map[uint64]*attemptTail{}, files: map[fileID]*outputFile{}, tombstones: map[fileID]time.Time{}, pushesInFlight: map[string]int{},
 	}
-	s.scratches.New = func() any { return new(scratch) }
+	s.codecBuffers.New = func() any { return new(codecBuffer) }
 	go s.run(ctx)
 	return s
 }
@@ -133,20 +133,20 @@ func Open(cfg Config) *Store {
 func (s *Store) run(ctx context.Context) {
 	defer close(s.done)
 	s.load()
-	s.measure()
+	s.updateLimit()
 	close(s.loaded)
 	var wg sync.WaitGroup
-	wg.Go(func() { s.keep(ctx) })
-	wg.Go(func() { s.keepSyncing(ctx) })
-	wg.Go(func() { s.keepSweeping(ctx) })
+	wg.Go(func() { s.runMaintenance(ctx) })
+	wg.Go(func() { s.runSyncer(ctx) })
+	wg.Go(func() { s.runGC(ctx) })
 	wg.Go(func() { s.backfill.Run(ctx, s.cfg.FetchInterval, s.fetchMissing) })
 	newWriter(s).run(ctx)
 	wg.Wait()
-	for range diskSlots {
-		s.slots <- struct{}{}
+	for range maxDiskGoroutines {
+		s.diskSlots <- struct{}{}
 	}
 	s.saveIndexes(0)
-	s.makeRoom()
+	s.evictToLimit()
 }
 
 // Close writes what is left, but does not wait for a disk that hangs.
@@ -154,24 +154,24 @@ func (s *Store) Close() {
 	s.cancel()
 	select {
 	case <-s.done:
-	case <-time.After(closeWithin):
+	case <-time.After(closeTimeout):
 		s.cfg.Logger.Warn("output store not closed: the disk does not answer", slog.String("dir", s.cfg.Dir))
 	}
 }
 
-// onDisk runs a function that may hang with the disk. If that takes too long, it returns ErrBusy.
-func onDisk[T any](ctx context.Context, s *Store, f func() (T, error)) (none T, _ error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, stepWithin, ErrBusy)
+// runDiskOp runs a function that may hang with the disk. If that takes too long, it returns ErrBusy.
+func runDiskOp[T any](ctx context.Context, s *Store, f func() (T, error)) (none T, _ error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, ioTimeout, ErrBusy)
 	defer cancel()
 	select {
-	case s.slots <- struct{}{}:
+	case s.diskSlots <- struct{}{}:
 	case <-ctx.Done():
 		return none, context.Cause(ctx)
 	}
 	var value T
 	done := make(chan error, 1)
 	go func() {
-		defer func() { <-s.slots }()
+		defer func() { <-s.diskSlots }()
 		<-s.loaded
 		var err error
 		value, err = f()
@@ -185,8 +185,8 @@ func onDisk[T any](ctx context.Context, s *Store, f func() (T, error)) (none T, 
 	}
 }
 
-// note records the outcome of a write, and logs a change.
-func (s *Store) note(err error) {
+// recordWriteResult records the outcome of a write, and logs a change.
+func (s *Store) recordWriteResult(err error) {
 	s.mu.Lock()
 	before := s.err
 	s.err = err
@@ -199,13 +199,13 @@ func (s *Store) note(err error) {
 	}
 }
 
-// refusal returns why no output is accepted now. With mu held.
-func (s *Store) refusal() error {
+// rejectionError returns why no output is accepted now. With mu held.
+func (s *Store) rejectionError() error {
 	switch {
-	case s.limit < blockBytes:
-		return errNoRoom
-	case !s.busyAt.IsZero() && time.Since(s.busyAt) > hangsAfter:
-		return errHangs
+	case s.limitBytes < maxBlockBytes:
+		return errNoSpace
+	case !s.writeStartedAt.IsZero() && time.Since(s.writeStartedAt) > hangTimeout:
+		return errDiskHung
 	}
 	return nil
 }
@@ -230,7 +230,7 @@ type Stats struct {
 func (s *Store) Stats() Stats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	st := Stats{Bytes: s.bytes, Limit: s.limit, Received: s.received, Dropped: s.dropped, LostAt: s.lostAt, Err: s.refusal()}
+	st := Stats{Bytes: s.diskBytes, Limit: s.limitBytes, Received: s.received, Dropped: s.dropped, LostAt: s.lostAt, Err: s.rejectionError()}
 	if st.Err == nil {
 		st.Err = s.err
 	}

@@ -7,32 +7,32 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 )
 
-// syncAfter is how long written output stays in the page cache, where a power cut takes it.
-const syncAfter = time.Second
+// syncDelay is how long written output stays in the page cache, where a power cut takes it.
+const syncDelay = time.Second
 
-// syncSoon has keepSyncing sync a file that has grown.
-func (s *Store) syncSoon(f *file) {
+// scheduleSync has runSyncer sync a file that has grown.
+func (s *Store) scheduleSync(f *outputFile) {
 	f.unsynced.Store(true)
 	select {
-	case s.grown <- struct{}{}:
+	case s.syncNeeded <- struct{}{}:
 	default:
 	}
 }
 
-// keepSyncing syncs the files that have grown, at most once in syncAfter.
-func (s *Store) keepSyncing(ctx context.Context) {
+// runSyncer syncs the files that have grown, at most once in syncDelay.
+func (s *Store) runSyncer(ctx context.Context) {
 	for {
 		select {
-		case <-s.grown:
+		case <-s.syncNeeded:
 		case <-ctx.Done():
 			return
 		}
-		if sleep.For(ctx, syncAfter) != nil {
+		if sleep.For(ctx, syncDelay) != nil {
 			return // closing syncs all files
 		}
-		for _, f := range s.filesWhere(func(f *file) bool { return f.unsynced.Load() }) {
+		for _, f := range s.filesWhere(func(f *outputFile) bool { return f.unsynced.Load() }) {
 			if err := s.sync(f); err != nil {
-				s.note(err)
+				s.recordWriteResult(err)
 			}
 		}
 	}

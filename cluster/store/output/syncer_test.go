@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-func TestOrdinaryOutputIsSyncedWhileItsFileGrows(t *testing.T) {
+func TestNonDurableOutputIsSyncedWhileFileGrows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newGroup(t, 3, nil)
+		g := newTestCluster(t, 3, nil)
 		for task := uint64(1); task <= 3; task++ {
-			must(t, g.write(0, lossy, task, 0, noise(1, 1000), true))
+			must(t, g.write(0, lossyRule, task, 0, randomBytes(1, 1000), true))
 			time.Sleep(2 * time.Second)
 			synctest.Wait()
 			for i := range 3 {
-				synced := g.store(i).filesWhere(func(f *file) bool { return f.linked.Load() && !f.unsynced.Load() })
+				synced := g.store(i).filesWhere(func(f *outputFile) bool { return f.dirSynced.Load() && !f.unsynced.Load() })
 				if len(synced) != 1 {
 					t.Fatalf("master %d has not synced the output of task %d", i, task)
 				}

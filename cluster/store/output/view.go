@@ -6,35 +6,35 @@ import (
 	"slices"
 )
 
-// pageChunks bounds a page of very small chunks.
-const pageChunks = 8192
+// maxPageChunks bounds a page of very small chunks.
+const maxPageChunks = 8192
 
 // Position is a position in the output of all attempts of a task.
 type Position struct{ Fence, Offset uint64 }
 
 // View is the output of one task at one moment.
 type View struct {
-	r       *Reader
+	reader  *Reader
 	from    Position
-	sources []source // by position; among equals, the cheapest to read comes first
+	sources []runSource // by position; among equals, the cheapest to read comes first
 }
 
 func (v *View) sort() {
-	slices.SortStableFunc(v.sources, func(a, b source) int {
+	slices.SortStableFunc(v.sources, func(a, b runSource) int {
 		return cmp.Or(cmp.Compare(a.fence, b.fence), cmp.Compare(a.offset, b.offset))
 	})
 }
 
 // KeepOnly removes all attempts but one from the view.
 func (v *View) KeepOnly(fence uint64) {
-	v.sources = slices.DeleteFunc(v.sources, func(s source) bool { return s.fence != fence })
+	v.sources = slices.DeleteFunc(v.sources, func(s runSource) bool { return s.fence != fence })
 }
 
 // Replace makes some chunks the output of their attempt in the view.
 func (v *View) Replace(fence uint64, chunks []Chunk) {
-	v.sources = slices.DeleteFunc(v.sources, func(s source) bool { return s.fence == fence })
+	v.sources = slices.DeleteFunc(v.sources, func(s runSource) bool { return s.fence == fence })
 	for _, c := range chunks {
-		v.sources = append(v.sources, source{run: runOf(c)})
+		v.sources = append(v.sources, runSource{outputRun: newRun(c)})
 	}
 	v.sort()
 }
@@ -89,73 +89,73 @@ func (v *View) Attempts() []Attempt {
 	return all
 }
 
-// page collects the chunks of one Read.
-type page struct {
-	chunks []Chunk
-	at     Position
-	room   uint64
+// readPage collects the chunks of one Read.
+type readPage struct {
+	chunks         []Chunk
+	position       Position
+	remainingBytes uint64
 }
 
 // Read returns up to a number of bytes from a position on, each byte once and in order, and the position
 // after them. A chunk that begins after the end of the one before follows missing output. Errors: ErrBusy,
 // and ctx's.
-func (v *View) Read(ctx context.Context, from Position, most int) (chunks []Chunk, next Position, more bool, err error) {
-	p := page{at: from, room: uint64(most)}
-	var reached extent // the furthest of the present attempt
+func (v *View) Read(ctx context.Context, from Position, maxBytes int) (chunks []Chunk, next Position, more bool, err error) {
+	p := readPage{position: from, remainingBytes: uint64(maxBytes)}
+	var furthest extent // the furthest of the present attempt
 	for i := range v.sources {
 		s := &v.sources[i]
-		if s.fence < p.at.Fence {
+		if s.fence < p.position.Fence {
 			continue
 		}
-		if s.fence > p.at.Fence {
-			p.at = Position{Fence: s.fence}
+		if s.fence > p.position.Fence {
+			p.position = Position{Fence: s.fence}
 		}
-		if s.fence != reached.fence || s.end() > reached.end() || s.end() == reached.end() && s.last {
-			reached = s.extent
+		if s.fence != furthest.fence || s.end() > furthest.end() || s.end() == furthest.end() && s.last {
+			furthest = s.extent
 		}
-		if s.length > 0 && s.end() > p.at.Offset {
-			if p.full() {
-				return p.chunks, p.at, true, nil
+		if s.length > 0 && s.end() > p.position.Offset {
+			if p.isFull() {
+				return p.chunks, p.position, true, nil
 			}
-			data, err := v.r.chunksOf(ctx, s)
+			data, err := v.reader.loadChunks(ctx, s)
 			if err != nil || !p.add(data) {
-				return p.chunks, p.at, true, err
+				return p.chunks, p.position, true, err
 			}
 		}
 		if i+1 == len(v.sources) || v.sources[i+1].fence != s.fence {
-			p.finish(&reached)
+			p.finishAttempt(&furthest)
 		}
 	}
-	return p.chunks, p.at, false, nil
+	return p.chunks, p.position, false, nil
 }
 
-func (p *page) full() bool { return p.room == 0 || len(p.chunks) >= pageChunks }
+func (p *readPage) isFull() bool { return p.remainingBytes == 0 || len(p.chunks) >= maxPageChunks }
 
 // add appends the new part of some chunks, and reports whether all of it fitted.
-func (p *page) add(chunks []Chunk) bool {
+func (p *readPage) add(chunks []Chunk) bool {
 	for _, c := range chunks {
-		for c.end() > p.at.Offset {
-			if p.full() {
+		for c.end() > p.position.Offset {
+			if p.isFull() {
 				return false
 			}
-			part := c.from(p.at.Offset)
-			part = part.before(part.Offset + p.room)
-			p.chunks, p.at.Offset, p.room = append(p.chunks, part), part.end(), p.room-uint64(len(part.Data))
+			part := c.sliceFrom(p.position.Offset)
+			part = part.sliceBefore(part.Offset + p.remainingBytes)
+			p.chunks, p.position.Offset, p.remainingBytes = append(p.chunks, part), part.end(), p.remainingBytes-uint64(len(part.Data))
 		}
 	}
 	return true
 }
 
-// finish marks the end of an attempt's output, and missing output that no data follows.
-func (p *page) finish(e *extent) {
+// finishAttempt marks the end of an attempt's output, and missing output that no data follows.
+func (p *readPage) finishAttempt(e *extent) {
 	switch n := len(p.chunks); {
-	case n > 0 && p.chunks[n-1].Fence == e.fence && p.at.Offset == e.end():
+	case n > 0 && p.chunks[n-1].Fence == e.fence && p.position.Offset == e.end():
 		p.chunks[n-1].End = e.last
-	case p.at.Offset < e.end(), p.at.Offset == e.end() && e.last && e.end() > 0:
+	case p.position.Offset < e.end(), p.position.Offset == e.end() && e.last && e.end() > 0:
 		p.chunks = append(p.chunks, Chunk{Task: e.task, Fence: e.fence, Attempt: e.attempt, Offset: e.end(), End: e.last})
-		p.at.Offset = e.end()
+		p.position.Offset = e.end()
 	}
 	if e.last {
-		p.at = Position{Fence: e.fence + 1}
+		p.position = Position{Fence: e.fence + 1}
 	}
 }

@@ -12,10 +12,10 @@ import (
 
 const (
 	// The writer begins a new file at any of these limits.
-	fileBytes  = 16 << 20
-	fileBlocks = 4096
-	fileRuns   = 8192
-	fileAge    = time.Hour
+	maxFileBytes  = 16 << 20
+	maxFileBlocks = 4096
+	maxFileRuns   = 8192
+	maxFileAge    = time.Hour
 
 	// maxCommits is how many durable blocks wait for a majority at a time. What comes meanwhile shares a block.
 	maxCommits = 8
@@ -26,76 +26,78 @@ const (
 // writer turns batches into blocks.
 type writer struct {
 	*Store
-	commits chan struct{}
-	wg      sync.WaitGroup
-	refused atomic.Bool // a block found no majority, and a peer rejected it: after a failed write it rejects the whole file
+	commitSlots  chan struct{}
+	wg           sync.WaitGroup
+	peerRejected atomic.Bool // a block found no majority, and a peer rejected it: after a failed write it rejects the whole file
 
-	id          fileID // of the file that it fills
-	began       time.Time
-	blocks      uint64
-	runs, taken int
+	id              fileID // of the file that it fills
+	fileStartTime   time.Time
+	blocks          uint64
+	runs, fileBytes int
 }
 
-func newWriter(s *Store) *writer { return &writer{Store: s, commits: make(chan struct{}, maxCommits)} }
+func newWriter(s *Store) *writer {
+	return &writer{Store: s, commitSlots: make(chan struct{}, maxCommits)}
+}
 
 func (w *writer) run(ctx context.Context) {
 	defer w.wg.Wait()
 	for ctx.Err() == nil {
-		b, due := w.next(w.cfg.BatchAge)
+		b, due := w.nextBatch(w.cfg.BatchAge)
 		if b != nil {
 			w.write(ctx, b)
 			continue
 		}
 		select {
-		case <-w.bell:
+		case <-w.wakeup:
 		case <-due:
 		case <-ctx.Done():
 		}
 	}
-	w.storeTails(func(_, _ uint64) bool { return false })
-	for b, _ := w.next(0); b != nil; b, _ = w.next(0) {
+	w.flushOrphanedTails(func(_, _ uint64) bool { return false })
+	for b, _ := w.nextBatch(0); b != nil; b, _ = w.nextBatch(0) {
 		w.write(ctx, b)
 	}
 }
 
-// next closes and returns the oldest batch, or says when that is due.
-func (w *writer) next(age time.Duration) (*batch, <-chan time.Time) {
+// nextBatch closes and returns the oldest batch, or says when that is due.
+func (w *writer) nextBatch(age time.Duration) (*pendingBatch, <-chan time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.batches) == 0 {
 		return nil, nil
 	}
 	b := w.batches[0]
-	if left := age - time.Since(b.began); left > 0 && !b.closed && !b.durable {
-		return nil, time.After(left)
+	if remaining := age - time.Since(b.startTime); remaining > 0 && !b.closed && !b.durable {
+		return nil, time.After(remaining)
 	}
-	b.closed, w.busyAt = true, time.Now()
-	refused := time.Since(w.began) > w.cfg.PollInterval && w.refused.Swap(false)
-	_, buried := w.buried[w.id]
-	if f := w.files[w.id]; buried || refused || f != nil && f.broken != nil || time.Since(w.began) >= fileAge ||
-		w.blocks == fileBlocks || w.runs >= fileRuns || int64(w.taken) >= min(fileBytes, w.limit/8) {
+	b.closed, w.writeStartedAt = true, time.Now()
+	rejected := time.Since(w.fileStartTime) > w.cfg.PollInterval && w.peerRejected.Swap(false)
+	_, tombstoned := w.tombstones[w.id]
+	if f := w.files[w.id]; tombstoned || rejected || f != nil && f.writeErr != nil || time.Since(w.fileStartTime) >= maxFileAge ||
+		w.blocks == maxFileBlocks || w.runs >= maxFileRuns || int64(w.fileBytes) >= min(maxFileBytes, w.limitBytes/8) {
 		w.rotate()
 	}
 	return b, nil
 }
 
 func (w *writer) rotate() {
-	w.began, w.blocks, w.runs, w.taken = time.Now(), 0, 0, 0
-	w.id = fileID{max(uint64(w.began.UnixNano()), w.id.time+1), rand.Uint64()}
+	w.fileStartTime, w.blocks, w.runs, w.fileBytes = time.Now(), 0, 0, 0
+	w.id = fileID{max(uint64(w.fileStartTime.UnixNano()), w.id.time+1), rand.Uint64()}
 }
 
 // write appends a batch to this master's file, and sends it to the peers.
-func (w *writer) write(ctx context.Context, b *batch) {
+func (w *writer) write(ctx context.Context, b *pendingBatch) {
 	now := w.cfg.Now()
-	request := appendNumbers(nil, opPut, w.id.time, w.id.random, bit(b.durable))
+	request := appendNumbers(nil, opPut, w.id.time, w.id.random, boolToUint(b.durable))
 	head := len(request)
 	request = w.appendBlock(request, w.blocks, now, b.runs)
-	w.blocks, w.runs, w.taken = w.blocks+1, w.runs+len(b.runs), w.taken+len(request)-head
-	f, err := w.put(w.id, request[head:])
+	w.blocks, w.runs, w.fileBytes = w.blocks+1, w.runs+len(b.runs), w.fileBytes+len(request)-head
+	f, err := w.putBlocks(w.id, request[head:])
 
 	w.mu.Lock()
 	w.batches = slices.Delete(w.batches, 0, 1)
-	w.backlog, w.lossy, w.busyAt = w.backlog-b.size, w.lossy-b.lossy, time.Time{}
+	w.backlogBytes, w.lossyBytes, w.writeStartedAt = w.backlogBytes-b.size, w.lossyBytes-b.lossyBytes, time.Time{}
 	if err != nil {
 		w.horizon = max(w.horizon, now)
 		for _, r := range b.runs {
@@ -109,14 +111,14 @@ func (w *writer) write(ctx context.Context, b *batch) {
 		b.err = ErrNotStored
 		close(b.done)
 	case b.durable:
-		w.commits <- struct{}{}
+		w.commitSlots <- struct{}{}
 		votes, voters := w.push(ctx, request)
 		w.wg.Go(func() {
 			if b.err = ErrNotStored; w.sync(f) == nil {
-				b.err = w.majority(votes, voters)
+				b.err = w.awaitQuorum(votes, voters)
 			}
 			close(b.done)
-			<-w.commits
+			<-w.commitSlots
 		})
 	default:
 		w.push(ctx, request)
@@ -128,7 +130,7 @@ func (w *writer) push(ctx context.Context, request []byte) (_ <-chan error, vote
 	peers := w.cfg.Peers()
 	votes := make(chan error, len(peers))
 	for _, p := range peers {
-		voters += int(bit(p.Voter))
+		voters += int(boolToUint(p.Voter))
 		w.wg.Go(func() {
 			if err := w.pushTo(ctx, p, request); p.Voter {
 				votes <- err
@@ -139,43 +141,43 @@ func (w *writer) push(ctx context.Context, request []byte) (_ <-chan error, vote
 }
 
 func (w *writer) pushTo(ctx context.Context, p Peer, request []byte) error {
-	count := func(n int) int {
+	addInFlight := func(n int) int {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.pushing[p.ID] += n
-		return w.pushing[p.ID]
+		w.pushesInFlight[p.ID] += n
+		return w.pushesInFlight[p.ID]
 	}
-	defer count(-1)
-	if count(1) > maxPushes {
+	defer addInFlight(-1)
+	if addInFlight(1) > maxPushes {
 		return ErrBusy
 	}
-	d := p.ask(ctx, request)
+	d := p.send(ctx, request)
 	if d.Err == nil && d.Number() == 0 {
 		return ErrNotStored
 	}
 	return d.Err
 }
 
-// quorumOf returns how many of the other voters make a majority together with this master.
-func quorumOf(others int) int { return (others + 1) / 2 }
+// peersForQuorum returns how many of the other voters make a majority together with this master.
+func peersForQuorum(others int) int { return (others + 1) / 2 }
 
-// majority waits until enough of the other voters have stored a block.
-func (w *writer) majority(votes <-chan error, voters int) error {
-	stored, refused, need := 0, 0, quorumOf(voters)
+// awaitQuorum waits until enough of the other voters have stored a block.
+func (w *writer) awaitQuorum(votes <-chan error, voters int) error {
+	stored, rejected, need := 0, 0, peersForQuorum(voters)
 	for i := 0; i < voters && stored < need; i++ {
 		if err := <-votes; err == nil {
 			stored++
 		} else if errors.Is(err, ErrNotStored) {
-			refused++
+			rejected++
 		}
 	}
 	if stored == need {
 		return nil
 	}
-	if refused > 0 {
-		w.refused.Store(true)
+	if rejected > 0 {
+		w.peerRejected.Store(true)
 	}
-	if voters-refused < need {
+	if voters-rejected < need {
 		return ErrNotStored
 	}
 	return ErrBusy

@@ -15,25 +15,25 @@ type Store int
 const (
 	Output Store = iota
 	Archive
-	stores
+	storeCount
 )
 
 const (
-	margin  = 64 << 20  // the free space above the watermark at which a shortage begins
-	warning = 256 << 20 // how much earlier the history counts as at risk
-	slack   = 16 << 20  // how much a store may grow during a shortage
-	kept    = 64 << 20  // no store shrinks below this: so little would only postpone the shortage
-	grace   = time.Minute
+	marginBytes   = 64 << 20  // the free space above the watermark at which a shortage begins
+	warningBytes  = 256 << 20 // how much earlier the history counts as at risk
+	slackBytes    = 16 << 20  // how much a store may grow during a shortage
+	minStoreBytes = 64 << 20  // no store shrinks below this: so little would only postpone the shortage
+	gracePeriod   = time.Minute
 )
 
 // Budget holds the limits of the stores. It is safe for concurrent use.
 type Budget struct {
 	Log *slog.Logger
 
-	mu           sync.Mutex
-	used, limits [stores]int64
-	short        time.Time // when the shortage began, or space was last given up; zero: there is none
-	atRisk       bool
+	mu            sync.Mutex
+	used, limits  [storeCount]int64
+	shortageSince time.Time // when the shortage began, or space was last given up; zero: there is none
+	atRisk        bool
 }
 
 // Limit returns how many bytes a store may have, given how many it has and the state of the disk.
@@ -41,35 +41,35 @@ func (b *Budget) Limit(s Store, used int64, disk datadir.Space) int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.used[s] = used
-	spare := disk.AboveWatermark() - margin
-	atRisk := spare < warning && b.used != [stores]int64{}
+	spare := disk.AboveWatermark() - marginBytes
+	atRisk := spare < warningBytes && b.used != [storeCount]int64{}
 	if atRisk && !b.atRisk {
 		b.Log.Warn("disk is filling up: the oldest stored output and archived tasks may be removed", slog.Uint64("free", disk.Free))
 	}
 	switch b.atRisk = atRisk; {
 	case spare >= 0:
-		b.short, b.limits = time.Time{}, [stores]int64{}
-		return used + spare + slack
-	case b.short.IsZero():
-		b.short = time.Now()
-	case time.Since(b.short) >= grace:
-		b.giveUp(-spare)
+		b.shortageSince, b.limits = time.Time{}, [storeCount]int64{}
+		return used + spare + slackBytes
+	case b.shortageSince.IsZero():
+		b.shortageSince = time.Now()
+	case time.Since(b.shortageSince) >= gracePeriod:
+		b.shrinkLimits(-spare)
 	}
 	if b.limits[s] == 0 {
-		b.limits[s] = used + slack
+		b.limits[s] = used + slackBytes
 	}
 	return b.limits[s]
 }
 
-// giveUp lowers the limits by what is missing, if that gets the disk above the watermark.
-func (b *Budget) giveUp(missing int64) {
+// shrinkLimits lowers the limits by what is missing, if that gets the disk above the watermark.
+func (b *Budget) shrinkLimits(missing int64) {
 	limits := b.limits
 	for s, used := range b.used {
-		if share := min(missing, used-kept); share > 0 {
-			limits[s], missing = used-share, missing-share
+		if reduction := min(missing, used-minStoreBytes); reduction > 0 {
+			limits[s], missing = used-reduction, missing-reduction
 		}
 	}
-	if b.short = time.Now(); missing <= margin {
+	if b.shortageSince = time.Now(); missing <= marginBytes {
 		b.limits = limits
 	}
 }

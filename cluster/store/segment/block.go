@@ -53,7 +53,7 @@ func (k *Block) Read(r io.ReaderAt, offset, size int64) error {
 		return ErrDamaged
 	}
 	if _, err := r.ReadAt(head[:], offset); err != nil {
-		return short(err)
+		return wrapEOF(err)
 	}
 	length := binary.BigEndian.Uint32(head[4:])
 	if length > MaxBodyBytes || offset+BlockHeaderSize+int64(length) > size {
@@ -62,7 +62,7 @@ func (k *Block) Read(r io.ReaderAt, offset, size int64) error {
 	k.Count, k.From, k.To = binary.BigEndian.Uint32(head[8:]), binary.BigEndian.Uint64(head[12:]), binary.BigEndian.Uint64(head[20:])
 	k.Body = slices.Grow(k.Body[:0], int(length))[:length]
 	if n, err := r.ReadAt(k.Body, offset+BlockHeaderSize); n < len(k.Body) {
-		return short(err)
+		return wrapEOF(err)
 	}
 	if crc32.Update(crc32.Checksum(head[4:], castagnoli), castagnoli, k.Body) != binary.BigEndian.Uint32(head[:]) {
 		return ErrDamaged
@@ -83,10 +83,10 @@ func Scan(r io.ReaderAt, begin, size int64, visit func(offset int64, k *Block) b
 }
 
 // ForEachBlock visits the blocks that b consists of, until one is damaged or visit fails.
-func ForEachBlock(b []byte, visit func(k *Block) error) (failed error) {
+func ForEachBlock(b []byte, visit func(k *Block) error) (visitErr error) {
 	_, err := Scan(bytes.NewReader(b), 0, int64(len(b)), func(_ int64, k *Block) bool {
-		failed = visit(k)
-		return failed == nil
+		visitErr = visit(k)
+		return visitErr == nil
 	})
-	return cmp.Or(failed, err)
+	return cmp.Or(visitErr, err)
 }

@@ -42,12 +42,12 @@ func (f Format) ReadHeader(r io.ReaderAt) (h Header, begin int64, err error) {
 	fixed := len(f.Magic) + 3
 	b := make([]byte, fixed)
 	if _, err := r.ReadAt(b, 0); err != nil {
-		return h, 0, short(err)
+		return h, 0, wrapEOF(err)
 	}
 	owner := int(binary.BigEndian.Uint16(b[fixed-2:]))
 	b = make([]byte, fixed+owner+8+4)
 	if _, err := r.ReadAt(b, 0); err != nil {
-		return h, 0, short(err)
+		return h, 0, wrapEOF(err)
 	}
 	h = Header{Owner: string(b[fixed : fixed+owner]), From: binary.BigEndian.Uint64(b[fixed+owner:])}
 	if string(f.AppendHeader(nil, h)) != string(b) {
@@ -56,8 +56,8 @@ func (f Format) ReadHeader(r io.ReaderAt) (h Header, begin int64, err error) {
 	return h, int64(len(b)), nil
 }
 
-// short reports the end of a file as damage, and leaves other errors as they are.
-func short(err error) error {
+// wrapEOF reports the end of a file as damage, and leaves other errors as they are.
+func wrapEOF(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%w: it is cut short", ErrDamaged)
 	}

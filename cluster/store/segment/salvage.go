@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	salvageWindow = 64 << 10
+	salvageWindowBytes = 64 << 10
 	// No real block has a count or a first position beyond these. That rules out most offsets without a checksum.
 	maxCount    = 1 << 24
 	maxPosition = 1 << 48
@@ -20,7 +20,7 @@ func Salvage(r io.ReaderAt, begin, size int64, visit func(offset int64, k *Block
 		begin, err = Scan(r, begin, size, func(offset int64, k *Block) bool { visit(offset, k); return true })
 		if errors.Is(err, ErrDamaged) {
 			damaged = true
-			begin, err = blockAfter(r, begin, size)
+			begin, err = nextIntactBlock(r, begin, size)
 		}
 	}
 	return damaged, err
@@ -32,15 +32,15 @@ func claimedSize(b []byte) (size int64, plausible bool) {
 	return BlockHeaderSize + int64(length), length > 0 && length <= MaxBodyBytes && count <= maxCount && binary.BigEndian.Uint64(b[12:]) <= maxPosition
 }
 
-// blockAfter returns the offset of the first intact block after a damaged one, or size. A payload can look like a
+// nextIntactBlock returns the offset of the first intact block after a damaged one, or size. A payload can look like a
 // block, so the offset needs more evidence: the damaged block ends there by its length or by its checksum, or it is
 // outside that block and what follows is intact too.
-func blockAfter(r io.ReaderAt, damaged, size int64) (int64, error) {
+func nextIntactBlock(r io.ReaderAt, corruptAt, size int64) (int64, error) {
 	var k, other Block
 	var end int64
 	var trusted bool
-	window := make([]byte, salvageWindow+BlockHeaderSize)
-	for base := damaged; base < size; base += salvageWindow {
+	window := make([]byte, salvageWindowBytes+BlockHeaderSize)
+	for base := corruptAt; base < size; base += salvageWindowBytes {
 		n, err := r.ReadAt(window, base)
 		if err != nil && !errors.Is(err, io.EOF) {
 			return 0, err
@@ -48,14 +48,14 @@ func blockAfter(r io.ReaderAt, damaged, size int64) (int64, error) {
 		for i := range n - BlockHeaderSize {
 			at := base + int64(i)
 			claimed, plausible := claimedSize(window[i:])
-			if at == damaged {
+			if at == corruptAt {
 				end, trusted = at+claimed, plausible
 			}
-			if at < damaged+BlockHeaderSize || !plausible {
+			if at < corruptAt+BlockHeaderSize || !plausible {
 				continue
 			}
 			if err = k.Read(r, at, size); err == nil && at != end {
-				err = other.Read(resized{r, damaged, uint32(at - damaged - BlockHeaderSize)}, damaged, size)
+				err = other.Read(lengthOverride{r, corruptAt, uint32(at - corruptAt - BlockHeaderSize)}, corruptAt, size)
 				if next := at + claimed; (at > end || !trusted) && (next == size || other.Read(r, next, size) == nil) {
 					err = nil
 				}
@@ -68,14 +68,14 @@ func blockAfter(r io.ReaderAt, damaged, size int64) (int64, error) {
 	return size, nil
 }
 
-// resized gives the block at an offset another length.
-type resized struct {
+// lengthOverride gives the block at an offset another length.
+type lengthOverride struct {
 	r      io.ReaderAt
 	offset int64
 	length uint32
 }
 
-func (x resized) ReadAt(b []byte, offset int64) (int, error) {
+func (x lengthOverride) ReadAt(b []byte, offset int64) (int, error) {
 	n, err := x.r.ReadAt(b, offset)
 	if offset == x.offset {
 		binary.BigEndian.PutUint32(b[4:], x.length)

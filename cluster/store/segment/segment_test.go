@@ -8,8 +8,8 @@ import (
 
 var testFormat = Format{Magic: "test\n", Version: 1}
 
-// read returns the bodies of a segment's blocks, up to the first error.
-func read(file []byte) (bodies []string, err error) {
+// readBodies returns the bodies of a segment's blocks, up to the first error.
+func readBodies(file []byte) (bodies []string, err error) {
 	r := bytes.NewReader(file)
 	_, begin, err := testFormat.ReadHeader(r)
 	if err != nil {
@@ -26,17 +26,17 @@ func TestEveryFlippedBitIsDetected(t *testing.T) {
 	file := testFormat.AppendHeader(nil, Header{Owner: "n1", From: 7})
 	file = (&Block{Count: 1, From: 7, To: 8, Body: []byte("first")}).Append(file)
 	file = (&Block{From: 9, To: 9}).Append(file)
-	if bodies, err := read(file); err != nil || len(bodies) != 2 || bodies[0] != "first" {
+	if bodies, err := readBodies(file); err != nil || len(bodies) != 2 || bodies[0] != "first" {
 		t.Fatalf("read %q: %v", bodies, err)
 	}
 	for bit := range 8 * len(file) {
 		damaged := bytes.Clone(file)
 		damaged[bit/8] ^= 1 << (bit % 8)
-		if _, err := read(damaged); !errors.Is(err, ErrDamaged) {
+		if _, err := readBodies(damaged); !errors.Is(err, ErrDamaged) {
 			t.Fatalf("bit %d: %v", bit, err)
 		}
 	}
-	if bodies, err := read(file[:len(file)-1]); !errors.Is(err, ErrDamaged) || len(bodies) != 1 {
+	if bodies, err := readBodies(file[:len(file)-1]); !errors.Is(err, ErrDamaged) || len(bodies) != 1 {
 		t.Errorf("a file that is cut short: %q, %v", bodies, err)
 	}
 }

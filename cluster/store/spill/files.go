@@ -22,28 +22,28 @@ type Files struct {
 	Share func(path string) (*datadir.Spool, error)
 	Log   *slog.Logger
 
-	dir  string
-	open map[uint64]*segment
-	size int64
+	dir         string
+	segments    map[uint64]*segment
+	openedBytes int64
 }
 
-var errNoPiece = errors.New("there is no such piece")
+var errInvalidPieceName = errors.New("there is no such piece")
 
 // OpenDir opens all files in the directory of a snapshot, which may go then.
 func (f *Files) OpenDir(dir string) error {
-	f.dir, f.open = dir, make(map[uint64]*segment)
+	f.dir, f.segments = dir, make(map[uint64]*segment)
 	list, err := os.ReadDir(dir)
 	if err != nil {
 		return err
 	}
 	for _, e := range list {
-		digits, ok := strings.CutPrefix(e.Name(), linkName)
+		digits, ok := strings.CutPrefix(e.Name(), linkPrefix)
 		number, err := strconv.ParseUint(digits, 10, 64)
 		if !ok || err != nil || !e.Type().IsRegular() {
 			continue
 		}
-		if f.open[number], err = f.segment(filepath.Join(dir, e.Name())); err != nil {
-			delete(f.open, number)
+		if f.segments[number], err = f.openSegment(filepath.Join(dir, e.Name())); err != nil {
+			delete(f.segments, number)
 			f.Close()
 			return err
 		}
@@ -51,9 +51,9 @@ func (f *Files) OpenDir(dir string) error {
 	return nil
 }
 
-// segment opens a file of the snapshot.
-func (f *Files) segment(path string) (*segment, error) {
-	file, err := f.file(path)
+// openSegment opens a file of the snapshot.
+func (f *Files) openSegment(path string) (*segment, error) {
+	file, err := f.openFile(path)
 	if err != nil {
 		return nil, err
 	}
@@ -61,10 +61,10 @@ func (f *Files) segment(path string) (*segment, error) {
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
-	return &segment{file: file, log: f.Log, length: info.Size(), holders: 1, full: true, synced: math.MaxInt64}, nil
+	return &segment{file: file, log: f.Log, length: info.Size(), refCount: 1, sealed: true, syncedOffset: math.MaxInt64}, nil
 }
 
-func (f *Files) file(path string) (file, error) {
+func (f *Files) openFile(path string) (segmentFile, error) {
 	if f.Share != nil {
 		spool, err := f.Share(path)
 		if err == nil {
@@ -80,7 +80,7 @@ func (f *Files) file(path string) (file, error) {
 func (f *Files) Open(name []byte) (io.ReaderAt, error) {
 	var extents []extent
 	for len(name) > 0 || extents == nil {
-		e, rest, err := f.extent(name)
+		e, rest, err := f.decodeExtent(name)
 		if err != nil {
 			return nil, err
 		}
@@ -89,34 +89,34 @@ func (f *Files) Open(name []byte) (io.ReaderAt, error) {
 	return newPiece(extents...), nil
 }
 
-// extent reads the first extent of a name.
-func (f *Files) extent(name []byte) (e extent, rest []byte, err error) {
+// decodeExtent reads the first extent of a name.
+func (f *Files) decodeExtent(name []byte) (e extent, rest []byte, err error) {
 	var numbers [3]uint64
 	for i := range numbers {
 		v, n := binary.Uvarint(name)
 		if n <= 0 {
-			return e, nil, errNoPiece
+			return e, nil, errInvalidPieceName
 		}
 		numbers[i], name = v, name[n:]
 	}
-	s := f.open[numbers[0]]
+	s := f.segments[numbers[0]]
 	if s == nil {
 		return e, nil, fmt.Errorf("%s is missing", linkPath(f.dir, numbers[0]))
 	}
-	if at, size := numbers[1], numbers[2]; at > uint64(s.length) || size > uint64(s.length)-at {
-		return e, nil, fmt.Errorf("%s has %d bytes, a piece in it ends at %d", linkPath(f.dir, numbers[0]), s.length, at+size)
+	if offset, size := numbers[1], numbers[2]; offset > uint64(s.length) || size > uint64(s.length)-offset {
+		return e, nil, fmt.Errorf("%s has %d bytes, a piece in it ends at %d", linkPath(f.dir, numbers[0]), s.length, offset+size)
 	}
-	f.size += int64(numbers[2])
-	return extent{s, span{int64(numbers[1]), int64(numbers[2])}}, name, nil
+	f.openedBytes += int64(numbers[2])
+	return extent{s, byteRange{int64(numbers[1]), int64(numbers[2])}}, name, nil
 }
 
 // Size returns how many bytes the pieces have that were opened.
-func (f *Files) Size() int64 { return f.size }
+func (f *Files) Size() int64 { return f.openedBytes }
 
 // Close ends the search for pieces; those that were found stay readable.
 func (f *Files) Close() {
-	for _, s := range f.open {
+	for _, s := range f.segments {
 		s.release(0)
 	}
-	f.open = nil
+	f.segments = nil
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// share is datadir.Dir.LinkSpool for a directory.
-func share(dir string) func(string) (*datadir.Spool, error) {
+// linkSpoolIn is datadir.Dir.LinkSpool for a directory.
+func linkSpoolIn(dir string) func(string) (*datadir.Spool, error) {
 	return func(path string) (*datadir.Spool, error) {
 		name := filepath.Join(dir, datadir.SpoolPrefix+filepath.Base(path)+".tmp")
 		if err := os.Link(path, name); err != nil {
@@ -33,9 +33,9 @@ func wantPiece(t *testing.T, r io.ReaderAt, want []byte) {
 	}
 }
 
-// TestLinks: the pieces that a snapshot names are found again after the end of the process that wrote
+// TestLinkedPiecesOutliveProcessAndSnapshot: the pieces that a snapshot names are found again after the end of the process that wrote
 // them, can be named by the next snapshot, and outlive both.
-func TestLinks(t *testing.T) {
+func TestLinkedPiecesOutliveProcessAndSnapshot(t *testing.T) {
 	old, snapshot, next := t.TempDir(), t.TempDir(), t.TempDir()
 	s := newStore(old)
 	first, second := bytes.Repeat([]byte("a"), 100), bytes.Repeat([]byte("b"), 200)
@@ -49,8 +49,8 @@ func TestLinks(t *testing.T) {
 		}
 		names = append(names, name)
 	}
-	if err := links.Sync(); err != nil || files(t, snapshot) != 1 {
-		t.Fatalf("%d files in the snapshot, %v, want one for both pieces", files(t, snapshot), err)
+	if err := links.Sync(); err != nil || countFiles(t, snapshot) != 1 {
+		t.Fatalf("%d files in the snapshot, %v, want one for both pieces", countFiles(t, snapshot), err)
 	}
 	links.Close()
 	if err := os.RemoveAll(old); err != nil { // as a start does
@@ -58,7 +58,7 @@ func TestLinks(t *testing.T) {
 	}
 
 	spools := t.TempDir()
-	f := &Files{Share: share(spools), Log: slog.New(slog.DiscardHandler)}
+	f := &Files{Share: linkSpoolIn(spools), Log: slog.New(slog.DiscardHandler)}
 	if err := f.OpenDir(snapshot); err != nil {
 		t.Fatal(err)
 	}
@@ -95,21 +95,21 @@ func TestLinks(t *testing.T) {
 	runtime.KeepAlive(found)
 }
 
-// TestSparseFiles: a piece that is left alone in a large file moves when a snapshot names it, and the
+// TestSnapshotRelocatesPiecesOfSparseSegment: a piece that is left alone in a large file moves when a snapshot names it, and the
 // file goes.
-func TestSparseFiles(t *testing.T) {
+func TestSnapshotRelocatesPiecesOfSparseSegment(t *testing.T) {
 	dir := t.TempDir()
 	s := newStore(dir)
 	alone := bytes.Repeat([]byte("alone"), 100)
 	left := s.Keep(alone)
 	for range 5 { // the last one begins another file
-		s.Keep(make([]byte, segmentBytes/4-1000))
+		s.Keep(make([]byte, maxSegmentBytes/4-1000))
 	}
-	if n := files(t, dir); n != 2 {
+	if n := countFiles(t, dir); n != 2 {
 		t.Fatalf("there are %d files, want 2", n)
 	}
 	old := left.(*piece).extents[0].segment
-	for deadline := time.Now().Add(time.Minute); !old.sparse(); runtime.Gosched() {
+	for deadline := time.Now().Add(time.Minute); !old.isSparse(); runtime.Gosched() {
 		if time.Now().After(deadline) {
 			t.Fatal("the unreachable pieces still hold their file")
 		}
@@ -121,7 +121,7 @@ func TestSparseFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	links.Close()
-	await(t, dir, 1)
+	awaitFileCount(t, dir, 1)
 	wantPiece(t, left, alone)
 	runtime.KeepAlive(left)
 }

@@ -8,10 +8,10 @@ import (
 )
 
 // piece is what Store.Keep, Join and Files.Open return. It holds its files until nobody refers to it.
-type piece struct{ *place }
+type piece struct{ *pieceLocation }
 
-// place is where a piece is.
-type place struct {
+// pieceLocation is where a piece is.
+type pieceLocation struct {
 	mu      sync.RWMutex // held while it is read
 	extents []extent     // in the order of the piece's bytes
 }
@@ -19,16 +19,16 @@ type place struct {
 // extent is a range of a file. Several pieces may share it.
 type extent struct {
 	*segment
-	span
+	byteRange
 }
 
-type span struct{ at, size int64 }
+type byteRange struct{ offset, size int64 }
 
-func (s span) end() int64 { return s.at + s.size }
+func (r byteRange) end() int64 { return r.offset + r.size }
 
 func newPiece(extents ...extent) *piece {
-	p := &piece{new(place)}
-	runtime.AddCleanup(p, func(p *place) { release(p.extents) }, p.place)
+	p := &piece{new(pieceLocation)}
+	runtime.AddCleanup(p, func(p *pieceLocation) { releaseExtents(p.extents) }, p.pieceLocation)
 	p.add(extents...)
 	return p
 }
@@ -43,8 +43,8 @@ func (p *piece) add(extents ...extent) {
 }
 
 func (p *piece) addLocked(e extent) {
-	e.holdFor(p, e.size)
-	if i := len(p.extents) - 1; i >= 0 && p.extents[i].segment == e.segment && p.extents[i].end() == e.at {
+	e.acquireForPiece(p, e.size)
+	if i := len(p.extents) - 1; i >= 0 && p.extents[i].segment == e.segment && p.extents[i].end() == e.offset {
 		p.extents[i].size += e.size
 		e.release(0)
 	} else {
@@ -52,7 +52,7 @@ func (p *piece) addLocked(e extent) {
 	}
 }
 
-func release(extents []extent) {
+func releaseExtents(extents []extent) {
 	for _, e := range extents {
 		e.release(e.size)
 	}
@@ -62,21 +62,21 @@ func release(extents []extent) {
 func Join(sections []*io.SectionReader) io.ReaderAt {
 	p := newPiece()
 	for _, s := range sections {
-		from, at, size := s.Outer()
-		from.(*piece).visit(span{at, size}, func(e extent) { p.add(e) })
+		from, offset, size := s.Outer()
+		from.(*piece).forEachExtent(byteRange{offset, size}, func(e extent) { p.add(e) })
 	}
 	return p
 }
 
-// visit calls f with the extents of a range of the piece, which does not move meanwhile.
-func (p *piece) visit(s span, f func(extent)) {
+// forEachExtent calls f with the extents of a range of the piece, which does not move meanwhile.
+func (p *piece) forEachExtent(s byteRange, f func(extent)) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	for _, e := range p.extents {
-		if from, to := max(s.at, 0), min(s.end(), e.size); from < to {
-			f(extent{e.segment, span{e.at + from, to - from}})
+		if from, to := max(s.offset, 0), min(s.end(), e.size); from < to {
+			f(extent{e.segment, byteRange{e.offset + from, to - from}})
 		}
-		if s.at -= e.size; s.end() <= 0 {
+		if s.offset -= e.size; s.end() <= 0 {
 			break
 		}
 	}
@@ -84,11 +84,11 @@ func (p *piece) visit(s span, f func(extent)) {
 }
 
 // ReadAt implements io.ReaderAt.
-func (p *piece) ReadAt(b []byte, at int64) (n int, err error) {
-	p.visit(span{at, int64(len(b))}, func(e extent) {
+func (p *piece) ReadAt(b []byte, offset int64) (n int, err error) {
+	p.forEachExtent(byteRange{offset, int64(len(b))}, func(e extent) {
 		if err == nil {
 			var got int
-			got, err = e.file.ReadAt(b[n:][:e.size], e.at)
+			got, err = e.file.ReadAt(b[n:][:e.size], e.offset)
 			n += got
 		}
 	})
@@ -98,9 +98,9 @@ func (p *piece) ReadAt(b []byte, at int64) (n int, err error) {
 	return n, err
 }
 
-// move puts what the piece has in some files into the store's file, so that they can go, if there is room.
+// relocate puts what the piece has in some files into the store's file, so that they can go, if there is room.
 // Only one goroutine moves pieces, and it may read their extents without the lock.
-func (p *piece) move(to *Store, from func(*segment) bool) {
+func (p *piece) relocate(to *Store, from func(*segment) bool) {
 	var b []byte
 	var moved []int
 	for i, e := range p.extents {
@@ -109,7 +109,7 @@ func (p *piece) move(to *Store, from func(*segment) bool) {
 		}
 		at := len(b)
 		b, moved = append(b, make([]byte, e.size)...), append(moved, i)
-		if _, err := e.file.ReadAt(b[at:], e.at); err != nil {
+		if _, err := e.file.ReadAt(b[at:], e.offset); err != nil {
 			return // who needs it will see
 		}
 	}
@@ -125,13 +125,13 @@ func (p *piece) move(to *Store, from func(*segment) bool) {
 	p.extents = nil
 	for i, e := range old {
 		if slices.Contains(moved, i) {
-			e.segment, e.at = next.segment, next.at
-			next.at += e.size
+			e.segment, e.offset = next.segment, next.offset
+			next.offset += e.size
 		}
 		p.addLocked(e)
 	}
 	p.mu.Unlock()
-	release(old)
+	releaseExtents(old)
 	runtime.KeepAlive(copied)
 	runtime.KeepAlive(p)
 }

@@ -16,25 +16,25 @@ var ErrLost = errors.New("what was written may be lost")
 
 // segment is one file. Each extent in it holds it, and so do a Store, Links, Files or Sweep that use it.
 type segment struct {
-	file   file
+	file   segmentFile
 	log    *slog.Logger
 	length int64 // only its Store looks at it, until the segment is full
 
 	// Only the goroutine that writes snapshots looks at these.
-	holes    []span // that a Sweep has made
-	evacuate bool   // it has bytes that must be erased, and a Sweep could not
+	punchedHoles    []byteRange // that a Sweep has made
+	needsEvacuation bool        // it has bytes that must be erased, and a Sweep could not
 
-	mu      sync.Mutex
-	pieces  []weak.Pointer[piece] // that have or had extents in it
-	holders int
-	used    int64 // bytes of the pieces that somebody refers to
-	full    bool  // it does not grow any more
-	synced  int64 // what is before it is on disk
-	broken  error // ErrLost
+	mu           sync.Mutex
+	pieces       []weak.Pointer[piece] // that have or had extents in it
+	refCount     int
+	liveBytes    int64 // bytes of the pieces that somebody refers to
+	sealed       bool  // it does not grow any more
+	syncedOffset int64 // what is before it is on disk
+	syncErr      error // ErrLost
 }
 
-// file is a datadir.Spool, or a file that others own.
-type file interface {
+// segmentFile is a datadir.Spool, or a file that others own.
+type segmentFile interface {
 	io.ReaderAt
 	io.WriterAt
 	io.Closer
@@ -42,19 +42,19 @@ type file interface {
 	Sync() error
 }
 
-// hold keeps the file open until release(0).
-func (s *segment) hold() {
+// acquire keeps the file open until release(0).
+func (s *segment) acquire() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.holders++
+	s.refCount++
 }
 
-// holdFor keeps the file open for so many bytes of a piece, until they are released.
-func (s *segment) holdFor(p *piece, bytes int64) {
+// acquireForPiece keeps the file open for so many bytes of a piece, until they are released.
+func (s *segment) acquireForPiece(p *piece, bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.holders++
-	s.used += bytes
+	s.refCount++
+	s.liveBytes += bytes
 	if len(s.pieces) == cap(s.pieces) {
 		s.pieces = slices.DeleteFunc(s.pieces, func(p weak.Pointer[piece]) bool { return p.Value() == nil })
 		s.pieces = slices.Grow(s.pieces, len(s.pieces)/2)
@@ -68,8 +68,8 @@ func (s *segment) holdFor(p *piece, bytes int64) {
 func (s *segment) release(bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.used -= bytes
-	if s.holders--; s.holders > 0 {
+	s.liveBytes -= bytes
+	if s.refCount--; s.refCount > 0 {
 		return
 	}
 	if err := s.file.Close(); err != nil {
@@ -77,25 +77,25 @@ func (s *segment) release(bytes int64) {
 	}
 }
 
-// fill marks the segment as one that does not grow any more.
-func (s *segment) fill() {
+// markSealed marks the segment as one that does not grow any more.
+func (s *segment) markSealed() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.full = true
+	s.sealed = true
 }
 
-// sparse reports whether little of the file is still needed.
-func (s *segment) sparse() bool {
+// isSparse reports whether little of the file is still needed.
+func (s *segment) isSparse() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.full && s.used < max(s.length/sparseShare, leastUsed)
+	return s.sealed && s.liveBytes < max(s.length/sparseDivisor, minLiveBytes)
 }
 
 // sync makes what is before end durable. Its callers come one after the other; Store.Keep does not
 // wait for it.
 func (s *segment) sync(end int64) error {
 	s.mu.Lock()
-	synced, err := s.synced, s.broken
+	synced, err := s.syncedOffset, s.syncErr
 	s.mu.Unlock()
 	if err != nil || end <= synced {
 		return err
@@ -105,6 +105,6 @@ func (s *segment) sync(end int64) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.synced, s.broken = end, err
+	s.syncedOffset, s.syncErr = end, err
 	return err
 }

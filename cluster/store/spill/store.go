@@ -12,16 +12,16 @@ import (
 )
 
 const (
-	// segmentBytes is how large a file gets. It is removed when nothing in it is needed.
-	segmentBytes = 64 << 20
-	// sparseShare: a snapshot moves the pieces of files of which less than this part is needed.
+	// maxSegmentBytes is how large a file gets. It is removed when nothing in it is needed.
+	maxSegmentBytes = 64 << 20
+	// sparseDivisor: a snapshot moves the pieces of files of which less than this part is needed.
 	// Otherwise a few tasks that stay for long would keep the files of all that came with them.
-	sparseShare = 4
-	// leastUsed: it also moves the pieces of files with fewer bytes in use. Each compaction ends the files that
+	sparseDivisor = 4
+	// minLiveBytes: it also moves the pieces of files with fewer bytes in use. Each compaction ends the files that
 	// are being filled, and each file takes a descriptor.
-	leastUsed = 1 << 20
-	// retryAfter is the pause after a failure; meanwhile payloads stay in memory.
-	retryAfter = 10 * time.Second
+	minLiveBytes = 1 << 20
+	// writeFailureBackoff is the pause after a failure; meanwhile payloads stay in memory.
+	writeFailureBackoff = 10 * time.Second
 )
 
 // Store keeps pieces in files that begin with datadir.SpoolPrefix. A Store needs no Close: each
@@ -33,18 +33,18 @@ type Store struct {
 	Space func() datadir.Space
 	Log   *slog.Logger
 
-	offered atomic.Int64
-	paced   int64 // offered at the last Delay
+	offeredBytes atomic.Int64
+	pacedBytes   int64 // offered at the last Delay
 
-	mu       sync.Mutex
-	open     *segment
-	failedAt time.Time
+	mu          sync.Mutex
+	active      *segment
+	lastFailure time.Time
 }
 
 // Offered returns how many bytes Keep was given, whether it could write them or not.
-func (s *Store) Offered() int64 { return s.offered.Load() }
+func (s *Store) Offered() int64 { return s.offeredBytes.Load() }
 
-func (s *Store) space() datadir.Space {
+func (s *Store) diskSpace() datadir.Space {
 	if s.Space == nil {
 		return datadir.Space{Free: math.MaxInt64}
 	}
@@ -54,28 +54,28 @@ func (s *Store) space() datadir.Space {
 // Keep writes b to disk and returns where it can be read for as long as somebody refers to that;
 // nil: it could not be written.
 func (s *Store) Keep(b []byte) io.ReaderAt {
-	s.offered.Add(int64(len(b)))
+	s.offeredBytes.Add(int64(len(b)))
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.space().AboveReserve() < int64(len(b)) || time.Since(s.failedAt) < retryAfter {
+	if s.diskSpace().AboveReserve() < int64(len(b)) || time.Since(s.lastFailure) < writeFailureBackoff {
 		return nil
 	}
-	if s.open != nil && s.open.length+int64(len(b)) > segmentBytes {
-		s.seal()
+	if s.active != nil && s.active.length+int64(len(b)) > maxSegmentBytes {
+		s.sealLocked()
 	}
-	if s.open == nil {
+	if s.active == nil {
 		file, err := s.Spool()
 		if err != nil {
-			return s.failed(err)
+			return s.recordFailure(err)
 		}
-		s.open = &segment{file: file, log: s.Log, holders: 1}
+		s.active = &segment{file: file, log: s.Log, refCount: 1}
 	}
-	if _, err := s.open.file.WriteAt(b, s.open.length); err != nil {
-		s.open.length += int64(len(b)) // so that a Sweep erases what was written of it
-		return s.failed(err)
+	if _, err := s.active.file.WriteAt(b, s.active.length); err != nil {
+		s.active.length += int64(len(b)) // so that a Sweep erases what was written of it
+		return s.recordFailure(err)
 	}
-	p := newPiece(extent{s.open, span{s.open.length, int64(len(b))}})
-	s.open.length += int64(len(b))
+	p := newPiece(extent{s.active, byteRange{s.active.length, int64(len(b))}})
+	s.active.length += int64(len(b))
 	return p
 }
 
@@ -83,8 +83,8 @@ func (s *Store) Keep(b []byte) io.ReaderAt {
 // change meanwhile.
 func (s *Store) Gather(r io.ReaderAt) {
 	if p, ok := r.(*piece); ok {
-		p.move(s, func(from *segment) bool {
-			return from.sparse() && s.space().AboveReserve() > 2*segmentBytes || from.evacuate && s.space().AboveWatermark() > segmentBytes
+		p.relocate(s, func(from *segment) bool {
+			return from.isSparse() && s.diskSpace().AboveReserve() > 2*maxSegmentBytes || from.needsEvacuation && s.diskSpace().AboveWatermark() > maxSegmentBytes
 		})
 	}
 }
@@ -93,19 +93,19 @@ func (s *Store) Gather(r io.ReaderAt) {
 func (s *Store) Seal() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.seal()
+	s.sealLocked()
 }
 
-func (s *Store) seal() {
-	if s.open != nil {
-		s.open.fill()
-		s.open.release(0)
-		s.open = nil
+func (s *Store) sealLocked() {
+	if s.active != nil {
+		s.active.markSealed()
+		s.active.release(0)
+		s.active = nil
 	}
 }
 
-func (s *Store) failed(err error) io.ReaderAt {
+func (s *Store) recordFailure(err error) io.ReaderAt {
 	s.Log.Warn("tasks stay in memory, not on disk", slog.Any("err", err))
-	s.failedAt = time.Now()
+	s.lastFailure = time.Now()
 	return nil
 }

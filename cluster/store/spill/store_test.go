@@ -24,7 +24,7 @@ func newStore(dir string) *Store {
 	}
 }
 
-func files(t *testing.T, dir string) int {
+func countFiles(t *testing.T, dir string) int {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(dir, "*"))
 	if err != nil {
@@ -33,8 +33,8 @@ func files(t *testing.T, dir string) int {
 	return len(names)
 }
 
-// TestStore: pieces are read back as they were written, and a file goes with its last piece.
-func TestStore(t *testing.T) {
+// TestSegmentIsDeletedWithLastPiece: pieces are read back as they were written, and a file goes with its last piece.
+func TestSegmentIsDeletedWithLastPiece(t *testing.T) {
 	dir := t.TempDir()
 	s := newStore(dir)
 	const size = 16 << 20
@@ -42,7 +42,7 @@ func TestStore(t *testing.T) {
 	for i := range 9 { // four in a file
 		kept = append(kept, s.Keep(bytes.Repeat([]byte{byte(i)}, size)))
 	}
-	if n := files(t, dir); n != 3 {
+	if n := countFiles(t, dir); n != 3 {
 		t.Fatalf("there are %d files, want 3", n)
 	}
 	for i, r := range kept {
@@ -56,31 +56,31 @@ func TestStore(t *testing.T) {
 	}
 	clear(kept[:3]) // the first file still has one
 	runtime.GC()
-	if n := files(t, dir); n != 3 {
+	if n := countFiles(t, dir); n != 3 {
 		t.Errorf("there are %d files, want 3", n)
 	}
 	clear(kept[:4])
-	await(t, dir, 2)
+	awaitFileCount(t, dir, 2)
 	runtime.KeepAlive(kept)
 }
 
-// await collects garbage until there are as many files.
-func await(t *testing.T, dir string, want int) {
+// awaitFileCount collects garbage until there are as many files.
+func awaitFileCount(t *testing.T, dir string, want int) {
 	t.Helper()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	for range 1000 {
 		runtime.GC()
-		if files(t, dir) == want {
+		if countFiles(t, dir) == want {
 			return
 		}
 		<-tick.C
 	}
-	t.Fatalf("there are %d files, want %d", files(t, dir), want)
+	t.Fatalf("there are %d files, want %d", countFiles(t, dir), want)
 }
 
-// TestNoRoom: what cannot be written stays in memory, and the disk gets some time.
-func TestNoRoom(t *testing.T) {
+// TestKeepBacksOffAfterFailure: what cannot be written stays in memory, and the disk gets some time.
+func TestKeepBacksOffAfterFailure(t *testing.T) {
 	dir := t.TempDir()
 	s, space := newStore(dir), datadir.Space{Free: datadir.Reserve}
 	s.Space = func() datadir.Space { return space }
@@ -97,7 +97,7 @@ func TestNoRoom(t *testing.T) {
 	if s.Keep([]byte("a")) != nil {
 		t.Error("the disk was asked again at once")
 	}
-	s.failedAt = time.Time{}
+	s.lastFailure = time.Time{}
 	if s.Keep([]byte("a")) == nil {
 		t.Error("the disk was not asked again")
 	}
@@ -106,7 +106,7 @@ func TestNoRoom(t *testing.T) {
 // TestDelay: only a low disk slows its writer down, and the more the less room it has.
 func TestDelay(t *testing.T) {
 	s := newStore(t.TempDir())
-	for room, want := range map[uint64]time.Duration{1 << 30: 0, 256 << 20: roomLasts / 256, 32 << 20: roomLasts / 32, 0: mostDelay} {
+	for room, want := range map[uint64]time.Duration{1 << 30: 0, 256 << 20: minTimeToFull / 256, 32 << 20: minTimeToFull / 32, 0: maxWriteDelay} {
 		s.Space = func() datadir.Space { return datadir.Space{Free: datadir.Reserve + room} }
 		s.Keep(make([]byte, 1<<20))
 		if got, again := s.Delay(), s.Delay(); got != want || again != 0 {

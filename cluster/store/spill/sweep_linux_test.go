@@ -16,7 +16,7 @@ func TestSweep(t *testing.T) {
 	s := newStore(t.TempDir())
 	old := s.Keep([]byte("secret|payload|secret"))
 	joined := Join([]*io.SectionReader{io.NewSectionReader(s.Keep([]byte("head")), 0, 4), io.NewSectionReader(old, 6, 9)})
-	file := s.open
+	file := s.active
 	s.Seal()
 	sweep := func(wantErased bool) error {
 		t.Helper()
@@ -38,8 +38,8 @@ func TestSweep(t *testing.T) {
 	if err := os.Link(file.file.Name(), link); err != nil {
 		t.Fatal(err)
 	}
-	if err := sweep(false); err == nil || !file.evacuate {
-		t.Errorf("with another hard link: %v, to be evacuated: %t", err, file.evacuate)
+	if err := sweep(false); err == nil || !file.needsEvacuation {
+		t.Errorf("with another hard link: %v, to be evacuated: %t", err, file.needsEvacuation)
 	}
 	if err := errors.Join(os.Remove(link), sweep(true)); err != nil {
 		t.Error(err)

@@ -24,30 +24,30 @@ import (
 // the others'. Either way it ends, for good, and keeps its data, which cluster recover
 // reads. The others raise an alarm until it is removed or replaced.
 
-// atRisk says which entries a member that ends may be the only one to have, and perhaps some
+// atRiskRange says which entries a member that ends may be the only one to have, and perhaps some
 // before them; From is 0 when only the tables are known to differ.
-type atRisk struct{ From, To uint64 }
+type atRiskRange struct{ From, To uint64 }
 
 const (
-	// noteCommittedEvery is how often a master remembers durably what is committed.
-	noteCommittedEvery = time.Second
+	// persistCommittedInterval is how often a master remembers durably what is committed.
+	persistCommittedInterval = time.Second
 )
 
-// noteCommitted remembers what is committed until ctx ends, and then once more. It leaves a
+// persistCommittedLoop remembers what is committed until ctx ends, and then once more. It leaves a
 // write behind that does not return.
-func (c *Checker) noteCommitted(ctx context.Context) {
-	noted := uint64(0)
-	for more := true; more; {
-		more = await.Sleep(ctx, aligned.Next(noteCommittedEvery))
-		at := c.Applier.Index()
-		if at == noted || c.DiskHangs() {
+func (c *Checker) persistCommittedLoop(ctx context.Context) {
+	persisted := uint64(0)
+	for running := true; running; {
+		running = await.Sleep(ctx, aligned.Next(persistCommittedInterval))
+		index := c.Applier.Index()
+		if index == persisted || c.DiskHangs() {
 			continue
 		}
-		wait, cancel := context.WithTimeout(context.Background(), replica.IsolationTimeout)
-		if err := await.Call(wait, func() error { return c.Store.RaiseCommitted(at) }); err != nil {
+		writeCtx, cancel := context.WithTimeout(context.Background(), replica.IsolationTimeout)
+		if err := await.Call(writeCtx, func() error { return c.Store.RaiseCommitted(index) }); err != nil {
 			c.Log.Debug("committed index not remembered", slog.Any("err", err))
 		} else {
-			noted = at
+			persisted = index
 		}
 		cancel()
 	}
@@ -57,20 +57,20 @@ func (c *Checker) noteCommitted(ctx context.Context) {
 // entries in the place of committed ones.
 func (c *Checker) OnCommittedConflict(from, to uint64) {
 	c.Log.Error("the leader has other entries in the place of committed ones, which are kept", slog.Uint64("from", from), slog.Uint64("to", to))
-	c.compareDue.Notify()
+	c.compareRequested.Notify()
 }
 
-// endForGood ends this master with the reason, from whose data none starts any more, and
+// stopPermanently ends this master with the reason, from whose data none starts any more, and
 // tells the others what may be there alone.
-func (c *Checker) endForGood(r atRisk, why error) {
-	if !c.keeping.Swap(true) {
-		c.Fail(&fault.Error{Kind: fault.Disk, Err: c.keepForGood(r, why)})
+func (c *Checker) stopPermanently(r atRiskRange, reason error) {
+	if !c.stopping.Swap(true) {
+		c.Fail(&fault.Error{Kind: fault.Disk, Err: c.condemnAndNotify(r, reason)})
 	}
 }
 
-// keepForGood makes this master's data one that none starts from, and tells the others.
-func (c *Checker) keepForGood(r atRisk, why error) error {
-	err := errors.Join(why, c.Dir.Condemn(why.Error()))
+// condemnAndNotify makes this master's data one that none starts from, and tells the others.
+func (c *Checker) condemnAndNotify(r atRiskRange, reason error) error {
+	err := errors.Join(reason, c.Dir.Condemn(reason.Error()))
 	ctx, cancel := context.WithTimeout(context.Background(), peers.NotifyTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
@@ -86,10 +86,10 @@ func (c *Checker) keepForGood(r atRisk, why error) error {
 }
 
 // handleAtRisk takes the word of a member that ends for good.
-func (c *Checker) handleAtRisk(_ context.Context, from transport.Caller, r atRisk) (struct{}, error) {
+func (c *Checker) handleAtRisk(_ context.Context, from transport.Caller, r atRiskRange) (struct{}, error) {
 	c.Log.Error("a master has ended whose table differs: acknowledged tasks may be there alone: look at its log, and save them with cluster recover",
 		slog.String("peer", from.ID), slog.Uint64("from", r.From), slog.Uint64("to", r.To))
-	c.endedForGood.Store(raft.ServerID(from.ID), r)
+	c.stoppedMembers.Store(raft.ServerID(from.ID), r)
 	return struct{}{}, nil
 }
 

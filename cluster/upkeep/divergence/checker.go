@@ -51,17 +51,17 @@ type Checker struct {
 	Config
 	ctx context.Context // ends when the master begins to stop
 
-	compareDue      notify.Wakeup // committed entries may differ from the others'
-	undecided       atomic.Bool
-	ahead           atomic.Bool                  // a leader lacks entries that this table has applied; see Contradicts
-	keeping         atomic.Bool                  // it stops permanently, and keeps its data
-	snapshotAtStart atomic.Pointer[peers.LogEnd] // the end of the newest snapshot that this start found
-	endedForGood    sync.Map                     // raft.ServerID → atRisk: members that have stopped permanently
+	compareRequested notify.Wakeup // committed entries may differ from the others'
+	undecided        atomic.Bool
+	aheadOfLeader    atomic.Bool                  // a leader lacks entries that this table has applied; see Contradicts
+	stopping         atomic.Bool                  // it stops permanently, and keeps its data
+	snapshotAtStart  atomic.Pointer[peers.LogEnd] // the end of the newest snapshot that this start found
+	stoppedMembers   sync.Map                     // raft.ServerID → atRiskRange: members that have stopped permanently
 }
 
 // New returns the Checker of a master that runs until ctx ends.
 func New(ctx context.Context, cfg Config) *Checker {
-	return &Checker{Config: cfg, ctx: ctx, compareDue: notify.NewWakeup()}
+	return &Checker{Config: cfg, ctx: ctx, compareRequested: notify.NewWakeup()}
 }
 
 // Register answers the other masters.
@@ -69,16 +69,16 @@ func (c *Checker) Register(p *transport.Port) {
 	transport.Handle(p, transport.Members, methodHash, c.handleHash)
 	transport.Handle(p, transport.Members, methodDiverged, c.handleDiverged)
 	transport.Handle(p, transport.Members, methodAtRisk, c.handleAtRisk)
-	transport.Handle(p, transport.Members, methodHistory, c.handleHistory)
+	transport.Handle(p, transport.Members, methodHistory, c.handleLogQuery)
 	transport.Handle(p, transport.Members, methodCompare, c.handleCompare)
 }
 
 // Run compares from the start of Raft until ctx ends.
 func (c *Checker) Run(ctx context.Context) {
 	var wg sync.WaitGroup
-	wg.Go(func() { c.checkDivergence(ctx) })
-	wg.Go(func() { c.noteCommitted(ctx) })
-	wg.Go(func() { c.settleHistory(ctx) })
+	wg.Go(func() { c.compareHashesLoop(ctx) })
+	wg.Go(func() { c.persistCommittedLoop(ctx) })
+	wg.Go(func() { c.compareLogsLoop(ctx) })
 	wg.Wait()
 }
 
@@ -86,10 +86,10 @@ func (c *Checker) Run(ctx context.Context) {
 func (c *Checker) Undecided() bool { return c.undecided.Load() }
 
 // Diverged reports whether masters differ, and no majority has decided between them.
-func (c *Checker) Diverged() bool { return c.tablesDiffer() || c.ahead.Load() }
+func (c *Checker) Diverged() bool { return c.hashesUndecided() || c.aheadOfLeader.Load() }
 
 // AtRisk reports whether a member has stopped permanently, and may have the only copy of some tasks.
 func (c *Checker) AtRisk(id raft.ServerID) bool {
-	_, ok := c.endedForGood.Load(id)
+	_, ok := c.stoppedMembers.Load(id)
 	return ok
 }

@@ -33,29 +33,29 @@ func (c *Checker) CheckData(snapshots []*raft.SnapshotMeta) error {
 	if members != nil && len(members.Servers) > 0 {
 		c.Peers.SetInitialMembers(members.Servers)
 	}
-	if err := c.checkOldAddress(c.ctx); err != nil {
+	if err := c.checkNotDuplicate(c.ctx); err != nil {
 		return err
 	}
 	c.Peers.Find(c.ctx, c.Listed, peers.OptionalTimeout)
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
-	var old, differs error
+	var oldCopyErr, conflictErr error
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		if old = c.checkCopy(ctx, snapshots); old != nil {
+		if oldCopyErr = c.checkNotOldCopy(ctx, snapshots); oldCopyErr != nil {
 			cancel()
 		}
 	})
-	wg.Go(func() { differs = c.checkHistory(ctx) })
+	wg.Go(func() { conflictErr = c.checkLogAtStartup(ctx) })
 	wg.Wait()
-	return cmp.Or(old, differs)
+	return cmp.Or(oldCopyErr, conflictErr)
 }
 
-// checkCopy asks the other masters, before Raft starts on data that was there before, how far
+// checkNotOldCopy asks the other masters, before Raft starts on data that was there before, how far
 // they have heard this one apply the log. A master that now has less was started from an old
 // copy of its data: with its vote a leader could be elected that lacks committed entries.
 // It must join anew. Masters that do not answer soon are not waited for.
-func (c *Checker) checkCopy(ctx context.Context, snapshots []*raft.SnapshotMeta) error {
+func (c *Checker) checkNotOldCopy(ctx context.Context, snapshots []*raft.SnapshotMeta) error {
 	end, err := c.Store.LastIndex()
 	if err != nil {
 		return fault.FromDataDirError(err)
@@ -81,19 +81,19 @@ func (c *Checker) checkCopy(ctx context.Context, snapshots []*raft.SnapshotMeta)
 	return nil
 }
 
-// checkOldAddress refuses to start a copy of a master that still runs at the address in the configuration.
+// checkNotDuplicate refuses to start a copy of a master that still runs at the address in the configuration.
 // A copy with the same settings advertises that address too. The other masters tell the two apart only by which
 // connects first, and might stop the original.
-func (c *Checker) checkOldAddress(ctx context.Context) error {
+func (c *Checker) checkNotDuplicate(ctx context.Context) error {
 	old := c.Peers.OwnAddress()
-	moved, limit := old != c.Self.Raft, peers.JoinerProbeTimeout
+	moved, timeout := old != c.Self.Raft, peers.JoinerProbeTimeout
 	if old == "" || !moved && old == c.Bind {
 		return nil
 	}
 	if !moved {
-		limit = ownAddressTimeout
+		timeout = ownAddressTimeout
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if a, err := c.Peers.Identify(ctx, old); err == nil && a.Incarnation == c.Dir.Identity().Incarnation && a.Boot != c.Peers.Port.Boot() {
 		return &fault.Error{Kind: fault.Identity, Err: fmt.Errorf("another live process runs with this master's identity at %s: this data directory is a copy of its data", old)}

@@ -19,36 +19,36 @@ import (
 // must not be relied on: it stops, for good, the leader as any other. Its data stays for
 // people who look for the cause.
 
-// checkDivergence compares the others' hashes with this node's while it leads.
-func (c *Checker) checkDivergence(ctx context.Context) {
-	open := false // masters differ and no majority agrees: it was said
+// compareHashesLoop compares the others' hashes with this node's while it leads.
+func (c *Checker) compareHashesLoop(ctx context.Context) {
+	logged := false // masters differ and no majority agrees: it was said
 	for await.Sleep(ctx, aligned.Next(peers.PingInterval)) {
 		if l, _ := c.Leader.Get(); !l.Self {
-			open = false
+			logged = false
 			c.undecided.Store(false)
 			continue
 		}
 		index, differ := c.findDivergence()
 		undecided := differ && !c.resolveDivergence(ctx, index)
 		c.undecided.Store(undecided)
-		if undecided && !open {
+		if undecided && !logged {
 			c.Log.Error("the masters' tables differ, and no majority agrees: compare them with cluster digest", slog.Uint64("index", index))
 		}
-		open = undecided
+		logged = undecided
 	}
 }
 
-// tablesDiffer reports whether this node as the leader, or the leader as it last said,
+// hashesUndecided reports whether this node as the leader, or the leader as it last said,
 // sees tables that differ and no majority that agrees (DIVERGED).
-func (c *Checker) tablesDiffer() bool {
+func (c *Checker) hashesUndecided() bool {
 	l, _ := c.Leader.Get()
 	if l.Self || l.Name == "" {
 		return c.undecided.Load()
 	}
 	for _, s := range c.Peers.Others() {
 		if peers.NameOf(s.ID) == l.Name {
-			said, ok := c.Peers.FreshState(s.ID)
-			return ok && said.Undecided
+			status, ok := c.Peers.FreshState(s.ID)
+			return ok && status.Undecided
 		}
 	}
 	return false
@@ -76,7 +76,7 @@ func (c *Checker) resolveDivergence(ctx context.Context, index uint64) bool {
 		voters++
 		vote, err := c.Applier.Hashes().At(index), error(nil)
 		if s.ID != c.Peers.Self {
-			vote, err = hashAt(ctx, c.Peers, s, index)
+			vote, err = fetchHash(ctx, c.Peers, s, index)
 		}
 		switch {
 		case err != nil:
@@ -104,18 +104,18 @@ func (c *Checker) stopDiverged(ctx context.Context, diverged []raft.Server, agre
 	for _, s := range diverged {
 		c.Log.Error("a master's table differs from the majority's", slog.String("peer", string(s.ID)), slog.Uint64("index", agreed.Index))
 		if s.ID == c.Peers.Self {
-			c.diverged(agreed)
+			c.stopIfDiverged(agreed)
 			continue
 		}
-		if err := tellDiverged(ctx, c.Peers, s, agreed); err != nil {
+		if err := notifyDiverged(ctx, c.Peers, s, agreed); err != nil {
 			c.Log.Warn("diverged master not told", slog.String("peer", string(s.ID)), slog.Any("err", err))
 		}
 	}
 }
 
-// diverged stops this node, durably, if its own hash is not the one that the majority
+// stopIfDiverged stops this node, durably, if its own hash is not the one that the majority
 // agreed on.
-func (c *Checker) diverged(agreed peers.StateHash) {
+func (c *Checker) stopIfDiverged(agreed peers.StateHash) {
 	own := c.Applier.Hashes().At(agreed.Index)
 	if own.Index == 0 || own.Hash == agreed.Hash {
 		return
@@ -123,7 +123,7 @@ func (c *Checker) diverged(agreed peers.StateHash) {
 	err := fmt.Errorf("the table differs from the other masters' since entry %d at the latest (hash %016x, theirs %016x): "+
 		"it may have acknowledged tasks that they lack: save them with taskraft cluster recover --data-dir %s FILE; "+
 		"keep a copy of the directory for whoever looks for the cause, empty it and start with --rejoin", own.Index, own.Hash, agreed.Hash, c.DataDir)
-	c.endForGood(atRisk{To: own.Index}, err)
+	c.stopPermanently(atRiskRange{To: own.Index}, err)
 }
 
 // handleHash answers with this node's hash at an index.
@@ -134,7 +134,7 @@ func (c *Checker) handleHash(_ context.Context, _ transport.Caller, m peers.Stat
 // handleDiverged takes the leader's word that a majority has another table, which
 // this node's own hash must confirm.
 func (c *Checker) handleDiverged(_ context.Context, _ transport.Caller, agreed peers.StateHash) (struct{}, error) {
-	c.diverged(agreed)
+	c.stopIfDiverged(agreed)
 	return struct{}{}, nil
 }
 
@@ -149,15 +149,15 @@ func ReportedHashes(p *peers.Roster, version string) (out []peers.StateHash) {
 	return out
 }
 
-// hashAt asks a master for its hash at an index; zero if it has none.
-func hashAt(ctx context.Context, p *peers.Roster, to raft.Server, index uint64) (m peers.StateHash, err error) {
+// fetchHash asks a master for its hash at an index; zero if it has none.
+func fetchHash(ctx context.Context, p *peers.Roster, to raft.Server, index uint64) (m peers.StateHash, err error) {
 	ctx, cancel := context.WithTimeout(ctx, peers.PingTimeout)
 	defer cancel()
 	return m, p.Call(ctx, to, methodHash, peers.StateHash{Index: index}, &m)
 }
 
-// tellDiverged tells a master what the majority's hash is.
-func tellDiverged(ctx context.Context, p *peers.Roster, to raft.Server, agreed peers.StateHash) error {
+// notifyDiverged tells a master what the majority's hash is.
+func notifyDiverged(ctx context.Context, p *peers.Roster, to raft.Server, agreed peers.StateHash) error {
 	ctx, cancel := context.WithTimeout(ctx, peers.PingTimeout)
 	defer cancel()
 	return p.Call(ctx, to, methodDiverged, agreed, nil)

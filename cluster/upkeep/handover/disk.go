@@ -16,54 +16,54 @@ import (
 // disk is slow, and does not hang, still sends heartbeats. Nothing replaces it unless it hands over.
 
 const (
-	// slowFsync is the duration of a write from which a faster leader is worth a hand-over.
-	slowFsync = 100 * time.Millisecond
-	// muchFaster is the factor by which another disk must be faster. Leadership therefore does not move
+	// slowFsyncThreshold is the duration of a write from which a faster leader is worth a hand-over.
+	slowFsyncThreshold = 100 * time.Millisecond
+	// minSpeedup is the factor by which another disk must be faster. Leadership therefore does not move
 	// between disks that are about equally slow.
-	muchFaster = 4
-	// slowSeconds is in how many seconds with writes a disk must be slow, so that a hiccup does not count.
-	slowSeconds = 10
+	minSpeedup = 4
+	// minSlowSeconds is in how many seconds with writes a disk must be slow, so that a hiccup does not count.
+	minSlowSeconds = 10
 )
 
 // TransferOffSlowDisk hands leadership over when the other masters would commit much faster without
 // this one. It runs until ctx ends.
-func (h *Transferrer) TransferOffSlowDisk(ctx context.Context) {
-	slow, before := 0, uint64(0)
+func (t *Transferrer) TransferOffSlowDisk(ctx context.Context) {
+	slow, prevWrites := 0, uint64(0)
 	for await.Sleep(ctx, aligned.Next(time.Second)) {
-		own, writes := h.Store.RecentFsync()
-		l, _ := h.Leader.Get()
+		own, writes := t.Store.RecentFsync()
+		l, _ := t.Leader.Get()
 		to := ""
-		if l.Self && own > slowFsync {
-			to = h.fasterLeader(h.Replica.Raft(), own)
+		if l.Self && own > slowFsyncThreshold {
+			to = t.findFasterLeader(t.Replica.Raft(), own)
 		}
 		if to == "" {
 			slow = 0
-		} else if writes > before {
+		} else if writes > prevWrites {
 			slow++
 		}
-		if before = writes; slow < slowSeconds {
+		if prevWrites = writes; slow < minSlowSeconds {
 			continue
 		}
 		slow = 0
-		h.Log.Warn("disk is slow, handing leadership over", slog.String("peer", to), slog.Duration("dur", own))
-		if err := h.TransferLeadership(ctx, to); err != nil {
-			h.Log.Warn("leadership not handed over", slog.Any("err", err))
+		t.Log.Warn("disk is slow, handing leadership over", slog.String("peer", to), slog.Duration("dur", own))
+		if err := t.TransferLeadership(ctx, to); err != nil {
+			t.Log.Warn("leadership not handed over", slog.Any("err", err))
 		}
 	}
 }
 
-// fasterLeader returns the name of the voter with the fastest disk, if a quorum of the voters writes much
+// findFasterLeader returns the name of the voter with the fastest disk, if a quorum of the voters writes much
 // faster than own, and otherwise "".
-func (h *Transferrer) fasterLeader(rf *raft.Raft, own time.Duration) (name string) {
+func (t *Transferrer) findFasterLeader(rf *raft.Raft, own time.Duration) (name string) {
 	voters, fast, best := peers.Voters(rf), 0, own
 	end := peers.EndOfLog(rf)
 	for _, s := range voters {
-		seen, ok := h.Peers.FreshState(s.ID)
-		if !ok || !seen.Running || seen.Fsync()*muchFaster > own || entriesLacked(end, h.Applier.Index(), seen) > nearlyWhole {
+		status, ok := t.Peers.FreshState(s.ID)
+		if !ok || !status.Running || status.Fsync()*minSpeedup > own || logLag(end, t.Applier.Index(), status) > maxSuccessorLag {
 			continue
 		}
-		if fast++; seen.Fsync() < best && !seen.DiskLow { // one without space would hand leadership back
-			name, best = peers.NameOf(s.ID), seen.Fsync()
+		if fast++; status.Fsync() < best && !status.DiskLow { // one without space would hand leadership back
+			name, best = peers.NameOf(s.ID), status.Fsync()
 		}
 	}
 	if fast <= len(voters)/2 {
@@ -73,11 +73,11 @@ func (h *Transferrer) fasterLeader(rf *raft.Raft, own time.Duration) (name strin
 }
 
 // TransferOffFullDisk hands leadership to a master with more space, if there is one.
-func (h *Transferrer) TransferOffFullDisk(ctx context.Context) {
-	if l, _ := h.Leader.Get(); !l.Self {
+func (t *Transferrer) TransferOffFullDisk(ctx context.Context) {
+	if l, _ := t.Leader.Get(); !l.Self {
 		return
 	}
-	if err := h.TransferLeadership(ctx, ""); err != nil {
-		h.Log.Debug("leadership not handed over", slog.Any("err", err))
+	if err := t.TransferLeadership(ctx, ""); err != nil {
+		t.Log.Debug("leadership not handed over", slog.Any("err", err))
 	}
 }

@@ -45,4 +45,4 @@ func New(cfg Config) *Transferrer {
 }
 
 // Locker returns the lock that holds off hand-overs, for another caller of Replica.Pause.
-func (h *Transferrer) Locker() sync.Locker { return h.transferring }
+func (t *Transferrer) Locker() sync.Locker { return t.transferring }

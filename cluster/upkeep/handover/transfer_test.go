@@ -15,72 +15,72 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/peers"
 )
 
-// TestHandOverToAFollowerThatHangs: hand-overs to a follower that takes no entries do not
+// TestHandoverToHungFollowerDoesNotBlockWrites: hand-overs to a follower that takes no entries do not
 // stop the leader from writing, now or when it leads again. The library's own do
 // (hashicorp/raft#696); if they no longer did, the test would look in the wrong place.
-func TestHandOverToAFollowerThatHangs(t *testing.T) {
-	library := func(_ context.Context, c *rafts) (err error) {
+func TestHandoverToHungFollowerDoesNotBlockWrites(t *testing.T) {
+	library := func(_ context.Context, c *raftCluster) (err error) {
 		eventually(t, "the hand-over before is given up", func() bool {
 			err = c.nodes["n1"].LeadershipTransferToServer("n2", "n2").Error()
 			return !errors.Is(err, raft.ErrLeadershipTransferInProgress)
 		})
 		return err
 	}
-	ours := func(ctx context.Context, c *rafts) error {
+	ours := func(ctx context.Context, c *raftCluster) error {
 		n1 := c.nodes["n1"]
-		return standDown(ctx, n1, n1.CurrentTerm(), func() error { return c.timeoutNow("n1", "n2") })
+		return triggerElection(ctx, n1, n1.CurrentTerm(), func() error { return c.timeoutNow("n1", "n2") })
 	}
 	for _, c := range []struct {
 		name     string
-		handOver func(context.Context, *rafts) error
+		handOver func(context.Context, *raftCluster) error
 		want     error
 	}{
 		{"by the library", library, raft.ErrLeadershipTransferInProgress},
 		{"by a TimeoutNow of ours", ours, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := newRafts(t)
-			r.lead("n1")
+			r := newRaftCluster(t)
+			r.makeLeader("n1")
 			r.hangs.Store(true)
-			r.nodes["n1"].Apply([]byte("n2 does not take this"), patience)
+			r.nodes["n1"].Apply([]byte("n2 does not take this"), testTimeout)
 			<-r.hanging
 			for range 2 {
-				r.lead("n1")
-				ctx, cancel := context.WithTimeout(t.Context(), 2*raftsTimeout)
+				r.makeLeader("n1")
+				ctx, cancel := context.WithTimeout(t.Context(), 2*raftTimeout)
 				t.Log("handed over:", c.handOver(ctx, r))
 				cancel()
 			}
-			r.lead("n3")
-			r.lead("n1")
+			r.makeLeader("n3")
+			r.makeLeader("n1")
 			eventually(t, "the leader's answer", func() bool {
-				err := r.nodes["n1"].Apply([]byte("x"), patience).Error()
+				err := r.nodes["n1"].Apply([]byte("x"), testTimeout).Error()
 				if errors.Is(err, c.want) {
 					return true
 				}
-				r.lead("n1")
+				r.makeLeader("n1")
 				return false
 			})
 		})
 	}
 }
 
-// rafts are three bare nodes of the library, n1 to n3.
-type rafts struct {
-	t       *testing.T
-	nodes   map[raft.ServerID]*raft.Raft
-	trs     map[raft.ServerID]hangingTransport
-	hangs   atomic.Bool
-	hanging chan struct{} // closed when an entry for n2 hangs
-	over    chan struct{}
+// raftCluster are three bare nodes of the library, n1 to n3.
+type raftCluster struct {
+	t          *testing.T
+	nodes      map[raft.ServerID]*raft.Raft
+	transports map[raft.ServerID]hangingTransport
+	hangs      atomic.Bool
+	hanging    chan struct{} // closed when an entry for n2 hangs
+	testDone   chan struct{}
 }
 
-const raftsTimeout = 200 * time.Millisecond
+const raftTimeout = 200 * time.Millisecond
 
 // hangingTransport holds up the entries for n2 and lets heartbeats pass, as while the leader
 // waits longer and longer between its attempts to reach a follower that was down.
 type hangingTransport struct {
 	*raft.InmemTransport
-	r *rafts
+	r *raftCluster
 }
 
 func (h hangingTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
@@ -93,55 +93,55 @@ func (h hangingTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress,
 		case h.r.hanging <- struct{}{}:
 		default:
 		}
-		<-h.r.over
+		<-h.r.testDone
 		return errors.New("the test is over")
 	}
 	return h.InmemTransport.AppendEntries(id, to, req, resp)
 }
 
-func newRafts(t *testing.T) *rafts {
-	r := &rafts{
-		t: t, nodes: map[raft.ServerID]*raft.Raft{}, trs: map[raft.ServerID]hangingTransport{},
-		hanging: make(chan struct{}, 1), over: make(chan struct{}),
+func newRaftCluster(t *testing.T) *raftCluster {
+	r := &raftCluster{
+		t: t, nodes: map[raft.ServerID]*raft.Raft{}, transports: map[raft.ServerID]hangingTransport{},
+		hanging: make(chan struct{}, 1), testDone: make(chan struct{}),
 	}
 	var conf raft.Configuration
 	for _, id := range []raft.ServerID{"n1", "n2", "n3"} {
 		addr, tr := raft.NewInmemTransport(raft.ServerAddress(id))
-		r.trs[id] = hangingTransport{tr, r}
+		r.transports[id] = hangingTransport{tr, r}
 		conf.Servers = append(conf.Servers, raft.Server{ID: id, Address: addr})
 	}
-	for _, a := range r.trs {
-		for id, b := range r.trs {
+	for _, a := range r.transports {
+		for id, b := range r.transports {
 			a.Connect(raft.ServerAddress(id), b.InmemTransport)
 		}
 	}
 	for _, s := range conf.Servers {
 		c := raft.DefaultConfig()
 		c.LocalID, c.Logger = s.ID, hclog.NewNullLogger()
-		c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = raftsTimeout, raftsTimeout, raftsTimeout
+		c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = raftTimeout, raftTimeout, raftTimeout
 		store, snaps := raft.NewInmemStore(), raft.NewInmemSnapshotStore()
-		if err := raft.BootstrapCluster(c, store, store, snaps, r.trs[s.ID], conf); err != nil {
+		if err := raft.BootstrapCluster(c, store, store, snaps, r.transports[s.ID], conf); err != nil {
 			t.Fatal(err)
 		}
-		n, err := raft.NewRaft(c, noTable{}, store, store, snaps, r.trs[s.ID])
+		n, err := raft.NewRaft(c, noopFSM{}, store, store, snaps, r.transports[s.ID])
 		if err != nil {
 			t.Fatal(err)
 		}
 		r.nodes[s.ID] = n
 		t.Cleanup(func() { n.Shutdown() })
 	}
-	t.Cleanup(func() { close(r.over) })
+	t.Cleanup(func() { close(r.testDone) })
 	return r
 }
 
-func (r *rafts) timeoutNow(from, to raft.ServerID) error {
+func (r *raftCluster) timeoutNow(from, to raft.ServerID) error {
 	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
-	return r.trs[from].TimeoutNow(to, raft.ServerAddress(to), req, &raft.TimeoutNowResponse{})
+	return r.transports[from].TimeoutNow(to, raft.ServerAddress(to), req, &raft.TimeoutNowResponse{})
 }
 
-// lead waits until a node leads, and has it stand for election once in each term of another,
+// makeLeader waits until a node leads, and has it stand for election once in each term of another,
 // as soon as it has the other's log.
-func (r *rafts) lead(id raft.ServerID) {
+func (r *raftCluster) makeLeader(id raft.ServerID) {
 	r.t.Helper()
 	asked := uint64(0)
 	eventually(r.t, string(id)+" leads", func() bool {
@@ -159,23 +159,23 @@ func (r *rafts) lead(id raft.ServerID) {
 	})
 }
 
-// noTable applies nothing.
-type noTable struct{}
+// noopFSM applies nothing.
+type noopFSM struct{}
 
-func (noTable) Apply(*raft.Log) any                 { return nil }
-func (noTable) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("no table") }
-func (noTable) Restore(r io.ReadCloser) error       { return r.Close() }
+func (noopFSM) Apply(*raft.Log) any                 { return nil }
+func (noopFSM) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("no table") }
+func (noopFSM) Restore(r io.ReadCloser) error       { return r.Close() }
 
 func TestOrderOfSuccessors(t *testing.T) {
-	able := []successor{
+	eligible := []successor{
 		{Server: raft.Server{ID: "full"}, diskLow: true},
 		{Server: raft.Server{ID: "slow"}, diskSlow: true},
-		{Server: raft.Server{ID: "behind"}, lacks: 3},
+		{Server: raft.Server{ID: "behind"}, lag: 3},
 		{Server: raft.Server{ID: "first"}},
 		{Server: raft.Server{ID: "second"}},
 	}
 	var got []raft.ServerID
-	for _, s := range inOrder(able) {
+	for _, s := range rankSuccessors(eligible) {
 		got = append(got, s.ID)
 	}
 	if diff := cmp.Diff([]raft.ServerID{"first", "second", "behind", "slow", "full"}, got); diff != "" {
@@ -183,7 +183,7 @@ func TestOrderOfSuccessors(t *testing.T) {
 	}
 }
 
-func TestLacks(t *testing.T) {
+func TestLogLag(t *testing.T) {
 	end := peers.LogEnd{Term: 3, Index: 100}
 	for _, c := range []struct {
 		name string
@@ -196,17 +196,17 @@ func TestLacks(t *testing.T) {
 		{"an older version with all", peers.Pong{Applied: 90}, 0},
 		{"an older version with fewer", peers.Pong{Applied: 80}, 10},
 	} {
-		if got := entriesLacked(end, 90, peers.State{Pong: c.seen}); got != c.want {
+		if got := logLag(end, 90, peers.State{Pong: c.seen}); got != c.want {
 			t.Errorf("%s: lacks %d entries, want %d", c.name, got, c.want)
 		}
 	}
 }
 
-const patience = time.Minute
+const testTimeout = time.Minute
 
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()

@@ -24,12 +24,12 @@ import (
 // time. Its bytes are an exportHeader in JSON and then the content, and the caller reads them in chunks.
 
 const (
-	// exportChunk is small enough not to hold up the pings on the same connection.
-	exportChunk = 128 << 10
-	// exportPatience bounds one call, and how long a master waits for the next one.
-	exportPatience = 20 * time.Second
-	// exportStall is how long a master may take for the next chunk. It reads its whole table before the first.
-	exportStall = 10 * time.Minute
+	// exportChunkBytes is small enough not to hold up the pings on the same connection.
+	exportChunkBytes = 128 << 10
+	// exportCallTimeout bounds one call, and how long a master waits for the next one.
+	exportCallTimeout = 20 * time.Second
+	// exportStallTimeout is how long a master may take for the next chunk. It reads its whole table before the first.
+	exportStallTimeout = 10 * time.Minute
 )
 
 // exportRequest asks for items of the table, or else for a snapshot, as of MinIndex or later.
@@ -55,13 +55,13 @@ type exportReply struct {
 	Done bool   `json:",omitempty"`
 }
 
-type exports struct {
-	jobs    chan *export
-	current atomic.Pointer[export]
+type exportServer struct {
+	jobs    chan *exportJob
+	current atomic.Pointer[exportJob]
 }
 
-// export is one that is being served.
-type export struct {
+// exportJob is one that is being served.
+type exportJob struct {
 	exportRequest
 	id     string
 	ctx    context.Context
@@ -75,7 +75,7 @@ func (h *Healer) handleExport(_ context.Context, _ transport.Caller, r exportReq
 	if h.Snapshots() == nil {
 		return "", errors.New("raft does not run yet")
 	}
-	e := &export{exportRequest: r, id: datadir.NewID(), chunks: make(chan []byte)}
+	e := &exportJob{exportRequest: r, id: datadir.NewID(), chunks: make(chan []byte)}
 	e.ctx, e.cancel = context.WithCancel(h.ctx)
 	select {
 	case h.exports.jobs <- e:
@@ -120,7 +120,7 @@ func (h *Healer) serveExports(ctx context.Context) {
 				return
 			}
 			close(e.chunks)
-			await.Sleep(e.ctx, exportPatience) // until the caller has seen the end
+			await.Sleep(e.ctx, exportCallTimeout) // until the caller has seen the end
 			e.cancel()
 		case <-ctx.Done():
 			return
@@ -129,8 +129,8 @@ func (h *Healer) serveExports(ctx context.Context) {
 }
 
 // send hands a chunk to the caller.
-func (e *export) send(b []byte) error {
-	ctx, cancel := context.WithTimeout(e.ctx, exportPatience)
+func (e *exportJob) send(b []byte) error {
+	ctx, cancel := context.WithTimeout(e.ctx, exportCallTimeout)
 	defer cancel()
 	select {
 	case e.chunks <- bytes.Clone(b):
@@ -141,7 +141,7 @@ func (e *export) send(b []byte) error {
 	}
 }
 
-func (h *Healer) writeExport(e *export) error {
+func (h *Healer) writeExport(e *exportJob) error {
 	open := h.exportSnapshot
 	if e.Items != nil {
 		open = h.exportItems
@@ -155,36 +155,36 @@ func (h *Healer) writeExport(e *export) error {
 	if err != nil {
 		return err
 	}
-	all, chunk := io.MultiReader(bytes.NewReader(head), content), make([]byte, exportChunk)
+	all, chunk := io.MultiReader(bytes.NewReader(head), content), make([]byte, exportChunkBytes)
 	for {
-		size, end := io.ReadFull(all, chunk)
-		if err := e.send(chunk[:size]); err != nil {
+		n, readErr := io.ReadFull(all, chunk)
+		if err := e.send(chunk[:n]); err != nil {
 			return err
 		}
-		if end == io.EOF || end == io.ErrUnexpectedEOF {
+		if readErr == io.EOF || readErr == io.ErrUnexpectedEOF {
 			return nil
-		} else if end != nil {
-			return end
+		} else if readErr != nil {
+			return readErr
 		}
 	}
 }
 
-func (h *Healer) exportItems(e *export) (exportHeader, io.ReadCloser, error) {
-	ctx, cancel := context.WithTimeout(e.ctx, itemsWithin)
+func (h *Healer) exportItems(e *exportJob) (exportHeader, io.ReadCloser, error) {
+	ctx, cancel := context.WithTimeout(e.ctx, itemFetchTimeout)
 	defer cancel()
 	var items []byte
-	var failed error
-	at, err := h.Engine.Read(ctx, leader.ReadOptions{Level: leader.Stale, MinIndex: e.MinIndex}, func(m *fsm.Machine) { items, failed = m.Supply(e.Items) })
-	return exportHeader{Index: at.Index}, io.NopCloser(bytes.NewReader(items)), errors.Join(err, failed)
+	var supplyErr error
+	pos, err := h.Engine.Read(ctx, leader.ReadOptions{Level: leader.Stale, MinIndex: e.MinIndex}, func(m *fsm.Machine) { items, supplyErr = m.Supply(e.Items) })
+	return exportHeader{Index: pos.Index}, io.NopCloser(bytes.NewReader(items)), errors.Join(err, supplyErr)
 }
 
 // exportSnapshot opens the newest snapshot in the form that every master can read. It takes one if that is too old.
-func (h *Healer) exportSnapshot(e *export) (exportHeader, io.ReadCloser, error) {
-	s, least := h.Snapshots(), max(e.MinIndex, 1)
-	if applied := h.Applier.Index(); applied < least {
+func (h *Healer) exportSnapshot(e *exportJob) (exportHeader, io.ReadCloser, error) {
+	s, minIndex := h.Snapshots(), max(e.MinIndex, 1)
+	if applied := h.Applier.Index(); applied < minIndex {
 		return exportHeader{}, nil, fmt.Errorf("it has applied the log only up to entry %d", applied)
 	}
-	if s.Snapshots.NewestIndex() < least {
+	if s.Snapshots.NewestIndex() < minIndex {
 		if err := s.Take(e.ctx); err != nil {
 			return exportHeader{}, nil, err
 		}

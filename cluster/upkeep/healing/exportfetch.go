@@ -17,7 +17,7 @@ import (
 
 var (
 	errExportBusy = errors.New("it is serving another copy")
-	errAlone      = errors.New("there is no other master")
+	errNoPeers    = errors.New("there is no other master")
 )
 
 // exportReader reads an export.
@@ -30,18 +30,18 @@ type exportReader struct {
 }
 
 func (r *exportReader) call(method string, args, reply any) error {
-	ctx, cancel := context.WithTimeout(r.ctx, exportPatience)
+	ctx, cancel := context.WithTimeout(r.ctx, exportCallTimeout)
 	defer cancel()
 	return r.port.Call(ctx, r.from, method, args, reply)
 }
 
 func (r *exportReader) Read(b []byte) (int, error) {
-	for began := time.Now(); len(r.last.Data) == 0; {
+	for start := time.Now(); len(r.last.Data) == 0; {
 		if r.last.Done {
 			return 0, io.EOF
 		}
-		if time.Since(began) > exportStall {
-			return 0, fmt.Errorf("nothing has arrived for %s", exportStall)
+		if time.Since(start) > exportStallTimeout {
+			return 0, fmt.Errorf("nothing has arrived for %s", exportStallTimeout)
 		}
 		if err := r.call(methodExportRead, exportRead{ID: r.id}, &r.last); err != nil {
 			return 0, err
@@ -61,34 +61,34 @@ func (r *exportReader) close() {
 	}
 }
 
-// fetchAny calls use with the exports of the other masters, until it returns nil for one. It waits for masters
+// fetchFromAnyPeer calls use with the exports of the other masters, until it returns nil for one. It waits for masters
 // that are busy, until ctx ends.
-func fetchAny(ctx context.Context, p *peers.Roster, r exportRequest, use func(exportHeader, io.Reader) error) error {
-	var failed []error
-	for left := p.Others(); len(left) > 0; {
+func fetchFromAnyPeer(ctx context.Context, p *peers.Roster, r exportRequest, use func(exportHeader, io.Reader) error) error {
+	var errs []error
+	for remaining := p.Others(); len(remaining) > 0; {
 		var busy []raft.Server
-		for _, s := range left {
-			switch err := fetch(ctx, p, s, r, use); {
+		for _, s := range remaining {
+			switch err := fetchExport(ctx, p, s, r, use); {
 			case err == nil:
 				return nil
 			case err == errExportBusy:
 				busy = append(busy, s)
 			default:
-				failed = append(failed, fmt.Errorf("%s: %w", peers.NameOf(s.ID), err))
+				errs = append(errs, fmt.Errorf("%s: %w", peers.NameOf(s.ID), err))
 			}
 		}
-		if left = busy; len(busy) > 0 && !await.Sleep(ctx, peers.RetryInterval) {
+		if remaining = busy; len(busy) > 0 && !await.Sleep(ctx, peers.RetryInterval) {
 			return errExportBusy
 		}
 	}
-	if len(failed) == 0 {
-		return errAlone
+	if len(errs) == 0 {
+		return errNoPeers
 	}
-	return errors.Join(failed...)
+	return errors.Join(errs...)
 }
 
-// fetch calls use with an export of another master. Errors: errExportBusy, those of use, others.
-func fetch(ctx context.Context, p *peers.Roster, from raft.Server, r exportRequest, use func(exportHeader, io.Reader) error) error {
+// fetchExport calls use with an export of another master. Errors: errExportBusy, those of use, others.
+func fetchExport(ctx context.Context, p *peers.Roster, from raft.Server, r exportRequest, use func(exportHeader, io.Reader) error) error {
 	in := &exportReader{ctx: ctx, port: p.Port, from: peers.Endpoint(from)}
 	if err := in.call(methodExport, r, &in.id); err != nil {
 		return err

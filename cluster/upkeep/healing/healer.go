@@ -55,18 +55,18 @@ type Config struct {
 // Healer finds and repairs damage in this master's files, and supplies other masters with intact copies.
 type Healer struct {
 	Config
-	ctx     context.Context // ends when the master begins to stop
-	scrub   scrubber
-	exports exports
+	ctx      context.Context // ends when the master begins to stop
+	scrubber scrubber
+	exports  exportServer
 }
 
 // New returns the Healer of a master that runs until ctx ends. It reports the repairs that were made when the
 // data directory was opened.
 func New(ctx context.Context, cfg Config) *Healer {
-	h := &Healer{Config: cfg, ctx: ctx, scrub: scrubber{due: notify.NewWakeup()}, exports: exports{jobs: make(chan *export)}}
+	h := &Healer{Config: cfg, ctx: ctx, scrubber: scrubber{due: notify.NewWakeup()}, exports: exportServer{jobs: make(chan *exportJob)}}
 	for _, damage := range h.Dir.Repaired() {
-		h.foundDamage("identity", damage)
-		h.repaired(ctx, "identity", nil)
+		h.recordDamage("identity", damage)
+		h.recordRepair(ctx, "identity", nil)
 	}
 	return h
 }
@@ -87,7 +87,7 @@ func (h *Healer) Run(ctx context.Context) {
 }
 
 // ScrubDue returns the wakeup that starts an urgent scrub.
-func (h *Healer) ScrubDue() notify.Wakeup { return h.scrub.due }
+func (h *Healer) ScrubDue() notify.Wakeup { return h.scrubber.due }
 
 // Stats counts the scrubber's work since the start.
 type Stats struct {
@@ -97,6 +97,6 @@ type Stats struct {
 
 // Stats returns the current figures.
 func (h *Healer) Stats() Stats {
-	s := &h.scrub
+	s := &h.scrubber
 	return Stats{Scrubs: s.passes.Load(), Bytes: s.bytes.Load(), Found: s.found.Load(), Repaired: s.repaired.Load(), Damaged: s.alarm.Load()}
 }

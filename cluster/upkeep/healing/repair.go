@@ -19,49 +19,49 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// itemsWithin bounds the wait for another master's copy of some tasks, and for either master to catch up with
+// itemFetchTimeout bounds the wait for another master's copy of some tasks, and for either master to catch up with
 // the other.
-const itemsWithin = 10 * time.Second
+const itemFetchTimeout = 10 * time.Second
 
 // repairAll tries once to repair what the scrubber has found.
 func (h *Healer) repairAll(ctx context.Context) {
 	if ctx.Err() != nil {
 		return
 	}
-	s := &h.scrub
-	if s.identity {
-		s.identity = !h.repaired(ctx, "identity", h.Dir.RewriteIdentity())
+	s := &h.scrubber
+	if s.badIdentity {
+		s.badIdentity = !h.recordRepair(ctx, "identity", h.Dir.RewriteIdentity())
 	}
 	h.repairBlocks(ctx)
-	if s.snapshot && len(s.blocks) == 0 { // or else the new one would name the same blocks
-		s.snapshot = !h.repaired(ctx, "snapshot", h.Snapshots().Replace(ctx))
+	if s.badSnapshot && len(s.badBlocks) == 0 { // or else the new one would name the same blocks
+		s.badSnapshot = !h.recordRepair(ctx, "snapshot", h.Snapshots().Replace(ctx))
 	}
-	if s.log != nil && h.repaired(ctx, "log", h.repairLog(ctx, s.log)) {
-		s.log = nil
+	if s.logDamage != nil && h.recordRepair(ctx, "log", h.repairLog(ctx, s.logDamage)) {
+		s.logDamage = nil
 	}
-	s.complained = s.complained && s.repairable()
-	s.alarm.Store(s.repairable() || s.stable)
+	s.loggedFailure = s.loggedFailure && s.hasRepairableDamage()
+	s.alarm.Store(s.hasRepairableDamage() || s.badStableStore)
 }
 
-// repaired logs and counts the result of a repair, and reports whether it has succeeded.
-func (h *Healer) repaired(ctx context.Context, what string, err error) bool {
-	switch s := &h.scrub; {
+// recordRepair logs and counts the result of a repair, and reports whether it has succeeded.
+func (h *Healer) recordRepair(ctx context.Context, kind string, err error) bool {
+	switch s := &h.scrubber; {
 	case err == nil:
 		s.repaired.Add(1)
-		h.Log.Info("damaged data repaired", slog.String("data", what))
-	case !s.complained && ctx.Err() == nil:
-		s.complained = true
-		h.Log.Warn("damaged data not repaired yet", slog.String("data", what), slog.Any("err", err))
+		h.Log.Info("damaged data repaired", slog.String("data", kind))
+	case !s.loggedFailure && ctx.Err() == nil:
+		s.loggedFailure = true
+		h.Log.Warn("damaged data not repaired yet", slog.String("data", kind), slog.Any("err", err))
 	}
 	return err == nil
 }
 
 // repairBlocks repairs damaged blocks until one fails: the peers are probably away then. That one goes last.
 func (h *Healer) repairBlocks(ctx context.Context) {
-	for s := &h.scrub; len(s.blocks) > 0; {
-		b := s.blocks[0]
-		if s.blocks = slices.Delete(s.blocks, 0, 1); !h.repaired(ctx, "tasks", h.repairBlock(ctx, b)) {
-			s.blocks = append(s.blocks, b)
+	for s := &h.scrubber; len(s.badBlocks) > 0; {
+		b := s.badBlocks[0]
+		if s.badBlocks = slices.Delete(s.badBlocks, 0, 1); !h.recordRepair(ctx, "tasks", h.repairBlock(ctx, b)) {
+			s.badBlocks = append(s.badBlocks, b)
 			return
 		}
 	}
@@ -78,9 +78,9 @@ func (h *Healer) repairBlock(ctx context.Context, b fsm.DiskBlock) error {
 	if wanted.Len() == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*itemsWithin)
+	ctx, cancel := context.WithTimeout(ctx, 2*itemFetchTimeout)
 	defer cancel()
-	err := fetchAny(ctx, h.Peers, exportRequest{MinIndex: index, Items: wanted}, func(header exportHeader, r io.Reader) error {
+	err := fetchFromAnyPeer(ctx, h.Peers, exportRequest{MinIndex: index, Items: wanted}, func(header exportHeader, r io.Reader) error {
 		items, err := io.ReadAll(r)
 		if err == nil {
 			_, err = h.Engine.Read(ctx, leader.ReadOptions{Level: leader.Stale, MinIndex: header.Index}, func(*fsm.Machine) {})
@@ -122,7 +122,7 @@ func (h *Healer) repairLog(ctx context.Context, d *logstore.Corruption) error {
 // ApplyBeyond returns once an entry after index is applied. The last entry of a snapshot stays in the log, so an
 // idle cluster is asked to write one.
 func (h *Healer) ApplyBeyond(ctx context.Context, index uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, itemsWithin)
+	ctx, cancel := context.WithTimeout(ctx, itemFetchTimeout)
 	defer cancel()
 	if l, _ := h.Leader.Get(); h.Applier.Index() <= index {
 		var err error

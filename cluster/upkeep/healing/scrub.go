@@ -27,12 +27,12 @@ import (
 // (snapshotrepair.go), or sets its data aside and rejoins if the log is damaged (setaside.go).
 
 const (
-	// repairEvery is the pause between attempts at a repair.
-	repairEvery = 5 * time.Second
-	// urgentRate is how many times faster a scrub runs when a reader has met damage.
-	urgentRate = 8
-	// paceBytes are read between two pauses.
-	paceBytes = 256 << 10
+	// repairRetryInterval is the pause between attempts at a repair.
+	repairRetryInterval = 5 * time.Second
+	// urgentRateFactor is how many times faster a scrub runs when a reader has met damage.
+	urgentRateFactor = 8
+	// throttleBatchBytes are read between two pauses.
+	throttleBatchBytes = 256 << 10
 )
 
 type scrubber struct {
@@ -42,25 +42,25 @@ type scrubber struct {
 	passes, bytes, found, repaired atomic.Uint64
 
 	// What is not repaired yet; only runScrubber uses these.
-	blocks                     []fsm.DiskBlock
-	log                        *logstore.Corruption
-	snapshot, identity, stable bool
-	complained                 bool
+	badBlocks                                []fsm.DiskBlock
+	logDamage                                *logstore.Corruption
+	badSnapshot, badIdentity, badStableStore bool
+	loggedFailure                            bool
 }
 
-func (s *scrubber) repairable() bool {
-	return len(s.blocks) > 0 || s.log != nil || s.snapshot || s.identity
+func (s *scrubber) hasRepairableDamage() bool {
+	return len(s.badBlocks) > 0 || s.logDamage != nil || s.badSnapshot || s.badIdentity
 }
 
-// pacer returns a function that is told of bytes that were read, and pauses so that they do not exceed a rate.
+// newThrottle returns a function that is told of bytes that were read, and pauses so that they do not exceed a rate.
 // It returns false when ctx has ended.
-func (s *scrubber) pacer(ctx context.Context, rate int64) func(bytes int) bool {
-	owed := 0
+func (s *scrubber) newThrottle(ctx context.Context, rate int64) func(bytes int) bool {
+	unthrottled := 0
 	return func(bytes int) bool {
 		s.bytes.Add(uint64(bytes))
-		if owed += bytes; owed >= paceBytes {
-			await.Sleep(ctx, time.Duration(float64(owed)/float64(rate)*float64(time.Second)))
-			owed = 0
+		if unthrottled += bytes; unthrottled >= throttleBatchBytes {
+			await.Sleep(ctx, time.Duration(float64(unthrottled)/float64(rate)*float64(time.Second)))
+			unthrottled = 0
 		}
 		return ctx.Err() == nil
 	}
@@ -69,20 +69,20 @@ func (s *scrubber) pacer(ctx context.Context, rate int64) func(bytes int) bool {
 // NoteDamage begins a scrub if err says that tasks could not be read back.
 func (h *Healer) NoteDamage(err error) {
 	if _, ok := errors.AsType[*fsm.SpillError](err); ok {
-		h.scrub.due.Notify()
+		h.scrubber.due.Notify()
 	}
 }
 
 // ReportDamage counts damage that its finder deals with. It begins a scrub, because the disk may have more.
-func (h *Healer) ReportDamage(what string, err error) {
-	h.foundDamage(what, err)
-	h.scrub.due.Notify()
+func (h *Healer) ReportDamage(kind string, err error) {
+	h.recordDamage(kind, err)
+	h.scrubber.due.Notify()
 }
 
-// foundDamage logs and counts damage.
-func (h *Healer) foundDamage(what string, err error) {
-	h.scrub.found.Add(1)
-	h.Log.Warn("damaged data found: check the disk", slog.String("data", what), slog.Any("err", err))
+// recordDamage logs and counts damage.
+func (h *Healer) recordDamage(kind string, err error) {
+	h.scrubber.found.Add(1)
+	h.Log.Warn("damaged data found: check the disk", slog.String("data", kind), slog.Any("err", err))
 }
 
 // runScrubber scrubs and repairs until ctx ends. A read that hangs is left behind.
@@ -94,22 +94,22 @@ func (h *Healer) runScrubber(ctx context.Context) {
 	defer next.Stop()
 	for {
 		var retry <-chan time.Time
-		if h.scrub.repairable() {
-			retry = time.After(repairEvery)
+		if h.scrubber.hasRepairableDamage() {
+			retry = time.After(repairRetryInterval)
 		}
 		rate := int64(0) // no scrub, only repairs
 		select {
 		case <-next.C:
 			rate = h.ScrubRate
-		case <-h.scrub.due:
-			rate = h.ScrubRate * urgentRate
+		case <-h.scrubber.due:
+			rate = h.ScrubRate * urgentRateFactor
 		case <-retry:
 		case <-ctx.Done():
 			return
 		}
 		_ = await.Call(ctx, func() error {
 			if rate > 0 {
-				h.scrubAll(ctx, h.scrub.pacer(ctx, rate))
+				h.scrubAll(ctx, h.scrubber.newThrottle(ctx, rate))
 			}
 			h.repairAll(ctx)
 			return nil
@@ -118,62 +118,62 @@ func (h *Healer) runScrubber(ctx context.Context) {
 			return
 		}
 		if rate > 0 {
-			h.scrub.passes.Add(1)
+			h.scrubber.passes.Add(1)
 			next.Reset(h.ScrubInterval)
 		}
 	}
 }
 
 // scrubAll reads everything back once. A large table takes hours, so each repair begins immediately.
-func (h *Healer) scrubAll(ctx context.Context, read func(bytes int) bool) {
-	s := &h.scrub
-	isNew := func(known bool, what string, err error) bool {
+func (h *Healer) scrubAll(ctx context.Context, throttle func(bytes int) bool) {
+	s := &h.scrubber
+	isNew := func(known bool, kind string, err error) bool {
 		if err == nil || known || ctx.Err() != nil {
 			return false
 		}
 		s.alarm.Store(true)
-		h.foundDamage(what, err)
+		h.recordDamage(kind, err)
 		return true
 	}
-	if isNew(s.identity, "identity", h.Dir.CheckIdentity()) {
-		s.identity = true
+	if isNew(s.badIdentity, "identity", h.Dir.CheckIdentity()) {
+		s.badIdentity = true
 		h.repairAll(ctx)
 	}
-	stable := h.Store.CheckStable() // it cannot be repaired, but the next write may replace it
-	s.stable = isNew(s.stable, "term and vote", stable) || s.stable && stable != nil
-	if d := h.Store.Scrub(read); d != nil {
-		isNew(s.log != nil, "log", d.Err)
-		s.log = d
+	stableErr := h.Store.CheckStable() // it cannot be repaired, but the next write may replace it
+	s.badStableStore = isNew(s.badStableStore, "term and vote", stableErr) || s.badStableStore && stableErr != nil
+	if d := h.Store.Scrub(throttle); d != nil {
+		isNew(s.logDamage != nil, "log", d.Err)
+		s.logDamage = d
 		h.repairAll(ctx)
 	}
-	for b, err := range h.damagedBlocks(read) {
-		if isNew(slices.Contains(s.blocks, b), "tasks", err) {
-			s.blocks = append(s.blocks, b)
+	for b, err := range h.damagedBlocks(throttle) {
+		if isNew(slices.Contains(s.badBlocks, b), "tasks", err) {
+			s.badBlocks = append(s.badBlocks, b)
 			h.repairBlocks(ctx)
 		}
 	}
-	if !s.snapshot {
-		s.snapshot = isNew(false, "snapshot", h.Snapshots().Snapshots.CheckNewest(read))
+	if !s.badSnapshot {
+		s.badSnapshot = isNew(false, "snapshot", h.Snapshots().Snapshots.CheckNewest(throttle))
 	}
 }
 
 // damagedBlocks reads the table's blocks on disk, and yields those that are damaged. It holds one block at a
 // time, so that it keeps no files from being freed.
-func (h *Healer) damagedBlocks(read func(bytes int) bool) iter.Seq2[fsm.DiskBlock, error] {
+func (h *Healer) damagedBlocks(throttle func(bytes int) bool) iter.Seq2[fsm.DiskBlock, error] {
 	return func(yield func(fsm.DiskBlock, error) bool) {
 		var buf []byte
-		for at := 0; ; {
+		for cursor := 0; ; {
 			var b fsm.DiskBlock
 			var next int
 			var ok bool
-			h.State.View(func(m *fsm.Machine) { b, next, ok = m.NextDiskBlock(at) })
+			h.State.View(func(m *fsm.Machine) { b, next, ok = m.NextDiskBlock(cursor) })
 			if !ok {
 				return
 			}
-			if err := b.Check(&buf); err != nil && !yield(b, err) || !read(b.Size()) {
+			if err := b.Check(&buf); err != nil && !yield(b, err) || !throttle(b.Size()) {
 				return
 			}
-			at = next
+			cursor = next
 		}
 	}
 }

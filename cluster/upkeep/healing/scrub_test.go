@@ -22,14 +22,14 @@ const scrubInterval = time.Minute
 
 var must = upkeeptest.Must
 
-// fixture is a running Healer and its master.
-type fixture struct {
+// healerFixture is a running Healer and its master.
+type healerFixture struct {
 	*Healer
 	master *upkeeptest.Master
 	stop   func() // stops only the Healer
 }
 
-func startHealers(t *testing.T, n int) (all []fixture) {
+func startHealers(t *testing.T, n int) (all []healerFixture) {
 	for _, m := range upkeeptest.NewMasters(t, n) {
 		h := New(t.Context(), Config{
 			Name: m.Peers.Name, ScrubRate: 1 << 30, ScrubInterval: scrubInterval, Log: m.Log,
@@ -39,14 +39,14 @@ func startHealers(t *testing.T, n int) (all []fixture) {
 		})
 		h.Register(m.Peers.Port)
 		m.Start()
-		all = append(all, fixture{h, m, m.Go(h.Run)})
+		all = append(all, healerFixture{h, m, m.Go(h.Run)})
 	}
 	synctest.Wait()
 	return all
 }
 
-// damage flips a bit of a text, in the first file of the data directory that fits a pattern and has it.
-func (f fixture) damage(t *testing.T, pattern, text string) {
+// corruptFile flips a bit of a text, in the first file of the data directory that fits a pattern and has it.
+func (f healerFixture) corruptFile(t *testing.T, pattern, text string) {
 	t.Helper()
 	paths, err := filepath.Glob(filepath.Join(f.Dir.Path(), pattern))
 	must(t, err)
@@ -62,7 +62,7 @@ func (f fixture) damage(t *testing.T, pattern, text string) {
 	t.Fatalf("none of %s contains %q", pattern, text)
 }
 
-func (f fixture) wantStats(t *testing.T, want Stats) {
+func (f healerFixture) wantStats(t *testing.T, want Stats) {
 	t.Helper()
 	got := f.Stats()
 	got.Bytes = 0
@@ -78,7 +78,7 @@ func TestScrubRepairsFromMemory(t *testing.T) {
 				f := startHealers(t, 1)[0]
 				must(t, f.Snapshots().Take(t.Context()))
 				f.master.Submit("last entry")
-				f.damage(t, pattern, text)
+				f.corruptFile(t, pattern, text)
 				time.Sleep(scrubInterval * 5 / 2) // the second scrub must find nothing
 				f.wantStats(t, Stats{Scrubs: 2, Found: 1, Repaired: 1})
 			})
@@ -90,18 +90,18 @@ func TestFailedRepairKeepsTheAlarmAndIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := startHealers(t, 1)[0]
 		f.master.Submit("last entry")
-		f.damage(t, "wal/*.wal", "last entry")
+		f.corruptFile(t, "wal/*.wal", "last entry")
 		f.Leader.Set(leader.Leader{Name: "n2"}) // which is down, so no entry can follow the damaged one
 		f.Peers.SetInitialMembers([]raft.Server{{ID: "n2/a", Address: "n2:1"}})
 		time.Sleep(scrubInterval * 5 / 2)
 		f.wantStats(t, Stats{Scrubs: 2, Found: 1, Damaged: true})
 		f.Leader.Set(leader.Leader{Name: "n1", Self: true})
-		time.Sleep(2 * repairEvery)
+		time.Sleep(2 * repairRetryInterval)
 		f.wantStats(t, Stats{Scrubs: 2, Found: 1, Repaired: 1})
 	})
 }
 
-func TestReportedDamageIsCountedAndBeginsAScrub(t *testing.T) {
+func TestReportedDamageIsCountedAndStartsScrub(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := startHealers(t, 1)[0]
 		f.ReportDamage("archive", io.ErrUnexpectedEOF)

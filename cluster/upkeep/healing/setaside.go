@@ -24,8 +24,8 @@ import (
 // has diverged is never set aside, because it may have tasks that the others lack (divergence/atrisk.go).
 
 const (
-	// quorumWithin is how long a damaged master waits for the others to elect a leader.
-	quorumWithin = 10 * time.Second
+	// quorumTimeout is how long a damaged master waits for the others to elect a leader.
+	quorumTimeout = 10 * time.Second
 	// AsideRetention is how long data that was set aside is kept for whoever looks for the cause.
 	AsideRetention = 7 * 24 * time.Hour
 )
@@ -87,15 +87,15 @@ func awaitQuorum(ctx context.Context, cfg *AsideConfig, own datadir.State, addre
 	if err := port.Adopt(own.ClusterID, own.ServerID()); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, quorumWithin)
+	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()
 	p := &peers.Roster{Port: port}
 	for {
 		for _, addr := range addresses {
-			switch leads, member := leadsAt(ctx, p, addr); {
-			case leads && member:
+			switch isLeader, isMember := probeLeader(ctx, p, addr); {
+			case isLeader && isMember:
 				return nil
-			case leads:
+			case isLeader:
 				return errors.New("this master has been removed from the cluster: to bring it back, empty its data directory and start it with --join")
 			}
 		}
@@ -109,7 +109,7 @@ func awaitQuorum(ctx context.Context, cfg *AsideConfig, own datadir.State, addre
 // voter with an intact copy of everything that is committed.
 func (h *Healer) RemoveAsides() {
 	voter := slices.ContainsFunc(h.Peers.Servers(), func(s raft.Server) bool { return s.ID == h.Peers.Self && s.Suffrage == raft.Voter })
-	if l, _ := h.Leader.Get(); !voter || l.Name == "" || !h.CaughtUp() || h.scrub.alarm.Load() {
+	if l, _ := h.Leader.Get(); !voter || l.Name == "" || !h.CaughtUp() || h.scrubber.alarm.Load() {
 		return
 	}
 	for _, a := range h.Dir.ListSetAside() {
@@ -124,9 +124,9 @@ func (h *Healer) RemoveAsides() {
 	}
 }
 
-// leadsAt reports whether the master at an address leads this cluster now, and whether it counts this master
+// probeLeader reports whether the master at an address leads this cluster now, and whether it counts this master
 // as a member.
-func leadsAt(ctx context.Context, p *peers.Roster, addr string) (leads, member bool) {
+func probeLeader(ctx context.Context, p *peers.Roster, addr string) (isLeader, isMember bool) {
 	ctx, cancel := context.WithTimeout(ctx, peers.ConfirmTimeout)
 	defer cancel()
 	a, err := p.Identify(ctx, addr)
@@ -134,10 +134,10 @@ func leadsAt(ctx context.Context, p *peers.Roster, addr string) (leads, member b
 		return false, false
 	}
 	s := raft.Server{ID: raft.ServerID(a.Name + "/" + a.Incarnation), Address: raft.ServerAddress(addr)}
-	var said peers.Pong
-	if err := p.Call(ctx, s, peers.MethodPing, struct{}{}, &said); err != nil || said.Serves == 0 || said.Undecided {
+	var pong peers.Pong
+	if err := p.Call(ctx, s, peers.MethodPing, struct{}{}, &pong); err != nil || pong.Serves == 0 || pong.Undecided {
 		return false, false
 	}
 	_, err = p.ReadIndex(ctx, s)
-	return err == nil, !said.Stranger
+	return err == nil, !pong.Stranger
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/upkeep/upkeeptest"
 )
 
-func TestDataIsSetAsideOnlyBesideAConfirmedLeader(t *testing.T) {
+func TestDataIsSetAsideOnlyWithConfirmedLeader(t *testing.T) {
 	leads := peers.Pong{Term: 2, Serves: 2}
 	for name, tt := range map[string]struct {
 		manual  bool
@@ -62,16 +62,16 @@ func TestDataIsSetAsideOnlyBesideAConfirmedLeader(t *testing.T) {
 func TestAsidesAreRemovedOnlyByAHealthyVoter(t *testing.T) {
 	for name, tt := range map[string]struct {
 		age    time.Duration
-		change func(fixture)
+		change func(healerFixture)
 		kept   int
 	}{
-		"old":       {AsideRetention, func(fixture) {}, 0},
-		"recent":    {time.Hour, func(fixture) {}, 1},
-		"disk full": {time.Hour, func(f fixture) { f.master.FillDisk() }, 0},
-		"behind":    {AsideRetention, func(f fixture) { f.master.Behind.Store(true) }, 1},
-		"no leader": {AsideRetention, func(f fixture) { f.Leader.Set(leader.Leader{}) }, 1},
-		"no voter":  {AsideRetention, func(f fixture) { f.Peers.Start(nil) }, 1},
-		"damaged":   {AsideRetention, func(f fixture) { f.scrub.alarm.Store(true) }, 1},
+		"old":       {AsideRetention, func(healerFixture) {}, 0},
+		"recent":    {time.Hour, func(healerFixture) {}, 1},
+		"disk full": {time.Hour, func(f healerFixture) { f.master.FillDisk() }, 0},
+		"behind":    {AsideRetention, func(f healerFixture) { f.master.Behind.Store(true) }, 1},
+		"no leader": {AsideRetention, func(f healerFixture) { f.Leader.Set(leader.Leader{}) }, 1},
+		"no voter":  {AsideRetention, func(f healerFixture) { f.Peers.Start(nil) }, 1},
+		"damaged":   {AsideRetention, func(f healerFixture) { f.scrubber.alarm.Store(true) }, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f := startHealers(t, 1)[0]

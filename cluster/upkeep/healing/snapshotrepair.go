@@ -39,36 +39,36 @@ func (h *Healer) RepairSnapshot(snaps *snapshots.Store, tr raft.Transport) (dama
 	if err != nil {
 		return false, &fault.Error{Kind: fault.Disk, Err: fmt.Errorf("list snapshots: %w", err)}
 	}
-	need, err := h.snapshotNeeded()
+	required, err := h.requiredSnapshotIndex()
 	if err != nil {
 		return false, fault.FromDataDirError(err)
 	}
 	var damage error
 	switch {
-	case len(list) > 0 && list[0].Index >= need:
+	case len(list) > 0 && list[0].Index >= required:
 		damage = snaps.Check(list[0], func(int) bool { return h.ctx.Err() == nil })
-	case need > 0:
-		damage = fmt.Errorf("the snapshot up to entry %d is missing", need)
+	case required > 0:
+		damage = fmt.Errorf("the snapshot up to entry %d is missing", required)
 	}
 	if damage == nil {
 		return false, fault.FromDataDirError(h.Dir.ClearSuspect())
 	}
-	h.foundDamage("snapshot", damage)
+	h.recordDamage("snapshot", damage)
 	if err := h.CheckData(list); err != nil { // another master's snapshot would hide that this is an old copy
 		return false, err
 	}
-	err = fetchAny(h.ctx, h.Peers, exportRequest{MinIndex: need}, func(header exportHeader, r io.Reader) error {
+	err = fetchFromAnyPeer(h.ctx, h.Peers, exportRequest{MinIndex: required}, func(header exportHeader, r io.Reader) error {
 		return snaps.ReplaceAll(header.Snapshot, r, tr)
 	})
-	if !h.repaired(h.ctx, "snapshot", err) {
-		h.scrub.due.Notify()
+	if !h.recordRepair(h.ctx, "snapshot", err) {
+		h.scrubber.due.Notify()
 		return true, nil
 	}
 	return false, fault.FromDataDirError(h.Dir.ClearSuspect())
 }
 
-// snapshotNeeded returns the entry that a snapshot must reach for this master to have all that it once had.
-func (h *Healer) snapshotNeeded() (uint64, error) {
+// requiredSnapshotIndex returns the entry that a snapshot must reach for this master to have all that it once had.
+func (h *Healer) requiredSnapshotIndex() (uint64, error) {
 	floor, err := h.Store.Floor()
 	log := h.Store.Stats()
 	switch {

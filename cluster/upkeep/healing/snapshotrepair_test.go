@@ -14,26 +14,26 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/snapshots"
 )
 
-// loseSnapshot compacts the log behind some new tasks, and damages the only snapshot.
-func (f fixture) loseSnapshot(t *testing.T) {
+// corruptSnapshot compacts the log behind some new tasks, and damages the only snapshot.
+func (f healerFixture) corruptSnapshot(t *testing.T) {
 	f.stop() // RepairSnapshot precedes Run
 	f.submitTasks()
 	must(t, f.Snapshots().TakeWithTail(t.Context(), 1))
-	f.damage(t, "snapshots/*/state.bin", "taskraft")
+	f.corruptFile(t, "snapshots/*/state.bin", "taskraft")
 	must(t, f.Dir.MarkSuspect("damaged"))
 	time.Sleep(time.Second) // the name of a snapshot has its time
 }
 
 // submitTasks adds more than one chunk of an export holds.
-func (f fixture) submitTasks() {
-	payload := make([]byte, exportChunk/2)
+func (f healerFixture) submitTasks() {
+	payload := make([]byte, exportChunkBytes/2)
 	for range 3 {
 		rand.Read(payload)
 		f.master.Submit(string(payload))
 	}
 }
 
-func (f fixture) repairSnapshot() (damaged bool, err error) {
+func (f healerFixture) repairSnapshot() (damaged bool, err error) {
 	_, link := raft.NewInmemTransport("")
 	return f.RepairSnapshot(f.master.Kept, link)
 }
@@ -42,7 +42,7 @@ func TestSnapshotIsCopiedFromAPeerThatReachesTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := startHealers(t, 3)
 		f := all[0]
-		f.loseSnapshot(t)
+		f.corruptSnapshot(t)
 		if damaged, err := f.repairSnapshot(); err != nil || !damaged || !f.Dir.IsSuspect() {
 			t.Fatalf("beside peers that are behind: damaged: %t, suspect: %t, %v", damaged, f.Dir.IsSuspect(), err)
 		}
@@ -64,7 +64,7 @@ func TestSnapshotIsCopiedFromAPeerThatReachesTheLog(t *testing.T) {
 func TestSnapshotOfAnOldCopyIsNotRepaired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := startHealers(t, 2)
-		all[0].loseSnapshot(t)
+		all[0].corruptSnapshot(t)
 		all[1].submitTasks()
 		oldCopy := errors.New("an old copy")
 		all[0].CheckData = func([]*raft.SnapshotMeta) error { return oldCopy }
@@ -75,19 +75,19 @@ func TestSnapshotOfAnOldCopyIsNotRepaired(t *testing.T) {
 	})
 }
 
-func TestAbandonedExportGivesWayToTheNext(t *testing.T) {
+func TestAbandonedExportTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		roster := startHealers(t, 2)[0].Peers
 		peer := roster.Others()[0]
 		var abandoned string
 		must(t, roster.Call(t.Context(), peer, methodExport, exportRequest{}, &abandoned))
 		ignore := func(exportHeader, io.Reader) error { return nil }
-		if err := fetch(t.Context(), roster, peer, exportRequest{}, ignore); !errors.Is(err, errExportBusy) {
+		if err := fetchExport(t.Context(), roster, peer, exportRequest{}, ignore); !errors.Is(err, errExportBusy) {
 			t.Errorf("got %v, want %v", err, errExportBusy)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), 2*exportPatience)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*exportCallTimeout)
 		defer cancel()
-		must(t, fetchAny(ctx, roster, exportRequest{}, ignore))
+		must(t, fetchFromAnyPeer(ctx, roster, exportRequest{}, ignore))
 		if err := roster.Call(ctx, peer, methodExportRead, exportRead{ID: abandoned}, nil); err == nil {
 			t.Error("the first caller reads the export of the second")
 		}

@@ -14,7 +14,7 @@ import (
 func (h *Stores) openArchive(clusterID string) {
 	cfg := archive.DefaultConfig()
 	cfg.Dir, cfg.Owner, cfg.Bytes, cfg.Logger = filepath.Join(h.Dir.ArchivePath(), clusterID), clusterID, h.ArchiveBytes, h.Log
-	cfg.IsCurrent, cfg.IsRestoring = h.CaughtUp, h.restoresHistory
+	cfg.IsCurrent, cfg.IsRestoring = h.CaughtUp, h.isRestorePending
 	cfg.Space = func(used int64) (total, limit int64, err error) {
 		s, err := h.Disk.Measure()
 		if err != nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/output"
 )
 
-// lostAlarmFor is how long cluster.AlarmHistoryLost lasts.
-const lostAlarmFor = 24 * time.Hour
+// lostAlarmDuration is how long cluster.AlarmHistoryLost lasts.
+const lostAlarmDuration = 24 * time.Hour
 
 // CopyProgress is a master's progress in copying the archive, stored output and events.
 type CopyProgress struct {
@@ -35,8 +35,8 @@ func (h *Stores) Copy() CopyProgress {
 		return CopyProgress{}
 	}
 	c := CopyProgress{Done: true, Waiting: true}
-	add := func(left *uint64, p backfill.Progress) {
-		*left, c.Done, c.Err = *left+p.Left, c.Done && p.Done, backfill.WorseError(c.Err, p.Err)
+	add := func(remaining *uint64, p backfill.Progress) {
+		*remaining, c.Done, c.Err = *remaining+p.Left, c.Done && p.Done, backfill.WorseError(c.Err, p.Err)
 		c.Waiting = c.Waiting && (p.Done || errors.Is(p.Err, backfill.ErrDown))
 	}
 	add(&c.ArchivedTasks, a.Backfill())
@@ -45,7 +45,7 @@ func (h *Stores) Copy() CopyProgress {
 	if old := h.inherited.ring.Load(); old != nil {
 		add(&c.EventEntries, old.Backfill())
 	}
-	if h.unrestored.Err() != nil && h.restoresHistory() {
+	if h.untilRestored.Err() != nil && h.isRestorePending() {
 		add(&c.BackupBytes, h.inherited.restore.Progress())
 	}
 	if errors.Is(c.Err, backfill.ErrDown) && h.Peers.AllRunning() { // it has returned
@@ -57,13 +57,13 @@ func (h *Stores) Copy() CopyProgress {
 // Copying reports whether the running masters must stay for this one's sake.
 func (h *Stores) Copying() bool {
 	c := h.Copy()
-	return h.lacksHistory(c) && !c.Waiting
+	return h.isMissingHistory(c) && !c.Waiting
 }
 
-// lacksHistory reports whether another master may have history that this one has yet to copy. A founding member is
+// isMissingHistory reports whether another master may have history that this one has yet to copy. A founding member is
 // not held up by the comparison after each start, unless that finds something.
-func (h *Stores) lacksHistory(c CopyProgress) bool {
-	return !c.Done && (h.joined.Load() || h.unrestored.Err() != nil && h.restoresHistory() || c.ArchivedTasks+c.OutputBytes+c.EventEntries > 0)
+func (h *Stores) isMissingHistory(c CopyProgress) bool {
+	return !c.Done && (h.joined.Load() || h.untilRestored.Err() != nil && h.isRestorePending() || c.ArchivedTasks+c.OutputBytes+c.EventEntries > 0)
 }
 
 // Status describes this master's copy of the history.
@@ -73,20 +73,20 @@ type Status struct {
 	Copy    *CopyProgress // nil unless it has yet to copy some
 	AtRisk  bool          // the disk is so full that some may have to go
 	Unsaved bool          // some is only in memory, and no longer in the log
-	Lost    bool          // some has gone before its time, within lostAlarmFor
+	Lost    bool          // some has gone before its time, within lostAlarmDuration
 }
 
 // Status returns the current state.
 func (h *Stores) Status() Status {
 	s := Status{Archive: h.ArchiveStats(), Output: h.OutputStats(), AtRisk: h.quota.AtRisk(), Unsaved: h.unsavedSnapshots.Load() > 0}
-	if c := h.Copy(); h.lacksHistory(c) {
+	if c := h.Copy(); h.isMissingHistory(c) {
 		c.Unready = !c.Waiting && slices.ContainsFunc(h.Peers.Others(), func(o raft.Server) bool {
-			seen, ok := h.Peers.FreshState(o.ID)
-			return ok && seen.Running && !seen.CopiesHistory
+			status, ok := h.Peers.FreshState(o.ID)
+			return ok && status.Running && !status.CopiesHistory
 		})
 		s.Copy = &c
 	}
 	skipped := cmp.Or(h.inherited.skippedAt.Load(), new(time.Time))
-	s.Lost = min(time.Since(s.Archive.LostAt), time.Since(s.Output.LostAt), time.Since(*skipped)) < lostAlarmFor
+	s.Lost = min(time.Since(s.Archive.LostAt), time.Since(s.Output.LostAt), time.Since(*skipped)) < lostAlarmDuration
 	return s
 }

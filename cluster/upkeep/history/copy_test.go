@@ -22,8 +22,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// settle is enough virtual time for the stores to write, and to retry a copy.
-const settle = time.Minute
+// settleTime is enough virtual time for the stores to write, and to retry a copy.
+const settleTime = time.Minute
 
 var must = upkeeptest.Must
 
@@ -34,7 +34,7 @@ func archiveTask(m *upkeeptest.Master, payload string) {
 	m.Commit(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: "q", Settings: settings}}})
 	id := m.Submit(payload)
 	m.Commit(&fsmpb.Command{Kind: &fsmpb.Command_Kill{Kill: &fsmpb.Kill{Tasks: []uint64{id}}}})
-	time.Sleep(settle)
+	time.Sleep(settleTime)
 }
 
 // A record can exceed what one call between masters carries, in either protocol.
@@ -59,7 +59,7 @@ func TestLargeArchivedTaskReachesAPeer(t *testing.T) {
 }
 
 // Without a third master that leads, it may be this one that is cut off.
-func TestPeerIsDownOnlyBesideAnotherLeader(t *testing.T) {
+func TestPeerIsDownOnlyIfAnotherMasterLeads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := upkeeptest.NewMasters(t, 2)[0]
 		for name, want := range map[string]bool{"": false, "n2": false, "n3": true} {
@@ -92,7 +92,7 @@ func TestOnlyAJoinedMasterIsUnreadyUntilItHasCompared(t *testing.T) {
 		joiner.Go(joiner.Peers.Run)
 		founder.Behind.Store(false)
 		joiner.Behind.Store(false)
-		time.Sleep(settle)
+		time.Sleep(settleTime)
 		if c := joiner.History.Status().Copy; c != nil {
 			t.Errorf("it still copies: %+v", c)
 		}
@@ -107,19 +107,19 @@ func TestCopyWaitsForAMasterThatIsDown(t *testing.T) {
 		m.Behind.Store(true)
 		m.StartJoined()
 		m.Behind.Store(false)
-		time.Sleep(settle)
+		time.Sleep(settleTime)
 		if c := m.History.Copy(); c.Done || !c.Waiting || m.History.Copying() {
 			t.Errorf("got %+v, want it to wait without holding up the running masters", c)
 		}
 		masters[1].Start()
-		time.Sleep(settle)
+		time.Sleep(settleTime)
 		if c := m.History.Copy(); !c.Done {
 			t.Errorf("after the master's return: %+v", c)
 		}
 	})
 }
 
-func TestRestoreOfHistoryOutlastsAnOutage(t *testing.T) {
+func TestHistoryRestoreSurvivesStoreOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bucket := &upkeeptest.BackupStore{Dir: chain.Dir(t.TempDir())}
 		backups := chain.Config{Repository: chain.Repository{Store: bucket}, Retention: time.Hour, History: true}
@@ -134,12 +134,12 @@ func TestRestoreOfHistoryOutlastsAnOutage(t *testing.T) {
 		m.Start()
 		m.Go(m.History.Run)
 		m.Restore(origin.Backup())
-		time.Sleep(settle)
+		time.Sleep(settleTime)
 		if c := m.History.Status().Copy; c == nil || !errors.Is(c.Err, upkeeptest.ErrStoreDown) {
 			t.Errorf("got %+v, want the store's error", c)
 		}
 		bucket.Down.Store(false)
-		time.Sleep(settle)
+		time.Sleep(settleTime)
 		if s := m.History.Status(); s.Copy != nil || s.Lost || s.Archive.Tasks[fsm.SeriesFailed] != 1 {
 			t.Errorf("got %+v, want a complete archive of one task", s)
 		}

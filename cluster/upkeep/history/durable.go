@@ -37,12 +37,12 @@ func (h *Stores) Flush(ctx context.Context) error {
 // store that has failed, and on one that is so slow that the log would fill the disk. Status.Unsaved is then set until
 // the stores have caught up.
 func (h *Stores) AwaitDurable(ctx context.Context) error {
-	waiting, giveUp := context.WithCancelCause(ctx)
+	waitCtx, abort := context.WithCancelCause(ctx)
 	var watcher sync.WaitGroup
 	from := h.Applier.Index()
-	watcher.Go(func() { h.watchLogGrowth(waiting, from, giveUp) })
-	err := h.Flush(waiting)
-	giveUp(nil)
+	watcher.Go(func() { h.watchLogGrowth(waitCtx, from, abort) })
+	err := h.Flush(waitCtx)
+	abort(nil)
 	watcher.Wait()
 	if err == nil || ctx.Err() != nil {
 		return ctx.Err()
@@ -53,10 +53,10 @@ func (h *Stores) AwaitDurable(ctx context.Context) error {
 }
 
 // watchLogGrowth gives up once the log after an entry is larger than the free space that is left.
-func (h *Stores) watchLogGrowth(ctx context.Context, from uint64, giveUp context.CancelCauseFunc) {
+func (h *Stores) watchLogGrowth(ctx context.Context, from uint64, abort context.CancelCauseFunc) {
 	for await.Sleep(ctx, pressure.SpaceCheckInterval) {
 		if space := h.Disk.Space(); space.Total > 0 && h.LogBytesSince(from) > space.AboveReserve() {
-			giveUp(errLogFillsDisk)
+			abort(errLogFillsDisk)
 		}
 	}
 }

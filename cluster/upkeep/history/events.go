@@ -35,8 +35,8 @@ func (h *Stores) ringConfig(owner string, inherited bool) events.Config {
 	return cfg
 }
 
-// ringOf returns this cluster's ring, or the one from before its restore. It is nil if there is none.
-func (h *Stores) ringOf(inherited bool) *events.Ring {
+// eventRing returns this cluster's ring, or the one from before its restore. It is nil if there is none.
+func (h *Stores) eventRing(inherited bool) *events.Ring {
 	if inherited {
 		return h.inherited.ring.Load()
 	}
@@ -72,7 +72,7 @@ type EventsStart struct {
 // A place that this node has not reached yet is waited for. Errors: ErrNotRestored, and *NotLeaderError
 // before there is a cluster.
 func (h *Stores) Events(from EventsStart, f events.Filter) (*events.Stream, error) {
-	r := h.ringOf(from.Inherited)
+	r := h.eventRing(from.Inherited)
 	switch {
 	case r == nil && from.Inherited:
 		return nil, fault.ErrNotRestored

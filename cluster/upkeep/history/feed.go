@@ -12,11 +12,11 @@ import (
 // continued at its old position would miss events, or wait for ever, so it gets an error.
 
 const (
-	// foreignWithin is how long a master takes to find out whether a position is from another log.
-	foreignWithin = time.Second
-	// foreignLead is how far a position of this cluster may be ahead: a follower can apply a few entries
+	// catchUpTimeout is how long a master takes to find out whether a position is from another log.
+	catchUpTimeout = time.Second
+	// maxCursorLead is how far a position of this cluster may be ahead: a follower can apply a few entries
 	// before the leader has.
-	foreignLead = 64
+	maxCursorLead = 64
 )
 
 // logIdentity is what a table says about the log that it follows.
@@ -36,19 +36,19 @@ func (h *Stores) logIdentity() logIdentity {
 	return identity
 }
 
-// foreign reports whether a position is from another log, provided that the table is up to date.
-func (id logIdentity) foreign(from EventsStart) bool {
+// isFromOtherLog reports whether a position is from another log, provided that the table is up to date.
+func (id logIdentity) isFromOtherLog(from EventsStart) bool {
 	_, mark := from.Cursor.Unmarked()
-	return from.Issued && mark != id.mark || id.restored && from.Cursor.Index > id.index+foreignLead
+	return from.Issued && mark != id.mark || id.restored && from.Cursor.Index > id.index+maxCursorLead
 }
 
-func (h *Stores) foreignError() error {
+func (h *Stores) otherLogError() error {
 	oldest, _ := h.EventRange()
 	return &events.CompactedError{Oldest: oldest, Restored: true}
 }
 
 func (h *Stores) catchUpBriefly(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, foreignWithin)
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	return h.CatchUp(ctx)
 }
@@ -56,8 +56,8 @@ func (h *Stores) catchUpBriefly(ctx context.Context) error {
 // CheckMinIndex returns a *events.CompactedError for an index that is far beyond the log of a restored cluster.
 func (h *Stores) CheckMinIndex(ctx context.Context, index uint64) error {
 	at := EventsStart{Cursor: events.Cursor{Index: index}}
-	if index > 0 && h.logIdentity().foreign(at) && h.catchUpBriefly(ctx) == nil && h.logIdentity().foreign(at) {
-		return h.foreignError()
+	if index > 0 && h.logIdentity().isFromOtherLog(at) && h.catchUpBriefly(ctx) == nil && h.logIdentity().isFromOtherLog(at) {
+		return h.otherLogError()
 	}
 	return nil
 }
@@ -75,12 +75,12 @@ func (h *Stores) Feed(ctx context.Context, from EventsStart, f events.Filter) (*
 	id := h.logIdentity()
 	if _, mark := from.Cursor.Unmarked(); from.Inherited || mark == events.InheritedMark {
 		from.Inherited, id = true, logIdentity{mark: events.InheritedMark}
-	} else if id.foreign(from) || h.Applier.IsRestoring() { // this master may have yet to apply the restore
+	} else if id.isFromOtherLog(from) || h.Applier.IsRestoring() { // this master may have yet to apply the restore
 		if err := h.catchUpBriefly(ctx); err != nil {
 			return nil, err
 		}
-		if id = h.logIdentity(); id.foreign(from) {
-			return nil, h.foreignError()
+		if id = h.logIdentity(); id.isFromOtherLog(from) {
+			return nil, h.otherLogError()
 		}
 	}
 	from.Cursor, _ = from.Cursor.Unmarked()
@@ -98,13 +98,13 @@ func (f *Feed) More(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(f.stores.unrestored, cancel)()
+	defer context.AfterFunc(f.stores.untilRestored, cancel)()
 	err := f.stores.MoreEvents(ctx, f.Stream)
-	now := f.stores.logIdentity()
-	if now.restored {
-		return f.stores.foreignError()
+	current := f.stores.logIdentity()
+	if current.restored {
+		return f.stores.otherLogError()
 	}
-	f.log.restorable = now.restorable
+	f.log.restorable = current.restorable
 	return err
 }
 

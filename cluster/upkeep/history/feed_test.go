@@ -30,7 +30,7 @@ func openFeed(t *testing.T, m *upkeeptest.Master, from history.EventsStart) *his
 
 func nextCreated(t *testing.T, feed *history.Feed) (task uint64) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), settle)
+	ctx, cancel := context.WithTimeout(t.Context(), settleTime)
 	defer cancel()
 	for {
 		event, err := feed.Event()
@@ -42,12 +42,12 @@ func nextCreated(t *testing.T, feed *history.Feed) (task uint64) {
 	}
 }
 
-func isForeign(err error) bool {
+func isOtherLogError(err error) bool {
 	compacted, ok := errors.AsType[*events.CompactedError](err)
 	return ok && compacted.Restored
 }
 
-func TestFeedStartsWhereItIsAskedTo(t *testing.T) {
+func TestFeedStartsAtRequestedPosition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := startMaster(t)
 		first := m.Submit("first")
@@ -65,12 +65,12 @@ func TestFeedStartsWhereItIsAskedTo(t *testing.T) {
 	})
 }
 
-func TestFeedEndsAtARestore(t *testing.T) {
+func TestFeedFailsAfterRestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := startMaster(t)
 		feed := openFeed(t, m, history.EventsStart{Now: true})
 		m.Restore(m.Backup())
-		if err := feed.More(t.Context()); !isForeign(err) {
+		if err := feed.More(t.Context()); !isOtherLogError(err) {
 			t.Errorf("got %v, want to hear of the restore", err)
 		}
 	})
@@ -83,11 +83,11 @@ func TestPositionsOfTheLostClusterAreRejected(t *testing.T) {
 		must(t, m.History.CheckMinIndex(t.Context(), farAhead))
 		m.Restore(m.Backup())
 		must(t, m.History.CheckMinIndex(t.Context(), m.Applier.Index()+1))
-		if err := m.History.CheckMinIndex(t.Context(), farAhead); !isForeign(err) {
+		if err := m.History.CheckMinIndex(t.Context(), farAhead); !isOtherLogError(err) {
 			t.Errorf("an index far ahead: %v", err)
 		}
 		old := history.EventsStart{Cursor: events.Cursor{Index: m.Applier.Index()}, Issued: true}
-		if _, err := m.History.Feed(t.Context(), old, events.Filter{}); !isForeign(err) {
+		if _, err := m.History.Feed(t.Context(), old, events.Filter{}); !isOtherLogError(err) {
 			t.Errorf("an old cursor: %v", err)
 		}
 		marked, err := events.ParseCursor(openFeed(t, m, history.EventsStart{Now: true}).Format(old.Cursor))

@@ -21,8 +21,8 @@ import (
 
 const (
 	methodOutput = "output"
-	// goneStep is how many tasks are looked up under one lock, and the widest gap within one search of the archive.
-	goneStep = 256
+	// lookupBatchSize is how many tasks are looked up under one lock, and the widest gap within one search of the archive.
+	lookupBatchSize = 256
 )
 
 // openOutput opens the output store. Each cluster has its own directory, because task ids mean nothing in
@@ -30,7 +30,7 @@ const (
 func (h *Stores) openOutput(clusterID string) {
 	cfg := output.DefaultConfig()
 	cfg.Dir, cfg.Owner, cfg.Bytes, cfg.Logger = filepath.Join(h.Dir.OutputPath(), clusterID), clusterID, h.OutputBytes, h.Log
-	cfg.Peers, cfg.FindRemoved, cfg.IsCurrent = h.outputPeers, h.goneTasks, h.CaughtUp
+	cfg.Peers, cfg.FindRemoved, cfg.IsCurrent = h.outputPeers, h.findDeletedTasks, h.CaughtUp
 	cfg.OnCorruption = h.FoundDamage
 	cfg.Limit = func(used int64) (int64, error) {
 		s, err := h.Disk.Measure()
@@ -63,7 +63,7 @@ func (h *Stores) outputPeers() (members []output.Peer) {
 			ID: string(s.ID), Voter: s.Suffrage == raft.Voter,
 			Call: func(ctx context.Context, request []byte) ([]byte, error) {
 				reply, err := h.Peers.Port.CallBulk(ctx, peers.Endpoint(s), methodOutput, request)
-				return reply, historyPeer{h, s}.explain(err)
+				return reply, historyPeer{h, s}.markIfDown(err)
 			},
 		})
 	}
@@ -77,16 +77,16 @@ func (h *Stores) handleOutput(ctx context.Context, _ transport.Caller, request [
 	return nil, &leader.NotLeaderError{}
 }
 
-// goneTasks returns which of some tasks, in ascending order, are neither in the table nor in the archive.
-func (h *Stores) goneTasks(ctx context.Context, ids []uint64) (map[uint64]bool, error) {
+// findDeletedTasks returns which of some tasks, in ascending order, are neither in the table nor in the archive.
+func (h *Stores) findDeletedTasks(ctx context.Context, ids []uint64) (map[uint64]bool, error) {
 	if !h.CaughtUp() {
 		return nil, errors.New("the table is not up to date")
 	}
 	var removed []uint64
 	var state fsm.Archive
-	for some := range slices.Chunk(ids, goneStep) {
+	for batch := range slices.Chunk(ids, lookupBatchSize) {
 		h.State.View(func(m *fsm.Machine) {
-			for _, id := range some {
+			for _, id := range batch {
 				if t, known := m.Task(id); t == nil && (known || m.SkippedByRestore(id)) {
 					removed = append(removed, id)
 				}
@@ -94,39 +94,39 @@ func (h *Stores) goneTasks(ctx context.Context, ids []uint64) (map[uint64]bool, 
 			state = m.Archive()
 		})
 	}
-	gone := map[uint64]bool{}
+	deleted := map[uint64]bool{}
 	for _, e := range state.Erasures { // certain even if this master lacks a part of the archive
 		if _, found := slices.BinarySearch(removed, e.GetTask()); found && !fsm.IsReload(e) {
-			gone[e.GetTask()] = true
+			deleted[e.GetTask()] = true
 		}
 	}
 	for len(removed) > 0 {
-		near := 1
-		for near < len(removed) && removed[near]-removed[near-1] <= goneStep && removed[near]-removed[0] < goneStep*goneStep {
-			near++
+		n := 1
+		for n < len(removed) && removed[n]-removed[n-1] <= lookupBatchSize && removed[n]-removed[0] < lookupBatchSize*lookupBatchSize {
+			n++
 		}
 		archived := map[uint64]bool{}
 		found, err := h.SearchArchive(ctx, archive.Query{
-			Low: removed[0], High: removed[near-1], Limit: 1, Match: func(t *fsm.Task) bool { archived[t.ID] = true; return false },
+			Low: removed[0], High: removed[n-1], Limit: 1, Match: func(t *fsm.Task) bool { archived[t.ID] = true; return false },
 		})
 		if err != nil {
 			return nil, err
 		}
-		for _, id := range removed[:near] {
+		for _, id := range removed[:n] {
 			if !archived[id] && !found.Incomplete {
-				gone[id] = true
+				deleted[id] = true
 			}
 		}
-		removed = removed[near:]
+		removed = removed[n:]
 	}
-	now := h.State.Archive()
-	meanwhile, _ := now.ErasuresSince(state.Erased)
-	for _, e := range meanwhile {
+	current := h.State.Archive()
+	newErasures, _ := current.ErasuresSince(state.Erased)
+	for _, e := range newErasures {
 		if fsm.IsReload(e) { // it has left the archive for the table
-			delete(gone, e.GetTask())
+			delete(deleted, e.GetTask())
 		}
 	}
-	return gone, nil
+	return deleted, nil
 }
 
 // OutputReader returns a reader of stored output. Error: *NotLeaderError before there is a cluster.

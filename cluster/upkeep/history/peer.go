@@ -26,21 +26,21 @@ const (
 	methodEventExtents     = "event-extents"
 	methodEventBlocks      = "event-blocks"
 
-	historyListWithin = 2 * time.Second
-	historyReadWithin = 20 * time.Second
+	peerListTimeout = 2 * time.Second
+	peerReadTimeout = 20 * time.Second
 )
 
 // Register lets the other masters read the stores.
 func (h *Stores) Register(p *transport.Port) {
-	transport.HandleLarge(p, methodArchiveInventory, onArchive(h, func(a *archive.Archive, ctx context.Context, _ struct{}) ([]byte, error) {
+	transport.HandleLarge(p, methodArchiveInventory, archiveHandler(h, func(a *archive.Archive, ctx context.Context, _ struct{}) ([]byte, error) {
 		return asJSON(a.Inventory(ctx))
 	}))
-	transport.HandleLarge(p, methodArchiveBlock, onArchive(h, (*archive.Archive).Read))
-	transport.HandleLarge(p, methodArchiveFind, onArchive(h, (*archive.Archive).Find))
-	transport.HandleLarge(p, methodEventExtents, h.onRing(func(r *events.Ring, ctx context.Context, _ segment.Span) ([]byte, error) {
+	transport.HandleLarge(p, methodArchiveBlock, archiveHandler(h, (*archive.Archive).Read))
+	transport.HandleLarge(p, methodArchiveFind, archiveHandler(h, (*archive.Archive).Find))
+	transport.HandleLarge(p, methodEventExtents, h.ringHandler(func(r *events.Ring, ctx context.Context, _ segment.Span) ([]byte, error) {
 		return asJSON(r.Extents(ctx))
 	}))
-	transport.HandleLarge(p, methodEventBlocks, h.onRing((*events.Ring).Read))
+	transport.HandleLarge(p, methodEventBlocks, h.ringHandler((*events.Ring).Read))
 	transport.Handle(p, transport.Members, methodArchiveHoldings, h.handleArchiveHoldings)
 	transport.Handle(p, transport.Members, methodArchiveRead, h.handleArchiveRead)
 	transport.HandleBytes(p, transport.Members, methodOutput, h.handleOutput)
@@ -53,8 +53,8 @@ func asJSON(v any, err error) ([]byte, error) {
 	return json.Marshal(v)
 }
 
-// onArchive makes a handler that does not wait for a disk that hangs.
-func onArchive[A any](h *Stores, f func(*archive.Archive, context.Context, A) ([]byte, error)) func(context.Context, A) ([]byte, error) {
+// archiveHandler makes a handler that does not wait for a disk that hangs.
+func archiveHandler[A any](h *Stores, f func(*archive.Archive, context.Context, A) ([]byte, error)) func(context.Context, A) ([]byte, error) {
 	return func(ctx context.Context, args A) ([]byte, error) {
 		a := h.archive.Load()
 		if a == nil {
@@ -70,10 +70,10 @@ type ringRequest struct {
 	Span      segment.Span
 }
 
-// onRing is onArchive for events.
-func (h *Stores) onRing(f func(*events.Ring, context.Context, segment.Span) ([]byte, error)) func(context.Context, ringRequest) ([]byte, error) {
+// ringHandler is archiveHandler for events.
+func (h *Stores) ringHandler(f func(*events.Ring, context.Context, segment.Span) ([]byte, error)) func(context.Context, ringRequest) ([]byte, error) {
 	return func(ctx context.Context, q ringRequest) ([]byte, error) {
-		r := h.ringOf(q.Inherited)
+		r := h.eventRing(q.Inherited)
 		if r == nil {
 			return nil, &leader.NotLeaderError{}
 		}
@@ -87,49 +87,49 @@ type historyPeer struct {
 	to raft.Server
 }
 
-// explain marks the error of a call with backfill.ErrDown, unless it may be this master that is cut off.
-func (p historyPeer) explain(err error) error {
+// markIfDown marks the error of a call with backfill.ErrDown, unless it may be this master that is cut off.
+func (p historyPeer) markIfDown(err error) error {
 	if err == nil {
 		return nil
 	}
-	seen, fresh := p.h.Peers.FreshState(p.to.ID)
-	if l, _ := p.h.Leader.Get(); fresh && seen.Running || l.Name == "" || l.Name == peers.NameOf(p.to.ID) {
+	status, fresh := p.h.Peers.FreshState(p.to.ID)
+	if l, _ := p.h.Leader.Get(); fresh && status.Running || l.Name == "" || l.Name == peers.NameOf(p.to.ID) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", backfill.ErrDown, err)
 }
 
 // call fails at once if the master does not answer pings, because searches wait for it.
-func (p historyPeer) call(ctx context.Context, within time.Duration, method string, args any) ([]byte, error) {
-	if seen, ok := p.h.Peers.LastState(p.to.ID); ok && time.Since(seen.At) >= peers.PongTTL {
-		return nil, p.explain(fmt.Errorf("%s does not answer", peers.NameOf(p.to.ID)))
+func (p historyPeer) call(ctx context.Context, timeout time.Duration, method string, args any) ([]byte, error) {
+	if status, ok := p.h.Peers.LastState(p.to.ID); ok && time.Since(status.At) >= peers.PongTTL {
+		return nil, p.markIfDown(fmt.Errorf("%s does not answer", peers.NameOf(p.to.ID)))
 	}
-	ctx, cancel := context.WithTimeout(ctx, within)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	answer, err := p.h.Peers.Port.CallLarge(ctx, peers.Endpoint(p.to), method, args)
-	return answer, p.explain(err)
+	response, err := p.h.Peers.Port.CallLarge(ctx, peers.Endpoint(p.to), method, args)
+	return response, p.markIfDown(err)
 }
 
-func (p historyPeer) list(ctx context.Context, method string, args, reply any) error {
-	answer, err := p.call(ctx, historyListWithin, method, args)
+func (p historyPeer) callJSON(ctx context.Context, method string, args, reply any) error {
+	response, err := p.call(ctx, peerListTimeout, method, args)
 	if err != nil {
 		return err
 	}
-	return json.Unmarshal(answer, reply)
+	return json.Unmarshal(response, reply)
 }
 
 // archivePeer implements archive.Peer.
 type archivePeer struct{ historyPeer }
 
 func (p archivePeer) Inventory(ctx context.Context) (v archive.Inventory, err error) {
-	if err = p.list(ctx, methodArchiveInventory, struct{}{}, &v); transport.IsUnknownMethod(err) {
-		return p.releasedInventory(ctx)
+	if err = p.callJSON(ctx, methodArchiveInventory, struct{}{}, &v); transport.IsUnknownMethod(err) {
+		return p.level4Inventory(ctx)
 	}
 	return v, err
 }
 
 func (p archivePeer) Read(ctx context.Context, r archive.ReadRequest) ([]byte, error) {
-	block, err := p.call(ctx, historyReadWithin, methodArchiveBlock, r)
+	block, err := p.call(ctx, peerReadTimeout, methodArchiveBlock, r)
 	if transport.IsUnknownMethod(err) {
 		return p.ReleasedRead(ctx, r)
 	}
@@ -137,7 +137,7 @@ func (p archivePeer) Read(ctx context.Context, r archive.ReadRequest) ([]byte, e
 }
 
 func (p archivePeer) Find(ctx context.Context, r archive.FindRequest) ([]byte, error) {
-	return p.call(ctx, historyReadWithin, methodArchiveFind, r)
+	return p.call(ctx, peerReadTimeout, methodArchiveFind, r)
 }
 
 // ringPeer implements events.Peer.
@@ -147,12 +147,12 @@ type ringPeer struct {
 }
 
 func (p ringPeer) Extents(ctx context.Context) (list []events.Extent, err error) {
-	if err = p.list(ctx, methodEventExtents, ringRequest{Inherited: p.inherited}, &list); transport.IsUnknownMethod(err) {
+	if err = p.callJSON(ctx, methodEventExtents, ringRequest{Inherited: p.inherited}, &list); transport.IsUnknownMethod(err) {
 		return nil, nil // its version does not share its events
 	}
 	return list, err
 }
 
 func (p ringPeer) Read(ctx context.Context, want segment.Span) ([]byte, error) {
-	return p.call(ctx, historyReadWithin, methodEventBlocks, ringRequest{p.inherited, want})
+	return p.call(ctx, peerReadTimeout, methodEventBlocks, ringRequest{p.inherited, want})
 }

@@ -40,13 +40,13 @@ func (h *Stores) handleArchiveHoldings(ctx context.Context, _ transport.Caller, 
 }
 
 func (h *Stores) handleArchiveRead(ctx context.Context, _ transport.Caller, r archivePartRequest) (archivePart, error) {
-	block, err := onArchive(h, (*archive.Archive).Read)(ctx, r.ReadRequest)
+	block, err := archiveHandler(h, (*archive.Archive).Read)(ctx, r.ReadRequest)
 	rest := block[min(r.Offset, uint(len(block))):]
 	return archivePart{Data: rest[:min(len(rest), archivePartBytes)], Size: len(block)}, err
 }
 
-func (p archivePeer) releasedInventory(ctx context.Context) (archive.Inventory, error) {
-	ctx, cancel := context.WithTimeout(ctx, historyListWithin)
+func (p archivePeer) level4Inventory(ctx context.Context) (archive.Inventory, error) {
+	ctx, cancel := context.WithTimeout(ctx, peerListTimeout)
 	defer cancel()
 	var have archiveHoldings
 	err := p.h.Peers.Call(ctx, p.to, methodArchiveHoldings, struct{}{}, &have)
@@ -54,7 +54,7 @@ func (p archivePeer) releasedInventory(ctx context.Context) (archive.Inventory, 
 }
 
 func (p archivePeer) ReleasedRead(ctx context.Context, r archive.ReadRequest) (block []byte, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, historyReadWithin)
+	ctx, cancel := context.WithTimeout(ctx, peerReadTimeout)
 	defer cancel()
 	for size := 1; len(block) < size; {
 		var part archivePart

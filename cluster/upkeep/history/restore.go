@@ -20,29 +20,29 @@ import (
 const (
 	// inheritedDir, among the events, has those from before the restore. Their log indexes are another cluster's.
 	inheritedDir = "before-restore"
-	// restoredName is an empty file in it, which says that the backup store has been read to the end.
-	restoredName = "complete"
-	// restoreRetry is the pause after the backup store has failed.
-	restoreRetry = 5 * time.Second
+	// restoreDoneFile is an empty file in it, which says that the backup store has been read to the end.
+	restoreDoneFile = "complete"
+	// restoreRetryDelay is the pause after the backup store has failed.
+	restoreRetryDelay = 5 * time.Second
 )
 
-// inheritance is the history of the cluster from whose backup this one was restored.
-type inheritance struct {
+// inheritedHistory is the history of the cluster from whose backup this one was restored.
+type inheritedHistory struct {
 	ring      atomic.Pointer[events.Ring] // nil unless there is such a cluster
 	restore   *backfill.Loop
 	skippedAt atomic.Pointer[time.Time] // when files of the backup store were found to be unusable
 }
 
-// restoresHistory reports whether this master has yet to read the backup store, if the cluster is a restored one.
+// isRestorePending reports whether this master has yet to read the backup store, if the cluster is a restored one.
 // A master that has joined copies from the others.
-func (h *Stores) restoresHistory() bool {
+func (h *Stores) isRestorePending() bool {
 	return h.Backups.Store != nil && h.Backups.History && !h.joined.Load() && !h.inherited.restore.Progress().Done
 }
 
 // Run waits for a restore, and then brings back the history that belongs to the backup.
 func (h *Stores) Run(ctx context.Context) {
 	select {
-	case <-h.unrestored.Done():
+	case <-h.untilRestored.Done():
 	case <-ctx.Done():
 		return
 	}
@@ -55,7 +55,7 @@ func (h *Stores) Run(ctx context.Context) {
 	}
 	h.inherited.restore.Run(ctx, time.Hour, func(ctx context.Context) error {
 		switch {
-		case state.Origin == "" || !h.restoresHistory():
+		case state.Origin == "" || !h.isRestorePending():
 			return nil
 		case !h.CaughtUp(): // it may not know all deletions
 			return backfill.ErrBehind
@@ -65,12 +65,12 @@ func (h *Stores) Run(ctx context.Context) {
 }
 
 func (h *Stores) restoreHistory(ctx context.Context, state *fsm.Archive) error {
-	done := filepath.Join(h.Dir.EventsPath(), inheritedDir, restoredName)
+	done := filepath.Join(h.Dir.EventsPath(), inheritedDir, restoreDoneFile)
 	if _, err := os.Stat(done); err == nil {
 		return nil
 	}
 	if failed := h.inherited.restore.Progress().Err; failed != nil && !errors.Is(failed, backfill.ErrBehind) {
-		await.Sleep(ctx, restoreRetry)
+		await.Sleep(ctx, restoreRetryDelay)
 	}
 	err := mirror.Restore{
 		Repository: h.Backups.Repository, Origin: state.Origin, Archive: h.State.Archive, Left: h.inherited.restore.SetRemaining, Log: h.Log,

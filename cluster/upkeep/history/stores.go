@@ -59,9 +59,9 @@ type Stores struct {
 
 	quota         quota.Budget
 	joined        atomic.Bool // this master is not a founding member
-	inherited     inheritance
-	unrestored    context.Context // done once the table comes from a backup
-	endUnrestored context.CancelFunc
+	inherited     inheritedHistory
+	untilRestored context.Context // done once the table comes from a backup
+	markRestored  context.CancelFunc
 
 	unsavedSnapshots atomic.Int64 // taken without waiting for the stores, since these last caught up
 }
@@ -70,7 +70,7 @@ type Stores struct {
 func New(cfg Config) *Stores {
 	h := &Stores{Config: cfg}
 	h.inherited.restore, h.quota.Log = backfill.NewLoop(), cfg.Log
-	h.unrestored, h.endUnrestored = context.WithCancel(context.Background())
+	h.untilRestored, h.markRestored = context.WithCancel(context.Background())
 	return h
 }
 
@@ -97,7 +97,7 @@ func (h *Stores) Close() {
 }
 
 // Restored reports that the table has come from a backup.
-func (h *Stores) Restored() { h.endUnrestored() }
+func (h *Stores) Restored() { h.markRestored() }
 
 // Output returns the store of output, or nil before Open.
 func (h *Stores) Output() *output.Store { return h.output.Load() }

@@ -9,19 +9,19 @@ import (
 	"github.com/taskraft/taskraft/cluster/fault"
 )
 
-// TestD05SeatsOfJoiners is the table of which joiner may take which place.
-func TestD05SeatsOfJoiners(t *testing.T) {
+// TestFindSeatForJoiner is the table of which joiner may take which place.
+func TestFindSeatForJoiner(t *testing.T) {
 	voter := func(id, addr string) raft.Server {
 		return raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(addr)}
 	}
 	waiting := raft.Server{ID: "n3/c", Address: "c:1", Suffrage: raft.Nonvoter}
 	tests := []struct {
-		name    string
-		servers []raft.Server
-		j       Joiner
-		present bool
-		rival   string
-		want    error
+		name        string
+		servers     []raft.Server
+		j           Joiner
+		present     bool
+		predecessor string
+		want        error
 	}{
 		{"new", []raft.Server{voter("n1/a", "a:1")}, Joiner{Name: "n2", Incarnation: "b", Raft: "b:1"}, false, "", nil},
 		{"again", []raft.Server{voter("n1/a", "a:1"), voter("n2/b", "b:1")}, Joiner{Name: "n2", Incarnation: "b", Raft: "b:1"}, true, "", nil},
@@ -35,12 +35,12 @@ func TestD05SeatsOfJoiners(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			present, rival, err := placeFor(tt.servers, raft.ServerID(tt.j.Name+"/"+tt.j.Incarnation), tt.j)
+			present, predecessor, err := findSeat(tt.servers, raft.ServerID(tt.j.Name+"/"+tt.j.Incarnation), tt.j)
 			if !errors.Is(err, tt.want) {
 				t.Fatalf("got %v, want %v", err, tt.want)
 			}
-			if err == nil && (present != tt.present || string(rival.ID) != tt.rival) {
-				t.Errorf("present %v, rival %q; want %v, %q", present, rival.ID, tt.present, tt.rival)
+			if err == nil && (present != tt.present || string(predecessor.ID) != tt.predecessor) {
+				t.Errorf("present %v, rival %q; want %v, %q", present, predecessor.ID, tt.present, tt.predecessor)
 			}
 		})
 	}

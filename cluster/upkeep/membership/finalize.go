@@ -24,26 +24,26 @@ import (
 // first. A level that the table has been raised to already is accepted again, so that a
 // script that asks for one works on a newer cluster. Errors: *NotLeaderError, ErrUncertain,
 // ErrChangeInProgress, ErrCannotRaiseLevel, and those of Propose.
-func (k *Manager) Finalize(ctx context.Context, level uint32, dryRun bool) error {
-	return k.change(func(*raft.Raft) error {
-		now := k.State.FeatureLevel()
+func (mgr *Manager) Finalize(ctx context.Context, level uint32, dryRun bool) error {
+	return mgr.withChangeLock(func(*raft.Raft) error {
+		current := mgr.State.FeatureLevel()
 		switch {
-		case level == now, level > 1 && level < now:
+		case level == current, level > 1 && level < current:
 			return nil
-		case level < now:
-			return fmt.Errorf("%w to %d: it is at %d and cannot be lowered", fault.ErrCannotRaiseLevel, level, now)
+		case level < current:
+			return fmt.Errorf("%w to %d: it is at %d and cannot be lowered", fault.ErrCannotRaiseLevel, level, current)
 		}
-		if err := k.CheckLevelSupported(ctx, level, peers.MemberTimeout); err != nil {
+		if err := mgr.CheckLevelSupported(ctx, level, peers.MemberTimeout); err != nil {
 			return err
 		}
 		var err error
-		k.State.View(func(m *fsm.Machine) { err = CheckDeadLettersKept(m, level) })
+		mgr.State.View(func(m *fsm.Machine) { err = CheckDeadLettersKept(m, level) })
 		if err != nil || dryRun {
 			return err
 		}
-		k.recordAll(ctx)
-		res, _, err := k.Propose(ctx, &fsmpb.Command{
-			Principal: "master:" + k.Self.Name, Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: level}},
+		mgr.recordAll(ctx)
+		res, _, err := mgr.Propose(ctx, &fsmpb.Command{
+			Principal: "master:" + mgr.Self.Name, Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: level}},
 		})
 		switch {
 		case err != nil:
@@ -51,7 +51,7 @@ func (k *Manager) Finalize(ctx context.Context, level uint32, dryRun bool) error
 		case res.Outcome != fsm.Accepted:
 			return fmt.Errorf("%w to %d: not every member has reported support for that level yet: try again", fault.ErrCannotRaiseLevel, level)
 		}
-		k.Log.Info("feature level raised", slog.Uint64("level", uint64(level)))
+		mgr.Log.Info("feature level raised", slog.Uint64("level", uint64(level)))
 		return nil
 	})
 }
@@ -82,27 +82,27 @@ const foundingTimeout = 5 * time.Second
 // they have a key.
 // A cluster that was formed with a silent member stays at level
 // 1 until Finalize, and only its masters remember the lock until then (recordLock).
-func (k *Manager) InitialCommands() []*fsmpb.Command {
-	if k.logHasCommands() {
+func (mgr *Manager) InitialCommands() []*fsmpb.Command {
+	if mgr.logHasCommands() {
 		return nil
 	}
-	for len(k.Peers.Servers()) == 0 { // Raft may elect before it has told who its members are
-		if !await.Sleep(k.ctx, time.Millisecond) {
+	for len(mgr.Peers.Servers()) == 0 { // Raft may elect before it has told who its members are
+		if !await.Sleep(mgr.ctx, time.Millisecond) {
 			return nil
 		}
 	}
-	if err := k.CheckLevelSupported(k.ctx, feature.Lock, foundingTimeout); err != nil {
-		k.Log.Info("formed at feature level 1", slog.Any("err", err))
+	if err := mgr.CheckLevelSupported(mgr.ctx, feature.Lock, foundingTimeout); err != nil {
+		mgr.Log.Info("formed at feature level 1", slog.Any("err", err))
 		return nil
 	}
 	var cmds []*fsmpb.Command
 	level := uint32(fsm.Level)
 	add := func(c *fsmpb.Command) {
-		c.Principal = "master:" + k.Self.Name
+		c.Principal = "master:" + mgr.Self.Name
 		cmds = append(cmds, c)
 	}
-	for _, s := range k.Peers.Servers() {
-		member, ok := k.wanted(s)
+	for _, s := range mgr.Peers.Servers() {
+		member, ok := mgr.desiredRecord(s)
 		if !ok {
 			return nil
 		}
@@ -113,19 +113,19 @@ func (k *Manager) InitialCommands() []*fsmpb.Command {
 	if level >= feature.Archive {
 		add(&fsmpb.Command{Kind: &fsmpb.Command_SetArchive{SetArchive: &fsmpb.SetArchive{Retain: fsm.DefaultArchiveFor}}})
 	}
-	if k.Negotiator != nil {
-		add(k.lockCommand(true))
+	if mgr.Negotiator != nil {
+		add(mgr.lockCommand(true))
 	}
 	return cmds
 }
 
 // logHasCommands reports whether a leader has written to the log before. The table does not tell: after a
 // start of all masters it is empty until the new leader has committed something. In doubt it has.
-func (k *Manager) logHasCommands() bool {
-	span := k.Store.Stats()
+func (mgr *Manager) logHasCommands() bool {
+	span := mgr.Store.Stats()
 	var l raft.Log
 	for i := span.First; i > 0 && i <= span.Last; i++ {
-		if err := k.Store.GetLog(i, &l); err != nil || l.Type == raft.LogCommand {
+		if err := mgr.Store.GetLog(i, &l); err != nil || l.Type == raft.LogCommand {
 			return true
 		}
 	}
@@ -134,28 +134,28 @@ func (k *Manager) logHasCommands() bool {
 
 // CheckLevelSupported asks every member now, and returns ErrCannotRaiseLevel with the names of those that
 // do not say within limit that they know a feature level.
-func (k *Manager) CheckLevelSupported(ctx context.Context, level uint32, limit time.Duration) error {
-	got := k.Peers.RollCall(ctx, limit, nil)
-	var silent, old []string
-	for _, s := range k.Peers.Servers() {
-		about := k.Info()
-		if s.ID != k.Peers.Self {
-			seen, ok := got[s.ID]
+func (mgr *Manager) CheckLevelSupported(ctx context.Context, level uint32, timeout time.Duration) error {
+	responses := mgr.Peers.RollCall(ctx, timeout, nil)
+	var unresponsive, outdated []string
+	for _, s := range mgr.Peers.Servers() {
+		info := mgr.Info()
+		if s.ID != mgr.Peers.Self {
+			status, ok := responses[s.ID]
 			if !ok {
-				silent = append(silent, peers.NameOf(s.ID))
+				unresponsive = append(unresponsive, peers.NameOf(s.ID))
 				continue
 			}
-			about = seen.Info
+			info = status.Info
 		}
-		if about.Level < level {
-			old = append(old, fmt.Sprintf("%s runs version %s, which supports level %d", about.Name, about.Version, about.Level))
+		if info.Level < level {
+			outdated = append(outdated, fmt.Sprintf("%s runs version %s, which supports level %d", info.Name, info.Version, info.Level))
 		}
 	}
 	switch {
-	case len(old) > 0:
-		return fmt.Errorf("%w to %d: %s: upgrade first", fault.ErrCannotRaiseLevel, level, strings.Join(old, ", "))
-	case len(silent) > 0:
-		return fmt.Errorf("%w to %d: no answer from %s: start it, or remove it first", fault.ErrCannotRaiseLevel, level, strings.Join(silent, ", "))
+	case len(outdated) > 0:
+		return fmt.Errorf("%w to %d: %s: upgrade first", fault.ErrCannotRaiseLevel, level, strings.Join(outdated, ", "))
+	case len(unresponsive) > 0:
+		return fmt.Errorf("%w to %d: no answer from %s: start it, or remove it first", fault.ErrCannotRaiseLevel, level, strings.Join(unresponsive, ", "))
 	}
 	return nil
 }

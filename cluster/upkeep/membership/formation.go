@@ -32,23 +32,23 @@ import (
 
 // form returns once this node has adopted a cluster; fixed tells whether it was
 // the one to fix it.
-func (k *Manager) form(ctx context.Context) (fixed bool, err error) {
+func (mgr *Manager) form(ctx context.Context) (isFounder bool, err error) {
 	for {
-		own := k.identity()
-		answers := k.Peers.IdentifyAll(ctx, own.List)
-		if k.AutoJoin && k.Admit != nil && slices.ContainsFunc(answers, func(a *peers.Identity) bool { return cameLate(own, a) }) {
-			return false, k.joinPeers(ctx)
+		own := mgr.identity()
+		responses := mgr.Peers.IdentifyAll(ctx, own.List)
+		if mgr.AutoJoin && mgr.Admit != nil && slices.ContainsFunc(responses, func(a *peers.Identity) bool { return isLatecomer(own, a) }) {
+			return false, mgr.joinPeers(ctx)
 		}
-		v, err := decide(own, answers)
+		v, err := decideFormation(own, responses)
 		if err != nil {
 			return false, &fault.Error{Kind: fault.Identity, Err: err}
 		}
 		if v.clusterID != "" {
-			if err := k.Dir.Adopt(v.clusterID, v.peers); err != nil {
+			if err := mgr.Dir.Adopt(v.clusterID, v.peers); err != nil {
 				return false, fault.FromDataDirError(err)
 			}
-			k.Log.Info("cluster formed", slog.String("cluster", v.clusterID), slog.Int("masters", len(v.peers)))
-			return v.fixed, nil
+			mgr.Log.Info("cluster formed", slog.String("cluster", v.clusterID), slog.Int("masters", len(v.peers)))
+			return v.decidedHere, nil
 		}
 		if !await.Sleep(ctx, peers.RetryInterval) {
 			return false, ctx.Err()
@@ -56,18 +56,18 @@ func (k *Manager) form(ctx context.Context) (fixed bool, err error) {
 	}
 }
 
-// decision is what to adopt; an empty cluster id means: ask again.
-type decision struct {
-	clusterID string
-	peers     []datadir.Peer
-	fixed     bool // decided here, not learnt
+// formationDecision is what to adopt; an empty cluster id means: ask again.
+type formationDecision struct {
+	clusterID   string
+	peers       []datadir.Peer
+	decidedHere bool // decided here, not learnt
 }
 
-// decide judges one round of answers, in the order of own.List; nil is no answer.
-func decide(own peers.Identity, answers []*peers.Identity) (decision, error) {
+// decideFormation judges one round of answers, in the order of own.List; nil is no answer.
+func decideFormation(own peers.Identity, responses []*peers.Identity) (formationDecision, error) {
 	var known *peers.Identity
 	complete := true
-	for i, a := range answers {
+	for i, a := range responses {
 		want := own.List[i]
 		if want.Name == own.Name {
 			continue
@@ -76,27 +76,27 @@ func decide(own peers.Identity, answers []*peers.Identity) (decision, error) {
 			complete = false
 			continue
 		}
-		if err := checkAnswer(own, want, a); err != nil {
-			return decision{}, err
+		if err := checkPeerIdentity(own, want, a); err != nil {
+			return formationDecision{}, err
 		}
 		if a.ClusterID == "" {
 			continue
 		}
 		if known != nil && known.ClusterID != a.ClusterID {
-			return decision{}, fmt.Errorf("cluster ids differ: %s says %s, %s says %s", known.Name, known.ClusterID, a.Name, a.ClusterID)
+			return formationDecision{}, fmt.Errorf("cluster ids differ: %s says %s, %s says %s", known.Name, known.ClusterID, a.Name, a.ClusterID)
 		}
 		known = a
 	}
 	if known != nil {
-		return decision{clusterID: known.ClusterID, peers: known.Formed}, nil
+		return formationDecision{clusterID: known.ClusterID, peers: known.Formed}, nil
 	}
 	if !complete || own.List[0].Name != own.Name {
-		return decision{}, nil
+		return formationDecision{}, nil
 	}
-	v := decision{clusterID: datadir.NewID(), fixed: true}
+	v := formationDecision{clusterID: datadir.NewID(), decidedHere: true}
 	for i, p := range own.List {
 		incarnation := own.Incarnation
-		if a := answers[i]; a != nil {
+		if a := responses[i]; a != nil {
 			incarnation = a.Incarnation
 		}
 		v.peers = append(v.peers, datadir.Peer{Name: p.Name, Incarnation: incarnation, Raft: p.Raft})
@@ -104,9 +104,9 @@ func decide(own peers.Identity, answers []*peers.Identity) (decision, error) {
 	return v, nil
 }
 
-// checkAnswer returns why the master at want's address can never form a cluster
+// checkPeerIdentity returns why the master at want's address can never form a cluster
 // with this one.
-func checkAnswer(own peers.Identity, want peers.Peer, a *peers.Identity) error {
+func checkPeerIdentity(own peers.Identity, want peers.Peer, a *peers.Identity) error {
 	if a.Name != want.Name {
 		return fmt.Errorf("the master at %s is %q, the list of peers says %q", want.Raft, a.Name, want.Name)
 	}
@@ -126,7 +126,7 @@ func checkAnswer(own peers.Identity, want peers.Peer, a *peers.Identity) error {
 	return nil
 }
 
-func listOf(members []datadir.Peer) (list []peers.Peer) {
+func toPeerList(members []datadir.Peer) (list []peers.Peer) {
 	for _, p := range members {
 		list = append(list, peers.Peer{Name: p.Name, Raft: p.Raft})
 	}
@@ -142,17 +142,17 @@ func FormatPeerList(list []peers.Peer) string {
 	return strings.Join(parts, ",")
 }
 
-// warnOfEditedPeers reports a --peers list that names neither the original nor the current members. Its
+// warnIfPeersEdited reports a --peers list that names neither the original nor the current members. Its
 // author probably expects it to change the membership.
-func (k *Manager) warnOfEditedPeers(members []peers.Peer) {
-	list := k.Listed
+func (mgr *Manager) warnIfPeersEdited(members []peers.Peer) {
+	list := mgr.Listed
 	same := func(other []peers.Peer) bool {
 		return len(list) == len(other) && !slices.ContainsFunc(list, func(p peers.Peer) bool {
 			return !slices.ContainsFunc(other, func(o peers.Peer) bool { return o.Name == p.Name })
 		})
 	}
-	if len(list) > 0 && !same(members) && !same(listOf(k.Dir.Identity().Peers)) {
-		k.Log.Warn("--peers does not change the members of an existing cluster: use --join and taskraft cluster remove",
+	if len(list) > 0 && !same(members) && !same(toPeerList(mgr.Dir.Identity().Peers)) {
+		mgr.Log.Warn("--peers does not change the members of an existing cluster: use --join and taskraft cluster remove",
 			slog.String("peers", FormatPeerList(list)), slog.String("members", FormatPeerList(members)))
 	}
 }
@@ -160,27 +160,27 @@ func (k *Manager) warnOfEditedPeers(members []peers.Peer) {
 // ConfirmIdentity looks, after a start with a formed identity, whether the others agree
 // with it, until a majority does. When a majority says otherwise this data is in
 // the wrong place; fewer are strays, which no connection with an identity reaches.
-func (k *Manager) ConfirmIdentity(ctx context.Context) {
-	own := k.Dir.Identity()
-	list := listOf(own.Peers)
-	if servers := k.Peers.Servers(); len(servers) > 0 { // members have come and gone since
+func (mgr *Manager) ConfirmIdentity(ctx context.Context) {
+	own := mgr.Dir.Identity()
+	list := toPeerList(own.Peers)
+	if servers := mgr.Peers.Servers(); len(servers) > 0 { // members have come and gone since
 		list = nil
 		for _, s := range servers {
 			list = append(list, peers.Peer{Name: peers.NameOf(s.ID), Raft: string(s.Address)})
 		}
 	}
-	k.warnOfEditedPeers(list)
+	mgr.warnIfPeersEdited(list)
 	majority := len(list)/2 + 1
 	warned := false
 	for {
-		agree, differ := countAgreement(own, k.Peers.IdentifyAll(ctx, k.Peers.List()))
+		agree, mismatches := countAgreement(own, mgr.Peers.IdentifyAll(ctx, mgr.Peers.List()))
 		switch {
-		case len(differ) >= majority:
-			k.Fail(&fault.Error{Kind: fault.Identity, Err: errors.Join(differ...)})
+		case len(mismatches) >= majority:
+			mgr.Fail(&fault.Error{Kind: fault.Identity, Err: errors.Join(mismatches...)})
 			return
-		case len(differ) > 0 && !warned:
+		case len(mismatches) > 0 && !warned:
 			warned = true
-			k.Log.Warn("a master of another cluster answers at a peer's address", slog.Any("err", errors.Join(differ...)))
+			mgr.Log.Warn("a master of another cluster answers at a peer's address", slog.Any("err", errors.Join(mismatches...)))
 		case agree+1 >= majority:
 			return
 		}
@@ -192,46 +192,46 @@ func (k *Manager) ConfirmIdentity(ctx context.Context) {
 
 // countAgreement counts the masters that agree with this node's identity, and returns
 // what the others say.
-func countAgreement(own datadir.State, answers []*peers.Identity) (agree int, differ []error) {
-	for _, a := range answers {
+func countAgreement(own datadir.State, responses []*peers.Identity) (agree int, mismatches []error) {
+	for _, a := range responses {
 		switch {
 		case a == nil || a.ClusterID == "":
 		case a.ClusterID != own.ClusterID:
-			differ = append(differ, fmt.Errorf("cluster ids differ: %s has %s, %s has %s", own.Name, own.ClusterID, a.Name, a.ClusterID))
+			mismatches = append(mismatches, fmt.Errorf("cluster ids differ: %s has %s, %s has %s", own.Name, own.ClusterID, a.Name, a.ClusterID))
 		default:
 			agree++
 		}
 	}
-	return agree, differ
+	return agree, mismatches
 }
 
 // handleIdentify returns this node's identity to any caller.
-func (k *Manager) handleIdentify(context.Context, transport.Caller, struct{}) (peers.Identity, error) {
-	return k.identity(), nil
+func (mgr *Manager) handleIdentify(context.Context, transport.Caller, struct{}) (peers.Identity, error) {
+	return mgr.identity(), nil
 }
 
-func (k *Manager) identity() peers.Identity {
-	s := k.Dir.Identity()
+func (mgr *Manager) identity() peers.Identity {
+	s := mgr.Dir.Identity()
 	return peers.Identity{
-		Info: k.Info(), Incarnation: s.Incarnation, ClusterID: s.ClusterID, Formed: s.Peers, Joined: s.Joined, List: k.Listed,
-		Heard: k.Peers.AppliedIndexes(),
+		Info: mgr.Info(), Incarnation: s.Incarnation, ClusterID: s.ClusterID, Formed: s.Peers, Joined: s.Joined, List: mgr.Listed,
+		Heard: mgr.Peers.AppliedIndexes(),
 	}
 }
 
 // Info describes this master to the others.
-func (k *Manager) Info() peers.Info {
+func (mgr *Manager) Info() peers.Info {
 	m := peers.Info{
-		Name: k.Self.Name, Boot: k.Port.Boot(), Version: k.Version, Level: fsm.Level,
-		Raft: k.Self.Raft, GRPC: k.GRPC, HTTP: k.HTTP,
+		Name: mgr.Self.Name, Boot: mgr.Port.Boot(), Version: mgr.Version, Level: fsm.Level,
+		Raft: mgr.Self.Raft, GRPC: mgr.GRPC, HTTP: mgr.HTTP,
 	}
-	if g := k.Negotiator; g != nil {
+	if g := mgr.Negotiator; g != nil {
 		m.Key, m.Plain, m.Strict = g.Pin().Short(), g.AllowsPlaintext(), g.IsStrict()
 	}
 	return m
 }
 
-// cameLate reports whether another master has a cluster of which this one is no founding member.
-func cameLate(own peers.Identity, a *peers.Identity) bool {
+// isLatecomer reports whether another master has a cluster of which this one is no founding member.
+func isLatecomer(own peers.Identity, a *peers.Identity) bool {
 	return a != nil && a.ClusterID != "" &&
 		(a.Joined || !slices.ContainsFunc(a.Formed, func(p datadir.Peer) bool { return p.Incarnation == own.Incarnation }))
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-func TestDecide(t *testing.T) {
+func TestDecideFormation(t *testing.T) {
 	list := []peers.Peer{{Name: "n1", Raft: "a:1"}, {Name: "n2", Raft: "b:1"}, {Name: "n3", Raft: "c:1"}}
 	formed := []datadir.Peer{{Name: "n1", Incarnation: "i1", Raft: "a:1"}, {Name: "n2", Incarnation: "i2", Raft: "b:1"}, {Name: "n3", Incarnation: "i3", Raft: "c:1"}}
 	who := func(name, incarnation, cluster string) *peers.Identity {
@@ -42,7 +42,7 @@ func TestDecide(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			v, err := decide(*tt.own, tt.answers)
+			v, err := decideFormation(*tt.own, tt.answers)
 			if got := errText(err); got != tt.refused {
 				t.Fatalf("refused with %q, want %q", got, tt.refused)
 			}
@@ -55,8 +55,8 @@ func TestDecide(t *testing.T) {
 			if diff := cmp.Diff(formed, v.peers); diff != "" {
 				t.Errorf("list (-want +got):\n%s", diff)
 			}
-			if v.fixed != (tt.adopt == "new") {
-				t.Errorf("fixed = %v", v.fixed)
+			if v.decidedHere != (tt.adopt == "new") {
+				t.Errorf("fixed = %v", v.decidedHere)
 			}
 		})
 	}

@@ -42,25 +42,25 @@ type Admission struct {
 	Lock      fsm.Lock // the cluster's
 }
 
-// joinAgain is the pause before the next try, when another change has to end first.
-const joinAgain = time.Second
+// joinRetryDelay is the pause before the next try, when another change has to end first.
+const joinRetryDelay = time.Second
 
 // FormOrJoin forms a cluster or joins one.
-func (k *Manager) FormOrJoin(ctx context.Context) (fixed bool, err error) {
-	switch r, err := k.Dir.PendingRejoin(); {
+func (mgr *Manager) FormOrJoin(ctx context.Context) (isFounder bool, err error) {
+	switch r, err := mgr.Dir.PendingRejoin(); {
 	case err != nil:
 		return false, fault.FromDataDirError(err)
 	case r != nil:
-		return false, k.rejoinAfterDamage(ctx, r)
-	case k.Join != nil:
-		return false, k.join(ctx, joinPlan{ask: k.Join, at: k.Listed, replace: k.Rejoin})
+		return false, mgr.rejoinAfterDamage(ctx, r)
+	case mgr.Join != nil:
+		return false, mgr.join(ctx, joinPlan{request: mgr.Join, seeds: mgr.Listed, replace: mgr.Rejoin})
 	}
-	return k.form(ctx)
+	return mgr.form(ctx)
 }
 
 // StartupPhase says what a node without a cluster is doing.
-func (k *Manager) StartupPhase() string {
-	if k.Join != nil || k.joining.Load() {
+func (mgr *Manager) StartupPhase() string {
+	if mgr.Join != nil || mgr.joining.Load() {
 		return "joining"
 	}
 	return "forming"
@@ -68,33 +68,33 @@ func (k *Manager) StartupPhase() string {
 
 // joinPlan says how a master joins.
 type joinPlan struct {
-	ask     JoinFunc
-	at      []peers.Peer // masters that know the leader
-	cluster string       // "": whichever they belong to
-	replace bool
-	retries func(error) bool // besides ErrChangeInProgress; nil: no other error
+	request     JoinFunc
+	seeds       []peers.Peer // masters that know the leader
+	clusterID   string       // "": whichever they belong to
+	replace     bool
+	isRetryable func(error) bool // besides ErrChangeInProgress; nil: no other error
 }
 
 // joinPeers joins the cluster of the masters in the list of peers. No operator is waiting for the result, so
 // it outlasts an election, and a host name that the leader cannot resolve yet.
-func (k *Manager) joinPeers(ctx context.Context) error {
-	return k.join(ctx, joinPlan{ask: k.Admit, at: k.Listed, retries: func(err error) bool {
+func (mgr *Manager) joinPeers(ctx context.Context) error {
+	return mgr.join(ctx, joinPlan{request: mgr.Admit, seeds: mgr.Listed, isRetryable: func(err error) bool {
 		f, ok := errors.AsType[*fault.Error](err)
 		return ok && f.Kind == fault.NoLeader || errors.Is(err, fault.ErrUnreachable)
 	}})
 }
 
 // join returns once the cluster has taken this node in.
-func (k *Manager) join(ctx context.Context, plan joinPlan) error {
-	k.joining.Store(true)
-	own := k.Dir.Identity()
-	j := Joiner{Name: own.Name, Incarnation: own.Incarnation, Raft: k.Self.Raft, Replace: plan.replace}
+func (mgr *Manager) join(ctx context.Context, plan joinPlan) error {
+	mgr.joining.Store(true)
+	own := mgr.Dir.Identity()
+	j := Joiner{Name: own.Name, Incarnation: own.Incarnation, Raft: mgr.Self.Raft, Replace: plan.replace}
 	for logged := ""; ; {
-		a, err := plan.ask(ctx, k.knownAddresses(ctx, &plan), j)
+		a, err := plan.request(ctx, mgr.knownAddresses(ctx, &plan), j)
 		if err == nil {
-			return k.admitted(own, a, plan.replace)
+			return mgr.persistAdmission(own, a, plan.replace)
 		}
-		if !errors.Is(err, fault.ErrChangeInProgress) && (plan.retries == nil || !plan.retries(err)) {
+		if !errors.Is(err, fault.ErrChangeInProgress) && (plan.isRetryable == nil || !plan.isRetryable(err)) {
 			if _, ok := errors.AsType[*fault.Error](err); ok {
 				return err
 			}
@@ -102,16 +102,16 @@ func (k *Manager) join(ctx context.Context, plan joinPlan) error {
 		}
 		if logged != err.Error() && ctx.Err() == nil {
 			logged = err.Error()
-			k.Log.Info("waiting to join", slog.Any("err", err))
+			mgr.Log.Info("waiting to join", slog.Any("err", err))
 		}
-		if !await.Sleep(ctx, joinAgain) {
+		if !await.Sleep(ctx, joinRetryDelay) {
 			return ctx.Err()
 		}
 	}
 }
 
-// admitted makes this node a member, durably.
-func (k *Manager) admitted(own datadir.State, a Admission, replaces bool) error {
+// persistAdmission makes this node a member, durably.
+func (mgr *Manager) persistAdmission(own datadir.State, a Admission, replaces bool) error {
 	var members []datadir.Peer
 	var known datadir.Members
 	for _, m := range a.Members {
@@ -124,42 +124,42 @@ func (k *Manager) admitted(own datadir.State, a Admission, replaces bool) error 
 			known.Unheard = append(known.Unheard, m.ServerID)
 		}
 	}
-	if err := k.Dir.SetMembers(known); err != nil {
+	if err := mgr.Dir.SetMembers(known); err != nil {
 		return fault.FromDataDirError(err)
 	}
-	if k.Negotiator != nil {
-		if err := k.Lock.keep(datadir.Security{Locked: a.Lock.Locked, Changes: a.Lock.Changes}); err != nil {
+	if mgr.Negotiator != nil {
+		if err := mgr.Lock.persist(datadir.Security{Locked: a.Lock.Locked, Changes: a.Lock.Changes}); err != nil {
 			return err
 		}
 	}
-	if err := k.Dir.Join(a.ClusterID, members); err != nil {
+	if err := mgr.Dir.Join(a.ClusterID, members); err != nil {
 		return fault.FromDataDirError(err)
 	}
-	k.Log.Info("cluster joined", slog.String("cluster", a.ClusterID), slog.Int("masters", len(members)))
+	mgr.Log.Info("cluster joined", slog.String("cluster", a.ClusterID), slog.Int("masters", len(members)))
 	return nil
 }
 
 // awaitFirstEntry remembers durably that a master which joined has a log now: from then on
 // an empty one is a lost one. Until then it counts as not running, and gets no vote.
-func (k *Manager) awaitFirstEntry(ctx context.Context) {
-	for k.Dir.Identity().Joined && k.Replica.Raft().LastIndex() == 0 {
+func (mgr *Manager) awaitFirstEntry(ctx context.Context) {
+	for mgr.Dir.Identity().Joined && mgr.Replica.Raft().LastIndex() == 0 {
 		if !await.Sleep(ctx, peers.RetryInterval/4) {
 			return
 		}
 	}
-	if k.Dir.Identity().Joined {
-		if err := k.Store.RaiseFloor(1); err != nil {
-			k.Fail(err)
+	if mgr.Dir.Identity().Joined {
+		if err := mgr.Store.RaiseFloor(1); err != nil {
+			mgr.Fail(err)
 			return
 		}
 	}
-	k.hasLog.Store(true)
+	mgr.hasLog.Store(true)
 }
 
 // knownAddresses returns the gRPC addresses of the plan's masters that answer.
-func (k *Manager) knownAddresses(ctx context.Context, plan *joinPlan) (grpc []string) {
-	for _, a := range k.Peers.IdentifyAll(ctx, plan.at) {
-		if a != nil && a.GRPC != "" && (plan.cluster == "" || a.ClusterID == plan.cluster) {
+func (mgr *Manager) knownAddresses(ctx context.Context, plan *joinPlan) (grpc []string) {
+	for _, a := range mgr.Peers.IdentifyAll(ctx, plan.seeds) {
+		if a != nil && a.GRPC != "" && (plan.clusterID == "" || a.ClusterID == plan.clusterID) {
 			grpc = append(grpc, a.GRPC)
 		}
 	}
@@ -168,22 +168,22 @@ func (k *Manager) knownAddresses(ctx context.Context, plan *joinPlan) (grpc []st
 
 // Removed is called when the leader says again and again that this node is no
 // member: it was removed.
-func (k *Manager) Removed() {
-	k.Fail(&fault.Error{Kind: fault.Identity, Err: fmt.Errorf("%s was removed from cluster %s: to bring it back, empty its data directory and start it with --join",
-		k.Peers.Self, k.Dir.Identity().ClusterID)})
+func (mgr *Manager) Removed() {
+	mgr.Fail(&fault.Error{Kind: fault.Identity, Err: fmt.Errorf("%s was removed from cluster %s: to bring it back, empty its data directory and start it with --join",
+		mgr.Peers.Self, mgr.Dir.Identity().ClusterID)})
 }
 
 // rejoinAfterDamage takes the place of the member whose data was set aside. It never gives up: the data is out of
 // the way, so a new start could do nothing better.
-func (k *Manager) rejoinAfterDamage(ctx context.Context, r *datadir.RejoinInfo) error {
-	plan := joinPlan{ask: k.Admit, at: k.Listed, cluster: r.ClusterID, replace: true, retries: func(error) bool { return true }}
-	if plan.ask == nil {
+func (mgr *Manager) rejoinAfterDamage(ctx context.Context, r *datadir.RejoinInfo) error {
+	plan := joinPlan{request: mgr.Admit, seeds: mgr.Listed, clusterID: r.ClusterID, replace: true, isRetryable: func(error) bool { return true }}
+	if plan.request == nil {
 		return &fault.Error{Kind: fault.Config, Err: errors.New("this master's data was set aside, and it has no way to rejoin")}
 	}
 	for _, addr := range r.Addresses {
-		plan.at = append(plan.at, peers.Peer{Raft: addr})
+		plan.seeds = append(plan.seeds, peers.Peer{Raft: addr})
 	}
-	return k.join(ctx, plan)
+	return mgr.join(ctx, plan)
 }
 
 // JoinFunc asks the leader of a running cluster, which it finds through gRPC addresses, to add a master.

@@ -58,38 +58,38 @@ type Manager struct {
 	Config
 	ctx context.Context // ends when the master begins to stop
 
-	changing   chanmutex.Mutex // one change of the members at a time
-	recordsDue notify.Wakeup   // member records may be due
-	joining    atomic.Bool     // it has begun to ask a cluster to add it
-	hasLog     atomic.Bool
+	changeMu     chanmutex.Mutex // one change of the members at a time
+	recordsStale notify.Wakeup   // member records may be due
+	joining      atomic.Bool     // it has begun to ask a cluster to add it
+	hasLog       atomic.Bool
 }
 
 // New returns the Keeper of a master that runs until ctx ends.
 func New(ctx context.Context, cfg Config) *Manager {
-	return &Manager{Config: cfg, ctx: ctx, changing: chanmutex.New(), recordsDue: notify.NewWakeup()}
+	return &Manager{Config: cfg, ctx: ctx, changeMu: chanmutex.New(), recordsStale: notify.NewWakeup()}
 }
 
 // Register tells any caller who this master is.
-func (k *Manager) Register(p *transport.Port) {
-	transport.Handle(p, transport.Anyone, peers.MethodIdentify, k.handleIdentify)
+func (mgr *Manager) Register(p *transport.Port) {
+	transport.Handle(p, transport.Anyone, peers.MethodIdentify, mgr.handleIdentify)
 }
 
 // Run does the background work from the start of Raft until ctx ends.
-func (k *Manager) Run(ctx context.Context) {
+func (mgr *Manager) Run(ctx context.Context) {
 	var wg sync.WaitGroup
-	wg.Go(func() { k.Lock.run(ctx, k.Fail) })
-	wg.Go(func() { k.recordMembers(ctx) })
-	wg.Go(func() { k.promote(ctx) })
-	wg.Go(func() { k.awaitFirstEntry(ctx) })
-	wg.Go(func() { k.tendMembers(ctx) })
+	wg.Go(func() { mgr.Lock.run(ctx, mgr.Fail) })
+	wg.Go(func() { mgr.recordMembers(ctx) })
+	wg.Go(func() { mgr.promoteLoop(ctx) })
+	wg.Go(func() { mgr.awaitFirstEntry(ctx) })
+	wg.Go(func() { mgr.runAutopilot(ctx) })
 	wg.Wait()
 }
 
 // Wake reports that the members' records may be out of date. It does not block.
-func (k *Manager) Wake() { k.recordsDue.Notify() }
+func (mgr *Manager) Wake() { mgr.recordsStale.Notify() }
 
 // HasLog reports whether this master has durably noted that it has a log, so that a loss would be detected.
-func (k *Manager) HasLog() bool { return k.hasLog.Load() }
+func (mgr *Manager) HasLog() bool { return mgr.hasLog.Load() }
 
 // Locker returns the lock that holds off all changes of the members.
-func (k *Manager) Locker() sync.Locker { return k.changing }
+func (mgr *Manager) Locker() sync.Locker { return mgr.changeMu }

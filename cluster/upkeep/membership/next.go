@@ -9,8 +9,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// describe and noteLed are where a version with the tag vnext writes what the level
+// addNextLevelFields and recordLeadership are where a version with the tag vnext writes what the level
 // above fsm.Level of this one allows.
-func (k *Manager) describe(*fsmpb.SetMember, peers.Info) {}
+func (mgr *Manager) addNextLevelFields(*fsmpb.SetMember, peers.Info) {}
 
-func (k *Manager) noteLed(context.Context) {}
+func (mgr *Manager) recordLeadership(context.Context) {}

@@ -11,25 +11,25 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// describe sets the field that the next level has added to a member's record, and keeps what
+// addNextLevelFields sets the field that the next level has added to a member's record, and keeps what
 // Led has written there.
-func (k *Manager) describe(m *fsmpb.SetMember, of peers.Info) {
-	if k.State.FeatureLevel() < fsm.Level {
+func (mgr *Manager) addNextLevelFields(m *fsmpb.SetMember, info peers.Info) {
+	if mgr.State.FeatureLevel() < fsm.Level {
 		return
 	}
-	m.Version, m.LedTerm = of.Version, k.State.Member(m.GetName()).GetLedTerm()
+	m.Version, m.LedTerm = info.Version, mgr.State.Member(m.GetName()).GetLedTerm()
 }
 
-// noteLed writes the command that the next level has added, once in each term that this node
+// recordLeadership writes the command that the next level has added, once in each term that this node
 // leads.
-func (k *Manager) noteLed(ctx context.Context) {
-	l, _ := k.Leader.Get()
-	r := k.State.Member(k.Self.Name)
-	if !l.Self || r == nil || r.GetLedTerm() >= l.Term || k.State.FeatureLevel() < fsm.Level {
+func (mgr *Manager) recordLeadership(ctx context.Context) {
+	l, _ := mgr.Leader.Get()
+	r := mgr.State.Member(mgr.Self.Name)
+	if !l.Self || r == nil || r.GetLedTerm() >= l.Term || mgr.State.FeatureLevel() < fsm.Level {
 		return
 	}
-	led := &fsmpb.Led{Name: k.Self.Name, Term: l.Term}
-	if k.recordOne(ctx, k.Self.Name, &fsmpb.Command{Kind: &fsmpb.Command_Led{Led: led}}) {
-		k.Log.Info("leadership noted", slog.Uint64("term", l.Term))
+	led := &fsmpb.Led{Name: mgr.Self.Name, Term: l.Term}
+	if mgr.recordOne(ctx, mgr.Self.Name, &fsmpb.Command{Kind: &fsmpb.Command_Led{Led: led}}) {
+		mgr.Log.Info("leadership noted", slog.Uint64("term", l.Term))
 	}
 }

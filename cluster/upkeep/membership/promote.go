@@ -14,23 +14,23 @@ import (
 )
 
 const (
-	promoteEvery = time.Second
-	// promoteSoon is the pause while a member has no vote yet.
-	promoteSoon = 50 * time.Millisecond
+	promoteInterval = time.Second
+	// catchUpPollInterval is the pause while a member has no vote yet.
+	catchUpPollInterval = 50 * time.Millisecond
 )
 
-// promote gives members without a vote theirs once they have caught up, while this
+// promoteLoop gives members without a vote theirs once they have caught up, while this
 // node leads. Every leader does so: a member that was added needs nothing but to catch up,
 // whatever becomes of the leader that added it.
-func (k *Manager) promote(ctx context.Context) {
+func (mgr *Manager) promoteLoop(ctx context.Context) {
 	for {
-		wait := aligned.Next(promoteEvery)
-		if l, _ := k.Leader.Get(); l.Self {
-			conf := k.Replica.Raft().GetConfiguration()
+		wait := aligned.Next(promoteInterval)
+		if l, _ := mgr.Leader.Get(); l.Self {
+			conf := mgr.Replica.Raft().GetConfiguration()
 			servers := conf.Configuration().Servers
 			if i := slices.IndexFunc(servers, func(s raft.Server) bool { return s.Suffrage != raft.Voter }); i >= 0 {
-				wait = promoteSoon
-				k.promoteOne(ctx, servers[i], conf.Index())
+				wait = catchUpPollInterval
+				mgr.promoteOne(ctx, servers[i], conf.Index())
 			}
 		}
 		if !await.Sleep(ctx, wait) {
@@ -40,30 +40,30 @@ func (k *Manager) promote(ctx context.Context) {
 }
 
 // promoteOne gives one member its vote if it has caught up by now.
-func (k *Manager) promoteOne(ctx context.Context, s raft.Server, index uint64) {
-	if !k.caughtUp(ctx, s) || !k.changing.TryLock() {
+func (mgr *Manager) promoteOne(ctx context.Context, s raft.Server, index uint64) {
+	if !mgr.hasCaughtUp(ctx, s) || !mgr.changeMu.TryLock() {
 		return
 	}
-	defer k.changing.Unlock()
-	if err := k.awaitChange(k.Replica.Raft().AddVoter(s.ID, s.Address, index, changeWithin)); err != nil {
-		k.Log.Debug("member not promoted", slog.String("peer", string(s.ID)), slog.Any("err", err))
+	defer mgr.changeMu.Unlock()
+	if err := mgr.awaitChange(mgr.Replica.Raft().AddVoter(s.ID, s.Address, index, configChangeTimeout)); err != nil {
+		mgr.Log.Debug("member not promoted", slog.String("peer", string(s.ID)), slog.Any("err", err))
 		return
 	}
-	k.Log.Info("member promoted", slog.String("peer", string(s.ID)))
-	k.recordsDue.Notify()
+	mgr.Log.Info("member promoted", slog.String("peer", string(s.ID)))
+	mgr.recordsStale.Notify()
 }
 
-// caughtUp reports whether a member applies within a heartbeat's time everything that
+// hasCaughtUp reports whether a member applies within a heartbeat's time everything that
 // this node had applied when it was asked: from then on the majority can rest on it.
-func (k *Manager) caughtUp(ctx context.Context, s raft.Server) bool {
-	target := k.Applier.Index()
-	ctx, cancel := context.WithTimeout(ctx, k.Heartbeat)
+func (mgr *Manager) hasCaughtUp(ctx context.Context, s raft.Server) bool {
+	target := mgr.Applier.Index()
+	ctx, cancel := context.WithTimeout(ctx, mgr.Heartbeat)
 	defer cancel()
 	for {
-		if err := k.Peers.Ping(ctx, s); err != nil {
+		if err := mgr.Peers.Ping(ctx, s); err != nil {
 			return false
 		}
-		if seen, ok := k.Peers.LastState(s.ID); ok && seen.Running && seen.Applied >= target {
+		if status, ok := mgr.Peers.LastState(s.ID); ok && status.Running && status.Applied >= target {
 			return true
 		}
 		if !await.Sleep(ctx, peers.RetryInterval/4) {

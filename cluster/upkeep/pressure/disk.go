@@ -32,22 +32,22 @@ type Disk struct {
 }
 
 const (
-	SpaceCheckInterval = time.Second // the interval of measurements
-	spaceCalm          = 10          // looks in a row with enough space
-	// transferOffFullDiskEvery is the pause between attempts to hand leadership over.
-	transferOffFullDiskEvery = 10 * time.Second
+	SpaceCheckInterval  = time.Second // the interval of measurements
+	spaceRecoveryChecks = 10          // looks in a row with enough space
+	// handoverRetryInterval is the pause between attempts to hand leadership over.
+	handoverRetryInterval = 10 * time.Second
 )
 
 // Run watches until ctx ends; handOver is called while the disk is low.
 func (d *Disk) Run(ctx context.Context, handOver func(context.Context)) {
-	calm := 0
-	var last time.Time
+	goodChecks := 0
+	var lastHandover time.Time
 	for {
-		calm = d.look(calm)
+		goodChecks = d.checkSpace(goodChecks)
 		d.Shed(d.Space().IsTight())
 		d.checkLatency()
-		if d.low.Load() && time.Since(last) >= transferOffFullDiskEvery {
-			last = time.Now()
+		if d.low.Load() && time.Since(lastHandover) >= handoverRetryInterval {
+			lastHandover = time.Now()
 			handOver(ctx)
 		}
 		if !await.Sleep(ctx, aligned.Next(SpaceCheckInterval)) {
@@ -83,12 +83,12 @@ func (d *Disk) Now() datadir.Space {
 	return s
 }
 
-// look measures once and returns how long there has been enough space.
-func (d *Disk) look(calm int) int {
+// checkSpace measures once and returns how long there has been enough space.
+func (d *Disk) checkSpace(goodChecks int) int {
 	s, err := d.Measure()
 	if err != nil {
 		d.Log.Debug("free space unknown", slog.Any("err", err))
-		return calm
+		return goodChecks
 	}
 	d.space.Store(&s)
 	d.SetExhausted(s.IsExhausted())
@@ -100,12 +100,12 @@ func (d *Disk) look(calm int) int {
 		}
 		return 0
 	}
-	if calm++; calm >= spaceCalm && d.low.Load() {
+	if goodChecks++; goodChecks >= spaceRecoveryChecks && d.low.Load() {
 		d.Log.Info("disk has space again", slog.Uint64("free", s.Free))
 		d.SetLow(false)
 		d.low.Store(false)
 	}
-	return calm
+	return goodChecks
 }
 
 // checkLatency compares the time of writes with what the heartbeat allows.

@@ -17,7 +17,7 @@ func TestDiskWarning(t *testing.T) {
 		filling bool
 	}{{9, false}, {7, true}, {3, false}} {
 		d.Measure = func() (datadir.Space, error) { return datadir.Space{Free: step.freeGiB << 30, Total: 100 << 30}, nil }
-		d.look(0)
+		d.checkSpace(0)
 		if d.Filling() != step.filling {
 			t.Errorf("%d of 100 GiB free: filling %v", step.freeGiB, d.Filling())
 		}

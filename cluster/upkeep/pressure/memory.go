@@ -17,7 +17,7 @@ import (
 // submits are refused, while completions make room. Without a limit (GOMEMLIMIT, or
 // that of the control group) it never acts.
 type Memory struct {
-	refuse  func(bool) // new submits
+	setLow  func(bool) // new submits
 	log     *slog.Logger
 	Measure func() Usage
 	collect func() // so that what was freed is seen
@@ -34,32 +34,32 @@ const (
 	// The percentages of the limit that live objects may fill: up to the first one
 	// submits are accepted, and again once they fill less than the second. The rest is
 	// for garbage, stacks and messages under way.
-	memoryWatermark = 75
-	memoryCalm      = 65
+	memoryWatermarkPercent = 75
+	memoryResumePercent    = 65
 	// The same for the warning, which leaves an operator a third of the way to the watermark.
-	memoryWarning     = 50
-	memoryWarningCalm = 45
+	memoryWarningPercent      = 50
+	memoryWarningClearPercent = 45
 
-	memoryEvery = time.Second
-	// collectEvery is the pause between collections while memory is low.
-	collectEvery = 5 * time.Second
+	memoryCheckInterval = time.Second
+	// forcedGCInterval is the pause between collections while memory is low.
+	forcedGCInterval = 5 * time.Second
 )
 
 // NewMemory returns a Memory that calls refuse when it crosses the watermark.
-func NewMemory(refuse func(bool), log *slog.Logger) *Memory {
-	return &Memory{refuse: refuse, log: log, Measure: measureMemory, collect: runtime.GC}
+func NewMemory(setLow func(bool), log *slog.Logger) *Memory {
+	return &Memory{setLow: setLow, log: log, Measure: measureMemory, collect: runtime.GC}
 }
 
 // Run watches until ctx ends.
 func (w *Memory) Run(ctx context.Context) {
-	collected := time.Now()
+	lastGC := time.Now()
 	for {
-		if w.low.Load() && time.Since(collected) >= collectEvery {
+		if w.low.Load() && time.Since(lastGC) >= forcedGCInterval {
 			w.collect()
-			collected = time.Now()
+			lastGC = time.Now()
 		}
-		w.look()
-		if !await.Sleep(ctx, aligned.Next(memoryEvery)) {
+		w.check()
+		if !await.Sleep(ctx, aligned.Next(memoryCheckInterval)) {
 			return
 		}
 	}
@@ -72,31 +72,31 @@ func (w *Memory) Low() bool { return w.low.Load() }
 func (w *Memory) Filling() bool { return w.filling.Load() && !w.Low() }
 
 // LowNow measures whether memory is above the watermark.
-func (w *Memory) LowNow() bool { return w.Measure().fills(memoryWatermark) }
+func (w *Memory) LowNow() bool { return w.Measure().exceeds(memoryWatermarkPercent) }
 
-// look measures once.
-func (w *Memory) look() {
+// check measures once.
+func (w *Memory) check() {
 	m := w.Measure()
 	switch {
-	case m.fills(memoryWarning):
+	case m.exceeds(memoryWarningPercent):
 		w.filling.Store(true)
-	case !m.fills(memoryWarningCalm):
+	case !m.exceeds(memoryWarningClearPercent):
 		w.filling.Store(false)
 	}
 	switch {
-	case m.fills(memoryWatermark) && !w.low.Load():
+	case m.exceeds(memoryWatermarkPercent) && !w.low.Load():
 		w.log.Warn("memory is low, refusing submits", slog.Uint64("live", m.Live), slog.Uint64("limit", m.Limit))
-		w.refuse(true) // before the alarm says so
+		w.setLow(true) // before the alarm says so
 		w.low.Store(true)
-	case !m.fills(memoryCalm) && w.low.Load():
+	case !m.exceeds(memoryResumePercent) && w.low.Load():
 		w.log.Info("memory has room again", slog.Uint64("live", m.Live))
-		w.refuse(false)
+		w.setLow(false)
 		w.low.Store(false)
 	}
 }
 
-// fills reports whether live objects fill more than that percentage of the limit.
-func (m Usage) fills(percent uint64) bool { return m.Live > m.Limit/100*percent }
+// exceeds reports whether live objects fill more than that percentage of the limit.
+func (m Usage) exceeds(percent uint64) bool { return m.Live > m.Limit/100*percent }
 
 func measureMemory() Usage {
 	s := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/gomemlimit:bytes"}}

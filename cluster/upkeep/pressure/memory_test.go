@@ -16,7 +16,7 @@ func TestMemoryWatermark(t *testing.T) {
 		low  bool
 	}{{700, false}, {750, false}, {760, true}, {700, true}, {651, true}, {650, false}, {760, true}, {0, false}} {
 		m = Usage{Live: step.live, Limit: 1000}
-		w.look()
+		w.check()
 		if w.low.Load() != step.low || refuses != step.low {
 			t.Errorf("step %d, %d of 1000 alive: low %v, submits refused %v", i, step.live, w.low.Load(), refuses)
 		}
@@ -31,7 +31,7 @@ func TestMemoryWarning(t *testing.T) {
 		filling bool
 	}{{500, false}, {510, true}, {750, true}, {760, false}, {650, true}, {460, true}, {450, false}, {490, false}} {
 		w.Measure = func() Usage { return Usage{Live: step.live, Limit: 1000} }
-		w.look()
+		w.check()
 		if w.Filling() != step.filling {
 			t.Errorf("step %d, %d of 1000 alive: filling %v", i, step.live, w.Filling())
 		}
@@ -40,7 +40,7 @@ func TestMemoryWarning(t *testing.T) {
 
 // TestMeasuredMemory: this process has live objects, and no limit unless one is set.
 func TestMeasuredMemory(t *testing.T) {
-	if m := measureMemory(); m.Limit == 0 || m.fills(100) {
+	if m := measureMemory(); m.Limit == 0 || m.exceeds(100) {
 		t.Errorf("%+v", m)
 	}
 }

@@ -20,16 +20,16 @@ import (
 // left, takes a snapshot that replaces the older ones and the log, and sweeps the spool files.
 
 const (
-	// leastTailBytes caps the entries that a compaction keeps for followers even if no tail is wanted. With large
+	// minTailLimitBytes caps the entries that a compaction keeps for followers even if no tail is wanted. With large
 	// entries, MinTrailingEntries of them would be most of the directory.
-	leastTailBytes = 4 << 20
-	// cleanupsWithin is how long the cleanups of a collection are given to close their files.
-	cleanupsWithin = 200 * time.Millisecond
-	// repackAtOnce is how many blocks are repacked under the table's lock.
-	repackAtOnce = 8
-	// erasingPasses is how often a compaction that must erase tries. One pass may lack the room for all blocks, or
+	minTailLimitBytes = 4 << 20
+	// cleanupDelay is how long the cleanups of a collection are given to close their files.
+	cleanupDelay = 200 * time.Millisecond
+	// repackBatchSize is how many blocks are repacked under the table's lock.
+	repackBatchSize = 8
+	// maxErasePasses is how often a compaction that must erase tries. One pass may lack the room for all blocks, or
 	// find files that the next has to rewrite.
-	erasingPasses = 4
+	maxErasePasses = 4
 )
 
 // Compact frees the disk space that this master no longer needs, the tail of the log included, and erases
@@ -40,10 +40,10 @@ func (c *Compactor) Compact(ctx context.Context) (before, after int64, err error
 	if c.Snapshots() == nil || c.Applier.Index() == 0 {
 		return 0, 0, c.Replica.NotLeader()
 	}
-	soon, cancel := context.WithTimeout(ctx, peers.ConfirmTimeout)
+	catchUpCtx, cancel := context.WithTimeout(ctx, peers.ConfirmTimeout)
 	defer cancel()
-	_ = c.CatchUp(soon) // with the caller's last deletion; a master without a leader compacts too
-	_, erase := c.deletions(ctx)
+	_ = c.CatchUp(catchUpCtx) // with the caller's last deletion; a master without a leader compacts too
+	_, erase := c.countDeletions(ctx)
 	return c.compact(ctx, 0, 0, erase)
 }
 
@@ -52,27 +52,27 @@ func (c *Compactor) Compact(ctx context.Context) (before, after int64, err error
 func (c *Compactor) compact(ctx context.Context, tail int64, through uint64, erase bool) (before, after int64, err error) {
 	s := c.Snapshots()
 	for !c.compacting.CompareAndSwap(false, true) { // two would count on the same room
-		if !await.Sleep(ctx, cleanupsWithin) {
+		if !await.Sleep(ctx, cleanupDelay) {
 			return 0, 0, ctx.Err()
 		}
 	}
 	defer c.compacting.Store(false)
 	before = c.Dir.Usage()
-	for range erasingPasses {
-		stale := c.repack(ctx)
-		collect(ctx) // so that the snapshot knows which files are nearly empty, and moves the rest out of them
-		entries := min(s.Trailing(tail), c.Store.TailEntries(max(tail, leastTailBytes)), c.Replica.Raft().LastIndex()-through)
+	for range maxErasePasses {
+		repackErr := c.repack(ctx)
+		collectGarbage(ctx) // so that the snapshot knows which files are nearly empty, and moves the rest out of them
+		entries := min(s.Trailing(tail), c.Store.TailEntries(max(tail, minTailLimitBytes)), c.Replica.Raft().LastIndex()-through)
 		order := &snapshots.SweepRequest{Evacuate: erase}
 		if err = s.TakeAndSweep(ctx, max(entries, 1), order); err != nil || !erase {
 			break
 		}
-		if err = cmp.Or(stale, order.Left); err == nil {
+		if err = cmp.Or(repackErr, order.Left); err == nil {
 			break
 		}
 		err = fmt.Errorf("erase deleted tasks: %w", err)
 	}
 	c.Store.ReleaseSpareSpace(true)
-	collect(ctx)
+	collectGarbage(ctx)
 	if err != nil {
 		return 0, 0, fmt.Errorf("compact the data directory: %w", err)
 	}
@@ -85,21 +85,21 @@ func (c *Compactor) compact(ctx context.Context, tail int64, through uint64, era
 // half of the room, and does not make the disk low. It leaves the table's lock free for two thirds of the time.
 func (c *Compactor) repack(ctx context.Context) (err error) {
 	space := c.Disk.Now()
-	room := space.AboveReserve()
+	available := space.AboveReserve()
 	if !space.IsLow() {
-		room = space.AboveWatermark()
+		available = space.AboveWatermark()
 	}
-	limit := c.Spills.Offered() + room/2
+	limit := c.Spills.Offered() + available/2
 	var stale []fsm.StaleBlock
 	c.State.View(func(m *fsm.Machine) { stale = m.StaleBlocks() })
-	for some := range slices.Chunk(stale, repackAtOnce) {
+	for batch := range slices.Chunk(stale, repackBatchSize) {
 		if c.Spills.Offered() >= limit {
 			return errors.New("the disk has no room to rewrite the tasks beside them")
 		}
 		var start time.Time
 		c.State.UpdateOrStayLocked(func(m *fsm.Machine) {
 			start = time.Now()
-			err = cmp.Or(m.Repack(some), err)
+			err = cmp.Or(m.Repack(batch), err)
 		})
 		if !await.Sleep(ctx, 2*time.Since(start)) {
 			return ctx.Err()
@@ -108,8 +108,8 @@ func (c *Compactor) repack(ctx context.Context) (err error) {
 	return err
 }
 
-// collect frees the files that nothing refers to any more.
-func collect(ctx context.Context) {
+// collectGarbage frees the files that nothing refers to any more.
+func collectGarbage(ctx context.Context) {
 	runtime.GC()
-	await.Sleep(ctx, cleanupsWithin)
+	await.Sleep(ctx, cleanupDelay)
 }

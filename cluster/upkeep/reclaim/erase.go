@@ -18,13 +18,13 @@ import (
 // hour. One round serves all deletions before it: it cuts the log, and compacts the directory up to that cut.
 
 const (
-	// eraseLook is the least time between two looks for deletions. Up to as much is added at random, so that the
+	// eraseCheckInterval is the least time between two looks for deletions. Up to as much is added at random, so that the
 	// masters do not all compact at once.
-	eraseLook = 30 * time.Second
+	eraseCheckInterval = 30 * time.Second
 	// eraseDelay gives followers and backups the time to get past the cut.
 	eraseDelay = 3 * time.Minute
-	// erasePause follows a round, and bounds its cost while deletions keep coming.
-	erasePause = 30 * time.Minute
+	// eraseCooldown follows a round, and bounds its cost while deletions keep coming.
+	eraseCooldown = 30 * time.Minute
 )
 
 // Erasure is a round that has begun.
@@ -33,27 +33,27 @@ type Erasure struct {
 	cut       logstore.ScrubPosition
 }
 
-// eraseDeleted runs rounds until ctx ends.
-func (c *Compactor) eraseDeleted(ctx context.Context) {
+// eraseLoop runs rounds until ctx ends.
+func (c *Compactor) eraseLoop(ctx context.Context) {
 	failed := func(err error) bool {
 		if err != nil && ctx.Err() == nil {
 			c.Log.Warn("deleted tasks not yet erased from disk", slog.Any("err", err))
 		}
 		return err != nil
 	}
-	for await.Sleep(ctx, eraseLook+rand.N(eraseLook)) {
+	for await.Sleep(ctx, eraseCheckInterval+rand.N(eraseCheckInterval)) {
 		e, err := c.BeginErasure(ctx)
 		if failed(err) || e == nil {
 			continue
 		}
 		for await.Sleep(ctx, eraseDelay) && failed(c.FinishErasure(ctx, e)) {
 		}
-		await.Sleep(ctx, erasePause)
+		await.Sleep(ctx, eraseCooldown)
 	}
 }
 
-// deletions returns how many deletions the table has counted, and whether files may still have the data of some.
-func (c *Compactor) deletions(ctx context.Context) (count uint64, pending bool) {
+// countDeletions returns how many deletions the table has counted, and whether files may still have the data of some.
+func (c *Compactor) countDeletions(ctx context.Context) (count uint64, pending bool) {
 	count = c.State.Archive().Erased
 	erased, err := await.Value(ctx, c.Store.Erased)
 	return count, err != nil || erased != count
@@ -61,12 +61,12 @@ func (c *Compactor) deletions(ctx context.Context) (count uint64, pending bool) 
 
 // BeginErasure returns nil if there is nothing to erase yet.
 func (c *Compactor) BeginErasure(ctx context.Context) (*Erasure, error) {
-	count, pending := c.deletions(ctx)
-	var early bool
+	count, pending := c.countDeletions(ctx)
+	var queueDeletionRunning bool
 	c.State.View(func(m *fsm.Machine) {
-		early = pending && m.IsDeletingQueue() // it counts as one deletion, at its beginning
+		queueDeletionRunning = pending && m.IsDeletingQueue() // it counts as one deletion, at its beginning
 	})
-	if !pending || early {
+	if !pending || queueDeletionRunning {
 		return nil, nil
 	}
 	if c.Disk.Now().AboveReserve() < wal.DefaultSegmentBytes {
@@ -82,14 +82,14 @@ func (c *Compactor) BeginErasure(ctx context.Context) (*Erasure, error) {
 
 // FinishErasure compacts the data directory past the cut of a round. After an error it can be called again.
 func (c *Compactor) FinishErasure(ctx context.Context, e *Erasure) error {
-	left := func() (uint64, error) { // 0: the log is past the cut
+	lastIndexBeforeCut := func() (uint64, error) { // 0: the log is past the cut
 		through, gone, err := c.Store.CompactionTarget(e.cut)
 		if through == 0 && !gone { // an installed snapshot has emptied the log, but its files are still there
 			through = c.Applier.Index()
 		}
 		return through, err
 	}
-	through, err := await.Value(ctx, left)
+	through, err := await.Value(ctx, lastIndexBeforeCut)
 	if err == nil {
 		err = c.ApplyBeyond(ctx, through)
 	}
@@ -99,7 +99,7 @@ func (c *Compactor) FinishErasure(ctx context.Context, e *Erasure) error {
 	if _, _, err := c.compact(ctx, c.TailBytes, through, true); err != nil {
 		return err
 	}
-	if through, err = await.Value(ctx, left); err != nil || through > 0 {
+	if through, err = await.Value(ctx, lastIndexBeforeCut); err != nil || through > 0 {
 		return errors.Join(err, errors.New("a follower or the backup store still needs the log"))
 	}
 	if err := await.Call(ctx, func() error { return c.Store.SetErased(e.deletions) }); err != nil {

@@ -2,7 +2,7 @@ package reclaim
 
 import "testing"
 
-func TestShrinkage(t *testing.T) {
+func TestShouldCompactAfterShrinking(t *testing.T) {
 	for name, test := range map[string]struct {
 		sizes []int64 // MiB, at each look
 		low   bool
@@ -15,9 +15,9 @@ func TestShrinkage(t *testing.T) {
 		"all of a small table":           {[]int64{50, 0, 0}, false, false},
 		"a low disk, and nothing to get": {[]int64{1000, 1000}, true, false},
 	} {
-		s, got := shrinkage{}, false
+		s, got := sizeTracker{}, false
 		for _, size := range test.sizes {
-			got = s.due(size<<20, test.low)
+			got = s.shouldCompact(size<<20, test.low)
 		}
 		if got != test.want {
 			t.Errorf("%s: got %t", name, got)

@@ -27,16 +27,16 @@ import (
 // begins. It holds whatever the lost masters had acknowledged together with this one,
 // perhaps more, and not what they had acknowledged without it.
 
-// recoveredInto begins the reason why no master may start from a retired directory.
-const recoveredInto = "its table was recovered into "
+// retiredReasonPrefix begins the reason why no master may start from a retired directory.
+const retiredReasonPrefix = "its table was recovered into "
 
 // Recovery is the table of a data directory whose master does not run. It keeps the
 // directory's lock until Close.
 type Recovery struct {
-	Info  backup.Info
-	Dir   string
-	dir   *datadir.Dir
-	table *fsm.Machine
+	Info    backup.Info
+	Dir     string
+	dir     *datadir.Dir
+	machine *fsm.Machine
 	// The backlog stays on disk: in the directory's files, which are only read, or in temporary ones.
 	scratch *spill.Scratch
 }
@@ -47,44 +47,44 @@ type Recovery struct {
 func OpenRecovery(ctx context.Context, path, version string, log *slog.Logger) (*Recovery, error) {
 	// The table of a retired directory lives on; of others that no master may start from it
 	// may be all that is left.
-	retired := strings.HasPrefix(datadir.CondemnedReason(path), recoveredInto)
+	retired := strings.HasPrefix(datadir.CondemnedReason(path), retiredReasonPrefix)
 	dir, err := datadir.Open(path, datadir.Options{AllowCondemned: !retired})
 	if err != nil {
 		return nil, fault.FromDataDirError(err)
 	}
-	s := &Recovery{Dir: path, dir: dir, scratch: spill.NewTemp()}
-	if err := s.read(ctx, log); err != nil {
-		return nil, errors.Join(fault.FromDataDirError(err), s.Close())
+	r := &Recovery{Dir: path, dir: dir, scratch: spill.NewTemp()}
+	if err := r.load(ctx, log); err != nil {
+		return nil, errors.Join(fault.FromDataDirError(err), r.Close())
 	}
 	own := dir.Identity()
-	s.Info = backup.Info{
+	r.Info = backup.Info{
 		ClusterID: own.ClusterID, Master: own.Name, Version: version,
-		Level: uint32(s.table.FeatureLevel()), TakenAt: time.Now().UTC(),
+		Level: uint32(r.machine.FeatureLevel()), TakenAt: time.Now().UTC(),
 	}
-	s.Info.Index, s.Info.Term, _ = s.table.Position()
-	return s, nil
+	r.Info.Index, r.Info.Term, _ = r.machine.Position()
+	return r, nil
 }
 
-func (s *Recovery) read(ctx context.Context, log *slog.Logger) error {
-	own := s.dir.Identity()
+func (r *Recovery) load(ctx context.Context, log *slog.Logger) error {
+	own := r.dir.Identity()
 	if !own.Formed() {
-		return &fault.Error{Kind: fault.Identity, Err: fmt.Errorf("%s: master %s belongs to no cluster yet: there is nothing to recover", s.Dir, own.Name)}
+		return &fault.Error{Kind: fault.Identity, Err: fmt.Errorf("%s: master %s belongs to no cluster yet: there is nothing to recover", r.Dir, own.Name)}
 	}
-	store, err := logstore.Open(logstore.Config{Path: s.dir.LogPath(), Owner: own.Owner(), Logger: log})
+	store, err := logstore.Open(logstore.Config{Path: r.dir.LogPath(), Owner: own.Owner(), Logger: log})
 	if err != nil {
 		return err
 	}
-	s.table, err = snapshots.LoadNewestState(s.dir.SnapshotPath(), store, own.Joined, s.spill, log)
+	r.machine, err = snapshots.LoadNewestState(r.dir.SnapshotPath(), store, own.Joined, r.spillConfig, log)
 	if err == nil {
-		err = s.replay(ctx, store)
+		err = r.replay(ctx, store)
 	}
 	return errors.Join(err, store.Close())
 }
 
-func (s *Recovery) spill() *fsm.Spill { return &fsm.Spill{Keep: s.scratch.Keep} }
+func (r *Recovery) spillConfig() *fsm.Spill { return &fsm.Spill{Keep: r.scratch.Keep} }
 
 // replay applies the entries behind the table's.
-func (s *Recovery) replay(ctx context.Context, store *logstore.Store) (err error) {
+func (r *Recovery) replay(ctx context.Context, store *logstore.Store) (err error) {
 	defer func() {
 		switch p := recover().(type) {
 		case nil:
@@ -98,10 +98,10 @@ func (s *Recovery) replay(ctx context.Context, store *logstore.Store) (err error
 	if err != nil {
 		return err
 	}
-	at, _, _ := s.table.Position()
+	applied, _, _ := r.machine.Position()
 	var decoder fsm.Decoder
 	stage := apply.RestoreStage{GetLog: store.GetLog}
-	for i := at + 1; i <= last; i++ {
+	for i := applied + 1; i <= last; i++ {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
@@ -109,7 +109,7 @@ func (s *Recovery) replay(ctx context.Context, store *logstore.Store) (err error
 		if err := store.GetLog(i, &l); err != nil {
 			return err
 		}
-		if err := s.apply(ctx, &l, &decoder, &stage); err != nil {
+		if err := r.apply(ctx, &l, &decoder, &stage); err != nil {
 			return fault.FromDecodeError(fmt.Errorf("apply entry %d: %w", i, err))
 		}
 	}
@@ -117,36 +117,36 @@ func (s *Recovery) replay(ctx context.Context, store *logstore.Store) (err error
 }
 
 // apply applies one entry as a master does.
-func (s *Recovery) apply(ctx context.Context, l *raft.Log, decoder *fsm.Decoder, stage *apply.RestoreStage) error {
+func (r *Recovery) apply(ctx context.Context, l *raft.Log, decoder *fsm.Decoder, stage *apply.RestoreStage) error {
 	if l.Type == raft.LogCommand && !apply.IsRestoreEntry(l.Data) {
 		defer decoder.Reset()
 		e, err := decoder.Entry(l.Data)
 		if err == nil {
-			s.table.Apply(l.Index, l.Term, e)
-			stage.ObserveEntry(l.Term, s.table)
+			r.machine.Apply(l.Index, l.Term, e)
+			stage.ObserveEntry(l.Term, r.machine)
 		}
 		return err
 	}
-	s.table.SetApplied(l.Index, l.Term)
+	r.machine.SetApplied(l.Index, l.Term)
 	if l.Type != raft.LogCommand {
 		return nil
 	}
-	restored, err := stage.Apply(ctx, l, s.table, s.spill)
+	restored, err := stage.Apply(ctx, l, r.machine, r.spillConfig)
 	if restored != nil {
-		s.table = restored
+		r.machine = restored
 	}
 	return err
 }
 
 // Machine returns the recovered state, which is valid until Close.
-func (s *Recovery) Machine() *fsm.Machine { return s.table }
+func (r *Recovery) Machine() *fsm.Machine { return r.machine }
 
 // Counts returns how many tasks, sessions and queues the table has.
-func (s *Recovery) Counts() (tasks, sessions, queues int) { return s.table.Counts() }
+func (r *Recovery) Counts() (tasks, sessions, queues int) { return r.machine.Counts() }
 
 // Write writes the backup.
-func (s *Recovery) Write(ctx context.Context, w io.Writer) error {
-	if err := backup.Write(await.Writer{Ctx: ctx, To: w}, s.Info, s.table.Snapshot()); err != nil {
+func (r *Recovery) Write(ctx context.Context, w io.Writer) error {
+	if err := backup.Write(await.Writer{Ctx: ctx, To: w}, r.Info, r.machine.Snapshot()); err != nil {
 		return fmt.Errorf("write the backup: %w", err)
 	}
 	return nil
@@ -154,12 +154,12 @@ func (s *Recovery) Write(ctx context.Context, w io.Writer) error {
 
 // Retire makes the directory one that no master starts from: a member of the old
 // cluster beside the new one would hand the same tasks out.
-func (s *Recovery) Retire(file string) error {
-	return fault.FromDataDirError(s.dir.Condemn(fmt.Sprintf(recoveredInto+"%s and lives on in another cluster: give this master another --data-dir", file)))
+func (r *Recovery) Retire(file string) error {
+	return fault.FromDataDirError(r.dir.Condemn(fmt.Sprintf(retiredReasonPrefix+"%s and lives on in another cluster: give this master another --data-dir", file)))
 }
 
 // Close removes the temporary files and gives the directory's lock back.
-func (s *Recovery) Close() error {
-	s.scratch.Close()
-	return s.dir.Close()
+func (r *Recovery) Close() error {
+	r.scratch.Close()
+	return r.dir.Close()
 }

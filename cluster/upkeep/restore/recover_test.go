@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/upkeep/upkeeptest"
 )
 
-func wantRefused(t *testing.T, dir string, kind fault.Kind, want string) {
+func wantRecoveryError(t *testing.T, dir string, kind fault.Kind, want string) {
 	t.Helper()
 	s, err := OpenRecovery(t.Context(), dir, "test", slog.New(slog.DiscardHandler))
 	if err == nil {
@@ -25,19 +25,19 @@ func wantRefused(t *testing.T, dir string, kind fault.Kind, want string) {
 	}
 }
 
-// TestRecoveryRefuses what is no cluster's data, or not whole.
-func TestRecoveryRefuses(t *testing.T) {
+// TestRecoveryRejectsEmptyOrDamagedDirectory what is no cluster's data, or not whole.
+func TestRecoveryRejectsEmptyOrDamagedDirectory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		wantRefused(t, t.TempDir(), fault.Disk, "no data")
+		wantRecoveryError(t, t.TempDir(), fault.Disk, "no data")
 		m := startMaster(t)
 		m.Submit("a")
 		m.Stop()
 		must(t, os.Truncate(m.Dir.LogPath(), 100))
-		wantRefused(t, m.Dir.Path(), fault.Disk, "raft.db")
+		wantRecoveryError(t, m.Dir.Path(), fault.Disk, "raft.db")
 	})
 }
 
-func TestRecoveryReplaysARestoreBehindTheSnapshot(t *testing.T) {
+func TestRecoveryReplaysRestoreAfterSnapshot(t *testing.T) {
 	withBackup(t, func(t *testing.T, m *upkeeptest.Master, s *Service, file []byte) {
 		must(t, m.Snapshots.TakeWithTail(t.Context(), 1))
 		_, err := s.RestoreWith(t.Context(), bytes.NewReader(file), Options{})
@@ -62,6 +62,6 @@ func TestCondemnedDirectoryIsRecoveredOnce(t *testing.T) {
 		must(t, err)
 		must(t, recovery.Retire("rest.backup"))
 		must(t, recovery.Close())
-		wantRefused(t, m.Dir.Path(), fault.Disk, "recovered into rest.backup")
+		wantRecoveryError(t, m.Dir.Path(), fault.Disk, "recovered into rest.backup")
 	})
 }

@@ -90,12 +90,12 @@ func (s *Service) RestoreWith(ctx context.Context, r io.Reader, o Options) (Rest
 	if o.ID == (apply.RestoreID{}) {
 		rand.Read(o.ID[:])
 	}
-	done, err := s.restore(ctx, r, o)
+	restored, err := s.restore(ctx, r, o)
 	if err != nil {
-		return done, fmt.Errorf("restore a backup: %w", err)
+		return restored, fmt.Errorf("restore a backup: %w", err)
 	}
-	done.RetentionPaused = o.Paused && s.State.FeatureLevel() >= feature.PausedRetention
-	return done, nil
+	restored.RetentionPaused = o.Paused && s.State.FeatureLevel() >= feature.PausedRetention
+	return restored, nil
 }
 
 func (s *Service) restore(ctx context.Context, r io.Reader, o Options) (Restored, error) {
@@ -119,23 +119,23 @@ func (s *Service) restore(ctx context.Context, r io.Reader, o Options) (Restored
 		return Restored{}, err
 	}
 	defer file.Close()
-	about, size, err := s.checkBackup(ctx, file)
+	restored, size, err := s.checkBackup(ctx, file)
 	if err != nil || retry {
-		return about, err
+		return restored, err
 	}
-	if level := max(feature.LoggedRestore, about.Level); s.State.FeatureLevel() < level {
+	if level := max(feature.LoggedRestore, restored.Level); s.State.FeatureLevel() < level {
 		if err := s.Finalize(ctx, level, false); err != nil {
-			return about, err
+			return restored, err
 		}
 	}
 	if err := s.AppendBackup(ctx, o.ID, io.NewSectionReader(file, 0, size)); err != nil {
-		return about, err
+		return restored, err
 	}
 	if err := s.commitRestore(ctx, o, size); err != nil {
-		return about, err
+		return restored, err
 	}
-	s.Log.Warn("table restored from a backup", slog.String("of", about.ClusterID), slog.Uint64("index", about.Index))
-	return about, nil
+	s.Log.Warn("table restored from a backup", slog.String("of", restored.ClusterID), slog.Uint64("index", restored.Index))
+	return restored, nil
 }
 
 // AwaitsRestore reports whether this master takes no work now: its table is unused, and it was started
@@ -163,37 +163,37 @@ func (s *Service) spool(ctx context.Context, r io.Reader) (*datadir.Spool, error
 
 // checkBackup builds the backup's table once and discards it. A backup that cannot be read must not
 // reach the log, where it would stop every master.
-func (s *Service) checkBackup(ctx context.Context, file backup.File) (about Restored, size int64, err error) {
+func (s *Service) checkBackup(ctx context.Context, file backup.File) (restored Restored, size int64, err error) {
 	a, err := backup.Open(file)
 	if err != nil {
-		return about, 0, err
+		return restored, 0, err
 	}
 	scratch := spill.NewScratch(s.Dir.Spool)
 	defer scratch.Close()
-	table, err := a.LoadState(ctx, &fsm.Spill{Above: s.PayloadMemory, Keep: scratch.Keep})
+	machine, err := a.LoadState(ctx, &fsm.Spill{Above: s.PayloadMemory, Keep: scratch.Keep})
 	if err != nil {
-		return about, 0, err
+		return restored, 0, err
 	}
-	about.Info = a.Info
-	about.Level = uint32(table.FeatureLevel())
-	level := max(feature.LoggedRestore, about.Level, s.State.FeatureLevel())
-	if err := membership.CheckDeadLettersKept(table, level); err != nil {
-		return about, 0, err
+	restored.Info = a.Info
+	restored.Level = uint32(machine.FeatureLevel())
+	level := max(feature.LoggedRestore, restored.Level, s.State.FeatureLevel())
+	if err := membership.CheckDeadLettersKept(machine, level); err != nil {
+		return restored, 0, err
 	}
-	for _, lost := range table.DeadLossAt(uint16(level), s.Now()) {
-		about.ExpiredDead += lost
+	for _, lost := range machine.DeadLossAt(uint16(level), s.Now()) {
+		restored.ExpiredDead += lost
 	}
-	for q := range table.QueuesAfter("") {
+	for q := range machine.QueuesAfter("") {
 		if q.Paused {
-			about.PausedQueues = append(about.PausedQueues, q.Name)
+			restored.PausedQueues = append(restored.PausedQueues, q.Name)
 		}
 	}
-	for schedule := range table.SchedulesAfter("") {
+	for schedule := range machine.SchedulesAfter("") {
 		if schedule.Paused {
-			about.PausedSchedules = append(about.PausedSchedules, schedule.Name)
+			restored.PausedSchedules = append(restored.PausedSchedules, schedule.Name)
 		}
 	}
-	return about, a.Size, nil
+	return restored, a.Size, nil
 }
 
 // AppendBackup appends the backup to the log in parts, which change no table. Whatever becomes of
@@ -202,17 +202,17 @@ func (s *Service) AppendBackup(ctx context.Context, id apply.RestoreID, file *io
 	var inFlight []leader.Future
 	var err error
 	part := make([]byte, apply.RestorePartBytes)
-	for at := int64(0); err == nil && (at < file.Size() || len(inFlight) > 0); {
-		if at == file.Size() || len(inFlight) == restorePartsInFlight {
+	for offset := int64(0); err == nil && (offset < file.Size() || len(inFlight) > 0); {
+		if offset == file.Size() || len(inFlight) == restorePartsInFlight {
 			_, err = inFlight[0].Wait()
 			inFlight = inFlight[1:]
 			continue
 		}
-		data := part[:min(apply.RestorePartBytes, file.Size()-at)]
+		data := part[:min(apply.RestorePartBytes, file.Size()-offset)]
 		if _, err = io.ReadFull(file, data); err == nil {
-			inFlight = append(inFlight, s.Replica.Append(apply.RestoreEntry{ID: id, Offset: at, Data: data}.Encode()))
-			at += int64(len(data))
-			err = errors.Join(ctx.Err(), s.diskForRestore())
+			inFlight = append(inFlight, s.Replica.Append(apply.RestoreEntry{ID: id, Offset: offset, Data: data}.Encode()))
+			offset += int64(len(data))
+			err = errors.Join(ctx.Err(), s.checkDiskSpace())
 		}
 	}
 	if err == nil {
@@ -225,8 +225,8 @@ func (s *Service) AppendBackup(ctx context.Context, id apply.RestoreID, file *io
 	return err
 }
 
-// diskForRestore fails while the disk is too full for more of a backup.
-func (s *Service) diskForRestore() error {
+// checkDiskSpace fails while the disk is too full for more of a backup.
+func (s *Service) checkDiskSpace() error {
 	if s.Disk.Low() {
 		return leader.ErrDiskLow
 	}

@@ -44,7 +44,7 @@ func withBackup(t *testing.T, test func(t *testing.T, m *upkeeptest.Master, s *S
 	})
 }
 
-func TestRestoreIsRepeatedOnlyWithItsID(t *testing.T) {
+func TestRestoreRetryNeedsSameID(t *testing.T) {
 	withBackup(t, func(t *testing.T, m *upkeeptest.Master, s *Service, file []byte) {
 		options := Options{ID: apply.RestoreID{7}}
 		_, err := s.RestoreWith(t.Context(), bytes.NewReader(file), options)
@@ -111,7 +111,7 @@ func TestRestoreKeepsATaskThatPrecedesItsCommit(t *testing.T) {
 	})
 }
 
-func TestUploadHoldsOffWorkAndOtherRestores(t *testing.T) {
+func TestUploadBlocksWorkAndOtherRestores(t *testing.T) {
 	withBackup(t, func(t *testing.T, _ *upkeeptest.Master, s *Service, file []byte) {
 		r, w := io.Pipe()
 		go s.RestoreWith(t.Context(), r, Options{})

@@ -22,27 +22,27 @@ func (s *Service) Backup(ctx context.Context, minIndex uint64, w io.Writer) (bac
 	if _, err := s.Read(ctx, leader.ReadOptions{Level: level, MinIndex: minIndex}, func(*fsm.Machine) {}); err != nil {
 		return backup.Info{}, fmt.Errorf("back up the table: %w", err)
 	}
-	info, frozen, _ := s.freezeForBackup()
-	if err := backup.Write(await.Writer{Ctx: ctx, To: w}, info, frozen); err != nil {
+	info, snapshot, _ := s.snapshotForBackup()
+	if err := backup.Write(await.Writer{Ctx: ctx, To: w}, info, snapshot); err != nil {
 		s.NoteDamage(err)
 		return info, fmt.Errorf("back up the table: %w", err)
 	}
 	return info, nil
 }
 
-// freezeForBackup returns the table as it is now, and the time of its last entry.
-func (s *Service) freezeForBackup() (backup.Info, *fsm.Snapshot, int64) {
-	var frozen *fsm.Snapshot
+// snapshotForBackup returns the table as it is now, and the time of its last entry.
+func (s *Service) snapshotForBackup() (backup.Info, *fsm.Snapshot, int64) {
+	var snapshot *fsm.Snapshot
 	var level uint32
 	var stamp int64
 	s.State.UpdateOrStayLocked(func(m *fsm.Machine) {
-		frozen = m.Snapshot()
+		snapshot = m.Snapshot()
 		level = uint32(m.FeatureLevel())
 		_, _, stamp = m.Position()
 	})
 	info := backup.Info{
 		ClusterID: s.Dir.Identity().ClusterID, Master: s.Name, Version: s.Version, Level: level, TakenAt: time.Now().UTC(),
 	}
-	info.Index, info.Term = frozen.Position()
-	return info, frozen, stamp
+	info.Index, info.Term = snapshot.Position()
+	return info, snapshot, stamp
 }

@@ -26,15 +26,15 @@ import (
 )
 
 const (
-	// recentIntervals is for how many log intervals every master keeps its log, so that it can continue
+	// retainedLogIntervals is for how many log intervals every master keeps its log, so that it can continue
 	// the chain if it becomes the leader.
-	recentIntervals = 3
-	// noteDeletionsEvery is far less than bulk deletions need to fill the state's memory of them.
-	noteDeletionsEvery = 100 * time.Millisecond
-	// backupAlarmAfter is the age of the newest restorable state that raises cluster.AlarmBackupStale.
-	backupAlarmAfter = 15 * time.Minute
-	// shipperEndsWithin bounds the wait for a shipper, which can hang in a network file system.
-	shipperEndsWithin = 2 * time.Second
+	retainedLogIntervals = 3
+	// deletionPollInterval is far less than bulk deletions need to fill the state's memory of them.
+	deletionPollInterval = 100 * time.Millisecond
+	// staleBackupAge is the age of the newest restorable state that raises cluster.AlarmBackupStale.
+	staleBackupAge = 15 * time.Minute
+	// shipperStopTimeout bounds the wait for a shipper, which can hang in a network file system.
+	shipperStopTimeout = 2 * time.Second
 )
 
 // Config is what a Service needs. cluster.Config explains the settings in the first group.
@@ -62,11 +62,11 @@ type Config struct {
 type Service struct {
 	Config
 
-	shipper  atomic.Pointer[chain.Shipper]   // nil unless this master leads
-	uploader atomic.Pointer[mirror.Uploader] // the same, and nil if the history is left out
-	ledSince atomic.Pointer[time.Time]       // of a master without a store; nil unless it leads
-	recent   atomic.Uint64                   // the applied entry recentIntervals ago
-	counters chain.Counters
+	shipper     atomic.Pointer[chain.Shipper]   // nil unless this master leads
+	uploader    atomic.Pointer[mirror.Uploader] // the same, and nil if the history is left out
+	leaderSince atomic.Pointer[time.Time]       // of a master without a store; nil unless it leads
+	recentIndex atomic.Uint64                   // the applied entry retainedLogIntervals ago
+	counters    chain.Counters
 }
 
 // New returns a Service.
@@ -77,7 +77,7 @@ func (s *Service) Needs() uint64 {
 	if shipper := s.shipper.Load(); shipper != nil && shipper.Shipped() > 0 {
 		return shipper.Shipped()
 	}
-	return s.recent.Load()
+	return s.recentIndex.Load()
 }
 
 // Stats describes the continuous backups.
@@ -92,13 +92,13 @@ func (s *Service) Stats() Stats {
 	out := Stats{Bytes: s.counters.Bytes.Load(), Failures: s.counters.Failures.Load()}
 	if shipper := s.shipper.Load(); shipper != nil {
 		out.Age, out.FullAge = shipper.Ages()
-		out.Stale = out.Age > backupAlarmAfter || out.FullAge > 2*s.Backups.FullInterval+backupAlarmAfter
+		out.Stale = out.Age > staleBackupAge || out.FullAge > 2*s.Backups.FullInterval+staleBackupAge
 	}
-	if u := s.uploader.Load(); u != nil && u.Age() > backupAlarmAfter {
+	if u := s.uploader.Load(); u != nil && u.Age() > staleBackupAge {
 		out.Stale = true
 	}
-	backsUp := func(o raft.Server) bool { seen, _ := s.Peers.LastState(o.ID); return seen.BacksUp }
-	if since := s.ledSince.Load(); since != nil && slices.ContainsFunc(s.Peers.Others(), backsUp) {
+	backsUp := func(o raft.Server) bool { status, _ := s.Peers.LastState(o.ID); return status.BacksUp }
+	if since := s.leaderSince.Load(); since != nil && slices.ContainsFunc(s.Peers.Others(), backsUp) {
 		out.Age, out.FullAge, out.Stale = time.Since(*since), time.Since(*since), true
 	}
 	return out
@@ -109,16 +109,16 @@ func (s *Service) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	if s.Backups.Store != nil {
-		wg.Go(func() { s.trackRecent(ctx) })
+		wg.Go(func() { s.trackRecentIndex(ctx) })
 	}
 	for ctx.Err() == nil {
 		l, changed := s.Leader.Get()
-		stop := func() { s.ledSince.Store(nil) }
+		stop := func() { s.leaderSince.Store(nil) }
 		switch {
 		case l.Self && s.Backups.Store != nil:
 			stop = s.startShipper(ctx)
 		case l.Self:
-			s.ledSince.Store(new(time.Now()))
+			s.leaderSince.Store(new(time.Now()))
 		}
 		select {
 		case <-changed:
@@ -130,16 +130,16 @@ func (s *Service) Run(ctx context.Context) {
 
 // startShipper starts the backups of a term. Stopping them uploads the rest, because there may be no next leader.
 func (s *Service) startShipper(ctx context.Context) (stop func()) {
-	term, cancel := context.WithCancel(ctx)
-	shipper := chain.NewShipper(s.Backups, source{s}, s.Dir.Identity().ClusterID, &s.counters, s.Log)
+	termCtx, cancel := context.WithCancel(ctx)
+	shipper := chain.NewShipper(s.Backups, chainSource{s}, s.Dir.Identity().ClusterID, &s.counters, s.Log)
 	var uploader *mirror.Uploader
 	var wg sync.WaitGroup
-	wg.Go(func() { shipper.Run(term) })
+	wg.Go(func() { shipper.Run(termCtx) })
 	if s.Backups.History {
 		uploader = mirror.NewUploader(s.Backups, s.Dir.Identity().ClusterID, &s.counters, s.Log, s.History.Sources()...)
-		wg.Go(func() { s.keepUploading(term, uploader) })
-		wg.Go(func() { s.keepNotingDeletions(term, uploader) })
-		wg.Go(func() { s.keepSavingDeletions(term, uploader) })
+		wg.Go(func() { s.uploadHistoryLoop(termCtx, uploader) })
+		wg.Go(func() { s.trackDeletionsLoop(termCtx, uploader) })
+		wg.Go(func() { s.saveDeletionsLoop(termCtx, uploader) })
 	}
 	s.shipper.Store(shipper)
 	s.uploader.Store(uploader)
@@ -148,7 +148,7 @@ func (s *Service) startShipper(ctx context.Context) (stop func()) {
 		s.shipper.Store(nil)
 		s.uploader.Store(nil)
 		faulty := ctx.Err() != nil && s.Faulty()
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shipperEndsWithin)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shipperStopTimeout)
 		defer cancel()
 		err := await.Call(ctx, func() error {
 			index, unused := s.position()
@@ -168,8 +168,8 @@ func (s *Service) startShipper(ctx context.Context) (stop func()) {
 	}
 }
 
-// keepUploading leaves nothing in the store while the cluster is unused.
-func (s *Service) keepUploading(ctx context.Context, u *mirror.Uploader) {
+// uploadHistoryLoop leaves nothing in the store while the cluster is unused.
+func (s *Service) uploadHistoryLoop(ctx context.Context, u *mirror.Uploader) {
 	for ok := true; ok; ok = await.Sleep(ctx, s.Backups.LogInterval) {
 		if _, unused := s.position(); unused {
 			continue
@@ -181,16 +181,16 @@ func (s *Service) keepUploading(ctx context.Context, u *mirror.Uploader) {
 	}
 }
 
-// keepNotingDeletions keeps up with bulk deletions, whatever the store does.
-func (s *Service) keepNotingDeletions(ctx context.Context, u *mirror.Uploader) {
-	for await.Sleep(ctx, noteDeletionsEvery) {
+// trackDeletionsLoop keeps up with bulk deletions, whatever the store does.
+func (s *Service) trackDeletionsLoop(ctx context.Context, u *mirror.Uploader) {
+	for await.Sleep(ctx, deletionPollInterval) {
 		state := s.State.Archive()
 		u.RecordDeletions(mirror.State{Erased: state.Erased, Erasures: state.Erasures})
 	}
 }
 
-// keepSavingDeletions uploads them, also during a long pass.
-func (s *Service) keepSavingDeletions(ctx context.Context, u *mirror.Uploader) {
+// saveDeletionsLoop uploads them, also during a long pass.
+func (s *Service) saveDeletionsLoop(ctx context.Context, u *mirror.Uploader) {
 	for await.Sleep(ctx, time.Second) {
 		_ = u.SaveDeletions(ctx, s.historyState()) // the next pass tries the same, and reports a failure
 	}
@@ -205,11 +205,11 @@ func (s *Service) historyState() mirror.State {
 	return mirror.State{Now: time.Unix(0, s.Now()), Erased: state.Erased, Erasures: state.Erasures, Complete: s.History.Copy().Done}
 }
 
-func (s *Service) trackRecent(ctx context.Context) {
+func (s *Service) trackRecentIndex(ctx context.Context) {
 	var samples []uint64
 	for ok := true; ok; ok = await.Sleep(ctx, s.Backups.LogInterval) {
-		samples = append(samples[max(0, len(samples)-recentIntervals):], max(s.Applier.Index(), 1))
-		s.recent.Store(samples[0])
+		samples = append(samples[max(0, len(samples)-retainedLogIntervals):], max(s.Applier.Index(), 1))
+		s.recentIndex.Store(samples[0])
 	}
 }
 

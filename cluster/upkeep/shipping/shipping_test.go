@@ -20,18 +20,18 @@ const logInterval = time.Minute
 
 var must = upkeeptest.Must
 
-// fixture is a Service that does not run yet, on a master that leads.
-type fixture struct {
+// serviceFixture is a Service that does not run yet, on a master that leads.
+type serviceFixture struct {
 	*Service
 	master *upkeeptest.Master
 	bucket *upkeeptest.BackupStore
 }
 
-func newFixture(t *testing.T, m *upkeeptest.Master) fixture {
+func newServiceFixture(t *testing.T, m *upkeeptest.Master) serviceFixture {
 	m.Start()
 	m.Leader.Set(leader.Leader{Name: "n1", Self: true})
 	bucket := &upkeeptest.BackupStore{Dir: chain.Dir(t.TempDir())}
-	return fixture{master: m, bucket: bucket, Service: New(Config{
+	return serviceFixture{master: m, bucket: bucket, Service: New(Config{
 		Name: "n1", Log: m.Log,
 		Backups: chain.Config{Repository: chain.Repository{Store: bucket}, FullInterval: time.Hour, LogInterval: logInterval, Retention: time.Hour, History: true},
 		Dir:     m.Dir, Store: m.Store, Disk: m.Disk, Peers: m.Peers.Roster, Applier: m.Applier, State: m.State, Leader: m.Leader, History: m.History,
@@ -39,12 +39,12 @@ func newFixture(t *testing.T, m *upkeeptest.Master) fixture {
 	})}
 }
 
-func withService(t *testing.T, test func(*testing.T, fixture)) {
-	synctest.Test(t, func(t *testing.T) { test(t, newFixture(t, upkeeptest.NewMasters(t, 1)[0])) })
+func withService(t *testing.T, test func(*testing.T, serviceFixture)) {
+	synctest.Test(t, func(t *testing.T) { test(t, newServiceFixture(t, upkeeptest.NewMasters(t, 1)[0])) })
 }
 
 // wantStored checks how many tasks a restore from the store would have.
-func (f fixture) wantStored(t *testing.T, want int) {
+func (f serviceFixture) wantStored(t *testing.T, want int) {
 	t.Helper()
 	synctest.Wait()
 	scratch := spill.NewTemp()
@@ -63,7 +63,7 @@ func (f fixture) wantStored(t *testing.T, want int) {
 }
 
 func TestUnusedClusterStoresNothing(t *testing.T) {
-	withService(t, func(t *testing.T, f fixture) {
+	withService(t, func(t *testing.T, f serviceFixture) {
 		stop := f.master.Go(f.Run)
 		time.Sleep(2 * logInterval)
 		stop()
@@ -73,8 +73,8 @@ func TestUnusedClusterStoresNothing(t *testing.T) {
 	})
 }
 
-func TestDeposedLeaderShipsTheRestAndStops(t *testing.T) {
-	withService(t, func(t *testing.T, f fixture) {
+func TestDeposedLeaderFlushesAndStops(t *testing.T) {
+	withService(t, func(t *testing.T, f serviceFixture) {
 		f.master.Submit("first")
 		f.master.Go(f.Run)
 		f.wantStored(t, 1)
@@ -87,9 +87,9 @@ func TestDeposedLeaderShipsTheRestAndStops(t *testing.T) {
 	})
 }
 
-func TestShutdownShipsTheRestUnlessFaulty(t *testing.T) {
+func TestShutdownFlushesUnlessFaulty(t *testing.T) {
 	for faulty, want := range map[bool]int{false: 2, true: 1} {
-		withService(t, func(t *testing.T, f fixture) {
+		withService(t, func(t *testing.T, f serviceFixture) {
 			f.Faulty = func() bool { return faulty }
 			f.master.Submit("first")
 			stop := f.master.Go(f.Run)
@@ -102,14 +102,14 @@ func TestShutdownShipsTheRestUnlessFaulty(t *testing.T) {
 }
 
 func TestOutageKeepsTheLogAndRaisesTheAlarm(t *testing.T) {
-	withService(t, func(t *testing.T, f fixture) {
+	withService(t, func(t *testing.T, f serviceFixture) {
 		f.master.Submit("first")
 		f.master.Go(f.Run)
 		f.wantStored(t, 1)
 		shipped := f.Applier.Index()
 		f.bucket.Down.Store(true)
 		f.master.Submit("during the outage")
-		time.Sleep(backupAlarmAfter - logInterval)
+		time.Sleep(staleBackupAge - logInterval)
 		if s := f.Stats(); s.Stale || s.Failures == 0 {
 			t.Errorf("got %+v, want failures and no alarm yet", s)
 		}
@@ -127,13 +127,13 @@ func TestOutageKeepsTheLogAndRaisesTheAlarm(t *testing.T) {
 }
 
 func TestFollowerKeepsItsRecentLog(t *testing.T) {
-	withService(t, func(t *testing.T, f fixture) {
+	withService(t, func(t *testing.T, f serviceFixture) {
 		f.Leader.Set(leader.Leader{Name: "n2"})
 		f.master.Go(f.Run)
 		time.Sleep(logInterval / 2)
 		before := f.Applier.Index()
 		f.master.Submit("a")
-		time.Sleep(recentIntervals * logInterval)
+		time.Sleep(retainedLogIntervals * logInterval)
 		if got := f.Needs(); got != before {
 			t.Errorf("it needs entry %d, want %d", got, before)
 		}
@@ -148,7 +148,7 @@ func TestLeaderWithoutAStoreIsStaleIfAPeerHasOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		masters := upkeeptest.NewMasters(t, 2)
 		masters[1].Start()
-		f := newFixture(t, masters[0])
+		f := newServiceFixture(t, masters[0])
 		f.Backups = chain.Config{}
 		f.master.Go(f.Run)
 		synctest.Wait()
@@ -167,8 +167,8 @@ func TestLeaderWithoutAStoreIsStaleIfAPeerHasOne(t *testing.T) {
 	})
 }
 
-func TestFullDiskHoldsOffAFullBackup(t *testing.T) {
-	withService(t, func(t *testing.T, f fixture) {
+func TestFullDiskPreventsFullBackup(t *testing.T) {
+	withService(t, func(t *testing.T, f serviceFixture) {
 		f.master.Submit("a")
 		f.master.FillDisk()
 		f.master.Go(f.Run)
@@ -180,12 +180,12 @@ func TestFullDiskHoldsOffAFullBackup(t *testing.T) {
 }
 
 func TestRestoreAndCompactedEntriesAreNotShipped(t *testing.T) {
-	withService(t, func(t *testing.T, f fixture) {
+	withService(t, func(t *testing.T, f serviceFixture) {
 		must(t, f.master.Snapshots.TakeWithTail(t.Context(), 1))
 		last := f.Applier.Index()
 		f.master.Restore(f.master.Backup())
 		for index, want := range map[uint64]error{1: chain.ErrEntryUnavailable, last: nil, last + 1: chain.ErrEntryUnavailable} {
-			if _, err := (source{f.Service}).Entry(index); !errors.Is(err, want) {
+			if _, err := (chainSource{f.Service}).Entry(index); !errors.Is(err, want) {
 				t.Errorf("entry %d: got %v, want %v", index, err, want)
 			}
 		}
@@ -193,7 +193,7 @@ func TestRestoreAndCompactedEntriesAreNotShipped(t *testing.T) {
 }
 
 func TestBackupOfAFollowerNeedsAnAppliedIndex(t *testing.T) {
-	withService(t, func(t *testing.T, f fixture) {
+	withService(t, func(t *testing.T, f serviceFixture) {
 		f.master.Engine.End(leader.Leader{Name: "n2"})
 		last := f.Applier.Index()
 		if info, err := f.Backup(t.Context(), last, io.Discard); err != nil || info.Index != last {

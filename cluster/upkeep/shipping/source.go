@@ -17,26 +17,26 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// source implements chain.Source. It reads the log as replication to a slow follower does, so no
+// chainSource implements chain.Source. It reads the log as replication to a slow follower does, so no
 // commit waits for the store.
-type source struct{ of *Service }
+type chainSource struct{ service *Service }
 
-func (s source) Now() time.Time { return time.Unix(0, s.of.Now()).UTC() }
+func (s chainSource) Now() time.Time { return time.Unix(0, s.service.Now()).UTC() }
 
-func (s source) Spool() (*datadir.Spool, error) { return s.of.Dir.Spool() }
+func (s chainSource) Spool() (*datadir.Spool, error) { return s.service.Dir.Spool() }
 
-func (s source) Applied(ctx context.Context) (index uint64, used bool, err error) {
-	_, err = s.of.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
+func (s chainSource) Applied(ctx context.Context) (index uint64, used bool, err error) {
+	_, err = s.service.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) {
 		index, _, _ = m.Position()
 		used = !m.NeverUsed()
 	})
 	return index, used, err
 }
 
-func (s source) Entry(index uint64) (chain.Entry, error) {
+func (s chainSource) Entry(index uint64) (chain.Entry, error) {
 	var l raft.Log
-	err := s.of.Store.GetLog(index, &l)
-	base := s.of.Applier.SnapshotEnd()
+	err := s.service.Store.GetLog(index, &l)
+	base := s.service.Applier.SnapshotEnd()
 	switch {
 	case errors.Is(err, raft.ErrLogNotFound):
 		return chain.Entry{}, chain.ErrEntryUnavailable
@@ -52,29 +52,29 @@ func (s source) Entry(index uint64) (chain.Entry, error) {
 	return chain.Entry{Index: index, Term: l.Term, Data: l.Data}, nil
 }
 
-func (s source) Freeze(ctx context.Context) (backup.Info, func(io.Writer) error, error) {
+func (s chainSource) Freeze(ctx context.Context) (backup.Info, func(io.Writer) error, error) {
 	// Read before the leadership is confirmed, so that a deposed leader's backup never looks newer than it is.
-	now := s.of.Now()
+	now := s.service.Now()
 	if _, _, err := s.Applied(ctx); err != nil {
 		return backup.Info{}, nil, err
 	}
-	info, table, stamp := s.of.freezeForBackup()
+	info, snapshot, stamp := s.service.snapshotForBackup()
 	info.TakenAt = time.Unix(0, max(now, stamp)).UTC()
 	return info, func(w io.Writer) error {
-		err := backup.Write(await.Writer{Ctx: ctx, To: sparingWriter{w, s.of.Disk.Low}}, info, table)
-		s.of.NoteDamage(err)
+		err := backup.Write(await.Writer{Ctx: ctx, To: diskGuardWriter{w, s.service.Disk.Low}}, info, snapshot)
+		s.service.NoteDamage(err)
 		return err
 	}, nil
 }
 
-// sparingWriter fails when the disk is low, which leaves the remaining space to the log.
-type sparingWriter struct {
-	w   io.Writer
-	low func() bool
+// diskGuardWriter fails when the disk is low, which leaves the remaining space to the log.
+type diskGuardWriter struct {
+	w         io.Writer
+	isDiskLow func() bool
 }
 
-func (w sparingWriter) Write(b []byte) (int, error) {
-	if w.low() {
+func (w diskGuardWriter) Write(b []byte) (int, error) {
+	if w.isDiskLow() {
 		return 0, errors.New("the data directory has no room for a temporary copy of the backup")
 	}
 	return w.w.Write(b)

@@ -47,11 +47,11 @@ func (m *Master) Tasks() int {
 // Backup returns a backup of the table.
 func (m *Master) Backup() []byte {
 	m.t.Helper()
-	frozen := m.State.Snapshot()
+	snapshot := m.State.Snapshot()
 	info := backup.Info{ClusterID: m.Dir.Identity().ClusterID, Level: fsm.Level, TakenAt: time.Now()}
-	info.Index, info.Term = frozen.Position()
+	info.Index, info.Term = snapshot.Position()
 	var file bytes.Buffer
-	Must(m.t, backup.Write(&file, info, frozen))
+	Must(m.t, backup.Write(&file, info, snapshot))
 	return file.Bytes()
 }
 
@@ -72,7 +72,7 @@ func (m *Master) FillDisk() {
 	synctest.Wait()
 }
 
-func (m *Master) space() (datadir.Space, error) {
+func (m *Master) measureSpace() (datadir.Space, error) {
 	if m.diskFull.Load() {
 		return datadir.Space{Total: 1 << 40}, nil
 	}

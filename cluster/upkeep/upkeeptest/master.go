@@ -102,14 +102,14 @@ func (m *Master) wire() {
 	machine := fsm.New()
 	m.State = leader.NewState(machine)
 	m.Leader = notify.NewValue(leader.Leader{})
-	m.Disk = &pressure.Disk{Log: m.Log, Measure: m.space, FsyncP99: fsync, SetLow: func(bool) {}, SetExhausted: func(bool) {}, Shed: func(bool) {}}
+	m.Disk = &pressure.Disk{Log: m.Log, Measure: m.measureSpace, FsyncP99: fsync, SetLow: func(bool) {}, SetExhausted: func(bool) {}, Shed: func(bool) {}}
 	m.Replica = &replica.Replica{Peers: m.Peers.Roster, Leader: m.Leader, Isolated: notify.NewValue(false), Closing: m.ctx.Done(), Fsync: fsync, Fatal: m.fail}
 	m.Engine = leader.NewEngine(leader.Config{Name: m.Peers.Name, Wall: time.Now}, m.State, m.Replica)
 	spills := &spill.Store{Spool: m.Dir.Spool, Space: m.Disk.Now, Log: m.Log}
 	m.Applier = apply.New(m.ctx, apply.Config{
 		Name: m.Peers.Name, Log: m.Log, State: m.State, GetLog: m.Store.GetLog, Tokens: notify.NewValue(machine.Tokens()),
 		NewSpill: func() *fsm.Spill { return nil }, SpillStore: spills, LocalWriter: &snapshots.LocalWriter{Store: spills, MinBytes: snapshots.MinLocalBytes, Log: m.Log, LowDisk: func() bool { return false }},
-		OnApplied: m.Engine.Applied, OnReplaced: m.tableReplaced, OnClusterChange: func() {}, OnClusterLock: func(fsm.Lock) {}, Fatal: m.fail,
+		OnApplied: m.Engine.Applied, OnReplaced: m.onStateReplaced, OnClusterChange: func() {}, OnClusterLock: func(fsm.Lock) {}, Fatal: m.fail,
 		AwaitHistory: func() error { return m.History.AwaitDurable(m.ctx) },
 	})
 	m.History = history.New(history.Config{
@@ -123,7 +123,7 @@ func (m *Master) wire() {
 
 func (m *Master) fail(f *fault.Error) { m.t.Errorf("%s has failed: %v", m.Peers.Name, f) }
 
-func (m *Master) tableReplaced(machine *fsm.Machine) {
+func (m *Master) onStateReplaced(machine *fsm.Machine) {
 	m.Engine.Restored()
 	if machine.RestoreID() != "" {
 		m.History.Restored()

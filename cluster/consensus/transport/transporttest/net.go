@@ -22,21 +22,21 @@ type Net struct {
 type fault uint8
 
 const (
-	none fault = iota
-	reject
-	drop
+	faultNone fault = iota
+	faultReject
+	faultDrop
 )
 
 // Reject makes the address look like behind a firewall that rejects: open
 // connections read ECONNRESET, dials fail with ECONNREFUSED.
-func (n *Net) Reject(addr string) { n.set(addr, reject) }
+func (n *Net) Reject(addr string) { n.set(addr, faultReject) }
 
 // Drop makes the address look unreachable: open connections stay silent, dials
 // hang until their context ends.
-func (n *Net) Drop(addr string) { n.set(addr, drop) }
+func (n *Net) Drop(addr string) { n.set(addr, faultDrop) }
 
 // Allow ends the fault. Connections that were open during Drop then read ECONNRESET.
-func (n *Net) Allow(addr string) { n.set(addr, none) }
+func (n *Net) Allow(addr string) { n.set(addr, faultNone) }
 
 // Dials returns how many dials to the address were tried, failed ones included.
 func (n *Net) Dials(addr string) int {
@@ -54,18 +54,18 @@ func (n *Net) set(addr string, f fault) {
 	n.faults[addr] = f
 	for c := range n.conns {
 		if c.addr == addr {
-			c.suffer(f)
+			c.applyFault(f)
 		}
 	}
 }
 
-// suffer is called with net.mu held.
-func (c *conn) suffer(f fault) {
+// applyFault is called with net.mu held.
+func (c *conn) applyFault(f fault) {
 	switch {
-	case f == reject, c.lossy && f == none:
+	case f == faultReject, c.lossy && f == faultNone:
 		c.reset = true
 		c.Conn.Close()
-	case f == drop:
+	case f == faultDrop:
 		c.lossy = true
 	}
 }
@@ -80,9 +80,9 @@ func (n *Net) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	f := n.faults[addr]
 	n.mu.Unlock()
 	switch f {
-	case reject:
+	case faultReject:
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
-	case drop:
+	case faultDrop:
 		<-ctx.Done()
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: ctx.Err()}
 	}
@@ -95,7 +95,7 @@ func (n *Net) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.conns[c] = struct{}{}
-	c.suffer(n.faults[addr]) // one that began during the dial
+	c.applyFault(n.faults[addr]) // one that began during the dial
 	return c, nil
 }
 

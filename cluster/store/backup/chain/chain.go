@@ -26,8 +26,8 @@ func Chains(files []File) []Chain {
 			continue
 		}
 		c := Chain{Full: f, End: f, Until: f.Time, files: files}
-		for l := range c.logs() {
-			c.End, c.Until, c.LogBytes = l, later(c.Until, l.Time), c.LogBytes+l.Size
+		for l := range c.logFiles() {
+			c.End, c.Until, c.LogBytes = l, laterTime(c.Until, l.Time), c.LogBytes+l.Size
 		}
 		all = append(all, c)
 	}
@@ -37,8 +37,8 @@ func Chains(files []File) []Chain {
 	return all
 }
 
-// logs yields the chain's log files in order. They can overlap.
-func (c Chain) logs() iter.Seq[File] {
+// logFiles yields the chain's log files in order. They can overlap.
+func (c Chain) logFiles() iter.Seq[File] {
 	return func(yield func(File) bool) {
 		at := c.Full.Last
 		for _, f := range c.files {
@@ -58,9 +58,9 @@ func (c Chain) continuesWith(f File, at uint64) bool {
 	return f.First <= at+1 && at < f.Last && f.Kind == Log && f.Timeline == c.Full.Timeline && f.Cluster == c.Full.Cluster
 }
 
-// expired returns the files of one cluster that no restore to cutoff or later needs. fresh is a full
+// expiredFiles returns the files of one cluster that no restore to cutoff or later needs. fresh is a full
 // backup that has just been verified. It stays whatever the clocks say, and so does one more.
-func expired(files []File, fresh File, cutoff time.Time) []File {
+func expiredFiles(files []File, fresh File, cutoff time.Time) []File {
 	// A restore to the cutoff starts from base. A newer full backup can be on a timeline that no leader continued.
 	var base File
 	for _, c := range Chains(files) {
@@ -70,19 +70,19 @@ func expired(files []File, fresh File, cutoff time.Time) []File {
 		}
 	}
 	var out []File
-	needed := map[string]uint64{fresh.Timeline: fresh.Last} // the log after this entry, by timeline
+	neededAfter := map[string]uint64{fresh.Timeline: fresh.Last} // the log after this entry, by timeline
 	for _, f := range files {
 		if f.Kind != Full {
 			continue
 		}
 		if f.Sum != fresh.Sum && f.Time.Before(base.Time) {
 			out = append(out, f) // before its log, so that an interruption leaves no broken chain
-		} else if from, ok := needed[f.Timeline]; !ok || f.Last < from {
-			needed[f.Timeline] = f.Last
+		} else if from, ok := neededAfter[f.Timeline]; !ok || f.Last < from {
+			neededAfter[f.Timeline] = f.Last
 		}
 	}
 	for _, f := range files {
-		if from, ok := needed[f.Timeline]; f.Kind == Log && f.Time.Before(cutoff) && (!ok || f.Last <= from) {
+		if from, ok := neededAfter[f.Timeline]; f.Kind == Log && f.Time.Before(cutoff) && (!ok || f.Last <= from) {
 			out = append(out, f)
 		}
 	}

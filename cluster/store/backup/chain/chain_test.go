@@ -28,89 +28,89 @@ func TestNameFormat(t *testing.T) {
 }
 
 func TestPointInTimeAndRetention(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		other := File{Cluster: "c2", Timeline: "t", Kind: Log, Time: time.Unix(1, 0), Sum: strings.Repeat("0", 32), Key: noKey}
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
+		other := File{Cluster: "c2", Timeline: "t", Kind: Log, Time: time.Unix(1, 0), Sum: strings.Repeat("0", 32), Key: plaintextKeyID}
 		w.files[other.Name()], w.files["c1/notes.txt"] = nil, nil
 		w.cfg.FullInterval, w.cfg.Retention = time.Minute, 2*time.Minute
-		_, stop := w.lead()
-		if pass(time.Hour); len(w.stored()) > 0 {
+		_, stop := w.startShipper()
+		if advance(time.Hour); len(w.storedFiles()) > 0 {
 			t.Fatal("an unused cluster was backed up")
 		}
 		hashes := make(map[time.Time]uint64)
 		for range 50 {
-			w.work(1)
+			w.submitTasks(1)
 			hashes[time.Now()] = w.hash()
 		}
-		pass(w.cfg.LogInterval)
+		advance(w.cfg.LogInterval)
 		stop()
 		for at, hash := range hashes {
 			if time.Since(at) <= w.cfg.Retention {
-				w.restores(at, hash)
+				w.wantRestoredHash(at, hash)
 			}
 		}
 		if _, err := w.replay(time.Now().Add(-5 * time.Minute)); !errors.Is(err, ErrNoBackup) || !strings.Contains(err.Error(), "earliest") {
 			t.Errorf("a replay beyond the retention: %v", err)
 		}
-		pass(1000 * time.Hour)
-		w.fault(down)
-		before := len(w.stored())
-		_, stop = w.lead()
-		if stop(); len(w.stored()) != before {
+		advance(1000 * time.Hour)
+		w.setFault(storeIsDown)
+		before := len(w.storedFiles())
+		_, stop = w.startShipper()
+		if stop(); len(w.storedFiles()) != before {
 			t.Error("files were deleted without a new full backup")
 		}
-		w.fault(nil)
+		w.setFault(nil)
 		w.cfg.FullInterval = time.Hour
-		_, stop = w.lead()
-		w.catchesUp(2)
-		if stop(); len(w.files) != len(w.stored())+2 || len(w.stored()) > 6 {
-			t.Errorf("%d files remain, %d of them ours", len(w.files), len(w.stored()))
+		_, stop = w.startShipper()
+		w.wantCaughtUp(2)
+		if stop(); len(w.files) != len(w.storedFiles())+2 || len(w.storedFiles()) > 6 {
+			t.Errorf("%d files remain, %d of them ours", len(w.files), len(w.storedFiles()))
 		}
 	})
 }
 
 func TestOverlappingLeaders(t *testing.T) {
-	inWorld(t, func(_ *testing.T, w *world) {
-		_, depose := w.lead()
-		w.work(6)
-		w.lead()
-		w.work(8)
+	withTestEnv(t, func(_ *testing.T, w *testEnv) {
+		_, depose := w.startShipper()
+		w.submitTasks(6)
+		w.startShipper()
+		w.submitTasks(8)
 		depose()
-		w.work(4)
-		w.catchesUp(1)
+		w.submitTasks(4)
+		w.wantCaughtUp(1)
 	})
 }
 
 func TestRewoundClusterStartsATimeline(t *testing.T) {
-	inWorld(t, func(_ *testing.T, w *world) {
-		_, stop := w.lead()
-		w.work(5)
-		w.catchesUp(1)
+	withTestEnv(t, func(_ *testing.T, w *testEnv) {
+		_, stop := w.startShipper()
+		w.submitTasks(5)
+		w.wantCaughtUp(1)
 		stop()
-		w.table, w.entries = fsm.New(), nil
-		w.work(7) // with the same indexes and terms
-		w.lead()
-		w.work(3)
-		w.catchesUp(2)
+		w.machine, w.entries = fsm.New(), nil
+		w.submitTasks(7) // with the same indexes and terms
+		w.startShipper()
+		w.submitTasks(3)
+		w.wantCaughtUp(2)
 	})
 }
 
 func TestStoreFaults(t *testing.T) {
 	for name, fault := range map[string]func(context.Context, string, []byte) error{
-		"down":       down,
+		"down":       storeIsDown,
 		"hanging":    func(ctx context.Context, _ string, _ []byte) error { <-ctx.Done(); return ctx.Err() },
 		"corrupting": func(_ context.Context, _ string, b []byte) error { b[len(b)/2]++; return nil },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(t *testing.T, w *world) {
-				s, _ := w.lead()
-				w.work(5)
-				w.fault(fault)
-				w.work(10)
+			withTestEnv(t, func(t *testing.T, w *testEnv) {
+				s, _ := w.startShipper()
+				w.submitTasks(5)
+				w.setFault(fault)
+				w.submitTasks(10)
 				if age, _ := s.Ages(); age < time.Minute || w.counters.Failures.Load() == 0 {
 					t.Errorf("the age is %v after %d failures", age, w.counters.Failures.Load())
 				}
-				w.fault(nil)
-				w.catchesUp(1)
+				w.setFault(nil)
+				w.wantCaughtUp(1)
 				if age, _ := s.Ages(); age > w.cfg.LogInterval {
 					t.Errorf("the age is still %v", age)
 				}
@@ -120,48 +120,48 @@ func TestStoreFaults(t *testing.T) {
 }
 
 func TestGapNeedsAFullBackup(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		w.cfg.FullInterval = time.Minute
-		s, _ := w.lead()
-		w.work(5)
-		w.fault(fullBackupsHang)
-		w.work(10)
-		w.catchesUp(1) // the log does not wait for them
+		s, _ := w.startShipper()
+		w.submitTasks(5)
+		w.setFault(fullBackupsHang)
+		w.submitTasks(10)
+		w.wantCaughtUp(1) // the log does not wait for them
 		before := w.hash()
-		w.locked(func() { w.compacted = 16 })
-		w.work(10)
+		w.withLock(func() { w.compacted = 16 })
+		w.submitTasks(10)
 		_, err := w.replay(time.Time{})
 		gap, ok := errors.AsType[*IncompleteError](err)
 		if age, _ := s.Ages(); !ok || age < time.Minute {
 			t.Fatalf("with a gap the age is %v, and a replay returns %v", age, err)
 		}
-		w.restores(gap.Until, before)
-		w.fault(nil)
-		pass(5 * time.Minute)
-		w.restores(time.Time{}, w.hash())
+		w.wantRestoredHash(gap.Until, before)
+		w.setFault(nil)
+		advance(5 * time.Minute)
+		w.wantRestoredHash(time.Time{}, w.hash())
 	})
 }
 
-func TestLostFileIsNoticed(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		w.lead()
-		w.work(10)
-		must(t, w.Delete(t.Context(), w.stored()[1].Name()))
-		pass(auditEvery)
-		w.catchesUp(2)
+func TestLostFileTriggersFullBackup(t *testing.T) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
+		w.startShipper()
+		w.submitTasks(10)
+		must(t, w.Delete(t.Context(), w.storedFiles()[1].Name()))
+		advance(auditInterval)
+		w.wantCaughtUp(2)
 	})
 }
 
-func TestDamagedFiles(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestReplayWithCorruptFiles(t *testing.T) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		w.cfg.FullInterval = 2 * time.Minute
-		_, stop := w.lead()
-		w.work(25)
-		w.catchesUp(2)
+		_, stop := w.startShipper()
+		w.submitTasks(25)
+		w.wantCaughtUp(2)
 		stop()
-		c := Chains(w.stored())[0]
+		c := Chains(w.storedFiles())[0]
 		w.files[c.Full.Name()][40]++
-		w.restores(time.Time{}, w.hash())
+		w.wantRestoredHash(time.Time{}, w.hash())
 		w.files[c.End.Name()][10]++
 		_, err := w.replay(time.Time{})
 		e, ok := errors.AsType[*IncompleteError](err)
@@ -174,49 +174,49 @@ func TestDamagedFiles(t *testing.T) {
 	})
 }
 
-func TestDamagedUploadDoesNotHideItsRepeat(t *testing.T) {
-	inWorld(t, func(_ *testing.T, w *world) {
-		_, stop := w.lead()
-		w.work(10)
-		w.catchesUp(1)
+func TestCorruptUploadDoesNotHideDuplicate(t *testing.T) {
+	withTestEnv(t, func(_ *testing.T, w *testEnv) {
+		_, stop := w.startShipper()
+		w.submitTasks(10)
+		w.wantCaughtUp(1)
 		stop()
-		torn := w.stored()[1]
+		torn := w.storedFiles()[1]
 		torn.Sum = strings.Repeat("0", 32) // it is listed first
 		w.files[torn.Name()] = []byte("torn")
-		w.restores(time.Time{}, w.hash())
+		w.wantRestoredHash(time.Time{}, w.hash())
 	})
 }
 
-func TestDamagedFullBackupOfAnEarlierLeaderIsReplaced(t *testing.T) {
-	inWorld(t, func(_ *testing.T, w *world) {
-		_, stop := w.lead()
-		w.work(5)
+func TestCorruptInheritedFullBackupIsReplaced(t *testing.T) {
+	withTestEnv(t, func(_ *testing.T, w *testEnv) {
+		_, stop := w.startShipper()
+		w.submitTasks(5)
 		stop()
-		w.files[w.stored()[0].Name()][40]++
-		w.lead()
-		pass(auditEvery)
-		w.catchesUp(2)
+		w.files[w.storedFiles()[0].Name()][40]++
+		w.startShipper()
+		advance(auditInterval)
+		w.wantCaughtUp(2)
 	})
 }
 
 func TestRetentionIgnoresAnAbandonedTimeline(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		w.cfg.FullInterval, w.cfg.Retention = 5*time.Minute, 4*time.Minute
-		w.lead()
-		w.work(5)
+		w.startShipper()
+		w.submitTasks(5)
 		deposed := NewShipper(w.cfg, w, "c1", &w.counters, nil)
 		deposed.timeline = "abandoned"
-		_, err := deposed.storeFull(t.Context())
+		_, err := deposed.uploadFullBackup(t.Context())
 		must(t, err)
-		w.work(25)
+		w.submitTasks(25)
 		at, hash := time.Now(), w.hash()
-		w.work(20)
-		w.restores(at, hash)
+		w.submitTasks(20)
+		w.wantRestoredHash(at, hash)
 	})
 }
 
 func TestEncryptionAndKeyRotation(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		old, next := strings.Repeat("A", 43)+"=\n", strings.Repeat("E", 43)+"=\n"
 		use := func(text string) {
 			keys, err := keyring.Parse(text)
@@ -225,12 +225,12 @@ func TestEncryptionAndKeyRotation(t *testing.T) {
 		}
 		for i, text := range []string{old, next + old} {
 			use(text)
-			_, stop := w.lead()
-			w.work(5)
-			w.catchesUp(i + 1)
+			_, stop := w.startShipper()
+			w.submitTasks(5)
+			w.wantCaughtUp(i + 1)
 			stop()
 		}
-		first := Chains(w.stored())[1]
+		first := Chains(w.storedFiles())[1]
 		_, err := w.replay(first.Until)
 		must(t, err)
 		if bytes.Contains(w.files[first.Full.Name()], []byte("cluster_id")) {
@@ -269,12 +269,12 @@ func TestDir(t *testing.T) {
 	}
 }
 
-func TestLockedFilesFailNoBackup(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestUndeletableFilesDoNotFailBackups(t *testing.T) {
+	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		w.cfg.FullInterval, w.cfg.Retention = time.Minute, time.Minute
 		w.undeletable = true
-		w.lead()
-		w.work(50)
+		w.startShipper()
+		w.submitTasks(50)
 		if n := w.counters.Failures.Load(); n > 0 {
 			t.Errorf("%d backups have failed", n)
 		}

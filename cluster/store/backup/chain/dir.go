@@ -16,8 +16,8 @@ import (
 // volume that is not mounted.
 type Dir string
 
-// abandonedAfter is the age at which an incomplete file counts as left behind by a crash.
-const abandonedAfter = 24 * time.Hour
+// abandonedFileAge is the age at which an incomplete file counts as left behind by a crash.
+const abandonedFileAge = 24 * time.Hour
 
 // partialDir, in each directory, has the files that are being written.
 const partialDir = ".partial"
@@ -46,14 +46,14 @@ func (d Dir) Put(_ context.Context, name string, content *io.SectionReader) erro
 		if err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}
-		share(path, mode, root)
+		sharePermissions(path, mode, root)
 	}
 	removeAbandoned(partial)
 	f, err := os.CreateTemp(partial, "")
 	if err != nil {
 		return err
 	}
-	share(f.Name(), mode&0o666, root)
+	sharePermissions(f.Name(), mode&0o666, root)
 	_, err = io.Copy(f, content)
 	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
 		err = os.Rename(f.Name(), d.path(name))
@@ -82,7 +82,7 @@ func (d Dir) CheckWritable(dir string) error {
 func removeAbandoned(dir string) {
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
-		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > abandonedAfter {
+		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > abandonedFileAge {
 			_ = os.Remove(filepath.Join(dir, e.Name()))
 		}
 	}

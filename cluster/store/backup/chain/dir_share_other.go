@@ -4,5 +4,5 @@ package chain
 
 import "io/fs"
 
-// share has nothing to do where files inherit the permissions of their directory.
-func share(string, fs.FileMode, fs.FileInfo) {}
+// sharePermissions has nothing to do where files inherit the permissions of their directory.
+func sharePermissions(string, fs.FileMode, fs.FileInfo) {}

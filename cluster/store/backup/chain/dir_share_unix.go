@@ -8,9 +8,9 @@ import (
 	"syscall"
 )
 
-// share gives a file a mode, and the group of the store. Only its owner can, and not on every file system. A master
+// sharePermissions gives a file a mode, and the group of the store. Only its owner can, and not on every file system. A master
 // that is locked out reports that with its own backups.
-func share(path string, mode fs.FileMode, store fs.FileInfo) {
+func sharePermissions(path string, mode fs.FileMode, store fs.FileInfo) {
 	owner, ok := store.Sys().(*syscall.Stat_t)
 	if !ok || mode&0o077 == 0 {
 		return

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestDirIsSharedWithThoseWhoMayWrite(t *testing.T) {
+func TestDirSharesFilesWithUsersWhoCanWrite(t *testing.T) {
 	for store, want := range map[fs.FileMode]fs.FileMode{0o755: 0o700, 0o770: 0o770, 0o775: 0o770, 0o777: 0o777} {
 		dir := t.TempDir()
 		if err := os.Chmod(dir, store); err != nil {

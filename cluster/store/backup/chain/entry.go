@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	entryHead = 8 + 8 + 4
-	// logFileBytes is the uncompressed size after which a log file gets no further entry.
-	logFileBytes = 16 << 20
+	entryHeaderBytes = 8 + 8 + 4
+	// maxLogFileBytes is the uncompressed size after which a log file gets no further entry.
+	maxLogFileBytes = 16 << 20
 )
 
 // Entry is a committed log entry.
@@ -24,38 +24,38 @@ type Entry struct {
 	Data        []byte // for fsm.DecodeEntry; empty if the entry is not for the state machine
 }
 
-func (e Entry) appendHead(b []byte) []byte {
+func (e Entry) appendHeader(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, e.Index), e.Term)
 	return binary.BigEndian.AppendUint32(b, uint32(len(e.Data)))
 }
 
-// mark covers the data too, because masters that start from old copies reuse indexes and terms.
-func (e Entry) mark() uint32 {
-	return crc32.Update(crc32.ChecksumIEEE(e.appendHead(nil)), crc32.IEEETable, e.Data)
+// fingerprint covers the data too, because masters that start from old copies reuse indexes and terms.
+func (e Entry) fingerprint() uint32 {
+	return crc32.Update(crc32.ChecksumIEEE(e.appendHeader(nil)), crc32.IEEETable, e.Data)
 }
 
-// entries returns the entries of a log file after checking all of it.
-func (r Repository) entries(ctx context.Context, f File) ([]Entry, error) {
-	var packed bytes.Buffer
-	if err := r.Read(ctx, f, &packed); err != nil {
+// readEntries returns the entries of a log file after checking all of it.
+func (r Repository) readEntries(ctx context.Context, f File) ([]Entry, error) {
+	var compressed bytes.Buffer
+	if err := r.Read(ctx, f, &compressed); err != nil {
 		return nil, err
 	}
-	z, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(4*logFileBytes))
+	z, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(4*maxLogFileBytes))
 	if err != nil {
 		return nil, err
 	}
 	defer z.Close()
-	b, err := z.DecodeAll(packed.Bytes(), nil)
+	b, err := z.DecodeAll(compressed.Bytes(), nil)
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w: %w", f.Name(), backup.ErrDamaged, err)
 	}
 	var all []Entry
 	for index := f.First; index <= f.Last; index++ {
-		if len(b) < entryHead || binary.BigEndian.Uint64(b) != index || int64(binary.BigEndian.Uint32(b[16:])) > int64(len(b)-entryHead) {
+		if len(b) < entryHeaderBytes || binary.BigEndian.Uint64(b) != index || int64(binary.BigEndian.Uint32(b[16:])) > int64(len(b)-entryHeaderBytes) {
 			return nil, fmt.Errorf("read %s: %w: entry %d is missing", f.Name(), backup.ErrDamaged, index)
 		}
-		end := entryHead + int(binary.BigEndian.Uint32(b[16:]))
-		all = append(all, Entry{Index: index, Term: binary.BigEndian.Uint64(b[8:]), Data: b[entryHead:end]})
+		end := entryHeaderBytes + int(binary.BigEndian.Uint32(b[16:]))
+		all = append(all, Entry{Index: index, Term: binary.BigEndian.Uint64(b[8:]), Data: b[entryHeaderBytes:end]})
 		b = b[end:]
 	}
 	return all, nil

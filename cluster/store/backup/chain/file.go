@@ -17,8 +17,8 @@ const (
 )
 
 const (
-	noKey      = "plain"
-	timeLayout = "20060102T150405.000000000Z"
+	plaintextKeyID = "plain"
+	timeLayout     = "20060102T150405.000000000Z"
 )
 
 // File describes a full backup or a log file.
@@ -44,11 +44,11 @@ func (f File) associatedData() []byte {
 	return []byte(f.Name())
 }
 
-var nameForm = regexp.MustCompile(`^(\w+)/(\w+)-(\d+)-(\d+)-([\dT.]+Z)-(\w{8})-(\w{32})-(\w+)\.(full|log|history)$`)
+var namePattern = regexp.MustCompile(`^(\w+)/(\w+)-(\d+)-(\d+)-([\dT.]+Z)-(\w{8})-(\w{32})-(\w+)\.(full|log|history)$`)
 
 // parseName is the inverse of Name. It reports false for a foreign file.
 func parseName(name string) (File, bool) {
-	m := nameForm.FindStringSubmatch(name)
+	m := namePattern.FindStringSubmatch(name)
 	if m == nil {
 		return File{}, false
 	}
@@ -60,7 +60,7 @@ func parseName(name string) (File, bool) {
 	return f, errors.Join(errFirst, errLast, errTime, errMark) == nil && f.Name() == name
 }
 
-func later(a, b time.Time) time.Time {
+func laterTime(a, b time.Time) time.Time {
 	if b.After(a) {
 		return b
 	}

@@ -41,20 +41,20 @@ func (r Repository) Replay(ctx context.Context, files []File, until time.Time, s
 	reaches := func(t time.Time) bool { return !until.IsZero() && !t.Before(until) }
 	chains := slices.DeleteFunc(Chains(files), func(c Chain) bool { return !until.IsZero() && c.Full.Time.After(until) })
 	if len(chains) == 0 {
-		return nil, noBackup(files)
+		return nil, noBackupError(files)
 	}
 	var skipped error
 	for _, c := range chains {
-		beyond := func(f File) bool {
+		isBeyondChain := func(f File) bool {
 			if f.Timeline == c.Full.Timeline {
 				return f.Last > c.End.Last
 			}
 			return f.Time.After(c.Until)
 		}
-		if !reaches(c.Until) && slices.ContainsFunc(files, beyond) {
+		if !reaches(c.Until) && slices.ContainsFunc(files, isBeyondChain) {
 			return nil, &IncompleteError{c.Until, errors.Join(errors.New("the log after that time is missing"), skipped)}
 		}
-		s, err := r.load(ctx, c.Full, scratch)
+		s, err := r.loadFullBackup(ctx, c.Full, scratch)
 		if err != nil {
 			if skipped == nil {
 				skipped = err
@@ -63,14 +63,14 @@ func (r Repository) Replay(ctx context.Context, files []File, until time.Time, s
 		}
 		s.Skipped = skipped
 		at := c.Full.Last
-		var unread error
+		var readErr error
 		for _, f := range files {
 			if !c.continuesWith(f, at) {
 				continue
 			}
-			entries, err := r.entries(ctx, f)
+			entries, err := r.readEntries(ctx, f)
 			if err != nil {
-				unread = err
+				readErr = err
 				continue // a repeated upload may have the same entries
 			}
 			if err := s.apply(entries, until); err != nil {
@@ -81,7 +81,7 @@ func (r Repository) Replay(ctx context.Context, files []File, until time.Time, s
 			}
 		}
 		if at < c.End.Last && !reaches(s.Info.TakenAt) {
-			return nil, &IncompleteError{s.Info.TakenAt, unread}
+			return nil, &IncompleteError{s.Info.TakenAt, readErr}
 		}
 		s.Info.Index, s.Info.Term, _ = s.Machine.Position()
 		s.Info.Level = uint32(s.Machine.FeatureLevel())
@@ -90,8 +90,8 @@ func (r Repository) Replay(ctx context.Context, files []File, until time.Time, s
 	return nil, skipped
 }
 
-// noBackup adds the earliest restorable time to ErrNoBackup, if there is one.
-func noBackup(files []File) error {
+// noBackupError adds the earliest restorable time to ErrNoBackup, if there is one.
+func noBackupError(files []File) error {
 	chains := Chains(files)
 	if len(chains) == 0 {
 		return ErrNoBackup
@@ -100,7 +100,7 @@ func noBackup(files []File) error {
 	return fmt.Errorf("%w: the earliest time that can be restored is %s", ErrNoBackup, oldest.Full.Time.Format(time.RFC3339Nano))
 }
 
-func (r Repository) load(ctx context.Context, f File, scratch *spill.Scratch) (*State, error) {
+func (r Repository) loadFullBackup(ctx context.Context, f File, scratch *spill.Scratch) (*State, error) {
 	spool, err := scratch.Spool()
 	if err != nil {
 		return nil, err
@@ -116,8 +116,8 @@ func (r Repository) load(ctx context.Context, f File, scratch *spill.Scratch) (*
 	if a.Info.Index != f.Last || a.Info.ClusterID != f.Cluster {
 		return nil, fmt.Errorf("read %s: %w: its content does not match its name", f.Name(), backup.ErrDamaged)
 	}
-	table, err := a.LoadState(ctx, &fsm.Spill{Keep: scratch.Keep})
-	return &State{Machine: table, Info: a.Info}, err
+	machine, err := a.LoadState(ctx, &fsm.Spill{Keep: scratch.Keep})
+	return &State{Machine: machine, Info: a.Info}, err
 }
 
 // apply applies the entries that the table lacks, up to the first one after until.
@@ -154,7 +154,7 @@ func (s *State) apply(entries []Entry, until time.Time) (err error) {
 		if s.Machine.FeatureLevel() > fsm.Level {
 			return backup.ErrNewer
 		}
-		s.Info.TakenAt = later(s.Info.TakenAt, at)
+		s.Info.TakenAt = laterTime(s.Info.TakenAt, at)
 	}
 	return nil
 }

@@ -46,20 +46,20 @@ type Repository struct {
 }
 
 const (
-	listTimeout    = 5 * time.Minute
-	requestTimeout = 20 * time.Second
-	slowestRate    = 256 << 10 // bytes per second
+	listTimeout     = 5 * time.Minute
+	requestTimeout  = 20 * time.Second
+	minTransferRate = 256 << 10 // bytes per second
 )
 
-// transfer limits the time for moving a file, so that a connection that hangs is replaced.
-func transfer(ctx context.Context, size int64) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, requestTimeout+time.Duration(size/slowestRate)*time.Second)
+// withTransferTimeout limits the time for moving a file, so that a connection that hangs is replaced.
+func withTransferTimeout(ctx context.Context, size int64) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, requestTimeout+time.Duration(size/minTransferRate)*time.Second)
 }
 
 // KeyID is the Key of new files.
 func (r Repository) KeyID() string {
 	if r.Cipher == nil {
-		return noKey
+		return plaintextKeyID
 	}
 	return r.Cipher.KeyID()
 }
@@ -86,13 +86,13 @@ func (r Repository) List(ctx context.Context, cluster string) ([]File, error) {
 	return files, nil
 }
 
-func sumOf(h hash.Hash) string { return hex.EncodeToString(h.Sum(nil)[:sha256.Size/2]) }
+func formatSum(h hash.Hash) string { return hex.EncodeToString(h.Sum(nil)[:sha256.Size/2]) }
 
 // encode writes the bytes to be stored, and sets the file's Key and Sum.
 func (r Repository) encode(f *File, to io.Writer, write func(io.Writer) error) error {
 	f.Key = r.KeyID()
 	h := sha256.New()
-	defer func() { f.Sum = sumOf(h) }()
+	defer func() { f.Sum = formatSum(h) }()
 	if r.Cipher == nil {
 		return write(io.MultiWriter(to, h))
 	}
@@ -113,12 +113,12 @@ func (r Repository) Write(ctx context.Context, f File, content []byte) (File, er
 	if f.Size = int64(stored.Len()); err != nil {
 		return f, err
 	}
-	return f, r.put(ctx, f, bytes.NewReader(stored.Bytes()))
+	return f, r.uploadAndVerify(ctx, f, bytes.NewReader(stored.Bytes()))
 }
 
-// put uploads a file and reads it back. It removes a file that comes back different.
-func (r Repository) put(ctx context.Context, f File, content io.ReaderAt) error {
-	upload, cancel := transfer(ctx, f.Size)
+// uploadAndVerify uploads a file and reads it back. It removes a file that comes back different.
+func (r Repository) uploadAndVerify(ctx context.Context, f File, content io.ReaderAt) error {
+	upload, cancel := withTransferTimeout(ctx, f.Size)
 	defer cancel()
 	if err := r.Store.Put(upload, f.Name(), io.NewSectionReader(content, 0, f.Size)); err != nil {
 		return fmt.Errorf("upload %s: %w", f.Name(), err)
@@ -133,7 +133,7 @@ func (r Repository) put(ctx context.Context, f File, content io.ReaderAt) error 
 // Probe lists, writes, reads and deletes a file that no restore looks at.
 func (r Repository) Probe(ctx context.Context) error {
 	dir := "probe_" + rand.Text()
-	ctx, cancel := transfer(ctx, 0)
+	ctx, cancel := withTransferTimeout(ctx, 0)
 	defer cancel()
 	if d, ok := r.Store.(Dir); ok { // other users could not list a store in which this user has left a directory
 		defer os.RemoveAll(d.path(dir))
@@ -150,7 +150,7 @@ func (r Repository) Probe(ctx context.Context) error {
 
 // Remove deletes a file.
 func (r Repository) Remove(ctx context.Context, f File) error {
-	ctx, cancel := transfer(ctx, 0)
+	ctx, cancel := withTransferTimeout(ctx, 0)
 	defer cancel()
 	if err := r.Store.Delete(ctx, f.Name()); err != nil {
 		return fmt.Errorf("delete %s: %w", f.Name(), err)
@@ -166,9 +166,9 @@ func (r Repository) Check(ctx context.Context, f File) error {
 // CheckKey returns an error unless the repository has the key of a file.
 func (r Repository) CheckKey(f File) error {
 	switch {
-	case r.Cipher == nil && f.Key != noKey:
+	case r.Cipher == nil && f.Key != plaintextKeyID:
 		return fmt.Errorf("the backup is encrypted with key %s, but no key file was given", f.Key)
-	case r.Cipher != nil && f.Key == noKey: // anyone who can write to the store could have made it
+	case r.Cipher != nil && f.Key == plaintextKeyID: // anyone who can write to the store could have made it
 		return errors.New("the backup is not encrypted, but a key file was given")
 	case r.Cipher != nil:
 		return r.Cipher.CheckKey(f.Key)
@@ -192,8 +192,8 @@ func (r Repository) Read(ctx context.Context, f File, w io.Writer) error {
 	})
 }
 
-func (r Repository) download(ctx context.Context, f File, use func(io.Reader) error) error {
-	ctx, cancel := transfer(ctx, f.Size)
+func (r Repository) download(ctx context.Context, f File, consume func(io.Reader) error) error {
+	ctx, cancel := withTransferTimeout(ctx, f.Size)
 	defer cancel()
 	body, err := r.Store.Get(ctx, f.Name())
 	if err != nil {
@@ -201,10 +201,10 @@ func (r Repository) download(ctx context.Context, f File, use func(io.Reader) er
 	}
 	defer body.Close()
 	h := sha256.New()
-	if err = use(io.TeeReader(body, h)); err == nil {
+	if err = consume(io.TeeReader(body, h)); err == nil {
 		_, err = io.Copy(h, body)
 	}
-	if err == nil && sumOf(h) != f.Sum {
+	if err == nil && formatSum(h) != f.Sum {
 		err = fmt.Errorf("%w: wrong checksum", backup.ErrDamaged)
 	}
 	if err != nil {

@@ -55,22 +55,22 @@ type Shipper struct {
 	log      *slog.Logger
 	timeline string // fixed by resume
 
-	// unchecked is an earlier leader's full backup, which that leader may not have lived to read back.
-	// After resume, only keepFullBackups uses it.
-	unchecked *File
+	// unverifiedFull is an earlier leader's full backup, which that leader may not have lived to read back.
+	// After resume, only runFullBackups uses it.
+	unverifiedFull *File
 
-	mu             sync.Mutex
-	since, shipped uint64    // the store has all entries after since, up to shipped
-	shippedAt      time.Time // when shipped was the last applied entry
-	full           File      // the newest full backup of the timeline; zero if there is none
-	logBytes       int64     // stored since then
-	safeAt, fullAt time.Time // for Ages
+	mu                    sync.Mutex
+	gaplessAfter, shipped uint64    // the store has all entries after since, up to shipped
+	shippedAt             time.Time // when shipped was the last applied entry
+	full                  File      // the newest full backup of the timeline; zero if there is none
+	logBytes              int64     // stored since then
+	restorableAt, fullAt  time.Time // for Ages
 }
 
 // NewShipper returns a Shipper for a master that has just become the leader.
 func NewShipper(cfg Config, source Source, cluster string, counters *Counters, log *slog.Logger) *Shipper {
 	now := time.Now()
-	return &Shipper{cfg: cfg, source: source, cluster: cluster, counters: counters, log: log, safeAt: now, fullAt: now}
+	return &Shipper{cfg: cfg, source: source, cluster: cluster, counters: counters, log: log, restorableAt: now, fullAt: now}
 }
 
 // Ages returns the ages of the newest restorable state and of the newest full backup. While the
@@ -78,7 +78,7 @@ func NewShipper(cfg Config, source Source, cluster string, counters *Counters, l
 func (s *Shipper) Ages() (state, full time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return time.Since(s.safeAt), time.Since(s.fullAt)
+	return time.Since(s.restorableAt), time.Since(s.fullAt)
 }
 
 // Shipped returns the entry from which the log is still needed, or 0 if that is not known yet.
@@ -90,22 +90,22 @@ func (s *Shipper) Shipped() uint64 {
 
 // Run backs up until ctx ends. It logs and counts errors, and retries.
 func (s *Shipper) Run(ctx context.Context) {
-	for s.failed(ctx, s.resume(ctx)) || s.timeline == "" {
+	for s.reportFailure(ctx, s.resume(ctx)) || s.timeline == "" {
 		if sleep.For(ctx, s.cfg.LogInterval) != nil {
 			return
 		}
 	}
 	var wg sync.WaitGroup
-	wg.Go(func() { s.keepFullBackups(ctx) })
+	wg.Go(func() { s.runFullBackups(ctx) })
 	for ctx.Err() == nil {
-		began := time.Now()
-		s.failed(ctx, s.shipLog(ctx))
-		_ = sleep.For(ctx, max(0, s.cfg.LogInterval-time.Since(began)))
+		start := time.Now()
+		s.reportFailure(ctx, s.shipLog(ctx))
+		_ = sleep.For(ctx, max(0, s.cfg.LogInterval-time.Since(start)))
 	}
 	wg.Wait()
 }
 
-func (s *Shipper) failed(ctx context.Context, err error) bool {
+func (s *Shipper) reportFailure(ctx context.Context, err error) bool {
 	if err != nil && ctx.Err() == nil {
 		s.counters.Failures.Add(1)
 		s.log.Warn("backup failed and will be retried", slog.Any("err", err))
@@ -125,24 +125,24 @@ func (s *Shipper) resume(ctx context.Context) error {
 		return err
 	}
 	chains := Chains(files)
-	continues := used && len(chains) > 0 && chains[0].End.Last <= applied && s.canContinue(ctx, chains[0].End)
+	canResume := used && len(chains) > 0 && chains[0].End.Last <= applied && s.canContinue(ctx, chains[0].End)
 	now, clusterNow := time.Now(), s.source.Now()
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !used {
-		s.safeAt, s.fullAt = now, now
+		s.restorableAt, s.fullAt = now, now
 		return nil
 	}
-	s.timeline, s.since, s.shipped = datadir.NewID(), applied, applied
+	s.timeline, s.gaplessAfter, s.shipped = datadir.NewID(), applied, applied
 	if len(chains) == 0 {
 		return nil
 	}
 	c := chains[0]
-	s.safeAt, s.fullAt = now.Add(min(0, c.Until.Sub(clusterNow))), now.Add(min(0, c.Full.Time.Sub(clusterNow)))
-	if continues {
-		s.timeline, s.since, s.shipped, s.full, s.logBytes = c.Full.Timeline, c.Full.Last, c.End.Last, c.Full, c.LogBytes
-		s.unchecked = &c.Full
+	s.restorableAt, s.fullAt = now.Add(min(0, c.Until.Sub(clusterNow))), now.Add(min(0, c.Full.Time.Sub(clusterNow)))
+	if canResume {
+		s.timeline, s.gaplessAfter, s.shipped, s.full, s.logBytes = c.Full.Timeline, c.Full.Last, c.End.Last, c.Full, c.LogBytes
+		s.unverifiedFull = &c.Full
 	}
 	return nil
 }
@@ -151,15 +151,15 @@ func (s *Shipper) resume(ctx context.Context) error {
 // back, because the previous leader may not have lived to do so.
 func (s *Shipper) canContinue(ctx context.Context, end File) bool {
 	e, err := s.source.Entry(end.Last)
-	return err == nil && e.mark() == end.Mark && end.Key == s.cfg.KeyID() && (end.Kind == Full || s.cfg.Check(ctx, end) == nil)
+	return err == nil && e.fingerprint() == end.Mark && end.Key == s.cfg.KeyID() && (end.Kind == Full || s.cfg.Check(ctx, end) == nil)
 }
 
-// update changes the progress under the lock. Shipped log counts only if a full backup precedes it.
-func (s *Shipper) update(change func()) {
+// updateProgress changes the progress under the lock. Shipped log counts only if a full backup precedes it.
+func (s *Shipper) updateProgress(change func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	change()
-	if s.full.Last >= s.since {
-		s.safeAt = later(s.safeAt, s.shippedAt)
+	if s.full.Last >= s.gaplessAfter {
+		s.restorableAt = laterTime(s.restorableAt, s.shippedAt)
 	}
 }

@@ -14,16 +14,16 @@ import (
 
 // shipLog stores the entries that have been applied by now.
 func (s *Shipper) shipLog(ctx context.Context) error {
-	began := time.Now()
+	start := time.Now()
 	applied, _, err := s.source.Applied(ctx)
 	if err != nil {
 		return err
 	}
 	for from := s.Shipped() + 1; from <= applied; from = s.Shipped() + 1 {
-		f, content, err := s.pack(ctx, from, applied)
+		f, content, err := s.buildLogFile(ctx, from, applied)
 		if errors.Is(err, ErrEntryUnavailable) {
 			s.log.Warn("backup needs a new full backup: the log was compacted or restored", slog.Uint64("index", from))
-			s.update(func() { s.since, s.shipped = applied, applied })
+			s.updateProgress(func() { s.gaplessAfter, s.shipped = applied, applied })
 			break
 		}
 		if err == nil {
@@ -33,9 +33,9 @@ func (s *Shipper) shipLog(ctx context.Context) error {
 			return err
 		}
 		s.counters.Bytes.Add(uint64(f.Size))
-		s.update(func() { s.shipped, s.logBytes = f.Last, s.logBytes+f.Size })
+		s.updateProgress(func() { s.shipped, s.logBytes = f.Last, s.logBytes+f.Size })
 	}
-	s.update(func() { s.shippedAt = began })
+	s.updateProgress(func() { s.shippedAt = start })
 	return nil
 }
 
@@ -44,7 +44,7 @@ func (s *Shipper) shipLog(ctx context.Context) error {
 func (s *Shipper) Flush(ctx context.Context, to uint64) error {
 	at := s.Shipped()
 	for at > 0 && at < to {
-		f, content, err := s.pack(ctx, at+1, to)
+		f, content, err := s.buildLogFile(ctx, at+1, to)
 		if err != nil {
 			return err
 		}
@@ -55,24 +55,24 @@ func (s *Shipper) Flush(ctx context.Context, to uint64) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.timeline == "" || s.full.Last < s.since {
+	if s.timeline == "" || s.full.Last < s.gaplessAfter {
 		return errors.New("this leader has not completed a backup")
 	}
 	return nil
 }
 
-// pack builds the log file that starts at entry from and ends at entry to, or earlier if it is full. It
+// buildLogFile builds the log file that starts at entry from and ends at entry to, or earlier if it is full. It
 // stays in memory, so that it needs nothing from a full disk.
-func (s *Shipper) pack(ctx context.Context, from, to uint64) (File, []byte, error) {
+func (s *Shipper) buildLogFile(ctx context.Context, from, to uint64) (File, []byte, error) {
 	f := File{Cluster: s.cluster, Timeline: s.timeline, Kind: Log, First: from}
-	var packed bytes.Buffer
-	z, err := zstd.NewWriter(&packed, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(1<<20))
+	var compressed bytes.Buffer
+	z, err := zstd.NewWriter(&compressed, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(1<<20))
 	if err != nil {
 		return f, nil, err
 	}
 	var last Entry
-	var record, stamped []byte
-	for index, size := from, 0; index <= to && size < logFileBytes; index++ {
+	var record, lastData []byte
+	for index, size := from, 0; index <= to && size < maxLogFileBytes; index++ {
 		if err := ctx.Err(); err != nil {
 			return f, nil, err
 		}
@@ -80,9 +80,9 @@ func (s *Shipper) pack(ctx context.Context, from, to uint64) (File, []byte, erro
 			return f, nil, err
 		}
 		if len(last.Data) > 0 {
-			stamped = last.Data
+			lastData = last.Data
 		}
-		record = append(last.appendHead(record[:0]), last.Data...)
+		record = append(last.appendHeader(record[:0]), last.Data...)
 		if _, err := z.Write(record); err != nil {
 			return f, nil, err
 		}
@@ -91,9 +91,9 @@ func (s *Shipper) pack(ctx context.Context, from, to uint64) (File, []byte, erro
 	if err := z.Close(); err != nil {
 		return f, nil, err
 	}
-	f.Last, f.Mark, f.Time = last.Index, last.mark(), s.source.Now()
-	if e, err := fsm.DecodeEntry(stamped); err == nil { // fails if no entry has a time
+	f.Last, f.Mark, f.Time = last.Index, last.fingerprint(), s.source.Now()
+	if e, err := fsm.DecodeEntry(lastData); err == nil { // fails if no entry has a time
 		f.Time = time.Unix(0, e.Now)
 	}
-	return f, packed.Bytes(), nil
+	return f, compressed.Bytes(), nil
 }

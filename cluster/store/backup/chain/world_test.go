@@ -20,8 +20,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// world is a Source with a real table, and a Store with faults, on a virtual clock.
-type world struct {
+// testEnv is a Source with a real table, and a Store with faults, on a virtual clock.
+type testEnv struct {
 	t        *testing.T
 	cfg      Config
 	dir      string
@@ -30,16 +30,16 @@ type world struct {
 	undeletable bool
 
 	mu        sync.Mutex
-	table     *fsm.Machine
+	machine   *fsm.Machine
 	entries   []Entry
 	compacted uint64
 	files     map[string][]byte
 	onPut     func(ctx context.Context, name string, content []byte) error
 }
 
-func inWorld(t *testing.T, test func(*testing.T, *world)) {
+func withTestEnv(t *testing.T, test func(*testing.T, *testEnv)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{t: t, dir: t.TempDir(), table: fsm.New(), files: make(map[string][]byte)}
+		w := &testEnv{t: t, dir: t.TempDir(), machine: fsm.New(), files: make(map[string][]byte)}
 		w.cfg = Config{Repository: Repository{Store: w}, FullInterval: time.Hour, LogInterval: 15 * time.Second, Retention: 24 * time.Hour}
 		test(t, w)
 	})
@@ -52,25 +52,25 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func (w *world) locked(do func()) {
+func (w *testEnv) withLock(do func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	do()
 }
 
-func (w *world) Now() time.Time { return time.Now() }
+func (w *testEnv) Now() time.Time { return time.Now() }
 
-func (w *world) Spool() (*datadir.Spool, error) {
+func (w *testEnv) Spool() (*datadir.Spool, error) {
 	f, err := os.CreateTemp(w.dir, "")
 	return &datadir.Spool{File: f}, err
 }
 
-func (w *world) Applied(context.Context) (index uint64, used bool, err error) {
-	w.locked(func() { index = uint64(len(w.entries)) })
+func (w *testEnv) Applied(context.Context) (index uint64, used bool, err error) {
+	w.withLock(func() { index = uint64(len(w.entries)) })
 	return index, index > 0, nil
 }
 
-func (w *world) Entry(index uint64) (Entry, error) {
+func (w *testEnv) Entry(index uint64) (Entry, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if index <= w.compacted {
@@ -79,14 +79,14 @@ func (w *world) Entry(index uint64) (Entry, error) {
 	return w.entries[index-1], nil
 }
 
-func (w *world) Freeze(context.Context) (backup.Info, func(io.Writer) error, error) {
+func (w *testEnv) Freeze(context.Context) (backup.Info, func(io.Writer) error, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	s, info := w.table.Snapshot(), backup.Info{ClusterID: "c1", Index: uint64(len(w.entries)), TakenAt: time.Now()}
+	s, info := w.machine.Snapshot(), backup.Info{ClusterID: "c1", Index: uint64(len(w.entries)), TakenAt: time.Now()}
 	return info, func(to io.Writer) error { return backup.Write(to, info, s) }, nil
 }
 
-func (w *world) Put(ctx context.Context, name string, content *io.SectionReader) error {
+func (w *testEnv) Put(ctx context.Context, name string, content *io.SectionReader) error {
 	b, err := io.ReadAll(content)
 	w.mu.Lock()
 	fault := w.onPut
@@ -95,20 +95,20 @@ func (w *world) Put(ctx context.Context, name string, content *io.SectionReader)
 		err = fault(ctx, name, b)
 	}
 	if err == nil {
-		w.locked(func() { w.files[name] = b })
+		w.withLock(func() { w.files[name] = b })
 	}
 	return err
 }
 
-func (w *world) Get(_ context.Context, name string) (r io.ReadCloser, err error) {
-	w.locked(func() { r = io.NopCloser(bytes.NewReader(w.files[name])) })
+func (w *testEnv) Get(_ context.Context, name string) (r io.ReadCloser, err error) {
+	w.withLock(func() { r = io.NopCloser(bytes.NewReader(w.files[name])) })
 	return r, nil
 }
 
 // List ignores the directory, so that other clusters' files reach the code under test.
-func (w *world) List(context.Context, string) (map[string]int64, error) {
+func (w *testEnv) List(context.Context, string) (map[string]int64, error) {
 	sizes := make(map[string]int64)
-	w.locked(func() {
+	w.withLock(func() {
 		for name, b := range w.files {
 			sizes[name] = int64(len(b))
 		}
@@ -116,19 +116,19 @@ func (w *world) List(context.Context, string) (map[string]int64, error) {
 	return sizes, nil
 }
 
-func (w *world) Delete(_ context.Context, name string) error {
+func (w *testEnv) Delete(_ context.Context, name string) error {
 	if w.undeletable {
 		return errors.New("the object is locked")
 	}
-	w.locked(func() { delete(w.files, name) })
+	w.withLock(func() { delete(w.files, name) })
 	return nil
 }
 
-func (w *world) fault(f func(context.Context, string, []byte) error) {
-	w.locked(func() { w.onPut = f })
+func (w *testEnv) setFault(f func(context.Context, string, []byte) error) {
+	w.withLock(func() { w.onPut = f })
 }
 
-func down(context.Context, string, []byte) error { return errors.New("the store is down") }
+func storeIsDown(context.Context, string, []byte) error { return errors.New("the store is down") }
 
 func fullBackupsHang(ctx context.Context, name string, _ []byte) error {
 	if strings.HasSuffix(name, Full) {
@@ -137,7 +137,7 @@ func fullBackupsHang(ctx context.Context, name string, _ []byte) error {
 	return ctx.Err()
 }
 
-func (w *world) lead() (s *Shipper, stop func()) {
+func (w *testEnv) startShipper() (s *Shipper, stop func()) {
 	ctx, cancel := context.WithCancel(w.t.Context())
 	s = NewShipper(w.cfg, w, "c1", &w.counters, slog.New(slog.DiscardHandler))
 	var wg sync.WaitGroup
@@ -148,46 +148,46 @@ func (w *world) lead() (s *Shipper, stop func()) {
 	return s, stop
 }
 
-func pass(d time.Duration) {
+func advance(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
 }
 
-// work submits n tasks, one every 7 seconds.
-func (w *world) work(n int) {
+// submitTasks submits n tasks, one every 7 seconds.
+func (w *testEnv) submitTasks(n int) {
 	for range n {
-		pass(7 * time.Second)
+		advance(7 * time.Second)
 		e := &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: time.Now().UnixNano()}, Commands: []*fsmpb.Command{
 			{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{Queue: "default", Kind: "test"}}}}},
 		}}
 		data, err := fsm.EncodeEntry(nil, e)
 		must(w.t, err)
-		w.locked(func() {
+		w.withLock(func() {
 			index := uint64(len(w.entries) + 1)
 			w.entries = append(w.entries, Entry{index, 1, data})
-			w.table.Apply(index, 1, e)
+			w.machine.Apply(index, 1, e)
 		})
 	}
 }
 
-func (w *world) stored() []File {
+func (w *testEnv) storedFiles() []File {
 	files, err := w.cfg.List(w.t.Context(), "c1")
 	must(w.t, err)
 	return files
 }
 
-func (w *world) replay(until time.Time) (*State, error) {
+func (w *testEnv) replay(until time.Time) (*State, error) {
 	scratch := spill.NewScratch(w.Spool)
 	w.t.Cleanup(scratch.Close)
-	return w.cfg.Replay(w.t.Context(), w.stored(), until, scratch)
+	return w.cfg.Replay(w.t.Context(), w.storedFiles(), until, scratch)
 }
 
-func (w *world) hash() (h uint64) {
-	w.locked(func() { h = w.table.Hash() })
+func (w *testEnv) hash() (h uint64) {
+	w.withLock(func() { h = w.machine.Hash() })
 	return h
 }
 
-func (w *world) restores(until time.Time, hash uint64) {
+func (w *testEnv) wantRestoredHash(until time.Time, hash uint64) {
 	w.t.Helper()
 	s, err := w.replay(until)
 	must(w.t, err)
@@ -196,12 +196,12 @@ func (w *world) restores(until time.Time, hash uint64) {
 	}
 }
 
-// catchesUp checks that the store has the current state within a minute, and so many full backups.
-func (w *world) catchesUp(fulls int) {
+// wantCaughtUp checks that the store has the current state within a minute, and so many full backups.
+func (w *testEnv) wantCaughtUp(fulls int) {
 	w.t.Helper()
-	pass(time.Minute)
-	w.restores(time.Time{}, w.hash())
-	if got := len(Chains(w.stored())); got != fulls {
+	advance(time.Minute)
+	w.wantRestoredHash(time.Time{}, w.hash())
+	if got := len(Chains(w.storedFiles())); got != fulls {
 		w.t.Fatalf("the store has %d full backups, want %d", got, fulls)
 	}
 }

@@ -20,8 +20,8 @@ const (
 
 // Keys implements chain.Cipher. The first key encrypts, and all of them decrypt.
 type Keys struct {
-	first string
-	byID  map[string]*subtle.AESGCMHKDF
+	primaryID string
+	byID      map[string]*subtle.AESGCMHKDF
 }
 
 // Parse reads a key file: one key per line, each 32 bytes in base64.
@@ -37,20 +37,20 @@ func Parse(text string) (*Keys, error) {
 		if k.byID[id], err = subtle.NewAESGCMHKDF(key, "SHA256", keyBytes, segmentBytes, 0); err != nil {
 			return nil, err
 		}
-		k.first = cmp.Or(k.first, id)
+		k.primaryID = cmp.Or(k.primaryID, id)
 	}
-	if k.first == "" {
+	if k.primaryID == "" {
 		return nil, errors.New("the file has no key")
 	}
 	return k, nil
 }
 
 // KeyID identifies the first key without revealing it.
-func (k *Keys) KeyID() string { return k.first }
+func (k *Keys) KeyID() string { return k.primaryID }
 
 // Encrypt returns a writer that encrypts to w. It must be closed.
 func (k *Keys) Encrypt(w io.Writer, associatedData []byte) (io.WriteCloser, error) {
-	return k.byID[k.first].NewEncryptingWriter(w, associatedData)
+	return k.byID[k.primaryID].NewEncryptingWriter(w, associatedData)
 }
 
 // Decrypt returns a reader that fails if r was changed or truncated.

@@ -23,10 +23,10 @@ const (
 	// deletionStream has the erasures, by their number, as length-delimited fsmpb.Erasure. The state remembers only the
 	// latest, but a file of the history is usable only with all that followed its upload.
 	deletionStream = "deletions"
-	// saveDeletions is how many erasures make a file. The state remembers the rest long enough.
-	saveDeletions = fsm.KeepErasures / 8
-	// maxUnsaved is how many erasures wait in memory while the store is slow or down. They take about 100 MiB.
-	maxUnsaved = 1 << 20
+	// deletionsPerFile is how many erasures make a file. The state remembers the rest long enough.
+	deletionsPerFile = fsm.KeepErasures / 8
+	// maxUnsavedDeletions is how many erasures wait in memory while the store is slow or down. They take about 100 MiB.
+	maxUnsavedDeletions = 1 << 20
 )
 
 // deletionLog is an Uploader's list of the files of deletionStream.
@@ -45,10 +45,10 @@ func (s State) firstRemembered() uint64 { return s.Erased + 1 - uint64(len(s.Era
 
 // RecordDeletions keeps the erasures of a state until they are saved. It never waits for the store. Call it often enough
 // to see every erasure.
-func (u *Uploader) RecordDeletions(s State) { u.deletions.note(s) }
+func (u *Uploader) RecordDeletions(s State) { u.deletions.record(s) }
 
-// note returns s with all erasures that are in memory.
-func (l *deletionLog) note(s State) State {
+// record returns s with all erasures that are in memory.
+func (l *deletionLog) record(s State) State {
 	l.recentMu.Lock()
 	defer l.recentMu.Unlock()
 	recent := &l.recent
@@ -56,7 +56,7 @@ func (l *deletionLog) note(s State) State {
 	continues := s.firstRemembered() <= recent.Erased+1
 	switch {
 	case s.Erased < recent.Erased:
-	case forgetsUnsaved && continues && len(recent.Erasures) < maxUnsaved:
+	case forgetsUnsaved && continues && len(recent.Erasures) < maxUnsavedDeletions:
 		recent.Erasures = append(recent.Erasures, s.Erasures[recent.Erased+1-s.firstRemembered():]...)
 		recent.Erased = s.Erased
 	default:
@@ -74,9 +74,9 @@ func (u *Uploader) SaveDeletions(ctx context.Context, s State) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lastSaved.Store(u.savedDeletions().Last())
-	s = l.note(s)
+	s = l.record(s)
 	first := max(l.lastSaved.Load()+1, s.firstRemembered())
-	if !l.listed || first+saveDeletions > s.Erased+1 {
+	if !l.listed || first+deletionsPerFile > s.Erased+1 {
 		return nil
 	}
 	var content bytes.Buffer
@@ -99,14 +99,14 @@ func (u *Uploader) SaveDeletions(ctx context.Context, s State) error {
 func (u *Uploader) savedDeletions() (saved segment.Spans) {
 	for _, f := range u.deletions.files {
 		if f.Key == u.cfg.KeyID() {
-			saved = append(saved, spanOf(f))
+			saved = append(saved, fileSpan(f))
 		}
 	}
 	return saved.Plus()
 }
 
-// knownDeletions returns how many of a state's latest erasures are known without a gap, to the state or the store.
-func (u *Uploader) knownDeletions(s State) uint64 {
+// countKnownDeletions returns how many of a state's latest erasures are known without a gap, to the state or the store.
+func (u *Uploader) countKnownDeletions(s State) uint64 {
 	u.deletions.mu.Lock()
 	defer u.deletions.mu.Unlock()
 	return s.Erased + 1 - firstWithoutGap(u.savedDeletions(), s)
@@ -136,22 +136,22 @@ func (u *Uploader) pruneDeletions(ctx context.Context, s State) {
 	l := &u.deletions
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var refusal error
+	var removeErr error
 	l.files = slices.DeleteFunc(l.files, func(f chain.File) bool {
-		if refusal != nil || (f.Last >= needed && keysInUse[f.Key]) {
+		if removeErr != nil || (f.Last >= needed && keysInUse[f.Key]) {
 			return false
 		}
-		refusal = u.cfg.Remove(ctx, f)
-		return refusal == nil
+		removeErr = u.cfg.Remove(ctx, f)
+		return removeErr == nil
 	})
-	if refusal != nil {
-		u.warnNotDeleted(ctx, refusal)
+	if removeErr != nil {
+		u.warnDeleteFailed(ctx, removeErr)
 	}
 }
 
-// eachKnownDeletion visits the stored erasures that the state has forgotten, and then the remembered ones. It removes a
+// forEachKnownDeletion visits the stored erasures that the state has forgotten, and then the remembered ones. It removes a
 // damaged file, and the gap makes the next pass replace the history that depends on that file.
-func (u *Uploader) eachKnownDeletion(ctx context.Context, s State, visit func(*fsmpb.Erasure)) error {
+func (u *Uploader) forEachKnownDeletion(ctx context.Context, s State, visit func(*fsmpb.Erasure)) error {
 	u.deletions.mu.Lock()
 	files := slices.Clone(u.deletions.files)
 	u.deletions.mu.Unlock()
@@ -195,14 +195,14 @@ func readDeletions(ctx context.Context, r chain.Repository, f chain.File) (list 
 }
 
 // splitDeletionFiles separates the files of deletionStream from the others.
-func splitDeletionFiles(files []chain.File) (ofDeletions, others []chain.File) {
+func splitDeletionFiles(files []chain.File) (deletionFiles, others []chain.File) {
 	for _, f := range files {
 		if f.Timeline == deletionStream {
-			ofDeletions = append(ofDeletions, f)
+			deletionFiles = append(deletionFiles, f)
 		} else {
 			others = append(others, f)
 		}
 	}
-	slices.SortFunc(ofDeletions, func(a, b chain.File) int { return cmp.Compare(a.First, b.First) })
-	return ofDeletions, others
+	slices.SortFunc(deletionFiles, func(a, b chain.File) int { return cmp.Compare(a.First, b.First) })
+	return deletionFiles, others
 }

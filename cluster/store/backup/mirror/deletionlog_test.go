@@ -14,21 +14,21 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-func tapeOfTasks(t *testing.T, tasks string) *backedUpTape {
-	b := newBackedUpTape(t, 0)
+func newEnvWithTasks(t *testing.T, tasks string) *uploadEnv {
+	b := newUploadEnv(t, 0)
 	copy(b.data[:], tasks)
 	b.have = segment.Between(0, uint64(len(tasks)-1))
 	b.passAfter(time.Second)
 	return b
 }
 
-func (b *backedUpTape) deleteTask(task byte) {
+func (b *uploadEnv) deleteTask(task byte) {
 	b.data[slices.Index(b.data[:], task)] = 0
 	b.erase(&fsmpb.Erasure{Task: uint64(task)})
 }
 
 // eraseSteadily deletes more tasks than the state remembers, during one long pass.
-func (b *backedUpTape) eraseSteadily() {
+func (b *uploadEnv) eraseSteadily() {
 	for range 3 {
 		b.eraseOthers(fsm.KeepErasures / 2)
 		if err := b.uploader.SaveDeletions(b.Context(), State{time.Now(), b.erased, true, b.erasures}); err != nil {
@@ -37,20 +37,20 @@ func (b *backedUpTape) eraseSteadily() {
 	}
 }
 
-func (b *backedUpTape) restorePoint() fsm.Archive {
+func (b *uploadEnv) restorePoint() fsm.Archive {
 	return fsm.Archive{Erased: b.erased, Erasures: b.erasures}
 }
 
-func (b *backedUpTape) wantRestored(state fsm.Archive, want string, wantErr error) {
+func (b *uploadEnv) wantRestored(state fsm.Archive, want string, wantErr error) {
 	b.Helper()
-	to, err := restoreTape(b.T, b.cfg.Repository, state)
+	to, err := restoreFakeSource(b.T, b.cfg.Repository, state)
 	got := strings.ReplaceAll(string(to.data[:len(want)]), "\x00", "-")
 	if got != want || !errors.Is(err, wantErr) {
 		b.Errorf("after %d deletions: restored %q, %v; want %q, %v", state.Erased, got, err, want, wantErr)
 	}
 }
 
-func (b *backedUpTape) deletionFiles() []chain.File {
+func (b *uploadEnv) deletionFiles() []chain.File {
 	files, err := b.cfg.List(b.Context(), Dir("c"))
 	if err != nil {
 		b.Fatal(err)
@@ -61,38 +61,38 @@ func (b *backedUpTape) deletionFiles() []chain.File {
 
 func TestEveryRestorePointHasItsTasksAfterManyDeletions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := tapeOfTasks(t, "abcd")
+		b := newEnvWithTasks(t, "abcd")
 		points := map[string]fsm.Archive{"abcd": b.restorePoint()}
-		for i, left := range []string{"-bcd", "--cd", "---d"} {
+		for i, remaining := range []string{"-bcd", "--cd", "---d"} {
 			b.deleteTask("abc"[i])
 			b.eraseSteadily()
-			points[left] = b.restorePoint()
+			points[remaining] = b.restorePoint()
 			b.newLeader()
 			b.passAfter(time.Second)
 		}
 		for want, state := range points {
 			b.wantRestored(state, want, nil)
 		}
-		if got := b.stored(); got != "abcd" {
+		if got := b.storedTasks(); got != "abcd" {
 			t.Errorf("the store has %q, want only the first upload", got)
 		}
 
 		// This cluster was restored before the first deletion, and has deleted other tasks since.
-		b.wantRestored(remembered(2*fsm.KeepErasures), "----", ErrSkipped)
+		b.wantRestored(stateAfterDeletions(2*fsm.KeepErasures), "----", ErrSkipped)
 	})
 }
 
 func TestDeletionsDuringAnOutageAreSavedAfterIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := tapeOfTasks(t, "abcd")
+		b := newEnvWithTasks(t, "abcd")
 		points := map[string]fsm.Archive{}
-		for i, left := range []string{"-bcd", "--cd", "---d"} {
+		for i, remaining := range []string{"-bcd", "--cd", "---d"} {
 			b.deleteTask("abc"[i])
 			for range 3 {
 				b.eraseOthers(fsm.KeepErasures / 2)
 				b.uploader.RecordDeletions(State{Erased: b.erased, Erasures: b.erasures})
 			}
-			points[left] = b.restorePoint()
+			points[remaining] = b.restorePoint()
 		}
 		b.passAfter(time.Second)
 		for want, state := range points {
@@ -107,17 +107,17 @@ func TestDeletionsDuringAnOutageAreSavedAfterIt(t *testing.T) {
 
 func TestForgottenDeletionsArePurgedAndThenDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := tapeOfTasks(t, "abcd")
+		b := newEnvWithTasks(t, "abcd")
 		first := b.fullBackup()
 		b.deleteTask('b')
 		b.eraseSteadily()
 		b.fullBackup()
 		b.newLeader()
 		b.expire(first)
-		if got := b.stored(); got != "a-cd" {
+		if got := b.storedTasks(); got != "a-cd" {
 			t.Errorf("the store has %q, want a-cd", got)
 		}
-		b.passAfter(maxAge)
+		b.passAfter(maxFileAge)
 		b.passAfter(b.cfg.Retention)
 		if files := b.deletionFiles(); len(files) != 2 {
 			t.Errorf("%d files of deletions are left, want the two that the state remembers", len(files))
@@ -126,21 +126,21 @@ func TestForgottenDeletionsArePurgedAndThenDropped(t *testing.T) {
 	})
 }
 
-func TestEachCopyBetweenGapsInTheDeletionsStays(t *testing.T) {
+func TestCopiesBetweenDeletionGapsAreRetained(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := tapeOfTasks(t, "abcd")
+		b := newEnvWithTasks(t, "abcd")
 		points := map[string]fsm.Archive{}
-		for i, left := range []string{"-bcd", "--cd", "---d"} {
+		for i, remaining := range []string{"-bcd", "--cd", "---d"} {
 			b.deleteTask("abc"[i])
 			b.eraseOthers(2 * fsm.KeepErasures)
 			b.passAfter(b.cfg.Retention / 4)
-			points[left] = b.restorePoint()
+			points[remaining] = b.restorePoint()
 		}
 		for want, state := range points {
 			b.wantRestored(state, want, nil)
 		}
 		b.passAfter(b.cfg.Retention * 3 / 4)
-		if got := b.stored(); got != "--cd---d" && got != "---d--cd" {
+		if got := b.storedTasks(); got != "--cd---d" && got != "---d--cd" {
 			t.Errorf("the store has %q, want the two copies that restore points need", got)
 		}
 	})
@@ -148,20 +148,20 @@ func TestEachCopyBetweenGapsInTheDeletionsStays(t *testing.T) {
 
 func TestHistoryIsUploadedAgainIfDeletionsAreLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := tapeOfTasks(t, "abcd")
+		b := newEnvWithTasks(t, "abcd")
 		b.deleteTask('b')
 		b.eraseSteadily()
 		if err := b.cfg.Remove(t.Context(), b.deletionFiles()[0]); err != nil {
 			t.Fatal(err)
 		}
 		b.wantRestored(b.restorePoint(), "----", ErrSkipped)
-		b.passAfter(listEvery)
+		b.passAfter(listInterval)
 		b.wantRestored(b.restorePoint(), "a-cd", nil)
 	})
 }
 
-func TestDeletionsMatchOnlyTheRecordsOfTheirTime(t *testing.T) {
-	d := newDeletions()
+func TestErasureMatchesOnlyRecordsArchivedBeforeIt(t *testing.T) {
+	d := newDeletionSet()
 	d.add(&fsmpb.Erasure{Queue: fsm.EveryQueue, Counts: []uint64{2, 2}})
 	d.add(&fsmpb.Erasure{Task: 7, Counts: []uint64{5, 5}})
 	d.add(&fsmpb.Erasure{Queue: "q", LastTask: 20, Counts: []uint64{8, 9}})
@@ -176,7 +176,7 @@ func TestDeletionsMatchOnlyTheRecordsOfTheirTime(t *testing.T) {
 		{Task: 12, Queue: "q"}:                                              true,
 		{Task: 21, Queue: "q"}:                                              false,
 	} {
-		if got := d.match(item); got != want {
+		if got := d.isErased(item); got != want {
 			t.Errorf("%+v: got %v, want %v", item, got, want)
 		}
 	}

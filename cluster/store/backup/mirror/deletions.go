@@ -16,13 +16,13 @@ type taskSet map[uint64]uint64
 func (s taskSet) add(id uint64)      { s[id/64] |= 1 << (id % 64) }
 func (s taskSet) has(id uint64) bool { return s[id/64]&(1<<(id%64)) != 0 }
 
-// deletions is a set of erasures, which tells what to purge from a file.
-type deletions struct {
-	timeline []timedDeletion // oldest first
-	tasks    taskSet
-	reloads  map[uint64]*fsmpb.Erasure // by task
-	queues   map[string]*fsmpb.Erasure
-	inQueues taskSet // the tasks that match has seen in those queues
+// deletionSet is a set of erasures, which tells what to purge from a file.
+type deletionSet struct {
+	timeline       []timedDeletion // oldest first
+	tasks          taskSet
+	reloads        map[uint64]*fsmpb.Erasure // by task
+	queues         map[string]*fsmpb.Erasure
+	inErasedQueues taskSet // the tasks that match has seen in those queues
 }
 
 // timedDeletion is the time of an erasure, and the ids that it can affect.
@@ -31,12 +31,12 @@ type timedDeletion struct {
 	tasks segment.Span
 }
 
-func newDeletions() *deletions {
-	return &deletions{tasks: taskSet{}, reloads: map[uint64]*fsmpb.Erasure{}, queues: map[string]*fsmpb.Erasure{}, inQueues: taskSet{}}
+func newDeletionSet() *deletionSet {
+	return &deletionSet{tasks: taskSet{}, reloads: map[uint64]*fsmpb.Erasure{}, queues: map[string]*fsmpb.Erasure{}, inErasedQueues: taskSet{}}
 }
 
 // add adds an erasure that is not older than any other.
-func (d *deletions) add(e *fsmpb.Erasure) {
+func (d *deletionSet) add(e *fsmpb.Erasure) {
 	affected := segment.Span{From: e.GetTask(), To: e.GetTask()}
 	switch {
 	case fsm.IsReload(e):
@@ -53,21 +53,21 @@ func (d *deletions) add(e *fsmpb.Erasure) {
 	d.timeline = append(d.timeline, timedDeletion{e.GetAt(), affected})
 }
 
-// match reports whether an item was erased. For an item without a queue, it relies on earlier calls that have named the queue.
-func (d *deletions) match(item segment.Item) bool {
+// isErased reports whether an item was erased. For an item without a queue, it relies on earlier calls that have named the queue.
+func (d *deletionSet) isErased(item segment.Item) bool {
 	switch {
 	case d.tasks.has(item.Task), erasesRecord(d.reloads[item.Task], item), erasesRecord(d.queues[fsm.EveryQueue], item):
 		return true
 	case item.Queue == "":
-		return d.inQueues.has(item.Task)
+		return d.inErasedQueues.has(item.Task)
 	}
-	ofQueue := d.queues[item.Queue]
-	erased := item.Task <= ofQueue.GetLastTask()
+	queueErasure := d.queues[item.Queue]
+	erased := item.Task <= queueErasure.GetLastTask()
 	if item.Number != 0 { // exact, also for an older task that has moved into a new queue of that name
-		erased = erasesRecord(ofQueue, item)
+		erased = erasesRecord(queueErasure, item)
 	}
 	if erased {
-		d.inQueues.add(item.Task)
+		d.inErasedQueues.add(item.Task)
 	}
 	return erased
 }
@@ -78,8 +78,8 @@ func erasesRecord(e *fsmpb.Erasure, item segment.Item) bool {
 	return item.Number != 0 && item.Series < len(counts) && item.Number <= counts[item.Series]
 }
 
-// touches reports whether an erasure from a time on can affect a task in a range.
-func (d *deletions) touches(tasks segment.Span, since int64) bool {
+// mayAffect reports whether an erasure from a time on can affect a task in a range.
+func (d *deletionSet) mayAffect(tasks segment.Span, since int64) bool {
 	first := sort.Search(len(d.timeline), func(i int) bool { return d.timeline[i].at >= since })
 	return slices.ContainsFunc(d.timeline[first:], func(x timedDeletion) bool {
 		return tasks.From <= x.tasks.To && x.tasks.From <= tasks.To

@@ -20,24 +20,24 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-var quiet = slog.New(slog.DiscardHandler)
+var discardLogger = slog.New(slog.DiscardHandler)
 
-// tape is a stream with a byte at each position.
-type tape struct {
+// fakeSource is a stream with a byte at each position.
+type fakeSource struct {
 	have segment.Spans
 	data [200]byte
 }
 
-func (p *tape) Streams() (have, kept map[string]segment.Spans) {
+func (p *fakeSource) Streams() (have, retained map[string]segment.Spans) {
 	have = map[string]segment.Spans{"tape": p.have}
 	return have, have
 }
 
-func (p *tape) Export(_ context.Context, _ string, want segment.Span, _ int) ([]byte, uint64, error) {
+func (p *fakeSource) Export(_ context.Context, _ string, want segment.Span, _ int) ([]byte, uint64, error) {
 	return p.data[want.From : want.To+1], want.To, nil
 }
 
-func (p *tape) Import(_ context.Context, stream string, span segment.Span, read func() ([]byte, error)) error {
+func (p *fakeSource) Import(_ context.Context, stream string, span segment.Span, read func() ([]byte, error)) error {
 	if stream != "tape" {
 		return nil
 	}
@@ -47,7 +47,7 @@ func (p *tape) Import(_ context.Context, stream string, span segment.Span, read 
 }
 
 // Purge takes each byte for the id of a task of the queue "q".
-func (p *tape) Purge(_ context.Context, _ string, read func() ([]byte, error), deleted func(segment.Item) bool) ([]byte, error) {
+func (p *fakeSource) Purge(_ context.Context, _ string, read func() ([]byte, error), deleted func(segment.Item) bool) ([]byte, error) {
 	b, err := read()
 	b = bytes.Clone(b)
 	for i, task := range b {
@@ -58,26 +58,26 @@ func (p *tape) Purge(_ context.Context, _ string, read func() ([]byte, error), d
 	return b, err
 }
 
-// remembered returns a state after so many deletions of tasks that no tape has.
-func remembered(erased uint64) fsm.Archive {
+// stateAfterDeletions returns a state after so many deletions of tasks that no tape has.
+func stateAfterDeletions(erased uint64) fsm.Archive {
 	return fsm.Archive{Erased: erased, Erasures: slices.Repeat([]*fsmpb.Erasure{{Task: 1000}}, int(min(erased, fsm.KeepErasures)))}
 }
 
-func restoreTape(t *testing.T, r chain.Repository, state fsm.Archive) (*tape, error) {
-	to := new(tape)
+func restoreFakeSource(t *testing.T, r chain.Repository, state fsm.Archive) (*fakeSource, error) {
+	to := new(fakeSource)
 	archive := func() fsm.Archive { return state }
-	return to, Restore{Repository: r, Origin: "c", Sources: []Source{to}, Archive: archive, Left: func(uint64) {}, Log: quiet}.Run(t.Context())
+	return to, Restore{Repository: r, Origin: "c", Sources: []Source{to}, Archive: archive, Left: func(uint64) {}, Log: discardLogger}.Run(t.Context())
 }
 
-func TestStoreFollowsTheHistory(t *testing.T) {
+func TestStoreTracksHistoryChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		dir, source, counters, erased := t.TempDir(), new(tape), new(chain.Counters), uint64(0)
+		dir, source, counters, erased := t.TempDir(), new(fakeSource), new(chain.Counters), uint64(0)
 		cfg := chain.Config{Repository: chain.Repository{Store: chain.Dir(dir)}, Retention: time.Hour}
-		u := NewUploader(cfg, "c", counters, quiet, source)
+		u := NewUploader(cfg, "c", counters, discardLogger, source)
 		pass := func(complete bool) (files []string) {
 			t.Helper()
 			time.Sleep(time.Second)
-			if err := u.Pass(t.Context(), State{time.Now(), erased, complete, remembered(erased).Erasures}); err != nil {
+			if err := u.Pass(t.Context(), State{time.Now(), erased, complete, stateAfterDeletions(erased).Erasures}); err != nil {
 				t.Fatal(err)
 			}
 			if got, err := Verify(t.Context(), cfg.Repository, "c"); err != nil || len(got.Lost)+len(got.Gaps) > 0 {
@@ -88,20 +88,20 @@ func TestStoreFollowsTheHistory(t *testing.T) {
 		}
 		restores := func(when string, want int) {
 			t.Helper()
-			to, err := restoreTape(t, cfg.Repository, remembered(erased))
+			to, err := restoreFakeSource(t, cfg.Repository, stateAfterDeletions(erased))
 			if got := bytes.Count(to.data[:], []byte("x")); got != want || (err != nil) != strings.HasPrefix(when, "with ") {
 				t.Errorf("%s: %d positions are restored, want %d; %v", when, got, want, err)
 			}
 		}
 		for n := range uint64(40) {
 			source.data[n], source.have = 'x', segment.Between(0, n)
-			if pass(true); n < mergeCount && counters.Bytes.Load() != n+1 {
+			if pass(true); n < filesPerMerge && counters.Bytes.Load() != n+1 {
 				t.Fatalf("%d bytes are uploaded for %d", counters.Bytes.Load(), n+1)
 			}
-			u = NewUploader(cfg, "c", counters, quiet, source) // another leader
+			u = NewUploader(cfg, "c", counters, discardLogger, source) // another leader
 		}
 		files := pass(true)
-		if restores("merged", 40); len(files) > mergeCount {
+		if restores("merged", 40); len(files) > filesPerMerge {
 			t.Errorf("%d files", len(files))
 		}
 		for _, path := range files {
@@ -121,7 +121,7 @@ func TestStoreFollowsTheHistory(t *testing.T) {
 		pass(true)
 		restores("after many deletions", 38)
 		source.data[5] = 0
-		time.Sleep(maxAge + cfg.Retention)
+		time.Sleep(maxFileAge + cfg.Retention)
 		pass(true)
 		restores("long after one deletion", 37)
 
@@ -131,7 +131,7 @@ func TestStoreFollowsTheHistory(t *testing.T) {
 				t.Fatal(err)
 			}
 			cfg.Cipher = keys
-			u = NewUploader(cfg, "c", counters, quiet, source)
+			u = NewUploader(cfg, "c", counters, discardLogger, source)
 			pass(true)
 			restores("after a change of the key", 37)
 		}
@@ -149,37 +149,37 @@ func TestStoreFollowsTheHistory(t *testing.T) {
 }
 
 func TestRangeThatNoMasterOffersIsUploadedLater(t *testing.T) {
-	r, source := chain.Repository{Store: chain.Dir(t.TempDir())}, &tape{have: segment.Between(0, 3)}
-	u := NewUploader(chain.Config{Repository: r}, "c", new(chain.Counters), quiet, source)
+	r, source := chain.Repository{Store: chain.Dir(t.TempDir())}, &fakeSource{have: segment.Between(0, 3)}
+	u := NewUploader(chain.Config{Repository: r}, "c", new(chain.Counters), discardLogger, source)
 	for i, more := range []segment.Span{{From: 8, To: 9}, {From: 4, To: 7}} {
 		source.have = source.have.Plus(more)
-		failed := u.Pass(t.Context(), State{Now: time.Now(), Complete: true})
-		if got, err := Verify(t.Context(), r, "c"); failed != nil || err != nil || len(got.Lost) > 0 || len(got.Gaps) != 1-i {
-			t.Errorf("with %v: %+v, %v, %v", source.have, got, failed, err)
+		firstErr := u.Pass(t.Context(), State{Now: time.Now(), Complete: true})
+		if got, err := Verify(t.Context(), r, "c"); firstErr != nil || err != nil || len(got.Lost) > 0 || len(got.Gaps) != 1-i {
+			t.Errorf("with %v: %+v, %v, %v", source.have, got, firstErr, err)
 		}
 	}
 }
 
-// fullTape is a tape at its size limit. It removes its first position when the export begins.
-type fullTape struct{ tape }
+// evictingSource is a tape at its size limit. It removes its first position when the export begins.
+type evictingSource struct{ fakeSource }
 
-func (p *fullTape) Export(ctx context.Context, stream string, want segment.Span, limit int) ([]byte, uint64, error) {
+func (p *evictingSource) Export(ctx context.Context, stream string, want segment.Span, limit int) ([]byte, uint64, error) {
 	p.have = p.have.Minus(segment.Between(0, 0))
 	if !p.have.Has(want.From) {
 		return nil, 0, errors.New("the position is gone")
 	}
-	return p.tape.Export(ctx, stream, want, limit)
+	return p.fakeSource.Export(ctx, stream, want, limit)
 }
 
-func TestUploadContinuesPastPositionsThatWereRemovedForRoom(t *testing.T) {
+func TestUploadSkipsEvictedPositions(t *testing.T) {
 	r := chain.Repository{Store: chain.Dir(t.TempDir())}
-	source := &fullTape{tape{have: segment.Between(0, 9)}}
+	source := &evictingSource{fakeSource{have: segment.Between(0, 9)}}
 	copy(source.data[:], "0123456789")
-	u := NewUploader(chain.Config{Repository: r}, "c", new(chain.Counters), quiet, source)
+	u := NewUploader(chain.Config{Repository: r}, "c", new(chain.Counters), discardLogger, source)
 	if err := u.Pass(t.Context(), State{Now: time.Now(), Complete: true}); err != nil {
 		t.Fatal(err)
 	}
-	got, err := restoreTape(t, r, fsm.Archive{})
+	got, err := restoreFakeSource(t, r, fsm.Archive{})
 	if want := "\x00123456789"; err != nil || string(got.data[:10]) != want {
 		t.Errorf("restored %q, %v, want %q", got.data[:10], err, want)
 	}

@@ -17,19 +17,19 @@ import (
 const manifestStream = "manifest"
 
 // writeManifest replaces the manifest if it has changed. It lists nothing that prune deletes afterwards.
-func (u *Uploader) writeManifest(ctx context.Context, kept map[string]segment.Spans, s State) error {
+func (u *Uploader) writeManifest(ctx context.Context, retained map[string]segment.Spans, s State) error {
 	listed := map[string]segment.Spans{}
-	for stream, spans := range kept {
-		if spans = spans.Intersect(u.current(stream)); len(spans) > 0 {
+	for stream, spans := range retained {
+		if spans = spans.Intersect(u.currentSpans(stream)); len(spans) > 0 {
 			listed[stream] = spans
 		}
 	}
 	body, err := json.Marshal(listed)
-	if err != nil || bytes.Equal(body, u.manifest) {
+	if err != nil || bytes.Equal(body, u.lastManifest) {
 		return err
 	}
 	old := u.files[manifestStream]
-	n := u.spansWhere(manifestStream, func(*stored) bool { return true }).Last() + 1
+	n := u.spansWhere(manifestStream, func(*storedFile) bool { return true }).Last() + 1
 	if len(listed) > 0 {
 		if _, err := u.put(ctx, u.newFile(manifestStream, segment.Span{From: n, To: n}, s), body); err != nil {
 			return err
@@ -38,7 +38,7 @@ func (u *Uploader) writeManifest(ctx context.Context, kept map[string]segment.Sp
 	for _, f := range old {
 		f.outdated = true
 	}
-	u.manifest = body
+	u.lastManifest = body
 	return nil
 }
 
@@ -53,14 +53,14 @@ type Report struct {
 // error, because a leader may be replacing files.
 func Verify(ctx context.Context, r chain.Repository, cluster string) (report Report, err error) {
 	for range 3 {
-		if report, err = compare(ctx, r, cluster); err == nil && report.Listed && len(report.Lost) == 0 {
+		if report, err = compareWithManifest(ctx, r, cluster); err == nil && report.Listed && len(report.Lost) == 0 {
 			break
 		}
 	}
 	return report, err
 }
 
-func compare(ctx context.Context, r chain.Repository, cluster string) (report Report, _ error) {
+func compareWithManifest(ctx context.Context, r chain.Repository, cluster string) (report Report, _ error) {
 	files, err := r.List(ctx, Dir(cluster))
 	if err != nil {
 		return report, err
@@ -71,7 +71,7 @@ func compare(ctx context.Context, r chain.Repository, cluster string) (report Re
 		if f.Timeline == manifestStream {
 			newest, report.Listed = f, true
 		} else {
-			stored[f.Timeline] = stored[f.Timeline].Plus(spanOf(f))
+			stored[f.Timeline] = stored[f.Timeline].Plus(fileSpan(f))
 		}
 	}
 	if report.Listed {

@@ -11,35 +11,35 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// mergeCount small files in a row are replaced by one, or a quiet cluster would leave thousands a day.
-const mergeCount = 16
+// filesPerMerge small files in a row are replaced by one, or a quiet cluster would leave thousands a day.
+const filesPerMerge = 16
 
-// merge joins runs of small files of a stream. prune then deletes the parts.
-func (u *Uploader) merge(ctx context.Context, stream string, have segment.Spans) error {
-	if len(u.files[stream]) < mergeCount {
+// mergeSmallFiles joins runs of small files of a stream. prune then deletes the parts.
+func (u *Uploader) mergeSmallFiles(ctx context.Context, stream string, have segment.Spans) error {
+	if len(u.files[stream]) < filesPerMerge {
 		return nil
 	}
-	mergeable := have.Minus(u.spansWhere(stream, func(f *stored) bool { return f.outdated }))
+	mergeable := have.Minus(u.spansWhere(stream, func(f *storedFile) bool { return f.outdated }))
 	redundant := redundantFiles(u.files[stream])
-	files := slices.DeleteFunc(slices.Clone(u.files[stream]), func(f *stored) bool {
+	files := slices.DeleteFunc(slices.Clone(u.files[stream]), func(f *storedFile) bool {
 		return redundant[f] || !covers(mergeable, f.File)
 	})
-	slices.SortFunc(files, func(a, b *stored) int { return cmp.Compare(a.First, b.First) })
-	for len(files) >= mergeCount {
-		if !worthMerging(files[:mergeCount]) {
+	slices.SortFunc(files, func(a, b *storedFile) int { return cmp.Compare(a.First, b.First) })
+	for len(files) >= filesPerMerge {
+		if !isWorthMerging(files[:filesPerMerge]) {
 			files = files[1:]
 			continue
 		}
-		if err := u.join(ctx, files[:mergeCount]); err != nil {
+		if err := u.concatenate(ctx, files[:filesPerMerge]); err != nil {
 			return err
 		}
-		files = files[mergeCount:]
+		files = files[filesPerMerge:]
 	}
 	return nil
 }
 
-// worthMerging requires adjacent ranges, and that the largest file at least doubles. That bounds how often a byte is uploaded.
-func worthMerging(run []*stored) bool {
+// isWorthMerging requires adjacent ranges, and that the largest file at least doubles. That bounds how often a byte is uploaded.
+func isWorthMerging(run []*storedFile) bool {
 	var sum, largest int64
 	for i, f := range run {
 		if i > 0 && f.First != run[i-1].Last+1 {
@@ -48,11 +48,11 @@ func worthMerging(run []*stored) bool {
 		sum += f.Size
 		largest = max(largest, f.Size)
 	}
-	return sum <= fileBytes/2 && largest <= sum/2
+	return sum <= targetFileBytes/2 && largest <= sum/2
 }
 
-// join stores the content of adjacent files as one file, which counts as old as the oldest of them.
-func (u *Uploader) join(ctx context.Context, run []*stored) error {
+// concatenate stores the content of adjacent files as one file, which counts as old as the oldest of them.
+func (u *Uploader) concatenate(ctx context.Context, run []*storedFile) error {
 	var content bytes.Buffer
 	for _, f := range run {
 		err := readFile(ctx, u.cfg.Repository, f.File, &content)

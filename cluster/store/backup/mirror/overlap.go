@@ -10,24 +10,24 @@ import (
 
 // covers reports whether spans have every position of a file.
 func covers(spans segment.Spans, f chain.File) bool {
-	return len(segment.Spans{spanOf(f)}.Minus(spans)) == 0
+	return len(segment.Spans{fileSpan(f)}.Minus(spans)) == 0
 }
 
 // olderFirst orders files by the age of their content. A merged file comes before its parts.
-func olderFirst(a, b *stored) int {
+func olderFirst(a, b *storedFile) int {
 	return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(b.Last-b.First, a.Last-a.First), cmp.Compare(a.Sum, b.Sum))
 }
 
 // redundantFiles returns the files that add nothing to older files of their streams. An outdated file counts only for
 // outdated files after the same deletions, because each earlier copy of a range serves its own restore points.
-func redundantFiles(files []*stored) map[*stored]bool {
+func redundantFiles(files []*storedFile) map[*storedFile]bool {
 	type group struct {
 		stream   string
 		outdated bool
 		mark     uint32
 	}
 	older := map[group]segment.Spans{}
-	redundant := map[*stored]bool{}
+	redundant := map[*storedFile]bool{}
 	for _, f := range slices.SortedFunc(slices.Values(files), olderFirst) {
 		g := group{stream: f.Timeline, outdated: f.outdated}
 		if f.outdated {
@@ -36,7 +36,7 @@ func redundantFiles(files []*stored) map[*stored]bool {
 		if covers(older[g], f.File) {
 			redundant[f] = true
 		} else {
-			older[g] = older[g].Plus(spanOf(f.File))
+			older[g] = older[g].Plus(fileSpan(f.File))
 		}
 	}
 	return redundant

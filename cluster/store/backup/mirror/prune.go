@@ -15,76 +15,76 @@ import (
 func (u *Uploader) restoreWindow() time.Duration { return u.cfg.Retention + 2*u.cfg.FullInterval }
 
 // prune deletes the files of a stream that no restore needs.
-func (u *Uploader) prune(ctx context.Context, stream string, kept segment.Spans, s State) {
+func (u *Uploader) prune(ctx context.Context, stream string, retained segment.Spans, s State) {
 	if stream == manifestStream {
-		u.remove(ctx, stream, func(f *stored) bool { return f.outdated })
+		u.removeExpired(ctx, stream, func(f *storedFile) bool { return f.outdated })
 		return
 	}
 	window := u.restoreWindow()
-	current := u.current(stream)
+	current := u.currentSpans(stream)
 	redundant := redundantFiles(u.files[stream])
-	superseded := supersededSpans(u.files[stream], func(f *stored) bool { return !redundant[f] && s.Now.Sub(f.Time) >= window })
-	u.remove(ctx, stream, func(f *stored) bool {
-		own := segment.Spans{spanOf(f.File)}.Minus(superseded[f])
+	superseded := supersededSpans(u.files[stream], func(f *storedFile) bool { return !redundant[f] && s.Now.Sub(f.Time) >= window })
+	u.removeExpired(ctx, stream, func(f *storedFile) bool {
+		own := segment.Spans{fileSpan(f.File)}.Minus(superseded[f])
 		switch {
-		case len(own) == 0, redundant[f] && covers(current, f.File), s.Complete && s.Now.Sub(f.Time) >= maxAge+window:
+		case len(own) == 0, redundant[f] && covers(current, f.File), s.Complete && s.Now.Sub(f.Time) >= maxFileAge+window:
 			return true
-		case !s.Complete, len(own.Intersect(kept)) > 0:
-			delete(u.unneeded, f.File)
+		case !s.Complete, len(own.Intersect(retained)) > 0:
+			delete(u.unneededSince, f.File)
 			return false
 		}
-		u.unneeded[f.File] = cmp.Or(u.unneeded[f.File], time.Now())
-		return time.Since(u.unneeded[f.File]) >= window
+		u.unneededSince[f.File] = cmp.Or(u.unneededSince[f.File], time.Now())
+		return time.Since(u.unneededSince[f.File]) >= window
 	})
 }
 
 // supersededSpans returns the positions of each outdated file that a settled replacement has too. A settled file was
 // uploaded before every remaining restore point.
-func supersededSpans(files []*stored, settled func(*stored) bool) map[*stored]segment.Spans {
-	superseded := map[*stored]segment.Spans{}
+func supersededSpans(files []*storedFile, isSettled func(*storedFile) bool) map[*storedFile]segment.Spans {
+	superseded := map[*storedFile]segment.Spans{}
 	files = slices.SortedFunc(slices.Values(files), olderFirst)
 	slices.Reverse(files)
-	outdated := slices.DeleteFunc(slices.Clone(files), func(f *stored) bool { return !f.outdated })
-	current := slices.DeleteFunc(files, func(f *stored) bool { return f.outdated })
+	outdated := slices.DeleteFunc(slices.Clone(files), func(f *storedFile) bool { return !f.outdated })
+	current := slices.DeleteFunc(files, func(f *storedFile) bool { return f.outdated })
 	var later segment.Spans
 	for _, f := range slices.Concat(current, outdated) {
-		own := segment.Spans{spanOf(f.File)}
+		own := segment.Spans{fileSpan(f.File)}
 		if f.outdated {
 			superseded[f] = own.Intersect(later)
 		}
-		if settled(f) {
+		if isSettled(f) {
 			later = later.Plus(own...)
 		}
 	}
 	return superseded
 }
 
-// remove deletes the expired files of a stream, oldest first. A bucket may lock its objects for a minimum time, so a
+// removeExpired deletes the expired files of a stream, oldest first. A bucket may lock its objects for a minimum time, so a
 // refusal is no failure of the backup. It leaves the remaining files to the next pass.
-func (u *Uploader) remove(ctx context.Context, stream string, expired func(*stored) bool) {
-	var refusal error
+func (u *Uploader) removeExpired(ctx context.Context, stream string, isExpired func(*storedFile) bool) {
+	var removeErr error
 	slices.SortFunc(u.files[stream], olderFirst)
-	u.files[stream] = slices.DeleteFunc(u.files[stream], func(f *stored) bool {
-		if !expired(f) || refusal != nil {
+	u.files[stream] = slices.DeleteFunc(u.files[stream], func(f *storedFile) bool {
+		if !isExpired(f) || removeErr != nil {
 			return false
 		}
-		refusal = u.cfg.Remove(ctx, f.File)
-		if refusal == nil {
-			delete(u.unneeded, f.File)
+		removeErr = u.cfg.Remove(ctx, f.File)
+		if removeErr == nil {
+			delete(u.unneededSince, f.File)
 		}
-		return refusal == nil
+		return removeErr == nil
 	})
 	if len(u.files[stream]) == 0 {
 		delete(u.files, stream)
 	}
-	if refusal != nil {
-		u.warnNotDeleted(ctx, refusal)
+	if removeErr != nil {
+		u.warnDeleteFailed(ctx, removeErr)
 	}
 }
 
-func (u *Uploader) warnNotDeleted(ctx context.Context, refusal error) {
-	if ctx.Err() == nil && time.Since(u.warnedAt) >= listEvery {
+func (u *Uploader) warnDeleteFailed(ctx context.Context, removeErr error) {
+	if ctx.Err() == nil && time.Since(u.warnedAt) >= listInterval {
 		u.warnedAt = time.Now()
-		u.log.Warn("expired backup file not deleted yet", slog.Any("err", refusal))
+		u.log.Warn("expired backup file not deleted yet", slog.Any("err", removeErr))
 	}
 }

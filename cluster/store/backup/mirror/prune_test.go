@@ -36,28 +36,28 @@ func (s lockingStore) Delete(ctx context.Context, name string) error {
 	return s.Dir.Delete(ctx, name)
 }
 
-// backedUpTape is a tape with its uploader.
-type backedUpTape struct {
+// uploadEnv is a tape with its uploader.
+type uploadEnv struct {
 	*testing.T
-	tape
+	fakeSource
 	cfg      chain.Config
 	uploader *Uploader
 	erased   uint64
 	erasures []*fsmpb.Erasure
 }
 
-func newBackedUpTape(t *testing.T, lock time.Duration) *backedUpTape {
+func newUploadEnv(t *testing.T, lock time.Duration) *uploadEnv {
 	store := lockingStore{chain.Dir(t.TempDir()), lock, map[string]time.Time{}}
-	b := &backedUpTape{T: t, cfg: chain.Config{Repository: chain.Repository{Store: store}, Retention: time.Hour}}
+	b := &uploadEnv{T: t, cfg: chain.Config{Repository: chain.Repository{Store: store}, Retention: time.Hour}}
 	b.newLeader()
 	return b
 }
 
-func (b *backedUpTape) newLeader() {
-	b.uploader = NewUploader(b.cfg, "c", new(chain.Counters), quiet, &b.tape)
+func (b *uploadEnv) newLeader() {
+	b.uploader = NewUploader(b.cfg, "c", new(chain.Counters), discardLogger, &b.fakeSource)
 }
 
-func (b *backedUpTape) useKeys(text string) {
+func (b *uploadEnv) useKeys(text string) {
 	keys, err := keyring.Parse(text)
 	if err != nil {
 		b.Fatal(err)
@@ -66,15 +66,15 @@ func (b *backedUpTape) useKeys(text string) {
 	b.newLeader()
 }
 
-func (b *backedUpTape) passAfter(d time.Duration) {
+func (b *uploadEnv) passAfter(d time.Duration) {
 	<-time.After(d)
-	failed := b.uploader.Pass(b.Context(), State{time.Now(), b.erased, true, b.erasures})
-	if got, err := Verify(b.Context(), b.cfg.Repository, "c"); failed != nil || err != nil || len(got.Lost) > 0 || slices.Contains(got.Gaps, "tape") {
-		b.Fatalf("pass: %v; verification: %+v, %v", failed, got, err)
+	firstErr := b.uploader.Pass(b.Context(), State{time.Now(), b.erased, true, b.erasures})
+	if got, err := Verify(b.Context(), b.cfg.Repository, "c"); firstErr != nil || err != nil || len(got.Lost) > 0 || slices.Contains(got.Gaps, "tape") {
+		b.Fatalf("pass: %v; verification: %+v, %v", firstErr, got, err)
 	}
 }
 
-func (b *backedUpTape) grow(positions int) {
+func (b *uploadEnv) grow(positions int) {
 	for range positions {
 		n := b.have.Count()
 		b.data[n] = 'x'
@@ -83,22 +83,22 @@ func (b *backedUpTape) grow(positions int) {
 	}
 }
 
-// restored returns how many positions a restore gets, to a state with so many deletions.
-func (b *backedUpTape) restored(erased uint64) int {
-	to, err := restoreTape(b.T, b.cfg.Repository, remembered(erased))
+// restoredCount returns how many positions a restore gets, to a state with so many deletions.
+func (b *uploadEnv) restoredCount(erased uint64) int {
+	to, err := restoreFakeSource(b.T, b.cfg.Repository, stateAfterDeletions(erased))
 	if err != nil {
 		b.Error(err)
 	}
 	return bytes.Count(to.data[:], []byte("x"))
 }
 
-func TestARestoreToBeforeADeletionHasItsTasks(t *testing.T) {
+func TestRestoreToBeforeDeletionIncludesTasks(t *testing.T) {
 	const oldKey, newKey = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=", "EEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEEE="
-	for name, rewrite := range map[string]func(*backedUpTape){
-		"a merge":   func(*backedUpTape) {},
-		"a new key": func(b *backedUpTape) { b.useKeys(newKey + "\n" + oldKey) },
-		"old age":   func(b *backedUpTape) { b.passAfter(maxAge) },
-		"a gap in the deletions": func(b *backedUpTape) {
+	for name, rewrite := range map[string]func(*uploadEnv){
+		"a merge":   func(*uploadEnv) {},
+		"a new key": func(b *uploadEnv) { b.useKeys(newKey + "\n" + oldKey) },
+		"old age":   func(b *uploadEnv) { b.passAfter(maxFileAge) },
+		"a gap in the deletions": func(b *uploadEnv) {
 			for range 3 {
 				b.eraseOthers(2 * fsm.KeepErasures)
 				b.passAfter(time.Second)
@@ -106,23 +106,23 @@ func TestARestoreToBeforeADeletionHasItsTasks(t *testing.T) {
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			b := newBackedUpTape(t, 0)
+			b := newUploadEnv(t, 0)
 			b.useKeys(oldKey)
 			b.grow(3)
 			b.data[1] = 0
 			b.erase(&fsmpb.Erasure{Task: 1000})
 			rewrite(b)
-			b.grow(mergeCount + 1)
+			b.grow(filesPerMerge + 1)
 			b.newLeader()
 			b.passAfter(b.cfg.Retention / 2)
-			if got := b.restored(0); got != 20 {
+			if got := b.restoredCount(0); got != 20 {
 				t.Errorf("after %s, %d of 20 positions are restored", name, got)
 			}
 			if name == "a merge" {
-				b.passAfter(maxAge)
+				b.passAfter(maxFileAge)
 			}
 			b.passAfter(b.cfg.Retention)
-			if got := b.restored(0); got != 19 {
+			if got := b.restoredCount(0); got != 19 {
 				t.Errorf("long after %s, the store has %d positions, want 19", name, got)
 			}
 		})
@@ -131,26 +131,26 @@ func TestARestoreToBeforeADeletionHasItsTasks(t *testing.T) {
 
 func TestLockedFilesAreDeletedLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBackedUpTape(t, time.Minute)
-		b.grow(mergeCount + 1)
+		b := newUploadEnv(t, time.Minute)
+		b.grow(filesPerMerge + 1)
 		b.newLeader()
 		b.grow(1)
 		b.passAfter(time.Minute)
 		files, err := b.cfg.List(t.Context(), Dir("c"))
-		if got := b.restored(0); err != nil || len(files) != 4 || got != mergeCount+2 {
+		if got := b.restoredCount(0); err != nil || len(files) != 4 || got != filesPerMerge+2 {
 			t.Errorf("%d files have %d positions, want a merged file, two others and a manifest: %v", len(files), got, err)
 		}
 	})
 }
 
-func TestARestoreReportsALostFile(t *testing.T) {
+func TestRestoreReportsLostFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBackedUpTape(t, 0)
+		b := newUploadEnv(t, 0)
 		b.grow(2)
 		if err := b.cfg.Remove(t.Context(), b.uploader.files["tape"][0].File); err != nil {
 			t.Fatal(err)
 		}
-		to, err := restoreTape(t, b.cfg.Repository, fsm.Archive{})
+		to, err := restoreFakeSource(t, b.cfg.Repository, fsm.Archive{})
 		if !errors.Is(err, ErrSkipped) || to.data[1] != 'x' {
 			t.Errorf("got %v and %q, want ErrSkipped and the other file", err, to.data[:2])
 		}

@@ -20,35 +20,35 @@ import (
 // have its tasks are purged: replaced by their own stored bytes without those tasks.
 
 const (
-	// purgeBytes is how much one pass reads for purging, so that it does not hold up the next uploads.
-	purgeBytes = 256 << 20
-	// sweepTime is how long after its deletion a task can still get into an upload.
-	sweepTime = time.Hour
+	// maxPurgeBytesPerPass is how much one pass reads for purging, so that it does not hold up the next uploads.
+	maxPurgeBytesPerPass = 256 << 20
+	// deletionLag is how long after its deletion a task can still get into an upload.
+	deletionLag = time.Hour
 )
 
-// purger is the state of an Uploader's purging. A new leader lacks it, and reads the files that predate a deletion once.
-type purger struct {
-	listedAt time.Time  // of the full backups
-	due      *deletions // nil: there are none
-	dueUntil int64      // the cluster's time before which they have happened
+// purgeState is the state of an Uploader's purging. A new leader lacks it, and reads the files that predate a deletion once.
+type purgeState struct {
+	listedAt time.Time    // of the full backups
+	due      *deletionSet // nil: there are none
+	dueUntil int64        // the cluster's time before which they have happened
 	checked  map[chain.File]checkedFile
 }
 
 // checkedFile describes a file that has been read.
 type checkedFile struct {
-	tasks segment.Span // the lowest and the highest id in it
-	until int64        // it has no task that was deleted before this time
+	tasks      segment.Span // the lowest and the highest id in it
+	cleanUntil int64        // it has no task that was deleted before this time
 }
 
 // purge replaces the files that have tasks whose deletion is due. prune then deletes the originals.
 func (u *Uploader) purge(ctx context.Context, s State) error {
-	suspects := u.suspectFiles()
-	if len(suspects) == 0 { // not earlier, because it forgets the tasks of deleted queues
+	candidates := u.purgeCandidates()
+	if len(candidates) == 0 { // not earlier, because it forgets the tasks of deleted queues
 		return u.findDueDeletions(ctx, s)
 	}
-	budget := int64(purgeBytes)
+	budget := int64(maxPurgeBytesPerPass)
 	for _, source := range u.sources {
-		for _, f := range suspects {
+		for _, f := range candidates {
 			if budget <= 0 {
 				return nil
 			}
@@ -61,7 +61,7 @@ func (u *Uploader) purge(ctx context.Context, s State) error {
 			}
 		}
 	}
-	for _, f := range suspects { // including those that no source knows
+	for _, f := range candidates { // including those that no source knows
 		u.purger.checked[f.File] = checkedFile{u.purger.checked[f.File].tasks, u.purger.dueUntil}
 	}
 	return nil
@@ -74,7 +74,7 @@ func (u *Uploader) findDueDeletions(ctx context.Context, s State) error {
 	if n := len(s.Erasures); n > 0 {
 		latest = s.Erasures[n-1].GetAt()
 	}
-	if latest == 0 || latest < p.dueUntil || time.Since(p.listedAt) < min(listEvery, u.cfg.FullInterval) {
+	if latest == 0 || latest < p.dueUntil || time.Since(p.listedAt) < min(listInterval, u.cfg.FullInterval) {
 		return nil
 	}
 	files, err := u.cfg.List(ctx, u.cluster)
@@ -90,8 +90,8 @@ func (u *Uploader) findDueDeletions(ctx context.Context, s State) error {
 	if until <= p.dueUntil {
 		return nil
 	}
-	due := newDeletions()
-	err = u.eachKnownDeletion(ctx, s, func(e *fsmpb.Erasure) {
+	due := newDeletionSet()
+	err = u.forEachKnownDeletion(ctx, s, func(e *fsmpb.Erasure) {
 		if e.GetAt() != 0 && e.GetAt() < until { // those from below level 6 have no time
 			due.add(e)
 		}
@@ -102,8 +102,8 @@ func (u *Uploader) findDueDeletions(ctx context.Context, s State) error {
 	return err
 }
 
-// suspectFiles returns the files that can have a task whose deletion is due.
-func (u *Uploader) suspectFiles() (suspects []*stored) {
+// purgeCandidates returns the files that can have a task whose deletion is due.
+func (u *Uploader) purgeCandidates() (candidates []*storedFile) {
 	p := &u.purger
 	if p.due == nil {
 		return nil
@@ -117,38 +117,38 @@ func (u *Uploader) suspectFiles() (suspects []*stored) {
 			}
 			known, ok := p.checked[f.File]
 			if !ok {
-				known = checkedFile{tasks: segment.Span{To: math.MaxUint64}, until: f.Time.Add(-sweepTime).UnixNano()}
+				known = checkedFile{tasks: segment.Span{To: math.MaxUint64}, cleanUntil: f.Time.Add(-deletionLag).UnixNano()}
 			}
-			if p.due.touches(known.tasks, known.until) {
-				suspects = append(suspects, f)
+			if p.due.mayAffect(known.tasks, known.cleanUntil) {
+				candidates = append(candidates, f)
 			} else {
-				known.until = max(known.until, p.dueUntil)
+				known.cleanUntil = max(known.cleanUntil, p.dueUntil)
 			}
 			checked[f.File] = known
 		}
 	}
 	p.checked = checked
-	return suspects
+	return candidates
 }
 
 // purgeFile purges a file if it belongs to a source, and reports whether it does.
-func (u *Uploader) purgeFile(ctx context.Context, source Source, f chain.File, s State) (own bool, _ error) {
+func (u *Uploader) purgeFile(ctx context.Context, source Source, f chain.File, s State) (owned bool, _ error) {
 	p := &u.purger
 	var before bytes.Buffer
 	read := func() ([]byte, error) {
-		own = true
+		owned = true
 		err := readFile(ctx, u.cfg.Repository, f, &before)
 		return before.Bytes(), err
 	}
-	found := checkedFile{tasks: segment.Span{From: math.MaxUint64}, until: p.dueUntil}
+	found := checkedFile{tasks: segment.Span{From: math.MaxUint64}, cleanUntil: p.dueUntil}
 	deleted := func(item segment.Item) bool {
 		found.tasks.From = min(found.tasks.From, item.Task)
 		found.tasks.To = max(found.tasks.To, item.Task)
-		return p.due.match(item)
+		return p.due.isErased(item)
 	}
 	after, err := source.Purge(ctx, f.Timeline, read, deleted)
 	switch {
-	case !own:
+	case !owned:
 		return false, err
 	case errors.Is(err, backup.ErrDamaged), errors.Is(err, segment.ErrDamaged), err != nil && u.cfg.CheckKey(f) != nil:
 		u.log.Warn("deleted tasks not removed from an unreadable backup file", slog.String("file", f.Name()), slog.Any("err", err))

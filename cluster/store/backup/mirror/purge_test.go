@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-func (b *backedUpTape) fullBackup() chain.File {
+func (b *uploadEnv) fullBackup() chain.File {
 	<-time.After(time.Second)
 	f, err := b.cfg.Write(b.Context(), chain.File{Cluster: "c", Timeline: "t", Kind: chain.Full, Time: time.Now()}, nil)
 	if err != nil {
@@ -21,7 +21,7 @@ func (b *backedUpTape) fullBackup() chain.File {
 	return f
 }
 
-func (b *backedUpTape) expire(f chain.File) {
+func (b *uploadEnv) expire(f chain.File) {
 	<-time.After(time.Hour)
 	if err := b.cfg.Remove(b.Context(), f); err != nil {
 		b.Fatal(err)
@@ -31,21 +31,21 @@ func (b *backedUpTape) expire(f chain.File) {
 	}
 }
 
-func (b *backedUpTape) erase(e *fsmpb.Erasure) {
+func (b *uploadEnv) erase(e *fsmpb.Erasure) {
 	e.At = time.Now().UnixNano()
 	b.erasures = append(b.erasures[max(len(b.erasures)+1-fsm.KeepErasures, 0):], e)
 	b.erased++
 }
 
 // eraseOthers deletes tasks that the tape does not have.
-func (b *backedUpTape) eraseOthers(n int) {
+func (b *uploadEnv) eraseOthers(n int) {
 	for range n {
 		b.erase(&fsmpb.Erasure{Task: 1000 + b.erased})
 	}
 }
 
-// stored returns the tasks in all files of the tape.
-func (b *backedUpTape) stored() string {
+// storedTasks returns the tasks in all files of the tape.
+func (b *uploadEnv) storedTasks() string {
 	files, err := b.cfg.List(b.Context(), Dir("c"))
 	var all bytes.Buffer
 	for _, f := range files {
@@ -59,16 +59,16 @@ func (b *backedUpTape) stored() string {
 	return string(bytes.ReplaceAll(all.Bytes(), []byte{0}, []byte("-")))
 }
 
-func TestDeletedTasksLeaveWithTheLastRestorePointBeforeThem(t *testing.T) {
-	for name, between := range map[string]func(*backedUpTape){"one leader": func(*backedUpTape) {}, "new leaders": (*backedUpTape).newLeader} {
+func TestDeletedTasksArePurgedWhenEarlierRestorePointsExpire(t *testing.T) {
+	for name, between := range map[string]func(*uploadEnv){"one leader": func(*uploadEnv) {}, "new leaders": (*uploadEnv).newLeader} {
 		synctest.Test(t, func(t *testing.T) {
-			b := newBackedUpTape(t, 90*time.Second)
+			b := newUploadEnv(t, 90*time.Second)
 			copy(b.data[:], "abcd")
 			b.have = segment.Between(0, 3)
 			b.passAfter(time.Second)
 			want := func(when, tasks string) {
 				t.Helper()
-				if got := b.stored(); got != tasks {
+				if got := b.storedTasks(); got != tasks {
 					t.Errorf("%s: %s, the store has %q, want %q", name, when, got, tasks)
 				}
 				between(b)

@@ -41,17 +41,17 @@ func (r Restore) Run(ctx context.Context) error {
 	}
 	r.forgotten = new(forgottenDeletions)
 	r.forgotten.files, listed = splitDeletionFiles(listed)
-	var files []*stored
+	var files []*storedFile
 	for _, f := range listed {
-		files = append(files, &stored{File: f})
+		files = append(files, &storedFile{File: f})
 	}
-	unusable := map[*stored]error{}
+	unusable := map[*storedFile]error{}
 	for before := -1; before != len(files); {
 		before = len(files)
-		if err := r.offerOldest(ctx, files, unusable); err != nil {
+		if err := r.importOldest(ctx, files, unusable); err != nil {
 			return err
 		}
-		files = slices.DeleteFunc(files, func(f *stored) bool { return unusable[f] != nil })
+		files = slices.DeleteFunc(files, func(f *storedFile) bool { return unusable[f] != nil })
 	}
 	return cmp.Or(r.reportMissing(files, unusable), r.reportLost(ctx))
 }
@@ -66,39 +66,39 @@ func (r Restore) reportLost(ctx context.Context) error {
 	return ErrSkipped
 }
 
-// offerOldest offers the files that are not redundant, from the end of each stream. It notes those that another try
+// importOldest offers the files that are not redundant, from the end of each stream. It notes those that another try
 // would not change in unusable, and returns any other error.
-func (r Restore) offerOldest(ctx context.Context, files []*stored, unusable map[*stored]error) (failed error) {
+func (r Restore) importOldest(ctx context.Context, files []*storedFile, unusable map[*storedFile]error) (firstErr error) {
 	redundant := redundantFiles(files)
-	files = slices.DeleteFunc(slices.Clone(files), func(f *stored) bool { return redundant[f] })
-	slices.SortFunc(files, func(a, b *stored) int {
+	files = slices.DeleteFunc(slices.Clone(files), func(f *storedFile) bool { return redundant[f] })
+	slices.SortFunc(files, func(a, b *storedFile) int {
 		return cmp.Or(cmp.Compare(a.Timeline, b.Timeline), cmp.Compare(b.Last, a.Last), olderFirst(a, b))
 	})
-	var left int64
+	var remaining int64
 	for _, f := range files {
-		left += f.Size
+		remaining += f.Size
 	}
 	for _, f := range files {
-		r.Left(uint64(left))
-		left -= f.Size
-		switch err := r.offer(ctx, f.File); {
+		r.Left(uint64(remaining))
+		remaining -= f.Size
+		switch err := r.importFile(ctx, f.File); {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case errors.Is(err, backup.ErrDamaged), errors.Is(err, errOutdated), err != nil && r.CheckKey(f.File) != nil:
 			unusable[f] = err
 		default:
-			failed = cmp.Or(failed, err)
+			firstErr = cmp.Or(firstErr, err)
 		}
 	}
-	return failed
+	return firstErr
 }
 
 // reportMissing returns an error unless other files have stood in for the unusable ones, without lacking any task.
-func (r Restore) reportMissing(usable []*stored, unusable map[*stored]error) error {
+func (r Restore) reportMissing(usable []*storedFile, unusable map[*storedFile]error) error {
 	complete := map[string]segment.Spans{}
 	for _, f := range usable {
 		if erasedSince(f.File, r.Archive().Erased) >= 0 { // it has no deletion that the restored state lacks
-			complete[f.Timeline] = complete[f.Timeline].Plus(spanOf(f.File))
+			complete[f.Timeline] = complete[f.Timeline].Plus(fileSpan(f.File))
 		}
 	}
 	var missingKey, skipped error
@@ -115,18 +115,18 @@ func (r Restore) reportMissing(usable []*stored, unusable map[*stored]error) err
 	return cmp.Or(missingKey, skipped)
 }
 
-func (r Restore) offer(ctx context.Context, f chain.File) error {
+func (r Restore) importFile(ctx context.Context, f chain.File) error {
 	for _, source := range r.Sources {
-		read := func() ([]byte, error) { return r.read(ctx, source, f) }
-		if err := source.Import(ctx, f.Timeline, spanOf(f), read); err != nil {
+		read := func() ([]byte, error) { return r.readWithoutForgotten(ctx, source, f) }
+		if err := source.Import(ctx, f.Timeline, fileSpan(f), read); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// read returns the content of a source's file, without the tasks whose deletion the state has forgotten.
-func (r Restore) read(ctx context.Context, source Source, f chain.File) ([]byte, error) {
+// readWithoutForgotten returns the content of a source's file, without the tasks whose deletion the state has forgotten.
+func (r Restore) readWithoutForgotten(ctx context.Context, source Source, f chain.File) ([]byte, error) {
 	download := func() ([]byte, error) {
 		var content bytes.Buffer
 		if err := readFile(ctx, r.Repository, f, &content); err != nil {
@@ -139,11 +139,11 @@ func (r Restore) read(ctx context.Context, source Source, f chain.File) ([]byte,
 	if firstDeletionAfter(f, s.Erased) >= s.firstRemembered() {
 		return download()
 	}
-	forgotten, err := r.forgotten.since(ctx, r.Repository, f, s)
+	forgotten, err := r.forgotten.sinceUpload(ctx, r.Repository, f, s)
 	if err != nil {
 		return nil, err
 	}
-	return source.Purge(ctx, f.Timeline, download, forgotten.match)
+	return source.Purge(ctx, f.Timeline, download, forgotten.isErased)
 }
 
 // readFile appends the content of a file to a buffer. Damage is backup.ErrDamaged, also in an encrypted file.

@@ -17,31 +17,31 @@ var errOutdated = errors.New("the file may have tasks whose deletion the cluster
 type forgottenDeletions struct {
 	files []chain.File // of deletionStream
 
-	set     *deletions   // nil until a file needs it
+	set     *deletionSet // nil until a file needs it
 	numbers segment.Span // of the erasures in set
 }
 
-// since returns a set with all erasures after the upload of a file that a state has forgotten. Error: errOutdated if
+// sinceUpload returns a set with all erasures after the upload of a file that a state has forgotten. Error: errOutdated if
 // the store lacks some.
-func (x *forgottenDeletions) since(ctx context.Context, r chain.Repository, f chain.File, s State) (*deletions, error) {
-	if x.set == nil {
-		if err := x.load(ctx, r, s); err != nil {
+func (d *forgottenDeletions) sinceUpload(ctx context.Context, r chain.Repository, f chain.File, s State) (*deletionSet, error) {
+	if d.set == nil {
+		if err := d.load(ctx, r, s); err != nil {
 			return nil, err
 		}
 	}
-	if firstDeletionAfter(f, s.Erased) < x.numbers.From || x.numbers.To+1 < s.firstRemembered() {
+	if firstDeletionAfter(f, s.Erased) < d.numbers.From || d.numbers.To+1 < s.firstRemembered() {
 		return nil, errOutdated
 	}
-	return x.set, nil
+	return d.set, nil
 }
 
-func (x *forgottenDeletions) load(ctx context.Context, r chain.Repository, s State) error {
-	set := newDeletions()
+func (d *forgottenDeletions) load(ctx context.Context, r chain.Repository, s State) error {
+	set := newDeletionSet()
 	var numbers segment.Spans
 	// After the restore point, the restored cluster and its origin give the same numbers to different erasures. So the
 	// stored ones count only if they lead up to the state's oldest.
 	agree := false
-	for _, f := range x.files {
+	for _, f := range d.files {
 		if f.First > s.firstRemembered() || r.CheckKey(f) != nil {
 			continue
 		}
@@ -56,18 +56,18 @@ func (x *forgottenDeletions) load(ctx context.Context, r chain.Repository, s Sta
 			agree = proto.Equal(list[forgotten], s.Erasures[0])
 			list = list[:forgotten]
 		}
-		numbers = numbers.Plus(spanOf(f))
+		numbers = numbers.Plus(fileSpan(f))
 		for _, e := range list {
 			set.add(e)
 		}
 	}
 	if !agree {
-		set, numbers = newDeletions(), nil
+		set, numbers = newDeletionSet(), nil
 	}
 	for _, e := range s.Erasures { // the state may forget them during the restore
 		set.add(e)
 	}
-	x.set = set
-	x.numbers = segment.Span{From: firstWithoutGap(numbers, s), To: s.Erased}
+	d.set = set
+	d.numbers = segment.Span{From: firstWithoutGap(numbers, s), To: s.Erased}
 	return nil
 }

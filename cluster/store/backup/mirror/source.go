@@ -23,7 +23,7 @@ type Source interface {
 // Dir returns the directory of the store that has a cluster's history.
 func Dir(cluster string) string { return cluster + "_history" }
 
-func spanOf(f chain.File) segment.Span { return segment.Span{From: f.First, To: f.Last} }
+func fileSpan(f chain.File) segment.Span { return segment.Span{From: f.First, To: f.Last} }
 
 // erasedSince returns how many of a state's deletions came after a file was uploaded. It is negative for an older state.
 func erasedSince(f chain.File, erased uint64) int32 { return int32(uint32(erased) - f.Mark) }

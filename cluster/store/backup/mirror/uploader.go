@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	fileBytes = 8 << 20
-	// maxAge is when a range is uploaded again, which removes the deleted tasks that purging has missed. It exceeds the archive's default retention.
-	maxAge = 31 * 24 * time.Hour
-	// maxDeletions is after how many deletions a range is uploaded again, which bounds the memory for purging and restoring.
-	maxDeletions = 1 << 22
-	// listEvery is how often the store is listed to find out whether it has lost a file.
-	listEvery = time.Hour
+	targetFileBytes = 8 << 20
+	// maxFileAge is when a range is uploaded again, which removes the deleted tasks that purging has missed. It exceeds the archive's default retention.
+	maxFileAge = 31 * 24 * time.Hour
+	// maxDeletionsSinceUpload is after how many deletions a range is uploaded again, which bounds the memory for purging and restoring.
+	maxDeletionsSinceUpload = 1 << 22
+	// listInterval is how often the store is listed to find out whether it has lost a file.
+	listInterval = time.Hour
 )
 
 // State is what an Uploader needs to know about its master for one pass.
@@ -36,25 +36,25 @@ type State struct {
 // Uploader backs up the history during one term of a leader. Only Age, RecordDeletions and
 // SaveDeletions are safe for concurrent use.
 type Uploader struct {
-	cfg       chain.Config
-	cluster   string
-	dir       string
-	sources   []Source
-	counters  *chain.Counters
-	log       *slog.Logger
-	currentAt atomic.Pointer[time.Time]
-	deletions deletionLog
+	cfg           chain.Config
+	cluster       string
+	dir           string
+	sources       []Source
+	counters      *chain.Counters
+	log           *slog.Logger
+	lastSuccessAt atomic.Pointer[time.Time]
+	deletions     deletionLog
 
-	files    map[string][]*stored // by stream
-	listedAt time.Time
-	manifest []byte                   // the last one written since then
-	failing  bool                     // the last pass has failed
-	warnedAt time.Time                // about a deletion that the store has refused
-	unneeded map[chain.File]time.Time // since when the cluster has kept nothing of a file
-	purger   purger
+	files         map[string][]*storedFile // by stream
+	listedAt      time.Time
+	lastManifest  []byte                   // the last one written since then
+	failing       bool                     // the last pass has failed
+	warnedAt      time.Time                // about a deletion that the store has refused
+	unneededSince map[chain.File]time.Time // since when the cluster has kept nothing of a file
+	purger        purgeState
 }
 
-type stored struct {
+type storedFile struct {
 	chain.File
 	outdated bool // its range is to be uploaded again
 }
@@ -62,57 +62,57 @@ type stored struct {
 // NewUploader returns an Uploader for a master that has just become the leader. Sources that know the queues of their
 // tasks come first.
 func NewUploader(cfg chain.Config, cluster string, counters *chain.Counters, log *slog.Logger, sources ...Source) *Uploader {
-	return &Uploader{cfg: cfg, cluster: cluster, dir: Dir(cluster), sources: sources, counters: counters, log: log, unneeded: map[chain.File]time.Time{}}
+	return &Uploader{cfg: cfg, cluster: cluster, dir: Dir(cluster), sources: sources, counters: counters, log: log, unneededSince: map[chain.File]time.Time{}}
 }
 
 // Age returns for how long passes have been failing or hanging.
 func (u *Uploader) Age() time.Duration {
-	return time.Since(*cmp.Or(u.currentAt.Load(), new(time.Now())))
+	return time.Since(*cmp.Or(u.lastSuccessAt.Load(), new(time.Now())))
 }
 
 // Pass uploads what the store lacks, and deletes what it no longer needs. An error in one stream holds up no other.
-func (u *Uploader) Pass(ctx context.Context, s State) (failed error) {
-	u.currentAt.CompareAndSwap(nil, new(time.Now()))
+func (u *Uploader) Pass(ctx context.Context, s State) (firstErr error) {
+	u.lastSuccessAt.CompareAndSwap(nil, new(time.Now()))
 	defer func() {
-		if u.failing = failed != nil; !u.failing {
-			u.currentAt.Store(new(time.Now()))
+		if u.failing = firstErr != nil; !u.failing {
+			u.lastSuccessAt.Store(new(time.Now()))
 		}
 	}()
-	if err := u.list(ctx); err != nil {
+	if err := u.refreshListing(ctx); err != nil {
 		return err
 	}
 	if err := u.SaveDeletions(ctx, s); err != nil {
 		return err
 	}
 	u.markOutdated(s)
-	kept := map[string]segment.Spans{}
+	retained := map[string]segment.Spans{}
 	for _, source := range u.sources {
-		have, keeps := source.Streams()
-		maps.Copy(kept, keeps)
+		have, sourceRetained := source.Streams()
+		maps.Copy(retained, sourceRetained)
 		for _, stream := range slices.Sorted(maps.Keys(have)) {
-			failed = cmp.Or(failed, u.merge(ctx, stream, have[stream]))
-			failed = cmp.Or(failed, u.upload(ctx, source, stream, have[stream], s))
+			firstErr = cmp.Or(firstErr, u.mergeSmallFiles(ctx, stream, have[stream]))
+			firstErr = cmp.Or(firstErr, u.upload(ctx, source, stream, have[stream], s))
 		}
 	}
-	if failed == nil {
-		failed = u.writeManifest(ctx, kept, s)
+	if firstErr == nil {
+		firstErr = u.writeManifest(ctx, retained, s)
 	}
-	if failed == nil {
-		failed = u.purge(ctx, s)
+	if firstErr == nil {
+		firstErr = u.purge(ctx, s)
 	}
 	for stream := range u.files {
-		if failed == nil {
-			u.prune(ctx, stream, kept[stream], s)
+		if firstErr == nil {
+			u.prune(ctx, stream, retained[stream], s)
 		}
 	}
-	if failed == nil {
+	if firstErr == nil {
 		u.pruneDeletions(ctx, s)
 	}
-	return failed
+	return firstErr
 }
 
-func (u *Uploader) list(ctx context.Context) error {
-	if time.Since(u.listedAt) < listEvery && !u.failing {
+func (u *Uploader) refreshListing(ctx context.Context) error {
+	if time.Since(u.listedAt) < listInterval && !u.failing {
 		return nil
 	}
 	u.deletions.mu.Lock()
@@ -123,9 +123,9 @@ func (u *Uploader) list(ctx context.Context) error {
 	}
 	u.deletions.files, files = splitDeletionFiles(files)
 	u.deletions.listed = true
-	u.files, u.listedAt, u.manifest = map[string][]*stored{}, time.Now(), nil
+	u.files, u.listedAt, u.lastManifest = map[string][]*storedFile{}, time.Now(), nil
 	for _, f := range files {
-		u.files[f.Timeline] = append(u.files[f.Timeline], &stored{File: f})
+		u.files[f.Timeline] = append(u.files[f.Timeline], &storedFile{File: f})
 	}
 	return nil
 }
@@ -133,27 +133,27 @@ func (u *Uploader) list(ctx context.Context) error {
 // markOutdated chooses the files that are uploaded again. A restore can use a file only if it knows all deletions since
 // the upload.
 func (u *Uploader) markOutdated(s State) {
-	known := int32(min(u.knownDeletions(s), maxDeletions))
+	known := int32(min(u.countKnownDeletions(s), maxDeletionsSinceUpload))
 	for stream, files := range u.files {
 		if stream == manifestStream {
 			continue
 		}
 		for _, f := range files {
-			f.outdated = f.Key != u.cfg.KeyID() || s.Now.Sub(f.Time) >= maxAge || erasedSince(f.File, s.Erased) > known
+			f.outdated = f.Key != u.cfg.KeyID() || s.Now.Sub(f.Time) >= maxFileAge || erasedSince(f.File, s.Erased) > known
 		}
 	}
 }
 
-// current returns the positions in the files of a stream that are not outdated.
-func (u *Uploader) current(stream string) segment.Spans {
-	return u.spansWhere(stream, func(f *stored) bool { return !f.outdated })
+// currentSpans returns the positions in the files of a stream that are not outdated.
+func (u *Uploader) currentSpans(stream string) segment.Spans {
+	return u.spansWhere(stream, func(f *storedFile) bool { return !f.outdated })
 }
 
 // spansWhere returns the positions in the selected files of a stream.
-func (u *Uploader) spansWhere(stream string, selected func(*stored) bool) (all segment.Spans) {
+func (u *Uploader) spansWhere(stream string, selected func(*storedFile) bool) (all segment.Spans) {
 	for _, f := range u.files[stream] {
 		if selected(f) {
-			all = append(all, spanOf(f.File))
+			all = append(all, fileSpan(f.File))
 		}
 	}
 	return all.Plus()
@@ -161,11 +161,11 @@ func (u *Uploader) spansWhere(stream string, selected func(*stored) bool) (all s
 
 func (u *Uploader) upload(ctx context.Context, source Source, stream string, have segment.Spans, s State) error {
 	// No file mixes new positions with those of outdated files, so that a restore can do without the replacement.
-	missing := have.Minus(u.current(stream))
-	outdated := u.spansWhere(stream, func(f *stored) bool { return f.outdated })
+	missing := have.Minus(u.currentSpans(stream))
+	outdated := u.spansWhere(stream, func(f *storedFile) bool { return f.outdated })
 	for _, want := range slices.Concat(missing.Minus(outdated), missing.Intersect(outdated)) {
 		for want.From <= want.To {
-			blocks, last, err := source.Export(ctx, stream, want, fileBytes)
+			blocks, last, err := source.Export(ctx, stream, want, targetFileBytes)
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
@@ -182,7 +182,7 @@ func (u *Uploader) upload(ctx context.Context, source Source, stream string, hav
 				return err
 			}
 			if u.counters.Bytes.Add(uint64(f.Size)); !u.failing { // the first pass can take hours
-				u.currentAt.Store(new(time.Now()))
+				u.lastSuccessAt.Store(new(time.Now()))
 			}
 			want.From = last + 1
 		}
@@ -207,7 +207,7 @@ func (u *Uploader) newFile(stream string, span segment.Span, s State) chain.File
 func (u *Uploader) put(ctx context.Context, f chain.File, content []byte) (chain.File, error) {
 	f, err := u.cfg.Write(ctx, f, content)
 	if err == nil {
-		u.files[f.Timeline] = append(u.files[f.Timeline], &stored{File: f})
+		u.files[f.Timeline] = append(u.files[f.Timeline], &storedFile{File: f})
 	}
 	return f, err
 }

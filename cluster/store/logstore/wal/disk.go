@@ -21,18 +21,18 @@ type Disk interface {
 // SetDisk has d watch the log from now on. Call it before any write.
 func (l *Log) SetDisk(d Disk) { l.disk = d }
 
-// put writes the frame in buf, and zeros to the end of its last page: for a part of a page that it does not
+// writeBuffer writes the frame in buf, and zeros to the end of its last page: for a part of a page that it does not
 // have in memory, the kernel would first read the rest.
-func (l *Log) put(s *segment, at int64) error {
+func (l *Log) writeBuffer(s *segment, offset int64) error {
 	if l.disk != nil {
-		if err := l.disk.Writing(s.file, l.buf, at); err != nil {
+		if err := l.disk.Writing(s.file, l.buf, offset); err != nil {
 			return err
 		}
 	}
 	n := int64(len(l.buf))
-	end := min((at+n+pageBytes-1)/pageBytes*pageBytes, s.size)
-	l.buf = append(l.buf, ahead[:end-at-n]...)
-	_, err := s.file.WriteAt(l.buf, at)
+	end := min((offset+n+pageBytes-1)/pageBytes*pageBytes, s.size)
+	l.buf = append(l.buf, zeros[:end-offset-n]...)
+	_, err := s.file.WriteAt(l.buf, offset)
 	l.buf = l.buf[:n]
 	return err
 }
@@ -52,8 +52,8 @@ func (l *Log) sync(f *os.File) error {
 	return datasync(f)
 }
 
-// syncNames makes the names of the log's files durable.
-func (l *Log) syncNames() error {
+// syncDir makes the names of the log's files durable.
+func (l *Log) syncDir() error {
 	if mutant.On("M4") { // S18
 		return nil
 	}

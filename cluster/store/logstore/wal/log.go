@@ -21,17 +21,17 @@ type ID [16]byte
 // Log is an open log. After an error of a method that writes, nothing is known of
 // what is durable: the log must not be written to any more (see logstore's guard).
 type Log struct {
-	dir     string
-	id      ID
-	size    int64
-	spares  spares
-	tornOff int64 // bytes that Open dropped
+	dir         string
+	id          ID
+	segmentSize int64
+	spares      sparePool
+	tornBytes   int64 // bytes that Open dropped
 
-	wmu    chanmutex.Mutex // one write at a time
-	disk   Disk            // nil: not watched
-	buf    []byte
-	marked bool // nothing was written since the last mark
-	sealed bool // Open: the last frame said that another segment follows
+	writeMu chanmutex.Mutex // one write at a time
+	disk    Disk            // nil: not watched
+	buf     []byte
+	marked  bool // nothing was written since the last mark
+	sealed  bool // Open: the last frame said that another segment follows
 
 	mu       sync.RWMutex // guards the rest; held for writing only while memory changes
 	segments []*segment   // by number; the last one is the tail
@@ -57,7 +57,7 @@ func (l *Log) Last() uint64 {
 func (l *Log) FileBytes() int64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	n := l.spares.bytes()
+	n := l.spares.totalBytes()
 	for _, s := range l.segments {
 		n += s.size
 	}
@@ -65,7 +65,7 @@ func (l *Log) FileBytes() int64 {
 }
 
 // TornBytes returns how many bytes of an unfinished write Open dropped.
-func (l *Log) TornBytes() int64 { return l.tornOff }
+func (l *Log) TornBytes() int64 { return l.tornBytes }
 
 // Append makes entries durable, all or none. Their indexes must be contiguous and
 // continue the log, unless it is empty.
@@ -73,8 +73,8 @@ func (l *Log) Append(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
 	}
-	l.wmu.Lock()
-	defer l.wmu.Unlock()
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
 	if last := l.Last(); last != 0 && logs[0].Index != last+1 {
 		return fmt.Errorf("append entry %d after entry %d", logs[0].Index, last)
 	}
@@ -84,12 +84,12 @@ func (l *Log) Append(logs []*raft.Log) error {
 		}
 	}
 	size := batchSize(logs)
-	tail, err := l.room(frameSize(size))
+	tail, err := l.tailWithSpace(frameSize(size))
 	if err != nil {
 		return err
 	}
-	l.buf = appendBatch(begin(l.buf), logs)
-	at, err := l.write(tail, kindBatch)
+	l.buf = appendBatch(startFrame(l.buf), logs)
+	offset, err := l.writeFrame(tail, kindBatch)
 	if err != nil {
 		return err
 	}
@@ -99,39 +99,39 @@ func (l *Log) Append(logs []*raft.Log) error {
 		l.first = logs[0].Index
 	}
 	l.last = logs[len(logs)-1].Index
-	at += frameHead + batchHead
+	offset += frameHeaderSize + batchHeaderSize
 	for _, e := range logs {
-		tail.add(e.Index, at)
-		at += entryHead + int64(len(e.Extensions)+len(e.Data))
+		tail.add(e.Index, offset)
+		offset += entryHeaderSize + int64(len(e.Extensions)+len(e.Data))
 	}
 	return nil
 }
 
-// write finishes the frame in buf, writes it at the tail's end and makes it
+// writeFrame finishes the frame in buf, writes it at the tail's end and makes it
 // durable. It returns where it stands.
-func (l *Log) write(tail *segment, kind uint32) (int64, error) {
-	at := tail.end
-	l.buf = finish(l.buf, kind, tail.salt, at)
-	if err := l.put(tail, at); err != nil {
+func (l *Log) writeFrame(tail *segment, kind uint32) (int64, error) {
+	offset := tail.end
+	l.buf = finishFrame(l.buf, kind, tail.salt, offset)
+	if err := l.writeBuffer(tail, offset); err != nil {
 		return 0, fmt.Errorf("write log: %w", err)
 	}
-	if err := tail.fillAhead(at + int64(len(l.buf))); err != nil {
+	if err := tail.fillAhead(offset + int64(len(l.buf))); err != nil {
 		return 0, fmt.Errorf("write log: %w", err)
 	}
 	if err := l.sync(tail.file); err != nil {
 		return 0, fmt.Errorf("sync log: %w", err)
 	}
-	tail.end = at + int64(len(l.buf))
+	tail.end = offset + int64(len(l.buf))
 	l.marked = kind == kindMark
-	const keep = 1 << 20 // an unusually large batch does not stay in memory
-	if cap(l.buf) > keep {
+	const maxRetainedBufBytes = 1 << 20 // an unusually large batch does not stay in memory
+	if cap(l.buf) > maxRetainedBufBytes {
 		l.buf = nil
 	}
-	return at, nil
+	return offset, nil
 }
 
-// room returns the tail with room for a frame of that size: a new one if needed.
-func (l *Log) room(size int64) (*segment, error) {
+// tailWithSpace returns the tail with room for a frame of that size: a new one if needed.
+func (l *Log) tailWithSpace(size int64) (*segment, error) {
 	tail := l.segments[len(l.segments)-1]
 	if tail.end+size+frameSize(0) <= tail.size { // a seal fits behind it
 		return tail, nil
@@ -142,25 +142,25 @@ func (l *Log) room(size int64) (*segment, error) {
 // rotate seals the tail and returns a new one, with room for a frame of that size.
 func (l *Log) rotate(tail *segment, size int64) (*segment, error) {
 	l.mu.RLock()
-	h := head{id: l.id, number: tail.number + 1, first: l.first, next: l.last + 1}
+	h := segmentHeader{id: l.id, number: tail.number + 1, first: l.first, next: l.last + 1}
 	l.mu.RUnlock()
 	if h.first == 0 {
 		h.next = 0
 	}
-	h.size = max(l.size, segmentHead+size+frameSize(0))
-	path, written, err := l.spares.take(h.size)
+	h.size = max(l.segmentSize, segmentHeaderSize+size+frameSize(0))
+	path, recycled, err := l.spares.take(h.size)
 	if err != nil {
 		return nil, err
 	}
-	next, err := beginSegment(l.dir, path, h, l.syncNames)
+	next, err := initSegment(l.dir, path, h, l.syncDir)
 	if err != nil {
 		return nil, err
 	}
-	if written {
-		next.used = next.size
+	if recycled {
+		next.writtenUpTo = next.size
 	}
-	l.buf = begin(l.buf)
-	if _, err := l.write(tail, kindSeal); err != nil { // from now on, without the next one the log is not whole
+	l.buf = startFrame(l.buf)
+	if _, err := l.writeFrame(tail, kindSeal); err != nil { // from now on, without the next one the log is not whole
 		return nil, errors.Join(err, next.file.Close())
 	}
 	l.mu.Lock()
@@ -177,15 +177,15 @@ func (l *Log) Get(index uint64, out *raft.Log) (found bool, err error) {
 	if l.first == 0 || index < l.first || index > l.last {
 		return false, nil
 	}
-	s := l.holder(index)
+	s := l.segmentFor(index)
 	if s == nil {
 		return true, fmt.Errorf("entry %d is in no segment: %w", index, ErrDamaged)
 	}
-	return true, s.read(index, out)
+	return true, s.readEntry(index, out)
 }
 
-// holder returns the segment that holds an entry. Called with mu held.
-func (l *Log) holder(index uint64) *segment {
+// segmentFor returns the segment that holds an entry. Called with mu held.
+func (l *Log) segmentFor(index uint64) *segment {
 	for i := len(l.segments) - 1; i >= 0; i-- { // mostly new ones are read
 		if s := l.segments[i]; len(s.offsets) > 0 && index >= s.base {
 			if index > s.last() {
@@ -197,22 +197,22 @@ func (l *Log) holder(index uint64) *segment {
 	return nil
 }
 
-// read reads one entry of the segment.
-func (s *segment) read(index uint64, out *raft.Log) error {
-	at := int64(s.offsets[index-s.base])
-	var b [entryHead]byte
-	if _, err := s.file.ReadAt(b[:], at); err != nil {
+// readEntry reads one entry of the segment.
+func (s *segment) readEntry(index uint64, out *raft.Log) error {
+	offset := int64(s.offsets[index-s.base])
+	var b [entryHeaderSize]byte
+	if _, err := s.file.ReadAt(b[:], offset); err != nil {
 		return fmt.Errorf("read entry %d: %w", index, err)
 	}
 	n := entryLen(b[:])
-	if n > s.size-at {
+	if n > s.size-offset {
 		return fmt.Errorf("entry %d has %d bytes, more than its file: %w", index, n, ErrDamaged)
 	}
-	whole := make([]byte, n)
-	if _, err := s.file.ReadAt(whole, at); err != nil {
+	encoded := make([]byte, n)
+	if _, err := s.file.ReadAt(encoded, offset); err != nil {
 		return fmt.Errorf("read entry %d: %w", index, err)
 	}
-	return decodeEntry(whole, index, out)
+	return decodeEntry(encoded, index, out)
 }
 
 // DropBack deletes the entries from index on, durably.
@@ -226,28 +226,28 @@ func (l *Log) DropFront(through uint64) error {
 	if err := l.drop(kindDropFront, through); err != nil {
 		return err
 	}
-	return l.free()
+	return l.freeEmptySegments()
 }
 
 func (l *Log) drop(kind uint32, index uint64) error {
-	l.wmu.Lock()
-	defer l.wmu.Unlock()
-	tail, err := l.room(frameSize(8))
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
+	tail, err := l.tailWithSpace(frameSize(8))
 	if err != nil {
 		return err
 	}
-	l.buf = binary.LittleEndian.AppendUint64(begin(l.buf), index)
-	if _, err := l.write(tail, kind); err != nil {
+	l.buf = binary.LittleEndian.AppendUint64(startFrame(l.buf), index)
+	if _, err := l.writeFrame(tail, kind); err != nil {
 		return err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.dropped(kind, index)
+	l.applyDrop(kind, index)
 	return nil
 }
 
-// dropped takes deleted entries out of the index. Called with mu held.
-func (l *Log) dropped(kind uint32, index uint64) {
+// applyDrop takes deleted entries out of the index. Called with mu held.
+func (l *Log) applyDrop(kind uint32, index uint64) {
 	if l.first == 0 {
 		return
 	}
@@ -268,11 +268,11 @@ func (l *Log) dropped(kind uint32, index uint64) {
 	}
 }
 
-// free lets go of the oldest files while they hold nothing. The tail stays: it may
+// freeEmptySegments lets go of the oldest files while they hold nothing. The tail stays: it may
 // hold what deletes entries of the others.
-func (l *Log) free() error {
-	l.wmu.Lock()
-	defer l.wmu.Unlock()
+func (l *Log) freeEmptySegments() error {
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
 	l.mu.Lock()
 	n := 0
 	for n < len(l.segments)-1 && len(l.segments[n].offsets) == 0 {
@@ -285,7 +285,7 @@ func (l *Log) free() error {
 	for _, s := range old {
 		err = errors.Join(err, s.file.Close())
 	}
-	if err = errors.Join(err, l.spares.put(old, l.syncNames)); err != nil {
+	if err = errors.Join(err, l.spares.recycle(old, l.syncDir)); err != nil {
 		return fmt.Errorf("free log segment: %w", err)
 	}
 	return nil
@@ -294,41 +294,41 @@ func (l *Log) free() error {
 // Cut begins a segment in a file that never was one, and returns the number of the segment before it. The files up
 // to that one are removed when they are freed, instead of being reused with their old contents.
 func (l *Log) Cut() (number uint64, err error) {
-	l.wmu.Lock()
-	defer l.wmu.Unlock()
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
 	tail := l.segments[len(l.segments)-1]
-	l.spares.reuseAfter(tail.number)
+	l.spares.reuseOnlyAfter(tail.number)
 	_, err = l.rotate(tail, 0)
 	return tail.number, err
 }
 
 // ReleaseSpares gives back the space of files that are kept for later segments: all but one, or else one that was
 // not needed for some minutes. It does not wait for that.
-func (l *Log) ReleaseSpares(all bool) { l.spares.shed(all) }
+func (l *Log) ReleaseSpares(all bool) { l.spares.release(all) }
 
 // Mark makes it durable that everything before was durable: from here on damage
 // to the last batch is told from a torn write. It does nothing if the last frame
 // is a mark.
 func (l *Log) Mark() error {
-	l.wmu.Lock()
-	defer l.wmu.Unlock()
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
 	if l.marked {
 		return nil
 	}
-	tail, err := l.room(frameSize(0))
+	tail, err := l.tailWithSpace(frameSize(0))
 	if err != nil {
 		return err
 	}
-	l.buf = begin(l.buf)
-	_, err = l.write(tail, kindMark)
+	l.buf = startFrame(l.buf)
+	_, err = l.writeFrame(tail, kindMark)
 	return err
 }
 
 // Close closes the files. It waits for a write.
 func (l *Log) Close() error {
-	l.wmu.Lock()
-	defer l.wmu.Unlock()
-	_ = l.spares.remove() // or else the next Open does
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
+	_ = l.spares.removeAll() // or else the next Open does
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var errs []error

@@ -14,13 +14,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// small makes tests fill many segments.
-const small = 4 << 10
+// smallSegment makes tests fill many segments.
+const smallSegment = 4 << 10
 
-func accept(*raft.Log) error { return nil }
+func acceptAll(*raft.Log) error { return nil }
 
-// entry makes the entry of an index: its content follows from index and size.
-func entry(index uint64, size int) *raft.Log {
+// makeEntry makes the entry of an index: its content follows from index and size.
+func makeEntry(index uint64, size int) *raft.Log {
 	return &raft.Log{
 		Index: index, Term: 1 + index/100, Type: raft.LogCommand,
 		Data:       bytes.Repeat([]byte{byte(index), byte(index >> 8), 0xa5}, size/3+1)[:size],
@@ -28,15 +28,15 @@ func entry(index uint64, size int) *raft.Log {
 	}
 }
 
-func batch(lo, hi uint64, size int) []*raft.Log {
+func makeBatch(lo, hi uint64, size int) []*raft.Log {
 	var logs []*raft.Log
 	for i := lo; i <= hi; i++ {
-		logs = append(logs, entry(i, size))
+		logs = append(logs, makeEntry(i, size))
 	}
 	return logs
 }
 
-func create(t testing.TB, size int64) string {
+func createLog(t testing.TB, size int64) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "wal")
 	if _, err := Create(dir, size); err != nil {
@@ -45,9 +45,9 @@ func create(t testing.TB, size int64) string {
 	return dir
 }
 
-func open(t testing.TB, dir string, size int64) *Log {
+func openLog(t testing.TB, dir string, size int64) *Log {
 	t.Helper()
-	l, err := Open(dir, size, accept)
+	l, err := Open(dir, size, acceptAll)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +60,7 @@ func reopen(t testing.TB, l *Log) *Log {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	return open(t, l.dir, l.size)
+	return openLog(t, l.dir, l.segmentSize)
 }
 
 func must(t testing.TB, err error) {
@@ -70,13 +70,13 @@ func must(t testing.TB, err error) {
 	}
 }
 
-func equal(a, b *raft.Log) bool {
+func entriesEqual(a, b *raft.Log) bool {
 	return a.Index == b.Index && a.Term == b.Term && a.Type == b.Type && bytes.Equal(a.Data, b.Data) &&
 		bytes.Equal(a.Extensions, b.Extensions) && a.AppendedAt.Equal(b.AppendedAt)
 }
 
-// holds fails unless the log is exactly want.
-func holds(t testing.TB, l *Log, want []*raft.Log) {
+// wantEntries fails unless the log is exactly want.
+func wantEntries(t testing.TB, l *Log, want []*raft.Log) {
 	t.Helper()
 	first, last := uint64(0), uint64(0)
 	if len(want) > 0 {
@@ -87,7 +87,7 @@ func holds(t testing.TB, l *Log, want []*raft.Log) {
 	}
 	var got raft.Log
 	for _, e := range want {
-		if found, err := l.Get(e.Index, &got); !found || err != nil || !equal(&got, e) {
+		if found, err := l.Get(e.Index, &got); !found || err != nil || !entriesEqual(&got, e) {
 			t.Fatalf("entry %d = %+v, %v, %v, want %+v", e.Index, got, found, err, e)
 		}
 	}
@@ -98,81 +98,81 @@ func holds(t testing.TB, l *Log, want []*raft.Log) {
 	}
 }
 
-func files(t testing.TB, dir string) []string {
+func segmentPaths(t testing.TB, dir string) []string {
 	t.Helper()
-	found, err := filepath.Glob(filepath.Join(dir, "*"+suffix))
+	found, err := filepath.Glob(filepath.Join(dir, "*"+segmentSuffix))
 	must(t, err)
 	return found
 }
 
 func TestAppendAndReopen(t *testing.T) {
-	l := open(t, create(t, small), small)
-	holds(t, l, nil)
-	must(t, l.Append(batch(7, 9, 10))) // the first entry may have any index
+	l := openLog(t, createLog(t, smallSegment), smallSegment)
+	wantEntries(t, l, nil)
+	must(t, l.Append(makeBatch(7, 9, 10))) // the first entry may have any index
 	must(t, l.Append([]*raft.Log{{Index: 10, Term: 3, Type: raft.LogConfiguration}}))
-	must(t, l.Append(batch(11, 60, 300)))
-	want := slices.Concat(batch(7, 9, 10), []*raft.Log{{Index: 10, Term: 3, Type: raft.LogConfiguration}}, batch(11, 60, 300))
-	holds(t, l, want)
-	if n := len(files(t, l.dir)); n < 2 {
+	must(t, l.Append(makeBatch(11, 60, 300)))
+	want := slices.Concat(makeBatch(7, 9, 10), []*raft.Log{{Index: 10, Term: 3, Type: raft.LogConfiguration}}, makeBatch(11, 60, 300))
+	wantEntries(t, l, want)
+	if n := len(segmentPaths(t, l.dir)); n < 2 {
 		t.Errorf("%d segments: the test does not cross one's end", n)
 	}
 	for range 2 {
 		l = reopen(t, l)
-		holds(t, l, want)
+		wantEntries(t, l, want)
 	}
-	must(t, l.Append(batch(61, 61, 10)))
-	holds(t, reopen(t, l), append(want, entry(61, 10)))
+	must(t, l.Append(makeBatch(61, 61, 10)))
+	wantEntries(t, reopen(t, l), append(want, makeEntry(61, 10)))
 }
 
 // TestLargeBatch: a batch that fits into no segment gets one of its own.
 func TestLargeBatch(t *testing.T) {
-	l := open(t, create(t, small), small)
-	must(t, l.Append(batch(1, 3, 100)))
-	must(t, l.Append(batch(4, 4, 3*small)))
-	must(t, l.Append(batch(5, 6, 100)))
-	holds(t, reopen(t, l), slices.Concat(batch(1, 3, 100), batch(4, 4, 3*small), batch(5, 6, 100)))
+	l := openLog(t, createLog(t, smallSegment), smallSegment)
+	must(t, l.Append(makeBatch(1, 3, 100)))
+	must(t, l.Append(makeBatch(4, 4, 3*smallSegment)))
+	must(t, l.Append(makeBatch(5, 6, 100)))
+	wantEntries(t, reopen(t, l), slices.Concat(makeBatch(1, 3, 100), makeBatch(4, 4, 3*smallSegment), makeBatch(5, 6, 100)))
 }
 
 // TestBlocksAreWrittenAhead: one small frame in hundreds writes blocks that were never
 // written, and what a log held before is not where the next frames go.
 func TestBlocksAreWrittenAhead(t *testing.T) {
 	const size = 1 << 20
-	l := open(t, create(t, size), size)
+	l := openLog(t, createLog(t, size), size)
 	tail := func() *segment { return l.segments[len(l.segments)-1] }
 	var want []*raft.Log
 	add := func(n int) {
 		t.Helper()
-		e := entry(l.Last()+1, n)
+		e := makeEntry(l.Last()+1, n)
 		must(t, l.Append([]*raft.Log{e}))
 		want = append(want, e)
 	}
 	ahead := func() []byte {
 		t.Helper()
-		b := make([]byte, tail().used-tail().end)
+		b := make([]byte, tail().writtenUpTo-tail().end)
 		_, err := tail().file.ReadAt(b, tail().end)
 		must(t, err)
 		return bytes.Trim(b, "\x00")
 	}
 	add(100)
-	first := tail().used
+	first := tail().writtenUpTo
 	for tail().end+1000 < first {
 		add(500)
 	}
-	if used := tail().used; used != first || first < 200<<10 {
+	if used := tail().writtenUpTo; used != first || first < 200<<10 {
 		t.Errorf("written up to byte %d, after the first frame up to %d", used, first)
 	}
 	for range 5 {
 		add(500)
 	}
-	if tail().used == first || len(ahead()) > 0 {
+	if tail().writtenUpTo == first || len(ahead()) > 0 {
 		t.Errorf("written up to byte %d and then nothing, the log ends at %d, with %q behind it", first, tail().end, ahead())
 	}
-	for tail().end < tail().used {
+	for tail().end < tail().writtenUpTo {
 		add(100 << 10)
 	}
-	for tail().end+500 < tail().bulk {
-		if add(100); tail().used != tail().end {
-			t.Fatalf("a frame near a large one, which ends at byte %d, was written ahead up to %d", tail().end, tail().used)
+	for tail().end+500 < tail().skipFillUntil {
+		if add(100); tail().writtenUpTo != tail().end {
+			t.Fatalf("a frame near a large one, which ends at byte %d, was written ahead up to %d", tail().end, tail().writtenUpTo)
 		}
 	}
 	// What is left of a torn write, and of the file's last use, is overwritten.
@@ -185,21 +185,21 @@ func TestBlocksAreWrittenAhead(t *testing.T) {
 	for len(l.segments) == 1 { // to the end of the file, and no further
 		add(500)
 	}
-	if l.segments[0].used > size {
-		t.Errorf("written up to byte %d of %d", l.segments[0].used, size)
+	if l.segments[0].writtenUpTo > size {
+		t.Errorf("written up to byte %d of %d", l.segments[0].writtenUpTo, size)
 	}
-	holds(t, reopen(t, l), want)
+	wantEntries(t, reopen(t, l), want)
 }
 
-func TestRefusesHoles(t *testing.T) {
-	l := open(t, create(t, small), small)
-	must(t, l.Append(batch(1, 3, 10)))
-	for _, logs := range [][]*raft.Log{batch(3, 3, 1), batch(5, 5, 1), {entry(4, 1), entry(6, 1)}} {
+func TestAppendRejectsGaps(t *testing.T) {
+	l := openLog(t, createLog(t, smallSegment), smallSegment)
+	must(t, l.Append(makeBatch(1, 3, 10)))
+	for _, logs := range [][]*raft.Log{makeBatch(3, 3, 1), makeBatch(5, 5, 1), {makeEntry(4, 1), makeEntry(6, 1)}} {
 		if err := l.Append(logs); err == nil {
 			t.Errorf("entries from %d were appended", logs[0].Index)
 		}
 	}
-	holds(t, reopen(t, l), batch(1, 3, 10))
+	wantEntries(t, reopen(t, l), makeBatch(1, 3, 10))
 }
 
 // TestModel does random things, with reopening in between, and compares with a slice.
@@ -209,14 +209,14 @@ func TestModel(t *testing.T) {
 	}
 	for seed := range uint64(8) {
 		rng := rand.New(rand.NewPCG(seed, 1))
-		size := int64(small) << (seed % 2 * 4) // of one block, and of several
-		l := open(t, create(t, size), size)
+		size := int64(smallSegment) << (seed % 2 * 4) // of one block, and of several
+		l := openLog(t, createLog(t, size), size)
 		var want []*raft.Log
 		next := 1 + rng.Uint64N(5)
 		for range 200 {
 			switch op := rng.IntN(12); {
 			case op < 7:
-				logs := batch(next, next+rng.Uint64N(4), rng.IntN(int(size)/6))
+				logs := makeBatch(next, next+rng.Uint64N(4), rng.IntN(int(size)/6))
 				for _, e := range logs {
 					e.Term += seed
 				}
@@ -243,46 +243,46 @@ func TestModel(t *testing.T) {
 			case rng.IntN(2) == 0:
 				next += rng.Uint64N(50) // after a snapshot the log may go on further ahead
 			}
-			holds(t, l, want)
+			wantEntries(t, l, want)
 		}
-		holds(t, reopen(t, l), want)
+		wantEntries(t, reopen(t, l), want)
 	}
 }
 
 // TestFilesAreFreed: what a deletion leaves without entries is reused or removed.
 func TestFilesAreFreed(t *testing.T) {
-	l := open(t, create(t, small), small)
+	l := openLog(t, createLog(t, smallSegment), smallSegment)
 	for i := uint64(1); i <= 400; i++ {
-		must(t, l.Append(batch(i, i, 200)))
+		must(t, l.Append(makeBatch(i, i, 200)))
 		if i > 20 {
 			must(t, l.DropFront(i-20))
 		}
 	}
-	if n := len(files(t, l.dir)); n > 4 {
+	if n := len(segmentPaths(t, l.dir)); n > 4 {
 		t.Errorf("%d segments hold 20 entries", n)
 	}
-	if n := l.FileBytes(); n > 6*small {
+	if n := l.FileBytes(); n > 6*smallSegment {
 		t.Errorf("files take %d bytes", n)
 	}
-	holds(t, reopen(t, l), batch(381, 400, 200))
+	wantEntries(t, reopen(t, l), makeBatch(381, 400, 200))
 }
 
-// TestStaleFrames: frames that a reused file held before are never read as the log's.
-func TestStaleFrames(t *testing.T) {
-	l := open(t, create(t, small), small)
+// TestStaleFramesInReusedFileAreIgnored: frames that a reused file held before are never read as the log's.
+func TestStaleFramesInReusedFileAreIgnored(t *testing.T) {
+	l := openLog(t, createLog(t, smallSegment), smallSegment)
 	for i := uint64(1); i <= 100; i++ { // files go round many times
-		must(t, l.Append(batch(i, i, 500)))
+		must(t, l.Append(makeBatch(i, i, 500)))
 		must(t, l.DropFront(i-1))
 		if i%9 == 0 {
 			l = reopen(t, l)
-			holds(t, l, batch(i, i, 500))
+			wantEntries(t, l, makeBatch(i, i, 500))
 		}
 	}
 }
 
 func TestIdentify(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "wal")
-	id, err := Create(dir, small)
+	id, err := Create(dir, smallSegment)
 	must(t, err)
 	if got, err := Identify(dir); got != id || err != nil {
 		t.Errorf("id = %x, %v, want %x", got, err, id)
@@ -294,7 +294,7 @@ func TestIdentify(t *testing.T) {
 
 // BenchmarkAppend writes one batch of 8 KiB, durably.
 func BenchmarkAppend(b *testing.B) {
-	l := open(b, create(b, DefaultSegmentBytes), DefaultSegmentBytes)
+	l := openLog(b, createLog(b, DefaultSegmentBytes), DefaultSegmentBytes)
 	data := make([]byte, 8<<10)
 	next := uint64(1)
 	b.ReportAllocs()

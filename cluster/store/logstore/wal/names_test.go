@@ -6,38 +6,38 @@ import (
 	"testing"
 )
 
-// powerless is a disk that keeps at once what is written into files, and their names
+// powerCutDisk is a disk that keeps at once what is written into files, and their names
 // when they are synced. The power may fail at any moment; it does whenever names are
 // about to be synced, and each time the log of before must be there.
-type powerless struct {
-	t       *testing.T
-	log     *Log
-	durable string // links under the durable names
-	cuts    int
+type powerCutDisk struct {
+	t          *testing.T
+	log        *Log
+	durableDir string // links under the durable names
+	cuts       int
 }
 
-func (p *powerless) Writing(*os.File, []byte, int64) error { return nil }
-func (p *powerless) Syncing(*os.File) error                { return nil }
+func (p *powerCutDisk) Writing(*os.File, []byte, int64) error { return nil }
+func (p *powerCutDisk) Syncing(*os.File) error                { return nil }
 
-func (p *powerless) SyncingNames(dir string) error {
-	p.cut()
-	must(p.t, os.RemoveAll(p.durable))
-	must(p.t, os.Mkdir(p.durable, 0o700))
+func (p *powerCutDisk) SyncingNames(dir string) error {
+	p.simulatePowerCut()
+	must(p.t, os.RemoveAll(p.durableDir))
+	must(p.t, os.Mkdir(p.durableDir, 0o700))
 	files, err := os.ReadDir(dir)
 	must(p.t, err)
 	for _, f := range files {
 		if _, segment := parseName(f.Name()); segment { // the spare comes and goes meanwhile
-			must(p.t, os.Link(filepath.Join(dir, f.Name()), filepath.Join(p.durable, f.Name())))
+			must(p.t, os.Link(filepath.Join(dir, f.Name()), filepath.Join(p.durableDir, f.Name())))
 		}
 	}
 	return nil
 }
 
-func (p *powerless) cut() {
+func (p *powerCutDisk) simulatePowerCut() {
 	p.t.Helper()
-	left := filepath.Join(p.t.TempDir(), "left")
-	must(p.t, os.CopyFS(left, os.DirFS(p.durable)))
-	l, err := Open(left, small, accept)
+	survivorDir := filepath.Join(p.t.TempDir(), "left")
+	must(p.t, os.CopyFS(survivorDir, os.DirFS(p.durableDir)))
+	l, err := Open(survivorDir, smallSegment, acceptAll)
 	if err != nil {
 		p.t.Fatalf("after a power cut with entries %d to %d: %v", p.log.First(), p.log.Last(), err)
 	}
@@ -45,20 +45,20 @@ func (p *powerless) cut() {
 		p.t.Errorf("after a power cut the log ends at %d instead of %d", l.Last(), p.log.Last())
 	}
 	must(p.t, l.Close())
-	must(p.t, os.RemoveAll(left))
+	must(p.t, os.RemoveAll(survivorDir))
 	p.cuts++
 }
 
-// TestNamesSurviveAPowerCut: files of segments are used again for later ones, and no
+// TestRecycledFilesSurvivePowerCut: files of segments are used again for later ones, and no
 // power cut on the way brings one back under its old name with another's content (S18).
-func TestNamesSurviveAPowerCut(t *testing.T) {
-	l := open(t, create(t, small), small)
-	p := &powerless{t: t, log: l, durable: filepath.Join(t.TempDir(), "durable")}
-	must(t, os.CopyFS(p.durable, os.DirFS(l.dir)))
+func TestRecycledFilesSurvivePowerCut(t *testing.T) {
+	l := openLog(t, createLog(t, smallSegment), smallSegment)
+	p := &powerCutDisk{t: t, log: l, durableDir: filepath.Join(t.TempDir(), "durable")}
+	must(t, os.CopyFS(p.durableDir, os.DirFS(l.dir)))
 	l.SetDisk(p)
 	must(t, p.SyncingNames(l.dir))
 	for i := uint64(1); i <= 400; i++ {
-		must(t, l.Append(batch(i, i, 200)))
+		must(t, l.Append(makeBatch(i, i, 200)))
 		if i%50 == 0 {
 			must(t, l.DropFront(i-20))
 		}

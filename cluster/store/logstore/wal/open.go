@@ -24,25 +24,25 @@ func Create(dir string, size int64) (ID, error) {
 	if _, err := rand.Read(id[:]); err != nil {
 		return id, fmt.Errorf("create log: %w", err)
 	}
-	making := dir + ".tmp"
-	if err := os.RemoveAll(making); err != nil {
+	tmpDir := dir + ".tmp"
+	if err := os.RemoveAll(tmpDir); err != nil {
 		return id, fmt.Errorf("create log: %w", err)
 	}
-	if err := os.Mkdir(making, 0o700); err != nil {
+	if err := os.Mkdir(tmpDir, 0o700); err != nil {
 		return id, fmt.Errorf("create log: %w", err)
 	}
-	spare := filepath.Join(making, begunName)
-	if err := makeSpare(spare, size); err != nil {
+	spare := filepath.Join(tmpDir, pendingName)
+	if err := createSpare(spare, size); err != nil {
 		return id, err
 	}
-	s, err := beginSegment(making, spare, head{id: id, number: 1, size: size}, func() error { return datadir.SyncDir(making) })
+	s, err := initSegment(tmpDir, spare, segmentHeader{id: id, number: 1, size: size}, func() error { return datadir.SyncDir(tmpDir) })
 	if err != nil {
 		return id, err
 	}
 	if err := s.file.Close(); err != nil {
 		return id, fmt.Errorf("create log: %w", err)
 	}
-	if err := os.Rename(making, dir); err != nil {
+	if err := os.Rename(tmpDir, dir); err != nil {
 		return id, fmt.Errorf("create log: %w", err)
 	}
 	return id, datadir.SyncDir(filepath.Dir(dir))
@@ -50,7 +50,7 @@ func Create(dir string, size int64) (ID, error) {
 
 // Identify returns the id of the log in a directory.
 func Identify(dir string) (ID, error) {
-	numbers, err := list(dir)
+	numbers, err := listSegments(dir)
 	if err != nil {
 		return ID{}, err
 	}
@@ -59,16 +59,16 @@ func Identify(dir string) (ID, error) {
 		return ID{}, fmt.Errorf("open log segment: %w", err)
 	}
 	defer f.Close()
-	h, err := readHead(f)
+	h, err := readHeader(f)
 	if err != nil {
 		return ID{}, fmt.Errorf("%s: %w", segmentName(numbers[0]), err)
 	}
 	return h.id, nil
 }
 
-// list returns the numbers of the segments, in order, without a gap. What else lies in the
+// listSegments returns the numbers of the segments, in order, without a gap. What else lies in the
 // directory, whatever its name, is not the log's.
-func list(dir string) ([]uint64, error) {
+func listSegments(dir string) ([]uint64, error) {
 	files, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, fmt.Errorf("list log segments: %w", err)
@@ -98,16 +98,16 @@ func list(dir string) ([]uint64, error) {
 // Everything that Open returns is durable, including a batch that the previous
 // process wrote and did not sync.
 func Open(dir string, size int64, check func(*raft.Log) error) (*Log, error) {
-	return openOn(nil, dir, size, check)
+	return openWithDisk(nil, dir, size, check)
 }
 
-// openOn is Open with a Disk that watches from the start.
-func openOn(disk Disk, dir string, size int64, check func(*raft.Log) error) (_ *Log, err error) {
-	numbers, err := list(dir)
+// openWithDisk is Open with a Disk that watches from the start.
+func openWithDisk(disk Disk, dir string, size int64, check func(*raft.Log) error) (_ *Log, err error) {
+	numbers, err := listSegments(dir)
 	if err != nil {
 		return nil, err
 	}
-	l := &Log{dir: dir, size: size, spares: spares{dir: dir, size: size}, wmu: chanmutex.New(), disk: disk}
+	l := &Log{dir: dir, segmentSize: size, spares: sparePool{dir: dir, size: size}, writeMu: chanmutex.New(), disk: disk}
 	defer func() {
 		if err != nil {
 			for _, s := range l.segments {
@@ -116,23 +116,23 @@ func openOn(disk Disk, dir string, size int64, check func(*raft.Log) error) (_ *
 		}
 	}()
 	for _, n := range numbers {
-		if err := l.load(n, check); err != nil {
+		if err := l.loadSegment(n, check); err != nil {
 			return nil, fmt.Errorf("%s: %w", segmentName(n), err)
 		}
 	}
 	if l.sealed {
 		return nil, fmt.Errorf("log segment %s is missing: %w", segmentName(numbers[len(numbers)-1]+1), ErrDamaged)
 	}
-	if err := l.whole(); err != nil {
+	if err := l.checkComplete(); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(l.spares.remove(), freeNames(dir)); err != nil {
+	if err := errors.Join(l.spares.removeAll(), moveConflictingDirs(dir)); err != nil {
 		return nil, err
 	}
 	if err := l.syncLoaded(); err != nil { // before a file is freed because of what was read
 		return nil, fmt.Errorf("sync log after reading it: %w", err)
 	}
-	return l, l.free()
+	return l, l.freeEmptySegments()
 }
 
 // syncLoaded makes everything that Open has read durable. A process that is killed between
@@ -143,12 +143,12 @@ func openOn(disk Disk, dir string, size int64, check func(*raft.Log) error) (_ *
 // two newest segments is written again first: after a failed sync Linux marks the pages as
 // clean, so a second sync alone would skip them.
 func (l *Log) syncLoaded() error {
-	if err := l.syncNames(); err != nil { // first: a seal must not outlast the name of the next segment
+	if err := l.syncDir(); err != nil { // first: a seal must not outlast the name of the next segment
 		return err
 	}
 	for i, s := range l.segments {
-		if s.tip != 0 && i >= len(l.segments)-2 {
-			if err := l.rewriteTip(s); err != nil {
+		if s.lastFrameAt != 0 && i >= len(l.segments)-2 {
+			if err := l.rewriteLastFrame(s); err != nil {
 				return err
 			}
 		}
@@ -159,32 +159,32 @@ func (l *Log) syncLoaded() error {
 	return nil
 }
 
-// rewriteTip writes the last frame of a segment again, unchanged.
-func (l *Log) rewriteTip(s *segment) error {
-	b := make([]byte, s.end-s.tip)
-	if _, err := s.file.ReadAt(b, s.tip); err != nil {
+// rewriteLastFrame writes the last frame of a segment again, unchanged.
+func (l *Log) rewriteLastFrame(s *segment) error {
+	b := make([]byte, s.end-s.lastFrameAt)
+	if _, err := s.file.ReadAt(b, s.lastFrameAt); err != nil {
 		return err
 	}
 	if l.disk != nil {
-		if err := l.disk.Writing(s.file, b, s.tip); err != nil {
+		if err := l.disk.Writing(s.file, b, s.lastFrameAt); err != nil {
 			return err
 		}
 	}
-	_, err := s.file.WriteAt(b, s.tip)
+	_, err := s.file.WriteAt(b, s.lastFrameAt)
 	return err
 }
 
-// freeNames gives directories that are named like segments another name: a new segment
+// moveConflictingDirs gives directories that are named like segments another name: a new segment
 // could not take theirs. It can take that of anything else.
-func freeNames(dir string) error {
+func moveConflictingDirs(dir string) error {
 	files, err := os.ReadDir(dir)
 	for _, f := range files {
 		if _, ok := parseName(f.Name()); ok && f.IsDir() {
-			aside, found := os.MkdirTemp(dir, "aside-*")
-			if found == nil {
-				found = os.Rename(filepath.Join(dir, f.Name()), filepath.Join(aside, f.Name()))
+			aside, moveErr := os.MkdirTemp(dir, "aside-*")
+			if moveErr == nil {
+				moveErr = os.Rename(filepath.Join(dir, f.Name()), filepath.Join(aside, f.Name()))
 			}
-			err = errors.Join(err, found)
+			err = errors.Join(err, moveErr)
 		}
 	}
 	if err != nil {
@@ -193,8 +193,8 @@ func freeNames(dir string) error {
 	return nil
 }
 
-// whole reports an error unless every entry of the log is in a segment.
-func (l *Log) whole() error {
+// checkComplete reports an error unless every entry of the log is in a segment.
+func (l *Log) checkComplete() error {
 	next := l.first
 	for _, s := range l.segments {
 		if len(s.offsets) == 0 {
@@ -211,30 +211,30 @@ func (l *Log) whole() error {
 	return nil
 }
 
-// load reads a segment and follows what its frames say.
-func (l *Log) load(number uint64, check func(*raft.Log) error) error {
+// loadSegment reads a segment and follows what its frames say.
+func (l *Log) loadSegment(number uint64, check func(*raft.Log) error) error {
 	f, err := os.OpenFile(filepath.Join(l.dir, segmentName(number)), os.O_RDWR, 0)
 	if err != nil {
 		return fmt.Errorf("open: %w", err)
 	}
-	s := &segment{file: f, end: segmentHead}
+	s := &segment{file: f, end: segmentHeaderSize}
 	l.segments = append(l.segments, s)
 	info, err := f.Stat()
 	if err != nil {
 		return fmt.Errorf("open: %w", err)
 	}
-	if s.head, err = readHead(f); err != nil {
+	if s.segmentHeader, err = readHeader(f); err != nil {
 		return err
 	}
 	if info.Size() != s.size {
 		return fmt.Errorf("%d bytes instead of %d: %w", info.Size(), s.size, ErrDamaged)
 	}
-	if err := l.fits(s, number); err != nil {
+	if err := l.checkHeader(s, number); err != nil {
 		return err
 	}
 	s.base, l.sealed = s.next, false
-	r := frameReader{file: f, at: segmentHead, size: s.size, salt: s.salt}
-	r.in = bufio.NewReaderSize(io.NewSectionReader(f, segmentHead, s.size-segmentHead), int(min(s.size, 1<<20)))
+	r := frameReader{file: f, offset: segmentHeaderSize, size: s.size, salt: s.salt}
+	r.in = bufio.NewReaderSize(io.NewSectionReader(f, segmentHeaderSize, s.size-segmentHeaderSize), int(min(s.size, 1<<20)))
 	for {
 		fr, ok, err := r.next()
 		if err != nil {
@@ -243,16 +243,16 @@ func (l *Log) load(number uint64, check func(*raft.Log) error) error {
 		if !ok {
 			break
 		}
-		if err := l.follow(s, fr, check); err != nil {
-			return fmt.Errorf("frame at byte %d: %w", fr.at, err)
+		if err := l.replayFrame(s, fr, check); err != nil {
+			return fmt.Errorf("frame at byte %d: %w", fr.offset, err)
 		}
-		s.tip, s.end = fr.at, r.at
+		s.lastFrameAt, s.end = fr.offset, r.offset
 	}
-	return l.ended(s)
+	return l.checkSegmentEnd(s)
 }
 
-// fits checks a segment's header against what came before it.
-func (l *Log) fits(s *segment, number uint64) error {
+// checkHeader checks a segment's header against what came before it.
+func (l *Log) checkHeader(s *segment, number uint64) error {
 	if s.number != number {
 		return fmt.Errorf("it says it is %s: %w", segmentName(s.number), ErrDamaged)
 	}
@@ -274,8 +274,8 @@ func (l *Log) fits(s *segment, number uint64) error {
 	return nil
 }
 
-// follow carries out what a frame says.
-func (l *Log) follow(s *segment, fr frame, check func(*raft.Log) error) error {
+// replayFrame carries out what a frame says.
+func (l *Log) replayFrame(s *segment, fr frame, check func(*raft.Log) error) error {
 	if l.sealed {
 		return fmt.Errorf("it follows the segment's end: %w", ErrDamaged)
 	}
@@ -293,31 +293,31 @@ func (l *Log) follow(s *segment, fr frame, check func(*raft.Log) error) error {
 				l.first = e.Index
 			}
 			l.last = e.Index
-			s.add(e.Index, fr.at+frameHead+int64(offset))
+			s.add(e.Index, fr.offset+frameHeaderSize+int64(offset))
 			return nil
 		})
 	case kindDropBack, kindDropFront:
 		if len(fr.payload) != 8 {
 			return fmt.Errorf("deletion of %d bytes: %w", len(fr.payload), ErrDamaged)
 		}
-		l.dropped(fr.kind, binary.LittleEndian.Uint64(fr.payload))
+		l.applyDrop(fr.kind, binary.LittleEndian.Uint64(fr.payload))
 	}
 	return nil
 }
 
-// ended decides what the end of the sound frames is: the log's end or a torn
+// checkSegmentEnd decides what the end of the sound frames is: the log's end or a torn
 // write, or damage. What a segment that is not the last lost at its end, the
 // header of the next one shows.
-func (l *Log) ended(s *segment) error {
-	sc := scanner{file: s.file, at: s.end, size: s.size, salt: s.salt}
-	sound, torn, err := sc.run()
+func (l *Log) checkSegmentEnd(s *segment) error {
+	sc := tailScanner{file: s.file, start: s.end, size: s.size, salt: s.salt}
+	validAt, tornEnd, err := sc.run()
 	switch {
 	case err != nil:
 		return err
-	case sound != 0:
-		return fmt.Errorf("the frame at byte %d does not check, but one at byte %d does: %w", s.end, sound, ErrDamaged)
-	case torn != 0:
-		l.tornOff = torn - s.end
+	case validAt != 0:
+		return fmt.Errorf("the frame at byte %d does not check, but one at byte %d does: %w", s.end, validAt, ErrDamaged)
+	case tornEnd != 0:
+		l.tornBytes = tornEnd - s.end
 	}
 	return nil
 }

@@ -19,8 +19,8 @@ func (l *Log) SegmentNumbers() (numbers []uint64) {
 	return numbers
 }
 
-// numbered returns a segment, or nil if it has been freed.
-func (l *Log) numbered(number uint64) *segment {
+// segmentByNumber returns a segment, or nil if it has been freed.
+func (l *Log) segmentByNumber(number uint64) *segment {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	if i := slices.IndexFunc(l.segments, func(s *segment) bool { return s.number == number }); i >= 0 {
@@ -31,22 +31,22 @@ func (l *Log) numbered(number uint64) *segment {
 
 // Check reads a segment back while the log is in use, and returns an error if the next Open would reject
 // it. It calls read with the size of each frame, and stops without an error when that returns false.
-func (l *Log) Check(number uint64, read func(bytes int) bool) error {
-	s := l.numbered(number)
+func (l *Log) Check(number uint64, onRead func(bytes int) bool) error {
+	s := l.segmentByNumber(number)
 	if s == nil {
 		return nil
 	}
-	l.wmu.Lock()
+	l.writeMu.Lock()
 	end := s.end
-	l.wmu.Unlock()
+	l.writeMu.Unlock()
 	path := filepath.Join(l.dir, segmentName(number))
-	if err := checkFile(path, s.head, end, read); err != nil && l.numbered(number) != nil { // a freed file is reused
+	if err := checkFile(path, s.segmentHeader, end, onRead); err != nil && l.segmentByNumber(number) != nil { // a freed file is reused
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return nil
 }
 
-func checkFile(path string, want head, end int64, read func(bytes int) bool) error {
+func checkFile(path string, want segmentHeader, end int64, onRead func(bytes int) bool) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -56,19 +56,19 @@ func checkFile(path string, want head, end int64, read func(bytes int) bool) err
 	if err != nil {
 		return err
 	}
-	if h, err := readHead(f); err != nil || h != want || info.Size() != want.size {
+	if h, err := readHeader(f); err != nil || h != want || info.Size() != want.size {
 		return fmt.Errorf("the header or the size of %d bytes is wrong", info.Size())
 	}
-	r := frameReader{file: f, at: segmentHead, size: end, salt: want.salt}
-	r.in = bufio.NewReaderSize(io.NewSectionReader(f, segmentHead, end-segmentHead), 64<<10)
-	for r.at < end {
+	r := frameReader{file: f, offset: segmentHeaderSize, size: end, salt: want.salt}
+	r.in = bufio.NewReaderSize(io.NewSectionReader(f, segmentHeaderSize, end-segmentHeaderSize), 64<<10)
+	for r.offset < end {
 		fr, ok, err := r.next()
 		switch {
 		case err != nil:
 			return err
 		case !ok:
-			return fmt.Errorf("the frame at byte %d does not match its checksum", r.at)
-		case !read(int(r.at - fr.at)):
+			return fmt.Errorf("the frame at byte %d does not match its checksum", r.offset)
+		case !onRead(int(r.offset - fr.offset)):
 			return nil
 		}
 	}
@@ -78,9 +78,9 @@ func checkFile(path string, want head, end int64, read func(bytes int) bool) err
 // Retire stops appending to a segment, and returns the entry through which DropFront must delete to free it.
 // gone reports that it has been freed.
 func (l *Log) Retire(number uint64) (through uint64, gone bool, err error) {
-	l.wmu.Lock()
-	defer l.wmu.Unlock()
-	s := l.numbered(number)
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
+	s := l.segmentByNumber(number)
 	if s == nil {
 		return 0, true, nil
 	}

@@ -14,13 +14,13 @@ import (
 	"strings"
 )
 
-// segmentHead is the size of a segment's header.
-const segmentHead = 64
+// segmentHeaderSize is the size of a segment's header.
+const segmentHeaderSize = 64
 
 var magic = [8]byte{'t', 'k', 'r', 'w', 'a', 'l', '0', '1'}
 
-// head is a segment's header.
-type head struct {
+// segmentHeader is a segment's header.
+type segmentHeader struct {
 	id     ID
 	number uint64
 	first  uint64 // the log's first index when the segment was begun; 0: it was empty
@@ -29,8 +29,8 @@ type head struct {
 	salt   uint32
 }
 
-func (h *head) encode() []byte {
-	b := make([]byte, segmentHead)
+func (h *segmentHeader) encode() []byte {
+	b := make([]byte, segmentHeaderSize)
 	copy(b, magic[:])
 	copy(b[8:], h.id[:])
 	binary.LittleEndian.PutUint64(b[24:], h.number)
@@ -42,8 +42,8 @@ func (h *head) encode() []byte {
 	return b
 }
 
-func readHead(f io.ReaderAt) (h head, err error) {
-	b := make([]byte, segmentHead)
+func readHeader(f io.ReaderAt) (h segmentHeader, err error) {
+	b := make([]byte, segmentHeaderSize)
 	if _, err := f.ReadAt(b, 0); err != nil {
 		if errors.Is(err, io.EOF) {
 			return h, fmt.Errorf("truncated: no header: %w", ErrDamaged)
@@ -68,12 +68,12 @@ func readHead(f io.ReaderAt) (h head, err error) {
 
 // segment is one file. Its offsets are guarded by Log.mu.
 type segment struct {
-	head
-	file *os.File
-	end  int64 // where the next frame goes
-	tip  int64 // where the last frame that Open read begins; 0: it read none
-	used int64 // up to here each block was written before, as far as is known
-	bulk int64 // up to here a large frame is near, and the next one would overwrite the zeros at once
+	segmentHeader
+	file          *os.File
+	end           int64 // where the next frame goes
+	lastFrameAt   int64 // where the last frame that Open read begins; 0: it read none
+	writtenUpTo   int64 // up to here each block was written before, as far as is known
+	skipFillUntil int64 // up to here a large frame is near, and the next one would overwrite the zeros at once
 
 	base    uint64   // index of the first entry that is still part of the log
 	offsets []uint32 // of the entries in the file
@@ -112,8 +112,8 @@ func (s *segment) dropThrough(index uint64) {
 	}
 }
 
-// ahead is what is written behind a frame before it is needed.
-var ahead = make([]byte, 256<<10)
+// zeros is what is written behind a frame before it is needed.
+var zeros = make([]byte, 256<<10)
 
 // fillAhead fills what follows a small frame, which ends there, with zeros, unless that was
 // done. A first write into allocated blocks changes the file's metadata: the sync after
@@ -121,34 +121,34 @@ var ahead = make([]byte, 256<<10)
 // So one sync pays for the next hundreds; large frames would gain nothing, and filling
 // the whole file at once costs more than it saves.
 func (s *segment) fillAhead(end int64) error {
-	if large := int64(len(ahead)) / 4; end-s.end >= large {
-		s.bulk = end + large
+	if large := int64(len(zeros)) / 4; end-s.end >= large {
+		s.skipFillUntil = end + large
 	}
-	if end <= s.used {
+	if end <= s.writtenUpTo {
 		return nil
 	}
 	until := end
-	if end > s.bulk {
-		until = min(end+int64(len(ahead)), s.size)
+	if end > s.skipFillUntil {
+		until = min(end+int64(len(zeros)), s.size)
 	}
-	if _, err := s.file.WriteAt(ahead[:until-end], end); err != nil {
+	if _, err := s.file.WriteAt(zeros[:until-end], end); err != nil {
 		return err
 	}
-	s.used = until
+	s.writtenUpTo = until
 	return nil
 }
 
 const (
-	suffix    = ".wal"
-	spareName = "spare"
-	begunName = "begun" // a spare that is being made a segment
+	segmentSuffix = ".wal"
+	spareName     = "spare"
+	pendingName   = "begun" // a spare that is being made a segment
 )
 
-func segmentName(number uint64) string { return fmt.Sprintf("%016x%s", number, suffix) }
+func segmentName(number uint64) string { return fmt.Sprintf("%016x%s", number, segmentSuffix) }
 
 // parseName returns the number in a segment's file name.
 func parseName(name string) (uint64, bool) {
-	hex, ok := strings.CutSuffix(name, suffix)
+	hex, ok := strings.CutSuffix(name, segmentSuffix)
 	if !ok || len(hex) != 16 {
 		return 0, false
 	}
@@ -156,9 +156,9 @@ func parseName(name string) (uint64, bool) {
 	return number, err == nil
 }
 
-// beginSegment turns a spare file into the segment of that header: it is whole
-// and durable before it gets its name, which syncNames makes durable.
-func beginSegment(dir, spare string, h head, syncNames func() error) (*segment, error) {
+// initSegment turns a spare file into the segment of that header: it is whole
+// and durable before it gets its name, which syncDir makes durable.
+func initSegment(dir, spare string, h segmentHeader, syncDir func() error) (*segment, error) {
 	if err := binary.Read(rand.Reader, binary.LittleEndian, &h.salt); err != nil {
 		return nil, fmt.Errorf("begin segment: %w", err)
 	}
@@ -174,10 +174,10 @@ func beginSegment(dir, spare string, h head, syncNames func() error) (*segment, 
 		err = os.Rename(spare, filepath.Join(dir, segmentName(h.number)))
 	}
 	if err == nil {
-		err = syncNames()
+		err = syncDir()
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("begin segment: %w", err), f.Close())
 	}
-	return &segment{head: h, file: f, end: segmentHead}, nil
+	return &segment{segmentHeader: h, file: f, end: segmentHeaderSize}, nil
 }

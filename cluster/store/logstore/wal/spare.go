@@ -15,42 +15,42 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// keptName begins the names of spares that were segments. They lie beside the log's directory, where every
+// recycledPrefix begins the names of spares that were segments. They lie beside the log's directory, where every
 // version removes them at its start: the first one refuses a log with files that it does not know.
-const keptName = datadir.SpoolPrefix + "log-"
+const recycledPrefix = datadir.SpoolPrefix + "log-"
 
-// spareFor is how long files are kept that no segment has needed.
-const spareFor = 10 * time.Minute
+// spareIdleTimeout is how long files are kept that no segment has needed.
+const spareIdleTimeout = 10 * time.Minute
 
-// spares are the files that the next segments are made of. Those of segments that are not needed any more
+// sparePool are the files that the next segments are made of. Those of segments that are not needed any more
 // are kept, since the log is about to grow as large again: a sync of blocks that were written before takes
 // half as long, and a file system that discards what is freed holds up every sync meanwhile, for a tenth of
 // a second with 256 MiB. If there is none, one is allocated beforehand.
-type spares struct {
+type sparePool struct {
 	dir  string
 	size int64
 	wg   sync.WaitGroup
 
-	mu    sync.Mutex
-	files []spareFile // oldest first
-	cut   uint64      // the files of segments up to this number are not reused
+	mu             sync.Mutex
+	files          []spareFile // oldest first
+	noReuseThrough uint64      // the files of segments up to this number are not reused
 }
 
 type spareFile struct {
-	path    string
-	since   time.Time
-	written bool   // it was a segment
-	number  uint64 // of that segment
-	head    []byte // its first bytes when it was put aside
+	path      string
+	idleSince time.Time
+	recycled  bool   // it was a segment
+	number    uint64 // of that segment
+	header    []byte // its first bytes when it was put aside
 }
 
-// usable reports whether the file is still the one that was put aside. A spare lies unused
+// isUsable reports whether the file is still the one that was put aside. A spare lies unused
 // for minutes, and an operator or a backup tool may have truncated, replaced or linked it.
 // A segment of the wrong size would keep the log from opening, and a write through a link
 // would damage another file.
-func (f spareFile) usable(size int64) bool {
+func (f spareFile) isUsable(size int64) bool {
 	info, err := os.Lstat(f.path)
-	if err != nil || !info.Mode().IsRegular() || info.Size() != size || hardLinked(info) {
+	if err != nil || !info.Mode().IsRegular() || info.Size() != size || isHardLinked(info) {
 		return false
 	}
 	file, err := os.OpenFile(f.path, os.O_RDWR, 0)
@@ -58,49 +58,49 @@ func (f spareFile) usable(size int64) bool {
 		return false
 	}
 	defer file.Close()
-	head := make([]byte, len(f.head))
+	head := make([]byte, len(f.header))
 	_, err = file.ReadAt(head, 0)
-	return err == nil && bytes.Equal(head, f.head)
+	return err == nil && bytes.Equal(head, f.header)
 }
 
 // take returns the path of a file of that size, which is the caller's: a spare one, or one made now.
 // written is whether its blocks were.
-func (s *spares) take(size int64) (path string, written bool, err error) {
+func (s *sparePool) take(size int64) (path string, recycled bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	path = filepath.Join(s.dir, begunName)
+	path = filepath.Join(s.dir, pendingName)
 	if size != s.size || len(s.files) == 0 {
-		return path, false, makeSpare(path, size)
+		return path, false, createSpare(path, size)
 	}
 	f := s.files[len(s.files)-1]
 	s.files = s.files[:len(s.files)-1]
-	if !f.usable(size) || os.Rename(f.path, path) != nil {
+	if !f.isUsable(size) || os.Rename(f.path, path) != nil {
 		_ = os.Remove(f.path) // or else the next Open does
-		return path, false, makeSpare(path, size)
+		return path, false, createSpare(path, size)
 	}
-	return path, f.written, nil
+	return path, f.recycled, nil
 }
 
 // prepare makes a spare in the background, if there is none. A failure is not reported: take tries
 // again, where it can be told.
-func (s *spares) prepare() {
+func (s *sparePool) prepare() {
 	s.wg.Go(func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if path := filepath.Join(s.dir, spareName); len(s.files) == 0 && makeSpare(path, s.size) == nil {
-			s.files = append(s.files, spareFile{path, time.Now(), false, 0, make([]byte, segmentHead)})
+		if path := filepath.Join(s.dir, spareName); len(s.files) == 0 && createSpare(path, s.size) == nil {
+			s.files = append(s.files, spareFile{path, time.Now(), false, 0, make([]byte, segmentHeaderSize)})
 		}
 	})
 }
 
-// put takes the files of segments that are closed, oldest first. A spare must not come back under its
+// recycle takes the files of segments that are closed, oldest first. A spare must not come back under its
 // old name: with the next segment's header in it, it would be damage. So none can be taken before its new
 // name is durable.
-func (s *spares) put(old []*segment, syncNames func() error) error {
+func (s *sparePool) recycle(old []*segment, syncDir func() error) error {
 	var kept []spareFile
-	beside := filepath.Dir(s.dir)
+	parent := filepath.Dir(s.dir)
 	for _, o := range old {
-		from, to := filepath.Join(s.dir, segmentName(o.number)), filepath.Join(beside, fmt.Sprint(keptName, o.number))
+		from, to := filepath.Join(s.dir, segmentName(o.number)), filepath.Join(parent, fmt.Sprint(recycledPrefix, o.number))
 		if o.size == s.size && os.Rename(from, to) == nil {
 			kept = append(kept, spareFile{to, time.Now(), true, o.number, o.encode()})
 		} else if err := os.Remove(from); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -110,64 +110,64 @@ func (s *spares) put(old []*segment, syncNames func() error) error {
 	if len(kept) == 0 {
 		return nil
 	}
-	if err := errors.Join(datadir.SyncDir(beside), syncNames()); err != nil {
+	if err := errors.Join(datadir.SyncDir(parent), syncDir()); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.files = append(s.files, kept...)
-	s.removeCut()
+	s.removeUnreusable()
 	return nil
 }
 
-// reuseAfter has only the files of later segments reused.
-func (s *spares) reuseAfter(number uint64) {
+// reuseOnlyAfter has only the files of later segments reused.
+func (s *sparePool) reuseOnlyAfter(number uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.cut = number
-	s.removeCut()
+	s.noReuseThrough = number
+	s.removeUnreusable()
 }
 
-// removeCut removes the files that must not be reused; with mu held.
-func (s *spares) removeCut() {
-	var gone []spareFile
+// removeUnreusable removes the files that must not be reused; with mu held.
+func (s *sparePool) removeUnreusable() {
+	var unreusable []spareFile
 	s.files = slices.DeleteFunc(s.files, func(f spareFile) bool {
-		cut := f.written && f.number <= s.cut
+		cut := f.recycled && f.number <= s.noReuseThrough
 		if cut {
-			gone = append(gone, f)
+			unreusable = append(unreusable, f)
 		}
 		return cut
 	})
-	s.discard(gone)
+	s.removeInBackground(unreusable)
 }
 
-// shed removes, in the background, all spares or the oldest one if it was not needed for long. One stays in
+// release removes, in the background, all spares or the oldest one if it was not needed for long. One stays in
 // any case. What cannot be removed goes with the next Open.
-func (s *spares) shed(all bool) {
+func (s *sparePool) release(all bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.files) < 2 || !all && time.Since(s.files[0].since) < spareFor {
+	if len(s.files) < 2 || !all && time.Since(s.files[0].idleSince) < spareIdleTimeout {
 		return
 	}
 	n := 1
 	if all {
 		n = len(s.files) - 1
 	}
-	s.discard(s.files[:n])
+	s.removeInBackground(s.files[:n])
 	s.files = s.files[n:]
 }
 
-// discard removes files in the background.
-func (s *spares) discard(gone []spareFile) {
+// removeInBackground removes files in the background.
+func (s *sparePool) removeInBackground(files []spareFile) {
 	s.wg.Go(func() {
-		for _, f := range gone {
+		for _, f := range files {
 			_ = os.Remove(f.path)
 		}
 	})
 }
 
-// remove removes all, also those of an earlier process.
-func (s *spares) remove() error {
+// removeAll removes all, also those of an earlier process.
+func (s *sparePool) removeAll() error {
 	s.mu.Lock()
 	s.files = nil // shed begins nothing from now on
 	s.mu.Unlock()
@@ -175,27 +175,27 @@ func (s *spares) remove() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.files = nil // prepare may have made one
-	beside := filepath.Dir(s.dir)
-	files, err := os.ReadDir(beside)
+	parent := filepath.Dir(s.dir)
+	files, err := os.ReadDir(parent)
 	for _, f := range files {
-		if strings.HasPrefix(f.Name(), keptName) {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(beside, f.Name())))
+		if strings.HasPrefix(f.Name(), recycledPrefix) {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(parent, f.Name())))
 		}
 	}
-	err = errors.Join(err, os.RemoveAll(filepath.Join(s.dir, spareName)), os.RemoveAll(filepath.Join(s.dir, begunName)))
+	err = errors.Join(err, os.RemoveAll(filepath.Join(s.dir, spareName)), os.RemoveAll(filepath.Join(s.dir, pendingName)))
 	if err != nil {
 		return fmt.Errorf("remove spare log segment: %w", err)
 	}
 	return nil
 }
 
-func (s *spares) bytes() int64 {
+func (s *sparePool) totalBytes() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.size * int64(len(s.files))
 }
 
-func makeSpare(path string, size int64) (err error) {
+func createSpare(path string, size int64) (err error) {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("make log segment: %w", err)
 	}

@@ -11,40 +11,40 @@ import (
 	"time"
 )
 
-// filesOf returns the files of a log once nothing is done to them any more.
-func filesOf(t *testing.T, l *Log) (all []os.FileInfo, spare int) {
+// listLogFiles returns the files of a log once nothing is done to them any more.
+func listLogFiles(t *testing.T, l *Log) (all []os.FileInfo, spare int) {
 	t.Helper()
 	l.spares.wg.Wait()
 	names, err := filepath.Glob(filepath.Join(l.dir, "*"))
 	must(t, err)
-	kept, err := filepath.Glob(filepath.Join(filepath.Dir(l.dir), keptName+"*"))
+	kept, err := filepath.Glob(filepath.Join(filepath.Dir(l.dir), recycledPrefix+"*"))
 	must(t, err)
 	for _, name := range append(names, kept...) {
 		info, err := os.Stat(name)
 		must(t, err)
-		if all = append(all, info); filepath.Ext(name) != suffix {
+		if all = append(all, info); filepath.Ext(name) != segmentSuffix {
 			spare++
 		}
 	}
 	return all, spare
 }
 
-// cycle appends ten segments of entries, and deletes all but the last entry.
-func cycle(t *testing.T, l *Log) {
+// growAndTrim appends ten segments of entries, and deletes all but the last entry.
+func growAndTrim(t *testing.T, l *Log) {
 	t.Helper()
 	for range 30 {
-		must(t, l.Append(batch(l.Last()+1, l.Last()+1, small/4)))
+		must(t, l.Append(makeBatch(l.Last()+1, l.Last()+1, smallSegment/4)))
 		l.spares.wg.Wait() // else it would race with DropFront for whether a spare is made
 	}
 	must(t, l.DropFront(l.Last()-1))
 }
 
 // A log that grows and is cut, again and again, does so in the same files.
-func TestFilesAreUsedAgain(t *testing.T) {
-	l := open(t, create(t, small), small)
-	cycle(t, l)
-	cycle(t, l)
-	before, _ := filesOf(t, l)
+func TestSegmentFilesAreReused(t *testing.T) {
+	l := openLog(t, createLog(t, smallSegment), smallSegment)
+	growAndTrim(t, l)
+	growAndTrim(t, l)
+	before, _ := listLogFiles(t, l)
 	for _, f := range before { // while they are open, no other file gets their numbers
 		held, err := os.Open(filepath.Join(l.dir, f.Name()))
 		if err != nil {
@@ -54,15 +54,15 @@ func TestFilesAreUsedAgain(t *testing.T) {
 		defer held.Close()
 	}
 	for range 5 {
-		cycle(t, l)
+		growAndTrim(t, l)
 	}
-	after, _ := filesOf(t, l)
+	after, _ := listLogFiles(t, l)
 	for _, f := range after {
 		if !slices.ContainsFunc(before, func(g os.FileInfo) bool { return os.SameFile(f, g) }) {
 			t.Errorf("%s is a new file", f.Name())
 		}
 	}
-	if len(after) != len(before) || l.FileBytes() != int64(len(after))*small {
+	if len(after) != len(before) || l.FileBytes() != int64(len(after))*smallSegment {
 		t.Errorf("%d files of %d bytes, there were %d", len(after), l.FileBytes(), len(before))
 	}
 	last := l.Last()
@@ -71,39 +71,39 @@ func TestFilesAreUsedAgain(t *testing.T) {
 	}
 }
 
-func TestSparesAreShed(t *testing.T) {
+func TestSparesAreReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := open(t, create(t, small), small)
+		l := openLog(t, createLog(t, smallSegment), smallSegment)
 		want := func(when string, n int) {
 			t.Helper()
-			if _, got := filesOf(t, l); got != n {
+			if _, got := listLogFiles(t, l); got != n {
 				t.Errorf("%s: %d spare files, want %d", when, got, n)
 			}
 		}
-		cycle(t, l)
-		cycle(t, l)
-		_, all := filesOf(t, l)
+		growAndTrim(t, l)
+		growAndTrim(t, l)
+		_, all := listLogFiles(t, l)
 		l.ReleaseSpares(false)
 		want("at once", all)
-		time.Sleep(spareFor)
+		time.Sleep(spareIdleTimeout)
 		l.ReleaseSpares(false)
 		want("after a while", all-1)
 		l.ReleaseSpares(true)
 		want("on a full disk", 1)
-		cycle(t, l)
+		growAndTrim(t, l)
 		must(t, l.Close())
 		want("closed", 0)
-		must(t, os.WriteFile(filepath.Join(filepath.Dir(l.dir), keptName+"1"), nil, 0o600))
-		l = open(t, l.dir, small)
+		must(t, os.WriteFile(filepath.Join(filepath.Dir(l.dir), recycledPrefix+"1"), nil, 0o600))
+		l = openLog(t, l.dir, smallSegment)
 		want("opened", 0)
 	})
 }
 
 // The first version refuses a log with other files than these, and an upgrade may be undone after a crash.
-func TestFirstVersionKnowsAllNames(t *testing.T) {
-	l := open(t, create(t, small), small)
-	cycle(t, l)
-	if _, spare := filesOf(t, l); spare < 2 {
+func TestLogDirHasOnlyNamesOfFirstVersion(t *testing.T) {
+	l := openLog(t, createLog(t, smallSegment), smallSegment)
+	growAndTrim(t, l)
+	if _, spare := listLogFiles(t, l); spare < 2 {
 		t.Fatalf("%d spare files", spare)
 	}
 	files, err := os.ReadDir(l.dir)
@@ -117,23 +117,23 @@ func TestFirstVersionKnowsAllNames(t *testing.T) {
 
 // Whoever has a full disk may remove what looks needless.
 func TestSparesMayBeRemoved(t *testing.T) {
-	l := open(t, create(t, small), small)
-	cycle(t, l)
+	l := openLog(t, createLog(t, smallSegment), smallSegment)
+	growAndTrim(t, l)
 	l.spares.wg.Wait()
 	for _, f := range l.spares.files {
 		must(t, os.Remove(f.path))
 	}
-	cycle(t, l)
-	holds(t, reopen(t, l), batch(60, 60, small/4))
+	growAndTrim(t, l)
+	wantEntries(t, reopen(t, l), makeBatch(60, 60, smallSegment/4))
 }
 
 // A spare that has changed since it was put aside is not reused: the log still opens, and no
 // other file is written to.
 func TestChangedSparesAreNotReused(t *testing.T) {
-	foreign := bytes.Repeat([]byte{7}, small)
+	foreign := bytes.Repeat([]byte{7}, smallSegment)
 	for name, change := range map[string]func(t *testing.T, spare, other string){
-		"truncated": func(t *testing.T, spare, _ string) { must(t, os.Truncate(spare, small/2)) },
-		"extended":  func(t *testing.T, spare, _ string) { must(t, os.Truncate(spare, 2*small)) },
+		"truncated": func(t *testing.T, spare, _ string) { must(t, os.Truncate(spare, smallSegment/2)) },
+		"extended":  func(t *testing.T, spare, _ string) { must(t, os.Truncate(spare, 2*smallSegment)) },
 		"replaced by a directory": func(t *testing.T, spare, _ string) {
 			must(t, os.Remove(spare))
 			must(t, os.MkdirAll(filepath.Join(spare, "inner"), 0o700))
@@ -151,8 +151,8 @@ func TestChangedSparesAreNotReused(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := open(t, create(t, small), small)
-			cycle(t, l)
+			l := openLog(t, createLog(t, smallSegment), smallSegment)
+			growAndTrim(t, l)
 			l.spares.wg.Wait()
 			others := map[string][]byte{}
 			for _, f := range l.spares.files {
@@ -161,9 +161,9 @@ func TestChangedSparesAreNotReused(t *testing.T) {
 				others[other], _ = os.ReadFile(other) // some changes make no other file
 			}
 			for i := uint64(31); i <= 60; i++ {
-				must(t, l.Append(batch(i, i, small/4)))
+				must(t, l.Append(makeBatch(i, i, smallSegment/4)))
 			}
-			holds(t, reopen(t, l), batch(30, 60, small/4))
+			wantEntries(t, reopen(t, l), makeBatch(30, 60, smallSegment/4))
 			for other, before := range others {
 				if after, _ := os.ReadFile(other); !bytes.Equal(before, after) {
 					t.Errorf("the log wrote into %s", other)
@@ -174,35 +174,35 @@ func TestChangedSparesAreNotReused(t *testing.T) {
 }
 
 func TestOverwrittenSpareIsNotUsable(t *testing.T) {
-	l := open(t, create(t, small), small)
-	cycle(t, l)
+	l := openLog(t, createLog(t, smallSegment), smallSegment)
+	growAndTrim(t, l)
 	l.spares.wg.Wait()
 	for _, f := range l.spares.files {
-		if !f.usable(small) {
+		if !f.isUsable(smallSegment) {
 			t.Errorf("%s is untouched, and not usable", f.path)
 		}
-		must(t, os.WriteFile(f.path, bytes.Repeat([]byte{7}, small), 0o600))
-		if f.usable(small) {
+		must(t, os.WriteFile(f.path, bytes.Repeat([]byte{7}, smallSegment), 0o600))
+		if f.isUsable(smallSegment) {
 			t.Errorf("%s was overwritten, and is usable", f.path)
 		}
 	}
 }
 
 // Nothing that was written before a cut outlasts its segment, not even in the unused part of a later one.
-func TestFilesBeforeACutAreNotUsedAgain(t *testing.T) {
-	l := open(t, create(t, small), small)
-	secret := bytes.Repeat([]byte("secret"), small/24)
+func TestFilesBeforeCutAreNotReused(t *testing.T) {
+	l := openLog(t, createLog(t, smallSegment), smallSegment)
+	secret := bytes.Repeat([]byte("secret"), smallSegment/24)
 	for range 30 {
-		entries := batch(l.Last()+1, l.Last()+1, 1)
+		entries := makeBatch(l.Last()+1, l.Last()+1, 1)
 		entries[0].Data = secret
 		must(t, l.Append(entries))
 	}
 	must(t, l.DropFront(15))
 	_, err := l.Cut()
 	must(t, err)
-	must(t, l.Append(batch(31, 31, 1)))
+	must(t, l.Append(makeBatch(31, 31, 1)))
 	must(t, l.DropFront(30))
-	files, _ := filesOf(t, l)
+	files, _ := listLogFiles(t, l)
 	for _, f := range files {
 		if b, err := os.ReadFile(filepath.Join(l.dir, f.Name())); err != nil || bytes.Contains(b, secret) {
 			t.Errorf("%s is left with old entries: %v", f.Name(), err)

@@ -27,8 +27,8 @@ func allocate(f *os.File, size int64) error {
 	return os.NewSyscallError("fallocate", err)
 }
 
-// hardLinked reports whether the file has more than one name.
-func hardLinked(info os.FileInfo) bool {
+// isHardLinked reports whether the file has more than one name.
+func isHardLinked(info os.FileInfo) bool {
 	stat, ok := info.Sys().(*syscall.Stat_t)
 	return ok && stat.Nlink > 1
 }
