@@ -14,7 +14,8 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// awaitAddressesRecorded waits until each master's configuration has every master at the address that it listens on.
+// awaitAddressesRecorded waits until each master's Raft configuration lists every master as a
+// voter, at its listen address.
 func (c *testCluster) awaitAddressesRecorded() {
 	c.t.Helper()
 	for _, n := range c.nodes {
@@ -50,7 +51,7 @@ func TestMastersFindEachOtherAtNewAddresses(t *testing.T) {
 	}
 	c.awaitAddressesRecorded()
 
-	// One moves again, and the others' lists are not updated.
+	// One master changes its address again, and the other masters' peer lists are not updated.
 	i := c.follower()
 	c.crash(i)
 	c.cfgs[i].Bind, c.cfgs[i].Peers = freeAddr(t), slices.Clone(moved)
@@ -59,7 +60,7 @@ func TestMastersFindEachOtherAtNewAddresses(t *testing.T) {
 	c.awaitAddressesRecorded()
 	c.checkDigestsEqual()
 
-	// A copy of a master that still runs has not moved.
+	// A copy of a running master must not be mistaken for that master at a new address.
 	clone := c.cfgs[i]
 	clone.DataDir, clone.Bind, clone.Peers = filepath.Join(t.TempDir(), "copy"), freeAddr(t), slices.Clone(moved)
 	clone.Peers[i].Raft = clone.Bind
@@ -77,7 +78,8 @@ func TestMastersFindEachOtherAtNewAddresses(t *testing.T) {
 	}
 }
 
-// As a StatefulSet does it: the new masters have the longer list, and the others get it later.
+// The test scales like a StatefulSet: the new masters start with the longer peer list, while the
+// old masters still have the shorter list.
 func TestAutoJoinScalesFromThreeToFive(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -121,7 +123,8 @@ func TestDeadVoterIsRemovedOnceItIsReplaced(t *testing.T) {
 	}
 }
 
-// D06: it has no list of peers, and the other master has no quorum without it.
+// The master that changes its address has no peer list, and the other master has no quorum without
+// it.
 func TestJoinedMasterChangesAddress(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

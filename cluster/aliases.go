@@ -11,19 +11,20 @@ import (
 	"github.com/taskraft/taskraft/cluster/upkeep/restore"
 )
 
-// The types of subsystems that appear in the API of a Node. Callers need not import the subsystems, which expose Raft.
+// These aliases name the subsystems' types that appear in the API of a Node, so that callers need
+// not import the subsystems, which expose Raft.
 type (
 	// Peer is an entry of --peers.
 	Peer = peers.Peer
-	// Member is what a node knows of a master.
+	// Member is a node's view of one master in the cluster.
 	Member = membership.Member
 	// Joiner is a master that asks to become a member.
 	Joiner = membership.Joiner
-	// Admission answers a Joiner.
+	// Admission is the response to a Joiner.
 	Admission = membership.Admission
-	// RestoreID identifies a restore with its retries.
+	// RestoreID identifies a restore. Retries of the restore have the same id.
 	RestoreID = apply.RestoreID
-	// RestoreOptions say what a restore takes from a backup.
+	// RestoreOptions select the parts of a backup to restore.
 	RestoreOptions = restore.Options
 	// EventsFrom is a position in the event log.
 	EventsFrom = history.EventsStart
@@ -37,11 +38,11 @@ type (
 	OutputStats = output.Stats
 	// EventStats describes the event log.
 	EventStats = events.Stats
-	// AttemptStats counts finished attempts for the charts.
+	// AttemptStats counts finished attempts for the dashboard's charts.
 	AttemptStats = apply.AttemptStats
-	// Failure is a failed attempt among them.
+	// Failure describes a failed attempt in AttemptStats.
 	Failure = apply.Failure
 )
 
-// RunBuckets is the length of the histogram in Endings.
+// RunBuckets is the number of buckets in the run time histogram of AttemptStats.
 const RunBuckets = apply.RunBuckets

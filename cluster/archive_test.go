@@ -9,7 +9,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// The archive's disk never answers, so a commit that waited for it would hang, and so would a snapshot that never gave up.
+// Writes to the archive never return. A commit that waited for the archive would hang, and so would
+// a snapshot that waited without a timeout.
 func TestHungArchiveDoesNotBlockCommits(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

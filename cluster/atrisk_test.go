@@ -15,10 +15,10 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// TestStaleDataDirectoryRaisesTasksAtRisk: a master comes back from an old copy of its data and elects a
-// leader with one that was behind, so that they lack an acknowledged task. The third master,
-// which has it, keeps it when it returns, whatever Raft would make of the logs, and the others go
-// on and raise an alarm.
+// A master restarts from an old copy of its data directory, and forms a quorum with a master that
+// was behind. Both lack an acknowledged task. When the remaining master returns, it must preserve
+// that task, however Raft would reconcile the logs. The other two masters keep running and raise an
+// alarm.
 func TestStaleDataDirectoryRaisesTasksAtRisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -26,9 +26,9 @@ func TestStaleDataDirectoryRaisesTasksAtRisk(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		adjust func(int, *Config)
-		before func(c *testCluster)       // while the first and the second master run
-		after  func(c *testCluster)       // while the first, from its old copy, and the third run
-		back   func(c *testCluster) error // how the second one returns, and ends
+		before func(c *testCluster)       // runs while the first and the second master are up
+		after  func(c *testCluster)       // runs while the first master (from its old copy) and the third are up
+		back   func(c *testCluster) error // restarts the second master, and returns its fatal error
 	}{
 		{
 			name:  "its log is older",
@@ -106,12 +106,13 @@ func TestStaleDataDirectoryRaisesTasksAtRisk(t *testing.T) {
 	}
 }
 
-// startSecondMasterFirst starts the second master while the others do not run.
+// startSecondMasterFirst restarts the second master while the others are down, and then starts the
+// others. It returns the second master's fatal error.
 func startSecondMasterFirst(c *testCluster) error {
 	c.stop(0)
 	c.stop(2)
 	c.start(1)
-	var wg sync.WaitGroup // each waits for the other, which decides
+	var wg sync.WaitGroup // start both concurrently, because each Start waits for the other master's response
 	for _, i := range []int{0, 2} {
 		wg.Go(func() { c.start(i) })
 	}
@@ -119,7 +120,8 @@ func startSecondMasterFirst(c *testCluster) error {
 	return awaitFault(c.t, c.nodes[1], fault.Disk)
 }
 
-// compactOthers has the first and the third master delete the log that the second one would need.
+// compactOthers makes the first and the third master delete the log entries that the second master
+// would need.
 func compactOthers(c *testCluster) {
 	at := c.nodes[0].Status().Applied
 	c.submitBulk(snapshots.MinTrailingEntries + 100)
@@ -128,7 +130,7 @@ func compactOthers(c *testCluster) {
 	}
 }
 
-// advanceTerm moves the running masters on by some elections.
+// advanceTerm transfers leadership until the term has increased by at least by.
 func (c *testCluster) advanceTerm(by uint64) {
 	c.t.Helper()
 	term := c.nodes[c.leader()].Status().Term
@@ -137,13 +139,14 @@ func (c *testCluster) advanceTerm(by uint64) {
 		if lead.Status().Term >= term+by {
 			return true
 		}
-		_ = lead.Transfer(c.t.Context(), "") // refused while the other one catches up
+		_ = lead.Transfer(c.t.Context(), "") // rejected while the other master is catching up
 		return false
 	})
 	c.submit("in a later term")
 }
 
-// startExpectingDiskFault starts a master that does not go on, and returns why.
+// startExpectingDiskFault starts a master that must fail with a disk fault, during or after Start.
+// It returns the error.
 func startExpectingDiskFault(c *testCluster, i int) error {
 	c.t.Helper()
 	n, err := Start(c.t.Context(), c.cfgs[i])
@@ -156,7 +159,7 @@ func startExpectingDiskFault(c *testCluster, i int) error {
 	return err
 }
 
-// copyDataDir copies the directory of a master that does not run.
+// copyDataDir copies the data directory of a stopped master, and returns the path of the copy.
 func copyDataDir(t *testing.T, dir string) string {
 	t.Helper()
 	to := filepath.Join(t.TempDir(), "old")
@@ -166,7 +169,7 @@ func copyDataDir(t *testing.T, dir string) string {
 	return to
 }
 
-// replaceDataDir puts a copy in the place of a master's directory.
+// replaceDataDir replaces the data directory dir with the copy at from.
 func replaceDataDir(t *testing.T, from, dir string) {
 	t.Helper()
 	if err := errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(from)), os.Chmod(dir, 0o700)); err != nil {
@@ -174,8 +177,8 @@ func replaceDataDir(t *testing.T, from, dir string) {
 	}
 }
 
-// TestStaleDataDirectoryIsDetectedByPeer: a master that comes back from an old copy of its data does not
-// vote when another one knows that it had more.
+// A master that restarts from an old copy of its data directory must not vote if another master
+// knows that its log was longer.
 func TestStaleDataDirectoryIsDetectedByPeer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -194,7 +197,7 @@ func TestStaleDataDirectoryIsDetectedByPeer(t *testing.T) {
 	eventually(t, "another master has heard that it has all", func() bool { return other.peers.AppliedIndexes()[id] >= end })
 	c.stop(at)
 	replaceDataDir(t, old, c.cfgs[at].DataDir)
-	for range 2 { // for good, whoever answers the next time
+	for range 2 { // the rejection is permanent, regardless of which peers respond at the second start
 		n, err := Start(t.Context(), c.cfgs[at])
 		if err == nil {
 			c.nodes[at] = n

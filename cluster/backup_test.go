@@ -12,8 +12,9 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// TestBackupAndRestore takes a backup of one cluster and restores it into another of
-// three masters: all of them have the table, and none of its old fences or members.
+// TestBackupAndRestore restores a backup of one cluster into another cluster of three masters. All
+// three must have the restored state, but must not reuse the old cluster's fencing tokens or
+// members.
 func TestBackupAndRestore(t *testing.T) {
 	old := newTestCluster(t, 1, nil)
 	old.startAll()
@@ -57,7 +58,7 @@ func TestBackupAndRestore(t *testing.T) {
 		t.Errorf("restored over tasks: %v", err)
 	}
 	c.checkDigestsEqual()
-	// It survives a restart of all masters, and goes on.
+	// The restored state survives a restart of all masters, and the cluster keeps working.
 	for i := range c.nodes {
 		c.crash(i)
 	}

@@ -15,30 +15,33 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// A follower's table is behind the leader's: by milliseconds as a rule, and by up to an hour
-// after a restart, which begins at the last snapshot. Something that is missing from it may
-// exist. Before a master gives a final "no" that rests on its own table, it therefore catches up.
-// Until it has caught up once, it gives no "yes" either: a token in its table may have been revoked.
+// A follower's state lags behind the leader's. The lag is usually milliseconds, but can be up to an
+// hour after a restart, which begins at the last snapshot. An object that is missing from a
+// follower's state may therefore exist, so a master catches up before it gives a final rejection
+// that is based on its own state. Until it has caught up for the first time, a master grants no
+// access either, because a token in its state may have been revoked.
 
 const (
-	// catchUpRetryDelay is the pause before a leader that did not answer is asked again.
+	// catchUpRetryDelay is the delay before retrying a request that the leader did not answer.
 	catchUpRetryDelay = 50 * time.Millisecond
-	// catchUpInterval is how often a master catches up although no caller needs it, to renew StateAge.
+	// catchUpInterval is how often a master catches up in the background, to refresh StateAge.
 	catchUpInterval = 15 * time.Second
 )
 
-// catchUpState lets concurrent callers share one question to the leader.
+// catchUpState lets concurrent callers of CatchUp share one read index request to the leader.
 type catchUpState struct {
 	requestMu     chanmutex.Mutex
-	roundsStarted atomic.Uint64             // questions begun
-	lastSuccess   atomic.Pointer[time.Time] // when the last successful CatchUp began; nil: there was none
+	roundsStarted atomic.Uint64             // number of read index requests started
+	lastSuccess   atomic.Pointer[time.Time] // start time of the last successful CatchUp, or nil
 
-	// Under asking: the last round that was answered, and its answer.
+	// The number of the last successful request, and the index that it returned. Both are guarded
+	// by requestMu.
 	answeredRound, readIndex uint64
 }
 
-// CatchUp returns nil once this node's table has every change that was acknowledged before the
-// call. Otherwise it returns a *leader.NotLeaderError when ctx ends: only a leader can know.
+// CatchUp waits until this node's state has every change that was acknowledged before the call. If
+// ctx is done first, it returns a *leader.NotLeaderError, because only a leader can then serve the
+// caller.
 func (n *Node) CatchUp(ctx context.Context) error {
 	startTime := time.Now()
 	index, err := n.acknowledgedIndex(ctx)
@@ -52,15 +55,16 @@ func (n *Node) CatchUp(ctx context.Context) error {
 	return nil
 }
 
-// CaughtUp reports whether this node has caught up with a leader since it started. Until then
-// its table may be older than one that it has already shown.
+// CaughtUp reports whether this node has caught up with a leader since it started. Until then, its
+// state may be older than the state that it served before the restart.
 func (n *Node) CaughtUp() bool { return n.StateAge() != unknownAge }
 
 const unknownAge = time.Duration(math.MaxInt64)
 
-// StateAge returns how long ago this node's table was last known to have every acknowledged change:
-// 0 on the leader, and the longest duration until CaughtUp. Contact with the leader does not count,
-// because heartbeats also reach a master that is hours behind.
+// StateAge returns how long ago this node's state was last known to have every acknowledged change.
+// It returns 0 on the leader, and the maximum duration if the node has not caught up yet. Mere
+// contact with the leader does not count, because heartbeats also reach a master that is hours
+// behind.
 func (n *Node) StateAge() time.Duration {
 	if l, _ := n.leader.Get(); l.Self {
 		return 0
@@ -71,7 +75,7 @@ func (n *Node) StateAge() time.Duration {
 	return unknownAge
 }
 
-// catchUpLoop catches up as soon as it can, and then regularly, until ctx ends.
+// catchUpLoop catches up as soon as possible, and then every catchUpInterval, until ctx is done.
 func (n *Node) catchUpLoop(ctx context.Context) {
 	for wait := time.Duration(0); await.Sleep(ctx, wait); {
 		attempt, cancel := context.WithTimeout(ctx, peers.ConfirmTimeout)
@@ -82,8 +86,9 @@ func (n *Node) catchUpLoop(ctx context.Context) {
 	}
 }
 
-// acknowledgedIndex returns an index that includes every change acknowledged before the call.
-// It waits for a leader until ctx ends.
+// acknowledgedIndex returns a log index that covers every change acknowledged before the call. It
+// reuses the result of another caller's request if that request started after this call. It waits
+// for a leader until ctx is done.
 func (n *Node) acknowledgedIndex(ctx context.Context) (uint64, error) {
 	c := &n.catchUp
 	startedBefore := c.roundsStarted.Load()
@@ -114,9 +119,10 @@ func (n *Node) acknowledgedIndex(ctx context.Context) (uint64, error) {
 	return c.readIndex, nil
 }
 
-// requestReadIndex asks the leader, which may be this node, how far it has applied the log.
+// requestReadIndex asks the leader, which may be this node, for its applied index.
 func (n *Node) requestReadIndex(ctx context.Context, l leader.Leader) (index uint64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.Heartbeat) // by then a silent leader has a successor
+	// after this time, an unresponsive leader is being replaced
+	ctx, cancel := context.WithTimeout(ctx, n.cfg.Heartbeat)
 	defer cancel()
 	if l.Self {
 		return n.handleReadIndex(ctx, transport.Caller{}, struct{}{})
@@ -129,7 +135,7 @@ func (n *Node) requestReadIndex(ctx context.Context, l leader.Leader) (index uin
 	return 0, fmt.Errorf("the leader %s is not a known member yet", l.Name)
 }
 
-// handleReadIndex tells how far this leader has applied the log, once a majority has confirmed it.
+// handleReadIndex returns this leader's applied index, once a quorum has confirmed its leadership.
 func (n *Node) handleReadIndex(ctx context.Context, _ transport.Caller, _ struct{}) (uint64, error) {
 	p, err := n.engine.Read(ctx, leader.ReadOptions{Level: leader.Linearizable}, func(*fsm.Machine) {})
 	return p.Index, err

@@ -21,7 +21,7 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// processCluster are masters in processes of their own, so that they can be killed.
+// processCluster runs each master in a child process, so that a test can kill it.
 type processCluster struct {
 	t        *testing.T
 	peerList []peers.Peer
@@ -35,7 +35,7 @@ type masterProcess struct {
 	out *bufio.Scanner
 }
 
-// childConfig is what a child process gets in its environment.
+// childConfig is passed to a child process as JSON, in the environment variable childEnv.
 type childConfig struct {
 	Name, Dir string
 	Peers     []peers.Peer
@@ -43,13 +43,13 @@ type childConfig struct {
 
 const childEnv = "TASKRAFT_TEST_MASTER"
 
-// childStatus is a child's answer.
+// childStatus is a child process's response to a request.
 type childStatus struct {
 	Leader leader.Leader
 	Status Status
 	Index  uint64
 	Digest string
-	Since  int64 // when it last began to lead, Unix nanoseconds
+	Since  int64 // when the master last became the leader, in Unix nanoseconds
 }
 
 func (s childStatus) leaderSince() time.Time { return time.Unix(0, s.Since) }
@@ -97,7 +97,7 @@ func (c *processCluster) start(i int) {
 	c.procs[i] = p
 }
 
-// kill is kill -9.
+// kill sends SIGKILL to master i, and waits for its process to exit.
 func (c *processCluster) kill(i int) {
 	p := c.procs[i]
 	c.procs[i] = nil
@@ -105,7 +105,7 @@ func (c *processCluster) kill(i int) {
 	_ = p.cmd.Wait()
 }
 
-// request sends a line and reads one of JSON.
+// request sends a one-line command to master i, and returns its JSON response.
 func (c *processCluster) request(i int, line string) childStatus {
 	c.t.Helper()
 	var s childStatus
@@ -141,7 +141,8 @@ func (c *processCluster) leader() int {
 	return at
 }
 
-// startLoad lets every child propose as fast as it can, and returns once that works.
+// startLoad makes every master propose as fast as it can. It returns once entries are being
+// applied.
 func (c *processCluster) startLoad() {
 	c.t.Helper()
 	for i := range c.procs {
@@ -151,7 +152,8 @@ func (c *processCluster) startLoad() {
 	eventually(c.t, "load", func() bool { return c.status(c.leader()).Index > from+500 })
 }
 
-// deathFailovers sums the elections after observed deaths.
+// deathFailovers returns how many elections the running masters have started after observing the
+// leader's death.
 func (c *processCluster) deathFailovers() (sum uint64) {
 	for i, p := range c.procs {
 		if p != nil {
@@ -161,7 +163,7 @@ func (c *processCluster) deathFailovers() (sum uint64) {
 	return sum
 }
 
-// checkDigestsEqual ends the load and compares all tables (C1).
+// checkDigestsEqual stops the load, and checks that all masters have the same state (C1).
 func (c *processCluster) checkDigestsEqual() {
 	c.t.Helper()
 	for i := range c.procs {
@@ -183,7 +185,7 @@ func (c *processCluster) checkDigestsEqual() {
 	})
 }
 
-// TestChildMaster is a master in a process of its own; see startProcessCluster.
+// TestChildMaster is the main function of a master's child process. See startProcessCluster.
 func TestChildMaster(t *testing.T) {
 	text, ok := os.LookupEnv(childEnv)
 	if !ok {
@@ -214,6 +216,8 @@ func TestChildMaster(t *testing.T) {
 	serveChild(t, n, &since)
 }
 
+// serveChild executes the commands that arrive on stdin, and writes a childStatus to stdout for
+// each.
 func serveChild(t *testing.T, n *Node, since *atomic.Int64) {
 	ctx, stopLoad := context.WithCancel(t.Context())
 	defer stopLoad()
@@ -247,7 +251,8 @@ func serveChild(t *testing.T, n *Node, since *atomic.Int64) {
 	}
 }
 
-// proposeLoop submits until ctx ends; while this node does not lead, whenever it does.
+// proposeLoop submits tasks until ctx is done. While the node is not the leader, it waits for the
+// leader to change.
 func proposeLoop(ctx context.Context, n *Node, seed int) {
 	for i := 0; ctx.Err() == nil; i++ {
 		_, changed := n.Leader()

@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/snapshots"
 )
 
-// stalledConn holds up a bulk transfer until release is closed. Heartbeats are small, and pass.
+// stalledConn blocks large writes until release is closed. Heartbeats are small enough to pass.
 type stalledConn struct {
 	net.Conn
 	stalled func()
@@ -59,7 +59,8 @@ func TestLogIsKeptDuringASnapshotTransfer(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// Raft's deadline for a transfer grows with its size, which random payloads keep up.
+	// Raft's deadline for a snapshot transfer grows with the snapshot's size. Random payloads keep
+	// the snapshot large after compression.
 	for range 100 {
 		cmd := submitCommand("")
 		cmd.GetSubmit().Tasks[0].Payload = make([]byte, 60<<10)

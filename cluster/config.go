@@ -31,105 +31,115 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// Config is everything a master's node needs; DefaultConfig fills what has a default.
+// Config configures a master's node. Start from DefaultConfig, which sets the defaults.
 type Config struct {
-	// Name is this master's name within the cluster, for ever.
+	// Name is this master's name within the cluster. It can never be changed.
 	Name string
-	// DataDir holds identity, log and snapshots; one process at a time.
+	// DataDir is the directory for the identity, the log and the snapshots. Only one process can
+	// use it at a time.
 	DataDir string
-	// Bind is the Raft listen address, host:port; port 0 takes any free port.
+	// Bind is the Raft listen address, as host:port. Port 0 selects a free port.
 	Bind string
-	// Advertise is the Raft address that peers dial; default: Bind.
+	// Advertise is the Raft address that peers dial. It defaults to Bind.
 	Advertise string
 	// GRPC and HTTP are the advertised addresses, for the member record and redirects.
 	GRPC, HTTP string
-	// Peers is identical on every master that forms a cluster and includes this
-	// one; its order is of no meaning. A master that joins needs none.
+	// Peers lists the masters that form the cluster, including this one, in any order. All of them
+	// must have the same list. A master that joins an existing cluster needs no list.
 	Peers []peers.Peer
-	// Join, if not nil, makes a master without data join a running cluster instead
-	// of forming one: it asks the cluster to take the joiner in, at the given gRPC
-	// addresses (those of Peers that answer) or at others that it knows of. Errors:
-	// ErrChangeInProgress (it is asked again), a *fault.Error, others.
+	// Join, if not nil, makes a master without data join a running cluster instead of forming one.
+	// The function asks the cluster to admit the joiner, either at the given gRPC addresses (those
+	// of the Peers that respond) or at other addresses that it knows. It returns
+	// ErrChangeInProgress to be called again, or a *fault.Error, or any other error.
 	Join membership.JoinFunc
-	// Admit is like Join, but asks only at the given addresses. AutoJoin and AutoRejoin need it.
+	// Admit is like Join, but contacts only the given addresses. AutoJoin and AutoRejoin require
+	// it.
 	Admit membership.JoinFunc
-	// AutoJoin makes a master without data join the cluster that others of Peers have formed without it.
+	// AutoJoin makes a master without data join the cluster if the other Peers have formed it
+	// without this master.
 	AutoJoin bool
-	// AutoRejoin makes a master whose data is damaged beyond repair set it aside and rejoin, if the
-	// others have a quorum without it.
+	// AutoRejoin makes a master whose data is corrupt beyond repair move the data aside and rejoin,
+	// provided that the other masters have a quorum without it.
 	AutoRejoin bool
-	// RemoveReplacedAfter is how long a voter must be down before the leader removes it in favor of a master
-	// that has joined meanwhile; 0: never.
+	// RemoveReplacedAfter is how long a voter must be down before the leader removes it in favor of
+	// a master that has joined in the meantime. Zero disables the removal.
 	RemoveReplacedAfter time.Duration
-	// ScrubRate is how many bytes a second are read back to find damage; 0: none. ScrubInterval is the pause
-	// between two scrubs.
+	// ScrubRate is how many bytes per second the scrubber reads back to detect corruption. Zero
+	// disables scrubbing. ScrubInterval is the delay between two scrubs.
 	ScrubRate     int64
 	ScrubInterval time.Duration
-	// Backups configures continuous backups. They are off unless it has a Store.
+	// Backups configures continuous backups. They are disabled unless Backups.Store is set.
 	Backups chain.Config
 	// Shared has the settings that must be the same on every master, by name. Masters compare them, so none may be secret.
 	Shared map[string]string
-	// Rejoin lets it take the place of a member of its name whose data is lost.
+	// Rejoin lets this master replace a member with the same name whose data is lost.
 	Rejoin bool
-	// AwaitRestore has the master take no work while its table is unused, so that nothing gets
-	// ahead of a restore. It has no effect afterwards. See Node.AwaitsRestore.
+	// AwaitRestore makes the master reject work while its state is still unused, so that no work
+	// arrives before a restore. It has no effect once the state is in use. See Node.AwaitsRestore.
 	AwaitRestore bool
-	// Version of the binary, shown to operators.
+	// Version is the version of the binary, which is shown to operators.
 	Version string
-	// AllowTwo accepts a list of two masters, of which neither may fail.
+	// AllowTwo permits a list of two Peers, although such a cluster tolerates no failure.
 	AllowTwo bool
-	// Heartbeat is Raft's HeartbeatTimeout, ElectionTimeout and
-	// LeaderLeaseTimeout: serial heartbeats livelock when the lease is shorter.
+	// Heartbeat is Raft's HeartbeatTimeout, ElectionTimeout and LeaderLeaseTimeout. The three are
+	// equal because Raft sends heartbeats serially, and livelocks if the lease is shorter.
 	Heartbeat time.Duration
-	// ObservedDeath lets followers act on the seen death of the leader's process,
-	// and on a silence that a majority agrees on, before the timers do.
+	// ObservedDeath enables fast failover. Followers start an election before Raft's timers expire
+	// if they observe that the leader's process has exited, or if a quorum agrees that the leader
+	// is unresponsive.
 	ObservedDeath bool
-	// SessionTTL is the default for workers that ask for none.
+	// SessionTTL is the session TTL of workers that do not request one.
 	SessionTTL time.Duration
-	// LogStore says what keeps the log of a new data directory, "wal" (the default)
-	// or "bolt"; another than an existing directory's is refused.
+	// LogStore selects the log store of a new data directory: "wal" (the default) or "bolt". For an
+	// existing directory, a value that differs from the directory's log store is rejected.
 	LogStore string
-	// SnapshotBytes of log since the last snapshot, or SnapshotAge with anything
-	// new in it, trigger the next one; see thresholdBytes and staggerBytes.
+	// SnapshotBytes and SnapshotAge trigger snapshots. A snapshot is due when the log has grown by
+	// SnapshotBytes since the last one, or when the last one is older than SnapshotAge and there
+	// are new entries. See thresholdBytes and staggerBytes in package snapshots for how the size is
+	// adjusted.
 	SnapshotBytes int64
 	SnapshotAge   time.Duration
-	// TailBytes of log are kept behind a snapshot, so that a follower that was
-	// away for a moment needs no snapshot.
+	// TailBytes is how much of the log before a snapshot is retained, so that a follower can catch
+	// up after a short absence without a snapshot.
 	TailBytes int64
-	// EventBytes of segments with events are kept on disk, besides those in memory; 0
-	// keeps none there.
+	// EventBytes limits the event segments on disk, which are in addition to those in memory. Zero
+	// stores no events on disk.
 	EventBytes int64
 
-	// ArchiveBytes limits the files of the archive. They never take more than a quarter of the disk.
+	// ArchiveBytes limits the total size of the archive's files. They never take more than a
+	// quarter of the disk.
 	ArchiveBytes int64
-	// OutputBytes limits the files of stored output.
+	// OutputBytes limits the total size of the files of stored output.
 	OutputBytes int64
 	// PayloadMemory is how many bytes of waiting tasks stay in memory; see fsm.Spill.Above.
 	PayloadMemory int64
-	// QueueDepth bounds the proposals waiting; more is ErrOverloaded.
+	// QueueDepth limits the number of waiting proposals. Further proposals fail with ErrOverloaded.
 	QueueDepth int
-	// PushDialer reaches the workers that serve; nil: they are not called.
+	// PushDialer connects to push workers. If it is nil, push workers are not called.
 	PushDialer leader.PushDialer
-	// TraceEvents, if not nil, gets every trace event while this node leads, in log order,
-	// from one goroutine, after the entry was committed and applied.
+	// TraceEvents, if not nil, receives every trace event while this node is the leader. It is
+	// called from one goroutine, in log order, after the entry has been committed and applied.
 	TraceEvents func(leader.TraceEvent)
-	// DroppedLogLines, if not nil, returns how many lines of Logger were lost.
+	// DroppedLogLines, if not nil, returns how many lines Logger has dropped.
 	DroppedLogLines func() uint64
-	// Crash ends the process at once: the table cannot read back what it had put on disk. It may have
-	// stopped in the middle of an entry, and nobody may see it. nil: whoever needed the table panics.
+	// Crash must exit the process immediately. It is called when spilled tasks cannot be read back
+	// from disk, or fit neither on disk nor in memory. The state machine may then have stopped in
+	// the middle of an entry, so its state must not be observed. If Crash is nil, the goroutine
+	// that was using the state panics.
 	Crash func(*fault.Error)
-	// Negotiator says which connections between masters are TLS; nil: none is.
+	// Negotiator decides which connections between masters use TLS. If it is nil, none does.
 	Negotiator *trust.Negotiator
-	// Owner is the only user of this machine, besides root, whose masters are answered in plain
-	// text; nil: all are.
+	// Owner limits which users of this machine can connect in plaintext. The node accepts such a
+	// connection only from a master that runs as the owner or as root. If Owner is nil, all users
+	// are accepted.
 	Owner *localuser.Owner
-	// Logger takes everything the node has to say.
+	// Logger receives all of the node's log messages.
 	Logger *slog.Logger
 
 	hooks testHooks
 }
 
-// testHooks let tests put faults between the node and its disk and network.
+// testHooks let tests inject faults between the node and its disk and network.
 type testHooks struct {
 	beforeWrite   func() error
 	beforePong    func(context.Context)
@@ -143,7 +153,7 @@ type testHooks struct {
 	output        func(*output.Config)
 	memory        func() pressure.Usage
 
-	// A simulator's; see Environment.
+	// The remaining hooks are for simulators. See Environment.
 	listen             func(addr string) (net.Listener, error)
 	now                func() time.Time
 	disk               wal.Disk
@@ -155,7 +165,7 @@ type testHooks struct {
 	beforeRaftPanic    func()
 }
 
-// DefaultConfig returns the settings that a master uses unless told otherwise.
+// DefaultConfig returns a master's default settings.
 func DefaultConfig() Config {
 	return Config{
 		Heartbeat:     500 * time.Millisecond,
@@ -247,7 +257,7 @@ func (c *Config) validate() error {
 	return errors.Join(problems...)
 }
 
-// validatePeers checks the list by itself and that this node is on it.
+// validatePeers checks that the peer list is well-formed and includes this node.
 func (c *Config) validatePeers() (problems []error) {
 	addProblem := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
 	names, addresses := map[string]bool{}, map[string]bool{}
@@ -288,12 +298,13 @@ func (c *Config) validatePeers() (problems []error) {
 	return problems
 }
 
-// sortedPeers returns the peers by name, the order that every node agrees on.
+// sortedPeers returns the peers sorted by name, so that all nodes have the same order.
 func (c *Config) sortedPeers() []peers.Peer {
 	return slices.SortedFunc(slices.Values(c.Peers), func(a, b peers.Peer) int { return strings.Compare(a.Name, b.Name) })
 }
 
-// self returns this node's line of the list, or what it would be.
+// self returns this node's entry in Peers. If the node is not listed, self builds an entry from its
+// name and address.
 func (c *Config) self() peers.Peer {
 	i := slices.IndexFunc(c.Peers, func(p peers.Peer) bool { return p.Name == c.Name })
 	if i < 0 {
@@ -302,7 +313,8 @@ func (c *Config) self() peers.Peer {
 	return c.Peers[i]
 }
 
-// validateHostPort checks an address; any allows port 0 and an empty host.
+// validateHostPort checks a host:port address. If allowWildcard is set, it accepts port 0 and an
+// empty or unspecified host.
 func validateHostPort(s string, allowWildcard bool) error {
 	host, port, err := net.SplitHostPort(s)
 	if err != nil {

@@ -13,7 +13,7 @@ func TestConfigValidate(t *testing.T) {
 	tests := []struct {
 		id      string
 		change  func(*Config)
-		problem string // "": accepted
+		problem string // empty if the configuration is valid
 	}{
 		{"ok", func(*Config) {}, ""},
 		{"A13/no name", func(c *Config) { c.Name = "" }, `name: got ""`},

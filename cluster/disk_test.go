@@ -18,7 +18,7 @@ import (
 // faultyDisk delays or fails a node's writes.
 type faultyDisk struct {
 	mu   sync.Mutex
-	gate chan struct{} // nil: open
+	gate chan struct{} // writes block until it is closed, unless it is nil
 	err  error
 	low  atomic.Bool
 }
@@ -70,7 +70,7 @@ func newFaultyCluster(t *testing.T, n int, heartbeat time.Duration) (*testCluste
 		cfg.Heartbeat = heartbeat
 		cfg.hooks = testHooks{beforeWrite: disks[i].write, writeDeadline: 300 * time.Millisecond, space: disks[i].space}
 	})
-	t.Cleanup(func() { // before the nodes stop, which waits for their writes
+	t.Cleanup(func() { // runs before the nodes are stopped, because stopping waits for their writes
 		for _, d := range disks {
 			d.release()
 		}

@@ -9,19 +9,21 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// The shares of the heartbeat that writes may take; near the whole of it,
-// followers lose patience.
+// Limits on the write latency, as fractions of the heartbeat timeout. If writes take nearly the
+// whole timeout, followers start elections.
 const (
-	slowDiskFraction    = 0.2 // at the 99th percentile, while the node runs: warn
-	tooSlowDiskFraction = 0.4 // at the median, at the start: refuse
+	slowDiskFraction    = 0.2 // a running node warns if the 99th percentile is higher
+	tooSlowDiskFraction = 0.4 // a node refuses to start if the median is higher
 )
 
-// maxProbedHeartbeat asks for a disk to match; longer ones forgive a slow disk.
+// maxProbedHeartbeat is the longest heartbeat timeout for which the disk is measured at startup.
+// Longer timeouts tolerate a slow disk.
 const maxProbedHeartbeat = 250 * time.Millisecond
 
-// checkDiskLatency measures the disk before a start with a short heartbeat, which a slow
-// one would turn into endless elections. The median of a few writes says less
-// than the 99th percentile of many, but no passing load of the disk raises it.
+// checkDiskLatency measures the disk at startup if the heartbeat timeout is short, because a slow
+// disk would then cause endless elections. It uses the median of a few writes. That is less
+// informative than the 99th percentile of many writes, but a brief load on the disk does not raise
+// it.
 func (n *Node) checkDiskLatency() error {
 	if n.cfg.Heartbeat > maxProbedHeartbeat {
 		return nil

@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// corruptState changes a master's table behind the log's back.
+// corruptState changes a master's state without going through the log.
 func (c *testCluster) corruptState(n *Node) {
 	c.t.Helper()
 	n.state.Update(func(m *fsm.Machine) {
@@ -20,8 +20,8 @@ func (c *testCluster) corruptState(n *Node) {
 	})
 }
 
-// awaitDivergenceExit waits until a master has ended because its table differs, and sees that
-// it does not start again.
+// awaitDivergenceExit waits until a master has stopped because its state has diverged, and checks
+// that it refuses to start again.
 func (c *testCluster) awaitDivergenceExit(at int) {
 	c.t.Helper()
 	err := awaitFault(c.t, c.nodes[at], fault.Disk)
@@ -39,7 +39,7 @@ func (c *testCluster) awaitDivergenceExit(at int) {
 	}
 }
 
-// TestDivergedFollowerStops: C1. The others go on without it.
+// TestDivergedFollowerStops checks C1. The other masters continue without the follower.
 func TestDivergedFollowerStops(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -58,7 +58,7 @@ func TestDivergedFollowerStops(t *testing.T) {
 	c.checkDigestsEqual()
 }
 
-// TestDivergedLeaderStops: C1. Another leads on.
+// TestDivergedLeaderStops checks C1. Another master becomes the leader.
 func TestDivergedLeaderStops(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -76,8 +76,8 @@ func TestDivergedLeaderStops(t *testing.T) {
 	c.checkDigestsEqual()
 }
 
-// TestDivergenceWithoutMajority: of two that differ it is not known which one is wrong.
-// Both go on, until a third one can tell.
+// If only two masters are up and their states differ, neither is known to be wrong. Both keep
+// running until a third master breaks the tie.
 func TestDivergenceWithoutMajority(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

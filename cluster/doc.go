@@ -1,24 +1,25 @@
-// Package cluster runs one master's node: it orders commands through Raft, keeps the
-// table that they make, and hides hashicorp/raft from all other packages.
+// Package cluster runs one master's node. It orders commands through Raft, holds the replicated
+// state that they produce, and hides hashicorp/raft from the rest of the program.
 //
-// [Node] starts, wires and stops the subsystems, which know nothing of it. Imports run down these tiers:
+// [Node] starts, wires and stops the subsystems, none of which depends on Node. Each tier imports
+// only the tiers below it:
 //
 //	upkeep/     keeps the master and the cluster healthy
 //	consensus/  runs Raft
-//	leader      serves clients and workers while this master leads
+//	leader      serves clients and workers while this master is the leader
 //	store/      owns the files
 //
-// # An entry
+// # Path of an entry
 //
 //	leader.Engine ─► replica ─► Raft ─► log on disk, followers ─► applier ─► leader.Engine
 //
-// # Order of start and stop
+// # Startup and shutdown order
 //
 //	directory (lock, identity) → log → port (identify only) → formation
 //	→ port with identity → Raft → leadership watch, failover, snapshots, pings
 //
-// Stop goes back: hand leadership over, wait for entries in flight, end what
-// runs, Raft, engine, port, log, directory. A node that stops because of its disk
-// leaves Raft hanging in its write, because an error would make Raft panic; its
-// process must exit.
+// Stop works in reverse. It transfers leadership, waits for the entries in flight and stops the
+// background goroutines. It then shuts down Raft, the engine, the port, the log and the directory.
+// A node that stops because of a disk failure leaves Raft blocked in its write, because returning
+// an error would make Raft panic. The process of such a node must exit.
 package cluster

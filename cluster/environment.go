@@ -14,39 +14,43 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Environment is what a node otherwise takes from the machine that it runs on. A simulator
-// brings its own and lives on when the node has failed, which a process does not.
+// Environment replaces a node's dependencies on the machine that it runs on. It is for simulators,
+// which, unlike a master's process, keep running after the node has failed.
 type Environment struct {
-	// Dial and Listen are the network between masters.
+	// Dial and Listen provide the network between masters.
 	Dial   func(ctx context.Context, addr string) (net.Conn, error)
 	Listen func(addr string) (net.Listener, error)
-	// WallClock is the wall clock. Time that passes is the machine's, or a bubble's.
+	// WallClock returns the wall clock time. Elapsed time still comes from the machine's monotonic
+	// clock, or from the clock of a synctest bubble.
 	WallClock func() time.Time
-	// BeforeWrite runs before every durable write of log, term and vote, within its
-	// deadline; Disk watches the log's files, of SegmentBytes each.
+	// BeforeWrite runs before every durable write of the log, the term and the vote, and counts
+	// toward the deadline of the write. Disk observes the log's segment files, whose size is
+	// SegmentBytes.
 	BeforeWrite  func() error
 	Disk         wal.Disk
 	SegmentBytes int64
-	// MinTrailingEntries entries, at least, stay behind a snapshot in place of MinTrailingEntries.
+	// MinTrailingEntries is the minimum number of log entries to retain before a snapshot. It
+	// overrides snapshots.MinTrailingEntries.
 	MinTrailingEntries uint64
-	// Space is how full the disk is.
+	// Space returns the free and total space of the disk.
 	Space func() (datadir.Space, error)
-	// Applied hears of each entry right after it was applied, with the table's hash.
-	// It must be quick and keep nothing.
+	// Applied is called right after each entry is applied. It must return quickly, and must not
+	// retain any part of e.
 	Applied func(e AppliedEntry)
-	// Restored hears that a snapshot has taken the table's place, and the index of its last entry.
+	// Restored is called when a snapshot has replaced the state, with the index of the snapshot's
+	// last entry.
 	Restored func(index uint64)
 }
 
-// AppliedEntry is an entry of the log and what it did.
+// AppliedEntry is a log entry together with the result of applying it.
 type AppliedEntry struct {
 	Index, Term uint64
-	Data        []byte       // empty: not for the table
-	Done        *fsm.Applied // nil: not for the table
-	Hash        uint64       // of the table, after it
+	Data        []byte       // empty if the entry is not for the state machine
+	Done        *fsm.Applied // nil if the entry is not for the state machine
+	Hash        uint64       // the state hash after the entry
 }
 
-// Simulate has the node run in an environment of the caller's; every field must be set.
+// Simulate makes the node run in the given environment. Every field of env must be set.
 func (c *Config) Simulate(env Environment) {
 	c.hooks = testHooks{
 		dial: env.Dial, listen: env.Listen, now: env.WallClock, beforeWrite: env.BeforeWrite, disk: env.Disk,
@@ -59,13 +63,13 @@ func (c *Config) Simulate(env Environment) {
 			env.Applied(e)
 		},
 		restored: env.Restored,
-		archive: func(a *archive.Config) { // a simulation lasts minutes
+		archive: func(a *archive.Config) { // shorter periods, because a simulation lasts only minutes
 			a.PollInterval, a.BatchAge, a.FileAge, a.RewriteInterval = time.Second, 4*time.Second, 30*time.Second, 10*time.Second
 		},
 	}
 }
 
-// wallClock returns the wall clock's time.
+// wallClock returns the wall clock time, or the simulated time if there is a hook for it.
 func (c *Config) wallClock() time.Time {
 	if c.hooks.now != nil {
 		return c.hooks.now()

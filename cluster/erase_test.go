@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// filesContaining returns the files below a directory that contain some bytes.
+// filesContaining returns the names of the files under dir that contain text.
 func filesContaining(dir string, text []byte) (names []string) {
 	_ = fs.WalkDir(os.DirFS(dir), ".", func(name string, _ fs.DirEntry, _ error) error {
 		if b, _ := os.ReadFile(filepath.Join(dir, name)); bytes.Contains(b, text) {
@@ -23,8 +23,8 @@ func filesContaining(dir string, text []byte) (names []string) {
 	return names
 }
 
-// TestDeletedTasksAreErased: a compaction leaves a deleted task only in the log, and a round of erasure nowhere,
-// also after a restart. A file that cannot get holes is rewritten.
+// After a compaction, a deleted task remains only in the log. After a round of erasure it is in no
+// file, even if the master has restarted. A file in which holes cannot be punched is rewritten.
 func TestDeletedTasksAreErased(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -78,7 +78,7 @@ func TestDeletedTasksAreErased(t *testing.T) {
 	c.crash(0)
 	n = c.start(0)
 	c.submit("")
-	c.checkDigestsEqual() // it reads every payload
+	c.checkDigestsEqual() // computing the digest reads every payload
 	if e, err := n.compactor.BeginErasure(t.Context()); e != nil || err != nil {
 		t.Errorf("another round begins: %v", err)
 	}

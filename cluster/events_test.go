@@ -16,7 +16,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// readEvents reads a node's events from a place up to the end of an entry.
+// readEvents reads a node's events from the position from, up to and including those of the entry
+// at index to.
 func readEvents(t *testing.T, n *Node, from history.EventsStart, to uint64) ([]events.Event, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
@@ -56,7 +57,7 @@ func readAllEvents(t *testing.T, n *Node, to uint64) []events.Event {
 	return all
 }
 
-// propose orders a command on the leader and returns its index.
+// propose proposes a command on the current leader, and returns its result and log index.
 func (c *testCluster) propose(cmd *fsmpb.Command) (fsm.Result, uint64) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), testTimeout)
@@ -72,7 +73,8 @@ func (c *testCluster) propose(cmd *fsmpb.Command) (fsm.Result, uint64) {
 	}
 }
 
-// generateEvents makes one of many things happen, and returns the index of the last.
+// generateEvents runs commands that cause many types of events, and returns the log index of the
+// last command.
 func (c *testCluster) generateEvents(round int) uint64 {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), testTimeout)
@@ -100,8 +102,8 @@ func (c *testCluster) generateEvents(round int) uint64 {
 	return index
 }
 
-// TestEventsAreEqualOnAllMasters (B8): every master tells the same; a reader that loses
-// one goes on with another; a restart, with or without a snapshot, changes nothing.
+// Every master reports the same events. A reader that loses its master continues on another one,
+// and a restart, with or without a snapshot, does not change the events.
 func TestEventsAreEqualOnAllMasters(t *testing.T) {
 	c := newTestCluster(t, 3, withSteadyLeader)
 	c.startAll()
@@ -139,8 +141,8 @@ func TestEventsAreEqualOnAllMasters(t *testing.T) {
 	checkEventCounts(t, c.nodes[c.leader()], c.nodes[other], last)
 }
 
-// checkEventCounts compares what the events of one master say with what the table of another
-// counts, at the same index: time goes on, and tasks become ready with it.
+// checkEventCounts checks that the events of the master other imply the same task counts as the
+// state of n. It compares both at the same index, because tasks become ready as time passes.
 func checkEventCounts(t *testing.T, n, other *Node, last uint64) {
 	t.Helper()
 	var want [fsm.Cancelled + 1]int64
@@ -181,8 +183,8 @@ func checkEventCounts(t *testing.T, n, other *Node, last uint64) {
 	}
 }
 
-// TestSlowEventReaderDoesNotBlockCompaction is case 14: a reader that does not read keeps neither
-// the log nor the ring from being compacted, and hears of it.
+// The log and the event ring are both compacted even if a reader has stopped reading. The reader's
+// next read returns a CompactedError.
 func TestSlowEventReaderDoesNotBlockCompaction(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -217,7 +219,7 @@ func TestSlowEventReaderDoesNotBlockCompaction(t *testing.T) {
 		t.Fatalf("the slow reader hears %v", gone)
 	}
 	_, last := n.EventRange()
-	eventually(t, "what is kept can be read from its oldest entry on", func() bool { // the writer still removes segments
+	eventually(t, "what is kept can be read from its oldest entry on", func() bool { // the writer may still be removing segments
 		_, err := readEvents(t, n, history.EventsStart{Oldest: true}, last)
 		return err == nil
 	})
@@ -226,8 +228,8 @@ func TestSlowEventReaderDoesNotBlockCompaction(t *testing.T) {
 	}
 }
 
-// TestEventsBeforeInstalledSnapshotAreCompacted: a master that was away too long does not know
-// what happened meanwhile, and says so.
+// A master that has caught up by installing a snapshot lacks the events of the entries that it
+// skipped, and returns a CompactedError for them.
 func TestEventsBeforeInstalledSnapshotAreCompacted(t *testing.T) {
 	c := newTestCluster(t, 3, func(i int, cfg *Config) {
 		withSteadyLeader(i, cfg)

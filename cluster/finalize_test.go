@@ -14,8 +14,7 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// TestFinalizeAsksEveryMember: the level stays where it is unless every member answers
-// and knows the level that is asked for.
+// The feature level is raised only if every member responds and supports the requested level.
 func TestFinalizeAsksEveryMember(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
@@ -50,13 +49,13 @@ func TestFinalizeAsksEveryMember(t *testing.T) {
 	}
 }
 
-// TestNodeStopsAtUnsupportedFeatureLevel: a node that applies a finalize above what it knows stops
-// with that entry, though the entry itself is one that it can read (D08).
+// A node stops when it applies an entry that raises the feature level above the level that it
+// supports, although it can decode the entry itself.
 func TestNodeStopsAtUnsupportedFeatureLevel(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	c.startAll()
 	n := c.nodes[c.leader()]
-	eventually(t, "the level is raised", func() bool { // the leader mends the record
+	eventually(t, "the level is raised", func() bool { // retry, because the leader corrects the forged member record
 		member := &fsmpb.SetMember{Name: "n1", ServerId: string(n.peers.Self), Level: fsm.Level + 1}
 		_, _, _ = n.Propose(t.Context(), &fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: member}})
 		res, _, err := n.Propose(t.Context(), &fsmpb.Command{Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: fsm.Level + 1}}})
@@ -67,8 +66,8 @@ func TestNodeStopsAtUnsupportedFeatureLevel(t *testing.T) {
 	}
 }
 
-// After a start of all masters the first leader has applied nothing yet. Its cluster is no new one for that,
-// and the way back to the older version stays open.
+// After all masters have restarted, the first leader has not applied anything yet. It must not
+// mistake the cluster for a new one and raise the feature level, which would prevent a downgrade.
 func TestRestartDoesNotFinalize(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -80,7 +79,7 @@ func TestRestartDoesNotFinalize(t *testing.T) {
 	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Negotiator = newMasterGate(t, key, cfg.Name) })
 	c.prepareLockedDirectories()
 	c.start(0)
-	c.start(1) // and the third is silent
+	c.start(1) // the third master stays down for now
 	c.submit("before")
 	c.start(2)
 	c.checkDigestsEqual()

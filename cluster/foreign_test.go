@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// TestStrayFilesInDataDirectory: what others leave in the data directory stops no start, and a link is
-// never followed out of it.
+// Files that other programs leave in the data directory must not prevent a start, and a master must
+// never follow a symlink out of the directory.
 func TestStrayFilesInDataDirectory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -35,7 +35,7 @@ func TestStrayFilesInDataDirectory(t *testing.T) {
 			createStrayFiles(t, filepath.Join(dir, sub), outside, round)
 		}
 		c.startAll()
-		c.leader() // it serves what its log holds
+		c.leader() // once it serves, the master has applied its log
 		if !hasTask(c.nodes[0], task) {
 			t.Error(invariant.Violation("S1", "an acknowledged task is lost"))
 		}
@@ -48,7 +48,8 @@ func TestStrayFilesInDataDirectory(t *testing.T) {
 	}
 }
 
-// createStrayFiles leaves files of every kind in a directory, under names of a master's files too.
+// createStrayFiles creates files of every type in dir, some of them with names that a master uses.
+// The symlinks point to outside.
 func createStrayFiles(t *testing.T, dir, outside string, round int) {
 	t.Helper()
 	var problems []error

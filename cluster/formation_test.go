@@ -30,9 +30,8 @@ func errText(err error) string {
 	return err.Error()
 }
 
-// TestWipedMasterDoesNotVote is the case of a master that lost its disk and came
-// back at its old address: an entry is on A and B, B is wiped, A is down. C lacks
-// the entry and must not win with B's vote.
+// A master loses its disk and returns at its old address. An entry is on masters A and B, then B is
+// wiped and A goes down. C lacks the entry, and must not win an election with B's vote.
 func TestWipedMasterDoesNotVote(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -68,7 +67,7 @@ func TestWipedMasterDoesNotVote(t *testing.T) {
 	}
 	normal := c.cfgs[b]
 	c.cfgs[b].hooks.dial = func(context.Context, string) (net.Conn, error) {
-		return nil, syscall.ECONNREFUSED // B hears of no cluster and stays
+		return nil, syscall.ECONNREFUSED // B does not learn of the cluster, so it keeps running
 	}
 	c.start(wiped)
 	survivor := c.start(2)
@@ -107,7 +106,8 @@ func TestDifferentPeerListsPreventFormation(t *testing.T) {
 	}
 }
 
-// D01: data of another cluster.
+// A master starts with the data of another cluster. It must stop with an error that shows both
+// cluster ids.
 func TestMasterOfAnotherClusterStopsOnContact(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -163,7 +163,8 @@ func TestCloneOfLiveMasterFailsToStart(t *testing.T) {
 	eventually(t, "the original has the task", func() bool { return hasTask(c.nodes[at], id) })
 }
 
-// A clone that cannot reach its original learns of it from the other masters.
+// A clone that cannot reach the original master learns from the other masters that it is a
+// duplicate.
 func TestMasterRejectedAsDuplicateStops(t *testing.T) {
 	n := newTestCluster(t, 1, nil).start(0)
 	n.onHandshakeRejected(&transport.RefusedError{Reason: transport.Duplicate})

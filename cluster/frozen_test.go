@@ -28,18 +28,20 @@ import (
 
 var freeze = flag.Bool("freeze", false, "write data directories into testdata/vN, N being fsm.Level, for later versions to open")
 
-// frozenAddr is the Raft address of every frozen master: it is part of its identity.
+// frozenAddr is the Raft address of every frozen master. It is fixed because it is part of the
+// master's identity.
 const frozenAddr = "127.84.65.83:17401"
 
-// frozenSummary is what a frozen directory's version said of its table.
+// frozenSummary describes the state in a frozen directory, as reported by the version that wrote
+// the directory.
 type frozenSummary struct {
 	Index, Hash             uint64
 	Tasks, Sessions, Queues int
 }
 
-// TestFrozenDirectories opens the data directories that each version has left, with
-// either log store: a start finds the table as it was, entry for entry (C5), and works
-// on. Those of a released version never change: make freeze writes them, once.
+// TestFrozenDirectories opens the data directories that each version has written, with either log
+// store. A master must recover exactly the same state (C5), and keep working. "make freeze" writes
+// the directories of a version once, and they never change after its release.
 func TestFrozenDirectories(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -71,7 +73,7 @@ func TestFrozenDirectories(t *testing.T) {
 	}
 }
 
-// TestFrozenWorkloadHasEveryCommand keeps the next release able to write its directories.
+// This test ensures that the next release will be able to write its frozen directories.
 func TestFrozenWorkloadHasEveryCommand(t *testing.T) {
 	requireFrozenAddr(t)
 	createWorkloadDirectory(t, "wal")
@@ -86,7 +88,8 @@ func requireFrozenAddr(t *testing.T) {
 	_ = l.Close()
 }
 
-// checkFrozenDirectory reads a directory as a recovery does, then starts a master from it.
+// checkFrozenDirectory reads a directory as a recovery does, and then starts a master from it. Both
+// must find the expected state.
 func checkFrozenDirectory(t *testing.T, dir string, want frozenSummary) {
 	t.Helper()
 	s, err := restore.OpenRecovery(t.Context(), dir, "test", testLogger(t))
@@ -111,8 +114,8 @@ func checkFrozenDirectory(t *testing.T, dir string, want frozenSummary) {
 	n.shutdown(nil)
 }
 
-// startFrozen starts the master and waits until it serves. Another run of this test
-// may have the address for a while.
+// startFrozen starts a master at frozenAddr, and waits until it serves. It retries while a
+// concurrent run of this test is using the address.
 func startFrozen(t *testing.T, dir, store string) *Node {
 	t.Helper()
 	cfg := testConfig(t, []peers.Peer{{Name: "n1", Raft: frozenAddr}}, 0)
@@ -131,7 +134,7 @@ func startFrozen(t *testing.T, dir, store string) *Node {
 	return n
 }
 
-// unpackArchive unpacks an archive.
+// unpackArchive extracts a .tar.zst file into dir.
 func unpackArchive(t *testing.T, archive, dir string) {
 	t.Helper()
 	f, err := os.Open(archive)
@@ -167,8 +170,8 @@ func unpackArchive(t *testing.T, archive, dir string) {
 	}
 }
 
-// createWorkloadDirectory has a master live a short, busy life and returns what it leaves: a
-// snapshot of its first half, and the log of all of it.
+// createWorkloadDirectory runs frozenWorkload on a new master, and returns its data directory. The
+// directory has a snapshot of the first half of the workload, and the log of all of it.
 func createWorkloadDirectory(t *testing.T, store string) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "n1")
@@ -183,7 +186,7 @@ func createWorkloadDirectory(t *testing.T, store string) string {
 	return dir
 }
 
-// checkLogHasEveryCommand fails unless the log holds every kind of command.
+// checkLogHasEveryCommand fails the test unless the log holds every kind of command.
 func checkLogHasEveryCommand(t *testing.T, cfg logstore.Config) {
 	t.Helper()
 	store, err := logstore.Open(cfg)
@@ -252,7 +255,7 @@ type frozenWorkload struct {
 	calls uint64
 }
 
-// propose proposes one command, which must be accepted.
+// propose proposes one command, and fails the test unless it is accepted.
 func (w *frozenWorkload) propose(c *fsmpb.Command) fsm.Result {
 	w.t.Helper()
 	c.Principal = "client:frozen"

@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/internal/codec/blobref"
 )
 
-// The two halves of a frozen master's life; a snapshot is taken in between. Its times
-// are long, so that nothing falls due while it lives.
+// firstHalf and secondHalf make up the workload, and a snapshot is taken between them. Their delays
+// and TTLs are so long that no timer fires during the workload.
 
 func (w *frozenWorkload) firstHalf() {
 	eventually(w.t, "the master has recorded itself", func() bool { return len(w.n.state.Members()) == 1 })
@@ -89,7 +89,7 @@ func (w *frozenWorkload) secondHalf() {
 	w.submit(&fsmpb.TaskSpec{Queue: "mail", Payload: []byte("the last one")})
 }
 
-// level2Commands carries out what the log has had since feature level 2.
+// level2Commands proposes the commands that feature level 2 added.
 func (w *frozenWorkload) level2Commands() {
 	ids := w.submit(&fsmpb.TaskSpec{Queue: "steps"}, &fsmpb.TaskSpec{Queue: "steps", Delay: int64(time.Hour)}, &fsmpb.TaskSpec{Queue: "steps", Delay: int64(time.Hour)})
 	session := w.propose(&fsmpb.Command{Kind: &fsmpb.Command_OpenSession{OpenSession: &fsmpb.OpenSession{
@@ -117,7 +117,7 @@ func (w *frozenWorkload) level2Commands() {
 	w.tenants()
 }
 
-// blobs leaves a task whose payload and attachment are one blob.
+// blobs creates a task whose payload and attachment are the same blob.
 func (w *frozenWorkload) blobs() {
 	data := []byte("a large value")
 	ref := blobref.Of(data)
@@ -127,9 +127,10 @@ func (w *frozenWorkload) blobs() {
 	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_ReleaseAttachments{ReleaseAttachments: &fsmpb.ReleaseAttachments{Tasks: ids}}})
 }
 
-// issuers leaves one issuer of two, with a workload and a person who has ended one login of two.
+// issuers creates two issuers and removes one. The other has a workload's token, and a user who has
+// logged in twice and logged out once.
 func (w *frozenWorkload) issuers() {
-	const url = "https://127.0.0.1" // never contacted, because the keys count as given
+	const url = "https://127.0.0.1" // never contacted, because the issuer's keys count as statically configured
 	for _, name := range []string{"corp", "gone"} {
 		w.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetIssuer{SetIssuer: &fsmpb.Issuer{
 			Name: name, Url: url, Audience: "taskraft", ClientId: "dashboard", LoginFor: int64(12 * time.Hour),
@@ -147,8 +148,8 @@ func (w *frozenWorkload) issuers() {
 	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_RemoveIssuer{RemoveIssuer: &fsmpb.RemoveIssuer{Name: "gone"}}})
 }
 
-// tenants fills a queue that is shared by keys, with tasks that need amounts and one that was
-// replaced.
+// tenants fills a queue that is shared fairly among concurrency keys. It has tasks that request
+// resources, and a task that was replaced.
 func (w *frozenWorkload) tenants() {
 	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: "imports", Settings: &fsmpb.QueueSettings{
 		Share: new(true), Weights: map[string]uint32{"a": 3, "c": 2}, RatePerKey: &fsmpb.RateLimit{Tokens: 2, Period: int64(time.Hour), Burst: 2},
@@ -170,7 +171,7 @@ func (w *frozenWorkload) tenants() {
 	}
 }
 
-// batches makes one batch at once, one in chunks, and one that is given up.
+// batches creates one batch in a single command, one in chunks, and one that is canceled.
 func (w *frozenWorkload) batches() {
 	later := &fsmpb.TaskSpec{Queue: "part", Delay: int64(time.Hour)}
 	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{
@@ -185,7 +186,7 @@ func (w *frozenWorkload) batches() {
 	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_CancelBatch{CancelBatch: &fsmpb.CancelBatch{Batch: open("b-3"), Reason: "by hand"}}})
 }
 
-// openSession opens a session that outlives the test.
+// openSession opens a session whose TTL is longer than the test.
 func (w *frozenWorkload) openSession(worker string) uint64 {
 	w.t.Helper()
 	return w.propose(&fsmpb.Command{Kind: &fsmpb.Command_OpenSession{OpenSession: &fsmpb.OpenSession{
@@ -202,7 +203,7 @@ func (w *frozenWorkload) submit(specs ...*fsmpb.TaskSpec) []uint64 {
 	}).IDs
 }
 
-// nextSeq numbers the calls of the one client.
+// nextSeq returns the next call number of the workload's only client.
 func (w *frozenWorkload) nextSeq() uint64 { w.calls++; return w.calls }
 
 func (w *frozenWorkload) complete(worker string, t *fsm.Task) {

@@ -24,12 +24,12 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// frozenBacklog is so many tasks that a master spills most of them.
+// frozenBacklog is a number of tasks that is large enough for a master to spill most of them.
 const frozenBacklog = 70_000
 
-// TestFrozenBackups restores each release's backup into the directory that the release left in the middle
-// of that restore. Every waiting task must come back (C5). TestFrozenDirectories opens the other directories
-// that -freeze writes here.
+// TestFrozenBackups restores each release's backup into the directory that the release wrote in the
+// middle of that restore. Every waiting task must be restored (C5). TestFrozenDirectories opens the
+// other directories that freezeRestores writes.
 func TestFrozenBackups(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -77,8 +77,10 @@ func TestFrozenBackups(t *testing.T) {
 	}
 }
 
-// freezeRestores writes a backup and three directories: the backup's master, whose snapshot names spilled
-// tasks, one with half of the backup in its log, and one with all of it and a commit that was never applied.
+// freezeRestores writes a backup and three data directories:
+//   - "spilled" is the source of the backup, and its snapshot refers to spilled tasks.
+//   - "restoring" has half of the backup in its log.
+//   - "restored" has all of the backup in its log, and a commit entry that was never applied.
 func freezeRestores(t *testing.T) {
 	t.Helper()
 	file := freezeSpilled(t)
@@ -153,7 +155,8 @@ func appendToStoppedLog(t *testing.T, cfg logstore.Config, data []byte) {
 	}
 }
 
-// saveFrozen packs a stopped master's directory, and notes what this version finds in it.
+// saveFrozen packs a stopped master's directory into testdata, together with this version's
+// frozenSummary of it.
 func saveFrozen(t *testing.T, dir, name string) {
 	t.Helper()
 	s, err := restore.OpenRecovery(t.Context(), dir, "test", testLogger(t))

@@ -15,7 +15,7 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// archiveDisk lets a test hold or fail the writes of a master's archive.
+// archiveDisk lets a test block or fail the writes of a master's archive.
 type archiveDisk struct {
 	waiting chan struct{} // receives a value when a write begins to wait
 	release chan struct{} // closed to end the wait
@@ -46,7 +46,7 @@ func (d *archiveDisk) beforeWrite() error {
 	return nil
 }
 
-// archiveDeadLetters has retention move so many tasks to the archive.
+// archiveDeadLetters creates count dead tasks, which retention moves to the archive.
 func (c *testCluster) archiveDeadLetters(count int) {
 	c.t.Helper()
 	c.mustPropose(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: submitCommand("").GetSubmit().Tasks[0].Queue, Settings: &fsmpb.QueueSettings{RetainDeadCount: new(uint64(0))}}}})

@@ -2,5 +2,5 @@
 
 package cluster
 
-// buildHooks returns the hooks that this build always has.
+// buildHooks returns the default hooks of this build. A regular build has none.
 func buildHooks() testHooks { return testHooks{} }

@@ -21,8 +21,9 @@ func buildHooks() testHooks {
 	return testHooks{archive: func(cfg *archive.Config) { cfg.BeforeWrite = delay }}
 }
 
-// readTapDuration returns the duration in the file <name>-<pid>, in the directory that CHAOS_TAP names. It is 0 if there
-// is no such file, or while the file is being written.
+// readTapDuration returns the duration in the file <name>-<pid>, in the directory that the
+// environment variable CHAOS_TAP names. It returns 0 if there is no such file, or while the file is
+// being written.
 func readTapDuration(name string) time.Duration {
 	text, err := os.ReadFile(filepath.Join(os.Getenv("CHAOS_TAP"), fmt.Sprintf("%s-%d", name, os.Getpid())))
 	if err != nil {

@@ -9,17 +9,18 @@ import (
 	"github.com/taskraft/taskraft/cluster/fault"
 )
 
-// launchResult is what startRaft came to.
+// launchResult is the result of startRaft.
 type launchResult struct {
 	node *raftNode
 	err  error
 }
 
-// launchRaft runs startRaft on the side: it writes, and a log store whose disk has
-// failed never returns from a write. When a fault comes first, or ctx ends, and
-// startRaft does not return soon, it is left behind (n.stuck) with what it has
-// open, because an error would make Raft panic. failed is nil where supervise
-// takes the faults.
+// launchRaft runs startRaft in another goroutine, because startRaft writes to the log store, where
+// a write never returns once the disk has failed. (Returning an error would make Raft panic.)
+//
+// If a fault arrives on failed or ctx is done, launchRaft waits briefly for startRaft. It then
+// abandons the goroutine together with its open files, and sets n.raftStuck. Pass a nil channel if
+// supervise is already receiving the faults.
 func (n *Node) launchRaft(ctx context.Context, failed <-chan *fault.Error) (*raftNode, error) {
 	done, abandoned := make(chan launchResult), make(chan struct{})
 	go func() {
@@ -35,7 +36,7 @@ func (n *Node) launchRaft(ctx context.Context, failed <-chan *fault.Error) (*raf
 	case l := <-done:
 		return l.node, l.err
 	case f := <-failed:
-		n.fail(f) // supervise or Stop still takes it
+		n.fail(f) // put the fault back, for supervise or Stop
 		cause = f
 	case <-ctx.Done():
 		cause = ctx.Err()
@@ -55,7 +56,8 @@ func (n *Node) launchRaft(ctx context.Context, failed <-chan *fault.Error) (*raf
 	}
 }
 
-// closeAbandonedRaft closes what a startRaft that came back too late has opened.
+// closeAbandonedRaft cleans up after a startRaft call that returned after launchRaft had abandoned
+// it. rn is nil if that call failed.
 func (n *Node) closeAbandonedRaft(rn *raftNode) {
 	if rn != nil {
 		if err := rn.raft.Shutdown().Error(); err != nil {
@@ -67,16 +69,18 @@ func (n *Node) closeAbandonedRaft(rn *raftNode) {
 	}
 }
 
-// isDiskHung reports that writes to the log store do not return.
+// isDiskHung reports whether writes to the log store block, because a write is hung or the store
+// has failed.
 func (n *Node) isDiskHung() bool { return n.storeFailed.Load() || n.store.Stats().Hung }
 
-// releaseResources closes what the node has open, except under a startRaft left behind.
+// releaseResources closes the node's stores and port. If Raft is stuck in a write, it leaves the
+// stores open, and closes the port in the background.
 func (n *Node) releaseResources() error {
 	if !n.raftStuck {
 		return n.closeStores()
 	}
-	go n.port.Close()                       // its handlers may hang with Raft
-	if n.cfg.hooks.beforeRaftPanic != nil { // the process goes on, and is to get rid of what hangs
+	go n.port.Close()                       // the port's handlers may be blocked in Raft
+	if n.cfg.hooks.beforeRaftPanic != nil { // a simulator's process keeps running, so it must get rid of the blocked goroutines
 		go func() { _ = errors.Join(n.store.Close(), n.dir.Close()) }()
 		n.history.Close()
 	}

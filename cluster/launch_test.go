@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// startWithTimeout runs Start, which must return.
+// startWithTimeout calls Start, and fails the test if Start does not return.
 func startWithTimeout(t *testing.T, ctx context.Context, cfg Config) (*Node, error) {
 	t.Helper()
 	type outcome struct {
@@ -38,7 +38,7 @@ func startWithTimeout(t *testing.T, ctx context.Context, cfg Config) (*Node, err
 	}
 }
 
-// newStoppedMaster forms a cluster of one and stops it again.
+// newStoppedMaster forms a single-master cluster, and stops the master.
 func newStoppedMaster(t *testing.T) (*testCluster, *faultyDisk) {
 	t.Helper()
 	c, disks := newFaultyCluster(t, 1, 500*time.Millisecond)
@@ -69,8 +69,9 @@ func TestDiskFailureAtStartup(t *testing.T) {
 	})
 }
 
-// TestHungDiskAtStartup ends a start by its context, and an unformed
-// node by Stop, while the first write hangs.
+// While a node's first write hangs, it must still be possible to give up. If the node already
+// belongs to a cluster, the context aborts Start. Otherwise Start has returned, and Stop stops the
+// node.
 func TestHungDiskAtStartup(t *testing.T) {
 	t.Run("formed", func(t *testing.T) {
 		c, disk := newStoppedMaster(t)
@@ -104,7 +105,8 @@ func TestHungDiskAtStartup(t *testing.T) {
 	})
 }
 
-// restartAfterHang starts a master whose last write hung until now, as soon as that is over.
+// restartAfterHang restarts a master whose hung write has just been released. It retries until the
+// previous node has unlocked the data directory.
 func restartAfterHang(t *testing.T, c *testCluster) {
 	t.Helper()
 	eventually(t, "the directory is free again", func() bool {
@@ -115,8 +117,7 @@ func restartAfterHang(t *testing.T, c *testCluster) {
 	c.leader()
 }
 
-// TestSnapshotOfNewerVersionPreventsStart is D07 too: the operator must hear that the node is too
-// old, not that its disk is damaged.
+// The error must tell the operator that the binary is too old, and not that the disk is corrupt.
 func TestSnapshotOfNewerVersionPreventsStart(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	c.startAll()
@@ -136,7 +137,7 @@ func TestSnapshotOfNewerVersionPreventsStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	newer := b.Bytes()
-	newer[8] = 0xff // of the version, behind the magic number
+	newer[8] = 0xff // the version, which follows the magic number
 	z, err := zstd.NewWriter(sink)
 	if err != nil {
 		t.Fatal(err)

@@ -8,8 +8,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/fault"
 )
 
-// TestLeadershipIsNotTransferredToLaggingMaster: leadership does not go to a master whose disk takes no entries,
-// although it answers. The leader goes on, and hands over to the other one.
+// Leadership is not transferred to a master that responds but cannot write entries. The leader
+// keeps serving, and can transfer leadership to the other follower.
 func TestLeadershipIsNotTransferredToLaggingMaster(t *testing.T) {
 	var hangs [3]atomic.Bool
 	release := make(chan struct{})

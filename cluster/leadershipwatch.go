@@ -14,49 +14,52 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-// leadershipWatch turns Raft's notices into calls of the engine, which serves once the
-// first entry of the term has applied, and ends that before anything else happens when
-// leadership goes.
+// leadershipWatch starts and stops the engine as Raft reports changes of leadership. The engine
+// begins to serve once the first entry of the term has been applied. When leadership is lost, the
+// watch stops the engine before it does anything else.
 //
-//	notice true ──► begin ──► serving ──► notice false, isolation ──► end
-//	                  └ fails: end, hand over, try again
+//	leadership won ──► beginServing ──► serving ──► leadership lost, or isolation ──► End
+//	                     └ on failure: End, transfer leadership, retry
 //
-// One goroutine, run, makes all calls to the engine, so they never overlap.
+// Only the goroutine of run calls the engine, so the calls never overlap.
 type leadershipWatch struct {
 	raft        *raft.Raft
 	engine      *leader.Engine
 	log         *slog.Logger
 	self        raft.ServerID
 	knownLeader *notify.Value[leader.Leader]
-	// locate finds a master's addresses; empty when unknown.
+	// locate returns a master's client addresses, or empty strings if they are unknown.
 	locate func(id raft.ServerID) (grpc, http string)
-	// isServing reports whether another master serves as the leader of a term. Until
-	// then no leader is named: clients that go there would be turned away.
+	// isServing reports whether another master is serving as the leader of a term. That master is
+	// not published as the leader before then, because it would reject clients.
 	isServing func(id raft.ServerID, term uint64) bool
-	// transfer hands leadership over after a failed begin.
+	// transfer transfers leadership to another master after beginServing has failed.
 	transfer func(context.Context) error
-	// readClocks finds out the time by a majority of the masters, which a term begins with.
+	// readClocks reads the clocks of a quorum of the masters, to determine the time at which a term
+	// begins.
 	readClocks  func(context.Context)
 	wake        notify.Wakeup
-	termsServed atomic.Uint64 // terms that this node served in
+	termsServed atomic.Uint64 // number of terms in which this node has served as the leader
 
 	mu       sync.Mutex
 	latest   leadershipClaim
 	isolated bool
 }
 
-// leadershipClaim is what Raft last said: a new generation with each notice, since "true"
-// while already leading means lost and won again.
+// leadershipClaim is Raft's last notification about this node's leadership. Each notification
+// increments generation, because a second "true" means that leadership was lost and won again.
 type leadershipClaim struct {
 	isLeader   bool
 	generation uint64
 	term       uint64
 }
 
-// beginRetryDelay is the pause after a failed begin: within it a hand-over moves on.
+// beginRetryDelay is the delay after beginServing has failed. It gives the leadership transfer time
+// to proceed.
 const beginRetryDelay = 100 * time.Millisecond
 
-// receiveNotifications drains Raft's notices, which block its main loop, until they end.
+// receiveNotifications records Raft's leadership notifications until ctx is done. The channel must
+// be drained, because Raft's main loop blocks on it.
 func (w *leadershipWatch) receiveNotifications(ctx context.Context, notifyCh <-chan bool) {
 	for {
 		select {
@@ -71,8 +74,8 @@ func (w *leadershipWatch) receiveNotifications(ctx context.Context, notifyCh <-c
 	}
 }
 
-// setIsolated withdraws the claim while the node keeps apart. A single master still
-// leads when it comes back, in a new generation.
+// setIsolated suspends the claim to leadership while the node is isolated. In a single-master
+// cluster, the node is still the leader afterwards, with a new generation.
 func (w *leadershipWatch) setIsolated(isolated bool) {
 	w.mu.Lock()
 	w.isolated = isolated
@@ -81,6 +84,7 @@ func (w *leadershipWatch) setIsolated(isolated bool) {
 	w.wake.Notify()
 }
 
+// currentClaim returns Raft's last notification. An isolated node never counts as the leader.
 func (w *leadershipWatch) currentClaim() leadershipClaim {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -89,7 +93,7 @@ func (w *leadershipWatch) currentClaim() leadershipClaim {
 	return c
 }
 
-// run serves whatever is claimed until ctx ends.
+// run starts and stops the engine to match the current claim, until ctx is done.
 func (w *leadershipWatch) run(ctx context.Context) {
 	var serving leadershipClaim
 	defer func() {
@@ -123,7 +127,8 @@ func (w *leadershipWatch) run(ctx context.Context) {
 	}
 }
 
-// beginServing has the engine serve, or revokes and offers leadership to another master.
+// beginServing starts the engine for the claimed term, and reports whether that succeeded. After a
+// failure, it stops the engine and tries to transfer leadership to another master.
 func (w *leadershipWatch) beginServing(ctx context.Context, c leadershipClaim) bool {
 	w.readClocks(ctx)
 	err := w.engine.Begin(c.term)
@@ -133,7 +138,7 @@ func (w *leadershipWatch) beginServing(ctx context.Context, c leadershipClaim) b
 	}
 	w.engine.End(w.remoteLeader())
 	if w.currentClaim() != c || ctx.Err() != nil {
-		return false // lost in the meantime: nothing to revoke
+		return false // leadership was lost in the meantime, so there is none to transfer
 	}
 	w.log.Warn("leadership could not be taken up", slog.Uint64("term", c.term), slog.Any("err", err))
 	if err := w.transfer(ctx); err != nil {
@@ -142,7 +147,7 @@ func (w *leadershipWatch) beginServing(ctx context.Context, c leadershipClaim) b
 	return false
 }
 
-// publishLeader publishes which master leads, as far as this node knows.
+// publishLeader publishes which master is the leader, as far as this node knows.
 func (w *leadershipWatch) publishLeader(serving leadershipClaim) {
 	var current leader.Leader
 	if serving.isLeader {
@@ -155,7 +160,8 @@ func (w *leadershipWatch) publishLeader(serving leadershipClaim) {
 	if current == previous {
 		return
 	}
-	// The engine comes first, so that a caller who has seen the leader in the status is also redirected to it.
+	// Update the engine first, so that a caller who has seen the leader in the status is also
+	// redirected to that leader.
 	if !current.Self {
 		w.engine.LeaderChanged(current)
 	}
@@ -165,7 +171,8 @@ func (w *leadershipWatch) publishLeader(serving leadershipClaim) {
 	}
 }
 
-// remoteLeader returns the leader if it is another master, and serves.
+// remoteLeader returns the leader if it is another master and is serving. Otherwise the result has
+// only the current term.
 func (w *leadershipWatch) remoteLeader() leader.Leader {
 	_, id := w.raft.LeaderWithID()
 	term := w.raft.CurrentTerm()

@@ -8,8 +8,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// FeatureLevel returns the level of this node's table: no leader writes commands or
-// fields above it.
+// FeatureLevel returns the feature level of this node's state. No leader writes commands or fields
+// of a higher level.
 func (n *Node) FeatureLevel() uint32 { return n.state.FeatureLevel() }
 
 // LevelError reports that a call needs a higher feature level than the cluster has. It matches ErrCannotRaiseLevel.
@@ -22,15 +22,16 @@ func (e *LevelError) Error() string {
 // Is implements [errors.Is].
 func (e *LevelError) Is(target error) bool { return target == fault.ErrCannotRaiseLevel }
 
-// checkLevel rejects a command that would stop the masters of an older version.
+// checkLevel rejects a command that exceeds the cluster's feature level, because masters of an
+// older version would stop when they apply it.
 func (n *Node) checkLevel(cmd *fsmpb.Command) error {
 	if _, exceeds := fsm.Exceeds(cmd, uint16(n.applier.Level())); !exceeds {
 		return nil
 	}
-	if l, _ := n.leader.Get(); !l.Self { // its table may be behind
+	if l, _ := n.leader.Get(); !l.Self { // a follower's state may be stale
 		return n.replica.NotLeader()
 	}
-	if r, exceeds := fsm.Exceeds(cmd, uint16(n.FeatureLevel())); exceeds { // the applier's copy is updated later
+	if r, exceeds := fsm.Exceeds(cmd, uint16(n.FeatureLevel())); exceeds { // the applier's copy of the level lags behind the state
 		return (*LevelError)(&r)
 	}
 	return nil

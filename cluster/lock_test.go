@@ -23,8 +23,9 @@ func newMasterGate(t *testing.T, k *trust.Key, name string) *trust.Negotiator {
 	return trust.NewNegotiator(p, false)
 }
 
-// A cluster that is formed with a key is locked at once. It is unlocked and locked again only
-// with all its members, and one that starts anew, with or without its log, goes on as it was.
+// A cluster that is formed with a key is locked immediately. It can be unlocked and locked again
+// only while all members respond. A member that restarts, with or without its log, keeps its lock
+// state.
 func TestLock(t *testing.T) {
 	key, err := trust.ParseKey(trust.NewKey())
 	if err != nil {
@@ -67,8 +68,8 @@ func TestLock(t *testing.T) {
 	}
 }
 
-// prepareLockedDirectories leaves the data directories as they are when a cluster with a key has been
-// formed, and none of its masters has started Raft.
+// prepareLockedDirectories creates the data directories of a cluster that has just been formed with
+// a key, and whose masters have not started Raft yet.
 func (c *testCluster) prepareLockedDirectories() {
 	c.t.Helper()
 	var dirs []*datadir.Dir
@@ -96,8 +97,9 @@ func (c *testCluster) prepareLockedDirectories() {
 	}
 }
 
-// A member that is silent at the first election keeps the table from saying that the cluster is
-// locked. Who joins then is locked all the same, and the table says so once its level allows it.
+// If a member is down at the first election, the state cannot record that the cluster is locked. A
+// master that joins then is still locked, and the state records the lock once the feature level
+// allows it.
 func TestJoinLockedClusterWithoutLockInState(t *testing.T) {
 	key, err := trust.ParseKey(trust.NewKey())
 	if err != nil {

@@ -22,6 +22,7 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
+// addJoiner configures a master that joins the cluster when it is started, and returns its index.
 func (c *testCluster) addJoiner(name string) int {
 	c.t.Helper()
 	cfg := testConfig(c.t, []peers.Peer{{Name: name, Raft: freeAddr(c.t)}}, 0)
@@ -31,7 +32,8 @@ func (c *testCluster) addJoiner(name string) int {
 	return len(c.cfgs) - 1
 }
 
-// joinFunc is Config.Join, as package client would do it, on the masters that run now.
+// joinFunc returns a Config.Join function that tries the currently running masters in turn, as
+// package client would.
 func (c *testCluster) joinFunc() func(context.Context, []string, membership.Joiner) (membership.Admission, error) {
 	nodes := slices.Clone(c.nodes)
 	return func(ctx context.Context, _ []string, j membership.Joiner) (membership.Admission, error) {
@@ -52,7 +54,8 @@ func (c *testCluster) joinFunc() func(context.Context, []string, membership.Join
 	}
 }
 
-// awaitVoters waits until the leader's configuration has these voters, by name, and no others.
+// awaitVoters waits until the members in the leader's configuration are exactly the named masters,
+// and all of them are voters.
 func (c *testCluster) awaitVoters(names ...string) {
 	c.t.Helper()
 	eventually(c.t, fmt.Sprintf("the voters are %v", names), func() bool {
@@ -91,8 +94,8 @@ func TestMasterJoinsAndVotes(t *testing.T) {
 		eventually(t, "every table has both tasks", func() bool { return hasTask(n, ids[0]) && hasTask(n, ids[1]) })
 		eventually(t, "every member is recorded", func() bool { return len(n.state.Members()) == 3 })
 	}
-	// It is a member like any other: it restarts from its own data, leads, and the
-	// cluster goes on without the master that was there first.
+	// A master that has joined is a regular member. It restarts from its own data and can become
+	// the leader, and the cluster keeps working without its original master.
 	c.stop(1)
 	c.start(1)
 	c.stop(0)
@@ -127,15 +130,15 @@ func TestRemovedMasterStopsAndItsRecordIsDeleted(t *testing.T) {
 	if got := len(leader.Members(t.Context())); got != 2 {
 		t.Errorf("%d members, want 2", got)
 	}
-	// Its data is of no use any more.
+	// The removed master cannot run again with its old data.
 	awaitFault(t, c.start(at), fault.Identity)
 	c.nodes[at] = nil
 	c.submit("the cluster works on")
 	c.checkDigestsEqual()
 }
 
-// TestRepeatedJoinIsIdempotent: a member that asks again, since it has not heard the answer, keeps its
-// vote, and the log has nothing that the table is not told of.
+// A member that repeats its join request, because it has missed the response, remains a voter. The
+// request adds no log entry that the state machine does not see.
 func TestRepeatedJoinIsIdempotent(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
@@ -155,7 +158,7 @@ func TestRepeatedJoinIsIdempotent(t *testing.T) {
 	c.checkDigestsEqual()
 }
 
-// D05: changes that must be refused, or that the leader hands over for.
+// Three masters start joining at the same time. Each waits for its turn, and all become voters.
 func TestConcurrentJoinsAreSerialized(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -171,7 +174,7 @@ func TestConcurrentJoinsAreSerialized(t *testing.T) {
 	for i := 1; i < 4; i++ {
 		c.start(i)
 	}
-	// No joiner can catch up yet: one is taken in, the others wait.
+	// No joiner can catch up yet, so one is admitted and the others wait.
 	eventually(t, "one is a member, and the other two have to wait for it", func() bool {
 		busy := 0
 		for i := 1; i < 4; i++ {
@@ -187,8 +190,8 @@ func TestConcurrentJoinsAreSerialized(t *testing.T) {
 	c.checkDigestsEqual()
 }
 
-// TestWipedMasterRejoins takes a follower's disk away: with Rejoin, and a majority of
-// the others, its new incarnation takes the old one's place.
+// A follower loses its disk. With Rejoin and a quorum of the other masters, its new incarnation
+// replaces the old one.
 func TestWipedMasterRejoins(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
@@ -213,7 +216,7 @@ func TestWipedMasterRejoins(t *testing.T) {
 	})
 	c.submit("after")
 	c.checkDigestsEqual()
-	// A restart, with or without --rejoin, changes nothing any more.
+	// Further restarts keep the new identity, with or without --rejoin.
 	now := n.peers.Self
 	c.stop(at)
 	c.cfgs[at].Join, c.cfgs[at].Rejoin = nil, false
@@ -224,8 +227,8 @@ func TestWipedMasterRejoins(t *testing.T) {
 	}
 }
 
-// TestRemovalRequiresReachableQuorum: of five, two are down; the third that is down must
-// not be replaced, nor any other removed, since of the four left only two answer.
+// A member is added while clients submit tasks and the leader crashes. No acknowledged task may be
+// lost.
 func TestMembersChangeUnderLoadAndLeaderChange(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -263,7 +266,7 @@ func TestMembersChangeUnderLoadAndLeaderChange(t *testing.T) {
 	busy()
 	fourth := c.addJoiner("n4")
 	c.start(fourth)
-	// The leader that took it in dies: the next one goes on with it.
+	// The leader that admitted the new member crashes, and the next leader completes the join.
 	c.crash(c.leader())
 	eventually(t, "the fourth votes", func() bool {
 		n := c.nodes[c.leader()]
@@ -291,8 +294,8 @@ func TestMembersChangeUnderLoadAndLeaderChange(t *testing.T) {
 	}
 }
 
-// TestNonVoterDoesNotCountForQuorum holds the new member back from the others: it must not
-// count for anything, and the cluster goes on without it.
+// A new member that cannot catch up must not become a voter, and the cluster keeps working without
+// it.
 func TestNonVoterDoesNotCountForQuorum(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	c.startAll()
@@ -311,5 +314,3 @@ func TestNonVoterDoesNotCountForQuorum(t *testing.T) {
 	close(release)
 	c.awaitVoters("n1", "n2")
 }
-
-// TestJoinedMasterWithoutLogFailsToStart never starts anew under its old identity.

@@ -14,6 +14,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/upkeep/membership"
 )
 
+// Invalid removals and those that would leave no quorum are rejected. A leader transfers leadership
+// before it is removed.
 func TestUnsafeMembershipChangesAreRejected(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -28,20 +30,21 @@ func TestUnsafeMembershipChangesAreRejected(t *testing.T) {
 	if err := c.nodes[c.follower()].RemoveMember(t.Context(), "n1"); err == nil {
 		t.Error("a follower removed a member")
 	}
-	// Two changes at once.
+	// A change is rejected while another change is in progress.
 	lead.members.Locker().Lock()
 	if err := lead.RemoveMember(t.Context(), "n1"); !errors.Is(err, fault.ErrChangeInProgress) {
 		t.Errorf("changed during a change: %v", err)
 	}
 	lead.members.Locker().Unlock()
-	// Two of three run: removing one of them would leave one of two.
+	// Two of three masters are up. Removing one of them would leave only one of two up.
 	down := c.follower()
 	other := 3 - at - down
 	c.crash(down)
 	if err := lead.RemoveMember(t.Context(), c.cfgs[other].Name); !errors.Is(err, fault.ErrWouldLoseQuorum) {
 		t.Errorf("removed the last follower that answers: %v", err)
 	}
-	// The one that is down can go. Then the leader itself goes, by way of the other.
+	// The master that is down can be removed. The leader can then be removed too, after it has
+	// transferred leadership to the remaining follower.
 	if err := lead.RemoveMember(t.Context(), c.cfgs[down].Name); err != nil {
 		t.Fatal(err)
 	}
@@ -94,7 +97,7 @@ func TestInvalidJoinersAreRejected(t *testing.T) {
 	c.submit("the cluster works on")
 }
 
-// D03: a follower names the leader.
+// A follower responds with the leader's address.
 func TestJoinAtFollowerIsRedirected(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
@@ -105,8 +108,8 @@ func TestJoinAtFollowerIsRedirected(t *testing.T) {
 	}
 }
 
-// TestConcurrentJoinsAreSerialized starts three masters at once: each waits for its turn,
-// and all become voters.
+// Two of five masters are down. No running master may be removed, because only two of the remaining
+// four would respond.
 func TestRemovalRequiresReachableQuorum(t *testing.T) {
 	c := newTestCluster(t, 5, nil)
 	c.startAll()
@@ -133,8 +136,7 @@ func TestRemovalRequiresReachableQuorum(t *testing.T) {
 	c.submit("the cluster works on")
 }
 
-// TestMembersChangeUnderLoadAndLeaderChange adds and removes while clients submit and
-// the leader dies in between; nothing that was acknowledged may be missing.
+// A joined master that has lost its log must never start afresh under its old identity.
 func TestJoinedMasterWithoutLogFailsToStart(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	c.startAll()
@@ -155,7 +157,7 @@ func TestJoinedMasterWithoutLogFailsToStart(t *testing.T) {
 	}
 }
 
-// TestNoClusterToJoin ends with its own kind of fault.
+// A master that finds no cluster to join stops with the fault kind NoLeader.
 func TestNoClusterToJoin(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	at := c.addJoiner("n2")

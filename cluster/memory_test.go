@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestLowMemoryRejectsOnlySubmits: what ends tasks, or changes settings, is accepted.
+// While memory is low, commands that finish tasks or change settings are still accepted.
 func TestLowMemoryRejectsOnlySubmits(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -121,7 +121,8 @@ func TestRestartOfOneAndOfAll(t *testing.T) {
 }
 
 func TestStopTransfersLeadership(t *testing.T) {
-	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Heartbeat = 5 * time.Second }) // timers would show
+	// long enough that an election by timeout would be noticed
+	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Heartbeat = 5 * time.Second })
 	c.startAll()
 	old := c.leader()
 	for i := range 20 {
@@ -142,8 +143,8 @@ func TestStopTransfersLeadership(t *testing.T) {
 	c.submit("after")
 }
 
-// TestStopUnderLoadLeavesNoCallUncertain stops the leader while calls are on
-// their way: each is answered, or was never applied.
+// The leader stops while calls are in flight. Each call must either succeed, or be known not to
+// have been applied.
 func TestStopUnderLoadLeavesNoCallUncertain(t *testing.T) {
 	c := newTestCluster(t, 3, func(_ int, cfg *Config) { cfg.Heartbeat = 5 * time.Second })
 	c.startAll()

@@ -31,7 +31,8 @@ type testCluster struct {
 	nodes []*Node
 }
 
-// newTestCluster prepares n masters; adjust changes each one's configuration.
+// newTestCluster configures n masters without starting them. adjust, if not nil, modifies each
+// master's configuration.
 func newTestCluster(t *testing.T, n int, adjust func(i int, c *Config)) *testCluster {
 	t.Helper()
 	c := &testCluster{t: t, nodes: make([]*Node, n)}
@@ -76,7 +77,8 @@ func testLogger(t *testing.T) *slog.Logger {
 	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: level}))
 }
 
-// testOutput ends with its test: a node whose disk failed leaves Raft behind.
+// testOutput discards writes once its test has finished. A node whose disk has failed abandons
+// Raft, which may log later.
 type testOutput struct {
 	mu sync.Mutex
 	w  io.Writer
@@ -121,7 +123,7 @@ func (c *testCluster) startAll() {
 	}
 }
 
-// stop stops a node in good order.
+// stop stops a node gracefully.
 func (c *testCluster) stop(i int) {
 	c.t.Helper()
 	if err := c.nodes[i].Stop(c.t.Context()); err != nil {
@@ -130,13 +132,13 @@ func (c *testCluster) stop(i int) {
 	c.nodes[i] = nil
 }
 
-// crash ends a node without any hand-over.
+// crash stops a node without transferring leadership.
 func (c *testCluster) crash(i int) {
 	c.nodes[i].shutdown(nil)
 	c.nodes[i] = nil
 }
 
-// leader waits until one of the running nodes serves and returns its place.
+// leader waits until a running node is serving as the leader, and returns its index.
 func (c *testCluster) leader() int {
 	c.t.Helper()
 	at := -1
@@ -155,8 +157,7 @@ func (c *testCluster) leader() int {
 	return at
 }
 
-// follower returns the place of a running node that does not lead, and waits
-// until it knows the leader.
+// follower waits until a running follower knows the leader, and returns its index.
 func (c *testCluster) follower() int {
 	c.t.Helper()
 	at := -1
@@ -175,8 +176,8 @@ func (c *testCluster) follower() int {
 	return at
 }
 
-// awaitLeaderWatched waits until all followers watch the leader's process. One that does not yet,
-// because it has just heard of the leader, does not see it die: then timers decide.
+// awaitLeaderWatched waits until all followers are watching the leader's process. A follower that
+// has only just learned of the leader would miss its death, and rely on Raft's timers.
 func (c *testCluster) awaitLeaderWatched() {
 	c.t.Helper()
 	eventually(c.t, "the followers watch the leader", func() bool {
@@ -192,7 +193,8 @@ func (c *testCluster) awaitLeaderWatched() {
 	})
 }
 
-// submit puts one task through the leader, repeating what is safe to repeat.
+// submit submits one task to the leader, and returns its id. It retries after the errors that a
+// change of leader causes.
 func (c *testCluster) submit(requestID string) uint64 {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), testTimeout)
@@ -217,7 +219,7 @@ func submitCommand(requestID string) *fsmpb.Command {
 	}
 }
 
-// hasTask reports whether a node's own table has the task.
+// hasTask reports whether a node's local state has the task.
 func hasTask(n *Node, id uint64) (found bool) {
 	_, _ = n.Read(context.Background(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
 		task, _ := m.Task(id)
@@ -226,8 +228,8 @@ func hasTask(n *Node, id uint64) (found bool) {
 	return found
 }
 
-// checkTasksReplicated checks that the leader has these acknowledged tasks, and waits until all running nodes have them.
-// The linearizable read tells a lost task from a slow node.
+// checkTasksReplicated checks that the leader has the given acknowledged tasks, and waits until all
+// running nodes have them. The linearizable read distinguishes a lost task from a slow node.
 func (c *testCluster) checkTasksReplicated(ids ...uint64) {
 	c.t.Helper()
 	for _, id := range ids {
@@ -245,8 +247,8 @@ func (c *testCluster) checkTasksReplicated(ids ...uint64) {
 	}
 }
 
-// checkDigestsEqual waits until all running nodes have applied the same entries and
-// compares their tables (C1).
+// checkDigestsEqual waits until all running nodes have applied the same entries, and checks that
+// their states are equal (C1).
 func (c *testCluster) checkDigestsEqual() {
 	c.t.Helper()
 	eventually(c.t, "equal digests", func() bool {
@@ -273,14 +275,15 @@ func (c *testCluster) checkDigestsEqual() {
 	})
 }
 
-// withSteadyLeader is for tests that write much and expect every write to succeed. Their masters share one process,
-// which a busy machine can stall for longer than the default heartbeat timeout: the leader would step down.
+// withSteadyLeader lengthens the heartbeat timeout, for tests that write a lot and expect every
+// write to succeed. Their masters share one process, which a busy machine can stall for longer than
+// the default timeout, so that the leader would step down.
 func withSteadyLeader(_ int, cfg *Config) { cfg.Heartbeat = 5 * time.Second }
 
-// testTimeout is far more than anything takes on a busy machine.
+// testTimeout is far longer than any operation takes on a busy machine.
 const testTimeout = 60 * time.Second
 
-// eventually polls until ok, and fails the test after a long time.
+// eventually polls until ok returns true, and fails the test after testTimeout.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
@@ -296,7 +299,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-// awaitFault waits for a node's fatal error.
+// awaitFault waits until a node stops with a fault of the given kind, and returns the fault.
 func awaitFault(t *testing.T, n *Node, kind fault.Kind) error {
 	t.Helper()
 	select {
@@ -322,7 +325,8 @@ func computeDigest(t *testing.T, m *fsm.Machine) [32]byte {
 	return [32]byte(h.Sum(nil))
 }
 
-// logsToApply returns what Raft would hand to the table for one entry.
+// logsToApply returns the batch that Raft would pass to the state machine for the entry at index.
+// It returns nil for the types of entries that Raft does not pass on.
 func logsToApply(t *testing.T, n *Node, index uint64) []*raft.Log {
 	t.Helper()
 	l := new(raft.Log)

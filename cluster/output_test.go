@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// runTaskWithOutput runs a task that writes some output, on a worker of its own.
+// runTaskWithOutput runs a task that writes some output on a new worker, and returns the task's id.
 func (c *testCluster) runTaskWithOutput(worker string) uint64 {
 	c.t.Helper()
 	id, n := c.submit(worker), c.nodes[c.leader()]
@@ -27,7 +27,7 @@ func (c *testCluster) runTaskWithOutput(worker string) uint64 {
 	return id
 }
 
-// countOutputCopies counts the masters whose own store has output of a task.
+// countOutputCopies counts the masters whose local store has output of a task.
 func (c *testCluster) countOutputCopies(id uint64) (count int) {
 	for _, n := range c.nodes {
 		if r, err := n.OutputReader(); err == nil {
@@ -39,8 +39,8 @@ func (c *testCluster) countOutputCopies(id uint64) (count int) {
 	return count
 }
 
-// Tasks complete while the disks hang for output. Then output reaches all masters, stays with an archived task,
-// and goes with a deleted one.
+// Tasks complete although writes of output hang. The output then reaches all masters. It is
+// retained when its task is archived, and deleted when its task is deleted.
 func TestOutputLivesAsLongAsItsTask(t *testing.T) {
 	hung := make(chan struct{})
 	c := newTestCluster(t, 3, func(i int, cfg *Config) {

@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/transport"
 )
 
-// registerPeerHandlers sets the handlers of everything that other masters can ask.
+// registerPeerHandlers registers the handlers of all calls that other masters can make.
 func (n *Node) registerPeerHandlers(p *transport.Port) {
 	transport.Handle(p, transport.Members, peers.MethodPing, n.handlePing)
 	transport.Handle(p, transport.Members, peers.MethodTerm, n.handleTerm)
@@ -26,7 +26,7 @@ func (n *Node) registerPeerHandlers(p *transport.Port) {
 	n.healer.Register(p)
 }
 
-// handlePing says how this node is.
+// handlePing responds with this node's status.
 func (n *Node) handlePing(ctx context.Context, from transport.Caller, _ struct{}) (peers.Pong, error) {
 	if n.cfg.hooks.beforePong != nil {
 		n.cfg.hooks.beforePong(ctx)
@@ -49,7 +49,7 @@ func (n *Node) handlePing(ctx context.Context, from transport.Caller, _ struct{}
 	return p, nil
 }
 
-// handleTerm tells Raft's current term, read after the question arrived.
+// handleTerm responds with Raft's current term, which it reads after the request has arrived.
 func (n *Node) handleTerm(context.Context, transport.Caller, peers.TermQuery) (peers.TermResponse, error) {
 	rn := n.raftNode.Load()
 	if rn == nil {
@@ -58,7 +58,7 @@ func (n *Node) handleTerm(context.Context, transport.Caller, peers.TermQuery) (p
 	return peers.TermResponse{Term: rn.raft.CurrentTerm(), Follows: rn.raft.State() != raft.Leader}, nil
 }
 
-// handleServing takes the news that a new leader serves.
+// handleServing records a new leader's announcement that it has started serving.
 func (n *Node) handleServing(_ context.Context, from transport.Caller, s peers.Serving) (struct{}, error) {
 	if n.raftNode.Load() == nil {
 		return struct{}{}, errors.New("raft does not run yet")
@@ -67,14 +67,14 @@ func (n *Node) handleServing(_ context.Context, from transport.Caller, s peers.S
 	return struct{}{}, nil
 }
 
-// isServing reports whether another master is known to serve as the leader in a
-// term: it said so, or an entry of the term was applied here.
+// isServing reports whether another master is known to be serving as the leader of a term. It is if
+// it has announced that, or if this node has applied an entry of the term.
 func (n *Node) isServing(id raft.ServerID, term uint64) bool {
 	return n.peers.LastServingTerm(id) == term || n.applier.Term() == term
 }
 
-// announceServing tells the others each time this node begins to serve, so that they send
-// clients here at once.
+// announceServing notifies the other masters whenever this node starts serving as the leader, so
+// that they redirect clients to it immediately. It runs until ctx is done.
 func (n *Node) announceServing(ctx context.Context) {
 	for {
 		l, changed := n.leader.Get()

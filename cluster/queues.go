@@ -7,21 +7,22 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// queueBatchSize are read while the table is locked. There may be a hundred thousand.
+// queueBatchSize is how many queues EachQueue reads each time it locks the state. A cluster may
+// have a hundred thousand queues.
 const queueBatchSize = 1000
 
-// stateReader is what EachQueue needs of a Node.
+// stateReader is the part of Node that EachQueue uses.
 type stateReader interface {
 	Read(context.Context, leader.ReadOptions, func(*fsm.Machine)) (leader.Position, error)
 }
 
-// EachQueue calls f with every queue of this master's table, by name. Entries are applied in
-// between.
+// EachQueue calls f for every queue in this master's state, in order of name. Entries may be
+// applied during the iteration, so the queues are not a consistent snapshot.
 func EachQueue(n stateReader, f func(*fsm.Queue)) {
 	last := ""
 	for more := true; more; {
 		queues := make([]*fsm.Queue, 0, queueBatchSize)
-		// A stale read of a running node cannot fail; of a stopped one there is nothing.
+		// A stale read cannot fail on a running node. On a stopped node, it yields no queues.
 		_, _ = n.Read(context.Background(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
 			for q := range m.QueuesAfter(last) {
 				if queues = append(queues, q); len(queues) == queueBatchSize {

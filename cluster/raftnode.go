@@ -18,7 +18,8 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-// raftNode is what runs once the node has a place in a cluster.
+// raftNode holds Raft and the components that depend on it. It exists once the node is part of a
+// cluster.
 type raftNode struct {
 	raft       *raft.Raft
 	transport  *transport.Raft
@@ -53,7 +54,7 @@ func (n *Node) newRaftNode(r *raft.Raft, tr *transport.Raft, snaps *snapshots.St
 	}
 }
 
-// snapshots returns nil before Raft runs.
+// snapshots returns the snapshot taker, or nil if Raft has not started.
 func (n *Node) snapshots() *snapshots.Taker {
 	if rn := n.raftNode.Load(); rn != nil {
 		return rn.snapshots
@@ -61,7 +62,7 @@ func (n *Node) snapshots() *snapshots.Taker {
 	return nil
 }
 
-// failover returns nil before Raft runs.
+// failover returns the failover watcher, or nil if Raft has not started.
 func (n *Node) failover() *failover.Watcher {
 	if rn := n.raftNode.Load(); rn != nil {
 		return rn.failover
@@ -69,16 +70,16 @@ func (n *Node) failover() *failover.Watcher {
 	return nil
 }
 
-// run runs the goroutines of a raftNode until ctx ends.
+// run runs the goroutines of a raftNode until ctx is done.
 func (rn *raftNode) run(ctx context.Context, observeDeath bool) {
 	observer := raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
 		case raft.LeaderObservation, raft.RaftState:
 			rn.leadership.wake.Notify()
 			rn.failover.Wake()
-			rn.transport.Wake() // a leader that was deposed is to stop at once
+			rn.transport.Wake() // a deposed leader must stop replicating immediately
 		}
-		return false // notified already: nothing to send
+		return false // the observer has no channel, so filter out every observation
 	})
 	rn.raft.RegisterObserver(observer)
 	defer rn.raft.DeregisterObserver(observer)
@@ -92,12 +93,12 @@ func (rn *raftNode) run(ctx context.Context, observeDeath bool) {
 	wg.Wait()
 }
 
-// firstElectionTimeout bounds the wait of a new cluster's first election for all masters.
+// firstElectionTimeout limits how long startFirstElection waits for all masters to be running.
 const firstElectionTimeout = 5 * time.Second
 
-// startFirstElection holds the first election at once where no master can object: a single
-// master needs no timer, and the one that fixed a new cluster goes first as soon
-// as the others run.
+// startFirstElection starts an election without waiting for Raft's timeout, in the two cases where
+// no other master competes. The master of a single-master cluster becomes a candidate immediately.
+// The founder of a new cluster becomes one as soon as the other masters are running.
 func (rn *raftNode) startFirstElection(ctx context.Context, n *Node, isFounder bool) {
 	others := n.peers.Others()
 	if len(others) > 0 && !isFounder {

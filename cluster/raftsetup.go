@@ -17,29 +17,30 @@ import (
 )
 
 const (
-	// maxAppendEntries are read for one AppendEntries, of which the transport sends
-	// as many as its bound in bytes allows: Raft has none of its own.
+	// maxAppendEntries is how many entries Raft reads for one AppendEntries request. The transport
+	// sends only as many of them as fit into its byte limit, since Raft has no such limit.
 	maxAppendEntries = 16
 	commitTimeout    = 50 * time.Millisecond
+	// hungWriteTimeout is how long a write to the log store may hang before the node stops.
 	hungWriteTimeout = 30 * time.Second
 )
 
-// raftConfig returns the settings of Raft. Its own triggers for snapshots are
-// off: they count entries, and ours count bytes.
+// raftConfig returns Raft's configuration. It disables Raft's own snapshot triggers, because they
+// count entries, while package snapshots counts bytes.
 func raftConfig(cfg Config, id string, log *raftlogger.Logger, notifyCh chan<- bool) *raft.Config {
 	c := raft.DefaultConfig()
 	c.ProtocolVersion = 3
 	c.LocalID = raft.ServerID(id)
 	c.HeartbeatTimeout = cfg.Heartbeat
 	c.ElectionTimeout = cfg.Heartbeat
-	// Heartbeats are serial (hashicorp/raft#695): a shorter lease livelocks on
-	// slow disks.
+	// Raft sends heartbeats serially (hashicorp/raft#695), so a shorter lease livelocks on slow
+	// disks.
 	c.LeaderLeaseTimeout = cfg.Heartbeat
 	c.CommitTimeout = commitTimeout
 	c.MaxAppendEntries = maxAppendEntries
 	c.SnapshotThreshold = math.MaxUint64
 	c.SnapshotInterval = time.Hour
-	c.TrailingLogs = math.MaxUint64 / 2 // until the first snapshot sets it by bytes
+	c.TrailingLogs = math.MaxUint64 / 2 // the first snapshot replaces this with a count derived from TailBytes
 	c.ShutdownOnRemove = false
 	c.NoLegacyTelemetry = true
 	c.NotifyCh = notifyCh
@@ -47,7 +48,8 @@ func raftConfig(cfg Config, id string, log *raftlogger.Logger, notifyCh chan<- b
 	return c
 }
 
-// startRaft opens Raft on the adopted identity.
+// startRaft passes the cluster identity in the data directory to the log store, the roster and the
+// port, and then opens Raft.
 func (n *Node) startRaft() (*raftNode, error) {
 	identity := n.dir.Identity()
 	if err := n.dir.MarkRejoined(); err != nil {
@@ -89,10 +91,12 @@ func (n *Node) startRaft() (*raftNode, error) {
 	return rn, nil
 }
 
-// openRaft bootstraps where needed (a master that joins gets its configuration
-// from the leader: begin is empty), checks that snapshots and log fit together, and
-// starts Raft, which restores the table. If that fails, or the last process could not read its tasks, it
-// repairs the snapshot first.
+// openRaft bootstraps the log if necessary, checks that the snapshots and the log are consistent,
+// and starts Raft, which restores the state. The initial configuration is empty on a master that
+// has joined, which receives its configuration from the leader.
+//
+// If the start fails, openRaft repairs the snapshot and tries once more. It repairs the snapshot
+// beforehand if the previous process could not read its spilled tasks.
 func (n *Node) openRaft(cfg *raft.Config, snaps *snapshots.Store, tr *transport.Raft, initial raft.Configuration) (*raft.Raft, error) {
 	if len(initial.Servers) > 0 {
 		if err := n.store.Bootstrap(cfg, snaps, tr, initial); err != nil {
@@ -126,7 +130,7 @@ func (n *Node) openRaft(cfg *raft.Config, snaps *snapshots.Store, tr *transport.
 	}
 }
 
-// newRaft starts Raft from a snapshot that ends at oldest or later.
+// newRaft starts Raft. The snapshot that it restores must have an index of at least oldest.
 func (n *Node) newRaft(cfg *raft.Config, snaps *snapshots.Store, tr *transport.Raft, oldest uint64) (*raft.Raft, error) {
 	n.applier.SetMinSnapshotIndex(oldest)
 	logs := &snapshots.RetainingLog{

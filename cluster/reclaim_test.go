@@ -19,7 +19,7 @@ func TestCompactFreesTheSpaceOfDeletedTasks(t *testing.T) {
 	c.takeSnapshot(0)
 	c.takeSnapshot(0)
 	var ids []uint64
-	for id := range uint64(2047) { // one stays, and must not keep its file
+	for id := range uint64(2047) { // one task remains, and must not keep its whole spill file alive
 		ids = append(ids, id+2)
 	}
 	c.mustPropose(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: ids}}})

@@ -11,8 +11,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/upkeep/restore"
 )
 
-// TestRecovery loses two masters of three with their disks: what the third has goes on
-// in a new cluster, and the third's directory is of no use any more.
+// Two of three masters are lost with their disks. The third master's state is recovered into a new
+// cluster, and its data directory can no longer be used.
 func TestRecovery(t *testing.T) {
 	for name, change := range map[string]func(int, *Config){"log alone": nil, "snapshot and log": withFrequentSnapshots} {
 		t.Run(name, func(t *testing.T) {

@@ -25,7 +25,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// buildBackup returns a backup of a table of feature level 1 that has applied the commands.
+// buildBackup returns the backup of a state machine at feature level 1 that has applied cmds.
 func buildBackup(t *testing.T, cmds ...*fsmpb.Command) []byte {
 	t.Helper()
 	m := fsm.New()
@@ -50,7 +50,7 @@ func TestAwaitedAndPausedRestore(t *testing.T) {
 		t.Errorf("alarms before the restore: %v", n.Status().Alarms)
 	}
 	o := restore.Options{Paused: true, ID: apply.RestoreID{7}}
-	for range 2 { // the second is a retry
+	for range 2 { // the second call is a retry
 		done, err := n.RestoreWith(t.Context(), bytes.NewReader(file), o)
 		if err != nil || !slices.Equal(done.PausedQueues, []string{"held"}) || len(done.PausedSchedules) > 0 {
 			t.Fatalf("%+v, %v", done, err)
@@ -77,7 +77,8 @@ func TestAwaitedAndPausedRestore(t *testing.T) {
 	}
 }
 
-// A backlog is on disk at every step from one cluster to the next, and a recovery reads a restore in the log.
+// A backlog stays spilled to disk through backup, restore and recovery. The recovery also replays a
+// restore that is in the log.
 func TestRestoreKeepsBacklogOnDisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -116,8 +117,8 @@ func TestRestoreKeepsBacklogOnDisk(t *testing.T) {
 	}
 }
 
-// An interrupted restore of an older version leaves a snapshot that was never committed, far ahead of the
-// log. That master takes no part in the cluster, and the others say so.
+// An interrupted restore by an older version leaves an uncommitted snapshot far ahead of the log.
+// That master must exit instead of taking part in the cluster, and the others raise an alarm.
 func TestMasterAheadOfItsLeaderExits(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	c.startAll()

@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// Members that are busy or far away must not be taken for dead.
+// Members that are busy or distant must not be considered dead.
 func TestSlowMembers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

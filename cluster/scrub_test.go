@@ -21,7 +21,7 @@ import (
 	"github.com/taskraft/taskraft/internal/codec/blobref"
 )
 
-// withTasksOnDisk has a master keep nearly all tasks in files, which it scrubs only when it is asked to.
+// withTasksOnDisk makes a master spill nearly all tasks, and scrub its files only on request.
 func withTasksOnDisk(i int, cfg *Config) {
 	withSteadyLeader(i, cfg)
 	cfg.PayloadMemory, cfg.TailBytes, cfg.ScrubRate, cfg.ScrubInterval = 0, 0, 1<<30, time.Hour
@@ -36,7 +36,8 @@ func (c *testCluster) mustPropose(cmd *fsmpb.Command) {
 	}
 }
 
-// submitSpilledTasks submits 8 MiB of tasks, whose payloads begin with payloadMarker, and waits until every master has them.
+// submitSpilledTasks submits 8 MiB of tasks, whose payloads begin with payloadMarker, and waits
+// until every master has them.
 func (c *testCluster) submitSpilledTasks() {
 	c.t.Helper()
 	for entry := range 16 {
@@ -60,7 +61,8 @@ func (c *testCluster) submitBlob(data []byte) {
 
 func payloadMarker(i int) []byte { return fmt.Appendf(nil, "<task %d>", i) }
 
-// flipBitAt flips a bit in the first file that fits a pattern and contains some bytes, in place.
+// flipBitAt finds the first file that matches pattern and contains marker, and flips a bit of the
+// marker in place.
 func flipBitAt(t *testing.T, pattern string, marker []byte) {
 	t.Helper()
 	files, _ := filepath.Glob(pattern)
@@ -86,7 +88,8 @@ func (c *testCluster) dataPath(i int, path ...string) string {
 	return filepath.Join(append([]string{c.cfgs[i].DataDir}, path...)...)
 }
 
-// scrubAndRepair has a master scrub its files, and waits until it has repaired all that it has found.
+// scrubAndRepair makes a master scrub its files, and waits until all corruption is repaired. It
+// returns the number of findings.
 func scrubAndRepair(t *testing.T, n *Node) (found uint64) {
 	t.Helper()
 	passes, before := n.healer.Stats().Scrubs, n.healer.Stats().Found
@@ -95,7 +98,7 @@ func scrubAndRepair(t *testing.T, n *Node) (found uint64) {
 	return n.healer.Stats().Found - before
 }
 
-// No master has an intact copy of everything, but each task has two.
+// No master's files are entirely intact, but each task is intact on two masters.
 func TestScrubRepairsEveryMasterFromTheOthers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -129,7 +132,8 @@ func TestScrubRepairsEveryMasterFromTheOthers(t *testing.T) {
 	c.checkDigestsEqual()
 }
 
-// A single master repairs what its memory has, and keeps the alarm up for the rest.
+// A single master repairs the files that it can rewrite from memory, and keeps the alarm raised for
+// other corruption.
 func TestScrubOfASingleMaster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -165,7 +169,8 @@ func TestScrubOfASingleMaster(t *testing.T) {
 	c.submit("it keeps working")
 }
 
-// Two of three cannot rejoin, because there is no quorum without them. They keep their logs and copy the table.
+// Two of three masters cannot rejoin, because there is no quorum without them. They keep their logs
+// instead, and copy a snapshot from the third master.
 func TestTwoMastersReplaceTheirSnapshots(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -177,7 +182,8 @@ func TestTwoMastersReplaceTheirSnapshots(t *testing.T) {
 	a, b := (c.leader()+1)%3, (c.leader()+2)%3
 	ids := []string{string(c.nodes[a].peers.Self), string(c.nodes[b].peers.Self)}
 	flipBitAt(t, filepath.Join(c.takeSnapshot(a), "state.bin"), []byte("taskraft"))
-	flipBitAt(t, filepath.Join(c.takeSnapshot(b), "tasks-*"), payloadMarker(100)) // a start reads no payloads
+	// startup reads no payloads, so it would not notice this corruption by itself
+	flipBitAt(t, filepath.Join(c.takeSnapshot(b), "tasks-*"), payloadMarker(100))
 	c.nodes[b].healer.NoteFault(&fault.Error{Kind: fault.Disk, Err: &fsm.SpillError{Err: io.ErrUnexpectedEOF}})
 	c.crash(a)
 	c.crash(b)

@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// syncHookDisk calls a function before each sync, once there is one.
+// syncHookDisk is a wal.Disk that calls beforeSync, if it is set, before each fsync.
 type syncHookDisk struct{ beforeSync atomic.Pointer[func()] }
 
 func (*syncHookDisk) Writing(*os.File, []byte, int64) error { return nil }
@@ -30,7 +30,8 @@ func (d *syncHookDisk) Syncing(*os.File) error {
 	return nil
 }
 
-// Followers have an entry that their leader has not synced yet, also under the next leaders.
+// A follower stores an entry before its leader has synced the entry. The same holds for the leaders
+// of later terms.
 func TestFollowersWriteWhileTheLeaderDoes(t *testing.T) {
 	var disks [3]syncHookDisk
 	c := newTestCluster(t, len(disks), func(i int, cfg *Config) { cfg.hooks.disk = &disks[i] })
@@ -59,7 +60,7 @@ func TestFollowersWriteWhileTheLeaderDoes(t *testing.T) {
 	c.checkDigestsEqual()
 }
 
-// A leader whose disk stalls, but not for so long that it gives up, goes on afterwards.
+// A leader keeps working after its disk has stalled for less than the write deadline.
 func TestLeaderContinuesAfterSlowSync(t *testing.T) {
 	var disks [3]syncHookDisk
 	c := newTestCluster(t, len(disks), func(i int, cfg *Config) { cfg.hooks.disk = &disks[i] })
@@ -76,8 +77,8 @@ func TestLeaderContinuesAfterSlowSync(t *testing.T) {
 	c.checkDigestsEqual()
 }
 
-// appendOrphanEntry puts an entry on the disk of a stopped master as its leader would have
-// sent it ahead before it died: a submit of a task, or what no leader sends again.
+// appendOrphanEntry appends a submit to the log of a stopped master, as if the leader had sent the
+// entry ahead and had died before writing it. No leader will send the entry again.
 func (c *testCluster) appendOrphanEntry(i int, requestID string) {
 	c.t.Helper()
 	open := func(cfg logstore.Config) *logstore.Store {
@@ -106,7 +107,8 @@ func (c *testCluster) appendOrphanEntry(i int, requestID string) {
 		c.t.Fatal(err)
 	}
 	l := &raft.Log{Index: index + 1, Term: last.Term, Type: raft.LogCommand, Data: data}
-	leader := open(logstore.Config{Path: c.t.TempDir() + "/raft.db"}) // seals it
+	// storing the entry in a scratch log seals it, as the leader's store would
+	leader := open(logstore.Config{Path: c.t.TempDir() + "/raft.db"})
 	defer leader.Close()
 	if err := errors.Join(leader.Adopt("x"), leader.StoreLog(l)); err != nil {
 		c.t.Fatal(err)
@@ -116,8 +118,9 @@ func (c *testCluster) appendOrphanEntry(i int, requestID string) {
 	}
 }
 
-// A leader that dies after it sent an entry ahead and before it wrote it leaves the
-// entry on a follower's disk only. Whichever leads next, all have it or none.
+// If a leader dies after sending an entry ahead and before writing it, the entry is only on a
+// follower's disk. Whichever master is elected next, either all masters apply the entry or none
+// does.
 func TestOrphanEntryIsOnAllMastersOrNone(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -134,7 +137,7 @@ func TestOrphanEntryIsOnAllMastersOrNone(t *testing.T) {
 			}
 			c.nodes[0] = stopped[0]
 			c.appendOrphanEntry(0, "orphan")
-			if !alone { // the others elect one that does not have it, and go on
+			if !alone { // the others elect a leader that lacks the entry, and continue
 				c.start(1)
 				c.start(2)
 				c.submit("after")

@@ -13,10 +13,12 @@ import (
 
 const methodServiceCall = "service-call"
 
-// ServiceHandler answers the calls by which code above the cluster reaches its counterpart on another master.
+// ServiceHandler handles a service call. Service calls let the packages above cluster communicate
+// with their counterparts on other masters.
 type ServiceHandler = func(ctx context.Context, request []byte) ([]byte, error)
 
-// serviceCall travels between masters of different versions, so its names are frozen.
+// serviceCall is the request of a service call. Masters of different versions exchange it, so its
+// JSON names are frozen.
 type serviceCall struct {
 	Service  string `json:"service"`
 	Request  []byte `json:"request"`
@@ -49,13 +51,14 @@ func (n *Node) CallOthers(ctx context.Context, service string, request []byte) [
 	return nil
 }
 
-// CallLeader calls a service on the leader, which may be this master. It repeats the request after errors and through
-// failovers until ctx ends. When it succeeds, this master has applied what the handler proposed.
+// CallLeader calls a service on the leader, which may be this master. It retries after errors and
+// across failovers until ctx is done. When it succeeds, this master has applied every command that
+// the handler proposed.
 func (n *Node) CallLeader(ctx context.Context, service string, request []byte) (reply []byte, err error) {
 	for {
 		l, changed := n.leader.Get()
 		callCtx, cancel := context.WithCancel(ctx)
-		go func() { // a silent leader would keep the call until ctx ends
+		go func() { // Cancel the call when the leader changes. An unresponsive leader would otherwise block it until ctx is done.
 			defer cancel()
 			select {
 			case <-changed:

@@ -27,7 +27,8 @@ func (s *flakyStore) Put(ctx context.Context, name string, content *io.SectionRe
 	return s.Dir.Put(ctx, name, content)
 }
 
-// The store follows a restore, a compaction during an outage and a failover.
+// The backup store stays complete through a restore, a log compaction during an outage of the
+// store, and a failover.
 func TestContinuousBackups(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

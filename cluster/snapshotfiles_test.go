@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// listSpoolFiles returns the files in which a master has tasks.
+// listSpoolFiles returns the paths of the files to which a master has spilled tasks.
 func listSpoolFiles(t *testing.T, cfg Config) []string {
 	t.Helper()
 	list, err := filepath.Glob(filepath.Join(cfg.DataDir, datadir.SpoolPrefix+"*.tmp"))
@@ -20,7 +20,7 @@ func listSpoolFiles(t *testing.T, cfg Config) []string {
 	return list
 }
 
-// TestFullSnapshotsFreeSpillFiles: tasks in memory keep no file once snapshots are whole again.
+// Once the master writes full snapshots again, tasks in memory no longer keep spill files alive.
 func TestFullSnapshotsFreeSpillFiles(t *testing.T) {
 	c := newTestCluster(t, 1, func(_ int, cfg *Config) { cfg.hooks.minLocalBytes = 1 })
 	n := c.start(0)
@@ -38,8 +38,8 @@ func TestFullSnapshotsFreeSpillFiles(t *testing.T) {
 	})
 }
 
-// TestSnapshotsAfterSpoolFilesAreUnlinked: snapshots stay local when the files of the table lose their names. Without room to
-// move their pieces, one is whole.
+// Snapshots stay local after the state's spill files have been unlinked. If there is no space to
+// relocate their pieces, the next snapshot is a full one.
 func TestSnapshotsAfterSpoolFilesAreUnlinked(t *testing.T) {
 	c := newTestCluster(t, 1, withLocalSnapshots)
 	n := c.start(0)

@@ -23,19 +23,20 @@ import (
 )
 
 const (
-	// backlogTasks are so many that most are on disk.
+	// backlogTasks is large enough for most of the tasks to be spilled.
 	backlogTasks     = 70_000
-	backlogBatchSize = 500 // at a time
+	backlogBatchSize = 500 // tasks per submit
 )
 
-// withLocalSnapshots has a master write what waits to disk, and local snapshots.
+// withLocalSnapshots makes a master spill waiting tasks, and write local snapshots.
 func withLocalSnapshots(i int, cfg *Config) {
 	withSteadyLeader(i, cfg)
 	cfg.PayloadMemory, cfg.TailBytes = 1<<20, 0
 	cfg.hooks.minLocalBytes = 1
 }
 
-// submitBacklog submits tasks that wait, with payloads that tell them apart, after having ended some others.
+// submitBacklog completes one batch of tasks, and then submits backlogTasks waiting tasks with
+// distinct payloads.
 func (c *testCluster) submitBacklog() {
 	c.t.Helper()
 	c.submitBacklogOfSize(backlogTasks)
@@ -73,7 +74,7 @@ func (c *testCluster) submitBacklogOfSize(tasks int) {
 	}
 }
 
-// takeSnapshot has a node take a snapshot, and returns its folder.
+// takeSnapshot makes node i take a snapshot, and returns the snapshot's directory.
 func (c *testCluster) takeSnapshot(i int) string {
 	c.t.Helper()
 	if err := c.nodes[i].raftNode.Load().snapshots.Take(c.t.Context()); err != nil {
@@ -83,7 +84,7 @@ func (c *testCluster) takeSnapshot(i int) string {
 	return list[len(list)-1]
 }
 
-// listLinkedSegments returns the files of a snapshot that the table shares.
+// listLinkedSegments returns the spill files that are hard-linked into a snapshot's directory.
 func listLinkedSegments(t *testing.T, snapshot string) []string {
 	t.Helper()
 	list, err := filepath.Glob(filepath.Join(snapshot, "tasks-*"))
@@ -93,7 +94,8 @@ func listLinkedSegments(t *testing.T, snapshot string) []string {
 	return list
 }
 
-// checkSnapshotSize fails unless a node takes its newest snapshot for as large as all that it has and names.
+// checkSnapshotSize checks that the size that a node reports for its newest snapshot includes the
+// linked spill files.
 func checkSnapshotSize(t *testing.T, n *Node, snapshot string) {
 	t.Helper()
 	want := int64(0)
@@ -109,7 +111,7 @@ func checkSnapshotSize(t *testing.T, n *Node, snapshot string) {
 	}
 }
 
-// checkBacklogPayload fails unless a task near the end of the backlog is as it was submitted.
+// checkBacklogPayload checks that a task near the end of the backlog has its original payload.
 func checkBacklogPayload(t *testing.T, n *Node) {
 	t.Helper()
 	checkTaskPayload(t, n, backlogTasks)
@@ -126,8 +128,8 @@ func checkTaskPayload(t *testing.T, n *Node, id uint64) {
 	}
 }
 
-// TestLocalSnapshots: a master restarts from a snapshot that names files, the next snapshot has the same
-// ones, and a copy of the directory without hard links is as good.
+// A master restarts from a snapshot that links spill files, and its next snapshot links the same
+// files. A copy of the data directory without hard links works too.
 func TestLocalSnapshots(t *testing.T) {
 	c := newTestCluster(t, 1, withLocalSnapshots)
 	c.startAll()
@@ -173,7 +175,7 @@ func TestLocalSnapshots(t *testing.T) {
 	restart()
 }
 
-// isHardLinkToAny reports whether a file is one of others under another name.
+// isHardLinkToAny reports whether path is the same file as one of others.
 func isHardLinkToAny(t *testing.T, path string, others []string) bool {
 	t.Helper()
 	info, err := os.Stat(path)
@@ -188,7 +190,8 @@ func isHardLinkToAny(t *testing.T, path string, others []string) bool {
 	return false
 }
 
-// TestLocalSnapshotIsExportedInFull: a master without data, a recovery and a backup get the whole table.
+// A master without data, a recovery and a backup all receive the complete state from a local
+// snapshot.
 func TestLocalSnapshotIsExportedInFull(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -226,7 +229,7 @@ func TestLocalSnapshotIsExportedInFull(t *testing.T) {
 	checkTaskPayload(t, c.nodes[away], tasks)
 
 	ended := c.nodes[at]
-	c.crash(at) // first: what it still appends alone is not applied
+	c.crash(at) // crash the leader first, so that it applies no further entries
 	for i := range c.nodes {
 		if i != at {
 			c.crash(i)
@@ -248,7 +251,8 @@ func TestLocalSnapshotIsExportedInFull(t *testing.T) {
 	}
 }
 
-// TestLocalSnapshotsNeedLevel2: an older version may have to start from the directory until then.
+// Local snapshots require feature level 2. Below that level, an older version must be able to start
+// from the directory.
 func TestLocalSnapshotsNeedLevel2(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	c.startAll()
@@ -263,8 +267,8 @@ func TestLocalSnapshotsNeedLevel2(t *testing.T) {
 	}
 }
 
-// TestCorruptPiecesOfLocalSnapshot: what a snapshot names may be damaged as the snapshot may. Payloads are read when
-// they are needed.
+// The spill files that a snapshot links can be corrupt, like the snapshot itself. A corrupt payload
+// is detected only when it is read.
 func TestCorruptPiecesOfLocalSnapshot(t *testing.T) {
 	c := newTestCluster(t, 1, withLocalSnapshots)
 	c.startAll()
@@ -294,8 +298,8 @@ func TestCorruptPiecesOfLocalSnapshot(t *testing.T) {
 	wantFault(t, err, fault.Disk)
 }
 
-// TestFailedSpillSyncStopsMaster: no later snapshot could name what was written to that file. The next
-// process has it all.
+// After an fsync of a spill file has failed, no later snapshot could link the data in that file, so
+// the master stops. The next process recovers all tasks.
 func TestFailedSpillSyncStopsMaster(t *testing.T) {
 	c := newTestCluster(t, 1, withLocalSnapshots)
 	n := c.start(0)
@@ -306,7 +310,7 @@ func TestFailedSpillSyncStopsMaster(t *testing.T) {
 			return nil, err
 		}
 		defer f.File.Close()
-		null, err := syscall.Open(os.DevNull, syscall.O_RDWR, 0) // takes all, and cannot be synced
+		null, err := syscall.Open(os.DevNull, syscall.O_RDWR, 0) // accepts all writes, but cannot be synced
 		return &datadir.Spool{File: os.NewFile(uintptr(null), f.Name())}, err
 	}
 	if err := n.raftNode.Load().snapshots.Take(t.Context()); err == nil {
@@ -321,7 +325,8 @@ func TestFailedSpillSyncStopsMaster(t *testing.T) {
 	c.takeSnapshot(0)
 }
 
-// corruptPayload changes a payload near the end of the backlog in the files that a snapshot shares with the table.
+// corruptPayload flips a bit of a payload near the end of the backlog, in the spill files that a
+// snapshot links.
 func corruptPayload(t *testing.T, snapshot string) {
 	t.Helper()
 	done := false
@@ -345,18 +350,18 @@ func corruptPayload(t *testing.T, snapshot string) {
 	}
 }
 
-// corruptTaskID is the task whose payload damage changes.
+// corruptTaskID is the task whose payload corruptPayload changes.
 const corruptTaskID = backlogTasks - 10_000 + backlogBatchSize + 1
 
-// TestUnreadableTaskCrashesMaster: whoever needs a task that cannot be read back, a caller or an entry, the
-// master ends as for any fault of its disk.
+// If a read or a log entry needs a task that cannot be read back, the master exits with a disk
+// fault.
 func TestUnreadableTaskCrashesMaster(t *testing.T) {
 	crashed := make(chan *fault.Error)
 	c := newTestCluster(t, 1, func(i int, cfg *Config) {
 		withLocalSnapshots(i, cfg)
 		cfg.Crash = func(f *fault.Error) {
 			crashed <- f
-			runtime.Goexit() // the process would end
+			runtime.Goexit() // stands in for the exit of the process
 		}
 	})
 	n := c.start(0)
@@ -405,7 +410,7 @@ func TestUnreadableTaskCrashesMaster(t *testing.T) {
 	}
 }
 
-// TestRecoveryFailsOnUnreadableTask: what the log needs and cannot be read is an error of the recovery.
+// A recovery fails if the log needs a spilled task that cannot be read.
 func TestRecoveryFailsOnUnreadableTask(t *testing.T) {
 	c := newTestCluster(t, 1, withLocalSnapshots)
 	c.startAll()
@@ -425,8 +430,8 @@ func TestRecoveryFailsOnUnreadableTask(t *testing.T) {
 	wantFault(t, err, fault.Disk)
 }
 
-// TestFewSurvivingTasksDoNotPinSpillFiles: a few small tasks between large ones that have gone do not keep their files,
-// also where the table is so small that snapshots are whole.
+// A few small tasks must not keep a spill file alive after the large tasks around them are deleted.
+// That also holds if the state is so small that the master writes full snapshots.
 func TestFewSurvivingTasksDoNotPinSpillFiles(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -444,7 +449,7 @@ func TestFewSurvivingTasksDoNotPinSpillFiles(t *testing.T) {
 		return res
 	}
 	var large []uint64
-	for range 70 { // more than one file
+	for range 70 { // enough for more than one spill file
 		specs := []*fsmpb.TaskSpec{{Queue: "reminders", Payload: []byte("stays")}, {Queue: "jobs", Payload: make([]byte, fsm.MaxPayload)}}
 		large = append(large, do(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs}}}).IDs[1])
 	}

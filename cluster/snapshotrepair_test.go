@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// A master that copies a follower's snapshot can be ahead of the leader's snapshot, and of the entry that
-// the leader sends next. It has no log then in which the leader could find a common entry.
+// A master that copies a follower's snapshot can be ahead of the leader's snapshot, and of the next
+// entry that the leader sends. It then has no log in which the leader could find a matching entry.
 func TestRepairedSnapshotAheadOfTheLeaders(t *testing.T) {
 	t.Parallel()
 	const donor, damaged, lead = 0, 1, 2 // a master asks the others in the order of their names
@@ -16,7 +16,7 @@ func TestRepairedSnapshotAheadOfTheLeaders(t *testing.T) {
 	eventually(t, "n3 leads", func() bool {
 		at := c.leader()
 		if at != lead {
-			_ = c.nodes[at].Transfer(t.Context(), c.cfgs[lead].Name) // refused while n3 catches up
+			_ = c.nodes[at].Transfer(t.Context(), c.cfgs[lead].Name) // rejected while n3 is catching up
 		}
 		return at == lead
 	})

@@ -14,7 +14,7 @@ func TestDamagedMembershipOfASnapshotIsRepaired(t *testing.T) {
 	c.startAll()
 	c.submit("task")
 	folder := c.takeSnapshot(0)
-	flipBitAt(t, filepath.Join(folder, "meta.json"), []byte(`0,"ID":"n1/`)) // the suffrage
+	flipBitAt(t, filepath.Join(folder, "meta.json"), []byte(`0,"ID":"n1/`)) // corrupts the member's Suffrage field
 	if found := scrubAndRepair(t, c.nodes[0]); found != 1 {
 		t.Errorf("damage is found %d times", found)
 	}

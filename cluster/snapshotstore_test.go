@@ -13,9 +13,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// TestLostSnapshotWithEmptyLogPreventsStart is a master that has installed a snapshot, after
-// which Raft deletes the log, and then loses it: empty or rolled back, it must
-// not vote.
+// Raft deletes the log after it has installed a snapshot. A master that then loses the snapshot has
+// an empty or rolled back state, and must not vote.
 func TestLostSnapshotWithEmptyLogPreventsStart(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -46,7 +45,7 @@ func TestLostSnapshotWithEmptyLogPreventsStart(t *testing.T) {
 	}
 }
 
-// listSnapshotDirs returns the snapshots of a stopped master, the oldest first.
+// listSnapshotDirs returns the directories of a master's snapshots, oldest first.
 func listSnapshotDirs(t *testing.T, cfg Config) []string {
 	t.Helper()
 	list, err := filepath.Glob(filepath.Join(cfg.DataDir, "snapshots", "*"))
@@ -57,7 +56,7 @@ func listSnapshotDirs(t *testing.T, cfg Config) []string {
 	return list
 }
 
-// deleteAllEntries deletes the log of a stopped master.
+// deleteAllEntries deletes all log entries of a stopped master.
 func deleteAllEntries(t *testing.T, cfg Config) {
 	t.Helper()
 	d, err := datadir.Open(cfg.DataDir, datadir.Options{Name: cfg.Name})

@@ -6,9 +6,8 @@ import (
 	"time"
 )
 
-// TestSnapshotRequestIsCancelableWhileDiskHangs: while a disk hangs Raft is still at one snapshot, and
-// takes no wish for the next. The goroutine that makes it must not keep the node from
-// its end.
+// While the disk hangs, Raft is stuck in one snapshot and accepts no request for another. The
+// goroutine that makes the request must not prevent the node from stopping.
 func TestSnapshotRequestIsCancelableWhileDiskHangs(t *testing.T) {
 	hung := make(chan struct{})
 	armed := make(chan struct{})

@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/fault"
 )
 
-// listDataDir returns what is in a data directory.
+// listDataDir returns the names of the files in a master's data directory.
 func listDataDir(t *testing.T, cfg Config) (names []string) {
 	t.Helper()
 	list, err := os.ReadDir(cfg.DataDir)
@@ -26,8 +26,8 @@ func listDataDir(t *testing.T, cfg Config) (names []string) {
 	return names
 }
 
-// TestFullSnapshotNeedsNoDiskSpace: a master makes its snapshot whole for another one without a file, which
-// could fill its disk, and for one master at a time.
+// A master expands its local snapshot into a full one for another master without writing a file,
+// which could fill its disk. It does so for one master at a time.
 func TestFullSnapshotNeedsNoDiskSpace(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -37,7 +37,7 @@ func TestFullSnapshotNeedsNoDiskSpace(t *testing.T) {
 	c.submitBacklog()
 	c.takeSnapshot(0)
 	kept := c.nodes[0].raftNode.Load().snapshots.Snapshots
-	kept.HeldBytes = 100 // it is made twice
+	kept.HeldBytes = 100 // too small to buffer the snapshot, so it is expanded twice
 	list, err := kept.List()
 	if err != nil {
 		t.Fatal(err)
@@ -92,7 +92,7 @@ func TestFullSnapshotNeedsNoDiskSpace(t *testing.T) {
 	}
 }
 
-// openNewest opens a node's newest snapshot, which is local.
+// openNewest opens a node's newest snapshot, which must be local.
 func openNewest(t *testing.T, n *Node) *snapshots.LocalSnapshot {
 	t.Helper()
 	kept := n.raftNode.Load().snapshots.Snapshots
@@ -108,7 +108,7 @@ func openNewest(t *testing.T, n *Node) *snapshots.LocalSnapshot {
 	return source.(*snapshots.LocalSnapshot)
 }
 
-// receiveFull reads a snapshot as another master would.
+// receiveFull expands a local snapshot, and reads the result as another master would.
 func receiveFull(l *snapshots.LocalSnapshot) error {
 	whole, _, err := l.Whole()
 	if err != nil {
@@ -119,8 +119,8 @@ func receiveFull(l *snapshots.LocalSnapshot) error {
 	return err
 }
 
-// onReadHook is an empty reader that tells when it is reached. Behind a snapshot, that is when the first pass
-// has read all pieces but those of the last page table.
+// onReadHook is an empty reader that calls the function when it is read. Placed after a snapshot,
+// it fires when the first pass has read all pieces except those of the last page table.
 type onReadHook func()
 
 func (f onReadHook) Read([]byte) (int, error) {
@@ -128,7 +128,8 @@ func (f onReadHook) Read([]byte) (int, error) {
 	return 0, io.EOF
 }
 
-// TestSmallSnapshotIsExpandedOnce: nothing is read from disk while Raft's deadline runs.
+// A small snapshot is buffered in memory, so nothing is read from disk while Raft's deadline for
+// the transfer is running.
 func TestSmallSnapshotIsExpandedOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -144,7 +145,8 @@ func TestSmallSnapshotIsExpandedOnce(t *testing.T) {
 	}
 }
 
-// TestCorruptPayloadStopsSnapshotSender: a leader that cannot give others a copy makes way, whichever pass finds it out.
+// A leader that cannot send its state to other masters stops, so that another master can take over.
+// It does not matter which pass finds the corruption.
 func TestCorruptPayloadStopsSnapshotSender(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -170,8 +172,8 @@ func TestCorruptPayloadStopsSnapshotSender(t *testing.T) {
 	}
 }
 
-// TestSnapshotSenderRepairsGroupsFromMemory: neither damage to what memory has intact nor a snapshot that is being removed
-// ends a leader, however often.
+// A leader does not stop because of corrupt data that is intact in memory, or because of a snapshot
+// that is being removed, however often either occurs.
 func TestSnapshotSenderRepairsGroupsFromMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

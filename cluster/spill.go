@@ -11,13 +11,14 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// newSpillFactory returns what gives each new table a Spill: packed tasks go to this master's data
-// directory, also while the disk is low. The tables share a store, since a store keeps its last file. The
-// node does not survive what a table cannot read back, whoever asked for it.
+// newSpillFactory returns a function that creates the fsm.Spill for each new state machine. Packed
+// tasks are written to this master's data directory, even while disk space is low. All state
+// machines share one spill store, because each store keeps its last file open. If spilled data
+// cannot be read back, the node crashes, regardless of who was reading.
 func (n *Node) newSpillFactory() func() *fsm.Spill {
 	n.spills = n.newSpillStore()
 	onLost := func(err *fsm.SpillError) { n.crash(&fault.Error{Kind: fault.Disk, Err: err}) }
-	var rejectedBytes atomic.Int64 // bytes since the last piece that was kept
+	var rejectedBytes atomic.Int64 // bytes that failed to spill since the last success
 	keep := func(b []byte) io.ReaderAt {
 		piece := n.spills.Keep(b)
 		if piece != nil {
@@ -32,13 +33,14 @@ func (n *Node) newSpillFactory() func() *fsm.Spill {
 	}
 }
 
-// maxRejectedSpillBytes is how many bytes of tasks may find no room on disk while memory is low. Then the master exits with
-// the cause, before the kernel kills it without one.
+// maxRejectedSpillBytes is how many bytes of tasks may fail to spill while memory is low. Beyond
+// that, the master exits with an explanation, before the kernel kills it without one.
 const maxRejectedSpillBytes = 8 << 20
 
 var errSpillNoSpace = errors.New("tasks cannot be written to the data directory and do not fit into memory: make room on its file system")
 
-// crash ends the process at once.
+// crash records the fault and exits the process immediately. It panics if Config.Crash is nil or
+// returns.
 func (n *Node) crash(f *fault.Error) {
 	n.healer.NoteFault(f)
 	if n.cfg.Crash != nil {

@@ -15,11 +15,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// maxParkedLiveBytes is the live heap from which a master with a limit of 400 MiB rejects new work.
+// maxParkedLiveBytes is the size of the live heap at which a master with a limit of 400 MiB rejects
+// new work.
 const maxParkedLiveBytes = 400 << 20 * 3 / 4
 
-// BenchmarkParked reports the live heap of a state with suspended workflows, with a master's default settings and
-// spill files: the largest while they are created, and after a snapshot of them is restored.
+// BenchmarkParked measures the live heap of a state with suspended workflows, using a master's
+// default settings and spill files. It reports the peak while the workflows are created, and the
+// size after a snapshot of them is restored.
 func BenchmarkParked(b *testing.B) {
 	for _, tt := range []struct {
 		name                   string
@@ -125,7 +127,7 @@ func (s *parkedState) park(b *testing.B, steps, size int) {
 	s.apply(b, &fsmpb.Command{Kind: &fsmpb.Command_Fail{Fail: fail}})
 }
 
-// restore replaces the state with what its snapshot gives.
+// restore replaces the state machine with one that is restored from its snapshot.
 func (s *parkedState) restore(b *testing.B, config *fsm.Spill) {
 	file, err := os.Create(filepath.Join(b.TempDir(), "snapshot"))
 	if err != nil {

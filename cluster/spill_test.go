@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestStateMachinesShareOneSpillFile: tables that follow one another leave no file behind for each.
+// Successive state machines of a node do not each leave a spill file behind.
 func TestStateMachinesShareOneSpillFile(t *testing.T) {
 	dir, err := datadir.Open(t.TempDir(), datadir.Options{Create: true, Name: "n1"})
 	if err != nil {
@@ -30,7 +30,7 @@ func TestStateMachinesShareOneSpillFile(t *testing.T) {
 	}
 }
 
-// TestChangesOnALowDisk: changed tasks leave memory, and their payloads are not written again.
+// On a low disk, modified tasks are still spilled, and their payloads are not written again.
 func TestChangesOnALowDisk(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, withTasksOnDisk)

@@ -20,7 +20,7 @@ func (c *testCluster) setToken(name string) {
 	}
 }
 
-// tokenNames returns the names of the tokens that a node knows.
+// tokenNames returns the names of the tokens in a node's state, formatted as a list.
 func tokenNames(n *Node) string {
 	var names []string
 	known, _ := n.Tokens()
@@ -30,8 +30,8 @@ func tokenNames(n *Node) string {
 	return fmt.Sprint(names)
 }
 
-// TestRestoreTokens: every master learns of a token. A restore drops those of the backup, unless
-// they are asked for, and never those of the cluster.
+// Every master learns of a new token. A restore drops the backup's tokens unless KeepTokens is set,
+// and never drops the cluster's own tokens.
 func TestRestoreTokens(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -17,8 +17,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/upkeep/shipping"
 )
 
-// upkeep has the subsystems that keep a master and its cluster healthy. Each owns its state, and is given what
-// it needs in wireUpkeep.
+// upkeep holds the subsystems that keep a master and its cluster healthy. Each subsystem owns its
+// state, and receives its dependencies when the node wires it.
 type upkeep struct {
 	disk       *pressure.Disk
 	memory     *pressure.Memory
@@ -33,7 +33,7 @@ type upkeep struct {
 	shipping   *shipping.Service
 }
 
-// wireUpkeep builds the subsystems that need the log or the port. Each uses only those before it.
+// wireUpkeep builds the subsystems that need the log or the port, in order of their dependencies.
 func (n *Node) wireUpkeep() {
 	c := &n.cfg
 	n.history = history.New(history.Config{
@@ -83,7 +83,8 @@ func (n *Node) wireUpkeep() {
 	})
 }
 
-// run does their background work from the start of Raft until ctx ends.
+// run runs the background work of the subsystems until ctx is done. It is called once Raft has
+// started.
 func (u *upkeep) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { u.disk.Run(ctx, u.handover.TransferOffFullDisk) })

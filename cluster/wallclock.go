@@ -4,5 +4,5 @@ package cluster
 
 import "time"
 
-// wallClock is the machine's clock; it may step.
+// wallClock returns the time of the machine's wall clock, which may jump.
 func wallClock() time.Time { return time.Now() }

@@ -4,5 +4,6 @@ package cluster
 
 import "time"
 
-// wallClock is the machine's clock, wrong by the duration in the tap file clock-<pid>.
+// wallClock returns the time of the machine's wall clock, skewed by the duration in the tap file
+// clock-<pid>.
 func wallClock() time.Time { return time.Now().Add(readTapDuration("clock")) }

@@ -21,8 +21,8 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// Parts that call each other get closures, because one of the two does not exist yet. None is called before the
-// port listens.
+// Subsystems that call each other are connected with closures, because one of the two does not
+// exist yet when the other is built. No closure is called before the port listens.
 
 func (n *Node) wireEngine() {
 	n.state = leader.NewState(fsm.New())
@@ -70,12 +70,15 @@ func (n *Node) wireApplier() {
 		tokens, _ := n.tokens.Get()
 		t := tokens.WithID(id)
 		return t != nil && slices.ContainsFunc(t.Secrets, func(s fsm.TokenSecret) bool {
-			return s.ID == id && n.cfg.Negotiator.Trusts(s.ClusterKey) // a token ends with the key that it is for
+			// a token's secret is valid only while the cluster key that it was issued for is
+			// trusted
+			return s.ID == id && n.cfg.Negotiator.Trusts(s.ClusterKey)
 		})
 	})
 }
 
-// onStateReplaced is called with the new state machine, under the table's write lock.
+// onStateReplaced is called when a snapshot or a restore has replaced the state machine with m. The
+// caller holds the state's write lock.
 func (n *Node) onStateReplaced(m *fsm.Machine) {
 	n.engine.Restored()
 	if m.RestoreID() != "" {
@@ -101,7 +104,9 @@ func (n *Node) logStoreConfig() logstore.Config {
 	return c
 }
 
-// onStoringEntries has the followers write a leader's new entries while it writes them itself, and has any master decode them.
+// onStoringEntries is called as the log store begins to write entries. On the leader, it sends the
+// entries to the followers, so that they write in parallel with the leader. On every master, it
+// lets the applier decode the entries ahead of time.
 func (n *Node) onStoringEntries(logs []*raft.Log) {
 	if rn := n.raftNode.Load(); rn != nil && rn.raft.State() == raft.Leader && logs[0].Term == rn.raft.CurrentTerm() {
 		rn.transport.SendAhead(rn.raft, logs)
@@ -111,6 +116,7 @@ func (n *Node) onStoringEntries(logs []*raft.Log) {
 
 func (n *Node) fsyncP99() time.Duration { return n.store.FsyncP99() }
 
+// recentFsync returns the median duration of the log store's recent fsyncs.
 func (n *Node) recentFsync() time.Duration {
 	median, _ := n.store.RecentFsync()
 	return median

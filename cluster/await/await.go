@@ -10,7 +10,8 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 )
 
-// Writer ends a long write with its context.
+// Writer makes a long series of writes cancellable. It passes each write on to To, and fails once
+// Ctx is done.
 type Writer struct {
 	Ctx context.Context
 	To  io.Writer
@@ -24,16 +25,17 @@ func (w Writer) Write(p []byte) (int, error) {
 	return w.To.Write(p)
 }
 
-// Future waits for a Raft future, which may never resolve, or for ctx.
+// Future waits until a Raft future resolves or ctx is done. Some futures never resolve.
 func Future(ctx context.Context, f raft.Future) error { return Call(ctx, f.Error) }
 
-// Call waits for what may never return, or for ctx.
+// Call runs call on a new goroutine, and waits until it returns or ctx is done.
 func Call(ctx context.Context, call func() error) error {
 	_, err := Value(ctx, func() (struct{}, error) { return struct{}{}, call() })
 	return err
 }
 
-// Value is Call for a call with a result, which is left behind with it when ctx ends.
+// Value is like [Call] for a function that has a result. If ctx is done first, the function keeps
+// running and its result is discarded.
 func Value[T any](ctx context.Context, call func() (T, error)) (T, error) {
 	type result struct {
 		value T
@@ -53,7 +55,7 @@ func Value[T any](ctx context.Context, call func() (T, error)) (T, error) {
 	}
 }
 
-// Sleep waits d, or returns false when ctx ended.
+// Sleep waits for d and returns true. It returns false if ctx is done first.
 func Sleep(ctx context.Context, d time.Duration) bool {
 	return sleep.For(ctx, d) == nil
 }

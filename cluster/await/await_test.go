@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// TestValueAbandonsHungCall: a log that has failed holds nobody up.
+// A call that never returns, such as one into a failed log, does not block a caller whose context
+// is cancelled.
 func TestValueAbandonsHungCall(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	stuck := make(chan struct{})

@@ -1,3 +1,3 @@
-// Package await bounds waits by a context. A call into a hung disk or into Raft may never return, so it runs
-// on a goroutine that is abandoned when the context ends.
+// Package await makes blocking calls cancellable. A call into a hung disk or into Raft may never
+// return, so it runs on its own goroutine, which is abandoned when the context is done.
 package await

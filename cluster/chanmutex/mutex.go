@@ -1,11 +1,10 @@
-// Package chanmutex has a mutex made of a channel, for what is held while a disk or
-// another master is waited for.
+// Package chanmutex provides a mutex that is implemented with a channel. Use it for locks that are
+// held while waiting for a disk or for another master.
 package chanmutex
 
-// Mutex is a mutex that goroutines get in the order in which they asked. Unlike a
-// sync.Mutex it shows in the virtual time of testing/synctest: there a goroutine that
-// waits for it is idle, so that the time can come at which its holder's disk answers.
-// A Mutex is made by New.
+// Mutex is a mutex that goroutines acquire in FIFO order. Unlike a sync.Mutex, it works with the
+// virtual time of testing/synctest: a goroutine that waits for the mutex counts as idle, so time
+// can advance until the holder's simulated disk responds. Create a Mutex with [New].
 type Mutex chan struct{}
 
 // New returns a Mutex that is not held.

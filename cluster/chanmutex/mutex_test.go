@@ -7,8 +7,7 @@ import (
 	"time"
 )
 
-// TestWaitersDoNotBlockVirtualTime: a goroutine that waits for a Mutex does not hold up the time
-// that its holder waits for.
+// Goroutines that wait for a Mutex do not keep virtual time from advancing while the holder sleeps.
 func TestWaitersDoNotBlockVirtualTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New()

@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// referenceMatcher answers by the book whether a wall-clock minute is in an expression; it
-// shares nothing with the package or with gronx.
+// referenceMatcher is a naive implementation of cron matching. It shares no code with this package
+// or with gronx.
 type referenceMatcher struct {
 	minute, hour, dom, month, dow [60]bool
-	eitherDay                     bool // both days are restricted
-	lastDay                       bool // L as day of month
-	nth                           int  // of the weekday in dow; 0: any
+	eitherDay                     bool // both day fields are restricted
+	lastDay                       bool // the day of month is L
+	nth                           int  // occurrence of the weekday within the month, or 0 for any
 	everyHour                     bool
 }
 
@@ -59,7 +59,7 @@ func parseValueSet(s string, low, high int) (out [60]bool) {
 	return out
 }
 
-// wallMinute is what a clock on the wall shows, in minutes since 1970.
+// wallMinute is a wall-clock time, in minutes since 1970.
 type wallMinute int64
 
 func (m *referenceMatcher) matches(w wallMinute) bool {
@@ -75,12 +75,12 @@ func (m *referenceMatcher) matches(w wallMinute) bool {
 	return m.month[t.Month()] && dom && dow
 }
 
-// minuteSample is one minute that passes: the instant, what the wall clock shows, and
-// what it should have shown next.
+// minuteSample describes one minute of real time: its Unix time, the time that the wall clock
+// shows, and the time that the clock would show if it had not just jumped forward.
 type minuteSample struct {
 	at              int64
 	shows, expected wallMinute
-	repeated        bool // it has shown that before
+	repeated        bool // the wall clock has shown this time before
 }
 
 func (m *minuteSample) isJump() bool { return m.repeated || m.expected != m.shows }
@@ -106,7 +106,7 @@ func sampleMinutes(t *testing.T, zone string, from time.Time, years int) []minut
 	return out
 }
 
-// fires says by the book whether a rule fires at this minute.
+// fires reports whether a rule should fire in this minute.
 func (m *minuteSample) fires(x *referenceMatcher) bool {
 	switch {
 	case x.everyHour:
@@ -114,7 +114,7 @@ func (m *minuteSample) fires(x *referenceMatcher) bool {
 	case m.repeated:
 		return false
 	}
-	for w := m.expected; w <= m.shows; w++ { // more than one behind a gap
+	for w := m.expected; w <= m.shows; w++ { // covers several minutes after a gap
 		if x.matches(w) {
 			return true
 		}
@@ -122,8 +122,8 @@ func (m *minuteSample) fires(x *referenceMatcher) bool {
 	return false
 }
 
-// TestNextMatchesBruteForce compares Next with every minute of several years in zones whose
-// clocks jump by an hour, half an hour, at midnight, by a day, or for Ramadan (S11).
+// TestNextMatchesBruteForce compares Next with the reference for every minute of several years, in
+// zones whose clocks jump by an hour, by half an hour, at midnight, by a day, or for Ramadan (S11).
 func TestNextMatchesBruteForce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -1,22 +1,21 @@
-// Package cron says when a schedule fires: a five-field expression or an
-// interval, in a time zone. The library gronx finds the next matching wall-clock
-// time; what a wall clock that jumps means for it is decided here.
+// Package cron computes the fire times of schedules. A rule is a five-field cron expression or an
+// interval, with a time zone. The gronx library finds the next matching wall-clock time, and this
+// package handles jumps of the wall clock.
 //
 // # Daylight saving
 //
-// A rule whose hour field names hours is about the wall clock:
+// A rule that selects specific hours follows the wall clock:
+//   - A skipped time (02:30 on the day when 02:00 becomes 03:00) fires once, at the first instant
+//     after the gap. Several skipped times fire only once in total.
+//   - A repeated time (02:30 on the day when 03:00 becomes 02:00) fires once, at its first
+//     occurrence.
 //
-//   - a time in a gap (02:30 on the day when 02:00 becomes 03:00) runs once, at
-//     the first instant after the gap; several such times run once together;
-//   - a time that comes twice (02:30 on the day when 03:00 becomes 02:00) runs
-//     once, the first time.
+// A rule that matches every hour follows elapsed time. It fires in both passes through a repeated
+// hour, and keeps its spacing across a gap.
 //
-// A rule whose hour field is every hour is about passing time: it runs through
-// both passes of the repeated hour, and a gap takes nothing from it.
-//
-// Time zones come from the tz database: the machine's, or the one embedded in
-// the binary. Only the leader evaluates rules, and the table keeps what it
-// found, so masters whose databases differ do not disagree.
+// Time zones come from the tz database of the machine, or from the copy that is embedded in the
+// binary. Only the leader evaluates rules, and the replicated state stores the results, so masters
+// with different databases do not diverge.
 package cron
 
-import _ "time/tzdata" // zones exist on machines that have none
+import _ "time/tzdata" // for machines without a tz database

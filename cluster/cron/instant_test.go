@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Instant agrees with the fire time of a daily rule, also where the clocks jump.
+// ResolveLocalTime agrees with the fire time of a daily rule, even when the clocks jump.
 func TestResolveLocalTime(t *testing.T) {
 	for _, tt := range []struct{ zone, local, want string }{
 		{"Europe/Berlin", "2026-03-28 02:30", "2026-03-28T02:30:00+01:00"},

@@ -10,18 +10,18 @@ import (
 	"time"
 )
 
-// MaxExprBytes is the length in bytes of the longest expression.
+// MaxExprBytes is the maximum length of an expression.
 const MaxExprBytes = 256
 
-// maxInterval bounds an interval.
+// maxInterval is the longest interval that @every accepts.
 const maxInterval = 365 * 24 * time.Hour
 
-// fieldSpec is one of the five parts of an expression.
+// fieldSpec describes the syntax of one of the five fields of an expression.
 type fieldSpec struct {
 	name     string
 	min, max int
-	names    []string       // of the values from min on
-	special  *regexp.Regexp // forms of this field alone
+	names    []string       // symbolic names of the values, starting at min
+	special  *regexp.Regexp // matches the L, W and # forms that this field allows
 }
 
 var fields = [5]fieldSpec{
@@ -32,19 +32,21 @@ var fields = [5]fieldSpec{
 	{name: "day of week", max: 7, names: strings.Fields("SUN MON TUE WED THU FRI SAT"), special: regexp.MustCompile(`^[0-7](L|#[1-5])$`)},
 }
 
-// shorthands are whole expressions with a name.
+// shorthands maps each named rule to its five-field expression.
 var shorthands = map[string]string{
 	"@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *", "@monthly": "0 0 1 * *", "@weekly": "0 0 * * 0",
 	"@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@hourly": "0 * * * *",
 }
 
-// Parse reads a rule: five fields (minute, hour, day of month, month, day of
-// week) with *, numbers, names, ranges, steps and lists, and L, W and # for
-// days; @hourly, @daily, @weekly, @monthly, @yearly; or @every with a duration of
-// at least a second, counted from 1970. When both days are restricted, either
-// suffices. An empty zone is UTC.
+// Parse parses a rule in a time zone. An empty zone means UTC. The expression has one of these
+// forms:
+//   - Five fields: minute, hour, day of month, month and day of week. They accept *, numbers,
+//     names, ranges, steps and lists, and the day fields also accept L, W and #. If both day fields
+//     are restricted, a day that matches either one fires.
+//   - A shorthand: @hourly, @daily, @weekly, @monthly or @yearly.
+//   - An interval: @every with a duration of at least one second, counted from the Unix epoch.
 //
-// An error says which field is wrong and what it wants.
+// The error names the invalid field and the values that it accepts.
 func Parse(expr, zone string) (*Rule, error) {
 	loc, err := LoadZone(zone)
 	if err != nil {
@@ -90,7 +92,7 @@ func parseShorthand(r *Rule, expr string) (*Rule, error) {
 	return r, nil
 }
 
-// LoadZone returns the time zone of that name in the tz database; empty is UTC.
+// LoadZone looks up a time zone in the tz database. An empty name means UTC.
 func LoadZone(name string) (*time.Location, error) {
 	if name == "Local" {
 		return nil, errors.New(`time zone "Local" differs between masters, want a name like Europe/Berlin`)
@@ -106,10 +108,10 @@ func LoadZone(name string) (*time.Location, error) {
 	return loc, nil
 }
 
-// zoneCache keeps what was read from the tz database.
+// zoneCache maps the names of the loaded time zones to their *time.Location.
 var zoneCache sync.Map
 
-// validate accepts what one field may hold.
+// validate checks the text of a field, which is a comma-separated list of items.
 func (f *fieldSpec) validate(s string) error {
 	for item := range strings.SplitSeq(s, ",") {
 		if f.special != nil && f.special.MatchString(f.nameToNumber(item)) {
@@ -158,7 +160,7 @@ func (f *fieldSpec) parseValue(s string) (int, error) {
 	return n, nil
 }
 
-// nameToNumber puts the number for a name at the beginning of s.
+// nameToNumber replaces a month or weekday name at the start of s with its number.
 func (f *fieldSpec) nameToNumber(s string) string {
 	for i, name := range f.names {
 		if rest, ok := strings.CutPrefix(s, name); ok {
@@ -168,7 +170,7 @@ func (f *fieldSpec) nameToNumber(s string) string {
 	return s
 }
 
-// matchesEveryHour reports whether the hour field leaves no hour out.
+// matchesEveryHour reports whether a valid hour field matches all 24 hours.
 func matchesEveryHour(s string) bool {
 	var hours [24]bool
 	for item := range strings.SplitSeq(s, ",") {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestParseRejectsInvalidRules: each refusal says which field is wrong and what it wants.
+// Each error names the invalid field and the values that it accepts.
 func TestParseRejectsInvalidRules(t *testing.T) {
 	tests := []struct{ row, expr, zone, want string }{
 		{"E24", "* * * * * *", "", "got 6 fields, want 5: minute hour"},
@@ -42,7 +42,8 @@ func TestParseRejectsInvalidRules(t *testing.T) {
 	}
 }
 
-// FuzzParse: what is accepted has a next time, after the one before, or none.
+// FuzzParse checks that the fire times of an accepted rule, if it has any, are increasing whole
+// seconds.
 func FuzzParse(f *testing.F) {
 	for _, expr := range []string{"*/5 2-4 L * FRI#2,1L", "0 0 29 2 */7", "@every 61s", "? 0 ? * ?", "0 0 15W,1 JAN-DEC MON-SUN"} {
 		f.Add(expr, "Europe/Berlin")

@@ -7,20 +7,20 @@ import (
 	"github.com/adhocore/gronx"
 )
 
-// HorizonYears is how far Next looks. A rule that does not fire within it never does:
-// every date that exists comes again within eight years.
-const HorizonYears = 10 // years
+// HorizonYears is how far ahead Next searches. A rule that does not fire within the horizon never
+// fires, because every valid date recurs within eight years.
+const HorizonYears = 10
 
 // Rule is a parsed expression in its time zone.
 type Rule struct {
 	expr        string // five fields; empty for an interval
 	interval    time.Duration
 	zone        *time.Location
-	byWallClock bool // the hour field names hours: see the package comment
+	byWallClock bool // the rule selects specific hours (see the package comment)
 }
 
-// Next returns the first fire time after t; ok is false when there is none
-// within the Horizon.
+// Next returns the first fire time after t. It returns false if the rule does not fire within
+// HorizonYears.
 func (r *Rule) Next(t time.Time) (next time.Time, ok bool) {
 	if r.interval > 0 {
 		unix := t.Unix()
@@ -37,13 +37,13 @@ func (r *Rule) Next(t time.Time) (next time.Time, ok bool) {
 		if err != nil {
 			return time.Time{}, false
 		}
-		at := t.Add(n.Sub(wallClock(t))) // if the clock does not jump
+		at := t.Add(n.Sub(wallClock(t))) // assuming that the clock does not jump
 		jump, jumps := nextJump(t, at)
 		if !jumps {
 			return at.UTC(), at.Before(end)
 		}
 		t = jump
-		if r.byWallClock && n.Before(wallClock(t)) { // in the gap
+		if r.byWallClock && n.Before(wallClock(t)) { // the jump skipped the fire time
 			return t.UTC(), true
 		}
 		local, inclusive = wallClock(t), true
@@ -54,9 +54,10 @@ func (r *Rule) Next(t time.Time) (next time.Time, ok bool) {
 	return time.Time{}, false
 }
 
-// repeatedPeriodEnd is the first time that the wall clock has not shown at t: later than
-// what it shows, when it was put back a while ago. Rules that do not go by the
-// wall clock do not look at it.
+// repeatedPeriodEnd returns the wall-clock time at which the clock jumped, if it did so in the two
+// days before t. After a backward jump, earlier wall-clock times are repeats and must not fire
+// again. It returns the zero time if there was no jump, or if the rule does not follow the wall
+// clock.
 func (r *Rule) repeatedPeriodEnd(t time.Time) time.Time {
 	if !r.byWallClock {
 		return time.Time{}
@@ -70,7 +71,7 @@ func (r *Rule) repeatedPeriodEnd(t time.Time) time.Time {
 	return wallClockAt(jump, offset)
 }
 
-// Upcoming returns the first n fire times after t, fewer when there are no more.
+// Upcoming returns the first n fire times after t, or fewer if the rule has no more.
 func (r *Rule) Upcoming(t time.Time, n int) []time.Time {
 	var out []time.Time
 	for len(out) < n {
@@ -84,8 +85,8 @@ func (r *Rule) Upcoming(t time.Time, n int) []time.Time {
 	return out
 }
 
-// Latest returns the newest fire times, at most n, that are after from and not
-// after to, oldest first. It costs in proportion to n, however long the span.
+// Latest returns the last n fire times in the range (from, to], oldest first, or all of them if
+// there are fewer. Its cost is proportional to n, regardless of the length of the range.
 func (r *Rule) Latest(from, to time.Time, n int) []time.Time {
 	if n <= 0 {
 		return nil
@@ -106,13 +107,14 @@ func (r *Rule) Latest(from, to time.Time, n int) []time.Time {
 	}
 }
 
-// ResolveLocalTime returns the instant at which a rule fires for a wall-clock time in zone: the end of the gap if the
-// clocks skip that time, and its first occurrence if they repeat it. The location of local is ignored.
+// ResolveLocalTime returns the instant at which a rule fires for a wall-clock time in zone: the end
+// of the gap if the clocks skip that time, and its first occurrence if they repeat it. The location
+// of local is ignored.
 func ResolveLocalTime(local time.Time, zone *time.Location) time.Time {
 	fraction := time.Duration(local.Nanosecond())
 	local = wallClock(local)
 	for t := local.Add(-2 * day).In(zone); ; {
-		at := t.Add(local.Sub(wallClock(t))) // if the clock does not jump
+		at := t.Add(local.Sub(wallClock(t))) // assuming that the clock does not jump
 		jump, jumps := nextJump(t, at)
 		if !jumps {
 			return at.Add(fraction)
@@ -125,10 +127,10 @@ func ResolveLocalTime(local time.Time, zone *time.Location) time.Time {
 
 const day = 24 * time.Hour
 
-// nextJump returns the first instant after t, and not after to, at which the
-// wall clock of t's zone jumps. It looks once a day: no zone jumps to and fro
-// within one. (time.Time.ZoneBounds errs on the last day of leap years that the
-// tz database does not list.)
+// nextJump returns the first instant in the range (t, to] at which the UTC offset of t's zone
+// changes. It samples the offset once a day and then bisects, because no zone jumps and jumps back
+// within one day. It avoids time.Time.ZoneBounds, which is wrong on the last day of leap years that
+// the tz database does not list.
 func nextJump(t, to time.Time) (jump time.Time, ok bool) {
 	_, offset := t.Zone()
 	jumped := func(at time.Time) bool {
@@ -156,7 +158,7 @@ func nextJump(t, to time.Time) (jump time.Time, ok bool) {
 	return time.Time{}, false
 }
 
-// wallClock is what clocks in t's zone show at t, as a time in UTC.
+// wallClock returns the date and time that clocks in t's zone show at t, as a time in UTC.
 func wallClock(t time.Time) time.Time {
 	_, offset := t.Zone()
 	return wallClockAt(t, offset)
@@ -168,7 +170,7 @@ func wallClockAt(t time.Time, offset int) time.Time {
 
 func floorMod(a, b int64) int64 { return (a%b + b) % b }
 
-// String is the rule as people write it.
+// String returns the rule in cron syntax.
 func (r *Rule) String() string {
 	if r.interval > 0 {
 		return fmt.Sprintf("@every %s", r.interval)

@@ -26,8 +26,8 @@ func mustParseTime(t *testing.T, text string) time.Time {
 	return tm
 }
 
-// TestFireTimesAcrossClockJumps is the table of what jumps of the wall clock and the calendar
-// mean (G04, S11).
+// TestFireTimesAcrossClockJumps lists the expected fire times around jumps of the wall clock and
+// irregularities of the calendar (S11).
 func TestFireTimesAcrossClockJumps(t *testing.T) {
 	tests := []struct {
 		row, name, expr, zone, after string
@@ -100,7 +100,7 @@ func TestFireTimesAcrossClockJumps(t *testing.T) {
 	}
 }
 
-// TestImpossibleDateNeverFires: a date that does not exist never comes, and is found out quickly.
+// A rule for a date that does not exist never fires, and Next detects that quickly.
 func TestImpossibleDateNeverFires(t *testing.T) {
 	for _, expr := range []string{"0 0 30 2 *", "0 0 31 4,6,9,11 *"} {
 		if next, ok := mustParse(t, expr, "Europe/Berlin").Next(mustParseTime(t, "2026-01-01T00:00:00Z")); ok {

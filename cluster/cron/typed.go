@@ -10,16 +10,17 @@ import (
 	"github.com/taskraft/taskraft/internal/input/quantity"
 )
 
-// zonePrefix is how other programs put the time zone before a rule.
+// zonePrefix matches the CRON_TZ= or TZ= prefix with which other cron implementations specify a
+// time zone.
 var zonePrefix = regexp.MustCompile(`^(?:CRON_TZ|TZ)=(\S+)\s+(.*)$`)
 
-// Normalize returns a rule and a time zone, as people type them, in the form that Parse takes:
-// names of days and months in any case and length, ranges of days across Sunday, units
-// of @every as in "1 day", CRON_TZ= before the rule, zones in any case. What Parse takes
-// already stays as it is, so that it stays equal to what is stored.
+// Normalize converts a rule and a time zone from user input to the form that [Parse] accepts. It
+// allows day and month names of any case and length, day ranges that wrap around Sunday, @every
+// units such as "1 day", a CRON_TZ= prefix, and zone names in any case. A rule that Parse already
+// accepts is unchanged, so that it still compares equal to a stored copy.
 //
-// It is for the entrances of the API. A rule that is stored was read by the version that
-// stored it, and keeps its meaning.
+// Call it only where input enters the API. A stored rule was normalized by the version that stored
+// it, and must keep its meaning.
 func Normalize(expr, zone string) (rule, zoneName string, err error) {
 	rule = strings.TrimSpace(expr)
 	if m := zonePrefix.FindStringSubmatch(rule); m != nil {
@@ -52,11 +53,11 @@ func Normalize(expr, zone string) (rule, zoneName string, err error) {
 
 var namePattern = regexp.MustCompile(`[A-Za-z]{3,}`)
 
-// longNames are the names of which fields have the first three letters.
+// longNames lists the full names of days and months. Expressions use their first three letters.
 var longNames = strings.Fields("SUNDAY MONDAY TUESDAY WEDNESDAY THURSDAY FRIDAY SATURDAY " +
 	"JANUARY FEBRUARY MARCH APRIL MAY JUNE JULY AUGUST SEPTEMBER OCTOBER NOVEMBER DECEMBER")
 
-// normalize shortens names, and lists the days of a range across Sunday.
+// normalize abbreviates day and month names, and expands day ranges that wrap around Sunday.
 func (f *fieldSpec) normalize(s string) string {
 	if f.names == nil {
 		return s
@@ -77,6 +78,8 @@ func (f *fieldSpec) normalize(s string) string {
 	return strings.Join(items, ",")
 }
 
+// expandWrappingRange converts a day range that wraps around Sunday, such as SAT-MON, to a list of
+// day numbers. It returns any other item unchanged.
 func (f *fieldSpec) expandWrappingRange(item string) string {
 	span, stepText, stepped := strings.Cut(item, "/")
 	low, high, _ := strings.Cut(span, "-")

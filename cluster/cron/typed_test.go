@@ -11,7 +11,8 @@ import (
 func TestNormalize(t *testing.T) {
 	tests := []struct{ expr, zone, rule, in string }{
 		{"30 2 * * MON-FRI", "Europe/Berlin", "30 2 * * MON-FRI", "Europe/Berlin"},
-		{"30 2 * * mon-fri", "", "30 2 * * mon-fri", ""}, // Parse takes it, and it may be stored so
+		// unchanged, because Parse accepts it and it may be stored in this form
+		{"30 2 * * mon-fri", "", "30 2 * * mon-fri", ""},
 		{"0 9 * * Monday", "utc", "0 9 * * MON", "UTC"},
 		{"0 9 * * Monday,thurs", "", "0 9 * * MON,THU", ""},
 		{"0 9 * January-march *", "", "0 9 * JAN-MAR *", ""},
@@ -37,7 +38,7 @@ func TestNormalize(t *testing.T) {
 	}
 }
 
-// TestRangeAcrossSundayFires: a range across Sunday has all of its days.
+// A day range that wraps around Sunday fires on each of its days.
 func TestRangeAcrossSundayFires(t *testing.T) {
 	expr, zone, err := Normalize("0 9 * * SAT-SUN", "")
 	if err != nil {
@@ -71,9 +72,10 @@ func TestNormalizeRejectsInvalidInput(t *testing.T) {
 	}
 }
 
-// TestNormalizeZoneRestoresCase reads the names from the database that Go comes with.
+// TestNormalizeZoneRestoresCase tries the lower-case name of every zone in the tz database that
+// ships with Go.
 func TestNormalizeZoneRestoresCase(t *testing.T) {
-	goroot, err := exec.CommandContext(t.Context(), "go", "env", "GOROOT").Output() // -trimpath removes it from the binary
+	goroot, err := exec.CommandContext(t.Context(), "go", "env", "GOROOT").Output() // -trimpath removes GOROOT from the binary
 	if err != nil {
 		t.Skip(err)
 	}

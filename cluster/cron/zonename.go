@@ -6,14 +6,14 @@ import (
 	"strings"
 )
 
-// NormalizeZone returns the name of a time zone, typed in any case, as the tz database has
-// it; empty stays empty.
+// NormalizeZone returns the tz database's spelling of a time zone name, which may be in any case.
+// An empty name stays empty.
 func NormalizeZone(name string) (string, error) {
 	name = strings.TrimSpace(name)
 	switch strings.ToLower(name) {
 	case "":
 		return "", nil
-	case "local", "localtime", "posixrules": // files of a machine
+	case "local", "localtime", "posixrules": // machine-specific zone files
 		return "", fmt.Errorf("time zone %q differs between masters, want a name like Europe/Berlin", name)
 	}
 	_, err := LoadZone(name)
@@ -40,7 +40,8 @@ func isKnownZone(zone string) bool {
 
 var zoneWord = regexp.MustCompile(`[A-Za-z]+`)
 
-// irregularWords are the words of zones' names that are not one capital and small letters.
+// irregularWords holds the words of zone names that are not in title case, keyed by their
+// lower-case form.
 var irregularWords = func() map[string]string {
 	words := make(map[string]string)
 	for w := range strings.FieldsSeq("of au es US GB NZ CHAT SU UTC UCT GMT ACT LHI NSW IN McMurdo DumontDUrville ComodRivadavia " +
@@ -50,6 +51,7 @@ var irregularWords = func() map[string]string {
 	return words
 }()
 
+// titleCase capitalizes each word of a zone name as the tz database does.
 func titleCase(name string) string {
 	return zoneWord.ReplaceAllStringFunc(strings.ToLower(name), func(w string) string {
 		if spelling, ok := irregularWords[w]; ok {

@@ -1,3 +1,3 @@
-// Package fault defines the errors of a master: the fatal ones, grouped by what the operator must do, and the
-// reasons for which a change of the cluster is rejected.
+// Package fault defines the errors of a master: fatal errors, grouped by what the operator must do,
+// and the reasons for rejecting a change to the cluster.
 package fault

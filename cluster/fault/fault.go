@@ -7,7 +7,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// FromDecodeError says what bytes that cannot be read mean for the operator.
+// FromDecodeError converts a failure to decode stored data into a fatal error. Data from a newer
+// version is an Identity error, and anything else is a Disk error.
 func FromDecodeError(err error) *Error {
 	if errors.Is(err, fsm.ErrNewer) {
 		return &Error{Kind: Identity, Err: err}
@@ -24,17 +25,18 @@ const (
 	Disk                     // exit 10: data directory, disk, corruption
 	Bind                     // exit 12: address in use, permission, limits
 	Identity                 // exit 13: cluster identity or version
-	NoLeader                 // exit 7: no cluster to join was reached
-	Raft                     // exit 1: Raft takes no entries any more; a new start mends it
+	NoLeader                 // exit 7: the cluster to join could not be reached
+	Raft                     // exit 1: Raft has stopped accepting entries, which a restart fixes
 )
 
-// Error is a fatal error: the node does not start, or stops.
+// Error is a fatal error, which prevents the node from starting or stops it.
 type Error struct {
 	Kind Kind
 	Err  error
 }
 
-// FromDataDirError gives an error of the data directory its kind.
+// FromDataDirError wraps a [datadir.Error] in a fatal error of the matching kind. It returns other
+// errors unchanged.
 func FromDataDirError(err error) error {
 	d, ok := errors.AsType[*datadir.Error](err)
 	switch {

@@ -13,14 +13,14 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// raiseFeatureLevel brings the table to the newest feature level.
+// raiseFeatureLevel raises the state to the newest feature level.
 func (r *rig) raiseFeatureLevel() {
 	r.t.Helper()
 	r.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Level: fsm.Level}}})
 	r.apply(&fsmpb.Command{Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: fsm.Level}}})
 }
 
-// randomKinds are what a worker names, or nothing.
+// randomKinds returns a random list of kinds for a worker, which may be nil.
 func randomKinds(rnd *rand.Rand) []string {
 	return [][]string{nil, {""}, {"x"}, {"", "y"}}[rnd.IntN(4)]
 }
@@ -33,8 +33,7 @@ func submitKind(queue, kind string, n int) *fsmpb.Command {
 	return c
 }
 
-// TestExitWhenNothingRunnableIsLeft: a worker that ends when its queues are done does not wait
-// for tasks that it cannot run.
+// A worker with ExitWhenDone does not wait for tasks that it cannot run.
 func TestExitWhenNothingRunnableIsLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -59,8 +58,8 @@ func TestExitWhenNothingRunnableIsLeft(t *testing.T) {
 	})
 }
 
-// TestEmptyKindIsNotAllKinds: a worker that runs only tasks without a kind does not hide the
-// others from one that runs everything.
+// A worker that runs only tasks without a kind does not hide other tasks from a worker that runs
+// all kinds.
 func TestEmptyKindIsNotAllKinds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -111,7 +110,8 @@ func TestTasksGoToWorkersOfTheirKind(t *testing.T) {
 	})
 }
 
-// A worker that names no kinds learns nothing of what it refuses: the table does.
+// When a worker that lists no kinds hands back a task that it cannot run, the state machine
+// remembers the kind and assigns it to other workers.
 func TestRejectedKindGoesToAnotherWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -132,13 +132,13 @@ func TestRejectedKindGoesToAnotherWorker(t *testing.T) {
 			t.Errorf("the other worker got %v", got)
 		}
 		r.apply(submitKind("q", "mail", 1))
-		for len(r.next(a).Assignments) == 0 { // outcomes first
+		for len(r.next(a).Assignments) == 0 { // skip the deliveries that only have outcomes
 		}
 	})
 }
 
-// A worker that attached before the level was raised is asked to attach again, so that the table
-// learns what it runs.
+// A worker that attached before the level was raised must attach again, so that the state records
+// its kinds.
 func TestRaisedLevelMakesWorkersReattach(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -208,7 +208,8 @@ func TestStuckHandlersOccupySlots(t *testing.T) {
 	})
 }
 
-// C5: below feature level 2 the log has nothing of it, whatever workers send.
+// Below feature level 2, the log contains none of that level's fields, whatever the workers send
+// (C5).
 func TestLevel1LogHasNoNewerFields(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -243,7 +244,8 @@ func TestLevel1LogHasNoNewerFields(t *testing.T) {
 	})
 }
 
-// findLevel2Field returns the name of a field that feature level 2 has added, if one is set.
+// findLevel2Field returns the name of a set field that feature level 2 added, or "" if there is
+// none.
 func findLevel2Field(m protoreflect.Message) (found protoreflect.FullName) {
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		added := map[protoreflect.FullName]bool{
@@ -261,7 +263,8 @@ func findLevel2Field(m protoreflect.Message) (found protoreflect.FullName) {
 	return found
 }
 
-// A worker of several clusters has its slots for one of them at a time. The table knows nothing of it.
+// A worker that serves several clusters uses each slot for one cluster at a time. The leader
+// assigns no tasks to the withheld slots, although the state does not record them.
 func TestWithheldSlotsGetNoTasks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)

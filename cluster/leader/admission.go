@@ -12,23 +12,29 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// admissionState checks what only the leader knows, before a command enters the log: its disk, its memory and the rate
-// limits of tokens (S35). The state machine checks the limits of queues.
+// admissionState supports the checks that run before a command enters the log. They cover the
+// conditions that only the leader knows: its disk space, its memory and the rate limits of tokens
+// (S35). The state machine checks the limits of queues.
 type admissionState struct {
-	rateLimiter          tokenRateLimiter
-	tokens               atomic.Pointer[fsm.Tokens] // of the table, for use without its lock
-	appliedShortage      fsm.HoldReason             // guarded by leadership.mu
-	appliedDiskExhausted bool                       // the same
+	rateLimiter tokenRateLimiter
+	tokens      atomic.Pointer[fsm.Tokens] // the state's tokens, readable without State.mu
+	// appliedShortage is the shortage that the last applied Tick reported. Guarded by
+	// leadership.mu.
+	appliedShortage fsm.HoldReason
+	// appliedDiskExhausted is the disk exhaustion that the last applied Tick reported. Guarded by
+	// leadership.mu.
+	appliedDiskExhausted bool
 }
 
-// observeState copies what admission needs of the table.
+// observeState copies the parts of the state that admission needs.
 func (a *admissionState) observeState(m *fsm.Machine) {
 	a.tokens.Store(m.Tokens())
 	a.appliedShortage = m.Shortage()
 	a.appliedDiskExhausted = m.DiskExhausted()
 }
 
-// shortage returns what this master is low on, and the error for new work; fsm.NotHeld and nil if nothing.
+// shortage returns the resource that this master is low on, and the error with which to reject new
+// work. It returns fsm.NotHeld and nil if there is no shortage.
 func (e *Engine) shortage() (fsm.HoldReason, error) {
 	switch {
 	case e.diskLow.Load():
@@ -39,6 +45,8 @@ func (e *Engine) shortage() (fsm.HoldReason, error) {
 	return fsm.NotHeld, nil
 }
 
+// setShortageFlag sets one of the engine's shortage flags. A change wakes the timer loop, so that a
+// Tick reports it to the state machine.
 func (e *Engine) setShortageFlag(flag *atomic.Bool, on bool) {
 	changed := flag.Swap(on) != on
 	if l := e.leadership.Load(); l != nil && changed {
@@ -46,17 +54,18 @@ func (e *Engine) setShortageFlag(flag *atomic.Bool, on bool) {
 	}
 }
 
-// isDiskExhausted returns Tick.exhausted. Called with mu held.
+// isDiskExhausted returns the value for Tick.exhausted: whether the disk is so full that accepted
+// work must wait too. The caller must hold l.mu.
 func (l *leadership) isDiskExhausted() bool {
 	return l.e.diskExhausted.Load() && l.e.diskLow.Load() && l.level >= feature.Shares
 }
 
-// shortageHeadroomBytes is how many bytes follow-ups, or steps and results, may add to a queue during a shortage, before the
-// queues that produce them are held.
+// shortageHeadroomBytes is how much follow-ups, or steps and results, may add to a queue during a
+// shortage, before the queues that produce them are held.
 const shortageHeadroomBytes = 16 << 20
 
-// nextTickTime returns the table time of the next Tick; 0: none. A Tick is also how the table learns that a shortage has
-// begun or ended.
+// nextTickTime returns the cluster time at which the next Tick is due, or 0 if none is. Ticks also
+// report shortages to the state machine, so one is due immediately when a shortage starts or ends.
 func (l *leadership) nextTickTime() int64 {
 	if shortage, _ := l.e.shortage(); shortage != l.appliedShortage && l.level >= feature.Admission {
 		return 1
@@ -67,7 +76,8 @@ func (l *leadership) nextTickTime() int64 {
 	return l.nextDue
 }
 
-// admit returns the command to propose in place of cmd, which is cmd itself except for a snooze.
+// admit applies admission control to cmd. It returns the command to propose, which is cmd itself
+// unless a checkpoint is replaced by a snooze (see admitCheckpoint).
 func (l *leadership) admit(ctx context.Context, cmd *fsmpb.Command, d commandDemand) (*fsmpb.Command, error) {
 	switch d.class {
 	case upkeepWork:
@@ -89,8 +99,10 @@ func (l *leadership) admit(ctx context.Context, cmd *fsmpb.Command, d commandDem
 	return cmd, nil
 }
 
-// admitUpload checks a part of an upload that has to complete. open is nil for a later chunk. If the disk cannot take it,
-// an attempt's open goes through the log all the same, marked, so that the wait does not use up its timeout (S51).
+// admitUpload checks one command of an upload that must be allowed to complete. open is nil for
+// chunks after the first. If the disk is exhausted, an attempt's OpenBlob still enters the log,
+// with NoDisk set and without data, so that the wait does not count against the attempt's timeout
+// (S51).
 func (l *leadership) admitUpload(open *fsmpb.OpenBlob) error {
 	if !l.e.diskLow.Load() {
 		return nil
@@ -108,8 +120,9 @@ func (l *leadership) admitUpload(open *fsmpb.OpenBlob) error {
 	return nil
 }
 
-// isDuplicateCall reports whether a command would only get the answer of an earlier try. That try may still be queued or
-// in flight, so an empty command goes through the log behind it first.
+// isDuplicateCall reports whether cmd is a retry that would only return the result of an earlier
+// try. That try may still be queued or in flight, so isDuplicateCall first commits an empty command
+// as a barrier.
 func (l *leadership) isDuplicateCall(ctx context.Context, cmd *fsmpb.Command) (bool, error) {
 	if !cmd.GetCall().GetRepeat() {
 		return false, nil
@@ -123,7 +136,8 @@ func (l *leadership) isDuplicateCall(ctx context.Context, cmd *fsmpb.Command) (b
 	return !l.e.state.machine.IsNewCall(cmd), nil
 }
 
-// isAwaited reports whether a signal, which may be nil, lets a task continue and thus helps to free room.
+// isAwaited reports whether a task is waiting for the signal s, which may be nil. Such a signal is
+// admitted during a shortage, because it lets the task continue and free space.
 func (l *leadership) isAwaited(s *fsmpb.Signal) bool {
 	if s == nil {
 		return false
@@ -133,7 +147,8 @@ func (l *leadership) isAwaited(s *fsmpb.Signal) bool {
 	return l.e.state.machine.IsAwaited(s)
 }
 
-// chargeRateLimit counts tasks of a token as tokenRateLimiter.reserve does. It returns nil if they are admitted.
+// chargeRateLimit charges n tasks to a token (see tokenRateLimiter.reserve). It returns nil if the
+// tasks are admitted.
 func (l *leadership) chargeRateLimit(token uint64, n int, force bool) *RateLimitError {
 	if token == 0 {
 		return nil
@@ -145,7 +160,9 @@ func (l *leadership) chargeRateLimit(token uint64, n int, force bool) *RateLimit
 	return nil
 }
 
-// admitReports counts follow-ups, and takes the child tasks that have to wait out of suspensions.
+// admitReports applies admission control to a worker's reports, and modifies failed in place. It
+// charges follow-ups to the token's rate limit, and removes the child tasks that must be deferred
+// from suspensions.
 func (l *leadership) admitReports(token uint64, done []*fsmpb.Completion, failed []*fsmpb.Failure) {
 	for _, c := range done {
 		if len(c.FollowUp) > 0 {
@@ -167,7 +184,9 @@ func (l *leadership) admitReports(token uint64, done []*fsmpb.Completion, failed
 	}
 }
 
-// admitCheckpoint is admitReports for the waits that a running attempt starts, which come in a command of their own.
+// admitCheckpoint is like admitReports for a Checkpoint, with which a running attempt starts child
+// tasks. If the feature level does not support deferrals, it returns a Fail command that snoozes
+// the task instead.
 func (l *leadership) admitCheckpoint(cmd *fsmpb.Command) *fsmpb.Command {
 	c := cmd.GetCheckpoint()
 	for _, s := range c.GetItems() {
@@ -183,8 +202,10 @@ func (l *leadership) admitCheckpoint(cmd *fsmpb.Command) *fsmpb.Command {
 	return cmd
 }
 
-// admitChildTasks returns waits without the child tasks that have to wait, and why they do. A table below
-// feature.Admission cannot defer a part of a message, so there a message is admitted whole if any child has room.
+// admitChildTasks returns the waits in start without the child tasks that must be deferred. The
+// deferral gives the reason, and is nil if all are admitted. Below feature.Admission, deferrable is
+// false: the state machine cannot defer part of a message, so the queue limits admit the whole
+// message if any child fits.
 func (l *leadership) admitChildTasks(token, task, fence uint64, start []*fsmpb.Park) (admitted []*fsmpb.Park, deferral *fsmpb.Deferral, deferrable bool) {
 	isCall := func(p *fsmpb.Park) bool { return p.Call != nil }
 	if !slices.ContainsFunc(start, isCall) {
@@ -203,16 +224,17 @@ func (l *leadership) admitChildTasks(token, task, fence uint64, start []*fsmpb.P
 			admitted, deferral = slices.DeleteFunc(slices.Clone(admitted), isCall), &fsmpb.Deferral{Reason: uint32(fsm.HeldByTokenRate), Wait: int64(limited.Wait)}
 		}
 	}
-	if deferral != nil { // a copy, because it can be the table's
+	if deferral != nil { // copy it, because it may belong to the state
 		deferral = &fsmpb.Deferral{Reason: deferral.Reason, Queue: deferral.Queue, Bytes: deferral.Bytes, Wait: deferral.Wait, Calls: fsmpb.HashCalls(start) - fsmpb.HashCalls(admitted)}
 	}
 	return admitted, deferral, deferrable
 }
 
-// minSnoozeDelay is how often a workflow tries again below feature.Admission.
+// minSnoozeDelay is the minimum time before a snoozed workflow tries again.
 const minSnoozeDelay = 2 * fsm.Second
 
-// snoozeFailure stands in for a deferral below feature.Admission: the attempt ends, and does not count as failed.
+// snoozeFailure returns the substitute for a deferral below feature.Admission. It ends the attempt
+// without counting a failure, and schedules a retry.
 func snoozeFailure(task, fence, digest uint64, deferral *fsmpb.Deferral) *fsmpb.Failure {
 	return &fsmpb.Failure{
 		Task: task, Fence: fence, Digest: digest, Snooze: true, RetryAfter: max(deferral.Wait, minSnoozeDelay),

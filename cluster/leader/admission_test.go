@@ -25,7 +25,7 @@ func TestEveryCommandDeclaresItsClass(t *testing.T) {
 	}
 }
 
-// limitedToken returns the context of a token that has used up its rate limit for ten seconds.
+// limitedToken returns a context with a token that has used up its rate limit for ten seconds.
 func (r *rig) limitedToken() context.Context {
 	set := &fsmpb.SetToken{Name: "t", Rights: []string{"admin"}, Rate: 10, Secrets: []*fsmpb.TokenSecret{{Id: []byte("t"), Sum: []byte("t")}}}
 	r.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetToken{SetToken: set}})
@@ -73,7 +73,8 @@ func TestNewWorkIsRejected(t *testing.T) {
 	})
 }
 
-// Child tasks without room stay out of the log, and their caller continues by itself without a failed attempt.
+// Child tasks that cannot be admitted stay out of the log, and their parent later resumes without a
+// failed attempt.
 func TestChildTasksAreDeferred(t *testing.T) {
 	for _, level := range []uint32{4, fsm.Level} {
 		for _, reason := range []fsm.HoldReason{fsm.HeldByDisk, fsm.HeldByMemory, fsm.HeldByTokenRate} {
@@ -111,7 +112,7 @@ func checkChildTasksDeferred(t *testing.T, level uint32, reason fsm.HoldReason, 
 	}
 	r.e.SetDiskLow(reason == fsm.HeldByDisk)
 	r.e.SetMemoryLow(reason == fsm.HeldByMemory)
-	r.apply(start(calls[:100]...)) // a shortage leaves room for these
+	r.apply(start(calls[:100]...)) // these children are admitted even during a shortage
 	entries, suspend := r.raft.entryCount(), &fsmpb.Suspend{Start: calls[100:]}
 	if inCheckpoint {
 		res, _, err := r.e.Propose(ctx, start(calls[100]))

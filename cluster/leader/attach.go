@@ -10,27 +10,29 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-// Hello is what a worker process says about itself when it attaches or polls.
+// Hello describes a worker process. The worker sends it when it attaches or polls.
 type Hello struct {
 	Worker, Boot string
 	Queues       []fsm.QueueWeight
 	Labels       map[string]string
 	Slots        int
-	TTL          time.Duration // 0: the node's default
+	TTL          time.Duration // 0 means the node's default
 	Held         []uint64
 	ExitWhenDone bool
-	Push         string   // the address at which the leader reached it; empty: the worker called the leader
-	Token        [16]byte // a push worker's, by the id of its secret; zero: it has the cluster key, or there is none
-	Host         string
-	PID          uint32
-	Version      string
+	Push         string // address of a push worker; empty if the worker called the leader
+	// Token is the id of the secret with which a push worker authenticated. It is zero if the
+	// worker has the cluster key, or if the cluster has no key.
+	Token   [16]byte
+	Host    string
+	PID     uint32
+	Version string
 
-	Kinds, Programs []string // that it runs; none: all
-	Steps           bool     // it goes on with tasks that have recorded steps
-	Blobs           bool     // it can download blobs
+	Kinds, Programs []string // the tasks that the worker can run; empty means all
+	Steps           bool     // the worker can resume tasks that have recorded steps
+	Blobs           bool     // the worker can download blobs
 	Has             []*fsmpb.Amount
-	Stuck           []uint64 // void fences whose handlers do not return
-	Withheld        int      // of the slots, those that it has for other clusters at the moment
+	Stuck           []uint64 // void fences whose handlers have not returned
+	Withheld        int      // slots that are currently in use for other clusters
 }
 
 // Attached is the first message to the worker.
@@ -40,18 +42,19 @@ type Attached struct {
 	HeartbeatEvery time.Duration
 }
 
-// pendingAttach is an OpenSession command in progress. Its stream is registered while the command
-// is applied, so that the stream first repeats what the session holds at that index and
-// then gets all later changes as events.
+// pendingAttach tracks an OpenSession command that is in progress. Its stream is registered while
+// the command is applied. The stream therefore starts with the session's attempts at that log
+// index, and receives every later change as an event.
 type pendingAttach struct {
 	hello     Hello
 	token     Token
 	level     uint32  // the feature level before the command was built
-	stream    *Stream // set with leadership.mu held, once registered
+	stream    *Stream // set under leadership.mu when the stream is registered
 	abandoned bool    // the caller has stopped waiting
 }
 
-// openSessionCommand registers a worker process.
+// openSessionCommand builds the command that registers a worker process. It omits capabilities that
+// the current feature level cannot record.
 func (l *leadership) openSessionCommand(ctx context.Context, h Hello, takeover, pull bool) *fsmpb.Command {
 	open := &fsmpb.OpenSession{
 		Worker: h.Worker, Boot: h.Boot, Queues: toProtoQueueWeights(h.Queues), Labels: h.Labels,
@@ -65,8 +68,8 @@ func (l *leadership) openSessionCommand(ctx context.Context, h Hello, takeover, 
 	return &fsmpb.Command{Principal: TokenFromContext(ctx).Principal("worker:" + h.Worker), Kind: &fsmpb.Command_OpenSession{OpenSession: open}}
 }
 
-// featureLevel is the table's level. It never goes down, so what is written by it may be a
-// level too old, never too new.
+// featureLevel returns the state's feature level. The level never decreases, so a command that is
+// built for the returned level may be outdated, but never too new.
 func (l *leadership) featureLevel() uint32 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -115,8 +118,8 @@ func (e *Engine) Attach(ctx context.Context, h Hello) (*Stream, error) {
 	return pending.stream, nil
 }
 
-// abandonAttach closes the stream of an attach whose caller has given up, whether it is
-// open already or opens later.
+// abandonAttach cleans up after a failed or cancelled Attach. It closes the stream if it is already
+// registered, and otherwise prevents its registration.
 func (l *leadership) abandonAttach(pending *pendingAttach) {
 	l.mu.Lock()
 	pending.abandoned = true
@@ -127,8 +130,8 @@ func (l *leadership) abandonAttach(pending *pendingAttach) {
 	}
 }
 
-// registerStream makes the stream of an accepted attach, with the state at the end of the
-// entry that was just applied. Called by applied.
+// registerStream creates the stream for an accepted attach, from the state after the entry that was
+// just applied. It is called from applied, with State.mu and l.mu held.
 func (l *leadership) registerStream(m *fsm.Machine, pending *pendingAttach, res *fsm.Result) {
 	if res.Outcome != fsm.Accepted || res.Session == nil || pending.abandoned {
 		return
@@ -167,8 +170,9 @@ func (l *leadership) registerStream(m *fsm.Machine, pending *pendingAttach, res 
 	}
 }
 
-// resync puts into the outbox what the session holds and the worker does not know about. A
-// push worker is called again for everything: it joins the executions that it already has.
+// resync queues the assignments and aborts that an attaching worker has missed. A push worker is
+// called again for all of its session's attempts, and joins the executions that are already
+// running.
 func (s *Stream) resync(m *fsm.Machine, h Hello, voidFences []uint64) {
 	known := make(map[uint64]struct{}, len(h.Held))
 	for _, f := range h.Held {

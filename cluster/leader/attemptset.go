@@ -5,20 +5,22 @@ import (
 	"time"
 )
 
-// attemptSet is the set of attempts that a stream's session holds, and what its worker can
-// know about it. Heartbeats carry a count and a hash of what the worker holds; the leader
-// compares them with this set.
+// attemptSet tracks the attempts that a stream's session holds, in order to detect a worker that is
+// out of sync. Each heartbeat carries the count and the hash of the worker's attempts, which the
+// leader compares with this set.
 type attemptSet struct {
 	fences map[uint64]struct{}
 	hash   uint64 // XOR of splitmix64 of the fences
 
-	// sentDigests has the state of the set after each delivery, starting with the last one before
-	// the previous heartbeat. Deliveries arrive in order, so a worker in step matches one
-	// of them.
+	// sentDigests holds the digest of the set after each delivery, starting with the last delivery
+	// before the previous heartbeat. Deliveries arrive in order, so a worker that is in sync
+	// matches one of the digests.
 	sentDigests []attemptDigest
-	overflowed  bool // sent became too long: the next heartbeat proves nothing
+	overflowed  bool // sentDigests was truncated, so the next heartbeat cannot be checked
 
-	aborted    map[uint64]time.Duration // told to stop, not yet reported: the worker may list them or not
+	// aborted holds the session time of each abort whose attempt the worker has not reported yet. A
+	// heartbeat may or may not include such an attempt.
+	aborted    map[uint64]time.Duration
 	mismatches int
 }
 
@@ -29,7 +31,7 @@ type attemptDigest struct {
 
 const (
 	maxSentDigests = 1024
-	// abortGracePeriod is how long an aborted execution excuses a mismatch.
+	// abortGracePeriod is how long mismatches are ignored after an abort.
 	abortGracePeriod = 30 * time.Second
 )
 
@@ -40,7 +42,8 @@ func (a *attemptSet) has(fence uint64) bool {
 	return ok
 }
 
-// init starts with the fences that the worker lists when it attaches.
+// init prepares an empty set. The first digest describes the fences that the worker listed when it
+// attached.
 func (a *attemptSet) init(listed map[uint64]struct{}) {
 	a.fences = make(map[uint64]struct{}, len(listed))
 	var hash uint64
@@ -73,7 +76,7 @@ func (a *attemptSet) markAborted(fence uint64, now time.Duration) {
 	a.aborted[fence] = now
 }
 
-// markSent notes that the worker is now sent everything up to this state.
+// markSent records that all changes to the set so far are being delivered to the worker.
 func (a *attemptSet) markSent() {
 	digest := attemptDigest{len(a.fences), a.hash}
 	if a.sentDigests[len(a.sentDigests)-1] == digest {
@@ -85,8 +88,8 @@ func (a *attemptSet) markSent() {
 	a.sentDigests = append(a.sentDigests, digest)
 }
 
-// checkHeartbeat compares the set with a heartbeat. It reports whether the worker should attach
-// again: the sets differed in two heartbeats in a row.
+// checkHeartbeat compares the count and hash in a heartbeat with the set. It returns true if they
+// have differed in two consecutive heartbeats, in which case the worker should attach again.
 func (a *attemptSet) checkHeartbeat(n int, hash uint64, now time.Duration) bool {
 	match := slices.Contains(a.sentDigests, attemptDigest{n, hash})
 	a.sentDigests = append(a.sentDigests[:0], a.sentDigests[len(a.sentDigests)-1])
@@ -103,7 +106,8 @@ func (a *attemptSet) checkHeartbeat(n int, hash uint64, now time.Duration) bool 
 	return a.mismatches >= 2
 }
 
-// splitmix64 is the mixer that workers use as well (Steele, Lea and Flood).
+// splitmix64 is the SplitMix64 mixing function (Steele, Lea and Flood). Workers compute their hash
+// with the same function.
 func splitmix64(x uint64) uint64 {
 	x += 0x9e3779b97f4a7c15
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9

@@ -13,9 +13,8 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// Case 3 (polls are given up under load): a worker that ends its request, at any
-// moment, and asks again with the same number finds what it was given meanwhile.
-// Every task is done once, in its first attempt.
+// A worker may cancel a poll at any moment. When it retries with the same Seq, it receives the
+// tasks that were assigned in between, so every task completes once, in its first attempt (case 3).
 func TestAbandonedPollsLoseNoTasks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -43,7 +42,7 @@ func TestAbandonedPollsLoseNoTasks(t *testing.T) {
 					case over:
 						return
 					case err != nil:
-						continue // the same number again
+						continue // retry with the same Seq
 					}
 					for _, task := range res.Tasks {
 						if o := r.completeUnary(worker, task); o != fsm.Accepted || task.Attempts != 1 {
@@ -74,10 +73,9 @@ func TestAbandonedPollsLoseNoTasks(t *testing.T) {
 	})
 }
 
-// Case 8 (two leaders that overlap): an entry that a deposed leader had in flight was
-// applied, though the leader was told that its outcome is unknown. The next leader, or the
-// same one, proposes the expiry again. The worker counts as lost once.
-// TestTwoLeadersFireOnce is the same for schedules.
+// A deposed leader's in-flight expiry is applied, although that leader sees an unknown outcome. The
+// next leader, which may be the same master, proposes the expiry again, and the worker counts as
+// lost only once (case 8). TestTwoLeadersFireOnce checks the same for schedules.
 func TestTwoLeadersExpireOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -90,7 +88,7 @@ func TestTwoLeadersExpireOnce(t *testing.T) {
 				t.Fatalf("round %d: assigned %v", round, got)
 			}
 			r.raft.fail(ErrUncertain, true)
-			time.Sleep(fsm.SessionTTL + 2*time.Second) // it is silent
+			time.Sleep(fsm.SessionTTL + 2*time.Second) // the worker sends no heartbeats
 			r.raft.fail(nil, false)
 			r.e.End(Leader{})
 			r.begin(uint64(round + 2))
@@ -108,8 +106,7 @@ func TestTwoLeadersExpireOnce(t *testing.T) {
 	})
 }
 
-// Case 25 (heartbeats are free): a thousand workers that do nothing but live cost
-// the log as many entries as ten do: none.
+// Heartbeats cause no log entries, whether there are ten idle workers or a thousand (case 25).
 func TestHeartbeatsCostNoEntries(t *testing.T) {
 	for _, n := range []int{10, 1000} {
 		synctest.Test(t, func(t *testing.T) {

@@ -7,23 +7,25 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// chunkLane queues the chunks of blobs apart from other commands. An entry with a chunk takes several times as long as
-// one without. So chunks get only every other entry while there is other work, and never cause a second entry in flight:
-// what a small command waits for does not grow with the number of uploads.
+// chunkLane queues blob chunks separately from other commands. An entry with a chunk takes several
+// times as long as one without. Chunks therefore get only every other entry while there is other
+// work, and never cause a second entry in flight. As a result, the latency of a small command does
+// not grow with the number of uploads.
 type chunkLane struct {
 	inbox       *inbox
-	backlog     []*proposal // taken out of the inbox, oldest first
-	inLastEntry bool        // the last entry has chunks
+	backlog     []*proposal // drained from the inbox, oldest first
+	inLastEntry bool        // the previous entry contained chunks
 }
 
 func (c *chunkLane) hasWaiting() bool { return c.inbox.waiting.Load() > 0 }
 
-// hasChunk reports whether a command has bytes of a blob.
+// hasChunk reports whether a command carries blob data.
 func hasChunk(cmd *fsmpb.Command) bool {
 	return len(cmd.GetWriteBlob().GetData())+len(cmd.GetOpenBlob().GetFirst().GetData()) > 0
 }
 
-// addChunks adds the oldest chunk to the entry, or as many short ones as make up a whole one.
+// addChunks adds the oldest chunk to the entry, followed by further chunks up to a total of
+// fsm.BlobChunk bytes.
 func (l *leadership) addChunks(d *entryDraft) {
 	c := &l.chunks
 	if !c.hasWaiting() {
@@ -42,7 +44,7 @@ func (l *leadership) addChunks(d *entryDraft) {
 	c.inbox.waiting.Add(int64(-n))
 }
 
-// close fails the chunks that are not in an entry.
+// close rejects the chunks that are not yet in an entry.
 func (c *chunkLane) close(err error) {
 	c.inbox.close()
 	for _, p := range c.inbox.drain(c.backlog) {

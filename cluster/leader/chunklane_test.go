@@ -16,7 +16,8 @@ func chunkCommand(size int) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_WriteBlob{WriteBlob: &fsmpb.WriteBlob{Upload: 1, Data: make([]byte, size)}}}
 }
 
-// Commands arrive while the first is in flight: C is a chunk, c a short one, s a submit, and S a large one.
+// In each case, the commands arrive while the first one is in flight. C is a full chunk, c a short
+// chunk, s a submit, and S a large submit. Spaces separate the expected entries.
 func TestChunksAlternateWithOtherWork(t *testing.T) {
 	for arrivals, want := range map[string]string{
 		"CCCC":   "C C C C",

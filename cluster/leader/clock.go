@@ -9,33 +9,37 @@ import (
 )
 
 const (
-	// maxClockDistance is how far an elected leader's wall clock may be from the majority's
-	// before the majority's replaces it.
+	// maxClockDistance is how far a new leader's wall clock may be from the majority's time before
+	// the term starts from the majority's time instead.
 	maxClockDistance = 10 * time.Second
-	// clockTolerance is how far clocks may be apart and still agree. Beyond it operators are alerted.
+	// clockTolerance is the largest difference at which clocks still count as agreeing. A larger
+	// difference alerts the operator.
 	clockTolerance = 2 * time.Second
-	// clockAdjustInterval is how often the leader looks at the other masters' clocks.
+	// clockAdjustInterval is how often the leader compares its clock with those of the other
+	// masters.
 	clockAdjustInterval = time.Second
 
-	// A step cannot be undone. One of more than largeStepThreshold that no sleep or downtime explains is probably a
-	// faulty time server, so the majority must agree on it for largeStepDelay.
+	// A forward step cannot be undone. A step that exceeds largeStepThreshold after subtracting
+	// sleep and downtime is probably caused by a faulty time server, so the majority must agree on
+	// it for largeStepDelay first.
 	largeStepThreshold = 7 * 24 * time.Hour
 	largeStepDelay     = 10 * time.Minute
 
-	// A correction is at most 1/share of the elapsed time: 1 % as a rule. A clock that is ahead of an
-	// agreeing majority runs at half speed. If that would take long, during which timeouts and
-	// rate limits would be doubled and halved, it loses only a tenth.
+	// Slewing corrects the clock by at most the elapsed time divided by one of these divisors,
+	// normally 1%. A clock that is ahead of an agreeing majority runs at half speed. That doubles
+	// timeouts and halves rate limits, so a clock that is ahead by more than farAheadThreshold
+	// slows down by only a tenth.
 	normalSlewDivisor   = 100
 	aheadSlewDivisor    = 2
 	farAheadSlewDivisor = 10
 	farAheadThreshold   = 10 * time.Minute
 )
 
-// timeSource is where time comes from; tests bring their own.
+// timeSource provides the system clocks. Tests substitute their own.
 type timeSource struct {
-	wall  func() int64         // Unix nanoseconds; may step
-	mono  func() time.Duration // since some start; never steps
-	slept func() time.Duration // since some start; mono leaves it out
+	wall  func() int64         // Unix nanoseconds; may jump
+	mono  func() time.Duration // time since an arbitrary start; never jumps
+	slept func() time.Duration // total time that the machine was suspended, which mono excludes
 }
 
 func systemTimeSource() timeSource {
@@ -50,26 +54,28 @@ func systemTimeSource() timeSource {
 // origin returns the wall time at which the monotonic clock was 0. It changes when the wall clock jumps.
 func (s timeSource) origin() int64 { return s.wall() - int64(s.mono()) }
 
-// clusterClock is the table's clock while this master leads. Within a term it is base + monotonic elapsed,
-// corrected towards the wall clocks of a majority. It never goes back, so no single clock may move it forward.
+// clusterClock produces cluster time while this master is the leader. Within a term, its value is
+// base plus the elapsed monotonic time, corrected toward the wall clocks of a majority. It never
+// goes backwards, so no single wall clock is trusted to move it forward.
 type clusterClock struct {
 	src           timeSource
-	skipped       atomic.Int64 // what SkipTime has added to src.wall
+	skipped       atomic.Int64 // nanoseconds that SkipTime has added to src.wall
 	checkedOrigin atomic.Int64 // src.origin() when the clock was last compared with the majority's
 
 	mu          sync.Mutex
-	base        int64         // the clock's value at
-	baseMono    time.Duration // this monotonic time
-	slew        int64         // correction still to make since then
-	slewDivisor int64         // it is at most 1/share of the elapsed time
-	lastStamp   int64         // newest stamp given out
+	base        int64         // the clock's value at baseMono
+	baseMono    time.Duration // monotonic time
+	slew        int64         // correction to apply gradually from baseMono on
+	slewDivisor int64         // limits the correction to the elapsed time divided by slewDivisor
+	lastStamp   int64         // the latest stamp issued
 
-	behindBy    time.Duration // how far the majority has been ahead; 0: it is not
-	behindSince time.Duration // monotonic
+	behindBy    time.Duration // how far the clock is behind the majority, or 0
+	behindSince time.Duration // monotonic time since which behindBy has been stable
 
-	// These explain a step. Both count from the last step, or from the start of the term.
-	downtime        time.Duration // before the term, if it began without a majority of the clocks
-	sleptAtLastStep time.Duration // src.slept() at that time
+	// Downtime and sleep can explain a large step. Both are measured from the last step, or from
+	// the start of the term.
+	downtime        time.Duration // time before the term, if it started without a majority of the clocks
+	sleptAtLastStep time.Duration // src.slept() at the last step or the start of the term
 }
 
 func newClusterClock(src timeSource) *clusterClock {
@@ -78,8 +84,9 @@ func newClusterClock(src timeSource) *clusterClock {
 	return c
 }
 
-// beginTerm sets the base at the start of a term: a time that a majority of the clocks has reached, but
-// never one before the table's now. If too few clocks are known, the table's time continues.
+// beginTerm sets the clock at the start of a term, to a time that a majority of the clocks has
+// reached but no earlier than stateNow, the state machine's time. If too few clocks are known, the
+// clock continues from stateNow.
 func (c *clusterClock) beginTerm(stateNow int64, clocks Clocks) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -98,13 +105,15 @@ func (c *clusterClock) beginTerm(stateNow int64, clocks Clocks) {
 	c.checkedOrigin.Store(c.src.origin() - int64(c.downtime))
 }
 
-// mayBeBehind reports whether this master's wall clock has jumped ahead, and the others have not been asked since.
+// mayBeBehind reports whether this master's wall clock has jumped forward since the last comparison
+// with the other masters' clocks.
 func (c *clusterClock) mayBeBehind() bool {
 	return time.Duration(c.src.origin()-c.checkedOrigin.Load()) > clockTolerance
 }
 
-// advanceTo moves the clock up to the table's now. Only once the term's first entry has
-// been applied does the table contain all stamps of earlier terms.
+// advanceTo moves the clock forward to the state machine's time if it is behind. It is needed
+// because the state reflects all stamps of earlier terms only after the first entry of this term
+// has been applied.
 func (c *clusterClock) advanceTo(stateNow int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -114,8 +123,9 @@ func (c *clusterClock) advanceTo(stateNow int64) {
 	c.lastStamp = max(c.lastStamp, stateNow)
 }
 
-// adjust slews the clock towards the majority's, and returns the step that is due instead, if there is one.
-// It is called regularly; without it the clock continues at the monotonic rate.
+// adjust slews the clock toward the majority's time. If the clock is too far behind for slewing, it
+// returns the forward step that is needed, and otherwise 0. It is called periodically. Without
+// further calls, the clock continues at the monotonic rate.
 func (c *clusterClock) adjust(clocks Clocks) (step time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -135,7 +145,8 @@ func (c *clusterClock) adjust(clocks Clocks) (step time.Duration) {
 	return 0
 }
 
-// confirmStep returns behind, or 0 for a large step on which the majority has not agreed for long enough.
+// confirmStep returns behind, or 0 if that is a large unexplained step on which the majority has
+// not yet agreed for largeStepDelay.
 func (c *clusterClock) confirmStep(behind, mono time.Duration) time.Duration {
 	if c.behindBy == 0 || (behind-c.behindBy).Abs() > clockTolerance {
 		c.behindSince = mono
@@ -164,15 +175,15 @@ func (c *clusterClock) valueAt(mono time.Duration) int64 {
 	return c.base + elapsed + min(max(c.slew, -maxSlew), maxSlew)
 }
 
-// Now is the table's time, for timers; entries carry a stamp.
+// Now returns the current cluster time, for timers. Entries use nextStamp instead.
 func (c *clusterClock) Now() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return max(c.valueAt(c.src.mono()), c.lastStamp)
 }
 
-// nextStamp returns the time of the next entry, later than every stamp before: it
-// also names the entry within its term.
+// nextStamp returns the cluster time for the next entry. Stamps are strictly increasing, so a stamp
+// also identifies its entry within the term.
 func (c *clusterClock) nextStamp() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

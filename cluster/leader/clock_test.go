@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// fakeTime is a clock source that tests set.
+// fakeTime is a time source that tests set by hand.
 type fakeTime struct {
 	wall int64
 	mono time.Duration
@@ -35,7 +35,7 @@ func TestClockBaseAtElection(t *testing.T) {
 	const wall = 1_700_000_000
 	const year = 365 * 24 * time.Hour
 	for name, test := range map[string]struct {
-		table int64 // seconds
+		table int64 // the state machine's time, in seconds
 		peers []time.Duration
 		down  int
 		want  int64
@@ -118,7 +118,7 @@ func TestStampsStrictlyIncrease(t *testing.T) {
 		if i%100 == 50 {
 			c.adjust(allClocks(-time.Hour, -time.Hour))
 		}
-		if i%100 == 70 { // another term, the wall clock was set back
+		if i%100 == 70 { // a new term, after the wall clock was set back
 			h.wall -= seconds(3600)
 			c.beginTerm(last, allClocks())
 		}
@@ -145,7 +145,7 @@ func TestClockSkewAlarm(t *testing.T) {
 		{allClocks(time.Second, 2*time.Second), false},
 		{allClocks(3*time.Second, 3*time.Second), true},
 		{allClocks(-3*time.Second, -3*time.Second), true},
-		{allClocks(0, time.Hour), false}, // that one is alarmed
+		{allClocks(0, time.Hour), false}, // the other master raises the alarm
 		{Clocks{[]time.Duration{time.Hour}, 3}, true},
 	} {
 		if got := test.clocks.isSkewed(); got != test.want {
@@ -159,7 +159,7 @@ func TestClockStepsWhenAMajorityAgreesForLongEnough(t *testing.T) {
 	for name, test := range map[string]struct {
 		own    time.Duration // the jump of this master's clock
 		clocks Clocks
-		lasts  time.Duration // 0: for ever
+		lasts  time.Duration // how long the jump lasts; 0 means forever
 		after  time.Duration
 	}{
 		"all have slept":              {8 * time.Hour, allClocks(0, 0), 0, 0},
@@ -196,7 +196,8 @@ func TestClockStepsWhenAMajorityAgreesForLongEnough(t *testing.T) {
 	}
 }
 
-// A step starts what has become due, and takes no time away from an attempt that is running.
+// A step of the clock starts the tasks that have become due, and does not shorten the timeout of a
+// running attempt.
 func TestClockStepDoesNotTimeOutRunningAttempts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var slept atomic.Int64
@@ -234,8 +235,8 @@ func TestClockStepDoesNotTimeOutRunningAttempts(t *testing.T) {
 	})
 }
 
-// After a full restart the log is applied only with the new term's first entry:
-// what it stamped counts, though the wall clock has stepped back since.
+// After a restart of all masters, the log is applied only together with the new term's first entry.
+// The clock must continue from the log's stamps, even if the wall clock has since been set back.
 func TestClockAdvancesPastReplayedStamps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		src := systemTimeSource()
@@ -276,8 +277,9 @@ func TestClockAdvancesPastReplayedStamps(t *testing.T) {
 	})
 }
 
-// A step is due while a schedule's Fire waits for the entry before it. The schedule still makes up for its
-// newest misfires, and spends none of them on the time before the step.
+// A step of the clock becomes due while a schedule's Fire waits for the previous entry. The
+// schedule must still catch up on its newest misfires, and not spend its misfire allowance on times
+// before the step.
 func TestClockStepDuringScheduleFire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const early, step, misfires = 50 * time.Millisecond, 8 * time.Hour, 2

@@ -6,7 +6,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// ConvertStartTimes applies ToClusterTime to the start times of tasks and their callbacks.
+// ConvertStartTimes applies ToClusterTime to the start times of tasks and their callbacks, in
+// place.
 func (e *Engine) ConvertStartTimes(specs []*fsmpb.TaskSpec) {
 	for _, spec := range specs {
 		if spec.GetRunAt() != 0 {
@@ -17,8 +18,9 @@ func (e *Engine) ConvertStartTimes(specs []*fsmpb.TaskSpec) {
 	}
 }
 
-// ToClusterTime converts a future time of the masters' clocks to what the table's clock will show then. The two differ
-// while the table's clock, which cannot go back, is losing a large lead. Both are Unix nanoseconds.
+// ToClusterTime converts a future wall-clock time to the cluster time at that moment, both in Unix
+// nanoseconds. The two differ while cluster time is far ahead of the masters' clocks, because it
+// cannot go backwards and loses its lead only gradually.
 func (e *Engine) ToClusterTime(at int64) int64 {
 	lead, _ := e.TimeOffset()
 	wait := time.Duration(at-e.clock.Now()) + lead
@@ -28,7 +30,8 @@ func (e *Engine) ToClusterTime(at int64) int64 {
 	return at + int64(remainingLead(lead, wait))
 }
 
-// remainingLead returns what adjust leaves of a lead after some time.
+// remainingLead predicts how far the clock is still ahead after adjust has slewed it for the
+// elapsed time.
 func remainingLead(lead, elapsed time.Duration) time.Duration {
 	lost := min(max(lead-farAheadThreshold, 0), elapsed/farAheadSlewDivisor)
 	return max(lead-lost-(elapsed-lost*farAheadSlewDivisor)/aheadSlewDivisor, 0)

@@ -5,18 +5,18 @@ import (
 	"time"
 )
 
-// Clocks are the wall clocks of the voters.
+// Clocks holds the offsets of the voters' wall clocks from this master's.
 type Clocks struct {
-	Others []time.Duration // of the other voters that respond, minus this master's
-	Voters int             // how many there are, this master included
+	Others []time.Duration // clock of each other voter that responded, minus this master's
+	Voters int             // number of voters, including this master
 }
 
-// majorityTime is the time by a majority of the clocks, relative to this master's. If all of an odd number of
-// clocks are known, both bounds are their median.
+// majorityTime bounds the time according to a majority of the clocks, as offsets from this master's
+// clock. With an odd number of voters that have all responded, both bounds are the median.
 type majorityTime struct {
 	known     bool          // a majority has responded; otherwise both bounds are the earliest clock
-	reached   time.Duration // a majority of the clocks is at least here
-	notPassed time.Duration // a majority is at most here
+	reached   time.Duration // a majority of the clocks is at or after this offset
+	notPassed time.Duration // a majority of the clocks is at or before this offset
 	agree     bool          // a majority is within clockTolerance of each other
 }
 
@@ -41,7 +41,9 @@ func (c Clocks) majority() majorityTime {
 	return m
 }
 
-// distance returns how far a time is ahead of a majority of the clocks, or behind one; 0 if it is neither.
+// distance returns how far the offset t is ahead of a majority of the clocks, or a negative
+// duration if it is behind a majority. It returns 0 if t is within the bounds, or if the majority
+// is unknown.
 func (m majorityTime) distance(t time.Duration) time.Duration {
 	if !m.known {
 		return 0
@@ -49,7 +51,8 @@ func (m majorityTime) distance(t time.Duration) time.Duration {
 	return t - min(max(t, m.reached), m.notPassed)
 }
 
-// isSkewed reports whether this master's clock is too far from the median of the known clocks.
+// isSkewed reports whether this master's clock differs from the median of the known clocks by more
+// than clockTolerance.
 func (c Clocks) isSkewed() bool {
 	all := c.sorted()
 	low, high := all[(len(all)-1)/2], all[len(all)/2]

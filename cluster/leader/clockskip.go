@@ -5,14 +5,15 @@ import (
 	"time"
 )
 
-// skipRequest is a request to watchClock.
+// skipRequest asks watchClock to skip time.
 type skipRequest struct {
 	by     time.Duration
-	result chan time.Duration // buffered: 1
+	result chan time.Duration // receives the total time skipped; has a buffer of one
 }
 
-// SkipTime moves the table's clock forward, and this master's wall clock with it. It returns how far they are ahead of the
-// real time. It is for the tests of applications, and for a cluster of one master.
+// SkipTime moves cluster time forward, together with the engine's view of the wall clock. It
+// returns how far both are ahead of real time. It is meant for application tests on a cluster of
+// one master.
 func (e *Engine) SkipTime(ctx context.Context, by time.Duration) (ahead time.Duration, err error) {
 	l, err := e.confirmLeadership(ctx)
 	if err != nil {
@@ -29,7 +30,7 @@ func (e *Engine) SkipTime(ctx context.Context, by time.Duration) (ahead time.Dur
 	}
 }
 
-// skipTime carries out a skipRequest, and returns the result of stepClock.
+// skipTime executes a skipRequest, and returns the grace period from stepClock.
 func (l *leadership) skipTime(skip skipRequest) (grace time.Duration) {
 	c := l.e.clock
 	grace = l.stepClock(skip.by)

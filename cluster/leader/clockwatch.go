@@ -10,19 +10,21 @@ import (
 )
 
 const (
-	// readClocksTimeout is how long the leader tries to read a majority of the clocks. Commands may be waiting for that.
+	// readClocksTimeout limits how long the leader tries to read a majority of the clocks. Commands
+	// may be blocked in awaitClock during that time.
 	readClocksTimeout    = 10 * time.Second
 	readClocksRetryDelay = 100 * time.Millisecond
 )
 
-// awaitClock delays a command while the table's clock may be behind, as after the machine has slept. Delays,
-// deadlines and retention count from the command's entry, so a step right after it would cut them short (S10).
+// awaitClock delays a command while cluster time may be behind, for example after the machine was
+// suspended. Delays, deadlines and retention are measured from the command's entry, so a clock step
+// right after the entry would shorten them (S10).
 func (l *leadership) awaitClock(ctx context.Context) error {
 	for l.e.clock.mayBeBehind() {
 		select {
 		case l.clockCheckRequests <- struct{}{}:
 		case <-l.closed:
-			return nil // the caller finds the gate closed
+			return nil // the caller will find that the leadership is closed
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -30,7 +32,7 @@ func (l *leadership) awaitClock(ctx context.Context) error {
 	return nil
 }
 
-// watchClock keeps the table's clock with the masters' clocks until the leadership ends.
+// watchClock keeps cluster time in sync with the masters' clocks until the leadership closes.
 func (l *leadership) watchClock() {
 	adjustTimer := time.NewTimer(aligned.Next(clockAdjustInterval))
 	defer adjustTimer.Stop()
@@ -58,8 +60,9 @@ func (l *leadership) watchClock() {
 	}
 }
 
-// adjustClock slews the table's clock, and returns the step that two readings of the masters' clocks call for, or 0.
-// A single reading may be outdated, or distorted by a pause of this process.
+// adjustClock slews the clock, and returns the forward step that is needed, or 0. A step requires
+// two readings of the masters' clocks, because a single reading may be outdated, or distorted by a
+// pause of this process.
 func (l *leadership) adjustClock() time.Duration {
 	clocks := l.e.replicator.PeerClocks()
 	if l.e.clock.mayBeBehind() {
@@ -72,7 +75,8 @@ func (l *leadership) adjustClock() time.Duration {
 	return min(by, l.e.clock.adjust(l.readClocks()))
 }
 
-// readClocks asks the masters for their clocks until a majority has responded, or readClocksTimeout has passed.
+// readClocks queries the masters' clocks until a majority has responded, or readClocksTimeout has
+// passed.
 func (l *leadership) readClocks() Clocks {
 	ctx, cancel := context.WithTimeout(l.ctx, readClocksTimeout)
 	defer cancel()
@@ -84,7 +88,7 @@ func (l *leadership) readClocks() Clocks {
 	}
 }
 
-// logTimeOffset logs when the table's time begins or ceases to differ from the masters' clocks.
+// logTimeOffset logs when cluster time starts or stops differing from the masters' clocks.
 func (l *leadership) logTimeOffset() {
 	switch offset, differs := l.e.TimeOffset(); {
 	case differs == l.timeDiffers:
@@ -97,8 +101,9 @@ func (l *leadership) logTimeOffset() {
 	}
 }
 
-// stepClock moves the table's clock forward. The attempts whose deadlines it passes have not had that time,
-// so their timeouts are spared until the last of them would have been due, and for a TTL at least.
+// stepClock moves cluster time forward. Attempts whose deadlines fall within the step have not
+// really had that time, so their timeouts are postponed. stepClock returns the grace period, which
+// lasts until the last of those deadlines would have been reached, and at least one session TTL.
 func (l *leadership) stepClock(by time.Duration) (grace time.Duration) {
 	select {
 	case l.fireLock <- struct{}{}:
@@ -109,13 +114,13 @@ func (l *leadership) stepClock(by time.Duration) (grace time.Duration) {
 	t := l.e.state
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	l.mu.Lock() // no entry is built meanwhile
+	l.mu.Lock() // keeps entries from being built during the step
 	defer l.mu.Unlock()
 	before := l.e.clock.Now()
 	l.e.clock.step(by)
 	l.spareBefore = l.e.clock.Now()
 	grace = max(l.e.cfg.SessionTTL, l.sparedUntil-l.sessionNow())
-	for id := range l.sessionsByID { // order-free: a maximum
+	for id := range l.sessionsByID { // order-free: computes a maximum
 		for held := range t.machine.HeldTasks(id) {
 			if held.Deadline <= l.spareBefore {
 				grace = max(grace, time.Duration(held.Deadline-before))
@@ -129,9 +134,9 @@ func (l *leadership) stepClock(by time.Duration) (grace time.Duration) {
 	return grace
 }
 
-// endTimeoutGrace ends the period of one TTL in which the attempts are spared whose timeouts
-// fell due while there was no leader: it was their workers' time to report. It also ends the period
-// after a step of the clock.
+// endTimeoutGrace lets Ticks process all overdue timeouts again. A new leader postpones the
+// timeouts that fell due before its term for one session TTL, because workers could not report
+// without a leader. A step of the clock starts a similar grace period.
 func (l *leadership) endTimeoutGrace() {
 	t := l.e.state
 	t.mu.RLock()

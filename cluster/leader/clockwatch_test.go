@@ -12,7 +12,8 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// slowClockReplicator are three masters, whose clocks the leader learns only by asking, which takes a while.
+// slowClockReplicator simulates three masters whose clocks the leader can only learn through
+// ReadClocks, which takes a second.
 type slowClockReplicator struct {
 	*fakeRaft
 	clocks Clocks

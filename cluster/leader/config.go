@@ -8,19 +8,20 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Config is what an Engine needs to know about its master.
+// Config holds the settings and dependencies of an Engine.
 type Config struct {
 	Name, GRPC, HTTP string
-	ClusterID        func() string // "" before formation
+	ClusterID        func() string // returns "" until the cluster has formed
 	SessionTTL       time.Duration
 	QueueDepth       int
 	PushDialer       PushDialer
 	TraceEvents      func(TraceEvent)
 	Logger           *slog.Logger
 	Wall             func() time.Time
-	Output           func() *output.Store // asked only while leading; nil: no output is stored
-	ArchiveBehind    func() bool          // Ticks should leave the archive time to write; nil: never
-	// InitialCommands returns the commands that the first entry of a new cluster's log holds. It is asked whenever
-	// nothing is applied yet, which is also so after a start of all masters: then it returns none.
+	Output           func() *output.Store // called only on the leader; if nil, output is not stored
+	ArchiveBehind    func() bool          // reports whether Ticks should slow down for the archive; may be nil
+	// InitialCommands returns the commands for the first entry of a new cluster's log. It is called
+	// whenever a term starts before any command has been applied. That can also happen after all
+	// masters have restarted, and then it must return no commands.
 	InitialCommands func() []*fsmpb.Command
 }

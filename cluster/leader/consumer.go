@@ -2,24 +2,27 @@ package leader
 
 import "github.com/taskraft/taskraft/fsm"
 
-// queueDemand is how many tasks a queue has for the consumers of one ability.
+// queueDemand tracks how many tasks of a queue are available to the consumers that share one
+// fsm.Capabilities.
 type queueDemand struct {
-	name                string
-	ability             *fsm.Capabilities
-	applied             fsm.Demand // as the table reported it after the last apply
-	hasUntriedConsumers bool       // a consumer may match tasks that require labels or amounts: not all have been tried
-	incoming            int        // tasks that become ready by submits in flight
-	reserved            int        // tasks taken by assignments planned or in flight
+	name    string
+	ability *fsm.Capabilities
+	applied fsm.Demand // the state machine's counts after the last apply
+	// hasUntriedConsumers is set if some tasks require labels or resources, and a consumer that has
+	// not been tried yet may match them.
+	hasUntriedConsumers bool
+	incoming            int // tasks that in-flight submits will make ready
+	reserved            int // tasks claimed by planned or in-flight assignments
 	streams, polls      roundRobin
-	consumers           int // subscriptions, in a round robin or not
-	submitIndex         int // its index in what expectSubmitted returned last, if it is there
+	consumers           int // number of subscriptions, including those outside the round robins
+	submitIndex         int // index in the latest result of expectSubmitted, if included there
 	applySeq            uint64
 	needsRecheck        bool
 	needsSpread         bool
 }
 
-// unreserved is how many tasks can be assigned and are not reserved yet; with ahead, tasks
-// of submits in flight count as well.
+// unreserved returns how many tasks can be assigned and are not yet reserved. If includeIncoming is
+// set, the tasks of in-flight submits count too.
 func (q *queueDemand) unreserved(includeIncoming bool) int {
 	n := q.applied.Ready
 	if includeIncoming {
@@ -28,28 +31,28 @@ func (q *queueDemand) unreserved(includeIncoming bool) int {
 	return max(min(n, q.applied.Room)-q.reserved, 0)
 }
 
-// needsConsumers reports whether to try the consumers one after the other: there are
-// unreserved tasks, and not only some that require what no consumer has.
+// needsConsumers reports whether it is worth trying the consumers in turn: the queue has unreserved
+// tasks, and not all of them have requirements that no consumer meets.
 func (q *queueDemand) needsConsumers() bool {
 	return q.unreserved(false) > 0 && (q.hasUntriedConsumers || q.applied.Ready-q.applied.Restricted > q.reserved)
 }
 
-// consumer is a stream or a waiting poll that can be given tasks.
+// consumer is a stream or a waiting poll that can receive tasks.
 type consumer struct {
 	session        uint64
-	stream         *Stream // either this
+	stream         *Stream // exactly one of stream and poll is set
 	poll           *pendingPoll
 	slots          int
-	held           int // slots in use in the table after the last apply
-	reported       int // reports in flight: each frees a slot
-	reserved       int // planned or in flight
+	held           int // slots in use according to the state after the last apply
+	reported       int // reports in flight, each of which frees a slot
+	reserved       int // slots claimed by planned or in-flight assignments
 	plan           []taskCount
-	planned        int // the plan's sum
+	planned        int // slots claimed for the next entry
 	subscriptions  []subscription
-	hadTask        bool // its session has been given a task before
-	blocked        bool // it drains, runs a task alone, or its poll is being proposed
-	targetPlanned  bool // its plan includes the target of a broadcast
-	targetInFlight bool // an Assign for such a target is in flight
+	hadTask        bool // the session has been assigned a task before
+	blocked        bool // draining, running a solo task, or proposing its poll
+	targetPlanned  bool // the plan includes the target of a broadcast
+	targetInFlight bool // an Assign for a broadcast target is in flight
 	removed        bool
 	applySeq       uint64
 }
@@ -61,14 +64,14 @@ func (c *consumer) freeSlots() int {
 	return max(min(c.slots, c.slots-c.held+c.reported)-c.reserved, 0)
 }
 
-// taskCount is a number of tasks of one queue: planned for a consumer, or expected from a
+// taskCount is a number of tasks in one queue, either planned for a consumer or expected from a
 // submit.
 type taskCount struct {
 	queue *queueDemand
 	n     int
 }
 
-// reservation is what an Assign in flight may take.
+// reservation records the slots and tasks that an in-flight Assign has claimed.
 type reservation struct {
 	consumer *consumer
 	n        int
@@ -76,15 +79,15 @@ type reservation struct {
 	queues   []taskCount
 }
 
-// subscription connects a consumer with one of its queues.
+// subscription links a consumer to one of its queues.
 type subscription struct {
 	consumer   *consumer
 	queue      *queueDemand
-	next, prev *subscription // in the round robin; nil outside
+	next, prev *subscription // neighbors in the round robin, or nil if not in it
 }
 
-// roundRobin holds the subscriptions of consumers with free slots; the one served longest
-// ago is first.
+// roundRobin is a circular list of the subscriptions whose consumers have free slots. The least
+// recently served subscription is first.
 type roundRobin struct {
 	root subscription
 	n    int
@@ -106,7 +109,7 @@ func (r *roundRobin) remove(s *subscription) {
 	r.n--
 }
 
-// rotate returns the first subscription and moves it to the end.
+// rotate moves the first subscription to the back and returns it.
 func (r *roundRobin) rotate() *subscription {
 	s := r.root.next
 	r.remove(s)
@@ -129,8 +132,8 @@ func (q *queueDemand) refresh(m *fsm.Machine) {
 	q.applied = d
 }
 
-// hasExhaustedQueues reports whether the consumer has had a task and its queues have no
-// unfinished ones left.
+// hasExhaustedQueues reports whether the consumer has had a task, and its queues have no unfinished
+// tasks left.
 func (c *consumer) hasExhaustedQueues() bool {
 	if !c.hadTask {
 		return false

@@ -2,14 +2,14 @@ package leader
 
 import "time"
 
-// Contact is what the leader knows about a session's connection.
+// Contact describes the connection between the leader and a session's worker.
 type Contact struct {
-	Silent   time.Duration // since the last message of its worker
-	Attached bool          // it has a stream or a poll, or it pulls and was heard recently
+	Silent   time.Duration // time since the worker's last message
+	Attached bool          // the session has a stream or a poll, or is a pull session with a recent message
 }
 
-// Contact describes a session's connection; false when this master does not lead or does
-// not know the session.
+// Contact returns the status of a session's connection. It returns false if this master is not the
+// leader, or does not know the session.
 func (e *Engine) Contact(session uint64) (Contact, bool) {
 	l, err := e.activeLeadership()
 	if err != nil {

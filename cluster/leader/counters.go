@@ -2,17 +2,17 @@ package leader
 
 import "sync/atomic"
 
-// counters of the engine since the process started, for Status and metrics.
+// counters holds the engine's totals since the process started, for Status and metrics.
 type counters struct {
-	entries, commands         atomic.Uint64 // proposed
-	assigns, assigned         atomic.Uint64 // commands, and the tasks that they assigned
-	reports                   atomic.Uint64 // completions, failures and releases of streams
+	entries, commands         atomic.Uint64 // entries and commands proposed
+	assigns, assigned         atomic.Uint64 // Assign commands, and the tasks that they assigned
+	reports                   atomic.Uint64 // completions, failures and releases from streams
 	ticks, readRounds         atomic.Uint64
 	attaches, expiredSessions atomic.Uint64
 	heartbeats                atomic.Uint64
 	overloaded, slowConsumers atomic.Uint64
 	mismatches                atomic.Uint64
-	droppedTraceEvents        atomic.Uint64 // trace events that Config.TraceEvents did not get
+	droppedTraceEvents        atomic.Uint64 // events that never reached Config.TraceEvents
 }
 
 // Counters returns the engine's counters by name.

@@ -2,14 +2,15 @@ package leader
 
 import "github.com/taskraft/taskraft/fsm"
 
-// A broadcast has one target for each worker. It runs in a slot that each session reserves
-// for targets. Whenever a target may have become ready or that slot free, the worker's
-// consumer is checked again. An Assign delivers a waiting target whatever its n is.
+// A broadcast creates one task for each worker, called a target. Each session has an extra slot
+// that is reserved for targets. Whenever a target may have become ready, or that slot may have
+// become free, the worker's consumer is rechecked. An Assign delivers a waiting target regardless
+// of its N.
 
-// recheckWorker has a worker's consumer checked at the end of this apply.
+// recheckWorker schedules a recheck of a worker's consumer for the end of this apply.
 func (l *leadership) recheckWorker(worker string) { l.recheckSession(l.sessionsByWorker[worker]) }
 
-// recheckSession does so for a session, which may be nil.
+// recheckSession is like recheckWorker for a session, which may be nil.
 func (l *leadership) recheckSession(s *session) {
 	switch {
 	case s == nil:
@@ -20,7 +21,8 @@ func (l *leadership) recheckSession(s *session) {
 	}
 }
 
-// recheckAllWorkers does so for every worker: a queue with targets may have been resumed.
+// recheckAllWorkers calls recheckWorker for every worker. It is needed when, for example, a queue
+// with targets may have been resumed.
 func (l *leadership) recheckAllWorkers() {
 	for worker := range l.sessionsByWorker {
 		l.recheckWorker(worker)
@@ -41,12 +43,14 @@ func (l *leadership) planTarget(m *fsm.Machine, c *consumer) {
 	c.targetPlanned = true
 }
 
-// addPlanned puts the consumer's plan into the next entry.
+// addPlanned lists a stream's consumer for an Assign in the next entry. It must be called before
+// the plan is extended, because a consumer with a plan is taken to be listed already.
 func (l *leadership) addPlanned(c *consumer) {
 	if c.stream != nil && c.planned == 0 && !c.targetPlanned {
 		l.planned = append(l.planned, c)
 	}
 }
 
-// isTarget reports whether a session holds t in the slot reserved for targets.
+// isTarget reports whether t is the target of a broadcast, and therefore uses the session's extra
+// slot.
 func isTarget(t *fsm.Task) bool { return t.Extras != nil && t.Extras.Target != nil }

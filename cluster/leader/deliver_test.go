@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// broadcast orders a task for every worker and returns its id.
+// broadcast submits a broadcast and returns its id.
 func (r *rig) broadcast(queue string) uint64 {
 	r.t.Helper()
 	cmd := submitTo(queue, 1)
@@ -21,7 +21,7 @@ func (r *rig) broadcast(queue string) uint64 {
 	return res.IDs[0]
 }
 
-// deliveredTarget returns the one target in a delivery.
+// deliveredTarget returns the broadcast target in a delivery, and fails the test if there is none.
 func deliveredTarget(t *testing.T, b Delivery) *fsm.Task {
 	t.Helper()
 	for _, x := range b.Assignments {
@@ -39,7 +39,7 @@ func TestBusyWorkerGetsBroadcastsOneAtATime(t *testing.T) {
 		defer r.close()
 		s := r.attach(hello("w", "b", 1, "q"))
 		r.submit("q", 3)
-		held := r.next(s).Assignments // its only slot
+		held := r.next(s).Assignments // fills the worker's only slot
 		first, second := r.broadcast("ops"), r.broadcast("ops")
 		x := deliveredTarget(t, r.next(s))
 		if x.Extras.Target.Broadcast != first {
@@ -47,14 +47,14 @@ func TestBusyWorkerGetsBroadcastsOneAtATime(t *testing.T) {
 		}
 		r.complete(s, x)
 		b := r.next(s)
-		if len(b.Assignments) == 0 { // the outcome may travel alone
+		if len(b.Assignments) == 0 { // the outcome may arrive in a separate delivery
 			b = r.next(s)
 		}
 		y := deliveredTarget(t, b)
 		if y.Extras.Target.Broadcast != second || len(b.Assignments) != 1 {
 			t.Fatalf("then got %d assignments, the target of %d", len(b.Assignments), y.Extras.Target.Broadcast)
 		}
-		r.complete(s, held...) // frees the slot, not the reserved one
+		r.complete(s, held...) // frees the regular slot, but not the slot for targets
 		if b = r.next(s); len(b.Assignments) != 1 || isTarget(b.Assignments[0]) {
 			t.Fatalf("for the freed slot got %d assignments", len(b.Assignments))
 		}
@@ -82,12 +82,12 @@ func TestBroadcastsReachPollsAndReattachedStreams(t *testing.T) {
 		id := r.broadcast("q")
 		x := deliveredTarget(t, r.next(s))
 		s.Close()
-		s = r.attach(hello("w", "b", 1, "q")) // nothing listed: the assignment was lost
+		s = r.attach(hello("w", "b", 1, "q")) // lists no fences, as if the assignment was lost
 		if again := deliveredTarget(t, r.next(s)); again.Fence != x.Fence {
 			t.Errorf("after the attach got fence %d, want %d again", again.Fence, x.Fence)
 		}
 		r.complete(s, x)
-		poll.Seq = 2 // the target waited for it
+		poll.Seq = 2 // the target has been waiting for this poll
 		res, _, err := r.e.Poll(t.Context(), poll)
 		if err != nil || len(res.Tasks) != 1 || !isTarget(res.Tasks[0]) {
 			t.Fatalf("the poll got %v, %v", res.Tasks, err)
@@ -102,7 +102,7 @@ func TestBroadcastsReachPollsAndReattachedStreams(t *testing.T) {
 			res, _, _ := r.e.Poll(t.Context(), poll)
 			waits <- res
 		}()
-		synctest.Wait() // it waits; its slot is free, and the reserved one becomes so
+		synctest.Wait() // the poll waits, and the completion below frees its slot for targets
 		_, _, err = r.e.Propose(t.Context(), &fsmpb.Command{Principal: "worker:p", Kind: &fsmpb.Command_Complete{Complete: &fsmpb.Complete{
 			Worker: "p", Boot: "b", Items: []*fsmpb.Completion{{Task: res.Tasks[0].ID, Fence: res.Tasks[0].Fence, Digest: 1}},
 		}}})

@@ -5,27 +5,30 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// workClass is how admission treats a command. Every kind of command has to declare one in classifyDemand.
+// workClass determines how admission control treats a command. classifyDemand must declare a class
+// for every kind of command.
 type workClass uint8
 
 const (
 	undeclaredWork workClass = iota // treated as newWork
-	// newWork adds tasks or bytes for a caller who can try again, so it can be rejected.
+	// newWork adds tasks or bytes. It can be rejected, because the caller can retry.
 	newWork
 	// acceptedWork is a worker's report, which is never rejected. Its child tasks can be deferred.
 	acceptedWork
-	// acceptedUpload is a large value of a running attempt, or the rest of any upload. It waits only for an exhausted disk.
+	// acceptedUpload is a blob of a running attempt, or a later chunk of any upload. It is only
+	// held back when the disk is exhausted.
 	acceptedUpload
-	// upkeepWork frees room or steers the cluster, and adds only records of which there is a fixed maximum.
+	// upkeepWork frees space or manages the cluster. It only adds records whose number has a fixed
+	// limit.
 	upkeepWork
 )
 
-// commandDemand is what a command asks of the cluster.
+// commandDemand describes the load that a command puts on the cluster, for admission control.
 type commandDemand struct {
 	class        workClass
-	tasks        int  // that count towards its token's rate limit
-	continuation bool // it continues a call that the rate limit has admitted
-	bulk         bool // only its result tells the number of tasks
+	tasks        int  // tasks to charge to the token's rate limit
+	continuation bool // the command continues a call that the rate limit has already admitted
+	bulk         bool // the number of tasks is only known from the result
 }
 
 func classifyDemand(cmd *fsmpb.Command) commandDemand {
@@ -38,7 +41,7 @@ func classifyDemand(cmd *fsmpb.Command) commandDemand {
 		return commandDemand{class: newWork, tasks: countWithCallbacks(k.StageBatch.GetTasks()), continuation: true}
 	case *fsmpb.Command_TriggerSchedule:
 		return commandDemand{class: newWork, tasks: max(len(k.TriggerSchedule.GetFireTimes()), 1)}
-	case *fsmpb.Command_Fire: // each schedule has its own token: see limitToRate
+	case *fsmpb.Command_Fire: // each schedule is charged to its own token in limitToRate
 		return commandDemand{class: newWork}
 	case *fsmpb.Command_Signal:
 		return commandDemand{class: newWork, tasks: 1}
@@ -52,7 +55,7 @@ func classifyDemand(cmd *fsmpb.Command) commandDemand {
 		}
 		return commandDemand{class: newWork}
 	case *fsmpb.Command_WriteBlob:
-		if len(k.WriteBlob.GetData()) == 0 { // it ends the upload
+		if len(k.WriteBlob.GetData()) == 0 { // an empty chunk ends the upload
 			return commandDemand{class: upkeepWork}
 		}
 		return commandDemand{class: acceptedUpload}
@@ -65,7 +68,7 @@ func classifyDemand(cmd *fsmpb.Command) commandDemand {
 		return commandDemand{class: newWork, bulk: true}
 	case *fsmpb.Command_Complete, *fsmpb.Command_Fail, *fsmpb.Command_Checkpoint, *fsmpb.Command_Release:
 		return commandDemand{class: acceptedWork}
-	case *fsmpb.Command_CommitBatch, // its tasks are stored already, and cannot finish without it
+	case *fsmpb.Command_CommitBatch, // the batch's tasks are already stored, and cannot finish without the commit
 		*fsmpb.Command_Cancel, *fsmpb.Command_CancelBatch, *fsmpb.Command_Kill, *fsmpb.Command_Delete, *fsmpb.Command_ForgetRequests,
 		*fsmpb.Command_Assign, *fsmpb.Command_Tick, *fsmpb.Command_ReleaseAttachments,
 		*fsmpb.Command_OpenSession, *fsmpb.Command_UpdateSession, *fsmpb.Command_CloseSession, *fsmpb.Command_ExpireSession,
@@ -80,7 +83,7 @@ func classifyDemand(cmd *fsmpb.Command) commandDemand {
 	return commandDemand{class: undeclaredWork}
 }
 
-// countWithCallbacks counts tasks and all that may follow them.
+// countWithCallbacks counts tasks together with their OnSuccess and OnDead callbacks, recursively.
 func countWithCallbacks(tasks []*fsmpb.TaskSpec) int {
 	n := len(tasks)
 	for _, t := range tasks {

@@ -7,32 +7,32 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// dispatcher decides how many tasks to ask for, and for which consumer; the state machine
-// decides which tasks. It follows the table through applied, so at every index it knows
-// the free slots and the queues with tasks, and it asks the table itself before it
-// causes an entry of its own.
+// dispatcher decides how many tasks to assign to which consumer, and the state machine then chooses
+// the tasks. The dispatcher is updated after every applied entry, so it always knows the free slots
+// and the queues that have tasks. It confirms with the state machine that tasks are assignable
+// before it causes an entry of its own.
 //
 //	queue name ──► queueDemand ──► roundRobin of subscriptions ──► consumer
 //
-// A queue has a demand for each ability of its consumers: what they can run. Mostly all
-// of them can run the same, so that there is one. A task that consumers of two abilities
-// can run counts for both; if both are asked to take it, one of them gets nothing.
+// A queue has one queueDemand for each distinct fsm.Capabilities among its consumers, that is, for
+// each set of tasks that they can run. Usually all consumers have the same ability. A task that
+// matches two abilities counts for both. If it is planned for both, one of the two assignments
+// comes back empty.
 //
-// A consumer is a stream or a waiting poll. Its subscriptions are in the round robins
-// while it has a free slot: the cost of assigning a task does not depend on how many
-// workers are idle.
+// A consumer is a stream or a waiting poll. Its subscriptions are in the round robins while it has
+// a free slot, so the cost of assigning a task does not depend on the number of idle workers.
 type dispatcher struct {
-	queues             map[string][]*queueDemand // by name, one for each ability
+	queues             map[string][]*queueDemand // keyed by queue name, with one element per ability
 	planned            []*consumer               // consumers with a plan for the next entry
-	applySeq           uint64                    // number of the apply: marks what it has changed
-	changedQueues      []*queueDemand            // by this apply
-	lastChangedQueue   string                    // the queue whose demands were marked last,
-	lastChangedSeq     uint64                    // and by which apply
-	consumersToRecheck []*consumer               // their free slots may have changed in this apply
-	queuesToSpread     []*queueDemand            // to be spread when the next entry's assignments are made
-	queuesToRecheck    []*queueDemand            // not every consumer has been tried
+	applySeq           uint64                    // counts applies, to mark objects that the current apply has already listed
+	changedQueues      []*queueDemand            // demands that the current apply has changed
+	lastChangedQueue   string                    // the last queue passed to markQueueChanged
+	lastChangedSeq     uint64                    // applySeq at that call
+	consumersToRecheck []*consumer               // consumers whose free slots may have changed in this apply
+	queuesToSpread     []*queueDemand            // demands whose tasks addAssigns will distribute
+	queuesToRecheck    []*queueDemand            // demands for which not every consumer has been tried
 	streamsToFlush     []*Stream
-	exitWhenDone       map[*consumer]struct{} // consumers to be told when nothing is left for them
+	exitWhenDone       map[*consumer]struct{} // consumers to notify when their queues have no tasks left
 }
 
 func (d *dispatcher) init() {
@@ -40,7 +40,7 @@ func (d *dispatcher) init() {
 	d.exitWhenDone = make(map[*consumer]struct{})
 }
 
-// getOrCreateDemand returns the demand of a queue for an ability and creates it for the first
+// getOrCreateDemand returns the demand of a queue for an ability, and creates it for the first
 // consumer.
 func (l *leadership) getOrCreateDemand(m *fsm.Machine, name string, a *fsm.Capabilities) *queueDemand {
 	i := slices.IndexFunc(l.queues[name], func(q *queueDemand) bool { return q.ability.Key() == a.Key() })
@@ -55,7 +55,7 @@ func (l *leadership) getOrCreateDemand(m *fsm.Machine, name string, a *fsm.Capab
 	return q
 }
 
-// dropIfUnused forgets a demand that has no consumers and nothing in flight.
+// dropIfUnused deletes a demand that has no consumers, no tasks in flight and no pending recheck.
 func (l *leadership) dropIfUnused(q *queueDemand) {
 	if q.consumers > 0 || q.incoming > 0 || q.reserved > 0 || q.needsRecheck {
 		return
@@ -68,7 +68,8 @@ func (l *leadership) dropIfUnused(q *queueDemand) {
 	}
 }
 
-// markQueueChanged notes that this apply changed a queue, if the queue has consumers.
+// markQueueChanged records that the current apply has changed a queue. It has no effect on a queue
+// without consumers.
 func (l *leadership) markQueueChanged(name string) {
 	if l.lastChangedSeq == l.applySeq && l.lastChangedQueue == name {
 		return
@@ -86,8 +87,8 @@ func (l *leadership) markDemandChanged(q *queueDemand) {
 	}
 }
 
-// recheckConsumer has a consumer checked at the end of this apply: its free slots may have
-// changed.
+// recheckConsumer schedules a recheck of a consumer for the end of this apply, because its free
+// slots may have changed.
 func (l *leadership) recheckConsumer(c *consumer) {
 	if c.applySeq != l.applySeq {
 		c.applySeq = l.applySeq
@@ -95,7 +96,7 @@ func (l *leadership) recheckConsumer(c *consumer) {
 	}
 }
 
-// subscribe connects a consumer with its queues.
+// subscribe adds a consumer to its queues.
 func (l *leadership) subscribe(m *fsm.Machine, c *consumer, queues []fsm.QueueWeight) {
 	c.subscriptions = make([]subscription, len(queues))
 	ability := m.Capabilities(c.session)
@@ -132,7 +133,8 @@ func (l *leadership) leaveQueues(c *consumer) {
 	c.subscriptions = nil
 }
 
-// resubscribe moves a consumer whose session has refused a task: it can run less now.
+// resubscribe moves a consumer to the demands for its current ability. The ability shrinks when the
+// worker hands back a task that it cannot run.
 func (l *leadership) resubscribe(m *fsm.Machine, c *consumer) {
 	if rec := m.Session(c.session); rec != nil && !c.removed {
 		l.leaveQueues(c)
@@ -140,7 +142,8 @@ func (l *leadership) resubscribe(m *fsm.Machine, c *consumer) {
 	}
 }
 
-// dropPlan releases what was planned and never proposed: other consumers may have it.
+// dropPlan releases the tasks that were planned for a consumer but not proposed, so that other
+// consumers can get them.
 func (l *leadership) dropPlan(c *consumer) {
 	for _, tc := range c.plan {
 		tc.queue.reserved -= tc.n
@@ -154,7 +157,7 @@ func (l *leadership) dropPlan(c *consumer) {
 // slot, and removes them if not.
 func (l *leadership) updateRoundRobins(c *consumer) {
 	hasFreeSlot := c.freeSlots() > 0
-	if len(c.subscriptions) == 0 || hasFreeSlot == (c.subscriptions[0].next != nil) { // all are in, or none
+	if len(c.subscriptions) == 0 || hasFreeSlot == (c.subscriptions[0].next != nil) { // the subscriptions are either all in their round robins, or all out
 		return
 	}
 	for i := range c.subscriptions {
@@ -184,7 +187,7 @@ func (l *leadership) reserveSlots(c *consumer, n int) {
 	l.updateRoundRobins(c)
 }
 
-// releaseReservation releases what an Assign in flight had reserved.
+// releaseReservation releases the slots and tasks that an in-flight Assign had claimed.
 func (l *leadership) releaseReservation(r *reservation) {
 	r.consumer.reserved -= r.n
 	if r.target {
@@ -192,7 +195,7 @@ func (l *leadership) releaseReservation(r *reservation) {
 	}
 	for _, tc := range r.queues {
 		tc.queue.reserved -= tc.n
-		l.markDemandChanged(tc.queue) // the tasks may have come from another queue
+		l.markDemandChanged(tc.queue) // the Assign may have taken its tasks from another queue
 		l.dropIfUnused(tc.queue)
 	}
 	if !r.consumer.removed {
@@ -201,8 +204,8 @@ func (l *leadership) releaseReservation(r *reservation) {
 	}
 }
 
-// expectSubmitted notes how many tasks the queues get from a submit that goes into the log
-// now.
+// expectSubmitted adds the unconstrained tasks of a submit that is entering the log to the incoming
+// counts of their queues. It returns the added counts, which settleEntry subtracts again.
 func (l *leadership) expectSubmitted(specs []*fsmpb.TaskSpec) []taskCount {
 	var counts []taskCount
 	for i := 0; i < len(specs); {
@@ -237,18 +240,20 @@ func (l *leadership) expectSubmitted(specs []*fsmpb.TaskSpec) []taskCount {
 	return counts
 }
 
-// haveSameConsumers reports whether two plain tasks are for the same consumers.
+// haveSameConsumers reports whether two tasks are both unconstrained, and have the same queue, kind
+// and program.
 func haveSameConsumers(a, b *fsmpb.TaskSpec) bool {
 	return a.GetQueue() == b.GetQueue() && a.GetKind() == b.GetKind() && a.GetProgram() == b.GetProgram() && isUnconstrained(a) && isUnconstrained(b)
 }
 
-// isUnconstrained reports whether a task is ready at once and needs no labels and amounts.
+// isUnconstrained reports whether a task is ready immediately, is not a broadcast, and requires no
+// labels or resources.
 func isUnconstrained(spec *fsmpb.TaskSpec) bool {
 	return spec.GetRunAt() == 0 && spec.GetDelay() == 0 && spec.GetBroadcast() == nil &&
 		len(spec.GetRequire())+len(spec.GetNeeds())+len(spec.GetAfter())+len(spec.GetAfterItems()) == 0
 }
 
-// spreadLater has the queue's tasks spread when the entry's assignments are made.
+// spreadLater makes addAssigns distribute the queue's tasks when it completes the entry.
 func (l *leadership) spreadLater(q *queueDemand) {
 	if !q.needsSpread {
 		q.needsSpread = true
@@ -256,8 +261,9 @@ func (l *leadership) spreadLater(q *queueDemand) {
 	}
 }
 
-// addAssigns fills the rest of the entry with assignments: those planned before, and those
-// that this entry's own submits and reports make possible (same-entry assignment).
+// addAssigns fills the rest of the entry with assignments. It includes the assignments that were
+// planned earlier, and those that this entry's own submits and reports make possible (same-entry
+// assignment).
 func (l *leadership) addAssigns(d *entryDraft) {
 	budget := fsm.MaxTransitions - d.transitions
 	for _, c := range l.planned {
@@ -272,7 +278,7 @@ func (l *leadership) addAssigns(d *entryDraft) {
 	postponed := l.planned[:0]
 	for _, c := range l.planned {
 		switch {
-		case c.planned == 0 && !c.targetPlanned: // removed or dropped
+		case c.planned == 0 && !c.targetPlanned: // the consumer was removed, or its plan was dropped
 		case d.transitions+c.planned > fsm.MaxTransitions && d.transitions > 0:
 			postponed = append(postponed, c)
 		default:
@@ -295,8 +301,8 @@ func (l *leadership) addAssign(d *entryDraft, c *consumer) {
 	l.e.counters.assigns.Add(1)
 }
 
-// spreadTasks plans n tasks of a queue evenly over the streams with free slots, in turns, and
-// returns how many it could plan.
+// spreadTasks distributes up to n tasks of a queue evenly over the streams with free slots, in
+// round-robin order. It returns the number of tasks planned.
 func (l *leadership) spreadTasks(q *queueDemand, n int) int {
 	remaining := n
 	for remaining > 0 && q.streams.n > 0 {

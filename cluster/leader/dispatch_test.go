@@ -145,8 +145,9 @@ func TestDelayedTaskIsTickedAndAssigned(t *testing.T) {
 	})
 }
 
-// A task that lost two workers runs alone: in an idle worker if there is one,
-// otherwise one clears for it, and meanwhile nothing spins.
+// A task that has crashed two workers runs alone. It goes to an idle worker if there is one, and
+// otherwise a worker clears its slots for it. The leader proposes no entries while nothing can be
+// assigned.
 func TestSoloTaskRunsAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -184,8 +185,8 @@ func TestSoloTaskRunsAlone(t *testing.T) {
 	})
 }
 
-// L6: a session that clears for a task that must run alone goes on with its
-// other queues once that task is gone, though nothing happens there.
+// A session that is clearing its slots for a solo task resumes its other queues once that task is
+// gone, even if those queues do not change (L6).
 func TestClearingEndsWhenSoloTaskIsGone(t *testing.T) {
 	gone := map[string]func(*rig, uint64){
 		"cancelled": func(r *rig, id uint64) {
@@ -211,7 +212,7 @@ func TestClearingEndsWhenSoloTaskIsGone(t *testing.T) {
 				if len(r.next(busy).Assignments) != 1 {
 					t.Fatal("no task")
 				}
-				r.attach(hello("busy", "b", 2, "a", "b")) // holds one: clears
+				r.attach(hello("busy", "b", 2, "a", "b")) // the session holds a task, so it starts clearing
 				synctest.Wait()
 				r.submit("a", 1)
 				synctest.Wait()
@@ -229,7 +230,7 @@ func TestClearingEndsWhenSoloTaskIsGone(t *testing.T) {
 	}
 }
 
-// apply has one command applied.
+// apply proposes a command, and fails the test on an error.
 func (r *rig) apply(c *fsmpb.Command) {
 	r.t.Helper()
 	if _, _, err := r.e.Propose(r.t.Context(), c); err != nil {

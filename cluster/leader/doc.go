@@ -1,31 +1,41 @@
-// Package leader is what the leading master does for clients and workers: it builds log
-// entries, assigns tasks, keeps sessions and answers reads. It knows nothing of Raft:
-// the node gives it a replicator and tells it when it leads.
+// Package leader implements the duties of the leader toward clients and workers: it builds log
+// entries, assigns tasks, tracks sessions and serves reads. It does not import Raft. The node
+// supplies a replicator, and notifies the [Engine] when this master gains or loses leadership.
 //
-//	Engine         one per master; its gate is open while this master leads   engine.go
-//	 └ leadership  the state of one term as the leader                        leadership.go
-//	    ├ proposer   commands → one log entry at a time → results             proposer.go, inbox.go, linger.go,
-//	    │                                                                     entrybuilder.go, inflight.go, chunklane.go
-//	    ├ dispatch   which consumer is to get tasks of which queue            dispatch.go, plan.go, consumer.go, deliver.go
-//	    ├ sessions   attached workers, and whether they are alive             session.go, attach.go, contact.go
-//	    │  ├ streams   a connection with everything for its worker            stream.go, outbox.go, report.go, attemptset.go
-//	    │  ├ polls     unary requests for tasks                               poll.go, pollbatch.go
-//	    │  └ push      workers that the leader calls                          push.go, pushlink.go
-//	    ├ reads      linearizable reads in shared rounds                      read.go
-//	    ├ live       progress and output of running attempts, in memory only  live.go, follow.go
-//	    ├ scheduler  proposes the tasks of schedules that are due             scheduler.go
-//	    └ timers     deadlines of sessions, timeouts of tasks, the clock      timers.go, clockwatch.go
+//	Engine         one per master; serves only as the leader    engine.go
+//	 └ leadership  the state of one term as the leader          leadership.go
+//	    ├ proposer   batches commands into log entries          proposer.go, inbox.go, linger.go,
+//	    │                                                       entrybuilder.go, inflight.go,
+//	    │                                                       chunklane.go
+//	    ├ dispatch   matches free slots with ready tasks        dispatch.go, plan.go,
+//	    │                                                       consumer.go, broadcast.go
+//	    ├ sessions   attached workers and their liveness        session.go, attach.go, contact.go
+//	    │  ├ streams   bidirectional worker connections         stream.go, outbox.go, report.go,
+//	    │  │                                                    attemptset.go
+//	    │  ├ polls     unary requests for tasks                 poll.go, pollbatch.go
+//	    │  └ push      workers that the leader calls            push.go, pushlink.go
+//	    ├ reads      linearizable reads in shared rounds        read.go
+//	    ├ live       in-memory progress and output of attempts  live.go, follow.go
+//	    ├ scheduler  proposes the tasks of due schedules        scheduler.go
+//	    └ timers     session expiry, task timeouts, the clock   timers.go, clockwatch.go
 //
-// Every call is made for the holder of a token, or for somebody without one: token.go.
+// The context of a call carries the caller's token, if the caller has one (token.go). Calls that
+// wait for a task or a batch are in wait.go, waitbatch.go and watch.go. Metrics and tracing are in
+// counters.go, latencies.go and traceevent.go.
 //
-// Calls that wait for a task or a batch are in wait.go, waitbatch.go and watch.go; what
-// is counted and traced is in counters.go, latencies.go and traceevent.go.
-//
-// # An entry
+// # The path of an entry
 //
 //	caller ─► inbox ─► proposer ─► replicator.Append ─► applied ─► result to the caller
-//	                     ▲                                  │
-//	                     └── assignments planned for free slots ◄─┘
+//	                     ▲                                       │
+//	                     └── assignments planned for free slots ◄┘
 //
-// Locks are taken in the order State.mu, leadership.mu, then any of the small ones.
+// # Clocks
+//
+// Cluster time is the time of the state machine, in Unix nanoseconds. The leader stamps it on each
+// entry, and it never goes backwards (clock.go). Session time measures the liveness of workers. It
+// is monotonic, and stops while this process is paused (session.go).
+//
+// # Locking
+//
+// The lock order is State.mu, then leadership.mu, then any other mutex of this package.
 package leader

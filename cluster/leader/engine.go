@@ -13,30 +13,30 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// replicator is what the engine needs from Raft. The node implements it; the engine's
-// tests have a fake.
+// replicator is the engine's interface to Raft. The node implements it, and tests use a fake.
 type replicator interface {
 	// Append starts replication of an entry's bytes and returns a future.
 	Append(entry []byte) Future
-	// ConfirmTerm returns nil once a majority (self included), asked after the
-	// call, has confirmed that its current term is term.
+	// ConfirmTerm returns nil once a quorum, including this master, has confirmed that term is its
+	// current term. The quorum is queried after the call starts.
 	ConfirmTerm(ctx context.Context, term uint64) error
-	// PeerClocks returns the voters' wall clocks, by their last pings.
+	// PeerClocks returns the voters' wall clocks as of their last pings.
 	PeerClocks() Clocks
-	// ReadClocks asks the voters now, and returns the clocks of those that respond.
+	// ReadClocks queries the voters, and returns the clocks of those that respond.
 	ReadClocks(ctx context.Context) Clocks
 }
 
-// Future resolves once: to what the entry did, or to the reason why that is unknown.
+// Future is the pending result of appending an entry.
 type Future interface {
-	// Wait returns *NotLeaderError (not applied) or ErrUncertain as errors. It
-	// returns at the node's shutdown at the latest.
+	// Wait blocks until the entry has been applied, and returns its effects. It fails with
+	// *NotLeaderError if the entry was not applied, and with ErrUncertain if that is unknown. It
+	// returns no later than the node's shutdown.
 	Wait() (*fsm.Applied, error)
 }
 
-// Engine is the leader's side of a master. One runs on every master; its gate is open only
-// while this master leads. Locks are taken in the order State.mu, leadership.mu, then any
-// of the small ones.
+// Engine performs the duties of the leader. Every master has an Engine. Outside the time between
+// Begin and End, it rejects the requests that need the leader. The lock order is State.mu, then
+// leadership.mu, then any other mutex of this package.
 type Engine struct {
 	cfg         Config
 	state       *State
@@ -55,16 +55,16 @@ type Engine struct {
 	diskLow       atomic.Bool
 	diskExhausted atomic.Bool
 	memoryLow     atomic.Bool
-	leadership    atomic.Pointer[leadership] // the newest; nil before the first
+	leadership    atomic.Pointer[leadership] // the latest leadership, which may be closed; nil before the first
 	stopping      chan struct{}              // closed by Stop
 	wg            sync.WaitGroup
 
 	mu      sync.Mutex
-	leader  Leader // as last announced; never this one
+	leader  Leader // the last announced leader, never this master
 	stopped bool
 }
 
-// NewEngine returns an engine with its gate closed.
+// NewEngine returns an engine that rejects requests for the leader until Begin is called.
 func NewEngine(cfg Config, t *State, r replicator) *Engine {
 	src := systemTimeSource()
 	src.wall = func() int64 { return cfg.Wall().UnixNano() }
@@ -99,15 +99,15 @@ func newEngineWithSource(cfg Config, t *State, r replicator, src timeSource) *En
 	return e
 }
 
-// Begin proposes the first entry of the term, waits until it is applied, gives every
-// session one full TTL and opens the gate.
+// Begin starts this master's term as the leader. It proposes the first entry of the term and waits
+// until it is applied. It then grants every session a full TTL and starts serving.
 func (e *Engine) Begin(term uint64) error {
 	e.state.mu.RLock()
 	_, _, now := e.state.machine.Position()
 	level := e.state.machine.FeatureLevel()
 	e.state.mu.RUnlock()
 	var first []*fsmpb.Command
-	if now == 0 && e.cfg.InitialCommands != nil { // no command is applied
+	if now == 0 && e.cfg.InitialCommands != nil { // no command has been applied yet
 		first = e.cfg.InitialCommands()
 	}
 	e.clock.beginTerm(now, e.replicator.PeerClocks())
@@ -128,7 +128,7 @@ func (e *Engine) Begin(term uint64) error {
 	}
 
 	l := newLeadership(e, term)
-	e.state.mu.RLock() // nothing is applied until the leadership sees it
+	e.state.mu.RLock() // blocks applies until the new leadership is installed
 	defer e.state.mu.RUnlock()
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -137,7 +137,7 @@ func (e *Engine) Begin(term uint64) error {
 		return ErrStopped
 	}
 	e.leader = Leader{}
-	if old := e.leadership.Load(); old != nil { // its streams may attach here again
+	if old := e.leadership.Load(); old != nil { // redirects the old streams to this master's new term
 		old.close(Leader{Name: e.cfg.Name, GRPC: e.cfg.GRPC, HTTP: e.cfg.HTTP, Term: term}, nil)
 	}
 	_, _, now = e.state.machine.Position()
@@ -148,8 +148,8 @@ func (e *Engine) Begin(term uint64) error {
 	return nil
 }
 
-// End closes the gate, fails waiting proposals and tells open streams where the leader is.
-// With to.Name == "" the streams wait a moment for LeaderChanged.
+// End stops serving as the leader. It fails the queued proposals, and redirects the open streams to
+// the new leader. If to.Name is empty, the streams wait briefly for LeaderChanged.
 func (e *Engine) End(to Leader) {
 	e.mu.Lock()
 	e.leader = to
@@ -159,7 +159,7 @@ func (e *Engine) End(to Leader) {
 	}
 }
 
-// LeaderChanged announces that another master leads now.
+// LeaderChanged notifies the engine that another master has become the leader.
 func (e *Engine) LeaderChanged(to Leader) {
 	if to.Self {
 		return
@@ -172,11 +172,11 @@ func (e *Engine) LeaderChanged(to Leader) {
 	}
 }
 
-// Applied gets each entry in log order, right after its Apply, with State.mu held for
+// Applied must be called right after each entry is applied, in log order, with State.mu held for
 // writing.
 func (e *Engine) Applied(a *fsm.Applied) {
 	if e.memoryLow.Load() {
-		e.trimmed = trimmedCache{} // tasks that have not ended need the memory more
+		e.trimmed = trimmedCache{} // frees memory for unfinished tasks
 	} else {
 		e.trimmed.addTrimmed(a)
 		e.trimmed.applyErasures(e.state.machine.Archive())
@@ -187,7 +187,8 @@ func (e *Engine) Applied(a *fsm.Applied) {
 	}
 }
 
-// Restored is called when the table was replaced, from the callback of [State.Replace].
+// Restored must be called from the callback of [State.Replace], after the state machine has been
+// replaced.
 func (e *Engine) Restored() {
 	e.waiters.restored(e.state.machine)
 	if l := e.leadership.Load(); l != nil {
@@ -195,19 +196,20 @@ func (e *Engine) Restored() {
 	}
 }
 
-// SetDiskLow holds back new work while free disk space is low.
+// SetDiskLow sets whether free disk space is low. While it is, the engine rejects new work.
 func (e *Engine) SetDiskLow(on bool) { e.setShortageFlag(&e.diskLow, on) }
 
-// SetDiskExhausted says whether the disk is so low that accepted work has to wait too.
+// SetDiskExhausted sets whether free disk space is so low that accepted work must wait too.
 func (e *Engine) SetDiskExhausted(on bool) { e.setShortageFlag(&e.diskExhausted, on) }
 
-// SetMemoryLow holds back new work while the process's memory is nearly full.
+// SetMemoryLow sets whether the process's memory is nearly full. While it is, the engine rejects
+// new work.
 func (e *Engine) SetMemoryLow(on bool) { e.setShortageFlag(&e.memoryLow, on) }
 
-// Now is the table's time by this master's clock, Unix nanoseconds.
+// Now returns the cluster time according to this master, in Unix nanoseconds.
 func (e *Engine) Now() int64 { return e.clock.Now() }
 
-// Stop ends all goroutines of the engine and waits for them.
+// Stop stops the engine's goroutines and waits for them to exit.
 func (e *Engine) Stop() {
 	e.mu.Lock()
 	alreadyStopped := e.stopped
@@ -222,7 +224,7 @@ func (e *Engine) Stop() {
 	e.wg.Wait()
 }
 
-// activeLeadership returns the leadership whose gate is open.
+// activeLeadership returns the open leadership, or an error if this master is not the leader.
 func (e *Engine) activeLeadership() (*leadership, error) {
 	if l := e.leadership.Load(); l != nil && l.open.Load() {
 		return l, nil
@@ -230,6 +232,8 @@ func (e *Engine) activeLeadership() (*leadership, error) {
 	return nil, e.notLeaderError()
 }
 
+// notLeaderError returns a *NotLeaderError that names the last announced leader, or ErrStopped
+// after Stop.
 func (e *Engine) notLeaderError() error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -239,11 +243,13 @@ func (e *Engine) notLeaderError() error {
 	return &NotLeaderError{Leader: e.leader}
 }
 
-// ClockSkewed reports the CLOCK_SKEW alarm.
+// ClockSkewed reports whether the CLOCK_SKEW alarm applies: this master's wall clock is too far
+// from those of the voters.
 func (e *Engine) ClockSkewed() bool { return e.replicator.PeerClocks().isSkewed() }
 
-// TimeOffset returns how far the table's time is ahead of a majority of the masters' clocks, and whether
-// that is too far in either direction. It is 0 unless this master leads.
+// TimeOffset returns how far cluster time is ahead of a majority of the masters' clocks, and
+// whether the offset is too large in either direction. The offset is 0 unless this master is the
+// leader.
 func (e *Engine) TimeOffset() (offset time.Duration, tooLarge bool) {
 	if l := e.leadership.Load(); l != nil && l.open.Load() {
 		offset = e.clock.offset(e.replicator.PeerClocks())

@@ -11,8 +11,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// The fake applies on one goroutine without a disk: what is measured is the
-// engine and the table, the ceiling of one master.
+// newBenchRig returns a rig for benchmarks. Its fake Raft applies entries on one goroutine without
+// a disk, so the benchmarks measure only the engine and the state machine, which is the upper limit
+// for one master.
 
 func newBenchRig(b *testing.B, latency time.Duration) *rig {
 	b.Helper()
@@ -23,7 +24,7 @@ func newBenchRig(b *testing.B, latency time.Duration) *rig {
 	return r
 }
 
-// BenchmarkPropose: n callers, one task per call.
+// BenchmarkPropose measures concurrent callers that each submit one task per call.
 func BenchmarkPropose(b *testing.B) {
 	for _, callers := range []int{1, 64, 256} {
 		b.Run(fmt.Sprintf("callers=%d", callers), func(b *testing.B) {
@@ -49,8 +50,8 @@ func BenchmarkPropose(b *testing.B) {
 	}
 }
 
-// BenchmarkLifecycle: submit, assign to a stream, complete, outcome; one op is one task. Each of the
-// streams serves a part of the queues.
+// BenchmarkLifecycle measures a task's submit, assignment to a stream, completion and outcome. One
+// operation is one task. Each stream serves a subset of the queues.
 func BenchmarkLifecycle(b *testing.B) {
 	for _, load := range []struct{ batch, queues int }{{1, 1}, {500, 1}, {500, 100}} {
 		b.Run(fmt.Sprintf("batch=%d/queues=%d", load.batch, load.queues), func(b *testing.B) {
@@ -110,7 +111,7 @@ func BenchmarkLifecycle(b *testing.B) {
 	}
 }
 
-// completeAll completes every task at once.
+// completeAll acts as a worker that completes every task immediately.
 func completeAll(ctx context.Context, s *Stream, settled *atomic.Int64) {
 	for {
 		batch, err := s.Next(ctx)
@@ -131,7 +132,7 @@ func completeAll(ctx context.Context, s *Stream, settled *atomic.Int64) {
 	}
 }
 
-// BenchmarkIdleWorkers: what a task costs beside 10,000 idle workers.
+// BenchmarkIdleWorkers measures the cost of a task with 10,000 idle workers attached.
 func BenchmarkIdleWorkers(b *testing.B) {
 	r := newBenchRig(b, 0)
 	var wg sync.WaitGroup

@@ -26,8 +26,8 @@ func TestEngineLeavesNoGoroutines(t *testing.T) {
 	goleak.VerifyNone(t, ignore)
 }
 
-// While entries fail and no change of leader is known yet, the leader's own commands are
-// tried now and then, not all the time.
+// While entries fail and no leader change is known, the leader retries its own commands with a
+// delay, and not in a busy loop.
 func TestFailingEntriesDoNotSpin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -110,8 +110,8 @@ func TestFinalizeRaisesTheLevelOfEntries(t *testing.T) {
 	}
 }
 
-// An entry that a leadership did not see apply is answered all the same: its
-// outcomes are sent, and its queues looked at again.
+// An entry whose apply the leadership did not observe is still settled: its outcomes are sent, and
+// its queues are rechecked.
 func TestUnobservedAppliedEntryIsSettled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -124,7 +124,7 @@ func TestUnobservedAppliedEntryIsSettled(t *testing.T) {
 		r.complete(s, held...)
 		synctest.Wait()
 		select {
-		case <-s.wake: // of before
+		case <-s.wake: // discard an earlier wakeup
 		default:
 		}
 		r.e.leadership.Store(nil)

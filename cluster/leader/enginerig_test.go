@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// rig is an engine over a fake of Raft: one table that the engine sees and one
-// that follows, so that every entry is applied twice from its bytes.
+// rig is an Engine on top of a fake Raft. Every entry is decoded and applied twice: to the engine's
+// state, and to a follower's.
 type rig struct {
 	t        testing.TB
 	e        *Engine
@@ -23,7 +23,7 @@ type rig struct {
 	raft     *fakeRaft
 }
 
-// newRig starts an engine that leads in term 1. cfg may be nil.
+// newRig starts an engine that is the leader in term 1. cfg may be nil.
 func newRig(t testing.TB, cfg *Config) *rig {
 	t.Helper()
 	r := newIdleRig(t, cfg, systemTimeSource())
@@ -31,7 +31,7 @@ func newRig(t testing.TB, cfg *Config) *rig {
 	return r
 }
 
-// newIdleRig starts an engine that does not lead.
+// newIdleRig starts an engine that is not the leader.
 func newIdleRig(t testing.TB, cfg *Config, src timeSource) *rig {
 	t.Helper()
 	if cfg == nil {
@@ -46,7 +46,7 @@ func newIdleRig(t testing.TB, cfg *Config, src timeSource) *rig {
 	return r
 }
 
-// begin makes the engine lead in a term.
+// begin makes the engine the leader in a term.
 func (r *rig) begin(term uint64) {
 	r.t.Helper()
 	r.raft.mu.Lock()
@@ -57,7 +57,7 @@ func (r *rig) begin(term uint64) {
 	}
 }
 
-// close ends everything; call it before a synctest bubble ends.
+// close stops the engine and the fake Raft. Call it before a synctest bubble ends.
 func (r *rig) close() {
 	r.raft.resume()
 	r.e.Stop()
@@ -65,26 +65,27 @@ func (r *rig) close() {
 	r.raft.wg.Wait()
 }
 
-// fakeRaft applies what is appended, in order, after a delay.
+// fakeRaft is a replicator that applies appended entries in order, each after the configured
+// latency.
 type fakeRaft struct {
 	rig        *rig
 	queue      chan *fakeFuture
 	latency    time.Duration
-	skipChecks bool   // for benchmarks: no follower, no record of entries
-	replay     func() // applies what the log holds of earlier terms, before the next entry
+	skipChecks bool   // for benchmarks: disables the follower and the recording of entries
+	replay     func() // applies the entries of earlier terms; called once, before the next entry
 	wg         sync.WaitGroup
 
 	mu           sync.Mutex
 	term         uint64
 	index        uint64
-	failWith     error // not nil: entries are answered with it
-	applyFailed  bool  // with a verdict: they are applied all the same
+	failWith     error // if set, every entry fails with this error
+	applyFailed  bool  // entries that fail with failWith are still applied
 	resumed      chan struct{}
-	entries      []*fsm.Entry // appended, in order
+	entries      []*fsm.Entry // all appended entries, in order
 	sizes        []int
 	confirm      func(ctx context.Context, term uint64) error
 	confirms     int
-	peakInFlight int // entries in flight at a time
+	peakInFlight int // the most entries that were in flight at once
 	inFlight     int
 }
 
@@ -179,7 +180,7 @@ func (*fakeRaft) PeerClocks() Clocks { return Clocks{Voters: 1} }
 
 func (*fakeRaft) ReadClocks(context.Context) Clocks { return Clocks{Voters: 1} }
 
-// pause holds entries back before they are applied.
+// pause keeps entries from being applied until resume is called.
 func (f *fakeRaft) pause() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -196,14 +197,15 @@ func (f *fakeRaft) resume() {
 	}
 }
 
-// fail answers entries with err; applied or not.
+// fail makes entries fail with err, or succeed again if err is nil. If applies is set, failing
+// entries are still applied.
 func (f *fakeRaft) fail(err error, applies bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.failWith, f.applyFailed = err, applies
 }
 
-// entriesSince returns the entries appended after the first n, and how many there are.
+// entriesSince returns the entries appended after the first n, and the total number of entries.
 func (f *fakeRaft) entriesSince(n int) ([]*fsm.Entry, int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -223,7 +225,7 @@ func submitTo(queue string, n int) *fsmpb.Command {
 	return &fsmpb.Command{Principal: "client:t", Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs}}}
 }
 
-// submit orders n tasks and returns their ids.
+// submit submits n tasks and returns their ids.
 func (r *rig) submit(queue string, n int) []uint64 {
 	r.t.Helper()
 	res, _, err := r.e.Propose(r.t.Context(), submitTo(queue, n))
@@ -251,7 +253,7 @@ func (r *rig) attach(h Hello) *Stream {
 	return s
 }
 
-// next returns the next delivery, its slices copied.
+// next returns a copy of the stream's next delivery.
 func (r *rig) next(s *Stream) Delivery {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(r.t.Context(), 10*time.Second)
@@ -287,7 +289,7 @@ func (r *rig) task(id uint64) *fsm.Task {
 	return t
 }
 
-// checkFollowerMatches fails the test when the follower's table differs.
+// checkFollowerMatches fails the test if the follower's state differs from the leader's.
 func (r *rig) checkFollowerMatches() {
 	r.t.Helper()
 	r.state.mu.Lock()
@@ -314,7 +316,7 @@ func (w *sliceWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// commandKinds names an entry's commands.
+// commandKinds returns a short name for each command of an entry.
 func commandKinds(e *fsm.Entry) []string {
 	var out []string
 	for _, c := range e.Commands {

@@ -8,40 +8,40 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Shares of an entry. Worker reports go first, because they free slots, but they never
-// take all of the entry while proposals wait; assignments always get a part.
+// Budgets within an entry. Worker reports have priority because they free slots, but they never
+// fill the entry while proposals are waiting. Some capacity always remains for assignments.
 const (
 	maxReportTransitions   = fsm.MaxTransitions / 3
-	maxProposalTransitions = 2 * fsm.MaxTransitions / 3 // reports included
+	maxProposalTransitions = 2 * fsm.MaxTransitions / 3 // includes the reports
 	maxReportBytes         = 3 * maxEntryBytes / 4
-	maxAssignBytes         = 16 // the most that an Assign takes in an entry
+	maxAssignBytes         = 16 // upper bound on an Assign's size, without its principal
 )
 
-// entryBuilder is what the next entry is built from, and the entries in flight.
+// entryBuilder holds the work that is waiting for the next entry, and the entries in flight.
 type entryBuilder struct {
-	backlog           []*proposal // taken out of the inbox; from head on, oldest first
+	backlog           []*proposal // drained from the inbox; valid from backlogHead on, oldest first
 	backlogHead       int
-	reportingStreams  []*Stream  // streams with reports to propose, oldest first
-	sessionsToExpire  []*session // sessions to be expired
-	firstHeartbeats   []*session // sessions to be recorded as sending heartbeats
-	lastEntryHadLarge bool       // the last entry began with a large proposal
+	reportingStreams  []*Stream // streams with reports to propose, oldest first
+	sessionsToExpire  []*session
+	firstHeartbeats   []*session // sessions whose first heartbeat must be recorded in the log
+	lastEntryHadLarge bool       // the previous entry started with a large proposal
 	chunks            chunkLane
 
-	toSettle      chan *inflightEntry // to awaitEntries, in log order
-	inflight      []*inflightEntry    // not settled yet, in log order
+	toSettle      chan *inflightEntry // passes entries to awaitEntries, in log order
+	inflight      []*inflightEntry    // entries whose result is not yet known, in log order
 	inflightBytes int
-	tickInFlight  bool // a Tick is in flight
+	tickInFlight  bool
 	tickBudget
 	freeEntries     []*inflightEntry
-	commandsByPhase [numPhases][]entryCommand // scratch
+	commandsByPhase [numPhases][]entryCommand // scratch space for the entry being built
 }
 
 func (b *entryBuilder) init() { b.toSettle = make(chan *inflightEntry, 16*maxInFlight) }
 
-// entryDraft is the size of an entry while it is built.
+// entryDraft tracks the size of the entry being built.
 type entryDraft struct {
 	bytes, transitions int
-	ticks              int // 1 if it has a Tick, which counts as one transition
+	ticks              int // 1 if the entry has a Tick, which counts as one transition
 	hasChunks          bool
 }
 
@@ -50,9 +50,9 @@ func (d *entryDraft) add(bytes, transitions int) {
 	d.transitions += transitions
 }
 
-// buildEntry makes the next entry from everything that waits. It returns nil when there is
-// nothing, or when too much is in flight. Order inside an entry: session changes, reports,
-// tick, failures, submits, assignments.
+// buildEntry builds the next entry from the waiting work. It returns nil if there is no work, if
+// too much is in flight, or if the entry should linger. Within an entry the order is: session
+// changes, reports, tick, failures, submits, assignments.
 func (l *leadership) buildEntry() (*inflightEntry, *fsm.Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -77,7 +77,7 @@ func (l *leadership) buildEntry() (*inflightEntry, *fsm.Entry) {
 	}
 	if p := l.oldestProposal(); !d.hasChunks {
 		if l.lastEntryHadLarge = p != nil && p.isLarge() && !(l.lastEntryHadLarge && len(l.reportingStreams) > 0); l.lastEntryHadLarge {
-			l.addProposal(&d, l.popProposal()) // reports take the rest
+			l.addProposal(&d, l.popProposal()) // reports fill the rest of the entry
 		}
 	}
 	l.addReports(&d)
@@ -85,7 +85,8 @@ func (l *leadership) buildEntry() (*inflightEntry, *fsm.Entry) {
 		l.addProposal(&d, l.popProposal())
 	}
 	now := l.e.clock.Now()
-	// A Tick in flight may be older than the deadline of a failed attempt.
+	// An entry with failures needs its own Tick, because the Tick in flight may be older than the
+	// deadline of a failed attempt.
 	if at := l.nextTickTime(); at != 0 && at <= now && (!l.tickInFlight || len(l.commandsByPhase[phaseFailure]) > 0) && l.tickDelay() <= 0 {
 		l.addTick(&d)
 	}
@@ -99,7 +100,7 @@ func (l *leadership) buildEntry() (*inflightEntry, *fsm.Entry) {
 	return l.assembleEntry(&d)
 }
 
-// backlogHasBytes reports whether at least so many bytes of proposals wait.
+// backlogHasBytes reports whether the proposals in the backlog total at least the given size.
 func (l *leadership) backlogHasBytes(bytes int) bool {
 	for _, p := range l.backlog[l.backlogHead:] {
 		if bytes -= p.size; bytes <= 0 {
@@ -109,7 +110,8 @@ func (l *leadership) backlogHasBytes(bytes int) bool {
 	return false
 }
 
-// assembleEntry puts the entry's commands into their order and the entry among those in flight.
+// assembleEntry concatenates the collected commands in phase order, stamps the entry, and records
+// it as in flight.
 func (l *leadership) assembleEntry(d *entryDraft) (*inflightEntry, *fsm.Entry) {
 	f := &inflightEntry{}
 	if n := len(l.freeEntries); n > 0 {
@@ -158,8 +160,8 @@ func (l *leadership) popProposal() *proposal {
 	return p
 }
 
-// isLarge reports whether a proposal would hardly ever find enough room behind the reports.
-// Such proposals go first in every other entry.
+// isLarge reports whether a proposal would rarely fit into an entry after the reports. Such a
+// proposal is added before the reports, but only in every other entry while reports are waiting.
 func (p *proposal) isLarge() bool {
 	return p.size > maxEntryBytes-maxReportBytes || p.transitions > maxProposalTransitions-maxReportTransitions
 }
@@ -181,8 +183,8 @@ func (l *leadership) addProposal(d *entryDraft, p *proposal) {
 	d.add(p.size, p.transitions)
 }
 
-// addReports takes each stream's reports in turn, within what the entry has left for
-// reports.
+// addReports adds the reports of one stream after another, until the entry's budget for reports is
+// used up.
 func (l *leadership) addReports(d *entryDraft) {
 	bytes, transitions := maxEntryBytes, maxProposalTransitions
 	if l.oldestProposal() != nil {
@@ -192,14 +194,14 @@ func (l *leadership) addReports(d *entryDraft) {
 	for n < len(l.reportingStreams) {
 		s := l.reportingStreams[n]
 		if !l.addStreamReports(d, s, bytes, transitions) {
-			break // the rest of its reports goes into another entry
+			break // the stream's remaining reports go into a later entry
 		}
 		s.hasQueuedReports = false
 		n++
 	}
 	if n > 0 {
 		l.reportingStreams = slices.Delete(l.reportingStreams, 0, n)
-	} else if len(l.reportingStreams) > 1 { // a stream with many reports goes behind the others
+	} else if len(l.reportingStreams) > 1 { // move a stream with many reports to the back
 		s := l.reportingStreams[0]
 		l.reportingStreams = append(slices.Delete(l.reportingStreams, 0, 1), s)
 	}
@@ -217,14 +219,15 @@ func (l *leadership) addTick(d *entryDraft) {
 	l.e.counters.ticks.Add(1)
 }
 
-// addSessionExpirations ends the sessions whose heartbeats stopped, unless they have resumed.
+// addSessionExpirations adds an ExpireSession for each session whose heartbeats stopped, unless
+// they have resumed.
 func (l *leadership) addSessionExpirations(d *entryDraft) {
 	for _, s := range l.sessionsToExpire {
 		if !l.isOverdue(s) {
 			s.expiring = false
 			continue
 		}
-		if s.draining && l.level >= feature.TaskMatching { // the entry that says so may have failed
+		if s.draining && l.level >= feature.TaskMatching { // the entry that recorded the drain may have failed
 			cmd := updateSessionCommand(l.ctx, s.worker, &fsmpb.UpdateSession{Session: s.id, Draining: true})
 			l.commandsByPhase[phaseSession] = append(l.commandsByPhase[phaseSession], entryCommand{cmd: cmd})
 			d.add(len(cmd.GetPrincipal())+24, 1)
@@ -239,7 +242,7 @@ func (l *leadership) addSessionExpirations(d *entryDraft) {
 	l.sessionsToExpire = l.sessionsToExpire[:0]
 }
 
-// addFirstHeartbeats records which pulling sessions have sent their first heartbeat.
+// addFirstHeartbeats adds commands that record which pull sessions have sent their first heartbeat.
 func (l *leadership) addFirstHeartbeats(d *entryDraft) {
 	for _, s := range l.firstHeartbeats {
 		if l.sessionsByID[s.id] != s {
@@ -252,14 +255,15 @@ func (l *leadership) addFirstHeartbeats(d *entryDraft) {
 	l.firstHeartbeats = l.firstHeartbeats[:0]
 }
 
-// hasWork reports whether build would find something other than chunks.
+// hasWork reports whether buildEntry would find any work other than chunks.
 func (l *leadership) hasWork() bool {
 	at := l.nextTickTime()
 	return l.inbox.waiting.Load() > 0 || len(l.reportingStreams) > 0 || len(l.sessionsToExpire) > 0 || len(l.firstHeartbeats) > 0 || len(l.planned) > 0 ||
 		(at != 0 && !l.tickInFlight && at <= l.e.clock.Now() && l.tickDelay() <= 0)
 }
 
-// failQueued fails every proposal that is not in an entry yet: it is not applied.
+// failQueued closes the inboxes, and fails every proposal that is not yet in an entry. Those
+// proposals are never applied.
 func (l *leadership) failQueued(err error) {
 	l.inbox.close()
 	l.backlog = l.inbox.drain(l.backlog)

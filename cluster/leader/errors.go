@@ -9,26 +9,30 @@ import (
 )
 
 var (
-	// ErrUncertain: leadership was lost, the caller's time ran out after enqueue,
-	// or a restore came in between. The command may be applied, now or later.
+	// ErrUncertain means that the command may or may not be applied, now or later. It is returned
+	// if leadership was lost, if the caller's context ended after the command entered an entry, or
+	// if a restore intervened.
 	ErrUncertain = errors.New("outcome unknown")
-	// ErrOverloaded: the proposal queue is full; nothing was proposed.
+	// ErrOverloaded means that the proposal queue is full. Nothing was proposed.
 	ErrOverloaded = errors.New("too many proposals are waiting")
-	// ErrDiskLow: free space is under the watermark; the submit or upload was refused.
+	// ErrDiskLow means that a submit or upload was rejected because free disk space is below the
+	// watermark.
 	ErrDiskLow = errors.New("free disk space is below the watermark")
-	// ErrMemoryLow: live objects fill the memory limit; submits are refused, nothing was proposed.
+	// ErrMemoryLow means that a submit was rejected because the live heap is close to the memory
+	// limit. Nothing was proposed.
 	ErrMemoryLow = errors.New("the master's memory is nearly full")
-	// ErrStreamReplaced: a newer stream of the same worker process took over.
+	// ErrStreamReplaced means that a newer stream of the same worker process has taken over.
 	ErrStreamReplaced = errors.New("replaced by a newer stream")
-	// ErrSlowConsumer: the worker does not read its stream.
+	// ErrSlowConsumer means that the worker is not reading its stream.
 	ErrSlowConsumer = errors.New("the worker does not read its stream")
-	// ErrWatchFull: a Watch has MaxWatched tasks already.
+	// ErrWatchFull means that a Watch already has MaxWatched tasks.
 	ErrWatchFull = errors.New("too many tasks are watched")
-	// ErrStopped: this node has stopped.
+	// ErrStopped means that this node has stopped.
 	ErrStopped = errors.New("the node has stopped")
 )
 
-// NotLeaderError says that another master leads, or none: nothing was applied.
+// NotLeaderError means that another master is the leader, or that no leader is known. The command
+// was not applied.
 type NotLeaderError struct{ Leader Leader }
 
 func (e *NotLeaderError) Error() string {
@@ -38,7 +42,7 @@ func (e *NotLeaderError) Error() string {
 	return fmt.Sprintf("not the leader: ask %s at %s", e.Leader.Name, e.Leader.GRPC)
 }
 
-// RateLimitError says that a token has exceeded its rate limit: nothing was proposed.
+// RateLimitError means that a token has exceeded its rate limit. Nothing was proposed.
 type RateLimitError struct {
 	Token *fsm.Token
 	Wait  time.Duration
@@ -48,7 +52,8 @@ func (e *RateLimitError) Error() string {
 	return fmt.Sprintf("%s is rate limited to %d tasks per second: retry in %s", e.Token.Name, e.Token.Rate, e.Wait.Round(time.Millisecond))
 }
 
-// RejectedError is a refusal of the state machine where the caller needs an error.
+// RejectedError wraps an outcome with which the state machine rejects a request, for callers that
+// need an error.
 type RejectedError struct{ Outcome fsm.Outcome }
 
 func (e *RejectedError) Error() string { return fmt.Sprintf("refused: outcome %d", e.Outcome) }

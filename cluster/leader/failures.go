@@ -9,8 +9,9 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// One bug in a workflow fails several things: the try, the steps around it, the task, and the tasks that called it. The
-// charts and the metrics use these functions to count it once.
+// A single bug in a workflow causes several failures: of the step's try, of the enclosing steps, of
+// the task, and of its parents. Charts and metrics use the functions in this file to count it only
+// once.
 
 // RecordedFailure returns the StepFailure that an event has added to a history, or nil.
 func RecordedFailure(ev *fsm.Event) *fsm.Step {
@@ -25,7 +26,8 @@ func RecordedFailure(ev *fsm.Event) *fsm.Step {
 	return step
 }
 
-// FailedTry is RecordedFailure, but returns nil for a step that only passes on the failure of a step inside it.
+// FailedTry is like RecordedFailure, but returns nil for a step that only propagates the failure of
+// a nested step.
 func FailedTry(ev *fsm.Event) *fsm.Step {
 	step, done := RecordedFailure(ev), ev.Task.Steps().Done
 	if step == nil || findNamedFailure(done[:len(done)-1], step.Error) != nil {
@@ -34,8 +36,9 @@ func FailedTry(ev *fsm.Event) *fsm.Step {
 	return step
 }
 
-// FailedAttempt reports whether the attempt that an event has ended counts as a failure. It does not if it has only made
-// its task DEAD with the error of a try, which was counted. origin is as of Origin.
+// FailedAttempt reports whether the attempt that an event has ended counts as a failure. An attempt
+// does not count if it only made its task DEAD with the error of a step's try, which has already
+// been counted. origin is the result of FailureOrigin for the attempt's error.
 func FailedAttempt(ev *fsm.Event) (failed bool, origin *fsm.Step) {
 	n := len(ev.Task.Ended)
 	if ev.Fence == 0 || n == 0 {
@@ -50,8 +53,8 @@ func FailedAttempt(ev *fsm.Event) (failed bool, origin *fsm.Step) {
 	return !counted, origin
 }
 
-// FailureOrigin returns the failed try or the failed call in t's history that an error of t passes on, or nil. Of nested steps it
-// returns the innermost.
+// FailureOrigin returns the failed try or failed child call in t's history that caused the error
+// message, or nil. If steps are nested, it returns the innermost one.
 func FailureOrigin(t *fsm.Task, message string) *fsm.Step {
 	done := t.Steps().Done
 	if len(done) == 0 {
@@ -75,11 +78,13 @@ func FailureOrigin(t *fsm.Task, message string) *fsm.Step {
 	return nil
 }
 
-// propagatedErrorPattern matches how all SDKs begin the error for a step that has given up, and for a child task that is DEAD.
+// propagatedErrorPattern matches the prefix that all SDKs put on the error of a step that has
+// failed for the last time, and on the error of a child task that is DEAD.
 var propagatedErrorPattern = regexp.MustCompile(`\bstep (["'].*?["']) failed: |\btask (\d+) is DEAD\b`)
 
-// findNamedFailure returns the innermost of the failures that a message names, or nil. It reads only the message's summary,
-// because a stack trace also has the errors that were handled before another one was raised.
+// findNamedFailure returns the innermost failure that an error message names, or nil. It reads only
+// the message's summary, because a stack trace also contains errors that were handled before the
+// final one was raised.
 func findNamedFailure(done []fsm.Step, message string) (innermost *fsm.Step) {
 	if !strings.Contains(message, " failed: ") && !strings.Contains(message, " is DEAD") {
 		return nil
@@ -97,11 +102,12 @@ func findNamedFailure(done []fsm.Step, message string) (innermost *fsm.Step) {
 	return innermost
 }
 
-// lastFailureIndex returns the position of the last failure of the step with this quoted name, or of the call of this child task.
+// lastFailureIndex returns the index in done of the last failure of the step with the quoted name,
+// or of the failed call of the child task. It returns -1 if there is none.
 func lastFailureIndex(done []fsm.Step, quotedName, child string) int {
-	id, _ := strconv.ParseUint(child, 10, 64) // 0: it is about a step
+	id, _ := strconv.ParseUint(child, 10, 64) // 0 if the message names a step
 	name, err := strconv.Unquote(quotedName)
-	if err != nil && quotedName != "" { // Python's single quotes, or TypeScript's, which escapes nothing
+	if err != nil && quotedName != "" { // Python uses single quotes, and TypeScript does not escape the name
 		name = quotedName[1 : len(quotedName)-1]
 	}
 	for i := len(done) - 1; i >= 0; i-- {
@@ -115,7 +121,8 @@ func lastFailureIndex(done []fsm.Step, quotedName, child string) int {
 	return -1
 }
 
-// errorSummary returns an error without its stack trace. Of a Python exception group, it returns the first member.
+// errorSummary returns an error message without its stack trace. For a Python exception group, it
+// returns the summary of the first member.
 func errorSummary(message string) string {
 	summary, rest, _ := strings.Cut(strings.TrimSpace(message), "\n\n")
 	if _, member, ok := strings.Cut("\n\n"+rest, "\n\nMember 1 of "); ok && strings.Contains(summary, "ExceptionGroup") {

@@ -10,36 +10,38 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-// followGracePeriod is how long a new leader waits for the last output of a task that ended
-// before this leader got any: the worker sends it again when it attaches.
+// followGracePeriod is how long a new leader waits for output that it has not received, such as the
+// final output of a task that has just finished. The worker resends that output when it attaches.
 const followGracePeriod = 3 * time.Second
 
-// outputResendWindow is how long workers can send the output of an attempt again after its end.
+// outputResendWindow is how long after the end of an attempt its worker can still resend the
+// output.
 const outputResendWindow = 10 * time.Second
 
-// FollowOptions chooses where a Follow begins and what it includes.
+// FollowOptions specifies where a Follow starts and what it reports.
 type FollowOptions struct {
 	// Fence and Offset are the end of the output that the caller already has.
 	Fence, Offset uint64
-	// Resumed: the caller followed the task before, perhaps on another leader.
+	// Resumed is set if the caller has followed the task before, possibly on another leader.
 	Resumed bool
 	// NoOutput omits the output.
 	NoOutput bool
-	// Once returns the present state and ends. Output that a worker is about to send again after
-	// a change of leader is part of that.
+	// Once makes the first update the last. That update still waits for output that a worker is
+	// about to resend after a leader change.
 	Once bool
 }
 
-// FollowUpdate is what changed since the last one.
+// FollowUpdate describes the changes to a task since the previous update.
 type FollowUpdate struct {
-	Task     *fsm.Task // its record, if it changed
-	Current  *fsm.Task // its record in any case
+	Task     *fsm.Task // the task's record if it has changed, otherwise nil
+	Current  *fsm.Task // the task's record, always set
 	Output   []Output
-	Progress *Progress // if it changed; of the present attempt
+	Progress *Progress // progress of the current attempt if it has changed, otherwise nil
 	Done     bool      // this is the last update
 }
 
-// Follow reports one task's states, progress and output. It belongs to one leadership.
+// Follow is a subscription to one task's state changes, progress and output. It is valid for one
+// term of this master as the leader.
 type Follow struct {
 	e    *Engine
 	l    *leadership
@@ -53,8 +55,8 @@ type Follow struct {
 	progress *Progress
 }
 
-// Follow returns a Follow of one task, once a majority has confirmed that this master
-// leads. Errors: *NotLeaderError, and ctx's.
+// Follow subscribes to a task, after a quorum has confirmed that this master is the leader. It
+// fails with *NotLeaderError or the context's error.
 func (e *Engine) Follow(ctx context.Context, id uint64, opts FollowOptions) (*Follow, error) {
 	l, err := e.confirmLeadership(ctx)
 	if err != nil {
@@ -74,7 +76,7 @@ func (e *Engine) Follow(ctx context.Context, id uint64, opts FollowOptions) (*Fo
 	return f, nil
 }
 
-// Close ends the Follow.
+// Close cancels the subscription.
 func (f *Follow) Close() {
 	v := f.l.live
 	v.mu.Lock()
@@ -88,8 +90,9 @@ func (f *Follow) Close() {
 	}
 }
 
-// Next waits for an update. It returns nil when there is no such task; known is as
-// in fsm.Machine.Task. Errors: *NotLeaderError when leadership ended, and ctx's.
+// Next waits for the next update. It returns a nil update if the task does not exist, with known as
+// in fsm.Machine.Task. It fails with *NotLeaderError if leadership is lost, or with the context's
+// error.
 func (f *Follow) Next(ctx context.Context) (u *FollowUpdate, known bool, p Position, err error) {
 	for {
 		t, known, p := f.e.lookUpTask(f.id)
@@ -106,7 +109,7 @@ func (f *Follow) Next(ctx context.Context) (u *FollowUpdate, known bool, p Posit
 	}
 }
 
-// waitForChange waits until something changes, at most for grace if that is not zero.
+// waitForChange blocks until the task may have changed. A positive grace limits the wait.
 func (f *Follow) waitForChange(ctx context.Context, grace time.Duration) error {
 	var timeout <-chan time.Time
 	if grace > 0 {
@@ -125,9 +128,9 @@ func (f *Follow) waitForChange(ctx context.Context, grace time.Duration) error {
 	return nil
 }
 
-// collectChanges returns what is new in t, which was read a moment ago, and in its attempts since
-// the last update. It returns nil when nothing is new, or when the task's last output may
-// still come, within grace.
+// collectChanges returns the changes since the previous update, given the task's current record t.
+// It returns nil if nothing has changed, or if the update must wait for output that may still
+// arrive. In the second case, grace is the remaining time to wait.
 func (f *Follow) collectChanges(t *fsm.Task) (u *FollowUpdate, grace time.Duration) {
 	out, completeFence, progress := f.l.live.read(f.id, f.position)
 	u = &FollowUpdate{Current: t, Output: out}
@@ -150,7 +153,7 @@ func (f *Follow) collectChanges(t *fsm.Task) (u *FollowUpdate, grace time.Durati
 		if grace = f.lastOutputGrace(t, completeFence); grace == 0 {
 			u.Done, u.Task = true, t
 		} else {
-			u.Task = nil // the end is reported together with the last output
+			u.Task = nil // report the terminal state together with the final output
 		}
 	}
 	if u.Task == nil && u.Progress == nil && len(u.Output) == 0 {
@@ -177,8 +180,8 @@ func (f *Follow) lastOutputGrace(t *fsm.Task, completeFence uint64) time.Duratio
 	return max(followGracePeriod-(f.e.mono()-f.l.startedAt), 0)
 }
 
-// resentOutputGrace returns how much longer to wait for the first output of an attempt that began
-// under another leader, unless its worker no longer has it.
+// resentOutputGrace returns how much longer to wait for the first output of an attempt that started
+// under another leader. It returns 0 if the worker no longer has that output.
 func (f *Follow) resentOutputGrace(t *fsm.Task, completeFence uint64) time.Duration {
 	fence, startedAt, endedAt := t.Fence, t.StartedAt, f.l.loadedAt
 	if n := len(t.Ended); fence == 0 && n > 0 {

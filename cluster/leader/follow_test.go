@@ -9,13 +9,13 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Whoever looks at a task right after a change of leader sees the output that its worker sends
-// again, and waits no longer than it may take.
+// A Follow right after a leader change includes the output that the worker resends, and waits no
+// longer than the grace period.
 func TestFollowOnceAfterLeaderChange(t *testing.T) {
 	for name, tt := range map[string]struct {
-		ended  time.Duration // before the change; 0: it runs
-		again  time.Duration // when the worker sends it again; 0: never
-		begins bool          // under the new leader
+		ended  time.Duration // how long before the change the attempt ended; 0 if it is running
+		again  time.Duration // when the worker resends the output; 0 for never
+		begins bool          // the attempt starts under the new leader
 		want   string
 		waited time.Duration
 	}{

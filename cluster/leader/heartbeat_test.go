@@ -38,7 +38,7 @@ func TestSessionExpiresWhenHeartbeatsStop(t *testing.T) {
 		if x := r.task(held[0].ID); x.State != fsm.Ready || x.Crashes != 1 {
 			t.Errorf("the task is %v after %d crashes", x.State, x.Crashes)
 		}
-		h := hello("w", "b", 1, "q") // the same process was only cut off
+		h := hello("w", "b", 1, "q") // the same process, which was only partitioned
 		h.Held = sortedFences(held)
 		r.attach(h)
 		if x := r.task(held[0].ID); x.State != fsm.Running || x.Crashes != 0 {
@@ -47,7 +47,8 @@ func TestSessionExpiresWhenHeartbeatsStop(t *testing.T) {
 	})
 }
 
-// Of many heartbeats at one time a few are answered together, the others at once.
+// If many heartbeats arrive together, only maxDeferredHeartbeats of them wait for the next session
+// check. The others are acknowledged immediately.
 func TestDeferredHeartbeatsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -96,7 +97,7 @@ func TestTwoConsecutiveMismatchesRequestAttach(t *testing.T) {
 			s.Heartbeat(seq, n, hash)
 			return r.next(s)
 		}
-		if b := say(1); b.AttachAgain { // the assignments were on their way
+		if b := say(1); b.AttachAgain { // the assignments may still have been in transit
 			t.Error("attach asked for at once")
 		}
 		if b := say(2, held...); b.AttachAgain || b.HeartbeatSeq != 2 {
@@ -119,7 +120,7 @@ func TestMismatchIsIgnoredAfterAbort(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		h := hello("w", "b", 1, "q")
-		h.Held = []uint64{42} // void, but its handler does not stop at once
+		h.Held = []uint64{42} // a void fence whose handler is slow to stop
 		s := r.attach(h)
 		r.next(s)
 		for seq := range uint64(5) {

@@ -14,7 +14,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// checkNoIdleSlots checks L6: no free slot of a live stream beside an eligible task.
+// checkNoIdleSlots checks that no active stream has a free slot while a task is eligible for it
+// (L6), and that the dispatcher's counts match the state.
 func (r *rig) checkNoIdleSlots() {
 	r.t.Helper()
 	r.state.mu.Lock()
@@ -52,8 +53,8 @@ func (r *rig) checkNoIdleSlots() {
 	}
 }
 
-// L6: whatever happens, once all is quiet no free slot is beside an eligible
-// task, and quiet means no entries.
+// After any random workload has settled, no slot is free while a task is eligible for it, and the
+// leader proposes no further entries (L6).
 func TestNoSlotIdlesWhileTasksAreEligible(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -65,8 +66,8 @@ func TestNoSlotIdlesWhileTasksAreEligible(t *testing.T) {
 	}
 }
 
-// awaitQuiet waits until the entries in flight are settled, and the tasks that a rate lets through
-// one by one have started: at most one for each slot.
+// awaitQuiet waits until the entries in flight are settled, and until the tasks that a rate limit
+// releases one by one have started. There is at most one such task for each slot.
 func (r *rig) awaitQuiet() {
 	r.t.Helper()
 	for range 20 {
@@ -80,18 +81,18 @@ func (r *rig) awaitQuiet() {
 	r.t.Fatal("entries do not end")
 }
 
-// loseLeadership has some entries fail, applied or not, and begins another term.
+// loseLeadership makes some entries fail, whether or not they are applied, and starts a new term.
 func (r *rig) loseLeadership(rnd *rand.Rand) {
 	r.raft.fail(ErrUncertain, rnd.IntN(2) == 0)
 	time.Sleep(time.Duration(rnd.IntN(3000)) * time.Microsecond)
 	r.e.End(Leader{Name: "n2"})
 	synctest.Wait()
-	time.Sleep(20 * time.Millisecond) // what is in flight gets its verdict
+	time.Sleep(20 * time.Millisecond) // lets the entries in flight fail
 	r.raft.fail(nil, false)
 	r.begin(r.e.leadership.Load().term + 1)
 }
 
-// addRandomConstraints gives some tasks a key, or labels to require.
+// addRandomConstraints gives some of the tasks a concurrency key or a required label.
 func addRandomConstraints(rnd *rand.Rand, specs []*fsmpb.TaskSpec) {
 	for _, spec := range specs {
 		if rnd.IntN(4) == 0 {
@@ -148,7 +149,7 @@ func runRandomWorkload(t *testing.T, rnd *rand.Rand) {
 			addRandomConstraints(rnd, cmd.GetSubmit().GetTasks())
 			for _, spec := range cmd.GetSubmit().GetTasks() {
 				if kinds && rnd.IntN(2) == 0 {
-					spec.Kind = string(rune('x' + rnd.IntN(3))) // no worker names z
+					spec.Kind = string(rune('x' + rnd.IntN(3))) // no worker lists the kind z
 				}
 			}
 			go r.e.Propose(t.Context(), cmd)
@@ -203,7 +204,8 @@ func (w *simWorker) attach(r *rig) {
 	w.s = r.attach(w.h)
 }
 
-// receiveAndReport reads what came and reports on some of what is held.
+// receiveAndReport reads the pending deliveries, and reports on a random subset of the held
+// attempts.
 func (w *simWorker) receiveAndReport(t *testing.T, rnd *rand.Rand) {
 	for {
 		b, err := w.s.takeDelivery()
@@ -236,7 +238,7 @@ func (w *simWorker) receiveAndReport(t *testing.T, rnd *rand.Rand) {
 			failed = append(failed, &fsmpb.Failure{Task: x.ID, Fence: f, RetryAfter: int64(5 * time.Millisecond)})
 		case 4:
 			h := &fsmpb.Handback{Task: x.ID, Fence: f}
-			if x.Kind != "" && rnd.IntN(3) == 0 { // only at the newest level tasks have kinds here
+			if x.Kind != "" && rnd.IntN(3) == 0 { // in this test, tasks have kinds only at the newest feature level
 				h.Reason = uint32(fsm.HandbackCannotRun)
 			}
 			back = append(back, h)

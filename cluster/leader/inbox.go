@@ -5,12 +5,12 @@ import (
 	"sync/atomic"
 )
 
-// inbox is the bounded queue in front of the proposer. Callers never wait while an entry
-// is built: the proposer takes the whole queue at once.
+// inbox is the bounded queue in front of the proposer. The proposer drains the whole queue at once,
+// so callers do not block while it builds an entry.
 type inbox struct {
 	capacity int
-	waiting  atomic.Int64  // in the inbox or in the proposer's backlog
-	arrived  atomic.Uint64 // since the start
+	waiting  atomic.Int64  // proposals in the inbox or in the proposer's backlog
+	arrived  atomic.Uint64 // total number of proposals accepted
 
 	mu      sync.Mutex
 	closed  bool
@@ -42,7 +42,7 @@ func (in *inbox) put(p *proposal) putResult {
 	return inboxAccepted
 }
 
-// drain moves all new proposals to the end of into.
+// drain removes all pending proposals, and returns into with them appended.
 func (in *inbox) drain(into []*proposal) []*proposal {
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -8,18 +8,18 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// inflightEntry is an entry from when it is built until its result is known.
+// inflightEntry tracks an entry from when it is built until its result is known.
 type inflightEntry struct {
-	stamp    int64         // its time: identifies it within the term
-	builtAt  time.Duration // monotonic
+	stamp    int64         // the entry's cluster time, which is unique within the term
+	builtAt  time.Duration // monotonic time
 	bytes    int
 	commands []entryCommand
 	future   Future
-	settled  bool // applied or failed: all its callers have been answered
+	settled  bool // the entry was applied or has failed, and all callers were notified
 }
 
-// entryCommand is a command of an entry and where its result goes; besides cmd and
-// incoming one field is set.
+// entryCommand is a command in an entry, with the recipient of its result. Apart from cmd and
+// incoming, at most one field is set.
 type entryCommand struct {
 	cmd            *fsmpb.Command
 	proposal       *proposal
@@ -27,12 +27,12 @@ type entryCommand struct {
 	reservation    reservation
 	expire         *session
 	tick           bool
-	firstHeartbeat *session    // recorded as a session that sends heartbeats
-	incoming       []taskCount // of a submit: tasks that its queues will get
+	firstHeartbeat *session    // the session that the command marks as sending heartbeats
+	incoming       []taskCount // for a submit, the tasks that it adds to each queue
 }
 
-// findInflight returns the entry in flight that was just applied; nil if it is of another
-// leader or term.
+// findInflight returns the in-flight entry that was just applied, or nil if the applied entry is
+// from another leader or term.
 func (l *leadership) findInflight(a *fsm.Applied) *inflightEntry {
 	if a.NotLeader || a.Term != l.term {
 		return nil
@@ -45,7 +45,8 @@ func (l *leadership) findInflight(a *fsm.Applied) *inflightEntry {
 	return nil
 }
 
-// deliverResults passes the results of an applied entry on.
+// deliverResults passes the results of an applied entry to the proposals and streams that wait for
+// them. m is nil if the call is not part of the entry's apply.
 func (l *leadership) deliverResults(m *fsm.Machine, f *inflightEntry, a *fsm.Applied) {
 	pos := Position{Term: a.Term, Index: a.Index}
 	for i := range f.commands {
@@ -61,7 +62,7 @@ func (l *leadership) deliverResults(m *fsm.Machine, f *inflightEntry, a *fsm.App
 	}
 }
 
-// completeProposal answers a caller, after what must happen in the same apply.
+// completeProposal runs the proposal's apply hooks, and then sends the result to its caller.
 func (l *leadership) completeProposal(m *fsm.Machine, x *entryCommand, res *fsm.Result, pos Position) {
 	p := x.proposal
 	if p.hooks.attach != nil && m != nil {
@@ -73,11 +74,11 @@ func (l *leadership) completeProposal(m *fsm.Machine, x *entryCommand, res *fsm.
 	p.finish(proposalResult{res: *res, pos: pos})
 }
 
-// tickRetryDelay keeps the leader's own commands from being retried in a busy loop while
-// entries fail and no change of leader is known yet.
+// tickRetryDelay keeps Ticks from being retried in a busy loop while entries fail and no leader
+// change is known yet.
 const tickRetryDelay = 50 * time.Millisecond
 
-// failEntry reports to all callers of an entry that it was not applied, or that this is
+// failEntry notifies all callers of an entry that it was not applied, or that its outcome is
 // unknown.
 func (l *leadership) failEntry(f *inflightEntry, err error) {
 	l.tickRetryAt = l.e.mono() + tickRetryDelay
@@ -89,14 +90,15 @@ func (l *leadership) failEntry(f *inflightEntry, err error) {
 		case x.report.stream != nil:
 			l.markEntryFailed(x.report.stream)
 		case x.firstHeartbeat != nil:
-			x.firstHeartbeat.sendsHeartbeats = false // recorded with its next heartbeat
+			x.firstHeartbeat.sendsHeartbeats = false // the next heartbeat tries again
 		}
 	}
 	l.recheckPlanned(f)
 }
 
-// recheckPlanned has the queues checked again from which an entry's assignments were
-// planned, and the consumers that were to get a broadcast's target: no apply did that.
+// recheckPlanned schedules a recheck of the queues from which an entry's assignments were planned,
+// and of the consumers that were to receive a broadcast target. It is for entries that did not pass
+// through applied, which normally does this.
 func (l *leadership) recheckPlanned(f *inflightEntry) {
 	for i := range f.commands {
 		for _, tc := range f.commands[i].reservation.queues {
@@ -108,7 +110,7 @@ func (l *leadership) recheckPlanned(f *inflightEntry) {
 	}
 }
 
-// settleEntry removes an entry from those in flight and releases what was reserved for it.
+// settleEntry removes an entry from the in-flight list and releases its reservations.
 func (l *leadership) settleEntry(f *inflightEntry) {
 	f.settled = true
 	l.inflight = slices.DeleteFunc(l.inflight, func(x *inflightEntry) bool { return x == f })
@@ -133,8 +135,8 @@ func (l *leadership) settleEntry(f *inflightEntry) {
 	}
 }
 
-// recycleEntry keeps the memory of an entry that neither the proposer nor awaitEntries needs any
-// more.
+// recycleEntry adds an entry to the free list. Neither the proposer nor awaitEntries may use the
+// entry afterwards.
 func (l *leadership) recycleEntry(f *inflightEntry) {
 	clear(f.commands)
 	f.commands, f.future, f.settled = f.commands[:0], nil, false

@@ -8,8 +8,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Histogram counts durations in buckets that grow by a quarter of a power of two:
-// bucket i holds those up to 2^((i+FirstBucketExponent)/4) seconds.
+// Histogram counts durations in exponential buckets, four for each power of two. The upper bound of
+// bucket i is 2^((i+FirstBucketExponent)/4) seconds.
 type Histogram struct {
 	Count   uint64
 	Sum     float64 // seconds
@@ -17,13 +17,14 @@ type Histogram struct {
 }
 
 const (
-	// FirstBucketExponent is the exponent of the first bucket: a microsecond.
+	// FirstBucketExponent puts the upper bound of the first bucket at about a microsecond.
 	FirstBucketExponent = -80
-	// NumBuckets is the number of buckets: the last one holds a year.
+	// NumBuckets is the number of buckets. The upper bound of the last one is about a year.
 	NumBuckets = 181
 )
 
-// quarterBounds are the bounds of the buckets within a power of two.
+// quarterBounds are the bucket bounds within one power of two, as fractions like those of
+// math.Frexp.
 var quarterBounds = [...]float64{0.5, 0.5 * 1.189207115002721, 0.5 * math.Sqrt2, 0.5 * 1.681792830507429}
 
 // add counts a duration in nanoseconds.
@@ -43,38 +44,38 @@ func (h *Histogram) add(ns int64) {
 	h.Buckets[min(max((exp-1)*len(quarterBounds)+i-FirstBucketExponent, 0), NumBuckets-1)]++
 }
 
-// QueueLatencies has the latencies and results of a queue's tasks while this master led,
-// since its process started.
+// QueueLatencies holds the latencies and results of a queue's tasks. It covers the periods in which
+// this process has been the leader.
 type QueueLatencies struct {
-	Queue string // Other: all queues beyond the first thousand
-	// Wait is from when an attempt could start to when it did, Run the length of
-	// attempts that ended, Total from submit to the end of the task.
+	Queue string // OverflowName for all queues beyond the first thousand
+	// Wait is the time from when an attempt could start until it started. Run is the duration of
+	// ended attempts. Total is the time from submit until the task finished.
 	Wait, Run, Total Histogram
-	// FailedAttempts and FailedTries count as FailedAttempt and FailedTry decide.
+	// FailedAttempts and FailedTries count the failures that FailedAttempt and FailedTry report.
 	FailedAttempts, FailedTries uint64
-	// Ended counts tasks by kind and state.
+	// Ended counts finished tasks by kind and terminal state.
 	Ended map[string]*[fsm.Cancelled + 1]uint64
 }
 
-// OverflowName is the name under which further queues and kinds are counted together. No queue
-// has this name.
+// OverflowName is the name under which the queues and kinds beyond the tracking limit are counted
+// together. No queue has this name.
 const OverflowName = "_other"
 
-// maxTrackedNames bounds how many queues are counted separately, and how many kinds in all
-// queues together.
+// maxTrackedNames limits the number of queues that are counted separately, and also the number of
+// kinds across all queues.
 const maxTrackedNames = 1000
 
-// latencyRecorder has the QueueLatencies, and how long entries take to be applied.
+// latencyRecorder collects the latencies of each queue, and the commit latency of entries.
 type latencyRecorder struct {
 	mu        sync.Mutex
 	queues    map[string]*QueueLatencies
-	lastQueue *QueueLatencies // most events are about the same queue as the one before
+	lastQueue *QueueLatencies // cached, because consecutive events usually concern the same queue
 	numKinds  int
 	commit    Histogram
 }
 
-// QueueLatencies calls f with each queue's latencies. f must be quick: nothing is applied
-// meanwhile.
+// QueueLatencies calls f with each queue's latencies. f must be fast, because it blocks the apply
+// of entries.
 func (e *Engine) QueueLatencies(f func(*QueueLatencies)) {
 	l := &e.latencies
 	l.mu.Lock()
@@ -84,21 +85,22 @@ func (e *Engine) QueueLatencies(f func(*QueueLatencies)) {
 	}
 }
 
-// CommitLatencies returns how long entries took from being proposed to being applied while
-// this master led.
+// CommitLatencies returns how long entries took from proposal to apply while this master was the
+// leader.
 func (e *Engine) CommitLatencies() Histogram {
 	e.latencies.mu.Lock()
 	defer e.latencies.mu.Unlock()
 	return e.latencies.commit
 }
 
-// WasSuspended reports whether a task has been suspended since it got its place in the queue. It keeps that
-// place, so the time since then includes its sleeps and its waits for signals, and is no queue wait.
+// WasSuspended reports whether a task has been suspended since it became eligible. A suspended task
+// keeps its position in the queue, so the time since EligibleAt then includes sleeps and waits for
+// signals, and does not measure queueing.
 func WasSuspended(t *fsm.Task) bool {
 	return slices.ContainsFunc(t.Ended, func(a fsm.EndedAttempt) bool { return a.Cause == fsm.CauseParked && a.At > t.EligibleAt })
 }
 
-// recordEntry counts the events of one entry.
+// recordEntry records the commit latency and the events of an applied entry.
 func (l *latencyRecorder) recordEntry(a *fsm.Applied, now int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -144,7 +146,7 @@ func (l *latencyRecorder) recordFinishedTask(ev *fsm.Event) {
 	states[t.State]++
 }
 
-// recordAttempt counts the attempt that an event ended, if it ended one.
+// recordAttempt records the attempt that an event has ended, if any.
 func (l *latencyRecorder) recordAttempt(ev *fsm.Event) {
 	if n := len(ev.Task.Ended); ev.Fence != 0 && n > 0 {
 		e := &ev.Task.Ended[n-1]

@@ -28,7 +28,7 @@ func TestHistogramBuckets(t *testing.T) {
 	}
 }
 
-// TestLatenciesAreBounded counts more queues and kinds than are counted separately.
+// TestLatenciesAreBounded records more queues and kinds than maxTrackedNames.
 func TestLatenciesAreBounded(t *testing.T) {
 	var l latencyRecorder
 	const n = 3 * maxTrackedNames

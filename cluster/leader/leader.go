@@ -1,8 +1,8 @@
 package leader
 
-// Leader is where the leader is, as far as this node knows.
+// Leader identifies the current leader, as far as this node knows.
 type Leader struct {
 	Name, GRPC, HTTP string // empty when unknown
 	Term             uint64
-	Self             bool // this node leads and its gate is open
+	Self             bool // this node is the leader, and is serving
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-// leadership is this master's time as the leader in one term: proposer, dispatcher,
-// sessions and read rounds. It starts when the first entry of its term has been applied
-// and never opens again once closed.
+// leadership holds the state of one term of this master as the leader: the proposer, the
+// dispatcher, the sessions and the read rounds. It opens after the first entry of the term has been
+// applied. Once closed, it never reopens.
 type leadership struct {
 	e    *Engine
 	term uint64
@@ -20,34 +20,34 @@ type leadership struct {
 	ctx           context.Context // for calls to the other masters
 	cancel        context.CancelFunc
 	closed        chan struct{}
-	open          atomic.Bool // false once closed is closed; cheaper to check
+	open          atomic.Bool // false once the closed channel is closed, and cheaper to check
 	streamsClosed chan struct{}
 
 	inbox              *inbox
 	readRounds         *readRounds
 	live               *liveStore
-	startedAt          time.Duration    // monotonic
-	loadedAt           int64            // table time of the last entry before it
-	workReady          notify.Wakeup    // the proposer may have something to do
-	nextDueChanged     notify.Wakeup    // nextDue has changed
-	pushesChanged      notify.Wakeup    // the list of push workers changed
+	startedAt          time.Duration    // monotonic time
+	loadedAt           int64            // the state machine's time when the leadership was loaded
+	workReady          notify.Wakeup    // wakes the proposer
+	nextDueChanged     notify.Wakeup    // wakes the timer loop
+	pushesChanged      notify.Wakeup    // the list of push workers has changed
 	clockCheckRequests chan struct{}    // unbuffered; see awaitClock
 	skipRequests       chan skipRequest // unbuffered
 
-	mu sync.Mutex // locked after State.mu
+	mu sync.Mutex // acquired after State.mu
 	dispatcher
 	sessionTracker
 	entryBuilder
 	scheduler
 	admissionState
 	lingerState
-	nextDue         int64         // table time of the next Tick, 0: none
-	spareBefore     int64         // Ticks ignore timeouts due before this table time for now; 0: none
-	sparedUntil     time.Duration // alive time until which it does so after a step of the clock
-	tickRetryAt     time.Duration // monotonic time from which Ticks are proposed again after a failure
-	closeCause      error         // why it was closed; nil: another master may lead
-	didCloseStreams bool          // all streams have been ended
-	timeDiffers     bool          // the table's time differs from the masters' clocks; only watchClock uses it
+	nextDue         int64         // cluster time of the next Tick, or 0 for none
+	spareBefore     int64         // Ticks postpone timeouts that were due up to this cluster time; 0 for none
+	sparedUntil     time.Duration // session time at which the grace period for timeouts ends after a step of the clock
+	tickRetryAt     time.Duration // monotonic time at which Ticks resume after a failed entry
+	closeCause      error         // the reason for closing, or nil if leadership was lost
+	didCloseStreams bool
+	timeDiffers     bool // cluster time differs from the masters' clocks; used only by watchClock
 }
 
 func newLeadership(e *Engine, term uint64) *leadership {
@@ -67,7 +67,7 @@ func newLeadership(e *Engine, term uint64) *leadership {
 	return l
 }
 
-// start opens the gate and runs the leadership's goroutines; each ends with it.
+// start opens the leadership and starts its goroutines, which exit after it closes.
 func (l *leadership) start() {
 	l.open.Store(true)
 	l.e.wg.Go(l.proposeEntries)
@@ -81,7 +81,8 @@ func (l *leadership) start() {
 	}
 }
 
-// load reads the table's present state. Called with State.mu held, before start.
+// load initializes the leadership from the state machine. It must be called before start, with
+// State.mu held.
 func (l *leadership) load(m *fsm.Machine) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -92,8 +93,8 @@ func (l *leadership) load(m *fsm.Machine) {
 	l.nextDue = m.NextDueSparing(l.spareBefore)
 }
 
-// reload reads a table that was replaced: every stream must attach again. Called with
-// State.mu held.
+// reload reinitializes the leadership after the state machine has been replaced. It closes all
+// streams and polls, so that the workers attach again. The caller must hold State.mu.
 func (l *leadership) reload(m *fsm.Machine) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -113,8 +114,9 @@ func (l *leadership) reload(m *fsm.Machine) {
 	l.pushesChanged.Notify()
 }
 
-// close shuts the gate and fails waiting proposals. With a leader or a cause it ends the
-// streams at once; otherwise redirectStreams or the timer loop does.
+// close stops serving, and fails the queued proposals and the polls. If the new leader or a cause
+// is given, it also closes the streams. Otherwise redirectStreams or the timer loop closes them
+// later.
 func (l *leadership) close(to Leader, cause error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -130,7 +132,8 @@ func (l *leadership) close(to Leader, cause error) {
 	}
 }
 
-// redirectStreams tells the streams of a closed leadership where the leader is now.
+// redirectStreams closes the streams with a redirect to the new leader. It does nothing while the
+// leadership is open.
 func (l *leadership) redirectStreams(to Leader) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -139,7 +142,8 @@ func (l *leadership) redirectStreams(to Leader) {
 	}
 }
 
-// closeStreams ends all streams, once. Called with l.mu held.
+// closeStreams closes all streams with cause, or with a redirect if cause is nil. Only the first
+// call has an effect. The caller must hold l.mu.
 func (l *leadership) closeStreams(to Leader, cause error) {
 	if l.didCloseStreams {
 		return
@@ -165,26 +169,27 @@ func (l *leadership) closingError(to Leader) error {
 	return &NotLeaderError{Leader: to}
 }
 
-// applied updates the leadership after each entry, in log order. Called with State.mu held
-// for writing.
+// applied updates the leadership after each entry, in log order. The caller must hold State.mu for
+// writing.
 func (l *leadership) applied(m *fsm.Machine, a *fsm.Applied) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.applySeq++
 	l.cheapTransitions += max(len(a.Events)-m.TaskAccesses(), 0)
 	l.updateFeatureLevel(m.FeatureLevel())
-	l.observeState(m) // before the answers: a caller's next submit must meet a token's new rate
+	l.observeState(m) // must precede the results, so that a caller's next submit sees a token's new rate limit
 	for i := range a.Events {
 		l.handleEvent(m, &a.Events[i])
 	}
-	if l.open.Load() { // after closing, the next leader counts them
+	if l.open.Load() { // after the close, the next leader records these events
 		l.e.latencies.recordEntry(a, l.e.clock.Now())
 		if l.e.traceEvents.events != nil {
 			l.e.queueTraceEvents(a)
 		}
 	}
 	if f := l.findInflight(a); f != nil {
-		arrived := l.inbox.arrived.Load() // callers may return as soon as they are answered
+		// read first, because callers may submit again as soon as they have their results
+		arrived := l.inbox.arrived.Load()
 		l.deliverResults(m, f, a)
 		l.recordResponses(f, arrived)
 		l.settleEntry(f)
@@ -200,7 +205,7 @@ func (l *leadership) applied(m *fsm.Machine, a *fsm.Applied) {
 	}
 }
 
-// handleEvent follows one change in the table.
+// handleEvent updates the sessions and the dispatcher for one event of an applied entry.
 func (l *leadership) handleEvent(m *fsm.Machine, ev *fsm.Event) {
 	if ev.Task != nil {
 		l.markQueueChanged(ev.Options.Queue)
@@ -229,10 +234,10 @@ func (l *leadership) handleEvent(m *fsm.Machine, ev *fsm.Event) {
 			if ev.Cause == fsm.CauseCannot {
 				l.resubscribe(m, &s.stream.consumer)
 			}
-		case s.poll != nil: // its slot is free for its other queues as well
+		case s.poll != nil: // the freed slot is also available to the poll's other queues
 			l.recheckConsumer(&s.poll.consumer)
 		}
-	case fsm.TaskUpdated: // it may have left that queue
+	case fsm.TaskUpdated: // the task may have moved out of the named queue
 		l.markQueueChanged(ev.Name)
 	case fsm.SessionAwaited:
 		l.recheckSession(l.sessionsByID[ev.Session])
@@ -248,7 +253,7 @@ func (l *leadership) handleEvent(m *fsm.Machine, ev *fsm.Event) {
 	case fsm.QueueChanged, fsm.QueueOpened:
 		l.markQueueChanged(ev.Name)
 		l.recheckAllWorkers()
-	case fsm.TokenSet: // its workers may get targets that waited for a right
+	case fsm.TokenSet: // the token's workers may now be permitted to run waiting targets
 		l.recheckAllWorkers()
 	case fsm.PushChanged:
 		l.pushesChanged.Notify()

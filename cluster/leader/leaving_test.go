@@ -10,12 +10,12 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// S7: what a worker held that said that it stops is free soon after its stream is gone, and
-// that is no crash.
+// The tasks of a draining worker are released soon after its stream closes, and that does not count
+// as a crash (S7).
 func TestDrainingWorkerDisconnectIsNotCrash(t *testing.T) {
 	cases := map[string]struct {
 		level2, recorded, selfFence bool
-		after                       time.Duration // until another worker gets its task
+		after                       time.Duration // time until another worker gets the task
 		crashes                     uint32
 	}{
 		"recorded":            {true, true, false, disconnectGracePeriod, 0},
@@ -41,7 +41,7 @@ func TestDrainingWorkerDisconnectIsNotCrash(t *testing.T) {
 					}
 				} else {
 					ctx, cancel := context.WithCancel(t.Context())
-					cancel() // its call ends before an entry has it
+					cancel() // the Drain is cancelled before it enters an entry
 					_ = a.Drain(ctx)
 				}
 				h := hello("b", "b", 1, "q")
@@ -63,8 +63,9 @@ func TestDrainingWorkerDisconnectIsNotCrash(t *testing.T) {
 	}
 }
 
-// A worker that attaches again in time keeps all: after a cut of the network, or because it had
-// only paused. Later it goes on with what nobody else has.
+// A draining worker that attaches again within the grace period keeps its tasks, as after a network
+// failure or a pause. If it attaches later, it can still complete the tasks that no other worker
+// has taken.
 func TestDrainingWorkerCanReattach(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -101,7 +102,8 @@ func TestDrainingWorkerCanReattach(t *testing.T) {
 	})
 }
 
-// A new leader gives a draining worker its TTL to attach: until then its stream is gone, too.
+// A new leader gives a draining worker a full TTL to attach, because no worker has a stream right
+// after a leader change.
 func TestNewLeaderGivesDrainingWorkersFullTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, &Config{SessionTTL: 10 * time.Second})

@@ -17,8 +17,8 @@ func (r *rig) setQueueSettings(queue string, s *fsmpb.QueueSettings) {
 	}
 }
 
-// A queue with a rate limit wakes the leader for its next token: tasks go out one
-// by one at the pace of the limit, with nothing else going on, and all quiet after.
+// A rate-limited queue wakes the leader when the limit allows the next task. Tasks are assigned at
+// the pace of the limit without any other activity, and afterwards there are no further entries.
 func TestRateLimitWakesTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -39,7 +39,7 @@ func TestRateLimitWakesTheLeader(t *testing.T) {
 				}
 			}
 		}
-		time.Sleep(time.Second) // the last token is announced
+		time.Sleep(time.Second) // lets the entry for the last refill pass
 		n := r.raft.entryCount()
 		time.Sleep(time.Minute)
 		if more := r.raft.entryCount() - n; more != 0 {
@@ -49,14 +49,15 @@ func TestRateLimitWakesTheLeader(t *testing.T) {
 	})
 }
 
-// A freed limit lets the next task go out at once, to any worker with a free slot.
+// When a running task stops counting against a limit, the next task is immediately assigned to any
+// worker with a free slot.
 func TestFreedLimitStartsNextTask(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		r.setQueueSettings("q", &fsmpb.QueueSettings{MaxRunning: new(uint32(1))})
 		var all []*Stream
-		for i := range 40 { // more than are tried in one apply
+		for i := range 40 { // more than maxConsumersPerApply
 			all = append(all, r.attach(hello(fmt.Sprint("w", i), "b", 4, "q")))
 		}
 		r.submit("q", 5)
@@ -79,8 +80,7 @@ func TestFreedLimitStartsNextTask(t *testing.T) {
 	})
 }
 
-// A task that requires a label finds the one worker that has it among many that
-// are idle.
+// A task that requires a label reaches the only worker with that label among many idle workers.
 func TestLabelFindsItsWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)

@@ -3,46 +3,52 @@ package leader
 import "time"
 
 const (
-	// maxLinger bounds how long an entry waits for further commands. Twice the time that
-	// the last entry took bounds it as well: two entries would be through by then.
+	// maxLinger limits how long an entry waits for more commands. The wait is also limited to twice
+	// the latency of the last entry, because two separate entries would have been committed by
+	// then.
 	maxLinger = 3 * time.Millisecond
-	// minStreak is the number of entries in a row after which all callers must have
-	// returned before the next entry waits for them.
+	// minStreak is the number of consecutive entries whose callers must all have returned before
+	// the next entry waits for them.
 	minStreak = 8
-	// missPenalty is how many of them a miss takes back. Independent callers, which return by chance, then
-	// hardly ever get that far, while those in a loop soon share an entry again after one was late.
+	// missPenalty is subtracted from the streak when a caller does not return. Independent callers,
+	// which return only by chance, then rarely reach minStreak. Callers in a loop soon share an
+	// entry again after one of them was late.
 	missPenalty = 3
-	// maxLingerCallers is the most answers of an entry whose callers are waited for: with more,
-	// enough commands come together anyway.
+	// maxLingerCallers is the largest number of callers and assigned tasks in an entry for which
+	// the next entry waits. With more, entries are large enough without lingering.
 	maxLingerCallers = 128
 )
 
-// lingerState is the group-commit delay: the next entry may wait a moment, so that commands
-// which are about to arrive share it. Independent callers need no delay: an entry holds
-// all commands that arrived while the one before it was in flight. But a program that
-// submits one task after the other returns as soon as it is answered, and so does a worker
-// with short tasks. If the first command to arrive had an entry of its own, all others
-// would wait until that was through, and each entry costs every master a write. So if
-// recent callers returned at once, entry after entry, the next entry waits for them. If
-// one does not return, the entry waits for it once, and then not again before all have
-// returned a few times.
+// lingerState implements the group-commit delay: the next entry may wait briefly, so that commands
+// that are about to arrive can share it.
+//
+// Independent callers need no delay, because an entry contains all commands that arrived while the
+// previous entry was in flight. But a client that submits tasks in a loop returns with a new
+// command as soon as it has its response, and so does a worker with short tasks. If the first of
+// those commands got its own entry, the others would wait for that entry to commit, and every entry
+// costs each master a disk write.
+//
+// The next entry therefore waits for the previous entry's callers if recent callers have
+// consistently returned immediately. If a caller does not return, the delay is paid once. Lingering
+// then resumes only after all callers have returned a few more times.
 type lingerState struct {
-	callerReturns    returnTracker // of callers of propose
-	reportReturns    returnTracker // of streams that were given tasks: each task returns as a report
-	reportsReceived  uint64        // items that streams have reported since the start
-	lastEntryLatency time.Duration // from its building to its apply
-	lingerTimer      *time.Timer   // ends the wait; nil: no entry waits
+	callerReturns    returnTracker // tracks the callers of propose
+	reportReturns    returnTracker // tracks the tasks assigned to streams, each of which returns as a report
+	reportsReceived  uint64        // total number of items that streams have reported
+	lastEntryLatency time.Duration // from build to apply
+	lingerTimer      *time.Timer   // ends the wait; nil if no entry is lingering
 }
 
-// returnTracker tracks whether the callers that an entry answered return with new commands.
+// returnTracker tracks whether the callers that received an entry's results return with new
+// commands.
 type returnTracker struct {
-	expected      uint64 // callers answered by the last entry
-	arrivedBefore uint64 // arrivals before those answers
-	streak        int    // entries after which all returned, less the misses
+	expected      uint64 // number of callers in the last entry
+	arrivedBefore uint64 // total arrivals before those callers received their results
+	streak        int    // entries whose callers all returned, minus the penalties for misses
 }
 
-// recordEntry notes that an entry has answered so many callers, after so many arrivals in
-// all.
+// recordEntry updates the streak, and starts waiting for the callers of a new entry. answered is
+// their number, and arrived is the total number of arrivals before they received their results.
 func (r *returnTracker) recordEntry(answered int, arrived uint64) {
 	switch {
 	case r.expected == 0:
@@ -54,19 +60,21 @@ func (r *returnTracker) recordEntry(answered int, arrived uint64) {
 	r.expected, r.arrivedBefore = uint64(answered), arrived
 }
 
-// isWaiting reports whether callers that have returned every time are not back yet.
+// isWaiting reports whether the callers have been returning reliably, and some of them have not
+// returned yet.
 func (r *returnTracker) isWaiting(arrived uint64) bool {
 	return r.streak == minStreak && arrived-r.arrivedBefore < r.expected
 }
 
-// stopWaiting stops waiting for missing callers until their streak is whole again.
+// stopWaiting gives up on the missing callers, and applies the penalty for a miss.
 func (r *returnTracker) stopWaiting(arrived uint64) {
 	if r.isWaiting(arrived) {
 		r.expected, r.streak = 0, minStreak-missPenalty
 	}
 }
 
-// shouldLinger reports whether the next entry should wait for more commands.
+// shouldLinger reports whether the next entry should wait for more commands. It starts or stops the
+// linger timer accordingly.
 func (l *leadership) shouldLinger() bool {
 	if len(l.inflight) > 0 || !l.hasWork() || l.backlogHasBytes(minPipelinedBytes) ||
 		!l.callerReturns.isWaiting(l.inbox.arrived.Load()) && !l.reportReturns.isWaiting(l.reportsReceived) {
@@ -90,8 +98,8 @@ func (l *leadership) stopLingering() {
 	l.workReady.Notify()
 }
 
-// recordResponses counts the callers and tasks that a settled entry answered; arrived is the
-// number of proposals before that.
+// recordResponses updates the return trackers with the callers and assigned tasks of an applied
+// entry. arrived is the total number of proposals before its results were delivered.
 func (l *leadership) recordResponses(f *inflightEntry, arrived uint64) {
 	l.lastEntryLatency = l.e.mono() - f.builtAt
 	callers, tasks := 0, 0

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-const commitLatency = time.Millisecond // of the fake
+const commitLatency = time.Millisecond // latency of the fake Raft
 
-// submitInLoops has so many callers submit so many tasks each, one after the other. Each
-// caller is a little later than the one before it.
+// submitInLoops runs concurrent callers that each submit the given number of tasks sequentially.
+// Each caller is slightly slower than the previous one.
 func (r *rig) submitInLoops(callers, tasks int) {
 	var wg sync.WaitGroup
 	for i := range callers {
@@ -32,13 +32,13 @@ func TestReturningCallersShareEntries(t *testing.T) {
 		defer r.close()
 		r.raft.latency = commitLatency
 		r.submitInLoops(5, 50)
-		if n, most := r.raft.entryCount(), 50+4*minStreak; n > most { // without waiting: two for each round
+		if n, most := r.raft.entryCount(), 50+4*minStreak; n > most { // without lingering, each round takes two entries
 			t.Errorf("5 callers with 50 tasks each took %d entries, want at most %d", n, most)
 		}
 	})
 }
 
-// TestMissingCallerIsAwaitedOnce: the other caller waits for it once, and not for long.
+// When one caller stops submitting, the other is delayed only once, and only briefly.
 func TestMissingCallerIsAwaitedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -55,7 +55,7 @@ func TestMissingCallerIsAwaitedOnce(t *testing.T) {
 	})
 }
 
-// TestTasksAndSubmitsShareEntries: the worker is back a little before the submitter.
+// Reports and submits share entries, even though the worker returns slightly before the submitter.
 func TestTasksAndSubmitsShareEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -78,7 +78,7 @@ func TestTasksAndSubmitsShareEntries(t *testing.T) {
 			<-time.After(commitLatency / 5)
 		}
 		<-done
-		if n, most := r.raft.entryCount(), 50+4*minStreak; n > most { // without waiting: two for each task
+		if n, most := r.raft.entryCount(), 50+4*minStreak; n > most { // without lingering, each task takes two entries
 			t.Errorf("50 tasks took %d entries, want at most %d", n, most)
 		}
 	})

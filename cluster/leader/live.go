@@ -9,29 +9,29 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Progress and output of running attempts never enter the log: the leader keeps them in
-// memory, within these bounds. After a change of leader the workers send again what they
-// still have. Output that is to stay also goes to the output store.
+// The progress and output of running attempts never enter the log. The leader keeps them in memory,
+// within these limits. After a leader change, workers resend the data that they still have. Output
+// that must be retained is also written to the output store.
 const (
-	// MaxLiveOutputBytes is how many bytes of one task's output are kept: the newest.
+	// MaxLiveOutputBytes is how much of a task's most recent output is kept in memory.
 	MaxLiveOutputBytes = 64 << 10
-	// maxLiveBytes and maxLiveTasks bound what is kept of all tasks together. The task
-	// without news for the longest time is dropped first.
+	// maxLiveBytes and maxLiveTasks limit the total over all tasks. The least recently updated task
+	// is evicted first.
 	maxLiveBytes       = 32 << 20
 	maxLiveTasks       = 16 << 10
 	chunkOverheadBytes = 96 // counted for each chunk in addition to its data
 )
 
-// Progress is how far an attempt has come, as reported by its handler.
+// Progress is the progress of an attempt, as reported by its handler.
 type Progress struct {
 	Task, Fence uint64
 	Fraction    float64
 	Done, Total uint64
 	Message     string
-	At          int64 // when the leader got it, Unix nanoseconds of the table's clock
+	At          int64 // cluster time at which the leader received the report, in Unix nanoseconds
 }
 
-// positionAfter returns the position after a chunk, where the following one begins.
+// positionAfter returns the position just past the end of a chunk.
 func positionAfter(o Output) outputPosition {
 	return outputPosition{o.Fence, o.Offset + uint64(len(o.Data))}
 }
@@ -43,27 +43,27 @@ func (p outputPosition) before(q outputPosition) bool {
 	return p.fence < q.fence || p.fence == q.fence && p.offset < q.offset
 }
 
-// liveStore is the leader's memory of progress, output and running steps.
+// liveStore is the leader's in-memory store of progress, output and running steps.
 type liveStore struct {
-	followCount atomic.Int64 // open Follows; with none, applied has nothing to do
-	taskCount   atomic.Int64 // tasks in memory; with none, a read has nothing to do
-	stepCount   atomic.Int64 // running steps in memory; changed under mu
+	followCount atomic.Int64 // number of open Follows; lets notifyChanged skip the lock
+	taskCount   atomic.Int64 // number of tasks in the store; lets readers skip the lock
+	stepCount   atomic.Int64 // number of running steps in the store; written under mu
 
-	mu    sync.Mutex // locked after State.mu and leadership.mu
+	mu    sync.Mutex // acquired after State.mu and leadership.mu
 	tasks map[uint64]*liveTask
-	lru   *list.List // of *liveTask, the one with the latest news in front
+	lru   *list.List // holds *liveTask, most recently updated first
 	bytes int
-	steps map[string]workerSteps // by worker
+	steps map[string]workerSteps // keyed by worker id
 }
 
 type liveTask struct {
 	id            uint64
 	element       *list.Element
-	progress      *Progress // frozen
-	chunks        []Output  // in order of their positions; their data is frozen
+	progress      *Progress // immutable
+	chunks        []Output  // ordered by position; their data is immutable
 	bytes         int
-	end           outputPosition // after the last chunk
-	completeFence uint64         // the attempt whose output is complete
+	end           outputPosition // the position after the last chunk
+	completeFence uint64         // fence of the attempt whose output is complete
 	follows       []*Follow
 }
 
@@ -71,7 +71,8 @@ func newLiveStore() *liveStore {
 	return &liveStore{tasks: make(map[uint64]*liveTask), lru: list.New(), steps: make(map[string]workerSteps)}
 }
 
-// add stores progress and output of attempts that were found to be the worker's own.
+// add stores progress and output. The caller must have verified that the attempts belong to the
+// reporting worker.
 func (v *liveStore) add(progress []*Progress, output []Output) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -92,7 +93,8 @@ func (v *liveStore) add(progress []*Progress, output []Output) {
 	v.taskCount.Store(int64(len(v.tasks)))
 }
 
-// touch returns the task and makes it the one with the latest news.
+// touch returns a task's entry, which it creates if needed, and marks it as the most recently
+// updated.
 func (v *liveStore) touch(id uint64) *liveTask {
 	t := v.tasks[id]
 	if t == nil {
@@ -105,22 +107,23 @@ func (v *liveStore) touch(id uint64) *liveTask {
 	return t
 }
 
-// appendOutput appends the new part of a chunk and drops the oldest output beyond the bounds.
+// appendOutput appends the part of a chunk that is new, and drops the task's oldest output beyond
+// MaxLiveOutputBytes.
 func (v *liveStore) appendOutput(t *liveTask, o Output) {
 	if o.Fence < t.end.fence {
-		return // of an attempt before the present one
+		return // the chunk belongs to an earlier attempt
 	}
-	if o.Fence == t.end.fence && o.Offset < t.end.offset { // sent again
+	if o.Fence == t.end.fence && o.Offset < t.end.offset { // trim the part that was resent
 		o.Data = o.Data[min(t.end.offset-o.Offset, uint64(len(o.Data))):]
 		o.Offset = t.end.offset
 	}
 	if o.End {
 		t.completeFence = o.Fence
-		if n := len(t.chunks); n > 0 && t.end == positionAfter(o) { // the mark must outlast the next attempt
+		if n := len(t.chunks); n > 0 && t.end == positionAfter(o) { // mark the chunk, because the next attempt overwrites completeFence
 			t.chunks[n-1].End = true
 		}
 	}
-	if len(o.Data) > 0 || t.end.before(positionAfter(o)) { // an empty chunk is kept if it marks an end after lost output
+	if len(o.Data) > 0 || t.end.before(positionAfter(o)) { // an empty chunk is kept if it marks the end after a gap in the output
 		t.chunks = append(t.chunks, o)
 		t.end = positionAfter(o)
 		v.addBytes(t, len(o.Data)+chunkOverheadBytes)
@@ -138,8 +141,8 @@ func (v *liveStore) addBytes(t *liveTask, n int) {
 	v.bytes += n
 }
 
-// evictOldest drops the task without news for the longest time. A task that is followed loses
-// only its output.
+// evictOldest evicts the least recently updated task. A task that has a Follow loses only its
+// output. evictOldest returns false if there is nothing to evict.
 func (v *liveStore) evictOldest() bool {
 	for elem := v.lru.Back(); elem != nil; elem = elem.Prev() {
 		t := elem.Value.(*liveTask)
@@ -168,7 +171,7 @@ func (t *liveTask) wakeFollows() {
 	}
 }
 
-// notifyChanged wakes the Follows of a task whose record changed.
+// notifyChanged wakes the Follows of a task whose record has changed.
 func (v *liveStore) notifyChanged(id uint64) {
 	if v.followCount.Load() == 0 {
 		return
@@ -180,7 +183,8 @@ func (v *liveStore) notifyChanged(id uint64) {
 	}
 }
 
-// read returns the output after p, the fence whose output is complete, and the progress.
+// read returns a task's output after position p, the fence of the attempt whose output is complete,
+// and the latest progress.
 func (v *liveStore) read(id uint64, p outputPosition) (out []Output, completeFence uint64, progress *Progress) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -200,7 +204,8 @@ func (v *liveStore) read(id uint64, p outputPosition) (out []Output, completeFen
 	return out, t.completeFence, t.progress
 }
 
-// allOutput returns the output of a task, with a last chunk if its attempt writes no more.
+// allOutput returns all of a task's output in the store. The last chunk has End set if its
+// attempt's output is complete.
 func (v *liveStore) allOutput(id uint64) []Output {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -215,8 +220,8 @@ func (v *liveStore) allOutput(id uint64) []Output {
 	return out
 }
 
-// Progress returns the last progress of a task's present attempt; nil if there is none or
-// this master does not lead.
+// Progress returns the latest progress of a task's current attempt. It returns nil if there is
+// none, or if this master is not the leader.
 func (e *Engine) Progress(t *fsm.Task) *Progress {
 	l := e.leadership.Load()
 	if l == nil || l.live.taskCount.Load() == 0 || !l.open.Load() || (t.State != fsm.Running && t.State != fsm.Stopping) {

@@ -13,7 +13,8 @@ func outputChunk(fence, offset uint64, text string) Output {
 	return Output{Task: 1, Fence: fence, Offset: offset, Data: []byte(text)}
 }
 
-// readAfter is what a reader at p gets, with the gaps.
+// readAfter formats the output after position p. A gap of n bytes appears as [n], and the fence of
+// a complete attempt follows a bar.
 func readAfter(v *liveStore, p outputPosition) string {
 	out, over, _ := v.read(1, p)
 	var b strings.Builder
@@ -57,8 +58,8 @@ func TestLiveOutput(t *testing.T) {
 	}
 }
 
-// However much is sent about however many tasks, memory is bounded, and the counts are
-// right.
+// The store's memory stays bounded, and its counts stay correct, for any amount of output and any
+// number of tasks.
 func TestLiveIsBounded(t *testing.T) {
 	v := newLiveStore()
 	followed := &Follow{id: 1, wake: notify.NewWakeup()}

@@ -8,16 +8,16 @@ import (
 
 // Delivery is everything that is ready to be sent to a worker.
 type Delivery struct {
-	Assignments  []*fsm.Task // frozen; Fence and Deadline are the attempt's
+	Assignments  []*fsm.Task // immutable; Fence and Deadline describe the attempt
 	Outcomes     []TaskOutcome
 	Aborts       []Abort
-	HeartbeatSeq uint64 // the heartbeat that this answers, 0: none
+	HeartbeatSeq uint64 // the heartbeat being acknowledged, or 0
 	AttachAgain  bool
 	NoMoreTasks  bool
-	Moved        *Leader // another master may lead: the last delivery
+	Moved        *Leader // set in the final delivery if this master has lost leadership
 }
 
-// TaskOutcome answers one Complete, Fail or Release.
+// TaskOutcome is the outcome of one reported completion, failure or release.
 type TaskOutcome struct {
 	Task, Fence uint64
 	Outcome     fsm.Outcome
@@ -29,9 +29,9 @@ type Abort struct {
 	Cause       fsm.Cause
 }
 
-// outbox gathers the next Delivery of a stream. A worker's slots bound what it holds, and
-// maxUnacked what it may report before it gets the outcomes. If a worker does not read
-// its stream, checkStream ends it long before more comes together.
+// outbox accumulates the next Delivery of a stream. The worker's slots bound the assignments, and
+// maxUnacked bounds the outcomes. If a worker stops reading, checkStream closes its stream before
+// the outbox grows much further.
 type outbox struct {
 	assignments  []*fsm.Task
 	outcomes     []TaskOutcome
@@ -49,7 +49,7 @@ func (o *outbox) isEmpty() bool {
 
 func (o *outbox) len() int { return len(o.assignments) + len(o.outcomes) + len(o.aborts) }
 
-// toDelivery makes b show the outbox's content.
+// toDelivery sets d to the contents of the outbox. The slices are shared, not copied.
 func (o *outbox) toDelivery(d *Delivery) {
 	*d = Delivery{
 		Assignments: o.assignments, Outcomes: o.outcomes, Aborts: o.aborts,
@@ -57,7 +57,7 @@ func (o *outbox) toDelivery(d *Delivery) {
 	}
 }
 
-// reset empties the outbox and keeps its memory.
+// reset empties the outbox, and keeps its slices for reuse.
 func (o *outbox) reset() {
 	clear(o.assignments)
 	*o = outbox{assignments: o.assignments[:0], outcomes: o.outcomes[:0], aborts: o.aborts[:0]}
@@ -83,8 +83,8 @@ func (l *leadership) flushStreams() {
 	l.streamsToFlush = l.streamsToFlush[:0]
 }
 
-// checkStream ends a stream whose worker does not read, or whose entry failed although no
-// other master leads.
+// checkStream closes a stream if its worker has stopped reading, or if an entry with its reports
+// has failed and no leader change has followed.
 func (l *leadership) checkStream(s *Stream) {
 	now := l.sessionNow()
 	switch {
@@ -97,8 +97,9 @@ func (l *leadership) checkStream(s *Stream) {
 	}
 }
 
-// failedEntryGracePeriod is how long a stream whose entry failed waits for news of another
-// leader. After that it ends, and the worker attaches again and learns what was applied.
+// failedEntryGracePeriod is how long a stream whose entry has failed waits for a new leader to be
+// announced. The stream is then closed, so that the worker attaches again and learns which reports
+// were applied.
 const failedEntryGracePeriod = time.Second
 
 func (l *leadership) markEntryFailed(s *Stream) {

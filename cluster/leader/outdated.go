@@ -7,8 +7,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 )
 
-// outdatedAtLevel returns the feature level from which the table could know more of what the process runs and has.
-// Every capability that openSessionCommand leaves out below some level needs a case here.
+// outdatedAtLevel returns the lowest feature level at which the session record rec could store more
+// of the worker's capabilities, or math.MaxUint16 if it has them all. Every capability that
+// openSessionCommand omits below some level needs a case here.
 func (h *Hello) outdatedAtLevel(rec *fsm.Session) uint16 {
 	switch {
 	case !rec.HasCapabilities(h.Kinds, h.Programs, h.Steps) || !rec.HasAmounts(h.Has):
@@ -19,7 +20,8 @@ func (h *Hello) outdatedAtLevel(rec *fsm.Session) uint16 {
 	return math.MaxUint16
 }
 
-// updateFeatureLevel notes the table's feature level, and renews the sessions that a higher level has outdated.
+// updateFeatureLevel records the state's feature level. If the level has risen, it renews the
+// sessions that have become outdated.
 func (l *leadership) updateFeatureLevel(level uint16) {
 	if level == l.level {
 		return
@@ -30,11 +32,12 @@ func (l *leadership) updateFeatureLevel(level uint16) {
 	}
 }
 
-// renewIfOutdated has a worker register again if the table can now record more of its capabilities. Its
-// session and attempts continue.
+// renewIfOutdated makes a worker register again if the state can now record more of its
+// capabilities. The session and its attempts continue.
 //
-// A stream ends as in a failover, which every kind and version of worker handles. A draining worker needs no
-// capabilities until it attaches again. A waiting poll returns, because the next poll renews the session.
+// A stream is closed as in a failover, which every kind and version of worker handles. A draining
+// worker is skipped, because it needs no capabilities until it attaches again. A waiting poll
+// returns, because the next poll renews the session.
 func (l *leadership) renewIfOutdated(s *session) {
 	if stream := s.stream; stream != nil && !stream.draining && l.level >= stream.outdatedAtLevel {
 		l.closeStream(stream, &NotLeaderError{})

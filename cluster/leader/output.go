@@ -10,31 +10,35 @@ import (
 )
 
 const (
-	// MaxStoredOutputBytes is how many bytes from the beginning of an attempt's output can be stored.
+	// MaxStoredOutputBytes is the most output of one attempt that can be stored, counted from its
+	// start.
 	MaxStoredOutputBytes = 1 << 30
-	// defaultStoredOutputBytes is how many are stored if neither the task nor its queue says otherwise.
+	// defaultStoredOutputBytes is the amount that is stored if neither the task nor its queue sets
+	// a limit.
 	defaultStoredOutputBytes = 1 << 20
 )
 
-// Output is a piece of what an attempt wrote.
+// Output is a chunk of an attempt's output.
 type Output = output.Chunk
 
-// AddLive is Engine.AddLive for the stream's worker.
+// AddLive calls Engine.AddLive for the stream's worker.
 func (s *Stream) AddLive(progress []*Progress, chunks []Output) {
-	// Without leadership the stream is about to end, and the worker sends everything again.
+	// Ignore the error. If leadership was lost, the stream is about to close, and the worker
+	// resends everything.
 	_ = s.l.e.AddLive(context.Background(), s.session.worker, progress, chunks)
 }
 
-// AddLive takes in progress and output of a worker's attempts, running or ended last, and ignores those of
-// other attempts. It waits for no disk, and keeps the slices and what is in them.
+// AddLive records progress and output from a worker. It ignores items unless they belong to the
+// worker's attempt, which must be the task's current or last one. It does not wait for the disk,
+// and takes ownership of the slices and their contents.
 func (e *Engine) AddLive(ctx context.Context, worker string, progress []*Progress, chunks []Output) error {
 	_, _, err := e.ingestOutput(ctx, worker, progress, chunks, false)
 	return err
 }
 
-// WriteOutput is AddLive for output, but waits until a majority has the output of tasks with CompleteOutput.
-// It returns the rule for each of the worker's own attempts, by fence. Errors: *NotLeaderError,
-// output.ErrBusy, and ctx's.
+// WriteOutput is like AddLive for output only, but waits until a quorum has stored the output of
+// tasks with CompleteOutput. It returns the storage rule for each of the worker's own attempts,
+// keyed by fence. It fails with *NotLeaderError, output.ErrBusy or the context's error.
 func (e *Engine) WriteOutput(ctx context.Context, worker string, chunks []Output) (map[uint64]output.Rule, error) {
 	rules, receipt, err := e.ingestOutput(ctx, worker, nil, chunks, true)
 	if err != nil {
@@ -46,8 +50,8 @@ func (e *Engine) WriteOutput(ctx context.Context, worker string, chunks []Output
 		}
 		err = nil
 	}
-	// A deposed leader must not acknowledge: its successor may have looked for this output already, and may
-	// know attempts that this table lacks.
+	// A deposed leader must not acknowledge the write. Its successor may already have searched for
+	// this output, and may know of attempts that are missing from this master's state.
 	if _, deposed := e.confirmLeadership(ctx); deposed != nil {
 		return nil, deposed
 	}
@@ -72,7 +76,7 @@ func (e *Engine) ingestOutput(ctx context.Context, worker string, progress []*Pr
 	})
 	chunks, rules = filterOwnOutput(e.state.machine, worker, chunks, acknowledged)
 	e.state.mu.RUnlock()
-	if len(chunks) > 0 && e.cfg.Output != nil { // before any Follow wakes and reads the store
+	if len(chunks) > 0 && e.cfg.Output != nil { // must precede waking the Follows, which read the store
 		receipt, err = e.cfg.Output().Add(chunks, rules)
 	}
 	if err == nil && len(progress)+len(chunks) > 0 {
@@ -81,7 +85,8 @@ func (e *Engine) ingestOutput(ctx context.Context, worker string, progress []*Pr
 	return rules, receipt, err
 }
 
-// splitLargeChunks cuts large chunks. The leader's memory drops whole chunks, and would otherwise keep little.
+// splitLargeChunks splits chunks into parts of at most an eighth of MaxLiveOutputBytes. The
+// liveStore evicts whole chunks, so it would retain little output if they were large.
 func splitLargeChunks(chunks []Output) (parts []Output) {
 	const size = MaxLiveOutputBytes / 8
 	for _, c := range chunks {
@@ -95,7 +100,8 @@ func splitLargeChunks(chunks []Output) (parts []Output) {
 	return parts
 }
 
-// filterOwnOutput returns the chunks that belong to a worker's attempts, and how these are stored.
+// filterOwnOutput filters chunks in place, keeping those that belong to the worker's attempts. It
+// also returns the storage rule for each of those attempts, keyed by fence.
 func filterOwnOutput(m *fsm.Machine, worker string, chunks []Output, acknowledged bool) ([]Output, map[uint64]output.Rule) {
 	own, rules := chunks[:0], map[uint64]output.Rule{}
 	var t *fsm.Task
@@ -117,7 +123,8 @@ func filterOwnOutput(m *fsm.Machine, worker string, chunks []Output, acknowledge
 	return own, rules
 }
 
-// outputLimit is 0 below feature level 4, which has neither complete output nor an archive.
+// outputLimit returns how many bytes of an attempt's output to store. It returns 0 below feature
+// level 4, which has neither complete output nor an archive.
 func outputLimit(m *fsm.Machine, t *fsm.Task) uint64 {
 	switch {
 	case t.CompleteOutput:
@@ -131,7 +138,8 @@ func outputLimit(m *fsm.Machine, t *fsm.Task) uint64 {
 	return defaultStoredOutputBytes
 }
 
-// isAttemptOf reports whether a task's present or last attempt is this one. The task may be nil.
+// isAttemptOf reports whether worker and fence identify the task's current attempt, or its last
+// attempt if none is running. t may be nil.
 func isAttemptOf(t *fsm.Task, worker string, fence uint64) bool {
 	if t == nil {
 		return false
@@ -143,7 +151,8 @@ func isAttemptOf(t *fsm.Task, worker string, fence uint64) bool {
 	return n > 0 && t.Ended[n-1].Fence == fence && t.Ended[n-1].Worker == worker
 }
 
-// LiveOutput returns the output of a task that this master has in memory as the leader.
+// LiveOutput returns the output of a task that the leader has in memory. It returns nil if this
+// master is not the leader.
 func (e *Engine) LiveOutput(id uint64) []Output {
 	if l := e.leadership.Load(); l != nil && l.open.Load() {
 		return l.live.allOutput(id)
@@ -151,7 +160,8 @@ func (e *Engine) LiveOutput(id uint64) []Output {
 	return nil
 }
 
-// IsLeaderSince reports whether this master has been the leader since before a time of the table's clock.
+// IsLeaderSince reports whether this master's current term as the leader started before the given
+// cluster time.
 func (e *Engine) IsLeaderSince(at int64) bool {
 	l := e.leadership.Load()
 	return l != nil && l.open.Load() && at > l.loadedAt

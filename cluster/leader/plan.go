@@ -6,11 +6,11 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// maxConsumersPerApply bounds how many consumers of one queue are tried in one apply.
+// maxConsumersPerApply limits how many consumers of one queue are tried in one apply.
 const maxConsumersPerApply = 32
 
-// updatePlans updates queues and consumers after an apply, so that no slot stays free while
-// there is an eligible task for it (L6). Called with State.mu held.
+// updatePlans plans assignments for the queues and consumers that an apply has changed, so that no
+// slot stays free while there is an eligible task for it (L6). The caller must hold State.mu.
 func (l *leadership) updatePlans(m *fsm.Machine) {
 	finished := false
 	for _, q := range l.changedQueues {
@@ -35,8 +35,8 @@ func (l *leadership) updatePlans(m *fsm.Machine) {
 	l.changedQueues, l.consumersToRecheck = l.changedQueues[:0], l.consumersToRecheck[:0]
 }
 
-// recheckClearingSessions has the sessions checked that keep slots free so that a task can run
-// alone: if that task has left its queue, they can take tasks from all their queues again.
+// recheckClearingSessions schedules a recheck of the sessions that are keeping slots free for a
+// solo task. If that task has left its queue, they can take tasks from all their queues again.
 func (l *leadership) recheckClearingSessions(m *fsm.Machine) {
 	for id := range m.ClearingSessions() {
 		l.recheckSession(l.sessionsByID[id])
@@ -61,13 +61,13 @@ func (l *leadership) planConsumer(m *fsm.Machine, c *consumer) {
 				return
 			}
 		case q.applied.Restricted > 0:
-			q.hasUntriedConsumers = true // tasks planned for other consumers may be the ones that only this one can run
+			q.hasUntriedConsumers = true // the tasks planned for other consumers may be ones that only this consumer can run
 		}
 	}
 }
 
-// planResumed plans slots for the tasks whose handlers the consumer's worker has kept alive. They are in no queue's
-// demand, and any Assign for the session wakes them.
+// planResumed reserves slots for the tasks whose handlers the consumer's worker has kept alive. No
+// queueDemand counts these tasks, and any Assign for the session wakes them.
 func (l *leadership) planResumed(m *fsm.Machine, c *consumer) {
 	if n := min(m.Reserved(c.session)-c.reserved, c.freeSlots()); n > 0 {
 		l.reserveSlots(c, n)
@@ -77,8 +77,8 @@ func (l *leadership) planResumed(m *fsm.Machine, c *consumer) {
 	}
 }
 
-// planFromQueue asks the table how many of the queue's tasks the consumer would get, and
-// reserves them. It reports whether there were any.
+// planFromQueue reserves as many of the queue's tasks as the state machine would assign to the
+// consumer. It reports whether it reserved any.
 func (l *leadership) planFromQueue(m *fsm.Machine, c *consumer, q *queueDemand) bool {
 	n := min(q.unreserved(false), c.freeSlots())
 	n = min(n, m.Assignable(c.session, c.reserved+n)-c.reserved)
@@ -92,8 +92,9 @@ func (l *leadership) planFromQueue(m *fsm.Machine, c *consumer, q *queueDemand) 
 	return true
 }
 
-// planQueue looks for consumers of a queue's tasks and tries at most limit. Streams come
-// first: the next entry can assign tasks to them, while a poll proposes an entry itself.
+// planQueue finds consumers for a queue's tasks, and tries at most limit of them. It prefers
+// streams, because the next entry can assign tasks to them, whereas a poll must propose its own
+// command.
 func (l *leadership) planQueue(m *fsm.Machine, q *queueDemand, limit int) {
 	for _, r := range []*roundRobin{&q.streams, &q.polls} {
 		for k := r.n; k > 0 && r.n > 0 && q.needsConsumers(); k-- {
@@ -113,13 +114,13 @@ func (l *leadership) planQueue(m *fsm.Machine, q *queueDemand, limit int) {
 	}
 }
 
-// recheckQueueNow has the timer loop check a queue at once.
+// recheckQueueNow is like recheckQueue, but also wakes the timer loop.
 func (l *leadership) recheckQueueNow(q *queueDemand) {
 	l.recheckQueue(q)
 	l.nextDueChanged.Notify()
 }
 
-// recheckQueue has a queue checked again by the next apply or by the timer loop, whichever
+// recheckQueue schedules a recheck of a queue by the next apply or by the timer loop, whichever
 // comes first.
 func (l *leadership) recheckQueue(q *queueDemand) {
 	if !q.needsRecheck {
@@ -142,8 +143,8 @@ func (l *leadership) planRechecked(m *fsm.Machine, limit int) {
 	}
 }
 
-// recheckPending checks the queues and consumers that applied left open. Called by the
-// timer loop.
+// recheckPending performs the rechecks of queues and consumers that no apply has performed yet. It
+// is called by the timer loop.
 func (l *leadership) recheckPending() {
 	l.mu.Lock()
 	hasPending := len(l.queuesToRecheck) > 0 || len(l.consumersToRecheck) > 0
@@ -156,7 +157,7 @@ func (l *leadership) recheckPending() {
 	defer t.mu.RUnlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, c := range l.consumersToRecheck { // from an entry that failed
+	for _, c := range l.consumersToRecheck { // left by an entry that failed
 		l.planConsumer(t.machine, c)
 	}
 	clear(l.consumersToRecheck)
@@ -167,10 +168,11 @@ func (l *leadership) recheckPending() {
 	}
 }
 
-// sessionCheckInterval is how often the timer loop checks sessions and open queues.
+// sessionCheckInterval is how often the timer loop checks the sessions and runs pending rechecks.
 const sessionCheckInterval = 250 * time.Millisecond
 
-// notifyNoMoreTasks informs the consumers that want to exit when nothing is left for them.
+// notifyNoMoreTasks sends NoMoreTasks to the ExitWhenDone consumers whose queues have no unfinished
+// tasks.
 func (l *leadership) notifyNoMoreTasks() {
 	for c := range l.exitWhenDone {
 		l.notifyIfExhausted(c)

@@ -11,49 +11,50 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-// Poll is a unary request for tasks. Its Hello lists the attempts that the process runs.
-// If the session runs others, the answer has them at once. Slots may be 0: see inferPollSlots.
+// Poll is a unary request for tasks. Its Hello lists the attempts that the worker process is
+// running. If the session holds other attempts, the response returns them immediately. Slots may be
+// 0 (see inferPollSlots).
 type Poll struct {
 	Hello
-	Seq  uint64 // the same seq returns the same tasks
+	Seq  uint64 // a retry with the same Seq returns the same tasks
 	Max  int
-	Wait time.Duration // ≤ 60 s
+	Wait time.Duration // at most 60 s
 
-	Batch uint64 // NoMoreTasks when it has finished; 0: when the queues have nothing left
+	Batch uint64 // if set, NoMoreTasks means that this batch has finished, not that the queues are empty
 
-	// MaxBytes is what the tasks of an answer may take if no payload is larger than
-	// MaxPayload: if that many tasks might not fit, the table is asked for fewer. 0: no limit.
+	// MaxBytes limits the total size of the tasks in the response, assuming that no payload exceeds
+	// MaxPayload. If Max tasks might not fit, fewer are assigned. A MaxBytes of 0 means no limit.
 	MaxBytes, MaxPayload int
 }
 
-// PollResult answers a Poll.
+// PollResult is the response to a Poll.
 type PollResult struct {
 	Tasks       []*fsm.Task
 	NoMoreTasks bool
 	TTL         time.Duration
 }
 
-// pendingPoll is a poll that waits for tasks. It subscribes to its queues like a stream,
-// with as many slots as it asks for. When tasks are ready it is woken and proposes the
-// poll itself, so that waiting costs no entries.
+// pendingPoll is a poll that is waiting for tasks. Like a stream, it subscribes to its queues, with
+// one slot for each requested task. When tasks are ready, its goroutine is woken and proposes the
+// poll itself, so waiting costs no log entries.
 type pendingPoll struct {
 	session             *session
 	seq                 uint64
 	ttl                 time.Duration
-	hasUnlistedAttempts bool          // its session runs attempts that its process does not list
-	wake                notify.Wakeup // the fields below have changed
+	hasUnlistedAttempts bool          // the session holds attempts that the poll does not list
+	wake                notify.Wakeup // signals a change of the guarded fields below
 
 	outdatedAtLevel uint16 // see Hello.outdatedAtLevel
 
 	// Guarded by leadership.mu.
 	consumer    consumer
-	recheck     bool // an earlier poll of the session may have got tasks
+	recheck     bool // an earlier poll of the session may have been assigned tasks
 	noMoreTasks bool
 	outdated    bool  // see renewIfOutdated
-	err         error // why it ended
+	err         error // the error with which the poll has failed
 }
 
-// Poll opens the session when needed and waits for tasks.
+// Poll opens the worker's session if necessary, and waits up to p.Wait for tasks.
 func (e *Engine) Poll(ctx context.Context, p Poll) (PollResult, Position, error) {
 	l, err := e.activeLeadership()
 	if err != nil {
@@ -72,13 +73,14 @@ func (e *Engine) Poll(ctx context.Context, p Poll) (PollResult, Position, error)
 	if err != nil {
 		return PollResult{}, Position{}, err
 	}
-	if w == nil { // the process has sent a later poll: no caller waits for this one
+	if w == nil { // the process has sent a later poll, so it no longer waits for this one
 		pos, err := e.Read(ctx, ReadOptions{Level: Stale}, func(*fsm.Machine) {})
 		return PollResult{TTL: e.sessionTTL(p.Hello)}, pos, err
 	}
 	defer l.removePoll(w)
-	// The table still has the tasks of the first request, so a repeat is answered from it.
-	// So is a process that does not list all attempts of its session.
+	// Propose a retried poll immediately, because the state machine still has the tasks of the
+	// first try and returns them again. It also returns the session's attempts that the process
+	// does not list.
 	if p.Seq < rec.PollSeq || (p.Seq == rec.PollSeq && len(rec.PollTasks) > 0) || w.hasUnlistedAttempts {
 		return l.proposePoll(ctx, w, p)
 	}
@@ -99,7 +101,7 @@ func (e *Engine) Poll(ctx context.Context, p Poll) (PollResult, Position, error)
 			if err != nil || len(r.Tasks) > 0 {
 				return r, pos, err
 			}
-			l.resumePoll(w) // another consumer was faster
+			l.resumePoll(w) // another consumer took the tasks first
 			continue
 		}
 		select {
@@ -114,8 +116,8 @@ func (e *Engine) Poll(ctx context.Context, p Poll) (PollResult, Position, error)
 	}
 }
 
-// ensurePollSession returns the session of a polling process; it opens or updates it when
-// needed.
+// ensurePollSession returns the session of a polling process, after opening or updating it if
+// necessary.
 func (l *leadership) ensurePollSession(ctx context.Context, p Poll) (*fsm.Session, error) {
 	h := p.Hello
 	token := TokenFromContext(ctx)
@@ -155,9 +157,10 @@ func (l *leadership) ensurePollSession(ctx context.Context, p Poll) (*fsm.Sessio
 	return res.Session, nil
 }
 
-// inferPollSlots returns how many slots a process has that does not say so: as many as it has asked
-// tasks for at once. Some ask for all of them each time, others for those that are free. The
-// latter run more than they ask for, and have room for both.
+// inferPollSlots estimates the slots of a process that does not specify them, as the largest number
+// of tasks that it has requested at once. Some workers request all their slots in every poll, and
+// others only the free ones. A worker that holds more tasks than it requests is of the second kind,
+// so its held tasks are added.
 func inferPollSlots(rec *fsm.Session, p Poll) int {
 	slots := p.Max
 	if len(p.Held) > p.Max {
@@ -176,8 +179,8 @@ func updateSessionCommand(ctx context.Context, worker string, u *fsmpb.UpdateSes
 	}
 }
 
-// addPoll makes this the session's only open poll. It returns nil when the session's
-// process has already sent a later one.
+// addPoll registers p as the session's only pending poll, and fails any previous one. It returns
+// nil if the process has already sent a later poll.
 func (l *leadership) addPoll(session uint64, p Poll) (*pendingPoll, error) {
 	l.e.state.mu.RLock()
 	defer l.e.state.mu.RUnlock()
@@ -200,7 +203,7 @@ func (l *leadership) addPoll(session uint64, p Poll) (*pendingPoll, error) {
 	}
 	w := &pendingPoll{
 		session: s, seq: p.Seq, ttl: s.ttl, hasUnlistedAttempts: l.e.state.machine.HasUnlisted(session, p.Held), wake: notify.NewWakeup(),
-		recheck:         s.proposedPoll != nil, // only an entry behind that one can tell what it gets
+		recheck:         s.proposedPoll != nil, // only a later entry can reveal which tasks the proposed poll gets
 		outdatedAtLevel: p.outdatedAtLevel(rec),
 	}
 	w.consumer = consumer{session: session, poll: w, slots: p.Max, hadTask: rec.AssignedTotal > 0}
@@ -215,7 +218,7 @@ func (l *leadership) addPoll(session uint64, p Poll) (*pendingPoll, error) {
 	return w, nil
 }
 
-// resumePoll lets a poll that got nothing wait again.
+// resumePoll makes a poll whose proposal returned no tasks eligible for tasks again.
 func (l *leadership) resumePoll(w *pendingPoll) {
 	l.e.state.mu.RLock()
 	defer l.e.state.mu.RUnlock()
@@ -245,7 +248,7 @@ func (l *leadership) nextPollAction(w *pendingPoll) (pollAction, error) {
 		return 0, w.err
 	case w.consumer.planned > 0 || w.recheck || w.consumer.targetPlanned:
 		w.recheck, w.consumer.targetPlanned = false, false
-		w.consumer.blocked = true // until this request is answered
+		w.consumer.blocked = true // until the proposal returns
 		l.updateRoundRobins(&w.consumer)
 		return pollPropose, nil
 	case w.noMoreTasks || w.outdated:
@@ -254,12 +257,13 @@ func (l *leadership) nextPollAction(w *pendingPoll) (pollAction, error) {
 	return pollKeepWaiting, nil
 }
 
-// proposePoll asks the table for tasks: the same seq gets the same tasks.
+// proposePoll proposes the command that assigns tasks to a poll. The state machine returns the same
+// tasks for the same Seq.
 func (l *leadership) proposePoll(ctx context.Context, w *pendingPoll, p Poll) (PollResult, Position, error) {
 	l.mu.Lock()
 	w.session.proposedPoll = w
 	l.mu.Unlock()
-	if err := ctx.Err(); err != nil { // its repeat may have been answered already
+	if err := ctx.Err(); err != nil { // a retry of this poll may already have its response
 		return PollResult{}, Position{}, err
 	}
 	res, pos, err := l.propose(ctx, updateSessionCommand(ctx, p.Worker, &fsmpb.UpdateSession{
@@ -274,12 +278,13 @@ func (l *leadership) proposePoll(ctx context.Context, w *pendingPoll, p Poll) (P
 	return PollResult{Tasks: res.Tasks, TTL: w.ttl}, pos, nil
 }
 
-// taskOverheadBytes is more than a task takes in an answer besides its payload.
+// taskOverheadBytes is an upper bound on the size of a task in a response, without its payload.
 const taskOverheadBytes = 1280
 
-// maxPollTasks returns how many tasks a poll may ask for, so that the answer can carry them
-// whichever they are: a task that has been assigned and does not arrive loses some of its
-// time. Either each of them may have the largest payload, or all that its queues have fits.
+// maxPollTasks returns how many tasks a poll may request so that they fit into the response,
+// whichever tasks are chosen. An assigned task that does not reach its worker would lose part of
+// its timeout. A count is safe if each task could have the largest payload, or if all payloads in
+// the poll's queues fit together.
 func (l *leadership) maxPollTasks(p Poll) int {
 	fit := p.MaxBytes / (taskOverheadBytes + p.MaxPayload)
 	if p.MaxBytes == 0 || p.Max <= fit {
@@ -296,8 +301,8 @@ func (l *leadership) maxPollTasks(p Poll) int {
 	return min(p.Max, max(fit, int(int64(p.MaxBytes)-payloads)/taskOverheadBytes, 1))
 }
 
-// emptyPollResult answers without tasks. It says that nothing is left only after a majority
-// has confirmed it.
+// emptyPollResult builds a response without tasks. It sets NoMoreTasks only after a quorum has
+// confirmed this master's leadership.
 func (l *leadership) emptyPollResult(ctx context.Context, w *pendingPoll, batch *batchWatch) (PollResult, Position, error) {
 	l.mu.Lock()
 	r := PollResult{TTL: w.ttl, NoMoreTasks: w.consumer.hasExhaustedQueues()}
@@ -314,8 +319,9 @@ func (l *leadership) emptyPollResult(ctx context.Context, w *pendingPoll, batch 
 	return r, pos, err
 }
 
-// pollApplied follows the apply of a poll and releases what was planned for it. A newer
-// poll that has replaced it checks whether it got tasks, since no caller gets that answer.
+// pollApplied releases the plan of a poll whose command has been applied. If a newer poll has
+// replaced it, no caller receives the result, so the newer poll is woken to check for assigned
+// tasks.
 func (l *leadership) pollApplied(w *pendingPoll) {
 	l.dropPlan(&w.consumer)
 	if w.session.proposedPoll == w {
@@ -327,7 +333,7 @@ func (l *leadership) pollApplied(w *pendingPoll) {
 	}
 }
 
-// failPoll ends a poll with an error.
+// failPoll detaches a poll, and makes it return err.
 func (l *leadership) failPoll(w *pendingPoll, err error) {
 	w.err = err
 	l.detachPoll(w)
@@ -342,7 +348,7 @@ func (l *leadership) failPolls(err error) {
 	}
 }
 
-// removePoll removes a poll whose request returns.
+// removePoll detaches a poll whose request is returning.
 func (l *leadership) removePoll(w *pendingPoll) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -358,7 +364,8 @@ func (l *leadership) detachPoll(w *pendingPoll) {
 	}
 }
 
-// Heartbeat is a unary heartbeat: it returns which of the held fences are void.
+// Heartbeat handles a unary heartbeat. It keeps the session alive, and returns an Abort for each
+// held fence that is void or stopping, together with the session's TTL.
 func (e *Engine) Heartbeat(ctx context.Context, worker, boot string, held []uint64) ([]Abort, time.Duration, error) {
 	l, err := e.activeLeadership()
 	if err != nil {
@@ -405,7 +412,7 @@ func (e *Engine) Heartbeat(ctx context.Context, worker, boot string, held []uint
 	return aborts, s.ttl, nil
 }
 
-// keepWorkerAlive counts a worker's unary report as a sign of life.
+// keepWorkerAlive treats a worker's unary report as a heartbeat.
 func (l *leadership) keepWorkerAlive(ctx context.Context, worker, boot string) {
 	token := TokenFromContext(ctx).Number
 	l.mu.Lock()

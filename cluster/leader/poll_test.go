@@ -17,7 +17,7 @@ func newPoll(worker string, seq uint64, wait time.Duration) Poll {
 	return Poll{Hello: hello(worker, "b", 1, "q"), Seq: seq, Max: 1, Wait: wait}
 }
 
-// withHeld is the poll of a process that runs these.
+// withHeld returns p with the tasks listed as held.
 func withHeld(p Poll, tasks ...*fsm.Task) Poll {
 	p.Held = sortedFences(tasks)
 	return p
@@ -56,7 +56,7 @@ func TestPollReturnsTheSameTasksForTheSameSeq(t *testing.T) {
 		if !slices.Equal(sortedFences(again.Tasks), sortedFences(first.Tasks)) {
 			t.Errorf("the same seq got %v, then %v", sortedFences(first.Tasks), sortedFences(again.Tasks))
 		}
-		r.e.End(Leader{}) // on any leader
+		r.e.End(Leader{}) // another leader must return the same tasks
 		r.begin(2)
 		again = r.poll(newPoll("w", 1, 0))
 		if !slices.Equal(sortedFences(again.Tasks), sortedFences(first.Tasks)) {
@@ -77,14 +77,14 @@ func TestPollReturnsTheSameTasksForTheSameSeq(t *testing.T) {
 	})
 }
 
-// A process that does not say how many slots it has gets tasks for those that it shows, whether it
-// asks for all of them each time or for the free ones.
+// If a process does not specify its slots, the leader infers them from its polls, whether it
+// requests all slots each time or only the free ones.
 func TestPollSlotsAreInferred(t *testing.T) {
-	type ask struct{ slots, max, done int } // done: tasks completed before
+	type ask struct{ slots, max, done int } // done is the number of tasks to complete before the poll
 	for name, tt := range map[string]struct {
 		asks []ask
-		want []int // tasks of each answer
-		show int   // slots at last
+		want []int // number of tasks in each response
+		show int   // the session's slots at the end
 	}{
 		"one at a time":         {[]ask{{0, 1, 0}, {0, 1, 1}}, []int{1, 1}, 1},
 		"all each time":         {[]ask{{0, 4, 0}, {0, 4, 1}, {0, 4, 0}}, []int{4, 1, 0}, 4},
@@ -120,10 +120,11 @@ func TestPollSlotsAreInferred(t *testing.T) {
 	}
 }
 
-// After a change of leader a process that asks for its free slots shows the others, too.
+// The held tasks of a process that requests only its free slots reveal its other slots, for example
+// after a leader change.
 func TestInferPollSlotsCountsHeldTasks(t *testing.T) {
 	for name, tt := range map[string]struct {
-		held, max, before int // before: slots that the session had
+		held, max, before int // before is the session's previous number of slots
 		want              int
 	}{
 		"new":                     {0, 4, 0, 4},
@@ -153,7 +154,7 @@ func TestPollWaitsWithoutEntries(t *testing.T) {
 		if d := time.Since(before); d != 20*time.Second {
 			t.Errorf("waited %v", d)
 		}
-		if n := r.raft.entryCount(); n != 2 { // the term's first entry, the session
+		if n := r.raft.entryCount(); n != 2 { // the term's first entry and the OpenSession
 			t.Errorf("%d entries", n)
 		}
 		go func() {
@@ -225,8 +226,8 @@ func TestNewerPollReplacesOlder(t *testing.T) {
 	})
 }
 
-// The older request is answered into a dead connection: the newer one with the
-// same seq gets its tasks.
+// The response to the older poll is lost with its connection. The newer poll with the same Seq
+// receives its tasks.
 func TestRetriedPollGetsTasksOfInflightPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -260,7 +261,7 @@ func TestCancelledPollLeavesTasksToOthers(t *testing.T) {
 		other := make(chan PollResult, 1)
 		go func() { other <- r.poll(newPoll("b", 1, time.Minute)) }()
 		synctest.Wait()
-		// Its request ends in the moment between its turn and its proposal.
+		// The poll is cancelled between being planned and being proposed.
 		l := r.e.leadership.Load()
 		l.mu.Lock()
 		w := l.sessionsByWorker["a"].poll
@@ -310,8 +311,8 @@ func TestPollReportsNoMoreTasks(t *testing.T) {
 	})
 }
 
-// TestPollReturnsWhenBatchFinishes: a poll that names a batch is told the moment the batch has finished,
-// whatever else its queues have.
+// A poll that names a batch returns as soon as the batch has finished, regardless of other tasks in
+// its queues.
 func TestPollReturnsWhenBatchFinishes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)

@@ -2,13 +2,14 @@ package leader
 
 import "github.com/taskraft/taskraft/fsm"
 
-// batchWatch is the batch that a poll asks about; nil: none.
+// batchWatch watches the batch that a poll names. A nil *batchWatch is valid, and stands for a poll
+// without a batch.
 type batchWatch struct {
 	e      *Engine
 	waiter *batchWaiter
 }
 
-// watchBatch begins to watch a batch; 0: none.
+// watchBatch starts watching a batch. It returns nil if id is 0.
 func (e *Engine) watchBatch(id uint64) (*batchWatch, error) {
 	if id == 0 {
 		return nil, nil
@@ -19,8 +20,8 @@ func (e *Engine) watchBatch(id uint64) (*batchWatch, error) {
 	return &batchWatch{e: e, waiter: e.waiters.addBatch(id)}, nil
 }
 
-// isFinished reports whether all tasks of the batch have ended. If the batch has been
-// deleted meanwhile, they had.
+// isFinished reports whether all tasks of the batch have finished. A batch that has since been
+// deleted counts as finished.
 func (b *batchWatch) isFinished() bool {
 	if b == nil {
 		return false
@@ -29,7 +30,7 @@ func (b *batchWatch) isFinished() bool {
 	return now == nil || now.FinishedAt != 0
 }
 
-// changed is closed when the batch may have finished.
+// changed returns a channel that is closed when the batch may have finished.
 func (b *batchWatch) changed() <-chan struct{} {
 	if b == nil {
 		return nil
@@ -37,7 +38,7 @@ func (b *batchWatch) changed() <-chan struct{} {
 	return b.waiter.done
 }
 
-// close ends the watch.
+// close stops watching the batch.
 func (b *batchWatch) close() {
 	if b != nil {
 		b.e.waiters.removeBatch(b.waiter)

@@ -34,7 +34,7 @@ func TestPullSessionWithoutHeartbeatsLivesAsLongAsItsAttempts(t *testing.T) {
 	})
 }
 
-// L6: a slot that a task of one queue leaves is filled from the others.
+// A slot that a task of one queue frees is filled from the worker's other queues (L6).
 func TestWaitingPollUsesSlotFreedInAnotherQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -85,15 +85,15 @@ func TestUnaryHeartbeat(t *testing.T) {
 		if err != nil || len(aborts) != 2 || aborts[0].Cause != fsm.CauseCancelled || aborts[1].Fence != 99 {
 			t.Errorf("got %v, %v", aborts, err)
 		}
-		time.Sleep(11 * time.Second) // it sends heartbeats, so their end counts
+		time.Sleep(11 * time.Second) // the session has sent heartbeats, so it expires without them
 		if r.session("w") != nil {
 			t.Error("not expired after the TTL")
 		}
 	})
 }
 
-// That a pulling process sends heartbeats is known to the next leader: it waits
-// one TTL for them and not for the timeout of what the process runs.
+// The next leader knows that a pull session sends heartbeats. It expires the session after one TTL
+// without them, instead of waiting for the timeouts of its attempts.
 func TestNextLeaderExpectsPullHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)

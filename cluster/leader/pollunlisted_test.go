@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// A request that the network kept until its repeat was answered is given a task of
-// which the process knows nothing: the next poll gets it, at once and before others,
-// also from another leader.
+// A poll that the network delays until after its retry has returned is assigned a task that the
+// process never sees. The next poll receives that task immediately and before any others, even from
+// another leader.
 func TestNextPollGetsTasksOfDelayedPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -22,7 +22,7 @@ func TestNextPollGetsTasksOfDelayedPoll(t *testing.T) {
 			t.Fatalf("got %v of nothing", res.Tasks)
 		}
 		r.submit("q", 1)
-		late := r.poll(two(1, 0)).Tasks // no caller gets its answer
+		late := r.poll(two(1, 0)).Tasks // the process never receives this response
 		if len(late) != 1 {
 			t.Fatalf("the late one got %v", late)
 		}
@@ -42,8 +42,7 @@ func TestNextPollGetsTasksOfDelayedPoll(t *testing.T) {
 	})
 }
 
-// A request that arrives after a later one is given nothing and leaves the later one
-// in its place.
+// A poll that arrives after one with a higher Seq gets no tasks, and does not replace that poll.
 func TestDelayedPollDoesNotReplaceNewerPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -62,8 +61,8 @@ func TestDelayedPollDoesNotReplaceNewerPoll(t *testing.T) {
 	})
 }
 
-// A poll that waits while the request that it replaced is on its way into the log is
-// told what that was given.
+// If a poll replaces one whose command is on its way into the log, it receives the tasks that the
+// command assigns.
 func TestWaitingPollGetsTasksOfReplacedPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -84,8 +83,8 @@ func TestWaitingPollGetsTasksOfReplacedPoll(t *testing.T) {
 	})
 }
 
-// abandonPoll submits a task, pauses Raft, and has worker w give up poll 2 while its entry is uncommitted.
-// It returns the task's id.
+// abandonPoll submits a task, pauses Raft, and cancels poll 2 of worker w while its entry is
+// uncommitted. It returns the task's id.
 func abandonPoll(t *testing.T, r *rig) uint64 {
 	t.Helper()
 	r.poll(newPoll("w", 1, 0)) // opens the sessions
@@ -97,13 +96,13 @@ func abandonPoll(t *testing.T, r *rig) uint64 {
 	synctest.Wait()
 	giveUp()
 	synctest.Wait()
-	go r.e.Poll(t.Context(), newPoll("other", 2, time.Minute)) // the task is now planned for this one
+	go r.e.Poll(t.Context(), newPoll("other", 2, time.Minute)) // the task is now planned for this poll
 	synctest.Wait()
 	return id
 }
 
-// A repeat that does not wait must not answer "no tasks" while the request that its caller
-// gave up is on its way into the log. The process may never poll again.
+// A retry without a wait must not return an empty response while the abandoned first try is on its
+// way into the log, because the process may never poll again.
 func TestRetryGetsTasksOfAbandonedPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -124,7 +123,8 @@ func TestRetryGetsTasksOfAbandonedPoll(t *testing.T) {
 	})
 }
 
-// If leadership is lost at that moment, the repeat fails, and the next leader has the task.
+// If leadership is lost while the abandoned poll is uncommitted, the retry fails, and the next
+// leader returns the task.
 func TestRetryOfAbandonedPollAcrossLeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)

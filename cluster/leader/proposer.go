@@ -11,32 +11,34 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Bounds of the proposer. Every entry costs each master an fsync. Beyond eagerInFlight an
-// entry therefore waits until it is large enough: this delays a caller less than the
-// fsyncs of many small entries would.
+// Limits of the proposer. Every entry costs each master an fsync. Once eagerInFlight entries are in
+// flight, the next entry therefore waits until it has minPipelinedBytes. That delays callers less
+// than the fsyncs of many small entries would.
 const (
-	eagerInFlight     = 1         // entries, however small
-	maxInFlight       = 4         // entries, when worthwhile bytes wait
-	minPipelinedBytes = 64 << 10  // bytes of proposals
-	maxInFlightBytes  = 4 << 20   // of these entries
-	maxEntryBytes     = 256 << 10 // of several commands
+	eagerInFlight     = 1         // entries that may be in flight regardless of their size
+	maxInFlight       = 4         // entries that may be in flight if the backlog is large
+	minPipelinedBytes = 64 << 10  // backlog size that justifies another entry in flight
+	maxInFlightBytes  = 4 << 20   // total size of the entries in flight
+	maxEntryBytes     = 256 << 10 // size of an entry with several commands
 	maxCommandBytes   = 1280 << 10
 
 	defaultQueueDepth = 8192
 )
 
-// errTooLarge is a bug in the caller: such commands are refused before they get here.
+// errTooLarge indicates a bug in the caller, which must reject oversized commands before it
+// proposes them.
 var errTooLarge = errors.New("command is larger than an entry may be")
 
-// entryPhase is a command's place inside an entry.
+// entryPhase determines the position of a command within an entry. Lower phases are applied first.
 type entryPhase uint8
 
 const (
 	phaseSession entryPhase = iota
 	phaseReport
 	phaseTick
-	// A worker cancels its handler at the attempt's deadline, and reports the handler's error at once. Ahead of the Tick,
-	// that report would turn the timeout into an ordinary failure.
+	// phaseFailure follows the Tick. A worker cancels its handler at the attempt's deadline, and
+	// immediately reports the handler's error. If that report were applied before the Tick, it
+	// would turn the timeout into an ordinary failure.
 	phaseFailure
 	phaseSubmit
 	phaseAssign
@@ -60,7 +62,8 @@ func commandPhase(cmd *fsmpb.Command) entryPhase {
 	}
 }
 
-// estimateTransitions bounds how many transitions a command makes, where that is known.
+// estimateTransitions returns an upper bound on the transitions that a command causes, or 1 if the
+// command does not reveal their number.
 func estimateTransitions(cmd *fsmpb.Command) int {
 	switch k := cmd.GetKind().(type) {
 	case *fsmpb.Command_Submit:
@@ -108,11 +111,12 @@ func estimateTransitions(cmd *fsmpb.Command) int {
 // The states of a proposal.
 const (
 	proposalQueued uint32 = iota
-	proposalTaken         // in an entry: only the log can tell whether it is applied
+	proposalTaken         // in an entry, so only the log determines whether it is applied
 	proposalWithdrawn
 )
 
-// proposal is one command on its way into the log, and where its caller waits.
+// proposal is a command on its way into the log, with the channel on which its caller waits for the
+// result.
 type proposal struct {
 	cmd         *fsmpb.Command
 	phase       entryPhase
@@ -120,13 +124,13 @@ type proposal struct {
 	transitions int
 	hooks       applyHooks
 	state       atomic.Uint32
-	done        chan proposalResult // buffered: 1
+	done        chan proposalResult // has a buffer of one
 }
 
-// applyHooks is what must happen while a command is applied.
+// applyHooks specifies work that must be done in the same apply as a command.
 type applyHooks struct {
-	attach *pendingAttach // a stream is registered
-	poll   *pendingPoll   // a poll's reservation ends
+	attach *pendingAttach // register the stream of this attach
+	poll   *pendingPoll   // release the plan of this poll
 }
 
 type proposalResult struct {
@@ -135,7 +139,7 @@ type proposalResult struct {
 	err error
 }
 
-// newProposal returns one from the pool, or a new one.
+// newProposal returns a proposal from the pool, or allocates one.
 func (e *Engine) newProposal() *proposal {
 	if p, ok := e.proposalPool.Get().(*proposal); ok {
 		return p
@@ -143,7 +147,8 @@ func (e *Engine) newProposal() *proposal {
 	return &proposal{done: make(chan proposalResult, 1)}
 }
 
-// recycleProposal takes a proposal back whose answer was received.
+// recycleProposal returns a proposal to the pool. Its result must have been received, unless it was
+// never queued.
 func (e *Engine) recycleProposal(p *proposal) {
 	p.cmd, p.hooks = nil, applyHooks{}
 	e.proposalPool.Put(p)
@@ -158,7 +163,7 @@ func (p *proposal) reject(err error) {
 	}
 }
 
-// Propose has one command applied and returns its result.
+// Propose replicates a command, waits until it has been applied, and returns its result.
 func (e *Engine) Propose(ctx context.Context, cmd *fsmpb.Command) (fsm.Result, Position, error) {
 	l, err := e.activeLeadership()
 	if err != nil {
@@ -176,7 +181,7 @@ func (e *Engine) Propose(ctx context.Context, cmd *fsmpb.Command) (fsm.Result, P
 	return l.propose(ctx, cmd, applyHooks{})
 }
 
-// propose queues a command of the context's caller and waits for its result.
+// propose adds the context's token to a command, runs admission control, and commits the command.
 func (l *leadership) propose(ctx context.Context, cmd *fsmpb.Command, hooks applyHooks) (fsm.Result, Position, error) {
 	TokenFromContext(ctx).attachTo(cmd)
 	d := classifyDemand(cmd)
@@ -188,19 +193,19 @@ func (l *leadership) propose(ctx context.Context, cmd *fsmpb.Command, hooks appl
 	switch {
 	case d.bulk:
 		l.chargeRateLimit(cmd.Token, int(res.Count), true)
-	case res.Outcome == fsm.NoBlob, slices.Contains(res.Outcomes, fsm.NoBlob): // the caller uploads it, and calls again
+	case res.Outcome == fsm.NoBlob, slices.Contains(res.Outcomes, fsm.NoBlob): // refund the charge, because the caller uploads the blob and retries
 		l.chargeRateLimit(cmd.Token, -d.tasks, true)
 	case res.Outcome == fsm.BlobsFull && cmd.GetOpenBlob().GetNoDisk():
 		err = ErrDiskLow
-	case admitted != cmd && len(res.Outcomes) == 1: // see snooze
+	case admitted != cmd && len(res.Outcomes) == 1: // admit replaced the checkpoint with a snoozeFailure
 		res.Outcomes = []fsm.Outcome{fsm.StaleTimedOut}
 	}
 	return res, pos, err
 }
 
-// commit is propose for a command that has been admitted.
+// commit queues a command without admission control, and waits for its result.
 func (l *leadership) commit(ctx context.Context, cmd *fsmpb.Command, hooks applyHooks) (fsm.Result, Position, error) {
-	size := fsm.EncodedSize(cmd) + 8 // and its frame
+	size := fsm.EncodedSize(cmd) + 8 // includes the framing
 	if size > maxCommandBytes {
 		return fsm.Result{}, Position{}, fmt.Errorf("propose %d bytes: %w", size, errTooLarge)
 	}
@@ -220,21 +225,21 @@ func (l *leadership) commit(ctx context.Context, cmd *fsmpb.Command, hooks apply
 	}
 }
 
-// abandon withdraws a proposal whose caller has stopped waiting. Before it is in an entry
-// it is not applied; afterwards its outcome is unknown.
+// abandon handles a proposal whose caller has stopped waiting. A proposal that is not yet in an
+// entry is withdrawn, and never applied. Otherwise its outcome is unknown.
 func (p *proposal) abandon(ctx context.Context) (fsm.Result, Position, error) {
 	if p.state.CompareAndSwap(proposalQueued, proposalWithdrawn) {
-		return fsm.Result{}, Position{}, ctx.Err() // the proposer drops it
+		return fsm.Result{}, Position{}, ctx.Err() // the proposer will drop the proposal
 	}
 	select {
-	case a := <-p.done: // the answer came at the same moment
+	case a := <-p.done: // the result arrived concurrently
 		return a.res, a.pos, a.err
 	default:
 		return fsm.Result{}, Position{}, fmt.Errorf("%w: %w", ErrUncertain, context.Cause(ctx))
 	}
 }
 
-// enqueue queues a proposal. With an error it is not proposed.
+// enqueue adds a proposal to its inbox. If it returns an error, the command is not proposed.
 func (l *leadership) enqueue(p *proposal) error {
 	in := l.inbox
 	if hasChunk(p.cmd) {
@@ -251,8 +256,8 @@ func (l *leadership) enqueue(p *proposal) error {
 	return nil
 }
 
-// proposeEntries is the proposer's loop. It builds one entry after the other; while
-// entries are in flight, commands gather for the next.
+// proposeEntries is the proposer's loop, which builds and appends entries. While entries are in
+// flight, commands accumulate for the next one.
 func (l *leadership) proposeEntries() {
 	defer close(l.toSettle)
 	for {
@@ -280,8 +285,9 @@ type failedFuture struct{ err error }
 
 func (f failedFuture) Wait() (*fsm.Applied, error) { return nil, f.err }
 
-// awaitEntries waits for the entries in flight, in log order. Entries that were applied
-// have been answered by applied; the others fail here.
+// awaitEntries waits for the futures of the in-flight entries, in log order. Normally applied has
+// already delivered an entry's results. awaitEntries settles the other entries, mostly by failing
+// them.
 func (l *leadership) awaitEntries() {
 	for f := range l.toSettle {
 		a, err := f.future.Wait()
@@ -293,7 +299,7 @@ func (l *leadership) awaitEntries() {
 		}
 		l.mu.Lock()
 		if !f.settled {
-			if err == nil { // applied, but not seen by this leadership
+			if err == nil { // applied, but this leadership did not observe the apply
 				l.deliverResults(nil, f, a)
 				l.recheckPlanned(f)
 				l.flushStreams()

@@ -24,20 +24,21 @@ func TestSingleCallerIsNotDelayed(t *testing.T) {
 		if d := time.Since(before); d != 0 {
 			t.Errorf("the submit waited %v", d)
 		}
-		if n := r.raft.entryCount(); n != 2 { // the term's first entry, and this
+		if n := r.raft.entryCount(); n != 2 { // the term's first entry and the submit
 			t.Errorf("got %d entries, want 2", n)
 		}
 		r.checkFollowerMatches()
 	})
 }
 
-// proposeAsync orders commands without waiting and returns a function that does.
+// proposeAsync proposes commands in the background, and returns a function that waits for their
+// errors.
 func (r *rig) proposeAsync(ctx context.Context, cmds ...*fsmpb.Command) (wait func() []error) {
 	errs := make([]error, len(cmds))
 	var wg sync.WaitGroup
 	for i, c := range cmds {
 		wg.Go(func() { _, _, errs[i] = r.e.Propose(ctx, c) })
-		synctest.Wait() // one after the other
+		synctest.Wait() // keeps the commands in order
 	}
 	return func() []error {
 		wg.Wait()
@@ -45,7 +46,7 @@ func (r *rig) proposeAsync(ctx context.Context, cmds ...*fsmpb.Command) (wait fu
 	}
 }
 
-// fillPipeline puts small entries into flight until no more of them may be.
+// fillPipeline pauses Raft, and puts as many small entries in flight as the proposer allows.
 func (r *rig) fillPipeline() (wait func() []error) {
 	r.raft.pause()
 	var cmds []*fsmpb.Command
@@ -94,7 +95,7 @@ func TestLargeProposalsFillThePipeline(t *testing.T) {
 		var cmds []*fsmpb.Command
 		for range maxInFlight {
 			c := submitTo("q", 1)
-			c.GetSubmit().Tasks[0].Payload = make([]byte, maxEntryBytes/2+1) // two do not share an entry
+			c.GetSubmit().Tasks[0].Payload = make([]byte, maxEntryBytes/2+1) // too large for two to share an entry
 			cmds = append(cmds, c)
 		}
 		wait := r.proposeAsync(t.Context(), cmds...)
@@ -333,7 +334,7 @@ func TestProposeErrorTellsWhetherApplied(t *testing.T) {
 					t.Errorf("queued: got %v", err)
 				}
 			}
-			r.raft.resume() // what is in flight is committed all the same
+			r.raft.resume() // the entry in flight still commits
 			for _, err := range filled() {
 				if err != nil {
 					t.Errorf("in flight: got %v", err)
@@ -406,11 +407,11 @@ func TestProposalQueueIsBounded(t *testing.T) {
 		if overloaded != 3 {
 			t.Errorf("%d were refused, want 3", overloaded)
 		}
-		r.submit("q", 1) // there is room again
+		r.submit("q", 1) // the queue has capacity again
 	})
 }
 
-// TestMemoryLowRejectsSubmits: as low disks do, with a reason of its own.
+// Low memory rejects submits as a low disk does, but with its own error.
 func TestMemoryLowRejectsSubmits(t *testing.T) {
 	r := newRig(t, nil)
 	defer r.close()

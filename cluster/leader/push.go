@@ -8,73 +8,72 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Push workers are plain servers that the leader calls. For the dispatcher such a worker
-// is a session with a stream like any other. What a stream worker does at its end of the
-// stream is done here by a pushLink, which calls the worker.
+// Push workers are ordinary servers that the leader calls. To the dispatcher, a push worker is a
+// session with a stream like any other. A pushLink plays the worker's side of that stream, and
+// translates it into calls to the worker.
 //
-//	list in the table ──► runPushLinks ──► pushLink per address ──► Attach, Stream
+//	list in the state ──► runPushLinks ──► pushLink per address ──► Attach, Stream
 //	                                           │  ▲
 //	                                           ▼  │
 //	                                       PushWorker: Describe, Do, Stop, Check
 
-// ErrConnRefused is returned by a PushWorker's calls when connections to its address are
-// refused: the worker's process is dead.
+// ErrConnRefused is returned by a PushWorker's methods if connections to its address are refused,
+// which means that the worker's process is dead.
 var ErrConnRefused = errors.New("nobody listens")
 
-// ErrProcessChanged is returned by a PushWorker's calls when another process answers than the
-// one that was described, or one that knows a later term.
+// ErrProcessChanged is returned by a PushWorker's methods if the responding process is not the one
+// that Describe reached, or has seen a later term.
 var ErrProcessChanged = errors.New("another process answers")
 
-// PushDialer makes connections to push workers; package rpc implements it.
+// PushDialer creates connections to push workers. Package rpc implements it.
 type PushDialer interface {
-	// Dial does not wait; the calls do.
+	// Dial does not block. The methods of the PushWorker wait for the connection.
 	Dial(addr string) (PushWorker, error)
 }
 
-// PushWorker is the connection to one push worker. Its calls may run concurrently.
+// PushWorker is the connection to one push worker. Its methods may be called concurrently.
 type PushWorker interface {
-	// Describe asks the worker for what it would send to attach, with the fences that it
-	// has.
+	// Describe fetches the worker's Hello, including the fences that it holds.
 	Describe(ctx context.Context, from PushCaller) (Hello, error)
-	// Do starts an attempt, or joins its execution, and returns the report when it has
-	// ended. With join it starts nothing: ErrNoExecution.
+	// Do starts an attempt, or joins its execution if it is already running, and returns the report
+	// when it ends. If join is set, Do never starts an execution, and returns ErrNoExecution if
+	// there is none.
 	Do(ctx context.Context, from PushCaller, boot string, t *fsm.Task, now int64, join bool) (PushReport, error)
-	// Stop asks for an execution to end; its report is returned by Do.
+	// Stop asks the worker to stop an execution. Do returns the execution's report.
 	Stop(ctx context.Context, from PushCaller, boot string, a Abort) error
-	// Check sends the outcomes of reports and keeps the session alive. Without outcomes it
-	// returns when the worker's state has changed, or when a heartbeat is due.
+	// Check sends the outcomes of reports, and keeps the session alive. Without outcomes, it blocks
+	// until the worker's state changes or a heartbeat is due.
 	Check(ctx context.Context, from PushCaller, boot string, outcomes []TaskOutcome) (PushState, error)
 	Close() error
 }
 
-// ErrNoExecution is returned by Do when it should join an execution that the worker does not
-// know.
+// ErrNoExecution is returned by Do if the worker does not know the execution to join.
 var ErrNoExecution = errors.New("no such execution")
 
-// PushCaller identifies the calling leader. A worker refuses calls of an earlier term.
+// PushCaller identifies the calling leader. A worker rejects calls from an earlier term.
 type PushCaller struct {
 	ClusterID string
 	Term      uint64
-	Level     uint32 // the table's feature level; not sent
+	Level     uint32 // the state's feature level, which is not sent to the worker
 }
 
-// PushReport is a worker's report on one attempt; one of the fields is set.
+// PushReport is a worker's report on one attempt. Exactly one field is set.
 type PushReport struct {
 	Done   *fsmpb.Completion
 	Failed *fsmpb.Failure
 	Back   *fsmpb.Handback
 }
 
-// PushState is a worker's state.
+// PushState is the state of a push worker, as returned by Check.
 type PushState struct {
-	Draining bool // it takes no more tasks
-	Goodbye  bool // it ends now
-	// Steps are all the steps that it is running.
+	Draining bool // the worker accepts no more tasks
+	Goodbye  bool // the worker is exiting
+	// Steps lists all steps that the worker is running.
 	Steps []StepReport
 }
 
-// runPushLinks runs a link for each address in the list, as the list changes, until the
-// leadership ends.
+// runPushLinks maintains one link for each push worker address in the state, until the leadership
+// closes.
 func (l *leadership) runPushLinks() {
 	ctx, cancel := context.WithCancel(l.ctx)
 	defer cancel()

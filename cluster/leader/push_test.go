@@ -11,12 +11,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// fakePushHost is where a push worker's processes run: a dialer of one address.
+// fakePushHost simulates the successive processes of a push worker at one address. It implements
+// both PushDialer and PushWorker.
 type fakePushHost struct {
 	mu       sync.Mutex
-	hello    Hello // of the process that runs; no boot: none does
+	hello    Hello // describes the running process; an empty Boot means none
 	started  map[uint64]int
-	release  chan struct{} // executions end when it is closed
+	release  chan struct{} // closing it finishes the executions
 	settled  []TaskOutcome
 	stopped  []uint64
 	terms    []uint64
@@ -33,7 +34,8 @@ func newFakePushHost(boot string) *fakePushHost {
 func (h *fakePushHost) Dial(string) (PushWorker, error) { return h, nil }
 func (h *fakePushHost) Close() error                    { return nil }
 
-// restart replaces the process; "" ends it.
+// restart replaces the running process with one that has the given boot id. An empty id leaves no
+// process running.
 func (h *fakePushHost) restart(boot string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -110,7 +112,7 @@ func (h *fakePushHost) Check(ctx context.Context, _ PushCaller, boot string, out
 	return PushState{Draining: h.draining, Goodbye: h.goodbye}, h.checkBoot(boot)
 }
 
-// newPushRig is a rig whose leader calls a worker at host.
+// newPushRig returns a rig that has host registered as a push worker.
 func newPushRig(t *testing.T, host *fakePushHost) *rig {
 	t.Helper()
 	r := newRig(t, &Config{PushDialer: host})
@@ -127,12 +129,12 @@ func TestPushWorkerRunsTasks(t *testing.T) {
 		host := newFakePushHost("a")
 		r := newPushRig(t, host)
 		defer r.close()
-		ids := r.submit("q", 3) // two slots
+		ids := r.submit("q", 3) // the worker has two slots
 		synctest.Wait()
 		if len(host.started) != 2 {
 			t.Fatalf("%d executions in two slots", len(host.started))
 		}
-		time.Sleep(time.Minute) // its answers keep the session
+		time.Sleep(time.Minute) // the worker's responses keep the session alive
 		synctest.Wait()
 		close(host.release)
 		synctest.Wait()
@@ -184,7 +186,7 @@ func TestDeadPushWorkerExpiresBeforeTTL(t *testing.T) {
 		if got := r.task(id); got.State != fsm.Ready || got.Crashes != 1 {
 			t.Fatalf("4 s after its worker's death the task is %v, %d crashes", got.State, got.Crashes)
 		}
-		host.restart("b") // another process at the same place
+		host.restart("b") // a new process at the same address
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		if got := r.task(id); got.State != fsm.Running || got.Boot != "b" {

@@ -14,33 +14,34 @@ import (
 const (
 	minRedialDelay = 20 * time.Millisecond
 	maxRedialDelay = time.Second
-	// refusalsUntilDead is how many connections in a row must be refused before a worker
-	// counts as dead: during a restart it may not listen for a moment.
+	// refusalsUntilDead is how many consecutive connections must be refused before a worker counts
+	// as dead. A restarting worker may briefly stop listening.
 	refusalsUntilDead = 5
 	// pushCallTimeout bounds calls that do not wait for an execution.
 	pushCallTimeout = 3 * time.Second
 )
 
-// pushLink keeps the worker at one address attached, as a stream worker does for itself.
+// pushLink keeps the push worker at one address attached. It does on the worker's behalf what a
+// streaming worker does itself.
 type pushLink struct {
 	l      *leadership
 	addr   string
 	caller PushCaller
 	cancel context.CancelFunc
 
-	// These belong to the present attachment.
+	// The following fields belong to the current attachment.
 	worker      PushWorker
 	boot        string
-	tokenID     [16]byte // the id of the token that the worker has proved to have; zero: none
+	tokenID     [16]byte // id of the token secret that the worker has proved, or zero
 	stream      *Stream
 	fail        context.CancelCauseFunc
 	wg          sync.WaitGroup
 	mu          sync.Mutex
-	activeCalls map[uint64]bool // fences with a running call of Do
+	activeCalls map[uint64]bool // fences for which a call of Do is running
 }
 
-// run attaches again and again until the leadership ends or the address is removed from
-// the list.
+// run attaches the worker repeatedly, with exponential backoff, until the leadership closes or the
+// address is removed from the state.
 func (k *pushLink) run(ctx context.Context) {
 	defer k.cancel()
 	refused, delay, warned := 0, minRedialDelay, false
@@ -59,7 +60,7 @@ func (k *pushLink) run(ctx context.Context) {
 		}
 		level := slog.LevelDebug
 		if _, rejected := errors.AsType[*RejectedError](err); rejected && !warned {
-			level, warned = slog.LevelWarn, true // its id is in use, or it was replaced: one warning is enough
+			level, warned = slog.LevelWarn, true // the worker's id is in use, or it was replaced; warn only once
 		}
 		k.l.e.log.Log(ctx, level, "push worker is not attached", slog.String("worker", k.addr), slog.Any("err", err))
 		timer := time.NewTimer(delay)
@@ -72,8 +73,8 @@ func (k *pushLink) run(ctx context.Context) {
 	}
 }
 
-// attach connects to the worker at the address, attaches it and serves it until something
-// ends.
+// attach connects to the worker, attaches it, and serves its stream until a call fails, the stream
+// closes or ctx is done.
 func (k *pushLink) attach(ctx context.Context) error {
 	w, err := k.l.e.cfg.PushDialer.Dial(k.addr)
 	if err != nil {
@@ -134,10 +135,10 @@ func (k *pushLink) serve(ctx context.Context) error {
 	}
 }
 
-// errLeadershipMoved ends an attachment because another master may lead.
+// errLeadershipMoved ends an attachment because this master has lost leadership.
 var errLeadershipMoved = errors.New("leadership moved")
 
-// startAttempt calls do for an attempt, unless such a call is running.
+// startAttempt calls runAttempt on a new goroutine, unless a call for the same fence is running.
 func (k *pushLink) startAttempt(ctx context.Context, t *fsm.Task, join bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -153,8 +154,8 @@ func (k *pushLink) startAttempt(ctx context.Context, t *fsm.Task, join bool) {
 	})
 }
 
-// runAttempt calls the worker and passes its report on. An error ends the attachment: the next one
-// finds out what happened to the worker and calls again.
+// runAttempt runs an attempt on the worker, and forwards the report to the stream. An error ends
+// the attachment. The next attachment then learns the worker's state and repeats the call.
 func (k *pushLink) runAttempt(ctx context.Context, t *fsm.Task, join bool) {
 	caller := k.caller
 	caller.Level = k.l.featureLevel()
@@ -194,8 +195,8 @@ func (k *pushLink) runAttempt(ctx context.Context, t *fsm.Task, join bool) {
 	}
 }
 
-// abort stops an execution. If its fence was void before the attach, no call waits for its
-// report. Such a call is made then, because that report must be settled as well.
+// abort stops an execution. If the fence was already void at the attach, no call is waiting for the
+// execution's report. That report needs an outcome too, so abort joins the execution.
 func (k *pushLink) abort(ctx context.Context, a Abort) {
 	callCtx, cancel := context.WithTimeout(ctx, pushCallTimeout)
 	defer cancel()
@@ -208,7 +209,7 @@ func (k *pushLink) abort(ctx context.Context, a Abort) {
 	}, true)
 }
 
-// sendOutcomes sends outcomes to the worker, so that it can forget its reports.
+// sendOutcomes sends outcomes to the worker, so that it can discard those reports.
 func (k *pushLink) sendOutcomes(ctx context.Context, outcomes []TaskOutcome) {
 	ctx, cancel := context.WithTimeout(ctx, pushCallTimeout)
 	defer cancel()
@@ -217,10 +218,11 @@ func (k *pushLink) sendOutcomes(ctx context.Context, outcomes []TaskOutcome) {
 	}
 }
 
-// keepAlive keeps the session alive as long as the worker answers, and follows its state.
+// keepAlive keeps the session alive as long as the worker responds to Check, and forwards the
+// worker's state to the stream.
 func (k *pushLink) keepAlive(ctx context.Context) {
 	drained := false
-	hadSteps := true // an earlier link may have left some
+	hadSteps := true // an earlier link may have left running steps to clear
 	for ctx.Err() == nil {
 		callCtx, cancel := context.WithTimeout(ctx, k.stream.Attached().HeartbeatEvery+pushCallTimeout)
 		state, err := k.worker.Check(callCtx, k.caller, k.boot, nil)

@@ -9,11 +9,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// No request of a push worker passes the edge, where the rights of others are looked up. So it is
-// done here for workers that have shown a token, or have registered their address with one.
+// A push worker's messages do not pass through rpc or web, which check the permissions of other
+// callers. This file therefore checks the permissions of push workers that have authenticated with
+// a token, or whose address was registered with one.
 
-// lookUpToken returns the token that limits the worker at the link's address, nil if none does. It fails
-// if that token is gone, or is not the one with which the address was registered.
+// lookUpToken returns the token that restricts the link's worker, or nil if it is unrestricted. It
+// fails if the token no longer exists, or differs from the token with which the address was
+// registered.
 func (k *pushLink) lookUpToken() (*fsm.Token, error) {
 	k.l.e.state.mu.RLock()
 	defer k.l.e.state.mu.RUnlock()
@@ -36,7 +38,8 @@ func (k *pushLink) lookUpToken() (*fsm.Token, error) {
 	return t, nil
 }
 
-// authorize returns the context of the worker's calls, if it may work on its queues.
+// authorize checks that the worker is permitted to work on its queues. It returns a context that
+// carries the worker's token.
 func (k *pushLink) authorize(ctx context.Context, h Hello) (context.Context, error) {
 	k.tokenID = h.Token
 	t, err := k.lookUpToken()
@@ -51,8 +54,8 @@ func (k *pushLink) authorize(ctx context.Context, h Hello) (context.Context, err
 	return withTokenRecord(ctx, t), nil
 }
 
-// authorizeSubmit reports whether the worker may submit these tasks, and makes ctx say under which
-// revision of its token.
+// authorizeSubmit reports whether the worker is permitted to submit the tasks. It updates *ctx with
+// the revision of the token that it checked.
 func (k *pushLink) authorizeSubmit(ctx *context.Context, specs []*fsmpb.TaskSpec) bool {
 	if len(specs) == 0 {
 		return true
@@ -68,7 +71,7 @@ func withTokenRecord(ctx context.Context, t *fsm.Token) context.Context {
 	return WithToken(ctx, Token{Number: t.Number, Revision: t.Revision, Name: t.Name})
 }
 
-// canSubmit reports whether a token may submit these tasks and all that follow them.
+// canSubmit reports whether a token permits submitting the tasks and all of their callbacks.
 func canSubmit(t *fsm.Token, specs []*fsmpb.TaskSpec) bool {
 	for _, s := range specs {
 		allowed := t.Rights.May(rights.Submit, s.GetQueue())

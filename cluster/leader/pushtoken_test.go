@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/rights"
 )
 
-// TestPushWorkerWithToken: a worker that has registered its address with a token is let in only as
-// long as the token may work on its queues (S21).
+// A push worker whose address was registered with a token has a session only while that token is
+// permitted to work on its queues (S21).
 func TestPushWorkerWithToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, &Config{PushDialer: newFakePushHost("a")})
@@ -58,7 +58,7 @@ func TestCanSubmit(t *testing.T) {
 	}
 }
 
-// A push worker that shows a token which the table does not know gets no session.
+// A push worker that presents an unknown token gets no session.
 func TestPushWorkerWithUnknownToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		host := newFakePushHost("a")

@@ -10,31 +10,31 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-// Level is how fresh a read must be.
+// Level is the consistency level of a read.
 type Level uint8
 
-// The levels of a read.
+// The consistency levels.
 const (
 	Linearizable Level = iota
 	Stale
 )
 
-// ReadOptions choose level and minimum index of a read.
+// ReadOptions specifies the consistency level of a read, and the minimum log index that it must
+// reflect.
 type ReadOptions struct {
 	Level    Level
 	MinIndex uint64
 }
 
-// Position is how fresh an answer is: term and index of the newest entry in the table.
-// They never go back on one node, and can be compared between nodes.
+// Position describes the freshness of a response, by the term and index of the last applied entry.
+// Positions never decrease on one node, and are comparable between nodes.
 type Position struct {
 	Term, Index uint64
-	Age         time.Duration // since the last contact with the leader; 0 on the leader
+	Age         time.Duration // time since the last contact with the leader; 0 on the leader
 }
 
-// readRounds lets linearizable reads share confirmations of leadership: a read that arrives
-// before a round begins takes part in it, a later one waits for the next. One round runs
-// at a time.
+// readRounds lets concurrent linearizable reads share one confirmation of leadership. A read joins
+// the next round that has not started yet. Only one round runs at a time.
 type readRounds struct {
 	wake notify.Wakeup
 
@@ -49,7 +49,7 @@ type readRound struct {
 
 func newReadRounds() *readRounds { return &readRounds{wake: notify.NewWakeup()} }
 
-// join returns the round that has not begun yet.
+// join returns the next round that has not started yet, and creates it if needed.
 func (r *readRounds) join() *readRound {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -60,7 +60,7 @@ func (r *readRounds) join() *readRound {
 	return r.next
 }
 
-// startNext starts the next round: later reads wait for another one.
+// startNext removes and returns the next round, so that later reads join a new one.
 func (r *readRounds) startNext() *readRound {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -69,7 +69,7 @@ func (r *readRounds) startNext() *readRound {
 	return x
 }
 
-// confirmReads runs the rounds of a leadership until it closes.
+// confirmReads runs the read rounds until the leadership closes.
 func (l *leadership) confirmReads() {
 	for {
 		select {
@@ -84,8 +84,8 @@ func (l *leadership) confirmReads() {
 	}
 }
 
-// confirmLeadership returns the leadership after a majority has confirmed it; they are asked after
-// this call.
+// confirmLeadership returns the open leadership once a quorum has confirmed it, in a round that
+// starts after this call.
 func (e *Engine) confirmLeadership(ctx context.Context) (*leadership, error) {
 	l, err := e.activeLeadership()
 	if err != nil {
@@ -102,13 +102,13 @@ func (e *Engine) confirmLeadership(ctx context.Context) (*leadership, error) {
 	case <-l.closed:
 		return nil, e.notLeaderError()
 	}
-	if x.err != nil { // no majority answered: whether there is a leader is unknown
+	if x.err != nil { // no quorum confirmed the term, so the leader is unknown
 		return nil, &NotLeaderError{}
 	}
 	return l, nil
 }
 
-// Read calls f with the table once the level is met.
+// Read waits until the state satisfies the options, and then calls f with the read lock held.
 func (e *Engine) Read(ctx context.Context, o ReadOptions, f func(*fsm.Machine)) (Position, error) {
 	if o.Level == Linearizable {
 		if _, err := e.confirmLeadership(ctx); err != nil {

@@ -45,7 +45,7 @@ func TestLinearizableReadsShareARound(t *testing.T) {
 		if len(rounds) != 2 {
 			t.Errorf("%d rounds for one read and three that came during its round", len(rounds))
 		}
-		// Reads that arrived while a round ran must not be answered by it.
+		// Reads that arrive during a round must wait for the next round.
 		if ended[0] != time.Second || ended[1] != 2*time.Second || ended[3] != 2*time.Second {
 			t.Errorf("answered after %v", ended)
 		}
@@ -57,7 +57,7 @@ func TestLinearizableReadFailsAfterTermChange(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		r.raft.mu.Lock()
-		r.raft.term = 2 // a majority has moved on; this master does not know yet
+		r.raft.term = 2 // a quorum is in a later term, which this master does not know yet
 		r.raft.mu.Unlock()
 		_, err := r.read(t.Context(), ReadOptions{})
 		if _, ok := errors.AsType[*NotLeaderError](err); !ok {
@@ -79,7 +79,7 @@ func TestReadFailsOnLostLeadershipOrCancellation(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		r.raft.confirm = func(ctx context.Context, _ uint64) error {
-			<-ctx.Done() // no master answers
+			<-ctx.Done() // no master responds
 			return ctx.Err()
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)

@@ -10,31 +10,32 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// maxUnacked bounds how many items a worker may report before it reads their outcomes.
+// maxUnacked limits how many items a worker may report before it reads their outcomes.
 const maxUnacked = 2 * fsm.MaxSlots
 
-// reportItemOverheadBytes is the most that an item of a report takes without its texts.
+// reportItemOverheadBytes is an upper bound on the size of a report item without its
+// variable-length fields.
 const reportItemOverheadBytes = 64
 
-// pendingReports are a stream's reports that are not in an entry yet.
+// pendingReports holds the reports of a stream that are not yet in an entry.
 type pendingReports struct {
 	done     []*fsmpb.Completion
 	failed   []*fsmpb.Failure
 	released []*fsmpb.Handback
-	revision uint64 // of the stream's token, when the rights for the oldest were looked up
+	revision uint64 // revision of the stream's token when the oldest report was authorized
 }
 
 func (p *pendingReports) len() int { return len(p.done) + len(p.failed) + len(p.released) }
 
-// inflightReport is a stream's part in an entry.
+// inflightReport describes a command that carries a stream's reports.
 type inflightReport struct {
 	stream *Stream
-	n      int // items
+	n      int // number of items
 }
 
-// Report queues completions, failures and releases; the slices and what is in them belong
-// to the stream afterwards. It blocks only while too many are unanswered or the clock is being
-// checked, and fails when the stream has ended.
+// Report queues completions, failures and releases. It takes ownership of the slices and their
+// contents. It blocks only while too many reports await their outcomes, or while the clock is being
+// checked. It fails if the stream is closed.
 func (s *Stream) Report(ctx context.Context, c []*fsmpb.Completion, f []*fsmpb.Failure, r []*fsmpb.Handback) error {
 	if err := s.waitUntil(ctx, func() bool { return s.unacked < maxUnacked }); err != nil {
 		return err
@@ -66,7 +67,7 @@ func (s *Stream) Report(ctx context.Context, c []*fsmpb.Completion, f []*fsmpb.F
 	return nil
 }
 
-// appendReports appends, or reuses the new slice when there was none.
+// appendReports appends more to have. If have is empty, it returns more without copying.
 func appendReports[T any](have, more []T) []T {
 	if len(have) == 0 {
 		return more
@@ -74,8 +75,9 @@ func appendReports[T any](have, more []T) []T {
 	return append(have, more...)
 }
 
-// addStreamReports moves a stream's reports into the entry: all items of a kind in one command.
-// It reports whether all fitted. An empty entry takes at least one.
+// addStreamReports moves a stream's reports into the entry, with one command for each kind of
+// report, until the entry reaches the given bytes or transitions. An empty entry accepts one report
+// even beyond those limits. addStreamReports returns true if no reports remain.
 func (l *leadership) addStreamReports(d *entryDraft, s *Stream, bytes, transitions int) bool {
 	p := &s.reports
 	fits := func(size int) bool {
@@ -141,7 +143,7 @@ func (l *leadership) addStreamReports(d *entryDraft, s *Stream, bytes, transitio
 	return true
 }
 
-// tryAdd adds an item to the entry if there is room.
+// tryAdd accounts for an item of the given size if it fits, and reports whether it did.
 func (d *entryDraft) tryAdd(fits func(int) bool, size int) bool {
 	if !fits(size) {
 		return false
@@ -150,7 +152,7 @@ func (d *entryDraft) tryAdd(fits func(int) bool, size int) bool {
 	return true
 }
 
-// takeWhile returns the first items, up to the first that does not fit.
+// takeWhile returns the items before the first one that does not fit.
 func takeWhile[T any](items []T, fits func(T) bool) []T {
 	for i, it := range items {
 		if !fits(it) {
@@ -182,7 +184,8 @@ func (l *leadership) addReport(d *entryDraft, s *Stream, n, frame int, cmd *fsmp
 	}
 }
 
-// settleReport ends a report in flight: the table now shows the slots that it freed.
+// settleReport stops counting a report as in flight, because the state now reflects any slots that
+// it freed.
 func (l *leadership) settleReport(r *inflightReport) {
 	c := &r.stream.consumer
 	c.reported -= r.n
@@ -198,7 +201,7 @@ func (l *leadership) sendOutcomes(x *entryCommand, res *fsm.Result) {
 	if s.err != nil {
 		return // the worker reports again on its new stream
 	}
-	if res.Outcome != fsm.Accepted { // its token has changed: its rights are looked up when it attaches again
+	if res.Outcome != fsm.Accepted { // the token has changed, and is checked when the worker attaches again
 		l.closeStream(s, &RejectedError{Outcome: fsm.NoSession})
 		return
 	}
@@ -227,7 +230,7 @@ func (l *leadership) sendOutcomes(x *entryCommand, res *fsm.Result) {
 	l.flushLater(s)
 }
 
-// KeepAlive keeps the session of a push worker that has answered.
+// KeepAlive extends the session of a push worker that has responded.
 func (s *Stream) KeepAlive() {
 	l := s.l
 	l.mu.Lock()
@@ -238,16 +241,17 @@ func (s *Stream) KeepAlive() {
 	}
 }
 
-// maxDeferredHeartbeats is how many heartbeats the timer loop answers together at most.
+// maxDeferredHeartbeats limits how many heartbeats the timer loop acknowledges together.
 const maxDeferredHeartbeats = 32
 
-// Heartbeat keeps the session alive; count and hash describe what the worker holds. The
-// answer goes out with the next delivery, or with the next sweep of the timer loop: if an
-// idle leader answered each heartbeat at once, it would wake up twice for each of its
-// workers. There are two cases in which the answer goes out at once. One is a session with
-// a short TTL, whose attempts soon need it. The other is when many answers are already
-// owed: a leader with thousands of workers is awake anyway, and answering all of them
-// together would delay everything else.
+// Heartbeat keeps the session alive. count and hash describe the attempts that the worker holds.
+//
+// The acknowledgement is normally deferred until the next delivery or the next session check.
+// Otherwise an idle leader would wake up twice for each of its workers. It is sent immediately in
+// two cases:
+//   - The session has a short TTL, so its attempts need the acknowledgement soon.
+//   - Many acknowledgements are already deferred. A leader with thousands of workers is awake
+//     anyway, and sending all of them together would delay other work.
 func (s *Stream) Heartbeat(seq uint64, count int, hash uint64) {
 	l := s.l
 	l.mu.Lock()

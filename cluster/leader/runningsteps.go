@@ -8,48 +8,52 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Like progress, running steps never enter the log. A new leader has them after each worker's next heartbeat.
+// Like progress, running steps never enter the log. A new leader learns them from each worker's
+// next heartbeat.
 const (
-	// maxStepsPerAttempt is how many running steps of one attempt are kept: the oldest.
+	// maxStepsPerAttempt limits the running steps that are stored for one attempt. The oldest ones
+	// are kept.
 	maxStepsPerAttempt = 16
-	// maxRunningSteps bounds those of all workers together.
+	// maxRunningSteps limits the running steps of all workers together.
 	maxRunningSteps = 128 << 10
 )
 
-// StepReport is a worker's report that an attempt is inside a step's function.
+// StepReport is a worker's report that an attempt is executing a step's function.
 type StepReport struct {
 	Task, Fence uint64
 	Name        string
 	Elapsed     time.Duration
 }
 
-// RunningStep is a step that has begun and has not been recorded.
+// RunningStep is a step that has started, and whose result has not been recorded.
 type RunningStep struct {
 	Name      string
-	StartedAt int64 // Unix nanoseconds of the table's clock
+	StartedAt int64 // cluster time, in Unix nanoseconds
 }
 
-// workerSteps is the last report of one worker. It is frozen.
+// workerSteps holds the running steps that one worker reported last. It is immutable.
 type workerSteps struct {
 	byFence map[uint64][]RunningStep
 	count   int
 }
 
-// SetRunningSteps is Engine.SetRunningSteps for the stream's worker.
+// SetRunningSteps calls Engine.SetRunningSteps for the stream's worker.
 func (s *Stream) SetRunningSteps(reports []StepReport) {
-	// Without leadership the stream is about to end, and the next heartbeat has the list again.
+	// Ignore the error. If leadership was lost, the stream is about to close, and the next
+	// heartbeat repeats the list.
 	_ = s.l.e.SetRunningSteps(context.Background(), s.session.worker, reports)
 }
 
-// SetRunningSteps replaces the running steps of a worker, and ignores reports about anything but its present attempts.
-// Errors: *NotLeaderError, and a refusal if the worker belongs to another token.
+// SetRunningSteps replaces the running steps of a worker. It ignores reports that are not about the
+// worker's current attempts. It fails with *NotLeaderError, or with *RejectedError if the worker
+// belongs to another token.
 func (e *Engine) SetRunningSteps(ctx context.Context, worker string, reports []StepReport) error {
 	l, err := e.activeLeadership()
 	if err != nil {
 		return err
 	}
 	now := e.clock.Now()
-	e.state.mu.RLock() // until the list is stored, so that it cannot outlast its session
+	e.state.mu.RLock() // held until the list is stored, so that the list cannot outlive its session
 	defer e.state.mu.RUnlock()
 	if err := TokenFromContext(ctx).checkWorkerOwner(e.state.machine, worker); err != nil {
 		return err
@@ -74,7 +78,8 @@ func (e *Engine) SetRunningSteps(ctx context.Context, worker string, reports []S
 	return nil
 }
 
-// setSteps replaces a worker's running steps. A list for which there is no room only removes the earlier one.
+// setSteps replaces a worker's running steps. If the new list would exceed maxRunningSteps, it only
+// removes the old list.
 func (v *liveStore) setSteps(worker string, steps workerSteps) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -88,7 +93,8 @@ func (v *liveStore) setSteps(worker string, steps workerSteps) {
 	v.stepCount.Store(int64(others + steps.count))
 }
 
-// RunningSteps returns the steps that a task's present attempt is running, oldest first; nil if this master does not lead.
+// RunningSteps returns the steps that a task's current attempt is running, oldest first. It returns
+// nil if this master is not the leader.
 func (e *Engine) RunningSteps(t *fsm.Task) []RunningStep {
 	l := e.leadership.Load()
 	if l == nil || l.live.stepCount.Load() == 0 || !l.open.Load() || t.Fence == 0 {
@@ -100,7 +106,8 @@ func (e *Engine) RunningSteps(t *fsm.Task) []RunningStep {
 	return slices.DeleteFunc(slices.Clone(reported), func(r RunningStep) bool { return isStepRecorded(t, r) })
 }
 
-// isStepRecorded reports whether the result of a reported step, or the failure of that try, has been recorded since.
+// isStepRecorded reports whether the task's history already has the result of a running step, or
+// the failure of its current try.
 func isStepRecorded(t *fsm.Task, r RunningStep) bool {
 	s := t.Steps()
 	if s.Find(fsm.StepKey{Kind: fsm.StepRun, Name: r.Name}) != nil {

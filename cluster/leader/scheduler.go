@@ -14,29 +14,34 @@ import (
 )
 
 const (
-	maxFireItems            = 256 // items in one Fire
-	maxFireItemsPerSchedule = 32  // of them for one schedule
-	transitionsPerFireItem  = 3   // task, schedule, and one that it may cancel
+	maxFireItems            = 256 // in one Fire command
+	maxFireItemsPerSchedule = 32  // in one Fire command
+	transitionsPerFireItem  = 3   // the task, the schedule, and a task that it may cancel
 
-	// fireRetryDelay is the pause after a Fire that was not applied or did nothing.
+	// fireRetryDelay is the delay after a Fire that failed or had no effect.
 	fireRetryDelay = 200 * time.Millisecond
-	// Schedules that wait for a rate limit are looked at again within these bounds: not for each single
-	// task, and soon after the limit is raised.
+	// minThrottleDelay and maxThrottleDelay bound how long a rate-limited schedule waits before it
+	// is checked again. The minimum avoids a check for every single task, and the maximum makes a
+	// raised limit take effect soon.
 	minThrottleDelay, maxThrottleDelay = 20 * time.Millisecond, time.Second
 )
 
-// scheduler proposes the tasks of schedules that are due. It evaluates their rules and
-// reads the clock; the table decides. It sleeps until the table's next fire time.
+// scheduler proposes the tasks of schedules that are due. It evaluates their rules and reads the
+// clock, but the state machine decides whether a schedule fires. The scheduler sleeps until the
+// next fire time in the state.
 //
-//	table's next fire time ──► Fire{schedule, version, time, next time}
+//	state's next fire time ──► Fire{schedule, version, time, next time}
 //	         ▲                          │ compare-and-set
 //	         └──────────────────────────┘
 type scheduler struct {
-	schedulesChanged notify.Wakeup    // a schedule has changed
-	invalidRules     map[string]bool  // rules that cannot be evaluated here; used by fireSchedules only
-	throttledUntil   map[uint64]int64 // until when the schedules of a token wait for its rate limit; likewise
-	// fireLock is full from the scheduler's look at the clock until its Fire is answered. A step of the clock in
-	// between would run times that have become misfires, in place of the newest ones (S11).
+	schedulesChanged notify.Wakeup   // wakes fireSchedules
+	invalidRules     map[string]bool // rules that this master cannot parse; used only by fireSchedules
+	// throttledUntil maps a token's number to the cluster time until which its schedules wait for
+	// its rate limit. Only fireSchedules uses it.
+	throttledUntil map[uint64]int64
+	// fireLock is a semaphore that the scheduler holds from reading the clock until its Fire
+	// returns, so that the clock cannot step in between. After such a step, the Fire would create
+	// tasks for fire times that have become misfires, instead of for the newest ones (S11).
 	fireLock chan struct{}
 }
 
@@ -45,11 +50,12 @@ func (s *scheduler) init() {
 	s.fireLock = make(chan struct{}, 1)
 }
 
-// limitToRate returns the first items of a schedule, as far as its token's rate limit allows them. A later fire
-// time is proposed later, and may become a misfire.
+// limitToRate charges a schedule's items to the rate limit of its token, and returns the leading
+// items that the limit admits. The remaining fire times are proposed later, and may become
+// misfires.
 func (l *leadership) limitToRate(s *fsm.Schedule, items []*fsmpb.FireItem, now int64) []*fsmpb.FireItem {
 	for i, it := range items {
-		if it.GetFireTime() == 0 || it.GetSkip() { // no task
+		if it.GetFireTime() == 0 || it.GetSkip() { // the item creates no task
 			continue
 		}
 		if limited := l.chargeRateLimit(s.Maker, 1, false); limited != nil {
@@ -60,7 +66,7 @@ func (l *leadership) limitToRate(s *fsm.Schedule, items []*fsmpb.FireItem, now i
 	return items
 }
 
-// fireSchedules runs until the leadership ends.
+// fireSchedules is the scheduler's loop. It runs until the leadership closes.
 func (l *leadership) fireSchedules() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -75,7 +81,7 @@ func (l *leadership) fireSchedules() {
 	}
 }
 
-// fireDue proposes what is due now, if anything, and returns how long to sleep.
+// fireDue proposes a Fire for the schedules that are due, if any, and returns how long to sleep.
 func (l *leadership) fireDue() time.Duration {
 	l.fireLock <- struct{}{}
 	defer func() { <-l.fireLock }()
@@ -105,14 +111,14 @@ func (l *leadership) fireDue() time.Duration {
 	}
 	for _, o := range res.Outcomes {
 		if o != fsm.FireStale && o != fsm.FireRefused && o != fsm.NoSchedule {
-			return 0 // there may be more
+			return 0 // more schedules may be due
 		}
 	}
 	return fireRetryDelay
 }
 
-// dueSchedules returns the schedules to look at now, and how long it is until
-// the next one when there are none.
+// dueSchedules returns the schedules that are due, and how long to sleep if none of them produces
+// an item.
 func (l *leadership) dueSchedules(now int64) (due []*fsm.Schedule, wait time.Duration) {
 	t := l.e.state
 	t.mu.RLock()
@@ -123,7 +129,7 @@ func (l *leadership) dueSchedules(now int64) (due []*fsm.Schedule, wait time.Dur
 			continue
 		case at > now:
 			return due, time.Duration(min(at-now, int64(time.Hour)))
-		case s.Planned && l.throttledUntil[s.Maker] != 0: // other tokens' schedules do not wait for it
+		case s.Planned && l.throttledUntil[s.Maker] != 0: // skip it, so that it does not block other tokens' schedules
 			continue
 		case len(due) == maxFireItems:
 			return due, 0
@@ -135,7 +141,8 @@ func (l *leadership) dueSchedules(now int64) (due []*fsm.Schedule, wait time.Dur
 
 func ruleKey(s *fsm.Schedule) string { return s.TimeZone + "\n" + s.Cron }
 
-// dueItems returns what a schedule is due for at a time.
+// dueItems returns the fire items of a schedule at the time now. If the rule cannot be parsed, it
+// logs that and adds the rule to invalidRules.
 func (l *leadership) dueItems(s *fsm.Schedule, now int64) []*fsmpb.FireItem {
 	rule, err := cron.Parse(s.Cron, s.TimeZone)
 	if err != nil {
@@ -146,8 +153,9 @@ func (l *leadership) dueItems(s *fsm.Schedule, now int64) []*fsmpb.FireItem {
 	return buildFireItems(s, rule, now)
 }
 
-// buildFireItems returns what to propose for a schedule: the next time if it has none yet,
-// misfires to skip, and each time that makes a task.
+// buildFireItems returns the items to propose for a schedule. A schedule without a planned fire
+// time gets one item that sets it. Otherwise there is an item that skips misfires, if needed, and
+// an item for each due fire time.
 func buildFireItems(s *fsm.Schedule, rule *cron.Rule, now int64) (items []*fsmpb.FireItem) {
 	add := func(at, next int64, skip bool) {
 		items = append(items, &fsmpb.FireItem{Schedule: s.Name, SpecVersion: s.Version, FireTime: at, NextFire: next, Skip: skip})
@@ -171,10 +179,10 @@ func buildFireItems(s *fsm.Schedule, rule *cron.Rule, now int64) (items []*fsmpb
 	return items
 }
 
-// skipMisfires returns the first time, from the schedule's next on, that may
-// still make a task by its misfire policy; 0: none ever.
+// skipMisfires returns the earliest fire time, starting at s.NextFire, for which the misfire policy
+// still creates a task. It returns 0 if there is none.
 func skipMisfires(s *fsm.Schedule, rule *cron.Rule, now int64) int64 {
-	lastMisfire := now - fsm.MisfireAfter - 1 // the newest time that is a misfire
+	lastMisfire := now - fsm.MisfireAfter - 1 // the latest time that counts as a misfire
 	onTime := nextFireTime(rule, lastMisfire)
 	n := 0
 	switch s.Misfire {
@@ -191,10 +199,11 @@ func skipMisfires(s *fsm.Schedule, rule *cron.Rule, now int64) int64 {
 	if newest := rule.Latest(time.Unix(0, s.NextFire-1), time.Unix(0, lastMisfire), n); len(newest) > 0 {
 		return newest[0].UnixNano()
 	}
-	return s.NextFire // the rules of its time zone have changed since: it was the only one
+	return s.NextFire // the time zone's rules have changed since NextFire was planned, so it is the only misfire
 }
 
-// nextFireTime returns the first time after another; 0: never.
+// nextFireTime returns the rule's first fire time after the given time, in Unix nanoseconds, or 0
+// if there is none.
 func nextFireTime(rule *cron.Rule, after int64) int64 {
 	next, ok := rule.Next(time.Unix(0, after))
 	if !ok || next.Unix() > math.MaxInt64/int64(time.Second) {

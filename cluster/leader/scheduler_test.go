@@ -23,12 +23,13 @@ func setSchedule(s *fsmpb.SetSchedule) *fsmpb.Command {
 	return &fsmpb.Command{Principal: "client:t", Kind: &fsmpb.Command_SetSchedule{SetSchedule: s}}
 }
 
-// scheduleSim is a table that a leader looks at only now and then.
+// scheduleSim is a state machine whose schedule is only evaluated when the test calls fireDue, as
+// if there were no leader in between.
 type scheduleSim struct {
 	t     *testing.T
 	m     *fsm.Machine
 	index uint64
-	fired []int64 // nominal times that made a task
+	fired []int64 // the fire times that created a task
 }
 
 func (sim *scheduleSim) apply(now int64, c *fsmpb.Command) {
@@ -47,7 +48,7 @@ func (sim *scheduleSim) apply(now int64, c *fsmpb.Command) {
 	}
 }
 
-// fireDue is the leader's: it proposes until nothing is due.
+// fireDue acts as the leader, and applies Fire commands until nothing is due.
 func (sim *scheduleSim) fireDue(now int64) {
 	sim.t.Helper()
 	for range 1000 {
@@ -65,8 +66,8 @@ func (sim *scheduleSim) fireDue(now int64) {
 	sim.t.Fatal("the leader has no end")
 }
 
-// TestMisfirePoliciesMatchReference compares what makes a task with the words of the policies,
-// over outages of random length (S11).
+// TestMisfirePoliciesMatchReference compares the fire times that create tasks with the definition
+// of each misfire policy, over outages of random length (S11).
 func TestMisfirePoliciesMatchReference(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -101,7 +102,8 @@ func TestMisfirePoliciesMatchReference(t *testing.T) {
 	}
 }
 
-// expectedFireTimes says which of the times that passed between two looks make a task.
+// expectedFireTimes returns the fire times in the range (before, now] that should create a task
+// under the misfire policy.
 func expectedFireTimes(rule *cron.Rule, policy fsm.Misfire, maxMisfires int, before, now int64) []int64 {
 	var missed, onTime []int64
 	for at, ok := rule.Next(time.Unix(0, before)); ok && at.UnixNano() <= now; at, ok = rule.Next(at) {
@@ -120,7 +122,7 @@ func expectedFireTimes(rule *cron.Rule, policy fsm.Misfire, maxMisfires int, bef
 	return onTime
 }
 
-// fireTimes returns the nominal times of all tasks of a schedule, sorted.
+// fireTimes returns the fire times of all tasks of a schedule, in ascending order.
 func (r *rig) fireTimes(name string) (at []time.Time) {
 	r.state.mu.RLock()
 	defer r.state.mu.RUnlock()
@@ -133,7 +135,7 @@ func (r *rig) fireTimes(name string) (at []time.Time) {
 	return at
 }
 
-// evenlySpaced returns times from the first one on, at most n.
+// evenlySpaced returns n times that start at first and are d apart.
 func evenlySpaced(first time.Time, d time.Duration, n int) (out []time.Time) {
 	for i := range n {
 		out = append(out, first.Add(time.Duration(i)*d).UTC())
@@ -141,8 +143,8 @@ func evenlySpaced(first time.Time, d time.Duration, n int) (out []time.Time) {
 	return out
 }
 
-// TestSchedulesFireAcrossLeaderChanges: each time once, whichever leads, and
-// nothing is proposed in between.
+// Each fire time creates one task, regardless of leader changes, and nothing is proposed between
+// fire times.
 func TestSchedulesFireAcrossLeaderChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -162,15 +164,15 @@ func TestSchedulesFireAcrossLeaderChanges(t *testing.T) {
 		if diff := gocmp.Diff(evenlySpaced(first, 10*time.Second, n), r.fireTimes("s")); diff != "" {
 			t.Error(invariant.Violation("S11", "fire times (-want +got):\n%s", diff))
 		}
-		if entries := r.raft.entryCount(); entries > n+2+5 { // the times, set and plan, the first entry of each term
+		if entries := r.raft.entryCount(); entries > n+2+5 { // one per fire time, the SetSchedule, the first plan, and the first entry of each term
 			t.Errorf("%d entries for %d times", entries, n)
 		}
 		r.checkFollowerMatches()
 	})
 }
 
-// TestTwoLeadersFireOnce: the table decides about entries that a deposed leader still has
-// in flight, and about those whose outcome is unknown.
+// The state machine ignores duplicate fires from entries that a deposed leader still had in flight,
+// or whose outcome was unknown.
 func TestTwoLeadersFireOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -181,7 +183,7 @@ func TestTwoLeadersFireOnce(t *testing.T) {
 		}
 		for range 5 {
 			time.Sleep(2500 * time.Millisecond)
-			r.raft.fail(ErrUncertain, true) // applied, though the leader is told that the outcome is unknown
+			r.raft.fail(ErrUncertain, true) // applied, although the leader sees an unknown outcome
 			time.Sleep(1500 * time.Millisecond)
 			r.raft.fail(nil, false)
 		}
@@ -194,7 +196,6 @@ func TestTwoLeadersFireOnce(t *testing.T) {
 	})
 }
 
-// TestSimultaneousSchedulesShareEntries: they share entries.
 func TestSimultaneousSchedulesShareEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -218,8 +219,8 @@ func TestSimultaneousSchedulesShareEntries(t *testing.T) {
 	})
 }
 
-// TestInvalidScheduleDoesNotBlockOthers: a rule that this master cannot evaluate holds up
-// no other one.
+// A rule that this master cannot evaluate, here because of an unknown time zone, does not block
+// other schedules.
 func TestInvalidScheduleDoesNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)

@@ -10,44 +10,45 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 )
 
-// sessionTracker is what the leader knows about the table's sessions, and when it last heard
-// from them. Heartbeats never go through the log. Only a pulling process's first one is
-// recorded there, so that the next leader waits for them as well.
+// sessionTracker mirrors the sessions in the state, and tracks when each worker was last heard
+// from. Heartbeats do not go through the log. The exception is the first heartbeat of a pull
+// session, which is recorded so that the next leader also expects heartbeats.
 type sessionTracker struct {
 	level              uint16
-	principal          string // of the leader's own commands
+	principal          string // the principal of the leader's own commands
 	sessionsByID       map[uint64]*session
 	sessionsByWorker   map[string]*session
-	deferredHeartbeats []*Stream // their heartbeats are answered by the next sweep
+	deferredHeartbeats []*Stream // streams whose heartbeats the next checkSessions acknowledges
 
-	// Sessions have a time of their own, which runs at most one sweep interval beyond the
-	// last sweep. If this process was frozen, it could not receive heartbeats, and no
-	// session expires for that. If a sweep is late, every deadline moves by as much.
-	sessionTime     time.Duration // the sessions' time
-	sessionTimeMono time.Duration // at this monotonic time
+	// Sessions are timed by a separate clock, the session time. It advances by at most twice
+	// sessionCheckInterval between two calls of checkSessions. If this process is paused, and so
+	// cannot receive heartbeats, every deadline moves back and no session expires because of the
+	// pause.
+	sessionTime     time.Duration // session time at the last check
+	sessionTimeMono time.Duration // monotonic time at the last check
 }
 
-// session is a worker process as seen by the leader.
+// session is the leader's record of a worker process.
 type session struct {
 	id              uint64
 	worker          string
 	boot            string
-	token           uint64 // the number of its process's; 0: none
+	token           uint64 // number of the process's token, or 0
 	ttl             time.Duration
-	lastContact     time.Duration // alive time of the last sign of life
-	aliveUntil      time.Duration // pull: alive until then even without a message; 0: not looked up
-	stream          *Stream       // nil: none attached here
-	poll            *pendingPoll  // nil: none outstanding
-	proposedPoll    *pendingPoll  // the last one that was proposed, until it is applied
-	lastPollSeq     uint64        // the highest seq of its polls
-	detached        bool          // its stream was closed
+	lastContact     time.Duration // session time of the last message from the worker
+	aliveUntil      time.Duration // session time until which a pull session lives without messages; 0 if not computed
+	stream          *Stream       // nil if no stream is attached
+	poll            *pendingPoll  // nil if no poll is pending
+	proposedPoll    *pendingPoll  // the last poll that was proposed, until it is applied
+	lastPollSeq     uint64        // the highest Seq of the session's polls
+	detached        bool          // the session's stream was closed
 	pull            bool
-	sendsHeartbeats bool          // pull: it sends heartbeats, so their absence counts
+	sendsHeartbeats bool          // the pull session sends heartbeats, so it expires without them
 	expiring        bool          // an ExpireSession is in progress
-	pushAddr        string        // the address at which the leader reached it
-	connRefused     bool          // connections to pushAddr are refused: the process is dead
-	draining        bool          // its process has said that it stops
-	disconnectedAt  time.Duration // and its stream is gone since this session time; 0: it is not
+	pushAddr        string        // address of a push worker
+	connRefused     bool          // connections to pushAddr are refused, so the process is dead
+	draining        bool          // the process has announced that it is stopping
+	disconnectedAt  time.Duration // session time at which a draining process lost its stream, or 0
 }
 
 func (t *sessionTracker) init() {
@@ -55,10 +56,10 @@ func (t *sessionTracker) init() {
 	t.sessionsByWorker = make(map[string]*session)
 }
 
-// heartbeatInterval is the interval that workers are asked to keep.
+// heartbeatInterval returns how often a worker with the given TTL should send heartbeats.
 func heartbeatInterval(ttl time.Duration) time.Duration { return min(ttl/4, 2*time.Second) }
 
-// loadSessions gives every session in the table one full TTL.
+// loadSessions starts tracking the sessions in the state, and grants each a full TTL.
 func (l *leadership) loadSessions(m *fsm.Machine) {
 	l.sessionTracker.init()
 	l.level = m.FeatureLevel()
@@ -74,7 +75,8 @@ func (l *leadership) loadSessions(m *fsm.Machine) {
 	}
 }
 
-// trackSession adds a session, or updates what an attach changed in it.
+// trackSession starts tracking a session, or updates it after an attach. Either way the session
+// gets a full TTL.
 func (l *leadership) trackSession(rec *fsm.Session) *session {
 	s := l.sessionsByID[rec.ID]
 	if s == nil {
@@ -90,7 +92,8 @@ func (l *leadership) trackSession(rec *fsm.Session) *session {
 	return s
 }
 
-// untrackSession ends the stream and poll of a session that the table has closed.
+// untrackSession removes a session that the state machine has closed, and fails its stream and
+// poll.
 func (l *leadership) untrackSession(id uint64, cause fsm.Cause) {
 	s := l.sessionsByID[id]
 	if s == nil {
@@ -112,7 +115,7 @@ func (l *leadership) untrackSession(id uint64, cause fsm.Cause) {
 	}
 }
 
-// sessionNow is the sessions' time.
+// sessionNow returns the current session time.
 func (l *leadership) sessionNow() time.Duration {
 	if mutant.On("M7") {
 		return time.Duration(l.e.cfg.Wall().UnixNano())
@@ -120,22 +123,22 @@ func (l *leadership) sessionNow() time.Duration {
 	return l.sessionTime + min(l.e.mono()-l.sessionTimeMono, 2*sessionCheckInterval)
 }
 
-// keepAlive notes a sign of life.
+// keepAlive records contact with a session's worker.
 func (l *leadership) keepAlive(s *session) { s.lastContact, s.aliveUntil = l.sessionNow(), 0 }
 
-// isUnresponsive reports whether two heartbeats in a row are missing.
+// isUnresponsive reports whether a session has missed two consecutive heartbeats.
 func (l *leadership) isUnresponsive(s *session) bool {
 	if s.poll != nil {
 		return false
 	}
 	interval := heartbeatInterval(s.ttl)
-	if s.pull { // it chooses how often it sends them
+	if s.pull { // a pull worker chooses its own heartbeat interval
 		interval = max(interval, s.ttl/8)
 	}
 	return l.sessionNow()-s.lastContact > 2*interval+interval/4
 }
 
-// isOverdue reports whether the session has been silent for longer than it may be.
+// isOverdue reports whether a session should expire because its worker has not been in contact.
 func (l *leadership) isOverdue(s *session) bool {
 	if l.sessionsByID[s.id] != s || s.poll != nil {
 		return false
@@ -150,8 +153,10 @@ func (l *leadership) isOverdue(s *session) bool {
 	return now > s.lastContact+s.ttl
 }
 
-// checkTakeover decides whether a new process of a worker may replace the old one at once:
-// only when the old one has no live stream. A refusal costs no entry.
+// checkTakeover reports whether a new process of a worker should immediately replace the session of
+// an old one. That is allowed only if the old process has lost its stream or is unresponsive. If
+// the new process cannot attach, checkTakeover returns an error, so that the rejection costs no log
+// entry.
 func (l *leadership) checkTakeover(ctx context.Context, worker, boot string) (bool, error) {
 	t := l.e.state
 	t.mu.RLock()
@@ -175,7 +180,8 @@ func (l *leadership) checkTakeover(ctx context.Context, worker, boot string) (bo
 	return false, &RejectedError{Outcome: fsm.WorkerIDInUse}
 }
 
-// checkSessions proposes the end of overdue sessions and ends broken streams.
+// checkSessions advances the session time, expires overdue sessions, closes broken streams, and
+// acknowledges deferred heartbeats.
 func (l *leadership) checkSessions() {
 	l.mu.Lock()
 	mono := l.e.mono()
@@ -199,7 +205,7 @@ func (l *leadership) checkSessions() {
 		s.heartbeatDeferred = false
 	}
 	l.mu.Unlock()
-	for _, s := range deferred { // without the lock: the streams take it at once
+	for _, s := range deferred { // outside the lock, which the woken streams acquire immediately
 		s.wake.Notify()
 	}
 	if len(pulls) > 0 {
@@ -207,6 +213,7 @@ func (l *leadership) checkSessions() {
 	}
 }
 
+// expireSession queues an ExpireSession command for the next entry.
 func (l *leadership) expireSession(s *session) {
 	s.expiring = true
 	l.sessionsToExpire = append(l.sessionsToExpire, s)
@@ -215,15 +222,15 @@ func (l *leadership) expireSession(s *session) {
 	l.workReady.Notify()
 }
 
-// disconnectGracePeriod is how long a process that has said that it stops may be without a stream. It
-// is long enough to attach again: after a short cut of the network, or because a worker
-// that had paused takes tasks again.
+// disconnectGracePeriod is how long the session of a draining process survives without a stream. It
+// is long enough to attach again after a brief network failure, or when a paused worker resumes
+// taking tasks.
 const disconnectGracePeriod = time.Second
 
-// handleStreamClosed notes that a process which has said that it stops has no stream any more:
-// its tasks need not wait for the TTL. Where tasks of a queue with self_fence may still
-// run, they must: no other worker may have them before that. A push worker is called again,
-// and found dead soon enough.
+// handleStreamClosed starts the disconnectGracePeriod of a draining process that has lost its
+// stream, so that its tasks need not wait for the full TTL. The TTL still applies if the session
+// holds a task with self_fence, which no other worker may start earlier. It also applies to a push
+// worker, whose link soon detects a dead process.
 func (l *leadership) handleStreamClosed(m *fsm.Machine, s *session) {
 	if l.level < feature.TaskMatching || !s.draining || s.stream != nil || s.pushAddr != "" || l.sessionsByID[s.id] != s {
 		return
@@ -236,8 +243,8 @@ func (l *leadership) handleStreamClosed(m *fsm.Machine, s *session) {
 	s.disconnectedAt = max(l.sessionNow(), 1)
 }
 
-// checkPullSessions finds out how long sessions live that pull and send no heartbeats: until the
-// last deadline of their attempts.
+// checkPullSessions computes the lifetime of pull sessions that send no heartbeats, and expires
+// those that are overdue. Such a session lives until the last deadline of its attempts.
 func (l *leadership) checkPullSessions(pulls []*session) {
 	t := l.e.state
 	t.mu.RLock()

@@ -36,8 +36,8 @@ func TestNewLeaderGivesEverySessionOneTTL(t *testing.T) {
 	})
 }
 
-// A process that was stopped and continues (SIGSTOP, SIGCONT, a suspended machine) could
-// not receive heartbeats: its lateness is added to every deadline.
+// A leader whose process was paused (by SIGSTOP, or by suspending the machine) could not receive
+// heartbeats, so the pause is added to every deadline.
 func TestLeaderPauseDoesNotExpireSessions(t *testing.T) {
 	r := newIdleRig(t, nil, systemTimeSource())
 	defer r.close()
@@ -56,7 +56,7 @@ func TestLeaderPauseDoesNotExpireSessions(t *testing.T) {
 			t.Fatal("overdue before its TTL")
 		}
 	}
-	h.advance(time.Hour) // frozen
+	h.advance(time.Hour) // the process is paused
 	if l.isUnresponsive(s) != true || l.isOverdue(s) {
 		t.Error("the frozen hour counts before the sweeper has run")
 	}
@@ -88,7 +88,7 @@ func TestLeaderPauseDoesNotAllowTakeover(t *testing.T) {
 	}
 }
 
-// A replaced process is told so by a poll, too, and not that its id is in use.
+// A poll from a replaced process fails with BootReplaced, and not with WorkerIDInUse.
 func TestPollOfReplacedProcessFailsWithBootReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -108,7 +108,7 @@ func TestHeartbeatBeforeTheExpiryIsProposedSavesTheSession(t *testing.T) {
 		r := newRig(t, nil)
 		defer r.close()
 		s := r.attach(hello("w", "b", 1, "q"))
-		filled := r.fillPipeline() // the proposer has no room for an expiry
+		filled := r.fillPipeline() // keeps the proposer from proposing the expiry
 		time.Sleep(12 * time.Second)
 		s.Heartbeat(1, 0, 0)
 		r.raft.resume()
@@ -120,8 +120,8 @@ func TestHeartbeatBeforeTheExpiryIsProposedSavesTheSession(t *testing.T) {
 	})
 }
 
-// A heartbeat counts for the worker once it is answered. Attempts that fence themselves
-// end 0.99 TTL − 500 ms after the newest one that was: the next must be answered by then.
+// A worker counts a heartbeat only once it is acknowledged. Self-fencing attempts stop 0.99 TTL −
+// 500 ms after the latest acknowledged heartbeat, so the next one must be acknowledged by then.
 func TestHeartbeatsAreAcknowledgedInTime(t *testing.T) {
 	for _, ttl := range []time.Duration{time.Second, 1200 * time.Millisecond, 2 * time.Second, 10 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
@@ -131,7 +131,7 @@ func TestHeartbeatsAreAcknowledgedInTime(t *testing.T) {
 			h.TTL = ttl
 			s := r.attach(h)
 			answers := make(chan uint64)
-			go func() { // is in Next before the heartbeat comes
+			go func() { // blocks in Next before the heartbeat arrives
 				for b, err := s.Next(t.Context()); err == nil; b, err = s.Next(t.Context()) {
 					answers <- b.HeartbeatSeq
 				}
@@ -184,8 +184,8 @@ func TestTimeoutsOfALeaderlessGapFireOneTTLLater(t *testing.T) {
 	})
 }
 
-// Only those timeouts wait: everything else that falls due meanwhile does so in time, and
-// nothing spins.
+// Only the timeouts that fell due without a leader are postponed. All other timers fire on time,
+// and the leader does not spin.
 func TestPostponedTimeoutsDoNotDelayOtherTimers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)

@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-// Stream is one attached worker. Its methods do not wait for the disk: outcomes come
-// through Next. A newer Attach of the same process ends it.
+// Stream is the leader's side of an attached worker's connection. Reporting does not wait for the
+// disk, and the outcomes arrive through Next. A newer Attach of the same process closes the stream.
 type Stream struct {
 	l            *leadership
 	session      *session
@@ -22,34 +22,34 @@ type Stream struct {
 	ttl          time.Duration
 	exitWhenDone bool
 	token        Token
-	principal    string // of its reports
+	principal    string // the principal of the stream's commands
 
-	wake      notify.Wakeup // Next has something to return
-	unblocked notify.Wakeup // Report has room, Goodbye may go on
+	wake      notify.Wakeup // wakes Next
+	unblocked notify.Wakeup // wakes a blocked Report or Goodbye
 
 	// The rest is guarded by leadership.mu.
 	consumer          consumer
 	outbox            outbox
 	attempts          attemptSet
-	delivery          Delivery // the last one that Next returned; its slices are reused
+	delivery          Delivery // the last result of Next, whose slices are reused
 	spareOutbox       outbox
-	needsFlush        bool // to be woken at the end of this apply
+	needsFlush        bool // the stream is in dispatcher.streamsToFlush
 	err               error
-	soloFence         uint64 // the fence of a task that runs alone
-	targetFence       uint64 // the fence in the slot reserved for targets
-	sentNoMoreTasks   bool   // NoMoreTasks
-	heartbeatDeferred bool   // in sessionTracker.deferredHeartbeats
+	soloFence         uint64 // fence of the running solo task, or 0
+	targetFence       uint64 // fence of the running broadcast target, or 0
+	sentNoMoreTasks   bool
+	heartbeatDeferred bool // the stream is in sessionTracker.deferredHeartbeats
 
-	draining        bool          // its process ends
-	drained         bool          // an operator keeps tasks from its worker
-	stuck           []uint64      // void fences whose handlers do not return: each keeps a slot
+	draining        bool          // the worker process is stopping
+	drained         bool          // an operator has drained the worker
+	stuck           []uint64      // void fences whose handlers have not returned; each occupies a slot
 	outdatedAtLevel uint16        // see Hello.outdatedAtLevel
-	entryFailedAt   time.Duration // session time when an entry of it failed; 0: none
-	unreadSince     time.Duration // session time since when the outbox has waited to be read; 0: empty
+	entryFailedAt   time.Duration // session time when an entry with the stream's reports failed, or 0
+	unreadSince     time.Duration // session time since which the outbox has been unread, or 0 if it is empty
 
 	reports          pendingReports
-	hasQueuedReports bool // in entryBuilder.reportingStreams
-	unacked          int  // items reported whose outcomes Next has not returned
+	hasQueuedReports bool // the stream is in entryBuilder.reportingStreams
+	unacked          int  // reported items whose outcomes Next has not yet returned
 }
 
 func (s *Stream) addAttempt(t *fsm.Task) {
@@ -64,7 +64,8 @@ func (s *Stream) addAttempt(t *fsm.Task) {
 	}
 }
 
-// updateHeldSlots brings the number of slots in use up to date.
+// updateHeldSlots recomputes the number of slots in use. A broadcast target does not count, and
+// stuck handlers do.
 func (s *Stream) updateHeldSlots() {
 	if s.consumer.held = s.attempts.len(); s.targetFence != 0 {
 		s.consumer.held--
@@ -76,10 +77,11 @@ func (s *Stream) updateHeldSlots() {
 	}
 }
 
-// updateBlocked decides whether the stream may get tasks.
+// updateBlocked recomputes whether the stream is excluded from assignments.
 func (s *Stream) updateBlocked() { s.consumer.blocked = s.draining || s.drained || s.soloFence != 0 }
 
-// handleWorkerChanged follows a worker that an operator drained, resumed or removed.
+// handleWorkerChanged updates the consumer of a worker that an operator has drained, resumed or
+// removed.
 func (l *leadership) handleWorkerChanged(m *fsm.Machine, id uint64) {
 	s, rec := l.sessionsByID[id], m.Session(id)
 	switch {
@@ -94,7 +96,7 @@ func (l *leadership) handleWorkerChanged(m *fsm.Machine, id uint64) {
 	}
 }
 
-// sendAssignment sends a task to the worker that got it.
+// sendAssignment queues a newly assigned task for delivery to its worker.
 func (l *leadership) sendAssignment(s *Stream, t *fsm.Task) {
 	s.consumer.hadTask = true
 	s.addAttempt(t)
@@ -111,8 +113,8 @@ func (l *leadership) sendAbort(s *Stream, a Abort) {
 	l.flushLater(s)
 }
 
-// removeAttempt removes an attempt. The worker learns of it by an outcome, or was told to
-// stop before.
+// removeAttempt frees the slot of an attempt that has ended. It sends nothing, because the worker
+// either receives an outcome or has already received an abort.
 func (l *leadership) removeAttempt(s *Stream, fence uint64) {
 	if !s.attempts.remove(fence) {
 		return
@@ -129,7 +131,9 @@ func (l *leadership) removeAttempt(s *Stream, fence uint64) {
 	l.recheckConsumer(&s.consumer)
 }
 
-// closeStream ends a stream: what is in its outbox still goes out, then Next fails.
+// closeStream closes a stream with err, and discards the reports that are not yet in an entry. Next
+// delivers the rest of the outbox, unless the stream was replaced or is too slow, and then returns
+// err.
 func (l *leadership) closeStream(s *Stream, err error) {
 	if s.err != nil {
 		return
@@ -149,13 +153,14 @@ func (l *leadership) closeStream(s *Stream, err error) {
 	s.unblocked.Notify()
 }
 
-// Attached returns what the session was opened with.
+// Attached returns the parameters of the stream's session.
 func (s *Stream) Attached() Attached {
 	return Attached{Session: s.session.id, TTL: s.ttl, HeartbeatEvery: heartbeatInterval(s.ttl)}
 }
 
-// Next waits for something to send. It returns an error when the stream has ended:
-// replaced, session closed, node stopped, ctx. The delivery is valid until the next call.
+// Next waits for the next delivery, which is valid until the following call. It returns an error if
+// ctx is done, or if the stream was closed, for example because it was replaced, its session was
+// closed, or the node stopped.
 func (s *Stream) Next(ctx context.Context) (*Delivery, error) {
 	for {
 		if delivery, err := s.takeDelivery(); delivery != nil || err != nil {
@@ -190,8 +195,8 @@ func (s *Stream) takeDelivery() (*Delivery, error) {
 	return &s.delivery, nil
 }
 
-// Close unregisters the stream. The session stays until its TTL, unless its process had
-// said that it stops.
+// Close unregisters the stream. The session remains until its TTL expires, unless the process was
+// draining.
 func (s *Stream) Close() {
 	s.l.e.state.mu.RLock()
 	defer s.l.e.state.mu.RUnlock()
@@ -214,8 +219,7 @@ func (s *Stream) Drain(ctx context.Context) error {
 	})
 }
 
-// Stuck sets the slots that are taken by handlers which do not return though their fences
-// are void.
+// Stuck sets the void fences whose handlers have not returned. Each of them occupies a slot.
 func (s *Stream) Stuck(ctx context.Context, fences []uint64) error {
 	s.setStuck(fences)
 	if s.l.featureLevel() < feature.TaskMatching {
@@ -224,7 +228,7 @@ func (s *Stream) Stuck(ctx context.Context, fences []uint64) error {
 	err := s.proposeSessionChange(ctx, updateSessionCommand(ctx, s.session.worker, &fsmpb.UpdateSession{
 		Session: s.session.id, Stuck: &fsmpb.StuckSlots{Fences: fences},
 	}))
-	s.setStuck(fences) // the table may give it more now
+	s.setStuck(fences) // recheck, because the state machine may now assign more tasks
 	return err
 }
 
@@ -235,11 +239,12 @@ func (s *Stream) setStuck(fences []uint64) {
 	s.updateHeldSlots()
 	s.l.updateRoundRobins(&s.consumer)
 	s.l.recheckConsumer(&s.consumer)
-	s.l.nextDueChanged.Notify() // the timer loop does that if no entry is applied
+	s.l.nextDueChanged.Notify() // the timer loop does the recheck if no entry is applied
 }
 
-// Withhold sets how many of its slots the worker has for other clusters at the moment. The leader
-// alone knows it: the table has all of them, and gives as many tasks as it is asked for.
+// Withhold sets how many of the worker's slots are currently in use for other clusters. This number
+// is not replicated. The state machine knows only the total slots, and assigns as many tasks as the
+// leader requests.
 func (s *Stream) Withhold(slots int) {
 	s.l.e.state.mu.RLock()
 	defer s.l.e.state.mu.RUnlock()
@@ -253,8 +258,8 @@ func (s *Stream) Withhold(slots int) {
 	}
 }
 
-// Goodbye closes the session: its tasks return to their queues at once. Reports made
-// before go into the log before it.
+// Goodbye closes the session, which immediately returns its tasks to their queues. Earlier reports
+// enter the log first.
 func (s *Stream) Goodbye(ctx context.Context) error {
 	if err := s.waitUntil(ctx, func() bool { return s.reports.len() == 0 }); err != nil {
 		return err
@@ -276,8 +281,8 @@ func (s *Stream) proposeSessionChange(ctx context.Context, cmd *fsmpb.Command) e
 	return nil
 }
 
-// waitUntil blocks until ok, called with leadership.mu held, returns true or the stream has
-// ended.
+// waitUntil blocks until cond returns true, the stream is closed or ctx is done. It calls cond with
+// leadership.mu held.
 func (s *Stream) waitUntil(ctx context.Context, cond func() bool) error {
 	for {
 		s.l.mu.Lock()

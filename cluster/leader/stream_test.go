@@ -29,7 +29,7 @@ func heartbeatDigest(fences ...uint64) (n int, hash uint64) {
 	return len(fences), hash
 }
 
-// sendHeartbeats sends heartbeats every interval until stop.
+// sendHeartbeats sends a heartbeat at the stream's interval until stop is closed.
 func sendHeartbeats(s *Stream, stop <-chan struct{}, held func() []uint64) {
 	tick := time.NewTicker(s.Attached().HeartbeatEvery)
 	defer tick.Stop()
@@ -44,6 +44,7 @@ func sendHeartbeats(s *Stream, stop <-chan struct{}, held func() []uint64) {
 	}
 }
 
+// rejectionOutcome returns the outcome of a *RejectedError, or fsm.OutcomeNone for any other error.
 func rejectionOutcome(err error) fsm.Outcome {
 	if e, ok := errors.AsType[*RejectedError](err); ok {
 		return e.Outcome
@@ -96,7 +97,7 @@ func TestNewerStreamOfSameProcessReplacesOlder(t *testing.T) {
 		if err := old.Report(t.Context(), nil, nil, nil); !errors.Is(err, ErrStreamReplaced) {
 			t.Errorf("report on the older stream: %v", err)
 		}
-		old.Close() // must not hurt the newer
+		old.Close() // must not affect the newer stream
 		r.submit("q", 1)
 		if b := r.next(s); len(b.Assignments) != 1 {
 			t.Error("the newer stream got nothing")
@@ -123,7 +124,7 @@ func TestTakeover(t *testing.T) {
 			t.Error("the refusal was proposed")
 		}
 
-		s.Close() // its process died: the next one takes over at once
+		s.Close() // the process has died, so the next one takes over immediately
 		s2 := r.attach(hello("w", "b2", 1, "q"))
 		if b := r.next(s2); len(b.Assignments) != 1 || b.Assignments[0].Fence == held[0].Fence {
 			t.Errorf("got %v", b.Assignments)
@@ -191,7 +192,7 @@ func TestEveryReportGetsAnOutcome(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		r.checkNoIdleSlots() // the released one came back
+		r.checkNoIdleSlots() // the released task was assigned again
 	})
 }
 
@@ -261,7 +262,7 @@ func TestDrainAndGoodbye(t *testing.T) {
 		if x := r.task(held[1].ID); x.State != fsm.Succeeded {
 			t.Errorf("reported before goodbye: %v", x.State)
 		}
-		b := r.next(s) // the outcome still goes out
+		b := r.next(s) // the outcome is still delivered
 		if len(b.Outcomes) != 1 {
 			t.Errorf("got %+v", b)
 		}
@@ -413,8 +414,8 @@ func TestStopClosesStreams(t *testing.T) {
 	}
 }
 
-// A report whose entry failed while leadership stays is answered by ending the
-// stream: the worker attaches again and learns what held.
+// If a report's entry fails and this master remains the leader, the stream is closed. The worker
+// then attaches again and learns whether the report was applied.
 func TestFailedReportClosesStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)

@@ -9,13 +9,13 @@ import (
 )
 
 // State guards the state machine with a read-write lock. The lock is not reentrant, so a callback
-// must not call the Table's methods. A callback must not retain the machine either.
+// must not call the State's methods. A callback must not retain the machine either.
 type State struct {
 	mu      sync.RWMutex
 	machine *fsm.Machine // replaced by a restore
 }
 
-// NewState returns a Table that guards m.
+// NewState returns a State that guards m.
 func NewState(m *fsm.Machine) *State { return &State{machine: m} }
 
 // View calls read with the read lock held. A panic releases the lock.
@@ -40,8 +40,8 @@ func (s *State) UpdateOrStayLocked(change func(*fsm.Machine)) {
 	s.mu.Unlock()
 }
 
-// Replace installs m as the state machine and then calls installed, both under one hold of the write lock.
-// A panic releases the lock.
+// Replace installs m as the state machine, and calls installed before it releases the write lock. A
+// panic releases the lock.
 func (s *State) Replace(m *fsm.Machine, installed func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -49,8 +49,9 @@ func (s *State) Replace(m *fsm.Machine, installed func()) {
 	installed()
 }
 
-// Unguarded returns the state machine without locking. It is for the goroutine that applies the log, to
-// read state that only log entries change, and for tests in which no other goroutine uses the table.
+// Unguarded returns the state machine without locking. The goroutine that applies the log may use
+// it to read data that only log entries change. Tests may use it if no other goroutine accesses the
+// state.
 func (s *State) Unguarded() *fsm.Machine { return s.machine }
 
 // Snapshot returns a point-in-time snapshot of the state machine. It takes the write lock.
@@ -67,14 +68,14 @@ func (s *State) Archive() fsm.Archive {
 	return s.machine.Archive()
 }
 
-// FeatureLevel returns the table's feature level. It takes the read lock.
+// FeatureLevel returns the cluster's feature level. It takes the read lock.
 func (s *State) FeatureLevel() uint32 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return uint32(s.machine.FeatureLevel())
 }
 
-// Member returns a member's record in the table, nil when there is none. It takes the read lock.
+// Member returns the record of the named member, or nil if there is none. It takes the read lock.
 func (s *State) Member(name string) *fsmpb.SetMember {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

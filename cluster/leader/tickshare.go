@@ -7,27 +7,28 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 )
 
-// A million tasks that are due at once keep Ticks busy for seconds. A Tick that takes all of its
-// entry leaves nothing for the assignments behind it, and every submit waits for it. So while anything
-// else happens, Ticks are short, but long enough to keep up with what that causes.
+// A million tasks that are due at once keep Ticks busy for seconds. A Tick that fills its entry
+// leaves no capacity for the assignments after it, and delays every submit. Ticks are therefore
+// limited while there is other work, but stay large enough to keep up with that work.
 
 const (
-	minTickTransitions = 256 // transitions
-	// otherWorkWindow is for how long after other work more of it is expected.
+	minTickTransitions = 256
+	// otherWorkWindow is how long Ticks stay limited after the last other work.
 	otherWorkWindow = time.Second
 
-	// Ticks can remove records faster than a disk takes them. While the archive is behind, they are short
-	// and this far apart. They do not stop, because timeouts and delayed tasks need them too.
+	// Ticks can remove records faster than the archive can write them. While the archive is behind,
+	// Ticks are limited in size and run archiveTickInterval apart. They do not stop, because
+	// timeouts and delayed tasks also depend on them.
 	archiveTickInterval = 500 * time.Millisecond
 	archivePollInterval = 5 * time.Millisecond
 )
 
-// tickBudget is what Ticks have to share the entries with.
+// tickBudget measures the other work with which Ticks share the entries.
 type tickBudget struct {
-	otherWork        int           // transitions since the last Tick
-	cheapTransitions int           // transitions since then that needed no record, and so took next to no time
-	otherWorkUntil   time.Duration // monotonic
-	lastTickAt       time.Duration // monotonic
+	otherWork        int           // transitions of other commands since the last Tick
+	cheapTransitions int           // transitions since the last Tick that read no record, and so took almost no time
+	otherWorkUntil   time.Duration // monotonic time until which more work is expected
+	lastTickAt       time.Duration // monotonic time
 }
 
 func (l *leadership) isArchiveBehind() bool {
@@ -40,7 +41,8 @@ func (b *tickBudget) countOtherWork(d *entryDraft, now time.Duration) {
 	}
 }
 
-// tickLimit returns Tick.most for a Tick that is added to d.
+// tickLimit returns the transition limit (Tick.most) for a Tick that is added to d, where 0 means
+// no limit. It resets the counts of other work.
 func (l *leadership) tickLimit(d *entryDraft) uint32 {
 	other := max(l.otherWork, l.cheapTransitions)
 	l.otherWork, l.cheapTransitions = 0, 0

@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Ticks are short for as long as other work is expected, and otherwise take their whole entry.
+// Ticks are limited while other work is expected, and may otherwise use their whole entry.
 func TestTicksAreLimitedDuringOtherWork(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
@@ -33,7 +33,7 @@ func TestTicksAreLimitedDuringOtherWork(t *testing.T) {
 				for _, spec := range c.GetSubmit().Tasks {
 					spec.Delay = int64(tt.delay)
 				}
-				c.GetSubmit().Tasks[0].Delay /= 2 // the first tick is as long as the submit
+				c.GetSubmit().Tasks[0].Delay /= 2 // an earlier tick uses up the large limit that the submit causes
 				if _, _, err := r.e.Propose(t.Context(), c); err != nil {
 					t.Fatal(err)
 				}
@@ -62,7 +62,8 @@ func TestTicksSlowDownWhileArchiveIsBehind(t *testing.T) {
 		for _, spec := range c.GetSubmit().Tasks[1:] {
 			spec.Delay = int64(3 * time.Second)
 		}
-		c.GetSubmit().Tasks[0].Delay = int64(time.Second) // the first tick is as long as the submit
+		// an earlier tick uses up the large limit that the submit causes
+		c.GetSubmit().Tasks[0].Delay = int64(time.Second)
 		if _, _, err := r.e.Propose(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
@@ -90,7 +91,7 @@ func TestTickLimitGrowsForCheapTransitions(t *testing.T) {
 		for _, spec := range c.GetSubmit().Tasks {
 			spec.Delay = int64(otherWorkWindow / 2)
 		}
-		c.GetSubmit().Tasks[0].Delay /= 2 // the first tick is as long as the submit
+		c.GetSubmit().Tasks[0].Delay /= 2 // an earlier tick uses up the large limit that the submit causes
 		if _, _, err := r.e.Propose(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}

@@ -6,8 +6,8 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/aligned"
 )
 
-// runTimers is the timer loop. It watches the sessions' deadlines and the table's next due
-// time, and after closing it ends the streams.
+// runTimers is the timer loop. It checks the sessions periodically, and wakes the proposer when a
+// Tick is due. After the leadership closes, it closes the streams.
 func (l *leadership) runTimers() {
 	checkTimer := time.NewTimer(aligned.Next(sessionCheckInterval))
 	defer checkTimer.Stop()
@@ -30,8 +30,8 @@ func (l *leadership) runTimers() {
 	}
 }
 
-// closeStreamsAfterGrace waits a moment for news of the next leader, so that the streams can
-// be told, and then ends them.
+// closeStreamsAfterGrace waits up to a second for the next leader to be announced, so that the
+// streams can be redirected to it. After that it closes them without naming a leader.
 func (l *leadership) closeStreamsAfterGrace() {
 	timeout := time.NewTimer(time.Second)
 	defer timeout.Stop()
@@ -46,7 +46,8 @@ func (l *leadership) closeStreamsAfterGrace() {
 	}
 }
 
-// timeUntilTick is how long the timer loop may sleep before a Tick is due.
+// timeUntilTick returns how long the timer loop may sleep before a Tick is due. If one is already
+// due, it wakes the proposer.
 func (l *leadership) timeUntilTick() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -60,12 +61,13 @@ func (l *leadership) timeUntilTick() time.Duration {
 	remaining := time.Duration(at - l.e.clock.Now())
 	if remaining <= 0 {
 		l.workReady.Notify()
-		return sessionCheckInterval // the proposer may have no room now
+		return sessionCheckInterval // the proposer may be unable to build an entry right now
 	}
 	return min(remaining, time.Hour)
 }
 
-// tickDelay is how long Ticks are still held back after an entry failed, or for the archive.
+// tickDelay returns how much longer Ticks are delayed after a failed entry, or because the archive
+// is behind. The result is not positive if there is no delay.
 func (l *leadership) tickDelay() time.Duration {
 	now := l.e.mono()
 	if now >= l.tickRetryAt && now < l.lastTickAt+archiveTickInterval && l.isArchiveBehind() {

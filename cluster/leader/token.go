@@ -7,9 +7,10 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Token is the token with which a caller was let in, and its revision when its rights were looked
-// up: what it asks for is refused if the table has another one by then. The zero value is who has
-// the cluster key, and everybody where there is none.
+// Token identifies the token with which a caller authenticated, and its revision when the caller's
+// permissions were checked. The state machine rejects the caller's command if the revision has
+// changed since. The zero value stands for a caller with the cluster key, or for any caller if the
+// cluster has no key.
 type Token struct {
 	Number, Revision uint64
 	Name             string
@@ -17,18 +18,19 @@ type Token struct {
 
 type tokenKey struct{}
 
-// WithToken returns a context for the calls of a token's holder.
+// WithToken returns a context that carries the caller's token.
 func WithToken(ctx context.Context, t Token) context.Context {
 	return context.WithValue(ctx, tokenKey{}, t)
 }
 
-// TokenFromContext returns the token for whose holder a call is made.
+// TokenFromContext returns the caller's token, or the zero Token if the context has none.
 func TokenFromContext(ctx context.Context) Token {
 	t, _ := ctx.Value(tokenKey{}).(Token)
 	return t
 }
 
-// Principal adds the token's name to who somebody says that he is, as in "worker:w1/builder".
+// Principal appends the token's name to the identity that a caller claims, as in
+// "worker:w1/builder".
 func (t Token) Principal(identity string) string {
 	if t.Name == "" {
 		return identity
@@ -36,7 +38,8 @@ func (t Token) Principal(identity string) string {
 	return identity + "/" + t.Name
 }
 
-// attachTo puts the token into a command of its holder.
+// attachTo records the token in a command, with its revision if the command depends on the token's
+// permissions.
 func (t Token) attachTo(cmd *fsmpb.Command) {
 	if t.Number == 0 {
 		return
@@ -47,9 +50,9 @@ func (t Token) attachTo(cmd *fsmpb.Command) {
 	}
 }
 
-// needsPermissionCheck reports whether a command depends on the rights of its caller as they are now. What
-// a session does does not: it ends with its rights. So a change of a token disturbs none of its
-// workers that may go on.
+// needsPermissionCheck reports whether a command depends on its caller's current permissions. The
+// routine commands of a session do not, because a session is closed when it loses its permissions.
+// A change to a token therefore does not disturb the workers that remain authorized.
 func needsPermissionCheck(cmd *fsmpb.Command) bool {
 	switch k := cmd.GetKind().(type) {
 	case *fsmpb.Command_Complete:
@@ -67,7 +70,7 @@ func needsPermissionCheck(cmd *fsmpb.Command) bool {
 	return true
 }
 
-// checkWorkerOwner returns an error if a worker belongs to the holder of another token.
+// checkWorkerOwner returns an error if the worker id belongs to a different token.
 func (t Token) checkWorkerOwner(m *fsm.Machine, worker string) error {
 	if m.BelongsToOther(worker, t.Number) {
 		return &RejectedError{Outcome: fsm.OtherToken}

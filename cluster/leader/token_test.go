@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// setToken makes or changes a token and returns a context of its holder.
+// setToken creates or updates a token, and returns a context that carries it.
 func (r *rig) setToken(name string, permissions ...string) context.Context {
 	r.t.Helper()
 	set := &fsmpb.SetToken{Name: name, Rights: permissions, Secrets: []*fsmpb.TokenSecret{{Id: []byte(name), Sum: []byte(name)}}}
@@ -31,8 +31,8 @@ func (r *rig) token(name string) *fsm.Token {
 	return r.state.machine.Tokens().Named(name)
 }
 
-// TestWorkerIsBoundToItsToken: every way in refuses the holder of another token (S22), and a worker whose
-// token may no longer work is told so as if its session had been closed (S21).
+// Every entry point rejects a caller with another token than the worker's (S22). If the worker's
+// token loses its permission to work, the stream fails as if the session had been closed (S21).
 func TestWorkerIsBoundToItsToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -68,8 +68,8 @@ func TestWorkerIsBoundToItsToken(t *testing.T) {
 	})
 }
 
-// TestTokenChangeDuringStream: a report counts though the token has changed meanwhile, as long as
-// nothing in it depends on the token's rights. Otherwise the worker has to attach again.
+// A report is accepted after the token has changed, unless it depends on the token's permissions.
+// In that case the worker must attach again.
 func TestTokenChangeDuringStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -106,7 +106,7 @@ func TestTokenChangeDuringStream(t *testing.T) {
 	})
 }
 
-// TestTokenPrincipal: who has a token is named by it, and what he proposes carries it.
+// The commands of a caller with a token carry that token, and their principal includes its name.
 func TestTokenPrincipal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)
@@ -131,7 +131,7 @@ func errOfTwo[T any](_ T, err error) error { return err }
 
 func errOfThree[T, U any](_ T, _ U, err error) error { return err }
 
-// TestContextWithoutToken: a context without a token is that of somebody who has none.
+// A context without a token yields the zero Token, which leaves principals unchanged.
 func TestContextWithoutToken(t *testing.T) {
 	if got := TokenFromContext(t.Context()); got != (Token{}) || got.Principal("client:1") != "client:1" {
 		t.Errorf("a context without a token has %+v", got)

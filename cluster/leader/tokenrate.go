@@ -7,15 +7,14 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// burstWindow is for how long a token's holders may be ahead of its rate: they may submit the tasks of a
-// second at once.
+// burstWindow sets the burst size: a token may submit one second's tasks at a time.
 const burstWindow = time.Second
 
-// tokenRateLimiter counts the tasks that tokens with a rate submit.
-// For each there is one time, at which all tasks so far are earned (GCRA).
+// tokenRateLimiter enforces the rate limits of tokens with the generic cell rate algorithm (GCRA),
+// which stores one timestamp for each token.
 type tokenRateLimiter struct {
 	mu     sync.Mutex
-	states map[uint64]gcraState // by the token's number
+	states map[uint64]gcraState // keyed by token number
 }
 
 type gcraState struct {
@@ -23,9 +22,9 @@ type gcraState struct {
 	rate        uint32
 }
 
-// reserve counts n tasks that holders of a token submit. If there were too many before, it counts
-// nothing, and returns how long to wait. A call that has begun is always counted. So is one with more
-// tasks than may come at once: the next one then waits until they are earned.
+// reserve charges n tasks to a token and returns 0. If the token is over its limit, it charges
+// nothing and returns how long to wait. If force is set, as for a call that was already admitted,
+// it always charges. A call may exceed the burst size, and then delays the next call.
 func (l *tokenRateLimiter) reserve(t *fsm.Token, n int, force bool, now time.Time) time.Duration {
 	if t == nil || t.Rate == 0 {
 		return 0
@@ -37,7 +36,7 @@ func (l *tokenRateLimiter) reserve(t *fsm.Token, n int, force bool, now time.Tim
 	if last.nextArrival.Before(now) {
 		last.nextArrival = now
 	}
-	if known && last.rate != t.Rate && last.nextArrival.Sub(now) > burstWindow { // the new rate forgives what is owed
+	if known && last.rate != t.Rate && last.nextArrival.Sub(now) > burstWindow { // a change of rate cancels any debt beyond the burst
 		last = gcraState{now.Add(burstWindow), t.Rate}
 		l.states[t.Number] = last
 	}
@@ -45,7 +44,7 @@ func (l *tokenRateLimiter) reserve(t *fsm.Token, n int, force bool, now time.Tim
 		return wait
 	}
 	if !known && len(l.states) >= fsm.MaxTokens {
-		for number, x := range l.states { // of tokens that are gone, or silent
+		for number, x := range l.states { // evict revoked and idle tokens
 			if !x.nextArrival.After(now) {
 				delete(l.states, number)
 			}

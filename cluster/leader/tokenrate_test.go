@@ -7,7 +7,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// A token's holders have the tasks of a second at once, and then its rate.
+// A token may submit one second's tasks in a burst, and is then limited to its rate.
 func TestTokenRateAllowsOneSecondBurst(t *testing.T) {
 	now := time.Unix(1_000_000, 0)
 	var r tokenRateLimiter
@@ -23,23 +23,23 @@ func TestTokenRateAllowsOneSecondBurst(t *testing.T) {
 	}
 	submits(ci, 1, false, 100*time.Millisecond)
 	submits(ci, 5, false, 100*time.Millisecond)
-	submits(&fsm.Token{Number: 2, Rate: 1}, 1, false, 0) // another token has a rate of its own
+	submits(&fsm.Token{Number: 2, Rate: 1}, 1, false, 0) // each token has its own limit
 	now = now.Add(100 * time.Millisecond)
 	submits(ci, 1, false, 0)
 	submits(ci, 1, false, 100*time.Millisecond)
-	now = now.Add(time.Hour) // silence earns no more than a second
+	now = now.Add(time.Hour) // the burst is one second's tasks, however long the token was idle
 	for range 10 {
 		submits(ci, 1, false, 0)
 	}
 	submits(ci, 1, false, 100*time.Millisecond)
 
 	now = now.Add(time.Hour)
-	submits(ci, 1000, false, 0) // a large call goes through, and is owed
+	submits(ci, 1000, false, 0) // a large call is admitted, and delays later calls
 	submits(ci, 1, false, 99*time.Second+100*time.Millisecond)
-	submits(ci, 10, true, 0) // the rest of a batch, too
+	submits(ci, 10, true, 0) // the continuation of a batch is admitted despite the debt
 	submits(ci, 1, false, 100*time.Second+100*time.Millisecond)
 	faster := &fsm.Token{Number: 1, Rate: 1000}
-	submits(faster, 1, false, time.Millisecond) // a new rate forgives what is owed
+	submits(faster, 1, false, time.Millisecond) // a change of rate cancels the debt
 	now = now.Add(time.Millisecond)
 	submits(faster, 1, false, 0)
 }

@@ -6,27 +6,26 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// TraceEvent is a change in the life of a task that is traced, or that a schedule
-// submitted.
+// TraceEvent is a state change of a task that is traced, or that a schedule submitted.
 type TraceEvent struct {
 	Kind  fsm.EventKind
 	Cause fsm.Cause
-	Fence uint64    // of the attempt that the change is about, if any
-	Task  *fsm.Task // frozen, as the change left it
+	Fence uint64    // fence of the affected attempt, if any
+	Task  *fsm.Task // immutable record of the task after the change
 }
 
-// maxQueuedTraceEvents is how many events may wait for Config.TraceEvents.
+// maxQueuedTraceEvents is the capacity of the queue in front of Config.TraceEvents.
 const maxQueuedTraceEvents = 8192
 
-// traceEventQueue passes changes under this node's leadership to Config.TraceEvents, outside
-// of Apply. Nothing waits for that function: events that it cannot take in time are lost,
-// and counted.
+// traceEventQueue passes the events of this master's terms as the leader to Config.TraceEvents, on
+// a separate goroutine. Applying entries never waits for that callback. Events that do not fit into
+// the queue are dropped and counted.
 type traceEventQueue struct {
-	events chan TraceEvent // nil: Config.TraceEvents is not set
-	warned bool            // the loss was logged
+	events chan TraceEvent // nil if Config.TraceEvents is not set
+	warned bool            // dropped events have been logged
 }
 
-// queueTraceEvents queues the trace events of one entry. Called in log order with State.mu
+// queueTraceEvents queues the trace events of one entry. It is called in log order, with State.mu
 // held for writing.
 func (e *Engine) queueTraceEvents(a *fsm.Applied) {
 	for i := range a.Events {
@@ -42,8 +41,8 @@ func (e *Engine) queueTraceEvents(a *fsm.Applied) {
 	}
 }
 
-// sendTraceEvents calls Config.TraceEvents until the engine has stopped and no event is
-// left.
+// sendTraceEvents passes queued events to Config.TraceEvents until the engine has stopped and the
+// queue is empty.
 func (e *Engine) sendTraceEvents() {
 	for {
 		select {
@@ -63,7 +62,8 @@ func (e *Engine) sendTraceEvents() {
 	}
 }
 
-// warnIfTraceEventsDropped warns once that traces have gaps; the counter continues.
+// warnIfTraceEventsDropped logs a warning the first time that events have been dropped. Later drops
+// are only counted.
 func (e *Engine) warnIfTraceEventsDropped() {
 	if n := e.counters.droppedTraceEvents.Load(); n > 0 && !e.traceEvents.warned {
 		e.traceEvents.warned = true

@@ -9,8 +9,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Config.TraceEvents gets the events of traced tasks in order, and no others; while it
-// does not return, nothing else waits.
+// Config.TraceEvents receives the events of traced tasks in order, and no other events. A blocked
+// callback delays nothing else.
 func TestTraceEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var heard []fsm.EventKind
@@ -26,7 +26,7 @@ func TestTraceEvents(t *testing.T) {
 		r.apply(traced)
 		s := r.attach(hello("w", "b", 2, "q"))
 		r.complete(s, r.next(s).Assignments...)
-		for range maxQueuedTraceEvents { // more than can wait, while the function does not return
+		for range maxQueuedTraceEvents { // overflows the queue while the callback is blocked
 			many := submitTo("p", 1)
 			many.GetSubmit().Tasks[0].Traceparent = []byte("trace")
 			r.apply(many)

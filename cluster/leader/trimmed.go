@@ -6,35 +6,40 @@ const (
 	trimmedSlots         = 1 << 16
 	trimmedCheckpoints   = 8
 	maxTrimmedBytes      = 16 << 20
-	trimmedOverheadBytes = 256 // of a record beside its payload and result
+	trimmedOverheadBytes = 256 // estimated size of a record without its payload, result and steps
 )
 
-// trimmedCache keeps the records that retention has removed last. A queue may keep none at all, and
-// somebody who waits for a task may ask a moment after its end: between two calls, or while
-// another master takes over. Every master keeps them, guarded by State.mu. A record has the slot
-// of its id, and ids are dense, so the slots hold the newest tasks.
+// trimmedCache holds the records that retention has removed most recently. A queue may retain no
+// records at all, and a client that waits for a task may ask just after it has finished, for
+// example between two calls or during a failover. Every master maintains the cache, guarded by
+// State.mu. A record's slot is its id modulo trimmedSlots. Ids are dense, so the cache holds the
+// newest tasks.
 type trimmedCache struct {
 	slots       []trimmedSlot     // nil until the first record is trimmed
-	byKey       map[string]uint64 // the newest task of each unique key
+	byKey       map[string]uint64 // id of the newest task with each unique key
 	bytes       int
-	evictCursor int // the next slot to clear when the records take too much memory
+	evictCursor int // the next slot to evict when the cache exceeds maxTrimmedBytes
 
-	erasuresSeen uint64 // the erasures that it has followed
+	erasuresSeen uint64 // number of the archive's erasures that have been applied
 	reader       fsm.RemovedReader
 
-	count       int                           // records that were trimmed
-	checkpoints [trimmedCheckpoints + 1]int64 // when, at equal steps of that count; the first is trimmedSlots records ago or more
+	count int // total number of records trimmed
+	// checkpoints holds the cluster times at which count passed evenly spaced values, oldest first.
+	// At least trimmedSlots records have been trimmed since the oldest.
+	checkpoints [trimmedCheckpoints + 1]int64
 }
 
-// trimmedSlot has a record with its size: when it goes, it has long left the processor's caches.
+// trimmedSlot stores a record together with its size. By the time the record is evicted it has left
+// the CPU caches, so reading it again would be slow.
 type trimmedSlot struct {
 	task         *fsm.Task
 	size         int
-	hasUniqueKey bool // it has a unique key
+	hasUniqueKey bool
 }
 
-// addTrimmed takes in what an entry has trimmed, except what somebody has deleted, and what ended before as many
-// others were trimmed as there are slots: the table has kept that longer than they would have.
+// addTrimmed caches the records that an entry has trimmed. It skips explicitly deleted tasks. It
+// also skips tasks that finished before the oldest checkpoint, because the state has already
+// retained those for longer than the cache would.
 func (c *trimmedCache) addTrimmed(a *fsm.Applied) {
 	needsRelease := false
 	for i := range a.Events {
@@ -58,14 +63,16 @@ func (c *trimmedCache) addTrimmed(a *fsm.Applied) {
 	}
 }
 
-// readAndAdd adds a removed task. One that cannot be read is left out, as if it had been trimmed longer ago.
+// readAndAdd reads the record of a removed task and caches it. An unreadable record is skipped, as
+// if it had already been evicted.
 func (c *trimmedCache) readAndAdd(removed fsm.Removed) {
 	if t, _, err := c.reader.Read(removed); err == nil {
 		c.add(t.Detach())
 	}
 }
 
-// applyErasures drops the records that were deleted since the last call.
+// applyErasures evicts the records that have been deleted since the last call. It clears the whole
+// cache if the archive's state no longer lists all of those deletions.
 func (c *trimmedCache) applyErasures(archive fsm.Archive) {
 	list, complete := archive.ErasuresSince(c.erasuresSeen)
 	if !complete {
@@ -130,8 +137,8 @@ func (c *trimmedCache) get(id uint64) *fsm.Task {
 	return nil
 }
 
-// taskRecord returns a task for somebody who waits for its end: its record, also if that was trimmed a
-// moment ago. known is as in fsm.Machine.Task. Called with State.mu held.
+// taskRecord returns a task's record for a waiting client, from the state or, if it was recently
+// trimmed, from the cache. known is as in fsm.Machine.Task. The caller must hold State.mu.
 func (e *Engine) taskRecord(id uint64) (t *fsm.Task, known bool) {
 	if t, known = e.state.machine.Task(id); t == nil && known {
 		t = e.trimmed.get(id)
@@ -139,14 +146,14 @@ func (e *Engine) taskRecord(id uint64) (t *fsm.Task, known bool) {
 	return t, known
 }
 
-// Trimmed returns the record of a task that retention has removed a moment ago, or nil.
+// Trimmed returns the record of a task that retention has recently removed, or nil.
 func (e *Engine) Trimmed(id uint64) *fsm.Task {
 	e.state.mu.RLock()
 	defer e.state.mu.RUnlock()
 	return e.trimmed.get(id)
 }
 
-// TrimmedWithKey is like Trimmed, for the newest such task with a unique key.
+// TrimmedWithKey is like Trimmed, but finds the newest such task with the given unique key.
 func (e *Engine) TrimmedWithKey(key string) *fsm.Task {
 	e.state.mu.RLock()
 	defer e.state.mu.RUnlock()

@@ -8,8 +8,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Whoever asks for a task's end a moment late gets it, though its queue keeps no records. A
-// deleted record is gone.
+// A caller that starts waiting just after a task has finished gets its record, even if the queue
+// retains no records. A deleted record is not returned.
 func TestWaitFindsRecentlyTrimmedTask(t *testing.T) {
 	r := newRig(t, nil)
 	defer r.close()
@@ -58,7 +58,7 @@ func TestWaitFindsRecentlyTrimmedTask(t *testing.T) {
 	}
 }
 
-// Trimmed records take a bounded amount of memory; the newest stay.
+// The cache of trimmed records uses bounded memory, and keeps the newest records.
 func TestTrimmedRecordsAreBounded(t *testing.T) {
 	var x trimmedCache
 	large := &fsm.ResultFields{Result: make([]byte, 1<<20)}
@@ -70,7 +70,6 @@ func TestTrimmedRecordsAreBounded(t *testing.T) {
 	}
 }
 
-// TestLowMemoryClearsTrimmedCache: a master that is short of memory keeps none.
 func TestLowMemoryClearsTrimmedCache(t *testing.T) {
 	r := newRig(t, nil)
 	defer r.close()
@@ -86,8 +85,9 @@ func TestLowMemoryClearsTrimmedCache(t *testing.T) {
 	}
 }
 
-// A record is there, in the table or here, until trimmedSlots others were trimmed after its end. What the
-// table keeps for longer takes no memory here.
+// A record is available, from the state or from the cache, until trimmedSlots other records have
+// been trimmed since its task finished. Records that the state retains for longer than that are not
+// cached.
 func TestOnlyRecentRecordsAreKept(t *testing.T) {
 	for kept, want := range map[uint64]bool{0: true, trimmedSlots - 1: true, fsm.DefaultRetainCount: false} {
 		var x trimmedCache

@@ -10,16 +10,16 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// waiterRegistry are calls that wait for the table to reach an index, for a task or batch to end, or for a task's
-// value. They are served by Applied, on every master.
+// waiterRegistry tracks the calls that are waiting for a log index to be applied, for a task or
+// batch to finish, or for a task's value. Engine.Applied wakes them, on every master.
 type waiterRegistry struct {
-	total atomic.Int64 // their number; with none, applied has nothing to do
+	total atomic.Int64 // number of waiters; lets applied skip the lock
 
 	mu         sync.Mutex
 	indexes    []*indexWaiter
 	tasks      map[uint64][]*taskWaiter
 	batches    map[uint64][]*batchWaiter
-	numQueries int // how many of tasks have a query
+	numQueries int // number of task waiters that have a query
 }
 
 type indexWaiter struct {
@@ -27,15 +27,15 @@ type indexWaiter struct {
 	done  chan struct{}
 }
 
-// taskWaiter waits for one task: for a single call or for a Watch.
+// taskWaiter waits for one task, on behalf of either a single call or a Watch.
 type taskWaiter struct {
 	id    uint64
-	done  chan *fsm.Task // buffered: 1; nil: of a watch
+	done  chan *fsm.Task // has a buffer of one; nil if watch is set
 	watch *Watch
-	query *fsm.ValueQuery // if set, its result also ends the wait
+	query *fsm.ValueQuery // if set, a final result of the query also ends the wait
 }
 
-// notify reports that the task has ended; nil: its record has been deleted.
+// notify ends the wait with the task's record. t is nil if the record has been deleted.
 func (x *taskWaiter) notify(t *fsm.Task) {
 	if x.watch != nil {
 		x.watch.markFinished(Ended{ID: x.id, Task: t, Known: true})
@@ -48,7 +48,7 @@ func newWaiterRegistry() *waiterRegistry {
 	return &waiterRegistry{tasks: make(map[uint64][]*taskWaiter), batches: make(map[uint64][]*batchWaiter)}
 }
 
-// applied wakes the calls that waited for this entry. Called with State.mu held.
+// applied wakes the waiters that an entry has satisfied. The caller must hold State.mu.
 func (w *waiterRegistry) applied(a *fsm.Applied) {
 	if w.total.Load() == 0 {
 		return
@@ -74,7 +74,7 @@ func (w *waiterRegistry) applied(a *fsm.Applied) {
 	}
 }
 
-// wakeTaskWaiters ends all waits for a task.
+// wakeTaskWaiters notifies and removes all waiters for a task.
 func (w *waiterRegistry) wakeTaskWaiters(id uint64, t *fsm.Task) {
 	for _, x := range w.tasks[id] {
 		x.notify(t)
@@ -83,7 +83,7 @@ func (w *waiterRegistry) wakeTaskWaiters(id uint64, t *fsm.Task) {
 	delete(w.tasks, id)
 }
 
-// wakeQueryWaiters ends the waits for the values that an event has decided.
+// wakeQueryWaiters notifies and removes the waiters whose queries an event has decided.
 func (w *waiterRegistry) wakeQueryWaiters(ev *fsm.Event) {
 	list := w.tasks[ev.Task.ID]
 	if len(list) == 0 {
@@ -104,7 +104,7 @@ func (w *waiterRegistry) wakeQueryWaiters(ev *fsm.Event) {
 	w.tasks[ev.Task.ID] = remaining
 }
 
-// adjustCounts notes that a task's waiter comes (1) or goes (-1).
+// adjustCounts updates the counts when a task waiter is added (delta 1) or removed (delta -1).
 func (w *waiterRegistry) adjustCounts(x *taskWaiter, delta int) {
 	w.total.Add(int64(delta))
 	if x.query != nil {
@@ -123,8 +123,8 @@ func (w *waiterRegistry) wakeIndexWaiters(index uint64) {
 	})
 }
 
-// restored checks everything again, because the table was replaced. Called with State.mu
-// held.
+// restored rechecks all waiters after the state machine has been replaced. The caller must hold
+// State.mu.
 func (w *waiterRegistry) restored(m *fsm.Machine) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -140,7 +140,7 @@ func (w *waiterRegistry) restored(m *fsm.Machine) {
 		}
 		w.wakeTaskWaiters(id, t)
 	}
-	for id := range w.batches { // the calls check their batches themselves
+	for id := range w.batches { // the woken callers look up their batches themselves
 		w.wakeBatchWaiters(id)
 	}
 }
@@ -202,7 +202,7 @@ func (w *waiterRegistry) removeTaskLocked(x *taskWaiter) {
 	w.tasks[x.id] = slices.Delete(list, i, i+1)
 }
 
-// waitIndex returns once the table has applied index.
+// waitIndex blocks until the state machine has applied index.
 func (e *Engine) waitIndex(ctx context.Context, index uint64) error {
 	x := e.waiters.addIndex(index)
 	defer e.waiters.removeIndex(x)
@@ -222,7 +222,8 @@ func (e *Engine) waitIndex(ctx context.Context, index uint64) error {
 	}
 }
 
-// WaitTask returns the task once it is terminal, or as it is after wait.
+// WaitTask waits until a task is terminal or wait has elapsed, and returns its record. The bool is
+// the known result of fsm.Machine.Task.
 func (e *Engine) WaitTask(ctx context.Context, id uint64, wait time.Duration) (*fsm.Task, bool, Position, error) {
 	return e.waitTask(ctx, id, nil, wait)
 }

@@ -23,7 +23,7 @@ func (w *waiterRegistry) addBatch(id uint64) *batchWaiter {
 	return x
 }
 
-// wakeBatchWaiters wakes the calls that wait for a batch. Called with w.mu held.
+// wakeBatchWaiters wakes and removes all waiters for a batch. The caller must hold w.mu.
 func (w *waiterRegistry) wakeBatchWaiters(id uint64) {
 	for _, x := range w.batches[id] {
 		close(x.done)
@@ -48,7 +48,8 @@ func (w *waiterRegistry) removeBatch(x *batchWaiter) {
 	w.batches[x.id] = slices.Delete(list, i, i+1)
 }
 
-// WaitBatch returns a batch once all its tasks have ended, or as it is after wait.
+// WaitBatch waits until all tasks of a batch have finished or wait has elapsed, and returns the
+// batch.
 func (e *Engine) WaitBatch(ctx context.Context, id uint64, wait time.Duration) (*fsm.Batch, Position, error) {
 	l, err := e.confirmLeadership(ctx)
 	if err != nil {

@@ -11,32 +11,33 @@ import (
 const (
 	// MaxWatched is how many unfinished tasks one Watch can have.
 	MaxWatched = 1 << 16
-	// maxWatchBytes is how many bytes of results and histories are kept until the caller fetches them.
-	// Those of later tasks are looked up when it does.
+	// maxWatchBytes limits the results and histories that a Watch buffers until the caller fetches
+	// them. Beyond the limit, Next looks the records up again.
 	maxWatchBytes = 8 << 20
 )
 
-// Ended is what a Watch reports of one task.
+// Ended is a Watch's report that a task has finished or does not exist.
 type Ended struct {
 	ID    uint64
-	Task  *fsm.Task // frozen; nil: there is no record
-	Known bool      // as fsm.Machine.Task has it
+	Task  *fsm.Task // immutable; nil if there is no record
+	Known bool      // as returned by fsm.Machine.Task
 }
 
-// Watch reports tasks as they end, each once. It belongs to one leadership.
+// Watch reports each of a set of tasks once, when it finishes. It is valid for one term of this
+// master as the leader.
 type Watch struct {
 	e    *Engine
 	l    *leadership
 	wake notify.Wakeup
 
-	mu       sync.Mutex // locked after State.mu and waiterRegistry.mu
+	mu       sync.Mutex // acquired after State.mu and waiterRegistry.mu
 	tasks    map[uint64]*taskWaiter
 	finished []Ended
-	bytes    int // of results in ended
+	bytes    int // size of the results and histories in finished
 }
 
-// Watch returns a Watch of no task yet, once a majority has confirmed that this
-// master leads. Errors: *NotLeaderError, and ctx's.
+// Watch returns an empty Watch, after a quorum has confirmed that this master is the leader. It
+// fails with *NotLeaderError or the context's error.
 func (e *Engine) Watch(ctx context.Context) (*Watch, error) {
 	l, err := e.confirmLeadership(ctx)
 	if err != nil {
@@ -45,8 +46,9 @@ func (e *Engine) Watch(ctx context.Context) (*Watch, error) {
 	return &Watch{e: e, l: l, wake: notify.NewWakeup(), tasks: make(map[uint64]*taskWaiter)}, nil
 }
 
-// Add watches more tasks. It reports a task as finished or unknown only after a majority has
-// confirmed that this node leads. Errors: ErrWatchFull, *NotLeaderError, and ctx's.
+// Add adds tasks to the watch. A task that is already finished or unknown is reported only after a
+// quorum has confirmed that this master is the leader. Add fails with ErrWatchFull, *NotLeaderError
+// or the context's error.
 func (w *Watch) Add(ctx context.Context, ids []uint64) error {
 	waiters, err := w.addWaiters(ids)
 	if err != nil {
@@ -54,7 +56,7 @@ func (w *Watch) Add(ctx context.Context, ids []uint64) error {
 	}
 	w.e.waiters.addTasks(waiters...)
 	if done, _ := w.findFinished(waiters); len(done) == 0 {
-		return nil // nothing is read from the table: Next reports these tasks, or the loss of leadership
+		return nil // no confirmation is needed, because Next reports either these tasks or the loss of leadership
 	}
 	if l, err := w.e.confirmLeadership(ctx); err != nil {
 		return err
@@ -69,7 +71,8 @@ func (w *Watch) Add(ctx context.Context, ids []uint64) error {
 	return nil
 }
 
-// findFinished returns the waiters whose tasks have ended already, and what is to be said of these.
+// findFinished returns the waiters whose tasks are already finished or have no record, and a report
+// for each.
 func (w *Watch) findFinished(waiters []*taskWaiter) (done []*taskWaiter, found []Ended) {
 	w.e.state.mu.RLock()
 	defer w.e.state.mu.RUnlock()
@@ -85,7 +88,8 @@ func (w *Watch) findFinished(waiters []*taskWaiter) (done []*taskWaiter, found [
 	return done, found
 }
 
-// addWaiters makes waiters for the ids that are not watched yet.
+// addWaiters creates waiters for the ids that are not yet watched. If that would exceed MaxWatched,
+// it adds none.
 func (w *Watch) addWaiters(ids []uint64) ([]*taskWaiter, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -107,7 +111,7 @@ func (w *Watch) addWaiters(ids []uint64) ([]*taskWaiter, error) {
 	return waiters, nil
 }
 
-// markFinished notes that a task has ended, if it is still watched.
+// markFinished queues the report of a task for Next, if the task is still watched.
 func (w *Watch) markFinished(e Ended) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -140,8 +144,8 @@ func (w *Watch) Forget(ids []uint64) {
 	w.e.waiters.removeTasks(waiters...)
 }
 
-// Next waits until tasks have ended and returns all there are. Errors:
-// *NotLeaderError when leadership ended, and ctx's.
+// Next waits until at least one task has finished, and returns all pending reports. It fails with
+// *NotLeaderError if leadership is lost, or with the context's error.
 func (w *Watch) Next(ctx context.Context) ([]Ended, Position, error) {
 	for {
 		if finished, pos := w.takeFinished(); len(finished) > 0 {
@@ -157,7 +161,8 @@ func (w *Watch) Next(ctx context.Context) ([]Ended, Position, error) {
 	}
 }
 
-// takeFinished returns the tasks that have ended, and looks up the records that were not kept.
+// takeFinished removes and returns the pending reports, and looks up the records that were not
+// buffered.
 func (w *Watch) takeFinished() ([]Ended, Position) {
 	w.mu.Lock()
 	finished := w.finished
@@ -175,7 +180,7 @@ func (w *Watch) takeFinished() ([]Ended, Position) {
 	return finished, p
 }
 
-// Close ends the watch.
+// Close stops watching all tasks.
 func (w *Watch) Close() {
 	w.mu.Lock()
 	waiters := make([]*taskWaiter, 0, len(w.tasks))

@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Results that the caller does not fetch take a bounded amount of memory: beyond it they
-// are looked up when they are fetched.
+// Results that the caller has not fetched use bounded memory. Beyond the limit, Next looks them up
+// again.
 func TestWatchBuffersBoundedResults(t *testing.T) {
 	r := newRig(t, nil)
 	defer r.close()
@@ -33,12 +33,13 @@ func TestWatchBuffersBoundedResults(t *testing.T) {
 		t.Fatalf("%d ends, %d with their results, want 4 and 2", len(w.finished), kept)
 	}
 	got, _, err := w.Next(t.Context())
-	if err != nil || len(got) != 4 || got[0].Task == nil || got[3].Task != nil { // the table has none of them
+	if err != nil || len(got) != 4 || got[0].Task == nil || got[3].Task != nil { // the state has none of these tasks
 		t.Fatalf("got %d ends, %v", len(got), err)
 	}
 }
 
-// A caller that submits and waits would otherwise cost a round to the followers for each task.
+// Adding an unfinished task needs no read round. Otherwise a caller that submits and waits would
+// cause a round trip to the followers for each task.
 func TestWatchAddConfirmsLeadershipOnlyToReport(t *testing.T) {
 	r := newRig(t, nil)
 	defer r.close()

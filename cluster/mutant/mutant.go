@@ -1,9 +1,9 @@
 //go:build !mutant
 
-// Package mutant switches bugs on that are seeded in the cluster on purpose, to see
-// that the simulator finds them (make mutants). The linker names one, in a build
-// with the tag mutant; in every other build nothing of what On guards is there.
+// Package mutant enables bugs that are deliberately seeded in the cluster code, to verify that the
+// simulator finds them (make mutants). In a build with the tag mutant, a linker flag selects one
+// bug. In all other builds, the compiler removes the code that On guards.
 package mutant
 
-// On reports whether the bug of that name is switched on.
+// On reports whether the named bug is enabled.
 func On(string) bool { return false }

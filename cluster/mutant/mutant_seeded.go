@@ -2,8 +2,8 @@
 
 package mutant
 
-// name of the seeded bug; the linker sets it.
+// name is the bug to enable. It is set by the linker.
 var name string
 
-// On reports whether the bug of that name is switched on.
+// On reports whether the named bug is enabled.
 func On(bug string) bool { return name == bug }

@@ -25,80 +25,91 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-// Config has the table, and everything that learns of its changes.
+// Config holds the replicated state, and the components that an Applier notifies of its changes.
 type Config struct {
-	Name            string // of this master
-	GetLog          func(index uint64, l *raft.Log) error
-	State           *leader.State
-	Log             *slog.Logger
-	OnApplied       func(*fsm.Applied) // in log order, with the table's write lock held
-	OnReplaced      func(*fsm.Machine) // the table was replaced, with the table's write lock held
-	OnClusterChange func()             // a term's first entry, or a change of the members, was applied; must not block
-	OnClusterLock   func(fsm.Lock)     // whether the cluster requires TLS, with the table's write lock held; must not block
-	Tokens          *notify.Value[*fsm.Tokens]
-	Fatal           func(*fault.Error)
-	NewSpill        func() *fsm.Spill // for a new table
-	SpillStore      *spill.Store      // behind it
-	LocalWriter     *snapshots.LocalWriter
+	Name   string // this master's name
+	GetLog func(index uint64, l *raft.Log) error
+	State  *leader.State
+	Log    *slog.Logger
+	// Applied is called for each applied entry, in log order, with the state's write lock held.
+	OnApplied func(*fsm.Applied)
+	// OnReplaced is called when the state machine has been replaced, with the state's write lock
+	// held.
+	OnReplaced func(*fsm.Machine)
+	// OnClusterChange is called when the first entry of a term or a membership change has been
+	// applied. It must not block.
+	OnClusterChange func()
+	// OnClusterLock receives whether the cluster requires TLS, after each batch and after the state
+	// machine has been replaced. It is called with the state's write lock held, and must not block.
+	OnClusterLock func(fsm.Lock)
+	Tokens        *notify.Value[*fsm.Tokens]
+	Fatal         func(*fault.Error)
+	NewSpill      func() *fsm.Spill // creates the Spill for a new state machine
+	SpillStore    *spill.Store      // the store that those Spills write to
+	LocalWriter   *snapshots.LocalWriter
 
 	AwaitHistory func() error // see snapshots.StateWriter
 
-	// A simulator's; nil when there is none.
+	// Hooks for simulators, which are otherwise nil.
 	ApplyHook   func(l *raft.Log, done *fsm.Applied, hash uint64)
 	RestoreHook func(index uint64)
 }
 
-// Applier is the table as Raft sees it: it implements raft.BatchingFSM. Raft
-// calls those methods from one goroutine.
+// Applier is the state machine as Raft sees it. It implements raft.BatchingFSM, whose methods Raft
+// calls from one goroutine.
 type Applier struct {
 	Config
-	ctx context.Context // ends when the node begins to stop
+	ctx context.Context // canceled when the node begins to stop
 
 	hashes    Hashes
 	events    eventWriter
-	archive   *archive.Archive // nil in tests of the applier alone
+	archive   *archive.Archive // nil in unit tests
 	output    outputNotifier
 	erased    erasure.Set
 	attempts  attemptCounter
 	recorder  applyRecorder
 	failed    bool
-	decoder   fsm.Decoder // of small entries
+	decoder   fsm.Decoder // decodes small entries
 	lookahead lookahead
 	stage     RestoreStage
 
-	// minSnapshotIndex is the lowest snapshot index that leaves no hole before the log. Set
-	// while Raft starts, 0 afterwards.
+	// minSnapshotIndex is the lowest snapshot index that leaves no gap before the log. It is set
+	// while Raft starts, and is 0 afterwards.
 	minSnapshotIndex uint64
 
-	// Raft's AppliedIndex means "sent to the applier"; this is applied.
+	// index and term identify the last applied entry. Raft's AppliedIndex only means that an entry
+	// has been sent to the applier.
 	index, term atomic.Uint64
-	level       atomic.Uint32                // the table's feature level
-	staging     atomic.Bool                  // stage is active
-	snapshotEnd atomic.Pointer[peers.LogEnd] // the end of the snapshot that the table was last read from
+	level       atomic.Uint32                // the state's feature level
+	staging     atomic.Bool                  // mirrors stage.isActive for other goroutines
+	snapshotEnd atomic.Pointer[peers.LogEnd] // the last entry of the snapshot that the state was last restored from
 }
 
-// New returns an Applier that gives up long work when ctx ends.
+// New returns an Applier. It aborts long operations when ctx is done.
 func New(ctx context.Context, cfg Config) *Applier {
 	return &Applier{Config: cfg, ctx: ctx, recorder: newApplyRecorder(cfg.Name, cfg.Log), stage: RestoreStage{GetLog: cfg.GetLog}}
 }
 
-// SetHistoryStores sets the stores of the history. Call it before Raft starts.
+// SetHistoryStores sets the stores that receive the history. Call it before Raft starts.
 func (a *Applier) SetHistoryStores(ring *events.Ring, taskArchive *archive.Archive, out *output.Store) {
 	a.events.ring, a.archive, a.output.store = ring, taskArchive, out
 }
 
-// SetMinSnapshotIndex makes Restore reject snapshots that end before an index, while Raft starts.
+// SetMinSnapshotIndex makes Restore reject snapshots that end before index. It is for use while
+// Raft starts, and 0 removes the limit.
 func (a *Applier) SetMinSnapshotIndex(index uint64) { a.minSnapshotIndex = index }
 
-// response of an entry that the table has not seen: the outcome is unknown.
+// notApplied is the response for an entry that the state machine has not applied as a command. The
+// proposer must treat the outcome as unknown.
 type notApplied struct{}
 
-// Apply implements raft.FSM; with ApplyBatch there, Raft does not call it.
+// Apply implements raft.FSM. Raft does not call it, because Applier also has ApplyBatch.
 func (a *Applier) Apply(l *raft.Log) any { return a.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch implements raft.BatchingFSM: small entries share one lock, and are decoded before it.
+// ApplyBatch implements raft.BatchingFSM. Consecutive small entries are decoded first, and then
+// applied under one acquisition of the lock.
 func (a *Applier) ApplyBatch(logs []*raft.Log) []any {
-	if a.SpillStore != nil { // nil in tests of the applier alone
+	if a.SpillStore != nil { // nil in unit tests
 		if wait := a.SpillStore.Delay(); wait > 0 {
 			await.Sleep(a.ctx, wait)
 		}
@@ -146,15 +157,16 @@ func (a *Applier) applyLarge(l *raft.Log, out []any) {
 	}
 }
 
-// DecodeAhead announces entries that are being written to the log. Any goroutine may call it.
+// DecodeAhead starts decoding the large entries among those that are being written to the log. Any
+// goroutine may call it.
 func (a *Applier) DecodeAhead(logs []*raft.Log) { a.lookahead.start(logs, a.index.Load()) }
 
-// applyRestore applies an entry of a restore. The new table is built outside the lock: only this
-// goroutine changes the present one.
+// applyRestore applies an entry of a restore. It builds the new state machine without holding the
+// lock, which is safe because only this goroutine modifies the current one.
 func (a *Applier) applyRestore(l *raft.Log) any {
 	restored, err := a.stage.Apply(a.ctx, l, a.State.Unguarded(), a.NewSpill)
 	switch {
-	case err != nil && a.ctx.Err() != nil: // the node is stopping, and applies the entry again when it starts
+	case err != nil && a.ctx.Err() != nil: // the node is stopping, and will apply the entry again after a restart
 		a.failed = true
 		return notApplied{}
 	case err != nil:
@@ -175,16 +187,17 @@ func (a *Applier) applyRestore(l *raft.Log) any {
 	return &fsm.Applied{Index: l.Index, Term: l.Term}
 }
 
-// stopIfLevelUnsupported stops the node when an entry has raised the feature level above what this
-// binary knows: it could not read its own next snapshot. With the table's lock held.
+// stopIfLevelUnsupported stops the node if an entry has raised the feature level above the level of
+// this binary, which could then not read its own next snapshot. The caller holds the state's write
+// lock.
 func (a *Applier) stopIfLevelUnsupported(m *fsm.Machine, index uint64) {
 	if level := m.FeatureLevel(); level > fsm.Level && !a.failed {
 		a.fail(index, fmt.Errorf("the feature level was raised to %d, this version knows %d: %w", level, fsm.Level, fsm.ErrNewer))
 	}
 }
 
-// decode decodes up to the first entry that cannot be; configuration entries are
-// nil.
+// decode decodes logs up to the first error, and returns the entries before it. Entries that are
+// not commands, such as configuration changes, are nil.
 func (a *Applier) decode(logs []*raft.Log) ([]*fsm.Entry, error) {
 	entries := make([]*fsm.Entry, 0, len(logs))
 	for _, l := range logs {
@@ -200,6 +213,7 @@ func (a *Applier) decode(logs []*raft.Log) ([]*fsm.Entry, error) {
 	return entries, nil
 }
 
+// commit calls commitLocked with the state's write lock held.
 func (a *Applier) commit(logs []*raft.Log, entries []*fsm.Entry, out []any) {
 	if len(logs) == 0 {
 		return
@@ -207,8 +221,8 @@ func (a *Applier) commit(logs []*raft.Log, entries []*fsm.Entry, out []any) {
 	a.State.Update(func(m *fsm.Machine) { a.commitLocked(m, logs, entries, out) })
 }
 
-// commitLocked applies decoded entries to m, publishes their effects, and stores their results in out. A nil
-// entry only advances the applied index. The caller holds the table's write lock.
+// commitLocked applies decoded entries to m, publishes their effects, and stores their results in
+// out. A nil entry only advances the applied index. The caller holds the state's write lock.
 func (a *Applier) commitLocked(m *fsm.Machine, logs []*raft.Log, entries []*fsm.Entry, out []any) {
 	for i, l := range logs {
 		if entries[i] == nil {
@@ -225,7 +239,7 @@ func (a *Applier) commitLocked(m *fsm.Machine, logs []*raft.Log, entries []*fsm.
 		done := m.Apply(l.Index, l.Term, entries[i])
 		a.stage.ObserveEntry(l.Term, m)
 		a.hashes.add(peers.StateHash{Index: l.Index, Hash: m.Hash()})
-		a.Tokens.Set(m.Tokens()) // before the answer: who has it may use his token at once
+		a.Tokens.Set(m.Tokens()) // publish before responding, because the client may use a new token immediately
 		a.erased.Update(new(m.Archive()))
 		a.OnApplied(done)
 		_, _, now := m.Position()
@@ -248,15 +262,16 @@ func (a *Applier) commitLocked(m *fsm.Machine, logs []*raft.Log, entries []*fsm.
 	a.stopIfLevelUnsupported(m, last.Index)
 }
 
-// callApplyHook tells a simulator of an applied entry; done is nil for one that is not for
-// the table. With the table's write lock held.
+// callApplyHook reports an applied entry to the simulator, if there is one. done is nil if the
+// entry is not for the state machine. The caller holds the state's write lock.
 func (a *Applier) callApplyHook(m *fsm.Machine, l *raft.Log, done *fsm.Applied) {
 	if a.ApplyHook != nil {
 		a.ApplyHook(l, done, m.Hash())
 	}
 }
 
-// publishPosition publishes the applied position; with the table's write lock held.
+// publishPosition publishes the applied index and term, the feature level, and whether a restore is
+// being staged. The caller holds the state's write lock.
 func (a *Applier) publishPosition(m *fsm.Machine, index, term uint64) {
 	a.level.Store(uint32(m.FeatureLevel()))
 	a.staging.Store(a.stage.isActive())
@@ -266,15 +281,14 @@ func (a *Applier) publishPosition(m *fsm.Machine, index, term uint64) {
 	}
 }
 
-// fail stops the node before the entry at index takes effect; nothing later is
-// applied either.
+// fail stops the node because of the entry at index. No further entries are applied.
 func (a *Applier) fail(index uint64, err error) {
 	a.failed = true
 	a.Fatal(fault.FromDecodeError(fmt.Errorf("apply entry %d: %w", index, err)))
 }
 
-// Restore implements raft.FSM: the new table is complete before it takes the
-// old one's place.
+// Restore implements raft.FSM. It reads the entire snapshot before it replaces the state, so an
+// error leaves the old state intact.
 func (a *Applier) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	if a.failed {
@@ -303,8 +317,8 @@ func (a *Applier) Restore(r io.ReadCloser) error {
 	return nil
 }
 
-// publishReplacement resets all state derived from the table to match m, the newly installed state machine.
-// The caller holds the table's write lock.
+// publishReplacement resets everything that is derived from the state to match m, the newly
+// installed state machine. The caller holds the state's write lock.
 func (a *Applier) publishReplacement(m *fsm.Machine) {
 	index, term, now := m.Position()
 	a.hashes.reset(peers.StateHash{Index: index, Hash: m.Hash()})
@@ -320,7 +334,8 @@ func (a *Applier) publishReplacement(m *fsm.Machine) {
 	a.OnReplaced(m)
 }
 
-// Snapshot implements raft.FSM: it freezes the table, which takes an instant.
+// Snapshot implements raft.FSM. It takes a copy-on-write snapshot of the state, which is almost
+// instantaneous.
 func (a *Applier) Snapshot() (raft.FSMSnapshot, error) {
 	if a.failed {
 		return nil, errors.New("the table has stopped")

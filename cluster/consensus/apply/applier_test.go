@@ -22,12 +22,13 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// newMemoryRing returns a ring of events that needs no closing.
+// newMemoryRing returns an in-memory event ring, which need not be closed.
 func newMemoryRing() *events.Ring {
 	return events.Open(events.Config{MemoryEvents: 1000, MemoryBytes: 1 << 20, Logger: discardLogger})
 }
 
-// newTestApplier returns an applier of an empty table and what it reports.
+// newTestApplier returns an Applier with an empty state, and the lists to which it appends applied
+// entries and faults.
 func newTestApplier() (a *Applier, applied *[]*fsm.Applied, faults *[]*fault.Error) {
 	applied, faults = new([]*fsm.Applied), new([]*fault.Error)
 	a = New(context.Background(), Config{
@@ -78,7 +79,8 @@ func TestApplyBatch(t *testing.T) {
 	}
 }
 
-// Who has been told that a token is there, or gone, must not meet a master that knows less.
+// Once a client has been told that a token was created or removed, the master's published tokens
+// must already reflect the change.
 func TestTokensArePublishedBeforeResponse(t *testing.T) {
 	a, _, faults := newTestApplier()
 	var known []int

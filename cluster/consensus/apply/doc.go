@@ -1,3 +1,4 @@
-// Package apply applies committed log entries to the table, as the raft.FSM. It passes their effects on to the
-// leader, the event log, the archive and the output store, and keeps the state hashes that masters compare.
+// Package apply implements raft.FSM: it applies committed log entries to the state machine. It
+// passes their effects on to the leader's engine, the event log, the archive and the output store,
+// and records the state hashes that masters compare.
 package apply

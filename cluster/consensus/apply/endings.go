@@ -9,23 +9,29 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// AttemptStats says how tasks of one queue and kind ended, and how long their attempts ran.
+// AttemptStats counts how the tasks of one queue and kind have finished, and how long their
+// attempts ran.
 type AttemptStats struct {
-	Queue, Kind string // both "": all beyond the first few thousand pairs
+	Queue, Kind string // both are empty in the overflow record, which counts all pairs beyond maxStatsKeys
 	// Succeeded, Dead and Cancelled count tasks.
 	Succeeded, Dead, Cancelled uint32
-	// Runs counts attempts that succeeded, were suspended, failed or timed out: Runs[0] has those below a
-	// millisecond, Runs[i] those below 2^i ms, the last one also all that took longer.
+	// Runs is a histogram of the run times of attempts that succeeded, were suspended, failed or
+	// timed out. Runs[0] counts those below a millisecond, and Runs[i] those from 2^(i-1) up to 2^i
+	// ms. The last bucket also counts all longer attempts.
 	Runs [RunBuckets]uint32
-	// Waits counts, in the same buckets, how long finished tasks waited for their last attempt.
+	// Waits is a histogram, with the same buckets, of how long finished tasks waited for their last
+	// attempt.
 	Waits [RunBuckets]uint32
-	// Failures are the attempts that failed or timed out, and the failed tries of steps, oldest first, whether or not
-	// they are retried. Of more than maxFailureSamples it is an even sample.
+	// Failures lists the attempts that failed or timed out, and the failed tries of steps, oldest
+	// first, whether or not they are retried. If there are more than maxFailureSamples, it is a
+	// uniform sample.
 	Failures []Failure
-	// PassedOn counts the other failed attempts: their errors are those of a child task or a try, whose Failures have them.
+	// PassedOn counts the failed attempts that are omitted from Failures because they only
+	// propagate the error of a child task or of a step's try. That error is listed where it
+	// originated.
 	PassedOn uint32
 
-	extraPerSample uint32 // how many attempts a Failure stands for, less one
+	extraPerSample uint32 // the number of failures that each sample represents, minus one
 }
 
 // Failure is an attempt that failed or timed out, or a failed try of a step.
@@ -33,14 +39,15 @@ type Failure struct {
 	Task          uint64
 	At            int64 // Unix nanoseconds
 	Worker, Error string
-	Step          string // the name, for a try
-	Count         uint32 // attempts that it stands for in a sample
+	Step          string // the name of the step, for a failed try
+	Count         uint32 // the number of failures that this sample represents
 }
 
-// maxFailureSamples bounds the sample of one queue and kind.
+// maxFailureSamples limits the length of AttemptStats.Failures.
 const maxFailureSamples = 512
 
-// addFailure adds a failure. When the sample is full, every second one stands for its successor too.
+// addFailure adds a failure to the sample. When the sample is full, it drops every second element,
+// and doubles the weight of the others.
 func (s *AttemptStats) addFailure(f Failure) {
 	if n := len(s.Failures); n > 0 && s.Failures[n-1].Count <= s.extraPerSample {
 		s.Failures[n-1].Count++
@@ -60,23 +67,24 @@ func (s *AttemptStats) addFailure(f Failure) {
 // toBucket returns the index in AttemptStats.Runs for a duration in nanoseconds.
 func toBucket(d int64) int { return min(bits.Len64(uint64(max(d, 0))/fsm.Millisecond), RunBuckets-1) }
 
-// RunBuckets is the number of buckets of AttemptStats.Runs; the last one begins at 70 minutes.
+// RunBuckets is the number of buckets in AttemptStats.Runs. The last bucket begins at 70 minutes.
 const RunBuckets = 24
 
-// maxStatsKeys bounds how many pairs of queue and kind are counted apart.
+// maxStatsKeys limits how many pairs of queue and kind are counted separately.
 const maxStatsKeys = 4096
 
-// statsKey is what endings are counted by.
+// statsKey is the key by which attempts are grouped.
 type statsKey struct{ queue, kind string }
 
-// attemptCounter counts what the applied entries ended, until somebody takes it. Metrics have their own
-// counts, since they begin with a master's leadership.
+// attemptCounter accumulates AttemptStats from the events of applied entries, until take is called.
+// The metrics have separate counters, because they start when a master becomes the leader.
 type attemptCounter struct {
 	mu         sync.Mutex
 	list       []AttemptStats
-	indexByKey map[statsKey]int // in list
+	indexByKey map[statsKey]int // indexes into list
 
-	indexByOptions map[*fsm.Options]int // in list; tasks of one queue and kind mostly share their options
+	// A cache of indexes into list. Tasks of one queue and kind usually share their options.
+	indexByOptions map[*fsm.Options]int
 }
 
 // countEvents counts the events of an applied entry.
@@ -106,7 +114,8 @@ func (c *attemptCounter) countEvents(events []fsm.Event) {
 	}
 }
 
-// countAttempt counts the attempt that an event ended, if it ended one by itself.
+// countAttempt counts the attempt that an event has ended, if the attempt completed, failed, timed
+// out or was suspended.
 func (c *attemptCounter) countAttempt(ev *fsm.Event) {
 	n := len(ev.Task.Ended)
 	if ev.Fence == 0 || n == 0 {
@@ -114,12 +123,12 @@ func (c *attemptCounter) countAttempt(ev *fsm.Event) {
 	}
 	a := &ev.Task.Ended[n-1]
 	switch a.Cause {
-	case fsm.CauseParked: // without these, workflows that wait would leave only their failures to count
+	case fsm.CauseParked: // otherwise only the failures of workflows that wait would be counted
 		c.statsFor(ev.Task.Options).Runs[toBucket(a.At-a.StartedAt)]++
 	case fsm.CauseCompleted, fsm.CauseFailed, fsm.CauseTimedOut:
 		stats := c.statsFor(ev.Task.Options)
 		stats.Runs[toBucket(a.At-a.StartedAt)]++
-		if ev.Kind == fsm.TaskFinished && !leader.WasSuspended(ev.Task) { // before a retry, EligibleAt is already the next attempt's
+		if ev.Kind == fsm.TaskFinished && !leader.WasSuspended(ev.Task) { // for a task that will be retried, EligibleAt already refers to the next attempt
 			stats.Waits[toBucket(a.StartedAt-ev.Task.EligibleAt)]++
 		}
 		switch failed, origin := leader.FailedAttempt(ev); {
@@ -131,6 +140,7 @@ func (c *attemptCounter) countAttempt(ev *fsm.Event) {
 	}
 }
 
+// statsFor returns the record for the queue and kind of o, and creates it if necessary.
 func (c *attemptCounter) statsFor(o *fsm.Options) *AttemptStats {
 	if i, ok := c.indexByOptions[o]; ok {
 		return &c.list[i]

@@ -7,7 +7,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// TestFailuresAreSampled checks that a storm of failures takes bounded memory, and keeps its count and its shares.
+// TestFailuresAreSampled checks that a storm of failures takes bounded memory, and that the sample
+// preserves the total count and the proportions.
 func TestFailuresAreSampled(t *testing.T) {
 	var x AttemptStats
 	for i := range 10_000 {

@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// taskWithAttempt is a task whose attempt took a time and ended for a reason.
+// taskWithAttempt returns a task with one past attempt, which ran for took and ended with cause.
 func taskWithAttempt(o *fsm.Options, state fsm.State, took time.Duration, cause fsm.Cause) *fsm.Task {
 	return &fsm.Task{Options: o, State: state, ResultFields: new(fsm.ResultFields), Ended: []fsm.EndedAttempt{{Cause: cause, StartedAt: 1000, At: 1000 + int64(took)}}}
 }
@@ -23,7 +23,7 @@ func TestAttemptStats(t *testing.T) {
 	e.countEvents([]fsm.Event{
 		{Kind: fsm.TaskFinished, Fence: 1, Task: taskWithAttempt(mail, fsm.Succeeded, 300*time.Microsecond, fsm.CauseCompleted)},
 		{Kind: fsm.TaskFinished, Fence: 2, Task: taskWithAttempt(mail, fsm.Dead, 5*time.Millisecond, fsm.CauseFailed)},
-		{Kind: fsm.TaskFinished, Task: taskWithAttempt(bill, fsm.Cancelled, time.Hour, fsm.CauseFailed)}, // its attempt had ended before
+		{Kind: fsm.TaskFinished, Task: taskWithAttempt(bill, fsm.Cancelled, time.Hour, fsm.CauseFailed)}, // its attempt had ended earlier
 		{Kind: fsm.TaskScheduled, Fence: 3, Task: taskWithAttempt(bill, fsm.Scheduled, 30*24*time.Hour, fsm.CauseTimedOut)},
 		{Kind: fsm.TaskReady, Fence: 4, Task: taskWithAttempt(bill, fsm.Ready, time.Second, fsm.CauseExpired)}, // its worker was lost
 		{Kind: fsm.TaskScheduled, Fence: 5, Task: taskWithAttempt(mail, fsm.Scheduled, 5*time.Millisecond, fsm.CauseParked)},
@@ -55,8 +55,8 @@ func TestAttemptStats(t *testing.T) {
 	}
 }
 
-// BenchmarkAttemptStats counts, in each round, the 100,000 tasks of a busy second: in a thousand queues,
-// one after the other, which is the worst order.
+// BenchmarkAttemptStats counts the 100,000 tasks of a busy second in each iteration. The tasks
+// cycle through a thousand queues, which is the worst order.
 func BenchmarkAttemptStats(b *testing.B) {
 	const entries, tasks, queues = 200, 500, 1000
 	events := make([]fsm.Event, queues)
@@ -75,7 +75,7 @@ func BenchmarkAttemptStats(b *testing.B) {
 	b.ReportMetric(100*float64(cpuTime()-before)/float64(b.N)/1e9, "%core")
 }
 
-// cpuTime returns the processor's time that the process has used, in nanoseconds.
+// cpuTime returns the CPU time that the process has used, in nanoseconds.
 func cpuTime() int64 {
 	var u syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)

@@ -14,25 +14,26 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// eventWriter writes what entries did into the ring of events. It encodes at once, while
-// the table is locked: that costs less than keeping what it would need later, and what
-// it keeps of a task is a few bytes, not its payload.
+// eventWriter appends the events of applied entries to the event ring. It encodes them immediately,
+// while the state is locked. That is cheaper than retaining the data for later, and keeps only a
+// few bytes of each task alive, instead of its payload.
 type eventWriter struct {
 	ring *events.Ring
 	enc  events.Encoder
 }
 
-// writeEntry records an applied entry; now is the table's clock after it.
+// writeEntry records the events of an applied entry. now is the state machine's time after the
+// entry.
 func (w *eventWriter) writeEntry(done *fsm.Applied, commands []*fsmpb.Command, now int64) {
 	if len(done.Events) == 0 || w.ring.HasEntry(done.Index) {
 		w.ring.AppendEmpty(done.Index)
 		return
 	}
 	w.enc.Begin(done.Index, done.Term, now)
-	var last, previous *fsm.Event // the encoder's two, if they are like most
+	var last, previous *fsm.Event // the two events that the encoder can repeat, or nil where they are not ordinary
 	for i := range done.Events {
 		ev := &done.Events[i]
-		if ev.Kind == fsm.QueueOpened || ev.Kind == fsm.SessionAwaited { // time alone does it, also in entries without commands
+		if ev.Kind == fsm.QueueOpened || ev.Kind == fsm.SessionAwaited { // these are caused by the passage of time, and also occur in entries without commands
 			continue
 		}
 		switch {
@@ -67,12 +68,13 @@ func (w *eventWriter) writeEntry(done *fsm.Applied, commands []*fsmpb.Command, n
 	}
 }
 
-// canEncodeAsRepeat reports whether two ordinary events differ only in what Encoder.AddSimilar is given.
+// canEncodeAsRepeat reports whether two ordinary events differ only in the fields that
+// Encoder.AddSimilar takes.
 func canEncodeAsRepeat(a, b *fsm.Event) bool {
 	return a.Kind == b.Kind && a.Command == b.Command && a.Session == b.Session && a.Trim == b.Trim
 }
 
-// fillTaskEvent fills in what happened to a task.
+// fillTaskEvent fills in v from an event that concerns a task.
 func fillTaskEvent(v *events.Event, ev *fsm.Event, command *fsmpb.Command) {
 	t := ev.Task
 	v.Type = taskEventType(ev, command)
@@ -110,7 +112,8 @@ func fillTaskEvent(v *events.Event, ev *fsm.Event, command *fsmpb.Command) {
 	}
 }
 
-// changeText lists what an update has set. A payload is only named.
+// changeText lists the fields that an update has set. It mentions a new payload, but does not
+// include it.
 func changeText(ev *fsm.Event) string {
 	t := ev.Task
 	var words []string
@@ -128,7 +131,7 @@ func changeText(ev *fsm.Event) string {
 	return truncateText(strings.Join(words, ", "))
 }
 
-// eventWorker returns the worker that had the attempt that an event is about.
+// eventWorker returns the worker that ran the attempt that an event refers to.
 func eventWorker(ev *fsm.Event) string {
 	t := ev.Task
 	if ev.Name != "" && ev.Kind != fsm.StepRecorded {
@@ -143,7 +146,7 @@ func eventWorker(ev *fsm.Event) string {
 	return ""
 }
 
-// waitText says what a parked task waits for.
+// waitText describes what a suspended task is waiting for.
 func waitText(t *fsm.Task) string {
 	if d := t.WaitsForRoom(); d != nil {
 		return "room " + fsm.HoldReason(d.GetReason()).String()
@@ -164,7 +167,7 @@ func waitText(t *fsm.Task) string {
 	}
 }
 
-// taskEventType says what happened in the words of the events.
+// taskEventType maps a task's event in the state machine to its type in the event log.
 func taskEventType(ev *fsm.Event, command *fsmpb.Command) events.Type {
 	switch ev.Kind {
 	case fsm.TaskSubmitted:
@@ -214,7 +217,8 @@ func finishedEventType(t *fsm.Task) events.Type {
 	}
 }
 
-// waitingEventType is for a task that is Ready or Scheduled (again).
+// waitingEventType returns the event type for a task that has become Ready or Scheduled, possibly
+// not for the first time.
 func waitingEventType(ev *fsm.Event, command *fsmpb.Command) events.Type {
 	switch ev.Cause {
 	case fsm.CauseFailed:
@@ -229,7 +233,7 @@ func waitingEventType(ev *fsm.Event, command *fsmpb.Command) events.Type {
 		if ev.Kind == fsm.TaskScheduled {
 			return events.Parked
 		}
-		return events.Ready // what it waited for was there
+		return events.Ready // the wait was already satisfied
 	case fsm.CauseNone:
 		if t := ev.Task; t.Generation > 1 && t.Attempts == 0 && !ev.Due && !isReadyAfterDependencies(ev, command) {
 			return events.Retried
@@ -240,15 +244,16 @@ func waitingEventType(ev *fsm.Event, command *fsmpb.Command) events.Type {
 	}
 }
 
-// isReadyAfterDependencies reports whether a task of a later generation is ready since its parents, or the earlier
-// tasks of its schedule, have ended: that it was retried was said before.
+// isReadyAfterDependencies reports whether a retried task has become ready because its parents, or
+// the earlier tasks of its schedule, have finished. In that case an earlier event has already
+// reported the retry.
 func isReadyAfterDependencies(ev *fsm.Event, command *fsmpb.Command) bool {
 	x := ev.Task.Extras
 	return ev.Kind == fsm.TaskReady && x != nil && (len(x.After) > 0 || x.Schedule != "") && command.GetRetry() == nil && command.GetRetryDead() == nil && command.GetSweep() == nil
 }
 
-// fillNonTaskEvent fills in what happened to something else than a task. It leaves QueueOpened
-// out, which is for the dispatcher: it comes with every token of a rate limit.
+// fillNonTaskEvent fills in v from an event that does not carry a task. It omits QueueOpened, which
+// is meant for the dispatcher and occurs with every token of a rate limit.
 func fillNonTaskEvent(v *events.Event, ev *fsm.Event, command *fsmpb.Command, result *fsm.Result) {
 	switch ev.Kind {
 	case fsm.ArchivedDeleted:
@@ -336,7 +341,8 @@ func fillNonTaskEvent(v *events.Event, ev *fsm.Event, command *fsmpb.Command, re
 	}
 }
 
-// describeQueueChange says what a SetQueue set.
+// describeQueueChange returns the event type for a SetQueue command, and a list of the settings
+// that it changes.
 func describeQueueChange(c *fsmpb.SetQueue) (events.Type, string) {
 	var words []string
 	c.GetSettings().ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
@@ -367,7 +373,8 @@ func describeQueueChange(c *fsmpb.SetQueue) (events.Type, string) {
 	}
 }
 
-// describeScheduleChange says what became of a schedule.
+// describeScheduleChange returns the event type and the detail for a command that has changed a
+// schedule.
 func describeScheduleChange(command *fsmpb.Command) (events.Type, string) {
 	switch {
 	case command.GetDeleteSchedule() != nil:
@@ -382,7 +389,8 @@ func describeScheduleChange(command *fsmpb.Command) (events.Type, string) {
 	}
 }
 
-// truncateText shortens what people wrote, between two characters.
+// truncateText shortens user-provided text to events.MaxErrorBytes bytes, without splitting a
+// character.
 func truncateText(s string) string {
 	if len(s) <= events.MaxErrorBytes {
 		return s

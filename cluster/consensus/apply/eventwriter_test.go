@@ -13,8 +13,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestEveryKindIsRecorded fails when the table tells of something new and the events
-// does not: give it a type in package events and a case in fillTaskEvent or fillNonTaskEvent.
+// TestEveryKindIsRecorded fails if the state machine has a kind of event that the event log does
+// not record. Add a type to package events, and a case to fillTaskEvent or fillNonTaskEvent.
 func TestEveryKindIsRecorded(t *testing.T) {
 	const unknown = "unknown"
 	about := map[fsm.EventKind]bool{fsm.TaskTrimmed: true, fsm.ReportRefused: true, fsm.StepRecorded: true, fsm.TaskReplaced: true, fsm.TaskUpdated: true}
@@ -36,8 +36,8 @@ func TestEveryKindIsRecorded(t *testing.T) {
 	}
 }
 
-// The first entry of a term has no commands, but a key whose token was earned during the election
-// opens with it.
+// The first entry of a term has no commands. It can still emit QueueOpened, for a key whose rate
+// limit has refilled during the election.
 func TestEntryWithoutCommands(t *testing.T) {
 	m, now, index := fsm.New(), int64(1_750_000_000*fsm.Second), uint64(0)
 	w := eventWriter{ring: newMemoryRing()}
@@ -59,8 +59,8 @@ func TestEntryWithoutCommands(t *testing.T) {
 	}
 }
 
-// TestRepeatEncodingMatchesFullEncoding records entries of ordinary tasks and of others among them, once with and once
-// without the quick way.
+// The test encodes a mix of ordinary and other events with and without the fast path for ordinary
+// events. The bytes must be equal.
 func TestRepeatEncodingMatchesFullEncoding(t *testing.T) {
 	rng, m := rand.New(rand.NewPCG(3, 4)), fsm.New()
 	quick, plain := eventWriter{ring: newMemoryRing()}, eventWriter{ring: newMemoryRing()}
@@ -154,7 +154,7 @@ func TestQueueDetail(t *testing.T) {
 	}
 }
 
-// BenchmarkEvents is the recording of an entry that starts 500 tasks and ends as many.
+// BenchmarkEvents measures recording an entry that submits, starts and finishes 500 tasks each.
 func BenchmarkEvents(b *testing.B) {
 	const tasks = 500
 	for _, queues := range []int{1, 100} {

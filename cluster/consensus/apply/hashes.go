@@ -6,18 +6,19 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/peers"
 )
 
-// maxRetainedHashes is for how many entries back a master knows its hash: some seconds at full
-// load, which is longer than a pong or a question takes.
+// maxRetainedHashes is the number of recent entries whose state hash a master retains. That covers
+// several seconds at full load, which is longer than a ping or a hash query takes.
 const maxRetainedHashes = 1 << 15
 
-// Hashes remembers the state hash after each of the last entries.
+// Hashes is a ring buffer of the state hashes after the most recent entries. It is safe for
+// concurrent use.
 type Hashes struct {
 	mu    sync.Mutex
 	ring  [maxRetainedHashes]peers.StateHash
-	count int // noted so far
+	count int // the number of hashes added since the last reset
 }
 
-// add takes the hash after the next entry.
+// add records the state hash after the next entry.
 func (h *Hashes) add(hash peers.StateHash) {
 	h.mu.Lock()
 	h.ring[h.count%maxRetainedHashes] = hash
@@ -25,7 +26,7 @@ func (h *Hashes) add(hash peers.StateHash) {
 	h.mu.Unlock()
 }
 
-// reset takes the hash of a table that came as a whole.
+// reset discards all hashes, and records the hash of a state that has replaced the previous one.
 func (h *Hashes) reset(hash peers.StateHash) {
 	h.mu.Lock()
 	h.count = 0
@@ -33,7 +34,7 @@ func (h *Hashes) reset(hash peers.StateHash) {
 	h.add(hash)
 }
 
-// Last returns the newest one.
+// Last returns the newest hash, or the zero value if there is none.
 func (h *Hashes) Last() peers.StateHash {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -43,8 +44,8 @@ func (h *Hashes) Last() peers.StateHash {
 	return h.ring[(h.count-1)%maxRetainedHashes]
 }
 
-// At returns the hash at an index; zero if that entry is too old, not there yet, or
-// none of the table's.
+// At returns the hash after the entry at index. It returns the zero value if that entry is too old,
+// has not been applied yet, or is not for the state machine.
 func (h *Hashes) At(index uint64) peers.StateHash {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -54,8 +55,8 @@ func (h *Hashes) At(index uint64) peers.StateHash {
 	return peers.StateHash{}
 }
 
-// find returns which of the notes is the first at an index or beyond it. Called with mu
-// held.
+// find returns the sequence number of the first retained hash at or after index, and whether that
+// hash is exactly at index. The caller holds mu.
 func (h *Hashes) find(index uint64) (i int, found bool) {
 	low, high := max(0, h.count-maxRetainedHashes), h.count
 	for low < high {
@@ -68,9 +69,9 @@ func (h *Hashes) find(index uint64) (i int, found bool) {
 	return low, low < h.count && h.ring[low%maxRetainedHashes].Index == index
 }
 
-// LatestUpTo returns the hash after the entry at an index, which is that of the entry before
-// it when this one was none of the table's. It is zero, and oldest says from which entry
-// on hashes are known, when that entry is too old.
+// LatestUpTo is like At, but for an entry that is not for the state machine, it returns the hash of
+// the closest earlier entry. If index is too old, hash is zero and oldest is the first index with a
+// retained hash.
 func (h *Hashes) LatestUpTo(index uint64) (hash peers.StateHash, oldest uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

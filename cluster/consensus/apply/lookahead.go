@@ -9,25 +9,25 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Decoding needs no order. So a large entry is decoded on another core, while it is written to the log or while
-// the entries before it are applied.
+// Entries can be decoded in any order. A large entry is therefore decoded on another core, while it
+// is being written to the log or while earlier entries are being applied.
 const (
-	largeEntryBytes     = 32 << 10 // bytes; a smaller one is decoded sooner than a goroutine starts
-	maxLookaheadEntries = 4        // entries
+	largeEntryBytes     = 32 << 10 // decoding a smaller entry is faster than starting a goroutine
+	maxLookaheadEntries = 4        // the maximum distance from the applied index
 )
 
-// lookahead has the large entries that are about to be applied. It is safe for concurrent use.
+// lookahead decodes the large entries that are about to be applied. It is safe for concurrent use.
 type lookahead struct {
 	mu      sync.Mutex
 	pending []*pendingDecode
 }
 
-// pendingDecode is one such entry.
+// pendingDecode is a large entry that may be decoded in the background.
 type pendingDecode struct {
 	index   uint64
-	data    *byte // identifies it: a later leader may replace the entry at an index
+	data    *byte // identifies the entry, because a later leader may replace the entry at an index
 	decoder *fsm.Decoder
-	entry   func() (*fsm.Entry, error) // decodes it, or waits for the goroutine that does
+	entry   func() (*fsm.Entry, error) // decodes the entry, or waits for the goroutine that is decoding it
 }
 
 var decoderPool = sync.Pool{New: func() any { return new(fsm.Decoder) }}
@@ -41,14 +41,14 @@ func newPendingDecode(l *raft.Log) *pendingDecode {
 	return &pendingDecode{l.Index, &data[0], d, sync.OnceValues(func() (*fsm.Entry, error) { return d.Entry(data) })}
 }
 
-// release reuses the memory of an entry that has been applied.
+// release returns the decoder to the pool. Call it after the entry has been applied.
 func (d *pendingDecode) release() {
 	d.decoder.Reset()
 	decoderPool.Put(d.decoder)
 }
 
-// start decodes the large entries that follow closely on an applied index. Nothing waits for the goroutine of an
-// entry that is never applied: it only computes.
+// start begins to decode the large entries within maxLookaheadEntries of the applied index. If an
+// entry is never applied, nothing waits for its goroutine, which has no side effects.
 func (la *lookahead) start(logs []*raft.Log, applied uint64) {
 	la.mu.Lock()
 	defer la.mu.Unlock()
@@ -65,7 +65,8 @@ func (la *lookahead) start(logs []*raft.Log, applied uint64) {
 	}
 }
 
-// take returns the decoding of a large entry, whether or not it was started.
+// take removes and returns the pendingDecode for a large entry. It creates a new one if decoding
+// has not started.
 func (la *lookahead) take(l *raft.Log) *pendingDecode {
 	la.mu.Lock()
 	defer la.mu.Unlock()

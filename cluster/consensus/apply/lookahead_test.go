@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestEntriesDecodedAhead applies large and small entries, some of which replace entries that were expected, up to
-// one that cannot be decoded.
+// TestEntriesDecodedAhead applies large and small entries, up to one that cannot be decoded. Some
+// of them replace entries of an earlier term whose decoding had already started.
 func TestEntriesDecodedAhead(t *testing.T) {
 	entry := func(index, term uint64, size int) *raft.Log {
 		c := submitCommand("")

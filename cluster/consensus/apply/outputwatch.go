@@ -9,14 +9,18 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// outputNotifier tells the output store what the applier does. Its methods need the table's write lock.
+// outputNotifier tells the output store which tasks may have been removed, so that it can delete
+// their output. The caller of its methods holds the state's write lock.
 type outputNotifier struct {
-	store            *output.Store // nil in tests of the applier alone
-	erasuresSeen     uint64        // how many erasures from the archive it has seen
-	archiveRetention int64         // the archive's retention
-	now              atomic.Int64  // the table's time
+	store            *output.Store // nil in unit tests
+	erasuresSeen     uint64        // the number of erasures from the archive that have been processed
+	archiveRetention int64         // the archive's retention period as of the previous entry
+	now              atomic.Int64  // the state machine's time
 }
 
+// entryApplied reports to the output store a range of task ids. The range covers the tasks that an
+// entry has removed without archiving them, and those that it has erased from the archive. If the
+// archive's retention has been shortened, the range covers all tasks.
 func (w *outputNotifier) entryApplied(events []fsm.Event, state fsm.Archive, now int64) {
 	w.now.Store(now)
 	low, high := uint64(math.MaxUint64), uint64(0)
@@ -26,7 +30,7 @@ func (w *outputNotifier) entryApplied(events []fsm.Event, state fsm.Archive, now
 		}
 	}
 	listed := uint64(len(state.Erasures))
-	for _, e := range state.Erasures[listed-min(state.Erased-w.erasuresSeen, listed):] { // that of a queue names no task
+	for _, e := range state.Erasures[listed-min(state.Erased-w.erasuresSeen, listed):] { // the erasure of a whole queue has no task id, so it covers all ids
 		low, high = min(low, max(e.GetTask(), 1)), max(high, cmp.Or(e.GetTask(), math.MaxUint64))
 	}
 	if state.Retain < w.archiveRetention {
@@ -37,7 +41,7 @@ func (w *outputNotifier) entryApplied(events []fsm.Event, state fsm.Archive, now
 	}
 }
 
-// stateReplaced notes that the table was replaced.
+// stateReplaced reports that any task may have been removed, because the state was replaced.
 func (w *outputNotifier) stateReplaced(state fsm.Archive, now int64) {
 	w.now.Store(now)
 	if w.erasuresSeen, w.archiveRetention = state.Erased, state.Retain; w.store != nil {
@@ -45,7 +49,8 @@ func (w *outputNotifier) stateReplaced(state fsm.Archive, now int64) {
 	}
 }
 
-// backupRestored notes that the table has come from a backup, which can lack output.
+// backupRestored reports that earlier output may be missing, because the state was restored from a
+// backup.
 func (w *outputNotifier) backupRestored() {
 	if w.store != nil {
 		w.store.AdvanceHorizon(w.now.Load())

@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// applyRecorder is where the tests of real faults learn what each master applied. Without
-// the build tag chaos it does nothing.
+// applyRecorder records what each master applies, for the chaos tests. Without the build tag chaos,
+// it does nothing.
 type applyRecorder struct{}
 
 func newApplyRecorder(string, *slog.Logger) applyRecorder { return applyRecorder{} }

@@ -16,8 +16,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// applyRecorder writes what this master applies to a file of its own in the directory that
-// CHAOS_TAP names, one line of JSON for each entry. verify/checker reads it.
+// applyRecorder writes one line of JSON for each applied entry, to a file for this process in the
+// directory that CHAOS_TAP names. Package verify/checker reads the files.
 type applyRecorder struct {
 	w   *bufio.Writer
 	log *slog.Logger
@@ -26,8 +26,8 @@ type applyRecorder struct {
 type recordedEntry struct {
 	Index     uint64           `json:"index"`
 	Term      uint64           `json:"term"`
-	At        int64            `json:"at"`              // by this machine's clock
-	Entry     []byte           `json:"entry,omitempty"` // none: not for the table
+	At        int64            `json:"at"`              // Unix nanoseconds on this machine's clock
+	Entry     []byte           `json:"entry,omitempty"` // empty if the entry is not for the state machine
 	NotLeader bool             `json:"not_leader,omitempty"`
 	Results   []recordedResult `json:"results,omitempty"`
 	Events    []recordedEvent  `json:"events,omitempty"`
@@ -77,7 +77,8 @@ func newApplyRecorder(name string, log *slog.Logger) applyRecorder {
 	return applyRecorder{w: bufio.NewWriter(f), log: log}
 }
 
-// record notes an applied entry; done is nil for one that is not for the table.
+// record writes the line for an applied entry. done is nil if the entry is not for the state
+// machine.
 func (t applyRecorder) record(l *raft.Log, done *fsm.Applied) {
 	if t.w == nil {
 		return
@@ -100,7 +101,7 @@ func (t applyRecorder) record(l *raft.Log, done *fsm.Applied) {
 	_, _ = t.w.Write(append(text, '\n'))
 }
 
-// flush hands what was noted to the kernel, which keeps it when the master is killed.
+// flush passes the buffered lines to the kernel, so that they survive if the master is killed.
 func (t applyRecorder) flush() {
 	if t.w != nil {
 		_ = t.w.Flush()
@@ -125,7 +126,7 @@ func toRecordedEvent(e fsm.Event) recordedEvent {
 	out := recordedEvent{Kind: e.Kind.String(), Cause: e.Cause.String(), Fence: e.Fence, Session: e.Session}
 	if t := e.Task; t != nil {
 		out.Task, out.State, out.Generation = t.ID, t.State.String(), t.Generation
-		if e.Kind == fsm.TaskTrimmed { // it has the rest only on some masters
+		if e.Kind == fsm.TaskTrimmed { // only some masters have the other fields of a trimmed task
 			return out
 		}
 		out.Failures, out.Crashes, out.RequestID = t.Failures, t.Crashes, t.RequestID

@@ -40,7 +40,8 @@ func TestRestoreEntryFormat(t *testing.T) {
 	}
 }
 
-// A commit takes effect only behind all parts of its own backup, in their term, on an unused table.
+// A commit takes effect only if it follows all parts of its own backup, in the same term, and the
+// state is unused.
 func TestRestoreStage(t *testing.T) {
 	file := buildBackup(t, submitCommand("a"))
 	size := int64(len(file))
@@ -48,7 +49,7 @@ func TestRestoreStage(t *testing.T) {
 	commit, other := RestoreEntry{ID: RestoreID{1}, Offset: size, Commit: true}, RestoreEntry{ID: RestoreID{2}, Data: file[:20]}
 	for name, tt := range map[string]struct {
 		entries     []RestoreEntry
-		newTerm     bool // for the last entry
+		newTerm     bool // the last entry has a later term
 		used, takes bool
 	}{
 		"whole":            {entries: []RestoreEntry{head, tail, commit}, takes: true},

@@ -7,14 +7,15 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// A restore is a series of log entries: the backup file in parts, and then a commit. Their format is
-// frozen, and integers are big-endian:
+// A restore is a series of log entries: the parts of the backup file, followed by a commit. Their
+// format is frozen, and integers are big-endian:
 //
 //	part     0xFF, 1, 16 bytes id, 8 bytes offset in the file, data
 //	commit   0xFF, 2, 16 bytes id, 8 bytes size of the file, 8 bytes Unix nanoseconds, 1 byte flags
 //
-// A part at offset 0 discards all earlier parts, so an empty one abandons a restore. To a master that
-// does not know these entries, 0xFF is a newer format of the table's entries.
+// A part at offset 0 discards all earlier parts, so an empty part at offset 0 abandons a restore. A
+// master that predates these entries interprets 0xFF as a newer format of the state machine's
+// entries.
 const (
 	restoreMagic       = 0xFF
 	restoreKindPart    = 1
@@ -27,13 +28,13 @@ const (
 	RestorePartBytes = 256 << 10
 )
 
-// RestoreID identifies one restore, with all its retries.
+// RestoreID identifies a restore. Retries of the restore have the same id.
 type RestoreID [16]byte
 
-// RestoreEntry is a part or a commit.
+// RestoreEntry is a log entry of a restore: either a part of the backup file, or the commit.
 type RestoreEntry struct {
 	ID     RestoreID
-	Offset int64 // of a commit: the size of the file
+	Offset int64 // for a commit, the size of the file
 	Data   []byte
 
 	Commit             bool
@@ -41,7 +42,8 @@ type RestoreEntry struct {
 	KeepTokens, Paused bool
 }
 
-// IsRestoreEntry reports whether the data of a command is part of a restore, and not for the table.
+// IsRestoreEntry reports whether the data of a Raft command is an entry of a restore, as opposed to
+// an entry for the state machine.
 func IsRestoreEntry(b []byte) bool { return len(b) > 0 && b[0] == restoreMagic }
 
 // Encode returns the data of the log entry.
@@ -62,7 +64,8 @@ func (e RestoreEntry) Encode() []byte {
 	return append(binary.BigEndian.AppendUint64(b, uint64(e.Now)), flags)
 }
 
-// decodeRestoreEntry is the inverse; data aliases b. Errors: fsm.ErrCorrupt, fsm.ErrNewer.
+// decodeRestoreEntry is the inverse of Encode. The result's Data aliases b. The error wraps
+// fsm.ErrCorrupt or fsm.ErrNewer.
 func decodeRestoreEntry(b []byte) (RestoreEntry, error) {
 	if len(b) < restoreHeaderBytes || b[1] == 0 {
 		return RestoreEntry{}, fmt.Errorf("restore entry of %d bytes: %w", len(b), fsm.ErrCorrupt)

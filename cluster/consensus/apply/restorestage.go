@@ -14,12 +14,13 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// errRestoreInProgress is why no snapshot is taken during a restore: the log behind a snapshot is cut.
+// errRestoreInProgress prevents snapshots during a restore, because a snapshot would allow the log
+// entries with the backup's parts to be deleted.
 var errRestoreInProgress = errors.New("a backup is being restored")
 
-// RestoreStage follows the entries of a restore. It holds no data, only where the parts are in the
-// log. It is a function of the log alone, and empty at every snapshot, so all masters agree on whether
-// a commit takes effect (C1).
+// RestoreStage tracks the entries of a restore in progress. It holds only the log indexes of the
+// parts, and not their data. Its contents depend only on the log, and it is empty at every
+// snapshot, so all masters agree on whether a commit takes effect (C1).
 type RestoreStage struct {
 	GetLog func(index uint64, l *raft.Log) error
 
@@ -31,23 +32,23 @@ type RestoreStage struct {
 
 type stagedPart struct {
 	offset int64
-	index  uint64 // of its entry
+	index  uint64 // the log index of the part's entry
 }
 
 func (s *RestoreStage) isActive() bool { return len(s.parts) > 0 }
 
 func (s *RestoreStage) reset() { s.parts, s.size = nil, 0 }
 
-// ObserveEntry notes that the table has applied an entry of a term. A restore ends with the term of its
-// leader, and when the table is used.
+// ObserveEntry must be called when m has applied an entry of the given term. It abandons the
+// restore if the term has changed, or if the state is no longer unused.
 func (s *RestoreStage) ObserveEntry(term uint64, m *fsm.Machine) {
 	if s.isActive() && (term != s.term || !m.NeverUsed()) {
 		s.reset()
 	}
 }
 
-// Apply takes an entry of a restore. At a commit that takes effect it returns the table that replaces
-// the present one; otherwise nil.
+// Apply processes an entry of a restore. For a commit that takes effect, it returns the state
+// machine that replaces current. Otherwise it returns nil.
 func (s *RestoreStage) Apply(ctx context.Context, l *raft.Log, current *fsm.Machine, spill func() *fsm.Spill) (*fsm.Machine, error) {
 	e, err := decodeRestoreEntry(l.Data)
 	if err != nil {
@@ -79,6 +80,8 @@ func (s *RestoreStage) Apply(ctx context.Context, l *raft.Log, current *fsm.Mach
 	return restored, nil
 }
 
+// readBackup reads the staged backup into a new state machine. origin is the id of the cluster that
+// the backup was taken from.
 func (s *RestoreStage) readBackup(ctx context.Context, spill *fsm.Spill) (m *fsm.Machine, origin string, err error) {
 	a, err := backup.Open(io.NewSectionReader(&stagedFile{stage: s}, 0, s.size))
 	if err != nil {
@@ -88,13 +91,13 @@ func (s *RestoreStage) readBackup(ctx context.Context, spill *fsm.Spill) (m *fsm
 	return m, a.Info.ClusterID, err
 }
 
-// stagedFile reads the backup from the log, and holds one part at a time.
+// stagedFile reads the backup file from the log, and caches one part at a time.
 type stagedFile struct {
 	stage *RestoreStage
 	part  RestoreEntry
 }
 
-// ReadAt implements io.ReaderAt, but not for concurrent calls.
+// ReadAt implements io.ReaderAt, except that it is not safe for concurrent use.
 func (f *stagedFile) ReadAt(b []byte, offset int64) (n int, err error) {
 	for n < len(b) {
 		if offset >= f.stage.size {
@@ -111,7 +114,7 @@ func (f *stagedFile) ReadAt(b []byte, offset int64) (n int, err error) {
 	return n, nil
 }
 
-// load reads the part that has the byte at an offset.
+// load reads the part that contains the byte at an offset.
 func (f *stagedFile) load(at int64) (err error) {
 	parts := f.stage.parts
 	i, found := slices.BinarySearchFunc(parts, at, func(p stagedPart, at int64) int { return cmp.Compare(p.offset, at) })

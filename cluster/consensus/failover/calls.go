@@ -10,15 +10,16 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/transport"
 )
 
-// The calls between masters.
+// Names of the calls that followers make to each other.
 const (
 	methodDeath   = "death-report"
 	methodStands  = "stands"
 	methodSilence = "leader-silent"
 )
 
-// Register answers the other voters. current returns nil before Raft runs. Unless enabled, this master
-// never agrees that the leader is silent.
+// Register registers the handlers for the calls of other voters. current returns the Watcher, or
+// nil before Raft has started. If enabled is false, this master never agrees that the leader is
+// silent.
 func Register(p *transport.Port, current func() *Watcher, enabled bool) {
 	transport.Handle(p, transport.Members, methodDeath, func(_ context.Context, from transport.Caller, r DeathReport) (struct{}, error) {
 		w := current()
@@ -40,13 +41,13 @@ func Register(p *transport.Port, current func() *Watcher, enabled bool) {
 	})
 }
 
-// sendReport tells a voter of the leader's death.
+// sendReport reports the leader's death to a voter.
 func sendReport(ctx context.Context, p *peers.Roster, to raft.Server, d DeathReport) error {
 	return p.Call(ctx, to, methodDeath, d, nil)
 }
 
-// queryStands reports whether a voter says that it stands for election after a death. The first version
-// does not know the question.
+// queryStands asks a voter whether it has stood for election after a death. Errors count as no,
+// because the first release does not support the call.
 func queryStands(ctx context.Context, p *peers.Roster, to raft.Server, after Death) bool {
 	var yes bool
 	err := p.Call(ctx, to, methodStands, after, &yes)

@@ -13,61 +13,67 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/peers"
 )
 
-// A machine that loses its power, its cable or its hypervisor closes no connection, so its
-// followers see no death. Raft's own timers need about twice their timeout for it: each follower
-// checks only once in one to two timeouts, and the slower follower rejects the faster one's pre-vote.
-// Followers therefore also agree on silence:
+// A machine that loses its power, its network or its hypervisor closes no connections, so the
+// followers observe no death. Raft's own timers need about twice their timeout to recover: each
+// follower checks only once every one to two timeouts, and the slower follower rejects the pre-vote
+// of the faster one. Followers therefore also agree that a leader is silent:
 //
 //	last bytes from the leader
-//	  ├─ 1.5 heartbeats: probe the leader over the peer connection, and find out which voters answer
-//	  ├─ the silence period (3 heartbeats): ask the other voters, again and again
-//	  └─ a majority answers "silent" in one round: the longest log stands for election
+//	  ├─ after 1.5 heartbeats: probe the leader over the peer connection, and see which voters respond
+//	  ├─ after the silence period (3 heartbeats): poll the other voters repeatedly
+//	  └─ a quorum responds "silent" in one round: the follower with the longest log stands for election
 //
-// The probe is needed because a leader sends the next heartbeat only after the answer to the last
-// one: a follower whose own disk stalls hears nothing from a healthy leader. The round does the work
-// of the pre-vote that TimeoutNow skips. An answer counts only in the round that asked for it, and a
-// round lasts one heartbeat at most, so neither one bad link nor a delayed message deposes a leader.
+// The probe is needed because a leader sends a heartbeat only after the response to the previous
+// one, so a follower whose own disk stalls receives nothing from a healthy leader. The polling
+// round replaces the pre-vote, which TimeoutNow skips. A response counts only in the round that
+// requested it, and a round lasts at most one heartbeat. Therefore neither a single bad link nor a
+// delayed message deposes a leader.
 //
-// Of five masters, a majority can agree before the last follower has noticed. So all that answer are
-// ranked, and everybody has the same order. Whoever is behind such a follower gives it time to notice.
-// A voter that went silent together with the leader delays nobody: see silencepoll.go.
+// With five masters, a quorum can agree before the last follower has noticed the silence. All
+// voters that respond are therefore ranked, so that every follower computes the same order. A
+// follower that ranks behind a voter that has not noticed yet waits longer, to give that voter
+// time. A voter that went silent together with the leader causes no delay (see silencepoll.go).
 
-// silenceQuery asks a voter whether the leader of a term is silent for it, too.
+// silenceQuery asks a voter whether it also considers the leader of a term silent.
 type silenceQuery struct {
 	Leader string
 	Term   uint64
 }
 
-// silenceView is a voter's view at the moment of the question.
+// silenceView is the response to a silenceQuery: the view that a voter has of the leader at that
+// moment.
 type silenceView struct {
 	Silent bool
-	Stands bool // it already stands for election in place of that leader
-	InTerm bool // it is in the term that was asked about, and Log is set
+	Stands bool // the voter has already stood for election to replace that leader
+	InTerm bool // the voter is in the queried term, and Log is set
 	Log    peers.LogEnd
-	Absent []raft.ServerID `json:",omitempty"` // the voters that do not answer it; older versions do not say
+	Absent []raft.ServerID `json:",omitempty"` // the voters that do not respond to this voter. Older versions omit the field.
 }
 
-// silenceWatch is one follower's watch over one leader in one term. One goroutine runs it.
+// silenceWatch monitors one leader in one term for silence, on one follower. A single goroutine
+// runs it.
 type silenceWatch struct {
 	*Watcher
 	leader   watchedLeader
-	requests *sync.WaitGroup // and questions to other voters
+	requests *sync.WaitGroup // tracks probes of the leader, and queries to other voters
 
-	lastHeard    time.Time      // the last sign of the leader
-	awakeSince   time.Time      // since when this process has run without a pause
-	probingSince time.Time      // when the first probe of this silence was due; zero: none was
-	probeSentAt  time.Time      // when the outstanding probe was sent; zero: there is none
-	probeResults chan time.Time // when the probe was answered; the zero time if it failed
-	quorumSince  time.Time      // since when a majority has found the leader silent; zero: it has not
-	yielding     bool           // since then, a voter that ranks higher has not found it silent
+	lastHeard    time.Time      // the last time that the leader showed a sign of life
+	awakeSince   time.Time      // since when this process has run without being paused
+	probingSince time.Time      // when the first probe of the current silence was due, or zero
+	probeSentAt  time.Time      // when the outstanding probe was sent, or zero if there is none
+	probeResults chan time.Time // receives the time of a probe's response, or zero if the probe failed
+	quorumSince  time.Time      // since when a quorum has considered the leader silent, or zero
+	yielding     bool           // a higher-ranked voter does not consider the leader silent yet
 
-	// sawPeerInTerm: during this silence, another follower was still in the term. Otherwise this one may be
-	// back from a partition, and have read old heartbeats of a leader that was replaced long ago.
+	// sawPeerInTerm is set if another follower was still in the leader's term during the current
+	// silence. If none was, this follower may be back from a partition, and may have read old
+	// heartbeats of a leader that was replaced long ago.
 	sawPeerInTerm atomic.Bool
 }
 
-// watchSilence runs until ctx ends, which it does when leader or term change. It returns the
-// finished watch, and whether this follower found it silent at the end.
+// watchSilence monitors a leader for silence until ctx is done, which happens when the leader or
+// the term changes. It returns the finished watch, and whether this follower considered the leader
+// silent at the end.
 func (f *Watcher) watchSilence(ctx context.Context, t watchedLeader) (w *silenceWatch, silent bool) {
 	now := time.Now()
 	w = &silenceWatch{Watcher: f, leader: t, requests: new(sync.WaitGroup), lastHeard: now, awakeSince: now, probeResults: make(chan time.Time, 1)}
@@ -92,7 +98,8 @@ func (f *Watcher) watchSilence(ctx context.Context, t watchedLeader) (w *silence
 	}
 }
 
-// check does what is due, and returns the time until the next check.
+// check probes the leader or polls the voters if that is due. It returns the delay until the next
+// check.
 func (w *silenceWatch) check(ctx context.Context) time.Duration {
 	if at := w.Port.LastHeard(string(w.leader.server.ID)); at.After(w.lastHeard) {
 		w.lastHeard, w.probingSince = at, time.Time{}
@@ -121,14 +128,14 @@ func (w *silenceWatch) check(ctx context.Context) time.Duration {
 	return beat / 10
 }
 
-// clearSuspicion withdraws the suspicion, if there is one.
+// clearSuspicion withdraws the suspicion that the leader is silent, if there is one.
 func (w *silenceWatch) clearSuspicion() {
 	w.quorumSince = time.Time{}
 	w.setSuspicion(suspicion{})
 }
 
-// probe asks the leader whether it still leads. The question does not pass through Raft's main
-// loop on either side, so a slow disk does not delay it.
+// probe asks the leader in the background whether it is still the leader. The call bypasses Raft's
+// main loop on both sides, so a slow disk does not delay it.
 func (w *silenceWatch) probe(ctx context.Context) {
 	w.probeSentAt = time.Now()
 	w.requests.Go(func() {
@@ -138,12 +145,13 @@ func (w *silenceWatch) probe(ctx context.Context) {
 			w.probeResults <- time.Now()
 			return
 		}
-		await.Sleep(ctx, w.period.heartbeatInterval()/2) // a refused dial fails immediately
+		await.Sleep(ctx, w.period.heartbeatInterval()/2) // a refused dial fails immediately, so limit the rate of probes
 		w.probeResults <- time.Time{}
 	})
 }
 
-// handleProbeResult takes the outcome of the outstanding probe.
+// handleProbeResult processes the result of the outstanding probe. answered is zero if the probe
+// failed. A late response counts as a pause of the leader, unless this process was itself paused.
 func (w *silenceWatch) handleProbeResult(answered time.Time) {
 	if !answered.IsZero() {
 		if answered.Sub(w.probeSentAt) > w.period.heartbeatInterval()/2 && w.awakeSince.Before(w.probeSentAt) {
@@ -154,7 +162,8 @@ func (w *silenceWatch) handleProbeResult(answered time.Time) {
 	w.probeSentAt = time.Time{}
 }
 
-// runRound asks the other voters, and stands for election if it is this follower's turn.
+// runRound polls the other voters once. It stands for election if a quorum considers the leader
+// silent and this follower's turn has come.
 func (w *silenceWatch) runRound(ctx context.Context) {
 	start, beat := time.Now(), w.period.heartbeatInterval()
 	voters := peers.Voters(w.Raft)
@@ -174,12 +183,12 @@ func (w *silenceWatch) runRound(ctx context.Context) {
 	}
 	delay := time.Duration(rank) * w.stagger()
 	if w.yielding = yielding; yielding {
-		delay += beat // followers last heard the leader at most this far apart
+		delay += beat // the followers' last contacts with the leader are at most one heartbeat apart
 	}
 	if time.Since(w.quorumSince) < delay {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, beat) // later the answers would be out of date
+	ctx, cancel := context.WithTimeout(ctx, beat) // after that, the responses would be stale
 	defer cancel()
 	if w.standForElection(ctx, w.leader) {
 		w.stoodAfterSilence.Add(1)
@@ -188,7 +197,7 @@ func (w *silenceWatch) runRound(ctx context.Context) {
 	}
 }
 
-// suspicion records that this follower found a leader silent, and when it last did.
+// suspicion records that this follower considers a leader silent, and when it last confirmed that.
 type suspicion struct {
 	leader electionKey
 	at     time.Time
@@ -200,8 +209,8 @@ func (f *Watcher) setSuspicion(s suspicion) {
 	f.suspicion = s
 }
 
-// isSuspected reports whether this follower finds a leader silent now. A suspicion expires unless
-// the watch renews it, so a process that resumes after a pause reports nothing.
+// isSuspected reports whether this follower currently considers a leader silent. A suspicion
+// expires unless the watch renews it, so a process that resumes after a pause reports no silence.
 func (f *Watcher) isSuspected(leader electionKey) bool {
 	f.mu.Lock()
 	s := f.suspicion
@@ -209,8 +218,9 @@ func (f *Watcher) isSuspected(leader electionKey) bool {
 	return s.leader == leader && time.Since(s.at) < 2*f.period.heartbeatInterval() && !f.Port.LastHeard(leader.leader).After(s.at)
 }
 
-// answerSilence answers another voter's question. A voter whose Raft timer has already expired
-// follows no leader and watches none, but it agrees.
+// answerSilence handles another voter's silenceQuery. A voter whose Raft timer has already expired
+// is a candidate and watches no leader, but it still agrees if it has not heard from the leader for
+// the silence period.
 func (f *Watcher) answerSilence(q silenceQuery) silenceView {
 	a := silenceView{Stands: f.HasStood(Death{Leader: q.Leader, Term: q.Term})}
 	if f.Raft.CurrentTerm() != q.Term {
@@ -222,8 +232,9 @@ func (f *Watcher) answerSilence(q silenceQuery) silenceView {
 	return a
 }
 
-// checkFalseSuspicion finds out, in the background, whether a leader that was deposed for its silence
-// was only slow: it was if it answers before Raft's own timers would have replaced it.
+// checkFalseSuspicion checks in the background whether a leader that was deposed for its silence
+// was only slow. That is the case if it responds before Raft's own timers would have replaced it,
+// and the silence period is then lengthened.
 func (f *Watcher) checkFalseSuspicion(ctx context.Context, t watchedLeader, lastHeard time.Time) {
 	f.background.Go(func() {
 		ctx, cancel := context.WithDeadline(ctx, lastHeard.Add(2*f.period.timeout))
@@ -231,7 +242,8 @@ func (f *Watcher) checkFalseSuspicion(ctx context.Context, t watchedLeader, last
 		if f.Port.Call(ctx, peers.Endpoint(t.server), peers.MethodTerm, peers.TermQuery{Term: t.term}, nil) != nil {
 			return
 		}
-		// Only now: Raft forgets its leader, which ends the watch, before it has stored the new term.
+		// Check the term only after the call. Raft clears its leader, which ends the watch, before
+		// it has stored the new term.
 		if f.Raft.CurrentTerm() > t.term || f.HasStood(Death{Leader: string(t.server.ID), Term: t.term}) {
 			f.period.recordFalseSuspicion()
 			f.Log.Warn("the replaced leader was only slow: waiting longer for a silent leader",

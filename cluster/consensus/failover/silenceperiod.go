@@ -7,25 +7,27 @@ import (
 )
 
 const (
-	// minSilencePeriod is the shortest silence that counts against a leader, whatever the Raft timing.
-	// Pauses of virtual machines and of the garbage collector are not far below it.
+	// minSilencePeriod is the lower limit of the silence period, regardless of the Raft timing.
+	// Pauses of virtual machines and of the garbage collector can be almost this long.
 	minSilencePeriod = 300 * time.Millisecond
-	// pauseWindow is how long a pause of the leader counts towards its usual pauses.
+	// pauseWindow is how long a pause of the leader counts toward its typical pause.
 	pauseWindow = time.Minute
-	// falseSuspicionWindow is how long the period stays doubled after a live leader was deposed.
+	// falseSuspicionWindow is how long the silence period stays doubled after a live leader was
+	// deposed.
 	falseSuspicionWindow = 10 * time.Minute
 )
 
-// silencePeriod learns how long a leader must be silent before this follower suspects it.
+// silencePeriod is an adaptive timeout: how long a leader must be silent before this follower
+// suspects it.
 type silencePeriod struct {
 	timeout time.Duration // Raft's heartbeat timeout
 
 	mu                 sync.Mutex
-	pauses             []leaderPause // within pauseWindow
+	pauses             []leaderPause // the pauses within pauseWindow
 	lastFalseSuspicion time.Time     // when a deposed leader last turned out to be alive
 }
 
-// leaderPause is a silence that ended with a late sign of life.
+// leaderPause is a silence that ended with a late response from the leader.
 type leaderPause struct {
 	at     time.Time
 	length time.Duration
@@ -34,9 +36,9 @@ type leaderPause struct {
 // heartbeatInterval returns the time between two heartbeats.
 func (p *silencePeriod) heartbeatInterval() time.Duration { return p.timeout / HeartbeatsPerTimeout }
 
-// length returns the period: three heartbeats, three times the leader's usual pause, or eight
-// times the p99 of fsync, whichever is longest. It is doubled after a mistake, and never exceeds
-// Raft's own timeout unless that is below minSilencePeriod.
+// length returns the silence period. That is the longest of three heartbeats, three times the
+// leader's typical pause, and eight times the 99th percentile of fsync. It is doubled after a false
+// suspicion. The result is capped at Raft's own timeout, but is never below minSilencePeriod.
 func (p *silencePeriod) length(fsyncP99 time.Duration) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -47,7 +49,8 @@ func (p *silencePeriod) length(fsyncP99 time.Duration) time.Duration {
 	return max(minSilencePeriod, min(d, p.timeout))
 }
 
-// typicalPause returns the second longest recent pause, so that a single one does not count.
+// typicalPause returns the second longest recent pause, so that a single outlier does not count.
+// The caller holds mu.
 func (p *silencePeriod) typicalPause() time.Duration {
 	p.dropOldPauses()
 	var longest, second time.Duration
@@ -61,7 +64,7 @@ func (p *silencePeriod) dropOldPauses() {
 	p.pauses = slices.DeleteFunc(p.pauses, func(x leaderPause) bool { return time.Since(x.at) >= pauseWindow })
 }
 
-// recordPause records a silence that the leader ended itself.
+// recordPause records a silence after which the leader responded again.
 func (p *silencePeriod) recordPause(length time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -76,6 +79,6 @@ func (p *silencePeriod) recordFalseSuspicion() {
 	p.lastFalseSuspicion = time.Now()
 }
 
-// HeartbeatsPerTimeout heartbeats go to each follower within a HeartbeatTimeout: as
-// many as Raft sends at least.
+// HeartbeatsPerTimeout is how many heartbeats the leader sends to each follower within a
+// HeartbeatTimeout. It equals the minimum that Raft itself sends.
 const HeartbeatsPerTimeout = 5

@@ -13,18 +13,21 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/transport"
 )
 
-// A zone that loses its power takes other voters with the leader. If each round waited a heartbeat for
-// them, it would last longer than a turn, and two followers would stand after the same round. So a voter
-// that has left a question unanswered is absent: it is still asked, but not waited for. The first
-// question goes out with the first probe, so the absent voters are known when the silence period ends.
+// A zone that loses power takes down other voters together with the leader. If each round waited a
+// heartbeat for those voters, it would last longer than a candidate's turn, and two followers would
+// stand after the same round. A voter that has left a query unanswered is therefore marked absent:
+// it is still queried, but no round waits for it. The first query is sent with the first probe, so
+// the absent voters are known when the silence period ends.
 
-// absentVoters are the voters that did not answer this follower's last question about the present leader.
+// absentVoters is the set of voters that did not respond to this follower's last query about the
+// current leader.
 type absentVoters struct {
 	mu            sync.Mutex
-	queryInFlight map[raft.ServerID]bool // by absent voter: whether another question is on its way
+	queryInFlight map[raft.ServerID]bool // has a key for each absent voter, which is true while a query to it is in flight
 }
 
-// beginQuery reports whether a voter is absent, and whether to ask it. An absent one gets one question at a time.
+// beginQuery reports whether a voter is absent, and whether to send it a query. An absent voter
+// gets only one query at a time.
 func (a *absentVoters) beginQuery(id raft.ServerID) (absent, shouldQuery bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -35,7 +38,7 @@ func (a *absentVoters) beginQuery(id raft.ServerID) (absent, shouldQuery bool) {
 	return absent, !inFlight
 }
 
-// endQuery takes the outcome of a question.
+// endQuery records whether a voter has responded to a query.
 func (a *absentVoters) endQuery(id raft.ServerID, answered bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -61,8 +64,9 @@ func (a *absentVoters) clear() {
 	a.queryInFlight = nil
 }
 
-// queryVoters puts the question to the other followers in the background, and returns where the answers of those
-// that are not absent arrive within a heartbeat. A failed question has the zero answer.
+// queryVoters queries the other followers in the background. For each follower that is not absent,
+// it returns a channel that receives the response within a heartbeat. A failed query yields the
+// zero response.
 func (w *silenceWatch) queryVoters(ctx context.Context, voters []raft.Server) map[raft.ServerID]<-chan silenceView {
 	awaited := map[raft.ServerID]<-chan silenceView{}
 	for _, s := range voters {
@@ -85,7 +89,8 @@ func (w *silenceWatch) queryVoter(ctx context.Context, to raft.Server) (a silenc
 	ctx, cancel := context.WithTimeout(ctx, w.period.heartbeatInterval())
 	defer cancel()
 	err := w.Port.Call(ctx, peers.Endpoint(to), methodSilence, silenceQuery{string(w.leader.server.ID), w.leader.term}, &a)
-	_, isOlderVersion := errors.AsType[*transport.RemoteError](err) // its version does not know the question
+	// the voter is alive, but its version does not support the call
+	_, isOlderVersion := errors.AsType[*transport.RemoteError](err)
 	w.absent.endQuery(to.ID, err == nil || isOlderVersion)
 	if a.InTerm {
 		w.sawPeerInTerm.Store(true)
@@ -93,10 +98,11 @@ func (w *silenceWatch) queryVoter(ctx context.Context, to raft.Server) (a silenc
 	return a
 }
 
-// silencePoll has the answers of one round, with the follower's own.
+// silencePoll holds the responses of one round, including this follower's own view.
 type silencePoll map[raft.ServerID]silenceView
 
-// poll runs one round of a follower that finds the leader silent.
+// poll collects the responses of one round. It counts this follower's own view as "silent", so call
+// it only while this follower suspects the leader.
 func (w *silenceWatch) poll(ctx context.Context, voters []raft.Server) silencePoll {
 	p := silencePoll{}
 	for id, answer := range w.queryVoters(ctx, voters) {
@@ -115,16 +121,17 @@ func (p silencePoll) count(match func(silenceView) bool) (n int) {
 	return n
 }
 
-// countSilent returns how many voters find the leader silent.
+// countSilent returns how many voters consider the leader silent.
 func (p silencePoll) countSilent() int { return p.count(func(a silenceView) bool { return a.Silent }) }
 
-// hasRival reports whether another voter already stands for election.
+// hasRival reports whether another voter has already stood for election.
 func (p silencePoll) hasRival() bool {
 	return p.count(func(a silenceView) bool { return a.Stands }) > 0
 }
 
-// rank returns how many turns self waits, and whether a voter ahead of it has not found the leader silent
-// yet. A follower whose answer is missing may be ahead, too, unless it is absent for all that answered.
+// rank returns how many turns self must wait before it stands. yielding reports whether a
+// higher-ranked voter does not consider the leader silent yet. A follower whose response is missing
+// might rank higher, which adds one turn, unless all responding voters report it as absent.
 func (p silencePoll) rank(self raft.ServerID, voters []raft.Server) (turns int, yielding bool) {
 	ends := map[raft.ServerID]peers.LogEnd{}
 	for id, a := range p {

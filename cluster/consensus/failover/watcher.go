@@ -19,7 +19,7 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-// Config is what a Watcher needs.
+// Config holds the dependencies and settings of a Watcher.
 type Config struct {
 	Raft         *raft.Raft
 	Transport    *transport.Raft
@@ -27,31 +27,31 @@ type Config struct {
 	Peers        *peers.Roster
 	Log          *slog.Logger
 	FsyncP99     func() time.Duration
-	MinStagger   time.Duration                   // the shortest turn of a candidate; 0: defaultMinStagger
-	LastVoteTerm func() (term uint64, err error) // this node's last vote
-	Heartbeat    time.Duration                   // Raft's timeout
+	MinStagger   time.Duration                   // the minimum length of a candidate's turn, or 0 for defaultMinStagger
+	LastVoteTerm func() (term uint64, err error) // returns the term in which this node last voted
+	Heartbeat    time.Duration                   // Raft's heartbeat timeout
 }
 
-// Watcher acts on the seen death of the leader's process, long before the
-// timers would. Every follower watches the leader over its own connection. One that
-// sees it die tells the other voters at once, with the end of its log; once a
-// majority of the voters has seen the same death, the one with the longest log
-// stands for election, because the others would refuse any other. Safety
-// never depends on any of this: it is an election like any other.
+// Watcher starts an election as soon as the leader's process is observed to have died, long before
+// Raft's timers would. Every follower watches the leader over its own connection. A follower that
+// observes the death immediately reports it to the other voters, together with the end of its log.
+// Once a quorum of the voters has observed the same death, the voter with the longest log stands
+// for election, because the others would reject any other candidate. Safety never depends on this,
+// since the election is an ordinary one.
 //
-// A leader whose machine falls silent is replaced in the same way: see silence.go.
+// A silent leader is replaced in a similar way (see silence.go).
 type Watcher struct {
 	Config
 	period silencePeriod
 	absent absentVoters
 
-	wake            notify.Wakeup // leader, term or members may have changed
-	stoodAfterDeath atomic.Uint64 // elections stood for after a death
-	yielded         atomic.Uint64 // elections left to another
-	watching        atomic.Bool   // the leader's process, right now
+	wake            notify.Wakeup // notified when the leader, the term or the members may have changed
+	stoodAfterDeath atomic.Uint64 // elections that this node has started after a death
+	yielded         atomic.Uint64 // elections that this node has left to another candidate
+	watching        atomic.Bool   // a connection to the leader's process is open
 
-	stoodAfterSilence atomic.Uint64  // elections stood for after a silence
-	background        sync.WaitGroup // run waits for it
+	stoodAfterSilence atomic.Uint64  // elections that this node has started after a silence
+	background        sync.WaitGroup // goroutines that Run waits for
 
 	mu            sync.Mutex
 	reports       map[Death]map[raft.ServerID]peers.LogEnd
@@ -61,7 +61,7 @@ type Watcher struct {
 	suspicion     suspicion
 }
 
-// New returns a Watcher, which only answers other masters before Run.
+// New returns a Watcher. Until Run is called, it only responds to other masters.
 func New(cfg Config) *Watcher {
 	cfg.MinStagger = cmp.Or(cfg.MinStagger, defaultMinStagger)
 	return &Watcher{
@@ -73,36 +73,40 @@ func New(cfg Config) *Watcher {
 // Wake reports that the leader, the term or the members may have changed. It does not block.
 func (f *Watcher) Wake() { f.wake.Notify() }
 
-// Stats counts the elections that this master stood for, and those that it left to another.
+// Stats counts the elections that this master has started, and those that it has left to another
+// candidate.
 type Stats struct {
 	AfterDeath, AfterSilence, Passed uint64
-	Watching                         bool // it is connected to the leader's process now
+	Watching                         bool // this master is currently connected to the leader's process
 }
 
-// Stats returns the figures since the start.
+// Stats returns the counts since the Watcher was created.
 func (f *Watcher) Stats() Stats {
 	return Stats{AfterDeath: f.stoodAfterDeath.Load(), AfterSilence: f.stoodAfterSilence.Load(), Passed: f.yielded.Load(), Watching: f.watching.Load()}
 }
 
-// Death is one process's end: the leader, its process, the term it led.
+// Death identifies the exit of a leader's process, by the leader's server id, the boot id of the
+// process, and the leader's term.
 type Death struct {
 	Leader string
 	Boot   string
 	Term   uint64
 }
 
-// DeathReport is what an observer tells the others.
+// DeathReport is the message that a follower sends to the other voters when it observes a death. It
+// includes the end of the follower's log.
 type DeathReport struct {
 	Death
 	LogTerm, LogIndex uint64
 }
 
+// electionKey identifies the election that replaces a leader of a term.
 type electionKey struct {
 	leader string
 	term   uint64
 }
 
-// watchedLeader is the leader whose death would matter to this node now.
+// watchedLeader is the leader that this node is watching, and its term.
 type watchedLeader struct {
 	server raft.Server
 	term   uint64
@@ -111,18 +115,20 @@ type watchedLeader struct {
 func (t watchedLeader) key() electionKey { return electionKey{string(t.server.ID), t.term} }
 
 const (
-	defaultMinStagger   = 60 * time.Millisecond
+	defaultMinStagger = 60 * time.Millisecond
+	// minElectionInterval is the minimum time between two elections that a Watcher starts.
 	minElectionInterval = 5 * time.Second
-	// drainTimeout bounds the wait for what the dead leader had still sent.
+	// drainTimeout bounds the wait for the messages that the leader had sent before it died.
 	drainTimeout = 50 * time.Millisecond
 	rewatchDelay = 100 * time.Millisecond
-	// idlePollInterval is how long a node that watches no leader waits for a wakeup. One comes
-	// for all that is in the log; a vote may also come with a snapshot, whose members
-	// Raft takes over after the table, and says nothing.
+	// idlePollInterval is how long a node that watches no leader waits for a wakeup before it
+	// checks again. Every change in the log causes a wakeup. But a node may also become a voter
+	// through a snapshot, whose configuration Raft adopts after restoring the state, without any
+	// notification.
 	idlePollInterval = time.Second
 )
 
-// Run watches the leader, whichever it is, until ctx ends.
+// Run watches the current leader, and each of its successors, until ctx is done.
 func (f *Watcher) Run(ctx context.Context) {
 	defer f.background.Wait()
 	for {
@@ -133,7 +139,7 @@ func (f *Watcher) Run(ctx context.Context) {
 			case !died && silent && f.standAfterFailedCandidate(ctx, t):
 				f.stoodAfterSilence.Add(1)
 			}
-			f.wake.Notify() // it may have been notified of a leader
+			f.wake.Notify() // the calls above may have consumed the wakeup for a new leader
 		}
 		select {
 		case <-f.wake:
@@ -144,7 +150,8 @@ func (f *Watcher) Run(ctx context.Context) {
 	}
 }
 
-// Target returns the present leader if this node is a follower and a voter.
+// Target returns the leader to watch. It returns false unless this node is a voting follower that
+// knows the leader.
 func (f *Watcher) Target() (watchedLeader, bool) {
 	_, id := f.Raft.LeaderWithID()
 	if id == "" || id == f.Peers.Self || f.Raft.State() != raft.Follower {
@@ -161,8 +168,8 @@ func (f *Watcher) Target() (watchedLeader, bool) {
 	return t, voter && t.server.ID != ""
 }
 
-// watchLeader watches t until it is no longer the leader of this term, and reports whether
-// it died or was silent.
+// watchLeader watches t until it is no longer the leader of the current term. It reports whether t
+// died or was silent.
 func (f *Watcher) watchLeader(runCtx context.Context, t watchedLeader) (died, silent bool) {
 	ctx, cancel := context.WithCancel(runCtx)
 	var wg sync.WaitGroup
@@ -188,7 +195,8 @@ func (f *Watcher) watchLeader(runCtx context.Context, t watchedLeader) (died, si
 	return died, silent
 }
 
-// watchProcess runs until ctx ends, and reports whether the leader's process died.
+// watchProcess watches the leader's process until ctx is done, and reports whether the process
+// died.
 func (f *Watcher) watchProcess(ctx context.Context, t watchedLeader) (died bool) {
 	for ctx.Err() == nil {
 		w, err := f.Port.Watch(ctx, peers.Endpoint(t.server))
@@ -199,7 +207,7 @@ func (f *Watcher) watchProcess(ctx context.Context, t watchedLeader) (died bool)
 			f.watching.Store(false)
 			if err == nil {
 				f.reportDeath(ctx, t, d)
-				<-ctx.Done() // the next leader, or the same one in a new term, wakes the watcher
+				<-ctx.Done() // canceled when there is another leader, or the same leader in a new term
 				return true
 			}
 		}
@@ -209,8 +217,8 @@ func (f *Watcher) watchProcess(ctx context.Context, t watchedLeader) (died bool)
 	return false
 }
 
-// reportDeath tells the other voters and, when it is this node's turn, stands for
-// election. ctx ends when leader or term change.
+// reportDeath reports the leader's death to the other voters, and stands for election when this
+// node's turn comes. ctx is canceled when the leader or the term changes.
 func (f *Watcher) reportDeath(ctx context.Context, t watchedLeader, d transport.Death) {
 	f.Log.Debug("leader's process died", slog.String("leader", d.Peer.ID), slog.String("how", d.How.String()))
 	drainCtx, cancel := context.WithTimeout(ctx, drainTimeout)
@@ -233,12 +241,14 @@ func (f *Watcher) reportDeath(ctx context.Context, t watchedLeader, d transport.
 	}
 	f.addReport(key, f.Peers.Self, end)
 	f.awaitTurn(ctx, t, key)
-	// The others need this report also when this node stands before it is on its way.
+	// The other voters need this report even if this node stands before the report has been sent,
+	// so allow one more turn for sending.
 	defer time.AfterFunc(f.stagger(), cancel).Stop()
 	wg.Wait()
 }
 
-// awaitTurn waits for this node's turn and takes it, unless another has taken its own.
+// awaitTurn waits until a quorum has reported the death and this node's turn has come. It then
+// stands for election, unless another voter already has.
 func (f *Watcher) awaitTurn(ctx context.Context, t watchedLeader, key Death) {
 	var quorumSince time.Time
 	for ctx.Err() == nil {
@@ -267,9 +277,10 @@ func (f *Watcher) awaitTurn(ctx context.Context, t watchedLeader, key Death) {
 	}
 }
 
-// hasRival reports whether another observer stands for election already. A candidate writes its
-// term before it asks for votes, so on a disk that stalls it is not heard from. A second one would
-// split the vote, which only the timers end.
+// hasRival asks the other observers of a death whether one of them has already stood for election.
+// Asking is necessary because a candidate persists its term before it requests votes, so a
+// candidate with a stalled disk sends nothing. A second candidate would split the vote, and only
+// Raft's timers would resolve that.
 func (f *Watcher) hasRival(ctx context.Context, key Death) bool {
 	ctx, cancel := context.WithTimeout(ctx, f.stagger())
 	defer cancel()
@@ -282,20 +293,21 @@ func (f *Watcher) hasRival(ctx context.Context, key Death) bool {
 	})
 }
 
-// HasStood reports whether this node has stood for election after a death.
+// HasStood reports whether this node has stood for election to replace the given leader and term.
 func (f *Watcher) HasStood(after Death) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.lastStood == electionKey{after.Leader, after.Term}
 }
 
-// stagger is how long one observer waits for the one before it.
+// stagger returns the length of a turn: how long each observer waits for the observer that ranks
+// before it.
 func (f *Watcher) stagger() time.Duration { return max(f.MinStagger, 8*f.FsyncP99()) }
 
-// standAfterFailedCandidate stands for election after another observer did and lost, because this
-// node's log had grown after both told its end. That try began a new term, and no other
-// node would try before the timers do. The winner says so long before it is this node's
-// turn.
+// standAfterFailedCandidate stands for election if another observer has stood and lost, because
+// this node's log grew after both had reported their log ends. That attempt has started a new term,
+// in which no other node would stand before Raft's timers expire. If the attempt has succeeded
+// instead, the winner announces itself long before this node's turn.
 func (f *Watcher) standAfterFailedCandidate(ctx context.Context, t watchedLeader) (stood bool) {
 	position := slices.IndexFunc(peers.Voters(f.Raft), func(s raft.Server) bool { return s.ID == f.Peers.Self })
 	turn := time.After(time.Duration(position+1) * f.stagger())
@@ -307,7 +319,8 @@ func (f *Watcher) standAfterFailedCandidate(ctx context.Context, t watchedLeader
 		case <-f.wake:
 		case <-turn:
 			if voted, err := f.LastVoteTerm(); err == nil && voted <= t.term && f.Raft.CurrentTerm() == t.term+1 {
-				// Not later: by then another may lead.
+				// Stand within one turn or not at all, because another master may be the leader by
+				// then.
 				ctx, cancel := context.WithTimeout(ctx, f.stagger())
 				defer cancel()
 				return f.timeoutNow(ctx, electionKey{string(t.server.ID), t.term + 1})
@@ -319,7 +332,7 @@ func (f *Watcher) standAfterFailedCandidate(ctx context.Context, t watchedLeader
 	}
 }
 
-// Rank returns this node's place among the observers of a death.
+// Rank returns how many turns this node must wait after a death. See rankByLog.
 func (f *Watcher) Rank(key Death) (int, bool) {
 	voters := peers.Voters(f.Raft)
 	f.mu.Lock()
@@ -327,10 +340,10 @@ func (f *Watcher) Rank(key Death) (int, bool) {
 	return rankByLog(f.Peers.Self, voters, f.reports[key])
 }
 
-// rankByLog orders the voters that report a death by the ends of their logs, ties by
-// member order, and returns where self stands: 0 goes first. It is not ok
-// without self or without a majority of all voters. While a report is missing nobody goes
-// first: of five voters, two majorities would each have a candidate.
+// rankByLog orders the voters that have reported a death with sortByLog, and returns how many turns
+// self must wait. It returns false unless self and a quorum of all voters have reported. While any
+// follower's report is missing, all ranks are one higher, so that nobody stands immediately. With
+// five voters, two different quorums could otherwise each have a candidate.
 func rankByLog(self raft.ServerID, voters []raft.Server, reports map[raft.ServerID]peers.LogEnd) (int, bool) {
 	seen := sortByLog(voters, reports)
 	if len(seen) < len(voters)/2+1 {
@@ -343,7 +356,8 @@ func rankByLog(self raft.ServerID, voters []raft.Server, reports map[raft.Server
 	return i, i >= 0
 }
 
-// sortByLog returns the voters whose log ends are known: the longest log first, ties by member order.
+// sortByLog returns the voters whose log ends are known, with the longest log first. Ties keep the
+// order of voters.
 func sortByLog(voters []raft.Server, ends map[raft.ServerID]peers.LogEnd) (order []raft.ServerID) {
 	for _, v := range voters {
 		if _, ok := ends[v.ID]; ok {
@@ -354,14 +368,15 @@ func sortByLog(voters []raft.Server, ends map[raft.ServerID]peers.LogEnd) (order
 	return order
 }
 
-// standForElection stands for election if nothing has changed since the watch began.
+// standForElection stands for election if the leader and the term have not changed since the watch
+// began.
 func (f *Watcher) standForElection(ctx context.Context, t watchedLeader) (stood bool) {
 	current, ok := f.Target()
 	return ok && current == t && f.timeoutNow(ctx, t.key())
 }
 
-// timeoutNow has Raft stand for election at once, by a TimeoutNow: once per (leader, term)
-// and at most every minElectionInterval.
+// timeoutNow makes Raft stand for election immediately, by injecting a TimeoutNow request. It does
+// so at most once for each key, and at most once in minElectionInterval.
 func (f *Watcher) timeoutNow(ctx context.Context, key electionKey) (stood bool) {
 	f.mu.Lock()
 	previous, previousAt := f.lastStood, f.lastStoodAt
@@ -373,7 +388,8 @@ func (f *Watcher) timeoutNow(ctx context.Context, key electionKey) (stood bool) 
 	if !allowed {
 		return false
 	}
-	// The new term cancels ctx, perhaps before the answer has come: that counts too.
+	// The new term cancels ctx, possibly before the response arrives, so a cancellation counts as
+	// success.
 	err := f.Transport.InjectTimeoutNow(ctx)
 	if err == nil || errors.Is(err, context.Canceled) {
 		return true
@@ -381,11 +397,11 @@ func (f *Watcher) timeoutNow(ctx context.Context, key electionKey) (stood bool) 
 	f.Log.Debug("not standing for election", slog.Any("err", err))
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.lastStood, f.lastStoodAt = previous, previousAt // Raft was busy: the others must not wait for this node
+	f.lastStood, f.lastStoodAt = previous, previousAt // Raft was busy, so undo the record: the others must not wait for this node
 	return false
 }
 
-// addReport remembers a report, and forgets those of terms that are over.
+// addReport stores a death report, and deletes the reports of past terms.
 func (f *Watcher) addReport(key Death, from raft.ServerID, end peers.LogEnd) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -398,12 +414,12 @@ func (f *Watcher) addReport(key Death, from raft.ServerID, end peers.LogEnd) {
 	f.reportArrived.Notify()
 }
 
-// HandleReport takes another observer's report.
+// HandleReport stores the death report of another voter.
 func (f *Watcher) HandleReport(from string, r DeathReport) {
 	f.addReport(r.Death, raft.ServerID(from), peers.LogEnd{Term: r.LogTerm, Index: r.LogIndex})
 }
 
-// HasObserved reports whether this master has observed a death itself.
+// HasObserved reports whether this master has itself observed the given death.
 func (f *Watcher) HasObserved(d Death) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -16,13 +16,18 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/aligned"
 )
 
-// A member is its server id, which every connection checks, and its address is only a hint. So a master may
-// start at another address, and even all may at once, when no leader could change the configuration. A member
-// that does not respond is looked for in --peers, at the address that it gave when it last called, where it
-// was last reached, and where the others have found it. Once there is a leader, it
-// records the addresses in the configuration (runAutopilot).
+// A member is identified by its server id, which every connection verifies, and its address is only
+// a hint. A master may therefore restart at another address. All masters may even do so at once,
+// when there is no leader that could change the configuration. The roster looks for an unresponsive
+// member at these addresses:
+//   - its entry in --peers
+//   - the address that it advertised in its last ping
+//   - the address at which it was last reached
+//   - the addresses at which the other masters have found it
+//
+// Once there is a leader, package membership records the new addresses in the configuration.
 
-// OwnAddress returns where the configuration had this master at its start.
+// OwnAddress returns this master's address in the configuration that it started with.
 func (p *Roster) OwnAddress() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -32,7 +37,7 @@ func (p *Roster) OwnAddress() string {
 	return ""
 }
 
-// RecordCaller notes the address that a member advertises.
+// RecordCaller records the address that a calling member advertises.
 func (p *Roster) RecordCaller(c transport.Caller) {
 	if slices.ContainsFunc(p.Others(), func(s raft.Server) bool { return string(s.ID) == c.ID }) {
 		p.mu.Lock()
@@ -41,8 +46,8 @@ func (p *Roster) RecordCaller(c transport.Caller) {
 	}
 }
 
-// Moved returns the members that this master reaches at another address than the configuration has. Two members that
-// have both moved find each other through it.
+// Moved returns the members that this master reaches at a different address than the one in the
+// configuration. It is sent in pongs, so that two members that have both moved can find each other.
 func (p *Roster) Moved() map[raft.ServerID]string {
 	moved := map[raft.ServerID]string{}
 	for _, s := range p.Others() {
@@ -53,7 +58,8 @@ func (p *Roster) Moved() map[raft.ServerID]string {
 	return moved
 }
 
-// candidateAddresses returns the addresses at which a member may be, besides the one that is dialled.
+// candidateAddresses returns the addresses at which a member may be listening, other than the one
+// that is currently dialed.
 func (p *Roster) candidateAddresses(s raft.Server, listed []Peer) []string {
 	dialled := p.Port.AddrOf(Endpoint(s))
 	p.mu.Lock()
@@ -71,7 +77,8 @@ func (p *Roster) candidateAddresses(s raft.Server, listed []Peer) []string {
 	return slices.DeleteFunc(slices.Compact(all), func(addr string) bool { return addr == "" || addr == dialled })
 }
 
-// Find looks for the members that do not respond.
+// Find probes the candidate addresses of all unresponsive members. If it finds a member, it
+// redirects the port to the new address. listed is the --peers list.
 func (p *Roster) Find(ctx context.Context, listed []Peer, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -94,7 +101,8 @@ func (p *Roster) Find(ctx context.Context, listed []Peer, timeout time.Duration)
 	wg.Wait()
 }
 
-// TrackAddresses looks for members, and remembers on disk where they are, until ctx ends.
+// TrackAddresses periodically calls Find, and saves the members' addresses in dir, until ctx is
+// done.
 func (p *Roster) TrackAddresses(ctx context.Context, listed []Peer, dir *datadir.Dir) {
 	for await.Sleep(ctx, aligned.Next(PingInterval)) {
 		p.Find(ctx, listed, PingTimeout)
@@ -112,7 +120,8 @@ func (p *Roster) TrackAddresses(ctx context.Context, listed []Peer, dir *datadir
 	}
 }
 
-// currentMembers returns what is known of the members now, and whether that is news.
+// currentMembers returns the current information about the members, and whether it differs from the
+// information on disk.
 func (p *Roster) currentMembers() (current datadir.Members, changed bool) {
 	current = datadir.Members{Addresses: map[string]string{}, Unheard: p.Unheard()}
 	for _, s := range p.Others() {

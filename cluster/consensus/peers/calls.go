@@ -12,7 +12,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/transport"
 )
 
-// ReadIndex asks a leader how far it has applied the log. One of an older version says so in its pong.
+// ReadIndex asks a leader for its applied index. If the leader's version does not support the call,
+// the index is taken from its pong.
 func (p *Roster) ReadIndex(ctx context.Context, to raft.Server) (index uint64, err error) {
 	err = p.Call(ctx, to, MethodReadIndex, struct{}{}, &index)
 	if remote, ok := errors.AsType[*transport.RemoteError](err); !ok || !remote.Unknown {
@@ -28,7 +29,7 @@ func (p *Roster) ReadIndex(ctx context.Context, to raft.Server) (index uint64, e
 	return pong.Applied, nil
 }
 
-// ConfirmTerm returns nil when the voter's current term is term.
+// ConfirmTerm asks a voter for its current term, and returns nil if that equals term.
 func (p *Roster) ConfirmTerm(ctx context.Context, to raft.Server, term uint64) error {
 	var a TermResponse
 	if err := p.Call(ctx, to, MethodTerm, TermQuery{Term: term}, &a); err != nil {
@@ -40,7 +41,7 @@ func (p *Roster) ConfirmTerm(ctx context.Context, to raft.Server, term uint64) e
 	return nil
 }
 
-// ConfirmsLeadership reports whether a master answers, and still leads in term.
+// ConfirmsLeadership reports whether a master responds, and is still the leader in term.
 func (p *Roster) ConfirmsLeadership(ctx context.Context, to raft.Server, term uint64) bool {
 	var a TermResponse
 	err := p.Call(ctx, to, MethodTerm, TermQuery{Term: term}, &a)
@@ -59,12 +60,13 @@ func (p *Roster) Call(ctx context.Context, to raft.Server, method string, args, 
 	return p.Port.Call(ctx, Endpoint(to), method, args, reply)
 }
 
-// Endpoint is a server of Raft's configuration as the transport wants it.
+// Endpoint converts a server of Raft's configuration to a transport.Peer.
 func Endpoint(s raft.Server) transport.Peer {
 	return transport.Peer{ID: string(s.ID), Addr: string(s.Address)}
 }
 
-// IdentifyAll asks every other master of the list for its identity; nil where none answered.
+// IdentifyAll requests the identity of every other master in list, concurrently. The result is
+// parallel to list, and is nil for this master and for masters that did not respond.
 func (p *Roster) IdentifyAll(ctx context.Context, list []Peer) []*Identity {
 	ctx, cancel := context.WithTimeout(ctx, IdentifyTimeout)
 	defer cancel()

@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 )
 
-// setClock has a member answer pings after a round trip, with a clock that is ahead.
+// setClock makes a member respond to pings after roundTrip, with a clock that is fast by ahead.
 func setClock(t *testing.T, m *peerstest.Member, ahead, roundTrip time.Duration) {
 	m.AnswerWith(func(context.Context) peers.Pong {
 		wall := time.Now().Add(roundTrip/2 + ahead)

@@ -1,3 +1,4 @@
-// Package peers knows the other masters: their addresses, and what each reported in its last ping.
-// Its messages travel as JSON between masters of different versions, so the names of their fields are frozen.
+// Package peers tracks the other masters: their addresses, and the status that each reported in
+// response to the last ping. Masters of different versions exchange its messages as JSON, so the
+// names of their fields are frozen.
 package peers

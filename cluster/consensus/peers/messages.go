@@ -9,16 +9,16 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// Replacement is what a master that has joined knows about the members that it may have come to replace.
+// Replacement is a joined master's information about the members that it may be meant to replace.
 type Replacement struct {
-	Unheard []string // they have been down ever since it joined
-	Before  int      // how many members there were before it did
+	Unheard []string // the members that have been down ever since the master joined
+	Before  int      // the number of members before the master joined
 }
 
-// Peer is one line of the --peers list: a master's name and Raft address.
+// Peer is one entry of the --peers list: a master's name and Raft address.
 type Peer struct{ Name, Raft string }
 
-// StateHash is the table's hash after an entry. Index 0: none.
+// StateHash is the hash of the state after the entry at Index. Index 0 means that there is no hash.
 type StateHash struct{ Index, Hash uint64 }
 
 // The methods that masters call on each other.
@@ -30,66 +30,70 @@ const (
 	MethodServing   = "serving"
 )
 
-// Info is what a master says of itself.
+// Info is a master's description of itself.
 type Info struct {
 	Name    string
 	Boot    string
 	Version string
-	Level   uint32 // newest feature level of its binary
+	Level   uint32 // the highest feature level that its binary supports
 	Raft    string
 	GRPC    string
 	HTTP    string
-	Key     string `json:",omitempty"` // a name of its cluster key; "" without one
-	Plain   bool   `json:",omitempty"` // it speaks plain text, too; only said with a key
-	Strict  bool   `json:",omitempty"` // it would not, in a cluster that is not locked
+	Key     string `json:",omitempty"` // identifies its cluster key, or is empty if it has none
+	Plain   bool   `json:",omitempty"` // it also uses plaintext connections (set only if it has a key)
+	Strict  bool   `json:",omitempty"` // it would not use plaintext even in a cluster that is not locked
 }
 
-// Identity answers identify: the only thing that a master without a cluster says.
+// Identity is the response to MethodIdentify, the only call that a master serves before it is part
+// of a cluster.
 type Identity struct {
 	Info
 	Incarnation string
-	ClusterID   string         // "" before adoption
-	Formed      []datadir.Peer // the adopted list
-	Joined      bool           `json:",omitempty"` // Formed is the members at the time when it joined
-	List        []Peer         // its --peers, by name
-	// Heard is up to which entry it has heard others apply the log, by server id.
+	ClusterID   string         // empty until the master has adopted a cluster
+	Formed      []datadir.Peer // the member list that it adopted
+	Joined      bool           `json:",omitempty"` // it joined a running cluster, and Formed lists the members at that time
+	List        []Peer         // its --peers list, sorted by name
+	// Heard maps the server ids of other masters to the highest applied index that they have
+	// reported to this master.
 	Heard map[string]uint64 `json:",omitempty"`
 }
 
-// Pong answers ping.
+// Pong is the response to MethodPing. It describes the responding master.
 type Pong struct {
 	Info
-	Wall          int64 // Unix nanoseconds
-	Running       bool  // its Raft runs, and it has not just joined with nothing
+	Wall          int64 // its wall clock, in Unix nanoseconds
+	Running       bool  // its Raft is running, and it is not a new joiner with an empty log
 	Term          uint64
-	Serves        uint64 // the term in which it serves as the leader, 0: it does not
+	Serves        uint64 // the term in which it is serving as the leader, or 0
 	Applied       uint64
-	Log           LogEnd    // the end of its log; older versions do not say
-	State         StateHash // the state hash after its last entry
+	Log           LogEnd    // the end of its log, which older versions omit
+	State         StateHash // the state hash after its last applied entry
 	FsyncP99      time.Duration
-	FsyncNow      time.Duration // the median of its last few writes; older versions do not say
+	FsyncNow      time.Duration // the median duration of its last few writes, which older versions omit
 	DiskLow       bool
 	CopiesHistory bool                     `json:",omitempty"`
 	BacksUp       bool                     `json:",omitempty"` // it has a backup store
 	Shared        map[string]string        `json:",omitempty"` // see cluster.Config.Shared
 	Moved         map[raft.ServerID]string `json:",omitempty"` // see Roster.Moved
-	// Undecided: this master leads and sees tables that differ, and no majority.
+	// Undecided is set if this master is the leader and has found diverging states, none of which
+	// has a quorum.
 	Undecided   bool
 	Replacement *Replacement `json:",omitempty"`
-	Stranger    bool         // the caller is no member, as far as this master knows
+	Stranger    bool         // the caller is not in this master's configuration
 }
 
-// Serving says that the caller serves as the leader of a term.
+// Serving announces that the caller is serving as the leader of a term.
 type Serving struct{ Term uint64 }
 
 // TermQuery asks a master for its current term.
 type TermQuery struct{ Term uint64 }
 
-// TermResponse answers a TermQuery.
+// TermResponse is the response to a TermQuery.
 type TermResponse struct {
 	Term    uint64
-	Follows bool `json:",omitempty"` // it does not lead; older versions do not say
+	Follows bool `json:",omitempty"` // the master is not the leader. Older versions omit the field.
 }
 
-// Fsync returns how long a master's writes take now, or at most if it is of an older version.
+// Fsync returns the current duration of the master's writes. For an older version, it returns the
+// 99th percentile as an upper bound.
 func (p *Pong) Fsync() time.Duration { return cmp.Or(p.FsyncNow, p.FsyncP99) }

@@ -11,9 +11,9 @@ import (
 // Responses holds the members that have responded to a roll call.
 type Responses map[raft.ServerID]State
 
-// RollCall pings all other members at once, and waits at most limit for them. After OptionalTimeout it also returns
-// when it has enough responses, so that an unreachable member does not delay a caller that can do without it.
-// If enough is nil, every member is needed.
+// RollCall pings all other members concurrently, and returns those that respond within timeout.
+// After OptionalTimeout, it returns as soon as enough reports true, so that an unreachable member
+// does not delay a caller that does not need it. If enough is nil, RollCall waits for every member.
 func (p *Roster) RollCall(ctx context.Context, timeout time.Duration, enough func(Responses) bool) Responses {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -50,5 +50,5 @@ func (p *Roster) RollCall(ctx context.Context, timeout time.Duration, enough fun
 	return got
 }
 
-// PingAll updates what this master knows of the others, and waits at most limit for them.
+// PingAll pings all other members to refresh their status. It waits for at most timeout.
 func (p *Roster) PingAll(ctx context.Context, timeout time.Duration) { p.RollCall(ctx, timeout, nil) }

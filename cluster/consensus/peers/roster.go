@@ -17,49 +17,51 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/aligned"
 )
 
-// State is what this node knows of another one, and since when.
+// State is another master's last pong, and the time at which it was received.
 type State struct {
 	Pong
 	At     time.Time
-	wall   time.Time     // its wall clock at that time
-	Offset time.Duration // its wall clock minus ours, corrected by half the round trip
+	wall   time.Time     // the peer's wall clock at time At
+	Offset time.Duration // the peer's wall clock minus ours, corrected by half the round trip
 }
 
-// Roster asks the other masters and remembers what they said.
+// Roster pings the other masters, and stores their responses.
 type Roster struct {
 	Port          *transport.Port
-	Name          string        // of this master
-	Self          raft.ServerID // set at adoption, before any use
+	Name          string        // this master's name
+	Self          raft.ServerID // set by Adopt, before any use
 	Log           *slog.Logger
 	WallClock     func() time.Time             // this master's wall clock
-	OnChange      func()                       // something new about a peer
-	OnUpgrade     func()                       // a peer has come back with a newer version
-	OnUnreachable func(name string, err error) // a master did not answer IdentifyAll
-	// Removed: the leader says that this node is no member any more.
+	OnChange      func()                       // called when a peer's Info, its Running flag or its serving term has changed
+	OnUpgrade     func()                       // called when a peer has restarted with a higher feature level
+	OnUnreachable func(name string, err error) // called for each master that did not respond to IdentifyAll
+	// Removed is called when the leader reports that this node is no longer a member.
 	Removed func()
 
-	raft atomic.Pointer[raft.Raft] // its configuration has the members; nil before it runs
+	raft atomic.Pointer[raft.Raft] // the source of the member list, or nil before Start
 
 	mu             sync.Mutex
-	initial        []raft.Server // the members before Raft has a configuration
+	initial        []raft.Server // the members to use until Raft has a configuration
 	states         map[raft.ServerID]State
-	servingTerms   map[raft.ServerID]uint64 // the last term each was heard to serve in
-	appliedIndexes map[raft.ServerID]uint64 // the last entry each was heard to have applied
-	saved          datadir.Members          // as on disk; replaced, not changed
-	advertised     map[raft.ServerID]string // the address that each gave in its last ping
-	nonMemberPongs int                      // pongs in a row in which the leader did not know this node
+	servingTerms   map[raft.ServerID]uint64 // the last term in which each peer is known to have served as the leader
+	appliedIndexes map[raft.ServerID]uint64 // the highest applied index that each peer has reported
+	saved          datadir.Members          // a copy of the information on disk, which is replaced and never modified
+	advertised     map[raft.ServerID]string // the address that each peer advertised in its last ping
+	nonMemberPongs int                      // consecutive pongs in which the leader did not list this node as a member
 }
 
 const (
-	PingInterval = time.Second // the interval of pings
-	PingTimeout  = time.Second // bounds one round of them
-	// PongTTL is how long a pong counts as "reachable".
+	PingInterval = time.Second // the time between two rounds of pings
+	PingTimeout  = time.Second // bounds one round of pings
+	// PongTTL is how long after a pong its sender counts as reachable.
 	PongTTL = 3 * PingInterval
-	// pongsUntilRemoved pongs of a leader that does not know this node, it was removed.
+	// pongsUntilRemoved is the number of consecutive pongs in which the leader must deny this
+	// node's membership before the node considers itself removed.
 	pongsUntilRemoved = 2
 )
 
-// Adopt sets which masters to ask.
+// Adopt initializes the roster from this master's cluster identity and the saved information about
+// the members.
 func (p *Roster) Adopt(self datadir.State, known datadir.Members) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -68,18 +70,18 @@ func (p *Roster) Adopt(self datadir.State, known datadir.Members) {
 	p.initial, p.saved, p.advertised = InitialConfiguration(self).Servers, known, map[raft.ServerID]string{}
 }
 
-// Start takes the members from Raft's configuration from now on.
+// Start makes the roster use Raft's configuration as the member list.
 func (p *Roster) Start(r *raft.Raft) { p.raft.Store(r) }
 
-// SetInitialMembers sets the members that the data names, which may have changed since the cluster was
-// formed.
+// SetInitialMembers replaces the members that are used until Raft has a configuration. It is for a
+// member list from the data directory, which may have changed since the cluster was formed.
 func (p *Roster) SetInitialMembers(members []raft.Server) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.initial = members
 }
 
-// List returns the other members by name and by the address at which they are dialled.
+// List returns the names of the other members, and the addresses at which they are dialed.
 func (p *Roster) List() (list []Peer) {
 	for _, s := range p.Others() {
 		list = append(list, Peer{Name: NameOf(s.ID), Raft: p.Port.AddrOf(Endpoint(s))})
@@ -87,8 +89,8 @@ func (p *Roster) List() (list []Peer) {
 	return list
 }
 
-// Servers returns the members that Raft knows, none before it has learnt of any. The
-// caller must not change the list: it is Raft's own.
+// Servers returns the members in Raft's configuration, or nil if Raft has none yet. The slice
+// belongs to Raft, so the caller must not modify it.
 func (p *Roster) Servers() []raft.Server {
 	if r := p.raft.Load(); r != nil {
 		return r.GetConfiguration().Configuration().Servers
@@ -96,7 +98,7 @@ func (p *Roster) Servers() []raft.Server {
 	return nil
 }
 
-// Others returns the other members as they are now.
+// Others returns the current members, except for this master.
 func (p *Roster) Others() []raft.Server {
 	all := p.Servers()
 	p.mu.Lock()
@@ -107,7 +109,7 @@ func (p *Roster) Others() []raft.Server {
 	return slices.DeleteFunc(slices.Clone(all), func(s raft.Server) bool { return s.ID == p.Self })
 }
 
-// Run pings every other master once a second until ctx ends.
+// Run pings every other master once per PingInterval, until ctx is done.
 func (p *Roster) Run(ctx context.Context) {
 	p.PingAll(ctx, PingTimeout)
 	for await.Sleep(ctx, aligned.Next(PingInterval)) {
@@ -115,8 +117,8 @@ func (p *Roster) Run(ctx context.Context) {
 	}
 }
 
-// KeepConnectionsReady keeps connections ready for an election that this master may win, to all members
-// that answer.
+// KeepConnectionsReady keeps connections open to all responding members, so that this master can
+// use them immediately if it wins an election. It runs until ctx is done.
 func (p *Roster) KeepConnectionsReady(ctx context.Context) {
 	for {
 		var to []transport.Peer
@@ -132,7 +134,7 @@ func (p *Roster) KeepConnectionsReady(ctx context.Context) {
 	}
 }
 
-// Ping asks a member for its state, and remembers the answer.
+// Ping requests a member's status, and stores the response.
 func (p *Roster) Ping(ctx context.Context, to raft.Server) error {
 	start, wall := time.Now(), p.WallClock()
 	var pong Pong
@@ -147,7 +149,7 @@ func (p *Roster) Ping(ctx context.Context, to raft.Server) error {
 	previous, known := p.states[id]
 	p.states[id] = s
 	p.appliedIndexes[id] = max(p.appliedIndexes[id], pong.Applied)
-	if pong.Serves > 0 && pong.Serves == pong.Term { // only the leader knows the members for certain
+	if pong.Serves > 0 && pong.Serves == pong.Term { // only the leader's member list is authoritative
 		p.nonMemberPongs++
 		if !pong.Stranger {
 			p.nonMemberPongs = 0
@@ -168,7 +170,7 @@ func (p *Roster) Ping(ctx context.Context, to raft.Server) error {
 	return nil
 }
 
-// RecordServing notes the term that a master says it serves in.
+// RecordServing records that a master has reported serving as the leader of a term.
 func (p *Roster) RecordServing(id raft.ServerID, term uint64) {
 	p.mu.Lock()
 	changed := term > p.servingTerms[id]
@@ -181,14 +183,14 @@ func (p *Roster) RecordServing(id raft.ServerID, term uint64) {
 	}
 }
 
-// LastServingTerm returns the last term that a master was heard to serve in.
+// LastServingTerm returns the last term in which a master is known to have served as the leader.
 func (p *Roster) LastServingTerm(id raft.ServerID) uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.servingTerms[id]
 }
 
-// AnnounceServing tells every other master that this one serves.
+// AnnounceServing notifies every other master that this master is serving as the leader of term.
 func (p *Roster) AnnounceServing(ctx context.Context, term uint64) {
 	ctx, cancel := context.WithTimeout(ctx, PingTimeout)
 	defer cancel()
@@ -203,7 +205,8 @@ func (p *Roster) AnnounceServing(ctx context.Context, term uint64) {
 	wg.Wait()
 }
 
-// LastState returns the last sight of a master.
+// LastState returns the last State received from a master, however old. It returns false if there
+// is none.
 func (p *Roster) LastState(id raft.ServerID) (State, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -211,13 +214,13 @@ func (p *Roster) LastState(id raft.ServerID) (State, bool) {
 	return s, ok
 }
 
-// FreshState returns the last sight of a master if it is reachable.
+// FreshState is like LastState, but also returns false if the State is older than PongTTL.
 func (p *Roster) FreshState(id raft.ServerID) (State, bool) {
 	s, ok := p.LastState(id)
 	return s, ok && time.Since(s.At) < PongTTL
 }
 
-// AllRunning reports whether the Raft of every other master runs.
+// AllRunning reports whether every other master has recently reported that its Raft is running.
 func (p *Roster) AllRunning() bool {
 	for _, o := range p.Others() {
 		if s, ok := p.FreshState(o.ID); !ok || !s.Running {
@@ -227,8 +230,9 @@ func (p *Roster) AllRunning() bool {
 	return true
 }
 
-// Clocks returns the clocks of the voters that respond. They are compared with this master's clock as it is
-// now: if that has just jumped, the offsets of the last pings would make all clocks seem to agree with it.
+// Clocks returns the clock offsets of the voters that respond. It computes them against the current
+// reading of this master's clock. If that clock has just jumped, the offsets from the last pings
+// would make all clocks appear to agree with it.
 func (p *Roster) Clocks() leader.Clocks { return p.clocksFrom(p.FreshState) }
 
 func (p *Roster) clocksFrom(status func(raft.ServerID) (State, bool)) leader.Clocks {
@@ -256,14 +260,15 @@ func (p *Roster) ReadClocks(ctx context.Context) leader.Clocks {
 	return clocksOf(p.RollCall(ctx, PongTTL, func(got Responses) bool { return clocksOf(got).HasMajority() }))
 }
 
-// EnsureClocks briefly pings the other masters, unless a majority of the clocks is known.
+// EnsureClocks pings the other masters with a short timeout, unless the clocks of a quorum are
+// already known.
 func (p *Roster) EnsureClocks(ctx context.Context) {
 	if !p.Clocks().HasMajority() {
 		p.PingAll(ctx, OptionalTimeout)
 	}
 }
 
-// Unresponsive returns the names of the members that do not respond.
+// Unresponsive returns the names of the members that have not responded within PongTTL.
 func (p *Roster) Unresponsive() (names []string) {
 	for _, s := range p.Others() {
 		if _, ok := p.FreshState(s.ID); !ok {
@@ -273,7 +278,8 @@ func (p *Roster) Unresponsive() (names []string) {
 	return names
 }
 
-// AppliedIndexes returns the last entry that each other master is known to have applied.
+// AppliedIndexes returns the highest applied index that each other master has reported, by server
+// id.
 func (p *Roster) AppliedIndexes() map[string]uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -21,7 +21,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// identity returns the state of a member of the cluster n1, n2, n3.
+// identity returns the identity of a member of the cluster n1, n2, n3.
 func identity(name string) datadir.State {
 	own := datadir.State{Name: name, Incarnation: "a", ClusterID: "cluster"}
 	for _, name := range []string{"n1", "n2", "n3"} {

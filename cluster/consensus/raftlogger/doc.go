@@ -1,2 +1,3 @@
-// Package raftlogger writes the log lines of hashicorp/raft to log/slog, and limits their repetition.
+// Package raftlogger forwards the log messages of hashicorp/raft to log/slog, and rate-limits
+// repeated messages.
 package raftlogger

@@ -11,17 +11,17 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// Logger hands Raft's own log to slog. Raft calls "error" what heals by itself
-// (a peer that does not answer), and repeats it many times a second: its errors
-// become warnings, each message at most once per quiet interval, and its account
-// of elections becomes debug output, because the leader loop says it in one line.
+// Logger is an hclog.Logger that writes to slog. Raft logs transient conditions, such as an
+// unresponsive peer, as errors, and repeats them many times per second. Logger turns Raft's errors
+// into warnings, and logs each message at most once per minRepeatInterval. Everything else becomes
+// debug output, because the node itself logs each change of leader in one line.
 type Logger struct {
-	hclog.Logger // answers what Raft never asks
+	hclog.Logger // a null logger, for the methods that Raft never calls
 	log          *slog.Logger
 	limiter      *rateLimiter
 }
 
-// rateLimiter remembers when a message was last let through.
+// rateLimiter stores when each message was last logged.
 type rateLimiter struct {
 	mu   sync.Mutex
 	last map[string]time.Time
@@ -29,7 +29,8 @@ type rateLimiter struct {
 
 const minRepeatInterval = 10 * time.Second
 
-// expectedErrors are errors that belong to every end of a peer's process.
+// expectedErrors are the messages that Raft logs whenever a peer's process exits. They become debug
+// output.
 var expectedErrors = map[string]bool{
 	"failed to decode incoming command": true,
 	"failed to flush response":          true,
@@ -44,7 +45,7 @@ func New(l *slog.Logger) *Logger {
 	}
 }
 
-// allow reports whether a message may appear again.
+// allow reports whether a message may be logged again, and if so, records the time.
 func (q *rateLimiter) allow(msg string) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -69,7 +70,7 @@ func (l *Logger) Log(level hclog.Level, msg string, args ...any) {
 	l.log.Log(ctx, slogLevel, msg, toSlogArgs(args)...)
 }
 
-// toSlogArgs turns hclog's formatted values into text and cuts an odd last key.
+// toSlogArgs converts hclog.Format values to strings, and drops a final key that has no value.
 func toSlogArgs(args []any) []any {
 	out := make([]any, 0, len(args))
 	for i, a := range args {
@@ -84,7 +85,7 @@ func toSlogArgs(args []any) []any {
 	return out
 }
 
-// Trace and the others implement hclog.Logger.
+// Trace implements hclog.Logger.
 func (l *Logger) Trace(msg string, args ...any) { l.Log(hclog.Trace, msg, args...) }
 
 // Debug implements hclog.Logger.
@@ -104,7 +105,7 @@ func (l *Logger) With(args ...any) hclog.Logger {
 	return &Logger{Logger: l.Logger, log: l.log.With(toSlogArgs(args)...), limiter: l.limiter}
 }
 
-// Named implements hclog.Logger; the part attribute says enough.
+// Named implements hclog.Logger. It ignores the name, because the "part" attribute is sufficient.
 func (l *Logger) Named(string) hclog.Logger { return l }
 
 // ResetNamed implements hclog.Logger.

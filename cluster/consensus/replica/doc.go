@@ -1,2 +1,3 @@
-// Package replica is Raft as package leader sees it: it appends entries, and confirms the term for reads.
+// Package replica adapts Raft for package leader. It appends entries, and confirms the term for
+// linearizable reads.
 package replica

@@ -16,28 +16,29 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-// Replica is this node's Raft as the engine sees it: it implements replicator.
+// Replica is this node's Raft as the engine sees it. It implements the engine's replicator
+// interface.
 type Replica struct {
-	raft     atomic.Pointer[raft.Raft] // nil before formation
+	raft     atomic.Pointer[raft.Raft] // nil until the master is part of a cluster
 	Peers    *peers.Roster
 	Leader   *notify.Value[leader.Leader]
 	Isolated *notify.Value[bool]
-	Closing  <-chan struct{}      // closed when the node begins to stop: nothing is waited for any more
-	Fsync    func() time.Duration // of a write to this node's log
+	Closing  <-chan struct{}      // closed when the node begins to stop, which aborts all waits for entries
+	Fsync    func() time.Duration // returns the current duration of a write to this node's log
 	Fatal    func(*fault.Error)
 
-	paused   atomic.Bool  // leadership is being handed over: no new entries
-	inFlight atomic.Int64 // entries without an answer
+	paused   atomic.Bool  // new entries are rejected, for example during a leadership transfer
+	inFlight atomic.Int64 // the number of entries that Raft has not responded to
 }
 
-// enqueueTimeout bounds how long an entry waits for Raft's main loop, which a
-// hung write holds up: the entry is then certainly not in the log.
+// enqueueTimeout bounds how long an entry waits for Raft's main loop, which a hung write can block.
+// After the timeout, the entry is certainly not in the log.
 const enqueueTimeout = IsolationTimeout
 
-// Start provides Raft, once the master belongs to a cluster.
+// Start sets the Raft instance, once the master is part of a cluster.
 func (r *Replica) Start(rf *raft.Raft) { r.raft.Store(rf) }
 
-// Raft returns nil before Start.
+// Raft returns the Raft instance, or nil before Start.
 func (r *Replica) Raft() *raft.Raft { return r.raft.Load() }
 
 // Pause rejects new entries until Resume, and waits briefly for the entries in flight.
@@ -49,15 +50,17 @@ func (r *Replica) Pause(ctx context.Context) {
 // Resume accepts entries again.
 func (r *Replica) Resume() { r.paused.Store(false) }
 
-// Append implements replicator.
+// Append implements the engine's replicator interface.
 func (r *Replica) Append(entry []byte) leader.Future { return r.append(entry, &r.paused) }
 
-// AppendAnyway is Append for the caller of Pause.
+// AppendAnyway is like Append, but ignores Pause. It is for the caller of Pause.
 func (r *Replica) AppendAnyway(entry []byte) leader.Future { return r.append(entry, new(atomic.Bool)) }
 
 func (r *Replica) append(entry []byte, paused *atomic.Bool) leader.Future {
 	rf := r.raft.Load()
-	r.inFlight.Add(1) // before the look at refusing: a hand-over then either sees this entry, or is seen
+	// Increment before checking paused. Either Pause then waits for this entry, or this call sees
+	// the pause.
+	r.inFlight.Add(1)
 	if isolated, _ := r.Isolated.Get(); rf == nil || isolated || paused.Load() {
 		r.inFlight.Add(-1)
 		return &entryFuture{err: r.NotLeader()}
@@ -69,7 +72,8 @@ func (r *Replica) append(entry []byte, paused *atomic.Bool) leader.Future {
 	return f
 }
 
-// NotLeader returns the error that refers a caller to the leader, if another master is known to lead.
+// NotLeader returns a NotLeaderError. The error refers the caller to the leader, if another master
+// is known to be the leader.
 func (r *Replica) NotLeader() *leader.NotLeaderError {
 	l, _ := r.Leader.Get()
 	if l.Self {
@@ -78,11 +82,10 @@ func (r *Replica) NotLeader() *leader.NotLeaderError {
 	return &leader.NotLeaderError{Leader: l}
 }
 
-// ConfirmTerm implements replicator. An entry of a later term can only exist
-// once a majority has left this one, so a majority still in it now shows that
-// what this leader has applied is the newest there is. The library's VerifyLeader
-// does not show that: it also counts answers to heartbeats that were sent before it
-// was called.
+// ConfirmTerm implements the engine's replicator interface. It returns nil if a quorum is still in
+// term. An entry of a later term can exist only after a quorum has left this term, so success
+// proves that this leader's applied state is the newest. Raft's VerifyLeader does not prove that,
+// because it also counts responses to heartbeats that were sent before it was called.
 func (r *Replica) ConfirmTerm(ctx context.Context, term uint64) error {
 	rf := r.raft.Load()
 	if rf == nil || rf.State() != raft.Leader || rf.CurrentTerm() != term {
@@ -112,8 +115,7 @@ func (r *Replica) ConfirmTerm(ctx context.Context, term uint64) error {
 	return fmt.Errorf("confirm term %d: %w", term, errors.Join(problems...))
 }
 
-// otherVoters returns the other voters and how many of them make a majority
-// together with this node.
+// otherVoters returns the other voters, and how many of them form a quorum together with this node.
 func (r *Replica) otherVoters(rf *raft.Raft) (others []raft.Server, needed int) {
 	voters := 0
 	for _, s := range rf.GetConfiguration().Configuration().Servers {
@@ -128,16 +130,16 @@ func (r *Replica) otherVoters(rf *raft.Raft) (others []raft.Server, needed int) 
 	return others, voters / 2
 }
 
-// PeerClocks implements replicator.
+// PeerClocks implements the engine's replicator interface.
 func (r *Replica) PeerClocks() leader.Clocks { return r.Peers.Clocks() }
 
-// ReadClocks implements replicator.
+// ReadClocks implements the engine's replicator interface.
 func (r *Replica) ReadClocks(ctx context.Context) leader.Clocks { return r.Peers.ReadClocks(ctx) }
 
-// drainTimeout is far more than a commit takes, apart from the writes of a slow disk.
+// drainTimeout is far longer than a commit takes, not counting the writes of a slow disk.
 const drainTimeout = 500 * time.Millisecond
 
-// drain waits, for a moment, until every entry has its answer.
+// drain waits until no entry is in flight, for at most drainTimeout plus the time of four writes.
 func (r *Replica) drain(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout+4*r.Fsync())
 	defer cancel()
@@ -152,27 +154,27 @@ func (r *Replica) drain(ctx context.Context) {
 	}
 }
 
-// entryFuture is one entry on its way through Raft.
+// entryFuture is the pending result of an entry that was passed to Raft.
 type entryFuture struct {
 	replica  *Replica
-	isolated <-chan struct{} // closed when the node isolates
+	isolated <-chan struct{} // closed when the node isolates itself
 
 	done    chan struct{}
 	applied *fsm.Applied
 	err     error
 }
 
-// resolve waits for Raft's answer. Raft may never give one for an entry that was
-// committed while it shut down (hashicorp/raft#498); Wait does not depend on it.
+// resolve waits for Raft's response. Raft may never respond for an entry that was committed while
+// it was shutting down (hashicorp/raft#498), so Wait also has other ways to return.
 func (f *entryFuture) resolve(af raft.ApplyFuture) {
 	f.applied, f.err = f.replica.outcome(af)
 	f.replica.inFlight.Add(-1)
 	close(f.done)
 }
 
-// Wait implements future.
+// Wait implements leader.Future.
 func (f *entryFuture) Wait() (*fsm.Applied, error) {
-	if f.replica == nil { // refused before Raft saw it
+	if f.replica == nil { // rejected before it reached Raft
 		return nil, f.err
 	}
 	select {
@@ -185,19 +187,21 @@ func (f *entryFuture) Wait() (*fsm.Applied, error) {
 	}
 }
 
-// outcome maps Raft's answer to the three that a caller can get.
+// outcome maps Raft's response to one of three results: the applied entry, a NotLeaderError if the
+// entry had no effect, or ErrUncertain.
 func (r *Replica) outcome(af raft.ApplyFuture) (*fsm.Applied, error) {
 	switch err := af.Error(); {
 	case err == nil:
 	case errors.Is(err, raft.ErrNotLeader),
-		errors.Is(err, raft.ErrEnqueueTimeout): // never enqueued: there is no BatchApplyCh
+		errors.Is(err, raft.ErrEnqueueTimeout): // the entry was never enqueued, because BatchApplyCh is off
 		return nil, r.NotLeader()
 	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		// No hand-over goes through the library (see TransferLeadership): this would not
-		// pass, and a leader that cannot write must not keep its followers.
+		// Taskraft does not use Raft's own leadership transfer (see TransferLeadership in package
+		// handover), so this condition would be permanent. A leader that cannot write must exit, so
+		// that its followers elect another.
 		r.Fatal(&fault.Error{Kind: fault.Raft, Err: fmt.Errorf("this leader cannot write, and would not recover: start it again: raft refuses every entry: %w", err)})
 		return nil, r.NotLeader()
-	default: // leadership lost, shutdown, store errors
+	default: // lost leadership, shutdown, or an error of the log store
 		return nil, fmt.Errorf("%w: %w", leader.ErrUncertain, err)
 	}
 	a, ok := af.Response().(*fsm.Applied)
@@ -210,6 +214,6 @@ func (r *Replica) outcome(af raft.ApplyFuture) (*fsm.Applied, error) {
 	return a, nil
 }
 
-// IsolationTimeout a write has not returned, the node keeps apart; after
-// hungWriteTimeout it stops.
+// IsolationTimeout is how long a write may hang before the node isolates itself. If the write hangs
+// for much longer, the node stops (see hungWriteTimeout in package cluster).
 const IsolationTimeout = 2 * time.Second

@@ -11,8 +11,8 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-// TestStuckLeadershipTransferStopsMaster: when Raft refuses entries for a hand-over that nobody asked
-// for, the master ends, so that another one can lead and its service manager starts it anew.
+// If Raft rejects entries because of a leadership transfer that was never requested, the master
+// stops. Another master can then become the leader, and the service manager restarts this one.
 func TestStuckLeadershipTransferStopsMaster(t *testing.T) {
 	var got *fault.Error
 	r := &Replica{Leader: notify.NewValue(leader.Leader{}), Fatal: func(f *fault.Error) { got = f }}

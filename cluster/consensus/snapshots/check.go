@@ -22,8 +22,9 @@ import (
 
 var errCheckStopped = errors.New("the check was stopped")
 
-// CheckNewest reads the snapshot that the next start would use, and returns its damage or nil. It calls read with
-// the size of each piece, and stops when that returns false or a newer snapshot replaces this one.
+// CheckNewest verifies the snapshot that the next start would use. It returns an error only if the
+// snapshot is damaged or missing (see Check). It calls progress with the size of each chunk that it
+// reads, and stops if progress returns false or a newer snapshot replaces this one.
 func (s *Store) CheckNewest(progress func(bytes int) bool) error {
 	index := s.newestIndex.Load()
 	list, err := s.List()
@@ -40,8 +41,8 @@ func (s *Store) CheckNewest(progress func(bytes int) bool) error {
 	return err
 }
 
-// Check returns the damage of a snapshot, or nil. An error that says nothing about the data, such as a missing
-// permission, is no damage.
+// Check verifies a snapshot, and returns an error only if it is corrupt or missing, or if reading
+// it fails with EIO. It ignores errors that do not concern the data, such as a missing permission.
 func (s *Store) Check(meta *raft.SnapshotMeta, progress func(bytes int) bool) error {
 	dir := filepath.Join(s.path, meta.ID)
 	local, err := checkStateFile(dir, meta, progress)
@@ -78,7 +79,7 @@ func checkStateFile(dir string, meta *raft.SnapshotMeta, progress func(bytes int
 	return local, err
 }
 
-// checkLinkedFiles reads the blocks that a local snapshot names.
+// checkLinkedFiles verifies the blocks that a local snapshot refers to.
 func (s *Store) checkLinkedFiles(dir string, progress func(bytes int) bool) error {
 	files := &spill.Files{Log: s.env.log}
 	if err := files.OpenDir(dir); err != nil {
@@ -108,7 +109,8 @@ func checkContent(r io.Reader, s *fsm.Spill, progress func(bytes int) bool) erro
 	})
 }
 
-// pacedReader reports what it reads, and fails once the report returns false.
+// pacedReader reports the number of bytes that it reads to progress, and fails once progress
+// returns false.
 type pacedReader struct {
 	r        io.Reader
 	progress func(bytes int) bool

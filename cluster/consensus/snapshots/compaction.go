@@ -8,13 +8,14 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/logstore"
 )
 
-// RetainingLog is the log as Raft sees it. Its compaction spares the entries that a follower needs
-// after its snapshot. Without them, a follower whose transfer outlasts the leader's next snapshot is
-// sent one snapshot after another for as long as the load lasts.
+// RetainingLog is the log store as Raft sees it. When Raft compacts the log, RetainingLog retains
+// the entries that a follower needs after the snapshot that it is receiving. Without them, a
+// follower whose transfer outlasts the leader's next snapshot would be sent one snapshot after
+// another, for as long as the load lasts.
 type RetainingLog struct {
 	*logstore.Store
 	CatchingUp        func() map[raft.ServerID]uint64
-	OldestBackupIndex func() uint64 // the oldest entry that backups may need; 0: none
+	OldestBackupIndex func() uint64 // returns the oldest entry that backups may still need, or 0
 	Snapshots         *Store
 	SnapshotBytes     int64
 	LowDisk           func() bool
@@ -35,8 +36,9 @@ func (l *RetainingLog) DeleteRange(lo, hi uint64) error {
 
 // oldestNeeded returns the first entry that a compaction up to hi must keep.
 func (l *RetainingLog) oldestNeeded(hi uint64) uint64 {
-	// Raft reads the term of the entry that a follower continues after. It finds that term in a snapshot
-	// only while the snapshot is the newest, so the snapshot's last entry stays in the log too.
+	// Raft reads the term of the entry that precedes the next entry for a follower. It finds that
+	// term in a snapshot only while the snapshot is the newest, so the snapshot's last entry stays
+	// in the log too.
 	oldest := max(l.Snapshots.newestIndex.Load(), 1)
 	for id, index := range l.CatchingUp() {
 		if index > hi {
@@ -54,14 +56,14 @@ func (l *RetainingLog) oldestNeeded(hi uint64) uint64 {
 			oldest = min(oldest, index)
 		}
 	}
-	// Beyond the same limits, backups continue with a new full backup.
+	// The same limits apply to backups. Beyond them, backups continue with a new full backup.
 	if index := l.OldestBackupIndex(); index > 0 && !l.LowDisk() && l.BytesSince(index) <= l.maxRetainedBytes() {
 		oldest = min(oldest, index)
 	}
 	return oldest
 }
 
-// maxRetainedBytes is how many bytes of log are kept for a follower. A link that is faster than the load
+// maxRetainedBytes is how much log is retained for a follower. A link that is faster than the load
 // transfers a snapshot before the log has grown by the snapshot's size. The factor leaves time to
 // create and install the snapshot.
 func (l *RetainingLog) maxRetainedBytes() int64 {

@@ -12,34 +12,36 @@ import (
 const (
 	// frameBytes is how much of a snapshot is compressed at a time.
 	frameBytes = 1 << 20
-	// rawFramesAfterMiss is how many frames follow as they are one that was not worth compressing: payloads are most
-	// of a large table, and those that are images, compressed or encrypted take as long to compress as all else.
+	// rawFramesAfterMiss is how many frames are stored uncompressed after a frame that compressed
+	// poorly. Payloads make up most of a large state, and images or compressed or encrypted
+	// payloads take as long to compress as everything else.
 	rawFramesAfterMiss = 15
 )
 
-// maxRatioPercent is to how many percent of its length a frame must shrink to be worth compressing.
+// maxRatioPercent is the percentage of its length to which a frame must shrink for compression to
+// be worthwhile.
 type maxRatioPercent int
 
 const (
-	// transferMaxRatio is for what is made to cross a network, or to be kept for long.
+	// transferMaxRatio is for snapshots that are sent over a network, or kept for a long time.
 	transferMaxRatio maxRatioPercent = 75
-	// localMaxRatio is for a master's own snapshots, of which a busy one writes one every few seconds. Few of
-	// them are ever sent.
+	// localMaxRatio is for a master's own snapshots. A busy master writes one every few seconds,
+	// and few of them are ever sent.
 	localMaxRatio maxRatioPercent = 50
 )
 
-// compressor writes what it is given as zstd frames (RFC 8878), which any version of
-// this program and of zstd reads.
+// compressor is a writer that emits zstd frames (RFC 8878), which every version of Taskraft and of
+// zstd can read.
 type compressor struct {
 	w             io.Writer
 	z             *zstd.Encoder
 	maxRatio      maxRatioPercent
-	in            []byte // the frame that is being filled
+	in            []byte // the input of the current frame
 	out           []byte
-	rawFramesLeft int // so many frames more
+	rawFramesLeft int // the number of further frames to store uncompressed
 }
 
-// newCompressor returns one of a single goroutine. Flush ends what was written.
+// newCompressor returns a compressor that uses a single goroutine. Call Flush after the last write.
 func newCompressor(w io.Writer, maxRatio maxRatioPercent) (*compressor, error) {
 	z, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(frameBytes))
 	return &compressor{w: w, z: z, maxRatio: maxRatio}, err
@@ -48,7 +50,7 @@ func newCompressor(w io.Writer, maxRatio maxRatioPercent) (*compressor, error) {
 func (c *compressor) Write(b []byte) (n int, err error) {
 	for n < len(b) && err == nil {
 		more := min(len(b)-n, frameBytes-len(c.in))
-		if len(c.in)+more > frameBytes/4 { // a small table needs no buffer for a whole frame
+		if len(c.in)+more > frameBytes/4 { // a small state does not need a buffer for a whole frame
 			c.in = slices.Grow(c.in, frameBytes-len(c.in))
 		}
 		c.in = append(c.in, b[n:n+more]...)
@@ -60,7 +62,7 @@ func (c *compressor) Write(b []byte) (n int, err error) {
 	return n, err
 }
 
-// Flush writes what is left.
+// Flush writes the buffered input as a frame.
 func (c *compressor) Flush() error {
 	if len(c.in) == 0 {
 		return nil
@@ -79,7 +81,7 @@ func (c *compressor) Flush() error {
 	return err
 }
 
-// compressTo compresses what write writes.
+// compressTo calls write with a writer that compresses to w.
 func compressTo(w io.Writer, maxRatio maxRatioPercent, write func(io.Writer) error) error {
 	c, err := newCompressor(w, maxRatio)
 	if err != nil {
@@ -91,7 +93,7 @@ func compressTo(w io.Writer, maxRatio maxRatioPercent, write func(io.Writer) err
 	return c.Flush()
 }
 
-// decompress returns what was compressed. Call end when it is read.
+// decompress returns a reader of the decompressed data. Call closeReader after reading.
 func decompress(r io.Reader) (plain io.Reader, closeReader func(), err error) {
 	z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(1<<30))
 	if err != nil {
@@ -100,11 +102,11 @@ func decompress(r io.Reader) (plain io.Reader, closeReader func(), err error) {
 	return bufio.NewReaderSize(z, 256<<10), z.Close, nil
 }
 
-// appendRawFrame appends a frame whose blocks are what they hold.
+// appendRawFrame appends a zstd frame that stores b in uncompressed blocks.
 func appendRawFrame(dst, b []byte) []byte {
 	const (
 		magic         = 0xfd2fb528
-		window        = 7 << 3 // 128 KiB: the least that allows blocks of that size
+		window        = 7 << 3 // 128 KiB, the smallest window that allows blocks of that size
 		maxBlockBytes = 128 << 10
 	)
 	dst = append(binary.LittleEndian.AppendUint32(dst, magic), 0, window)

@@ -10,7 +10,8 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// TestCompressorIsDeterministic: whoever is sent a snapshot is told its size, which was counted before.
+// The compressor must be deterministic, because the receiver of a snapshot is told the size that an
+// earlier pass has counted.
 func TestCompressorIsDeterministic(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -41,8 +42,8 @@ func TestCompressorIsDeterministic(t *testing.T) {
 	}
 }
 
-// TestCompressor: what does not compress is stored as it is, what does is compressed
-// again soon after, and any zstd reads both.
+// Incompressible data is stored uncompressed, compression resumes soon afterwards, and a standard
+// zstd reader reads both.
 func TestCompressor(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -9,7 +9,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// ReplaceAll stores another master's snapshot. The others are removed only when it is verified and durable.
+// ReplaceAll stores another master's snapshot. Once that snapshot is verified and durable, it
+// removes all other snapshots.
 func (s *Store) ReplaceAll(meta *raft.SnapshotMeta, content io.Reader, tr raft.Transport) error {
 	if meta == nil {
 		return errors.New("it has sent no snapshot")
@@ -29,7 +30,7 @@ func (s *Store) ReplaceAll(meta *raft.SnapshotMeta, content io.Reader, tr raft.T
 	return sink.Close()
 }
 
-// OpenNewest opens the newest snapshot in the form that every master can read.
+// OpenNewest opens the newest snapshot as a full snapshot, which every master can read.
 func (s *Store) OpenNewest() (*raft.SnapshotMeta, io.ReadCloser, error) {
 	list, err := s.List()
 	if err != nil || len(list) == 0 {

@@ -1,3 +1,8 @@
-// Package snapshots decides when to take a snapshot ([Taker]), stores and checks snapshots ([Store]), judges those
-// that the leader sends ([Installs]), and keeps the part of the log that others still need ([RetainingLog]).
+// Package snapshots decides when to take a snapshot ([Taker]), stores and verifies snapshots
+// ([Store]), decides which of the leader's snapshots to install ([Installs]), and retains the log
+// entries that followers and backups still need ([RetainingLog]).
+//
+// A full snapshot is self-contained. A local snapshot instead refers to spill files that are
+// hard-linked into its directory, and is expanded into a full one before it is sent to another
+// master.
 package snapshots

@@ -7,15 +7,15 @@ import (
 	"path/filepath"
 )
 
-// removeSpecialFiles removes what Raft's store of snapshots would follow out of its folder, or
-// wait for: links, pipes and sockets under the names that it opens, whatever they are. They
-// hold nothing that could be lost. All else that is no snapshot it passes over.
+// removeSpecialFiles removes symlinks, pipes and sockets that have the names of files that Raft's
+// snapshot store opens. Raft would follow them out of the directory, or block on them, and they
+// hold no data that could be lost. Raft ignores all other files that are not snapshots.
 func removeSpecialFiles(dir string) error {
 	list, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	names := []string{filepath.Join(dir, "permTest")} // Raft writes it at each start
+	names := []string{filepath.Join(dir, "permTest")} // Raft writes this file at each start
 	for _, e := range list {
 		if e.IsDir() {
 			names = append(names, filepath.Join(dir, e.Name(), "meta.json"), filepath.Join(dir, e.Name(), "state.bin"))

@@ -11,11 +11,12 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// IndexCacheName is the file in the folder of a local snapshot that spares a restart from reading every task. A
-// snapshot is complete without it. So it is not synced, and any fault of it only costs time.
+// IndexCacheName is the file in a local snapshot's directory that caches the state's indexes, so
+// that a restart need not read every task. A snapshot is complete without the cache. The file is
+// therefore not synced, and losing it only costs time.
 const IndexCacheName = "indexes.bin"
 
-// writeIndexCache adds the index cache to a local snapshot that is otherwise written.
+// writeIndexCache adds the index cache to a local snapshot whose state has been written.
 func (t StateWriter) writeIndexCache(sink *snapshotSink) {
 	if !t.Frozen.HasIndexes() || t.Local.LowDisk() {
 		return
@@ -40,10 +41,10 @@ func indexCacheBytes(dir string) int64 {
 	return info.Size()
 }
 
-// readWithIndexCache builds the table of a local snapshot with its index cache, or returns nil. It opens the snapshot
-// again, so that the caller can still read its own from the start.
+// readWithIndexCache restores a local snapshot using its index cache, or returns nil if it cannot.
+// It opens the snapshot a second time, so that the caller can still read l from the start.
 func (l *LocalSnapshot) readWithIndexCache(s *fsm.Spill) *fsm.Machine {
-	if l.store.env.dir == nil { // a recovery has no second try, so it checks every head while it can still choose an older snapshot
+	if l.store.env.dir == nil { // A recovery gets no second attempt, so it reads every task's head while it can still fall back to an older snapshot.
 		return nil
 	}
 	m, err := l.tryIndexCache(s)

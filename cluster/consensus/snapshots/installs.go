@@ -15,30 +15,30 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/logstore"
 )
 
-// Installs decides which snapshots of other masters this one needs, and ends the node
-// when they cannot help: it implements transport.Replica.
+// Installs decides which snapshots from other masters this master needs, and stops the node if
+// snapshots cannot bring it up to date. It implements transport.Replica.
 type Installs struct {
 	Raft        *raft.Raft
 	Store       *logstore.Store
 	Dir         *datadir.Dir
-	MustKeepLog func(upTo uint64) bool // whether a snapshot would replace committed entries by others
+	MustKeepLog func(upTo uint64) bool // reports whether a snapshot would replace committed entries with different ones
 	Fatal       func(*fault.Error)
 
 	IsAhead func(index, term uint64) bool
 
-	installed, skipped atomic.Uint64 // for Status
+	installed, skipped atomic.Uint64 // the results of Counts
 
 	mu                          sync.Mutex
-	stalledAt                   uint64    // applied when a snapshot was last refused
-	firstRejected, lastRejected time.Time // the first and the last one refused there
-	rejections                  int       // how many were refused there
+	stalledAt                   uint64    // the applied index at the last rejection of a snapshot
+	firstRejected, lastRejected time.Time // the times of the first and the last rejection at that index
+	rejections                  int       // the number of rejections at that index
 }
 
 const (
-	// maxUselessSnapshots are refused without any progress, over minStallDuration at least and none
-	// later than maxRejectionGap after the one before, until the node restarts: the leader
-	// takes this log for one that only a snapshot can continue. Copies that were late
-	// come all at once.
+	// maxUselessSnapshots is how many snapshots the node rejects without making progress before it
+	// stops, to be restarted. Such a series means that the leader believes that only a snapshot can
+	// continue this log. The series must span at least minStallDuration, because delayed duplicates
+	// arrive all at once, and must have no gap longer than maxRejectionGap.
 	maxUselessSnapshots = 3
 	minStallDuration    = 10 * time.Second
 	maxRejectionGap     = 10 * time.Minute
@@ -47,8 +47,8 @@ const (
 // Counts returns how many snapshots were installed, and how many were not needed.
 func (i *Installs) Counts() (installed, skipped uint64) { return i.installed.Load(), i.skipped.Load() }
 
-// Has implements transport.Replica. What Raft calls applied is on its way to the
-// table, and leaves it no more.
+// Has implements transport.Replica. Entries that Raft counts as applied are queued for the state
+// machine, and are certain to reach it.
 func (i *Installs) Has(index uint64) bool { return index <= i.Raft.AppliedIndex() }
 
 // Compacted implements transport.Replica.
@@ -66,10 +66,10 @@ func (i *Installs) Keeps(index uint64) bool { return i.MustKeepLog(index) }
 // Contradicts implements transport.Replica.
 func (i *Installs) Contradicts(index, term uint64) bool { return i.IsAhead(index, term) }
 
-// Installed implements transport.Replica. The library keeps the end of a log that it
-// has deleted (rpcInstallSnapshot in raft.go of v1.7.3 sets all but the last log entry):
-// if that was not before the snapshot's, it finds nothing to continue until it starts
-// anew.
+// Installed implements transport.Replica. Raft keeps the last index of the log that it has just
+// deleted (rpcInstallSnapshot in raft.go of v1.7.3 resets everything except the last log entry). If
+// that index is not before the snapshot's, Raft cannot continue the log until it restarts, so the
+// node stops.
 func (i *Installs) Installed(index uint64) {
 	i.installed.Add(1)
 	if last := peers.LastLogIndex(i.Raft); last >= index {
@@ -80,7 +80,7 @@ func (i *Installs) Installed(index uint64) {
 // Skipped implements transport.Replica.
 func (i *Installs) Skipped(index uint64, inLog bool) {
 	i.skipped.Add(1)
-	if !inLog { // else the leader goes on from there
+	if !inLog { // otherwise the leader continues from that entry
 		i.recordRejection(index, i.Raft.AppliedIndex(), time.Now())
 	}
 }
@@ -88,7 +88,8 @@ func (i *Installs) Skipped(index uint64, inLog bool) {
 // Spool implements transport.Replica.
 func (i *Installs) Spool() (transport.Spool, error) { return i.Dir.Spool() }
 
-// recordRejection counts a snapshot up to index that brings nothing.
+// recordRejection counts a rejected snapshot that ends at index and has brought no progress. See
+// maxUselessSnapshots.
 func (i *Installs) recordRejection(index, applied uint64, now time.Time) {
 	i.mu.Lock()
 	defer i.mu.Unlock()

@@ -7,7 +7,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/fault"
 )
 
-// TestSnapshotsWithoutProgressStopNode: copies that come late do not, however many.
+// Repeated snapshots without progress stop the node, but any number of delayed duplicates does not.
 func TestSnapshotsWithoutProgressStopNode(t *testing.T) {
 	type step struct {
 		after   time.Duration

@@ -15,17 +15,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// snapshotNamePattern is how Raft names a snapshot's directory: term, index and time.
+// snapshotNamePattern matches Raft's names for snapshot directories: term, index and time.
 var snapshotNamePattern = regexp.MustCompile(`^\d+-\d+-\d+$`)
 
-// maxMetaBytes is far more than a snapshot's meta.json has.
+// maxMetaBytes is far larger than any snapshot's meta.json.
 const maxMetaBytes = 1 << 20
 
-// List implements raft.SnapshotStore: the snapshots that are kept, newest first.
+// List implements raft.SnapshotStore. It returns the retained snapshots, newest first.
 //
-// The library takes every directory with a meta.json for a snapshot, and opens and removes it under the
-// id in that file. For another program's meta.json the id is empty, and it would remove all snapshots.
-// So this store lists and removes snapshots itself.
+// Raft's own store treats every directory with a meta.json as a snapshot, and opens and removes it
+// by the id in that file. In another program's meta.json the id is empty, so Raft would remove all
+// snapshots. Store therefore lists and removes snapshots itself.
 func (s *Store) List() ([]*raft.SnapshotMeta, error) {
 	list, _, err := s.scan()
 	return list[:min(len(list), RetainedSnapshots)], err
@@ -50,7 +50,8 @@ func (s *Store) scan() (list []*raft.SnapshotMeta, unknown []string, err error) 
 	return list, unknown, nil
 }
 
-// readMeta returns nil unless e is a snapshot's directory under the name that Raft gave it.
+// readMeta returns the metadata of a snapshot. It returns nil unless e is a snapshot's directory
+// with its original name and an intact meta.json.
 func (s *Store) readMeta(e os.DirEntry) *raft.SnapshotMeta {
 	if !e.IsDir() || !snapshotNamePattern.MatchString(e.Name()) {
 		return nil
@@ -76,8 +77,8 @@ func (s *Store) removeOld() error {
 	return s.removeUnless(func(position int, _ *raft.SnapshotMeta) bool { return position < RetainedSnapshots })
 }
 
-// removeReplaced removes the snapshots that are older than the last one written. That is not always the newest:
-// Raft starts from an older snapshot if the newest is damaged.
+// removeReplaced removes the snapshots that are older than the one written last. That one is not
+// always the newest, because Raft starts from an older snapshot if the newest is corrupt.
 func (s *Store) removeReplaced() error {
 	last, passed := s.lastWritten.Load(), false
 	return s.removeUnless(func(_ int, meta *raft.SnapshotMeta) bool {
@@ -87,7 +88,8 @@ func (s *Store) removeReplaced() error {
 	})
 }
 
-// removeUnless removes the snapshots that keep does not choose. The newest has place 0.
+// removeUnless removes the snapshots for which keep returns false. The newest snapshot has position
+// 0.
 func (s *Store) removeUnless(keep func(position int, meta *raft.SnapshotMeta) bool) error {
 	list, _, err := s.scan()
 	for position, meta := range list {
@@ -101,15 +103,15 @@ func (s *Store) removeUnless(keep func(position int, meta *raft.SnapshotMeta) bo
 	return nil
 }
 
-// logUnknownFiles logs what else is in the directory of snapshots: another program's files, or a snapshot
-// whose meta.json is damaged.
+// logUnknownFiles logs the entries of the snapshots directory that are not snapshots. They are
+// another program's files, or snapshots whose meta.json is corrupt.
 func (s *Store) logUnknownFiles(log *slog.Logger) {
 	const maxShown = 10
-	if _, unknown, _ := s.scan(); len(unknown) > 0 { // Open has reported a failed scan
+	if _, unknown, _ := s.scan(); len(unknown) > 0 { // Open has already reported any error of the scan
 		log.Warn("ignoring files that are not readable snapshots",
 			slog.String("dir", s.path), slog.Int("count", len(unknown)), slog.Any("names", unknown[:min(len(unknown), maxShown)]))
 	}
 }
 
-// RetainedSnapshots is how many snapshots stay on disk.
+// RetainedSnapshots is how many snapshots are kept on disk.
 const RetainedSnapshots = 2

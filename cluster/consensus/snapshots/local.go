@@ -22,15 +22,17 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 )
 
-// A master's own snapshots of large tables are local: they name tasks that are in files already, and
-// their folder has these files, too, under second names. Nobody else gets such a snapshot. Until
-// feature.PackedStorage an older version may have to start from the directory, and snapshots are whole.
+// A master's own snapshots of a large state are local: they refer to tasks that are already in
+// spill files, and those files are hard-linked into the snapshot's directory. A local snapshot is
+// never sent to another master. Below the level feature.PackedStorage, all snapshots are full,
+// because an older version may have to start from the directory.
 
-// MinLocalBytes is how much a local snapshot must name to be worth it.
+// MinLocalBytes is how much data a local snapshot must be able to refer to for it to be worthwhile.
 const MinLocalBytes = 4 << 20
 
-// isLocal reports whether the file of a snapshot begins like a local one. That is zstd, like all
-// snapshots, so that an older version reads that a newer one has written it.
+// isLocal reports whether a snapshot's file begins with the header of a local snapshot. The header
+// is in a zstd frame, like all snapshots, so that an older version can tell that a newer version
+// has written the file.
 func isLocal(r *bufio.Reader) bool {
 	return slices.ContainsFunc(fsm.LocalHeaders[:], func(header string) bool {
 		want := appendRawFrame(nil, []byte(header))
@@ -41,23 +43,23 @@ func isLocal(r *bufio.Reader) bool {
 
 // LocalWriter writes local snapshots, one at a time.
 type LocalWriter struct {
-	Store    *spill.Store // for blocks that are in memory
+	Store    *spill.Store // receives the blocks that are only in memory
 	MinBytes int64
 	Log      *slog.Logger
 	LowDisk  func() bool
 
-	sealRequested    atomic.Bool                  // the next snapshot ends the files that are being filled, so that they can go
-	checkAll         atomic.Bool                  // all such blocks are read back, not a share
-	linksUnsupported atomic.Bool                  // the file system has no hard links
+	sealRequested    atomic.Bool                  // seal the active spill files before the next snapshot, so that they can be deleted
+	checkAll         atomic.Bool                  // read back the disk copies of all blocks in memory, instead of a fraction
+	linksUnsupported atomic.Bool                  // the file system does not support hard links
 	lastWasLocal     atomic.Bool                  // the last snapshot was local
-	sweepRequest     atomic.Pointer[SweepRequest] // for the next snapshot
+	sweepRequest     atomic.Pointer[SweepRequest] // the request for the next snapshot, or nil
 
-	round     uint32 // counts the snapshots
-	forceFull bool   // a piece could not be moved out of a file without a name: the next snapshot is whole
+	round     uint32 // counts the local snapshots
+	forceFull bool   // a piece could not be moved out of an unlinked file, so the next snapshot must be full
 }
 
-// SealIfRequested ends the files that are being filled, if the next snapshot is to sweep them. Call it while no entry
-// is being applied, and no snapshot written.
+// SealIfRequested seals the active spill files if the next snapshot is going to sweep them. No
+// entry may be applied and no snapshot written during the call.
 func (l *LocalWriter) SealIfRequested(spills *spill.Store) {
 	if l != nil && l.sealRequested.Swap(false) {
 		spills.Seal()
@@ -65,18 +67,19 @@ func (l *LocalWriter) SealIfRequested(spills *spill.Store) {
 	}
 }
 
-// ShouldWriteLocal reports whether the snapshot is to be local.
+// ShouldWriteLocal reports whether s should be written as a local snapshot.
 func (l *LocalWriter) ShouldWriteLocal(s *fsm.Snapshot) bool {
 	return l.canWriteLocal(s.Level()) && !l.forceFull && s.LocalBytes() >= l.MinBytes
 }
 
-// canWriteLocal reports whether snapshots at a feature level can be local. Any goroutine may call it.
+// canWriteLocal reports whether snapshots at a feature level can be local. Any goroutine may call
+// it.
 func (l *LocalWriter) canWriteLocal(level uint32) bool {
 	return l != nil && !l.linksUnsupported.Load() && level >= feature.PackedStorage
 }
 
-// prepareForFull is called for a snapshot that is whole. Like a local one, it sees to it that a few blocks do not
-// keep large files.
+// prepareForFull is called instead of write when a snapshot is written in full. Like write, it
+// relocates pieces out of sparse files, so that a few blocks do not keep large files alive.
 func (l *LocalWriter) prepareForFull(s *fsm.Snapshot) {
 	l.lastWasLocal.Store(false)
 	s.ForgetDiskCopies()
@@ -123,7 +126,8 @@ func (l *LocalWriter) write(s *fsm.Snapshot, sink *snapshotSink) error {
 	return err
 }
 
-// rawHeaderWriter is a compressor that leaves the first write as it is.
+// rawHeaderWriter is a compressor that stores the first write in an uncompressed frame of its own,
+// where isLocal can recognize it.
 type rawHeaderWriter struct {
 	*compressor
 	wroteHeader bool
@@ -138,7 +142,8 @@ func (h *rawHeaderWriter) Write(b []byte) (int, error) {
 	return n, errors.Join(err, h.Flush())
 }
 
-// LocalSnapshot is one that is open. What is read of it alone is of no use.
+// LocalSnapshot is an open local snapshot. Its bytes are useless without the linked files, so read
+// it with ReadState or Whole.
 type LocalSnapshot struct {
 	io.Reader
 	io.Closer
@@ -146,18 +151,18 @@ type LocalSnapshot struct {
 	meta  *raft.SnapshotMeta
 }
 
-// Dir is where the snapshot's files are.
+// Dir returns the directory of the snapshot's files.
 func (l *LocalSnapshot) Dir() string { return filepath.Join(l.store.path, l.meta.ID) }
 
-// localEnv is what the files of local snapshots are opened with.
+// localEnv holds the dependencies for opening the files of local snapshots.
 type localEnv struct {
-	dir *datadir.Dir // nil: nobody makes later snapshots of the table
+	dir *datadir.Dir // nil if no later snapshot will be taken of the restored state
 	ctx context.Context
 	log *slog.Logger
 }
 
-// ReadState builds a table from a snapshot that a Store has opened, as it is or as Raft
-// hands it on.
+// ReadState restores a state machine from a snapshot that a Store has opened. r may be wrapped by
+// Raft.
 func ReadState(r io.ReadCloser, s *fsm.Spill) (*fsm.Machine, error) {
 	source := r
 	for {
@@ -194,7 +199,8 @@ func ReadState(r io.ReadCloser, s *fsm.Spill) (*fsm.Machine, error) {
 	return m, nil
 }
 
-// runConcurrently implements fsm.Spill.Beside.
+// runConcurrently implements fsm.Spill.Beside. It runs both functions concurrently, and waits for
+// both.
 func runConcurrently(background, foreground func()) {
 	var wg sync.WaitGroup
 	defer wg.Wait()

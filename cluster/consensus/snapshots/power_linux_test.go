@@ -19,7 +19,7 @@ import (
 	"github.com/taskraft/taskraft/verify/faultdisk"
 )
 
-// mountFaultDisk mounts a disk that can lose its power, and returns a folder on it.
+// mountFaultDisk mounts a disk that can simulate a power cut, and returns it with its mount point.
 func mountFaultDisk(t *testing.T) (d *faultdisk.Disk, dir string) {
 	t.Helper()
 	disk, dir := filepath.Join(t.TempDir(), "disk"), t.TempDir()
@@ -41,8 +41,8 @@ func mountFaultDisk(t *testing.T) (d *faultdisk.Disk, dir string) {
 	return d, dir
 }
 
-// TestSnapshotSurvivesAPowerCut: when a snapshot is closed, the log that it replaces
-// may be deleted. Raft alone leaves a directory without the names of its files.
+// Once a snapshot is closed, the log that it replaces may be deleted, so it must survive a power
+// cut. Raft alone would leave a directory without the entries of its files.
 func TestSnapshotSurvivesAPowerCut(t *testing.T) {
 	d, dir := mountFaultDisk(t)
 	sink := createSnapshot(t, openTestStore(t, dir), 7)
@@ -61,13 +61,14 @@ func TestSnapshotSurvivesAPowerCut(t *testing.T) {
 	}
 }
 
-// childArgsEnv is set for a process that is one life of a master on a disk that will lose its power: the
-// disk, a whole snapshot of its table, the index of the snapshot to write, and how that ends.
+// childArgsEnv is set for a child process that acts as one run of a master between two power cuts.
+// Its value has the data directory, the path of a full snapshot of the state, the index of the
+// snapshot to write, and how far to get with it.
 const childArgsEnv = "TASKRAFT_TEST_POWER"
 
-// TestLocalSnapshotSurvivesPowerCuts: the same for one that names files, whenever the power goes. One
-// that was not closed leaves those before it as they were, and nothing else. What has files open on
-// such a disk must be another process than the disk.
+// A closed local snapshot survives a power cut too, whenever the cut occurs. A snapshot that was
+// not closed leaves the earlier ones unchanged, and leaves no files. The master runs in a child
+// process, because the process that serves the disk must not have files open on it.
 func TestLocalSnapshotSurvivesPowerCuts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -109,7 +110,8 @@ func TestLocalSnapshotSurvivesPowerCuts(t *testing.T) {
 	}
 }
 
-// runPowerCutChild checks the snapshots that earlier lives have closed, and writes the next one.
+// runPowerCutChild verifies the snapshots that earlier runs have closed, and writes the next one up
+// to the given stage.
 func runPowerCutChild(t *testing.T, path, fullPath string, index uint64, stage string) {
 	dir, err := datadir.Open(path, datadir.Options{Create: true, Name: "n1"})
 	if err != nil {

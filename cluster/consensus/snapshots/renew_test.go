@@ -11,8 +11,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// TestCorruptionStopsMasterOnlyAfterRetake: memory may have the only intact copy, so a master ends only when a new
-// snapshot was taken, not long ago, and has not helped.
+// Memory may hold the only intact copy of the state, so a master stops only if it has recently
+// retaken the snapshot and that has not helped.
 func TestCorruptionStopsMasterOnlyAfterRetake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ended := false

@@ -10,12 +10,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft's checksum covers only state.bin. A flipped bit in meta.json could turn a voter into a non-voter, and so change
-// what a restarted master takes for a quorum. A snapshot's seal is a checksum of those fields. Its file has it twice,
-// so that damage to the seal does not discard an intact snapshot. Snapshots of older versions have none.
+// Raft's checksum covers only state.bin. A flipped bit in meta.json could turn a voter into a
+// non-voter, and so change what a restarted master considers a quorum. A snapshot's seal is a
+// checksum of the fields of meta.json. The seal's file holds two copies, so that a corrupt seal is
+// recognized and does not invalidate an intact snapshot. Snapshots of older versions have no seal.
 
 const (
-	SealName  = "meta.crc" // the file in a snapshot's folder
+	SealName  = "meta.crc" // the name of the seal's file in a snapshot's directory
 	sealBytes = 9
 )
 
@@ -27,13 +28,14 @@ func computeSeal(meta *raft.SnapshotMeta) string {
 	return fmt.Sprintf("%08x\n", crc32.ChecksumIEEE(b))
 }
 
-// writeSeal does not sync: a seal that a power cut has torn counts as none.
+// writeSeal writes a snapshot's seal. It does not sync, because a seal that is torn by a power cut
+// counts as absent.
 func writeSeal(dir string, meta *raft.SnapshotMeta) error {
 	seal := computeSeal(meta)
 	return os.WriteFile(filepath.Join(dir, SealName), []byte(seal+seal), 0o600)
 }
 
-// readSeal returns "" unless the snapshot has an intact seal.
+// readSeal returns a snapshot's seal, or "" if the seal is absent or corrupt.
 func readSeal(dir string) string {
 	path := filepath.Join(dir, SealName)
 	if info, err := os.Lstat(path); err != nil || !info.Mode().IsRegular() || info.Size() != 2*sealBytes {
@@ -46,8 +48,8 @@ func readSeal(dir string) string {
 	return string(b[:sealBytes])
 }
 
-// removeUnreadable removes the snapshots with a damaged meta.json that a new snapshot up to index replaces.
-// The seal tells them from another program's directories.
+// removeUnreadable removes the snapshots with a corrupt meta.json that are superseded by a new
+// snapshot up to index. Their seal distinguishes them from another program's directories.
 func (s *Store) removeUnreadable(index uint64) {
 	_, unknown, err := s.scan()
 	for _, name := range unknown {

@@ -14,10 +14,10 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// ReconcileWithLog checks that snapshots and log fit together, and drops a log that the
-// newest snapshot replaces. It returns the snapshots, newest first, and the lowest
-// index of one that leaves no hole before the log. Only a master that has joined may
-// begin with nothing: fresh.
+// ReconcileWithLog checks that the snapshots and the log are consistent, and drops a log that the
+// newest snapshot supersedes. It returns the snapshots, newest first, and the lowest snapshot index
+// that leaves no gap before the log. mayBeEmpty permits having neither snapshots nor a log, which
+// is valid only for a master that has joined.
 func ReconcileWithLog(snaps raft.SnapshotStore, store *logstore.Store, mayBeEmpty bool, log *slog.Logger) (list []*raft.SnapshotMeta, oldest uint64, err error) {
 	if list, err = snaps.List(); err != nil {
 		return nil, 0, &fault.Error{Kind: fault.Disk, Err: fmt.Errorf("list snapshots: %w", err)}
@@ -50,8 +50,8 @@ func ReconcileWithLog(snaps raft.SnapshotStore, store *logstore.Store, mayBeEmpt
 	return list, first - 1, nil
 }
 
-// LoadNewestState restores, as a start does, the newest snapshot that can be read and
-// that leaves no hole before the log; a table that never had one is empty.
+// LoadNewestState restores the newest readable snapshot that leaves no gap before the log, as a
+// master's start does. If there is none and the log is complete, it returns an empty state machine.
 func LoadNewestState(path string, store *logstore.Store, mayBeEmpty bool, newSpill func() *fsm.Spill, log *slog.Logger) (*fsm.Machine, error) {
 	snaps, err := Open(path, store.RaiseFloor, raftlogger.New(log))
 	if err != nil {
@@ -80,7 +80,7 @@ func LoadNewestState(path string, store *logstore.Store, mayBeEmpty bool, newSpi
 	if readErrs != nil && oldest > 0 {
 		return nil, &fault.Error{Kind: fault.Disk, Err: readErrs}
 	}
-	m := fsm.New() // the log has it all
+	m := fsm.New() // the log has all entries from the beginning
 	m.Spill(newSpill())
 	return m, nil
 }

@@ -24,11 +24,11 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-// Store is Raft's store of snapshots in files without its leftovers: a
-// sink whose disk is full repeats the error instead of removing what it has
-// written, a sink that cannot be opened leaves a directory, and so does a crash.
-// Together they would keep the disk full for ever. It also tells of every whole
-// snapshot before Raft may delete the log that it replaces.
+// Store wraps Raft's file snapshot store, and removes the partial snapshots that it leaves behind.
+// Raft's sink does not remove what it has written when the disk is full, and a failure to open a
+// sink or a crash leaves a directory. Together, these leftovers would keep the disk full forever.
+// Store also reports every completed snapshot to its owner, before Raft may delete the log that the
+// snapshot replaces.
 type Store struct {
 	*raft.FileSnapshotStore
 	path      string
@@ -36,40 +36,45 @@ type Store struct {
 	log       hclog.Logger
 	env       localEnv
 
-	newestBytes          atomic.Int64           // bytes of the newest snapshot and of what it names, 0 if there is none
-	newestExclusiveBytes atomic.Int64           // of those bytes, the ones that it does not share with other snapshots, and its index cache
-	lacksIndexCache      atomic.Bool            // this master has started from the newest snapshot, which is local and has no usable index cache
-	newestIndex          atomic.Uint64          // of its last entry
-	lastWritten          atomic.Pointer[string] // its id; nil: this process has written none
+	newestBytes          atomic.Int64 // the size of the newest snapshot including its linked files, or 0 if there is none
+	newestExclusiveBytes atomic.Int64 // the size of the newest snapshot without the linked files, but with its index cache
+	// this master has started from the newest snapshot, which is local and has no usable index
+	// cache
+	lacksIndexCache atomic.Bool
+	newestIndex     atomic.Uint64          // the index of the newest snapshot's last entry
+	lastWritten     atomic.Pointer[string] // the id of the snapshot that this process wrote last, or nil
 
-	expandMu  chanmutex.Mutex           // held while a local snapshot is made whole
-	HeldBytes int64                     // maxBufferedBytes, but in tests
-	retake    func() error              // takes a snapshot in place of a damaged one
-	retakenAt atomic.Pointer[time.Time] // when damage had a snapshot taken anew; nil: one was sent since
+	expandMu chanmutex.Mutex // held while a local snapshot is being expanded into a full one
+	// HeldBytes is the size up to which an expanded snapshot is buffered in memory. It is
+	// maxBufferedBytes, except in tests.
+	HeldBytes int64
+	retake    func() error // takes a new snapshot to replace a corrupt one
+	// when a snapshot was last retaken because of corruption, or nil if one has been sent since
+	retakenAt atomic.Pointer[time.Time]
 	fatal     func(*fault.Error)
 	scrub     notify.Wakeup // notified when a snapshot cannot be opened
 
 	mu          sync.Mutex
-	activeSinks map[string]bool // directories of sinks in use
+	activeSinks map[string]bool // the directory names of the sinks that are in use
 }
 
-// tmpSuffix ends the names of what is no snapshot yet, in Raft's store.
+// tmpSuffix is the suffix of the directories of unfinished snapshots in Raft's store.
 const tmpSuffix = ".tmp"
 
-// Open opens the snapshots folder in parent, whose lock the caller holds.
-// kept is called with the index of every snapshot that is durably in place.
+// Open opens the directory "snapshots" in parent. The caller must hold the lock of parent.
+// onDurable is called with the index of every snapshot that has become durable.
 func Open(parent string, onDurable func(index uint64) error, log hclog.Logger) (*Store, error) {
 	s := &Store{path: filepath.Join(parent, "snapshots"), onDurable: onDurable, log: log, expandMu: chanmutex.New(), HeldBytes: maxBufferedBytes, activeSinks: map[string]bool{}}
-	s.removeUnfinished() // first: opening writes, which takes space
+	s.removeUnfinished() // free space first, because opening Raft's store writes a file
 	if err := removeSpecialFiles(s.path); err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)
 	}
 	var err error
-	// The library is told to keep all snapshots: see List.
+	// Make Raft's store retain all snapshots, because Store removes them itself (see List).
 	if s.FileSnapshotStore, err = raft.NewFileSnapshotStoreWithLogger(parent, math.MaxInt, log); err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)
 	}
-	if err := datadir.SyncDir(parent); err != nil { // the folder itself
+	if err := datadir.SyncDir(parent); err != nil { // makes the snapshots directory itself durable
 		return nil, fmt.Errorf("open snapshots: %w", err)
 	}
 	list, err := s.List()
@@ -84,25 +89,26 @@ func Open(parent string, onDurable func(index uint64) error, log hclog.Logger) (
 	return s, nil
 }
 
-// Owner is the running master that a Store belongs to.
+// Owner holds the dependencies that a running master provides to its Store.
 type Owner struct {
 	Dir    *datadir.Dir
 	Log    *slog.Logger
-	Retake func() error  // takes a snapshot in place of a damaged one
+	Retake func() error  // takes a new snapshot to replace a corrupt one
 	Scrub  notify.Wakeup // notified when a snapshot cannot be opened
 	Fatal  func(*fault.Error)
 }
 
-// Attach prepares the store for a master that runs until ctx ends.
+// Attach connects the store to a master that runs until ctx is done.
 func (s *Store) Attach(ctx context.Context, o Owner) {
 	s.logUnknownFiles(o.Log)
 	s.env, s.retake, s.fatal, s.scrub = localEnv{o.Dir, ctx, o.Log}, o.Retake, o.Fatal, o.Scrub
 }
 
-// NewestBytes returns the size of the newest snapshot with the files that it names, or 0 if there is none.
+// NewestBytes returns the size of the newest snapshot including its linked files, or 0 if there is
+// none.
 func (s *Store) NewestBytes() int64 { return s.newestBytes.Load() }
 
-// NewestIndex returns the last entry of the newest snapshot, or 0 if there is none.
+// NewestIndex returns the index of the newest snapshot's last entry, or 0 if there is none.
 func (s *Store) NewestIndex() uint64 { return s.newestIndex.Load() }
 
 // Create implements raft.SnapshotStore.
@@ -124,8 +130,8 @@ func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, c raft.
 	return &snapshotSink{SnapshotSink: sink, store: s, index: index}, nil
 }
 
-// Open implements raft.SnapshotStore. A local snapshot is read by ReadState; the transport sends it
-// whole.
+// Open implements raft.SnapshotStore. For a local snapshot, the reader is a *LocalSnapshot, which
+// ReadState can restore and which the transport expands before sending.
 func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, source, err := s.FileSnapshotStore.Open(id)
 	if err != nil {
@@ -134,7 +140,7 @@ func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	}
 	r := bufio.NewReader(source)
 	if !isLocal(r) {
-		s.retakenAt.Store(nil) // this one names nothing that could be damaged
+		s.retakenAt.Store(nil) // a full snapshot refers to no files that could be corrupt
 		return meta, struct {
 			io.Reader
 			io.Closer
@@ -143,7 +149,7 @@ func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return meta, &LocalSnapshot{r, source, s, meta}, nil
 }
 
-// releaseSink removes what the sink of that id has left.
+// releaseSink removes any leftovers of the sink with the given id, after it was closed or canceled.
 func (s *Store) releaseSink(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -151,8 +157,8 @@ func (s *Store) releaseSink(id string) {
 	s.removeUnfinished()
 }
 
-// removeUnfinished removes the unfinished snapshots that no sink is writing; with mu held. One that
-// cannot be removed takes space and does no other harm.
+// removeUnfinished removes the unfinished snapshots that no sink is writing. A failure only wastes
+// space, so it is just logged. The caller holds mu.
 func (s *Store) removeUnfinished() {
 	list, err := os.ReadDir(s.path)
 	if errors.Is(err, os.ErrNotExist) {
@@ -168,18 +174,18 @@ func (s *Store) removeUnfinished() {
 	}
 }
 
-// snapshotSink is one snapshot that is being written.
+// snapshotSink is a snapshot that is being written.
 type snapshotSink struct {
 	raft.SnapshotSink
 	store       *Store
 	index       uint64
-	size        int64 // written
-	linkedBytes int64 // the size of the files that a local snapshot names
+	size        int64 // the number of bytes written
+	linkedBytes int64 // the size of the pieces that a local snapshot refers to
 
-	replacesAll bool // also newer snapshots, which are damaged
+	replacesAll bool // Close removes all other snapshots, including newer ones, which are corrupt
 }
 
-// dir is where the snapshot's files are until it is closed.
+// dir returns the directory that holds the snapshot's files until the sink is closed.
 func (s *snapshotSink) dir() string { return filepath.Join(s.store.path, s.ID()+tmpSuffix) }
 
 // Write implements io.Writer.
@@ -189,9 +195,9 @@ func (s *snapshotSink) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Close implements raft.SnapshotSink. Raft syncs the files of a snapshot and the
-// folder of snapshots, but not the names of the files in their own directory: without
-// these there is an empty snapshot after a power cut, and no log before it any more.
+// Close implements raft.SnapshotSink. Raft syncs a snapshot's files and the snapshots directory,
+// but not the snapshot's own directory, so Close does that. Otherwise a power cut could leave an
+// empty snapshot, after the log before it has been deleted.
 func (s *snapshotSink) Close() error {
 	if err := s.trickle(); err != nil {
 		return errors.Join(err, s.Cancel())
@@ -222,11 +228,13 @@ func (s *snapshotSink) Close() error {
 	return err
 }
 
-// trickle writes out the file that Raft is about to sync.
+// trickle gradually writes back state.bin, which Raft is about to sync. See datadir.FlushGradually.
 func (s *snapshotSink) trickle() error {
 	f, err := os.Open(filepath.Join(s.dir(), "state.bin"))
 	if err != nil {
-		return nil // Raft closes a sink twice; and its sync does without this
+		// Ignore the error. The file has moved if this is Raft's second Close of the sink, and
+		// Raft's sync works without this step.
+		return nil
 	}
 	return errors.Join(datadir.FlushGradually(f), f.Close())
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// openFDsUnder returns the descriptors of this process's open files in a directory.
+// openFDsUnder returns the descriptors of the files under dir that this process has open.
 func openFDsUnder(dir string) (found []int, err error) {
 	links, err := filepath.Glob("/proc/self/fd/*")
 	for _, l := range links {
@@ -29,7 +29,7 @@ func openFDsUnder(dir string) (found []int, err error) {
 	return found, err
 }
 
-// simulateFullDisk makes every further write to the open files below dir fail with ENOSPC.
+// simulateFullDisk makes every further write to the open files under dir fail with ENOSPC.
 func simulateFullDisk(t *testing.T, dir string) {
 	t.Helper()
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)

@@ -32,7 +32,7 @@ func openTestStore(t *testing.T, dir string) *Store {
 	return s
 }
 
-// unfinishedSnapshots returns the unfinished snapshots in a directory.
+// unfinishedSnapshots returns the paths of the unfinished snapshots in the store under dir.
 func unfinishedSnapshots(t *testing.T, dir string) []string {
 	t.Helper()
 	list, err := filepath.Glob(filepath.Join(dir, "snapshots", "*.tmp"))
@@ -44,7 +44,7 @@ func unfinishedSnapshots(t *testing.T, dir string) []string {
 
 func TestUnfinishedSnapshotsAreRemovedAtTheStart(t *testing.T) {
 	dir := t.TempDir()
-	createSnapshot(t, openTestStore(t, dir), 7) // and the process dies
+	createSnapshot(t, openTestStore(t, dir), 7) // the sink is never closed, as if the process had died
 	if len(unfinishedSnapshots(t, dir)) != 1 {
 		t.Fatal("nothing is left: Raft's store has changed")
 	}
@@ -61,7 +61,7 @@ func TestCleanupSparesSnapshotInProgress(t *testing.T) {
 	if err := createSnapshot(t, s, 8).Cancel(); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Mkdir(filepath.Join(dir, "snapshots", "1-9-0.tmp"), 0o700); err != nil { // of a Create that failed
+	if err := os.Mkdir(filepath.Join(dir, "snapshots", "1-9-0.tmp"), 0o700); err != nil { // left behind by a failed Create
 		t.Fatal(err)
 	}
 	if err := createSnapshot(t, s, 10).Close(); err != nil {

@@ -12,16 +12,16 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// StateWriter writes one snapshot of the table, compressed, while entries go on
-// being applied.
+// StateWriter is a point-in-time copy of the state, which it writes in compressed form while
+// further entries are applied. It implements raft.FSMSnapshot.
 type StateWriter struct {
 	Frozen *fsm.Snapshot
-	Local  *LocalWriter // nil: it is to be whole
+	Local  *LocalWriter // if nil, a full snapshot is written
 	Fatal  func(*fault.Error)
-	View   func(read func()) // calls read with the table's read lock held; needed if Frozen has indexes
+	View   func(read func()) // View calls read with the state's read lock held. It is required if Frozen has indexes.
 
-	// AwaitHistory returns once the history that the log has produced so far no longer needs the log. After an
-	// error the snapshot is discarded. nil: there is no history.
+	// AwaitHistory waits until the history that the log has produced so far no longer depends on
+	// the log. If it fails, the snapshot is discarded. It is nil if there is no history.
 	AwaitHistory func() error
 }
 
@@ -44,9 +44,9 @@ func (t StateWriter) Persist(sink raft.SnapshotSink) error {
 	return err
 }
 
-// persist uses one encoder goroutine: a snapshot must
-// not take the cores from the work. A restart replays only the entries after the newest
-// snapshot, so the history of earlier entries must be durable first (S33).
+// persist writes the snapshot and closes the sink. It compresses in a single goroutine, so that a
+// snapshot does not take cores from other work. A restart replays only the entries after the newest
+// snapshot, so the history of earlier entries must be durable before the sink is closed (S33).
 func (t StateWriter) persist(sink raft.SnapshotSink, local bool) error {
 	write := func() error { return t.write(sink, localMaxRatio) }
 	if local {
@@ -57,7 +57,7 @@ func (t StateWriter) persist(sink raft.SnapshotSink, local bool) error {
 	if err := write(); err != nil {
 		if lost, ok := errors.AsType[*fsm.SpillError](err); ok {
 			t.Fatal(&fault.Error{Kind: fault.Disk, Err: lost})
-		} else if errors.Is(err, spill.ErrLost) { // the next process has it from the last snapshot and the log
+		} else if errors.Is(err, spill.ErrLost) { // the next process recovers the data from the previous snapshot and the log
 			t.Fatal(&fault.Error{Kind: fault.Disk, Err: fmt.Errorf("write snapshot: %w", err)})
 		}
 		return errors.Join(fmt.Errorf("write snapshot: %w", err), sink.Cancel())
@@ -83,8 +83,8 @@ func (t StateWriter) write(w io.Writer, maxRatio maxRatioPercent) error {
 // Release implements raft.FSMSnapshot.
 func (StateWriter) Release() {}
 
-// ReadSnapshot builds a table from a compressed snapshot. Payloads of long queues go to spill,
-// unless that is nil.
+// ReadSnapshot restores a state machine from a compressed snapshot. If spill is not nil, the
+// payloads of long queues are spilled to it.
 func ReadSnapshot(r io.Reader, spill *fsm.Spill) (*fsm.Machine, error) {
 	plain, closeReader, err := decompress(r)
 	if err != nil {

@@ -20,52 +20,54 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/aligned"
 )
 
-// WriteFull writes the snapshot in the form that is sent to other masters.
+// WriteFull writes the snapshot as a full snapshot, which is the form that is sent to other
+// masters.
 func (t StateWriter) WriteFull(w io.Writer) error { return t.write(w, transferMaxRatio) }
 
-// MinTrailingEntries is the least number of entries that stay behind a snapshot.
+// MinTrailingEntries is the minimum number of log entries that are retained before a snapshot.
 const MinTrailingEntries = 128
 
-// Config says when snapshots are taken, and where they go.
+// Config specifies when a Taker takes snapshots, and where it stores them.
 type Config struct {
 	Raft              *raft.Raft
 	Self              raft.ServerID
 	Store             *logstore.Store
 	Snapshots         *Store
 	Local             *LocalWriter
-	LowDisk           func() bool // the disk is: a snapshot lets the log be cut
-	RestoreInProgress func() bool // a restore is under way, whose entries must stay in the log
+	LowDisk           func() bool // reports whether disk space is low, which a snapshot relieves by compacting the log
+	RestoreInProgress func() bool // reports whether a restore is in progress, whose entries must stay in the log
 	Log               *slog.Logger
-	Bytes             int64         // of log that trigger a snapshot
-	Age               time.Duration // after which any new entry triggers one
-	TailBytes         int64         // bytes of log that stay behind a snapshot
-	MinEntries        uint64        // entries that stay behind a snapshot whatever their size; 0: MinTrailingEntries
+	Bytes             int64         // the growth of the log that triggers a snapshot
+	Age               time.Duration // the time after which any new entry triggers a snapshot
+	TailBytes         int64         // how much log to retain before a snapshot
+	MinEntries        uint64        // the minimum number of entries to retain regardless of their size, or 0 for the default
 
-	ApplyBeyond func(ctx context.Context, index uint64) error // has a later entry written and applied
+	// causes an entry after index to be written, and waits until it is applied
+	ApplyBeyond func(ctx context.Context, index uint64) error
 }
 
-// Taker takes snapshots by log bytes and by age.
+// Taker takes snapshots, triggered by the size of the log and by time.
 type Taker struct {
 	Config
 
-	takeMu chanmutex.Mutex // one at a time, because each sets the length of the tail
+	takeMu chanmutex.Mutex // serializes snapshots, because each one sets Raft's TrailingLogs
 	taken  atomic.Uint64
 }
 
-// NewTaker returns a Taker, which takes no snapshot by itself before Run.
+// NewTaker returns a Taker. It takes snapshots only on request until Run is called.
 func NewTaker(cfg Config) *Taker {
 	cfg.MinEntries = cmp.Or(cfg.MinEntries, MinTrailingEntries)
 	return &Taker{Config: cfg, takeMu: chanmutex.New()}
 }
 
-// Taken counts the snapshots of this process.
+// Taken returns the number of snapshots that this process has taken.
 func (s *Taker) Taken() uint64 { return s.taken.Load() }
 
-// snapshotRetryDelay is the pause after a snapshot that failed: the log is kept, so
-// nothing is lost but space.
+// snapshotRetryDelay is the delay after a failed snapshot. The log is retained in the meantime, so
+// the failure only costs space.
 const snapshotRetryDelay = 10 * time.Second
 
-// Run looks once a second until ctx ends.
+// Run checks once per second whether a snapshot is due, and takes it, until ctx is done.
 func (s *Taker) Run(ctx context.Context) {
 	last, previousBytes := time.Now(), int64(0)
 	for await.Sleep(ctx, aligned.Next(time.Second)) {
@@ -87,10 +89,12 @@ func (s *Taker) Run(ctx context.Context) {
 	}
 }
 
-// quietSeconds is how long the log of a master with time to spare takes at least to grow by Config.Bytes.
+// quietSeconds defines a quiet master: one whose log takes more than this many seconds to grow by
+// Config.Bytes.
 const quietSeconds = 64
 
-// exceedsThreshold reports whether so much log makes the next snapshot, after it has grown by so much in a second.
+// exceedsThreshold reports whether logBytes of log since the last snapshot trigger the next one.
+// grown is the growth of the log during the last second.
 func (s *Taker) exceedsThreshold(logBytes, grown int64) bool {
 	members := s.Raft.GetConfiguration().Configuration().Servers
 	bytes := s.Bytes
@@ -100,33 +104,36 @@ func (s *Taker) exceedsThreshold(logBytes, grown int64) bool {
 	return logBytes >= staggerBytes(bytes, members, s.Self)
 }
 
-// canDefer reports whether the snapshot of a large table may wait. On a quiet master a local one does not: it writes
-// little of the table, and shortens the next restart.
+// canDefer reports whether the snapshot of a large state may be postponed. It is not postponed if
+// disk space is low. Nor is a local snapshot on a quiet master, because it writes little of the
+// state and shortens the next restart.
 func (s *Taker) canDefer(grown int64) bool {
 	cheap := 0 <= grown && grown < s.Bytes/quietSeconds && s.Local != nil && s.Local.lastWasLocal.Load()
 	return !cheap && !s.LowDisk()
 }
 
-// thresholdBytes is how much log makes the next snapshot after one that has written size bytes: three times that, so that
-// writing a large table again and again does not cost more than the work on it. The files that a local snapshot names
-// do not count, because each is written once. It is never less than bytes, and at most four times that: all of it is
-// replayed when the master starts again.
+// thresholdBytes returns how much log triggers the next snapshot, if the last one wrote size bytes.
+// That is three times size, so that rewriting a large state does not cost more than the work on it.
+// The files that a local snapshot links do not count, because each is written only once. The result
+// is at least bytes, and at most four times bytes, because a restart replays all of that log.
 func thresholdBytes(bytes, size int64) int64 { return max(bytes, min(3*size, 4*bytes)) }
 
-// staggerBytes is how much log makes this member's next snapshot: an eighth less than for
-// the member before it. All apply the same at the same time, and a master that writes a
-// snapshot is slow to acknowledge and to take over from a leader that dies: one after
-// the other leaves the others at full speed.
+// staggerBytes lowers the threshold bytes by one eighth for each member before self, down to one
+// half. All members apply the same entries at the same time, and a master that is writing a
+// snapshot is slow to acknowledge entries and to take over from a dead leader. Staggering the
+// snapshots keeps the other masters at full speed.
 func staggerBytes(bytes int64, members []raft.Server, self raft.ServerID) int64 {
 	position := slices.IndexFunc(members, func(s raft.Server) bool { return s.ID == self })
 	return bytes - int64(min(max(position, 0), 4))*(bytes/8)
 }
 
-// minStopSnapshotBytes is how much log makes a snapshot worth it when the master stops. Less is replayed in a moment.
+// minStopSnapshotBytes is how much log justifies a snapshot when the master stops. Less log is
+// replayed quickly.
 const minStopSnapshotBytes = 8 << 20
 
-// TakeBeforeStop takes a snapshot, so that the next start has an index cache and little log to replay. It takes none if that
-// would be a whole snapshot of a large table, which outlasts a supervisor's patience.
+// TakeBeforeStop takes a snapshot if that gives the next start an index cache or much less log to
+// replay. It takes none if local snapshots are impossible, because a full snapshot of a large state
+// would outlast a process supervisor's timeout.
 func (s *Taker) TakeBeforeStop(ctx context.Context, level uint32) error {
 	logBytes := s.Store.BytesSince(peers.NewestSnapshot(s.Raft).Index)
 	helps := logBytes >= minStopSnapshotBytes || (logBytes > 0 && s.Snapshots.lacksIndexCache.Load())
@@ -136,18 +143,20 @@ func (s *Taker) TakeBeforeStop(ctx context.Context, level uint32) error {
 	return s.Take(ctx)
 }
 
-// Take makes one snapshot; Raft then compacts the log down to the tail.
+// Take takes a snapshot. Raft then compacts the log down to Config.TailBytes.
 func (s *Taker) Take(ctx context.Context) error { return s.TakeWithTail(ctx, s.Trailing(s.TailBytes)) }
 
-// Trailing returns how many entries make a tail of so many bytes.
+// Trailing converts a tail length in bytes to a number of entries, which is at least the configured
+// minimum.
 func (s *Taker) Trailing(bytes int64) uint64 { return max(s.Store.TailEntries(bytes), s.MinEntries) }
 
-// TakeWithTail is take with a tail of so many entries.
+// TakeWithTail is like Take, but retains the given number of entries.
 func (s *Taker) TakeWithTail(ctx context.Context, entries uint64) error {
 	return s.takeWithPrepare(ctx, entries, func() {})
 }
 
-// takeWithPrepare is TakeWithTail, and calls prepare when it is this snapshot's turn.
+// takeWithPrepare is like TakeWithTail, and calls prepare just before the snapshot, once no other
+// snapshot is in progress.
 func (s *Taker) takeWithPrepare(ctx context.Context, entries uint64, prepare func()) error {
 	select {
 	case s.takeMu <- struct{}{}:
@@ -170,8 +179,8 @@ func (s *Taker) takeWithPrepare(ctx context.Context, entries uint64, prepare fun
 	return nil
 }
 
-// requestSnapshot has Raft take a snapshot. After a restart, Raft takes none until it has applied an entry, which an idle
-// cluster must be asked to write.
+// requestSnapshot makes Raft take a snapshot. After a restart, Raft takes none until it has applied
+// an entry, so an idle cluster is asked to write one.
 func (s *Taker) requestSnapshot(ctx context.Context) error {
 	// Raft accepts the request only when the previous snapshot is done, which a hung disk delays forever.
 	request := func() error { return s.Raft.Snapshot().Error() }
@@ -184,8 +193,8 @@ func (s *Taker) requestSnapshot(ctx context.Context) error {
 	return await.Call(ctx, request)
 }
 
-// Replace takes a snapshot for which all copies of blocks in memory are read back, and removes the
-// older snapshots.
+// Replace takes a snapshot that verifies the disk copies of all blocks in memory, and then removes
+// the older snapshots.
 func (s *Taker) Replace(ctx context.Context) error {
 	s.Local.checkAll.Store(true)
 	defer s.Local.checkAll.Store(false)

@@ -34,7 +34,7 @@ func TestLargeStatesAreWrittenLessOften(t *testing.T) {
 	}
 }
 
-// TestSnapshotsAreStaggered: members write their snapshots at different entries.
+// Members write their snapshots at different sizes of the log.
 func TestSnapshotsAreStaggered(t *testing.T) {
 	var members []raft.Server
 	for i := range 7 {

@@ -16,27 +16,31 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Raft wants to know how large a snapshot is before it sends it. So a large local one is made whole
-// twice: first to count the bytes, then on its way. Its master may have no room for a file of them.
+// Raft needs the size of a snapshot before sending it, and the master may have no disk space for a
+// full snapshot. A large local snapshot is therefore expanded twice: first to count the bytes, and
+// then while it is sent.
 
-// maxBufferedBytes is the size up to which the counted bytes stay in memory and are sent. Raft's deadline
-// goes by the size, so for a table that compresses well it leaves no time to make them again.
+// maxBufferedBytes is the size up to which the output of the first pass is kept in memory and sent
+// from there. Raft's deadline for a transfer depends on its size, so a state that compresses well
+// leaves no time for a second pass.
 const maxBufferedBytes = 32 << 20
 
-// repeatedCorruptionWindow is for how long after a snapshot was taken anew damage means that this has not helped.
+// repeatedCorruptionWindow is the time after retaking a snapshot during which more corruption means
+// that retaking has not helped.
 const repeatedCorruptionWindow = time.Hour
 
-// stallTimeout is for how long a master may take nothing of the snapshot that it is sent; then another
-// one may have its turn.
+// stallTimeout is how long a receiving master may read nothing of a snapshot. The transfer is then
+// aborted, so that a transfer to another master can start.
 const stallTimeout = time.Minute
 
 var (
 	errStalled    = errors.New("the other master takes nothing more of the snapshot")
-	ErrSuperseded = errors.New("there is a newer snapshot") // only the newest snapshot is sent
+	ErrSuperseded = errors.New("there is a newer snapshot") // only the newest snapshot is ever sent
 )
 
-// Whole implements transport.LocalSnapshot: the same table, as every master can read it. One is made at
-// a time, until it is closed or stalls.
+// Whole implements transport.LocalSnapshot. It expands the snapshot into a full one, which every
+// master can read, and returns the stream and its size. Only one expansion runs at a time, so other
+// calls wait until the stream is consumed, is closed or stalls.
 func (l *LocalSnapshot) Whole() (io.ReadCloser, int64, error) {
 	s := l.store
 	select {
@@ -52,7 +56,8 @@ func (l *LocalSnapshot) Whole() (io.ReadCloser, int64, error) {
 	return w, w.size, nil
 }
 
-// startExpansion begins to make the snapshot whole. What it returns holds store.sending.
+// startExpansion runs the first pass, and returns a stream of the full snapshot. On success, the
+// stream takes over store.expandMu and releases it when it ends.
 func (l *LocalSnapshot) startExpansion() (w *expansionStream, err error) {
 	s := l.store
 	files, second, err := l.reopen()
@@ -72,18 +77,20 @@ func (l *LocalSnapshot) startExpansion() (w *expansionStream, err error) {
 		defer s.expandMu.Unlock()
 		defer files.Close()
 		err := first.replay(stallTimeoutWriter{out}, func(w io.Writer) error { return expandTo(s.env.ctx, w, second, files) })
-		out.CloseWithError(errors.Join(err, second.Close())) // nil: the end
+		out.CloseWithError(errors.Join(err, second.Close())) // a nil error gives the reader io.EOF
 		s.handleExpansionResult(err)
 	}()
 	return w, nil
 }
 
-// reopen opens the snapshot's files, and the snapshot once more. It must be the newest one after that: the
-// log behind another one may be cut, and Raft may have been removing its files, which is no damage.
+// reopen opens the snapshot's linked files, and a second reader of the snapshot. It returns
+// ErrSuperseded unless the snapshot is still the newest afterwards. The log after an older snapshot
+// may have been compacted, and Raft may have been removing its files, which must not be mistaken
+// for corruption.
 func (l *LocalSnapshot) reopen() (*spill.Files, io.ReadCloser, error) {
 	s := l.store
 	_, second, err := s.FileSnapshotStore.Open(l.meta.ID)
-	if errors.Is(err, fs.ErrNotExist) { // it has been replaced, or else the next Open fails too
+	if errors.Is(err, fs.ErrNotExist) { // Assume that a newer snapshot has replaced this one. If its files are lost instead, the next Open fails too.
 		err = ErrSuperseded
 	}
 	if err != nil {
@@ -104,9 +111,10 @@ func (l *LocalSnapshot) reopen() (*spill.Files, io.ReadCloser, error) {
 	return files, second, nil
 }
 
-// handleExpansionResult acts on how making a snapshot whole has ended, with sending held. After damage, Raft's next
-// try finds a new snapshot: memory may have the tasks intact, or not need them any more. If that has not
-// helped the master ends, so that one leads that can give others a copy.
+// handleExpansionResult is called with expandMu held when an expansion has ended. After corruption,
+// it takes a new snapshot for Raft's next attempt, because the tasks may be intact in memory, or no
+// longer needed. If that has not helped, it stops the master, so that a master that can send
+// snapshots becomes the leader.
 func (s *Store) handleExpansionResult(err error) {
 	retakenAt := s.retakenAt.Load()
 	switch _, lost := errors.AsType[*fsm.SpillError](err); {
@@ -114,7 +122,7 @@ func (s *Store) handleExpansionResult(err error) {
 		s.retakenAt.Store(nil)
 	case !lost && !errors.Is(err, fsm.ErrCorrupt):
 	case retakenAt != nil && time.Since(*retakenAt) < repeatedCorruptionWindow:
-		if !lost { // which says itself what to do
+		if !lost { // a SpillError already includes advice
 			err = fmt.Errorf("%w: a new one is damaged, too: check the disk, then empty this master's data directory and start it with --rejoin if other masters have the table", err)
 		}
 		s.fatal(&fault.Error{Kind: fault.Disk, Err: fmt.Errorf("make a whole snapshot: %w", err)})
@@ -129,7 +137,7 @@ func (s *Store) handleExpansionResult(err error) {
 	}
 }
 
-// expandTo makes the local snapshot in r whole, compressed.
+// expandTo reads a local snapshot from r, and writes the compressed full snapshot to w.
 func expandTo(ctx context.Context, w io.Writer, r io.Reader, files *spill.Files) error {
 	plain, closeReader, err := decompress(r)
 	if err != nil {
@@ -141,21 +149,21 @@ func expandTo(ctx context.Context, w io.Writer, r io.Reader, files *spill.Files)
 	})
 }
 
-// expansionStream is a whole snapshot that is made while it is read.
+// expansionStream is a full snapshot that is produced as it is read.
 type expansionStream struct {
 	*io.PipeReader
 	size int64
 	done chan struct{}
 }
 
-// Close ends it.
+// Close aborts the expansion, and waits for its goroutine.
 func (w *expansionStream) Close() error {
 	err := w.PipeReader.Close()
 	<-w.done
 	return err
 }
 
-// boundedBuffer counts bytes, and holds them unless there are more than most.
+// boundedBuffer is a writer that counts bytes, and buffers them unless there are more than maxSize.
 type boundedBuffer struct {
 	size, maxSize int64
 	frames        [][]byte
@@ -170,12 +178,13 @@ func (buf *boundedBuffer) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// replay writes the bytes to w. If they are not held, anew makes them.
+// replay writes the same bytes to w. If they were not buffered, it calls regenerate to produce them
+// again.
 func (buf *boundedBuffer) replay(w io.Writer, regenerate func(io.Writer) error) error {
 	if buf.size > buf.maxSize {
 		var sent countingWriter
 		err := regenerate(io.MultiWriter(w, &sent))
-		if err == nil && int64(sent) != buf.size { // the other master would wait for the rest
+		if err == nil && int64(sent) != buf.size { // the receiver would wait forever for missing bytes
 			err = fmt.Errorf("the snapshot has %d bytes, and had %d before", sent, buf.size)
 		}
 		return err
@@ -196,7 +205,7 @@ func (c *countingWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// stallTimeoutWriter ends a pipe of which nobody reads.
+// stallTimeoutWriter closes its pipe with errStalled if a write blocks for stallTimeout.
 type stallTimeoutWriter struct{ *io.PipeWriter }
 
 func (w stallTimeoutWriter) Write(b []byte) (int, error) {

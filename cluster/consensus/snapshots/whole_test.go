@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 )
 
-// TestStalledTransferIsAborted: one that takes nothing of a snapshot does not keep others from theirs.
+// A master that stops reading a snapshot must not block the transfers to other masters.
 func TestStalledTransferIsAborted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, w := io.Pipe()

@@ -7,28 +7,30 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// absentFollowers keeps a follower that was down from waiting for its entries after it is back.
+// absentFollowers ensures that a follower that was down receives its entries as soon as it is back.
 //
-// The library doubles its pause after every failed AppendEntries, up to ten seconds, and a
-// heartbeat that succeeds does not end the pause (replicateTo in replication.go of v1.7.3).
-// A restarted master would follow its leader with an outdated table for that long, and would not
-// help to commit. So while heartbeats to a follower fail, a failed AppendEntries does not return:
-// the library then counts one failure for the whole outage.
+// The library doubles its backoff after every failed AppendEntries, up to ten seconds, and a
+// successful heartbeat does not end the backoff (replicateTo in replication.go of v1.7.3). For that
+// long, a restarted master would follow its leader with a stale state, and would not help to
+// commit. So while heartbeats to a follower fail, a failed AppendEntries blocks instead of
+// returning. The library then counts only one failure for the whole outage.
 type absentFollowers struct {
 	mu            sync.Mutex
-	isReplicating func(to raft.ServerID, term uint64) bool // nil: nothing is held back
-	returned      map[raft.ServerID]chan struct{}          // of absent followers; closed when one answers
+	isReplicating func(to raft.ServerID, term uint64) bool // if nil, no call is blocked
+	// a channel for each absent follower, which is closed when the follower responds
+	returned map[raft.ServerID]chan struct{}
 }
 
-// SetReplicationCheck tells the transport how to find out whether Raft still leads in a term and has a
-// server as its follower. Raft cannot stop replicating to a server while a call to it waits.
+// SetReplicationCheck sets a function that reports whether Raft is still the leader of a term and
+// has a server as its follower. The transport needs it to release blocked calls, because Raft
+// cannot stop replicating to a server while a call to that server is blocked.
 func (r *Raft) SetReplicationCheck(f func(to raft.ServerID, term uint64) bool) {
 	r.absent.mu.Lock()
 	defer r.absent.mu.Unlock()
 	r.absent.isReplicating = f
 }
 
-// recordHeartbeat records whether a follower has answered a heartbeat.
+// recordHeartbeat records whether a follower has responded to a heartbeat.
 func (a *absentFollowers) recordHeartbeat(id raft.ServerID, answered bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -41,10 +43,11 @@ func (a *absentFollowers) recordHeartbeat(id raft.ServerID, answered bool) {
 	}
 }
 
-// absencePollInterval is how often a held call checks that Raft still needs it.
+// absencePollInterval is how often a blocked call checks whether Raft still needs it.
 const absencePollInterval = 50 * time.Millisecond
 
-// awaitReturn returns when a follower is not absent, or Raft no longer replicates to it in term.
+// awaitReturn blocks while a follower is absent. It returns early if Raft no longer replicates to
+// the follower in term, or if closed is closed.
 func (a *absentFollowers) awaitReturn(id raft.ServerID, term uint64, closed <-chan struct{}) {
 	a.mu.Lock()
 	returned, isReplicating := a.returned[id], a.isReplicating

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// acceptLoop takes connections until ln is closed.
+// acceptLoop accepts connections until ln is closed.
 func (p *Port) acceptLoop(ln net.Listener) {
 	backoff := time.NewTimer(0)
 	defer backoff.Stop()
@@ -17,7 +17,7 @@ func (p *Port) acceptLoop(ln net.Listener) {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		if err != nil { // out of descriptors or memory: it passes, or the node dies of it elsewhere
+		if err != nil { // Out of file descriptors or memory. That is either temporary, or stops the node elsewhere.
 			p.log.Warn("cannot accept a raft connection", "err", err)
 			backoff.Reset(50 * time.Millisecond)
 			select {
@@ -41,7 +41,7 @@ func (p *Port) acceptLoop(ln net.Listener) {
 	}
 }
 
-// serverHandshake carries out the server's side of the handshake.
+// serverHandshake performs the server's side of the handshake.
 func (p *Port) serverHandshake(c *conn) error {
 	if err := c.SetDeadline(time.Now().Add(p.cfg.HandshakeTimeout)); err != nil {
 		return err
@@ -76,7 +76,8 @@ func (p *Port) serverHandshake(c *conn) error {
 	return c.SetDeadline(time.Time{})
 }
 
-// admit decides about a hello and, when it accepts, marks c as that caller's.
+// admit decides whether to accept a hello, and returns the reply. If it accepts, it records the
+// caller in c.
 func (p *Port) admit(c *conn, h hello) helloReply {
 	for {
 		a, older := p.tryAdmit(c, h)
@@ -91,8 +92,8 @@ func (p *Port) admit(c *conn, h hello) helloReply {
 	}
 }
 
-// tryAdmit is one try of admit. A non-nil older is another process of the same
-// server id that still has connections here: nothing is decided while it lives.
+// tryAdmit is one attempt of admit. If another process with the same server id still has
+// connections to this port, tryAdmit decides nothing, and returns that process as older.
 func (p *Port) tryAdmit(c *conn, h hello) (a helloReply, older *Caller) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -106,7 +107,7 @@ func (p *Port) tryAdmit(c *conn, h hello) (a helloReply, older *Caller) {
 		a.reason = WrongCluster
 	case h.callee != p.serverID || h.caller == "":
 		a.reason = WrongServer
-	case h.caller == p.serverID && h.boot != p.cfg.Boot: // a copy of this very master
+	case h.caller == p.serverID && h.boot != p.cfg.Boot: // a clone of this master
 		a.reason = Duplicate
 	case h.kind == KindRaft && p.raft == nil:
 		a.reason = NotReady
@@ -127,7 +128,8 @@ func (p *Port) tryAdmit(c *conn, h hello) (a helloReply, older *Caller) {
 	return a, nil
 }
 
-// isAlive asks at a process's own address whether it still runs.
+// isAlive reports whether a process still responds at its advertised address, with the same boot
+// id.
 func (p *Port) isAlive(process Caller) bool {
 	ctx, cancel := context.WithTimeout(p.ctx, p.cfg.HandshakeTimeout/3)
 	defer cancel()
@@ -139,13 +141,14 @@ func (p *Port) isAlive(process Caller) bool {
 	return a.boot == process.Boot
 }
 
-// serve runs an accepted connection until it ends; a raft connection is handed over.
+// serve serves an accepted connection until it is closed. A raft connection may be handed over to
+// the library instead.
 func (p *Port) serve(c *conn) {
 	switch c.kind {
 	case KindRaft:
 		p.serveRaft(c)
 	case KindWatch:
-		// Silent for life: no deadline, nothing written, and the watcher says nothing.
+		// Neither side ever writes on a watch connection, and it has no deadline.
 		_, _ = io.ReadFull(c, make([]byte, 1))
 		c.Close()
 	case KindPeer, KindIdentify:

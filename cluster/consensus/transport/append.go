@@ -6,14 +6,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// maxAppendBytes bounds the entries of one AppendEntries, of which two may be on
-// their way: Raft itself only counts entries, and those of large payloads would
-// take a slow link longer than the time-out of the call, for ever.
+// maxAppendBytes limits the size of the entries in one AppendEntries request, of which two may be
+// in flight. Raft itself limits only the number of entries. On a slow link, a request with large
+// payloads would exceed the RPC's timeout on every retry.
 const maxAppendBytes = 2 << 20
 
-// trimEntries cuts a request to the longest prefix of its entries within maxAppendBytes,
-// one at least. Raft reads the same request again to see what it has sent
-// (updateLastAppended and pipelineSend in its replication.go).
+// trimEntries truncates a request to the longest prefix of its entries that fits into
+// maxAppendBytes, but keeps at least one entry. It modifies args, which Raft reads again to see
+// what was sent (updateLastAppended and pipelineSend in its replication.go).
 func trimEntries(args *raft.AppendEntriesRequest) {
 	size := 0
 	for i, l := range args.Entries {
@@ -25,35 +25,37 @@ func trimEntries(args *raft.AppendEntriesRequest) {
 	}
 }
 
-// limitCommit lets a request commit no more than it vouches for: the entries that it brings
-// and the one before them. The library takes min(commit index, last entry of its own
-// log), where Raft has the index of the last new entry (Ongaro and Ousterhout 2014,
-// figure 2, AppendEntries 5): a deposed leader then applies the entry that it alone
-// has. A leader sends such a request when it waits to repeat a failed one: it has read
-// its last index before, and reads its commit index afterwards (replicateTo in
-// replication.go of v1.7.3); entries that trim or MaxAppendEntries cut are another way.
+// limitCommit caps a request's commit index at the last entry that the request verifies: its last
+// entry, or the previous entry if it has none. The library caps the commit index at the last entry
+// of the follower's own log, whereas the Raft algorithm uses the last new entry (Ongaro and
+// Ousterhout 2014, figure 2, AppendEntries 5). A deposed leader could therefore apply an entry that
+// only it has.
+//
+// A leader sends such a request when it retries a failed one, because it reads its last index
+// before the backoff and its commit index afterwards (replicateTo in replication.go of v1.7.3).
+// Requests that trimEntries or MaxAppendEntries have shortened are another source.
 func limitCommit(args *raft.AppendEntriesRequest) {
 	args.LeaderCommitIndex = min(args.LeaderCommitIndex, args.PrevLogEntry+uint64(len(args.Entries)))
 }
 
-// pipeline is Raft's pipeline to one follower; one goroutine uses it. It trims requests
-// and leaves out those that say again what was said last: Raft repeats its commit index
-// every 50 to 100 ms, beside the heartbeats. Contact and lease rest on those, so
-// nothing is taken for an answer that was none. A pipeline that has nothing more to say
-// rests a while, since its timers cost an idle leader more than the rest of Raft.
+// pipeline wraps Raft's pipeline to one follower, and is used by one goroutine. It trims requests,
+// and suppresses empty requests that repeat the previous one, since Raft resends its commit index
+// every 50 to 100 ms in addition to the heartbeats. The last contact and the lease depend on
+// heartbeats, so suppressing a request never fakes a response. An idle pipeline also sleeps for a
+// while, because its timers cost an idle leader more than the rest of Raft.
 type pipeline struct {
 	raft.AppendPipeline
 	raft           *Raft
 	to             raft.ServerID
-	resendInterval time.Duration // an unchanged request goes out again after this; 0: always
-	wake           chan struct{} // ends the rest
+	resendInterval time.Duration // the time after which an unchanged request is sent again, or 0 to always send it
+	wake           chan struct{} // interrupts the sleep of an idle pipeline
 
 	last       emptyAppend
 	lastSentAt time.Time
-	lastFuture raft.AppendFuture // of the request that said it
+	lastFuture raft.AppendFuture // the future of the request in last
 }
 
-// emptyAppend is what an AppendEntries without entries says.
+// emptyAppend is the content of an AppendEntries request without entries.
 type emptyAppend struct{ term, prev, commit uint64 }
 
 // AppendEntries implements raft.AppendPipeline.
@@ -66,7 +68,8 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 		return p.AppendPipeline.AppendEntries(args, resp)
 	}
 	if remaining := p.resendInterval - time.Since(p.lastSentAt); p.lastFuture != nil && current == p.last && remaining > 0 {
-		// With entries that are not committed, the commit index is about to change.
+		// Do not sleep while there are uncommitted entries, because the commit index is about to
+		// change.
 		if current.commit != current.prev || !p.raft.pacer.sleep(remaining, p.wake) {
 			return p.lastFuture, nil
 		}
@@ -76,7 +79,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 	return f, err
 }
 
-// Close ends the pipeline, and the wait of a call in it.
+// Close closes the pipeline, which unblocks any call that is waiting in it.
 func (p *pipeline) Close() error {
 	p.raft.mu.Lock()
 	delete(p.raft.pipelines, p)

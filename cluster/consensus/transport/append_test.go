@@ -38,8 +38,8 @@ func TestTrimEntries(t *testing.T) {
 	}
 }
 
-// TestAppendEntriesAreBounded sends more than one message may hold, in both ways
-// that Raft does, and looks at what arrives.
+// TestAppendEntriesAreBounded sends more entries than fit into one request, both directly and
+// through a pipeline, and checks how many arrive.
 func TestAppendEntriesAreBounded(t *testing.T) {
 	from, to := listen(t, "n1/a", testConfig()), listen(t, "n2/b", testConfig())
 	sender, err := from.Raft(nil)
@@ -90,9 +90,8 @@ func TestAppendEntriesAreBounded(t *testing.T) {
 	}
 }
 
-// TestCloseUnblocksPipeline: the library reads no answers after one of a later
-// term, and then waits for room in its pipeline for ever. The transport's end must be
-// the end of that, or Raft never shuts down.
+// The library stops reading responses after one from a later term, and then waits forever for space
+// in its pipeline. Closing the transport must unblock that call, or Raft never shuts down.
 func TestCloseUnblocksPipeline(t *testing.T) {
 	from, to := listen(t, "n1/a", testConfig()), listen(t, "n2/b", testConfig())
 	sender, err := from.Raft(nil)

@@ -10,7 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// serveRaft serves a raft connection by its first byte, or hands it to the library.
+// serveRaft dispatches a raft connection by its first byte. It serves the custom append format
+// itself, and hands any other connection to the library.
 func (p *Port) serveRaft(c *conn) {
 	first := make([]byte, 1)
 	_, err := io.ReadFull(c, first)
@@ -29,7 +30,7 @@ func (p *Port) serveRaft(c *conn) {
 	c.Close()
 }
 
-// prefixedConn is a connection of which something was read already.
+// prefixedConn is a connection that first replays the bytes that were already read from it.
 type prefixedConn struct {
 	net.Conn
 	reader io.Reader
@@ -37,14 +38,15 @@ type prefixedConn struct {
 
 func (b *prefixedConn) Read(p []byte) (int, error) { return b.reader.Read(p) }
 
-// serveAppends has Raft answer a leader's requests, one after the other, until the connection ends.
+// serveAppends passes a leader's requests in the custom format to Raft, one at a time, and writes
+// the responses, until the connection is closed.
 func (r *Raft) serveAppends(c *conn) error {
 	from := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(c.peer.ID), Addr: []byte(JoinAddr(c.peer.ID, c.peer.Addr))}
 	limited := &boundedConn{Conn: c, port: c.port}
 	in, out := bufio.NewReader(limited), append(make([]byte, 0, responseBytes), appendMagic)
 	answers := make(chan raft.RPCResponse, 1)
 	for {
-		_ = c.SetWriteDeadline(time.Now().Add(rpcTimeout)) // one that is closed fails the write
+		_ = c.SetWriteDeadline(time.Now().Add(rpcTimeout)) // if the connection is closed, the write fails
 		if _, err := limited.Write(out); err != nil {
 			return err
 		}

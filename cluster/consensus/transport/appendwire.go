@@ -11,24 +11,25 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A raft connection whose first byte is appendMagic carries requests of AppendEntries and their answers
-// in a form of our own. The follower sends the byte back; an older version closes the connection, since
-// it is no RPC of the library. Who sends is known from the hello. Numbers are big-endian.
+// appendMagic is the first byte of a raft connection that carries AppendEntries requests and
+// responses in a custom format. The follower echoes the byte. An older version closes the
+// connection instead, because the byte is not one of the library's RPC types. The sender's identity
+// is known from the hello. Integers are big-endian, and the sizes below are in bytes.
 //
-//	request  length of the rest 4 · term 8 · previous index 8 · previous term 8 · commit index 8 · entries
-//	entry    term 8 · appended at 8 · type 1 · extensions length 4 · data length 4 · extensions · data
-//	answer   term 8 · last index 8 · flags 1
+//	request   length of the rest 4 · term 8 · previous index 8 · previous term 8 · commit index 8 · entries
+//	entry     term 8 · appended at 8 · type 1 · extensions length 4 · data length 4 · extensions · data
+//	response  term 8 · last index 8 · flags 1
 const appendMagic = 0x80
 
 const (
 	requestHeaderBytes = 4 + 4*8
 	entryHeaderBytes   = 8 + 8 + 1 + 4 + 4
 	responseBytes      = 8 + 8 + 1
-	// maxRequestBytes is far above what trim lets through.
+	// maxRequestBytes is far more than trimEntries lets through.
 	maxRequestBytes = 64 << 20
 )
 
-// The flags of an answer.
+// The flags of a response.
 const (
 	flagSuccess = 1 << iota
 	flagNoBackoff
@@ -36,7 +37,7 @@ const (
 
 var errMalformedRequest = errors.New("malformed request")
 
-// wireSize returns what entries take in a request.
+// wireSize returns the encoded size of entries in a request, in bytes.
 func wireSize(logs []*raft.Log) (n int) {
 	for _, l := range logs {
 		n += entryHeaderBytes + len(l.Extensions) + len(l.Data)
@@ -44,7 +45,8 @@ func wireSize(logs []*raft.Log) (n int) {
 	return n
 }
 
-// appendRequest appends a request whose entries follow the previous one without a gap.
+// appendRequest appends an encoded request to b. The entries must directly follow PrevLogEntry,
+// because their indexes are not encoded.
 func appendRequest(b []byte, args *raft.AppendEntriesRequest) []byte {
 	b = binary.BigEndian.AppendUint32(b, uint32(requestHeaderBytes-4+wireSize(args.Entries)))
 	for _, n := range [...]uint64{args.Term, args.PrevLogEntry, args.PrevLogTerm, args.LeaderCommitIndex} {
@@ -63,7 +65,7 @@ func appendRequest(b []byte, args *raft.AppendEntriesRequest) []byte {
 	return b
 }
 
-// readRequest reads one. Its entries share one new piece of memory.
+// readRequest reads and decodes one request. Its entries share one newly allocated buffer.
 func readRequest(r *bufio.Reader) (*raft.AppendEntriesRequest, error) {
 	head, err := r.Peek(requestHeaderBytes)
 	if err != nil {
@@ -77,7 +79,7 @@ func readRequest(r *bufio.Reader) (*raft.AppendEntriesRequest, error) {
 		Term: binary.BigEndian.Uint64(head[4:]), PrevLogEntry: binary.BigEndian.Uint64(head[12:]),
 		PrevLogTerm: binary.BigEndian.Uint64(head[20:]), LeaderCommitIndex: binary.BigEndian.Uint64(head[28:]),
 	}
-	_, _ = r.Discard(requestHeaderBytes) // they are in the buffer
+	_, _ = r.Discard(requestHeaderBytes) // cannot fail, because Peek has buffered the bytes
 	b := make([]byte, n)
 	if _, err := io.ReadFull(r, b); err != nil {
 		return nil, err
@@ -92,7 +94,7 @@ func readRequest(r *bufio.Reader) (*raft.AppendEntriesRequest, error) {
 	return args, nil
 }
 
-// decodeEntry sets l to the entry that b begins with, and returns the rest.
+// decodeEntry decodes the first entry of b into l, and returns the rest of b.
 func decodeEntry(b []byte, l *raft.Log) ([]byte, error) {
 	if len(b) < entryHeaderBytes {
 		return nil, fmt.Errorf("%w: entry %d is cut off", errMalformedRequest, l.Index)

@@ -19,7 +19,7 @@ func sampleRequest() *raft.AppendEntriesRequest {
 	}}
 }
 
-// Masters of neighbouring versions speak to each other: these bytes stay.
+// Masters of adjacent versions exchange these bytes, so the format must not change.
 func TestAppendWireFormatIsFrozen(t *testing.T) {
 	const request = "00000057" + "0000000000000003" + "0000000000000009" + "0000000000000002" + "0000000000000008" +
 		"0000000000000002" + "0000000000000000" + "01" + "00000000" + "00000000" +
@@ -48,7 +48,7 @@ func TestAppendWireFormatIsFrozen(t *testing.T) {
 	}
 }
 
-// FuzzReadRequest: what is taken for a request is written as the same bytes.
+// FuzzReadRequest checks that every request that decodes successfully encodes to the same bytes.
 func FuzzReadRequest(f *testing.F) {
 	f.Add(appendRequest(nil, sampleRequest()))
 	f.Add(appendRequest(nil, &raft.AppendEntriesRequest{Term: 1}))

@@ -8,12 +8,13 @@ import (
 // arrivalClock records when bytes last arrived on the Raft connections from one master.
 type arrivalClock struct {
 	since time.Time    // when the first connection was admitted
-	last  atomic.Int64 // nanoseconds after since
+	last  atomic.Int64 // the time of the last arrival, in nanoseconds after since
 }
 
 func (a *arrivalClock) record() { a.last.Store(int64(time.Since(a.since))) }
 
-// arrivalClockFor returns the record of a master; p.mu is held.
+// arrivalClockFor returns a master's arrivalClock, and creates it if necessary. The caller holds
+// p.mu.
 func (p *Port) arrivalClockFor(serverID string) *arrivalClock {
 	a := p.arrivals[serverID]
 	if a == nil {

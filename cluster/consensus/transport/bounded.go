@@ -8,11 +8,11 @@ import (
 )
 
 const (
-	// defaultRequestTimeout is far above rpcTimeout, after which the sender has given up.
+	// defaultRequestTimeout is far longer than rpcTimeout, after which the sender has timed out.
 	defaultRequestTimeout = 30 * time.Second
-	// maxReadAheadBytes is how much a buffered reader may take of the next request.
+	// maxReadAheadBytes is how much of the next request a buffered reader may read in advance.
 	maxReadAheadBytes = 1 << 20
-	// rpcInstallSnapshot is the first byte of the library's InstallSnapshot.
+	// rpcInstallSnapshot is the first byte of the library's InstallSnapshot RPC.
 	rpcInstallSnapshot = 2
 )
 
@@ -22,17 +22,18 @@ func (p *Port) requestTimeout() time.Duration {
 	return cmp.Or(p.cfg.RequestTimeout, defaultRequestTimeout)
 }
 
-// boundedConn limits the size and the read time of the requests on an inbound raft connection, which the
-// library would read without either. Every request is answered before the next one is decoded, so all
-// that is read between two writes belongs to one request. An idle connection has no deadline.
+// boundedConn limits the size and the read time of the requests on an inbound raft connection,
+// because the library limits neither. Every request gets its response before the next one is
+// decoded, so all bytes that are read between two writes belong to one request. An idle connection
+// has no deadline.
 //
 // A snapshot can have any size and take any time, as long as it does not stall.
 type boundedConn struct {
 	net.Conn
 	port        *Port
-	firstByte   byte // of the request
+	firstByte   byte // the first byte of the current request
 	bytesRead   int64
-	hasDeadline bool // one is set
+	hasDeadline bool // a read deadline is set
 }
 
 func (b *boundedConn) Read(p []byte) (int, error) {
@@ -43,7 +44,8 @@ func (b *boundedConn) Read(p []byte) (int, error) {
 		}
 		if !b.hasDeadline || snapshot {
 			b.hasDeadline = true
-			_ = b.SetReadDeadline(time.Now().Add(b.port.requestTimeout())) // one that is closed fails the read
+			// if the connection is closed, the read fails
+			_ = b.SetReadDeadline(time.Now().Add(b.port.requestTimeout()))
 		}
 	}
 	n, err := b.Conn.Read(p)

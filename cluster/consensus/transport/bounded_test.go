@@ -11,7 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// dialServingMaster returns a connection of a kind from one master to another that serves Raft.
+// dialServingMaster returns a connection of the given kind to a new master that serves Raft, with
+// timeout as its RequestTimeout.
 func dialServingMaster(t *testing.T, kind Kind, timeout time.Duration) net.Conn {
 	t.Helper()
 	cfg := testConfig()
@@ -29,7 +30,7 @@ func dialServingMaster(t *testing.T, kind Kind, timeout time.Duration) net.Conn 
 	return c
 }
 
-// A request that has begun and does not finish loses its connection, in each of the three formats.
+// In each of the three formats, the connection is closed if a request starts but does not finish.
 func TestStalledRequest(t *testing.T) {
 	entries := appendRequest([]byte{appendMagic}, &raft.AppendEntriesRequest{Entries: entriesOfSizes(1000)})
 	for name, tt := range map[string]struct {
@@ -54,8 +55,8 @@ func TestStalledRequest(t *testing.T) {
 	}
 }
 
-// The library would read a request of any size, also as a snapshot's header. This one repeats a field,
-// because the library needs quadratic time for a single large one.
+// The library would read a request of any size, even as the header of a snapshot. The test's
+// request repeats a field, because the library takes quadratic time for a single large field.
 func TestEndlessRequest(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -83,14 +84,16 @@ func TestLargeSnapshotIsNotBounded(t *testing.T) {
 	a := startFollower(t, false)
 	var answer raft.InstallSnapshotResponse
 	err := a.leaderTransport.InstallSnapshot("n1/a", a.addr, &raft.InstallSnapshotRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Size: size, // of term 0, so Raft ignores it
+		// the term is 0, so Raft ignores the snapshot
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Size: size,
 	}, &answer, bytes.NewReader(make([]byte, size)))
 	if err != nil {
 		t.Error(err)
 	}
 }
 
-// An answer ends a request: the time until the next one does not count, and neither does its size.
+// A response ends a request. The idle time until the next request has no deadline, and the byte
+// count starts again.
 func TestIdleConnectionHasNoDeadline(t *testing.T) {
 	near, far := net.Pipe()
 	defer near.Close()

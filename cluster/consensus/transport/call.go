@@ -10,17 +10,19 @@ import (
 	"time"
 )
 
-// unresponsiveTimeout is how long a connection may leave calls unanswered before the next
-// call dials anew: TCP alone would go on for minutes after a cut.
+// unresponsiveTimeout is how long a connection may leave calls unanswered before it is closed, so
+// that the next call dials again. After a network partition, TCP alone would keep the connection
+// for minutes.
 const unresponsiveTimeout = 2 * time.Second
 
-// Call runs a method of a peer and decodes its answer into reply (a pointer, or
-// nil). Calls to one peer share a connection, which is made when needed. ctx
-// bounds dialling and waiting, and travels with the call; without a deadline
-// Call waits until the connection ends. Nothing is repeated: on ErrConnLost and
-// on ctx's errors the call may have been carried out; whatever fails
-// because this side shut its port is ErrClosed or ErrIsolated as well. Other errors:
-// *RefusedError, *RemoteError, the dial's, ErrNotAdopted.
+// Call calls a method of a peer, and decodes the result into reply, which is a pointer or nil.
+// Calls to one peer share a connection, which is dialed on demand. ctx bounds the dial and the
+// wait, and its deadline is sent to the peer. Without a deadline, Call waits until the connection
+// is closed.
+//
+// Call never retries. After ErrConnLost or an error of ctx, the peer may have executed the call. If
+// this side's port is closed or isolated, the error also matches ErrClosed or ErrIsolated. Other
+// possible errors are *RefusedError, *RemoteError, ErrNotAdopted and the error of the dial.
 func (p *Port) Call(ctx context.Context, to Peer, method string, args, reply any) error {
 	body, err := json.Marshal(args)
 	if err != nil {
@@ -36,13 +38,13 @@ func (p *Port) Call(ctx context.Context, to Peer, method string, args, reply any
 	return nil
 }
 
-// CallBulk is Call for a method of HandleBytes that moves much data. Such calls have a connection of their
-// own, so that pings and confirmations of a term never wait behind them.
+// CallBulk is like Call, for a HandleBytes method that transfers a lot of data. Bulk calls use a
+// separate connection, so that pings and term confirmations never wait behind them.
 func (p *Port) CallBulk(ctx context.Context, to Peer, method string, args []byte) ([]byte, error) {
 	return p.call(ctx, route{Peer: to, bulk: true}, method, args)
 }
 
-// route names one of the connections for calls to a peer.
+// route identifies one of the connections for calls to a peer.
 type route struct {
 	Peer
 	bulk bool
@@ -66,8 +68,8 @@ func (p *Port) call(ctx context.Context, to route, method string, body []byte) (
 	return answer.body, nil
 }
 
-// withPortState adds to the failure of a call that this side's port is shut, if it is: what
-// failed then says nothing of the peer.
+// withPortState wraps err with ErrClosed or ErrIsolated if this side's port is in that state. The
+// failure then implies nothing about the peer.
 func (p *Port) withPortState(err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -77,21 +79,22 @@ func (p *Port) withPortState(err error) error {
 	return err
 }
 
-// callConn is a connection for calls, or the wish for one.
+// callConn is an outgoing connection that multiplexes calls. It may still be dialing.
 type callConn struct {
 	dialed chan struct{} // closed once c or err is set
 	c      *conn
 	err    error
 
-	writeMu sync.Mutex // one frame at a time
+	writeMu sync.Mutex // serializes the writing of frames
 
 	mu          sync.Mutex
-	lastCall    uint64                // call number
-	pending     map[uint64]chan frame // buffered; nil once the connection has ended
-	silentSince time.Time             // start of the first call that met silence; zero after each answer
+	lastCall    uint64                // the number of the most recent call
+	pending     map[uint64]chan frame // a buffered reply channel for each call number, or nil once the connection is closed
+	silentSince time.Time             // the start of the first call that was abandoned since the last reply, or zero
 }
 
-// getCallConn returns the peer's connection; the first caller dials, others wait for it.
+// getCallConn returns the connection for a route. The first caller dials, and the others wait for
+// that dial.
 func (p *Port) getCallConn(ctx context.Context, to route) (*callConn, error) {
 	for {
 		p.mu.Lock()
@@ -123,11 +126,11 @@ func (p *Port) getCallConn(ctx context.Context, to route) (*callConn, error) {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		// The dialler's own time was up, not ours: dial ourselves.
+		// The dialing caller's context expired, but ours has not, so try again.
 	}
 }
 
-// connect fills l, or sets its error and takes it out of the table.
+// connect dials l and starts its reader. On failure, it sets l.err and removes l from the port.
 func (p *Port) connect(ctx context.Context, to route, l *callConn) {
 	kind := KindPeer
 	if to.ID == "" {
@@ -152,7 +155,7 @@ func (p *Port) removeCallConn(to route, l *callConn) {
 	}
 }
 
-// readReplies hands answers to their callers until the connection ends.
+// readReplies delivers replies to their callers until the connection is closed.
 func (p *Port) readReplies(to route, l *callConn) {
 	defer func() {
 		l.c.Close()
@@ -230,7 +233,7 @@ func (l *callConn) send(ctx context.Context, f frame) error {
 		return ErrConnLost
 	}
 	if _, err := l.c.Write(b); err != nil {
-		l.c.Close() // half a frame may be out, and receive must end
+		l.c.Close() // a partial frame may have been written, and readReplies must exit
 		return fmt.Errorf("%w: %w", ErrConnLost, err)
 	}
 	return nil
@@ -242,8 +245,8 @@ func (l *callConn) removePending(call uint64) {
 	delete(l.pending, call)
 }
 
-// abandon gives a call up and closes the connection when it has been silent for
-// long although calls were waiting.
+// abandon stops waiting for a call. It closes the connection if calls have been waiting for
+// unresponsiveTimeout without any reply.
 func (l *callConn) abandon(call uint64, start time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -104,7 +104,7 @@ func TestCallErrors(t *testing.T) {
 	}
 }
 
-// TestCallReconnects: a peer that came back is reached by the next calls.
+// Calls reach a peer again after it has restarted.
 func TestCallReconnects(t *testing.T) {
 	ctx := testContext(t)
 	n1, n2 := listen(t, "n1/a", testConfig()), listen(t, "n2/b", testConfig())
@@ -118,7 +118,7 @@ func TestCallReconnects(t *testing.T) {
 	eventually(t, "the new process answers", func() bool { return ping(ctx, n1, to) == nil })
 }
 
-// TestSilentConnectionIsReplaced: after a cut, calls do not wait for TCP.
+// After a network partition, calls dial a new connection instead of waiting for TCP to time out.
 func TestSilentConnectionIsReplaced(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)

@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// catchUpIdleTimeout is how long a follower that has installed its snapshot may make no progress before it
-// stops counting as catching up.
+// catchUpIdleTimeout is how long a follower that has installed its snapshot may make no progress
+// before it no longer counts as catching up.
 const catchUpIdleTimeout = time.Minute
 
 // catchUpTracker tracks each follower from the start of a snapshot transfer until it has also been sent
@@ -20,10 +20,11 @@ type catchUpTracker struct {
 
 type catchUpProgress struct {
 	index      uint64    // the follower continues after this entry
-	advancedAt time.Time // when index last grew; zero during the transfer, which has its own deadline
+	advancedAt time.Time // When index last increased. It is zero during the transfer, which has its own deadline.
 }
 
-// beginTransfer records that a snapshot up to index is being sent. The caller reports the result to done.
+// beginTransfer records that a snapshot up to index is being sent. The caller reports the result to
+// done.
 func (c *catchUpTracker) beginTransfer(id raft.ServerID, index uint64) (done func(installed bool)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -35,7 +36,7 @@ func (c *catchUpTracker) beginTransfer(id raft.ServerID, index uint64) (done fun
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		switch {
-		case c.followers[id] != catchUpProgress{index: index}: // a transfer of a later term has taken its place
+		case c.followers[id] != catchUpProgress{index: index}: // a transfer of a later term has replaced this one
 		case installed:
 			c.followers[id] = catchUpProgress{index, time.Now()}
 		default:
@@ -44,7 +45,7 @@ func (c *catchUpTracker) beginTransfer(id raft.ServerID, index uint64) (done fun
 	}
 }
 
-// recordRequest records a request to a follower that is no heartbeat.
+// recordRequest records that a request other than a heartbeat is being sent to a follower.
 func (c *catchUpTracker) recordRequest(id raft.ServerID, args *raft.AppendEntriesRequest) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -57,8 +58,9 @@ func (c *catchUpTracker) recordRequest(id raft.ServerID, args *raft.AppendEntrie
 	}
 }
 
-// CatchingUp returns the followers that are being sent a snapshot or the entries after it, each with
-// the oldest entry that the log must keep so that it needs no second snapshot.
+// CatchingUp returns the followers that are being sent a snapshot or the entries after it. The
+// value for each is the oldest entry that the log must keep, so that the follower needs no second
+// snapshot.
 func (r *Raft) CatchingUp() map[raft.ServerID]uint64 {
 	c := &r.catchUps
 	c.mu.Lock()

@@ -4,18 +4,18 @@ import (
 	"net"
 )
 
-// conn is a connection that Isolate and Close can end. The fields below Conn are
-// set once its handshake is done, under Port.mu.
+// conn is a connection that the port tracks, so that Isolate and Close can close it. The fields
+// kind, peer and arrivals are set under Port.mu when the handshake completes.
 type conn struct {
 	net.Conn
 	port     *Port
 	inbound  bool
 	kind     Kind          // 0 during the handshake
 	peer     Caller        // the process at the other end
-	arrivals *arrivalClock // of an inbound raft connection; nil for others
+	arrivals *arrivalClock // nil unless this is an inbound raft connection
 }
 
-// Close closes the connection and forgets it.
+// Close closes the connection, and removes it from the port.
 func (c *conn) Close() error {
 	c.port.mu.Lock()
 	delete(c.port.conns, c)
@@ -23,7 +23,8 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// track registers a connection; nothing gets past Isolate or Close that way.
+// track registers a connection with the port. If the port is isolated or closed, it closes the
+// connection instead, so that none escapes Isolate or Close.
 func (p *Port) track(nc net.Conn, inbound bool) (*conn, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -7,23 +7,23 @@ import (
 	"fmt"
 )
 
-// Redirect makes all later dials of a server go to addr, whatever address they name. That is safe for any
-// address, because the handshake checks who answers.
+// Redirect sends all later dials of a server to addr, regardless of the address that they specify.
+// That is safe for any address, because the handshake verifies the callee's identity.
 func (p *Port) Redirect(serverID, addr string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.redirects[serverID] = addr
 }
 
-// AddrOf returns the address that a dial of the peer goes to.
+// AddrOf returns the address at which the peer is dialed, after any Redirect.
 func (p *Port) AddrOf(to Peer) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return cmp.Or(p.redirects[to.ID], to.Addr)
 }
 
-// dial connects to a peer and carries out the caller's side of the handshake.
-// Every error of the network stays visible to errors.Is.
+// dial connects to a peer, and performs the caller's side of the handshake. It wraps network
+// errors, so that errors.Is can match them.
 func (p *Port) dial(ctx context.Context, kind Kind, to Peer) (*conn, helloReply, error) {
 	to.Addr = p.AddrOf(to)
 	p.mu.Lock()
@@ -69,8 +69,9 @@ func (p *Port) dial(ctx context.Context, kind Kind, to Peer) (*conn, helloReply,
 	return c, a, nil
 }
 
-// checkOwner refuses a program of another user that has taken a master's place. It has accepted the
-// connection by now, so that the kernel knows whose it is.
+// checkOwner rejects a connection to another user's process that is listening at a master's
+// address. It runs after the handshake, when that process has accepted the connection and the
+// kernel knows its owner.
 func (p *Port) checkOwner(c *conn, kind Kind, to Peer) error {
 	if own, err := p.cfg.Owner.Owns(c.Conn); own || err != nil {
 		return err
@@ -78,7 +79,7 @@ func (p *Port) checkOwner(c *conn, kind Kind, to Peer) error {
 	return &RefusedError{Kind: kind, Peer: to, Reason: OtherUser, ServerID: "a program of another user listens there"}
 }
 
-// clientHandshake exchanges hello and answer; the end of ctx ends it.
+// clientHandshake sends the hello and reads the reply. It aborts when ctx is done.
 func (p *Port) clientHandshake(ctx context.Context, c *conn, h hello) (helloReply, error) {
 	stop := context.AfterFunc(ctx, func() { c.Conn.Close() })
 	err := h.write(c)
@@ -95,8 +96,9 @@ func (p *Port) clientHandshake(ctx context.Context, c *conn, h hello) (helloRepl
 	return a, nil
 }
 
-// checkHelloReply compares the answer with what was expected. The callee did the same;
-// both sides check so that neither depends on the other's version.
+// checkHelloReply verifies that the reply accepts the connection, and comes from the expected
+// server. The callee has made the same check, but both sides check so that neither depends on the
+// other's version.
 func (p *Port) checkHelloReply(h hello, to Peer, a helloReply) error {
 	reason := a.reason
 	if reason == 0 && h.kind != KindIdentify {

@@ -6,16 +6,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// fastPathTransport gives heartbeats the way the library would: past Raft's main loop.
+// fastPathTransport enables the library's fast path, which handles heartbeats outside Raft's main
+// loop.
 type fastPathTransport struct{ *Raft }
 
 func (f fastPathTransport) SetHeartbeatHandler(h func(raft.RPC)) {
 	f.NetworkTransport.SetHeartbeatHandler(h)
 }
 
-// TestNoDivergence is hashicorp/raft#695: a deposed leader that is offered a
-// client's entry right after its successor's heartbeat must not store the entry
-// under the successor's term.
+// TestNoDivergence covers hashicorp/raft#695. A deposed leader that receives a client's entry right
+// after its successor's heartbeat must not store the entry under the successor's term.
 func TestNoDivergence(t *testing.T) {
 	for range 5 {
 		if got := deposeDuringWrite(t, func(r *Raft) raft.Transport { return r }); got != "Y" {
@@ -24,8 +24,8 @@ func TestNoDivergence(t *testing.T) {
 	}
 }
 
-// TestFastPathDiverges shows that the test above looks in the right place. The
-// fault is a race that the fast path nearly always loses.
+// TestFastPathDiverges shows that TestNoDivergence can detect the bug. The bug is a race, which the
+// fast path nearly always triggers.
 func TestFastPathDiverges(t *testing.T) {
 	for range 50 {
 		if got := deposeDuringWrite(t, func(r *Raft) raft.Transport { return fastPathTransport{r} }); got == "X" {
@@ -35,7 +35,7 @@ func TestFastPathDiverges(t *testing.T) {
 	t.Error("no divergence in 50 tries: the library changed, or the test does not work any more")
 }
 
-// notifyingStore tells of every write.
+// notifyingStore sends on stored after every write.
 type notifyingStore struct {
 	*raft.InmemStore
 	stored chan struct{}
@@ -49,10 +49,10 @@ func (s notifyingStore) StoreLogs(l []*raft.Log) error {
 	return err
 }
 
-// deposeDuringWrite has n1 lead term T and commit W. Then n2, leader of T+1 by
-// now, sends its first heartbeat, a client offers X to n1, and n2 replicates and
-// commits Y at the index after W. It returns what n1 applied there: Y, or X if
-// n1's log has diverged. n2 and n3 are played by the test.
+// deposeDuringWrite makes n1 the leader of term T, and commits W. Then n2, as the leader of T+1,
+// sends its first heartbeat, a client proposes X to n1, and n2 replicates and commits Y at the
+// index after W. It returns the entry that n1 has applied at that index: Y, or X if the log of n1
+// has diverged. The test simulates n2 and n3.
 func deposeDuringWrite(t *testing.T, wrap func(*Raft) raft.Transport) string {
 	t.Helper()
 	members, conf := openTrio(t)
@@ -97,7 +97,7 @@ func deposeDuringWrite(t *testing.T, wrap func(*Raft) raft.Transport) string {
 	refused := make(chan error, 1)
 	go func() { refused <- x.Error() }()
 	select {
-	case <-store.stored: // the deposed leader wrote it
+	case <-store.stored: // the deposed leader has stored X
 	case <-refused:
 	}
 	send(&raft.AppendEntriesRequest{
@@ -107,7 +107,7 @@ func deposeDuringWrite(t *testing.T, wrap func(*Raft) raft.Transport) string {
 	return <-n1.fsm
 }
 
-// serveAgreeingFollower answers for a follower that grants and stores everything.
+// serveAgreeingFollower simulates a follower that grants every vote and acknowledges every entry.
 func serveAgreeingFollower(tr *Raft) {
 	head := raft.RPCHeader{ProtocolVersion: 3}
 	for {

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// AwaitRaftConnsClosed waits until no raft connection from a server is open any more, or
-// for ctx. After the server's process has died this means that everything it had
-// still sent has been read and handled by the local Raft, whose log can be
-// compared with others'.
+// AwaitRaftConnsClosed waits until no raft connection from a server is open, or until ctx is done.
+// After the server's process has died, that means that the local Raft has read and handled
+// everything that the server had sent. The local log can then be compared with the logs of other
+// masters.
 func (p *Port) AwaitRaftConnsClosed(ctx context.Context, serverID string) {
 	const pollInterval = time.Millisecond
 	tick := time.NewTicker(pollInterval)

@@ -7,35 +7,36 @@ import (
 
 // Errors of a Port's methods.
 var (
-	// ErrClosed: the port was closed.
+	// ErrClosed means that the port was closed.
 	ErrClosed = errors.New("the raft port is closed")
-	// ErrIsolated: the port is isolated, see Port.Isolate.
+	// ErrIsolated means that the port is isolated. See Port.Isolate.
 	ErrIsolated = errors.New("this node is isolated")
-	// ErrNotAdopted: this node has no identity yet, so only identify may be dialled.
+	// ErrNotAdopted means that this node has no identity yet, so it can dial only identify
+	// connections.
 	ErrNotAdopted = errors.New("this node belongs to no cluster yet")
-	// ErrConnLost: the connection ended before the answer; the call may have been
-	// carried out.
+	// ErrConnLost means that the connection was closed before the reply arrived. The peer may have
+	// executed the call.
 	ErrConnLost = errors.New("connection lost before the answer")
 )
 
-// Reason says why a handshake was refused.
+// Reason is the reason for which a handshake was rejected.
 type Reason uint8
 
-// The reasons of a refusal; their numbers are on the wire.
+// The values of Reason. Their numbers are part of the wire format.
 const (
-	// WrongVersion: the two sides speak different handshake versions.
+	// WrongVersion means that the two sides use different handshake versions.
 	WrongVersion Reason = iota + 1
-	// NotAdopted: the callee belongs to no cluster yet.
+	// NotAdopted means that the callee does not belong to a cluster yet.
 	NotAdopted
-	// WrongCluster: the callee belongs to another cluster.
+	// WrongCluster means that the callee belongs to another cluster.
 	WrongCluster
-	// WrongServer: another server answers at that address.
+	// WrongServer means that a different server is listening at that address.
 	WrongServer
-	// Duplicate: another live process uses the caller's server id.
+	// Duplicate means that another live process uses the caller's server id.
 	Duplicate
-	// NotReady: the callee's Raft does not run yet.
+	// NotReady means that the callee's Raft is not running yet.
 	NotReady
-	// OtherUser: the callee answers another user of the machine.
+	// OtherUser means that the two processes belong to different users of the machine.
 	OtherUser
 )
 
@@ -59,10 +60,9 @@ func (r Reason) String() string {
 	return fmt.Sprintf("reason %d", uint8(r))
 }
 
-// RefusedError reports a handshake that ended without a connection, because the
-// callee refused or because its answer showed another server. The ids are the
-// callee's own, empty where it has none or speaks another version. With OtherUser the
-// server's is what the callee says about that.
+// RefusedError reports a failed handshake: either the callee rejected the connection, or its reply
+// came from an unexpected server. The ids are the callee's own, and are empty if it has none or
+// uses another handshake version. With the reason OtherUser, ServerID holds an explanation instead.
 type RefusedError struct {
 	Kind      Kind
 	Peer      Peer // the server that was dialled
@@ -80,11 +80,11 @@ func (e *RefusedError) Error() string {
 		e.Kind, e.Peer, e.Reason, e.ClusterID, e.ServerID)
 }
 
-// RemoteError is an error that the called method returned, or its absence.
+// RemoteError reports that the called method returned an error, or does not exist.
 type RemoteError struct {
 	Method  string
 	Message string
-	Unknown bool // the callee has no such method, or not for this caller
+	Unknown bool // the callee has no such method, or none for this caller
 }
 
 func (e *RemoteError) Error() string { return fmt.Sprintf("call %s: %s", e.Method, e.Message) }

@@ -9,17 +9,18 @@ import (
 	"time"
 )
 
-// MaxCallBytes is the largest encoded argument or reply of a call, in bytes.
+// MaxCallBytes is the maximum size of the encoded arguments or reply of a call.
 const MaxCallBytes = 1 << 20
 
-// The types of a frame after the handshake. Layout: length of the rest (4 bytes,
-// big-endian), type (1), call number (8), then what the type says.
+// The types of the frames that follow the handshake. A frame consists of the length of the rest (4
+// bytes, big-endian), the type (1 byte), the call number (8 bytes), and a body that depends on the
+// type.
 const (
-	frameCall    = iota + 1 // budget in ms (4, 0 = none), length of the method (1), method, arguments
-	frameReply              // reply
-	frameError              // message
-	frameUnknown            // message; there is no such method for this caller
-	frameExpired            // nothing; the budget was used up
+	frameCall    = iota + 1 // timeout in ms (4 bytes, 0 for none), length of the method (1 byte), method, arguments
+	frameReply              // the reply
+	frameError              // an error message
+	frameUnknown            // an error message, because there is no such method for this caller
+	frameExpired            // no body, because the call has timed out
 )
 
 const (
@@ -33,12 +34,12 @@ var errMalformedFrame = errors.New("malformed frame")
 type frame struct {
 	kind       uint8
 	callNumber uint64
-	timeout    time.Duration // frameCall: what is left of the caller's time, 0 = no limit
-	method     string        // frameCall
+	timeout    time.Duration // for frameCall, the caller's remaining time, or 0 for no limit
+	method     string        // only for frameCall
 	body       []byte
 }
 
-// encode returns the frame's bytes, to be written at once.
+// encode returns the frame's bytes, which must be written in a single Write.
 func (f frame) encode() ([]byte, error) {
 	if len(f.body) > MaxCallBytes || len(f.method) > maxFieldBytes {
 		return nil, fmt.Errorf("message of %d bytes, at most %d are allowed", len(f.body), MaxCallBytes)

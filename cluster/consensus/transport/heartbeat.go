@@ -6,19 +6,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// heartbeatPacer lets Raft's heartbeats out together. The library sends each follower
-// its own at random times, ten to twenty within a heartbeat time-out, and on an
-// idle leader each wakes the process twice; what that costs is mostly the waking.
-// On the beat, a fifth of the time-out, which is the longest pause of the library,
-// they share it.
+// heartbeatPacer aligns Raft's heartbeats to a common beat. The library sends each follower its
+// heartbeats at random times, ten to twenty per heartbeat timeout. On an idle leader, each
+// heartbeat wakes the process twice, and the wakeups are most of the cost. Aligned heartbeats share
+// their wakeups. The interval between beats is a fifth of the timeout, which is also the library's
+// longest interval.
 type heartbeatPacer struct {
-	interval time.Duration // 0: off
+	interval time.Duration // 0 disables the pacing
 	epoch    time.Time
 	stop     <-chan struct{}
 }
 
-// wait returns on the beat, or at once just after it: a heartbeat that is late for one
-// by the time that a call takes must not wait for the next.
+// wait blocks until the next beat. It returns immediately just after a beat, so that a heartbeat
+// that has missed the beat by the duration of a call need not wait for the next.
 func (p *heartbeatPacer) wait() {
 	if p.interval <= 0 {
 		return
@@ -35,7 +35,8 @@ func (p *heartbeatPacer) wait() {
 	}
 }
 
-// sleep returns true on the beat before d is over, or false when stirred.
+// sleep blocks until the last beat within d, and returns true. It returns false if wake or stop
+// interrupts it.
 func (p *heartbeatPacer) sleep(d time.Duration, wake <-chan struct{}) bool {
 	t := time.NewTimer(d - (time.Since(p.epoch)+d)%p.interval)
 	defer t.Stop()
@@ -48,11 +49,11 @@ func (p *heartbeatPacer) sleep(d time.Duration, wake <-chan struct{}) bool {
 	return false
 }
 
-// resendAfterBeats is after how many beats a pipeline says again what it said last.
+// resendAfterBeats is the number of beats after which a pipeline resends an unchanged request.
 const resendAfterBeats = 5
 
-// isHeartbeat reports whether a request is one: those of Raft's replication say
-// where in the log they belong.
+// isHeartbeat reports whether a request is a heartbeat. Unlike Raft's replication requests, a
+// heartbeat has no position in the log.
 func isHeartbeat(args *raft.AppendEntriesRequest) bool {
 	return len(args.Entries) == 0 && args.PrevLogEntry == 0 && args.LeaderCommitIndex == 0
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestHeartbeatsShareABeat runs two of Raft's heartbeat loops: each asks at random
-// times within half a beat and a whole one.
+// TestHeartbeatsShareABeat simulates two of Raft's heartbeat loops. Each requests a heartbeat after
+// a varying delay of between half a beat and a whole beat.
 func TestHeartbeatsShareABeat(t *testing.T) {
 	const every, beats = 100 * time.Millisecond, 50
 	synctest.Test(t, func(t *testing.T) {
@@ -77,7 +77,7 @@ func TestIsHeartbeat(t *testing.T) {
 	}
 }
 
-// countingPipeline counts what a pipeline lets through.
+// countingPipeline counts the requests that a pipeline lets through.
 type countingPipeline struct {
 	raft.AppendPipeline
 	n int
@@ -96,8 +96,7 @@ func (numberedFuture) Start() time.Time                      { return time.Time{
 func (numberedFuture) Request() *raft.AppendEntriesRequest   { return nil }
 func (numberedFuture) Response() *raft.AppendEntriesResponse { return nil }
 
-// TestPipelineSuppressesRepeatedRequests: what says nothing new is left out for a while,
-// and what says anything new is not.
+// An unchanged empty request is suppressed for a while, and any other request is sent.
 func TestPipelineSuppressesRepeatedRequests(t *testing.T) {
 	const repeat = 500 * time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
@@ -138,9 +137,8 @@ func TestPipelineSuppressesRepeatedRequests(t *testing.T) {
 	})
 }
 
-// TestIdlePipelineSleeps: a pipeline that has nothing more to say says the same again half a
-// second later, on the beat, or comes back as soon as the log has new entries; one that
-// waits for a commit does not rest.
+// An idle pipeline sleeps, and resends its last request on the beat half a second later. It wakes
+// as soon as the log has new entries. A pipeline that is waiting for a commit does not sleep.
 func TestIdlePipelineSleeps(t *testing.T) {
 	const every = 100 * time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
@@ -162,7 +160,7 @@ func TestIdlePipelineSleeps(t *testing.T) {
 		for _, tt := range []struct {
 			what         string
 			prev, commit uint64
-			wakeAfter    time.Duration // 0: never
+			wakeAfter    time.Duration // when to call Wake, or 0 for never
 			want         time.Duration
 			sent         bool
 		}{

@@ -7,10 +7,11 @@ import (
 	"io"
 )
 
-// Kind is what a connection carries.
+// Kind is the type of traffic that a connection carries.
 type Kind uint8
 
-// The kinds of connection. Older versions offer a fifth, and do without it when it is refused.
+// The kinds of connection. Older versions try a fifth kind, and work without it when it is
+// rejected.
 const (
 	KindRaft Kind = iota + 1
 	KindPeer
@@ -32,10 +33,9 @@ func (k Kind) String() string {
 	return fmt.Sprintf("kind %d", uint8(k))
 }
 
-// Layout of both frames of the handshake, frozen so that any two versions can
-// tell each other that they differ: magic, version, tag, length of the body
-// (big-endian), body. The body is a row of strings, each led by its length in
-// one byte.
+// Both frames of the handshake consist of the magic, the version, a tag, the length of the body
+// (big-endian), and the body. The body is a sequence of strings, each prefixed with its length in
+// one byte. The layout is frozen, so that any two versions can detect that they differ.
 const (
 	handshakeMagic       = "TKRF"
 	handshakeVersion     = 1
@@ -44,7 +44,7 @@ const (
 	maxHelloBytes        = 6 * (1 + maxFieldBytes)
 )
 
-// errNotHandshake is what a peer that does not speak this protocol causes.
+// errNotHandshake means that the peer does not speak this protocol.
 var errNotHandshake = errors.New("not a taskraft handshake")
 
 // versionError reports a well-formed frame of another version.
@@ -58,15 +58,15 @@ func (e versionError) Error() string {
 type hello struct {
 	kind    Kind
 	cluster string
-	caller  string // server id, empty before adoption
-	callee  string // server id, empty with KindIdentify
-	boot    string // of the calling process
-	addr    string // where the calling process listens
+	caller  string // a server id, or empty before Adopt
+	callee  string // a server id, or empty for KindIdentify
+	boot    string // the boot id of the calling process
+	addr    string // the advertised address of the calling process
 }
 
-// helloReply is the second frame, sent by the callee.
+// helloReply is the second frame on a connection, sent by the callee.
 type helloReply struct {
-	reason  Reason // 0: accepted
+	reason  Reason // 0 if the connection is accepted
 	cluster string
 	server  string
 	boot    string
@@ -113,7 +113,7 @@ func writeHandshakeFrame(w io.Writer, tag uint8, fields ...string) error {
 	return err
 }
 
-// readHandshakeFrame reads exactly one frame, never a byte more, and fills the fields.
+// readHandshakeFrame reads one frame into fields. It never reads beyond the end of the frame.
 func readHandshakeFrame(r io.Reader, fields ...*string) (tag uint8, err error) {
 	var head [handshakeHeaderBytes]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {

@@ -35,7 +35,7 @@ func TestHelloRoundTrip(t *testing.T) {
 	}
 }
 
-// TestHelloGarbage: what is no hello is refused without waiting for more of it.
+// Input that is not a hello is rejected without waiting for more bytes.
 func TestHelloGarbage(t *testing.T) {
 	for name, in := range map[string]string{
 		"http":         "GET / HTTP/1.1\r\nHost: x\r\n\r\n",
@@ -93,7 +93,7 @@ func FuzzFrame(f *testing.F) {
 			return
 		}
 		if fr.timeout > 1<<31*time.Millisecond {
-			return // encode caps what no caller sends
+			return // encode caps such a timeout, which no caller sends
 		}
 		out, err := fr.encode()
 		if err != nil || !bytes.HasPrefix(in, out) {

@@ -9,33 +9,36 @@ import (
 	"github.com/taskraft/taskraft/cluster/mutant"
 )
 
-// Replica is what the transport asks of the Raft that it serves, before it hands on
-// what another master wants to put into its log.
+// Replica is the local Raft node, which the transport consults before it delivers another master's
+// entries or snapshot.
 type Replica interface {
-	// Has reports whether everything up to index has been applied.
+	// Has reports whether all entries up to index have been applied.
 	Has(index uint64) bool
 	// Compacted returns the index and term of the newest snapshot's last entry if the log is
 	// empty or begins after index, and zeros otherwise.
 	Compacted(index uint64) (end, term uint64)
-	// Keeps reports whether a snapshot up to index must not replace the log.
+	// Keeps reports whether the log must be kept, so that a snapshot up to index must not replace
+	// it.
 	Keeps(index uint64) bool
-	// Contradicts reports whether a leader with an entry of this index and term cannot have
-	// what has been applied here. Nothing of that leader must be acknowledged.
+	// Contradicts reports whether a leader that has an entry with this index and term cannot have
+	// the entries that were applied here. No request of such a leader may be acknowledged.
 	Contradicts(index, term uint64) bool
-	// Installed tells of a snapshot up to index that Raft has just installed, and Spared
-	// of one that brought nothing and never reached it: inLog, if the log has the entry
-	// that it ends with.
+	// Installed is called when Raft has just installed a snapshot up to index. Skipped is called
+	// for a snapshot that added nothing and was not delivered to Raft. inLog is true if the log has
+	// that snapshot's last entry.
 	Installed(index uint64)
 	Skipped(index uint64, inLog bool)
-	// Spool returns an empty file for a snapshot on its way; it is gone once closed.
+	// Spool returns an empty temporary file for an incoming snapshot. Closing the file deletes it.
 	Spool() (Spool, error)
 }
 
-// errAheadOfLeader is the answer to a leader whose log contradicts what has been applied here.
+// errAheadOfLeader is the response to a leader whose log contradicts the entries that were applied
+// here.
 var errAheadOfLeader = errors.New("this master has applied entries that the leader does not have")
 
-// contradictsApplied reports whether a request shows such a log. The library looks only at the log, not at the
-// snapshot: it would store and acknowledge entries below the snapshot, and never apply them.
+// contradictsApplied reports whether a request shows that the leader's log contradicts the applied
+// entries. The library checks only the log and not the snapshot, so it would store and acknowledge
+// entries before the snapshot's end, and never apply them.
 func contradictsApplied(request any, replica Replica) bool {
 	switch args := request.(type) {
 	case *raft.InstallSnapshotRequest:
@@ -47,28 +50,30 @@ func contradictsApplied(request any, replica Replica) bool {
 	return false
 }
 
-// Serve begins to hand RPCs to Raft; until then they wait. It is called once, when
+// Serve starts delivering incoming RPCs to Raft. They wait until then. Call it once, after
 // raft.NewRaft has returned.
 func (r *Raft) Serve(replica Replica) {
 	p := r.stream.port
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.state != stateClosed { // which waits for what is running
+	if p.state != stateClosed { // Close waits on p.wg, so no goroutine may be added after it
 		p.wg.Go(func() { r.deliverLoop(replica) })
 	}
 }
 
-// installIfUseful hands a snapshot to Raft if it brings anything. The library (rpcInstallSnapshot
-// in raft.go of v1.7.3) takes one whatever the log holds already: the table goes back
-// to the snapshot, and the whole log is deleted, with entries behind the snapshot that
-// this master has acknowledged and that may be committed by it. Such a snapshot comes
-// when it took so long that the leader gave it up and sent it again, or when the log is
-// only thought to be behind. Raft (Ongaro and Ousterhout 2014, figure 13,
-// InstallSnapshot 6) keeps the log where it has the snapshot's last entry; so does the
-// Raft that is asked here, by an AppendEntries that brings nothing and names that entry
-// as the one before. It reports false when the transport is closed.
+// installIfUseful delivers a snapshot to Raft, unless the snapshot adds nothing. It returns false
+// if the transport is closed.
 //
-// Nothing comes between the question and the snapshot, since all RPCs pass here.
+// The library (rpcInstallSnapshot in raft.go of v1.7.3) installs a snapshot regardless of what the
+// log already holds. It rolls the state back to the snapshot and deletes the entire log, including
+// later entries that this master has acknowledged, and that may be committed because of that. Such
+// a snapshot arrives when the leader has timed out a slow transfer and repeated it, or when it
+// wrongly believes that the log is behind.
+//
+// The Raft algorithm keeps the log if it has the snapshot's last entry (Ongaro and Ousterhout 2014,
+// figure 13, InstallSnapshot 6). To find that out, installIfUseful probes the local Raft with an
+// empty AppendEntries request that has this entry as its previous entry. No other RPC can come
+// between the probe and the snapshot, because one goroutine delivers all of them.
 func (r *Raft) installIfUseful(rpc raft.RPC, replica Replica) bool {
 	args := rpc.Command.(*raft.InstallSnapshotRequest)
 	if contradictsApplied(args, replica) {
@@ -103,7 +108,8 @@ func (r *Raft) installIfUseful(rpc raft.RPC, replica Replica) bool {
 	return true
 }
 
-// callRaft has Raft answer an RPC; false when the transport is closed.
+// callRaft delivers an RPC to Raft, and waits for the response. It returns false if the transport
+// is closed.
 func (r *Raft) callRaft(rpc raft.RPC) (raft.RPCResponse, bool) {
 	answer := make(chan raft.RPCResponse, 1)
 	rpc.RespChan = answer
@@ -118,7 +124,7 @@ func (r *Raft) callRaft(rpc raft.RPC) (raft.RPCResponse, bool) {
 	}
 }
 
-// deliver gives Raft an RPC; false when the transport is closed.
+// deliver passes an RPC to Raft. It returns false if the transport is closed.
 func (r *Raft) deliver(rpc raft.RPC) bool {
 	select {
 	case r.rpcs <- rpc:
@@ -129,17 +135,16 @@ func (r *Raft) deliver(rpc raft.RPC) bool {
 }
 
 // skipEntriesInSnapshot removes the part of a request that the newest snapshot covers, so that the
-// library accepts the rest. The library looks for the previous entry only in the log, and a
-// leader answers a rejection by going back, entry by entry and then to a snapshot that brings
-// nothing, for ever. That would happen in two cases:
+// library accepts the rest. The library looks for the previous entry only in the log. After a
+// rejection, the leader steps back entry by entry, and finally sends a snapshot that adds nothing,
+// in an endless loop. That would happen in two cases:
+//   - The log begins after the snapshot with entries of a deposed leader, which its successor has
+//     to replace.
+//   - The snapshot was copied from another master during a repair, and ends after the entry that
+//     the leader sends next.
 //
-//   - The log begins after the snapshot with entries of a deposed leader, which its successor
-//     has to replace.
-//   - The snapshot is a copy from another master (a repair), and ends after the entry that the
-//     leader sends next.
-//
-// A snapshot holds only committed entries, so every later leader has the same ones. A request
-// whose terms do not fit the snapshot stays as it is.
+// A snapshot holds only committed entries, so every later leader has the same ones. A request whose
+// terms are inconsistent with the snapshot is left unchanged.
 func skipEntriesInSnapshot(args *raft.AppendEntriesRequest, replica Replica) {
 	if args.PrevLogEntry == 0 && len(args.Entries) == 0 { // a heartbeat
 		return
@@ -157,8 +162,8 @@ func skipEntriesInSnapshot(args *raft.AppendEntriesRequest, replica Replica) {
 		return
 	}
 	if last < end {
-		args.LeaderCommitIndex = 0 // the snapshot is further
+		args.LeaderCommitIndex = 0 // the snapshot is already beyond this request
 	}
-	// Without a previous entry the library does not look for one.
+	// With a previous index of 0, the library does not look for a previous entry.
 	args.PrevLogEntry, args.PrevLogTerm, args.Entries = 0, 0, args.Entries[covered:]
 }

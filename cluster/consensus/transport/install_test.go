@@ -16,7 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// textFSM is a state machine that is the text of what it applied.
+// textFSM is a state machine whose state is the concatenation of the applied entries.
 type textFSM struct {
 	mu   sync.Mutex
 	text string
@@ -45,24 +45,24 @@ func (t *textFSM) read() string {
 	return t.text
 }
 
-// monotonicStore is a log without holes, as the product's is.
+// monotonicStore is a log store that allows no gaps, like the product's store.
 type monotonicStore struct{ *raft.InmemStore }
 
 func (monotonicStore) IsMonotonic() bool { return true }
 
-// testReplica is one that the test sees into.
+// testReplica is a Replica that records the transport's calls.
 type testReplica struct {
 	*raft.Raft
 	logs         raft.LogStore
-	installed    []uint64 // read it when RPCs have been answered
+	installed    []uint64 // safe to read once the RPCs have returned
 	skipped      []uint64
-	appliedAhead atomic.Uint64 // the end of a snapshot of term 2 that it has applied
+	appliedAhead atomic.Uint64 // pretends that a snapshot of term 2 up to this index has been applied
 }
 
 func (r *testReplica) Has(index uint64) bool { return index <= r.AppliedIndex() }
 
 func (r *testReplica) Compacted(index uint64) (end, term uint64) {
-	if r.Raft == nil { // the test plays it
+	if r.Raft == nil { // the test simulates this node's Raft
 		return 0, 0
 	}
 	if first, _ := r.logs.FirstIndex(); first != 0 && first <= index {
@@ -91,17 +91,18 @@ func (r *testReplica) Spool() (Spool, error) {
 	return f, os.Remove(f.Name())
 }
 
-// testFollower is a replica whose leaders the test plays.
+// testFollower is a real Raft follower, whose leaders the test simulates.
 type testFollower struct {
 	testReplica
 	t               *testing.T
 	fsm             *textFSM
 	addr            raft.ServerAddress
-	leaderTransport raft.Transport // of the leaders
-	transport       *Raft          // nil: the library's
+	leaderTransport raft.Transport // the transport from which the simulated leaders send
+	transport       *Raft          // the follower's transport, or nil if it uses the library's
 }
 
-// startFollower starts one; bare: with the library's transport instead of ours.
+// startFollower starts a testFollower. If useLibrary is set, it uses the library's transport
+// instead of this package's.
 func startFollower(t *testing.T, useLibrary bool) *testFollower {
 	t.Helper()
 	members, conf := openTrio(t)
@@ -138,7 +139,8 @@ func leaderHeader() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: 3, ID: []byte("n2/b"), Addr: []byte("n2/b@there")}
 }
 
-// sendEntry puts one letter behind prev and commits up to commit.
+// sendEntry sends one entry with a letter after prev, with the given commit index. It reports
+// whether the follower accepts the entry.
 func (a *testFollower) sendEntry(term, prev, prevTerm uint64, letter string, commit uint64) bool {
 	a.t.Helper()
 	ok, err := a.trySendEntry(term, prev, prevTerm, letter, commit)
@@ -158,7 +160,8 @@ func (a *testFollower) trySendEntry(term, prev, prevTerm uint64, letter string, 
 	return resp.Success, err
 }
 
-// sendEntries puts letters behind the first entry, the configuration, and commits some.
+// sendEntries sends one entry for each letter, after the initial configuration entry, and commits
+// up to commit.
 func (a *testFollower) sendEntries(term uint64, letters string, commit uint64) {
 	a.t.Helper()
 	prev, prevTerm := uint64(1), uint64(1)
@@ -170,7 +173,8 @@ func (a *testFollower) sendEntries(term uint64, letters string, commit uint64) {
 	}
 }
 
-// sendSnapshot sends one of that leader's term that ends with an entry of lastTerm.
+// sendSnapshot sends a snapshot from the leader of term, whose last entry has the index last and
+// the term lastTerm.
 func (a *testFollower) sendSnapshot(term, last, lastTerm uint64, text string) bool {
 	a.t.Helper()
 	ok, err := a.trySendSnapshot(term, last, lastTerm, strings.NewReader(text), len(text))
@@ -191,7 +195,8 @@ func (a *testFollower) trySendSnapshot(term, last, lastTerm uint64, from io.Read
 	return resp.Success, err
 }
 
-// checkState waits until the state machine is at text, and compares what the log has.
+// checkState waits until the state machine holds text, and checks the first and the last index of
+// the log.
 func (a *testFollower) checkState(text string, first, last uint64) {
 	a.t.Helper()
 	eventually(a.t, "the state machine is at "+text+", it is at "+a.fsm.read(), func() bool { return a.fsm.read() == text })
@@ -202,7 +207,7 @@ func (a *testFollower) checkState(text string, first, last uint64) {
 	}
 }
 
-const largeSnapshotBytes = 4 << 20 // more than any buffer on the way
+const largeSnapshotBytes = 4 << 20 // larger than any buffer along the connection
 
 func TestNeededSnapshotIsInstalled(t *testing.T) {
 	a := startFollower(t, false)
@@ -218,8 +223,7 @@ func TestNeededSnapshotIsInstalled(t *testing.T) {
 	a.checkState(text+"e", 6, 6)
 }
 
-// TestLateSnapshot: the first of two snapshots is taken after the second one and after
-// entries behind it.
+// An older snapshot arrives after a newer snapshot, and after entries that follow the newer one.
 func TestLateSnapshot(t *testing.T) {
 	late := func(bare bool) *testFollower {
 		a := startFollower(t, bare)
@@ -233,7 +237,7 @@ func TestLateSnapshot(t *testing.T) {
 	}
 	a := late(false)
 	a.checkState("abcde", 6, 7)
-	if !a.sendEntry(50, 7, 50, "g", 8) { // on the connection that the snapshot came by
+	if !a.sendEntry(50, 7, 50, "g", 8) { // uses the connection on which the snapshot arrived
 		t.Error("the next entry is refused")
 	}
 	a.checkState("abcdefg", 6, 8)
@@ -246,8 +250,8 @@ func TestLateSnapshot(t *testing.T) {
 	}
 }
 
-// TestSnapshotInsideTheLog: the log holds the snapshot's last entry already, and
-// acknowledged ones behind it that are not committed yet.
+// The log already holds the snapshot's last entry, and later entries that are acknowledged but not
+// committed yet.
 func TestSnapshotInsideTheLog(t *testing.T) {
 	inside := func(bare bool) *testFollower {
 		a := startFollower(t, bare)
@@ -268,7 +272,7 @@ func TestSnapshotInsideTheLog(t *testing.T) {
 	}
 }
 
-// TestSnapshotOfADeposedLeader is not taken, whatever it brings.
+// A deposed leader's snapshot is rejected, regardless of its index.
 func TestSnapshotOfADeposedLeader(t *testing.T) {
 	a := startFollower(t, false)
 	a.sendEntries(51, "ab", 3)
@@ -280,8 +284,8 @@ func TestSnapshotOfADeposedLeader(t *testing.T) {
 	a.checkState("ab", 1, 3)
 }
 
-// TestEntriesAfterSnapshotAreReplaced: all that the log holds behind its snapshot is
-// of a deposed leader.
+// All entries after the follower's snapshot are from a deposed leader, and its successor replaces
+// them.
 func TestEntriesAfterSnapshotAreReplaced(t *testing.T) {
 	replace := func(bare bool) (*testFollower, bool) {
 		a := startFollower(t, bare)
@@ -351,10 +355,10 @@ func TestEntriesInsideASnapshot(t *testing.T) {
 	}
 }
 
-// TestSnapshotOverAnotherLog is the case for Replica.Installed: the library still
-// believes in the log that it has deleted.
+// This is the case that Replica.Installed exists for: the library keeps the last index of the log
+// that it has deleted.
 func TestSnapshotOverAnotherLog(t *testing.T) {
-	for _, letters := range []string{"auvw", "auvwxyz"} { // the log ends where the snapshot does, or behind
+	for _, letters := range []string{"auvw", "auvwxyz"} { // the log ends at the snapshot's last index, or after it
 		a := startFollower(t, false)
 		a.sendEntries(50, letters, 2)
 		if !a.sendSnapshot(51, 5, 51, "abcd") || !slices.Equal(a.installed, []uint64{5}) {
@@ -372,8 +376,8 @@ func TestSnapshotOverAnotherLog(t *testing.T) {
 	}
 }
 
-// stallSnapshot begins to send a snapshot up to last and stops in the middle. What it returns
-// sends the rest, and waits for the answer.
+// stallSnapshot sends the first half of a snapshot up to last. The returned function sends the
+// rest, and waits for the response.
 func (a *testFollower) stallSnapshot(last uint64) (resume func() (bool, error)) {
 	a.t.Helper()
 	half := strings.Repeat(".", largeSnapshotBytes/2)
@@ -391,7 +395,7 @@ func (a *testFollower) stallSnapshot(last uint64) (resume func() (bool, error)) 
 	if _, err := io.WriteString(to, half); err != nil {
 		a.t.Fatal(err)
 	}
-	if a.transport != nil { // the connection's buffers may have taken it all
+	if a.transport != nil { // the connection's buffers may have absorbed the whole first half
 		eventually(a.t, "the snapshot comes in", func() bool { return a.transport.newestIncoming.Load() != nil })
 	}
 	return func() (bool, error) {
@@ -402,8 +406,7 @@ func (a *testFollower) stallSnapshot(last uint64) (resume func() (bool, error)) 
 	}
 }
 
-// TestStalledSnapshotDoesNotBlockRaft: a snapshot that stops on its way keeps Raft from
-// nothing else.
+// A snapshot that stalls in transit does not keep Raft from handling other RPCs.
 func TestStalledSnapshotDoesNotBlockRaft(t *testing.T) {
 	a := startFollower(t, false)
 	a.sendEntries(50, "a", 2)
@@ -426,7 +429,7 @@ func TestStalledSnapshotDoesNotBlockRaft(t *testing.T) {
 	_, _ = resume()
 }
 
-// TestNewerSnapshotSupersedes: one that comes while another is on its way is the one.
+// A snapshot that arrives while another is in transit replaces that one.
 func TestNewerSnapshotSupersedes(t *testing.T) {
 	a := startFollower(t, false)
 	resume := a.stallSnapshot(9)
@@ -439,10 +442,10 @@ func TestNewerSnapshotSupersedes(t *testing.T) {
 	a.checkState("abcd", 0, 0)
 }
 
-// TestOlderLeadersSnapshotSupersedesNothing: one of an older term is refused at once.
+// A snapshot of an older term is rejected immediately, and does not abort the snapshot in transit.
 func TestOlderLeadersSnapshotSupersedesNothing(t *testing.T) {
 	a := startFollower(t, false)
-	resume := a.stallSnapshot(9) // of term 50
+	resume := a.stallSnapshot(9) // sent in term 50
 	if ok, err := a.trySendSnapshot(49, 5, 49, strings.NewReader("abcd"), 4); ok || err == nil {
 		t.Errorf("the one of term 49: %v, %v", ok, err)
 	}
@@ -451,7 +454,7 @@ func TestOlderLeadersSnapshotSupersedesNothing(t *testing.T) {
 	}
 }
 
-// TestTruncatedSnapshotIsRejected never reaches Raft.
+// A truncated snapshot never reaches Raft.
 func TestTruncatedSnapshotIsRejected(t *testing.T) {
 	file, err := new(testReplica).Spool()
 	if err != nil {
@@ -465,7 +468,7 @@ func TestTruncatedSnapshotIsRejected(t *testing.T) {
 	}
 }
 
-// TestSnapshotsWaitForServe: nothing reaches a Raft that is still being made.
+// No RPC reaches a Raft that is still being constructed.
 func TestSnapshotsWaitForServe(t *testing.T) {
 	members, conf := openTrio(t)
 	asked := make(chan error, 1)
@@ -486,7 +489,7 @@ func TestSnapshotsWaitForServe(t *testing.T) {
 	}
 }
 
-// fakeLocalSnapshot is a LocalSnapshot that counts how often it was made whole.
+// fakeLocalSnapshot is a LocalSnapshot that counts its expansions.
 type fakeLocalSnapshot struct {
 	io.Reader
 	expansions int
@@ -497,8 +500,8 @@ func (l *fakeLocalSnapshot) Whole() (io.ReadCloser, int64, error) {
 	return io.NopCloser(strings.NewReader("abcd")), 4, nil
 }
 
-// TestLocalSnapshotIsExpandedOnlyForReachableFollower: not for a master that is away, nor for one that follows a
-// later leader.
+// A local snapshot is not expanded for a master that is unreachable, or that follows a later
+// leader.
 func TestLocalSnapshotIsExpandedOnlyForReachableFollower(t *testing.T) {
 	a := startFollower(t, false)
 	a.sendEntries(50, "a", 2)
@@ -520,7 +523,8 @@ func TestLocalSnapshotIsExpandedOnlyForReachableFollower(t *testing.T) {
 	}
 }
 
-// A replica that has applied more than a later leader has acknowledges neither entries nor a snapshot.
+// A replica that has applied entries that a later leader lacks acknowledges neither entries nor a
+// snapshot.
 func TestReplicaAheadAcknowledgesNothing(t *testing.T) {
 	a := startFollower(t, false)
 	a.appliedAhead.Store(1 << 20)

@@ -9,8 +9,8 @@ import (
 	"hash/crc32"
 )
 
-// A large call carries an offset and then its arguments. Its reply is the size and the checksum of the whole
-// answer, and the part from that offset on.
+// A large result is fetched in chunks. Each request has an offset, followed by the arguments. Each
+// reply has the size and the checksum of the whole result, followed by the chunk at that offset.
 const (
 	largeHeaderBytes = 8
 	largeChunkBytes  = MaxCallBytes - largeHeaderBytes
@@ -19,8 +19,9 @@ const (
 
 var errResultChanged = errors.New("the answer changed between its parts")
 
-// HandleLarge is Handle for a method that only reads, and whose answer is bytes that can exceed MaxCallBytes. Nothing
-// is kept between the parts of such an answer: f runs again for each, so they should be rare.
+// HandleLarge is like Handle, for a read-only method whose result is bytes that can exceed
+// MaxCallBytes. No state is kept between chunks, and f runs again for each chunk, so such large
+// results should be rare.
 func HandleLarge[A any](p *Port, method string, f func(ctx context.Context, args A) ([]byte, error)) {
 	HandleBytes(p, Members, method, func(ctx context.Context, _ Caller, body []byte) ([]byte, error) {
 		var args A
@@ -38,7 +39,7 @@ func HandleLarge[A any](p *Port, method string, f func(ctx context.Context, args
 	})
 }
 
-// CallLarge is CallBulk for a method of HandleLarge.
+// CallLarge is like CallBulk, for a method that was registered with HandleLarge.
 func (p *Port) CallLarge(ctx context.Context, to Peer, method string, args any) (answer []byte, err error) {
 	body, err := json.Marshal(args)
 	if err != nil {

@@ -17,8 +17,8 @@ import (
 
 const testClusterID = "c1"
 
-// TestMain lets this binary be a master process of its own: it serves the address
-// of the environment and ends with its standard input.
+// TestMain lets the test binary run as a master's process. If TRANSPORT_TEST_SERVE is set, it
+// serves that address until its standard input is closed.
 func TestMain(m *testing.M) {
 	addr := os.Getenv("TRANSPORT_TEST_SERVE")
 	if addr == "" {
@@ -39,7 +39,7 @@ func TestMain(m *testing.M) {
 	_, _ = io.Copy(io.Discard, os.Stdin)
 }
 
-// startProcess starts this binary as the master n2/b at addr.
+// startProcess starts the test binary as the master n2/b at addr.
 func startProcess(t *testing.T, addr string) (*exec.Cmd, Peer) {
 	t.Helper()
 	exe, err := os.Executable()
@@ -49,7 +49,7 @@ func startProcess(t *testing.T, addr string) (*exec.Cmd, Peer) {
 	cmd := exec.Command(exe)
 	cmd.Env = append(os.Environ(), "TRANSPORT_TEST_SERVE="+addr)
 	cmd.Stderr = os.Stderr
-	if _, err := cmd.StdinPipe(); err != nil { // ends with this process
+	if _, err := cmd.StdinPipe(); err != nil { // the child exits when this process does, because the pipe is then closed
 		t.Fatal(err)
 	}
 	out, err := cmd.StdoutPipe()
@@ -78,7 +78,7 @@ func echo(_ context.Context, _ Caller, a echoMessage) (echoMessage, error) { ret
 
 func testConfig() Config { return Config{Bind: "127.0.0.1:0"} }
 
-// listen opens a port; a server id adopts it into cluster c1.
+// listen opens a port. If server is not empty, the port adopts that server id in the test cluster.
 func listen(t testing.TB, server string, cfg Config) *Port {
 	t.Helper()
 	p, err := New(cfg)
@@ -106,7 +106,8 @@ func (p *Port) self() Peer {
 	return Peer{id, p.Addr()}
 }
 
-// testContext returns a context for what should take no time at all.
+// testContext returns a context with a generous timeout, for operations that should be almost
+// instantaneous.
 func testContext(t *testing.T) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -146,7 +147,7 @@ func wantRefused(t *testing.T, err error, want Reason) {
 	}
 }
 
-// rawHello connects without a Port.
+// rawHello connects without a Port, sends h, and returns the connection and the reply.
 func rawHello(t *testing.T, addr string, h hello) (net.Conn, helloReply) {
 	t.Helper()
 	c, err := net.Dial("tcp", addr)
@@ -164,7 +165,7 @@ func rawHello(t *testing.T, addr string, h hello) (net.Conn, helloReply) {
 	return c, a
 }
 
-// wantHangup fails unless the other side ends the connection.
+// wantHangup fails the test unless the peer closes the connection.
 func wantHangup(t *testing.T, c net.Conn) {
 	t.Helper()
 	_ = c.SetReadDeadline(time.Now().Add(20 * time.Second))

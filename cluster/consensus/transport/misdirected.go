@@ -11,20 +11,24 @@ import (
 	"time"
 )
 
-// wrongPortMessage is the answer to a client of the API. Package leaderconn looks for "Raft port" in it.
+// wrongPortMessage is the response to an API client that has connected to the Raft port. Package
+// leaderconn looks for "Raft port" in it.
 const wrongPortMessage = "this is a Taskraft master's Raft port: the gRPC port is usually one lower, and the HTTP port one higher"
 
-// httpPrefixPattern matches the first handshakeHeaderBytes bytes of an HTTP request, and of HTTP/2's preface.
+// httpPrefixPattern matches the first handshakeHeaderBytes of an HTTP request, and of the HTTP/2
+// preface.
 var httpPrefixPattern = regexp.MustCompile(`^[A-Z]{3,7} [/*]`)
 
-// misdirectedError is the garbage of an HTTP or gRPC client. It holds the bytes that were read.
+// misdirectedError reports that an HTTP or gRPC client has connected to the Raft port. Its value is
+// the bytes that were already read.
 type misdirectedError string
 
 func (misdirectedError) Error() string { return "an HTTP or gRPC client called the raft port" }
 func (misdirectedError) Unwrap() error { return errNotHandshake }
 
-// serveWrongPort answers a misdirected client's requests in its own protocol, until it disconnects or within
-// has passed. A closed connection would look like a master that is restarting, and be retried.
+// serveWrongPort responds to a misdirected client's requests with wrongPortMessage, in the client's
+// protocol, until the client disconnects or timeout has passed. If the connection were simply
+// closed, the client would assume that the master is restarting, and retry.
 func serveWrongPort(c net.Conn, read misdirectedError, timeout time.Duration) {
 	l := &chanListener{conns: make(chan net.Conn, 1), addr: c.LocalAddr()}
 	l.conns <- rewoundConn{c, io.MultiReader(strings.NewReader(string(read)), c)}
@@ -42,12 +46,13 @@ func serveWrongPort(c net.Conn, read misdirectedError, timeout time.Duration) {
 	}
 	server.Protocols.SetHTTP1(true)
 	server.Protocols.SetUnencryptedHTTP2(true)
-	_ = server.Serve(l) // always net.ErrClosed; the caller closes c
+	_ = server.Serve(l) // always returns net.ErrClosed, and the caller closes c
 }
 
 func answerWrongPort(w http.ResponseWriter, r *http.Request) {
 	if r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
-		const unimplemented = "12" // as from any other gRPC server: clients try their next address
+		// any other gRPC server would return the same code, and clients then try their next address
+		const unimplemented = "12"
 		w.Header().Set("Content-Type", "application/grpc")
 		w.Header().Set("Grpc-Status", unimplemented)
 		w.Header().Set("Grpc-Message", wrongPortMessage)
@@ -65,7 +70,8 @@ type rewoundConn struct {
 
 func (c rewoundConn) Read(b []byte) (int, error) { return c.r.Read(b) }
 
-// chanListener is a listener that accepts the connections in a channel, until that is closed.
+// chanListener is a listener that accepts the connections from a channel, until the channel is
+// closed.
 type chanListener struct {
 	conns chan net.Conn
 	addr  net.Addr

@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// A master of another user is told whom this one answers, whatever it asks for.
+// A master of another user is rejected with an explanation, for any kind of connection.
 func TestMasterOfAnotherUser(t *testing.T) {
 	owner, err := localuser.Self()
 	if err != nil {
@@ -43,7 +43,8 @@ func TestMasterOfAnotherUser(t *testing.T) {
 	wantRefused(t, n3.Call(ctx, Peer{Addr: n2.Addr()}, "identify", struct{}{}, nil), OtherUser)
 }
 
-// Who takes the address of a master that is down is not taken for it, whatever he answers.
+// Another user's process that takes over the address of a stopped master is rejected, even if its
+// reply is correct.
 func TestAddressTakenByAnotherUser(t *testing.T) {
 	owner, err := localuser.Self()
 	if err != nil {
@@ -62,7 +63,7 @@ func TestAddressTakenByAnotherUser(t *testing.T) {
 		answered := make(chan error, 1)
 		go func() {
 			answered <- localcluster.RunAsUser(uid, func() error {
-				c, err := l.Accept() // the socket is made here
+				c, err := l.Accept() // Accept creates the socket, which therefore belongs to uid
 				if err != nil {
 					return err
 				}

@@ -15,39 +15,43 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// Config is what a Port needs. Only Bind has no default.
+// Config configures a Port. Only Bind is required.
 type Config struct {
-	// Bind is the listen address, host:port; port 0 picks one.
+	// Bind is the listen address, as host:port. Port 0 selects a free port.
 	Bind string
-	// Advertise is where peers reach this port; default: the bound address.
+	// Advertise is the address at which peers reach this port. It defaults to the bound address.
 	Advertise string
-	// Boot is random per process start and tells a restart in place from the
-	// process before; default: 128 random bits.
+	// Boot is the boot id, which distinguishes this process from earlier runs of the same master.
+	// It defaults to 128 random bits.
 	Boot string
-	// HandshakeTimeout bounds either side of a handshake; default 3 s.
+	// HandshakeTimeout bounds each side of a handshake. The default is 3 s.
 	HandshakeTimeout time.Duration
-	// RequestTimeout bounds the arrival of a request from its first byte, and a stall of a snapshot; default 30 s.
+	// RequestTimeout bounds the time to read a request after its first byte, and the time for which
+	// a snapshot may stall. The default is 30 s.
 	RequestTimeout time.Duration
-	// OnRefused hears of every dial that a handshake ended, from the dialling
-	// goroutine; it must not block. Reason Duplicate means: stop this node.
+	// OnRefused is called for every dial whose handshake is rejected. It runs in the dialing
+	// goroutine, and must not block. After the reason Duplicate, the node must stop.
 	OnRefused func(*RefusedError)
-	// HeartbeatInterval is the time between Raft's heartbeats to a follower, a fifth of its
-	// HeartbeatTimeout; 0 sends each when Raft asks for it.
+	// HeartbeatInterval is the time between Raft's heartbeats to a follower, which should be a
+	// fifth of its HeartbeatTimeout. If it is 0, each heartbeat is sent as soon as Raft requests
+	// it.
 	HeartbeatInterval time.Duration
-	// Negotiator says which connections are TLS; nil: none is.
+	// Negotiator decides which connections use TLS. If it is nil, none does.
 	Negotiator *trust.Negotiator
-	// Owner is the only user of this machine, besides root, whose masters are answered and called; nil: all are.
+	// Owner restricts connections within this machine, in both directions, to masters that run as
+	// this user or as root. If it is nil, all users are accepted.
 	Owner *localuser.Owner
-	// Dial replaces net.Dialer's DialContext on "tcp"; tests put faults here.
+	// Dial replaces net.Dialer's DialContext for "tcp". Tests use it to inject faults.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
-	// Listen replaces net.Listen on "tcp"; a simulator has its own network.
+	// Listen replaces net.Listen for "tcp", for a simulator that has its own network.
 	Listen func(addr string) (net.Listener, error)
-	// Logger gets refusals at debug level; default: none.
+	// Logger receives the port's log messages, with rejected connections at debug level. By
+	// default, they are discarded.
 	Logger *slog.Logger
 }
 
-// Peer is a master as a dialler knows it: server id (name/incarnation) and
-// host:port. An empty ID asks the master that answers there, over an identify connection.
+// Peer identifies a master to dial, by its server id (name/incarnation) and its host:port. If ID is
+// empty, the call goes to whichever master listens at Addr, over an identify connection.
 type Peer struct{ ID, Addr string }
 
 func (p Peer) String() string {
@@ -61,25 +65,25 @@ func (p Peer) String() string {
 type Port struct {
 	cfg      Config
 	log      *slog.Logger
-	handlers map[string]handler // frozen by Listen
-	ctx      context.Context    // ends with Close
+	handlers map[string]handler // immutable after Listen
+	ctx      context.Context    // canceled by Close
 	cancel   context.CancelFunc
-	wg       sync.WaitGroup // every goroutine of the port
+	wg       sync.WaitGroup // tracks the goroutines that Close waits for
 
-	incomingSnapshots atomic.Int32 // how many are being received
+	incomingSnapshots atomic.Int32 // the number of snapshots that are being received
 
 	mu         sync.Mutex
 	state      portState
-	boundAddr  string // actual listen address, kept over Isolate
+	boundAddr  string // the actual listen address, which Resume binds again
 	ln         net.Listener
 	clusterID  string
-	serverID   string // empty: not adopted
+	serverID   string // empty before Adopt
 	conns      map[*conn]struct{}
 	callConns  map[route]*callConn
 	raft       *Raft
 	spareConns map[Peer][]*spareConn
-	arrivals   map[string]*arrivalClock // by server id
-	redirects  map[string]string        // server id → address; see Redirect
+	arrivals   map[string]*arrivalClock // keyed by server id
+	redirects  map[string]string        // maps a server id to its address (see Redirect)
 }
 
 type portState uint8
@@ -159,17 +163,17 @@ func (p *Port) open(from portState) error {
 	return nil
 }
 
-// Isolate closes the listener and then every connection in both directions, and
-// lets no dial through until Resume. It does not wait for handlers, which may
-// hang with the disk that this is for. Isolating twice is one isolation.
+// Isolate closes the listener and then all connections in both directions, and fails all dials
+// until Resume. It does not wait for handlers, which may be blocked on the hung disk that caused
+// the isolation. Isolating an isolated port does nothing.
 func (p *Port) Isolate() {
 	if tr := p.disconnect(stateIsolated); tr != nil {
-		tr.CloseStreams() // empties Raft's pool of connections that are closed now
+		tr.CloseStreams() // removes the closed connections from Raft's pool
 	}
 }
 
-// Close ends everything and waits for all goroutines, handlers included. A
-// second Close does nothing.
+// Close closes the listener, all connections and the Raft transport. It waits for the port's
+// goroutines, including handlers. A second Close does nothing.
 func (p *Port) Close() error {
 	tr := p.disconnect(stateClosed)
 	p.cancel()
@@ -181,7 +185,8 @@ func (p *Port) Close() error {
 	return err
 }
 
-// disconnect moves to a state without connections.
+// disconnect closes the listener and all connections, and enters the given state. It returns the
+// Raft transport, or nil if there is none or the state did not change.
 func (p *Port) disconnect(to portState) *Raft {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -190,20 +195,20 @@ func (p *Port) disconnect(to portState) *Raft {
 	}
 	p.state = to
 	if p.ln != nil {
-		p.ln.Close() // first: a peer that sees its connection end must be refused
+		p.ln.Close() // close the listener first, so that a peer that sees its connection close cannot redial
 		p.ln = nil
 	}
 	for c := range p.conns {
 		c.Conn.Close()
 	}
 	clear(p.conns)
-	clear(p.callConns) // their connections are among those closed
+	clear(p.callConns) // their connections were closed above
 	return p.raft
 }
 
-// Adopt gives the port its identity, for good: from now on it answers raft, peer
-// and watch connections of that cluster that call it by that id. Adopting the
-// same identity again does nothing.
+// Adopt sets the port's identity permanently. From then on, the port accepts the raft, peer and
+// watch connections of that cluster that are addressed to that server id. Adopting the same
+// identity again does nothing.
 func (p *Port) Adopt(clusterID, serverID string) error {
 	if clusterID == "" || serverID == "" || len(clusterID) > maxFieldBytes || len(serverID) > maxFieldBytes {
 		return fmt.Errorf("cluster id %q and server id %q must have 1 to %d bytes", clusterID, serverID, maxFieldBytes)
@@ -217,14 +222,14 @@ func (p *Port) Adopt(clusterID, serverID string) error {
 	return nil
 }
 
-// Identity returns what Adopt was given, empty before.
+// Identity returns the ids that were passed to Adopt, or empty strings before Adopt.
 func (p *Port) Identity() (clusterID, serverID string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.clusterID, p.serverID
 }
 
-// Addr returns the advertised host:port; it is final after Listen.
+// Addr returns the advertised host:port. It is final after Listen.
 func (p *Port) Addr() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -234,7 +239,8 @@ func (p *Port) Addr() string {
 // Boot returns the boot id of this process.
 func (p *Port) Boot() string { return p.cfg.Boot }
 
-// checkOpen returns why nothing may be sent now, or nil; p.mu is held.
+// checkOpen returns ErrClosed or ErrIsolated if the port may not have connections now. The caller
+// holds p.mu.
 func (p *Port) checkOpen() error {
 	switch p.state {
 	case stateClosed:
@@ -245,7 +251,8 @@ func (p *Port) checkOpen() error {
 	return nil
 }
 
-// spawn runs f as a goroutine that Close waits for, unless the port is closed.
+// spawn runs f in a goroutine that Close waits for. If the port is closed, it returns false
+// instead.
 func (p *Port) spawn(f func()) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -53,8 +53,8 @@ func TestUnadoptedAnswersOnlyIdentify(t *testing.T) {
 	}
 }
 
-// TestServerRejectsWrongIdentities: no wiped, foreign or misdirected
-// master gets a connection.
+// A master that was wiped, belongs to another cluster or has dialed the wrong server gets no
+// connection.
 func TestServerRejectsWrongIdentities(t *testing.T) {
 	n2 := listen(t, "n2/b", testConfig())
 	good := hello{KindPeer, testClusterID, "n1/a", "n2/b", "boot1", "127.0.0.1:1"}
@@ -85,7 +85,7 @@ func TestServerRejectsWrongIdentities(t *testing.T) {
 	}
 }
 
-// TestCallerRejectsWrongIdentities: the caller checks too, whatever the callee accepts.
+// The caller checks the identities too, even if the callee accepts the connection.
 func TestCallerRejectsWrongIdentities(t *testing.T) {
 	for name, tc := range map[string]struct {
 		answer helloReply
@@ -112,7 +112,7 @@ func TestCallerRejectsWrongIdentities(t *testing.T) {
 	}
 }
 
-// fakePeer serves each connection with f; the test waits for all of them.
+// fakePeer serves each connection with f, and returns its address. The test's cleanup waits for f.
 func fakePeer(t *testing.T, f func(net.Conn)) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -167,7 +167,8 @@ func TestInvalidOrMissingHelloClosesConnection(t *testing.T) {
 	}
 }
 
-// TestSecondProcessIsRefused: B12.
+// A second process with a live master's identity is rejected as a duplicate, and the original keeps
+// its connections. The second process is accepted once the original has exited.
 func TestSecondProcessIsRefused(t *testing.T) {
 	ctx := testContext(t)
 	n2 := listen(t, "n2/b", testConfig())
@@ -200,8 +201,8 @@ func TestSecondProcessIsRefused(t *testing.T) {
 	}
 }
 
-// TestRestartReplacesDeadProcess: connections of a process that no longer runs
-// do not keep its successor out, even when their end was never heard of.
+// The connections of a dead process do not lock out its successor, even if they were never seen to
+// close.
 func TestRestartReplacesDeadProcess(t *testing.T) {
 	n2, n1 := listen(t, "n2/b", testConfig()), listen(t, "n1/a", testConfig())
 	dead, a := rawHello(t, n2.Addr(), hello{KindWatch, testClusterID, "n1/a", "n2/b", "before", n1.Addr()})
@@ -269,7 +270,8 @@ func TestRejectedDial(t *testing.T) {
 		t.Fatal(err)
 	}
 	faults.Reject(n2.Addr())
-	// One follower alone cannot tell this from a death; the node asks the others.
+	// A single follower cannot distinguish this from a death, which is why the node also asks the
+	// other followers.
 	if d, err := w.Wait(ctx); err != nil || d.How != Gone {
 		t.Errorf("watch through a rejecting firewall: %+v, %v", d, err)
 	}

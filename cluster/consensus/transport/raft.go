@@ -19,11 +19,12 @@ import (
 // rpcTimeout bounds each step of an RPC.
 const rpcTimeout = 3 * time.Second
 
-// Raft is hashicorp/raft's transport over the port. It joins server id and
-// address before every dial, so each connection is checked against the server
-// that Raft means; bounds AppendEntries by bytes; keeps heartbeats off the
-// library's fast path and on one beat; and owns the channel of incoming RPCs, into
-// which a TimeoutNow can be put locally.
+// Raft is the raft.Transport of a Port. It extends the library's NetworkTransport in these ways:
+//   - It adds the server id to the address before every dial, so that each connection is verified
+//     against the server that Raft intends to reach.
+//   - It limits the size of AppendEntries requests in bytes.
+//   - It keeps heartbeats off the library's fast path, and aligns them to a common beat.
+//   - It owns the channel of incoming RPCs, so that a TimeoutNow can be injected locally.
 type Raft struct {
 	*raft.NetworkTransport
 	stream    *streamLayer
@@ -37,12 +38,12 @@ type Raft struct {
 
 	catchUps catchUpTracker
 
-	appends        chan raft.RPC // of serveAppends
+	appends        chan raft.RPC // the requests that serveAppends has read
 	spooled        chan spooledSnapshot
-	newestIncoming atomic.Pointer[incomingSnapshot] // nil: no snapshot has begun to come in
+	newestIncoming atomic.Pointer[incomingSnapshot] // the only snapshot that is worth receiving, or nil before the first
 
 	mu        sync.Mutex
-	pipelines map[*pipeline]struct{} // nil: closed
+	pipelines map[*pipeline]struct{} // nil once the transport is closed
 }
 
 var (
@@ -51,8 +52,9 @@ var (
 	_ raft.WithClose   = (*Raft)(nil)
 )
 
-// CheckRaft returns an error unless what is given to raft.NewRaft still has what
-// the library looks for by type assertion: losing it silently turns pre-vote off.
+// CheckRaft returns an error unless tr, which is to be passed to raft.NewRaft, implements the
+// optional interfaces that the library detects by type assertion. Without them, pre-vote would be
+// silently disabled.
 func CheckRaft(tr raft.Transport) error {
 	if _, ok := tr.(raft.WithPreVote); !ok {
 		return fmt.Errorf("%T has no pre-vote", tr)
@@ -63,9 +65,9 @@ func CheckRaft(tr raft.Transport) error {
 	return nil
 }
 
-// Raft opens the transport for raft.NewRaft; Port.Adopt and Listen come before, Serve
-// after. There is one at a time: after its Close, which Raft's Shutdown calls too,
-// another may be opened. log may be nil.
+// Raft opens the transport for raft.NewRaft. Call Adopt and Listen before, and Serve afterwards. A
+// port has one transport at a time, so another can be opened only after its Close, which Raft's
+// Shutdown also calls. log may be nil.
 func (p *Port) Raft(log hclog.Logger) (*Raft, error) {
 	if log == nil {
 		log = hclog.NewNullLogger()
@@ -98,8 +100,9 @@ func (p *Port) Raft(log hclog.Logger) (*Raft, error) {
 	return r, nil
 }
 
-// deliverLoop moves RPCs from the network's channel, to which only the library may
-// write, into our own, one after the other.
+// deliverLoop delivers incoming RPCs to Raft one at a time, until the transport is closed. It
+// merges the library's channel, to which only the library may write, with the transport's other
+// sources.
 func (r *Raft) deliverLoop(replica Replica) {
 	for open := true; open; {
 		select {
@@ -109,14 +112,15 @@ func (r *Raft) deliverLoop(replica Replica) {
 			open = r.dispatch(rpc, replica)
 		case s := <-r.spooled:
 			open = r.installIfUseful(s.rpc, replica)
-			go s.spool.Close() // it was read, and its disk may hang
+			go s.spool.Close() // the spool has been read, and closing it may block on a hung disk
 		case <-r.done:
 			return
 		}
 	}
 }
 
-// dispatch hands an RPC on; false when the transport is closed.
+// dispatch checks and adjusts an incoming RPC, and delivers it to Raft. A snapshot is first
+// received in the background. dispatch returns false if the transport is closed.
 func (r *Raft) dispatch(rpc raft.RPC, replica Replica) bool {
 	switch args := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
@@ -133,18 +137,18 @@ func (r *Raft) dispatch(rpc raft.RPC, replica Replica) bool {
 	return r.deliver(rpc)
 }
 
-// Consumer returns the incoming RPCs, heartbeats among them.
+// Consumer returns the channel of incoming RPCs, including heartbeats.
 func (r *Raft) Consumer() <-chan raft.RPC { return r.rpcs }
 
-// SetHeartbeatHandler does nothing: heartbeats take the ordinary path through
-// Raft's main loop, since the fast path lets logs diverge (hashicorp/raft#695).
+// SetHeartbeatHandler does nothing. Heartbeats take the ordinary path through Raft's main loop,
+// because the fast path lets logs diverge (hashicorp/raft#695).
 func (r *Raft) SetHeartbeatHandler(h func(raft.RPC)) {
 	if mutant.On("M27") { // C2
 		r.NetworkTransport.SetHeartbeatHandler(h)
 	}
 }
 
-// Close ends the transport and all raft connections; the port stays open.
+// Close closes the transport and all raft connections. The port stays open.
 func (r *Raft) Close() error {
 	var err error
 	r.closeOnce.Do(func() {
@@ -161,7 +165,7 @@ func (r *Raft) Close() error {
 // LocalAddr returns id@host:port.
 func (r *Raft) LocalAddr() raft.ServerAddress { return r.addr }
 
-// EncodePeer returns id@host:port, which is what votes are remembered by.
+// EncodePeer returns id@host:port, which is the key under which Raft stores its vote.
 func (r *Raft) EncodePeer(id raft.ServerID, addr raft.ServerAddress) []byte {
 	return []byte(ensureServerID(id, addr))
 }
@@ -187,8 +191,8 @@ func (r *Raft) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress
 	return wrapped, nil
 }
 
-// Wake tells the pipelines to the followers, if there are any, that the log has new
-// entries: Raft is about to send them.
+// Wake notifies the pipelines to the followers, if there are any, that the log has new entries,
+// which Raft is about to send.
 func (p *Port) Wake() {
 	p.mu.Lock()
 	r := p.raft
@@ -198,7 +202,7 @@ func (p *Port) Wake() {
 	}
 }
 
-// Wake ends the rest of all pipelines.
+// Wake interrupts the sleep of all idle pipelines.
 func (r *Raft) Wake() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -210,16 +214,16 @@ func (r *Raft) Wake() {
 	}
 }
 
-// closePipelines ends what the library's pipelines wait for. One whose peer has answered
-// from a later term reads no more answers, so that a call that sends into it may wait for
-// ever, and Raft's shutdown for that call.
+// closePipelines closes all pipelines, to unblock the calls in them. A pipeline of the library
+// stops reading responses once its peer has responded with a later term. A call that sends into it
+// could then block forever, and Raft's shutdown would wait for that call.
 func (r *Raft) closePipelines() {
 	r.mu.Lock()
 	all := r.pipelines
 	r.pipelines = nil
 	r.mu.Unlock()
 	for p := range all {
-		_ = p.AppendPipeline.Close() // of the connection, which ends anyway
+		_ = p.AppendPipeline.Close() // the error concerns only the connection, which is being closed anyway
 	}
 }
 
@@ -251,9 +255,9 @@ func (r *Raft) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args 
 	return r.NetworkTransport.RequestPreVote(id, ensureServerID(id, target), args, resp)
 }
 
-// LocalSnapshot is a snapshot that other masters cannot read as it is.
+// LocalSnapshot is a snapshot that must be expanded before other masters can read it.
 type LocalSnapshot interface {
-	// Whole returns one that they can, with its size.
+	// Whole returns the equivalent full snapshot, and its size.
 	Whole() (io.ReadCloser, int64, error)
 }
 
@@ -282,8 +286,8 @@ func (r *Raft) sendSnapshot(id raft.ServerID, target raft.ServerAddress, args *r
 	return r.NetworkTransport.InstallSnapshot(id, ensureServerID(id, target), args, resp, data)
 }
 
-// probeTerm asks a master for its term, with a heartbeat: Raft tries again and again to send a snapshot to one
-// that is away, and to make it whole takes long.
+// probeTerm sends a heartbeat to a master, and returns the master's term. It avoids expanding a
+// snapshot, which is slow, each time that Raft retries sending it to an unreachable master.
 func (r *Raft) probeTerm(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest) (term uint64, err error) {
 	var resp raft.AppendEntriesResponse
 	err = r.NetworkTransport.AppendEntries(id, ensureServerID(id, target), &raft.AppendEntriesRequest{RPCHeader: args.RPCHeader, Term: args.Term}, &resp)
@@ -295,12 +299,12 @@ func (r *Raft) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raf
 	return r.NetworkTransport.TimeoutNow(id, ensureServerID(id, target), args, resp)
 }
 
-// JoinAddr returns id@host:port, an address as Raft sees it.
+// JoinAddr returns id@host:port, the form of addresses inside Raft.
 func JoinAddr(serverID, addr string) raft.ServerAddress {
 	return raft.ServerAddress(serverID + "@" + addr)
 }
 
-// SplitAddr takes id@host:port apart; id is empty when there is none.
+// SplitAddr splits id@host:port into its parts. serverID is empty if the address has no id.
 func SplitAddr(a raft.ServerAddress) (serverID, addr string) {
 	i := strings.LastIndexByte(string(a), '@')
 	if i < 0 {
@@ -309,7 +313,7 @@ func SplitAddr(a raft.ServerAddress) (serverID, addr string) {
 	return string(a[:i]), string(a[i+1:])
 }
 
-// ensureServerID puts the id before an address that a configuration gave without one.
+// ensureServerID prefixes an address with the server id, unless it already has one.
 func ensureServerID(id raft.ServerID, a raft.ServerAddress) raft.ServerAddress {
 	if strings.IndexByte(string(a), '@') >= 0 {
 		return a

@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/transport/transporttest"
 )
 
-// chanFSM is a state machine that only passes on what it applies.
+// chanFSM is a state machine that sends the data of each applied entry on the channel.
 type chanFSM chan string
 
 func (a chanFSM) Apply(l *raft.Log) any {
@@ -32,7 +32,7 @@ type member struct {
 	fsm   chanFSM
 }
 
-// openTrio opens three ports with their Raft transports.
+// openTrio opens three ports with their Raft transports, but does not start Raft.
 func openTrio(t *testing.T) ([]*member, raft.Configuration) {
 	t.Helper()
 	var members []*member
@@ -77,7 +77,7 @@ func (m *member) start(t *testing.T, conf raft.Configuration, logs raft.LogStore
 	m.tr.Serve(&testReplica{Raft: m.Raft, logs: m.store})
 }
 
-// startTrio runs three Rafts and has the first one elected.
+// startTrio starts three Raft nodes, and elects the first.
 func startTrio(t *testing.T, change func(*raft.Config)) []*member {
 	t.Helper()
 	members, conf := openTrio(t)
@@ -91,9 +91,8 @@ func startTrio(t *testing.T, change func(*raft.Config)) []*member {
 	return members
 }
 
-// elect makes a member the leader by local injection alone. The member is a
-// candidate at once; one that follows again has lost to another's election, and
-// stands once more.
+// elect makes a member the leader, using only InjectTimeoutNow. That makes the member a candidate
+// immediately. If it is a follower again, it has lost to another election, and stands once more.
 func (m *member) elect(t *testing.T) {
 	t.Helper()
 	eventually(t, string(m.tr.id)+" leads", func() bool {
@@ -106,8 +105,8 @@ func (m *member) elect(t *testing.T) {
 	})
 }
 
-// awaitFollowing waits until a member knows its leader, is in its term and has its log: with a
-// shorter one it could not win an election.
+// awaitFollowing waits until a member knows its leader, is in the leader's term, and has the
+// leader's log. With a shorter log, it could not win an election.
 func (m *member) awaitFollowing(t *testing.T, leader *member) {
 	t.Helper()
 	eventually(t, string(m.tr.id)+" follows "+string(leader.tr.id), func() bool {
@@ -148,8 +147,8 @@ func TestInjectTimeoutNow(t *testing.T) {
 	}
 }
 
-// TestPreVoteIsKept: a member that was cut off raises no term, neither alone nor
-// when it comes back; without pre-vote it would.
+// A partitioned member raises no term, either while it is alone or when it returns. Without
+// pre-vote, it would.
 func TestPreVoteIsKept(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -202,7 +201,7 @@ func reconnectMember(lone *member, others []*member) {
 	}
 }
 
-// slowStore takes a while for every write, as a disk does.
+// slowStore delays every write, as a disk does.
 type slowStore struct {
 	*raft.InmemStore
 	d time.Duration
@@ -213,8 +212,8 @@ func (s slowStore) StoreLogs(l []*raft.Log) error {
 	return s.InmemStore.StoreLogs(l)
 }
 
-// TestSerialHeartbeatsAreStable: heartbeats that wait behind writes of 20 ms
-// depose no leader over several heartbeat time-outs under load.
+// Heartbeats that queue behind writes of 20 ms do not depose the leader, over several heartbeat
+// timeouts under load.
 func TestSerialHeartbeatsAreStable(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -244,8 +243,7 @@ func TestSerialHeartbeatsAreStable(t *testing.T) {
 	}
 }
 
-// TestIsolatedLeaderIsReplaced: isolation looks like death to Raft too, and what
-// comes back is a follower.
+// To Raft too, an isolated leader appears dead. It returns as a follower.
 func TestIsolatedLeaderIsReplaced(t *testing.T) {
 	members := startTrio(t, nil)
 	members[0].port.Isolate()

@@ -9,21 +9,22 @@ import (
 	"time"
 )
 
-// spareConnsPerPeer is how many connections for Raft's RPCs are ready to each member: one for the
-// vote, which then carries entries, one for heartbeats and one for the pipeline.
+// spareConnsPerPeer is how many raft connections are opened in advance to each member: one for the
+// vote, which then carries entries, one for heartbeats, and one for the pipeline.
 const spareConnsPerPeer = 3
 
-// spareConn is a raft connection that nobody has used yet. Its peer says nothing on it, so a
-// read only ends with the connection.
+// spareConn is a raft connection that has not been used yet. The peer sends nothing on it, so a
+// pending read detects when the connection is closed.
 type spareConn struct {
 	*conn
-	readDone chan struct{} // closed when nobody reads any more
-	dead     bool          // valid once over is closed
+	readDone chan struct{} // closed when the pending read has returned
+	dead     bool          // valid once readDone is closed
 }
 
-// MaintainSpareConns keeps connections for Raft's RPCs ready to these peers and to no others. Whoever
-// stands for election has none else, and the next leader would begin with a handshake for
-// each, on machines that are busy with what the old one has left. It returns after one try.
+// MaintainSpareConns opens spare raft connections to the given peers, and closes those to any other
+// peers. It makes one attempt, and returns. A follower has no other outgoing raft connections.
+// Without spares, a new leader would begin with a handshake for each connection, while the machines
+// are busy with the work that the old leader has left.
 func (p *Port) MaintainSpareConns(ctx context.Context, peers []Peer) {
 	p.mu.Lock()
 	for to, conns := range p.spareConns {
@@ -55,7 +56,8 @@ func (p *Port) needsSpareConn(to Peer) bool {
 	return p.raft != nil && len(p.spareConns[to]) < spareConnsPerPeer
 }
 
-// addSpareConn adds a connection to those that are ready, until it ends.
+// addSpareConn adds c to the spare connections, and removes it again if it is closed. It returns
+// false if the port is closed.
 func (p *Port) addSpareConn(to Peer, c *conn) bool {
 	r := &spareConn{conn: c, readDone: make(chan struct{})}
 	p.mu.Lock()
@@ -74,7 +76,7 @@ func (p *Port) addSpareConn(to Peer, c *conn) bool {
 	})
 }
 
-// takeSpareConn returns a connection that is ready and alive, nil if there is none.
+// takeSpareConn removes and returns a live spare connection, or nil if there is none.
 func (p *Port) takeSpareConn(to Peer) *conn {
 	for {
 		p.mu.Lock()
@@ -86,7 +88,8 @@ func (p *Port) takeSpareConn(to Peer) *conn {
 		r := conns[len(conns)-1]
 		p.spareConns[to] = conns[:len(conns)-1]
 		p.mu.Unlock()
-		_ = r.SetReadDeadline(time.Unix(1, 0)) // one that is closed ends the read as well
+		// Interrupt the pending read. If the connection is closed, the read has ended anyway.
+		_ = r.SetReadDeadline(time.Unix(1, 0))
 		<-r.readDone
 		if !r.dead && r.SetReadDeadline(time.Time{}) == nil {
 			return r.conn

@@ -7,8 +7,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/transport/transporttest"
 )
 
-// Connections that are ready carry Raft's next RPCs without a dial, and dead ones are not
-// handed out.
+// Spare connections carry Raft's next RPCs without a dial, and dead ones are not handed out.
 func TestSpareConnections(t *testing.T) {
 	ctx := testContext(t)
 	wire := new(transporttest.Net)

@@ -9,32 +9,32 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Spool is a file that takes a snapshot in until it is whole.
+// Spool is a temporary file that stores an incoming snapshot until it is complete.
 type Spool interface {
 	io.ReadWriteSeeker
 	io.Closer
 }
 
-// incomingSnapshot is a snapshot that comes in.
+// incomingSnapshot represents a snapshot that is being received. Two snapshots are told apart by
+// comparing their pointers, because they may have the same term.
 type incomingSnapshot struct{ term uint64 }
 
-// spooledSnapshot is a snapshot that has come in whole.
+// spooledSnapshot is a snapshot that has been received completely.
 type spooledSnapshot struct {
-	rpc   raft.RPC // reads from spool
+	rpc   raft.RPC // its Reader is spool
 	spool Spool
 }
 
 var errSuperseded = errors.New("another snapshot has come after this one")
 
-// receiveSnapshot takes a snapshot in beside Raft, which gets it when it is whole. The library
-// would read it from the connection in its main loop, with no time-out, and hear no
-// other master meanwhile: not its leader, and when the sender's machine has lost its
-// power, not the others, which need its vote, until TCP gives the connection up after
-// minutes. Only the newest one of the newest term is taken in: its leader has given up
-// those before.
+// receiveSnapshot spools a snapshot in the background, and delivers it to Raft once it is complete.
+// The library would read it from the connection in its main loop, without a timeout, and handle no
+// other RPCs in the meantime. If the sender's machine lost power, this master could not vote until
+// TCP timed out minutes later. Only the latest snapshot of the highest term is received, because
+// its leader has abandoned the earlier ones.
 //
-// It is called by the pump alone. Nothing waits for the goroutine: it may hang with the
-// disk, and ends with the connection else.
+// Only deliverLoop calls receiveSnapshot. Nothing waits for the goroutine, which may block on a
+// hung disk, and otherwise ends with the connection.
 func (r *Raft) receiveSnapshot(rpc raft.RPC, args *raft.InstallSnapshotRequest, replica Replica) {
 	incoming := &incomingSnapshot{args.Term}
 	if previous := r.newestIncoming.Load(); previous == nil || previous.term <= incoming.term {
@@ -48,13 +48,14 @@ func (r *Raft) receiveSnapshot(rpc raft.RPC, args *raft.InstallSnapshotRequest, 
 		if err != nil {
 			err = fmt.Errorf("take in the snapshot up to entry %d: %w", args.LastLogIndex, err)
 			r.stream.port.log.Warn("snapshot not taken in", slog.Any("err", err))
-			_, _ = io.Copy(io.Discard, from) // whatever comes on the connection comes behind it
+			// drain the snapshot, because the next request on the connection follows it
+			_, _ = io.Copy(io.Discard, from)
 			rpc.Respond(nil, err)
 		}
 	}()
 }
 
-// spoolSnapshot hands the pump a snapshot of a size when it is whole.
+// spoolSnapshot writes a snapshot of the given size to a spool, and then passes it to deliverLoop.
 func (r *Raft) spoolSnapshot(rpc *raft.RPC, size int64, incoming *incomingSnapshot, replica Replica) error {
 	if r.newestIncoming.Load() != incoming {
 		return errSuperseded
@@ -75,8 +76,8 @@ func (r *Raft) spoolSnapshot(rpc *raft.RPC, size int64, incoming *incomingSnapsh
 	}
 }
 
-// copyToSpool copies a snapshot of a size into its spool, which is then read from its begin,
-// unless a newer one comes.
+// copyToSpool copies a snapshot of the given size to spool, and rewinds the spool. It fails with
+// errSuperseded if a newer snapshot begins to arrive.
 func (r *Raft) copyToSpool(spool Spool, from io.Reader, size int64, incoming *incomingSnapshot) error {
 	n, err := io.Copy(writerFunc(func(b []byte) (int, error) {
 		if r.newestIncoming.Load() != incoming {

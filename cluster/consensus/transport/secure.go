@@ -7,7 +7,8 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// applyGate puts the gate in front of the hello, in both directions.
+// applyGate wraps Dial and Listen, so that connections in both directions pass the Gate before the
+// hello.
 func (c *Config) applyGate() {
 	if c.Negotiator == nil {
 		return

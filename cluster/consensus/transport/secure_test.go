@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// newMasterGate returns the gate of a master that has a key.
+// newMasterGate returns the gate of a master that has the key k.
 func newMasterGate(t *testing.T, k *trust.Key) *trust.Negotiator {
 	t.Helper()
 	p, err := trust.FromKeys([]*trust.Key{k}, trust.Master, "n1")
@@ -73,7 +73,7 @@ func TestAllKindsAreSecured(t *testing.T) {
 	}
 }
 
-// Hundreds of connections that say nothing do not keep a member from getting in.
+// Hundreds of idle, unauthenticated connections do not keep a member from connecting.
 func TestIdleUnauthenticatedConnectionsDoNotBlockMembers(t *testing.T) {
 	ctx := testContext(t)
 	k := newKey(t)

@@ -15,60 +15,64 @@ import (
 )
 
 const (
-	// maxInFlight is how many requests may be on their way to a follower.
+	// maxInFlight is how many requests to a follower may be awaiting a response.
 	maxInFlight = 2
-	// maxSendAheadBytes bounds what is on its way when Raft's main loop sends: a socket has room for that.
+	// maxSendAheadBytes limits the bytes in flight when Raft's main loop itself writes a request.
+	// That much fits into a socket's buffer.
 	maxSendAheadBytes = 64 << 10
-	// sendAheadTimeout is how long that loop waits for a socket that has no room all the same.
+	// sendAheadTimeout is how long the main loop waits if the socket's buffer is full nevertheless.
 	sendAheadTimeout = 50 * time.Millisecond
-	// maxBatchBytes is how much is held back at most: beyond it the cost of a request is in its bytes.
+	// maxBatchBytes is the size at which a deferred batch is sent. Beyond it, the cost of a request
+	// is dominated by its bytes.
 	maxBatchBytes = 256 << 10
 )
 
-// errOlderFollower is that a follower does not know appendMagic.
+// errOlderFollower means that a follower does not support the custom append format.
 var errOlderFollower = errors.New("the follower knows only the library's pipeline")
 
-// sender is a pipeline to one follower whose requests are not those of Raft. It sends entries that the
-// leader is still writing (Ongaro's thesis, §10.2.1), and may send those of several calls as one
-// (thrifty.go). Each request is one that Raft could have made in this term.
+// sender is a pipeline to one follower that builds its own requests instead of forwarding Raft's.
+// It sends entries that the leader is still writing (Ongaro's thesis, §10.2.1), and may batch the
+// entries of several calls into one request (thrifty.go). Each request is one that Raft could have
+// made in this term.
 //
-// Raft learns of an answer only through Consumer (pipelineDecode in replication.go of v1.7.3), where it
-// takes the last entry of the request for matched. So the futures there are the sender's own, one for
-// each real answer, and none comes before Raft has itself asked to send its entries.
+// Raft learns of responses only through Consumer (pipelineDecode in replication.go of v1.7.3), and
+// then considers the request's last entry to be matched. The futures on that channel are therefore
+// the sender's own, one for each actual response. None is delivered before Raft has itself asked to
+// send the entries of that request.
 type sender struct {
 	to        raft.ServerID
 	c         net.Conn
 	responses chan raft.AppendFuture
-	window    chan struct{} // has an item for each unanswered request
+	window    chan struct{} // a semaphore with one item for each request in flight
 	closed    chan struct{}
 	closeOnce sync.Once
 
-	writeMu   chanmutex.Mutex // requests leave in the order in which they are made
+	writeMu   chanmutex.Mutex // ensures that requests are written in the order in which they are built
 	buf       []byte
-	deliverMu chanmutex.Mutex // answers reach Raft in the order in which they came
+	deliverMu chanmutex.Mutex // ensures that responses reach Raft in the order in which they arrived
 
 	mu             sync.Mutex
 	term           uint64           // 0 before Raft's first call
-	end            entryID          // the last entry that was sent or is held
-	requestedIndex uint64           // the last one that Raft has asked to send
+	end            entryID          // the last entry that was sent or added to batch
+	requestedIndex uint64           // the last entry that Raft has asked to send
 	commit         uint64           // the leader's commit index
-	batch          *pendingAppend   // the next request; nil: none is due
-	newest         *pendingAppend   // held or sent
-	inFlight       []*pendingAppend // oldest first
-	undelivered    []*pendingAppend // answered, but Raft does not know yet; oldest first
-	sendPacing                      // when requests go
-	flushTimer     *time.Timer      // sends what is held
+	batch          *pendingAppend   // the next request to send, or nil
+	newest         *pendingAppend   // the most recent request, whether or not it was sent
+	inFlight       []*pendingAppend // sent requests that await a response, oldest first
+	undelivered    []*pendingAppend // requests whose responses Raft has not received yet, oldest first
+	sendPacing                      // decides when requests are sent
+	flushTimer     *time.Timer      // sends a deferred batch
 }
 
-// entryID names an entry.
+// entryID identifies a log entry.
 type entryID struct{ index, term uint64 }
 
-// pendingAppend is one of a sender; it implements raft.AppendFuture.
+// pendingAppend is one request of a sender. It implements raft.AppendFuture.
 type pendingAppend struct {
 	args     raft.AppendEntriesRequest
 	bytes    int
 	sent     time.Time
-	done     chan struct{} // closed when answer and err are set
+	done     chan struct{} // closed when response and err are set
 	response raft.AppendEntriesResponse
 	err      error
 }
@@ -82,10 +86,11 @@ func (q *pendingAppend) Error() error {
 	return q.err
 }
 
-// lastIndex returns the index of the last entry that the request vouches for.
+// lastIndex returns the index of the request's last entry, or of its previous entry if it has none.
 func (q *pendingAppend) lastIndex() uint64 { return q.args.PrevLogEntry + uint64(len(q.args.Entries)) }
 
-// newSender connects to a follower.
+// newSender connects to a follower. It returns errOlderFollower if the follower does not support
+// the custom format.
 func (r *Raft) newSender(id raft.ServerID, target raft.ServerAddress) (*sender, error) {
 	c, err := r.stream.Dial(target, rpcTimeout)
 	if err != nil {
@@ -98,7 +103,8 @@ func (r *Raft) newSender(id raft.ServerID, target raft.ServerAddress) (*sender, 
 	return r.startSender(id, c)
 }
 
-// startSender sends over a connection that the follower has agreed to.
+// startSender starts a sender on a connection for which the follower has accepted the custom
+// format.
 func (r *Raft) startSender(id raft.ServerID, c net.Conn) (*sender, error) {
 	s := &sender{
 		to: id, c: c, responses: make(chan raft.AppendFuture), window: make(chan struct{}, maxInFlight),
@@ -113,10 +119,10 @@ func (r *Raft) startSender(id raft.ServerID, c net.Conn) (*sender, error) {
 	return s, nil
 }
 
-// negotiateAppendFormat exchanges appendMagic.
+// negotiateAppendFormat sends appendMagic, and waits for the follower to echo it.
 func negotiateAppendFormat(c net.Conn) error {
 	mark := []byte{appendMagic}
-	_ = c.SetDeadline(time.Now().Add(rpcTimeout)) // one that is closed fails the write
+	_ = c.SetDeadline(time.Now().Add(rpcTimeout)) // if the connection is closed, the write fails
 	if _, err := c.Write(mark); err != nil {
 		return err
 	}
@@ -128,8 +134,8 @@ func negotiateAppendFormat(c net.Conn) error {
 	return c.SetDeadline(time.Time{})
 }
 
-// AppendEntries implements raft.AppendPipeline. The future is that of the newest request, and the answer
-// is only there.
+// AppendEntries implements raft.AppendPipeline. It returns the future of the most recent request.
+// The response is available only from that future, and is not written to the second argument.
 func (s *sender) AppendEntries(args *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	s.mu.Lock()
 	if s.term == 0 {
@@ -163,7 +169,8 @@ func (s *sender) AppendEntries(args *raft.AppendEntriesRequest, _ *raft.AppendEn
 	}
 }
 
-// addToBatch adds entries that follow the end to the next request. Called with mu held.
+// addToBatch adds entries, which must directly follow s.end, to the next request. The caller holds
+// mu.
 func (s *sender) addToBatch(logs []*raft.Log) {
 	if s.batch == nil {
 		s.batch = &pendingAppend{done: make(chan struct{})}
@@ -171,13 +178,14 @@ func (s *sender) addToBatch(logs []*raft.Log) {
 		s.newest = s.batch
 	}
 	for _, l := range logs {
-		s.batch.args.Entries = append(s.batch.args.Entries, new(*l)) // the original is a part of Raft's future
+		// copy the entry, because the original is part of Raft's future
+		s.batch.args.Entries = append(s.batch.args.Entries, new(*l))
 		s.end = entryID{l.Index, l.Term}
 	}
 	s.batch.bytes += wireSize(logs)
 }
 
-// flush sends what is held, when the follower has answered enough.
+// flush sends the batch, once fewer than maxInFlight requests are in flight.
 func (s *sender) flush() {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
@@ -188,9 +196,10 @@ func (s *sender) flush() {
 	}
 }
 
-// sendAhead sends entries that the leader is about to write, if that takes no waiting. Else Raft asks
-// for them when they are written. Large entries are sent in the background, and only if all earlier ones are
-// committed: otherwise the leader's write of one covers the sending of another.
+// sendAhead sends entries that the leader is about to write, if that is possible without blocking.
+// Otherwise Raft sends them after they are written. Large entries are sent in the background, and
+// only if all earlier entries are committed. If some are not, the leader's write of one entry
+// already overlaps with the sending of another.
 func (s *sender) sendAhead(logs []*raft.Log, commit uint64) {
 	if !s.writeMu.TryLock() {
 		return
@@ -215,24 +224,26 @@ func (s *sender) sendAhead(logs []*raft.Log, commit uint64) {
 	case bytes <= maxSendAheadBytes:
 		s.writeAndUnlock(sendAheadTimeout)
 	default:
-		go s.writeAndUnlock(rpcTimeout) // Close ends it
+		go s.writeAndUnlock(rpcTimeout) // Close aborts the write
 	}
 }
 
-// writeAndUnlock is write for a caller that has seen a free place in the window. Only who is writing fills it.
+// writeAndUnlock takes a slot in the window, calls write, and releases writeMu. The caller must
+// have seen a free slot. The slot stays free, because only the holder of writeMu fills the window.
 func (s *sender) writeAndUnlock(timeout time.Duration) {
 	defer s.writeMu.Unlock()
 	s.window <- struct{}{}
 	s.write(timeout)
 }
 
-// followsEnd reports whether the leader's new entries follow the end. Called with mu held.
+// followsEnd reports whether the leader's new entries directly follow s.end, in the sender's term.
+// The caller holds mu.
 func (s *sender) followsEnd(logs []*raft.Log) bool {
 	return logs[0].Term == s.term && logs[0].Index == s.end.index+1
 }
 
-// write sends what is held. The caller is writing, and has taken a place in the window. If it fails,
-// receive tells Raft.
+// write sends the batch. The caller holds writeMu, and has taken a slot in the window. If the write
+// fails, it closes the connection, and readResponses reports the failure to Raft.
 func (s *sender) write(timeout time.Duration) {
 	now := time.Now()
 	s.mu.Lock()
@@ -251,15 +262,16 @@ func (s *sender) write(timeout time.Duration) {
 	s.buf = appendRequest(s.buf[:0], &q.args)
 	_ = s.c.SetWriteDeadline(now.Add(timeout))
 	if _, err := s.c.Write(s.buf); err != nil {
-		s.c.Close() // half of it may be out
+		s.c.Close() // a partial request may have been written
 	}
 	if cap(s.buf) > 2*maxAppendBytes {
 		s.buf = nil
 	}
 }
 
-// readResponses takes the follower's answers until one fails. It never waits for Raft to ask for an entry: the
-// goroutine that would do so may itself be waiting for an answer, with a request that has no entries.
+// readResponses reads the follower's responses until a request fails. It never waits for Raft to
+// ask for an entry, because the goroutine that would ask may itself be waiting for a response, with
+// a request that has no entries.
 func (s *sender) readResponses() {
 	defer s.Close()
 	var b [responseBytes]byte
@@ -267,7 +279,7 @@ func (s *sender) readResponses() {
 		_, err := io.ReadFull(s.c, b[:])
 		q := s.popInFlight()
 		if q == nil {
-			return // Raft's next call fails
+			return // Raft's next call fails, because the sender is closed
 		}
 		if q.err = err; err == nil {
 			q.response = decodeResponse(&b)
@@ -275,7 +287,7 @@ func (s *sender) readResponses() {
 		close(q.done)
 		s.mu.Lock()
 		if !q.response.Success {
-			s.undelivered = nil // it does not wait behind them
+			s.undelivered = nil // a failure does not wait behind undelivered successes
 		}
 		s.undelivered = append(s.undelivered, q)
 		s.mu.Unlock()
@@ -285,7 +297,8 @@ func (s *sender) readResponses() {
 	}
 }
 
-// popInFlight takes the oldest request out of those on their way; nil: there is none.
+// popInFlight removes and returns the oldest request in flight, or nil if there is none. It frees
+// the request's slot in the window, and records its latency.
 func (s *sender) popInFlight() *pendingAppend {
 	now := time.Now()
 	s.mu.Lock()
@@ -307,7 +320,7 @@ func (s *sender) popInFlight() *pendingAppend {
 	return q
 }
 
-// deliverResponses hands Raft the answers that it may know.
+// deliverResponses passes all deliverable responses to Raft.
 func (s *sender) deliverResponses() {
 	s.deliverMu.Lock()
 	defer s.deliverMu.Unlock()
@@ -320,7 +333,8 @@ func (s *sender) deliverResponses() {
 	}
 }
 
-// nextDeliverable takes the oldest untold answer, unless it accepts entries that Raft has not asked to send.
+// nextDeliverable removes and returns the oldest undelivered request. It returns nil if there is
+// none, or if its response acknowledges entries that Raft has not asked to send yet.
 func (s *sender) nextDeliverable() *pendingAppend {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -335,7 +349,7 @@ func (s *sender) nextDeliverable() *pendingAppend {
 // Consumer implements raft.AppendPipeline.
 func (s *sender) Consumer() <-chan raft.AppendFuture { return s.responses }
 
-// Close implements raft.AppendPipeline. Requests without an answer never get one.
+// Close implements raft.AppendPipeline. Requests that have no response yet never get one.
 func (s *sender) Close() error {
 	s.closeOnce.Do(func() {
 		close(s.closed)

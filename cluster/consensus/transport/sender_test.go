@@ -16,21 +16,21 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// fakeFollower answers a sender in virtual time.
+// fakeFollower responds to a sender, in virtual time.
 type fakeFollower struct {
 	*sender
 	far     net.Conn
-	latency atomic.Int64 // to answer, in ns
+	latency atomic.Int64 // the time to respond, in nanoseconds
 	term    atomic.Uint64
 
 	mu       sync.Mutex
 	requests []*raft.AppendEntriesRequest
-	matched  uint64 // as Raft was told
+	matched  uint64 // the last matched index that Raft has been told
 	failures []raft.AppendFuture
 }
 
 func (f *fakeFollower) serve(t *testing.T) {
-	requests := make(chan *raft.AppendEntriesRequest, 100) // a socket's buffer
+	requests := make(chan *raft.AppendEntriesRequest, 100) // stands in for a socket's buffer
 	go func() {
 		defer close(requests)
 		for in := bufio.NewReader(f.far); ; {
@@ -67,7 +67,7 @@ func sleepUnless(d time.Duration, end <-chan struct{}) bool {
 	}
 }
 
-// received returns how many requests with entries have come, and the last entry.
+// received returns how many requests with entries have arrived, and the index of the last entry.
 func (f *fakeFollower) received() (requests int, last uint64) {
 	synctest.Wait()
 	f.mu.Lock()
@@ -80,7 +80,7 @@ func (f *fakeFollower) received() (requests int, last uint64) {
 	return requests, last
 }
 
-// fakeLeader does to senders what Raft does.
+// fakeLeader drives senders as Raft does.
 type fakeLeader struct {
 	t         *testing.T
 	tr        *Raft
@@ -92,7 +92,8 @@ type fakeLeader struct {
 
 const fakeTerm = 2
 
-// newFakeLeader returns one whose followers have entry 1 and take so long to answer.
+// newFakeLeader returns a leader with one follower for each latency. The followers start with entry
+// 1.
 func newFakeLeader(t *testing.T, latencies ...time.Duration) *fakeLeader {
 	port, err := New(testConfig())
 	if err != nil {
@@ -157,14 +158,15 @@ func (l *fakeLeader) Configuration() raft.Configuration          { return l.memb
 func (*fakeLeader) Error() error                                 { return nil }
 func (*fakeLeader) Index() uint64                                { return 0 }
 
-// beginWrite begins to write a new entry.
+// beginWrite creates a new entry and calls SendAhead, as the leader does before it writes the
+// entry.
 func (l *fakeLeader) beginWrite(size int) []*raft.Log {
 	logs := []*raft.Log{{Index: l.last + 1, Term: fakeTerm, Data: make([]byte, size)}}
 	l.tr.SendAhead(l, logs)
 	return logs
 }
 
-// appendEntries asks to send entries that are written.
+// appendEntries calls AppendEntries on every sender, as Raft does after it has written the entries.
 func (l *fakeLeader) appendEntries(logs []*raft.Log) {
 	for _, f := range l.followers {
 		args := &raft.AppendEntriesRequest{Term: fakeTerm, PrevLogEntry: l.last, PrevLogTerm: fakeTerm, Entries: logs}
@@ -175,7 +177,7 @@ func (l *fakeLeader) appendEntries(logs []*raft.Log) {
 	l.last += uint64(len(logs))
 }
 
-// commit commits n small entries, one after the other, and returns the longest time that one took.
+// commit commits n small entries in sequence, and returns the longest time that one took.
 func (l *fakeLeader) commit(n int) (longest time.Duration) {
 	for range n {
 		began := time.Now()
@@ -187,8 +189,9 @@ func (l *fakeLeader) commit(n int) (longest time.Duration) {
 	return longest
 }
 
-// An entry leaves once: before it is written if it is small. Raft hears of the answer only when it has
-// asked: it would look for the entry before the next one in a log that lacks it.
+// An entry is sent only once, and before it is written if it is small. Raft receives the response
+// only after it has asked to send the entry. Otherwise it would look for the next request's
+// previous entry in a log that lacks it.
 func TestSendAhead(t *testing.T) {
 	for size, ahead := range map[int]bool{100: true, maxSendAheadBytes - entryHeaderBytes: true, maxSendAheadBytes: false} {
 		synctest.Test(t, func(t *testing.T) {
@@ -237,7 +240,8 @@ func (c slowWrites) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// Raft's main loop never waits for a follower, and sends none an entry of another term or behind a gap.
+// Raft's main loop never waits for a follower. An entry of another term, or one that would leave a
+// gap, is not sent ahead.
 func TestNotSentAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newFakeLeader(t, time.Second/2)
@@ -261,7 +265,8 @@ func TestNotSentAhead(t *testing.T) {
 	})
 }
 
-// Whatever goes wrong, Raft hears of it and leaves the pipeline.
+// After any failure, Raft receives the failed future, and its next call reports that the pipeline
+// is shut down.
 func TestSenderFails(t *testing.T) {
 	for name, tt := range map[string]struct {
 		fault func(*fakeFollower)
@@ -291,7 +296,8 @@ func TestSenderFails(t *testing.T) {
 	}
 }
 
-// A follower of an older version gives every raft connection to the library.
+// A follower of an older version passes every raft connection to the library, so the leader falls
+// back to the library's pipeline.
 func TestOlderFollower(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -319,7 +325,7 @@ func TestOlderFollower(t *testing.T) {
 	}
 }
 
-// olderStream admits whoever says hello.
+// olderStream is a stream layer that accepts every hello.
 type olderStream struct{ net.Listener }
 
 func (olderStream) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
@@ -337,8 +343,8 @@ func (s olderStream) Accept() (net.Conn, error) {
 	return c, err
 }
 
-// While its main loop waits for a slow disk, Raft goes on repeating its commit index, from the goroutine
-// that alone can ask for the entry that went ahead.
+// While the main loop waits for a slow disk, Raft keeps resending its commit index. It does so from
+// the only goroutine that can ask for the entry that was sent ahead, so those calls must not block.
 func TestLeaderWritesSlowly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newFakeLeader(t, time.Millisecond)

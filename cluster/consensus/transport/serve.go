@@ -14,18 +14,18 @@ const (
 	writeTimeout    = 5 * time.Second
 )
 
-// Caller is the process at the other end, as its hello said.
+// Caller identifies the process at the other end of a connection, according to its hello.
 type Caller struct {
-	ID   string // server id; empty for a master that belongs to no cluster yet
+	ID   string // its server id, or empty for a master that does not belong to a cluster yet
 	Boot string
 	Addr string // its advertised host:port
 }
 
-// Access says which callers a method answers.
+// Access specifies which callers may call a method.
 type Access uint8
 
-// Members are masters of this cluster, on peer connections; Anyone may also be a
-// process without an identity, before or after our own adoption.
+// Members permits only the masters of this cluster, on peer connections. Anyone also permits
+// processes without an identity, both before and after this port's Adopt.
 const (
 	Members Access = iota
 	Anyone
@@ -36,11 +36,13 @@ type handler struct {
 	call   func(ctx context.Context, from Caller, args []byte) ([]byte, error)
 }
 
-// Handle lets f answer calls of a method. Arguments and reply travel as JSON, so
-// that masters of neighbouring versions understand each other. ctx ends with the
-// caller's deadline, with its connection, and with Close; f must heed it, since
-// Close waits for f. An error reaches the caller as a *RemoteError with its text.
-// All methods are registered before Listen; a second one of a name panics.
+// Handle registers f as the handler of a method. Arguments and replies are encoded as JSON, so that
+// masters of adjacent versions understand each other. An error reaches the caller as a *RemoteError
+// with the error's text.
+//
+// The context of f is canceled at the caller's deadline, when the connection is closed, and by
+// Close. f must then return, because Close waits for it. Handle panics if it is called after
+// Listen, or twice for one method.
 func Handle[A, R any](p *Port, access Access, method string, f func(ctx context.Context, from Caller, args A) (R, error)) {
 	HandleBytes(p, access, method, func(ctx context.Context, from Caller, body []byte) ([]byte, error) {
 		var args A
@@ -55,7 +57,7 @@ func Handle[A, R any](p *Port, access Access, method string, f func(ctx context.
 	})
 }
 
-// HandleBytes is Handle for a method that encodes its arguments and its reply itself.
+// HandleBytes is like Handle, for a method that encodes its arguments and its reply itself.
 func HandleBytes(p *Port, access Access, method string, f func(ctx context.Context, from Caller, args []byte) ([]byte, error)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -65,20 +67,20 @@ func HandleBytes(p *Port, access Access, method string, f func(ctx context.Conte
 	p.handlers[method] = handler{access, f}
 }
 
-// serveCalls answers the calls on a connection until it ends.
+// serveCalls serves the calls on a connection until it is closed.
 func (p *Port) serveCalls(c *conn) {
 	ctx, cancel := context.WithCancel(p.ctx)
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	defer cancel()
 	var writeMu sync.Mutex
-	slots := make(chan struct{}, maxCallsPerConn) // full: not reading on is the back-pressure
+	slots := make(chan struct{}, maxCallsPerConn) // when all slots are taken, reading stops, which applies backpressure
 	r := bufio.NewReader(c)
 	for {
 		if _, err := r.Peek(1); err != nil {
 			return
 		}
-		_ = c.SetReadDeadline(time.Now().Add(p.requestTimeout())) // one that is closed fails the read
+		_ = c.SetReadDeadline(time.Now().Add(p.requestTimeout())) // if the connection is closed, the read fails
 		f, err := readCallFrame(r)
 		_ = c.SetReadDeadline(time.Time{})
 		if err != nil || f.kind != frameCall {
@@ -96,13 +98,13 @@ func (p *Port) serveCalls(c *conn) {
 			defer writeMu.Unlock()
 			_ = c.SetWriteDeadline(time.Now().Add(writeTimeout))
 			if _, err := c.Write(b); err != nil {
-				c.Close() // half a frame may be out
+				c.Close() // a partial frame may have been written
 			}
 		})
 	}
 }
 
-// handleCall runs one call and returns the encoded answer.
+// handleCall runs one call, and returns the encoded response frame.
 func (p *Port) handleCall(ctx context.Context, c *conn, f frame) []byte {
 	response := frame{kind: frameReply, callNumber: f.callNumber}
 	h, ok := p.handlers[f.method]

@@ -6,8 +6,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestStaleEntryIsNotCommitted: an entry that only a deposed leader has is not
-// committed by a request of its successor that says nothing about it.
+// An entry that only a deposed leader had must not be committed by a request of its successor that
+// does not cover that entry.
 func TestStaleEntryIsNotCommitted(t *testing.T) {
 	members, conf := openTrio(t)
 	n1, n2 := members[0], members[1]
@@ -20,7 +20,7 @@ func TestStaleEntryIsNotCommitted(t *testing.T) {
 	}
 }
 
-// TestLibraryCommitsStaleEntry shows that the test above looks in the right place.
+// TestLibraryCommitsStaleEntry shows that TestStaleEntryIsNotCommitted can detect the bug.
 func TestLibraryCommitsStaleEntry(t *testing.T) {
 	members, conf := openTrio(t)
 	n1 := members[0]
@@ -36,10 +36,10 @@ func TestLibraryCommitsStaleEntry(t *testing.T) {
 	}
 }
 
-// simulateLeaderChange plays two leaders to n1. The first commits W and leaves X, uncommitted,
-// behind it. The second has Y in X's place and commits it with n3, but its first
-// request to n1 has no entries yet, and the commit index already. It returns what n1
-// applies after W.
+// simulateLeaderChange sends the requests of two successive leaders to n1. The first commits W, and
+// leaves X uncommitted after it. The second has Y in place of X, and commits it with n3. Its first
+// request to n1 has no entries yet, but already has the new commit index. The function returns the
+// entry that n1 applies after W.
 func simulateLeaderChange(t *testing.T, n1 *member, send func(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse) error) string {
 	t.Helper()
 	const first, second = 50, 51

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// streamLayer is the raft.StreamLayer: it dials through the port and accepts the raft
+// streamLayer implements raft.StreamLayer. It dials through the port, and accepts the raft
 // connections that the port has admitted.
 type streamLayer struct {
 	port      *Port
@@ -20,7 +20,7 @@ type streamLayer struct {
 	closeOnce sync.Once
 }
 
-// newStreamLayer is called with p.mu held.
+// newStreamLayer returns the stream layer of a port. The caller holds p.mu.
 func newStreamLayer(p *Port) *streamLayer {
 	return &streamLayer{port: p, addr: textAddr(p.cfg.Advertise), conns: make(chan net.Conn), done: make(chan struct{})}
 }
@@ -30,7 +30,7 @@ func (s *streamLayer) deliver(c net.Conn) bool {
 	select {
 	case s.conns <- c:
 		select {
-		case <-s.done: // Close may have looked for connections too early to see it
+		case <-s.done: // Close may have run too early to close this connection
 			return false
 		default:
 			return true
@@ -40,7 +40,8 @@ func (s *streamLayer) deliver(c net.Conn) bool {
 	}
 }
 
-// Accept waits also while the port is isolated: Raft would log an error in a loop.
+// Accept returns the next admitted connection. It keeps blocking while the port is isolated,
+// because Raft would log an error in a loop if it failed.
 func (s *streamLayer) Accept() (net.Conn, error) {
 	select {
 	case c := <-s.conns:
@@ -50,7 +51,7 @@ func (s *streamLayer) Accept() (net.Conn, error) {
 	}
 }
 
-// Close ends Accept and closes the raft connections of both directions.
+// Close unblocks Accept, and closes the raft connections of both directions.
 func (s *streamLayer) Close() error {
 	s.closeOnce.Do(func() {
 		close(s.done)
@@ -61,7 +62,7 @@ func (s *streamLayer) Close() error {
 
 func (s *streamLayer) Addr() net.Addr { return s.addr }
 
-// Dial connects to id@host:port.
+// Dial connects to id@host:port, using a spare connection if there is one.
 func (s *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	id, addr := SplitAddr(address)
 	if id == "" {

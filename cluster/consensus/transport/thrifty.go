@@ -8,36 +8,41 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A commit needs a majority. While small entries follow each other within a millisecond or two, each costs
-// a follower a request, a sync and several wake-ups, and those beyond the majority spend that for
-// nothing. So the followers that answer fastest get every entry at once, and the reserve gets those of
-// some milliseconds in one request, which is known as thrifty replication. What is
-// acknowledged is on the disks of a majority as ever. If an entry is not committed about when it should be,
-// the reserve gets it, too, and the slow follower soon is in the reserve itself.
+// This file implements thrifty replication. A commit needs only a quorum. When small entries follow
+// each other within a millisecond or two, each entry costs a follower a request, an fsync and
+// several wakeups, which is wasted on the followers beyond the quorum. The fastest followers
+// therefore receive every entry immediately, while the others, the reserve, receive several
+// milliseconds of entries in one request.
+//
+// An acknowledged entry is still on the disks of a quorum. If an entry is not committed in about
+// the expected time, it is sent to the reserve too, and the slow follower soon moves into the
+// reserve itself.
 
 const (
-	// maxBatchDelay is the longest that an entry waits for a request to a follower in reserve.
+	// maxBatchDelay is the longest time for which an entry is withheld from a follower in reserve.
 	maxBatchDelay = 10 * time.Millisecond
-	// maxThriftyLatency is the time within which a majority must answer for anything to be held back. Where
-	// network or disks are slower, few requests would be saved, and it gains more to have all followers race.
+	// maxThriftyLatency is the time within which a quorum must respond for entries to be deferred
+	// at all. With a slower network or slower disks, deferring would save few requests, and it is
+	// better to let all followers race.
 	maxThriftyLatency = 2 * time.Millisecond
 )
 
-// Leader is what the transport asks of a Raft that leads.
+// Leader is the part of the leader's Raft that the transport uses.
 type Leader interface {
 	CommitIndex() uint64
 	GetConfiguration() raft.ConfigurationFuture
 }
 
-// sendPacing is what decides when a sender's requests go. It is guarded by sender.mu.
+// sendPacing holds the state that decides when a sender's requests are sent. It is guarded by
+// sender.mu.
 type sendPacing struct {
-	avgLatency time.Duration // from a request to its answer, smoothed; 0: not known
-	sentAt     time.Time     // of the last request
-	deferred   bool          // the newest entries are held back
-	leader     Leader        // set with deferred
+	avgLatency time.Duration // the moving average of the time from a request to its response, or 0 if unknown
+	sentAt     time.Time     // when the last request was sent
+	deferred   bool          // the newest entries are being withheld
+	leader     Leader        // set together with deferred
 }
 
-// recordLatency takes in how long an answer took.
+// recordLatency adds the latency of a response to the moving average.
 func (p *sendPacing) recordLatency(took time.Duration) {
 	if p.avgLatency == 0 {
 		p.avgLatency = took
@@ -45,17 +50,17 @@ func (p *sendPacing) recordLatency(took time.Duration) {
 	p.avgLatency = max(p.avgLatency+(took-p.avgLatency)/8, 1)
 }
 
-// rankedFollower is a sender with how long its next answer is expected to take.
+// rankedFollower is a sender together with the expected latency of its next response.
 type rankedFollower struct {
 	*sender
 	delay time.Duration
 }
 
-// unknownDelay is the delay of a follower that is not counted on.
+// unknownDelay is the delay of a follower that cannot be relied on for the next commit.
 const unknownDelay = time.Hour
 
-// SendAhead is given new entries by the main loop of the Raft that leads, before it writes them. They go
-// to the followers meanwhile.
+// SendAhead sends new entries to the followers while the leader writes them, or defers them for the
+// followers in reserve. The leader's main loop calls it just before the write.
 func (r *Raft) SendAhead(leader Leader, logs []*raft.Log) {
 	now, commit := time.Now(), leader.CommitIndex()
 	all, needed := r.rankFollowers(leader.GetConfiguration().Configuration(), logs, now)
@@ -72,8 +77,8 @@ func (r *Raft) SendAhead(leader Leader, logs []*raft.Log) {
 	}
 }
 
-// rankFollowers returns those that have a sender, the fastest voter first, and how many voters a commit needs
-// beside the leader.
+// rankFollowers returns the followers that have a sender, with the fastest voter first. needed is
+// how many voters a commit needs in addition to the leader.
 func (r *Raft) rankFollowers(members raft.Configuration, logs []*raft.Log, now time.Time) (all []rankedFollower, needed int) {
 	r.mu.Lock()
 	for p := range r.pipelines {
@@ -96,7 +101,8 @@ func (r *Raft) rankFollowers(members raft.Configuration, logs []*raft.Log, now t
 	return all, voters / 2
 }
 
-// expectedDelay is how long the follower would take to answer a request with these entries.
+// expectedDelay returns how long the follower would take to respond to a request with these
+// entries.
 func (s *sender) expectedDelay(logs []*raft.Log, now time.Time) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -109,8 +115,9 @@ func (s *sender) expectedDelay(logs []*raft.Log, now time.Time) time.Duration {
 	return s.avgLatency
 }
 
-// deferIfReserve decides whether the newest entries wait, and for how long the others may take to commit them.
-// Without patience they do not.
+// deferIfReserve decides whether to withhold the newest entries from this follower, and reports the
+// decision. commitTimeout is how long the other followers have to commit the entries before they
+// are sent anyway. It is 0 for a follower that is not in reserve, from which nothing is withheld.
 func (s *sender) deferIfReserve(leader Leader, commitTimeout time.Duration, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -124,7 +131,8 @@ func (s *sender) deferIfReserve(leader Leader, commitTimeout time.Duration, now 
 	return s.deferred
 }
 
-// flushDeferred sends what is held, unless it is committed and may wait for more.
+// flushDeferred runs when flushTimer fires. It sends the batch, unless its entries are already
+// committed and can wait for more, until maxBatchDelay.
 func (s *sender) flushDeferred() {
 	s.mu.Lock()
 	remaining := maxBatchDelay - time.Since(s.sentAt)

@@ -13,13 +13,14 @@ const (
 	slowLatency  = 700 * time.Microsecond
 )
 
-// Who gets every entry at once, and that the others get all within maxBatchDelay without delaying any.
+// TestThrifty checks which followers receive every entry immediately. The others must receive all
+// entries within maxBatchDelay, without delaying any commit.
 func TestThrifty(t *testing.T) {
 	const n = 200
 	for _, tt := range []struct {
 		name     string
 		takes    []time.Duration
-		nonvoter int // from 1
+		nonvoter int // the number of the non-voting follower, counted from 1
 		pause    time.Duration
 		each     []bool
 	}{
@@ -59,7 +60,8 @@ func TestThrifty(t *testing.T) {
 	}
 }
 
-// A follower that stalls delays one entry by a few usual commits, and is then in reserve.
+// A follower that stalls delays one entry by a few typical commit times, and is then moved to the
+// reserve.
 func TestReserveFollowerReplacesStalledOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newFakeLeader(t, quickLatency, slowLatency)
@@ -74,7 +76,7 @@ func TestReserveFollowerReplacesStalledOne(t *testing.T) {
 	})
 }
 
-// A change of the members waits for nobody, and neither do many bytes.
+// A configuration change is never deferred, and neither is a large batch.
 func TestConfigurationAndLargeEntriesAreNotDeferred(t *testing.T) {
 	for name, log := range map[string]raft.Log{
 		"members": {Type: raft.LogConfiguration},

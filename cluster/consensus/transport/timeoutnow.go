@@ -6,12 +6,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// InjectTimeoutNow makes the local Raft a candidate at once, past the pre-vote
-// and past the others' belief in a leader, as SendTimeoutNow does elsewhere. Only a
-// follower that is a voter may do so: a non-voter would depose a healthy leader,
-// and a leader itself. It returns when Raft has taken it.
+// InjectTimeoutNow makes the local Raft a candidate immediately, as SendTimeoutNow does for another
+// master. The election skips the pre-vote, and voters grant their votes even if they still know a
+// leader. Call it only on a voting follower: a non-voter would depose a healthy leader, and a
+// leader would depose itself. It returns when Raft has accepted the request.
 func (r *Raft) InjectTimeoutNow(ctx context.Context) error {
-	response := make(chan raft.RPCResponse, 1) // an unread answer must not block Raft
+	response := make(chan raft.RPCResponse, 1) // buffered, so that an unread response does not block Raft
 	rpc := raft.RPC{Command: r.newTimeoutNowRequest(), RespChan: response}
 	select {
 	case r.rpcs <- rpc:
@@ -30,8 +30,9 @@ func (r *Raft) InjectTimeoutNow(ctx context.Context) error {
 	}
 }
 
-// SendTimeoutNow makes a follower that is a voter a candidate at once. It returns when its
-// Raft has taken it, or after the transport's timeout; it may take it even later.
+// SendTimeoutNow makes a voting follower a candidate immediately. It returns when the follower's
+// Raft has accepted the request, or after the transport's timeout. After a timeout, the request may
+// still take effect.
 func (r *Raft) SendTimeoutNow(to raft.Server) error {
 	return r.TimeoutNow(to.ID, to.Address, r.newTimeoutNowRequest(), &raft.TimeoutNowResponse{})
 }

@@ -9,14 +9,15 @@ import (
 	"time"
 )
 
-// DeathKind says how a death was observed.
+// DeathKind is the way in which a death was observed.
 type DeathKind uint8
 
-// The ways in which a dead process shows.
+// The values of DeathKind.
 const (
-	// Gone: the connection ended and nothing listens at the address any more.
+	// Gone means that the connection was closed, and nothing listens at the address any more.
 	Gone DeathKind = iota + 1
-	// Restarted: the connection ended and the same server answers in another process.
+	// Restarted means that the connection was closed, and the same server responds from another
+	// process.
 	Restarted
 )
 
@@ -30,14 +31,14 @@ func (k DeathKind) String() string {
 	return fmt.Sprintf("how %d", uint8(k))
 }
 
-// Death is an observed death.
+// Death describes the observed exit of a peer's process.
 type Death struct {
 	Peer Peer
-	Boot string // of the dead process
+	Boot string // the boot id of the dead process
 	How  DeathKind
 }
 
-// Watch is a silent connection to another master's process.
+// Watch is an idle connection to another master's process, which detects the exit of that process.
 type Watch struct {
 	port *Port
 	to   Peer
@@ -45,8 +46,8 @@ type Watch struct {
 	c    *conn
 }
 
-// Watch connects to the process of a peer. An error says nothing about its life:
-// what was never seen alive is not seen dying.
+// Watch connects to the process of a peer. An error does not mean that the process is dead, because
+// only a process that was seen alive can be observed to die.
 func (p *Port) Watch(ctx context.Context, to Peer) (*Watch, error) {
 	c, a, err := p.dial(ctx, KindWatch, to)
 	if err != nil {
@@ -58,13 +59,14 @@ func (p *Port) Watch(ctx context.Context, to Peer) (*Watch, error) {
 // Boot returns the boot id of the watched process.
 func (w *Watch) Boot() string { return w.boot }
 
-// Close ends a watch that Wait is not called on; Wait closes it when it returns.
+// Close closes the watch. It is needed only if Wait is not called, because Wait closes the watch
+// when it returns.
 func (w *Watch) Close() { w.c.Close() }
 
-// Wait returns a Death once the process is seen to have died: its connection
-// ended by EOF or reset, and then a dial was refused or reached the same server
-// in another process. If the same process answers, it watches on. Everything else
-// (ctx, our own isolation, time-outs, no route) is an error and no death.
+// Wait blocks until the process is observed to have died. That requires that its connection ends
+// with EOF or a reset, and that a new dial is then refused, or reaches the same server in another
+// process. If the same process responds, Wait keeps watching. Anything else, such as the end of
+// ctx, this port's isolation, a timeout or a missing route, is an error and not a death.
 func (w *Watch) Wait(ctx context.Context) (Death, error) {
 	defer func() { w.c.Close() }()
 	for {
@@ -81,7 +83,7 @@ func (w *Watch) Wait(ctx context.Context) (Death, error) {
 	}
 }
 
-// awaitHangup waits until the other side has ended the connection.
+// awaitHangup waits until the peer has closed the connection.
 func (w *Watch) awaitHangup(ctx context.Context) error {
 	c := w.c
 	stop := context.AfterFunc(ctx, func() { c.Close() })
@@ -99,11 +101,12 @@ func (w *Watch) awaitHangup(ctx context.Context) error {
 	return nil
 }
 
-// redialTimeout bounds how long an unclear answer is asked again: a dying process
-// may still complete a dial, and a restarted one has no identity for a moment.
+// redialTimeout bounds the retries after an inconclusive dial. A dying process may still accept a
+// connection, and a restarted process briefly has no identity.
 const redialTimeout = 2 * time.Second
 
-// redial asks for the process at the address now; 0 is the same process, now watched anew.
+// redial dials the peer again, to find out what has happened to its process. If the same process
+// responds, redial resumes the watch on the new connection, and returns 0.
 func (w *Watch) redial(ctx context.Context) (DeathKind, error) {
 	ctx, cancel := context.WithTimeout(ctx, redialTimeout)
 	defer cancel()
@@ -137,13 +140,13 @@ func (w *Watch) redial(ctx context.Context) (DeathKind, error) {
 	}
 }
 
-// isHangup reports whether the other side ended the connection.
+// isHangup reports whether err means that the peer has closed the connection.
 func isHangup(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
 		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
-// isNotAdopted reports whether a process without an identity answered.
+// isNotAdopted reports whether err means that the dialed process has no identity yet.
 func isNotAdopted(err error) bool {
 	refused, ok := errors.AsType[*RefusedError](err)
 	return ok && refused.Reason == NotAdopted

@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/transport/transporttest"
 )
 
-// observation is what Wait returned.
+// observation is the result of Wait.
 type observation struct {
 	death Death
 	err   error
@@ -47,7 +47,7 @@ func wantDeath(t *testing.T, seen <-chan observation, want Death) {
 	}
 }
 
-// holdRedials lets dials pass only after open; the first one always passes.
+// holdRedials makes all dials to an address, except the first, wait until open is called.
 func holdRedials(cfg *Config) (open func()) {
 	var n transporttest.Net
 	opened := make(chan struct{})
@@ -83,12 +83,11 @@ func TestWatchSeesRestartInPlace(t *testing.T) {
 	if again != to {
 		t.Fatalf("restarted as %s, want %s", again, to)
 	}
-	open() // the watcher was too slow to see the gap
+	open() // the watcher redials too late to see that nothing was listening
 	wantDeath(t, seen, Death{to, w.Boot(), Restarted})
 }
 
-// TestWatchAwaitsIdentityOfRestarted: a process that has not read its identity
-// yet has no identity; it is asked again.
+// A restarted process that has not read its identity yet is dialed again.
 func TestWatchAwaitsIdentityOfRestarted(t *testing.T) {
 	cfg := testConfig()
 	open := holdRedials(&cfg)
@@ -111,7 +110,7 @@ func TestWatchAwaitsIdentityOfRestarted(t *testing.T) {
 	wantDeath(t, seen, Death{to, n2.Boot(), Restarted})
 }
 
-// TestFrozenProcessIsNotDead: SIGSTOP is for the timers to find.
+// A process that was stopped with SIGSTOP is not dead. Detecting it is left to the timers.
 func TestFrozenProcessIsNotDead(t *testing.T) {
 	ctx := testContext(t)
 	n1 := listen(t, "n1/a", testConfig())
@@ -123,7 +122,7 @@ func TestFrozenProcessIsNotDead(t *testing.T) {
 	if err := cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	var status syscall.WaitStatus // its threads stop one by one: wait for the last
+	var status syscall.WaitStatus // the threads stop one by one, so wait for the last
 	if _, err := syscall.Wait4(cmd.Process.Pid, &status, syscall.WUNTRACED, nil); err != nil || !status.Stopped() {
 		t.Fatalf("not stopped: %v, status %x", err, status)
 	}
@@ -147,7 +146,7 @@ func TestFrozenProcessIsNotDead(t *testing.T) {
 	wantDeath(t, seen, Death{to, w.Boot(), Gone})
 }
 
-// TestWatchResumesWithSameProcess: a connection may end for other reasons.
+// A watch connection can also be closed while its process is alive.
 func TestWatchResumesWithSameProcess(t *testing.T) {
 	var faults transporttest.Net
 	cfg := testConfig()
@@ -178,8 +177,7 @@ func TestWatchResumesWithSameProcess(t *testing.T) {
 	wantDeath(t, seen, Death{Peer{"n2/b", n2.Addr()}, n2.Boot(), Gone})
 }
 
-// TestInconclusiveRedialIsNotDeath: a process that does not answer, or answers as another, is
-// not known to be dead.
+// A process that does not respond, or responds as another server, is not known to be dead.
 func TestInconclusiveRedialIsNotDeath(t *testing.T) {
 	for name, second := range map[string]func(net.Conn){
 		"silent": func(c net.Conn) { _, _ = readHello(c); wantHangup(t, c) },

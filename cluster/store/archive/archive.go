@@ -30,35 +30,43 @@ type Span = segment.Span
 
 type spans = segment.Spans
 
-// seriesByPriority has the series in the order in which they are written and fetched. They give up room in the opposite order.
+// seriesByPriority lists the series in the order in which they are written and fetched. Eviction
+// uses the reverse order.
 var seriesByPriority = [fsm.SeriesCount]fsm.Series{fsm.SeriesFailed, fsm.SeriesSucceeded, fsm.SeriesValues}
 
 // Config configures an Archive.
 type Config struct {
 	Dir   string // created with the first file
-	Owner string // the cluster's id
-	Bytes int64  // above this size the oldest files are removed: large values first, then successes
+	Owner string // the cluster ID
+	// Bytes is the size limit. Above it the oldest files are evicted, starting with large values
+	// and then succeeded tasks.
+	Bytes int64
 
-	// Space measures the disk: its size, and how much of it an archive that has used bytes may take now.
-	// nil: only Bytes applies.
+	// Space returns the disk's total size, and the current size limit for an archive that occupies
+	// used bytes. If Space is nil, only Bytes applies.
 	Space func(used int64) (total, limit int64, err error)
-	// IsCurrent reports whether the table is up to date. Until then its settings may be obsolete, so nothing
-	// expires. nil: it always is.
+	// IsCurrent reports whether the replicated state has caught up. Until then its settings may be
+	// obsolete, so no files are removed as expired. If IsCurrent is nil, the state counts as
+	// current.
 	IsCurrent func() bool
-	// IsRestoring reports whether Import may yet bring records to a restored cluster. Until then none is given up for lost.
+	// IsRestoring reports whether Import may still add records to a restored cluster. While it
+	// returns true, no record is declared lost.
 	IsRestoring func() bool
-	Peers       func() []Peer // the other masters
-	// OnCorruption is told of records that the disk did not return intact, with the kind of their file.
+	Peers       func() []Peer // returns the other masters
+	// OnCorruption is called when the disk fails to return records intact. Its first argument names
+	// the kind of file.
 	OnCorruption func(what string, err error)
 	Logger       *slog.Logger
 
-	PollInterval    time.Duration // how often the background work is looked at
-	BatchAge        time.Duration // a batch is written after this time, even if it is not full
-	FileAge         time.Duration // a file is closed after this time
-	RewriteInterval time.Duration // the least time between two rewrites of a file for deleted tasks
-	VerifyInterval  time.Duration // how often each file is read through
-	HangTimeout     time.Duration // a writer that makes no progress for this long counts as failed
-	BeforeWrite     func() error  // for tests, which make the disk hang or fail
+	PollInterval time.Duration // how often background work is checked
+	BatchAge     time.Duration // a partial batch is written at this age
+	FileAge      time.Duration // a file is closed at this age
+	// RewriteInterval is the minimum time between two rewrites of a file that remove deleted tasks.
+	RewriteInterval time.Duration
+	VerifyInterval  time.Duration // how often each file is read in full
+	// HangTimeout is how long the writer may make no progress before it counts as failed.
+	HangTimeout time.Duration
+	BeforeWrite func() error // lets tests simulate a hung or failing disk
 }
 
 // DefaultConfig returns the settings of a master.
@@ -76,43 +84,52 @@ type Archive struct {
 	readOnly      bool
 	cancel        context.CancelFunc
 	done          chan struct{}
-	wakeup        chan struct{}   // there is a batch to write
+	wakeup        chan struct{}   // signals the writer that a batch is ready
 	flushRequests chan chan error // asks the writer to sync
-	// Slots for searches. Lookups by id have their own, so that they do not wait for long searches.
+	// searchSlots and lookupSlots limit concurrent searches, and pool their buffers. Lookups by ID
+	// have separate slots so that they do not wait behind long searches.
 	searchSlots, lookupSlots chan *blockReader
-	peerSlots                chan *blockReader // slots for other masters, whose own searches hold a slot while they wait
-	backfill                 *backfill.Loop
-	addFileMu                chanmutex.Mutex // held while a file is fetched or imported, so that no record arrives twice
+	// peerSlots serves requests from other masters. It is separate because a master's search holds
+	// a slot while it waits for a peer.
+	peerSlots chan *blockReader
+	backfill  *backfill.Loop
+	// addFileMu is held while a file is fetched or imported, so that no record is added twice.
+	addFileMu chanmutex.Mutex
 
-	mu             sync.Mutex // never held during I/O
-	loaded         bool
-	state          fsm.Archive
-	stateTime      int64     // the table's time
-	stateTimeAt    time.Time // when it was that
-	series         [fsm.SeriesCount]seriesState
-	erased         erasedSet
-	backlogBytes   int   // bytes in batches
-	diskBytes      int64 // in files
-	limitBytes     int64
-	diskLimited    bool // the limit comes from a lack of free space
-	dropped        uint64
-	ledger         ledger
-	offers         []peerOffer // from the last survey, those that Export can read
+	mu           sync.Mutex // never held during I/O
+	loaded       bool
+	state        fsm.Archive
+	stateTime    int64     // the state machine's time
+	stateTimeAt  time.Time // when stateTime was set
+	series       [fsm.SeriesCount]seriesState
+	erased       erasedSet
+	backlogBytes int   // size of the unwritten batches
+	diskBytes    int64 // size of the files
+	limitBytes   int64
+	diskLimited  bool // limitBytes is reduced by a lack of free space
+	dropped      uint64
+	ledger       ledger
+	// offers holds the offers from the last survey that Export can read from.
+	offers         []peerOffer
 	err            error
-	lastProgressAt time.Time // when the writer last made progress; zero: it is idle
-	lastRawWriteAt time.Time // when the writer last had no time to compress
+	lastProgressAt time.Time // of the writer; zero while it is idle
+	lastRawWriteAt time.Time // when the writer last skipped compression to keep up
 
-	valueBacklogBytes int64        // bytes of the values in batches, which are in the table's files
-	spareUnread       []unreadTask // empty, for its memory
+	// valueBacklogBytes is the size of the large values in unwritten batches. Their bytes are in
+	// the state machine's files.
+	valueBacklogBytes int64
+	spareUnread       []unreadTask // an empty slice, retained for reuse
 }
 
-// seriesState is the state of one fsm.Series.
+// seriesState holds the files and unwritten batches of one fsm.Series.
 type seriesState struct {
-	files          []*archiveFile // by their last numbers
-	batches        []*recordBatch // not in a file yet, oldest first
-	foundAtStartup spans          // what the files had at the start: the log brings some of it again
-	unopened       []*archiveFile // that a read error has kept from being loaded
-	evicted        fileSummary    // of the files that were removed for room since the start
+	files   []*archiveFile // sorted by last record number
+	batches []*recordBatch // not yet written, oldest first
+	// foundAtStartup lists the records that were on disk at startup. Replaying the log delivers
+	// some of them again.
+	foundAtStartup spans
+	unopened       []*archiveFile // files that failed to load because of a read error
+	evicted        fileSummary    // covers the files evicted for space since startup
 }
 
 func newArchive(cfg Config) *Archive {
@@ -129,7 +146,8 @@ func newArchive(cfg Config) *Archive {
 	return a
 }
 
-// Open starts an archive. It does not fail, and waits only so long for a disk: see Stats.Err.
+// Open starts an archive, and waits up to loadTimeout for its files to load. It never fails: disk
+// errors are reported in Stats.Err.
 func Open(cfg Config) *Archive {
 	a := newArchive(cfg)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -162,7 +180,8 @@ func waitWithTimeout(done <-chan struct{}, timeout time.Duration) bool {
 	}
 }
 
-// Close writes what is left, but waits only a moment. The log has the rest, unless a snapshot was taken without a
+// Close stops the archive, and waits up to closeTimeout for the remaining records to be written.
+// The next start recovers unwritten records from the log, unless a snapshot was taken without a
 // successful Flush.
 func (a *Archive) Close() {
 	a.cancel()
@@ -199,7 +218,9 @@ func (a *Archive) Flush(ctx context.Context) error {
 	}
 }
 
-// Record takes in what an entry has archived, with the state and time of the table after it. It does not wait.
+// Record queues the tasks and large values that a log entry has archived. The state and now
+// arguments are the state machine's archive state and time after the entry. Record does not wait
+// for the disk.
 func (a *Archive) Record(applied *fsm.Applied, state fsm.Archive, now int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -218,11 +239,12 @@ func (a *Archive) Record(applied *fsm.Applied, state fsm.Archive, now int64) {
 	a.setState(state, now)
 }
 
-// ResetState says that the table was replaced. The records that were passed over are missing.
+// ResetState tells the archive that the replicated state was replaced, as by a snapshot. Records
+// that the new state has skipped over become missing, so the backfill restarts.
 func (a *Archive) ResetState(state fsm.Archive, now int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if state.Origin != a.state.Origin { // a restore brings its own deletions
+	if state.Origin != a.state.Origin { // a restored cluster has its own list of erasures
 		a.erased = erasedSet{}
 	}
 	a.setState(state, now)
@@ -236,6 +258,8 @@ func (a *Archive) setState(state fsm.Archive, now int64) {
 	}
 }
 
+// batchFor returns the open batch that a record number continues, or else starts a new batch. The
+// caller must hold mu.
 func (a *Archive) batchFor(s *seriesState, number uint64) *recordBatch {
 	if n := len(s.batches); n > 0 && !s.batches[n-1].closed {
 		if s.batches[n-1].To+1 == number {
@@ -263,7 +287,8 @@ func (a *Archive) wakeWriter() {
 
 func (a *Archive) isStateCurrent() bool { return a.cfg.IsCurrent == nil || a.cfg.IsCurrent() }
 
-// insertFile adds a file, or puts it in its place again after it has grown. With mu held.
+// insertFile adds a file to its series, or moves it to its sorted position after it has grown. The
+// caller must hold mu.
 func (a *Archive) insertFile(f *archiveFile) {
 	s := &a.series[f.series]
 	if i := slices.Index(s.files, f); i >= 0 {
@@ -275,7 +300,7 @@ func (a *Archive) insertFile(f *archiveFile) {
 	s.files = slices.Insert(s.files, i, f)
 }
 
-// coveredSpans returns the numbers that readable files and batches cover.
+// coveredSpans returns the record numbers that the readable files and the batches cover.
 func (s *seriesState) coveredSpans() spans {
 	var all []Span
 	for _, f := range s.files {
@@ -291,15 +316,19 @@ func (s *seriesState) coveredSpans() spans {
 
 // Stats describes an archive.
 type Stats struct {
-	Retain       time.Duration              // 0: the archive is off
-	Tasks        [fsm.SeriesCount]uint64    // including those that have expired or were deleted, until their files are rewritten
-	Oldest       [fsm.SeriesCount]time.Time // when the oldest task finished; zero: there is none
-	ShortUntil   [fsm.SeriesCount]time.Time // up to when tasks that have not expired were removed for room; zero: none were
+	Retain time.Duration // 0 if the archive is disabled
+	// Tasks counts the records. Expired and deleted tasks are included until their files are
+	// rewritten.
+	Tasks  [fsm.SeriesCount]uint64
+	Oldest [fsm.SeriesCount]time.Time // when the oldest task finished; zero if there is none
+	// ShortUntil is the latest finish time among the unexpired tasks that were evicted for space.
+	// It is zero if there are none.
+	ShortUntil   [fsm.SeriesCount]time.Time
 	Bytes, Limit int64
-	Missing      uint64    // records that this master should have, and does not
-	Dropped      uint64    // records that the writer had no room for, since the start
-	LostAt       time.Time // when tasks were last lost before their time; zero: never
-	Err          error     // why nothing is being written
+	Missing      uint64    // records that this master should have but does not
+	Dropped      uint64    // records dropped since startup because the backlog was full
+	LostAt       time.Time // when unexpired tasks were last lost; zero if never
+	Err          error     // the writer's failure, if any
 }
 
 var (
@@ -307,7 +336,8 @@ var (
 	errClosed   = errors.New("the archive is closed")
 )
 
-// writerError returns why the writer makes no progress, or nil if it works. With mu held.
+// writerError returns the reason that the writer makes no progress, or nil if it is healthy. The
+// caller must hold mu.
 func (a *Archive) writerError() error {
 	if a.isStalledFor(a.cfg.HangTimeout) {
 		return errDiskHung
@@ -315,12 +345,13 @@ func (a *Archive) writerError() error {
 	return a.err
 }
 
-// isStalledFor reports whether the writer is busy, and has made no progress for this long. With mu held.
+// isStalledFor reports whether the writer is busy and has made no progress for at least d. The
+// caller must hold mu.
 func (a *Archive) isStalledFor(d time.Duration) bool {
 	return !a.lastProgressAt.IsZero() && time.Since(a.lastProgressAt) >= d
 }
 
-// Stats returns the present figures.
+// Stats returns the archive's current statistics.
 func (a *Archive) Stats() Stats {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -134,7 +134,7 @@ func TestMissingRecordsAreFetched(t *testing.T) {
 		first := w.open(w.config(t.TempDir()))
 		w.setRetainCount("q", 0)
 		w.runTasks("q", 2000, 300)
-		w.runTasks("q", 2, 700<<10) // more than one call carries
+		w.runTasks("q", 2, 700<<10) // too large for a single call
 		cfg := w.config(t.TempDir())
 		link := &flakyPeer{Archive: first}
 		link.down.Store(true)
@@ -190,7 +190,7 @@ func TestDeletedTasksAreRemovedFromFiles(t *testing.T) {
 		w.erase(7, 10)
 		w.apply(&fsmpb.Command{Kind: &fsmpb.Command_DeleteQueue{DeleteQueue: &fsmpb.DeleteQueue{Queue: "gone", Archived: true}}})
 		w.setRetainCount("gone", 0)
-		w.runTasks("gone", 5, 30) // of a new queue with that name
+		w.runTasks("gone", 5, 30) // in a new queue with the same name
 		seen := 0
 		if findAll(t, a, Query{Match: func(*fsm.Task) bool { seen++; return false }}); seen != 103 {
 			t.Errorf("Match sees %d tasks, so the output of deleted ones would stay", seen)
@@ -296,7 +296,8 @@ func mustFlush(t *testing.T, a *Archive) {
 	}
 }
 
-// Each write takes longer than the leader delays its ticks, and all of them far longer than a hung disk is waited for.
+// Each write takes longer than stallTimeout, and all writes together take far longer than
+// HangTimeout.
 func TestSlowDiskLosesNothing(t *testing.T) {
 	withTestEnv(t, func(t *testing.T, w *testEnv) {
 		cfg := w.config(t.TempDir())
@@ -472,7 +473,7 @@ func TestDeletedTasksDoNotCountAsMissing(t *testing.T) {
 		time.Sleep(20 * time.Minute)
 		behind.ResetState(w.m.Archive(), time.Now().UnixNano())
 		w.archives = append(w.archives, behind)
-		w.runTasks("q", 1, 30) // its file now has the first and the third
+		w.runTasks("q", 1, 30) // the lagging master's file holds the first and third tasks
 		current.Store(true)
 		time.Sleep(5 * time.Minute)
 		wantTaskCount(t, behind, 1)

@@ -9,8 +9,9 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Streams returns the records that this master or a reachable one has, and those that the cluster keeps, by the name of
-// their series. While this master lacks any, the fetcher keeps the offers up to date.
+// Streams returns two sets of records for each series name: those available from this master or a
+// reachable peer, and those that the cluster retains. The fetcher keeps the peers' offers up to
+// date while any record is absent from this master.
 func (a *Archive) Streams() (available, retained map[string]segment.Spans) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -26,7 +27,8 @@ func (a *Archive) Streams() (available, retained map[string]segment.Spans) {
 	return available, retained
 }
 
-// Export returns blocks with the records from the beginning of a span up to last. It stops at about limit bytes.
+// Export returns encoded blocks that hold the records from want.From through last. It stops after
+// about limit bytes.
 func (a *Archive) Export(ctx context.Context, stream string, want Span, limit int) (blocks []byte, last uint64, err error) {
 	var x blockReader
 	seriesID := fsm.Series(slices.Index(seriesNames[:], stream))
@@ -40,7 +42,8 @@ func (a *Archive) Export(ctx context.Context, stream string, want Span, limit in
 	return blocks, want.From - 1, ctx.Err()
 }
 
-// readFirstBatch returns the records at the beginning of a span, from another master if this one cannot read them.
+// readFirstBatch returns the records at the start of a span. It falls back to other masters if this
+// master cannot read them.
 func (a *Archive) readFirstBatch(ctx context.Context, x *blockReader, seriesID fsm.Series, want Span) (*recordBatch, error) {
 	a.mu.Lock()
 	offers := a.offers
@@ -57,8 +60,9 @@ func (a *Archive) readFirstBatch(ctx context.Context, x *blockReader, seriesID f
 	return b, err
 }
 
-// withdrawEvictedOffers forgets that other masters have records for which this one has had no room. They have probably
-// removed those too. Otherwise the next survey finds the records again.
+// withdrawEvictedOffers removes the records that this master has evicted from the peers' cached
+// offers, because the peers have probably evicted them too. If not, the next survey finds them
+// again.
 func (a *Archive) withdrawEvictedOffers(seriesID fsm.Series) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -69,8 +73,9 @@ func (a *Archive) withdrawEvictedOffers(seriesID fsm.Series) {
 	}
 }
 
-// Import adds what Export returned in the cluster from whose backup this one was restored. It leaves out what was
-// archived after the restored state, and calls read only if it needs some of the span and has room.
+// Import adds blocks that Export produced in the cluster from whose backup this cluster was
+// restored. It skips records that were archived after the restored state. It calls read only if it
+// needs part of the span and has space for it.
 func (a *Archive) Import(_ context.Context, stream string, span Span, read func() ([]byte, error)) error {
 	seriesID := fsm.Series(slices.Index(seriesNames[:], stream))
 	if seriesID >= fsm.SeriesCount {
@@ -112,7 +117,8 @@ func (a *Archive) Import(_ context.Context, stream string, span Span, read func(
 	})
 }
 
-// Purge returns what Export returned, without the records that deleted reports.
+// Purge reads blocks that Export produced, and returns them without the records for which deleted
+// returns true. It returns nil for a stream that is not the archive's.
 func (a *Archive) Purge(_ context.Context, stream string, read func() ([]byte, error), deleted func(segment.Item) bool) (purged []byte, _ error) {
 	if !slices.Contains(seriesNames[:], stream) {
 		return nil, nil

@@ -15,19 +15,19 @@ const maxBatchBytes = 256 << 10
 type Record struct {
 	*fsm.Task
 	WithoutPayload bool   // see fsm.Task.WithoutPayload
-	Number         uint64 // in its series
-	head           []byte // the packed form of Task; nil: not known
+	Number         uint64 // the record's number within its series
+	head           []byte // the packed form of Task, or nil if unknown
 }
 
-// recordBatch is the uncompressed form of a block. Each record is
+// recordBatch is the uncompressed form of a block. Each record is encoded as
 //
-//	varint   twice its distance from the number of the record before, plus one if it is without payload
-//	varint   the signed distance from the id before
-//	bytes    its head, as fsm.Packer writes it
-//	bytes    its payload; empty for a value that has the number of the record before
+//	varint   twice the delta from the previous record number, plus one if WithoutPayload is set
+//	varint   the signed delta from the previous ID
+//	bytes    the head, as fsm.Packer writes it
+//	bytes    the payload; empty for a large value with the same number as the previous record
 //
-// where bytes are a varint with the length and then the contents. The first record counts from the
-// beginning of the span and from id 0.
+// where bytes is a varint length followed by the contents. The deltas of the first record are
+// relative to the start of the span and to ID 0.
 type recordBatch struct {
 	blockInfo
 	raw  []byte
@@ -35,16 +35,16 @@ type recordBatch struct {
 
 	lastNumber, lastID uint64
 
-	// Of a batch that waits for the writer; Archive.mu guards them.
+	// The remaining fields are used while the batch waits for the writer. Archive.mu guards them.
 	startTime    time.Time
-	erasureCount uint64 // the number of erasures when it began
-	closed       bool   // it does not grow any more
+	erasureCount uint64 // the total number of erasures at startTime
+	closed       bool   // the batch accepts no more records
 	shared       bool   // a search may be reading raw or unread
 
-	backlogBytes int          // what it counts in Archive.backlogBytes
-	unread       []unreadTask // instead of raw and keys; see writer.readTasks
+	backlogBytes int          // the batch's share of Archive.backlogBytes
+	unread       []unreadTask // replaces raw and keys; see writer.readTasks
 
-	values     []fsm.ValuePart // instead of raw and keys; see readValues
+	values     []fsm.ValuePart // replaces raw and keys; see readValues
 	valueBytes int64
 }
 
@@ -52,7 +52,7 @@ func newBatch(covers Span) *recordBatch {
 	return &recordBatch{blockInfo: blockInfo{Span: covers}, lastNumber: covers.From}
 }
 
-// recordPacker has the memory for adding records.
+// recordPacker holds the reusable buffers for encoding records.
 type recordPacker struct {
 	fsm.Packer
 	head []byte
@@ -65,7 +65,7 @@ func (b *recordBatch) add(p *recordPacker, r Record) {
 		step |= 1
 	}
 	payload := r.Payload
-	if !r.Extras.IsPlain() && r.Extras.Target != nil { // its broadcast has it
+	if !r.Extras.IsPlain() && r.Extras.Target != nil { // the broadcast stores the payload
 		payload = nil
 	}
 	if isValue(r.Task) && b.count > 0 && number == b.lastNumber {
@@ -83,8 +83,8 @@ func (b *recordBatch) add(p *recordPacker, r Record) {
 	b.keys.add(r.Task)
 }
 
-// forEachRecord visits the records with ids from low to high of a batch whose span begins at from. A record is
-// valid during its visit only.
+// forEachRecord decodes a batch whose span starts at from, and calls visit for each record with an
+// ID in [low, high]. A record is valid only during its call to visit.
 func forEachRecord(u *fsm.Unpacker, raw []byte, from, low, high uint64, visit func(Record)) error {
 	number, id := from, uint64(0)
 	var lastPayload []byte

@@ -16,7 +16,8 @@ import (
 
 var benchTasks = flag.Uint64("archived", 100_000, "the number of tasks that BenchmarkLookup searches among")
 
-// fillArchive archives n tasks. Each has about 250 bytes of JSON, a label that it alone has, and a common one.
+// fillArchive archives n tasks. Each has about 250 bytes of JSON, one unique label and one shared
+// label.
 func fillArchive(b *testing.B, w *testEnv, a *Archive, n uint64) {
 	template, _ := w.m.Task(w.runTasks("mail", 1, 10)[0])
 	state := w.m.Archive()
@@ -40,7 +41,8 @@ func fillArchive(b *testing.B, w *testEnv, a *Archive, n uint64) {
 	}
 }
 
-// compressAll does at once what the keeper does slowly after a burst. The archive must be closed.
+// compressAll immediately does the compression that the maintainer does gradually after a burst.
+// The archive must be closed.
 func compressAll(b *testing.B, a *Archive) {
 	m := maintainer{Archive: a, workingSince: time.Now().Add(24 * time.Hour)}
 	a.lastRawWriteAt = time.Time{}

@@ -9,9 +9,9 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// A block's Bloom filter has a key for each term by which a record can be found. A key sets five bits of one
-// 64-bit word, and there is a word for every four keys, so about one block in 150 is read in vain.
-// The keys are part of the file format.
+// keysPerWord sets the size of a block's Bloom filter, which has a key for each term by which a
+// record can be found. A key sets five bits of one 64-bit word. With a word for every four keys,
+// about one block in 150 is a false positive. The keys are part of the file format.
 
 const keysPerWord = 4
 
@@ -35,7 +35,8 @@ func textKey(kind uint64, text string) uint64 { return numberKey(kind, xxhash.Su
 
 func labelKey(name, value string) uint64 { return textKey(xxhash.Sum64String(name), value) }
 
-// bloomKeys collects the keys of a block. It leaves out what a record shares with the one before.
+// bloomKeys collects the Bloom filter keys of a block. It skips the terms that a record shares with
+// the previous record.
 type bloomKeys struct {
 	keys                []uint64
 	queue, kind, worker string
@@ -74,7 +75,8 @@ func (l *bloomKeys) add(t *fsm.Task) {
 	}
 }
 
-// requiredKeys returns what the filter of a block must have for a match.
+// requiredKeys returns the keys that a block's Bloom filter must contain for the block to have a
+// match.
 func (q *Query) requiredKeys() (keys []uint64) {
 	f := q.Filter
 	for kind, text := range [...]string{termQueue: f.GetQueue(), termKind: f.GetKind(), termWorker: f.GetWorker(), termUniqueKey: q.UniqueKey} {
@@ -93,7 +95,7 @@ func (q *Query) requiredKeys() (keys []uint64) {
 	return keys
 }
 
-// bloomFilter is a filter: little-endian words, at least one.
+// bloomFilter is a Bloom filter, encoded as one or more little-endian 64-bit words.
 type bloomFilter []byte
 
 func appendBloom(to []byte, keys []uint64) []byte {
@@ -111,7 +113,7 @@ func (b bloomFilter) wordAndMask(key uint64) (word []byte, mask uint64) {
 	return b[8*i:], 1<<(key&63) | 1<<(key>>6&63) | 1<<(key>>12&63) | 1<<(key>>18&63) | 1<<(key>>24&63)
 }
 
-// mayContain reports whether the block can have a record with all these keys.
+// mayContain reports whether the block may have a record with all of the keys.
 func (b bloomFilter) mayContain(keys []uint64) bool {
 	for _, key := range keys {
 		if word, mask := b.wordAndMask(key); binary.LittleEndian.Uint64(word)&mask != mask {

@@ -7,14 +7,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// erasedSet is the set of deleted records. Searches skip them at once, and the keeper rewrites their files.
+// erasedSet is the set of deleted records. Searches skip them immediately, and the maintainer later
+// rewrites their files.
 type erasedSet struct {
-	total    uint64 // the number of erasures that it knows of
+	total    uint64 // the number of erasures applied to the set
 	tasks    map[uint64]bool
 	buckets  map[uint64]bool
-	queues   map[string][]uint64     // by series: the queue's records up to this number
-	reloaded map[uint64][]uint64     // the same for a task that a retry has loaded back
-	allUpTo  [fsm.SeriesCount]uint64 // every record up to this number
+	queues   map[string][]uint64     // for each series, the queue's last deleted record number
+	reloaded map[uint64][]uint64     // like queues, for a task that a retry has reloaded
+	allUpTo  [fsm.SeriesCount]uint64 // every record up to this number is deleted
 }
 
 func (s *erasedSet) update(state *fsm.Archive) {
@@ -44,7 +45,7 @@ func (s *erasedSet) has(number uint64, t *fsm.Task) bool {
 	return s.tasks[t.ID] || within(s.allUpTo[:]) || within(s.queues[t.Queue]) || within(s.reloaded[t.ID])
 }
 
-// mayAffectBlock reports whether a block can have a deleted record.
+// mayAffectBlock reports whether a block may contain a deleted record.
 func (s *erasedSet) mayAffectBlock(series fsm.Series, e *blockInfo, filter bloomFilter) bool {
 	for queue, upTo := range s.queues {
 		if int(series) < len(upTo) && e.From <= upTo[series] && filter.mayContain([]uint64{textKey(termQueue, queue)}) {
@@ -61,8 +62,9 @@ func (a *Archive) isErased(r Record) bool {
 	return a.erased.has(r.Number, r.Task)
 }
 
-// mayHaveNewErasures reports whether a file can have a record that was deleted since it was last looked at. It reads
-// the erasures without mu, for which the applier waits. seen is the number of erasures that the answer covers.
+// mayHaveNewErasures reports whether a file may contain a record that was deleted since the file
+// was last checked. seen is the number of erasures that the result accounts for. The erasures are
+// scanned without holding mu, so that the applier is not blocked.
 func (a *Archive) mayHaveNewErasures(f *archiveFile) (affected bool, seen uint64) {
 	a.mu.Lock()
 	list, complete := a.state.ErasuresSince(f.erasureCount)
@@ -73,11 +75,13 @@ func (a *Archive) mayHaveNewErasures(f *archiveFile) (affected bool, seen uint64
 	}), seen
 }
 
-// isEraseOverdue reports whether the table is about to forget erasures that follow the first n. They must leave the
-// files before that, or a restart would bring their records back. With mu held.
+// isEraseOverdue reports whether the state machine will soon forget the erasures after the first n.
+// Their records must be removed from the files before then, or a restart would bring them back. The
+// caller must hold mu.
 func (a *Archive) isEraseOverdue(n uint64) bool { return a.state.Erased > n+fsm.KeepErasures/8 }
 
-// trimErasedSet bounds the set: what the table has forgotten may go once no file has it. With mu held.
+// trimErasedSet bounds the size of the erased set. It drops the erasures that the state machine has
+// forgotten, once every file and batch reflects them. The caller must hold mu.
 func (a *Archive) trimErasedSet() {
 	if len(a.erased.tasks)+len(a.erased.queues)+len(a.erased.reloaded) <= 2*fsm.KeepErasures {
 		return

@@ -9,7 +9,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// A queue's own period limits how long the archive keeps its tasks and values, however long the archive's period becomes.
+// A queue's own retention period limits how long the archive keeps its tasks and values, even if
+// the archive's period is longer.
 func TestTasksExpireAtTheirOwnLimit(t *testing.T) {
 	const day = 24 * time.Hour
 	synctest.Test(t, func(t *testing.T) {
@@ -21,7 +22,8 @@ func TestTasksExpireAtTheirOwnLimit(t *testing.T) {
 		w.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: "limited", Settings: limited}}})
 		w.setArchiveRetention(int64(90 * day))
 
-		// Both queues share files and blocks. The last task of the limited queue stays in the table.
+		// Both queues share files and blocks. The last task of the limited queue stays in the state
+		// machine.
 		limitedValue := w.submitSharedValue("limited", 2)
 		w.cancel(limitedValue.ids...)
 		w.cancel(w.submitSharedValue("limited", 1).ids...)

@@ -16,21 +16,23 @@ import (
 
 var errNoSpace = errors.New("the archive has no room for the tasks that it lacks")
 
-// Peer is another master. Its methods call those of its Archive, with a time limit.
+// Peer is another master. Each method calls the same method of that master's Archive, with a
+// timeout.
 type Peer interface {
 	Inventory(ctx context.Context) (Inventory, error)
 	Read(ctx context.Context, r ReadRequest) ([]byte, error)
 	Find(ctx context.Context, r FindRequest) ([]byte, error)
 }
 
-// peerOffer is what a peer has.
+// peerOffer is a peer together with the records that it has.
 type peerOffer struct {
 	Peer
 	have        [fsm.SeriesCount]spans
 	hasNoLedger bool // see LegacyInventory
 }
 
-// surveyPeers asks the other masters what they have and what is gone. The offers are valid even with an error.
+// surveyPeers requests the inventories of the other masters, and merges them into the ledger. It
+// returns the offers of the peers that responded, even if it also returns an error.
 func (a *Archive) surveyPeers(ctx context.Context) (offers []peerOffer, worstErr error) {
 	own, worstErr := a.Inventory(ctx)
 	all := []Inventory{own}
@@ -53,7 +55,8 @@ type fetcher struct {
 	blockReader
 }
 
-// fetchMissing is a pass of the backfill: by the worth of the series, and the newest first.
+// fetchMissing runs one pass of the backfill. It fetches the series in priority order, and the
+// newest records of each first.
 func (f *fetcher) fetchMissing(ctx context.Context) (worstErr error) {
 	if !f.isStateCurrent() {
 		return backfill.ErrBehind
@@ -80,8 +83,9 @@ func (f *fetcher) fetchMissing(ctx context.Context) (worstErr error) {
 	return worstErr
 }
 
-// spansToSeek returns the records to ask the other masters for. Those from before a restore can count as gone and
-// exist all the same, if the backup store was configured late. With mu held.
+// spansToSeek returns the records to request from the other masters. Until the backfill is done,
+// they include all records from before a restore that this master does not have: those may exist
+// although they count as gone, if the backup store was configured late. The caller must hold mu.
 func (a *Archive) spansToSeek(seriesID fsm.Series) spans {
 	if a.Backfill().Done {
 		return a.absentSpans(seriesID)
@@ -89,8 +93,9 @@ func (a *Archive) spansToSeek(seriesID fsm.Series) spans {
 	return segment.Between(a.erased.allUpTo[seriesID]+1, a.state.Inherited[seriesID]).Minus(a.series[seriesID].coveredSpans()).Plus(a.absentSpans(seriesID)...)
 }
 
-// spansToFetch returns those of some records that this master lacks and has room for. What it has removed for
-// room comes back only when there is plenty, or it would go again at once.
+// spansToFetch returns the offered records that this master needs and has space for. Evicted
+// records are fetched again only when there is ample space, because they would otherwise be evicted
+// immediately.
 func (a *Archive) spansToFetch(seriesID fsm.Series, offered spans) (spans, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -126,7 +131,7 @@ func (f *fetcher) fetchFile(ctx context.Context, o peerOffer, seriesID fsm.Serie
 			if err != nil {
 				return err
 			}
-			// It rests as long as it has worked, which leaves both masters time for their tasks.
+			// Sleep for as long as the fetch took, so that both masters have time for other work.
 			if err := errors.Join(out.add(b, &f.codec), sleep.For(ctx, time.Since(start))); err != nil {
 				return err
 			}
@@ -137,8 +142,9 @@ func (f *fetcher) fetchFile(ctx context.Context, o peerOffer, seriesID fsm.Serie
 	return err == nil, err
 }
 
-// addFile adds a file that is named after one of its records. What fill has written before an error is kept.
-// With adding held.
+// addFile creates a file, which is named after one of its record numbers, calls fill to write it,
+// and adds it to the archive. If fill fails, the blocks that it has written are kept. The caller
+// must hold addFileMu.
 func (a *Archive) addFile(seriesID fsm.Series, number uint64, fill func(*fileWriter) error) error {
 	a.mu.Lock()
 	erasureCount := a.erased.total
@@ -169,6 +175,8 @@ func (a *Archive) addFile(seriesID fsm.Series, number uint64, fill func(*fileWri
 	return err
 }
 
+// fetchBatch reads one block from a peer. It returns the block's records that lie within the
+// requested span, and are neither deleted nor expired.
 func (a *Archive) fetchBatch(ctx context.Context, x *blockReader, peer Peer, r ReadRequest) (*recordBatch, error) {
 	block, err := peer.Read(ctx, r)
 	if err != nil {
@@ -185,5 +193,5 @@ func (a *Archive) fetchBatch(ctx context.Context, x *blockReader, peer Peer, r R
 	return a.filterRecords(x, raw, covers, r.Span)
 }
 
-// Backfill returns the progress of the copy from other masters, in tasks.
+// Backfill returns the progress of copying from other masters, counted in tasks.
 func (a *Archive) Backfill() backfill.Progress { return a.backfill.Progress() }

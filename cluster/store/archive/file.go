@@ -11,15 +11,16 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// A file is a segment whose owner is the cluster. The first byte of a block's body is its kind. Each batch
-// becomes a filter block and a block of records. A closed file ends with three more blocks.
+// An archive file is a segment whose owner is the cluster ID. The first byte of a block's body is
+// the block's kind. Each batch is written as a filter block followed by a block of records. A
+// closed file ends with a directory, a summary and an end block.
 const (
-	kindFilter    = 'f' // the entry, then the Bloom filter
+	kindFilter    = 'f' // the blockInfo, then the Bloom filter
 	kindRaw       = 'r' // the records
 	kindZstd      = 'z' // the records, compressed
-	kindDirectory = 'd' // every entry, behind its two offsets
+	kindDirectory = 'd' // every blockInfo, each preceded by its two offsets
 	kindSummary   = 's' // the summary
-	kindEnd       = 'e' // nothing; From and To are the offsets of the directory and the summary
+	kindEnd       = 'e' // empty; From and To are the offsets of the directory and the summary
 
 	endBlockSize = segment.BlockHeaderSize + 1
 	fileSuffix   = ".tasks"
@@ -30,7 +31,8 @@ var (
 	seriesNames = [fsm.SeriesCount]string{"succeeded", "failed", "values"}
 )
 
-// fileSummary is all that memory holds of a closed file's contents.
+// fileSummary describes a file's contents. For a closed file, it is the only description that stays
+// in memory.
 type fileSummary struct {
 	recordBounds
 	covers    spans
@@ -60,24 +62,28 @@ func (s *fileSummary) read(c *segment.Cursor) {
 	}
 }
 
-// archiveFile is a file of the archive. Archive.mu guards all but its path and series.
+// archiveFile is the in-memory state of one file. Archive.mu guards all fields except path and
+// series.
 type archiveFile struct {
 	path   string
 	series fsm.Series
 	fileSummary
 	size    int64
-	entries []blockInfo // of a file that was not closed, and so has no directory
-	growing bool        // the writer has it
+	entries []blockInfo // set only if the file is unclosed, and so has no directory
+	growing bool        // the writer is appending to the file
 
-	erasureCount uint64 // it has no record that this many erasures have deleted
+	erasureCount uint64 // the file reflects this many erasures
 	corrupt      bool
-	unreadable   bool // the disk reports errors, so its records are fetched again before it goes
-	verifiedAt   time.Time
-	rewrittenAt  time.Time
-	retryAt      time.Time // after the keeper has failed on it
+	// unreadable is set if the disk reports errors. The file's records are then fetched again
+	// before the file is removed.
+	unreadable  bool
+	verifiedAt  time.Time
+	rewrittenAt time.Time
+	retryAt     time.Time // when the maintainer may retry after a failure
 }
 
-// fileHandle is an open file. It stays the same, even if the file is rewritten or removed.
+// fileHandle is an open archive file. Its contents stay the same even if the file is rewritten or
+// removed.
 type fileHandle struct {
 	*os.File
 	size int64
@@ -95,7 +101,7 @@ func openHandle(path string) (fileHandle, error) {
 	return fileHandle{f, info.Size()}, nil
 }
 
-// blockReader has the memory for reading. What a method returns is valid until the next call.
+// blockReader reads blocks into reusable buffers. A method's result is valid until the next call.
 type blockReader struct {
 	block  segment.Block
 	codec  segment.Codec
@@ -104,7 +110,8 @@ type blockReader struct {
 	packer recordPacker
 }
 
-// readBody reads a block of one kind.
+// readBody reads the block at offset, which must be of the given kind, and returns a cursor over
+// its contents.
 func (x *blockReader) readBody(s fileHandle, offset int64, kind byte) (*segment.Cursor, error) {
 	if offset < 0 {
 		return nil, segment.ErrDamaged
@@ -129,8 +136,10 @@ func (x *blockReader) readTrailer(s fileHandle, kind byte) (*segment.Cursor, err
 	return x.readBody(s, int64(x.block.To), kind)
 }
 
-// readDirectory returns the entries of a file. unclosed are those that it had if it was not closed. It may have
-// been closed, and even rewritten, since then. salvaged means that the directory is damaged, so entries may be missing.
+// readDirectory returns a file's block entries. If the caller saw the file unclosed, it passes the
+// entries from that time in unclosed. They are used only if there is no intact directory, because
+// the file may since have been closed or even rewritten. salvaged reports that the directory is
+// corrupt and the file was scanned instead, so entries may be missing.
 func (x *blockReader) readDirectory(s fileHandle, unclosed []blockInfo) (entries []blockInfo, salvaged bool, err error) {
 	c, err := x.readTrailer(s, kindDirectory)
 	switch {
@@ -151,7 +160,7 @@ func (x *blockReader) readDirectory(s fileHandle, unclosed []blockInfo) (entries
 	return entries, false, c.Err
 }
 
-// isCorruption tells wrong bytes from a failure to read them, which may pass.
+// isCorruption distinguishes corrupt bytes from a read error, which may be transient.
 func isCorruption(err error) bool { return errors.Is(err, segment.ErrDamaged) }
 
 func (x *blockReader) readFilter(s fileHandle, e *blockInfo) (bloomFilter, error) {
@@ -165,7 +174,7 @@ func (x *blockReader) readFilter(s fileHandle, e *blockInfo) (bloomFilter, error
 	return c.Rest, nil
 }
 
-// readRecords returns a block of records as a batch has them.
+// readRecords reads a block of records, and returns them in the encoding of a recordBatch.
 func (x *blockReader) readRecords(r io.ReaderAt, offset, size int64) (raw []byte, err error) {
 	if err := x.block.Read(r, offset, size); err != nil {
 		return nil, err
@@ -173,7 +182,7 @@ func (x *blockReader) readRecords(r io.ReaderAt, offset, size int64) (raw []byte
 	return x.unpack(&x.block)
 }
 
-// unpack is records for a block that has been read.
+// unpack is like readRecords for a block that has already been read.
 func (x *blockReader) unpack(k *segment.Block) (raw []byte, err error) {
 	switch body := k.Body; {
 	case len(body) > 0 && body[0] == kindRaw:
@@ -185,13 +194,13 @@ func (x *blockReader) unpack(k *segment.Block) (raw []byte, err error) {
 	return nil, segment.ErrDamaged
 }
 
-// forEachInBlock visits all records of the block that records has just returned.
+// forEachInBlock visits all records of the block that readRecords has just returned.
 func (x *blockReader) forEachInBlock(raw []byte, visit func(Record)) error {
 	return forEachRecord(&x.tasks, raw, x.block.From, 0, math.MaxUint64, visit)
 }
 
-// scan describes a file without its directory, by all its intact blocks of records. Its size is then where the
-// last of them ends.
+// scan fills in f from the file's intact blocks of records, without using the directory. It sets
+// f.size to the end of the last such block.
 func (x *blockReader) scan(s fileHandle, f *archiveFile) error {
 	_, begin, err := fileFormat.ReadHeader(s)
 	if err != nil && !isCorruption(err) {
@@ -206,7 +215,7 @@ func (x *blockReader) scan(s fileHandle, f *archiveFile) error {
 			}
 			return
 		}
-		if e.recordsAt != offset || len(k.Body) == 0 { // it has lost its filter, or belongs to the trailer
+		if e.recordsAt != offset || len(k.Body) == 0 { // the block's filter is lost, or the block is part of the trailer
 			e = blockInfo{Span: Span{From: k.From, To: k.To}, recordsAt: offset}
 			raw, err := x.unpack(k)
 			if err != nil || forEachRecord(&x.tasks, raw, k.From, 0, math.MaxUint64, func(r Record) { e.add(r.Task) }) != nil {

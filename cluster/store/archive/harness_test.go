@@ -16,14 +16,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// testEnv is a table whose entries go to some archives. It runs in a synctest bubble.
+// testEnv is a state machine that passes its applied entries to a set of archives. It runs in a
+// synctest bubble.
 type testEnv struct {
 	t        testing.TB
 	m        *fsm.Machine
 	index    uint64
 	rng      *rand.Rand
 	archives []*Archive
-	log      []func(*Archive) // every entry, to replay it
+	log      []func(*Archive) // every applied entry, for replay
 }
 
 func withTestEnv(t *testing.T, test func(*testing.T, *testEnv)) {
@@ -66,7 +67,8 @@ func (w *testEnv) erase(ids ...uint64) {
 	w.apply(&fsmpb.Command{Kind: &fsmpb.Command_Delete{Delete: &fsmpb.Delete{Tasks: ids, Archived: true}}})
 }
 
-// setRetainCount sets how many records a queue keeps, and has the others removed.
+// setRetainCount sets how many finished tasks a queue retains, and ticks until the others are
+// removed.
 func (w *testEnv) setRetainCount(queue string, n uint64) {
 	set := &fsmpb.QueueSettings{RetainCount: &n, RetainDeadCount: &n, Archive: new(uint32(fsm.ArchiveAll))}
 	w.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: queue, Settings: set}}})
@@ -76,7 +78,7 @@ func (w *testEnv) setRetainCount(queue string, n uint64) {
 	}
 }
 
-// runTasks runs tasks with random payloads of a size. Every fifth dies.
+// runTasks runs n tasks with random payloads of the given size. Every fifth task fails permanently.
 func (w *testEnv) runTasks(queue string, n, size int) (ids []uint64) {
 	worker := fmt.Sprint(queue, "-worker-", w.rng.IntN(3))
 	open := &fsmpb.OpenSession{Worker: worker, Boot: fmt.Sprint(w.index), Takeover: true, Slots: 100, Ttl: fsm.Minute, Queues: []*fsmpb.QueueWeight{{Queue: queue, Weight: 1}}}
@@ -116,7 +118,7 @@ func (w *testEnv) config(dir string) Config {
 	return cfg
 }
 
-// open starts an archive, as a master does from a snapshot of the present table.
+// open starts an archive like a master that starts from a snapshot of the current state.
 func (w *testEnv) open(cfg Config) *Archive {
 	a := Open(cfg)
 	w.t.Cleanup(a.Close)
@@ -135,7 +137,7 @@ func staticPeers(all ...*Archive) func() []Peer {
 	}
 }
 
-// findAll pages through all matches.
+// findAll pages through a query, and returns the IDs of all matches.
 func findAll(t testing.TB, a *Archive, q Query) (ids []uint64, incomplete bool) {
 	t.Helper()
 	for q.High = math.MaxUint64; q.High > 0; {
@@ -158,7 +160,7 @@ func wantTaskCount(t *testing.T, a *Archive, n int) {
 	}
 }
 
-// wantOnDisk counts the records in the files, including those that are only hidden.
+// wantOnDisk checks the number of records in the files, including those that searches only hide.
 func wantOnDisk(t *testing.T, dir string, n int) {
 	t.Helper()
 	synctest.Wait()

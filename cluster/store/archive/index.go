@@ -8,11 +8,13 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// bucketBits groups ids. The tasks of a block come from queues that keep them for different times, so its
-// ids form a few clusters, and their range alone would say little.
+// bucketBits is the number of low bits that are dropped to group IDs into buckets. The tasks of a
+// block come from queues with different retention times, so their IDs form a few clusters, which a
+// single range would describe poorly.
 const bucketBits = 10
 
-// numberRange is the least and the greatest of some positive numbers; zero: there are none.
+// numberRange holds the minimum and maximum of a set of positive numbers. The zero value is the
+// empty set.
 type numberRange struct{ min, max uint64 }
 
 func (e *numberRange) merge(o numberRange) {
@@ -24,7 +26,7 @@ func (e *numberRange) merge(o numberRange) {
 
 func (e *numberRange) add(n uint64) { e.merge(numberRange{n, n}) }
 
-// recordBounds describes the records of a block or a file.
+// recordBounds holds the count, and the ranges of IDs and times, of the records in a block or file.
 type recordBounds struct {
 	count                    uint64
 	ids, submitted, finished numberRange
@@ -48,11 +50,12 @@ func (b *recordBounds) read(c *segment.Cursor) {
 	}
 }
 
-// blockInfo describes a block of records. It covers its span, although records may have been erased from it.
+// blockInfo describes a block of records. The block covers its whole span, even if records were
+// erased from it.
 type blockInfo struct {
 	Span
 	recordBounds
-	buckets []uint64 // of its ids, ascending
+	buckets []uint64 // the buckets of the block's IDs, ascending
 
 	filterAt, recordsAt int64 // offsets in the file
 }
@@ -67,7 +70,8 @@ func (e *blockInfo) add(t *fsm.Task) {
 	}
 }
 
-// idUpperBound returns a limit for the block's greatest id up to high; 0: it has none.
+// idUpperBound returns an upper bound on the block's greatest ID that is at most high. It returns 0
+// if the block cannot have such an ID.
 func (e *blockInfo) idUpperBound(high uint64) uint64 {
 	i, found := slices.BinarySearch(e.buckets, high>>bucketBits)
 	switch {
@@ -79,7 +83,7 @@ func (e *blockInfo) idUpperBound(high uint64) uint64 {
 	return min(e.buckets[i-1]<<bucketBits|(1<<bucketBits-1), e.ids.max)
 }
 
-// append appends all but the offsets.
+// append encodes all fields except the offsets.
 func (e *blockInfo) append(to []byte) []byte {
 	to = e.recordBounds.append(appendNumbers(to, e.From, e.To))
 	to = binary.AppendUvarint(to, uint64(len(e.buckets)))

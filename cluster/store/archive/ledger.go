@@ -15,42 +15,45 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// A record that a master does not have is either gone for the whole cluster, or lacking on this master. It is
-// gone when it has expired, or when all masters have said that they have neither it nor an older one. The set
-// only grows, and masters merge it whenever one of them lacks something, so they agree without the log.
+// A record that a master does not have is either gone from the whole cluster, or absent from this
+// master only. A record is gone when it has expired, or when all masters have reported that they
+// have neither it nor an older record. The set of gone records only grows. Masters merge their sets
+// whenever one of them has absent records, so they agree without using the log.
 
-// ledgerFileName is a file with one block, which is the ledger as JSON.
+// ledgerFileName names a file with a single block, which holds the ledger as JSON.
 const ledgerFileName = "ledger"
 
-// unknownNumber is above every record number.
+// unknownNumber is greater than every record number.
 const unknownNumber = 1 << 63
 
-// ledger is what a master knows about the records that it does not have.
+// ledger records why a master does not have certain records: they are gone, or were evicted.
 type ledger struct {
 	Gone  [fsm.SeriesCount]spans
-	Floor [fsm.SeriesCount]uint64 // it has had no room for the records up to here
+	Floor [fsm.SeriesCount]uint64 // records up to this number were evicted for space
 	// EvictedUntil is when the last of the tasks up to Floor finished.
 	EvictedUntil [fsm.SeriesCount]uint64 `json:",omitzero"`
 	LostAt       time.Time               `json:",omitzero"`
-	// Partial is set until the first comparison if the archive is older than its ledger, and so has expired
-	// records without a trace.
+	// Partial is set if the archive is older than its ledger, so that records may have expired
+	// without being recorded. It is cleared by the first comparison with the other masters.
 	Partial bool `json:",omitempty"`
 }
 
-// Inventory is what a master tells others about its archive.
+// Inventory describes a master's archive to the other masters.
 type Inventory struct {
 	ledger
 	Have [fsm.SeriesCount]spans
-	// Final is the number up to which a record that it lacks can only come from another master.
+	// Final is the record number up to which the master can obtain an absent record only from
+	// another master.
 	Final [fsm.SeriesCount]uint64
 }
 
-// LegacyInventory is that of a master whose version keeps no ledger.
+// LegacyInventory returns the inventory of a master whose version has no ledger.
 func LegacyInventory(have [fsm.SeriesCount]segment.Spans) Inventory {
 	return Inventory{ledger{Partial: true}, have, [...]uint64{unknownNumber, unknownNumber, unknownNumber}}
 }
 
-// Inventory needs no disk. It fails until the files are loaded.
+// Inventory returns this master's inventory without reading the disk. It fails until the files are
+// loaded.
 func (a *Archive) Inventory(context.Context) (Inventory, error) {
 	restoring := a.cfg.IsRestoring()
 	a.mu.Lock()
@@ -69,7 +72,8 @@ func (a *Archive) Inventory(context.Context) (Inventory, error) {
 	return v, nil
 }
 
-// absentSpans returns the records that are neither here nor gone. With mu held.
+// absentSpans returns the records that this master does not have, and that are not gone. It
+// includes evicted records. The caller must hold mu.
 func (a *Archive) absentSpans(seriesID fsm.Series) spans {
 	if a.state.Retain == 0 {
 		return nil
@@ -77,19 +81,20 @@ func (a *Archive) absentSpans(seriesID fsm.Series) spans {
 	return segment.Between(a.erased.allUpTo[seriesID]+1, a.state.Counts[seriesID]).Minus(a.ledger.Gone[seriesID]).Minus(a.series[seriesID].coveredSpans())
 }
 
-// missingSpans returns the records that this master lacks although it had room for them. With mu held.
+// missingSpans returns the absent records that eviction does not explain. The caller must hold mu.
 func (a *Archive) missingSpans(seriesID fsm.Series) spans {
 	return a.absentSpans(seriesID).Minus(segment.Between(1, a.ledger.Floor[seriesID]))
 }
 
-// mergeInventories learns what is gone from the inventories of some masters. everybody says that they are those of all
-// members, including this one.
+// mergeInventories updates the ledger's set of gone records from the inventories of some masters.
+// It declares further records gone only if fromAllMembers is set, which means that the inventories
+// come from every member, including this master.
 func (a *Archive) mergeInventories(all []Inventory, fromAllMembers bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	l := &a.ledger
 	var have [fsm.SeriesCount]spans
-	restored := false // some of what came before a restore is there
+	restored := false // some master has records from before a restore
 	for seriesID := range fsm.SeriesCount {
 		for _, v := range all {
 			l.Gone[seriesID], have[seriesID] = l.Gone[seriesID].Plus(v.Gone[seriesID]...), have[seriesID].Plus(v.Have[seriesID]...)
@@ -101,11 +106,12 @@ func (a *Archive) mergeInventories(all []Inventory, fromAllMembers bool) {
 		if len(have[seriesID]) > 0 {
 			before = have[seriesID][0].From - 1
 		}
-		final, explainedUpTo := max(before, inherited), majorityEvictionFloor(all, seriesID) // a later hole stays missing, unless a restore has left it
+		// a later gap stays missing, unless a restore caused it
+		final, explainedUpTo := max(before, inherited), majorityEvictionFloor(all, seriesID)
 		for _, v := range all {
 			final = min(final, v.Final[seriesID])
 		}
-		if restored { // the backup begins where the old cluster's archive did
+		if restored { // the backup starts where the old cluster's archive started
 			explainedUpTo = max(explainedUpTo, min(before, inherited))
 		}
 		gone := a.absentSpans(seriesID).Intersect(segment.Between(1, final)).Minus(have[seriesID])
@@ -117,8 +123,9 @@ func (a *Archive) mergeInventories(all []Inventory, fromAllMembers bool) {
 	}
 }
 
-// majorityEvictionFloor returns the number up to which size limits explain why no master has a record. One master's limit
-// does not, and a new master has never had the record.
+// majorityEvictionFloor returns the record number up to which size limits explain why no master has
+// a record. It takes the median, because one master's limit is no explanation, and a new master
+// never had the record.
 func majorityEvictionFloor(all []Inventory, seriesID fsm.Series) uint64 {
 	var floors []uint64
 	for _, v := range all {
@@ -131,7 +138,8 @@ func majorityEvictionFloor(all []Inventory, seriesID fsm.Series) uint64 {
 	return floors[len(floors)/2]
 }
 
-// readLedger returns the ledger of an existing directory. Without a readable one, the other masters' will do.
+// readLedger returns the ledger in an existing directory. If the ledger is unreadable, it returns a
+// partial one, which the other masters' ledgers complete.
 func readLedger(dir string) (l ledger) {
 	b, err := os.ReadFile(filepath.Join(dir, ledgerFileName))
 	if err != nil || len(b) == 0 || segment.ForEachBlock(b, func(k *segment.Block) error { return json.Unmarshal(k.Body, &l) }) != nil {

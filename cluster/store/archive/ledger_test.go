@@ -15,7 +15,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// flakyPeer is a peer that can be out of reach.
+// flakyPeer is a peer that a test can make unreachable.
 type flakyPeer struct {
 	*Archive
 	down atomic.Bool
@@ -200,7 +200,7 @@ func TestReadErrorLosesNoRecords(t *testing.T) {
 		w.runTasks("q", 50, 30)
 		time.Sleep(2 * time.Hour)
 		path := archivePaths(t, cfg.Dir)[1]
-		if err := errors.Join(os.Rename(path, path+"~"), os.Symlink(path, path)); err != nil { // opening it fails
+		if err := errors.Join(os.Rename(path, path+"~"), os.Symlink(path, path)); err != nil { // a symlink loop makes the open fail
 			t.Fatal(err)
 		}
 		for range 2 {

@@ -15,7 +15,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// listFiles returns the files in a directory that have the names of an archive's, without their contents.
+// listFiles lists the archive files in a directory by name, without reading them. leftovers are the
+// paths of unfinished temporary files.
 func listFiles(dir string) (files []*archiveFile, leftovers []string, err error) {
 	list, err := os.ReadDir(dir)
 	for _, e := range list {
@@ -32,7 +33,8 @@ func listFiles(dir string) (files []*archiveFile, leftovers []string, err error)
 	return files, leftovers, err
 }
 
-// readMetadata fills in what a file has. If it was not closed, its size is where its whole blocks end.
+// readMetadata fills in a file's summary and size. The size of an unclosed file is the end of its
+// last complete block.
 func (x *blockReader) readMetadata(f *archiveFile) error {
 	s, err := openHandle(f.path)
 	if err != nil {
@@ -52,7 +54,7 @@ func (x *blockReader) readMetadata(f *archiveFile) error {
 	return trailerErr
 }
 
-// load takes in the files of the directory.
+// load reads the ledger and adds the files in the directory to the archive.
 func (a *Archive) load() error {
 	found, leftovers, err := listFiles(a.cfg.Dir)
 	var l ledger
@@ -82,9 +84,11 @@ func (a *Archive) load() error {
 	return nil
 }
 
-// loadFile takes in a file, and closes it if a crash has left it open. After an error the keeper tries again.
+// loadFile adds a file to the archive, and closes it if a crash left it unclosed. After an error,
+// the maintainer retries it.
 func (a *Archive) loadFile(x *blockReader, found *archiveFile) error {
-	// It is verified soon, or a master that restarts daily would never do that.
+	// Schedule the first verification early, or a master that restarts daily would never verify the
+	// file.
 	f := &archiveFile{path: found.path, series: found.series, verifiedAt: time.Now().Add(a.cfg.VerifyInterval/24 - a.cfg.VerifyInterval)}
 	err := x.readMetadata(f)
 	switch {
@@ -107,7 +111,8 @@ func (a *Archive) loadFile(x *blockReader, found *archiveFile) error {
 	return err
 }
 
-// retryUnopened retries the files that could not be loaded, and removes them once other files have all records.
+// retryUnopened retries the files that failed to load. It removes them instead once no record of
+// the series is absent.
 func (m *maintainer) retryUnopened(seriesID fsm.Series) {
 	s := &m.series[seriesID]
 	m.mu.Lock()
@@ -132,6 +137,8 @@ func (a *Archive) removeFile(path string) {
 	}
 }
 
+// closeRecoveredFile truncates a file that a crash left unclosed to its complete blocks, and writes
+// its trailer.
 func closeRecoveredFile(f *archiveFile) error {
 	out, err := segment.OpenForWriting(f.path)
 	if err != nil {
@@ -145,8 +152,8 @@ func closeRecoveredFile(f *archiveFile) error {
 	return nil
 }
 
-// OpenReadOnly opens the files in a directory, or in its only subdirectory, for searches alone. They may be
-// copies. No record counts as expired or deleted.
+// OpenReadOnly opens the files in a directory, or in its only subdirectory, for searching only. The
+// files may be copies. No record counts as expired or deleted.
 func OpenReadOnly(dir string) (*Archive, error) {
 	files, _, err := listFiles(dir)
 	if err != nil {
@@ -172,7 +179,8 @@ func OpenReadOnly(dir string) (*Archive, error) {
 	return a, nil
 }
 
-// Corruption describes what OpenReadOnly and the searches since then could not read. It is nil if there was nothing.
+// Corruption returns an error that describes the files and records that OpenReadOnly and later
+// searches could not read, or nil if there were none.
 func (a *Archive) Corruption() (err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

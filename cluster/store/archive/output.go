@@ -14,7 +14,7 @@ import (
 
 const unfinishedSuffix = segment.UnfinishedSuffix
 
-// fileWriter is a file that is being written.
+// fileWriter appends blocks to an archive file.
 type fileWriter struct {
 	f *os.File
 	fileSummary
@@ -25,11 +25,12 @@ type fileWriter struct {
 	buf              []byte
 }
 
-// newPath returns an unused name for a file that begins with a record. Only one goroutine has that record.
+// newPath returns an unused path for a file that is named after the record number from. Callers
+// cannot race for a path, because only one goroutine writes a given record.
 func (a *Archive) newPath(series fsm.Series, from uint64) string {
 	for n := 0; ; n++ {
 		path := filepath.Join(a.cfg.Dir, fmt.Sprintf("%s-%020d-%d%s", seriesNames[series], from, n, fileSuffix))
-		if _, err := os.Lstat(path); err != nil { // creating it reports other errors
+		if _, err := os.Lstat(path); err != nil { // createFile reports errors other than "not found"
 			return path
 		}
 	}
@@ -65,7 +66,8 @@ func (w *fileWriter) write(b []byte) error {
 	return nil
 }
 
-// appendRecords appends the block with a batch's records. Without a codec they stay uncompressed.
+// appendRecords appends a block that holds a batch's records. If codec is nil, they are not
+// compressed.
 func appendRecords(to []byte, b *recordBatch, codec *segment.Codec) []byte {
 	start := len(to)
 	if to = segment.BeginBlock(to); codec == nil {
@@ -77,7 +79,7 @@ func appendRecords(to []byte, b *recordBatch, codec *segment.Codec) []byte {
 	return to
 }
 
-// add writes a batch.
+// add writes a batch as a filter block and a block of records.
 func (w *fileWriter) add(b *recordBatch, codec *segment.Codec) error {
 	buf := appendBloom(b.blockInfo.append(append(segment.BeginBlock(w.buf[:0]), kindFilter)), b.keys.keys)
 	segment.EndBlock(buf, 0, b.From, b.To)
@@ -101,14 +103,14 @@ func (w *fileWriter) sync() error {
 	}
 	err := w.f.Sync()
 	if dir := filepath.Dir(w.f.Name()); err == nil && w.syncedSize == 0 {
-		parent := filepath.Dir(dir) // it may be as new as dir
+		parent := filepath.Dir(dir) // the parent may also be newly created
 		err = errors.Join(datadir.SyncDir(dir), datadir.SyncDir(parent), datadir.SyncDir(filepath.Dir(parent)))
 	}
 	w.syncedSize = w.size
 	return err
 }
 
-// close writes the end of the file, and makes it durable.
+// close writes the file's trailer, syncs the file and closes it.
 func (w *fileWriter) close() error {
 	directory := segment.Block{Body: []byte{kindDirectory}}
 	for i := range w.entries {
@@ -124,7 +126,7 @@ func (w *fileWriter) close() error {
 	return errors.Join(err, w.f.Close())
 }
 
-// discard removes the file. If that fails, the next start does it.
+// discard closes and removes the file. If the removal fails, the next start cleans up.
 func (w *fileWriter) discard() {
 	_ = w.f.Close()
 	_ = os.Remove(w.f.Name())

@@ -16,41 +16,46 @@ import (
 )
 
 const (
-	readersPerPool = 4 // searches at a time
-	// maxResultBytes limits the payloads and results that one search returns.
+	readersPerPool = 4 // concurrent searches for each pool of slots
+	// maxResultBytes limits the total size of the payloads and results that one search returns.
 	maxResultBytes = 8 << 20
-	// searchTimeout is how long a caller waits for a slot and for the disk.
+	// searchTimeout is how long a caller waits for a slot and for the disk, in addition to
+	// Query.For.
 	searchTimeout = 10 * time.Second
 )
 
-// ErrBusy means that the disk does not answer, or that too many searches are under way.
+// ErrBusy means that the disk is unresponsive, or that too many searches are running.
 var ErrBusy = errors.New("the archive did not answer in time")
 
 // Query selects records. All of its conditions must hold.
 type Query struct {
-	Low, High uint64 // ids, inclusive
+	Low, High uint64 // range of task IDs, inclusive
 	Filter    *fsmpb.TaskFilter
 	UniqueKey string
-	Match     func(*fsm.Task) bool // nil: all; it sees no deleted task, and must not keep any
+	// Match is an optional extra condition. It is never called for a deleted task, and must not
+	// retain its argument.
+	Match func(*fsm.Task) bool
 
-	Limit int           // of the records that are returned
-	For   time.Duration // after this time the search returns what it has; 0: no limit
+	Limit int           // the maximum number of records to return
+	For   time.Duration // time after which the search returns a partial result; 0 for no limit
 
-	values bool                    // it is a ValueQuery
-	among  *[fsm.SeriesCount]spans // in a search for a peer: the records that it lacks
+	values bool                    // set for a ValueQuery
+	among  *[fsm.SeriesCount]spans // restricts a peer's search to the records that the peer is missing
 }
 
-// SearchResult is the result of a search.
+// SearchResult is one page of a search's matches.
 type SearchResult struct {
-	Records []Record // greatest id first
-	// Low is the id from which up Records has all matches. If it is above Query.Low, there may be more below.
+	Records []Record // sorted by descending ID
+	// Low is the ID at and above which Records has all matches. If it is above Query.Low, there may
+	// be more matches below it.
 	Low      uint64
 	TimedOut bool
-	// Incomplete is set if records that might have matched were on no master that answered.
+	// Incomplete is set if no responding master had some records that might have matched.
 	Incomplete bool
 }
 
-// Search returns the matching records with the greatest ids. Errors: ErrBusy, and ctx's.
+// Search returns the matching records with the greatest IDs. It fails only with ErrBusy or the
+// context's error.
 func (a *Archive) Search(ctx context.Context, q Query) (SearchResult, error) {
 	s := a.newSearch(q)
 	if len(s.pending) == 0 && !s.hasRelevantGaps() {
@@ -70,7 +75,7 @@ func (a *Archive) Search(ctx context.Context, q Query) (SearchResult, error) {
 		return SearchResult{}, context.Cause(ctx)
 	}
 	done := make(chan struct{})
-	go func() { // it ends with ctx, unless the disk hangs
+	go func() { // exits when ctx is done, unless the disk hangs
 		if s.run(ctx); q.among == nil && s.hasRelevantGaps() {
 			s.queryPeers(ctx)
 		}
@@ -87,27 +92,28 @@ func (a *Archive) Search(ctx context.Context, q Query) (SearchResult, error) {
 	return s.result(), nil
 }
 
-// searchState reads files and blocks in the order of the greatest id that they can contribute. So at any moment
-// it has all matches above some id.
+// searchState is a running search. It reads files and blocks in descending order of the greatest ID
+// that they may contribute, so at any moment it has all matches above some ID.
 type searchState struct {
 	Query
 	*blockReader
 	archive    *Archive
 	results    SearchResult
-	low        uint64 // rises when the page is full
+	low        uint64 // the lowest ID of interest; rises when the page is full
 	keys       []uint64
 	expiry     expiryCheck
 	pending    searchHeap
-	unsearched [fsm.SeriesCount]spans // what this master lacks, or has failed to read
+	unsearched [fsm.SeriesCount]spans // records that are absent from this master, or could not be read
 }
 
-// searchItem is something to read: a batch, a file whose directory is unread, or one block of a file.
+// searchItem is a unit of reading: a batch, a file whose directory has not been read, or one block
+// of a file.
 type searchItem struct {
-	maxID uint64 // none of its matches has a greater id
+	maxID uint64 // upper bound on the IDs of the item's matches
 
-	raw    []byte          // of a batch
-	unread []unreadTask    // instead of raw, until loadBatch
-	values []fsm.ValuePart // the same
+	raw    []byte          // the encoded records of a batch
+	unread []unreadTask    // replaces raw until loadBatch is called
+	values []fsm.ValuePart // replaces raw until loadBatch is called
 	covers Span
 
 	file        *archiveFile
@@ -119,13 +125,15 @@ type searchItem struct {
 	block  *blockInfo
 }
 
-// newBatchItem returns a batch as a part. With mu held.
+// newBatchItem returns a search item for an unwritten batch, and marks the batch as shared. The
+// caller must hold mu.
 func newBatchItem(b *recordBatch, top uint64) searchItem {
 	b.shared = true
 	return searchItem{maxID: top, raw: b.raw, unread: b.unread, values: b.values, covers: b.Span}
 }
 
-// loadBatch fills in the records of a batch that only refers to them, at least those with ids from low to high.
+// loadBatch fills in raw for a batch that only has references to its records. It loads at least the
+// records with IDs in [low, high].
 func (p *searchItem) loadBatch(low, high uint64) (err error) {
 	b := newBatch(p.covers)
 	switch {
@@ -142,7 +150,7 @@ func (p *searchItem) loadBatch(low, high uint64) (err error) {
 	return err
 }
 
-// sharedHandle is closed with the last of its blocks.
+// sharedHandle is a reference-counted open file. Each pending block of the file holds a reference.
 type sharedHandle struct {
 	fileHandle
 	refCount int
@@ -150,10 +158,11 @@ type sharedHandle struct {
 
 func (s *sharedHandle) release() {
 	if s.refCount--; s.refCount <= 0 {
-		_ = s.Close() // it was only read
+		_ = s.Close() // the file was only read
 	}
 }
 
+// searchHeap is a max-heap of search items, ordered by maxID.
 type searchHeap []searchItem
 
 func (p searchHeap) Len() int           { return len(p) }
@@ -201,7 +210,7 @@ func (a *Archive) newSearch(q Query) *searchState {
 	return s
 }
 
-// relevantSpans returns those of some records that the search is about.
+// relevantSpans returns the subset of x that the search covers.
 func (s *searchState) relevantSpans(seriesID fsm.Series, x spans) spans {
 	if s.among == nil {
 		return x
@@ -209,7 +218,7 @@ func (s *searchState) relevantSpans(seriesID fsm.Series, x spans) spans {
 	return x.Intersect(s.among[seriesID])
 }
 
-// mayMatchSeries reports whether a series can have matches.
+// mayMatchSeries reports whether a series can contain matches.
 func (s *searchState) mayMatchSeries(series fsm.Series) bool {
 	f := s.Filter
 	allowsState := func(x fsm.State) bool { return len(f.States) == 0 || slices.Contains(f.States, uint32(x)) }
@@ -251,7 +260,8 @@ func (s *searchState) run(ctx context.Context) {
 	}
 }
 
-// stopIfTimedOut ends the page above top if the search has taken its time, and the next page would begin lower.
+// stopIfTimedOut ends the page just above top and returns true if the search has used up its time.
+// It does not stop unless the next page would start at a lower ID, so that paging makes progress.
 func (s *searchState) stopIfTimedOut(start time.Time, top uint64) bool {
 	if top >= s.High || s.For == 0 || time.Since(start) < s.For {
 		return false
@@ -285,10 +295,10 @@ func (s *searchState) readItem(p *searchItem) error {
 	return s.collect(raw, s.block.From)
 }
 
-// expandFile replaces a file by those of its blocks that can have matches.
+// expandFile reads a file's directory, and queues the blocks that may contain matches.
 func (s *searchState) expandFile(p *searchItem) error {
 	src, err := openHandle(p.file.path)
-	if errors.Is(err, fs.ErrNotExist) { // it may have been merged since the search began
+	if errors.Is(err, fs.ErrNotExist) { // the file may have been merged since the search started
 		if current := s.archive.locate(p.file.series, p.recordSpans.Last()); current != nil && current.file != nil {
 			src, err = openHandle(current.file.path)
 		}
@@ -316,7 +326,8 @@ func (s *searchState) expandFile(p *searchItem) error {
 	return nil
 }
 
-// collect adds the matches of a block, and keeps the best of all.
+// collect adds the matches in a block to the results, and keeps the greatest IDs that fit into a
+// page.
 func (s *searchState) collect(raw []byte, from uint64) error {
 	found := s.results.Records
 	err := forEachRecord(&s.tasks, raw, from, s.low, s.High, func(r Record) {
@@ -351,10 +362,10 @@ func (s *searchState) result() SearchResult {
 	return s.results
 }
 
-// markCorrupt has the keeper look at a file that could not be read.
+// markCorrupt flags a file that could not be read, so that the maintainer checks it.
 func (a *Archive) markCorrupt(f *archiveFile, err error) {
 	a.mu.Lock()
-	known := f.corrupt || !slices.Contains(a.series[f.series].files, f) // it may just have been removed
+	known := f.corrupt || !slices.Contains(a.series[f.series].files, f) // the file may just have been removed
 	f.corrupt = true
 	a.mu.Unlock()
 	if !known {

@@ -15,8 +15,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// A search asks other masters for the records that this one lacks or cannot read. They apply the filter, and
-// the asking master the rest of the query, including its own knowledge of deletions.
+// A search queries other masters for the records that this master does not have or cannot read. The
+// peers apply the filter. The querying master applies the rest of the query, including the
+// deletions that it knows of.
 
 // The limits of one page from a peer.
 const (
@@ -25,16 +26,16 @@ const (
 	peerPageTimeout    = time.Second
 )
 
-// FindRequest asks for the matches with the greatest ids among some records.
+// FindRequest asks a peer for the matches with the greatest IDs among the records in Among.
 type FindRequest struct {
 	Among     [fsm.SeriesCount]spans
 	Low, High uint64
-	Filter    []byte // a TaskFilter
+	Filter    []byte // an encoded TaskFilter
 	UniqueKey string
 }
 
-// Find answers a peer with a block of records whose numbers count from 0. The block has all matches with ids
-// from its From on.
+// Find runs a peer's search, and returns one block of records whose numbers are encoded relative to
+// 0. The block has all matches whose IDs are at least its From field.
 func (a *Archive) Find(ctx context.Context, r FindRequest) ([]byte, error) {
 	q := Query{Low: r.Low, High: r.High, Filter: new(fsmpb.TaskFilter), UniqueKey: r.UniqueKey, Limit: maxPeerPageRecords, For: peerPageTimeout, among: &r.Among}
 	q.values = len(r.Among[fsm.SeriesValues]) > 0
@@ -54,7 +55,8 @@ func (a *Archive) Find(ctx context.Context, r FindRequest) ([]byte, error) {
 	return k.Append(nil), nil
 }
 
-// hasRelevantGaps reports whether records that were not read can change the result.
+// hasRelevantGaps reports whether records that were not searched could change the result. It first
+// drops the records that are gone, or evicted and out of range, from unsearched.
 func (s *searchState) hasRelevantGaps() bool {
 	if s.Low == s.High && len(s.results.Records) > 0 {
 		return false
@@ -71,11 +73,11 @@ func (s *searchState) hasRelevantGaps() bool {
 	return slices.ContainsFunc(s.unsearched[:], func(x spans) bool { return len(x) > 0 })
 }
 
-// queryPeers adds the matches among the unread records, as far as other masters have those.
+// queryPeers adds the matches among the unsearched records that other masters have.
 func (s *searchState) queryPeers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, searchTimeout/2+s.For)
 	defer cancel()
-	offers, _ := s.archive.surveyPeers(ctx) // what only a silent master has stays unread
+	offers, _ := s.archive.surveyPeers(ctx) // records that only an unresponsive master has stay unsearched
 	for _, o := range offers {
 		r, count := FindRequest{High: s.High, UniqueKey: s.UniqueKey}, 0
 		for i, have := range o.have {

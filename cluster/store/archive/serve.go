@@ -9,14 +9,17 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// ReadRequest asks for the records at the end of a span: as many as the peer has in one block.
+// ReadRequest asks a peer for the records at the end of a span, as many as the peer has in one
+// block.
 type ReadRequest struct {
 	Series fsm.Series
 	Span   Span
-	First  bool `json:",omitempty"` // at its beginning instead; a master without a ledger ignores this
+	// First requests the start of the span instead. A master whose version has no ledger ignores
+	// it.
+	First bool `json:",omitempty"`
 }
 
-// requiredNumber returns the record that the answer must cover.
+// requiredNumber returns the record number that the response must cover.
 func (r ReadRequest) requiredNumber() uint64 {
 	if r.First {
 		return r.Span.From
@@ -26,7 +29,7 @@ func (r ReadRequest) requiredNumber() uint64 {
 
 var errRecordAbsent = errors.New("this master does not have the record")
 
-// Read returns a block of records for a peer. It can block for as long as the disk does.
+// Read returns a block of records for a peer. It blocks for as long as the disk does.
 func (a *Archive) Read(ctx context.Context, r ReadRequest) ([]byte, error) {
 	if r.Series >= fsm.SeriesCount || r.Span.From > r.Span.To || !a.isStateCurrent() {
 		return nil, errRecordAbsent
@@ -45,8 +48,8 @@ func (a *Archive) Read(ctx context.Context, r ReadRequest) ([]byte, error) {
 	return appendRecords(nil, b, &x.codec), nil
 }
 
-// readBatchContaining returns the records of the block that has a number, as far as they are within a span. The batch
-// is only fit for appendRecords.
+// readBatchContaining reads the block that covers a record number, and returns its undeleted
+// records within a span. The batch may only be passed to appendRecords.
 func (a *Archive) readBatchContaining(x *blockReader, seriesID fsm.Series, number uint64, within Span) (*recordBatch, error) {
 	p := a.locate(seriesID, number)
 	if p == nil {
@@ -67,7 +70,7 @@ func (a *Archive) readBatchContaining(x *blockReader, seriesID fsm.Series, numbe
 	return a.filterRecords(x, p.raw, p.covers, within)
 }
 
-// locate returns the file or the batch that has a number, or nil.
+// locate returns the file or batch that covers a record number, or nil if there is none.
 func (a *Archive) locate(seriesID fsm.Series, number uint64) *searchItem {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -84,7 +87,7 @@ func (a *Archive) locate(seriesID fsm.Series, number uint64) *searchItem {
 	return nil
 }
 
-// readBlockContaining fills in the block of p's file that has a number.
+// readBlockContaining reads into p the block of p's file that covers a record number.
 func (x *blockReader) readBlockContaining(p *searchItem, number uint64) error {
 	src, err := openHandle(p.file.path)
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// diskShareDivisor is the part of the disk that the archive takes at most.
+// diskShareDivisor limits the archive to a quarter of the disk.
 const diskShareDivisor = 4
 
 // shrink removes the files that have expired or exceed the limit.
@@ -23,7 +23,7 @@ func (w *writer) shrink() {
 	}
 }
 
-// updateLimit sets the limit by the free space, at most once a second.
+// updateLimit recomputes the size limit from the free space, at most once a second.
 func (w *writer) updateLimit() {
 	if w.cfg.Space == nil || time.Since(w.measuredAt) < min(time.Second, w.cfg.PollInterval) {
 		return
@@ -40,16 +40,17 @@ func (w *writer) updateLimit() {
 	}
 }
 
-// isOldestExpired reports whether the first file of a series is no longer needed. A file that deletions have
-// emptied goes only with the next one that has tasks: it tells masters without a ledger that they miss nothing.
-// With mu held.
+// isOldestExpired reports whether the first file of a series is no longer needed. A file that
+// deletions have emptied expires only with the next file that has tasks, because it shows masters
+// without a ledger that they are missing nothing. The caller must hold mu.
 func (w *writer) isOldestExpired(s *seriesState) bool {
 	i := slices.IndexFunc(s.files, func(f *archiveFile) bool { return f.count > 0 })
 	return len(s.files) > 0 && w.state.Retain == 0 || i >= 0 && s.files[i].finished.max <= w.expiryCutoff()
 }
 
-// popRemovableFile takes the next file that is to go out of its series, or returns nil. Only a series' oldest can,
-// or a hole would open.
+// popRemovableFile removes the next expired or evicted file from its series and returns it, or
+// returns nil if there is none. It only takes the oldest file of a series, so that it leaves no
+// gap.
 func (w *writer) popRemovableFile(current bool) *archiveFile {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -73,7 +74,8 @@ func (w *writer) popRemovableFile(current bool) *archiveFile {
 	return nil
 }
 
-// recordEviction records that a file goes before its tasks have expired. With mu held.
+// recordEviction records that a file is removed before its tasks have expired. The caller must hold
+// mu.
 func (w *writer) recordEviction(s *seriesState, f *archiveFile) {
 	if w.diskLimited {
 		w.ledger.LostAt = time.Now()

@@ -17,17 +17,18 @@ import (
 )
 
 const (
-	// restFactor is how much longer the keeper rests than it works.
+	// restFactor is the ratio of the maintainer's sleeping time to its working time.
 	restFactor = 4
-	// retryIntervals is the pause, in units of Config.PollInterval, after the keeper has failed on a file.
+	// retryIntervals is how long the maintainer waits before it retries a file, in units of
+	// Config.PollInterval.
 	retryIntervals = 12
 )
 
-// maintainer is the goroutine that looks after the closed files.
+// maintainer is the goroutine that verifies, rewrites and merges closed files.
 type maintainer struct {
 	*Archive
 	blockReader
-	workingSince time.Time // since when it has worked
+	workingSince time.Time // when the maintainer last woke up
 }
 
 func (a *Archive) runMaintenance(ctx context.Context) {
@@ -52,9 +53,9 @@ func (a *Archive) runMaintenance(ctx context.Context) {
 	}
 }
 
-// findMergeablePair returns two neighbours that should be one file, or nil. Deletions and restarts close files early. Those
-// that would be removed within the same FileAge are merged, and so are the overlapping files that a crash during a
-// merge leaves.
+// findMergeablePair returns two adjacent files that should be merged, or nil. Deletions and
+// restarts close files early, which leaves small files. Such files are merged if they would expire
+// within the same FileAge period. So are the overlapping files that a crash during a merge leaves.
 func (m *maintainer) findMergeablePair() []*archiveFile {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -73,7 +74,8 @@ func (m *maintainer) findMergeablePair() []*archiveFile {
 	return nil
 }
 
-// postponeOnError leaves a file alone for a while after an error, so that it does not hold up the others.
+// postponeOnError delays further work on a file if err is not nil, so that the file does not block
+// the others. If the error concerns the file itself, it also marks the file as unreadable.
 func (m *maintainer) postponeOnError(ctx context.Context, f *archiveFile, err error) {
 	if err == nil || ctx.Err() != nil {
 		return
@@ -87,7 +89,8 @@ func (m *maintainer) postponeOnError(ctx context.Context, f *archiveFile, err er
 	f.corrupt = f.corrupt || f.unreadable
 }
 
-// markUnaffectedFiles marks the closed files that the latest erasures do not concern.
+// markUnaffectedFiles advances the erasure count of each closed file that the latest erasures
+// cannot affect.
 func (m *maintainer) markUnaffectedFiles() {
 	var behind []*archiveFile
 	m.mu.Lock()
@@ -108,7 +111,7 @@ func (m *maintainer) markUnaffectedFiles() {
 	}
 }
 
-// throttle keeps the keeper to its share of the time.
+// throttle sleeps in proportion to the time that the maintainer has worked. See restFactor.
 func (m *maintainer) throttle(ctx context.Context) error {
 	if worked := time.Since(m.workingSince); worked > 5*time.Millisecond {
 		_ = sleep.For(ctx, restFactor*min(worked, time.Second))
@@ -117,13 +120,15 @@ func (m *maintainer) throttle(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// mustRewrite reports whether a file is known to be worth rewriting. With mu held.
+// mustRewrite reports whether a file's metadata alone shows that it needs a rewrite. The caller
+// must hold mu.
 func (m *maintainer) mustRewrite(f *archiveFile) bool {
 	loadHasPassed := time.Since(m.lastRawWriteAt) > m.cfg.BatchAge
 	return f.corrupt || f.rawBlocks > 0 && loadHasPassed || f.count > 0 && f.finished.min+uint64(m.cfg.VerifyInterval) < m.expiryCutoff()
 }
 
-// filesNeedingWork returns the files that have work for the keeper: all urgent ones, and one other.
+// filesNeedingWork returns all files that need urgent maintenance, followed by at most one file
+// whose maintenance can wait.
 func (m *maintainer) filesNeedingWork() (urgent []*archiveFile) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -143,7 +148,8 @@ func (m *maintainer) filesNeedingWork() (urgent []*archiveFile) {
 	return append(urgent, other...)
 }
 
-// maintainFile rewrites a file if it has deleted or long expired records, damage, or uncompressed blocks.
+// maintainFile checks a file, and rewrites it if it is corrupt or has deleted records, long-expired
+// records or uncompressed blocks.
 func (m *maintainer) maintainFile(ctx context.Context, f *archiveFile) error {
 	m.mu.Lock()
 	before, erasureCount, rewrite := *f, m.erased.total, m.mustRewrite(f)
@@ -187,8 +193,8 @@ func (m *maintainer) maintainFile(ctx context.Context, f *archiveFile) error {
 	return nil
 }
 
-// inspectBlock reports whether a block has a deleted record. With verify it checks the block in any case, and also reports a
-// record that is past its own limit.
+// inspectBlock reports whether a block has a deleted record. If verify is set, it always checks the
+// block's checksum, and also reports a record that is past its own limit.
 func (m *maintainer) inspectBlock(src fileHandle, series fsm.Series, e *blockInfo, verify bool) (obsolete bool, err error) {
 	filter, err := m.readFilter(src, e)
 	if err != nil {
@@ -211,8 +217,8 @@ func (m *maintainer) inspectBlock(src fileHandle, series fsm.Series, e *blockInf
 	return obsolete, err
 }
 
-// filterRecords returns a batch with the records of a block that covers a span, as far as they are within another one
-// and are still kept.
+// filterRecords decodes a block that covers the span covers. It returns a batch with the records
+// that lie in the span within, and are neither expired nor deleted.
 func (a *Archive) filterRecords(x *blockReader, raw []byte, covers, within Span) (*recordBatch, error) {
 	a.mu.Lock()
 	expiry := a.currentExpiry()
@@ -226,7 +232,7 @@ func (a *Archive) filterRecords(x *blockReader, raw []byte, covers, within Span)
 	return b, err
 }
 
-// rewrite replaces some neighbouring files by one, which has the name of the first.
+// rewrite replaces one or more adjacent files by a single file, which takes the name of the first.
 func (m *maintainer) rewrite(ctx context.Context, files ...*archiveFile) error {
 	m.mu.Lock()
 	f, erasureCount := files[0], m.erased.total
@@ -249,7 +255,7 @@ func (m *maintainer) rewrite(ctx context.Context, files ...*archiveFile) error {
 	if err != nil {
 		return err
 	}
-	if next.rewrittenAt = time.Now(); !m.replaceFiles(next, files...) { // it has expired meanwhile
+	if next.rewrittenAt = time.Now(); !m.replaceFiles(next, files...) { // the file was removed during the rewrite
 		return removeIfExists(f.path)
 	}
 	for _, merged := range files[1:] {
@@ -258,8 +264,8 @@ func (m *maintainer) rewrite(ctx context.Context, files ...*archiveFile) error {
 	return nil
 }
 
-// copyLiveRecords adds the records of a closed file that out lacks. Damaged blocks are left out, so their records are
-// missing afterwards.
+// copyLiveRecords copies the live records of a closed file that out does not cover yet. It skips
+// corrupt blocks, whose records then count as missing.
 func (m *maintainer) copyLiveRecords(ctx context.Context, f *archiveFile, out *fileWriter) error {
 	src, err := openHandle(f.path)
 	if err != nil {
@@ -292,7 +298,7 @@ func (m *maintainer) copyLiveRecords(ctx context.Context, f *archiveFile, out *f
 	return nil
 }
 
-// commitFile closes an output, and gives it its name.
+// commitFile closes a temporary file, renames it to path, and returns its in-memory state.
 func (a *Archive) commitFile(out *fileWriter, path string, series fsm.Series, erasureCount uint64) (*archiveFile, error) {
 	if err := out.close(); err != nil {
 		return nil, err
@@ -300,14 +306,14 @@ func (a *Archive) commitFile(out *fileWriter, path string, series fsm.Series, er
 	if err := os.Rename(out.f.Name(), path); err != nil {
 		return nil, err
 	}
-	if err := datadir.SyncDir(a.cfg.Dir); err != nil { // it has its name all the same
+	if err := datadir.SyncDir(a.cfg.Dir); err != nil { // the rename has succeeded anyway
 		a.cfg.Logger.Warn("archive directory not synced", slog.Any("err", err))
 	}
 	return &archiveFile{path: path, series: series, fileSummary: out.fileSummary, size: out.size, erasureCount: erasureCount, verifiedAt: time.Now()}, nil
 }
 
-// replaceFiles puts next, which may be nil, in the place of some files. It does nothing and returns false if the first
-// of them is no longer there.
+// replaceFiles replaces files by next, which may be nil, in their series. It does nothing and
+// returns false if the first file has already been removed.
 func (a *Archive) replaceFiles(next *archiveFile, files ...*archiveFile) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()

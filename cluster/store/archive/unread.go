@@ -10,24 +10,26 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// The goroutine that applies the log must not wait for the disk. So a new batch only refers to its tasks, which are still
-// in the table's memory or files, and the writer reads them.
+// The goroutine that applies the log must not wait for the disk. A new batch therefore holds only
+// references to its tasks, which are still in the state machine's memory or files, and the writer
+// reads them later.
 
-// unreadTask is a record that is not read yet.
+// unreadTask refers to a removed task whose record has not been read yet.
 type unreadTask struct {
 	fsm.Removed
 	id, number     uint64
-	limit          int64 // its fsm.Options.ArchiveLimit
+	limit          int64 // the task's fsm.Options.ArchiveLimit
 	withoutPayload bool
 }
 
-// recordOverheadBytes is about what a record takes beyond fsm.Task.RecordBytes.
+// recordOverheadBytes estimates the size of a record in addition to fsm.Task.RecordBytes.
 const recordOverheadBytes = 128
 
-// unknownTimeRange stands for the submit times of tasks that are not read yet.
+// unknownTimeRange stands in for the submit times of unread tasks. It overlaps every time filter.
 var unknownTimeRange = numberRange{1, math.MaxInt64}
 
-// addTask adds the task of an event to a batch without reading it. With mu held.
+// addTask adds an event's task to a batch without reading the task's record. The caller must hold
+// mu.
 func (a *Archive) addTask(seriesID fsm.Series, e *fsm.Event, number uint64) {
 	s := &a.series[seriesID]
 	switch {
@@ -54,15 +56,15 @@ func (a *Archive) addTask(seriesID fsm.Series, e *fsm.Event, number uint64) {
 	}
 }
 
-// taskReader has the memory for reading unread tasks into batches.
+// taskReader reads unread tasks into batches, using reusable buffers.
 type taskReader struct {
 	removed fsm.RemovedReader
 	packer  recordPacker
 	limits  limitSetter
 }
 
-// read adds the tasks with ids from low to high to a batch. It stops at one that it cannot read, and then also returns
-// the tasks after that.
+// read adds the tasks with IDs in [low, high] to a batch. If a task cannot be read, it stops and
+// returns the error together with the tasks after that task.
 func (x *taskReader) read(into *recordBatch, tasks []unreadTask, low, high uint64) (rest []unreadTask, _ error) {
 	defer x.removed.Release()
 	for i := range tasks {
@@ -87,8 +89,9 @@ func (x *taskReader) read(into *recordBatch, tasks []unreadTask, low, high uint6
 	return nil, nil
 }
 
-// readTasks replaces a closed batch of unread tasks by batches with their records, and returns those. That is one batch,
-// unless a task cannot be read. Such a task is then fetched from another master.
+// readTasks replaces a closed batch of unread tasks by batches that hold their records, and returns
+// the new batches. There is a single batch unless a task cannot be read. Such a task is skipped,
+// and later fetched from another master.
 func (w *writer) readTasks(seriesID fsm.Series, b *recordBatch) (read []*recordBatch) {
 	if b.unread == nil {
 		return []*recordBatch{b}
@@ -117,7 +120,7 @@ func (w *writer) readTasks(seriesID fsm.Series, b *recordBatch) (read []*recordB
 	return read
 }
 
-// newClosedBatch returns a closed batch that takes the place of another from a number on.
+// newClosedBatch returns an empty, closed batch that replaces original from a record number onward.
 func (w *writer) newClosedBatch(from uint64, original *recordBatch) *recordBatch {
 	b := newBatch(Span{From: from, To: from})
 	b.startTime = original.startTime
@@ -131,7 +134,7 @@ func (w *writer) newClosedBatch(from uint64, original *recordBatch) *recordBatch
 	return b
 }
 
-// replaceBatch puts batches in the place of one.
+// replaceBatch replaces a batch in its series by other batches, and adjusts the backlog.
 func (w *writer) replaceBatch(s *seriesState, old *recordBatch, with []*recordBatch) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// fakeSpillDisk is where a table keeps all its finished tasks.
+// fakeSpillDisk holds the pieces to which a state machine spills all its finished tasks.
 type fakeSpillDisk struct {
 	pieces []weak.Pointer[fakePiece]
 }
@@ -35,7 +35,7 @@ func (w *testEnv) enableSpill() *fakeSpillDisk {
 	return d
 }
 
-// corrupt changes the payloads that have this text.
+// corrupt alters the payloads that contain text.
 func (d *fakeSpillDisk) corrupt(text string) {
 	for _, p := range d.pieces {
 		if p := p.Value(); p != nil {

@@ -8,17 +8,19 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// A part of a large value is stored as one record for each task that owns it. Such a record has that task's id, queue,
-// end and limit, so it is found, erased and expired as the task is. It has no state, its unique key names the part, and its
-// payload is the part's bytes. The records of a part have the same number, and a block has the bytes only once.
+// Each part of a large value is stored as one record for each task that owns the value. The record
+// has that task's ID, queue, finish time and limit, so it is found, erased and expired together
+// with the task. It has no state, its unique key names the part, and its payload is the part's
+// bytes. All records of a part have the same number, and a block stores the bytes only once.
 
-// ValueQuery selects the part of a task's blob that begins at a multiple of fsm.ValuePartBytes. The record's payload
-// has the bytes.
+// ValueQuery selects the part of a task's blob that starts at offset, a multiple of
+// fsm.ValuePartBytes. The part's bytes are the payload of the resulting record.
 func ValueQuery(task uint64, ref string, offset int) Query {
 	return Query{Low: task, High: task, UniqueKey: partKey(ref, offset), Limit: 1, values: true}
 }
 
-// ReadValue returns a task's blob of this size, or nil if the archive lacks a part of it.
+// ReadValue returns a task's blob, whose size is given, or nil if any part of it is not in the
+// archive.
 func (a *Archive) ReadValue(ctx context.Context, task uint64, ref string, size int) (data []byte, _ error) {
 	for offset := 0; offset < size; offset += fsm.ValuePartBytes {
 		found, err := a.Search(ctx, ValueQuery(task, ref, offset))
@@ -41,14 +43,15 @@ func seriesForRecord(t *fsm.Task) fsm.Series {
 	return fsm.SeriesOf(t)
 }
 
-// forEachOwnerRecord visits the records of a part. A record is valid during its visit only.
+// forEachOwnerRecord calls visit with one record for each owner of a part. A record is valid only
+// during its call to visit.
 func forEachOwnerRecord(p *fsm.ValuePart, data []byte, visit func(Record)) {
 	t := &fsm.Task{
 		Options: new(fsm.Options), Attempt: new(fsm.Attempt), ResultFields: new(fsm.ResultFields), Payload: data,
 		Extras: &fsm.TaskExtras{RareExtras: &fsm.RareExtras{UniqueKey: partKey(p.Owners[0].Blob, p.Offset)}},
 	}
 	for _, o := range p.Owners {
-		if t.Queue != o.Queue || t.ArchiveLimit != o.ArchiveLimit { // a packer knows options by their address
+		if t.Queue != o.Queue || t.ArchiveLimit != o.ArchiveLimit { // a packer caches options by address
 			t.Options = &fsm.Options{Queue: o.Queue, ArchiveLimit: o.ArchiveLimit}
 		}
 		t.ID = o.Task
@@ -57,7 +60,8 @@ func forEachOwnerRecord(p *fsm.ValuePart, data []byte, visit func(Record)) {
 	}
 }
 
-// addValue adds a part to a batch without reading it. With mu held.
+// addValue adds a part of a large value to a batch without reading its bytes. The caller must hold
+// mu.
 func (a *Archive) addValue(p fsm.ValuePart) {
 	s := &a.series[fsm.SeriesValues]
 	switch {
@@ -92,7 +96,8 @@ func readValues(parts []fsm.ValuePart) (*recordBatch, error) {
 	return b, nil
 }
 
-// dropUnreadable gives up the first batch of values, whose parts are then fetched from another master.
+// dropUnreadable drops b, the first batch of large values, after a read error. Its parts are later
+// fetched from another master.
 func (w *writer) dropUnreadable(b *recordBatch, err error) {
 	w.cfg.Logger.Warn("large values not archived: they are lost unless another master has them", slog.Any("err", err))
 	w.mu.Lock()

@@ -19,13 +19,13 @@ import (
 
 const valueBytes = 2*fsm.ValuePartBytes + 1000
 
-// ownedValue is a value with its tasks.
+// ownedValue is a large value and the IDs of the tasks that own it.
 type ownedValue struct {
 	data []byte
 	ids  []uint64
 }
 
-// submitSharedValue submits n tasks with the same large payload, which does not compress.
+// submitSharedValue submits n tasks with the same large, incompressible payload.
 func (w *testEnv) submitSharedValue(queue string, n int) ownedValue {
 	data := make([]byte, valueBytes)
 	_, _ = rand.NewChaCha8([32]byte{byte(w.index), byte(w.index >> 8)}).Read(data)
@@ -42,7 +42,7 @@ func (w *testEnv) submitSharedValue(queue string, n int) ownedValue {
 	return ownedValue{data, w.apply(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: submit}}).IDs}
 }
 
-// cancel finishes tasks, each in an entry of its own.
+// cancel cancels tasks, each in a separate entry.
 func (w *testEnv) cancel(ids ...uint64) {
 	for _, id := range ids {
 		w.apply(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{id}}}})
@@ -56,7 +56,7 @@ func (w *testEnv) archiveValue(queue string, n int) ownedValue {
 	return v
 }
 
-// readers returns the tasks through which an archive returns the value.
+// readers returns the IDs of the tasks for which an archive returns the value.
 func (v ownedValue) readers(t *testing.T, a *Archive) (ids []uint64) {
 	t.Helper()
 	ref := blobref.Of(v.data)
@@ -96,7 +96,7 @@ func TestValueIsStoredOnceAndRemovedWithLastOwner(t *testing.T) {
 		w.setRetainCount("q", 0)
 		v := w.submitSharedValue("q", 1000)
 		w.cancel(v.ids[:500]...)
-		w.erase(v.ids[0]) // while the value is still in the table
+		w.erase(v.ids[0]) // while the value is still in the state machine
 		var snapshot bytes.Buffer
 		_, err := w.m.Snapshot().WriteTo(&snapshot)
 		if err == nil {

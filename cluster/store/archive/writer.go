@@ -14,8 +14,9 @@ import (
 
 const (
 	maxFileBytes = 64 << 20
-	// The writer spends at most a twentieth of its time on compression, after a burst. Beyond that it writes
-	// blocks as they are, and they are compressed when the load has passed.
+	// The writer spends at most a twentieth of its time on compression, apart from bursts of up to
+	// compressBurst. Beyond that it writes blocks uncompressed, and the maintainer compresses them
+	// when the load has passed.
 	compressTimeDivisor = 20
 	compressBurst       = 100 * time.Millisecond
 )
@@ -26,29 +27,30 @@ type writer struct {
 	activeFiles       [fsm.SeriesCount]*activeFile
 	codec             segment.Codec
 	tasks             taskReader
-	spareBatch        *recordBatch // written, for its memory
-	compressDebtUntil time.Time    // from when the writer is within its share again
+	spareBatch        *recordBatch // a written batch, whose buffers are reused
+	compressDebtUntil time.Time    // when the writer is back within its compression budget
 	measuredAt        time.Time
 	retryAt           time.Time
-	lastErr           error  // of the last step that has failed
-	loggedDrops       uint64 // dropped records that have been logged
+	lastErr           error  // from the last failed disk operation
+	loggedDrops       uint64 // the number of dropped records already logged
 	savedLedger       []byte
 }
 
-// activeFile is a file with its output.
+// activeFile is a file that the writer is appending to.
 type activeFile struct {
 	file      *archiveFile
 	out       *fileWriter
 	startTime time.Time
 }
 
-// loadWithRetry loads the files, again and again until that succeeds or ctx ends.
+// loadWithRetry loads the files, and retries until it succeeds or ctx is done. It calls onAttempt
+// after each attempt, and reports whether the files are loaded.
 func (w *writer) loadWithRetry(ctx context.Context, onAttempt func()) bool {
 	for {
 		w.runDiskOp(w.load)
 		w.setBusy(time.Time{})
 		onAttempt()
-		if w.loaded { // only this goroutine sets it
+		if w.loaded { // no lock needed: only this goroutine sets loaded
 			return true
 		}
 		if sleep.For(ctx, w.cfg.PollInterval) != nil {
@@ -104,7 +106,8 @@ func (w *writer) flush(ctx context.Context) error {
 	return nil
 }
 
-// reportDropped logs the records that were dropped since its last call. A disk that is too slow reports no error.
+// reportDropped logs how many records were dropped since its last report. Without this warning, a
+// disk that is too slow but returns no errors would go unnoticed.
 func (w *writer) reportDropped() {
 	w.mu.Lock()
 	dropped, failing := w.dropped, w.err != nil
@@ -121,7 +124,8 @@ func (w *writer) setBusy(since time.Time) {
 	w.lastProgressAt = since
 }
 
-// runDiskOp uses the disk, and reports whether that succeeded. The outcome is the archive's Err.
+// runDiskOp runs a disk operation and reports whether it succeeded. The operation's error, even if
+// nil, becomes Stats.Err.
 func (w *writer) runDiskOp(op func() error) bool {
 	w.setBusy(time.Now())
 	err := op()
@@ -153,9 +157,9 @@ func (w *writer) closeBatches(age time.Duration) {
 	}
 }
 
-// writeBatches writes the batches that are closed now, failures first, and reports whether it has written them all. After
-// an error they stay, for another try. Their tasks are read even then, or they would keep the table's files on a disk that
-// may be full.
+// writeBatches writes the closed batches, failed tasks first, and reports whether it wrote them
+// all. After an error the remaining batches stay queued for a retry. Their tasks are read even
+// then, because unread tasks would pin the state machine's files on a disk that may be full.
 func (w *writer) writeBatches(ctx context.Context) (written bool) {
 	mayWrite := true
 	for _, seriesID := range seriesByPriority {
@@ -220,7 +224,8 @@ func (w *writer) write(seriesID fsm.Series, b *recordBatch) (err error) {
 	return nil
 }
 
-// publish moves a batch's records to their file in one step, and reports whether the file is full.
+// publish atomically moves a written batch's records from the backlog to their file, and reports
+// whether the file is full.
 func (w *writer) publish(g *activeFile, b *recordBatch, raw bool) (full bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -235,7 +240,8 @@ func (w *writer) publish(g *activeFile, b *recordBatch, raw bool) (full bool) {
 	return f.size >= w.targetFileBytes()
 }
 
-// removeFirstBatch takes b, the first batch of a series, out of the backlog. With mu held.
+// removeFirstBatch removes b, the first batch of a series, from the backlog. The caller must hold
+// mu.
 func (w *writer) removeFirstBatch(s *seriesState, b *recordBatch) {
 	s.batches = slices.Delete(s.batches, 0, 1)
 	w.backlogBytes -= b.backlogBytes
@@ -245,10 +251,11 @@ func (w *writer) removeFirstBatch(s *seriesState, b *recordBatch) {
 	}
 }
 
-// targetFileBytes is the size at which a file is closed. With mu held.
+// targetFileBytes returns the size at which a file is closed. The caller must hold mu.
 func (a *Archive) targetFileBytes() int64 { return min(maxFileBytes, a.limitBytes/8) }
 
-// abandonFile stops writing to a file after an error. The keeper saves what is readable.
+// abandonFile stops writing to a series' active file after an error. The maintainer salvages the
+// readable blocks.
 func (w *writer) abandonFile(seriesID fsm.Series) {
 	g := w.activeFiles[seriesID]
 	w.activeFiles[seriesID] = nil
@@ -256,7 +263,7 @@ func (w *writer) abandonFile(seriesID fsm.Series) {
 		g.out.discard()
 		return
 	}
-	_ = g.out.f.Close() // the first error is reported
+	_ = g.out.f.Close() // the caller reports the original error
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	g.file.growing, g.file.corrupt = false, true
@@ -284,7 +291,8 @@ func (w *writer) closeFiles(age time.Duration) {
 	}
 }
 
-// needsEarlyClose reports whether a file must be closed early, so that the keeper can take deleted tasks out of it.
+// needsEarlyClose reports whether a file must be closed early, so that the maintainer can remove
+// deleted tasks from it.
 func (w *writer) needsEarlyClose(g *activeFile) bool {
 	affected, _ := w.mayHaveNewErasures(g.file)
 	w.mu.Lock()
@@ -292,7 +300,8 @@ func (w *writer) needsEarlyClose(g *activeFile) bool {
 	return affected && (w.isEraseOverdue(g.file.erasureCount) || time.Since(g.startTime) >= w.cfg.RewriteInterval)
 }
 
-// probeDisk tries the disk after an error that has left nothing to write. The error would stay otherwise.
+// probeDisk writes a test file while the writer is in an error state. Without it, the error would
+// persist when there is nothing left to write.
 func (w *writer) probeDisk() {
 	if w.err == nil || time.Now().Before(w.retryAt) { // only this goroutine sets err
 		return

@@ -10,21 +10,23 @@ import (
 )
 
 const (
-	// A pass that has failed is retried after a pause that grows between these limits.
+	// A failed pass is retried with exponential backoff between these limits.
 	minRetryDelay = 20 * time.Millisecond
 	maxRetryDelay = time.Second
-	// retryDelayWhenDone is that pause once the copy has been complete.
+	// retryDelayWhenDone is the retry delay once the copy has been complete.
 	retryDelayWhenDone = 5 * time.Second
 )
 
 var (
 	// ErrDown marks the error of a call to a master that is down. A pass continues without that master.
 	ErrDown = errors.New("the master is down")
-	// ErrBehind means that the state machine has not caught up, so it is not known yet what is missing.
+	// ErrBehind means that the state machine has not caught up, so the store cannot tell yet what
+	// it is missing.
 	ErrBehind = errors.New("the master has not caught up with the leader")
 )
 
-// WorseError returns the error that decides the outcome of a pass: any other before ErrDown, and that before nil.
+// WorseError returns the more severe of two errors of a pass. ErrDown ranks above nil, and below
+// every other error.
 func WorseError(a, b error) error {
 	if a == nil || b != nil && errors.Is(a, ErrDown) {
 		return b
@@ -32,11 +34,13 @@ func WorseError(a, b error) error {
 	return a
 }
 
-// Progress describes the copy since the start, or since the state machine was last replaced.
+// Progress describes the copy since startup, or since the state machine was last replaced.
 type Progress struct {
-	Done bool   // it has had all that the other masters offered, as far as its size limit allows
-	Left uint64 // what is known to remain, in the unit of its store; 0 when Done
-	Err  error  // why the last pass failed; nil when Done
+	// Done is set once the store has fetched everything that the other masters offered, up to its
+	// size limit.
+	Done bool
+	Left uint64 // the known remaining work, in the store's own unit; 0 when Done
+	Err  error  // the last pass's error; nil when Done
 }
 
 // Loop runs the passes of one store. It is safe for concurrent use.
@@ -50,7 +54,8 @@ type Loop struct {
 // NewLoop returns a Loop whose copy is not complete.
 func NewLoop() *Loop { return &Loop{restarted: make(chan struct{}, 1)} }
 
-// Run calls pass until ctx ends: at intervals, and sooner after an error. A pass fetches everything that is missing.
+// Run calls pass at every interval, and sooner after an error, until ctx is done. Each pass must
+// fetch everything that is missing.
 func (l *Loop) Run(ctx context.Context, interval time.Duration, pass func(context.Context) error) {
 	for retry := minRetryDelay; ctx.Err() == nil; {
 		err := pass(ctx)
@@ -73,7 +78,7 @@ func (l *Loop) recordPass(err error) (done bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case l.progress.Done, len(l.restarted) > 0: // after a restart, the pass was about an earlier state
+	case l.progress.Done, len(l.restarted) > 0: // after Restart, the pass refers to an outdated state
 	case err == nil:
 		l.progress = Progress{Done: true}
 	default:
@@ -82,7 +87,7 @@ func (l *Loop) recordPass(err error) (done bool) {
 	return l.progress.Done
 }
 
-// Restart says that the copy may be incomplete again. It does not wait.
+// Restart marks the copy as incomplete and triggers a new pass. It does not block.
 func (l *Loop) Restart() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -93,19 +98,19 @@ func (l *Loop) Restart() {
 	}
 }
 
-// SetRemaining is how a pass reports its progress.
+// SetRemaining records how much work remains. A pass calls it to report progress.
 func (l *Loop) SetRemaining(remaining uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.progress.Done {
 		l.progress.Left = remaining
 	}
-	if !errors.Is(l.progress.Err, ErrDown) { // that is not disproved by progress with another master
+	if !errors.Is(l.progress.Err, ErrDown) { // progress with one master does not show that another is up
 		l.progress.Err = nil
 	}
 }
 
-// Progress returns the present state.
+// Progress returns the current progress.
 func (l *Loop) Progress() Progress {
 	l.mu.Lock()
 	defer l.mu.Unlock()

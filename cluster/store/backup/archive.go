@@ -17,13 +17,13 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Info says what a backup holds.
+// Info describes a backup's contents and origin.
 type Info struct {
 	ClusterID string    `json:"cluster_id"`
-	Master    string    `json:"master"`  // who wrote it
-	Version   string    `json:"version"` // of its program
-	Level     uint32    `json:"level"`   // feature level of the table
-	Index     uint64    `json:"index"`   // the last entry in it
+	Master    string    `json:"master"`  // the master that wrote the backup
+	Version   string    `json:"version"` // that master's binary version
+	Level     uint32    `json:"level"`   // the state's feature level
+	Index     uint64    `json:"index"`   // the last log entry included
 	Term      uint64    `json:"term"`
 	TakenAt   time.Time `json:"taken_at"`
 }
@@ -33,20 +33,20 @@ const (
 	formatVersion = 1
 	maxHeadBytes  = 64 << 10
 	headerSize    = len(magic) + 2 + 4
-	// maxWindowBytes bounds what the decoder may be made to allocate.
+	// maxWindowBytes limits the memory that a backup can make the zstd decoder allocate.
 	maxWindowBytes = 64 << 20
 )
 
 var (
-	// ErrNotBackup: the file is something else.
+	// ErrNotBackup means that the file is not a backup.
 	ErrNotBackup = errors.New("not a backup of a taskraft cluster")
-	// ErrDamaged: the file was cut off or changed.
+	// ErrDamaged means that the file is truncated or corrupt.
 	ErrDamaged = errors.New("the backup is damaged")
-	// ErrNewer: a newer version of the program wrote it.
+	// ErrNewer means that a newer version of Taskraft wrote the file.
 	ErrNewer = errors.New("the backup was written by a newer version: upgrade this program")
 )
 
-// Write writes a backup of a frozen table.
+// Write writes a backup of a state snapshot to w.
 func Write(w io.Writer, info Info, state *fsm.Snapshot) error {
 	head, err := json.Marshal(info)
 	if err != nil {
@@ -74,22 +74,22 @@ func Write(w io.Writer, info Info, state *fsm.Snapshot) error {
 	return err
 }
 
-// File is a backup to read from: os.File is one.
+// File is the source of a backup, such as an os.File.
 type File interface {
 	io.ReaderAt
 	io.Reader
 	io.Seeker
 }
 
-// Archive is a backup whose checksum is right.
+// Archive is an open backup file whose checksum has been verified.
 type Archive struct {
 	Info Info
 	Size int64
-	body *io.SectionReader // the compressed table
+	body *io.SectionReader // the compressed state
 }
 
-// Open checks a whole file and reads its head. Errors: ErrNotBackup, ErrDamaged,
-// ErrNewer, and the file's.
+// Open verifies a whole backup file and reads its head. It returns ErrNotBackup, ErrDamaged,
+// ErrNewer or an error from f.
 func Open(f File) (*Archive, error) {
 	size, err := f.Seek(0, io.SeekEnd)
 	if err != nil {
@@ -118,7 +118,8 @@ func Open(f File) (*Archive, error) {
 	return a, err
 }
 
-// parseHeader returns where the head ends in a backup of so many bytes that begins so.
+// parseHeader checks the first bytes of a backup of the given size, and returns the offset at which
+// its head ends.
 func parseHeader(prefix []byte, size int64) (int64, error) {
 	if len(prefix) < headerSize || !bytes.HasPrefix(prefix, []byte(magic)) {
 		return 0, ErrNotBackup
@@ -133,7 +134,7 @@ func parseHeader(prefix []byte, size int64) (int64, error) {
 	return int64(headerSize) + n, nil
 }
 
-// decodeInfo reads the head at the end of a backup's first bytes.
+// decodeInfo decodes the head. prefix must be the backup's bytes up to the end of the head.
 func decodeInfo(prefix []byte) (Info, error) {
 	var info Info
 	if err := json.Unmarshal(prefix[headerSize:], &info); err != nil {
@@ -142,7 +143,8 @@ func decodeInfo(prefix []byte) (Info, error) {
 	return info, nil
 }
 
-// verifyChecksum compares the trailer with the bytes before end.
+// verifyChecksum compares the trailer, which starts at end, with the SHA-256 of the bytes before
+// it.
 func verifyChecksum(f File, end int64) error {
 	h := sha256.New()
 	if _, err := io.Copy(h, io.NewSectionReader(f, 0, end)); err != nil {
@@ -162,9 +164,9 @@ func compareSums(want, got []byte) error {
 	return nil
 }
 
-// LoadState builds the table, which checks all of it again: every block and count. The backlog goes to
-// spill while it is read, as in a running master; with nil it stays in memory. Errors: ErrDamaged,
-// ErrNewer, ctx's.
+// LoadState builds the state machine, which verifies every block and count again. The backlog is
+// moved to spill while it is read, as on a running master. If spill is nil, the backlog stays in
+// memory. LoadState returns ErrDamaged, ErrNewer or the context's error.
 func (a *Archive) LoadState(ctx context.Context, spill *fsm.Spill) (*fsm.Machine, error) {
 	if _, err := a.body.Seek(0, io.SeekStart); err != nil {
 		return nil, err
@@ -186,7 +188,7 @@ func (a *Archive) LoadState(ctx context.Context, spill *fsm.Spill) (*fsm.Machine
 	return m, nil
 }
 
-// ctxReader fails once its context has ended.
+// ctxReader is a reader that fails once its context is done.
 type ctxReader struct {
 	ctx context.Context
 	r   io.Reader

@@ -14,7 +14,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// A backup that passes by is judged as one in a file: whole, cut off anywhere, or changed.
+// A streamed backup gets the same verdict as a file, whether it is intact, truncated at any byte,
+// or modified.
 func TestStreamVerifierAgreesWithOpen(t *testing.T) {
 	want := Info{ClusterID: "c", Master: "n1", Version: "v1", Level: 2, Index: 7, Term: 3, TakenAt: time.Unix(1_800_000_000, 0).UTC()}
 	var whole bytes.Buffer

@@ -1,9 +1,10 @@
-// Package backup is the file that a backup is: a table with where it came from.
+// Package backup defines the backup file, which holds a snapshot of the replicated state and a
+// description of its origin.
 //
 //	magic    8 bytes "taskback", 2 bytes version, big-endian
 //	head     4 bytes length, JSON of Info
-//	table    the canonical snapshot (package fsm), zstd
+//	state    the canonical snapshot (package fsm), zstd
 //	trailer  SHA-256 of everything before it
 //
-// A backup is checked whole before anything is made of it.
+// A backup is verified in full before any of it is used.
 package backup

@@ -6,18 +6,18 @@ import (
 	"slices"
 )
 
-// StreamVerifier checks a backup whose bytes pass by, on their way to where they cannot be read again.
+// StreamVerifier verifies a backup while it is streamed to a destination that cannot be read back.
 type StreamVerifier struct {
-	prefix []byte // as much as the head may take
-	tail   []byte // may be the trailer, which is in no sum
+	prefix []byte // the first bytes, enough for the largest head
+	tail   []byte // the last bytes, unhashed because they may be the trailer
 	sum    hash.Hash
 	size   int64
 }
 
-// NewStreamVerifier returns a Passing for one backup.
+// NewStreamVerifier returns a verifier for one backup.
 func NewStreamVerifier() *StreamVerifier { return &StreamVerifier{sum: sha256.New()} }
 
-// Write takes the next bytes. It never fails.
+// Write consumes the next bytes of the backup. It never fails.
 func (v *StreamVerifier) Write(b []byte) (int, error) {
 	v.size += int64(len(b))
 	if remaining := headerSize + maxHeadBytes - len(v.prefix); remaining > 0 {
@@ -31,8 +31,8 @@ func (v *StreamVerifier) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Finish says what the backup holds, and its size in bytes, once all of it has passed. Errors:
-// ErrNotBackup, ErrDamaged, ErrNewer.
+// Finish verifies the backup after all of it has been written, and returns its Info and its size in
+// bytes. It returns ErrNotBackup, ErrDamaged or ErrNewer.
 func (v *StreamVerifier) Finish() (Info, int64, error) {
 	end, err := parseHeader(v.prefix, v.size)
 	if err == nil {

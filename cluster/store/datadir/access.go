@@ -10,17 +10,17 @@ import (
 	"syscall"
 )
 
-// Bits of a directory's mode that let somebody else change what is in it.
+// The mode bits that let users other than the owner modify a directory.
 const (
 	groupWriteBit     fs.FileMode = 0o020
 	otherWriteBit     fs.FileMode = 0o002
 	nonOwnerWriteBits             = groupWriteBit | otherWriteBit
 )
 
-// checkAccess returns an error if others could change the data directory, or if it is not
-// for this user. A directory of our own that its group may write is put right. One of root's
-// that a group of ours may write is a volume as Kubernetes mounts it with fsGroup, and stays
-// as it is.
+// checkAccess returns an error if other users could modify the data directory, or if it does not
+// belong to this user. If this user owns the directory, it removes the group's write permission. It
+// also accepts, unchanged, a directory that root owns and that one of this user's groups may write,
+// because Kubernetes mounts volumes that way with fsGroup.
 func checkAccess(path string, info fs.FileInfo) error {
 	mode := info.Mode().Perm()
 	stat, ok := info.Sys().(*syscall.Stat_t)
@@ -35,7 +35,7 @@ func checkAccess(path string, info fs.FileInfo) error {
 	if !isOwner || mode&groupWriteBit == 0 {
 		return nil
 	}
-	// Some volumes have one mode for good: then their group is as far as they go.
+	// Some volumes have a fixed mode. Group write access is tolerated there.
 	err := os.Chmod(path, info.Mode()&^nonOwnerWriteBits)
 	if err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, syscall.EROFS) {
 		return diskError(path, "keep the group from writing to the data directory: %w", err)
@@ -44,6 +44,6 @@ func checkAccess(path string, info fs.FileInfo) error {
 }
 
 func isInGroup(gid int) bool {
-	groups, _ := os.Getgroups() // without them, the effective one counts
+	groups, _ := os.Getgroups() // on error, only the effective group counts
 	return gid == os.Getegid() || slices.Contains(groups, gid)
 }

@@ -6,14 +6,14 @@ import (
 	"testing"
 )
 
-// TestGroupWritableDirectory: a directory that its group may write does not stop a start, as that of a
-// volume in Kubernetes, whose fsGroup makes it so before each one. Our own is put right.
+// A group-writable directory does not prevent a start, because Kubernetes' fsGroup makes a volume
+// group-writable before every start. If this user owns the directory, Open removes the permission.
 func TestGroupWritableDirectory(t *testing.T) {
 	const setgid = os.ModeSetgid
 	for _, c := range []struct {
 		name       string
 		before     os.FileMode
-		uid, gid   int // -1: as it is; others need root
+		uid, gid   int // -1 leaves the owner unchanged; other values need root
 		after      os.FileMode
 		wantErrors []string
 	}{
@@ -46,7 +46,7 @@ func TestGroupWritableDirectory(t *testing.T) {
 				if got := info.Mode() &^ os.ModeDir; got != c.after {
 					t.Errorf("mode %v, want %v", got, c.after)
 				}
-				if err := os.Chmod(path, c.before); err != nil { // as before the next start
+				if err := os.Chmod(path, c.before); err != nil { // as Kubernetes does before the next start
 					t.Fatal(err)
 				}
 			}
@@ -54,7 +54,7 @@ func TestGroupWritableDirectory(t *testing.T) {
 	}
 }
 
-// TestOpenIgnoresLostAndFound: a volume's root holds more than a master's files.
+// The root of a volume may contain files that are not the master's.
 func TestOpenIgnoresLostAndFound(t *testing.T) {
 	path := t.TempDir()
 	if err := os.Mkdir(path+"/lost+found", 0); err != nil {

@@ -10,11 +10,12 @@ import (
 	"time"
 )
 
-// Damaged data is set aside in steps, of which Open finishes those that a crash has left:
+// Corrupt data is set aside in these steps. Open completes them after a crash:
 //
 //	rejoin.json is written ─► log and snapshots move ─► identity.json moves ─► a new identity is drawn
 //
-// From the first step on, the master can only join the cluster that the file names. It never forms another.
+// After the first step, the master can only join the cluster that rejoin.json names. It never
+// bootstraps another cluster.
 
 const (
 	rejoinName  = "rejoin.json"
@@ -22,15 +23,16 @@ const (
 	asidePrefix = "damaged-"
 )
 
-// RejoinInfo is what a master whose data was set aside needs to find its cluster.
+// RejoinInfo is the content of rejoin.json. It lets a master whose data was set aside find its
+// cluster.
 type RejoinInfo struct {
 	ClusterID   string   `json:"cluster_id"`
 	Incarnation string   `json:"incarnation"` // of the data that was set aside
 	Addresses   []string `json:"addresses"`   // Raft addresses of the other members
 }
 
-// SetAside moves identity, log and snapshots into a subdirectory, whose path it returns. Nothing is deleted.
-// The caller closes d: the next Open draws a new incarnation.
+// SetAside moves the identity, log and snapshots into a subdirectory, and returns its path. It
+// deletes nothing. The caller must then close d, and the next Open creates a new incarnation.
 func (d *Dir) SetAside(addresses []string) (string, error) {
 	id := d.Identity()
 	b, _ := json.Marshal(RejoinInfo{ClusterID: id.ClusterID, Incarnation: id.Incarnation, Addresses: addresses}) // strings always marshal
@@ -40,7 +42,8 @@ func (d *Dir) SetAside(addresses []string) (string, error) {
 	return d.filePath(asidePrefix + id.Incarnation), d.finishSettingAside()
 }
 
-// PendingRejoin returns nil unless the data was set aside and Rejoined has not been called since.
+// PendingRejoin returns the content of rejoin.json. It returns nil unless the data was set aside
+// and MarkRejoined has not been called since.
 func (d *Dir) PendingRejoin() (*RejoinInfo, error) {
 	b, err := readFile(d.path, rejoinName, maxIdentityBytes)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errNotRegularFile) {
@@ -65,11 +68,12 @@ func (d *Dir) finishSettingAside() error {
 		return err
 	}
 	if id, err := readIdentity(d.filePath(identityName)); err != nil || id.Incarnation != r.Incarnation {
-		return nil // it has moved, or load reports the error
+		return nil // the identity has already moved, or load reports the error
 	}
 	aside := d.filePath(asidePrefix + r.Incarnation)
 	err = os.MkdirAll(aside, 0o700)
-	// The identity goes last, and only when the other moves are durable: beside a new one they would be refused.
+	// Move the identity last, after the other moves are durable. Old files next to a new identity
+	// would be rejected.
 	for _, names := range [][]string{{logName, walName, snapshotsName, suspectName, membersName}, {identityName}} {
 		for _, name := range names {
 			if _, statErr := os.Lstat(d.filePath(name)); err == nil && statErr == nil {
@@ -90,9 +94,10 @@ type SetAsideDir struct {
 	Since time.Time
 }
 
-// ListSetAside lists them. A directory without the identity that its name promises is not ours.
+// ListSetAside lists the directories of data that was set aside. It skips a directory whose
+// identity does not match its name and this cluster, because this master did not create it.
 func (d *Dir) ListSetAside() (all []SetAsideDir) {
-	list, _ := os.ReadDir(d.path) // what cannot be listed is kept
+	list, _ := os.ReadDir(d.path) // on error, unlisted directories are simply kept
 	for _, e := range list {
 		incarnation, ok := strings.CutPrefix(e.Name(), asidePrefix)
 		if !ok || !e.IsDir() {
@@ -111,13 +116,13 @@ func (d *Dir) MarkSuspect(reason string) error {
 	return replaceFile(d.filePath(suspectName), []byte(reason+"\n"))
 }
 
-// IsSuspect reports whether MarkSuspect was called, and ClearSuspect not since.
+// IsSuspect reports whether MarkSuspect has been called since the last ClearSuspect.
 func (d *Dir) IsSuspect() bool { return existsNonEmpty(d.filePath(suspectName)) }
 
 // ClearSuspect records that the snapshot is intact.
 func (d *Dir) ClearSuspect() error { return d.removeDurably(suspectName) }
 
-// removeDurably removes a file durably, if it exists.
+// removeDurably removes a file if it exists, and syncs the directory.
 func (d *Dir) removeDurably(name string) error {
 	err := os.Remove(d.filePath(name))
 	if err == nil {

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// A crash after any step of setting data aside ends in a new identity that must rejoin, with the old data whole.
+// After a crash at any step of SetAside, the master has a new identity and must rejoin, and the old
+// data is intact.
 func TestSetAsideResumesAfterCrash(t *testing.T) {
 	moved := []string{logName, walName, snapshotsName, identityName}
 	for steps := range len(moved) + 1 {
@@ -22,7 +23,7 @@ func TestSetAsideResumesAfterCrash(t *testing.T) {
 			err = errors.Join(err, os.WriteFile(d.filePath(name), []byte(name), 0o600))
 		}
 		aside, failed := d.SetAside([]string{"n2:7401"})
-		for _, name := range moved[steps:] { // these had not moved yet
+		for _, name := range moved[steps:] { // undo the moves that the crash prevented
 			err = errors.Join(err, os.Rename(filepath.Join(aside, name), d.filePath(name)))
 		}
 		if err = errors.Join(err, failed, d.Close()); err != nil {

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// dirtyBytes returns how many bytes of a file the kernel has not begun to write.
+// dirtyBytes returns how many bytes of a file the kernel has not started to write back.
 func dirtyBytes(t *testing.T, f *os.File) int64 {
 	t.Helper()
 	var stat unix.Cachestat_t

@@ -20,7 +20,7 @@ const (
 	logName       = "raft.db"
 	walName       = "wal"
 	snapshotsName = "snapshots"
-	condemnedName = "condemned" // why no master may start from this directory
+	condemnedName = "condemned" // holds the reason that no master may start from this directory
 	eventsName    = "events"
 	archiveName   = "archive"
 	outputName    = "output"
@@ -28,21 +28,21 @@ const (
 	historyName   = "history"
 )
 
-// maxReasonBytes bounds what is read of why a directory is condemned.
+// maxReasonBytes limits how much of the condemned file is read.
 const maxReasonBytes = 64 << 10
 
-// Options say what Open may do and for which master.
+// Options configures Open.
 type Options struct {
-	// Create allows a first start: a missing directory is created with mode 0700
-	// and an empty one gets an identity with a new incarnation. Without it an
-	// empty or missing directory is refused.
+	// Create allows a first start. A missing directory is then created with mode 0700, and an empty
+	// directory gets an identity with a new incarnation. Without Create, Open rejects an empty or
+	// missing directory.
 	Create bool
-	// Name is the master's name; a directory of another name is refused.
+	// Name is the master's name. Open rejects a directory that belongs to another name.
 	Name string
-	// AllowCondemned opens a directory that no master may start from, too.
+	// AllowCondemned permits opening a condemned directory.
 	AllowCondemned bool
 
-	// AllowMissingLog opens a directory whose log is missing, too.
+	// AllowMissingLog permits opening a directory whose log is missing.
 	AllowMissingLog bool
 
 	// measureSpace replaces the measurement of free space in tests.
@@ -56,13 +56,13 @@ type Dir struct {
 	lock         *os.File
 	measureSpace func(path string) (Space, error)
 
-	repaired []error // by Open
+	repaired []error // the corruption that Open has repaired
 
 	mu sync.Mutex
 	id State
 
 	securityMu sync.Mutex // held while security.json is read or written
-	security   *Security  // what it has; nil: there is no file
+	security   *Security  // the content of security.json; nil if there is no file
 }
 
 // Open checks the directory, locks it and reads or creates its identity. Every
@@ -80,12 +80,12 @@ func Open(path string, o Options) (*Dir, error) {
 	}
 	d := &Dir{path: path, fsName: fsName, measureSpace: o.measureSpace}
 	if d.lock, err = acquireLock(path); err != nil {
-		return nil, cmp.Or(d.checkSpace(), err) // a full disk has no room for the lock
+		return nil, cmp.Or(d.checkSpace(), err) // the lock may have failed because the disk is full
 	}
 	if err := d.removeStaleSpools(); err != nil {
 		return nil, errors.Join(diskError(path, "remove what an ended process left: %w", err), d.Close())
 	}
-	if err := d.checkSpace(); err != nil { // only now: the spools of a killed process may have filled the disk
+	if err := d.checkSpace(); err != nil { // after the cleanup, because a killed process's spools may have filled the disk
 		return nil, errors.Join(err, d.Close())
 	}
 	d.reconcileMirrors()
@@ -98,7 +98,8 @@ func Open(path string, o Options) (*Dir, error) {
 	return d, nil
 }
 
-// ensureDir makes path a directory that nobody else can change.
+// ensureDir checks that path is a directory that other users cannot modify. If create is set, it
+// creates a missing directory.
 func ensureDir(path string, create bool) error {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -126,7 +127,7 @@ func noDataError(path string) *Error {
 	return diskError(path, "no data at %s: form a cluster with --peers (first start) or --join one; on a restart check --data-dir", path)
 }
 
-// errnoAdvice says what to do about an errno, as the tail of a message.
+// errnoAdvice returns advice for an errno, as a suffix for an error message, or "" if it has none.
 func errnoAdvice(err error) string {
 	switch {
 	case errors.Is(err, syscall.EROFS):
@@ -143,8 +144,8 @@ func errnoAdvice(err error) string {
 	return ""
 }
 
-// loadIdentity reads the identity, or creates it on a first start, and compares it with
-// what else is in the directory.
+// loadIdentity reads the identity, or creates it on a first start, and checks it against the other
+// contents of the directory.
 func (d *Dir) loadIdentity(o Options) error {
 	id, err := readIdentity(d.filePath(identityName))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -175,15 +176,15 @@ func (d *Dir) loadIdentity(o Options) error {
 	return nil
 }
 
-// CondemnedReason returns why no master may start from the data in path, "" if one may. It
-// needs no lock: a master may run there.
+// CondemnedReason returns the reason that no master may start from the data in path, or "" if the
+// directory is not condemned. It takes no lock, so it works while a master runs there.
 func CondemnedReason(path string) string {
 	reason, _ := readFile(path, condemnedName, maxReasonBytes)
 	return strings.TrimSpace(string(reason))
 }
 
-// Condemn makes the directory one that no master starts from; why says the reason,
-// and what to do instead. Errors wrap an *Error.
+// Condemn marks the directory so that no master starts from it. The reason should also tell the
+// operator what to do instead. Errors wrap an *Error.
 func (d *Dir) Condemn(reason string) error {
 	if err := replaceFile(d.filePath(condemnedName), []byte(reason+"\n")); err != nil {
 		return diskError(d.path, "condemn the data directory: %w", err)
@@ -191,7 +192,7 @@ func (d *Dir) Condemn(reason string) error {
 	return nil
 }
 
-// createIdentity gives an empty directory its identity.
+// createIdentity creates the identity of an empty directory.
 func (d *Dir) createIdentity(o Options) error {
 	for _, name := range []string{logName, walName, snapshotsName} {
 		if !existsNonEmpty(d.filePath(name)) {
@@ -216,7 +217,7 @@ func (d *Dir) createIdentity(o Options) error {
 	return nil
 }
 
-// existsNonEmpty reports whether there is a file, or a directory with something in it.
+// existsNonEmpty reports whether path is a file, or a directory that is not empty.
 func existsNonEmpty(path string) bool {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -234,15 +235,14 @@ func (d *Dir) filePath(name string) string { return filepath.Join(d.path, name) 
 // Path returns the directory as it was given to Open.
 func (d *Dir) Path() string { return d.path }
 
-// LogPath returns where the log store's file is.
+// LogPath returns the path of the log store's file.
 func (d *Dir) LogPath() string { return d.filePath(logName) }
 
-// SnapshotPath returns the directory that is to be the parent of Raft's
-// snapshots folder, which Raft names "snapshots" itself.
+// SnapshotPath returns the parent of Raft's snapshot directory. Raft itself appends "snapshots".
 func (d *Dir) SnapshotPath() string { return d.path }
 
-// EventsPath returns the directory of the segments with events: a cache, which may be
-// missing beside the rest.
+// EventsPath returns the directory for the event log's segments. It is a cache, so it may be
+// missing even if the other data exists.
 func (d *Dir) EventsPath() string { return d.filePath(eventsName) }
 
 // ArchivePath returns the directory for archived tasks.
@@ -251,11 +251,11 @@ func (d *Dir) ArchivePath() string { return d.filePath(archiveName) }
 // OutputPath returns the directory for the output of tasks.
 func (d *Dir) OutputPath() string { return d.filePath(outputName) }
 
-// HistoryPath returns the directory of what the dashboard's charts show: like the events, it may
-// be missing beside the rest.
+// HistoryPath returns the directory for the dashboard's chart data. Like the event log, it may be
+// missing even if the other data exists.
 func (d *Dir) HistoryPath() string { return d.filePath(historyName) }
 
-// FileSystem names the type of the file system, as Probe does.
+// FileSystem returns the file system's type, under the same name as Probe.
 func (d *Dir) FileSystem() string { return d.fsName }
 
 // Close releases the lock.

@@ -14,7 +14,7 @@ const (
 	gib = 1 << 30
 )
 
-// ampleSpace is a disk with room.
+// ampleSpace simulates a disk with plenty of free space.
 func ampleSpace(string) (Space, error) {
 	return Space{Free: 100 * gib, Total: 200 * gib, FreeInodes: 1000, TotalInodes: 2000}, nil
 }
@@ -33,7 +33,7 @@ func mustOpen(t *testing.T, path string, o Options) *Dir {
 	return d
 }
 
-// wantError fails unless err is an *Error of that kind whose text has all parts.
+// wantError fails the test unless err is an *Error of the given kind whose text contains all parts.
 func wantError(t *testing.T, err error, kind Kind, parts ...string) {
 	t.Helper()
 	e, ok := errors.AsType[*Error](err)
@@ -50,7 +50,8 @@ func wantError(t *testing.T, err error, kind Kind, parts ...string) {
 	}
 }
 
-// newFormedDir returns a closed directory of n1 in cluster c1, with a log file.
+// newFormedDir returns the path of a closed data directory of master n1 in cluster c1, with a log
+// file.
 func newFormedDir(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "data")
@@ -100,7 +101,7 @@ func TestFirstStart(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// The incarnation is kept from the first start on, formed or not.
+	// The incarnation persists from the first start, even without a cluster.
 	again := mustOpen(t, path, Options{Name: "n1", measureSpace: ampleSpace})
 	if got := again.Identity(); got.Incarnation != first.Incarnation {
 		t.Errorf("incarnation = %q, want %q", got.Incarnation, first.Incarnation)
@@ -116,14 +117,15 @@ func TestSymlinkToDirectory(t *testing.T) {
 	mustOpen(t, link, Options{Name: "n1", measureSpace: ampleSpace})
 }
 
-// TestBadInput are the rows of the bad-input table about the directory and its identity.
+// TestBadInput checks the kind and text of Open's error for each way in which a directory or its
+// identity can be unusable.
 func TestBadInput(t *testing.T) {
 	fresh := func(t *testing.T) string { return t.TempDir() }
 	in := func(name string) func(t *testing.T) string {
 		return func(t *testing.T) string { return filepath.Join(t.TempDir(), name) }
 	}
 	rows := []struct {
-		name  string // row id/case
+		name  string
 		path  func(t *testing.T) string
 		spoil func(t *testing.T, path string)
 		open  Options
@@ -300,7 +302,7 @@ func TestFileSystemClasses(t *testing.T) {
 	}
 }
 
-// TestCondemnedDirectoryIsRejected: data that must not be used is refused with the reason, for good.
+// Every Open of a condemned directory fails, and reports the reason.
 func TestCondemnedDirectoryIsRejected(t *testing.T) {
 	path := newFormedDir(t)
 	d := mustOpen(t, path, Options{})
@@ -313,10 +315,9 @@ func TestCondemnedDirectoryIsRejected(t *testing.T) {
 	}
 }
 
-// TestSpoolsAreRemoved: a spool is gone when it is closed, and one that a killed process left when
-// the directory is opened again.
+// Close removes a spool, and Open removes the spools that a killed process has left.
 func TestSpoolsAreRemoved(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "a[b?", "n1") // no pattern, whatever it looks like
+	path := filepath.Join(t.TempDir(), "a[b?", "n1") // the path must not be treated as a glob pattern
 	open := func() *Dir {
 		d, err := Open(path, Options{Create: true, Name: "n1"})
 		if err != nil {

@@ -5,12 +5,12 @@ import (
 	"fmt"
 )
 
-// ErrDamaged is wrapped by the errors for a log that is damaged or missing. Its master must not vote again,
-// because it may have acknowledged entries that it no longer has. The errors give no advice: that depends
-// on the other masters.
+// ErrDamaged is wrapped by the errors for a log that is corrupt or missing. The master must not
+// vote again, because it may have acknowledged entries that it no longer has. These errors give no
+// advice, because the right action depends on the other masters.
 var ErrDamaged = errors.New("damaged")
 
-// MarkDamaged marks an error as ErrDamaged without changing its text.
+// MarkDamaged wraps err so that it matches ErrDamaged, without changing its text.
 func MarkDamaged(err error) error { return damagedError{err} }
 
 type damagedError struct{ error }
@@ -22,13 +22,15 @@ type Kind uint8
 
 // The kinds of errors.
 const (
-	// Disk: the directory, its disk or its files are unusable or damaged. Exit code 10.
+	// Disk means that the directory, its disk or its files are unusable or corrupt. The exit code
+	// is 10.
 	Disk Kind = iota + 1
-	// Identity: the files are sound but belong to another node, cluster or version. Exit code 13.
+	// Identity means that the files are intact, but belong to another node, cluster or version. The
+	// exit code is 13.
 	Identity
 )
 
-// Error is why a data directory, or a file in it, cannot be used.
+// Error explains why a data directory, or a file in it, cannot be used.
 type Error struct {
 	Kind Kind
 	Path string // the directory or file concerned
@@ -37,7 +39,7 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Path + ": " + e.Err.Error() }
 
-// Unwrap returns the problem without the path.
+// Unwrap returns the underlying error, without the path.
 func (e *Error) Unwrap() error { return e.Err }
 
 func diskError(path, format string, args ...any) *Error {

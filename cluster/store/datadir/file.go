@@ -10,11 +10,11 @@ import (
 	"syscall"
 )
 
-// errNotRegularFile is returned for what has the name of a file of ours and is none.
+// errNotRegularFile means that a name exists, but is not a regular file inside the data directory.
 var errNotRegularFile = errors.New("not a regular file of this directory")
 
-// readFile returns at most limit bytes of a file in a directory. It follows no symbolic
-// link out of the directory, and does not wait for a writer of a named pipe.
+// readFile returns at most limit bytes of a file in a directory. It does not follow symbolic links
+// out of the directory, and does not block on a named pipe.
 func readFile(dir, name string, limit int64) ([]byte, error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -25,7 +25,7 @@ func readFile(dir, name string, limit int64) ([]byte, error) {
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, fs.ErrPermission):
 		return nil, err
-	case err != nil: // it leads out of the directory, or nowhere
+	case err != nil: // a symbolic link that escapes the directory or cannot be resolved
 		return nil, fmt.Errorf("%w: %w", errNotRegularFile, err)
 	case !info.Mode().IsRegular():
 		return nil, errNotRegularFile
@@ -47,8 +47,8 @@ func SyncDir(path string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// replaceFile gives path new content so that a crash leaves the old or the new,
-// never a mixture: write aside, fsync, rename, fsync the directory.
+// replaceFile atomically replaces the content of path, so that a crash leaves either the old or the
+// new content. It writes a temporary file, fsyncs it, renames it and fsyncs the directory.
 func replaceFile(path string, content []byte) error {
 	tmp := path + ".tmp"
 	if err := os.RemoveAll(tmp); err != nil {

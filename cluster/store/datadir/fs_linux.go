@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fsNames are the magic numbers of statfs(2).
+// fsNames maps the magic numbers of statfs(2) to file system names.
 var fsNames = map[uint32]string{
 	unix.EXT4_SUPER_MAGIC:      "ext4", // also ext2 and ext3
 	unix.XFS_SUPER_MAGIC:       "xfs",

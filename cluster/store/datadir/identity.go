@@ -14,42 +14,43 @@ import (
 	"slices"
 )
 
-// identityFormat is raised when identity.json changes its meaning.
+// identityFormat is the format version of identity.json. Increment it when the file's meaning
+// changes.
 const identityFormat = 1
 
-// maxIdentityBytes bounds what is read: a list of a few masters is far smaller.
+// maxIdentityBytes limits how much of the file is read. A list of a few masters is far smaller.
 const maxIdentityBytes = 64 << 10
 
-// Peer is one master of the list that a cluster was formed with.
+// Peer is one of the masters that a cluster was formed with.
 type Peer struct {
 	Name        string `json:"name"`
 	Incarnation string `json:"incarnation"`
 	Raft        string `json:"raft"` // host:port
 }
 
-// ServerID is the master's id in Raft's configuration.
+// ServerID returns the master's ID in Raft's configuration.
 func (p Peer) ServerID() string { return p.Name + "/" + p.Incarnation }
 
-// State is whose a data directory is. The incarnation is drawn once, on the
-// first start in an empty directory: a wiped master comes back as another one,
-// which must never vote in its predecessor's place.
+// State is the identity of a data directory: the master and cluster that it belongs to. The
+// incarnation is chosen at random on the first start in an empty directory. A wiped master
+// therefore returns as a different member, which must never vote in its predecessor's place.
 type State struct {
 	Name        string `json:"name"`
 	Incarnation string `json:"incarnation"`
 	ClusterID   string `json:"cluster_id"` // "" until a cluster is adopted
 	Peers       []Peer `json:"peers,omitempty"`
-	// Joined: a running cluster took this master in, with Peers as its members then.
-	// It never bootstraps: what it has comes from the others.
+	// Joined is set if a running cluster added this master. Peers then lists the members at that
+	// time. Such a master never bootstraps, and gets all its data from the others.
 	Joined bool `json:"joined,omitempty"`
 }
 
 // Formed reports whether the master belongs to a cluster.
 func (s State) Formed() bool { return s.ClusterID != "" }
 
-// ServerID is the master's own id in Raft's configuration.
+// ServerID returns this master's ID in Raft's configuration.
 func (s State) ServerID() string { return s.Name + "/" + s.Incarnation }
 
-// Owner is the stamp that ties raft.db to this identity; "" until a cluster is adopted.
+// Owner returns the stamp that ties raft.db to this identity, or "" until a cluster is adopted.
 func (s State) Owner() string {
 	if !s.Formed() {
 		return ""
@@ -78,14 +79,14 @@ func (s State) validate() error {
 	return nil
 }
 
-// NewID draws a random id of 16 hexadecimal digits, for clusters and incarnations.
+// NewID returns a random ID of 16 hexadecimal digits, for clusters and incarnations.
 func NewID() string {
 	var b [8]byte
 	rand.Read(b[:]) //nolint:errcheck // never fails: it ends the program instead
 	return hex.EncodeToString(b[:])
 }
 
-// Identity returns whose the directory is.
+// Identity returns a copy of the directory's identity.
 func (d *Dir) Identity() State {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -94,15 +95,14 @@ func (d *Dir) Identity() State {
 	return s
 }
 
-// Adopt makes the directory part of a cluster, durably, with the list of masters
-// that it forms with. The list must contain this master. A directory that
-// belongs to a cluster keeps it: adopting the same again changes nothing,
-// adopting another is refused.
+// Adopt durably records the cluster that the directory belongs to, and the masters that form it.
+// peers must contain this master. The choice is permanent: adopting the same cluster and peers
+// again does nothing, and anything else fails.
 func (d *Dir) Adopt(clusterID string, peers []Peer) error {
 	return d.adopt(State{ClusterID: clusterID, Peers: slices.Clone(peers)})
 }
 
-// Join is Adopt for a master that a running cluster has taken in.
+// Join is like Adopt for a master that a running cluster has added.
 func (d *Dir) Join(clusterID string, members []Peer) error {
 	return d.adopt(State{ClusterID: clusterID, Peers: slices.Clone(members), Joined: true})
 }
@@ -132,7 +132,8 @@ func (d *Dir) adopt(next State) error {
 	return nil
 }
 
-// identityDocument is identity.json: the state, its format, and a CRC32C over both.
+// identityDocument is the content of identity.json: the identity, its format version, and a CRC32C
+// over both.
 type identityDocument struct {
 	Format int `json:"format"`
 	State
@@ -162,8 +163,8 @@ func writeIdentity(path string, s State) error {
 	return nil
 }
 
-// readIdentity returns fs.ErrNotExist when there is no file, otherwise an *Error
-// for anything that this program would not have written.
+// readIdentity reads an identity file. It returns fs.ErrNotExist if there is no file, and an *Error
+// for any content that this version would not have written.
 func readIdentity(path string) (State, error) {
 	b, err := readFile(filepath.Dir(path), filepath.Base(path), maxIdentityBytes+1)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -175,7 +176,8 @@ func readIdentity(path string) (State, error) {
 	return decodeIdentity(path, b)
 }
 
-// ReadClusterID returns the cluster id in a data directory, or "" if none can be read. It takes no lock.
+// ReadClusterID returns the cluster ID in a data directory, or "" if it cannot be read. It takes no
+// lock.
 func ReadClusterID(path string) string {
 	s, _ := readIdentity(filepath.Join(path, identityName))
 	return s.ClusterID
@@ -209,7 +211,8 @@ func decodeIdentity(path string, b []byte) (State, error) {
 	return doc.State, nil
 }
 
-// onlyFormatDiffers tells a flipped bit in the format number from a newer format: the checksum fits the current one.
+// onlyFormatDiffers reports whether the checksum is valid for the current format version. That
+// distinguishes a flipped bit in the version from a newer format.
 func onlyFormatDiffers(b []byte) bool {
 	var doc identityDocument
 	if json.Unmarshal(b, &doc) != nil {
@@ -220,7 +223,7 @@ func onlyFormatDiffers(b []byte) bool {
 	return err == nil && bytes.Contains(want, fmt.Appendf(nil, `"checksum": %q`, doc.Checksum))
 }
 
-// CheckIdentity reads identity.json, security.json and their mirrors back.
+// CheckIdentity reads back and verifies identity.json, security.json and their mirrors.
 func (d *Dir) CheckIdentity() error {
 	if _, err := readIdentity(d.filePath(identityName)); err != nil {
 		return diskError(d.filePath(identityName), "the file is missing or damaged")
@@ -228,7 +231,7 @@ func (d *Dir) CheckIdentity() error {
 	return cmp.Or(d.checkMirror(identityName), d.checkSecurity())
 }
 
-// RewriteIdentity writes those files again, from memory.
+// RewriteIdentity rewrites identity.json, security.json and their mirrors from memory.
 func (d *Dir) RewriteIdentity() error {
 	return cmp.Or(writeIdentity(d.filePath(identityName), d.Identity()), d.rewriteSecurity())
 }

@@ -54,7 +54,8 @@ func TestAdoptRejectsInvalidCluster(t *testing.T) {
 	wantError(t, d.Adopt("c1", self[:1]), Identity, "c1")
 }
 
-// TestIdentityCorruptionIsDetected flips every bit of an identity, and cuts it everywhere.
+// TestIdentityCorruptionIsDetected flips every bit of an identity file, and truncates it at every
+// byte.
 func TestIdentityCorruptionIsDetected(t *testing.T) {
 	path := newFormedDir(t)
 	file := filepath.Join(path, identityName)
@@ -108,7 +109,7 @@ func TestInvalidIdentityIsRejected(t *testing.T) {
 	}
 }
 
-// TestOpenAfterInterruptedReplace starts over what a crash while writing left.
+// Open succeeds despite a temporary file that a crash left during a write.
 func TestOpenAfterInterruptedReplace(t *testing.T) {
 	path := newFormedDir(t)
 	mustWrite(t, filepath.Join(path, identityName+".tmp"), "half an ident")

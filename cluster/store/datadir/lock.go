@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// acquireLock takes the directory's lock and writes our pid into it. The file stays
-// when the lock goes: removing it would let two processes lock two files.
+// acquireLock locks the directory and writes this process's pid into the lock file. The file is
+// never removed, because two processes could then lock two different files.
 func acquireLock(dir string) (*os.File, error) {
 	path := filepath.Join(dir, lockName)
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o600)
@@ -40,8 +40,8 @@ func lockFile(f *os.File) error {
 	}
 }
 
-// LockShared takes a lock that others may share until the file is closed; busy: another process
-// has it for itself.
+// LockShared takes a shared lock on f, which lasts until f is closed. busy reports that another
+// process holds an exclusive lock.
 func LockShared(f *os.File) (busy bool, err error) {
 	err = unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestMain turns this binary into a second process when asked to.
+// TestMain acts as the second process that opens a directory if DATADIR_TEST_OPEN is set.
 func TestMain(m *testing.M) {
 	if path := os.Getenv("DATADIR_TEST_OPEN"); path != "" {
 		_, err := Open(path, createOptions("n1"))
@@ -40,7 +40,7 @@ func TestLockExcludesSecondProcess(t *testing.T) {
 	if got := second(); got != "<nil>\n" {
 		t.Errorf("after close: %q", got)
 	}
-	// The dead process's lock and pid are no obstacle.
+	// The lock file and pid of an exited process do not block Open.
 	mustOpen(t, path, createOptions("n1"))
 }
 

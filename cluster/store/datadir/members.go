@@ -4,16 +4,17 @@ import "encoding/json"
 
 const membersName = "members.json"
 
-// Members is what a master remembers about the other members besides its log. It has no checksum, because
-// nothing in it is trusted: every connection checks who answers.
+// Members is the information about the other members that a master stores outside its log. It needs
+// no checksum, because it is not trusted: every connection verifies the peer's identity.
 type Members struct {
-	// Addresses has the Raft address at which each was last reached, by server id.
+	// Addresses maps each member's server ID to the Raft address at which it was last reached.
 	Addresses map[string]string `json:"addresses"`
-	// Unheard has the server ids of those that have not responded since this master joined.
+	// Unheard lists the server IDs of the members that have not responded since this master joined.
 	Unheard []string `json:"unheard,omitempty"`
 }
 
-// Members returns what SetMembers has stored. Without a readable file, it returns the addresses in the identity.
+// Members returns the value that SetMembers stored. If the file is unreadable, it returns the
+// addresses in the identity.
 func (d *Dir) Members() Members {
 	var m Members
 	if b, err := readFile(d.path, membersName, maxIdentityBytes); err == nil && json.Unmarshal(b, &m) == nil {

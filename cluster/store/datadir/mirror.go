@@ -7,8 +7,9 @@ import (
 	"slices"
 )
 
-// A master needs identity.json and security.json before it can talk to a peer, so no peer can repair them.
-// Each has a mirror instead. An intact original always wins, because older versions update only that.
+// mirrorSuffix names the mirror of a file. A master needs identity.json and security.json before it
+// can talk to a peer, so no peer can repair them. Each has a local mirror instead. An intact
+// original always wins, because older versions update only the original.
 
 const mirrorSuffix = ".copy"
 
@@ -27,7 +28,7 @@ func (d *Dir) reconcileMirrors() {
 		d.reconcile(identityName, func(b []byte) bool {
 			_, err := decodeIdentity(identityName, b)
 			e, failed := errors.AsType[*Error](err)
-			return !failed || e.Kind == Identity // a newer format is no damage
+			return !failed || e.Kind == Identity // a newer format is not corruption
 		})
 	}
 	d.reconcile(securityName, func(b []byte) bool {
@@ -36,12 +37,14 @@ func (d *Dir) reconcileMirrors() {
 	})
 }
 
-// reconcile returns no error: the file's reader reports a bad original, and the next scrub a bad mirror.
+// reconcile restores a corrupt file from its mirror, or updates the mirror from an intact file. It
+// returns no error, because the file's reader reports a bad original, and the next scrub reports a
+// bad mirror.
 func (d *Dir) reconcile(name string, isIntact func([]byte) bool) {
 	original, err := readFile(d.path, name, maxIdentityBytes+1)
 	mirror, mirrorErr := readFile(d.path, name+mirrorSuffix, maxIdentityBytes+1)
 	switch {
-	case errors.Is(err, fs.ErrPermission): // it may be intact
+	case errors.Is(err, fs.ErrPermission): // the original may be intact
 	case err == nil && isIntact(original):
 		if !bytes.Equal(original, mirror) {
 			_ = replaceFile(d.filePath(name+mirrorSuffix), original)
@@ -53,7 +56,7 @@ func (d *Dir) reconcile(name string, isIntact func([]byte) bool) {
 	}
 }
 
-// Repaired returns the damage that Open has repaired from mirrors.
+// Repaired returns an error for each file that Open has repaired from its mirror.
 func (d *Dir) Repaired() []error { return d.repaired }
 
 // checkMirror compares a mirror with its original, which the caller has checked.

@@ -13,7 +13,7 @@ func TestOpenRepairsFromMirrors(t *testing.T) {
 	if err := d.SetSecurity(want); err != nil {
 		t.Fatal(err)
 	}
-	for _, tt := range []struct{ file, old, damaged string }{ // without old, the file is deleted
+	for _, tt := range []struct{ file, old, damaged string }{ // if old is empty, the file is deleted
 		{identityName + mirrorSuffix, "", ""},
 		{identityName, "", ""},
 		{identityName, "}", ""},

@@ -7,12 +7,13 @@ import (
 	"time"
 )
 
-// probeWrites is how many writes Probe times: enough for a median, quick on a slow disk.
+// probeWrites is how many writes Probe times. That is enough for a median, and still quick on a
+// slow disk.
 const probeWrites = 33
 
-// Probe names dir's file system (ext4, xfs, tmpfs, nfs, …, or its magic number)
-// and measures the median time of a 4 KiB write followed by fdatasync. The
-// directory must exist and be writable; nothing stays in it.
+// Probe returns the type of dir's file system (ext4, xfs, tmpfs, nfs, …, or its magic number), and
+// the median latency of a 4 KiB write followed by fdatasync. The directory must exist and be
+// writable. Probe leaves no file in it.
 func Probe(dir string) (fs string, fsyncP50 time.Duration, err error) {
 	fs, err = fsType(dir)
 	if err != nil {
@@ -29,8 +30,9 @@ func Probe(dir string) (fs string, fsyncP50 time.Duration, err error) {
 	return fs, fsyncP50, nil
 }
 
-// measureSyncLatency overwrites the same page again and again, as bbolt does with its meta
-// pages: growing the file would also time the file system's journal.
+// measureSyncLatency returns the median latency of a synced write. It overwrites the same page
+// repeatedly, as bbolt does with its meta pages, because growing the file would also measure the
+// file system's journal.
 func measureSyncLatency(f *os.File) (time.Duration, error) {
 	page := make([]byte, 4096)
 	if _, err := f.WriteAt(page, 0); err != nil {
@@ -55,10 +57,10 @@ func measureSyncLatency(f *os.File) (time.Duration, error) {
 	return latencies[probeWrites/2], nil
 }
 
-// IsVolatileFS reports whether a file system of that name forgets at power-off, so
-// that fsync there promises nothing.
+// IsVolatileFS reports whether the named file system loses its data at power-off, so that fsync
+// guarantees nothing.
 func IsVolatileFS(fs string) bool { return fs == "tmpfs" || fs == "ramfs" }
 
-// IsNetworkFS reports whether a file system of that name lives on another machine,
-// where locks and fsync cannot be relied upon.
+// IsNetworkFS reports whether the named file system is on another machine, where locks and fsync
+// are unreliable.
 func IsNetworkFS(fs string) bool { return fs == "nfs" || fs == "cifs" || fs == "smb2" || fs == "9p" }

@@ -9,10 +9,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// PunchHoles durably replaces ranges of the file, each an offset and a size, by zeros that take no disk space. It
-// refuses if the file has more than so many names: another name may belong to a copy that needs those bytes.
+// PunchHoles durably deallocates ranges of the file, each given as an offset and a size, so that
+// they read as zeros. It fails if the file has more than maxLinks hard links, because another link
+// may belong to a copy that needs those bytes.
 func (s *Spool) PunchHoles(maxLinks int, holes iter.Seq2[int64, int64]) (err error) {
-	f, err := os.OpenFile(s.Name(), os.O_RDWR, 0) // a shared file is open only for reading
+	f, err := os.OpenFile(s.Name(), os.O_RDWR, 0) // a shared spool is open read-only
 	if err != nil {
 		return err
 	}

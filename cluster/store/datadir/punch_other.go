@@ -7,5 +7,5 @@ import (
 	"iter"
 )
 
-// PunchHoles fails: other systems cannot punch holes at any offset.
+// PunchHoles always fails, because other systems cannot punch holes at arbitrary offsets.
 func (*Spool) PunchHoles(int, iter.Seq2[int64, int64]) error { return errors.ErrUnsupported }

@@ -6,18 +6,18 @@ import (
 	"os"
 )
 
-// Masters do not run on Windows, whose locks and syncs of directories are others: what would
-// open a data directory is refused there. Commands and workers do run.
+// errWindows rejects every attempt to open a data directory. Masters do not run on Windows, where
+// locks and directory syncs work differently. Other commands and workers do run there.
 var errWindows = errors.New("masters run on Linux and macOS, not on Windows")
 
 func checkAccess(path string, _ fs.FileInfo) error { return diskError(path, "%w", errWindows) }
 
 func acquireLock(path string) (*os.File, error) { return nil, diskError(path, "%w", errWindows) }
 
-// LockShared takes a lock that others may share.
+// LockShared is not supported on Windows.
 func LockShared(*os.File) (busy bool, err error) { return false, errWindows }
 
-// Measure measures the file system that path is on.
+// Measure is not supported on Windows.
 func Measure(string) (Space, error) { return Space{}, errWindows }
 
 func fsType(string) (string, error) { return "", errWindows }

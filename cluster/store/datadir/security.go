@@ -9,11 +9,12 @@ import (
 	"io/fs"
 )
 
-// Security is what a master remembers of its cluster's lock, so that it speaks plain text
-// neither when its flag for the key is forgotten nor before it has read its log.
+// Security is a master's local record of whether its cluster is locked. It keeps the master from
+// using plaintext if the flag for the cluster key is omitted, or before the master has read its
+// log.
 type Security struct {
 	Locked  bool   `json:"locked"`
-	Changes uint64 `json:"changes"` // fsm.Lock.Changes; 0: from before the first
+	Changes uint64 `json:"changes"` // fsm.Lock.Changes; 0 before the first change
 }
 
 // securityDocument is security.json. Older versions neither write nor read the checksum.
@@ -39,10 +40,10 @@ func decodeSecurity(b []byte) (Security, error) {
 	return doc.Security, nil
 }
 
-// maxSecurityBytes bounds what is read of the file.
+// maxSecurityBytes limits how much of security.json is read.
 const maxSecurityBytes = 4 << 10
 
-// Security returns what SetSecurity wrote last; known is false if it never has.
+// Security returns the value that SetSecurity last wrote. known is false if it was never called.
 func (d *Dir) Security() (s Security, known bool, err error) {
 	d.securityMu.Lock()
 	defer d.securityMu.Unlock()
@@ -73,7 +74,7 @@ func (d *Dir) SetSecurity(s Security) error {
 	return d.writeSecurity(s)
 }
 
-// checkSecurity compares the file with what it had.
+// checkSecurity compares security.json and its mirror with the value in memory.
 func (d *Dir) checkSecurity() error {
 	d.securityMu.Lock()
 	defer d.securityMu.Unlock()

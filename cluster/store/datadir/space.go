@@ -7,37 +7,42 @@ import (
 	"slices"
 )
 
-// The limits of free space, in bytes.
+// The thresholds of free space, in bytes.
 const (
-	// Reserve is left for the log and for the snapshot that frees space: under it no tasks are spilled.
+	// Reserve is kept free for the log and for the snapshot that frees space. Below it, no tasks
+	// are spilled.
 	Reserve = 32 << 20
-	// StartMinimum: under it a master does not start. It is the reserve and the log's spare segment, which a
-	// master gives back when it stops. So a master that has kept its reserve can start again.
+	// StartMinimum is the free space that a master needs to start. It is the Reserve plus the log's
+	// spare segment, which a master frees when it stops. A master that has kept its reserve can
+	// therefore restart.
 	StartMinimum = 64 << 20
-	// Watermark: under it, or under 5 % of the file system up to maxWatermark, new submits are refused.
+	// Watermark is the free space below which new submits are rejected. On a large file system the
+	// threshold is 5% of its size, up to maxWatermark.
 	Watermark = 512 << 20
 
 	watermarkPercent = 5
-	// maxWatermark leaves room for the log and a snapshot. A master needs no more because it shares a
-	// large disk with other data.
+	// maxWatermark is enough for the log and a snapshot. Sharing a large disk with other data does
+	// not make a master need more.
 	maxWatermark = 4 << 30
-	// inodeWatermark: under it no file can be counted on (snapshots make four).
+	// inodeWatermark is the number of free inodes below which creating files is unreliable. A
+	// snapshot creates four.
 	inodeWatermark = 64
 )
 
-// Space is how full a file system is, as an unprivileged user sees it.
+// Space describes a file system's free space, as seen by an unprivileged user.
 type Space struct {
 	Free, Total uint64 // bytes
 	FreeInodes  uint64
-	TotalInodes uint64 // 0: the file system does not count them
+	TotalInodes uint64 // 0 if the file system does not count inodes
 }
 
-// IsLow reports whether new work should be refused (DISK_LOW).
+// IsLow reports whether new work should be rejected (DISK_LOW).
 func (s Space) IsLow() bool {
 	return s.AboveWatermark() < 0 || s.TotalInodes > 0 && s.FreeInodes < inodeWatermark
 }
 
-// IsExhausted reports whether even the large values of running attempts have to wait.
+// IsExhausted reports whether space is so low that even the large values of running attempts must
+// wait.
 func (s Space) IsExhausted() bool {
 	return s.Free < Watermark/2 || (s.TotalInodes > 0 && s.FreeInodes < inodeWatermark)
 }
@@ -50,7 +55,8 @@ func (s Space) AboveWatermark() int64 {
 // AboveReserve returns how many bytes can be written until only the Reserve is left.
 func (s Space) AboveReserve() int64 { return max(int64(min(s.Free, math.MaxInt64))-Reserve, 0) }
 
-// IsTight reports whether half of the free space would be low: nothing is to be kept in reserve then.
+// IsTight reports whether the space would be low with half as many free bytes. Spare space should
+// then be released.
 func (s Space) IsTight() bool {
 	s.Free /= 2
 	return s.IsLow()
@@ -74,11 +80,12 @@ func (d *Dir) checkSpace() error {
 	return err
 }
 
-// Usage returns the disk space in bytes of the files in the directory, as du does. A file with several names counts once.
+// Usage returns the disk space of the files in the directory in bytes, as du does. A file with
+// several hard links counts once.
 func (d *Dir) Usage() (bytes int64) {
 	bySize := map[int64][]fs.FileInfo{}
 	_ = fs.WalkDir(os.DirFS(d.path), ".", func(_ string, e fs.DirEntry, err error) error {
-		if err != nil || !e.Type().IsRegular() { // files come and go meanwhile
+		if err != nil || !e.Type().IsRegular() { // files may be created and deleted during the walk
 			return nil
 		}
 		info, err := e.Info()

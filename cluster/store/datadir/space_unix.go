@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Measure measures the file system that path is on.
+// Measure returns the space of the file system that contains path.
 func Measure(path string) (Space, error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(path, &st); err != nil {
@@ -24,5 +24,6 @@ func Measure(path string) (Space, error) {
 	}, nil
 }
 
-// allocatedBytes returns the bytes that a file takes on disk, which for a sparse file is less than its size.
+// allocatedBytes returns the disk space that a file occupies, which is less than its size if it is
+// sparse.
 func allocatedBytes(info fs.FileInfo) int64 { return info.Sys().(*syscall.Stat_t).Blocks * 512 }

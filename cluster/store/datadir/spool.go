@@ -7,18 +7,18 @@ import (
 	"strings"
 )
 
-// Spool is a file for what is too large for memory and needed by this process alone.
-// Closing it removes it. It keeps its name until then, since not every file system lets
-// a file without one be written.
+// Spool is a temporary file for data that is too large for memory, and that only this process
+// needs. Close removes it. It stays linked until then, because not every file system can write to
+// an unlinked file.
 type Spool struct {
 	*os.File
 	writeBehind WriteBehind
 }
 
-// SpoolPrefix is what a spool's name begins with. Such files are removed when the directory is opened.
+// SpoolPrefix starts the name of every spool. Open removes such files.
 const SpoolPrefix = "spool-"
 
-// Spool returns an empty one.
+// Spool creates an empty spool in the directory.
 func (d *Dir) Spool() (*Spool, error) {
 	f, err := os.CreateTemp(d.Path(), SpoolPrefix+"*.tmp")
 	if err != nil {
@@ -27,7 +27,8 @@ func (d *Dir) Spool() (*Spool, error) {
 	return &Spool{File: f}, nil
 }
 
-// LinkSpool gives a file of this file system one more name and returns it under that, to be read.
+// LinkSpool creates a hard link to a file on the same file system, and returns the link as a
+// read-only spool.
 func (d *Dir) LinkSpool(path string) (*Spool, error) {
 	name := filepath.Join(d.Path(), SpoolPrefix+NewID()+".tmp")
 	if err := os.Link(path, name); err != nil {
@@ -40,15 +41,15 @@ func (d *Dir) LinkSpool(path string) (*Spool, error) {
 	return &Spool{File: f}, nil
 }
 
-// WriteAt is for files that grow at their end and are likely to be synced: they go to the disk meanwhile.
-// Calls must not overlap.
+// WriteAt writes to the file and starts background writeback. It is meant for files that grow at
+// their end and will probably be synced. It is not safe for concurrent use.
 func (s *Spool) WriteAt(b []byte, offset int64) (int, error) {
 	n, err := s.File.WriteAt(b, offset)
 	s.writeBehind.NotifySize(s.File, offset+int64(n))
 	return n, err
 }
 
-// Sync makes what was written durable, without holding up the log.
+// Sync makes the written data durable, without delaying the log's fsyncs.
 func (s *Spool) Sync() error {
 	if err := FlushGradually(s.File); err != nil {
 		return err
@@ -56,10 +57,10 @@ func (s *Spool) Sync() error {
 	return s.File.Sync()
 }
 
-// Close removes the file, or the name that it was shared under.
+// Close closes and removes the file. For a spool from LinkSpool, it removes only the new link.
 func (s *Spool) Close() error { return errors.Join(s.File.Close(), os.Remove(s.Name())) }
 
-// removeStaleSpools removes the spools of processes that were killed.
+// removeStaleSpools removes the spools that killed processes have left.
 func (d *Dir) removeStaleSpools() error {
 	list, err := os.ReadDir(d.Path())
 	for _, e := range list {

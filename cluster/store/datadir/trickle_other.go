@@ -4,7 +4,7 @@ package datadir
 
 import "os"
 
-// FlushGradually does nothing: other systems cannot write out a part of a file.
+// FlushGradually does nothing, because other systems cannot flush a range of a file.
 func FlushGradually(*os.File) error { return nil }
 
 func startWriteback(*os.File, int64, int64) {}

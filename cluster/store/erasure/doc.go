@@ -1,3 +1,3 @@
-// Package erasure tells which tasks were deleted, for the places outside the state machine that keep text from
-// them: the event log and the dashboard's history of errors.
+// Package erasure tracks which tasks were deleted. It serves the stores outside the state machine
+// that retain text from tasks: the event log and the dashboard's error history.
 package erasure

@@ -7,13 +7,14 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Set has at least the deletions that the state machine remembers. One goroutine changes it, and any can read it.
+// Set holds at least the deletions that the state machine remembers. Only one goroutine may update
+// it, but any may read it.
 type Set struct {
 	count atomic.Uint64
 
 	mu     sync.RWMutex
 	tasks  map[uint64]bool
-	queues map[string]uint64 // the queue's tasks up to this id
+	queues map[string]uint64 // the queue's tasks up to this ID are deleted
 }
 
 // Update adds the deletions since the last call.
@@ -23,7 +24,8 @@ func (s *Set) Update(state *fsm.Archive) {
 	}
 }
 
-// Reset is Update for a state machine that has replaced the earlier one.
+// Reset is like Update, but first discards the set. Call it when the state machine has been
+// replaced.
 func (s *Set) Reset(state *fsm.Archive) { s.load(state, true) }
 
 func (s *Set) load(state *fsm.Archive, reset bool) {
@@ -44,10 +46,10 @@ func (s *Set) load(state *fsm.Archive, reset bool) {
 	}
 }
 
-// Count returns how many deletions there have been.
+// Count returns the total number of deletions so far.
 func (s *Set) Count() uint64 { return s.count.Load() }
 
-// Has reports whether a task was deleted, by itself or with a queue.
+// Has reports whether a task was deleted, individually or with its queue.
 func (s *Set) Has(task uint64, queue string) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

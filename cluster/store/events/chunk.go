@@ -2,20 +2,19 @@ package events
 
 import "encoding/binary"
 
-// maxChunkBytes is how much a chunk in memory, and so a block on disk, holds of records,
-// unless a single record is larger.
+// maxChunkBytes is the size at which a chunk in memory, and therefore a block on disk, is full. The
+// last record may extend past it.
 const maxChunkBytes = 64 << 10
 
-// chunk is a run of records in memory. It covers the entries from and to, and all
-// between them: those without a record had no events. What is in data stays as it is;
-// readers keep slices of it.
+// chunk is a run of records in memory. It covers the entries in [from, to]. An entry without a
+// record had no events. data is append-only, because readers hold slices of it.
 type chunk struct {
 	from, to uint64
 	events   int
 	data     []byte
 }
 
-// newChunk returns an empty chunk that begins behind entry last.
+// newChunk returns an empty chunk that starts after entry last.
 func newChunk(last uint64) *chunk {
 	return &chunk{from: last + 1, to: last, data: make([]byte, 0, maxChunkBytes+maxChunkBytes/16)}
 }
@@ -26,7 +25,7 @@ func (c *chunk) add(index uint64, record []byte, events int) {
 	c.events += events
 }
 
-// offsetOfEntry returns where in records those of entry index and later begin.
+// offsetOfEntry returns the offset in records of the first record whose entry is at least index.
 func offsetOfEntry(records []byte, index uint64) int {
 	rest := records
 	for len(rest) > 0 {

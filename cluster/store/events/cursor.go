@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Cursor is a place in the stream of events: behind the event with this number of
-// this entry. Sub 0 is before the entry's first event.
+// Cursor is a position in the stream of events, just after event number Sub of entry Index. Sub 0
+// is before the entry's first event.
 type Cursor struct {
 	Index uint64
 	Sub   uint32
@@ -26,7 +26,7 @@ func (c Cursor) Before(d Cursor) bool {
 
 var errCursorSyntax = errors.New("want INDEX or INDEX.SUB")
 
-// ParseCursor reads INDEX.SUB, or INDEX for INDEX.0.
+// ParseCursor parses INDEX.SUB, or INDEX as short for INDEX.0.
 func ParseCursor(s string) (Cursor, error) {
 	index, sub, hasSub := strings.Cut(s, ".")
 	c := Cursor{}
@@ -45,7 +45,7 @@ func ParseCursor(s string) (Cursor, error) {
 	return c, nil
 }
 
-// parseNumber reads digits only: ParseUint also takes a sign.
+// parseNumber parses a number that consists only of decimal digits.
 func parseNumber(s string, bits int) (uint64, error) {
 	if strings.Trim(s, "0123456789") != "" {
 		return 0, errCursorSyntax
@@ -53,18 +53,19 @@ func parseNumber(s string, bits int) (uint64, error) {
 	return strconv.ParseUint(s, 10, bits)
 }
 
-// Mark tells the cursors of a restored cluster from those of other clusters, whose logs have the same indexes.
-// Readers see it as the millions of SUB, which keeps the format and the order that clients rely on. It is 0
-// in a cluster that was not restored.
+// Mark distinguishes the cursors of a restored cluster from those of other clusters, whose logs
+// have the same indexes. Readers see it as the millions part of SUB, which preserves the format and
+// order that clients rely on. It is 0 in a cluster that was not restored.
 type Mark uint32
 
-// InheritedMark is that of the events from before a restore. No cluster has it.
+// InheritedMark is the Mark of the events from before a restore. No cluster uses it as its own.
 const InheritedMark Mark = 4001
 
-// markUnit is far more than the events of one entry.
+// markUnit is the multiplier of a Mark in SUB. It is far greater than the number of events in one
+// entry.
 const markUnit = 1_000_000
 
-// Marked returns the cursor as readers see it.
+// Marked returns the cursor with a mark added, which is the form that readers see.
 func (c Cursor) Marked(m Mark) Cursor { return Cursor{c.Index, c.Sub + uint32(m)*markUnit} }
 
 // Unmarked is the inverse of Marked.

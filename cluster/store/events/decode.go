@@ -9,20 +9,20 @@ import (
 
 var errCorruptRecord = errors.New("damaged record")
 
-// Decoder reads the events of records that follow each other, each with its length
-// before it. The zero value with Reset is ready.
+// Decoder decodes the events in a sequence of length-prefixed records. Call Reset on the zero value
+// to use it.
 type Decoder struct {
-	rest    []byte // records
-	record  []byte // the rest of the present one
+	rest    []byte // the records after the current one
+	record  []byte // the undecoded part of the current record
 	last    Event
 	corrupt bool
 }
 
-// Reset begins to read records.
+// Reset starts decoding records.
 func (d *Decoder) Reset(records []byte) { *d = Decoder{rest: records, last: d.last} }
 
-// Next returns the next event, or nil behind the last one. It is valid until the
-// call after; its strings can be kept.
+// Next returns the next event, or nil after the last. The event is valid until the next call, but
+// its strings may be retained.
 func (d *Decoder) Next() (*Event, error) {
 	for len(d.record) == 0 {
 		if len(d.rest) == 0 {
@@ -45,7 +45,7 @@ func (d *Decoder) Next() (*Event, error) {
 	return &d.last, nil
 }
 
-// cutRecord cuts the first record off.
+// cutRecord splits the first length-prefixed record from b.
 func cutRecord(b []byte) (record, rest []byte, ok bool) {
 	n, size := binary.Uvarint(b)
 	if size <= 0 || n == 0 || n > uint64(len(b)-size) {
@@ -54,13 +54,13 @@ func cutRecord(b []byte) (record, rest []byte, ok bool) {
 	return b[size : size+int(n)], b[size+int(n):], true
 }
 
-// recordIndex returns the entry of a record.
+// recordIndex returns the log index of a record's entry.
 func recordIndex(record []byte) uint64 {
 	index, _ := binary.Uvarint(record)
 	return index
 }
 
-// decodeEvent reads one event over the one before.
+// decodeEvent decodes one event by applying its changed fields to the previous event.
 func (d *Decoder) decodeEvent() {
 	v := &d.last
 	v.Sub++

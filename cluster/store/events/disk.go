@@ -17,17 +17,19 @@ import (
 )
 
 const (
-	// writeDelay is how long a few events wait for more before they are written.
+	// writeDelay is how long a small amount of events waits for more before it is written.
 	writeDelay = 200 * time.Millisecond
-	// retryDelay is how long the disk is left alone after it failed.
+	// retryDelay is how long writes are suspended after a disk error.
 	retryDelay = 10 * time.Second
-	// stopTimeout bounds the wait for a disk that may hang.
+	// stopTimeout limits how long stop waits for a disk that may hang.
 	stopTimeout = 2 * time.Second
-	// flushTimeout is how long a working disk takes at most to write the events that memory can hold.
+	// flushTimeout is the longest that a healthy disk takes to write all events that fit into
+	// memory.
 	flushTimeout = 30 * time.Second
 )
 
-// fileSystem is what a ring needs of the file system for writing; tests put faults in.
+// fileSystem holds the file operations that a ring uses for writing. Tests replace it to inject
+// faults.
 type fileSystem interface {
 	open(path string) (writableFile, error)
 	remove(path string) error
@@ -45,31 +47,33 @@ type osFileSystem struct{}
 func (osFileSystem) open(path string) (writableFile, error) { return format.OpenForWriting(path) }
 func (osFileSystem) remove(path string) error               { return os.Remove(path) }
 
-// diskWriter writes what the ring has in memory to segments, some time after. Its goroutine
-// alone touches files; Ring.mu guards the rest.
+// diskWriter writes the ring's chunks to segments in the background. The fields from out onward
+// belong to its goroutine. Ring.mu guards the other mutable fields.
 type diskWriter struct {
 	ring     *Ring
-	wakeup   chan struct{} // enough is there, or the first of it
+	wakeup   chan struct{} // signals the first pending bytes, or a full chunk of them
 	requests chan func()
 	stopping chan struct{}
 	done     chan struct{}
 
-	segments        []*segment // oldest first; they cover all entries from the first to written
-	writtenIndex    uint64
-	lastChunk       *chunk // of which so many bytes, and events, are written
+	segments     []*segment // oldest first; they cover all entries up to writtenIndex without a gap
+	writtenIndex uint64
+	// lastChunk is the chunk that was written last. lastChunkBytes and lastChunkEvents measure its
+	// written prefix.
+	lastChunk       *chunk
 	lastChunkBytes  int
 	lastChunkEvents int
-	pendingBytes    int      // bytes that are not written
-	epoch           int      // counts how often everything was forgotten
-	pathsToRemove   []string // files to be removed
+	pendingBytes    int // appended but not yet written
+	epoch           int // incremented by discardSegments
+	pathsToRemove   []string
 	discardCount    uint64
 
-	// The goroutine's own.
-	out      writableFile // the newest segment; nil: the next block begins one
-	outEpoch int          // epoch that out is of
+	// These fields are used only by the writer goroutine.
+	out      writableFile // the newest segment's file; nil if none is open
+	outEpoch int          // the epoch in which out was opened
 	buf      []byte
-	retryAt  time.Time // no writes before
-	err      error     // why the last write or sync has failed
+	retryAt  time.Time // no writes are attempted before this time
+	err      error     // the error of the last write or sync
 }
 
 func (d *diskWriter) init(r *Ring) {
@@ -88,7 +92,8 @@ func (d *diskWriter) start() {
 	go d.run()
 }
 
-// stop has the rest written and waits, but not for a disk that hangs.
+// stop tells the goroutine to write the pending events and exit, and waits for it up to
+// stopTimeout.
 func (d *diskWriter) stop() {
 	close(d.stopping)
 	timer := time.NewTimer(stopTimeout)
@@ -100,7 +105,8 @@ func (d *diskWriter) stop() {
 	}
 }
 
-// addPending says that so many bytes were appended; with mu held.
+// addPending records that n bytes were appended, and wakes the goroutine if necessary. The caller
+// must hold Ring.mu.
 func (d *diskWriter) addPending(n int) {
 	if d.pendingBytes == 0 || d.pendingBytes < maxChunkBytes && d.pendingBytes+n >= maxChunkBytes {
 		select {
@@ -111,8 +117,8 @@ func (d *diskWriter) addPending(n int) {
 	d.pendingBytes += n
 }
 
-// discardSegments gives all segments up: they end before a gap. With mu held, after the chunks
-// were replaced.
+// discardSegments discards all segments, because a gap separates them from the chunks in memory.
+// The caller must hold Ring.mu, and must already have updated the chunks.
 func (d *diskWriter) discardSegments() {
 	if len(d.segments) > 0 {
 		d.discardCount++
@@ -129,8 +135,8 @@ func (d *diskWriter) discardSegments() {
 
 var errDiskHung = errors.New("the disk does not answer")
 
-// Flush makes durable what was appended so far, with the entries that had no events. It returns an error if the disk has
-// failed or hangs, or when ctx ends.
+// Flush makes everything appended so far durable, including the entries that had no events. It
+// returns an error if the disk has failed or hangs, or when ctx is done.
 func (r *Ring) Flush(ctx context.Context) error {
 	d := &r.disk
 	if !d.isEnabled() {
@@ -151,12 +157,12 @@ func (r *Ring) Flush(ctx context.Context) error {
 	})
 }
 
-// syncDirs makes the names of the segments durable.
+// syncDirs syncs the directory and its parent, which makes the segments' names durable.
 func (d *diskWriter) syncDirs() error {
 	return errors.Join(datadir.SyncDir(d.ring.cfg.Dir), datadir.SyncDir(filepath.Dir(d.ring.cfg.Dir)))
 }
 
-// runInWriter runs a function in the goroutine, and waits for it until ctx ends.
+// runInWriter runs f in the writer goroutine, and waits for its result until ctx is done.
 func (d *diskWriter) runInWriter(ctx context.Context, f func() error) error {
 	result := make(chan error, 1)
 	select {
@@ -174,7 +180,7 @@ func (d *diskWriter) runInWriter(ctx context.Context, f func() error) error {
 	}
 }
 
-// run is the goroutine.
+// run is the main loop of the writer goroutine.
 func (d *diskWriter) run() {
 	defer close(d.done)
 	timer := time.NewTimer(time.Hour)
@@ -205,7 +211,8 @@ func (d *diskWriter) run() {
 	}
 }
 
-// writePending writes all that waits, block by block. After a failure it sets d.err, and writes nothing until d.rest.
+// writePending writes all pending events, block by block. See nextBlock for includeEmpty. After a
+// failure it sets d.err, and writes nothing until d.retryAt.
 func (d *diskWriter) writePending(includeEmpty bool) {
 	d.removeDiscarded()
 	if time.Now().Before(d.retryAt) {
@@ -224,7 +231,8 @@ func (d *diskWriter) writePending(includeEmpty bool) {
 	}
 }
 
-// removeDiscarded removes what was forgotten.
+// removeDiscarded deletes the files of discarded segments, and closes out if its segment was
+// discarded.
 func (d *diskWriter) removeDiscarded() {
 	d.ring.mu.Lock()
 	trash, epoch := d.pathsToRemove, d.epoch
@@ -243,28 +251,29 @@ func (d *diskWriter) removeDiscarded() {
 
 func (d *diskWriter) closeActiveFile() {
 	if d.out != nil {
-		d.err = cmp.Or(d.err, d.out.Sync(), d.out.Close()) // what is lost shows when it is read, and is then fetched
+		d.err = cmp.Or(d.err, d.out.Sync(), d.out.Close()) // lost data is detected on reading, and then fetched
 		d.out = nil
 	}
 }
 
-// pendingBlock is what becomes a block.
+// pendingBlock is the part of a chunk that is written as the next block.
 type pendingBlock struct {
 	chunk          *chunk
 	from, to       uint64
 	records        []byte
 	events         int
-	chunkBytesEnd  int // of the chunk, up to its end
-	chunkEventsEnd int // events of the chunk, up to its end
+	chunkBytesEnd  int // the chunk's bytes up to the end of this block
+	chunkEventsEnd int // the chunk's events up to the end of this block
 	epoch          int
 }
 
-// nextBlock returns what is to be written next. With cover, entries without events count.
+// nextBlock returns the next block to write, if any. If includeEmpty is set, it also returns a
+// block that only covers entries without events.
 func (d *diskWriter) nextBlock(includeEmpty bool) (pendingBlock, bool) {
 	d.ring.mu.Lock()
 	defer d.ring.mu.Unlock()
 	if d.epoch != d.outEpoch {
-		return pendingBlock{}, false // the bell has rung
+		return pendingBlock{}, false // discardSegments has signalled wakeup
 	}
 	for _, c := range d.ring.chunks {
 		if c.to <= d.writtenIndex {
@@ -283,7 +292,7 @@ func (d *diskWriter) nextBlock(includeEmpty bool) (pendingBlock, bool) {
 	return pendingBlock{}, false
 }
 
-// writeBlock writes a block and lets readers see it.
+// writeBlock writes a block and makes it visible to readers.
 func (d *diskWriter) writeBlock(p pendingBlock) error {
 	seg, err := d.segmentFor(p.from)
 	if err != nil {
@@ -300,7 +309,7 @@ func (d *diskWriter) writeBlock(p pendingBlock) error {
 	d.ring.mu.Lock()
 	defer d.ring.mu.Unlock()
 	if d.epoch != p.epoch {
-		return nil // forgotten meanwhile
+		return nil // the segments were discarded during the write
 	}
 	if len(d.segments) == 0 || d.segments[len(d.segments)-1] != seg {
 		d.segments = append(d.segments, seg)
@@ -314,7 +323,8 @@ func (d *diskWriter) writeBlock(p pendingBlock) error {
 	return nil
 }
 
-// segmentFor returns the segment that the block of an entry goes to; out is its file.
+// segmentFor returns the segment for a block that starts at entry from, creating one if necessary,
+// and opens its file as d.out.
 func (d *diskWriter) segmentFor(from uint64) (*segment, error) {
 	cfg := &d.ring.cfg
 	d.ring.mu.Lock()
@@ -350,7 +360,7 @@ func (d *diskWriter) segmentFor(from uint64) (*segment, error) {
 	return &segment{path: path, from: from, to: from - 1, firstBlockAt: int64(len(head)), size: int64(len(head))}, err
 }
 
-// totalBytes returns that of all segments; with mu held.
+// totalBytes returns the size of all segments. The caller must hold Ring.mu.
 func (d *diskWriter) totalBytes() (sum int64) {
 	for _, seg := range d.segments {
 		sum += seg.size
@@ -358,7 +368,8 @@ func (d *diskWriter) totalBytes() (sum int64) {
 	return sum
 }
 
-// enforceSizeLimit forgets the oldest segments beyond the bound; with mu held.
+// enforceSizeLimit drops the oldest segments until the rest fit into Config.DiskBytes. It keeps the
+// newest segment. The caller must hold Ring.mu.
 func (d *diskWriter) enforceSizeLimit() {
 	sum, n := d.totalBytes(), 0
 	for ; sum > d.ring.cfg.DiskBytes && n < len(d.segments)-1; n++ {
@@ -367,7 +378,8 @@ func (d *diskWriter) enforceSizeLimit() {
 	d.dropOldest(n)
 }
 
-// dropOldest gives up the oldest n segments; with mu held.
+// dropOldest drops the oldest n segments, and schedules their files for removal. The caller must
+// hold Ring.mu.
 func (d *diskWriter) dropOldest(n int) {
 	for _, seg := range d.segments[:n] {
 		d.pathsToRemove = append(d.pathsToRemove, seg.path)
@@ -375,7 +387,8 @@ func (d *diskWriter) dropOldest(n int) {
 	d.segments = slices.Delete(d.segments, 0, n)
 }
 
-// handleWriteError leaves the disk alone for a while. The segments stay for as long as memory holds what follows them.
+// handleWriteError logs a disk error and suspends writes for retryDelay. The segments stay valid as
+// long as memory holds all events after them.
 func (d *diskWriter) handleWriteError(err error) {
 	d.ring.cfg.Logger.Warn("events not written: they are kept in memory only", slog.String("dir", d.ring.cfg.Dir), slog.Any("err", err))
 	d.retryAt = time.Now().Add(retryDelay)

@@ -5,15 +5,15 @@ import "encoding/binary"
 // A record holds the events of one entry:
 //
 //	index, term, now, then for each event:
-//	type, mask of the fields that differ from the event before, those fields
+//	type, mask of the fields that differ from the previous event, those fields
 //
-// Numbers are varints, strings have their length before them; task, fence and session
-// are signed differences. In an entry of many like events, one takes five bytes.
+// Numbers are varints, and strings are length-prefixed. Task, fence and session are signed deltas.
+// In an entry with many similar events, each takes five bytes.
 //
-// A field is appended to the mask, never moved. It must stay empty below its feature level,
-// because an earlier version takes a record that has it for a damaged one.
+// New fields are appended to the mask, and existing bits never move. A field must stay empty below
+// its feature level, because an earlier version treats a record that has it as corrupt.
 
-// The bits of the mask, in the order of the fields behind it.
+// The bits of the mask, in the order in which their fields follow it.
 const (
 	hasTask = 1 << iota
 	hasFence
@@ -41,16 +41,16 @@ const (
 	maskEnd
 )
 
-// Encoder makes records. Its memory is used again for the next record.
+// Encoder builds records. It reuses its buffer for each record.
 type Encoder struct {
 	buf      []byte
-	pair     [2]Event // the present event and the one before, by turns
+	pair     [2]Event // the current and the previous event, which swap places
 	last     int
-	pairDiff uint64 // mask of the fields in which the two differ
+	pairDiff uint64 // mask of the fields in which the pair differs
 	count    int
 }
 
-// Begin begins the record of an entry.
+// Begin starts the record of an entry.
 func (e *Encoder) Begin(index, term uint64, now int64) {
 	e.buf = binary.AppendUvarint(e.buf[:0], index)
 	e.buf = binary.AppendUvarint(e.buf, term)
@@ -59,7 +59,7 @@ func (e *Encoder) Begin(index, term uint64, now int64) {
 	e.count = 0
 }
 
-// Next returns an empty event to fill in, which Add then adds.
+// Next returns an empty event for the caller to fill in before calling Add.
 func (e *Encoder) Next() *Event {
 	v := &e.pair[1-e.last]
 	*v = Event{}
@@ -75,8 +75,8 @@ func (e *Encoder) Add() {
 	e.count++
 }
 
-// AddSimilar adds the event that was added last once more, but for what is given. Most events of an entry
-// are so, and it costs less than Next and Add.
+// AddSimilar adds a copy of the last event with the given fields replaced. Most events of an entry
+// have that form, and it is cheaper than Next and Add.
 func (e *Encoder) AddSimilar(task, fence uint64, queue, kind string) {
 	v, mask := &e.pair[e.last], uint64(0)
 	taskDelta, fenceDelta := int64(task-v.Task), int64(fence-v.Fence)
@@ -105,8 +105,9 @@ func (e *Encoder) AddSimilar(task, fence uint64, queue, kind string) {
 	e.count++
 }
 
-// AddAlternating is Again for the other one of the last two events that Add has added: in a full queue,
-// ends of tasks and removals of records take turns. Next must not have been called since.
+// AddAlternating is like AddSimilar, but copies the other of the last two events that Add has
+// added. In a full queue, events for finished tasks alternate with events for removed records. Next
+// must not have been called since the last Add.
 func (e *Encoder) AddAlternating(task, fence uint64, queue, kind string) {
 	last := &e.pair[e.last]
 	e.last = 1 - e.last
@@ -128,7 +129,7 @@ func (e *Encoder) AddAlternating(task, fence uint64, queue, kind string) {
 	e.count++
 }
 
-// Record returns the record and how many events it has, valid until Begin.
+// Record returns the record and its number of events. The record is valid until the next Begin.
 func (e *Encoder) Record() (record []byte, events int) { return e.buf, e.count }
 
 func appendEvent(b []byte, mask uint64, v, last *Event) []byte {
@@ -152,7 +153,7 @@ func appendEvent(b []byte, mask uint64, v, last *Event) []byte {
 	if mask&hasWorker != 0 {
 		b = appendText(b, v.Worker)
 	}
-	if mask>>6 != 0 { // rarely within a record
+	if mask>>6 != 0 { // these fields rarely change within a record
 		b = appendRareFields(b, mask, v)
 	}
 	return b
@@ -217,7 +218,7 @@ func appendText(b []byte, s string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-// diffMask returns the mask of the fields that two events do not have in common.
+// diffMask returns the mask of the fields in which two events differ.
 func diffMask(v, last *Event) (mask uint64) {
 	if v.Task != last.Task {
 		mask |= hasTask

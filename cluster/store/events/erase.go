@@ -15,12 +15,14 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 )
 
-// The events of a deleted task stay as an audit trail, and so that cursors keep their meaning. They lose the
-// texts that came from the task: at once for readers, and in the background in memory and in the files.
+// The events of a deleted task are retained as an audit trail, and so that cursors stay valid. Only
+// the texts that came from the task are removed. Readers stop seeing them immediately, and a
+// background pass erases them from memory and from the files.
 
 const (
 	erasePollInterval = 5 * time.Second
-	// minEraseInterval is the least time between two passes over the ring, unless deletions pile up.
+	// minEraseInterval is the minimum time between two passes over the ring, unless many deletions
+	// accumulate.
 	minEraseInterval = 10 * time.Minute
 )
 
@@ -43,7 +45,8 @@ func (e *Event) withoutTexts() *Event {
 	return &redacted
 }
 
-// appendRedacted appends some records, and counts their events. Only those that redact changes are encoded again.
+// appendRedacted appends records after passing their events through redact, and counts the events.
+// It re-encodes only the records that redact changes.
 func appendRedacted(to, records []byte, redact func(*Event) *Event) (_ []byte, events int, err error) {
 	var enc Encoder
 	for len(records) > 0 {
@@ -60,7 +63,7 @@ func appendRedacted(to, records []byte, redact func(*Event) *Event) (_ []byte, e
 			return nil, 0, err
 		}
 		if dirty {
-			_ = forEachEvent(framed, func(e *Event) { // it has just been decoded
+			_ = forEachEvent(framed, func(e *Event) { // cannot fail: the record was just decoded
 				if e.Sub == 1 {
 					enc.Begin(e.Index, e.Term, e.Now)
 				}
@@ -85,7 +88,8 @@ func forEachEvent(records []byte, visit func(*Event)) error {
 	}
 }
 
-// runEraser makes a pass after deletions, and after each start if there has ever been one.
+// runEraser runs an erase pass after new deletions, and after startup if there has ever been a
+// deletion.
 func (r *Ring) runEraser(ctx context.Context) {
 	var done, tried uint64
 	var triedAt time.Time
@@ -105,7 +109,7 @@ func (r *Ring) runEraser(ctx context.Context) {
 
 func (r *Ring) erasePass(ctx context.Context) (errs error) {
 	r.mu.Lock()
-	if len(r.chunks[len(r.chunks)-1].data) > 0 { // chunks that are full do not change
+	if len(r.chunks[len(r.chunks)-1].data) > 0 { // start a new chunk, so that the earlier chunks no longer change
 		r.chunks = append(r.chunks, newChunk(r.lastIndex))
 	}
 	last := r.lastIndex
@@ -140,7 +144,7 @@ func (r *Ring) erasePass(ctx context.Context) (errs error) {
 	return errs
 }
 
-// eraseChunks is a pass over a ring that has no files.
+// eraseChunks is the erase pass for a ring that has no files.
 func (r *Ring) eraseChunks() error {
 	r.mu.Lock()
 	full := slices.Clone(r.chunks[:len(r.chunks)-1])
@@ -159,7 +163,8 @@ func (r *Ring) eraseChunks() error {
 	return nil
 }
 
-// eraseSegment rewrites a segment if it has texts of deleted tasks. It runs in the goroutine.
+// eraseSegment rewrites a segment if it holds texts of deleted tasks. It must run in the writer
+// goroutine.
 func (d *diskWriter) eraseSegment(seg *segment) error {
 	r := d.ring
 	old, err := os.ReadFile(seg.path)

@@ -6,33 +6,34 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Type says what happened.
+// Type is the kind of change that an event reports.
 type Type uint8
 
-// The types. Their numbers stand in segment files: append, never reuse.
+// The event types. Their numbers are stored in segment files, so append new types and never reuse a
+// number.
 const (
 	Created   Type = iota + 1 // a task was submitted
-	Assigned                  // a worker got it
-	Resumed                   // a lost worker came back and has it again; Cause: why it was lost
-	Ready                     // it can start: its time came, or its parents ended
-	Retried                   // a DEAD or CANCELLED one starts its next generation
-	Stopping                  // its attempt should stop; Cause says why
-	Void                      // the attempt's fence counts no more; Cause says why
-	Completed                 // it is SUCCEEDED
-	Failed                    // an attempt failed, another follows
-	Snoozed                   // an attempt asked for a pause
-	Released                  // a worker handed it back
-	TimedOut                  // an attempt overran and has stopped, another follows
-	Requeued                  // its worker was lost, or said goodbye: another attempt follows; Cause says why
-	Dead                      // it is DEAD; Cause says how the last attempt ended
-	Cancelled                 // it is CANCELLED
-	Expired                   // it is CANCELLED: not started within its expires_in
-	Trimmed                   // retention removed its record
-	Deleted                   // its record was removed on request
-	Refused                   // a report on a void fence; Outcome says why it was refused
+	Assigned                  // the task was assigned to a worker
+	Resumed                   // a lost worker returned and has the task again; Cause: why it was lost
+	Ready                     // the task can start: its time has come, or its parents have finished
+	Retried                   // a DEAD or CANCELLED task starts its next generation
+	Stopping                  // the attempt should stop; see Cause
+	Void                      // the attempt's fencing token is no longer valid; see Cause
+	Completed                 // the task is SUCCEEDED
+	Failed                    // an attempt failed, and another follows
+	Snoozed                   // an attempt asked to run again later
+	Released                  // a worker released the task
+	TimedOut                  // an attempt timed out and has stopped, and another follows
+	Requeued                  // the worker was lost or closed its session, and another attempt follows; see Cause
+	Dead                      // the task is DEAD; Cause: how the last attempt finished
+	Cancelled                 // the task is CANCELLED
+	Expired                   // the task is CANCELLED, because it did not start within its expires_in
+	Trimmed                   // retention removed the task's record
+	Deleted                   // the task's record was deleted on request
+	Refused                   // a report with an invalid fencing token was rejected; see Outcome
 
 	SessionOpened
-	SessionClosed // Cause says why
+	SessionClosed // see Cause
 	SessionExpired
 	WorkerDrained
 	WorkerUndrained
@@ -49,34 +50,34 @@ const (
 	BatchCreated
 	BatchCancelled
 	BatchFinished
-	SweepStarted // Number: which; Count: how many tasks it means; Detail: "update" or "retry", unless it cancels
-	DeadRetried  // Count: how many tasks it means
+	SweepStarted // Number: the sweep's ID; Count: the tasks selected; Detail: "update" or "retry", unless it cancels
+	DeadRetried  // Count: the tasks selected
 
 	MemberSet
 	MemberRemoved
 	LevelRaised // Number: the level
 
 	PushAdded   // Detail: the address of a worker that masters dial
-	PushRemoved // the same
+	PushRemoved // Detail: as for PushAdded
 
-	QueueDeleted // Detail: "unused" if nobody asked for it
+	QueueDeleted // Detail: "unused" if the queue was deleted automatically
 
-	Locked // masters speak TLS only
+	Locked // masters accept only TLS
 	Unlocked
 
-	TokenSet     // Detail: its name, and what it may do if that was set
-	TokenRemoved // Detail: its name
-	TokenExpired // the same
+	TokenSet     // Detail: the token's name, and its permissions if they were set
+	TokenRemoved // Detail: the token's name
+	TokenExpired // Detail: the token's name
 
-	Parked       // a task waits without a worker; Detail: for what
-	StepRecorded // an attempt has recorded a step; Detail: its name
-	Signalled    // somebody has sent a task a signal; Detail: its name
+	Parked       // a task waits without a worker; Detail: what it waits for
+	StepRecorded // an attempt recorded a step; Detail: the step's name
+	Signalled    // a task was sent a signal; Detail: the signal's name
 
-	Replaced // a later submit with its unique key has made the waiting task another one
+	Replaced // a later submit with the same unique key replaced the waiting task
 	Updated  // an update or a retry has changed the task; Detail: the new values
 
-	IssuerSet     // Detail: its name, and the numbers of its rules and keys
-	IssuerRemoved // Detail: its name
+	IssuerSet     // Detail: the issuer's name, and how many rules and keys it has
+	IssuerRemoved // Detail: the issuer's name
 
 	typeEnd
 )
@@ -100,27 +101,27 @@ func (t Type) String() string {
 	return "unknown"
 }
 
-// ParseType returns the type of a name; 0: there is none.
+// ParseType returns the type with the given name, or 0 if there is none.
 func ParseType(name string) Type { return Type(max(slices.Index(typeNames[1:], name), -1) + 1) }
 
 // TypeNames returns the names of all types.
 func TypeNames() []string { return slices.Clone(typeNames[1:]) }
 
-// MaxErrorBytes is what of an attempt's error an event says, in bytes.
+// MaxErrorBytes is the length to which an attempt's error is truncated in an event.
 const MaxErrorBytes = 256
 
-// Event is one change of the table and who caused it. What does not concern it is
-// empty.
+// Event describes one change of the replicated state, and who caused it. Fields that do not apply
+// are empty.
 type Event struct {
 	Index, Term uint64 // of the entry
-	Sub         uint32 // its place in the entry, from 1
-	Now         int64  // the table's clock, Unix nanoseconds
+	Sub         uint32 // the event's position in the entry, from 1
+	Now         int64  // the state machine's time, in Unix nanoseconds
 	Type        Type
-	Principal   string // who asked: "client:…", "worker:…" or "master:…"
+	Principal   string // the requester: "client:…", "worker:…" or "master:…"
 
 	Task       uint64
 	Generation uint32
-	State      fsm.State // of the task, after it
+	State      fsm.State // the task's state after the event
 	Queue      string
 	Kind       string
 	Attempt    uint32 // counted within the generation
@@ -130,20 +131,22 @@ type Event struct {
 
 	Cause   fsm.Cause
 	Outcome fsm.Outcome
-	Error   string // at most MaxErrorBytes bytes
-	Reason  string // Trimmed: which limit removed the record
+	Error   string // at most MaxErrorBytes long
+	Reason  string // for Trimmed, the limit that removed the record
 
 	Batch     uint64
-	Broadcast uint64 // of which the task is a target
+	Broadcast uint64 // the broadcast that the task is a target of
 	Schedule  string
 	Member    string
 	Number    uint64
 	Count     uint64
-	Detail    string // for people
+	Detail    string // human-readable text
 
-	Step        string // in which the attempt failed or timed out
-	StepElapsed int64  // nanoseconds since the function of that step, or of a recorded one, was called; 0: not known
+	Step string // the step in which the attempt failed or timed out
+	// StepElapsed is the time in nanoseconds since the function of Step, or of a recorded step, was
+	// called. It is 0 if unknown.
+	StepElapsed int64
 }
 
-// Cursor returns the place behind the event.
+// Cursor returns the position just after the event.
 func (e *Event) Cursor() Cursor { return Cursor{e.Index, e.Sub} }

@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// faultyDisk is a file system on which writes fail, or do not return, when told to.
+// faultyDisk is a file system whose writes fail or hang on demand.
 type faultyDisk struct {
 	osFileSystem
 	fails atomic.Bool
-	hang  chan struct{} // not nil: writes wait until it is closed
+	hang  chan struct{} // if not nil, writes block until it is closed
 	stuck chan struct{}
 }
 
@@ -49,7 +49,7 @@ func mustFlush(t *testing.T, r *Ring) {
 	}
 }
 
-// TestRingSurvivesFullDisk: the ring continues in memory, and writes that when there is room again.
+// On a full disk the ring continues in memory, and writes those events once there is space again.
 func TestRingSurvivesFullDisk(t *testing.T) {
 	disk := new(faultyDisk)
 	cfg := smallConfig(t)
@@ -82,7 +82,7 @@ func TestRingSurvivesFullDisk(t *testing.T) {
 	})
 }
 
-// TestHungDiskDoesNotBlockAppends: nothing waits for it, and what it missed is compacted.
+// Nothing waits for a hung disk, and the events that it missed are reported as compacted.
 func TestHungDiskDoesNotBlockAppends(t *testing.T) {
 	disk := &faultyDisk{hang: make(chan struct{}), stuck: make(chan struct{}, 1)}
 	cfg := smallConfig(t)

@@ -14,7 +14,7 @@ const (
 	maxReadBytes  = 512 << 10
 )
 
-// Peer is another master. Its methods call those of its Ring, with a time limit.
+// Peer is another master. Each method calls the same method of that master's Ring, with a timeout.
 type Peer interface {
 	Extents(ctx context.Context) ([]Extent, error)
 	Read(ctx context.Context, want format.Span) ([]byte, error)
@@ -26,7 +26,8 @@ type Extent struct {
 	Bytes int64
 }
 
-// Extents divides the ring by its segments, oldest first. What is only in memory belongs to the last one.
+// Extents returns one extent for each segment, oldest first. Events that are only in memory belong
+// to the last extent.
 func (r *Ring) Extents(context.Context) (list []Extent, _ error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -40,13 +41,14 @@ func (r *Ring) Extents(context.Context) (list []Extent, _ error) {
 	return list, nil
 }
 
-// Read returns blocks from the beginning of a span, for a peer.
+// Read returns encoded blocks from the start of a span, for a peer.
 func (r *Ring) Read(ctx context.Context, want format.Span) ([]byte, error) {
 	blocks, _, err := r.Export(ctx, streamName, want, maxReadBytes)
 	return blocks, err
 }
 
-// fetchOlder is a pass of the backfill.
+// fetchOlder runs one pass of the backfill, which fetches the events before the ring's oldest
+// entry.
 func (r *Ring) fetchOlder(ctx context.Context) error {
 	if r.cfg.Peers == nil || !r.disk.isEnabled() {
 		return nil
@@ -93,8 +95,8 @@ func fetchSpan(ctx context.Context, p Peer, want format.Span) (blocks []byte, er
 	return blocks, err
 }
 
-// Refetch says that another master may now offer more.
+// Refetch restarts the backfill. Call it when another master may have more events to offer.
 func (r *Ring) Refetch() { r.backfill.Restart() }
 
-// Backfill returns the progress of the copy from other masters, in log entries.
+// Backfill returns the progress of copying from other masters, counted in log entries.
 func (r *Ring) Backfill() backfill.Progress { return r.backfill.Progress() }

@@ -10,20 +10,20 @@ import (
 	format "github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// load takes in the segments that fit together, removes the others, and returns the
-// last entry that they cover.
+// load opens the newest contiguous run of segments, schedules the others for removal, and returns
+// the last entry that the run covers.
 func (d *diskWriter) load() uint64 {
 	cfg := &d.ring.cfg
 	err := os.MkdirAll(cfg.Dir, 0o700)
 	var entries []os.DirEntry
 	if err == nil {
-		entries, err = os.ReadDir(cfg.Dir) // sorted by name, which is by entry
+		entries, err = os.ReadDir(cfg.Dir) // sorted by name, and thus by first entry
 	}
 	if err != nil {
 		cfg.Logger.Warn("events are kept in memory only", slog.String("dir", cfg.Dir), slog.Any("err", err))
 		return 0
 	}
-	entries = slices.DeleteFunc(entries, func(e os.DirEntry) bool { return !e.Type().IsRegular() }) // not ours
+	entries = slices.DeleteFunc(entries, func(e os.DirEntry) bool { return !e.Type().IsRegular() }) // a segment is always a regular file
 	var good []*segment
 	for _, e := range slices.Backward(entries) {
 		from, isSegment := parseSegmentName(e.Name())
@@ -39,7 +39,7 @@ func (d *diskWriter) load() uint64 {
 		case err != nil:
 		case len(good) == 0:
 			if err = seg.truncateTornTail(); err == nil && seg.to < seg.from {
-				err = format.ErrDamaged // not one block is whole
+				err = format.ErrDamaged // the segment has no complete block
 			}
 		default:
 			seg.to = good[len(good)-1].from - 1
@@ -48,7 +48,7 @@ func (d *diskWriter) load() uint64 {
 			cfg.Logger.Warn("segment of events dropped", slog.String("segment", path), slog.Any("err", err))
 			d.pathsToRemove = append(d.pathsToRemove, path)
 			if len(good) > 0 {
-				break // what is older has a gap behind it
+				break // older segments would be followed by a gap
 			}
 			continue
 		}
@@ -63,7 +63,7 @@ func (d *diskWriter) load() uint64 {
 	return d.writtenIndex
 }
 
-// dropBeforeGap has files removed that lie before a gap.
+// dropBeforeGap schedules the removal of the segments that are older than the good ones.
 func (d *diskWriter) dropBeforeGap(entries []os.DirEntry, good []*segment) {
 	if len(good) == 0 {
 		return
@@ -76,7 +76,7 @@ func (d *diskWriter) dropBeforeGap(entries []os.DirEntry, good []*segment) {
 	}
 }
 
-// truncateTornTail finds the last whole block of the newest segment.
+// truncateTornTail scans the newest segment, and truncates it after its last complete block.
 func (seg *segment) truncateTornTail() error {
 	f, err := os.OpenFile(seg.path, os.O_RDWR, 0)
 	if err != nil {

@@ -11,28 +11,28 @@ import (
 	format "github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// recordPage is a run of records: all there are of the entries up to and including to.
+// recordPage is a run of consecutive records. It is complete up to and including entry to.
 type recordPage struct {
-	records []byte // valid until the reader goes on
+	records []byte // valid until the next read
 	to      uint64
 }
 
-// pageReader reads pages one after the other.
+// pageReader reads a ring's records sequentially, one page at a time.
 type pageReader struct {
 	ring      *Ring
-	nextIndex uint64 // entry
+	nextIndex uint64 // the next entry to read
 
-	chunk       *chunk // in memory: where it read last
+	chunk       *chunk // the chunk of the last read from memory
 	chunkOffset int
 
-	segment    *segment // on disk: the same
+	segment    *segment // the segment of the last read from disk
 	file       *os.File
 	fileOffset int64
 	block      format.Block
 }
 
-// read returns the next page. It waits until there is one. Errors: *CompactedError,
-// ErrClosed, and ctx's.
+// read blocks until the next page is available, and returns it. It fails with a *CompactedError,
+// ErrClosed, the context's error or a read error.
 func (x *pageReader) read(ctx context.Context) (recordPage, error) {
 	for {
 		p, wait, err := x.tryRead()
@@ -50,14 +50,14 @@ func (x *pageReader) read(ctx context.Context) (recordPage, error) {
 	}
 }
 
-// closedChan is closed: a reader that waits for it looks again.
+// closedChan is always closed, so a reader that waits on it retries immediately.
 var closedChan = func() <-chan struct{} {
 	c := make(chan struct{})
 	close(c)
 	return c
 }()
 
-// tryRead returns a page, or what to wait for.
+// tryRead returns the next page, or else a channel to wait on before trying again.
 func (x *pageReader) tryRead() (recordPage, <-chan struct{}, error) {
 	r := x.ring
 	r.mu.Lock()
@@ -90,7 +90,8 @@ func (x *pageReader) tryRead() (recordPage, <-chan struct{}, error) {
 	return recordPage{}, closedChan, r.handleReadError(seg, err)
 }
 
-// readFromMemory cuts off what was read before.
+// readFromMemory removes the records that were already read from a chunk's page, and advances the
+// reader.
 func (x *pageReader) readFromMemory(c *chunk, p recordPage) recordPage {
 	if x.chunk != c {
 		x.chunk, x.chunkOffset = c, offsetOfEntry(p.records, x.nextIndex)
@@ -102,7 +103,7 @@ func (x *pageReader) readFromMemory(c *chunk, p recordPage) recordPage {
 	return p
 }
 
-// readFromDisk reads the block with the next entry.
+// readFromDisk reads the block that holds the next entry.
 func (x *pageReader) readFromDisk(seg *segment, offsets []blockOffset, size int64) (recordPage, error) {
 	x.chunk = nil
 	if x.segment != seg {
@@ -140,8 +141,8 @@ func (x *pageReader) readFromDisk(seg *segment, offsets []blockOffset, size int6
 	}
 }
 
-// buildIndex looks for the places of a segment's blocks. It is damaged if they are not what the
-// ring believes.
+// buildIndex scans a segment for the offsets of its blocks, and caches them. It returns
+// format.ErrDamaged if the blocks do not match the segment's recorded range and size.
 func (x *pageReader) buildIndex(seg *segment, size int64) ([]blockOffset, error) {
 	to, end, offsets, err := seg.scan(x.file, size)
 	if err != nil {
@@ -158,13 +159,13 @@ func (x *pageReader) buildIndex(seg *segment, size int64) ([]blockOffset, error)
 
 func (x *pageReader) closeFile() {
 	if x.file != nil {
-		_ = x.file.Close() // it was only read
+		_ = x.file.Close() // the file was only read
 		x.segment, x.file = nil, nil
 	}
 }
 
-// findSegment returns the segment that covers an entry; with Ring.mu held. There is one
-// when the entry is not older than the ring, and not in memory.
+// findSegment returns the segment that covers an entry. The entry must be neither older than the
+// ring nor in memory. The caller must hold Ring.mu.
 func (d *diskWriter) findSegment(index uint64) *segment {
 	for _, seg := range d.segments {
 		if index <= seg.to {
@@ -174,8 +175,9 @@ func (d *diskWriter) findSegment(index uint64) *segment {
 	panic("the segments end before memory begins")
 }
 
-// handleReadError handles the failure to read a segment, and returns nil if the reader is to look again. A damaged
-// segment is given up with those before it, to be fetched again. Other errors may pass.
+// handleReadError handles a failure to read a segment, and returns nil if the reader should retry.
+// A corrupt or missing segment is dropped together with all older segments, so that they are
+// fetched again. Other errors may be transient, and are returned.
 func (r *Ring) handleReadError(seg *segment, err error) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

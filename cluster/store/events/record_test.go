@@ -45,7 +45,8 @@ func TestCursor(t *testing.T) {
 	}
 }
 
-// randomizeEvent fills an event with what often is like the one before.
+// randomizeEvent fills an event from small sets of values, so that its fields often equal those of
+// the previous event.
 func randomizeEvent(rng *rand.Rand, v *Event) {
 	text := func() string { return strings.Repeat("x", rng.IntN(3)) + fmt.Sprint(rng.IntN(2)) }
 	v.Type = Type(1 + rng.IntN(int(typeEnd)-1))
@@ -61,7 +62,7 @@ func randomizeEvent(rng *rand.Rand, v *Event) {
 	v.Step, v.StepElapsed = text(), rng.Int64N(3)<<32
 }
 
-// TestRecordsRoundTrip: what is encoded is decoded, and equal events have equal bytes.
+// Encoded events decode unchanged, and equal events have equal bytes.
 func TestRecordsRoundTrip(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	var enc, again Encoder
@@ -117,7 +118,7 @@ func TestRecordsRoundTrip(t *testing.T) {
 	}
 }
 
-// TestSimilarEventsEncodeCompactly: a thousand completions in one entry.
+// A thousand completions in one entry take about five bytes each.
 func TestSimilarEventsEncodeCompactly(t *testing.T) {
 	var enc Encoder
 	enc.Begin(1_000_000, 7, 1_750_000_000_000_000_000)
@@ -133,7 +134,7 @@ func TestSimilarEventsEncodeCompactly(t *testing.T) {
 	}
 }
 
-// FuzzDecode: no bytes make the decoder panic, or go on for ever.
+// FuzzDecode checks that no input makes the decoder panic or loop forever.
 func FuzzDecode(f *testing.F) {
 	var enc Encoder
 	enc.Begin(3, 2, 1)

@@ -15,31 +15,36 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/erasure"
 )
 
-// Config says how much a ring keeps, and where.
+// Config specifies how many events a ring retains, and where.
 type Config struct {
-	// Dir is where the segment files are; nothing else uses it. Empty: memory only.
+	// Dir is the directory for the segment files, which must not be used for anything else. If it
+	// is empty, events are kept only in memory.
 	Dir string
-	// Owner ties the files to a master of a cluster: those of another are forgotten.
+	// Owner ties the files to one master of one cluster. Files with another owner are discarded.
 	Owner string
-	// MemoryEvents are kept in memory, and what is not written yet, as long as it is
-	// within MemoryBytes.
+	// Memory holds the newest MemoryEvents events and any events that are not written yet, up to a
+	// total of MemoryBytes.
 	MemoryEvents, MemoryBytes int
-	// DiskBytes bounds all segments together, SegmentBytes each.
+	// DiskBytes limits the total size of the segments, and SegmentBytes the size of each.
 	DiskBytes, SegmentBytes int64
 	Logger                  *slog.Logger
-	// OnCorruption is told of a segment that the disk did not return intact, with the kind of its file.
+	// OnCorruption is called when the disk fails to return a segment intact. Its first argument
+	// names the kind of file.
 	OnCorruption func(what string, err error)
-	// Erased has the tasks whose errors and other texts are to be removed; nil: none.
+	// Erased lists the tasks whose errors and other texts must be removed. It may be nil.
 	Erased *erasure.Set
-	// Peers returns the other masters, or why nothing can be fetched now; nil: there are none.
+	// Peers returns the other masters, or an error if nothing can be fetched now. If Peers is nil,
+	// there are no other masters.
 	Peers func() ([]Peer, error)
-	// Until makes this the ring of a log that has ended at that entry. Its events are only fetched and imported.
+	// Until, if nonzero, makes this the ring of a finished log whose last entry is Until. Such a
+	// ring gets its events only by fetching and importing.
 	Until uint64
 
-	files fileSystem // nil: the operating system's
+	files fileSystem // nil selects the operating system's
 }
 
-// DefaultConfig returns 64 Ki events, at most 32 MiB, in memory and 256 MiB of segments.
+// DefaultConfig returns a configuration that keeps 64 Ki events in memory, limited to 32 MiB, and
+// 256 MiB of segments on disk.
 func DefaultConfig() Config {
 	return Config{
 		MemoryEvents: 64 << 10, MemoryBytes: 32 << 20, DiskBytes: 256 << 20, SegmentBytes: 16 << 20,
@@ -47,13 +52,13 @@ func DefaultConfig() Config {
 	}
 }
 
-// ErrClosed is what readers get that wait while the ring is closed.
+// ErrClosed is returned to readers once the ring is closed.
 var ErrClosed = errors.New("the ring of events is closed")
 
-// CompactedError says that the events behind a place are not kept any more.
+// CompactedError means that the events after a position are no longer retained.
 type CompactedError struct {
-	Oldest uint64 // entry from which on all are
-	// Restored is true if the place is from before a restore, and so not in this log at all.
+	Oldest uint64 // the first entry whose events are retained
+	// Restored is true if the position is from before a restore, and so is not in this log at all.
 	Restored bool
 }
 
@@ -64,12 +69,12 @@ func (e *CompactedError) Error() string {
 	return fmt.Sprintf("compacted: the oldest entry whose events are retained is %d", e.Oldest)
 }
 
-// Ring keeps the newest events. One goroutine appends, any number read.
+// Ring stores the most recent events. One goroutine appends, and any number may read.
 type Ring struct {
 	cfg            Config
 	disk           diskWriter
 	streams        atomic.Int64
-	compactedReads atomic.Uint64 // with a CompactedError
+	compactedReads atomic.Uint64 // reads that failed with a CompactedError
 
 	backfill   *backfill.Loop
 	cancel     context.CancelFunc
@@ -77,16 +82,16 @@ type Ring struct {
 
 	mu             sync.Mutex
 	chunks         []*chunk // oldest first, never empty; the last one is being filled
-	memoryEvents   int      // in chunks
+	memoryEvents   int
 	memoryBytes    int
-	appendedEvents uint64        // events
-	lastIndex      uint64        // all entries up to it are known
-	published      chan struct{} // closed when last has moved; nil: no reader waits
+	appendedEvents uint64        // since startup
+	lastIndex      uint64        // the ring covers all entries up to this index
+	published      chan struct{} // closed to wake the readers; nil if no reader waits
 	closed         bool
 }
 
-// Open returns a ring with what its segments hold. It does not fail: where the disk
-// does, the ring has only its memory, and says so in the log.
+// Open loads a ring from its segments. It never fails. If the disk does, the ring logs a warning
+// and keeps events only in memory.
 func Open(cfg Config) *Ring {
 	if cfg.files == nil {
 		cfg.files = osFileSystem{}
@@ -105,8 +110,8 @@ func Open(cfg Config) *Ring {
 	return r
 }
 
-// Close writes what is not on disk yet and ends the goroutine, and all readers. A disk
-// that hangs is left behind.
+// Close writes the pending events, and stops the background goroutines and all readers. It waits at
+// most stopTimeout for a hung disk to finish those writes.
 func (r *Ring) Close() {
 	r.mu.Lock()
 	wasClosed := r.closed
@@ -120,15 +125,15 @@ func (r *Ring) Close() {
 	}
 }
 
-// HasEntry reports whether the ring has what Append would bring for an entry.
+// HasEntry reports whether the ring already covers an entry, so that Append would ignore it.
 func (r *Ring) HasEntry(index uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return index <= r.lastIndex
 }
 
-// Append adds the record of an entry, which it copies. The entries between the last
-// one and this had no events. Entries that the ring knows already change nothing.
+// Append copies the record of an entry into the ring. Any entries since the previous call are taken
+// to have had no events. Append ignores an entry that the ring already covers.
 func (r *Ring) Append(index uint64, record []byte, events int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -149,7 +154,7 @@ func (r *Ring) Append(index uint64, record []byte, events int) {
 	}
 }
 
-// AppendEmpty says that the entry had no events.
+// AppendEmpty records that an entry had no events.
 func (r *Ring) AppendEmpty(index uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -159,14 +164,14 @@ func (r *Ring) AppendEmpty(index uint64) {
 	}
 }
 
-// Publish wakes the readers that wait for what was appended.
+// Publish wakes the readers that wait for new events.
 func (r *Ring) Publish() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.wakeReaders()
 }
 
-// wakeReaders is Publish with mu held.
+// wakeReaders is Publish for a caller that holds mu.
 func (r *Ring) wakeReaders() {
 	if r.published != nil {
 		close(r.published)
@@ -174,8 +179,9 @@ func (r *Ring) wakeReaders() {
 	}
 }
 
-// SkipTo says that the table was replaced by one as it is behind an entry. Unless the
-// ring knows that entry, it forgets everything, and fetches what led there from other masters.
+// SkipTo tells the ring that the replicated state was replaced by the state after entry index.
+// Unless the ring already covers that entry, it discards all events, and fetches those up to the
+// entry from other masters.
 func (r *Ring) SkipTo(index uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -189,8 +195,8 @@ func (r *Ring) SkipTo(index uint64) {
 	r.wakeReaders()
 }
 
-// evict keeps the bounds of what is in memory. What is not on disk yet may be more
-// events than are asked for: a disk that stalls for a moment costs no segments.
+// evict drops the oldest chunks to enforce the memory limits. Unwritten chunks may exceed
+// MemoryEvents, so that a brief disk stall does not cause the segments to be discarded.
 func (r *Ring) evict() {
 	n := 0
 	for ; n < len(r.chunks)-1; n++ {
@@ -208,18 +214,19 @@ func (r *Ring) evict() {
 	evictedUpTo := r.chunks[n-1].to
 	r.chunks = slices.Delete(r.chunks, 0, n)
 	if r.disk.isEnabled() && r.disk.writtenIndex < evictedUpTo {
-		r.disk.discardSegments() // it is too slow: a gap would follow
+		r.disk.discardSegments() // the disk is too slow, and a gap would follow the segments
 	}
 }
 
-// Range returns the oldest entry whose events are kept, and the newest that is known.
+// Range returns the oldest entry whose events are retained, and the newest entry that the ring
+// covers.
 func (r *Ring) Range() (oldest, last uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.oldestIndex(), r.lastIndex
 }
 
-// oldestIndex is with mu held.
+// oldestIndex returns the oldest entry whose events are retained. The caller must hold mu.
 func (r *Ring) oldestIndex() uint64 {
 	if s := r.disk.segments; len(s) > 0 {
 		return s[0].from
@@ -227,12 +234,14 @@ func (r *Ring) oldestIndex() uint64 {
 	return r.chunks[0].from
 }
 
-// findChunk returns the chunk that covers an entry which memory has; with mu held.
+// findChunk returns the chunk that covers an entry, which must be in memory. The caller must hold
+// mu.
 func (r *Ring) findChunk(index uint64) *chunk {
 	return r.chunks[sort.Search(len(r.chunks)-1, func(i int) bool { return r.chunks[i].to >= index })]
 }
 
-// publishedChan returns a channel that is closed when there is more; with mu held.
+// publishedChan returns a channel that is closed when more events are published. The caller must
+// hold mu.
 func (r *Ring) publishedChan() <-chan struct{} {
 	if r.published == nil {
 		r.published = make(chan struct{})
@@ -240,20 +249,22 @@ func (r *Ring) publishedChan() <-chan struct{} {
 	return r.published
 }
 
-// Stats are a ring's figures.
+// Stats holds a ring's statistics.
 type Stats struct {
-	Oldest, Last   uint64 // entries
-	Appended       uint64 // events, since the start
-	MemoryEvents   int
-	MemoryBytes    int
-	Segments       int
-	SegmentBytes   int64
-	SegmentsFailed uint64 // times that the segments were given up: errors, damage, a slow disk, another table
+	Oldest, Last uint64 // log indexes
+	Appended     uint64 // events since startup
+	MemoryEvents int
+	MemoryBytes  int
+	Segments     int
+	SegmentBytes int64
+	// SegmentsFailed counts how often segments were discarded because of an error, corruption, a
+	// slow disk or a replaced state.
+	SegmentsFailed uint64
 	Streams        int64
-	Compacted      uint64 // readers that came too late
+	Compacted      uint64 // reads that failed with a CompactedError
 }
 
-// Stats returns the ring's figures.
+// Stats returns the ring's current statistics.
 func (r *Ring) Stats() Stats {
 	r.mu.Lock()
 	defer r.mu.Unlock()

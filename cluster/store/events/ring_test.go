@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// smallConfig is a configuration in which everything happens soon.
+// smallConfig returns a configuration with limits that a test reaches quickly.
 func smallConfig(t *testing.T) Config {
 	return Config{
 		Dir: t.TempDir(), Owner: "c/n1", MemoryEvents: 64, MemoryBytes: 1 << 20, DiskBytes: 1 << 20, SegmentBytes: 128 << 10,
@@ -28,10 +28,10 @@ func openRing(t *testing.T, cfg Config) *Ring {
 	return r
 }
 
-// longText is what makes an event large.
+// longText is the padding that makes an event large.
 var longText = string(bytes.Repeat([]byte("e"), MaxErrorBytes))
 
-// appendEntry appends entry index with n events that say which they are.
+// appendEntry appends an entry with n events, whose fields encode their position.
 func appendEntry(r *Ring, index uint64, n int) {
 	var enc Encoder
 	enc.Begin(index, 1, int64(index))
@@ -44,7 +44,7 @@ func appendEntry(r *Ring, index uint64, n int) {
 	r.Publish()
 }
 
-// appendEntries appends entries, every third of which has no events.
+// appendEntries appends the entries in [from, to]. Every third entry has no events.
 func appendEntries(r *Ring, from, to uint64) {
 	for i := from; i <= to; i++ {
 		if i%3 == 0 {
@@ -55,8 +55,8 @@ func appendEntries(r *Ring, from, to uint64) {
 	}
 }
 
-// readAndVerify reads from a place up to the end of entry to, checks that nothing is missing
-// or said twice, and returns how many events it saw.
+// readAndVerify reads from a position through entry to, checks that no event is missing or
+// duplicated, and returns the number of events.
 func readAndVerify(t *testing.T, r *Ring, from Cursor, to uint64) (int, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -98,7 +98,8 @@ func mustReadAndVerify(t *testing.T, r *Ring, from Cursor, to uint64) {
 	}
 }
 
-// wantCompacted wants a CompactedError and returns the oldest entry.
+// wantCompacted checks that reading at entry from fails with a CompactedError, and returns the
+// oldest retained entry.
 func wantCompacted(t *testing.T, r *Ring, from uint64) uint64 {
 	t.Helper()
 	_, err := readAndVerify(t, r, Cursor{Index: from}, from)
@@ -126,7 +127,7 @@ func TestReadsSpanSegmentsAndMemory(t *testing.T) {
 	mustReadAndVerify(t, r, Cursor{Index: last - 3}, last)
 }
 
-// TestEventsBeyondSizeLimitAreCompacted: what is beyond them is compacted, and said to be.
+// Events beyond the size limits are compacted, and readers are told so.
 func TestEventsBeyondSizeLimitAreCompacted(t *testing.T) {
 	cfg := smallConfig(t)
 	cfg.DiskBytes = 256 << 10
@@ -159,8 +160,7 @@ func TestEventsBeyondSizeLimitAreCompacted(t *testing.T) {
 	}
 }
 
-// TestStreamAllStartsAtOldestOnFirstRead: a reader of the oldest events gets those that are the oldest when it
-// reads.
+// StreamAll starts at the events that are the oldest at the time of its first read.
 func TestStreamAllStartsAtOldestOnFirstRead(t *testing.T) {
 	cfg := smallConfig(t)
 	cfg.Dir = ""
@@ -192,7 +192,7 @@ func TestMemoryOnly(t *testing.T) {
 	}
 }
 
-// readRecords returns the records of all entries up to to, as they are kept.
+// readRecords returns the stored records of all entries through to.
 func readRecords(t *testing.T, r *Ring, to uint64) []byte {
 	t.Helper()
 	var all []byte
@@ -208,8 +208,7 @@ func readRecords(t *testing.T, r *Ring, to uint64) []byte {
 	return all
 }
 
-// TestReplayAfterRestartAddsNoDuplicates: what the log brings again is not kept twice, and what a crash took
-// comes back from it.
+// Replayed entries are not stored twice, and replay restores the entries that a crash lost.
 func TestReplayAfterRestartAddsNoDuplicates(t *testing.T) {
 	cfg := smallConfig(t)
 	whole := openRing(t, smallConfig(t))
@@ -224,7 +223,7 @@ func TestReplayAfterRestartAddsNoDuplicates(t *testing.T) {
 		if oldest, last := r.Range(); oldest != 1 || last != 1000 || !r.HasEntry(1000) || r.HasEntry(1001) {
 			t.Fatalf("opened with %d to %d", oldest, last)
 		}
-		r.SkipTo(replayFrom - 1) // the snapshot from which the log goes on
+		r.SkipTo(replayFrom - 1) // the snapshot from which the log is replayed
 		appendEntries(r, replayFrom, 3000)
 		mustReadAndVerify(t, r, Cursor{}, 3000)
 		if got := readRecords(t, r, 3000); !bytes.Equal(got, want) {
@@ -234,7 +233,7 @@ func TestReplayAfterRestartAddsNoDuplicates(t *testing.T) {
 	}
 }
 
-// TestSkipToCompactsEarlierEvents: a table from elsewhere compacts everything before it, on disk, too.
+// A state from another master compacts all earlier events, including those on disk.
 func TestSkipToCompactsEarlierEvents(t *testing.T) {
 	cfg := smallConfig(t)
 	r := openRing(t, cfg)
@@ -242,7 +241,7 @@ func TestSkipToCompactsEarlierEvents(t *testing.T) {
 	mustFlush(t, r)
 	waits := make(chan error, 1)
 	go func() { _, err := readAndVerify(t, r, Cursor{Index: 1001}, 1001); waits <- err }()
-	r.SkipTo(2000) // it may wait already, or not yet
+	r.SkipTo(2000) // the reader may or may not be waiting yet
 	if err := <-waits; err == nil {
 		t.Error("a reader did not hear of the gap")
 	}
@@ -256,11 +255,11 @@ func TestSkipToCompactsEarlierEvents(t *testing.T) {
 		t.Errorf("opened with %d to %d", oldest, last)
 	}
 	mustReadAndVerify(t, r, Cursor{Index: 2001}, 2100)
-	r.SkipTo(2050) // an older snapshot: it is known what led there
+	r.SkipTo(2050) // an older snapshot, whose events the ring already has
 	mustReadAndVerify(t, r, Cursor{Index: 2001}, 2100)
 }
 
-// TestTornTail cuts the newest segment at every place.
+// TestTornTail truncates the newest segment at every offset.
 func TestTornTail(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -277,7 +276,8 @@ func TestTornTail(t *testing.T) {
 		t.Fatal(err)
 	}
 	for n := range len(good) + 1 {
-		torn := append(bytes.Clone(good[:n]), bytes.Repeat([]byte{0}, 3*(n%2))...) // zeroes: an extent without data
+		// zeros simulate an allocated but unwritten extent
+		torn := append(bytes.Clone(good[:n]), bytes.Repeat([]byte{0}, 3*(n%2))...)
 		if err := os.WriteFile(path, torn, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -292,8 +292,8 @@ func TestTornTail(t *testing.T) {
 	}
 }
 
-// TestCorruptSegmentIsCompacted flips a bit in the middle of an old segment: what is before it, and in
-// it, is compacted; the rest stays.
+// TestCorruptSegmentIsCompacted flips a bit in the middle of an old segment. That segment and all
+// older ones are compacted, and the rest remain.
 func TestCorruptSegmentIsCompacted(t *testing.T) {
 	cfg := smallConfig(t)
 	r := openRing(t, cfg)
@@ -325,7 +325,7 @@ func TestCorruptSegmentIsCompacted(t *testing.T) {
 	mustReadAndVerify(t, r, Cursor{Index: oldest}, 4100)
 }
 
-// TestSegmentsOfOtherOwnerAreDropped: those of another master, or of another version, are dropped.
+// Segments of another master, or of another version, are dropped.
 func TestSegmentsOfOtherOwnerAreDropped(t *testing.T) {
 	cfg := smallConfig(t)
 	r := openRing(t, cfg)
@@ -340,7 +340,7 @@ func TestSegmentsOfOtherOwnerAreDropped(t *testing.T) {
 	if list, _ := os.ReadDir(cfg.Dir); len(list) > 1 {
 		t.Errorf("%d files are left", len(list))
 	}
-	cfg.Dir = filepath.Join(cfg.Dir, segmentPath("", 0)) // a file stands there
+	cfg.Dir = filepath.Join(cfg.Dir, segmentPath("", 0)) // the directory's path is a regular file
 	if err := os.WriteFile(cfg.Dir, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -349,7 +349,8 @@ func TestSegmentsOfOtherOwnerAreDropped(t *testing.T) {
 	mustReadAndVerify(t, r, Cursor{Index: 1}, 100)
 }
 
-// TestConcurrentReadersMissNoEvents appends while some read; none misses anything unless told.
+// TestConcurrentReadersMissNoEvents appends while readers of different speeds read. No reader
+// misses an event without getting a CompactedError.
 func TestConcurrentReadersMissNoEvents(t *testing.T) {
 	cfg := smallConfig(t)
 	cfg.DiskBytes = 512 << 10

@@ -13,9 +13,9 @@ import (
 	format "github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// A segment is named by the first entry that it covers. A block has the records of the entries from
-// From to To, and counts their events. The next block begins behind it. A tail that does not fit is cut
-// off when the ring opens.
+// A segment file is named after the first entry that it covers. Each block holds the records of the
+// entries in [From, To], and its count is the number of their events. The next block starts at
+// To+1. An invalid tail is truncated when the ring opens.
 
 const (
 	segmentSuffix     = ".events"
@@ -25,19 +25,19 @@ const (
 // Format is the format of the ring's files.
 var Format = format.Format{Magic: "taskraft-events\n", Version: 1}
 
-// segment is a file of the ring. Ring.mu guards what changes.
+// segment describes one of the ring's files. Ring.mu guards its mutable fields.
 type segment struct {
 	path         string
-	from         uint64 // first entry that it covers
+	from         uint64 // the first entry covered
 	to           uint64
-	firstBlockAt int64         // where the first block is
-	size         int64         // of what readers may see
-	index        []blockOffset // places of some blocks, from the first on; nil: not looked for yet
+	firstBlockAt int64         // file offset of the first block
+	size         int64         // the bytes that readers may read
+	index        []blockOffset // a sparse index that starts with the first block; nil until built
 
-	replacing bool // its file may have other contents by now
+	replacing bool // the file is being replaced, so its contents may differ
 }
 
-// blockOffset is where the block that begins with an entry is.
+// blockOffset is the file offset of the block that starts at entry from.
 type blockOffset struct {
 	from   uint64
 	offset int64
@@ -47,14 +47,15 @@ func segmentPath(dir string, from uint64) string {
 	return filepath.Join(dir, fmt.Sprintf("%020d%s", from, segmentSuffix))
 }
 
-// parseSegmentName reads the first entry out of a file's name.
+// parseSegmentName returns the first entry of a segment from its file name, and reports whether the
+// name is a segment's.
 func parseSegmentName(name string) (uint64, bool) {
 	digits, ok := strings.CutSuffix(name, segmentSuffix)
 	from, err := strconv.ParseUint(digits, 10, 64)
 	return from, ok && err == nil && len(digits) == 20
 }
 
-// openSegment reads a segment's header and nothing more.
+// openSegment describes a segment from its header and size, without reading its blocks.
 func openSegment(path, owner string, from uint64) (*segment, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -75,8 +76,9 @@ func openSegment(path, owner string, from uint64) (*segment, error) {
 	return &segment{path: path, from: from, to: from - 1, firstBlockAt: begin, size: info.Size()}, nil
 }
 
-// scan reads all blocks up to the end of the file, or the first that is not whole or
-// does not follow the one before. It returns the last entry and where its block ends.
+// scan reads blocks up to size, stopping at the first that is incomplete or does not continue its
+// predecessor. It returns the last entry covered, the offset at which its block ends, and a sparse
+// index.
 func (seg *segment) scan(f io.ReaderAt, size int64) (to uint64, end int64, offsets []blockOffset, err error) {
 	to = seg.from - 1
 	end, err = format.Scan(f, seg.firstBlockAt, size, func(offset int64, k *format.Block) bool {
@@ -92,7 +94,8 @@ func (seg *segment) scan(f io.ReaderAt, size int64) (to uint64, end int64, offse
 	return to, end, offsets, err
 }
 
-// addToIndex notes where a block is, unless one shortly before is noted.
+// addToIndex adds a block to a sparse index, unless it is within indexSpacingBytes of the last
+// indexed block.
 func addToIndex(offsets []blockOffset, from uint64, offset int64) []blockOffset {
 	if n := len(offsets); n > 0 && offset-offsets[n-1].offset < indexSpacingBytes {
 		return offsets
@@ -100,7 +103,7 @@ func addToIndex(offsets []blockOffset, from uint64, offset int64) []blockOffset 
 	return append(offsets, blockOffset{from, offset})
 }
 
-// seekOffset returns a place at or before the block of an entry.
+// seekOffset returns the offset of an indexed block at or before the block that holds an entry.
 func seekOffset(offsets []blockOffset, index uint64) int64 {
 	return offsets[max(sort.Search(len(offsets), func(i int) bool { return offsets[i].from > index })-1, 0)].offset
 }

@@ -5,31 +5,32 @@ import (
 	"errors"
 )
 
-// Stream tells of events from a place on, those that a filter chooses:
+// Stream iterates over the events after a position that match a filter:
 //
 //	for s.More(ctx) == nil {
 //		for e, err := s.Event(); e != nil; e, err = s.Event() { … }
 //	}
 //
-// It belongs to one goroutine. Close it after use.
+// It is not safe for concurrent use. Close it after use.
 type Stream struct {
 	reader     pageReader
 	decoder    Decoder
 	filter     Filter
-	startAfter Cursor // events up to it were seen
-	position   Cursor // everything up to it was looked at
-	pageEnd    uint64 // end of the present page
-	hasPage    bool   // the page has events left
-	fromOldest bool   // it begins with the oldest there is when it is read first
+	startAfter Cursor // events up to this cursor are skipped
+	position   Cursor // all events up to this cursor have been examined
+	pageEnd    uint64 // the last entry of the current page
+	hasPage    bool   // the current page is not exhausted
+	fromOldest bool   // start at the oldest event retained at the first read
 }
 
-// Stream returns the events behind a place. If that is in the future, it waits for it.
+// Stream returns a stream of the events after a position. If the position is in the future, the
+// stream waits for it.
 func (r *Ring) Stream(from Cursor, f Filter) *Stream {
 	r.streams.Add(1)
 	return &Stream{reader: pageReader{ring: r, nextIndex: max(from.Index, 1)}, filter: f, startAfter: from, position: from}
 }
 
-// StreamAll returns all events that are kept.
+// StreamAll returns a stream of all retained events.
 func (r *Ring) StreamAll(f Filter) *Stream {
 	oldest, _ := r.Range()
 	s := r.Stream(Cursor{Index: oldest}, f)
@@ -37,8 +38,9 @@ func (r *Ring) StreamAll(f Filter) *Stream {
 	return s
 }
 
-// More waits until there is something to look at behind the present place. Errors:
-// *CompactedError, ErrClosed, and ctx's; after ctx's it can be called again.
+// More blocks until there are entries to examine after the current position. It fails with a
+// *CompactedError, ErrClosed, the context's error or a read error. After the context's error, it
+// can be called again.
 func (s *Stream) More(ctx context.Context) error {
 	if s.hasPage {
 		return nil
@@ -57,8 +59,8 @@ func (s *Stream) More(ctx context.Context) error {
 	return nil
 }
 
-// Event returns the next event that is wanted, nil when there is none before the next
-// More. It is valid until the call after; its strings can be kept.
+// Event returns the next matching event, or nil if More must be called first. The event is valid
+// until the next call, but its strings may be retained.
 func (s *Stream) Event() (*Event, error) {
 	for s.hasPage {
 		e, err := s.decoder.Next()
@@ -79,13 +81,14 @@ func (s *Stream) Event() (*Event, error) {
 	return nil, nil
 }
 
-// Cursor is where another Stream goes on behind everything that this one has looked at.
+// Cursor returns the position from which another Stream would resume after all events that this
+// stream has examined.
 func (s *Stream) Cursor() Cursor { return s.position }
 
-// Range is that of its ring.
+// Range returns the result of [Ring.Range] for the stream's ring.
 func (s *Stream) Range() (oldest, last uint64) { return s.reader.ring.Range() }
 
-// Close ends the stream.
+// Close releases the stream's resources.
 func (s *Stream) Close() {
 	s.reader.closeFile()
 	s.reader.ring.streams.Add(-1)

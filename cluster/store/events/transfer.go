@@ -8,19 +8,21 @@ import (
 	format "github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// Events travel to other masters and to a backup store as blocks. They come back as a segment in front of the
-// oldest one, so the ring never has a gap.
+// Events are transferred to other masters and to a backup store as blocks. Received blocks become a
+// segment directly before the oldest segment, so the ring never has a gap.
 
-// streamName names the events in a backup store.
+// streamName is the name of the events' stream in a backup store.
 const streamName = "events"
 
-// Streams returns the entries whose events are kept, which are all that this master has.
+// Streams returns the entries whose events this master has. They are both the exportable and the
+// retained positions.
 func (r *Ring) Streams() (have, kept map[string]format.Spans) {
 	have = map[string]format.Spans{streamName: format.Between(r.Range())}
 	return have, have
 }
 
-// Export returns blocks with the events from the beginning of a span up to the entry last. It stops at about limit bytes.
+// Export returns encoded blocks with the events of the entries from want.From through last. It
+// stops after about limit bytes.
 func (r *Ring) Export(ctx context.Context, _ string, want format.Span, limit int) (blocks []byte, last uint64, err error) {
 	x := pageReader{ring: r, nextIndex: want.From}
 	defer x.closeFile()
@@ -38,7 +40,8 @@ func (r *Ring) Export(ctx context.Context, _ string, want format.Span, limit int
 	return blocks, last, nil
 }
 
-// appendBlock appends a block with some records, as far as they are up to the entry to.
+// appendBlock appends a block for the entries in [from, to]. It omits any later records, and
+// redacts the texts of deleted tasks.
 func (r *Ring) appendBlock(b, records []byte, from, to uint64) ([]byte, error) {
 	start := len(b)
 	b, events, err := appendRedacted(format.BeginBlock(b), records[:offsetOfEntry(records, to+1)], r.redacted)
@@ -48,7 +51,8 @@ func (r *Ring) appendBlock(b, records []byte, from, to uint64) ([]byte, error) {
 	return b, err
 }
 
-// buildSegment returns a segment with its contents, from blocks that begin at the entry from and reach at least to.
+// buildSegment returns a segment for the entries in [from, to], and its file contents. The blocks
+// must start at from and reach at least to.
 func (r *Ring) buildSegment(blocks []byte, from, to uint64) (*segment, []byte, error) {
 	contents := Format.AppendHeader(make([]byte, 0, len(blocks)+256), format.Header{Owner: r.cfg.Owner, From: from})
 	seg := &segment{path: segmentPath(r.cfg.Dir, from), from: from, to: from - 1, firstBlockAt: int64(len(contents))}
@@ -65,8 +69,8 @@ func (r *Ring) buildSegment(blocks []byte, from, to uint64) (*segment, []byte, e
 	return seg, contents, err
 }
 
-// Import adds what Export returned for a span, if that reaches up to the oldest entry and there is room.
-// Spans therefore have to come newest first.
+// Import adds blocks that Export produced, if the span reaches the entry just before the ring's
+// oldest and there is space. The caller must therefore import spans newest first.
 func (r *Ring) Import(ctx context.Context, name string, span format.Span, read func() ([]byte, error)) error {
 	if name != streamName {
 		return nil
@@ -74,7 +78,8 @@ func (r *Ring) Import(ctx context.Context, name string, span format.Span, read f
 	return r.extendBackward(ctx, span, func(format.Span) ([]byte, error) { return read() })
 }
 
-// Purge returns what Export returned, without the texts of the tasks that deleted reports.
+// Purge returns blocks that Export produced, without the texts of the tasks for which deleted
+// returns true.
 func (r *Ring) Purge(_ context.Context, name string, read func() ([]byte, error), deleted func(format.Item) bool) (purged []byte, _ error) {
 	if name != streamName {
 		return nil, nil
@@ -100,11 +105,11 @@ func (r *Ring) Purge(_ context.Context, name string, read func() ([]byte, error)
 	return purged, err
 }
 
-// extendBackward is Import for a source that can read a part of the span.
+// extendBackward implements Import, for a source that can read just the needed part of the span.
 func (r *Ring) extendBackward(ctx context.Context, span format.Span, read func(format.Span) ([]byte, error)) error {
 	oldest, last := r.Range()
 	to := oldest - 1
-	if r.cfg.Until > 0 && last == 0 { // the copy of its log may end early
+	if r.cfg.Until > 0 && last == 0 { // the copy of the finished log may stop before Until
 		to = min(span.To, r.cfg.Until)
 	}
 	if to < span.From || span.To < to || !r.disk.isEnabled() {
@@ -118,10 +123,11 @@ func (r *Ring) extendBackward(ctx context.Context, span format.Span, read func(f
 	return r.disk.runInWriter(ctx, func() error { return r.disk.prependSegment(blocks, span.From, to) })
 }
 
-// prependSegment runs in the goroutine.
+// prependSegment writes blocks as the new oldest segment, unless that would exceed
+// Config.DiskBytes. It must run in the writer goroutine.
 func (d *diskWriter) prependSegment(blocks []byte, from, to uint64) error {
 	r := d.ring
-	d.removeDiscarded() // a forgotten file can have the same name
+	d.removeDiscarded() // a discarded file may have the same name
 	seg, contents, err := r.buildSegment(blocks, from, to)
 	st := r.Stats()
 	switch {

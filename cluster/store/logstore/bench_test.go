@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// BenchmarkStoreLogs compares the store with plain raft-boltdb on the same disk:
-// entries of 256 bytes, one StoreLogs per iteration.
+// BenchmarkStoreLogs compares the store with plain raft-boltdb on the same disk. Each iteration is
+// one StoreLogs call with entries of 256 bytes.
 func BenchmarkStoreLogs(b *testing.B) {
 	for _, n := range []int{1, 64, 512} {
 		b.Run(fmt.Sprintf("store/%d", n), func(b *testing.B) {

@@ -7,9 +7,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// checkOwner compares the file's owner with the directory's identity. The
-// identity adopts a cluster first, then the file is stamped, then it gets its
-// first state; so only an empty file may be without a stamp.
+// checkOwner compares the file's owner stamp with the directory's identity. The identity adopts a
+// cluster first, then the file is stamped, and only then does the file get any state. So only an
+// empty file may be unstamped, and checkOwner stamps it.
 func (s *Store) checkOwner(f *inspectResult) error {
 	owner, want := string(f.stable[string(keyOwner)]), s.cfg.Owner
 	_, hasKind := f.stable[string(keyBackend)]
@@ -32,8 +32,8 @@ func (s *Store) checkOwner(f *inspectResult) error {
 	}
 }
 
-// Adopt stamps the file with its owner, durably, after datadir.Dir.Adopt and
-// before Bootstrap.
+// Adopt durably stamps the file with its owner. Call it after datadir.Dir.Adopt and before
+// Bootstrap.
 func (s *Store) Adopt(owner string) error {
 	if owner == "" {
 		return errors.New("adopt a log store: no owner")
@@ -41,10 +41,10 @@ func (s *Store) Adopt(owner string) error {
 	return s.put(keyOwner, []byte(owner))
 }
 
-// Bootstrap gives an empty node its first configuration, with which all masters
-// of a forming cluster begin. It does nothing on a node with any state, and it
-// finishes the work of a bootstrap that a crash cut off: raft.BootstrapCluster
-// stores the term and then the entry, and would refuse for ever after the first.
+// Bootstrap stores the initial configuration, which all masters of a new cluster share. It does
+// nothing on a node that has any state. It also completes a bootstrap that a crash interrupted:
+// raft.BootstrapCluster stores the term and then the entry, and would fail forever once the term is
+// stored.
 func (s *Store) Bootstrap(conf *raft.Config, snaps raft.SnapshotStore, trans raft.Transport, c raft.Configuration) error {
 	list, err := snaps.List()
 	if err != nil {
@@ -76,14 +76,16 @@ func (s *Store) Bootstrap(conf *raft.Config, snaps raft.SnapshotStore, trans raf
 	return nil
 }
 
-// DropSuperseded compares the log with the newest snapshot, of that index and
-// term (zeros: there is none). It deletes the whole log, and says so, when the
-// snapshot makes it useless: the log ends before the snapshot, or holds an entry of
-// another term at the snapshot's index. Raft deletes such a log when it installs a
-// snapshot; after a crash in between it would continue behind a hole, or refuse
-// every AppendEntries and ask for the snapshot for ever (hashicorp/raft#697). A log
-// that begins after the entry that follows the snapshot is an error: entries are
-// lost. Call it before raft.NewRaft.
+// DropSuperseded deletes the whole log if the newest snapshot supersedes it, and reports whether it
+// did. index and term describe that snapshot, and are zero if there is none. Call it before
+// raft.NewRaft.
+//
+// A log is superseded if it ends before the snapshot, or has an entry of another term at the
+// snapshot's index. Raft deletes such a log after it installs a snapshot. After a crash between the
+// two steps, Raft would append after a gap, or reject every AppendEntries and request the snapshot
+// forever (hashicorp/raft#697).
+//
+// A log that starts later than the entry after the snapshot is an error, because entries are lost.
 func (s *Store) DropSuperseded(index, term uint64) (bool, error) {
 	s.mu.RLock()
 	first, last := s.span.first, s.span.last()

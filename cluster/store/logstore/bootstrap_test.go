@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// raftDeps is what raft.BootstrapCluster and raft.NewRaft want besides a store.
+// raftDeps holds the arguments of raft.BootstrapCluster and raft.NewRaft other than the store.
 type raftDeps struct {
 	conf   *raft.Config
 	snaps  *raft.InmemSnapshotStore
@@ -42,7 +42,7 @@ func TestBootstrap(t *testing.T) { eachKind(t, testBootstrap) }
 
 func testBootstrap(t *testing.T) {
 	n, s := newRaftDeps(), openOwned(t, Config{})
-	for range 3 { // only the first does something
+	for range 3 { // only the first call has an effect
 		n.bootstrap(t, s)
 		last, _ := s.LastIndex()
 		term, _ := s.GetUint64(keyCurrentTerm)
@@ -53,7 +53,7 @@ func testBootstrap(t *testing.T) {
 	}
 }
 
-// TestBootstrapInterrupted: the crash came after the term, before the entry.
+// Bootstrap completes after a crash between storing the term and storing the entry.
 func TestBootstrapInterrupted(t *testing.T) { eachKind(t, testBootstrapInterrupted) }
 
 func testBootstrapInterrupted(t *testing.T) {
@@ -68,7 +68,7 @@ func testBootstrapInterrupted(t *testing.T) {
 	}
 }
 
-// TestBootstrapSkipsNodeWithState on a node with any state.
+// Bootstrap does nothing on a node with any state.
 func TestBootstrapSkipsNodeWithState(t *testing.T) { eachKind(t, testBootstrapSkips) }
 
 func testBootstrapSkips(t *testing.T) {
@@ -96,7 +96,7 @@ func testBootstrapSkips(t *testing.T) {
 	}
 }
 
-// TestRaftRunsOnStore runs Raft itself on the store, through two lives.
+// TestRaftRunsOnStore runs Raft on the store, across a restart.
 func TestRaftRunsOnStore(t *testing.T) { eachKind(t, testRaftRunsOnStore) }
 
 func testRaftRunsOnStore(t *testing.T) {
@@ -140,7 +140,7 @@ func TestOwner(t *testing.T) { eachKind(t, testOwner) }
 
 func testOwner(t *testing.T) {
 	path := tempPath(t)
-	s := mustOpen(t, Config{Path: path}) // before formation
+	s := mustOpen(t, Config{Path: path}) // before a cluster is formed
 	s = reopen(t, s)
 	if err := s.Adopt(""); err == nil {
 		t.Error("adopted nobody")
@@ -167,7 +167,7 @@ func TestDropSuperseded(t *testing.T) { eachKind(t, testDropSuperseded) }
 func testDropSuperseded(t *testing.T) {
 	for _, tt := range []struct {
 		name        string
-		lo, hi      uint64 // the log; terms follow from entry
+		lo, hi      uint64 // the log's range; makeEntry derives the terms
 		index, term uint64 // the snapshot
 		drop        bool
 		err         string

@@ -6,9 +6,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// entryCache holds the newest entries, contiguous, within two bounds. It copies the
-// raft.Log values (not their data): a pointer into Raft's futures would keep
-// them and their responses alive.
+// entryCache holds a contiguous run of the newest entries, limited by count and by bytes. It copies
+// the raft.Log structs, but not their data, because a pointer into one of Raft's futures would keep
+// the future and its response alive.
 type entryCache struct {
 	mu       sync.RWMutex
 	slots    []raft.Log // entry i is in slot i % len
@@ -57,7 +57,7 @@ func (c *entryCache) add(logs []*raft.Log) {
 	}
 }
 
-// evict empties the slot of the first or the last entry.
+// evict clears the slot of an entry, which must be the first or the last.
 func (c *entryCache) evict(index uint64) {
 	c.bytes -= int(entrySize(c.slot(index)))
 	*c.slot(index) = raft.Log{}
@@ -70,7 +70,7 @@ func (c *entryCache) clear() {
 	}
 }
 
-// dropThrough forgets the entries up to and including index.
+// dropThrough removes the entries up to and including index.
 func (c *entryCache) dropThrough(index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -80,7 +80,7 @@ func (c *entryCache) dropThrough(index uint64) {
 	}
 }
 
-// dropFrom forgets the entries from index on.
+// dropFrom removes the entries from index onward.
 func (c *entryCache) dropFrom(index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -15,18 +15,18 @@ import (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// An entry's checksum is in the last checksumSize bytes of its Extensions:
-// checksumTag, then the CRC32C (big-endian) of index, term, type, the length and bytes
-// of what other middleware put before it, and data. Raft replicates Extensions with the
-// entry, so the CRC made by the leader is the one that each follower checks: damage in
-// memory or on the way is seen too, not only on disk.
+// An entry's checksum occupies the last checksumSize bytes of its Extensions: checksumTag, followed
+// by a big-endian CRC32C. The CRC covers the index, term, type, the length and bytes of any
+// extensions from other middleware, and the data. Raft replicates Extensions with the entry, so
+// each follower checks the CRC that the leader computed. That detects corruption in memory or in
+// transit, as well as on disk.
 const checksumSize = 8
 
 var checksumTag = [4]byte{'t', 'k', 'c', '1'}
 
 var errNoChecksum = errors.New("no checksum")
 
-// splitChecksum returns the middleware's part of the extensions and the CRC.
+// splitChecksum splits an entry's extensions into the part from other middleware and the CRC.
 func splitChecksum(ext []byte) (rest []byte, crc uint32, ok bool) {
 	n := len(ext) - checksumSize
 	if n < 0 || !bytes.Equal(ext[n:n+4], checksumTag[:]) {
@@ -35,7 +35,7 @@ func splitChecksum(ext []byte) (rest []byte, crc uint32, ok bool) {
 	return ext[:n], binary.BigEndian.Uint32(ext[n+4:]), true
 }
 
-// checksum computes an entry's CRC; rest is its extensions without the checksum.
+// checksum computes an entry's CRC. rest is the entry's extensions without the checksum.
 func checksum(l *raft.Log, rest []byte) uint32 {
 	var head [8 + 8 + 1 + 4]byte
 	binary.BigEndian.PutUint64(head[0:], l.Index)
@@ -47,8 +47,8 @@ func checksum(l *raft.Log, rest []byte) uint32 {
 	return crc32.Update(crc, castagnoli, l.Data)
 }
 
-// addChecksum appends the entry's checksum to its extensions, in the 8 bytes of buf when
-// there are no others.
+// addChecksum appends an entry's checksum to its extensions. If the entry has no other extensions,
+// it uses the first checksumSize bytes of buf instead of allocating.
 func addChecksum(l *raft.Log, buf []byte) {
 	crc := checksum(l, l.Extensions)
 	ext := buf[:0:checksumSize]
@@ -59,7 +59,7 @@ func addChecksum(l *raft.Log, buf []byte) {
 	l.Extensions = binary.BigEndian.AppendUint32(ext, crc)
 }
 
-// verifyChecksum reports whether the entry is what its checksum says.
+// verifyChecksum returns an error if an entry has no checksum, or does not match it.
 func verifyChecksum(l *raft.Log) error {
 	rest, stored, ok := splitChecksum(l.Extensions)
 	if !ok {
@@ -82,7 +82,7 @@ func valueChecksum(key, value []byte) uint32 {
 	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, value)
 }
 
-// verifyValue returns a stable value without its CRC.
+// verifyValue checks a stable value's CRC, and returns the value without it.
 func verifyValue(key, withChecksum []byte) ([]byte, error) {
 	n := len(withChecksum) - 4
 	if n < 0 {

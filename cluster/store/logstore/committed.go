@@ -8,8 +8,8 @@ import (
 // keyCommitted holds an index up to which this master knows the log to be committed.
 var keyCommitted = []byte("taskraft/committed")
 
-// RaiseCommitted remembers durably that the entries up to index are committed. It may lag
-// behind: an entry that is not known to be committed can be replaced, as Raft has it.
+// RaiseCommitted durably records that the entries up to index are committed. The stored index may
+// lag behind the true commit index. Entries after it can be replaced under Raft's usual rules.
 func (s *Store) RaiseCommitted(index uint64) error {
 	s.floorMu.Lock()
 	defer s.floorMu.Unlock()
@@ -20,12 +20,13 @@ func (s *Store) RaiseCommitted(index uint64) error {
 	return s.put(keyCommitted, binary.BigEndian.AppendUint64(nil, index))
 }
 
-// Committed returns the index that RaiseCommitted remembered last.
+// Committed returns the highest index that RaiseCommitted has stored.
 func (s *Store) Committed() (uint64, error) { return s.GetUint64(keyCommitted) }
 
-// protectCommitted returns an error if committed entries are to be deleted because a leader has
-// others in their place. In a cluster whose disks keep what they have confirmed that never
-// happens. Raft then goes on without them, and asks again.
+// protectCommitted returns an error if deleting the log from an index onward would remove committed
+// entries, which means that a leader has different entries at those indexes. That never happens in
+// a cluster whose disks keep their acknowledged writes. After the error, Raft continues without the
+// deletion, and later retries it.
 func (s *Store) protectCommitted(from uint64) error {
 	committed, err := s.GetUint64(keyCommitted)
 	if err != nil {

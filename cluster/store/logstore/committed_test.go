@@ -6,8 +6,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestCommittedEntriesAreKept: a leader's entries replace those that are not committed, and
-// no others, also after a restart. The whole log goes when a snapshot has it.
+// A leader's entries replace only uncommitted entries, even after a restart. The whole log may be
+// deleted once a snapshot covers it.
 func TestCommittedEntriesAreKept(t *testing.T) {
 	eachKind(t, func(t *testing.T) {
 		var replaced [][2]uint64

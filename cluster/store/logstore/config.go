@@ -9,32 +9,33 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/logstore/wal"
 )
 
-// Config is what a Store needs; zero fields take the defaults given.
+// Config configures a Store. Zero fields take the defaults described.
 type Config struct {
-	// Path is the file, by convention raft.db in the data directory, whose lock
-	// the caller holds.
+	// Path is the bbolt file, by convention raft.db in the data directory. The caller must hold the
+	// directory's lock.
 	Path string
 
-	// Owner is datadir.State.Owner: the master that the file belongs to, "" before the
-	// master has adopted a cluster. A file of another owner is refused, and so is a
-	// file with state in it when Owner is "".
+	// Owner is datadir.State.Owner, which names the master that the file belongs to. It is ""
+	// before the master has adopted a cluster. Open rejects a file with another owner, and a file
+	// that has any state when Owner is "".
 	Owner string
 
-	// Kind says what keeps the entries of a new directory, WAL by default; another
-	// than an existing directory's is refused.
+	// Kind selects the entry backend of a new directory, and defaults to WAL. If it is set, it must
+	// match the backend of an existing directory.
 	Kind Kind
 
-	// SegmentBytes is the size of a WAL's files. Default wal.DefaultSegmentBytes.
+	// SegmentBytes is the size of a WAL's files. The default is wal.DefaultSegmentBytes.
 	SegmentBytes int64
 
-	// CacheBytes and CacheEntries bound the cache of the newest entries, which
-	// serves replication to followers that keep up. Default 8 MiB, twice what a leader has in flight, and 1,024.
+	// CacheBytes and CacheEntries limit the cache of the newest entries, which serves replication
+	// to followers that keep up. The defaults are 8 MiB, which is twice what a leader has in
+	// flight, and 1,024 entries.
 	CacheBytes   int
 	CacheEntries int
 
-	// WriteDeadline is how long a write may take before OnHang; HangLimit, from
-	// the start of the write, before OnFatal. Default 2 s and 30 s. Time in which
-	// the process itself did not run (SIGSTOP, a frozen VM) does not count.
+	// WriteDeadline and HangLimit are how long a write may take, from its start, before OnHang and
+	// OnFatal are called. The defaults are 2 s and 30 s. Time in which the process was not running
+	// (SIGSTOP, a paused VM) does not count.
 	WriteDeadline time.Duration
 	HangLimit     time.Duration
 
@@ -45,32 +46,34 @@ type Config struct {
 	OnResume func(hung time.Duration)
 	OnFatal  func(err error)
 
-	// BeforeStore is given entries before StoreLogs writes them, with their checksums. It must not change them.
+	// BeforeStore receives entries, with their checksums, before StoreLogs writes them. It must not
+	// modify them.
 	BeforeStore func(logs []*raft.Log)
-	// AfterStore is called when StoreLogs has stored entries, before it returns.
+	// AfterStore is called after StoreLogs has stored entries, before it returns.
 	AfterStore func()
 
-	// Committed returns up to which entry the log is known to be committed.
+	// Committed returns the highest index that is known to be committed.
 	Committed func() uint64
-	// OnReplaced is called when a leader has other entries in the place of committed ones,
-	// which are kept. It must not wait.
+	// OnReplaced is called when a leader tries to replace committed entries. The store keeps those
+	// entries. OnReplaced must not block.
 	OnReplaced func(from, to uint64)
 
-	// BeforeWrite, for tests, runs inside every durable write, under its deadline:
-	// it may delay the write or fail it.
+	// BeforeWrite is a test hook that runs inside every durable write, under its deadline. It may
+	// delay or fail the write.
 	BeforeWrite func() error
 
-	// Disk, for simulators, watches the writes to the files of a WAL.
+	// Disk lets simulators observe the writes to a WAL's files.
 	Disk wal.Disk
 
-	// BeforeRaftPanic, for simulators, runs before Raft is given an error that it panics on: the
-	// store has failed and is closed, and the process should have ended.
+	// BeforeRaftPanic is a hook for simulators. It runs before Raft receives an error that makes it
+	// panic. At that point the store has failed and is closed, and a real process would have
+	// exited.
 	BeforeRaftPanic func()
 
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
 
-	// minCompactBytes replaces defaultMinCompactBytes in tests.
+	// minCompactBytes overrides defaultMinCompactBytes in tests.
 	minCompactBytes int64
 }
 

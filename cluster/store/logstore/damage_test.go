@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// flipBitAtText changes one bit of every place in the file that holds text.
+// flipBitAtText flips one bit in every occurrence of text in a file.
 func flipBitAtText(t testing.TB, path, text string) {
 	t.Helper()
 	b, err := os.ReadFile(path)
@@ -43,10 +43,11 @@ func flipBitAtText(t testing.TB, path, text string) {
 	}
 }
 
-// damaged returns the configuration of a closed store with 3,000 entries and a
-// vote, of which entry 2,000 holds marker.
+// markerText is the data of the entry that tests corrupt.
 const markerText = "<the entry that will be damaged>"
 
+// populatedBoltConfig returns the configuration of a closed, intact bbolt store with a vote and
+// 3,000 entries. Entry 2,000 holds markerText.
 func populatedBoltConfig(t testing.TB) Config {
 	t.Helper()
 	s := openOwned(t, Config{Kind: Bolt})
@@ -62,7 +63,8 @@ func populatedBoltConfig(t testing.TB) Config {
 	return s.cfg
 }
 
-// TestBadInput are the rows of the bad-input table about the log store's file.
+// TestBadInput checks the kind and text of Open's error for each way in which the bbolt file can be
+// missing, corrupt or owned by another master.
 func TestBadInput(t *testing.T) {
 	resize := func(by func(size int64) int64) func(*testing.T, string) {
 		return func(t *testing.T, path string) {
@@ -158,7 +160,7 @@ func TestBadInput(t *testing.T) {
 
 func indexKey(index uint64) []byte { return []byte{0, 0, 0, 0, 0, 0, byte(index >> 8), byte(index)} }
 
-// editBolt changes a file behind the store's back.
+// editBolt returns a function that modifies a file directly through bbolt.
 func editBolt(f func(tx *bbolt.Tx) error) func(*testing.T, string) {
 	return func(t *testing.T, path string) {
 		t.Helper()
@@ -172,7 +174,8 @@ func editBolt(f func(tx *bbolt.Tx) error) func(*testing.T, string) {
 	}
 }
 
-// saveFreelist opens the file as other programs do.
+// saveFreelist opens the file with bbolt's default options, as other programs do, which stores a
+// free list.
 func saveFreelist(t *testing.T, path string) {
 	t.Helper()
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{Timeout: time.Second})
@@ -184,9 +187,9 @@ func saveFreelist(t *testing.T, path string) {
 	}
 }
 
-// TestRandomCorruptionIsRejectedOrHarmless flips bits all over the part of the file that is in use. Opening
-// must never panic, hang or crash: it refuses with an error, or what it accepts is
-// a log without holes whose entries are the ones that were stored.
+// TestRandomCorruptionIsRejectedOrHarmless flips random bits in the used part of the file. Open
+// must never panic, hang or crash. It must either fail, or yield a gapless log with the entries
+// that were stored.
 func TestRandomCorruptionIsRejectedOrHarmless(t *testing.T) {
 	cfg := populatedBoltConfig(t)
 	good, err := os.ReadFile(cfg.Path)
@@ -206,7 +209,7 @@ func TestRandomCorruptionIsRejectedOrHarmless(t *testing.T) {
 		bad := bytes.Clone(good)
 		for range 1 + round%3 {
 			at := rng.IntN(inUse)
-			if round%2 == 0 { // headers decide where bbolt looks
+			if round%2 == 0 { // aim at the page headers, which bbolt navigates by
 				at = at/4096*4096 + rng.IntN(64)
 			}
 			bad[at] ^= 1 << rng.IntN(8)
@@ -246,8 +249,8 @@ func TestRandomCorruptionIsRejectedOrHarmless(t *testing.T) {
 	}
 }
 
-// TestCorruptEntryAtRuntimeIsFatal: an entry that rots under a running node is neither
-// served nor reported to Raft as an error.
+// An entry that is corrupted under a running node is neither served nor reported to Raft as an
+// error.
 func TestCorruptEntryAtRuntimeIsFatal(t *testing.T) {
 	f := newFatalSpy(t)
 	cfg := populatedBoltConfig(t)
@@ -262,8 +265,8 @@ func TestCorruptEntryAtRuntimeIsFatal(t *testing.T) {
 	wantError(t, f.wait(), datadir.Disk, "read entry 2000", "checksum mismatch")
 }
 
-// TestMmapFaultIsReportedAsFatal: a file that shrinks under a running node (or a disk that
-// does not give a page back) is a fault in bbolt's memory map, not the process's end.
+// A file that shrinks under a running node, or a page that the disk cannot return, causes a fault
+// in bbolt's memory map. The fault must not crash the process.
 func TestMmapFaultIsReportedAsFatal(t *testing.T) {
 	f := newFatalSpy(t)
 	cfg := populatedBoltConfig(t)
@@ -276,7 +279,7 @@ func TestMmapFaultIsReportedAsFatal(t *testing.T) {
 	wantError(t, f.wait(), datadir.Disk, "read entry 2000", "damaged file", "invalid memory address")
 }
 
-// FuzzPages: any bytes in the pages of a file never panic the walk.
+// FuzzPages checks that no page contents make the walk panic.
 func FuzzPages(f *testing.F) {
 	cfg := populatedBoltConfig(f)
 	good, err := os.ReadFile(cfg.Path)

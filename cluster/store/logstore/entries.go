@@ -16,28 +16,28 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/logstore/wal"
 )
 
-// Kind says what keeps the entries. Term, vote and floor are always in bbolt.
+// Kind names the backend that stores the entries. Term, vote and floor are always in bbolt.
 type Kind string
 
-// The kinds. A directory keeps the one that it was created with.
+// The entry backends. A directory keeps the backend that it was created with.
 const (
-	WAL  Kind = "wal"  // segment files beside the file: one fdatasync per write
-	Bolt Kind = "bolt" // in the file: two fdatasyncs per write
+	WAL  Kind = "wal"  // segment files next to the bbolt file; one fdatasync per write
+	Bolt Kind = "bolt" // the bbolt file itself; two fdatasyncs per write
 )
 
-// keyBackend holds the kind of the log and, behind a colon, the id of a WAL: without
-// it a directory whose WAL is gone would look new.
+// keyBackend holds the Kind and, for a WAL, a colon and the WAL's ID. Without it, a directory whose
+// WAL was deleted would look new.
 var keyBackend = []byte("taskraft/log")
 
-// entryBackend is where the log's entries are kept. StoreLogs and DeleteRange are
-// durable when they return; one of DeleteRange's ends is an end of the log.
+// entryBackend stores the log's entries. StoreLogs and DeleteRange are durable when they return.
+// DeleteRange must be given a prefix or a suffix of the log.
 type entryBackend interface {
 	StoreLogs(logs []*raft.Log) error
 	GetLog(index uint64, out *raft.Log) error
 	DeleteRange(lo, hi uint64) error
 }
 
-// walBackend is a WAL as the entries of a store.
+// walBackend adapts a WAL to entryBackend.
 type walBackend struct{ log *wal.Log }
 
 func (s walBackend) StoreLogs(logs []*raft.Log) error { return s.log.Append(logs) }
@@ -57,12 +57,12 @@ func (s walBackend) DeleteRange(lo, hi uint64) error {
 	return s.log.DropFront(hi)
 }
 
-// openBackend opens what keeps the entries, or decides it for a new file.
+// openBackend opens the backend that the file names, or creates one for a new file.
 func (s *Store) openBackend(f *inspectResult) error {
 	text := string(f.stable[string(keyBackend)])
 	kind, id, _ := strings.Cut(text, ":")
 	if text == "" && (!f.span.empty() || len(f.stable) > 0) {
-		kind = string(Bolt) // made before there was a choice
+		kind = string(Bolt) // a file with state but no keyBackend uses bbolt
 	}
 	if kind != "" && s.cfg.Kind != "" && kind != string(s.cfg.Kind) {
 		return diskError(s.cfg.Path, "the log of this directory is kept by %q, not by %q: leave --log-store away, or remove this member and re-add it with an empty directory",
@@ -82,7 +82,7 @@ func (s *Store) openBackend(f *inspectResult) error {
 	return nil
 }
 
-// createBackend begins the log of a new file.
+// createBackend creates the entry backend of a new file.
 func (s *Store) createBackend() error {
 	if s.cfg.Kind == Bolt {
 		if err := s.saveBackendKind(string(Bolt)); err != nil {
@@ -91,7 +91,7 @@ func (s *Store) createBackend() error {
 		s.useBolt(logSpan{})
 		return nil
 	}
-	id, err := wal.Identify(s.walPath()) // of a start that was cut off here
+	id, err := wal.Identify(s.walPath()) // an interrupted start may have created the WAL
 	if errors.Is(err, fs.ErrNotExist) {
 		id, err = wal.Create(s.walPath(), s.cfg.SegmentBytes)
 	}
@@ -105,7 +105,7 @@ func (s *Store) createBackend() error {
 	return s.openWAL(text)
 }
 
-// saveBackendKind notes what keeps the entries.
+// saveBackendKind stores text under keyBackend.
 func (s *Store) saveBackendKind(text string) error {
 	err := recoverAsError(func() error { return s.db.Set(keyBackend, addValueChecksum(keyBackend, []byte(text))) })
 	if err != nil {
@@ -121,7 +121,7 @@ func (s *Store) useBolt(sp logSpan) {
 
 func (s *Store) walPath() string { return filepath.Join(filepath.Dir(s.cfg.Path), "wal") }
 
-// openWAL opens the log with that id and checks every entry.
+// openWAL opens the WAL, checks that it has the given ID, and verifies every entry.
 func (s *Store) openWAL(id string) error {
 	path := s.walPath()
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
@@ -153,17 +153,17 @@ func (s *Store) openWAL(id string) error {
 	}
 	log.SetDisk(s.cfg.Disk)
 	s.wal, s.backend = log, walBackend{log}
-	s.maxDeleteEntries, s.maxDeleteBytes = math.MaxUint64, math.MaxInt64 // a deletion is one frame
+	s.maxDeleteEntries, s.maxDeleteBytes = math.MaxUint64, math.MaxInt64 // a deletion of any size writes a single frame
 	s.endMarkTimer = time.AfterFunc(time.Hour, s.writeEndMark)
 	s.endMarkTimer.Stop()
 	return nil
 }
 
-// endMarkDelay is how long the log must be quiet before a mark follows its last
-// batch, which until then looks like a torn write if it is damaged.
+// endMarkDelay is how long the log must be idle before an end mark is written after its last batch.
+// Until then, corruption of that batch looks like a torn write.
 const endMarkDelay = time.Second
 
-// writeEndMark writes what tells damage to the last batch from a torn write.
+// writeEndMark writes the frame that distinguishes corruption of the last batch from a torn write.
 func (s *Store) writeEndMark() {
 	if s.guard.failed.Load() || s.guard.isClosed() {
 		return
@@ -171,19 +171,19 @@ func (s *Store) writeEndMark() {
 	_ = s.guard.write("mark the log's end", s.wal.Mark) // a failure stops the store
 }
 
-// closeWAL closes what is beside the file, with a mark at its end.
+// closeWAL writes an end mark and closes the WAL, if there is one.
 func (s *Store) closeWAL() error {
 	if s.wal == nil {
 		return nil
 	}
 	s.endMarkTimer.Stop()
 	if !s.guard.failed.Load() {
-		_ = s.guard.write("mark the log's end", s.wal.Mark) // a failure has been reported
+		_ = s.guard.write("mark the log's end", s.wal.Mark) // the guard has reported any failure
 	}
 	return s.wal.Close()
 }
 
-// fileBytes returns how large all files are.
+// fileBytes returns the total size of the store's files.
 func (s *Store) fileBytes() int64 {
 	n := int64(0)
 	if info, err := os.Stat(s.cfg.Path); err == nil {
@@ -195,8 +195,9 @@ func (s *Store) fileBytes() int64 {
 	return n
 }
 
-// ReleaseSpareSpace gives back disk space that is kept for later entries: all of it, or what was not needed for a
-// while. It does not wait for that.
+// ReleaseSpareSpace deletes, in the background, WAL files that are preallocated for later entries.
+// If all is set, it deletes all but one. Otherwise it deletes at most one that has been unused for
+// a while. It does nothing for the bbolt backend.
 func (s *Store) ReleaseSpareSpace(all bool) {
 	if s.wal != nil {
 		s.wal.ReleaseSpares(all)

@@ -11,8 +11,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// populatedWALConfig returns the configuration of a closed store whose entries are in a
-// WAL; entry 2,000 holds marker.
+// populatedWALConfig returns the configuration of a closed store whose entries are in a WAL. Entry
+// 2,000 holds markerText.
 func populatedWALConfig(t *testing.T) Config {
 	t.Helper()
 	s := openOwned(t, Config{Kind: WAL})
@@ -32,7 +32,8 @@ func firstSegment(cfg Config) string {
 	return filepath.Join(filepath.Dir(cfg.Path), "wal", "0000000000000001.wal")
 }
 
-// TestBadSegments are the rows of the bad-input table about a log in segment files.
+// TestBadSegments checks the kind and text of Open's error for each way in which the WAL can be
+// missing, corrupt or from another directory.
 func TestBadSegments(t *testing.T) {
 	for _, row := range []struct {
 		name  string
@@ -65,8 +66,7 @@ func TestBadSegments(t *testing.T) {
 	}
 }
 
-// TestBackendKindCannotChange: a directory keeps what it was made with, and says so when asked
-// for the other.
+// A directory keeps the backend that it was created with, and Open fails if the other is requested.
 func TestBackendKindCannotChange(t *testing.T) {
 	for _, kind := range []Kind{WAL, Bolt} {
 		t.Run(string(kind), func(t *testing.T) {
@@ -94,8 +94,8 @@ func TestBackendKindCannotChange(t *testing.T) {
 	}
 }
 
-// TestCorruptSegmentAtRuntimeIsFatal: an entry that rots under a running node is
-// neither served nor reported to Raft as an error.
+// An entry that is corrupted under a running node is neither served nor reported to Raft as an
+// error.
 func TestCorruptSegmentAtRuntimeIsFatal(t *testing.T) {
 	f := newFatalSpy(t)
 	cfg := populatedWALConfig(t)

@@ -3,14 +3,15 @@ package logstore
 // keyErased holds the number of deletions whose data this master has removed from its files.
 var keyErased = []byte("taskraft/erased")
 
-// Erased returns what SetErased has stored last.
+// Erased returns the value that SetErased last stored.
 func (s *Store) Erased() (uint64, error) { return s.GetUint64(keyErased) }
 
-// SetErased remembers durably how many deletions have left nothing in this master's files.
+// SetErased durably records the number of deletions whose data is gone from this master's files.
 func (s *Store) SetErased(n uint64) error { return s.SetUint64(keyErased, n) }
 
-// Cut returns the place where the log ends now. Once the log is compacted past it (see Through), no file of a
-// WAL has anything that was written before. bbolt keeps deleted entries in its free pages until it reuses them.
+// Cut returns the current end of the log. Once the log is compacted past that position (see
+// CompactionTarget), no WAL file holds anything that was written before the call. The bbolt backend
+// keeps deleted entries in its free pages until it reuses them.
 func (s *Store) Cut() (p ScrubPosition, err error) {
 	if s.wal == nil {
 		return ScrubPosition(s.Stats().Last), nil

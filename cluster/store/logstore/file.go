@@ -11,8 +11,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// A file is made under another name and renamed when it is whole and durable: a
-// crash leaves either no raft.db or a sound one.
+// A file is written under a temporary name, and renamed once it is complete and durable. A crash
+// therefore leaves either no raft.db or a valid one.
 const (
 	createSuffix  = ".tmp"
 	compactSuffix = ".compact"
@@ -27,7 +27,7 @@ func removeLeftovers(path string) error {
 	return nil
 }
 
-// createBoltFile makes an empty file.
+// createBoltFile atomically creates an empty bbolt file.
 func createBoltFile(path string) error {
 	db, err := openBolt(path + createSuffix)
 	if err != nil {
@@ -55,14 +55,15 @@ func syncAndRename(from, to string) error {
 }
 
 const (
-	// defaultMinCompactBytes: smaller files are left as they are, bbolt reuses free pages.
+	// defaultMinCompactBytes is the size below which a file is not compacted, because bbolt reuses
+	// free pages anyway.
 	defaultMinCompactBytes = 256 << 20
-	// compactTxBytes is the size of a transaction while copying, in bytes.
+	// compactTxBytes is the size of each transaction during the copy.
 	compactTxBytes = 16 << 20
 )
 
-// compactBoltFile replaces a checked file by a copy without its free pages, and was by
-// what the check of the copy saw. On a disk without room for both it does nothing.
+// compactBoltFile replaces an inspected file by a copy without free pages, and updates original to
+// describe the copy. It does nothing if the disk has no space for both.
 func compactBoltFile(cfg *Config, original *inspectResult) error {
 	path := cfg.Path
 	if space, err := datadir.Measure(filepath.Dir(path)); err != nil || space.Free < uint64(original.usedBytes)*2+datadir.StartMinimum {
@@ -88,7 +89,8 @@ func compactBoltFile(cfg *Config, original *inspectResult) error {
 	return nil
 }
 
-// copyBolt copies what a file holds. The copy is not synced: publish does it.
+// copyBolt copies the contents of a bbolt file. It does not sync the copy, which syncAndRename
+// does.
 func copyBolt(to, from string) (err error) {
 	src, err := bbolt.Open(from, 0o600, &bbolt.Options{ReadOnly: true, Timeout: lockTimeout})
 	if err != nil {

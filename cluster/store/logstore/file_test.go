@@ -8,8 +8,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// TestInterruptedCreation is B07: what a crash left of a first start is removed
-// and the start is done again.
+// Open removes the leftovers of a first start that crashed, and creates the file again.
 func TestInterruptedCreation(t *testing.T) {
 	for name, left := range map[string]string{"empty": "", "half": string(make([]byte, 6000)), "garbage": "garbage"} {
 		t.Run("B07/"+name, func(t *testing.T) {
@@ -24,7 +23,7 @@ func TestInterruptedCreation(t *testing.T) {
 	}
 }
 
-// wantOnlyFile fails unless the file is alone in its directory.
+// wantOnlyFile checks that path is the only file in its directory, and has mode 0600.
 func wantOnlyFile(t *testing.T, path string) {
 	t.Helper()
 	entries, err := os.ReadDir(filepath.Dir(path))
@@ -45,7 +44,7 @@ func wantOnlyFile(t *testing.T, path string) {
 	}
 }
 
-// TestInterruptedCreationOfAnother: leftovers beside a sound file go, the file stays.
+// Open removes temporary files next to a valid file, and keeps the file.
 func TestOpenRemovesLeftoverTempFiles(t *testing.T) {
 	s := openOwned(t, Config{Kind: Bolt})
 	storeEntries(t, s, 1, 100, 10)
@@ -97,7 +96,7 @@ func TestCompaction(t *testing.T) {
 	}
 }
 
-// TestSmallOrFullFileIsNotCompacted: small files, and files mostly in use, stay as they are.
+// Small files, and files that are mostly in use, are not compacted.
 func TestSmallOrFullFileIsNotCompacted(t *testing.T) {
 	for name, tt := range map[string]struct {
 		above  int64

@@ -2,14 +2,14 @@ package logstore
 
 import "encoding/binary"
 
-// keyFloor holds the index up to which this master once had everything in a
-// snapshot. Raft deletes the whole log once it has installed a snapshot, which is
-// then the only copy: a master that has lost it would begin anew, and vote as one
-// that has seen nothing.
+// keyFloor holds the index of the newest snapshot that this master has completed. Raft deletes the
+// whole log after it installs a snapshot, which leaves the snapshot as the only copy. Without the
+// floor, a master that lost that snapshot would start empty, and vote as if it had never seen an
+// entry.
 var keyFloor = []byte("taskraft/floor")
 
-// RaiseFloor remembers durably that a snapshot up to index is complete. Call it
-// before the log that the snapshot replaces is deleted.
+// RaiseFloor durably records that a snapshot up to index is complete. Call it before deleting the
+// log that the snapshot replaces.
 func (s *Store) RaiseFloor(index uint64) error {
 	s.floorMu.Lock()
 	defer s.floorMu.Unlock()
@@ -20,13 +20,13 @@ func (s *Store) RaiseFloor(index uint64) error {
 	return s.put(keyFloor, binary.BigEndian.AppendUint64(nil, index))
 }
 
-// Floor returns the index that RaiseFloor remembered last.
+// Floor returns the highest index that RaiseFloor has stored.
 func (s *Store) Floor() (uint64, error) { return s.GetUint64(keyFloor) }
 
-// CheckFloor returns an error when log and snapshots end before what this master
-// once had; newest is the index of the newest snapshot, 0 when there is none. Only a
-// master that has joined begins with nothing: fresh, until it raises its floor with
-// its first entry. Call it after Bootstrap and before DropSuperseded.
+// CheckFloor returns an error if the log and the snapshots end below the floor, or are both empty.
+// newest is the index of the newest snapshot, or 0 if there is none. fresh permits an empty master.
+// It is for a master that has joined a cluster, and has not yet raised its floor with its first
+// entry. Call CheckFloor after Bootstrap and before DropSuperseded.
 func (s *Store) CheckFloor(newest uint64, fresh bool) error {
 	floor, err := s.GetUint64(keyFloor)
 	if err != nil {

@@ -11,7 +11,7 @@ func TestCheckFloor(t *testing.T) { eachKind(t, testCheckFloor) }
 func testCheckFloor(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
-		lo, hi uint64 // the log
+		lo, hi uint64 // the log's range
 		floor  []uint64
 		newest uint64
 		err    string

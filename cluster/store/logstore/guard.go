@@ -15,8 +15,8 @@ import (
 // ErrClosed is returned by a closed store.
 var ErrClosed = errors.New("the log store is closed")
 
-// failStopGuard makes a store fail-stop: it watches how long writes take and lets
-// nothing through after the first failure.
+// failStopGuard makes a store fail-stop. It monitors the duration of writes, and blocks all calls
+// after the first failure.
 type failStopGuard struct {
 	path            string
 	deadline, limit time.Duration
@@ -25,13 +25,13 @@ type failStopGuard struct {
 	onFatal         func(error)
 
 	mu         sync.Mutex   // held while onHang and onResume run, so that they alternate
-	hungWrites atomic.Int32 // writes over the deadline; changed under mu
+	hungWrites atomic.Int32 // writes past the deadline; modified under mu
 
 	fatalOnce   sync.Once
 	failed      atomic.Bool
-	failedCh    chan struct{} // closed when failed
+	failedCh    chan struct{} // closed once failed is set
 	closed      chan struct{}
-	activeCalls atomic.Int64 // calls in the backend
+	activeCalls atomic.Int64 // calls currently in the backend
 }
 
 func newGuard(c *Config) *failStopGuard {
@@ -42,8 +42,8 @@ func newGuard(c *Config) *failStopGuard {
 	}
 }
 
-// write runs f, which writes durably, under the deadline. It returns nil or, once
-// the store is closed, ErrClosed; what is the verb phrase for messages.
+// write runs the durable write f under the deadline. If f fails, write blocks until Close. It
+// returns nil or ErrClosed. operation is a verb phrase for error messages.
 func (g *failStopGuard) write(operation string, f func() error) error {
 	if err := g.blockIfFailed(); err != nil {
 		return err
@@ -56,10 +56,11 @@ func (g *failStopGuard) write(operation string, f func() error) error {
 	if err != nil {
 		return g.fail(fmt.Errorf("%s: %w", operation, err))
 	}
-	return g.blockIfFailed() // a write that came back after the limit is never acknowledged
+	return g.blockIfFailed() // never acknowledge a write that returned after the limit
 }
 
-// blockIfFailed blocks, once the store has failed, until Close.
+// blockIfFailed returns nil if the store is healthy. Otherwise it blocks until Close, and returns
+// ErrClosed.
 func (g *failStopGuard) blockIfFailed() error {
 	if !g.failed.Load() {
 		return nil
@@ -68,7 +69,8 @@ func (g *failStopGuard) blockIfFailed() error {
 	return ErrClosed
 }
 
-// read runs f, which must not find damage.
+// read runs f unless the store has failed, and converts panics into errors. The caller decides
+// whether an error is fatal.
 func (g *failStopGuard) read(f func() error) error {
 	if err := g.blockIfFailed(); err != nil {
 		return err
@@ -78,7 +80,7 @@ func (g *failStopGuard) read(f func() error) error {
 	return recoverAsError(f)
 }
 
-// fail reports the error once and blocks until Close.
+// fail reports a fatal error, if it is the first, and blocks until Close.
 func (g *failStopGuard) fail(err error) error {
 	if g.isClosed() {
 		return ErrClosed
@@ -104,24 +106,24 @@ func (g *failStopGuard) isClosed() bool {
 	}
 }
 
-// checkInterval is how often a slow write is looked at.
+// checkInterval returns how often a slow write is checked.
 func (g *failStopGuard) checkInterval() time.Duration { return g.deadline / 8 }
 
-// writeWatchdog is one call in the backend.
+// writeWatchdog monitors the duration of one write to the backend.
 type writeWatchdog struct {
 	guard     *failStopGuard
 	operation string
 	start     time.Time
 	timer     *time.Timer
 
-	// Under failStopGuard.mu:
-	lastCheck   time.Time     // of the newest check
-	runningTime time.Duration // how long the write has taken while this process ran
+	// The guard's mu protects these fields.
+	lastCheck   time.Time
+	runningTime time.Duration // the write's duration, without pauses of the process
 	hung        bool
 	done        bool
 }
 
-// startWatchdog starts the watch over a write.
+// startWatchdog starts monitoring a write.
 func (g *failStopGuard) startWatchdog(operation string) *writeWatchdog {
 	w := &writeWatchdog{guard: g, operation: operation, start: time.Now()}
 	w.lastCheck = w.start
@@ -131,8 +133,8 @@ func (g *failStopGuard) startWatchdog(operation string) *writeWatchdog {
 	return w
 }
 
-// check runs every tick while the write lasts. Each check counts for two ticks at
-// most, so that a process that was stopped or frozen does not blame its disk for it.
+// check runs at every checkInterval during the write. Each check adds at most two intervals to
+// runningTime, so that a process that was paused does not blame its disk.
 func (w *writeWatchdog) check() {
 	g := w.guard
 	g.mu.Lock()
@@ -159,7 +161,7 @@ func (w *writeWatchdog) check() {
 	w.timer.Reset(g.checkInterval())
 }
 
-// finish ends the watch of a write that returned err.
+// finish stops monitoring a write that has returned err.
 func (w *writeWatchdog) finish(err error) {
 	w.timer.Stop()
 	g := w.guard
@@ -174,8 +176,8 @@ func (w *writeWatchdog) finish(err error) {
 	}
 }
 
-// recoverAsError runs f and turns its panics into errors: bbolt panics on pages that
-// make no sense, and reading a page that the disk does not give back is a fault.
+// recoverAsError runs f and converts its panics into errors. bbolt panics on invalid pages, and
+// reading a mapped page that the disk cannot return causes a memory fault.
 func recoverAsError(f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {

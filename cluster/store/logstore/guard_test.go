@@ -16,7 +16,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// fatalSpy collects what OnFatal was told and checks that it is told once.
+// fatalSpy collects the errors passed to OnFatal, and checks that there is only one.
 type fatalSpy struct {
 	t    testing.TB
 	errs chan error
@@ -37,7 +37,7 @@ func (f *fatalSpy) wait() error {
 	return err
 }
 
-// wantBlocksUntilClose runs a call that must report a fatal error and come back only when the
+// wantBlocksUntilClose runs a call that must report a fatal error, and must return only after the
 // store is closed.
 func (f *fatalSpy) wantBlocksUntilClose(call func() error, s *Store) {
 	f.t.Helper()
@@ -55,10 +55,10 @@ func (f *fatalSpy) wantBlocksUntilClose(call func() error, s *Store) {
 	if err := <-done; !errors.Is(err, ErrClosed) {
 		f.t.Errorf("returned %v, want ErrClosed", err)
 	}
-	f.errs <- err // for wait
+	f.errs <- err // put the error back for wait
 }
 
-// hangingStore is a store whose writes hang while gate is set, in a synctest bubble.
+// hangingStore is a store whose writes block on gate if it is set. It runs in a synctest bubble.
 type hangingStore struct {
 	*Store
 	gate  chan struct{}
@@ -89,7 +89,7 @@ func newHangingStore(t *testing.T) *hangingStore {
 	return h
 }
 
-// errorTextWithoutPath cuts the path off an error's text.
+// errorTextWithoutPath returns the text of a *datadir.Error without its path.
 func errorTextWithoutPath(err error) string {
 	e, _ := errors.AsType[*datadir.Error](err)
 	return e.Err.Error()
@@ -137,12 +137,12 @@ func testHangAndResume(t *testing.T) {
 				t.Error("stats still show the hang")
 			}
 			wantLog(t, h.Store, 1, 1, 10)
-			storeEntries(t, h.Store, 2, 9, 10) // as if nothing had been
+			storeEntries(t, h.Store, 2, 9, 10) // the store works normally again
 		})
 	}
 }
 
-// TestResumeWaitsForAllHungWrites: the disk is back when both are.
+// OnResume is called only after both hung writes have returned.
 func TestResumeWaitsForAllHungWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHangingStore(t)
@@ -163,8 +163,7 @@ func TestResumeWaitsForAllHungWrites(t *testing.T) {
 	})
 }
 
-// TestHangLimit is B16: after 30 s the node exits, and the write is never
-// acknowledged, even if it comes back.
+// A write that hangs for 30 s is fatal. It is never acknowledged, even if it returns later.
 func TestHangLimit(t *testing.T) { eachKind(t, testHangLimit) }
 
 func testHangLimit(t *testing.T) {
@@ -192,7 +191,7 @@ func testHangLimit(t *testing.T) {
 	})
 }
 
-// TestWriteReturningAfterLimitBlocks: a write that comes back after the limit, before Close, blocks.
+// A write that returns after the limit blocks until Close.
 func TestWriteReturningAfterLimitBlocks(t *testing.T) { eachKind(t, testLateReturn) }
 
 func testLateReturn(t *testing.T) {
@@ -218,7 +217,7 @@ func testLateReturn(t *testing.T) {
 	})
 }
 
-// TestHungWriteFails: it does not resume first.
+// A hung write that then fails calls OnFatal without OnResume.
 func TestHungWriteFails(t *testing.T) { eachKind(t, testHungWriteFails) }
 
 func testHungWriteFails(t *testing.T) {
@@ -241,7 +240,7 @@ func testHungWriteFails(t *testing.T) {
 	})
 }
 
-// TestProcessPauseIsNotAHang: time in which the process did not run is not the disk's.
+// Time in which the process did not run is not attributed to the disk.
 func TestProcessPauseIsNotAHang(t *testing.T) {
 	g := newGuard(&Config{
 		WriteDeadline: 2 * time.Second, HangLimit: 30 * time.Second,
@@ -255,7 +254,8 @@ func TestProcessPauseIsNotAHang(t *testing.T) {
 	w.finish(nil)
 }
 
-// TestWriteErrors are B14 and B15: any failed write is the last.
+// Any failed write is fatal, whether the disk is full, returns an I/O error or makes the backend
+// panic. No write follows it.
 func TestWriteErrors(t *testing.T) { eachKind(t, testWriteErrors) }
 
 func testWriteErrors(t *testing.T) {
@@ -303,7 +303,7 @@ func testWriteErrors(t *testing.T) {
 	}
 }
 
-// TestAllCallsBlockAfterFailure: no call gets through any more, none is answered.
+// After a failure, no call reaches the backend, and none returns before Close.
 func TestAllCallsBlockAfterFailure(t *testing.T) { eachKind(t, testAllCallsBlock) }
 
 func testAllCallsBlock(t *testing.T) {
@@ -328,7 +328,7 @@ func testAllCallsBlock(t *testing.T) {
 			go func() { done <- call() }()
 			synctest.Wait()
 			if i == 0 {
-				s.cfg.BeforeWrite = func() error { return nil } // the disk is well again: too late
+				s.cfg.BeforeWrite = func() error { return nil } // the disk recovers, but too late
 			}
 		}
 		if len(done) > 0 {

@@ -17,7 +17,7 @@ import (
 
 func tempPath(t testing.TB) string { return filepath.Join(t.TempDir(), "raft.db") }
 
-// eachKind runs a test with each of what can keep the entries.
+// eachKind runs a test once for each entry backend.
 func eachKind(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
 	for _, kind := range []Kind{WAL, Bolt} {
@@ -25,7 +25,8 @@ func eachKind(t *testing.T, test func(t *testing.T)) {
 	}
 }
 
-// mustOpen opens a store that must not fail.
+// mustOpen opens a store, and fails the test on any error. Unless the configuration sets OnFatal, a
+// fatal error fails the test too.
 func mustOpen(t testing.TB, cfg Config) *Store {
 	t.Helper()
 	if strings.Contains(t.Name()+"/", "/bolt/") {
@@ -50,7 +51,7 @@ func reopen(t testing.TB, s *Store) *Store {
 	return mustOpen(t, s.cfg)
 }
 
-// makeEntry makes the entry of an index: its content follows from the index.
+// makeEntry returns an entry whose content is derived from its index.
 func makeEntry(index uint64, size int) *raft.Log {
 	data := bytes.Repeat(binary.BigEndian.AppendUint64(nil, index), size/8+1)[:size]
 	return &raft.Log{
@@ -59,7 +60,7 @@ func makeEntry(index uint64, size int) *raft.Log {
 	}
 }
 
-// storeEntries stores the entries from lo to hi.
+// storeEntries stores the entries in [lo, hi].
 func storeEntries(t testing.TB, s raft.LogStore, lo, hi uint64, size int) {
 	t.Helper()
 	for lo <= hi {
@@ -73,8 +74,7 @@ func storeEntries(t testing.TB, s raft.LogStore, lo, hi uint64, size int) {
 	}
 }
 
-// wantLog fails unless the store holds exactly the entries from lo to hi, as fill
-// made them.
+// wantLog checks that the store holds exactly the entries in [lo, hi], as makeEntry creates them.
 func wantLog(t testing.TB, s *Store, lo, hi uint64, size int) {
 	t.Helper()
 	first, _ := s.FirstIndex()
@@ -98,7 +98,7 @@ func wantLog(t testing.TB, s *Store, lo, hi uint64, size int) {
 	}
 }
 
-// compareEntries compares two entries without their extensions.
+// compareEntries returns an error if two entries differ, ignoring their extensions.
 func compareEntries(got, want *raft.Log) error {
 	if got.Index != want.Index || got.Term != want.Term || got.Type != want.Type ||
 		string(got.Data) != string(want.Data) || !got.AppendedAt.Equal(want.AppendedAt) {
@@ -107,7 +107,8 @@ func compareEntries(got, want *raft.Log) error {
 	return nil
 }
 
-// wantError fails unless err is a *datadir.Error of that kind whose text has all parts.
+// wantError fails the test unless err is a *datadir.Error of the given kind whose text contains all
+// parts.
 func wantError(t testing.TB, err error, kind datadir.Kind, parts ...string) {
 	t.Helper()
 	e, ok := errors.AsType[*datadir.Error](err)

@@ -12,16 +12,16 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// inspectResult is what the check of a file saw.
+// inspectResult describes the contents of a bbolt file that inspect has verified.
 type inspectResult struct {
 	span                 logSpan
 	fileBytes, usedBytes int64
 	stable               map[string][]byte // the stable values, without their CRC
-	configIndex          uint64            // index of the newest configuration among the entries, 0: none
+	configIndex          uint64            // the newest configuration entry; 0 if there is none
 }
 
-// inspect reads the whole file once, entry by entry, and checks it: structure,
-// contiguous indexes, a CRC per entry and per stable value.
+// inspect reads and verifies a whole bbolt file. It checks the page structure, that indexes are
+// contiguous, and the CRC of each entry and stable value.
 func inspect(path string) (*inspectResult, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -52,7 +52,7 @@ func inspect(path string) (*inspectResult, error) {
 type inspector struct {
 	inspectResult
 	decoder *codec.Decoder
-	log     raft.Log // decoded into again and again
+	log     raft.Log // reused for every entry
 }
 
 func (in *inspector) run(f *os.File) error {
@@ -82,7 +82,7 @@ func (in *inspector) run(f *os.File) error {
 	return nil
 }
 
-// checkEntry checks one element of the logs bucket.
+// checkEntry verifies one element of the logs bucket.
 func (in *inspector) checkEntry(key, value []byte, isBucket bool) error {
 	if isBucket || len(key) != 8 {
 		return fmt.Errorf("unexpected key %x among the entries: %w", key, errDamaged)
@@ -112,7 +112,7 @@ func (in *inspector) checkEntry(key, value []byte, isBucket bool) error {
 	return nil
 }
 
-// checkStableValue checks one element of the conf bucket.
+// checkStableValue verifies one element of the conf bucket.
 func (in *inspector) checkStableValue(key, value []byte, isBucket bool) error {
 	if isBucket {
 		return fmt.Errorf("unexpected bucket %q among the stable values: %w", key, errDamaged)

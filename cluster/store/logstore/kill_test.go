@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/invariant"
 )
 
-// TestMain turns this binary into the process that is to be killed, when asked to.
+// TestMain acts as the subprocess that a test kills if LOGSTORE_TEST_ROLE is set.
 func TestMain(m *testing.M) {
 	if role := os.Getenv("LOGSTORE_TEST_ROLE"); role != "" {
 		runVictim(role, os.Getenv("LOGSTORE_TEST_PATH"))
@@ -21,8 +21,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// runVictim prints a line after each step that a test wants to kill it behind, and
-// never ends by itself.
+// runVictim prints a line at each point where a test may kill it. It exits by itself only after an
+// error.
 func runVictim(role, path string) {
 	writes := 0
 	s, err := Open(Config{Path: path, Owner: "c1/n1/x", BeforeWrite: func() error {
@@ -61,8 +61,8 @@ func runVictim(role, path string) {
 	select {}
 }
 
-// runAndKill runs a victim until it has printed n lines, kills it with SIGKILL and
-// returns everything it printed.
+// runAndKill runs a victim until it has printed n lines, kills it with SIGKILL, and returns all of
+// its output.
 func runAndKill(t *testing.T, role, path string, n int) []string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), os.Args[0])
@@ -101,8 +101,8 @@ func victimConfig(t *testing.T, entries uint64) Config {
 	return s.cfg
 }
 
-// TestKillBetweenTermAndCandidate is hashicorp/raft#661: the new term must not
-// come to stand beside the old candidate.
+// TestKillBetweenTermAndCandidate covers hashicorp/raft#661. The new term must not be paired with
+// the old candidate.
 func TestKillBetweenTermAndCandidate(t *testing.T) {
 	cfg := victimConfig(t, 10)
 	if lines := runAndKill(t, "half a vote", cfg.Path, 1); lines[0] != "ok" {
@@ -119,7 +119,7 @@ func TestKillAfterVote(t *testing.T) {
 	wantVote(t, mustOpen(t, cfg), 6, "n2/bb")
 }
 
-// TestKillWhileStoring: every acknowledged entry is there, and no hole.
+// After a kill, the log has every acknowledged entry and no gap.
 func TestKillWhileStoring(t *testing.T) { eachKind(t, testKillWhileStoring) }
 
 func testKillWhileStoring(t *testing.T) {
@@ -142,9 +142,9 @@ func testKillWhileStoring(t *testing.T) {
 	}
 }
 
-// TestKillWhileDeletingAll: what is left begins with entry 1, so DropSuperseded
-// recognises it.
-func TestKillWhileDeletingAll(t *testing.T) { t.Run(string(Bolt), testKillWhileDeletingAll) } // a WAL deletes in one frame
+// After a kill during the deletion of the whole log, the remainder starts at entry 1, so
+// DropSuperseded recognizes it.
+func TestKillWhileDeletingAll(t *testing.T) { t.Run(string(Bolt), testKillWhileDeletingAll) } // bbolt only, because a WAL deletes with a single frame
 
 func testKillWhileDeletingAll(t *testing.T) {
 	cfg := victimConfig(t, 20_000)

@@ -6,18 +6,18 @@ import (
 	"time"
 )
 
-// latencyWindow is how many of the newest writes the percentiles cover.
+// latencyWindow is the number of recent writes that the percentiles cover.
 const latencyWindow = 1024
 
-// latencyTracker keeps the durations of the newest durable writes.
+// latencyTracker records the durations of recent durable writes.
 type latencyTracker struct {
 	mu    sync.Mutex
 	ring  [latencyWindow]time.Duration
 	total uint64
 
-	// Every ping asks for the percentiles, so they are kept until the next write.
+	// Every ping requests the percentiles, so they are cached until the next write.
 	p50, p99      time.Duration
-	cachedAtTotal uint64 // the total that they are for
+	cachedAtTotal uint64 // the value of total when they were computed
 }
 
 func (l *latencyTracker) add(d time.Duration) {
@@ -42,8 +42,8 @@ func (l *latencyTracker) percentiles() (p50, p99 time.Duration, total uint64) {
 	return l.p50, l.p99, total
 }
 
-// recentWindow is how many of the newest writes say how fast the disk is now. A slow disk would take
-// minutes to move the median of latencyWindow writes.
+// recentWindow is the number of writes that measure the disk's current speed. A slow disk would
+// take minutes to move the median of latencyWindow writes.
 const recentWindow = 9
 
 func (l *latencyTracker) recentMedian() (median time.Duration, total uint64) {
@@ -60,6 +60,6 @@ func (l *latencyTracker) recentMedian() (median time.Duration, total uint64) {
 	return durations[len(durations)/2], l.total
 }
 
-// RecentFsync returns the median duration of the last few durable writes, 0 before the first, and the
-// number of all writes since Open.
+// RecentFsync returns the median duration of the last few durable writes, or 0 before the first,
+// and the total number of writes since Open.
 func (s *Store) RecentFsync() (median time.Duration, writes uint64) { return s.latency.recentMedian() }

@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// entryOverheadBytes is what an entry costs on disk beside its data and extensions,
-// about: keys and values of the encoding, and bbolt's element and key.
+// entryOverheadBytes estimates an entry's size on disk in addition to its data and extensions: the
+// encoding's keys and values, and bbolt's element and key.
 const entryOverheadBytes = 96
 
 func entrySize(l *raft.Log) int64 {
@@ -29,8 +29,8 @@ func (s *Store) LastIndex() (uint64, error) {
 	return s.span.last(), nil
 }
 
-// GetLog reads an entry. It returns raft.ErrLogNotFound outside the log; inside
-// it, an entry that is missing or damaged stops the store.
+// GetLog reads an entry. It returns raft.ErrLogNotFound for an index outside the log. A missing or
+// corrupt entry inside the log is fatal.
 func (s *Store) GetLog(index uint64, out *raft.Log) error {
 	if !s.guard.failed.Load() && s.cache.get(index, out) {
 		return nil
@@ -38,7 +38,7 @@ func (s *Store) GetLog(index uint64, out *raft.Log) error {
 	if !s.hasEntry(index) {
 		return raft.ErrLogNotFound
 	}
-	*out = raft.Log{} // its slices may be the cache's, and decoding would reuse them
+	*out = raft.Log{} // out's slices may belong to the cache, and decoding would overwrite them
 	err := s.guard.read(func() error {
 		if err := s.backend.GetLog(index, out); err != nil {
 			return err
@@ -54,7 +54,7 @@ func (s *Store) GetLog(index uint64, out *raft.Log) error {
 		return err
 	case err == nil:
 		return nil
-	case !s.hasEntry(index): // deleted in the meantime
+	case !s.hasEntry(index): // deleted concurrently
 		return raft.ErrLogNotFound
 	case s.wal != nil:
 		return s.guard.fail(fmt.Errorf("read entry %d from the directory wal: %w", index, err))
@@ -69,12 +69,12 @@ func (s *Store) hasEntry(index uint64) bool {
 	return s.span.has(index)
 }
 
-// Configuration returns the newest configuration of Raft that the log had when it was opened, nil if
-// it had none.
+// Configuration returns the newest Raft configuration that was in the log when it was opened, or
+// nil if there was none.
 func (s *Store) Configuration() (*raft.Configuration, error) {
 	var l raft.Log
 	if err := s.GetLog(s.configIndex, &l); errors.Is(err, raft.ErrLogNotFound) || err == nil && l.Type != raft.LogConfiguration {
-		return nil, nil // it was deleted since, or replaced
+		return nil, nil // the entry has since been deleted or replaced
 	} else if err != nil {
 		return nil, err
 	}
@@ -85,14 +85,14 @@ func (s *Store) Configuration() (*raft.Configuration, error) {
 // StoreLog stores one entry.
 func (s *Store) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
 
-// StoreLogs stores entries durably, all or none. Their indexes must
-// continue the log, unless it is empty. Entries without a checksum get one, in place;
-// those with one, which come from a leader, must be undamaged.
+// StoreLogs stores entries durably and atomically. Their indexes must continue the log, unless it
+// is empty. An entry without a checksum is given one in place. An entry that has a checksum came
+// from a leader, and must match it.
 func (s *Store) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
 	}
-	if err := s.guard.blockIfFailed(); err != nil { // before the lock, which a hung append holds
+	if err := s.guard.blockIfFailed(); err != nil { // check before taking the lock, which a hung append holds
 		return err
 	}
 	s.appendMu.Lock()
@@ -120,7 +120,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// prepareAppend checks that the entries continue the log, and their seals.
+// prepareAppend checks that the entries continue the log, and adds or verifies their checksums.
 func (s *Store) prepareAppend(logs []*raft.Log) error {
 	s.mu.RLock()
 	next := s.span.last() + 1
@@ -142,18 +142,16 @@ func (s *Store) prepareAppend(logs []*raft.Log) error {
 	return nil
 }
 
-// The bounds of one bbolt transaction of DeleteRange, so that stores in between
-// wait for a short one only.
+// These limit one bbolt transaction of DeleteRange, so that concurrent appends wait only briefly.
 const (
 	boltDeleteEntries = 1024
 	boltDeleteBytes   = 16 << 20
 )
 
-// DeleteRange deletes the entries from lo to hi, both included, of which one must
-// be an end of the log. A prefix goes from the front, while appends go on. A
-// suffix goes from the back, so that what a crash leaves has no hole; so does the
-// whole log, which Raft deletes when it installed a snapshot: what a crash leaves
-// is then a log that DropSuperseded recognises.
+// DeleteRange deletes the entries in [lo, hi], which must be a prefix or a suffix of the log. A
+// prefix is deleted from the front, concurrently with appends. A suffix is deleted from the back,
+// so that a crash leaves no gap. The whole log, which Raft deletes after installing a snapshot,
+// counts as a suffix, so a crash leaves a log that DropSuperseded recognizes.
 func (s *Store) DeleteRange(lo, hi uint64) error {
 	if err := s.guard.blockIfFailed(); err != nil {
 		return err
@@ -185,8 +183,9 @@ func (s *Store) DeleteRange(lo, hi uint64) error {
 	}
 }
 
-// prepareSuffixDelete prepares for the deletion of the log's end from an entry on. The whole log goes when
-// a newer snapshot has it, or when a leader has other entries right behind the newest one.
+// prepareSuffixDelete prepares to delete the log from an index onward, and rejects the deletion of
+// committed entries. The whole log is deleted in two cases: a newer snapshot covers it, or a leader
+// has different entries directly after the newest snapshot.
 func (s *Store) prepareSuffixDelete(from, first uint64) error {
 	floor, err := s.GetUint64(keyFloor)
 	if err != nil {
@@ -198,8 +197,8 @@ func (s *Store) prepareSuffixDelete(from, first uint64) error {
 	return s.protectCommitted(from)
 }
 
-// deletePrefix first hides entries, then deletes them: no reader may be given an
-// entry that is being deleted.
+// deletePrefix deletes the first entries of the log in bounded steps. Each step hides its entries
+// before deleting them, so that no reader gets an entry that is being deleted.
 func (s *Store) deletePrefix(lo, hi uint64) error {
 	for lo <= hi {
 		s.mu.Lock()
@@ -218,7 +217,7 @@ func (s *Store) deletePrefix(lo, hi uint64) error {
 	return nil
 }
 
-// deleteSuffix does the same from the other end; hi is the last entry.
+// deleteSuffix is like deletePrefix for the end of the log. hi must be the last entry.
 func (s *Store) deleteSuffix(lo, hi uint64) error {
 	for lo <= hi {
 		s.mu.Lock()
@@ -237,16 +236,16 @@ func (s *Store) deleteSuffix(lo, hi uint64) error {
 	return nil
 }
 
-// BytesSince returns how much log follows the entry of that index, in bytes. A
-// snapshot is due when BytesSince(its index) is large.
+// BytesSince returns the size of the log after the entry at index. A snapshot is due when this is
+// large for the last snapshot's index.
 func (s *Store) BytesSince(index uint64) int64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.span.bytesAfter(index)
 }
 
-// TailEntries returns how many of the newest entries have at most n bytes
-// together: what to keep as raft.Config.TrailingLogs to keep a tail of n bytes.
+// TailEntries returns how many of the newest entries fit into n bytes. Use it as
+// raft.Config.TrailingLogs to retain a tail of that size.
 func (s *Store) TailEntries(n int64) uint64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

@@ -35,7 +35,7 @@ func testLogRoundTrip(t *testing.T) {
 	}
 }
 
-// openOwned opens a store that belongs to a cluster, as every store with state does.
+// openOwned opens a new store that belongs to a cluster, as every store with state does.
 func openOwned(t testing.TB, cfg Config) *Store {
 	t.Helper()
 	cfg.Path = tempPath(t)
@@ -54,7 +54,7 @@ func testDeleteRange(t *testing.T) {
 		name           string
 		lo, hi         uint64
 		first, last    uint64
-		transactions   int // more than deleteEntries are deleted piecewise
+		transactions   int // a deletion of more than boltDeleteEntries takes several
 		size           int
 		entries, again uint64
 	}{
@@ -78,7 +78,7 @@ func testDeleteRange(t *testing.T) {
 				t.Errorf("%d transactions, want ≥ %d", n, tt.transactions)
 			}
 			wantLog(t, s, tt.first, tt.last, tt.size)
-			s = reopen(t, s) // the file has no hole and no leftover
+			s = reopen(t, s) // the file has no gap and no leftover entries
 			wantLog(t, s, tt.first, tt.last, tt.size)
 			if err := s.StoreLog(makeEntry(tt.again, tt.size)); err != nil {
 				t.Fatal(err)
@@ -108,7 +108,7 @@ func testReplaceSuffix(t *testing.T) {
 	}
 }
 
-// TestGapInLogIsFatal: whatever would leave a hole in the log stops the store.
+// Any operation that would leave a gap in the log stops the store.
 func TestGapInLogIsFatal(t *testing.T) { eachKind(t, testGapIsFatal) }
 
 func testGapIsFatal(t *testing.T) {
@@ -134,8 +134,8 @@ func testGapIsFatal(t *testing.T) {
 	}
 }
 
-// TestConcurrentUse reads, appends and deletes at once, as Raft does when it
-// compacts behind a snapshot while followers are fed.
+// TestConcurrentUse reads, appends and deletes concurrently, as Raft does when it compacts the log
+// while replicating to followers.
 func TestConcurrentUse(t *testing.T) { eachKind(t, testConcurrentUse) }
 
 func testConcurrentUse(t *testing.T) {
@@ -183,7 +183,7 @@ func testSizes(t *testing.T) {
 	if s.BytesSince(0) != 0 || s.TailEntries(1<<20) != 0 {
 		t.Error("an empty log has bytes")
 	}
-	const size = 904 + checksumSize + entryOverheadBytes // of one entry
+	const size = 904 + checksumSize + entryOverheadBytes // the size of one entry
 	storeEntries(t, s, 11, 110, 904)
 	for range 2 {
 		for _, tt := range []struct {
@@ -227,7 +227,7 @@ func TestLatency(t *testing.T) {
 	}
 }
 
-// TestConfigurationIsKnownAtOpen: who is a member is known before Raft runs.
+// The membership is available before Raft starts.
 func TestConfigurationIsKnownAtOpen(t *testing.T) {
 	eachKind(t, func(t *testing.T) {
 		s := mustOpen(t, Config{Path: tempPath(t)})

@@ -11,33 +11,33 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/logstore/wal"
 )
 
-// pageWalker reads a bbolt file without bbolt: its format (version 2) has no
-// checksums on pages, and bbolt follows whatever they say, in goroutines of its
-// own where a panic cannot be recovered. So every page that bbolt would follow is
-// walked here first: in bounds, of its kind, used once, keys in order. The layout
-// is bbolt's internal/common: native byte order, packed structs.
+// pageWalker validates a bbolt file without using bbolt. The file format (version 2) has no page
+// checksums, and bbolt trusts the pages' contents, partly in its own goroutines, where a panic
+// cannot be recovered. So every page that bbolt would follow is checked here first: it must be in
+// bounds, have the right type, be referenced once, and have sorted keys. The layout follows bbolt's
+// internal/common, with packed structs in native byte order.
 type pageWalker struct {
 	file      io.ReaderAt
 	pageSize  uint64
-	limit     uint64 // first page number that is not in use
+	limit     uint64 // the first page number beyond those in use
 	root      uint64
-	seen      []uint64 // bit set
+	seen      []uint64 // bit set of visited pages
 	usedPages uint64
-	bufs      [][]byte // one per depth
+	bufs      [][]byte // one buffer per tree depth
 }
 
 const (
 	boltMagic          = 0xED0CDAED
 	boltVersion        = 2
 	pageHeaderBytes    = 16
-	elementHeaderBytes = 16 // of branch and leaf elements
+	elementHeaderBytes = 16 // for both branch and leaf elements
 	flagBranch         = 0x01
 	flagLeaf           = 0x02
 	flagMeta           = 0x04
-	flagBucket         = 0x01 // of a leaf element
+	flagBucket         = 0x01 // a flag of leaf elements
 	noFreelist         = 1<<64 - 1
 	maxDepth           = 24
-	maxPageBytes       = 64 << 20 // of one page with its overflow: a few of the largest entries
+	maxPageBytes       = 64 << 20 // for one page with its overflow; enough for a few of the largest entries
 	minPageSize        = 1 << 10
 	maxPageSize        = 64 << 10
 	metaEnd            = pageHeaderBytes + 64
@@ -49,7 +49,8 @@ var errDamaged = wal.ErrDamaged
 
 var native = binary.NativeEndian
 
-// newPageWalker checks size and both meta pages.
+// newPageWalker checks the file's size and both meta pages, and returns a walker for the newer
+// tree.
 func newPageWalker(file io.ReaderAt, size int64) (*pageWalker, error) {
 	if size == 0 {
 		return nil, fmt.Errorf("0 bytes, the content is lost: %w", errDamaged)
@@ -82,9 +83,9 @@ func newPageWalker(file io.ReaderAt, size int64) (*pageWalker, error) {
 
 type boltMeta struct{ pageSize, root, freelist, limit, txid uint64 }
 
-// readMeta reads the meta page at an offset. Both must be valid: each is smaller
-// than a disk sector, so a crash never damages one, and falling back to the older
-// would silently forget a transaction that was acknowledged.
+// readMeta reads the meta page at an offset. Both meta pages must be valid. Each is smaller than a
+// disk sector, so a crash never tears one, and falling back to the older page would silently lose
+// an acknowledged transaction.
 func readMeta(file io.ReaderAt, offset int64) (boltMeta, error) {
 	b := make([]byte, metaEnd)
 	if _, err := file.ReadAt(b, offset); err != nil {
@@ -120,7 +121,8 @@ func readMeta(file io.ReaderAt, offset int64) (boltMeta, error) {
 // usedBytes returns the size of the pages walked so far, and the meta pages.
 func (p *pageWalker) usedBytes() int64 { return int64(p.usedPages * p.pageSize) }
 
-// readPage returns a page with its overflow, valid until the next read at that depth.
+// readPage returns a page with its overflow. The result is valid until the next read at the same
+// depth.
 func (p *pageWalker) readPage(id uint64, depth int) ([]byte, error) {
 	if depth >= maxDepth {
 		return nil, fmt.Errorf("page %d: the tree is deeper than %d: %w", id, maxDepth, errDamaged)
@@ -161,10 +163,11 @@ func (p *pageWalker) readPage(id uint64, depth int) ([]byte, error) {
 	return b, nil
 }
 
-// elementVisitor receives the leaf elements of a tree in the order of their keys.
+// elementVisitor receives the leaf elements of a tree in key order.
 type elementVisitor func(key, value []byte, bucket bool) error
 
-// walk visits the tree below a page. Keys must be ≥ lo and, unless it is nil, < hi.
+// walk visits the subtree rooted at a page. Its keys must be at least lo and, unless hi is nil,
+// less than hi.
 func (p *pageWalker) walk(id uint64, depth int, lo, hi []byte, visit elementVisitor) error {
 	b, err := p.readPage(id, depth)
 	if err != nil {
@@ -200,7 +203,7 @@ func (p *pageWalker) walk(id uint64, depth int, lo, hi []byte, visit elementVisi
 	return nil
 }
 
-// branchElement returns the key and page of a branch's element.
+// branchElement returns the key and child page of element i of a branch page.
 func branchElement(b []byte, i int) (key []byte, child uint64, err error) {
 	at := pageHeaderBytes + i*elementHeaderBytes
 	if at+elementHeaderBytes > len(b) {
@@ -214,7 +217,7 @@ func branchElement(b []byte, i int) (key []byte, child uint64, err error) {
 	return e[pos : pos+size], native.Uint64(e[8:]), nil
 }
 
-// walkLeaf visits the elements of a leaf page, which may be one inside a bucket's value.
+// walkLeaf visits the elements of a leaf page, which may be inlined in a bucket's value.
 func walkLeaf(b []byte, id uint64, lo, hi []byte, visit elementVisitor) error {
 	if len(b) < pageHeaderBytes || native.Uint16(b[8:]) != flagLeaf {
 		return fmt.Errorf("page %d is neither branch nor leaf: %w", id, errDamaged)
@@ -243,13 +246,13 @@ func walkLeaf(b []byte, id uint64, lo, hi []byte, visit elementVisitor) error {
 	return nil
 }
 
-// walkBucket visits the elements of a bucket, given its value in the parent.
+// walkBucket visits the elements of a bucket, given the bucket's value in its parent.
 func (p *pageWalker) walkBucket(value []byte, visit elementVisitor) error {
 	if len(value) < bucketHeaderBytes {
 		return fmt.Errorf("bucket of %d bytes: %w", len(value), errDamaged)
 	}
 	if root := native.Uint64(value); root != 0 {
-		return p.walk(root, 1, nil, nil, visit) // depth 0 holds the parent's page
+		return p.walk(root, 1, nil, nil, visit) // the buffer for depth 0 holds the parent's page
 	}
 	return walkLeaf(value[bucketHeaderBytes:], 0, nil, nil, visit)
 }

@@ -9,18 +9,20 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
-// Corruption is a part of the log that cannot be read back. Unlike a failed read of Raft's, it does not stop
-// the store: the entries have usually been applied, and compaction can remove them.
+// Corruption is a part of the log that a scrub could not read back. Unlike a failed read by Raft,
+// it does not stop the store, because the entries have usually been applied, and compaction can
+// remove them.
 type Corruption struct {
 	Err   error
 	place ScrubPosition
 }
 
-// ScrubPosition is a part of the log: the number of a segment, or the index of an entry in bbolt.
+// ScrubPosition identifies a part of the log: a segment number for a WAL, or an entry's index for
+// bbolt.
 type ScrubPosition uint64
 
-// Scrub reads the entries back, and returns the newest damage or nil. It calls read with the size of each
-// piece, and stops when that returns false.
+// Scrub reads all entries back, and returns the newest corruption, or nil. It calls onRead with the
+// size of each read, and stops if onRead returns false.
 func (s *Store) Scrub(onRead func(bytes int) bool) (newest *Corruption) {
 	if s.wal != nil {
 		for _, number := range s.wal.SegmentNumbers() {
@@ -49,12 +51,14 @@ func (s *Store) Scrub(onRead func(bytes int) bool) (newest *Corruption) {
 	return newest
 }
 
-// CompactionTargetFor returns the entry through which the log must be compacted to be rid of some damage, or gone if it is.
+// CompactionTargetFor is like CompactionTarget for the position of a corruption.
 func (s *Store) CompactionTargetFor(d *Corruption) (through uint64, gone bool, err error) {
 	return s.CompactionTarget(d.place)
 }
 
-// CompactionTarget returns the entry through which the log must be compacted to be rid of a place, or 0 and gone if it is.
+// CompactionTarget returns the index through which the log must be compacted to remove a position.
+// If the position is already removed, it returns 0 and sets gone. It starts a new WAL segment if
+// the position is in the active one.
 func (s *Store) CompactionTarget(p ScrubPosition) (through uint64, gone bool, err error) {
 	switch {
 	case s.wal != nil:
@@ -70,9 +74,10 @@ func (s *Store) CompactionTarget(p ScrubPosition) (through uint64, gone bool, er
 	return through, gone, err
 }
 
-// CheckStable reads term, vote and the other stable values back, without stopping the store.
+// CheckStable reads back and verifies the term, the vote and other stable values. A failure does
+// not stop the store.
 func (s *Store) CheckStable() error {
-	if _, err := os.Stat(s.cfg.Path); errors.Is(err, os.ErrNotExist) { // the open file would still be readable
+	if _, err := os.Stat(s.cfg.Path); errors.Is(err, os.ErrNotExist) { // a deleted file stays readable while it is open
 		return err
 	}
 	for _, key := range [][]byte{keyCurrentTerm, keyVote, keyOwner, keyBackend, keyFloor, keyCommitted, keyErased} {

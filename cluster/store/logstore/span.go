@@ -2,12 +2,13 @@ package logstore
 
 import "sort"
 
-// logSpan knows which entries the log holds and how large they are. The zero value
-// is the empty log.
+// logSpan tracks the range of entries in the log, and their cumulative sizes. The zero value is an
+// empty log.
 type logSpan struct {
-	first uint64 // index of the first entry, 0: empty
-	base  int64  // bytes before the first entry, in the same count as ends
-	ends  []int64
+	first uint64 // index of the first entry; 0 if the log is empty
+	base  int64  // the cumulative size before the first entry
+	// ends holds the cumulative size through each entry.
+	ends []int64
 }
 
 func (s *logSpan) empty() bool { return len(s.ends) == 0 }
@@ -23,8 +24,8 @@ func (s *logSpan) has(index uint64) bool {
 	return !s.empty() && index >= s.first && index <= s.last()
 }
 
-// bytesThrough returns the count of bytes up to and including the entry; index may also
-// be the one before the first.
+// bytesThrough returns the cumulative size up to and including an entry. index may also precede the
+// first entry.
 func (s *logSpan) bytesThrough(index uint64) int64 {
 	if s.empty() || index < s.first {
 		return s.base
@@ -40,8 +41,8 @@ func (s *logSpan) add(index uint64, size int64) {
 	s.ends = append(s.ends, s.bytesThrough(s.last())+size)
 }
 
-// overwrite appends an entry that may take the place of others: those from its index
-// on are gone.
+// overwrite appends an entry, after removing any entries from its index onward. If the entry would
+// leave a gap, it removes all others.
 func (s *logSpan) overwrite(index uint64, size int64) {
 	switch {
 	case index <= s.last():
@@ -52,7 +53,7 @@ func (s *logSpan) overwrite(index uint64, size int64) {
 	s.add(index, size)
 }
 
-// trimTo removes what is outside first to last; zeros mean everything.
+// trimTo removes the entries outside [first, last]. If first is 0, it removes all entries.
 func (s *logSpan) trimTo(first, last uint64) {
 	if first == 0 {
 		*s = logSpan{}
@@ -76,7 +77,7 @@ func (s *logSpan) dropThrough(index uint64) {
 	s.first = index + 1
 }
 
-// dropFrom removes the entries from index on.
+// dropFrom removes the entries from index onward.
 func (s *logSpan) dropFrom(index uint64) {
 	switch {
 	case s.empty() || index > s.last():
@@ -87,13 +88,13 @@ func (s *logSpan) dropFrom(index uint64) {
 	}
 }
 
-// bytesAfter returns the bytes of the entries after index.
+// bytesAfter returns the total size of the entries after index.
 func (s *logSpan) bytesAfter(index uint64) int64 {
 	return s.bytesThrough(s.last()) - s.bytesThrough(index)
 }
 
-// tailStart returns the smallest index from which on the entries together have at
-// most n bytes; the index after the last when even that one is larger.
+// tailStart returns the smallest index from which the remaining entries total at most n bytes. It
+// returns the index after the last entry if that entry alone is larger.
 func (s *logSpan) tailStart(n int64) uint64 {
 	if s.empty() {
 		return 0

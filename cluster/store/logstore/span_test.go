@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// TestSpanAndCacheModel runs random appends and deletions against a map.
+// TestSpanAndCacheModel runs random appends and deletions, and compares the results with a map.
 func TestSpanAndCacheModel(t *testing.T) {
 	for seed := range uint64(30) {
 		rng := rand.New(rand.NewPCG(seed, 1))
@@ -82,7 +82,7 @@ func checkSpan(t *testing.T, sp *logSpan, model map[uint64]int64, lo, hi uint64)
 	}
 }
 
-// checkCache wants what is cached to be in the log, contiguous, within the bounds.
+// checkCache checks that the cached entries are in the log, contiguous, and within the limits.
 func checkCache(t *testing.T, c *entryCache, model map[uint64]int64, hi uint64) {
 	t.Helper()
 	var l raft.Log
@@ -144,7 +144,7 @@ func TestChecksumCoversEveryField(t *testing.T) {
 	}
 }
 
-// TestFollowerVerifiesLeadersChecksum: followers check what the leader computed, and keep it.
+// A follower verifies the checksum that the leader computed, and stores it unchanged.
 func TestFollowerVerifiesLeadersChecksum(t *testing.T) {
 	leader, follower := openOwned(t, Config{}), openOwned(t, Config{})
 	storeEntries(t, leader, 1, 10, 30)
@@ -170,7 +170,7 @@ func TestFollowerVerifiesLeadersChecksum(t *testing.T) {
 	if err := leader.GetLog(1, &sent); err != nil {
 		t.Fatal(err)
 	}
-	sent.Data = append([]byte{^sent.Data[0]}, sent.Data[1:]...) // damaged on the way
+	sent.Data = append([]byte{^sent.Data[0]}, sent.Data[1:]...) // corrupted in transit
 	f.wantBlocksUntilClose(func() error { return follower.StoreLog(&sent) }, follower)
 	wantError(t, f.wait(), datadir.Disk, "entry 1 checksum mismatch")
 }

@@ -9,23 +9,22 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
-// Raft's names of its stable values (raft.go).
+// The keys that Raft uses for its stable values (see its raft.go).
 var (
 	keyCurrentTerm = []byte("CurrentTerm")
 	keyVoteTerm    = []byte("LastVoteTerm")
 	keyVoteCand    = []byte("LastVoteCand")
 )
 
-// Names of ours.
+// This package's own keys.
 var (
-	// keyVote holds a vote: its term (8 bytes, big-endian), then its candidate.
+	// keyVote holds a vote: its term as 8 big-endian bytes, followed by its candidate.
 	//
-	// Raft stores them by two calls, SetUint64(LastVoteTerm) and Set(LastVoteCand).
-	// A crash in between would leave the new term beside the old candidate, which would
-	// then be granted the new term's vote without a check of its log
-	// (hashicorp/raft#661). raft-boltdb commits each call on its own and does not
-	// share its transactions, so the term is held back and both are written as one
-	// value by the second call: one key, one transaction.
+	// Raft stores a vote with two calls, SetUint64(LastVoteTerm) and Set(LastVoteCand). A crash
+	// between them would pair the new term with the old candidate, which would then get the new
+	// term's vote without a check of its log (hashicorp/raft#661). raft-boltdb commits each call
+	// separately and does not expose its transactions. The store therefore buffers the term, and
+	// the second call writes both as one value in one transaction.
 	keyVote = []byte("LastVote")
 	// keyOwner holds Config.Owner.
 	keyOwner = []byte("taskraft/owner")
@@ -49,7 +48,8 @@ func (s *Store) Set(key, value []byte) error {
 	return nil
 }
 
-// SetUint64 stores a number durably; the vote's term with its candidate (see keyVote).
+// SetUint64 stores a number durably. The exception is a vote's term, which is buffered until Set
+// stores its candidate (see keyVote).
 func (s *Store) SetUint64(key []byte, value uint64) error {
 	if !bytes.Equal(key, keyVoteTerm) {
 		err := s.put(key, binary.BigEndian.AppendUint64(nil, value))
@@ -71,8 +71,8 @@ func (s *Store) put(key, value []byte) error {
 	return s.timedWrite("store "+string(key), func() error { return s.db.Set(key, addValueChecksum(key, value)) })
 }
 
-// Get returns a value, nil when there is none. A vote's parts change together,
-// when both are durable.
+// Get returns a value, or nil if there is none. A vote's term and candidate change together, once
+// both are durable.
 func (s *Store) Get(key []byte) ([]byte, error) {
 	if !bytes.Equal(key, keyVoteCand) {
 		return s.get(key)
@@ -84,7 +84,7 @@ func (s *Store) Get(key []byte) ([]byte, error) {
 	return vote[8:], nil
 }
 
-// GetUint64 returns a number, 0 when there is none.
+// GetUint64 returns a number, or 0 if there is none.
 func (s *Store) GetUint64(key []byte) (uint64, error) {
 	if bytes.Equal(key, keyVoteTerm) {
 		key = keyVote
@@ -96,10 +96,10 @@ func (s *Store) GetUint64(key []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(value), nil
 }
 
-// LastVoteTerm returns the term of the last vote, 0 when there is none.
+// LastVoteTerm returns the term of the last vote, or 0 if there is none.
 func (s *Store) LastVoteTerm() (uint64, error) { return s.GetUint64(keyVoteTerm) }
 
-// get reads a value and checks its CRC and shape.
+// get reads a value and checks its CRC and length. A corrupt value is fatal.
 func (s *Store) get(key []byte) (value []byte, err error) {
 	err = s.guard.read(func() error {
 		withChecksum, err := s.db.Get(key)
@@ -118,8 +118,8 @@ func (s *Store) get(key []byte) (value []byte, err error) {
 	return value, err
 }
 
-// decodeStable returns a stable value without its CRC. A term, the term in front of
-// a vote, and the floor take 8 bytes.
+// decodeStable verifies a stable value and returns it without its CRC. The current term, the vote
+// and the floor must have at least 8 bytes.
 func decodeStable(key, withChecksum []byte) ([]byte, error) {
 	value, err := verifyValue(key, withChecksum)
 	if err != nil {

@@ -37,7 +37,7 @@ func TestStable(t *testing.T) {
 	}
 }
 
-// TestVoteIsStoredAtomically: the term alone is neither durable nor visible.
+// A vote's term without its candidate is neither durable nor visible.
 func TestVoteIsStoredAtomically(t *testing.T) {
 	s := openOwned(t, Config{})
 	storeVote(t, s, 5, "n1/aa")
@@ -76,8 +76,7 @@ func storeVote(t testing.TB, s *Store, term uint64, candidate string) {
 	}
 }
 
-// TestStableValueCorruptionIsDetected: every flipped bit of a stable value is seen, and so is a value
-// under another's key.
+// Every flipped bit of a stable value is detected, and so is a value under the wrong key.
 func TestStableValueCorruptionIsDetected(t *testing.T) {
 	withChecksum := addValueChecksum(keyVote, []byte("\x00\x00\x00\x00\x00\x00\x00\x05n1/aa"))
 	for i := range withChecksum {
@@ -101,7 +100,7 @@ func TestStableValueCorruptionIsDetected(t *testing.T) {
 	}
 }
 
-// TestCorruptStableValueAtRuntimeIsFatal: a value that rots under a running node stops it.
+// A value that is corrupted under a running node stops the store.
 func TestCorruptStableValueAtRuntimeIsFatal(t *testing.T) {
 	f := newFatalSpy(t)
 	s := openOwned(t, Config{OnFatal: f.report})

@@ -17,8 +17,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/logstore/wal"
 )
 
-// Store is Raft's log and stable store on disk. It has its own cache: don't wrap
-// it in raft.LogCache.
+// Store is Raft's log and stable store on disk. It has its own cache, so do not wrap it in
+// raft.LogCache.
 type Store struct {
 	cfg     Config
 	db      *raftboltdb.BoltStore
@@ -26,22 +26,22 @@ type Store struct {
 	cache   *entryCache
 	latency latencyTracker
 
-	backend          entryBackend // where the log's entries are
-	configIndex      uint64       // index of the newest configuration that it had at the start
-	wal              *wal.Log     // nil: they are in db
+	backend          entryBackend
+	configIndex      uint64   // the newest configuration entry at startup
+	wal              *wal.Log // nil if the entries are in db
 	endMarkTimer     *time.Timer
-	maxDeleteEntries uint64 // of one deletion, at most
+	maxDeleteEntries uint64 // limits of one deletion step
 	maxDeleteBytes   int64
 
-	appendMu chanmutex.Mutex // one change at the end of the log at a time
+	appendMu chanmutex.Mutex // serializes changes at the end of the log
 
 	mu   sync.RWMutex // guards span
 	span logSpan
 
 	voteMu          sync.Mutex
-	pendingVoteTerm *uint64 // a vote's term that waits for its candidate
+	pendingVoteTerm *uint64 // a vote's term, buffered until its candidate arrives
 
-	floorMu chanmutex.Mutex // one change of the floor at a time
+	floorMu chanmutex.Mutex // serializes updates of the floor, the commit index and keyTerms
 
 	closeOnce sync.Once
 }
@@ -52,9 +52,8 @@ var (
 	_ raft.MonotonicLogStore = (*Store)(nil)
 )
 
-// Open opens the file, or creates it if there is none and Owner is "". It reads
-// the whole file once, checking it, and compacts it if it is large and mostly
-// free. Errors wrap a *datadir.Error.
+// Open opens the store's file, or creates it if there is none and Owner is "". It verifies the
+// whole file, and compacts it if it is large and mostly free. Errors wrap a *datadir.Error.
 func Open(cfg Config) (*Store, error) {
 	cfg.setDefaults()
 	if err := removeLeftovers(cfg.Path); err != nil {
@@ -99,8 +98,8 @@ func Open(cfg Config) (*Store, error) {
 // lockTimeout is how long to wait for another process that has the file open.
 const lockTimeout = 3 * time.Second
 
-// openBolt opens a checked file. NoFreelistSync makes commits cheaper; the
-// mapping is large from the start because growing it waits for all readers.
+// openBolt opens a file that has been inspected. NoFreelistSync makes commits cheaper. The initial
+// memory map is large, because growing it waits for all readers.
 func openBolt(path string) (db *raftboltdb.BoltStore, err error) {
 	err = recoverAsError(func() error {
 		db, err = raftboltdb.New(raftboltdb.Options{
@@ -118,24 +117,24 @@ func openBolt(path string) (db *raftboltdb.BoltStore, err error) {
 	return db, err
 }
 
-// IsMonotonic tells Raft that the log has no holes: after a snapshot was
-// installed it must delete the whole log instead of leaving a gap.
+// IsMonotonic tells Raft that the log cannot have gaps, so Raft deletes the whole log after it
+// installs a snapshot.
 func (s *Store) IsMonotonic() bool { return true }
 
-// Stats describe a store; sizes are in bytes.
+// Stats describes a store. Sizes are in bytes.
 type Stats struct {
 	First, Last uint64 // indexes, 0 when the log is empty
-	Bytes       int64  // of the entries, as BytesSince counts
+	Bytes       int64  // the entries' size, measured as in BytesSince
 	FileBytes   int64
-	// FsyncP50 and FsyncP99 are the times of the newest 1,024 durable writes: each
-	// one fdatasync of a WAL, or a bbolt commit, which calls it twice. Writes counts
-	// them all.
+	// FsyncP50 and FsyncP99 are latency percentiles of the last 1,024 durable writes. A write is
+	// one fdatasync of a WAL, or a bbolt commit, which takes two. Writes counts all writes since
+	// Open.
 	FsyncP50, FsyncP99 time.Duration
 	Writes             uint64
 	Hung               bool // a write is over its deadline
 }
 
-// Stats returns the present figures.
+// Stats returns the store's current statistics.
 func (s *Store) Stats() Stats {
 	var st Stats
 	s.mu.RLock()
@@ -147,15 +146,14 @@ func (s *Store) Stats() Stats {
 	return st
 }
 
-// FsyncP99 returns that figure of Stats alone, without a system call.
+// FsyncP99 returns Stats.FsyncP99, without the system call that Stats makes.
 func (s *Store) FsyncP99() time.Duration {
 	_, p99, _ := s.latency.percentiles()
 	return p99
 }
 
-// Close closes the file and releases the calls that block after a failure; they
-// return ErrClosed. It waits for a write that hangs, until HangLimit; after that
-// the file stays open.
+// Close closes the store. Calls that are blocked after a failure return ErrClosed. Close waits for
+// a hung write until HangLimit, and then returns an error and leaves the file open.
 func (s *Store) Close() error {
 	var err error
 	s.closeOnce.Do(func() {
@@ -178,7 +176,7 @@ func (s *Store) Close() error {
 	return err
 }
 
-// timedWrite runs one durable write and times it.
+// timedWrite runs one durable write under the guard, and records its latency.
 func (s *Store) timedWrite(operation string, f func() error) error {
 	return s.guard.write(operation, func() error {
 		start := time.Now()
@@ -197,7 +195,8 @@ func diskError(path, format string, args ...any) error {
 	return &datadir.Error{Kind: datadir.Disk, Path: path, Err: fmt.Errorf(format, args...)}
 }
 
-// dataLostError is a diskError for data that the master once had.
+// dataLostError returns a diskError that matches datadir.ErrDamaged, for data that the master once
+// had.
 func dataLostError(path, format string, args ...any) error {
 	return datadir.MarkDamaged(diskError(path, format, args...))
 }

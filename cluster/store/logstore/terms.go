@@ -9,35 +9,39 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// keyTerms holds where the terms of deleted entries began: the index up to which that is complete,
-// and then, the oldest first, an index, the term and when the leader appended its first entry. With
-// it a master can say what its log once had. Older versions delete entries without a word here.
+// keyTerms records where the terms of deleted entries started, so that a master can describe
+// entries that its log no longer has. The value is the index up to which the record is complete,
+// followed by a termStart for each term, oldest first. Older versions delete entries without
+// updating it.
 var keyTerms = []byte("taskraft/terms")
 
 const (
 	termsHeaderSize = 8
 	termStartSize   = 24
-	// maxTermStarts bounds how many of them are remembered. A term is an election.
+	// maxTermStarts limits how many terms are recorded. Each election adds one.
 	maxTermStarts = 1024
 )
 
-// termStart is the first entry of a term that was deleted, or of what was known of it.
+// termStart is the first known entry of a term whose entries were deleted. startTime is when the
+// leader appended the term's first entry, in Unix nanoseconds, or 0 if that is unknown.
 type termStart struct {
 	index, term uint64
 	startTime   int64
 }
 
-// Mark tells an entry from others of the same index. The term alone does when no disk forgets:
-// a master that was started from an old copy of its data can lead in a term that was used before.
-// Times are Unix nanoseconds by the leader's clock, 0 if not known.
+// Mark is a fingerprint that distinguishes an entry from others with the same index. The term alone
+// suffices only if no disk loses data: a master that was started from an old copy of its data can
+// lead in a term that was used before. Times are Unix nanoseconds on the leader's clock, or 0 if
+// unknown.
 type Mark struct {
 	Index, Term uint64
 	Appended    int64 // when the leader appended the entry
-	Began       int64 // when it appended the first entry of the term
+	Began       int64 // when the leader appended the first entry of the term
 }
 
-// Same reports whether two marks of one index are those of one entry, if they can tell.
-// Two logs that have one entry have the same ones before it.
+// Same reports whether two fingerprints for one index belong to the same entry. known is false if
+// they hold too little information to tell. Two logs that share an entry also share all earlier
+// entries.
 func (m Mark) Same(o Mark) (same, known bool) {
 	switch {
 	case m.Term == 0 || o.Term == 0:
@@ -51,8 +55,8 @@ func (m Mark) Same(o Mark) (same, known bool) {
 	}
 }
 
-// Mark returns the mark of an entry that the log has, or had before a snapshot took its place. Its
-// term is 0 if that is not known.
+// Mark returns the fingerprint of an entry that is in the log, or was compacted from it. The
+// fingerprint's term is 0 if the entry is unknown.
 func (s *Store) Mark(index uint64) (Mark, error) {
 	first, err := s.FirstIndex()
 	if err != nil {
@@ -81,7 +85,7 @@ func (s *Store) Mark(index uint64) (Mark, error) {
 	return m, nil
 }
 
-// termStartTime returns when the term of an entry in the log began.
+// termStartTime returns when the term of an entry in the log started, or 0 if that is unknown.
 func (s *Store) termStartTime(deleted []termStart, index, term uint64) (int64, error) {
 	first, err := s.FirstIndex()
 	if err != nil {
@@ -93,15 +97,15 @@ func (s *Store) termStartTime(deleted []termStart, index, term uint64) (int64, e
 	}
 	at, err := s.firstIndexOfTerm(term, first, index)
 	if err != nil || at == first && first > 1 && !known {
-		return 0, err // the term may have begun before the log
+		return 0, err // the term may have started before the log's first entry
 	}
 	var l raft.Log
 	err = s.GetLog(at, &l)
 	return unixNanoOrZero(l.AppendedAt), err
 }
 
-// firstIndexOfTerm returns the first entry from lo to hi of a term or a later one; hi if there is none
-// before.
+// firstIndexOfTerm returns the first index in [lo, hi) whose entry has at least the given term, or
+// hi if there is none.
 func (s *Store) firstIndexOfTerm(term, lo, hi uint64) (uint64, error) {
 	var errs error
 	n := sort.Search(int(hi-lo), func(i int) bool {
@@ -119,8 +123,8 @@ func unixNanoOrZero(t time.Time) int64 {
 	return t.UnixNano()
 }
 
-// saveTermStarts keeps where the terms of the entries lo to hi began, the log's first ones, which
-// are about to be deleted.
+// saveTermStarts records where the terms of the entries in [lo, hi] started. Those entries are the
+// prefix of the log that is about to be deleted.
 func (s *Store) saveTermStarts(lo, hi uint64) error {
 	s.floorMu.Lock()
 	defer s.floorMu.Unlock()
@@ -146,15 +150,15 @@ func (s *Store) saveTermStarts(lo, hi uint64) error {
 		}
 		start := termStart{at, l.Term, unixNanoOrZero(l.AppendedAt)}
 		if len(starts) == 0 && at > 1 {
-			start.startTime = 0 // perhaps before it
+			start.startTime = 0 // the term may have started before this entry
 		}
 		starts = append(starts, start)
 	}
 	return s.putTermStarts(hi, starts[max(0, len(starts)-maxTermStarts):])
 }
 
-// clearTermStarts is for a log whose entries are no part of what follows: a snapshot of another master
-// takes its place.
+// clearTermStarts discards the recorded terms. It is called when another master's snapshot replaces
+// the log, whose entries may not belong to the new history.
 func (s *Store) clearTermStarts() error {
 	s.floorMu.Lock()
 	defer s.floorMu.Unlock()
@@ -165,7 +169,8 @@ func (s *Store) clearTermStarts() error {
 	return s.putTermStarts(0, nil)
 }
 
-// loadTermStarts returns where the terms of the entries before first began, none if some are missing.
+// loadTermStarts returns where the terms of the entries before first started. It returns nil if the
+// record is incomplete.
 func (s *Store) loadTermStarts(first uint64) ([]termStart, error) {
 	value, err := s.get(keyTerms)
 	if err != nil || len(value) < termsHeaderSize || binary.BigEndian.Uint64(value)+1 < first {

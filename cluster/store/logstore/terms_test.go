@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestMarksOfDeletedEntries: what an entry was is known after a snapshot took its place, also
-// after a restart, until another master's snapshot takes the place of the whole log.
+// An entry's Mark stays available after compaction and a restart, until another master's snapshot
+// replaces the whole log.
 func TestMarksOfDeletedEntries(t *testing.T) {
 	eachKind(t, func(t *testing.T) {
 		s := mustOpen(t, Config{Path: tempPath(t)})
@@ -17,7 +17,8 @@ func TestMarksOfDeletedEntries(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.cfg.Owner = "c1/n1/x"
-		termAt := func(index uint64) uint64 { return 2 + index/10*3 } // ten entries each, some terms without any
+		// ten entries per term, and some terms without entries
+		termAt := func(index uint64) uint64 { return 2 + index/10*3 }
 		appended := func(index uint64) time.Time { return time.Unix(1e9, int64(index)) }
 		for i := uint64(5); i <= 95; i++ {
 			if err := s.StoreLog(&raft.Log{Index: i, Term: termAt(i), AppendedAt: appended(i), Data: []byte("x")}); err != nil {
@@ -58,7 +59,7 @@ func TestMarksOfDeletedEntries(t *testing.T) {
 		if err := s.DeleteRange(0, 70); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.put(keyTerms, before); err != nil { // as a version leaves it that knows nothing of it
+		if err := s.put(keyTerms, before); err != nil { // simulates an older version that does not update keyTerms
 			t.Fatal(err)
 		}
 		if m, err := s.Mark(65); m != (Mark{Index: 65}) || err != nil {

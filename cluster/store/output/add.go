@@ -8,23 +8,26 @@ import (
 )
 
 const (
-	// maxTailBytes is how much of the end of an attempt's output is stored beyond its limit.
+	// maxTailBytes is how much of the end of an attempt's output is stored in addition to its
+	// limit. maxTotalTailBytes limits the memory for all such tails.
 	maxTailBytes      = 64 << 10
 	maxTotalTailBytes = 32 << 20
-	// The writer may be this far behind. Beyond that, durable output has to wait, and other output is dropped.
+	// Above maxBacklogBytes of unwritten output, durable output is rejected with ErrBusy. Above
+	// maxLossyBytes of unwritten non-durable output, further non-durable output is dropped.
 	maxBacklogBytes    = 48 << 20
 	maxLossyBytes      = 16 << 20
-	chunkOverheadBytes = 96 // counted for each chunk in addition to its data
+	chunkOverheadBytes = 96 // charged for each chunk in addition to its data
 )
 
-// Chunk is a piece of what an attempt wrote. Offsets count the bytes of all its streams together.
+// Chunk is a contiguous part of an attempt's output. Offsets count the bytes of all the attempt's
+// streams together.
 type Chunk struct {
 	Task, Fence uint64
 	Attempt     uint32
 	Offset      uint64
 	Stream      uint8
 	Data        []byte // at most 64 KiB
-	End         bool   // the attempt writes no more
+	End         bool   // this is the attempt's last chunk
 }
 
 func (c *Chunk) end() uint64 { return c.Offset + uint64(len(c.Data)) }
@@ -37,7 +40,7 @@ func (c *Chunk) sliceFrom(offset uint64) Chunk {
 	return part
 }
 
-// sliceBefore returns the part of the chunk before an offset that is not below its own.
+// sliceBefore returns the part of the chunk before an offset, which must be at least c.Offset.
 func (c *Chunk) sliceBefore(offset uint64) Chunk {
 	part := *c
 	if offset < c.end() {
@@ -46,10 +49,10 @@ func (c *Chunk) sliceBefore(offset uint64) Chunk {
 	return part
 }
 
-// Rule says how an attempt's output is stored.
+// Rule specifies how an attempt's output is stored.
 type Rule struct {
-	Limit   uint64 // bytes from its beginning; 0: nothing is stored, not even its end
-	Durable bool   // it is not dropped, and the Receipt waits for it
+	Limit   uint64 // bytes to store from the start; 0 stores nothing, not even the tail
+	Durable bool   // the output is not dropped under load, and the Receipt waits for it
 }
 
 // pendingBatch is a block that has not been written yet.
@@ -64,20 +67,20 @@ type pendingBatch struct {
 	err              error
 }
 
-// attemptTail is the newest output of an attempt that has passed its limit.
+// attemptTail holds the newest output of an attempt that has exceeded its limit.
 type attemptTail struct {
 	chunks []Chunk // never empty
 	bytes  int
 }
 
-// Receipt stands for the durable chunks of one Add.
+// Receipt lets the caller wait for the durable chunks of one Add.
 type Receipt struct {
 	batches []*pendingBatch
 	err     error
 }
 
-// Wait returns when the chunks are on the disks of this master and of a majority. Errors: ErrBusy,
-// ErrNotStored, and ctx's.
+// Wait blocks until the chunks are on the disks of this master and of a quorum. It fails with
+// ErrBusy, ErrNotStored or the context's error.
 func (r Receipt) Wait(ctx context.Context) error {
 	timeout := time.After(ioTimeout)
 	for _, b := range r.batches {
@@ -95,8 +98,9 @@ func (r Receipt) Wait(ctx context.Context) error {
 	return r.err
 }
 
-// Add stores chunks by the rules for their fences, and keeps their data. It does not wait, and the chunks can
-// be read as soon as it returns. After ErrBusy, which only durable chunks can cause, it has stored none.
+// Add queues chunks for storage under the rules for their fences, and retains their data. It does
+// not block, and the chunks can be read as soon as it returns. Only durable chunks can cause
+// ErrBusy, in which case no chunk is stored.
 func (s *Store) Add(chunks []Chunk, rules map[uint64]Rule) (Receipt, error) {
 	now := s.cfg.Now()
 	s.mu.Lock()
@@ -125,7 +129,7 @@ func (s *Store) Add(chunks []Chunk, rules map[uint64]Rule) (Receipt, error) {
 	return r, nil
 }
 
-// enqueue gives a chunk to the writer. With mu held.
+// enqueue adds a chunk to the writer's open batch. The caller must hold mu.
 func (s *Store) enqueue(r *Receipt, c Chunk, durable bool, now int64) {
 	s.received += uint64(len(c.Data))
 	if r.err != nil || !durable && s.lossyBytes > maxLossyBytes {
@@ -134,7 +138,7 @@ func (s *Store) enqueue(r *Receipt, c Chunk, durable bool, now int64) {
 			s.horizon = max(s.horizon, now)
 			return
 		}
-		c.Offset, c.Data = c.end(), nil // readers learn how much is missing
+		c.Offset, c.Data = c.end(), nil // store an empty chunk, so that readers know how much is missing
 	}
 	if n := len(s.batches); n == 0 || s.batches[n-1].closed {
 		s.batches = append(s.batches, &pendingBatch{byTask: map[uint64][]*outputRun{}, startTime: time.Now(), done: make(chan struct{})})
@@ -163,7 +167,8 @@ func (s *Store) wakeWriter() {
 	}
 }
 
-// extendTail adds a chunk to its attempt's tail, and drops the oldest bytes. With mu held.
+// extendTail adds a chunk to its attempt's tail, and drops the oldest bytes beyond the limit. The
+// caller must hold mu.
 func (s *Store) extendTail(c Chunk) {
 	t := s.tails[c.Fence]
 	if t == nil {
@@ -171,12 +176,12 @@ func (s *Store) extendTail(c Chunk) {
 		s.tails[c.Fence] = t
 	} else {
 		tailEnd := t.chunks[len(t.chunks)-1].end()
-		if c.end() <= tailEnd && !c.End { // sent again
+		if c.end() <= tailEnd && !c.End { // a duplicate
 			return
 		}
 		c = c.sliceFrom(tailEnd)
 	}
-	c.Data = bytes.Clone(c.Data) // it may be a part of a large message
+	c.Data = bytes.Clone(c.Data) // avoid pinning a large message
 	t.chunks, t.bytes = append(t.chunks, c), t.bytes+len(c.Data)
 	share := maxTotalTailBytes / len(s.tails)
 	maxBytes := min(maxTailBytes, share)
@@ -191,7 +196,7 @@ func (s *Store) extendTail(c Chunk) {
 	}
 }
 
-// enqueueTail gives an attempt's tail to the writer. With mu held.
+// enqueueTail passes an attempt's tail to the writer. The caller must hold mu.
 func (s *Store) enqueueTail(r *Receipt, fence uint64, durable bool, now int64) {
 	if t := s.tails[fence]; t != nil {
 		delete(s.tails, fence)
@@ -201,7 +206,8 @@ func (s *Store) enqueueTail(r *Receipt, fence uint64, durable bool, now int64) {
 	}
 }
 
-// flushOrphanedTails stores the tails of attempts that have finished without a last chunk, as after a worker's crash.
+// flushOrphanedTails stores the tails of attempts that have finished without a last chunk, as after
+// a worker's crash.
 func (s *Store) flushOrphanedTails(running func(task, fence uint64) bool) {
 	s.mu.Lock()
 	tasks := make(map[uint64]uint64, len(s.tails))

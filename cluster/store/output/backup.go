@@ -9,7 +9,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// streamFormat names a file in a backup store. Its positions are the numbers of its blocks.
+// streamFormat is the format of a file's stream name in a backup store. The stream's positions are
+// the file's block numbers.
 const streamFormat = "output_%016x_%016x"
 
 func parseStreamName(stream string) (id fileID, ok bool) {
@@ -17,7 +18,8 @@ func parseStreamName(stream string) (id fileID, ok bool) {
 	return id, err == nil
 }
 
-// Streams returns the blocks that this master has of each file, and those that are kept. It can wait for the disk.
+// Streams returns, for each file, the blocks that this master has and the blocks that the cluster
+// retains. It may wait for the disk.
 func (s *Store) Streams() (have, retained map[string]segment.Spans) {
 	have, retained = map[string]segment.Spans{}, map[string]segment.Spans{}
 	for _, f := range s.filesWhere(func(f *outputFile) bool { return f.blockCount > 0 }) {
@@ -44,7 +46,7 @@ func (s *Store) blockSpans(f *outputFile) (have segment.Spans) {
 	return have.Plus()
 }
 
-// Export returns the blocks from the beginning of a span up to last. It stops at about limit bytes.
+// Export returns the encoded blocks from want.From through last. It stops after about limit bytes.
 func (s *Store) Export(_ context.Context, stream string, want segment.Span, limit int) (blocks []byte, last uint64, err error) {
 	id, _ := parseStreamName(stream)
 	s.getBlocks(id, func(n uint64) bool { return n == want.From && n <= want.To }, func(k *segment.Block) bool {
@@ -57,7 +59,8 @@ func (s *Store) Export(_ context.Context, stream string, want segment.Span, limi
 	return blocks, want.From - 1, nil
 }
 
-// Import adds what Export returned. It calls read only if it needs some of the span and has room.
+// Import adds blocks that Export produced. It calls read only if it needs part of the span and has
+// space for it.
 func (s *Store) Import(_ context.Context, stream string, span segment.Span, read func() ([]byte, error)) error {
 	id, ok := parseStreamName(stream)
 	if !ok {
@@ -73,7 +76,8 @@ func (s *Store) Import(_ context.Context, stream string, span segment.Span, read
 	return s.putCopy(id, blocks)
 }
 
-// Purge returns what Export returned, without the output of the tasks that deleted reports and that are gone.
+// Purge returns blocks that Export produced, without the output of the tasks for which deleted
+// returns true and that no longer have a record.
 func (s *Store) Purge(ctx context.Context, stream string, read func() ([]byte, error), deleted func(segment.Item) bool) (purged []byte, _ error) {
 	if _, ok := parseStreamName(stream); !ok {
 		return nil, nil

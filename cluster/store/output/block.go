@@ -6,23 +6,26 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// A file is a segment. In a block, From is the block's number, To the time when it was written, and Count the
-// number of its runs. Numbers in the body are varints:
+// fileFormat is the segment format of an output file. In a block, From is the block's number, To is
+// the time when it was written, and Count is the number of its runs. Numbers in the body are
+// varints:
 //
 //	for each run   task, fence, attempt, offset, length, 1 if the attempt's output ends with it
 //	a zstd frame   for each chunk of each run: stream, length, data
 var fileFormat = segment.Format{Magic: "TKOUTPUT", Version: 1}
 
-// maxBlockBytes is the size at which a batch is closed. A block fits into one call between masters.
+// maxBlockBytes is the size at which a batch is closed. It lets a block fit into one call between
+// masters.
 const maxBlockBytes = 512 << 10
 
-// outputRun is consecutive output of one attempt, in one block.
+// outputRun is contiguous output of one attempt within one block.
 type outputRun struct {
 	extent
-	chunks []Chunk // only appended to; none is empty
+	chunks []Chunk // append-only; no chunk is empty
 }
 
-// extent says which output a run has. An empty one shows how far its attempt has come.
+// extent locates a run within its attempt's output and within a file. An empty extent records how
+// far the attempt's output has reached.
 type extent struct {
 	task, fence    uint64
 	offset, length uint64
@@ -39,7 +42,7 @@ func newRun(c Chunk) outputRun {
 	return r
 }
 
-// extend appends a chunk, if it continues the run.
+// extend appends a chunk if it continues the run, and reports whether it did.
 func (r *outputRun) extend(c Chunk) bool {
 	if c.Fence != r.fence || c.Offset != r.end() || r.last {
 		return false
@@ -76,13 +79,13 @@ func readExtent(d *segment.Cursor, block uint64) extent {
 	}
 }
 
-// codecBuffer is the memory for encoding or decoding one block.
+// codecBuffer holds reusable memory for encoding or decoding one block.
 type codecBuffer struct {
 	codec segment.Codec
 	raw   []byte
 }
 
-// appendBlock appends the block that has some runs.
+// appendBlock encodes runs as a block, and appends it to b.
 func (s *Store) appendBlock(b []byte, number uint64, writtenAt int64, runs []*outputRun) []byte {
 	x := s.codecBuffers.Get().(*codecBuffer)
 	defer s.codecBuffers.Put(x)
@@ -111,7 +114,7 @@ func decodeExtents(k *segment.Block) (extents []extent, frame []byte, err error)
 	return extents, d.Rest, d.Err
 }
 
-// decodeRuns decodes a block. The runs share no memory with it.
+// decodeRuns decodes a block. The runs share no memory with the block.
 func (s *Store) decodeRuns(k *segment.Block) ([]*outputRun, error) {
 	extents, frame, err := decodeExtents(k)
 	if err != nil {

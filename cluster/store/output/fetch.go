@@ -10,10 +10,10 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// catchUpTimeout is how long a page of a search waits for missed blocks.
+// catchUpTimeout is how long one page of a search waits for missed blocks.
 const catchUpTimeout = 2 * time.Second
 
-// fetchMissing is a pass of the backfill. It fetches the blocks that this master has missed.
+// fetchMissing runs one pass of the backfill, which fetches the blocks that this master has missed.
 func (s *Store) fetchMissing(ctx context.Context) (worstErr error) {
 	if !s.cfg.IsCurrent() {
 		return backfill.ErrBehind
@@ -24,7 +24,7 @@ func (s *Store) fetchMissing(ctx context.Context) (worstErr error) {
 	return worstErr
 }
 
-// fileOffer is a peer's copy of a file.
+// fileOffer describes a peer's copy of a file.
 type fileOffer struct {
 	id           fileID
 	size         int64
@@ -39,8 +39,9 @@ func (p Peer) listFiles(ctx context.Context) peerResponse {
 	return a
 }
 
-// CatchUp fetches what this master has missed, for a search, which cannot ask the peers about every task. It
-// gives up after a few seconds, and reports whether this master now has what a majority has stored.
+// CatchUp fetches the blocks that this master has missed. A search needs that, because it cannot
+// query the peers about every task. CatchUp stops after catchUpTimeout, and reports whether this
+// master now has everything that a quorum has stored.
 func (r *Reader) CatchUp(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
@@ -56,7 +57,8 @@ func (r *Reader) CatchUp(ctx context.Context) bool {
 	return complete
 }
 
-// hasAllBlocks reports whether this master has every block of an offered file. It needs no disk.
+// hasAllBlocks reports whether this master has every block of an offered file. It does not read the
+// disk.
 func (s *Store) hasAllBlocks(o fileOffer) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -84,7 +86,7 @@ func (s *Store) fetchOffers(ctx context.Context, a peerResponse) error {
 }
 
 func (s *Store) fetchFile(ctx context.Context, p Peer, o fileOffer) error {
-	for range o.blocks { // each round brings at least one
+	for range o.blocks { // each round fetches at least one block
 		wanted := s.blocksToFetch(o)
 		if wanted.Sign() == 0 {
 			break
@@ -100,7 +102,8 @@ func (s *Store) fetchFile(ctx context.Context, p Peer, o fileOffer) error {
 	return nil
 }
 
-// putCopy durably stores blocks from a peer or a backup, which may have the output of deleted tasks.
+// putCopy durably stores blocks from a peer or a backup. It schedules garbage collection of the
+// file, because the blocks may hold output of deleted tasks.
 func (s *Store) putCopy(id fileID, blocks []byte) error {
 	f, err := s.putBlocks(id, blocks)
 	if err != nil {
@@ -112,7 +115,8 @@ func (s *Store) putCopy(id fileID, blocks []byte) error {
 	return s.sync(f)
 }
 
-// blocksToFetch returns the numbers of the blocks that this master lacks of a file, and would keep.
+// blocksToFetch returns a bit set of the blocks of an offered file that this master does not have
+// and would retain.
 func (s *Store) blocksToFetch(o fileOffer) *big.Int {
 	wanted, have := new(big.Int), newFileIndex()
 	s.mu.Lock()
@@ -132,7 +136,7 @@ func (s *Store) blocksToFetch(o fileOffer) *big.Int {
 		}
 		have = f.index
 	case !fits && len(s.filesWhere(func(f *outputFile) bool { return f.id.compare(o.id) < 0 })) == 0:
-		return wanted // it would be the first to go
+		return wanted // the file would be the first to be evicted
 	}
 	for n := range o.next {
 		if have.blockOffset(n) == 0 {
@@ -142,5 +146,5 @@ func (s *Store) blocksToFetch(o fileOffer) *big.Int {
 	return wanted
 }
 
-// Backfill returns the progress of the copy from other masters, in bytes.
+// Backfill returns the progress of copying from other masters, in bytes.
 func (s *Store) Backfill() backfill.Progress { return s.backfill.Progress() }

@@ -24,7 +24,7 @@ const (
 	nameFormat  = "%016x-%016x"
 )
 
-// fileID names a file on all masters.
+// fileID identifies a file on all masters.
 type fileID struct{ time, random uint64 }
 
 func (a fileID) compare(b fileID) int {
@@ -37,22 +37,24 @@ func readFileID(d *segment.Cursor) fileID { return fileID{d.Number(), d.Number()
 type outputFile struct {
 	id        fileID
 	path      string      // without a suffix
-	dirSynced atomic.Bool // its directory entry is durable
-	unsynced  atomic.Bool // it has grown since its last sync began
+	dirSynced atomic.Bool // the file's directory entry is durable
+	unsynced  atomic.Bool // the file has grown since its last sync started
 
-	ioMu         sync.Mutex // held while it is read or changed; locked before Store.mu
-	writeBehind  datadir.WriteBehind
-	hadReadError bool // the last sweep met a read error: at the next one, that counts as damage
+	ioMu        sync.Mutex // held while the file is read or modified; acquired before Store.mu
+	writeBehind datadir.WriteBehind
+	// hadReadError is set if the last garbage collection hit a read error. A repeated error then
+	// counts as corruption.
+	hadReadError bool
 
-	// These change with both io and Store.mu held.
+	// Modifying these fields requires both ioMu and Store.mu.
 	fileSummary
-	index      *fileIndex // nil: it is only on disk
+	index      *fileIndex // nil unless loaded into memory
 	indexSaved bool       // the index on disk is up to date
 	removed    bool
 
-	// These are guarded by Store.mu.
-	writeErr                  error // a write has failed, so nothing more is appended until a sweep
-	needsGC                   bool  // it needs a sweep
+	// Store.mu guards these fields.
+	writeErr                  error // a failed write; blocks appends until the next garbage collection
+	needsGC                   bool
 	grownAt, usedAt, lastGCAt time.Time
 }
 
@@ -60,7 +62,7 @@ func (s *Store) newFile(id fileID) *outputFile {
 	return &outputFile{id: id, path: filepath.Join(s.cfg.Dir, fmt.Sprintf(nameFormat, id.time, id.random))}
 }
 
-// filesWhere returns the files that pass a test, oldest first. The test runs with mu held.
+// filesWhere returns the files that satisfy match, oldest first. It calls match with mu held.
 func (s *Store) filesWhere(match func(*outputFile) bool) []*outputFile {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -78,7 +80,7 @@ func (s *Store) fileHeader() []byte {
 	return fileFormat.AppendHeader(nil, segment.Header{Owner: s.cfg.Owner})
 }
 
-// putBlocks adds encoded blocks to a file, which it creates if necessary. It does not wait for a sync.
+// putBlocks adds encoded blocks to a file, and creates the file if necessary. It does not sync.
 func (s *Store) putBlocks(id fileID, blocks []byte) (*outputFile, error) {
 	for {
 		s.mu.Lock()
@@ -88,7 +90,7 @@ func (s *Store) putBlocks(id fileID, blocks []byte) (*outputFile, error) {
 		} else if err == nil {
 			f = s.newFile(id)
 			f.index, f.grownAt, f.lastGCAt, s.files[id] = newFileIndex(), time.Now(), time.Now(), f
-			f.needsGC = true // a task may have been removed while its output was on the way
+			f.needsGC = true // a task may have been removed while its output was in transit
 		}
 		s.mu.Unlock()
 		if err == nil {
@@ -104,7 +106,7 @@ func (s *Store) putBlocks(id fileID, blocks []byte) (*outputFile, error) {
 
 var errRemoved = fmt.Errorf("the file was removed: %w", fs.ErrNotExist)
 
-// appendTo appends those of some blocks that the file lacks.
+// appendTo appends those of the encoded blocks that the file does not have yet.
 func (s *Store) appendTo(f *outputFile, blocks []byte) error {
 	f.ioMu.Lock()
 	defer f.ioMu.Unlock()
@@ -156,7 +158,8 @@ func (s *Store) writeAtEnd(f *outputFile, b []byte) error {
 	return errors.Join(err, w.Close())
 }
 
-// sync makes what was put into a file durable. After a failure, no later sync of the file counts.
+// sync makes a file's blocks durable. After a failure it keeps returning that error until the file
+// is rewritten.
 func (s *Store) sync(f *outputFile) error {
 	f.unsynced.Store(false)
 	w, err := os.OpenFile(f.path+dataSuffix, os.O_WRONLY, 0)
@@ -175,8 +178,8 @@ func (s *Store) sync(f *outputFile) error {
 	return f.writeErr
 }
 
-// readBlocks visits the wanted blocks of a file until visit returns false. It skips blocks that cannot be
-// read, and reports whether there were any. With f.io held.
+// readBlocks visits the wanted blocks of a file until visit returns false. It skips corrupt blocks,
+// and reports whether there were any. The caller must hold f.ioMu.
 func (s *Store) readBlocks(f *outputFile, wanted func(number uint64) bool, visit func(*segment.Block) bool) (damaged bool, err error) {
 	if err := s.loadIndex(f); err != nil {
 		return false, err
@@ -205,7 +208,8 @@ func (s *Store) readBlocks(f *outputFile, wanted func(number uint64) bool, visit
 	return damaged, err
 }
 
-// getBlocks is readBlocks for a file that this master may not have.
+// getBlocks is like readBlocks for a file that this master may not have. It schedules garbage
+// collection of the file after any error.
 func (s *Store) getBlocks(id fileID, wanted func(number uint64) bool, visit func(*segment.Block) bool) {
 	s.mu.Lock()
 	f := s.files[id]
@@ -222,7 +226,7 @@ func (s *Store) getBlocks(id fileID, wanted func(number uint64) bool, visit func
 	}
 }
 
-// removeFile deletes a file. With f.io held.
+// removeFile deletes a file and its index. The caller must hold f.ioMu.
 func (s *Store) removeFile(f *outputFile) error {
 	if f.removed {
 		return nil
@@ -237,7 +241,8 @@ func (s *Store) removeFile(f *outputFile) error {
 	return nil
 }
 
-// removeWithTombstone deletes a file that is not to be fetched again. With f.io held.
+// removeWithTombstone deletes a file, and prevents it from being fetched again. The caller must
+// hold f.ioMu.
 func (s *Store) removeWithTombstone(f *outputFile) error {
 	s.mu.Lock()
 	s.tombstones[f.id] = time.Now()
@@ -252,7 +257,8 @@ func removeIfExists(path string) error {
 	return nil
 }
 
-// replaceFile gives a file new contents: after a crash it has either these or the old ones.
+// replaceFile atomically replaces a file's contents, so that a crash leaves either the old or the
+// new.
 func (s *Store) replaceFile(path string, contents []byte) error {
 	if err := errors.Join(s.cfg.BeforeWrite(), os.MkdirAll(s.cfg.Dir, 0o700)); err != nil {
 		return err

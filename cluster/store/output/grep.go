@@ -9,13 +9,15 @@ import (
 )
 
 const (
-	// A line is searched in parts once it began longLineBytes bytes ago. The parts overlap by lineOverlapBytes.
+	// An unfinished line that started more than longLineBytes ago is searched in parts, which
+	// overlap by lineOverlapBytes.
 	longLineBytes    = 256 << 10
 	lineOverlapBytes = 4 << 10
 	maxExcerptBytes  = 2 << 10
 )
 
-// Line is a line of output, as valid UTF-8 and without its line break. A long line is cut around the match.
+// Line is a line of output, as valid UTF-8 and without its line break. A long line is truncated to
+// the text around the match.
 type Line struct {
 	Task, Fence uint64
 	Attempt     uint32
@@ -23,7 +25,8 @@ type Line struct {
 	Text        string
 }
 
-// Mark is where the search of a task continues: each of the two streams has its own unfinished line.
+// Mark is the position at which the search of a task resumes. It has an offset for each of the two
+// streams, because each has its own unfinished line.
 type Mark struct {
 	Fence   uint64
 	Offsets [2]uint64
@@ -36,17 +39,17 @@ func (m Mark) Position() Position { return Position{m.Fence, min(m.Offsets[0], m
 type Grep struct {
 	Text       string
 	IgnoreCase bool
-	Limit      int       // of Lines
+	Limit      int       // the maximum length of Lines
 	Until      time.Time // the search stops soon after this time
 	Lines      []Line
 
 	needle       []byte
-	resumeAt     Mark     // of each stream, what is before this offset has been searched
-	partialLines [2]Chunk // the unfinished lines; their data is a copy
+	resumeAt     Mark     // for each stream, the offset up to which it has been searched
+	partialLines [2]Chunk // each stream's unfinished line, as a copy of the data
 }
 
-// Search searches a view from a mark on. If it stops before the end, it returns where to continue. Errors: as
-// View.Read.
+// Search searches a view, starting at a mark. If it stops before the end, it returns the mark at
+// which to resume. Its errors are those of View.Read.
 func (g *Grep) Search(ctx context.Context, v *View, from Mark) (next Mark, done bool, err error) {
 	g.needle, g.resumeAt, g.partialLines = g.foldCase([]byte(g.Text)), from, [2]Chunk{}
 	at := from.Position()
@@ -74,7 +77,8 @@ func (g *Grep) Search(ctx context.Context, v *View, from Mark) (next Mark, done 
 	return Mark{}, true, nil
 }
 
-// searchChunk searches the lines that a chunk finishes. Like finishLine, it reports false when there is no room for a match.
+// searchChunk searches the lines that a chunk completes. Like finishLine, it returns false if a
+// match does not fit into Limit.
 func (g *Grep) searchChunk(c Chunk) bool {
 	i := int(c.Stream & 1)
 	if other := &g.partialLines[1-i]; (len(other.Data) == 0 || c.Offset-other.Offset > longLineBytes) && !g.finishLine(1-i, c.end()) {
@@ -106,7 +110,8 @@ func (g *Grep) searchChunk(c Chunk) bool {
 
 func (g *Grep) finishLines(at uint64) bool { return g.finishLine(1, at) && g.finishLine(0, at) }
 
-// finishLine searches the unfinished line of a stream, whose next line begins at an offset or later.
+// finishLine searches the unfinished line of stream i, whose next line starts at or after the
+// offset at. It returns false if the line matches but Lines is full.
 func (g *Grep) finishLine(i int, at uint64) bool {
 	line := &g.partialLines[i]
 	folded := g.foldCase(line.Data)
@@ -120,7 +125,7 @@ func (g *Grep) finishLine(i int, at uint64) bool {
 	return true
 }
 
-// foldCase keeps the number of characters, though not that of bytes.
+// foldCase lowercases b if IgnoreCase is set. It preserves the number of runes, but not of bytes.
 func (g *Grep) foldCase(b []byte) []byte {
 	if g.IgnoreCase {
 		return bytes.ToLower(b)
@@ -128,7 +133,8 @@ func (g *Grep) foldCase(b []byte) []byte {
 	return b
 }
 
-// excerpt returns the part of a line around a match that has some characters before it.
+// excerpt returns the part of a line around a match. before is the number of runes that precede the
+// match.
 func excerpt(line []byte, before int) string {
 	text := strings.TrimSuffix(string(line), "\r")
 	if len(text) > maxExcerptBytes {

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// The same lines are found whether a search runs through, or stops at every line and whenever it may.
+// A search finds the same lines whether it runs to the end, or stops after every line and at every
+// opportunity.
 func TestGrep(t *testing.T) {
 	var chunks []Chunk
 	c := Chunk{Task: 1, Fence: 1}

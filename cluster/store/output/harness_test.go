@@ -18,7 +18,8 @@ var (
 	lossyRule   = Rule{Limit: 1 << 30}
 )
 
-// testCluster is stores that call each other directly. Tests run it in a synctest bubble.
+// testCluster is a set of stores that call each other directly. Most tests run it in a synctest
+// bubble.
 type testCluster struct {
 	t      *testing.T
 	cfgs   []Config
@@ -69,14 +70,14 @@ func (g *testCluster) start(i int) {
 	g.stores[i].Store(s)
 }
 
-// stop cuts a store off first, so that its last output is on its own disk alone.
+// stop disconnects a store before closing it, so that its last output is only on its own disk.
 func (g *testCluster) stop(i int) {
 	if s := g.stores[i].Swap(nil); s != nil {
 		s.Close()
 	}
 }
 
-// write stores output of a task, whose fence is its id.
+// write stores output of a task, using the task's ID as the fence.
 func (g *testCluster) write(i int, rule Rule, task uint64, offset int, data []byte, end bool) error {
 	var chunks []Chunk
 	c := Chunk{Task: task, Fence: task, Attempt: 1, Offset: uint64(offset), Stream: 1}
@@ -92,7 +93,8 @@ func (g *testCluster) write(i int, rule Rule, task uint64, offset int, data []by
 	return r.Wait(g.t.Context())
 }
 
-// readAndVerify reads a task, compares each chunk with what was written there, and returns how many bytes it has read.
+// readAndVerify reads a task's output, compares each chunk with the written bytes, and returns how
+// many bytes it read.
 func (g *testCluster) readAndVerify(r *Reader, task uint64, written []byte) (read int, _ Attempt) {
 	g.t.Helper()
 	v, err := r.View(g.t.Context(), task, Position{}, nil)
@@ -123,7 +125,7 @@ func (g *testCluster) wantComplete(r *Reader, task uint64, written []byte) {
 	}
 }
 
-// runBackgroundWork lets all background work happen, in virtual time.
+// runBackgroundWork advances virtual time until all background work has run.
 func runBackgroundWork() {
 	time.Sleep(12 * time.Minute)
 	synctest.Wait()

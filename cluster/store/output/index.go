@@ -13,33 +13,35 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// An index is saved beside a file that has stopped growing, as a segment of two blocks: the summary, and the
-// compressed index. Its header has the size of the file. If it is missing or outdated, the file is scanned.
+// indexFormat is the format of the index that is saved next to a file once the file stops growing.
+// The index is a segment with two blocks: the summary, and the compressed index. Its header holds
+// the file's size. If the index is missing or outdated, the file is scanned instead.
 var indexFormat = segment.Format{Magic: "TKOUTIDX", Version: 1}
 
 const (
 	maxTaskRanges = 32
-	// maxCachedRuns bounds the saved indexes that stay in memory.
+	// maxCachedRuns limits the total runs of the saved indexes that stay in memory.
 	maxCachedRuns = 128 << 10
 )
 
-// taskRange is a range of task ids, inclusive.
+// taskRange is an inclusive range of task IDs.
 type taskRange struct{ low, high uint64 }
 
-// fileSummary is what memory always has of a file.
+// fileSummary is the description of a file that always stays in memory.
 type fileSummary struct {
 	size            int64
-	blockCount      uint64      // how many it has
-	nextBlock       uint64      // the number after that of its highest block
-	newestBlockTime int64       // the time of its newest block
-	tasks           []taskRange // they cover all its tasks
+	blockCount      uint64
+	nextBlock       uint64 // one more than the highest block number
+	newestBlockTime int64
+	tasks           []taskRange // sorted ranges that cover all tasks in the file
 }
 
 func (m *fileSummary) mayContain(tasks taskRange) bool {
 	return slices.ContainsFunc(m.tasks, func(s taskRange) bool { return s.low <= tasks.high && tasks.low <= s.high })
 }
 
-// addTask adds a task. When there are too many spans, it joins the two that are closest.
+// addTask extends the task ranges to cover a task. If there are too many ranges, it merges the two
+// closest.
 func (m *fileSummary) addTask(task uint64) {
 	i, _ := slices.BinarySearchFunc(m.tasks, task, func(s taskRange, task uint64) int { return cmp.Compare(s.high, task) })
 	if i < len(m.tasks) && m.tasks[i].low <= task {
@@ -58,10 +60,10 @@ func (m *fileSummary) addTask(task uint64) {
 	m.tasks = slices.Delete(m.tasks, closest+1, closest+2)
 }
 
-// fileIndex says where in a file the output of each task is.
+// fileIndex locates each task's output within a file.
 type fileIndex struct {
-	offsets []int64             // by block number; 0: the block is missing
-	byTask  map[uint64][]extent // only appended to
+	offsets []int64             // by block number; 0 if the block is missing
+	byTask  map[uint64][]extent // append-only
 	runs    int
 }
 
@@ -74,7 +76,7 @@ func (x *fileIndex) blockOffset(block uint64) int64 {
 	return x.offsets[block]
 }
 
-// add notes the block at the end of a file, also in its summary.
+// add records a block at the end of a file, in both the index and the summary.
 func (x *fileIndex) add(m *fileSummary, at int64, k *segment.Block, extents []extent) {
 	m.size, m.blockCount, m.nextBlock, m.newestBlockTime = at+k.Size(), m.blockCount+1, max(m.nextBlock, k.From+1), max(m.newestBlockTime, int64(k.To))
 	x.offsets = append(x.offsets, make([]int64, int(m.nextBlock)-len(x.offsets))...)
@@ -85,7 +87,7 @@ func (x *fileIndex) add(m *fileSummary, at int64, k *segment.Block, extents []ex
 	}
 }
 
-// buildIndex indexes the intact blocks of a file.
+// buildIndex scans a file and indexes its intact blocks.
 func (s *Store) buildIndex(r io.ReaderAt, size int64) (x *fileIndex, m fileSummary, err error) {
 	x = newFileIndex()
 	h, begin, err := fileFormat.ReadHeader(r)
@@ -102,7 +104,7 @@ func (s *Store) buildIndex(r io.ReaderAt, size int64) (x *fileIndex, m fileSumma
 	return x, m, err
 }
 
-// setIndex replaces what is known about a file. With f.io held.
+// setIndex replaces a file's index and summary. The caller must hold f.ioMu.
 func (s *Store) setIndex(f *outputFile, x *fileIndex, m fileSummary, saved bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -110,7 +112,8 @@ func (s *Store) setIndex(f *outputFile, x *fileIndex, m fileSummary, saved bool)
 	f.index, f.fileSummary, f.indexSaved, f.usedAt = x, m, saved, time.Now()
 }
 
-// loadIndex brings a file's index into memory. With f.io held.
+// loadIndex loads a file's index into memory, and rebuilds it if necessary. The caller must hold
+// f.ioMu.
 func (s *Store) loadIndex(f *outputFile) error {
 	switch {
 	case f.removed:
@@ -141,7 +144,8 @@ func (s *Store) loadIndex(f *outputFile) error {
 	return err
 }
 
-// readIndex reads the saved summary of a file that has a size, and with whole also its index.
+// readIndex reads the saved summary of a file, and also its index if withIndex is set. It fails if
+// they were saved for a different file size.
 func (s *Store) readIndex(path string, size int64, withIndex bool) (x *fileIndex, m fileSummary, err error) {
 	r, err := os.Open(path + indexSuffix)
 	if err != nil {
@@ -232,7 +236,7 @@ func (s *Store) saveIndexes(idle time.Duration) {
 	s.trimCache()
 }
 
-// trimCache drops the saved indexes that were used least recently.
+// trimCache evicts the least recently used saved indexes from memory.
 func (s *Store) trimCache() {
 	cached := s.filesWhere(func(f *outputFile) bool { return f.index != nil })
 	s.mu.Lock()

@@ -10,15 +10,15 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 )
 
-// indexSaveDelay is how long a file has not grown when its index is saved.
+// indexSaveDelay is how long a file must stop growing before its index is saved.
 const indexSaveDelay = 30 * time.Second
 
-// waitForTick waits for the next round of background work, and reports false when ctx has ended.
+// waitForTick waits for the next round of background work. It returns false if ctx is done.
 func (s *Store) waitForTick(ctx context.Context) bool {
 	return sleep.For(ctx, aligned.Next(s.cfg.PollInterval)) == nil
 }
 
-// runMaintenance does the background work that takes little time.
+// runMaintenance periodically runs the cheap background tasks.
 func (s *Store) runMaintenance(ctx context.Context) {
 	for s.waitForTick(ctx) {
 		s.flushOrphanedTails(s.cfg.IsRunning)
@@ -31,7 +31,8 @@ func (s *Store) runMaintenance(ctx context.Context) {
 	}
 }
 
-// updateLimit adapts the limit to the free space.
+// updateLimit recomputes the size limit from the free space. Once there is enough space, it allows
+// evicted files to be fetched again.
 func (s *Store) updateLimit() {
 	limit, err := s.cfg.Limit(s.Stats().Bytes)
 	if err != nil {
@@ -47,7 +48,8 @@ func (s *Store) updateLimit() {
 	}
 }
 
-// recordEviction reports a file that goes because of the disk, and not because of the configured size.
+// recordEviction logs and records a file's eviction if its cause is a full disk rather than the
+// configured size.
 func (s *Store) recordEviction(f *outputFile) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -58,6 +60,7 @@ func (s *Store) recordEviction(f *outputFile) {
 }
 
 // evictToLimit removes the oldest files until the store is within its limit, and saves the horizon.
+// It returns immediately if another call is running.
 func (s *Store) evictToLimit() {
 	if !s.evictMu.TryLock() {
 		return

@@ -12,10 +12,10 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// horizonFileName is a file with only a header, whose position is Store.horizon.
+// horizonFileName names a file that has only a segment header, whose From field is Store.horizon.
 const horizonFileName = "horizon"
 
-// load finds the files of earlier runs. What it cannot read counts as lost.
+// load loads the files of earlier runs. Output that it cannot read counts as lost.
 func (s *Store) load() {
 	entries, err := os.ReadDir(s.cfg.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -70,7 +70,8 @@ func (s *Store) loadHorizon(path string) error {
 	return err
 }
 
-// saveHorizon saves the horizon if it has moved. If that fails, the next call tries again. With room held.
+// saveHorizon saves the horizon if it has changed. After a failure, the next call retries. The
+// caller must hold evictMu.
 func (s *Store) saveHorizon() {
 	s.mu.Lock()
 	at := s.horizon

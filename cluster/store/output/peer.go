@@ -8,16 +8,18 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// A request between masters is an operation, a file and arguments, as varints. Lists are paged: they begin
-// after the request's file, and their reply begins with the horizon and with 1 if more follows.
+// A request between masters consists of an operation, a file ID and arguments, as varints. Lists
+// are paged. A page starts after the request's file, and its reply starts with the horizon, and
+// then 1 if more pages follow. Each comment below shows arguments → reply.
 const (
 	opPut     = iota + 1 // 1 to sync, a block → 1 if it was stored
 	opGet                // a bit set of block numbers → some of these blocks
 	opFiles              // → for each file: its id, size, number of blocks and next number
-	opExtents            // a task → for each file that has it: its id, the number of extents, the extents
+	opExtents            // a task → for each file that may have it: its ID, the number of extents, the extents
 )
 
-// maxReplyBytes is the size at which a reply takes no further item. With the last one it stays below 1 MiB.
+// maxReplyBytes is the size at which a reply accepts no further item. Including its last item, a
+// reply stays below 1 MiB.
 const maxReplyBytes = 256 << 10
 
 // Peer is the store of another master.
@@ -35,7 +37,8 @@ func (p Peer) send(ctx context.Context, request []byte) *segment.Cursor {
 	return &segment.Cursor{Rest: reply, Err: err}
 }
 
-// getBlocks returns some of the wanted blocks of a file; none if the peer has none of them.
+// getBlocks returns some of the wanted blocks of a file. The result is empty if the peer has none
+// of them.
 func (p Peer) getBlocks(ctx context.Context, id fileID, wanted *big.Int) ([]byte, error) {
 	d := p.send(ctx, append(appendNumbers(nil, opGet, id.time, id.random), wanted.Bytes()...))
 	return d.Rest, d.Err
@@ -59,7 +62,7 @@ func (p Peer) listPaged(ctx context.Context, op, task uint64, item func(fileID, 
 	return horizon, err
 }
 
-// Serve answers the request of another master.
+// Serve handles a request from another master.
 func (s *Store) Serve(ctx context.Context, request []byte) ([]byte, error) {
 	d := segment.Cursor{Rest: request}
 	op, id := d.Number(), readFileID(&d)
@@ -101,7 +104,7 @@ func (s *Store) Serve(ctx context.Context, request []byte) ([]byte, error) {
 	})
 }
 
-// encodeListPage lists the files that may have some tasks.
+// encodeListPage encodes one page of the files after a file ID that may contain tasks in a range.
 func (s *Store) encodeListPage(after fileID, tasks taskRange, item func([]byte, *outputFile) []byte) []byte {
 	files := s.filesWhere(func(f *outputFile) bool { return f.id.compare(after) > 0 && f.mayContain(tasks) })
 	var items []byte

@@ -11,26 +11,28 @@ import (
 )
 
 const (
-	// quorumTimeout is how long QueryPeers waits for a majority, and stragglerTimeout for the rest after that.
+	// quorumTimeout is how long QueryPeers waits for a quorum, and stragglerTimeout is how long it
+	// then waits for the remaining peers.
 	quorumTimeout    = 3 * time.Second
 	stragglerTimeout = 100 * time.Millisecond
 	maxCachedBlocks  = 2
 )
 
-// Reader reads stored output. It is for one goroutine.
+// Reader reads stored output. It is not safe for concurrent use.
 type Reader struct {
 	store       *Store
-	remote      []runSource     // what QueryPeers has found
-	horizon     int64           // the latest of the peers
-	failedPeers map[string]bool // peers that did not answer
+	remote      []runSource     // the runs that QueryPeers has found
+	horizon     int64           // the latest horizon among the peers
+	failedPeers map[string]bool // peers that did not respond
 	cache       []decodedBlock
 }
 
-// runSource is a run and where its data is: in its chunks, or else in a file.
+// runSource is a run and the location of its data, which is either in the run's chunks or in a
+// file.
 type runSource struct {
 	outputRun
 	file fileID
-	peer string // who has the file; "": this master
+	peer string // the peer that has the file; "" for this master
 }
 
 type decodedBlock struct {
@@ -42,8 +44,8 @@ type decodedBlock struct {
 // NewReader returns a Reader of this master's output.
 func (s *Store) NewReader() *Reader { return &Reader{store: s, failedPeers: map[string]bool{}} }
 
-// QueryPeers makes later views include the output of a task that the other masters have now. It reports
-// whether a majority has answered, so that the views have all durable output.
+// QueryPeers makes later views include the output that the other masters currently have for a task.
+// It reports whether a quorum responded, in which case the views have all durable output.
 func (r *Reader) QueryPeers(ctx context.Context, task uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()
@@ -52,13 +54,14 @@ func (r *Reader) QueryPeers(ctx context.Context, task uint64) bool {
 	})
 }
 
-// queryAll asks the peers concurrently, passes their answers to take, and reports whether a majority has answered.
+// queryAll queries the peers concurrently, passes each successful response to handle, and reports
+// whether a quorum responded.
 func (r *Reader) queryAll(ctx context.Context, query func(Peer) peerResponse, handle func(peerResponse)) bool {
 	peers, voters := r.store.cfg.Peers(), 0
 	responses := make(chan peerResponse, len(peers))
 	for _, p := range peers {
 		voters, r.failedPeers[p.ID] = voters+int(boolToUint(p.Voter)), true
-		go func() { responses <- query(p) }() // not awaited: sending to a frozen master outlasts ctx
+		go func() { responses <- query(p) }() // not awaited, because a send to a paused master can outlast ctx
 	}
 	need := peersForQuorum(voters)
 	var timeout <-chan time.Time
@@ -82,7 +85,7 @@ func (r *Reader) queryAll(ctx context.Context, query func(Peer) peerResponse, ha
 	return need <= 0
 }
 
-// peerResponse is what a peer has of a task, or which files it has.
+// peerResponse lists either a peer's runs of a task, or its files.
 type peerResponse struct {
 	from    Peer
 	found   []runSource
@@ -101,7 +104,8 @@ func (p Peer) listExtents(ctx context.Context, task uint64) peerResponse {
 	return a
 }
 
-// SkipTasksWithoutOutput lowers an exclusive upper bound of task ids past tasks of which this master has no output.
+// SkipTasksWithoutOutput lowers an exclusive upper bound on task IDs, skipping tasks for which this
+// master has no output.
 func (r *Reader) SkipTasksWithoutOutput(before uint64) (lowered uint64) {
 	select {
 	case <-r.store.loaded:
@@ -131,16 +135,17 @@ func (r *Reader) SkipTasksWithoutOutput(before uint64) (lowered uint64) {
 	return lowered
 }
 
-// IsCompleteSince reports whether no attempt that started at a time has lost its output without a trace, as far
-// as this master and the peers that it has asked know. Call it after View.
+// IsCompleteSince reports whether started, an attempt's start time, is after the horizon of this
+// master and of the queried peers. If so, none of them can have lost the attempt's output without
+// recording a gap. Call it after View.
 func (r *Reader) IsCompleteSince(started int64) bool {
 	r.store.mu.Lock()
 	defer r.store.mu.Unlock()
 	return started > max(r.horizon, r.store.horizon)
 }
 
-// View returns the output that a task has now, from a position on, together with some chunks of the caller.
-// Errors: ErrBusy, and ctx's.
+// View returns a task's current output from a position onward, merged with the caller's extra
+// chunks. It fails with ErrBusy or the context's error.
 func (r *Reader) View(ctx context.Context, task uint64, from Position, extra []Chunk) (*View, error) {
 	s, v := r.store, &View{reader: r, from: from}
 	add := func(src runSource) {
@@ -151,7 +156,7 @@ func (r *Reader) View(ctx context.Context, task uint64, from Position, extra []C
 	for _, c := range extra {
 		add(runSource{outputRun: newRun(c)})
 	}
-	for _, pending := range s.unwrittenRuns(task) { // before the files, to which it moves
+	for _, pending := range s.unwrittenRuns(task) { // read memory first, because runs move from there to the files
 		add(runSource{outputRun: pending})
 	}
 	written, err := s.writtenExtents(ctx, task)
@@ -189,7 +194,8 @@ func (s *Store) unwrittenRuns(task uint64) (runs []outputRun) {
 	return runs
 }
 
-// writtenExtents returns the extents of a task in this master's files. If memory has their indexes, it needs no disk.
+// writtenExtents returns the extents of a task in this master's files. It does not read the disk if
+// their indexes are cached.
 func (s *Store) writtenExtents(ctx context.Context, task uint64) (map[fileID][]extent, error) {
 	found := map[fileID][]extent{}
 	uncached := func(f *outputFile) bool {
@@ -229,7 +235,7 @@ func (s *Store) extentsIn(f *outputFile, task uint64) []extent {
 	return nil
 }
 
-// loadChunks returns the data of a source; none if no master can read it.
+// loadChunks returns the data of a run, or no chunks if no master can read it.
 func (r *Reader) loadChunks(ctx context.Context, src *runSource) ([]Chunk, error) {
 	if src.file == (fileID{}) || src.length == 0 {
 		return src.chunks, nil
@@ -254,7 +260,7 @@ func (r *Reader) loadChunks(ctx context.Context, src *runSource) ([]Chunk, error
 	return nil, nil
 }
 
-// readBlock reads the block of a source from this master's disk, or else from any other master.
+// readBlock reads a run's block from this master's disk, or else from any other master.
 func (r *Reader) readBlock(ctx context.Context, src *runSource) (k *segment.Block, err error) {
 	id, number := src.file, uint64(src.block)
 	if src.peer == "" {

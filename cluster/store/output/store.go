@@ -17,9 +17,9 @@ const (
 	closeTimeout = 2 * time.Second
 	// hangTimeout is how long one write may take before the store rejects output.
 	hangTimeout = 30 * time.Second
-	// ioTimeout limits a caller's wait for one access to a disk or a peer.
+	// ioTimeout limits a caller's wait for one disk access or one call to a peer.
 	ioTimeout = 10 * time.Second
-	// maxDiskGoroutines is how many goroutines a disk that hangs can hold up.
+	// maxDiskGoroutines limits how many goroutines a hung disk can block.
 	maxDiskGoroutines = 64
 )
 
@@ -36,33 +36,38 @@ var (
 // Config configures a Store. Start from DefaultConfig.
 type Config struct {
 	Dir   string // created with the first file
-	Owner string // the cluster's id
+	Owner string // the cluster ID
 	Bytes int64  // above this size the oldest files are removed
 
-	// Limit returns how much of the disk a store that has used bytes may take now.
+	// Limit returns the current size limit for a store that occupies used bytes.
 	Limit func(used int64) (int64, error)
-	// IsCurrent reports whether the table is up to date, and with it Peers.
+	// IsCurrent reports whether the replicated state, and therefore the result of Peers, is up to
+	// date.
 	IsCurrent func() bool
 	// Peers returns the other masters.
 	Peers func() []Peer
-	// IsRunning reports whether an attempt can still write.
+	// IsRunning reports whether an attempt can still write output.
 	IsRunning func(task, fence uint64) bool
-	// FindRemoved returns which of some tasks, in ascending order, certainly have no record any more.
+	// FindRemoved returns those of the tasks that certainly no longer have a record. The IDs must
+	// be in ascending order.
 	FindRemoved func(ctx context.Context, tasks []uint64) (map[uint64]bool, error)
-	// Now returns the clock by which attempts start, in Unix nanoseconds.
+	// Now returns the current time, in Unix nanoseconds, on the clock that stamps the start of
+	// attempts.
 	Now    func() int64
 	Logger *slog.Logger
-	// OnCorruption is told of blocks that the disk did not return intact, with the kind of their file.
+	// OnCorruption is called when the disk fails to return blocks intact. Its first argument names
+	// the kind of file.
 	OnCorruption func(what string, err error)
 
-	PollInterval  time.Duration // how often the background work is looked at
-	BatchAge      time.Duration // how long output that nobody waits for stays in memory
+	PollInterval  time.Duration // how often background work is checked
+	BatchAge      time.Duration // how long non-durable output is buffered in memory
 	FetchInterval time.Duration // how often files are compared with those of the peers
-	MinGCInterval time.Duration // the least time between two sweeps of a file
-	BeforeWrite   func() error  // for tests, which make the disk hang or fail
+	MinGCInterval time.Duration // minimum time between garbage collections of a file
+	BeforeWrite   func() error  // lets tests simulate a hung or failing disk
 }
 
-// DefaultConfig returns the settings of a store that has no peers, and whose tasks stay.
+// DefaultConfig returns the settings of a store that has no peers, and whose tasks are never
+// removed.
 func DefaultConfig() Config {
 	return Config{
 		Bytes: DefaultBytes, Logger: slog.Default(), OnCorruption: func(string, error) {},
@@ -81,42 +86,45 @@ func DefaultConfig() Config {
 type Store struct {
 	cfg        Config
 	cancel     context.CancelFunc
-	loaded     chan struct{} // closed when the files of earlier runs are known
+	loaded     chan struct{} // closed once the files of earlier runs are loaded
 	done       chan struct{}
-	wakeup     chan struct{} // the writer has something to look at
-	syncNeeded chan struct{} // a file needs a sync
-	diskSlots  chan struct{} // see runDiskOp
+	wakeup     chan struct{} // signals the writer to check its batches
+	syncNeeded chan struct{} // signals that a file has grown
+	diskSlots  chan struct{} // a semaphore for runDiskOp
 
 	backfill     *backfill.Loop
-	codecBuffers sync.Pool // of *scratch
+	codecBuffers sync.Pool // of *codecBuffer
 
-	evictMu      sync.Mutex // held while files are removed for room, and while the horizon is saved
-	savedHorizon int64      // as on disk
+	evictMu      sync.Mutex // held while files are evicted, and while the horizon is saved
+	savedHorizon int64      // the horizon on disk
 
-	// The applier takes this lock and never mu, under which readers go through long indexes.
+	// removedMu guards removedTasks. The applier takes this lock instead of mu, which readers hold
+	// while they scan long indexes.
 	removedMu    sync.Mutex
-	removedTasks taskRange // tasks whose records were removed since the keeper last looked; zero: none
+	removedTasks taskRange // tasks removed since the last garbage collection round; zero if none
 
 	mu             sync.Mutex      // never held during I/O
-	batches        []*pendingBatch // not in a file yet, oldest first
-	backlogBytes   int             // their size
-	lossyBytes     int             // the part of it that nobody waits for
+	batches        []*pendingBatch // not yet written, oldest first
+	backlogBytes   int             // the size of batches
+	lossyBytes     int             // the non-durable part of backlogBytes
 	tails          map[uint64]*attemptTail
 	files          map[fileID]*outputFile
-	tombstones     map[fileID]time.Time // files that were removed, and must not be fetched again
-	pushesInFlight map[string]int       // blocks on their way, by peer
+	tombstones     map[fileID]time.Time // removed files that must not be fetched again
+	pushesInFlight map[string]int       // blocks being pushed, by peer
 	diskBytes      int64
 	limitBytes     int64
-	lostAt         time.Time // when a file was last removed for a lack of free space
-	evicted        []fileID  // those files, until there is room for them again
-	// horizon is a time of Config.Now. An attempt that started before it may have lost its output without a trace.
+	lostAt         time.Time // when a file was last evicted for lack of free space
+	evicted        []fileID  // the files evicted for that reason, until there is space again
+	// horizon is a time on the clock of Config.Now. An attempt that started before it may have lost
+	// output without a recorded gap.
 	horizon           int64
 	received, dropped uint64
 	err               error
-	writeStartedAt    time.Time // since when the writer has been in its present write; zero: it is idle
+	writeStartedAt    time.Time // of the writer's current write; zero while it is idle
 }
 
-// Open starts a store. It neither fails nor waits for the disk: see Stats.Err.
+// Open starts a store. It never fails and does not wait for the disk. Disk errors are reported in
+// Stats.Err.
 func Open(cfg Config) *Store {
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Store{
@@ -149,7 +157,7 @@ func (s *Store) run(ctx context.Context) {
 	s.evictToLimit()
 }
 
-// Close writes what is left, but does not wait for a disk that hangs.
+// Close stops the store, and waits up to closeTimeout for the remaining output to be written.
 func (s *Store) Close() {
 	s.cancel()
 	select {
@@ -159,7 +167,8 @@ func (s *Store) Close() {
 	}
 }
 
-// runDiskOp runs a function that may hang with the disk. If that takes too long, it returns ErrBusy.
+// runDiskOp runs f, which may block on the disk, in another goroutine. It returns ErrBusy if f
+// takes longer than ioTimeout.
 func runDiskOp[T any](ctx context.Context, s *Store, f func() (T, error)) (none T, _ error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, ioTimeout, ErrBusy)
 	defer cancel()
@@ -185,7 +194,7 @@ func runDiskOp[T any](ctx context.Context, s *Store, f func() (T, error)) (none 
 	}
 }
 
-// recordWriteResult records the outcome of a write, and logs a change.
+// recordWriteResult records the result of a write, and logs when writes start or stop failing.
 func (s *Store) recordWriteResult(err error) {
 	s.mu.Lock()
 	before := s.err
@@ -199,7 +208,8 @@ func (s *Store) recordWriteResult(err error) {
 	}
 }
 
-// rejectionError returns why no output is accepted now. With mu held.
+// rejectionError returns the reason that output is currently rejected, or nil. The caller must hold
+// mu.
 func (s *Store) rejectionError() error {
 	switch {
 	case s.limitBytes < maxBlockBytes:
@@ -210,7 +220,7 @@ func (s *Store) rejectionError() error {
 	return nil
 }
 
-// AdvanceHorizon notes that the output of attempts that started before a time may be missing.
+// AdvanceHorizon records that the output of attempts that started before a time may be missing.
 func (s *Store) AdvanceHorizon(at int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -219,14 +229,14 @@ func (s *Store) AdvanceHorizon(at int64) {
 
 // Stats describes a store.
 type Stats struct {
-	Bytes, Limit int64     // of its files
-	Received     uint64    // bytes that were to be stored while this master led, since its start
-	Dropped      uint64    // the part of them that its disk was too slow or too full for
-	LostAt       time.Time // when a nearly full disk last cost output; zero: not since the start
-	Err          error     // why nothing is being written
+	Bytes, Limit int64     // the files' total size, and its limit
+	Received     uint64    // bytes submitted for storage since startup, while this master was the leader
+	Dropped      uint64    // the received bytes that were dropped because the disk was too slow or full
+	LostAt       time.Time // when output was last evicted from a nearly full disk; zero if not since startup
+	Err          error     // the current write failure, if any
 }
 
-// Stats returns the present figures.
+// Stats returns the store's current statistics.
 func (s *Store) Stats() Stats {
 	s.mu.Lock()
 	defer s.mu.Unlock()

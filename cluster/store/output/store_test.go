@@ -13,14 +13,15 @@ import (
 	"time"
 )
 
-// 200 tasks write while the leader is lost three times. No hole is silent, and none stays.
+// 200 tasks write output while the leader is lost three times. Every gap is reported, and is
+// eventually filled.
 func TestOutputSurvivesLeaderChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const tasks, steps, step = 200, 20, 500
 		g, leader, all := newTestCluster(t, 3, nil), 0, randomBytes(1, tasks+steps*step)
 		outputOf := func(task uint64) []byte { return all[task:][:steps*step] }
 		for n := range steps {
-			from := max(n*step-100, 0) // workers send some again
+			from := max(n*step-100, 0) // workers resend some output
 			for task := uint64(1); task <= tasks; task++ {
 				must(t, g.write(leader, lossyRule, task, from, outputOf(task)[from:(n+1)*step], n == steps-1))
 			}
@@ -36,7 +37,7 @@ func TestOutputSurvivesLeaderChanges(t *testing.T) {
 		}
 		runBackgroundWork()
 		g.stop(2)
-		must(t, os.RemoveAll(g.cfgs[2].Dir)) // a new master
+		must(t, os.RemoveAll(g.cfgs[2].Dir)) // simulates a new master
 		g.start(2)
 		runBackgroundWork()
 		for i := range 3 {
@@ -60,7 +61,7 @@ func TestAcknowledgedOutputIsOnAMajority(t *testing.T) {
 		g.start(1)
 		must(t, g.write(0, durableRule, 1, 0, data, true))
 		g.stop(0)
-		g.start(2) // it has nothing, and may be the next leader
+		g.start(2) // this master has no output, and may be the next leader
 		r := g.store(2).NewReader()
 		if !r.QueryPeers(t.Context(), 1) {
 			t.Fatal("no majority has answered")
@@ -72,7 +73,7 @@ func TestAcknowledgedOutputIsOnAMajority(t *testing.T) {
 	})
 }
 
-// A failed leader has left the third block of a call, but not the second.
+// A failed leader has stored the third block of a call, but not the second.
 func TestOpenGapIsNotReportedAsLost(t *testing.T) {
 	g, data := newTestCluster(t, 1, nil), randomBytes(1, 40)
 	must(t, g.write(0, durableRule, 1, 0, data[:10], false))
@@ -125,7 +126,7 @@ func TestNoFilesWithoutOutput(t *testing.T) {
 	})
 }
 
-// It needs real time: a goroutine that waits for a mutex stops the virtual clock.
+// This test uses real time, because a goroutine that waits for a mutex stops the virtual clock.
 func TestHungDiskDoesNotBlockWriters(t *testing.T) {
 	hung := make(chan struct{})
 	g := newTestCluster(t, 1, func(_ int, cfg *Config) { cfg.BeforeWrite = func() error { <-hung; return nil } })
@@ -213,7 +214,7 @@ func TestOutputOfRemovedTasksIsErasedEverywhere(t *testing.T) {
 		must(t, g.write(0, lossyRule, 1, 0, secret, true))
 		must(t, g.write(0, lossyRule, 2, 0, other, true))
 		runBackgroundWork()
-		g.stop(2) // it misses the deletion
+		g.stop(2) // this master misses the deletion
 		deleted.Store(true)
 		g.store(0).NotifyRemoved(1, 1)
 		g.store(1).NotifyRemoved(1, 1)
@@ -255,7 +256,8 @@ func TestCorruptionIsRepaired(t *testing.T) {
 				runBackgroundWork()
 				g.stop(1)
 				g.wantComplete(g.store(0).NewReader(), 1, data)
-				want := map[string]int64{"a flipped bit": 1}[name] // a file of another size counts as left by a crash
+				// a file of unexpected size is treated as left by a crash
+				want := map[string]int64{"a flipped bit": 1}[name]
 				if own, peer := reports[0].Load(), reports[1].Load(); own != want || peer != 0 {
 					t.Errorf("%d reports of damage, and %d at the peer; want %d and 0", own, peer, want)
 				}

@@ -13,19 +13,21 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// verifyInterval is how often a file is swept without a reason. That finds damage, and the tasks that have
-// expired from the archive. Every file is also swept after a start, so deletions need no record here.
+// verifyInterval is how often a file is garbage collected even if nothing has flagged it. That
+// finds corruption, and the tasks that have expired from the archive. Every file is also collected
+// after startup, so pending deletions need not be persisted.
 const verifyInterval = 24 * time.Hour
 
-// NotifyRemoved notes that tasks with ids from low to high may have lost their records. It does not wait.
+// NotifyRemoved tells the store that tasks with IDs in [low, high] may no longer have a record,
+// which flags their files for garbage collection. It does not wait for the disk.
 func (s *Store) NotifyRemoved(low, high uint64) {
 	s.removedMu.Lock()
 	defer s.removedMu.Unlock()
 	s.removedTasks = taskRange{min(cmp.Or(s.removedTasks.low, low), low), max(s.removedTasks.high, high)}
 }
 
-// runGC sweeps the files that are due, suspect ones first. A round ends early, so that sweeps take
-// little of the master's time.
+// runGC garbage collects the files that are due, starting with the flagged ones. Each round has a
+// time budget, so that collection takes little of the master's time.
 func (s *Store) runGC(ctx context.Context) {
 	for s.waitForTick(ctx) {
 		s.removedMu.Lock()
@@ -33,7 +35,7 @@ func (s *Store) runGC(ctx context.Context) {
 		s.removedTasks = taskRange{}
 		s.removedMu.Unlock()
 		flagged := s.filesWhere(func(f *outputFile) bool {
-			// Output of a removed task can still be on its way into a file that is growing.
+			// A removed task's output may still be in transit to a file that is growing.
 			f.needsGC = f.needsGC || removed.high > 0 && (!f.indexSaved || f.mayContain(removed))
 			return f.needsGC && time.Since(f.lastGCAt) >= s.cfg.MinGCInterval
 		})
@@ -59,6 +61,7 @@ func (s *Store) recordGC(f *outputFile, needsGC bool) {
 	f.needsGC, f.lastGCAt = needsGC, time.Now()
 }
 
+// collectGarbage verifies a file, and removes the output of tasks that no longer have a record.
 func (s *Store) collectGarbage(ctx context.Context, f *outputFile) error {
 	var tasks []uint64
 	f.ioMu.Lock()
@@ -77,8 +80,9 @@ func (s *Store) collectGarbage(ctx context.Context, f *outputFile) error {
 	return s.rewriteWithout(f, removed)
 }
 
-// rewriteWithout removes the output of some tasks from a file. Blocks keep their numbers even if they are empty then,
-// so they are not fetched again. Damaged blocks are left out, so they are.
+// rewriteWithout removes the output of some tasks from a file. Blocks keep their numbers even if
+// they become empty, so they are not fetched again. Corrupt blocks are dropped, so they are fetched
+// again.
 func (s *Store) rewriteWithout(f *outputFile, removed map[uint64]bool) error {
 	f.ioMu.Lock()
 	defer f.ioMu.Unlock()
@@ -89,7 +93,7 @@ func (s *Store) rewriteWithout(f *outputFile, removed map[uint64]bool) error {
 	})
 	f.hadReadError = err != nil
 	s.mu.Lock()
-	needsRepair := f.writeErr != nil || intact < f.size // the rest of a damaged block can belong to a deleted task
+	needsRepair := f.writeErr != nil || intact < f.size // the remains of a corrupt block may hold a deleted task's output
 	s.mu.Unlock()
 	if err != nil || !damaged && !needsRepair && len(removed) == 0 {
 		return err
@@ -123,7 +127,8 @@ func (s *Store) rewriteWithout(f *outputFile, removed map[uint64]bool) error {
 	return err
 }
 
-// appendWithout appends a block without the output of some tasks, or nothing if it cannot be decoded.
+// appendWithout appends a block without the output of some tasks. It appends nothing if the block
+// cannot be decoded.
 func (s *Store) appendWithout(b []byte, k *segment.Block, removed map[uint64]bool) []byte {
 	if extents, _, err := decodeExtents(k); err == nil && !slices.ContainsFunc(extents, func(e extent) bool { return removed[e.task] }) {
 		return k.Append(b)

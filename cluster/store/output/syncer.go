@@ -7,10 +7,11 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 )
 
-// syncDelay is how long written output stays in the page cache, where a power cut takes it.
+// syncDelay is how long written output stays only in the page cache, where a power failure would
+// lose it.
 const syncDelay = time.Second
 
-// scheduleSync has runSyncer sync a file that has grown.
+// scheduleSync asks runSyncer to sync a file that has grown.
 func (s *Store) scheduleSync(f *outputFile) {
 	f.unsynced.Store(true)
 	select {
@@ -19,7 +20,7 @@ func (s *Store) scheduleSync(f *outputFile) {
 	}
 }
 
-// runSyncer syncs the files that have grown, at most once in syncDelay.
+// runSyncer syncs the files that have grown, at most once per syncDelay.
 func (s *Store) runSyncer(ctx context.Context) {
 	for {
 		select {
@@ -28,7 +29,7 @@ func (s *Store) runSyncer(ctx context.Context) {
 			return
 		}
 		if sleep.For(ctx, syncDelay) != nil {
-			return // closing syncs all files
+			return // Close syncs all files
 		}
 		for _, f := range s.filesWhere(func(f *outputFile) bool { return f.unsynced.Load() }) {
 			if err := s.sync(f); err != nil {

@@ -6,17 +6,17 @@ import (
 	"slices"
 )
 
-// maxPageChunks bounds a page of very small chunks.
+// maxPageChunks limits a page that consists of very small chunks.
 const maxPageChunks = 8192
 
 // Position is a position in the output of all attempts of a task.
 type Position struct{ Fence, Offset uint64 }
 
-// View is the output of one task at one moment.
+// View is a snapshot of one task's output.
 type View struct {
 	reader  *Reader
 	from    Position
-	sources []runSource // by position; among equals, the cheapest to read comes first
+	sources []runSource // sorted by position; among equals, the cheapest to read comes first
 }
 
 func (v *View) sort() {
@@ -30,7 +30,7 @@ func (v *View) KeepOnly(fence uint64) {
 	v.sources = slices.DeleteFunc(v.sources, func(s runSource) bool { return s.fence != fence })
 }
 
-// Replace makes some chunks the output of their attempt in the view.
+// Replace replaces an attempt's output in the view by the given chunks.
 func (v *View) Replace(fence uint64, chunks []Chunk) {
 	v.sources = slices.DeleteFunc(v.sources, func(s runSource) bool { return s.fence == fence })
 	for _, c := range chunks {
@@ -39,9 +39,9 @@ func (v *View) Replace(fence uint64, chunks []Chunk) {
 	v.sort()
 }
 
-// StopAtOpenGap ends the view at a gap in a running attempt's durable output that its worker is going to fill.
-// A leader that fails can leave any blocks of a call that it has not acknowledged. Workers send in order, so a
-// gap is final only if this leader has received output beyond it.
+// StopAtOpenGap truncates the view at a gap in a running attempt's durable output that the worker
+// has yet to fill. A failed leader can leave any subset of the blocks of an unacknowledged call.
+// Workers send in order, so a gap is final only if this leader has received output beyond it.
 func (v *View) StopAtOpenGap(fence uint64, received []Chunk) {
 	var reached uint64
 	if v.from.Fence == fence {
@@ -68,12 +68,12 @@ func (v *View) StopAtOpenGap(fence uint64, received []Chunk) {
 type Attempt struct {
 	Fence   uint64
 	Number  uint32
-	Size    uint64 // bytes that it is known to have written
-	Missing uint64 // the part of them that the view lacks
-	Ended   bool   // it wrote no more than Size
+	Size    uint64 // bytes that the attempt is known to have written
+	Missing uint64 // the part of Size that is not in the view
+	Ended   bool   // Size is final
 }
 
-// Attempts returns the attempts of which the view has a trace, oldest first.
+// Attempts returns the attempts that appear in the view, oldest first.
 func (v *View) Attempts() []Attempt {
 	var all []Attempt
 	for i := range v.sources {
@@ -96,12 +96,12 @@ type readPage struct {
 	remainingBytes uint64
 }
 
-// Read returns up to a number of bytes from a position on, each byte once and in order, and the position
-// after them. A chunk that begins after the end of the one before follows missing output. Errors: ErrBusy,
-// and ctx's.
+// Read returns up to maxBytes of output from a position onward, in order and without duplicates,
+// and the position after it. If a chunk starts after the end of the previous chunk, the output
+// between them is missing. Read fails with ErrBusy or the context's error.
 func (v *View) Read(ctx context.Context, from Position, maxBytes int) (chunks []Chunk, next Position, more bool, err error) {
 	p := readPage{position: from, remainingBytes: uint64(maxBytes)}
-	var furthest extent // the furthest of the present attempt
+	var furthest extent // the current attempt's furthest extent so far
 	for i := range v.sources {
 		s := &v.sources[i]
 		if s.fence < p.position.Fence {
@@ -131,7 +131,8 @@ func (v *View) Read(ctx context.Context, from Position, maxBytes int) (chunks []
 
 func (p *readPage) isFull() bool { return p.remainingBytes == 0 || len(p.chunks) >= maxPageChunks }
 
-// add appends the new part of some chunks, and reports whether all of it fitted.
+// add appends the parts of chunks that lie after the page's position, and reports whether they all
+// fit.
 func (p *readPage) add(chunks []Chunk) bool {
 	for _, c := range chunks {
 		for c.end() > p.position.Offset {
@@ -146,7 +147,8 @@ func (p *readPage) add(chunks []Chunk) bool {
 	return true
 }
 
-// finishAttempt marks the end of an attempt's output, and missing output that no data follows.
+// finishAttempt marks the end of an attempt's output. If output is missing at the end, it appends
+// an empty chunk to show that.
 func (p *readPage) finishAttempt(e *extent) {
 	switch n := len(p.chunks); {
 	case n > 0 && p.chunks[n-1].Fence == e.fence && p.position.Offset == e.end():

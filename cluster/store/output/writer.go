@@ -11,26 +11,30 @@ import (
 )
 
 const (
-	// The writer begins a new file at any of these limits.
+	// The writer starts a new file at any of these limits.
 	maxFileBytes  = 16 << 20
 	maxFileBlocks = 4096
 	maxFileRuns   = 8192
 	maxFileAge    = time.Hour
 
-	// maxCommits is how many durable blocks wait for a majority at a time. What comes meanwhile shares a block.
+	// maxCommits limits the durable blocks that wait for a quorum concurrently. Output that arrives
+	// while the writer waits for a slot is batched.
 	maxCommits = 8
-	// maxPushes is how many blocks may be on their way to one peer. A slower peer fetches the rest later.
+	// maxPushes limits the blocks in flight to one peer. A slower peer fetches the other blocks
+	// later.
 	maxPushes = 32
 )
 
 // writer turns batches into blocks.
 type writer struct {
 	*Store
-	commitSlots  chan struct{}
-	wg           sync.WaitGroup
-	peerRejected atomic.Bool // a block found no majority, and a peer rejected it: after a failed write it rejects the whole file
+	commitSlots chan struct{}
+	wg          sync.WaitGroup
+	// peerRejected is set when a block missed its quorum and a peer rejected it. A peer rejects the
+	// whole file after a failed write, so the writer then starts a new file.
+	peerRejected atomic.Bool
 
-	id              fileID // of the file that it fills
+	id              fileID // the current file
 	fileStartTime   time.Time
 	blocks          uint64
 	runs, fileBytes int
@@ -60,7 +64,8 @@ func (w *writer) run(ctx context.Context) {
 	}
 }
 
-// nextBatch closes and returns the oldest batch, or says when that is due.
+// nextBatch closes and returns the oldest batch if it is due. Otherwise it returns a channel that
+// fires when the batch is due, or nil if there is no batch.
 func (w *writer) nextBatch(age time.Duration) (*pendingBatch, <-chan time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -125,7 +130,8 @@ func (w *writer) write(ctx context.Context, b *pendingBatch) {
 	}
 }
 
-// push sends a request to all peers. The channel gets the outcome of each voter among them.
+// push sends a request to all peers. It returns a channel that receives the result from each voter,
+// and the number of voters.
 func (w *writer) push(ctx context.Context, request []byte) (_ <-chan error, voters int) {
 	peers := w.cfg.Peers()
 	votes := make(chan error, len(peers))
@@ -158,10 +164,11 @@ func (w *writer) pushTo(ctx context.Context, p Peer, request []byte) error {
 	return d.Err
 }
 
-// peersForQuorum returns how many of the other voters make a majority together with this master.
+// peersForQuorum returns how many of the other voters form a quorum together with this master.
 func peersForQuorum(others int) int { return (others + 1) / 2 }
 
-// awaitQuorum waits until enough of the other voters have stored a block.
+// awaitQuorum waits until enough of the other voters have stored a block. It returns ErrNotStored
+// if rejections rule out a quorum, and ErrBusy after other failures.
 func (w *writer) awaitQuorum(votes <-chan error, voters int) error {
 	stored, rejected, need := 0, 0, peersForQuorum(voters)
 	for i := 0; i < voters && stored < need; i++ {

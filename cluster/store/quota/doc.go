@@ -1,6 +1,8 @@
-// Package quota decides how much of a filling disk the stored output and the archive may keep.
+// Package quota decides how much space stored output and the archive may keep on a disk that is
+// filling up.
 //
-// They give up space only to keep the master accepting work: when the disk has been nearly low for a minute,
-// only as much as is missing, and not at all if the disk would stay low without them. Until then they hardly
-// grow, so that new history displaces the oldest.
+// They release space only to keep the master accepting work. They do so once the free space has
+// been near the watermark for a minute, only by the amount that is missing, and not at all if the
+// disk would stay low anyway. Until then they barely grow, so that new history displaces the
+// oldest.
 package quota

@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// Store is a part of the history. The first gives way first.
+// Store identifies one of the history stores. Stores with lower values release space first.
 type Store int
 
 // The stores.
@@ -19,10 +19,10 @@ const (
 )
 
 const (
-	marginBytes   = 64 << 20  // the free space above the watermark at which a shortage begins
-	warningBytes  = 256 << 20 // how much earlier the history counts as at risk
+	marginBytes   = 64 << 20  // a shortage starts at this much free space above the watermark
+	warningBytes  = 256 << 20 // the history is at risk this far before a shortage
 	slackBytes    = 16 << 20  // how much a store may grow during a shortage
-	minStoreBytes = 64 << 20  // no store shrinks below this: so little would only postpone the shortage
+	minStoreBytes = 64 << 20  // no store is shrunk below this; freeing so little would only postpone the shortage
 	gracePeriod   = time.Minute
 )
 
@@ -32,11 +32,11 @@ type Budget struct {
 
 	mu            sync.Mutex
 	used, limits  [storeCount]int64
-	shortageSince time.Time // when the shortage began, or space was last given up; zero: there is none
+	shortageSince time.Time // when the shortage started, or limits were last reconsidered; zero if there is none
 	atRisk        bool
 }
 
-// Limit returns how many bytes a store may have, given how many it has and the state of the disk.
+// Limit returns a store's size limit in bytes, given its current size and the disk's free space.
 func (b *Budget) Limit(s Store, used int64, disk datadir.Space) int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -61,7 +61,8 @@ func (b *Budget) Limit(s Store, used int64, disk datadir.Space) int64 {
 	return b.limits[s]
 }
 
-// shrinkLimits lowers the limits by what is missing, if that gets the disk above the watermark.
+// shrinkLimits lowers the limits by the missing bytes, but only if that gets the free space above
+// the watermark.
 func (b *Budget) shrinkLimits(missing int64) {
 	limits := b.limits
 	for s, used := range b.used {
@@ -74,7 +75,8 @@ func (b *Budget) shrinkLimits(missing int64) {
 	}
 }
 
-// AtRisk reports whether there is history, and the disk is so full that some may have to go soon.
+// AtRisk reports whether history is stored, and the disk is so full that some of it may soon be
+// removed.
 func (b *Budget) AtRisk() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

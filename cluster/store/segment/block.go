@@ -18,12 +18,12 @@ const (
 
 // Block is a unit of writing, reading and verification.
 type Block struct {
-	Count    uint32 // of the records in Body
-	From, To uint64 // the positions that it covers, inclusive
+	Count    uint32 // the number of records in Body
+	From, To uint64 // the positions covered, inclusive
 	Body     []byte
 }
 
-// Size returns how many bytes the block takes in a segment.
+// Size returns the block's encoded size in bytes.
 func (k *Block) Size() int64 { return BlockHeaderSize + int64(len(k.Body)) }
 
 // Append appends the block to b.
@@ -34,10 +34,11 @@ func (k *Block) Append(b []byte) []byte {
 	return b
 }
 
-// BeginBlock appends room for the head of a block. Append the body, and then call End.
+// BeginBlock appends a placeholder for a block's header. The caller then appends the body, and
+// calls EndBlock.
 func BeginBlock(b []byte) []byte { return append(b, make([]byte, BlockHeaderSize)...) }
 
-// EndBlock fills in the head of a block.
+// EndBlock fills in the header and checksum of a block that BeginBlock started.
 func EndBlock(block []byte, count uint32, from, to uint64) {
 	binary.BigEndian.PutUint32(block[4:], uint32(len(block)-BlockHeaderSize))
 	binary.BigEndian.PutUint32(block[8:], count)
@@ -46,7 +47,8 @@ func EndBlock(block []byte, count uint32, from, to uint64) {
 	binary.BigEndian.PutUint32(block, crc32.Checksum(block[4:], castagnoli))
 }
 
-// Read replaces k with the block at offset of a segment that has size bytes. It reuses the memory of Body.
+// Read reads the block at an offset into k, reusing the memory of k.Body. size is the size of the
+// segment.
 func (k *Block) Read(r io.ReaderAt, offset, size int64) error {
 	var head [BlockHeaderSize]byte
 	if offset+BlockHeaderSize > size {
@@ -70,8 +72,9 @@ func (k *Block) Read(r io.ReaderAt, offset, size int64) error {
 	return nil
 }
 
-// Scan visits the blocks between begin and size until visit returns false. The block is valid during the
-// visit only. Scan returns where the last accepted block ends, and the error of the block after it, if any.
+// Scan visits the blocks between begin and size until visit returns false. A block is valid only
+// during its call to visit. Scan returns the offset at which the last accepted block ends, and the
+// error from reading the next block, if any.
 func Scan(r io.ReaderAt, begin, size int64, visit func(offset int64, k *Block) bool) (end int64, err error) {
 	var k Block
 	for end = begin; end < size; end += k.Size() {
@@ -82,7 +85,7 @@ func Scan(r io.ReaderAt, begin, size int64, visit func(offset int64, k *Block) b
 	return end, nil
 }
 
-// ForEachBlock visits the blocks that b consists of, until one is damaged or visit fails.
+// ForEachBlock visits the blocks encoded in b. It stops at a corrupt block or an error from visit.
 func ForEachBlock(b []byte, visit func(k *Block) error) (visitErr error) {
 	_, err := Scan(bytes.NewReader(b), 0, int64(len(b)), func(_ int64, k *Block) bool {
 		visitErr = visit(k)

@@ -2,13 +2,14 @@ package segment
 
 import "encoding/binary"
 
-// Cursor reads varints and bytes. Past the end of Rest it returns zeros, and Err is ErrDamaged.
+// Cursor decodes varints and byte strings from Rest. Reading past the end returns zero values, and
+// sets Err to ErrDamaged.
 type Cursor struct {
 	Rest []byte
 	Err  error
 }
 
-// Number reads a varint.
+// Number reads an unsigned varint.
 func (c *Cursor) Number() uint64 {
 	v, n := binary.Uvarint(c.Rest)
 	if n <= 0 {
@@ -19,7 +20,7 @@ func (c *Cursor) Number() uint64 {
 	return v
 }
 
-// Count reads how many items follow, of which each takes at least a byte.
+// Count reads the number of items that follow. It fails unless at least one byte remains for each.
 func (c *Cursor) Count() int {
 	if n := c.Number(); n <= uint64(len(c.Rest)) {
 		return int(n)
@@ -28,7 +29,7 @@ func (c *Cursor) Count() int {
 	return 0
 }
 
-// Bytes reads a length and that many bytes, without copying them.
+// Bytes reads a length-prefixed byte string, without copying it.
 func (c *Cursor) Bytes() (b []byte) {
 	n := c.Count()
 	b, c.Rest = c.Rest[:n:n], c.Rest[n:]

@@ -10,7 +10,7 @@ import (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// ErrDamaged means that bytes are missing, or are not the ones that were written.
+// ErrDamaged means that data is truncated or corrupt.
 var ErrDamaged = errors.New("damaged segment")
 
 // Format identifies a kind of segment.
@@ -22,7 +22,7 @@ type Format struct {
 // Header is the beginning of a segment.
 type Header struct {
 	Owner string // the master or cluster that the segment belongs to
-	From  uint64 // the first position that it covers
+	From  uint64 // the first position that the segment covers
 }
 
 // AppendHeader appends the header of a segment.
@@ -36,8 +36,8 @@ func (f Format) AppendHeader(b []byte, h Header) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b[start:], castagnoli))
 }
 
-// ReadHeader returns the header of a segment and the offset of its first block. A file of another format
-// or version is ErrDamaged.
+// ReadHeader returns the header of a segment and the offset of its first block. It returns
+// ErrDamaged for a file of another format or version.
 func (f Format) ReadHeader(r io.ReaderAt) (h Header, begin int64, err error) {
 	fixed := len(f.Magic) + 3
 	b := make([]byte, fixed)
@@ -56,7 +56,7 @@ func (f Format) ReadHeader(r io.ReaderAt) (h Header, begin int64, err error) {
 	return h, int64(len(b)), nil
 }
 
-// wrapEOF reports the end of a file as damage, and leaves other errors as they are.
+// wrapEOF converts an end-of-file error into ErrDamaged, and returns other errors unchanged.
 func wrapEOF(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%w: it is cut short", ErrDamaged)

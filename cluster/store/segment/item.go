@@ -1,10 +1,11 @@
 package segment
 
-// Item is something that the history keeps of a task: a record of the archive, an event, or output.
+// Item identifies something that the history stores about a task: an archive record, an event, or
+// output.
 type Item struct {
 	Task  uint64
-	Queue string // "" if it is not known
+	Queue string // "" if unknown
 
-	Series int    // of a record of the archive; see fsm.Series
-	Number uint64 // of such a record in its series; 0 for any other item
+	Series int    // for an archive record, its fsm.Series
+	Number uint64 // for an archive record, its number in the series; otherwise 0
 }

@@ -5,8 +5,8 @@ import (
 	"syscall"
 )
 
-// OpenForWriting opens or creates a segment. It follows no symbolic link, and does not wait for the reader
-// of a named pipe.
+// OpenForWriting opens or creates a segment. It does not follow a symbolic link, and does not block
+// on a named pipe.
 func OpenForWriting(path string) (*os.File, error) {
 	return os.OpenFile(path, os.O_CREATE|os.O_WRONLY|noFollow|syscall.O_NONBLOCK, 0o600)
 }

@@ -1,3 +1,3 @@
 package segment
 
-const noFollow = 0 // no master runs there
+const noFollow = 0 // masters do not run on Windows

@@ -5,12 +5,13 @@ import (
 	"os"
 )
 
-// UnfinishedSuffix is the suffix of a file that takes its name when it is complete.
+// UnfinishedSuffix marks a temporary file that is renamed once it is complete.
 const UnfinishedSuffix = ".tmp"
 
-// ReplaceFile gives a file new contents: after a crash it has either these or the old ones.
+// ReplaceFile atomically replaces a file's contents, so that a crash leaves either the old or the
+// new. It does not sync the directory.
 func ReplaceFile(path string, contents []byte) error {
-	_ = os.Remove(path + UnfinishedSuffix) // if it stays, the next line fails
+	_ = os.Remove(path + UnfinishedSuffix) // if this fails, so does the exclusive create below
 	w, err := os.OpenFile(path+UnfinishedSuffix, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err

@@ -8,13 +8,15 @@ import (
 
 const (
 	salvageWindowBytes = 64 << 10
-	// No real block has a count or a first position beyond these. That rules out most offsets without a checksum.
+	// No real block has a count or a first position above these limits. They rule out most offsets
+	// without computing a checksum.
 	maxCount    = 1 << 24
 	maxPosition = 1 << 48
 )
 
-// Salvage visits every intact block between begin and size, and reports whether it has skipped any bytes. The
-// block is valid during the visit only. An error is the reader's, and says nothing about the contents.
+// Salvage visits every intact block between begin and size, and reports whether it skipped any
+// bytes. A block is valid only during its call to visit. A returned error is a read error, and
+// implies nothing about the contents.
 func Salvage(r io.ReaderAt, begin, size int64, visit func(offset int64, k *Block)) (damaged bool, err error) {
 	for begin < size && err == nil {
 		begin, err = Scan(r, begin, size, func(offset int64, k *Block) bool { visit(offset, k); return true })
@@ -26,15 +28,17 @@ func Salvage(r io.ReaderAt, begin, size int64, visit func(offset int64, k *Block
 	return damaged, err
 }
 
-// claimedSize returns the size of the block that begins with b, and whether b looks like a head.
+// claimedSize interprets b as a block header. It returns the block's size, and whether the header
+// is plausible.
 func claimedSize(b []byte) (size int64, plausible bool) {
 	length, count := binary.BigEndian.Uint32(b[4:]), binary.BigEndian.Uint32(b[8:])
 	return BlockHeaderSize + int64(length), length > 0 && length <= MaxBodyBytes && count <= maxCount && binary.BigEndian.Uint64(b[12:]) <= maxPosition
 }
 
-// nextIntactBlock returns the offset of the first intact block after a damaged one, or size. A payload can look like a
-// block, so the offset needs more evidence: the damaged block ends there by its length or by its checksum, or it is
-// outside that block and what follows is intact too.
+// nextIntactBlock returns the offset of the first intact block after a corrupt one, or size if
+// there is none. A payload can look like a block, so a candidate needs more evidence. Either the
+// corrupt block's length or its checksum shows that it ends at the candidate, or the candidate lies
+// outside that block and is followed by another intact block or the end of the file.
 func nextIntactBlock(r io.ReaderAt, corruptAt, size int64) (int64, error) {
 	var k, other Block
 	var end int64
@@ -68,7 +72,7 @@ func nextIntactBlock(r io.ReaderAt, corruptAt, size int64) (int64, error) {
 	return size, nil
 }
 
-// lengthOverride gives the block at an offset another length.
+// lengthOverride is a reader that replaces the length in the header of the block at offset.
 type lengthOverride struct {
 	r      io.ReaderAt
 	offset int64

@@ -8,7 +8,7 @@ import (
 
 func TestSalvage(t *testing.T) {
 	var file []byte
-	for n := range uint64(3) { // each has a payload that looks like a block
+	for n := range uint64(3) { // each block has a payload that looks like a block
 		file = (&Block{From: n, To: n, Body: append((&Block{From: 9, To: 9, Body: []byte("inner")}).Append([]byte("<")), '>')}).Append(file)
 	}
 	size := len(file) / 3

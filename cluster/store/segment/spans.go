@@ -5,13 +5,14 @@ import (
 	"slices"
 )
 
-// Span is the positions from From to To, inclusive.
+// Span is an inclusive range of positions.
 type Span struct{ From, To uint64 }
 
-// Spans is a set of positions. Its elements ascend, and do not touch. No method changes its receiver.
+// Spans is a set of positions. Its spans are sorted, and neither overlap nor touch. No method
+// modifies its receiver.
 type Spans []Span
 
-// Plus returns the union with some spans, which may be empty or overlap.
+// Plus returns the union of s and more, whose spans may be empty or overlap.
 func (s Spans) Plus(more ...Span) Spans {
 	all := slices.Concat(s, more)
 	slices.SortFunc(all, func(a, b Span) int { return cmp.Compare(a.From, b.From) })
@@ -28,7 +29,7 @@ func (s Spans) Plus(more ...Span) Spans {
 	return out
 }
 
-// Minus returns the positions that other lacks.
+// Minus returns the positions of s that are not in other.
 func (s Spans) Minus(other Spans) (out Spans) {
 	for _, x := range s {
 		for _, o := range other {
@@ -47,7 +48,7 @@ func (s Spans) Minus(other Spans) (out Spans) {
 	return out
 }
 
-// Intersect returns the positions that other has too.
+// Intersect returns the positions that are in both s and other.
 func (s Spans) Intersect(other Spans) Spans { return s.Minus(s.Minus(other)) }
 
 // Has reports whether a position is in the set.
@@ -72,5 +73,5 @@ func (s Spans) Last() uint64 {
 	return s[len(s)-1].To
 }
 
-// Between returns the positions from one to another, inclusive.
+// Between returns the set of positions in [from, to], which is empty if from > to.
 func Between(from, to uint64) Spans { return Spans(nil).Plus(Span{from, to}) }

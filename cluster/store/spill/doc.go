@@ -1,5 +1,9 @@
-// Package spill keeps parts of a master's table in files, outside of its memory. A piece never
-// changes, and may share ranges of a file with others (Join). A file goes with the last piece in it, or with
-// the process; the snapshots that name it have it under names of their own (Links). Until then, a Sweep can
-// remove what lies between its pieces.
+// Package spill stores parts of the replicated state on disk, so that a large backlog need not fit
+// into memory.
+//
+// A piece is an immutable byte string. It consists of extents, which are byte ranges in segment
+// files, and several pieces can share an extent (see [Join]). Segments are reference counted: a
+// sealed segment is deleted once its last piece has been garbage collected, and the next start
+// deletes any that remain. A snapshot keeps its segments alive with its own hard links (see
+// [Links]). A [Sweep] frees the unused ranges of segments that are still referenced.
 package spill

@@ -15,10 +15,10 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// Files finds the pieces that a snapshot names.
+// Files opens the pieces that a snapshot refers to.
 type Files struct {
-	// Share gives a file one more name, so that later snapshots can have it when this one is gone. If
-	// it is nil or fails, the file can be read and no more.
+	// Share creates another hard link to a segment, so that later snapshots can link it after this
+	// snapshot is deleted. If Share is nil or fails, the segment can only be read.
 	Share func(path string) (*datadir.Spool, error)
 	Log   *slog.Logger
 
@@ -29,7 +29,7 @@ type Files struct {
 
 var errInvalidPieceName = errors.New("there is no such piece")
 
-// OpenDir opens all files in the directory of a snapshot, which may go then.
+// OpenDir opens all segments in a snapshot's directory. The directory may be deleted afterwards.
 func (f *Files) OpenDir(dir string) error {
 	f.dir, f.segments = dir, make(map[uint64]*segment)
 	list, err := os.ReadDir(dir)
@@ -51,7 +51,7 @@ func (f *Files) OpenDir(dir string) error {
 	return nil
 }
 
-// openSegment opens a file of the snapshot.
+// openSegment opens one of the snapshot's segments.
 func (f *Files) openSegment(path string) (*segment, error) {
 	file, err := f.openFile(path)
 	if err != nil {
@@ -75,8 +75,8 @@ func (f *Files) openFile(path string) (segmentFile, error) {
 	return os.Open(path)
 }
 
-// Open returns the piece of this name. It can be read for as long as somebody refers to it, also when
-// the snapshot is gone.
+// Open returns the piece with a name from [Links.Name]. The piece stays readable while it is
+// reachable, even after the snapshot is deleted.
 func (f *Files) Open(name []byte) (io.ReaderAt, error) {
 	var extents []extent
 	for len(name) > 0 || extents == nil {
@@ -89,7 +89,7 @@ func (f *Files) Open(name []byte) (io.ReaderAt, error) {
 	return newPiece(extents...), nil
 }
 
-// decodeExtent reads the first extent of a name.
+// decodeExtent decodes the first extent of a piece's name.
 func (f *Files) decodeExtent(name []byte) (e extent, rest []byte, err error) {
 	var numbers [3]uint64
 	for i := range numbers {
@@ -110,10 +110,10 @@ func (f *Files) decodeExtent(name []byte) (e extent, rest []byte, err error) {
 	return extent{s, byteRange{int64(numbers[1]), int64(numbers[2])}}, name, nil
 }
 
-// Size returns how many bytes the pieces have that were opened.
+// Size returns the total size of the opened pieces, in bytes.
 func (f *Files) Size() int64 { return f.openedBytes }
 
-// Close ends the search for pieces; those that were found stay readable.
+// Close releases the segments. Pieces that are already open stay readable.
 func (f *Files) Close() {
 	for _, s := range f.segments {
 		s.release(0)

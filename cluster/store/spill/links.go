@@ -12,31 +12,34 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// linkPrefix begins the names of files in the directory of a snapshot. Their number follows.
+// linkPrefix starts the name of each segment in a snapshot's directory. The segment's number
+// follows it.
 const linkPrefix = "tasks-"
 
 func linkPath(dir string, number uint64) string {
 	return filepath.Join(dir, fmt.Sprint(linkPrefix, number))
 }
 
-// Links gives the files of pieces one more name each in the directory of a snapshot, which is then
-// readable as long as it is there. Close it when the snapshot is written.
+// Links hard-links segments into a snapshot's directory, so that their pieces stay readable while
+// the snapshot exists. Call Close after writing the snapshot.
 type Links struct {
 	Dir   string
-	Store *Store // gets the pieces of files that are hardly needed, or have no name any more
+	Store *Store // receives the pieces that are relocated out of sparse or unlinked segments
 
-	linked      []linkedSegment // by number, from 1 on
+	linked      []linkedSegment // indexed by file number minus one
 	fileNumbers map[*segment]uint64
 	namedBytes  int64
 }
 
-// linkedSegment is a file with the end of the last piece in it that was named.
+// linkedSegment is a segment that the snapshot refers to. Sync flushes it up to end, which is the
+// end of its last named extent.
 type linkedSegment struct {
 	*segment
 	end int64
 }
 
-// Name returns by what Files.Open finds a piece: the file number, offset and size of each extent.
+// Name links a piece's segments, and returns the name that [Files.Open] accepts. The name encodes
+// the file number, offset and size of each extent.
 func (l *Links) Name(r io.ReaderAt) ([]byte, error) {
 	p, ok := r.(*piece)
 	if !ok {
@@ -44,7 +47,8 @@ func (l *Links) Name(r io.ReaderAt) ([]byte, error) {
 	}
 	defer runtime.KeepAlive(p)
 	l.Store.Gather(p)
-	// A file that has lost its name can be read, but not linked. Twice: the store's may be one, too.
+	// An unlinked segment can be read but not linked again, so copy its extents. The second round
+	// covers the case that the active segment is unlinked too.
 	for range 2 {
 		p.relocate(l.Store, l.isUnlinked)
 	}
@@ -64,7 +68,8 @@ func (l *Links) Name(r io.ReaderAt) ([]byte, error) {
 	return name, nil
 }
 
-// isUnlinked links a file, and reports whether that fails because it has no name. The store then stops filling it.
+// isUnlinked tries to link a segment, and reports whether its directory entry is missing. If that
+// segment is the active one, isUnlinked seals it.
 func (l *Links) isUnlinked(s *segment) bool {
 	_, err := l.link(s)
 	unlinked := errors.Is(err, os.ErrNotExist)
@@ -74,7 +79,7 @@ func (l *Links) isUnlinked(s *segment) bool {
 	return unlinked
 }
 
-// link returns the number of a file, which gets its name in the directory if it has none yet.
+// link hard-links a segment on first use, and returns its file number.
 func (l *Links) link(s *segment) (uint64, error) {
 	if number, known := l.fileNumbers[s]; known {
 		return number, nil
@@ -91,10 +96,11 @@ func (l *Links) link(s *segment) (uint64, error) {
 	return number, nil
 }
 
-// Size returns how many bytes the named pieces have.
+// Size returns the total size of the named pieces, in bytes.
 func (l *Links) Size() int64 { return l.namedBytes }
 
-// Sync makes the named pieces durable, and the names of their files. After ErrLost it fails for ever.
+// Sync flushes the named pieces and the directory to disk. Once it has returned [ErrLost], it
+// always fails.
 func (l *Links) Sync() error {
 	for _, f := range l.linked {
 		if err := f.sync(f.end); err != nil {
@@ -104,7 +110,7 @@ func (l *Links) Sync() error {
 	return datadir.SyncDir(l.Dir)
 }
 
-// Close lets go of the files.
+// Close releases the segments.
 func (l *Links) Close() {
 	for _, f := range l.linked {
 		f.release(0)

@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// linkSpoolIn is datadir.Dir.LinkSpool for a directory.
+// linkSpoolIn returns the equivalent of datadir.Dir.LinkSpool for a plain directory.
 func linkSpoolIn(dir string) func(string) (*datadir.Spool, error) {
 	return func(path string) (*datadir.Spool, error) {
 		name := filepath.Join(dir, datadir.SpoolPrefix+filepath.Base(path)+".tmp")
@@ -33,8 +33,8 @@ func wantPiece(t *testing.T, r io.ReaderAt, want []byte) {
 	}
 }
 
-// TestLinkedPiecesOutliveProcessAndSnapshot: the pieces that a snapshot names are found again after the end of the process that wrote
-// them, can be named by the next snapshot, and outlive both.
+// The pieces that a snapshot names can be opened after the writing process has exited, can be named
+// by the next snapshot, and outlive both the process and the snapshot.
 func TestLinkedPiecesOutliveProcessAndSnapshot(t *testing.T) {
 	old, snapshot, next := t.TempDir(), t.TempDir(), t.TempDir()
 	s := newStore(old)
@@ -53,7 +53,7 @@ func TestLinkedPiecesOutliveProcessAndSnapshot(t *testing.T) {
 		t.Fatalf("%d files in the snapshot, %v, want one for both pieces", countFiles(t, snapshot), err)
 	}
 	links.Close()
-	if err := os.RemoveAll(old); err != nil { // as a start does
+	if err := os.RemoveAll(old); err != nil { // as a restart does
 		t.Fatal(err)
 	}
 
@@ -95,14 +95,14 @@ func TestLinkedPiecesOutliveProcessAndSnapshot(t *testing.T) {
 	runtime.KeepAlive(found)
 }
 
-// TestSnapshotRelocatesPiecesOfSparseSegment: a piece that is left alone in a large file moves when a snapshot names it, and the
-// file goes.
+// The only live piece of a large segment is relocated when a snapshot names it, and the segment is
+// then deleted.
 func TestSnapshotRelocatesPiecesOfSparseSegment(t *testing.T) {
 	dir := t.TempDir()
 	s := newStore(dir)
 	alone := bytes.Repeat([]byte("alone"), 100)
 	left := s.Keep(alone)
-	for range 5 { // the last one begins another file
+	for range 5 { // the last piece starts a second segment
 		s.Keep(make([]byte, maxSegmentBytes/4-1000))
 	}
 	if n := countFiles(t, dir); n != 2 {

@@ -3,16 +3,17 @@ package spill
 import "time"
 
 const (
-	// minTimeToFull is how long the room on a low disk must last at the present rate of writing. That leaves a
-	// compaction the time to get back what the changes of tasks have taken.
+	// minTimeToFull is how long the free space on a low disk must last at the throttled write rate.
+	// It gives compaction time to reclaim the space that changed tasks have used.
 	minTimeToFull = 16 * time.Second
-	// minAssumedFreeBytes and maxWriteDelay keep a master going without room: the next entry may be a purge.
+	// minAssumedFreeBytes and maxWriteDelay bound the throttling. A master with a full disk must
+	// keep applying entries, because the next one may be a purge.
 	minAssumedFreeBytes = 16 << 20
 	maxWriteDelay       = time.Second
 )
 
-// Delay returns how long the store's writer should wait because of what was offered since the last call. That is 0
-// unless the disk is low. Calls must not overlap.
+// Delay returns how long the writer should pause for the bytes passed to Keep since the last call.
+// It returns 0 unless the disk is low. It is not safe for concurrent use.
 func (s *Store) Delay() time.Duration {
 	bytes := s.Offered() - s.pacedBytes
 	if bytes == 0 {

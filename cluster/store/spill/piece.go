@@ -7,16 +7,18 @@ import (
 	"sync"
 )
 
-// piece is what Store.Keep, Join and Files.Open return. It holds its files until nobody refers to it.
+// piece is an immutable byte string on disk, as returned by Store.Keep, Join and Files.Open. It
+// keeps its segments open until it is garbage collected.
 type piece struct{ *pieceLocation }
 
-// pieceLocation is where a piece is.
+// pieceLocation lists the extents of a piece. It is a separate object because the piece's cleanup
+// function needs the extents, but must not refer to the piece.
 type pieceLocation struct {
-	mu      sync.RWMutex // held while it is read
+	mu      sync.RWMutex // read-locked during reads
 	extents []extent     // in the order of the piece's bytes
 }
 
-// extent is a range of a file. Several pieces may share it.
+// extent is a byte range of a segment. Several pieces may share it.
 type extent struct {
 	*segment
 	byteRange
@@ -33,7 +35,7 @@ func newPiece(extents ...extent) *piece {
 	return p
 }
 
-// add appends extents, which something else must hold until it returns.
+// add appends extents. The caller must keep their segments open during the call.
 func (p *piece) add(extents ...extent) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -68,7 +70,8 @@ func Join(sections []*io.SectionReader) io.ReaderAt {
 	return p
 }
 
-// forEachExtent calls f with the extents of a range of the piece, which does not move meanwhile.
+// forEachExtent calls f for each extent within a range of the piece. The piece cannot be relocated
+// during the call.
 func (p *piece) forEachExtent(s byteRange, f func(extent)) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
@@ -80,7 +83,7 @@ func (p *piece) forEachExtent(s byteRange, f func(extent)) {
 			break
 		}
 	}
-	runtime.KeepAlive(p) // its files are there until then
+	runtime.KeepAlive(p) // prevents the cleanup from closing the segments
 }
 
 // ReadAt implements io.ReaderAt.
@@ -98,8 +101,9 @@ func (p *piece) ReadAt(b []byte, offset int64) (n int, err error) {
 	return n, err
 }
 
-// relocate puts what the piece has in some files into the store's file, so that they can go, if there is room.
-// Only one goroutine moves pieces, and it may read their extents without the lock.
+// relocate copies each extent of the piece whose segment satisfies from into the store's active
+// segment, so that the old segments can be deleted. It does nothing if the copy fails. Only one
+// goroutine relocates pieces, so that goroutine may read their extents without the lock.
 func (p *piece) relocate(to *Store, from func(*segment) bool) {
 	var b []byte
 	var moved []int
@@ -110,7 +114,7 @@ func (p *piece) relocate(to *Store, from func(*segment) bool) {
 		at := len(b)
 		b, moved = append(b, make([]byte, e.size)...), append(moved, i)
 		if _, err := e.file.ReadAt(b[at:], e.offset); err != nil {
-			return // who needs it will see
+			return // the next reader of the piece gets the error
 		}
 	}
 	if len(b) == 0 {

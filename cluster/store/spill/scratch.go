@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// Scratch is a Store for a table that is only read and then discarded. Close gives its disk space back
-// without waiting for the garbage collector.
+// Scratch is a Store for a temporary copy of the state. Close frees its disk space without waiting
+// for the garbage collector.
 type Scratch struct {
 	Store
 	files []*datadir.Spool
@@ -27,8 +27,9 @@ func NewScratch(spool func() (*datadir.Spool, error)) *Scratch {
 	return s
 }
 
-// NewTemp returns a Scratch with temporary files: in $TMPDIR if that is set, else preferably in /var/tmp,
-// since /tmp is often in memory. Where no file can be made, payloads stay in memory.
+// NewTemp returns a Scratch that uses temporary files. They are in $TMPDIR if that is set, and
+// otherwise preferably in /var/tmp, because /tmp is often in memory. If no file can be created,
+// payloads stay in memory.
 func NewTemp() *Scratch {
 	return NewScratch(func() (*datadir.Spool, error) {
 		const pattern = "taskraft-" + datadir.SpoolPrefix + "*.tmp"
@@ -42,7 +43,7 @@ func NewTemp() *Scratch {
 	})
 }
 
-// Close removes the files. The table must not be used afterwards.
+// Close removes the files. The state must not be used afterwards.
 func (s *Scratch) Close() {
 	for _, f := range s.files {
 		_ = f.Close() // the Store may have closed it

@@ -10,30 +10,31 @@ import (
 	"weak"
 )
 
-// ErrLost is that a file could not be synced. What was written to it may be lost, though it can be read
-// for now, and another sync would not say so.
+// ErrLost reports a failed fsync. The data may still be readable from the page cache, but it may
+// not be on disk, and a second fsync would not report the loss.
 var ErrLost = errors.New("what was written may be lost")
 
-// segment is one file. Each extent in it holds it, and so do a Store, Links, Files or Sweep that use it.
+// segment is a reference-counted spill file. Each extent holds a reference, as does each Store,
+// Links, Files or Sweep that uses the segment.
 type segment struct {
 	file   segmentFile
 	log    *slog.Logger
-	length int64 // only its Store looks at it, until the segment is full
+	length int64 // accessed only by its Store until the segment is sealed
 
-	// Only the goroutine that writes snapshots looks at these.
-	punchedHoles    []byteRange // that a Sweep has made
-	needsEvacuation bool        // it has bytes that must be erased, and a Sweep could not
+	// Only the snapshot goroutine accesses these fields.
+	punchedHoles    []byteRange // ranges that a Sweep has deallocated
+	needsEvacuation bool        // holds deleted data that a Sweep could not erase
 
 	mu           sync.Mutex
-	pieces       []weak.Pointer[piece] // that have or had extents in it
+	pieces       []weak.Pointer[piece] // pieces that have or had extents here
 	refCount     int
-	liveBytes    int64 // bytes of the pieces that somebody refers to
-	sealed       bool  // it does not grow any more
-	syncedOffset int64 // what is before it is on disk
-	syncErr      error // ErrLost
+	liveBytes    int64 // total size of the extents of the live pieces
+	sealed       bool  // no more appends
+	syncedOffset int64 // bytes below this offset are durable
+	syncErr      error // wraps ErrLost; permanent once set
 }
 
-// segmentFile is a datadir.Spool, or a file that others own.
+// segmentFile is a datadir.Spool, or a file that belongs to a snapshot.
 type segmentFile interface {
 	io.ReaderAt
 	io.WriterAt
@@ -42,14 +43,15 @@ type segmentFile interface {
 	Sync() error
 }
 
-// acquire keeps the file open until release(0).
+// acquire adds a reference. The caller must drop it with release(0).
 func (s *segment) acquire() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.refCount++
 }
 
-// acquireForPiece keeps the file open for so many bytes of a piece, until they are released.
+// acquireForPiece adds a reference for an extent of p with the given size. The caller must later
+// release the same number of bytes.
 func (s *segment) acquireForPiece(p *piece, bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -64,7 +66,7 @@ func (s *segment) acquireForPiece(p *piece, bytes int64) {
 	}
 }
 
-// release closes the file with its last holder.
+// release drops a reference, and closes the file if it was the last one.
 func (s *segment) release(bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -77,22 +79,22 @@ func (s *segment) release(bytes int64) {
 	}
 }
 
-// markSealed marks the segment as one that does not grow any more.
+// markSealed records that the segment gets no more appends.
 func (s *segment) markSealed() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.sealed = true
 }
 
-// isSparse reports whether little of the file is still needed.
+// isSparse reports whether the segment is sealed and has little live data.
 func (s *segment) isSparse() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.sealed && s.liveBytes < max(s.length/sparseDivisor, minLiveBytes)
 }
 
-// sync makes what is before end durable. Its callers come one after the other; Store.Keep does not
-// wait for it.
+// sync makes the bytes below end durable. Calls must not overlap. It releases the lock during the
+// fsync, so it does not block Store.Keep.
 func (s *segment) sync(end int64) error {
 	s.mu.Lock()
 	synced, err := s.syncedOffset, s.syncErr

@@ -12,36 +12,39 @@ import (
 )
 
 const (
-	// maxSegmentBytes is how large a file gets. It is removed when nothing in it is needed.
+	// maxSegmentBytes is the size limit of a segment. Only a single larger piece can exceed it.
 	maxSegmentBytes = 64 << 20
-	// sparseDivisor: a snapshot moves the pieces of files of which less than this part is needed.
-	// Otherwise a few tasks that stay for long would keep the files of all that came with them.
+	// sparseDivisor defines a sparse segment: less than 1/sparseDivisor of it is live. Snapshots
+	// relocate the pieces of sparse segments. Otherwise a few long-lived tasks would pin whole
+	// segments.
 	sparseDivisor = 4
-	// minLiveBytes: it also moves the pieces of files with fewer bytes in use. Each compaction ends the files that
-	// are being filled, and each file takes a descriptor.
+	// minLiveBytes makes a segment with less live data count as sparse too, whatever its size. Each
+	// compaction seals the active segment, and each segment uses a file descriptor.
 	minLiveBytes = 1 << 20
-	// writeFailureBackoff is the pause after a failure; meanwhile payloads stay in memory.
+	// writeFailureBackoff is how long payloads stay in memory after a failed write.
 	writeFailureBackoff = 10 * time.Second
 )
 
-// Store keeps pieces in files that begin with datadir.SpoolPrefix. A Store needs no Close: each
-// file goes when it holds nothing any more, and at the latest when the directory is opened again.
+// Store appends pieces to segments, whose file names begin with datadir.SpoolPrefix. It needs no
+// Close: a sealed segment is deleted with its last piece, and any other when the data directory is
+// next opened.
 type Store struct {
-	// Spool makes an empty file.
+	// Spool creates an empty file.
 	Spool func() (*datadir.Spool, error)
-	// Space measures the disk, of which the store leaves the reserve alone. nil: there is always room.
+	// Space reports the free disk space. The store does not write into the reserve. If Space is
+	// nil, disk space is unlimited.
 	Space func() datadir.Space
 	Log   *slog.Logger
 
 	offeredBytes atomic.Int64
-	pacedBytes   int64 // offered at the last Delay
+	pacedBytes   int64 // offeredBytes at the last call of Delay
 
 	mu          sync.Mutex
 	active      *segment
 	lastFailure time.Time
 }
 
-// Offered returns how many bytes Keep was given, whether it could write them or not.
+// Offered returns the total bytes passed to Keep, including those not written.
 func (s *Store) Offered() int64 { return s.offeredBytes.Load() }
 
 func (s *Store) diskSpace() datadir.Space {
@@ -51,8 +54,8 @@ func (s *Store) diskSpace() datadir.Space {
 	return s.Space()
 }
 
-// Keep writes b to disk and returns where it can be read for as long as somebody refers to that;
-// nil: it could not be written.
+// Keep writes b to disk and returns it as a piece, which stays readable while it is reachable. Keep
+// returns nil if the disk is full, or if this or a recent write has failed.
 func (s *Store) Keep(b []byte) io.ReaderAt {
 	s.offeredBytes.Add(int64(len(b)))
 	s.mu.Lock()
@@ -71,7 +74,7 @@ func (s *Store) Keep(b []byte) io.ReaderAt {
 		s.active = &segment{file: file, log: s.Log, refCount: 1}
 	}
 	if _, err := s.active.file.WriteAt(b, s.active.length); err != nil {
-		s.active.length += int64(len(b)) // so that a Sweep erases what was written of it
+		s.active.length += int64(len(b)) // so that a Sweep erases a partial write
 		return s.recordFailure(err)
 	}
 	p := newPiece(extent{s.active, byteRange{s.active.length, int64(len(b))}})
@@ -79,8 +82,8 @@ func (s *Store) Keep(b []byte) io.ReaderAt {
 	return p
 }
 
-// Gather moves a piece out of the files that should go, into the store's file. It leaves room for the tasks that
-// change meanwhile.
+// Gather relocates a piece out of segments that are sparse or need evacuation. It does so only if
+// enough disk space remains for ordinary writes.
 func (s *Store) Gather(r io.ReaderAt) {
 	if p, ok := r.(*piece); ok {
 		p.relocate(s, func(from *segment) bool {
@@ -89,7 +92,7 @@ func (s *Store) Gather(r io.ReaderAt) {
 	}
 }
 
-// Seal ends the file that is being filled, so that it goes with its last piece.
+// Seal stops appending to the active segment, so that it is deleted with its last piece.
 func (s *Store) Seal() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -33,13 +33,13 @@ func countFiles(t *testing.T, dir string) int {
 	return len(names)
 }
 
-// TestSegmentIsDeletedWithLastPiece: pieces are read back as they were written, and a file goes with its last piece.
+// Pieces read back as they were written, and a segment is deleted with its last piece.
 func TestSegmentIsDeletedWithLastPiece(t *testing.T) {
 	dir := t.TempDir()
 	s := newStore(dir)
 	const size = 16 << 20
 	var kept []io.ReaderAt
-	for i := range 9 { // four in a file
+	for i := range 9 { // four pieces per segment
 		kept = append(kept, s.Keep(bytes.Repeat([]byte{byte(i)}, size)))
 	}
 	if n := countFiles(t, dir); n != 3 {
@@ -54,7 +54,7 @@ func TestSegmentIsDeletedWithLastPiece(t *testing.T) {
 			t.Errorf("past the end of piece %d: %d bytes, %v", i, n, err)
 		}
 	}
-	clear(kept[:3]) // the first file still has one
+	clear(kept[:3]) // the first segment still has one piece
 	runtime.GC()
 	if n := countFiles(t, dir); n != 3 {
 		t.Errorf("there are %d files, want 3", n)
@@ -64,7 +64,7 @@ func TestSegmentIsDeletedWithLastPiece(t *testing.T) {
 	runtime.KeepAlive(kept)
 }
 
-// awaitFileCount collects garbage until there are as many files.
+// awaitFileCount runs the garbage collector until dir has the wanted number of files.
 func awaitFileCount(t *testing.T, dir string, want int) {
 	t.Helper()
 	tick := time.NewTicker(time.Millisecond)
@@ -79,7 +79,7 @@ func awaitFileCount(t *testing.T, dir string, want int) {
 	t.Fatalf("there are %d files, want %d", countFiles(t, dir), want)
 }
 
-// TestKeepBacksOffAfterFailure: what cannot be written stays in memory, and the disk gets some time.
+// Data that cannot be written stays in memory, and the store backs off after a failure.
 func TestKeepBacksOffAfterFailure(t *testing.T) {
 	dir := t.TempDir()
 	s, space := newStore(dir), datadir.Space{Free: datadir.Reserve}
@@ -87,7 +87,7 @@ func TestKeepBacksOffAfterFailure(t *testing.T) {
 	if s.Keep([]byte("a")) != nil {
 		t.Error("a piece was written to a full disk")
 	}
-	space.Free++ // low, but with room
+	space.Free++ // low, but above the reserve
 	spool := s.Spool
 	s.Spool = func() (*datadir.Spool, error) { return nil, errors.New("no file") }
 	if s.Keep([]byte("a")) != nil {
@@ -103,7 +103,7 @@ func TestKeepBacksOffAfterFailure(t *testing.T) {
 	}
 }
 
-// TestDelay: only a low disk slows its writer down, and the more the less room it has.
+// Only a low disk throttles the writer, and the delay grows as the free space shrinks.
 func TestDelay(t *testing.T) {
 	s := newStore(t.TempDir())
 	for room, want := range map[uint64]time.Duration{1 << 30: 0, 256 << 20: minTimeToFull / 256, 32 << 20: minTimeToFull / 32, 0: maxWriteDelay} {

@@ -13,18 +13,19 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// ErrInUse is that a file keeps bytes which the table no longer needs, because something still reads them.
+// ErrInUse reports that a segment keeps obsolete data, because a reader still uses it or the
+// segment is not sealed.
 var ErrInUse = errors.New("a backup, a transfer or another reader still uses an older state")
 
-// Sweep punches holes into the files of a snapshot, wherever no piece is. That frees their space and erases
-// their contents, and needs no room. It belongs to the goroutine that writes the snapshot.
+// Sweep punches holes into the unused ranges of a snapshot's segments. This frees and erases those
+// ranges, and needs no extra disk space. Only the snapshot goroutine may use a Sweep.
 type Sweep struct {
 	pieces   iter.Seq[io.ReaderAt]
 	segments map[*segment]bool
 }
 
-// NewSweep notes the files of a snapshot's pieces. Call it before the snapshot is written, which may move the
-// pieces out of a file that newer ones share. Close it afterwards.
+// NewSweep acquires the segments of a snapshot's pieces. Call it before writing the snapshot, which
+// may relocate pieces out of a segment that newer pieces share. The caller must call Close.
 func NewSweep(pieces iter.Seq[io.ReaderAt]) *Sweep {
 	w := &Sweep{pieces: pieces, segments: map[*segment]bool{}}
 	for s := range w.snapshotRanges() {
@@ -44,13 +45,15 @@ func (w *Sweep) snapshotRanges() map[*segment][]byteRange {
 	return ranges
 }
 
-// Run punches the holes. The snapshot must be durable, and no older one may be open. linked says whether the
-// snapshot has links to the files. A file with any further name is left alone, and so is one whose file system has
-// no holes. With evacuate, the next snapshot moves the pieces out of such a file.
+// Run punches the holes. The snapshot must be durable, and no older snapshot may be open. Set
+// linked if the snapshot has hard links to the segments.
 //
-// It returns nil if the files have nothing left but the snapshot's pieces.
+// Run skips a segment that has additional hard links, or whose file system does not support holes.
+// If evacuate is set, the next snapshot relocates the pieces of such a segment.
+//
+// Run returns nil if the segments contain only the snapshot's pieces.
 func (w *Sweep) Run(linked, evacuate bool) (err error) {
-	runtime.GC() // it finds out which pieces are gone
+	runtime.GC() // clears the weak pointers to unreachable pieces
 	needed := w.snapshotRanges()
 	for s := range w.segments {
 		maxLinks := 1
@@ -63,7 +66,7 @@ func (w *Sweep) Run(linked, evacuate bool) (err error) {
 	return err
 }
 
-// Close lets go of the files.
+// Close releases the segments.
 func (w *Sweep) Close() {
 	for s := range w.segments {
 		s.release(0)
@@ -77,7 +80,7 @@ func (s *segment) sweep(needed []byteRange, maxLinks int, evacuate bool) error {
 		return ErrInUse
 	}
 	if len(used) == 0 {
-		return nil // the file is about to go
+		return nil // the segment is about to be deleted
 	}
 	holes := unusedRanges(used, s.length)
 	if err := s.punchHoles(holes, maxLinks); err != nil {
@@ -90,7 +93,8 @@ func (s *segment) sweep(needed []byteRange, maxLinks int, evacuate bool) error {
 	return nil
 }
 
-// liveRanges returns the ranges of all pieces in the file. If it is full, later pieces can only be joined from these.
+// liveRanges returns the ranges that reachable pieces use. If the segment is sealed, later pieces
+// can use only parts of these ranges.
 func (s *segment) liveRanges() (used []byteRange, sealed bool) {
 	pieces := map[*piece]bool{}
 	s.mu.Lock()
@@ -110,7 +114,7 @@ func (s *segment) liveRanges() (used []byteRange, sealed bool) {
 	return used, sealed
 }
 
-// punchHoles makes the holes that the file does not have yet.
+// punchHoles deallocates the given ranges, except those that already are holes.
 func (s *segment) punchHoles(holes []byteRange, maxLinks int) error {
 	if slices.Equal(holes, s.punchedHoles) {
 		return nil
@@ -132,7 +136,7 @@ func (s *segment) punchHoles(holes []byteRange, maxLinks int) error {
 	return err
 }
 
-// unusedRanges returns the ranges of a file that no span covers, in order.
+// unusedRanges returns the parts of a file that the given ranges do not cover, in order.
 func unusedRanges(ranges []byteRange, size int64) (list []byteRange) {
 	slices.SortFunc(ranges, compareRanges)
 	at := int64(0)

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// TestSweep: bytes are erased once neither a piece nor another name of the file can need them.
+// Bytes are erased once neither a piece nor another hard link to the file can need them.
 func TestSweep(t *testing.T) {
 	s := newStore(t.TempDir())
 	old := s.Keep([]byte("secret|payload|secret"))

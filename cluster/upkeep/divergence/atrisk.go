@@ -18,23 +18,25 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/aligned"
 )
 
-// A majority can lose entries that it had confirmed, for example when a machine comes back
-// from an old copy of its disk and elects a leader with a master that was behind. When a master
-// that still has them returns, Raft would delete them there, too, or its table differs from
-// the others'. Either way it ends, for good, and keeps its data, which cluster recover
-// reads. The others raise an alarm until it is removed or replaced.
+// A majority can lose entries that it has acknowledged, for example if a machine is restored from
+// an old copy of its disk and elects a leader together with a lagging master. When a master that
+// still has those entries returns, either Raft would delete them there too, or its state differs
+// from the others'. In both cases that master stops permanently and preserves its data, which
+// "taskraft cluster recover" can read. The other masters raise an alarm until it is removed or
+// replaced.
 
-// atRiskRange says which entries a member that ends may be the only one to have, and perhaps some
-// before them; From is 0 when only the tables are known to differ.
+// atRiskRange is the range of log entries that may exist only on a master that is stopping
+// permanently. Some earlier entries may be affected too. From is 0 if only the states are known to
+// differ.
 type atRiskRange struct{ From, To uint64 }
 
 const (
-	// persistCommittedInterval is how often a master remembers durably what is committed.
+	// persistCommittedInterval is how often a master writes its commit index to disk.
 	persistCommittedInterval = time.Second
 )
 
-// persistCommittedLoop remembers what is committed until ctx ends, and then once more. It leaves a
-// write behind that does not return.
+// persistCommittedLoop periodically persists the index of the last applied entry as committed,
+// until ctx is done, and then one last time. It abandons a write that hangs.
 func (c *Checker) persistCommittedLoop(ctx context.Context) {
 	persisted := uint64(0)
 	for running := true; running; {
@@ -53,22 +55,24 @@ func (c *Checker) persistCommittedLoop(ctx context.Context) {
 	}
 }
 
-// OnCommittedConflict is called by the log store, which must not wait, when the leader has other
-// entries in the place of committed ones.
+// OnCommittedConflict is called by the log store when the leader's entries conflict with committed
+// entries, which the store keeps. It schedules a comparison of the logs, and does not block.
 func (c *Checker) OnCommittedConflict(from, to uint64) {
 	c.Log.Error("the leader has other entries in the place of committed ones, which are kept", slog.Uint64("from", from), slog.Uint64("to", to))
 	c.compareRequested.Notify()
 }
 
-// stopPermanently ends this master with the reason, from whose data none starts any more, and
-// tells the others what may be there alone.
+// stopPermanently condemns the data directory, notifies the other masters, and stops this master
+// with a fatal error. Only the first call has an effect.
 func (c *Checker) stopPermanently(r atRiskRange, reason error) {
 	if !c.stopping.Swap(true) {
 		c.Fail(&fault.Error{Kind: fault.Disk, Err: c.condemnAndNotify(r, reason)})
 	}
 }
 
-// condemnAndNotify makes this master's data one that none starts from, and tells the others.
+// condemnAndNotify marks the data directory so that no master can start from it, and tells the
+// other masters which entries are at risk. It returns reason, joined with any error from marking
+// the directory.
 func (c *Checker) condemnAndNotify(r atRiskRange, reason error) error {
 	err := errors.Join(reason, c.Dir.Condemn(reason.Error()))
 	ctx, cancel := context.WithTimeout(context.Background(), peers.NotifyTimeout)
@@ -85,7 +89,7 @@ func (c *Checker) condemnAndNotify(r atRiskRange, reason error) error {
 	return err
 }
 
-// handleAtRisk takes the word of a member that ends for good.
+// handleAtRisk records that the calling member is stopping permanently.
 func (c *Checker) handleAtRisk(_ context.Context, from transport.Caller, r atRiskRange) (struct{}, error) {
 	c.Log.Error("a master has ended whose table differs: acknowledged tasks may be there alone: look at its log, and save them with cluster recover",
 		slog.String("peer", from.ID), slog.Uint64("from", r.From), slog.Uint64("to", r.To))
@@ -93,7 +97,7 @@ func (c *Checker) handleAtRisk(_ context.Context, from transport.Caller, r atRis
 	return struct{}{}, nil
 }
 
-// TasksAtRisk reports whether a member has ended for good and was not replaced yet.
+// TasksAtRisk reports whether a member has stopped permanently and has not been replaced yet.
 func (c *Checker) TasksAtRisk() bool {
 	return slices.ContainsFunc(c.Peers.Others(), func(s raft.Server) bool { return c.AtRisk(s.ID) })
 }

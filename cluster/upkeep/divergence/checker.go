@@ -18,7 +18,7 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-// The calls between masters.
+// The methods that masters call on each other.
 const (
 	methodHash     = "state-hash"
 	methodDiverged = "diverged"
@@ -27,10 +27,11 @@ const (
 	methodCompare  = "compare-history"
 )
 
-// Config is what a Checker needs. cluster.Config explains the settings in the first group.
+// Config holds the dependencies of a Checker. The settings in the first group are documented in
+// cluster.Config.
 type Config struct {
 	Self                   peers.Peer
-	Listed                 []peers.Peer // --peers
+	Listed                 []peers.Peer // the --peers flag
 	Bind, DataDir, Version string
 	Log                    *slog.Logger
 
@@ -41,7 +42,7 @@ type Config struct {
 	State   *leader.State
 	Leader  *notify.Value[leader.Leader]
 
-	FormedBefore bool // this start found the data of a cluster
+	FormedBefore bool // the data directory already belonged to a cluster at startup
 	DiskHangs    func() bool
 	Fail         func(*fault.Error) // stops the master
 }
@@ -49,22 +50,22 @@ type Config struct {
 // Checker compares this master's state and committed entries with the other masters'.
 type Checker struct {
 	Config
-	ctx context.Context // ends when the master begins to stop
+	ctx context.Context // cancelled when the master starts to shut down
 
-	compareRequested notify.Wakeup // committed entries may differ from the others'
+	compareRequested notify.Wakeup // signals that the committed entries may differ from the other masters'
 	undecided        atomic.Bool
-	aheadOfLeader    atomic.Bool                  // a leader lacks entries that this table has applied; see Contradicts
-	stopping         atomic.Bool                  // it stops permanently, and keeps its data
-	snapshotAtStart  atomic.Pointer[peers.LogEnd] // the end of the newest snapshot that this start found
-	stoppedMembers   sync.Map                     // raft.ServerID → atRiskRange: members that have stopped permanently
+	aheadOfLeader    atomic.Bool                  // this master has applied entries that the leader does not have; see Contradicts
+	stopping         atomic.Bool                  // this master is stopping permanently
+	snapshotAtStart  atomic.Pointer[peers.LogEnd] // the last entry of the newest snapshot found at startup
+	stoppedMembers   sync.Map                     // maps the raft.ServerID of each permanently stopped member to its atRiskRange
 }
 
-// New returns the Checker of a master that runs until ctx ends.
+// New returns a Checker. ctx must be cancelled when the master starts to shut down.
 func New(ctx context.Context, cfg Config) *Checker {
 	return &Checker{Config: cfg, ctx: ctx, compareRequested: notify.NewWakeup()}
 }
 
-// Register answers the other masters.
+// Register installs the handlers for calls from other masters.
 func (c *Checker) Register(p *transport.Port) {
 	transport.Handle(p, transport.Members, methodHash, c.handleHash)
 	transport.Handle(p, transport.Members, methodDiverged, c.handleDiverged)
@@ -73,7 +74,7 @@ func (c *Checker) Register(p *transport.Port) {
 	transport.Handle(p, transport.Members, methodCompare, c.handleCompare)
 }
 
-// Run compares from the start of Raft until ctx ends.
+// Run runs the background checks until ctx is done. Call it once Raft has started.
 func (c *Checker) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { c.compareHashesLoop(ctx) })
@@ -82,7 +83,8 @@ func (c *Checker) Run(ctx context.Context) {
 	wg.Wait()
 }
 
-// Undecided reports whether this master leads, and the tables differ without a majority.
+// Undecided reports whether this master is the leader, and has found differing state hashes of
+// which none has a majority.
 func (c *Checker) Undecided() bool { return c.undecided.Load() }
 
 // Diverged reports whether masters differ, and no majority has decided between them.

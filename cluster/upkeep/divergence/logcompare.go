@@ -20,38 +20,40 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Masters that were started from old copies of their data can commit other entries in the place
-// of those that a third master has committed. Raft knows of no such thing: whoever has the later
-// term wins, and the others lose what they had acknowledged. So a master compares its last
-// committed entry with the others' before Raft starts, before a snapshot replaces its log, and when
-// a leader has other entries: two logs that have one entry have the same ones before it. What a
-// majority has goes on. The others end for good and keep their data.
+// Masters that were started from old copies of their data can commit different entries at indexes
+// that a third master has already committed. Raft assumes that this cannot happen: the later term
+// wins, and the other masters lose entries that they have acknowledged.
+//
+// A master therefore compares its last committed entry with the other masters' before Raft starts,
+// before a snapshot replaces its log, and when a leader sends conflicting entries. One entry is
+// enough, because two logs that share an entry also share all earlier ones. The majority's log
+// survives. Masters with a different log stop permanently and preserve their data.
 
-// logQuery asks how an entry, the last that the caller knows to be committed, fits the log.
+// logQuery asks a master to compare its log with the caller's last known committed entry.
 type logQuery struct{ Last logstore.Mark }
 
-// logResponse is the last entry that a master knows to be committed, and the one that it has
-// committed at the index that was asked about.
+// logResponse holds the last entry that the responding master knows to be committed, and its
+// committed entry at the index of the query.
 type logResponse struct{ Last, Asked logstore.Mark }
 
-// logComparison is how the committed entries of this master and the others compare.
+// logComparison is the result of comparing this master's committed entries with the other voters'.
 type logComparison struct {
 	members       int
-	noReply       int           // did not answer, or have no entries yet
-	tooOld        int           // of these, who runs a version that cannot answer
-	conflicting   []raft.Server // have other entries
-	firstConflict uint64        // an entry that differs, the oldest that is known
-	matchingUpTo  []uint64      // the last entry that each of the rest is known to share with this master
-	ahead         int           // have gone on so far that they cannot tell
+	noReply       int           // voters that did not respond, or have no entries yet
+	tooOld        int           // the voters in noReply whose version does not support the query
+	conflicting   []raft.Server // voters that have different entries
+	firstConflict uint64        // the lowest index that is known to differ
+	matchingUpTo  []uint64      // for each matching voter, the last index that it is known to share
+	ahead         int           // voters that are too far ahead to compare
 }
 
-// isOutvoted reports whether a majority goes on without this master's entries.
+// isOutvoted reports whether a majority continues without this master's entries.
 func (c *logComparison) isOutvoted() bool {
 	return len(c.conflicting) > 0 && len(c.conflicting)+c.ahead > c.members/2
 }
 
-// canContinue reports whether this master can go on: nobody differs, or a majority has its entries,
-// this master included. One whose entries end before those that differ says nothing.
+// canContinue reports whether no voter conflicts, or whether a majority, including this master,
+// shares its entries. A voter whose log ends before the conflict does not count.
 func (c *logComparison) canContinue() bool {
 	agree := 1
 	for _, to := range c.matchingUpTo {
@@ -62,22 +64,25 @@ func (c *logComparison) canContinue() bool {
 	return len(c.conflicting) == 0 || agree > c.members/2
 }
 
-// noResponses reports whether nobody has said anything of use.
+// noResponses reports whether there are other voters, and each of them either did not respond or
+// has no entries yet. A voter whose version does not support the query counts as having responded.
 func (c *logComparison) noResponses() bool { return c.members > 1 && c.noReply-c.tooOld == c.members-1 }
 
 const (
 	compareTimeout = 300 * time.Millisecond
-	// slowCompareTimeout is for answers without which a snapshot cannot be installed.
+	// slowCompareTimeout applies to a second try, if a snapshot cannot be installed without a
+	// response.
 	slowCompareTimeout = 3 * time.Second
-	// startupCompareTimeout is how long a start waits for a majority while masters differ.
+	// startupCompareTimeout is how long a starting master waits for a majority while logs conflict.
 	startupCompareTimeout = 10 * time.Second
-	// minCompareInterval is how often entries are compared: Raft repeats at once what it was refused.
+	// minCompareInterval limits the rate of comparisons, because Raft immediately retries a
+	// rejected request, which triggers another one.
 	minCompareInterval = time.Second
 )
 
 // lastCommitted returns the last entry that this master knows to be committed.
 func (c *Checker) lastCommitted() (logstore.Mark, error) {
-	if c.DiskHangs() { // reads would wait
+	if c.DiskHangs() { // reads would block
 		return logstore.Mark{}, errors.New("the log does not answer")
 	}
 	persisted, err := c.Store.Committed()
@@ -89,7 +94,7 @@ func (c *Checker) lastCommitted() (logstore.Mark, error) {
 	if s := c.snapshotAtStart.Load(); s != nil && s.Index > last.Index {
 		last = logstore.Mark{Index: s.Index, Term: s.Term}
 	}
-	for _, at := range []uint64{persisted, last.Index} { // a snapshot says little of its last entry
+	for _, at := range []uint64{persisted, last.Index} { // prefer the log, because a snapshot describes its last entry only partly
 		if m, err := c.Store.Mark(at); err != nil || at >= last.Index && m.Term != 0 {
 			return m, err
 		}
@@ -97,7 +102,8 @@ func (c *Checker) lastCommitted() (logstore.Mark, error) {
 	return last, nil
 }
 
-// committedMark returns what this master has committed at an index, if it knows.
+// committedMark returns this master's committed entry at an index. For an index beyond last, the
+// mark has only the index.
 func (c *Checker) committedMark(index uint64, last logstore.Mark) (logstore.Mark, error) {
 	switch {
 	case index == last.Index:
@@ -109,8 +115,8 @@ func (c *Checker) committedMark(index uint64, last logstore.Mark) (logstore.Mark
 	}
 }
 
-// handleLogQuery answers a master that compares its entries with this one's. As wherever entries are
-// compared, a log that has failed is not waited for: it answers only once it is closed.
+// handleLogQuery responds to a master that is comparing logs. Like all comparisons, it reads the
+// log through await.Value, because a read from a failed log blocks until the log is closed.
 func (c *Checker) handleLogQuery(ctx context.Context, _ transport.Caller, q logQuery) (logResponse, error) {
 	return await.Value(ctx, func() (a logResponse, err error) {
 		if a.Last, err = c.lastCommitted(); err != nil {
@@ -121,8 +127,8 @@ func (c *Checker) handleLogQuery(ctx context.Context, _ transport.Caller, q logQ
 	})
 }
 
-// compareLogs asks all other members that vote. Those that do not answer within the limit
-// count as silent.
+// compareLogs compares this master's committed entries with those of all other voters. Voters that
+// do not respond within the timeout count as unresponsive.
 func (c *Checker) compareLogs(ctx context.Context, timeout time.Duration) (logComparison, error) {
 	last, err := await.Value(ctx, c.lastCommitted)
 	if err != nil || last.Index == 0 {
@@ -159,8 +165,8 @@ func (c *Checker) compareLogs(ctx context.Context, timeout time.Duration) (logCo
 	})
 }
 
-// tallyResponse compares this master's last committed entry with another one's answer, at the
-// index that both have.
+// tallyResponse adds a peer's response, which is nil if it did not respond, to the comparison. It
+// compares the entries at the highest index that both masters know to be committed.
 func (c *Checker) tallyResponse(h *logComparison, last logstore.Mark, peer raft.Server, a *logResponse) (err error) {
 	if a == nil || a.Last.Index == 0 {
 		h.noReply++
@@ -192,15 +198,16 @@ func (c *Checker) tallyResponse(h *logComparison, last logstore.Mark, peer raft.
 	return nil
 }
 
-// isOutOfOrder reports whether two entries cannot be in one log: terms never fall as indexes rise.
+// isOutOfOrder reports whether two entries cannot be in the same log, because terms never decrease
+// as indexes increase.
 func isOutOfOrder(earlier, later logstore.Mark) bool {
 	return earlier.Index <= later.Index && earlier.Term > later.Term && later.Term != 0
 }
 
-// Contradicts reports whether a leader's entry shows that this master's table is ahead of that leader's
-// log: it was read from a snapshot that was never committed, as an interrupted restore of an older version
-// leaves it. This master then acknowledges nothing, raises cluster.AlarmDiverged, and exits once a majority
-// agrees with the leader.
+// Contradicts reports whether a leader's entry shows that this master's state is ahead of the
+// leader's log. That happens if the state was loaded from a snapshot that was never committed, such
+// as one left by an interrupted restore under an older version. This master then acknowledges no
+// entries, raises cluster.AlarmDiverged, and exits once a majority agrees with the leader.
 func (c *Checker) Contradicts(index, term uint64) bool {
 	base := c.Applier.SnapshotEnd()
 	if base == nil || !isOutOfOrder(logstore.Mark{Index: index, Term: term}, logstore.Mark{Index: base.Index, Term: base.Term}) {
@@ -213,9 +220,10 @@ func (c *Checker) Contradicts(index, term uint64) bool {
 	return true
 }
 
-// checkLogAtStartup compares the committed entries before Raft starts on data that was there before.
-// While masters differ and no majority agrees it waits for those that are silent: no two that
-// differ could go on together. If all have spoken, Raft decides.
+// checkLogAtStartup compares the committed entries before Raft starts on existing data. If logs
+// conflict and neither has a majority, it waits for the unresponsive voters, because two
+// conflicting masters cannot continue together. If all voters have responded, it leaves the
+// decision to Raft.
 func (c *Checker) checkLogAtStartup(ctx context.Context) error {
 	for deadline := time.Now().Add(startupCompareTimeout); ; {
 		h, err := c.compareLogs(ctx, compareTimeout)
@@ -235,7 +243,8 @@ func (c *Checker) checkLogAtStartup(ctx context.Context) error {
 	}
 }
 
-// describeOutvoted says what is lost when the others go on, and what to do.
+// describeOutvoted returns the entries that are at risk if the majority continues, and an error
+// with instructions for the operator.
 func (c *Checker) describeOutvoted(h *logComparison) (atRiskRange, error) {
 	last, err := await.Value(c.ctx, c.lastCommitted)
 	reason := fmt.Errorf("the other masters have lost committed entries that this one has, up to %d, perhaps because one was started from an old copy of its data: "+
@@ -243,7 +252,7 @@ func (c *Checker) describeOutvoted(h *logComparison) (atRiskRange, error) {
 	return atRiskRange{h.firstConflict, last.Index}, errors.Join(reason, err)
 }
 
-// notifyConflicting has masters compare their entries that have others than the majority.
+// notifyConflicting asks the masters that conflict with this one to run their own comparison.
 func (c *Checker) notifyConflicting(conflicting []raft.Server) {
 	ctx, cancel := context.WithTimeout(c.ctx, peers.NotifyTimeout)
 	defer cancel()
@@ -255,14 +264,15 @@ func (c *Checker) notifyConflicting(conflicting []raft.Server) {
 	}
 }
 
-// handleCompare takes another master's word that it has other entries.
+// handleCompare schedules a comparison, because the caller has found that this master's entries
+// conflict with its own.
 func (c *Checker) handleCompare(context.Context, transport.Caller, struct{}) (struct{}, error) {
 	c.compareRequested.Notify()
 	return struct{}{}, nil
 }
 
-// compareLogsLoop compares committed entries whenever something shows that they may differ, until
-// ctx ends or this master does.
+// compareLogsLoop compares the committed entries whenever compareRequested is signalled. It returns
+// when ctx is done, or when this master stops permanently.
 func (c *Checker) compareLogsLoop(ctx context.Context) {
 	for {
 		select {
@@ -290,11 +300,12 @@ func (c *Checker) compareLogsLoop(ctx context.Context) {
 	}
 }
 
-// KeepsLog reports whether a snapshot of another master must not replace this log: it would replace
-// committed entries by others, or nobody can say. The leader sends it again.
+// KeepsLog reports whether a snapshot from another master must be rejected, because it would
+// replace committed entries with different ones, or because no voter responded to the comparison.
+// The leader then sends the snapshot again.
 func (c *Checker) KeepsLog(upTo uint64) bool {
 	h, err := c.compareLogs(c.ctx, compareTimeout)
-	if err == nil && h.noResponses() { // their disks may be slow
+	if err == nil && h.noResponses() { // the other masters' disks may be slow
 		h, err = c.compareLogs(c.ctx, slowCompareTimeout)
 	}
 	switch {

@@ -8,7 +8,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/logstore"
 )
 
-// TestMajorityDecidesLogConflict: three masters compare their last committed entries; two of them decide.
+// Three masters compare their last committed entries, and two of them are enough to decide.
 func TestMajorityDecidesLogConflict(t *testing.T) {
 	entry := func(index, term uint64, appended int64) logstore.Mark {
 		return logstore.Mark{Index: index, Term: term, Appended: appended}
@@ -45,8 +45,8 @@ func TestMajorityDecidesLogConflict(t *testing.T) {
 	}
 }
 
-// TestNoResponsesExcludesOldVersions: a snapshot is put off while nobody can say whether it fits, but not for
-// masters whose version cannot.
+// A snapshot is postponed while no voter responds to the comparison, but not because of voters
+// whose version does not support it.
 func TestNoResponsesExcludesOldVersions(t *testing.T) {
 	for name, tt := range map[string]struct {
 		h    logComparison

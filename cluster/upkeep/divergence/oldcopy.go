@@ -15,7 +15,9 @@ import (
 	"github.com/taskraft/taskraft/cluster/fault"
 )
 
-// CheckData compares this master's data with what the others know, before Raft starts.
+// CheckData verifies this master's data against the other masters before Raft starts. It fails if
+// the data is an old copy, conflicts with the majority's log, or belongs to a master that is still
+// running.
 func (c *Checker) CheckData(snapshots []*raft.SnapshotMeta) error {
 	if !c.FormedBefore {
 		return nil
@@ -51,16 +53,16 @@ func (c *Checker) CheckData(snapshots []*raft.SnapshotMeta) error {
 	return cmp.Or(oldCopyErr, conflictErr)
 }
 
-// checkNotOldCopy asks the other masters, before Raft starts on data that was there before, how far
-// they have heard this one apply the log. A master that now has less was started from an old
-// copy of its data: with its vote a leader could be elected that lacks committed entries.
-// It must join anew. Masters that do not answer soon are not waited for.
+// checkNotOldCopy asks the other masters for the highest index that they have seen this master
+// apply. If the local data ends before that index, it is an old copy, and its vote could elect a
+// leader that is missing committed entries. The data directory is then condemned, so that the
+// master must rejoin. Masters that do not respond quickly are skipped.
 func (c *Checker) checkNotOldCopy(ctx context.Context, snapshots []*raft.SnapshotMeta) error {
 	end, err := c.Store.LastIndex()
 	if err != nil {
 		return fault.FromDataDirError(err)
 	}
-	floor, err := c.Store.Floor() // a snapshot that is lost is no sign of an old copy
+	floor, err := c.Store.Floor() // a lost snapshot does not indicate an old copy
 	if err != nil {
 		return fault.FromDataDirError(err)
 	}
@@ -81,9 +83,10 @@ func (c *Checker) checkNotOldCopy(ctx context.Context, snapshots []*raft.Snapsho
 	return nil
 }
 
-// checkNotDuplicate refuses to start a copy of a master that still runs at the address in the configuration.
-// A copy with the same settings advertises that address too. The other masters tell the two apart only by which
-// connects first, and might stop the original.
+// checkNotDuplicate fails if this data directory is a copy of a master that is still running at the
+// address in the Raft configuration. A copy with the same settings advertises that address too. The
+// other masters can only tell the two apart by which one connects first, and might stop the
+// original.
 func (c *Checker) checkNotDuplicate(ctx context.Context) error {
 	old := c.Peers.OwnAddress()
 	moved, timeout := old != c.Self.Raft, peers.JoinerProbeTimeout
@@ -104,5 +107,6 @@ func (c *Checker) checkNotDuplicate(ctx context.Context) error {
 	return nil
 }
 
-// ownAddressTimeout delays each start of a master that cannot reach its own advertised address, as behind some NATs.
+// ownAddressTimeout limits the check of this master's own advertised address. A master that cannot
+// reach that address, as behind some NATs, is delayed by this long at every start.
 const ownAddressTimeout = time.Second

@@ -13,15 +13,15 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/aligned"
 )
 
-// The masters' tables are compared all the time: every pong carries the state hash at
-// an index (C1), and the leader looks at its own hash of that index. If the two differ,
-// it asks all others for theirs. A master that a majority disagrees with has a table that
-// must not be relied on: it stops, for good, the leader as any other. Its data stays for
-// people who look for the cause.
+// The masters' states are compared continuously. Every pong carries the state hash at some index
+// (C1), which the leader compares with its own hash at that index. If they differ, the leader
+// fetches the hashes of all voters. A master that disagrees with the majority cannot be trusted, so
+// it stops permanently, even if it is the leader. Its data is preserved for investigation.
 
-// compareHashesLoop compares the others' hashes with this node's while it leads.
+// compareHashesLoop compares the other masters' hashes with this master's whenever it is the
+// leader, until ctx is done.
 func (c *Checker) compareHashesLoop(ctx context.Context) {
-	logged := false // masters differ and no majority agrees: it was said
+	logged := false // the current undecided divergence has been logged
 	for await.Sleep(ctx, aligned.Next(peers.PingInterval)) {
 		if l, _ := c.Leader.Get(); !l.Self {
 			logged = false
@@ -38,8 +38,8 @@ func (c *Checker) compareHashesLoop(ctx context.Context) {
 	}
 }
 
-// hashesUndecided reports whether this node as the leader, or the leader as it last said,
-// sees tables that differ and no majority that agrees (DIVERGED).
+// hashesUndecided reports whether the leader sees differing state hashes of which none has a
+// majority (the DIVERGED alarm). A follower uses the leader's latest pong.
 func (c *Checker) hashesUndecided() bool {
 	l, _ := c.Leader.Get()
 	if l.Self || l.Name == "" {
@@ -54,7 +54,8 @@ func (c *Checker) hashesUndecided() bool {
 	return false
 }
 
-// findDivergence returns an index at which another master has another hash than this one.
+// findDivergence returns an index at which another master has reported a different hash than this
+// master has.
 func (c *Checker) findDivergence() (index uint64, differ bool) {
 	for _, theirs := range ReportedHashes(c.Peers, c.Version) {
 		if own := c.Applier.Hashes().At(theirs.Index); own.Index != 0 && own.Hash != theirs.Hash {
@@ -113,8 +114,8 @@ func (c *Checker) stopDiverged(ctx context.Context, diverged []raft.Server, agre
 	}
 }
 
-// stopIfDiverged stops this node, durably, if its own hash is not the one that the majority
-// agreed on.
+// stopIfDiverged stops this master permanently if its own hash differs from the hash that the
+// majority has agreed on.
 func (c *Checker) stopIfDiverged(agreed peers.StateHash) {
 	own := c.Applier.Hashes().At(agreed.Index)
 	if own.Index == 0 || own.Hash == agreed.Hash {
@@ -126,20 +127,20 @@ func (c *Checker) stopIfDiverged(agreed peers.StateHash) {
 	c.stopPermanently(atRiskRange{To: own.Index}, err)
 }
 
-// handleHash answers with this node's hash at an index.
+// handleHash returns this master's hash at the requested index.
 func (c *Checker) handleHash(_ context.Context, _ transport.Caller, m peers.StateHash) (peers.StateHash, error) {
 	return c.Applier.Hashes().At(m.Index), nil
 }
 
-// handleDiverged takes the leader's word that a majority has another table, which
-// this node's own hash must confirm.
+// handleDiverged handles the leader's notice that this master disagrees with the majority. The
+// master stops only if its own hash confirms that.
 func (c *Checker) handleDiverged(_ context.Context, _ transport.Caller, agreed peers.StateHash) (struct{}, error) {
 	c.stopIfDiverged(agreed)
 	return struct{}{}, nil
 }
 
-// ReportedHashes returns what the members that answered lately said of their tables. Those of
-// another version may count another hash.
+// ReportedHashes returns the state hashes from the recent pongs of the other members. It skips
+// members that run a different version, which may compute the hash differently.
 func ReportedHashes(p *peers.Roster, version string) (out []peers.StateHash) {
 	for _, s := range p.Others() {
 		if x, ok := p.FreshState(s.ID); ok && x.Version == version && x.State.Index != 0 {
@@ -149,14 +150,15 @@ func ReportedHashes(p *peers.Roster, version string) (out []peers.StateHash) {
 	return out
 }
 
-// fetchHash asks a master for its hash at an index; zero if it has none.
+// fetchHash requests a master's hash at an index. The result is zero if the master has no hash for
+// that index.
 func fetchHash(ctx context.Context, p *peers.Roster, to raft.Server, index uint64) (m peers.StateHash, err error) {
 	ctx, cancel := context.WithTimeout(ctx, peers.PingTimeout)
 	defer cancel()
 	return m, p.Call(ctx, to, methodHash, peers.StateHash{Index: index}, &m)
 }
 
-// notifyDiverged tells a master what the majority's hash is.
+// notifyDiverged sends the majority's hash to a diverged master.
 func notifyDiverged(ctx context.Context, p *peers.Roster, to raft.Server, agreed peers.StateHash) error {
 	ctx, cancel := context.WithTimeout(ctx, peers.PingTimeout)
 	defer cancel()

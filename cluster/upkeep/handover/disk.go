@@ -12,21 +12,24 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/aligned"
 )
 
-// Every commit waits for the leader's disk, but only for the fastest followers' disks. A leader whose
-// disk is slow, and does not hang, still sends heartbeats. Nothing replaces it unless it hands over.
+// Every commit waits for the leader's disk, but only for the disks of the fastest followers. A
+// leader whose disk is slow but not hung still sends heartbeats, so it is only replaced if it hands
+// leadership over.
 
 const (
-	// slowFsyncThreshold is the duration of a write from which a faster leader is worth a hand-over.
+	// slowFsyncThreshold is the write latency above which a handover to a faster master is
+	// worthwhile.
 	slowFsyncThreshold = 100 * time.Millisecond
-	// minSpeedup is the factor by which another disk must be faster. Leadership therefore does not move
-	// between disks that are about equally slow.
+	// minSpeedup is the factor by which another disk must be faster. It keeps leadership from
+	// moving between disks that are about equally slow.
 	minSpeedup = 4
-	// minSlowSeconds is in how many seconds with writes a disk must be slow, so that a hiccup does not count.
+	// minSlowSeconds is for how many seconds the disk must stay slow, so that a brief stall does
+	// not count. Only seconds with writes are counted.
 	minSlowSeconds = 10
 )
 
-// TransferOffSlowDisk hands leadership over when the other masters would commit much faster without
-// this one. It runs until ctx ends.
+// TransferOffSlowDisk hands leadership over whenever the other masters would commit much faster
+// without this one. It runs until ctx is done.
 func (t *Transferrer) TransferOffSlowDisk(ctx context.Context) {
 	slow, prevWrites := 0, uint64(0)
 	for await.Sleep(ctx, aligned.Next(time.Second)) {
@@ -52,8 +55,8 @@ func (t *Transferrer) TransferOffSlowDisk(ctx context.Context) {
 	}
 }
 
-// findFasterLeader returns the name of the voter with the fastest disk, if a quorum of the voters writes much
-// faster than own, and otherwise "".
+// findFasterLeader returns the name of the voter with the fastest disk, if a quorum of the voters
+// writes at least minSpeedup times as fast as the latency own. Otherwise it returns "".
 func (t *Transferrer) findFasterLeader(rf *raft.Raft, own time.Duration) (name string) {
 	voters, fast, best := peers.Voters(rf), 0, own
 	end := peers.EndOfLog(rf)
@@ -62,7 +65,7 @@ func (t *Transferrer) findFasterLeader(rf *raft.Raft, own time.Duration) (name s
 		if !ok || !status.Running || status.Fsync()*minSpeedup > own || logLag(end, t.Applier.Index(), status) > maxSuccessorLag {
 			continue
 		}
-		if fast++; status.Fsync() < best && !status.DiskLow { // one without space would hand leadership back
+		if fast++; status.Fsync() < best && !status.DiskLow { // a master with a low disk would hand leadership back
 			name, best = peers.NameOf(s.ID), status.Fsync()
 		}
 	}

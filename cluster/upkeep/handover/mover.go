@@ -17,10 +17,10 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-// Config is what a Mover needs.
+// Config holds the dependencies of a Transferrer.
 type Config struct {
-	Name      string        // of this master
-	Heartbeat time.Duration // Raft's timeout
+	Name      string        // this master's name
+	Heartbeat time.Duration // Raft's heartbeat timeout
 	Log       *slog.Logger
 
 	Peers   *peers.Roster
@@ -30,19 +30,19 @@ type Config struct {
 	Store   *logstore.Store
 	Disk    *pressure.Disk
 
-	SendTimeoutNow func(to raft.Server) error // makes a follower stand for election
+	SendTimeoutNow func(to raft.Server) error // makes a follower start an election
 }
 
-// Transferrer moves leadership away from this master.
+// Transferrer transfers leadership away from this master.
 type Transferrer struct {
 	Config
-	transferring chanmutex.Mutex // one hand-over at a time
+	transferring chanmutex.Mutex // serializes handovers
 }
 
-// New returns a Mover.
+// New returns a Transferrer.
 func New(cfg Config) *Transferrer {
 	return &Transferrer{Config: cfg, transferring: chanmutex.New()}
 }
 
-// Locker returns the lock that holds off hand-overs, for another caller of Replica.Pause.
+// Locker returns the lock that excludes handovers. Any other caller of Replica.Pause must hold it.
 func (t *Transferrer) Locker() sync.Locker { return t.transferring }

@@ -14,20 +14,21 @@ import (
 )
 
 const (
-	// maxSuccessorLag is how many entries a follower may lack when a hand-over to it begins:
-	// it gets them within a fraction of a second, in which no new ones are taken.
+	// maxSuccessorLag is how many entries a follower may be missing when a handover to it starts.
+	// It can receive that many within a fraction of a second, during which the leader accepts no
+	// new entries.
 	maxSuccessorLag = 1024
 )
 
-// successor is a voter that could lead, and how it is.
+// successor is a voter that could become the leader.
 type successor struct {
 	raft.Server
-	lag      uint64 // entries of this master's log
+	lag      uint64 // number of this master's entries that it is missing
 	diskLow  bool
 	diskSlow bool
 }
 
-// diskRank ranks a successor's disk: 0 is the best.
+// diskRank ranks a successor's disk. Lower is better.
 func (s successor) diskRank() int {
 	switch {
 	case s.diskLow:
@@ -38,11 +39,12 @@ func (s successor) diskRank() int {
 	return 0
 }
 
-// findSuccessors returns the voters that leadership can go to now, the best first: those that
-// answer and have nearly the whole log, rather with space on their disks, then rather with
-// fast disks, then by what they lack and by member order. There is at least one if there is no error.
+// findSuccessors returns the voters that can take over now, which are those that respond and have
+// nearly the whole log. If to is not empty, it considers only that member. The result is ordered by
+// preference: free disk space first, then a fast disk, then the smallest lag, then member order. It
+// is not empty unless there is an error.
 func (t *Transferrer) findSuccessors(ctx context.Context, rf *raft.Raft, to string) ([]raft.Server, error) {
-	end := peers.EndOfLog(rf) // before the roll call, or an early response would seem to lag
+	end := peers.EndOfLog(rf) // read before the roll call, or an early response would seem to lag
 	// A voter that needs more than an election timeout to respond would fail in handOver.
 	responses := t.Peers.RollCall(ctx, max(peers.OptionalTimeout, t.Heartbeat), func(responses peers.Responses) bool {
 		_, err := t.selectSuccessors(responses, end, rf, to)
@@ -76,7 +78,7 @@ func (t *Transferrer) selectSuccessors(responses peers.Responses, end peers.LogE
 	switch {
 	case to != "" && !named:
 		return nil, fmt.Errorf("%w: %q", fault.ErrNoMember, to)
-	case len(eligible)+len(problems) == 0: // this master is alone
+	case len(eligible)+len(problems) == 0: // there are no other voters
 		return nil, fault.ErrNoSuccessor
 	case len(eligible) == 0:
 		return nil, fmt.Errorf("%w: %w", fault.ErrNoSuccessor, errors.Join(problems...))
@@ -95,10 +97,10 @@ func rankSuccessors(eligible []successor) []raft.Server {
 	return out
 }
 
-// logLag returns how many entries another master lacks of a log that ends at end, and is applied up to
-// applied: at least one if the logs differ.
+// logLag returns how many entries a peer is missing from this master's log, which ends at end and
+// is applied up to applied. It returns at least 1 if the peer's log is less up to date.
 func logLag(end peers.LogEnd, applied uint64, status peers.State) uint64 {
-	if status.Log == (peers.LogEnd{}) { // its version does not say: then what it has applied counts
+	if status.Log == (peers.LogEnd{}) { // older versions do not report their log, so compare the applied indexes
 		return applied - min(applied, status.Applied)
 	}
 	if status.Log.Compare(end) >= 0 {

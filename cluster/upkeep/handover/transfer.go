@@ -14,18 +14,18 @@ import (
 )
 
 const (
-	// newLeaderTimeout bounds the wait for the new leader to show.
+	// newLeaderTimeout limits the wait for the new leader to become known.
 	newLeaderTimeout = time.Second
-	// handoverPollInterval is the pause between two looks at a hand-over that is under way.
+	// handoverPollInterval is how often a running handover checks its progress.
 	handoverPollInterval = 2 * time.Millisecond
-	// maxStreamingLag is how many entries a follower lacks at most that gets them as they
-	// come. Raft may leave one that has just started without any for a while.
+	// maxStreamingLag is the largest lag at which a follower counts as receiving entries as they
+	// are appended. Raft may send no entries for a while to a follower that has just started.
 	maxStreamingLag = 32
 )
 
-// Transfer moves leadership to the named member, or to the best follower, and
-// returns once the new leader is known here. Errors: *NotLeaderError; others say
-// why it did not move.
+// Transfer transfers leadership to the named member, or to the best follower if to is empty. It
+// then waits briefly for the new leader to become known. It returns *NotLeaderError if this master
+// is not the leader. Other errors explain why leadership did not move.
 func (t *Transferrer) Transfer(ctx context.Context, to string) error {
 	rf := t.Replica.Raft()
 	if rf == nil || rf.State() != raft.Leader {
@@ -41,13 +41,14 @@ func (t *Transferrer) Transfer(ctx context.Context, to string) error {
 	return nil
 }
 
-// TransferLeadership lets the named master stand for election, or the best and then the
-// next ones. Only once a follower gets entries as they come, this master takes no new ones
-// and waits for those in flight. No call ends without an answer.
+// TransferLeadership makes the named master start an election. If to is empty, it tries the
+// successors in order of preference. This master keeps accepting entries until the follower has
+// nearly caught up. It then pauses and waits for the entries in flight, so that every call gets a
+// response.
 //
-// The library's own LeadershipTransfer is never used. It can wait for ever for a follower
-// that takes no entries; when this master leads again, Raft then refuses every entry and
-// keeps its followers from electing another (hashicorp/raft#696).
+// It does not use the Raft library's LeadershipTransfer, which can wait forever for a follower that
+// accepts no entries. If this master later became the leader again, Raft would then reject every
+// entry while keeping the followers from electing another leader (hashicorp/raft#696).
 func (t *Transferrer) TransferLeadership(ctx context.Context, to string) error {
 	t.transferring.Lock()
 	defer t.transferring.Unlock()
@@ -70,8 +71,8 @@ func (t *Transferrer) TransferLeadership(ctx context.Context, to string) error {
 	return fmt.Errorf("%w: %w", fault.ErrNoSuccessor, errors.Join(problems...))
 }
 
-// handOver lets a follower stand for election once it has the whole log, and waits until
-// this master no longer leads. Each step gets one election timeout.
+// handOver makes a follower start an election once it has the whole log, and waits until this
+// master is no longer the leader. Each step is limited to one election timeout.
 func (t *Transferrer) handOver(ctx context.Context, rf *raft.Raft, to raft.Server) error {
 	term := rf.CurrentTerm()
 	if err := t.awaitCatchUp(ctx, rf, to, maxStreamingLag); err != nil {
@@ -79,7 +80,7 @@ func (t *Transferrer) handOver(ctx context.Context, rf *raft.Raft, to raft.Serve
 	}
 	t.Replica.Pause(ctx)
 	defer t.Replica.Resume()
-	if err := t.awaitCatchUp(ctx, rf, to, 0); err != nil { // the others would not elect it before
+	if err := t.awaitCatchUp(ctx, rf, to, 0); err != nil { // the other voters would not elect a follower that lags
 		return err
 	}
 	electionCtx, cancel := context.WithTimeout(ctx, t.Heartbeat)
@@ -87,8 +88,8 @@ func (t *Transferrer) handOver(ctx context.Context, rf *raft.Raft, to raft.Serve
 	return triggerElection(electionCtx, rf, term, func() error { return t.SendTimeoutNow(to) })
 }
 
-// triggerElection has another master stand for election by timeoutNow, and waits until r
-// does not lead in term any more. When it returns an error, r goes on as before.
+// triggerElection calls timeoutNow to make another master start an election, and waits until r is
+// no longer the leader in term. If it returns an error, r continues as before.
 func triggerElection(ctx context.Context, r *raft.Raft, term uint64, timeoutNow func() error) error {
 	if err := await.Call(ctx, timeoutNow); err != nil {
 		return fmt.Errorf("ask it to stand for election: %w", err)
@@ -101,7 +102,7 @@ func triggerElection(ctx context.Context, r *raft.Raft, term uint64, timeoutNow 
 	return nil
 }
 
-// awaitCatchUp waits until a follower lacks at most so many entries of this master's log.
+// awaitCatchUp waits until a follower is missing at most maxLag entries of this master's log.
 func (t *Transferrer) awaitCatchUp(ctx context.Context, rf *raft.Raft, to raft.Server, maxLag uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, t.Heartbeat)
 	defer cancel()
@@ -121,7 +122,8 @@ func (t *Transferrer) awaitCatchUp(ctx context.Context, rf *raft.Raft, to raft.S
 	}
 }
 
-// AwaitNewLeader waits until the new leader is known and streams were told.
+// AwaitNewLeader waits until another master is known to be the leader and the streams have been
+// redirected, for at most newLeaderTimeout.
 func (t *Transferrer) AwaitNewLeader(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, newLeaderTimeout)
 	defer cancel()

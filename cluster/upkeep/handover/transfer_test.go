@@ -15,9 +15,9 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/peers"
 )
 
-// TestHandoverToHungFollowerDoesNotBlockWrites: hand-overs to a follower that takes no entries do not
-// stop the leader from writing, now or when it leads again. The library's own do
-// (hashicorp/raft#696); if they no longer did, the test would look in the wrong place.
+// A handover to a follower that accepts no entries does not keep the leader from writing, either
+// immediately or in a later term. The library's own transfer does (hashicorp/raft#696), which the
+// test also checks to prove that it reproduces the problem.
 func TestHandoverToHungFollowerDoesNotBlockWrites(t *testing.T) {
 	library := func(_ context.Context, c *raftCluster) (err error) {
 		eventually(t, "the hand-over before is given up", func() bool {
@@ -64,20 +64,20 @@ func TestHandoverToHungFollowerDoesNotBlockWrites(t *testing.T) {
 	}
 }
 
-// raftCluster are three bare nodes of the library, n1 to n3.
+// raftCluster is a cluster of three plain hashicorp/raft nodes, n1 to n3.
 type raftCluster struct {
 	t          *testing.T
 	nodes      map[raft.ServerID]*raft.Raft
 	transports map[raft.ServerID]hangingTransport
 	hangs      atomic.Bool
-	hanging    chan struct{} // closed when an entry for n2 hangs
+	hanging    chan struct{} // receives a value when an entry for n2 hangs
 	testDone   chan struct{}
 }
 
 const raftTimeout = 200 * time.Millisecond
 
-// hangingTransport holds up the entries for n2 and lets heartbeats pass, as while the leader
-// waits longer and longer between its attempts to reach a follower that was down.
+// hangingTransport blocks the entries for n2 but lets heartbeats through. That mimics a leader that
+// is backing off from a follower that was down.
 type hangingTransport struct {
 	*raft.InmemTransport
 	r *raftCluster
@@ -139,8 +139,8 @@ func (r *raftCluster) timeoutNow(from, to raft.ServerID) error {
 	return r.transports[from].TimeoutNow(to, raft.ServerAddress(to), req, &raft.TimeoutNowResponse{})
 }
 
-// makeLeader waits until a node leads, and has it stand for election once in each term of another,
-// as soon as it has the other's log.
+// makeLeader waits until the node is the leader. Once in each term of another leader, it makes the
+// node start an election as soon as it has that leader's log.
 func (r *raftCluster) makeLeader(id raft.ServerID) {
 	r.t.Helper()
 	asked := uint64(0)
@@ -159,7 +159,7 @@ func (r *raftCluster) makeLeader(id raft.ServerID) {
 	})
 }
 
-// noopFSM applies nothing.
+// noopFSM is a raft.FSM that ignores all entries.
 type noopFSM struct{}
 
 func (noopFSM) Apply(*raft.Log) any                 { return nil }

@@ -1,3 +1,3 @@
-// Package healing finds damage in a master's files, and repairs it from memory or from another master. It sets
-// data aside that is beyond repair, so that the master can rejoin.
+// Package healing detects corruption in a master's files, and repairs it from memory or from
+// another master. It moves data that cannot be repaired aside, so that the master can rejoin.
 package healing

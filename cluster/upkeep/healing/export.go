@@ -19,20 +19,24 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// An export is how a master with damaged data gets a copy from another one: some items, or a whole snapshot.
-// It needs no leader, because everything that a master has applied is committed. A master serves one export at a
-// time. Its bytes are an exportHeader in JSON and then the content, and the caller reads them in chunks.
+// A master with corrupt data gets an intact copy from another master through an export, which
+// contains either selected items or a full snapshot. Exports need no leader, because everything
+// that a master has applied is committed. A master serves one export at a time. The caller reads it
+// in chunks: first an exportHeader in JSON, and then the content.
 
 const (
-	// exportChunkBytes is small enough not to hold up the pings on the same connection.
+	// exportChunkBytes is small enough not to delay the pings that share the connection.
 	exportChunkBytes = 128 << 10
-	// exportCallTimeout bounds one call, and how long a master waits for the next one.
+	// exportCallTimeout limits each call, and also how long the exporting master waits for the next
+	// call.
 	exportCallTimeout = 20 * time.Second
-	// exportStallTimeout is how long a master may take for the next chunk. It reads its whole table before the first.
+	// exportStallTimeout limits the wait for the next chunk. It is long because the exporting
+	// master reads its whole state before it sends the first chunk.
 	exportStallTimeout = 10 * time.Minute
 )
 
-// exportRequest asks for items of the table, or else for a snapshot, as of MinIndex or later.
+// exportRequest requests items of the state, or a snapshot if Items is nil. The export must reflect
+// at least the log index MinIndex.
 type exportRequest struct {
 	MinIndex uint64
 	Items    *fsm.Wanted `json:",omitempty"`
@@ -49,7 +53,7 @@ type exportRead struct {
 	Cancel bool `json:",omitempty"`
 }
 
-// exportReply has no data if the next chunk is not ready yet.
+// exportReply carries the next chunk of an export. Data is empty if the chunk is not ready yet.
 type exportReply struct {
 	Data []byte `json:",omitempty"`
 	Done bool   `json:",omitempty"`
@@ -60,17 +64,18 @@ type exportServer struct {
 	current atomic.Pointer[exportJob]
 }
 
-// exportJob is one that is being served.
+// exportJob is an export that this master is serving.
 type exportJob struct {
 	exportRequest
 	id     string
 	ctx    context.Context
 	cancel context.CancelFunc
-	chunks chan []byte // closed at the end
-	err    error       // valid then
+	chunks chan []byte // closed after the last chunk
+	err    error       // valid once chunks is closed
 }
 
-// handleExport begins an export and returns its id, or "" while another one is being served.
+// handleExport starts an export and returns its id. It returns "" if another export is being
+// served.
 func (h *Healer) handleExport(_ context.Context, _ transport.Caller, r exportRequest) (string, error) {
 	if h.Snapshots() == nil {
 		return "", errors.New("raft does not run yet")
@@ -110,17 +115,17 @@ func (h *Healer) handleExportRead(ctx context.Context, _ transport.Caller, r exp
 	}
 }
 
-// serveExports runs until ctx ends.
+// serveExports serves one export after another until ctx is done.
 func (h *Healer) serveExports(ctx context.Context) {
 	for {
 		select {
 		case e := <-h.exports.jobs:
 			e.err = await.Call(ctx, func() error { return h.writeExport(e) })
-			if ctx.Err() != nil { // it may still be writing
+			if ctx.Err() != nil { // writeExport may still be sending chunks
 				return
 			}
 			close(e.chunks)
-			await.Sleep(e.ctx, exportCallTimeout) // until the caller has seen the end
+			await.Sleep(e.ctx, exportCallTimeout) // lets the caller read the end of the export
 			e.cancel()
 		case <-ctx.Done():
 			return
@@ -128,7 +133,8 @@ func (h *Healer) serveExports(ctx context.Context) {
 	}
 }
 
-// send hands a chunk to the caller.
+// send passes a copy of b to the caller's next read. It cancels the export if no read arrives in
+// time.
 func (e *exportJob) send(b []byte) error {
 	ctx, cancel := context.WithTimeout(e.ctx, exportCallTimeout)
 	defer cancel()
@@ -178,7 +184,8 @@ func (h *Healer) exportItems(e *exportJob) (exportHeader, io.ReadCloser, error) 
 	return exportHeader{Index: pos.Index}, io.NopCloser(bytes.NewReader(items)), errors.Join(err, supplyErr)
 }
 
-// exportSnapshot opens the newest snapshot in the form that every master can read. It takes one if that is too old.
+// exportSnapshot opens the newest snapshot in the self-contained form that any master can read. If
+// that snapshot is older than MinIndex, it takes a new one first.
 func (h *Healer) exportSnapshot(e *exportJob) (exportHeader, io.ReadCloser, error) {
 	s, minIndex := h.Snapshots(), max(e.MinIndex, 1)
 	if applied := h.Applier.Index(); applied < minIndex {

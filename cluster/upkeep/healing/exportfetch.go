@@ -20,7 +20,7 @@ var (
 	errNoPeers    = errors.New("there is no other master")
 )
 
-// exportReader reads an export.
+// exportReader reads an export from another master, as an io.Reader.
 type exportReader struct {
 	ctx  context.Context
 	port *transport.Port
@@ -52,17 +52,17 @@ func (r *exportReader) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// close frees the other master for the next export.
+// close cancels an unfinished export, so that the other master can serve the next one.
 func (r *exportReader) close() {
 	if !r.last.Done {
 		ctx, cancel := context.WithTimeout(r.ctx, peers.NotifyTimeout)
 		defer cancel()
-		_ = r.port.Call(ctx, r.from, methodExportRead, exportRead{ID: r.id, Cancel: true}, nil) // or else it gives up by itself
+		_ = r.port.Call(ctx, r.from, methodExportRead, exportRead{ID: r.id, Cancel: true}, nil) // if the call fails, the export times out
 	}
 }
 
-// fetchFromAnyPeer calls use with the exports of the other masters, until it returns nil for one. It waits for masters
-// that are busy, until ctx ends.
+// fetchFromAnyPeer passes the export of one master after another to use, until use returns nil. It
+// retries busy masters until ctx is done.
 func fetchFromAnyPeer(ctx context.Context, p *peers.Roster, r exportRequest, use func(exportHeader, io.Reader) error) error {
 	var errs []error
 	for remaining := p.Others(); len(remaining) > 0; {
@@ -87,7 +87,8 @@ func fetchFromAnyPeer(ctx context.Context, p *peers.Roster, r exportRequest, use
 	return errors.Join(errs...)
 }
 
-// fetchExport calls use with an export of another master. Errors: errExportBusy, those of use, others.
+// fetchExport requests an export from a master, and passes it to use. It returns errExportBusy if
+// the master is serving another export.
 func fetchExport(ctx context.Context, p *peers.Roster, from raft.Server, r exportRequest, use func(exportHeader, io.Reader) error) error {
 	in := &exportReader{ctx: ctx, port: p.Port, from: peers.Endpoint(from)}
 	if err := in.call(methodExport, r, &in.id); err != nil {

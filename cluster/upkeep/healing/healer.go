@@ -22,14 +22,15 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-// The calls between masters.
+// The methods that masters call on each other.
 const (
 	methodExport     = "export"
 	methodExportRead = "export-read"
 	methodNudge      = "nudge"
 )
 
-// Config is what a Healer needs. cluster.Config explains the settings in the first group.
+// Config holds the dependencies of a Healer. The settings in the first group are documented in
+// cluster.Config.
 type Config struct {
 	Name          string
 	ScrubRate     int64
@@ -45,23 +46,24 @@ type Config struct {
 	State     *leader.State
 	Engine    *leader.Engine
 	Leader    *notify.Value[leader.Leader]
-	Snapshots func() *snapshots.Taker // returns nil before Raft runs
+	Snapshots func() *snapshots.Taker // returns nil until Raft has started
 
 	Propose   func(context.Context, *fsmpb.Command) (fsm.Result, leader.Position, error)
 	CaughtUp  func() bool
 	CheckData func([]*raft.SnapshotMeta) error // rejects data that is an old copy
 }
 
-// Healer finds and repairs damage in this master's files, and supplies other masters with intact copies.
+// Healer detects and repairs corruption in this master's files, and supplies other masters with
+// intact copies.
 type Healer struct {
 	Config
-	ctx      context.Context // ends when the master begins to stop
+	ctx      context.Context // cancelled when the master starts to shut down
 	scrubber scrubber
 	exports  exportServer
 }
 
-// New returns the Healer of a master that runs until ctx ends. It reports the repairs that were made when the
-// data directory was opened.
+// New returns a Healer. ctx must be cancelled when the master starts to shut down. New logs and
+// counts the repairs that were made when the data directory was opened.
 func New(ctx context.Context, cfg Config) *Healer {
 	h := &Healer{Config: cfg, ctx: ctx, scrubber: scrubber{due: notify.NewWakeup()}, exports: exportServer{jobs: make(chan *exportJob)}}
 	for _, damage := range h.Dir.Repaired() {
@@ -71,14 +73,14 @@ func New(ctx context.Context, cfg Config) *Healer {
 	return h
 }
 
-// Register answers the other masters.
+// Register installs the handlers for calls from other masters.
 func (h *Healer) Register(p *transport.Port) {
 	transport.Handle(p, transport.Members, methodExport, h.handleExport)
 	transport.Handle(p, transport.Members, methodExportRead, h.handleExportRead)
 	transport.Handle(p, transport.Members, methodNudge, h.handleNudge)
 }
 
-// Run scrubs, repairs and serves copies from the start of Raft until ctx ends.
+// Run scrubs, repairs and serves exports until ctx is done. Call it once Raft has started.
 func (h *Healer) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { h.runScrubber(ctx) })
@@ -89,13 +91,13 @@ func (h *Healer) Run(ctx context.Context) {
 // ScrubDue returns the wakeup that starts an urgent scrub.
 func (h *Healer) ScrubDue() notify.Wakeup { return h.scrubber.due }
 
-// Stats counts the scrubber's work since the start.
+// Stats counts the scrubber's work since the master started.
 type Stats struct {
 	Scrubs, Bytes, Found, Repaired uint64
-	Damaged                        bool // some damage is not repaired yet
+	Damaged                        bool // some corruption has not been repaired yet
 }
 
-// Stats returns the current figures.
+// Stats returns the current counts.
 func (h *Healer) Stats() Stats {
 	s := &h.scrubber
 	return Stats{Scrubs: s.passes.Load(), Bytes: s.bytes.Load(), Found: s.found.Load(), Repaired: s.repaired.Load(), Damaged: s.alarm.Load()}

@@ -19,11 +19,11 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// itemFetchTimeout bounds the wait for another master's copy of some tasks, and for either master to catch up with
-// the other.
+// itemFetchTimeout limits the wait for another master's copy of some items, and the wait for either
+// master to catch up with the other.
 const itemFetchTimeout = 10 * time.Second
 
-// repairAll tries once to repair what the scrubber has found.
+// repairAll makes one attempt to repair each corruption that the scrubber has found.
 func (h *Healer) repairAll(ctx context.Context) {
 	if ctx.Err() != nil {
 		return
@@ -33,7 +33,7 @@ func (h *Healer) repairAll(ctx context.Context) {
 		s.badIdentity = !h.recordRepair(ctx, "identity", h.Dir.RewriteIdentity())
 	}
 	h.repairBlocks(ctx)
-	if s.badSnapshot && len(s.badBlocks) == 0 { // or else the new one would name the same blocks
+	if s.badSnapshot && len(s.badBlocks) == 0 { // a new snapshot would otherwise refer to the same corrupt blocks
 		s.badSnapshot = !h.recordRepair(ctx, "snapshot", h.Snapshots().Replace(ctx))
 	}
 	if s.logDamage != nil && h.recordRepair(ctx, "log", h.repairLog(ctx, s.logDamage)) {
@@ -43,7 +43,8 @@ func (h *Healer) repairAll(ctx context.Context) {
 	s.alarm.Store(s.hasRepairableDamage() || s.badStableStore)
 }
 
-// recordRepair logs and counts the result of a repair, and reports whether it has succeeded.
+// recordRepair logs and counts the result of a repair, and reports whether it succeeded. Repeated
+// failures are logged only once.
 func (h *Healer) recordRepair(ctx context.Context, kind string, err error) bool {
 	switch s := &h.scrubber; {
 	case err == nil:
@@ -56,7 +57,8 @@ func (h *Healer) recordRepair(ctx context.Context, kind string, err error) bool 
 	return err == nil
 }
 
-// repairBlocks repairs damaged blocks until one fails: the peers are probably away then. That one goes last.
+// repairBlocks repairs corrupt blocks in order. It stops at the first failure, because the peers
+// are then probably unreachable, and moves the failed block to the end of the list.
 func (h *Healer) repairBlocks(ctx context.Context) {
 	for s := &h.scrubber; len(s.badBlocks) > 0; {
 		b := s.badBlocks[0]
@@ -67,7 +69,8 @@ func (h *Healer) repairBlocks(ctx context.Context) {
 	}
 }
 
-// repairBlock makes the table independent of a damaged block. See fsm.Machine.Salvage.
+// repairBlock removes the state's dependence on a corrupt block. It salvages the intact items (see
+// fsm.Machine.Salvage), and fetches the others from a peer.
 func (h *Healer) repairBlock(ctx context.Context, b fsm.DiskBlock) error {
 	var wanted *fsm.Wanted
 	var index uint64
@@ -101,7 +104,8 @@ func (h *Healer) repairBlock(ctx context.Context, b fsm.DiskBlock) error {
 	return nil
 }
 
-// repairLog compacts the log past some damage. The table has what the entries did.
+// repairLog takes a snapshot and compacts the log past a corrupt range. The state already reflects
+// the corrupt entries.
 func (h *Healer) repairLog(ctx context.Context, d *logstore.Corruption) error {
 	through, gone, err := h.Store.CompactionTargetFor(d)
 	if gone || err != nil {
@@ -119,8 +123,9 @@ func (h *Healer) repairLog(ctx context.Context, d *logstore.Corruption) error {
 	return err
 }
 
-// ApplyBeyond returns once an entry after index is applied. The last entry of a snapshot stays in the log, so an
-// idle cluster is asked to write one.
+// ApplyBeyond waits until an entry after index has been applied. If there is none yet, it asks the
+// leader to write a no-op entry. The last entry of a snapshot stays in the log, so an idle cluster
+// could otherwise never compact past index.
 func (h *Healer) ApplyBeyond(ctx context.Context, index uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, itemFetchTimeout)
 	defer cancel()
@@ -140,7 +145,7 @@ func (h *Healer) ApplyBeyond(ctx context.Context, index uint64) error {
 	return err
 }
 
-// handleNudge writes an entry that changes nothing: the leader's own record, again.
+// handleNudge appends an entry that changes nothing, by rewriting the leader's own member record.
 func (h *Healer) handleNudge(ctx context.Context, _ transport.Caller, _ struct{}) (struct{}, error) {
 	own := h.State.Member(h.Name)
 	if own == nil {
@@ -150,7 +155,8 @@ func (h *Healer) handleNudge(ctx context.Context, _ transport.Caller, _ struct{}
 	return struct{}{}, err
 }
 
-// RenewSnapshot takes a snapshot that names no damaged copy of a block.
+// RenewSnapshot repairs the corrupt blocks that it can, and then replaces the snapshot, so that the
+// snapshot no longer refers to those blocks.
 func (h *Healer) RenewSnapshot() error {
 	if h.Snapshots() == nil {
 		return errors.New("raft does not run")

@@ -15,33 +15,35 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-// The scrubber reads a master's files back, so that damage is found while another copy exists and before work
-// depends on it. The master keeps running, and keeps its vote:
+// The scrubber periodically rereads a master's files, so that corruption is found while another
+// copy still exists, and before any work depends on the data. The master keeps running and keeps
+// its vote during these repairs:
 //
-//	a block of tasks   its intact tasks are salvaged, the others copied from a peer    repair.go
-//	the snapshot       a new one is taken from the table                               snapshots/check.go
-//	the log            a snapshot is taken, and the log compacted past the damage      repair.go
-//	identity.json      it is written again from memory
+//	a block of tasks   salvage its intact tasks, copy the others from a peer    repair.go
+//	the snapshot       take a new snapshot of the state                         snapshots/check.go
+//	the log            take a snapshot, compact the log past the corruption     repair.go
+//	identity.json      rewrite it from memory
 //
-// Damage that a master meets first makes it exit. Its next start copies a snapshot from a peer
-// (snapshotrepair.go), or sets its data aside and rejoins if the log is damaged (setaside.go).
+// A master that runs into corruption before the scrubber does exits. At its next start it copies a
+// snapshot from a peer (snapshotrepair.go). If the log is corrupt, it sets its data aside and
+// rejoins (setaside.go).
 
 const (
-	// repairRetryInterval is the pause between attempts at a repair.
+	// repairRetryInterval is the delay before a failed repair is retried.
 	repairRetryInterval = 5 * time.Second
-	// urgentRateFactor is how many times faster a scrub runs when a reader has met damage.
+	// urgentRateFactor is how many times faster a scrub runs after a reader has found corruption.
 	urgentRateFactor = 8
-	// throttleBatchBytes are read between two pauses.
+	// throttleBatchBytes is how much the scrubber reads between two pauses.
 	throttleBatchBytes = 256 << 10
 )
 
 type scrubber struct {
-	due   notify.Wakeup // a reader has met damage
+	due   notify.Wakeup // signals that a reader has found corruption
 	alarm atomic.Bool
 
 	passes, bytes, found, repaired atomic.Uint64
 
-	// What is not repaired yet; only runScrubber uses these.
+	// The corruption that has not been repaired yet. Only runScrubber uses these fields.
 	badBlocks                                []fsm.DiskBlock
 	logDamage                                *logstore.Corruption
 	badSnapshot, badIdentity, badStableStore bool
@@ -52,8 +54,9 @@ func (s *scrubber) hasRepairableDamage() bool {
 	return len(s.badBlocks) > 0 || s.logDamage != nil || s.badSnapshot || s.badIdentity
 }
 
-// newThrottle returns a function that is told of bytes that were read, and pauses so that they do not exceed a rate.
-// It returns false when ctx has ended.
+// newThrottle returns a function to call after each read with the number of bytes read. That
+// function sleeps as needed to stay within rate bytes per second, and returns false once ctx is
+// done.
 func (s *scrubber) newThrottle(ctx context.Context, rate int64) func(bytes int) bool {
 	unthrottled := 0
 	return func(bytes int) bool {
@@ -66,26 +69,27 @@ func (s *scrubber) newThrottle(ctx context.Context, rate int64) func(bytes int) 
 	}
 }
 
-// NoteDamage begins a scrub if err says that tasks could not be read back.
+// NoteDamage starts an urgent scrub if err means that spilled tasks could not be read.
 func (h *Healer) NoteDamage(err error) {
 	if _, ok := errors.AsType[*fsm.SpillError](err); ok {
 		h.scrubber.due.Notify()
 	}
 }
 
-// ReportDamage counts damage that its finder deals with. It begins a scrub, because the disk may have more.
+// ReportDamage logs and counts corruption that the caller handles itself. It also starts an urgent
+// scrub, because the disk may have more.
 func (h *Healer) ReportDamage(kind string, err error) {
 	h.recordDamage(kind, err)
 	h.scrubber.due.Notify()
 }
 
-// recordDamage logs and counts damage.
+// recordDamage logs and counts a corruption.
 func (h *Healer) recordDamage(kind string, err error) {
 	h.scrubber.found.Add(1)
 	h.Log.Warn("damaged data found: check the disk", slog.String("data", kind), slog.Any("err", err))
 }
 
-// runScrubber scrubs and repairs until ctx ends. A read that hangs is left behind.
+// runScrubber runs scrubs and repairs until ctx is done. It then abandons any read that hangs.
 func (h *Healer) runScrubber(ctx context.Context) {
 	if h.ScrubRate == 0 {
 		return
@@ -97,7 +101,7 @@ func (h *Healer) runScrubber(ctx context.Context) {
 		if h.scrubber.hasRepairableDamage() {
 			retry = time.After(repairRetryInterval)
 		}
-		rate := int64(0) // no scrub, only repairs
+		rate := int64(0) // 0 means that only repairs are due
 		select {
 		case <-next.C:
 			rate = h.ScrubRate
@@ -124,7 +128,8 @@ func (h *Healer) runScrubber(ctx context.Context) {
 	}
 }
 
-// scrubAll reads everything back once. A large table takes hours, so each repair begins immediately.
+// scrubAll verifies all files once. That takes hours for a large state, so each repair starts as
+// soon as the corruption is found.
 func (h *Healer) scrubAll(ctx context.Context, throttle func(bytes int) bool) {
 	s := &h.scrubber
 	isNew := func(known bool, kind string, err error) bool {
@@ -139,7 +144,7 @@ func (h *Healer) scrubAll(ctx context.Context, throttle func(bytes int) bool) {
 		s.badIdentity = true
 		h.repairAll(ctx)
 	}
-	stableErr := h.Store.CheckStable() // it cannot be repaired, but the next write may replace it
+	stableErr := h.Store.CheckStable() // the term and vote cannot be repaired, but the next write may replace them
 	s.badStableStore = isNew(s.badStableStore, "term and vote", stableErr) || s.badStableStore && stableErr != nil
 	if d := h.Store.Scrub(throttle); d != nil {
 		isNew(s.logDamage != nil, "log", d.Err)
@@ -157,8 +162,8 @@ func (h *Healer) scrubAll(ctx context.Context, throttle func(bytes int) bool) {
 	}
 }
 
-// damagedBlocks reads the table's blocks on disk, and yields those that are damaged. It holds one block at a
-// time, so that it keeps no files from being freed.
+// damagedBlocks verifies the state's blocks on disk, and yields the corrupt ones. It references
+// only one block at a time, so that it does not keep files from being deleted.
 func (h *Healer) damagedBlocks(throttle func(bytes int) bool) iter.Seq2[fsm.DiskBlock, error] {
 	return func(yield func(fsm.DiskBlock, error) bool) {
 		var buf []byte

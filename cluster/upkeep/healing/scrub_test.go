@@ -45,7 +45,8 @@ func startHealers(t *testing.T, n int) (all []healerFixture) {
 	return all
 }
 
-// corruptFile flips a bit of a text, in the first file of the data directory that fits a pattern and has it.
+// corruptFile flips a bit of text in the first file of the data directory that matches pattern and
+// contains text.
 func (f healerFixture) corruptFile(t *testing.T, pattern, text string) {
 	t.Helper()
 	paths, err := filepath.Glob(filepath.Join(f.Dir.Path(), pattern))
@@ -91,7 +92,7 @@ func TestFailedRepairKeepsTheAlarmAndIsRetried(t *testing.T) {
 		f := startHealers(t, 1)[0]
 		f.master.Submit("last entry")
 		f.corruptFile(t, "wal/*.wal", "last entry")
-		f.Leader.Set(leader.Leader{Name: "n2"}) // which is down, so no entry can follow the damaged one
+		f.Leader.Set(leader.Leader{Name: "n2"}) // n2 is down, so no entry can be appended after the corrupt one
 		f.Peers.SetInitialMembers([]raft.Server{{ID: "n2/a", Address: "n2:1"}})
 		time.Sleep(scrubInterval * 5 / 2)
 		f.wantStats(t, Stats{Scrubs: 2, Found: 1, Damaged: true})

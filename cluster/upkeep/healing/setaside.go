@@ -18,19 +18,21 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// A master whose log is damaged may have acknowledged entries that it no longer has, so it must never vote again.
-// It can come back as a new member, as with --rejoin. It does so only if a leader confirms its term without this
-// master: that leader has every committed entry. Otherwise the data stays where it is, for cluster recover. Data that
-// has diverged is never set aside, because it may have tasks that the others lack (divergence/atrisk.go).
+// A master whose log is corrupt may have acknowledged entries that it no longer has, so it must
+// never vote again. It can return as a new member, as with --rejoin. It does so only after a leader
+// has confirmed its term without this master, which proves that the leader has every committed
+// entry. Otherwise the data stays in place for "taskraft cluster recover". Diverged data is never
+// set aside, because it may contain tasks that the other masters do not have
+// (divergence/atrisk.go).
 
 const (
-	// quorumTimeout is how long a damaged master waits for the others to elect a leader.
+	// quorumTimeout is how long a master with a corrupt log waits for the others to elect a leader.
 	quorumTimeout = 10 * time.Second
-	// AsideRetention is how long data that was set aside is kept for whoever looks for the cause.
+	// AsideRetention is how long data that was set aside is kept for investigation.
 	AsideRetention = 7 * 24 * time.Hour
 )
 
-// AsideConfig is what SetAside needs. cluster.Config explains the settings.
+// AsideConfig holds the parameters of SetAside. The settings are documented in cluster.Config.
 type AsideConfig struct {
 	Name, DataDir string
 	Peers         []peers.Peer
@@ -39,8 +41,9 @@ type AsideConfig struct {
 	Logger        *slog.Logger
 }
 
-// SetAside moves a damaged master's data out of the way, if the others can do without it. Otherwise it returns
-// damage, which is why the start has failed, with advice.
+// SetAside moves a master's corrupt data out of the way if the other masters have a quorum without
+// it. damage is the error with which the start has failed. If the data cannot be moved, SetAside
+// returns that error with advice for the operator.
 func SetAside(ctx context.Context, cfg *AsideConfig, damage error) error {
 	manual := fmt.Errorf("%w: put the data back if it was moved, or start this master with an empty directory and --rejoin", damage)
 	if !cfg.AutoRejoin {
@@ -76,8 +79,8 @@ func SetAside(ctx context.Context, cfg *AsideConfig, damage error) error {
 	return nil
 }
 
-// awaitQuorum returns nil once a leader that counts this master as a member has confirmed its term. The port
-// does not listen, so the quorum is without this master.
+// awaitQuorum waits until a leader that counts this master as a member has confirmed its term. This
+// master's port is not listening, so it cannot be part of the confirming quorum.
 func awaitQuorum(ctx context.Context, cfg *AsideConfig, own datadir.State, addresses []string) error {
 	port, err := transport.New(cfg.Port)
 	if err != nil {
@@ -105,8 +108,8 @@ func awaitQuorum(ctx context.Context, cfg *AsideConfig, own datadir.State, addre
 	}
 }
 
-// RemoveAsides deletes data that was set aside, when it is old or its space is needed. This master must be a
-// voter with an intact copy of everything that is committed.
+// RemoveAsides deletes data that was set aside, once it is older than AsideRetention or the disk is
+// low. It does nothing unless this master is a voter with an intact copy of all committed data.
 func (h *Healer) RemoveAsides() {
 	voter := slices.ContainsFunc(h.Peers.Servers(), func(s raft.Server) bool { return s.ID == h.Peers.Self && s.Suffrage == raft.Voter })
 	if l, _ := h.Leader.Get(); !voter || l.Name == "" || !h.CaughtUp() || h.scrubber.alarm.Load() {
@@ -124,8 +127,8 @@ func (h *Healer) RemoveAsides() {
 	}
 }
 
-// probeLeader reports whether the master at an address leads this cluster now, and whether it counts this master
-// as a member.
+// probeLeader reports whether the master at addr is the confirmed leader of this cluster, and
+// whether it counts this master as a member.
 func probeLeader(ctx context.Context, p *peers.Roster, addr string) (isLeader, isMember bool) {
 	ctx, cancel := context.WithTimeout(ctx, peers.ConfirmTimeout)
 	defer cancel()

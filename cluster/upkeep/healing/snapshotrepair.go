@@ -16,11 +16,13 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// A master whose log is intact has kept every promise that it made to Raft, whatever became of its snapshot. Any
-// other master's snapshot that reaches its log is as good as its own. So it replaces a damaged snapshot before Raft
-// starts, and stays the same member. That needs no quorum: two of three masters can do it at the same time.
+// A master whose log is intact has met all its obligations to Raft, even if its snapshot is
+// corrupt. Any other master's snapshot that connects to its log is as good as its own. The master
+// therefore replaces a corrupt snapshot before Raft starts, and remains the same member. This needs
+// no quorum, so two of three masters can do it at the same time.
 
-// NoteFault makes the next start check the snapshot if a fault may come from it. The disk may hang.
+// NoteFault makes the next start verify the snapshot, if the fatal error f may have been caused by
+// it. The write has a timeout, because the disk may hang.
 func (h *Healer) NoteFault(f *fault.Error) {
 	if _, lost := errors.AsType[*fsm.SpillError](f); !lost && !errors.Is(f, fsm.ErrCorrupt) {
 		return
@@ -32,8 +34,9 @@ func (h *Healer) NoteFault(f *fault.Error) {
 	}
 }
 
-// RepairSnapshot replaces the snapshot that Raft would start from, if it is damaged or missing. damaged reports
-// that no other master could supply one. The start may succeed even so, if it needs nothing that is damaged.
+// RepairSnapshot replaces the snapshot that Raft would start from, if it is corrupt or missing.
+// damaged is true if no other master could supply one. The start may still succeed then, if it
+// reads none of the corrupt data.
 func (h *Healer) RepairSnapshot(snaps *snapshots.Store, tr raft.Transport) (damaged bool, err error) {
 	list, err := snaps.List()
 	if err != nil {
@@ -54,7 +57,7 @@ func (h *Healer) RepairSnapshot(snaps *snapshots.Store, tr raft.Transport) (dama
 		return false, fault.FromDataDirError(h.Dir.ClearSuspect())
 	}
 	h.recordDamage("snapshot", damage)
-	if err := h.CheckData(list); err != nil { // another master's snapshot would hide that this is an old copy
+	if err := h.CheckData(list); err != nil { // another master's snapshot would hide that this data is an old copy
 		return false, err
 	}
 	err = fetchFromAnyPeer(h.ctx, h.Peers, exportRequest{MinIndex: required}, func(header exportHeader, r io.Reader) error {
@@ -67,12 +70,13 @@ func (h *Healer) RepairSnapshot(snaps *snapshots.Store, tr raft.Transport) (dama
 	return false, fault.FromDataDirError(h.Dir.ClearSuspect())
 }
 
-// requiredSnapshotIndex returns the entry that a snapshot must reach for this master to have all that it once had.
+// requiredSnapshotIndex returns the index that a snapshot must reach so that, together with the
+// log, it covers every entry that this master has ever had.
 func (h *Healer) requiredSnapshotIndex() (uint64, error) {
 	floor, err := h.Store.Floor()
 	log := h.Store.Stats()
 	switch {
-	case log.Last == 0 && floor <= 1: // the log is lost, or there never was one; see awaitFirstEntry
+	case log.Last == 0 && floor <= 1: // the log is lost or never existed; see awaitFirstEntry
 		return 0, err
 	case log.Last < floor:
 		return floor, err

@@ -14,17 +14,17 @@ import (
 	"github.com/taskraft/taskraft/cluster/consensus/snapshots"
 )
 
-// corruptSnapshot compacts the log behind some new tasks, and damages the only snapshot.
+// corruptSnapshot submits tasks, compacts the log past them, and corrupts the only snapshot.
 func (f healerFixture) corruptSnapshot(t *testing.T) {
-	f.stop() // RepairSnapshot precedes Run
+	f.stop() // in production, RepairSnapshot runs before Run
 	f.submitTasks()
 	must(t, f.Snapshots().TakeWithTail(t.Context(), 1))
 	f.corruptFile(t, "snapshots/*/state.bin", "taskraft")
 	must(t, f.Dir.MarkSuspect("damaged"))
-	time.Sleep(time.Second) // the name of a snapshot has its time
+	time.Sleep(time.Second) // snapshot names include the time, and must differ
 }
 
-// submitTasks adds more than one chunk of an export holds.
+// submitTasks submits more data than fits into one chunk of an export.
 func (f healerFixture) submitTasks() {
 	payload := make([]byte, exportChunkBytes/2)
 	for range 3 {

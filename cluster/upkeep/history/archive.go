@@ -9,8 +9,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/quota"
 )
 
-// openArchive opens the archive before Raft brings the first entries. Each cluster has its own directory,
-// because record numbers mean nothing in another one.
+// openArchive opens the archive. It must run before Raft applies any entries. Each cluster has its
+// own directory, because record numbers are only meaningful within one cluster.
 func (h *Stores) openArchive(clusterID string) {
 	cfg := archive.DefaultConfig()
 	cfg.Dir, cfg.Owner, cfg.Bytes, cfg.Logger = filepath.Join(h.Dir.ArchivePath(), clusterID), clusterID, h.ArchiveBytes, h.Log
@@ -38,8 +38,9 @@ func (h *Stores) ArchivePeers() (peers []archive.Peer) {
 	return peers
 }
 
-// SearchArchive searches the archive, on other masters too if this one lacks a part. Errors: *NotLeaderError before there is a
-// cluster, archive.ErrBusy, and ctx's.
+// SearchArchive searches the archive, and also queries other masters if this master's copy is
+// incomplete. It fails with *NotLeaderError before the cluster has formed, with archive.ErrBusy, or
+// with the context's error.
 func (h *Stores) SearchArchive(ctx context.Context, q archive.Query) (archive.SearchResult, error) {
 	a := h.archive.Load()
 	if a == nil {
@@ -48,7 +49,7 @@ func (h *Stores) SearchArchive(ctx context.Context, q archive.Query) (archive.Se
 	return a.Search(ctx, q)
 }
 
-// ArchiveStats returns the figures of the archive; zero before there is a cluster.
+// ArchiveStats returns the archive's statistics, which are zero before the cluster has formed.
 func (h *Stores) ArchiveStats() archive.Stats {
 	if a := h.archive.Load(); a != nil {
 		return a.Stats()
@@ -56,7 +57,7 @@ func (h *Stores) ArchiveStats() archive.Stats {
 	return archive.Stats{}
 }
 
-// ArchiveBehind reports whether the archive has fallen behind the table.
+// ArchiveBehind reports whether the archive's writer has fallen behind the state machine.
 func (h *Stores) ArchiveBehind() bool {
 	a := h.archive.Load()
 	return a != nil && a.IsBehind()

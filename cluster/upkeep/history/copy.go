@@ -13,18 +13,21 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/output"
 )
 
-// lostAlarmDuration is how long cluster.AlarmHistoryLost lasts.
+// lostAlarmDuration is how long cluster.AlarmHistoryLost stays raised.
 const lostAlarmDuration = 24 * time.Hour
 
 // CopyProgress is a master's progress in copying the archive, stored output and events.
 type CopyProgress struct {
 	Done bool
-	// What is known to remain on the other masters, and after a restore in the backup store.
+	// The amounts that are known to remain on the other masters and, after a restore, in the backup
+	// store.
 	ArchivedTasks, OutputBytes, EventEntries, BackupBytes uint64
-	Err                                                   error // why the last attempt failed
-	// Waiting is true if it has all that the running masters have, and another one is down.
+	Err                                                   error // the error of the last attempt
+	// Waiting is true if this master has everything that the running masters have, and another
+	// master is down.
 	Waiting bool
-	// Unready is true if it is not Waiting, and another master can serve in the meantime.
+	// Unready is true if this master is not Waiting, and another master can serve clients until the
+	// copy is done.
 	Unready bool
 }
 
@@ -48,20 +51,21 @@ func (h *Stores) Copy() CopyProgress {
 	if h.untilRestored.Err() != nil && h.isRestorePending() {
 		add(&c.BackupBytes, h.inherited.restore.Progress())
 	}
-	if errors.Is(c.Err, backfill.ErrDown) && h.Peers.AllRunning() { // it has returned
+	if errors.Is(c.Err, backfill.ErrDown) && h.Peers.AllRunning() { // the master that was down is back
 		c.Waiting, c.Err = false, nil
 	}
 	return c
 }
 
-// Copying reports whether the running masters must stay for this one's sake.
+// Copying reports whether this master still needs history from the running masters, which must
+// therefore not be removed.
 func (h *Stores) Copying() bool {
 	c := h.Copy()
 	return h.isMissingHistory(c) && !c.Waiting
 }
 
-// isMissingHistory reports whether another master may have history that this one has yet to copy. A founding member is
-// not held up by the comparison after each start, unless that finds something.
+// isMissingHistory reports whether another master may have history that this master has not copied
+// yet. For a founding member, the comparison after each start counts only if it finds missing data.
 func (h *Stores) isMissingHistory(c CopyProgress) bool {
 	return !c.Done && (h.joined.Load() || h.untilRestored.Err() != nil && h.isRestorePending() || c.ArchivedTasks+c.OutputBytes+c.EventEntries > 0)
 }
@@ -70,13 +74,13 @@ func (h *Stores) isMissingHistory(c CopyProgress) bool {
 type Status struct {
 	Archive archive.Stats
 	Output  output.Stats
-	Copy    *CopyProgress // nil unless it has yet to copy some
-	AtRisk  bool          // the disk is so full that some may have to go
-	Unsaved bool          // some is only in memory, and no longer in the log
-	Lost    bool          // some has gone before its time, within lostAlarmDuration
+	Copy    *CopyProgress // nil unless history remains to be copied
+	AtRisk  bool          // the disk is so full that history may have to be deleted
+	Unsaved bool          // some history is only in memory, and no longer in the log
+	Lost    bool          // history was lost before its retention ended, within lostAlarmDuration
 }
 
-// Status returns the current state.
+// Status returns the current status of this master's history.
 func (h *Stores) Status() Status {
 	s := Status{Archive: h.ArchiveStats(), Output: h.OutputStats(), AtRisk: h.quota.AtRisk(), Unsaved: h.unsavedSnapshots.Load() > 0}
 	if c := h.Copy(); h.isMissingHistory(c) {

@@ -27,7 +27,7 @@ const settleTime = time.Minute
 
 var must = upkeeptest.Must
 
-// archiveTask adds a task that retention moves to the archive at once.
+// archiveTask adds a task that retention immediately moves to the archive.
 func archiveTask(m *upkeeptest.Master, payload string) {
 	m.Commit(&fsmpb.Command{Kind: &fsmpb.Command_SetArchive{SetArchive: &fsmpb.SetArchive{Retain: int64(24 * time.Hour)}}})
 	settings := &fsmpb.QueueSettings{RetainDeadCount: new(uint64(0))}
@@ -37,7 +37,8 @@ func archiveTask(m *upkeeptest.Master, payload string) {
 	time.Sleep(settleTime)
 }
 
-// A record can exceed what one call between masters carries, in either protocol.
+// A record that is too large for a single call between masters is still transferred, in both the
+// current and the level 4 protocol.
 func TestLargeArchivedTaskReachesAPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		masters := upkeeptest.NewMasters(t, 2)
@@ -58,7 +59,8 @@ func TestLargeArchivedTaskReachesAPeer(t *testing.T) {
 	})
 }
 
-// Without a third master that leads, it may be this one that is cut off.
+// An unreachable peer counts as down only if another master is the leader. Otherwise this master
+// may be the partitioned one.
 func TestPeerIsDownOnlyIfAnotherMasterLeads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := upkeeptest.NewMasters(t, 2)[0]

@@ -12,11 +12,13 @@ import (
 	"github.com/taskraft/taskraft/cluster/upkeep/pressure"
 )
 
-// The archive and the events are derived from the log, and written in the background. A restart recovers what they lack
-// by replaying the log, but only from the newest snapshot on. So a snapshot waits until they are durable (S33). Stored
-// output does not come from the log, and needs no such wait.
+// The archive and the events are derived from the log, and written in the background. After a
+// restart, their missing parts are recovered by replaying the log, but only from the newest
+// snapshot on. A snapshot therefore waits until they are durable (S33). Stored output does not come
+// from the log, so it needs no such wait.
 
-// unsavedRetryInterval is how often a store that a snapshot has not waited for is flushed again.
+// unsavedRetryInterval is how often the stores are flushed again after a snapshot has stopped
+// waiting for them.
 const unsavedRetryInterval = 5 * time.Second
 
 var errLogFillsDisk = errors.New("the log would fill the disk")
@@ -33,9 +35,9 @@ func (h *Stores) Flush(ctx context.Context) error {
 	return errors.Join(archiveErr, eventsErr)
 }
 
-// AwaitDurable holds back a snapshot while the stores catch up, and returns an error only when ctx ends. It gives up on a
-// store that has failed, and on one that is so slow that the log would fill the disk. Status.Unsaved is then set until
-// the stores have caught up.
+// AwaitDurable delays a snapshot until the stores have been flushed, and returns an error only if
+// ctx is done. It stops waiting if a store has failed, or is so slow that the log would fill the
+// disk. Status.Unsaved is then set until the stores have caught up.
 func (h *Stores) AwaitDurable(ctx context.Context) error {
 	waitCtx, abort := context.WithCancelCause(ctx)
 	var watcher sync.WaitGroup
@@ -52,7 +54,8 @@ func (h *Stores) AwaitDurable(ctx context.Context) error {
 	return nil
 }
 
-// watchLogGrowth gives up once the log after an entry is larger than the free space that is left.
+// watchLogGrowth calls abort once the log after the index from is larger than the remaining free
+// space.
 func (h *Stores) watchLogGrowth(ctx context.Context, from uint64, abort context.CancelCauseFunc) {
 	for await.Sleep(ctx, pressure.SpaceCheckInterval) {
 		if space := h.Disk.Space(); space.Total > 0 && h.LogBytesSince(from) > space.AboveReserve() {
@@ -61,7 +64,8 @@ func (h *Stores) watchLogGrowth(ctx context.Context, from uint64, abort context.
 	}
 }
 
-// RetryUnsaved clears Status.Unsaved whenever the stores have caught up, until ctx ends.
+// RetryUnsaved periodically flushes the stores while Status.Unsaved is set, and clears it once a
+// flush succeeds. It runs until ctx is done.
 func (h *Stores) RetryUnsaved(ctx context.Context) {
 	for await.Sleep(ctx, unsavedRetryInterval) {
 		if unsaved := h.unsavedSnapshots.Load(); unsaved > 0 && h.Flush(ctx) == nil {

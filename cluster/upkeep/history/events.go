@@ -35,7 +35,8 @@ func (h *Stores) ringConfig(owner string, inherited bool) events.Config {
 	return cfg
 }
 
-// eventRing returns this cluster's ring, or the one from before its restore. It is nil if there is none.
+// eventRing returns this cluster's event ring or, if inherited is set, the ring from before its
+// restore. It returns nil if that ring does not exist.
 func (h *Stores) eventRing(inherited bool) *events.Ring {
 	if inherited {
 		return h.inherited.ring.Load()
@@ -43,14 +44,15 @@ func (h *Stores) eventRing(inherited bool) *events.Ring {
 	return h.ring.Load()
 }
 
-// RefetchEvents follows the upgrade of a peer, whose former version may not have shared its events.
+// RefetchEvents fetches missing events again after a peer has been upgraded, because its previous
+// version may not have shared its events.
 func (h *Stores) RefetchEvents() {
 	if r := h.ring.Load(); r != nil {
 		r.Refetch()
 	}
 }
 
-// openRing opens the ring before Raft brings the first entries.
+// openRing opens the event ring. It must run before Raft applies any entries.
 func (h *Stores) openRing(owner string) {
 	r := events.Open(h.ringConfig(owner, false))
 	h.ring.Store(r)
@@ -58,19 +60,21 @@ func (h *Stores) openRing(owner string) {
 	h.Log.Debug("ring of events opened", slog.Uint64("oldest", oldest), slog.Uint64("index", last))
 }
 
-// EventsStart is a place to read events from. Any master has its own ring.
+// EventsStart specifies where a stream of events starts. Every master has its own ring, and can
+// serve the stream.
 type EventsStart struct {
 	Cursor events.Cursor
-	Issued bool // a master wrote the cursor, so it has a mark; otherwise it is a plain log index
-	Oldest bool // or the oldest that is kept
-	Now    bool // or what happens from now on
+	Issued bool // a master issued the cursor, so it has a mark; otherwise it is a plain log index
+	Oldest bool // ignore Cursor, and start at the oldest retained event
+	Now    bool // ignore Cursor, and start with the next new event
 	// Inherited selects the events from before the restore of this cluster.
 	Inherited bool
 }
 
-// Events returns this node's events from a place on: gap-free, or *events.CompactedError.
-// A place that this node has not reached yet is waited for. Errors: ErrNotRestored, and *NotLeaderError
-// before there is a cluster.
+// Events returns a stream of this master's events, starting at from. The stream has no gaps, and
+// fails with *events.CompactedError instead of skipping events. It waits for a position that this
+// master has not reached yet. Events fails with ErrNotRestored, or with *NotLeaderError before the
+// cluster has formed.
 func (h *Stores) Events(from EventsStart, f events.Filter) (*events.Stream, error) {
 	r := h.eventRing(from.Inherited)
 	switch {
@@ -87,7 +91,7 @@ func (h *Stores) Events(from EventsStart, f events.Filter) (*events.Stream, erro
 	return r.Stream(from.Cursor, f), nil
 }
 
-// MoreEvents is s.More with the errors of this package: ErrStopped when the node stops.
+// MoreEvents calls s.More, and returns leader.ErrStopped if the ring has been closed.
 func (h *Stores) MoreEvents(ctx context.Context, s *events.Stream) error {
 	err := s.More(ctx)
 	if errors.Is(err, events.ErrClosed) {
@@ -96,8 +100,8 @@ func (h *Stores) MoreEvents(ctx context.Context, s *events.Stream) error {
 	return err
 }
 
-// EventRange returns the oldest entry whose events this node keeps, and the newest that
-// it knows.
+// EventRange returns the oldest log index whose events this master retains, and the newest index
+// that it knows.
 func (h *Stores) EventRange() (oldest, last uint64) {
 	if r := h.ring.Load(); r != nil {
 		return r.Range()
@@ -105,7 +109,8 @@ func (h *Stores) EventRange() (oldest, last uint64) {
 	return 1, 0
 }
 
-// EventStats returns the figures of the ring; zero before there is a cluster.
+// EventStats returns the ring's statistics, which describe an empty ring before the cluster has
+// formed.
 func (h *Stores) EventStats() events.Stats {
 	if r := h.ring.Load(); r != nil {
 		return r.Stats()

@@ -8,18 +8,20 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// A restored cluster has a new log, in which the old cluster's indexes mean something else. A reader that
-// continued at its old position would miss events, or wait for ever, so it gets an error.
+// A restored cluster has a new log, in which the old cluster's indexes refer to different entries.
+// A reader that resumed at its old position would miss events or wait forever, so it gets an error
+// instead.
 
 const (
-	// catchUpTimeout is how long a master takes to find out whether a position is from another log.
+	// catchUpTimeout limits how long a master catches up before it decides whether a position is
+	// from another log.
 	catchUpTimeout = time.Second
-	// maxCursorLead is how far a position of this cluster may be ahead: a follower can apply a few entries
-	// before the leader has.
+	// maxCursorLead is how far a position from this cluster may be ahead of the state, because a
+	// follower can apply a few entries before the leader does.
 	maxCursorLead = 64
 )
 
-// logIdentity is what a table says about the log that it follows.
+// logIdentity describes the log from which the state was built.
 type logIdentity struct {
 	index      uint64
 	mark       events.Mark
@@ -36,7 +38,8 @@ func (h *Stores) logIdentity() logIdentity {
 	return identity
 }
 
-// isFromOtherLog reports whether a position is from another log, provided that the table is up to date.
+// isFromOtherLog reports whether a position is from another log. The result is only reliable if the
+// state is up to date.
 func (id logIdentity) isFromOtherLog(from EventsStart) bool {
 	_, mark := from.Cursor.Unmarked()
 	return from.Issued && mark != id.mark || id.restored && from.Cursor.Index > id.index+maxCursorLead
@@ -66,16 +69,17 @@ func (h *Stores) CheckMinIndex(ctx context.Context, index uint64) error {
 type Feed struct {
 	*events.Stream
 	stores *Stores
-	log    logIdentity // when it was opened
+	log    logIdentity // as of when the feed was opened
 }
 
-// Feed is Events for a position that a client has given. Errors: *events.CompactedError for a position in
-// another log, and *NotLeaderError if this master cannot tell.
+// Feed is like Events for a position that a client has supplied. It fails with
+// *events.CompactedError if the position is from another log, and with *NotLeaderError if this
+// master cannot determine that.
 func (h *Stores) Feed(ctx context.Context, from EventsStart, f events.Filter) (*Feed, error) {
 	id := h.logIdentity()
 	if _, mark := from.Cursor.Unmarked(); from.Inherited || mark == events.InheritedMark {
 		from.Inherited, id = true, logIdentity{mark: events.InheritedMark}
-	} else if id.isFromOtherLog(from) || h.Applier.IsRestoring() { // this master may have yet to apply the restore
+	} else if id.isFromOtherLog(from) || h.Applier.IsRestoring() { // this master may not have applied the restore yet
 		if err := h.catchUpBriefly(ctx); err != nil {
 			return nil, err
 		}
@@ -91,7 +95,8 @@ func (h *Stores) Feed(ctx context.Context, from EventsStart, f events.Filter) (*
 	return &Feed{s, h, id}, nil
 }
 
-// More is Stores.MoreEvents. It returns a *events.CompactedError as soon as a backup is restored.
+// More is like Stores.MoreEvents, but returns a *events.CompactedError as soon as a backup is
+// restored.
 func (f *Feed) More(ctx context.Context) error {
 	if !f.log.restorable {
 		return f.stores.MoreEvents(ctx, f.Stream)
@@ -108,5 +113,5 @@ func (f *Feed) More(ctx context.Context) error {
 	return err
 }
 
-// Format returns a cursor of this feed as clients see it.
+// Format encodes a cursor of this feed for clients, with the mark of the feed's log.
 func (f *Feed) Format(c events.Cursor) string { return c.Marked(f.log.mark).String() }

@@ -19,7 +19,7 @@ func startMaster(t *testing.T) *upkeeptest.Master {
 	return m
 }
 
-// openFeed returns a feed of the tasks that are created.
+// openFeed returns a feed of Created events.
 func openFeed(t *testing.T, m *upkeeptest.Master, from history.EventsStart) *history.Feed {
 	t.Helper()
 	feed, err := m.History.Feed(t.Context(), from, events.Filter{Types: 1 << events.Created})
@@ -94,7 +94,7 @@ func TestPositionsOfTheLostClusterAreRejected(t *testing.T) {
 		must(t, err)
 		openFeed(t, m, history.EventsStart{Cursor: marked, Issued: true})
 
-		m.Behind.Store(true) // it cannot tell
+		m.Behind.Store(true) // a master that is behind cannot tell which log a position is from
 		must(t, m.History.CheckMinIndex(t.Context(), farAhead))
 		_, err = m.History.Feed(t.Context(), old, events.Filter{})
 		if _, ok := errors.AsType[*leader.NotLeaderError](err); !ok {

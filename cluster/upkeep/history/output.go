@@ -21,12 +21,13 @@ import (
 
 const (
 	methodOutput = "output"
-	// lookupBatchSize is how many tasks are looked up under one lock, and the widest gap within one search of the archive.
+	// lookupBatchSize is how many tasks are looked up while holding the lock once. It is also the
+	// largest gap between ids that one archive search covers.
 	lookupBatchSize = 256
 )
 
-// openOutput opens the output store. Each cluster has its own directory, because task ids mean nothing in
-// another one.
+// openOutput opens the output store. Each cluster has its own directory, because task ids are only
+// meaningful within one cluster.
 func (h *Stores) openOutput(clusterID string) {
 	cfg := output.DefaultConfig()
 	cfg.Dir, cfg.Owner, cfg.Bytes, cfg.Logger = filepath.Join(h.Dir.OutputPath(), clusterID), clusterID, h.OutputBytes, h.Log
@@ -77,7 +78,8 @@ func (h *Stores) handleOutput(ctx context.Context, _ transport.Caller, request [
 	return nil, &leader.NotLeaderError{}
 }
 
-// findDeletedTasks returns which of some tasks, in ascending order, are neither in the table nor in the archive.
+// findDeletedTasks returns the tasks among ids that are in neither the state nor the archive. ids
+// must be in ascending order.
 func (h *Stores) findDeletedTasks(ctx context.Context, ids []uint64) (map[uint64]bool, error) {
 	if !h.CaughtUp() {
 		return nil, errors.New("the table is not up to date")
@@ -95,7 +97,7 @@ func (h *Stores) findDeletedTasks(ctx context.Context, ids []uint64) (map[uint64
 		})
 	}
 	deleted := map[uint64]bool{}
-	for _, e := range state.Erasures { // certain even if this master lacks a part of the archive
+	for _, e := range state.Erasures { // an erasure is conclusive even if this master's archive is incomplete
 		if _, found := slices.BinarySearch(removed, e.GetTask()); found && !fsm.IsReload(e) {
 			deleted[e.GetTask()] = true
 		}
@@ -122,14 +124,15 @@ func (h *Stores) findDeletedTasks(ctx context.Context, ids []uint64) (map[uint64
 	current := h.State.Archive()
 	newErasures, _ := current.ErasuresSince(state.Erased)
 	for _, e := range newErasures {
-		if fsm.IsReload(e) { // it has left the archive for the table
+		if fsm.IsReload(e) { // the task has moved from the archive back into the state
 			delete(deleted, e.GetTask())
 		}
 	}
 	return deleted, nil
 }
 
-// OutputReader returns a reader of stored output. Error: *NotLeaderError before there is a cluster.
+// OutputReader returns a reader of stored output. It fails with *NotLeaderError before the cluster
+// has formed.
 func (h *Stores) OutputReader() (*output.Reader, error) {
 	if s := h.output.Load(); s != nil {
 		return s.NewReader(), nil
@@ -137,7 +140,7 @@ func (h *Stores) OutputReader() (*output.Reader, error) {
 	return nil, &leader.NotLeaderError{}
 }
 
-// OutputStats returns the figures of the stored output; zero before there is a cluster.
+// OutputStats returns the output store's statistics, which are zero before the cluster has formed.
 func (h *Stores) OutputStats() output.Stats {
 	if s := h.output.Load(); s != nil {
 		return s.Stats()

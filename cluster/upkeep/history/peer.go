@@ -18,7 +18,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// The calls with which masters read each other's archive and event log. They use the bulk connection.
+// The methods with which masters read each other's archive and event log. They use the bulk
+// connection.
 const (
 	methodArchiveInventory = "archive-inventory"
 	methodArchiveBlock     = "archive-block"
@@ -30,7 +31,7 @@ const (
 	peerReadTimeout = 20 * time.Second
 )
 
-// Register lets the other masters read the stores.
+// Register installs the handlers with which other masters read the stores.
 func (h *Stores) Register(p *transport.Port) {
 	transport.HandleLarge(p, methodArchiveInventory, archiveHandler(h, func(a *archive.Archive, ctx context.Context, _ struct{}) ([]byte, error) {
 		return asJSON(a.Inventory(ctx))
@@ -53,7 +54,8 @@ func asJSON(v any, err error) ([]byte, error) {
 	return json.Marshal(v)
 }
 
-// archiveHandler makes a handler that does not wait for a disk that hangs.
+// archiveHandler wraps a read of the archive in a handler that returns when its context is done,
+// even if the disk hangs.
 func archiveHandler[A any](h *Stores, f func(*archive.Archive, context.Context, A) ([]byte, error)) func(context.Context, A) ([]byte, error) {
 	return func(ctx context.Context, args A) ([]byte, error) {
 		a := h.archive.Load()
@@ -64,13 +66,13 @@ func archiveHandler[A any](h *Stores, f func(*archive.Archive, context.Context, 
 	}
 }
 
-// ringRequest names a ring, and some of its entries.
+// ringRequest selects an event ring, and a range of its entries.
 type ringRequest struct {
 	Inherited bool
 	Span      segment.Span
 }
 
-// ringHandler is archiveHandler for events.
+// ringHandler is like archiveHandler for an event ring.
 func (h *Stores) ringHandler(f func(*events.Ring, context.Context, segment.Span) ([]byte, error)) func(context.Context, ringRequest) ([]byte, error) {
 	return func(ctx context.Context, q ringRequest) ([]byte, error) {
 		r := h.eventRing(q.Inherited)
@@ -87,7 +89,9 @@ type historyPeer struct {
 	to raft.Server
 }
 
-// markIfDown marks the error of a call with backfill.ErrDown, unless it may be this master that is cut off.
+// markIfDown wraps the error of a call in backfill.ErrDown if the peer appears to be down. It does
+// not if this master may be the partitioned one, that is, if it knows no leader or the peer is the
+// leader.
 func (p historyPeer) markIfDown(err error) error {
 	if err == nil {
 		return nil
@@ -99,7 +103,8 @@ func (p historyPeer) markIfDown(err error) error {
 	return fmt.Errorf("%w: %w", backfill.ErrDown, err)
 }
 
-// call fails at once if the master does not answer pings, because searches wait for it.
+// call calls a method of the peer. It fails immediately if the peer has stopped responding to
+// pings, so that searches do not wait for the timeout.
 func (p historyPeer) call(ctx context.Context, timeout time.Duration, method string, args any) ([]byte, error) {
 	if status, ok := p.h.Peers.LastState(p.to.ID); ok && time.Since(status.At) >= peers.PongTTL {
 		return nil, p.markIfDown(fmt.Errorf("%s does not answer", peers.NameOf(p.to.ID)))
@@ -148,7 +153,7 @@ type ringPeer struct {
 
 func (p ringPeer) Extents(ctx context.Context) (list []events.Extent, err error) {
 	if err = p.callJSON(ctx, methodEventExtents, ringRequest{Inherited: p.inherited}, &list); transport.IsUnknownMethod(err) {
-		return nil, nil // its version does not share its events
+		return nil, nil // the peer's version does not share its events
 	}
 	return list, err
 }

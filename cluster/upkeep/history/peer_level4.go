@@ -10,7 +10,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// The release of feature level 4 exchanges the archive as JSON, in small parts, on the connection that carries pings.
+// Masters of the release with feature level 4 exchange the archive as JSON, in small parts, on the
+// connection that carries the pings.
 const (
 	methodArchiveHoldings = "archive-holdings"
 	methodArchiveRead     = "archive-read"
@@ -22,12 +23,12 @@ type archiveHoldings = [fsm.SeriesCount]segment.Spans
 
 type archivePartRequest struct {
 	archive.ReadRequest
-	Offset uint // in the block
+	Offset uint // offset within the block
 }
 
 type archivePart struct {
 	Data []byte
-	Size int // of the whole block
+	Size int // size of the whole block
 }
 
 func (h *Stores) handleArchiveHoldings(ctx context.Context, _ transport.Caller, _ struct{}) (archiveHoldings, error) {

@@ -18,28 +18,31 @@ import (
 )
 
 const (
-	// inheritedDir, among the events, has those from before the restore. Their log indexes are another cluster's.
+	// inheritedDir is the subdirectory of the events directory for the events from before the
+	// restore. Their log indexes belong to the original cluster.
 	inheritedDir = "before-restore"
-	// restoreDoneFile is an empty file in it, which says that the backup store has been read to the end.
+	// restoreDoneFile is an empty file in inheritedDir, which records that the backup store has
+	// been read completely.
 	restoreDoneFile = "complete"
-	// restoreRetryDelay is the pause after the backup store has failed.
+	// restoreRetryDelay is the delay after an error from the backup store.
 	restoreRetryDelay = 5 * time.Second
 )
 
-// inheritedHistory is the history of the cluster from whose backup this one was restored.
+// inheritedHistory is the history of the cluster from whose backup this cluster was restored.
 type inheritedHistory struct {
-	ring      atomic.Pointer[events.Ring] // nil unless there is such a cluster
+	ring      atomic.Pointer[events.Ring] // nil unless this cluster was restored from another one
 	restore   *backfill.Loop
 	skippedAt atomic.Pointer[time.Time] // when files of the backup store were found to be unusable
 }
 
-// isRestorePending reports whether this master has yet to read the backup store, if the cluster is a restored one.
-// A master that has joined copies from the others.
+// isRestorePending reports whether this master still has to read the history from the backup store,
+// assuming that the cluster was restored. A master that joined later copies the history from its
+// peers instead.
 func (h *Stores) isRestorePending() bool {
 	return h.Backups.Store != nil && h.Backups.History && !h.joined.Load() && !h.inherited.restore.Progress().Done
 }
 
-// Run waits for a restore, and then brings back the history that belongs to the backup.
+// Run waits until a backup is restored, and then restores the history that belongs to that backup.
 func (h *Stores) Run(ctx context.Context) {
 	select {
 	case <-h.untilRestored.Done():
@@ -57,7 +60,7 @@ func (h *Stores) Run(ctx context.Context) {
 		switch {
 		case state.Origin == "" || !h.isRestorePending():
 			return nil
-		case !h.CaughtUp(): // it may not know all deletions
+		case !h.CaughtUp(): // this master may not know all deletions yet
 			return backfill.ErrBehind
 		}
 		return await.Call(ctx, func() error { return h.restoreHistory(ctx, &state) })
@@ -80,7 +83,7 @@ func (h *Stores) restoreHistory(ctx context.Context, state *fsm.Archive) error {
 	case errors.Is(err, mirror.ErrSkipped):
 		h.inherited.skippedAt.Store(new(time.Now()))
 		fallthrough
-	case errors.Is(err, mirror.ErrNoHistory): // the next start looks again
+	case errors.Is(err, mirror.ErrNoHistory): // the next start tries again
 		h.Log.Warn("history not restored", slog.String("of", state.Origin), slog.Any("err", err))
 		return nil
 	case err != nil:

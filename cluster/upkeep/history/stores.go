@@ -21,7 +21,8 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-// Config is what the Stores need. cluster.Config explains the settings in the first group.
+// Config holds the dependencies of Stores. The settings in the first group are documented in
+// cluster.Config.
 type Config struct {
 	ArchiveBytes, OutputBytes, EventBytes int64
 	Backups                               chain.Config
@@ -38,17 +39,17 @@ type Config struct {
 	CaughtUp  func() bool
 	WallClock func() time.Time
 
-	LogBytesSince func(index uint64) int64 // the size of the Raft log after an entry
+	LogBytesSince func(index uint64) int64 // returns the size of the Raft log after an index
 
-	FoundDamage func(what string, err error) // logs and counts it
+	FoundDamage func(what string, err error) // logs and counts a corruption
 
-	// For tests and simulators; nil changes nothing.
+	// Optional hooks with which tests and simulators adjust each store's configuration.
 	TuneArchive func(*archive.Config)
 	TuneOutput  func(*output.Config)
 	TuneEvents  func(*events.Config)
 }
 
-// Stores are this master's archive, stored output and event log.
+// Stores holds this master's archive, stored output and event log.
 type Stores struct {
 	Config
 
@@ -60,13 +61,13 @@ type Stores struct {
 	quota         quota.Budget
 	joined        atomic.Bool // this master is not a founding member
 	inherited     inheritedHistory
-	untilRestored context.Context // done once the table comes from a backup
+	untilRestored context.Context // cancelled once the state has been restored from a backup
 	markRestored  context.CancelFunc
 
-	unsavedSnapshots atomic.Int64 // taken without waiting for the stores, since these last caught up
+	unsavedSnapshots atomic.Int64 // snapshots that did not wait for the stores, since the last successful retry
 }
 
-// New returns Stores that are not open yet, because the master may have no cluster.
+// New returns Stores that are not yet open, because the master may not belong to a cluster yet.
 func New(cfg Config) *Stores {
 	h := &Stores{Config: cfg}
 	h.inherited.restore, h.quota.Log = backfill.NewLoop(), cfg.Log
@@ -74,7 +75,8 @@ func New(cfg Config) *Stores {
 	return h
 }
 
-// Open opens the stores of the master's cluster, and has the applier write to them. Call it before Raft starts.
+// Open opens the stores of the master's cluster, and makes the applier write to them. Call it
+// before Raft starts.
 func (h *Stores) Open(own datadir.State) {
 	h.joined.Store(own.Joined)
 	h.openRing(own.Owner())
@@ -96,10 +98,10 @@ func (h *Stores) Close() {
 	}
 }
 
-// Restored reports that the table has come from a backup.
+// Restored notifies the stores that the state has been restored from a backup.
 func (h *Stores) Restored() { h.markRestored() }
 
-// Output returns the store of output, or nil before Open.
+// Output returns the output store, or nil before Open.
 func (h *Stores) Output() *output.Store { return h.output.Load() }
 
 // Sources returns the open stores, for a backup.

@@ -14,13 +14,14 @@ import (
 )
 
 const (
-	// A master logs that it has no leader after leaderlessLogDelay, and again every leaderlessLogInterval.
+	// A master without a leader logs an error after leaderlessLogDelay, and repeats it every
+	// leaderlessLogInterval.
 	leaderlessLogDelay    = 30 * time.Second
 	leaderlessLogInterval = 5 * time.Minute
 )
 
-// runAutopilot keeps the configuration in step with the members while this node leads, and says what to do
-// while none does.
+// runAutopilot updates member addresses and removes replaced members while this master is the
+// leader. While there is no leader, it periodically logs advice for the operator.
 func (mgr *Manager) runAutopilot(ctx context.Context) {
 	nextLogAt := time.Now().Add(leaderlessLogDelay)
 	for await.Sleep(ctx, aligned.Next(peers.PingInterval)) {
@@ -40,8 +41,9 @@ func (mgr *Manager) runAutopilot(ctx context.Context) {
 	}
 }
 
-// updateAddresses puts the new address of one member into the configuration. Raft allows no address twice, so
-// members that have swapped theirs keep the old ones there, and are found all the same.
+// updateAddresses writes the changed address of at most one member to the Raft configuration. Raft
+// forbids duplicate addresses, so members that have swapped addresses keep their old ones there.
+// They are still found.
 func (mgr *Manager) updateAddresses() {
 	conf := mgr.Replica.Raft().GetConfiguration()
 	servers := conf.Configuration().Servers
@@ -56,7 +58,7 @@ func (mgr *Manager) updateAddresses() {
 		if slices.ContainsFunc(servers, func(o raft.Server) bool { return string(o.Address) == addr }) {
 			continue
 		}
-		err := mgr.withChangeLock(func(rf *raft.Raft) error { // a voter keeps its vote
+		err := mgr.withChangeLock(func(rf *raft.Raft) error { // AddNonvoter does not demote an existing voter
 			return mgr.awaitChange(rf.AddNonvoter(s.ID, raft.ServerAddress(addr), conf.Index(), configChangeTimeout))
 		})
 		if err != nil {
@@ -68,7 +70,8 @@ func (mgr *Manager) updateAddresses() {
 	}
 }
 
-// Replacement returns nil if all members have responded since this master joined.
+// Replacement describes the members that this master may have replaced, which are those that have
+// not responded since it joined. It returns nil if all members have responded.
 func (mgr *Manager) Replacement() *peers.Replacement {
 	if unheard := mgr.Peers.Unheard(); len(unheard) > 0 {
 		return &peers.Replacement{Unheard: unheard, Before: len(mgr.Dir.Identity().Peers) - 1}
@@ -76,8 +79,8 @@ func (mgr *Manager) Replacement() *peers.Replacement {
 	return nil
 }
 
-// Replaced returns the members that a healthy voter has replaced. Removing one leaves at least as many voters as
-// there were before its replacement joined.
+// Replaced returns the ids of the members that a healthy voter has replaced. Removing one of them
+// leaves at least as many voters as there were before its replacement joined.
 func (mgr *Manager) Replaced(servers []raft.Server) (ids []string) {
 	voters := slices.DeleteFunc(slices.Clone(servers), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 	for _, s := range voters {
@@ -94,8 +97,9 @@ func (mgr *Manager) Replaced(servers []raft.Server) (ids []string) {
 	return ids
 }
 
-// removeReplaced removes one voter that has been down for long, if a healthy voter has replaced it. One that may
-// have the only copy of some tasks stays, because its alarm would go with it.
+// removeReplaced removes at most one member that has been down for RemoveReplacedAfter and that a
+// healthy voter has replaced. It keeps a member that may have the only copy of some tasks, because
+// removing it would clear the alarm.
 func (mgr *Manager) removeReplaced(ctx context.Context) {
 	if mgr.RemoveReplacedAfter == 0 {
 		return

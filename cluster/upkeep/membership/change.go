@@ -18,18 +18,18 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// The members are changed one at a time, by the leader, and each change names the
-// configuration that it was decided on: what another one changed in between makes
-// Raft refuse it.
+// The leader makes one membership change at a time. Each change carries the index of the
+// configuration that it is based on, so Raft rejects it if the configuration has changed in
+// between.
 
 const (
-	// configChangeTimeout bounds one change of the configuration in Raft.
+	// configChangeTimeout limits one change of the Raft configuration.
 	configChangeTimeout = 10 * time.Second
 )
 
-// AddMember takes a master in, without a vote until it has caught up. Taking in a
-// member again changes nothing. Errors: *NotLeaderError, ErrUncertain,
-// ErrChangeInProgress, ErrMemberExists, ErrUnreachable, ErrCannotAdd, ErrWouldLoseQuorum.
+// AddMember adds a master as a non-voter, which is promoted once it has caught up. Adding an
+// existing member again changes nothing. The errors are *NotLeaderError, ErrUncertain,
+// ErrChangeInProgress, ErrMemberExists, ErrUnreachable, ErrCannotAdd and ErrWouldLoseQuorum.
 func (mgr *Manager) AddMember(ctx context.Context, j Joiner) (Admission, error) {
 	var out Admission
 	err := mgr.withChangeLock(func(rf *raft.Raft) error {
@@ -51,9 +51,10 @@ func (mgr *Manager) AddMember(ctx context.Context, j Joiner) (Admission, error) 
 		if err == nil && slices.ContainsFunc(rf.GetConfiguration().Configuration().Servers, recordedThere) {
 			err = fmt.Errorf("%w: a member's move from %s is not recorded yet", fault.ErrChangeInProgress, j.Raft)
 		}
-		// Also for one that is present: no majority may have the entry that made it so yet.
-		// A barrier would wait for that, too, but the library shows it to no state machine:
-		// the table's applied index would stay behind the log until the next command.
+		// Add the member even if it is already present, because the entry that added it may not be
+		// committed yet. A barrier would also wait for that, but the library does not pass barriers
+		// to the state machine, so the applied index would stay behind the log until the next
+		// command.
 		if err == nil {
 			err = mgr.awaitChange(rf.AddNonvoter(id, raft.ServerAddress(j.Raft), index, configChangeTimeout))
 		}
@@ -69,8 +70,8 @@ func (mgr *Manager) AddMember(ctx context.Context, j Joiner) (Admission, error) 
 	return out, err
 }
 
-// atCurrentAddresses returns the members with the addresses at which they are reached. The configuration can have
-// older ones: see updateAddresses.
+// atCurrentAddresses returns a copy of servers with the addresses at which they are currently
+// reached. The configuration may have older addresses (see updateAddresses).
 func (mgr *Manager) atCurrentAddresses(servers []raft.Server) []raft.Server {
 	servers = slices.Clone(servers)
 	for i, s := range servers {
@@ -83,7 +84,8 @@ func (mgr *Manager) atCurrentAddresses(servers []raft.Server) []raft.Server {
 	return servers
 }
 
-// withChangeLock runs f while this node leads and no other change of the members is under way.
+// withChangeLock runs f with the lock for membership changes held. It fails if this master is not
+// the leader, or if another change is in progress.
 func (mgr *Manager) withChangeLock(f func(*raft.Raft) error) error {
 	rf := mgr.Replica.Raft()
 	if l, _ := mgr.Leader.Get(); rf == nil || !l.Self {
@@ -92,19 +94,20 @@ func (mgr *Manager) withChangeLock(f func(*raft.Raft) error) error {
 	if !mgr.changeMu.TryLock() {
 		return fault.ErrChangeInProgress
 	}
-	defer mgr.recordsStale.Notify() // after the change: recordLock is one, too
+	defer mgr.recordsStale.Notify() // runs after the unlock, because recordLock needs the same lock
 	defer mgr.changeMu.Unlock()
 	return f(rf)
 }
 
-// dialBack dials the joiner back: a member that the leader cannot reach would only cost
-// the majority. It fills in the incarnation where the caller does not know it.
+// dialBack connects to the joiner and verifies its identity, because a member that the leader
+// cannot reach would only make a quorum harder to reach. It fills in j.Incarnation if that is
+// empty.
 func (mgr *Manager) dialBack(ctx context.Context, j *Joiner) (peers.Identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, peers.JoinerProbeTimeout)
 	defer cancel()
 	a, err := mgr.Peers.Identify(ctx, j.Raft)
 	switch {
-	case errors.Is(err, transport.ErrClosed), errors.Is(err, transport.ErrIsolated): // ours: it says nothing of the joiner
+	case errors.Is(err, transport.ErrClosed), errors.Is(err, transport.ErrIsolated): // a failure of this master, not of the joiner
 		return a, leader.ErrStopped
 	case err != nil:
 		return a, fmt.Errorf("%w: %s at %s: %w", fault.ErrUnreachable, j.Name, j.Raft, err)
@@ -117,8 +120,9 @@ func (mgr *Manager) dialBack(ctx context.Context, j *Joiner) (peers.Identity, er
 	return a, nil
 }
 
-// findSeat looks where a joiner would stand among the members: it is present already,
-// or takes the place of a rival of its name.
+// findSeat checks a joiner against the current members. It reports whether the joiner is already a
+// member, and otherwise returns the member of the same name that it replaces, if any. It fails if
+// the name or the address is taken, or if another member is not yet a voter.
 func findSeat(servers []raft.Server, id raft.ServerID, j Joiner) (present bool, predecessor raft.Server, err error) {
 	for _, s := range servers {
 		same := peers.NameOf(s.ID) == j.Name
@@ -140,7 +144,7 @@ func findSeat(servers []raft.Server, id raft.ServerID, j Joiner) (present bool, 
 	return false, predecessor, err
 }
 
-// checkJoiner looks at what a new member says of itself.
+// checkJoiner validates the identity that a new member has reported.
 func (mgr *Manager) checkJoiner(a peers.Identity, id raft.ServerID) error {
 	if a.ClusterID != "" {
 		return fmt.Errorf("%w: %s has the data of a removed member: empty its data directory", fault.ErrCannotAdd, id)
@@ -164,8 +168,8 @@ func checkLevelAndAddress(m *fsm.Machine, a peers.Identity) error {
 	return nil
 }
 
-// ReplaceMember removes the member whose place another incarnation takes, unless it is
-// alive, and returns the index of the new configuration.
+// ReplaceMember removes a member whose seat a new incarnation is taking, and returns the index of
+// the new configuration. It fails if the old member is still alive.
 func (mgr *Manager) ReplaceMember(ctx context.Context, rf *raft.Raft, old raft.Server, index uint64) (uint64, error) {
 	pingCtx, cancel := context.WithTimeout(ctx, peers.MemberTimeout)
 	err := mgr.Peers.Ping(pingCtx, old)
@@ -173,7 +177,7 @@ func (mgr *Manager) ReplaceMember(ctx context.Context, rf *raft.Raft, old raft.S
 	if err == nil {
 		return 0, fmt.Errorf("%w: %s is alive at %s", fault.ErrMemberExists, old.ID, old.Address)
 	}
-	if err := ctx.Err(); err != nil { // the caller gave up, which says nothing about the member
+	if err := ctx.Err(); err != nil { // the caller has cancelled, so the failed ping proves nothing
 		return 0, err
 	}
 	if err := mgr.CheckQuorumWithout(ctx, rf, old); err != nil {
@@ -187,14 +191,15 @@ func (mgr *Manager) ReplaceMember(ctx context.Context, rf *raft.Raft, old raft.S
 	return f.Index(), nil
 }
 
-// RemoveMember removes a member. A leader that removes itself hands leadership over
-// first, and the next one does it. Errors: *NotLeaderError, ErrUncertain,
-// ErrChangeInProgress, ErrNoMember, ErrNoSuccessor, ErrWouldLoseQuorum.
+// RemoveMember removes a member. To remove itself, the leader hands leadership over and returns
+// *NotLeaderError, so that the caller retries with the next leader. The other errors are
+// ErrUncertain, ErrChangeInProgress, ErrNoMember, ErrNoSuccessor and ErrWouldLoseQuorum.
 func (mgr *Manager) RemoveMember(ctx context.Context, name string) error {
 	return mgr.removeMember(ctx, name, false)
 }
 
-// ForceRemoveMember is RemoveMember even while another master is copying history.
+// ForceRemoveMember is like RemoveMember, but proceeds even while another master is copying
+// history.
 func (mgr *Manager) ForceRemoveMember(ctx context.Context, name string) error {
 	return mgr.removeMember(ctx, name, true)
 }
@@ -229,8 +234,8 @@ func (mgr *Manager) removeMember(ctx context.Context, name string, force bool) e
 	})
 }
 
-// CheckQuorumWithout returns nil if the cluster can do without a member: of the voters
-// that are left, a majority answers now.
+// CheckQuorumWithout returns nil if the cluster keeps its quorum without a member, that is, if a
+// majority of the remaining voters responds now.
 func (mgr *Manager) CheckQuorumWithout(ctx context.Context, rf *raft.Raft, leaving raft.Server) error {
 	if leaving.Suffrage != raft.Voter {
 		return nil
@@ -239,7 +244,8 @@ func (mgr *Manager) CheckQuorumWithout(ctx context.Context, rf *raft.Raft, leavi
 	return mgr.checkRemainingQuorum(responses, rf, leaving)
 }
 
-// checkRemainingQuorum returns ErrWouldLoseQuorum unless a majority of the voters other than who is running and has responded.
+// checkRemainingQuorum returns ErrWouldLoseQuorum unless a majority of the voters other than
+// leaving is running and has responded.
 func (mgr *Manager) checkRemainingQuorum(responses peers.Responses, rf *raft.Raft, leaving raft.Server) error {
 	var unresponsive []string
 	remaining := 0
@@ -261,7 +267,7 @@ func (mgr *Manager) checkRemainingQuorum(responses peers.Responses, rf *raft.Raf
 	return nil
 }
 
-// awaitChange waits for a change of the configuration and says what became of it.
+// awaitChange waits for a change of the configuration, and translates Raft's error.
 func (mgr *Manager) awaitChange(f raft.Future) error {
 	ctx, cancel := context.WithTimeout(mgr.ctx, 2*configChangeTimeout)
 	defer cancel()
@@ -274,7 +280,7 @@ func (mgr *Manager) awaitChange(f raft.Future) error {
 		return fmt.Errorf("%w: %w", fault.ErrChangeInProgress, err)
 	case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrRaftShutdown), ctx.Err() != nil:
 		return fmt.Errorf("%w: %w", leader.ErrUncertain, err)
-	default: // the configuration is another one by now
+	default: // the configuration has changed in the meantime
 		return fmt.Errorf("%w: %w", fault.ErrChangeInProgress, err)
 	}
 }
@@ -289,14 +295,16 @@ func (mgr *Manager) buildAdmission(rf *raft.Raft, id raft.ServerID) Admission {
 	return a
 }
 
-// checkHistoryWithout returns ErrChangeInProgress if a master other than who is still copying history. It gives
-// a copy that is nearly done a moment.
+// checkHistoryWithout returns ErrChangeInProgress if a master other than leaving is still copying
+// history. It waits briefly, in case the copy is nearly done.
 func (mgr *Manager) checkHistoryWithout(ctx context.Context, leaving raft.Server) error {
 	for start := time.Now(); ; {
 		mgr.Peers.PingAll(ctx, peers.OptionalTimeout)
 		servers := mgr.Peers.Servers()
 		i := slices.IndexFunc(servers, func(s raft.Server) bool {
-			status, _ := mgr.Peers.LastState(s.ID) // one that has gone down meanwhile has not finished either
+			// use the last known status, because a master that has gone down has not finished
+			// either
+			status, _ := mgr.Peers.LastState(s.ID)
 			return s.ID != leaving.ID && (status.CopiesHistory || s.ID == mgr.Peers.Self && mgr.CopiesHistory())
 		})
 		if i < 0 {

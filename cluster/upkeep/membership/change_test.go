@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/fault"
 )
 
-// TestFindSeatForJoiner is the table of which joiner may take which place.
+// TestFindSeatForJoiner lists which joiners are accepted, and which members they replace.
 func TestFindSeatForJoiner(t *testing.T) {
 	voter := func(id, addr string) raft.Server {
 		return raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(addr)}

@@ -18,12 +18,13 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Finalize raises the table's feature level, for good: from then on no older version
-// reads the log. With dryRun it only says whether it could. Every member is asked for
-// its version now, and its record, by which the table decides, is brought in step
-// first. A level that the table has been raised to already is accepted again, so that a
-// script that asks for one works on a newer cluster. Errors: *NotLeaderError, ErrUncertain,
-// ErrChangeInProgress, ErrCannotRaiseLevel, and those of Propose.
+// Finalize permanently raises the cluster's feature level, after which older versions cannot read
+// the log. With dryRun, it only checks whether that is possible.
+//
+// It queries every member's version, and first updates the member records, from which the state
+// machine decides. A level above 1 that the cluster has already passed is accepted, so that a
+// script that requests it also works on a newer cluster. The errors are *NotLeaderError,
+// ErrUncertain, ErrChangeInProgress, ErrCannotRaiseLevel, and those of Propose.
 func (mgr *Manager) Finalize(ctx context.Context, level uint32, dryRun bool) error {
 	return mgr.withChangeLock(func(*raft.Raft) error {
 		current := mgr.State.FeatureLevel()
@@ -56,8 +57,9 @@ func (mgr *Manager) Finalize(ctx context.Context, level uint32, dryRun bool) err
 	})
 }
 
-// CheckDeadLettersKept returns ErrCannotRaiseLevel if raising a table to a level would delete dead letters. Below
-// feature.DeadLetterFloor their limits ignore those that the operator has set for the queue.
+// CheckDeadLettersKept returns ErrCannotRaiseLevel if raising the state to level would delete dead
+// letters. Below feature.DeadLetterFloor, the limits for dead letters ignore the limits that the
+// operator has set for the queue.
 func CheckDeadLettersKept(m *fsm.Machine, level uint32) error {
 	if m.FeatureLevel() >= feature.DeadRetention || level < feature.DeadRetention || level >= feature.DeadLetterFloor {
 		return nil
@@ -73,20 +75,22 @@ func CheckDeadLettersKept(m *fsm.Machine, level uint32) error {
 		fault.ErrCannotRaiseLevel, level, strings.Join(losses[:min(len(losses), 10)], ", "), feature.DeadLetterFloor)
 }
 
-// foundingTimeout is how long the first leader waits for the members' versions. It is generous because they
-// are asked only once, and a busy machine must not leave a new cluster at level 1.
+// foundingTimeout is how long the first leader waits for the members' versions. It is generous
+// because they are queried only once, and a busy machine must not leave a new cluster at level 1.
 const foundingTimeout = 5 * time.Second
 
-// InitialCommands returns what the first entry of a new cluster's log says: who its members are,
-// the newest feature level that all of them know, that it has an archive, and that it is locked, if
-// they have a key.
-// A cluster that was formed with a silent member stays at level
-// 1 until Finalize, and only its masters remember the lock until then (recordLock).
+// InitialCommands returns the commands for the first entry of a new cluster's log. They record the
+// members, raise the feature level to the newest that all members support, enable the archive if
+// that level has one, and lock the cluster if it has a key.
+//
+// It returns nil if the log already has commands. It also returns nil if a member does not respond
+// or supports only level 1. The cluster then stays at level 1 until Finalize, and until then only
+// the masters' data directories record the lock (see recordLock).
 func (mgr *Manager) InitialCommands() []*fsmpb.Command {
 	if mgr.logHasCommands() {
 		return nil
 	}
-	for len(mgr.Peers.Servers()) == 0 { // Raft may elect before it has told who its members are
+	for len(mgr.Peers.Servers()) == 0 { // Raft may elect a leader before it has reported its configuration
 		if !await.Sleep(mgr.ctx, time.Millisecond) {
 			return nil
 		}
@@ -119,8 +123,9 @@ func (mgr *Manager) InitialCommands() []*fsmpb.Command {
 	return cmds
 }
 
-// logHasCommands reports whether a leader has written to the log before. The table does not tell: after a
-// start of all masters it is empty until the new leader has committed something. In doubt it has.
+// logHasCommands reports whether an earlier leader has written to the log. It returns true if the
+// log cannot be read. The state cannot answer this, because after a restart of all masters it is
+// empty until the new leader has committed an entry.
 func (mgr *Manager) logHasCommands() bool {
 	span := mgr.Store.Stats()
 	var l raft.Log
@@ -132,8 +137,8 @@ func (mgr *Manager) logHasCommands() bool {
 	return false
 }
 
-// CheckLevelSupported asks every member now, and returns ErrCannotRaiseLevel with the names of those that
-// do not say within limit that they know a feature level.
+// CheckLevelSupported queries all members, and returns ErrCannotRaiseLevel with the names of those
+// that do not support the feature level, or do not respond within the timeout.
 func (mgr *Manager) CheckLevelSupported(ctx context.Context, level uint32, timeout time.Duration) error {
 	responses := mgr.Peers.RollCall(ctx, timeout, nil)
 	var unresponsive, outdated []string

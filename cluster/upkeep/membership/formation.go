@@ -16,22 +16,22 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Formation happens once per cluster. A master on its first start answers only
-// identify. When all masters of the list have answered "no cluster", the first
-// by name draws the cluster id and fixes the list of server ids; the others
-// adopt what it fixed once they find themselves in it.
+// A cluster is formed exactly once. On its first start, a master only responds to identify calls.
+// Once all masters in the list have reported that they have no cluster, the first one by name
+// generates the cluster id and fixes the list of server ids. The others adopt both when they find
+// themselves in that list.
 //
 //	every master: identity.json with a new incarnation
-//	first master: all answered ─► identity.json with cluster and list ─► bootstrap
+//	first master: all responded ─► identity.json with cluster and list ─► bootstrap
 //	the others:   first master's list contains me ─► the same
 //
-// A crash between any two steps resumes at the next start: the incarnation
-// stays, an adopted list is final, and bootstrapping twice does nothing. A wiped
-// master has a new incarnation, which no cluster knows: it must never vote in
-// its predecessor's place, and ends with an identity fault.
+// After a crash between any two steps, the next start resumes: the incarnation is kept, an adopted
+// list is final, and a second bootstrap has no effect. A master whose data was wiped has a new
+// incarnation, which no cluster knows. It must never vote in place of its predecessor, so it exits
+// with an identity fault.
 
-// form returns once this node has adopted a cluster; fixed tells whether it was
-// the one to fix it.
+// form blocks until this master belongs to a cluster. isFounder reports whether this master chose
+// the cluster id and the list of members.
 func (mgr *Manager) form(ctx context.Context) (isFounder bool, err error) {
 	for {
 		own := mgr.identity()
@@ -56,14 +56,16 @@ func (mgr *Manager) form(ctx context.Context) (isFounder bool, err error) {
 	}
 }
 
-// formationDecision is what to adopt; an empty cluster id means: ask again.
+// formationDecision is the cluster that a master should adopt. An empty clusterID means that it
+// must ask again.
 type formationDecision struct {
 	clusterID   string
 	peers       []datadir.Peer
-	decidedHere bool // decided here, not learnt
+	decidedHere bool // this master made the decision, instead of learning it from a peer
 }
 
-// decideFormation judges one round of answers, in the order of own.List; nil is no answer.
+// decideFormation evaluates one round of identify responses, which are in the order of own.List. A
+// nil element means no response.
 func decideFormation(own peers.Identity, responses []*peers.Identity) (formationDecision, error) {
 	var known *peers.Identity
 	complete := true
@@ -104,8 +106,8 @@ func decideFormation(own peers.Identity, responses []*peers.Identity) (formation
 	return v, nil
 }
 
-// checkPeerIdentity returns why the master at want's address can never form a cluster
-// with this one.
+// checkPeerIdentity returns an error if the master at want's address can never form a cluster with
+// this one.
 func checkPeerIdentity(own peers.Identity, want peers.Peer, a *peers.Identity) error {
 	if a.Name != want.Name {
 		return fmt.Errorf("the master at %s is %q, the list of peers says %q", want.Raft, a.Name, want.Name)
@@ -142,8 +144,8 @@ func FormatPeerList(list []peers.Peer) string {
 	return strings.Join(parts, ",")
 }
 
-// warnIfPeersEdited reports a --peers list that names neither the original nor the current members. Its
-// author probably expects it to change the membership.
+// warnIfPeersEdited logs a warning if --peers names neither the original nor the current members.
+// The operator probably expects the edit to change the membership.
 func (mgr *Manager) warnIfPeersEdited(members []peers.Peer) {
 	list := mgr.Listed
 	same := func(other []peers.Peer) bool {
@@ -157,13 +159,14 @@ func (mgr *Manager) warnIfPeersEdited(members []peers.Peer) {
 	}
 }
 
-// ConfirmIdentity looks, after a start with a formed identity, whether the others agree
-// with it, until a majority does. When a majority says otherwise this data is in
-// the wrong place; fewer are strays, which no connection with an identity reaches.
+// ConfirmIdentity runs after a start with existing data. It queries the other masters until a
+// majority confirms this master's cluster id. If a majority reports a different id, the data
+// directory belongs to another cluster, and the master stops. A minority only causes a warning,
+// because connections that carry an identity never reach those masters.
 func (mgr *Manager) ConfirmIdentity(ctx context.Context) {
 	own := mgr.Dir.Identity()
 	list := toPeerList(own.Peers)
-	if servers := mgr.Peers.Servers(); len(servers) > 0 { // members have come and gone since
+	if servers := mgr.Peers.Servers(); len(servers) > 0 { // the membership may have changed since formation
 		list = nil
 		for _, s := range servers {
 			list = append(list, peers.Peer{Name: peers.NameOf(s.ID), Raft: string(s.Address)})
@@ -190,8 +193,8 @@ func (mgr *Manager) ConfirmIdentity(ctx context.Context) {
 	}
 }
 
-// countAgreement counts the masters that agree with this node's identity, and returns
-// what the others say.
+// countAgreement counts the masters that have this master's cluster id, and returns an error for
+// each master that has a different one.
 func countAgreement(own datadir.State, responses []*peers.Identity) (agree int, mismatches []error) {
 	for _, a := range responses {
 		switch {
@@ -230,7 +233,8 @@ func (mgr *Manager) Info() peers.Info {
 	return m
 }
 
-// isLatecomer reports whether another master has a cluster of which this one is no founding member.
+// isLatecomer reports whether the responding master belongs to a cluster of which this master is
+// not a founding member.
 func isLatecomer(own peers.Identity, a *peers.Identity) bool {
 	return a != nil && a.ClusterID != "" &&
 		(a.Joined || !slices.ContainsFunc(a.Formed, func(p datadir.Peer) bool { return p.Incarnation == own.Incarnation }))

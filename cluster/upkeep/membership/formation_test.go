@@ -25,7 +25,7 @@ func TestDecideFormation(t *testing.T) {
 		name    string
 		own     *peers.Identity
 		answers []*peers.Identity
-		adopt   string // cluster id; "new": drawn
+		adopt   string // the expected cluster id, or "new" for a generated one
 		refused string
 	}{
 		{"nobody answers", who("n1", "i1", ""), []*peers.Identity{nil, nil, nil}, "", ""},

@@ -14,38 +14,40 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// A master joins a running cluster in four steps, of which each can be repeated:
+// A master joins a running cluster in four steps, each of which can be repeated:
 //
-//	the joiner   answers identify, and asks the leader to take it in
-//	the leader   dials back, and adds it as a member without a vote
+//	the joiner   responds to identify, and asks the leader to add it
+//	the leader   dials back, and adds it as a non-voter
 //	the joiner   writes cluster and members into identity.json, and starts Raft
-//	the leader   gives it a vote once its table has caught up (promote.go)
+//	the leader   promotes it to a voter once its state has caught up (promote.go)
 //
-// A master whose data was lost has a new incarnation, and so never votes in its
-// predecessor's place. It rejoins as a new member; the old one is removed first,
-// which takes a majority of the others, as every change does.
+// A master whose data was lost has a new incarnation, so it never votes in place of its
+// predecessor. It rejoins as a new member. The old member is removed first, which like every change
+// needs a majority of the others.
 
 // Joiner is a master that asks to become a member.
 type Joiner struct {
 	Name        string
-	Incarnation string // "": whichever answers at Raft
+	Incarnation string // if empty, any incarnation at the Raft address is accepted
 	Raft        string // host:port
-	// Replace: it takes the place of a member of its name, whose data is lost.
+	// Replace is set if the joiner replaces the member of the same name, whose data is lost.
 	Replace bool
 }
 
-// Admission is what a new member has to know.
+// Admission is the leader's response to a joiner, with the details of the cluster.
 type Admission struct {
 	ClusterID string
-	ServerID  string   // its own
-	Members   []Member // Name, ServerID, Raft and Voter are set
-	Lock      fsm.Lock // the cluster's
+	ServerID  string   // the joiner's server id
+	Members   []Member // only Name, ServerID, Raft and Voter are set
+	Lock      fsm.Lock // the cluster's TLS lock
 }
 
-// joinRetryDelay is the pause before the next try, when another change has to end first.
+// joinRetryDelay is the delay before a join is retried, for example because another change must
+// finish first.
 const joinRetryDelay = time.Second
 
-// FormOrJoin forms a cluster or joins one.
+// FormOrJoin forms a cluster or joins one. isFounder reports whether this master chose the id of a
+// new cluster.
 func (mgr *Manager) FormOrJoin(ctx context.Context) (isFounder bool, err error) {
 	switch r, err := mgr.Dir.PendingRejoin(); {
 	case err != nil:
@@ -58,7 +60,7 @@ func (mgr *Manager) FormOrJoin(ctx context.Context) (isFounder bool, err error) 
 	return mgr.form(ctx)
 }
 
-// StartupPhase says what a node without a cluster is doing.
+// StartupPhase returns "joining" or "forming", to describe a master that has no cluster yet.
 func (mgr *Manager) StartupPhase() string {
 	if mgr.Join != nil || mgr.joining.Load() {
 		return "joining"
@@ -66,17 +68,18 @@ func (mgr *Manager) StartupPhase() string {
 	return "forming"
 }
 
-// joinPlan says how a master joins.
+// joinPlan specifies how a master joins a cluster.
 type joinPlan struct {
 	request     JoinFunc
-	seeds       []peers.Peer // masters that know the leader
-	clusterID   string       // "": whichever they belong to
+	seeds       []peers.Peer // masters through which to find the leader
+	clusterID   string       // if empty, any cluster of the seeds is accepted
 	replace     bool
-	isRetryable func(error) bool // besides ErrChangeInProgress; nil: no other error
+	isRetryable func(error) bool // selects errors to retry in addition to ErrChangeInProgress; may be nil
 }
 
-// joinPeers joins the cluster of the masters in the list of peers. No operator is waiting for the result, so
-// it outlasts an election, and a host name that the leader cannot resolve yet.
+// joinPeers joins the cluster of the masters in --peers. No operator is waiting for the result, so
+// it keeps retrying during an election, and while the leader cannot yet resolve this master's host
+// name.
 func (mgr *Manager) joinPeers(ctx context.Context) error {
 	return mgr.join(ctx, joinPlan{request: mgr.Admit, seeds: mgr.Listed, isRetryable: func(err error) bool {
 		f, ok := errors.AsType[*fault.Error](err)
@@ -84,7 +87,7 @@ func (mgr *Manager) joinPeers(ctx context.Context) error {
 	}})
 }
 
-// join returns once the cluster has taken this node in.
+// join asks to be added until the cluster accepts this master, or an error is not retryable.
 func (mgr *Manager) join(ctx context.Context, plan joinPlan) error {
 	mgr.joining.Store(true)
 	own := mgr.Dir.Identity()
@@ -110,7 +113,7 @@ func (mgr *Manager) join(ctx context.Context, plan joinPlan) error {
 	}
 }
 
-// persistAdmission makes this node a member, durably.
+// persistAdmission writes the cluster, its members and its lock to the data directory.
 func (mgr *Manager) persistAdmission(own datadir.State, a Admission, replaces bool) error {
 	var members []datadir.Peer
 	var known datadir.Members
@@ -120,7 +123,7 @@ func (mgr *Manager) persistAdmission(own datadir.State, a Admission, replaces bo
 			continue // the predecessor
 		}
 		members = append(members, p)
-		if p.Name != own.Name && !replaces { // otherwise it has taken a member's place already
+		if p.Name != own.Name && !replaces { // a master that replaces its predecessor cannot also replace another member
 			known.Unheard = append(known.Unheard, m.ServerID)
 		}
 	}
@@ -139,8 +142,9 @@ func (mgr *Manager) persistAdmission(own datadir.State, a Admission, replaces bo
 	return nil
 }
 
-// awaitFirstEntry remembers durably that a master which joined has a log now: from then on
-// an empty one is a lost one. Until then it counts as not running, and gets no vote.
+// awaitFirstEntry waits until a master that has joined has a log, and then records that on disk.
+// From then on, an empty log means that the log was lost. Until then, the master does not count as
+// running, and is not promoted.
 func (mgr *Manager) awaitFirstEntry(ctx context.Context) {
 	for mgr.Dir.Identity().Joined && mgr.Replica.Raft().LastIndex() == 0 {
 		if !await.Sleep(ctx, peers.RetryInterval/4) {
@@ -156,7 +160,7 @@ func (mgr *Manager) awaitFirstEntry(ctx context.Context) {
 	mgr.hasLog.Store(true)
 }
 
-// knownAddresses returns the gRPC addresses of the plan's masters that answer.
+// knownAddresses returns the gRPC addresses of the plan's seeds that respond.
 func (mgr *Manager) knownAddresses(ctx context.Context, plan *joinPlan) (grpc []string) {
 	for _, a := range mgr.Peers.IdentifyAll(ctx, plan.seeds) {
 		if a != nil && a.GRPC != "" && (plan.clusterID == "" || a.ClusterID == plan.clusterID) {
@@ -166,15 +170,15 @@ func (mgr *Manager) knownAddresses(ctx context.Context, plan *joinPlan) (grpc []
 	return grpc
 }
 
-// Removed is called when the leader says again and again that this node is no
-// member: it was removed.
+// Removed stops this master. It is called when the leader repeatedly reports that this master is
+// not a member.
 func (mgr *Manager) Removed() {
 	mgr.Fail(&fault.Error{Kind: fault.Identity, Err: fmt.Errorf("%s was removed from cluster %s: to bring it back, empty its data directory and start it with --join",
 		mgr.Peers.Self, mgr.Dir.Identity().ClusterID)})
 }
 
-// rejoinAfterDamage takes the place of the member whose data was set aside. It never gives up: the data is out of
-// the way, so a new start could do nothing better.
+// rejoinAfterDamage joins in place of the member whose data was set aside. It retries after every
+// error, because the data has already been moved and a restart could do no better.
 func (mgr *Manager) rejoinAfterDamage(ctx context.Context, r *datadir.RejoinInfo) error {
 	plan := joinPlan{request: mgr.Admit, seeds: mgr.Listed, clusterID: r.ClusterID, replace: true, isRetryable: func(error) bool { return true }}
 	if plan.request == nil {

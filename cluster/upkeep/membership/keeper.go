@@ -24,10 +24,11 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// Config is what a Keeper needs. cluster.Config explains the settings in the first group.
+// Config holds the dependencies of a Manager. The settings in the first group are documented in
+// cluster.Config.
 type Config struct {
 	Self                           peers.Peer
-	Listed                         []peers.Peer // --peers, by name
+	Listed                         []peers.Peer // the --peers flag, sorted by name
 	GRPC, HTTP, Version            string
 	Join, Admit                    JoinFunc
 	AutoJoin, Rejoin               bool
@@ -46,35 +47,36 @@ type Config struct {
 	Handover *handover.Transferrer
 	Lock     *Lock
 
-	Started       time.Time // of this master
+	Started       time.Time // when this master started
 	Propose       func(context.Context, *fsmpb.Command) (fsm.Result, leader.Position, error)
 	Fail          func(error)              // stops the master
 	AtRisk        func(raft.ServerID) bool // the member may have the only copy of some tasks
 	CopiesHistory func() bool              // this master still needs the other masters' history
 }
 
-// Manager forms or joins a cluster, and keeps its members, their records and its feature level.
+// Manager forms or joins a cluster, and manages its members, their records in the state, and its
+// feature level.
 type Manager struct {
 	Config
-	ctx context.Context // ends when the master begins to stop
+	ctx context.Context // cancelled when the master starts to shut down
 
-	changeMu     chanmutex.Mutex // one change of the members at a time
-	recordsStale notify.Wakeup   // member records may be due
-	joining      atomic.Bool     // it has begun to ask a cluster to add it
+	changeMu     chanmutex.Mutex // serializes membership changes
+	recordsStale notify.Wakeup   // signals that the member records may be out of date
+	joining      atomic.Bool     // this master has started to ask a cluster to add it
 	hasLog       atomic.Bool
 }
 
-// New returns the Keeper of a master that runs until ctx ends.
+// New returns a Manager. ctx must be cancelled when the master starts to shut down.
 func New(ctx context.Context, cfg Config) *Manager {
 	return &Manager{Config: cfg, ctx: ctx, changeMu: chanmutex.New(), recordsStale: notify.NewWakeup()}
 }
 
-// Register tells any caller who this master is.
+// Register installs the handler that returns this master's identity to any caller.
 func (mgr *Manager) Register(p *transport.Port) {
 	transport.Handle(p, transport.Anyone, peers.MethodIdentify, mgr.handleIdentify)
 }
 
-// Run does the background work from the start of Raft until ctx ends.
+// Run runs the background work until ctx is done. Call it once Raft has started.
 func (mgr *Manager) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { mgr.Lock.run(ctx, mgr.Fail) })
@@ -85,11 +87,12 @@ func (mgr *Manager) Run(ctx context.Context) {
 	wg.Wait()
 }
 
-// Wake reports that the members' records may be out of date. It does not block.
+// Wake signals that the member records may be out of date. It does not block.
 func (mgr *Manager) Wake() { mgr.recordsStale.Notify() }
 
-// HasLog reports whether this master has durably noted that it has a log, so that a loss would be detected.
+// HasLog reports whether this master has durably recorded that it has a log, so that its loss would
+// be detected.
 func (mgr *Manager) HasLog() bool { return mgr.hasLog.Load() }
 
-// Locker returns the lock that holds off all changes of the members.
+// Locker returns the lock that excludes all membership changes.
 func (mgr *Manager) Locker() sync.Locker { return mgr.changeMu }

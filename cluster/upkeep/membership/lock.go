@@ -26,35 +26,37 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// A locked cluster speaks TLS only. The table says whether it is; each master also keeps it
-// in its data directory, for the time before it has read its log. A cluster that is formed
-// with a key is locked from its first start on, one that is not can be locked later.
+// A locked cluster accepts only TLS. The lock is part of the replicated state. Each master also
+// stores it in its data directory, for use before it has read its log. A cluster that is formed
+// with a key is locked from its first start, and any other cluster can be locked later.
 
-// Lock has the gate, and the data directory, follow the table.
+// Lock keeps the TLS gate and the data directory in sync with the lock in the replicated state.
 type Lock struct {
 	gate *trust.Negotiator
 	dir  *datadir.Dir
 	log  *slog.Logger
 
 	wake      notify.Wakeup
-	applied   atomic.Pointer[fsm.Lock]         // as applied last
-	persisted atomic.Pointer[datadir.Security] // only the starting goroutine changes it, then run
+	applied   atomic.Pointer[fsm.Lock]         // the lock in the state, as last applied
+	persisted atomic.Pointer[datadir.Security] // the lock on disk; written by the starting goroutine, and later only by run
 
 	mu       sync.Mutex
-	failures map[string]int // by master, while a cluster forms
+	failures map[string]int // failed connections during formation, by master name
 }
 
-// OpenLock sets the gate by what the data directory says. Call it before any port answers.
+// OpenLock configures the gate from the data directory. Call it before any port accepts
+// connections.
 func OpenLock(gate *trust.Negotiator, dir *datadir.Dir, log *slog.Logger) (*Lock, error) {
 	lk := &Lock{gate: gate, dir: dir, log: log, wake: notify.NewWakeup()}
 	return lk, lk.open()
 }
 
-// failuresBeforeWarning is how many tries in a row another master hangs up, before it is worth a word.
+// failuresBeforeWarning is how many connections to a master must fail for lack of trust before a
+// warning is logged.
 const failuresBeforeWarning = 50
 
-// Failed hears that another master was not reached while a cluster forms, and says once when
-// the key or the user may be the reason.
+// Failed records a failed connection to another master during formation. It logs one warning per
+// master if the cluster key or the operating system user is the likely cause.
 func (lk *Lock) Failed(name string, err error) {
 	reason := trust.Explain(err)
 	if refused, ok := errors.AsType[*transport.RefusedError](err); ok && refused.Reason == transport.OtherUser {
@@ -75,7 +77,8 @@ func (lk *Lock) Failed(name string, err error) {
 	}
 }
 
-// ErrNoKey ends a master that lost its flag for the key.
+// ErrNoKey is the fatal error of a master of a locked cluster that was started without the cluster
+// key.
 var ErrNoKey = errors.New("this data belongs to a locked cluster: start the master with --cluster-key-file")
 
 func (lk *Lock) open() error {
@@ -95,7 +98,7 @@ func (lk *Lock) open() error {
 	return nil
 }
 
-// persist writes the lock down before the gate follows it.
+// persist writes the lock to disk, and then applies it to the gate.
 func (lk *Lock) persist(s datadir.Security) error {
 	if err := lk.dir.SetSecurity(s); err != nil {
 		return fault.FromDataDirError(err)
@@ -105,7 +108,7 @@ func (lk *Lock) persist(s datadir.Security) error {
 	return nil
 }
 
-// Applied takes in the table's lock. It does not wait.
+// Applied passes in the lock from the replicated state. It does not block.
 func (lk *Lock) Applied(l fsm.Lock) {
 	if last := lk.applied.Load(); last == nil || *last != l {
 		lk.applied.Store(&l)
@@ -113,8 +116,8 @@ func (lk *Lock) Applied(l fsm.Lock) {
 	}
 }
 
-// run follows the table until ctx ends. What an older table said does not count: a master
-// that starts reads through all that it has applied before.
+// run persists changes of the applied lock until ctx is done. It ignores a lock that is not newer
+// than the persisted one, because a starting master replays changes that it has already applied.
 func (lk *Lock) run(ctx context.Context, fatal func(error)) {
 	for {
 		select {
@@ -138,9 +141,9 @@ func (lk *Lock) run(ctx context.Context, fatal func(error)) {
 	}
 }
 
-// currentLock is the lock that a new member has to follow. A table that never had one says
-// nothing: a cluster that was formed while a member was silent is locked only by what its
-// masters remember.
+// currentLock returns the lock that a new member must adopt. If the state has never recorded a
+// lock, it uses this master's persisted lock. A cluster that was formed while a member was
+// unresponsive is locked only in its masters' data directories.
 func (mgr *Manager) currentLock() fsm.Lock {
 	if l := mgr.State.ClusterLock(); l.Changes > 0 {
 		return l
@@ -149,8 +152,8 @@ func (mgr *Manager) currentLock() fsm.Lock {
 	return fsm.Lock{Locked: persisted.Locked, Changes: persisted.Changes}
 }
 
-// recordLock has the table say that the cluster is locked, once its level allows that, where
-// so far only its masters remember it.
+// recordLock records the lock in the replicated state if so far only the data directories have it,
+// once the feature level allows that.
 func (mgr *Manager) recordLock(ctx context.Context) {
 	due := func() bool {
 		return mgr.State.FeatureLevel() >= feature.Lock && mgr.State.ClusterLock().Changes == 0 && mgr.Lock.persisted.Load().Locked
@@ -159,13 +162,13 @@ func (mgr *Manager) recordLock(ctx context.Context) {
 		return
 	}
 	defer mgr.changeMu.Unlock()
-	if !due() { // an operator was faster, and may have unlocked it
+	if !due() { // an operator has changed the lock first, and may have unlocked the cluster
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, recordInterval)
 	defer cancel()
 	if _, _, err := mgr.Propose(ctx, mgr.lockCommand(true)); err != nil {
-		mgr.Log.Debug("lock not recorded", slog.Any("err", err)) // the next look tries again
+		mgr.Log.Debug("lock not recorded", slog.Any("err", err)) // the next round of recordMembers retries
 	}
 }
 
@@ -175,12 +178,13 @@ func (mgr *Manager) lockCommand(locked bool) *fsmpb.Command {
 	}
 }
 
-// lockPropagationTimeout is how long the members may take to follow a change of the lock.
+// lockPropagationTimeout is how long the members may take to apply a change of the lock.
 const lockPropagationTimeout = 10 * time.Second
 
-// SetLock has all masters speak TLS only, or plain text as well, and returns when all do.
-// With dryRun it only says whether it could. Errors: *NotLeaderError, ErrUncertain,
-// ErrChangeInProgress, ErrCannotChangeLock, ErrCannotRaiseLevel, and those of Propose.
+// SetLock makes all masters accept only TLS, or plaintext as well, and returns once all have
+// applied the change. With dryRun, it only checks whether that is possible. The errors are
+// *NotLeaderError, ErrUncertain, ErrChangeInProgress, ErrCannotChangeLock, ErrCannotRaiseLevel, and
+// those of Propose.
 func (mgr *Manager) SetLock(ctx context.Context, locked, dryRun bool) error {
 	return mgr.withChangeLock(func(*raft.Raft) error {
 		if mgr.State.FeatureLevel() < feature.Lock {
@@ -209,7 +213,8 @@ func (mgr *Manager) SetLock(ctx context.Context, locked, dryRun bool) error {
 	})
 }
 
-// checkMembers asks every member now, and returns ErrCannotChangeLock with what is lacking there.
+// checkMembers queries all members. It returns ErrCannotChangeLock with a list of those that do not
+// respond, or for which findProblem returns a description.
 func (mgr *Manager) checkMembers(ctx context.Context, findProblem func(peers.Info) string) error {
 	responses := mgr.Peers.RollCall(ctx, peers.MemberTimeout, nil)
 	var problems []string
@@ -234,7 +239,7 @@ func (mgr *Manager) checkMembers(ctx context.Context, findProblem func(peers.Inf
 	return nil
 }
 
-// awaitLock waits until every member has followed the table.
+// awaitLock waits until every member has applied the lock.
 func (mgr *Manager) awaitLock(ctx context.Context, locked bool) error {
 	ctx, cancel := context.WithTimeout(ctx, lockPropagationTimeout)
 	defer cancel()

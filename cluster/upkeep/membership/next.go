@@ -9,8 +9,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// addNextLevelFields and recordLeadership are where a version with the tag vnext writes what the level
-// above fsm.Level of this one allows.
+// addNextLevelFields and recordLeadership do nothing in regular builds. A build with the tag vnext,
+// which simulates the next version, uses them to write the data of one more feature level.
 func (mgr *Manager) addNextLevelFields(*fsmpb.SetMember, peers.Info) {}
 
 func (mgr *Manager) recordLeadership(context.Context) {}

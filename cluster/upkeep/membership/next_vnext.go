@@ -11,8 +11,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// addNextLevelFields sets the field that the next level has added to a member's record, and keeps what
-// Led has written there.
+// addNextLevelFields sets the field that the next feature level adds to a member's record, and
+// preserves the term that the Led command has written there.
 func (mgr *Manager) addNextLevelFields(m *fsmpb.SetMember, info peers.Info) {
 	if mgr.State.FeatureLevel() < fsm.Level {
 		return
@@ -20,8 +20,8 @@ func (mgr *Manager) addNextLevelFields(m *fsmpb.SetMember, info peers.Info) {
 	m.Version, m.LedTerm = info.Version, mgr.State.Member(m.GetName()).GetLedTerm()
 }
 
-// recordLeadership writes the command that the next level has added, once in each term that this node
-// leads.
+// recordLeadership proposes Led, the command that the next feature level adds, once in each term in
+// which this master is the leader.
 func (mgr *Manager) recordLeadership(ctx context.Context) {
 	l, _ := mgr.Leader.Get()
 	r := mgr.State.Member(mgr.Self.Name)

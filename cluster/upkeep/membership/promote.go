@@ -15,13 +15,13 @@ import (
 
 const (
 	promoteInterval = time.Second
-	// catchUpPollInterval is the pause while a member has no vote yet.
+	// catchUpPollInterval replaces promoteInterval while a member is not yet a voter.
 	catchUpPollInterval = 50 * time.Millisecond
 )
 
-// promoteLoop gives members without a vote theirs once they have caught up, while this
-// node leads. Every leader does so: a member that was added needs nothing but to catch up,
-// whatever becomes of the leader that added it.
+// promoteLoop promotes non-voters once they have caught up, whenever this master is the leader.
+// Every leader does this, so a new member is promoted even if the leader that added it has been
+// replaced.
 func (mgr *Manager) promoteLoop(ctx context.Context) {
 	for {
 		wait := aligned.Next(promoteInterval)
@@ -39,7 +39,7 @@ func (mgr *Manager) promoteLoop(ctx context.Context) {
 	}
 }
 
-// promoteOne gives one member its vote if it has caught up by now.
+// promoteOne promotes a member to a voter if it has caught up.
 func (mgr *Manager) promoteOne(ctx context.Context, s raft.Server, index uint64) {
 	if !mgr.hasCaughtUp(ctx, s) || !mgr.changeMu.TryLock() {
 		return
@@ -53,8 +53,8 @@ func (mgr *Manager) promoteOne(ctx context.Context, s raft.Server, index uint64)
 	mgr.recordsStale.Notify()
 }
 
-// hasCaughtUp reports whether a member applies within a heartbeat's time everything that
-// this node had applied when it was asked: from then on the majority can rest on it.
+// hasCaughtUp reports whether a member reaches this master's current applied index within one
+// heartbeat timeout. Such a member is fast enough to be part of the quorum.
 func (mgr *Manager) hasCaughtUp(ctx context.Context, s raft.Server) bool {
 	target := mgr.Applier.Index()
 	ctx, cancel := context.WithTimeout(ctx, mgr.Heartbeat)

@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Member is what a node knows of a master.
+// Member describes a master, as far as this node knows.
 type Member struct {
 	Name, ServerID   string
 	Raft, GRPC, HTTP string
@@ -23,15 +23,15 @@ type Member struct {
 	AppliedIndex     uint64
 	ClockOffset      time.Duration
 	Version          string
-	Level            uint32 // the newest feature level that its version knows; 0: never heard
+	Level            uint32 // the newest feature level that its version supports; 0 if it has never responded
 }
 
-// membersPingTimeout is how long Members waits for a master that does not answer; its last pong is shown
-// then. Clients give a stale read one second before they try the next master.
+// membersPingTimeout is how long Members waits for a master before it uses that master's last pong.
+// It is short because clients give a stale read only one second before they try the next master.
 const membersPingTimeout = 250 * time.Millisecond
 
-// Members asks every master how it is; ctx bounds the wait for slow ones, as
-// does a second. It is empty before formation.
+// Members pings all masters and returns their status. It waits for slow masters until ctx is done,
+// for at most membersPingTimeout. It returns nil before the cluster has formed.
 func (mgr *Manager) Members(ctx context.Context) []Member {
 	rf := mgr.Replica.Raft()
 	if rf == nil {
@@ -57,7 +57,8 @@ func (mgr *Manager) Members(ctx context.Context) []Member {
 	return out
 }
 
-// Locate finds where a master serves: what it says itself, or else its record.
+// Locate returns a master's client addresses, from its last pong or else from its record in the
+// state.
 func (mgr *Manager) Locate(id raft.ServerID) (grpc, http string) {
 	if id == mgr.Peers.Self {
 		return mgr.GRPC, mgr.HTTP
@@ -71,11 +72,12 @@ func (mgr *Manager) Locate(id raft.ServerID) (grpc, http string) {
 	return "", ""
 }
 
-// recordInterval is the pause between looks when nothing happens.
+// recordInterval is how often the member records are checked in the absence of a wakeup. It also
+// limits each proposal.
 const recordInterval = 10 * time.Second
 
-// recordMembers keeps the members' records in step with what they say of
-// themselves, while this node leads.
+// recordMembers keeps the member records in the state in sync with the Raft configuration and the
+// members' pongs, whenever this master is the leader.
 func (mgr *Manager) recordMembers(ctx context.Context) {
 	tick := time.NewTicker(recordInterval)
 	defer tick.Stop()
@@ -116,8 +118,8 @@ func (mgr *Manager) recordAll(ctx context.Context) {
 	}
 }
 
-// recordOne orders one change of the records. After an error nothing else is
-// tried: leadership is gone, or the next look tries again.
+// recordOne proposes one change to the member records. It returns false after an error, and the
+// caller should then stop: either leadership was lost, or the next round retries.
 func (mgr *Manager) recordOne(ctx context.Context, name string, cmd *fsmpb.Command) bool {
 	cmd.Principal = "master:" + mgr.Self.Name
 	ctx, cancel := context.WithTimeout(ctx, recordInterval)
@@ -129,7 +131,8 @@ func (mgr *Manager) recordOne(ctx context.Context, name string, cmd *fsmpb.Comma
 	return err == nil
 }
 
-// desiredRecord is the record that a server should have, unless it was never heard.
+// desiredRecord returns the record that a server should have. It returns false if the server has
+// never responded.
 func (mgr *Manager) desiredRecord(s raft.Server) (*fsmpb.SetMember, bool) {
 	info := mgr.Info()
 	if s.ID != mgr.Peers.Self {

@@ -13,32 +13,33 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/aligned"
 )
 
-// Disk looks at the free space once a second. Under the watermark new
-// submits are refused, completions are not, and leadership moves on. Enough
-// space must stay for a while before it counts, or the node would flap.
+// Disk monitors the free space once a second. Below the watermark, new submits are rejected while
+// completions continue, and the leader tries to hand leadership over. To avoid flapping, the space
+// must stay above the watermark for a while before submits resume.
 type Disk struct {
-	SetLow       func(bool) // new submits
-	SetExhausted func(bool) // see datadir.Space.IsExhausted
+	SetLow       func(bool) // starts or stops rejecting submits
+	SetExhausted func(bool) // receives datadir.Space.IsExhausted after each measurement
 	Log          *slog.Logger
 	Measure      func() (datadir.Space, error)
-	Shed         func(all bool) // what the log keeps for later
+	Shed         func(all bool) // frees the disk space that the log has reserved for later use
 	FsyncP99     func() time.Duration
-	Limit        time.Duration // of fsyncP99; beyond it leadership becomes unstable
+	Limit        time.Duration // the FsyncP99 above which leadership becomes unstable
 
-	space atomic.Pointer[datadir.Space] // at the last look
+	space atomic.Pointer[datadir.Space] // the last measurement
 
 	low  atomic.Bool
 	slow atomic.Bool
 }
 
 const (
-	SpaceCheckInterval  = time.Second // the interval of measurements
-	spaceRecoveryChecks = 10          // looks in a row with enough space
-	// handoverRetryInterval is the pause between attempts to hand leadership over.
+	SpaceCheckInterval  = time.Second // time between measurements
+	spaceRecoveryChecks = 10          // consecutive measurements with enough space before submits resume
+	// handoverRetryInterval is the time between attempts to hand leadership over while the disk is
+	// low.
 	handoverRetryInterval = 10 * time.Second
 )
 
-// Run watches until ctx ends; handOver is called while the disk is low.
+// Run monitors the disk until ctx is done. It calls handOver periodically while the disk is low.
 func (d *Disk) Run(ctx context.Context, handOver func(context.Context)) {
 	goodChecks := 0
 	var lastHandover time.Time
@@ -65,25 +66,26 @@ func (d *Disk) Filling() bool {
 	return s != nil && s.IsTight() && !d.Low()
 }
 
-// Slow reports whether writes take too long for the heartbeat.
+// Slow reports whether writes take too long for Raft's heartbeat timeout.
 func (d *Disk) Slow() bool { return d.slow.Load() }
 
 // Space returns the last measurement, which is zero before the first.
 func (d *Disk) Space() *datadir.Space { return cmp.Or(d.space.Load(), new(datadir.Space)) }
 
-// Now returns the free space. It measures again unless there was plenty at the last look.
+// Now returns the free space. It measures again unless the last measurement found plenty.
 func (d *Disk) Now() datadir.Space {
 	if last := d.Space(); !last.IsTight() {
 		return *last
 	}
 	s, err := d.Measure()
 	if err != nil {
-		return datadir.Space{Free: math.MaxInt64} // a write will tell
+		return datadir.Space{Free: math.MaxInt64} // assume enough space, because a write will reveal any problem
 	}
 	return s
 }
 
-// checkSpace measures once and returns how long there has been enough space.
+// checkSpace measures the free space once. It takes and returns the number of consecutive
+// measurements that found enough.
 func (d *Disk) checkSpace(goodChecks int) int {
 	s, err := d.Measure()
 	if err != nil {
@@ -95,7 +97,7 @@ func (d *Disk) checkSpace(goodChecks int) int {
 	if s.IsLow() {
 		if !d.low.Load() {
 			d.Log.Warn("disk is low, refusing submits", slog.Uint64("free", s.Free), slog.Uint64("total", s.Total))
-			d.SetLow(true) // before the alarm says so
+			d.SetLow(true) // reject submits before the alarm reports it
 			d.low.Store(true)
 		}
 		return 0
@@ -108,7 +110,7 @@ func (d *Disk) checkSpace(goodChecks int) int {
 	return goodChecks
 }
 
-// checkLatency compares the time of writes with what the heartbeat allows.
+// checkLatency compares the write latency with Limit, and logs when the disk becomes slow.
 func (d *Disk) checkLatency() {
 	p99 := d.FsyncP99()
 	slow := p99 > d.Limit

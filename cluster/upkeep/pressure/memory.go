@@ -12,45 +12,46 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/aligned"
 )
 
-// Memory looks once a second at how much of the process's memory limit live
-// objects fill. The table only grows by what is submitted, tasks and their idempotency keys: above the watermark new
-// submits are refused, while completions make room. Without a limit (GOMEMLIMIT, or
-// that of the control group) it never acts.
+// Memory compares the live heap with the process's memory limit once a second. The state grows only
+// through submits, which add tasks and idempotency keys. Above the watermark, new submits are
+// therefore rejected, while completions free memory. Without a limit, from GOMEMLIMIT or the
+// control group, Memory never acts.
 type Memory struct {
-	setLow  func(bool) // new submits
+	setLow  func(bool) // starts or stops rejecting submits
 	log     *slog.Logger
 	Measure func() Usage
-	collect func() // so that what was freed is seen
+	collect func() // runs the garbage collector, so that freed memory shows in the measurement
 
 	low     atomic.Bool
 	filling atomic.Bool
 }
 
-// Usage is what the last collection found alive, and the limit of the process, which
-// without one is beyond all memory.
+// Usage is the size of the live heap at the last garbage collection, and the process's memory
+// limit, in bytes. If no limit is set, Limit exceeds any real amount of memory.
 type Usage struct{ Live, Limit uint64 }
 
 const (
-	// The percentages of the limit that live objects may fill: up to the first one
-	// submits are accepted, and again once they fill less than the second. The rest is
-	// for garbage, stacks and messages under way.
+	// Submits are rejected when the live heap exceeds memoryWatermarkPercent of the limit, and
+	// resume when it falls to memoryResumePercent. The remainder is for garbage, stacks and
+	// messages in flight.
 	memoryWatermarkPercent = 75
 	memoryResumePercent    = 65
-	// The same for the warning, which leaves an operator a third of the way to the watermark.
+	// The thresholds at which the warning is raised and cleared. It is raised two thirds of the way
+	// to the watermark, so that an operator has time to react.
 	memoryWarningPercent      = 50
 	memoryWarningClearPercent = 45
 
 	memoryCheckInterval = time.Second
-	// forcedGCInterval is the pause between collections while memory is low.
+	// forcedGCInterval is the time between forced garbage collections while memory is low.
 	forcedGCInterval = 5 * time.Second
 )
 
-// NewMemory returns a Memory that calls refuse when it crosses the watermark.
+// NewMemory returns a Memory that calls setLow whenever it starts or stops rejecting submits.
 func NewMemory(setLow func(bool), log *slog.Logger) *Memory {
 	return &Memory{setLow: setLow, log: log, Measure: measureMemory, collect: runtime.GC}
 }
 
-// Run watches until ctx ends.
+// Run monitors the memory until ctx is done.
 func (w *Memory) Run(ctx context.Context) {
 	lastGC := time.Now()
 	for {
@@ -68,13 +69,13 @@ func (w *Memory) Run(ctx context.Context) {
 // Low reports whether submits are rejected for lack of memory.
 func (w *Memory) Low() bool { return w.low.Load() }
 
-// Filling reports whether memory is on its way to the watermark, and submits are still accepted.
+// Filling reports whether memory use is approaching the watermark, and submits are still accepted.
 func (w *Memory) Filling() bool { return w.filling.Load() && !w.Low() }
 
 // LowNow measures whether memory is above the watermark.
 func (w *Memory) LowNow() bool { return w.Measure().exceeds(memoryWatermarkPercent) }
 
-// check measures once.
+// check measures the memory once, and updates the warning and the low flag.
 func (w *Memory) check() {
 	m := w.Measure()
 	switch {
@@ -86,7 +87,7 @@ func (w *Memory) check() {
 	switch {
 	case m.exceeds(memoryWatermarkPercent) && !w.low.Load():
 		w.log.Warn("memory is low, refusing submits", slog.Uint64("live", m.Live), slog.Uint64("limit", m.Limit))
-		w.setLow(true) // before the alarm says so
+		w.setLow(true) // reject submits before the alarm reports it
 		w.low.Store(true)
 	case !m.exceeds(memoryResumePercent) && w.low.Load():
 		w.log.Info("memory has room again", slog.Uint64("live", m.Live))
@@ -95,7 +96,7 @@ func (w *Memory) check() {
 	}
 }
 
-// exceeds reports whether live objects fill more than that percentage of the limit.
+// exceeds reports whether the live heap is larger than the given percentage of the limit.
 func (m Usage) exceeds(percent uint64) bool { return m.Live > m.Limit/100*percent }
 
 func measureMemory() Usage {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestMemoryWatermark: above the watermark submits are refused, until well below it.
+// Submits are rejected above the watermark, and resume only well below it.
 func TestMemoryWatermark(t *testing.T) {
 	var m Usage
 	refuses := false
@@ -23,7 +23,7 @@ func TestMemoryWatermark(t *testing.T) {
 	}
 }
 
-// TestMemoryWarning: the warning comes well before submits are refused, and does not flap.
+// The warning is raised well before submits are rejected, and does not flap.
 func TestMemoryWarning(t *testing.T) {
 	w := NewMemory(func(bool) {}, slog.New(slog.DiscardHandler))
 	for i, step := range []struct {
@@ -38,7 +38,7 @@ func TestMemoryWarning(t *testing.T) {
 	}
 }
 
-// TestMeasuredMemory: this process has live objects, and no limit unless one is set.
+// The real measurement returns a nonzero limit that the live heap does not exceed.
 func TestMeasuredMemory(t *testing.T) {
 	if m := measureMemory(); m.Limit == 0 || m.exceeds(100) {
 		t.Errorf("%+v", m)

@@ -16,42 +16,47 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// A compaction of the data directory removes what the table no longer has: it repacks the blocks that tasks have
-// left, takes a snapshot that replaces the older ones and the log, and sweeps the spool files.
+// A compaction removes data that is no longer in the state from the data directory. It repacks the
+// blocks that contain removed tasks, takes a snapshot that replaces the older snapshots and the
+// log, and sweeps the spool files.
 
 const (
-	// minTailLimitBytes caps the entries that a compaction keeps for followers even if no tail is wanted. With large
-	// entries, MinTrailingEntries of them would be most of the directory.
+	// minTailLimitBytes limits the size of the entries that a compaction keeps for followers if a
+	// smaller tail, or none, is requested. With large entries, MinTrailingEntries of them would
+	// take up most of the directory.
 	minTailLimitBytes = 4 << 20
-	// cleanupDelay is how long the cleanups of a collection are given to close their files.
+	// cleanupDelay is how long to wait after a garbage collection for the cleanup functions to
+	// close their files.
 	cleanupDelay = 200 * time.Millisecond
-	// repackBatchSize is how many blocks are repacked under the table's lock.
+	// repackBatchSize is how many blocks are repacked while holding the state's lock once.
 	repackBatchSize = 8
-	// maxErasePasses is how often a compaction that must erase tries. One pass may lack the room for all blocks, or
-	// find files that the next has to rewrite.
+	// maxErasePasses is how often a compaction tries to erase deleted tasks. One pass may not have
+	// the space for all blocks, or may find files that the next pass must rewrite.
 	maxErasePasses = 4
 )
 
-// Compact frees the disk space that this master no longer needs, the tail of the log included, and erases
-// deleted tasks from snapshots and spool files. It returns the size of the data directory before and after, in
-// bytes. Errors: *NotLeaderError before the master has applied anything, ctx's, those of taking a snapshot, and
-// the reason why deleted tasks could not be erased.
+// Compact frees the disk space that this master no longer needs, including the tail of the log, and
+// erases deleted tasks from snapshots and spool files. It returns the size of the data directory
+// before and after, in bytes. It fails with *NotLeaderError if the master has not applied anything
+// yet, with the context's error, with an error from taking the snapshot, or with the reason why
+// deleted tasks could not be erased.
 func (c *Compactor) Compact(ctx context.Context) (before, after int64, err error) {
 	if c.Snapshots() == nil || c.Applier.Index() == 0 {
 		return 0, 0, c.Replica.NotLeader()
 	}
 	catchUpCtx, cancel := context.WithTimeout(ctx, peers.ConfirmTimeout)
 	defer cancel()
-	_ = c.CatchUp(catchUpCtx) // with the caller's last deletion; a master without a leader compacts too
+	_ = c.CatchUp(catchUpCtx) // to include the caller's last deletion; a master without a leader still compacts
 	_, erase := c.countDeletions(ctx)
 	return c.compact(ctx, 0, 0, erase)
 }
 
-// compact keeps a tail of the log of so many bytes, but no entry up to the index through. With erase, it fails if
-// snapshots or spool files keep anything that the table had lost before.
+// compact compacts the data directory. It keeps up to tail bytes at the end of the log, but no
+// entry at or before the index through. If erase is set, it fails unless the snapshots and spool
+// files are free of all data that had been removed from the state before the call.
 func (c *Compactor) compact(ctx context.Context, tail int64, through uint64, erase bool) (before, after int64, err error) {
 	s := c.Snapshots()
-	for !c.compacting.CompareAndSwap(false, true) { // two would count on the same room
+	for !c.compacting.CompareAndSwap(false, true) { // concurrent compactions would both rely on the same free space
 		if !await.Sleep(ctx, cleanupDelay) {
 			return 0, 0, ctx.Err()
 		}
@@ -60,7 +65,7 @@ func (c *Compactor) compact(ctx context.Context, tail int64, through uint64, era
 	before = c.Dir.Usage()
 	for range maxErasePasses {
 		repackErr := c.repack(ctx)
-		collectGarbage(ctx) // so that the snapshot knows which files are nearly empty, and moves the rest out of them
+		collectGarbage(ctx) // lets the snapshot see which files are nearly empty, and move their remaining data
 		entries := min(s.Trailing(tail), c.Store.TailEntries(max(tail, minTailLimitBytes)), c.Replica.Raft().LastIndex()-through)
 		order := &snapshots.SweepRequest{Evacuate: erase}
 		if err = s.TakeAndSweep(ctx, max(entries, 1), order); err != nil || !erase {
@@ -81,8 +86,9 @@ func (c *Compactor) compact(ctx context.Context, tail int64, through uint64, era
 	return before, after, nil
 }
 
-// repack repacks the table's stale blocks. The old ones keep their space until the next sweep, so it uses at most
-// half of the room, and does not make the disk low. It leaves the table's lock free for two thirds of the time.
+// repack rewrites the state's stale blocks. The old blocks occupy their space until the next sweep,
+// so repack uses at most half of the available space, and does not make the disk low. It holds the
+// state's lock for at most a third of the time.
 func (c *Compactor) repack(ctx context.Context) (err error) {
 	space := c.Disk.Now()
 	available := space.AboveReserve()
@@ -108,7 +114,8 @@ func (c *Compactor) repack(ctx context.Context) (err error) {
 	return err
 }
 
-// collectGarbage frees the files that nothing refers to any more.
+// collectGarbage runs the garbage collector, and waits for it to release the files that are no
+// longer referenced.
 func collectGarbage(ctx context.Context) {
 	runtime.GC()
 	await.Sleep(ctx, cleanupDelay)

@@ -15,9 +15,9 @@ import (
 	"github.com/taskraft/taskraft/cluster/upkeep/pressure"
 )
 
-// Config is what a Compactor needs.
+// Config holds the dependencies of a Compactor.
 type Config struct {
-	TailBytes int64 // of the log that stay behind a snapshot
+	TailBytes int64 // size of the log's tail that is kept even though a snapshot covers it
 	Log       *slog.Logger
 
 	Dir       *datadir.Dir
@@ -27,14 +27,15 @@ type Config struct {
 	Replica   *replica.Replica
 	Applier   *apply.Applier
 	State     *leader.State
-	Snapshots func() *snapshots.Taker // returns nil before Raft runs
+	Snapshots func() *snapshots.Taker // returns nil until Raft has started
 
-	CatchUp      func(context.Context) error
-	ApplyBeyond  func(ctx context.Context, index uint64) error // has a later entry written and applied
-	RemoveAsides func()                                        // deletes damaged data that is no longer needed
+	CatchUp func(context.Context) error
+	// ensures that an entry after index is written and applied
+	ApplyBeyond  func(ctx context.Context, index uint64) error
+	RemoveAsides func() // deletes damaged data that is no longer needed
 }
 
-// Compactor frees the disk space of tasks that are gone.
+// Compactor frees the disk space of tasks that have been removed from the state.
 type Compactor struct {
 	Config
 	compacting atomic.Bool

@@ -14,26 +14,28 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// A deleted task leaves copies in the log, in snapshots and in spool files. Each master erases them within an
-// hour. One round serves all deletions before it: it cuts the log, and compacts the directory up to that cut.
+// A deleted task leaves copies in the log, in snapshots and in spool files. Each master erases them
+// within an hour. One round of erasure covers all earlier deletions: it cuts the log by starting a
+// new segment, and later compacts the directory up to that cut.
 
 const (
-	// eraseCheckInterval is the least time between two looks for deletions. Up to as much is added at random, so that the
-	// masters do not all compact at once.
+	// eraseCheckInterval is the minimum time between two checks for deletions. Random jitter of up
+	// to the same duration keeps the masters from compacting at the same time.
 	eraseCheckInterval = 30 * time.Second
 	// eraseDelay gives followers and backups the time to get past the cut.
 	eraseDelay = 3 * time.Minute
-	// eraseCooldown follows a round, and bounds its cost while deletions keep coming.
+	// eraseCooldown is the delay after each round, which bounds the cost while deletions keep
+	// arriving.
 	eraseCooldown = 30 * time.Minute
 )
 
-// Erasure is a round that has begun.
+// Erasure is a round of erasure that is in progress.
 type Erasure struct {
 	deletions uint64 // fsm.Archive.Erased before the cut
 	cut       logstore.ScrubPosition
 }
 
-// eraseLoop runs rounds until ctx ends.
+// eraseLoop runs rounds of erasure until ctx is done.
 func (c *Compactor) eraseLoop(ctx context.Context) {
 	failed := func(err error) bool {
 		if err != nil && ctx.Err() == nil {
@@ -52,19 +54,21 @@ func (c *Compactor) eraseLoop(ctx context.Context) {
 	}
 }
 
-// countDeletions returns how many deletions the table has counted, and whether files may still have the data of some.
+// countDeletions returns the state's count of deletions, and whether files may still contain the
+// data of some of them.
 func (c *Compactor) countDeletions(ctx context.Context) (count uint64, pending bool) {
 	count = c.State.Archive().Erased
 	erased, err := await.Value(ctx, c.Store.Erased)
 	return count, err != nil || erased != count
 }
 
-// BeginErasure returns nil if there is nothing to erase yet.
+// BeginErasure starts a round by cutting the log. It returns nil if there is nothing to erase yet.
 func (c *Compactor) BeginErasure(ctx context.Context) (*Erasure, error) {
 	count, pending := c.countDeletions(ctx)
 	var queueDeletionRunning bool
 	c.State.View(func(m *fsm.Machine) {
-		queueDeletionRunning = pending && m.IsDeletingQueue() // it counts as one deletion, at its beginning
+		// wait for the end, because deleting a queue is counted once, when it starts
+		queueDeletionRunning = pending && m.IsDeletingQueue()
 	})
 	if !pending || queueDeletionRunning {
 		return nil, nil
@@ -80,9 +84,10 @@ func (c *Compactor) BeginErasure(ctx context.Context) (*Erasure, error) {
 	return &Erasure{count, cut}, nil
 }
 
-// FinishErasure compacts the data directory past the cut of a round. After an error it can be called again.
+// FinishErasure compacts the data directory past the cut of a round. It can be called again after
+// an error.
 func (c *Compactor) FinishErasure(ctx context.Context, e *Erasure) error {
-	lastIndexBeforeCut := func() (uint64, error) { // 0: the log is past the cut
+	lastIndexBeforeCut := func() (uint64, error) { // returns 0 once the log has been compacted past the cut
 		through, gone, err := c.Store.CompactionTarget(e.cut)
 		if through == 0 && !gone { // an installed snapshot has emptied the log, but its files are still there
 			through = c.Applier.Index()

@@ -12,28 +12,31 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/aligned"
 )
 
-// Tasks that are gone still take disk space: in the log, in two snapshots, and in files that only the garbage
-// collector lets go of. A busy master frees all of that as it works. One that falls idle, or rejects submits because
-// its disk is low, writes no log and allocates no memory, so it has to compact. On a low disk it also
-// compacts to get back the room that changes of tasks have taken, before that runs out.
+// Removed tasks still occupy disk space: in the log, in two snapshots, and in files that are only
+// released by the garbage collector. A busy master frees all of that in the course of its work. A
+// master that is idle, or that rejects submits because its disk is low, writes no log and allocates
+// no memory, so it must compact explicitly. On a low disk it also compacts to recover the space
+// that updates of tasks have used, before the disk fills up.
 
 const (
 	reclaimCheckInterval = 5 * time.Second
-	// reclaimCooldown is the least time between two compactions for a table that shrinks, and after one that failed.
+	// reclaimCooldown is the minimum time between two compactions of a shrinking state, and the
+	// delay after a failed compaction.
 	reclaimCooldown = 20 * time.Second
-	// A master compacts when its table has shrunk by minShrinkBytes and by 1/minShrinkDivisor. While its disk is low, an
-	// eighth of minShrinkBytes is enough.
+	// A master compacts when its state has shrunk both by minShrinkBytes and by 1/minShrinkDivisor
+	// of its peak size. While its disk is low, an eighth of minShrinkBytes is enough.
 	minShrinkBytes   = 64 << 20
 	minShrinkDivisor = 4
 )
 
-// sizeTracker follows the size of the table.
+// sizeTracker tracks the size of the state, to detect when it has shrunk.
 type sizeTracker struct {
-	peak, last int64 // since the last compaction
+	peak, last int64 // in bytes; peak is the maximum since the last compaction
 }
 
-// shouldCompact notes the size now, and reports whether to compact. Unless the disk is low, it waits until the table has
-// stopped shrinking: a queue that is being drained needs the CPU more.
+// shouldCompact records the current size, and reports whether to compact. Unless the disk is low,
+// it waits until the state has stopped shrinking, so as not to take CPU time from a queue that is
+// being drained.
 func (s *sizeTracker) shouldCompact(size int64, diskLow bool) bool {
 	settled := size >= s.last-minShrinkBytes/64
 	s.peak, s.last = max(s.peak, size), size
@@ -43,7 +46,7 @@ func (s *sizeTracker) shouldCompact(size int64, diskLow bool) bool {
 	return settled && s.peak-size >= max(minShrinkBytes, s.peak/minShrinkDivisor)
 }
 
-// Run compacts whenever that is due, until ctx ends.
+// Run compacts the data directory whenever necessary, until ctx is done.
 func (c *Compactor) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { c.eraseLoop(ctx) })
@@ -52,7 +55,7 @@ func (c *Compactor) Run(ctx context.Context) {
 	wg.Wait()
 }
 
-// compactOnShrinkLoop compacts after the table has shrunk.
+// compactOnShrinkLoop compacts after the state has shrunk. It also calls RemoveAsides periodically.
 func (c *Compactor) compactOnShrinkLoop(ctx context.Context) {
 	tracker := sizeTracker{peak: c.Snapshots().Snapshots.NewestBytes()}
 	for await.Sleep(ctx, aligned.Next(reclaimCheckInterval)) {
@@ -69,18 +72,19 @@ func (c *Compactor) compactOnShrinkLoop(ctx context.Context) {
 	}
 }
 
-// compactOnLowDiskLoop compacts while the disk is low, whenever spool files and log have grown by a quarter of the room
-// that is left.
+// compactOnLowDiskLoop compacts while the disk is low, whenever the spool files and the log have
+// grown by a quarter of the remaining free space.
 func (c *Compactor) compactOnLowDiskLoop(ctx context.Context) {
 	s := c.Snapshots()
-	var offered int64 // at the last compaction
+	var offered int64 // Spills.Offered at the last compaction
 	for await.Sleep(ctx, aligned.Next(pressure.SpaceCheckInterval)) {
 		space := c.Disk.Space()
 		grown := c.Spills.Offered() - offered + c.Store.BytesSince(s.Snapshots.NewestIndex())
 		if !c.Disk.Low() || c.Applier.IsRestoring() || grown < max(space.AboveReserve()/4, minShrinkBytes/8) {
 			continue
 		}
-		// A whole snapshot may not fit. The tail is for followers, which may have no room to receive one.
+		// A new snapshot may not fit on the disk. Some tail of the log is kept for followers, which
+		// may not have the space to receive a snapshot.
 		list, _ := await.Value(ctx, s.Snapshots.List)
 		if (len(list) == 0 || uint64(list[0].Size) < space.Free) && c.tryCompact(ctx, space.AboveReserve()/8) {
 			offered = c.Spills.Offered()
@@ -90,7 +94,8 @@ func (c *Compactor) compactOnLowDiskLoop(ctx context.Context) {
 	}
 }
 
-// tryCompact compacts, and reports whether it could. On a low disk it keeps at most lowTail bytes of the log.
+// tryCompact compacts the data directory, and reports whether it succeeded. On a low disk it keeps
+// at most lowTail bytes of the log.
 func (c *Compactor) tryCompact(ctx context.Context, lowTail int64) bool {
 	tail := c.TailBytes
 	if c.Disk.Low() {

@@ -4,7 +4,7 @@ import "testing"
 
 func TestShouldCompactAfterShrinking(t *testing.T) {
 	for name, test := range map[string]struct {
-		sizes []int64 // MiB, at each look
+		sizes []int64 // in MiB, at each check
 		low   bool
 		want  bool
 	}{

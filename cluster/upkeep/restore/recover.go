@@ -22,31 +22,34 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// When a majority is gone for ever it cannot be known which entries of the rest were
-// committed: all that one master has becomes a backup, from which a new cluster
-// begins. It holds whatever the lost masters had acknowledged together with this one,
-// perhaps more, and not what they had acknowledged without it.
+// When a majority of the masters is permanently lost, there is no way to know which of a survivor's
+// entries were committed. Recovery therefore turns everything that one master has into a backup,
+// from which a new cluster starts. The backup contains all entries that this master acknowledged,
+// and possibly uncommitted ones. It does not contain entries that the lost masters committed
+// without this one.
 
-// retiredReasonPrefix begins the reason why no master may start from a retired directory.
+// retiredReasonPrefix starts the reason with which Retire condemns a directory. It is stored on
+// disk, and OpenRecovery matches it.
 const retiredReasonPrefix = "its table was recovered into "
 
-// Recovery is the table of a data directory whose master does not run. It keeps the
+// Recovery is the state recovered from the data directory of a stopped master. It holds the
 // directory's lock until Close.
 type Recovery struct {
 	Info    backup.Info
 	Dir     string
 	dir     *datadir.Dir
 	machine *fsm.Machine
-	// The backlog stays on disk: in the directory's files, which are only read, or in temporary ones.
+	// scratch keeps spilled tasks on disk, in temporary files. Tasks in the directory's own files
+	// stay there, and those files are only read.
 	scratch *spill.Scratch
 }
 
-// OpenRecovery reads the newest snapshot and all entries behind it. It changes
-// nothing in the directory but what every start tidies up. Errors are *fault.Error: the
-// directory belongs to no cluster, a master runs on it, it is damaged, or newer.
+// OpenRecovery loads the newest snapshot, and replays all entries after it. It does not modify the
+// directory, apart from the cleanup that every start performs. It returns a *fault.Error if the
+// directory belongs to no cluster, is in use by a master, is corrupt, or is from a newer version.
 func OpenRecovery(ctx context.Context, path, version string, log *slog.Logger) (*Recovery, error) {
-	// The table of a retired directory lives on; of others that no master may start from it
-	// may be all that is left.
+	// Reject a retired directory, whose state already lives in another cluster. Accept other
+	// condemned directories, which may hold the only remaining copy of the data.
 	retired := strings.HasPrefix(datadir.CondemnedReason(path), retiredReasonPrefix)
 	dir, err := datadir.Open(path, datadir.Options{AllowCondemned: !retired})
 	if err != nil {
@@ -83,7 +86,7 @@ func (r *Recovery) load(ctx context.Context, log *slog.Logger) error {
 
 func (r *Recovery) spillConfig() *fsm.Spill { return &fsm.Spill{Keep: r.scratch.Keep} }
 
-// replay applies the entries behind the table's.
+// replay applies the log entries that follow the snapshot.
 func (r *Recovery) replay(ctx context.Context, store *logstore.Store) (err error) {
 	defer func() {
 		switch p := recover().(type) {
@@ -116,7 +119,7 @@ func (r *Recovery) replay(ctx context.Context, store *logstore.Store) (err error
 	return nil
 }
 
-// apply applies one entry as a master does.
+// apply applies one entry in the same way as a running master.
 func (r *Recovery) apply(ctx context.Context, l *raft.Log, decoder *fsm.Decoder, stage *apply.RestoreStage) error {
 	if l.Type == raft.LogCommand && !apply.IsRestoreEntry(l.Data) {
 		defer decoder.Reset()
@@ -141,10 +144,10 @@ func (r *Recovery) apply(ctx context.Context, l *raft.Log, decoder *fsm.Decoder,
 // Machine returns the recovered state, which is valid until Close.
 func (r *Recovery) Machine() *fsm.Machine { return r.machine }
 
-// Counts returns how many tasks, sessions and queues the table has.
+// Counts returns the number of tasks, sessions and queues in the recovered state.
 func (r *Recovery) Counts() (tasks, sessions, queues int) { return r.machine.Counts() }
 
-// Write writes the backup.
+// Write writes the recovered state to w as a backup.
 func (r *Recovery) Write(ctx context.Context, w io.Writer) error {
 	if err := backup.Write(await.Writer{Ctx: ctx, To: w}, r.Info, r.machine.Snapshot()); err != nil {
 		return fmt.Errorf("write the backup: %w", err)
@@ -152,13 +155,13 @@ func (r *Recovery) Write(ctx context.Context, w io.Writer) error {
 	return nil
 }
 
-// Retire makes the directory one that no master starts from: a member of the old
-// cluster beside the new one would hand the same tasks out.
+// Retire condemns the directory, so that no master can start from it. A member of the old cluster
+// that ran alongside the new one would assign the same tasks again.
 func (r *Recovery) Retire(file string) error {
 	return fault.FromDataDirError(r.dir.Condemn(fmt.Sprintf(retiredReasonPrefix+"%s and lives on in another cluster: give this master another --data-dir", file)))
 }
 
-// Close removes the temporary files and gives the directory's lock back.
+// Close removes the temporary files, and releases the directory's lock.
 func (r *Recovery) Close() error {
 	r.scratch.Close()
 	return r.dir.Close()

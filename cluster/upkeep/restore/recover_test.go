@@ -25,7 +25,6 @@ func wantRecoveryError(t *testing.T, dir string, kind fault.Kind, want string) {
 	}
 }
 
-// TestRecoveryRejectsEmptyOrDamagedDirectory what is no cluster's data, or not whole.
 func TestRecoveryRejectsEmptyOrDamagedDirectory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		wantRecoveryError(t, t.TempDir(), fault.Disk, "no data")

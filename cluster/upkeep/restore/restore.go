@@ -24,16 +24,18 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 )
 
-// This file is the leader's side of a restore: it checks the backup and appends it to the log
-// (apply/restoreentry.go). Raft's own Restore is not used. It replaces the leader's table before any other
-// master has the backup, and a leader that dies then comes back with a table that was never committed.
+// This file implements the leader's side of a restore: it verifies the backup, and appends it to
+// the log (apply/restoreentry.go). It does not use Raft's own Restore, which replaces the leader's
+// state before any other master has the backup. A leader that crashed at that point would return
+// with a state that was never committed.
 
 const (
-	// restorePartsInFlight is how many parts may wait for their commit at the same time.
+	// restorePartsInFlight is how many parts of a backup may be uncommitted at the same time.
 	restorePartsInFlight = 16
 )
 
-// Config is what a Service needs. cluster.Config explains the settings in the first group.
+// Config holds the dependencies of a Service. The settings in the first group are documented in
+// cluster.Config.
 type Config struct {
 	AwaitRestore  bool
 	PayloadMemory int64
@@ -43,17 +45,17 @@ type Config struct {
 	Disk         *pressure.Disk
 	Replica      *replica.Replica
 	State        *leader.State
-	Transferring sync.Locker // holds off hand-overs of leadership
+	Transferring sync.Locker // excludes leadership handovers
 
 	Read     func(context.Context, leader.ReadOptions, func(*fsm.Machine)) (leader.Position, error)
-	Now      func() int64 // the cluster's time in Unix nanoseconds
+	Now      func() int64 // returns the cluster time in Unix nanoseconds
 	Finalize func(ctx context.Context, level uint32, dryRun bool) error
 }
 
-// Service restores backups while this master leads.
+// Service restores backups while this master is the leader.
 type Service struct {
 	Config
-	restoring chanmutex.Mutex // one restore at a time
+	restoring chanmutex.Mutex // serializes restores
 }
 
 // New returns a Service.
@@ -61,14 +63,15 @@ func New(cfg Config) *Service {
 	return &Service{Config: cfg, restoring: chanmutex.New()}
 }
 
-// Options say what a restore takes from a backup beside its tasks, queues and schedules.
+// Options controls a restore. The tasks, queues and schedules of the backup are always restored.
 type Options struct {
-	// KeepTokens takes its tokens, too. It may have some that were revoked after it was taken.
+	// KeepTokens also restores the backup's tokens, which may include tokens that were revoked
+	// after it was taken.
 	KeepTokens bool
 	// Paused pauses every queue and every schedule.
 	Paused bool
 	// ID makes the restore safe to retry: if a restore with this id has taken effect, the retry
-	// succeeds and changes nothing. The zero value stands for a new one.
+	// succeeds and changes nothing. If ID is zero, a random one is generated.
 	ID apply.RestoreID
 }
 
@@ -77,15 +80,18 @@ type Restored struct {
 	backup.Info
 	// The queues and schedules that were paused when the backup was taken.
 	PausedQueues, PausedSchedules []string
-	// ExpiredDead counts its dead letters that retention deletes, now or when it is no longer paused.
+	// ExpiredDead is the number of the backup's dead letters that retention deletes, either
+	// immediately or once retention is resumed.
 	ExpiredDead     uint64
 	RetentionPaused bool
 }
 
-// RestoreWith makes a backup the table of this cluster, which must be unused (fsm.Machine.Rebase says
-// what changes). The restore takes effect on all masters or on none. The cluster keeps its members, its
-// lock and its tokens. Errors: *NotLeaderError, ErrNotEmpty, ErrCannotRaiseLevel and those of package backup, after
-// which nothing has changed; ErrUncertain, after which a retry with the same id tells.
+// RestoreWith replaces the state of this cluster, which must be unused, with a backup.
+// fsm.Machine.Rebase describes how the backup is adapted. The restore takes effect on all masters
+// or on none. The cluster keeps its members, its lock and its tokens.
+//
+// After *NotLeaderError, ErrNotEmpty, ErrCannotRaiseLevel or an error of package backup, nothing
+// has changed. After ErrUncertain, a retry with the same ID reveals the outcome.
 func (s *Service) RestoreWith(ctx context.Context, r io.Reader, o Options) (Restored, error) {
 	if o.ID == (apply.RestoreID{}) {
 		rand.Read(o.ID[:])
@@ -138,8 +144,8 @@ func (s *Service) restore(ctx context.Context, r io.Reader, o Options) (Restored
 	return restored, nil
 }
 
-// AwaitsRestore reports whether this master takes no work now: its table is unused, and it was started
-// with Config.AwaitRestore or is restoring a backup.
+// AwaitsRestore reports whether this master is rejecting work for the sake of a restore: its state
+// is unused, and it was started with Config.AwaitRestore or is restoring a backup.
 func (s *Service) AwaitsRestore() bool {
 	if !s.AwaitRestore && len(s.restoring) == 0 {
 		return false
@@ -149,7 +155,8 @@ func (s *Service) AwaitsRestore() bool {
 	return unused
 }
 
-// spool keeps what comes in until it is complete and checked.
+// spool copies the uploaded backup to a temporary file, so that it can be verified in full before
+// the restore.
 func (s *Service) spool(ctx context.Context, r io.Reader) (*datadir.Spool, error) {
 	f, err := s.Dir.Spool()
 	if err != nil {
@@ -161,8 +168,8 @@ func (s *Service) spool(ctx context.Context, r io.Reader) (*datadir.Spool, error
 	return f, nil
 }
 
-// checkBackup builds the backup's table once and discards it. A backup that cannot be read must not
-// reach the log, where it would stop every master.
+// checkBackup verifies a backup by loading its state once and discarding it. An unreadable backup
+// must not reach the log, where it would stop every master.
 func (s *Service) checkBackup(ctx context.Context, file backup.File) (restored Restored, size int64, err error) {
 	a, err := backup.Open(file)
 	if err != nil {
@@ -196,8 +203,8 @@ func (s *Service) checkBackup(ctx context.Context, file backup.File) (restored R
 	return restored, a.Size, nil
 }
 
-// AppendBackup appends the backup to the log in parts, which change no table. Whatever becomes of
-// them, the restore has not taken effect when this fails.
+// AppendBackup appends the backup to the log in parts, which do not change the state. If it fails,
+// the restore has not taken effect, regardless of which parts were committed.
 func (s *Service) AppendBackup(ctx context.Context, id apply.RestoreID, file *io.SectionReader) error {
 	var inFlight []leader.Future
 	var err error
@@ -225,7 +232,7 @@ func (s *Service) AppendBackup(ctx context.Context, id apply.RestoreID, file *io
 	return err
 }
 
-// checkDiskSpace fails while the disk is too full for more of a backup.
+// checkDiskSpace returns leader.ErrDiskLow if the disk is too full for more parts of a backup.
 func (s *Service) checkDiskSpace() error {
 	if s.Disk.Low() {
 		return leader.ErrDiskLow
@@ -233,14 +240,14 @@ func (s *Service) checkDiskSpace() error {
 	return nil
 }
 
-// abandonRestore has the masters forget the parts, so that they take snapshots again. If that fails
-// the term is ending, which has the same effect.
+// abandonRestore makes the masters discard the parts, so that they resume taking snapshots. If that
+// fails, the term is ending, which has the same effect.
 func (s *Service) abandonRestore(id apply.RestoreID) {
 	_, _ = s.Replica.Append(apply.RestoreEntry{ID: id}.Encode()).Wait()
 }
 
-// commitRestore appends the entry at which every master replaces its table. The engine appends nothing
-// until this master has done so: what it plans meanwhile is for the old table.
+// commitRestore appends the entry at which every master replaces its state. It pauses the engine's
+// entries until this master has applied it, because those entries were planned for the old state.
 func (s *Service) commitRestore(ctx context.Context, o Options, size int64) error {
 	s.Transferring.Lock()
 	defer s.Transferring.Unlock()

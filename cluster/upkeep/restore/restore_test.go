@@ -27,7 +27,8 @@ func startMaster(t *testing.T) *upkeeptest.Master {
 	return m
 }
 
-// withBackup runs a test with an unused master, and a backup of two tasks that takes several log entries.
+// withBackup runs a test with an unused master, and a backup of two tasks that spans several log
+// entries.
 func withBackup(t *testing.T, test func(t *testing.T, m *upkeeptest.Master, s *Service, file []byte)) {
 	synctest.Test(t, func(t *testing.T) {
 		origin := startMaster(t)
@@ -94,7 +95,7 @@ func TestFullDiskAbandonsTheRestore(t *testing.T) {
 	})
 }
 
-// lockHook is a lock that calls a function when it is taken.
+// lockHook is a sync.Locker whose Lock calls the function.
 type lockHook func()
 
 func (h lockHook) Lock() { h() }

@@ -12,8 +12,9 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Backup writes a backup of this node's table, as it is once it holds entry minIndex,
-// beside the work that goes on. Errors: ctx's, and w's.
+// Backup writes a backup of this master's state to w, without blocking other work. If minIndex is
+// set, it first waits until that entry has been applied. Otherwise it makes a linearizable read,
+// which needs the leader. It fails with the error of that read, of the context, or of w.
 func (s *Service) Backup(ctx context.Context, minIndex uint64, w io.Writer) (backup.Info, error) {
 	level := leader.Linearizable
 	if minIndex > 0 {
@@ -30,7 +31,8 @@ func (s *Service) Backup(ctx context.Context, minIndex uint64, w io.Writer) (bac
 	return info, nil
 }
 
-// snapshotForBackup returns the table as it is now, and the time of its last entry.
+// snapshotForBackup returns a point-in-time snapshot of the state, its description, and the cluster
+// time of its last entry.
 func (s *Service) snapshotForBackup() (backup.Info, *fsm.Snapshot, int64) {
 	var snapshot *fsm.Snapshot
 	var level uint32

@@ -1,2 +1,3 @@
-// Package shipping takes backups: one on request, and continuous ones to the backup store while the master leads.
+// Package shipping takes backups. It writes single backups on request, and continuously uploads
+// backups to the backup store while this master is the leader.
 package shipping

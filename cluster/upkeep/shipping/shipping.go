@@ -26,18 +26,22 @@ import (
 )
 
 const (
-	// retainedLogIntervals is for how many log intervals every master keeps its log, so that it can continue
-	// the chain if it becomes the leader.
+	// retainedLogIntervals is for how many log intervals every master keeps its log, so that it can
+	// continue the backup chain if it becomes the leader.
 	retainedLogIntervals = 3
-	// deletionPollInterval is far less than bulk deletions need to fill the state's memory of them.
+	// deletionPollInterval is how often the uploader reads the state's list of recent deletions. It
+	// is much shorter than the time in which bulk deletions can overflow that list.
 	deletionPollInterval = 100 * time.Millisecond
-	// staleBackupAge is the age of the newest restorable state that raises cluster.AlarmBackupStale.
+	// staleBackupAge is the age of the newest restorable state at which cluster.AlarmBackupStale is
+	// raised.
 	staleBackupAge = 15 * time.Minute
-	// shipperStopTimeout bounds the wait for a shipper, which can hang in a network file system.
+	// shipperStopTimeout limits the wait for a stopping shipper, which can hang on a network file
+	// system.
 	shipperStopTimeout = 2 * time.Second
 )
 
-// Config is what a Service needs. cluster.Config explains the settings in the first group.
+// Config holds the dependencies of a Service. The settings in the first group are documented in
+// cluster.Config.
 type Config struct {
 	Name, Version string
 	Backups       chain.Config
@@ -53,26 +57,26 @@ type Config struct {
 	History *history.Stores
 
 	Read       func(context.Context, leader.ReadOptions, func(*fsm.Machine)) (leader.Position, error)
-	Now        func() int64 // the cluster's time in Unix nanoseconds
-	NoteDamage func(error)  // gets the errors of reading the table
-	Faulty     func() bool  // a fault is stopping the master; called only after the context of Run has ended
+	Now        func() int64 // returns the cluster time in Unix nanoseconds
+	NoteDamage func(error)  // receives errors from reading the state
+	Faulty     func() bool  // reports whether a fault is stopping the master; called only after Run's context is done
 }
 
-// Service takes backups, and ships them to the backup store while this master leads.
+// Service takes backups, and uploads them to the backup store while this master is the leader.
 type Service struct {
 	Config
 
-	shipper     atomic.Pointer[chain.Shipper]   // nil unless this master leads
-	uploader    atomic.Pointer[mirror.Uploader] // the same, and nil if the history is left out
-	leaderSince atomic.Pointer[time.Time]       // of a master without a store; nil unless it leads
-	recentIndex atomic.Uint64                   // the applied entry retainedLogIntervals ago
+	shipper     atomic.Pointer[chain.Shipper]   // nil unless this master is the leader
+	uploader    atomic.Pointer[mirror.Uploader] // nil unless this master is the leader, and history is backed up
+	leaderSince atomic.Pointer[time.Time]       // set only while a master without a backup store is the leader
+	recentIndex atomic.Uint64                   // the applied index of retainedLogIntervals ago
 	counters    chain.Counters
 }
 
 // New returns a Service.
 func New(cfg Config) *Service { return &Service{Config: cfg} }
 
-// Needs returns the oldest entry that backups may still need, or 0 if there is none.
+// Needs returns the oldest log index that backups may still need, or 0 if they need none.
 func (s *Service) Needs() uint64 {
 	if shipper := s.shipper.Load(); shipper != nil && shipper.Shipped() > 0 {
 		return shipper.Shipped()
@@ -83,11 +87,12 @@ func (s *Service) Needs() uint64 {
 // Stats describes the continuous backups.
 type Stats struct {
 	Bytes, Failures uint64
-	Age, FullAge    time.Duration // see chain.Shipper.Ages; 0 unless this master leads and a master has a backup store
-	Stale           bool          // backups have been failing, or only other masters have a store
+	// see chain.Shipper.Ages; 0 unless this master is the leader and some master has a backup store
+	Age, FullAge time.Duration
+	Stale        bool // backups have been failing, or only other masters have a store
 }
 
-// Stats returns the current figures.
+// Stats returns the current statistics.
 func (s *Service) Stats() Stats {
 	out := Stats{Bytes: s.counters.Bytes.Load(), Failures: s.counters.Failures.Load()}
 	if shipper := s.shipper.Load(); shipper != nil {
@@ -104,7 +109,7 @@ func (s *Service) Stats() Stats {
 	return out
 }
 
-// Run backs the cluster up whenever this master leads, until ctx ends.
+// Run backs up the cluster whenever this master is the leader, until ctx is done.
 func (s *Service) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -128,7 +133,8 @@ func (s *Service) Run(ctx context.Context) {
 	}
 }
 
-// startShipper starts the backups of a term. Stopping them uploads the rest, because there may be no next leader.
+// startShipper starts the backups for one term as the leader. The returned function stops them
+// after a final upload, because there may be no next leader.
 func (s *Service) startShipper(ctx context.Context) (stop func()) {
 	termCtx, cancel := context.WithCancel(ctx)
 	shipper := chain.NewShipper(s.Backups, chainSource{s}, s.Dir.Identity().ClusterID, &s.counters, s.Log)
@@ -168,7 +174,8 @@ func (s *Service) startShipper(ctx context.Context) (stop func()) {
 	}
 }
 
-// uploadHistoryLoop leaves nothing in the store while the cluster is unused.
+// uploadHistoryLoop uploads the history once every log interval. It uploads nothing while the
+// cluster is unused.
 func (s *Service) uploadHistoryLoop(ctx context.Context, u *mirror.Uploader) {
 	for ok := true; ok; ok = await.Sleep(ctx, s.Backups.LogInterval) {
 		if _, unused := s.position(); unused {
@@ -181,7 +188,8 @@ func (s *Service) uploadHistoryLoop(ctx context.Context, u *mirror.Uploader) {
 	}
 }
 
-// trackDeletionsLoop keeps up with bulk deletions, whatever the store does.
+// trackDeletionsLoop passes the state's recent deletions to the uploader. It keeps up with bulk
+// deletions even if the backup store is slow or down.
 func (s *Service) trackDeletionsLoop(ctx context.Context, u *mirror.Uploader) {
 	for await.Sleep(ctx, deletionPollInterval) {
 		state := s.State.Archive()
@@ -189,10 +197,11 @@ func (s *Service) trackDeletionsLoop(ctx context.Context, u *mirror.Uploader) {
 	}
 }
 
-// saveDeletionsLoop uploads them, also during a long pass.
+// saveDeletionsLoop uploads the tracked deletions once a second, even during a long pass of the
+// uploader.
 func (s *Service) saveDeletionsLoop(ctx context.Context, u *mirror.Uploader) {
 	for await.Sleep(ctx, time.Second) {
-		_ = u.SaveDeletions(ctx, s.historyState()) // the next pass tries the same, and reports a failure
+		_ = u.SaveDeletions(ctx, s.historyState()) // the next pass saves them too, and reports any failure
 	}
 }
 
@@ -201,10 +210,12 @@ func (s *Service) uploadHistory(ctx context.Context, u *mirror.Uploader) error {
 }
 
 func (s *Service) historyState() mirror.State {
-	state := s.State.Archive() // the archive knows all deletions that the table has
+	state := s.State.Archive() // the archive knows all deletions that are in the state
 	return mirror.State{Now: time.Unix(0, s.Now()), Erased: state.Erased, Erasures: state.Erasures, Complete: s.History.Copy().Done}
 }
 
+// trackRecentIndex samples the applied index once every log interval, and keeps recentIndex up to
+// date.
 func (s *Service) trackRecentIndex(ctx context.Context) {
 	var samples []uint64
 	for ok := true; ok; ok = await.Sleep(ctx, s.Backups.LogInterval) {
@@ -213,7 +224,7 @@ func (s *Service) trackRecentIndex(ctx context.Context) {
 	}
 }
 
-// position returns the last applied entry, and whether the cluster has never been used.
+// position returns the last applied index, and whether the cluster has never been used.
 func (s *Service) position() (index uint64, unused bool) {
 	s.State.View(func(m *fsm.Machine) {
 		index, _, _ = m.Position()

@@ -20,7 +20,7 @@ const logInterval = time.Minute
 
 var must = upkeeptest.Must
 
-// serviceFixture is a Service that does not run yet, on a master that leads.
+// serviceFixture is a Service that is not yet running, on a master that is the leader.
 type serviceFixture struct {
 	*Service
 	master *upkeeptest.Master

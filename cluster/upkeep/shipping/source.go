@@ -17,8 +17,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// chainSource implements chain.Source. It reads the log as replication to a slow follower does, so no
-// commit waits for the store.
+// chainSource implements chain.Source. It reads committed entries from the log in the background,
+// like replication to a slow follower, so commits never wait for the backup store.
 type chainSource struct{ service *Service }
 
 func (s chainSource) Now() time.Time { return time.Unix(0, s.service.Now()).UTC() }
@@ -42,18 +42,19 @@ func (s chainSource) Entry(index uint64) (chain.Entry, error) {
 		return chain.Entry{}, chain.ErrEntryUnavailable
 	case err != nil:
 		return chain.Entry{}, err
-	case base != nil && index < base.Index: // a snapshot may have overruled the log before it
+	case base != nil && index < base.Index: // a snapshot may have superseded the entries before it
 		return chain.Entry{}, chain.ErrEntryUnavailable
 	case l.Type != raft.LogCommand:
 		l.Data = nil
-	case apply.IsRestoreEntry(l.Data): // a chain holds the result of a restore, not its parts
+	case apply.IsRestoreEntry(l.Data): // a chain stores the result of a restore, not its parts
 		return chain.Entry{}, chain.ErrEntryUnavailable
 	}
 	return chain.Entry{Index: index, Term: l.Term, Data: l.Data}, nil
 }
 
 func (s chainSource) Freeze(ctx context.Context) (backup.Info, func(io.Writer) error, error) {
-	// Read before the leadership is confirmed, so that a deposed leader's backup never looks newer than it is.
+	// Read the time before confirming leadership, so that a deposed leader's backup never appears
+	// newer than it is.
 	now := s.service.Now()
 	if _, _, err := s.Applied(ctx); err != nil {
 		return backup.Info{}, nil, err
@@ -67,7 +68,7 @@ func (s chainSource) Freeze(ctx context.Context) (backup.Info, func(io.Writer) e
 	}, nil
 }
 
-// diskGuardWriter fails when the disk is low, which leaves the remaining space to the log.
+// diskGuardWriter fails while the disk is low, so that the remaining space is left for the log.
 type diskGuardWriter struct {
 	w         io.Writer
 	isDiskLow func() bool

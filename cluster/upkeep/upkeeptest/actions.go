@@ -18,7 +18,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// Commit applies a command, which must be accepted.
+// Commit applies a command, and fails the test unless it is accepted.
 func (m *Master) Commit(cmd *fsmpb.Command) fsm.Result {
 	m.t.Helper()
 	cmd.Principal = "client:test"
@@ -37,14 +37,14 @@ func (m *Master) Submit(payload string) uint64 {
 	return m.Commit(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: submit}}).IDs[0]
 }
 
-// Tasks returns the number of tasks in the table.
+// Tasks returns the number of tasks in the state.
 func (m *Master) Tasks() int {
 	var tasks int
 	m.State.View(func(machine *fsm.Machine) { tasks, _, _ = machine.Counts() })
 	return tasks
 }
 
-// Backup returns a backup of the table.
+// Backup returns a backup of the state.
 func (m *Master) Backup() []byte {
 	m.t.Helper()
 	snapshot := m.State.Snapshot()
@@ -55,7 +55,7 @@ func (m *Master) Backup() []byte {
 	return file.Bytes()
 }
 
-// Restore replaces an unused table by a small backup.
+// Restore replaces an unused state with a backup that is small enough for one log entry.
 func (m *Master) Restore(file []byte) {
 	m.t.Helper()
 	id := apply.RestoreID{1}
@@ -89,10 +89,10 @@ func (m *Master) catchUp(context.Context) error {
 	return nil
 }
 
-// BackupStore is a backup store in a directory, with outages.
+// BackupStore is a backup store in a directory, which can simulate outages.
 type BackupStore struct {
 	chain.Dir
-	Down atomic.Bool // Put and List fail
+	Down atomic.Bool // while set, Put and List fail
 }
 
 // ErrStoreDown is the error of a BackupStore during an outage.

@@ -29,7 +29,7 @@ import (
 	"github.com/taskraft/taskraft/internal/notify"
 )
 
-// Master has the parts of one master.
+// Master holds the components of one master.
 type Master struct {
 	Log       *slog.Logger
 	Network   *peerstest.Network
@@ -38,14 +38,14 @@ type Master struct {
 	Store     *logstore.Store
 	Disk      *pressure.Disk
 	State     *leader.State
-	Leader    *notify.Value[leader.Leader] // only the test sets it
+	Leader    *notify.Value[leader.Leader] // set only by the test
 	Replica   *replica.Replica
 	Engine    *leader.Engine
 	Applier   *apply.Applier
 	History   *history.Stores
 	Kept      *snapshots.Store
 	Snapshots *snapshots.Taker // nil before Start
-	Behind    atomic.Bool      // it has not caught up with the leader
+	Behind    atomic.Bool      // makes the master appear not to have caught up with the leader
 
 	t        *testing.T
 	ctx      context.Context
@@ -54,7 +54,7 @@ type Master struct {
 	diskFull atomic.Bool
 }
 
-// Must ends the test if there is an error.
+// Must fails the test immediately if err is not nil.
 func Must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
@@ -62,8 +62,8 @@ func Must(t *testing.T, err error) {
 	}
 }
 
-// NewMasters returns the masters n1, n2, … of a new cluster. They are not started, so that a test can
-// register handlers and change their parts.
+// NewMasters returns the masters n1, n2, … of a new cluster. They are not started, so that a test
+// can register handlers and modify their components first.
 func NewMasters(t *testing.T, n int) []*Master {
 	t.Helper()
 	network, clusterID := new(peerstest.Network), datadir.NewID()
@@ -130,10 +130,11 @@ func (m *Master) onStateReplaced(machine *fsm.Machine) {
 	}
 }
 
-// Start opens the history and the port, and returns when the master accepts commands at the newest feature level.
+// Start opens the history stores and the port, and returns once the master accepts commands at the
+// newest feature level.
 func (m *Master) Start() { m.start(false) }
 
-// StartJoined is Start for a master that is not a founding member.
+// StartJoined is like Start for a master that is not a founding member.
 func (m *Master) StartJoined() { m.start(true) }
 
 func (m *Master) start(joined bool) {
@@ -157,7 +158,8 @@ func (m *Master) start(joined bool) {
 	Must(m.t, m.Peers.Port.Listen())
 }
 
-// Go runs a subsystem until the master stops, or until stop is called, which waits for it.
+// Go runs a subsystem on a new goroutine until the master stops. The returned function stops the
+// subsystem earlier, and waits for it to return.
 func (m *Master) Go(run func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(m.ctx)
 	done := make(chan struct{})
@@ -171,7 +173,7 @@ func (m *Master) Go(run func(context.Context)) (stop func()) {
 	}
 }
 
-// Stop stops the master and unlocks its directory. The end of the test calls it too.
+// Stop stops the master and unlocks its directory. It is also called when the test ends.
 func (m *Master) Stop() {
 	if m.ctx.Err() != nil {
 		return

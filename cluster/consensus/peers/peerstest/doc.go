@@ -1,3 +1,3 @@
-// Package peerstest connects rosters over a network in memory, which works under testing/synctest.
-// The test decides what each member answers.
+// Package peerstest connects rosters over an in-memory network, which works under testing/synctest.
+// The test controls each member's responses.
 package peerstest

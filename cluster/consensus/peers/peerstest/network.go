@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// Network is a set of addresses. The zero value is ready to use.
+// Network is an in-memory network. The zero value is ready to use.
 type Network struct{ listeners sync.Map }
 
 // PortConfig returns the settings of a port at an address of this network.
@@ -31,7 +31,8 @@ func (n *Network) listen(addr string) (net.Listener, error) {
 	return memoryListener{l}, nil
 }
 
-// memoryListener reports its end with net.ErrClosed, because a port retries after any other error.
+// memoryListener returns net.ErrClosed once it is closed, because a port retries Accept after any
+// other error.
 type memoryListener struct{ net.Listener }
 
 func (l memoryListener) Accept() (net.Conn, error) {
@@ -50,14 +51,14 @@ func (n *Network) dial(ctx context.Context, addr string) (net.Conn, error) {
 	return l.(*bufconn.Listener).DialContext(ctx)
 }
 
-// Member is a roster whose port answers identify and ping.
+// Member is a roster whose port serves identify and ping.
 type Member struct {
 	*peers.Roster
 	pong atomic.Pointer[func(context.Context) peers.Pong]
 }
 
-// NewMember returns a member at an address, until the test ends. It is down until its Port.Listen is
-// called, and then says that it is running.
+// NewMember returns a member at addr, which is closed when the test finishes. The member is
+// unreachable until its Port.Listen is called, and then reports that it is running.
 func (n *Network) NewMember(t testing.TB, own datadir.State, addr string) *Member {
 	t.Helper()
 	port, err := transport.New(n.PortConfig(addr))
@@ -83,10 +84,10 @@ func (n *Network) NewMember(t testing.TB, own datadir.State, addr string) *Membe
 	return m
 }
 
-// Answer sets the member's answer to all further pings.
+// Answer sets the member's response to all further pings.
 func (m *Member) Answer(pong peers.Pong) {
 	m.AnswerWith(func(context.Context) peers.Pong { return pong })
 }
 
-// AnswerWith has a function answer all further pings.
+// AnswerWith sets a function that produces the member's response to all further pings.
 func (m *Member) AnswerWith(pong func(context.Context) peers.Pong) { m.pong.Store(&pong) }

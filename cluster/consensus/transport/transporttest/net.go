@@ -1,5 +1,5 @@
-// Package transporttest breaks the network between in-process masters: put
-// Net.Dial into transport.Config.Dial.
+// Package transporttest injects network faults between in-process masters. Use Net.Dial as
+// transport.Config.Dial.
 package transporttest
 
 import (
@@ -9,9 +9,9 @@ import (
 	"syscall"
 )
 
-// Net dials TCP and can make single addresses fail. It covers what its owner
-// dials; cutting two masters off from each other takes a fault on both sides.
-// The zero value is ready to use.
+// Net dials TCP, and can make individual addresses fail. It affects only its owner's outgoing
+// connections, so partitioning two masters takes a fault on both sides. The zero value is ready to
+// use.
 type Net struct {
 	mu     sync.Mutex
 	faults map[string]fault
@@ -27,18 +27,19 @@ const (
 	faultDrop
 )
 
-// Reject makes the address look like behind a firewall that rejects: open
-// connections read ECONNRESET, dials fail with ECONNREFUSED.
+// Reject simulates a firewall that rejects traffic to addr. Reads on open connections fail with
+// ECONNRESET, and dials with ECONNREFUSED.
 func (n *Net) Reject(addr string) { n.set(addr, faultReject) }
 
-// Drop makes the address look unreachable: open connections stay silent, dials
-// hang until their context ends.
+// Drop makes addr unreachable. Open connections discard all data, and dials hang until their
+// context is done.
 func (n *Net) Drop(addr string) { n.set(addr, faultDrop) }
 
-// Allow ends the fault. Connections that were open during Drop then read ECONNRESET.
+// Allow removes the fault for addr. Connections that were open during Drop then fail with
+// ECONNRESET.
 func (n *Net) Allow(addr string) { n.set(addr, faultNone) }
 
-// Dials returns how many dials to the address were tried, failed ones included.
+// Dials returns the number of dials to addr, including failed ones.
 func (n *Net) Dials(addr string) int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -59,7 +60,7 @@ func (n *Net) set(addr string, f fault) {
 	}
 }
 
-// applyFault is called with net.mu held.
+// applyFault updates the connection when the fault of its address changes. The caller holds net.mu.
 func (c *conn) applyFault(f fault) {
 	switch {
 	case f == faultReject, c.lossy && f == faultNone:
@@ -70,7 +71,7 @@ func (c *conn) applyFault(f fault) {
 	}
 }
 
-// Dial is for transport.Config.Dial.
+// Dial dials addr, subject to its current fault. It is meant for transport.Config.Dial.
 func (n *Net) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	n.mu.Lock()
 	if n.conns == nil {
@@ -95,7 +96,7 @@ func (n *Net) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.conns[c] = struct{}{}
-	c.applyFault(n.faults[addr]) // one that began during the dial
+	c.applyFault(n.faults[addr]) // a fault may have begun during the dial
 	return c, nil
 }
 
@@ -103,7 +104,7 @@ type conn struct {
 	net.Conn
 	net          *Net
 	addr         string
-	lossy, reset bool // under net.mu
+	lossy, reset bool // guarded by net.mu
 }
 
 func (c *conn) state() (lossy, reset bool) {

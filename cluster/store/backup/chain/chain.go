@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// Chain is a full backup and the log that follows it. It restores any time from Full.Time to Until.
+// Chain is a full backup and the log that follows it. It can restore any time from Full.Time to
+// Until.
 type Chain struct {
 	Full     File
 	End      File // the last log file, or Full if there is none
@@ -17,8 +18,8 @@ type Chain struct {
 	files []File
 }
 
-// Chains returns a chain for each full backup in a result of List. The one that reaches furthest comes
-// first, and among equals the one with the least log.
+// Chains returns a chain for each full backup in files, which must be ordered as by List. The chain
+// that reaches furthest comes first. Ties go to the chain with the least log to replay.
 func Chains(files []File) []Chain {
 	var all []Chain
 	for _, f := range files {
@@ -37,7 +38,7 @@ func Chains(files []File) []Chain {
 	return all
 }
 
-// logFiles yields the chain's log files in order. They can overlap.
+// logFiles yields the chain's log files in order. They may overlap.
 func (c Chain) logFiles() iter.Seq[File] {
 	return func(yield func(File) bool) {
 		at := c.Full.Last
@@ -58,10 +59,12 @@ func (c Chain) continuesWith(f File, at uint64) bool {
 	return f.First <= at+1 && at < f.Last && f.Kind == Log && f.Timeline == c.Full.Timeline && f.Cluster == c.Full.Cluster
 }
 
-// expiredFiles returns the files of one cluster that no restore to cutoff or later needs. fresh is a full
-// backup that has just been verified. It stays whatever the clocks say, and so does one more.
+// expiredFiles returns the files of one cluster that no restore to cutoff or later needs. fresh is
+// a full backup that has just been verified. It is always retained regardless of timestamps, and so
+// is one other full backup.
 func expiredFiles(files []File, fresh File, cutoff time.Time) []File {
-	// A restore to the cutoff starts from base. A newer full backup can be on a timeline that no leader continued.
+	// A restore to the cutoff starts from base. A newer full backup may be on a timeline that no
+	// leader continued.
 	var base File
 	for _, c := range Chains(files) {
 		if c.Full.Sum != fresh.Sum && c.Full.Time.Before(cutoff) {
@@ -70,13 +73,13 @@ func expiredFiles(files []File, fresh File, cutoff time.Time) []File {
 		}
 	}
 	var out []File
-	neededAfter := map[string]uint64{fresh.Timeline: fresh.Last} // the log after this entry, by timeline
+	neededAfter := map[string]uint64{fresh.Timeline: fresh.Last} // by timeline: the log after this index is needed
 	for _, f := range files {
 		if f.Kind != Full {
 			continue
 		}
 		if f.Sum != fresh.Sum && f.Time.Before(base.Time) {
-			out = append(out, f) // before its log, so that an interruption leaves no broken chain
+			out = append(out, f) // delete it before its log, so that an interruption leaves no broken chain
 		} else if from, ok := neededAfter[f.Timeline]; !ok || f.Last < from {
 			neededAfter[f.Timeline] = f.Last
 		}

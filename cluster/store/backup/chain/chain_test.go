@@ -126,7 +126,7 @@ func TestGapNeedsAFullBackup(t *testing.T) {
 		w.submitTasks(5)
 		w.setFault(fullBackupsHang)
 		w.submitTasks(10)
-		w.wantCaughtUp(1) // the log does not wait for them
+		w.wantCaughtUp(1) // log shipping does not wait for full backups
 		before := w.hash()
 		w.withLock(func() { w.compacted = 16 })
 		w.submitTasks(10)
@@ -181,7 +181,7 @@ func TestCorruptUploadDoesNotHideDuplicate(t *testing.T) {
 		w.wantCaughtUp(1)
 		stop()
 		torn := w.storedFiles()[1]
-		torn.Sum = strings.Repeat("0", 32) // it is listed first
+		torn.Sum = strings.Repeat("0", 32) // sorts before the intact file
 		w.files[torn.Name()] = []byte("torn")
 		w.wantRestoredHash(time.Time{}, w.hash())
 	})

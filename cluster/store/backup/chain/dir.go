@@ -12,14 +12,14 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// Dir is a Store in a directory. It does not create that directory: a missing one is more likely a
-// volume that is not mounted.
+// Dir is a Store in a local directory. It does not create the directory, because a missing
+// directory most likely means that a volume is not mounted.
 type Dir string
 
-// abandonedFileAge is the age at which an incomplete file counts as left behind by a crash.
+// abandonedFileAge is the age at which an incomplete file is assumed to be left over from a crash.
 const abandonedFileAge = 24 * time.Hour
 
-// partialDir, in each directory, has the files that are being written.
+// partialDir is the subdirectory of each directory that holds the files being written.
 const partialDir = ".partial"
 
 func (d Dir) path(name string) string { return filepath.Join(string(d), filepath.FromSlash(name)) }
@@ -33,7 +33,7 @@ func (d Dir) Put(_ context.Context, name string, content *io.SectionReader) erro
 		return err
 	}
 	mode := 0o700 | root.Mode()&fs.ModeSetgid
-	for _, class := range []fs.FileMode{0o070, 0o007} { // those who may write to the store share it, whatever the umask
+	for _, class := range []fs.FileMode{0o070, 0o007} { // users who may write to the store get access, regardless of the umask
 		if root.Mode()&class == class {
 			mode |= class
 		}
@@ -64,7 +64,8 @@ func (d Dir) Put(_ context.Context, name string, content *io.SectionReader) erro
 	return datadir.SyncDir(dir)
 }
 
-// CheckWritable tries to create a file wherever Put would in a directory, as far as that exists already.
+// CheckWritable tries to create a file in each place under dir where Put would. It skips
+// directories that do not exist yet.
 func (d Dir) CheckWritable(dir string) error {
 	for _, path := range []string{d.path(dir), filepath.Join(d.path(dir), partialDir)} {
 		f, err := os.CreateTemp(path, "probe_")
@@ -78,7 +79,8 @@ func (d Dir) CheckWritable(dir string) error {
 	return nil
 }
 
-// removeAbandoned ignores errors: the next Put tries again.
+// removeAbandoned deletes old incomplete files from dir. It ignores errors, because the next Put
+// tries again.
 func removeAbandoned(dir string) {
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {

@@ -4,5 +4,5 @@ package chain
 
 import "io/fs"
 
-// sharePermissions has nothing to do where files inherit the permissions of their directory.
+// sharePermissions does nothing on systems where files inherit the permissions of their directory.
 func sharePermissions(string, fs.FileMode, fs.FileInfo) {}

@@ -14,14 +14,14 @@ import (
 
 const (
 	entryHeaderBytes = 8 + 8 + 4
-	// maxLogFileBytes is the uncompressed size after which a log file gets no further entry.
+	// maxLogFileBytes is the uncompressed size at which a log file accepts no more entries.
 	maxLogFileBytes = 16 << 20
 )
 
 // Entry is a committed log entry.
 type Entry struct {
 	Index, Term uint64
-	Data        []byte // for fsm.DecodeEntry; empty if the entry is not for the state machine
+	Data        []byte // input for fsm.DecodeEntry; empty if the entry is not for the state machine
 }
 
 func (e Entry) appendHeader(b []byte) []byte {
@@ -29,12 +29,13 @@ func (e Entry) appendHeader(b []byte) []byte {
 	return binary.BigEndian.AppendUint32(b, uint32(len(e.Data)))
 }
 
-// fingerprint covers the data too, because masters that start from old copies reuse indexes and terms.
+// fingerprint returns a checksum of the entry. It includes the data, because masters that start
+// from old copies of their data reuse indexes and terms.
 func (e Entry) fingerprint() uint32 {
 	return crc32.Update(crc32.ChecksumIEEE(e.appendHeader(nil)), crc32.IEEETable, e.Data)
 }
 
-// readEntries returns the entries of a log file after checking all of it.
+// readEntries verifies a whole log file and returns its entries.
 func (r Repository) readEntries(ctx context.Context, f File) ([]Entry, error) {
 	var compressed bytes.Buffer
 	if err := r.Read(ctx, f, &compressed); err != nil {

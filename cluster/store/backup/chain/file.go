@@ -12,7 +12,8 @@ import (
 const (
 	Full = "full"
 	Log  = "log"
-	// History files are in a directory of their own, and package history gives their fields another meaning.
+	// History files are in a separate directory, and package mirror gives their fields different
+	// meanings.
 	History = "history"
 )
 
@@ -24,12 +25,12 @@ const (
 // File describes a full backup or a log file.
 type File struct {
 	Cluster, Timeline, Kind string
-	First, Last             uint64    // its entries; First is 0 in a full backup
-	Time                    time.Time // the cluster's time at which it ends
+	First, Last             uint64    // the range of entries; First is 0 in a full backup
+	Time                    time.Time // the cluster's time at the end of the file
 	Mark                    uint32    // fingerprint of entry Last
 	Sum                     string    // first half of the SHA-256 of the stored bytes, in hex
 	Key                     string    // id of the encryption key, or "plain"
-	Size                    int64     // stored bytes
+	Size                    int64     // size of the stored bytes
 }
 
 // Name returns the file's name in the store.
@@ -38,7 +39,8 @@ func (f File) Name() string {
 		f.Cluster, f.Timeline, f.First, f.Last, f.Time.UTC().Format(timeLayout), f.Mark, f.Sum, f.Key, f.Kind)
 }
 
-// associatedData binds an encrypted file to its place in a timeline.
+// associatedData returns the AEAD associated data, which binds an encrypted file to its position in
+// a timeline.
 func (f File) associatedData() []byte {
 	f.Sum = "" // known only after encryption
 	return []byte(f.Name())
@@ -46,7 +48,7 @@ func (f File) associatedData() []byte {
 
 var namePattern = regexp.MustCompile(`^(\w+)/(\w+)-(\d+)-(\d+)-([\dT.]+Z)-(\w{8})-(\w{32})-(\w+)\.(full|log|history)$`)
 
-// parseName is the inverse of Name. It reports false for a foreign file.
+// parseName is the inverse of Name. It returns false for a name that is not a backup file's.
 func parseName(name string) (File, bool) {
 	m := namePattern.FindStringSubmatch(name)
 	if m == nil {

@@ -27,16 +27,17 @@ func (e *IncompleteError) Error() string {
 
 func (e *IncompleteError) Unwrap() error { return e.Err }
 
-// State is the result of a replay.
+// State is the replicated state that a replay has built.
 type State struct {
 	Machine *fsm.Machine
 	Info    backup.Info // TakenAt is the time that the replay has reached
-	Skipped error       // why newer full backups were not used, or nil
+	Skipped error       // the error that ruled out a newer full backup, or nil
 }
 
-// Replay builds the state of a cluster from its files as of until, or the latest state if until is
-// zero. It never returns less silently. The table is valid until scratch is closed. Errors:
-// ErrNoBackup, *IncompleteError, and those of Read and package backup.
+// Replay builds a cluster's state from its files as of the time until, or the latest state if until
+// is zero. It fails instead of silently returning an earlier state. The state machine is valid
+// until scratch is closed. Replay returns ErrNoBackup, an *IncompleteError, or an error of Read or
+// package backup.
 func (r Repository) Replay(ctx context.Context, files []File, until time.Time, scratch *spill.Scratch) (*State, error) {
 	reaches := func(t time.Time) bool { return !until.IsZero() && !t.Before(until) }
 	chains := slices.DeleteFunc(Chains(files), func(c Chain) bool { return !until.IsZero() && c.Full.Time.After(until) })
@@ -71,7 +72,7 @@ func (r Repository) Replay(ctx context.Context, files []File, until time.Time, s
 			entries, err := r.readEntries(ctx, f)
 			if err != nil {
 				readErr = err
-				continue // a repeated upload may have the same entries
+				continue // a duplicate upload may have the same entries
 			}
 			if err := s.apply(entries, until); err != nil {
 				return nil, fmt.Errorf("replay %s: %w", f.Name(), err)
@@ -90,7 +91,7 @@ func (r Repository) Replay(ctx context.Context, files []File, until time.Time, s
 	return nil, skipped
 }
 
-// noBackupError adds the earliest restorable time to ErrNoBackup, if there is one.
+// noBackupError returns ErrNoBackup, wrapped with the earliest restorable time if there is one.
 func noBackupError(files []File) error {
 	chains := Chains(files)
 	if len(chains) == 0 {
@@ -120,7 +121,8 @@ func (r Repository) loadFullBackup(ctx context.Context, f File, scratch *spill.S
 	return &State{Machine: machine, Info: a.Info}, err
 }
 
-// apply applies the entries that the table lacks, up to the first one after until.
+// apply applies the entries that are not applied yet. It stops at the first entry whose time is
+// after until.
 func (s *State) apply(entries []Entry, until time.Time) (err error) {
 	defer func() {
 		switch p := recover().(type) {

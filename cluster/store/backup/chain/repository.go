@@ -25,13 +25,13 @@ type Store interface {
 	Get(ctx context.Context, name string) (io.ReadCloser, error)
 	// List returns the size of each file in a directory, or in all directories if dir is empty.
 	List(ctx context.Context, dir string) (map[string]int64, error)
-	// Delete also succeeds if the file does not exist.
+	// Delete removes a file. It succeeds if the file does not exist.
 	Delete(ctx context.Context, name string) error
 }
 
-// Cipher is authenticated encryption of streams.
+// Cipher provides authenticated encryption of streams.
 type Cipher interface {
-	// KeyID identifies the key that Encrypt uses, with letters and digits.
+	// KeyID identifies the key that Encrypt uses. It consists of letters and digits.
 	KeyID() string
 	// CheckKey returns an error unless Decrypt has this key.
 	CheckKey(keyID string) error
@@ -39,10 +39,10 @@ type Cipher interface {
 	Decrypt(keyID string, r io.Reader, associatedData []byte) (io.Reader, error)
 }
 
-// Repository reads and writes the files of a store, and checks them.
+// Repository reads, writes and verifies the files of a store.
 type Repository struct {
 	Store  Store
-	Cipher Cipher // nil: no encryption
+	Cipher Cipher // nil disables encryption
 }
 
 const (
@@ -51,12 +51,13 @@ const (
 	minTransferRate = 256 << 10 // bytes per second
 )
 
-// withTransferTimeout limits the time for moving a file, so that a connection that hangs is replaced.
+// withTransferTimeout sets a deadline for transferring a file of the given size, so that a hung
+// connection is replaced.
 func withTransferTimeout(ctx context.Context, size int64) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, requestTimeout+time.Duration(size/minTransferRate)*time.Second)
 }
 
-// KeyID is the Key of new files.
+// KeyID returns the value of File.Key for new files.
 func (r Repository) KeyID() string {
 	if r.Cipher == nil {
 		return plaintextKeyID
@@ -64,8 +65,8 @@ func (r Repository) KeyID() string {
 	return r.Cipher.KeyID()
 }
 
-// List returns the files of a cluster, or of all clusters if cluster is empty, ordered by their first
-// entries. It ignores foreign files.
+// List returns the files of a cluster, or of all clusters if cluster is empty, ordered by their
+// first entries. It ignores files whose names it cannot parse.
 func (r Repository) List(ctx context.Context, cluster string) ([]File, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
@@ -88,7 +89,8 @@ func (r Repository) List(ctx context.Context, cluster string) ([]File, error) {
 
 func formatSum(h hash.Hash) string { return hex.EncodeToString(h.Sum(nil)[:sha256.Size/2]) }
 
-// encode writes the bytes to be stored, and sets the file's Key and Sum.
+// encode calls write to produce a file's content, and writes it to the destination, encrypted if
+// there is a Cipher. It sets the file's Key and Sum.
 func (r Repository) encode(f *File, to io.Writer, write func(io.Writer) error) error {
 	f.Key = r.KeyID()
 	h := sha256.New()
@@ -116,7 +118,8 @@ func (r Repository) Write(ctx context.Context, f File, content []byte) (File, er
 	return f, r.uploadAndVerify(ctx, f, bytes.NewReader(stored.Bytes()))
 }
 
-// uploadAndVerify uploads a file and reads it back. It removes a file that comes back different.
+// uploadAndVerify uploads a file and reads it back. It deletes the file if the checksum does not
+// match.
 func (r Repository) uploadAndVerify(ctx context.Context, f File, content io.ReaderAt) error {
 	upload, cancel := withTransferTimeout(ctx, f.Size)
 	defer cancel()
@@ -130,12 +133,13 @@ func (r Repository) uploadAndVerify(ctx context.Context, f File, content io.Read
 	return err
 }
 
-// Probe lists, writes, reads and deletes a file that no restore looks at.
+// Probe tests access to the store by listing, writing, reading and deleting a file that restores
+// ignore.
 func (r Repository) Probe(ctx context.Context) error {
 	dir := "probe_" + rand.Text()
 	ctx, cancel := withTransferTimeout(ctx, 0)
 	defer cancel()
-	if d, ok := r.Store.(Dir); ok { // other users could not list a store in which this user has left a directory
+	if d, ok := r.Store.(Dir); ok { // a leftover directory of this user would keep other users from listing the store
 		defer os.RemoveAll(d.path(dir))
 	}
 	if _, err := r.List(ctx, dir); err != nil {
@@ -158,7 +162,8 @@ func (r Repository) Remove(ctx context.Context, f File) error {
 	return nil
 }
 
-// Check compares a file with its checksum, which needs no key. Errors: backup.ErrDamaged, the store's.
+// Check verifies a file's checksum, which needs no key. It returns backup.ErrDamaged or the store's
+// error.
 func (r Repository) Check(ctx context.Context, f File) error {
 	return r.download(ctx, f, func(io.Reader) error { return nil })
 }
@@ -168,7 +173,7 @@ func (r Repository) CheckKey(f File) error {
 	switch {
 	case r.Cipher == nil && f.Key != plaintextKeyID:
 		return fmt.Errorf("the backup is encrypted with key %s, but no key file was given", f.Key)
-	case r.Cipher != nil && f.Key == plaintextKeyID: // anyone who can write to the store could have made it
+	case r.Cipher != nil && f.Key == plaintextKeyID: // anyone who can write to the store could have forged it
 		return errors.New("the backup is not encrypted, but a key file was given")
 	case r.Cipher != nil:
 		return r.Cipher.CheckKey(f.Key)

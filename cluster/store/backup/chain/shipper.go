@@ -14,17 +14,18 @@ import (
 	"github.com/taskraft/taskraft/internal/clock/sleep"
 )
 
-// ErrEntryUnavailable means that an entry cannot be shipped, so that only a full backup can cover it.
+// ErrEntryUnavailable means that an entry cannot be shipped, so only a full backup can cover it.
 var ErrEntryUnavailable = errors.New("the entry is no longer in the log")
 
 // Source is the leader that is backed up.
 type Source interface {
-	// Applied confirms the leadership and returns the last applied entry. used is false while the state
-	// is empty and a restore can still replace it.
+	// Applied confirms leadership and returns the index of the last applied entry. used is false
+	// while the state is empty and a restore can still replace it.
 	Applied(ctx context.Context) (index uint64, used bool, err error)
 	// Entry returns an applied entry, or ErrEntryUnavailable.
 	Entry(index uint64) (Entry, error)
-	// Freeze returns the current state. Its TakenAt is the cluster's time, and no entry in it is later.
+	// Freeze takes a snapshot of the state, and returns its Info and a function that writes it as a
+	// backup. Info.TakenAt is the cluster's time, and no entry in the snapshot is later.
 	Freeze(ctx context.Context) (backup.Info, func(io.Writer) error, error)
 	// Spool creates a temporary file.
 	Spool() (*datadir.Spool, error)
@@ -32,39 +33,39 @@ type Source interface {
 	Now() time.Time
 }
 
-// Config says where and how often to back up. All durations must be positive.
+// Config specifies where and how often to back up. All durations must be positive.
 type Config struct {
 	Repository
 	FullInterval, LogInterval time.Duration
 	// Retention is how far back a restore can go.
 	Retention time.Duration
-	// History includes the archive, stored output and events.
+	// History enables backups of the archive, stored output and events.
 	History bool
 }
 
-// Counters are shared by the successive Shippers of a master.
+// Counters holds backup metrics. A master's successive Shippers share them.
 type Counters struct{ Bytes, Failures atomic.Uint64 }
 
-// Shipper backs a cluster up during one term of a leader. The log and the full backups have a goroutine
-// each, so that a long full backup does not hold up the log.
+// Shipper backs up a cluster during one term of a leader. It uploads the log and the full backups
+// in separate goroutines, so that a long full backup does not delay the log.
 type Shipper struct {
 	cfg      Config
 	source   Source
 	cluster  string
 	counters *Counters
 	log      *slog.Logger
-	timeline string // fixed by resume
+	timeline string // set once, by resume
 
-	// unverifiedFull is an earlier leader's full backup, which that leader may not have lived to read back.
-	// After resume, only runFullBackups uses it.
+	// unverifiedFull is an earlier leader's full backup. That leader may have stopped before
+	// reading it back. After resume, only runFullBackups uses this field.
 	unverifiedFull *File
 
 	mu                    sync.Mutex
-	gaplessAfter, shipped uint64    // the store has all entries after since, up to shipped
+	gaplessAfter, shipped uint64    // the store has all entries in (gaplessAfter, shipped]
 	shippedAt             time.Time // when shipped was the last applied entry
 	full                  File      // the newest full backup of the timeline; zero if there is none
-	logBytes              int64     // stored since then
-	restorableAt, fullAt  time.Time // for Ages
+	logBytes              int64     // log bytes stored since that full backup
+	restorableAt, fullAt  time.Time // the times that Ages measures from
 }
 
 // NewShipper returns a Shipper for a master that has just become the leader.
@@ -81,14 +82,16 @@ func (s *Shipper) Ages() (state, full time.Duration) {
 	return time.Since(s.restorableAt), time.Since(s.fullAt)
 }
 
-// Shipped returns the entry from which the log is still needed, or 0 if that is not known yet.
+// Shipped returns the index up to which log entries are stored, or are left to a full backup. The
+// Shipper still needs the log from that entry onward. Shipped returns 0 if the index is not known
+// yet.
 func (s *Shipper) Shipped() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.shipped
 }
 
-// Run backs up until ctx ends. It logs and counts errors, and retries.
+// Run uploads backups until ctx is done. It logs and counts errors, and retries.
 func (s *Shipper) Run(ctx context.Context) {
 	for s.reportFailure(ctx, s.resume(ctx)) || s.timeline == "" {
 		if sleep.For(ctx, s.cfg.LogInterval) != nil {
@@ -105,6 +108,8 @@ func (s *Shipper) Run(ctx context.Context) {
 	wg.Wait()
 }
 
+// reportFailure logs and counts a non-nil error unless ctx is done, and reports whether err is
+// non-nil.
 func (s *Shipper) reportFailure(ctx context.Context, err error) bool {
 	if err != nil && ctx.Err() == nil {
 		s.counters.Failures.Add(1)
@@ -113,8 +118,8 @@ func (s *Shipper) reportFailure(ctx context.Context, err error) bool {
 	return err != nil
 }
 
-// resume continues the newest timeline or starts one. It does neither while the cluster is unused, so
-// that a cluster that awaits a restore leaves nothing in the store.
+// resume continues the newest timeline or starts a new one. It does neither while the cluster is
+// unused, so that a cluster that awaits a restore leaves nothing in the store.
 func (s *Shipper) resume(ctx context.Context) error {
 	files, err := s.cfg.List(ctx, s.cluster)
 	if err != nil {
@@ -147,14 +152,16 @@ func (s *Shipper) resume(ctx context.Context) error {
 	return nil
 }
 
-// canContinue reports whether a chain's last file belongs to this history and key. It reads a log file
-// back, because the previous leader may not have lived to do so.
+// canContinue reports whether a chain's last file matches this leader's log and encryption key. If
+// it is a log file, canContinue also reads it back, because the previous leader may have stopped
+// before doing so.
 func (s *Shipper) canContinue(ctx context.Context, end File) bool {
 	e, err := s.source.Entry(end.Last)
 	return err == nil && e.fingerprint() == end.Mark && end.Key == s.cfg.KeyID() && (end.Kind == Full || s.cfg.Check(ctx, end) == nil)
 }
 
-// updateProgress changes the progress under the lock. Shipped log counts only if a full backup precedes it.
+// updateProgress calls change under the lock, and then advances restorableAt. Shipped entries are
+// restorable only if a full backup precedes them without a gap.
 func (s *Shipper) updateProgress(change func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

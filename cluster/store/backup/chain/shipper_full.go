@@ -14,17 +14,18 @@ import (
 )
 
 const (
-	// auditInterval is how often the store is listed to find out whether it has lost a file.
+	// auditInterval is how often the store is listed to detect lost files.
 	auditInterval = 10 * time.Minute
-	// A full backup is taken early when the log since the last one exceeds replayThresholdBytes, and is
-	// replayFactor times as large as that backup. This bounds the duration of a restore.
+	// A full backup is taken early when the log since the last one exceeds both
+	// replayThresholdBytes and replayFactor times that backup's size. This bounds the duration of a
+	// restore.
 	replayThresholdBytes = 1 << 30
 	replayFactor         = 4
-	// maxBackoffIntervals is the longest pause after a failure, in log intervals.
+	// maxBackoffIntervals is the longest delay after a failure, in units of Config.LogInterval.
 	maxBackoffIntervals = 16
 )
 
-// runFullBackups takes full backups, and removes expired files after each, until ctx ends.
+// runFullBackups takes full backups until ctx is done, and removes expired files after each backup.
 func (s *Shipper) runFullBackups(ctx context.Context) {
 	auditedAt, delay := time.Now(), time.Duration(0)
 	for sleep.For(ctx, delay) == nil && ctx.Err() == nil {
@@ -73,14 +74,15 @@ func (s *Shipper) takeFullBackup(ctx context.Context) error {
 	return nil
 }
 
-// uploadFullBackup goes through a local file, so that a slow store does not keep the frozen state in memory.
+// uploadFullBackup writes a snapshot of the state to a local file and then uploads the file, so
+// that a slow store does not pin the snapshot in memory.
 func (s *Shipper) uploadFullBackup(ctx context.Context) (File, error) {
 	info, write, err := s.source.Freeze(ctx)
 	if err != nil {
 		return File{}, err
 	}
 	f := File{Cluster: s.cluster, Timeline: s.timeline, Kind: Full, Last: info.Index, Time: info.TakenAt}
-	if e, err := s.source.Entry(f.Last); err == nil { // without a mark, the next leader starts a new timeline
+	if e, err := s.source.Entry(f.Last); err == nil { // without a fingerprint, the next leader starts a new timeline
 		f.Mark = e.fingerprint()
 	}
 	spool, err := s.source.Spool()
@@ -109,7 +111,8 @@ func (s *Shipper) audit(ctx context.Context) error {
 	return errors.New("files of the newest backup are missing from the store")
 }
 
-// verifyInheritedBackup makes a full backup due if the one that this leader continues is damaged.
+// verifyInheritedBackup verifies the full backup that this leader inherited, and makes a new one
+// due if it is corrupt.
 func (s *Shipper) verifyInheritedBackup(ctx context.Context) error {
 	if s.unverifiedFull == nil {
 		return nil

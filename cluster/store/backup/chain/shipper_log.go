@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// shipLog stores the entries that have been applied by now.
+// shipLog uploads the entries that have been applied so far.
 func (s *Shipper) shipLog(ctx context.Context) error {
 	start := time.Now()
 	applied, _, err := s.source.Applied(ctx)
@@ -39,8 +39,9 @@ func (s *Shipper) shipLog(ctx context.Context) error {
 	return nil
 }
 
-// Flush stores the log up to a committed entry, for a master that has stopped leading. It needs no leadership,
-// and may be called during or after Run: like a deposed leader's upload, it can only repeat entries.
+// Flush uploads the log up to a committed entry, for a master that is no longer the leader. It may
+// be called during or after Run. It is safe without leadership because, like a deposed leader's
+// upload, it can only duplicate entries.
 func (s *Shipper) Flush(ctx context.Context, to uint64) error {
 	at := s.Shipped()
 	for at > 0 && at < to {
@@ -61,8 +62,8 @@ func (s *Shipper) Flush(ctx context.Context, to uint64) error {
 	return nil
 }
 
-// buildLogFile builds the log file that starts at entry from and ends at entry to, or earlier if it is full. It
-// stays in memory, so that it needs nothing from a full disk.
+// buildLogFile builds the log file for the entries in [from, to], or fewer if the file fills up. It
+// works in memory, so that a full disk does not stop it.
 func (s *Shipper) buildLogFile(ctx context.Context, from, to uint64) (File, []byte, error) {
 	f := File{Cluster: s.cluster, Timeline: s.timeline, Kind: Log, First: from}
 	var compressed bytes.Buffer
@@ -92,7 +93,7 @@ func (s *Shipper) buildLogFile(ctx context.Context, from, to uint64) (File, []by
 		return f, nil, err
 	}
 	f.Last, f.Mark, f.Time = last.Index, last.fingerprint(), s.source.Now()
-	if e, err := fsm.DecodeEntry(lastData); err == nil { // fails if no entry has a time
+	if e, err := fsm.DecodeEntry(lastData); err == nil { // fails if no entry has a timestamp
 		f.Time = time.Unix(0, e.Now)
 	}
 	return f, compressed.Bytes(), nil

@@ -20,7 +20,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// testEnv is a Source with a real table, and a Store with faults, on a virtual clock.
+// testEnv implements Source with a real state machine, and Store with injectable faults. It runs on
+// a virtual clock.
 type testEnv struct {
 	t        *testing.T
 	cfg      Config
@@ -196,7 +197,8 @@ func (w *testEnv) wantRestoredHash(until time.Time, hash uint64) {
 	}
 }
 
-// wantCaughtUp checks that the store has the current state within a minute, and so many full backups.
+// wantCaughtUp checks that after a minute the store has the current state and the given number of
+// full backups.
 func (w *testEnv) wantCaughtUp(fulls int) {
 	w.t.Helper()
 	advance(time.Minute)

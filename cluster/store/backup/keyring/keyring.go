@@ -18,7 +18,7 @@ const (
 	segmentBytes = 1 << 20
 )
 
-// Keys implements chain.Cipher. The first key encrypts, and all of them decrypt.
+// Keys implements chain.Cipher. It encrypts with the first key, and can decrypt with any of them.
 type Keys struct {
 	primaryID string
 	byID      map[string]*subtle.AESGCMHKDF
@@ -48,7 +48,7 @@ func Parse(text string) (*Keys, error) {
 // KeyID identifies the first key without revealing it.
 func (k *Keys) KeyID() string { return k.primaryID }
 
-// Encrypt returns a writer that encrypts to w. It must be closed.
+// Encrypt returns a writer that encrypts to w. The caller must close it.
 func (k *Keys) Encrypt(w io.Writer, associatedData []byte) (io.WriteCloser, error) {
 	return k.byID[k.primaryID].NewEncryptingWriter(w, associatedData)
 }

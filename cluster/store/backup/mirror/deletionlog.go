@@ -20,16 +20,20 @@ import (
 )
 
 const (
-	// deletionStream has the erasures, by their number, as length-delimited fsmpb.Erasure. The state remembers only the
-	// latest, but a file of the history is usable only with all that followed its upload.
+	// deletionStream is the stream that holds the erasures, by number, as length-delimited
+	// fsmpb.Erasure messages. The state remembers only the latest erasures, but restoring a history
+	// file requires all erasures since its upload.
 	deletionStream = "deletions"
-	// deletionsPerFile is how many erasures make a file. The state remembers the rest long enough.
+	// deletionsPerFile is how many unsaved erasures trigger an upload. While fewer are unsaved, the
+	// state is not close to forgetting them.
 	deletionsPerFile = fsm.KeepErasures / 8
-	// maxUnsavedDeletions is how many erasures wait in memory while the store is slow or down. They take about 100 MiB.
+	// maxUnsavedDeletions limits the erasures that wait in memory while the store is slow or down.
+	// That many take about 100 MiB.
 	maxUnsavedDeletions = 1 << 20
 )
 
-// deletionLog is an Uploader's list of the files of deletionStream.
+// deletionLog tracks an Uploader's files of deletionStream, and the erasures that are not saved
+// yet.
 type deletionLog struct {
 	mu     sync.Mutex // held during a call to the store, so that a listing misses no upload
 	listed bool
@@ -40,14 +44,14 @@ type deletionLog struct {
 	recent    State // the erasures that the state remembers, and the earlier ones that are not saved yet
 }
 
-// firstRemembered returns the number of the oldest erasure that a state has.
+// firstRemembered returns the number of the oldest erasure in s.Erasures.
 func (s State) firstRemembered() uint64 { return s.Erased + 1 - uint64(len(s.Erasures)) }
 
-// RecordDeletions keeps the erasures of a state until they are saved. It never waits for the store. Call it often enough
-// to see every erasure.
+// RecordDeletions buffers the erasures of a state until they are saved. It never waits for the
+// store. The caller must call it often enough to see every erasure.
 func (u *Uploader) RecordDeletions(s State) { u.deletions.record(s) }
 
-// record returns s with all erasures that are in memory.
+// record adds the erasures of s to the buffer, and returns s with all buffered erasures.
 func (l *deletionLog) record(s State) State {
 	l.recentMu.Lock()
 	defer l.recentMu.Unlock()
@@ -67,8 +71,8 @@ func (l *deletionLog) record(s State) State {
 	return s
 }
 
-// SaveDeletions uploads the erasures that the state has forgotten, or soon will. A pass can take hours, so call it
-// beside Pass.
+// SaveDeletions uploads the erasures that the state has forgotten, or soon will. Call it
+// concurrently with Pass, because a pass can take hours.
 func (u *Uploader) SaveDeletions(ctx context.Context, s State) error {
 	l := &u.deletions
 	l.mu.Lock()
@@ -95,7 +99,8 @@ func (u *Uploader) SaveDeletions(ctx context.Context, s State) error {
 	return nil
 }
 
-// savedDeletions returns the numbers of the erasures that are stored with the current key. The caller holds the lock.
+// savedDeletions returns the numbers of the erasures that are stored with the current key. The
+// caller must hold deletions.mu.
 func (u *Uploader) savedDeletions() (saved segment.Spans) {
 	for _, f := range u.deletions.files {
 		if f.Key == u.cfg.KeyID() {
@@ -105,14 +110,16 @@ func (u *Uploader) savedDeletions() (saved segment.Spans) {
 	return saved.Plus()
 }
 
-// countKnownDeletions returns how many of a state's latest erasures are known without a gap, to the state or the store.
+// countKnownDeletions returns how many of the latest erasures are available without a gap, from the
+// state or the store.
 func (u *Uploader) countKnownDeletions(s State) uint64 {
 	u.deletions.mu.Lock()
 	defer u.deletions.mu.Unlock()
 	return s.Erased + 1 - firstWithoutGap(u.savedDeletions(), s)
 }
 
-// firstWithoutGap returns the number from which on each erasure is in saved, or remembered by the state.
+// firstWithoutGap returns the lowest number from which every erasure is either in saved or
+// remembered by the state.
 func firstWithoutGap(saved segment.Spans, s State) uint64 {
 	for _, span := range saved {
 		if span.From < s.firstRemembered() && s.firstRemembered() <= span.To {
@@ -122,8 +129,8 @@ func firstWithoutGap(saved segment.Spans, s State) uint64 {
 	return s.firstRemembered()
 }
 
-// pruneDeletions removes the erasures that the state has forgotten and that precede every file of the history, and those
-// with a key that is no longer in use.
+// pruneDeletions deletes the files of erasures that the state has forgotten and that precede every
+// history file. It also deletes those whose encryption key is no longer in use.
 func (u *Uploader) pruneDeletions(ctx context.Context, s State) {
 	needed := s.firstRemembered()
 	keysInUse := map[string]bool{u.cfg.KeyID(): true}
@@ -149,8 +156,9 @@ func (u *Uploader) pruneDeletions(ctx context.Context, s State) {
 	}
 }
 
-// forEachKnownDeletion visits the stored erasures that the state has forgotten, and then the remembered ones. It removes a
-// damaged file, and the gap makes the next pass replace the history that depends on that file.
+// forEachKnownDeletion visits the stored erasures that the state has forgotten, and then those that
+// it remembers. It deletes a corrupt file. The resulting gap makes the next pass replace the
+// history files that depend on that file.
 func (u *Uploader) forEachKnownDeletion(ctx context.Context, s State, visit func(*fsmpb.Erasure)) error {
 	u.deletions.mu.Lock()
 	files := slices.Clone(u.deletions.files)
@@ -178,7 +186,7 @@ func (u *Uploader) forEachKnownDeletion(ctx context.Context, s State, visit func
 	return nil
 }
 
-// readDeletions returns the erasures of a file, one for each position.
+// readDeletions returns the erasures in a file, one for each position from First to Last.
 func readDeletions(ctx context.Context, r chain.Repository, f chain.File) (list []*fsmpb.Erasure, _ error) {
 	var content bytes.Buffer
 	if err := readFile(ctx, r, f, &content); err != nil {

@@ -27,7 +27,7 @@ func (b *uploadEnv) deleteTask(task byte) {
 	b.erase(&fsmpb.Erasure{Task: uint64(task)})
 }
 
-// eraseSteadily deletes more tasks than the state remembers, during one long pass.
+// eraseSteadily deletes more tasks than the state remembers, as if during one long pass.
 func (b *uploadEnv) eraseSteadily() {
 	for range 3 {
 		b.eraseOthers(fsm.KeepErasures / 2)
@@ -172,7 +172,7 @@ func TestErasureMatchesOnlyRecordsArchivedBeforeIt(t *testing.T) {
 		{Task: 7, Queue: "other", Series: int(fsm.SeriesFailed), Number: 6}: false, // archived again after its retry
 		{Task: 7, Queue: "other"}:                                           false, // an event
 		{Task: 10, Queue: "q", Number: 8}:                                   true,
-		{Task: 11, Queue: "q", Number: 9}:                                   false, // moved there later
+		{Task: 11, Queue: "q", Number: 9}:                                   false, // moved into the queue later
 		{Task: 12, Queue: "q"}:                                              true,
 		{Task: 21, Queue: "q"}:                                              false,
 	} {

@@ -10,22 +10,22 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// taskSet has a bit for each id.
+// taskSet is a sparse bitmap of task IDs.
 type taskSet map[uint64]uint64
 
 func (s taskSet) add(id uint64)      { s[id/64] |= 1 << (id % 64) }
 func (s taskSet) has(id uint64) bool { return s[id/64]&(1<<(id%64)) != 0 }
 
-// deletionSet is a set of erasures, which tells what to purge from a file.
+// deletionSet is a set of erasures. It decides which items to purge from a file.
 type deletionSet struct {
 	timeline       []timedDeletion // oldest first
 	tasks          taskSet
-	reloads        map[uint64]*fsmpb.Erasure // by task
+	reloads        map[uint64]*fsmpb.Erasure // keyed by task ID
 	queues         map[string]*fsmpb.Erasure
-	inErasedQueues taskSet // the tasks that match has seen in those queues
+	inErasedQueues taskSet // the tasks that isErased has matched by their queue
 }
 
-// timedDeletion is the time of an erasure, and the ids that it can affect.
+// timedDeletion holds the time of an erasure, and the task IDs that it may affect.
 type timedDeletion struct {
 	at    int64
 	tasks segment.Span
@@ -35,7 +35,7 @@ func newDeletionSet() *deletionSet {
 	return &deletionSet{tasks: taskSet{}, reloads: map[uint64]*fsmpb.Erasure{}, queues: map[string]*fsmpb.Erasure{}, inErasedQueues: taskSet{}}
 }
 
-// add adds an erasure that is not older than any other.
+// add adds an erasure. Erasures must be added in time order.
 func (d *deletionSet) add(e *fsmpb.Erasure) {
 	affected := segment.Span{From: e.GetTask(), To: e.GetTask()}
 	switch {
@@ -53,7 +53,8 @@ func (d *deletionSet) add(e *fsmpb.Erasure) {
 	d.timeline = append(d.timeline, timedDeletion{e.GetAt(), affected})
 }
 
-// isErased reports whether an item was erased. For an item without a queue, it relies on earlier calls that have named the queue.
+// isErased reports whether an item was erased. For an item without a queue, it relies on earlier
+// calls that named the task's queue.
 func (d *deletionSet) isErased(item segment.Item) bool {
 	switch {
 	case d.tasks.has(item.Task), erasesRecord(d.reloads[item.Task], item), erasesRecord(d.queues[fsm.EveryQueue], item):
@@ -63,7 +64,7 @@ func (d *deletionSet) isErased(item segment.Item) bool {
 	}
 	queueErasure := d.queues[item.Queue]
 	erased := item.Task <= queueErasure.GetLastTask()
-	if item.Number != 0 { // exact, also for an older task that has moved into a new queue of that name
+	if item.Number != 0 { // record numbers are exact, even for an older task that moved into a new queue of the same name
 		erased = erasesRecord(queueErasure, item)
 	}
 	if erased {
@@ -72,13 +73,14 @@ func (d *deletionSet) isErased(item segment.Item) bool {
 	return erased
 }
 
-// erasesRecord reports whether an item is a record that the archive had at the time of an erasure, which may be nil.
+// erasesRecord reports whether an item is a record that was already archived at the time of the
+// erasure e, which may be nil.
 func erasesRecord(e *fsmpb.Erasure, item segment.Item) bool {
 	counts := e.GetCounts()
 	return item.Number != 0 && item.Series < len(counts) && item.Number <= counts[item.Series]
 }
 
-// mayAffect reports whether an erasure from a time on can affect a task in a range.
+// mayAffect reports whether an erasure at or after since may affect a task in the given range.
 func (d *deletionSet) mayAffect(tasks segment.Span, since int64) bool {
 	first := sort.Search(len(d.timeline), func(i int) bool { return d.timeline[i].at >= since })
 	return slices.ContainsFunc(d.timeline[first:], func(x timedDeletion) bool {

@@ -1,20 +1,23 @@
-// Package mirror keeps the archive, stored output and the event log in a backup store.
+// Package mirror copies the archive, stored output and the event log to a backup store.
 //
-// Every master has other files, and rewrites them after deletions. What all masters share is the numbering: of the
-// archive's records, of an output file's blocks, and of log entries. The store therefore has ranges of such streams,
-// and any leader can tell from the names what is still to be uploaded:
+// Each master has different files, and rewrites them after deletions. Masters do share the
+// numbering of the archive's records, of an output file's blocks, and of log entries. The store
+// therefore holds ranges of these numbered streams, and any leader can tell from the file names
+// what remains to be uploaded:
 //
 //	CLUSTER_history/STREAM-FIRST-LAST-TIME-ERASED-SUM-KEY.history   blocks of package segment
 //
-// TIME is when the oldest content was read from the cluster, and ERASED the number of deletions before that. A file never
-// changes. Small files are merged from their stored bytes, so a later deletion takes nothing out of a backup. A range
-// that is uploaded again lacks the tasks that were deleted meanwhile. Its older file therefore stays for as long as a
-// restore can go back before that upload, and a restore prefers it.
+// TIME is when the file's oldest content was read from the cluster, and ERASED is the number of
+// deletions before then. Files are immutable. Small files are merged from their stored bytes, so a
+// later deletion removes nothing from a backup. A range that is uploaded again omits the tasks that
+// were deleted in between. The range's older file is therefore retained for as long as a restore
+// can go back before the new upload, and a restore prefers it.
 //
-// A restore applies the deletions between a file's upload and the restore point. The state remembers only the latest,
-// so the store has them all, in a stream of their own.
+// A restore applies the deletions between a file's upload and the restore point. The state
+// remembers only the latest deletions, so the store holds all of them in a separate stream.
 //
-// When the last restore point before a deletion has expired, the deleted tasks are purged from the stored bytes.
+// Once the last restore point before a deletion has expired, the deleted tasks are purged from the
+// stored bytes.
 //
-// A manifest lists the ranges, so that Verify and a restore notice a lost file.
+// A manifest lists the stored ranges, so that Verify and a restore can detect a lost file.
 package mirror

@@ -22,7 +22,7 @@ import (
 
 var discardLogger = slog.New(slog.DiscardHandler)
 
-// fakeSource is a stream with a byte at each position.
+// fakeSource is a Source with a single stream, "tape", that has one byte at each position.
 type fakeSource struct {
 	have segment.Spans
 	data [200]byte
@@ -46,7 +46,7 @@ func (p *fakeSource) Import(_ context.Context, stream string, span segment.Span,
 	return err
 }
 
-// Purge takes each byte for the id of a task of the queue "q".
+// Purge treats each byte as the ID of a task in the queue "q".
 func (p *fakeSource) Purge(_ context.Context, _ string, read func() ([]byte, error), deleted func(segment.Item) bool) ([]byte, error) {
 	b, err := read()
 	b = bytes.Clone(b)
@@ -58,7 +58,8 @@ func (p *fakeSource) Purge(_ context.Context, _ string, read func() ([]byte, err
 	return b, err
 }
 
-// stateAfterDeletions returns a state after so many deletions of tasks that no tape has.
+// stateAfterDeletions returns the archive state after a number of deletions of tasks that no
+// fakeSource has.
 func stateAfterDeletions(erased uint64) fsm.Archive {
 	return fsm.Archive{Erased: erased, Erasures: slices.Repeat([]*fsmpb.Erasure{{Task: 1000}}, int(min(erased, fsm.KeepErasures)))}
 }
@@ -98,7 +99,7 @@ func TestStoreTracksHistoryChanges(t *testing.T) {
 			if pass(true); n < filesPerMerge && counters.Bytes.Load() != n+1 {
 				t.Fatalf("%d bytes are uploaded for %d", counters.Bytes.Load(), n+1)
 			}
-			u = NewUploader(cfg, "c", counters, discardLogger, source) // another leader
+			u = NewUploader(cfg, "c", counters, discardLogger, source) // simulates a new leader
 		}
 		files := pass(true)
 		if restores("merged", 40); len(files) > filesPerMerge {
@@ -160,7 +161,8 @@ func TestRangeThatNoMasterOffersIsUploadedLater(t *testing.T) {
 	}
 }
 
-// evictingSource is a tape at its size limit. It removes its first position when the export begins.
+// evictingSource is a fakeSource at its size limit. It evicts its first position when the export
+// starts.
 type evictingSource struct{ fakeSource }
 
 func (p *evictingSource) Export(ctx context.Context, stream string, want segment.Span, limit int) ([]byte, uint64, error) {

@@ -12,11 +12,13 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// manifestStream has one position for each manifest: the stored ranges that the cluster keeps, by stream, as JSON.
-// The names of the other files cannot tell a lost file from a range that has expired, or that no master had.
+// manifestStream is the stream of manifests, with one position for each. A manifest is JSON that
+// lists, by stream, the stored ranges that the cluster retains. File names alone cannot distinguish
+// a lost file from a range that has expired or that no master had.
 const manifestStream = "manifest"
 
-// writeManifest replaces the manifest if it has changed. It lists nothing that prune deletes afterwards.
+// writeManifest replaces the manifest if it has changed. The manifest lists no range that prune
+// deletes afterwards.
 func (u *Uploader) writeManifest(ctx context.Context, retained map[string]segment.Spans, s State) error {
 	listed := map[string]segment.Spans{}
 	for stream, spans := range retained {
@@ -44,13 +46,13 @@ func (u *Uploader) writeManifest(ctx context.Context, retained map[string]segmen
 
 // Report describes how complete the history in a store is.
 type Report struct {
-	Listed bool     // there is a manifest, without which Lost is unknown
+	Listed bool     // a manifest exists; otherwise Lost is unknown
 	Lost   []string // ranges that were uploaded and are missing, as "STREAM FIRST-LAST"
-	Gaps   []string // streams that lack a range between their files
+	Gaps   []string // streams with a gap between their files
 }
 
-// Verify compares the files of a cluster's history with its manifest. It looks again before it reports a loss or an
-// error, because a leader may be replacing files.
+// Verify compares the files of a cluster's history with its manifest. It retries before it reports
+// a loss or an error, because a leader may be replacing files.
 func Verify(ctx context.Context, r chain.Repository, cluster string) (report Report, err error) {
 	for range 3 {
 		if report, err = compareWithManifest(ctx, r, cluster); err == nil && report.Listed && len(report.Lost) == 0 {

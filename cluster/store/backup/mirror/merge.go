@@ -11,10 +11,12 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// filesPerMerge small files in a row are replaced by one, or a quiet cluster would leave thousands a day.
+// filesPerMerge is how many adjacent small files are merged into one. Without merging, a quiet
+// cluster would leave thousands of files a day.
 const filesPerMerge = 16
 
-// mergeSmallFiles joins runs of small files of a stream. prune then deletes the parts.
+// mergeSmallFiles concatenates runs of small files in a stream. prune deletes the originals
+// afterwards.
 func (u *Uploader) mergeSmallFiles(ctx context.Context, stream string, have segment.Spans) error {
 	if len(u.files[stream]) < filesPerMerge {
 		return nil
@@ -38,7 +40,9 @@ func (u *Uploader) mergeSmallFiles(ctx context.Context, stream string, have segm
 	return nil
 }
 
-// isWorthMerging requires adjacent ranges, and that the largest file at least doubles. That bounds how often a byte is uploaded.
+// isWorthMerging reports whether a run's ranges are adjacent, and the merged file would be small
+// and at least twice the size of its largest input. The doubling bounds how often a byte is
+// uploaded.
 func isWorthMerging(run []*storedFile) bool {
 	var sum, largest int64
 	for i, f := range run {
@@ -51,12 +55,13 @@ func isWorthMerging(run []*storedFile) bool {
 	return sum <= targetFileBytes/2 && largest <= sum/2
 }
 
-// concatenate stores the content of adjacent files as one file, which counts as old as the oldest of them.
+// concatenate stores the contents of adjacent files as one file, which takes the time of the oldest
+// input.
 func (u *Uploader) concatenate(ctx context.Context, run []*storedFile) error {
 	var content bytes.Buffer
 	for _, f := range run {
 		err := readFile(ctx, u.cfg.Repository, f.File, &content)
-		if errors.Is(err, backup.ErrDamaged) { // the next pass finds it missing, and uploads its range
+		if errors.Is(err, backup.ErrDamaged) { // the next pass finds the range missing, and uploads it again
 			return errors.Join(err, u.cfg.Remove(ctx, f.File))
 		}
 		if err != nil {

@@ -8,18 +8,19 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// covers reports whether spans have every position of a file.
+// covers reports whether spans include every position of a file.
 func covers(spans segment.Spans, f chain.File) bool {
 	return len(segment.Spans{fileSpan(f)}.Minus(spans)) == 0
 }
 
-// olderFirst orders files by the age of their content. A merged file comes before its parts.
+// olderFirst orders files by the age of their content. A merged file sorts before its inputs.
 func olderFirst(a, b *storedFile) int {
 	return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(b.Last-b.First, a.Last-a.First), cmp.Compare(a.Sum, b.Sum))
 }
 
-// redundantFiles returns the files that add nothing to older files of their streams. An outdated file counts only for
-// outdated files after the same deletions, because each earlier copy of a range serves its own restore points.
+// redundantFiles returns the files whose ranges are covered by older files of the same stream.
+// Outdated files are compared only with other outdated files that have the same deletion count,
+// because each earlier copy of a range serves its own restore points.
 func redundantFiles(files []*storedFile) map[*storedFile]bool {
 	type group struct {
 		stream   string

@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// restoreWindow is how far back a restore can go. The oldest full backup predates the retention by up to one interval,
-// and is deleted only after the next.
+// restoreWindow returns how far back a restore can go. The oldest full backup predates the
+// retention period by up to one interval, and is deleted only after one more.
 func (u *Uploader) restoreWindow() time.Duration { return u.cfg.Retention + 2*u.cfg.FullInterval }
 
 // prune deletes the files of a stream that no restore needs.
@@ -38,8 +38,8 @@ func (u *Uploader) prune(ctx context.Context, stream string, retained segment.Sp
 	})
 }
 
-// supersededSpans returns the positions of each outdated file that a settled replacement has too. A settled file was
-// uploaded before every remaining restore point.
+// supersededSpans returns, for each outdated file, the positions that a settled replacement also
+// covers. A file is settled if it was uploaded before every remaining restore point.
 func supersededSpans(files []*storedFile, isSettled func(*storedFile) bool) map[*storedFile]segment.Spans {
 	superseded := map[*storedFile]segment.Spans{}
 	files = slices.SortedFunc(slices.Values(files), olderFirst)
@@ -59,8 +59,9 @@ func supersededSpans(files []*storedFile, isSettled func(*storedFile) bool) map[
 	return superseded
 }
 
-// removeExpired deletes the expired files of a stream, oldest first. A bucket may lock its objects for a minimum time, so a
-// refusal is no failure of the backup. It leaves the remaining files to the next pass.
+// removeExpired deletes the expired files of a stream, oldest first. A bucket may lock its objects
+// for a minimum time, so a rejected deletion does not fail the backup. The remaining files are then
+// left to the next pass.
 func (u *Uploader) removeExpired(ctx context.Context, stream string, isExpired func(*storedFile) bool) {
 	var removeErr error
 	slices.SortFunc(u.files[stream], olderFirst)

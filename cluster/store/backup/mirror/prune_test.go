@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// lockingStore refuses to delete files that are younger than lock.
+// lockingStore rejects the deletion of files that are younger than lock.
 type lockingStore struct {
 	chain.Dir
 	lock    time.Duration
@@ -36,7 +36,7 @@ func (s lockingStore) Delete(ctx context.Context, name string) error {
 	return s.Dir.Delete(ctx, name)
 }
 
-// uploadEnv is a tape with its uploader.
+// uploadEnv is a fakeSource together with its Uploader and a simulated list of erasures.
 type uploadEnv struct {
 	*testing.T
 	fakeSource
@@ -83,7 +83,8 @@ func (b *uploadEnv) grow(positions int) {
 	}
 }
 
-// restoredCount returns how many positions a restore gets, to a state with so many deletions.
+// restoredCount returns how many positions a restore recovers for a state with the given number of
+// deletions.
 func (b *uploadEnv) restoredCount(erased uint64) int {
 	to, err := restoreFakeSource(b.T, b.cfg.Repository, stateAfterDeletions(erased))
 	if err != nil {

@@ -16,34 +16,38 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// A deletion is due when the oldest full backup has it, because no restore can then go back before it. The files that
-// have its tasks are purged: replaced by their own stored bytes without those tasks.
+// A deletion becomes due when the oldest full backup includes it, because no restore can then go
+// back before it. The files that hold its tasks are then purged, which replaces them by their own
+// stored bytes without those tasks.
 
 const (
-	// maxPurgeBytesPerPass is how much one pass reads for purging, so that it does not hold up the next uploads.
+	// maxPurgeBytesPerPass limits how much one pass reads for purging, so that it does not delay
+	// the next uploads.
 	maxPurgeBytesPerPass = 256 << 20
-	// deletionLag is how long after its deletion a task can still get into an upload.
+	// deletionLag is how long after its deletion a task can still appear in an upload.
 	deletionLag = time.Hour
 )
 
-// purgeState is the state of an Uploader's purging. A new leader lacks it, and reads the files that predate a deletion once.
+// purgeState is an Uploader's progress in purging. It is not persisted, so a new leader reads each
+// file that predates a deletion once.
 type purgeState struct {
-	listedAt time.Time    // of the full backups
-	due      *deletionSet // nil: there are none
-	dueUntil int64        // the cluster's time before which they have happened
+	listedAt time.Time    // when the full backups were last listed
+	due      *deletionSet // nil if no deletions are due
+	dueUntil int64        // deletions before this cluster time are due
 	checked  map[chain.File]checkedFile
 }
 
-// checkedFile describes a file that has been read.
+// checkedFile records what purging knows about a file.
 type checkedFile struct {
-	tasks      segment.Span // the lowest and the highest id in it
-	cleanUntil int64        // it has no task that was deleted before this time
+	tasks      segment.Span // the lowest and highest task ID in the file
+	cleanUntil int64        // the file has no task that was deleted before this time
 }
 
-// purge replaces the files that have tasks whose deletion is due. prune then deletes the originals.
+// purge replaces the files that hold tasks whose deletion is due. prune deletes the originals
+// afterwards.
 func (u *Uploader) purge(ctx context.Context, s State) error {
 	candidates := u.purgeCandidates()
-	if len(candidates) == 0 { // not earlier, because it forgets the tasks of deleted queues
+	if len(candidates) == 0 { // Look for more deletions only now, because a new set forgets which tasks belong to deleted queues.
 		return u.findDueDeletions(ctx, s)
 	}
 	budget := int64(maxPurgeBytesPerPass)
@@ -61,13 +65,14 @@ func (u *Uploader) purge(ctx context.Context, s State) error {
 			}
 		}
 	}
-	for _, f := range candidates { // including those that no source knows
+	for _, f := range candidates { // including the files that no source owns
 		u.purger.checked[f.File] = checkedFile{u.purger.checked[f.File].tasks, u.purger.dueUntil}
 	}
 	return nil
 }
 
-// findDueDeletions looks for the oldest full backup while a deletion is waiting for it.
+// findDueDeletions recomputes the due deletions from the time of the oldest full backup. It lists
+// the store only while some deletion is not due yet.
 func (u *Uploader) findDueDeletions(ctx context.Context, s State) error {
 	p := &u.purger
 	var latest int64
@@ -92,7 +97,7 @@ func (u *Uploader) findDueDeletions(ctx context.Context, s State) error {
 	}
 	due := newDeletionSet()
 	err = u.forEachKnownDeletion(ctx, s, func(e *fsmpb.Erasure) {
-		if e.GetAt() != 0 && e.GetAt() < until { // those from below level 6 have no time
+		if e.GetAt() != 0 && e.GetAt() < until { // erasures from below feature level 6 have no time
 			due.add(e)
 		}
 	})
@@ -102,7 +107,7 @@ func (u *Uploader) findDueDeletions(ctx context.Context, s State) error {
 	return err
 }
 
-// purgeCandidates returns the files that can have a task whose deletion is due.
+// purgeCandidates returns the files that may hold a task whose deletion is due.
 func (u *Uploader) purgeCandidates() (candidates []*storedFile) {
 	p := &u.purger
 	if p.due == nil {
@@ -131,7 +136,7 @@ func (u *Uploader) purgeCandidates() (candidates []*storedFile) {
 	return candidates
 }
 
-// purgeFile purges a file if it belongs to a source, and reports whether it does.
+// purgeFile purges a file if source owns its stream, and reports whether source owns it.
 func (u *Uploader) purgeFile(ctx context.Context, source Source, f chain.File, s State) (owned bool, _ error) {
 	p := &u.purger
 	var before bytes.Buffer
@@ -156,7 +161,7 @@ func (u *Uploader) purgeFile(ctx context.Context, source Source, f chain.File, s
 		return true, err
 	case !bytes.Equal(after, before.Bytes()):
 		purged := f
-		purged.Time = f.Time.Add(-time.Nanosecond) // the older of two files makes the other redundant
+		purged.Time = f.Time.Add(-time.Nanosecond) // an earlier time makes the original file redundant
 		purged, err = u.put(ctx, purged, after)
 		if err != nil {
 			return true, err

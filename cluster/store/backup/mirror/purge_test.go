@@ -37,14 +37,14 @@ func (b *uploadEnv) erase(e *fsmpb.Erasure) {
 	b.erased++
 }
 
-// eraseOthers deletes tasks that the tape does not have.
+// eraseOthers deletes n tasks that the source does not have.
 func (b *uploadEnv) eraseOthers(n int) {
 	for range n {
 		b.erase(&fsmpb.Erasure{Task: 1000 + b.erased})
 	}
 }
 
-// storedTasks returns the tasks in all files of the tape.
+// storedTasks returns the tasks in all uploaded files of the source, with "-" for a deleted task.
 func (b *uploadEnv) storedTasks() string {
 	files, err := b.cfg.List(b.Context(), Dir("c"))
 	var all bytes.Buffer

@@ -14,26 +14,28 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// ErrNoHistory means that the store has no history of a cluster.
+// ErrNoHistory means that the store has no history files for a cluster.
 var ErrNoHistory = errors.New("the backup store has no history of the restored cluster")
 
-// ErrSkipped means that everything was restored except for files that another try would not change.
+// ErrSkipped means that everything was restored except for files that a retry could not restore
+// either.
 var ErrSkipped = errors.New("some files of the history are missing, damaged or outdated")
 
-// Restore brings back the history of the cluster from whose backup this one was restored.
+// Restore imports the history of the cluster from whose backup this cluster was restored.
 type Restore struct {
 	chain.Repository
 	Origin  string
 	Sources []Source
-	Archive func() fsm.Archive // of the restored state, as it is now
-	Left    func(bytes uint64) // reports the progress
+	Archive func() fsm.Archive // returns the restored cluster's current archive state
+	Left    func(bytes uint64) // receives the number of bytes remaining
 	Log     *slog.Logger
 
 	forgotten *forgottenDeletions
 }
 
-// Run offers the oldest usable file of each range to the sources, because later ones can lack deleted tasks. After an
-// error it can run again, and then downloads only what is still missing.
+// Run offers the oldest usable file of each range to the sources, because later files may omit
+// deleted tasks. It can be called again after an error, and then downloads only the ranges that are
+// still missing.
 func (r Restore) Run(ctx context.Context) error {
 	listed, err := r.List(ctx, Dir(r.Origin))
 	if err != nil || len(listed) == 0 {
@@ -56,7 +58,8 @@ func (r Restore) Run(ctx context.Context) error {
 	return cmp.Or(r.reportMissing(files, unusable), r.reportLost(ctx))
 }
 
-// reportLost returns ErrSkipped if the manifest lists a range that no file has. A restore works without a readable manifest.
+// reportLost returns ErrSkipped if the manifest lists a range that no file covers. An unreadable
+// manifest does not fail the restore.
 func (r Restore) reportLost(ctx context.Context) error {
 	report, _ := Verify(ctx, r.Repository, r.Origin)
 	if len(report.Lost) == 0 {
@@ -66,8 +69,8 @@ func (r Restore) reportLost(ctx context.Context) error {
 	return ErrSkipped
 }
 
-// importOldest offers the files that are not redundant, from the end of each stream. It notes those that another try
-// would not change in unusable, and returns any other error.
+// importOldest offers the non-redundant files to the sources, starting at the end of each stream.
+// It records permanent failures in unusable, and returns the first other error.
 func (r Restore) importOldest(ctx context.Context, files []*storedFile, unusable map[*storedFile]error) (firstErr error) {
 	redundant := redundantFiles(files)
 	files = slices.DeleteFunc(slices.Clone(files), func(f *storedFile) bool { return redundant[f] })
@@ -93,11 +96,12 @@ func (r Restore) importOldest(ctx context.Context, files []*storedFile, unusable
 	return firstErr
 }
 
-// reportMissing returns an error unless other files have stood in for the unusable ones, without lacking any task.
+// reportMissing returns an error unless the ranges of all unusable files are covered by usable
+// files that omit no task.
 func (r Restore) reportMissing(usable []*storedFile, unusable map[*storedFile]error) error {
 	complete := map[string]segment.Spans{}
 	for _, f := range usable {
-		if erasedSince(f.File, r.Archive().Erased) >= 0 { // it has no deletion that the restored state lacks
+		if erasedSince(f.File, r.Archive().Erased) >= 0 { // the file reflects no deletion after the restored state
 			complete[f.Timeline] = complete[f.Timeline].Plus(fileSpan(f.File))
 		}
 	}
@@ -125,7 +129,8 @@ func (r Restore) importFile(ctx context.Context, f chain.File) error {
 	return nil
 }
 
-// readWithoutForgotten returns the content of a source's file, without the tasks whose deletion the state has forgotten.
+// readWithoutForgotten returns the content of a source's file, without the tasks whose deletion the
+// state has forgotten.
 func (r Restore) readWithoutForgotten(ctx context.Context, source Source, f chain.File) ([]byte, error) {
 	download := func() ([]byte, error) {
 		var content bytes.Buffer
@@ -146,10 +151,11 @@ func (r Restore) readWithoutForgotten(ctx context.Context, source Source, f chai
 	return source.Purge(ctx, f.Timeline, download, forgotten.isErased)
 }
 
-// readFile appends the content of a file to a buffer. Damage is backup.ErrDamaged, also in an encrypted file.
+// readFile appends the content of a file to a buffer. It reports corruption as backup.ErrDamaged,
+// even for an encrypted file.
 func readFile(ctx context.Context, r chain.Repository, f chain.File, to *bytes.Buffer) error {
 	if err := r.Read(ctx, f, to); err != nil {
-		return cmp.Or(r.Check(ctx, f), err) // a cipher cannot tell damage from a wrong key
+		return cmp.Or(r.Check(ctx, f), err) // a cipher cannot distinguish corruption from a wrong key
 	}
 	return nil
 }

@@ -13,16 +13,17 @@ import (
 
 var errOutdated = errors.New("the file may have tasks whose deletion the cluster has forgotten")
 
-// forgottenDeletions are the erasures that a restored state no longer remembers. The sources know only the others.
+// forgottenDeletions holds the erasures that a restored state no longer remembers. The sources
+// apply only the remembered erasures themselves.
 type forgottenDeletions struct {
-	files []chain.File // of deletionStream
+	files []chain.File // the files of deletionStream
 
 	set     *deletionSet // nil until a file needs it
-	numbers segment.Span // of the erasures in set
+	numbers segment.Span // the numbers of the erasures in set
 }
 
-// sinceUpload returns a set with all erasures after the upload of a file that a state has forgotten. Error: errOutdated if
-// the store lacks some.
+// sinceUpload returns a set that includes every erasure that followed the upload of f and that the
+// state has forgotten. It returns errOutdated if the store is missing some of them.
 func (d *forgottenDeletions) sinceUpload(ctx context.Context, r chain.Repository, f chain.File, s State) (*deletionSet, error) {
 	if d.set == nil {
 		if err := d.load(ctx, r, s); err != nil {
@@ -38,8 +39,9 @@ func (d *forgottenDeletions) sinceUpload(ctx context.Context, r chain.Repository
 func (d *forgottenDeletions) load(ctx context.Context, r chain.Repository, s State) error {
 	set := newDeletionSet()
 	var numbers segment.Spans
-	// After the restore point, the restored cluster and its origin give the same numbers to different erasures. So the
-	// stored ones count only if they lead up to the state's oldest.
+	// After the restore point, the restored cluster and its origin give the same numbers to
+	// different erasures. The stored erasures therefore count only if they lead up to the oldest
+	// erasure in the state.
 	agree := false
 	for _, f := range d.files {
 		if f.First > s.firstRemembered() || r.CheckKey(f) != nil {

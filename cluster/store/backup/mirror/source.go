@@ -7,25 +7,29 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/segment"
 )
 
-// Source is a part of a master's history. Its streams have names that no other Source uses.
+// Source is one of a master's history stores. No two Sources use the same stream name.
 type Source interface {
-	// Streams returns what can be exported, and what the cluster keeps.
+	// Streams returns, by stream, the positions that can be exported and the positions that the
+	// cluster retains.
 	Streams() (have, kept map[string]segment.Spans)
-	// Export returns the beginning of a span, up to the position last. It stops at about limit bytes.
+	// Export returns encoded blocks for the positions from want.From through last. It stops after
+	// about limit bytes.
 	Export(ctx context.Context, stream string, want segment.Span, limit int) (blocks []byte, last uint64, err error)
-	// Import takes back what was exported. It calls read only if the stream is its own, and it needs the span.
+	// Import adds blocks that Export produced. It calls read only if it owns the stream and needs
+	// the span.
 	Import(ctx context.Context, stream string, span segment.Span, read func() ([]byte, error)) error
-	// Purge returns what was exported, without the items that deleted reports. It asks about every item. It calls read
-	// only if the stream is its own.
+	// Purge returns blocks that Export produced, without the items for which deleted returns true.
+	// It calls deleted for every item. It calls read only if it owns the stream.
 	Purge(ctx context.Context, stream string, read func() ([]byte, error), deleted func(segment.Item) bool) ([]byte, error)
 }
 
-// Dir returns the directory of the store that has a cluster's history.
+// Dir returns the store directory that holds a cluster's history.
 func Dir(cluster string) string { return cluster + "_history" }
 
 func fileSpan(f chain.File) segment.Span { return segment.Span{From: f.First, To: f.Last} }
 
-// erasedSince returns how many of a state's deletions came after a file was uploaded. It is negative for an older state.
+// erasedSince returns how many of a state's deletions followed the upload of a file. It is negative
+// if the state is older than the file.
 func erasedSince(f chain.File, erased uint64) int32 { return int32(uint32(erased) - f.Mark) }
 
 // firstDeletionAfter returns the number of the first erasure after a file was uploaded.

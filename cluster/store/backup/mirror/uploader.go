@@ -16,19 +16,21 @@ import (
 
 const (
 	targetFileBytes = 8 << 20
-	// maxFileAge is when a range is uploaded again, which removes the deleted tasks that purging has missed. It exceeds the archive's default retention.
+	// maxFileAge is the age at which a range is uploaded again, which removes the deleted tasks
+	// that purging has missed. It exceeds the archive's default retention.
 	maxFileAge = 31 * 24 * time.Hour
-	// maxDeletionsSinceUpload is after how many deletions a range is uploaded again, which bounds the memory for purging and restoring.
+	// maxDeletionsSinceUpload is the number of deletions after which a range is uploaded again. It
+	// bounds the memory for purging and restoring.
 	maxDeletionsSinceUpload = 1 << 22
-	// listInterval is how often the store is listed to find out whether it has lost a file.
+	// listInterval is how often the store is listed to detect lost files.
 	listInterval = time.Hour
 )
 
-// State is what an Uploader needs to know about its master for one pass.
+// State is the information about the master that an Uploader needs for one pass.
 type State struct {
 	Now      time.Time // the cluster's time
 	Erased   uint64    // see fsm.Archive
-	Complete bool      // the master has finished copying history, so what it lacks is gone
+	Complete bool      // the backfill is done, so history that the master does not have is gone
 
 	Erasures []*fsmpb.Erasure // see fsm.Archive
 }
@@ -47,30 +49,32 @@ type Uploader struct {
 
 	files         map[string][]*storedFile // by stream
 	listedAt      time.Time
-	lastManifest  []byte                   // the last one written since then
-	failing       bool                     // the last pass has failed
-	warnedAt      time.Time                // about a deletion that the store has refused
-	unneededSince map[chain.File]time.Time // since when the cluster has kept nothing of a file
+	lastManifest  []byte                   // the last manifest written since listedAt
+	failing       bool                     // the last pass failed
+	warnedAt      time.Time                // when a rejected deletion was last logged
+	unneededSince map[chain.File]time.Time // since when the cluster has retained none of a file's positions
 	purger        purgeState
 }
 
+// storedFile is a history file in the backup store.
 type storedFile struct {
 	chain.File
-	outdated bool // its range is to be uploaded again
+	outdated bool // the file's range must be uploaded again
 }
 
-// NewUploader returns an Uploader for a master that has just become the leader. Sources that know the queues of their
-// tasks come first.
+// NewUploader returns an Uploader for a master that has just become the leader. The sources that
+// know the queues of their tasks must come first.
 func NewUploader(cfg chain.Config, cluster string, counters *chain.Counters, log *slog.Logger, sources ...Source) *Uploader {
 	return &Uploader{cfg: cfg, cluster: cluster, dir: Dir(cluster), sources: sources, counters: counters, log: log, unneededSince: map[chain.File]time.Time{}}
 }
 
-// Age returns for how long passes have been failing or hanging.
+// Age returns how long passes have been failing or hanging.
 func (u *Uploader) Age() time.Duration {
 	return time.Since(*cmp.Or(u.lastSuccessAt.Load(), new(time.Now())))
 }
 
-// Pass uploads what the store lacks, and deletes what it no longer needs. An error in one stream holds up no other.
+// Pass uploads the ranges that the store is missing, and deletes the files that are no longer
+// needed. An error in one stream does not block the uploads of the others.
 func (u *Uploader) Pass(ctx context.Context, s State) (firstErr error) {
 	u.lastSuccessAt.CompareAndSwap(nil, new(time.Now()))
 	defer func() {
@@ -130,8 +134,8 @@ func (u *Uploader) refreshListing(ctx context.Context) error {
 	return nil
 }
 
-// markOutdated chooses the files that are uploaded again. A restore can use a file only if it knows all deletions since
-// the upload.
+// markOutdated selects the files whose ranges must be uploaded again. A restore can use a file only
+// if all deletions since its upload are known.
 func (u *Uploader) markOutdated(s State) {
 	known := int32(min(u.countKnownDeletions(s), maxDeletionsSinceUpload))
 	for stream, files := range u.files {
@@ -144,7 +148,7 @@ func (u *Uploader) markOutdated(s State) {
 	}
 }
 
-// currentSpans returns the positions in the files of a stream that are not outdated.
+// currentSpans returns the positions in those files of a stream that are not outdated.
 func (u *Uploader) currentSpans(stream string) segment.Spans {
 	return u.spansWhere(stream, func(f *storedFile) bool { return !f.outdated })
 }
@@ -160,7 +164,8 @@ func (u *Uploader) spansWhere(stream string, selected func(*storedFile) bool) (a
 }
 
 func (u *Uploader) upload(ctx context.Context, source Source, stream string, have segment.Spans, s State) error {
-	// No file mixes new positions with those of outdated files, so that a restore can do without the replacement.
+	// New positions and those of outdated files go into separate files, so that a restore can skip
+	// the replacement of an outdated file.
 	missing := have.Minus(u.currentSpans(stream))
 	outdated := u.spansWhere(stream, func(f *storedFile) bool { return f.outdated })
 	for _, want := range slices.Concat(missing.Minus(outdated), missing.Intersect(outdated)) {
@@ -174,7 +179,7 @@ func (u *Uploader) upload(ctx context.Context, source Source, stream string, hav
 				if next == want.From {
 					return err
 				}
-				want.From = next // a source at its size limit has removed the oldest positions during this pass
+				want.From = next // a source at its size limit evicted the oldest positions during this pass
 				continue
 			}
 			f, err := u.put(ctx, u.newFile(stream, segment.Span{From: want.From, To: last}, s), blocks)
@@ -190,7 +195,8 @@ func (u *Uploader) upload(ctx context.Context, source Source, stream string, hav
 	return nil
 }
 
-// firstExportable returns the first position of a span that a source has now, or the position after the span.
+// firstExportable returns the first position of a span that a source can export now, or span.To+1
+// if there is none.
 func firstExportable(source Source, stream string, span segment.Span) uint64 {
 	have, _ := source.Streams()
 	if rest := have[stream].Intersect(segment.Spans{span}); len(rest) > 0 {

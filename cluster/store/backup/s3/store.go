@@ -13,14 +13,14 @@ import (
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
-// Scheme begins the URL of a store.
+// Scheme is the prefix of an S3 store's URL.
 const Scheme = "s3://"
 
 // Config describes a store. The first source of credentials that is set is used.
 type Config struct {
 	URL      string // s3://BUCKET or s3://BUCKET/PREFIX
 	Endpoint string // https://HOST[:PORT], or http://
-	Region   string // empty: ask the endpoint
+	Region   string // if empty, the endpoint is queried
 
 	CredentialsFile string // in the format of ~/.aws/credentials, with the profile "default"
 	// InstanceRole gets credentials from the platform. Without it, no metadata service is contacted.
@@ -34,7 +34,7 @@ type Store struct {
 	bucket, prefix string
 }
 
-// New checks the configuration. It does not contact the store.
+// New validates the configuration and returns a Store. It does not contact the store.
 func New(c Config) (*Store, error) {
 	bucket, prefix, _ := strings.Cut(strings.TrimPrefix(c.URL, Scheme), "/")
 	if err := s3utils.CheckValidBucketName(bucket); err != nil {

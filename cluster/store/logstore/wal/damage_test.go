@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// populatedLogDir returns the directory of a closed log of several segments that holds the
-// entries 1 to n in batches of three, the last ones without a mark behind them.
+// populatedLogDir returns the directory of a closed log with several segments, which holds the
+// entries 1 to n in batches of three. The log has an end mark only if marked is set.
 func populatedLogDir(t testing.TB, n uint64, marked bool) string {
 	t.Helper()
 	l := openLog(t, createLog(t, smallSegment), smallSegment)
@@ -26,7 +26,7 @@ func populatedLogDir(t testing.TB, n uint64, marked bool) string {
 	return l.dir
 }
 
-// lastSegmentEnd returns the last segment's path and where its last frame ends.
+// lastSegmentEnd returns the last segment's path, and the offset at which its last frame ends.
 func lastSegmentEnd(t testing.TB, dir string) (path string, end int64) {
 	t.Helper()
 	l := openLog(t, dir, smallSegment)
@@ -36,8 +36,8 @@ func lastSegmentEnd(t testing.TB, dir string) (path string, end int64) {
 	return path, end
 }
 
-// TestTornWrite cuts the last write off at every 16th byte: the entries before it
-// are there, and those of the torn one are all gone.
+// TestTornWrite truncates the last write at every 16th byte. All earlier entries survive, and all
+// entries of the torn write are dropped.
 func TestTornWrite(t *testing.T) {
 	const n = 30
 	dir := populatedLogDir(t, n, false)
@@ -61,7 +61,7 @@ func TestTornWrite(t *testing.T) {
 	}
 }
 
-// TestFlippedBits: with a mark at its end, no flipped bit of the log goes unseen.
+// With an end mark, every flipped bit in the log's data is detected.
 func TestFlippedBits(t *testing.T) {
 	const n = 90
 	dir := populatedLogDir(t, n, true)
@@ -83,7 +83,7 @@ func TestFlippedBits(t *testing.T) {
 		must(t, os.WriteFile(path, bad, 0o600))
 		l, err := Open(dir, smallSegment, acceptAll)
 		switch {
-		case err == nil: // it hit nothing: the end of a sealed segment, or the mark
+		case err == nil: // the bit was harmless: after a segment's seal, or in the end mark
 			wantEntries(t, l, makeBatch(1, n, 50))
 			must(t, l.Close())
 		case errors.Is(err, ErrDamaged):
@@ -99,7 +99,7 @@ func TestFlippedBits(t *testing.T) {
 	}
 }
 
-// TestMissingOrForeignSegmentsAreRejected are files that are not the log's.
+// Open rejects missing, truncated and foreign segment files.
 func TestMissingOrForeignSegmentsAreRejected(t *testing.T) {
 	middle := func(paths []string) string { return paths[len(paths)/2] }
 	for name, spoil := range map[string]func(t *testing.T, dir string, paths []string){
@@ -145,7 +145,7 @@ func copyFile(t *testing.T, to, from string) {
 	must(t, os.WriteFile(to, b, 0o600))
 }
 
-// TestOpenFailsIfCheckRejectsEntry: an entry that the caller does not accept ends the opening.
+// Open fails if the caller's check rejects an entry.
 func TestOpenFailsIfCheckRejectsEntry(t *testing.T) {
 	dir := populatedLogDir(t, 9, true)
 	bad := errors.New("bad entry")
@@ -160,8 +160,8 @@ func TestOpenFailsIfCheckRejectsEntry(t *testing.T) {
 	}
 }
 
-// FuzzSegment: whatever is in the last segment, opening neither panics nor gives
-// entries other than those that were stored.
+// FuzzSegment checks that no contents of the last segment make Open panic, or yield entries that
+// were not stored.
 func FuzzSegment(f *testing.F) {
 	dir := populatedLogDir(f, 30, false)
 	path, _ := lastSegmentEnd(f, dir)

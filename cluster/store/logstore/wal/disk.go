@@ -7,22 +7,22 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// Disk watches what an open log does to its files, so that a simulator can lose what
-// was not synced. Its methods may take their time, and fail what they are asked about.
+// Disk observes an open log's file operations, so that a simulator can drop unsynced writes. Its
+// methods may delay an operation, or fail it by returning an error.
 type Disk interface {
 	// Writing is called before b is written.
 	Writing(f *os.File, b []byte, at int64) error
-	// Syncing is called before what was written is made durable.
+	// Syncing is called before a file is synced.
 	Syncing(f *os.File) error
-	// SyncingNames is called before the names of a directory's files are made durable.
+	// SyncingNames is called before a directory is synced.
 	SyncingNames(dir string) error
 }
 
-// SetDisk has d watch the log from now on. Call it before any write.
+// SetDisk makes d observe the log's file operations. Call it before any write.
 func (l *Log) SetDisk(d Disk) { l.disk = d }
 
-// writeBuffer writes the frame in buf, and zeros to the end of its last page: for a part of a page that it does not
-// have in memory, the kernel would first read the rest.
+// writeBuffer writes the frame in l.buf, padded with zeros to a page boundary. For a partial page
+// that is not cached, the kernel would first read the rest from disk.
 func (l *Log) writeBuffer(s *segment, offset int64) error {
 	if l.disk != nil {
 		if err := l.disk.Writing(s.file, l.buf, offset); err != nil {
@@ -52,7 +52,7 @@ func (l *Log) sync(f *os.File) error {
 	return datasync(f)
 }
 
-// syncDir makes the names of the log's files durable.
+// syncDir syncs the log's directory, which makes the names of its files durable.
 func (l *Log) syncDir() error {
 	if mutant.On("M4") { // S18
 		return nil

@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// ErrDamaged is returned for files that are not what this package wrote.
+// ErrDamaged is returned for files whose contents this package did not write.
 var ErrDamaged = datadir.ErrDamaged
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -20,10 +20,10 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // The kinds of frames.
 const (
 	kindBatch     = iota + 1 // entries
-	kindDropBack             // payload: the first index that is gone
-	kindDropFront            // payload: the last index that is gone
-	kindMark                 // nothing: what is before was durable
-	kindSeal                 // nothing: another segment follows
+	kindDropBack             // payload: the first deleted index
+	kindDropFront            // payload: the last deleted index
+	kindMark                 // empty; all earlier frames were durable
+	kindSeal                 // empty; another segment follows
 	lastKind      = kindSeal
 )
 
@@ -34,9 +34,9 @@ const (
 	frameAlign      = 8
 )
 
-// frame is where a frame stands and what it holds.
+// frame is a frame that was read from a segment.
 type frame struct {
-	offset  int64 // in the file
+	offset  int64 // within the file
 	kind    uint32
 	payload []byte
 }
@@ -46,13 +46,13 @@ func frameSize(n int) int64 {
 	return (frameHeaderSize + int64(n) + frameAlign - 1) / frameAlign * frameAlign
 }
 
-// frameTag binds a frame to its segment and its place in it.
+// frameTag binds a frame to its segment and its offset.
 func frameTag(salt uint32, offset int64) uint32 { return salt ^ uint32(offset/frameAlign) }
 
-// startFrame returns b with room for a frame's header.
+// startFrame resets b to a placeholder for a frame's header.
 func startFrame(b []byte) []byte { return append(b[:0], make([]byte, frameHeaderSize)...) }
 
-// finishFrame fills in the header of the frame b and pads it.
+// finishFrame fills in the header of the frame in b, and pads the frame.
 func finishFrame(b []byte, kind, salt uint32, offset int64) []byte {
 	binary.LittleEndian.PutUint32(b[0:], uint32(len(b)-frameHeaderSize))
 	binary.LittleEndian.PutUint32(b[4:], kind)
@@ -86,7 +86,7 @@ func batchSize(logs []*raft.Log) int {
 	return n
 }
 
-// zeroTimeNanos stands for the zero time.Time.
+// zeroTimeNanos encodes the zero time.Time.
 const zeroTimeNanos = math.MinInt64
 
 func appendEntry(b []byte, l *raft.Log) []byte {
@@ -103,12 +103,12 @@ func appendEntry(b []byte, l *raft.Log) []byte {
 	return append(b, l.Data...)
 }
 
-// entryLen returns the length of the entry that begins with head.
+// entryLen returns the encoded length of an entry, given its header.
 func entryLen(head []byte) int64 {
 	return entryHeaderSize + int64(binary.LittleEndian.Uint32(head[16:])) + int64(binary.LittleEndian.Uint32(head[20:]))
 }
 
-// decodeEntry makes out the entry that b begins with; out's slices alias b.
+// decodeEntry decodes the entry at the start of b into out, whose slices alias b.
 func decodeEntry(b []byte, index uint64, out *raft.Log) error {
 	if len(b) < entryHeaderSize || int64(len(b)) < entryLen(b) {
 		return fmt.Errorf("entry %d is cut off: %w", index, ErrDamaged)

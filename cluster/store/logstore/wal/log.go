@@ -11,15 +11,15 @@ import (
 	"github.com/taskraft/taskraft/cluster/chanmutex"
 )
 
-// DefaultSegmentBytes is the size of a segment file in bytes. A batch that does not
-// fit gets a larger one of its own.
+// DefaultSegmentBytes is the default size of a segment file. A batch that does not fit gets a
+// larger segment of its own.
 const DefaultSegmentBytes = 32 << 20
 
-// ID tells one log's files from another's.
+// ID distinguishes the files of one log from those of another.
 type ID [16]byte
 
-// Log is an open log. After an error of a method that writes, nothing is known of
-// what is durable: the log must not be written to any more (see logstore's guard).
+// Log is an open write-ahead log. After a write error it is unknown what is durable, so the caller
+// must not write to the log again (see logstore's failStopGuard).
 type Log struct {
 	dir         string
 	id          ID
@@ -27,15 +27,15 @@ type Log struct {
 	spares      sparePool
 	tornBytes   int64 // bytes that Open dropped
 
-	writeMu chanmutex.Mutex // one write at a time
-	disk    Disk            // nil: not watched
+	writeMu chanmutex.Mutex // serializes writes
+	disk    Disk            // nil unless a simulator observes the log
 	buf     []byte
-	marked  bool // nothing was written since the last mark
-	sealed  bool // Open: the last frame said that another segment follows
+	marked  bool // the last frame is an end mark
+	sealed  bool // during Open: the last frame read was a seal
 
-	mu       sync.RWMutex // guards the rest; held for writing only while memory changes
-	segments []*segment   // by number; the last one is the tail
-	first    uint64       // 0: empty
+	mu       sync.RWMutex // guards the fields below; write-locked only for in-memory updates
+	segments []*segment   // in ascending order; the last is the tail
+	first    uint64       // 0 if the log is empty
 	last     uint64
 }
 
@@ -53,7 +53,7 @@ func (l *Log) Last() uint64 {
 	return l.last
 }
 
-// FileBytes returns the size of all files in bytes.
+// FileBytes returns the total size of the segments and spare files.
 func (l *Log) FileBytes() int64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -64,11 +64,11 @@ func (l *Log) FileBytes() int64 {
 	return n
 }
 
-// TornBytes returns how many bytes of an unfinished write Open dropped.
+// TornBytes returns how many bytes of an incomplete write Open dropped.
 func (l *Log) TornBytes() int64 { return l.tornBytes }
 
-// Append makes entries durable, all or none. Their indexes must be contiguous and
-// continue the log, unless it is empty.
+// Append stores entries durably and atomically. Their indexes must be contiguous and continue the
+// log, unless it is empty.
 func (l *Log) Append(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
@@ -107,8 +107,8 @@ func (l *Log) Append(logs []*raft.Log) error {
 	return nil
 }
 
-// writeFrame finishes the frame in buf, writes it at the tail's end and makes it
-// durable. It returns where it stands.
+// writeFrame completes the frame in l.buf, appends it to the tail and syncs it. It returns the
+// frame's offset.
 func (l *Log) writeFrame(tail *segment, kind uint32) (int64, error) {
 	offset := tail.end
 	l.buf = finishFrame(l.buf, kind, tail.salt, offset)
@@ -123,23 +123,23 @@ func (l *Log) writeFrame(tail *segment, kind uint32) (int64, error) {
 	}
 	tail.end = offset + int64(len(l.buf))
 	l.marked = kind == kindMark
-	const maxRetainedBufBytes = 1 << 20 // an unusually large batch does not stay in memory
+	const maxRetainedBufBytes = 1 << 20 // do not retain the buffer of an unusually large batch
 	if cap(l.buf) > maxRetainedBufBytes {
 		l.buf = nil
 	}
 	return offset, nil
 }
 
-// tailWithSpace returns the tail with room for a frame of that size: a new one if needed.
+// tailWithSpace returns the tail, after rotating it if a frame of the given size does not fit.
 func (l *Log) tailWithSpace(size int64) (*segment, error) {
 	tail := l.segments[len(l.segments)-1]
-	if tail.end+size+frameSize(0) <= tail.size { // a seal fits behind it
+	if tail.end+size+frameSize(0) <= tail.size { // leave space for a seal
 		return tail, nil
 	}
 	return l.rotate(tail, size)
 }
 
-// rotate seals the tail and returns a new one, with room for a frame of that size.
+// rotate seals the tail, and returns a new tail with space for a frame of the given size.
 func (l *Log) rotate(tail *segment, size int64) (*segment, error) {
 	l.mu.RLock()
 	h := segmentHeader{id: l.id, number: tail.number + 1, first: l.first, next: l.last + 1}
@@ -160,7 +160,7 @@ func (l *Log) rotate(tail *segment, size int64) (*segment, error) {
 		next.writtenUpTo = next.size
 	}
 	l.buf = startFrame(l.buf)
-	if _, err := l.writeFrame(tail, kindSeal); err != nil { // from now on, without the next one the log is not whole
+	if _, err := l.writeFrame(tail, kindSeal); err != nil { // once the seal is durable, Open requires the next segment
 		return nil, errors.Join(err, next.file.Close())
 	}
 	l.mu.Lock()
@@ -170,7 +170,7 @@ func (l *Log) rotate(tail *segment, size int64) (*segment, error) {
 	return next, nil
 }
 
-// Get reads an entry; found is false outside the log.
+// Get reads an entry. found is false if the index is outside the log.
 func (l *Log) Get(index uint64, out *raft.Log) (found bool, err error) {
 	l.mu.RLock() // also keeps the file open
 	defer l.mu.RUnlock()
@@ -184,9 +184,9 @@ func (l *Log) Get(index uint64, out *raft.Log) (found bool, err error) {
 	return true, s.readEntry(index, out)
 }
 
-// segmentFor returns the segment that holds an entry. Called with mu held.
+// segmentFor returns the segment that holds an entry, or nil. The caller must hold mu.
 func (l *Log) segmentFor(index uint64) *segment {
-	for i := len(l.segments) - 1; i >= 0; i-- { // mostly new ones are read
+	for i := len(l.segments) - 1; i >= 0; i-- { // most reads are of recent entries
 		if s := l.segments[i]; len(s.offsets) > 0 && index >= s.base {
 			if index > s.last() {
 				return nil
@@ -215,13 +215,13 @@ func (s *segment) readEntry(index uint64, out *raft.Log) error {
 	return decodeEntry(encoded, index, out)
 }
 
-// DropBack deletes the entries from index on, durably.
+// DropBack durably deletes the entries from an index onward.
 func (l *Log) DropBack(from uint64) error {
 	return l.drop(kindDropBack, from)
 }
 
-// DropFront deletes the entries up to index, durably, and frees the files that
-// hold nothing else.
+// DropFront durably deletes the entries up to and including an index, and frees the segments that
+// become empty.
 func (l *Log) DropFront(through uint64) error {
 	if err := l.drop(kindDropFront, through); err != nil {
 		return err
@@ -246,7 +246,7 @@ func (l *Log) drop(kind uint32, index uint64) error {
 	return nil
 }
 
-// applyDrop takes deleted entries out of the index. Called with mu held.
+// applyDrop removes deleted entries from the in-memory index. The caller must hold mu.
 func (l *Log) applyDrop(kind uint32, index uint64) {
 	if l.first == 0 {
 		return
@@ -268,8 +268,8 @@ func (l *Log) applyDrop(kind uint32, index uint64) {
 	}
 }
 
-// freeEmptySegments lets go of the oldest files while they hold nothing. The tail stays: it may
-// hold what deletes entries of the others.
+// freeEmptySegments releases the oldest segments that hold no live entries. It keeps the tail,
+// which may hold the frame that deleted the entries of the others.
 func (l *Log) freeEmptySegments() error {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
@@ -291,8 +291,9 @@ func (l *Log) freeEmptySegments() error {
 	return nil
 }
 
-// Cut begins a segment in a file that never was one, and returns the number of the segment before it. The files up
-// to that one are removed when they are freed, instead of being reused with their old contents.
+// Cut starts a new segment in a file that has never held one, and returns the number of the
+// previous segment. When the segments up to that number are freed, their files are deleted instead
+// of being reused with their old contents.
 func (l *Log) Cut() (number uint64, err error) {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
@@ -302,13 +303,13 @@ func (l *Log) Cut() (number uint64, err error) {
 	return tail.number, err
 }
 
-// ReleaseSpares gives back the space of files that are kept for later segments: all but one, or else one that was
-// not needed for some minutes. It does not wait for that.
+// ReleaseSpares deletes spare segment files in the background. If all is set, it deletes all but
+// one. Otherwise it deletes at most one that has been unused for spareIdleTimeout.
 func (l *Log) ReleaseSpares(all bool) { l.spares.release(all) }
 
-// Mark makes it durable that everything before was durable: from here on damage
-// to the last batch is told from a torn write. It does nothing if the last frame
-// is a mark.
+// Mark appends an end mark, which records that all earlier frames were durable. Corruption of the
+// last batch can then be distinguished from a torn write. Mark does nothing if the last frame is
+// already an end mark.
 func (l *Log) Mark() error {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
@@ -324,11 +325,11 @@ func (l *Log) Mark() error {
 	return err
 }
 
-// Close closes the files. It waits for a write.
+// Close waits for any write in progress, removes the spare files, and closes the segments.
 func (l *Log) Close() error {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
-	_ = l.spares.removeAll() // or else the next Open does
+	_ = l.spares.removeAll() // on failure, the next Open removes them
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var errs []error

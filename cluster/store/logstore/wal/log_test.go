@@ -14,12 +14,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// smallSegment makes tests fill many segments.
+// smallSegment is a segment size at which tests fill many segments.
 const smallSegment = 4 << 10
 
 func acceptAll(*raft.Log) error { return nil }
 
-// makeEntry makes the entry of an index: its content follows from index and size.
+// makeEntry returns an entry whose content is derived from index and size.
 func makeEntry(index uint64, size int) *raft.Log {
 	return &raft.Log{
 		Index: index, Term: 1 + index/100, Type: raft.LogCommand,
@@ -75,7 +75,7 @@ func entriesEqual(a, b *raft.Log) bool {
 		bytes.Equal(a.Extensions, b.Extensions) && a.AppendedAt.Equal(b.AppendedAt)
 }
 
-// wantEntries fails unless the log is exactly want.
+// wantEntries fails the test unless the log holds exactly want.
 func wantEntries(t testing.TB, l *Log, want []*raft.Log) {
 	t.Helper()
 	first, last := uint64(0), uint64(0)
@@ -124,7 +124,7 @@ func TestAppendAndReopen(t *testing.T) {
 	wantEntries(t, reopen(t, l), append(want, makeEntry(61, 10)))
 }
 
-// TestLargeBatch: a batch that fits into no segment gets one of its own.
+// A batch that is larger than a segment gets a segment of its own.
 func TestLargeBatch(t *testing.T) {
 	l := openLog(t, createLog(t, smallSegment), smallSegment)
 	must(t, l.Append(makeBatch(1, 3, 100)))
@@ -133,8 +133,8 @@ func TestLargeBatch(t *testing.T) {
 	wantEntries(t, reopen(t, l), slices.Concat(makeBatch(1, 3, 100), makeBatch(4, 4, 3*smallSegment), makeBatch(5, 6, 100)))
 }
 
-// TestBlocksAreWrittenAhead: one small frame in hundreds writes blocks that were never
-// written, and what a log held before is not where the next frames go.
+// Only one small frame in hundreds writes to fresh blocks, and a file's old contents are
+// overwritten before the next frames reach them.
 func TestBlocksAreWrittenAhead(t *testing.T) {
 	const size = 1 << 20
 	l := openLog(t, createLog(t, size), size)
@@ -175,14 +175,14 @@ func TestBlocksAreWrittenAhead(t *testing.T) {
 			t.Fatalf("a frame near a large one, which ends at byte %d, was written ahead up to %d", tail().end, tail().writtenUpTo)
 		}
 	}
-	// What is left of a torn write, and of the file's last use, is overwritten.
+	// Remnants of a torn write, or of the file's previous use, are overwritten.
 	_, err := tail().file.WriteAt(bytes.Repeat([]byte("old"), 100), tail().end+2000)
 	must(t, err)
 	add(500)
 	if len(ahead()) > 0 {
 		t.Errorf("%q behind the log's end", ahead())
 	}
-	for len(l.segments) == 1 { // to the end of the file, and no further
+	for len(l.segments) == 1 { // zeros are written up to the end of the file, but not beyond
 		add(500)
 	}
 	if l.segments[0].writtenUpTo > size {
@@ -202,14 +202,14 @@ func TestAppendRejectsGaps(t *testing.T) {
 	wantEntries(t, reopen(t, l), makeBatch(1, 3, 10))
 }
 
-// TestModel does random things, with reopening in between, and compares with a slice.
+// TestModel runs random operations, including reopening, and compares the log with a slice.
 func TestModel(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
 	for seed := range uint64(8) {
 		rng := rand.New(rand.NewPCG(seed, 1))
-		size := int64(smallSegment) << (seed % 2 * 4) // of one block, and of several
+		size := int64(smallSegment) << (seed % 2 * 4) // segments of one block, and of several
 		l := openLog(t, createLog(t, size), size)
 		var want []*raft.Log
 		next := 1 + rng.Uint64N(5)
@@ -241,7 +241,7 @@ func TestModel(t *testing.T) {
 			case len(want) > 0:
 				next = want[len(want)-1].Index + 1
 			case rng.IntN(2) == 0:
-				next += rng.Uint64N(50) // after a snapshot the log may go on further ahead
+				next += rng.Uint64N(50) // after a snapshot, the log may resume at a later index
 			}
 			wantEntries(t, l, want)
 		}
@@ -249,7 +249,7 @@ func TestModel(t *testing.T) {
 	}
 }
 
-// TestFilesAreFreed: what a deletion leaves without entries is reused or removed.
+// Segments that a deletion leaves empty are reused or removed.
 func TestFilesAreFreed(t *testing.T) {
 	l := openLog(t, createLog(t, smallSegment), smallSegment)
 	for i := uint64(1); i <= 400; i++ {
@@ -267,10 +267,10 @@ func TestFilesAreFreed(t *testing.T) {
 	wantEntries(t, reopen(t, l), makeBatch(381, 400, 200))
 }
 
-// TestStaleFramesInReusedFileAreIgnored: frames that a reused file held before are never read as the log's.
+// The old frames in a reused file are never read as part of the log.
 func TestStaleFramesInReusedFileAreIgnored(t *testing.T) {
 	l := openLog(t, createLog(t, smallSegment), smallSegment)
-	for i := uint64(1); i <= 100; i++ { // files go round many times
+	for i := uint64(1); i <= 100; i++ { // reuses each file many times
 		must(t, l.Append(makeBatch(i, i, 500)))
 		must(t, l.DropFront(i-1))
 		if i%9 == 0 {

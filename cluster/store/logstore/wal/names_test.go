@@ -6,13 +6,13 @@ import (
 	"testing"
 )
 
-// powerCutDisk is a disk that keeps at once what is written into files, and their names
-// when they are synced. The power may fail at any moment; it does whenever names are
-// about to be synced, and each time the log of before must be there.
+// powerCutDisk simulates a disk on which file contents are durable immediately, but names only once
+// the directory is synced. It simulates a power cut before every directory sync, and checks each
+// time that the log survives.
 type powerCutDisk struct {
 	t          *testing.T
 	log        *Log
-	durableDir string // links under the durable names
+	durableDir string // holds hard links under the durable names
 	cuts       int
 }
 
@@ -26,7 +26,7 @@ func (p *powerCutDisk) SyncingNames(dir string) error {
 	files, err := os.ReadDir(dir)
 	must(p.t, err)
 	for _, f := range files {
-		if _, segment := parseName(f.Name()); segment { // the spare comes and goes meanwhile
+		if _, segment := parseName(f.Name()); segment { // skip the spare, which changes concurrently
 			must(p.t, os.Link(filepath.Join(dir, f.Name()), filepath.Join(p.durableDir, f.Name())))
 		}
 	}
@@ -49,8 +49,8 @@ func (p *powerCutDisk) simulatePowerCut() {
 	p.cuts++
 }
 
-// TestRecycledFilesSurvivePowerCut: files of segments are used again for later ones, and no
-// power cut on the way brings one back under its old name with another's content (S18).
+// Segment files are reused, and no power cut brings one back under its old name with a later
+// segment's content (S18).
 func TestRecycledFilesSurvivePowerCut(t *testing.T) {
 	l := openLog(t, createLog(t, smallSegment), smallSegment)
 	p := &powerCutDisk{t: t, log: l, durableDir: filepath.Join(t.TempDir(), "durable")}

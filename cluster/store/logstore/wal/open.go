@@ -17,8 +17,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// Create makes an empty log and returns its id. The directory appears whole or
-// not at all.
+// Create atomically creates the directory of an empty log, and returns the log's ID.
 func Create(dir string, size int64) (ID, error) {
 	id := ID(make([]byte, len(ID{})))
 	if _, err := rand.Read(id[:]); err != nil {
@@ -66,8 +65,8 @@ func Identify(dir string) (ID, error) {
 	return h.id, nil
 }
 
-// listSegments returns the numbers of the segments, in order, without a gap. What else lies in the
-// directory, whatever its name, is not the log's.
+// listSegments returns the segment numbers in ascending order, and fails if they have a gap. It
+// ignores all other directory entries.
 func listSegments(dir string) ([]uint64, error) {
 	files, err := os.ReadDir(dir)
 	if err != nil {
@@ -91,17 +90,17 @@ func listSegments(dir string) ([]uint64, error) {
 	return numbers, nil
 }
 
-// Open reads the whole log and checks it. Each entry that was ever written is
-// shown to check, in the order of writing; what it points to is valid during the
-// call. Size is that of new segments, DefaultSegmentBytes outside tests.
+// Open reads and verifies the whole log. It calls check for every entry in the files, including
+// deleted ones, in the order in which they were written. The entry is valid only during the call.
+// size is the size of new segments, which is DefaultSegmentBytes outside tests.
 //
-// Everything that Open returns is durable, including a batch that the previous
-// process wrote and did not sync.
+// Everything that Open returns is durable, including a batch that the previous process wrote but
+// did not sync.
 func Open(dir string, size int64, check func(*raft.Log) error) (*Log, error) {
 	return openWithDisk(nil, dir, size, check)
 }
 
-// openWithDisk is Open with a Disk that watches from the start.
+// openWithDisk is like Open, with a Disk that observes the log from the start.
 func openWithDisk(disk Disk, dir string, size int64, check func(*raft.Log) error) (_ *Log, err error) {
 	numbers, err := listSegments(dir)
 	if err != nil {
@@ -129,7 +128,7 @@ func openWithDisk(disk Disk, dir string, size int64, check func(*raft.Log) error
 	if err := errors.Join(l.spares.removeAll(), moveConflictingDirs(dir)); err != nil {
 		return nil, err
 	}
-	if err := l.syncLoaded(); err != nil { // before a file is freed because of what was read
+	if err := l.syncLoaded(); err != nil { // sync before freeing files based on what was read
 		return nil, fmt.Errorf("sync log after reading it: %w", err)
 	}
 	return l, l.freeEmptySegments()
@@ -143,7 +142,7 @@ func openWithDisk(disk Disk, dir string, size int64, check func(*raft.Log) error
 // two newest segments is written again first: after a failed sync Linux marks the pages as
 // clean, so a second sync alone would skip them.
 func (l *Log) syncLoaded() error {
-	if err := l.syncDir(); err != nil { // first: a seal must not outlast the name of the next segment
+	if err := l.syncDir(); err != nil { // first, so that a seal is never durable without the next segment's name
 		return err
 	}
 	for i, s := range l.segments {
@@ -174,8 +173,8 @@ func (l *Log) rewriteLastFrame(s *segment) error {
 	return err
 }
 
-// moveConflictingDirs gives directories that are named like segments another name: a new segment
-// could not take theirs. It can take that of anything else.
+// moveConflictingDirs moves away directories that are named like segments, because a new segment
+// cannot be renamed over a directory. It can replace any other kind of file.
 func moveConflictingDirs(dir string) error {
 	files, err := os.ReadDir(dir)
 	for _, f := range files {
@@ -193,7 +192,7 @@ func moveConflictingDirs(dir string) error {
 	return nil
 }
 
-// checkComplete reports an error unless every entry of the log is in a segment.
+// checkComplete returns an error unless every entry of the log is in a segment.
 func (l *Log) checkComplete() error {
 	next := l.first
 	for _, s := range l.segments {
@@ -211,7 +210,7 @@ func (l *Log) checkComplete() error {
 	return nil
 }
 
-// loadSegment reads a segment and follows what its frames say.
+// loadSegment reads a segment and replays its frames.
 func (l *Log) loadSegment(number uint64, check func(*raft.Log) error) error {
 	f, err := os.OpenFile(filepath.Join(l.dir, segmentName(number)), os.O_RDWR, 0)
 	if err != nil {
@@ -251,7 +250,8 @@ func (l *Log) loadSegment(number uint64, check func(*raft.Log) error) error {
 	return l.checkSegmentEnd(s)
 }
 
-// checkHeader checks a segment's header against what came before it.
+// checkHeader checks that a segment's header continues the segments loaded so far. The first
+// segment's header initializes the log's ID and range.
 func (l *Log) checkHeader(s *segment, number uint64) error {
 	if s.number != number {
 		return fmt.Errorf("it says it is %s: %w", segmentName(s.number), ErrDamaged)
@@ -274,7 +274,7 @@ func (l *Log) checkHeader(s *segment, number uint64) error {
 	return nil
 }
 
-// replayFrame carries out what a frame says.
+// replayFrame applies a frame to the log's in-memory state.
 func (l *Log) replayFrame(s *segment, fr frame, check func(*raft.Log) error) error {
 	if l.sealed {
 		return fmt.Errorf("it follows the segment's end: %w", ErrDamaged)
@@ -305,9 +305,9 @@ func (l *Log) replayFrame(s *segment, fr frame, check func(*raft.Log) error) err
 	return nil
 }
 
-// checkSegmentEnd decides what the end of the sound frames is: the log's end or a torn
-// write, or damage. What a segment that is not the last lost at its end, the
-// header of the next one shows.
+// checkSegmentEnd examines the bytes after a segment's last valid frame. They are unused, a torn
+// write, or corruption if a valid frame follows. If a segment other than the last has lost frames
+// at its end, the next segment's header reveals that.
 func (l *Log) checkSegmentEnd(s *segment) error {
 	sc := tailScanner{file: s.file, start: s.end, size: s.size, salt: s.salt}
 	validAt, tornEnd, err := sc.run()

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// pageCache tracks which writes have not reached the disk. As in Linux, a sync that fails
-// forgets that the pages are dirty.
+// pageCache tracks which writes have not reached the disk. As in Linux, a failed sync marks the
+// dirty pages as clean.
 type pageCache struct {
 	failSync    error
 	dirty, lost map[string][]int64 // offsets of frames, by file name
@@ -45,7 +45,7 @@ func (c *pageCache) SyncingNames(string) error {
 	return nil
 }
 
-// currentPath returns the present name of a file, which may have been renamed since it was opened.
+// currentPath returns the current path of a file, which may have been renamed since it was opened.
 func currentPath(dir string, file os.FileInfo) string {
 	names, _ := filepath.Glob(filepath.Join(dir, "*"+segmentSuffix)) // the pattern is valid
 	for _, name := range names {
@@ -56,8 +56,8 @@ func currentPath(dir string, file os.FileInfo) string {
 	return ""
 }
 
-// A process ends between a write and its sync. The next one reads the frame from the page cache,
-// and must make it durable before it relies on it (S18).
+// A process exits between a write and its sync. The next process reads the frame from the page
+// cache, and must make it durable before relying on it (S18).
 func TestOpenSyncsWhatItRead(t *testing.T) {
 	for name, size := range map[string]int{"a batch": 10, "a seal": smallSegment / 2} {
 		t.Run(name, func(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/cluster/mutant"
 )
 
-// frameReader reads the frames of a segment until one does not check.
+// frameReader reads the frames of a segment, up to the first invalid frame.
 type frameReader struct {
 	in     *bufio.Reader
 	file   io.ReaderAt
@@ -21,7 +21,8 @@ type frameReader struct {
 	buf    []byte
 }
 
-// next returns the next sound frame; its payload is valid until the next call.
+// next returns the next frame, or false if it is not valid. The payload is valid until the next
+// call.
 func (r *frameReader) next() (frame, bool, error) {
 	head, err := r.in.Peek(frameHeaderSize)
 	if errors.Is(err, io.EOF) {
@@ -50,8 +51,8 @@ func (r *frameReader) next() (frame, bool, error) {
 	return fr, true, nil
 }
 
-// parseFrameHeader reports whether b begins with the header of a frame of this place,
-// and the length of its payload.
+// parseFrameHeader returns the payload length in the frame header at the start of b. It returns
+// false if b cannot be the header of a frame at this offset.
 func parseFrameHeader(b []byte, salt uint32, offset, size int64) (int, bool) {
 	n := int64(binary.LittleEndian.Uint32(b))
 	kind := binary.LittleEndian.Uint32(b[4:])
@@ -61,7 +62,7 @@ func parseFrameHeader(b []byte, salt uint32, offset, size int64) (int, bool) {
 	return int(n), true
 }
 
-// isValidFrame checks a whole frame with n bytes of payload, its padding included.
+// isValidFrame checks the padding and CRC of a complete frame with n bytes of payload.
 func isValidFrame(b []byte, n int) bool {
 	for _, c := range b[frameHeaderSize+n:] {
 		if c != 0 {
@@ -71,10 +72,11 @@ func isValidFrame(b []byte, n int) bool {
 	return binary.LittleEndian.Uint32(b[12:]) == frameCRC(b[:12], b[frameHeaderSize:frameHeaderSize+n]) || mutant.On("M21")
 }
 
-// zeroPage is what most of a new segment is. No frame begins there: its first 8 bytes have its kind.
+// zeroPage lets the scanner skip the zeros that fill most of a new segment. No frame can start in
+// zeros, because a frame's first 8 bytes include its nonzero kind.
 var zeroPage [4 << 10]byte
 
-// tailScanner looks at what is behind the last sound frame.
+// tailScanner searches the bytes after a segment's last valid frame.
 type tailScanner struct {
 	file  io.ReaderAt
 	start int64
@@ -82,8 +84,8 @@ type tailScanner struct {
 	salt  uint32
 }
 
-// run returns where a sound frame begins, and where a frame would end that was
-// begun at the end of the log (both 0: there is none).
+// run returns the offset of the first valid frame that it finds, and the end of a torn frame that
+// starts directly at sc.start. Each is 0 if there is no such frame.
 func (sc *tailScanner) run() (validAt, tornEnd int64, err error) {
 	const window = 1 << 20
 	buf := make([]byte, min(window, max(sc.size-sc.start, 0))+frameHeaderSize)

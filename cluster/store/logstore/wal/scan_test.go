@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestScannerFindsAFrameAmongZeros puts one at each place around the edges of what the scanner
-// skips, and of what it reads at a time.
+// TestScannerFindsAFrameAmongZeros places a frame at each offset near the boundaries of the zero
+// pages that the scanner skips, and of its read window.
 func TestScannerFindsAFrameAmongZeros(t *testing.T) {
 	const salt, from = 7, 5 * frameAlign
 	file := make([]byte, from+1<<20+len(zeroPage)+100*frameAlign)

@@ -29,8 +29,9 @@ func (l *Log) segmentByNumber(number uint64) *segment {
 	return nil
 }
 
-// Check reads a segment back while the log is in use, and returns an error if the next Open would reject
-// it. It calls read with the size of each frame, and stops without an error when that returns false.
+// Check reads a segment back while the log is in use, and returns an error if the next Open would
+// reject it. It calls onRead with the size of each frame, and stops without an error if onRead
+// returns false.
 func (l *Log) Check(number uint64, onRead func(bytes int) bool) error {
 	s := l.segmentByNumber(number)
 	if s == nil {
@@ -40,7 +41,7 @@ func (l *Log) Check(number uint64, onRead func(bytes int) bool) error {
 	end := s.end
 	l.writeMu.Unlock()
 	path := filepath.Join(l.dir, segmentName(number))
-	if err := checkFile(path, s.segmentHeader, end, onRead); err != nil && l.segmentByNumber(number) != nil { // a freed file is reused
+	if err := checkFile(path, s.segmentHeader, end, onRead); err != nil && l.segmentByNumber(number) != nil { // ignore errors from a file that was freed and may have been reused
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return nil
@@ -75,8 +76,8 @@ func checkFile(path string, want segmentHeader, end int64, onRead func(bytes int
 	return nil
 }
 
-// Retire stops appending to a segment, and returns the entry through which DropFront must delete to free it.
-// gone reports that it has been freed.
+// Retire stops appending to a segment, and returns the index that DropFront must reach to free it.
+// gone reports that the segment is already freed.
 func (l *Log) Retire(number uint64) (through uint64, gone bool, err error) {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
@@ -91,7 +92,7 @@ func (l *Log) Retire(number uint64) (through uint64, gone bool, err error) {
 	}
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	through = l.first // files are freed only when something is deleted
+	through = l.first // delete at least one entry, because only a deletion frees files
 	for _, s := range l.segments {
 		if s.number <= number && len(s.offsets) > 0 {
 			through = s.last()

@@ -23,9 +23,9 @@ var magic = [8]byte{'t', 'k', 'r', 'w', 'a', 'l', '0', '1'}
 type segmentHeader struct {
 	id     ID
 	number uint64
-	first  uint64 // the log's first index when the segment was begun; 0: it was empty
-	next   uint64 // the index that came next; 0: any
-	size   int64  // of the file
+	first  uint64 // the log's first index when the segment was started; 0 if it was empty
+	next   uint64 // the next index at that time; 0 if any index may follow
+	size   int64  // the file's size
 	salt   uint32
 }
 
@@ -66,20 +66,22 @@ func readHeader(f io.ReaderAt) (h segmentHeader, err error) {
 	return h, nil
 }
 
-// segment is one file. Its offsets are guarded by Log.mu.
+// segment is one file of the log. Log.mu guards its offsets.
 type segment struct {
 	segmentHeader
-	file          *os.File
-	end           int64 // where the next frame goes
-	lastFrameAt   int64 // where the last frame that Open read begins; 0: it read none
-	writtenUpTo   int64 // up to here each block was written before, as far as is known
-	skipFillUntil int64 // up to here a large frame is near, and the next one would overwrite the zeros at once
+	file        *os.File
+	end         int64 // the offset for the next frame
+	lastFrameAt int64 // offset of the last frame that Open read; 0 if it read none
+	writtenUpTo int64 // all blocks before this offset are known to have been written
+	// skipFillUntil suspends zero filling up to an offset shortly after a large frame, because the
+	// next large frame would overwrite the zeros immediately.
+	skipFillUntil int64
 
-	base    uint64   // index of the first entry that is still part of the log
-	offsets []uint32 // of the entries in the file
+	base    uint64   // index of the segment's first live entry
+	offsets []uint32 // file offsets of the live entries
 }
 
-// last returns the index of the last entry, base-1 when there is none.
+// last returns the index of the last entry, or base-1 if there is none.
 func (s *segment) last() uint64 { return s.base + uint64(len(s.offsets)) - 1 }
 
 func (s *segment) add(index uint64, offset int64) {
@@ -89,7 +91,7 @@ func (s *segment) add(index uint64, offset int64) {
 	s.offsets = append(s.offsets, uint32(offset))
 }
 
-// dropFrom takes the entries from index on out of the log.
+// dropFrom removes the entries from index onward from the segment's offsets.
 func (s *segment) dropFrom(index uint64) {
 	switch {
 	case len(s.offsets) == 0:
@@ -100,7 +102,7 @@ func (s *segment) dropFrom(index uint64) {
 	}
 }
 
-// dropThrough takes the entries up to index out of the log.
+// dropThrough removes the entries up to and including index from the segment's offsets.
 func (s *segment) dropThrough(index uint64) {
 	switch {
 	case len(s.offsets) == 0 || index < s.base:
@@ -112,14 +114,14 @@ func (s *segment) dropThrough(index uint64) {
 	}
 }
 
-// zeros is what is written behind a frame before it is needed.
+// zeros is the padding that is written after a frame.
 var zeros = make([]byte, 256<<10)
 
-// fillAhead fills what follows a small frame, which ends there, with zeros, unless that was
-// done. A first write into allocated blocks changes the file's metadata: the sync after
-// it waits for the file system's journal, now and then for hundreds of milliseconds.
-// So one sync pays for the next hundreds; large frames would gain nothing, and filling
-// the whole file at once costs more than it saves.
+// fillAhead writes zeros after a small frame that ends at end, unless that range was already
+// written. The first write to a preallocated block changes the file's metadata, so the next sync
+// waits for the file system's journal, sometimes for hundreds of milliseconds. Filling ahead makes
+// one sync pay that cost for hundreds of later syncs. Large frames would gain nothing, and filling
+// the whole file up front costs more than it saves.
 func (s *segment) fillAhead(end int64) error {
 	if large := int64(len(zeros)) / 4; end-s.end >= large {
 		s.skipFillUntil = end + large
@@ -141,7 +143,7 @@ func (s *segment) fillAhead(end int64) error {
 const (
 	segmentSuffix = ".wal"
 	spareName     = "spare"
-	pendingName   = "begun" // a spare that is being made a segment
+	pendingName   = "begun" // a spare that is being turned into a segment
 )
 
 func segmentName(number uint64) string { return fmt.Sprintf("%016x%s", number, segmentSuffix) }
@@ -156,8 +158,8 @@ func parseName(name string) (uint64, bool) {
 	return number, err == nil
 }
 
-// initSegment turns a spare file into the segment of that header: it is whole
-// and durable before it gets its name, which syncDir makes durable.
+// initSegment turns a spare file into a segment with the given header. The header is durable before
+// the file gets its segment name, which syncDir then makes durable.
 func initSegment(dir, spare string, h segmentHeader, syncDir func() error) (*segment, error) {
 	if err := binary.Read(rand.Reader, binary.LittleEndian, &h.salt); err != nil {
 		return nil, fmt.Errorf("begin segment: %w", err)

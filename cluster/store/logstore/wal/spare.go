@@ -15,17 +15,18 @@ import (
 	"github.com/taskraft/taskraft/cluster/store/datadir"
 )
 
-// recycledPrefix begins the names of spares that were segments. They lie beside the log's directory, where every
-// version removes them at its start: the first one refuses a log with files that it does not know.
+// recycledPrefix starts the names of spares that were segments. They are stored next to the log's
+// directory, where every version removes them at startup, because the first version rejects a log
+// directory with unknown files.
 const recycledPrefix = datadir.SpoolPrefix + "log-"
 
-// spareIdleTimeout is how long files are kept that no segment has needed.
+// spareIdleTimeout is how long an unused spare is retained.
 const spareIdleTimeout = 10 * time.Minute
 
-// sparePool are the files that the next segments are made of. Those of segments that are not needed any more
-// are kept, since the log is about to grow as large again: a sync of blocks that were written before takes
-// half as long, and a file system that discards what is freed holds up every sync meanwhile, for a tenth of
-// a second with 256 MiB. If there is none, one is allocated beforehand.
+// sparePool holds the files from which the next segments are made. Freed segments are recycled,
+// because the log will soon grow to the same size again. Syncing previously written blocks takes
+// half as long, and a file system that discards freed blocks delays every sync while it does so, by
+// a tenth of a second for 256 MiB. If there is no recycled file, the pool preallocates one.
 type sparePool struct {
 	dir  string
 	size int64
@@ -33,21 +34,21 @@ type sparePool struct {
 
 	mu             sync.Mutex
 	files          []spareFile // oldest first
-	noReuseThrough uint64      // the files of segments up to this number are not reused
+	noReuseThrough uint64      // files of segments up to this number are not reused
 }
 
 type spareFile struct {
 	path      string
 	idleSince time.Time
-	recycled  bool   // it was a segment
-	number    uint64 // of that segment
-	header    []byte // its first bytes when it was put aside
+	recycled  bool   // the file was a segment
+	number    uint64 // that segment's number
+	header    []byte // the file's first bytes when it entered the pool
 }
 
-// isUsable reports whether the file is still the one that was put aside. A spare lies unused
-// for minutes, and an operator or a backup tool may have truncated, replaced or linked it.
-// A segment of the wrong size would keep the log from opening, and a write through a link
-// would damage another file.
+// isUsable reports whether the file is unchanged since it entered the pool. A spare lies unused for
+// minutes, and an operator or a backup tool may have truncated, replaced or linked it. A segment of
+// the wrong size would keep the log from opening, and a write through a link would corrupt another
+// file.
 func (f spareFile) isUsable(size int64) bool {
 	info, err := os.Lstat(f.path)
 	if err != nil || !info.Mode().IsRegular() || info.Size() != size || isHardLinked(info) {
@@ -63,8 +64,9 @@ func (f spareFile) isUsable(size int64) bool {
 	return err == nil && bytes.Equal(head, f.header)
 }
 
-// take returns the path of a file of that size, which is the caller's: a spare one, or one made now.
-// written is whether its blocks were.
+// take returns the path of a file of the given size, which the caller then owns. It uses a spare if
+// possible, and otherwise creates a file. recycled reports that the file was a segment, so that its
+// blocks have been written before.
 func (s *sparePool) take(size int64) (path string, recycled bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -75,14 +77,14 @@ func (s *sparePool) take(size int64) (path string, recycled bool, err error) {
 	f := s.files[len(s.files)-1]
 	s.files = s.files[:len(s.files)-1]
 	if !f.isUsable(size) || os.Rename(f.path, path) != nil {
-		_ = os.Remove(f.path) // or else the next Open does
+		_ = os.Remove(f.path) // on failure, the next Open removes it
 		return path, false, createSpare(path, size)
 	}
 	return path, f.recycled, nil
 }
 
-// prepare makes a spare in the background, if there is none. A failure is not reported: take tries
-// again, where it can be told.
+// prepare creates a spare in the background if the pool is empty. It ignores errors, because take
+// tries again and can report them.
 func (s *sparePool) prepare() {
 	s.wg.Go(func() {
 		s.mu.Lock()
@@ -93,9 +95,10 @@ func (s *sparePool) prepare() {
 	})
 }
 
-// recycle takes the files of segments that are closed, oldest first. A spare must not come back under its
-// old name: with the next segment's header in it, it would be damage. So none can be taken before its new
-// name is durable.
+// recycle adds the files of closed segments to the pool, oldest first, and deletes those that it
+// cannot reuse. A file enters the pool only once its new name is durable. Otherwise a crash could
+// restore its old name after it has received a new segment's header, which would look like
+// corruption.
 func (s *sparePool) recycle(old []*segment, syncDir func() error) error {
 	var kept []spareFile
 	parent := filepath.Dir(s.dir)
@@ -120,7 +123,7 @@ func (s *sparePool) recycle(old []*segment, syncDir func() error) error {
 	return nil
 }
 
-// reuseOnlyAfter has only the files of later segments reused.
+// reuseOnlyAfter prevents the reuse of the files of all segments up to number.
 func (s *sparePool) reuseOnlyAfter(number uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -128,7 +131,7 @@ func (s *sparePool) reuseOnlyAfter(number uint64) {
 	s.removeUnreusable()
 }
 
-// removeUnreusable removes the files that must not be reused; with mu held.
+// removeUnreusable removes the files that must not be reused. The caller must hold mu.
 func (s *sparePool) removeUnreusable() {
 	var unreusable []spareFile
 	s.files = slices.DeleteFunc(s.files, func(f spareFile) bool {
@@ -141,8 +144,9 @@ func (s *sparePool) removeUnreusable() {
 	s.removeInBackground(unreusable)
 }
 
-// release removes, in the background, all spares or the oldest one if it was not needed for long. One stays in
-// any case. What cannot be removed goes with the next Open.
+// release deletes spares in the background, but always keeps one. If all is not set, it deletes
+// only the oldest, and only after spareIdleTimeout. The next Open removes any file that could not
+// be deleted.
 func (s *sparePool) release(all bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -157,7 +161,6 @@ func (s *sparePool) release(all bool) {
 	s.files = s.files[n:]
 }
 
-// removeInBackground removes files in the background.
 func (s *sparePool) removeInBackground(files []spareFile) {
 	s.wg.Go(func() {
 		for _, f := range files {
@@ -166,15 +169,15 @@ func (s *sparePool) removeInBackground(files []spareFile) {
 	})
 }
 
-// removeAll removes all, also those of an earlier process.
+// removeAll deletes all spares, including those of an earlier process.
 func (s *sparePool) removeAll() error {
 	s.mu.Lock()
-	s.files = nil // shed begins nothing from now on
+	s.files = nil // keeps release from starting more deletions
 	s.mu.Unlock()
 	s.wg.Wait()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.files = nil // prepare may have made one
+	s.files = nil // prepare may have added a spare
 	parent := filepath.Dir(s.dir)
 	files, err := os.ReadDir(parent)
 	for _, f := range files {

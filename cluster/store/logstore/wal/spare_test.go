@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// listLogFiles returns the files of a log once nothing is done to them any more.
+// listLogFiles waits for background work, and returns all files of a log and the number of spares
+// among them.
 func listLogFiles(t *testing.T, l *Log) (all []os.FileInfo, spare int) {
 	t.Helper()
 	l.spares.wg.Wait()
@@ -34,18 +35,18 @@ func growAndTrim(t *testing.T, l *Log) {
 	t.Helper()
 	for range 30 {
 		must(t, l.Append(makeBatch(l.Last()+1, l.Last()+1, smallSegment/4)))
-		l.spares.wg.Wait() // else it would race with DropFront for whether a spare is made
+		l.spares.wg.Wait() // otherwise creating a spare would race with DropFront
 	}
 	must(t, l.DropFront(l.Last()-1))
 }
 
-// A log that grows and is cut, again and again, does so in the same files.
+// A log that repeatedly grows and is compacted keeps using the same files.
 func TestSegmentFilesAreReused(t *testing.T) {
 	l := openLog(t, createLog(t, smallSegment), smallSegment)
 	growAndTrim(t, l)
 	growAndTrim(t, l)
 	before, _ := listLogFiles(t, l)
-	for _, f := range before { // while they are open, no other file gets their numbers
+	for _, f := range before { // holding them open prevents the reuse of their inode numbers
 		held, err := os.Open(filepath.Join(l.dir, f.Name()))
 		if err != nil {
 			held, err = os.Open(filepath.Join(filepath.Dir(l.dir), f.Name()))
@@ -99,7 +100,8 @@ func TestSparesAreReleased(t *testing.T) {
 	})
 }
 
-// The first version refuses a log with other files than these, and an upgrade may be undone after a crash.
+// The first version rejects a log directory with any other file names, and an upgrade may be rolled
+// back after a crash.
 func TestLogDirHasOnlyNamesOfFirstVersion(t *testing.T) {
 	l := openLog(t, createLog(t, smallSegment), smallSegment)
 	growAndTrim(t, l)
@@ -115,7 +117,7 @@ func TestLogDirHasOnlyNamesOfFirstVersion(t *testing.T) {
 	}
 }
 
-// Whoever has a full disk may remove what looks needless.
+// An operator with a full disk may delete spares, because they look unnecessary.
 func TestSparesMayBeRemoved(t *testing.T) {
 	l := openLog(t, createLog(t, smallSegment), smallSegment)
 	growAndTrim(t, l)
@@ -127,7 +129,7 @@ func TestSparesMayBeRemoved(t *testing.T) {
 	wantEntries(t, reopen(t, l), makeBatch(60, 60, smallSegment/4))
 }
 
-// A spare that has changed since it was put aside is not reused: the log still opens, and no
+// A spare that has changed since it entered the pool is not reused. The log still opens, and no
 // other file is written to.
 func TestChangedSparesAreNotReused(t *testing.T) {
 	foreign := bytes.Repeat([]byte{7}, smallSegment)
@@ -158,7 +160,7 @@ func TestChangedSparesAreNotReused(t *testing.T) {
 			for _, f := range l.spares.files {
 				other := filepath.Join(t.TempDir(), "other")
 				change(t, f.path, other)
-				others[other], _ = os.ReadFile(other) // some changes make no other file
+				others[other], _ = os.ReadFile(other) // some changes create no other file
 			}
 			for i := uint64(31); i <= 60; i++ {
 				must(t, l.Append(makeBatch(i, i, smallSegment/4)))
@@ -188,7 +190,8 @@ func TestOverwrittenSpareIsNotUsable(t *testing.T) {
 	}
 }
 
-// Nothing that was written before a cut outlasts its segment, not even in the unused part of a later one.
+// Data written before a Cut does not outlive its segment, not even in the unused part of a later
+// segment.
 func TestFilesBeforeCutAreNotReused(t *testing.T) {
 	l := openLog(t, createLog(t, smallSegment), smallSegment)
 	secret := bytes.Repeat([]byte("secret"), smallSegment/24)

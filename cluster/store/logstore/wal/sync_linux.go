@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// datasync makes what was written to the file durable.
+// datasync makes a file's written data durable.
 func datasync(f *os.File) error {
 	for {
 		err := unix.Fdatasync(int(f.Fd()))
@@ -18,7 +18,7 @@ func datasync(f *os.File) error {
 	}
 }
 
-// allocate gives the file its size and its blocks, so that no write changes them.
+// allocate sets a file's size and preallocates its blocks, so that later writes change neither.
 func allocate(f *os.File, size int64) error {
 	err := unix.Fallocate(int(f.Fd()), 0, 0, size)
 	if errors.Is(err, unix.EOPNOTSUPP) {
@@ -27,7 +27,7 @@ func allocate(f *os.File, size int64) error {
 	return os.NewSyscallError("fallocate", err)
 }
 
-// isHardLinked reports whether the file has more than one name.
+// isHardLinked reports whether a file has more than one hard link.
 func isHardLinked(info os.FileInfo) bool {
 	stat, ok := info.Sys().(*syscall.Stat_t)
 	return ok && stat.Nlink > 1

@@ -4,11 +4,11 @@ package wal
 
 import "os"
 
-// datasync makes what was written to the file durable.
+// datasync makes a file's written data durable.
 func datasync(f *os.File) error { return f.Sync() }
 
-// allocate gives the file its size.
+// allocate sets a file's size.
 func allocate(f *os.File, size int64) error { return f.Truncate(size) }
 
-// isHardLinked reports whether the file has more than one name, which only Linux is asked.
+// isHardLinked always returns false. Hard links are checked only on Linux.
 func isHardLinked(os.FileInfo) bool { return false }
