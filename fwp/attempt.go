@@ -15,22 +15,22 @@ import (
 	"github.com/taskraft/taskraft/rpc/stateview"
 )
 
-// taskJID begins the jid of a task that was submitted without one; its id follows.
-const taskJID = "taskraft-"
+// taskJIDPrefix begins the jid of a task that was submitted without one; its id follows.
+const taskJIDPrefix = "taskraft-"
 
-// lag is how long this master usually takes to learn what the leader has told it.
-const lag = time.Second
+// replicationLag is how long this master usually takes to learn what the leader has told it.
+const replicationLag = time.Second
 
-// jidOf returns the id by which clients know a task.
-func jidOf(t *fsm.Task) string {
-	if jid, ok := labelled(t); ok {
+// taskJID returns the id by which clients know a task.
+func taskJID(t *fsm.Task) string {
+	if jid, ok := submittedJID(t); ok {
 		return jid
 	}
-	return taskJID + strconv.FormatUint(t.ID, 10)
+	return taskJIDPrefix + strconv.FormatUint(t.ID, 10)
 }
 
-// labelled returns the jid that a task was submitted with.
-func labelled(t *fsm.Task) (string, bool) {
+// submittedJID returns the jid that a task was submitted with.
+func submittedJID(t *fsm.Task) (string, bool) {
 	if t.Extras != nil {
 		for _, l := range t.Extras.Labels {
 			if l.Key == jidLabel {
@@ -47,37 +47,37 @@ type attempt struct {
 	worker, boot string
 }
 
-// attempt returns the attempt on which a client reports, by the job's id. If there is none, it returns the
+// findAttempt returns the attempt on which a client reports, by the job's id. If there is none, it returns the
 // newest task of that id, which may be nil, too. Tasks in queues where the client may not work do not
 // exist for it.
-func (c *conn) attempt(ctx context.Context, jid string) (*attempt, *fsm.Task, error) {
+func (c *conn) findAttempt(ctx context.Context, jid string) (*attempt, *fsm.Task, error) {
 	if c.process != nil {
 		if a := c.s.recent.take(reservation{c.process.key, jid}); a != nil {
 			return a, nil, nil
 		}
 	}
 	var t *fsm.Task
-	look := func(m stateview.View) { t = find(m, jid) }
-	err := c.s.read(ctx, c.caller.scope(rights.Work), look)
+	lookup := func(m stateview.View) { t = findTaskByJID(m, jid) }
+	err := c.s.read(ctx, c.caller.scope(rights.Work), lookup)
 	if err == nil && (t == nil || t.Fence == 0 || t.Boot != c.hello.WID) { // another master may have handed it out
 		if err = c.s.catchUp(ctx); err == nil {
-			err = c.s.read(ctx, c.caller.scope(rights.Work), look)
+			err = c.s.read(ctx, c.caller.scope(rights.Work), lookup)
 		}
 	}
 	switch {
 	case err != nil || t == nil:
 		return nil, nil, err
-	case superseded(t, c.hello.WID):
-		return nil, nil, refused("job " + jid + " is no longer reserved for this worker: another worker has received it")
+	case isSuperseded(t, c.hello.WID):
+		return nil, nil, clientError("job " + jid + " is no longer reserved for this worker: another worker has received it")
 	case t.Fence == 0:
 		return nil, t, nil
 	}
 	return &attempt{t.ID, t.Fence, t.Worker, t.Boot}, t, nil
 }
 
-// superseded reports whether a process had an attempt of t, and another process has had one since. A
+// isSuperseded reports whether a process had an attempt of t, and another process has had one since. A
 // report names only the job, so it would otherwise count for the wrong attempt.
-func superseded(t *fsm.Task, boot string) bool {
+func isSuperseded(t *fsm.Task, boot string) bool {
 	latest := t.Boot
 	if t.Fence == 0 && len(t.Ended) > 0 {
 		latest = t.Ended[len(t.Ended)-1].Boot
@@ -85,11 +85,11 @@ func superseded(t *fsm.Task, boot string) bool {
 	return boot != "" && latest != boot && slices.ContainsFunc(t.Ended, func(e fsm.EndedAttempt) bool { return e.Boot == boot })
 }
 
-// find returns the newest task of a job's id, or an older one that has an attempt: ids are used again.
-func find(m stateview.View, jid string) (newest *fsm.Task) {
-	if id, isTask := strings.CutPrefix(jid, taskJID); isTask {
+// findTaskByJID returns the newest task of a job's id, or an older one that has an attempt: ids are used again.
+func findTaskByJID(m stateview.View, jid string) (newest *fsm.Task) {
+	if id, isTask := strings.CutPrefix(jid, taskJIDPrefix); isTask {
 		if n, err := strconv.ParseUint(id, 10, 64); err == nil {
-			if t, _ := m.Task(n); t != nil && jidOf(t) == jid {
+			if t, _ := m.Task(n); t != nil && taskJID(t) == jid {
 				return t
 			}
 		}
@@ -111,35 +111,35 @@ type reservation struct {
 	jid     string
 }
 
-// recent has the attempts that this master has handed out lately: its table may not show them yet when their
+// recentAttempts has the attempts that this master has handed out lately: its table may not show them yet when their
 // ends are reported.
-type recent struct {
-	mu       sync.Mutex
-	now, old map[reservation]*attempt
-	since    time.Time // of now
+type recentAttempts struct {
+	mu                sync.Mutex
+	current, previous map[reservation]*attempt
+	rotatedAt         time.Time // of now
 }
 
-func (r *recent) add(key reservation, a *attempt) {
+func (r *recentAttempts) add(key reservation, a *attempt) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if time.Since(r.since) > 2*lag {
-		r.now = nil
+	if time.Since(r.rotatedAt) > 2*replicationLag {
+		r.current = nil
 	}
-	if r.now == nil || time.Since(r.since) > lag {
-		r.old, r.now, r.since = r.now, make(map[reservation]*attempt), time.Now()
+	if r.current == nil || time.Since(r.rotatedAt) > replicationLag {
+		r.previous, r.current, r.rotatedAt = r.current, make(map[reservation]*attempt), time.Now()
 	}
-	r.now[key] = a
+	r.current[key] = a
 }
 
 // take removes an attempt and returns it, or nil.
-func (r *recent) take(key reservation) *attempt {
+func (r *recentAttempts) take(key reservation) *attempt {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if time.Since(r.since) > 2*lag { // the process may have a newer attempt, from another master
-		r.now, r.old = nil, nil
+	if time.Since(r.rotatedAt) > 2*replicationLag { // the process may have a newer attempt, from another master
+		r.current, r.previous = nil, nil
 	}
-	a := cmp.Or(r.now[key], r.old[key])
-	delete(r.now, key)
-	delete(r.old, key)
+	a := cmp.Or(r.current[key], r.previous[key])
+	delete(r.current, key)
+	delete(r.previous, key)
 	return a
 }

@@ -26,14 +26,14 @@ import (
 
 // The states of a process. It never returns to an earlier one.
 const (
-	running = iota
-	quiet
-	terminating
+	stateRunning = iota
+	stateQuiet
+	stateTerminating
 )
 
 var (
-	beatStates  = map[string]int32{"quiet": quiet, "terminate": terminating}
-	beatReplies = [...]reply{ok, bulk([]byte(`{"state":"quiet"}`)), bulk([]byte(`{"state":"terminate"}`))}
+	beatStates  = map[string]int32{"quiet": stateQuiet, "terminate": stateTerminating}
+	beatReplies = [...]reply{okReply, bulkReply([]byte(`{"state":"quiet"}`)), bulkReply([]byte(`{"state":"terminate"}`))}
 )
 
 // beat tells a process whether an operator has drained or removed it.
@@ -43,31 +43,31 @@ func (c *conn) beat(ctx context.Context, arg string) (reply, error) {
 		State string `json:"current_state"`
 	}
 	if err := json.Unmarshal([]byte(arg), &b); err != nil || b.WID == "" {
-		return nil, refused(`BEAT: want {"wid": …}, as in HELLO`)
+		return nil, clientError(`BEAT: want {"wid": …}, as in HELLO`)
 	}
-	if err := c.want(rights.Work, auth.AnyQueue); err != nil {
+	if err := c.authorize(rights.Work, auth.AnyQueue); err != nil {
 		return nil, err
 	}
 	name := workerName(b.WID)
-	state, err := c.s.keep(ctx, c.caller, name)
+	state, err := c.s.keepAlive(ctx, c.caller, name)
 	if err != nil {
 		return nil, err
 	}
 	state = max(state, beatStates[b.State])
 	if p := c.process; p != nil && p.key.wid == name {
-		p.beats.Store(true)
+		p.sentBeat.Store(true)
 		p.mu.Lock()
-		p.said = max(p.said, beatStates[b.State])
-		state = max(state, p.said)
+		p.announcedState = max(p.announcedState, beatStates[b.State])
+		state = max(state, p.announcedState)
 		p.mu.Unlock()
 	}
 	return beatReplies[state], nil
 }
 
-// keep sends the heartbeats that the leader expects of a process, and returns the state that an
+// keepAlive sends the heartbeats that the leader expects of a process, and returns the state that an
 // operator has given it. The process is a worker for each master that it has fetched from.
-func (s *Server) keep(ctx context.Context, by caller, name string) (state int32, err error) {
-	var owed []string
+func (s *Server) keepAlive(ctx context.Context, by caller, name string) (state int32, err error) {
+	var heartbeatIDs []string
 	err = s.read(ctx, by.scope(rights.Work), func(m stateview.View) {
 		for member := range m.Members() {
 			id := workerID(name, member.GetName())
@@ -77,35 +77,35 @@ func (s *Server) keep(ctx context.Context, by caller, name string) (state int32,
 			}
 			switch {
 			case m.Replaced(w, name):
-				state = terminating
+				state = stateTerminating
 			case w.Drained:
-				state = max(state, quiet)
+				state = max(state, stateQuiet)
 			}
 			if w.Session != nil && w.Session.Beats {
-				owed = append(owed, id)
+				heartbeatIDs = append(heartbeatIDs, id)
 			}
 		}
 	})
-	for _, id := range owed {
-		switch failed := s.heartbeat(ctx, by, id, name); reasonOf(failed) {
+	for _, id := range heartbeatIDs {
+		switch heartbeatErr := s.heartbeat(ctx, by, id, name); errorReason(heartbeatErr) {
 		case reason.BootReplaced:
-			state = terminating
+			state = stateTerminating
 		case reason.NoSession: // it has ended meanwhile
 		default:
-			err = errors.Join(err, failed)
+			err = errors.Join(err, heartbeatErr)
 		}
 	}
 	return state, err
 }
 
 func (s *Server) heartbeat(ctx context.Context, by caller, worker, boot string) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	return s.call(ctx, by, apiCall("POST", "/v1/workers/"+url.PathEscape(worker)+":heartbeat", &taskraftv1.HeartbeatRequest{BootId: boot}, nil))
+	return s.call(ctx, by, newAPIRequest("POST", "/v1/workers/"+url.PathEscape(worker)+":heartbeat", &taskraftv1.HeartbeatRequest{BootId: boot}, nil))
 }
 
-// keepConnected sends heartbeats for the connected processes until the server stops.
-func (s *Server) keepConnected() {
+// heartbeatLoop sends heartbeats for the connected processes until the server stops.
+func (s *Server) heartbeatLoop() {
 	tick := time.NewTicker(s.cfg.Silence / 5)
 	defer tick.Stop()
 	for {
@@ -115,18 +115,18 @@ func (s *Server) keepConnected() {
 			return
 		}
 		s.mu.Lock()
-		connected := slices.DeleteFunc(slices.Collect(maps.Values(s.processes)), func(p *process) bool { return p.connection == 0 })
+		connected := slices.DeleteFunc(slices.Collect(maps.Values(s.processes)), func(p *workerProcess) bool { return p.connCount == 0 })
 		s.mu.Unlock()
-		_ = each(connected, func(p *process) error { // the next tick tries again
-			_, err := s.keep(s.ctx, *p.by.Load(), p.key.wid)
+		_ = forEachParallel(connected, func(p *workerProcess) error { // the next tick tries again
+			_, err := s.keepAlive(s.ctx, *p.latestCaller.Load(), p.key.wid)
 			return err
 		})
 	}
 }
 
-// disconnected starts the countdown for the jobs of a process whose last connection has closed.
-func (p *process) disconnected() {
-	if p.beats.Load() && p.fetches.Load() && p.reuses.Load() && p.s.ctx.Err() == nil {
-		_ = p.s.heartbeat(p.s.ctx, *p.by.Load(), p.id, p.boot) // otherwise they wait for their reserve_for
+// onDisconnect starts the countdown for the jobs of a process whose last connection has closed.
+func (p *workerProcess) onDisconnect() {
+	if p.sentBeat.Load() && p.sentFetch.Load() && p.reusesConns.Load() && p.s.ctx.Err() == nil {
+		_ = p.s.heartbeat(p.s.ctx, *p.latestCaller.Load(), p.id, p.boot) // otherwise they wait for their reserve_for
 	}
 }

@@ -20,40 +20,40 @@ import (
 )
 
 const (
-	// patience is how long a command may look for a leader: the libraries wait for five seconds.
-	patience = 4500 * time.Millisecond
-	// again is the pause before a call is repeated.
-	again = 20 * time.Millisecond
+	// callTimeout is how long a command may look for a leader: the libraries wait for five seconds.
+	callTimeout = 4500 * time.Millisecond
+	// retryDelay is the pause before a call is repeated.
+	retryDelay = 20 * time.Millisecond
 )
 
-// request is a call of the API. Each is safe to repeat.
-type request struct {
+// apiRequest is a call of the API. Each is safe to repeat.
+type apiRequest struct {
 	method, path string
 	in, out      proto.Message // nil: none
 }
 
-func apiCall(method, path string, in, out proto.Message) request {
-	return request{method: method, path: path, in: in, out: out}
+func newAPIRequest(method, path string, in, out proto.Message) apiRequest {
+	return apiRequest{method: method, path: path, in: in, out: out}
 }
 
-// problem is how the API refuses a call.
-type problem struct {
+// apiError is how the API refuses a call.
+type apiError struct {
 	Reason string `json:"reason"`
 	Detail string `json:"detail"`
 }
 
-func (p *problem) Error() string { return p.Reason + ": " + p.Detail }
+func (p *apiError) Error() string { return p.Reason + ": " + p.Detail }
 
-// reasonOf returns the reason of a problem, and "" for other errors.
-func reasonOf(err error) string {
-	if p, ok := errors.AsType[*problem](err); ok {
+// errorReason returns the reason of a problem, and "" for other errors.
+func errorReason(err error) string {
+	if p, ok := errors.AsType[*apiError](err); ok {
 		return p.Reason
 	}
 	return ""
 }
 
-// elsewhere reports whether another try may succeed: on the next leader, or a little later.
-func (p *problem) elsewhere() bool {
+// isRetryable reports whether another try may succeed: on the next leader, or a little later.
+func (p *apiError) isRetryable() bool {
 	switch p.Reason {
 	case reason.NotLeader, reason.NoLeader, reason.Stopping, reason.OutcomeUnknown, reason.Overloaded:
 		return true
@@ -61,26 +61,26 @@ func (p *problem) elsewhere() bool {
 	return false
 }
 
-// outdated reports whether a poll found another session, or another poll, than it began with.
-func (p *problem) outdated() bool {
+// isStalePoll reports whether a poll found another session, or another poll, than it began with.
+func (p *apiError) isStalePoll() bool {
 	return p.Reason == reason.NoSession || p.Reason == reason.StreamReplaced
 }
 
 // call makes a request until it has an answer. The number of the call lets the cluster recognize a repeat.
-func (s *Server) call(ctx context.Context, by caller, r request) error {
-	number := s.numbers.Take()
-	defer s.numbers.Put(number)
+func (s *Server) call(ctx context.Context, by caller, r apiRequest) error {
+	number := s.callIDs.Take()
+	defer s.callIDs.Put(number)
 	for {
-		err := s.try(ctx, by, r, callpool.FormatHeader(number))
-		p, isProblem := errors.AsType[*problem](err)
-		if err == nil || isProblem && !p.elsewhere() {
+		err := s.callOnce(ctx, by, r, callpool.FormatHeader(number))
+		p, isAPIError := errors.AsType[*apiError](err)
+		if err == nil || isAPIError && !p.isRetryable() {
 			return err
 		}
 		callpool.MarkRetry(number)
 		select {
-		case <-time.After(again):
+		case <-time.After(retryDelay):
 		case <-ctx.Done():
-			if isProblem {
+			if isAPIError {
 				return err
 			}
 			return ctx.Err()
@@ -90,27 +90,27 @@ func (s *Server) call(ctx context.Context, by caller, r request) error {
 
 // read calls f with a client's view of this master's table as it is.
 func (s *Server) read(ctx context.Context, scope stateview.Scope, f func(stateview.View)) error {
-	return s.readFrom(ctx, scope, 0, f)
+	return s.readAtIndex(ctx, scope, 0, f)
 }
 
-// readTold calls f with this master's table once that shows all that its clients were told. A master that
+// readMonotonic calls f with this master's table once that shows all that its clients were told. A master that
 // follows hears of the newest entries with those that come next, which takes some time; one that is cut off never does.
-func (s *Server) readTold(ctx context.Context, scope stateview.Scope, f func(stateview.View)) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func (s *Server) readMonotonic(ctx context.Context, scope stateview.Scope, f func(stateview.View)) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	if err := s.awaitRestore(ctx); err != nil {
 		return err
 	}
-	return s.readFrom(ctx, scope, s.told.Load(), f)
+	return s.readAtIndex(ctx, scope, s.observedIndex.Load(), f)
 }
 
-func (s *Server) readFrom(ctx context.Context, scope stateview.Scope, index uint64, f func(stateview.View)) error {
+func (s *Server) readAtIndex(ctx context.Context, scope stateview.Scope, minIndex uint64, f func(stateview.View)) error {
 	if !s.cfg.Node.CaughtUp() { // queue settings, jobs and workers may be an hour old
 		if err := s.catchUp(ctx); err != nil {
 			return err
 		}
 	}
-	_, err := scope.Read(ctx, s.cfg.Node, index, f)
+	_, err := scope.Read(ctx, s.cfg.Node, minIndex, f)
 	if err != nil {
 		return fmt.Errorf("read the table: %w", err)
 	}
@@ -119,13 +119,13 @@ func (s *Server) readFrom(ctx context.Context, scope stateview.Scope, index uint
 
 // catchUp waits until this master's table has everything that any client was told.
 func (s *Server) catchUp(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	if err := s.awaitRestore(ctx); err != nil {
 		return err
 	}
 	if s.cfg.Node.CatchUp(ctx) != nil {
-		return &problem{Reason: reason.NoLeader, Detail: "this master has not caught up with a leader: send the command again"}
+		return &apiError{Reason: reason.NoLeader, Detail: "this master has not caught up with a leader: send the command again"}
 	}
 	return nil
 }
@@ -135,22 +135,22 @@ func (s *Server) catchUp(ctx context.Context) error {
 func (s *Server) awaitRestore(ctx context.Context) error {
 	for s.cfg.Node.AwaitsRestore() {
 		select {
-		case <-time.After(again):
+		case <-time.After(retryDelay):
 		case <-ctx.Done():
-			return &problem{Reason: reason.NoLeader, Detail: "the cluster is waiting for a backup to be restored: send the command again"}
+			return &apiError{Reason: reason.NoLeader, Detail: "the cluster is waiting for a backup to be restored: send the command again"}
 		}
 	}
 	return nil
 }
 
-// tell notes that clients were told of an index.
-func (s *Server) tell(index uint64) {
-	for was := s.told.Load(); was < index && !s.told.CompareAndSwap(was, index); was = s.told.Load() {
+// observeIndex notes that clients were told of an index.
+func (s *Server) observeIndex(index uint64) {
+	for old := s.observedIndex.Load(); old < index && !s.observedIndex.CompareAndSwap(old, index); old = s.observedIndex.Load() {
 	}
 }
 
-// try makes a request once.
-func (s *Server) try(ctx context.Context, by caller, r request, number string) (err error) {
+// callOnce makes a request once.
+func (s *Server) callOnce(ctx context.Context, by caller, r apiRequest, number string) (err error) {
 	var body []byte
 	if r.in != nil {
 		if body, err = protojson.Marshal(r.in); err != nil {
@@ -169,16 +169,16 @@ func (s *Server) try(ctx context.Context, by caller, r request, number string) (
 	w := httprecord.Call(s.cfg.API, req)
 	switch {
 	case w.Status == 0: // ctx has ended
-		return &problem{Reason: reason.NoLeader, Detail: "no leader was found in time: send the command again"}
+		return &apiError{Reason: reason.NoLeader, Detail: "no leader was found in time: send the command again"}
 	case w.Header.Get("Taskraft-Reason") != "":
-		p := new(problem)
+		p := new(apiError)
 		if err := json.Unmarshal(w.Body.Bytes(), p); err != nil {
 			return fmt.Errorf("read a refusal: %w", err)
 		}
 		return p
 	}
 	if index, err := strconv.ParseUint(w.Header.Get("Taskraft-Index"), 10, 64); err == nil {
-		s.tell(index)
+		s.observeIndex(index)
 	}
 	if r.out == nil {
 		return nil

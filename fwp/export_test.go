@@ -1,4 +1,4 @@
 package fwp
 
 // Commands has the commands besides HELLO, FETCH and END.
-var Commands = commands
+var Commands = commandHandlers

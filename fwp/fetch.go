@@ -22,18 +22,18 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxQueues is how many queues one FETCH names.
-const maxQueues = 1000
+// maxFetchQueues is how many queues one FETCH names.
+const maxFetchQueues = 1000
 
 // fetch answers a FETCH. It returns false when the client is gone.
 func (c *conn) fetch(ctx context.Context, queues []string) bool {
-	if len(queues) > maxQueues {
-		return c.answer(failure(fmt.Sprintf("FETCH: got %d queues, want at most %d", len(queues), maxQueues)))
+	if len(queues) > maxFetchQueues {
+		return c.writeReply(errorReply(fmt.Sprintf("FETCH: got %d queues, want at most %d", len(queues), maxFetchQueues)))
 	}
-	if queues = distinct(queues); len(queues) > pollQueues { // no poll names them all
+	if queues = uniqueQueueNames(queues); len(queues) > maxPollQueues { // no poll names them all
 		for _, q := range queues {
-			if err := c.want(rights.Work, q); err != nil {
-				return c.answer(c.refusal(err))
+			if err := c.authorize(rights.Work, q); err != nil {
+				return c.writeReply(c.replyForError(err))
 			}
 		}
 	}
@@ -41,43 +41,43 @@ func (c *conn) fetch(ctx context.Context, queues []string) bool {
 		b := make([]byte, 8)
 		rand.Read(b)
 		c.hello.WID = "client-" + hex.EncodeToString(b)
-		c.process = c.s.join(c)
+		c.process = c.s.acquireProcess(c)
 	}
-	waiting, stop := c.attended(ctx)
-	got := c.process.fetch(waiting, c.caller, queues)
-	gone := stop()
+	fetchCtx, stop := c.watchDisconnect(ctx)
+	got := c.process.fetch(fetchCtx, c.caller, queues)
+	disconnected := stop()
 	switch {
 	case got.err != nil:
-		return c.answer(c.refusal(got.err))
+		return c.writeReply(c.replyForError(got.err))
 	case got.assignment == nil:
-		return c.answer(none)
+		return c.writeReply(nullReply)
 	}
-	r, err := c.job(ctx, got.assignment)
-	if early, ok := errors.AsType[notDue](err); ok {
-		c.process.fail(c.caller, got.assignment, &taskraftv1.Failure{Snooze: true, RetryAfter: durationpb.New(min(time.Duration(early), longestDelay))})
-		return c.answer(none)
+	r, err := c.jobReply(ctx, got.assignment)
+	if remaining, ok := errors.AsType[notDueError](err); ok {
+		c.process.fail(c.caller, got.assignment, &taskraftv1.Failure{Snooze: true, RetryAfter: durationpb.New(min(time.Duration(remaining), maxTaskDelay))})
+		return c.writeReply(nullReply)
 	}
-	if err == nil && !gone && c.answer(r) {
+	if err == nil && !disconnected && c.writeReply(r) {
 		return true
 	}
 	if err != nil {
 		c.s.cfg.Logger.Warn("a task cannot be given to a client for Faktory", "task", got.GetTask(), "err", err)
 	}
-	if why := refusalOf(err); why != "" { // in its old place it would be the next one again
-		c.process.fail(c.caller, got.assignment, &taskraftv1.Failure{Error: why})
-		return c.answer(none)
+	if message := clientErrorText(err); message != "" { // in its old place it would be the next one again
+		c.process.fail(c.caller, got.assignment, &taskraftv1.Failure{Error: message})
+		return c.writeReply(nullReply)
 	}
 	c.process.release(c.caller, []*assignment{got.assignment})
-	return c.answer(none)
+	return c.writeReply(nullReply)
 }
 
-// notDue is how much longer a job must wait whose time was too far ahead for a task's.
-type notDue time.Duration
+// notDueError is how much longer a job must wait whose time was too far ahead for a task's.
+type notDueError time.Duration
 
-func (d notDue) Error() string { return "the job is due in " + time.Duration(d).String() }
+func (d notDueError) Error() string { return "the job is due in " + time.Duration(d).String() }
 
-// distinct maps the names of queues, and drops repeats.
-func distinct(queues []string) []string {
+// uniqueQueueNames maps the names of queues, and drops repeats.
+func uniqueQueueNames(queues []string) []string {
 	var out []string
 	for _, q := range queues {
 		if q = queueName(q); !slices.Contains(out, q) {
@@ -90,57 +90,57 @@ func distinct(queues []string) []string {
 	return out
 }
 
-// job returns what a worker gets of a task: the job as it was pushed, with what has become of it.
-func (c *conn) job(ctx context.Context, a *assignment) (reply, error) {
-	t, err := c.s.record(ctx, c.caller.scope(rights.Work), a)
+// jobReply returns what a worker gets of a task: the job as it was pushed, with what has become of it.
+func (c *conn) jobReply(ctx context.Context, a *assignment) (reply, error) {
+	t, err := c.s.readAssignedTask(ctx, c.caller.scope(rights.Work), a)
 	if err != nil {
 		return nil, err
 	}
-	fields, err := fieldsOf(t)
+	fields, err := decodeJobFields(t)
 	if err != nil {
 		return nil, err
 	}
 	set := func(name string, v any) {
-		if b, bad := json.Marshal(v); bad != nil {
-			err = cmp.Or(err, bad)
+		if b, marshalErr := json.Marshal(v); marshalErr != nil {
+			err = cmp.Or(err, marshalErr)
 		} else {
 			fields[name] = b
 		}
 	}
 	// A task that was pushed as a job keeps the names that were mapped for it.
-	if jid := textOf(fields["jid"]); jid == "" || jidKey(jid) != jidOf(t) {
-		set("jid", jidOf(t))
-	} else if at, _ := readTime("at", textOf(fields["at"])); time.Until(at) > time.Minute && t.Failures == 0 && t.EligibleAt-t.SubmittedAt > int64(longestDelay-time.Hour) {
-		return nil, notDue(time.Until(at))
+	if jid := jsonString(fields["jid"]); jid == "" || jidKey(jid) != taskJID(t) {
+		set("jid", taskJID(t))
+	} else if at, _ := parseTime("at", jsonString(fields["at"])); time.Until(at) > time.Minute && t.Failures == 0 && t.EligibleAt-t.SubmittedAt > int64(maxTaskDelay-time.Hour) {
+		return nil, notDueError(time.Until(at))
 	}
-	if queue := textOf(fields["queue"]); queue == "" || queueName(queue) != t.Queue {
+	if queue := jsonString(fields["queue"]); queue == "" || queueName(queue) != t.Queue {
 		set("queue", faktoryQueueName(t.Queue))
 	}
-	for name, v := range map[string]any{"jobtype": t.Kind, "created_at": timeText(t.SubmittedAt), "reserve_for": t.Timeout / int64(time.Second), "retry": t.MaxAttempts - 1} {
+	for name, v := range map[string]any{"jobtype": t.Kind, "created_at": formatTime(t.SubmittedAt), "reserve_for": t.Timeout / int64(time.Second), "retry": t.MaxAttempts - 1} {
 		if fields[name] == nil || string(fields[name]) == "null" {
 			set(name, v)
 		}
 	}
-	set("enqueued_at", timeText(max(t.EligibleAt, t.SubmittedAt)))
+	set("enqueued_at", formatTime(max(t.EligibleAt, t.SubmittedAt)))
 	if t.Failures > 0 {
-		set("failure", failureOf(t))
+		set("failure", newJobFailure(t))
 	}
 	if err != nil {
 		return nil, err
 	}
-	c.s.recent.add(reservation{c.process.key, jidOf(t)}, &attempt{task: t.ID, fence: a.GetFence(), worker: a.worker, boot: a.boot})
-	return asJSON(fields)
+	c.s.recent.add(reservation{c.process.key, taskJID(t)}, &attempt{task: t.ID, fence: a.GetFence(), worker: a.worker, boot: a.boot})
+	return jsonReply(fields)
 }
 
-// record returns the record of a task that was assigned. Mostly this master has it, though not yet the news
+// readAssignedTask returns the record of a task that was assigned. Mostly this master has it, though not yet the news
 // that it was assigned.
-func (s *Server) record(ctx context.Context, scope stateview.Scope, a *assignment) (t *fsm.Task, err error) {
-	look := func(m stateview.View) { t, _ = m.Task(a.GetTask()) }
-	if err := s.read(ctx, scope, look); err != nil {
+func (s *Server) readAssignedTask(ctx context.Context, scope stateview.Scope, a *assignment) (t *fsm.Task, err error) {
+	lookup := func(m stateview.View) { t, _ = m.Task(a.GetTask()) }
+	if err := s.read(ctx, scope, lookup); err != nil {
 		return nil, err
 	}
 	if t == nil || t.Attempts+1 < a.GetAttempt() { // then not the end of the last attempt either
-		err = s.readTold(ctx, scope, look)
+		err = s.readMonotonic(ctx, scope, lookup)
 	}
 	if err == nil && t == nil {
 		err = errors.New("its record is gone")
@@ -148,19 +148,19 @@ func (s *Server) record(ctx context.Context, scope stateview.Scope, a *assignmen
 	return t, err
 }
 
-// fieldsOf returns the job in a task's payload. Any other payload becomes the arguments of one: a list all
+// decodeJobFields returns the job in a task's payload. Any other payload becomes the arguments of one: a list all
 // of them, anything else the only one.
-func fieldsOf(t *fsm.Task) (map[string]json.RawMessage, error) {
+func decodeJobFields(t *fsm.Task) (map[string]json.RawMessage, error) {
 	var fields map[string]json.RawMessage
 	payload := bytes.TrimSpace(t.Payload)
-	if json.Unmarshal(payload, &fields) == nil && isList(fields["args"]) {
+	if json.Unmarshal(payload, &fields) == nil && isJSONList(fields["args"]) {
 		return fields, nil
 	}
 	var args any
 	switch {
 	case len(payload) == 0:
 		args = []json.RawMessage{}
-	case isList(payload) && json.Valid(payload):
+	case isJSONList(payload) && json.Valid(payload):
 		args = json.RawMessage(payload)
 	case json.Valid(payload):
 		args = []json.RawMessage{payload}
@@ -171,20 +171,20 @@ func fieldsOf(t *fsm.Task) (map[string]json.RawMessage, error) {
 		}
 		args = []json.RawMessage{text}
 	default:
-		return nil, refused("its payload is neither JSON nor text, so it cannot be the arguments of a job")
+		return nil, clientError("its payload is neither JSON nor text, so it cannot be the arguments of a job")
 	}
 	b, err := json.Marshal(args)
 	return map[string]json.RawMessage{"args": b}, err
 }
 
-// textOf returns a JSON string, and "" for any other value.
-func textOf(b json.RawMessage) (text string) {
+// jsonString returns a JSON string, and "" for any other value.
+func jsonString(b json.RawMessage) (text string) {
 	_ = json.Unmarshal(b, &text)
 	return text
 }
 
-// lastFailure is what a job says of its last attempt.
-type lastFailure struct {
+// jobFailure is what a job says of its last attempt.
+type jobFailure struct {
 	Retries   uint32   `json:"retry_count"` // from 0
 	Remaining uint32   `json:"remaining"`
 	At        string   `json:"failed_at"`
@@ -194,11 +194,11 @@ type lastFailure struct {
 	Backtrace []string `json:"backtrace,omitempty"`
 }
 
-func failureOf(t *fsm.Task) *lastFailure {
-	f := &lastFailure{Retries: t.Failures - 1, Remaining: t.MaxAttempts - min(t.Failures, t.MaxAttempts)}
+func newJobFailure(t *fsm.Task) *jobFailure {
+	f := &jobFailure{Retries: t.Failures - 1, Remaining: t.MaxAttempts - min(t.Failures, t.MaxAttempts)}
 	for _, e := range slices.Backward(t.Ended) {
 		if e.Cause == fsm.CauseFailed || e.Cause == fsm.CauseTimedOut {
-			f.At, f.Next = timeText(e.At), timeText(t.EligibleAt)
+			f.At, f.Next = formatTime(e.At), formatTime(t.EligibleAt)
 			f.Type, f.Message, _ = strings.Cut(e.Error, ": ")
 			if e.Cause == fsm.CauseTimedOut {
 				f.Type, f.Message = "ReservationExpired", "the job ran longer than its reserve_for"
@@ -212,4 +212,4 @@ func failureOf(t *fsm.Task) *lastFailure {
 	return f
 }
 
-func timeText(ns int64) string { return time.Unix(0, ns).UTC().Format(time.RFC3339Nano) }
+func formatTime(ns int64) string { return time.Unix(0, ns).UTC().Format(time.RFC3339Nano) }

@@ -20,16 +20,16 @@ import (
 )
 
 const (
-	version = 2
-	// iterations is how often clients hash their password.
-	iterations  = 1000
-	maxLabels   = 12
-	maxLabel    = 64 // bytes
-	maxHostname = 256
+	protocolVersion = 2
+	// passwordIterations is how often clients hash their password.
+	passwordIterations = 1000
+	maxLabels          = 12
+	maxLabelBytes      = 64 // bytes
+	maxHostnameBytes   = 256
 )
 
-// hello is what a client says of itself.
-type hello struct {
+// helloMessage is what a client says of itself.
+type helloMessage struct {
 	Version  int      `json:"v"`
 	Password string   `json:"pwdhash"`
 	Hostname string   `json:"hostname"`
@@ -45,80 +45,80 @@ type greeting struct {
 	Salt       string `json:"s,omitempty"`
 }
 
-// greet reports whether the client has said who it is, and may come in.
-func (c *conn) greet() bool {
-	g := greeting{Version: version}
+// handshake reports whether the client has said who it is, and may come in.
+func (c *conn) handshake() bool {
+	g := greeting{Version: protocolVersion}
 	if c.s.cfg.Passwords != nil {
 		salt := make([]byte, 8)
 		rand.Read(salt)
-		g.Iterations, g.Salt = iterations, hex.EncodeToString(salt)
+		g.Iterations, g.Salt = passwordIterations, hex.EncodeToString(salt)
 	}
 	b, err := json.Marshal(g)
-	if err != nil || !c.answer(simple("HI "+string(b))) {
+	if err != nil || !c.writeReply(simpleReply("HI "+string(b))) {
 		return false
 	}
-	_ = c.SetReadDeadline(time.Now().Add(helloWithin))
-	line, err := readLine(c.r, firstLine, new(atomic.Int64)) // takes no room from the lines of authenticated clients
+	_ = c.SetReadDeadline(time.Now().Add(helloTimeout))
+	line, err := readLine(c.r, maxHelloBytes, new(atomic.Int64)) // takes no room from the lines of authenticated clients
 	_ = c.SetReadDeadline(time.Time{})
 	if err == nil {
-		err = c.identify(string(line), g)
-		if text := refusalOf(err); text != "" {
+		err = c.handleHello(string(line), g)
+		if text := clientErrorText(err); text != "" {
 			c.s.cfg.Callers.AuditRejection("HELLO", c.caller.addr, err)
 		}
 	}
-	if text := refusalOf(err); text != "" {
-		c.answer(failure(text))
+	if text := clientErrorText(err); text != "" {
+		c.writeReply(errorReply(text))
 	}
 	return err == nil
 }
 
-// identify reads a HELLO.
-func (c *conn) identify(line string, g greeting) error {
+// handleHello reads a HELLO.
+func (c *conn) handleHello(line string, g greeting) error {
 	verb, arg, _ := strings.Cut(line, " ")
 	if verb != "HELLO" {
-		return refused("the first command is HELLO")
+		return clientError("the first command is HELLO")
 	}
 	if err := json.Unmarshal([]byte(arg), &c.hello); err != nil {
-		return refused("HELLO: " + err.Error())
+		return clientError("HELLO: " + err.Error())
 	}
 	if c.hello.WID != "" {
 		c.hello.WID = workerName(c.hello.WID)
 	}
-	c.hello.Hostname = shown(c.hello.Hostname, maxHostname)
+	c.hello.Hostname = sanitizeText(c.hello.Hostname, maxHostnameBytes)
 	labels := slices.DeleteFunc(c.hello.Labels, func(l string) bool { return l == "" })
 	c.hello.Labels = nil
 	for _, l := range labels[:min(len(labels), maxLabels)] {
-		c.hello.Labels = append(c.hello.Labels, shown(l, maxLabel))
+		c.hello.Labels = append(c.hello.Labels, sanitizeText(l, maxLabelBytes))
 	}
-	return c.letIn(g)
+	return c.authenticate(g)
 }
 
-// letIn finds out who the client is, by the password of which it has sent a hash. One with a certificate of
+// authenticate finds out who the client is, by the password of which it has sent a hash. One with a certificate of
 // the cluster's needs none.
-func (c *conn) letIn(g greeting) error {
-	shown := auth.CallCredentials{Addr: c.RemoteAddr()}
+func (c *conn) authenticate(g greeting) error {
+	presented := auth.CallCredentials{Addr: c.RemoteAddr()}
 	if t, secured := c.Conn.(*trust.Conn); secured {
-		shown.Secure, shown.Who = true, t.Identity()
+		presented.Secure, presented.Who = true, t.Identity()
 	}
-	if c.s.cfg.Passwords != nil && shown.Who.Role == "" {
-		password, err := matching(c.s.cfg.Passwords(), c.hello, g)
+	if c.s.cfg.Passwords != nil && presented.Who.Role == "" {
+		password, err := matchPassword(c.s.cfg.Passwords(), c.hello, g)
 		if err != nil {
 			return err
 		}
-		if shown.Secure {
-			shown.Authorization = []string{"Bearer " + password}
+		if presented.Secure {
+			presented.Authorization = []string{"Bearer " + password}
 		}
 	}
-	who, err := c.s.cfg.Callers.Verify(shown, patience) // the libraries do not retry
+	who, err := c.s.cfg.Callers.Verify(presented, callTimeout) // the libraries do not retry
 	if r, isRefusal := errors.AsType[*auth.Rejection](err); isRefusal {
-		return refused(r.Message)
+		return clientError(r.Message)
 	}
 	c.caller.who = who
 	return err
 }
 
-// want returns nil if the client may do what no call of the API looks at.
-func (c *conn) want(role rights.Role, queue string) error {
+// authorize returns nil if the client may do what no call of the API looks at.
+func (c *conn) authorize(role rights.Role, queue string) error {
 	err := c.s.cfg.Callers.Authorize(c.caller.who, role, queue)
 	if err == nil && !c.caller.who.May(role, queue) { // this master has just learned of the role, and reads need it
 		err = c.call.Revalidate()
@@ -127,19 +127,19 @@ func (c *conn) want(role rights.Role, queue string) error {
 	return err
 }
 
-// errPassword begins as Faktory's does, for libraries that look at it.
-var errPassword = refused("Invalid password: put it in the URL, as in tcp://:PASSWORD@HOST:PORT or tcp+tls://:TOKEN@HOST:PORT, and in every master's --fwp-password-file")
+// errInvalidPassword begins as Faktory's does, for libraries that look at it.
+var errInvalidPassword = clientError("Invalid password: put it in the URL, as in tcp://:PASSWORD@HOST:PORT or tcp+tls://:TOKEN@HOST:PORT, and in every master's --fwp-password-file")
 
-// matching returns the password that gives a HELLO's hash. Version 1 of the protocol hashes once, and
+// matchPassword returns the password that gives a HELLO's hash. Version 1 of the protocol hashes once, and
 // a library that names no version may do either.
-func matching(passwords []string, h hello, g greeting) (string, error) {
+func matchPassword(passwords []string, h helloMessage, g greeting) (string, error) {
 	proof, err := hex.DecodeString(h.Password)
 	if err != nil || len(proof) != sha256.Size {
-		return "", errPassword
+		return "", errInvalidPassword
 	}
 	for _, p := range passwords {
 		sum := sha256.Sum256([]byte(p + g.Salt))
-		if h.Version < version && subtle.ConstantTimeCompare(sum[:], proof) == 1 {
+		if h.Version < protocolVersion && subtle.ConstantTimeCompare(sum[:], proof) == 1 {
 			return p, nil
 		}
 		for range g.Iterations - 1 {
@@ -149,7 +149,7 @@ func matching(passwords []string, h hello, g greeting) (string, error) {
 			return p, nil
 		}
 	}
-	return "", errPassword
+	return "", errInvalidPassword
 }
 
 // caller makes calls of the API.

@@ -12,33 +12,33 @@ import (
 	"github.com/taskraft/taskraft/rpc/stateview"
 )
 
-// spokenAs is what clients compare to find out which commands a server has.
-const spokenAs = "1.10.0"
+// faktoryVersion is what clients compare to find out which commands a server has.
+const faktoryVersion = "1.10.0"
 
-// maxSorted is how many scheduled tasks are looked at one by one, to find those that wait for another attempt.
-const maxSorted = 10_000
+// maxScheduledScan is how many scheduled tasks are looked at one by one, to find those that wait for another attempt.
+const maxScheduledScan = 10_000
 
-type size struct {
+type setSize struct {
 	Size int64 `json:"size"`
 }
 
-// state is the answer to INFO.
-type state struct {
+// infoReply is the answer to INFO.
+type infoReply struct {
 	Now    string     `json:"now"`
 	Clock  string     `json:"server_utc_time"`
-	Tasks  tableInfo  `json:"faktory"`
+	Tasks  taskInfo   `json:"faktory"`
 	Server serverInfo `json:"server"`
 }
 
-type tableInfo struct {
-	Queues    map[string]int64 `json:"queues"`
-	Sets      map[string]int64 `json:"sets"`
-	Older     map[string]size  `json:"tasks"` // the same, as libraries read it before Faktory 1.9
-	Default   int64            `json:"default_size"`
-	Enqueued  int64            `json:"total_enqueued"`
-	Processed int64            `json:"total_processed"`
-	Failures  int64            `json:"total_failures"`
-	Count     int              `json:"total_queues"`
+type taskInfo struct {
+	Queues    map[string]int64   `json:"queues"`
+	Sets      map[string]int64   `json:"sets"`
+	Older     map[string]setSize `json:"tasks"` // the same, as libraries read it before Faktory 1.9
+	Default   int64              `json:"default_size"`
+	Enqueued  int64              `json:"total_enqueued"`
+	Processed int64              `json:"total_processed"`
+	Failures  int64              `json:"total_failures"`
+	Count     int                `json:"total_queues"`
 }
 
 type serverInfo struct {
@@ -52,22 +52,22 @@ type serverInfo struct {
 
 // info counts the tasks in the queues that the client may watch.
 func (c *conn) info(ctx context.Context, _ string) (reply, error) {
-	if err := c.want(rights.Watch, auth.AnyQueue); err != nil {
+	if err := c.authorize(rights.Watch, auth.AnyQueue); err != nil {
 		return nil, err
 	}
 	now := time.Now().UTC()
-	out := state{
-		Now: now.Format(time.RFC3339Nano), Clock: now.Format("15:04:05 UTC"), Tasks: tableInfo{Queues: map[string]int64{}},
+	out := infoReply{
+		Now: now.Format(time.RFC3339Nano), Clock: now.Format("15:04:05 UTC"), Tasks: taskInfo{Queues: map[string]int64{}},
 		Server: serverInfo{
-			Description: "Taskraft " + c.s.cfg.Version, Version: spokenAs, Uptime: int64(time.Since(c.s.began).Seconds()),
+			Description: "Taskraft " + c.s.cfg.Version, Version: faktoryVersion, Uptime: int64(time.Since(c.s.startTime).Seconds()),
 		},
 	}
 	scope, workers := c.caller.scope(rights.Watch), map[string]bool{}
 	if scope.All() { // all tenants contribute to these figures
-		out.Server.Connections, out.Server.Commands, out.Server.Memory = c.s.connections.Load(), c.s.commands.Load(), memory()>>20
-		workers = c.s.connected()
+		out.Server.Connections, out.Server.Commands, out.Server.Memory = c.s.connCount.Load(), c.s.commandCount.Load(), processMemoryBytes()>>20
+		workers = c.s.connectedProcesses()
 	}
-	err := c.s.readTold(ctx, scope, func(m stateview.View) {
+	err := c.s.readMonotonic(ctx, scope, func(m stateview.View) {
 		out.Tasks.count(m)
 		for s := range m.Sessions() { // this master knows better which processes are connected to it
 			if s.Labels["client"] == "faktory" && s.Worker != workerID(s.Boot, c.s.cfg.Name) {
@@ -78,24 +78,24 @@ func (c *conn) info(ctx context.Context, _ string) (reply, error) {
 	if err != nil {
 		return nil, err
 	}
-	out.Tasks.Older["Workers"] = size{int64(len(workers))}
-	return asJSON(out)
+	out.Tasks.Older["Workers"] = setSize{int64(len(workers))}
+	return jsonReply(out)
 }
 
-// connected returns the names of the processes that are connected to this master.
-func (s *Server) connected() map[string]bool {
+// connectedProcesses returns the names of the processes that are connected to this master.
+func (s *Server) connectedProcesses() map[string]bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	names := make(map[string]bool, len(s.processes))
 	for key, p := range s.processes {
-		if p.connection > 0 {
+		if p.connCount > 0 {
 			names[key.wid] = true
 		}
 	}
 	return names
 }
 
-func (t *tableInfo) count(m stateview.View) {
+func (t *taskInfo) count(m stateview.View) {
 	var all [fsm.Cancelled + 1]int64
 	for q := range m.Queues() {
 		t.Queues[faktoryQueueName(q.Name)] = q.Counts[fsm.Ready]
@@ -105,7 +105,7 @@ func (t *tableInfo) count(m stateview.View) {
 		t.Processed += int64(q.SubmittedTotal) - q.Unfinished()
 	}
 	retries := int64(0)
-	if all[fsm.Scheduled] <= maxSorted {
+	if all[fsm.Scheduled] <= maxScheduledScan {
 		for task := range m.Sample().Find(&fsmpb.TaskFilter{States: []uint32{uint32(fsm.Scheduled)}}, 0) {
 			if task.Attempts > 0 {
 				retries++
@@ -115,11 +115,11 @@ func (t *tableInfo) count(m stateview.View) {
 	t.Count, t.Default, t.Enqueued, t.Failures = len(t.Queues), t.Queues[defaultQueue], all[fsm.Ready], all[fsm.Dead]
 	scheduled, working := all[fsm.Scheduled]-retries, all[fsm.Running]+all[fsm.Stopping]
 	t.Sets = map[string]int64{"scheduled": scheduled, "retries": retries, "dead": all[fsm.Dead], "working": working}
-	t.Older = map[string]size{"Scheduled": {scheduled}, "Retries": {retries}, "Dead": {all[fsm.Dead]}, "Busy": {working}, "Working": {working}}
+	t.Older = map[string]setSize{"Scheduled": {scheduled}, "Retries": {retries}, "Dead": {all[fsm.Dead]}, "Busy": {working}, "Working": {working}}
 }
 
-// memory returns what this process has of the machine's, in bytes.
-func memory() uint64 {
+// processMemoryBytes returns what this process has of the machine's, in bytes.
+func processMemoryBytes() uint64 {
 	sample := []metrics.Sample{{Name: "/memory/classes/total:bytes"}}
 	metrics.Read(sample)
 	return sample[0].Value.Uint64()

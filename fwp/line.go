@@ -13,32 +13,32 @@ import (
 )
 
 const (
-	firstLine  = 16 << 10  // bytes of a HELLO
-	maxLine    = 4 << 20   // of any other line: a PUSHB with a thousand jobs
-	maxNames   = 64 << 10  // of a line that has only names
-	maxReading = 256 << 20 // of all lines at a time, until they are answered
-	maxText    = 1 << 10   // of a refusal
+	maxHelloBytes      = 16 << 10  // bytes of a HELLO
+	maxLineBytes       = 4 << 20   // of any other line: a PUSHB with a thousand jobs
+	maxNameListBytes   = 64 << 10  // of a line that has only names
+	maxBufferedBytes   = 256 << 20 // of all lines at a time, until they are answered
+	maxErrorReplyBytes = 1 << 10   // of a refusal
 )
 
-var errTooMuch = refused("too many long lines are under way: send this one later")
+var errBufferBudget = clientError("too many long lines are under way: send this one later")
 
 // readLine reads a line without its end. What is longer than most is refused, and counts in reading
 // until then.
-func readLine(r *bufio.Reader, most int, reading *atomic.Int64) ([]byte, error) {
+func readLine(r *bufio.Reader, maxBytes int, buffered *atomic.Int64) ([]byte, error) {
 	line, err := r.ReadSlice('\n')
 	if err == nil {
 		return bytes.TrimRight(line, "\r\n"), nil
 	}
 	var long []byte
-	taken := int64(0)
-	defer func() { reading.Add(-taken) }()
+	charged := int64(0)
+	defer func() { buffered.Add(-charged) }()
 	for errors.Is(err, bufio.ErrBufferFull) {
-		if len(long)+len(line) > most {
-			return nil, refused(fmt.Sprintf("a line has at most %d bytes here", most))
+		if len(long)+len(line) > maxBytes {
+			return nil, clientError(fmt.Sprintf("a line has at most %d bytes here", maxBytes))
 		}
-		taken += int64(len(line))
-		if reading.Add(int64(len(line))) > maxReading {
-			return nil, errTooMuch
+		charged += int64(len(line))
+		if buffered.Add(int64(len(line))) > maxBufferedBytes {
+			return nil, errBufferBudget
 		}
 		long = append(long, line...)
 		line, err = r.ReadSlice('\n')
@@ -53,24 +53,24 @@ func readLine(r *bufio.Reader, most int, reading *atomic.Int64) ([]byte, error) 
 type reply []byte
 
 var (
-	ok   = reply("+OK\r\n")
-	none = reply("$-1\r\n")
+	okReply   = reply("+OK\r\n")
+	nullReply = reply("$-1\r\n")
 )
 
-func simple(text string) reply { return reply("+" + text + "\r\n") }
+func simpleReply(text string) reply { return reply("+" + text + "\r\n") }
 
-func bulk(b []byte) reply { return fmt.Appendf(nil, "$%d\r\n%s\r\n", len(b), b) }
+func bulkReply(b []byte) reply { return fmt.Appendf(nil, "$%d\r\n%s\r\n", len(b), b) }
 
-// failure says why a command was refused, on one line.
-func failure(text string) reply {
+// errorReply says why a command was refused, on one line.
+func errorReply(text string) reply {
 	text = strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
 			return ' '
 		}
 		return r
-	}, strings.ToValidUTF8(text[:min(len(text), 2*maxText)], "\uFFFD"))
-	if len(text) > maxText {
-		text = text[:maxText]
+	}, strings.ToValidUTF8(text[:min(len(text), 2*maxErrorReplyBytes)], "\uFFFD"))
+	if len(text) > maxErrorReplyBytes {
+		text = text[:maxErrorReplyBytes]
 		for !utf8.ValidString(text) {
 			text = text[:len(text)-1]
 		}
@@ -78,20 +78,20 @@ func failure(text string) reply {
 	return reply("-ERR " + text + "\r\n")
 }
 
-// asJSON answers with a value that encodes.
-func asJSON(v any) (reply, error) {
+// jsonReply answers with a value that encodes.
+func jsonReply(v any) (reply, error) {
 	b, err := json.Marshal(v)
-	return bulk(b), err
+	return bulkReply(b), err
 }
 
-// refused is an error that the client is told.
-type refused string
+// clientError is an error that the client is told.
+type clientError string
 
-func (r refused) Error() string { return string(r) }
+func (r clientError) Error() string { return string(r) }
 
-// refusalOf returns what the client is told of an error; "": its connection is of no more use.
-func refusalOf(err error) string {
-	if r, ok := errors.AsType[refused](err); ok {
+// clientErrorText returns what the client is told of an error; "": its connection is of no more use.
+func clientErrorText(err error) string {
+	if r, ok := errors.AsType[clientError](err); ok {
 		return string(r)
 	}
 	return ""

@@ -27,8 +27,8 @@ import (
 	"github.com/taskraft/taskraft/web"
 )
 
-// master is a real master with the port of Faktory's clients on loopback.
-type master struct {
+// testMaster is a real master with the port of Faktory's clients on loopback.
+type testMaster struct {
 	addr string
 	node *cluster.Node
 	api  grpc.ClientConnInterface
@@ -37,7 +37,7 @@ type master struct {
 }
 
 // startMasters runs masters of one cluster until the test ends; the first one leads.
-func startMasters(t *testing.T, n int, change func(*fwp.Config)) []*master {
+func startMasters(t *testing.T, n int, change func(*fwp.Config)) []*testMaster {
 	t.Helper()
 	var peers []cluster.Peer
 	for i := range n {
@@ -47,7 +47,7 @@ func startMasters(t *testing.T, n int, change func(*fwp.Config)) []*master {
 		}
 		peers = append(peers, cluster.Peer{Name: fmt.Sprintf("n%d", i+1), Raft: raft})
 	}
-	var masters []*master
+	var masters []*testMaster
 	for i := range peers {
 		masters = append(masters, runMaster(t, peers, i, change))
 	}
@@ -67,7 +67,7 @@ func startMasters(t *testing.T, n int, change func(*fwp.Config)) []*master {
 	}
 }
 
-func runMaster(t *testing.T, peers []cluster.Peer, i int, change func(*fwp.Config), configure ...func(*cluster.Config)) *master {
+func runMaster(t *testing.T, peers []cluster.Peer, i int, change func(*fwp.Config), configure ...func(*cluster.Config)) *testMaster {
 	t.Helper()
 	port := fwp.Config{Name: peers[i].Name, Version: "test", Logger: slog.New(slog.DiscardHandler)}
 	if change != nil {
@@ -97,21 +97,23 @@ func runMaster(t *testing.T, peers []cluster.Peer, i int, change func(*fwp.Confi
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &master{addr: s.Addrs.FWP, node: s.Node, api: s.API.Local(), root: root}
+	return &testMaster{addr: s.Addrs.FWP, node: s.Node, api: s.API.Local(), root: root}
 }
 
 // exhaustedPort serves on an exhausted listener.
 type exhaustedPort struct{ server.Frontend }
 
-func (p exhaustedPort) Serve(l net.Listener) error { return p.Frontend.Serve(&exhausted{Listener: l}) }
+func (p exhaustedPort) Serve(l net.Listener) error {
+	return p.Frontend.Serve(&exhaustedListener{Listener: l})
+}
 
-// exhausted is a listener that has no file descriptor for its first connection.
-type exhausted struct {
+// exhaustedListener is a listener that has no file descriptor for its first connection.
+type exhaustedListener struct {
 	net.Listener
 	failed bool
 }
 
-func (l *exhausted) Accept() (net.Conn, error) {
+func (l *exhaustedListener) Accept() (net.Conn, error) {
 	if !l.failed {
 		l.failed = true
 		return nil, &net.OpError{Op: "accept", Err: syscall.EMFILE}
@@ -119,15 +121,15 @@ func (l *exhausted) Accept() (net.Conn, error) {
 	return l.Listener.Accept()
 }
 
-// client speaks the protocol line by line.
-type client struct {
+// testClient speaks the protocol line by line.
+type testClient struct {
 	t *testing.T
 	net.Conn
 	r *bufio.Reader
 }
 
 // dial connects and returns the greeting.
-func (m *master) dial(t *testing.T) (*client, string) {
+func (m *testMaster) dial(t *testing.T) (*testClient, string) {
 	t.Helper()
 	var conn net.Conn
 	var err error
@@ -141,20 +143,20 @@ func (m *master) dial(t *testing.T) (*client, string) {
 	}
 	t.Cleanup(func() { conn.Close() })
 	_ = conn.SetDeadline(time.Now().Add(time.Minute))
-	c := &client{t, conn, bufio.NewReader(conn)}
-	return c, c.answer()
+	c := &testClient{t, conn, bufio.NewReader(conn)}
+	return c, c.readReply()
 }
 
-// worker connects as a client's process.
-func (m *master) worker(t *testing.T, wid string) *client {
+// dialWorker connects as a client's process.
+func (m *testMaster) dialWorker(t *testing.T, wid string) *testClient {
 	t.Helper()
 	c, _ := m.dial(t)
-	c.want("+OK", `HELLO {"v":2,"wid":"`+wid+`","hostname":"h","pid":7,"labels":["go"]}`)
+	c.expect("+OK", `HELLO {"v":2,"wid":"`+wid+`","hostname":"h","pid":7,"labels":["go"]}`)
 	return c
 }
 
-// answer reads one answer: a line, or the content of a bulk string. "nil" is none.
-func (c *client) answer() string {
+// readReply reads one answer: a line, or the content of a bulk string. "nil" is none.
+func (c *testClient) readReply() string {
 	c.t.Helper()
 	line, err := c.r.ReadString('\n')
 	if err != nil {
@@ -179,26 +181,26 @@ func (c *client) answer() string {
 	return string(b[:n])
 }
 
-func (c *client) do(line string) string {
+func (c *testClient) do(line string) string {
 	c.t.Helper()
 	if _, err := io.WriteString(c, line+"\r\n"); err != nil {
 		return err.Error()
 	}
-	return c.answer()
+	return c.readReply()
 }
 
-// want sends lines, each of which is answered with something that begins so.
-func (c *client) want(answer string, lines ...string) {
+// expect sends lines, each of which is answered with something that begins so.
+func (c *testClient) expect(prefix string, lines ...string) {
 	c.t.Helper()
 	for _, line := range lines {
-		if got := c.do(line); !strings.HasPrefix(got, answer) {
-			c.t.Errorf("%.120s: got %.300q, want %q", line, got, answer)
+		if got := c.do(line); !strings.HasPrefix(got, prefix) {
+			c.t.Errorf("%.120s: got %.300q, want %q", line, got, prefix)
 		}
 	}
 }
 
 // fetch returns the next job.
-func (c *client) fetch(queues string) map[string]any {
+func (c *testClient) fetch(queues string) map[string]any {
 	c.t.Helper()
 	var job map[string]any
 	if got := c.do(strings.TrimSpace("FETCH " + queues)); got != "nil" {
@@ -209,8 +211,8 @@ func (c *client) fetch(queues string) map[string]any {
 	return job
 }
 
-// newGate returns the gate of a master with a cluster key.
-func newGate(t *testing.T, name string, key *trust.Key) *trust.Negotiator {
+// newNegotiator returns the gate of a master with a cluster key.
+func newNegotiator(t *testing.T, name string, key *trust.Key) *trust.Negotiator {
 	t.Helper()
 	p, err := trust.FromKeys([]*trust.Key{key}, trust.Master, name, "127.0.0.1")
 	if err != nil {

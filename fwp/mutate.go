@@ -23,14 +23,14 @@ import (
 )
 
 const (
-	// mutateWithin is how long a MUTATE may take; clients are warned that it is slow.
-	mutateWithin = time.Minute
-	// atOnce is how many jobs it changes at a time.
-	atOnce = 32
-	// page is how many tasks it looks at while it holds up the table.
-	page = 1000
-	// maxPattern is the size of a filter's pattern, in bytes.
-	maxPattern = 4 << 10
+	// mutateTimeout is how long a MUTATE may take; clients are warned that it is slow.
+	mutateTimeout = time.Minute
+	// maxParallelCalls is how many jobs it changes at a time.
+	maxParallelCalls = 32
+	// scanPageSize is how many tasks it looks at while it holds up the table.
+	scanPageSize = 1000
+	// maxPatternBytes is the size of a filter's pattern, in bytes.
+	maxPatternBytes = 4 << 10
 )
 
 // mutation changes all jobs of a set that match.
@@ -50,65 +50,65 @@ type mutation struct {
 func (c *conn) mutate(ctx context.Context, arg string) (reply, error) {
 	var m mutation
 	if err := json.Unmarshal([]byte(arg), &m); err != nil {
-		return nil, refused("MUTATE: " + err.Error())
+		return nil, clientError("MUTATE: " + err.Error())
 	}
-	if err := m.check(); err != nil {
+	if err := m.validate(); err != nil {
 		return nil, err
 	}
-	if err := c.want(rights.Operate, auth.AllQueues); err != nil {
+	if err := c.authorize(rights.Operate, auth.AllQueues); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, mutateWithin)
+	ctx, cancel := context.WithTimeout(ctx, mutateTimeout)
 	defer cancel()
-	ids, err := c.jobs(ctx, m.tasks(), m.matches())
+	ids, err := c.findJobs(ctx, m.taskFilter(), m.matcher())
 	if err != nil {
 		return nil, err
 	}
-	return ok, each(ids, func(id uint64) error { return c.change(ctx, m.Do, m.Target == "dead", id) })
+	return okReply, forEachParallel(ids, func(id uint64) error { return c.mutateJob(ctx, m.Do, m.Target == "dead", id) })
 }
 
 // flush discards all jobs. Tasks that were not pushed as jobs are left alone, as others may have submitted them.
 func (c *conn) flush(ctx context.Context, _ string) (reply, error) {
-	if err := c.want(rights.Operate, auth.AllQueues); err != nil {
+	if err := c.authorize(rights.Operate, auth.AllQueues); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, mutateWithin)
+	ctx, cancel := context.WithTimeout(ctx, mutateTimeout)
 	defer cancel()
 	for _, states := range [][]uint32{{uint32(fsm.Scheduled), uint32(fsm.Ready), uint32(fsm.Running)}, {uint32(fsm.Dead)}} {
-		ids, err := c.jobs(ctx, &fsmpb.TaskFilter{States: states}, func(*fsm.Task) bool { return true })
+		ids, err := c.findJobs(ctx, &fsmpb.TaskFilter{States: states}, func(*fsm.Task) bool { return true })
 		if err == nil {
-			err = each(ids, func(id uint64) error { return c.change(ctx, "discard", len(states) == 1, id) })
+			err = forEachParallel(ids, func(id uint64) error { return c.mutateJob(ctx, "discard", len(states) == 1, id) })
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
-	return ok, nil
+	return okReply, nil
 }
 
-// each calls do with every item, a few at a time.
-func each[T any](items []T, do func(T) error) error {
-	var all errgroup.Group
-	all.SetLimit(atOnce)
+// forEachParallel calls do with every item, a few at a time.
+func forEachParallel[T any](items []T, do func(T) error) error {
+	var group errgroup.Group
+	group.SetLimit(maxParallelCalls)
 	for _, item := range items {
-		all.Go(func() error { return do(item) })
+		group.Go(func() error { return do(item) })
 	}
-	return all.Wait()
+	return group.Wait()
 }
 
-func (m *mutation) check() error {
+func (m *mutation) validate() error {
 	if !slices.Contains([]string{"clear", "discard", "requeue", "kill"}, m.Do) {
-		return refused("MUTATE: cmd: want clear, discard, requeue or kill")
+		return clientError("MUTATE: cmd: want clear, discard, requeue or kill")
 	}
 	if !slices.Contains([]string{"scheduled", "retries", "dead"}, m.Target) {
-		return refused("MUTATE: target: want scheduled, retries or dead")
+		return clientError("MUTATE: target: want scheduled, retries or dead")
 	}
 	if m.Do == "clear" { // it takes no filter
 		m.Filter.JIDs, m.Filter.Type, m.Filter.Pattern = nil, "", ""
 	}
-	jids, more, err := firstOf[string](m.Filter.JIDs, maxJobs)
-	if more || err != nil || len(m.Filter.Pattern) > maxPattern {
-		return refused(fmt.Sprintf("MUTATE: filter: want a list of at most %d jids, and a regexp of at most %d bytes", maxJobs, maxPattern))
+	jids, more, err := decodeListPrefix[string](m.Filter.JIDs, maxBatchJobs)
+	if more || err != nil || len(m.Filter.Pattern) > maxPatternBytes {
+		return clientError(fmt.Sprintf("MUTATE: filter: want a list of at most %d jids, and a regexp of at most %d bytes", maxBatchJobs, maxPatternBytes))
 	}
 	m.jids = make(map[string]bool, len(jids))
 	for _, jid := range jids { // as in Faktory, they take precedence over the rest of the filter
@@ -117,57 +117,57 @@ func (m *mutation) check() error {
 	return nil
 }
 
-// tasks are those among which a mutation chooses.
-func (m *mutation) tasks() *fsmpb.TaskFilter {
-	what := &fsmpb.TaskFilter{States: []uint32{uint32(fsm.Scheduled)}}
+// taskFilter are those among which a mutation chooses.
+func (m *mutation) taskFilter() *fsmpb.TaskFilter {
+	filter := &fsmpb.TaskFilter{States: []uint32{uint32(fsm.Scheduled)}}
 	if m.Target == "dead" {
-		what.States = []uint32{uint32(fsm.Dead)}
+		filter.States = []uint32{uint32(fsm.Dead)}
 	}
 	if len(m.jids) == 1 {
 		for jid := range m.jids {
-			what.Labels = []*fsmpb.Label{{Key: jidLabel, Value: jid}}
+			filter.Labels = []*fsmpb.Label{{Key: jidLabel, Value: jid}}
 		}
 	}
-	if m.Filter.Type != activeJob { // whose jobs have their classes as kinds
-		what.Kind = shown(m.Filter.Type, maxKind)
+	if m.Filter.Type != activeJobType { // whose jobs have their classes as kinds
+		filter.Kind = sanitizeText(m.Filter.Type, maxKindBytes)
 	}
-	return what
+	return filter
 }
 
-// matches returns what decides about each of them.
-func (m *mutation) matches() func(*fsm.Task) bool {
-	like := pattern(m.Filter.Pattern)
+// matcher returns what decides about each of them.
+func (m *mutation) matcher() func(*fsm.Task) bool {
+	re := compileGlob(m.Filter.Pattern)
 	return func(t *fsm.Task) bool {
-		jid, _ := labelled(t)
+		jid, _ := submittedJID(t)
 		if m.Target != "dead" && t.Attempts > 0 != (m.Target == "retries") || len(m.jids) > 0 && !m.jids[jid] {
 			return false
 		}
 		if m.Filter.Type != "" { // jobs of different types can have the same kind
-			if j, _ := readJob(t.Payload, len(t.Payload)); j.Type != m.Filter.Type {
+			if j, _ := parseJob(t.Payload, len(t.Payload)); j.Type != m.Filter.Type {
 				return false
 			}
 		}
 		var compact bytes.Buffer // patterns are written for the JSON that Faktory stores
-		return m.Filter.Pattern == "" || json.Compact(&compact, t.Payload) == nil && like.Match(compact.Bytes())
+		return m.Filter.Pattern == "" || json.Compact(&compact, t.Payload) == nil && re.Match(compact.Bytes())
 	}
 }
 
-// jobs returns the ids of matching tasks that were pushed as jobs.
-func (c *conn) jobs(ctx context.Context, what *fsmpb.TaskFilter, matches func(*fsm.Task) bool) (ids []uint64, err error) {
+// findJobs returns the ids of matching tasks that were pushed as jobs.
+func (c *conn) findJobs(ctx context.Context, filter *fsmpb.TaskFilter, matches func(*fsm.Task) bool) (ids []uint64, err error) {
 	for before, more := uint64(0), true; more && err == nil; {
 		more = false
 		var found []*fsm.Task
-		err = c.s.readTold(ctx, c.caller.scope(rights.Operate), func(m stateview.View) {
-			for t := range m.Find(what, before) {
+		err = c.s.readMonotonic(ctx, c.caller.scope(rights.Operate), func(m stateview.View) {
+			for t := range m.Find(filter, before) {
 				found = append(found, t)
-				if before = t.ID; len(found) == page {
+				if before = t.ID; len(found) == scanPageSize {
 					more = true
 					return
 				}
 			}
 		})
 		for _, t := range found {
-			if _, isJob := labelled(t); isJob && matches(t) {
+			if _, isJob := submittedJID(t); isJob && matches(t) {
 				ids = append(ids, t.ID)
 			}
 		}
@@ -175,15 +175,15 @@ func (c *conn) jobs(ctx context.Context, what *fsmpb.TaskFilter, matches func(*f
 	return ids, err
 }
 
-// change changes one job. If it is not what it was any more, that is as if it had not been chosen.
-func (c *conn) change(ctx context.Context, what string, dead bool, id uint64) error {
+// mutateJob changes one job. If it is not what it was any more, that is as if it had not been chosen.
+func (c *conn) mutateJob(ctx context.Context, cmd string, dead bool, id uint64) error {
 	task := "/v1/tasks/" + strconv.FormatUint(id, 10)
 	do := func(verb string, in proto.Message) error {
-		err := c.s.call(ctx, c.caller, apiCall("POST", task+":"+verb, in, nil))
+		err := c.s.call(ctx, c.caller, newAPIRequest("POST", task+":"+verb, in, nil))
 		return err
 	}
 	var err error
-	switch what {
+	switch cmd {
 	case "kill":
 		if !dead {
 			err = do("kill", &taskraftv1.KillTaskRequest{})
@@ -197,12 +197,12 @@ func (c *conn) change(ctx context.Context, what string, dead bool, id uint64) er
 		}
 	default:
 		if dead {
-			err = c.s.call(ctx, c.caller, apiCall("DELETE", task, nil, nil))
+			err = c.s.call(ctx, c.caller, newAPIRequest("DELETE", task, nil, nil))
 		} else {
 			err = do("cancel", &taskraftv1.CancelTaskRequest{Reason: "discarded"})
 		}
 	}
-	if p, isProblem := errors.AsType[*problem](err); isProblem {
+	if p, isAPIError := errors.AsType[*apiError](err); isAPIError {
 		switch p.Reason {
 		case reason.NotWaiting, reason.NotTerminal, reason.Forgotten, reason.TaskNotFound:
 			return nil

@@ -5,29 +5,29 @@ import (
 	"strings"
 )
 
-// pattern translates one of Redis: * is any text, ? any character, […] one of some, \ takes the next as it is.
-func pattern(glob string) *regexp.Regexp {
+// compileGlob translates one of Redis: * is any text, ? any character, […] one of some, \ takes the next as it is.
+func compileGlob(glob string) *regexp.Regexp {
 	if glob == "" {
 		return regexp.MustCompile("")
 	}
 	var b strings.Builder
 	b.WriteString(`(?s)\A`)
 	for rest := glob; rest != ""; {
-		one := rest[:1]
+		char := rest[:1]
 		rest = rest[1:]
 		switch set, after, closed := strings.Cut(rest, "]"); {
-		case one == "*":
+		case char == "*":
 			b.WriteString(".*")
-		case one == "?":
+		case char == "?":
 			b.WriteString(".")
-		case one == `\` && rest != "":
+		case char == `\` && rest != "":
 			b.WriteString(regexp.QuoteMeta(rest[:1]))
 			rest = rest[1:]
-		case one == "[" && closed && strings.Trim(set, "^") != "":
+		case char == "[" && closed && strings.Trim(set, "^") != "":
 			b.WriteString("[" + strings.NewReplacer(`\`, `\\`, "[", `\[`).Replace(set) + "]")
 			rest = after
 		default:
-			b.WriteString(regexp.QuoteMeta(one))
+			b.WriteString(regexp.QuoteMeta(char))
 		}
 	}
 	b.WriteString(`\z`)

@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// task returns the newest task that matches.
-func (m *master) task(t *testing.T, filter string) *taskraftv1.Task {
+// newestTask returns the newest task that matches.
+func (m *testMaster) newestTask(t *testing.T, filter string) *taskraftv1.Task {
 	t.Helper()
 	tasks := taskraftv1.NewTaskServiceClient(m.api)
 	list, err := tasks.ListTasks(t.Context(), &taskraftv1.ListTasksRequest{Filter: filter, PageSize: 1, Consistency: taskraftv1.Consistency_LINEARIZABLE})
@@ -29,7 +29,7 @@ func (m *master) task(t *testing.T, filter string) *taskraftv1.Task {
 	return got.GetTask()
 }
 
-func backoff(queue string, d time.Duration) *taskraftv1.UpdateQueueRequest {
+func setBackoffRequest(queue string, d time.Duration) *taskraftv1.UpdateQueueRequest {
 	return &taskraftv1.UpdateQueueRequest{
 		Name: queue, UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"backoff"}},
 		Settings: &taskraftv1.QueueSettings{Backoff: &taskraftv1.Backoff{Base: durationpb.New(d), Max: durationpb.New(d)}},
@@ -37,25 +37,25 @@ func backoff(queue string, d time.Duration) *taskraftv1.UpdateQueueRequest {
 }
 
 // All connections of a process, on all masters, get each job once, and report it on any of them.
-func TestConnectionsOfAProcess(t *testing.T) {
+func TestProcessFetchesEachJobOnceAcrossMasters(t *testing.T) {
 	const jobs = 200
 	masters := startMasters(t, 3, nil)
 	push, _ := masters[1].dial(t)
-	push.want("+OK", `HELLO {"v":2}`)
+	push.expect("+OK", `HELLO {"v":2}`)
 	for i := range jobs {
-		push.want("+OK", fmt.Sprintf(`PUSH {"jid":"shared-%04d","jobtype":"a","args":[]}`, i))
+		push.expect("+OK", fmt.Sprintf(`PUSH {"jid":"shared-%04d","jobtype":"a","args":[]}`, i))
 	}
 	var mu sync.Mutex
 	got := map[any]int{}
 	var wg sync.WaitGroup
 	for i := range 9 {
-		c, reports := masters[i%3].worker(t, "shares"), masters[(i+1)%3].worker(t, "shares")
+		c, reports := masters[i%3].dialWorker(t, "shares"), masters[(i+1)%3].dialWorker(t, "shares")
 		wg.Go(func() {
 			for j := c.fetch("default"); j != nil; j = c.fetch("default") {
 				mu.Lock()
 				got[j["jid"]]++
 				mu.Unlock()
-				reports.want("+OK", fmt.Sprintf(`ACK {"jid":%q}`, j["jid"]))
+				reports.expect("+OK", fmt.Sprintf(`ACK {"jid":%q}`, j["jid"]))
 			}
 		})
 	}
@@ -71,29 +71,29 @@ func TestConnectionsOfAProcess(t *testing.T) {
 }
 
 // A job that nobody takes any more goes to the next.
-func TestHangUp(t *testing.T) {
+func TestUndeliveredJobGoesToNextWorker(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
 	for i := range 20 {
-		gone, c := m.worker(t, "hangs-up"), m.worker(t, "stays")
+		gone, c := m.dialWorker(t, "hangs-up"), m.dialWorker(t, "stays")
 		if _, err := io.WriteString(gone, "FETCH default\r\n"); err != nil {
 			t.Fatal(err)
 		}
 		gone.Close()
-		c.want("+OK", fmt.Sprintf(`PUSH {"jid":"left-%04d","jobtype":"a","args":[]}`, i))
+		c.expect("+OK", fmt.Sprintf(`PUSH {"jid":"left-%04d","jobtype":"a","args":[]}`, i))
 		jid := fmt.Sprintf("left-%04d", i)
 		if j := c.fetch("default"); j["jid"] != jid {
 			t.Fatalf("got %v, want %s", j, jid)
 		}
-		c.want("+OK", `ACK {"jid":"`+jid+`"}`)
+		c.expect("+OK", `ACK {"jid":"`+jid+`"}`)
 	}
 }
 
 // A process hears that an operator has drained or removed it, on every master.
 func TestDrainAndRemove(t *testing.T) {
 	masters := startMasters(t, 3, nil)
-	c, other := masters[0].worker(t, "drained"), masters[1].worker(t, "drained")
+	c, other := masters[0].dialWorker(t, "drained"), masters[1].dialWorker(t, "drained")
 	workers := taskraftv1.NewWorkerServiceClient(masters[0].api)
-	c.want("+OK", `PUSH {"jid":"keeps-it","jobtype":"a","args":[]}`)
+	c.expect("+OK", `PUSH {"jid":"keeps-it","jobtype":"a","args":[]}`)
 	if j := c.fetch(""); j == nil {
 		t.Fatal("no job")
 	}
@@ -106,26 +106,26 @@ func TestDrainAndRemove(t *testing.T) {
 		t.Errorf("the worker: %v", w)
 	}
 	const beat = `BEAT {"wid":"drained"}`
-	c.want("+OK", beat)
+	c.expect("+OK", beat)
 	if _, err := workers.DrainWorker(t.Context(), &taskraftv1.DrainWorkerRequest{WorkerId: w.GetWorkerId()}); err != nil {
 		t.Fatal(err)
 	}
-	c.want(`{"state":"quiet"}`, beat)
+	c.expect(`{"state":"quiet"}`, beat)
 	eventually(t, `{"state":"quiet"}`, func() string { return other.do(beat) })
-	other.want("+OK", `ACK {"jid":"keeps-it"}`) // what it has it may finish
+	other.expect("+OK", `ACK {"jid":"keeps-it"}`) // what it has it may finish
 	if _, err := workers.RemoveWorker(t.Context(), &taskraftv1.RemoveWorkerRequest{WorkerId: w.GetWorkerId()}); err != nil {
 		t.Fatal(err)
 	}
-	c.want(`{"state":"terminate"}`, beat)
+	c.expect(`{"state":"terminate"}`, beat)
 	eventually(t, `{"state":"terminate"}`, func() string { return other.do(beat) })
 }
 
 // eventually waits until a master that follows has heard.
-func eventually(t *testing.T, want string, ask func() string) {
+func eventually(t *testing.T, want string, get func() string) {
 	t.Helper()
-	got := ask()
-	for end := time.Now().Add(20 * time.Second); got != want && time.Now().Before(end); {
-		got = ask()
+	got := get()
+	for deadline := time.Now().Add(20 * time.Second); got != want && time.Now().Before(deadline); {
+		got = get()
 	}
 	if got != want {
 		t.Errorf("got %s, want %s", got, want)
@@ -133,9 +133,9 @@ func eventually(t *testing.T, want string, ask func() string) {
 }
 
 // What was submitted over the API can be worked on, too.
-func TestTasksOfTheAPI(t *testing.T) {
+func TestFetchTasksSubmittedThroughAPI(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
-	c, tasks := m.worker(t, "works"), taskraftv1.NewTaskServiceClient(m.api)
+	c, tasks := m.dialWorker(t, "works"), taskraftv1.NewTaskServiceClient(m.api)
 	for payload, args := range map[string]string{
 		``: "[]", `[1,"a"]`: "[1 a]", `{"to":"ann"}`: "[map[to:ann]]", `7`: "[7]", "plain text": "[plain text]",
 		`{"jobtype":"Other","args":[3]}`: "[3]",
@@ -147,19 +147,19 @@ func TestTasksOfTheAPI(t *testing.T) {
 		if fmt.Sprint(j["args"]) != args || j["jobtype"] != "Send" && !strings.Contains(payload, "Other") {
 			t.Errorf("payload %s: fetched %v, want arguments %s", payload, j, args)
 		}
-		c.want("+OK", fmt.Sprintf(`ACK {"jid":%q}`, j["jid"]))
-		if got := m.task(t, "kind=Send").GetState(); got != taskraftv1.TaskState_SUCCEEDED {
+		c.expect("+OK", fmt.Sprintf(`ACK {"jid":%q}`, j["jid"]))
+		if got := m.newestTask(t, "kind=Send").GetState(); got != taskraftv1.TaskState_SUCCEEDED {
 			t.Errorf("payload %s: the task is %s", payload, got)
 		}
 	}
 	if _, err := tasks.SubmitTask(t.Context(), &taskraftv1.SubmitTaskRequest{Task: &taskraftv1.TaskSpec{Kind: "Bytes", Payload: []byte{0xff, 0}}}); err != nil {
 		t.Fatal(err)
 	}
-	c.want("+OK", `PUSH {"jid":"behind-it","jobtype":"a","args":[]}`)
+	c.expect("+OK", `PUSH {"jid":"behind-it","jobtype":"a","args":[]}`)
 	if j := c.fetch("default"); j != nil {
 		t.Errorf("bytes that are no text: fetched %v", j)
 	}
-	if got := m.task(t, "kind=Bytes"); got.GetFailures() != 1 {
+	if got := m.newestTask(t, "kind=Bytes"); got.GetFailures() != 1 {
 		t.Errorf("bytes that are no text: %v", got)
 	}
 	if j := c.fetch("default"); j["jid"] != "behind-it" {
@@ -170,10 +170,10 @@ func TestTasksOfTheAPI(t *testing.T) {
 // Jobs that wait or are dead can be changed by what they are; tasks of others stay as they are.
 func TestMutate(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
-	c := m.worker(t, "mutates")
+	c := m.dialWorker(t, "mutates")
 	at := time.Now().Add(time.Hour).UTC().Format(time.RFC3339)
 	push := func(jid, kind, arg string) {
-		c.want("+OK", fmt.Sprintf(`PUSH {"jid":%q,"jobtype":%q,"args":[%q],"at":%q}`, jid, kind, arg, at))
+		c.expect("+OK", fmt.Sprintf(`PUSH {"jid":%q,"jobtype":%q,"args":[%q],"at":%q}`, jid, kind, arg, at))
 	}
 	for i, kind := range []string{"Send", "Send", "Call", "Keep"} {
 		push(fmt.Sprintf("mutated-%d", i), kind, fmt.Sprintf("uid:%d", i))
@@ -185,33 +185,33 @@ func TestMutate(t *testing.T) {
 	}
 	is := func(filter string, want taskraftv1.TaskState) {
 		t.Helper()
-		if got := m.task(t, filter).GetState(); got != want {
+		if got := m.newestTask(t, filter).GetState(); got != want {
 			t.Errorf("%s is %s, want %s", filter, got, want)
 		}
 	}
-	c.want("+OK", `MUTATE {"cmd":"kill","target":"scheduled","filter":{"jobtype":"Send","regexp":"*uid:[1-9]*"}}`)
+	c.expect("+OK", `MUTATE {"cmd":"kill","target":"scheduled","filter":{"jobtype":"Send","regexp":"*uid:[1-9]*"}}`)
 	is("label.jid=mutated-0", taskraftv1.TaskState_SCHEDULED)
 	is("label.jid=mutated-1", taskraftv1.TaskState_DEAD)
-	c.want("+OK", `MUTATE {"cmd":"requeue","target":"scheduled","filter":{"jids":["mutated-2"]}}`)
+	c.expect("+OK", `MUTATE {"cmd":"requeue","target":"scheduled","filter":{"jids":["mutated-2"]}}`)
 	is("label.jid=mutated-2", taskraftv1.TaskState_READY)
-	c.want("+OK", `MUTATE {"cmd":"requeue","target":"dead","filter":{"jobtype":"None"}}`)
+	c.expect("+OK", `MUTATE {"cmd":"requeue","target":"dead","filter":{"jobtype":"None"}}`)
 	is("label.jid=mutated-1", taskraftv1.TaskState_DEAD)
-	c.want("+OK", `MUTATE {"cmd":"discard","target":"dead"}`)
+	c.expect("+OK", `MUTATE {"cmd":"discard","target":"dead"}`)
 	if got := c.do("INFO"); !strings.Contains(got, `"Dead":{"size":0}`) || !strings.Contains(got, `"Scheduled":{"size":3}`) {
 		t.Errorf("after the dead were discarded: %s", got)
 	}
-	c.want("+OK", `MUTATE {"cmd":"clear","target":"scheduled","filter":{"jobtype":"Call"}}`)
+	c.expect("+OK", `MUTATE {"cmd":"clear","target":"scheduled","filter":{"jobtype":"Call"}}`)
 	is("label.jid=mutated-0", taskraftv1.TaskState_CANCELLED)
 	is("kind=Own", taskraftv1.TaskState_SCHEDULED)
-	c.want("+OK", "FLUSH")
+	c.expect("+OK", "FLUSH")
 	is("label.jid=mutated-2", taskraftv1.TaskState_CANCELLED)
 	is("kind=Own", taskraftv1.TaskState_SCHEDULED)
 	push("mutated-9", "Late", "")
-	c.want("+OK", `MUTATE {"cmd":"requeue","target":"scheduled"}`, "QUEUE PAUSE default")
+	c.expect("+OK", `MUTATE {"cmd":"requeue","target":"scheduled"}`, "QUEUE PAUSE default")
 	if j := c.fetch("default"); j != nil {
 		t.Errorf("a paused queue gave %v", j)
 	}
-	c.want("+OK", "QUEUE RESUME *")
+	c.expect("+OK", "QUEUE RESUME *")
 	if j := c.fetch("default"); j["jid"] != "mutated-9" {
 		t.Errorf("a queue that goes on gave %v", j)
 	}

@@ -13,12 +13,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxJobs is how many jobs a PUSHB has; chunkBytes is what one call of the API takes of them, in base64
+// maxBatchJobs is how many jobs a PUSHB has; maxChunkBytes is what one call of the API takes of them, in base64
 // still less than a request's limit.
 const (
-	maxJobs    = 10_000
-	chunkJobs  = 1000
-	chunkBytes = 700 << 10
+	maxBatchJobs  = 10_000
+	maxChunkJobs  = 1000
+	maxChunkBytes = 700 << 10
 )
 
 // push submits one job.
@@ -27,30 +27,30 @@ func (c *conn) push(ctx context.Context, arg string) (reply, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	out := new(taskraftv1.SubmitTaskResponse)
-	if err := c.s.call(ctx, c.caller, apiCall("POST", "/v1/tasks", t, out)); err != nil {
+	if err := c.s.call(ctx, c.caller, newAPIRequest("POST", "/v1/tasks", t, out)); err != nil {
 		return nil, err
 	}
-	if out.GetExisting() && c.isOther(ctx, t, out.GetId()) {
-		return notUnique, nil
+	if out.GetExisting() && c.isDifferentJob(ctx, t, out.GetId()) {
+		return notUniqueReply, nil
 	}
-	return ok, nil
+	return okReply, nil
 }
 
-// notUnique says that an equal job lives; libraries know the word.
-var notUnique = reply("-" + notUniqueText + "\r\n")
+// notUniqueReply says that an equal job lives; libraries know the word.
+var notUniqueReply = reply("-" + notUniqueText + "\r\n")
 
 const notUniqueText = "NOTUNIQUE an equal job waits or runs"
 
-// isOther reports whether the task that lives in place of t is another job, and not the same that was pushed
+// isDifferentJob reports whether the task that lives in place of t is another job, and not the same that was pushed
 // again.
-func (c *conn) isOther(ctx context.Context, t *taskraftv1.TaskSpec, id uint64) bool {
+func (c *conn) isDifferentJob(ctx context.Context, t *taskraftv1.TaskSpec, id uint64) bool {
 	jid := ""
-	err := c.s.readTold(ctx, c.caller.scope(rights.Submit), func(m stateview.View) {
-		if lives, _ := m.Task(id); lives != nil {
-			jid, _ = labelled(lives)
+	err := c.s.readMonotonic(ctx, c.caller.scope(rights.Submit), func(m stateview.View) {
+		if existing, _ := m.Task(id); existing != nil {
+			jid, _ = submittedJID(existing)
 		}
 	})
 	return err == nil && jid != t.GetLabels()[jidLabel]
@@ -58,7 +58,7 @@ func (c *conn) isOther(ctx context.Context, t *taskraftv1.TaskSpec, id uint64) b
 
 // toTask reads a job; its id is known even if it is refused.
 func (c *conn) toTask(ctx context.Context, b []byte) (t *taskraftv1.TaskSpec, jid string, err error) {
-	j, err := readJob(b, c.s.cfg.MaxPayload)
+	j, err := parseJob(b, c.s.cfg.MaxPayload)
 	if err != nil {
 		return nil, j.JID, err
 	}
@@ -70,19 +70,19 @@ func (c *conn) toTask(ctx context.Context, b []byte) (t *taskraftv1.TaskSpec, ji
 	}); err != nil {
 		return nil, j.JID, err
 	}
-	t, err = j.task(b, settings, time.Now())
+	t, err = j.toTaskSpec(b, settings, time.Now())
 	return t, j.JID, err
 }
 
-// pushAll submits jobs and answers with why some of them were refused, by their ids.
-func (c *conn) pushAll(ctx context.Context, arg string) (reply, error) {
+// pushBatch submits jobs and answers with why some of them were refused, by their ids.
+func (c *conn) pushBatch(ctx context.Context, arg string) (reply, error) {
 	list := []byte(arg)
-	jobs, more, err := firstOf[json.RawMessage](list, maxJobs)
+	jobs, more, err := decodeListPrefix[json.RawMessage](list, maxBatchJobs)
 	switch {
 	case more:
-		return nil, refused(fmt.Sprintf("PUSHB: got too many jobs, want at most %d", maxJobs))
+		return nil, clientError(fmt.Sprintf("PUSHB: got too many jobs, want at most %d", maxBatchJobs))
 	case err != nil || !json.Valid(list):
-		return nil, refused("PUSHB: want a list of jobs in JSON")
+		return nil, clientError("PUSHB: want a list of jobs in JSON")
 	}
 	failed := map[string]string{}
 	var chunk []*taskraftv1.TaskSpec
@@ -93,46 +93,46 @@ func (c *conn) pushAll(ctx context.Context, arg string) (reply, error) {
 			failed[jid] = err.Error()
 			continue
 		}
-		if len(chunk) == chunkJobs || len(chunk) > 0 && size+len(b) > chunkBytes {
-			c.submit(ctx, chunk, failed)
+		if len(chunk) == maxChunkJobs || len(chunk) > 0 && size+len(b) > maxChunkBytes {
+			c.submitChunk(ctx, chunk, failed)
 			chunk, size = nil, 0
 		}
 		chunk, size = append(chunk, t), size+len(b)
 	}
-	c.submit(ctx, chunk, failed)
-	return asJSON(failed)
+	c.submitChunk(ctx, chunk, failed)
+	return jsonReply(failed)
 }
 
 // pushedJID returns the id of a task's job as the client knows it.
 func pushedJID(t *taskraftv1.TaskSpec) string {
-	j, _ := readJob(t.GetPayload(), len(t.GetPayload())) // it was read before
+	j, _ := parseJob(t.GetPayload(), len(t.GetPayload())) // it was read before
 	return j.JID
 }
 
-// submit submits tasks together. If one of them is refused, all are: then each is submitted by itself.
-func (c *conn) submit(ctx context.Context, tasks []*taskraftv1.TaskSpec, failed map[string]string) {
+// submitChunk submits tasks together. If one of them is refused, all are: then each is submitted by itself.
+func (c *conn) submitChunk(ctx context.Context, tasks []*taskraftv1.TaskSpec, failed map[string]string) {
 	if len(tasks) == 0 {
 		return
 	}
-	callCtx, cancel := context.WithTimeout(ctx, patience)
+	callCtx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	out := new(taskraftv1.SubmitTasksResponse)
-	err := c.s.call(callCtx, c.caller, apiCall("POST", "/v1/tasks:batch", &taskraftv1.SubmitTasksRequest{Tasks: tasks}, out))
+	err := c.s.call(callCtx, c.caller, newAPIRequest("POST", "/v1/tasks:batch", &taskraftv1.SubmitTasksRequest{Tasks: tasks}, out))
 	if err == nil {
 		for i, existed := range out.GetExisting() {
-			if existed && c.isOther(ctx, tasks[i], out.GetIds()[i]) {
+			if existed && c.isDifferentJob(ctx, tasks[i], out.GetIds()[i]) {
 				failed[pushedJID(tasks[i])] = notUniqueText
 			}
 		}
 		return
 	}
-	if p, refused := errors.AsType[*problem](err); len(tasks) == 1 || !refused || p.elsewhere() {
+	if p, isAPIError := errors.AsType[*apiError](err); len(tasks) == 1 || !isAPIError || p.isRetryable() {
 		for _, t := range tasks {
 			failed[pushedJID(t)] = err.Error()
 		}
 		return
 	}
 	half := len(tasks) / 2
-	c.submit(ctx, tasks[:half], failed)
-	c.submit(ctx, tasks[half:], failed)
+	c.submitChunk(ctx, tasks[:half], failed)
+	c.submitChunk(ctx, tasks[half:], failed)
 }

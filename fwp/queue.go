@@ -18,13 +18,13 @@ import (
 func (c *conn) latency(ctx context.Context, names []string) (reply, error) {
 	out := make(map[string]float64)
 	for _, name := range names {
-		if err := c.want(rights.Watch, queueName(name)); err != nil {
+		if err := c.authorize(rights.Watch, queueName(name)); err != nil {
 			return nil, err
 		}
 		out[name] = 0
 	}
 	now := c.s.cfg.Node.Now()
-	err := c.s.readTold(ctx, c.caller.scope(rights.Watch), func(m stateview.View) {
+	err := c.s.readMonotonic(ctx, c.caller.scope(rights.Watch), func(m stateview.View) {
 		for name := range out {
 			if q := m.Queue(queueName(name)); q != nil && q.OldestReadyAt != 0 {
 				out[name] = max(0, time.Duration(now-q.OldestReadyAt).Seconds())
@@ -34,37 +34,37 @@ func (c *conn) latency(ctx context.Context, names []string) (reply, error) {
 	if err != nil {
 		return nil, err
 	}
-	return asJSON(out)
+	return jsonReply(out)
 }
 
 // queue pauses queues, resumes them or cancels what waits in them.
 func (c *conn) queue(ctx context.Context, arg string) (reply, error) {
-	words := strings.Fields(arg)
-	if len(words) > 0 {
-		words[0] = strings.ToUpper(words[0])
+	args := strings.Fields(arg)
+	if len(args) > 0 {
+		args[0] = strings.ToUpper(args[0])
 	}
-	if len(words) > 0 && words[0] == "LATENCY" && !slices.Contains(words, "*") {
-		return c.latency(ctx, words[1:])
+	if len(args) > 0 && args[0] == "LATENCY" && !slices.Contains(args, "*") {
+		return c.latency(ctx, args[1:])
 	}
 	verb := ""
-	if len(words) > 1 {
-		verb = map[string]string{"PAUSE": "pause", "RESUME": "resume", "REMOVE": "resume"}[words[0]]
+	if len(args) > 1 {
+		verb = map[string]string{"PAUSE": "pause", "RESUME": "resume", "REMOVE": "resume"}[args[0]]
 	}
 	if verb == "" {
-		return nil, refused("QUEUE: want PAUSE, RESUME, REMOVE or LATENCY, and names of queues")
+		return nil, clientError("QUEUE: want PAUSE, RESUME, REMOVE or LATENCY, and names of queues")
 	}
 	var names []string
-	for _, name := range words[1:] {
-		if faktoryQueue.MatchString(name) { // no queue has another name
+	for _, name := range args[1:] {
+		if validFaktoryQueue.MatchString(name) { // no queue has another name
 			names = append(names, queueName(name))
 		}
 	}
-	if slices.Contains(words, "*") {
-		if err := c.want(rights.Operate, auth.AnyQueue); err != nil {
+	if slices.Contains(args, "*") {
+		if err := c.authorize(rights.Operate, auth.AnyQueue); err != nil {
 			return nil, err
 		}
 		names = nil
-		if err := c.s.readTold(ctx, c.caller.scope(rights.Operate), func(m stateview.View) {
+		if err := c.s.readMonotonic(ctx, c.caller.scope(rights.Operate), func(m stateview.View) {
 			for q := range m.Queues() {
 				names = append(names, q.Name)
 			}
@@ -72,24 +72,24 @@ func (c *conn) queue(ctx context.Context, arg string) (reply, error) {
 			return nil, err
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, mutateWithin)
+	ctx, cancel := context.WithTimeout(ctx, mutateTimeout)
 	defer cancel()
 	for _, name := range names {
-		if words[0] == "REMOVE" { // which also ends a pause, as in Faktory
+		if args[0] == "REMOVE" { // which also ends a pause, as in Faktory
 			if err := c.cancelEnqueued(ctx, name); err != nil {
 				return nil, err
 			}
 		}
-		if err := c.s.call(ctx, c.caller, apiCall("POST", "/v1/queues/"+url.PathEscape(name)+":"+verb, nil, nil)); err != nil && reasonOf(err) != reason.QueueNotFound {
+		if err := c.s.call(ctx, c.caller, newAPIRequest("POST", "/v1/queues/"+url.PathEscape(name)+":"+verb, nil, nil)); err != nil && errorReason(err) != reason.QueueNotFound {
 			return nil, err
 		}
 	}
-	return ok, nil
+	return okReply, nil
 }
 
 // cancelEnqueued cancels the ready tasks of a queue. Scheduled jobs and retries stay, because Faktory
 // keeps them outside the queue.
 func (c *conn) cancelEnqueued(ctx context.Context, queue string) error {
 	in := &taskraftv1.CancelTasksRequest{Filter: "queue=" + queue + " state=READY", Reason: "queue removed"}
-	return c.s.call(ctx, c.caller, apiCall("POST", "/v1/tasks:cancel", in, nil))
+	return c.s.call(ctx, c.caller, newAPIRequest("POST", "/v1/tasks:cancel", in, nil))
 }

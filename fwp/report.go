@@ -15,84 +15,84 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// report is what a client says of a job: of one that is done only the first field.
-type report struct {
+// jobReport is what a client says of a job: of one that is done only the first field.
+type jobReport struct {
 	JID       string          `json:"jid"`
 	Type      string          `json:"errtype"`
 	Message   string          `json:"message"`
 	Backtrace json.RawMessage `json:"backtrace"`
 }
 
-// What is kept of a failure. All but maxBacktrace, in bytes, are Faktory's limits.
+// What is kept of a failure. All but maxBacktraceBytes, in bytes, are Faktory's limits.
 const (
-	maxErrorType   = 100
-	backtraceLines = 50
-	maxBacktrace   = 16 << 10
+	maxErrorTypeBytes = 100
+	maxBacktraceLines = 50
+	maxBacktraceBytes = 16 << 10
 )
 
 // ack completes a job.
 func (c *conn) ack(ctx context.Context, arg string) (reply, error) {
-	return c.report(ctx, arg, fsm.Succeeded, func(a *attempt, _ *report) (string, proto.Message) {
+	return c.report(ctx, arg, fsm.Succeeded, func(a *attempt, _ *jobReport) (string, proto.Message) {
 		return "complete", &taskraftv1.CompleteTaskRequest{BootId: a.boot, Completion: &taskraftv1.Completion{Task: a.task, Fence: a.fence}}
 	})
 }
 
 // fail ends an attempt with an error. Whether there is another one was decided when the job was pushed.
 func (c *conn) fail(ctx context.Context, arg string) (reply, error) {
-	return c.report(ctx, arg, fsm.Dead, func(a *attempt, r *report) (string, proto.Message) {
-		f := &taskraftv1.Failure{Task: a.task, Fence: a.fence, Error: said(r.Type, maxErrorType) + ": " + said(r.Message, fsm.MaxError)}
-		if trace := backtrace(r.Backtrace); trace != "" {
+	return c.report(ctx, arg, fsm.Dead, func(a *attempt, r *jobReport) (string, proto.Message) {
+		f := &taskraftv1.Failure{Task: a.task, Fence: a.fence, Error: clipOrUnknown(r.Type, maxErrorTypeBytes) + ": " + clipOrUnknown(r.Message, fsm.MaxError)}
+		if trace := formatBacktrace(r.Backtrace); trace != "" {
 			f.Result, f.ContentType = []byte(trace), "text/plain"
 		}
 		return "fail", &taskraftv1.FailTaskRequest{BootId: a.boot, Failure: f}
 	})
 }
 
-func said(text string, most int) string {
-	return cmp.Or(fsm.Clip(strings.TrimSpace(text), most), "unknown")
+func clipOrUnknown(text string, maxBytes int) string {
+	return cmp.Or(fsm.Clip(strings.TrimSpace(text), maxBytes), "unknown")
 }
 
 // report finds the attempt of a job and ends it. ended is the state of a job whose report is a repeat.
-func (c *conn) report(ctx context.Context, arg string, ended fsm.State, request func(*attempt, *report) (verb string, in proto.Message)) (reply, error) {
-	r := new(report)
+func (c *conn) report(ctx context.Context, arg string, finalState fsm.State, newRequest func(*attempt, *jobReport) (verb string, in proto.Message)) (reply, error) {
+	r := new(jobReport)
 	if err := json.Unmarshal([]byte(arg), r); err != nil || r.JID == "" {
-		return nil, refused(`want {"jid": …}, the id of a job`)
+		return nil, clientError(`want {"jid": …}, the id of a job`)
 	}
-	if err := c.want(rights.Work, auth.AnyQueue); err != nil {
+	if err := c.authorize(rights.Work, auth.AnyQueue); err != nil {
 		return nil, err
 	}
 	r.JID = jidKey(r.JID)
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	a, t, err := c.attempt(ctx, r.JID)
+	a, t, err := c.findAttempt(ctx, r.JID)
 	switch {
 	case err != nil:
 		return nil, err
 	case a != nil:
-	case t == nil && ended == fsm.Succeeded: // as in Faktory: the job may have been flushed
-		return ok, nil
+	case t == nil && finalState == fsm.Succeeded: // as in Faktory: the job may have been flushed
+		return okReply, nil
 	case t == nil:
-		return nil, refused("no job has the jid " + r.JID)
-	case t.State == ended:
-		return ok, nil
+		return nil, clientError("no job has the jid " + r.JID)
+	case t.State == finalState:
+		return okReply, nil
 	default:
-		return nil, refused("job " + r.JID + " is " + t.State.String() + ": nobody works on it, its time has passed or it was taken from its worker")
+		return nil, clientError("job " + r.JID + " is " + t.State.String() + ": nobody works on it, its time has passed or it was taken from its worker")
 	}
-	verb, in := request(a, r)
+	verb, in := newRequest(a, r)
 	out := new(taskraftv1.CompleteTaskResponse) // that to a failure has the same fields
-	if err := c.s.call(ctx, c.caller, apiCall("POST", "/v1/workers/"+url.PathEscape(a.worker)+":"+verb, in, out)); err != nil {
+	if err := c.s.call(ctx, c.caller, newAPIRequest("POST", "/v1/workers/"+url.PathEscape(a.worker)+":"+verb, in, out)); err != nil {
 		return nil, err
 	}
 	switch o := out.GetOutcome(); o {
 	case taskraftv1.Outcome_ACCEPTED, taskraftv1.Outcome_DUPLICATE:
-		return ok, nil
+		return okReply, nil
 	default:
-		return nil, refused("the report on job " + r.JID + " does not count: " + o.String())
+		return nil, clientError("the report on job " + r.JID + " does not count: " + o.String())
 	}
 }
 
-// backtrace returns the lines that are kept of a backtrace.
-func backtrace(list json.RawMessage) string {
-	lines, _, _ := firstOf[string](list, backtraceLines) // the failure counts without them
-	return fsm.Clip(strings.Join(lines, "\n"), maxBacktrace)
+// formatBacktrace returns the lines that are kept of a backtrace.
+func formatBacktrace(list json.RawMessage) string {
+	lines, _, _ := decodeListPrefix[string](list, maxBacktraceLines) // the failure counts without them
+	return fsm.Clip(strings.Join(lines, "\n"), maxBacktraceBytes)
 }

@@ -8,14 +8,14 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-func TestConnectionThroughRestore(t *testing.T) {
+func TestConnectionSurvivesRestore(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
 	t.Parallel()
 	old := startMasters(t, 1, nil)[0]
-	c := old.worker(t, "w")
-	c.want("+OK", `PUSH {"jid":"kept-0001","jobtype":"a","args":[]}`)
+	c := old.dialWorker(t, "w")
+	c.expect("+OK", `PUSH {"jid":"kept-0001","jobtype":"a","args":[]}`)
 	c.fetch("default")
 	var file bytes.Buffer
 	if _, err := old.node.Backup(t.Context(), 0, &file); err != nil {
@@ -29,16 +29,16 @@ func TestConnectionThroughRestore(t *testing.T) {
 	for l, changed := m.node.Leader(); !l.Self; l, changed = m.node.Leader() {
 		<-changed
 	}
-	c = m.worker(t, "w")
-	c.want("-", `ACK {"jid":"kept-0001"}`)
+	c = m.dialWorker(t, "w")
+	c.expect("-", `ACK {"jid":"kept-0001"}`)
 	if _, err := m.node.Restore(t.Context(), &file); err != nil {
 		t.Fatal(err)
 	}
-	c.want("+OK", `PUSH {"jid":"next-0001","jobtype":"a","args":[]}`)
+	c.expect("+OK", `PUSH {"jid":"next-0001","jobtype":"a","args":[]}`)
 	for _, jid := range []string{"kept-0001", "next-0001"} {
 		if job := c.fetch("default"); job["jid"] != jid {
 			t.Errorf("got the job %v, want %s", job, jid)
 		}
-		c.want("+OK", `ACK {"jid":"`+jid+`"}`)
+		c.expect("+OK", `ACK {"jid":"`+jid+`"}`)
 	}
 }

@@ -15,12 +15,12 @@ import (
 )
 
 // login says HELLO with a password, as the specification has it hashed.
-func (m *master) login(t *testing.T, password string) (*client, string) {
+func (m *testMaster) login(t *testing.T, password string) (*testClient, string) {
 	t.Helper()
 	return m.loginAs(t, "has-a-password", password)
 }
 
-func (m *master) loginAs(t *testing.T, wid, password string) (*client, string) {
+func (m *testMaster) loginAs(t *testing.T, wid, password string) (*testClient, string) {
 	t.Helper()
 	c, hi := m.dial(t)
 	var g struct {
@@ -38,34 +38,34 @@ func (m *master) loginAs(t *testing.T, wid, password string) (*client, string) {
 	return c, c.do(`HELLO {"v":2,"wid":"` + wid + `","pwdhash":"` + hex.EncodeToString(hash) + `"}`)
 }
 
-func passwords(all ...string) func() []string { return func() []string { return all } }
+func staticPasswords(all ...string) func() []string { return func() []string { return all } }
 
 func TestPassword(t *testing.T) {
-	m := startMasters(t, 1, func(c *fwp.Config) { c.Passwords = passwords("first one", "sésame") })[0]
+	m := startMasters(t, 1, func(c *fwp.Config) { c.Passwords = staticPasswords("first one", "sésame") })[0]
 	for _, good := range []string{"first one", "sésame"} {
 		if c, got := m.login(t, good); got != "+OK" {
 			t.Errorf("%s: %s", good, got)
 		} else {
-			c.want("+OK", `PUSH {"jid":"12345678","jobtype":"a","args":[]}`)
+			c.expect("+OK", `PUSH {"jid":"12345678","jobtype":"a","args":[]}`)
 		}
 	}
-	if c, got := m.login(t, "wrong"); !strings.HasPrefix(got, "-ERR Invalid password") || c.answer() != "EOF" {
+	if c, got := m.login(t, "wrong"); !strings.HasPrefix(got, "-ERR Invalid password") || c.readReply() != "EOF" {
 		t.Errorf("a wrong password: %s", got)
 	}
 	c, _ := m.dial(t)
-	c.want("-ERR Invalid password", `HELLO {"v":2}`)
+	c.expect("-ERR Invalid password", `HELLO {"v":2}`)
 	for hello, want := range map[string]string{``: "+OK", `"v":1,`: "+OK", `"v":2,`: "-ERR Invalid password"} { // version 1 hashes once
 		c, hi := m.dial(t)
 		_, salt, _ := strings.Cut(strings.TrimSuffix(hi, `"}`), `"s":"`)
 		sum := sha256.Sum256([]byte("sésame" + salt))
-		c.want(want, `HELLO {`+hello+`"pwdhash":"`+hex.EncodeToString(sum[:])+`"}`)
+		c.expect(want, `HELLO {`+hello+`"pwdhash":"`+hex.EncodeToString(sum[:])+`"}`)
 	}
 	c, _ = m.dial(t)
-	c.want("-ERR a line has at most", `HELLO {"v":2,"hostname":"`+strings.Repeat("x", 20<<10))
+	c.expect("-ERR a line has at most", `HELLO {"v":2,"hostname":"`+strings.Repeat("x", 20<<10))
 }
 
 // createToken makes the token of a line known to the cluster.
-func (m *master) createToken(t *testing.T, name, line string, may ...string) {
+func (m *testMaster) createToken(t *testing.T, name, line string, permissions ...string) {
 	t.Helper()
 	token, err := trust.ParseToken(line)
 	if err != nil {
@@ -73,22 +73,24 @@ func (m *master) createToken(t *testing.T, name, line string, may ...string) {
 	}
 	id, cluster, sum := token.ID(), token.Cluster(), token.Sum()
 	if _, err := taskraftv1.NewTokenServiceClient(m.api).CreateToken(auth.NewContext(t.Context(), m.root), &taskraftv1.CreateTokenRequest{
-		Name: name, May: may, NewSecret: &taskraftv1.NewSecret{Id: id[:], ClusterKey: cluster[:], Sum: sum[:]},
+		Name: name, May: permissions, NewSecret: &taskraftv1.NewSecret{Id: id[:], ClusterKey: cluster[:], Sum: sum[:]},
 	}); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // With a cluster key the port speaks TLS, and a token is the password.
-func TestTokens(t *testing.T) {
+func TestTokenAsPassword(t *testing.T) {
 	key, err := trust.ParseKey(trust.NewKey())
 	if err != nil {
 		t.Fatal(err)
 	}
 	mails, other := trust.NewToken(key.Pin()), trust.NewToken(key.Pin())
-	m := startMasters(t, 1, func(c *fwp.Config) { c.Negotiator, c.Passwords = newGate(t, c.Name, key), passwords(other, mails) })[0]
+	m := startMasters(t, 1, func(c *fwp.Config) {
+		c.Negotiator, c.Passwords = newNegotiator(t, c.Name, key), staticPasswords(other, mails)
+	})[0]
 	plain, hi := m.dial(t)
-	if !strings.Contains(hi, "requires TLS") || plain.answer() != "EOF" {
+	if !strings.Contains(hi, "requires TLS") || plain.readReply() != "EOF" {
 		t.Errorf("in plain text: %s", hi)
 	}
 	m.tls = &tls.Config{InsecureSkipVerify: true} // its certificate is tested with the other ports
@@ -100,15 +102,15 @@ func TestTokens(t *testing.T) {
 	if got != "+OK" {
 		t.Fatalf("with a token: %s", got)
 	}
-	c.want("+OK", `PUSH {"jid":"12345678","jobtype":"a","args":[],"queue":"mail"}`)
+	c.expect("+OK", `PUSH {"jid":"12345678","jobtype":"a","args":[],"queue":"mail"}`)
 	if j := c.fetch("mail"); j["jid"] != "12345678" {
 		t.Errorf("fetched %v", j)
 	}
-	c.want("+OK", `BEAT {"wid":"has-a-password"}`, `ACK {"jid":"12345678"}`)
-	c.want("-ERR NO_RIGHT: mails may submit to mail, not to default", `PUSH {"jid":"12345678","jobtype":"a","args":[]}`)
-	c.want("-ERR NO_RIGHT: mails may work for mail, not for default", `FETCH default`)
-	c.want("-ERR mails may not watch", `INFO`)
-	c.want("-ERR mails may not operate", `MUTATE {"cmd":"clear","target":"dead"}`)
+	c.expect("+OK", `BEAT {"wid":"has-a-password"}`, `ACK {"jid":"12345678"}`)
+	c.expect("-ERR NO_RIGHT: mails may submit to mail, not to default", `PUSH {"jid":"12345678","jobtype":"a","args":[]}`)
+	c.expect("-ERR NO_RIGHT: mails may work for mail, not for default", `FETCH default`)
+	c.expect("-ERR mails may not watch", `INFO`)
+	c.expect("-ERR mails may not operate", `MUTATE {"cmd":"clear","target":"dead"}`)
 
 	// It learns nothing about other queues.
 	if _, err := taskraftv1.NewTaskServiceClient(m.api).SubmitTask(auth.NewContext(t.Context(), m.root), &taskraftv1.SubmitTaskRequest{Task: &taskraftv1.TaskSpec{
@@ -117,20 +119,20 @@ func TestTokens(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, jid := range []string{"payroll-1", "taskraft-2", "taskraft-99"} {
-		c.want("+OK", `ACK {"jid":"`+jid+`"}`)
-		c.want("-ERR no job has the jid", `FAIL {"jid":"`+jid+`"}`)
+		c.expect("+OK", `ACK {"jid":"`+jid+`"}`)
+		c.expect("-ERR no job has the jid", `FAIL {"jid":"`+jid+`"}`)
 	}
-	c.want("-ERR mails may not operate", `QUEUE PAUSE *`)
+	c.expect("-ERR mails may not operate", `QUEUE PAUSE *`)
 
 	tokens, root := taskraftv1.NewTokenServiceClient(m.api), auth.NewContext(t.Context(), m.root)
 	if _, err := tokens.UpdateToken(root, &taskraftv1.UpdateTokenRequest{Name: "mails", May: []string{"watch"}}); err != nil {
 		t.Fatal(err)
 	}
-	c.want("{", `INFO`, `QUEUE LATENCY mail`)
+	c.expect("{", `INFO`, `QUEUE LATENCY mail`)
 	if _, err := tokens.RemoveToken(root, &taskraftv1.RemoveTokenRequest{Name: "mails"}); err != nil {
 		t.Fatal(err)
 	}
-	if got := c.answer(); !strings.HasPrefix(got, "-ERR token mails was revoked") || c.answer() != "EOF" {
+	if got := c.readReply(); !strings.HasPrefix(got, "-ERR token mails was revoked") || c.readReply() != "EOF" {
 		t.Errorf("the idle connection of a revoked token: got %q, want the reason and EOF", got)
 	}
 }

@@ -21,16 +21,16 @@ import (
 
 // Limits of the port.
 const (
-	maxConns    = 4096 // that have sent their HELLO
-	acceptAgain = 50 * time.Millisecond
-	greetWithin = 2 * time.Second  // a client that speaks TLS says so
-	helloWithin = 5 * time.Second  // it says who it is
-	lineWithin  = 15 * time.Second // a line arrives that has begun, or an answer is taken
+	maxConns            = 4096 // that have sent their HELLO
+	acceptRetryDelay    = 50 * time.Millisecond
+	tlsHandshakeTimeout = 2 * time.Second  // a client that speaks TLS says so
+	helloTimeout        = 5 * time.Second  // it says who it is
+	lineTimeout         = 15 * time.Second // a line arrives that has begun, or an answer is taken
 )
 
-const tooManyConns = "this master has reached its connection limit: close some, or use another master"
+const tooManyConnsText = "this master has reached its connection limit: close some, or use another master"
 
-var errPlaintext = refused("this master requires TLS: use a URL that begins with tcp+tls://, or pass tlsOptions to the library for Node.js")
+var errPlaintext = clientError("this master requires TLS: use a URL that begins with tcp+tls://, or pass tlsOptions to the library for Node.js")
 
 // Config is what the port needs.
 type Config struct {
@@ -57,33 +57,33 @@ type Config struct {
 
 // Server answers on one master's port.
 type Server struct {
-	cfg     Config
-	ctx     context.Context // of connections
-	hangUp  context.CancelFunc
-	asking  context.Context // of polls, which give back what no client takes any more
-	abandon context.CancelFunc
-	wg      sync.WaitGroup
-	began   time.Time
-	numbers callpool.Pool
-	recent  recent
+	cfg         Config
+	ctx         context.Context // of connections
+	cancelConns context.CancelFunc
+	pollCtx     context.Context // of polls, which give back what no client takes any more
+	cancelPolls context.CancelFunc
+	wg          sync.WaitGroup
+	startTime   time.Time
+	callIDs     callpool.Pool
+	recent      recentAttempts
 
-	connections, commands atomic.Int64
-	told                  atomic.Uint64 // the highest index of the log that an answer has shown
-	reading               atomic.Int64  // bytes of lines that are read or carried out
+	connCount, commandCount atomic.Int64
+	observedIndex           atomic.Uint64 // the highest index of the log that an answer has shown
+	bufferedBytes           atomic.Int64  // bytes of lines that are read or carried out
 
 	mu        sync.Mutex
 	closed    bool
 	listener  net.Listener
-	open      map[net.Conn]struct{}
-	processes map[processKey]*process
+	conns     map[net.Conn]struct{}
+	processes map[processKey]*workerProcess
 }
 
 // NewServer returns a server; Serve starts it.
 func NewServer(cfg Config) *Server {
 	cfg.Silence, cfg.MaxPayload = cmp.Or(cfg.Silence, defaultSilence), cmp.Or(cfg.MaxPayload, fsm.MaxPayload)
-	s := &Server{cfg: cfg, began: time.Now(), open: map[net.Conn]struct{}{}, processes: map[processKey]*process{}}
-	s.ctx, s.hangUp = context.WithCancel(context.Background())
-	s.asking, s.abandon = context.WithCancel(context.Background())
+	s := &Server{cfg: cfg, startTime: time.Now(), conns: map[net.Conn]struct{}{}, processes: map[processKey]*workerProcess{}}
+	s.ctx, s.cancelConns = context.WithCancel(context.Background())
+	s.pollCtx, s.cancelPolls = context.WithCancel(context.Background())
 	return s
 }
 
@@ -93,13 +93,13 @@ func (s *Server) Serve(l net.Listener) error {
 	s.listener = l
 	closed := s.closed
 	if !closed {
-		s.wg.Go(s.keepConnected)
+		s.wg.Go(s.heartbeatLoop)
 	}
 	s.mu.Unlock()
 	if closed {
 		return l.Close()
 	}
-	var warned time.Time
+	var lastWarning time.Time
 	for {
 		raw, err := l.Accept()
 		switch {
@@ -109,89 +109,89 @@ func (s *Server) Serve(l net.Listener) error {
 		case errors.Is(err, net.ErrClosed):
 			return err
 		default: // file descriptors or memory have run out, and clients wait in the listener's backlog
-			if time.Since(warned) > time.Minute {
-				warned = time.Now()
+			if time.Since(lastWarning) > time.Minute {
+				lastWarning = time.Now()
 				s.cfg.Logger.Warn("cannot accept Faktory connections at present", "err", err)
 			}
 			select {
-			case <-time.After(acceptAgain):
+			case <-time.After(acceptRetryDelay):
 			case <-s.ctx.Done():
 			}
 			continue
 		}
-		if !s.add(raw) {
+		if !s.trackConn(raw) {
 			raw.Close()
 			continue
 		}
 		s.wg.Go(func() {
-			defer s.remove(raw)
-			s.serve(raw)
+			defer s.closeConn(raw)
+			s.serveConn(raw)
 		})
 	}
 }
 
-func (s *Server) add(c net.Conn) bool {
+func (s *Server) trackConn(c net.Conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// Connections above maxConns are told why. With a gate, its budget bounds the unauthenticated ones.
-	if s.closed || (s.cfg.Negotiator == nil && len(s.open) >= 2*maxConns) {
+	if s.closed || (s.cfg.Negotiator == nil && len(s.conns) >= 2*maxConns) {
 		return false
 	}
-	s.open[c] = struct{}{}
+	s.conns[c] = struct{}{}
 	return true
 }
 
-func (s *Server) remove(c net.Conn) {
+func (s *Server) closeConn(c net.Conn) {
 	c.Close()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.open, c)
+	delete(s.conns, c)
 }
 
-// serve lets a connection in, and answers its commands.
-func (s *Server) serve(raw net.Conn) {
-	c, err := s.secure(raw)
+// serveConn lets a connection in, and answers its commands.
+func (s *Server) serveConn(raw net.Conn) {
+	c, err := s.secureConn(raw)
 	if c != nil {
 		defer c.Close() // the gate forgets the connection
 	}
 	if err != nil {
-		if text := refusalOf(err); text != "" {
-			_ = raw.SetDeadline(time.Now().Add(greetWithin))
-			_, _ = raw.Write(failure(text))
+		if text := clientErrorText(err); text != "" {
+			_ = raw.SetDeadline(time.Now().Add(tlsHandshakeTimeout))
+			_, _ = raw.Write(errorReply(text))
 		}
 		return
 	}
 	conn := newConn(s, c)
-	if s.connections.Load() >= maxConns {
-		conn.answer(failure(tooManyConns))
+	if s.connCount.Load() >= maxConns {
+		conn.writeReply(errorReply(tooManyConnsText))
 		return
 	}
-	if !conn.greet() {
+	if !conn.handshake() {
 		return
 	}
 	if secured, ok := c.(*trust.Conn); ok {
 		secured.MarkAuthenticated()
 	}
-	defer s.connections.Add(-1)
-	if s.connections.Add(1) > maxConns {
-		conn.answer(failure(tooManyConns))
+	defer s.connCount.Add(-1)
+	if s.connCount.Add(1) > maxConns {
+		conn.writeReply(errorReply(tooManyConnsText))
 		return
 	}
-	conn.run(s.ctx)
+	conn.serve(s.ctx)
 }
 
-// secure finds out who has made a connection. Where there is a cluster key, that takes TLS: clients
+// secureConn finds out who has made a connection. Where there is a cluster key, that takes TLS: clients
 // of plain text wait for a greeting, and are told. The caller closes a connection that is returned,
 // also with an error.
-func (s *Server) secure(raw net.Conn) (net.Conn, error) {
+func (s *Server) secureConn(raw net.Conn) (net.Conn, error) {
 	if s.cfg.Negotiator == nil {
 		own, err := s.cfg.Owner.Owns(raw)
 		if err == nil && !own {
-			err = refused(s.cfg.Owner.RejectionText())
+			err = clientError(s.cfg.Owner.RejectionText())
 		}
 		return raw, err
 	}
-	if err := raw.SetDeadline(time.Now().Add(greetWithin)); err != nil {
+	if err := raw.SetDeadline(time.Now().Add(tlsHandshakeTimeout)); err != nil {
 		return nil, err
 	}
 	c, err := s.cfg.Negotiator.Accept(trust.Faktory, raw)
@@ -210,22 +210,22 @@ func (s *Server) secure(raw net.Conn) (net.Conn, error) {
 // Stop closes the listener and every connection. Jobs that no client has taken are given back until ctx
 // is done.
 func (s *Server) Stop(ctx context.Context) {
-	s.hangUp()
+	s.cancelConns()
 	s.mu.Lock()
 	s.closed = true
 	if s.listener != nil {
 		_ = s.listener.Close() // it may be closed already
 	}
-	for c := range s.open {
+	for c := range s.conns {
 		c.Close()
 	}
 	s.mu.Unlock()
-	defer context.AfterFunc(ctx, s.abandon)()
+	defer context.AfterFunc(ctx, s.cancelPolls)()
 	s.wg.Wait()
 }
 
 // Close closes the listener and every connection at once.
 func (s *Server) Close() {
-	s.abandon()
+	s.cancelPolls()
 	s.Stop(context.Background())
 }

@@ -16,9 +16,11 @@ func TestTenantsSeeNothingOfEachOther(t *testing.T) {
 		t.Fatal(err)
 	}
 	names, tokens := []string{"acme", "globex"}, []string{trust.NewToken(key.Pin()), trust.NewToken(key.Pin())}
-	m := startMasters(t, 1, func(c *fwp.Config) { c.Negotiator, c.Passwords = newGate(t, c.Name, key), passwords(tokens...) })[0]
+	m := startMasters(t, 1, func(c *fwp.Config) {
+		c.Negotiator, c.Passwords = newNegotiator(t, c.Name, key), staticPasswords(tokens...)
+	})[0]
 	m.tls = &tls.Config{InsecureSkipVerify: true}
-	var clients []*client
+	var clients []*testClient
 	for i, name := range names {
 		m.createToken(t, name, tokens[i], "operate:"+name+"*", "submit:"+name+"*", "work:"+name+"*")
 		c, _ := m.loginAs(t, name+"-process", tokens[i])

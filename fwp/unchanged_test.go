@@ -17,14 +17,14 @@ import (
 )
 
 // Faktory accepts these jobs, and a worker gets their fields as they were pushed.
-func TestJobsAsTheyAre(t *testing.T) {
+func TestUnusualJobsRoundTrip(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
 	c, _ := m.dial(t)
 	hello, _ := json.Marshal(map[string]any{
 		"wid": "_web/1 " + strings.Repeat("é", 50), "hostname": strings.Repeat("h", 300), "v": 3,
 		"labels": append(strings.Fields("a b c d e f g h i j k l m"), "", strings.Repeat("l", 99)),
 	})
-	c.want("+OK", "HELLO "+string(hello))
+	c.expect("+OK", "HELLO "+string(hello))
 	for i, fields := range []string{
 		`"queue":"highPriority"`, `"queue":"_low"`, `"queue":"` + strings.Repeat("Q", 80) + `"`,
 		`"jid":"` + strings.Repeat("j", 300) + `"`, `"jid":"two\nlines"`, `"jid":"taskraft-1"`, `"jobtype":"` + strings.Repeat("T", 200) + `\t"`,
@@ -37,7 +37,7 @@ func TestJobsAsTheyAre(t *testing.T) {
 			t.Fatal(err)
 		}
 		line, _ := json.Marshal(pushed)
-		c.want("+OK", "PUSH "+string(line))
+		c.expect("+OK", "PUSH "+string(line))
 		got := c.fetch("highpriority Reports no:such " + pushed["queue"].(string))
 		for name, want := range pushed {
 			if diff := cmp.Diff(want, got[name]); diff != "" {
@@ -45,14 +45,14 @@ func TestJobsAsTheyAre(t *testing.T) {
 			}
 		}
 		line, _ = json.Marshal(map[string]any{"jid": pushed["jid"]})
-		c.want("+OK", "ACK "+string(line))
+		c.expect("+OK", "ACK "+string(line))
 	}
 	for i := range 2 {
-		c.want("+OK", fmt.Sprintf(`PUSH {"jid":"not-unique-%d","jobtype":"a","args":[],"queue":"Twice","custom":{"unique_for":false}}`, i))
+		c.expect("+OK", fmt.Sprintf(`PUSH {"jid":"not-unique-%d","jobtype":"a","args":[],"queue":"Twice","custom":{"unique_for":false}}`, i))
 	}
-	c.want("+OK", `PUSH {"jid":"in-ten-years","jobtype":"a","args":[],"at":"2999-01-01T00:00:00Z"}`,
+	c.expect("+OK", `PUSH {"jid":"in-ten-years","jobtype":"a","args":[],"at":"2999-01-01T00:00:00Z"}`,
 		`PUSH {"jid":"too-late","jobtype":"a","args":[],"custom":{"expires_at":"2001-01-01T00:00:00Z"}}`, "QUEUE resume Nowhere", "QUEUE REMOVE nowhere")
-	eventually(t, "CANCELLED", func() string { return m.task(t, "label.jid=too-late").GetState().String() })
+	eventually(t, "CANCELLED", func() string { return m.newestTask(t, "label.jid=too-late").GetState().String() })
 	var many []string
 	for i := range 100 {
 		many = append(many, fmt.Sprint("q", i))
@@ -70,25 +70,25 @@ func TestJobsAsTheyAre(t *testing.T) {
 			t.Errorf("INFO has no %s: %s", want, got)
 		}
 	}
-	c.want(`{"state":"quiet"}`, `BEAT {"wid":"other","current_state":"quiet"}`)
+	c.expect(`{"state":"quiet"}`, `BEAT {"wid":"other","current_state":"quiet"}`)
 }
 
 // The kind of an ActiveJob is its class, and its worker still gets the wrapper.
 func TestActiveJob(t *testing.T) {
 	const wrapper = "ActiveJob::QueueAdapters::FaktoryAdapter::JobWrapper"
 	m := startMasters(t, 1, nil)[0]
-	c := m.worker(t, "rails")
+	c := m.dialWorker(t, "rails")
 	for class, kind := range map[string]string{"ReportJob": "ReportJob", "ActionMailer::MailDeliveryJob": "UserMailer#welcome"} {
 		jid := fmt.Sprint("active-job-", len(class))
-		c.want("+OK", fmt.Sprintf(`PUSH {"jid":%q,"jobtype":%q,"custom":{"wrapped":%q}, "args": [{"arguments": ["UserMailer","welcome",{}]}]}`, jid, wrapper, class))
-		if got := m.task(t, "label.jid="+jid).GetSpec().GetKind(); got != kind {
+		c.expect("+OK", fmt.Sprintf(`PUSH {"jid":%q,"jobtype":%q,"custom":{"wrapped":%q}, "args": [{"arguments": ["UserMailer","welcome",{}]}]}`, jid, wrapper, class))
+		if got := m.newestTask(t, "label.jid="+jid).GetSpec().GetKind(); got != kind {
 			t.Errorf("the kind is %s, want %s", got, kind)
 		}
 		if j := c.fetch("default"); j["jobtype"] != wrapper {
 			t.Errorf("fetched %v", j)
 		}
-		c.want("+OK", `FAIL {"jid":"`+jid+`"}`, `MUTATE {"cmd":"kill","target":"retries","filter":{"jobtype":"`+wrapper+`","regexp":"*\"args\":\\[{*"}}`)
-		if got := m.task(t, "label.jid="+jid).GetState(); got != taskraftv1.TaskState_DEAD {
+		c.expect("+OK", `FAIL {"jid":"`+jid+`"}`, `MUTATE {"cmd":"kill","target":"retries","filter":{"jobtype":"`+wrapper+`","regexp":"*\"args\":\\[{*"}}`)
+		if got := m.newestTask(t, "label.jid="+jid).GetState(); got != taskraftv1.TaskState_DEAD {
 			t.Errorf("after MUTATE it is %v", got)
 		}
 	}
@@ -97,25 +97,25 @@ func TestActiveJob(t *testing.T) {
 // A process keeps its job while it is connected, whether or not it sends BEAT. After a crash it loses it.
 func TestBusyWorkerKeepsItsJob(t *testing.T) {
 	m := startMasters(t, 1, func(c *fwp.Config) { c.Silence = time.Second })[0]
-	busy, crashes, brief, next := m.worker(t, "busy"), m.worker(t, "crashes"), m.worker(t, "brief"), m.worker(t, "next")
-	for wid, c := range map[string]*client{"busy": busy, "crashes": crashes, "brief": brief} {
-		next.want("+OK", `PUSH {"jid":"job-of-`+wid+`","jobtype":"a","args":[],"reserve_for":3600}`)
+	busy, crashes, brief, next := m.dialWorker(t, "busy"), m.dialWorker(t, "crashes"), m.dialWorker(t, "brief"), m.dialWorker(t, "next")
+	for wid, c := range map[string]*testClient{"busy": busy, "crashes": crashes, "brief": brief} {
+		next.expect("+OK", `PUSH {"jid":"job-of-`+wid+`","jobtype":"a","args":[],"reserve_for":3600}`)
 		c.fetch("default")
 	}
-	busy.want("+OK", `BEAT {"wid":"busy"}`)
+	busy.expect("+OK", `BEAT {"wid":"busy"}`)
 	brief.Close() // it connects for each command
-	m.worker(t, "brief").want("+OK", `BEAT {"wid":"brief"}`, "END")
-	crashes.want("+OK", `BEAT {"wid":"crashes"}`)
+	m.dialWorker(t, "brief").expect("+OK", `BEAT {"wid":"brief"}`, "END")
+	crashes.expect("+OK", `BEAT {"wid":"crashes"}`)
 	crashes.Close()
 	eventually(t, "job-of-crashes", func() string { return fmt.Sprint(next.fetch("default")["jid"]) })
 	if j := next.fetch("default"); j != nil {
 		t.Errorf("a second worker got %v", j)
 	}
-	busy.want("+OK", `ACK {"jid":"job-of-busy"}`)
+	busy.expect("+OK", `ACK {"jid":"job-of-busy"}`)
 }
 
 // A report does not count once its job has timed out or another worker has received it.
-func TestLateReport(t *testing.T) {
+func TestLateReportIsRejected(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
 	queues := taskraftv1.NewQueueServiceClient(m.api)
 	if _, err := queues.UpdateQueue(t.Context(), &taskraftv1.UpdateQueueRequest{
@@ -123,31 +123,31 @@ func TestLateReport(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	first, second := m.worker(t, "first"), m.worker(t, "second")
-	first.want("+OK", `PUSH {"jid":"timed-out","jobtype":"a","args":[],"queue":"brief"}`)
+	first, second := m.dialWorker(t, "first"), m.dialWorker(t, "second")
+	first.expect("+OK", `PUSH {"jid":"timed-out","jobtype":"a","args":[],"queue":"brief"}`)
 	first.fetch("brief")
 	eventually(t, "false", func() string {
-		return fmt.Sprint(m.task(t, "label.jid=timed-out").GetState() == taskraftv1.TaskState_RUNNING)
+		return fmt.Sprint(m.newestTask(t, "label.jid=timed-out").GetState() == taskraftv1.TaskState_RUNNING)
 	})
-	first.want("-ERR", `ACK {"jid":"timed-out"}`)
+	first.expect("-ERR", `ACK {"jid":"timed-out"}`)
 
-	first.want("+OK", `PUSH {"jid":"passed-on","jobtype":"a","args":[]}`)
+	first.expect("+OK", `PUSH {"jid":"passed-on","jobtype":"a","args":[]}`)
 	first.fetch("default")
 	if _, err := taskraftv1.NewWorkerServiceClient(m.api).RemoveWorker(t.Context(), &taskraftv1.RemoveWorkerRequest{WorkerId: "first@n1", Force: true}); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "passed-on", func() string { return fmt.Sprint(second.fetch("default")["jid"]) })
-	first.want("-ERR", `ACK {"jid":"passed-on"}`, `ACK {"jid":"passed-on"}`, `FAIL {"jid":"passed-on"}`)
-	if got := m.task(t, "label.jid=passed-on").GetState(); got != taskraftv1.TaskState_RUNNING {
+	first.expect("-ERR", `ACK {"jid":"passed-on"}`, `ACK {"jid":"passed-on"}`, `FAIL {"jid":"passed-on"}`)
+	if got := m.newestTask(t, "label.jid=passed-on").GetState(); got != taskraftv1.TaskState_RUNNING {
 		t.Errorf("after late reports it is %v", got)
 	}
-	second.want("+OK", `ACK {"jid":"passed-on"}`)
-	first.want("-ERR job passed-on is no longer reserved", `ACK {"jid":"passed-on"}`)
+	second.expect("+OK", `ACK {"jid":"passed-on"}`)
+	first.expect("-ERR job passed-on is no longer reserved", `ACK {"jid":"passed-on"}`)
 }
 
 // A line full of tiny values is rejected before they are decoded.
 func TestLongListsTakeLittleMemory(t *testing.T) {
-	c := startMasters(t, 1, nil)[0].worker(t, "floods")
+	c := startMasters(t, 1, nil)[0].dialWorker(t, "floods")
 	zeros, texts := strings.Repeat("0,", 2_000_000)+"0", strings.Repeat(`"",`, 1_300_000)+`""`
 	job := `{"jid":"12345678","jobtype":"a","args":[` + zeros + `]}`
 	for line, want := range map[string]string{
@@ -160,7 +160,7 @@ func TestLongListsTakeLittleMemory(t *testing.T) {
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		c.want(want, line)
+		c.expect(want, line)
 		runtime.ReadMemStats(&after)
 		if n := (after.TotalAlloc - before.TotalAlloc) >> 20; n > 80 {
 			t.Errorf("%.30s allocated %d MiB", line, n)
@@ -171,18 +171,18 @@ func TestLongListsTakeLittleMemory(t *testing.T) {
 // Faktory keeps scheduled jobs and retries outside their queue, so they survive its removal. Its pause does not.
 func TestQueueRemove(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
-	c := m.worker(t, "worker-a")
+	c := m.dialWorker(t, "worker-a")
 	push := func(jid, more string) string {
 		return `PUSH {"jid":"` + jid + `","jobtype":"a","args":[],` + more + `}`
 	}
-	c.want("+OK", push("enqueued", `"queue":"Mail"`), push("next-year", `"queue":"Mail","at":"2999-01-01T00:00:00Z"`),
+	c.expect("+OK", push("enqueued", `"queue":"Mail"`), push("next-year", `"queue":"Mail","at":"2999-01-01T00:00:00Z"`),
 		push("elsewhere", `"queue":"other"`), "QUEUE PAUSE Mail", "QUEUE REMOVE Mail oth* other,x")
-	state := func(jid string) string { return m.task(t, "label.jid="+jid).GetState().String() }
+	state := func(jid string) string { return m.newestTask(t, "label.jid="+jid).GetState().String() }
 	eventually(t, "CANCELLED", func() string { return state("enqueued") })
 	if got := state("next-year") + " " + state("elsewhere"); got != "SCHEDULED READY" {
 		t.Fatalf("the other jobs are %s", got)
 	}
-	c.want("+OK", push("afterwards", `"queue":"Mail"`))
+	c.expect("+OK", push("afterwards", `"queue":"Mail"`))
 	if j := c.fetch("Mail"); j["jid"] != "afterwards" {
 		t.Errorf("fetched %v", j)
 	}
@@ -191,13 +191,13 @@ func TestQueueRemove(t *testing.T) {
 // A filter selects by the job's type, and not by the kind that jobs of different types can share.
 func TestMutateByType(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
-	c := m.worker(t, "worker-a")
+	c := m.dialWorker(t, "worker-a")
 	const later = `"args":[],"at":"2999-01-01T00:00:00Z"}`
-	c.want("+OK", `PUSH {"jid":"plain-job","jobtype":"Report",`+later,
+	c.expect("+OK", `PUSH {"jid":"plain-job","jobtype":"Report",`+later,
 		`PUSH {"jid":"active-job","jobtype":"ActiveJob::QueueAdapters::FaktoryAdapter::JobWrapper","custom":{"wrapped":"Report"},`+later,
 		`MUTATE {"cmd":"discard","target":"scheduled","filter":{"jobtype":"Report"}}`)
 	for jid, want := range map[string]string{"plain-job": "CANCELLED", "active-job": "SCHEDULED"} {
-		if got := m.task(t, "label.jid="+jid).GetState().String(); got != want {
+		if got := m.newestTask(t, "label.jid="+jid).GetState().String(); got != want {
 			t.Errorf("%s is %s, want %s", jid, got, want)
 		}
 	}

@@ -10,15 +10,15 @@ import (
 )
 
 // What the specification says of a job's life: pushed, fetched, and reported on.
-func TestLifeOfAJob(t *testing.T) {
+func TestJobLifecycle(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
 	c, hi := m.dial(t)
 	if hi != `+HI {"v":2}` {
 		t.Errorf("greeted with %q", hi)
 	}
-	c.want("-ERR the first command is HELLO", "INFO")
-	c = m.worker(t, "life-1")
-	c.want("+OK", `PUSH {"jid":"0123456789","jobtype":"Send","args":[1,"é",{"a":null}],"custom":{"rate":1.50}}`)
+	c.expect("-ERR the first command is HELLO", "INFO")
+	c = m.dialWorker(t, "life-1")
+	c.expect("+OK", `PUSH {"jid":"0123456789","jobtype":"Send","args":[1,"é",{"a":null}],"custom":{"rate":1.50}}`)
 	j := c.fetch("")
 	if j["jid"] != "0123456789" || j["jobtype"] != "Send" || fmt.Sprint(j["args"]) != "[1 é map[a:<nil>]]" || j["queue"] != "default" || j["failure"] != nil {
 		t.Errorf("fetched %v", j)
@@ -26,73 +26,73 @@ func TestLifeOfAJob(t *testing.T) {
 	if s := fmt.Sprint(j["created_at"], j["enqueued_at"], j["custom"]); strings.Contains(s, "nil") || !strings.Contains(s, "rate:1.5") {
 		t.Errorf("fetched %v", j)
 	}
-	c.want("+OK", `ACK {"jid":"0123456789"}`, `ACK {"jid":"0123456789"}`) // a repeat does no harm
-	c.want("+OK", `ACK {"jid":"never-was"}`)
-	c.want("-ERR no job has the jid never-was", `FAIL {"jid":"never-was"}`)
+	c.expect("+OK", `ACK {"jid":"0123456789"}`, `ACK {"jid":"0123456789"}`) // a repeat does no harm
+	c.expect("+OK", `ACK {"jid":"never-was"}`)
+	c.expect("-ERR no job has the jid never-was", `FAIL {"jid":"never-was"}`)
 	// The id may be used again once its job has ended.
-	c.want("+OK", `PUSH {"jid":"0123456789","jobtype":"Send","args":[2],"retry":2,"backtrace":1}`)
+	c.expect("+OK", `PUSH {"jid":"0123456789","jobtype":"Send","args":[2],"retry":2,"backtrace":1}`)
 	c.fetch("default")
-	c.want("+OK", `FAIL {"jid":"0123456789","errtype":"IOError","message":"no: such host","backtrace":["a.rb:1","b.rb:2"]}`)
-	c.want("+OK", `MUTATE {"cmd":"requeue","target":"retries","filter":{"jids":["0123456789"]}}`)
-	c.want("+OK", `END`)
-	if got := c.answer(); got != "EOF" {
+	c.expect("+OK", `FAIL {"jid":"0123456789","errtype":"IOError","message":"no: such host","backtrace":["a.rb:1","b.rb:2"]}`)
+	c.expect("+OK", `MUTATE {"cmd":"requeue","target":"retries","filter":{"jids":["0123456789"]}}`)
+	c.expect("+OK", `END`)
+	if got := c.readReply(); got != "EOF" {
 		t.Errorf("after END: %q", got)
 	}
 }
 
 // A retried job says what its last attempt came to.
-func TestFailure(t *testing.T) {
+func TestRetriedJobHasLastFailure(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
-	if _, err := taskraftv1.NewQueueServiceClient(m.api).UpdateQueue(t.Context(), backoff("default", 5*time.Millisecond)); err != nil {
+	if _, err := taskraftv1.NewQueueServiceClient(m.api).UpdateQueue(t.Context(), setBackoffRequest("default", 5*time.Millisecond)); err != nil {
 		t.Fatal(err)
 	}
-	c := m.worker(t, "fails")
-	c.want("+OK", `PUSH {"jid":"retried-1","jobtype":"Send","args":[],"retry":1,"backtrace":1}`)
+	c := m.dialWorker(t, "fails")
+	c.expect("+OK", `PUSH {"jid":"retried-1","jobtype":"Send","args":[],"retry":1,"backtrace":1}`)
 	c.fetch("default")
-	c.want("+OK", `FAIL {"jid":"retried-1","errtype":"IOError","message":"no: such host","backtrace":["a.rb:1","b.rb:2"]}`)
+	c.expect("+OK", `FAIL {"jid":"retried-1","errtype":"IOError","message":"no: such host","backtrace":["a.rb:1","b.rb:2"]}`)
 	f, _ := c.fetch("default")["failure"].(map[string]any)
 	if f["errtype"] != "IOError" || f["message"] != "no: such host" || f["retry_count"] != 0.0 || f["remaining"] != 1.0 || fmt.Sprint(f["backtrace"]) != "[a.rb:1 b.rb:2]" {
 		t.Errorf("the failure: %v", f)
 	}
-	c.want("+OK", `FAIL {"jid":"retried-1"}`, `FAIL {"jid":"retried-1"}`)
-	if got := m.task(t, "label.jid=retried-1"); got.GetState() != taskraftv1.TaskState_DEAD || got.GetFailures() != 2 {
+	c.expect("+OK", `FAIL {"jid":"retried-1"}`, `FAIL {"jid":"retried-1"}`)
+	if got := m.newestTask(t, "label.jid=retried-1"); got.GetState() != taskraftv1.TaskState_DEAD || got.GetFailures() != 2 {
 		t.Errorf("it is %v after %d failures, want DEAD after 2", got.GetState(), got.GetFailures())
 	}
-	c.want("+OK", `MUTATE {"cmd":"requeue","target":"dead"}`)
+	c.expect("+OK", `MUTATE {"cmd":"requeue","target":"dead"}`)
 	if j := c.fetch("default"); j["jid"] != "retried-1" {
 		t.Errorf("a dead job that was requeued: %v", j)
 	}
 }
 
 // The fields of a job become those of a task.
-func TestFieldsOfAJob(t *testing.T) {
+func TestJobFieldsMapToTask(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
 	c, _ := m.dial(t)
-	c.want("+OK", `HELLO {"v":2}`)
+	c.expect("+OK", `HELLO {"v":2}`)
 	later := time.Now().Add(time.Hour).UTC().Truncate(time.Second)
-	c.want("+OK", fmt.Sprintf(`PUSH {"jid":"all-fields","jobtype":"Send","args":[],"queue":"mail","priority":9,"reserve_for":90,"retry":3,"at":%q}`, later.Format(time.RFC3339Nano)))
-	all := m.task(t, "label.jid=all-fields")
+	c.expect("+OK", fmt.Sprintf(`PUSH {"jid":"all-fields","jobtype":"Send","args":[],"queue":"mail","priority":9,"reserve_for":90,"retry":3,"at":%q}`, later.Format(time.RFC3339Nano)))
+	all := m.newestTask(t, "label.jid=all-fields")
 	s := all.GetSpec()
 	if s.GetQueue() != "mail" || s.GetKind() != "Send" || s.GetPriority() != 4 || s.GetMaxAttempts() != 4 || s.GetTimeout().AsDuration() != 90*time.Second ||
 		all.GetState() != taskraftv1.TaskState_SCHEDULED || !all.GetEligibleTime().AsTime().Equal(later) {
 		t.Errorf("the task: %v", all)
 	}
-	c.want("+OK", `PUSH {"jid":"no-fields","jobtype":"Send","args":[]}`)
-	s = m.task(t, "label.jid=no-fields").GetSpec()
+	c.expect("+OK", `PUSH {"jid":"no-fields","jobtype":"Send","args":[]}`)
+	s = m.newestTask(t, "label.jid=no-fields").GetSpec()
 	if s.GetQueue() != "default" || s.GetPriority() != 0 || s.GetMaxAttempts() != 26 || s.GetTimeout().AsDuration() != 30*time.Minute || s.GetBackoff().GetMax().AsDuration() != 40*time.Hour {
 		t.Errorf("the task without options: %v", s)
 	}
 	for _, retry := range []string{"0", "-1"} {
-		c.want("+OK", `PUSH {"jid":"retries`+retry+`","jobtype":"Send","args":[],"retry":`+retry+`}`)
-		if n := m.task(t, "label.jid=retries"+retry).GetSpec().GetMaxAttempts(); n != 1 {
+		c.expect("+OK", `PUSH {"jid":"retries`+retry+`","jobtype":"Send","args":[],"retry":`+retry+`}`)
+		if n := m.newestTask(t, "label.jid=retries"+retry).GetSpec().GetMaxAttempts(); n != 1 {
 			t.Errorf("retry %s: %d attempts", retry, n)
 		}
 	}
 }
 
 // What cannot be done is refused, with the cause.
-func TestRefusals(t *testing.T) {
-	c := startMasters(t, 1, nil)[0].worker(t, "refused")
+func TestInvalidCommandsAreRejected(t *testing.T) {
+	c := startMasters(t, 1, nil)[0].dialWorker(t, "refused")
 	for line, why := range map[string]string{
 		`PUSH {"jobtype":"a","args":[]}`:                                                       "jid",
 		`PUSH {"jid":"short","jobtype":"a","args":[]}`:                                         "jid: want 8",
@@ -116,13 +116,13 @@ func TestRefusals(t *testing.T) {
 			t.Errorf("%.100s: got %.300q, want %q", line, got, why)
 		}
 	}
-	c.want("-ERR a line has at most", "PUSH "+strings.Repeat("x", 5<<20))
+	c.expect("-ERR a line has at most", "PUSH "+strings.Repeat("x", 5<<20))
 }
 
 // A list of jobs is accepted but for those that are refused.
-func TestPushAll(t *testing.T) {
+func TestPushBatch(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
-	c := m.worker(t, "pushes")
+	c := m.dialWorker(t, "pushes")
 	var jobs []string
 	for i := range 1500 {
 		jobs = append(jobs, fmt.Sprintf(`{"jid":"many-%04d","jobtype":"a","args":[%d]}`, i, i))
@@ -136,15 +136,15 @@ func TestPushAll(t *testing.T) {
 	if got := c.do("INFO"); !strings.Contains(got, `"total_enqueued":1498`) {
 		t.Errorf("INFO: %s", got)
 	}
-	c.want("{}", "PUSHB []")
+	c.expect("{}", "PUSHB []")
 }
 
 // Queues are tried in their order; then a job of any is waited for.
-func TestOrderOfQueues(t *testing.T) {
+func TestFetchRespectsQueueOrder(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
-	c, other := m.worker(t, "orders"), m.worker(t, "orders")
+	c, other := m.dialWorker(t, "orders"), m.dialWorker(t, "orders")
 	for i, q := range []string{"bulk", "default", "critical"} {
-		c.want("+OK", fmt.Sprintf(`PUSH {"jid":"in-queue-%d","jobtype":"a","args":[],"queue":%q}`, i, q))
+		c.expect("+OK", fmt.Sprintf(`PUSH {"jid":"in-queue-%d","jobtype":"a","args":[],"queue":%q}`, i, q))
 	}
 	for _, want := range []string{"critical", "default", "bulk"} {
 		if j := c.fetch("critical default bulk"); j["queue"] != want {
@@ -159,7 +159,7 @@ func TestOrderOfQueues(t *testing.T) {
 	waits := make(chan map[string]any)
 	go func() { waits <- other.fetch("none") }()
 	for i := range 3 {
-		c.want("+OK", fmt.Sprintf(`PUSH {"jid":"next-%04d","jobtype":"a","args":[],"queue":"bulk"}`, i))
+		c.expect("+OK", fmt.Sprintf(`PUSH {"jid":"next-%04d","jobtype":"a","args":[],"queue":"bulk"}`, i))
 		if j := c.fetch("bulk"); j["queue"] != "bulk" {
 			t.Errorf("got %v, want a job of bulk", j)
 		}
@@ -171,18 +171,18 @@ func TestOrderOfQueues(t *testing.T) {
 
 // Of jobs that are to be unique, only one lives.
 func TestUniqueJobs(t *testing.T) {
-	c := startMasters(t, 1, nil)[0].worker(t, "unique")
+	c := startMasters(t, 1, nil)[0].dialWorker(t, "unique")
 	job := func(jid, args, custom string) string {
 		return fmt.Sprintf(`{"jid":%q,"jobtype":"a","args":%s,"custom":{"unique_for":60%s}}`, jid, args, custom)
 	}
-	c.want("+OK", "PUSH "+job("unique-1", "[1, 2]", ""), "PUSH "+job("unique-1", "[1,2]", ""), "PUSH "+job("unique-2", "[1]", ""))
-	c.want("-NOTUNIQUE ", "PUSH "+job("unique-3", "[1,2]", ""))
+	c.expect("+OK", "PUSH "+job("unique-1", "[1, 2]", ""), "PUSH "+job("unique-1", "[1,2]", ""), "PUSH "+job("unique-2", "[1]", ""))
+	c.expect("-NOTUNIQUE ", "PUSH "+job("unique-3", "[1,2]", ""))
 	if got := c.do("PUSHB [" + job("unique-4", "[1]", "") + "," + job("unique-5", "[3]", `,"unique_until":"start"`) + "]"); !strings.Contains(got, `"unique-4":"NOTUNIQUE`) || strings.Contains(got, "unique-5") {
 		t.Errorf("PUSHB: %s", got)
 	}
 	for range 3 {
 		c.fetch("default")
 	}
-	c.want("-NOTUNIQUE ", "PUSH "+job("unique-6", "[1]", "")) // it runs
-	c.want("+OK", "PUSH "+job("unique-7", "[3]", ""), `ACK {"jid":"unique-2"}`, "PUSH "+job("unique-8", "[1]", ""))
+	c.expect("-NOTUNIQUE ", "PUSH "+job("unique-6", "[1]", "")) // it runs
+	c.expect("+OK", "PUSH "+job("unique-7", "[3]", ""), `ACK {"jid":"unique-2"}`, "PUSH "+job("unique-8", "[1]", ""))
 }

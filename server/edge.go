@@ -35,13 +35,13 @@ type edge struct {
 func openEdge(cfg *Config, node *cluster.Node, l *Listeners) *edge {
 	e := &edge{failed: make(chan error, 1)}
 	api := rpc.NewServer(node, cfg.API)
-	var more Frontends
+	var frontends Frontends
 	if cfg.Frontends != nil {
-		more = cfg.Frontends(cfg, node, api)
+		frontends = cfg.Frontends(cfg, node, api)
 	}
 	e.serve("gRPC", api, l.grpc)
-	e.serve("HTTP", more.HTTP, l.http)
-	e.serve("the Faktory protocol", more.FWP, l.fwp)
+	e.serve("HTTP", frontends.HTTP, l.http)
+	e.serve("the Faktory protocol", frontends.FWP, l.fwp)
 	return e
 }
 

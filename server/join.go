@@ -16,8 +16,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// joinWithin is how long a master that joins looks for the cluster's leader.
-const joinWithin = 30 * time.Second
+// joinTimeout is how long a master that joins looks for the cluster's leader.
+const joinTimeout = 30 * time.Second
 
 // Join returns a function for cluster.Config.Join that asks a running cluster to add this master.
 // It finds the leader through seeds, which are gRPC addresses. keyFile is "" without a cluster key.
@@ -25,26 +25,26 @@ func Join(seeds []string, keyFile string, log *slog.Logger) func(context.Context
 	return func(ctx context.Context, masters []string, j cluster.Joiner) (cluster.Admission, error) {
 		masters = append(slices.Clone(seeds), masters...)
 		if len(masters) == 0 {
-			return cluster.Admission{}, noCluster(errors.New("none of --peers answers"))
+			return cluster.Admission{}, noLeaderError(errors.New("none of --peers answers"))
 		}
 		c, err := client.New(client.Config{Masters: masters, ClusterKeyFile: keyFile, Logger: log})
 		if err != nil {
 			return cluster.Admission{}, err
 		}
 		defer c.Close()
-		ctx, cancel := context.WithTimeout(ctx, joinWithin)
+		ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 		defer cancel()
 		resp, err := c.AddMember(ctx, &taskraftv1.AddMemberRequest{
 			Name: j.Name, Raft: j.Raft, Incarnation: j.Incarnation, Replace: j.Replace,
 		})
 		if err != nil {
-			return cluster.Admission{}, joinFailure(err, j)
+			return cluster.Admission{}, explainJoinError(err, j)
 		}
-		return admission(resp), nil
+		return toAdmission(resp), nil
 	}
 }
 
-func admission(resp *taskraftv1.AddMemberResponse) cluster.Admission {
+func toAdmission(resp *taskraftv1.AddMemberResponse) cluster.Admission {
 	a := cluster.Admission{ClusterID: resp.GetClusterId(), ServerID: resp.GetServerId(), Lock: fsm.Lock{Locked: resp.GetLocked(), Changes: resp.GetLockChanges()}}
 	for _, m := range resp.GetMembers() {
 		a.Members = append(a.Members, cluster.Member{Name: m.GetName(), ServerID: m.GetServerId(), Raft: m.GetRaft(), Voter: m.GetVoter()})
@@ -52,12 +52,12 @@ func admission(resp *taskraftv1.AddMemberResponse) cluster.Admission {
 	return a
 }
 
-// joinFailure explains a refusal to a master that wants to join.
-func joinFailure(err error, j cluster.Joiner) error {
+// explainJoinError explains a refusal to a master that wants to join.
+func explainJoinError(err error, j cluster.Joiner) error {
 	e, ok := errors.AsType[*client.Error](err)
 	switch {
 	case !ok:
-		return noCluster(err)
+		return noLeaderError(err)
 	case e.Reason == reason.ChangeUnderWay:
 		return fmt.Errorf("%w: %s", fault.ErrChangeInProgress, e.Message)
 	case e.Reason == reason.MemberUnreachable:
@@ -73,6 +73,6 @@ type unreachableError struct{ error }
 
 func (e unreachableError) Unwrap() []error { return []error{e.error, fault.ErrUnreachable} }
 
-func noCluster(err error) error {
-	return &fault.Error{Kind: fault.NoLeader, Err: fmt.Errorf("join the cluster: no leader was found within %s: %w: see taskraft cluster status", joinWithin, err)}
+func noLeaderError(err error) error {
+	return &fault.Error{Kind: fault.NoLeader, Err: fmt.Errorf("join the cluster: no leader was found within %s: %w: see taskraft cluster status", joinTimeout, err)}
 }

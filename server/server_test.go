@@ -26,7 +26,7 @@ func listen(t *testing.T, addrs Addrs) *Listeners {
 	return l
 }
 
-func config(t *testing.T, raft string) Config {
+func testConfig(t *testing.T, raft string) Config {
 	node, api := cluster.DefaultConfig(), rpc.DefaultConfig()
 	node.Name, node.DataDir, node.Bind, node.GRPC = "n1", t.TempDir(), raft, "127.0.0.1:1"
 	node.Peers = []cluster.Peer{{Name: "n1", Raft: raft}}
@@ -44,7 +44,7 @@ func freeAddress(t *testing.T) string {
 	return addr
 }
 
-func TestTakenPortIsNamedAndTheOthersAreReleased(t *testing.T) {
+func TestBindErrorNamesPortAndReleasesOthers(t *testing.T) {
 	holder := listen(t, Addrs{GRPC: anyPort})
 	defer holder.Close()
 	taken, grpc := holder.Addrs().GRPC, freeAddress(t)
@@ -57,7 +57,7 @@ func TestTakenPortIsNamedAndTheOthersAreReleased(t *testing.T) {
 	}
 	_, err := Listen(t.Context(), Addrs{GRPC: grpc, HTTP: taken})
 	check(err, "http")
-	_, err = Start(t.Context(), config(t, taken), listen(t, Addrs{GRPC: grpc}))
+	_, err = Start(t.Context(), testConfig(t, taken), listen(t, Addrs{GRPC: grpc}))
 	check(err, "raft")
 }
 
@@ -93,7 +93,7 @@ func TestShutdown(t *testing.T) {
 			var calls []string
 			http, fwp := fakeFrontend{"http", &calls, make(chan error)}, fakeFrontend{"fwp", &calls, make(chan error)}
 			l := listen(t, Addrs{GRPC: anyPort, HTTP: anyPort, FWP: anyPort})
-			cfg := config(t, freeAddress(t))
+			cfg := testConfig(t, freeAddress(t))
 			cfg.LastCalls, cfg.Stopping = tt.lastCalls, func() { calls = append(calls, "stopping") }
 			cfg.Frontends = func(*Config, *cluster.Node, *rpc.Server) Frontends { return Frontends{HTTP: http, FWP: fwp} }
 			s, err := Start(t.Context(), cfg, l)

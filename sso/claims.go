@@ -50,16 +50,16 @@ func (c claims) values(name string) (texts []string) {
 
 func (c claims) isTrue(name string) bool { return slices.Contains(c.values(name), "true") }
 
-// refersElsewhere reports whether the provider has left out a claim that the person has, and has sent a reference to
+// isDistributed reports whether the provider has left out a claim that the person has, and has sent a reference to
 // another service instead (OpenID Connect Core 5.6.2). Entra ID does so for people in too many groups.
-func (c claims) refersElsewhere(name string) bool {
+func (c claims) isDistributed(name string) bool {
 	references, _ := c["_claim_names"].(map[string]any)
 	outer, _, _ := strings.Cut(name, ".")
 	return references[name] != nil || references[outer] != nil || (name == "groups" && c.isTrue("hasgroups"))
 }
 
-// matches reports whether a value satisfies that of a rule.
-func matches(want string, isPattern bool, value string) bool {
+// matchesRule reports whether a value satisfies that of a rule.
+func matchesRule(want string, isPattern bool, value string) bool {
 	if !isPattern {
 		return value == want
 	}

@@ -24,7 +24,7 @@ func oauthClient(issuer *fsmpb.Issuer) *oauth2.Config {
 }
 
 // exchange redeems an authorization code.
-func (s SignIn) exchange(ctx context.Context, issuer *fsmpb.Issuer, f flow, code string) (*oauth2.Token, error) {
+func (s SignIn) exchange(ctx context.Context, issuer *fsmpb.Issuer, f flowState, code string) (*oauth2.Token, error) {
 	secret, err := clientSecret(s.secretFile, issuer.Name, len(s.Issuers()))
 	if err != nil {
 		return nil, fmt.Errorf("read --oidc-secret-file: %w", err)
@@ -33,21 +33,21 @@ func (s SignIn) exchange(ctx context.Context, issuer *fsmpb.Issuer, f flow, code
 	if err == nil {
 		return tokens, nil
 	}
-	denied, ok := errors.AsType[*oauth2.RetrieveError](err)
+	tokenErr, ok := errors.AsType[*oauth2.RetrieveError](err)
 	if !ok {
-		return nil, providerFailed("cannot get an ID token from the provider: %s", describe(err))
+		return nil, providerError("cannot get an ID token from the provider: %s", describeError(err))
 	}
-	said := providerSaid(denied, secret, code, f.Verifier)
+	detail := describeTokenError(tokenErr, secret, code, f.Verifier)
 	switch {
-	case denied.ErrorCode == "invalid_grant":
-		return nil, rejected("this sign-in was already used, or has expired at the provider (%s): sign in again", said)
-	case !rejectsClient(denied):
-		return nil, providerFailed("the provider has not issued an ID token (%s)", said)
+	case tokenErr.ErrorCode == "invalid_grant":
+		return nil, rejectionError("this sign-in was already used, or has expired at the provider (%s): sign in again", detail)
+	case !isClientAuthError(tokenErr):
+		return nil, providerError("the provider has not issued an ID token (%s)", detail)
 	case secret == "":
-		return nil, providerFailed("the provider has rejected this master (%s), which has no secret for this issuer in --oidc-secret-file", said)
+		return nil, providerError("the provider has rejected this master (%s), which has no secret for this issuer in --oidc-secret-file", detail)
 	}
-	return nil, providerFailed("the provider has rejected this master (%s): check the client id, "+
-		"and that the client secret in --oidc-secret-file is right on every master and has not expired", said)
+	return nil, providerError("the provider has rejected this master (%s): check the client id, "+
+		"and that the client secret in --oidc-secret-file is right on every master and has not expired", detail)
 }
 
 // redeem sends a secret in the header, and if the provider objects to that, in the body. Discovery does not say for
@@ -57,14 +57,14 @@ func redeem(ctx context.Context, issuer *fsmpb.Issuer, secret, code, verifier st
 		client := oauthClient(issuer)
 		client.ClientSecret = secret
 		client.Endpoint.AuthStyle = style
-		return client.Exchange(oidc.ClientContext(ctx, clientFor(issuer)), code, oauth2.VerifierOption(verifier))
+		return client.Exchange(oidc.ClientContext(ctx, newHTTPClient(issuer)), code, oauth2.VerifierOption(verifier))
 	}
 	if secret == "" {
 		return send(oauth2.AuthStyleInParams)
 	}
 	tokens, err := send(oauth2.AuthStyleInHeader)
-	denied, ok := errors.AsType[*oauth2.RetrieveError](err)
-	if !ok || denied.ErrorCode == "invalid_grant" || denied.Response.StatusCode >= http.StatusInternalServerError {
+	tokenErr, ok := errors.AsType[*oauth2.RetrieveError](err)
+	if !ok || tokenErr.ErrorCode == "invalid_grant" || tokenErr.Response.StatusCode >= http.StatusInternalServerError {
 		return tokens, err
 	}
 	tokens, errInBody := send(oauth2.AuthStyleInParams)
@@ -74,19 +74,19 @@ func redeem(ctx context.Context, issuer *fsmpb.Issuer, secret, code, verifier st
 	return tokens, nil
 }
 
-// rejectsClient reports whether an error of the token endpoint is about the client's credentials (RFC 6749 section 5.2).
-func rejectsClient(denied *oauth2.RetrieveError) bool {
-	return denied.ErrorCode == "invalid_client" || denied.ErrorCode == "unauthorized_client" || denied.Response.StatusCode == http.StatusUnauthorized
+// isClientAuthError reports whether an error of the token endpoint is about the client's credentials (RFC 6749 section 5.2).
+func isClientAuthError(tokenErr *oauth2.RetrieveError) bool {
+	return tokenErr.ErrorCode == "invalid_client" || tokenErr.ErrorCode == "unauthorized_client" || tokenErr.Response.StatusCode == http.StatusUnauthorized
 }
 
-// providerSaid quotes an error of the token endpoint. It leaves out the response's body and the request's secrets,
+// describeTokenError quotes an error of the token endpoint. It leaves out the response's body and the request's secrets,
 // which some providers repeat.
-func providerSaid(denied *oauth2.RetrieveError, secrets ...string) string {
-	description := denied.ErrorDescription
+func describeTokenError(tokenErr *oauth2.RetrieveError, secrets ...string) string {
+	description := tokenErr.ErrorDescription
 	for _, secret := range secrets {
 		if secret != "" {
 			description = strings.NewReplacer(secret, "…", url.QueryEscape(secret), "…").Replace(description)
 		}
 	}
-	return oneLine(fmt.Sprintf("HTTP status %d %.60s %s", denied.Response.StatusCode, denied.ErrorCode, description))
+	return oneLine(fmt.Sprintf("HTTP status %d %.60s %s", tokenErr.Response.StatusCode, tokenErr.ErrorCode, description))
 }

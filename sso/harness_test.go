@@ -23,13 +23,13 @@ import (
 	"github.com/taskraft/taskraft/sso/ssotest"
 )
 
-// node is a leader without Raft, whose provider is reached without a network.
-type node struct {
+// fakeNode is a leader without Raft, whose provider is reached without a network.
+type fakeNode struct {
 	*Service
-	idp      *ssotest.Provider
-	replaced map[string]http.HandlerFunc // the provider's endpoints that a test answers, by path
-	level    uint32
-	signIn   SignIn
+	idp       *ssotest.Provider
+	overrides map[string]http.HandlerFunc // the provider's endpoints that a test answers, by path
+	level     uint32
+	signIn    SignIn
 
 	mu      sync.Mutex
 	m       *fsm.Machine
@@ -37,20 +37,20 @@ type node struct {
 	handler func(context.Context, []byte) ([]byte, error)
 }
 
-func newNode(t testing.TB) *node { return newNodeFor(t, ssotest.New("https://idp.example")) }
+func newNode(t testing.TB) *fakeNode { return newNodeFor(t, ssotest.New("https://idp.example")) }
 
-func newNodeFor(t testing.TB, idp *ssotest.Provider) *node {
-	n := &node{m: fsm.New(), idp: idp, replaced: make(map[string]http.HandlerFunc), level: feature.Newest}
+func newNodeFor(t testing.TB, idp *ssotest.Provider) *fakeNode {
+	n := &fakeNode{m: fsm.New(), idp: idp, overrides: make(map[string]http.HandlerFunc), level: feature.Newest}
 	n.Service = New(n, slog.New(slog.DiscardHandler))
-	n.signIn = NewSignIn(n, newGate(), "", n.log)
-	real := transportTo
-	transportTo = func(*fsmpb.Issuer) http.RoundTripper { return n }
-	t.Cleanup(func() { transportTo = real })
-	n.add(t, &fsmpb.Issuer{Name: "corp", Url: n.idp.URL, Audience: ssotest.Audience, ClientId: ssotest.ClientID, LoginFor: int64(time.Hour)})
+	n.signIn = NewSignIn(n, newNegotiator(), "", n.log)
+	real := newTransport
+	newTransport = func(*fsmpb.Issuer) http.RoundTripper { return n }
+	t.Cleanup(func() { newTransport = real })
+	n.setIssuer(t, &fsmpb.Issuer{Name: "corp", Url: n.idp.URL, Audience: ssotest.Audience, ClientId: ssotest.ClientID, LoginFor: int64(time.Hour)})
 	return n
 }
 
-func (n *node) add(t testing.TB, issuer *fsmpb.Issuer) {
+func (n *fakeNode) setIssuer(t testing.TB, issuer *fsmpb.Issuer) {
 	t.Helper()
 	if err := n.Discover(t.Context(), issuer); err != nil {
 		t.Fatal(err)
@@ -60,12 +60,12 @@ func (n *node) add(t testing.TB, issuer *fsmpb.Issuer) {
 	}
 }
 
-func (n *node) RoundTrip(r *http.Request) (*http.Response, error) {
+func (n *fakeNode) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.URL.Host != must(url.Parse(n.idp.URL)).Host {
 		panic("a request to " + r.URL.String())
 	}
 	w := httptest.NewRecorder()
-	if handler := n.replaced[r.URL.Path]; handler != nil {
+	if handler := n.overrides[r.URL.Path]; handler != nil {
 		handler(w, r)
 	} else {
 		n.idp.ServeHTTP(w, r)
@@ -73,13 +73,13 @@ func (n *node) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-func (n *node) Tokens() (*fsm.Tokens, <-chan struct{}) {
+func (n *fakeNode) Tokens() (*fsm.Tokens, <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.m.Tokens(), nil
 }
 
-func (n *node) Propose(_ context.Context, c *fsmpb.Command) (fsm.Result, leader.Position, error) {
+func (n *fakeNode) Propose(_ context.Context, c *fsmpb.Command) (fsm.Result, leader.Position, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.entries++
@@ -87,24 +87,26 @@ func (n *node) Propose(_ context.Context, c *fsmpb.Command) (fsm.Result, leader.
 	return n.m.Apply(n.entries, 1, e).Results[0], leader.Position{}, nil
 }
 
-func (n *node) FeatureLevel() uint32 { return n.level }
+func (n *fakeNode) FeatureLevel() uint32 { return n.level }
 
-func (n *node) ReportUnknownKeys(func() []string) {}
+func (n *fakeNode) ReportUnknownKeys(func() []string) {}
 
-func (n *node) Leader() (leader.Leader, <-chan struct{}) {
+func (n *fakeNode) Leader() (leader.Leader, <-chan struct{}) {
 	return leader.Leader{Name: "n1", Self: true}, nil
 }
 
-func (n *node) CallLeader(ctx context.Context, _ string, b []byte) ([]byte, error) {
+func (n *fakeNode) CallLeader(ctx context.Context, _ string, b []byte) ([]byte, error) {
 	return n.handler(ctx, b)
 }
 
-func (n *node) HandleCalls(_ string, h func(context.Context, []byte) ([]byte, error)) { n.handler = h }
+func (n *fakeNode) HandleCalls(_ string, h func(context.Context, []byte) ([]byte, error)) {
+	n.handler = h
+}
 
-// verdict returns ISSUER/SUBJECT, or the reason and the message of a rejection.
-func (n *node) verdict(jwt string) string {
-	known, _ := n.Tokens()
-	b, _, err := n.Verify(jwt, known)
+// verifyResult returns ISSUER/SUBJECT, or the reason and the message of a rejection.
+func (n *fakeNode) verifyResult(jwt string) string {
+	tokens, _ := n.Tokens()
+	b, _, err := n.Verify(jwt, tokens)
 	if err != nil {
 		return err.(*auth.Rejection).Reason + " " + err.Error()
 	}
@@ -112,16 +114,16 @@ func (n *node) verdict(jwt string) string {
 }
 
 // allow gives the issuer corp a rule for each claim, in which a * is a wildcard.
-func (n *node) allow(t testing.TB, claims ...string) {
-	issuer := proto.CloneOf(issuerNamed(n, "corp"))
+func (n *fakeNode) allow(t testing.TB, claims ...string) {
+	issuer := proto.CloneOf(lookupIssuer(n, "corp"))
 	for _, claim := range claims {
 		issuer.Rules = append(issuer.Rules, &fsmpb.IssuerRule{Claim: claim, Rights: []string{"watch"}, Pattern: strings.Contains(claim, "*")})
 	}
-	n.add(t, issuer)
+	n.setIssuer(t, issuer)
 }
 
 // bind creates a workload's token. A * in the subject is a wildcard.
-func (n *node) bind(t testing.TB, name, issuer, subject string) {
+func (n *fakeNode) bind(t testing.TB, name, issuer, subject string) {
 	set := &fsmpb.SetToken{Name: name, Issuer: issuer, Subject: subject, Pattern: strings.Contains(subject, "*")}
 	if res, _, _ := n.Propose(t.Context(), &fsmpb.Command{Kind: &fsmpb.Command_SetToken{SetToken: set}}); res.Outcome != fsm.Accepted {
 		t.Fatal(res.Outcome)
@@ -130,7 +132,7 @@ func (n *node) bind(t testing.TB, name, issuer, subject string) {
 
 // signInAs runs the flow like a browser. It returns the person's name, claims and addresses with any warning, or the
 // reason and the message of a rejection.
-func (n *node) signInAs(t testing.TB, idToken, userInfo ssotest.Claims) string {
+func (n *fakeNode) signInAs(t testing.TB, idToken, userInfo ssotest.Claims) string {
 	n.idp.SetUser(idToken, userInfo)
 	atProvider := httptest.NewRequest(http.MethodGet, must(n.signIn.Begin("corp", "browser", "/ui/", false)), nil)
 	callback := must(must(n.RoundTrip(atProvider)).Location())
@@ -138,12 +140,12 @@ func (n *node) signInAs(t testing.TB, idToken, userInfo ssotest.Claims) string {
 	if err != nil {
 		return err.(*auth.Rejection).Reason + " " + err.Error()
 	}
-	known, _ := n.Tokens()
-	token := known.WithID(login.Secret)
+	tokens, _ := n.Tokens()
+	token := tokens.WithID(login.Secret)
 	return strings.TrimSpace(fmt.Sprintln(token.Name, token.Person.Claims, token.Person.Addresses, login.Warning))
 }
 
-func newGate() *trust.Negotiator {
+func newNegotiator() *trust.Negotiator {
 	return trust.NewNegotiator(must(trust.FromKeys([]*trust.Key{must(trust.ParseKey(trust.NewKey()))}, trust.Master, "n1")), true)
 }
 
@@ -154,11 +156,11 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func contains(t *testing.T, got any, want string) {
+func wantContains(t *testing.T, got any, want string) {
 	t.Helper()
 	if !strings.Contains(fmt.Sprint(got), want) {
 		t.Errorf("got %v, want %q in it", got, want)
 	}
 }
 
-var pod = ssotest.Claims{"sub": "pod"}
+var podClaims = ssotest.Claims{"sub": "pod"}

@@ -18,37 +18,37 @@ import (
 )
 
 const (
-	// leeway is how far the clocks of a provider and a master may differ.
-	leeway     = time.Minute
-	maxSubject = 512 // bytes
+	// clockLeeway is how far the clocks of a provider and a master may differ.
+	clockLeeway     = time.Minute
+	maxSubjectBytes = 512 // bytes
 )
 
-// unverified is a parsed JWT. Before verify has succeeded, its fields only choose an issuer and a key.
-type unverified struct {
+// unverifiedJWT is a parsed JWT. Before verify has succeeded, its fields only choose an issuer and a key.
+type unverifiedJWT struct {
 	raw    string
 	header jose.Header
 	jwt.Claims
 }
 
-func parse(raw string) (*unverified, error) {
+func parseJWT(raw string) (*unverifiedJWT, error) {
 	if strings.Count(raw, ".") == 4 {
-		return nil, rejected("the JWT is encrypted: have the provider only sign it")
+		return nil, rejectionError("the JWT is encrypted: have the provider only sign it")
 	}
-	token, err := jwt.ParseSigned(raw, algorithms)
+	token, err := jwt.ParseSigned(raw, allowedAlgorithms)
 	if other, ok := errors.AsType[*jose.ErrUnexpectedSignatureAlgorithm](err); ok {
-		return nil, rejected("the JWT has the algorithm %.20q: want RSA, ECDSA or EdDSA", other.Got)
+		return nil, rejectionError("the JWT has the algorithm %.20q: want RSA, ECDSA or EdDSA", other.Got)
 	}
-	u := &unverified{raw: raw}
+	u := &unverifiedJWT{raw: raw}
 	if err != nil || token.UnsafeClaimsWithoutVerification(&u.Claims) != nil {
-		return nil, rejected("the JWT is malformed") // the library's error may quote it
+		return nil, rejectionError("the JWT is malformed") // the library's error may quote it
 	}
 	u.header = token.Headers[0]
 	return u, nil
 }
 
 // verify checks the signature, issuer, audience, subject and times. Errors are *auth.Rejection.
-func (u *unverified) verify(issuer *fsmpb.Issuer, audience string) (*oidc.IDToken, error) {
-	payload, err := u.signedPayload(context.Background(), issuer)
+func (u *unverifiedJWT) verify(issuer *fsmpb.Issuer, audience string) (*oidc.IDToken, error) {
+	payload, err := u.verifySignature(context.Background(), issuer)
 	if err != nil {
 		return nil, err
 	}
@@ -58,13 +58,13 @@ func (u *unverified) verify(issuer *fsmpb.Issuer, audience string) (*oidc.IDToke
 	}).Verify(context.Background(), u.raw)
 	switch {
 	case err != nil:
-		return nil, rejected("the JWT is invalid: %s", strings.TrimPrefix(describe(err), "oidc: "))
-	case u.Subject == "" || len(u.Subject) > maxSubject || strings.ContainsFunc(u.Subject, unicode.IsControl):
-		return nil, rejected("the JWT has no usable subject (sub)")
+		return nil, rejectionError("the JWT is invalid: %s", strings.TrimPrefix(describeError(err), "oidc: "))
+	case u.Subject == "" || len(u.Subject) > maxSubjectBytes || strings.ContainsFunc(u.Subject, unicode.IsControl):
+		return nil, rejectionError("the JWT has no usable subject (sub)")
 	case u.Expiry == nil:
-		return nil, rejected("the JWT has no expiry time (exp)")
+		return nil, rejectionError("the JWT has no expiry time (exp)")
 	}
-	switch err := u.ValidateWithLeeway(jwt.Expected{}, leeway); {
+	switch err := u.ValidateWithLeeway(jwt.Expected{}, clockLeeway); {
 	case errors.Is(err, jwt.ErrExpired):
 		return nil, &auth.Rejection{Reason: reason.TokenExpired, Message: fmt.Sprintf("the JWT of %q expired at %s", u.Subject, u.Expiry.Time().UTC().Format(time.RFC3339))}
 	case err != nil:
@@ -73,25 +73,25 @@ func (u *unverified) verify(issuer *fsmpb.Issuer, audience string) (*oidc.IDToke
 	return token, nil
 }
 
-// signedPayload checks only the signature. Errors are *auth.Rejection.
-func (u *unverified) signedPayload(ctx context.Context, issuer *fsmpb.Issuer) ([]byte, error) {
-	keys, named := keysFor(issuer, u.header)
+// verifySignature checks only the signature. Errors are *auth.Rejection.
+func (u *unverifiedJWT) verifySignature(ctx context.Context, issuer *fsmpb.Issuer) ([]byte, error) {
+	keys, matchedID := candidateKeys(issuer, u.header)
 	payload, err := (&oidc.StaticKeySet{PublicKeys: keys}).VerifySignature(ctx, u.raw)
 	switch {
 	case err == nil:
 		return payload, nil
-	case named:
+	case matchedID:
 		return nil, auth.ErrBadSignature
 	}
 	return nil, auth.ErrUnknownKey
 }
 
-// verifiedPayload is the result of signedPayload, so that the verifier does not check the signature again.
+// verifiedPayload is the result of verifySignature, so that the verifier does not check the signature again.
 type verifiedPayload []byte
 
 // VerifySignature implements oidc.KeySet.
 func (p verifiedPayload) VerifySignature(context.Context, string) ([]byte, error) { return p, nil }
 
-func rejected(format string, args ...any) error {
+func rejectionError(format string, args ...any) error {
 	return &auth.Rejection{Reason: reason.TokenRefused, Message: fmt.Sprintf(format, args...)}
 }

@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	maxKeys    = 64
-	maxKeySize = 2 << 10 // bytes of JSON, enough for RSA with 8,192 bits
-	minRSABits = 2048
+	maxKeys     = 64
+	maxKeyBytes = 2 << 10 // bytes of JSON, enough for RSA with 8,192 bits
+	minRSABits  = 2048
 )
 
-// algorithms are the asymmetric ones. With HMAC, anybody who has the public key could sign.
-var algorithms = []jose.SignatureAlgorithm{
+// allowedAlgorithms are the asymmetric ones. With HMAC, anybody who has the public key could sign.
+var allowedAlgorithms = []jose.SignatureAlgorithm{
 	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
 }
 
@@ -36,11 +36,11 @@ func parseKeys(data []byte) ([]string, error) {
 	var keys []string
 	for _, raw := range set.Keys {
 		var k jose.JSONWebKey
-		if k.UnmarshalJSON(raw) != nil || !signs(k.Public()) {
+		if k.UnmarshalJSON(raw) != nil || !isSigningKey(k.Public()) {
 			continue
 		}
 		text, err := jose.JSONWebKey{Key: k.Public().Key, KeyID: k.KeyID, Algorithm: k.Algorithm}.MarshalJSON()
-		if err == nil && len(text) <= maxKeySize {
+		if err == nil && len(text) <= maxKeyBytes {
 			keys = append(keys, string(text))
 		}
 		if len(keys) > maxKeys {
@@ -54,24 +54,24 @@ func parseKeys(data []byte) ([]string, error) {
 	return slices.Compact(keys), nil
 }
 
-func signs(k jose.JSONWebKey) bool {
+func isSigningKey(k jose.JSONWebKey) bool {
 	if public, ok := k.Key.(*rsa.PublicKey); ok && public.N.BitLen() < minRSABits {
 		return false
 	}
-	return k.Valid() && (k.Use == "" || k.Use == "sig") && (k.Algorithm == "" || slices.Contains(algorithms, jose.SignatureAlgorithm(k.Algorithm)))
+	return k.Valid() && (k.Use == "" || k.Use == "sig") && (k.Algorithm == "" || slices.Contains(allowedAlgorithms, jose.SignatureAlgorithm(k.Algorithm)))
 }
 
-// keysFor returns the keys of an issuer that may have signed a JWT, and whether the JWT names one by its id.
-func keysFor(issuer *fsmpb.Issuer, h jose.Header) (keys []crypto.PublicKey, named bool) {
+// candidateKeys returns the keys of an issuer that may have signed a JWT, and whether the JWT names one by its id.
+func candidateKeys(issuer *fsmpb.Issuer, h jose.Header) (keys []crypto.PublicKey, matchedID bool) {
 	for _, text := range issuer.Keys {
 		var k jose.JSONWebKey
 		if k.UnmarshalJSON([]byte(text)) != nil || k.KeyID != h.KeyID && k.KeyID != "" && h.KeyID != "" {
 			continue
 		}
-		named = named || k.KeyID != "" && h.KeyID != ""
+		matchedID = matchedID || k.KeyID != "" && h.KeyID != ""
 		if k.Algorithm == "" || k.Algorithm == h.Algorithm {
 			keys = append(keys, k.Key)
 		}
 	}
-	return keys, named
+	return keys, matchedID
 }

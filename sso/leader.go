@@ -30,17 +30,17 @@ type Node interface {
 
 // Service verifies the JWTs of workloads. On the leader it also fetches keys and proposes logins.
 type Service struct {
-	node     Node
-	log      *slog.Logger
-	verified cache
-	unknown  unknownKeys
-	demands  chan demand
+	node          Node
+	log           *slog.Logger
+	verified      jwtCache
+	unknown       unknownKeyTracker
+	fetchRequests chan fetchRequest
 }
 
 // New returns the service of a master. It fetches keys only during Run.
 func New(node Node, log *slog.Logger) *Service {
-	s := &Service{node: node, log: log, demands: make(chan demand)}
-	node.HandleCalls(serviceName, s.answer)
+	s := &Service{node: node, log: log, fetchRequests: make(chan fetchRequest)}
+	node.HandleCalls(serviceName, s.handleLeaderRequest)
 	node.ReportUnknownKeys(s.issuersWithUnknownKeys)
 	return s
 }
@@ -55,8 +55,8 @@ type leaderRequest struct {
 // every such request with fsm.Accepted.
 const fetchFailed = fsm.NoIssuer
 
-// askLeader returns once this master has applied the request's effect.
-func askLeader(ctx context.Context, node Node, r leaderRequest) (outcome fsm.Outcome, err error) {
+// callLeader returns once this master has applied the request's effect.
+func callLeader(ctx context.Context, node Node, r leaderRequest) (outcome fsm.Outcome, err error) {
 	request, err := json.Marshal(r)
 	if err != nil {
 		return 0, err
@@ -74,11 +74,11 @@ func propose(ctx context.Context, node Node, cmd *fsmpb.Command) (fsm.Outcome, e
 	if err != nil {
 		return 0, err
 	}
-	return askLeader(ctx, node, leaderRequest{Command: data})
+	return callLeader(ctx, node, leaderRequest{Command: data})
 }
 
-// answer runs on the leader.
-func (s *Service) answer(ctx context.Context, request []byte) ([]byte, error) {
+// handleLeaderRequest runs on the leader.
+func (s *Service) handleLeaderRequest(ctx context.Context, request []byte) ([]byte, error) {
 	var r leaderRequest
 	if err := json.Unmarshal(request, &r); err != nil {
 		return nil, err
@@ -103,8 +103,8 @@ func (s *Service) answer(ctx context.Context, request []byte) ([]byte, error) {
 	return json.Marshal(res.Outcome)
 }
 
-// issuerNamed returns this master's copy of an issuer, or nil.
-func issuerNamed(node Node, name string) *fsmpb.Issuer {
-	known, _ := node.Tokens()
-	return known.Issuer(name)
+// lookupIssuer returns this master's copy of an issuer, or nil.
+func lookupIssuer(node Node, name string) *fsmpb.Issuer {
+	tokens, _ := node.Tokens()
+	return tokens.Issuer(name)
 }

@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	maxAddresses = 4   // of one sign-in
-	maxAddress   = 254 // bytes (RFC 5321)
+	maxAddresses    = 4   // of one sign-in
+	maxAddressBytes = 254 // bytes (RFC 5321)
 )
 
-// person is somebody who has signed in. The sources stay apart, so that one cannot verify the other's email address.
-type person struct {
+// userClaims is somebody who has signed in. The sources stay apart, so that one cannot verify the other's email address.
+type userClaims struct {
 	issuer  *fsmpb.Issuer
 	subject string
 	sources []claims // the ID token, and perhaps UserInfo
@@ -26,10 +26,10 @@ type person struct {
 
 // trustedEmails returns the addresses that rules can match, in lower case. Anybody can type an unverified address, so
 // that needs the issuer's consent.
-func (p person) trustedEmails() (addresses []string) {
-	for _, c := range p.sources {
+func (u userClaims) trustedEmails() (addresses []string) {
+	for _, c := range u.sources {
 		address, _ := c["email"].(string)
-		if address != "" && (p.issuer.AllowUnverifiedEmail || c.isTrue("email_verified")) {
+		if address != "" && (u.issuer.AllowUnverifiedEmail || c.isTrue("email_verified")) {
 			addresses = append(addresses, people.LowerASCII(address))
 		}
 	}
@@ -37,11 +37,11 @@ func (p person) trustedEmails() (addresses []string) {
 }
 
 // addresses returns those by which an administrator may know the person, verified or not. They grant nothing.
-func (p person) addresses() (all []string) {
+func (u userClaims) addresses() (all []string) {
 	for _, name := range slices.Concat([]string{"email"}, people.UsernameClaims) {
-		for _, value := range p.values(name) {
+		for _, value := range u.values(name) {
 			address := people.LowerASCII(value)
-			usable := strings.Contains(address, "@") && len(address) <= maxAddress && !strings.ContainsFunc(address, unicode.IsControl)
+			usable := strings.Contains(address, "@") && len(address) <= maxAddressBytes && !strings.ContainsFunc(address, unicode.IsControl)
 			if usable && len(all) < maxAddresses && !slices.Contains(all, address) {
 				all = append(all, address)
 			}
@@ -50,15 +50,15 @@ func (p person) addresses() (all []string) {
 	return all
 }
 
-func (p person) values(name string) (all []string) {
-	for _, c := range p.sources {
+func (u userClaims) values(name string) (all []string) {
+	for _, c := range u.sources {
 		all = append(all, c.values(name)...)
 	}
 	return all
 }
 
-func (p person) lookup(name string) any {
-	for _, c := range p.sources {
+func (u userClaims) lookup(name string) any {
+	for _, c := range u.sources {
 		if value := c.lookup(name); value != nil {
 			return value
 		}
@@ -66,27 +66,27 @@ func (p person) lookup(name string) any {
 	return nil
 }
 
-// name proposes a token's name. Only a trusted address appears as it is.
-func (p person) name() string {
-	if address := cmp.Or(p.trustedEmails()...); strings.Contains(address, "@") {
+// tokenName proposes a token's name. Only a trusted address appears as it is.
+func (u userClaims) tokenName() string {
+	if address := cmp.Or(u.trustedEmails()...); strings.Contains(address, "@") {
 		return people.NameByAddress(address)
 	}
 	var usernames []string
 	for _, name := range people.UsernameClaims {
-		usernames = append(usernames, p.values(name)...)
+		usernames = append(usernames, u.values(name)...)
 	}
-	return people.NameAtIssuer(cmp.Or(append(usernames, p.subject)...), p.issuer.Name)
+	return people.NameAtIssuer(cmp.Or(append(usernames, u.subject)...), u.issuer.Name)
 }
 
-// matching returns the claims of the rules that apply.
-func (p person) matching() (matched []string) {
-	for _, rule := range p.issuer.Rules {
+// matchedRules returns the claims of the rules that apply.
+func (u userClaims) matchedRules() (matched []string) {
+	for _, rule := range u.issuer.Rules {
 		name, want, _ := strings.Cut(rule.Claim, "=")
-		values := p.values(name)
+		values := u.values(name)
 		if name == "email" {
-			want, values = people.LowerASCII(want), p.trustedEmails()
+			want, values = people.LowerASCII(want), u.trustedEmails()
 		}
-		if slices.ContainsFunc(values, func(value string) bool { return matches(want, rule.Pattern, value) }) {
+		if slices.ContainsFunc(values, func(value string) bool { return matchesRule(want, rule.Pattern, value) }) {
 			matched = append(matched, rule.Claim)
 		}
 	}
@@ -94,8 +94,8 @@ func (p person) matching() (matched []string) {
 }
 
 // ruleClaims returns the names of the claims that have a rule.
-func (p person) ruleClaims() (names []string) {
-	for _, rule := range p.issuer.Rules {
+func (u userClaims) ruleClaims() (names []string) {
+	for _, rule := range u.issuer.Rules {
 		if name, _, _ := strings.Cut(rule.Claim, "="); !slices.Contains(names, name) {
 			names = append(names, name)
 		}
@@ -103,36 +103,36 @@ func (p person) ruleClaims() (names []string) {
 	return names
 }
 
-// missing returns the claims that have a rule, and that the provider has not sent in a usable form.
-func (p person) missing() []string {
-	return slices.DeleteFunc(p.ruleClaims(), func(name string) bool {
+// missingClaims returns the claims that have a rule, and that the provider has not sent in a usable form.
+func (u userClaims) missingClaims() []string {
+	return slices.DeleteFunc(u.ruleClaims(), func(name string) bool {
 		if name == "email" {
-			return len(p.trustedEmails()) > 0
+			return len(u.trustedEmails()) > 0
 		}
-		return p.lookup(name) != nil
+		return u.lookup(name) != nil
 	})
 }
 
-// withheld returns the missing claims that the person does have, according to the provider.
-func (p person) withheld() []string {
-	return slices.DeleteFunc(p.missing(), func(name string) bool {
-		return !slices.ContainsFunc(p.sources, func(c claims) bool { return c.refersElsewhere(name) })
+// withheldClaims returns the missing claims that the person does have, according to the provider.
+func (u userClaims) withheldClaims() []string {
+	return slices.DeleteFunc(u.missingClaims(), func(name string) bool {
+		return !slices.ContainsFunc(u.sources, func(c claims) bool { return c.isDistributed(name) })
 	})
 }
 
-// mismatch explains why no rule applies. It shows the person's own values, and not those of the rules.
-func (p person) mismatch() string {
+// explainMismatch explains why no rule applies. It shows the person's own values, and not those of the rules.
+func (u userClaims) explainMismatch() string {
 	var causes []string
-	for _, name := range p.ruleClaims() {
-		switch value := p.lookup(name); {
+	for _, name := range u.ruleClaims() {
+		switch value := u.lookup(name); {
 		case value == nil:
 			causes = append(causes, "the provider has not sent the claim "+name+", which may need a scope (taskraft issuer set --scopes)")
-		case name == "email" && len(p.trustedEmails()) == 0:
+		case name == "email" && len(u.trustedEmails()) == 0:
 			causes = append(causes, "the email address is not verified (see taskraft issuer set --allow-unverified-email)")
 		default:
 			text, _ := json.Marshal(value) // it was decoded from JSON
 			causes = append(causes, fmt.Sprintf("no rule matches %s=%.300s", name, text))
 		}
 	}
-	return cmp.Or(strings.Join(causes, "; "), "the issuer has no rules: add one with taskraft issuer allow "+p.issuer.Name)
+	return cmp.Or(strings.Join(causes, "; "), "the issuer has no rules: add one with taskraft issuer allow "+u.issuer.Name)
 }

@@ -18,13 +18,13 @@ import (
 )
 
 const (
-	providerTimeout = 8 * time.Second // for one request, and for a whole discovery
-	maxResponse     = 1 << 20         // bytes
-	maxEndpoint     = 2 << 10         // bytes of a URL
+	providerTimeout  = 8 * time.Second // for one request, and for a whole discovery
+	maxResponseBytes = 1 << 20         // bytes
+	maxEndpointBytes = 2 << 10         // bytes of a URL
 )
 
-// transportTo is a variable because tests in virtual time cannot use sockets.
-var transportTo = func(issuer *fsmpb.Issuer) http.RoundTripper {
+// newTransport is a variable because tests in virtual time cannot use sockets.
+var newTransport = func(issuer *fsmpb.Issuer) http.RoundTripper {
 	cfg := new(tls.Config)
 	if issuer.Ca != "" {
 		cfg.RootCAs = x509.NewCertPool()
@@ -33,21 +33,21 @@ var transportTo = func(issuer *fsmpb.Issuer) http.RoundTripper {
 	return &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: cfg, DisableKeepAlives: true}
 }
 
-func clientFor(issuer *fsmpb.Issuer) *http.Client {
-	return &http.Client{Transport: guarded{transportTo(issuer)}, Timeout: providerTimeout}
+func newHTTPClient(issuer *fsmpb.Issuer) *http.Client {
+	return &http.Client{Transport: guardedTransport{newTransport(issuer)}, Timeout: providerTimeout}
 }
 
-// guarded requires HTTPS, also after a redirect, and limits the size of responses.
-type guarded struct{ next http.RoundTripper }
+// guardedTransport requires HTTPS, also after a redirect, and limits the size of responses.
+type guardedTransport struct{ next http.RoundTripper }
 
 // RoundTrip implements http.RoundTripper.
-func (g guarded) RoundTrip(r *http.Request) (*http.Response, error) {
+func (g guardedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.URL.Scheme != "https" {
 		return nil, errors.New("the provider must use https")
 	}
 	resp, err := g.next.RoundTrip(r)
 	if err == nil {
-		resp.Body = http.MaxBytesReader(nil, resp.Body, maxResponse)
+		resp.Body = http.MaxBytesReader(nil, resp.Body, maxResponseBytes)
 	}
 	return resp, err
 }
@@ -59,7 +59,7 @@ func (*Service) Discover(ctx context.Context, issuer *fsmpb.Issuer) error {
 	if fixed && issuer.ClientId == "" {
 		return nil
 	}
-	client := clientFor(issuer)
+	client := newHTTPClient(issuer)
 	ctx, cancel := context.WithTimeout(ctx, providerTimeout)
 	defer cancel()
 	found, err := discover(ctx, client, issuer.Url)
@@ -67,7 +67,7 @@ func (*Service) Discover(ctx context.Context, issuer *fsmpb.Issuer) error {
 		return err
 	}
 	if issuer.ClientId != "" {
-		if !usable(found.AuthURL) || !usable(found.TokenURL) || found.UserInfoURL != "" && !usable(found.UserInfoURL) {
+		if !isUsableEndpoint(found.AuthURL) || !isUsableEndpoint(found.TokenURL) || found.UserInfoURL != "" && !isUsableEndpoint(found.UserInfoURL) {
 			return fmt.Errorf("%s has no https endpoints for signing in", issuer.Url)
 		}
 		issuer.AuthorizationUrl, issuer.TokenUrl, issuer.UserinfoUrl = found.AuthURL, found.TokenURL, found.UserInfoURL
@@ -76,7 +76,7 @@ func (*Service) Discover(ctx context.Context, issuer *fsmpb.Issuer) error {
 		return nil
 	}
 	if issuer.Keys, err = getKeys(ctx, client, found.JWKSURL); err != nil {
-		return fmt.Errorf("fetch the keys of %s: %s", issuer.Url, describe(err))
+		return fmt.Errorf("fetch the keys of %s: %s", issuer.Url, describeError(err))
 	}
 	issuer.KeysFetched = time.Now().UnixNano()
 	return nil
@@ -88,25 +88,25 @@ func discover(ctx context.Context, client *http.Client, url string) (found oidc.
 		err = provider.Claims(&found)
 	}
 	if err != nil {
-		return found, fmt.Errorf("discover %s: %s", url, describe(err))
+		return found, fmt.Errorf("discover %s: %s", url, describeError(err))
 	}
 	return found, nil
 }
 
-func usable(endpoint string) bool {
-	return strings.HasPrefix(endpoint, "https://") && len(endpoint) <= maxEndpoint
+func isUsableEndpoint(endpoint string) bool {
+	return strings.HasPrefix(endpoint, "https://") && len(endpoint) <= maxEndpointBytes
 }
 
 func getKeys(ctx context.Context, client *http.Client, url string) ([]string, error) {
-	set, _, err := get(ctx, client, url, http.Header{"Cache-Control": {"no-cache"}})
+	set, _, err := httpGet(ctx, client, url, http.Header{"Cache-Control": {"no-cache"}})
 	if err != nil {
 		return nil, err
 	}
 	return parseKeys(set)
 }
 
-// get returns a response with the status 200. Its errors leave out the body, which may repeat an access token.
-func get(ctx context.Context, client *http.Client, url string, header http.Header) (body []byte, contentType string, err error) {
+// httpGet returns a response with the status 200. Its errors leave out the body, which may repeat an access token.
+func httpGet(ctx context.Context, client *http.Client, url string, header http.Header) (body []byte, contentType string, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return nil, "", err
@@ -129,8 +129,8 @@ func oneLine(text string) string {
 	return fsm.Clip(strings.Join(strings.Fields(strings.ToValidUTF8(text, "?")), " "), 300)
 }
 
-// describe shortens a provider's error, which may contain a whole web page, and adds advice for the usual ones.
-func describe(err error) string {
+// describeError shortens a provider's error, which may contain a whole web page, and adds advice for the usual ones.
+func describeError(err error) string {
 	text := oneLine(err.Error())
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 		return text + ": set the issuer's --provider-ca"

@@ -14,42 +14,42 @@ import (
 )
 
 const (
-	// fetchEvery bounds how long a key that the provider has withdrawn is accepted.
-	fetchEvery = time.Hour
-	// fetchPause is the least time between two fetches for one issuer, whatever JWTs arrive.
-	fetchPause = time.Minute
-	// recordEvery is how often a fetch that changed nothing is written to the log, so that the age of the keys
+	// keyFetchInterval bounds how long a key that the provider has withdrawn is accepted.
+	keyFetchInterval = time.Hour
+	// minKeyFetchInterval is the least time between two fetches for one issuer, whatever JWTs arrive.
+	minKeyFetchInterval = time.Minute
+	// keyRecordInterval is how often a fetch that changed nothing is written to the log, so that the age of the keys
 	// is known to every master and survives a failover.
-	recordEvery = 6 * time.Hour
+	keyRecordInterval = 6 * time.Hour
 )
 
-// fetch is the latest attempt to get an issuer's keys.
-type fetch struct {
-	began time.Time
-	done  chan struct{}
-	err   error // set before done is closed
+// keyFetch is the latest attempt to get an issuer's keys.
+type keyFetch struct {
+	startTime time.Time
+	done      chan struct{}
+	err       error // set before done is closed
 }
 
-// demand asks Run for a fetch that began within fetchPause. The answer is nil if the issuer's keys are not fetched.
-type demand struct {
-	issuer string
-	answer chan *fetch
+// fetchRequest asks Run for a fetch that began within minKeyFetchInterval. The answer is nil if the issuer's keys are not fetched.
+type fetchRequest struct {
+	issuer   string
+	response chan *keyFetch
 }
 
 // Run fetches the issuers' keys while this master leads, regularly and on demand, until ctx ends.
 func (s *Service) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
-	latest := make(map[string]*fetch)
-	recent := func(issuer *fsmpb.Issuer) *fetch {
+	latest := make(map[string]*keyFetch)
+	ensureFetch := func(issuer *fsmpb.Issuer) *keyFetch {
 		if issuer.GetKeysFetched() == 0 {
 			return nil
 		}
-		before := latest[issuer.Name]
-		if before != nil && time.Since(before.began) < fetchPause {
-			return before
+		previous := latest[issuer.Name]
+		if previous != nil && time.Since(previous.startTime) < minKeyFetchInterval {
+			return previous
 		}
-		f, warned := &fetch{began: time.Now(), done: make(chan struct{})}, before.failed()
+		f, warned := &keyFetch{startTime: time.Now(), done: make(chan struct{})}, previous.failed()
 		latest[issuer.Name] = f
 		running.Go(func() {
 			defer close(f.done)
@@ -59,18 +59,18 @@ func (s *Service) Run(ctx context.Context) {
 		})
 		return f
 	}
-	tick := time.NewTicker(fetchPause)
+	tick := time.NewTicker(minKeyFetchInterval)
 	defer tick.Stop()
 	for {
 		select {
-		case d := <-s.demands:
-			d.answer <- recent(issuerNamed(s.node, d.issuer))
+		case d := <-s.fetchRequests:
+			d.response <- ensureFetch(lookupIssuer(s.node, d.issuer))
 		case <-tick.C:
-			known, _ := s.node.Tokens()
-			maps.DeleteFunc(latest, func(name string, _ *fetch) bool { return known.Issuer(name) == nil })
-			for _, issuer := range known.Issuers() {
-				if lead, _ := s.node.Leader(); lead.Self && latest[issuer.Name].due(issuer) {
-					recent(issuer)
+			tokens, _ := s.node.Tokens()
+			maps.DeleteFunc(latest, func(name string, _ *keyFetch) bool { return tokens.Issuer(name) == nil })
+			for _, issuer := range tokens.Issuers() {
+				if lead, _ := s.node.Leader(); lead.Self && latest[issuer.Name].isDue(issuer) {
+					ensureFetch(issuer)
 				}
 			}
 		case <-ctx.Done():
@@ -79,15 +79,15 @@ func (s *Service) Run(ctx context.Context) {
 	}
 }
 
-// due reports whether it is time for the next regular fetch. f may be nil.
-func (f *fetch) due(issuer *fsmpb.Issuer) bool {
+// isDue reports whether it is time for the next regular fetch. f may be nil.
+func (f *keyFetch) isDue(issuer *fsmpb.Issuer) bool {
 	if f == nil {
-		return keyAge(issuer) >= fetchEvery
+		return keyAge(issuer) >= keyFetchInterval
 	}
-	return f.failed() || time.Since(f.began) >= fetchEvery
+	return f.failed() || time.Since(f.startTime) >= keyFetchInterval
 }
 
-func (f *fetch) failed() bool {
+func (f *keyFetch) failed() bool {
 	if f == nil {
 		return false
 	}
@@ -105,14 +105,14 @@ func keyAge(issuer *fsmpb.Issuer) time.Duration {
 }
 
 // awaitKeys waits for a recent fetch, and returns it or nil. The fetch continues if ctx ends first.
-func (s *Service) awaitKeys(ctx context.Context, issuer string) *fetch {
-	d := demand{issuer, make(chan *fetch, 1)}
+func (s *Service) awaitKeys(ctx context.Context, issuer string) *keyFetch {
+	d := fetchRequest{issuer, make(chan *keyFetch, 1)}
 	select {
-	case s.demands <- d:
+	case s.fetchRequests <- d:
 	case <-ctx.Done():
 		return nil
 	}
-	f := <-d.answer
+	f := <-d.response
 	if f != nil {
 		select {
 		case <-f.done:
@@ -128,7 +128,7 @@ func (s *Service) refresh(ctx context.Context, old *fsmpb.Issuer) error {
 	if err := s.Discover(ctx, next); err != nil {
 		return err
 	}
-	if fsm.SameIssuer(old, next) && keyAge(old) < recordEvery {
+	if fsm.SameIssuer(old, next) && keyAge(old) < keyRecordInterval {
 		return nil
 	}
 	lead, _ := s.node.Leader()

@@ -15,7 +15,7 @@ func CheckSecretFile(path string) error {
 
 // clientSecret reads the secret of one of several issuers, or returns "" for a public client. The file is read for
 // every sign-in, so a new secret needs no restart.
-func clientSecret(path, issuer string, issuers int) (secret string, err error) {
+func clientSecret(path, issuer string, issuerCount int) (secret string, err error) {
 	if path == "" {
 		return "", nil
 	}
@@ -27,12 +27,12 @@ func clientSecret(path, issuer string, issuers int) (secret string, err error) {
 		return "", fmt.Errorf("%s has no client secret", path)
 	}
 	for _, line := range lines {
-		switch words := strings.Fields(line); {
-		case len(words) == 1 && len(lines) == 1 && issuers == 1: // one provider must not get another one's secret
+		switch fields := strings.Fields(line); {
+		case len(fields) == 1 && len(lines) == 1 && issuerCount == 1: // one provider must not get another one's secret
 			secret = line
-		case len(words) == 1:
+		case len(fields) == 1:
 			return "", fmt.Errorf("%s: with several issuers or secrets, each line must be ISSUER SECRET", path)
-		case words[0] == issuer:
+		case fields[0] == issuer:
 			secret = strings.TrimSpace(line[len(issuer):])
 		}
 	}

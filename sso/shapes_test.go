@@ -14,31 +14,31 @@ import (
 // These tests imitate providers: the claims have the names and types that each provider documents, and invented
 // values. No request leaves the process.
 
-const tenant = "5b1f6c52-0d0e-4a43-9c1a-7a2f0c6d9e11"
+const entraTenant = "5b1f6c52-0d0e-4a43-9c1a-7a2f0c6d9e11"
 
-func with(base, changes ssotest.Claims) ssotest.Claims {
+func mergeClaims(base, changes ssotest.Claims) ssotest.Claims {
 	all := maps.Clone(base)
 	maps.Copy(all, changes)
 	return all
 }
 
-func imitate(t *testing.T, url string) *node {
+func newNodeForURL(t *testing.T, url string) *fakeNode {
 	idp := ssotest.New(url)
 	idp.UseRSA()
 	return newNodeFor(t, idp)
 }
 
-func TestShapesOfPeople(t *testing.T) {
+func TestUserClaimsOfRealProviders(t *testing.T) {
 	type claims = ssotest.Claims
 	const (
-		entraV1 = "https://sts.windows.net/" + tenant + "/"
-		entraV2 = "https://login.microsoftonline.com/" + tenant + "/v2.0"
+		entraV1 = "https://sts.windows.net/" + entraTenant + "/"
+		entraV2 = "https://login.microsoftonline.com/" + entraTenant + "/v2.0"
 		group   = "0c9d1e7a-33b8-4f0b-8e55-41d6a2b7c804"
 	)
-	entra := claims{"sub": "k3Jq9-Zx_w", "tid": tenant, "oid": "7e0a41c6-5f2d-4b9e-a1c3-90b8d6e2f457", "nbf": time.Now().Unix(), "groups": []string{group}}
-	v1 := with(entra, claims{"ver": "1.0", "upn": "Ada@example.com", "unique_name": "Ada@example.com"})
-	v2 := with(entra, claims{"ver": "2.0", "preferred_username": "e17@example.com", "email": "ada@example.com", "roles": []string{"Operator"}})
-	overage := with(v2, claims{
+	entra := claims{"sub": "k3Jq9-Zx_w", "tid": entraTenant, "oid": "7e0a41c6-5f2d-4b9e-a1c3-90b8d6e2f457", "nbf": time.Now().Unix(), "groups": []string{group}}
+	v1 := mergeClaims(entra, claims{"ver": "1.0", "upn": "Ada@example.com", "unique_name": "Ada@example.com"})
+	v2 := mergeClaims(entra, claims{"ver": "2.0", "preferred_username": "e17@example.com", "email": "ada@example.com", "roles": []string{"Operator"}})
+	overage := mergeClaims(v2, claims{
 		"groups": nil, "_claim_names": claims{"groups": "src1"}, "_claim_sources": claims{"src1": claims{"endpoint": "https://graph.example/getMemberObjects"}},
 	})
 	okta := claims{"sub": "00u5ada", "ver": 1, "amr": []string{"pwd"}, "idp": "00o7shop", "preferred_username": "ada@example.com", "email": "ada@example.com"}
@@ -59,30 +59,30 @@ func TestShapesOfPeople(t *testing.T) {
 		{"Entra ID by address", entraV2, "email=*@example.com", false, v2, nil, "not verified (see taskraft issuer set --allow-unverified-email)"},
 		{"Entra ID by unverified address", entraV2, "email=*@example.com", true, v2, nil, "ada@example.com [email=*@example.com]"},
 		{"Entra ID overage", entraV2, "groups=" + group, false, overage, nil, "(group overage)"},
-		{"Entra ID hasgroups", entraV1, "groups=" + group, false, with(v1, claims{"groups": nil, "hasgroups": true}), nil, "(group overage)"},
+		{"Entra ID hasgroups", entraV1, "groups=" + group, false, mergeClaims(v1, claims{"groups": nil, "hasgroups": true}), nil, "(group overage)"},
 		{"Entra ID overage with app roles", entraV2, "roles=Operator", false, overage, nil, "[roles=Operator]"},
 		{"Okta", "https://shop.okta.com", "groups=team-*", false, okta, oktaInfo, "ada@example.com [groups=team-*] [ada@example.com]"},
 		{"Okta by address", "https://shop.okta.com/oauth2/default", "email=ada@example.com", false, okta, oktaInfo, "[email=ada@example.com]"},
 		{"Google", "https://accounts.google.com", "hd=example.com email=*@example.com", false, google, nil, "ada@example.com [email=*@example.com hd=example.com]"},
-		{"Google without a scheme", "https://accounts.google.com", "hd=example.com", false, with(google, claims{"iss": "accounts.google.com"}), nil, "[hd=example.com]"},
-		{"Google, private account", "https://accounts.google.com", "hd=example.com", false, with(google, claims{"hd": nil}), nil, "NO_RIGHT"},
+		{"Google without a scheme", "https://accounts.google.com", "hd=example.com", false, mergeClaims(google, claims{"iss": "accounts.google.com"}), nil, "[hd=example.com]"},
+		{"Google, private account", "https://accounts.google.com", "hd=example.com", false, mergeClaims(google, claims{"hd": nil}), nil, "NO_RIGHT"},
 		{
 			"Keycloak", "https://login.example/realms/shop", "realm_access.roles=billing groups=/shop/*", false, keycloak, nil,
 			"ada@corp [groups=/shop/* realm_access.roles=billing] [ada@example.com]",
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			n := imitate(t, tt.url)
+			n := newNodeForURL(t, tt.url)
 			n.allow(t, strings.Fields(tt.rules)...)
-			issuer := proto.CloneOf(issuerNamed(n, "corp"))
+			issuer := proto.CloneOf(lookupIssuer(n, "corp"))
 			issuer.AllowUnverifiedEmail = tt.unverified
-			n.add(t, issuer)
-			contains(t, n.signInAs(t, tt.idToken, tt.userInfo), tt.want)
+			n.setIssuer(t, issuer)
+			wantContains(t, n.signInAs(t, tt.idToken, tt.userInfo), tt.want)
 		})
 	}
 }
 
-func TestShapesOfWorkloads(t *testing.T) {
+func TestWorkloadClaimsOfRealProviders(t *testing.T) {
 	type claims = ssotest.Claims
 	serviceAccount := claims{"aud": []string{ssotest.Audience}, "kubernetes.io": claims{"namespace": "shop", "serviceaccount": claims{"name": "mailer"}}}
 	for _, tt := range []struct {
@@ -110,12 +110,12 @@ func TestShapesOfWorkloads(t *testing.T) {
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			n := imitate(t, tt.url)
+			n := newNodeForURL(t, tt.url)
 			n.bind(t, "workload", "corp", tt.bound)
-			known, _ := n.Tokens()
+			tokens, _ := n.Tokens()
 			for subject, want := range map[string]bool{tt.accepted: true, tt.rejected: false} {
-				binding, _, err := n.Verify(n.idp.Sign(tt.claims, claims{"sub": subject, "nbf": time.Now().Unix() - 5}), known)
-				if err != nil || (known.BoundTo(binding) != nil) != want {
+				binding, _, err := n.Verify(n.idp.Sign(tt.claims, claims{"sub": subject, "nbf": time.Now().Unix() - 5}), tokens)
+				if err != nil || (tokens.BoundTo(binding) != nil) != want {
 					t.Errorf("%s: got %v, %v; want a token: %t", subject, binding, err, want)
 				}
 			}

@@ -25,29 +25,29 @@ import (
 const FlowTimeout = 10 * time.Minute
 
 const (
-	forFlow      = "sign-in 1"
-	finishWithin = 25 * time.Second
-	logOutWithin = 5 * time.Second
+	flowEncryptionPurpose = "sign-in 1"
+	finishTimeout         = 25 * time.Second
+	logoutTimeout         = 5 * time.Second
 )
 
 // SignIn runs the authorization code flow with PKCE. It stores no flows, so any master can finish one. With the zero
 // value, nobody can sign in.
 type SignIn struct {
 	node       Node
-	gate       *trust.Negotiator
+	negotiator *trust.Negotiator
 	secretFile string
 	log        *slog.Logger
 }
 
 // NewSignIn returns the sign-in of a master. Without a cluster key, gate is nil and nobody can sign in. secretFile has
 // the client secrets, and is "" if all clients are public.
-func NewSignIn(node Node, gate *trust.Negotiator, secretFile string, log *slog.Logger) SignIn {
-	return SignIn{node: node, gate: gate, secretFile: secretFile, log: log}
+func NewSignIn(node Node, negotiator *trust.Negotiator, secretFile string, log *slog.Logger) SignIn {
+	return SignIn{node: node, negotiator: negotiator, secretFile: secretFile, log: log}
 }
 
-// flow travels through the provider as the state parameter, encrypted with the cluster key. The browser keeps only
+// flowState travels through the provider as the state parameter, encrypted with the cluster key. The browser keeps only
 // a random value that all its flows share, so several tabs can sign in at the same time.
-type flow struct {
+type flowState struct {
 	Issuer, Browser, Verifier, Nonce, To string
 	Until                                int64 // Unix seconds
 }
@@ -64,28 +64,28 @@ type Login struct {
 
 // Issuers returns those with which people can sign in.
 func (s SignIn) Issuers() []*fsmpb.Issuer {
-	if s.gate == nil {
+	if s.negotiator == nil {
 		return nil
 	}
-	known, _ := s.node.Tokens()
-	return slices.DeleteFunc(slices.Clone(known.Issuers()), func(i *fsmpb.Issuer) bool { return i.ClientId == "" })
+	tokens, _ := s.node.Tokens()
+	return slices.DeleteFunc(slices.Clone(tokens.Issuers()), func(i *fsmpb.Issuer) bool { return i.ClientId == "" })
 }
 
-var errNoIssuer = rejected("single sign-on with this provider is not set up")
+var errNoIssuer = rejectionError("single sign-on with this provider is not set up")
 
 // Begin returns the provider's URL for a browser to open. browser is a random value that only this browser has.
 // With prompt, the provider asks for credentials even if it remembers the person.
 func (s SignIn) Begin(issuerName, browser, to string, prompt bool) (string, error) {
-	issuer := issuerNamed(s.node, issuerName)
-	if s.gate == nil || issuer.GetClientId() == "" {
+	issuer := lookupIssuer(s.node, issuerName)
+	if s.negotiator == nil || issuer.GetClientId() == "" {
 		return "", errNoIssuer
 	}
-	f := flow{issuer.Name, browser, oauth2.GenerateVerifier(), rand.Text(), to, time.Now().Add(FlowTimeout).Unix()}
+	f := flowState{issuer.Name, browser, oauth2.GenerateVerifier(), rand.Text(), to, time.Now().Add(FlowTimeout).Unix()}
 	plain, err := json.Marshal(f)
 	if err != nil {
 		return "", err
 	}
-	state, err := s.gate.Encrypt(forFlow, plain)
+	state, err := s.negotiator.Encrypt(flowEncryptionPurpose, plain)
 	if err != nil {
 		return "", err
 	}
@@ -99,69 +99,69 @@ func (s SignIn) Begin(issuerName, browser, to string, prompt bool) (string, erro
 // Finish takes the query of the provider's callback from a browser at addr, and logs the person in. Errors are
 // *auth.Rejection, unless they are internal.
 func (s SignIn) Finish(ctx context.Context, callback url.Values, browser, addr string) (Login, error) {
-	if s.gate == nil {
+	if s.negotiator == nil {
 		return Login{}, errNoIssuer
 	}
-	var f flow
-	plain, err := s.gate.Decrypt(forFlow, callback.Get("state"))
+	var f flowState
+	plain, err := s.negotiator.Decrypt(flowEncryptionPurpose, callback.Get("state"))
 	if err != nil || json.Unmarshal(plain, &f) != nil {
-		return Login{}, rejected("this sign-in was not started here: sign in again")
+		return Login{}, rejectionError("this sign-in was not started here: sign in again")
 	}
-	login, issuer := Login{To: f.To}, issuerNamed(s.node, f.Issuer)
+	login, issuer := Login{To: f.To}, lookupIssuer(s.node, f.Issuer)
 	switch {
 	case time.Now().Unix() > f.Until:
-		return login, rejected("this sign-in is more than ten minutes old: sign in again")
+		return login, rejectionError("this sign-in is more than ten minutes old: sign in again")
 	case subtle.ConstantTimeCompare([]byte(browser), []byte(f.Browser)) != 1:
-		return login, rejected("this sign-in was started in another browser, or cookies are blocked: sign in again")
+		return login, rejectionError("this sign-in was started in another browser, or cookies are blocked: sign in again")
 	case issuer.GetClientId() == "":
 		return login, errNoIssuer
 	case callback.Has("iss") && callback.Get("iss") != issuer.Url: // RFC 9207
-		return login, rejected("the response is from another provider than %s", issuer.Name)
+		return login, rejectionError("the response is from another provider than %s", issuer.Name)
 	case callback.Has("error"):
 		return login, callbackError(callback.Get("error"), callback.Get("error_description"))
 	}
 	// The request may belong to an earlier login, which this one can end.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishWithin)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
 	defer cancel()
-	who, warning, err := s.identify(ctx, issuer, f, callback.Get("code"))
+	user, warning, err := s.identify(ctx, issuer, f, callback.Get("code"))
 	if err != nil {
 		return login, err
 	}
 	if warning != "" {
 		login.Warning = warning
-		s.log.Warn("sign-in with incomplete claims", "issuer", issuer.Name, "subject", who.subject, "err", warning)
+		s.log.Warn("sign-in with incomplete claims", "issuer", issuer.Name, "subject", user.subject, "err", warning)
 	}
-	login.Token, login.Until = trust.NewToken(s.gate.Pin()), time.Now().Add(time.Duration(issuer.LoginFor))
+	login.Token, login.Until = trust.NewToken(s.negotiator.Pin()), time.Now().Add(time.Duration(issuer.LoginFor))
 	token, err := trust.ParseToken(login.Token)
 	if err != nil {
 		return login, err
 	}
 	login.Secret = token.ID()
-	return login, s.logIn(ctx, who, token, addr)
+	return login, s.logIn(ctx, user, token, addr)
 }
 
 // logIn also proposes a person without a matching rule, which ends that person's earlier logins.
-func (s SignIn) logIn(ctx context.Context, who person, token *trust.Token, addr string) error {
+func (s SignIn) logIn(ctx context.Context, user userClaims, token *trust.Token, addr string) error {
 	id, sum, key := token.ID(), token.Sum(), token.Cluster()
 	login := &fsmpb.Login{
-		Issuer: who.issuer.Name, Url: who.issuer.Url, Subject: who.subject, Name: who.name(), Claims: who.matching(),
+		Issuer: user.issuer.Name, Url: user.issuer.Url, Subject: user.subject, Name: user.tokenName(), Claims: user.matchedRules(),
 		Secret: &fsmpb.TokenSecret{Id: id[:], Sum: sum[:], ClusterKey: key[:]},
 	}
 	if s.node.FeatureLevel() >= feature.Addresses {
-		login.Addresses, login.UnverifiedEmail = who.addresses(), who.issuer.AllowUnverifiedEmail
+		login.Addresses, login.UnverifiedEmail = user.addresses(), user.issuer.AllowUnverifiedEmail
 	}
 	outcome, err := propose(ctx, s.node, &fsmpb.Command{Principal: "client:" + addr, Kind: &fsmpb.Command_Login{Login: login}})
 	switch {
 	case err != nil, outcome == fsm.Accepted, outcome == fsm.Duplicate:
 		return err
 	case outcome == fsm.NotPermitted:
-		return &auth.Rejection{Reason: reason.NoRight, Message: who.name() + " has no access: " + who.mismatch()}
+		return &auth.Rejection{Reason: reason.NoRight, Message: user.tokenName() + " has no access: " + user.explainMismatch()}
 	case outcome == fsm.TokensFull:
 		return &auth.Rejection{Reason: reason.TokensFull, Message: "the cluster has no room for another person: an administrator must revoke some tokens"}
 	case outcome == fsm.NoIssuer:
 		return errNoIssuer
 	}
-	return rejected("the subject %q belongs to a workload's token, or its token was just revoked", who.subject)
+	return rejectionError("the subject %q belongs to a workload's token, or its token was just revoked", user.subject)
 }
 
 // LogOut ends the login with which a person has authenticated, on all masters. For other callers it does nothing.
@@ -170,7 +170,7 @@ func (s SignIn) LogOut(ctx context.Context, c *auth.Caller, addr string) error {
 	if !ok {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), logOutWithin) // the request ends with its login
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), logoutTimeout) // the request ends with its login
 	defer cancel()
 	_, err := propose(ctx, s.node, &fsmpb.Command{
 		Principal: "client:" + c.Token.Name + "/" + addr, Kind: &fsmpb.Command_Logout{Logout: &fsmpb.Logout{SecretId: secret.ID[:]}},

@@ -20,10 +20,10 @@ func TestFlowExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newNode(t).signIn
 		asked := must(url.Parse(must(s.Begin("corp", "browser", "/ui/", true)))).Query()
-		contains(t, asked, "prompt:[login]")
+		wantContains(t, asked, "prompt:[login]")
 		time.Sleep(FlowTimeout + time.Second)
 		_, err := s.Finish(t.Context(), asked, "browser", "")
-		contains(t, err, "ten minutes")
+		wantContains(t, err, "ten minutes")
 	})
 }
 
@@ -39,7 +39,7 @@ func TestClaimsMatch(t *testing.T) {
 		"id=9007199254740993": true, "id=9007199254740992": false, "admin=true": false,
 		"email=\u212Aim@example.COM": true, "email=kim@example.com": false,
 	} {
-		got := person{issuer: &fsmpb.Issuer{Rules: []*fsmpb.IssuerRule{{Claim: claim}}}, sources: []claims{c}}.matching()
+		got := userClaims{issuer: &fsmpb.Issuer{Rules: []*fsmpb.IssuerRule{{Claim: claim}}}, sources: []claims{c}}.matchedRules()
 		if len(got) > 0 != want {
 			t.Errorf("%s: got %v, want %v", claim, got, want)
 		}
@@ -66,28 +66,28 @@ func TestPatternsMatch(t *testing.T) {
 		{"upn=*@example.com", claims{"upn": "ada@evil.example@example.com"}, false},
 	} {
 		rule := &fsmpb.IssuerRule{Claim: tt.rule, Pattern: true}
-		who := person{issuer: &fsmpb.Issuer{Rules: []*fsmpb.IssuerRule{rule}}, sources: []claims{tt.claims}}
-		if got := len(who.matching()) > 0; got != tt.want {
+		user := userClaims{issuer: &fsmpb.Issuer{Rules: []*fsmpb.IssuerRule{rule}}, sources: []claims{tt.claims}}
+		if got := len(user.matchedRules()) > 0; got != tt.want {
 			t.Errorf("%s matches %v: %t", tt.rule, tt.claims, got)
 		}
 		rule.Pattern = false
-		if len(who.matching()) > 0 {
+		if len(user.matchedRules()) > 0 {
 			t.Errorf("the literal rule %s matches %v", tt.rule, tt.claims)
 		}
 	}
 }
 
-func TestAddressesNeedTheirFeatureLevel(t *testing.T) {
+func TestAddressesRequireFeatureLevel(t *testing.T) {
 	n := newNode(t)
 	n.allow(t, "sub=1")
 	ada := ssotest.Claims{"sub": "1", "email": "ada@example.com"}
 	n.level = feature.Addresses - 1
-	contains(t, n.signInAs(t, ada, nil), "1@corp [sub=1] []")
+	wantContains(t, n.signInAs(t, ada, nil), "1@corp [sub=1] []")
 	n.level = feature.Addresses
-	contains(t, n.signInAs(t, ada, nil), "1@corp [sub=1] [ada@example.com]")
+	wantContains(t, n.signInAs(t, ada, nil), "1@corp [sub=1] [ada@example.com]")
 }
 
-func TestNames(t *testing.T) {
+func TestTokenNames(t *testing.T) {
 	long := strings.Repeat("a", 100)
 	for want, c := range map[string]claims{
 		"o_neil_x@example.com":      {"email": "O'Neil+x@example.com", "email_verified": true},
@@ -96,13 +96,13 @@ func TestNames(t *testing.T) {
 		"auth0_17@corp":             {},
 		long[:40] + "@" + long[:18]: {"email": long + "@" + long, "email_verified": true},
 	} {
-		if got := (person{&fsmpb.Issuer{Name: "corp"}, "auth0|17", []claims{c}}).name(); got != want {
+		if got := (userClaims{&fsmpb.Issuer{Name: "corp"}, "auth0|17", []claims{c}}).tokenName(); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }
 
-func TestClientSecrets(t *testing.T) {
+func TestClientSecretFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "secret")
 	for _, tt := range []struct {
 		text    string
@@ -118,6 +118,6 @@ func TestClientSecrets(t *testing.T) {
 	} {
 		must(0, os.WriteFile(file, []byte(tt.text), 0o600))
 		secret, err := clientSecret(file, "corp", tt.issuers)
-		contains(t, fmt.Sprintf("%q %v", secret, err), tt.want)
+		wantContains(t, fmt.Sprintf("%q %v", secret, err), tt.want)
 	}
 }

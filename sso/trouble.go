@@ -13,28 +13,28 @@ import (
 // checkComplete fails a sign-in whose claims are incomplete through the provider's fault. A sign-in replaces the
 // roles of all the person's logins and schedules, so it would take roles that the person still deserves. If it takes
 // none and grants some, the trouble is only a warning.
-func (s SignIn) checkComplete(who person, userInfoErr error) (warning string, err error) {
-	matched := who.matching()
-	known, _ := s.node.Tokens()
-	old := known.BoundTo(fsm.Binding{Issuer: who.issuer.Name, Subject: who.subject})
+func (s SignIn) checkComplete(user userClaims, userInfoErr error) (warning string, err error) {
+	matched := user.matchedRules()
+	tokens, _ := s.node.Tokens()
+	old := tokens.BoundTo(fsm.Binding{Issuer: user.issuer.Name, Subject: user.subject})
 	lost := lostClaims(old, matched)
 
-	if withheld := who.withheld(); len(withheld) > 0 {
+	if withheld := user.withheldClaims(); len(withheld) > 0 {
 		warning = fmt.Sprintf("the provider has sent only a reference for the claim %s, as Entra ID does for people in more than 200 groups (group overage): "+
 			"have it send only the groups that are assigned to the application, or use rules for app roles", strings.Join(withheld, ", "))
 		if len(matched) == 0 || slices.ContainsFunc(withheld, func(name string) bool { return slices.Contains(lost, name) }) {
-			return "", providerFailed("%s", warning)
+			return "", providerError("%s", warning)
 		}
 	}
 	if userInfoErr == nil {
 		return warning, nil
 	}
-	failure := "the provider's UserInfo endpoint has failed: " + describe(userInfoErr)
-	if missing := who.missing(); len(missing) > 0 {
-		return "", providerFailed("%s; the rules need the claim %s from it", failure, strings.Join(missing, ", "))
+	failure := "the provider's UserInfo endpoint has failed: " + describeError(userInfoErr)
+	if missing := user.missingClaims(); len(missing) > 0 {
+		return "", providerError("%s; the rules need the claim %s from it", failure, strings.Join(missing, ", "))
 	}
 	if len(lost) > 0 && len(old.Secrets) > 0 { // UserInfo can have more values of a claim than the ID token
-		return "", providerFailed("%s; without it, your other logins would lose roles", failure)
+		return "", providerError("%s; without it, your other logins would lose roles", failure)
 	}
 	return failure, nil
 }
@@ -55,11 +55,11 @@ func lostClaims(old *fsm.Token, matched []string) (names []string) {
 // callbackError converts the error that a provider has sent through the browser (RFC 6749 section 4.1.2.1).
 func callbackError(code, description string) error {
 	if code == "server_error" || code == "temporarily_unavailable" {
-		return providerFailed("the provider has failed: %s %.300s", code, description)
+		return providerError("the provider has failed: %s %.300s", code, description)
 	}
-	return rejected("the provider has denied the sign-in: %.60s %.300s", code, description)
+	return rejectionError("the provider has denied the sign-in: %.60s %.300s", code, description)
 }
 
-func providerFailed(format string, args ...any) error {
+func providerError(format string, args ...any) error {
 	return &auth.Rejection{Reason: reason.ProviderFailed, Message: fmt.Sprintf(format, args...)}
 }

@@ -19,7 +19,7 @@ func respond(status int, contentType, body string) http.HandlerFunc {
 	}
 }
 
-func TestTroubleChangesNoToken(t *testing.T) {
+func TestProviderFailureLeavesTokensUnchanged(t *testing.T) {
 	type claims = ssotest.Claims
 	n := newNode(t)
 	go n.Run(t.Context())
@@ -29,8 +29,8 @@ func TestTroubleChangesNoToken(t *testing.T) {
 		return respond(200, "application/jwt; charset=utf-8", n.idp.Sign(inBilling, claims{"aud": ssotest.ClientID}, changes))
 	}
 	for _, changes := range []claims{nil, {"iss": nil, "aud": nil, "exp": nil}} {
-		n.replaced["/userinfo"] = signed(changes)
-		contains(t, n.signInAs(t, ada, nil), "[groups=billing roles=staff]")
+		n.overrides["/userinfo"] = signed(changes)
+		wantContains(t, n.signInAs(t, ada, nil), "[groups=billing roles=staff]")
 	}
 	before, _ := n.Tokens()
 
@@ -57,29 +57,29 @@ func TestTroubleChangesNoToken(t *testing.T) {
 		{claims{"sub": "bob", "hasgroups": true}, nil, "overage"},
 		{ada, respond(200, "application/json", `{"sub": "ada", "_claim_names": {"groups": "a"}}`), "overage"},
 	} {
-		n.replaced["/userinfo"] = tt.userInfo
+		n.overrides["/userinfo"] = tt.userInfo
 		got := n.signInAs(t, tt.idToken, nil)
-		contains(t, got, "PROVIDER_FAILED")
-		contains(t, got, tt.want)
+		wantContains(t, got, "PROVIDER_FAILED")
+		wantContains(t, got, tt.want)
 	}
 	if after, _ := n.Tokens(); after != before {
 		t.Error("a failed sign-in has changed the tokens")
 	}
 
 	// Trouble that takes no role is a warning.
-	n.replaced["/userinfo"] = nil
-	contains(t, n.signInAs(t, claims{"sub": "bob", "roles": "staff", "hasgroups": true}, nil), "bob@corp [roles=staff] [] the provider has sent only a reference")
-	n.replaced["/userinfo"] = outage
-	contains(t, n.signInAs(t, claims{"sub": "eve", "roles": "staff", "groups": "chess"}, nil), "eve@corp [roles=staff] [] the provider's UserInfo")
+	n.overrides["/userinfo"] = nil
+	wantContains(t, n.signInAs(t, claims{"sub": "bob", "roles": "staff", "hasgroups": true}, nil), "bob@corp [roles=staff] [] the provider has sent only a reference")
+	n.overrides["/userinfo"] = outage
+	wantContains(t, n.signInAs(t, claims{"sub": "eve", "roles": "staff", "groups": "chess"}, nil), "eve@corp [roles=staff] [] the provider's UserInfo")
 }
 
-func TestKeyThatCannotBeFetchedIsNamed(t *testing.T) {
+func TestSignInReportsFailedKeyFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t)
 		go n.Run(t.Context())
 		n.idp.Rotate(true)
-		n.replaced["/keys"] = respond(500, "", "")
-		contains(t, n.signInAs(t, pod, nil), "PROVIDER_FAILED the provider signs with a new key")
+		n.overrides["/keys"] = respond(500, "", "")
+		wantContains(t, n.signInAs(t, podClaims, nil), "PROVIDER_FAILED the provider signs with a new key")
 	})
 }
 
@@ -89,11 +89,11 @@ func TestNewKeyWithTheOldID(t *testing.T) {
 		n.allow(t, "sub=pod")
 		go n.Run(t.Context())
 		n.idp.ReplaceKey()
-		contains(t, n.signInAs(t, pod, nil), "pod@corp")
+		wantContains(t, n.signInAs(t, podClaims, nil), "pod@corp")
 	})
 }
 
-func TestClientSecret(t *testing.T) {
+func TestClientSecretFallsBackFromHeaderToBody(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "secret")
 	must(0, os.WriteFile(file, []byte("s3cret\n"), 0o600))
 	expired := respond(401, "application/json", `{"error": "invalid_client", "error_description": "s3cret has\nexpired"}`)
@@ -115,7 +115,7 @@ func TestClientSecret(t *testing.T) {
 		n.idp.Secret = "s3cret"
 		n.signIn.secretFile = file
 		var sent []string
-		n.replaced["/token"] = func(w http.ResponseWriter, r *http.Request) {
+		n.overrides["/token"] = func(w http.ResponseWriter, r *http.Request) {
 			place, answer := "body", tt.body
 			if _, _, ok := r.BasicAuth(); ok {
 				place, answer = "header", tt.header
@@ -126,7 +126,7 @@ func TestClientSecret(t *testing.T) {
 			}
 			answer(w, r)
 		}
-		contains(t, n.signInAs(t, pod, nil), tt.want)
-		contains(t, sent, tt.wantSent)
+		wantContains(t, n.signInAs(t, podClaims, nil), tt.want)
+		wantContains(t, sent, tt.wantSent)
 	}
 }

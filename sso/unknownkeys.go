@@ -12,50 +12,50 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// reportUnknownFor is how long one JWT with an unknown key is reported. Rejected workloads retry more often.
-const reportUnknownFor = 10 * time.Minute
+// unknownKeyAlarmDuration is how long one JWT with an unknown key is reported. Rejected workloads retry more often.
+const unknownKeyAlarmDuration = 10 * time.Minute
 
-// unknownKeys remembers the issuers whose workloads this master rejects for a key that it cannot get. Such a JWT
+// unknownKeyTracker remembers the issuers whose workloads this master rejects for a key that it cannot get. Such a JWT
 // cannot be verified and may be forged, so nothing of it is kept.
-type unknownKeys struct {
+type unknownKeyTracker struct {
 	mu     sync.Mutex
-	latest map[string]rejection // by issuer name
+	latest map[string]keyRejection // by issuer name
 }
 
-// rejection is the latest one for an unknown key.
-type rejection struct {
+// keyRejection is the latest one for an unknown key.
+type keyRejection struct {
 	at   time.Time
 	keys []string // the issuer's, at the time
 }
 
-func (k *unknownKeys) note(issuers []*fsmpb.Issuer) {
+func (k *unknownKeyTracker) record(issuers []*fsmpb.Issuer) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.latest == nil {
-		k.latest = make(map[string]rejection)
+		k.latest = make(map[string]keyRejection)
 	}
 	for _, issuer := range issuers {
-		k.latest[issuer.Name] = rejection{time.Now(), issuer.Keys}
+		k.latest[issuer.Name] = keyRejection{time.Now(), issuer.Keys}
 	}
 }
 
 // issuersWithUnknownKeys returns the names of the issuers that have had a recent rejection, and no new keys since.
 func (s *Service) issuersWithUnknownKeys() []string {
-	known, _ := s.node.Tokens()
+	tokens, _ := s.node.Tokens()
 	s.unknown.mu.Lock()
 	defer s.unknown.mu.Unlock()
-	maps.DeleteFunc(s.unknown.latest, func(name string, r rejection) bool {
-		return time.Since(r.at) >= reportUnknownFor || !slices.Equal(r.keys, known.Issuer(name).GetKeys())
+	maps.DeleteFunc(s.unknown.latest, func(name string, r keyRejection) bool {
+		return time.Since(r.at) >= unknownKeyAlarmDuration || !slices.Equal(r.keys, tokens.Issuer(name).GetKeys())
 	})
 	return slices.Sorted(maps.Keys(s.unknown.latest))
 }
 
-// plausible reports whether a JWT would authenticate a workload of an issuer, if its signature were valid.
-func (u *unverified) plausible(issuer *fsmpb.Issuer, known *fsm.Tokens) bool {
+// isPlausible reports whether a JWT would authenticate a workload of an issuer, if its signature were valid.
+func (u *unverifiedJWT) isPlausible(issuer *fsmpb.Issuer, tokens *fsm.Tokens) bool {
 	expected := jwt.Expected{AnyAudience: jwt.Audience{issuer.Audience}}
-	if issuer.Audience == "" || u.Expiry == nil || u.ValidateWithLeeway(expected, leeway) != nil {
+	if issuer.Audience == "" || u.Expiry == nil || u.ValidateWithLeeway(expected, clockLeeway) != nil {
 		return false
 	}
-	t := known.ForSubject(issuer.Name, u.Subject)
+	t := tokens.ForSubject(issuer.Name, u.Subject)
 	return t != nil && t.Person == nil
 }

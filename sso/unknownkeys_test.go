@@ -12,8 +12,8 @@ import (
 	"github.com/taskraft/taskraft/sso/ssotest"
 )
 
-// reported returns the issuers that are reported after a workload has sent a JWT with an unknown key.
-func (n *node) reported(t *testing.T, jwt string) string {
+// reportedIssuers returns the issuers that are reported after a workload has sent a JWT with an unknown key.
+func (n *fakeNode) reportedIssuers(t *testing.T, jwt string) string {
 	n.FetchKeys(t.Context(), jwt)
 	return fmt.Sprint(n.issuersWithUnknownKeys())
 }
@@ -21,21 +21,21 @@ func (n *node) reported(t *testing.T, jwt string) string {
 func TestUnknownKeyOfFixedKeysIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, k8s := newNode(t), ssotest.New("https://k8s.example")
-		n.add(t, &fsmpb.Issuer{Name: "k8s", Url: k8s.URL, Audience: ssotest.Audience, Keys: must(parseKeys([]byte(k8s.Keys())))})
+		n.setIssuer(t, &fsmpb.Issuer{Name: "k8s", Url: k8s.URL, Audience: ssotest.Audience, Keys: must(parseKeys([]byte(k8s.Keys())))})
 		n.bind(t, "pods", "k8s", "po*")
 		k8s.Rotate(true)
 		for _, unfit := range []ssotest.Claims{{"sub": "stranger"}, {"aud": "vault"}, {"iss": "https://other.example"}, {"exp": 1}, {"exp": nil}} {
-			contains(t, n.reported(t, k8s.Sign(pod, unfit)), "[]")
+			wantContains(t, n.reportedIssuers(t, k8s.Sign(podClaims, unfit)), "[]")
 		}
-		contains(t, n.reported(t, k8s.Sign(pod)), "[k8s]")
-		time.Sleep(reportUnknownFor)
-		contains(t, n.issuersWithUnknownKeys(), "[]")
+		wantContains(t, n.reportedIssuers(t, k8s.Sign(podClaims)), "[k8s]")
+		time.Sleep(unknownKeyAlarmDuration)
+		wantContains(t, n.issuersWithUnknownKeys(), "[]")
 
-		contains(t, n.reported(t, k8s.Sign(pod)), "[k8s]")
-		updated := proto.CloneOf(issuerNamed(n, "k8s"))
+		wantContains(t, n.reportedIssuers(t, k8s.Sign(podClaims)), "[k8s]")
+		updated := proto.CloneOf(lookupIssuer(n, "k8s"))
 		updated.Keys = must(parseKeys([]byte(k8s.Keys())))
-		n.add(t, updated)
-		contains(t, n.issuersWithUnknownKeys(), "[]")
+		n.setIssuer(t, updated)
+		wantContains(t, n.issuersWithUnknownKeys(), "[]")
 	})
 }
 
@@ -44,15 +44,15 @@ func TestUnknownKeyIsReportedOnlyIfTheFetchFails(t *testing.T) {
 		n := newNode(t)
 		n.bind(t, "pod", "corp", "pod")
 		go n.Run(t.Context())
-		forged := ssotest.New(n.idp.URL).Sign(pod)
-		contains(t, n.reported(t, forged), "[]")
+		forged := ssotest.New(n.idp.URL).Sign(podClaims)
+		wantContains(t, n.reportedIssuers(t, forged), "[]")
 
-		time.Sleep(fetchPause)
+		time.Sleep(minKeyFetchInterval)
 		n.idp.Rotate(true)
 		n.idp.Down.Store(true)
-		contains(t, n.reported(t, n.idp.Sign(pod)), "[corp]")
+		wantContains(t, n.reportedIssuers(t, n.idp.Sign(podClaims)), "[corp]")
 		n.idp.Down.Store(false)
-		time.Sleep(2 * fetchPause)
-		contains(t, n.issuersWithUnknownKeys(), "[]")
+		time.Sleep(2 * minKeyFetchInterval)
+		wantContains(t, n.issuersWithUnknownKeys(), "[]")
 	})
 }

@@ -14,14 +14,14 @@ import (
 )
 
 // userInfo returns the claims of the provider's UserInfo endpoint (OpenID Connect Core 5.3.2), as JSON or signed.
-func (s SignIn) userInfo(ctx context.Context, who person, accessToken string) (claims, error) {
-	body, contentType, err := get(ctx, clientFor(who.issuer), who.issuer.UserinfoUrl, http.Header{"Authorization": {"Bearer " + accessToken}})
+func (s SignIn) userInfo(ctx context.Context, user userClaims, accessToken string) (claims, error) {
+	body, contentType, err := httpGet(ctx, newHTTPClient(user.issuer), user.issuer.UserinfoUrl, http.Header{"Authorization": {"Bearer " + accessToken}})
 	if err != nil {
 		return nil, err
 	}
 	if mediaType, _, _ := mime.ParseMediaType(contentType); mediaType == "application/jwt" {
 		raw := strings.TrimSpace(string(body))
-		err := s.withKeys(ctx, who.issuer, func(issuer *fsmpb.Issuer) (err error) {
+		err := s.verifyWithKeyRefresh(ctx, user.issuer, func(issuer *fsmpb.Issuer) (err error) {
 			body, err = verifyUserInfo(ctx, raw, issuer)
 			return err
 		})
@@ -33,7 +33,7 @@ func (s SignIn) userInfo(ctx context.Context, who person, accessToken string) (c
 	if json.Unmarshal(body, &all) != nil {
 		return nil, errors.New("its response is not a JSON object")
 	}
-	if all["sub"] != who.subject {
+	if all["sub"] != user.subject {
 		return nil, errors.New("it describes another subject")
 	}
 	return all, nil
@@ -42,11 +42,11 @@ func (s SignIn) userInfo(ctx context.Context, who person, accessToken string) (c
 // verifyUserInfo returns the payload of a signed response. Providers may leave out its issuer, audience and times,
 // but those that it has must be right.
 func verifyUserInfo(ctx context.Context, raw string, issuer *fsmpb.Issuer) ([]byte, error) {
-	u, err := parse(raw)
+	u, err := parseJWT(raw)
 	if err != nil {
 		return nil, err
 	}
-	payload, err := u.signedPayload(ctx, issuer)
+	payload, err := u.verifySignature(ctx, issuer)
 	switch {
 	case err != nil:
 		return nil, err
@@ -54,7 +54,7 @@ func verifyUserInfo(ctx context.Context, raw string, issuer *fsmpb.Issuer) ([]by
 		return nil, errors.New("its JWT is from another issuer (iss)")
 	case len(u.Audience) > 0 && !u.Audience.Contains(issuer.ClientId):
 		return nil, errors.New("its JWT is for another client (aud)")
-	case u.ValidateWithLeeway(jwt.Expected{}, leeway) != nil:
+	case u.ValidateWithLeeway(jwt.Expected{}, clockLeeway) != nil:
 		return nil, errors.New("its JWT has expired, or is not valid yet")
 	}
 	return payload, nil

@@ -14,48 +14,48 @@ import (
 )
 
 const (
-	maxBearer = 8 << 10 // bytes of a workload's JWT
-	maxCached = 1 << 14 // JWTs, which usually have about 1 KiB
+	maxBearerBytes = 8 << 10 // bytes of a workload's JWT
+	maxCachedJWTs  = 1 << 14 // JWTs, which usually have about 1 KiB
 )
 
 // Verify implements auth.JWTs.
-func (s *Service) Verify(raw string, known *fsm.Tokens) (_ fsm.Binding, until time.Time, err error) {
+func (s *Service) Verify(raw string, tokens *fsm.Tokens) (_ fsm.Binding, until time.Time, err error) {
 	w := s.verified.get(raw)
 	switch {
-	case !w.valid(known):
-		if w, err = verifyWorkload(raw, known); err != nil {
+	case !w.isValid(tokens):
+		if w, err = verifyWorkload(raw, tokens); err != nil {
 			return fsm.Binding{}, until, err
 		}
-	case w.tokensHash == uint64(known.Hash()):
-		return w.binding, w.until, nil
+	case w.tokensHash == uint64(tokens.Hash()):
+		return w.binding, w.expiry, nil
 	}
-	w.binding, w.tokensHash = w.subject, uint64(known.Hash())
-	if t := known.ForSubject(w.subject.Issuer, w.subject.Subject); t != nil {
+	w.binding, w.tokensHash = w.subject, uint64(tokens.Hash())
+	if t := tokens.ForSubject(w.subject.Issuer, w.subject.Subject); t != nil {
 		w.binding = t.Binding
 	}
-	s.verified.put(raw, w, known)
-	return w.binding, w.until, nil
+	s.verified.put(raw, w, tokens)
+	return w.binding, w.expiry, nil
 }
 
 // FetchKeys implements auth.JWTs.
 func (s *Service) FetchKeys(ctx context.Context, raw string) {
-	u, err := parse(raw)
+	u, err := parseJWT(raw)
 	if err != nil {
 		return
 	}
-	known, _ := s.node.Tokens()
+	tokens, _ := s.node.Tokens()
 	var stuck []*fsmpb.Issuer
-	for _, issuer := range known.Issuers() {
-		if issuer.Url == u.Issuer && !s.updateKeys(ctx, issuer) && u.plausible(issuer, known) {
+	for _, issuer := range tokens.Issuers() {
+		if issuer.Url == u.Issuer && !s.updateKeys(ctx, issuer) && u.isPlausible(issuer, tokens) {
 			stuck = append(stuck, issuer)
 		}
 	}
 	if len(stuck) == 0 {
 		return
 	}
-	known, _ = s.node.Tokens() // another issuer with this URL may have got the key
-	if _, err := verifyWorkload(raw, known); auth.MayBeNewKey(err) {
-		s.unknown.note(stuck)
+	tokens, _ = s.node.Tokens() // another issuer with this URL may have got the key
+	if _, err := verifyWorkload(raw, tokens); auth.MayBeNewKey(err) {
+		s.unknown.record(stuck)
 	}
 }
 
@@ -64,14 +64,14 @@ func (s *Service) updateKeys(ctx context.Context, issuer *fsmpb.Issuer) bool {
 	if issuer.KeysFetched == 0 {
 		return false
 	}
-	outcome, _ := askLeader(ctx, s.node, leaderRequest{FetchKeys: issuer.Name}) // without the key, Verify fails again
+	outcome, _ := callLeader(ctx, s.node, leaderRequest{FetchKeys: issuer.Name}) // without the key, Verify fails again
 	return outcome != fetchFailed
 }
 
-// workload is a verified JWT.
-type workload struct {
+// verifiedJWT is a verified JWT.
+type verifiedJWT struct {
 	subject fsm.Binding // as in the JWT
-	until   time.Time
+	expiry  time.Time
 	issuers []*fsmpb.Issuer // all, at the time
 
 	// binding is that of the subject's token, so that a pattern costs a call no more than an exact subject. It is
@@ -80,24 +80,24 @@ type workload struct {
 	tokensHash uint64
 }
 
-func (w workload) valid(known *fsm.Tokens) bool {
-	return time.Now().Before(w.until) && slices.Equal(w.issuers, known.Issuers())
+func (w verifiedJWT) isValid(tokens *fsm.Tokens) bool {
+	return time.Now().Before(w.expiry) && slices.Equal(w.issuers, tokens.Issuers())
 }
 
 // verifyWorkload tries every issuer with the JWT's URL. Kubernetes clusters often share one, and differ in their keys.
-func verifyWorkload(raw string, known *fsm.Tokens) (workload, error) {
-	if len(raw) > maxBearer {
-		return workload{}, rejected("the JWT has %d bytes, and the limit is %d", len(raw), maxBearer)
+func verifyWorkload(raw string, tokens *fsm.Tokens) (verifiedJWT, error) {
+	if len(raw) > maxBearerBytes {
+		return verifiedJWT{}, rejectionError("the JWT has %d bytes, and the limit is %d", len(raw), maxBearerBytes)
 	}
-	u, err := parse(raw)
+	u, err := parseJWT(raw)
 	if err != nil {
-		return workload{}, err
+		return verifiedJWT{}, err
 	}
-	issuers := slices.DeleteFunc(slices.Clone(known.Issuers()), func(i *fsmpb.Issuer) bool { return i.Url != u.Issuer })
+	issuers := slices.DeleteFunc(slices.Clone(tokens.Issuers()), func(i *fsmpb.Issuer) bool { return i.Url != u.Issuer })
 	if slices.ContainsFunc(issuers, func(i *fsmpb.Issuer) bool { return i.ClientId != "" && u.Audience.Contains(i.ClientId) }) {
-		return workload{}, rejected("the JWT is an ID token for signing in, and no bearer token: use taskraft login --sso URL")
+		return verifiedJWT{}, rejectionError("the JWT is an ID token for signing in, and no bearer token: use taskraft login --sso URL")
 	}
-	err = rejected("no issuer accepts workloads of %.200q: see taskraft issuer list", u.Issuer)
+	err = rejectionError("no issuer accepts workloads of %.200q: see taskraft issuer list", u.Issuer)
 	best := -1
 	for _, issuer := range issuers {
 		if issuer.Audience == "" {
@@ -106,46 +106,46 @@ func verifyWorkload(raw string, known *fsm.Tokens) (workload, error) {
 		_, failure := u.verify(issuer, issuer.Audience)
 		if failure == nil {
 			subject := fsm.Binding{Issuer: issuer.Name, Subject: u.Subject}
-			return workload{subject: subject, until: u.Expiry.Time().Add(leeway), issuers: known.Issuers()}, nil
+			return verifiedJWT{subject: subject, expiry: u.Expiry.Time().Add(clockLeeway), issuers: tokens.Issuers()}, nil
 		}
-		fit := 0 // the error comes from the issuer that the JWT was most likely meant for
+		score := 0 // the error comes from the issuer that the JWT was most likely meant for
 		if u.Audience.Contains(issuer.Audience) {
-			fit += 2
+			score += 2
 		}
 		if !errors.Is(failure, auth.ErrUnknownKey) {
-			fit++
+			score++
 		}
-		if fit > best {
-			best, err = fit, failure
+		if score > best {
+			best, err = score, failure
 		}
 	}
-	return workload{}, err
+	return verifiedJWT{}, err
 }
 
-// cache has the verified JWTs. The key is the JWT itself, because its SHA-256 would cost more than all the rest of
+// jwtCache has the verified JWTs. The key is the JWT itself, because its SHA-256 would cost more than all the rest of
 // authenticating a call.
-type cache struct {
-	mu      sync.RWMutex
-	jwts    map[string]workload
-	sweepAt int // the size at which invalid entries are removed
+type jwtCache struct {
+	mu          sync.RWMutex
+	jwts        map[string]verifiedJWT
+	evictAtSize int // the size at which invalid entries are removed
 }
 
-func (c *cache) get(raw string) workload {
+func (c *jwtCache) get(raw string) verifiedJWT {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return c.jwts[raw]
 }
 
-func (c *cache) put(raw string, w workload, known *fsm.Tokens) {
+func (c *jwtCache) put(raw string, w verifiedJWT, tokens *fsm.Tokens) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.jwts == nil {
-		c.jwts = make(map[string]workload)
+		c.jwts = make(map[string]verifiedJWT)
 	}
-	if len(c.jwts) >= c.sweepAt {
-		maps.DeleteFunc(c.jwts, func(_ string, w workload) bool { return !w.valid(known) })
-		maps.DeleteFunc(c.jwts, func(string, workload) bool { return len(c.jwts) > maxCached*3/4 })
-		c.sweepAt = min(2*len(c.jwts)+64, maxCached)
+	if len(c.jwts) >= c.evictAtSize {
+		maps.DeleteFunc(c.jwts, func(_ string, w verifiedJWT) bool { return !w.isValid(tokens) })
+		maps.DeleteFunc(c.jwts, func(string, verifiedJWT) bool { return len(c.jwts) > maxCachedJWTs*3/4 })
+		c.evictAtSize = min(2*len(c.jwts)+64, maxCachedJWTs)
 	}
 	c.jwts[raw] = w
 }

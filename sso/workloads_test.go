@@ -29,23 +29,23 @@ func sign(key any, alg jose.SignatureAlgorithm, o *jose.SignerOptions) string {
 func TestBearerJWTs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, now := newNode(t), time.Now().Unix()
-		with := func(name string, value any) string { return n.idp.Sign(pod, ssotest.Claims{name: value}) }
-		good, other := strings.Split(n.idp.Sign(pod), "."), strings.Split(with("sub", "admin"), ".")
+		with := func(name string, value any) string { return n.idp.Sign(podClaims, ssotest.Claims{name: value}) }
+		good, other := strings.Split(n.idp.Sign(podClaims), "."), strings.Split(with("sub", "admin"), ".")
 		own := ed25519.NewKeyFromSeed(make([]byte, 32))
 		for token, want := range map[string]string{
-			with("aud", []string{"vault", "taskraft"}):     "corp/pod",
-			with("exp", now-59):                            "corp/pod",
-			with("exp", float64(now)+0.5):                  "corp/pod",
-			with("nbf", now+59):                            "corp/pod",
-			with("exp", now-61):                            "TOKEN_EXPIRED the JWT of",
-			with("nbf", now+61):                            "not valid yet",
-			with("iat", now+61):                            "not valid yet",
-			with("exp", nil):                               "(exp)",
-			with("sub", "a\nb"):                            "(sub)",
-			with("aud", nil):                               "audience",
-			with("aud", []string{"taskraft", "dashboard"}): "ID token",
-			with("iss", "https://idp.example/"):            "no issuer",
-			with("groups", strings.Repeat("g", maxBearer)): "limit is 8192",
+			with("aud", []string{"vault", "taskraft"}):          "corp/pod",
+			with("exp", now-59):                                 "corp/pod",
+			with("exp", float64(now)+0.5):                       "corp/pod",
+			with("nbf", now+59):                                 "corp/pod",
+			with("exp", now-61):                                 "TOKEN_EXPIRED the JWT of",
+			with("nbf", now+61):                                 "not valid yet",
+			with("iat", now+61):                                 "not valid yet",
+			with("exp", nil):                                    "(exp)",
+			with("sub", "a\nb"):                                 "(sub)",
+			with("aud", nil):                                    "audience",
+			with("aud", []string{"taskraft", "dashboard"}):      "ID token",
+			with("iss", "https://idp.example/"):                 "no issuer",
+			with("groups", strings.Repeat("g", maxBearerBytes)): "limit is 8192",
 
 			good[0] + "." + other[1] + "." + good[2]: "TOKEN_REFUSED the JWT has an invalid signature",
 			"eyJhbGciOiJub25lIn0." + good[1] + ".":   `algorithm "none"`,
@@ -55,21 +55,21 @@ func TestBearerJWTs(t *testing.T) {
 			sign(own, jose.EdDSA, &jose.SignerOptions{EmbedJWK: true}):                                     "known key",
 			sign(own, jose.EdDSA, new(jose.SignerOptions).WithHeader("jku", "https://other.example/keys")): "known key",
 		} {
-			contains(t, n.verdict(token), want)
+			wantContains(t, n.verifyResult(token), want)
 		}
-		cached := n.idp.Sign(pod)
-		contains(t, n.verdict(cached), "corp/pod")
+		cached := n.idp.Sign(podClaims)
+		wantContains(t, n.verifyResult(cached), "corp/pod")
 		time.Sleep(11*time.Minute + time.Second)
-		contains(t, n.verdict(cached), "TOKEN_EXPIRED")
+		wantContains(t, n.verifyResult(cached), "TOKEN_EXPIRED")
 	})
 }
 
 func TestIssuersWithOneURL(t *testing.T) {
 	n, east := newNode(t), ssotest.New("https://idp.example")
-	n.add(t, &fsmpb.Issuer{Name: "east", Url: east.URL, Audience: ssotest.Audience, Keys: must(parseKeys([]byte(east.Keys())))})
-	contains(t, n.verdict(n.idp.Sign(pod)), "corp/pod")
-	contains(t, n.verdict(east.Sign(pod)), "east/pod")
-	contains(t, n.verdict(east.Sign(pod, ssotest.Claims{"exp": 1})), "expired at")
+	n.setIssuer(t, &fsmpb.Issuer{Name: "east", Url: east.URL, Audience: ssotest.Audience, Keys: must(parseKeys([]byte(east.Keys())))})
+	wantContains(t, n.verifyResult(n.idp.Sign(podClaims)), "corp/pod")
+	wantContains(t, n.verifyResult(east.Sign(podClaims)), "east/pod")
+	wantContains(t, n.verifyResult(east.Sign(podClaims, ssotest.Claims{"exp": 1})), "expired at")
 }
 
 func TestCachedJWTFollowsTheBindings(t *testing.T) {
@@ -78,12 +78,12 @@ func TestCachedJWTFollowsTheBindings(t *testing.T) {
 	for i, subject := range []string{"repo:*", "repo:shop/*", "repo:shop/web"} {
 		n.bind(t, strconv.Itoa(i), "corp", subject)
 		for range 2 {
-			contains(t, n.verdict(token), "corp/"+subject)
+			wantContains(t, n.verifyResult(token), "corp/"+subject)
 		}
 	}
 }
 
-func TestOnlyPublicSigningKeysAreKept(t *testing.T) {
+func TestParseKeysStoresOnlyPublicSigningKeys(t *testing.T) {
 	key := must(rsa.GenerateKey(rand.Reader, 2048))
 	keys := must(parseKeys(must(json.Marshal(map[string][]any{"keys": {
 		map[string]string{"kty": "future"},
@@ -97,27 +97,27 @@ func TestOnlyPublicSigningKeysAreKept(t *testing.T) {
 		t.Fatalf("got %s, want the public part of the last key", keys)
 	}
 	n := newNode(t)
-	n.add(t, &fsmpb.Issuer{Name: "rsa", Url: n.idp.URL, Audience: ssotest.Audience, Keys: keys})
-	contains(t, n.verdict(sign(key, jose.RS256, nil)), "rsa/pod")
-	contains(t, n.verdict(sign(jose.JSONWebKey{KeyID: "private", Key: key}, jose.PS256, nil)), "invalid signature")
+	n.setIssuer(t, &fsmpb.Issuer{Name: "rsa", Url: n.idp.URL, Audience: ssotest.Audience, Keys: keys})
+	wantContains(t, n.verifyResult(sign(key, jose.RS256, nil)), "rsa/pod")
+	wantContains(t, n.verifyResult(sign(jose.JSONWebKey{KeyID: "private", Key: key}, jose.PS256, nil)), "invalid signature")
 }
 
 func TestCacheIsBounded(t *testing.T) {
-	var c cache
-	for i := range 3 * maxCached {
-		c.put(strconv.Itoa(i), workload{until: time.Now().Add(time.Hour)}, new(fsm.Tokens))
+	var c jwtCache
+	for i := range 3 * maxCachedJWTs {
+		c.put(strconv.Itoa(i), verifiedJWT{expiry: time.Now().Add(time.Hour)}, new(fsm.Tokens))
 	}
-	if len(c.jwts) > maxCached || len(c.jwts) < maxCached/2 {
+	if len(c.jwts) > maxCachedJWTs || len(c.jwts) < maxCachedJWTs/2 {
 		t.Errorf("%d JWTs are cached", len(c.jwts))
 	}
 }
 
 // BenchmarkAuthenticate repeats what the gRPC server does for one call.
 func BenchmarkAuthenticate(b *testing.B) {
-	n, gate := newNode(b), newGate()
-	line := trust.NewToken(gate.Pin())
+	n, negotiator := newNode(b), newNegotiator()
+	line := trust.NewToken(negotiator.Pin())
 	token := must(trust.ParseToken(line))
-	id, sum, pin := token.ID(), token.Sum(), gate.Pin()
+	id, sum, pin := token.ID(), token.Sum(), negotiator.Pin()
 	for _, set := range []*fsmpb.SetToken{
 		{Name: "a", Secrets: []*fsmpb.TokenSecret{{Id: id[:], Sum: sum[:], ClusterKey: pin[:]}}},
 		{Name: "b", Issuer: "corp", Subject: "pod"},
@@ -125,7 +125,7 @@ func BenchmarkAuthenticate(b *testing.B) {
 	} {
 		n.Propose(b.Context(), &fsmpb.Command{Kind: &fsmpb.Command_SetToken{SetToken: set}})
 	}
-	callers := auth.New(auth.Config{Negotiator: gate, Tokens: n.Tokens, JWTs: n, Age: func() time.Duration { return 0 }, Logger: n.log})
+	callers := auth.New(auth.Config{Negotiator: negotiator, Tokens: n.Tokens, JWTs: n, Age: func() time.Duration { return 0 }, Logger: n.log})
 	defer callers.Close()
 	bearer := func(s string) auth.CallCredentials {
 		return auth.CallCredentials{Secure: true, Authorization: []string{"Bearer " + s}}
@@ -133,7 +133,7 @@ func BenchmarkAuthenticate(b *testing.B) {
 	for name, shown := range map[string]auth.CallCredentials{
 		"certificate": {Secure: true, Who: trust.Identity{Role: trust.Holder, Token: id}},
 		"token":       bearer(line),
-		"jwt":         bearer(n.idp.Sign(pod, ssotest.Claims{"kubernetes.io": strings.Repeat("x", 600)})),
+		"jwt":         bearer(n.idp.Sign(podClaims, ssotest.Claims{"kubernetes.io": strings.Repeat("x", 600)})),
 		"pattern":     bearer(n.idp.Sign(ssotest.Claims{"sub": "job-1", "kubernetes.io": strings.Repeat("x", 600)})),
 	} {
 		b.Run(name, func(b *testing.B) {

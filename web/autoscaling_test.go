@@ -12,8 +12,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// scaled is what a manifest for KEDA says, as far as deploy/kubernetes/keda.yaml uses it.
-type scaled struct {
+// kedaManifest is what a manifest for KEDA says, as far as deploy/kubernetes/keda.yaml uses it.
+type kedaManifest struct {
 	APIVersion string `yaml:"apiVersion"`
 	Kind       string
 	Metadata   struct{ Name string }
@@ -36,18 +36,18 @@ type scaled struct {
 	}
 }
 
-// TestKEDA asks a master as the example for KEDA does. Its values are those of the chart.
-func TestKEDA(t *testing.T) {
+// TestKEDAExampleReadsWantedSlots asks a master as the example for KEDA does. Its values are those of the chart.
+func TestKEDAExampleReadsWantedSlots(t *testing.T) {
 	file, err := os.Open("../deploy/kubernetes/keda.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	byKind := map[string]scaled{}
+	byKind := map[string]kedaManifest{}
 	documents := yaml.NewDecoder(file)
 	documents.KnownFields(true)
 	for {
-		var s scaled
+		var s kedaManifest
 		if err := documents.Decode(&s); errors.Is(err, io.EOF) {
 			break
 		} else if err != nil {
@@ -67,19 +67,19 @@ func TestKEDA(t *testing.T) {
 	if trigger.Metadata.TargetValue != strconv.Itoa(chart.Workers.Slots) {
 		t.Errorf("a worker counts for %s slots, and has %d", trigger.Metadata.TargetValue, chart.Workers.Slots)
 	}
-	at, err := url.Parse(trigger.Metadata.URL)
-	if err != nil || at.Host != "taskraft.default.svc:7402" {
+	target, err := url.Parse(trigger.Metadata.URL)
+	if err != nil || target.Host != "taskraft.default.svc:7402" {
 		t.Fatalf("KEDA asks %q, %v", trigger.Metadata.URL, err)
 	}
-	queue := strings.TrimPrefix(at.Path, "/v1/queues/")
+	queue := strings.TrimPrefix(target.Path, "/v1/queues/")
 
 	m := startMaster(t)
-	wanted := func() any { return m.want(200, "GET", at.Path, "").body[trigger.Metadata.ValueLocation] }
-	m.want(201, "POST", "/v1/tasks", `{"queue": "`+queue+`", "delay": "1h"}`)
+	wanted := func() any { return m.wantStatus(200, "GET", target.Path, "").body[trigger.Metadata.ValueLocation] }
+	m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "`+queue+`", "delay": "1h"}`)
 	if got := wanted(); got != 0.0 { // KEDA refuses an answer without the number
 		t.Errorf("with nothing to do the queue wants %#v, want the number 0", got)
 	}
-	m.want(201, "POST", "/v1/tasks:batch", `{"tasks": [{"queue": "`+queue+`"}, {"queue": "`+queue+`"}]}`)
+	m.wantStatus(201, "POST", "/v1/tasks:batch", `{"tasks": [{"queue": "`+queue+`"}, {"queue": "`+queue+`"}]}`)
 	if got := wanted(); got != 2.0 {
 		t.Errorf("with two tasks the queue wants %#v, want the number 2", got)
 	}

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-func TestBadBodies(t *testing.T) {
+func TestMalformedBodiesAreRejected(t *testing.T) {
 	m := startMaster(t)
 	tests := []struct {
 		id, name, path, body string
@@ -34,52 +34,52 @@ func TestBadBodies(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.id+"/"+tt.name, func(t *testing.T) {
-			m := &master{t: t, addr: m.addr}
-			m.refused(m.call("POST", tt.path, tt.body), 400, "MALFORMED_REQUEST", tt.word)
+			m := &testMaster{t: t, addr: m.addr}
+			m.wantProblem(m.call("POST", tt.path, tt.body), 400, "MALFORMED_REQUEST", tt.word)
 		})
 	}
 	t.Run("F03/content types", func(t *testing.T) {
-		m := &master{t: t, addr: m.addr}
+		m := &testMaster{t: t, addr: m.addr}
 		for _, media := range []string{"", "text/plain", "application/x-www-form-urlencoded", "application/", "application/x-ndjson"} {
-			m.refused(m.call("POST", "/tasks", `{}`, "Content-Type", media), 415, "UNSUPPORTED_MEDIA", "application/json")
+			m.wantProblem(m.call("POST", "/tasks", `{}`, "Content-Type", media), 415, "UNSUPPORTED_MEDIA", "application/json")
 		}
-		m.want(201, "POST", "/tasks", `{}`, "Content-Type", "application/json; charset=utf-8")
+		m.wantStatus(201, "POST", "/tasks", `{}`, "Content-Type", "application/json; charset=utf-8")
 	})
 	t.Run("F03/compressed", func(t *testing.T) {
-		m := &master{t: t, addr: m.addr}
+		m := &testMaster{t: t, addr: m.addr}
 		a := m.call("POST", "/tasks", "\x1f\x8b", "Content-Encoding", "gzip")
-		if m.refused(a, 415, "UNSUPPORTED_MEDIA", "gzip"); a.header.Get("Accept-Encoding") != "identity" {
+		if m.wantProblem(a, 415, "UNSUPPORTED_MEDIA", "gzip"); a.header.Get("Accept-Encoding") != "identity" {
 			t.Errorf("headers %v", a.header)
 		}
 	})
 	t.Run("F02/1 MiB and more", func(t *testing.T) {
-		m := &master{t: t, addr: m.addr}
-		m.refused(m.call("POST", "/tasks", `{"kind": "`+strings.Repeat("x", 1<<20)+`"}`), 413, "BODY_TOO_LARGE", "1048576")
+		m := &testMaster{t: t, addr: m.addr}
+		m.wantProblem(m.call("POST", "/tasks", `{"kind": "`+strings.Repeat("x", 1<<20)+`"}`), 413, "BODY_TOO_LARGE", "1048576")
 	})
 	// Nothing of all that was accepted but the one that was well-formed.
-	if got := m.want(200, "GET", "/v1/tasks", ""); len(got.body["tasks"].([]any)) != 1 {
+	if got := m.wantStatus(200, "GET", "/v1/tasks", ""); len(got.body["tasks"].([]any)) != 1 {
 		t.Errorf("tasks: %s", got.raw)
 	}
 }
 
-// raw writes to a connection of its own and returns the status of the answer, 0 for
+// sendRaw writes to a connection of its own and returns the status of the answer, 0 for
 // none, and how long it took.
-func (m *master) raw(write func(net.Conn)) (status int, took time.Duration) {
+func (m *testMaster) sendRaw(write func(net.Conn)) (status int, took time.Duration) {
 	m.t.Helper()
 	conn, err := net.Dial("tcp", m.addr)
 	if err != nil {
 		m.t.Fatal(err)
 	}
 	defer conn.Close()
-	begin := time.Now()
-	conn.SetDeadline(begin.Add(time.Minute))
+	start := time.Now()
+	conn.SetDeadline(start.Add(time.Minute))
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		write(conn)
 	}()
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
-	took = time.Since(begin)
+	took = time.Since(start)
 	if err == nil {
 		status = resp.StatusCode
 		resp.Body.Close()
@@ -102,7 +102,7 @@ func drip(conn net.Conn, text string) {
 	}
 }
 
-func TestSlowAndEndless(t *testing.T) {
+func TestSlowAndEndlessRequestsAreRejected(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -133,8 +133,8 @@ func TestSlowAndEndless(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.id+"/"+tt.name, func(t *testing.T) {
 			t.Parallel()
-			m := &master{t: t, addr: m.addr}
-			status, took := m.raw(tt.write)
+			m := &testMaster{t: t, addr: m.addr}
+			status, took := m.sendRaw(tt.write)
 			// Without an answer the connection is closed, which is one too (408 or none).
 			if status != tt.status && !(tt.status == 0 && status == 408) {
 				t.Errorf("got %d after %v, want %d", status, took, tt.status)
@@ -143,7 +143,7 @@ func TestSlowAndEndless(t *testing.T) {
 	}
 }
 
-func TestHostsAndOrigins(t *testing.T) {
+func TestHostAndOriginChecks(t *testing.T) {
 	m := startMaster(t)
 	for _, tt := range []struct {
 		id     string
@@ -180,19 +180,19 @@ func TestHostsAndOrigins(t *testing.T) {
 		{"F08", []string{"Host", "Tasks.Example"}, 201, ""},
 	} {
 		t.Run(tt.id+"/"+strings.Join(tt.header, " "), func(t *testing.T) {
-			m := &master{t: t, addr: m.addr}
+			m := &testMaster{t: t, addr: m.addr}
 			a := m.call("POST", "/tasks", `{}`, tt.header...)
 			if tt.status == 201 && a.status == 201 {
 				return
 			}
-			m.refused(a, tt.status, tt.reason, "")
+			m.wantProblem(a, tt.status, tt.reason, "")
 		})
 	}
 }
 
-// TestConnectionsAreCapped (F05): one more than the cap is closed at once, and when
+// TestConnectionsAreLimited (F05): one more than the cap is closed at once, and when
 // one goes there is room again.
-func TestConnectionsAreCapped(t *testing.T) {
+func TestConnectionsAreLimited(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -204,7 +204,7 @@ func TestConnectionsAreCapped(t *testing.T) {
 		}
 	}()
 	// After a request, a connection may be idle for minutes. A silent one would lose its place within seconds.
-	ask := func(c net.Conn) error {
+	probe := func(c net.Conn) error {
 		c.SetDeadline(time.Now().Add(time.Minute))
 		if _, err := io.WriteString(c, "HEAD /livez HTTP/1.1\r\nHost: localhost\r\n\r\n"); err != nil {
 			return err
@@ -218,7 +218,7 @@ func TestConnectionsAreCapped(t *testing.T) {
 			t.Fatal(err)
 		}
 		held = append(held, c)
-		if err := ask(c); err != nil {
+		if err := probe(c); err != nil {
 			t.Fatalf("connection %d is under the cap, but is not served: %v", len(held), err)
 		}
 	}
@@ -227,10 +227,10 @@ func TestConnectionsAreCapped(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer more.Close()
-	if err := ask(more); err == nil || os.IsTimeout(err) {
+	if err := probe(more); err == nil || os.IsTimeout(err) {
 		t.Errorf("a connection over the cap is not closed: %v", err)
 	}
-	if err := ask(held[len(held)-1]); err != nil {
+	if err := probe(held[len(held)-1]); err != nil {
 		t.Errorf("a connection under the cap is closed: %v", err)
 	}
 	held[0].Close()

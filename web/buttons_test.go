@@ -11,17 +11,17 @@ import (
 
 // Who has logged in has the rights of the same table as with a bearer. Who may watch no queue
 // cannot log in.
-func TestRightsOfSessions(t *testing.T) {
+func TestLoginSessionHasItsTokensPermissions(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	k, rows := startKeyed(t, 1), rightsTable(t)
+	k, rows := startKeyedCluster(t, 1), readPermissionTable(t)
 	for i, role := range rows[0][4:] {
-		b, token := k.browser(k.masters[0]), k.give(role, role)
+		b, token := k.newBrowser(k.masters[0]), k.createToken(role, role)
 		if rows[len(rows)-1][4+i] == "any" { // GET /ui/
 			b.logIn(token)
-			k.holds(role+" with a session", b.client, "", rows, i, []string{"queue", "any", "all"})
-		} else if status, body := k.ask(k.anybody, b.at, token, "POST", "/ui/code", ""); status != http.StatusForbidden {
+			k.checkPermissions(role+" with a session", b.client, "", rows, i, []string{"queue", "any", "all"})
+		} else if status, body := k.request(k.anonClient, b.master, token, "POST", "/ui/code", ""); status != http.StatusForbidden {
 			t.Errorf("%s gets a code: %s", role, body)
 		}
 	}
@@ -29,20 +29,20 @@ func TestRightsOfSessions(t *testing.T) {
 
 // A page has a button if and only if the table of rights allows what it asks for. Without the button,
 // the form is refused all the same.
-func TestButtonsFollowRights(t *testing.T) {
-	k, rows := startKeyed(t, 1), rightsTable(t)
-	dead := k.deadTask("mail")
-	k.deadTask("other")
-	group := k.deadGroup("mail")
-	k.make("/v1/schedules", `{"name": "s", "spec": {"cron": "0 3 1 1 *", "task": {"queue": "mail"}}}`, "name")
-	waiting := k.make("/v1/tasks", `{"queue": "mail", "delay": "24h"}`, "id")
+func TestButtonsMatchPermissions(t *testing.T) {
+	k, rows := startKeyedCluster(t, 1), readPermissionTable(t)
+	dead := k.createDeadTask("mail")
+	k.createDeadTask("other")
+	group := k.onlyDeadGroup("mail")
+	k.postAsRoot("/v1/schedules", `{"name": "s", "spec": {"cron": "0 3 1 1 *", "task": {"queue": "mail"}}}`, "name")
+	waiting := k.postAsRoot("/v1/tasks", `{"queue": "mail", "delay": "24h"}`, "id")
 	for i, role := range rows[0][4:] {
 		for _, scope := range []string{":mail", ""} {
 			if role == "admin" && scope != "" {
 				continue
 			}
-			b := k.browser(k.masters[0])
-			b.logIn(k.give(role+strings.ReplaceAll(scope, ":", "-"), "watch", role+scope))
+			b := k.newBrowser(k.masters[0])
+			b.logIn(k.createToken(role+strings.ReplaceAll(scope, ":", "-"), "watch", role+scope))
 			for _, x := range []struct{ verb, target, page, request string }{
 				{"queue.pause", "mail", "/ui/queues/mail", "POST /v1/queues/mail:pause"},
 				{"queue.pause", "mail", "/ui/queues", "POST /v1/queues/mail:pause"},
@@ -55,51 +55,51 @@ func TestButtonsFollowRights(t *testing.T) {
 			} {
 				at := slices.IndexFunc(rows, func(row []string) bool { return row[2] == x.request })
 				want := rows[at][4+i] == "queue" || role == "admin"
-				status, body := b.see(x.page)
+				status, body := b.getPage(x.page)
 				if has := strings.Contains(body, `value="`+x.verb+`"`); status != http.StatusOK && want || has != want {
 					t.Errorf("%s%s, %s: %d, has the button for %s: %v, want %v", role, scope, x.page, status, x.verb, has, want)
 				}
 				if want { // it is not carried out here: the next role needs what is there
 					continue
 				}
-				if _, body = b.send("/ui/do", url.Values{"verb": {x.verb}, "target": {x.target}, "yes": {"1"}}); !strings.Contains(body, "taskraft token allow") {
+				if _, body = b.postForm("/ui/do", url.Values{"verb": {x.verb}, "target": {x.target}, "yes": {"1"}}); !strings.Contains(body, "taskraft token allow") {
 					t.Errorf("%s%s, %s without its button: %s", role, scope, x.verb, body)
 				}
 			}
-			if _, body := b.see("/ui/queues/other"); scope != "" && strings.Contains(body, `value="queue.`) {
+			if _, body := b.getPage("/ui/queues/other"); scope != "" && strings.Contains(body, `value="queue.`) {
 				t.Errorf("%s%s has buttons for another queue", role, scope)
 			}
 			reads := role == "read" || role == "operate" || role == "admin"
-			if _, body := b.see("/ui/tasks/" + dead); strings.Contains(body, "secret payload") != reads || strings.Contains(body, "secret error") != reads || strings.Contains(body, "secret result") != reads {
+			if _, body := b.getPage("/ui/tasks/" + dead); strings.Contains(body, "secret payload") != reads || strings.Contains(body, "secret error") != reads || strings.Contains(body, "secret result") != reads {
 				t.Errorf("%s%s sees what it may not read, or does not see the rest: %s", role, scope, body)
 			}
 		}
 	}
 }
 
-// deadTask makes a task that has failed for good, with everything that only some may read.
-func (k *keyed) deadTask(queue string) string {
+// createDeadTask makes a task that has failed for good, with everything that only some may read.
+func (k *keyedCluster) createDeadTask(queue string) string {
 	k.t.Helper()
-	id := k.make("/v1/tasks", `{"queue": "`+queue+`", "text": "secret payload"}`, "id")
-	k.fail(queue, id)
+	id := k.postAsRoot("/v1/tasks", `{"queue": "`+queue+`", "text": "secret payload"}`, "id")
+	k.failTask(queue, id)
 	return id
 }
 
-// fail lets the worker w fail a task, the next one of its queue.
-func (k *keyed) fail(queue, id string) {
+// failTask lets the worker w fail a task, the next one of its queue.
+func (k *keyedCluster) failTask(queue, id string) {
 	k.t.Helper()
-	status, body := k.ask(k.root, k.masters[0], "", "POST", "/v1/workers/w:poll", `{"boot_id": "b", "max": 1, "poll_seq": "`+id+`", "queues": [{"queue": "`+queue+`"}], "wait": "20s"}`)
+	status, body := k.request(k.rootClient, k.masters[0], "", "POST", "/v1/workers/w:poll", `{"boot_id": "b", "max": 1, "poll_seq": "`+id+`", "queues": [{"queue": "`+queue+`"}], "wait": "20s"}`)
 	var got struct{ Assignments []struct{ Fence string } }
 	if err := json.Unmarshal([]byte(body), &got); err != nil || len(got.Assignments) != 1 {
 		k.t.Fatalf("poll: %d %s", status, body)
 	}
-	k.make("/v1/workers/w:fail", `{"boot_id": "b", "failure": {"task": "`+id+`", "fence": "`+got.Assignments[0].Fence+`", "error": "secret error", "result": "c2VjcmV0IHJlc3VsdA==", "permanent": true}}`, "")
+	k.postAsRoot("/v1/workers/w:fail", `{"boot_id": "b", "failure": {"task": "`+id+`", "fence": "`+got.Assignments[0].Fence+`", "error": "secret error", "result": "c2VjcmV0IHJlc3VsdA==", "permanent": true}}`, "")
 }
 
-// deadGroup returns the only group of dead tasks in a queue.
-func (k *keyed) deadGroup(queue string) string {
+// onlyDeadGroup returns the only group of dead tasks in a queue.
+func (k *keyedCluster) onlyDeadGroup(queue string) string {
 	k.t.Helper()
-	status, body := k.ask(k.root, k.masters[0], "", "GET", "/v1/dead/groups?filter.queue="+queue, "")
+	status, body := k.request(k.rootClient, k.masters[0], "", "GET", "/v1/dead/groups?filter.queue="+queue, "")
 	var got struct{ Groups []struct{ ID string } }
 	if err := json.Unmarshal([]byte(body), &got); err != nil || len(got.Groups) != 1 {
 		k.t.Fatalf("groups: %d %s", status, body)

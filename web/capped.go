@@ -9,42 +9,42 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// capped is a listener with a limited number of slots for the connections of authenticated clients.
+// limitedListener is a listener with a limited number of slots for the connections of authenticated clients.
 // While all slots are taken, further connections are closed at once, so that a client with many idle
 // ones does not make others wait. What they read is framed.
 //
 // Without a cluster key, a connection takes its slot when it is accepted. With a key, it counts
 // against the gate's budget instead, until a request has authenticated.
-type capped struct {
+type limitedListener struct {
 	net.Listener
 	maxSlots  int64
 	usedSlots atomic.Int64
 }
 
 // Accept implements net.Listener.
-func (l *capped) Accept() (net.Conn, error) {
+func (l *limitedListener) Accept() (net.Conn, error) {
 	for {
 		conn, err := l.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
-		caller, keyed := conn.(*trust.LazyConn)
-		c := &counted{framed: &framed{Conn: conn}, caller: caller, listener: l}
-		if l.usedSlots.Load() < l.maxSlots && (keyed || c.takeSlot()) {
+		accepted, hasClusterKey := conn.(*trust.LazyConn)
+		c := &limitedConn{framingConn: &framingConn{Conn: conn}, accepted: accepted, listener: l}
+		if l.usedSlots.Load() < l.maxSlots && (hasClusterKey || c.takeSlot()) {
 			return c, nil
 		}
 		conn.Close()
 	}
 }
 
-// counted is a connection of a capped listener.
-type counted struct {
-	*framed
-	caller   *trust.LazyConn // nil: there is no cluster key
-	listener *capped
+// limitedConn is a connection of a capped listener.
+type limitedConn struct {
+	*framingConn
+	accepted *trust.LazyConn // nil: there is no cluster key
+	listener *limitedListener
 
 	// Only the connection's own goroutine uses these two fields.
-	asksForTunnel    bool // in its latest request
+	wantsTunnel      bool // in its latest request
 	hasAuthenticated bool // in any request
 
 	mu      sync.Mutex
@@ -54,27 +54,27 @@ type counted struct {
 
 // markAuthenticated moves the connection from the gate's budget to a slot. It reports false if no
 // slot is free, and the caller then closes the connection.
-func (c *counted) markAuthenticated() bool {
+func (c *limitedConn) markAuthenticated() bool {
 	c.hasAuthenticated = true
-	c.caller.State().MarkAuthenticated()
+	c.accepted.State().MarkAuthenticated()
 	return c.takeSlot()
 }
 
 // markAnonymous moves the connection to the gate's budget, for a request without a valid credential.
 // A proxy sends the requests of all its clients over the same connections, one at a time on each.
-func (c *counted) markAnonymous(r *http.Request) {
-	headBytes := len(r.RequestURI)
+func (c *limitedConn) markAnonymous(r *http.Request) {
+	headerBytes := len(r.RequestURI)
 	for name, values := range r.Header {
 		for _, value := range values {
-			headBytes += len(name) + len(": \r\n") + len(value)
+			headerBytes += len(name) + len(": \r\n") + len(value)
 		}
 	}
-	c.caller.State().MarkAnonymous(headBytes)
+	c.accepted.State().MarkAnonymous(headerBytes)
 	c.releaseSlot()
 }
 
 // takeSlot reports whether the connection has a slot now.
-func (c *counted) takeSlot() bool {
+func (c *limitedConn) takeSlot() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.hasSlot || c.closed {
@@ -88,7 +88,7 @@ func (c *counted) takeSlot() bool {
 	return c.hasSlot
 }
 
-func (c *counted) releaseSlot() {
+func (c *limitedConn) releaseSlot() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.hasSlot {
@@ -98,7 +98,7 @@ func (c *counted) releaseSlot() {
 }
 
 // Close implements net.Conn.
-func (c *counted) Close() error {
+func (c *limitedConn) Close() error {
 	c.mu.Lock()
 	c.closed = true
 	c.mu.Unlock()
@@ -109,7 +109,7 @@ func (c *counted) Close() error {
 // connStateChanged is the server's ConnState hook. The server calls it while nothing reads from the
 // connection.
 func connStateChanged(conn net.Conn, state http.ConnState) {
-	c, ok := conn.(*counted)
+	c, ok := conn.(*limitedConn)
 	if !ok {
 		return
 	}
@@ -119,8 +119,8 @@ func connStateChanged(conn net.Conn, state http.ConnState) {
 			c.Close()
 		}
 	case http.StateHijacked: // a WebSocket carries no further requests
-		c.frames.at = unframed
-		if c.asksForTunnel { // tunnels have their own limit
+		c.parser.state = statePassThrough
+		if c.wantsTunnel { // tunnels have their own limit
 			c.releaseSlot()
 		}
 	}

@@ -13,7 +13,7 @@ func TestAnonymousConnectionsTakeNoSlots(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	party, err := trust.FromKeys([]*trust.Key{key}, trust.Master, "n1")
+	creds, err := trust.FromKeys([]*trust.Key{key}, trust.Master, "n1")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -22,8 +22,8 @@ func TestAnonymousConnectionsTakeNoSlots(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer tcp.Close()
-	l := &capped{Listener: trust.NewNegotiator(party, true).Listen(trust.HTTP, tcp), maxSlots: 1}
-	connect := func() *counted {
+	l := &limitedListener{Listener: trust.NewNegotiator(creds, true).Listen(trust.HTTP, tcp), maxSlots: 1}
+	connect := func() *limitedConn {
 		client, err := net.Dial("tcp", tcp.Addr().String())
 		if err != nil {
 			t.Fatal(err)
@@ -40,7 +40,7 @@ func TestAnonymousConnectionsTakeNoSlots(t *testing.T) {
 		if _, err := conn.Read(make([]byte, 1)); err != nil {
 			t.Fatal(err)
 		}
-		return conn.(*counted)
+		return conn.(*limitedConn)
 	}
 
 	proxy, other := connect(), connect()
@@ -51,11 +51,11 @@ func TestAnonymousConnectionsTakeNoSlots(t *testing.T) {
 		t.Fatal("two connections have the one slot")
 	}
 	proxy.markAnonymous(new(http.Request))
-	if l.usedSlots.Load() != 0 || !proxy.caller.State().IsAnonymous() {
+	if l.usedSlots.Load() != 0 || !proxy.accepted.State().IsAnonymous() {
 		t.Error("an anonymous request keeps its proxy's slot, or is outside the budget")
 	}
 	connStateChanged(proxy, http.StateIdle)
-	if l.usedSlots.Load() != 1 || proxy.caller.State().IsAnonymous() {
+	if l.usedSlots.Load() != 1 || proxy.accepted.State().IsAnonymous() {
 		t.Error("after the anonymous request, the proxy has no slot, or is still in the budget")
 	}
 	proxy.Close()

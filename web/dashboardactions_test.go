@@ -14,7 +14,7 @@ import (
 )
 
 // visit asks for a page, or sends a form if there is one, and follows where the master leads.
-func (m *master) visit(path string, form url.Values) (status int, text string) {
+func (m *testMaster) visit(path string, form url.Values) (status int, text string) {
 	m.t.Helper()
 	method := http.MethodGet
 	if form != nil {
@@ -37,10 +37,10 @@ func (m *master) visit(path string, form url.Values) (status int, text string) {
 	return resp.StatusCode, string(data)
 }
 
-var hiddenField = regexp.MustCompile(`<input type="hidden" name="([a-z_]+)" value="([^"]*)">`)
+var hiddenFieldPattern = regexp.MustCompile(`<input type="hidden" name="([a-z_]+)" value="([^"]*)">`)
 
-// press sends the first form of a page that has a button, with the fields that the page has given it.
-func (m *master) press(page, verb string) (status int, text string) {
+// pressButton sends the first form of a page that has a button, with the fields that the page has given it.
+func (m *testMaster) pressButton(page, verb string) (status int, text string) {
 	m.t.Helper()
 	for form := range strings.SplitSeq(page, "<form") {
 		form, _, _ = strings.Cut(form, "</form>")
@@ -48,7 +48,7 @@ func (m *master) press(page, verb string) (status int, text string) {
 			continue
 		}
 		values := url.Values{"verb": {verb}}
-		for _, f := range hiddenField.FindAllStringSubmatch(form, -1) {
+		for _, f := range hiddenFieldPattern.FindAllStringSubmatch(form, -1) {
 			if f[1] != "verb" {
 				values.Add(f[1], html.UnescapeString(f[2]))
 			}
@@ -59,7 +59,7 @@ func (m *master) press(page, verb string) (status int, text string) {
 	return 0, ""
 }
 
-func mustSay(t *testing.T, step, page string, texts ...string) {
+func mustContain(t *testing.T, step, page string, texts ...string) {
 	t.Helper()
 	page = html.UnescapeString(page)
 	for _, text := range texts {
@@ -71,45 +71,45 @@ func mustSay(t *testing.T, step, page string, texts ...string) {
 
 // An action on many tasks shows first what it would change, changes that and nothing newer, and can be
 // taken back.
-func TestActionsArePreviewed(t *testing.T) {
+func TestBulkActionsArePreviewedAndUndoable(t *testing.T) {
 	m := startMaster(t)
 	for range 3 {
-		m.want(201, "POST", "/tasks", `{"queue": "mail", "kind": "send"}`)
+		m.wantStatus(201, "POST", "/tasks", `{"queue": "mail", "kind": "send"}`)
 	}
-	m.want(201, "POST", "/tasks", `{"queue": "mail", "kind": "send", "delay": "1h"}`)
-	m.want(201, "POST", "/tasks", `{"queue": "other", "kind": "a state=READY"}`)
+	m.wantStatus(201, "POST", "/tasks", `{"queue": "mail", "kind": "send", "delay": "1h"}`)
+	m.wantStatus(201, "POST", "/tasks", `{"queue": "other", "kind": "a state=READY"}`)
 
 	_, page := m.visit("/ui/tasks?queue=mail", nil)
-	status, preview := m.press(page, "filter.cancel")
-	mustSay(t, "the preview", preview, "Cancel 4 tasks?", `href="ui/queues/mail"`, ">ready<", ">3<", ">scheduled<", `href="ui/tasks/4"`)
+	status, preview := m.pressButton(page, "filter.cancel")
+	mustContain(t, "the preview", preview, "Cancel 4 tasks?", `href="ui/queues/mail"`, ">ready<", ">3<", ">scheduled<", `href="ui/tasks/4"`)
 	if status != http.StatusOK || strings.Contains(preview, "ui/tasks/5") {
 		t.Errorf("the preview: %d %s", status, preview)
 	}
-	later := m.want(201, "POST", "/tasks", `{"queue": "mail", "kind": "send"}`).text("id")
-	_, page = m.press(preview, "filter.cancel")
-	mustSay(t, "after it", page, "Done: 4 tasks cancelled.", ">Undo<")
+	later := m.wantStatus(201, "POST", "/tasks", `{"queue": "mail", "kind": "send"}`).stringAt("id")
+	_, page = m.pressButton(preview, "filter.cancel")
+	mustContain(t, "after it", page, "Done: 4 tasks cancelled.", ">Undo<")
 	for id, want := range map[string]string{"1": "CANCELLED", "4": "CANCELLED", "5": "READY", later: "READY"} {
-		if got := m.want(200, "GET", "/v1/tasks/"+id, "").text("state"); got != want {
+		if got := m.wantStatus(200, "GET", "/v1/tasks/"+id, "").stringAt("state"); got != want {
 			t.Errorf("task %s is %s, want %s", id, got, want)
 		}
 	}
-	_, page = m.press(page, "task.retry") // the message's own button
-	mustSay(t, "the undo", page, "Done: 4 tasks retried.")
-	if got := m.want(200, "GET", "/v1/tasks/1", "").text("state"); got != "READY" {
+	_, page = m.pressButton(page, "task.retry") // the message's own button
+	mustContain(t, "the undo", page, "Done: 4 tasks retried.")
+	if got := m.wantStatus(200, "GET", "/v1/tasks/1", "").stringAt("state"); got != "READY" {
 		t.Errorf("task 1 is %s after the undo", got)
 	}
 
 	_, page = m.visit("/ui/tasks?kind="+url.QueryEscape("a state=READY"), nil)
-	_, preview = m.press(page, "filter.cancel") // a kind is one value, whatever stands in it
-	mustSay(t, "a kind with blanks", preview, "Cancel 1 task?", `href="ui/tasks/5"`)
+	_, preview = m.pressButton(page, "filter.cancel") // a kind is one value, whatever stands in it
+	mustContain(t, "a kind with blanks", preview, "Cancel 1 task?", `href="ui/tasks/5"`)
 
 	_, page = m.visit("/ui/queues/mail", nil)
-	_, preview = m.press(page, "filter.purge")
-	mustSay(t, "a purge", preview, "Purge 5 tasks from the queue?")
-	_, page = m.press(preview, "filter.purge")
-	mustSay(t, "a purge", page, "Done: 5 tasks purged.")
+	_, preview = m.pressButton(page, "filter.purge")
+	mustContain(t, "a purge", preview, "Purge 5 tasks from the queue?")
+	_, page = m.pressButton(preview, "filter.purge")
+	mustContain(t, "a purge", page, "Done: 5 tasks purged.")
 	_, page = m.visit("/ui/do", url.Values{"verb": {"task.cancel"}, "target": {"1", "5"}})
-	mustSay(t, "a choice of which one has ended", page, "Cancel task 5?", "1 task already finished")
+	mustContain(t, "a choice of which one has ended", page, "Cancel task 5?", "1 task already finished")
 	status, page = m.visit("/ui/do", url.Values{"verb": {"task.cancel"}, "target": {"1"}})
 	if status != http.StatusConflict || !strings.Contains(page, "Nothing to do") {
 		t.Errorf("nothing to cancel: %d %s", status, page)
@@ -117,7 +117,7 @@ func TestActionsArePreviewed(t *testing.T) {
 }
 
 // Before a large batch is cancelled, the page says how many tasks it has, not how many it has looked at.
-func TestCancelOfALargeBatch(t *testing.T) {
+func TestCancelPreviewCountsWholeBatch(t *testing.T) {
 	m := startMaster(t)
 	batch, err := taskraftv1.NewBatchServiceClient(m.conn).SubmitBatch(t.Context())
 	if err != nil {
@@ -132,32 +132,32 @@ func TestCancelOfALargeBatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, page := m.visit("/ui/batches/1", nil)
-	_, preview := m.press(page, "batch.cancel")
-	mustSay(t, "the preview", preview, "Cancel batch 1?", "The table covers the newest 5\u202f000 of 6\u202f000.")
+	_, preview := m.pressButton(page, "batch.cancel")
+	mustContain(t, "the preview", preview, "Cancel batch 1?", "The table covers the newest 5\u202f000 of 6\u202f000.")
 }
 
 // All dead tasks of a list are retried together, whatever the filter names of them.
 func TestRetryAllThatMatch(t *testing.T) {
 	m := startMaster(t)
 	for _, filter := range []string{"", "&queue=mail", "&kind=send", "&queue=mail&kind=send"} {
-		id := m.want(201, "POST", "/v1/tasks", `{"queue": "mail", "kind": "send"}`).text("id")
-		m.fails("mail", "no route to host", true)
+		id := m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "mail", "kind": "send"}`).stringAt("id")
+		m.failNextTask("mail", "no route to host", true)
 		_, page := m.visit("/ui/tasks?state=DEAD"+filter, nil)
-		_, preview := m.press(page, "filter.retry")
-		mustSay(t, "the preview for "+filter, preview, "Retry 1 task?", `href="ui/tasks/`+id+`"`)
-		_, page = m.press(preview, "filter.retry")
-		mustSay(t, "after it", page, "Done: 1 task retried.")
-		m.want(200, "POST", "/v1/tasks/"+id+":cancel", "{}")
+		_, preview := m.pressButton(page, "filter.retry")
+		mustContain(t, "the preview for "+filter, preview, "Retry 1 task?", `href="ui/tasks/`+id+`"`)
+		_, page = m.pressButton(preview, "filter.retry")
+		mustContain(t, "after it", page, "Done: 1 task retried.")
+		m.wantStatus(200, "POST", "/v1/tasks/"+id+":cancel", "{}")
 	}
 }
 
 // What pauses can be resumed from the message, and no address can bring such a button about.
-func TestUndoOfAPause(t *testing.T) {
+func TestPauseCanBeUndone(t *testing.T) {
 	m := startMaster(t)
-	m.want(201, "POST", "/tasks", `{"queue": "mail", "kind": "send"}`)
+	m.wantStatus(201, "POST", "/tasks", `{"queue": "mail", "kind": "send"}`)
 	_, page := m.visit("/ui/do", url.Values{"verb": {"queue.pause"}, "target": {"mail"}, "back": {"/ui/tasks"}})
-	mustSay(t, "a pause", page, "Done: mail paused.", ">Undo<")
-	if _, page = m.press(page, "queue.resume"); strings.Contains(m.want(200, "GET", "/v1/queues/mail", "").text("held_by"), "paused") {
+	mustContain(t, "a pause", page, "Done: mail paused.", ">Undo<")
+	if _, page = m.pressButton(page, "queue.resume"); strings.Contains(m.wantStatus(200, "GET", "/v1/queues/mail", "").stringAt("held_by"), "paused") {
 		t.Errorf("still paused: %s", page)
 	}
 	if _, page = m.visit("/ui/tasks?said=queue.pause.1&undo=queue.pause", nil); strings.Contains(page, ">Undo<") {
@@ -170,20 +170,20 @@ func TestScheduleForm(t *testing.T) {
 	m := startMaster(t)
 	form := url.Values{"name": {"nightly"}, "cron": {"30 2 * * *"}, "time_zone": {"Europe/Berlin"}, "overlap": {"OVERLAP_SKIP"}, "misfire": {"MISFIRE_LAST"}, "queue": {"reports"}, "cmd": {"backup --all 'a b'"}, "kind": {""}, "payload": {""}, "do": {"save"}}
 	_, page := m.visit("/ui/schedule", form)
-	mustSay(t, "the first look", page, "Next runs in Europe/Berlin", ", 02:30 CE", "backup --all 'a b'</textarea>", ">Create<")
+	mustContain(t, "the first look", page, "Next runs in Europe/Berlin", ", 02:30 CE", "backup --all 'a b'</textarea>", ">Create<")
 	if n := strings.Count(page, "<li><time"); n != 10 {
 		t.Errorf("%d times, want 10", n)
 	}
-	m.want(404, "GET", "/v1/schedules/nightly", "")
+	m.wantStatus(404, "GET", "/v1/schedules/nightly", "")
 	form.Set("looked", "30 2 * * * Europe/Berlin")
 	_, page = m.visit("/ui/schedule", form)
-	mustSay(t, "the list", page, `id="s-nightly"`, "in Europe/Berlin", ", 02:30 CE")
+	mustContain(t, "the list", page, `id="s-nightly"`, "in Europe/Berlin", ", 02:30 CE")
 
-	m.want(201, "POST", "/v1/schedules", `{"name": "full", "spec": {"cron": "@every 30s", "task": {"queue": "q", "kind": "k", "priority": 7, "labels": {"a": "b"}, "text": "hello"}}}`)
+	m.wantStatus(201, "POST", "/v1/schedules", `{"name": "full", "spec": {"cron": "@every 30s", "task": {"queue": "q", "kind": "k", "priority": 7, "labels": {"a": "b"}, "text": "hello"}}}`)
 	_, page = m.visit("/ui/schedule?name=full", nil)
-	mustSay(t, "a change", page, `value="@every 30s"`, ":30 UTC", "hello</textarea>", ">Save<")
+	mustContain(t, "a change", page, `value="@every 30s"`, ":30 UTC", "hello</textarea>", ">Save<")
 	change := url.Values{"old": {"1"}, "name": {"full"}, "cron": {"@hourly"}, "time_zone": {""}, "overlap": {"OVERLAP_ALLOW"}, "misfire": {"MISFIRE_LAST"}, "queue": {"q"}, "cmd": {""}, "kind": {"k"}, "payload": {"hello"}, "do": {"save"}, "looked": {"@hourly "}}
-	for _, f := range hiddenField.FindAllStringSubmatch(page, -1) {
+	for _, f := range hiddenFieldPattern.FindAllStringSubmatch(page, -1) {
 		if f[1] == "version" {
 			change.Set("version", f[2])
 		}
@@ -191,13 +191,13 @@ func TestScheduleForm(t *testing.T) {
 	if _, page = m.visit("/ui/schedule", change); !strings.Contains(page, `id="s-full"`) {
 		t.Fatalf("not saved: %s", page)
 	}
-	got := m.want(200, "GET", "/v1/schedules/full", "")
-	if got.text("spec", "cron") != "@hourly" || got.text("spec", "task", "labels", "a") != "b" || got.text("spec", "task", "payload") != "aGVsbG8=" {
+	got := m.wantStatus(200, "GET", "/v1/schedules/full", "")
+	if got.stringAt("spec", "cron") != "@hourly" || got.stringAt("spec", "task", "labels", "a") != "b" || got.stringAt("spec", "task", "payload") != "aGVsbG8=" {
 		t.Errorf("saved as %s", got.raw)
 	}
 	_, page = m.visit("/ui/schedule", change) // with the version of before
-	mustSay(t, "somebody was faster", page, "changed while you were editing it")
+	mustContain(t, "somebody was faster", page, "changed while you were editing it")
 	form.Set("cron", "at night")
 	_, page = m.visit("/ui/schedule", form)
-	mustSay(t, "a wrong rule", page, `id="wrong-cron"`, `value="at night"`)
+	mustContain(t, "a wrong rule", page, `id="wrong-cron"`, `value="at night"`)
 }

@@ -13,17 +13,17 @@ import (
 )
 
 var (
-	inputField = regexp.MustCompile(`<input[^>]* name="(\w+)" value="([^"]*)"`)
-	textArea   = regexp.MustCompile(`<textarea[^>]* name="(\w+)"[^>]*>\n?([^<]*)</textarea>`)
+	inputFieldPattern = regexp.MustCompile(`<input[^>]* name="(\w+)" value="([^"]*)"`)
+	textAreaPattern   = regexp.MustCompile(`<textarea[^>]* name="(\w+)"[^>]*>\n?([^<]*)</textarea>`)
 )
 
-// untouched returns what a browser sends for a form that nobody has edited.
-func untouched(page string) url.Values {
+// uneditedForm returns what a browser sends for a form that nobody has edited.
+func uneditedForm(page string) url.Values {
 	form := url.Values{}
-	for _, f := range inputField.FindAllStringSubmatch(mainOf(page), -1) {
+	for _, f := range inputFieldPattern.FindAllStringSubmatch(mainElement(page), -1) {
 		form.Set(f[1], strings.NewReplacer("\r", "", "\n", "").Replace(html.UnescapeString(f[2])))
 	}
-	for _, f := range textArea.FindAllStringSubmatch(mainOf(page), -1) {
+	for _, f := range textAreaPattern.FindAllStringSubmatch(mainElement(page), -1) {
 		form.Set(f[1], strings.NewReplacer("\r\n", "\r\n", "\r", "\r\n", "\n", "\r\n").Replace(html.UnescapeString(f[2])))
 	}
 	return form
@@ -52,9 +52,9 @@ func TestScheduleEditChangesOnlyEditedFields(t *testing.T) {
 		{"csv-edited", csv, "payload", "c\r\nd", map[string]any{"payload": "c\nd"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			m := &master{t: t, addr: m.addr}
+			m := &testMaster{t: t, addr: m.addr}
 			stored := func() map[string]any {
-				task := m.want(200, "GET", "/v1/schedules/"+tt.name, "").body["spec"].(map[string]any)["task"].(map[string]any)
+				task := m.wantStatus(200, "GET", "/v1/schedules/"+tt.name, "").body["spec"].(map[string]any)["task"].(map[string]any)
 				text, _ := task["payload"].(string)
 				payload, err := base64.StdEncoding.DecodeString(text)
 				if err != nil {
@@ -63,30 +63,30 @@ func TestScheduleEditChangesOnlyEditedFields(t *testing.T) {
 				task["payload"] = string(payload)
 				return task
 			}
-			m.want(201, "POST", "/v1/schedules", `{"name": "`+tt.name+`", "spec": {"cron": "@yearly", "task": {"queue": "q", `+tt.task+`}}}`)
-			want, form := stored(), untouched(m.page("/ui/schedule?name="+tt.name))
+			m.wantStatus(201, "POST", "/v1/schedules", `{"name": "`+tt.name+`", "spec": {"cron": "@yearly", "task": {"queue": "q", `+tt.task+`}}}`)
+			want, form := stored(), uneditedForm(m.mustGetPage("/ui/schedule?name="+tt.name))
 			maps.Copy(want, tt.changes)
 			maps.Copy(form, url.Values{tt.field: {tt.value}, "overlap": {"OVERLAP_SKIP"}, "misfire": {"MISFIRE_LAST"}, "do": {"save"}})
 			_, page := m.visit("/ui/schedule", form)
-			mustSay(t, "the list", page, `id="s-`+tt.name+`"`)
+			mustContain(t, "the list", page, `id="s-`+tt.name+`"`)
 			if diff := cmp.Diff(want, stored()); diff != "" {
 				t.Errorf("(-want +got):\n%s", diff)
 			}
 		})
 	}
-	form := untouched(m.page("/ui/schedule?name=carriage-return"))
+	form := uneditedForm(m.mustGetPage("/ui/schedule?name=carriage-return"))
 	maps.Copy(form, url.Values{"cmd": {form.Get("cmd") + " more"}, "do": {"save"}})
 	_, page := m.visit("/ui/schedule", form)
-	mustSay(t, "an edit that would lose a character", page, `id="wrong-cmd"`, "carriage return")
+	mustContain(t, "an edit that would lose a character", page, `id="wrong-cmd"`, "carriage return")
 }
 
-func TestSubmitOfAMultiLineCommand(t *testing.T) {
+func TestSubmitFormKeepsMultiLineCommand(t *testing.T) {
 	m := startMaster(t)
 	_, page := m.visit("/ui/submit", url.Values{"cmd": {"sh -c 'a\r\nb'"}, "delay": {"soon"}})
-	form := untouched(page) // the form comes back because of the delay
+	form := uneditedForm(page) // the form comes back because of the delay
 	form.Del("delay")
 	m.visit("/ui/submit", form)
-	if got, want := m.kept("1")["payload"], `{"argv":["sh","-c","a\nb"]}`; got != want {
+	if got, want := m.storedSpec("1")["payload"], `{"argv":["sh","-c","a\nb"]}`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestFormOfTheDashboard: what somebody types there arrives as it was typed, or not at all.
-func TestFormOfTheDashboard(t *testing.T) {
+// TestSubmitFormPreservesInput: what somebody types there arrives as it was typed, or not at all.
+func TestSubmitFormPreservesInput(t *testing.T) {
 	m := startMaster(t)
 	submit := func(form url.Values) (status int, page string) {
 		t.Helper()
@@ -45,8 +45,8 @@ func TestFormOfTheDashboard(t *testing.T) {
 			t.Errorf("%v: got %d %s", tt.form, status, page)
 			continue
 		}
-		newest := m.want(200, "GET", "/v1/tasks?page_size=1", "").body["tasks"].([]any)[0].(map[string]any)
-		got := m.kept(newest["id"].(string))
+		newest := m.wantStatus(200, "GET", "/v1/tasks?page_size=1", "").body["tasks"].([]any)[0].(map[string]any)
+		got := m.storedSpec(newest["id"].(string))
 		for key, want := range tt.want {
 			if diff := cmp.Diff(want, got[key]); diff != "" {
 				t.Errorf("%v: %s (-want +got):\n%s", tt.form, key, diff)

@@ -8,10 +8,10 @@ import (
 	"github.com/taskraft/taskraft/cluster"
 )
 
-func TestResumeAsksBeforeItDeletesDeadLetters(t *testing.T) {
+func TestResumeConfirmsDeletionOfDeadLetters(t *testing.T) {
 	old, m := startMaster(t), startMaster(t)
-	old.want(201, "POST", "/v1/tasks", `{"queue": "mail", "kind": "send"}`)
-	old.fails("mail", "no such host", true)
+	old.wantStatus(201, "POST", "/v1/tasks", `{"queue": "mail", "kind": "send"}`)
+	old.failNextTask("mail", "no such host", true)
 	var backup bytes.Buffer
 	if _, err := old.node.Backup(t.Context(), 0, &backup); err != nil {
 		t.Fatal(err)
@@ -19,13 +19,13 @@ func TestResumeAsksBeforeItDeletesDeadLetters(t *testing.T) {
 	if _, err := m.node.RestoreWith(t.Context(), &backup, cluster.RestoreOptions{Paused: true}); err != nil {
 		t.Fatal(err)
 	}
-	m.want(200, "PATCH", "/v1/queues/mail", `{"retain_dead_count": 0}`)
+	m.wantStatus(200, "PATCH", "/v1/queues/mail", `{"retain_dead_count": 0}`)
 	_, page := m.visit("/ui/do", url.Values{"verb": {"queue.resume"}, "target": {"mail"}, "back": {"/ui/queues"}})
-	mustSay(t, "a resume", page, "Resuming deletes 1 dead letter.")
+	mustContain(t, "a resume", page, "Resuming deletes 1 dead letter.")
 	for _, path := range []string{"resume?validate_only=true", "purge?validate_only", "pause?dry_run=1"} {
-		m.want(400, "POST", "/v1/queues/mail:"+path, `{}`)
+		m.wantStatus(400, "POST", "/v1/queues/mail:"+path, `{}`)
 	}
-	if n := m.want(200, "POST", "/v1/queues/mail:resume", `{}`).text("dead_letters_deleted"); n != "1" {
+	if n := m.wantStatus(200, "POST", "/v1/queues/mail:resume", `{}`).stringAt("dead_letters_deleted"); n != "1" {
 		t.Errorf("the API reports %q deleted dead letters, want 1", n)
 	}
 }

@@ -11,7 +11,7 @@ import (
 // TestSkippedSignalIsExplainedInItsForm plays a handler that skips two signals and accepts the third.
 func TestSkippedSignalIsExplainedInItsForm(t *testing.T) {
 	m := startMaster(t)
-	m.want(201, "POST", "/v1/tasks", `{"queue": "q", "kind": "order", "complete_output": true}`)
+	m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "q", "kind": "order", "complete_output": true}`)
 	const doubleQuoted = `skipped signal "approve" number 1, which cannot be decoded: want a boolean` + "\n"
 	const singleQuoted = `skipped signal 'approve' number 2, which cannot be decoded: it is empty` + "\n"
 	for index, tt := range []struct{ output, want string }{
@@ -20,15 +20,15 @@ func TestSkippedSignalIsExplainedInItsForm(t *testing.T) {
 		{doubleQuoted + singleQuoted, "it is empty"},
 		{doubleQuoted + singleQuoted, ""},
 	} {
-		poll := m.want(200, "POST", "/v1/workers/w:poll", fmt.Sprintf(`{"boot_id": "b", "queues": [{"queue": "q"}], "max": 1, "poll_seq": "%d", "wait": "20s", "steps": true}`, index+1))
+		poll := m.wantStatus(200, "POST", "/v1/workers/w:poll", fmt.Sprintf(`{"boot_id": "b", "queues": [{"queue": "q"}], "max": 1, "poll_seq": "%d", "wait": "20s", "steps": true}`, index+1))
 		got := poll.body["assignments"].([]any)[0].(map[string]any)
 		attempt := fmt.Sprintf(`"task": %q, "fence": %q`, got["task"], got["fence"])
-		m.want(200, "POST", "/v1/workers/w:output", fmt.Sprintf(`{"boot_id": "b", "output": [{%s, "attempt": %d, "stream": "STDERR", "data": %q, "end": true}]}`,
+		m.wantStatus(200, "POST", "/v1/workers/w:output", fmt.Sprintf(`{"boot_id": "b", "output": [{%s, "attempt": %d, "stream": "STDERR", "data": %q, "end": true}]}`,
 			attempt, index+1, base64.StdEncoding.EncodeToString([]byte(tt.output))))
-		m.want(200, "POST", "/v1/workers/w:fail", fmt.Sprintf(`{"boot_id": "b", "failure": {%s, "park": {"kind": "STEP_SIGNAL", "name": "approve", "index": %d}}}`, attempt, index))
-		_, form, _ := strings.Cut(m.page("/ui/tasks/1"), "Waiting for the signal")
+		m.wantStatus(200, "POST", "/v1/workers/w:fail", fmt.Sprintf(`{"boot_id": "b", "failure": {%s, "park": {"kind": "STEP_SIGNAL", "name": "approve", "index": %d}}}`, attempt, index))
+		_, form, _ := strings.Cut(m.mustGetPage("/ui/tasks/1"), "Waiting for the signal")
 		form, _, _ = strings.Cut(form, "</form>")
-		wants(t, "the form", form, "Send signal", "<textarea", tt.want)
+		wantAll(t, "the form", form, "Send signal", "<textarea", tt.want)
 		if tt.want == "" && strings.Contains(form, "skipped") {
 			t.Errorf("wait %d reports a skipped signal: %s", index, form)
 		}

@@ -9,12 +9,12 @@ import (
 	"time"
 )
 
-// TestLargestErrorsComeFirst has more groups than fit on a page.
-func TestLargestErrorsComeFirst(t *testing.T) {
+// TestLargestErrorGroupsComeFirst has more groups than fit on a page.
+func TestLargestErrorGroupsComeFirst(t *testing.T) {
 	m := startMaster(t)
-	fail := func(why string) {
-		m.want(201, "POST", "/v1/tasks", `{"queue": "mail"}`)
-		m.fails("mail", why, true)
+	fail := func(errText string) {
+		m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "mail"}`)
+		m.failNextTask("mail", errText, true)
 	}
 	for line := range 3 {
 		fail(fmt.Sprintf("KeyError: %c\n\n  File \"/srv/billing.py\", line %d, in charge\n    rates[c]\n  File \"/v/site-packages/x.py\", line 1, in get\n    raise", 'a'+line, line))
@@ -22,146 +22,146 @@ func TestLargestErrorsComeFirst(t *testing.T) {
 	for i := range 51 {
 		fail("no " + strings.Repeat("x", i+1))
 	}
-	page := mainOf(m.page("/ui/dead"))
+	page := mainElement(m.mustGetPage("/ui/dead"))
 	first, _, _ := strings.Cut(page[strings.Index(page, "<tbody>"):], "</tr>")
-	mustSay(t, "the first row", first, "KeyError in charge (billing.py)", "3 tasks")
-	mustSay(t, "the list", page, "Errors 1 to 50 of 52", `rel="next" href="ui/dead?from=50&sort=count"`)
-	mustSay(t, "by novelty", mainOf(m.page("/ui/dead?sort=new&from=50")), "Errors 51 to 52 of 52", "KeyError in charge")
-	mustSay(t, "the error", m.page("/"+matches(first, `href="(ui/errors/\w+)"`)[0]), "KeyError: c", "<summary>1 library frame</summary>", `id="t3"`)
+	mustContain(t, "the first row", first, "KeyError in charge (billing.py)", "3 tasks")
+	mustContain(t, "the list", page, "Errors 1 to 50 of 52", `rel="next" href="ui/dead?from=50&sort=count"`)
+	mustContain(t, "by novelty", mainElement(m.mustGetPage("/ui/dead?sort=new&from=50")), "Errors 51 to 52 of 52", "KeyError in charge")
+	mustContain(t, "the error", m.mustGetPage("/"+findSubmatches(first, `href="(ui/errors/\w+)"`)[0]), "KeyError: c", "<summary>1 library frame</summary>", `id="t3"`)
 }
 
-// TestActionsOnTasks uses the buttons that change tasks, for one task and for a filter.
-func TestActionsOnTasks(t *testing.T) {
+// TestButtonsChangeTasks uses the buttons that change tasks, for one task and for a filter.
+func TestButtonsChangeTasks(t *testing.T) {
 	m := startMaster(t)
-	is := func(id, want string, path ...string) {
+	wantField := func(id, want string, path ...string) {
 		t.Helper()
-		if got := m.want(200, "GET", "/v1/tasks/"+id, "").text(path...); got != want {
+		if got := m.wantStatus(200, "GET", "/v1/tasks/"+id, "").stringAt(path...); got != want {
 			t.Errorf("task %s has the %v %q, want %q", id, path, got, want)
 		}
 	}
-	confirm := func(page, verb string, says ...string) {
+	confirm := func(page, verb string, texts ...string) {
 		t.Helper()
-		_, preview := m.press(page, verb)
-		mustSay(t, verb, preview, says...)
-		_, done := m.press(preview, verb)
-		mustSay(t, verb, done, "Done: ")
+		_, preview := m.pressButton(page, verb)
+		mustContain(t, verb, preview, texts...)
+		_, done := m.pressButton(preview, verb)
+		mustContain(t, verb, done, "Done: ")
 	}
 	for _, tenant := range []string{"7", "7", "8"} {
-		m.want(201, "POST", "/v1/tasks", `{"queue": "mail", "payload": {"to": "ada@example.com"}, "labels": {"tenant": "`+tenant+`"}}`)
-		m.fails("mail", "refused", true)
+		m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "mail", "payload": {"to": "ada@example.com"}, "labels": {"tenant": "`+tenant+`"}}`)
+		m.failNextTask("mail", "refused", true)
 	}
-	confirm(m.page("/ui/tasks?label=tenant%3D7&text=ada"), "filter.again", "Retry 2 tasks?")
-	is("2", "READY", "state")
-	is("3", "DEAD", "state")
+	confirm(m.mustGetPage("/ui/tasks?label=tenant%3D7&text=ada"), "filter.again", "Retry 2 tasks?")
+	wantField("2", "READY", "state")
+	wantField("3", "DEAD", "state")
 
 	status, page := m.visit("/ui/rerun/3", url.Values{"payload": {`{"to": `}})
-	if mustSay(t, "a broken payload", page, "not valid JSON"); status != http.StatusUnprocessableEntity {
+	if mustContain(t, "a broken payload", page, "not valid JSON"); status != http.StatusUnprocessableEntity {
 		t.Errorf("a broken payload has the status %d", status)
 	}
-	mustSay(t, "the form", m.page("/ui/rerun/3"), "ada@example.com")
+	mustContain(t, "the form", m.mustGetPage("/ui/rerun/3"), "ada@example.com")
 	_, page = m.visit("/ui/rerun/3", url.Values{"payload": {`{"to": "bob@example.com"}`}, "priority": {"9"}})
-	mustSay(t, "edit and rerun", page, "<h1>Task 3", "bob@example.com", "Number 1 of 3 ready tasks", "The priority is 9")
+	mustContain(t, "edit and rerun", page, "<h1>Task 3", "bob@example.com", "Number 1 of 3 ready tasks", "The priority is 9")
 	_, page = m.visit("/ui/do", url.Values{"verb": {"task.priority"}, "target": {"3"}, "priority": {"-1"}, "back": {"/ui/tasks/3"}})
-	mustSay(t, "a lower priority", page, "Number 3 of 3 ready tasks")
+	mustContain(t, "a lower priority", page, "Number 3 of 3 ready tasks")
 
 	for range 3 {
-		m.want(201, "POST", "/v1/tasks", `{"queue": "later", "delay": "1h"}`)
+		m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "later", "delay": "1h"}`)
 	}
-	m.press(m.page("/ui/tasks/4"), "task.now")
-	is("4", "READY", "state")
-	confirm(m.page("/ui/tasks?queue=later"), "filter.now", "Run 2 tasks now?")
-	is("6", "READY", "state")
+	m.pressButton(m.mustGetPage("/ui/tasks/4"), "task.now")
+	wantField("4", "READY", "state")
+	confirm(m.mustGetPage("/ui/tasks?queue=later"), "filter.now", "Run 2 tasks now?")
+	wantField("6", "READY", "state")
 	_, page = m.visit("/ui/do", url.Values{"verb": {"filter.priority"}, "target": {"queue=later state=READY"}, "priority": {"5"}})
-	m.press(page, "filter.priority")
-	mustSay(t, "all priorities", m.page("/ui/tasks/5"), "The priority is 5")
+	m.pressButton(page, "filter.priority")
+	mustContain(t, "all priorities", m.mustGetPage("/ui/tasks/5"), "The priority is 5")
 
-	m.want(200, "POST", "/v1/workers/w:complete", `{"boot_id": "b", "completion": {`+m.attempt("later", "1")+`}}`)
+	m.wantStatus(200, "POST", "/v1/workers/w:complete", `{"boot_id": "b", "completion": {`+m.startAttempt("later", "1")+`}}`)
 	_, page = m.visit("/ui/rerun/4", url.Values{"payload": {"again"}, "queue": {"later"}})
-	mustSay(t, "the copy of a task that succeeded", page, "<h1>Task 7", "again")
+	mustContain(t, "the copy of a task that succeeded", page, "<h1>Task 7", "again")
 }
 
 func TestRerunKeepsTheOptions(t *testing.T) {
 	m := startMaster(t)
-	m.want(201, "POST", "/v1/tasks", `{"queue": "q", "request_id": "r", "deadline": "2h", "complete_output": true, "backoff": {"base": "7s"}, "labels": {"a": "b"}}`)
-	m.want(200, "POST", "/v1/workers/w:complete", `{"boot_id": "b", "completion": {`+m.attempt("q", "1")+`}}`)
+	m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "q", "request_id": "r", "deadline": "2h", "complete_output": true, "backoff": {"base": "7s"}, "labels": {"a": "b"}}`)
+	m.wantStatus(200, "POST", "/v1/workers/w:complete", `{"boot_id": "b", "completion": {`+m.startAttempt("q", "1")+`}}`)
 	m.visit("/ui/rerun/1", url.Values{"payload": {"again"}, "queue": {"q"}})
-	mustSay(t, "the copy", strings.ReplaceAll(m.page("/v1/tasks/2"), " ", ""), `"deadline":"7200s"`, `"complete_output":true`, `"base":"7s"`, `"a":"b"`)
+	mustContain(t, "the copy", strings.ReplaceAll(m.mustGetPage("/v1/tasks/2"), " ", ""), `"deadline":"7200s"`, `"complete_output":true`, `"base":"7s"`, `"a":"b"`)
 }
 
 func TestQueueLimitsForm(t *testing.T) {
 	m := startMaster(t)
-	m.want(200, "PATCH", "/v1/queues/mail", `{"max_tasks": 9, "max_running_per_key": 4}`)
+	m.wantStatus(200, "PATCH", "/v1/queues/mail", `{"max_tasks": 9, "max_running_per_key": 4}`)
 	_, page := m.visit("/ui/limits/mail", url.Values{"rate": {"often"}})
-	mustSay(t, "a bad rate", page, `id="wrong-rate"`)
+	mustContain(t, "a bad rate", page, `id="wrong-rate"`)
 	_, page = m.visit("/ui/limits/mail", url.Values{"max_running": {"3"}, "rate": {"10/min burst 2"}, "was_max_tasks": {"9"}})
-	mustSay(t, "the queue", page, "<dt>Concurrency limit</dt><dd>3", "<dt>Concurrency limit per key</dt><dd>4", "10 per 1 min")
+	mustContain(t, "the queue", page, "<dt>Concurrency limit</dt><dd>3", "<dt>Concurrency limit per key</dt><dd>4", "10 per 1 min")
 	if strings.Contains(page, "Maximum tasks") {
 		t.Error("an emptied field has kept its setting")
 	}
-	mustSay(t, "the form", m.page("/ui/limits/mail"), `value="10/1m burst 2"`)
+	mustContain(t, "the form", m.mustGetPage("/ui/limits/mail"), `value="10/1m burst 2"`)
 }
 
 // TestBackfillForm also checks that a schedule whose runs fail is marked.
 func TestBackfillForm(t *testing.T) {
 	m := startMaster(t)
-	m.want(201, "POST", "/v1/schedules", `{"name": "nightly", "spec": {"cron": "0 3 1 1 *", "time_zone": "Asia/Tokyo", "task": {"queue": "reports", "cmd": "backup --all"}}}`)
+	m.wantStatus(201, "POST", "/v1/schedules", `{"name": "nightly", "spec": {"cron": "0 3 1 1 *", "time_zone": "Asia/Tokyo", "task": {"queue": "reports", "cmd": "backup --all"}}}`)
 	year := time.Now().Year()
 	_, page := m.visit("/ui/backfill/nightly", url.Values{"start_time": {fmt.Sprint(year-3, "-01-01T00:00")}, "end_time": {fmt.Sprint(year-1, "-01-01T00:00")}})
-	mustSay(t, "the preview", page, "Submit 2 tasks", "03:00 JST")
-	m.want(404, "GET", "/v1/tasks/1", "")
+	mustContain(t, "the preview", page, "Submit 2 tasks", "03:00 JST")
+	m.wantStatus(404, "GET", "/v1/tasks/1", "")
 	start, end := fmt.Sprint(year-3, "-01-01T00:00:00+09:00"), fmt.Sprint(year-1, "-01-01T00:00:00+09:00")
-	mustSay(t, "the preview", page, `name="previewed" value="`+start+" "+end)
+	mustContain(t, "the preview", page, `name="previewed" value="`+start+" "+end)
 	m.visit("/ui/backfill/nightly", url.Values{"start_time": {start}, "end_time": {end}, "previewed": {start + " " + end}})
 	for range 2 {
-		m.fails("reports", "backup: exit status 2", true)
+		m.failNextTask("reports", "backup: exit status 2", true)
 	}
-	mustSay(t, "the schedule", m.page("/ui/schedules"), "The last 2 runs failed", "0 of 2 runs succeeded", "backup --all")
+	mustContain(t, "the schedule", m.mustGetPage("/ui/schedules"), "The last 2 runs failed", "0 of 2 runs succeeded", "backup --all")
 }
 
-// TestErrorOfArchivedTasks goes from an error to its dead tasks, none of which is in memory.
-func TestErrorOfArchivedTasks(t *testing.T) {
+// TestErrorPageLinksToArchivedTasks goes from an error to its dead tasks, none of which is in memory.
+func TestErrorPageLinksToArchivedTasks(t *testing.T) {
 	m := startMaster(t)
-	m.want(200, "POST", "/v1/cluster:archive", `{"retain": "14d"}`)
-	m.want(200, "PATCH", "/v1/queues/mail", `{"retain_dead_count": 0, "archive": "ARCHIVING_ALL"}`)
+	m.wantStatus(200, "POST", "/v1/cluster:archive", `{"retain": "14d"}`)
+	m.wantStatus(200, "PATCH", "/v1/queues/mail", `{"retain_dead_count": 0, "archive": "ARCHIVING_ALL"}`)
 	var links []string
-	for over := time.After(2 * time.Minute); len(links) == 0; { // a new master does not count failures yet
-		m.want(201, "POST", "/v1/tasks", `{"queue": "mail", "kind": "send"}`)
-		m.fails("mail", "KeyError: c\n\n  File \"/srv/billing.py\", line 1, in charge\n    rates[c]", true)
+	for timeout := time.After(2 * time.Minute); len(links) == 0; { // a new master does not count failures yet
+		m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "mail", "kind": "send"}`)
+		m.failNextTask("mail", "KeyError: c\n\n  File \"/srv/billing.py\", line 1, in charge\n    rates[c]", true)
 		select {
-		case <-over:
+		case <-timeout:
 			t.Fatal("the error is not listed")
 		case <-time.After(500 * time.Millisecond):
 		}
-		links = matches(mainOf(m.page("/ui/dead")), `href="(ui/errors/\w+)"`)
+		links = findSubmatches(mainElement(m.mustGetPage("/ui/dead")), `href="(ui/errors/\w+)"`)
 	}
-	page := m.page("/" + links[0])
-	mustSay(t, "the error", page, "rates[c]")
-	mustSay(t, "its tasks", m.behindLink(page, "archived dead tasks"), "KeyError: c", `name="target"`)
-	list := mainOf(m.page("/ui/tasks?queue=mail&state=DEAD"))
-	mustSay(t, "the list", list, ">dead</a>", "ready <b>0</b>", "Retry selected")
+	page := m.mustGetPage("/" + links[0])
+	mustContain(t, "the error", page, "rates[c]")
+	mustContain(t, "its tasks", m.followLink(page, "archived dead tasks"), "KeyError: c", `name="target"`)
+	list := mainElement(m.mustGetPage("/ui/tasks?queue=mail&state=DEAD"))
+	mustContain(t, "the list", list, ">dead</a>", "ready <b>0</b>", "Retry selected")
 	if strings.Contains(list, "Retry all") {
 		t.Error("the list offers a bulk retry that would change nothing")
 	}
 	_, page = m.visit("/ui/rerun/1", url.Values{"payload": {"corrected"}})
-	mustSay(t, "a rerun from the archive", page, "corrected")
+	mustContain(t, "a rerun from the archive", page, "corrected")
 }
 
-func TestListsShowMessagesOfSeveralLines(t *testing.T) {
+func TestListsShowMultiLineErrors(t *testing.T) {
 	m := startMaster(t)
-	m.want(201, "POST", "/v1/batches", `{"tasks": [{"queue": "mail"}]}`)
-	m.fails("mail", "ValidationError: 1 error\nzip\n  Field required\n\n  File \"/srv/mail.py\", line 1, in send\n    Address()\n    ^^^^^^^^^", true)
+	m.wantStatus(201, "POST", "/v1/batches", `{"tasks": [{"queue": "mail"}]}`)
+	m.failNextTask("mail", "ValidationError: 1 error\nzip\n  Field required\n\n  File \"/srv/mail.py\", line 1, in send\n    Address()\n    ^^^^^^^^^", true)
 	for _, path := range []string{"/ui/dead", "/ui/tasks"} {
-		mustSay(t, path, mainOf(m.page(path)), "ValidationError: 1 error zip Field required<")
+		mustContain(t, path, mainElement(m.mustGetPage(path)), "ValidationError: 1 error zip Field required<")
 	}
-	mustSay(t, "the task", m.page("/ui/tasks/1"), `<span class="carets">`)
-	mustSay(t, "the batches", m.page("/ui/batches"), "finished with failures")
+	mustContain(t, "the task", m.mustGetPage("/ui/tasks/1"), `<span class="carets">`)
+	mustContain(t, "the batches", m.mustGetPage("/ui/batches"), "finished with failures")
 }
 
 func TestSubmitFormNeedsTheSubmitRole(t *testing.T) {
-	k := startKeyed(t, 1)
-	b := k.browser(k.masters[0])
-	b.logIn(k.give("ada", "watch"))
-	if _, body := b.see("/ui/submit"); strings.Contains(body, `action="ui/submit"`) || !strings.Contains(body, "requires the role") {
-		t.Errorf("want an explanation instead of the form: %s", mainOf(body))
+	k := startKeyedCluster(t, 1)
+	b := k.newBrowser(k.masters[0])
+	b.logIn(k.createToken("ada", "watch"))
+	if _, body := b.getPage("/ui/submit"); strings.Contains(body, `action="ui/submit"`) || !strings.Contains(body, "requires the role") {
+		t.Errorf("want an explanation instead of the form: %s", mainElement(body))
 	}
 }

@@ -6,8 +6,8 @@ import (
 )
 
 func TestDebugPathsRequireTheAdminRole(t *testing.T) {
-	k := startKeyed(t, 1)
-	operator, admin := k.give("operator", "operate"), k.give("admin", "admin")
+	k := startKeyedCluster(t, 1)
+	operator, admin := k.createToken("operator", "operate"), k.createToken("admin", "admin")
 	for _, tt := range []struct {
 		token, method, path string
 		want                int
@@ -22,7 +22,7 @@ func TestDebugPathsRequireTheAdminRole(t *testing.T) {
 		{admin, "GET", "/debug/pprof/cmdline", http.StatusNotFound},
 		{admin, "POST", "/debug/pprof/heap", http.StatusMethodNotAllowed},
 	} {
-		resp := k.open(k.anybody, k.masters[0], tt.token, tt.method, tt.path, "")
+		resp := k.openRequest(k.anonClient, k.masters[0], tt.token, tt.method, tt.path, "")
 		resp.Body.Close()
 		if resp.StatusCode != tt.want {
 			t.Errorf("%s %s as admin=%v: status %d, want %d", tt.method, tt.path, tt.token == admin, resp.StatusCode, tt.want)

@@ -11,16 +11,16 @@ import (
 )
 
 // watchEvents reads the first line of the stream of events.
-func (m *master) watchEvents() {
+func (m *testMaster) watchEvents() {
 	m.t.Helper()
-	if a := m.firstLine("/v1/events:watch?since=1&limit=3"); a.text("result", "cursor") != "1.0" {
+	if a := m.readFirstLine("/v1/events:watch?since=1&limit=3"); a.stringAt("result", "cursor") != "1.0" {
 		m.t.Errorf("got %s, want to begin at 1.0", a.raw)
 	}
 }
 
-// sse reads server-sent events until n of them have data. It returns them, and the last
+// readSSE reads server-sent events until n of them have data. It returns them, and the last
 // id that a browser would keep.
-func (m *master) sse(path, last string, n int) (got []map[string]any, id string) {
+func (m *testMaster) readSSE(path, lastEventID string, n int) (got []map[string]any, id string) {
 	m.t.Helper()
 	ctx, cancel := context.WithTimeout(m.t.Context(), 20*time.Second)
 	defer cancel()
@@ -29,8 +29,8 @@ func (m *master) sse(path, last string, n int) (got []map[string]any, id string)
 		m.t.Fatal(err)
 	}
 	req.Header.Set("Accept", "text/event-stream")
-	if last != "" {
-		req.Header.Set("Last-Event-ID", last)
+	if lastEventID != "" {
+		req.Header.Set("Last-Event-ID", lastEventID)
 	}
 	resp, err := http.DefaultTransport.RoundTrip(req)
 	if err != nil {
@@ -67,18 +67,18 @@ func (m *master) sse(path, last string, n int) (got []map[string]any, id string)
 	return nil, ""
 }
 
-// TestEventStream breaks a browser's stream off and goes on with its last id.
-func TestEventStream(t *testing.T) {
+// TestEventStreamResumesFromLastEventID breaks a browser's stream off and goes on with its last id.
+func TestEventStreamResumesFromLastEventID(t *testing.T) {
 	m := startMaster(t)
 	const path = "/v1/events:watch?since=1&types=created"
 	for range 3 {
-		m.want(201, "POST", "/tasks", `{"queue": "a"}`)
-		m.want(200, "POST", "/v1/queues/a:pause", "")
-		m.want(200, "POST", "/v1/queues/a:resume", "")
+		m.wantStatus(201, "POST", "/tasks", `{"queue": "a"}`)
+		m.wantStatus(200, "POST", "/v1/queues/a:pause", "")
+		m.wantStatus(200, "POST", "/v1/queues/a:resume", "")
 	}
-	first, id := m.sse(path, "", 2)
-	m.want(201, "POST", "/tasks", `{"queue": "b"}`)
-	rest, _ := m.sse(path, id, 2)
+	first, id := m.readSSE(path, "", 2)
+	m.wantStatus(201, "POST", "/tasks", `{"queue": "b"}`)
+	rest, _ := m.readSSE(path, id, 2)
 	var tasks []string
 	for _, e := range append(first, rest...) {
 		tasks = append(tasks, e["task"].(string))

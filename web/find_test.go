@@ -14,8 +14,8 @@ import (
 	"testing"
 )
 
-// look opens a page of the dashboard, as text; a redirect is not followed.
-func (m *master) look(path string) (status int, to, text string) {
+// getPageText opens a page of the dashboard, as text; a redirect is not followed.
+func (m *testMaster) getPageText(path string) (status int, location, text string) {
 	m.t.Helper()
 	req, err := http.NewRequestWithContext(m.t.Context(), "GET", "http://"+m.addr+path, nil)
 	if err != nil {
@@ -33,38 +33,38 @@ func (m *master) look(path string) (status int, to, text string) {
 	return resp.StatusCode, resp.Header.Get("Location"), html.UnescapeString(string(body))
 }
 
-// mainOf is a page without its menu.
-func mainOf(page string) string {
+// mainElement is a page without its menu.
+func mainElement(page string) string {
 	_, page, _ = strings.Cut(page, "<main")
 	page, _, _ = strings.Cut(page, "</main>")
 	return page
 }
 
-// fails lets a worker fail a queue's next task.
-func (m *master) fails(queue, why string, permanent bool) {
+// failNextTask lets a worker fail a queue's next task.
+func (m *testMaster) failNextTask(queue, errText string, permanent bool) {
 	m.t.Helper()
-	m.polls++
-	a := m.want(200, "POST", "/v1/workers/eu-1:poll", fmt.Sprintf(`{"boot_id": "b", "max": 1, "poll_seq": "%d", "queues": [{"queue": %q}], "wait": "20s"}`, m.polls, queue))
+	m.pollSeq++
+	a := m.wantStatus(200, "POST", "/v1/workers/eu-1:poll", fmt.Sprintf(`{"boot_id": "b", "max": 1, "poll_seq": "%d", "queues": [{"queue": %q}], "wait": "20s"}`, m.pollSeq, queue))
 	x := a.body["assignments"].([]any)[0].(map[string]any)
-	then := `"retry_after": "3600s"`
+	disposition := `"retry_after": "3600s"`
 	if permanent {
-		then = `"permanent": true`
+		disposition = `"permanent": true`
 	}
-	m.want(200, "POST", "/v1/workers/eu-1:fail", fmt.Sprintf(`{"boot_id": "b", "failure": {"task": %q, "fence": %q, "error": %q, %s}}`, x["task"], x["fence"], why, then))
+	m.wantStatus(200, "POST", "/v1/workers/eu-1:fail", fmt.Sprintf(`{"boot_id": "b", "failure": {"task": %q, "fence": %q, "error": %q, %s}}`, x["task"], x["fence"], errText, disposition))
 }
 
-// TestFind goes from what people have at hand to its page.
-func TestFind(t *testing.T) {
+// TestSearchLeadsToMatchingPage goes from what people have at hand to its page.
+func TestSearchLeadsToMatchingPage(t *testing.T) {
 	m := startMaster(t)
-	m.want(201, "POST", "/v1/batches", `{"batch": {"name": "Spring mailing", "request_id": "spring"}, "tasks": [{"queue": "letters"}, {"queue": "letters"}]}`)
+	m.wantStatus(201, "POST", "/v1/batches", `{"batch": {"name": "Spring mailing", "request_id": "spring"}, "tasks": [{"queue": "letters"}, {"queue": "letters"}]}`)
 	for range 3 {
-		m.want(201, "POST", "/v1/tasks", `{"queue": "letters", "delay": "1h", "labels": {"tenant": "7"}}`)
+		m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "letters", "delay": "1h", "labels": {"tenant": "7"}}`)
 	}
-	order := m.want(201, "POST", "/v1/tasks", `{"queue": "mail", "kind": "send", "request_id": "order-7", "unique_key": "invoice/7", "labels": {"tenant": "8", "only": "here"}}`).text("id")
-	m.fails("mail", "connect to 10.0.0.3:25: refused", true)
-	m.want(201, "POST", "/v1/tasks", `{"queue": "mail", "kind": "resend", "unique_key": "invoice/8"}`)
-	m.fails("mail", "the disk is full", false)
-	m.want(201, "POST", "/v1/schedules", `{"name": "nightly", "spec": {"cron": "0 3 * * *", "task": {"queue": "reports"}}}`)
+	order := m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "mail", "kind": "send", "request_id": "order-7", "unique_key": "invoice/7", "labels": {"tenant": "8", "only": "here"}}`).stringAt("id")
+	m.failNextTask("mail", "connect to 10.0.0.3:25: refused", true)
+	m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "mail", "kind": "resend", "unique_key": "invoice/8"}`)
+	m.failNextTask("mail", "the disk is full", false)
+	m.wantStatus(201, "POST", "/v1/schedules", `{"name": "nightly", "spec": {"cron": "0 3 * * *", "task": {"queue": "reports"}}}`)
 
 	for text, want := range map[string]string{
 		order: "tasks/" + order, "#1": "tasks/1", "task 1": "tasks/1", "order-7": "tasks/" + order, "invoice/8": "tasks/7",
@@ -72,14 +72,14 @@ func TestFind(t *testing.T) {
 		"nightly": "schedules#s-nightly", "master n1": "cluster#m-n1", "tenant=7": "tasks?label=tenant%3D7", "only": "tasks?label=only%3Dhere",
 		"disk is full": "tasks/7", "state=DEAD queue=mail": "tasks?queue=mail&state=DEAD",
 	} {
-		status, to, body := m.look("/ui/find?q=" + url.QueryEscape(text))
-		if status != http.StatusSeeOther || to != "../ui/"+want {
-			t.Errorf("%s: got %d %s, want ui/%s\n%s", text, status, to, want, links(body))
+		status, location, body := m.getPageText("/ui/find?q=" + url.QueryEscape(text))
+		if status != http.StatusSeeOther || location != "../ui/"+want {
+			t.Errorf("%s: got %d %s, want ui/%s\n%s", text, status, location, want, searchResultLinks(body))
 		}
 	}
 	// The number of an error's address differs from time to time.
-	if status, to, body := m.look("/ui/find?q=" + url.QueryEscape("connect to 10.0.0.99:25")); status != http.StatusSeeOther || !strings.HasPrefix(to, "../ui/errors/") {
-		t.Errorf("an error like that of a dead task: %d %s\n%s", status, to, links(body))
+	if status, location, body := m.getPageText("/ui/find?q=" + url.QueryEscape("connect to 10.0.0.99:25")); status != http.StatusSeeOther || !strings.HasPrefix(location, "../ui/errors/") {
+		t.Errorf("an error like that of a dead task: %d %s\n%s", status, location, searchResultLinks(body))
 	}
 	for text, want := range map[string][]string{
 		"1":       {"ui/tasks/1", "ui/batches/1"},
@@ -88,15 +88,15 @@ func TestFind(t *testing.T) {
 		"nothing": nil,
 		"<b>x":    nil,
 	} {
-		status, _, body := m.look("/ui/find?q=" + url.QueryEscape(text))
-		if got := links(body); status != http.StatusOK || !same(got, want) {
+		status, _, body := m.getPageText("/ui/find?q=" + url.QueryEscape(text))
+		if got := searchResultLinks(body); status != http.StatusOK || !equalUnordered(got, want) {
 			t.Errorf("%s: got %d %v, want %v", text, status, got, want)
 		}
 	}
 }
 
-// links are those of what a search has found.
-func links(page string) (out []string) {
+// searchResultLinks are those of what a search has found.
+func searchResultLinks(page string) (out []string) {
 	for _, list := range regexp.MustCompile(`(?s)<ul class="found">.*?</ul>`).FindAllString(page, -1) {
 		for _, m := range regexp.MustCompile(`href="([^"]*)"`).FindAllStringSubmatch(list, -1) {
 			out = append(out, m[1])
@@ -105,18 +105,18 @@ func links(page string) (out []string) {
 	return out
 }
 
-func same(a, b []string) bool {
+func equalUnordered(a, b []string) bool {
 	slices.Sort(a)
 	slices.Sort(b)
 	return slices.Equal(a, b)
 }
 
-// TestFilters shows the matches of each state with their number, and explains what it cannot read
+// TestTaskListFilters shows the matches of each state with their number, and explains what it cannot read
 // beside what was typed.
-func TestFilters(t *testing.T) {
+func TestTaskListFilters(t *testing.T) {
 	m := startMaster(t)
 	for i := range 5 {
-		m.want(201, "POST", "/v1/tasks", fmt.Sprintf(`{"queue": "mail", "kind": "send", "labels": {"tenant": "%d"}, "delay": "%ds"}`, i%2, 3600*(i%3)))
+		m.wantStatus(201, "POST", "/v1/tasks", fmt.Sprintf(`{"queue": "mail", "kind": "send", "labels": {"tenant": "%d"}, "delay": "%ds"}`, i%2, 3600*(i%3)))
 	}
 	for address, want := range map[string]struct {
 		rows string
@@ -129,8 +129,8 @@ func TestFilters(t *testing.T) {
 		"since=1h&last=2":                     {"2 1", "all 2, scheduled 1, ready 1"},
 		"until=1h":                            {"", "all 0, scheduled 0, ready 0"},
 	} {
-		_, _, body := m.look("/ui/tasks?" + address)
-		if got := strings.Join(matches(body, `<tr id="t(\d+)"`), " "); got != want.rows {
+		_, _, body := m.getPageText("/ui/tasks?" + address)
+		if got := strings.Join(findSubmatches(body, `<tr id="t(\d+)"`), " "); got != want.rows {
 			t.Errorf("%s: got tasks %s, want %s", address, got, want.rows)
 		}
 		var tabs []string
@@ -141,39 +141,39 @@ func TestFilters(t *testing.T) {
 			t.Errorf("%s: got %s, want %s", address, got, want.tabs)
 		}
 	}
-	status, _, body := m.look("/ui/tasks?" + url.Values{"queue": {"My Mail"}, "kind": {"send"}, "since": {"yesterday?"}, "label": {"=7"}}.Encode())
+	status, _, body := m.getPageText("/ui/tasks?" + url.Values{"queue": {"My Mail"}, "kind": {"send"}, "since": {"yesterday?"}, "label": {"=7"}}.Encode())
 	for _, want := range []string{
 		`value="My Mail"`, "not a valid queue name", `value="yesterday?"`, `time "yesterday?"`, `value="=7"`, "want label.KEY=VALUE", `value="send"`,
 	} {
 		if status != http.StatusOK || !strings.Contains(body, want) {
-			t.Errorf("mistakes: %d, want %q in %s", status, want, mainOf(body))
+			t.Errorf("mistakes: %d, want %q in %s", status, want, mainElement(body))
 		}
 	}
-	if got := len(matches(body, `(aria-invalid)`)); got != 4 { // a label's mistake is at its fields
+	if got := len(findSubmatches(body, `(aria-invalid)`)); got != 4 { // a label's mistake is at its fields
 		t.Errorf("%d fields are at fault, want those of queue, since and label", got)
 	}
-	if status, to, _ := m.look("/ui/tasks?state=&queue=mail&kind=&label=&label="); status != http.StatusSeeOther || to != "../ui/tasks?queue=mail" {
-		t.Errorf("empty fields stay in the address: %d %s", status, to)
+	if status, location, _ := m.getPageText("/ui/tasks?state=&queue=mail&kind=&label=&label="); status != http.StatusSeeOther || location != "../ui/tasks?queue=mail" {
+		t.Errorf("empty fields stay in the address: %d %s", status, location)
 	}
 }
 
-func matches(text, pattern string) (out []string) {
+func findSubmatches(text, pattern string) (out []string) {
 	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
 		out = append(out, m[1])
 	}
 	return out
 }
 
-// TestSave saves the whole list that a page shows the beginning of.
-func TestSave(t *testing.T) {
+// TestListsCanBeDownloaded saves the whole list that a page shows the beginning of.
+func TestListsCanBeDownloaded(t *testing.T) {
 	m := startMaster(t)
 	var tasks []string
 	for i := range 1200 {
 		tasks = append(tasks, fmt.Sprintf(`{"queue": "mail", "kind": "=send", "labels": {"part": "%d"}}`, i%2))
 	}
-	m.want(201, "POST", "/v1/batches", `{"tasks": [`+strings.Join(tasks[:600], ",")+`]}`)
-	m.want(201, "POST", "/v1/batches", `{"tasks": [`+strings.Join(tasks[600:], ",")+`]}`)
-	status, _, text := m.look("/ui/save/tasks.csv?label=part=1")
+	m.wantStatus(201, "POST", "/v1/batches", `{"tasks": [`+strings.Join(tasks[:600], ",")+`]}`)
+	m.wantStatus(201, "POST", "/v1/batches", `{"tasks": [`+strings.Join(tasks[600:], ",")+`]}`)
+	status, _, text := m.getPageText("/ui/save/tasks.csv?label=part=1")
 	rows, err := csv.NewReader(strings.NewReader(strings.TrimPrefix(text, "\ufeff"))).ReadAll()
 	if err != nil || status != http.StatusOK || len(rows) != 601 || !strings.HasPrefix(text, "\ufeffid,state,spec.queue") {
 		t.Fatalf("%d, %v, %d rows: %.200s", status, err, len(rows), text)
@@ -182,7 +182,7 @@ func TestSave(t *testing.T) {
 		t.Errorf("the first row is %q", got)
 	}
 	for _, name := range []string{"tasks", "dead", "queues", "workers", "batches", "schedules", "events"} {
-		status, _, text := m.look("/ui/save/" + name + ".json")
+		status, _, text := m.getPageText("/ui/save/" + name + ".json")
 		var got map[string][]map[string]any
 		if err := json.Unmarshal([]byte(text), &got); err != nil || status != http.StatusOK || len(got) != 1 {
 			t.Errorf("%s: %d %v %.200s", name, status, err, text)
@@ -192,7 +192,7 @@ func TestSave(t *testing.T) {
 		}
 	}
 	for path, want := range map[string]int{"tasks.xml": 404, "secrets.csv": 404, "tasks.csv?queue=My+Mail": 400, "events.json?type=nonsense": 400} {
-		if status, _, text := m.look("/ui/save/" + path); status != want {
+		if status, _, text := m.getPageText("/ui/save/" + path); status != want {
 			t.Errorf("%s: %d, want %d: %s", path, status, want, text)
 		}
 	}

@@ -11,14 +11,14 @@ import (
 
 // eventSource is what a browser keeps of a stream.
 type eventSource struct {
-	t    *testing.T
-	url  string
-	last string // Last-Event-ID
+	t           *testing.T
+	url         string
+	lastEventID string // Last-Event-ID
 }
 
-// open reads a stream as EventSource does, until it ends or more says no. It returns the
+// read reads a stream as EventSource does, until it ends or more says no. It returns the
 // status and the data of its events.
-func (e *eventSource) open(more func(data string) bool) (status int, got []string) {
+func (e *eventSource) read(keepReading func(data string) bool) (status int, got []string) {
 	e.t.Helper()
 	ctx, cancel := context.WithTimeout(e.t.Context(), 30*time.Second)
 	defer cancel()
@@ -27,8 +27,8 @@ func (e *eventSource) open(more func(data string) bool) (status int, got []strin
 		e.t.Fatal(err)
 	}
 	req.Header.Set("Accept", "text/event-stream")
-	if e.last != "" {
-		req.Header.Set("Last-Event-ID", e.last)
+	if e.lastEventID != "" {
+		req.Header.Set("Last-Event-ID", e.lastEventID)
 	}
 	resp, err := http.DefaultTransport.RoundTrip(req)
 	if err != nil {
@@ -38,7 +38,7 @@ func (e *eventSource) open(more func(data string) bool) (status int, got []strin
 	if resp.StatusCode == 200 && resp.Header.Get("Content-Type") != "text/event-stream" {
 		e.t.Fatalf("%s is %s", e.url, resp.Header.Get("Content-Type"))
 	}
-	id, data := e.last, ""
+	id, data := e.lastEventID, ""
 	for lines := bufio.NewScanner(resp.Body); lines.Scan(); {
 		name, value, _ := strings.Cut(lines.Text(), ": ")
 		switch {
@@ -47,15 +47,15 @@ func (e *eventSource) open(more func(data string) bool) (status int, got []strin
 		case name == "data":
 			data = value
 		case lines.Text() == "":
-			e.last = id
+			e.lastEventID = id
 			if data == "" {
-				if !more("") {
+				if !keepReading("") {
 					return resp.StatusCode, got
 				}
 				continue
 			}
 			got = append(got, data)
-			if !more(data) {
+			if !keepReading(data) {
 				return resp.StatusCode, got
 			}
 			data = ""
@@ -66,37 +66,37 @@ func (e *eventSource) open(more func(data string) bool) (status int, got []strin
 	return resp.StatusCode, got
 }
 
-// TestFollowAsABrowser follows a task on a follower as EventSource does: it breaks off and
+// TestFollowResumesWithEventSource follows a task on a follower as EventSource does: it breaks off and
 // goes on twice, gets each thing once, and is told to stop behind the end.
-func TestFollowAsABrowser(t *testing.T) {
+func TestFollowResumesWithEventSource(t *testing.T) {
 	masters := startMasters(t, 3)
 	leader, follower := masters[0], masters[1]
-	id := leader.want(201, "POST", "/tasks", `{"queue": "w"}`).text("id")
+	id := leader.wantStatus(201, "POST", "/tasks", `{"queue": "w"}`).stringAt("id")
 	e := &eventSource{t: t, url: "http://" + follower.addr + "/v1/tasks/" + id + ":follow"}
 	once := func(string) bool { return false }
-	if status, got := e.open(once); status != 200 || len(got) != 1 || !strings.Contains(got[0], `"READY"`) {
+	if status, got := e.read(once); status != 200 || len(got) != 1 || !strings.Contains(got[0], `"READY"`) {
 		t.Fatalf("the first state: %d %s", status, got)
 	}
-	if _, got := e.open(once); len(got) != 0 {
+	if _, got := e.read(once); len(got) != 0 {
 		t.Errorf("nothing has changed, and it is told of %s", got)
 	}
-	poll := leader.want(200, "POST", "/v1/workers/w:poll", `{"boot_id": "b", "queues": [{"queue": "w"}], "max": 1, "poll_seq": "1", "wait": "20s"}`)
+	poll := leader.wantStatus(200, "POST", "/v1/workers/w:poll", `{"boot_id": "b", "queues": [{"queue": "w"}], "max": 1, "poll_seq": "1", "wait": "20s"}`)
 	x := poll.body["assignments"].([]any)[0].(map[string]any)
 	fence := x["fence"].(string)
 	output := func(offset, data string) {
 		t.Helper()
-		leader.want(200, "POST", "/v1/workers/w:heartbeat", `{"boot_id": "b", "held": ["`+fence+`"], "output": [{"task": "`+id+`", "fence": "`+fence+`", "attempt": 1, "offset": "`+offset+`", "stream": "STDOUT", "data": "`+data+`"}]}`)
+		leader.wantStatus(200, "POST", "/v1/workers/w:heartbeat", `{"boot_id": "b", "held": ["`+fence+`"], "output": [{"task": "`+id+`", "fence": "`+fence+`", "attempt": 1, "offset": "`+offset+`", "stream": "STDOUT", "data": "`+data+`"}]}`)
 	}
 	output("0", "Zmlyc3Q=")
-	_, got := e.open(func(data string) bool { return !strings.Contains(data, "Zmlyc3Q=") })
+	_, got := e.read(func(data string) bool { return !strings.Contains(data, "Zmlyc3Q=") })
 	if all := strings.Join(got, "\n"); strings.Count(all, `"RUNNING"`) != 1 {
 		t.Errorf("a running task with output: %s", all)
 	}
 	output("5", "c2Vjb25k")
-	leader.want(200, "POST", "/v1/workers/w:complete", `{"boot_id": "b", "completion": {"task": "`+id+`", "fence": "`+fence+`"}}`)
+	leader.wantStatus(200, "POST", "/v1/workers/w:complete", `{"boot_id": "b", "completion": {"task": "`+id+`", "fence": "`+fence+`"}}`)
 	var all strings.Builder
 	for range 10 { // a stream ends early with a change of the leader, and is opened again
-		_, got = e.open(func(string) bool { return true })
+		_, got = e.read(func(string) bool { return true })
 		all.WriteString(strings.Join(got, "\n"))
 		if strings.Contains(all.String(), `"SUCCEEDED"`) {
 			break
@@ -105,29 +105,29 @@ func TestFollowAsABrowser(t *testing.T) {
 	if strings.Count(all.String(), "c2Vjb25k") != 1 || strings.Contains(all.String(), "Zmlyc3Q=") || strings.Count(all.String(), `"SUCCEEDED"`) != 1 || strings.Contains(all.String(), `"RUNNING"`) {
 		t.Errorf("the rest: %s", all.String())
 	}
-	if status, got := e.open(once); status != 204 || len(got) != 0 {
+	if status, got := e.read(once); status != 204 || len(got) != 0 {
 		t.Errorf("behind the end: %d %s, want 204", status, got)
 	}
 }
 
-// TestRefusedStreams wants a refusal, with its status, before a stream begins.
-func TestRefusedStreams(t *testing.T) {
+// TestStreamsAreRejectedBeforeTheyStart wants a refusal, with its status, before a stream begins.
+func TestStreamsAreRejectedBeforeTheyStart(t *testing.T) {
 	masters := startMasters(t, 3)
-	id := masters[0].want(201, "POST", "/tasks", `{}`).text("id")
+	id := masters[0].wantStatus(201, "POST", "/tasks", `{}`).stringAt("id")
 	for _, m := range masters {
 		for _, accept := range []string{"", "application/json", "text/event-stream", "text/event-stream, */*"} {
-			m.refused(m.call("GET", "/v1/tasks/999:follow", "", "Accept", accept), 404, "TASK_NOT_FOUND", "999")
-			m.refused(m.call("GET", "/v1/events:watch?since=bad", "", "Accept", accept), 400, "INVALID_FIELD", "since")
-			m.refused(m.call("GET", "/v1/tasks/"+id+":follow", "", "Accept", accept, "Last-Event-ID", "5.0"), 400, "MALFORMED_REQUEST", "Last-Event-ID")
+			m.wantProblem(m.call("GET", "/v1/tasks/999:follow", "", "Accept", accept), 404, "TASK_NOT_FOUND", "999")
+			m.wantProblem(m.call("GET", "/v1/events:watch?since=bad", "", "Accept", accept), 400, "INVALID_FIELD", "since")
+			m.wantProblem(m.call("GET", "/v1/tasks/"+id+":follow", "", "Accept", accept, "Last-Event-ID", "5.0"), 400, "MALFORMED_REQUEST", "Last-Event-ID")
 			a := m.call("GET", "/v1/tasks/999", "", "Accept", accept)
-			m.refused(a, 404, "TASK_NOT_FOUND", "999")
+			m.wantProblem(a, 404, "TASK_NOT_FOUND", "999")
 			for name, values := range a.header {
 				if len(values) != 1 {
 					t.Errorf("%s is there %d times", name, len(values))
 				}
 			}
 		}
-		m.want(200, "GET", "/v1/tasks/"+id+":follow?once=true", "")
+		m.wantStatus(200, "GET", "/v1/tasks/"+id+":follow?once=true", "")
 		if a := m.call("GET", "/v1/tasks/"+id+":follow?redirect=1&once=true", ""); m != masters[0] && a.header.Get("Location") != "http://"+masters[0].addr+"/v1/tasks/"+id+":follow?once=true" {
 			t.Errorf("a redirect: %d %v", a.status, a.header)
 		}

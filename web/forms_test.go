@@ -10,16 +10,16 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// spec submits a body and returns what the master keeps of the task.
-func (m *master) spec(path, body string) map[string]any {
+// submitAndGetSpec submits a body and returns what the master keeps of the task.
+func (m *testMaster) submitAndGetSpec(path, body string) map[string]any {
 	m.t.Helper()
-	return m.kept(m.want(201, "POST", path, body).text("id"))
+	return m.storedSpec(m.wantStatus(201, "POST", path, body).stringAt("id"))
 }
 
-// kept is what the master keeps of a task, with its payload decoded.
-func (m *master) kept(id string) map[string]any {
+// storedSpec is what the master keeps of a task, with its payload decoded.
+func (m *testMaster) storedSpec(id string) map[string]any {
 	m.t.Helper()
-	spec := m.want(200, "GET", "/v1/tasks/"+id, "").body["spec"].(map[string]any)
+	spec := m.wantStatus(200, "GET", "/v1/tasks/"+id, "").body["spec"].(map[string]any)
 	if text, ok := spec["payload"].(string); ok {
 		data, err := base64.StdEncoding.DecodeString(text)
 		if err != nil {
@@ -30,7 +30,7 @@ func (m *master) kept(id string) map[string]any {
 	return spec
 }
 
-func TestFormsOfTasks(t *testing.T) {
+func TestTaskBodyAcceptsShorthands(t *testing.T) {
 	m := startMaster(t)
 	for _, tt := range []struct {
 		name, body string
@@ -49,7 +49,7 @@ func TestFormsOfTasks(t *testing.T) {
 		{"labels", `{"labels": {"tenant": 7, "version": 1.10, "vip": true}}`, map[string]any{"labels": map[string]any{"tenant": "7", "version": "1.10", "vip": "true"}}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			got := (&master{t: t, addr: m.addr}).spec("/tasks", tt.body)
+			got := (&testMaster{t: t, addr: m.addr}).submitAndGetSpec("/tasks", tt.body)
 			for key := range got {
 				if _, wanted := tt.want[key]; !wanted { // a default
 					delete(got, key)
@@ -62,34 +62,34 @@ func TestFormsOfTasks(t *testing.T) {
 	}
 }
 
-// TestFormsOfOtherBodies: tasks are read alike wherever a body has them, and so are other values.
-func TestFormsOfOtherBodies(t *testing.T) {
+// TestOtherBodiesAcceptShorthands: tasks are read alike wherever a body has them, and so are other values.
+func TestOtherBodiesAcceptShorthands(t *testing.T) {
 	m := startMaster(t)
-	many := m.want(201, "POST", "/v1/tasks:batch", `{"tasks": [{"text": "a"}, {"argv": ["b"], "timeout": "1m"}]}`)
+	many := m.wantStatus(201, "POST", "/v1/tasks:batch", `{"tasks": [{"text": "a"}, {"argv": ["b"], "timeout": "1m"}]}`)
 	ids := many.body["ids"].([]any)
-	if got := m.want(200, "GET", "/v1/tasks/"+ids[1].(string), ""); got.text("spec", "kind") != "command" || got.text("spec", "timeout") != "60s" {
+	if got := m.wantStatus(200, "GET", "/v1/tasks/"+ids[1].(string), ""); got.stringAt("spec", "kind") != "command" || got.stringAt("spec", "timeout") != "60s" {
 		t.Errorf("got %s", got.raw)
 	}
-	batch := m.want(201, "POST", "/v1/batches", "\ufeff"+`{"batch": {"on_success": [{"cmd": "a", "timeout": "1m"}]}}`+"\n"+`{"tasks": [{"text": "a"}]}`, "Content-Type", "application/x-ndjson")
-	if got := m.want(200, "GET", "/v1/tasks/"+batch.text("first_task"), ""); got.text("spec", "payload") != "YQ==" {
+	batch := m.wantStatus(201, "POST", "/v1/batches", "\ufeff"+`{"batch": {"on_success": [{"cmd": "a", "timeout": "1m"}]}}`+"\n"+`{"tasks": [{"text": "a"}]}`, "Content-Type", "application/x-ndjson")
+	if got := m.wantStatus(200, "GET", "/v1/tasks/"+batch.stringAt("first_task"), ""); got.stringAt("spec", "payload") != "YQ==" {
 		t.Errorf("got %s", got.raw)
 	}
-	schedule := m.want(201, "POST", "/v1/schedules", `{"name": "n", "spec": {"cron": "@daily", "overlap": "skip", "task": {"text": "a", "timeout": "5m"}}}`)
+	schedule := m.wantStatus(201, "POST", "/v1/schedules", `{"name": "n", "spec": {"cron": "@daily", "overlap": "skip", "task": {"text": "a", "timeout": "5m"}}}`)
 	if got := string(schedule.raw); !strings.Contains(got, `"OVERLAP_SKIP"`) || !strings.Contains(got, `"payload":"YQ=="`) || !strings.Contains(got, `"300s"`) {
 		t.Errorf("got %s", got)
 	}
-	queue := m.want(200, "PATCH", "/v1/queues/q", "\ufeff"+`{"timeout": "5m", "rate": {"tokens": 10, "period": "1m"}, "selfFence": true}`)
+	queue := m.wantStatus(200, "PATCH", "/v1/queues/q", "\ufeff"+`{"timeout": "5m", "rate": {"tokens": 10, "period": "1m"}, "selfFence": true}`)
 	want := map[string]any{"timeout": "300s", "rate": map[string]any{"tokens": 10.0, "period": "60s", "burst": 1.0}, "self_fence": true}
 	if diff := cmp.Diff(want, queue.body["settings"]); diff != "" {
 		t.Errorf("queue (-want +got):\n%s", diff)
 	}
-	waited := m.want(202, "POST", "/tasks", `{"queue": "q", "timeout": "1m", "text": "a"}`, "Prefer", "wait=1")
-	if waited.text("spec", "timeout") != "60s" {
+	waited := m.wantStatus(202, "POST", "/tasks", `{"queue": "q", "timeout": "1m", "text": "a"}`, "Prefer", "wait=1")
+	if waited.stringAt("spec", "timeout") != "60s" {
 		t.Errorf("got %s", waited.raw)
 	}
 }
 
-func TestRefusedForms(t *testing.T) {
+func TestInvalidShorthandsAreRejected(t *testing.T) {
 	m := startMaster(t)
 	for _, tt := range []struct{ path, body, field, problem string }{
 		{"/tasks", `{"timeout": "soon"}`, "timeout", "not a duration"},
@@ -102,47 +102,47 @@ func TestRefusedForms(t *testing.T) {
 		{"/v1/schedules", `{"name": "n", "spec": {"cron": "@daily", "misfire": "never"}}`, "spec.misfire", "want last or skip or all"},
 	} {
 		a := m.call("POST", tt.path, tt.body)
-		m.refused(a, 400, "MALFORMED_REQUEST", tt.problem)
+		m.wantProblem(a, 400, "MALFORMED_REQUEST", tt.problem)
 		fields, _ := a.body["fields"].([]any)
 		if len(fields) != 1 || fields[0].(map[string]any)["field"] != tt.field {
 			t.Errorf("%s: got %s, want the field %s", tt.body, a.raw, tt.field)
 		}
 	}
-	m.refused(m.call("PATCH", "/v1/queues/q", `{"max_taks": 5}`), 400, "MALFORMED_REQUEST", "did you mean max_tasks?")
-	m.refused(m.call("POST", "/tasks", `{"kynd": "a"}`, "Prefer", "wait=1"), 400, "MALFORMED_REQUEST", "did you mean kind?")
-	if got := m.want(200, "GET", "/v1/tasks", ""); got.body["tasks"] != nil {
+	m.wantProblem(m.call("PATCH", "/v1/queues/q", `{"max_taks": 5}`), 400, "MALFORMED_REQUEST", "did you mean max_tasks?")
+	m.wantProblem(m.call("POST", "/tasks", `{"kynd": "a"}`, "Prefer", "wait=1"), 400, "MALFORMED_REQUEST", "did you mean kind?")
+	if got := m.wantStatus(200, "GET", "/v1/tasks", ""); got.body["tasks"] != nil {
 		t.Errorf("tasks: %s", got.raw)
 	}
 }
 
-func TestDoubtfulBodies(t *testing.T) {
+func TestAmbiguousBodiesGetAWarning(t *testing.T) {
 	m := startMaster(t)
 	const name = "Taskraft-Warning"
-	a := m.want(201, "POST", "/tasks", `{"kind": "send", "payload": "test"}`)
+	a := m.wantStatus(201, "POST", "/tasks", `{"kind": "send", "payload": "test"}`)
 	if got := a.header.Get(name); !strings.Contains(got, `payload: "test" is decoded as base64`) {
 		t.Errorf("%s: %q", name, got)
 	}
-	a = m.want(201, "POST", "/v1/tasks:batch", `{"tasks": [`+strings.Repeat(`{"payload": "test"},`, 9)+`{}]}`)
+	a = m.wantStatus(201, "POST", "/v1/tasks:batch", `{"tasks": [`+strings.Repeat(`{"payload": "test"},`, 9)+`{}]}`)
 	if got := a.header.Get(name); !strings.HasPrefix(got, "tasks[0].payload: ") || !strings.HasSuffix(got, "; and 6 more") {
 		t.Errorf("%s: %q", name, got)
 	}
-	if a = m.want(201, "POST", "/tasks", `{"payload": "aGVsbG8="}`); a.header.Get(name) != "" {
+	if a = m.wantStatus(201, "POST", "/tasks", `{"payload": "aGVsbG8="}`); a.header.Get(name) != "" {
 		t.Errorf("%s: %q", name, a.header.Get(name))
 	}
 }
 
 func TestRetryWarnsInHeader(t *testing.T) {
 	m := startMaster(t)
-	m.want(201, "POST", "/v1/tasks", `{"kind": "remind", "delay": "168h"}`)
-	m.want(200, "POST", "/v1/tasks/1:cancel", `{}`)
-	got := m.want(200, "POST", "/v1/tasks/1:retry", `{}`).header.Get("Taskraft-Warning")
+	m.wantStatus(201, "POST", "/v1/tasks", `{"kind": "remind", "delay": "168h"}`)
+	m.wantStatus(200, "POST", "/v1/tasks/1:cancel", `{}`)
+	got := m.wantStatus(200, "POST", "/v1/tasks/1:retry", `{}`).header.Get("Taskraft-Warning")
 	if !strings.Contains(got, "keep_start") {
 		t.Errorf("the retry's warning is %q, want one that names keep_start", got)
 	}
 }
 
-// TestPublicTexts: every text of a public test suite for JSON arrives byte for byte.
-func TestPublicTexts(t *testing.T) {
+// TestJSONTestSuitePayloadsArePreserved: every text of a public test suite for JSON arrives byte for byte.
+func TestJSONTestSuitePayloadsArePreserved(t *testing.T) {
 	files, err := filepath.Glob("../../shared/cases/public/json/y_*.json")
 	if err != nil || len(files) == 0 {
 		t.Skip("the texts of JSONTestSuite are not beside the repository")
@@ -153,7 +153,7 @@ func TestPublicTexts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, want := m.spec("/tasks", `{"json": `+string(data)+`}`)["payload"], strings.Trim(string(data), " \t\r\n"); got != want {
+		if got, want := m.submitAndGetSpec("/tasks", `{"json": `+string(data)+`}`)["payload"], strings.Trim(string(data), " \t\r\n"); got != want {
 			t.Errorf("%s: got %q, want %q", filepath.Base(name), got, want)
 		}
 	}

@@ -14,14 +14,14 @@ import (
 // The leader judges a caller by the token that the master in between has seen, and never as that
 // master: neither a header that drops the token on the way nor a form of the dashboard helps.
 func TestForwardedCallerKeepsItsToken(t *testing.T) {
-	k := startKeyed(t, 3)
-	ci := k.give("ci", "submit:build")
-	k.anybody.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	k := startKeyedCluster(t, 3)
+	ci := k.createToken("ci", "submit:build")
+	k.anonClient.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	drop := []string{"Connection", "Authorization, X-Forwarded-For"}
 	form := []string{"Content-Type", "application/x-www-form-urlencoded"}
 	for i, m := range k.masters {
-		task := k.make("/v1/tasks", `{"queue": "mail"}`, "id")
-		k.follow(m)
+		task := k.postAsRoot("/v1/tasks", `{"queue": "mail"}`, "id")
+		k.awaitCatchUp(m)
 		for _, c := range []struct {
 			method, path, body string
 			header             []string
@@ -35,37 +35,37 @@ func TestForwardedCallerKeepsItsToken(t *testing.T) {
 			{"POST", "/ui/submit", url.Values{"queue": {"mail"}, "kind": {"k"}}.Encode(), form, 403, "ci may submit to build"},
 			{"POST", "/ui/submit", url.Values{"queue": {"build"}, "kind": {"k"}}.Encode(), form, 303, ""},
 		} {
-			got, body := k.ask(k.anybody, m, ci, c.method, c.path, c.body, c.header...)
+			got, body := k.request(k.anonClient, m, ci, c.method, c.path, c.body, c.header...)
 			if got != c.status || !strings.Contains(body, c.says) {
 				t.Errorf("master %d, %s %s: %d %.300s, want %d with %q", i, c.path, c.body, got, body, c.status, c.says)
 			}
 		}
 	}
-	if _, body := k.ask(k.root, k.masters[0], "", "GET", "/v1/events?types=created&queue=build", ""); strings.Count(body, `"principal":"client:ci/`) != len(k.masters) {
+	if _, body := k.request(k.rootClient, k.masters[0], "", "GET", "/v1/events?types=created&queue=build", ""); strings.Count(body, `"principal":"client:ci/`) != len(k.masters) {
 		t.Errorf("a task was made as somebody else: %s", body)
 	}
 }
 
 // A master that has not heard of the lock yet still takes plain text. What it passes on for strangers
 // is refused by a leader that knows better, and not taken for that master's own.
-func TestStrangersOfAnUnlockedFollower(t *testing.T) {
-	key, gates := newKey(t), []*trust.Negotiator(nil)
-	masters := startWith(t, 3, func() *trust.Negotiator {
-		gates = append(gates, trust.NewNegotiator(partyOf(t, trust.Master, key), false))
-		return gates[len(gates)-1]
+func TestLockedLeaderRejectsForwardedAnonymousRequests(t *testing.T) {
+	key, negotiators := newKey(t), []*trust.Negotiator(nil)
+	masters := startMastersWith(t, 3, func() *trust.Negotiator {
+		negotiators = append(negotiators, trust.NewNegotiator(newCredentials(t, trust.Master, key), false))
+		return negotiators[len(negotiators)-1]
 	})
-	lead := masters[0].node
+	leaderNode := masters[0].node
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	for err := lead.SetLock(ctx, false, false); err != nil; err = lead.SetLock(ctx, false, false) { // it may be busy with a change of its own
+	for err := leaderNode.SetLock(ctx, false, false); err != nil; err = leaderNode.SetLock(ctx, false, false) { // it may be busy with a change of its own
 		select {
 		case <-time.After(20 * time.Millisecond):
 		case <-ctx.Done():
 			t.Fatal(err)
 		}
 	}
-	gates[lead.Status().Name[1]-'1'].SetLocked(true) // as if the others had not followed yet
+	negotiators[leaderNode.Status().Name[1]-'1'].SetLocked(true) // as if the others had not followed yet
 	for _, m := range masters[1:] {
-		m.refused(m.call("POST", "/v1/tasks", `{}`), http.StatusUnauthorized, "NO_CLUSTER_KEY", "locked")
+		m.wantProblem(m.call("POST", "/v1/tasks", `{}`), http.StatusUnauthorized, "NO_CLUSTER_KEY", "locked")
 	}
 }

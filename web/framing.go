@@ -8,85 +8,85 @@ import (
 	"strings"
 )
 
-// errAmbiguous ends a connection. The server answers 400 to an error like it.
-var errAmbiguous = errors.New("the end of the request is ambiguous")
+// errAmbiguousFraming ends a connection. The server answers 400 to an error like it.
+var errAmbiguousFraming = errors.New("the end of the request is ambiguous")
 
-// framed is a connection that refuses requests whose end two readers may see at two
+// framingConn is a connection that refuses requests whose end two readers may see at two
 // places: a proxy and a master that disagree let one client write another's request
 // (RFC 9112, 11.2). net/http would accept some of them, and hides that they were so.
-type framed struct {
+type framingConn struct {
 	net.Conn
-	frames frames
+	parser framingParser
 	err    error
 }
 
 // Read implements net.Conn.
-func (f *framed) Read(b []byte) (int, error) {
-	if f.err != nil {
-		return 0, f.err
+func (c *framingConn) Read(b []byte) (int, error) {
+	if c.err != nil {
+		return 0, c.err
 	}
-	n, err := f.Conn.Read(b)
-	good, ambiguous := f.frames.pass(b[:n])
+	n, err := c.Conn.Read(b)
+	valid, ambiguous := c.parser.feed(b[:n])
 	if !ambiguous {
 		return n, err
 	}
-	f.err = errAmbiguous // what is before it is still answered
-	if good == 0 {
-		return 0, f.err
+	c.err = errAmbiguousFraming // what is before it is still answered
+	if valid == 0 {
+		return 0, c.err
 	}
-	return good, nil
+	return valid, nil
 }
 
-// part is where in a request a connection is.
-type part int
+// framingState is where in a request a connection is.
+type framingState int
 
 const (
-	inHead     part = iota // request line and fields
-	inBody                 // of a known length
-	inSize                 // the line with the size of a chunk
-	inChunk                // a chunk and the line end behind it
-	inTrailers             // fields behind the last chunk
-	unframed               // the server refuses the rest itself, or it is no HTTP
+	stateHead        framingState = iota // request line and fields
+	stateBody                            // of a known length
+	stateChunkSize                       // the line with the size of a chunk
+	stateChunkData                       // a chunk and the line end behind it
+	stateTrailers                        // fields behind the last chunk
+	statePassThrough                     // the server refuses the rest itself, or it is no HTTP
 )
 
-// maxLine is how much of a line is kept: enough for each field that matters here.
-const maxLine = 256
+// maxLineBytes is how much of a line is kept: enough for each field that matters here.
+const maxLineBytes = 256
 
-// frames follows where requests begin and end.
-type frames struct {
-	at       part
-	line     []byte // so far
-	cut      bool   // the line is longer than what is kept
-	left     int64  // of a body or a chunk
-	begun    bool   // the head has its request line
-	old      bool   // HTTP/1.0 or older
-	lengths  int
-	encoded  int
-	chunked  bool
-	badField bool
+// framingParser follows where requests begin and end.
+type framingParser struct {
+	state             framingState
+	line              []byte // so far
+	truncated         bool   // the line is longer than what is kept
+	remaining         int64  // of a body or a chunk
+	sawRequestLine    bool   // the head has its request line
+	isHTTP10          bool   // HTTP/1.0 or older
+	contentLengths    int
+	transferEncodings int
+	chunked           bool
+	badField          bool
 }
 
-// pass follows b. If a head in it is ambiguous, it returns how much is before its end.
-func (f *frames) pass(b []byte) (good int, ambiguous bool) {
+// feed follows b. If a head in it is ambiguous, it returns how much is before its end.
+func (p *framingParser) feed(b []byte) (valid int, ambiguous bool) {
 	for i := 0; i < len(b); {
-		switch f.at {
-		case unframed:
+		switch p.state {
+		case statePassThrough:
 			return len(b), false
-		case inBody, inChunk:
-			n := min(f.left, int64(len(b)-i))
-			i, f.left = i+int(n), f.left-n
-			if f.left == 0 {
-				f.next()
+		case stateBody, stateChunkData:
+			n := min(p.remaining, int64(len(b)-i))
+			i, p.remaining = i+int(n), p.remaining-n
+			if p.remaining == 0 {
+				p.finishData()
 			}
 			continue
 		}
 		n := bytes.IndexByte(b[i:], '\n')
 		if n < 0 {
-			f.keep(b[i:])
+			p.appendToLine(b[i:])
 			return len(b), false
 		}
-		f.keep(b[i : i+n])
-		if !f.endLine() {
+		p.appendToLine(b[i : i+n])
+		if !p.finishLine() {
 			return i + n, true
 		}
 		i += n + 1
@@ -94,93 +94,93 @@ func (f *frames) pass(b []byte) (good int, ambiguous bool) {
 	return len(b), false
 }
 
-func (f *frames) keep(b []byte) {
-	if room := maxLine - len(f.line); len(b) > room {
-		b, f.cut = b[:room], true
+func (p *framingParser) appendToLine(b []byte) {
+	if free := maxLineBytes - len(p.line); len(b) > free {
+		b, p.truncated = b[:free], true
 	}
-	f.line = append(f.line, b...)
+	p.line = append(p.line, b...)
 }
 
-// next follows a body or a chunk.
-func (f *frames) next() {
-	if f.at == inChunk {
-		f.at = inSize
+// finishData follows a body or a chunk.
+func (p *framingParser) finishData() {
+	if p.state == stateChunkData {
+		p.state = stateChunkSize
 		return
 	}
-	*f = frames{line: f.line[:0]}
+	*p = framingParser{line: p.line[:0]}
 }
 
-// endLine reads a complete line. It returns false at the end of an ambiguous head.
-func (f *frames) endLine() bool {
-	line, cut := strings.TrimSuffix(string(f.line), "\r"), f.cut
-	f.line, f.cut = f.line[:0], false
-	switch f.at {
-	case inSize:
-		f.size(line)
-	case inTrailers:
+// finishLine reads a complete line. It returns false at the end of an ambiguous head.
+func (p *framingParser) finishLine() bool {
+	line, truncated := strings.TrimSuffix(string(p.line), "\r"), p.truncated
+	p.line, p.truncated = p.line[:0], false
+	switch p.state {
+	case stateChunkSize:
+		p.parseChunkSize(line)
+	case stateTrailers:
 		if line == "" {
-			f.at = inBody
-			f.next()
+			p.state = stateBody
+			p.finishData()
 		}
-	case inHead:
+	case stateHead:
 		switch {
-		case line != "" && !f.begun:
-			f.begun, f.old = true, !cut && strings.HasSuffix(line, " HTTP/1.0")
+		case line != "" && !p.sawRequestLine:
+			p.sawRequestLine, p.isHTTP10 = true, !truncated && strings.HasSuffix(line, " HTTP/1.0")
 		case line != "":
-			f.field(line, cut)
-		case f.begun: // an empty line before a request is skipped
-			return f.endHead()
+			p.parseHeaderField(line, truncated)
+		case p.sawRequestLine: // an empty line before a request is skipped
+			return p.finishHead()
 		}
 	}
 	return true
 }
 
-// size reads the line before a chunk.
-func (f *frames) size(line string) {
+// parseChunkSize reads the line before a chunk.
+func (p *framingParser) parseChunkSize(line string) {
 	digits, _, _ := strings.Cut(line, ";")
 	n, err := strconv.ParseInt(strings.TrimSpace(digits), 16, 62)
 	switch {
 	case err != nil || n < 0:
-		f.at = unframed
+		p.state = statePassThrough
 	case n == 0:
-		f.at = inTrailers
+		p.state = stateTrailers
 	default:
-		f.at, f.left = inChunk, n+2
+		p.state, p.remaining = stateChunkData, n+2
 	}
 }
 
-// field notes what a field of a head says about the body.
-func (f *frames) field(line string, cut bool) {
+// parseHeaderField notes what a field of a head says about the body.
+func (p *framingParser) parseHeaderField(line string, truncated bool) {
 	name, value, _ := strings.Cut(line, ":")
 	value = strings.Trim(value, " \t")
 	switch {
 	case line[0] == ' ' || line[0] == '\t': // goes on with the field before: nobody needs it
-		f.badField = true
+		p.badField = true
 	case strings.EqualFold(strings.TrimSpace(name), "Content-Length"):
 		n, err := strconv.ParseUint(value, 10, 62)
-		f.left = int64(n)
-		f.lengths++
-		f.badField = f.badField || cut || err != nil
+		p.remaining = int64(n)
+		p.contentLengths++
+		p.badField = p.badField || truncated || err != nil
 	case strings.EqualFold(strings.TrimSpace(name), "Transfer-Encoding"):
-		f.encoded++
-		f.chunked = strings.EqualFold(value, "chunked")
-		f.badField = f.badField || cut
+		p.transferEncodings++
+		p.chunked = strings.EqualFold(value, "chunked")
+		p.badField = p.badField || truncated
 	}
 }
 
-func (f *frames) endHead() bool {
+func (p *framingParser) finishHead() bool {
 	switch {
-	case f.badField, f.lengths > 1, f.encoded > 1, f.encoded > 0 && (f.lengths > 0 || f.old):
+	case p.badField, p.contentLengths > 1, p.transferEncodings > 1, p.transferEncodings > 0 && (p.contentLengths > 0 || p.isHTTP10):
 		return false
-	case f.encoded > 0 && !f.chunked:
-		f.at = unframed // 501
-	case f.encoded > 0:
-		f.at = inSize
-	case f.left > 0:
-		f.at = inBody
+	case p.transferEncodings > 0 && !p.chunked:
+		p.state = statePassThrough // 501
+	case p.transferEncodings > 0:
+		p.state = stateChunkSize
+	case p.remaining > 0:
+		p.state = stateBody
 	default:
-		f.at = inBody
-		f.next()
+		p.state = stateBody
+		p.finishData()
 	}
 	return true
 }

@@ -16,64 +16,64 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-// guard decides whether a request is answered at all.
-type guard struct {
-	hosts   []string
-	open    map[string]http.Handler // paths that answer under any name
-	origins *origins
-	callers *auth.Authenticator
-	gate    *trust.Negotiator
-	cluster func() string // its id
-	log     *slog.Logger
+// requestGuard decides whether a request is answered at all.
+type requestGuard struct {
+	hosts        []string
+	anyHostPaths map[string]http.Handler // paths that answer under any name
+	origins      *originChecker
+	callers      *auth.Authenticator
+	negotiator   *trust.Negotiator
+	clusterID    func() string // its id
+	log          *slog.Logger
 
-	// askToLogIn answers people who are not let in.
-	askToLogIn func(http.ResponseWriter, *http.Request, problem.Problem)
+	// serveLoginPage answers people who are not let in.
+	serveLoginPage func(http.ResponseWriter, *http.Request, problem.Problem)
 }
 
-func newGuard(cfg Config, open map[string]http.Handler) *guard {
-	g := &guard{open: open, hosts: []string{"localhost"}, callers: cfg.Callers, gate: cfg.Negotiator, cluster: cfg.Node.ClusterID, log: cfg.Logger}
+func newRequestGuard(cfg Config, anyHostPaths map[string]http.Handler) *requestGuard {
+	g := &requestGuard{anyHostPaths: anyHostPaths, hosts: []string{"localhost"}, callers: cfg.Callers, negotiator: cfg.Negotiator, clusterID: cfg.Node.ClusterID, log: cfg.Logger}
 	for _, h := range append(slices.Clone(cfg.Hosts), cfg.Advertised) {
-		g.hosts = append(g.hosts, strings.ToLower(hostOf(h)))
+		g.hosts = append(g.hosts, strings.ToLower(stripPort(h)))
 	}
-	g.origins = &origins{names: cfg.Hosts, knows: g.knownName}
+	g.origins = &originChecker{proxyNames: cfg.Hosts, isKnownName: g.isKnownName}
 	return g
 }
 
-// around answers what h may answer.
-func (g *guard) around(h http.Handler) http.Handler {
+// wrap answers what h may answer.
+func (g *requestGuard) wrap(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		defer g.recover(w, r)
+		defer g.recoverPanic(w, r)
 		w.Header().Set("X-Content-Type-Options", "nosniff")
-		if r = g.letIn(w, r); r == nil {
+		if r = g.authenticate(w, r); r == nil {
 			return
 		}
-		if !g.knows(r) {
-			wrongHost(w, r)
+		if !g.isAllowedHost(r) {
+			writeWrongHost(w, r)
 			return
 		}
-		if !g.origins.allow(r) {
+		if !g.origins.isAllowed(r) {
 			problem.Write(w, problem.Problem{
 				Status: http.StatusForbidden, Reason: reason.CrossOrigin,
 				Detail: "cross-origin requests are not allowed; if this master is behind a proxy, add the proxy's host name to --http-host",
 			})
 			return
 		}
-		r, end := g.mayLook(w, r)
+		r, release := g.authorize(w, r)
 		if r == nil {
 			return
 		}
-		defer end()
+		defer release()
 		h.ServeHTTP(w, r)
 	})
 }
 
-// knows reports whether the request is for a name of this master. A page whose
+// isAllowedHost reports whether the request is for a name of this master. A page whose
 // attacker lets its name point here sends that name; what sends none is no browser.
-func (g *guard) knows(r *http.Request) bool {
-	if _, open := g.open[r.URL.Path]; open || r.Host == "" {
+func (g *requestGuard) isAllowedHost(r *http.Request) bool {
+	if _, anyHost := g.anyHostPaths[r.URL.Path]; anyHost || r.Host == "" {
 		return true
 	}
-	host := hostOf(r.Host)
+	host := stripPort(r.Host)
 	if ip := net.ParseIP(host); ip != nil {
 		if ip.IsLoopback() {
 			return true
@@ -83,29 +83,31 @@ func (g *guard) knows(r *http.Request) bool {
 			return true
 		}
 	}
-	return g.knownName(host) || r.TLS != nil && g.gate.HasCertFor(host)
+	return g.isKnownName(host) || r.TLS != nil && g.negotiator.HasCertFor(host)
 }
 
-func wrongHost(w http.ResponseWriter, r *http.Request) {
+func writeWrongHost(w http.ResponseWriter, r *http.Request) {
 	problem.Write(w, problem.Problem{
 		Status: http.StatusMisdirectedRequest, Reason: reason.WrongHost,
 		Detail: problem.Quote(r.Host) + " is not a known name of this master: add it to --http-host",
 	})
 }
 
-func (g *guard) knownName(host string) bool { return slices.Contains(g.hosts, strings.ToLower(host)) }
+func (g *requestGuard) isKnownName(host string) bool {
+	return slices.Contains(g.hosts, strings.ToLower(host))
+}
 
-// hostOf is the host of HOST, HOST:PORT, [IP] and [IP]:PORT.
-func hostOf(s string) string {
+// stripPort is the host of HOST, HOST:PORT, [IP] and [IP]:PORT.
+func stripPort(s string) string {
 	if host, _, err := net.SplitHostPort(s); err == nil {
 		return host
 	}
 	return strings.Trim(s, "[]")
 }
 
-// recover turns a handler's panic into an answer with an id, under which the log has
+// recoverPanic turns a handler's panic into an answer with an id, under which the log has
 // its stack.
-func (g *guard) recover(w http.ResponseWriter, r *http.Request) {
+func (g *requestGuard) recoverPanic(w http.ResponseWriter, r *http.Request) {
 	p := recover()
 	if p == nil {
 		return

@@ -12,43 +12,43 @@ import (
 	"time"
 )
 
-// browser is somebody without a token or certificate, who keeps cookies and follows links.
-type browser struct {
-	*keyed
+// testBrowser is somebody without a token or certificate, who keeps cookies and follows links.
+type testBrowser struct {
+	*keyedCluster
 	client *http.Client
-	at     *master
+	master *testMaster
 }
 
-func (k *keyed) browser(m *master) *browser {
+func (k *keyedCluster) newBrowser(m *testMaster) *testBrowser {
 	k.t.Helper()
 	jar, err := cookiejar.New(nil)
 	if err != nil {
 		k.t.Fatal(err)
 	}
-	return &browser{k, &http.Client{Transport: k.anybody.Transport, Jar: jar, Timeout: 2 * time.Minute}, m}
+	return &testBrowser{k, &http.Client{Transport: k.anonClient.Transport, Jar: jar, Timeout: 2 * time.Minute}, m}
 }
 
-// see opens a page as browsers do.
-func (b *browser) see(path string) (int, string) {
+// getPage opens a page as browsers do.
+func (b *testBrowser) getPage(path string) (int, string) {
 	b.t.Helper()
-	return b.ask(b.client, b.at, "", "GET", path, "", "Accept", "text/html,*/*;q=0.8")
+	return b.request(b.client, b.master, "", "GET", path, "", "Accept", "text/html,*/*;q=0.8")
 }
 
-// send sends a form of the master's page.
-func (b *browser) send(path string, form url.Values) (int, string) {
+// postForm sends a form of the master's page.
+func (b *testBrowser) postForm(path string, form url.Values) (int, string) {
 	b.t.Helper()
-	return b.ask(b.client, b.at, "", "POST", path, form.Encode(),
+	return b.request(b.client, b.master, "", "POST", path, form.Encode(),
 		"Content-Type", "application/x-www-form-urlencoded", "Accept", "text/html", "Sec-Fetch-Site", "same-origin")
 }
 
-// code asks a master for a code: by a token's bearer, or for "" with the cluster key.
-func (k *keyed) code(m *master, token string) string {
+// createLoginCode asks a master for a code: by a token's bearer, or for "" with the cluster key.
+func (k *keyedCluster) createLoginCode(m *testMaster, token string) string {
 	k.t.Helper()
-	c := k.anybody
+	c := k.anonClient
 	if token == "" {
-		c = k.root
+		c = k.rootClient
 	}
-	status, body := k.ask(c, m, token, "POST", "/ui/code", "")
+	status, body := k.request(c, m, token, "POST", "/ui/code", "")
 	var answer struct{ Code string }
 	if err := json.Unmarshal([]byte(body), &answer); err != nil || status != http.StatusOK || answer.Code == "" {
 		k.t.Fatalf("a code: %d %s", status, body)
@@ -56,111 +56,111 @@ func (k *keyed) code(m *master, token string) string {
 	return answer.Code
 }
 
-func (b *browser) logIn(token string) {
+func (b *testBrowser) logIn(token string) {
 	b.t.Helper()
-	if status, body := b.send("/ui/login", url.Values{"code": {b.code(b.at, token)}, "to": {"/ui/queues"}}); status != http.StatusOK || !strings.Contains(body, "<h1>Queues</h1>") {
+	if status, body := b.postForm("/ui/login", url.Values{"code": {b.createLoginCode(b.master, token)}, "to": {"/ui/queues"}}); status != http.StatusOK || !strings.Contains(body, "<h1>Queues</h1>") {
 		b.t.Fatalf("log in: %d %s", status, body)
 	}
 }
 
-func TestLogin(t *testing.T) {
-	k := startKeyed(t, 3)
-	ada := k.give("ada", "watch", "operate:mail")
-	k.make("/v1/tasks", `{"queue": "mail"}`, "id")
+func TestLoginAndLogoutAtEveryMaster(t *testing.T) {
+	k := startKeyedCluster(t, 3)
+	ada := k.createToken("ada", "watch", "operate:mail")
+	k.postAsRoot("/v1/tasks", `{"queue": "mail"}`, "id")
 	for i, m := range k.masters {
-		k.follow(m)
-		b := k.browser(m)
-		if status, body := b.see("/ui/tasks?state=DEAD"); status != http.StatusUnauthorized || !strings.Contains(body, `value="/ui/tasks?state=DEAD"`) || strings.Contains(body, k.masters[(i+1)%3].addr) {
+		k.awaitCatchUp(m)
+		b := k.newBrowser(m)
+		if status, body := b.getPage("/ui/tasks?state=DEAD"); status != http.StatusUnauthorized || !strings.Contains(body, `value="/ui/tasks?state=DEAD"`) || strings.Contains(body, k.masters[(i+1)%3].addr) {
 			t.Errorf("master %d, before the login: %d %s", i, status, body)
 		}
 		b.logIn(ada)
-		status, body := b.see("/ui/")
+		status, body := b.getPage("/ui/")
 		if status != http.StatusOK || !strings.Contains(body, "ada") || !strings.Contains(body, "Log out") {
 			t.Errorf("master %d, after the login: %d %s", i, status, body)
 		}
 		// The leader decides about what the page asks for, also if another master shows it.
 		for queue, want := range map[string]string{"mail": "paused", "other": "ada may operate mail, not other"} {
-			if _, body = b.send("/ui/do", url.Values{"verb": {"queue.pause"}, "target": {queue}, "back": {"/ui/queues"}}); !strings.Contains(body, want) {
+			if _, body = b.postForm("/ui/do", url.Values{"verb": {"queue.pause"}, "target": {queue}, "back": {"/ui/queues"}}); !strings.Contains(body, want) {
 				t.Errorf("master %d, pause %s: want %q in %s", i, queue, want, body)
 			}
 		}
-		if status, _ = b.send("/ui/logout", nil); status != http.StatusOK {
+		if status, _ = b.postForm("/ui/logout", nil); status != http.StatusOK {
 			t.Errorf("master %d, log out: %d", i, status)
 		}
-		if status, _ = b.see("/ui/"); status != http.StatusUnauthorized {
+		if status, _ = b.getPage("/ui/"); status != http.StatusUnauthorized {
 			t.Errorf("master %d, after the logout: %d", i, status)
 		}
 	}
-	if _, body := k.ask(k.root, k.masters[0], "", "GET", "/v1/events?types=queue_paused", ""); !strings.Contains(body, `client:ada/127.0.0.1`) {
+	if _, body := k.request(k.rootClient, k.masters[0], "", "GET", "/v1/events?types=queue_paused", ""); !strings.Contains(body, `client:ada/127.0.0.1`) {
 		t.Errorf("no event names who has logged in: %s", body)
 	}
 }
 
 // What a code is good for: once, at any master, and for no more than its maker may do.
-func TestCodes(t *testing.T) {
-	k := startKeyed(t, 3)
-	ada, mail := k.give("ada", "watch"), k.give("mail", "submit:mail")
+func TestLoginCodesAreSingleUse(t *testing.T) {
+	k := startKeyedCluster(t, 3)
+	ada, mail := k.createToken("ada", "watch"), k.createToken("mail", "submit:mail")
 	for _, m := range k.masters {
-		k.follow(m)
+		k.awaitCatchUp(m)
 	}
-	here, other := k.browser(k.masters[0]), k.browser(k.masters[1])
-	code, moved := k.code(here.at, ada), k.code(here.at, ada)
+	here, other := k.newBrowser(k.masters[0]), k.newBrowser(k.masters[1])
+	code, moved := k.createLoginCode(here.master, ada), k.createLoginCode(here.master, ada)
 	for _, tt := range []struct {
 		name   string
-		b      *browser
+		b      *testBrowser
 		code   string
 		status int
 	}{
 		{"at another master", other, moved, http.StatusOK},
-		{"again at its own", k.browser(here.at), moved, http.StatusForbidden},
-		{"again at a third", k.browser(k.masters[2]), moved, http.StatusForbidden},
+		{"again at its own", k.newBrowser(here.master), moved, http.StatusForbidden},
+		{"again at a third", k.newBrowser(k.masters[2]), moved, http.StatusForbidden},
 		{"as people type it", here, " " + strings.ToUpper(strings.ReplaceAll(code, "-", " ")), http.StatusOK},
-		{"again", k.browser(here.at), code, http.StatusForbidden},
-		{"none", k.browser(here.at), "", http.StatusForbidden},
-		{"a token", k.browser(here.at), ada, http.StatusForbidden},
+		{"again", k.newBrowser(here.master), code, http.StatusForbidden},
+		{"none", k.newBrowser(here.master), "", http.StatusForbidden},
+		{"a token", k.newBrowser(here.master), ada, http.StatusForbidden},
 	} {
-		if status, body := tt.b.send("/ui/login", url.Values{"code": {tt.code}}); status != tt.status {
+		if status, body := tt.b.postForm("/ui/login", url.Values{"code": {tt.code}}); status != tt.status {
 			t.Errorf("%s: %d %s, want %d", tt.name, status, body, tt.status)
 		}
 	}
-	if status, body := k.ask(k.anybody, here.at, mail, "POST", "/ui/code", ""); status != http.StatusForbidden || !strings.Contains(body, "NO_RIGHT") {
+	if status, body := k.request(k.anonClient, here.master, mail, "POST", "/ui/code", ""); status != http.StatusForbidden || !strings.Contains(body, "NO_RIGHT") {
 		t.Errorf("a code for who may not see the dashboard: %d %s", status, body)
 	}
-	if status, body := k.ask(k.anybody, here.at, "", "POST", "/ui/code", ""); status != http.StatusUnauthorized {
+	if status, body := k.request(k.anonClient, here.master, "", "POST", "/ui/code", ""); status != http.StatusUnauthorized {
 		t.Errorf("a code for nobody: %d %s", status, body)
 	}
-	if status, body := here.ask(here.client, here.at, "", "POST", "/ui/login", "code=x", "Content-Type", "application/x-www-form-urlencoded", "Sec-Fetch-Site", "cross-site"); status != http.StatusForbidden || !strings.Contains(body, "CROSS_ORIGIN") {
+	if status, body := here.request(here.client, here.master, "", "POST", "/ui/login", "code=x", "Content-Type", "application/x-www-form-urlencoded", "Sec-Fetch-Site", "cross-site"); status != http.StatusForbidden || !strings.Contains(body, "CROSS_ORIGIN") {
 		t.Errorf("a login that another page asks for: %d %s", status, body)
 	}
 }
 
 // A session ends with its token, wherever it is shown, and so does what it has open.
-func TestSessionEndsWithItsToken(t *testing.T) {
-	k := startKeyed(t, 3)
+func TestLoginSessionIsRevokedWithItsToken(t *testing.T) {
+	k := startKeyedCluster(t, 3)
 	for _, how := range []struct{ name, method, path, body, says string }{
 		{"renewed", "POST", "/v1/tokens/renewed:renew", `{"keep_old": "0s"}`, "token renewed was rotated"},
 		{"removed", "DELETE", "/v1/tokens/removed", "", "token removed was revoked by"},
 	} {
-		token := k.give(how.name, "watch")
+		token := k.createToken(how.name, "watch")
 		var open []*http.Response
-		var all []*browser
+		var all []*testBrowser
 		for _, m := range k.masters {
-			k.follow(m)
-			b := k.browser(m)
+			k.awaitCatchUp(m)
+			b := k.newBrowser(m)
 			b.logIn(token)
-			resp := k.open(b.client, m, "", "GET", "/ui/live", "")
+			resp := k.openRequest(b.client, m, "", "GET", "/ui/live", "")
 			defer resp.Body.Close()
 			all, open = append(all, b), append(open, resp)
 		}
-		if status, body := k.ask(k.root, k.masters[0], "", how.method, how.path, how.body); status != http.StatusOK {
+		if status, body := k.request(k.rootClient, k.masters[0], "", how.method, how.path, how.body); status != http.StatusOK {
 			t.Fatalf("%d %s", status, body)
 		}
 		for i, b := range all {
 			if _, err := io.Copy(io.Discard, open[i].Body); err != nil && strings.Contains(err.Error(), "Timeout") {
 				t.Errorf("%s: an open page of master %d outlives its token: %v", how.name, i, err)
 			}
-			k.follow(b.at)
-			if status, body := b.see("/ui/"); status != http.StatusUnauthorized || !strings.Contains(body, how.says) {
+			k.awaitCatchUp(b.master)
+			if status, body := b.getPage("/ui/"); status != http.StatusUnauthorized || !strings.Contains(body, how.says) {
 				t.Errorf("%s, master %d: %d %s, want %q", how.name, i, status, body, how.says)
 			}
 		}
@@ -169,14 +169,14 @@ func TestSessionEndsWithItsToken(t *testing.T) {
 
 // Who has the cluster key may do everything, also with a session.
 func TestLoginWithClusterKey(t *testing.T) {
-	k := startKeyed(t, 3)
+	k := startKeyedCluster(t, 3)
 	for i, m := range k.masters {
-		b := k.browser(m)
+		b := k.newBrowser(m)
 		b.logIn("")
-		if _, body := b.see("/ui/"); !strings.Contains(body, "cluster key") {
+		if _, body := b.getPage("/ui/"); !strings.Contains(body, "cluster key") {
 			t.Errorf("master %d: the page does not say who has logged in: %s", i, body)
 		}
-		if status, body := k.ask(b.client, m, "", "POST", "/v1/tokens", `{"name": "t`+string(rune('0'+i))+`", "may": ["work"]}`); status != http.StatusOK {
+		if status, body := k.request(b.client, m, "", "POST", "/v1/tokens", `{"name": "t`+string(rune('0'+i))+`", "may": ["work"]}`); status != http.StatusOK {
 			t.Errorf("master %d: %d %s", i, status, body)
 		}
 	}
@@ -184,19 +184,19 @@ func TestLoginWithClusterKey(t *testing.T) {
 
 // A page that loses its master goes on at another one with a ticket: once, there, and no longer than
 // the login lasts.
-func TestTickets(t *testing.T) {
-	k := startKeyed(t, 3)
-	ada := k.give("ada", "watch")
+func TestFailoverTicketsAreSingleUse(t *testing.T) {
+	k := startKeyedCluster(t, 3)
+	ada := k.createToken("ada", "watch")
 	for _, m := range k.masters {
-		k.follow(m)
+		k.awaitCatchUp(m)
 	}
-	b := k.browser(k.masters[0])
+	b := k.newBrowser(k.masters[0])
 	b.logIn(ada)
-	resp := k.open(b.client, b.at, "", "GET", "/ui/live", "")
+	resp := k.openRequest(b.client, b.master, "", "GET", "/ui/live", "")
 	defer resp.Body.Close()
 	var tickets map[string]string
 	for lines := bufio.NewScanner(resp.Body); tickets == nil && lines.Scan(); {
-		if data, is := strings.CutPrefix(lines.Text(), `data: {"127.`); is {
+		if data, found := strings.CutPrefix(lines.Text(), `data: {"127.`); found {
 			if err := json.Unmarshal([]byte(`{"127.`+data), &tickets); err != nil {
 				t.Fatal(err)
 			}
@@ -208,7 +208,7 @@ func TestTickets(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		name, ticket string
-		at           *master
+		at           *testMaster
 		status       int
 	}{
 		{"for another master", tickets[one.addr], two, http.StatusForbidden},
@@ -216,44 +216,44 @@ func TestTickets(t *testing.T) {
 		{"again", tickets[one.addr], one, http.StatusForbidden},
 		{"changed", tickets[two.addr][1:], two, http.StatusForbidden},
 	} {
-		other := k.browser(tt.at)
-		status, body := other.send("/ui/login", url.Values{"code": {tt.ticket}, "to": {"/ui/queues?lost=n1"}})
+		other := k.newBrowser(tt.at)
+		status, body := other.postForm("/ui/login", url.Values{"code": {tt.ticket}, "to": {"/ui/queues?lost=n1"}})
 		if status != tt.status || status == http.StatusOK && !strings.Contains(body, "n1 was lost") {
 			t.Errorf("%s: %d %s, want %d", tt.name, status, body, tt.status)
 		}
 	}
-	k.ask(k.root, k.masters[0], "", "DELETE", "/v1/tokens/ada", "")
-	k.follow(two)
-	if status, body := k.browser(two).send("/ui/login", url.Values{"code": {tickets[two.addr]}}); status != http.StatusForbidden || !strings.Contains(body, "was revoked") {
+	k.request(k.rootClient, k.masters[0], "", "DELETE", "/v1/tokens/ada", "")
+	k.awaitCatchUp(two)
+	if status, body := k.newBrowser(two).postForm("/ui/login", url.Values{"code": {tickets[two.addr]}}); status != http.StatusForbidden || !strings.Contains(body, "was revoked") {
 		t.Errorf("a ticket of a removed token: %d %s", status, body)
 	}
 }
 
 // Browsers send cookies to every port of a host, and several clusters may be there.
-func TestLoginsOfTwoClusters(t *testing.T) {
-	one, two := startKeyed(t, 1), startKeyed(t, 1)
-	b, other := one.browser(one.masters[0]), two.browser(two.masters[0])
+func TestLoginsToTwoClustersCoexist(t *testing.T) {
+	one, two := startKeyedCluster(t, 1), startKeyedCluster(t, 1)
+	b, other := one.newBrowser(one.masters[0]), two.newBrowser(two.masters[0])
 	other.client.Jar = b.client.Jar
 	b.logIn("")
 	other.logIn("")
-	if status, body := b.see("/ui/"); status != http.StatusOK || !strings.Contains(body, "Log out") {
+	if status, body := b.getPage("/ui/"); status != http.StatusOK || !strings.Contains(body, "Log out") {
 		t.Errorf("after a login to another cluster: %d %s", status, body)
 	}
 }
 
 // A master is known by the names of its certificates, and people learn why it is not by others.
-func TestNamesOverTLS(t *testing.T) {
-	k := startKeyed(t, 1)
+func TestCertificateNamesAreAllowedHosts(t *testing.T) {
+	k := startKeyedCluster(t, 1)
 	m := k.masters[0]
 	for host, want := range map[string]int{k.key.Pin().String() + ".taskraft.internal": http.StatusOK, "elsewhere.example": http.StatusMisdirectedRequest} {
-		if status, body := k.ask(k.root, m, "", "GET", "/v1/queues", "", "Host", host); status != want {
+		if status, body := k.request(k.rootClient, m, "", "GET", "/v1/queues", "", "Host", host); status != want {
 			t.Errorf("%s: %d %s, want %d", host, status, body, want)
 		}
 	}
-	if status, body := k.ask(k.anybody, m, "", "GET", "/ui/", "", "Host", "elsewhere.example", "Accept", "text/html"); status != http.StatusMisdirectedRequest || !strings.Contains(body, "--http-host") {
+	if status, body := k.request(k.anonClient, m, "", "GET", "/ui/", "", "Host", "elsewhere.example", "Accept", "text/html"); status != http.StatusMisdirectedRequest || !strings.Contains(body, "--http-host") {
 		t.Errorf("the dashboard under another name: %d %s", status, body)
 	}
-	if status, body := k.browser(m).see("/ui"); status != http.StatusUnauthorized || !strings.Contains(body, "<form") {
+	if status, body := k.newBrowser(m).getPage("/ui"); status != http.StatusUnauthorized || !strings.Contains(body, "<form") {
 		t.Errorf("without the last slash: %d %s", status, body)
 	}
 }

@@ -23,8 +23,8 @@ import (
 	"github.com/taskraft/taskraft/sso"
 )
 
-// master is a real single-node master with its HTTP side on loopback.
-type master struct {
+// testMaster is a real single-node master with its HTTP side on loopback.
+type testMaster struct {
 	t      *testing.T
 	addr   string
 	node   *cluster.Node
@@ -33,14 +33,14 @@ type master struct {
 	cfg    cluster.Config
 	stop   func()
 	audit  *auditLog
-	// polls counts those of the worker that fails tasks.
-	polls int
-	// saw is called with every answer.
-	saw func(method, path string, a *answer)
+	// pollSeq counts those of the worker that fails tasks.
+	pollSeq int
+	// onResponse is called with every answer.
+	onResponse func(method, path string, a *testResponse)
 }
 
-// answer is an HTTP answer with its body as JSON.
-type answer struct {
+// testResponse is an HTTP answer with its body as JSON.
+type testResponse struct {
 	status int
 	header http.Header
 	raw    []byte
@@ -48,19 +48,19 @@ type answer struct {
 }
 
 // startMaster runs a master until the test ends and waits until it leads.
-func startMaster(t *testing.T) *master {
+func startMaster(t *testing.T) *testMaster {
 	t.Helper()
 	return startMasters(t, 1)[0]
 }
 
 // startMasters runs masters of one cluster until the test ends; the first one leads.
-func startMasters(t *testing.T, n int) []*master {
+func startMasters(t *testing.T, n int) []*testMaster {
 	t.Helper()
-	return startWith(t, n, func() *trust.Negotiator { return nil })
+	return startMastersWith(t, n, func() *trust.Negotiator { return nil })
 }
 
-// startWith runs masters that each have a gate.
-func startWith(t *testing.T, n int, gate func() *trust.Negotiator) []*master {
+// startMastersWith runs masters that each have a gate.
+func startMastersWith(t *testing.T, n int, newNegotiator func() *trust.Negotiator) []*testMaster {
 	t.Helper()
 	var peers []cluster.Peer
 	for i := range n {
@@ -70,9 +70,9 @@ func startWith(t *testing.T, n int, gate func() *trust.Negotiator) []*master {
 		}
 		peers = append(peers, cluster.Peer{Name: fmt.Sprintf("n%d", i+1), Raft: raft})
 	}
-	var masters []*master
+	var masters []*testMaster
 	for i := range peers {
-		masters = append(masters, runMaster(t, peers, i, gate()))
+		masters = append(masters, runMaster(t, peers, i, newNegotiator()))
 	}
 	for {
 		leader, changed := masters[0].node.Leader()
@@ -90,32 +90,32 @@ func startWith(t *testing.T, n int, gate func() *trust.Negotiator) []*master {
 	}
 }
 
-func runMaster(t *testing.T, peers []cluster.Peer, i int, gate *trust.Negotiator) *master {
+func runMaster(t *testing.T, peers []cluster.Peer, i int, negotiator *trust.Negotiator) *testMaster {
 	t.Helper()
 	cfg := cluster.DefaultConfig()
 	cfg.Name, cfg.DataDir = peers[i].Name, t.TempDir()
 	cfg.Bind = peers[i].Raft
-	cfg.Peers, cfg.Negotiator = peers, gate
+	cfg.Peers, cfg.Negotiator = peers, negotiator
 	cfg.Logger = slog.New(slog.DiscardHandler)
-	return runConfigured(t, cfg)
+	return runMasterWithConfig(t, cfg)
 }
 
-// runConfigured runs a master on new client ports, until it is stopped or the test ends.
-func runConfigured(t *testing.T, cfg cluster.Config) *master {
+// runMasterWithConfig runs a master on new client ports, until it is stopped or the test ends.
+func runMasterWithConfig(t *testing.T, cfg cluster.Config) *testMaster {
 	t.Helper()
-	rc := rpc.DefaultConfig()
-	rc.Logger, rc.Negotiator = cfg.Logger, cfg.Negotiator
+	rpcCfg := rpc.DefaultConfig()
+	rpcCfg.Logger, rpcCfg.Negotiator = cfg.Logger, cfg.Negotiator
 	audit := new(auditLog)
-	rc.Audit = slog.New(slog.NewTextHandler(audit, nil))
-	rc.SSO = func(n *cluster.Node) rpc.SSO { return sso.New(n, cfg.Logger) }
-	pages := frontend.Config{HTTPHosts: []string{"tasks.example"}}
+	rpcCfg.Audit = slog.New(slog.NewTextHandler(audit, nil))
+	rpcCfg.SSO = func(n *cluster.Node) rpc.SSO { return sso.New(n, cfg.Logger) }
+	frontendCfg := frontend.Config{HTTPHosts: []string{"tasks.example"}}
 	addrs := server.Addrs{GRPC: servertest.AnyPort, HTTP: servertest.AnyPort}
-	s := servertest.Start(t, server.Config{Node: cfg, API: rc, Frontends: pages.New}, addrs)
-	return &master{t: t, cfg: cfg, stop: s.Stop, addr: s.Addrs.HTTP, node: s.Node, conn: s.API.Local(), server: s.Frontends.HTTP, audit: audit}
+	s := servertest.Start(t, server.Config{Node: cfg, API: rpcCfg, Frontends: frontendCfg.New}, addrs)
+	return &testMaster{t: t, cfg: cfg, stop: s.Stop, addr: s.Addrs.HTTP, node: s.Node, conn: s.API.Local(), server: s.Frontends.HTTP, audit: audit}
 }
 
 // call makes a request; a body is sent as JSON. header is NAME, VALUE, ….
-func (m *master) call(method, path, body string, header ...string) *answer {
+func (m *testMaster) call(method, path, body string, header ...string) *testResponse {
 	m.t.Helper()
 	var r io.Reader
 	if body != "" {
@@ -143,7 +143,7 @@ func (m *master) call(method, path, body string, header ...string) *answer {
 		m.t.Fatalf("%s %s: %v", method, path, err)
 	}
 	defer resp.Body.Close()
-	a := &answer{status: resp.StatusCode, header: resp.Header}
+	a := &testResponse{status: resp.StatusCode, header: resp.Header}
 	if a.raw, err = io.ReadAll(resp.Body); err != nil {
 		m.t.Fatalf("%s %s: %v", method, path, err)
 	}
@@ -156,14 +156,14 @@ func (m *master) call(method, path, body string, header ...string) *answer {
 	if err := json.Unmarshal(line, &a.body); err != nil {
 		m.t.Fatalf("%s %s: %v in %q", method, path, err, a.raw)
 	}
-	if m.saw != nil {
-		m.saw(method, path, a)
+	if m.onResponse != nil {
+		m.onResponse(method, path, a)
 	}
 	return a
 }
 
-// want is call with a status that must be the answer's.
-func (m *master) want(status int, method, path, body string, header ...string) *answer {
+// wantStatus is call with a status that must be the answer's.
+func (m *testMaster) wantStatus(status int, method, path, body string, header ...string) *testResponse {
 	m.t.Helper()
 	a := m.call(method, path, body, header...)
 	if a.status != status {
@@ -172,8 +172,8 @@ func (m *master) want(status int, method, path, body string, header ...string) *
 	return a
 }
 
-// text returns a field by its path.
-func (a *answer) text(path ...string) string {
+// stringAt returns a field by its path.
+func (a *testResponse) stringAt(path ...string) string {
 	var v any = a.body
 	for _, name := range path {
 		m, _ := v.(map[string]any)
@@ -183,13 +183,13 @@ func (a *answer) text(path ...string) string {
 	return s
 }
 
-// refused wants a problem with a reason, and a word of its detail or fields.
-func (m *master) refused(a *answer, status int, reason, word string) {
+// wantProblem wants a problem with a reason, and a word of its detail or fields.
+func (m *testMaster) wantProblem(a *testResponse, status int, reason, substr string) {
 	m.t.Helper()
-	if a.status != status || a.text("reason") != reason || a.header.Get("Content-Type") != "application/problem+json" {
+	if a.status != status || a.stringAt("reason") != reason || a.header.Get("Content-Type") != "application/problem+json" {
 		m.t.Errorf("got %d %s %s, want a problem %d %s", a.status, a.header.Get("Content-Type"), a.raw, status, reason)
 	}
-	if !strings.Contains(string(a.raw), word) {
-		m.t.Errorf("got %s, want %q in it", a.raw, word)
+	if !strings.Contains(string(a.raw), substr) {
+		m.t.Errorf("got %s, want %q in it", a.raw, substr)
 	}
 }

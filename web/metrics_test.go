@@ -21,10 +21,10 @@ import (
 	"github.com/taskraft/taskraft/web/metrics"
 )
 
-const monitoring = "../deploy/monitoring"
+const monitoringDir = "../deploy/monitoring"
 
 // scrape returns /metrics as text.
-func (m *master) scrape() string {
+func (m *testMaster) scrape() string {
 	m.t.Helper()
 	resp, err := http.Get("http://" + m.addr + "/metrics")
 	if err != nil {
@@ -38,25 +38,25 @@ func (m *master) scrape() string {
 	return string(text)
 }
 
-// workOne submits a task of a kind and lets it succeed or die.
-func (m *master) workOne(queue, kind string, seq int, well bool) {
+// runOneTask submits a task of a kind and lets it succeed or die.
+func (m *testMaster) runOneTask(queue, kind string, seq int, succeed bool) {
 	m.t.Helper()
-	m.want(201, "POST", "/tasks", fmt.Sprintf(`{"queue": %q, "kind": %q}`, queue, kind))
-	poll := m.want(200, "POST", "/v1/workers/w:poll", fmt.Sprintf(`{"boot_id": "b", "queues": [{"queue": %q}], "max": 1, "poll_seq": "%d", "wait": "20s"}`, queue, seq))
+	m.wantStatus(201, "POST", "/tasks", fmt.Sprintf(`{"queue": %q, "kind": %q}`, queue, kind))
+	poll := m.wantStatus(200, "POST", "/v1/workers/w:poll", fmt.Sprintf(`{"boot_id": "b", "queues": [{"queue": %q}], "max": 1, "poll_seq": "%d", "wait": "20s"}`, queue, seq))
 	x := poll.body["assignments"].([]any)[0].(map[string]any)
 	verb, report := "complete", "completion"
-	more := ""
-	if !well {
-		verb, report, more = "fail", "failure", `, "error": "no", "permanent": true`
+	extraFields := ""
+	if !succeed {
+		verb, report, extraFields = "fail", "failure", `, "error": "no", "permanent": true`
 	}
-	m.want(200, "POST", "/v1/workers/w:"+verb, fmt.Sprintf(`{"boot_id": "b", %q: {"task": %q, "fence": %q%s}}`, report, x["task"], x["fence"], more))
+	m.wantStatus(200, "POST", "/v1/workers/w:"+verb, fmt.Sprintf(`{"boot_id": "b", %q: {"task": %q, "fence": %q%s}}`, report, x["task"], x["fence"], extraFields))
 }
 
 func TestMetrics(t *testing.T) {
 	m := startMaster(t)
-	m.workOne("mail", "send", 1, true)
-	m.workOne("mail", "send", 2, false)
-	m.want(201, "POST", "/tasks", `{"queue": "mail"}`)
+	m.runOneTask("mail", "send", 1, true)
+	m.runOneTask("mail", "send", 2, false)
+	m.wantStatus(201, "POST", "/tasks", `{"queue": "mail"}`)
 	text := m.scrape()
 	for _, want := range []string{
 		`taskraft_queue_tasks{queue="mail",state="ready"} 1`,
@@ -93,9 +93,9 @@ func TestMetrics(t *testing.T) {
 	if t.Failed() {
 		t.Log(text)
 	}
-	promtool(t, strings.NewReader(text), "check", "metrics")
-	m.usedAreThere(text, "alerts.yml")
-	m.usedAreThere(text, "grafana.json")
+	runPromtool(t, strings.NewReader(text), "check", "metrics")
+	m.checkMetricsExported(text, "alerts.yml")
+	m.checkMetricsExported(text, "grafana.json")
 }
 
 // promtoolPath finds the machine's promtool or the one in .tools, and skips the test if there is none.
@@ -106,42 +106,42 @@ func promtoolPath(t *testing.T) string {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"promtool", unpacked} {
-		if program, err := exec.LookPath(name); err == nil {
-			return program
+		if path, err := exec.LookPath(name); err == nil {
+			return path
 		}
 	}
 	t.Skip("promtool is not installed: make unit installs it")
 	return ""
 }
 
-// promtool runs Prometheus's own checks.
-func promtool(t *testing.T, in io.Reader, args ...string) {
+// runPromtool runs Prometheus's own checks.
+func runPromtool(t *testing.T, in io.Reader, args ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), promtoolPath(t), args...)
-	cmd.Dir, cmd.Stdin = monitoring, in
+	cmd.Dir, cmd.Stdin = monitoringDir, in
 	if out, err := cmd.CombinedOutput(); err != nil || strings.Contains(string(out), "no help") {
 		t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
 }
 
-func TestAlerts(t *testing.T) {
+func TestAlertRulesPassPromtool(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	promtool(t, nil, "check", "rules", "alerts.yml")
-	promtool(t, nil, "test", "rules", "alerts_test.yml")
+	runPromtool(t, nil, "check", "rules", "alerts.yml")
+	runPromtool(t, nil, "test", "rules", "alerts_test.yml")
 }
 
-var series = regexp.MustCompile(`\b(taskraft|process)_[a-z_]+\b`)
+var metricNamePattern = regexp.MustCompile(`\b(taskraft|process)_[a-z_]+\b`)
 
-// usedAreThere wants every series that a file names to be exported.
-func (m *master) usedAreThere(text, file string) {
+// checkMetricsExported wants every series that a file names to be exported.
+func (m *testMaster) checkMetricsExported(text, file string) {
 	m.t.Helper()
-	b, err := os.ReadFile(filepath.Join(monitoring, file))
+	b, err := os.ReadFile(filepath.Join(monitoringDir, file))
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	used := series.FindAllString(string(b), -1)
+	used := metricNamePattern.FindAllString(string(b), -1)
 	if len(used) < 10 {
 		m.t.Errorf("%s names only %q", file, used)
 	}
@@ -155,7 +155,7 @@ func (m *master) usedAreThere(text, file string) {
 // TestNativeHistograms asks as a Prometheus with native histograms does.
 func TestNativeHistograms(t *testing.T) {
 	m := startMaster(t)
-	m.workOne("mail", "send", 1, true)
+	m.runOneTask("mail", "send", 1, true)
 	req, err := http.NewRequestWithContext(t.Context(), "GET", "http://"+m.addr+"/metrics", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -188,8 +188,8 @@ func TestNativeHistograms(t *testing.T) {
 	}
 }
 
-// TestManyQueues (F12) makes more queues than have series of their own.
-func TestManyQueues(t *testing.T) {
+// TestQueueSeriesAreLimited (F12) makes more queues than have series of their own.
+func TestQueueSeriesAreLimited(t *testing.T) {
 	m := startMaster(t)
 	const queues = 1500
 	var lines strings.Builder
@@ -200,7 +200,7 @@ func TestManyQueues(t *testing.T) {
 		}
 		fmt.Fprintf(&lines, "{\"tasks\": [%s]}\n", strings.Join(tasks, ","))
 	}
-	m.want(201, "POST", "/v1/batches", lines.String(), "Content-Type", "application/x-ndjson")
+	m.wantStatus(201, "POST", "/v1/batches", lines.String(), "Content-Type", "application/x-ndjson")
 	w := httptest.NewRecorder() // not a scrape, whose timeout a busy machine with the race detector can exceed
 	promhttp.HandlerFor(metrics.Gatherer(m.node), promhttp.HandlerOpts{}).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
 	text := w.Body.String()
@@ -226,7 +226,7 @@ func TestEveryMetricIsDescribed(t *testing.T) {
 		described["# HELP "+f.Name+" "+f.Help+"\n"] = true
 	}
 	m := startMaster(t)
-	m.workOne("mail", "send", 1, true)
+	m.runOneTask("mail", "send", 1, true)
 	for line := range strings.Lines(m.scrape()) {
 		if strings.HasPrefix(line, "# HELP taskraft_") && !described[line] {
 			t.Errorf("metrics.Families lacks %s", line)

@@ -7,18 +7,18 @@ import (
 	"testing"
 )
 
-// TestPagesFollowRights: who may only watch finds no error on any page, by any search or in any file.
+// TestPagesRespectPermissions: who may only watch finds no error on any page, by any search or in any file.
 // Tokens are for who may administer, without their secrets.
-func TestPagesFollowRights(t *testing.T) {
-	k := startKeyed(t, 1)
-	k.make("/v1/batches", `{"tasks": [{"queue": "mail"}, {"queue": "later", "delay": "24h"}]}`, "id")
-	k.fail("mail", "1")
-	secrets := []string{k.give("ci", "submit:mail")}
+func TestPagesRespectPermissions(t *testing.T) {
+	k := startKeyedCluster(t, 1)
+	k.postAsRoot("/v1/batches", `{"tasks": [{"queue": "mail"}, {"queue": "later", "delay": "24h"}]}`, "id")
+	k.failTask("mail", "1")
+	secrets := []string{k.createToken("ci", "submit:mail")}
 	for _, tt := range []struct {
 		role                     string
 		reads, operates, manages bool
 	}{{"watch", false, false, false}, {"read", true, false, false}, {"operate", true, true, false}, {"admin", true, true, true}} {
-		b, token := k.browser(k.masters[0]), k.give(tt.role, tt.role)
+		b, token := k.newBrowser(k.masters[0]), k.createToken(tt.role, tt.role)
 		secrets = append(secrets, token)
 		b.logIn(token)
 		for path, want := range map[string]struct {
@@ -42,9 +42,9 @@ func TestPagesFollowRights(t *testing.T) {
 			"/ui/batches/1?cancel":    {`value="batch.cancel"`, tt.operates},
 			"/ui/queues?the-menu-has": {`href="ui/tokens"`, tt.manages},
 		} {
-			status, body := b.see(path)
+			status, body := b.getPage(path)
 			if strings.Contains(body, want.text) != want.has {
-				t.Errorf("%s, %s: %d, want %s in it: %v\n%s", tt.role, path, status, want.text, want.has, mainOf(body))
+				t.Errorf("%s, %s: %d, want %s in it: %v\n%s", tt.role, path, status, want.text, want.has, mainElement(body))
 			}
 			for _, secret := range secrets {
 				if strings.Contains(body, secret) {
@@ -56,22 +56,22 @@ func TestPagesFollowRights(t *testing.T) {
 			continue
 		}
 		for verb, target := range map[string]string{"worker.drain": "w", "worker.remove": "w", "batch.cancel": "1"} {
-			if status, body := b.send("/ui/do", url.Values{"verb": {verb}, "target": {target}, "yes": {"1"}}); status != http.StatusForbidden || !strings.Contains(body, "taskraft token allow") {
+			if status, body := b.postForm("/ui/do", url.Values{"verb": {verb}, "target": {target}, "yes": {"1"}}); status != http.StatusForbidden || !strings.Contains(body, "taskraft token allow") {
 				t.Errorf("%s, %s without its button: %d %s", tt.role, verb, status, body)
 			}
 		}
 	}
-	b := k.browser(k.masters[0])
+	b := k.newBrowser(k.masters[0])
 	b.logIn(secrets[3])
-	for verb, said := range map[string]string{"worker.drain": "Done: w receives no new tasks.", "worker.undrain": "Done: w receives tasks again."} {
-		if status, body := b.send("/ui/do", url.Values{"verb": {verb}, "target": {"w"}, "back": {"/ui/workers"}}); status != http.StatusOK || !strings.Contains(body, said) {
+	for verb, message := range map[string]string{"worker.drain": "Done: w receives no new tasks.", "worker.undrain": "Done: w receives tasks again."} {
+		if status, body := b.postForm("/ui/do", url.Values{"verb": {verb}, "target": {"w"}, "back": {"/ui/workers"}}); status != http.StatusOK || !strings.Contains(body, message) {
 			t.Errorf("%s: %d %s", verb, status, body)
 		}
 	}
-	if status, body := b.send("/ui/do", url.Values{"verb": {"worker.remove"}, "target": {"w"}, "yes": {"1"}, "back": {"/ui/workers"}}); status != http.StatusOK || !strings.Contains(body, "Done: removed.") {
+	if status, body := b.postForm("/ui/do", url.Values{"verb": {"worker.remove"}, "target": {"w"}, "yes": {"1"}, "back": {"/ui/workers"}}); status != http.StatusOK || !strings.Contains(body, "Done: removed.") {
 		t.Errorf("worker.remove: %d %s", status, body)
 	}
-	if _, body := b.send("/ui/do", url.Values{"verb": {"batch.cancel"}, "target": {"1"}, "yes": {"1"}, "back": {"/ui/batches/1"}}); !strings.Contains(body, "Done: cancelled") || !strings.Contains(body, "1 cancelled") {
+	if _, body := b.postForm("/ui/do", url.Values{"verb": {"batch.cancel"}, "target": {"1"}, "yes": {"1"}, "back": {"/ui/batches/1"}}); !strings.Contains(body, "Done: cancelled") || !strings.Contains(body, "1 cancelled") {
 		t.Errorf("batch.cancel: %s", body)
 	}
 }

@@ -11,11 +11,11 @@ import (
 	"testing"
 )
 
-// latencies returns the expressions of the Grafana dashboard that read a histogram, with
+// latencyExpressions returns the expressions of the Grafana dashboard that read a histogram, with
 // values for its variables.
-func latencies(t *testing.T) []string {
+func latencyExpressions(t *testing.T) []string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(monitoring, "grafana.json"))
+	text, err := os.ReadFile(filepath.Join(monitoringDir, "grafana.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +39,7 @@ func latencies(t *testing.T) []string {
 // TestLatencyPanels asks each panel for latencies of which all lie between 1 and 2 s, from
 // a Prometheus that keeps classic buckets and from one that keeps native ones.
 func TestLatencyPanels(t *testing.T) {
-	all := latencies(t)
+	all := latencyExpressions(t)
 	if len(all) < 10 {
 		t.Fatalf("only %d panels show latencies", len(all))
 	}
@@ -58,7 +58,7 @@ func TestLatencyPanels(t *testing.T) {
       - {series: 'NAME{queue="a"}', values: '` + none + "+" + some + `x20'}`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if tt.name == "native" && !readsNative(t) {
+			if tt.name == "native" && !supportsNativeHistograms(t) {
 				t.Skip("this promtool is older than native histograms in tests")
 			}
 			var file strings.Builder
@@ -68,12 +68,12 @@ func TestLatencyPanels(t *testing.T) {
 				fmt.Fprintf(&file, "  - interval: 1m\n    input_series:%s\n", strings.ReplaceAll(tt.series, "NAME", name))
 				fmt.Fprintf(&file, "    promql_expr_test:\n      - {eval_time: 15m, expr: %q, exp_samples: [{labels: '{}', value: 1}]}\n", "count(("+expr+") > 1 < 2)")
 			}
-			promtool(t, nil, "test", "rules", write(t, file.String()))
+			runPromtool(t, nil, "test", "rules", writeTempFile(t, file.String()))
 		})
 	}
 }
 
-func write(t *testing.T, text string) string {
+func writeTempFile(t *testing.T, text string) string {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "test.yml")
 	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
@@ -82,9 +82,9 @@ func write(t *testing.T, text string) string {
 	return name
 }
 
-// readsNative reports whether promtool understands native histograms in its tests.
-func readsNative(t *testing.T) bool {
+// supportsNativeHistograms reports whether promtool understands native histograms in its tests.
+func supportsNativeHistograms(t *testing.T) bool {
 	t.Helper()
 	text := "tests:\n  - input_series: [{series: x, values: '{{count:1}}'}]\n"
-	return exec.CommandContext(t.Context(), promtoolPath(t), "test", "rules", write(t, text)).Run() == nil
+	return exec.CommandContext(t.Context(), promtoolPath(t), "test", "rules", writeTempFile(t, text)).Run() == nil
 }

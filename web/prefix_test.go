@@ -11,20 +11,20 @@ import (
 	"testing"
 )
 
-// TestDashboardUnderAPath shows the dashboard below a path, as a proxy does that strips it
+// TestDashboardWorksUnderPathPrefix shows the dashboard below a path, as a proxy does that strips it
 // and says nothing: every link, file and redirect stays below.
-func TestDashboardUnderAPath(t *testing.T) {
+func TestDashboardWorksUnderPathPrefix(t *testing.T) {
 	m := startMaster(t)
-	id := m.want(201, "POST", "/tasks", `{"queue": "a"}`).text("id")
+	id := m.wantStatus(201, "POST", "/tasks", `{"queue": "a"}`).stringAt("id")
 	to, _ := url.Parse("http://" + m.addr)
 	proxy := httptest.NewServer(http.StripPrefix("/some/where", &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(to) }}))
 	defer proxy.Close()
 	links := regexp.MustCompile(`<(?:a|link|script|form) [^>]*?(?:href|src|action)="([^"]*)"`)
 	root := regexp.MustCompile(`<base href="([^"]*)">`)
-	seen, open := map[string]bool{}, []string{proxy.URL + "/some/where/", proxy.URL + "/some/where/ui", proxy.URL + "/some/where/ui/tasks/" + id}
-	for len(open) > 0 {
-		at := open[0]
-		open = open[1:]
+	seen, pending := map[string]bool{}, []string{proxy.URL + "/some/where/", proxy.URL + "/some/where/ui", proxy.URL + "/some/where/ui/tasks/" + id}
+	for len(pending) > 0 {
+		at := pending[0]
+		pending = pending[1:]
 		if at, _, _ = strings.Cut(at, "#"); seen[at] {
 			continue
 		}
@@ -56,7 +56,7 @@ func TestDashboardUnderAPath(t *testing.T) {
 				t.Fatal(err)
 			}
 			if next.Host != m.addr { // which the list of masters leads to
-				open = append(open, next.String())
+				pending = append(pending, next.String())
 			}
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// write sends a text on a connection of its own and reads one answer with its body.
-func (m *master) write(text string) (*http.Response, string, net.Conn) {
+// rawRoundTrip sends a text on a connection of its own and reads one answer with its body.
+func (m *testMaster) rawRoundTrip(text string) (*http.Response, string, net.Conn) {
 	m.t.Helper()
 	conn, err := net.Dial("tcp", m.addr)
 	if err != nil {
@@ -35,9 +35,9 @@ func (m *master) write(text string) (*http.Response, string, net.Conn) {
 	return resp, string(body), conn
 }
 
-// TestChecksAnswerEverybody asks as balancers and Prometheus do, who know a master by any
+// TestHealthAndMetricsAcceptAnyHost asks as balancers and Prometheus do, who know a master by any
 // name or by none.
-func TestChecksAnswerEverybody(t *testing.T) {
+func TestHealthAndMetricsAcceptAnyHost(t *testing.T) {
 	m := startMaster(t)
 	for _, path := range []string{"/livez", "/readyz", "/metrics"} {
 		for _, request := range []string{
@@ -59,19 +59,19 @@ func TestChecksAnswerEverybody(t *testing.T) {
 			}
 		}
 	}
-	if resp, body, _ := m.write("GET /v1/queues HTTP/1.0\r\n\r\n"); resp.StatusCode != 200 {
+	if resp, body, _ := m.rawRoundTrip("GET /v1/queues HTTP/1.0\r\n\r\n"); resp.StatusCode != 200 {
 		t.Errorf("a read without a Host: %s %s", resp.Status, body)
 	}
-	if resp, _, _ := m.write("GET /v1/queues HTTP/1.0\r\nHost: balancer.example\r\n\r\n"); resp.StatusCode != 421 {
+	if resp, _, _ := m.rawRoundTrip("GET /v1/queues HTTP/1.0\r\nHost: balancer.example\r\n\r\n"); resp.StatusCode != 421 {
 		t.Errorf("a read under a foreign name: %s, want 421", resp.Status)
 	}
 }
 
-// TestFraming sends requests whose end is ambiguous, with another one hidden behind it.
-func TestFraming(t *testing.T) {
+// TestAmbiguousFramingIsRejected sends requests whose end is ambiguous, with another one hidden behind it.
+func TestAmbiguousFramingIsRejected(t *testing.T) {
 	m := startMaster(t)
 	head := "POST /tasks HTTP/1.1\r\nHost: " + m.addr + "\r\nContent-Type: application/json\r\n"
-	hidden := "POST /tasks HTTP/1.1\r\nHost: " + m.addr + "\r\nContent-Type: application/json\r\nContent-Length: 18\r\n\r\n{\"kind\": \"hidden\"}"
+	smuggled := "POST /tasks HTTP/1.1\r\nHost: " + m.addr + "\r\nContent-Type: application/json\r\nContent-Length: 18\r\n\r\n{\"kind\": \"hidden\"}"
 	before := "GET /livez HTTP/1.1\r\nHost: a\r\n\r\n"
 	for _, tt := range []struct{ name, request string }{
 		{"length and chunks", head + "Content-Length: 7\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n"},
@@ -85,8 +85,8 @@ func TestFraming(t *testing.T) {
 		{"chunks in HTTP/1.0", strings.Replace(head, "1.1", "1.0", 1) + "Transfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			m := &master{t: t, addr: m.addr}
-			resp, _, conn := m.write(tt.request + hidden)
+			m := &testMaster{t: t, addr: m.addr}
+			resp, _, conn := m.rawRoundTrip(tt.request + smuggled)
 			if resp.StatusCode != 400 || !resp.Close {
 				t.Errorf("got %s, close %v: want 400 and the end of the connection", resp.Status, resp.Close)
 			}
@@ -94,18 +94,18 @@ func TestFraming(t *testing.T) {
 				t.Errorf("the connection goes on with %q, %v", rest, err)
 			}
 			// A client that sends more at once gets what it asked for before.
-			if resp, _, _ := m.write(before + tt.request + hidden); resp.StatusCode != 200 {
+			if resp, _, _ := m.rawRoundTrip(before + tt.request + smuggled); resp.StatusCode != 200 {
 				t.Errorf("the request before it: %s", resp.Status)
 			}
 		})
 	}
-	if got := m.want(200, "GET", "/v1/tasks", ""); got.body["tasks"] != nil {
+	if got := m.wantStatus(200, "GET", "/v1/tasks", ""); got.body["tasks"] != nil {
 		t.Errorf("tasks: %s", got.raw)
 	}
 }
 
-// TestPipelined sends many requests in one piece, and in pieces of every size.
-func TestPipelined(t *testing.T) {
+// TestPipelinedRequestsAreServed sends many requests in one piece, and in pieces of every size.
+func TestPipelinedRequestsAreServed(t *testing.T) {
 	m := startMaster(t)
 	head := "POST /tasks HTTP/1.1\r\nHost: " + m.addr + "\r\nContent-Type: application/json\r\n"
 	text := head + "Content-Length: 2\r\n\r\n{}" +
@@ -134,9 +134,9 @@ func TestPipelined(t *testing.T) {
 	}
 }
 
-func TestMethods(t *testing.T) {
+func TestOptionsHeadAndAllow(t *testing.T) {
 	m := startMaster(t)
-	id := m.want(201, "POST", "/tasks", `{}`).text("id")
+	id := m.wantStatus(201, "POST", "/tasks", `{}`).stringAt("id")
 	for path, allow := range map[string]string{
 		"/livez": "GET, HEAD, OPTIONS", "/readyz": "GET, HEAD, OPTIONS", "/metrics": "GET, HEAD, OPTIONS", "/": "GET, HEAD, OPTIONS",
 		"/openapi.json": "GET, HEAD, OPTIONS", "/openapi3.json": "GET, HEAD, OPTIONS", "/tasks": "OPTIONS, POST", "/v1/tasks": "GET, HEAD, OPTIONS, POST",
@@ -155,14 +155,14 @@ func TestMethods(t *testing.T) {
 			}
 		}
 		if strings.Contains(allow, "HEAD") {
-			sameHeaders(t, "http://"+m.addr+path)
+			checkHeadMatchesGet(t, "http://"+m.addr+path)
 		}
 	}
-	m.refused(m.call("OPTIONS", "/v1/nothing", ""), 404, "NO_ROUTE", "nothing")
+	m.wantProblem(m.call("OPTIONS", "/v1/nothing", ""), 404, "NO_ROUTE", "nothing")
 }
 
-// sameHeaders wants of HEAD what GET has, without the body.
-func sameHeaders(t *testing.T, url string) {
+// checkHeadMatchesGet wants of HEAD what GET has, without the body.
+func checkHeadMatchesGet(t *testing.T, url string) {
 	t.Helper()
 	var seen [2]string
 	for i, method := range []string{"GET", "HEAD"} {

@@ -19,25 +19,25 @@ import (
 	"github.com/taskraft/taskraft/web/api"
 )
 
-// intercepted is a master's API with a function around each unary call.
-type intercepted struct {
+// interceptedConn is a master's API with a function around each unary call.
+type interceptedConn struct {
 	api.Conn
 	around func(call func() error) error
 }
 
-func (c intercepted) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+func (c interceptedConn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	return c.around(func() error { return c.Conn.Invoke(ctx, method, args, reply, opts...) })
 }
 
-func rejection(code codes.Code, why string) error {
-	st, _ := status.New(code, why).WithDetails(&errdetails.ErrorInfo{Reason: why, Domain: reason.Domain})
+func newRejection(code codes.Code, errReason string) error {
+	st, _ := status.New(code, errReason).WithDetails(&errdetails.ErrorInfo{Reason: errReason, Domain: reason.Domain})
 	return st.Err()
 }
 
-// edge serves the API of m on another port, as a master that believes in a leader and a feature level.
-func (m *master) edge(t *testing.T, l leader.Leader, level uint32, around func(func() error) error) *master {
+// startEdge serves the API of m on another port, as a master that believes in a leader and a feature level.
+func (m *testMaster) startEdge(t *testing.T, l leader.Leader, level uint32, around func(func() error) error) *testMaster {
 	h := api.New(api.Config{
-		Conn: intercepted{m.conn.(api.Conn), around}, Name: "edge", FeatureLevel: func() uint32 { return level },
+		Conn: interceptedConn{m.conn.(api.Conn), around}, Name: "edge", FeatureLevel: func() uint32 { return level },
 		Leader: func() (leader.Leader, <-chan struct{}) { return l, nil },
 	})
 	server := httptest.NewServer(h)
@@ -45,19 +45,19 @@ func (m *master) edge(t *testing.T, l leader.Leader, level uint32, around func(f
 		h.Close()
 		server.Close()
 	})
-	return &master{t: t, addr: server.Listener.Addr().String()}
+	return &testMaster{t: t, addr: server.Listener.Addr().String()}
 }
 
 // A submit without a key survives the loss of its leader, and creates one task (S3).
-func TestInterruptedSubmitIsRepeated(t *testing.T) {
+func TestInterruptedSubmitIsRetried(t *testing.T) {
 	t.Parallel()
 	m := startMaster(t)
 	type try = func(call func() error) error
 	passes := func(call func() error) error { return call() }
-	lost := func(func() error) error { return rejection(codes.Aborted, reason.OutcomeUnknown) }
+	lost := func(func() error) error { return newRejection(codes.Aborted, reason.OutcomeUnknown) }
 	applied := func(call func() error) error { _ = call(); return lost(nil) }
 	hangsUp := func(call func() error) error { _ = call(); panic(http.ErrAbortHandler) }
-	overloaded := func(func() error) error { return rejection(codes.ResourceExhausted, reason.Overloaded) }
+	overloaded := func(func() error) error { return newRejection(codes.ResourceExhausted, reason.Overloaded) }
 	for name, tt := range map[string]struct {
 		forwarded bool
 		level     uint32
@@ -76,21 +76,21 @@ func TestInterruptedSubmitIsRepeated(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var n atomic.Int32
 			tries := append([]try{overloaded}, tt.tries...) // the first number never reaches the table
-			edge := m.edge(t, leader.Leader{Name: "n1", Self: true}, tt.level, func(call func() error) error { return tries[n.Add(1)-1](call) })
+			edge := m.startEdge(t, leader.Leader{Name: "n1", Self: true}, tt.level, func(call func() error) error { return tries[n.Add(1)-1](call) })
 			if tt.forwarded {
-				edge = m.edge(t, leader.Leader{Name: "n1", HTTP: edge.addr}, tt.level, func(func() error) error {
-					return rejection(codes.FailedPrecondition, reason.NotLeader)
+				edge = m.startEdge(t, leader.Leader{Name: "n1", HTTP: edge.addr}, tt.level, func(func() error) error {
+					return newRejection(codes.FailedPrecondition, reason.NotLeader)
 				})
 			}
 			before := m.node.Status().Tasks
-			edge.want(429, "POST", "/v1/tasks", `{"kind": "k"}`)
-			edge.want(tt.status, "POST", "/v1/tasks", `{"kind": "k", "delay": "5m", "labels": {"a": "1", "b": "2"}}`)
+			edge.wantStatus(429, "POST", "/v1/tasks", `{"kind": "k"}`)
+			edge.wantStatus(tt.status, "POST", "/v1/tasks", `{"kind": "k", "delay": "5m", "labels": {"a": "1", "b": "2"}}`)
 			if created := m.node.Status().Tasks - before; created != 1 {
 				t.Error(invariant.Violation("S3", "%d tasks were created", created))
 			}
 		})
 	}
-	events := string(m.want(200, "GET", "/v1/events?types=created", "").raw)
+	events := string(m.wantStatus(200, "GET", "/v1/events?types=created", "").raw)
 	if strings.Count(events, `"client:127.0.0.1`) != m.node.Status().Tasks {
 		t.Errorf("want the callers' addresses in %s", events)
 	}

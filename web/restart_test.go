@@ -10,28 +10,28 @@ import (
 )
 
 // A master starts alone, from a snapshot with a token that was revoked and a task that was cancelled since.
-func TestRestartedMasterVouchesForNothing(t *testing.T) {
+func TestRestartedMasterDoesNotServeStaleState(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
 	t.Parallel()
-	k := startKeyed(t, 3)
-	revoked, valid := k.give("old", "read"), k.give("new", "read")
-	task := "/v1/tasks/" + k.make("/v1/tasks", "{}", "id")
-	k.follow(k.masters[1])
+	k := startKeyedCluster(t, 3)
+	revoked, valid := k.createToken("old", "read"), k.createToken("new", "read")
+	task := "/v1/tasks/" + k.postAsRoot("/v1/tasks", "{}", "id")
+	k.awaitCatchUp(k.masters[1])
 	if _, _, err := k.masters[1].node.Compact(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	k.make(task+":cancel", "{}", "")
-	if status, body := k.ask(k.root, k.masters[0], "", "DELETE", "/v1/tokens/old", ""); status != http.StatusOK {
+	k.postAsRoot(task+":cancel", "{}", "")
+	if status, body := k.request(k.rootClient, k.masters[0], "", "DELETE", "/v1/tokens/old", ""); status != http.StatusOK {
 		t.Fatal(body)
 	}
 	for _, i := range []int{2, 1, 0} {
 		k.masters[i].stop()
 	}
-	restart := func(m *master) *master {
-		m.cfg.Negotiator = trust.NewNegotiator(partyOf(t, trust.Master, k.key), false)
-		return runConfigured(t, m.cfg)
+	restart := func(m *testMaster) *testMaster {
+		m.cfg.Negotiator = trust.NewNegotiator(newCredentials(t, trust.Master, k.key), false)
+		return runMasterWithConfig(t, m.cfg)
 	}
 	m := restart(k.masters[1])
 	task += "?consistency=STALE"
@@ -49,12 +49,12 @@ func TestRestartedMasterVouchesForNothing(t *testing.T) {
 		{"", "/ui/cluster", 200},
 		{"", "/metrics", 200},
 	} {
-		client := k.anybody
+		client := k.anonClient
 		if c.token == "" {
-			client = k.root
+			client = k.rootClient
 		}
 		// A request that counts as forwarded does not wait for a leader.
-		resp := k.open(client, m, c.token, "GET", c.path, "", "Taskraft-Forwarded", "test")
+		resp := k.openRequest(client, m, c.token, "GET", c.path, "", "Taskraft-Forwarded", "test")
 		body, err := io.ReadAll(resp.Body)
 		resp.Body.Close()
 		if err != nil || resp.StatusCode != c.status || strings.Contains(string(body), "(table).") {
@@ -63,10 +63,10 @@ func TestRestartedMasterVouchesForNothing(t *testing.T) {
 	}
 
 	restart(k.masters[0])
-	if status, body := k.ask(k.anybody, m, revoked, "GET", task, ""); status != http.StatusUnauthorized {
+	if status, body := k.request(k.anonClient, m, revoked, "GET", task, ""); status != http.StatusUnauthorized {
 		t.Errorf("with a leader, the revoked token gets %d %s", status, body)
 	}
-	if _, body := k.ask(k.anybody, m, valid, "GET", task, ""); !strings.Contains(body, "CANCELLED") {
+	if _, body := k.request(k.anonClient, m, valid, "GET", task, ""); !strings.Contains(body, "CANCELLED") {
 		t.Errorf("with a leader, the valid token gets %s", body)
 	}
 }

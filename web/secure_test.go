@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-func partyOf(t *testing.T, role trust.Role, k *trust.Key) *trust.Credentials {
+func newCredentials(t *testing.T, role trust.Role, k *trust.Key) *trust.Credentials {
 	t.Helper()
 	p, err := trust.FromKeys([]*trust.Key{k}, role, "test", "127.0.0.1")
 	if err != nil {
@@ -34,16 +34,16 @@ func newKey(t *testing.T) *trust.Key {
 
 // The HTTP ports of a locked cluster: who has the key gets answers, also by way of a master
 // that does not lead. Others only learn whether a master lives.
-func TestLockedCluster(t *testing.T) {
+func TestLockedClusterRequiresAuthentication(t *testing.T) {
 	key := newKey(t)
-	masters := startWith(t, 3, func() *trust.Negotiator { return trust.NewNegotiator(partyOf(t, trust.Master, key), false) })
-	old := partyOf(t, trust.Root, key).Client(trust.HTTP)
+	masters := startMastersWith(t, 3, func() *trust.Negotiator { return trust.NewNegotiator(newCredentials(t, trust.Master, key), false) })
+	old := newCredentials(t, trust.Root, key).Client(trust.HTTP)
 	old.MinVersion, old.MaxVersion = tls.VersionTLS12, tls.VersionTLS12
 	callers := map[string]*http.Client{}
 	for name, cfg := range map[string]*tls.Config{
-		"root": partyOf(t, trust.Root, key).Client(trust.HTTP), "a browser": {InsecureSkipVerify: true}, "TLS 1.2": old,
+		"root": newCredentials(t, trust.Root, key).Client(trust.HTTP), "a browser": {InsecureSkipVerify: true}, "TLS 1.2": old,
 		"another key": func() *tls.Config {
-			c := partyOf(t, trust.Root, newKey(t)).Client(trust.HTTP)
+			c := newCredentials(t, trust.Root, newKey(t)).Client(trust.HTTP)
 			c.VerifyConnection = nil // it does not look whom it calls
 			return c
 		}(),
@@ -96,9 +96,11 @@ func TestLockedCluster(t *testing.T) {
 }
 
 // startUnlocked runs a master with a cluster key that also speaks plain text.
-func startUnlocked(t *testing.T) *master {
+func startUnlocked(t *testing.T) *testMaster {
 	t.Helper()
-	m := startWith(t, 1, func() *trust.Negotiator { return trust.NewNegotiator(partyOf(t, trust.Master, newKey(t)), false) })[0]
+	m := startMastersWith(t, 1, func() *trust.Negotiator {
+		return trust.NewNegotiator(newCredentials(t, trust.Master, newKey(t)), false)
+	})[0]
 	if err := m.node.SetLock(t.Context(), false, false); err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +109,7 @@ func startUnlocked(t *testing.T) *master {
 
 // A stream that a browser follows with TLS, without a certificate, ends when the cluster is
 // locked: a new request would be refused.
-func TestLockEndsStreamsOfStrangers(t *testing.T) {
+func TestLockClosesUnauthenticatedStreams(t *testing.T) {
 	m := startUnlocked(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
@@ -136,7 +138,7 @@ func TestLockEndsStreamsOfStrangers(t *testing.T) {
 
 // While the cluster is not locked, who makes requests is no stranger, with or without a
 // certificate: many callers may come from the one address of a proxy.
-func TestUnlockedClusterCountsNoCallers(t *testing.T) {
+func TestUnlockedClusterDoesNotLimitAnonymousConnections(t *testing.T) {
 	m := startUnlocked(t)
 	callers := make([]net.Conn, 600) // all of them are there before one says anything
 	for i := range callers {

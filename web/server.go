@@ -21,12 +21,12 @@ import (
 
 // Limits of the transport.
 const (
-	headersWithin = 5 * time.Second
-	idleFor       = 2 * time.Minute
-	maxHeaders    = 16 << 10
-	maxConns      = 4096
-	// maxAnonymousBody limits a request without a credential. The largest one is the login form.
-	maxAnonymousBody = 16 << 10
+	readHeaderTimeout = 5 * time.Second
+	idleTimeout       = 2 * time.Minute
+	maxHeaderBytes    = 16 << 10
+	maxConns          = 4096
+	// maxAnonymousBodyBytes limits a request without a credential. The largest one is the login form.
+	maxAnonymousBodyBytes = 16 << 10
 )
 
 // Config is what the HTTP side needs.
@@ -58,44 +58,44 @@ type Config struct {
 
 // Server answers HTTP for one master.
 type Server struct {
-	http  *http.Server
-	gate  *trust.Negotiator
-	api   *api.Handler
-	pages *dashboard.Handler
+	http       *http.Server
+	negotiator *trust.Negotiator
+	api        *api.Handler
+	dashboard  *dashboard.Handler
 }
 
 // NewServer returns a server; Serve starts it.
 func NewServer(cfg Config) *Server {
-	calls := api.New(api.Config{
+	apiHandler := api.New(api.Config{
 		Conn: cfg.Conn, Leader: cfg.Node.Leader, FeatureLevel: cfg.Node.FeatureLevel, Name: cfg.Name, MaxPayload: cfg.MaxPayload, Negotiator: cfg.Negotiator,
 	})
 	mux := http.NewServeMux()
-	mux.Handle("/", calls)
-	open := openPaths(cfg.Node)
-	for path, h := range open {
+	mux.Handle("/", apiHandler)
+	anyHost := anyHostHandlers(cfg.Node)
+	for path, h := range anyHost {
 		mux.Handle(path, problem.ReadOnly(h))
 	}
 	for path, h := range debug.Handlers(cfg.Debug) {
 		mux.Handle(path, problem.ReadOnly(h))
 	}
-	pages := dashboard.New(dashboard.Config{
-		Node: cfg.Node, Conn: cfg.Conn, API: calls, Ask: calls.QueryPeer, Callers: cfg.Callers, Name: cfg.Name, History: cfg.Node.HistoryPath(), Logger: cfg.Logger,
+	dashboardHandler := dashboard.New(dashboard.Config{
+		Node: cfg.Node, Conn: cfg.Conn, API: apiHandler, Ask: apiHandler.QueryPeer, Callers: cfg.Callers, Name: cfg.Name, History: cfg.Node.HistoryPath(), Logger: cfg.Logger,
 		SignIn: sso.NewSignIn(cfg.Node, cfg.Negotiator, cfg.OIDCSecretFile, cfg.Logger),
 	})
-	mux.Handle("/ui/", pages)
+	mux.Handle("/ui/", dashboardHandler)
 	for _, path := range []string{"/{$}", "/ui"} { // a relative link stays below a proxy's path
 		mux.Handle(path, problem.ReadOnly(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Location", "ui/")
 			w.WriteHeader(http.StatusSeeOther)
 		})))
 	}
-	g := newGuard(cfg, open)
-	g.askToLogIn = pages.AskToLogIn
-	return &Server{api: calls, pages: pages, gate: cfg.Negotiator, http: &http.Server{
-		Handler:           g.around(announceMembers(cfg, mux)),
-		ReadHeaderTimeout: headersWithin,
-		IdleTimeout:       idleFor,
-		MaxHeaderBytes:    maxHeaders,
+	g := newRequestGuard(cfg, anyHost)
+	g.serveLoginPage = dashboardHandler.AskToLogIn
+	return &Server{api: apiHandler, dashboard: dashboardHandler, negotiator: cfg.Negotiator, http: &http.Server{
+		Handler:           g.wrap(announceMembers(cfg, mux)),
+		ReadHeaderTimeout: readHeaderTimeout,
+		IdleTimeout:       idleTimeout,
+		MaxHeaderBytes:    maxHeaderBytes,
 		ConnContext:       withConn,
 		ConnState:         connStateChanged,
 		ErrorLog:          slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelDebug),
@@ -106,9 +106,9 @@ func NewServer(cfg Config) *Server {
 // of auth.NewContext. It ends with the server.
 func (s *Server) API() http.Handler { return s.api }
 
-// openPaths are read by balancers, supervisors and Prometheus under any name or address,
+// anyHostHandlers are read by balancers, supervisors and Prometheus under any name or address,
 // also without one. They hold nothing of a task.
-func openPaths(n *cluster.Node) map[string]http.Handler {
+func anyHostHandlers(n *cluster.Node) map[string]http.Handler {
 	checks := health.New(n)
 	return map[string]http.Handler{
 		"/livez": http.HandlerFunc(checks.ServeLive),
@@ -122,7 +122,7 @@ func openPaths(n *cluster.Node) map[string]http.Handler {
 // Serve answers on l until Stop or Close; more than a few thousand connections at a
 // time are closed at once.
 func (s *Server) Serve(l net.Listener) error {
-	err := s.http.Serve(&capped{Listener: s.gate.Listen(trust.HTTP, l), maxSlots: maxConns})
+	err := s.http.Serve(&limitedListener{Listener: s.negotiator.Listen(trust.HTTP, l), maxSlots: maxConns})
 	if err == http.ErrServerClosed {
 		return nil
 	}
@@ -131,7 +131,7 @@ func (s *Server) Serve(l net.Listener) error {
 
 // Stop lets running requests end until ctx is done, then closes every connection.
 func (s *Server) Stop(ctx context.Context) {
-	s.pages.Close()                  // open pages would wait for ever
+	s.dashboard.Close()              // open pages would wait for ever
 	if s.http.Shutdown(ctx) != nil { // some did not end in time
 		s.Close()
 	}
@@ -141,6 +141,6 @@ func (s *Server) Stop(ctx context.Context) {
 // Close closes the listener and every connection at once.
 func (s *Server) Close() {
 	_ = s.http.Close() // a listener that is closed already
-	s.pages.Close()
+	s.dashboard.Close()
 	s.api.Close()
 }

@@ -12,14 +12,14 @@ import (
 	"github.com/coder/websocket"
 )
 
-// socket is a client's end of a WebSocket.
-type socket struct {
+// testSocket is a client's end of a WebSocket.
+type testSocket struct {
 	t    *testing.T
 	ctx  context.Context
 	conn *websocket.Conn
 }
 
-func dial(t *testing.T, url string, options *websocket.DialOptions) (*socket, *http.Response) {
+func dialSocket(t *testing.T, url string, options *websocket.DialOptions) (*testSocket, *http.Response) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
@@ -31,27 +31,27 @@ func dial(t *testing.T, url string, options *websocket.DialOptions) (*socket, *h
 		return nil, resp
 	}
 	t.Cleanup(func() { conn.CloseNow() })
-	return &socket{t, ctx, conn}, resp
+	return &testSocket{t, ctx, conn}, resp
 }
 
-func (m *master) socket(path string) *socket {
+func (m *testMaster) openSocket(path string) *testSocket {
 	m.t.Helper()
-	s, resp := dial(m.t, "ws://"+m.addr+path, nil)
+	s, resp := dialSocket(m.t, "ws://"+m.addr+path, nil)
 	if s == nil {
 		m.t.Fatalf("open %s: %s", path, resp.Status)
 	}
 	return s
 }
 
-func (s *socket) send(format string, args ...any) {
+func (s *testSocket) send(format string, args ...any) {
 	s.t.Helper()
 	if err := s.conn.Write(s.ctx, websocket.MessageText, fmt.Appendf(nil, format, args...)); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-// until reads up to a message that has a field, and returns the field, or the first item of a list.
-func (s *socket) until(field string) *answer {
+// readUntil reads up to a message that has a field, and returns the field, or the first item of a list.
+func (s *testSocket) readUntil(field string) *testResponse {
 	s.t.Helper()
 	for {
 		_, raw, err := s.conn.Read(s.ctx)
@@ -63,12 +63,12 @@ func (s *socket) until(field string) *answer {
 			s.t.Fatalf("%v in %s", err, raw)
 		}
 		v, ok := m[field]
-		if list, many := v.([]any); many {
+		if list, isList := v.([]any); isList {
 			v = list[0]
 		}
 		if ok {
 			body, _ := v.(map[string]any)
-			return &answer{raw: raw, body: body}
+			return &testResponse{raw: raw, body: body}
 		}
 		if m["error"] != nil {
 			s.t.Fatalf("waiting for %s: %s", field, raw)
@@ -76,8 +76,8 @@ func (s *socket) until(field string) *answer {
 	}
 }
 
-// closed reads to the end, and returns the close code, or -1 if the connection was cut.
-func (s *socket) closed() int {
+// awaitClose reads to the end, and returns the close code, or -1 if the connection was cut.
+func (s *testSocket) awaitClose() int {
 	s.t.Helper()
 	for {
 		if _, _, err := s.conn.Read(s.ctx); s.ctx.Err() != nil {
@@ -88,81 +88,81 @@ func (s *socket) closed() int {
 	}
 }
 
-func (s *socket) fails(status int, reason, word string) {
+func (s *testSocket) wantError(status int, reason, substr string) {
 	s.t.Helper()
-	if a := s.until("error"); a.body["status"] != float64(status) || a.text("reason") != reason || !strings.Contains(string(a.raw), word) {
-		s.t.Errorf("got %s, want %d %s and %q", a.raw, status, reason, word)
+	if a := s.readUntil("error"); a.body["status"] != float64(status) || a.stringAt("reason") != reason || !strings.Contains(string(a.raw), substr) {
+		s.t.Errorf("got %s, want %d %s and %q", a.raw, status, reason, substr)
 	}
-	if code := s.closed(); code != 4000+status {
+	if code := s.awaitClose(); code != 4000+status {
 		s.t.Errorf("closed with %d, want %d", code, 4000+status)
 	}
 }
 
-const attach = `{"attach": {"worker_id": %q, "boot_id": "b", "queues": [{"queue": %q}], "slots": 1, "ttl": "5m", "held": [%s]}}`
+const attachFormat = `{"attach": {"worker_id": %q, "boot_id": "b", "queues": [{"queue": %q}], "slots": 1, "ttl": "5m", "held": [%s]}}`
 
-func TestSocketsAtEveryMaster(t *testing.T) {
+func TestWebSocketsWorkAtEveryMaster(t *testing.T) {
 	masters := startMasters(t, 3)
 	for i, m := range masters[:2] {
 		name := fmt.Sprint("q", i)
-		results, work := m.socket("/v1/tasks:watch"), m.socket("/v1/workers:work")
-		work.send(attach, name, name, "")
-		work.until("attached")
-		id := m.want(201, "POST", "/v1/tasks", `{"queue": "`+name+`", "text": "in"}`).text("id")
+		results, work := m.openSocket("/v1/tasks:watch"), m.openSocket("/v1/workers:work")
+		work.send(attachFormat, name, name, "")
+		work.readUntil("attached")
+		id := m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "`+name+`", "text": "in"}`).stringAt("id")
 		results.send(`{"ids": [%s, 999999]}`, id)
-		if got := results.until("unknown"); !strings.Contains(string(got.raw), `"999999"`) {
+		if got := results.readUntil("unknown"); !strings.Contains(string(got.raw), `"999999"`) {
 			t.Errorf("got %s, want the unknown id", got.raw)
 		}
-		got := work.until("assignments")
-		if got.text("task") != id || got.text("payload") != "aW4=" {
+		got := work.readUntil("assignments")
+		if got.stringAt("task") != id || got.stringAt("payload") != "aW4=" {
 			t.Fatalf("got %s, want task %s", got.raw, id)
 		}
-		m.want(200, "POST", "/v1/workers/"+name+":heartbeat", `{"boot_id": "b"}`) // as SDKs send it from another thread
-		idle := m.socket("/v1/tasks:watch")
-		idle.until("position")
+		m.wantStatus(200, "POST", "/v1/workers/"+name+":heartbeat", `{"boot_id": "b"}`) // as SDKs send it from another thread
+		idle := m.openSocket("/v1/tasks:watch")
+		idle.readUntil("position")
 		if err := idle.conn.Ping(idle.conn.CloseRead(idle.ctx)); err != nil {
 			t.Errorf("ping: %v", err)
 		}
 		idle.conn.CloseNow()
-		work.send(`{"completions": [{"task": %s, "fence": %s, "result": "b3V0"}]}`, id, got.text("fence"))
-		if got := work.until("outcomes"); got.text("outcome") != "ACCEPTED" {
+		work.send(`{"completions": [{"task": %s, "fence": %s, "result": "b3V0"}]}`, id, got.stringAt("fence"))
+		if got := work.readUntil("outcomes"); got.stringAt("outcome") != "ACCEPTED" {
 			t.Errorf("got %s", got.raw)
 		}
-		if got := results.until("ended"); got.text("id") != id || got.text("result") != "b3V0" {
+		if got := results.readUntil("ended"); got.stringAt("id") != id || got.stringAt("result") != "b3V0" {
 			t.Errorf("got %s, want the result of task %s", got.raw, id)
 		}
 		work.send(`{"goodbye": true}`)
-		if code := work.closed(); code != int(websocket.StatusNormalClosure) {
+		if code := work.awaitClose(); code != int(websocket.StatusNormalClosure) {
 			t.Errorf("closed with %d after a goodbye", code)
 		}
 	}
 
-	stay := &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
-	_, resp := dial(t, "ws://"+masters[1].addr+"/v1/tasks:watch?redirect=1", &websocket.DialOptions{HTTPClient: stay})
+	noRedirects := &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	_, resp := dialSocket(t, "ws://"+masters[1].addr+"/v1/tasks:watch?redirect=1", &websocket.DialOptions{HTTPClient: noRedirects})
 	if want := "http://" + masters[0].addr + "/v1/tasks:watch"; resp.StatusCode != 307 || resp.Header.Get("Location") != want {
 		t.Errorf("got %s to %s, want a redirect to %s", resp.Status, resp.Header.Get("Location"), want)
 	}
 
 	// An attempt outlives its leader: the worker attaches again, and reports to the next one.
 	m := masters[1]
-	id := m.want(201, "POST", "/v1/tasks", `{"queue": "moving"}`).text("id")
-	results, work := m.socket("/v1/tasks:watch"), m.socket("/v1/workers:work")
-	results.until("position")
-	work.send(attach, "w", "moving", "")
-	fence := work.until("assignments").text("fence")
-	m.want(200, "POST", "/v1/cluster:transfer", "{}")
-	work.closed()
-	results.closed()
-	m.want(200, "GET", "/v1/tasks/"+id, "") // the next leader serves
-	results, work = m.socket("/v1/tasks:watch"), m.socket("/v1/workers:work")
+	id := m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "moving"}`).stringAt("id")
+	results, work := m.openSocket("/v1/tasks:watch"), m.openSocket("/v1/workers:work")
+	results.readUntil("position")
+	work.send(attachFormat, "w", "moving", "")
+	fence := work.readUntil("assignments").stringAt("fence")
+	m.wantStatus(200, "POST", "/v1/cluster:transfer", "{}")
+	work.awaitClose()
+	results.awaitClose()
+	m.wantStatus(200, "GET", "/v1/tasks/"+id, "") // the next leader serves
+	results, work = m.openSocket("/v1/tasks:watch"), m.openSocket("/v1/workers:work")
 	results.send(`{"ids": [%s]}`, id)
-	work.send(attach, "w", "moving", fence)
+	work.send(attachFormat, "w", "moving", fence)
 	work.send(`{"completions": [{"task": %s, "fence": %s}]}`, id, fence)
-	if got := results.until("ended"); got.text("state") != "SUCCEEDED" || got.body["attempts"] != 1.0 {
+	if got := results.readUntil("ended"); got.stringAt("state") != "SUCCEEDED" || got.body["attempts"] != 1.0 {
 		t.Errorf("got %s, want success in one attempt", got.raw)
 	}
 }
 
-func TestSocketRejects(t *testing.T) {
+func TestWebSocketRejectsInvalidInput(t *testing.T) {
 	m := startMaster(t)
 	for _, c := range []struct {
 		path, message string
@@ -177,68 +177,68 @@ func TestSocketRejects(t *testing.T) {
 		{"/v1/workers:work", `{"completions": [` + strings.Repeat("{},", 250_000) + `{}]}`, 413, "BODY_TOO_LARGE", "objects"},
 		{"/v1/workers:work", `{"failures": [{"error": "\"` + strings.Repeat("{", 250_001) + `"}]}`, 400, "INVALID_FIELD", "attach"},
 	} {
-		s := m.socket(c.path)
+		s := m.openSocket(c.path)
 		s.send("%s", c.message)
-		s.fails(c.status, c.reason, c.word)
+		s.wantError(c.status, c.reason, c.word)
 	}
 	for origin, want := range map[string]int{"http://" + m.addr: 101, "http://elsewhere.example": 403} {
-		_, resp := dial(t, "ws://"+m.addr+"/v1/workers:work", &websocket.DialOptions{HTTPHeader: http.Header{"Origin": {origin}}})
+		_, resp := dialSocket(t, "ws://"+m.addr+"/v1/workers:work", &websocket.DialOptions{HTTPHeader: http.Header{"Origin": {origin}}})
 		if resp.StatusCode != want {
 			t.Errorf("a page of %s gets %s, want %d", origin, resp.Status, want)
 		}
 	}
-	if _, resp := dial(t, "ws://"+m.addr+"/v1/tasks:watch?ids=1", nil); resp.StatusCode != 400 {
+	if _, resp := dialSocket(t, "ws://"+m.addr+"/v1/tasks:watch?ids=1", nil); resp.StatusCode != 400 {
 		t.Errorf("a parameter gets %s, want 400", resp.Status)
 	}
 
 	// Masked frames are random bytes, of which some look like an ambiguous HTTP request.
-	s := m.socket("/v1/tasks:watch")
+	s := m.openSocket("/v1/tasks:watch")
 	for range 8 {
 		s.send("%s{}", strings.Repeat(" \t\r\n", 500_000))
 	}
 	s.send(`{"ids": [999]}`)
-	s.until("unknown")
+	s.readUntil("unknown")
 
 	m.server.Close()
-	s.closed()
+	s.awaitClose()
 }
 
-func TestSocketPermissions(t *testing.T) {
-	k := startKeyed(t, 3)
-	worker, other := k.give("worker", "work:mail"), k.give("other", "watch:other")
-	id := k.make("/v1/tasks", `{"queue": "secret"}`, "id")
-	open := func(m *master, token, path string) (*socket, *http.Response) {
-		options := &websocket.DialOptions{HTTPClient: k.anybody, HTTPHeader: http.Header{}}
+func TestWebSocketPermissions(t *testing.T) {
+	k := startKeyedCluster(t, 3)
+	worker, other := k.createToken("worker", "work:mail"), k.createToken("other", "watch:other")
+	id := k.postAsRoot("/v1/tasks", `{"queue": "secret"}`, "id")
+	open := func(m *testMaster, token, path string) (*testSocket, *http.Response) {
+		options := &websocket.DialOptions{HTTPClient: k.anonClient, HTTPHeader: http.Header{}}
 		if token != "" {
 			options.HTTPHeader.Set("Authorization", "Bearer "+token)
 		}
-		return dial(t, "wss://"+m.addr+path, options)
+		return dialSocket(t, "wss://"+m.addr+path, options)
 	}
-	var attached []*socket
+	var attached []*testSocket
 	for i, m := range k.masters[:2] {
 		if _, resp := open(m, "", "/v1/tasks:watch"); resp.StatusCode != 401 {
 			t.Errorf("without a token: %s, want 401", resp.Status)
 		}
 		s, _ := open(m, other, "/v1/tasks:watch")
 		s.send(`{"ids": [%s]}`, id)
-		s.fails(403, "NO_RIGHT", "")
+		s.wantError(403, "NO_RIGHT", "")
 		s, _ = open(m, worker, "/v1/workers:work")
-		s.send(attach, "w", "secret", "")
-		s.fails(403, "NO_RIGHT", "secret")
+		s.send(attachFormat, "w", "secret", "")
+		s.wantError(403, "NO_RIGHT", "secret")
 		s, _ = open(m, worker, "/v1/workers:work")
-		s.send(attach, fmt.Sprint("w", i), "mail", "")
-		s.until("attached")
+		s.send(attachFormat, fmt.Sprint("w", i), "mail", "")
+		s.readUntil("attached")
 		attached = append(attached, s)
 	}
 	idle, _ := open(k.masters[1], other, "/v1/tasks:watch")
-	idle.until("position")
+	idle.readUntil("position")
 	for _, name := range []string{"worker", "other"} {
-		if status, body := k.ask(k.root, k.masters[0], "", "DELETE", "/v1/tokens/"+name, ""); status != 200 {
+		if status, body := k.request(k.rootClient, k.masters[0], "", "DELETE", "/v1/tokens/"+name, ""); status != 200 {
 			t.Fatalf("revoke: %d %s", status, body)
 		}
 	}
-	idle.fails(401, "TOKEN_REFUSED", "")
+	idle.wantError(401, "TOKEN_REFUSED", "")
 	for _, s := range attached {
-		s.until("error") // about the token, or about the session that was closed with it
+		s.readUntil("error") // about the token, or about the session that was closed with it
 	}
 }

@@ -31,38 +31,38 @@ func (l *auditLog) String() string {
 	return l.text.String()
 }
 
-// company is a cluster with the issuer corp, whose group mail may operate the queue mail.
-type company struct {
-	*keyed
+// ssoCluster is a cluster with the issuer corp, whose group mail may operate the queue mail.
+type ssoCluster struct {
+	*keyedCluster
 	idp *ssotest.Provider
 }
 
 var adaClaims = ssotest.Claims{"sub": "u1", "email": "Ada@example.com", "email_verified": true, "groups": []string{"staff", "mail"}}
 
-func adaWith(changes ssotest.Claims) ssotest.Claims {
+func adaClaimsWith(changes ssotest.Claims) ssotest.Claims {
 	all := maps.Clone(adaClaims)
 	maps.Copy(all, changes)
 	return all
 }
 
-func startCompany(t *testing.T, masters int) *company {
-	c := &company{startKeyed(t, masters), ssotest.Start(t)}
-	c.admin("PATCH", "/v1/issuers/corp", fmt.Sprintf(
+func startSSOCluster(t *testing.T, masters int) *ssoCluster {
+	c := &ssoCluster{startKeyedCluster(t, masters), ssotest.Start(t)}
+	c.adminCall("PATCH", "/v1/issuers/corp", fmt.Sprintf(
 		`{"url": %q, "provider_ca": %q, "client_id": "dashboard", "audience": "taskraft", "redirect_url": "https://tasks.example/ui/login/callback"}`, c.idp.URL, c.idp.CA))
-	c.admin("POST", "/v1/issuers/corp:allow", `{"claim": "groups=mail", "may": ["operate:mail"]}`)
+	c.adminCall("POST", "/v1/issuers/corp:allow", `{"claim": "groups=mail", "may": ["operate:mail"]}`)
 	c.idp.SetUser(adaClaims, nil)
 	return c
 }
 
-// admin makes a call with the cluster key, and waits until all masters have applied it.
-func (c *company) admin(method, path, body string) string {
+// adminCall makes a call with the cluster key, and waits until all masters have applied it.
+func (c *ssoCluster) adminCall(method, path, body string) string {
 	c.t.Helper()
-	answer := c.expect(200)(c.ask(c.root, c.masters[0], "", method, path, body))
-	c.settle()
-	return answer
+	respBody := c.expect(200)(c.request(c.rootClient, c.masters[0], "", method, path, body))
+	c.catchUpAll()
+	return respBody
 }
 
-func (c *company) settle() {
+func (c *ssoCluster) catchUpAll() {
 	for _, m := range c.masters {
 		if err := m.node.CatchUp(c.t.Context()); err != nil {
 			c.t.Fatal(err)
@@ -71,29 +71,29 @@ func (c *company) settle() {
 }
 
 // expect returns a check of an answer's status and words, which returns the body.
-func (c *company) expect(want int, words ...string) func(int, string) string {
+func (c *ssoCluster) expect(want int, substrs ...string) func(int, string) string {
 	return func(status int, body string) string {
 		c.t.Helper()
-		if status != want || slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(body, w) }) {
-			c.t.Fatalf("got %d %s\nwant %d with %q", status, body, want, words)
+		if status != want || slices.ContainsFunc(substrs, func(w string) bool { return !strings.Contains(body, w) }) {
+			c.t.Fatalf("got %d %s\nwant %d with %q", status, body, want, substrs)
 		}
 		return body
 	}
 }
 
-func (c *company) whoami(m *master, bearer string) (int, string) {
-	return c.ask(c.anybody, m, bearer, "GET", "/v1/whoami", "")
+func (c *ssoCluster) whoami(m *testMaster, bearer string) (int, string) {
+	return c.request(c.anonClient, m, bearer, "GET", "/v1/whoami", "")
 }
 
 // cliToken signs the provider's present user in for the CLI.
-func (c *company) cliToken() string {
+func (c *ssoCluster) cliToken() string {
 	c.t.Helper()
-	b := c.browser(c.masters[0])
-	return regexp.MustCompile(`tktok1_\S+`).FindString(c.expect(200, "TASKRAFT_MASTERS=127.0.0.1:")(b.see(b.visitProvider("/ui/login/cli"))))
+	b := c.newBrowser(c.masters[0])
+	return regexp.MustCompile(`tktok1_\S+`).FindString(c.expect(200, "TASKRAFT_MASTERS=127.0.0.1:")(b.getPage(b.visitProvider("/ui/login/cli"))))
 }
 
 // visitProvider begins a sign-in, and returns the callback that the provider redirects to.
-func (b *browser) visitProvider(to string) string {
+func (b *testBrowser) visitProvider(to string) string {
 	b.t.Helper()
 	client := *b.client
 	client.CheckRedirect = func(r *http.Request, _ []*http.Request) error {
@@ -102,7 +102,7 @@ func (b *browser) visitProvider(to string) string {
 		}
 		return nil
 	}
-	resp := b.open(&client, b.at, "", "GET", "/ui/login/sso?issuer=corp&to="+url.QueryEscape(to), "")
+	resp := b.openRequest(&client, b.master, "", "GET", "/ui/login/sso?issuer=corp&to="+url.QueryEscape(to), "")
 	resp.Body.Close()
 	callback, err := resp.Location()
 	if err != nil {
@@ -111,4 +111,4 @@ func (b *browser) visitProvider(to string) string {
 	return callback.RequestURI()
 }
 
-func (b *browser) signIn() (int, string) { return b.see(b.visitProvider("/ui/")) }
+func (b *testBrowser) signIn() (int, string) { return b.getPage(b.visitProvider("/ui/")) }

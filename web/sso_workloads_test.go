@@ -15,20 +15,20 @@ import (
 	"github.com/taskraft/taskraft/sso/ssotest"
 )
 
-func TestWorkloads(t *testing.T) {
-	c := startCompany(t, 3)
-	c.admin("POST", "/v1/tokens", `{"name": "mailer", "may": ["submit:mail", "watch"], "issuer": "corp", "subject": "pod"}`)
+func TestWorkloadJWTsAuthenticate(t *testing.T) {
+	c := startSSOCluster(t, 3)
+	c.adminCall("POST", "/v1/tokens", `{"name": "mailer", "may": ["submit:mail", "watch"], "issuer": "corp", "subject": "pod"}`)
 	pod, follower := ssotest.Claims{"sub": "pod"}, c.masters[1]
 	before, _ := follower.node.Tokens()
 	for _, m := range c.masters { // each JWT is new
-		c.expect(201)(c.ask(c.anybody, m, c.idp.Sign(pod), "POST", "/v1/tasks", `{"queue": "mail"}`))
-		c.expect(403, "mailer may")(c.ask(c.anybody, m, c.idp.Sign(pod), "POST", "/v1/tasks", `{"queue": "payroll"}`))
+		c.expect(201)(c.request(c.anonClient, m, c.idp.Sign(pod), "POST", "/v1/tasks", `{"queue": "mail"}`))
+		c.expect(403, "mailer may")(c.request(c.anonClient, m, c.idp.Sign(pod), "POST", "/v1/tasks", `{"queue": "payroll"}`))
 	}
 	if after, _ := follower.node.Tokens(); after != before {
 		t.Error("new JWTs have changed the replicated tokens")
 	}
-	c.expect(403, "browser session")(c.ask(c.anybody, follower, c.idp.Sign(pod), "POST", "/ui/code", ""))
-	follower.refused(follower.call("GET", "/v1/whoami", "", "Authorization", "Bearer "+c.idp.Sign(pod)), 401, "TOKEN_EXPOSED", "plaintext")
+	c.expect(403, "browser session")(c.request(c.anonClient, follower, c.idp.Sign(pod), "POST", "/ui/code", ""))
+	follower.wantProblem(follower.call("GET", "/v1/whoami", "", "Authorization", "Bearer "+c.idp.Sign(pod)), 401, "TOKEN_EXPOSED", "plaintext")
 
 	wrong := c.idp.Sign(pod, ssotest.Claims{"aud": "vault"})
 	c.expect(401, "TOKEN_REFUSED")(c.whoami(follower, wrong))
@@ -37,13 +37,13 @@ func TestWorkloads(t *testing.T) {
 	}
 
 	// A proxy's JWT changes nothing for a caller with credentials.
-	b := c.browser(follower)
+	b := c.newBrowser(follower)
 	c.expect(200)(b.signIn())
-	c.expect(200, "ada@")(c.ask(b.client, follower, wrong, "GET", "/v1/whoami", ""))
-	c.expect(200, "admin")(c.ask(c.root, follower, wrong, "GET", "/v1/whoami", ""))
+	c.expect(200, "ada@")(c.request(b.client, follower, wrong, "GET", "/v1/whoami", ""))
+	c.expect(200, "admin")(c.request(c.rootClient, follower, wrong, "GET", "/v1/whoami", ""))
 
-	_, said := c.ask(c.anybody, follower, c.idp.Sign(pod, ssotest.Claims{"exp": time.Now().Unix() - 58}), "GET", "/v1/events:watch", "")
-	c.expect(200, "TOKEN_EXPIRED")(200, said)
+	_, body := c.request(c.anonClient, follower, c.idp.Sign(pod, ssotest.Claims{"exp": time.Now().Unix() - 58}), "GET", "/v1/events:watch", "")
+	c.expect(200, "TOKEN_EXPIRED")(200, body)
 
 	old := c.idp.Sign(pod)
 	c.expect(200)(c.whoami(follower, old))
@@ -55,21 +55,21 @@ func TestWorkloads(t *testing.T) {
 	c.expect(200, "mailer")(c.whoami(follower, c.idp.Sign(pod)))
 	c.expect(401, "known key")(c.whoami(follower, old))
 
-	c.admin("DELETE", "/v1/tokens/mailer", "")
+	c.adminCall("DELETE", "/v1/tokens/mailer", "")
 	c.expect(401, "no workload token")(c.whoami(follower, c.idp.Sign(pod)))
-	c.admin("DELETE", "/v1/issuers/corp", "")
+	c.adminCall("DELETE", "/v1/issuers/corp", "")
 	c.expect(401, "NO_CLUSTER_KEY", "no issuer")(c.whoami(follower, c.idp.Sign(pod)))
 }
 
 func TestJWTOfAProxyIsIgnoredWithoutAClusterKey(t *testing.T) {
-	startMaster(t).want(200, "GET", "/v1/queues", "", "Authorization", "Bearer "+ssotest.New("https://proxy.example").Sign())
+	startMaster(t).wantStatus(200, "GET", "/v1/queues", "", "Authorization", "Bearer "+ssotest.New("https://proxy.example").Sign())
 }
 
-func TestInvalidIssuers(t *testing.T) {
-	c := startCompany(t, 1)
+func TestInvalidIssuersAreRejected(t *testing.T) {
+	c := startSSOCluster(t, 1)
 	fixed := fmt.Sprintf(`{"url": %q, "audience": "pods", "keys": %q}`, c.idp.URL, c.idp.Keys())
-	c.admin("PATCH", "/v1/issuers/k8s", fixed)
-	c.admin("POST", "/v1/tokens", `{"name": "a", "may": ["work"], "issuer": "k8s", "subject": "a"}`)
+	c.adminCall("PATCH", "/v1/issuers/k8s", fixed)
+	c.adminCall("POST", "/v1/tokens", `{"name": "a", "may": ["work"], "issuer": "k8s", "subject": "a"}`)
 	for _, tt := range []struct {
 		call, body string
 		status     int
@@ -94,16 +94,16 @@ func TestInvalidIssuers(t *testing.T) {
 	} {
 		method, path, _ := strings.Cut(tt.call, " ")
 		body := strings.NewReplacer("HOST", strings.TrimPrefix(c.idp.URL, "https://"), "PEM", strconv.Quote(c.idp.CA)).Replace(tt.body)
-		c.expect(tt.status, tt.want)(c.ask(c.root, c.masters[0], "", method, path, body))
+		c.expect(tt.status, tt.want)(c.request(c.rootClient, c.masters[0], "", method, path, body))
 	}
 	for n := range 6 {
-		c.admin("PATCH", fmt.Sprint("/v1/issuers/k", n), fixed)
+		c.adminCall("PATCH", fmt.Sprint("/v1/issuers/k", n), fixed)
 	}
-	c.expect(429, "ISSUERS_FULL")(c.ask(c.root, c.masters[0], "", "PATCH", "/v1/issuers/ninth", fixed))
+	c.expect(429, "ISSUERS_FULL")(c.request(c.rootClient, c.masters[0], "", "PATCH", "/v1/issuers/ninth", fixed))
 }
 
 func TestAlarmForOldKeys(t *testing.T) {
-	c := startCompany(t, 1)
+	c := startSSOCluster(t, 1)
 	node := c.masters[0].node
 	known, _ := node.Tokens()
 	old := proto.CloneOf(known.Issuer("corp"))
@@ -115,6 +115,6 @@ func TestAlarmForOldKeys(t *testing.T) {
 		if got := node.Status().Alarms; slices.Contains(got, cluster.AlarmIssuerKeys) != want {
 			t.Errorf("got the alarms %v; want that for old keys: %v", got, want)
 		}
-		c.admin("PATCH", "/v1/issuers/corp", "{}")
+		c.adminCall("PATCH", "/v1/issuers/corp", "{}")
 	}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // get returns an answer to a browser, with its body.
-func (m *master) get(path string) (*http.Response, string) {
+func (m *testMaster) get(path string) (*http.Response, string) {
 	m.t.Helper()
 	req, err := http.NewRequestWithContext(m.t.Context(), "GET", "http://"+m.addr+path, http.NoBody)
 	if err != nil {
@@ -29,8 +29,8 @@ func (m *master) get(path string) (*http.Response, string) {
 	return resp, string(body)
 }
 
-// page returns a page of the dashboard that is there.
-func (m *master) page(path string) string {
+// mustGetPage returns a page of the dashboard that is there.
+func (m *testMaster) mustGetPage(path string) string {
 	m.t.Helper()
 	resp, body := m.get(path)
 	if resp.StatusCode != http.StatusOK {
@@ -39,22 +39,22 @@ func (m *master) page(path string) string {
 	return body
 }
 
-var tags = regexp.MustCompile(`<[^>]*>`)
+var htmlTagPattern = regexp.MustCompile(`<[^>]*>`)
 
-// words is what a page says, without its tags.
-func words(page string) string {
-	return strings.Join(strings.Fields(html.UnescapeString(tags.ReplaceAllString(page, " "))), " ")
+// visibleText is what a page says, without its tags.
+func visibleText(page string) string {
+	return strings.Join(strings.Fields(html.UnescapeString(htmlTagPattern.ReplaceAllString(page, " "))), " ")
 }
 
-// attempt gives a worker the next task of a queue, and returns how it reports on it.
-func (m *master) attempt(queue, seq string) string {
+// startAttempt gives a worker the next task of a queue, and returns how it reports on it.
+func (m *testMaster) startAttempt(queue, seq string) string {
 	m.t.Helper()
-	poll := m.want(200, "POST", "/v1/workers/w:poll", fmt.Sprintf(`{"boot_id": "b", "queues": [{"queue": %q}], "max": 1, "poll_seq": %q, "wait": "20s"}`, queue, seq))
+	poll := m.wantStatus(200, "POST", "/v1/workers/w:poll", fmt.Sprintf(`{"boot_id": "b", "queues": [{"queue": %q}], "max": 1, "poll_seq": %q, "wait": "20s"}`, queue, seq))
 	got := poll.body["assignments"].([]any)[0].(map[string]any)
 	return fmt.Sprintf(`"task": %q, "fence": %q`, got["task"], got["fence"])
 }
 
-func wants(t *testing.T, what, text string, all ...string) {
+func wantAll(t *testing.T, what, text string, all ...string) {
 	t.Helper()
 	for _, want := range all {
 		if !strings.Contains(text, want) {
@@ -63,33 +63,33 @@ func wants(t *testing.T, what, text string, all ...string) {
 	}
 }
 
-// TestTaskPage: what people look for is there as text, and text it stays.
-func TestTaskPage(t *testing.T) {
+// TestTaskPageShowsEscapedDetails: what people look for is there as text, and text it stays.
+func TestTaskPageShowsEscapedDetails(t *testing.T) {
 	m := startMaster(t)
-	const hurt = `<script>hurt()</script>`
-	id := m.want(201, "POST", "/v1/tasks", `{"queue": "q", "cmd": "report 'two words'", "max_attempts": 2, "labels": {"tenant": "7", "no\"te": "<b> c"}}`).text("id")
-	m.want(200, "POST", "/v1/workers/w:fail", `{"boot_id": "b", "failure": {`+m.attempt("q", "1")+`, "error": "`+hurt+`", "permanent": true,
-		"result": {"exit_code": 3, "stdout": "one\ntwo\n", "stderr": "`+hurt+`\u001b[31m red\u001b]0;title\u0007\u202e\n", "duration_ms": 12}}}`)
-	page := m.page("/ui/tasks/" + id)
-	wants(t, "the page", words(page), "report 'two words'", "attempt 1 failed on w", hurt, "dead its handler reported a permanent error", `{"argv": ["report", "two words"]}`,
-		"Output of attempt 1 failed on w · exit code 3 after 12ms", hurt+" red␛]0;title␇‹U+202E›", "Copy Download one two")
-	wants(t, "standard error", page, `<span class="err">`+html.EscapeString(hurt))
-	if strings.Contains(page, hurt) {
+	const script = `<script>hurt()</script>`
+	id := m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "q", "cmd": "report 'two words'", "max_attempts": 2, "labels": {"tenant": "7", "no\"te": "<b> c"}}`).stringAt("id")
+	m.wantStatus(200, "POST", "/v1/workers/w:fail", `{"boot_id": "b", "failure": {`+m.startAttempt("q", "1")+`, "error": "`+script+`", "permanent": true,
+		"result": {"exit_code": 3, "stdout": "one\ntwo\n", "stderr": "`+script+`\u001b[31m red\u001b]0;title\u0007\u202e\n", "duration_ms": 12}}}`)
+	page := m.mustGetPage("/ui/tasks/" + id)
+	wantAll(t, "the page", visibleText(page), "report 'two words'", "attempt 1 failed on w", script, "dead its handler reported a permanent error", `{"argv": ["report", "two words"]}`,
+		"Output of attempt 1 failed on w · exit code 3 after 12ms", script+" red␛]0;title␇‹U+202E›", "Copy Download one two")
+	wantAll(t, "standard error", page, `<span class="err">`+html.EscapeString(script))
+	if strings.Contains(page, script) {
 		t.Error("a text became a tag")
 	}
 	for _, link := range regexp.MustCompile(`href="(ui/tasks\?label=[^"]*)"`).FindAllStringSubmatch(page, -1) {
-		wants(t, link[1], m.page("/"+html.UnescapeString(link[1])), `href="ui/tasks/`+id+`"`)
+		wantAll(t, link[1], m.mustGetPage("/"+html.UnescapeString(link[1])), `href="ui/tasks/`+id+`"`)
 	}
 	if n := strings.Count(page, "ui/tasks?label="); n != 2 {
 		t.Errorf("%d links for 2 labels", n)
 	}
 }
 
-// TestTextsOfATask: the address of a text has its bytes as they are, and no browser takes them for a page.
-func TestTextsOfATask(t *testing.T) {
+// TestTaskDownloadsAreRawAttachments: the address of a text has its bytes as they are, and no browser takes them for a page.
+func TestTaskDownloadsAreRawAttachments(t *testing.T) {
 	m := startMaster(t)
-	id := m.want(201, "POST", "/v1/tasks", `{"queue": "q", "kind": "k", "text": "<h1>\r\n\u202e"}`).text("id")
-	m.want(200, "POST", "/v1/workers/w:complete", `{"boot_id": "b", "completion": {`+m.attempt("q", "1")+`, "result": "AP8="}}`)
+	id := m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "q", "kind": "k", "text": "<h1>\r\n\u202e"}`).stringAt("id")
+	m.wantStatus(200, "POST", "/v1/workers/w:complete", `{"boot_id": "b", "completion": {`+m.startAttempt("q", "1")+`, "result": "AP8="}}`)
 	for part, want := range map[string]string{"payload": "<h1>\r\n\u202e", "result": "\x00\xff"} {
 		resp, body := m.get("/ui/tasks/" + id + "/" + part)
 		if resp.StatusCode != http.StatusOK || body != want {
@@ -106,37 +106,37 @@ func TestTextsOfATask(t *testing.T) {
 	}
 }
 
-// TestTasksAroundOne: from a task, people reach those that it waited for, that wait for it, that it
+// TestTaskPageLinksRelatedTasks: from a task, people reach those that it waited for, that wait for it, that it
 // submitted and that are next to it in its batch, and are told of those that have no room.
-func TestTasksAroundOne(t *testing.T) {
+func TestTaskPageLinksRelatedTasks(t *testing.T) {
 	m := startMaster(t)
-	first := m.want(201, "POST", "/v1/tasks", `{"queue": "q", "kind": "first", "on_success": [{"queue": "later", "kind": "follower"}], "on_dead": [{"queue": "later", "kind": "mourner"}]}`).text("id")
-	wants(t, "the page of a task that waits", words(m.page("/ui/tasks/"+first)), "Callbacks on success follower", "Callbacks on permanent failure mourner")
+	first := m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "q", "kind": "first", "on_success": [{"queue": "later", "kind": "follower"}], "on_dead": [{"queue": "later", "kind": "mourner"}]}`).stringAt("id")
+	wantAll(t, "the page of a task that waits", visibleText(m.mustGetPage("/ui/tasks/"+first)), "Callbacks on success follower", "Callbacks on permanent failure mourner")
 	var after []string
 	for range 8 {
-		after = append(after, m.want(201, "POST", "/v1/tasks", `{"queue": "late", "kind": "next", "after": [`+first+`]}`).text("id"))
+		after = append(after, m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "late", "kind": "next", "after": [`+first+`]}`).stringAt("id"))
 	}
-	wants(t, "the page of a parent", words(m.page("/ui/tasks/"+first)), "Dependents "+after[0]+" next scheduled", "and 2 scheduled")
-	wants(t, "the page of a child", words(m.page("/ui/tasks/"+after[0])), "waits for task "+first, "Waiting for 1 of "+first+" first ready")
-	m.want(200, "POST", "/v1/workers/w:complete", `{"boot_id": "b", "completion": {`+m.attempt("q", "1")+`}}`)
-	ended := words(m.page("/ui/tasks/" + first))
-	wants(t, "the page of a parent that has ended", ended, "Dependents "+after[0]+" next ready", "Submitted by this task", "follower ready")
-	if strings.Contains(ended, "mourner") {
+	wantAll(t, "the page of a parent", visibleText(m.mustGetPage("/ui/tasks/"+first)), "Dependents "+after[0]+" next scheduled", "and 2 scheduled")
+	wantAll(t, "the page of a child", visibleText(m.mustGetPage("/ui/tasks/"+after[0])), "waits for task "+first, "Waiting for 1 of "+first+" first ready")
+	m.wantStatus(200, "POST", "/v1/workers/w:complete", `{"boot_id": "b", "completion": {`+m.startAttempt("q", "1")+`}}`)
+	finished := visibleText(m.mustGetPage("/ui/tasks/" + first))
+	wantAll(t, "the page of a parent that has ended", finished, "Dependents "+after[0]+" next ready", "Submitted by this task", "follower ready")
+	if strings.Contains(finished, "mourner") {
 		t.Error("what will never be submitted is still announced")
 	}
-	wants(t, "the page of a child that could go on", words(m.page("/ui/tasks/"+after[0])), "waited for task "+first, "Dependencies "+first+" first succeeded")
+	wantAll(t, "the page of a child that could go on", visibleText(m.mustGetPage("/ui/tasks/"+after[0])), "waited for task "+first, "Dependencies "+first+" first succeeded")
 }
 
-// TestRemovedTask: events tell of a task when its record is gone, and no button that would be refused
+// TestTaskPageOfDeletedTask: events tell of a task when its record is gone, and no button that would be refused
 // is offered.
-func TestRemovedTask(t *testing.T) {
+func TestTaskPageOfDeletedTask(t *testing.T) {
 	m := startMaster(t)
-	id := m.want(201, "POST", "/v1/tasks", `{"queue": "q", "kind": "k", "payload": "aGVsbG8="}`).text("id")
-	m.want(200, "POST", "/v1/workers/w:fail", `{"boot_id": "b", "failure": {`+m.attempt("q", "1")+`, "error": "no route", "permanent": true}}`)
-	m.want(200, "DELETE", "/v1/tasks/"+id, "")
-	page := m.page("/ui/tasks/" + id)
-	wants(t, "the page", words(page), "The record of this task has been removed", "attempt 1 failed on w", "dead")
-	if strings.Contains(page+m.page("/ui/dead")+m.page("/ui/events"), "no route") {
+	id := m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "q", "kind": "k", "payload": "aGVsbG8="}`).stringAt("id")
+	m.wantStatus(200, "POST", "/v1/workers/w:fail", `{"boot_id": "b", "failure": {`+m.startAttempt("q", "1")+`, "error": "no route", "permanent": true}}`)
+	m.wantStatus(200, "DELETE", "/v1/tasks/"+id, "")
+	page := m.mustGetPage("/ui/tasks/" + id)
+	wantAll(t, "the page", visibleText(page), "The record of this task has been removed", "attempt 1 failed on w", "dead")
+	if strings.Contains(page+m.mustGetPage("/ui/dead")+m.mustGetPage("/ui/events"), "no route") {
 		t.Error("the error of a deleted task is shown")
 	}
 	if strings.Contains(page, `value="task.retry"`) {
@@ -147,17 +147,17 @@ func TestRemovedTask(t *testing.T) {
 	}
 }
 
-// TestBatchOfATask: however many there are, the page counts them and shows who is next.
-func TestBatchOfATask(t *testing.T) {
+// TestTaskPageShowsItsBatch: however many there are, the page counts them and shows who is next.
+func TestTaskPageShowsItsBatch(t *testing.T) {
 	m := startMaster(t)
-	b := m.want(201, "POST", "/v1/batches", `{"batch": {"name": "album"}, "tasks": [{"queue": "a", "kind": "one"}, {"queue": "a", "kind": "two"}, {"queue": "a", "kind": "three", "after_items": [0]}]}`)
-	page := m.page("/ui/tasks/2")
-	wants(t, "the page", words(page), "Task 2 of 3 in batch "+b.text("id")+" album 1 scheduled 2 ready previous 1 one ready next 3 three scheduled")
+	b := m.wantStatus(201, "POST", "/v1/batches", `{"batch": {"name": "album"}, "tasks": [{"queue": "a", "kind": "one"}, {"queue": "a", "kind": "two"}, {"queue": "a", "kind": "three", "after_items": [0]}]}`)
+	page := m.mustGetPage("/ui/tasks/2")
+	wantAll(t, "the page", visibleText(page), "Task 2 of 3 in batch "+b.stringAt("id")+" album 1 scheduled 2 ready previous 1 one ready next 3 three scheduled")
 	link := regexp.MustCompile(`href="(ui/tasks\?batch=[^"]*SCHEDULED)"`).FindStringSubmatch(page)
 	if link == nil {
 		t.Fatal("no link to the tasks of the batch that are scheduled")
 	}
-	if list := words(m.page("/" + html.UnescapeString(link[1]))); !strings.Contains(list, "three") || strings.Contains(list, "two") {
+	if list := visibleText(m.mustGetPage("/" + html.UnescapeString(link[1]))); !strings.Contains(list, "three") || strings.Contains(list, "two") {
 		t.Errorf("the link leads to %s", list)
 	}
 }

@@ -10,108 +10,108 @@ import (
 	"testing"
 )
 
-// tenants is a cluster that acme and globex share. Every name and text of a tenant contains the tenant's
+// tenantCluster is a cluster that acme and globex share. Every name and text of a tenant contains the tenant's
 // name, and its payloads, results, output and errors end in "-secret".
-type tenants struct {
-	*keyed
-	tokens map[string]string
-	values map[string][]string // for the placeholders of requests, of both tenants
-	shared []string            // requests whose answers have data of the other tenant
-	polls  int
+type tenantCluster struct {
+	*keyedCluster
+	tokens              map[string]string
+	placeholders        map[string][]string // for the placeholders of requests, of both tenants
+	crossTenantRequests []string            // requests whose answers have data of the other tenant
+	pollSeq             int
 }
 
-func startTenants(t *testing.T) *tenants {
-	w := &tenants{keyed: startKeyed(t, 1), tokens: map[string]string{}, values: map[string][]string{
+func startTenantCluster(t *testing.T) *tenantCluster {
+	c := &tenantCluster{keyedCluster: startKeyedCluster(t, 1), tokens: map[string]string{}, placeholders: map[string][]string{
 		"{part}": {"output"}, "{master}": {"n1"}, "{worker}": {"both"},
 	}}
-	w.tokens["platform"] = w.give("platform", "submit", "work")
-	w.tokens["admin"] = w.give("admin", "admin")
+	c.tokens["platform"] = c.createToken("platform", "submit", "work")
+	c.tokens["admin"] = c.createToken("admin", "admin")
 	for _, name := range []string{"acme", "globex"} {
-		w.tokens[name] = w.give(name+"-token", "operate:"+name+".*", "command:"+name+".*", "work:"+name+".*")
+		c.tokens[name] = c.createToken(name+"-token", "operate:"+name+".*", "command:"+name+".*", "work:"+name+".*")
 	}
-	w.tokens["acme watcher"] = w.give("acme-watcher", "watch:acme.*")
-	w.tokens["acme submitter"] = w.give("acme-submitter", "submit:acme.*")
-	w.populate("acme", "globex")
-	last, _ := strconv.Atoi(find(`"id":"(\d+)"`, w.must("admin", "GET /v1/tasks"))[0])
+	c.tokens["acme watcher"] = c.createToken("acme-watcher", "watch:acme.*")
+	c.tokens["acme submitter"] = c.createToken("acme-submitter", "submit:acme.*")
+	c.populate("acme", "globex")
+	last, _ := strconv.Atoi(findGroups(`"id":"(\d+)"`, c.mustSend("admin", "GET /v1/tasks"))[0])
 	for id := 1; id <= last; id++ {
-		w.add("{task}", strconv.Itoa(id))
+		c.addPlaceholderValues("{task}", strconv.Itoa(id))
 	}
-	w.populate("globex", "acme") // its tasks mirror those ids, which both tenants request
-	w.awaitHistory()
-	w.add("{error}", find(`id="g-([^"]+)"`, w.must("admin", "GET /ui/dead"))...)
-	w.add("{group}", find(`"id":"(\w+)"`, w.must("admin", "GET /v1/dead/groups"))...)
-	return w
+	c.populate("globex", "acme") // its tasks mirror those ids, which both tenants request
+	c.awaitHistory()
+	c.addPlaceholderValues("{error}", findGroups(`id="g-([^"]+)"`, c.mustSend("admin", "GET /ui/dead"))...)
+	c.addPlaceholderValues("{group}", findGroups(`"id":"(\w+)"`, c.mustSend("admin", "GET /v1/dead/groups"))...)
+	return c
 }
 
-func (w *tenants) add(placeholder string, values ...string) {
-	w.values[placeholder] = append(w.values[placeholder], values...)
+func (c *tenantCluster) addPlaceholderValues(placeholder string, values ...string) {
+	c.placeholders[placeholder] = append(c.placeholders[placeholder], values...)
 }
 
-// find returns the first group of every match.
-func find(pattern, text string) (out []string) {
+// findGroups returns the first group of every match.
+func findGroups(pattern, text string) (out []string) {
 	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
 		out = append(out, m[1])
 	}
 	return out
 }
 
-// must returns the answer to a request that has to succeed.
-func (w *tenants) must(who, request string) string {
-	w.t.Helper()
-	status, answer := w.play(who, request)
+// mustSend returns the answer to a request that has to succeed.
+func (c *tenantCluster) mustSend(who, request string) string {
+	c.t.Helper()
+	status, body := c.send(who, request)
 	if status >= 300 {
-		w.t.Fatalf("%s, %s: %d %s", who, request, status, answer)
+		c.t.Fatalf("%s, %s: %d %s", who, request, status, body)
 	}
-	return answer
+	return body
 }
 
 // populate creates the records of one tenant, and those that lead from its queues to the other's.
-func (w *tenants) populate(us, them string) {
+func (c *tenantCluster) populate(us, them string) {
 	secret := func(tenant string) string { return base64.StdEncoding.EncodeToString([]byte(tenant + "-secret")) }
 	spec := func(tenant, queue string) string {
 		return fmt.Sprintf(`"queue": "%s.%s", "kind": "%[1]s-kind", "labels": {"of": "%[1]s-label"}, "payload": %[3]q`, tenant, queue, secret(tenant))
 	}
 	callback := `"on_success": [{` + spec(them, "callback") + `}]`
-	marks := strings.NewReplacer("$us", us, "$them", them, "$secret", secret(us), "$callback", callback)
+	replacer := strings.NewReplacer("$us", us, "$them", them, "$secret", secret(us), "$callback", callback)
 	do := func(who, format string, args ...any) string {
-		w.t.Helper()
-		return w.must(who, marks.Replace(fmt.Sprintf(format, args...)))
+		c.t.Helper()
+		return c.mustSend(who, replacer.Replace(fmt.Sprintf(format, args...)))
 	}
 	create := func(who, format string, args ...any) string {
-		w.t.Helper()
-		return find(`"(?:id|task|sweep)":"(\d+)"`, do(who, format, args...))[0]
+		c.t.Helper()
+		return findGroups(`"(?:id|task|sweep)":"(\d+)"`, do(who, format, args...))[0]
 	}
 	// start assigns the next task of a queue, and returns the fields that name its attempt.
 	start := func(who, worker, queue string) string {
-		w.t.Helper()
-		w.polls++
-		answer := do(who, `POST /v1/workers/%s:poll {"boot_id": "b", "max": 1, "poll_seq": %d, "steps": true, "wait": "20s", "queues": [{"queue": %q}]}`, worker, w.polls, queue)
-		return find(`("task":"\d+","fence":"\d+")`, answer)[0]
+		c.t.Helper()
+		c.pollSeq++
+		body := do(who, `POST /v1/workers/%s:poll {"boot_id": "b", "max": 1, "poll_seq": %d, "steps": true, "wait": "20s", "queues": [{"queue": %q}]}`, worker, c.pollSeq, queue)
+		return findGroups(`("task":"\d+","fence":"\d+")`, body)[0]
 	}
 	// run ends the next attempt in a queue, on a worker that serves both tenants.
 	run := func(queue, report, fields string) {
-		w.t.Helper()
+		c.t.Helper()
 		do("platform", `POST /v1/workers/both:report {"boot_id": "b", %q: [{%s, %s}]}`, report, start("platform", "both", queue), fields)
 	}
-	const dies = `"error": "$us-secret", "permanent": true`
+	const permanentFailure = `"error": "$us-secret", "permanent": true`
 
 	// Dead, archived and succeeded tasks, each with a callback in the other's queue.
 	do(us, `PATCH /v1/queues/$us.old {"retain_dead_count": 0, "archive": "ARCHIVING_ALL"}`)
 	for _, queue := range []string{"old", "main"} {
 		do("platform", `POST /v1/tasks {%s, "request_id": "$us-%s", $callback}`, spec(us, queue), queue)
-		run("$us."+queue, "failures", dies)
+		run("$us."+queue, "failures", permanentFailure)
 	}
 	id, _ := strconv.Atoi(create("platform", `POST /v1/tasks {%s, $callback}`, spec(us, "main")))
 	run("$us.main", "completions", `"result": "$secret"`)
-	w.shared = append(w.shared, fmt.Sprintf("GET /v1/tasks/%d/inputs", id+1)) // a callback reads the task that it follows
+	c.crossTenantRequests = append(c.crossTenantRequests, fmt.Sprintf("GET /v1/tasks/%d/inputs", id+1)) // a callback reads the task that it follows
 
 	// A workflow with a child there. The parent may read the child's outcome.
 	parent := create(us, `POST /v1/tasks {%s}`, spec(us, "flow"))
 	run("$us.flow", "failures", `"park": {"kind": "STEP_CALL", "name": "$us-step", "call": {`+spec(them, "child")+`}}`)
 	run("$them.child", "completions", `"result": "b2s="`)
 	id, _ = strconv.Atoi(parent)
-	w.add("{child}", strconv.Itoa(id+1))
-	w.shared = append(w.shared, fmt.Sprintf("GET /v1/tasks/%d/inputs?children=%d", id, id+1))
+	c.addPlaceholderValues("{child}", strconv.Itoa(id+1))
+	c.crossTenantRequests = append(c.crossTenantRequests, fmt.Sprintf("GET /v1/tasks/%d/inputs?children=%d", id, id+1))
 
 	// A failing schedule. One of its runs moves, and fails again with an error of the same title.
 	schedule := fmt.Sprint("nightly-", len(us)) // a run takes this name along
@@ -122,7 +122,7 @@ func (w *tenants) populate(us, them string) {
 	run("$them.moved", "failures", `"error": "KeyError: '$them-secret'", "permanent": true`)
 	do("platform", `POST /v1/schedules {"name": "$us-schedule", "spec": {"cron": "0 3 1 1 *", "task": {%s, $callback}}}`, spec(us, "main"))
 	do(us, `POST /v1/schedules/$us-schedule:trigger {}`)
-	run("$us.main", "failures", dies)
+	run("$us.main", "failures", permanentFailure)
 
 	// A running task with output, a command that no worker can run, and a broadcast.
 	running := create(us, `POST /v1/tasks {%s, "unique_key": "$us-key", "timeout": "1h"}`, spec(us, "main"))
@@ -132,37 +132,37 @@ func (w *tenants) populate(us, them string) {
 	do(us, `POST /v1/tasks {%s, "broadcast": {"deadline": "1h"}}`, spec(us, "main"))
 
 	// A batch of its own, and one whose dependencies cross the boundary twice.
-	w.add("{batch}", create(us, `POST /v1/batches {"batch": {"name": "$us-batch"}, "tasks": [{%s}]}`, spec(us, "later")))
-	w.add("{batch}", create("platform", `POST /v1/batches {"batch": {"follow_up": [{%[1]s}]}, "tasks": [{%[1]s, "after": [%[3]s]}, {%[2]s, "after": [%[3]s]}]}`,
+	c.addPlaceholderValues("{batch}", create(us, `POST /v1/batches {"batch": {"name": "$us-batch"}, "tasks": [{%s}]}`, spec(us, "later")))
+	c.addPlaceholderValues("{batch}", create("platform", `POST /v1/batches {"batch": {"follow_up": [{%[1]s}]}, "tasks": [{%[1]s, "after": [%[3]s]}, {%[2]s, "after": [%[3]s]}]}`,
 		spec(them, "later"), spec(us, "later"), running))
-	w.add("{sweep}", create(us, `POST /v1/tasks:update {"filter": "queue=$us.later", "changes": {"priority": 1}}`))
+	c.addPlaceholderValues("{sweep}", create(us, `POST /v1/tasks:update {"filter": "queue=$us.later", "changes": {"priority": 1}}`))
 
 	// A large payload.
-	blob := find(`"blob":"([^"]+)"`, do(us, `POST /v1/blobs?queue=$us.later $us-secret`))[0]
-	w.add("{large}", create(us, `POST /v1/tasks {"queue": "$us.later", "payload_blob": %q}`, blob)+"/blobs/payload")
+	blob := findGroups(`"blob":"([^"]+)"`, do(us, `POST /v1/blobs?queue=$us.later $us-secret`))[0]
+	c.addPlaceholderValues("{large}", create(us, `POST /v1/tasks {"queue": "$us.later", "payload_blob": %q}`, blob)+"/blobs/payload")
 
-	w.add("{attempt}", attempt)
-	w.add("{output}", strings.Join(find(`(\d+)`, attempt), "/"))
-	w.add("{queue}", us+".main", us+".old")
-	w.add("{schedule}", us+"-schedule", schedule)
-	w.add("{worker}", us+"-worker")
-	w.add("{token}", us+"-token")
-	w.add("{key}", us+"-key", us+"-old")
-	w.add("{word}", us[:3], us+"-kind", "of%3D"+us+"-label")
+	c.addPlaceholderValues("{attempt}", attempt)
+	c.addPlaceholderValues("{output}", strings.Join(findGroups(`(\d+)`, attempt), "/"))
+	c.addPlaceholderValues("{queue}", us+".main", us+".old")
+	c.addPlaceholderValues("{schedule}", us+"-schedule", schedule)
+	c.addPlaceholderValues("{worker}", us+"-worker")
+	c.addPlaceholderValues("{token}", us+"-token")
+	c.addPlaceholderValues("{key}", us+"-key", us+"-old")
+	c.addPlaceholderValues("{word}", us[:3], us+"-kind", "of%3D"+us+"-label")
 }
 
 // awaitHistory waits until the charts, the banner and the archive have the tenant that was populated last.
-func (w *tenants) awaitHistory() {
-	resp := w.open(w.root, w.masters[0], "", "GET", "/ui/live", "")
+func (c *tenantCluster) awaitHistory() {
+	resp := c.openRequest(c.rootClient, c.masters[0], "", "GET", "/ui/live", "")
 	defer resp.Body.Close()
-	news := bufio.NewScanner(resp.Body)
+	updates := bufio.NewScanner(resp.Body)
 	for request, want := range map[string]string{
 		"GET /ui/charts": "globex.main", "GET /ui/submit": "globex-site", "GET /ui/dead?queue=globex.old": `id="g-`,
 		"GET /v1/tasks?filter=archived%3Dtrue": "globex.old",
 	} {
-		for !strings.Contains(w.must("admin", request), want) {
-			if !news.Scan() {
-				w.t.Fatalf("%s never had %s: %v", request, want, news.Err())
+		for !strings.Contains(c.mustSend("admin", request), want) {
+			if !updates.Scan() {
+				c.t.Fatalf("%s never had %s: %v", request, want, updates.Err())
 			}
 		}
 	}

@@ -18,8 +18,8 @@ import (
 	"github.com/coder/websocket"
 )
 
-// parameters turns the parameters in a route's path into placeholders.
-var parameters = strings.NewReplacer(
+// routePlaceholders turns the parameters in a route's path into placeholders.
+var routePlaceholders = strings.NewReplacer(
 	"tasks/{id}/blobs/{blob}", "tasks/{large}",
 	"tasks/{id}", "tasks/{task}", "broadcasts/{id}", "broadcasts/{task}", "rerun/{id}", "rerun/{task}", "batches/{id}", "batches/{batch}",
 	"sweeps/{id}", "sweeps/{sweep}", "workers/{id}", "workers/{worker}", "{worker_id}", "{worker}", "queues/{name}", "queues/{queue}",
@@ -28,8 +28,8 @@ var parameters = strings.NewReplacer(
 	"tokens/{name}", "tokens/{token}", "members/{name}", "members/{master}", "errors/{key}", "errors/{error}", "{id}/{fence}", "{output}", "{$}", "",
 )
 
-// variants has the queries and bodies of the routes that need any.
-var variants = map[string][]string{
+// routeVariants has the queries and bodies of the routes that need any.
+var routeVariants = map[string][]string{
 	"GET /v1/tasks":             {"?full=true", "?filter=archived%3Dtrue&full=true", "?filter=text%3D{word}", "?filter=batch%3D{batch}", "?filter=worker%3D{worker}", "?filter=error%3D{group}"},
 	"GET /v1/tasks:find":        {"?unique_key={key}"},
 	"GET /v1/tasks:value":       {"?unique_key={key}&name=status"},
@@ -92,21 +92,21 @@ var variants = map[string][]string{
 	"POST /ui/backfill/{name}": {" start_time=2025-01-01&end_time=2025-02-01"},
 }
 
-// targets has the targets of the dashboard's actions, by the first word of their verbs.
-var targets = map[string]string{
+// actionTargets has the targets of the dashboard's actions, by the first word of their verbs.
+var actionTargets = map[string]string{
 	"task": "{task}", "queue": "{queue}", "filter": "queue%3D{queue}", "schedule": "{schedule}", "cluster": "{master}",
 	"worker": "{worker}", "batch": "{batch}", "dead": "{group}+{queue}",
 }
 
-// declared returns the first group of every match in some source files.
-func declared(t *testing.T, files, pattern string) (out []string) {
+// findInSources returns the first group of every match in some source files.
+func findInSources(t *testing.T, files, pattern string) (out []string) {
 	names, _ := filepath.Glob(files)
 	for _, name := range names {
 		source, err := os.ReadFile(name)
 		if err != nil {
 			t.Fatal(err)
 		}
-		out = append(out, find(pattern, string(source))...)
+		out = append(out, findGroups(pattern, string(source))...)
 	}
 	if len(out) == 0 {
 		t.Fatalf("%s has no %s", files, pattern)
@@ -114,24 +114,24 @@ func declared(t *testing.T, files, pattern string) (out []string) {
 	return out
 }
 
-// routes reads every route, page, export and action from the sources, so that a new one is played too.
+// allRoutes reads every route, page, export and action from the sources, so that a new one is played too.
 // Reads come first and deletions last.
-func (w *tenants) routes() []string {
-	all := append(declared(w.t, "dashboard/*.go", `mux\.Handle(?:Func)?\("?([^",]+)`), "GET /metrics", "GET /readyz", "GET /debug/pprof/heap")
-	for _, route := range declared(w.t, "routes.yaml", `(?m)^[ -]+(\w+: /\S*)`) {
+func (c *tenantCluster) allRoutes() []string {
+	all := append(findInSources(c.t, "dashboard/*.go", `mux\.Handle(?:Func)?\("?([^",]+)`), "GET /metrics", "GET /readyz", "GET /debug/pprof/heap")
+	for _, route := range findInSources(c.t, "routes.yaml", `(?m)^[ -]+(\w+: /\S*)`) {
 		method, path, _ := strings.Cut(route, ":")
 		all = append(all, strings.ToUpper(method)+path)
 	}
 	all = slices.DeleteFunc(all, func(route string) bool { return route == "POST /ui/do" })
-	for _, verb := range declared(w.t, "dashboard/actions.go", `(?m)^\t"(\w+\.\w+)": +\{`) {
+	for _, verb := range findInSources(c.t, "dashboard/actions.go", `(?m)^\t"(\w+\.\w+)": +\{`) {
 		kind, _, _ := strings.Cut(verb, ".")
-		all = append(all, "POST /ui/do verb="+verb+"&back=/ui/submit&priority=4&signal=go&yes={yes}&target="+targets[kind])
+		all = append(all, "POST /ui/do verb="+verb+"&back=/ui/submit&priority=4&signal=go&yes={yes}&target="+actionTargets[kind])
 	}
-	for _, list := range declared(w.t, "dashboard/save.go", `(?m)^\t"(\w+)": +\{`) {
-		w.add("{file}", list+".json", list+".csv")
+	for _, list := range findInSources(c.t, "dashboard/save.go", `(?m)^\t"(\w+)": +\{`) {
+		c.addPlaceholderValues("{file}", list+".json", list+".csv")
 	}
-	w.add("{yes}", "", "1")
-	w.add("{version}", find(`static/(\w+)/`, w.must("admin", "GET /ui/"))[0])
+	c.addPlaceholderValues("{yes}", "", "1")
+	c.addPlaceholderValues("{version}", findGroups(`static/(\w+)/`, c.mustSend("admin", "GET /ui/"))[0])
 	rank := func(route string) int {
 		if strings.Contains(route, ".delete") {
 			return 3
@@ -142,28 +142,28 @@ func (w *tenants) routes() []string {
 	return all
 }
 
-var placeholder = regexp.MustCompile(`\{\w+\}`)
+var placeholderPattern = regexp.MustCompile(`\{\w+\}`)
 
 // expand returns a request with every combination of values for its placeholders.
-func (w *tenants) expand(request string) (out []string) {
-	name := placeholder.FindString(request)
+func (c *tenantCluster) expand(request string) (out []string) {
+	name := placeholderPattern.FindString(request)
 	if name == "" {
 		return []string{request}
 	}
-	for _, value := range w.values[name] {
-		out = append(out, w.expand(strings.Replace(request, name, value, 1))...)
+	for _, value := range c.placeholders[name] {
+		out = append(out, c.expand(strings.Replace(request, name, value, 1))...)
 	}
 	return out
 }
 
-// play sends "METHOD PATH BODY". A GET with a body opens a WebSocket. Of an endless stream it returns the
+// send sends "METHOD PATH BODY". A GET with a body opens a WebSocket. Of an endless stream it returns the
 // first message.
-func (w *tenants) play(who, request string) (int, string) {
-	w.t.Helper()
+func (c *tenantCluster) send(who, request string) (int, string) {
+	c.t.Helper()
 	method, rest, _ := strings.Cut(request, " ")
 	path, body, _ := strings.Cut(rest, " ")
 	if method == "GET" && body != "" {
-		s, resp := dial(w.t, "wss://"+w.masters[0].addr+path, &websocket.DialOptions{HTTPClient: w.anybody, HTTPHeader: http.Header{"Authorization": {"Bearer " + w.tokens[who]}}})
+		s, resp := dialSocket(c.t, "wss://"+c.masters[0].addr+path, &websocket.DialOptions{HTTPClient: c.anonClient, HTTPHeader: http.Header{"Authorization": {"Bearer " + c.tokens[who]}}})
 		if s == nil {
 			return resp.StatusCode, ""
 		}
@@ -172,7 +172,7 @@ func (w *tenants) play(who, request string) (int, string) {
 		for {
 			_, data, err := s.conn.Read(s.ctx)
 			if err != nil {
-				w.t.Fatalf("%s, %s: %v", who, request, err)
+				c.t.Fatalf("%s, %s: %v", who, request, err)
 			}
 			if !strings.HasPrefix(string(data), `{"position"`) { // else it only confirms that the stream is open
 				return http.StatusOK, string(data)
@@ -183,32 +183,32 @@ func (w *tenants) play(who, request string) (int, string) {
 	if strings.HasPrefix(path, "/ui/") {
 		media = "application/x-www-form-urlencoded"
 	}
-	resp := w.open(w.anybody, w.masters[0], w.tokens[who], method, path, body, "Content-Type", media)
+	resp := c.openRequest(c.anonClient, c.masters[0], c.tokens[who], method, path, body, "Content-Type", media)
 	defer resp.Body.Close()
-	var answer strings.Builder
+	var received strings.Builder
 	for r := bufio.NewReader(resp.Body); ; {
 		line, err := r.ReadString('\n')
-		answer.WriteString(line)
+		received.WriteString(line)
 		if err == io.EOF || strings.HasPrefix(line, "event: news") || strings.HasSuffix(path, ":watch") {
-			return resp.StatusCode, answer.String()
+			return resp.StatusCode, received.String()
 		} else if err != nil {
-			w.t.Fatalf("%s, %s: %v", who, request, err)
+			c.t.Fatalf("%s, %s: %v", who, request, err)
 		}
 	}
 }
 
 var (
-	mark    = map[string]*regexp.Regexp{"acme": regexp.MustCompile(`acme[.-]\w+`), "globex": regexp.MustCompile(`globex[.-]\w+`)}
-	encoded = regexp.MustCompile(`":"[\w+/]{8,}=*"`)
+	tenantMarkerPatterns = map[string]*regexp.Regexp{"acme": regexp.MustCompile(`acme[.-]\w+`), "globex": regexp.MustCompile(`globex[.-]\w+`)}
+	base64FieldPattern   = regexp.MustCompile(`":"[\w+/]{8,}=*"`)
 )
 
-// marksIn returns the texts of a tenant in an answer, also in base64, unless the request had them too.
-func marksIn(tenant, request, answer string) []string {
-	for _, field := range encoded.FindAllString(answer, -1) {
+// findTenantMarkers returns the texts of a tenant in an answer, also in base64, unless the request had them too.
+func findTenantMarkers(tenant, request, response string) []string {
+	for _, field := range base64FieldPattern.FindAllString(response, -1) {
 		data, _ := base64.StdEncoding.DecodeString(strings.Trim(field, `":`)) // most fields are no base64
-		answer += " " + string(data)
+		response += " " + string(data)
 	}
-	return slices.DeleteFunc(mark[tenant].FindAllString(answer, -1), func(m string) bool { return strings.Contains(request, m) })
+	return slices.DeleteFunc(tenantMarkerPatterns[tenant].FindAllString(response, -1), func(m string) bool { return strings.Contains(request, m) })
 }
 
 // TestTenantsSeeNothingOfEachOther plays every route with the ids and names of both tenants.
@@ -217,53 +217,53 @@ func TestTenantsSeeNothingOfEachOther(t *testing.T) {
 		t.Skip("too slow for -short")
 	}
 	t.Parallel()
-	w := startTenants(t)
+	w := startTenantCluster(t)
 	w.checkTeamDashboard()
 	seen := make(map[string]bool)
-	for _, route := range w.routes() {
+	for _, route := range w.allRoutes() {
 		if !strings.HasPrefix(route, "GET") { // changes take longer, and get fewer targets
-			w.values["{task}"] = []string{"1", "2", "4"} // acme's archived and dead tasks, and a ready task of globex
-			w.values["{queue}"] = []string{"acme.main", "globex.main"}
-			w.values["{schedule}"] = []string{"acme-schedule", "globex-schedule"}
+			w.placeholders["{task}"] = []string{"1", "2", "4"} // acme's archived and dead tasks, and a ready task of globex
+			w.placeholders["{queue}"] = []string{"acme.main", "globex.main"}
+			w.placeholders["{schedule}"] = []string{"acme-schedule", "globex-schedule"}
 		}
-		statuses, least := make(map[int]string), "acme submitter"
+		statuses, weakestUser := make(map[int]string), "acme submitter"
 		if strings.HasPrefix(route, "GET") {
-			least = "acme watcher"
+			weakestUser = "acme watcher"
 		}
-		suffixes := variants[route]
+		suffixes := routeVariants[route]
 		if suffixes == nil {
 			suffixes = []string{""}
 		}
 		for _, suffix := range suffixes {
-			for _, request := range w.expand(parameters.Replace(route) + suffix) {
+			for _, request := range w.expand(routePlaceholders.Replace(route) + suffix) {
 				if strings.HasPrefix(request, "GET /ui/") && suffix == "" {
-					w.play("admin", request) // fills the caches that viewers share
+					w.send("admin", request) // fills the caches that viewers share
 				}
-				for _, who := range []string{least, "acme", "globex"} {
-					status, answer := w.play(who, request)
-					statuses[status] = answer
+				for _, who := range []string{weakestUser, "acme", "globex"} {
+					status, body := w.send(who, request)
+					statuses[status] = body
 					us, them := "acme", "globex"
 					if who == them {
 						us, them = them, us
 					}
-					leaks := marksIn(them, request, answer)
-					for _, m := range marksIn(us, request, answer) {
+					leaks := findTenantMarkers(them, request, body)
+					for _, m := range findTenantMarkers(us, request, body) {
 						if seen[m] = true; who != us && m == "acme-secret" { // it lacks the role read
 							leaks = append(leaks, m)
 						}
 					}
-					if len(leaks) > 0 && !slices.Contains(w.shared, request) {
+					if len(leaks) > 0 && !slices.Contains(w.crossTenantRequests, request) {
 						t.Errorf("%s, %s: %d with %q", who, request, status, slices.Compact(leaks))
 					}
 				}
 			}
 		}
 		// A route was played if it has answered a tenant, or is refused to all of them.
-		got, refusal := slices.Sorted(maps.Keys(statuses)), http.StatusForbidden
+		got, rejection := slices.Sorted(maps.Keys(statuses)), http.StatusForbidden
 		if strings.HasPrefix(route, "GET /ui/login/") { // a sign-in ignores the caller's token
-			refusal = http.StatusUnauthorized
+			rejection = http.StatusUnauthorized
 		}
-		if len(got) == 0 || got[0] >= 300 && !slices.Equal(got, []int{refusal}) && !slices.Contains(got, 409) || slices.Contains(got, 500) {
+		if len(got) == 0 || got[0] >= 300 && !slices.Equal(got, []int{rejection}) && !slices.Contains(got, 409) || slices.Contains(got, 500) {
 			t.Errorf("%s was not played: it needs a row in parameters, variants or targets: got %v %.300s", route, got, cmp.Or(statuses[400], statuses[500]))
 		}
 	}
@@ -275,43 +275,43 @@ func TestTenantsSeeNothingOfEachOther(t *testing.T) {
 }
 
 // checkTeamDashboard checks that a team's pages have its own data, and that their links work.
-func (w *tenants) checkTeamDashboard() {
-	b, opened := w.browser(w.masters[0]), make(map[string]bool)
-	b.logIn(w.tokens["acme watcher"])
+func (c *tenantCluster) checkTeamDashboard() {
+	b, opened := c.newBrowser(c.masters[0]), make(map[string]bool)
+	b.logIn(c.tokens["acme watcher"])
 	for page, want := range map[string]string{
 		"/ui/": "Running, by queue", "/ui/charts": "acme.main", "/ui/submit": "acme-site", "/ui/queues/acme.main": "acme-worker",
 		"/ui/tasks?kind=globex-kind": "all <b>0</b>", "/ui/tasks?worker=acme-worker&state=RUNNING": "running <b>1</b>",
 		"/ui/events?queue=acme.later": "acme-token", "/ui/broadcasts": "acme-kind", "/ui/find?q=globex-old": "No results",
 	} {
-		_, body := b.see(page)
+		_, body := b.getPage(page)
 		if !strings.Contains(body, want) {
-			w.t.Errorf("%s lacks %s: %s", page, want, body)
+			c.t.Errorf("%s lacks %s: %s", page, want, body)
 		}
-		for _, link := range find(`<a [^>]*href="([^"#:]+)["#]`, body) {
+		for _, link := range findGroups(`<a [^>]*href="([^"#:]+)["#]`, body) {
 			if !opened[link] {
 				opened[link] = true
-				if status, _ := b.see("/" + html.UnescapeString(link)); status != http.StatusOK {
-					w.t.Errorf("%s links to %s: %d", page, link, status)
+				if status, _ := b.getPage("/" + html.UnescapeString(link)); status != http.StatusOK {
+					c.t.Errorf("%s links to %s: %d", page, link, status)
 				}
 			}
 		}
 	}
 	for _, page := range []string{"/ui/workers", "/ui/workers/both", "/ui/batches", "/ui/tokens", "/metrics"} {
-		if status, _ := b.see(page); status != http.StatusForbidden {
-			w.t.Errorf("%s: %d, want 403", page, status)
+		if status, _ := b.getPage(page); status != http.StatusForbidden {
+			c.t.Errorf("%s: %d, want 403", page, status)
 		}
 	}
-	if _, page := w.play("nobody", "GET /ui/static%2Fmissing"); strings.Contains(page, "n1") {
-		w.t.Errorf("a page for a caller without a token: %s", page)
+	if _, page := c.send("nobody", "GET /ui/static%2Fmissing"); strings.Contains(page, "n1") {
+		c.t.Errorf("a page for a caller without a token: %s", page)
 	}
 }
 
 // An open page follows the roles of its token: its banner loses the queue that the token loses.
 func TestLiveUpdatesFollowTheToken(t *testing.T) {
 	t.Parallel()
-	k := startKeyed(t, 1)
-	k.deadTask("mail")
-	resp := k.open(k.anybody, k.masters[0], k.give("team", "read:mail,other"), "GET", "/ui/live", "")
+	k := startKeyedCluster(t, 1)
+	k.createDeadTask("mail")
+	resp := k.openRequest(k.anonClient, k.masters[0], k.createToken("team", "read:mail,other"), "GET", "/ui/live", "")
 	defer resp.Body.Close()
 	lines := bufio.NewScanner(resp.Body)
 	awaitBanner := func(withError bool) {
@@ -323,31 +323,31 @@ func TestLiveUpdatesFollowTheToken(t *testing.T) {
 		t.Fatalf("want a banner, with the error: %v: %v", withError, lines.Err())
 	}
 	awaitBanner(true)
-	if status, body := k.ask(k.root, k.masters[0], "", "PATCH", "/v1/tokens/team", `{"may": ["read:other"]}`); status != http.StatusOK {
+	if status, body := k.request(k.rootClient, k.masters[0], "", "PATCH", "/v1/tokens/team", `{"may": ["read:other"]}`); status != http.StatusOK {
 		t.Fatalf("%d %s", status, body)
 	}
 	awaitBanner(false)
 }
 
 // A stream that follows a task has no output from after the task's move to another tenant.
-func TestFollowingAMovedTask(t *testing.T) {
+func TestFollowStopsOutputAfterMoveToOtherTenant(t *testing.T) {
 	t.Parallel()
-	k := startKeyed(t, 1)
-	w := &tenants{keyed: k, tokens: map[string]string{"admin": k.give("admin", "admin")}}
-	w.must("admin", `POST /v1/tasks {"queue": "acme.main"}`)
-	resp := k.open(k.anybody, k.masters[0], k.give("acme", "read:acme.*"), "GET", "/v1/tasks/1:follow", "")
+	k := startKeyedCluster(t, 1)
+	w := &tenantCluster{keyedCluster: k, tokens: map[string]string{"admin": k.createToken("admin", "admin")}}
+	w.mustSend("admin", `POST /v1/tasks {"queue": "acme.main"}`)
+	resp := k.openRequest(k.anonClient, k.masters[0], k.createToken("acme", "read:acme.*"), "GET", "/v1/tasks/1:follow", "")
 	defer resp.Body.Close()
 	stream := bufio.NewReader(resp.Body)
 	if first, err := stream.ReadString('\n'); !strings.Contains(first, "acme.main") {
 		t.Fatalf("got %s, %v, want the task", first, err)
 	}
-	w.must("admin", `PATCH /v1/tasks/1 {"queue": "globex.main"}`)
-	attempt := find(`("task":"1","fence":"\d+")`, w.must("admin", `POST /v1/workers/w:poll {"boot_id": "b", "max": 1, "poll_seq": 1, "wait": "20s", "queues": [{"queue": "globex.main"}]}`))[0]
+	w.mustSend("admin", `PATCH /v1/tasks/1 {"queue": "globex.main"}`)
+	attempt := findGroups(`("task":"1","fence":"\d+")`, w.mustSend("admin", `POST /v1/workers/w:poll {"boot_id": "b", "max": 1, "poll_seq": 1, "wait": "20s", "queues": [{"queue": "globex.main"}]}`))[0]
 	secret := base64.StdEncoding.EncodeToString([]byte("globex-secret"))
-	w.must("admin", `POST /v1/workers/w:heartbeat {"boot_id": "b", "progress": [{`+attempt+`, "message": "globex-progress"}], "output": [{`+attempt+`, "stream": "STDOUT", "data": "`+secret+`"}]}`)
-	w.must("admin", `POST /v1/workers/w:complete {"boot_id": "b", "completion": {`+attempt+`}}`)
+	w.mustSend("admin", `POST /v1/workers/w:heartbeat {"boot_id": "b", "progress": [{`+attempt+`, "message": "globex-progress"}], "output": [{`+attempt+`, "stream": "STDOUT", "data": "`+secret+`"}]}`)
+	w.mustSend("admin", `POST /v1/workers/w:complete {"boot_id": "b", "completion": {`+attempt+`}}`)
 	rest, err := io.ReadAll(stream)
-	if leaks := marksIn("globex", "globex.main", string(rest)); err != nil || len(leaks) > 0 || !strings.Contains(string(rest), "SUCCEEDED") {
+	if leaks := findTenantMarkers("globex", "globex.main", string(rest)); err != nil || len(leaks) > 0 || !strings.Contains(string(rest), "SUCCEEDED") {
 		t.Errorf("got %q, %v in %s, want only the task's queue and state", leaks, err, rest)
 	}
 }

@@ -17,32 +17,32 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// keyed are masters with a cluster key; the first one leads.
-type keyed struct {
-	t       *testing.T
-	masters []*master
-	key     *trust.Key
-	root    *http.Client
-	anybody *http.Client
-	workers int
+// keyedCluster are masters with a cluster key; the first one leads.
+type keyedCluster struct {
+	t          *testing.T
+	masters    []*testMaster
+	key        *trust.Key
+	rootClient *http.Client
+	anonClient *http.Client
+	workerSeq  int
 }
 
-func startKeyed(t *testing.T, n int) *keyed {
+func startKeyedCluster(t *testing.T, n int) *keyedCluster {
 	t.Helper()
-	k := &keyed{t: t, key: newKey(t)}
-	k.masters = startWith(t, n, func() *trust.Negotiator { return trust.NewNegotiator(partyOf(t, trust.Master, k.key), false) })
-	k.root, k.anybody = k.client(partyOf(t, trust.Root, k.key).Client(trust.HTTP)), k.client(&tls.Config{InsecureSkipVerify: true})
+	k := &keyedCluster{t: t, key: newKey(t)}
+	k.masters = startMastersWith(t, n, func() *trust.Negotiator { return trust.NewNegotiator(newCredentials(t, trust.Master, k.key), false) })
+	k.rootClient, k.anonClient = k.newHTTPClient(newCredentials(t, trust.Root, k.key).Client(trust.HTTP)), k.newHTTPClient(&tls.Config{InsecureSkipVerify: true})
 	return k
 }
 
-func (k *keyed) client(c *tls.Config) *http.Client {
+func (k *keyedCluster) newHTTPClient(c *tls.Config) *http.Client {
 	tr := &http.Transport{TLSClientConfig: c}
 	k.t.Cleanup(tr.CloseIdleConnections)
 	return &http.Client{Transport: tr, Timeout: 2 * time.Minute}
 }
 
-// open makes a request, with a bearer unless token is "". The caller closes the answer's body.
-func (k *keyed) open(c *http.Client, m *master, token, method, path, body string, header ...string) *http.Response {
+// openRequest makes a request, with a bearer unless token is "". The caller closes the answer's body.
+func (k *keyedCluster) openRequest(c *http.Client, m *testMaster, token, method, path, body string, header ...string) *http.Response {
 	k.t.Helper()
 	req, err := http.NewRequestWithContext(k.t.Context(), method, "https://"+m.addr+path, strings.NewReader(body))
 	if err != nil {
@@ -67,12 +67,12 @@ func (k *keyed) open(c *http.Client, m *master, token, method, path, body string
 	return resp
 }
 
-// ask is open with the whole answer. Masters that are too busy to keep a leader have done nothing, and
+// request is open with the whole answer. Masters that are too busy to keep a leader have done nothing, and
 // are asked again.
-func (k *keyed) ask(c *http.Client, m *master, token, method, path, body string, header ...string) (int, string) {
+func (k *keyedCluster) request(c *http.Client, m *testMaster, token, method, path, body string, header ...string) (int, string) {
 	k.t.Helper()
-	for over := time.After(2 * time.Minute); ; {
-		resp := k.open(c, m, token, method, path, body, header...)
+	for timeout := time.After(2 * time.Minute); ; {
+		resp := k.openRequest(c, m, token, method, path, body, header...)
 		data, err := io.ReadAll(resp.Body)
 		resp.Body.Close()
 		if err != nil {
@@ -83,35 +83,35 @@ func (k *keyed) ask(c *http.Client, m *master, token, method, path, body string,
 		}
 		select {
 		case <-time.After(100 * time.Millisecond):
-		case <-over:
+		case <-timeout:
 			k.t.Fatalf("%s %s: %s for two minutes: %s", method, path, resp.Status, data)
 		}
 	}
 }
 
-// make has root make something, and returns a field of the answer.
-func (k *keyed) make(path, body, field string) string {
+// postAsRoot has root make something, and returns a field of the answer.
+func (k *keyedCluster) postAsRoot(path, body, field string) string {
 	k.t.Helper()
-	status, answer := k.ask(k.root, k.masters[0], "", "POST", path, body)
+	status, respBody := k.request(k.rootClient, k.masters[0], "", "POST", path, body)
 	var got map[string]any
-	if err := json.Unmarshal([]byte(answer), &got); err != nil || status >= 300 {
-		k.t.Fatalf("POST %s %s: %d %s", path, body, status, answer)
+	if err := json.Unmarshal([]byte(respBody), &got); err != nil || status >= 300 {
+		k.t.Fatalf("POST %s %s: %d %s", path, body, status, respBody)
 	}
 	text, _ := got[field].(string)
 	return text
 }
 
-func (k *keyed) give(name string, may ...string) string {
+func (k *keyedCluster) createToken(name string, may ...string) string {
 	k.t.Helper()
 	list, err := json.Marshal(may)
 	if err != nil {
 		k.t.Fatal(err)
 	}
-	return k.make("/v1/tokens", `{"name": "`+name+`", "may": `+string(list)+`}`, "secret")
+	return k.postAsRoot("/v1/tokens", `{"name": "`+name+`", "may": `+string(list)+`}`, "secret")
 }
 
-// rightsTable returns the rows of the table of roles and methods; the first one has the roles.
-func rightsTable(t *testing.T) (rows [][]string) {
+// readPermissionTable returns the rows of the table of roles and methods; the first one has the roles.
+func readPermissionTable(t *testing.T) (rows [][]string) {
 	t.Helper()
 	data, err := os.ReadFile("../rpc/testdata/rights.tsv")
 	if err != nil {
@@ -123,21 +123,21 @@ func rightsTable(t *testing.T) (rows [][]string) {
 	return rows
 }
 
-// holds makes every request of the table, and wants those allowed whose cell for a role is one of some.
-func (k *keyed) holds(who string, c *http.Client, token string, rows [][]string, role int, cells []string) {
+// checkPermissions makes every request of the table, and wants those allowed whose cell for a role is one of some.
+func (k *keyedCluster) checkPermissions(who string, c *http.Client, token string, rows [][]string, role int, allowedCells []string) {
 	k.t.Helper()
 	for _, row := range rows[1:] {
 		method, path, found := strings.Cut(row[2], " ")
 		if !found {
 			continue
 		}
-		filled := strings.SplitN(k.fill(path+"\n"+row[3]), "\n", 2)
-		resp := k.open(c, k.masters[0], token, method, filled[0], filled[1])
+		filled := strings.SplitN(k.fillPlaceholders(path+"\n"+row[3]), "\n", 2)
+		resp := k.openRequest(c, k.masters[0], token, method, filled[0], filled[1])
 		if !strings.Contains(path, ":watch") { // those go on for ever
 			_, _ = io.Copy(io.Discard, resp.Body) // for the next request on the connection
 		}
 		resp.Body.Close()
-		want := slices.Contains(cells, row[4+role])
+		want := slices.Contains(allowedCells, row[4+role])
 		if got := resp.StatusCode; (got != http.StatusForbidden) != want || got == http.StatusUnauthorized || got == http.StatusNotImplemented {
 			k.t.Errorf("%s, %s %s: %s, want it allowed: %v", who, row[2], row[3], resp.Status, want)
 		}
@@ -145,8 +145,8 @@ func (k *keyed) holds(who string, c *http.Client, token string, rows [][]string,
 }
 
 // What each role may do over HTTP, from the same table as over gRPC: see rpc/auth_roles_test.go.
-func TestRightsOverHTTP(t *testing.T) {
-	k, rows := startKeyed(t, 1), rightsTable(t)
+func TestRolePermissionsOverHTTP(t *testing.T) {
+	k, rows := startKeyedCluster(t, 1), readPermissionTable(t)
 	for i, role := range rows[0][4:] {
 		for n, scope := range []struct {
 			queues string
@@ -155,22 +155,22 @@ func TestRightsOverHTTP(t *testing.T) {
 			if role == "admin" && scope.queues != "" {
 				continue
 			}
-			k.holds(role+scope.queues, k.anybody, k.give(role+strconv.Itoa(n), role+scope.queues), rows, i, scope.cells)
+			k.checkPermissions(role+scope.queues, k.anonClient, k.createToken(role+strconv.Itoa(n), role+scope.queues), rows, i, scope.cells)
 		}
 	}
 }
 
-// fill puts what is needed into the places of a request.
-func (k *keyed) fill(request string) string {
+// fillPlaceholders puts what is needed into the places of a request.
+func (k *keyedCluster) fillPlaceholders(request string) string {
 	k.t.Helper()
-	for place, value := range map[string]func() string{
-		"{task}":  func() string { return k.make("/v1/tasks", `{"queue": "mail"}`, "id") },
-		"{batch}": func() string { return k.make("/v1/batches", `{"tasks": [{"queue": "mail"}]}`, "id") },
+	for name, value := range map[string]func() string{
+		"{task}":  func() string { return k.postAsRoot("/v1/tasks", `{"queue": "mail"}`, "id") },
+		"{batch}": func() string { return k.postAsRoot("/v1/batches", `{"tasks": [{"queue": "mail"}]}`, "id") },
 		"{schedule}": func() string {
-			k.make("/v1/schedules", `{"name": "s", "replace": true, "spec": {"cron": "0 3 1 1 *", "task": {"queue": "mail"}}}`, "name")
+			k.postAsRoot("/v1/schedules", `{"name": "s", "replace": true, "spec": {"cron": "0 3 1 1 *", "task": {"queue": "mail"}}}`, "name")
 			return "s"
 		},
-		"{worker}": func() string { k.workers++; return "w" + strconv.Itoa(k.workers) },
+		"{worker}": func() string { k.workerSeq++; return "w" + strconv.Itoa(k.workerSeq) },
 		"{closed}": func() string {
 			addr, err := localcluster.FreeAddress()
 			if err != nil {
@@ -179,8 +179,8 @@ func (k *keyed) fill(request string) string {
 			return addr[strings.LastIndexByte(addr, ':')+1:]
 		},
 	} {
-		if strings.Contains(request, place) {
-			request = strings.ReplaceAll(request, place, value())
+		if strings.Contains(request, name) {
+			request = strings.ReplaceAll(request, name, value())
 		}
 	}
 	return request
@@ -188,74 +188,74 @@ func (k *keyed) fill(request string) string {
 
 // Any master takes a token, and the leader judges it: by the bearer that the other one passes on,
 // and by the address that the caller has there.
-func TestTokenAtEveryMaster(t *testing.T) {
-	k := startKeyed(t, 3)
-	ci := k.give("ci", "submit:build")
-	here := k.make("/v1/tokens", `{"name": "here", "may": ["submit"], "from": ["127.0.0.1"]}`, "secret")
-	elsewhere := k.make("/v1/tokens", `{"name": "elsewhere", "may": ["submit"], "from": ["10.0.0.0/8"]}`, "secret")
+func TestTokensWorkAtEveryMaster(t *testing.T) {
+	k := startKeyedCluster(t, 3)
+	ci := k.createToken("ci", "submit:build")
+	here := k.postAsRoot("/v1/tokens", `{"name": "here", "may": ["submit"], "from": ["127.0.0.1"]}`, "secret")
+	elsewhere := k.postAsRoot("/v1/tokens", `{"name": "elsewhere", "may": ["submit"], "from": ["10.0.0.0/8"]}`, "secret")
 	parsed, err := trust.ParseToken(ci)
 	if err != nil {
 		t.Fatal(err)
 	}
-	party, err := trust.FromToken(parsed)
+	creds, err := trust.FromToken(parsed)
 	if err != nil {
 		t.Fatal(err)
 	}
-	byTLS := k.client(party.Client(trust.HTTP))
+	byTLS := k.newHTTPClient(creds.Client(trust.HTTP))
 	for i, m := range k.masters {
-		k.follow(m)
+		k.awaitCatchUp(m)
 		for _, c := range []struct {
 			name, token, queue string
 			client             *http.Client
 			status             int
 			says               string
 		}{
-			{"allowed", ci, "build", k.anybody, 201, `"id"`},
-			{"not allowed", ci, "mail", k.anybody, 403, "ci may submit to build, not to mail: taskraft token allow ci --may submit:mail"},
+			{"allowed", ci, "build", k.anonClient, 201, `"id"`},
+			{"not allowed", ci, "mail", k.anonClient, 403, "ci may submit to build, not to mail: taskraft token allow ci --may submit:mail"},
 			{"allowed, by TLS", "", "build", byTLS, 201, `"id"`},
 			{"not allowed, by TLS", "", "mail", byTLS, 403, "NO_RIGHT"},
-			{"from here", here, "x", k.anybody, 201, `"id"`},
-			{"from elsewhere", elsewhere, "x", k.anybody, 401, "is not accepted from 127.0.0.1"},
-			{"nobody", "", "build", k.anybody, 401, "NO_CLUSTER_KEY"},
-			{"damaged", ci[:len(ci)-1], "build", k.anybody, 401, "TOKEN_REFUSED"},
-			{"with the cluster key", "", "mail", k.root, 201, `"id"`},
-			{"a token and the cluster key", ci, "build", k.root, 401, "two sets of credentials"},
+			{"from here", here, "x", k.anonClient, 201, `"id"`},
+			{"from elsewhere", elsewhere, "x", k.anonClient, 401, "is not accepted from 127.0.0.1"},
+			{"nobody", "", "build", k.anonClient, 401, "NO_CLUSTER_KEY"},
+			{"damaged", ci[:len(ci)-1], "build", k.anonClient, 401, "TOKEN_REFUSED"},
+			{"with the cluster key", "", "mail", k.rootClient, 201, `"id"`},
+			{"a token and the cluster key", ci, "build", k.rootClient, 401, "two sets of credentials"},
 		} {
 			// No header that a caller adds makes him somebody else, or somewhere else.
-			got, body := k.ask(c.client, m, c.token, "POST", "/v1/tasks", `{"queue": "`+c.queue+`"}`, "X-Forwarded-For", "10.0.0.1")
+			got, body := k.request(c.client, m, c.token, "POST", "/v1/tasks", `{"queue": "`+c.queue+`"}`, "X-Forwarded-For", "10.0.0.1")
 			if got != c.status || !strings.Contains(body, c.says) {
 				t.Errorf("master %d, %s: %d %s, want %d with %q", i, c.name, got, body, c.status, c.says)
 			}
 		}
 	}
-	if _, body := k.ask(k.root, k.masters[0], "", "GET", "/v1/events?types=created", ""); !strings.Contains(body, `"principal":"client:ci/127.0.0.1`) {
+	if _, body := k.request(k.rootClient, k.masters[0], "", "GET", "/v1/events?types=created", ""); !strings.Contains(body, `"principal":"client:ci/127.0.0.1`) {
 		t.Errorf("no event names the token: %s", body)
 	}
 }
 
-// follow waits until a master has what the others have.
-func (k *keyed) follow(m *master) {
+// awaitCatchUp waits until a master has what the others have.
+func (k *keyedCluster) awaitCatchUp(m *testMaster) {
 	k.t.Helper()
 	newest := uint64(0)
 	for _, other := range k.masters { // the first one may lead no more
 		newest = max(newest, other.node.Position().Index)
 	}
 	index := strconv.FormatUint(newest, 10)
-	if status, body := k.ask(k.root, m, "", "GET", "/v1/queues?min_index="+index, ""); status != http.StatusOK {
+	if status, body := k.request(k.rootClient, m, "", "GET", "/v1/queues?min_index="+index, ""); status != http.StatusOK {
 		k.t.Fatalf("%d %s", status, body)
 	}
 }
 
 // What follows events, the dashboard's pages and forwarded streams among them, ends with its token.
-func TestStreamsEndWithTheirToken(t *testing.T) {
-	k := startKeyed(t, 3)
-	token := k.give("viewer", "read")
+func TestStreamsCloseWhenTokenIsRevoked(t *testing.T) {
+	k := startKeyedCluster(t, 3)
+	token := k.createToken("viewer", "read")
 	var open []*http.Response
 	for _, m := range k.masters {
-		k.follow(m)
-		task := k.make("/v1/tasks", `{"queue": "mail"}`, "id")
+		k.awaitCatchUp(m)
+		task := k.postAsRoot("/v1/tasks", `{"queue": "mail"}`, "id")
 		for _, path := range []string{"/v1/events:watch", "/ui/live", "/v1/tasks/" + task + ":follow"} {
-			resp := k.open(k.anybody, m, token, "GET", path, "")
+			resp := k.openRequest(k.anonClient, m, token, "GET", path, "")
 			defer resp.Body.Close()
 			if _, err := bufio.NewReader(resp.Body).ReadByte(); err != nil || resp.StatusCode != http.StatusOK {
 				t.Fatalf("%s: %s, %v", path, resp.Status, err)
@@ -263,7 +263,7 @@ func TestStreamsEndWithTheirToken(t *testing.T) {
 			open = append(open, resp)
 		}
 	}
-	if status, body := k.ask(k.root, k.masters[0], "", "DELETE", "/v1/tokens/viewer", ""); status != http.StatusOK {
+	if status, body := k.request(k.rootClient, k.masters[0], "", "DELETE", "/v1/tokens/viewer", ""); status != http.StatusOK {
 		t.Fatalf("%d %s", status, body)
 	}
 	for _, resp := range open {

@@ -19,8 +19,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// proxyTo returns the URL of a proxy that ends TLS, and connects to a master from an address.
-func proxyTo(t *testing.T, m *master, from string) string {
+// startTLSProxy returns the URL of a proxy that ends TLS, and connects to a master from an address.
+func startTLSProxy(t *testing.T, m *testMaster, from string) string {
 	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
 	if conn, err := dialer.Dial("tcp", m.addr); err != nil {
 		t.Skipf("no second loopback address here: %v", err)
@@ -52,12 +52,12 @@ func submitThrough(t *testing.T, url, token, queue string) error {
 	return err
 }
 
-func TestATunnelThroughAFollowerHasTheCallersPermissions(t *testing.T) {
+func TestTunnelThroughFollowerHasCallersPermissions(t *testing.T) {
 	t.Parallel()
-	k := startKeyed(t, 3)
-	url := proxyTo(t, k.masters[1], "127.0.0.9")
+	k := startKeyedCluster(t, 3)
+	url := startTLSProxy(t, k.masters[1], "127.0.0.9")
 	from := func(name, address string) string {
-		return k.make("/v1/tokens", fmt.Sprintf(`{"name": %q, "may": ["submit:mail"], "from": [%q]}`, name, address), "secret")
+		return k.postAsRoot("/v1/tokens", fmt.Sprintf(`{"name": %q, "may": ["submit:mail"], "from": [%q]}`, name, address), "secret")
 	}
 	outside, inside := from("outside", "127.0.0.9"), from("inside", "127.0.0.1")
 	if err := submitThrough(t, url, outside, "mail"); err != nil {
@@ -71,21 +71,21 @@ func TestATunnelThroughAFollowerHasTheCallersPermissions(t *testing.T) {
 	}
 }
 
-func TestATunnelLeadsOnlyToMasters(t *testing.T) {
+func TestTunnelConnectsOnlyToMasters(t *testing.T) {
 	t.Parallel()
 	m := startMaster(t)
 	other := httptest.NewServer(nil)
 	defer other.Close()
 	for _, to := range []string{other.Listener.Addr().String(), m.cfg.Bind} {
-		s := m.socket(tunnel.Path)
+		s := m.openSocket(tunnel.Path)
 		s.send(`{"to": %q}`, to)
-		s.fails(400, reason.InvalidField, "address of a master")
+		s.wantError(400, reason.InvalidField, "address of a master")
 	}
 }
 
-func TestTunnelsAreNoStrangersOfTheirProxy(t *testing.T) {
+func TestManyAnonymousTunnelsCanShareAnAddress(t *testing.T) {
 	t.Parallel()
-	k := startKeyed(t, 1)
+	k := startKeyedCluster(t, 1)
 	for i := range 300 {
 		conn, err := tunnel.OverWebSocket(t.Context(), "https://"+k.masters[0].addr, &tls.Config{InsecureSkipVerify: true}, "")
 		if err != nil {
@@ -98,7 +98,7 @@ func TestTunnelsAreNoStrangersOfTheirProxy(t *testing.T) {
 func TestOnlyAuthenticatedTunnelsCountTowardsTheLimit(t *testing.T) {
 	t.Parallel()
 	const maxHTTPTunnels = 64
-	k := startKeyed(t, 1)
+	k := startKeyedCluster(t, 1)
 	addr := k.masters[0].addr
 	open := func() (net.Conn, error) {
 		conn, err := tunnel.OverWebSocket(t.Context(), "https://"+addr, &tls.Config{InsecureSkipVerify: true}, addr)
@@ -112,7 +112,7 @@ func TestOnlyAuthenticatedTunnelsCountTowardsTheLimit(t *testing.T) {
 			t.Fatalf("anonymous tunnel %d: %v", i, err)
 		}
 	}
-	root := partyOf(t, trust.Root, k.key).Client(trust.HTTP)
+	root := newCredentials(t, trust.Root, k.key).Client(trust.HTTP)
 	for i := range maxHTTPTunnels {
 		conn, err := open()
 		if err != nil {
@@ -129,7 +129,7 @@ func TestOnlyAuthenticatedTunnelsCountTowardsTheLimit(t *testing.T) {
 	}
 }
 
-func TestAProxyWithoutWebSocketsIsNamed(t *testing.T) {
+func TestErrorNamesProxyWithoutWebSocketSupport(t *testing.T) {
 	t.Parallel()
 	m := startMaster(t)
 	proxy := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {

@@ -7,13 +7,13 @@ import (
 	"testing"
 )
 
-// TestQueriesAsTyped: parameters mean what the same values mean on the command line.
-func TestQueriesAsTyped(t *testing.T) {
+// TestQueryParametersAcceptCLISyntax: parameters mean what the same values mean on the command line.
+func TestQueryParametersAcceptCLISyntax(t *testing.T) {
 	m := startMaster(t)
-	m.want(201, "POST", "/tasks", `{"queue": "mail", "kind": "send"}`)
+	m.wantStatus(201, "POST", "/tasks", `{"queue": "mail", "kind": "send"}`)
 	found := func(path string, want int) {
 		t.Helper()
-		tasks, _ := m.want(200, "GET", path, "").body["tasks"].([]any)
+		tasks, _ := m.wantStatus(200, "GET", path, "").body["tasks"].([]any)
 		if len(tasks) != want {
 			t.Errorf("%s: found %d tasks, want %d", path, len(tasks), want)
 		}
@@ -22,32 +22,32 @@ func TestQueriesAsTyped(t *testing.T) {
 	found(filter("queue='mail' since=1d"), 1)
 	found(filter("until=1d"), 0)
 	found("/v1/tasks?page_token=", 1)
-	m.want(200, "GET", "/v1/events?since=&wait=0", "")
-	m.want(200, "GET", "/v1/tasks/1:wait?timeout=0", "")
+	m.wantStatus(200, "GET", "/v1/events?since=&wait=0", "")
+	m.wantStatus(200, "GET", "/v1/tasks/1:wait?timeout=0", "")
 	found("/v1/tasks?consistency=linearizable", 1)
-	m.want(200, "GET", "/v1/workers?gone=yes", "")
-	m.want(200, "GET", "/v1/tasks/1:wait?timeout="+url.QueryEscape("1 ms"), "")
+	m.wantStatus(200, "GET", "/v1/workers?gone=yes", "")
+	m.wantStatus(200, "GET", "/v1/tasks/1:wait?timeout="+url.QueryEscape("1 ms"), "")
 }
 
-// TestIdentifiersOfSpaces: what a body can name, a query can too.
-func TestIdentifiersOfSpaces(t *testing.T) {
+// TestQueriesAcceptWhitespaceIdentifiers: what a body can name, a query can too.
+func TestQueriesAcceptWhitespaceIdentifiers(t *testing.T) {
 	m := startMaster(t)
-	id := m.want(201, "POST", "/v1/tasks", `{"queue": "mail", "unique_key": " "}`).text("id")
-	m.want(200, "POST", "/v1/tasks:ask", `{"unique_key": " ", "name": " ", "request_id": " ", "timeout": "0s"}`)
+	id := m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "mail", "unique_key": " "}`).stringAt("id")
+	m.wantStatus(200, "POST", "/v1/tasks:ask", `{"unique_key": " ", "name": " ", "request_id": " ", "timeout": "0s"}`)
 	for _, path := range []string{
 		"/v1/tasks:find?unique_key=%20",
 		"/v1/tasks:value?unique_key=%20&name=%20",
 		"/v1/tasks/" + id + ":value?name=%20&request_id=%20",
 	} {
-		if got := m.want(200, "GET", path, ""); got.text("id") != id {
+		if got := m.wantStatus(200, "GET", path, ""); got.stringAt("id") != id {
 			t.Errorf("%s: %s, want task %s", path, got.raw, id)
 		}
 	}
-	m.want(400, "GET", "/v1/tasks:value?unique_key=&name=status", "")
+	m.wantStatus(400, "GET", "/v1/tasks:value?unique_key=&name=status", "")
 }
 
-// TestEmptyNeverMeansAll: a value that an unset variable left empty is refused.
-func TestEmptyNeverMeansAll(t *testing.T) {
+// TestEmptyFilterValuesAreRejected: a value that an unset variable left empty is refused.
+func TestEmptyFilterValuesAreRejected(t *testing.T) {
 	m := startMaster(t)
 	for _, tt := range []struct{ method, path, body, want string }{
 		{"GET", "/v1/tasks?filter=", "", "filter: got"},
@@ -67,10 +67,10 @@ func TestEmptyNeverMeansAll(t *testing.T) {
 		{"POST", "/v1/dead:retry", `{"filter": {"queue": 7, "group": ""}}`, "filter.group: got"},
 		{"POST", "/v1/dead:retry", `{"filter": "{\"queue\": \"\"}"}`, "filter.queue: got"},
 	} {
-		got := m.want(400, tt.method, tt.path, tt.body)
+		got := m.wantStatus(400, tt.method, tt.path, tt.body)
 		if detail := fmt.Sprint(got.body["detail"]); !strings.Contains(detail, tt.want) {
 			t.Errorf("%s %s %s: got %q, want %q in it", tt.method, tt.path, tt.body, detail, tt.want)
 		}
 	}
-	m.want(200, "POST", "/v1/dead:retry", `{"filter": {"kind": ""}}`)
+	m.wantStatus(200, "POST", "/v1/dead:retry", `{"filter": {"kind": ""}}`)
 }

@@ -44,7 +44,7 @@ func (m *lockedMaster) connectClients(t *testing.T) map[string]submitter {
 	direct := func(addr string) func() net.Conn { return func() net.Conn { return dial(t, addr) } }
 	tunnelled := func(to string) func() net.Conn {
 		return func() net.Conn {
-			conn, err := tunnel.OverWebSocket(t.Context(), "https://"+m.Addrs.HTTP, withoutCertificate(), to)
+			conn, err := tunnel.OverWebSocket(t.Context(), "https://"+m.Addrs.HTTP, anonymousTLSConfig(), to)
 			if err != nil {
 				t.Fatalf("open a tunnel: %v", err)
 			}
@@ -53,23 +53,23 @@ func (m *lockedMaster) connectClients(t *testing.T) map[string]submitter {
 		}
 	}
 	overGRPC := func(connect func() net.Conn, cfg *tls.Config, token string) submitter {
-		return lazily(func() submitter { return grpcSubmitter(grpcOver(t, connect(), cfg), token) })
+		return lazySubmitter(func() submitter { return grpcSubmitter(newSingleConnClient(t, connect(), cfg), token) })
 	}
 	overHTTP := func(connect func() net.Conn) submitter {
-		return lazily(func() submitter { return httpSubmitter(connect(), m.token) })
+		return lazySubmitter(func() submitter { return httpSubmitter(connect(), m.token) })
 	}
 	return map[string]submitter{
 		"gRPC with a certificate":             overGRPC(direct(m.Addrs.GRPC), m.root.Client(trust.GRPC), ""),
-		"gRPC with a bearer":                  overGRPC(direct(m.Addrs.GRPC), withoutCertificate(), m.token),
+		"gRPC with a bearer":                  overGRPC(direct(m.Addrs.GRPC), anonymousTLSConfig(), m.token),
 		"gRPC with a certificate in a tunnel": overGRPC(tunnelled(""), m.root.Client(trust.GRPC), ""),
 		"HTTP with a bearer":                  overHTTP(direct(m.Addrs.HTTP)),
 		"HTTP with a bearer in a tunnel":      overHTTP(tunnelled(m.Addrs.HTTP)),
-		"Faktory with a password":             lazily(func() submitter { return faktorySubmitter(dial(t, m.Addrs.FWP), m.token) }),
+		"Faktory with a password":             lazySubmitter(func() submitter { return faktorySubmitter(dial(t, m.Addrs.FWP), m.token) }),
 	}
 }
 
-// lazily connects at the first submit, so that no client waits unauthenticated for its turn.
-func lazily(connect func() submitter) submitter {
+// lazySubmitter connects at the first submit, so that no client waits unauthenticated for its turn.
+func lazySubmitter(connect func() submitter) submitter {
 	var submit submitter
 	return func(ctx context.Context) error {
 		if submit == nil {
@@ -88,13 +88,13 @@ func dial(t *testing.T, addr string) net.Conn {
 	return conn
 }
 
-// withoutCertificate uses the key exchange that is quickest under the race detector.
-func withoutCertificate(protocols ...string) *tls.Config {
+// anonymousTLSConfig uses the key exchange that is quickest under the race detector.
+func anonymousTLSConfig(protocols ...string) *tls.Config {
 	return &tls.Config{InsecureSkipVerify: true, NextProtos: protocols, CurvePreferences: []tls.CurveID{tls.X25519}}
 }
 
-// grpcOver returns a gRPC client that has only one connection.
-func grpcOver(t *testing.T, conn net.Conn, cfg *tls.Config) *grpc.ClientConn {
+// newSingleConnClient returns a gRPC client that has only one connection.
+func newSingleConnClient(t *testing.T, conn net.Conn, cfg *tls.Config) *grpc.ClientConn {
 	var used atomic.Bool
 	dialOnce := func(context.Context, string) (net.Conn, error) {
 		if used.Swap(true) {
@@ -120,7 +120,7 @@ func grpcSubmitter(conn *grpc.ClientConn, token string) submitter {
 
 // httpSubmitter behaves like a proxy: its connection also carries anonymous requests.
 func httpSubmitter(raw net.Conn, token string) submitter {
-	conn := tls.Client(raw, withoutCertificate())
+	conn := tls.Client(raw, anonymousTLSConfig())
 	responses := bufio.NewReader(conn)
 	const task = `{"queue": "q", "kind": "k"}`
 	requests := []string{
@@ -147,7 +147,7 @@ func httpSubmitter(raw net.Conn, token string) submitter {
 }
 
 func faktorySubmitter(raw net.Conn, password string) submitter {
-	conn := tls.Client(raw, withoutCertificate())
+	conn := tls.Client(raw, anonymousTLSConfig())
 	replies := bufio.NewReader(conn)
 	command := func(format string, args ...any) error {
 		if _, err := fmt.Fprintf(conn, format+"\r\n", args...); err != nil {

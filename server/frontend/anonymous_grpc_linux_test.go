@@ -24,14 +24,14 @@ import (
 func linkedMethods() (methods []string) {
 	for file := range protoregistry.GlobalFiles.RangeFiles {
 		for i := range file.Services().Len() {
-			methods = append(methods, methodsOf(file.Services().Get(i))...)
+			methods = append(methods, serviceMethods(file.Services().Get(i))...)
 		}
 	}
 	slices.Sort(methods)
 	return methods
 }
 
-func methodsOf(service protoreflect.ServiceDescriptor) (methods []string) {
+func serviceMethods(service protoreflect.ServiceDescriptor) (methods []string) {
 	for i := range service.Methods().Len() {
 		methods = append(methods, "/"+string(service.FullName())+"/"+string(service.Methods().Get(i).Name()))
 	}
@@ -51,8 +51,8 @@ func newFrameClient(conn net.Conn, settings ...http2.Setting) *frameClient {
 	return c
 }
 
-// begin starts a call. fields are further names and values in turn.
-func (c *frameClient) begin(method string, fields ...string) {
+// startCall starts a call. fields are further names and values in turn.
+func (c *frameClient) startCall(method string, fields ...string) {
 	c.streamID = (c.streamID + 1) | 1
 	var block bytes.Buffer
 	encoder := hpack.NewEncoder(&block)
@@ -103,7 +103,7 @@ func (m *lockedMaster) grpcFloods(t *testing.T) []flood {
 			return over(func(conn net.Conn) {
 				_ = conn.SetDeadline(time.Time{})
 				c := newFrameClient(conn)
-				c.begin(taskraftv1.TokenService_WhoAmI_FullMethodName, "authorization", "Bearer "+m.token)
+				c.startCall(taskraftv1.TokenService_WhoAmI_FullMethodName, "authorization", "Bearer "+m.token)
 				c.sendEmpty()
 				c.await(isTrailers)
 				send(c)
@@ -118,7 +118,7 @@ func (m *lockedMaster) grpcFloods(t *testing.T) []flood {
 		// A timer that outlives its call would keep the connection's buffers after the eviction.
 		{"rejected calls with distant deadlines", smallInputConns, over(func(conn net.Conn) {
 			c := newFrameClient(conn)
-			c.begin(taskraftv1.TaskService_SubmitTask_FullMethodName, "grpc-timeout", "24H")
+			c.startCall(taskraftv1.TaskService_SubmitTask_FullMethodName, "grpc-timeout", "24H")
 			c.sendUnfinished(128 << 10)
 			c.await(isTrailers)
 		})},
@@ -126,12 +126,12 @@ func (m *lockedMaster) grpcFloods(t *testing.T) []flood {
 	for _, method := range m.openMethods(t) {
 		manyCalls := func(c *frameClient) {
 			for range 2000 {
-				c.begin(method)
+				c.startCall(method)
 			}
 		}
 		largeMessages := func(c *frameClient) {
 			for range largeInputConns {
-				c.begin(method)
+				c.startCall(method)
 				c.sendUnfinished(largeInputBytes)
 			}
 		}
@@ -149,7 +149,7 @@ func (m *lockedMaster) grpcFloods(t *testing.T) []flood {
 			flood{method + " with unfinished messages through a proxy", 1, overProxy(largeMessages)},
 			flood{method + " with a closed window", 1, direct(func(c *frameClient) {
 				for range 5000 {
-					c.begin(method)
+					c.startCall(method)
 					c.sendEmpty()
 				}
 			}, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})},
@@ -161,12 +161,12 @@ func (m *lockedMaster) grpcFloods(t *testing.T) []flood {
 // openMethods asks the master which methods read a request without a credential. Such a method rejects
 // an oversized message for its size. Every other method rejects the call before that.
 func (m *lockedMaster) openMethods(t *testing.T) (open []string) {
-	c := newFrameClient(tls.Client(dial(t, m.Addrs.GRPC), withoutCertificate(string(trust.GRPC))))
+	c := newFrameClient(tls.Client(dial(t, m.Addrs.GRPC), anonymousTLSConfig(string(trust.GRPC))))
 	c.ReadMetaHeaders = hpack.NewDecoder(4096, nil)
 	for _, method := range linkedMethods() {
 		// With a deadline and without one, the master rejects a call in different places.
 		for _, fields := range [][]string{nil, {"grpc-timeout", "24H"}} {
-			c.begin(method, fields...)
+			c.startCall(method, fields...)
 			_ = c.WriteData(c.streamID, true, []byte{0, 0x7f, 0, 0, 0})
 			var trailers *http2.MetaHeadersFrame
 			answered := c.await(func(f http2.Frame) bool {

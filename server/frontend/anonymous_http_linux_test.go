@@ -48,7 +48,7 @@ func pathsInSource(t *testing.T) []string {
 
 // openPaths asks the master which paths it serves without a credential.
 func (m *lockedMaster) openPaths(t *testing.T) (open []string) {
-	transport := &http.Transport{TLSClientConfig: withoutCertificate()}
+	transport := &http.Transport{TLSClientConfig: anonymousTLSConfig()}
 	defer transport.CloseIdleConnections()
 	for _, path := range pathsInSource(t) {
 		served := slices.ContainsFunc([]string{"GET", "POST", "PUT", "PATCH", "DELETE"}, func(method string) bool {
@@ -77,15 +77,15 @@ func requestHead(method, path string, fields ...string) string {
 	return strings.Join(lines, "\r\n") + "\r\n\r\n"
 }
 
-// openSocket makes the handshake of a WebSocket, and reports whether the master has accepted it.
-func openSocket(conn net.Conn, path string) bool {
-	writing(requestHead("GET", path, "Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Version: 13", "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA=="))(conn)
+// openWebSocket makes the handshake of a WebSocket, and reports whether the master has accepted it.
+func openWebSocket(conn net.Conn, path string) bool {
+	writeTexts(requestHead("GET", path, "Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Version: 13", "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA=="))(conn)
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	return err == nil && resp.StatusCode == http.StatusSwitchingProtocols
 }
 
-// socketFrameHeader begins a text message of a WebSocket. Its mask is zero.
-func socketFrameHeader(payloadBytes int) string {
+// webSocketFrameHeader begins a text message of a WebSocket. Its mask is zero.
+func webSocketFrameHeader(payloadBytes int) string {
 	return string(binary.BigEndian.AppendUint64([]byte{0x81, 0xff}, uint64(payloadBytes))) + "\x00\x00\x00\x00"
 }
 
@@ -98,26 +98,26 @@ func (m *lockedMaster) httpFloods(t *testing.T) []flood {
 	// tunnelTo opens a tunnel, and waits for the master's answer.
 	tunnelTo := func(addr string) func(net.Conn) {
 		return func(conn net.Conn) {
-			if openSocket(conn, tunnel.Path) {
+			if openWebSocket(conn, tunnel.Path) {
 				message := fmt.Sprintf(`{"to": %q}`, addr)
-				writing(socketFrameHeader(len(message)), message)(conn)
+				writeTexts(webSocketFrameHeader(len(message)), message)(conn)
 				_, _ = conn.Read(make([]byte, 1))
 			}
 		}
 	}
 	floods := []flood{
-		{"unfinished head", 4 * largeInputConns, over(writing("GET / HTTP/1.1\r\n", manyFields.String()))},
-		{"oversized head", largeInputConns, over(writing("GET / HTTP/1.1\r\nA: ", largeInput))},
-		{"idle after a rejection", smallInputConns, over(writing(requestHead("GET", "/v1/queues")))},
+		{"unfinished head", 4 * largeInputConns, over(writeTexts("GET / HTTP/1.1\r\n", manyFields.String()))},
+		{"oversized head", largeInputConns, over(writeTexts("GET / HTTP/1.1\r\nA: ", largeInput))},
+		{"idle after a rejection", smallInputConns, over(writeTexts(requestHead("GET", "/v1/queues")))},
 		{"idle tunnels to gRPC", tunnelConns, over(tunnelTo(""))},
 		{"idle tunnels to HTTP", tunnelConns, over(tunnelTo(m.Addrs.HTTP))},
 		{"unfinished messages through a proxy's connection", 8 * largeInputConns, over(func(conn net.Conn) {
-			writing(requestHead("GET", "/livez", "Authorization: Bearer "+m.token))(conn)
+			writeTexts(requestHead("GET", "/livez", "Authorization: Bearer "+m.token))(conn)
 			if resp, err := http.ReadResponse(bufio.NewReader(conn), nil); err == nil {
 				_, _ = io.Copy(io.Discard, resp.Body)
 			}
-			if openSocket(conn, tunnel.Path) {
-				writing(socketFrameHeader(largeInputBytes), largeInput[:40<<10])(conn)
+			if openWebSocket(conn, tunnel.Path) {
+				writeTexts(webSocketFrameHeader(largeInputBytes), largeInput[:40<<10])(conn)
 			}
 		})},
 	}
@@ -126,13 +126,13 @@ func (m *lockedMaster) httpFloods(t *testing.T) []flood {
 		chunk := fmt.Sprintf("%x\r\n", largeInputBytes+1)
 		// The connections take turns with the kinds of input, because a flood for each would take too long.
 		inputs := []func(net.Conn){
-			writing(requestHead("POST", path, "Content-Type: application/json", length), largeInput),
-			writing(requestHead("GET", path, "Content-Type: application/json", "Transfer-Encoding: chunked"), chunk, largeInput),
-			writing(requestHead("POST", path, "Content-Type: application/x-www-form-urlencoded", "Transfer-Encoding: chunked"), chunk, largeInput),
-			writing(strings.Repeat(requestHead("GET", path), 20)), // the responses are never read
+			writeTexts(requestHead("POST", path, "Content-Type: application/json", length), largeInput),
+			writeTexts(requestHead("GET", path, "Content-Type: application/json", "Transfer-Encoding: chunked"), chunk, largeInput),
+			writeTexts(requestHead("POST", path, "Content-Type: application/x-www-form-urlencoded", "Transfer-Encoding: chunked"), chunk, largeInput),
+			writeTexts(strings.Repeat(requestHead("GET", path), 20)), // the responses are never read
 			func(conn net.Conn) {
-				if openSocket(conn, path) {
-					writing(socketFrameHeader(largeInputBytes+1), largeInput)(conn)
+				if openWebSocket(conn, path) {
+					writeTexts(webSocketFrameHeader(largeInputBytes+1), largeInput)(conn)
 				}
 			},
 		}

@@ -51,10 +51,10 @@ type flood struct {
 	send func(t *testing.T) net.Conn
 }
 
-// TestAnonymousClientsCannotTakeMemory floods every port, gRPC method and HTTP route that accepts
+// TestAnonymousClientsUseBoundedMemory floods every port, gRPC method and HTTP route that accepts
 // input without a credential. It finds them itself, so a new one is covered or fails the test. It
 // measures the memory of the whole process, so no test of this package may run in parallel.
-func TestAnonymousClientsCannotTakeMemory(t *testing.T) {
+func TestAnonymousClientsUseBoundedMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -149,19 +149,19 @@ type lockedMaster struct {
 func startLockedMaster(t *testing.T) *lockedMaster {
 	key := must(trust.ParseKey(trust.NewKey()))
 	keys := []*trust.Key{key}
-	gate := trust.NewNegotiator(must(trust.FromKeys(keys, trust.Master, "n1")), true)
-	gate.SetBudget(preauth.NewBudget(budgetBytes, math.MaxInt))
-	m := &lockedMaster{root: must(trust.FromKeys(keys, trust.Root, "test")), budget: gate.Budget()}
+	negotiator := trust.NewNegotiator(must(trust.FromKeys(keys, trust.Master, "n1")), true)
+	negotiator.SetBudget(preauth.NewBudget(budgetBytes, math.MaxInt))
+	m := &lockedMaster{root: must(trust.FromKeys(keys, trust.Root, "test")), budget: negotiator.Budget()}
 
 	node := cluster.DefaultConfig()
 	node.Name = "n1"
 	node.DataDir = t.TempDir()
 	node.Bind = must(localcluster.FreeAddress())
 	node.Peers = []cluster.Peer{{Name: node.Name, Raft: node.Bind}}
-	node.Negotiator = gate
+	node.Negotiator = negotiator
 	node.Logger = slog.New(slog.DiscardHandler)
 	api := rpc.DefaultConfig()
-	api.Negotiator = gate
+	api.Negotiator = negotiator
 	api.Logger = node.Logger
 	api.SSO = func(n *cluster.Node) rpc.SSO { return sso.New(n, node.Logger) }
 	frontends := frontend.Config{FWP: true, FWPPasswords: func() []string { return []string{m.token} }}
@@ -176,7 +176,7 @@ func startLockedMaster(t *testing.T) *lockedMaster {
 		m.ports[field.Name] = addr.String()
 	}
 	m.AwaitLeadership(t)
-	tokens := taskraftv1.NewTokenServiceClient(grpcOver(t, dial(t, m.Addrs.GRPC), m.root.Client(trust.GRPC)))
+	tokens := taskraftv1.NewTokenServiceClient(newSingleConnClient(t, dial(t, m.Addrs.GRPC), m.root.Client(trust.GRPC)))
 	created, err := tokens.CreateToken(t.Context(), &taskraftv1.CreateTokenRequest{Name: "app", May: []string{"submit"}})
 	if err != nil {
 		t.Fatal(err)

@@ -39,13 +39,13 @@ func dialAnonymously(t *testing.T, addr string) net.Conn {
 func overTLS(addr string, service trust.Service, send func(net.Conn)) func(*testing.T) net.Conn {
 	return func(t *testing.T) net.Conn {
 		socket := dialAnonymously(t, addr)
-		send(tls.Client(socket, withoutCertificate(string(service))))
+		send(tls.Client(socket, anonymousTLSConfig(string(service))))
 		return socket
 	}
 }
 
-// writing returns a function that writes texts, and reads nothing.
-func writing(texts ...string) func(net.Conn) {
+// writeTexts returns a function that writes texts, and reads nothing.
+func writeTexts(texts ...string) func(net.Conn) {
 	return func(conn net.Conn) {
 		for _, text := range texts {
 			_, _ = io.WriteString(conn, text)
@@ -58,7 +58,7 @@ func (m *lockedMaster) handshakeFloods(addr string, service trust.Service) []flo
 	raw := func(text string) func(*testing.T) net.Conn {
 		return func(t *testing.T) net.Conn {
 			socket := dialAnonymously(t, addr)
-			writing(text)(socket)
+			writeTexts(text)(socket)
 			return socket
 		}
 	}
@@ -70,7 +70,7 @@ func (m *lockedMaster) handshakeFloods(addr string, service trust.Service) []flo
 		{"unfinished TLS record", 2 * smallInputConns, raw("\x16\x03\x01\x40\x00")},
 		{"unfinished certificates", 3 * largeInputConns, func(t *testing.T) net.Conn {
 			socket := dialAnonymously(t, addr)
-			cfg := withoutCertificate(string(service))
+			cfg := anonymousTLSConfig(string(service))
 			cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &chain, nil }
 			_ = tls.Client(&truncatedConn{Conn: socket, bytesLeft: 240 << 10}, cfg).Handshake()
 			return socket
@@ -92,7 +92,7 @@ func (c *truncatedConn) Write(b []byte) (int, error) {
 
 func (m *lockedMaster) faktoryFloods() []flood {
 	return []flood{
-		{"unfinished HELLO", smallInputConns, overTLS(m.Addrs.FWP, trust.Faktory, writing("HELLO ", largeInput[:15<<10]))},
-		{"oversized HELLO", largeInputConns, overTLS(m.Addrs.FWP, trust.Faktory, writing("HELLO ", largeInput))},
+		{"unfinished HELLO", smallInputConns, overTLS(m.Addrs.FWP, trust.Faktory, writeTexts("HELLO ", largeInput[:15<<10]))},
+		{"oversized HELLO", largeInputConns, overTLS(m.Addrs.FWP, trust.Faktory, writeTexts("HELLO ", largeInput))},
 	}
 }

@@ -27,29 +27,29 @@ type Config struct {
 
 // New creates the servers. It is the function for server.Config.Frontends.
 func (c Config) New(cfg *server.Config, node *cluster.Node, api *rpc.Server) server.Frontends {
-	gate, owner, log := cfg.API.Negotiator, cfg.API.Owner, cfg.API.Logger
+	negotiator, owner, log := cfg.API.Negotiator, cfg.API.Owner, cfg.API.Logger
 	http := web.NewServer(web.Config{
 		Node: node, Conn: api.Local(), Callers: api.Authenticator(), Name: cfg.Node.Name, Hosts: c.HTTPHosts, Advertised: cfg.Node.HTTP,
-		MaxPayload: max(cfg.API.MaxPayload, cfg.API.MaxResult), Negotiator: gate, Logger: log, Debug: c.Debug, OIDCSecretFile: c.OIDCSecretFile,
+		MaxPayload: max(cfg.API.MaxPayload, cfg.API.MaxResult), Negotiator: negotiator, Logger: log, Debug: c.Debug, OIDCSecretFile: c.OIDCSecretFile,
 		Members: api.HTTPMembers,
 	})
-	out := server.Frontends{HTTP: filtered{http, func(l net.Listener) net.Listener {
-		return listenTo(owner, l, api.Authenticator().AuditRejection, log)
+	out := server.Frontends{HTTP: wrappedFrontend{http, func(l net.Listener) net.Listener {
+		return restrictToOwner(owner, l, api.Authenticator().AuditRejection, log)
 	}}}
 	if c.FWP {
 		out.FWP = fwp.NewServer(fwp.Config{
 			Node: node, API: http.API(), Callers: api.Authenticator(), Name: cfg.Node.Name, Version: cfg.Node.Version, Passwords: c.FWPPasswords,
-			MaxPayload: cfg.API.MaxPayload, Negotiator: gate, Owner: owner, Logger: log,
+			MaxPayload: cfg.API.MaxPayload, Negotiator: negotiator, Owner: owner, Logger: log,
 		})
 	}
 	return out
 }
 
-// filtered is a server whose connections pass through a listener of its own.
-type filtered struct {
+// wrappedFrontend is a server whose connections pass through a listener of its own.
+type wrappedFrontend struct {
 	server.Frontend
 	wrap func(net.Listener) net.Listener
 }
 
 // Serve implements server.Frontend.
-func (f filtered) Serve(l net.Listener) error { return f.Frontend.Serve(f.wrap(l)) }
+func (f wrappedFrontend) Serve(l net.Listener) error { return f.Frontend.Serve(f.wrap(l)) }

@@ -14,8 +14,8 @@ import (
 const AnyPort = "127.0.0.1:0"
 
 const (
-	patience  = time.Minute // for an election, and for the node to stop
-	lastCalls = 10 * time.Second
+	waitTimeout      = time.Minute // for an election, and for the node to stop
+	lastCallsTimeout = 10 * time.Second
 )
 
 // Master is a running master.
@@ -39,7 +39,7 @@ func Start(t testing.TB, cfg server.Config, addrs server.Addrs) *Master {
 	}
 	m := &Master{Addrs: listeners.Addrs()}
 	cfg.Node.GRPC, cfg.Node.HTTP = m.Addrs.GRPC, m.Addrs.HTTP
-	cfg.HandOver, cfg.LastCalls = patience, lastCalls
+	cfg.HandOver, cfg.LastCalls = waitTimeout, lastCallsTimeout
 	newFrontends := cfg.Frontends
 	cfg.Frontends = func(cfg *server.Config, node *cluster.Node, api *rpc.Server) (f server.Frontends) {
 		if newFrontends != nil {
@@ -74,8 +74,8 @@ func (m *Master) AwaitLeadership(t testing.TB) {
 		}
 		select {
 		case <-changed:
-		case <-time.After(patience):
-			t.Fatalf("no leader after %s", patience)
+		case <-time.After(waitTimeout):
+			t.Fatalf("no leader after %s", waitTimeout)
 		}
 	}
 }

@@ -134,25 +134,25 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	base := strings.TrimSuffix(p.URL, "/")
 	switch strings.TrimPrefix(r.URL.Path, must(url.Parse(base)).Path) {
 	case "/.well-known/openid-configuration":
-		reply(w, http.StatusOK, Claims{
+		writeJSON(w, http.StatusOK, Claims{
 			"issuer": p.URL, "jwks_uri": base + "/keys",
 			"authorization_endpoint": base + "/authorize", "token_endpoint": base + "/token", "userinfo_endpoint": base + "/userinfo",
 		})
 	case "/keys":
 		p.KeyFetches.Add(1)
-		reply(w, http.StatusOK, json.RawMessage(p.Keys()))
+		writeJSON(w, http.StatusOK, json.RawMessage(p.Keys()))
 	case "/authorize":
-		code, asked := rand.Text(), r.URL.Query()
+		code, authRequest := rand.Text(), r.URL.Query()
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.codes[code] = asked
-		http.Redirect(w, r, asked.Get("redirect_uri")+"?"+url.Values{"code": {code}, "state": asked["state"], "iss": {p.URL}}.Encode(), http.StatusFound)
+		p.codes[code] = authRequest
+		http.Redirect(w, r, authRequest.Get("redirect_uri")+"?"+url.Values{"code": {code}, "state": authRequest["state"], "iss": {p.URL}}.Encode(), http.StatusFound)
 	case "/token":
 		p.exchange(w, r)
 	case "/userinfo":
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		reply(w, http.StatusOK, p.userInfo)
+		writeJSON(w, http.StatusOK, p.userInfo)
 	default:
 		http.NotFound(w, r)
 	}
@@ -164,21 +164,21 @@ func (p *Provider) exchange(w http.ResponseWriter, r *http.Request) {
 		id, secret = r.PostFormValue("client_id"), r.PostFormValue("client_secret")
 	}
 	if id != ClientID || secret != p.Secret {
-		reply(w, http.StatusUnauthorized, Claims{"error": "invalid_client"})
+		writeJSON(w, http.StatusUnauthorized, Claims{"error": "invalid_client"})
 		return
 	}
 	p.mu.Lock()
-	asked, user := p.codes[r.PostFormValue("code")], p.user
+	authRequest, user := p.codes[r.PostFormValue("code")], p.user
 	delete(p.codes, r.PostFormValue("code"))
 	p.mu.Unlock()
-	if asked.Get("code_challenge") != oauth2.S256ChallengeFromVerifier(r.PostFormValue("code_verifier")) || asked.Get("redirect_uri") != r.PostFormValue("redirect_uri") {
-		reply(w, http.StatusBadRequest, Claims{"error": "invalid_grant"})
+	if authRequest.Get("code_challenge") != oauth2.S256ChallengeFromVerifier(r.PostFormValue("code_verifier")) || authRequest.Get("redirect_uri") != r.PostFormValue("redirect_uri") {
+		writeJSON(w, http.StatusBadRequest, Claims{"error": "invalid_grant"})
 		return
 	}
-	reply(w, http.StatusOK, Claims{"access_token": rand.Text(), "token_type": "Bearer", "id_token": p.Sign(Claims{"aud": ClientID, "nonce": asked.Get("nonce")}, user)})
+	writeJSON(w, http.StatusOK, Claims{"access_token": rand.Text(), "token_type": "Bearer", "id_token": p.Sign(Claims{"aud": ClientID, "nonce": authRequest.Get("nonce")}, user)})
 }
 
-func reply(w http.ResponseWriter, status int, body any) {
+func writeJSON(w http.ResponseWriter, status int, body any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
 	_ = json.NewEncoder(w).Encode(body) // the client has gone

@@ -5,14 +5,14 @@ import (
 	"strconv"
 )
 
-// accepted returns the type that a client likes best of those that answers may have:
+// negotiateMediaType returns the type that a client likes best of those that answers may have:
 // the highest q, then the first. It is empty when the client names none of them.
-func accepted(headers []string) string {
-	best, most := "", 0.0
+func negotiateMediaType(headers []string) string {
+	best, bestQ := "", 0.0
 	for _, h := range headers {
 		for _, part := range splitOutsideQuotes(h, ',') {
 			media, parameters, err := mime.ParseMediaType(part)
-			if err != nil || media != mimeJSON && media != mimeLines && media != mimeEvents {
+			if err != nil || media != mimeJSON && media != mimeNDJSON && media != mimeSSE {
 				continue
 			}
 			q := 1.0
@@ -21,8 +21,8 @@ func accepted(headers []string) string {
 					q = 0
 				}
 			}
-			if q > most {
-				best, most = media, q
+			if q > bestQ {
+				best, bestQ = media, q
 			}
 		}
 	}

@@ -30,53 +30,53 @@ const (
 	forwardedHeader = "Taskraft-Forwarded"
 )
 
-// tell sets the headers about the leader.
-func (h *Handler) tell(w http.ResponseWriter, req *request, l leader.Leader) {
+// setLeaderHeader sets the headers about the leader.
+func (h *Handler) setLeaderHeader(w http.ResponseWriter, req *apiRequest, l leader.Leader) {
 	if l.HTTP != "" {
 		w.Header().Set(leaderHeader, req.scheme()+"://"+l.HTTP)
 	}
 }
 
 // scheme is that of the address by which the caller reached this master, and reaches others.
-func (req *request) scheme() string {
+func (req *apiRequest) scheme() string {
 	if req.TLS != nil {
 		return "https"
 	}
 	return "http"
 }
 
-// warnedTask is a response whose HTTP body is only its task, so its warnings go into a header.
-type warnedTask interface {
+// taskWithWarnings is a response whose HTTP body is only its task, so its warnings go into a header.
+type taskWithWarnings interface {
 	GetTask() *taskraftv1.Task
 	GetWarnings() []string
 }
 
-// answer adds status and headers to what the gateway writes.
-func answer(ctx context.Context, w http.ResponseWriter, m proto.Message) error {
+// decorateResponse adds status and headers to what the gateway writes.
+func decorateResponse(ctx context.Context, w http.ResponseWriter, m proto.Message) error {
 	h := w.Header()
 	if m == nil { // a stream begins
 		h.Set("X-Accel-Buffering", "no") // nginx would hold its messages back
 	}
 	if m, ok := m.(interface{ GetPosition() *taskraftv1.Position }); ok {
-		position(h, m.GetPosition())
+		setPositionHeaders(h, m.GetPosition())
 	}
-	if m, ok := m.(warnedTask); ok {
-		if t, ok := ctx.Value(trialKey{}).(*trial); ok {
-			t.warn(m.GetWarnings())
+	if m, ok := m.(taskWithWarnings); ok {
+		if t, ok := ctx.Value(localTryKey{}).(*localTry); ok {
+			t.addWarnings(m.GetWarnings())
 		}
 	}
-	if wait := headersOf(ctx).wait; wait > 0 {
+	if wait := headersFromContext(ctx).wait; wait > 0 {
 		if pattern, _ := runtime.HTTPPathPattern(ctx); strings.HasSuffix(pattern, ":wait") {
-			applied(h, wait)
+			setPreferenceApplied(h, wait)
 		}
 	}
 	switch m := m.(type) {
 	case *taskraftv1.SubmitTaskResponse:
-		created(ctx, w, m.GetExisting(), strconv.FormatUint(m.GetId(), 10))
+		writeCreated(ctx, w, m.GetExisting(), strconv.FormatUint(m.GetId(), 10))
 	case *taskraftv1.SubmitBatchResponse:
-		created(ctx, w, m.GetExisting(), strconv.FormatUint(m.GetId(), 10))
+		writeCreated(ctx, w, m.GetExisting(), strconv.FormatUint(m.GetId(), 10))
 	case *taskraftv1.CreateScheduleResponse:
-		created(ctx, w, m.GetExisting(), m.GetSchedule().GetName())
+		writeCreated(ctx, w, m.GetExisting(), m.GetSchedule().GetName())
 	case *taskraftv1.SubmitTasksResponse:
 		w.WriteHeader(http.StatusCreated)
 	case interface{ GetOutcome() taskraftv1.Outcome }:
@@ -89,8 +89,8 @@ func answer(ctx context.Context, w http.ResponseWriter, m proto.Message) error {
 	return nil
 }
 
-// created sets the location of the new resource, or of the one that was there.
-func created(ctx context.Context, w http.ResponseWriter, existing bool, id string) {
+// writeCreated sets the location of the new resource, or of the one that was there.
+func writeCreated(ctx context.Context, w http.ResponseWriter, existing bool, id string) {
 	collection, _ := runtime.HTTPPathPattern(ctx)
 	w.Header().Set("Location", collection+"/"+id)
 	if !existing {
@@ -98,7 +98,7 @@ func created(ctx context.Context, w http.ResponseWriter, existing bool, id strin
 	}
 }
 
-func position(h http.Header, p *taskraftv1.Position) {
+func setPositionHeaders(h http.Header, p *taskraftv1.Position) {
 	if p == nil {
 		return
 	}

@@ -16,10 +16,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// accepting answers every call as a submit that was accepted.
-type accepting struct{ Conn }
+// acceptingConn answers every call as a submit that was accepted.
+type acceptingConn struct{ Conn }
 
-func (accepting) Invoke(_ context.Context, _ string, _, reply any, _ ...grpc.CallOption) error {
+func (acceptingConn) Invoke(_ context.Context, _ string, _, reply any, _ ...grpc.CallOption) error {
 	if many, ok := reply.(*taskraftv1.SubmitTasksResponse); ok {
 		many.Ids = make([]uint64, 64)
 		return nil
@@ -35,8 +35,8 @@ func BenchmarkPost(b *testing.B) {
 	benchmarkPost(b, "/v1/tasks", `{"cmd": "touch test.txt"}`)
 }
 
-// BenchmarkPostAsWritten has a body that is not in protobuf's mapping.
-func BenchmarkPostAsWritten(b *testing.B) {
+// BenchmarkPostShorthand has a body that is not in protobuf's mapping.
+func BenchmarkPostShorthand(b *testing.B) {
 	benchmarkPost(b, "/v1/tasks", `{"kind": "send", "payload": {"to": "ann@example.org"}, "timeout": "5m"}`)
 }
 
@@ -48,7 +48,7 @@ func BenchmarkPost64(b *testing.B) {
 
 func benchmarkPost(b *testing.B, path, body string) {
 	h := New(Config{
-		Conn: accepting{}, Name: "n1", MaxPayload: 64 << 10, FeatureLevel: func() uint32 { return feature.CallHeader },
+		Conn: acceptingConn{}, Name: "n1", MaxPayload: 64 << 10, FeatureLevel: func() uint32 { return feature.CallHeader },
 		Leader: func() (leader.Leader, <-chan struct{}) {
 			return leader.Leader{Name: "n1", HTTP: "127.0.0.1:7402", Self: true}, nil
 		},

@@ -30,7 +30,7 @@ const (
 
 // announceBlobs passes the header Taskraft-Blobs on to a call.
 func announceBlobs(ctx context.Context) context.Context {
-	if !headersOf(ctx).blobs {
+	if !headersFromContext(ctx).acceptsBlobs {
 		return ctx
 	}
 	return metadata.AppendToOutgoingContext(ctx, blobref.Header, "1")
@@ -40,7 +40,7 @@ func announceBlobs(ctx context.Context) context.Context {
 func (h *Handler) serveBlobs(next runtime.HandlerFunc) runtime.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request, parameters map[string]string) {
 		transfer := h.upload
-		if _, downloads := parameters["blob"]; downloads {
+		if _, isDownload := parameters["blob"]; isDownload {
 			transfer = h.download
 		} else if r.URL.Path != blobsPath {
 			next(w, r, parameters)
@@ -54,25 +54,25 @@ func (h *Handler) serveBlobs(next runtime.HandlerFunc) runtime.HandlerFunc {
 			fields.Set(name, value)
 		}
 		if err := transfer(w, r.WithContext(ctx), fields); err != nil {
-			refuse(ctx, h.mux, plain, w, r, err)
+			handleError(ctx, h.mux, plainMarshaler, w, r, err)
 		}
 	}
 }
 
-func parseFields(m proto.Message, fields url.Values) error {
-	if err := (query{}).Parse(m, fields, utilities.NewDoubleArray(nil)); err != nil {
-		return malformed(err.Error())
+func parseQueryFields(m proto.Message, fields url.Values) error {
+	if err := (strictQueryParser{}).Parse(m, fields, utilities.NewDoubleArray(nil)); err != nil {
+		return malformedError(err.Error())
 	}
 	return nil
 }
 
 func (h *Handler) upload(w http.ResponseWriter, r *http.Request, fields url.Values) error {
 	upload := &taskraftv1.Upload{Size: uint32(min(max(r.ContentLength, 0), math.MaxUint32))}
-	if err := parseFields(upload, fields); err != nil {
+	if err := parseQueryFields(upload, fields); err != nil {
 		return err
 	}
 	if upload.GetSize() == 0 {
-		return malformed("an upload needs a body that is not empty, and its size as Content-Length or as the parameter size")
+		return malformedError("an upload needs a body that is not empty, and its size as Content-Length or as the parameter size")
 	}
 	blobs := taskraftv1.NewBlobServiceClient(h.cfg.Conn)
 	if r.Header.Get("Expect") != "" { // the client sends the body when it is first read
@@ -84,8 +84,8 @@ func (h *Handler) upload(w http.ResponseWriter, r *http.Request, fields url.Valu
 	if err != nil {
 		return err
 	}
-	resp, answered := new(taskraftv1.UploadBlobResponse), make(chan error, 1)
-	go func() { answered <- stream.RecvMsg(resp) }() // ends with the request at the latest
+	resp, recvErr := new(taskraftv1.UploadBlobResponse), make(chan error, 1)
+	go func() { recvErr <- stream.RecvMsg(resp) }() // ends with the request at the latest
 	// After an early answer the body is still read, or most clients would report a broken connection instead.
 	_ = stream.Send(&taskraftv1.UploadBlobRequest{Upload: upload}) // the answer has the error
 	for buf, body := make([]byte, 64<<10), io.LimitReader(r.Body, 2*blobref.MaxSize); err == nil; {
@@ -96,15 +96,15 @@ func (h *Handler) upload(w http.ResponseWriter, r *http.Request, fields url.Valu
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return statusError(codes.Unavailable, reason.SlowRequest, "the upload has stalled: send it again")
 	}
-	if err = cmp.Or(stream.CloseSend(), <-answered); err == nil {
-		runtime.ForwardResponseMessage(runtime.NewServerMetadataContext(r.Context(), runtime.ServerMetadata{}), h.mux, plain, w, r, resp, answer)
+	if err = cmp.Or(stream.CloseSend(), <-recvErr); err == nil {
+		runtime.ForwardResponseMessage(runtime.NewServerMetadataContext(r.Context(), runtime.ServerMetadata{}), h.mux, plainMarshaler, w, r, resp, decorateResponse)
 	}
 	return err
 }
 
 func (h *Handler) download(w http.ResponseWriter, r *http.Request, fields url.Values) error {
 	req := new(taskraftv1.DownloadBlobRequest)
-	if err := parseFields(req, fields); err != nil {
+	if err := parseQueryFields(req, fields); err != nil {
 		return err
 	}
 	stream, err := taskraftv1.NewBlobServiceClient(h.cfg.Conn).DownloadBlob(r.Context(), req)
@@ -119,7 +119,7 @@ func (h *Handler) download(w http.ResponseWriter, r *http.Request, fields url.Va
 	w.Header().Set("Content-Disposition", fmt.Sprintf(`attachment; filename="task-%d-%.8s"`, req.GetId(), req.GetBlob()))
 	w.Header().Set("Content-Length", strconv.Itoa(blobref.Size(m.GetBlob()))) // which also reveals a download that breaks off
 	w.Header().Set("ETag", strconv.Quote(m.GetBlob()))
-	for err == nil && !headersOf(r.Context()).head {
+	for err == nil && !headersFromContext(r.Context()).isHead {
 		if _, err = w.Write(m.GetData()); err == nil {
 			m, err = stream.Recv()
 		}

@@ -15,75 +15,75 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// longest bounds a call that is no stream: the longest wait, and some.
-const longest = maxWait + 15*time.Second
+// unaryCallTimeout bounds a call that is no stream: the longest wait, and some.
+const unaryCallTimeout = maxWait + 15*time.Second
 
-// calls is the connection of the gateway's clients. It adds to each call what its
+// gatewayConn is the connection of the gateway's clients. It adds to each call what its
 // request has in headers rather than in body and path.
-type calls struct{ grpc.ClientConnInterface }
+type gatewayConn struct{ grpc.ClientConnInterface }
 
 // Invoke implements grpc.ClientConnInterface.
-func (c calls) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	if err := complete(ctx, args); err != nil {
+func (c gatewayConn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+	if err := applyHeaders(ctx, args); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, longest)
+	ctx, cancel := context.WithTimeout(ctx, unaryCallTimeout)
 	defer cancel()
 	return c.ClientConnInterface.Invoke(announceBlobs(ctx), method, args, reply, opts...)
 }
 
 // NewStream implements grpc.ClientConnInterface.
-func (c calls) NewStream(ctx context.Context, d *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (c gatewayConn) NewStream(ctx context.Context, d *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	s, err := c.ClientConnInterface.NewStream(announceBlobs(ctx), d, method, opts...)
 	if err != nil {
 		return nil, err
 	}
 	if d.ServerStreams && !d.ClientStreams {
-		s = newResponses(ctx, s, method)
+		s = newResponseStream(ctx, s, method)
 	}
-	return &firstMessage{ClientStream: s, ctx: ctx}, nil
+	return &firstMessageStream{ClientStream: s, ctx: ctx}, nil
 }
 
-// firstMessage completes the first message of a stream.
-type firstMessage struct {
+// firstMessageStream completes the first message of a stream.
+type firstMessageStream struct {
 	grpc.ClientStream
 	ctx  context.Context
 	sent bool
 }
 
 // SendMsg implements grpc.ClientStream.
-func (s *firstMessage) SendMsg(m any) error {
+func (s *firstMessageStream) SendMsg(m any) error {
 	if !s.sent {
 		s.sent = true
-		if err := complete(s.ctx, m); err != nil {
+		if err := applyHeaders(s.ctx, m); err != nil {
 			return err
 		}
 	}
 	return s.ClientStream.SendMsg(m)
 }
 
-// complete adds the values of the HTTP request's headers to a request message.
-func complete(ctx context.Context, m any) error {
+// applyHeaders adds the values of the HTTP request's headers to a request message.
+func applyHeaders(ctx context.Context, m any) error {
 	if m, ok := m.(*taskraftv1.UpdateQueueRequest); ok {
-		m.UpdateMask = settingsOf(m.GetUpdateMask())
+		m.UpdateMask = topLevelPaths(m.GetUpdateMask())
 	}
-	if m, ok := m.(*taskraftv1.WatchEventsRequest); ok && headersOf(ctx).last != "" {
-		m.Since = headersOf(ctx).last // the same URL again, from where it broke off
+	if m, ok := m.(*taskraftv1.WatchEventsRequest); ok && headersFromContext(ctx).lastEventID != "" {
+		m.Since = headersFromContext(ctx).lastEventID // the same URL again, from where it broke off
 	}
-	if m, ok := m.(*taskraftv1.FollowTaskRequest); ok && headersOf(ctx).last != "" {
-		at := headersOf(ctx).at
-		m.Fence, m.Offset, m.Resumed = at.fence, at.offset, true
+	if m, ok := m.(*taskraftv1.FollowTaskRequest); ok && headersFromContext(ctx).lastEventID != "" {
+		cursor := headersFromContext(ctx).cursor
+		m.Fence, m.Offset, m.Resumed = cursor.fence, cursor.offset, true
 	}
-	key, call := headersOf(ctx).key, headersOf(ctx).call
-	if t, ok := ctx.Value(trialKey{}).(*trial); ok {
+	key, call := headersFromContext(ctx).idempotencyKey, headersFromContext(ctx).call
+	if t, ok := ctx.Value(localTryKey{}).(*localTry); ok {
 		if err := checkDryRun(t.req.URL, m); err != nil {
 			return err
 		}
-		t.handler.protect(t.req, m)
+		t.handler.assignCallID(t.req, m)
 		call = t.req.headers.call
 	}
 	if key == "" {
-		return number(m, call)
+		return setCallField(m, call)
 	}
 	var id *string
 	switch m := m.(type) {
@@ -100,20 +100,20 @@ func complete(ctx context.Context, m any) error {
 	case *taskraftv1.AskTaskRequest:
 		id = &m.RequestId
 	case interface{ GetCall() *taskraftv1.Call }:
-		return malformed("Idempotency-Key: supported only when submitting one task or a batch, or asking a task")
+		return malformedError("Idempotency-Key: supported only when submitting one task or a batch, or asking a task")
 	default: // reads, and what is safe to repeat anyway
 		return nil
 	}
 	if *id != "" && *id != key {
-		return malformed("Idempotency-Key: differs from request_id")
+		return malformedError("Idempotency-Key: differs from request_id")
 	}
 	*id = key
 	return nil
 }
 
-// settingsOf keeps of each path the setting itself: the gateway derives a mask from
+// topLevelPaths keeps of each path the setting itself: the gateway derives a mask from
 // the body and names what is inside of settings too.
-func settingsOf(mask *fieldmaskpb.FieldMask) *fieldmaskpb.FieldMask {
+func topLevelPaths(mask *fieldmaskpb.FieldMask) *fieldmaskpb.FieldMask {
 	if mask == nil {
 		return nil
 	}
@@ -127,13 +127,13 @@ func settingsOf(mask *fieldmaskpb.FieldMask) *fieldmaskpb.FieldMask {
 	return out
 }
 
-func malformed(detail string) error {
+func malformedError(detail string) error {
 	return statusError(codes.InvalidArgument, reason.MalformedRequest, detail)
 }
 
 // statusError is an error in the form that the gRPC API gives its errors.
-func statusError(code codes.Code, why, detail string) error {
-	st, err := status.New(code, detail).WithDetails(&errdetails.ErrorInfo{Reason: why, Domain: reason.Domain})
+func statusError(code codes.Code, errReason, detail string) error {
+	st, err := status.New(code, detail).WithDetails(&errdetails.ErrorInfo{Reason: errReason, Domain: reason.Domain})
 	if err != nil {
 		return status.Error(code, detail)
 	}

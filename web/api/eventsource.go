@@ -10,93 +10,93 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// quietFor is how long server-sent events may pause before a comment says that the
+// maxSSESilence is how long server-sent events may pause before a comment says that the
 // stream is alive: proxies close a silent one, mostly after half a minute or a minute.
-const quietFor = 10 * time.Second
+const maxSSESilence = 10 * time.Second
 
-// eventSource writes one stream of server-sent events. It puts an id before each
+// sseWriter writes one stream of server-sent events. It puts an id before each
 // message, under which a browser's EventSource goes on, and comments into pauses.
-type eventSource struct {
+type sseWriter struct {
 	http.ResponseWriter
 	control *http.ResponseController
-	at      place // what the client has
+	cursor  followCursor // what the client has
 
-	mu     sync.Mutex // guards the rest and the writing
-	id     string     // of the next message; empty: it brings its own
-	within bool       // a message is not complete yet
-	wrote  time.Time  // zero: nothing is written yet
-	done   chan struct{}
-	ended  sync.WaitGroup
+	mu        sync.Mutex // guards the rest and the writing
+	nextID    string     // of the next message; empty: it brings its own
+	inMessage bool       // a message is not complete yet
+	lastWrite time.Time  // zero: nothing is written yet
+	done      chan struct{}
+	wg        sync.WaitGroup
 }
 
-type eventSourceKey struct{}
+type sseWriterKey struct{}
 
-// newEventSource returns a writer that goes on from a Last-Event-ID. Close it after use.
-func newEventSource(w http.ResponseWriter, from place) *eventSource {
-	e := &eventSource{ResponseWriter: w, control: http.NewResponseController(w), at: from, done: make(chan struct{})}
-	e.ended.Go(e.keepAlive)
-	return e
+// newSSEWriter returns a writer that goes on from a Last-Event-ID. Close it after use.
+func newSSEWriter(w http.ResponseWriter, from followCursor) *sseWriter {
+	s := &sseWriter{ResponseWriter: w, control: http.NewResponseController(w), cursor: from, done: make(chan struct{})}
+	s.wg.Go(s.keepAliveLoop)
+	return s
 }
 
 // close ends the comments; the handler may not return before.
-func (e *eventSource) close() {
-	close(e.done)
-	e.ended.Wait()
+func (s *sseWriter) close() {
+	close(s.done)
+	s.wg.Wait()
 }
 
-// next takes out of a message what the client has, and sets its id.
-func (e *eventSource) next(m any) {
+// prepareMessage takes out of a message what the client has, and sets its id.
+func (s *sseWriter) prepareMessage(m any) {
 	id := ""
 	if m, ok := m.(*taskraftv1.FollowTaskResponse); ok {
-		id = e.at.pass(m)
+		id = s.cursor.advance(m)
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.id = id
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.nextID = id
 }
 
 // Write implements http.ResponseWriter.
-func (e *eventSource) Write(b []byte) (int, error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if !e.within && e.id != "" && strings.HasPrefix(e.Header().Get("Content-Type"), mimeEvents) {
-		if _, err := io.WriteString(e.ResponseWriter, "id: "+e.id+"\n"); err != nil {
+func (s *sseWriter) Write(b []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.inMessage && s.nextID != "" && strings.HasPrefix(s.Header().Get("Content-Type"), mimeSSE) {
+		if _, err := io.WriteString(s.ResponseWriter, "id: "+s.nextID+"\n"); err != nil {
 			return 0, err
 		}
 	}
-	e.within, e.wrote = true, time.Now()
-	return e.ResponseWriter.Write(b)
+	s.inMessage, s.lastWrite = true, time.Now()
+	return s.ResponseWriter.Write(b)
 }
 
 // FlushError is http.Flusher with its error; the gateway flushes behind each message.
-func (e *eventSource) FlushError() error {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.within = false
-	return e.control.Flush()
+func (s *sseWriter) FlushError() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.inMessage = false
+	return s.control.Flush()
 }
 
-func (e *eventSource) keepAlive() {
-	tick := time.NewTicker(quietFor / 2)
+func (s *sseWriter) keepAliveLoop() {
+	tick := time.NewTicker(maxSSESilence / 2)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-			e.comment()
-		case <-e.done:
+			s.writeKeepAlive()
+		case <-s.done:
 			return
 		}
 	}
 }
 
-func (e *eventSource) comment() {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.within || e.wrote.IsZero() || time.Since(e.wrote) < quietFor/2 {
+func (s *sseWriter) writeKeepAlive() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.inMessage || s.lastWrite.IsZero() || time.Since(s.lastWrite) < maxSSESilence/2 {
 		return
 	}
-	e.wrote = time.Now()
-	if _, err := io.WriteString(e.ResponseWriter, ": still here\n\n"); err == nil {
-		_ = e.control.Flush() // the client is gone: the stream ends by itself
+	s.lastWrite = time.Now()
+	if _, err := io.WriteString(s.ResponseWriter, ": still here\n\n"); err == nil {
+		_ = s.control.Flush() // the client is gone: the stream ends by itself
 	}
 }

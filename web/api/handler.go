@@ -22,8 +22,8 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-// leaderTimeout is how long a request may wait here for a leader.
-const leaderTimeout = 5 * time.Second
+// leaderWaitTimeout is how long a request may wait here for a leader.
+const leaderWaitTimeout = 5 * time.Second
 
 // Conn calls the gRPC API without a network, as inproc.Conn does.
 type Conn interface {
@@ -49,51 +49,51 @@ type Config struct {
 
 // Handler is the API. Close it after use.
 type Handler struct {
-	cfg     Config
-	conn    grpc.ClientConnInterface
-	mux     *runtime.ServeMux
-	forward *forwarder
-	numbers callpool.Pool
-	closed  context.Context // ends the WebSockets
-	close   context.CancelFunc
+	cfg            Config
+	conn           grpc.ClientConnInterface
+	mux            *runtime.ServeMux
+	forwarder      *forwarder
+	callIDs        callpool.Pool
+	closeCtx       context.Context // ends the WebSockets
+	cancelCloseCtx context.CancelFunc
 }
 
 // setQueryParser applies an option that the gateway keeps in a global variable, which the other handlers
 // of this process read while they serve.
-var setQueryParser = sync.OnceFunc(func() { runtime.NewServeMux(runtime.SetQueryParameterParser(query{})) })
+var setQueryParser = sync.OnceFunc(func() { runtime.NewServeMux(runtime.SetQueryParameterParser(strictQueryParser{})) })
 
 // New returns the API of one master.
 func New(cfg Config) *Handler {
-	h := &Handler{cfg: cfg, conn: calls{cfg.Conn}, forward: newForwarder(cfg.Name, cfg.Negotiator, cfg.Leader)}
-	h.closed, h.close = context.WithCancel(context.Background())
+	h := &Handler{cfg: cfg, conn: gatewayConn{cfg.Conn}, forwarder: newForwarder(cfg.Name, cfg.Negotiator, cfg.Leader)}
+	h.closeCtx, h.cancelCloseCtx = context.WithCancel(context.Background())
 	setQueryParser()
 	h.mux = runtime.NewServeMux(
-		runtime.WithMarshalerOption(runtime.MIMEWildcard, plain),
-		runtime.WithMarshalerOption(mimeLines, lines),
-		runtime.WithMarshalerOption(mimeEvents, events),
-		runtime.WithErrorHandler(refuse),
-		runtime.WithRoutingErrorHandler(h.noRoute),
-		runtime.WithForwardResponseOption(answer),
-		runtime.WithIncomingHeaderMatcher(traced),
-		runtime.WithOutgoingHeaderMatcher(none),
-		runtime.WithMiddlewares(answerQuestions, h.serveSockets, h.serveBlobs),
+		runtime.WithMarshalerOption(runtime.MIMEWildcard, plainMarshaler),
+		runtime.WithMarshalerOption(mimeNDJSON, ndjsonMarshaler),
+		runtime.WithMarshalerOption(mimeSSE, sseMarshaler),
+		runtime.WithErrorHandler(handleError),
+		runtime.WithRoutingErrorHandler(h.handleRoutingError),
+		runtime.WithForwardResponseOption(decorateResponse),
+		runtime.WithIncomingHeaderMatcher(matchTraceHeader),
+		runtime.WithOutgoingHeaderMatcher(matchNoHeader),
+		runtime.WithMiddlewares(interceptRouteProbes, h.serveSockets, h.serveBlobs),
 		runtime.WithDisablePathLengthFallback(),
 		runtime.WithDisableHTTPMethodOverride(),
 		runtime.WithUnescapingMode(runtime.UnescapingModeAllExceptReserved),
 	)
 	ctx := context.Background()
 	for _, register := range []func(context.Context, *runtime.ServeMux, grpc.ClientConnInterface) error{
-		service(gateway.RegisterQueueServiceHandlerClient, taskraftv1.NewQueueServiceClient),
-		service(gateway.RegisterBatchServiceHandlerClient, taskraftv1.NewBatchServiceClient),
-		service(gateway.RegisterDeadServiceHandlerClient, taskraftv1.NewDeadServiceClient),
-		service(gateway.RegisterEventServiceHandlerClient, taskraftv1.NewEventServiceClient),
-		service(gateway.RegisterScheduleServiceHandlerClient, taskraftv1.NewScheduleServiceClient),
-		service(gateway.RegisterClusterServiceHandlerClient, taskraftv1.NewClusterServiceClient),
-		service(gateway.RegisterTokenServiceHandlerClient, taskraftv1.NewTokenServiceClient),
-		service(gateway.RegisterBlobServiceHandlerClient, taskraftv1.NewBlobServiceClient),
+		bindService(gateway.RegisterQueueServiceHandlerClient, taskraftv1.NewQueueServiceClient),
+		bindService(gateway.RegisterBatchServiceHandlerClient, taskraftv1.NewBatchServiceClient),
+		bindService(gateway.RegisterDeadServiceHandlerClient, taskraftv1.NewDeadServiceClient),
+		bindService(gateway.RegisterEventServiceHandlerClient, taskraftv1.NewEventServiceClient),
+		bindService(gateway.RegisterScheduleServiceHandlerClient, taskraftv1.NewScheduleServiceClient),
+		bindService(gateway.RegisterClusterServiceHandlerClient, taskraftv1.NewClusterServiceClient),
+		bindService(gateway.RegisterTokenServiceHandlerClient, taskraftv1.NewTokenServiceClient),
+		bindService(gateway.RegisterBlobServiceHandlerClient, taskraftv1.NewBlobServiceClient),
 		// The gateway tries the routes in reverse order, and these are called most.
-		service(gateway.RegisterWorkerServiceHandlerClient, taskraftv1.NewWorkerServiceClient),
-		service(gateway.RegisterTaskServiceHandlerClient, taskraftv1.NewTaskServiceClient),
+		bindService(gateway.RegisterWorkerServiceHandlerClient, taskraftv1.NewWorkerServiceClient),
+		bindService(gateway.RegisterTaskServiceHandlerClient, taskraftv1.NewTaskServiceClient),
 	} {
 		if err := register(ctx, h.mux, h.conn); err != nil {
 			panic(err) // the generated code returns nil
@@ -102,8 +102,8 @@ func New(cfg Config) *Handler {
 	return h
 }
 
-// service joins a generated registration and its client.
-func service[C any](
+// bindService joins a generated registration and its client.
+func bindService[C any](
 	register func(context.Context, *runtime.ServeMux, C) error, client func(grpc.ClientConnInterface) C,
 ) func(context.Context, *runtime.ServeMux, grpc.ClientConnInterface) error {
 	return func(ctx context.Context, mux *runtime.ServeMux, conn grpc.ClientConnInterface) error {
@@ -111,10 +111,10 @@ func service[C any](
 	}
 }
 
-func none(string) (string, bool) { return "", false }
+func matchNoHeader(string) (string, bool) { return "", false }
 
-// traced passes the trace context of a request on to its call; other headers stay here.
-func traced(header string) (string, bool) {
+// matchTraceHeader passes the trace context of a request on to its call; other headers stay here.
+func matchTraceHeader(header string) (string, bool) {
 	switch header {
 	case "Traceparent":
 		return "traceparent", true
@@ -126,57 +126,57 @@ func traced(header string) (string, bool) {
 
 // Close closes the WebSockets, and the connections to other masters.
 func (h *Handler) Close() {
-	h.close()
-	h.forward.close()
+	h.cancelCloseCtx()
+	h.forwarder.close()
 }
 
 // ServeHTTP implements http.Handler.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodOptions {
-		if has := h.methods(r); len(has) > 0 {
-			problem.WriteAllowedMethods(w, r, has...)
+		if allowed := h.allowedMethods(r); len(allowed) > 0 {
+			problem.WriteAllowedMethods(w, r, allowed...)
 			return
 		}
 	}
 	switch r.URL.Path {
-	case documentPath:
-		problem.ReadOnly(http.HandlerFunc(serveDocument)).ServeHTTP(w, r)
+	case openAPI2Path:
+		problem.ReadOnly(http.HandlerFunc(serveOpenAPI2)).ServeHTTP(w, r)
 		return
-	case document3Path:
-		problem.ReadOnly(http.HandlerFunc(serveDocument3)).ServeHTTP(w, r)
+	case openAPI3Path:
+		problem.ReadOnly(http.HandlerFunc(serveOpenAPI3)).ServeHTTP(w, r)
 		return
 	}
-	req, refused := h.read(w, r)
-	if refused != nil {
-		problem.Write(w, *refused)
+	req, rejection := h.readRequest(w, r)
+	if rejection != nil {
+		problem.Write(w, *rejection)
 		return
 	}
 	w.Header().Set("Cache-Control", "no-store")
-	if req.headers.at.end { // an EventSource stops asking at this status
+	if req.headers.cursor.finished { // an EventSource stops asking at this status
 		w.WriteHeader(http.StatusNoContent)
 		return
 	}
 	switch {
 	case req.streamed:
-		h.stream(w, req)
-	case req.headers.socket:
-		h.upgrade(w, req)
+		h.serveStreamedBody(w, req)
+	case req.headers.isWebSocket:
+		h.serveUpgrade(w, req)
 	default:
-		h.serve(w, req)
+		h.serveWithRetries(w, req)
 	}
 }
 
-// serve tries a request here and, as long as another master leads or none does, there. It repeats
+// serveWithRetries tries a request here and, as long as another master leads or none does, there. It repeats
 // a request that a change of leader has interrupted.
-func (h *Handler) serve(w http.ResponseWriter, req *request) {
-	over := time.NewTimer(leaderTimeout)
-	defer over.Stop()
-	defer h.release(req)
+func (h *Handler) serveWithRetries(w http.ResponseWriter, req *apiRequest) {
+	deadline := time.NewTimer(leaderWaitTimeout)
+	defer deadline.Stop()
+	defer h.releaseCallID(req)
 	extended := false
-	for !req.tooOld() {
+	for !req.isTooOldToRetry() {
 		leader, changed := h.cfg.Leader()
-		h.tell(w, req, leader)
-		err := h.try(w, req)
+		h.setLeaderHeader(w, req, leader)
+		err := h.tryLocally(w, req)
 		if err == nil {
 			return
 		}
@@ -184,109 +184,109 @@ func (h *Handler) serve(w http.ResponseWriter, req *request) {
 			problem.Write(w, problem.FromError(err))
 			return
 		}
-		var lost error
+		var forwardErr error
 		if leader.HTTP != "" && !leader.Self {
-			if req.redirect && !req.sent { // else the client would not know that it repeats
+			if req.redirect && !req.maybeApplied { // else the client would not know that it repeats
 				h.redirect(w, req, leader)
 				return
 			}
-			switch lost = h.forward.send(w, req, leader); {
-			case lost == nil:
+			switch forwardErr = h.forwarder.forward(w, req, leader); {
+			case forwardErr == nil:
 				return
-			case errors.Is(lost, errLeaderless):
-				giveUp(w, req, err)
+			case errors.Is(forwardErr, errLeaderless):
+				writeNoLeader(w, req, err)
 				return
 			}
 		}
-		if errors.Is(lost, errReplaced) || req.sent && !extended {
+		if errors.Is(forwardErr, errLeaderReplaced) || req.maybeApplied && !extended {
 			// The time at the old leader, which is long for a poll, was not spent on finding one.
 			extended = true
-			over.Reset(leaderTimeout)
+			deadline.Reset(leaderWaitTimeout)
 		}
-		again := time.NewTimer(lookAgain)
+		retryTimer := time.NewTimer(leaderRetryInterval)
 		select {
 		case <-changed:
-		case <-again.C:
-		case <-over.C:
-			again.Stop()
-			giveUp(w, req, err)
+		case <-retryTimer.C:
+		case <-deadline.C:
+			retryTimer.Stop()
+			writeNoLeader(w, req, err)
 			return
 		case <-req.Context().Done():
-			again.Stop()
+			retryTimer.Stop()
 			return
 		}
-		again.Stop()
+		retryTimer.Stop()
 	}
-	problem.Write(w, outcomeUnknown)
+	problem.Write(w, outcomeUnknownProblem)
 }
 
-// giveUp answers a request for which no leader was found. NO_LEADER promises that nothing was
+// writeNoLeader answers a request for which no leader was found. NO_LEADER promises that nothing was
 // done, so a change that an earlier leader may have received gets OUTCOME_UNKNOWN instead.
-func giveUp(w http.ResponseWriter, req *request, noLeader error) {
-	if req.sent && req.Method != http.MethodGet && req.Method != http.MethodHead {
-		problem.Write(w, outcomeUnknown)
+func writeNoLeader(w http.ResponseWriter, req *apiRequest, noLeader error) {
+	if req.maybeApplied && req.Method != http.MethodGet && req.Method != http.MethodHead {
+		problem.Write(w, outcomeUnknownProblem)
 		return
 	}
 	problem.Write(w, problem.FromError(noLeader))
 }
 
-// lookAgain is the pause before a leader that did not answer is asked again.
-const lookAgain = 25 * time.Millisecond
+// leaderRetryInterval is the pause before a leader that did not answer is asked again.
+const leaderRetryInterval = 25 * time.Millisecond
 
-// try runs a request here. An error is one that another master, or the same a
+// tryLocally runs a request here. An error is one that another master, or the same a
 // little later, may not answer with; nothing is written then.
-func (h *Handler) try(w http.ResponseWriter, req *request) error {
-	t := &trial{handler: h, req: req, header: w.Header()}
-	ctx := context.WithValue(req.Context(), trialKey{}, t)
+func (h *Handler) tryLocally(w http.ResponseWriter, req *apiRequest) error {
+	t := &localTry{handler: h, req: req, header: w.Header()}
+	ctx := context.WithValue(req.Context(), localTryKey{}, t)
 	ctx = peer.NewContext(ctx, &peer.Peer{Addr: clientAddr(req.RemoteAddr)})
 	ctx = context.WithValue(ctx, headersKey{}, req.headers)
-	if req.headers.accept == mimeEvents {
-		source := newEventSource(w, req.headers.at)
-		defer source.close()
-		w, ctx = source, context.WithValue(ctx, eventSourceKey{}, source)
+	if req.headers.accept == mimeSSE {
+		sse := newSSEWriter(w, req.headers.cursor)
+		defer sse.close()
+		w, ctx = sse, context.WithValue(ctx, sseWriterKey{}, sse)
 	}
-	r := req.attempt(ctx, t)
+	r := req.cloneForTry(ctx, t)
 	if req.headers.wait > 0 && r.Method == http.MethodPost {
 		h.submitAndWait(w, r, req)
 	} else {
 		h.mux.ServeHTTP(w, r)
 	}
-	return t.err
+	return t.retryErr
 }
 
-// refuse answers with an error, unless the request is to be tried elsewhere.
-func refuse(ctx context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, _ *http.Request, err error) {
-	if _, asked := ctx.Value(questionKey{}).(*question); asked {
+// handleError answers with an error, unless the request is to be tried elsewhere.
+func handleError(ctx context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, _ *http.Request, err error) {
+	if _, isProbe := ctx.Value(routeProbeKey{}).(*routeProbe); isProbe {
 		return
 	}
 	p := problem.FromError(err)
-	if t, tried := ctx.Value(trialKey{}).(*trial); tried {
-		switch why := t.req.withhold(p.Status, p.Reason); {
-		case errors.Is(why, errInconclusive):
-			p = outcomeUnknown
-		case why != nil:
-			if t.err = err; errors.Is(why, errInterrupted) {
-				t.req.sentBefore()
+	if t, ok := ctx.Value(localTryKey{}).(*localTry); ok {
+		switch withheld := t.req.withholdReason(p.Status, p.Reason); {
+		case errors.Is(withheld, errRetryRejected):
+			p = outcomeUnknownProblem
+		case withheld != nil:
+			if t.retryErr = err; errors.Is(withheld, errInterrupted) {
+				t.req.markMaybeApplied()
 			}
 			return
-		case t.refused != nil && t.refused.Field != "":
-			p.Fields = []problem.Field{{Field: t.refused.Field, Description: t.refused.Problem}}
+		case t.inputErr != nil && t.inputErr.Field != "":
+			p.Fields = []problem.Field{{Field: t.inputErr.Field, Description: t.inputErr.Problem}}
 		}
 	}
-	if p.Reason == reason.RequestIDConflict && headersOf(ctx).key != "" {
+	if p.Reason == reason.RequestIDConflict && headersFromContext(ctx).idempotencyKey != "" {
 		p.Status = http.StatusUnprocessableEntity
 	}
-	p.Detail = readable(p.Detail)
+	p.Detail = cleanProtoError(p.Detail)
 	w.Header().Del("Transfer-Encoding")
 	problem.Write(w, p)
 }
 
-func (h *Handler) noRoute(ctx context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, r *http.Request, status int) {
-	if _, asked := ctx.Value(questionKey{}).(*question); asked {
+func (h *Handler) handleRoutingError(ctx context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, r *http.Request, status int) {
+	if _, isProbe := ctx.Value(routeProbeKey{}).(*routeProbe); isProbe {
 		return
 	}
 	if status == http.StatusMethodNotAllowed {
-		problem.WriteAllowedMethods(w, r, h.methods(r)...)
+		problem.WriteAllowedMethods(w, r, h.allowedMethods(r)...)
 		return
 	}
 	p := problem.Problem{Status: status, Reason: reason.NoRoute, Detail: "no such path: " + problem.Quote(r.URL.Path) + "; see /openapi.json"}

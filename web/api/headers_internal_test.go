@@ -36,38 +36,38 @@ func TestPreferredWait(t *testing.T) {
 	}
 }
 
-func TestAccepted(t *testing.T) {
+func TestNegotiateMediaType(t *testing.T) {
 	for header, want := range map[string]string{
 		"": "", "*/*": "", "application/xml": "", "text/html, text/event-stream;q=0": "",
-		"text/event-stream, */*":                                mimeEvents,
+		"text/event-stream, */*":                                mimeSSE,
 		"application/json, text/event-stream":                   mimeJSON,
-		"application/json;q=0.5, Text/Event-Stream; q=0.9, */*": mimeEvents,
-		"application/x-ndjson":                                  mimeLines,
+		"application/json;q=0.5, Text/Event-Stream; q=0.9, */*": mimeSSE,
+		"application/x-ndjson":                                  mimeNDJSON,
 	} {
-		if got := accepted([]string{header}); got != want {
+		if got := negotiateMediaType([]string{header}); got != want {
 			t.Errorf("%q: got %q, want %q", header, got, want)
 		}
 	}
 }
 
-func TestPlace(t *testing.T) {
-	want := place{generation: 1, attempts: 2, state: taskraftv1.TaskState_RUNNING, fence: 17, offset: 4096, reported: 1700000000000000000, end: true}
-	if got, err := parsePlace(want.String()); got != want || err != nil {
+func TestFollowCursorRoundTrip(t *testing.T) {
+	want := followCursor{generation: 1, attempts: 2, state: taskraftv1.TaskState_RUNNING, fence: 17, offset: 4096, progressTime: 1700000000000000000, finished: true}
+	if got, err := parseFollowCursor(want.String()); got != want || err != nil {
 		t.Errorf("%s is read as %+v, %v", want, got, err)
 	}
 	for _, id := range []string{"", "1", "5.0", "1.2.3.4.5.6.7", "1.2.3.4.5.6 ", "+1.2.3.4.5.6", "1.2.3.4.5.6.end.end"} {
-		if _, err := parsePlace(id); err == nil {
+		if _, err := parseFollowCursor(id); err == nil {
 			t.Errorf("%q is taken for a place", id)
 		}
 	}
 }
 
-// TestKeepAlive lets a stream pause: comments come between messages and not into one.
-func TestKeepAlive(t *testing.T) {
+// TestKeepAliveCommentsOnlyBetweenMessages lets a stream pause: comments come between messages and not into one.
+func TestKeepAliveCommentsOnlyBetweenMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := httptest.NewRecorder()
-		w.Header().Set("Content-Type", mimeEvents)
-		e := newEventSource(w, place{})
+		w.Header().Set("Content-Type", mimeSSE)
+		e := newSSEWriter(w, followCursor{})
 		time.Sleep(time.Minute)
 		io.WriteString(e, "data: 1")
 		time.Sleep(time.Minute)
@@ -75,7 +75,7 @@ func TestKeepAlive(t *testing.T) {
 		if err := http.NewResponseController(e).Flush(); err != nil {
 			t.Error(err)
 		}
-		time.Sleep(2*quietFor + time.Second)
+		time.Sleep(2*maxSSESilence + time.Second)
 		e.close()
 		got := w.Body.String()
 		if text, ok := strings.CutPrefix(got, "data: 1\n\n"); !ok || strings.ReplaceAll(text, ": still here\n\n", "") != "" || text == "" {

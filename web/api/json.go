@@ -19,56 +19,56 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// format is how messages are written and read: snake case, what is empty left out,
+// jsonMarshaler is how messages are written and read: snake case, what is empty left out,
 // and nothing unknown accepted.
-type format struct {
+type jsonMarshaler struct {
 	runtime.JSONPb
-	media     string
-	prefix    string // before each message of a stream
-	delimiter string // behind it
-	many      bool   // a body is a sequence of messages
+	media        string
+	prefix       string // before each message of a stream
+	delimiter    string // behind it
+	multiMessage bool   // a body is a sequence of messages
 }
 
 var (
-	jsonpb = runtime.JSONPb{MarshalOptions: protojson.MarshalOptions{UseProtoNames: true}}
-	plain  = &format{JSONPb: jsonpb, media: mimeJSON, delimiter: "\n"}
-	lines  = &format{JSONPb: jsonpb, media: mimeLines, delimiter: "\n", many: true}
-	events = &format{JSONPb: jsonpb, media: mimeEvents, prefix: "data: ", delimiter: "\n\n"}
+	jsonpb          = runtime.JSONPb{MarshalOptions: protojson.MarshalOptions{UseProtoNames: true}}
+	plainMarshaler  = &jsonMarshaler{JSONPb: jsonpb, media: mimeJSON, delimiter: "\n"}
+	ndjsonMarshaler = &jsonMarshaler{JSONPb: jsonpb, media: mimeNDJSON, delimiter: "\n", multiMessage: true}
+	sseMarshaler    = &jsonMarshaler{JSONPb: jsonpb, media: mimeSSE, prefix: "data: ", delimiter: "\n\n"}
 )
 
 // ContentType implements runtime.Marshaler.
-func (f *format) ContentType(any) string {
-	if f.media == mimeEvents { // an answer that is no stream is one thing, not an event
+func (f *jsonMarshaler) ContentType(any) string {
+	if f.media == mimeSSE { // an answer that is no stream is one thing, not an event
 		return mimeJSON
 	}
 	return f.media
 }
 
 // Delimiter implements runtime.Delimited.
-func (f *format) Delimiter() []byte { return []byte(f.delimiter) }
+func (f *jsonMarshaler) Delimiter() []byte { return []byte(f.delimiter) }
 
 // StreamContentType implements runtime.StreamContentType.
-func (f *format) StreamContentType(any) string {
+func (f *jsonMarshaler) StreamContentType(any) string {
 	if f.media == mimeJSON {
-		return mimeLines
+		return mimeNDJSON
 	}
 	return f.media
 }
 
 // Marshal implements runtime.Marshaler.
-func (f *format) Marshal(v any) ([]byte, error) {
-	if m, whole := v.(proto.Message); whole {
-		return appendMessage(make([]byte, 0, usualAnswer), m)
+func (f *jsonMarshaler) Marshal(v any) ([]byte, error) {
+	if m, ok := v.(proto.Message); ok {
+		return appendMessage(make([]byte, 0, typicalResponseBytes), m)
 	}
-	if f.media != mimeEvents {
+	if f.media != mimeSSE {
 		return f.JSONPb.Marshal(v)
 	}
 	if m, ok := v.(map[string]any); ok {
 		switch m := m["result"].(type) {
 		case *taskraftv1.WatchEventsResponse:
-			return f.happened(m)
+			return f.marshalEvents(m)
 		case *taskraftv1.FollowTaskResponse:
-			if nothing(m) {
+			if isEmptyUpdate(m) {
 				return []byte(":"), nil // its id alone
 			}
 		}
@@ -77,8 +77,8 @@ func (f *format) Marshal(v any) ([]byte, error) {
 	return append([]byte(f.prefix), b...), err
 }
 
-// usualAnswer is room for the most frequent answers, in bytes.
-const usualAnswer = 512
+// typicalResponseBytes is room for the most frequent answers, in bytes.
+const typicalResponseBytes = 512
 
 // appendMessage appends the JSON of a message.
 func appendMessage(b []byte, m proto.Message) ([]byte, error) {
@@ -88,9 +88,9 @@ func appendMessage(b []byte, m proto.Message) ([]byte, error) {
 	return jsonpb.MarshalAppend(b, m)
 }
 
-// happened makes a server-sent event of each event, under its cursor. A last one without
+// marshalEvents makes a server-sent event of each event, under its cursor. A last one without
 // data moves a browser's Last-Event-ID on behind what did not match.
-func (f *format) happened(m *taskraftv1.WatchEventsResponse) ([]byte, error) {
+func (f *jsonMarshaler) marshalEvents(m *taskraftv1.WatchEventsResponse) ([]byte, error) {
 	var out []byte
 	for _, e := range m.GetEvents() {
 		b, err := f.JSONPb.Marshal(e)
@@ -103,12 +103,12 @@ func (f *format) happened(m *taskraftv1.WatchEventsResponse) ([]byte, error) {
 }
 
 // NewDecoder implements runtime.Marshaler.
-func (f *format) NewDecoder(r io.Reader) runtime.Decoder {
-	b, _ := r.(*body)
-	if f.many {
+func (f *jsonMarshaler) NewDecoder(r io.Reader) runtime.Decoder {
+	b, _ := r.(*requestBody)
+	if f.multiMessage {
 		in := bufio.NewReader(r)
-		if mark, _ := in.Peek(len(byteOrderMark)); string(mark) == byteOrderMark {
-			_, _ = in.Discard(len(mark)) // it was read
+		if bom, _ := in.Peek(len(byteOrderMark)); string(bom) == byteOrderMark {
+			_, _ = in.Discard(len(bom)) // it was read
 		}
 		d := json.NewDecoder(in)
 		return runtime.DecoderFunc(func(v any) error {
@@ -134,31 +134,31 @@ func (f *format) NewDecoder(r io.Reader) runtime.Decoder {
 // byteOrderMark is what some editors write before a text.
 const byteOrderMark = "\ufeff"
 
-// body is that of a request; what its reader has to say goes to the trial.
-type body struct {
+// requestBody is that of a request; what its reader has to say goes to the trial.
+type requestBody struct {
 	io.ReadCloser
-	trial *trial
+	try *localTry
 }
 
 // readAll is io.ReadAll, without a copy for a body that is in memory.
 func readAll(r io.Reader) ([]byte, error) {
-	if b, ok := r.(*body); ok {
-		if held, ok := b.ReadCloser.(heldBody); ok {
-			return held.Next(held.Len()), nil
+	if b, ok := r.(*requestBody); ok {
+		if buffered, ok := b.ReadCloser.(bufferedBody); ok {
+			return buffered.Next(buffered.Len()), nil
 		}
 	}
 	return io.ReadAll(r)
 }
 
-// heldBody is a body that has been read from its connection.
-type heldBody struct{ *bytes.Buffer }
+// bufferedBody is a body that has been read from its connection.
+type bufferedBody struct{ *bytes.Buffer }
 
 // Close implements io.Closer.
-func (heldBody) Close() error { return nil }
+func (bufferedBody) Close() error { return nil }
 
 // unmarshal reads one message and nothing behind it; v is a message or a pointer to
 // a field that holds one. Without a body, as for PATCH, it says nothing but its error.
-func (b *body) unmarshal(data []byte, v any) error {
+func (b *requestBody) unmarshal(data []byte, v any) error {
 	m, ok := v.(proto.Message)
 	if !ok {
 		field := reflect.ValueOf(v).Elem()
@@ -173,14 +173,14 @@ func (b *body) unmarshal(data []byte, v any) error {
 	}
 	warnings, err := taskinput.Unmarshal(data, m)
 	if b != nil {
-		b.trial.warn(warnings)
-		b.trial.refused, _ = errors.AsType[*taskinput.Error](err)
+		b.try.addWarnings(warnings)
+		b.try.inputErr, _ = errors.AsType[*taskinput.Error](err)
 	}
 	return err
 }
 
-// readable takes out of a message what only its library means.
-func readable(s string) string {
+// cleanProtoError takes out of a message what only its library means.
+func cleanProtoError(s string) string {
 	s = strings.ReplaceAll(s, "\u00a0", " ")
 	return strings.TrimSpace(strings.TrimPrefix(s, "proto:"))
 }

@@ -24,17 +24,17 @@ const callHeader = "Taskraft-Call"
 // It is a header of its own because older masters reject a callHeader with more words.
 const nonceHeader = "Taskraft-Nonce"
 
-// clientID is how long the random name of a client is, in bytes.
-const clientID = 16
+// clientIDBytes is how long the random name of a client is, in bytes.
+const clientIDBytes = 16
 
-// parseCall reads CLIENT NUMBER UNANSWERED and, for a request that may have been sent before, again.
-func parseCall(s string) (*taskraftv1.Call, bool) {
+// parseCallHeader reads CLIENT NUMBER UNANSWERED and, for a request that may have been sent before, again.
+func parseCallHeader(s string) (*taskraftv1.Call, bool) {
 	words := strings.Fields(s)
 	if len(words) != 3 && (len(words) != 4 || words[3] != "again") {
 		return nil, false
 	}
 	client, err := hex.DecodeString(words[0])
-	if err != nil || len(client) != clientID {
+	if err != nil || len(client) != clientIDBytes {
 		return nil, false
 	}
 	c := &taskraftv1.Call{ClientId: client, Repeat: len(words) == 4}
@@ -46,40 +46,40 @@ func parseCall(s string) (*taskraftv1.Call, bool) {
 	return c, c.AckedBelow <= c.Seq
 }
 
-// readCall reads the number of a request.
-func (req *request) readCall() *problem.Problem {
+// parseCallID reads the number of a request.
+func (req *apiRequest) parseCallID() *problem.Problem {
 	values := req.Header.Values(callHeader)
 	if len(values) == 0 {
 		return nil
 	}
-	call, ok := parseCall(values[0])
+	call, ok := parseCallHeader(values[0])
 	if !ok || len(values) > 1 {
-		return refusal(http.StatusBadRequest, reason.MalformedRequest,
+		return newProblem(http.StatusBadRequest, reason.MalformedRequest,
 			callHeader+": want 32 hexadecimal digits that the client has drawn, the number of the call, and the lowest number that has no answer yet")
 	}
-	if req.headers.key != "" && !req.forwarded { // a master adds its own number to a key
-		return refusal(http.StatusBadRequest, reason.MalformedRequest, "Idempotency-Key and "+callHeader+" have the same purpose: send only one")
+	if req.headers.idempotencyKey != "" && !req.forwarded { // a master adds its own number to a key
+		return newProblem(http.StatusBadRequest, reason.MalformedRequest, "Idempotency-Key and "+callHeader+" have the same purpose: send only one")
 	}
 	if nonce := req.Header.Get(nonceHeader); nonce != "" {
 		var err error
 		if call.Nonce, err = strconv.ParseUint(nonce, 16, 64); err != nil {
-			return refusal(http.StatusBadRequest, reason.MalformedRequest, nonceHeader+": want 16 hexadecimal digits, drawn at random for each call")
+			return newProblem(http.StatusBadRequest, reason.MalformedRequest, nonceHeader+": want 16 hexadecimal digits, drawn at random for each call")
 		}
 	}
 	req.headers.call = call
 	return nil
 }
 
-// sentBefore notes that a master may have carried the request out.
-func (req *request) sentBefore() {
-	req.sent = true
+// markMaybeApplied notes that a master may have carried the request out.
+func (req *apiRequest) markMaybeApplied() {
+	req.maybeApplied = true
 	if c := req.headers.call; c != nil && !c.GetRepeat() {
 		callpool.MarkRetry(c)
 	}
 }
 
-// writeCall passes the number of a request on to the leader.
-func writeCall(h http.Header, c *taskraftv1.Call) {
+// setCallHeaders passes the number of a request on to the leader.
+func setCallHeaders(h http.Header, c *taskraftv1.Call) {
 	if c == nil {
 		return
 	}
@@ -89,8 +89,8 @@ func writeCall(h http.Header, c *taskraftv1.Call) {
 	}
 }
 
-// number puts the call into a message that has room for one. Others are safe to repeat anyway.
-func number(m any, call *taskraftv1.Call) error {
+// setCallField puts the call into a message that has room for one. Others are safe to repeat anyway.
+func setCallField(m any, call *taskraftv1.Call) error {
 	p, ok := m.(proto.Message)
 	if call == nil || !ok {
 		return nil
@@ -101,7 +101,7 @@ func number(m any, call *taskraftv1.Call) error {
 	case field == nil:
 		return nil
 	case r.Has(field):
-		return malformed(callHeader + ": the body has a call, too")
+		return malformedError(callHeader + ": the body has a call, too")
 	}
 	r.Set(field, protoreflect.ValueOfMessage(proto.Clone(call).ProtoReflect())) // the API recycles some messages
 	return nil

@@ -8,40 +8,40 @@ import (
 	"sync"
 )
 
-// document3Path has what documentPath has, in the form that present generators of code read.
-const document3Path = "/openapi3.json"
+// openAPI3Path has what openAPI2Path has, in the form that present generators of code read.
+const openAPI3Path = "/openapi3.json"
 
-func serveDocument3(w http.ResponseWriter, _ *http.Request) {
+func serveOpenAPI3(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", mimeJSON)
-	_, _ = w.Write(document3()) // the client is gone: the error is of no use
+	_, _ = w.Write(openAPI3Document()) // the client is gone: the error is of no use
 }
 
-// document3 is document in OpenAPI 3.0: the generator writes only the second version, of which
+// openAPI3Document is document in OpenAPI 3.0: the generator writes only the second version, of which
 // ours uses little.
-var document3 = sync.OnceValue(func() []byte {
-	var doc object
-	if err := json.Unmarshal(document(), &doc); err != nil {
+var openAPI3Document = sync.OnceValue(func() []byte {
+	var doc jsonObject
+	if err := json.Unmarshal(openAPI2Document(), &doc); err != nil {
 		panic(err) // it is built in
 	}
-	for _, methods := range doc["paths"].(object) {
-		for _, op := range methods.(object) {
-			operation3(op.(object))
+	for _, methods := range doc["paths"].(jsonObject) {
+		for _, op := range methods.(jsonObject) {
+			convertOperation(op.(jsonObject))
 		}
 	}
-	for _, r := range doc["responses"].(object) {
-		response3(r.(object), []any{mimeProblem})
+	for _, r := range doc["responses"].(jsonObject) {
+		convertResponse(r.(jsonObject), []any{mimeProblem})
 	}
-	definitions := doc["definitions"].(object)
+	definitions := doc["definitions"].(jsonObject)
 	for name := range definitions {
-		for _, field := range fieldsOf(definitions, name) {
-			field3(field.(object))
+		for _, field := range definitionProperties(definitions, name) {
+			convertField(field.(jsonObject))
 		}
 	}
-	out, err := json.Marshal(object{
+	out, err := json.Marshal(jsonObject{
 		"openapi": "3.0.3", "info": doc["info"], "tags": doc["tags"], "paths": doc["paths"], "security": doc["security"],
-		"components": object{
+		"components": jsonObject{
 			"schemas": definitions, "responses": doc["responses"],
-			"securitySchemes": object{tokenScheme: object{"type": "http", "scheme": "bearer", "description": aboutTokens}},
+			"securitySchemes": jsonObject{tokenScheme: jsonObject{"type": "http", "scheme": "bearer", "description": tokenDescription}},
 		},
 	})
 	if err != nil {
@@ -50,12 +50,12 @@ var document3 = sync.OnceValue(func() []byte {
 	return []byte(strings.NewReplacer(`"#/definitions/`, `"#/components/schemas/`, `"#/responses/`, `"#/components/responses/`).Replace(string(out)))
 })
 
-func field3(field object) {
+func convertField(field jsonObject) {
 	if ref, ok := field["$ref"]; ok && len(field) > 1 { // a reference may have nothing beside it, not even a description
-		field["allOf"] = []object{{"$ref": ref}}
+		field["allOf"] = []jsonObject{{"$ref": ref}}
 		delete(field, "$ref")
 	}
-	if items, ok := field["items"].(object); ok && items["$ref"] != nil {
+	if items, ok := field["items"].(jsonObject); ok && items["$ref"] != nil {
 		delete(items, "type")
 	}
 	if nullable, ok := field["x-nullable"]; ok {
@@ -64,32 +64,32 @@ func field3(field object) {
 	}
 }
 
-func operation3(op object) {
-	consumes, produces := takeMedia(op, "consumes"), takeMedia(op, "produces")
+func convertOperation(op jsonObject) {
+	consumes, produces := takeMediaTypes(op, "consumes"), takeMediaTypes(op, "produces")
 	var parameters []any
 	for _, p := range op["parameters"].([]any) {
-		p := p.(object)
+		p := p.(jsonObject)
 		if p["in"] == "body" {
-			op["requestBody"] = object{"required": true, "content": content(consumes, p["schema"])}
+			op["requestBody"] = jsonObject{"required": true, "content": contentByMediaType(consumes, p["schema"])}
 			continue
 		}
-		parameters = append(parameters, parameter3(p))
+		parameters = append(parameters, convertParameter(p))
 	}
 	op["parameters"] = parameters
-	for status, r := range op["responses"].(object) {
-		r := r.(object)
+	for status, r := range op["responses"].(jsonObject) {
+		r := r.(jsonObject)
 		if r["$ref"] != nil {
 			continue
 		}
-		response3(r, produces)
+		convertResponse(r, produces)
 		if status == "409" { // the second version can name only one of its two bodies
-			r["content"].(object)[mimeProblem] = object{"schema": problemRef}
+			r["content"].(jsonObject)[mimeProblem] = jsonObject{"schema": problemRef}
 		}
 	}
 }
 
-// takeMedia removes a list of media types from an operation, and returns those that are not for errors.
-func takeMedia(op object, key string) []any {
+// takeMediaTypes removes a list of media types from an operation, and returns those that are not for errors.
+func takeMediaTypes(op jsonObject, key string) []any {
 	media, ok := op[key].([]any)
 	if delete(op, key); !ok {
 		return []any{mimeJSON}
@@ -97,31 +97,31 @@ func takeMedia(op object, key string) []any {
 	return slices.DeleteFunc(media, func(m any) bool { return m == mimeProblem })
 }
 
-func content(media []any, schema any) object {
-	all := object{}
+func contentByMediaType(media []any, schema any) jsonObject {
+	all := jsonObject{}
 	for _, m := range media {
-		all[m.(string)] = object{"schema": schema}
-		if m == mimeEvents { // its events have JSON in them, but it is none
-			all[mimeEvents] = object{}
+		all[m.(string)] = jsonObject{"schema": schema}
+		if m == mimeSSE { // its events have JSON in them, but it is none
+			all[mimeSSE] = jsonObject{}
 		}
 	}
 	return all
 }
 
-func response3(r object, media []any) {
+func convertResponse(r jsonObject, media []any) {
 	if schema, ok := r["schema"]; ok {
-		r["content"] = content(media, schema)
+		r["content"] = contentByMediaType(media, schema)
 		delete(r, "schema")
 	}
-	headers, _ := r["headers"].(object)
+	headers, _ := r["headers"].(jsonObject)
 	for name, h := range headers {
-		headers[name] = parameter3(h.(object))
+		headers[name] = convertParameter(h.(jsonObject))
 	}
 }
 
-// parameter3 moves what says of which type a parameter is into a schema of its own.
-func parameter3(p object) object {
-	schema, out := object{}, object{}
+// convertParameter moves what says of which type a parameter is into a schema of its own.
+func convertParameter(p jsonObject) jsonObject {
+	schema, out := jsonObject{}, jsonObject{}
 	for key, value := range p {
 		switch key {
 		case "name", "in", "description", "required":

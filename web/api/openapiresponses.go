@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-var problemRef = object{"$ref": "#/definitions/Problem"}
+var problemRef = jsonObject{"$ref": "#/definitions/Problem"}
 
 // problemStatuses are the statuses whose body is a problem. Those without applies can answer any request.
 var problemStatuses = []struct {
@@ -31,8 +31,8 @@ var problemStatuses = []struct {
 	{status: http.StatusRequestEntityTooLarge, description: "The body or a result is too large.", applies: endpoint.hasBody},
 	{status: http.StatusUnsupportedMediaType, description: "The body is not JSON, or is compressed.", applies: endpoint.hasBody},
 	{status: http.StatusMisdirectedRequest, description: "The Host header is not a name of this master."},
-	{status: http.StatusUnprocessableEntity, description: "The idempotency key was used with different content.", applies: endpoint.takesKey},
-	{status: http.StatusUpgradeRequired, description: "The request is not a WebSocket handshake.", applies: endpoint.socket},
+	{status: http.StatusUnprocessableEntity, description: "The idempotency key was used with different content.", applies: endpoint.takesIdempotencyKey},
+	{status: http.StatusUpgradeRequired, description: "The request is not a WebSocket handshake.", applies: endpoint.isWebSocket},
 	{status: http.StatusTooManyRequests, description: "A limit was reached. Nothing was changed."},
 	{status: http.StatusServiceUnavailable, description: "There is no leader, or the master is stopping. Nothing was changed, so retry."},
 	{status: http.StatusGatewayTimeout, description: "The leader was lost during the request, which may have taken effect."},
@@ -43,21 +43,21 @@ func (e endpoint) hasBody() bool { return e.method == "post" || e.method == "pat
 // responseName is the name of a status among the document's shared responses.
 func responseName(status int) string { return strings.ReplaceAll(http.StatusText(status), " ", "") }
 
-const otherProblem = "OtherError"
+const otherProblemName = "OtherError"
 
 // problemResponses returns the shared responses.
-func problemResponses() object {
-	response := func(description string) object {
-		return object{"description": description, "schema": problemRef, "headers": responseHeaders(problem.ReasonHeader, "Retry-After", leaderHeader)}
+func problemResponses() jsonObject {
+	response := func(description string) jsonObject {
+		return jsonObject{"description": description, "schema": problemRef, "headers": responseHeaders(problem.ReasonHeader, "Retry-After", leaderHeader)}
 	}
-	all := object{otherProblem: response("Another error, such as an internal one.")}
+	all := jsonObject{otherProblemName: response("Another error, such as an internal one.")}
 	for _, p := range problemStatuses {
 		all[responseName(p.status)] = response(p.description)
 	}
 	return all
 }
 
-var headerMeanings = map[string]string{
+var headerDescriptions = map[string]string{
 	clusterHeader:        "The id of the cluster.",
 	termHeader:           "The term of the log position that the response reflects.",
 	indexHeader:          "The index of that log position. Pass it as min_index to read your own writes on any master.",
@@ -70,44 +70,44 @@ var headerMeanings = map[string]string{
 	"Preference-Applied": "Present if Prefer: wait was honored.",
 }
 
-func responseHeaders(names ...string) object {
-	all := object{}
+func responseHeaders(names ...string) jsonObject {
+	all := jsonObject{}
 	for _, name := range names {
-		all[name] = object{"type": "string", "description": headerMeanings[name]}
+		all[name] = jsonObject{"type": "string", "description": headerDescriptions[name]}
 	}
 	return all
 }
 
 // responses returns all responses of an operation, given the one that the generator knows.
-func (e endpoint) responses(generated, definitions object) object {
-	all := object{"default": object{"$ref": "#/responses/" + otherProblem}}
+func (e endpoint) responses(generated, definitions jsonObject) jsonObject {
+	all := jsonObject{"default": jsonObject{"$ref": "#/responses/" + otherProblemName}}
 	for _, p := range problemStatuses {
 		if p.applies == nil || p.applies(e) {
-			all[strconv.Itoa(p.status)] = object{"$ref": "#/responses/" + responseName(p.status)}
+			all[strconv.Itoa(p.status)] = jsonObject{"$ref": "#/responses/" + responseName(p.status)}
 		}
 	}
-	schema := generated["schema"].(object)
+	schema := generated["schema"].(jsonObject)
 	headers := []string{clusterHeader, termHeader, indexHeader, ageHeader, leaderHeader, warningHeader}
-	if e.waits() {
+	if e.supportsPreferWait() {
 		headers = append(headers, "Preference-Applied")
 	}
 	add := func(status, description string) {
-		all[status] = object{"description": description, "schema": schema, "headers": responseHeaders(headers...)}
+		all[status] = jsonObject{"description": description, "schema": schema, "headers": responseHeaders(headers...)}
 	}
 	switch {
-	case e.socket():
-		schema, headers = schema["properties"].(object)["result"].(object), []string{leaderHeader}
+	case e.isWebSocket():
+		schema, headers = schema["properties"].(jsonObject)["result"].(jsonObject), []string{leaderHeader}
 		add("101", "The WebSocket is open.")
-	case e.downloads():
-		schema, headers = rawBytes, []string{leaderHeader}
+	case e.isDownload():
+		schema, headers = rawBytesSchema, []string{leaderHeader}
 		add("200", "The bytes of the blob. ETag has its reference.")
-	case e.streams():
-		maps.Copy(schema["properties"].(object), streamError)
+	case e.isStream():
+		maps.Copy(schema["properties"].(jsonObject), streamErrorSchema)
 		add("200", "A stream of JSON lines, each with this schema, or of server-sent events if Accept prefers them.")
 		if strings.HasSuffix(e.path, ":follow") {
-			all["204"] = object{"description": "Last-Event-ID is the task's last event."}
+			all["204"] = jsonObject{"description": "Last-Event-ID is the task's last event."}
 		}
-	case e.takesKey() || e.method == "post" && e.path == "/v1/schedules":
+	case e.takesIdempotencyKey() || e.method == "post" && e.path == "/v1/schedules":
 		headers = append(headers, "Location")
 		add("200", "The same request was already accepted.")
 		add("201", "Accepted, and on disk on a quorum of the masters.")
@@ -120,17 +120,17 @@ func (e endpoint) responses(generated, definitions object) object {
 	default:
 		add("200", "Success.")
 	}
-	if ref, ok := schema["$ref"].(string); ok && fieldsOf(definitions, strings.TrimPrefix(ref, "#/definitions/"))["outcome"] != nil {
+	if ref, ok := schema["$ref"].(string); ok && definitionProperties(definitions, strings.TrimPrefix(ref, "#/definitions/"))["outcome"] != nil {
 		add("409", "Rejected. The body has the outcome, or is a problem if the cluster's state does not allow the request.")
 	}
 	return all
 }
 
-// streamError is the last line of a stream that fails after it has begun.
-var streamError = object{"error": object{
+// streamErrorSchema is the last line of a stream that fails after it has begun.
+var streamErrorSchema = jsonObject{"error": jsonObject{
 	"type": "object", "description": "In place of result in the last line: why the stream has failed, as a google.rpc.Status.",
-	"properties": object{
-		"code": object{"type": "integer"}, "message": object{"type": "string"},
-		"details": object{"type": "array", "items": object{"type": "object", "additionalProperties": true}},
+	"properties": jsonObject{
+		"code": jsonObject{"type": "integer"}, "message": jsonObject{"type": "string"},
+		"details": jsonObject{"type": "array", "items": jsonObject{"type": "object", "additionalProperties": true}},
 	},
 }}

@@ -6,17 +6,17 @@ import (
 	"time"
 )
 
-// preferred returns the value of a preference in the headers Prefer of a request
+// findPreference returns the value of a preference in the headers Prefer of a request
 // (RFC 7240): the first one of its name counts, whatever comes behind it.
-func preferred(headers []string, name string) (value string, ok bool) {
+func findPreference(headers []string, name string) (value string, ok bool) {
 	for _, h := range headers {
 		for _, preference := range splitOutsideQuotes(h, ',') {
-			word, _, _ := strings.Cut(splitOutsideQuotes(preference, ';')[0], "=")
-			if !strings.EqualFold(strings.TrimSpace(word), name) {
+			token, _, _ := strings.Cut(splitOutsideQuotes(preference, ';')[0], "=")
+			if !strings.EqualFold(strings.TrimSpace(token), name) {
 				continue
 			}
 			_, value, _ := strings.Cut(splitOutsideQuotes(preference, ';')[0], "=")
-			return bare(strings.TrimSpace(value)), true
+			return unquote(strings.TrimSpace(value)), true
 		}
 	}
 	return "", false
@@ -25,7 +25,7 @@ func preferred(headers []string, name string) (value string, ok bool) {
 // preferredWait is how long the client would wait for an end. What cannot be understood
 // is no preference.
 func preferredWait(headers []string) time.Duration {
-	value, _ := preferred(headers, "wait")
+	value, _ := findPreference(headers, "wait")
 	seconds, err := strconv.ParseUint(value, 10, 64)
 	if err != nil {
 		return 0
@@ -50,8 +50,8 @@ func splitOutsideQuotes(s string, sep byte) []string {
 	return append(out, s[from:])
 }
 
-// bare is a value without its quotes and escapes.
-func bare(s string) string {
+// unquote is a value without its quotes and escapes.
+func unquote(s string) string {
 	if len(s) < 2 || s[0] != '"' || s[len(s)-1] != '"' {
 		return s
 	}

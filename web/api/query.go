@@ -18,36 +18,36 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-// query reads parameters as the gateway does, but refuses what it would pass over: a
+// strictQueryParser reads parameters as the gateway does, but refuses what it would pass over: a
 // misspelled parameter must not silently mean nothing, and one that an unset variable
 // left empty must not mean everything. Durations, times and switches are read as the
 // command line reads them.
-type query struct{ runtime.DefaultQueryParser }
+type strictQueryParser struct{ runtime.DefaultQueryParser }
 
 // Parse implements runtime.QueryParameterParser.
-func (q query) Parse(msg proto.Message, values url.Values, filter *utilities.DoubleArray) error {
-	read := make(url.Values, len(values))
+func (q strictQueryParser) Parse(msg proto.Message, values url.Values, filter *utilities.DoubleArray) error {
+	normalized := make(url.Values, len(values))
 	for name, texts := range values {
 		path := strings.Split(name, ".")
-		field := find(msg.ProtoReflect().Descriptor(), path)
+		field := findField(msg.ProtoReflect().Descriptor(), path)
 		if filter.HasCommonPrefix(path) || field == nil {
 			return fmt.Errorf("%s is not a parameter of this path", problem.Quote(name))
 		}
 		for _, text := range texts {
-			value, err := typed(field, text)
+			value, err := normalizeParam(field, text)
 			if err != nil {
 				return fmt.Errorf("%s: got %s: %w", name, problem.Quote(text), err)
 			}
-			read.Add(name, value)
+			normalized.Add(name, value)
 		}
 	}
-	return q.DefaultQueryParser.Parse(msg, read, filter)
+	return q.DefaultQueryParser.Parse(msg, normalized, filter)
 }
 
-// typed turns the text of a parameter into what the gateway takes for its field.
-func typed(field protoreflect.FieldDescriptor, text string) (string, error) {
+// normalizeParam turns the text of a parameter into what the gateway takes for its field.
+func normalizeParam(field protoreflect.FieldDescriptor, text string) (string, error) {
 	switch {
-	case text == "" && begins(field):
+	case text == "" && isCursorParam(field):
 		return text, nil
 	case text == "", strings.TrimSpace(text) == "" && !isVerbatim(field):
 		return "", errors.New("want a value, or leave the parameter out")
@@ -75,8 +75,8 @@ func typed(field protoreflect.FieldDescriptor, text string) (string, error) {
 	return text, nil
 }
 
-// begins reports whether a parameter says where to go on: without a value that is the beginning.
-func begins(field protoreflect.FieldDescriptor) bool {
+// isCursorParam reports whether a parameter says where to go on: without a value that is the beginning.
+func isCursorParam(field protoreflect.FieldDescriptor) bool {
 	return field.Kind() == protoreflect.StringKind && (field.Name() == "page_token" || field.Name() == "since")
 }
 
@@ -85,8 +85,8 @@ func isVerbatim(field protoreflect.FieldDescriptor) bool {
 	return field.Name() == "name" || field.Name() == "unique_key" || field.Name() == "request_id"
 }
 
-// find returns the field of a message at a path of names, nil if it has none.
-func find(m protoreflect.MessageDescriptor, path []string) protoreflect.FieldDescriptor {
+// findField returns the field of a message at a path of names, nil if it has none.
+func findField(m protoreflect.MessageDescriptor, path []string) protoreflect.FieldDescriptor {
 	for i, name := range path {
 		field := m.Fields().ByTextName(name)
 		switch {
@@ -105,18 +105,18 @@ func find(m protoreflect.MessageDescriptor, path []string) protoreflect.FieldDes
 // checkDryRun rejects a request whose query asks for a dry run that its message would not be. The gateway
 // does not read the query of a route whose body is the whole message.
 func checkDryRun(u *url.URL, m any) error {
-	validated, can := m.(interface{ GetValidateOnly() bool })
-	if u.RawQuery == "" || can && validated.GetValidateOnly() {
+	validated, supported := m.(interface{ GetValidateOnly() bool })
+	if u.RawQuery == "" || supported && validated.GetValidateOnly() {
 		return nil
 	}
 	values := u.Query()
 	for _, name := range []string{"validate_only", "validateOnly", "dry_run", "dryRun", "dry-run"} {
 		switch on, err := quantity.ParseBool(values.Get(name)); {
 		case !values.Has(name), err == nil && !on:
-		case can:
-			return malformed(name + ` is not a parameter of this path: send "validate_only": true in the body`)
+		case supported:
+			return malformedError(name + ` is not a parameter of this path: send "validate_only": true in the body`)
 		default:
-			return malformed(name + ": this call has no dry run")
+			return malformedError(name + ": this call has no dry run")
 		}
 	}
 	return nil

@@ -18,38 +18,38 @@ import (
 )
 
 const (
-	// bodyWithin is how long a body may take, or the next piece of a stream.
-	bodyWithin = 15 * time.Second
-	// maxBody is the largest body in bytes, unless payloads may be larger.
-	maxBody = 1 << 20
-	// maxStream is the largest stream of tasks.
-	maxStream = 256 << 20
+	// bodyReadTimeout is how long a body may take, or the next piece of a stream.
+	bodyReadTimeout = 15 * time.Second
+	// maxBodyBytes is the largest body in bytes, unless payloads may be larger.
+	maxBodyBytes = 1 << 20
+	// maxStreamBytes is the largest stream of tasks.
+	maxStreamBytes = 256 << 20
 
-	mimeJSON    = "application/json"
-	mimeLines   = "application/x-ndjson"
-	mimeEvents  = "text/event-stream"
-	mimeProblem = "application/problem+json"
-	mimePatch   = "application/merge-patch+json" // what PATCH does (RFC 7396)
+	mimeJSON       = "application/json"
+	mimeNDJSON     = "application/x-ndjson"
+	mimeSSE        = "text/event-stream"
+	mimeProblem    = "application/problem+json"
+	mimeMergePatch = "application/merge-patch+json" // what PATCH does (RFC 7396)
 )
 
-// request is one whose body was read, so that it can be tried more than once.
-type request struct {
+// apiRequest is one whose body was read, so that it can be tried more than once.
+type apiRequest struct {
 	*http.Request
-	body      []byte
-	streamed  bool // the body is yet to be read, once
-	forwarded bool // by another master
-	redirect  bool // the client would rather go to the leader itself
-	sent      bool // to a leader that did not answer, and may have carried it out
-	headers   headers
+	body         []byte
+	streamed     bool // the body is yet to be read, once
+	forwarded    bool // by another master
+	redirect     bool // the client would rather go to the leader itself
+	maybeApplied bool // to a leader that did not answer, and may have carried it out
+	headers      requestHeaders
 
-	deduplicated bool      // the cluster recognizes a repeat
-	numberedAt   time.Time // when this master chose headers.call; zero: it did not
+	deduplicated     bool      // the cluster recognizes a repeat
+	callIDAssignedAt time.Time // when this master chose requestHeaders.call; zero: it did not
 }
 
-// read reads a request, or returns why it cannot.
-func (h *Handler) read(w http.ResponseWriter, r *http.Request) (*request, *problem.Problem) {
-	req := &request{Request: r, forwarded: r.Header.Get(forwardedHeader) != ""}
-	if p := req.readHeaders(); p != nil {
+// readRequest reads a request, or returns why it cannot.
+func (h *Handler) readRequest(w http.ResponseWriter, r *http.Request) (*apiRequest, *problem.Problem) {
+	req := &apiRequest{Request: r, forwarded: r.Header.Get(forwardedHeader) != ""}
+	if p := req.parseHeaders(); p != nil {
 		return nil, p
 	}
 	if r.ContentLength == 0 {
@@ -57,57 +57,57 @@ func (h *Handler) read(w http.ResponseWriter, r *http.Request) (*request, *probl
 	}
 	if e := r.Header.Get("Content-Encoding"); e != "" && e != "identity" {
 		w.Header().Set("Accept-Encoding", "identity")
-		return nil, refusal(http.StatusUnsupportedMediaType, reason.UnsupportedMedia, "Content-Encoding "+problem.Quote(e)+": send the body uncompressed")
+		return nil, newProblem(http.StatusUnsupportedMediaType, reason.UnsupportedMedia, "Content-Encoding "+problem.Quote(e)+": send the body uncompressed")
 	}
 	media, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	switch {
-	case err == nil && media == mimeLines && r.URL.Path == batchesPath, r.URL.Path == blobsPath:
+	case err == nil && media == mimeNDJSON && r.URL.Path == batchesPath, r.URL.Path == blobsPath:
 		req.streamed = true
 		return req, nil
-	case err == nil && media == mimePatch && r.Method == http.MethodPatch:
+	case err == nil && media == mimeMergePatch && r.Method == http.MethodPatch:
 	case err != nil || media != mimeJSON:
-		return nil, refusal(http.StatusUnsupportedMediaType, reason.UnsupportedMedia,
+		return nil, newProblem(http.StatusUnsupportedMediaType, reason.UnsupportedMedia,
 			"Content-Type "+problem.Quote(r.Header.Get("Content-Type"))+": want "+mimeJSON+", as curl --json sends it")
 	}
-	return req, req.readBody(w, max(maxBody, int64(h.cfg.MaxPayload)*3/2))
+	return req, req.readBody(w, max(maxBodyBytes, int64(h.cfg.MaxPayload)*3/2))
 }
 
-func (req *request) readBody(w http.ResponseWriter, most int64) *problem.Problem {
+func (req *apiRequest) readBody(w http.ResponseWriter, maxBytes int64) *problem.Problem {
 	tooLarge := func() *problem.Problem {
-		return refusal(http.StatusRequestEntityTooLarge, reason.BodyTooLarge, "the body is larger than "+strconv.FormatInt(most, 10)+" bytes")
+		return newProblem(http.StatusRequestEntityTooLarge, reason.BodyTooLarge, "the body is larger than "+strconv.FormatInt(maxBytes, 10)+" bytes")
 	}
-	if req.ContentLength > most {
+	if req.ContentLength > maxBytes {
 		return tooLarge()
 	}
 	control := http.NewResponseController(w)
-	_ = control.SetReadDeadline(time.Now().Add(bodyWithin)) // a test's recorder has none
+	_ = control.SetReadDeadline(time.Now().Add(bodyReadTimeout)) // a test's recorder has none
 	var buf bytes.Buffer
 	if req.ContentLength > 0 {
 		buf.Grow(int(req.ContentLength) + bytes.MinRead)
 	}
-	_, err := buf.ReadFrom(http.MaxBytesReader(w, req.Body, most))
-	_, over := errors.AsType[*http.MaxBytesError](err)
+	_, err := buf.ReadFrom(http.MaxBytesReader(w, req.Body, maxBytes))
+	_, exceeded := errors.AsType[*http.MaxBytesError](err)
 	switch {
-	case over:
+	case exceeded:
 		return tooLarge()
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		w.Header().Set("Connection", "close")
-		return refusal(http.StatusRequestTimeout, reason.SlowRequest, "the body did not arrive within "+bodyWithin.String())
+		return newProblem(http.StatusRequestTimeout, reason.SlowRequest, "the body did not arrive within "+bodyReadTimeout.String())
 	case err != nil:
 		w.Header().Set("Connection", "close")
-		return refusal(http.StatusBadRequest, reason.MalformedRequest, "read the body: "+err.Error())
+		return newProblem(http.StatusBadRequest, reason.MalformedRequest, "read the body: "+err.Error())
 	}
 	_ = control.SetReadDeadline(time.Time{})
 	req.body = bytes.TrimPrefix(buf.Bytes(), []byte(byteOrderMark))
 	return nil
 }
 
-func refusal(status int, why, detail string) *problem.Problem {
-	return &problem.Problem{Status: status, Reason: why, Detail: detail}
+func newProblem(status int, errReason, detail string) *problem.Problem {
+	return &problem.Problem{Status: status, Reason: errReason, Detail: detail}
 }
 
-// attempt is the request for one run of the gateway.
-func (req *request) attempt(ctx context.Context, t *trial) *http.Request {
+// cloneForTry is the request for one run of the gateway.
+func (req *apiRequest) cloneForTry(ctx context.Context, t *localTry) *http.Request {
 	r := req.Clone(ctx)
 	if r.Method == http.MethodHead {
 		r.Method = http.MethodGet // the server leaves the body out
@@ -116,17 +116,17 @@ func (req *request) attempt(ctx context.Context, t *trial) *http.Request {
 		r.Header.Set("Accept", req.headers.accept)
 	}
 	if req.streamed {
-		r.Body = &body{r.Body, t}
+		r.Body = &requestBody{r.Body, t}
 		return r
 	}
-	r.Body = &body{heldBody{bytes.NewBuffer(req.body)}, t}
+	r.Body = &requestBody{bufferedBody{bytes.NewBuffer(req.body)}, t}
 	u := r.URL
 	if q := u.Query(); q.Has(redirectParam) {
 		q.Del(redirectParam)
 		u.RawQuery = q.Encode()
 	}
 	if req.headers.wait > 0 && r.Method == http.MethodGet {
-		waitFor(u, req.headers.wait)
+		rewriteToWait(u, req.headers.wait)
 	}
 	r.Form, r.PostForm = nil, nil
 	return r
@@ -134,8 +134,8 @@ func (req *request) attempt(ctx context.Context, t *trial) *http.Request {
 
 const redirectParam = "redirect"
 
-// waitFor turns the reading of a task or a batch into waiting for its end.
-func waitFor(u *url.URL, wait time.Duration) {
+// rewriteToWait turns the reading of a task or a batch into waiting for its end.
+func rewriteToWait(u *url.URL, wait time.Duration) {
 	collection, id, ok := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(u.Path, "/v1"), "/"), "/")
 	if !ok || collection != "tasks" && collection != "batches" || strings.ContainsAny(id, ":/") {
 		return
@@ -144,14 +144,14 @@ func waitFor(u *url.URL, wait time.Duration) {
 	u.RawQuery = url.Values{"timeout": {wait.String()}}.Encode()
 }
 
-// paced is a streamed body of which each piece has its time.
-type paced struct {
+// deadlineReader is a streamed body of which each piece has its time.
+type deadlineReader struct {
 	io.ReadCloser
 	control *http.ResponseController
 }
 
-func (p *paced) Read(b []byte) (int, error) {
-	_ = p.control.SetReadDeadline(time.Now().Add(bodyWithin)) // a test's recorder has none
+func (p *deadlineReader) Read(b []byte) (int, error) {
+	_ = p.control.SetReadDeadline(time.Now().Add(bodyReadTimeout)) // a test's recorder has none
 	n, err := p.ReadCloser.Read(b)
 	if err != nil {
 		_ = p.control.SetReadDeadline(time.Time{})

@@ -13,37 +13,37 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 )
 
-// responses is the stream of answers to one request. Its Header waits for the first
+// responseStream is the stream of answers to one request. Its Header waits for the first
 // of them: a stream that is refused is refused with a status of its own, and can still
 // be tried on another master.
-type responses struct {
+type responseStream struct {
 	grpc.ClientStream
-	ctx    context.Context
-	output protoreflect.FullName
-	first  proto.Message // received and not yet given out
-	err    error         // in place of the first
-	count  int           // given out
+	ctx         context.Context
+	messageType protoreflect.FullName
+	first       proto.Message // received and not yet given out
+	firstErr    error         // in place of the first
+	recvCount   int           // given out
 }
 
-func newResponses(ctx context.Context, s grpc.ClientStream, method string) *responses {
+func newResponseStream(ctx context.Context, s grpc.ClientStream, method string) *responseStream {
 	name := protoreflect.FullName(strings.ReplaceAll(strings.TrimPrefix(method, "/"), "/", "."))
 	d, err := protoregistry.GlobalFiles.FindDescriptorByName(name)
 	if err != nil {
 		panic(err) // the gateway calls methods that exist
 	}
-	return &responses{ClientStream: s, ctx: ctx, output: d.(protoreflect.MethodDescriptor).Output().FullName()}
+	return &responseStream{ClientStream: s, ctx: ctx, messageType: d.(protoreflect.MethodDescriptor).Output().FullName()}
 }
 
 // Header implements grpc.ClientStream.
-func (s *responses) Header() (metadata.MD, error) {
-	kind, err := protoregistry.GlobalTypes.FindMessageByName(s.output)
+func (s *responseStream) Header() (metadata.MD, error) {
+	msgType, err := protoregistry.GlobalTypes.FindMessageByName(s.messageType)
 	if err != nil {
 		return nil, err
 	}
-	first := kind.New().Interface()
+	first := msgType.New().Interface()
 	switch err := s.ClientStream.RecvMsg(first); {
 	case errors.Is(err, io.EOF):
-		s.err = err
+		s.firstErr = err
 	case err != nil:
 		return nil, err
 	default:
@@ -53,14 +53,14 @@ func (s *responses) Header() (metadata.MD, error) {
 }
 
 // RecvMsg implements grpc.ClientStream.
-func (s *responses) RecvMsg(m any) error {
-	if s.count > 0 && headersOf(s.ctx).head {
+func (s *responseStream) RecvMsg(m any) error {
+	if s.recvCount > 0 && headersFromContext(s.ctx).isHead {
 		return io.EOF // HEAD asks for what comes before the stream
 	}
-	s.count++
+	s.recvCount++
 	switch {
-	case s.err != nil:
-		return s.err
+	case s.firstErr != nil:
+		return s.firstErr
 	case s.first != nil:
 		proto.Merge(m.(proto.Message), s.first)
 		s.first = nil
@@ -69,8 +69,8 @@ func (s *responses) RecvMsg(m any) error {
 			return err
 		}
 	}
-	if e, ok := s.ctx.Value(eventSourceKey{}).(*eventSource); ok {
-		e.next(m)
+	if sse, ok := s.ctx.Value(sseWriterKey{}).(*sseWriter); ok {
+		sse.prepareMessage(m)
 	}
 	return nil
 }

@@ -20,24 +20,24 @@ import (
 
 // socketMethod is a bidirectional stream, which HTTP carries as a WebSocket.
 type socketMethod struct {
-	name        string
-	clientFirst bool // the handler does nothing until the client has sent a message
-	anyMaster   bool // else only the leader serves it
-	endsEmpty   bool // the client's last message is {}, and the response follows it
+	name                 string
+	clientSendsFirst     bool // the handler does nothing until the client has sent a message
+	anyMaster            bool // else only the leader serves it
+	endsWithEmptyMessage bool // the client's last message is {}, and the response follows it
 }
 
 // socketMethods has the routes of web/routes.yaml that the gateway's generated code does not serve.
 var socketMethods = map[string]socketMethod{
 	"/v1/tasks:watch":  {name: taskraftv1.TaskService_WatchTasks_FullMethodName},
-	"/v1/workers:work": {name: taskraftv1.WorkerService_Work_FullMethodName, clientFirst: true},
-	tunnel.Path:        {name: taskraftv1.ClusterService_Tunnel_FullMethodName, clientFirst: true, anyMaster: true},
+	"/v1/workers:work": {name: taskraftv1.WorkerService_Work_FullMethodName, clientSendsFirst: true},
+	tunnel.Path:        {name: taskraftv1.ClusterService_Tunnel_FullMethodName, clientSendsFirst: true, anyMaster: true},
 }
 
-// batchSocket is a second way to submit a batch, for one that exceeds a proxy's limit on the size of requests.
-var batchSocket = socketMethod{name: taskraftv1.BatchService_SubmitBatch_FullMethodName, clientFirst: true, endsEmpty: true}
+// batchSocketMethod is a second way to submit a batch, for one that exceeds a proxy's limit on the size of requests.
+var batchSocketMethod = socketMethod{name: taskraftv1.BatchService_SubmitBatch_FullMethodName, clientSendsFirst: true, endsWithEmptyMessage: true}
 
-// asksForSocket reports whether a request is the opening handshake of a WebSocket (RFC 6455, 4.2.1).
-func asksForSocket(r *http.Request) bool {
+// isWebSocketHandshake reports whether a request is the opening handshake of a WebSocket (RFC 6455, 4.2.1).
+func isWebSocketHandshake(r *http.Request) bool {
 	if r.Method != http.MethodGet || !r.ProtoAtLeast(1, 1) ||
 		!httpguts.HeaderValuesContainsToken(r.Header["Upgrade"], "websocket") ||
 		!httpguts.HeaderValuesContainsToken(r.Header["Connection"], "upgrade") {
@@ -55,8 +55,8 @@ func asksForSocket(r *http.Request) bool {
 func (h *Handler) serveSockets(next runtime.HandlerFunc) runtime.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request, parameters map[string]string) {
 		method, ok := socketMethods[r.URL.Path]
-		if r.URL.Path == batchesPath && headersOf(r.Context()).socket {
-			method, ok = batchSocket, true
+		if r.URL.Path == batchesPath && headersFromContext(r.Context()).isWebSocket {
+			method, ok = batchSocketMethod, true
 		}
 		if ok {
 			h.serveSocket(w, r, method)
@@ -67,10 +67,10 @@ func (h *Handler) serveSockets(next runtime.HandlerFunc) runtime.HandlerFunc {
 }
 
 // serveSocket runs a stream to its end. The upgrade cannot be undone, so a follower declines
-// before it if only the leader serves the stream. Handler.serve then forwards the handshake.
+// before it if only the leader serves the stream. Handler.serveWithRetries then forwards the handshake.
 func (h *Handler) serveSocket(w http.ResponseWriter, r *http.Request, method socketMethod) {
 	ctx := r.Context()
-	if !headersOf(ctx).socket {
+	if !headersFromContext(ctx).isWebSocket {
 		w.Header().Set("Upgrade", "websocket")
 		w.Header().Set("Connection", "Upgrade")
 		w.Header().Set("Sec-WebSocket-Version", "13")
@@ -81,11 +81,11 @@ func (h *Handler) serveSocket(w http.ResponseWriter, r *http.Request, method soc
 		return
 	}
 	if r.URL.RawQuery != "" {
-		refuse(ctx, h.mux, plain, w, r, malformed("a WebSocket takes no parameters: send them in a message"))
+		handleError(ctx, h.mux, plainMarshaler, w, r, malformedError("a WebSocket takes no parameters: send them in a message"))
 		return
 	}
 	if leader, _ := h.cfg.Leader(); !leader.Self && !method.anyMaster {
-		refuse(ctx, h.mux, plain, w, r, statusError(codes.Unavailable, reason.NoLeader, "no leader is available"))
+		handleError(ctx, h.mux, plainMarshaler, w, r, statusError(codes.Unavailable, reason.NoLeader, "no leader is available"))
 		return
 	}
 	// The guard has checked the origin, with its knowledge of proxies.
@@ -93,47 +93,47 @@ func (h *Handler) serveSocket(w http.ResponseWriter, r *http.Request, method soc
 	if err != nil {
 		return // Accept has answered
 	}
-	s := newSocket(ctx, conn, method)
+	s := newSocketPeer(ctx, conn, method)
 	s.close(h.cfg.Conn.Serve(announceBlobs(ctx), method.name, s))
 }
 
-// upgrading is the response writer of a WebSocket's handshake. The HTTP server forgets a connection that
+// upgradeWriter is the response writer of a WebSocket's handshake. The HTTP server forgets a connection that
 // was taken over, so upgrading ties it to the request's context: the end of either ends the other.
-type upgrading struct {
+type upgradeWriter struct {
 	http.ResponseWriter
 	ctx    context.Context
 	cancel context.CancelFunc
 }
 
 // Hijack implements http.Hijacker.
-func (u upgrading) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+func (u upgradeWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	conn, buffers, err := http.NewResponseController(u.ResponseWriter).Hijack()
 	if err != nil {
 		return nil, nil, err
 	}
 	context.AfterFunc(u.ctx, func() { conn.Close() })
-	return upgraded{conn, u.cancel}, buffers, nil
+	return upgradedConn{conn, u.cancel}, buffers, nil
 }
 
 // Unwrap is for http.ResponseController.
-func (u upgrading) Unwrap() http.ResponseWriter { return u.ResponseWriter }
+func (u upgradeWriter) Unwrap() http.ResponseWriter { return u.ResponseWriter }
 
-type upgraded struct {
+type upgradedConn struct {
 	net.Conn
 	cancel context.CancelFunc
 }
 
 // Close implements net.Conn.
-func (u upgraded) Close() error {
+func (u upgradedConn) Close() error {
 	defer u.cancel()
 	return u.Conn.Close()
 }
 
-// upgrade serves a handshake, here or through the leader, until the WebSocket or the handler is closed.
-func (h *Handler) upgrade(w http.ResponseWriter, req *request) {
+// serveUpgrade serves a handshake, here or through the leader, until the WebSocket or the handler is closed.
+func (h *Handler) serveUpgrade(w http.ResponseWriter, req *apiRequest) {
 	ctx, cancel := context.WithCancel(req.Context())
 	defer cancel()
-	defer context.AfterFunc(h.closed, cancel)()
+	defer context.AfterFunc(h.closeCtx, cancel)()
 	req.Request = req.WithContext(ctx)
-	h.serve(upgrading{w, ctx, cancel}, req)
+	h.serveWithRetries(upgradeWriter{w, ctx, cancel}, req)
 }

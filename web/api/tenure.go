@@ -8,40 +8,40 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 )
 
-// handOverGrace is how long a replaced leader may still answer: one that hands over answers the
+// replacedLeaderGracePeriod is how long a replaced leader may still answer: one that hands over answers the
 // requests that it has.
-const handOverGrace = 100 * time.Millisecond
+const replacedLeaderGracePeriod = 100 * time.Millisecond
 
 // transferPath is where leadership is transferred.
 const transferPath = "/v1/cluster:transfer"
 
-// grace returns how long a replaced leader may still answer a request. A transfer is answered only after its
+// gracePeriod returns how long a replaced leader may still answer a request. A transfer is answered only after its
 // leader has been replaced, and must not be repeated.
-func (req *request) grace() time.Duration {
+func (req *apiRequest) gracePeriod() time.Duration {
 	if req.URL.Path == transferPath {
-		return leaderTimeout
+		return leaderWaitTimeout
 	}
-	return handOverGrace
+	return replacedLeaderGracePeriod
 }
 
 // Why a forwarded request was cancelled.
 var (
-	errReplaced   = errors.New("another leader was elected")
-	errLeaderless = errors.New("no leader is known any more")
+	errLeaderReplaced = errors.New("another leader was elected")
+	errLeaderless     = errors.New("no leader is known any more")
 )
 
-// leaderSignal returns the present leader and a channel that is closed at the next change.
-type leaderSignal func() (leader.Leader, <-chan struct{})
+// leaderFunc returns the present leader and a channel that is closed at the next change.
+type leaderFunc func() (leader.Leader, <-chan struct{})
 
-// duringTenure returns a context that is cancelled once this master has known the leader of a later
-// term than l's for grace, or no leader for leaderTimeout. A leader whose machine has gone silent closes
+// cancelOnLeaderLoss returns a context that is cancelled once this master has known the leader of a later
+// term than l's for grace, or no leader for leaderWaitTimeout. A leader whose machine has gone silent closes
 // no connection, so nothing else would end a request that waits for it. The caller calls stop.
-func duringTenure(parent context.Context, l leader.Leader, grace time.Duration, present leaderSignal) (ctx context.Context, stop func()) {
+func cancelOnLeaderLoss(parent context.Context, l leader.Leader, grace time.Duration, currentLeader leaderFunc) (ctx context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(parent)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		cancel(awaitTenureEnd(ctx, l, grace, present))
+		cancel(awaitLeaderLoss(ctx, l, grace, currentLeader))
 	}()
 	return ctx, func() {
 		cancel(nil)
@@ -49,24 +49,24 @@ func duringTenure(parent context.Context, l leader.Leader, grace time.Duration, 
 	}
 }
 
-// awaitTenureEnd returns why l is no longer worth waiting for, or nil when ctx ends first.
-func awaitTenureEnd(ctx context.Context, l leader.Leader, grace time.Duration, present leaderSignal) error {
-	var over <-chan time.Time
-	var why error
+// awaitLeaderLoss returns why l is no longer worth waiting for, or nil when ctx ends first.
+func awaitLeaderLoss(ctx context.Context, l leader.Leader, grace time.Duration, currentLeader leaderFunc) error {
+	var timeout <-chan time.Time
+	var cause error
 	for {
-		now, changed := present()
+		current, changed := currentLeader()
 		switch {
-		case now.Name != "" && now.Term > l.Term:
-			over, why, changed = time.After(grace), errReplaced, nil
-		case now.Name != "":
-			over = nil
-		case over == nil:
-			over, why = time.After(leaderTimeout), errLeaderless
+		case current.Name != "" && current.Term > l.Term:
+			timeout, cause, changed = time.After(grace), errLeaderReplaced, nil
+		case current.Name != "":
+			timeout = nil
+		case timeout == nil:
+			timeout, cause = time.After(leaderWaitTimeout), errLeaderless
 		}
 		select {
 		case <-changed:
-		case <-over:
-			return why
+		case <-timeout:
+			return cause
 		case <-ctx.Done():
 			return nil
 		}

@@ -24,10 +24,10 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-// following answers every call as a master that does not lead.
-type following struct{ Conn }
+// followerConn answers every call as a master that does not lead.
+type followerConn struct{ Conn }
 
-func (following) Invoke(context.Context, string, any, any, ...grpc.CallOption) error {
+func (followerConn) Invoke(context.Context, string, any, any, ...grpc.CallOption) error {
 	st, err := status.New(codes.Unavailable, "no leader").WithDetails(&errdetails.ErrorInfo{Reason: reason.NoLeader, Domain: reason.Domain})
 	if err != nil {
 		return err
@@ -50,10 +50,10 @@ func (l *pipeListener) Accept() (net.Conn, error) {
 }
 func (l *pipeListener) Close() error { return nil }
 
-// forwardingTo returns a follower's API whose leaders are handlers, by their HTTP addresses.
-func forwardingTo(known *notify.Value[leader.Leader], leaders map[string]http.HandlerFunc) *Handler {
-	h := New(Config{Conn: following{}, Name: "n3", MaxPayload: 1 << 10, Leader: known.Get, FeatureLevel: func() uint32 { return feature.CallHeader }})
-	h.forward.transport.DialContext = func(_ context.Context, _, addr string) (net.Conn, error) {
+// newFollowerHandler returns a follower's API whose leaders are handlers, by their HTTP addresses.
+func newFollowerHandler(known *notify.Value[leader.Leader], leaders map[string]http.HandlerFunc) *Handler {
+	h := New(Config{Conn: followerConn{}, Name: "n3", MaxPayload: 1 << 10, Leader: known.Get, FeatureLevel: func() uint32 { return feature.CallHeader }})
+	h.forwarder.transport.DialContext = func(_ context.Context, _, addr string) (net.Conn, error) {
 		near, far := net.Pipe()
 		_ = http.Serve(&pipeListener{conn: far}, leaders[addr])
 		return near, nil
@@ -63,21 +63,21 @@ func forwardingTo(known *notify.Value[leader.Leader], leaders map[string]http.Ha
 
 // A request that waits at a silent leader is repeated at the next one if that is safe, and is never
 // answered as if nothing had been done.
-func TestSilentLeaderIsLeft(t *testing.T) {
+func TestRequestAtSilentLeaderIsRetried(t *testing.T) {
 	const (
 		ms   = time.Millisecond
 		call = "0123456789abcdef0123456789abcdef 1 1"
 	)
 	first, second := leader.Leader{Name: "n1", HTTP: "n1:1", Term: 1}, leader.Leader{Name: "n2", HTTP: "n2:1", Term: 2}
-	type news struct {
-		after time.Duration
-		is    leader.Leader
+	type leaderChange struct {
+		after     time.Duration
+		newLeader leader.Leader
 	}
-	elected := []news{{300 * ms, leader.Leader{Term: 2}}, {20 * ms, second}}
+	elected := []leaderChange{{300 * ms, leader.Leader{Term: 2}}, {20 * ms, second}}
 	for name, tt := range map[string]struct {
 		method, header, value string
 		answersAfter          time.Duration // the first leader; 0: never
-		news                  []news
+		changes               []leaderChange
 		status                int
 		body                  string
 		took                  time.Duration
@@ -85,16 +85,16 @@ func TestSilentLeaderIsLeft(t *testing.T) {
 		"with a key":           {"POST", "Idempotency-Key", "k", 0, elected, 201, "n2 ", 420 * ms},
 		"with a call number":   {"POST", callHeader, call, 0, elected, 201, "n2 " + call + " again", 420 * ms},
 		"with neither":         {"POST", "", "", 0, elected, 201, "n2 pooled 1 1 again", 420 * ms},
-		"too late to repeat":   {"POST", "", "", 0, []news{{time.Hour, second}}, 504, reason.OutcomeUnknown, time.Hour + 100*ms},
-		"after a long wait":    {"GET", "", "", 0, []news{{time.Minute, second}}, 201, "n2 ", time.Minute + 100*ms},
+		"too late to repeat":   {"POST", "", "", 0, []leaderChange{{time.Hour, second}}, 504, reason.OutcomeUnknown, time.Hour + 100*ms},
+		"after a long wait":    {"GET", "", "", 0, []leaderChange{{time.Minute, second}}, 201, "n2 ", time.Minute + 100*ms},
 		"handed over":          {"POST", "", "", 400 * ms, elected, 201, "n1 pooled 1 1", 400 * ms},
-		"the same leader back": {"POST", "", "", 20 * time.Second, []news{{ms, leader.Leader{Term: 1}}, {4 * time.Second, first}}, 201, "n1 pooled 1 1", 20 * time.Second},
-		"no leader, a change":  {"POST", callHeader, call, 0, elected[:1], 504, reason.OutcomeUnknown, 300*ms + leaderTimeout},
-		"no leader, a read":    {"GET", "", "", 0, elected[:1], 503, reason.NoLeader, 300*ms + leaderTimeout},
+		"the same leader back": {"POST", "", "", 20 * time.Second, []leaderChange{{ms, leader.Leader{Term: 1}}, {4 * time.Second, first}}, 201, "n1 pooled 1 1", 20 * time.Second},
+		"no leader, a change":  {"POST", callHeader, call, 0, elected[:1], 504, reason.OutcomeUnknown, 300*ms + leaderWaitTimeout},
+		"no leader, a read":    {"GET", "", "", 0, elected[:1], 503, reason.NoLeader, 300*ms + leaderWaitTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				answer := func(name string, after time.Duration) http.HandlerFunc {
+				leaderHandler := func(name string, after time.Duration) http.HandlerFunc {
 					return func(w http.ResponseWriter, r *http.Request) {
 						_, _ = io.Copy(io.Discard, r.Body)
 						if after == 0 {
@@ -104,19 +104,19 @@ func TestSilentLeaderIsLeft(t *testing.T) {
 						time.Sleep(after)
 						w.WriteHeader(http.StatusCreated)
 						number := r.Header.Get(callHeader)
-						if c, _ := parseCall(number); callpool.IsPooled(c.GetClientId()) {
-							number = "pooled" + number[2*clientID:]
+						if c, _ := parseCallHeader(number); callpool.IsPooled(c.GetClientId()) {
+							number = "pooled" + number[2*clientIDBytes:]
 						}
 						_, _ = io.WriteString(w, name+" "+number)
 					}
 				}
 				known := notify.NewValue(first)
-				h := forwardingTo(known, map[string]http.HandlerFunc{"n1:1": answer("n1", tt.answersAfter), "n2:1": answer("n2", time.Nanosecond)})
+				h := newFollowerHandler(known, map[string]http.HandlerFunc{"n1:1": leaderHandler("n1", tt.answersAfter), "n2:1": leaderHandler("n2", time.Nanosecond)})
 				defer h.Close()
 				go func() {
-					for _, n := range tt.news {
+					for _, n := range tt.changes {
 						time.Sleep(n.after)
-						known.Set(n.is)
+						known.Set(n.newLeader)
 					}
 				}()
 				r := httptest.NewRequest(tt.method, "/v1/tasks/1", nil)
@@ -127,9 +127,9 @@ func TestSilentLeaderIsLeft(t *testing.T) {
 				if tt.header != "" {
 					r.Header.Set(tt.header, tt.value)
 				}
-				w, began := httptest.NewRecorder(), time.Now()
+				w, start := httptest.NewRecorder(), time.Now()
 				h.ServeHTTP(w, r)
-				got, took := w.Body.String(), time.Since(began).Round(ms)
+				got, took := w.Body.String(), time.Since(start).Round(ms)
 				if w.Code >= 400 {
 					got = w.Header().Get(problem.ReasonHeader)
 				}
@@ -142,11 +142,11 @@ func TestSilentLeaderIsLeft(t *testing.T) {
 }
 
 // A transfer ends its leader's tenure on purpose. A busy leader may answer well after its successor is known.
-func TestTransferOutlastsItsLeader(t *testing.T) {
+func TestTransferWaitsForReplacedLeader(t *testing.T) {
 	for answersAfter, want := range map[time.Duration]int{2 * time.Second: http.StatusOK, time.Hour: http.StatusGatewayTimeout} {
 		synctest.Test(t, func(t *testing.T) {
 			known := notify.NewValue(leader.Leader{Name: "n1", HTTP: "n1:1", Term: 1})
-			h := forwardingTo(known, map[string]http.HandlerFunc{"n1:1": func(_ http.ResponseWriter, r *http.Request) {
+			h := newFollowerHandler(known, map[string]http.HandlerFunc{"n1:1": func(_ http.ResponseWriter, r *http.Request) {
 				_, _ = io.Copy(io.Discard, r.Body)
 				known.Set(leader.Leader{Name: "n2", HTTP: "n2:1", Term: 2})
 				select {
@@ -165,19 +165,19 @@ func TestTransferOutlastsItsLeader(t *testing.T) {
 }
 
 // A stream from a silent leader ends, so that its reader can resume it at the next one.
-func TestStreamOfSilentLeaderEnds(t *testing.T) {
+func TestStreamFromSilentLeaderIsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		known := notify.NewValue(leader.Leader{Name: "n1", HTTP: "n1:1", Term: 1})
-		h := forwardingTo(known, map[string]http.HandlerFunc{"n1:1": func(w http.ResponseWriter, r *http.Request) {
+		h := newFollowerHandler(known, map[string]http.HandlerFunc{"n1:1": func(w http.ResponseWriter, r *http.Request) {
 			_, _ = io.WriteString(w, "first line\n")
 			w.(http.Flusher).Flush()
 			<-r.Context().Done()
 		}})
 		defer h.Close()
 		time.AfterFunc(time.Minute, func() { known.Set(leader.Leader{Name: "n2", HTTP: "n2:1", Term: 2}) })
-		w, began := httptest.NewRecorder(), time.Now()
+		w, start := httptest.NewRecorder(), time.Now()
 		h.ServeHTTP(w, httptest.NewRequest("GET", "/v1/tasks/1", nil))
-		if took := time.Since(began); w.Body.String() != "first line\n" || took != time.Minute+handOverGrace {
+		if took := time.Since(start); w.Body.String() != "first line\n" || took != time.Minute+replacedLeaderGracePeriod {
 			t.Errorf("got %q after %v", w.Body, took)
 		}
 	})

@@ -14,7 +14,7 @@ import (
 
 // submitAndWait answers a submit that prefers to wait for the task's end: with the
 // task, 201 when it has ended and 202 when it has not.
-func (h *Handler) submitAndWait(w http.ResponseWriter, r *http.Request, req *request) {
+func (h *Handler) submitAndWait(w http.ResponseWriter, r *http.Request, req *apiRequest) {
 	collection := r.URL.Path
 	if collection != "/v1/tasks" && collection != "/tasks" {
 		h.mux.ServeHTTP(w, r)
@@ -22,36 +22,36 @@ func (h *Handler) submitAndWait(w http.ResponseWriter, r *http.Request, req *req
 	}
 	ctx := r.Context()
 	spec := &taskraftv1.TaskSpec{}
-	err := plain.NewDecoder(r.Body).Decode(spec)
+	err := plainMarshaler.NewDecoder(r.Body).Decode(spec)
 	if errors.Is(err, io.EOF) {
 		err = errors.New("the body is empty, want a task")
 	}
 	if err != nil {
-		refuse(ctx, h.mux, plain, w, r, malformed(err.Error()))
+		handleError(ctx, h.mux, plainMarshaler, w, r, malformedError(err.Error()))
 		return
 	}
 	tasks := taskraftv1.NewTaskServiceClient(h.conn)
 	receipt, err := tasks.SubmitTask(ctx, &taskraftv1.SubmitTaskRequest{Task: spec})
 	if err != nil {
-		refuse(ctx, h.mux, plain, w, r, err)
+		handleError(ctx, h.mux, plainMarshaler, w, r, err)
 		return
 	}
-	position(w.Header(), receipt.GetPosition())
+	setPositionHeaders(w.Header(), receipt.GetPosition())
 	w.Header().Set("Location", collection+"/"+strconv.FormatUint(receipt.GetId(), 10))
-	waited, err := tasks.WaitTask(ctx, &taskraftv1.WaitTaskRequest{Id: receipt.GetId(), Timeout: durationpb.New(req.headers.wait)})
-	status, task := http.StatusAccepted, waited.GetTask()
+	waitResp, err := tasks.WaitTask(ctx, &taskraftv1.WaitTaskRequest{Id: receipt.GetId(), Timeout: durationpb.New(req.headers.wait)})
+	status, task := http.StatusAccepted, waitResp.GetTask()
 	if err != nil { // it is accepted, and more is not known here
 		task = &taskraftv1.Task{Id: receipt.GetId()}
 	} else {
-		applied(w.Header(), req.headers.wait)
-		position(w.Header(), waited.GetPosition())
+		setPreferenceApplied(w.Header(), req.headers.wait)
+		setPositionHeaders(w.Header(), waitResp.GetPosition())
 	}
-	if waited.GetDone() {
+	if waitResp.GetDone() {
 		status = http.StatusCreated
 	}
-	body, err := plain.Marshal(task)
+	body, err := plainMarshaler.Marshal(task)
 	if err != nil {
-		refuse(ctx, h.mux, plain, w, r, err)
+		handleError(ctx, h.mux, plainMarshaler, w, r, err)
 		return
 	}
 	w.Header().Set("Content-Type", mimeJSON)
@@ -59,7 +59,7 @@ func (h *Handler) submitAndWait(w http.ResponseWriter, r *http.Request, req *req
 	_, _ = w.Write(body) // the client is gone: the error is of no use
 }
 
-// applied notes in a header that the preference to wait was followed.
-func applied(h http.Header, wait time.Duration) {
+// setPreferenceApplied notes in a header that the preference to wait was followed.
+func setPreferenceApplied(h http.Header, wait time.Duration) {
 	h.Set("Preference-Applied", "wait="+strconv.Itoa(int(wait/time.Second)))
 }

@@ -21,19 +21,19 @@ type alert struct {
 	To, At       string // address and name of the page
 	Others       int    // alerts of the same sort that it stands for
 
-	sort        string
+	category    string
 	role, queue string // what its viewer needs
 }
 
-// alerts finds new errors, rising failure rates and failing schedules, the most recent of each sort first.
-func (h *Handler) alerts(ctx context.Context) (out []alert) {
-	for _, c := range h.causes(ctx, "") {
+// findAlerts finds new errors, rising failure rates and failing schedules, the most recent of each sort first.
+func (h *Handler) findAlerts(ctx context.Context) (out []alert) {
+	for _, c := range h.listCauses(ctx, "") {
 		if !c.New() || c.Dead == 0 && time.Since(c.Last) > time.Hour {
 			continue
 		}
 		for _, queue := range c.Queues() {
 			out = append(out, alert{
-				sort: "error", Key: c.Key(), role: "read", queue: queue, Since: c.First,
+				category: "error", Key: c.Key(), role: "read", queue: queue, Since: c.First,
 				Fact: "New error", Detail: c.Title, To: "ui/dead?sort=new", At: "View new errors",
 			})
 		}
@@ -41,48 +41,48 @@ func (h *Handler) alerts(ctx context.Context) (out []alert) {
 	for queue, t := range h.queueTrends() {
 		if t.Failing != nil {
 			out = append(out, alert{
-				sort: "rate", Key: queue, role: "watch", queue: queue, Since: t.Failing.Since, Bad: true,
+				category: "rate", Key: queue, role: "watch", queue: queue, Since: t.Failing.Since, Bad: true,
 				Fact: "Queue " + queue + " is failing", Detail: t.Changes()[0].Text, To: "ui/queues/" + queue, At: "View queue",
 			})
 		}
 	}
-	h.table(ctx, func(m stateview.View) {
-		for s := range first(m.Schedules(), namesLooked) {
+	h.readState(ctx, func(m stateview.View) {
+		for s := range takeFirst(m.Schedules(), maxScannedNames) {
 			var outcomes []fsm.State
 			since := int64(0)
 			for _, run := range slices.Backward(s.History) {
 				if run.Task == 0 {
 					continue
 				}
-				if outcomes = append(outcomes, run.State); failedInARow(outcomes) == len(outcomes) {
+				if outcomes = append(outcomes, run.State); consecutiveFailures(outcomes) == len(outcomes) {
 					since = run.At
 				}
 			}
-			if text := failingText(outcomes); text != "" && !s.Paused {
+			if text := scheduleFailureText(outcomes); text != "" && !s.Paused {
 				out = append(out, alert{
-					sort: "schedule", Key: s.Name, role: "watch", queue: cmp.Or(s.Task.GetQueue(), fsm.DefaultQueue), Since: time.Unix(0, since), Bad: true,
-					Fact: "Schedule " + s.Name + " is failing", Detail: text, To: schedulePage(s.Name), At: "View schedule",
+					category: "schedule", Key: s.Name, role: "watch", queue: cmp.Or(s.Task.GetQueue(), fsm.DefaultQueue), Since: time.Unix(0, since), Bad: true,
+					Fact: "Schedule " + s.Name + " is failing", Detail: text, To: scheduleURL(s.Name), At: "View schedule",
 				})
 			}
 		}
 	})
 	slices.SortFunc(out, func(a, b alert) int {
-		return cmp.Or(cmp.Compare(a.sort, b.sort), b.Since.Compare(a.Since), cmp.Compare(a.Key, b.Key))
+		return cmp.Or(cmp.Compare(a.category, b.category), b.Since.Compare(a.Since), cmp.Compare(a.Key, b.Key))
 	})
 	return out
 }
 
-// alertsFor returns one line for each sort of alert that the viewer may see.
-func alertsFor(s *sight, who viewer) (out []alert) {
+// visibleAlerts returns one line for each sort of alert that the viewer may see.
+func visibleAlerts(s *healthSnapshot, who viewer) (out []alert) {
 	if s == nil {
 		return nil
 	}
 	var last alert
 	for _, a := range s.alerts {
 		switch {
-		case !who.May(a.role, a.queue), a.sort == last.sort && a.Key == last.Key:
+		case !who.May(a.role, a.queue), a.category == last.category && a.Key == last.Key:
 			continue
-		case a.sort == last.sort:
+		case a.category == last.category:
 			out[len(out)-1].Others++
 		default:
 			out = append(out, a)
@@ -91,24 +91,24 @@ func alertsFor(s *sight, who viewer) (out []alert) {
 	}
 	for i := range out {
 		a := &out[i]
-		if a.Key = a.sort + " " + a.Key; a.sort == "schedule" { // its time moves with its history
+		if a.Key = a.category + " " + a.Key; a.category == "schedule" { // its time moves with its history
 			a.Key += " " + strconv.Itoa(a.Others)
 		}
 	}
 	return out
 }
 
-// failedInARow counts the dead runs at the beginning of a schedule's outcomes, which are newest first.
-func failedInARow(outcomes []fsm.State) (n int) {
+// consecutiveFailures counts the dead runs at the beginning of a schedule's outcomes, which are newest first.
+func consecutiveFailures(outcomes []fsm.State) (n int) {
 	for n < len(outcomes) && outcomes[n] == fsm.Dead {
 		n++
 	}
 	return n
 }
 
-// failingText says how a schedule is failing, or is "" unless its last two runs failed, or its only one.
-func failingText(outcomes []fsm.State) string {
-	switch n := failedInARow(outcomes); {
+// scheduleFailureText says how a schedule is failing, or is "" unless its last two runs failed, or its only one.
+func scheduleFailureText(outcomes []fsm.State) string {
+	switch n := consecutiveFailures(outcomes); {
 	case n > 1:
 		return fmt.Sprintf("The last %d runs failed", n)
 	case n == 1 && len(outcomes) == 1:

@@ -11,8 +11,8 @@ import (
 
 // TestRetriedFailuresRaiseAnAlert has no dead task: the errors come from the attempts that the sampler has seen.
 func TestRetriedFailuresRaiseAnAlert(t *testing.T) {
-	n := newTable(t, "mail")
-	h := newHandler(t, n)
+	n := newFakeNode(t, "mail")
+	h := newTestHandler(t, n)
 	fail := func(queue, text string, ago time.Duration) {
 		f := cluster.Failure{At: time.Now().Add(-ago).UnixNano(), Error: text, Count: 1}
 		n.endings = append(n.endings, cluster.AttemptStats{Queue: queue, Failures: []cluster.Failure{f}})
@@ -23,9 +23,9 @@ func TestRetriedFailuresRaiseAnAlert(t *testing.T) {
 	fail("mail", "no template", 10*time.Minute)
 	fail("mail", "KeyError: 'name'", 5*time.Minute)
 	fail("bill", "KeyError: 'price'", 4*time.Minute)
-	(&sampler{h: h}).look(t.Context(), time.Now())
+	(&sampler{h: h}).takeSample(t.Context(), time.Now())
 	var got []any
-	for _, a := range alertsFor(&sight{alerts: h.alerts(auth.NewContext(t.Context(), keyHolder.caller))}, keyHolder) {
+	for _, a := range visibleAlerts(&healthSnapshot{alerts: h.findAlerts(auth.NewContext(t.Context(), rootViewer.caller))}, rootViewer) {
 		got = append(got, a.Fact, a.Detail, a.Others)
 	}
 	if want := "[New error KeyError 1]"; fmt.Sprint(got) != want {

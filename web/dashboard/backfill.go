@@ -17,70 +17,70 @@ import (
 type backfillForm struct {
 	*form
 	Name, Zone string
-	Times      []zoned
+	Times      []zonedTime
 	Previewed  bool
 }
 
 func (f *backfillForm) title() string { return "Backfill schedule " + f.Name }
 
 func (h *Handler) newBackfillForm(r *http.Request, typed *form) (*backfillForm, error) {
-	s, err := h.schedule(r.Context(), r.PathValue("name"))
+	s, err := h.getSchedule(r.Context(), r.PathValue("name"))
 	return &backfillForm{form: typed, Name: s.GetName(), Zone: zoneName(s.GetSpec().GetTimeZone())}, err
 }
 
-func (h *Handler) backfillForm(r *http.Request) (string, any, error) {
+func (h *Handler) loadBackfillForm(r *http.Request) (string, any, error) {
 	f, err := h.newBackfillForm(r, &form{Values: url.Values{"end_time": {"now"}}})
 	return f.title(), f, err
 }
 
-// moment reads a time in the schedule's zone, and replaces it with an absolute one. The tasks that are
+// resolveTime reads a time in the schedule's zone, and replaces it with an absolute one. The tasks that are
 // submitted are therefore those of the preview, however much later it is confirmed.
-func (f *backfillForm) moment(name string) string {
+func (f *backfillForm) resolveTime(name string) string {
 	zone, err := cron.LoadZone(f.Zone)
 	if err != nil { // of another version's database
 		zone = time.UTC
 	}
-	at, err := quantity.ParseTimeOrAgo(f.word(name), time.Now(), zone)
+	at, err := quantity.ParseTimeOrAgo(f.trimmed(name), time.Now(), zone)
 	for _, layout := range []string{time.DateOnly, "2006-01-02 15:04", time.DateTime} { // Ago wants a zone
-		if local, bad := time.ParseInLocation(layout, strings.Replace(f.word(name), "T", " ", 1), zone); bad == nil {
+		if local, parseErr := time.ParseInLocation(layout, strings.Replace(f.trimmed(name), "T", " ", 1), zone); parseErr == nil {
 			at, err = local, nil
 		}
 	}
 	if err != nil {
-		f.wrong(name, upper(err.Error()))
+		f.setError(name, capitalize(err.Error()))
 		return ""
 	}
 	f.Set(name, at.In(zone).Format(time.RFC3339))
 	return f.Get(name)
 }
 
-func (h *Handler) backfill(w http.ResponseWriter, r *http.Request) {
-	typed, ok := h.posted(w, r, 64<<10)
+func (h *Handler) handleBackfill(w http.ResponseWriter, r *http.Request) {
+	typed, ok := h.parsePostedForm(w, r, 64<<10)
 	if !ok {
 		return
 	}
 	f, err := h.newBackfillForm(r, typed)
 	if err != nil {
-		status, detail := problemOf(err)
-		h.fail(w, r, status, detail)
+		status, detail := errorStatus(err)
+		h.showError(w, r, status, detail)
 		return
 	}
-	start, end := f.moment("start_time"), f.moment("end_time")
+	start, end := f.resolveTime("start_time"), f.resolveTime("end_time")
 	if f.Bad() {
-		h.again(w, r, http.StatusUnprocessableEntity, "backfill", f.title(), f)
+		h.redisplayForm(w, r, http.StatusUnprocessableEntity, "backfill", f.title(), f)
 		return
 	}
 	confirmed := f.Get("previewed") == start+" "+end
-	answer := h.ask(r, http.MethodPost, "/v1/schedules/"+url.PathEscape(f.Name)+":backfill", map[string]any{"start_time": start, "end_time": end, "dry_run": !confirmed})
+	apiResp := h.callAPI(r, http.MethodPost, "/v1/schedules/"+url.PathEscape(f.Name)+":backfill", map[string]any{"start_time": start, "end_time": end, "dry_run": !confirmed})
 	resp := new(taskraftv1.BackfillScheduleResponse)
 	switch {
-	case answer.Status >= 300 || protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(answer.Body.Bytes(), resp) != nil:
-		f.refused(answer)
+	case apiResp.Status >= 300 || protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(apiResp.Body.Bytes(), resp) != nil:
+		f.setAPIError(apiResp)
 	case confirmed:
-		show(w, r, with("/ui/schedules", "after", answer.Header.Get("Taskraft-Index")))
+		redirect(w, r, withParam("/ui/schedules", "after", apiResp.Header.Get("Taskraft-Index")))
 		return
 	default:
-		f.Times, f.Previewed = inZone(times(resp.GetFireTimes()), f.Zone), true
+		f.Times, f.Previewed = formatInZone(toTimes(resp.GetFireTimes()), f.Zone), true
 	}
-	h.again(w, r, answer.Status, "backfill", f.title(), f)
+	h.redisplayForm(w, r, apiResp.Status, "backfill", f.title(), f)
 }

@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	idsPerLock   = 4096 // task ids that a search for callbacks covers under one lock
-	locksPerPage = 64
-	searchesKept = 256
+	callbackIDsPerLock   = 4096 // task ids that a search for callbacks covers under one lock
+	callbackLocksPerPage = 64
+	maxCallbackSearches  = 256
 )
 
-// followUp is a task that the batch's end submits, or has submitted.
-type followUp struct {
+// batchCallback is a task that the batch's end submits, or has submitted.
+type batchCallback struct {
 	Task        uint64 // 0: not yet
 	State       string
 	Queue, Kind string
@@ -34,30 +34,30 @@ type callbackSearch struct {
 	found []uint64
 }
 
-// searchedBatch is a batch, and the scope in which its callbacks are searched.
-type searchedBatch struct {
+// callbackSearchKey is a batch, and the scope in which its callbacks are searched.
+type callbackSearchKey struct {
 	id    uint64
 	scope stateview.Key
 }
 
-// callbackSearches lets a page continue the search of the previous one.
-type callbackSearches struct {
+// callbackSearchCache lets a page continue the search of the previous one.
+type callbackSearchCache struct {
 	mu      sync.Mutex
-	byBatch map[searchedBatch]callbackSearch
+	byBatch map[callbackSearchKey]callbackSearch
 }
 
-func (c *callbackSearches) get(batch searchedBatch) callbackSearch {
+func (c *callbackSearchCache) get(batch callbackSearchKey) callbackSearch {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.byBatch[batch]
 	return callbackSearch{s.next, slices.Clone(s.found)}
 }
 
-func (c *callbackSearches) put(batch searchedBatch, s callbackSearch) {
+func (c *callbackSearchCache) put(batch callbackSearchKey, s callbackSearch) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if _, known := c.byBatch[batch]; !known && (c.byBatch == nil || len(c.byBatch) >= searchesKept) {
-		c.byBatch = make(map[searchedBatch]callbackSearch)
+	if _, known := c.byBatch[batch]; !known && (c.byBatch == nil || len(c.byBatch) >= maxCallbackSearches) {
+		c.byBatch = make(map[callbackSearchKey]callbackSearch)
 	}
 	c.byBatch[batch] = s
 }
@@ -68,20 +68,20 @@ func (s *callbackSearch) advance(m stateview.View, b *fsm.Batch) (more bool) {
 		return false
 	}
 	var last uint64
-	for t := range first(m.Find(&fsmpb.TaskFilter{Until: b.FinishedAt}, 0), 1) {
+	for t := range takeFirst(m.Find(&fsmpb.TaskFilter{Until: b.FinishedAt}, 0), 1) {
 		last = t.ID
 	}
 	if s.next = max(s.next, b.First+b.Total); s.next > last {
 		return false
 	}
-	end := min(last, s.next+idsPerLock-1)
-	s.found, s.next = append(s.found, followers(m, b.ID, &fsmpb.TaskFilter{First: s.next, Last: end})...), end+1
+	end := min(last, s.next+callbackIDsPerLock-1)
+	s.found, s.next = append(s.found, matchingCallbacks(m, b.ID, &fsmpb.TaskFilter{First: s.next, Last: end})...), end+1
 	return end < last
 }
 
-// followers returns the callbacks of a batch among the tasks that match a filter.
-func followers(m stateview.View, batch uint64, f *fsmpb.TaskFilter) (ids []uint64) {
-	for t := range first(m.Find(f, 0), idsPerLock) {
+// matchingCallbacks returns the callbacks of a batch among the tasks that match a filter.
+func matchingCallbacks(m stateview.View, batch uint64, f *fsmpb.TaskFilter) (ids []uint64) {
+	for t := range takeFirst(m.Find(f, 0), callbackIDsPerLock) {
 		if t.Extras != nil && t.Extras.FollowsBatch == batch {
 			ids = append(ids, t.ID)
 		}
@@ -89,42 +89,42 @@ func followers(m stateview.View, batch uint64, f *fsmpb.TaskFilter) (ids []uint6
 	return ids
 }
 
-// callbacksOf returns the callbacks that a batch has submitted, and those that still wait. If searching is
+// findCallbacks returns the callbacks that a batch has submitted, and those that still wait. If searching is
 // true, the next call may find more.
-func (h *Handler) callbacksOf(ctx context.Context, id uint64) (out []followUp, searching bool) {
-	key := searchedBatch{id, scopeOf(ctx, rights.Watch).Key()}
+func (h *Handler) findCallbacks(ctx context.Context, id uint64) (out []batchCallback, searching bool) {
+	key := callbackSearchKey{id, viewerScope(ctx, rights.Watch).Key()}
 	s, searching := h.callbacks.get(key), true
-	for i := 0; i < locksPerPage && searching; i++ {
+	for i := 0; i < callbackLocksPerPage && searching; i++ {
 		searching = false
-		h.table(ctx, func(m stateview.View) {
+		h.readState(ctx, func(m stateview.View) {
 			b := m.Batch(id)
 			searching = b != nil && s.advance(m, b)
 		})
 	}
 	h.callbacks.put(key, s)
-	h.table(ctx, func(m stateview.View) {
+	h.readState(ctx, func(m stateview.View) {
 		b := m.Batch(id)
 		if b == nil {
 			return
 		}
 		ids := slices.Clone(s.found)
 		if b.FinishedAt != 0 { // callbacks are submitted in the entry in which the batch finishes
-			ids = append(ids, followers(m, id, &fsmpb.TaskFilter{Since: b.FinishedAt, Until: b.FinishedAt + 1})...)
+			ids = append(ids, matchingCallbacks(m, id, &fsmpb.TaskFilter{Since: b.FinishedAt, Until: b.FinishedAt + 1})...)
 		}
 		slices.Sort(ids)
 		for _, task := range slices.Compact(ids) {
 			if t, _ := m.Task(task); t != nil {
-				out = append(out, followUp{Task: t.ID, State: t.State.String(), Queue: t.Queue, Kind: t.Kind})
+				out = append(out, batchCallback{Task: t.ID, State: t.State.String(), Queue: t.Queue, Kind: t.Kind})
 			}
 		}
-		wait := func(specs []*fsmpb.TaskSpec, when string) {
+		addPending := func(specs []*fsmpb.TaskSpec, when string) {
 			for _, spec := range specs {
 				queue := cmp.Or(spec.GetQueue(), fsm.DefaultQueue)
-				out = append(out, followUp{Queue: queue, Kind: spec.GetKind(), When: when, NewQueue: m.Queue(queue) == nil})
+				out = append(out, batchCallback{Queue: queue, Kind: spec.GetKind(), When: when, NewQueue: m.Queue(queue) == nil})
 			}
 		}
-		wait(b.FollowUp, "when all tasks have finished")
-		wait(b.OnSuccess, "when all tasks have succeeded")
+		addPending(b.FollowUp, "when all tasks have finished")
+		addPending(b.OnSuccess, "when all tasks have succeeded")
 	})
 	return out, searching
 }

@@ -19,25 +19,25 @@ import (
 // batchList is one page of batches.
 type batchList struct {
 	Batches     []batchView
-	First, Next string // as of taskPage
-	Save        saveLinks
+	First, Next string // as of taskListPage
+	Save        downloadLinks
 }
 
 // batchView is a batch with how its tasks are shared out among the states.
 type batchView struct {
 	*taskraftv1.Batch
-	Parts []segment
+	Parts []barSegment
 }
 
-// segment is a state's share of many tasks, from Left on, in thousandths.
-type segment struct {
+// barSegment is a state's share of many tasks, from Left on, in thousandths.
+type barSegment struct {
 	State       string
 	Count       uint64
 	Left, Width uint64
 }
 
-// shares lays counts out over a bar. What there is of a state is seen, however little it is.
-func shares(parts []segment) []segment {
+// layOutBar lays counts out over a bar. What there is of a state is seen, however little it is.
+func layOutBar(parts []barSegment) []barSegment {
 	total := uint64(0)
 	for _, p := range parts {
 		total += p.Count
@@ -53,8 +53,8 @@ func shares(parts []segment) []segment {
 	return parts
 }
 
-func viewBatch(b *taskraftv1.Batch) batchView {
-	return batchView{b, shares([]segment{
+func newBatchView(b *taskraftv1.Batch) batchView {
+	return batchView{b, layOutBar([]barSegment{
 		{State: "succeeded", Count: b.GetSucceeded()},
 		{State: "dead", Count: b.GetDead()},
 		{State: "cancelled", Count: b.GetCancelled()},
@@ -94,21 +94,21 @@ func (b batchView) Left() string {
 		return ""
 	}
 	passed := time.Since(b.GetSubmitTime().AsTime()).Seconds()
-	return coarse(time.Duration(passed * float64(open) / float64(ended) * float64(time.Second)))
+	return formatCoarseDuration(time.Duration(passed * float64(open) / float64(ended) * float64(time.Second)))
 }
 
-func (h *Handler) batchList(r *http.Request) (string, any, error) {
+func (h *Handler) loadBatchList(r *http.Request) (string, any, error) {
 	token := r.URL.Query().Get("page")
 	resp, err := h.batches.ListBatches(r.Context(), &taskraftv1.ListBatchesRequest{PageSize: pageSize, PageToken: token, Consistency: stale})
-	p := &batchList{Save: saveAs("batches", nil)}
+	p := &batchList{Save: newDownloadLinks("batches", nil)}
 	for _, b := range resp.GetBatches() {
-		p.Batches = append(p.Batches, viewBatch(b))
+		p.Batches = append(p.Batches, newBatchView(b))
 	}
 	if token != "" {
 		p.First = "ui/batches"
 	}
 	if next := resp.GetNextPageToken(); next != "" {
-		p.Next = address("ui/batches", url.Values{"page": {next}})
+		p.Next = pageURL("ui/batches", url.Values{"page": {next}})
 	}
 	return "Batches", p, err
 }
@@ -116,61 +116,61 @@ func (h *Handler) batchList(r *http.Request) (string, any, error) {
 // batchPage is one batch.
 type batchPage struct {
 	batchView
-	Failed []failure
+	Failed []batchFailure
 	Cut    bool // there are more dead tasks than were looked at
-	After  []followUp
+	After  []batchCallback
 	Newest []*taskraftv1.Task
 
 	Searching bool // After may lack callbacks from before a retry
 }
 
-// failure is dead tasks of a batch whose errors are alike.
-type failure struct {
+// batchFailure is dead tasks of a batch whose errors are alike.
+type batchFailure struct {
 	Queue, Kind, Error string
 	Count              int
 	Example            uint64
 }
 
 // To is the address of the error's page.
-func (f failure) To() string { return causeOf(f.Kind, f.Error).To() }
+func (f batchFailure) To() string { return newCauseID(f.Kind, f.Error).To() }
 
-// mostLooked is how many tasks a page looks at for what no index tells.
-const mostLooked = 2000
+// maxScannedTasks is how many tasks a page looks at for what no index tells.
+const maxScannedTasks = 2000
 
-func (h *Handler) batch(r *http.Request) (string, any, error) {
+func (h *Handler) loadBatchPage(r *http.Request) (string, any, error) {
 	id, _ := strconv.ParseUint(r.PathValue("id"), 10, 64) // the API's error explains what an id is
 	resp, err := h.batches.GetBatch(r.Context(), &taskraftv1.GetBatchRequest{Id: id, Consistency: stale})
 	if err != nil {
 		return "", nil, err
 	}
-	p := &batchPage{batchView: viewBatch(resp.GetBatch())}
-	p.Failed, p.Cut = h.failures(r, id)
-	p.After, p.Searching = h.callbacksOf(r.Context(), id)
-	p.Newest, err = h.newest(r.Context(), "batch="+strconv.FormatUint(id, 10), 20)
+	p := &batchPage{batchView: newBatchView(resp.GetBatch())}
+	p.Failed, p.Cut = h.batchFailures(r, id)
+	p.After, p.Searching = h.findCallbacks(r.Context(), id)
+	p.Newest, err = h.newestTasks(r.Context(), "batch="+strconv.FormatUint(id, 10), 20)
 	return "Batch " + strconv.FormatUint(id, 10), p, err
 }
 
-// failures groups the newest dead tasks of a batch by what their errors have in common. Who may not
+// batchFailures groups the newest dead tasks of a batch by what their errors have in common. Who may not
 // read errors sees how many there are.
-func (h *Handler) failures(r *http.Request, id uint64) (out []failure, cut bool) {
-	looked := 0
-	groups := make(map[failure]*failure)
-	h.table(r.Context(), func(m stateview.View) {
+func (h *Handler) batchFailures(r *http.Request, id uint64) (out []batchFailure, truncated bool) {
+	scanned := 0
+	groups := make(map[batchFailure]*batchFailure)
+	h.readState(r.Context(), func(m stateview.View) {
 		for t := range m.Find(&fsmpb.TaskFilter{Batch: id, States: []uint32{uint32(fsm.Dead)}}, 0) {
-			if looked++; looked > mostLooked {
-				cut = true
+			if scanned++; scanned > maxScannedTasks {
+				truncated = true
 				return
 			}
-			alike := failure{Queue: t.Queue, Kind: t.Kind, Error: traceback.Title(cmp.Or(t.Error, t.Reason))}
-			if groups[alike] == nil {
-				groups[alike] = &failure{Queue: t.Queue, Kind: t.Kind, Error: alike.Error, Example: t.ID}
+			key := batchFailure{Queue: t.Queue, Kind: t.Kind, Error: traceback.Title(cmp.Or(t.Error, t.Reason))}
+			if groups[key] == nil {
+				groups[key] = &batchFailure{Queue: t.Queue, Kind: t.Kind, Error: key.Error, Example: t.ID}
 			}
-			groups[alike].Count++
+			groups[key].Count++
 		}
 	})
 	for _, g := range groups {
 		out = append(out, *g)
 	}
-	slices.SortFunc(out, func(a, b failure) int { return cmp.Or(b.Count-a.Count, cmp.Compare(b.Example, a.Example)) })
-	return out[:min(len(out), 20)], cut
+	slices.SortFunc(out, func(a, b batchFailure) int { return cmp.Or(b.Count-a.Count, cmp.Compare(b.Example, a.Example)) })
+	return out[:min(len(out), 20)], truncated
 }

@@ -14,9 +14,9 @@ import (
 const (
 	// The table has no index of broadcasts: a page looks at so many tasks, and no more than some
 	// of them under one lock.
-	mostPassed   = 50_000
-	passedAtOnce = 2000
-	broadcasts   = 25 // on one page
+	maxBroadcastScan     = 50_000
+	broadcastScanPerLock = 2000
+	broadcastPageSize    = 25 // on one page
 )
 
 // broadcastList is the newest broadcasts.
@@ -29,12 +29,12 @@ type broadcastList struct {
 // broadcastView is a broadcast with how its workers have answered.
 type broadcastView struct {
 	*taskraftv1.Task
-	Parts []segment
+	Parts []barSegment
 }
 
 // Audience says which workers are meant.
 func (b broadcastView) Audience() string {
-	if labels := pairs(b.GetSpec().GetBroadcast().GetSelector()); len(labels) > 0 {
+	if labels := keyValuePairs(b.GetSpec().GetBroadcast().GetSelector()); len(labels) > 0 {
 		return strings.Join(labels, " ")
 	}
 	return "all workers"
@@ -43,35 +43,35 @@ func (b broadcastView) Audience() string {
 // Wanted is how many answers make it succeed.
 func (b broadcastView) Wanted() string {
 	if n := b.GetSpec().GetBroadcast().GetRequire(); n > 0 {
-		return number(n)
+		return formatNumber(n)
 	}
 	return "all"
 }
 
-func viewBroadcast(t *taskraftv1.Task) broadcastView {
+func newBroadcastView(t *taskraftv1.Task) broadcastView {
 	b := t.GetBroadcast()
-	return broadcastView{t, shares([]segment{
+	return broadcastView{t, layOutBar([]barSegment{
 		{State: "acked", Count: uint64(b.GetAcked())}, {State: "failed", Count: uint64(b.GetFailed())}, {State: "open", Count: uint64(b.GetOpen())},
 	})}
 }
 
-func (h *Handler) broadcastList(r *http.Request) (string, any, error) {
+func (h *Handler) loadBroadcastList(r *http.Request) (string, any, error) {
 	before, _ := strconv.ParseUint(r.URL.Query().Get("before"), 10, 64)
-	ids, looked := h.findBroadcasts(r.Context(), before)
+	ids, scannedTo := h.findBroadcasts(r.Context(), before)
 	p := &broadcastList{}
 	for _, id := range ids {
 		resp, err := h.tasks.GetTask(r.Context(), &taskraftv1.GetTaskRequest{Id: id, Consistency: stale})
 		if err == nil { // else it was deleted meanwhile
-			p.Broadcasts = append(p.Broadcasts, viewBroadcast(resp.GetTask()))
+			p.Broadcasts = append(p.Broadcasts, newBroadcastView(resp.GetTask()))
 		}
 	}
 	if before != 0 {
 		p.First = "ui/broadcasts"
 	}
-	if looked != 0 {
-		p.Next = address("ui/broadcasts", url.Values{"before": {strconv.FormatUint(looked, 10)}})
-		if len(ids) < broadcasts {
-			p.Cut = "Searched back to task " + strconv.FormatUint(looked, 10) + "."
+	if scannedTo != 0 {
+		p.Next = pageURL("ui/broadcasts", url.Values{"before": {strconv.FormatUint(scannedTo, 10)}})
+		if len(ids) < broadcastPageSize {
+			p.Cut = "Searched back to task " + strconv.FormatUint(scannedTo, 10) + "."
 		}
 	}
 	return "Broadcasts", p, nil
@@ -79,16 +79,16 @@ func (h *Handler) broadcastList(r *http.Request) (string, any, error) {
 
 // findBroadcasts returns the newest broadcasts with ids below before, and the id down to which it has
 // looked; 0: at all.
-func (h *Handler) findBroadcasts(ctx context.Context, before uint64) (ids []uint64, looked uint64) {
-	for passed := 0; passed < mostPassed; passed += passedAtOnce {
+func (h *Handler) findBroadcasts(ctx context.Context, before uint64) (ids []uint64, scannedTo uint64) {
+	for scanned := 0; scanned < maxBroadcastScan; scanned += broadcastScanPerLock {
 		more := false
-		h.table(ctx, func(m stateview.View) {
-			for t := range first(m.Sample().TasksBefore(before), passedAtOnce) {
+		h.readState(ctx, func(m stateview.View) {
+			for t := range takeFirst(m.Sample().TasksBefore(before), broadcastScanPerLock) {
 				before, more = t.ID, t.ID > 1
 				if t.Extras != nil && t.Extras.Broadcast != nil {
 					ids = append(ids, t.ID)
 				}
-				if len(ids) == broadcasts {
+				if len(ids) == broadcastPageSize {
 					return
 				}
 			}
@@ -96,7 +96,7 @@ func (h *Handler) findBroadcasts(ctx context.Context, before uint64) (ids []uint
 		if !more {
 			return ids, 0
 		}
-		if len(ids) == broadcasts {
+		if len(ids) == broadcastPageSize {
 			break
 		}
 	}
@@ -110,25 +110,25 @@ type broadcastPage struct {
 	First, Next string
 }
 
-func (h *Handler) broadcast(r *http.Request) (string, any, error) {
+func (h *Handler) loadBroadcastPage(r *http.Request) (string, any, error) {
 	id, _ := strconv.ParseUint(r.PathValue("id"), 10, 64) // the API's error explains what an id is
 	token := r.URL.Query().Get("page")
 	resp, err := h.tasks.GetBroadcast(r.Context(), &taskraftv1.GetBroadcastRequest{Id: id, PageSize: 4 * pageSize, PageToken: token, Consistency: stale})
 	if err != nil {
 		return "", nil, err
 	}
-	p := &broadcastPage{broadcastView: viewBroadcast(resp.GetTask()), Targets: resp.GetTargets()}
+	p := &broadcastPage{broadcastView: newBroadcastView(resp.GetTask()), Targets: resp.GetTargets()}
 	here := "ui/broadcasts/" + strconv.FormatUint(id, 10)
 	if token != "" {
 		p.First = here
 	}
 	if next := resp.GetNextPageToken(); next != "" {
-		p.Next = address(here, url.Values{"page": {next}})
+		p.Next = pageURL(here, url.Values{"page": {next}})
 	}
 	return "Broadcast " + strconv.FormatUint(id, 10), p, nil
 }
 
-// answer is a target's state, as in "acked".
-func answer(s taskraftv1.TargetState) string {
+// targetStateText is a target's state, as in "acked".
+func targetStateText(s taskraftv1.TargetState) string {
 	return strings.ToLower(strings.TrimPrefix(s.String(), "TARGET_"))
 }

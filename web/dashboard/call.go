@@ -10,23 +10,23 @@ import (
 	"github.com/taskraft/taskraft/internal/codec/blobref"
 )
 
-// call makes a request to the API, which finds the leader.
-func (h *Handler) call(from *http.Request, method, path string, body map[string]any) (int, []byte) {
-	w := h.ask(from, method, path, body)
+// callAPIBody makes a request to the API, which finds the leader.
+func (h *Handler) callAPIBody(from *http.Request, method, path string, body map[string]any) (int, []byte) {
+	w := h.callAPI(from, method, path, body)
 	return w.Status, w.Body.Bytes()
 }
 
-// ask is call with the headers of the answer.
-func (h *Handler) ask(from *http.Request, method, path string, body map[string]any) *httprecord.Response {
+// callAPI is call with the headers of the answer.
+func (h *Handler) callAPI(from *http.Request, method, path string, body map[string]any) *httprecord.Response {
 	var data []byte
 	if body != nil {
 		data, _ = json.Marshal(body) // maps of texts and numbers encode
 	}
-	return h.askRaw(from, method, path, data)
+	return h.callAPIRaw(from, method, path, data)
 }
 
-// askRaw is ask with a body that is encoded already, or is a blob.
-func (h *Handler) askRaw(from *http.Request, method, path string, data []byte) *httprecord.Response {
+// callAPIRaw is ask with a body that is encoded already, or is a blob.
+func (h *Handler) callAPIRaw(from *http.Request, method, path string, data []byte) *httprecord.Response {
 	r, err := http.NewRequestWithContext(from.Context(), method, path, bytes.NewReader(data))
 	if err != nil {
 		return &httprecord.Response{Status: http.StatusBadRequest}
@@ -39,13 +39,13 @@ func (h *Handler) askRaw(from *http.Request, method, path string, data []byte) *
 	return httprecord.Call(h.cfg.API, r)
 }
 
-// refusedBecause reads a problem, or an outcome.
-func refusedBecause(status int, body []byte) string {
+// apiErrorText reads a problem, or an outcome.
+func apiErrorText(status int, body []byte) string {
 	var p struct{ Detail, Outcome string }
 	if json.Unmarshal(body, &p) == nil {
 		switch {
 		case p.Detail != "":
-			return visible(p.Detail)
+			return revealInvisible(p.Detail)
 		case p.Outcome != "":
 			return strings.ToLower(strings.ReplaceAll(p.Outcome, "_", " "))
 		}

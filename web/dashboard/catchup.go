@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// catchUpWithin is how long a page waits for a master that has just started.
-const catchUpWithin = time.Second
+// catchUpTimeout is how long a page waits for a master that has just started.
+const catchUpTimeout = time.Second
 
-// showsTable reports whether a route answers from this master's table. Forms are sent to the leader.
-func showsTable(pattern string) bool {
+// routeReadsState reports whether a route answers from this master's table. Forms are sent to the leader.
+func routeReadsState(pattern string) bool {
 	switch pattern {
 	case "GET /ui/cluster", "GET /ui/live", "GET /ui/charts", "GET /ui/static/":
 		return false
@@ -19,12 +19,12 @@ func showsTable(pattern string) bool {
 	return strings.HasPrefix(pattern, "GET ") && !strings.HasPrefix(pattern, "GET /ui/login")
 }
 
-// caughtUp reports whether this master has caught up since its start, or does so in a moment.
-func (h *Handler) caughtUp(ctx context.Context) bool {
+// awaitCatchUp reports whether this master has caught up since its start, or does so in a moment.
+func (h *Handler) awaitCatchUp(ctx context.Context) bool {
 	if h.cfg.Node.CaughtUp() {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, catchUpWithin)
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	return h.cfg.Node.CatchUp(ctx) == nil
 }
@@ -32,6 +32,6 @@ func (h *Handler) caughtUp(ctx context.Context) bool {
 // showCatchingUp stands in for a page until the master can show it.
 func (h *Handler) showCatchingUp(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Refresh", "3")
-	h.fail(w, r, http.StatusServiceUnavailable,
+	h.showError(w, r, http.StatusServiceUnavailable,
 		"This master has not caught up with a leader since it started, so its state is out of date. The Cluster page shows the other masters.")
 }

@@ -22,9 +22,9 @@ var vagueTitle = regexp.MustCompile(`^(?:` +
 	`|[\w.]+ in (?:\S*\.)?(?:handler|_|<\w+>) \(.*\)` + // an inline handler, <lambda> or <anonymous>
 	`)$`)
 
-// causeOf returns the row of an error. Equal titles share a row across task kinds only if they identify
+// newCauseID returns the row of an error. Equal titles share a row across task kinds only if they identify
 // the cause: Node.js, for example, names every inline handler Task.handler.
-func causeOf(kind, title string) causeID {
+func newCauseID(kind, title string) causeID {
 	if !vagueTitle.MatchString(title) {
 		kind = ""
 	}

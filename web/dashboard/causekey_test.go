@@ -2,7 +2,7 @@ package dashboard
 
 import "testing"
 
-func TestCausesAcrossKinds(t *testing.T) {
+func TestOnlySpecificTitlesShareCauseAcrossKinds(t *testing.T) {
 	for title, shared := range map[string]bool{
 		"KeyError in charge (billing.py)":         true,
 		"TypeError in Cart.total (cart.ts)":       true,
@@ -17,9 +17,9 @@ func TestCausesAcrossKinds(t *testing.T) {
 		"KeyError in <lambda> (app.py)":           false,
 		"Error in check (assert.js)":              false,
 		"KeyError":                                false,
-		noMessage:                                 false,
+		noMessageTitle:                            false,
 	} {
-		if got := causeOf("charge", title).Key() == causeOf("resize", title).Key(); got != shared {
+		if got := newCauseID("charge", title).Key() == newCauseID("resize", title).Key(); got != shared {
 			t.Errorf("%s: one row for both kinds is %t, want %t", title, got, shared)
 		}
 	}

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	originsCompared = 20 // the newest tasks of a group
-	deepestOrigin   = 16 // child tasks
+	originSampleSize = 20 // the newest tasks of a group
+	maxOriginDepth   = 16 // child tasks
 )
 
 // deadGroup is a group of dead tasks, with the origin of their error if they have only passed it on.
@@ -28,7 +28,7 @@ func (g deadGroup) cause() causeID {
 	if g.origin != nil {
 		return g.origin.causeID
 	}
-	return causeOf(g.Kind, g.Error)
+	return newCauseID(g.Kind, g.Error)
 }
 
 // errorOrigin is the failed try, or the failed child task, that a workflow has died of. It is frozen.
@@ -45,44 +45,44 @@ type originKey struct {
 	count          int
 }
 
-// originOfGroup returns the origin that a group's newest tasks have in common, or nil. The state machine groups them by
+// findGroupOrigin returns the origin that a group's newest tasks have in common, or nil. The state machine groups them by
 // their own error, which can be the same for different steps.
-func originOfGroup(m stateview.View, g *fsm.DeadGroup) *errorOrigin {
+func findGroupOrigin(m stateview.View, g *fsm.DeadGroup) *errorOrigin {
 	example, _ := m.Task(g.Example)
-	common := originOf(m, example)
+	common := findOrigin(m, example)
 	if common == nil {
 		return nil
 	}
-	for t := range first(m.Find(&fsmpb.TaskFilter{Queue: g.Queue, Group: g.ID}, 0), originsCompared) {
-		if o := originOf(m, t); o == nil || o.causeID != common.causeID {
+	for t := range takeFirst(m.Find(&fsmpb.TaskFilter{Queue: g.Queue, Group: g.ID}, 0), originSampleSize) {
+		if o := findOrigin(m, t); o == nil || o.causeID != common.causeID {
 			return nil
 		}
 	}
 	return common
 }
 
-// originOf follows the error of a dead task, which may be nil, down through its child tasks. It returns nil if the error
+// findOrigin follows the error of a dead task, which may be nil, down through its child tasks. It returns nil if the error
 // is the task's own.
-func originOf(m stateview.View, t *fsm.Task) (o *errorOrigin) {
+func findOrigin(m stateview.View, t *fsm.Task) (o *errorOrigin) {
 	var queues []string
-	at := func(kind, message, step string) *errorOrigin {
-		id := causeOf(kind, cmp.Or(traceback.Title(message), noMessage))
+	newOrigin := func(kind, message, step string) *errorOrigin {
+		id := newCauseID(kind, cmp.Or(traceback.Title(message), noMessageTitle))
 		return &errorOrigin{causeID: id, message: message, step: step, queues: slices.Clone(queues)}
 	}
-	for depth := 0; t != nil && depth < deepestOrigin; depth++ {
+	for depth := 0; t != nil && depth < maxOriginDepth; depth++ {
 		step := leader.FailureOrigin(t, t.Error)
 		if step == nil {
 			break
 		}
 		if step.Kind == fsm.StepFailure {
-			return at(t.Kind, step.Error, step.Name)
+			return newOrigin(t.Kind, step.Error, step.Name)
 		}
 		child, _ := m.Task(step.Task)
 		if child == nil || child.State != fsm.Dead { // it was removed or retried, but the call has a copy of its error
-			return at(t.Kind, strings.TrimPrefix(step.Error, fsm.Dead.String()+": "), "")
+			return newOrigin(t.Kind, strings.TrimPrefix(step.Error, fsm.Dead.String()+": "), "")
 		}
 		queues = append(queues, child.Queue)
-		o = at(child.Kind, cmp.Or(child.Error, child.Reason), "")
+		o = newOrigin(child.Kind, cmp.Or(child.Error, child.Reason), "")
 		t = child
 	}
 	return o

@@ -17,36 +17,36 @@ import (
 )
 
 const (
-	noMessage     = "(no message)"
-	newFor        = 24 * time.Hour // after an error was first seen
-	groupsAtOnce  = 500            // under one lock
-	triesSearched = 20             // of one task, for an error's message
+	noMessageTitle    = "(no message)"
+	newErrorAge       = 24 * time.Hour // after an error was first seen
+	deadGroupsPerLock = 500            // under one lock
+	maxTriesSearched  = 20             // of one task, for an error's message
 )
 
-// cause is an error in all queues: the groups of dead tasks with one causeID, and the failed attempts
+// errorCause is an error in all queues: the groups of dead tasks with one causeID, and the failed attempts
 // and tries with that causeID that this master has counted.
-type cause struct {
+type errorCause struct {
 	causeID
 	Message        string // of the example; "" if that has succeeded or was removed
 	Example        uint64 // the task that failed last
 	First, Last    time.Time
 	Dead, Failures uint64
 	Groups         []*fsm.DeadGroup
-	Places         []place
+	Places         []queueKind
 	Workers        []string
 	Steps          []string // of workflows
 
-	callers uint64 // the dead tasks that have it from a child task
-	counted []history.Error
+	propagatedCount uint64 // the dead tasks that have it from a child task
+	counted         []history.Error
 }
 
-// place is a queue and kind in which an error occurs.
-type place struct{ Queue, Kind string }
+// queueKind is a queue and kind in which an error occurs.
+type queueKind struct{ Queue, Kind string }
 
 // Archived is the address of the archived tasks that died of the error in a place.
-func (c *cause) Archived(p place) string {
+func (c *errorCause) Archived(p queueKind) string {
 	title := c.Title
-	if title == noMessage {
+	if title == noMessageTitle {
 		title = ""
 	}
 	id := fsm.GroupID(p.Queue, p.Kind, title)
@@ -59,10 +59,10 @@ func (c *cause) Archived(p place) string {
 }
 
 // New reports whether the error began recently.
-func (c *cause) New() bool { return time.Since(c.First) < newFor }
+func (c *errorCause) New() bool { return time.Since(c.First) < newErrorAge }
 
 // Headline is the message of the example, unless it only repeats the title.
-func (c *cause) Headline() string {
+func (c *errorCause) Headline() string {
 	if line := traceback.Summary(c.Message); line != c.Title {
 		return line
 	}
@@ -70,14 +70,14 @@ func (c *cause) Headline() string {
 }
 
 // Queues are the affected queues.
-func (c *cause) Queues() (out []string) {
+func (c *errorCause) Queues() (out []string) {
 	for _, p := range c.Places {
 		out = append(out, p.Queue)
 	}
 	return slices.Compact(out)
 }
 
-func (c *cause) add(p place, first, last time.Time, example uint64) {
+func (c *errorCause) add(p queueKind, first, last time.Time, example uint64) {
 	if c.First.IsZero() || first.Before(c.First) {
 		c.First = first
 	}
@@ -87,10 +87,10 @@ func (c *cause) add(p place, first, last time.Time, example uint64) {
 	c.Places = append(c.Places, p)
 }
 
-func (c *cause) addGroup(g deadGroup) {
+func (c *errorCause) addGroup(g deadGroup) {
 	c.Groups = append(c.Groups, g.DeadGroup)
 	c.Dead += uint64(g.Count)
-	c.add(place{g.Queue, g.Kind}, time.Unix(0, g.FirstAt), time.Unix(0, g.LastAt), g.Example)
+	c.add(queueKind{g.Queue, g.Kind}, time.Unix(0, g.FirstAt), time.Unix(0, g.LastAt), g.Example)
 	message := g.Message
 	if o := g.origin; o != nil {
 		message = o.message
@@ -98,7 +98,7 @@ func (c *cause) addGroup(g deadGroup) {
 			c.Steps = append(c.Steps, o.step)
 		}
 		if len(o.queues) > 0 {
-			c.callers += uint64(g.Count)
+			c.propagatedCount += uint64(g.Count)
 		}
 	}
 	if c.Example == g.Example {
@@ -106,51 +106,51 @@ func (c *cause) addGroup(g deadGroup) {
 	}
 }
 
-// causes returns the errors that the viewer may read in a queue, or in all for "", in no order.
-func (h *Handler) causes(ctx context.Context, queue string) []*cause {
-	var out []*cause
-	byID := make(map[causeID]*cause)
-	of := func(id causeID) *cause {
+// listCauses returns the errors that the viewer may read in a queue, or in all for "", in no order.
+func (h *Handler) listCauses(ctx context.Context, queue string) []*errorCause {
+	var out []*errorCause
+	byID := make(map[causeID]*errorCause)
+	causeFor := func(id causeID) *errorCause {
 		if byID[id] == nil {
-			byID[id] = &cause{causeID: id}
+			byID[id] = &errorCause{causeID: id}
 			out = append(out, byID[id])
 		}
 		return byID[id]
 	}
 	for _, g := range h.deadGroups(ctx) {
 		if queue == "" || g.Queue == queue {
-			of(g.cause()).addGroup(g)
+			causeFor(g.cause()).addGroup(g)
 		}
 	}
 	for _, e := range h.countedErrors(ctx) {
 		if queue == "" || e.Queue == queue {
-			c := of(causeOf(e.Kind, e.Title))
+			c := causeFor(newCauseID(e.Kind, e.Title))
 			c.Steps = append(c.Steps, e.Steps...)
 			c.counted, c.Failures, c.Workers = append(c.counted, e), c.Failures+e.Count, append(c.Workers, e.Workers...)
-			c.add(place{e.Queue, e.Kind}, e.First, e.Last, e.Example)
+			c.add(queueKind{e.Queue, e.Kind}, e.First, e.Last, e.Example)
 		}
 	}
 	for _, c := range out {
 		slices.Sort(c.Workers)
-		slices.SortFunc(c.Places, func(a, b place) int { return cmp.Or(cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.Kind, b.Kind)) })
+		slices.SortFunc(c.Places, func(a, b queueKind) int { return cmp.Or(cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.Kind, b.Kind)) })
 		slices.Sort(c.Steps)
 		c.Workers = slices.Compact(c.Workers)
 		c.Places = slices.Compact(c.Places)
 		c.Steps = slices.Compact(c.Steps)
-		c.Failures = cmp.Or(max(c.Failures, c.Dead-c.callers), c.Dead)
+		c.Failures = cmp.Or(max(c.Failures, c.Dead-c.propagatedCount), c.Dead)
 	}
 	return out
 }
 
 // addMessages reads the errors of examples, which the history does not keep.
-func (h *Handler) addMessages(ctx context.Context, causes []*cause) {
-	h.table(ctx, func(m stateview.View) {
+func (h *Handler) addMessages(ctx context.Context, causes []*errorCause) {
+	h.readState(ctx, func(m stateview.View) {
 		for _, c := range causes {
 			t, _ := m.Task(c.Example)
 			if t == nil {
 				continue
 			}
-			if message := failureTitled(t.Steps().Done, c.Title); message != "" {
+			if message := findFailedTry(t.Steps().Done, c.Title); message != "" {
 				c.Message = message
 			}
 			for _, e := range t.Ended {
@@ -165,22 +165,22 @@ func (h *Handler) addMessages(ctx context.Context, causes []*cause) {
 	})
 }
 
-// failureTitled returns the error of a recent failed try with this title, or "".
-func failureTitled(done []fsm.Step, title string) string {
-	for i, left := len(done)-1, triesSearched; i >= 0 && left > 0; i-- {
+// findFailedTry returns the error of a recent failed try with this title, or "".
+func findFailedTry(done []fsm.Step, title string) string {
+	for i, remaining := len(done)-1, maxTriesSearched; i >= 0 && remaining > 0; i-- {
 		if done[i].Kind != fsm.StepFailure {
 			continue
 		}
 		if traceback.Title(done[i].Error) == title {
 			return done[i].Error
 		}
-		left--
+		remaining--
 	}
 	return ""
 }
 
 // archivedMessage returns the error of an example that has left memory, or "" if the archive lacks it too.
-func (h *Handler) archivedMessage(ctx context.Context, c *cause) string {
+func (h *Handler) archivedMessage(ctx context.Context, c *errorCause) string {
 	resp, err := h.tasks.GetTask(ctx, &taskraftv1.GetTaskRequest{Id: c.Example, Consistency: stale})
 	if err != nil {
 		return ""
@@ -196,12 +196,12 @@ func (h *Handler) archivedMessage(ctx context.Context, c *cause) string {
 	return ""
 }
 
-// deadCache keeps the groups of dead tasks if there are so many that reading them takes noticeable time.
-type deadCache struct {
-	mu     sync.Mutex
-	until  time.Time
-	erased uint64 // a deletion ends it early
-	groups []deadGroup
+// deadGroupCache keeps the groups of dead tasks if there are so many that reading them takes noticeable time.
+type deadGroupCache struct {
+	mu          sync.Mutex
+	expiry      time.Time
+	erasedCount uint64 // a deletion ends it early
+	groups      []deadGroup
 
 	origins map[originKey]*errorOrigin // of the last read; nil for a group without one
 }
@@ -212,28 +212,28 @@ func (h *Handler) allDeadGroups(ctx context.Context) []deadGroup {
 	c := &h.deadCache
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	began, erased := time.Now(), h.cfg.Node.Erased().Count()
-	if began.Before(c.until) && erased == c.erased {
+	start, erased := time.Now(), h.cfg.Node.Erased().Count()
+	if start.Before(c.expiry) && erased == c.erasedCount {
 		return c.groups
 	}
-	known := c.origins
-	if erased != c.erased {
-		known = nil
+	cached := c.origins
+	if erased != c.erasedCount {
+		cached = nil
 	}
 	c.origins = make(map[originKey]*errorOrigin)
-	c.groups, c.until, c.erased = nil, time.Time{}, erased
+	c.groups, c.expiry, c.erasedCount = nil, time.Time{}, erased
 	for after, more := uint64(0), true; more; {
 		more = false
 		_, _ = stateview.Everything.Read(ctx, h.cfg.Node, 0, func(m stateview.View) { // as in table
-			for g := range first(m.DeadGroups(after), groupsAtOnce) {
+			for g := range takeFirst(m.DeadGroups(after), deadGroupsPerLock) {
 				if m.FeatureLevel() < feature.ErrorTitles {
 					g.Error = traceback.Title(g.Message)
 				}
-				g.Error = cmp.Or(g.Error, noMessage)
+				g.Error = cmp.Or(g.Error, noMessageTitle)
 				key := originKey{g.ID, g.Example, g.Count}
-				origin, ok := known[key]
+				origin, ok := cached[key]
 				if !ok {
-					origin = originOfGroup(m, g)
+					origin = findGroupOrigin(m, g)
 				}
 				c.origins[key] = origin
 				c.groups = append(c.groups, deadGroup{g, origin})
@@ -241,8 +241,8 @@ func (h *Handler) allDeadGroups(ctx context.Context) []deadGroup {
 			}
 		})
 	}
-	if len(c.groups) > groupsAtOnce && ctx.Err() == nil {
-		c.until = time.Now().Add(min(50*time.Since(began), time.Minute))
+	if len(c.groups) > deadGroupsPerLock && ctx.Err() == nil {
+		c.expiry = time.Now().Add(min(50*time.Since(start), time.Minute))
 	}
 	return c.groups
 }

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	queuesDrawn = 8 // that have lines of their own in a chart; each looks different
-	kindsNamed  = 8 // that have a link to their map of run times
+	maxChartedQueues = 8 // that have lines of their own in a chart; each looks different
+	maxKindLinks     = 8 // that have a link to their map of run times
 )
 
 // timeSpan is a length of time that the charts can show, in seconds.
@@ -39,125 +39,125 @@ var timeSpans = []timeSpan{
 	{"7d", "7 days", 7 * 24 * 3600, 1800, 4 * 3600},
 }
 
-// charts are those of the overview or of a queue, for one span.
-type charts struct {
+// chartPanel are those of the overview or of a queue, for one span.
+type chartPanel struct {
 	Lines []template.HTML
 	Heat  template.HTML
 	Spans []menuItem
 	Kinds []menuItem
 
-	data []byte // the values as JSON, for who points at them
+	valuesJSON []byte // the values as JSON, for who points at them
 }
 
-// drawings keeps charts until there is something new to see, since open pages ask often.
-type drawings struct {
-	mu   sync.Mutex
-	made map[drawingKey]drawing
+// chartCache keeps charts until there is something new to see, since open pages ask often.
+type chartCache struct {
+	mu      sync.Mutex
+	entries map[chartCacheKey]cachedPanel
 }
 
-type drawingKey struct {
+type chartCacheKey struct {
 	scope             stateview.Key
 	span, queue, kind string
 }
 
-type drawing struct {
-	at int64
-	*charts
+type cachedPanel struct {
+	version int64
+	*chartPanel
 }
 
-// charts returns what a request asks for: ?span=NAME&kind=KIND. They are those of a queue, or of the
+// loadCharts returns what a request asks for: ?span=NAME&kind=KIND. They are those of a queue, or of the
 // overview if queue is "".
-func (h *Handler) charts(r *http.Request, queue string) *charts {
+func (h *Handler) loadCharts(r *http.Request, queue string) *chartPanel {
 	q := r.URL.Query()
 	i := max(slices.IndexFunc(timeSpans, func(s timeSpan) bool { return s.Name == q.Get("span") }), 0)
-	to := h.charted(time.Now().Unix())
+	to := h.chartEndTime(time.Now().Unix())
 	// Long spans do not change to be seen every five seconds.
-	span := h.since(timeSpans[i], to)
+	span := h.trimSpan(timeSpans[i], to)
 	version := to / min(span.Step, 60)
-	scope := scopeOf(r.Context(), rights.Watch)
-	key := drawingKey{scope.Key(), span.Name, queue, q.Get("kind")}
-	d := &h.drawings
+	scope := viewerScope(r.Context(), rights.Watch)
+	key := chartCacheKey{scope.Key(), span.Name, queue, q.Get("kind")}
+	d := &h.chartCache
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if x, ok := d.made[key]; ok && x.at == version {
-		return x.charts
+	if x, ok := d.entries[key]; ok && x.version == version {
+		return x.chartPanel
 	}
-	if d.made == nil || len(d.made) > 2*len(timeSpans)*kindsNamed {
-		d.made = make(map[drawingKey]drawing)
+	if d.entries == nil || len(d.entries) > 2*len(timeSpans)*maxKindLinks {
+		d.entries = make(map[chartCacheKey]cachedPanel)
 	}
-	var c *charts
+	var c *chartPanel
 	if queue == "" {
-		c = h.draw(scope, span, q.Get("kind"), to)
+		c = h.drawOverview(scope, span, q.Get("kind"), to)
 	} else {
 		c = h.drawQueue(scope, span, queue, to)
 	}
-	d.made[key] = drawing{version, c}
+	d.entries[key] = cachedPanel{version, c}
 	return c
 }
 
-// chartValues answers with the values behind the charts.
-func (h *Handler) chartValues(w http.ResponseWriter, r *http.Request) {
+// serveChartValues answers with the values behind the charts.
+func (h *Handler) serveChartValues(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(h.charts(r, r.URL.Query().Get("queue")).data) // the browser is gone: the error is of no use
+	_, _ = w.Write(h.loadCharts(r, r.URL.Query().Get("queue")).valuesJSON) // the browser is gone: the error is of no use
 }
 
-// charted returns when the charts end: with the newest step, or now if there is none of late.
-func (h *Handler) charted(now int64) int64 {
+// chartEndTime returns when the charts end: with the newest step, or now if there is none of late.
+func (h *Handler) chartEndTime(now int64) int64 {
 	const length = int64(history.StepLength / time.Second)
-	newest, _ := h.history.Newest()
+	newest, _ := h.seriesStore.Newest()
 	if now-newest < 3*length {
 		return newest + length
 	}
 	return now / length * length
 }
 
-// begin returns when the first of a span's steps of a length does, if the last one holds a time.
-func (s *timeSpan) begin(to, step int64) int64 { return (to+step-1)/step*step - s.Length }
+// startTime returns when the first of a span's steps of a length does, if the last one holds a time.
+func (s *timeSpan) startTime(to, step int64) int64 { return (to+step-1)/step*step - s.Length }
 
-// since returns the span without the time before this master began to watch, in the resolution of the
+// trimSpan returns the span without the time before this master began to watch, in the resolution of the
 // shortest span that holds the rest. The charts of a new cluster would otherwise be mostly empty.
-func (h *Handler) since(s timeSpan, to int64) *timeSpan {
-	const least = 60
-	age := to - cmp.Or(h.history.Oldest(), to)
+func (h *Handler) trimSpan(s timeSpan, to int64) *timeSpan {
+	const minLength = 60
+	age := to - cmp.Or(h.seriesStore.Oldest(), to)
 	if age >= s.Length {
 		return &s
 	}
 	fits := timeSpans[slices.IndexFunc(timeSpans, func(x timeSpan) bool { return x.Length >= age })]
 	s.Step, s.HeatStep = fits.Step, fits.HeatStep
-	s.Length = max((age+s.HeatStep-1)/s.HeatStep*s.HeatStep, least)
+	s.Length = max((age+s.HeatStep-1)/s.HeatStep*s.HeatStep, minLength)
 	return &s
 }
 
-func (h *Handler) draw(scope stateview.Scope, span *timeSpan, kind string, to int64) *charts {
-	t := h.series(scope, span, to)
-	lines := []*chart.Lines{t.byQueue("ended", "Finished per second, by queue", false), t.byQueue("running", "Running, by queue", true)}
-	kinds := busiestKinds(t.seen)
+func (h *Handler) drawOverview(scope stateview.Scope, span *timeSpan, kind string, to int64) *chartPanel {
+	t := h.readSeries(scope, span, to)
+	lines := []*chart.Lines{t.byQueueChart("ended", "Finished per second, by queue", false), t.byQueueChart("running", "Running, by queue", true)}
+	kinds := busiestKinds(t.steps)
 	if !slices.Contains(kinds, kind) {
 		kind = ""
 		if len(kinds) > 0 {
 			kind = kinds[0]
 		}
 	}
-	c := new(charts)
+	c := new(chartPanel)
 	var runs *chart.Heat
 	if scope.All() { // these charts add up all queues
-		lines, runs = []*chart.Lines{t.rates(), lines[0], lines[1], t.oldest()}, heat(span, kind, to, t.seen)
+		lines, runs = []*chart.Lines{t.rateChart(), lines[0], lines[1], t.oldestReadyChart()}, newRunTimeHeatMap(span, kind, to, t.steps)
 		c.Heat = runs.Draw()
 	}
 	for _, l := range lines {
 		c.Lines = append(c.Lines, l.Draw())
 	}
 	for _, s := range timeSpans {
-		c.Spans = append(c.Spans, menuItem{chartsAt(s.Name, kind), s.Text, s.Name == span.Name})
+		c.Spans = append(c.Spans, menuItem{chartsURL(s.Name, kind), s.Text, s.Name == span.Name})
 	}
-	for _, k := range kinds[:min(len(kinds), kindsNamed)] {
-		c.Kinds = append(c.Kinds, menuItem{chartsAt(span.Name, k), short(cmp.Or(k, "no kind")), k == kind})
+	for _, k := range kinds[:min(len(kinds), maxKindLinks)] {
+		c.Kinds = append(c.Kinds, menuItem{chartsURL(span.Name, k), shortenText(cmp.Or(k, "no kind")), k == kind})
 	}
-	c.data = chartData(lines, runs)
+	c.valuesJSON = encodeChartValues(lines, runs)
 	return c
 }
 
-func chartData(lines []*chart.Lines, heat *chart.Heat) []byte {
+func encodeChartValues(lines []*chart.Lines, heat *chart.Heat) []byte {
 	data, _ := json.Marshal(struct { // our own types encode
 		Lines []*chart.Lines `json:"lines"`
 		Heat  *chart.Heat    `json:"heat"`
@@ -165,7 +165,7 @@ func chartData(lines []*chart.Lines, heat *chart.Heat) []byte {
 	return data
 }
 
-func chartsAt(span, kind string) string {
+func chartsURL(span, kind string) string {
 	return "ui/?" + url.Values{"span": {span}, "kind": {kind}}.Encode()
 }
 
@@ -183,11 +183,11 @@ func busiestKinds(steps []history.Step) []string {
 	})
 }
 
-// heat returns the map of how long the attempts at a kind ran.
-func heat(span *timeSpan, kind string, to int64, steps []history.Step) *chart.Heat {
+// newRunTimeHeatMap returns the map of how long the attempts at a kind ran.
+func newRunTimeHeatMap(span *timeSpan, kind string, to int64, steps []history.Step) *chart.Heat {
 	m := &chart.Heat{
-		ID: "runs", Title: "Run times of " + short(cmp.Or(kind, "tasks")),
-		From: span.begin(to, span.HeatStep), Step: span.HeatStep, Columns: make([][]uint64, span.Length/span.HeatStep),
+		ID: "runs", Title: "Run times of " + shortenText(cmp.Or(kind, "tasks")),
+		From: span.startTime(to, span.HeatStep), Step: span.HeatStep, Columns: make([][]uint64, span.Length/span.HeatStep),
 	}
 	for i := range steps {
 		s := &steps[i]

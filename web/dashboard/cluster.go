@@ -14,7 +14,7 @@ import (
 
 // clusterPage is how the masters are.
 type clusterPage struct {
-	Leads    leadership
+	Leads    leaderTenure
 	Spare    int // masters that may fail
 	Answer   int // of the masters, so many do
 	Masters  []masterRow
@@ -22,7 +22,7 @@ type clusterPage struct {
 	Possible uint32 // the level that every master knows
 	Security string // tls, mixed, plain
 	Status   cluster.Status
-	Counters []counter
+	Counters []explainedCounter
 	Archive  *taskraftv1.ArchiveStatus // this master's copy
 }
 
@@ -31,39 +31,39 @@ type masterRow struct {
 	Name, Role, HTTP, Page, GRPC string
 	Leader, Voter, Answers       bool
 	Error                        string
-	Behind, Disk, Write, Clock   judged
+	Behind, Disk, Write, Clock   healthValue
 	DiskUsed                     int // percent; 0: unknown
 	Version                      string
 	Up                           string // for how long it runs
 }
 
-// judged is a value that is as it should be, or not.
-type judged struct {
+// healthValue is a value that is as it should be, or not.
+type healthValue struct {
 	Text string
 	Bad  bool
 }
 
-func (h *Handler) cluster(r *http.Request) (string, any, error) {
-	p := &clusterPage{Status: h.cfg.Node.Status(), Leads: h.watch.led()}
-	p.Counters = tellingCounters(p.Status.Counters)
-	s := h.watch.get(r.Context())
+func (h *Handler) loadClusterPage(r *http.Request) (string, any, error) {
+	p := &clusterPage{Status: h.cfg.Node.Status(), Leads: h.health.leaderTenure()}
+	p.Counters = nonzeroNotableCounters(p.Status.Counters)
+	s := h.health.get(r.Context())
 	if s == nil { // nobody has answered yet, this master neither
 		return "Cluster", p, nil
 	}
 	members := s.cluster.Members
 	p.Spare = findings.FailureTolerance(members)
 	p.Level, p.Possible = s.cluster.Levels()
-	known := h.members.get(r.Context(), h.cfg.Node)
+	addresses := h.members.get(r.Context(), h.cfg.Node)
 	for _, m := range s.cluster.Masters {
-		row := rowOf(m, p.Leads.Name)
-		if i := slices.IndexFunc(known, func(x cluster.Member) bool { return x.Name == m.Name }); i >= 0 {
-			row.HTTP, row.GRPC, row.Voter = known[i].HTTP, known[i].GRPC, known[i].Voter
-			row.Page = scheme(r) + row.HTTP + "/ui/"
+		row := newMasterRow(m, p.Leads.Name)
+		if i := slices.IndexFunc(addresses, func(x cluster.Member) bool { return x.Name == m.Name }); i >= 0 {
+			row.HTTP, row.GRPC, row.Voter = addresses[i].HTTP, addresses[i].GRPC, addresses[i].Voter
+			row.Page = urlScheme(r) + row.HTTP + "/ui/"
 		}
 		if i := slices.IndexFunc(members, func(x *taskraftv1.Member) bool { return x.GetName() == m.Name }); i >= 0 && row.Answers {
-			off := members[i].GetClockOffset().AsDuration()
-			row.Clock.Text = fmt.Sprintf("%d ms", off.Milliseconds())
-			row.Clock.Bad = row.Clock.Bad || findings.IsClockSkewed(off)
+			offset := members[i].GetClockOffset().AsDuration()
+			row.Clock.Text = fmt.Sprintf("%d ms", offset.Milliseconds())
+			row.Clock.Bad = row.Clock.Bad || findings.IsClockSkewed(offset)
 		}
 		if row.Answers {
 			p.Answer++
@@ -76,37 +76,37 @@ func (h *Handler) cluster(r *http.Request) (string, any, error) {
 	return "Cluster", p, nil
 }
 
-// onTheWay are entries that a master lacks because they were written while it was asked.
-const onTheWay = 100
+// inFlightEntries are entries that a master lacks because they were written while it was asked.
+const inFlightEntries = 100
 
-// rowOf judges what a master says of itself.
-func rowOf(m findings.Master, leader string) masterRow {
+// newMasterRow judges what a master says of itself.
+func newMasterRow(m findings.Master, leader string) masterRow {
 	s := m.Status
 	row := masterRow{Name: m.Name, Role: s.GetRole(), Leader: m.Name == leader && leader != "", Answers: s != nil, Error: m.Error, Version: s.GetVersion()}
 	if s == nil {
 		return row
 	}
 	alarmed := func(name string) bool { return slices.Contains(s.GetAlarms(), name) }
-	row.Behind = judged{"up to date", false}
-	if m.Lag > onTheWay {
-		row.Behind = judged{number(m.Lag) + " entries behind", findings.IsLagging(m.Lag)}
+	row.Behind = healthValue{"up to date", false}
+	if m.Lag > inFlightEntries {
+		row.Behind = healthValue{formatNumber(m.Lag) + " entries behind", findings.IsLagging(m.Lag)}
 	}
 	if total := s.GetDiskTotal(); total > 0 {
-		row.Disk = judged{storage(s.GetDiskFree()) + "\u00a0free", alarmed(cluster.AlarmDiskLow)}
+		row.Disk = healthValue{formatDiskSize(s.GetDiskFree()) + "\u00a0free", alarmed(cluster.AlarmDiskLow)}
 		row.DiskUsed = int(100 - 100*s.GetDiskFree()/total)
 	}
 	if p99 := s.GetFsyncP99().AsDuration(); p99 > 0 {
-		row.Write = judged{quantity.FormatApproxDuration(s.GetFsyncP50().AsDuration()) + ", p99 " + quantity.FormatApproxDuration(p99), alarmed(cluster.AlarmSlowDisk)}
+		row.Write = healthValue{quantity.FormatApproxDuration(s.GetFsyncP50().AsDuration()) + ", p99 " + quantity.FormatApproxDuration(p99), alarmed(cluster.AlarmSlowDisk)}
 	}
 	row.Clock.Bad = alarmed(cluster.AlarmClockSkew)
 	if t := s.GetStartTime(); t != nil {
-		row.Up = coarse(time.Since(t.AsTime()))
+		row.Up = formatCoarseDuration(time.Since(t.AsTime()))
 	}
 	return row
 }
 
-// storage is a number of bytes as people say it.
-func storage(n uint64) string {
+// formatDiskSize is a number of bytes as people say it.
+func formatDiskSize(n uint64) string {
 	switch {
 	case n >= 1<<40:
 		return fmt.Sprintf("%.1f\u00a0TiB", float64(n)/(1<<40))
@@ -116,15 +116,15 @@ func storage(n uint64) string {
 	return fmt.Sprintf("%d\u00a0MiB", n>>20)
 }
 
-// counter is a number that says something, with what it says.
-type counter struct {
+// explainedCounter is a number that says something, with what it says.
+type explainedCounter struct {
 	Name, Means string
 	Value       uint64
 }
 
-// telling are the counters that tell of something that went wrong or was mended, the worst first. The
+// notableCounters are the counters that tell of something that went wrong or was mended, the worst first. The
 // rest is for graphs: /metrics has it.
-var telling = []counter{
+var notableCounters = []explainedCounter{
 	{Name: "event_segments_dropped", Means: "event log segments that could not be written: readers of those events get an error"},
 	{Name: "proposals_overloaded", Means: "calls rejected because the leader was overloaded: clients retry them"},
 	{Name: "sessions_expired", Means: "worker sessions that expired after missed heartbeats: their tasks were requeued"},
@@ -137,9 +137,9 @@ var telling = []counter{
 	{Name: "event_reads_compacted", Means: "requests for events that are no longer retained"},
 }
 
-func tellingCounters(all map[string]uint64) []counter {
-	var out []counter
-	for _, c := range telling {
+func nonzeroNotableCounters(all map[string]uint64) []explainedCounter {
+	var out []explainedCounter
+	for _, c := range notableCounters {
 		if c.Value = all[c.Name]; c.Value > 0 {
 			out = append(out, c)
 		}

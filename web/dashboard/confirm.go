@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	firstShown = 8    // tasks that a preview names
-	mostSorted = 5000 // tasks that it sorts by queue and state
+	previewTaskCount = 8    // tasks that a preview names
+	maxPreviewTasks  = 5000 // tasks that it sorts by queue and state
 )
 
 // confirmation is an action that waits for a yes, with what it would change.
@@ -26,7 +26,7 @@ type confirmation struct {
 	FromStep        string // at which a retry begins
 	Risk            string // why the API has rejected it without at_once
 	Targets         []string
-	Groups          []affected
+	Groups          []affectedGroup
 	Sorted          int // so many tasks are in Groups
 	Count           int // that it would change
 	First           []*taskraftv1.Task
@@ -35,101 +35,101 @@ type confirmation struct {
 	Final           bool // nothing takes it back
 }
 
-// affected are tasks of one queue in one state.
-type affected struct {
+// affectedGroup are tasks of one queue in one state.
+type affectedGroup struct {
 	Queue string
 	State taskraftv1.TaskState
 	Count int
 }
 
-// confirm asks before an action.
-func (h *Handler) confirm(w http.ResponseWriter, r *http.Request, verb string, targets []string, back string) {
+// showConfirmation asks before an action.
+func (h *Handler) showConfirmation(w http.ResponseWriter, r *http.Request, verb string, targets []string, back string) {
 	a := actions[verb]
-	c := &confirmation{Verb: verb, Yes: a.yes, Priority: r.PostForm.Get("priority"), Back: back, Targets: targets, Count: len(targets)}
+	c := &confirmation{Verb: verb, Yes: a.confirmButton, Priority: r.PostForm.Get("priority"), Back: back, Targets: targets, Count: len(targets)}
 	if kind, _, _ := strings.Cut(verb, "."); kind == "task" || kind == "filter" || kind == "dead" || kind == "batch" {
-		if status, why := h.preview(r, c); why != "" {
-			h.fail(w, r, status, why)
+		if status, message := h.previewAction(r, c); message != "" {
+			h.showError(w, r, status, message)
 			return
 		}
 	}
-	question, hint, _ := strings.Cut(fmt.Sprintf(a.ask, what(verb, c.Targets, c.Count)), "? ")
+	question, hint, _ := strings.Cut(fmt.Sprintf(a.confirmPrompt, describeTargets(verb, c.Targets, c.Count)), "? ")
 	c.Hint = hint
 	if verb == "task.retry" && r.PostForm.Get("from_step") != "" {
 		c.FromStep = r.PostForm.Get("from_step")
-		question = strings.TrimSuffix(question, "?") + " from step " + short(c.FromStep)
+		question = strings.TrimSuffix(question, "?") + " from step " + shortenText(c.FromStep)
 	}
-	v := h.view(r, "confirm", strings.TrimSuffix(question, "?")+"?")
+	v := h.newPageView(r, "confirm", strings.TrimSuffix(question, "?")+"?")
 	v.Data = c
 	h.render(w, http.StatusOK, v)
 }
 
-// preview finds what an action would change. An error is one for people.
-func (h *Handler) preview(r *http.Request, c *confirmation) (status int, why string) {
+// previewAction finds what an action would change. An error is one for people.
+func (h *Handler) previewAction(r *http.Request, c *confirmation) (status int, message string) {
 	var all []*taskraftv1.Task
-	c.Dependents = actions[c.Verb].retries()
+	c.Dependents = actions[c.Verb].isRetry()
 	if strings.HasPrefix(c.Verb, "task.") {
-		all, c.Spared = h.chosen(r.Context(), c.Verb, c.Targets)
+		all, c.Spared = h.eligibleTasks(r.Context(), c.Verb, c.Targets)
 		if len(all) == 0 {
-			return http.StatusConflict, "Nothing to do: " + spared(c.Verb, c.Spared)
+			return http.StatusConflict, "Nothing to do: " + skippedText(c.Verb, c.Spared)
 		}
-		c.Targets, c.Count = ids(all), len(all)
+		c.Targets, c.Count = taskIDs(all), len(all)
 	} else {
 		c.Count = 0
 		for i, target := range c.Targets {
-			some, err := h.matching(r.Context(), c.Verb, target, mostSorted)
+			matches, err := h.matchingTasks(r.Context(), c.Verb, target, maxPreviewTasks)
 			if err != nil {
 				return http.StatusBadRequest, problem.FromError(err).Detail
 			}
-			if len(some) == 0 {
+			if len(matches) == 0 {
 				continue
 			}
 			if c.Verb == "batch.cancel" { // it stands for all its tasks, also later ones
-				c.Count += max(h.livingIn(r.Context(), target), len(some))
-				all = append(all, some...)
+				c.Count += max(h.countUnfinishedInBatch(r.Context(), target), len(matches))
+				all = append(all, matches...)
 				continue
 			}
-			if actions[c.Verb].field == "filter" && !strings.Contains(target, "id<=") { // what comes later is not affected
-				c.Targets[i] = strings.TrimSpace(fmt.Sprintf("%s id<=%d", target, some[0].GetId()))
-				c.Final = len(some) > pageSize && (c.Verb == "filter.cancel" || c.Verb == "filter.purge")
+			if actions[c.Verb].targetField == "filter" && !strings.Contains(target, "id<=") { // what comes later is not affected
+				c.Targets[i] = strings.TrimSpace(fmt.Sprintf("%s id<=%d", target, matches[0].GetId()))
+				c.Final = len(matches) > pageSize && (c.Verb == "filter.cancel" || c.Verb == "filter.purge")
 			}
-			n, status, why := h.count(r, c.Verb, c.Targets[i])
-			if why != "" {
-				return status, why
+			n, status, message := h.countAffected(r, c.Verb, c.Targets[i])
+			if message != "" {
+				return status, message
 			}
-			all, c.Count = append(all, some...), c.Count+n
+			all, c.Count = append(all, matches...), c.Count+n
 		}
 		if len(all) == 0 {
 			return http.StatusConflict, "Nothing to do: no task matches any more. This action leaves out archived tasks."
 		}
 	}
-	c.Sorted, c.First, c.Groups = len(all), all[:min(len(all), firstShown)], sorted(all)
+	c.Sorted, c.First, c.Groups = len(all), all[:min(len(all), previewTaskCount)], groupByQueueAndState(all)
 	return 0, ""
 }
 
-// chosen returns the tasks to which an action does something, and how many it leaves alone.
-func (h *Handler) chosen(ctx context.Context, verb string, targets []string) (out []*taskraftv1.Task, spared int) {
+// eligibleTasks returns the tasks to which an action does something, and how many it leaves alone.
+func (h *Handler) eligibleTasks(ctx context.Context, verb string, targets []string) (out []*taskraftv1.Task, skipped int) {
 	for _, t := range targets {
 		id, _ := strconv.ParseUint(t, 10, 64) // 0 is no task
 		resp, err := h.tasks.GetTask(ctx, &taskraftv1.GetTaskRequest{Id: id, Consistency: stale})
 		if err == nil && slices.Contains(actions[verb].states, resp.GetTask().GetState().String()) {
 			out = append(out, resp.GetTask())
 		} else {
-			spared++
+			skipped++
 		}
 	}
-	return out, spared
+	return out, skipped
 }
 
-// spared says why an action leaves tasks alone.
-func spared(verb string, n int) string {
+// skippedText says why an action leaves tasks alone.
+func skippedText(verb string, n int) string {
 	if verb == "task.cancel" {
 		return plural(n, "task") + " already finished or removed."
 	}
 	return plural(n, "task") + " neither dead nor cancelled."
 }
 
-// matching returns the newest tasks that a filter or a group of dead ones stands for.
-func (h *Handler) matching(ctx context.Context, verb, target string, most int) ([]*taskraftv1.Task, error) {
+// matchingTasks returns the newest tasks that a filter or a group of dead ones stands for.
+func (h *Handler) matchingTasks(ctx context.Context, verb, target string, limit int) ([]*taskraftv1.Task, error) {
 	var all []*taskraftv1.Task
 	token := ""
 	for {
@@ -138,12 +138,12 @@ func (h *Handler) matching(ctx context.Context, verb, target string, most int) (
 			GetNextPageToken() string
 		}
 		var err error
-		size := int32(min(most-len(all), 1000))
+		size := int32(min(limit-len(all), 1000))
 		if verb == "batch.cancel" {
-			target = "batch=" + target + " state=" + strings.Join(living, ",")
+			target = "batch=" + target + " state=" + strings.Join(unfinishedStates, ",")
 			verb = "filter.cancel"
 		}
-		if actions[verb].field == "filter" { // bulk actions never touch the archive
+		if actions[verb].targetField == "filter" { // bulk actions never touch the archive
 			page, err = h.tasks.ListTasks(ctx, &taskraftv1.ListTasksRequest{PageSize: size, PageToken: token, Filter: target + " archived=false", Consistency: stale})
 		} else {
 			page, err = h.dead.ListDead(ctx, &taskraftv1.ListDeadRequest{PageSize: size, PageToken: token, Filter: deadFilter(verb, target), Consistency: stale})
@@ -152,14 +152,14 @@ func (h *Handler) matching(ctx context.Context, verb, target string, most int) (
 			return nil, err
 		}
 		all = append(all, page.GetTasks()...)
-		if token = page.GetNextPageToken(); token == "" || len(all) >= most {
+		if token = page.GetNextPageToken(); token == "" || len(all) >= limit {
 			return all, nil
 		}
 	}
 }
 
-// livingIn counts the tasks of a batch that have not ended.
-func (h *Handler) livingIn(ctx context.Context, batch string) int {
+// countUnfinishedInBatch counts the tasks of a batch that have not ended.
+func (h *Handler) countUnfinishedInBatch(ctx context.Context, batch string) int {
 	id, _ := strconv.ParseUint(batch, 10, 64) // its tasks were found by it
 	resp, err := h.batches.GetBatch(ctx, &taskraftv1.GetBatchRequest{Id: id, Consistency: stale})
 	if err != nil {
@@ -170,9 +170,9 @@ func (h *Handler) livingIn(ctx context.Context, batch string) int {
 }
 
 func deadFilter(verb, target string) *taskraftv1.DeadFilter {
-	f := deadOf(target)
+	f := parseDeadTarget(target)
 	if verb == "dead.retry" {
-		f = groupOf(target)
+		f = parseGroupTarget(target)
 	}
 	out := &taskraftv1.DeadFilter{Queue: f["queue"], Group: f["group"]}
 	if kind, named := f["kind"]; named {
@@ -181,34 +181,34 @@ func deadFilter(verb, target string) *taskraftv1.DeadFilter {
 	return out
 }
 
-// count asks the leader how many tasks an action would change.
-func (h *Handler) count(r *http.Request, verb, target string) (n, status int, why string) {
-	body := bodyOf(verb, target, r.PostForm)
+// countAffected asks the leader how many tasks an action would change.
+func (h *Handler) countAffected(r *http.Request, verb, target string) (n, status int, message string) {
+	body := actionBody(verb, target, r.PostForm)
 	body["validate_only"] = true
-	status, data := h.call(r, http.MethodPost, actions[verb].path, body)
-	var answer struct{ Count string }
-	if status != http.StatusOK || json.Unmarshal(data, &answer) != nil {
-		return 0, status, refusedBecause(status, data)
+	status, data := h.callAPIBody(r, http.MethodPost, actions[verb].path, body)
+	var resp struct{ Count string }
+	if status != http.StatusOK || json.Unmarshal(data, &resp) != nil {
+		return 0, status, apiErrorText(status, data)
 	}
-	n, _ = strconv.Atoi(answer.Count) // left out when it is none
+	n, _ = strconv.Atoi(resp.Count) // left out when it is none
 	return n, status, ""
 }
 
-// sorted counts tasks by queue and state, the most first.
-func sorted(tasks []*taskraftv1.Task) []affected {
-	var out []affected
+// groupByQueueAndState counts tasks by queue and state, the most first.
+func groupByQueueAndState(tasks []*taskraftv1.Task) []affectedGroup {
+	var out []affectedGroup
 	for _, t := range tasks {
-		i := slices.IndexFunc(out, func(g affected) bool { return g.Queue == t.GetSpec().GetQueue() && g.State == t.GetState() })
+		i := slices.IndexFunc(out, func(g affectedGroup) bool { return g.Queue == t.GetSpec().GetQueue() && g.State == t.GetState() })
 		if i < 0 {
-			i, out = len(out), append(out, affected{Queue: t.GetSpec().GetQueue(), State: t.GetState()})
+			i, out = len(out), append(out, affectedGroup{Queue: t.GetSpec().GetQueue(), State: t.GetState()})
 		}
 		out[i].Count++
 	}
-	slices.SortStableFunc(out, func(a, b affected) int { return b.Count - a.Count })
+	slices.SortStableFunc(out, func(a, b affectedGroup) int { return b.Count - a.Count })
 	return out
 }
 
-func ids(tasks []*taskraftv1.Task) []string {
+func taskIDs(tasks []*taskraftv1.Task) []string {
 	var out []string
 	for _, t := range tasks {
 		out = append(out, strconv.FormatUint(t.GetId(), 10))
@@ -216,13 +216,13 @@ func ids(tasks []*taskraftv1.Task) []string {
 	return out
 }
 
-func what(verb string, targets []string, n int) string {
+func describeTargets(verb string, targets []string, n int) string {
 	kind, _, _ := strings.Cut(verb, ".")
 	switch {
 	case kind == "cluster", kind == "schedule":
-		return visible(targets[0])
+		return revealInvisible(targets[0])
 	case kind == "batch", kind == "worker", kind == "task" && n == 1:
-		return kind + " " + visible(targets[0])
+		return kind + " " + revealInvisible(targets[0])
 	}
 	return plural(n, "task")
 }

@@ -6,23 +6,23 @@ import (
 	"github.com/taskraft/taskraft/web/history"
 )
 
-// leastGap is more than a late sample can be off, and less than a restart loses.
-const leastGap = 3 * time.Second
+// minReportedGap is more than a late sample can be off, and less than a restart loses.
+const minReportedGap = 3 * time.Second
 
-// coverage is how much of the last 15 minutes this master's history has.
-type coverage struct {
+// sampleCoverage is how much of the last 15 minutes this master's history has.
+type sampleCoverage struct {
 	Young   bool          // the history began later
 	Length  time.Duration // since it began, at most the 15 minutes
-	Missing time.Duration // of Length; 0 if it is less than leastGap
+	Missing time.Duration // of Length; 0 if it is less than minReportedGap
 }
 
-// coverageOf measures the finest steps between two times, in Unix seconds. oldest is Store.Oldest.
-func coverageOf(steps []history.Step, from, to, oldest int64) coverage {
+// measureCoverage measures the finest steps between two times, in Unix seconds. oldest is Store.Oldest.
+func measureCoverage(steps []history.Step, from, to, oldest int64) sampleCoverage {
 	if oldest == 0 {
-		return coverage{Young: true}
+		return sampleCoverage{Young: true}
 	}
 	start := max(from, oldest)
-	c := coverage{Young: oldest > from, Length: time.Duration(to-start) * time.Second}
+	c := sampleCoverage{Young: oldest > from, Length: time.Duration(to-start) * time.Second}
 	missing := c.Length
 	for _, s := range steps {
 		watched := time.Duration(s.Watched) * time.Millisecond
@@ -31,30 +31,30 @@ func coverageOf(steps []history.Step, from, to, oldest int64) coverage {
 		}
 		missing -= watched
 	}
-	if missing >= leastGap {
+	if missing >= minReportedGap {
 		c.Missing = missing.Round(time.Second)
 	}
 	return c
 }
 
 // Gap is the missing time in words, or "".
-func (c coverage) Gap() string {
+func (c sampleCoverage) Gap() string {
 	if c.Missing == 0 {
 		return ""
 	}
-	return span(c.Missing)
+	return formatDuration(c.Missing)
 }
 
 // Covered is the length in words, or "" before the first sample.
-func (c coverage) Covered() string {
+func (c sampleCoverage) Covered() string {
 	if c.Length <= 0 {
 		return ""
 	}
-	return span(c.Length)
+	return formatDuration(c.Length)
 }
 
-// coverage returns that of the figures in queueTrends.
-func (h *Handler) coverage() coverage {
+// trendCoverage returns that of the figures in queueTrends.
+func (h *Handler) trendCoverage() sampleCoverage {
 	h.queueTrends()
 	h.trends.mu.Lock()
 	defer h.trends.mu.Unlock()
@@ -62,4 +62,4 @@ func (h *Handler) coverage() coverage {
 }
 
 // Coverage returns how complete the rates and times of queues are.
-func (v *view) Coverage() coverage { return v.coverage() }
+func (v *pageView) Coverage() sampleCoverage { return v.coverage() }

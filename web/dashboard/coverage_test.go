@@ -15,16 +15,16 @@ func TestCoverage(t *testing.T) {
 	for _, tt := range []struct {
 		steps  string
 		oldest int64
-		want   coverage
+		want   sampleCoverage
 	}{
-		{"wwwwww", 5, coverage{Length: 30 * time.Second}},
-		{"ww-lww", 5, coverage{Length: 30 * time.Second}},
-		{"ww--sw", 5, coverage{Length: 30 * time.Second, Missing: 14 * time.Second}},
-		{"wwswww", 5, coverage{Length: 30 * time.Second, Missing: 4 * time.Second}},
-		{"--wwww", 5, coverage{Length: 30 * time.Second, Missing: 10 * time.Second}},
-		{"wwww--", 5, coverage{Length: 30 * time.Second, Missing: 10 * time.Second}},
-		{"---sww", 1015, coverage{Young: true, Length: 15 * time.Second}},
-		{"------", 0, coverage{Young: true}},
+		{"wwwwww", 5, sampleCoverage{Length: 30 * time.Second}},
+		{"ww-lww", 5, sampleCoverage{Length: 30 * time.Second}},
+		{"ww--sw", 5, sampleCoverage{Length: 30 * time.Second, Missing: 14 * time.Second}},
+		{"wwswww", 5, sampleCoverage{Length: 30 * time.Second, Missing: 4 * time.Second}},
+		{"--wwww", 5, sampleCoverage{Length: 30 * time.Second, Missing: 10 * time.Second}},
+		{"wwww--", 5, sampleCoverage{Length: 30 * time.Second, Missing: 10 * time.Second}},
+		{"---sww", 1015, sampleCoverage{Young: true, Length: 15 * time.Second}},
+		{"------", 0, sampleCoverage{Young: true}},
 	} {
 		var steps []history.Step
 		for i, letter := range tt.steps {
@@ -32,20 +32,20 @@ func TestCoverage(t *testing.T) {
 				steps = append(steps, history.Step{At: from + 5*int64(i), Watched: watched[letter]})
 			}
 		}
-		if got := coverageOf(steps, from, to, tt.oldest); got != tt.want {
+		if got := measureCoverage(steps, from, to, tt.oldest); got != tt.want {
 			t.Errorf("%s: got %+v, want %+v", tt.steps, got, tt.want)
 		}
 	}
 }
 
 func TestQueuesPageReportsAGap(t *testing.T) {
-	h := newHandler(t, newTable(t, "mail"))
+	h := newTestHandler(t, newFakeNode(t, "mail"))
 	now := time.Now().Unix() / 5 * 5
 	for _, at := range []int64{now - 60, now - 5} {
-		h.history.Put(history.Step{At: at, Watched: 5000})
+		h.seriesStore.Put(history.Step{At: at, Watched: 5000})
 	}
 	var page strings.Builder
-	if err := templates["queues"]().ExecuteTemplate(&page, "body", &view{Name: "n2", coverage: h.coverage}); err != nil {
+	if err := templates["queues"]().ExecuteTemplate(&page, "body", &pageView{Name: "n2", coverage: h.trendCoverage}); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"Incomplete data.</b> n2 missed ", "cover only the last "} {

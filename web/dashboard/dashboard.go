@@ -34,7 +34,7 @@ import (
 )
 
 //go:embed pages static
-var files embed.FS
+var embeddedFiles embed.FS
 
 // Node is what the pages show of a master.
 type Node interface {
@@ -73,165 +73,165 @@ type Config struct {
 
 // Handler serves everything under /ui/. Close it after use.
 type Handler struct {
-	cfg       Config
-	mux       *http.ServeMux
-	tasks     taskraftv1.TaskServiceClient
-	queues    taskraftv1.QueueServiceClient
-	schedules taskraftv1.ScheduleServiceClient
-	dead      taskraftv1.DeadServiceClient
-	clusters  taskraftv1.ClusterServiceClient
-	history   *history.Store
-	traces    *traces
-	drawings  drawings
-	trends    trendCache
-	deadCache deadCache
-	led       leaderLog
-	batches   taskraftv1.BatchServiceClient
-	events    taskraftv1.EventServiceClient
-	trails    trails
-	previews  previews
-	callbacks callbackSearches
-	workers   taskraftv1.WorkerServiceClient
-	watch     *watch
-	undos     undos
-	logins    *auth.Logins
-	members   members
-	stop      context.CancelFunc
-	ended     context.Context
-	wg        sync.WaitGroup
+	cfg         Config
+	mux         *http.ServeMux
+	tasks       taskraftv1.TaskServiceClient
+	queues      taskraftv1.QueueServiceClient
+	schedules   taskraftv1.ScheduleServiceClient
+	dead        taskraftv1.DeadServiceClient
+	clusters    taskraftv1.ClusterServiceClient
+	seriesStore *history.Store
+	sparklines  *sparklineStore
+	chartCache  chartCache
+	trends      trendCache
+	deadCache   deadGroupCache
+	leaderLog   leaderLog
+	batches     taskraftv1.BatchServiceClient
+	events      taskraftv1.EventServiceClient
+	taskEvents  taskEventCache
+	previews    previewCache
+	callbacks   callbackSearchCache
+	workers     taskraftv1.WorkerServiceClient
+	health      *healthMonitor
+	undos       undoStore
+	logins      *auth.Logins
+	members     memberCache
+	cancel      context.CancelFunc
+	ctx         context.Context
+	wg          sync.WaitGroup
 }
 
 var (
 	templates     = pageTemplates()
 	teamTemplates = pageTemplates("pages/team/names.html") // for viewers that may watch only some queues
-	static        = assets()
+	staticAssets  = loadAssets()
 )
 
 // New returns the dashboard of one master and begins to sample it.
 func New(cfg Config) *Handler {
 	h := &Handler{
-		cfg: cfg, mux: http.NewServeMux(), history: history.Open(cfg.History, cfg.Logger), traces: newTraces(), logins: auth.NewLogins(cfg.Callers, cfg.Name, cfg.Node),
-		tasks: taskraftv1.NewTaskServiceClient(withBlobs{cfg.Conn}), queues: taskraftv1.NewQueueServiceClient(cfg.Conn),
+		cfg: cfg, mux: http.NewServeMux(), seriesStore: history.Open(cfg.History, cfg.Logger), sparklines: newSparklineStore(), logins: auth.NewLogins(cfg.Callers, cfg.Name, cfg.Node),
+		tasks: taskraftv1.NewTaskServiceClient(blobRefConn{cfg.Conn}), queues: taskraftv1.NewQueueServiceClient(cfg.Conn),
 		schedules: taskraftv1.NewScheduleServiceClient(cfg.Conn), dead: taskraftv1.NewDeadServiceClient(cfg.Conn),
-		clusters: taskraftv1.NewClusterServiceClient(cfg.Conn), watch: newWatch(),
+		clusters: taskraftv1.NewClusterServiceClient(cfg.Conn), health: newHealthMonitor(),
 		batches: taskraftv1.NewBatchServiceClient(cfg.Conn), workers: taskraftv1.NewWorkerServiceClient(cfg.Conn),
 		events: taskraftv1.NewEventServiceClient(cfg.Conn),
 	}
-	h.ended, h.stop = context.WithCancel(context.Background())
-	h.mux.HandleFunc("GET /ui/{$}", h.page("overview", h.overview))
-	h.mux.HandleFunc("GET /ui/queues", h.page("queues", h.queueList))
-	h.mux.HandleFunc("GET /ui/queues/{name}", h.page("queue", h.queue))
-	h.mux.HandleFunc("GET /ui/tasks", tidy(h.page("tasks", h.taskList)))
-	h.mux.HandleFunc("GET /ui/tasks/{id}", h.page("task", h.task))
-	h.mux.HandleFunc("GET /ui/tasks/{id}/{part}", h.taskPart)
-	h.mux.HandleFunc("GET /ui/output/{id}/{fence}/{part}", h.attemptOutput)
-	h.mux.HandleFunc("GET /ui/workflows", h.page("workflows", h.workflowList))
-	h.mux.HandleFunc("GET /ui/batches", h.page("batches", h.batchList))
-	h.mux.HandleFunc("GET /ui/batches/{id}", h.page("batch", h.batch))
-	h.mux.HandleFunc("GET /ui/broadcasts", h.page("broadcasts", h.broadcastList))
-	h.mux.HandleFunc("GET /ui/broadcasts/{id}", h.page("broadcast", h.broadcast))
-	h.mux.HandleFunc("GET /ui/workers", h.page("workers", h.workerList))
-	h.mux.HandleFunc("GET /ui/workers/{id}", h.page("worker", h.worker))
-	h.mux.HandleFunc("GET /ui/events", tidy(h.page("events", h.eventList)))
-	h.mux.HandleFunc("GET /ui/tokens", h.page("tokens", h.tokenList))
-	h.mux.HandleFunc("GET /ui/tokens/{name}", h.page("token", h.token))
-	h.mux.HandleFunc("GET /ui/find", h.find)
-	h.mux.HandleFunc("GET /ui/save/{file}", h.save)
-	h.mux.HandleFunc("GET /ui/schedules", h.page("schedules", h.scheduleList))
-	h.mux.HandleFunc("GET /ui/schedule", h.page("schedule", h.scheduleEdit))
-	h.mux.HandleFunc("POST /ui/schedule", h.scheduleSave)
-	h.mux.HandleFunc("GET /ui/dead", h.page("dead", h.errorList))
-	h.mux.HandleFunc("GET /ui/errors/{key}", h.page("cause", h.errorPage))
-	h.mux.HandleFunc("GET /ui/rerun/{id}", h.page("rerun", h.rerunForm))
-	h.mux.HandleFunc("POST /ui/rerun/{id}", h.rerun)
-	h.mux.HandleFunc("GET /ui/limits/{name}", h.page("limits", h.limitsForm))
-	h.mux.HandleFunc("POST /ui/limits/{name}", h.setLimits)
-	h.mux.HandleFunc("GET /ui/backfill/{name}", h.page("backfill", h.backfillForm))
-	h.mux.HandleFunc("POST /ui/backfill/{name}", h.backfill)
-	h.mux.HandleFunc("GET /ui/cluster", h.page("cluster", h.cluster))
-	h.mux.HandleFunc("GET /ui/submit", h.page("submit", h.submitForm))
-	h.mux.HandleFunc("POST /ui/submit", h.submit)
-	h.mux.HandleFunc("POST /ui/do", h.do)
-	h.mux.HandleFunc("GET /ui/live", h.live)
-	h.mux.HandleFunc("GET /ui/charts", h.chartValues)
-	h.mux.HandleFunc("GET /ui/login", h.loginForm)
-	h.mux.HandleFunc("POST /ui/login", h.logIn)
-	h.mux.HandleFunc("GET "+cliLogin, h.cliLoginForm)
+	h.ctx, h.cancel = context.WithCancel(context.Background())
+	h.mux.HandleFunc("GET /ui/{$}", h.pageHandler("overview", h.loadOverview))
+	h.mux.HandleFunc("GET /ui/queues", h.pageHandler("queues", h.loadQueueList))
+	h.mux.HandleFunc("GET /ui/queues/{name}", h.pageHandler("queue", h.loadQueuePage))
+	h.mux.HandleFunc("GET /ui/tasks", dropEmptyParams(h.pageHandler("tasks", h.loadTaskList)))
+	h.mux.HandleFunc("GET /ui/tasks/{id}", h.pageHandler("task", h.loadTaskPage))
+	h.mux.HandleFunc("GET /ui/tasks/{id}/{part}", h.serveTaskPart)
+	h.mux.HandleFunc("GET /ui/output/{id}/{fence}/{part}", h.serveAttemptOutput)
+	h.mux.HandleFunc("GET /ui/workflows", h.pageHandler("workflows", h.loadWorkflowList))
+	h.mux.HandleFunc("GET /ui/batches", h.pageHandler("batches", h.loadBatchList))
+	h.mux.HandleFunc("GET /ui/batches/{id}", h.pageHandler("batch", h.loadBatchPage))
+	h.mux.HandleFunc("GET /ui/broadcasts", h.pageHandler("broadcasts", h.loadBroadcastList))
+	h.mux.HandleFunc("GET /ui/broadcasts/{id}", h.pageHandler("broadcast", h.loadBroadcastPage))
+	h.mux.HandleFunc("GET /ui/workers", h.pageHandler("workers", h.loadWorkerList))
+	h.mux.HandleFunc("GET /ui/workers/{id}", h.pageHandler("worker", h.loadWorkerPage))
+	h.mux.HandleFunc("GET /ui/events", dropEmptyParams(h.pageHandler("events", h.loadEventList)))
+	h.mux.HandleFunc("GET /ui/tokens", h.pageHandler("tokens", h.loadTokenList))
+	h.mux.HandleFunc("GET /ui/tokens/{name}", h.pageHandler("token", h.loadTokenPage))
+	h.mux.HandleFunc("GET /ui/find", h.handleSearch)
+	h.mux.HandleFunc("GET /ui/save/{file}", h.serveDownload)
+	h.mux.HandleFunc("GET /ui/schedules", h.pageHandler("schedules", h.loadScheduleList))
+	h.mux.HandleFunc("GET /ui/schedule", h.pageHandler("schedule", h.loadScheduleForm))
+	h.mux.HandleFunc("POST /ui/schedule", h.handleSaveSchedule)
+	h.mux.HandleFunc("GET /ui/dead", h.pageHandler("dead", h.loadErrorList))
+	h.mux.HandleFunc("GET /ui/errors/{key}", h.pageHandler("cause", h.loadErrorPage))
+	h.mux.HandleFunc("GET /ui/rerun/{id}", h.pageHandler("rerun", h.loadRerunForm))
+	h.mux.HandleFunc("POST /ui/rerun/{id}", h.handleRerun)
+	h.mux.HandleFunc("GET /ui/limits/{name}", h.pageHandler("limits", h.loadLimitsForm))
+	h.mux.HandleFunc("POST /ui/limits/{name}", h.handleSetLimits)
+	h.mux.HandleFunc("GET /ui/backfill/{name}", h.pageHandler("backfill", h.loadBackfillForm))
+	h.mux.HandleFunc("POST /ui/backfill/{name}", h.handleBackfill)
+	h.mux.HandleFunc("GET /ui/cluster", h.pageHandler("cluster", h.loadClusterPage))
+	h.mux.HandleFunc("GET /ui/submit", h.pageHandler("submit", h.loadSubmitForm))
+	h.mux.HandleFunc("POST /ui/submit", h.handleSubmit)
+	h.mux.HandleFunc("POST /ui/do", h.handleAction)
+	h.mux.HandleFunc("GET /ui/live", h.serveLive)
+	h.mux.HandleFunc("GET /ui/charts", h.serveChartValues)
+	h.mux.HandleFunc("GET /ui/login", h.serveLoginForm)
+	h.mux.HandleFunc("POST /ui/login", h.handleLogin)
+	h.mux.HandleFunc("GET "+cliLoginPath, h.serveCLILoginForm)
 	h.mux.HandleFunc("GET /ui/login/sso", h.beginSignIn)
 	h.mux.HandleFunc("GET /ui/login/callback", h.finishSignIn)
-	h.mux.HandleFunc("POST /ui/logout", h.logOut)
-	h.mux.HandleFunc("POST /ui/code", h.code)
-	h.mux.Handle("GET /ui/static/", http.StripPrefix("/ui/static/"+static.version+"/", static))
-	h.wg.Go(func() { h.sample(h.ended) })
-	h.wg.Go(func() { h.keepWatch(h.ended) })
+	h.mux.HandleFunc("POST /ui/logout", h.handleLogout)
+	h.mux.HandleFunc("POST /ui/code", h.handleLoginCode)
+	h.mux.Handle("GET /ui/static/", http.StripPrefix("/ui/static/"+staticAssets.version+"/", staticAssets))
+	h.wg.Go(func() { h.runSampler(h.ctx) })
+	h.wg.Go(func() { h.runHealthMonitor(h.ctx) })
 	return h
 }
 
 // Close ends the sampling and the streams.
 func (h *Handler) Close() {
-	h.stop()
+	h.cancel()
 	h.wg.Wait()
-	h.history.Close()
+	h.seriesStore.Close()
 }
 
 // ServeHTTP implements http.Handler.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	h.headers(w, r)
+	h.setSecurityHeaders(w, r)
 	_, pattern := h.mux.Handler(r)
 	if pattern == "" {
-		if has := h.methods(r); len(has) > 0 {
-			problem.WriteAllowedMethods(w, r, has...)
+		if allowed := h.allowedMethods(r); len(allowed) > 0 {
+			problem.WriteAllowedMethods(w, r, allowed...)
 			return
 		}
 		if auth.FromContext(r.Context()) == nil { // the layout names the masters
 			http.NotFound(w, r)
 			return
 		}
-		h.fail(w, r, http.StatusNotFound, "Page not found.")
+		h.showError(w, r, http.StatusNotFound, "Page not found.")
 		return
 	}
-	if showsTable(pattern) && !h.caughtUp(r.Context()) {
+	if routeReadsState(pattern) && !h.awaitCatchUp(r.Context()) {
 		h.showCatchingUp(w, r)
 		return
 	}
-	if from := addrOf(r); from != nil { // calls have it, as those over gRPC do
+	if from := remoteAddr(r); from != nil { // calls have it, as those over gRPC do
 		r = r.WithContext(peer.NewContext(r.Context(), &peer.Peer{Addr: from}))
 	}
 	h.mux.ServeHTTP(w, r)
 }
 
-func (h *Handler) headers(w http.ResponseWriter, r *http.Request) {
-	head := w.Header()
-	head.Set("Content-Security-Policy", h.policy(r))
-	head.Set("Referrer-Policy", "same-origin") // with none, browsers hide a form's origin
-	if trustworthy(r) {
-		head.Set("Cross-Origin-Opener-Policy", "same-origin")
+func (h *Handler) setSecurityHeaders(w http.ResponseWriter, r *http.Request) {
+	header := w.Header()
+	header.Set("Content-Security-Policy", h.contentSecurityPolicy(r))
+	header.Set("Referrer-Policy", "same-origin") // with none, browsers hide a form's origin
+	if isSecureContext(r) {
+		header.Set("Cross-Origin-Opener-Policy", "same-origin")
 	}
-	head.Set("Cache-Control", "no-store")
+	header.Set("Cache-Control", "no-store")
 }
 
-// methods returns those that a path has.
-func (h *Handler) methods(r *http.Request) []string {
+// allowedMethods returns those that a path has.
+func (h *Handler) allowedMethods(r *http.Request) []string {
 	var out []string
 	for _, m := range []string{http.MethodGet, http.MethodPost} {
-		asked := r.Clone(r.Context())
-		asked.Method = m
-		if _, pattern := h.mux.Handler(asked); pattern != "" {
+		probe := r.Clone(r.Context())
+		probe.Method = m
+		if _, pattern := h.mux.Handler(probe); pattern != "" {
 			out = append(out, m)
 		}
 	}
 	return out
 }
 
-// policy allows what comes from this master, and to ask the others whether they
+// contentSecurityPolicy allows what comes from this master, and to ask the others whether they
 // live, should this one be lost. Who is not let in does not hear where they are.
-func (h *Handler) policy(r *http.Request) string {
+func (h *Handler) contentSecurityPolicy(r *http.Request) string {
 	var connect strings.Builder
 	connect.WriteString("connect-src 'self'")
 	if auth.FromContext(r.Context()) != nil {
 		for _, m := range h.members.get(r.Context(), h.cfg.Node) {
 			if m.HTTP != "" && m.Name != h.cfg.Name {
-				connect.WriteString(" " + scheme(r) + m.HTTP)
+				connect.WriteString(" " + urlScheme(r) + m.HTTP)
 			}
 		}
 	}
@@ -239,26 +239,26 @@ func (h *Handler) policy(r *http.Request) string {
 		"; form-action 'self'; frame-ancestors 'none'; base-uri 'self'; require-trusted-types-for 'script'; trusted-types taskraft"
 }
 
-// members remembers the masters for a moment: to ask them costs a round trip.
-type members struct {
-	mu   sync.Mutex
-	at   time.Time
-	list []cluster.Member
+// memberCache remembers the masters for a moment: to ask them costs a round trip.
+type memberCache struct {
+	mu        sync.Mutex
+	fetchedAt time.Time
+	list      []cluster.Member
 }
 
-func (m *members) get(ctx context.Context, n Node) []cluster.Member {
+func (m *memberCache) get(ctx context.Context, n Node) []cluster.Member {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if time.Since(m.at) > time.Second || len(m.list) == 0 { // there are none before there is a cluster
-		ctx, cancel := context.WithTimeout(ctx, patience) // one that hangs holds up no page
+	if time.Since(m.fetchedAt) > time.Second || len(m.list) == 0 { // there are none before there is a cluster
+		ctx, cancel := context.WithTimeout(ctx, peerWaitTimeout) // one that hangs holds up no page
 		defer cancel()
-		m.list, m.at = n.Members(ctx), time.Now()
+		m.list, m.fetchedAt = n.Members(ctx), time.Now()
 	}
 	return m.list
 }
 
-// view is what every page shows, and its own data.
-type view struct {
+// pageView is what every page shows, and its own data.
+type pageView struct {
 	viewer
 	Page, Title string
 	Root, Here  string // where links begin, and the page itself from there
@@ -268,43 +268,43 @@ type view struct {
 	Term, Index uint64
 	Age         time.Duration
 	Stale       bool // there was no contact to the leader lately
-	Trouble     trouble
+	Trouble     healthBanner
 	Alerts      []alert
-	Others      string // addresses of the other masters, for when this one is lost
-	Path        string // with its query
-	Said        string // what an action did
-	Undo        *undo  // takes that back
-	Refused     string // why an action did nothing
-	Lost        string // the master that the page came from
-	Sought      string // the text of the search box
+	Others      string      // addresses of the other masters, for when this one is lost
+	Path        string      // with its query
+	Said        string      // what an action did
+	Undo        *undoAction // takes that back
+	Refused     string      // why an action did nothing
+	Lost        string      // the master that the page came from
+	Sought      string      // the text of the search box
 	Now         time.Time
 	Data        any
 	Refreshable bool
-	traces      *traces
+	sparklines  *sparklineStore
 	trend       func(stateview.Scope, string) queueTrend
-	coverage    func() coverage
+	coverage    func() sampleCoverage
 }
 
-// still is the data of a page that may be one that must not refresh itself: a form, or a costly search.
-type still interface{ Still() bool }
+// stillPage is the data of a page that may be one that must not refresh itself: a form, or a costly search.
+type stillPage interface{ Still() bool }
 
-// page serves a page whose data comes from load.
-func (h *Handler) page(name string, load func(*http.Request) (title string, data any, err error)) http.HandlerFunc {
+// pageHandler serves a page whose data comes from load.
+func (h *Handler) pageHandler(name string, load func(*http.Request) (title string, data any, err error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if after := r.URL.Query().Get("after"); after != "" {
-			h.reach(r.Context(), after) // what the leader has done is seen here, too
+			h.awaitIndex(r.Context(), after) // what the leader has done is seen here, too
 		}
 		index := h.cfg.Node.Position().Index // before: a change during the load makes the page be read again
 		title, data, err := load(r)
 		if err != nil {
-			status, detail := problemOf(err)
-			h.fail(w, r, status, detail)
+			status, detail := errorStatus(err)
+			h.showError(w, r, status, detail)
 			return
 		}
-		v := h.view(r, name, title)
-		s, ok := data.(still)
+		v := h.newPageView(r, name, title)
+		s, ok := data.(stillPage)
 		v.Data, v.Index, v.Refreshable = data, index, !ok || !s.Still()
-		if v.Said = said(r.URL.Query().Get("said")); v.Said != "" {
+		if v.Said = doneMessage(r.URL.Query().Get("said")); v.Said != "" {
 			if v.Undo = h.undos.get(r.URL.Query().Get("undo")); v.Undo != nil {
 				v.Said = cmp.Or(v.Undo.Said, v.Said)
 			}
@@ -313,20 +313,20 @@ func (h *Handler) page(name string, load func(*http.Request) (title string, data
 	}
 }
 
-func (h *Handler) view(r *http.Request, name, title string) *view {
+func (h *Handler) newPageView(r *http.Request, name, title string) *pageView {
 	pos := h.cfg.Node.Position()
 	leader, _ := h.cfg.Node.Leader()
-	caller, seen := auth.FromContext(r.Context()), h.watch.get(r.Context())
-	v := &view{
+	caller, health := auth.FromContext(r.Context()), h.health.get(r.Context())
+	v := &pageView{
 		viewer: viewer{caller, caller != nil && caller.HasBrowserSession() || r.Header.Get(auth.UIHeader) != ""},
 		Page:   name, Title: title, Name: h.cfg.Name, Leader: leader,
-		Root: root(r), Here: strings.TrimPrefix(r.URL.RequestURI(), "/"), Static: "ui/static/" + static.version,
-		Term: pos.Term, Index: pos.Index, Age: pos.Age, Stale: pos.Age > 2*time.Second || leader.Name == "", Trouble: troubleOf(seen, viewerOf(r)),
-		Path: r.URL.RequestURI(), Now: time.Now(), traces: h.traces, trend: h.trend, coverage: h.coverage, Alerts: alertsFor(seen, viewerOf(r)),
+		Root: relativeRoot(r), Here: strings.TrimPrefix(r.URL.RequestURI(), "/"), Static: "ui/static/" + staticAssets.version,
+		Term: pos.Term, Index: pos.Index, Age: pos.Age, Stale: pos.Age > 2*time.Second || leader.Name == "", Trouble: newHealthBanner(health, requestViewer(r)),
+		Path: r.URL.RequestURI(), Now: time.Now(), sparklines: h.sparklines, trend: h.scopedTrend, coverage: h.trendCoverage, Alerts: visibleAlerts(health, requestViewer(r)),
 	}
 	var others []string
 	for _, m := range h.members.get(r.Context(), h.cfg.Node) {
-		if m.HTTP != "" && m.Name != h.cfg.Name && !proxied(r) {
+		if m.HTTP != "" && m.Name != h.cfg.Name && !isProxied(r) {
 			others = append(others, m.HTTP)
 		}
 		if m.Name == r.URL.Query().Get("lost") {
@@ -337,7 +337,7 @@ func (h *Handler) view(r *http.Request, name, title string) *view {
 	return v
 }
 
-func (h *Handler) render(w http.ResponseWriter, status int, v *view) {
+func (h *Handler) render(w http.ResponseWriter, status int, v *pageView) {
 	var buf bytes.Buffer
 	pages := templates
 	if !v.May("watch", auth.AllQueues) {
@@ -353,35 +353,35 @@ func (h *Handler) render(w http.ResponseWriter, status int, v *view) {
 	_, _ = w.Write(buf.Bytes()) // the browser is gone: the error is of no use
 }
 
-// fail shows an error, on a page.
-func (h *Handler) fail(w http.ResponseWriter, r *http.Request, status int, detail string) {
-	v := h.view(r, "error", http.StatusText(status))
+// showError shows an error, on a page.
+func (h *Handler) showError(w http.ResponseWriter, r *http.Request, status int, detail string) {
+	v := h.newPageView(r, "error", http.StatusText(status))
 	v.Refused = detail
 	h.render(w, status, v)
 }
 
-// shared are the files that every page needs.
-var shared = []string{"layout", "parts", "names", "trouble", "matching", "form", "errors"}
+// sharedTemplates are the files that every page needs.
+var sharedTemplates = []string{"layout", "parts", "names", "trouble", "matching", "form", "errors"}
 
 // pageTemplates returns each page together with the layout. A page is parsed when it is first used: parsing
 // all of them at the start would take longer than most commands of this binary.
 func pageTemplates(overrides ...string) map[string]func() *template.Template {
 	out := make(map[string]func() *template.Template)
-	names, err := fs.Glob(files, "pages/*.html")
+	names, err := fs.Glob(embeddedFiles, "pages/*.html")
 	if err != nil {
 		panic(err) // it is built in
 	}
 	for _, name := range names {
 		base := strings.TrimSuffix(path.Base(name), ".html")
-		if slices.Contains(shared, base) {
+		if slices.Contains(sharedTemplates, base) {
 			continue
 		}
 		out[base] = sync.OnceValue(func() *template.Template {
-			t := template.New(base).Funcs(functions)
-			for _, part := range shared {
-				template.Must(t.ParseFS(files, "pages/"+part+".html"))
+			t := template.New(base).Funcs(templateFuncs)
+			for _, part := range sharedTemplates {
+				template.Must(t.ParseFS(embeddedFiles, "pages/"+part+".html"))
 			}
-			return template.Must(t.ParseFS(files, append([]string{name}, overrides...)...))
+			return template.Must(t.ParseFS(embeddedFiles, append([]string{name}, overrides...)...))
 		})
 	}
 	return out
@@ -393,8 +393,8 @@ type assetFiles struct {
 	version string
 }
 
-func assets() *assetFiles {
-	dir, err := fs.Sub(files, "static")
+func loadAssets() *assetFiles {
+	dir, err := fs.Sub(embeddedFiles, "static")
 	if err != nil {
 		panic(err)
 	}

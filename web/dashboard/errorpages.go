@@ -19,13 +19,13 @@ import (
 // causeOrder is a value of the parameter sort.
 type causeOrder struct {
 	name, text string
-	compare    func(a, b *cause) int
+	compare    func(a, b *errorCause) int
 }
 
 var causeOrders = []causeOrder{
-	{"count", "Most failures", func(a, b *cause) int { return cmp.Compare(b.Failures, a.Failures) }},
-	{"new", "Newest", func(a, b *cause) int { return b.First.Compare(a.First) }},
-	{"recent", "Last seen", func(a, b *cause) int { return b.Last.Compare(a.Last) }},
+	{"count", "Most failures", func(a, b *errorCause) int { return cmp.Compare(b.Failures, a.Failures) }},
+	{"new", "Newest", func(a, b *errorCause) int { return b.First.Compare(a.First) }},
+	{"recent", "Last seen", func(a, b *errorCause) int { return b.Last.Compare(a.Last) }},
 }
 
 // errorList is one page of errors.
@@ -40,33 +40,33 @@ type errorList struct {
 
 // errorRow is an error with what its viewer may do.
 type errorRow struct {
-	*cause
+	*errorCause
 	Trend     template.HTML
 	Retryable uint64   // dead tasks that the viewer may retry
 	Targets   []string // their groups
 }
 
-// errorsOf returns so many of the errors that the viewer may read, in a queue or in all.
-func (h *Handler) errorsOf(r *http.Request, queue string, order causeOrder, from, most int) *errorList {
-	all := h.causes(r.Context(), queue)
-	slices.SortFunc(all, func(a, b *cause) int {
+// newErrorList returns so many of the errors that the viewer may read, in a queue or in all.
+func (h *Handler) newErrorList(r *http.Request, queue string, order causeOrder, offset, limit int) *errorList {
+	all := h.listCauses(r.Context(), queue)
+	slices.SortFunc(all, func(a, b *errorCause) int {
 		return cmp.Or(order.compare(a, b), cmp.Compare(a.Title, b.Title), cmp.Compare(a.Kind, b.Kind))
 	})
-	if from >= len(all) {
-		from = max(len(all)-1, 0) / most * most
+	if offset >= len(all) {
+		offset = max(len(all)-1, 0) / limit * limit
 	}
-	shown, w := all[from:min(from+most, len(all))], trendWindowOf(all)
+	shown, w := all[offset:min(offset+limit, len(all))], chooseErrorWindow(all)
 	h.addMessages(r.Context(), shown)
-	l := &errorList{Queue: queue, Span: w.String(), From: from + 1, To: from + len(shown), All: len(all)}
+	l := &errorList{Queue: queue, Span: w.String(), From: offset + 1, To: offset + len(shown), All: len(all)}
 	for _, c := range shown {
-		l.Rows = append(l.Rows, newErrorRow(c, viewerOf(r), w))
+		l.Rows = append(l.Rows, newErrorRow(c, requestViewer(r), w))
 	}
 	return l
 }
 
-func newErrorRow(c *cause, who viewer, w errorWindow) errorRow {
+func newErrorRow(c *errorCause, who viewer, w errorWindow) errorRow {
 	counts, sum := w.counts(c)
-	row := errorRow{cause: c, Trend: chart.Bars(counts, plural(sum, "failure")+" in "+w.String())}
+	row := errorRow{errorCause: c, Trend: chart.Bars(counts, plural(sum, "failure")+" in "+w.String())}
 	for _, g := range c.Groups {
 		if who.May("operate", g.Queue) {
 			row.Retryable += uint64(g.Count)
@@ -78,20 +78,20 @@ func newErrorRow(c *cause, who viewer, w errorWindow) errorRow {
 
 func groupID(g *fsm.DeadGroup) string { return fmt.Sprintf("%016x", g.ID) }
 
-// mayReadErrors lets the API explain to a viewer without the role why there is no page.
-func (h *Handler) mayReadErrors(r *http.Request) error {
+// authorizeReadErrors lets the API explain to a viewer without the role why there is no page.
+func (h *Handler) authorizeReadErrors(r *http.Request) error {
 	_, err := h.dead.ListDeadGroups(r.Context(), &taskraftv1.ListDeadGroupsRequest{PageSize: 1, Consistency: stale})
 	return err
 }
 
-func (h *Handler) errorList(r *http.Request) (string, any, error) {
-	if err := h.mayReadErrors(r); err != nil {
+func (h *Handler) loadErrorList(r *http.Request) (string, any, error) {
+	if err := h.authorizeReadErrors(r); err != nil {
 		return "", nil, err
 	}
 	q := r.URL.Query()
 	order := causeOrders[max(slices.IndexFunc(causeOrders, func(o causeOrder) bool { return o.name == q.Get("sort") }), 0)]
 	from, _ := strconv.Atoi(q.Get("from")) // anything else is the first page
-	l := h.errorsOf(r, q.Get("queue"), order, max(from, 0), pageSize)
+	l := h.newErrorList(r, q.Get("queue"), order, max(from, 0), pageSize)
 	link := func(sort string, from int) string {
 		to := url.Values{"sort": {sort}}
 		if l.Queue != "" {
@@ -100,7 +100,7 @@ func (h *Handler) errorList(r *http.Request) (string, any, error) {
 		if from > 0 {
 			to.Set("from", strconv.Itoa(from))
 		}
-		return address("ui/dead", to)
+		return pageURL("ui/dead", to)
 	}
 	for _, o := range causeOrders {
 		l.Orders = append(l.Orders, menuItem{link(o.name, 0), o.text, o.name == order.name})
@@ -122,16 +122,16 @@ type errorPage struct {
 	Tasks []*taskraftv1.Task // the newest dead ones
 }
 
-func (h *Handler) errorPage(r *http.Request) (string, any, error) {
-	if err := h.mayReadErrors(r); err != nil {
+func (h *Handler) loadErrorPage(r *http.Request) (string, any, error) {
+	if err := h.authorizeReadErrors(r); err != nil {
 		return "", nil, err
 	}
-	all := h.causes(r.Context(), "")
-	i := slices.IndexFunc(all, func(c *cause) bool { return c.Key() == r.PathValue("key") })
+	all := h.listCauses(r.Context(), "")
+	i := slices.IndexFunc(all, func(c *errorCause) bool { return c.Key() == r.PathValue("key") })
 	if i < 0 {
-		return "", nil, &refusedError{http.StatusNotFound, "No dead task has this error, and it has not occurred in the last seven days."}
+		return "", nil, &pageError{http.StatusNotFound, "No dead task has this error, and it has not occurred in the last seven days."}
 	}
-	c, w := all[i], trendWindowOf(all[i:i+1])
+	c, w := all[i], chooseErrorWindow(all[i:i+1])
 	h.addMessages(r.Context(), all[i:i+1])
 	if c.Message == "" {
 		c.Message = h.archivedMessage(r.Context(), c)
@@ -141,10 +141,10 @@ func (h *Handler) errorPage(r *http.Request) (string, any, error) {
 		ID: "error", Title: "Failures per " + w.unit(), From: w.from, Step: w.step, Whole: true, Least: 4,
 		Lines: []chart.Line{{Name: "this " + w.unit(), Class: "died", Values: counts}},
 	}
-	p := &errorPage{errorRow: newErrorRow(c, viewerOf(r), w), Trace: traceOf(c.Message), Chart: lines.Draw()}
+	p := &errorPage{errorRow: newErrorRow(c, requestViewer(r), w), Trace: parseStackTrace(c.Message), Chart: lines.Draw()}
 	const shown = 10
 	for _, g := range c.Groups[:min(len(c.Groups), shown)] {
-		tasks, err := h.newest(r.Context(), "queue="+g.Queue+" error="+groupID(g), shown)
+		tasks, err := h.newestTasks(r.Context(), "queue="+g.Queue+" error="+groupID(g), shown)
 		if err != nil {
 			return "", nil, err
 		}
@@ -158,9 +158,9 @@ func (h *Handler) errorPage(r *http.Request) (string, any, error) {
 // errorWindow is the time that trends of errors cover: n steps of so many seconds.
 type errorWindow struct{ from, step, n int64 }
 
-// trendWindowOf chooses minutes while all errors are less than an hour old, and otherwise hours, for
+// chooseErrorWindow chooses minutes while all errors are less than an hour old, and otherwise hours, for
 // at most two days.
-func trendWindowOf(causes []*cause) errorWindow {
+func chooseErrorWindow(causes []*errorCause) errorWindow {
 	var age time.Duration
 	for _, c := range causes {
 		age = max(age, time.Since(c.First))
@@ -190,7 +190,7 @@ func (w errorWindow) points(e *history.Error) []history.Point {
 }
 
 // counts returns the failures in each step, and their sum.
-func (w errorWindow) counts(c *cause) (counts []float64, sum int) {
+func (w errorWindow) counts(c *errorCause) (counts []float64, sum int) {
 	counts = make([]float64, w.n)
 	for _, e := range c.counted {
 		for _, p := range w.points(&e) {

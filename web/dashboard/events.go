@@ -21,25 +21,25 @@ import (
 // eventPage is one page of events, newest first.
 type eventPage struct {
 	Fields []*filterField
-	Kinds  []eventKinds
+	Kinds  []eventCategory
 	Types  []string
 	Type   string // of the address: a name of Kinds, or types joined by commas
 	Fault  string // of the type
-	Known  known
+	Known  autocompleteLists
 	Events []*taskraftv1.Event
 	First  string // address of the newest ones; empty there
 	Next   string // of older ones, if there may be some
 	Cut    string // how far back was looked, if the page is not full for lack of time
-	Save   saveLinks
+	Save   downloadLinks
 }
 
-// eventKinds are types of events that people look for together.
-type eventKinds struct {
+// eventCategory are types of events that people look for together.
+type eventCategory struct {
 	Name, Text string
 	Types      []string
 }
 
-var allEventKinds = []eventKinds{
+var eventCategories = []eventCategory{
 	{"trouble", "Trouble", []string{"failed", "timed_out", "dead", "expired", "requeued", "refused", "session_expired"}},
 	{"people", "Manual changes", []string{
 		"retried", "dead_retried", "sweep_started", "batch_cancelled", "deleted", "queue_set", "queue_paused", "queue_resumed", "queue_deleted",
@@ -53,10 +53,10 @@ var allEventKinds = []eventKinds{
 	{"cluster", "Cluster", []string{"member_set", "member_removed", "level_raised", "locked", "unlocked", "token_set", "token_removed", "token_expired", "issuer_set", "issuer_removed"}},
 }
 
-// lookBack is how long a page of events may take to look for those that match.
-const lookBack = 400 * time.Millisecond
+// eventScanTimeout is how long a page of events may take to look for those that match.
+const eventScanTimeout = 400 * time.Millisecond
 
-func readEventFields(q url.Values) []*filterField {
+func parseEventFields(q url.Values) []*filterField {
 	fields := []*filterField{
 		{Name: "queue", Label: "Queue", List: "queues"},
 		{Name: "worker", Label: "Worker", List: "workers"},
@@ -75,8 +75,8 @@ func readEventFields(q url.Values) []*filterField {
 
 // reader returns what reads the events that an address asks for. What cannot be read of the address
 // is explained at its field.
-func (h *Handler) eventsOf(r *http.Request, p *eventPage) (*eventsBack, error) {
-	b := &eventsBack{h: h, ctx: r.Context(), ask: new(taskraftv1.ListEventsRequest)}
+func (h *Handler) newEventReader(r *http.Request, p *eventPage) (*reverseEventReader, error) {
+	b := &reverseEventReader{h: h, ctx: r.Context(), request: new(taskraftv1.ListEventsRequest)}
 	for _, f := range p.Fields {
 		v := f.Value()
 		if v == "" {
@@ -88,49 +88,49 @@ func (h *Handler) eventsOf(r *http.Request, p *eventPage) (*eventsBack, error) {
 		}
 		switch f.Name {
 		case "queue":
-			b.ask.Queue = v
+			b.request.Queue = v
 		case "worker":
-			b.ask.WorkerId = v
+			b.request.WorkerId = v
 		case "task":
-			b.ask.Task = id
+			b.request.Task = id
 		case "batch":
-			b.ask.Batch = id
+			b.request.Batch = id
 		case "by":
-			b.by = authored(v)
+			b.matchesAuthor = authorMatcher(v)
 		case "until":
 			at, err := quantity.ParseTimeOrAgo(v, time.Now(), time.UTC)
 			if err != nil {
 				f.Fault = err.Error()
-			} else if b.at, err = h.entryAt(r.Context(), at); err != nil {
+			} else if b.position, err = h.cursorAtTime(r.Context(), at); err != nil {
 				return nil, err
 			}
 		}
 	}
 	if p.Type != "" {
-		b.ask.Types = strings.Split(p.Type, ",")
+		b.request.Types = strings.Split(p.Type, ",")
 	}
-	for _, k := range allEventKinds {
+	for _, k := range eventCategories {
 		if k.Name == p.Type {
-			b.ask.Types = k.Types
+			b.request.Types = k.Types
 		}
 	}
 	if before, err := events.ParseCursor(r.URL.Query().Get("before")); err == nil {
-		b.at, _ = before.Unmarked()
+		b.position, _ = before.Unmarked()
 	}
 	return b, b.start()
 }
 
-// authored tells whose changes an address asks for: those of "token ci" and of no other token, or of
+// authorMatcher tells whose changes an address asks for: those of "token ci" and of no other token, or of
 // everybody with a part of a name.
-func authored(by string) func(principal string) bool {
-	if token, one := strings.CutPrefix(by, "token "); one {
-		return func(who string) bool { return authorOf(who).Token == token }
+func authorMatcher(by string) func(principal string) bool {
+	if token, isToken := strings.CutPrefix(by, "token "); isToken {
+		return func(principal string) bool { return parseAuthor(principal).Token == token }
 	}
-	return func(who string) bool { return strings.Contains(who, by) }
+	return func(principal string) bool { return strings.Contains(principal, by) }
 }
 
 func newEventPage(q url.Values) *eventPage {
-	return &eventPage{Fields: readEventFields(q), Kinds: allEventKinds, Types: events.TypeNames(), Type: strings.TrimSpace(q.Get("type"))}
+	return &eventPage{Fields: parseEventFields(q), Kinds: eventCategories, Types: events.TypeNames(), Type: strings.TrimSpace(q.Get("type"))}
 }
 
 // query is the filter as the page's address has it.
@@ -147,74 +147,74 @@ func (p *eventPage) query() url.Values {
 	return q
 }
 
-// faulty reports whether a field is explained. It also finds the fields that the API refuses.
-func (p *eventPage) faulty(err error) bool {
-	for _, bad := range problem.FromError(err).Fields {
-		if bad.Field == "types" {
-			p.Fault = bad.Description
+// recordFaults reports whether a field is explained. It also finds the fields that the API refuses.
+func (p *eventPage) recordFaults(err error) bool {
+	for _, violation := range problem.FromError(err).Fields {
+		if violation.Field == "types" {
+			p.Fault = violation.Description
 		}
 		for _, f := range p.Fields {
-			if f.Name == strings.TrimSuffix(bad.Field, "_id") {
-				f.Fault = bad.Description
+			if f.Name == strings.TrimSuffix(violation.Field, "_id") {
+				f.Fault = violation.Description
 			}
 		}
 	}
 	return p.Fault != "" || slices.ContainsFunc(p.Fields, func(f *filterField) bool { return f.Fault != "" })
 }
 
-func (h *Handler) eventList(r *http.Request) (string, any, error) {
+func (h *Handler) loadEventList(r *http.Request) (string, any, error) {
 	p := newEventPage(r.URL.Query())
-	p.Known, p.Save = h.known(r.Context()), saveAs("events", p.query())
-	b, err := h.eventsOf(r, p)
-	if err != nil || p.faulty(nil) {
-		return "Events", p, unlessExplained(p, err)
+	p.Known, p.Save = h.loadAutocomplete(r.Context()), newDownloadLinks("events", p.query())
+	b, err := h.newEventReader(r, p)
+	if err != nil || p.recordFaults(nil) {
+		return "Events", p, unlessFieldError(p, err)
 	}
-	b.keep = pageSize
-	for began := time.Now(); len(p.Events) < pageSize && !b.done(); {
-		if time.Since(began) > lookBack {
-			p.Cut = "Searched back to log entry " + number(b.at.Index) + "."
+	b.maxPerSpan = pageSize
+	for start := time.Now(); len(p.Events) < pageSize && !b.done(); {
+		if time.Since(start) > eventScanTimeout {
+			p.Cut = "Searched back to log entry " + formatNumber(b.position.Index) + "."
 			break
 		}
-		found, err := b.more()
+		found, err := b.next()
 		if err != nil {
-			return "Events", p, unlessExplained(p, err)
+			return "Events", p, unlessFieldError(p, err)
 		}
 		p.Events = append(p.Events, found...)
 	}
-	older := b.at
+	older := b.position
 	if len(p.Events) >= pageSize {
 		p.Events = p.Events[:pageSize]
 		older, _ = events.ParseCursor(p.Events[pageSize-1].GetCursor())
 	}
 	if r.URL.Query().Has("before") {
-		p.First = address("ui/events", p.query())
+		p.First = pageURL("ui/events", p.query())
 	}
 	if len(p.Events) == pageSize || p.Cut != "" {
 		next := p.query()
 		next.Set("before", older.String())
-		p.Next = address("ui/events", next)
+		p.Next = pageURL("ui/events", next)
 	}
 	return "Events", p, nil
 }
 
-func unlessExplained(p *eventPage, err error) error {
-	if p.faulty(err) {
+func unlessFieldError(p *eventPage, err error) error {
+	if p.recordFaults(err) {
 		return nil
 	}
 	return err
 }
 
-// savedEvents are the rows of a file.
-func (h *Handler) savedEvents(r *http.Request) iter.Seq2[json.RawMessage, error] {
+// eventRows are the rows of a file.
+func (h *Handler) eventRows(r *http.Request) iter.Seq2[json.RawMessage, error] {
 	return func(yield func(json.RawMessage, error) bool) {
 		p := newEventPage(r.URL.Query())
-		b, err := h.eventsOf(r, p)
-		if err == nil && p.faulty(nil) {
-			err = &refusedError{http.StatusBadRequest, "The filter is invalid. Open it on the Events page for details."}
+		b, err := h.newEventReader(r, p)
+		if err == nil && p.recordFaults(nil) {
+			err = &pageError{http.StatusBadRequest, "The filter is invalid. Open it on the Events page for details."}
 		}
 		for err == nil && !b.done() {
 			var found []*taskraftv1.Event
-			found, err = b.more()
+			found, err = b.next()
 			for _, e := range found {
 				row, _ := protojson.MarshalOptions{UseProtoNames: true}.Marshal(e) // what the API made encodes
 				if !yield(row, nil) {

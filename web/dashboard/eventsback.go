@@ -14,90 +14,90 @@ import (
 )
 
 const (
-	firstSpan = 4    // entries
-	eventsPer = 2000 // about as many are wanted of a span
-	spanTakes = 100 * time.Millisecond
+	initialSpanEntries  = 4    // entries
+	targetEventsPerSpan = 2000 // about as many are wanted of a span
+	targetSpanDuration  = 100 * time.Millisecond
 )
 
-// eventsBack reads events from the newest on, while a stream has them in the order of the log. It
+// reverseEventReader reads events from the newest on, while a stream has them in the order of the log. It
 // looks through spans of entries, each of which ends where the last one began; they grow while little
 // is found.
-type eventsBack struct {
-	h      *Handler
-	ctx    context.Context
-	ask    *taskraftv1.ListEventsRequest // what is wanted
-	by     func(principal string) bool   // whose changes are wanted; nil: everybody's
-	keep   int                           // of a span; 0: all
-	at     events.Cursor                 // everything from here on was looked at
-	oldest uint64
-	span   uint64
-	mark   events.Mark   // of the API's cursors
-	filter events.Filter // as ask
+type reverseEventReader struct {
+	h             *Handler
+	ctx           context.Context
+	request       *taskraftv1.ListEventsRequest // what is wanted
+	matchesAuthor func(principal string) bool   // whose changes are wanted; nil: everybody's
+	maxPerSpan    int                           // of a span; 0: all
+	position      events.Cursor                 // everything from here on was looked at
+	oldest        uint64
+	spanEntries   uint64
+	mark          events.Mark   // of the API's cursors
+	filter        events.Filter // as ask
 }
 
 // start has the API check what is wanted, and finds the newest event, unless reading begins elsewhere.
-func (b *eventsBack) start() error {
-	b.ask.Since, b.ask.PageSize = "now", 1
-	resp, err := b.h.events.ListEvents(b.ctx, b.ask)
+func (r *reverseEventReader) start() error {
+	r.request.Since, r.request.PageSize = "now", 1
+	resp, err := r.h.events.ListEvents(r.ctx, r.request)
 	if err != nil {
 		return err
 	}
 	next, _ := events.ParseCursor(resp.GetNext()) // this master wrote it
-	_, b.mark = next.Unmarked()
-	b.filter = events.Filter{Task: b.ask.GetTask(), Queue: b.ask.GetQueue(), Worker: b.ask.GetWorkerId(), Batch: b.ask.GetBatch()}
-	for _, name := range b.ask.GetTypes() {
-		b.filter.Want(events.ParseType(name))
+	_, r.mark = next.Unmarked()
+	r.filter = events.Filter{Task: r.request.GetTask(), Queue: r.request.GetQueue(), Worker: r.request.GetWorkerId(), Batch: r.request.GetBatch()}
+	for _, name := range r.request.GetTypes() {
+		r.filter.Want(events.ParseType(name))
 	}
-	oldest, last := b.h.cfg.Node.EventRange()
-	if newest := (events.Cursor{Index: last + 1}); b.at == (events.Cursor{}) || newest.Before(b.at) {
-		b.at = newest
+	oldest, last := r.h.cfg.Node.EventRange()
+	if newest := (events.Cursor{Index: last + 1}); r.position == (events.Cursor{}) || newest.Before(r.position) {
+		r.position = newest
 	}
-	b.oldest, b.span = oldest, firstSpan
+	r.oldest, r.spanEntries = oldest, initialSpanEntries
 	return nil
 }
 
 // done reports whether there are no older events.
-func (b *eventsBack) done() bool { return !(events.Cursor{Index: b.oldest}).Before(b.at) }
+func (r *reverseEventReader) done() bool { return !(events.Cursor{Index: r.oldest}).Before(r.position) }
 
-// more returns what matches in the next span, newest first.
-func (b *eventsBack) more() ([]*taskraftv1.Event, error) {
-	from, to, began := events.Cursor{Index: b.oldest}, b.at, time.Now()
+// next returns what matches in the next span, newest first.
+func (r *reverseEventReader) next() ([]*taskraftv1.Event, error) {
+	from, to, start := events.Cursor{Index: r.oldest}, r.position, time.Now()
 	last := to.Index // the newest entry of the span
 	if to.Sub == 0 {
 		last--
 	}
-	if last >= b.oldest+b.span {
-		from.Index = last - b.span + 1
+	if last >= r.oldest+r.spanEntries {
+		from.Index = last - r.spanEntries + 1
 	}
-	places, err := b.scan(from, to)
-	if gone := (*events.CompactedError)(nil); errors.As(err, &gone) { // dropped since then
-		b.oldest = to.Index + 1
+	cursors, err := r.scan(from, to)
+	if compacted := (*events.CompactedError)(nil); errors.As(err, &compacted) { // dropped since then
+		r.oldest = to.Index + 1
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	switch b.at = from; {
-	case len(places) > eventsPer:
-		b.span = max(b.span/2, 1)
-	case len(places) < eventsPer/4 && time.Since(began) < spanTakes:
-		b.span *= 4
+	switch r.position = from; {
+	case len(cursors) > targetEventsPerSpan:
+		r.spanEntries = max(r.spanEntries/2, 1)
+	case len(cursors) < targetEventsPerSpan/4 && time.Since(start) < targetSpanDuration:
+		r.spanEntries *= 4
 	}
-	found, err := b.fetch(places)
+	found, err := r.fetch(cursors)
 	slices.Reverse(found)
 	return found, err
 }
 
 // scan returns the places of the events between two that are wanted.
-func (b *eventsBack) scan(from, to events.Cursor) (places []events.Cursor, err error) {
-	feed, err := b.h.cfg.Node.Events(cluster.EventsFrom{Cursor: from}, b.filter)
+func (r *reverseEventReader) scan(from, to events.Cursor) (cursors []events.Cursor, err error) {
+	feed, err := r.h.cfg.Node.Events(cluster.EventsFrom{Cursor: from}, r.filter)
 	if err != nil {
 		return nil, err
 	}
 	defer feed.Close()
-	scope := scopeOf(b.ctx, rights.Watch)
+	scope := viewerScope(r.ctx, rights.Watch)
 	for feed.Cursor().Before(to) {
-		if err := b.h.cfg.Node.MoreEvents(b.ctx, feed); err != nil {
+		if err := r.h.cfg.Node.MoreEvents(r.ctx, feed); err != nil {
 			return nil, err
 		}
 		for {
@@ -108,44 +108,44 @@ func (b *eventsBack) scan(from, to events.Cursor) (places []events.Cursor, err e
 			if e == nil || !e.Cursor().Before(to) {
 				break
 			}
-			if scope.Queue(e.Queue) && (b.by == nil || b.by(e.Principal)) {
-				places = append(places, e.Cursor())
+			if scope.Queue(e.Queue) && (r.matchesAuthor == nil || r.matchesAuthor(e.Principal)) {
+				cursors = append(cursors, e.Cursor())
 			}
 		}
-		if n := len(places) - b.keep; b.keep > 0 && n > 0 {
-			places = slices.Delete(places, 0, n)
+		if n := len(cursors) - r.maxPerSpan; r.maxPerSpan > 0 && n > 0 {
+			cursors = slices.Delete(cursors, 0, n)
 		}
 	}
-	return places, nil
+	return cursors, nil
 }
 
 // fetch asks the API for the events at these places: it leaves out what the viewer may not read.
-func (b *eventsBack) fetch(places []events.Cursor) (out []*taskraftv1.Event, err error) {
-	for len(places) > 0 {
-		b.ask.Since = events.Cursor{Index: places[0].Index, Sub: places[0].Sub - 1}.Marked(b.mark).String()
-		b.ask.PageSize = int32(min(len(places), savedPage))
-		if b.by != nil { // those between them are not wanted
-			b.ask.PageSize = 1
+func (r *reverseEventReader) fetch(cursors []events.Cursor) (out []*taskraftv1.Event, err error) {
+	for len(cursors) > 0 {
+		r.request.Since = events.Cursor{Index: cursors[0].Index, Sub: cursors[0].Sub - 1}.Marked(r.mark).String()
+		r.request.PageSize = int32(min(len(cursors), downloadPageSize))
+		if r.matchesAuthor != nil { // those between them are not wanted
+			r.request.PageSize = 1
 		}
-		resp, err := b.h.events.ListEvents(b.ctx, b.ask)
+		resp, err := r.h.events.ListEvents(r.ctx, r.request)
 		if err != nil {
 			return nil, err
 		}
-		left := len(places)
+		before := len(cursors)
 		for _, e := range resp.GetEvents() {
-			if len(places) > 0 && e.GetCursor() == places[0].Marked(b.mark).String() {
-				out, places = append(out, e), places[1:]
+			if len(cursors) > 0 && e.GetCursor() == cursors[0].Marked(r.mark).String() {
+				out, cursors = append(out, e), cursors[1:]
 			}
 		}
-		if len(places) == left { // the viewer may not see it
-			places = places[1:]
+		if len(cursors) == before { // the viewer may not see it
+			cursors = cursors[1:]
 		}
 	}
 	return out, nil
 }
 
-// entryAt returns the place before the first event from a time on.
-func (h *Handler) entryAt(ctx context.Context, t time.Time) (events.Cursor, error) {
+// cursorAtTime returns the place before the first event from a time on.
+func (h *Handler) cursorAtTime(ctx context.Context, t time.Time) (events.Cursor, error) {
 	low, last := h.cfg.Node.EventRange()
 	for high := last + 1; low < high; {
 		mid := low + (high-low)/2

@@ -41,11 +41,11 @@ type taskFilter struct {
 	Fault  string // of the states
 }
 
-// states are those of a task, in the order of its life.
-var states = []string{"SCHEDULED", "READY", "RUNNING", "STOPPING", "SUCCEEDED", "DEAD", "CANCELLED"}
+// taskStates are those of a task, in the order of its life.
+var taskStates = []string{"SCHEDULED", "READY", "RUNNING", "STOPPING", "SUCCEEDED", "DEAD", "CANCELLED"}
 
-// readTaskFilter reads the filter in a page's address.
-func readTaskFilter(q url.Values) *taskFilter {
+// parseTaskFilter reads the filter in a page's address.
+func parseTaskFilter(q url.Values) *taskFilter {
 	f := &taskFilter{
 		Main: []*filterField{
 			{Name: "text", Label: "Text", Hint: "in payload or error"},
@@ -107,8 +107,8 @@ func (f *taskFilter) onlyArchived() bool {
 	return only
 }
 
-// scans reports whether the filter has a term that no index covers.
-func (f *taskFilter) scans() bool {
+// requiresScan reports whether the filter has a term that no index covers.
+func (f *taskFilter) requiresScan() bool {
 	return f.value("text") != "" || f.value("unique") != "" || f.onlyArchived()
 }
 
@@ -144,14 +144,14 @@ func (f *filterField) term(value string) string {
 	case "last":
 		return "id<=" + strconv.Quote(value)
 	case "label":
-		key, value := cutLabel(value)
+		key, value := parseLabel(value)
 		return "label." + strconv.Quote(key) + "=" + strconv.Quote(value)
 	}
 	return f.Name + "=" + strconv.Quote(value)
 }
 
-// cutLabel reads KEY=VALUE. A key that has an equals sign itself is in quotes.
-func cutLabel(s string) (key, value string) {
+// parseLabel reads KEY=VALUE. A key that has an equals sign itself is in quotes.
+func parseLabel(s string) (key, value string) {
 	if q, err := strconv.QuotedPrefix(s); err == nil && strings.HasPrefix(s[len(q):], "=") && q[0] == '"' {
 		key, _ = strconv.Unquote(q) // QuotedPrefix has read it
 		return key, s[len(q)+1:]
@@ -160,8 +160,8 @@ func cutLabel(s string) (key, value string) {
 	return strings.TrimSpace(key), strings.TrimSpace(value)
 }
 
-// labelText is a label as cutLabel reads it.
-func labelText(key, value string) string {
+// formatLabel is a label as parseLabel reads it.
+func formatLabel(key, value string) string {
 	if strings.ContainsAny(key, `="`) || strings.TrimSpace(key) != key {
 		key = strconv.Quote(key)
 	}
@@ -182,8 +182,8 @@ func (f *taskFilter) query() url.Values {
 	return q
 }
 
-// search is the filter as the table reads it. The API has accepted its terms.
-func (f *taskFilter) search(now time.Time) *fsmpb.TaskFilter {
+// toStateFilter is the filter as the table reads it. The API has accepted its terms.
+func (f *taskFilter) toStateFilter(now time.Time) *fsmpb.TaskFilter {
 	out := new(fsmpb.TaskFilter)
 	for _, s := range f.States {
 		out.States = append(out.States, uint32(taskraftv1.TaskState_value[s]))
@@ -207,7 +207,7 @@ func (f *filterField) add(out *fsmpb.TaskFilter, v string, now time.Time) {
 	case "worker":
 		out.Worker = v
 	case "label":
-		key, value := cutLabel(v)
+		key, value := parseLabel(v)
 		out.Labels = append(out.Labels, &fsmpb.Label{Key: key, Value: value})
 	case "since":
 		out.Since = at.UnixNano()

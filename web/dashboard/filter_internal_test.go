@@ -7,7 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestTaskFilterOfAnAddress(t *testing.T) {
+func TestParseTaskFilter(t *testing.T) {
 	for _, tt := range []struct{ address, filter, back string }{
 		{"", "", ""},
 		{"state=dead", `state="DEAD"`, "state=DEAD"},
@@ -23,7 +23,7 @@ func TestTaskFilterOfAnAddress(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		f := readTaskFilter(q)
+		f := parseTaskFilter(q)
 		if got := f.String(); got != tt.filter {
 			t.Errorf("%s: got the filter %s, want %s", tt.address, got, tt.filter)
 		}
@@ -33,7 +33,7 @@ func TestTaskFilterOfAnAddress(t *testing.T) {
 	}
 }
 
-func TestFilterInASearch(t *testing.T) {
+func TestFilterListURL(t *testing.T) {
 	for text, want := range map[string]string{
 		"state=DEAD label.tenant=7":                  "ui/tasks?label=tenant%3D7&state=DEAD",
 		`state=READY,RUNNING AND kind="send it"`:     "ui/tasks?kind=send+it&state=READY%2CRUNNING",
@@ -44,14 +44,14 @@ func TestFilterInASearch(t *testing.T) {
 		"state=DEAD and more":                        "",
 		"exit status 1: queue=mail is not reachable": "",
 	} {
-		if got := filterIn(text); got != want {
+		if got := filterListURL(text); got != want {
 			t.Errorf("%s: got %q, want %q", text, got, want)
 		}
 	}
 }
 
-func TestAuthors(t *testing.T) {
-	for principal, want := range map[string]author{
+func TestParseAuthor(t *testing.T) {
+	for principal, want := range map[string]eventAuthor{
 		"client:d77b9c04":          {Rest: "d77b9c04"},
 		"client:127.0.0.1:4711":    {Rest: "127.0.0.1:4711"},
 		"client:ci/d77b9c04":       {Token: "ci", Rest: "d77b9c04"},
@@ -59,23 +59,23 @@ func TestAuthors(t *testing.T) {
 		"worker:eu-1.example/mail": {Worker: "eu-1.example", Token: "mail"},
 		"master:n1":                {Master: "n1"},
 	} {
-		if diff := cmp.Diff(want, authorOf(principal)); diff != "" {
+		if diff := cmp.Diff(want, parseAuthor(principal)); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", principal, diff)
 		}
 	}
 }
 
-func TestShares(t *testing.T) {
-	parts := shares([]segment{{State: "succeeded", Count: 999_999}, {State: "dead", Count: 1}, {State: "ready"}})
+func TestLayOutBarShowsSmallSegments(t *testing.T) {
+	parts := layOutBar([]barSegment{{State: "succeeded", Count: 999_999}, {State: "dead", Count: 1}, {State: "ready"}})
 	if parts[1].Width == 0 || parts[1].Left != parts[0].Width || parts[2].Width != 0 {
 		t.Errorf("one of a million is not seen: %+v", parts)
 	}
-	if got := shares([]segment{{State: "ready"}}); got[0].Width != 0 {
+	if got := layOutBar([]barSegment{{State: "ready"}}); got[0].Width != 0 {
 		t.Errorf("of nothing: %+v", got)
 	}
 }
 
-func TestAuthored(t *testing.T) {
+func TestAuthorMatcher(t *testing.T) {
 	for _, tt := range []struct {
 		by, who string
 		want    bool
@@ -88,7 +88,7 @@ func TestAuthored(t *testing.T) {
 		{"eu-1", "worker:eu-1/ci", true},
 		{"n2", "master:n1", false},
 	} {
-		if got := authored(tt.by)(tt.who); got != tt.want {
+		if got := authorMatcher(tt.by)(tt.who); got != tt.want {
 			t.Errorf("by %s: %s is taken: %v", tt.by, tt.who, got)
 		}
 	}

@@ -7,71 +7,71 @@ import (
 	"strings"
 )
 
-// foundPage is what matches the text of the search box.
-type foundPage struct {
+// searchPage is what matches the text of the search box.
+type searchPage struct {
 	Text          string
-	Groups        []foundGroup
+	Groups        []searchGroup
 	Cut           []string // where a look ended before the end
 	Further       string   // the page on which the search continues
 	FurtherOutput string   // the same for the search in output
 }
 
-// foundGroup is what matches of one kind.
-type foundGroup struct {
+// searchGroup is what matches of one kind.
+type searchGroup struct {
 	Title string
-	Items []foundItem
+	Items []searchResult
 	More  bool   // than are shown
 	All   string // the address of all of them, if there is one
 }
 
-// foundItem is a thing with a page.
-type foundItem struct {
+// searchResult is a thing with a page.
+type searchResult struct {
 	To, Text, Note string
 	Exact          bool   // it is what the text names, and does not only contain it
 	Quote          string // where the text occurs
-	said           bool   // the text is in its contents, not its name
+	inContent      bool   // the text is in its contents, not its name
 	task           uint64 // whose contents have the text
 }
 
-// mostFound is how many of one kind are shown.
-const mostFound = 12
+// maxResultsPerGroup is how many of one kind are shown.
+const maxResultsPerGroup = 12
 
-// find goes to the one thing that a text names, or shows what matches.
-func (h *Handler) find(w http.ResponseWriter, r *http.Request) {
+// handleSearch goes to the one thing that a text names, or shows what matches.
+func (h *Handler) handleSearch(w http.ResponseWriter, r *http.Request) {
 	text := strings.TrimSpace(r.URL.Query().Get("q"))
-	p := &foundPage{Text: text}
+	p := &searchPage{Text: text}
 	if token := r.URL.Query().Get("output"); token != "" {
-		l := &look{h: h, r: r, text: text, low: strings.ToLower(text)}
-		p.Groups = full([]foundGroup{l.output(token)})
-		p.Cut, p.FurtherOutput = l.cut, l.furtherOutput
+		s := &searcher{h: h, r: r, text: text, lowerText: strings.ToLower(text)}
+		p.Groups = nonEmptyGroups([]searchGroup{s.findInOutput(token)})
+		p.Cut, p.FurtherOutput = s.notices, s.continueOutputURL
 	} else if text != "" {
-		if terms := filterIn(text); terms != "" {
-			show(w, r, "/"+terms)
+		if terms := filterListURL(text); terms != "" {
+			redirect(w, r, "/"+terms)
 			return
 		}
-		l := newLook(h, r, text)
-		if p.Groups = l.everywhere(); len(p.Groups) == 0 && l.only != "" { // the word was a part of the text
-			l = &look{h: h, r: r, text: text, low: strings.ToLower(text)}
-			p.Groups = l.everywhere()
+		s := newSearcher(h, r, text)
+		if p.Groups = s.searchAll(); len(p.Groups) == 0 && s.category != "" { // the word was a part of the text
+			s = &searcher{h: h, r: r, text: text, lowerText: strings.ToLower(text)}
+			p.Groups = s.searchAll()
 		}
-		p.Cut, p.Further, p.FurtherOutput = l.cut, l.further, l.furtherOutput
-		if to := p.only(l.only != ""); to != "" {
-			show(w, r, "/"+to)
+		p.Cut, p.Further, p.FurtherOutput = s.notices, s.continueURL, s.continueOutputURL
+		if to := p.soleResultURL(s.category != ""); to != "" {
+			redirect(w, r, "/"+to)
 			return
 		}
 	}
-	v := h.view(r, "find", "Search")
+	v := h.newPageView(r, "find", "Search")
 	v.Data, v.Sought = p, text
 	h.render(w, http.StatusOK, v)
 }
 
-// only returns the address of the one thing that is meant, "" if it could be several: what the text
+// soleResultURL returns the address of the one thing that is meant, "" if it could be several: what the text
 // names with its kind, or else the only match. Of errors there may be more where a look has ended early.
-func (p *foundPage) only(kind bool) string {
-	var exact, all []foundItem
+func (p *searchPage) soleResultURL(hasCategory bool) string {
+	var exact, all []searchResult
 	for _, g := range p.Groups {
 		for _, i := range g.Items {
-			if !slices.ContainsFunc(all, func(x foundItem) bool { return x.To == i.To || i.task != 0 && x.task == i.task }) {
+			if !slices.ContainsFunc(all, func(x searchResult) bool { return x.To == i.To || i.task != 0 && x.task == i.task }) {
 				all = append(all, i)
 			}
 			if i.Exact {
@@ -80,30 +80,30 @@ func (p *foundPage) only(kind bool) string {
 		}
 	}
 	switch {
-	case len(exact) == 1 && kind:
+	case len(exact) == 1 && hasCategory:
 		return exact[0].To
-	case len(all) == 1 && (len(p.Cut) == 0 || !all[0].said):
+	case len(all) == 1 && (len(p.Cut) == 0 || !all[0].inContent):
 		return all[0].To
 	}
 	return ""
 }
 
-// term is one of the API's filter, as people write it.
-var term = regexp.MustCompile(`^\s*(?:AND\s+)?([a-z_]+|label\.(?:"(?:[^"\\]|\\.)*"|[^=\s]+))(>=|<=|==|=|<)("(?:[^"\\]|\\.)*"|'[^']*'|\S+)`)
+// filterTermPattern is one of the API's filter, as people write it.
+var filterTermPattern = regexp.MustCompile(`^\s*(?:AND\s+)?([a-z_]+|label\.(?:"(?:[^"\\]|\\.)*"|[^=\s]+))(>=|<=|==|=|<)("(?:[^"\\]|\\.)*"|'[^']*'|\S+)`)
 
-// filterIn returns the address of the list of tasks for a text that is a filter of the API; "" for
+// filterListURL returns the address of the list of tasks for a text that is a filter of the API; "" for
 // others. The list explains what is wrong with a value.
-func filterIn(text string) string {
+func filterListURL(text string) string {
 	q := make(map[string][]string)
 	for rest := text; strings.TrimSpace(rest) != ""; {
-		m := term.FindStringSubmatch(rest)
+		m := filterTermPattern.FindStringSubmatch(rest)
 		if m == nil {
 			return ""
 		}
-		name, known := parameters[m[1]+strings.TrimRight(m[2], "=")]
+		name, known := filterParamsByTerm[m[1]+strings.TrimRight(m[2], "=")]
 		value := unquote(m[3])
-		if key, is := strings.CutPrefix(m[1], "label."); is {
-			name, known, value = "label", true, labelText(unquote(key), value)
+		if key, isLabel := strings.CutPrefix(m[1], "label."); isLabel {
+			name, known, value = "label", true, formatLabel(unquote(key), value)
 		}
 		if !known {
 			return ""
@@ -111,11 +111,11 @@ func filterIn(text string) string {
 		q[name] = append(q[name], value)
 		rest = rest[len(m[0]):]
 	}
-	return address("ui/tasks", q)
+	return pageURL("ui/tasks", q)
 }
 
-// parameters are those of the list of tasks, by the API's names of terms without an equals sign.
-var parameters = map[string]string{
+// filterParamsByTerm are those of the list of tasks, by the API's names of terms without an equals sign.
+var filterParamsByTerm = map[string]string{
 	"state": "state", "queue": "queue", "kind": "kind", "worker": "worker", "batch": "batch", "error": "error", "waits_for": "waits_for",
 	"text": "text", "unique": "unique", "archived": "archived", "since": "since", "until": "until", "time>": "since", "time<": "until", "id>": "first", "id<": "last",
 }

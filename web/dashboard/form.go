@@ -17,14 +17,14 @@ type form struct {
 	Why   string            // what is wrong with none of the fields
 }
 
-// field is one field of a form for a template.
-type field struct{ Name, Value, Wrong string }
+// formField is one field of a form for a template.
+type formField struct{ Name, Value, Wrong string }
 
 // Rows is the height of a text area that shows the value.
-func (f field) Rows() int { return min(strings.Count(f.Value, "\n")+1, 12) }
+func (f formField) Rows() int { return min(strings.Count(f.Value, "\n")+1, 12) }
 
 // Field returns a field with what is wrong with it.
-func (f *form) Field(name string) field { return field{name, f.Get(name), f.Wrong[name]} }
+func (f *form) Field(name string) formField { return formField{name, f.Get(name), f.Wrong[name]} }
 
 // Still keeps what is being typed.
 func (f *form) Still() bool { return true }
@@ -32,20 +32,20 @@ func (f *form) Still() bool { return true }
 // Bad reports whether something is wrong.
 func (f *form) Bad() bool { return f.Why != "" || len(f.Wrong) > 0 }
 
-func (f *form) wrong(name, why string) {
+func (f *form) setError(name, message string) {
 	if f.Wrong == nil {
 		f.Wrong = make(map[string]string)
 	}
 	if f.Wrong[name] == "" {
-		f.Wrong[name] = why
+		f.Wrong[name] = message
 	}
 }
 
-// word returns a field without the blanks around it.
-func (f *form) word(name string) string {
+// trimmed returns a field without the blanks around it.
+func (f *form) trimmed(name string) string {
 	v := strings.TrimSpace(f.Get(name))
 	if !utf8.ValidString(v) {
-		f.wrong(name, "This is not valid UTF-8.")
+		f.setError(name, "This is not valid UTF-8.")
 	}
 	return v
 }
@@ -53,38 +53,38 @@ func (f *form) word(name string) string {
 // Text returns a field of several lines. Browsers send each line break as two characters.
 func (f *form) Text(name string) string { return strings.ReplaceAll(f.Get(name), "\r\n", "\n") }
 
-// refused puts what the API says of its fields beside those of the form.
-func (f *form) refused(answer *httprecord.Response) {
+// setAPIError puts what the API says of its fields beside those of the form.
+func (f *form) setAPIError(resp *httprecord.Response) {
 	var p struct {
 		Detail string
 		Fields []struct{ Field, Description string }
 	}
-	if json.Unmarshal(answer.Body.Bytes(), &p) != nil || len(p.Fields) == 0 {
-		f.Why = refusedBecause(answer.Status, answer.Body.Bytes())
+	if json.Unmarshal(resp.Body.Bytes(), &p) != nil || len(p.Fields) == 0 {
+		f.Why = apiErrorText(resp.Status, resp.Body.Bytes())
 		return
 	}
 	for _, x := range p.Fields {
 		name := x.Field[strings.LastIndexByte(x.Field, '.')+1:]
-		if _, asked := f.Values[name]; asked {
-			f.wrong(name, upper(x.Description))
+		if _, inForm := f.Values[name]; inForm {
+			f.setError(name, capitalize(x.Description))
 		} else {
-			f.Why = refusedBecause(answer.Status, answer.Body.Bytes())
+			f.Why = apiErrorText(resp.Status, resp.Body.Bytes())
 		}
 	}
 }
 
-// again shows a form with what is wrong.
-func (h *Handler) again(w http.ResponseWriter, r *http.Request, status int, page, title string, data any) {
-	v := h.view(r, page, title)
+// redisplayForm shows a form with what is wrong.
+func (h *Handler) redisplayForm(w http.ResponseWriter, r *http.Request, status int, page, title string, data any) {
+	v := h.newPageView(r, page, title)
 	v.Data = data
 	h.render(w, status, v)
 }
 
-// posted reads a form of at most so many bytes.
-func (h *Handler) posted(w http.ResponseWriter, r *http.Request, most int64) (*form, bool) {
-	r.Body = http.MaxBytesReader(w, r.Body, most)
+// parsePostedForm reads a form of at most so many bytes.
+func (h *Handler) parsePostedForm(w http.ResponseWriter, r *http.Request, maxBytes int64) (*form, bool) {
+	r.Body = http.MaxBytesReader(w, r.Body, maxBytes)
 	if err := r.ParseForm(); err != nil {
-		h.fail(w, r, http.StatusBadRequest, "Invalid form data: "+err.Error())
+		h.showError(w, r, http.StatusBadRequest, "Invalid form data: "+err.Error())
 		return nil, false
 	}
 	return &form{Values: r.PostForm}, true

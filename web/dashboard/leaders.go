@@ -13,26 +13,26 @@ import (
 	"github.com/taskraft/taskraft/web/history"
 )
 
-// mostLeaders is how many changes of the leader are remembered.
-const mostLeaders = 100
+// maxLeaderChanges is how many changes of the leader are remembered.
+const maxLeaderChanges = 100
 
 // leaderLog has the changes of the leader that this master has seen, as events of a task's life.
 type leaderLog struct {
-	mu   sync.Mutex
-	term uint64 // of the newest leader; 0: none was seen
-	list []*taskraftv1.Event
+	mu      sync.Mutex
+	term    uint64 // of the newest leader; 0: none was seen
+	changes []*taskraftv1.Event
 }
 
-// note takes in who leads at a time. The first one is no change.
-func (l *leaderLog) note(name string, term uint64, at time.Time) {
+// observe takes in who leads at a time. The first one is no change.
+func (l *leaderLog) observe(name string, term uint64, at time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if name == "" || term <= l.term {
 		return
 	}
 	if l.term > 0 {
-		l.list = append(l.list, &taskraftv1.Event{Type: tasklife.LeaderChanged, Term: term, Member: name, Time: timestamppb.New(at)})
-		l.list = l.list[max(len(l.list)-mostLeaders, 0):]
+		l.changes = append(l.changes, &taskraftv1.Event{Type: tasklife.LeaderChanged, Term: term, Member: name, Time: timestamppb.New(at)})
+		l.changes = l.changes[max(len(l.changes)-maxLeaderChanges, 0):]
 	}
 	l.term = term
 }
@@ -40,22 +40,22 @@ func (l *leaderLog) note(name string, term uint64, at time.Time) {
 // load takes in what the history knows of the last hour.
 func (l *leaderLog) load(h *history.Store, now time.Time) {
 	for _, s := range h.Read(now.Add(-time.Hour).Unix(), now.Unix(), int64(history.StepLength/time.Second)) {
-		l.note(s.Leader, s.Term, time.Unix(s.At, 0))
+		l.observe(s.Leader, s.Term, time.Unix(s.At, 0))
 	}
 }
 
 func (l *leaderLog) leaders() []*taskraftv1.Event {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Clone(l.list)
+	return slices.Clone(l.changes)
 }
 
-// sooner adds the leaders that this master has seen to those that the events tell of, which are told
+// mergeLeaderChanges adds the leaders that this master has seen to those that the events tell of, which are told
 // with the first thing that happens under one.
-func sooner(told, seen []*taskraftv1.Event) []*taskraftv1.Event {
-	all := slices.Clone(seen)
-	for _, e := range told {
-		if !slices.ContainsFunc(seen, func(s *taskraftv1.Event) bool { return s.GetTerm() == e.GetTerm() }) {
+func mergeLeaderChanges(fromEvents, observed []*taskraftv1.Event) []*taskraftv1.Event {
+	all := slices.Clone(observed)
+	for _, e := range fromEvents {
+		if !slices.ContainsFunc(observed, func(s *taskraftv1.Event) bool { return s.GetTerm() == e.GetTerm() }) {
 			all = append(all, e)
 		}
 	}

@@ -33,7 +33,7 @@ func (*limitsForm) Fields() []limitField { return limitFields }
 
 func (f *limitsForm) title() string { return "Limits of queue " + f.Queue }
 
-func (h *Handler) limitsForm(r *http.Request) (string, any, error) {
+func (h *Handler) loadLimitsForm(r *http.Request) (string, any, error) {
 	resp, err := h.queues.GetQueue(r.Context(), &taskraftv1.GetQueueRequest{Name: r.PathValue("name"), Consistency: stale})
 	if err != nil {
 		return "", nil, err
@@ -44,15 +44,15 @@ func (h *Handler) limitsForm(r *http.Request) (string, any, error) {
 			f.Set(name, fmt.Sprint(n))
 		}
 	}
-	f.Set("rate", typedRate(s.GetRate()))
-	f.Set("rate_per_key", typedRate(s.GetRatePerKey()))
+	f.Set("rate", formatRateInput(s.GetRate()))
+	f.Set("rate_per_key", formatRateInput(s.GetRatePerKey()))
 	for _, field := range limitFields {
 		f.Set("was_"+field.Name, f.Get(field.Name))
 	}
 	return f.title(), f, nil
 }
 
-func typedRate(r *taskraftv1.RateLimit) string {
+func formatRateInput(r *taskraftv1.RateLimit) string {
 	if r == nil {
 		return ""
 	}
@@ -63,12 +63,12 @@ func typedRate(r *taskraftv1.RateLimit) string {
 	return text
 }
 
-// rate reads a field in the form of typedRate.
-func (f *limitsForm) rate(name string) map[string]any {
-	text, burst, hasBurst := strings.Cut(f.word(name), "burst")
+// parseRate reads a field in the form of formatRateInput.
+func (f *limitsForm) parseRate(name string) map[string]any {
+	text, burst, hasBurst := strings.Cut(f.trimmed(name), "burst")
 	tokens, period, err := quantity.ParseRate(strings.TrimSpace(text))
 	if err != nil {
-		f.wrong(name, upper(err.Error()))
+		f.setError(name, capitalize(err.Error()))
 	}
 	out := map[string]any{"tokens": tokens, "period": quantity.FormatDuration(period)}
 	if hasBurst {
@@ -77,22 +77,22 @@ func (f *limitsForm) rate(name string) map[string]any {
 	return out
 }
 
-func (h *Handler) setLimits(w http.ResponseWriter, r *http.Request) {
-	typed, ok := h.posted(w, r, 64<<10)
+func (h *Handler) handleSetLimits(w http.ResponseWriter, r *http.Request) {
+	typed, ok := h.parsePostedForm(w, r, 64<<10)
 	if !ok {
 		return
 	}
 	f, settings := &limitsForm{typed, r.PathValue("name")}, make(map[string]any)
 	var mask []string
 	for _, field := range limitFields {
-		v := f.word(field.Name)
+		v := f.trimmed(field.Name)
 		if v == f.Get("was_"+field.Name) {
 			continue
 		}
 		switch mask = append(mask, field.Name); {
 		case v == "": // the mask resets it
 		case strings.HasPrefix(field.Name, "rate"):
-			settings[field.Name] = f.rate(field.Name)
+			settings[field.Name] = f.parseRate(field.Name)
 		default:
 			settings[field.Name] = v
 		}
@@ -100,17 +100,17 @@ func (h *Handler) setLimits(w http.ResponseWriter, r *http.Request) {
 	page := "/ui/queues/" + url.PathEscape(f.Queue)
 	switch {
 	case f.Bad():
-		h.again(w, r, http.StatusUnprocessableEntity, "limits", f.title(), f)
+		h.redisplayForm(w, r, http.StatusUnprocessableEntity, "limits", f.title(), f)
 		return
 	case len(mask) == 0:
-		show(w, r, page)
+		redirect(w, r, page)
 		return
 	}
-	answer := h.ask(r, http.MethodPatch, "/v1/queues/"+url.PathEscape(f.Queue)+"?update_mask="+strings.Join(mask, ","), settings)
-	if answer.Status >= 300 {
-		f.refused(answer)
-		h.again(w, r, answer.Status, "limits", f.title(), f)
+	resp := h.callAPI(r, http.MethodPatch, "/v1/queues/"+url.PathEscape(f.Queue)+"?update_mask="+strings.Join(mask, ","), settings)
+	if resp.Status >= 300 {
+		f.setAPIError(resp)
+		h.redisplayForm(w, r, resp.Status, "limits", f.title(), f)
 		return
 	}
-	show(w, r, with(page, "after", answer.Header.Get("Taskraft-Index")))
+	redirect(w, r, withParam(page, "after", resp.Header.Get("Taskraft-Index")))
 }

@@ -8,29 +8,29 @@ import (
 	"strings"
 )
 
-// address is a page's with its parameters, if it has any.
-func address(page string, q url.Values) string {
+// pageURL is a page's with its parameters, if it has any.
+func pageURL(page string, q url.Values) string {
 	if len(q) == 0 {
 		return page
 	}
 	return page + "?" + q.Encode()
 }
 
-// first yields the first n of a sequence.
-func first[T any](all iter.Seq[T], n int) iter.Seq[T] {
+// takeFirst yields the first n of a sequence.
+func takeFirst[T any](all iter.Seq[T], n int) iter.Seq[T] {
 	return func(yield func(T) bool) {
-		left := n
+		remaining := n
 		for x := range all {
-			if left--; left < 0 || !yield(x) {
+			if remaining--; remaining < 0 || !yield(x) {
 				return
 			}
 		}
 	}
 }
 
-// tidy leads to the address without its empty parameters, which a form sends for each of its fields:
+// dropEmptyParams leads to the address without its empty parameters, which a form sends for each of its fields:
 // people copy what they see.
-func tidy(next http.HandlerFunc) http.HandlerFunc {
+func dropEmptyParams(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		q, empty := url.Values{}, false
 		for name, values := range r.URL.Query() {
@@ -43,7 +43,7 @@ func tidy(next http.HandlerFunc) http.HandlerFunc {
 			}
 		}
 		if empty {
-			show(w, r, address(r.URL.Path, q))
+			redirect(w, r, pageURL(r.URL.Path, q))
 			return
 		}
 		next(w, r)
@@ -51,8 +51,8 @@ func tidy(next http.HandlerFunc) http.HandlerFunc {
 }
 
 // Pages of things whose addresses are not only their names.
-func schedulePage(name string) string { return "ui/schedules#s-" + name }
-func masterPage(name string) string   { return "ui/cluster#m-" + name }
+func scheduleURL(name string) string { return "ui/schedules#s-" + name }
+func masterURL(name string) string   { return "ui/cluster#m-" + name }
 
 // unquote reads a word in double or single quotes; others stay.
 func unquote(s string) string {
@@ -65,10 +65,12 @@ func unquote(s string) string {
 	return s
 }
 
-// someTasks leads to the tasks of a queue in a state.
-type someTasks struct {
+// taskListLink leads to the tasks of a queue in a state.
+type taskListLink struct {
 	Queue, State string
 	Count        uint64
 }
 
-func tasksIn(queue, state string, n uint64) someTasks { return someTasks{queue, state, n} }
+func newTaskListLink(queue, state string, n uint64) taskListLink {
+	return taskListLink{queue, state, n}
+}

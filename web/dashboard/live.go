@@ -15,15 +15,15 @@ import (
 )
 
 const (
-	lookEvery = 250 * time.Millisecond // how soon a page gets a change
-	quietFor  = 10 * time.Second       // a stream that sends nothing is dead
-	catchUp   = 5 * time.Second        // to the index at which another master was left
+	livePollInterval      = 250 * time.Millisecond // how soon a page gets a change
+	liveKeepAliveInterval = 10 * time.Second       // a stream that sends nothing is dead
+	awaitIndexTimeout     = 5 * time.Second        // to the index at which another master was left
 
-	ticketsEvery = auth.CodeTTL / 10
+	ticketInterval = auth.CodeTTL / 10
 )
 
-// news is one event of the stream.
-type news struct {
+// liveUpdate is one event of the stream.
+type liveUpdate struct {
 	Name   string `json:"name"` // of the master that sends it
 	Leader string `json:"leader"`
 	Term   uint64 `json:"term"`
@@ -31,18 +31,18 @@ type news struct {
 	Step   int64  `json:"step"` // when the newest of the charts begins
 }
 
-// live streams server-sent events: at once, and whenever the table, the leader or
+// serveLive streams server-sent events: at once, and whenever the table, the leader or
 // the charts have something new. An id is INDEX.SUB; a page that comes from another
 // master brings the last one and gets nothing older.
-func (h *Handler) live(w http.ResponseWriter, r *http.Request) {
+func (h *Handler) serveLive(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	defer context.AfterFunc(h.ended, cancel)()
+	defer context.AfterFunc(h.ctx, cancel)()
 	caller := func() *auth.Caller { return auth.FromContext(ctx) }
 	if caller().Token != nil { // it may lose some of its queues while the page is open
 		_, call, err := h.cfg.Callers.Begin(ctx, caller())
 		if err != nil {
-			http.Error(w, err.Error(), refusalStatus(err))
+			http.Error(w, err.Error(), authErrorStatus(err))
 			return
 		}
 		defer call.End()
@@ -52,40 +52,40 @@ func (h *Handler) live(w http.ResponseWriter, r *http.Request) {
 	if id == "" {
 		id = r.URL.Query().Get("after")
 	}
-	h.reach(ctx, id)
+	h.awaitIndex(ctx, id)
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // nginx would hold the events back
 	out := http.NewResponseController(w)
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(livePollInterval)
 	defer tick.Stop()
-	var last news
-	var moved time.Time
-	said, sub := time.Time{}, 0
-	var shown bannerShown
+	var last liveUpdate
+	var lastTickets time.Time
+	lastSent, sub := time.Time{}, 0
+	var shown sentBanner
 	for {
-		leader, led := h.cfg.Node.Leader()
+		leader, leaderChanged := h.cfg.Node.Leader()
 		pos := h.cfg.Node.Position()
-		step, stepped := h.history.Newest()
-		x := news{Name: h.cfg.Name, Leader: leader.Name, Term: max(leader.Term, pos.Term), Index: pos.Index, Step: step}
-		changed := x != last
-		if sub++; x.Index != last.Index {
+		step, stepAdded := h.seriesStore.Newest()
+		update := liveUpdate{Name: h.cfg.Name, Leader: leader.Name, Term: max(leader.Term, pos.Term), Index: pos.Index, Step: step}
+		changed := update != last
+		if sub++; update.Index != last.Index {
 			sub = 0
 		}
-		last = x
+		last = update
 		// These come before the news, at which a hidden page closes its stream.
-		h.sendTrouble(w, viewer{caller: caller()}, &shown)
-		if time.Since(moved) > ticketsEvery {
-			moved = time.Now()
+		h.sendBanner(w, viewer{caller: caller()}, &shown)
+		if time.Since(lastTickets) > ticketInterval {
+			lastTickets = time.Now()
 			h.sendTickets(w, r)
 		}
 		var err error
 		switch {
 		case changed:
-			said = time.Now()
-			data, _ := json.Marshal(x) // it always encodes
-			_, err = fmt.Fprintf(w, "id: %d.%d\nevent: news\ndata: %s\n\n", x.Index, sub, data)
-		case time.Since(said) > quietFor:
-			said = time.Now()
+			lastSent = time.Now()
+			data, _ := json.Marshal(update) // it always encodes
+			_, err = fmt.Fprintf(w, "id: %d.%d\nevent: news\ndata: %s\n\n", update.Index, sub, data)
+		case time.Since(lastSent) > liveKeepAliveInterval:
+			lastSent = time.Now()
 			_, err = fmt.Fprint(w, ": still here\n\n")
 		}
 		if err != nil || out.Flush() != nil {
@@ -93,8 +93,8 @@ func (h *Handler) live(w http.ResponseWriter, r *http.Request) {
 		}
 		select {
 		case <-tick.C:
-		case <-led:
-		case <-stepped:
+		case <-leaderChanged:
+		case <-stepAdded:
 		case <-ctx.Done():
 			return
 		}
@@ -105,7 +105,7 @@ func (h *Handler) live(w http.ResponseWriter, r *http.Request) {
 // browser has no session.
 func (h *Handler) sendTickets(w http.ResponseWriter, r *http.Request) {
 	caller := auth.FromContext(r.Context())
-	if proxied(r) || caller == nil || !caller.HasBrowserSession() {
+	if isProxied(r) || caller == nil || !caller.HasBrowserSession() {
 		return
 	}
 	tickets := make(map[string]string)
@@ -118,14 +118,14 @@ func (h *Handler) sendTickets(w http.ResponseWriter, r *http.Request) {
 	_, _ = fmt.Fprintf(w, "event: tickets\ndata: %s\n\n", data) // Flush has the error
 }
 
-// reach waits until this master shows what the page has seen elsewhere.
-func (h *Handler) reach(ctx context.Context, id string) {
+// awaitIndex waits until this master shows what the page has seen elsewhere.
+func (h *Handler) awaitIndex(ctx context.Context, id string) {
 	index, err := strconv.ParseUint(strings.SplitN(id, ".", 2)[0], 10, 64)
 	if err != nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, catchUp)
+	ctx, cancel := context.WithTimeout(ctx, awaitIndexTimeout)
 	defer cancel()
 	// After that the page gets what there is: the event has its age.
-	_, _ = scopeOf(ctx, rights.Watch).Read(ctx, h.cfg.Node, index, func(stateview.View) {})
+	_, _ = viewerScope(ctx, rights.Watch).Read(ctx, h.cfg.Node, index, func(stateview.View) {})
 }

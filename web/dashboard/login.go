@@ -34,7 +34,7 @@ type loginPage struct {
 
 // AskToLogIn answers who may not see a page by one to log in.
 func (h *Handler) AskToLogIn(w http.ResponseWriter, r *http.Request, p problem.Problem) {
-	h.headers(w, r)
+	h.setSecurityHeaders(w, r)
 	v := loginPage{To: "/ui/", Why: p.Detail}
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
 		v.To = r.URL.RequestURI()
@@ -49,11 +49,11 @@ func (h *Handler) AskToLogIn(w http.ResponseWriter, r *http.Request, p problem.P
 }
 
 func (h *Handler) showLogin(w http.ResponseWriter, r *http.Request, status int, v loginPage) {
-	v.Root, v.Static = root(r), "ui/static/"+static.version
+	v.Root, v.Static = relativeRoot(r), "ui/static/"+staticAssets.version
 	if v.To != "" && r.Header.Get(auth.UIHeader) == "" { // the browser of taskraft ui has nothing to log in with
-		v.Form, v.CLI, v.SignIn = v.To != cliLogin, v.To == cliLogin, h.signInLinks(v.To)
+		v.Form, v.CLI, v.SignIn = v.To != cliLoginPath, v.To == cliLoginPath, h.signInLinks(v.To)
 	}
-	if !proxied(r) {
+	if !isProxied(r) {
 		v.Master = r.Host
 	}
 	var buf bytes.Buffer
@@ -67,41 +67,41 @@ func (h *Handler) showLogin(w http.ResponseWriter, r *http.Request, status int, 
 	_, _ = w.Write(buf.Bytes()) // the browser is gone: the error is of no use
 }
 
-func (h *Handler) loginForm(w http.ResponseWriter, r *http.Request) {
+func (h *Handler) serveLoginForm(w http.ResponseWriter, r *http.Request) {
 	if caller := auth.FromContext(r.Context()); caller != nil && caller.IsAnonymous() && len(h.cfg.SignIn.Issuers()) == 0 { // nobody has to
-		show(w, r, "/ui/")
+		redirect(w, r, "/ui/")
 		return
 	}
-	v := loginPage{To: ours(r.URL.Query().Get("to")).String()}
+	v := loginPage{To: parseLocalURL(r.URL.Query().Get("to")).String()}
 	if r.URL.Query().Has("out") {
 		v.Done = "You are logged out."
 	}
 	h.showLogin(w, r, http.StatusOK, v)
 }
 
-// logIn gives a browser a session for a code, or for what it brings from another master.
-func (h *Handler) logIn(w http.ResponseWriter, r *http.Request) {
+// handleLogin gives a browser a session for a code, or for what it brings from another master.
+func (h *Handler) handleLogin(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, 8<<10)
 	if err := r.ParseForm(); err != nil {
 		h.showLogin(w, r, http.StatusBadRequest, loginPage{To: "/ui/", Why: "Invalid form data: " + err.Error()})
 		return
 	}
-	to := ours(r.PostForm.Get("to")).String()
-	cookie, caller, end, err := h.logins.LogIn(r.Context(), r.PostForm.Get("code"), addrOf(r))
+	to := parseLocalURL(r.PostForm.Get("to")).String()
+	cookie, caller, expiry, err := h.logins.LogIn(r.Context(), r.PostForm.Get("code"), remoteAddr(r))
 	if err == nil {
 		err = h.cfg.Callers.Authorize(caller, rights.Watch, auth.AnyQueue)
 	}
 	if err != nil {
 		h.cfg.Callers.AuditRejection(r.Method+" "+r.URL.Path, r.RemoteAddr, err)
-		h.showLogin(w, r, refusalStatus(err), loginPage{To: to, Why: err.Error()})
+		h.showLogin(w, r, authErrorStatus(err), loginPage{To: to, Why: err.Error()})
 		return
 	}
 	h.cfg.Callers.AuditLogin(caller, r.RemoteAddr)
-	http.SetCookie(w, h.sessionCookie(cookie, end))
-	show(w, r, to)
+	http.SetCookie(w, h.sessionCookie(cookie, expiry))
+	redirect(w, r, to)
 }
 
-func (h *Handler) logOut(w http.ResponseWriter, r *http.Request) {
+func (h *Handler) handleLogout(w http.ResponseWriter, r *http.Request) {
 	http.SetCookie(w, h.sessionCookie("", time.Unix(1, 0)))
 	if err := h.cfg.SignIn.LogOut(r.Context(), auth.FromContext(r.Context()), r.RemoteAddr); err != nil {
 		h.showLogin(w, r, http.StatusServiceUnavailable, loginPage{
@@ -109,18 +109,18 @@ func (h *Handler) logOut(w http.ResponseWriter, r *http.Request) {
 		})
 		return
 	}
-	show(w, r, "/ui/login?out")
+	redirect(w, r, "/ui/login?out")
 }
 
-func (h *Handler) sessionCookie(value string, end time.Time) *http.Cookie {
+func (h *Handler) sessionCookie(value string, expiry time.Time) *http.Cookie {
 	return &http.Cookie{
-		Name: auth.SessionCookie(h.cfg.Node.ClusterID()), Value: value, Path: "/", Expires: end,
+		Name: auth.SessionCookie(h.cfg.Node.ClusterID()), Value: value, Path: "/", Expires: expiry,
 		Secure: true, HttpOnly: true, SameSite: http.SameSiteStrictMode,
 	}
 }
 
-// code answers taskraft ui --code.
-func (h *Handler) code(w http.ResponseWriter, r *http.Request) {
+// handleLoginCode answers taskraft ui --code.
+func (h *Handler) handleLoginCode(w http.ResponseWriter, r *http.Request) {
 	caller := auth.FromContext(r.Context())
 	err := h.cfg.Callers.Authorize(caller, rights.Watch, auth.AnyQueue)
 	var code string
@@ -128,9 +128,9 @@ func (h *Handler) code(w http.ResponseWriter, r *http.Request) {
 		code, err = h.logins.Code(caller)
 	}
 	if err != nil {
-		p := problem.Problem{Status: refusalStatus(err), Detail: err.Error()}
-		if why, ok := errors.AsType[*auth.Rejection](err); ok {
-			p.Reason = why.Reason
+		p := problem.Problem{Status: authErrorStatus(err), Detail: err.Error()}
+		if rejection, ok := errors.AsType[*auth.Rejection](err); ok {
+			p.Reason = rejection.Reason
 		}
 		problem.Write(w, p)
 		return
@@ -139,16 +139,16 @@ func (h *Handler) code(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(map[string]string{"code": code}) // the client is gone: the error is of no use
 }
 
-// refusalStatus is the HTTP status of a failed login.
-func refusalStatus(err error) int {
+// authErrorStatus is the HTTP status of a failed login.
+func authErrorStatus(err error) int {
 	if auth.IsTemporary(err) {
 		return http.StatusServiceUnavailable
 	}
 	return http.StatusForbidden
 }
 
-// addrOf returns where a request comes from.
-func addrOf(r *http.Request) net.Addr {
+// remoteAddr returns where a request comes from.
+func remoteAddr(r *http.Request) net.Addr {
 	at, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil {
 		return nil

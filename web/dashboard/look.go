@@ -9,76 +9,78 @@ import (
 	"github.com/taskraft/taskraft/rpc/stateview"
 )
 
-// namesLooked is how many names of one kind are compared with a text.
-const namesLooked = 10_000
+// maxScannedNames is how many names of one kind are compared with a text.
+const maxScannedNames = 10_000
 
-// look searches for one text.
-type look struct {
-	h    *Handler
-	r    *http.Request
-	text string // without the word before it
-	low  string // in small letters
-	only string // the kind that the text names, as in "task 12"; "": any
-	cut  []string
+// searcher searches for one text.
+type searcher struct {
+	h         *Handler
+	r         *http.Request
+	text      string // without the word before it
+	lowerText string // in small letters
+	category  string // the kind that the text names, as in "task 12"; "": any
+	notices   []string
 
-	further       string // the page on which a search that ran out of time continues
-	furtherOutput string // the same for the search in output
+	continueURL       string // the page on which a search that ran out of time continues
+	continueOutputURL string // the same for the search in output
 }
 
-// findable are the kinds of things with which a text may begin.
-var findable = []string{"task", "batch", "queue", "worker", "schedule", "master", "token", "broadcast"}
+// searchCategories are the kinds of things with which a text may begin.
+var searchCategories = []string{"task", "batch", "queue", "worker", "schedule", "master", "token", "broadcast"}
 
-func newLook(h *Handler, r *http.Request, text string) *look {
-	l := &look{h: h, r: r, text: text}
-	if id, is := strings.CutPrefix(text, "#"); is {
-		l.only, l.text = "task", id
+func newSearcher(h *Handler, r *http.Request, text string) *searcher {
+	s := &searcher{h: h, r: r, text: text}
+	if id, isID := strings.CutPrefix(text, "#"); isID {
+		s.category, s.text = "task", id
 	}
-	if word, rest, two := strings.Cut(text, " "); two && slices.Contains(findable, strings.ToLower(word)) && !strings.Contains(strings.TrimSpace(rest), " ") {
-		l.only, l.text = strings.ToLower(word), strings.TrimSpace(rest)
+	if word, rest, hasRest := strings.Cut(text, " "); hasRest && slices.Contains(searchCategories, strings.ToLower(word)) && !strings.Contains(strings.TrimSpace(rest), " ") {
+		s.category, s.text = strings.ToLower(word), strings.TrimSpace(rest)
 	}
-	l.low = strings.ToLower(l.text)
-	return l
+	s.lowerText = strings.ToLower(s.text)
+	return s
 }
 
-// everywhere returns what matches: what the text names if there is such a thing, and otherwise what
+// searchAll returns what matches: what the text names if there is such a thing, and otherwise what
 // contains it.
-func (l *look) everywhere() []foundGroup {
-	var ids []foundGroup
-	l.table(func(m stateview.View) { ids = []foundGroup{l.tasks(m), l.batchIDs(m)} })
-	if ids = full(ids); len(ids) > 0 {
+func (s *searcher) searchAll() []searchGroup {
+	var ids []searchGroup
+	s.readState(func(m stateview.View) { ids = []searchGroup{s.findTasksByID(m), s.findBatchByID(m)} })
+	if ids = nonEmptyGroups(ids); len(ids) > 0 {
 		return ids
 	}
-	var out []foundGroup
-	l.table(func(m stateview.View) { out = append(out, l.queues(m), l.workers(m)) })
-	l.table(func(m stateview.View) { out = append(out, l.schedules(m), l.batchNames(m)) })
-	out = append(out, l.masters(), l.tokens())
-	if l.only == "" {
-		l.table(func(m stateview.View) { out = append(out, l.lists(m)) })
-		out = append(out, l.errors())
-		out = append(out, l.contents()...)
+	var out []searchGroup
+	s.readState(func(m stateview.View) { out = append(out, s.findQueues(m), s.findWorkers(m)) })
+	s.readState(func(m stateview.View) { out = append(out, s.findSchedules(m), s.findBatchesByName(m)) })
+	out = append(out, s.findMasters(), s.findTokens())
+	if s.category == "" {
+		s.readState(func(m stateview.View) { out = append(out, s.findLabelsAndKinds(m)) })
+		out = append(out, s.findErrors())
+		out = append(out, s.findInContents()...)
 	}
-	return full(out)
+	return nonEmptyGroups(out)
 }
 
-func full(groups []foundGroup) []foundGroup {
-	return slices.DeleteFunc(groups, func(g foundGroup) bool { return len(g.Items) == 0 })
+func nonEmptyGroups(groups []searchGroup) []searchGroup {
+	return slices.DeleteFunc(groups, func(g searchGroup) bool { return len(g.Items) == 0 })
 }
 
-func (l *look) table(f func(stateview.View)) { l.h.table(l.r.Context(), f) }
+func (s *searcher) readState(f func(stateview.View)) { s.h.readState(s.r.Context(), f) }
 
-func (l *look) wants(kind string) bool { return l.only == "" || l.only == kind }
+func (s *searcher) wantsCategory(category string) bool {
+	return s.category == "" || s.category == category
+}
 
 // add adds a thing if its name contains the text, and reports whether there is room for more.
-func (g *foundGroup) add(l *look, to, name, note string) bool {
-	exact := strings.EqualFold(name, l.text)
-	if !exact && !strings.Contains(strings.ToLower(name), l.low) {
+func (g *searchGroup) add(s *searcher, to, name, note string) bool {
+	exact := strings.EqualFold(name, s.text)
+	if !exact && !strings.Contains(strings.ToLower(name), s.lowerText) {
 		return true
 	}
-	if len(g.Items) == mostFound && !exact {
+	if len(g.Items) == maxResultsPerGroup && !exact {
 		g.More = true
 		return false
 	}
-	item := foundItem{To: to, Text: name, Note: note, Exact: exact}
+	item := searchResult{To: to, Text: name, Note: note, Exact: exact}
 	if exact {
 		g.Items = slices.Insert(g.Items, 0, item)
 	} else {
@@ -87,18 +89,18 @@ func (g *foundGroup) add(l *look, to, name, note string) bool {
 	return true
 }
 
-// tasks looks for a task by its id, request id and unique key, each by an index.
-func (l *look) tasks(m stateview.View) foundGroup {
-	g := foundGroup{Title: "Tasks"}
-	if !l.wants("task") && !l.wants("broadcast") {
+// findTasksByID looks for a task by its id, request id and unique key, each by an index.
+func (s *searcher) findTasksByID(m stateview.View) searchGroup {
+	g := searchGroup{Title: "Tasks"}
+	if !s.wantsCategory("task") && !s.wantsCategory("broadcast") {
 		return g
 	}
-	id, _ := strconv.ParseUint(l.text, 10, 64)
+	id, _ := strconv.ParseUint(s.text, 10, 64)
 	seen := make(map[uint64]bool)
 	for _, by := range []struct {
 		id   uint64
 		note string
-	}{{id, ""}, {m.TaskOfRequest(l.text), "by its idempotency key"}, {m.TaskOfUniqueKey(l.text), "by its unique key"}} {
+	}{{id, ""}, {m.TaskOfRequest(s.text), "by its idempotency key"}, {m.TaskOfUniqueKey(s.text), "by its unique key"}} {
 		t, known := m.Task(by.id)
 		if !known || seen[by.id] {
 			continue
@@ -111,16 +113,16 @@ func (l *look) tasks(m stateview.View) foundGroup {
 		if by.note != "" {
 			note += ", " + by.note
 		}
-		g.Items = append(g.Items, foundItem{To: "ui/tasks/" + strconv.FormatUint(by.id, 10), Text: text, Note: note, Exact: true})
+		g.Items = append(g.Items, searchResult{To: "ui/tasks/" + strconv.FormatUint(by.id, 10), Text: text, Note: note, Exact: true})
 	}
 	return g
 }
 
-func (l *look) batchIDs(m stateview.View) foundGroup {
-	g := foundGroup{Title: "Batches"}
-	id, err := strconv.ParseUint(l.text, 10, 64)
-	if b := m.Batch(id); err == nil && b != nil && l.wants("batch") {
-		g.Items = append(g.Items, foundItem{To: "ui/batches/" + l.text, Text: "batch " + l.text, Note: b.Name, Exact: true})
+func (s *searcher) findBatchByID(m stateview.View) searchGroup {
+	g := searchGroup{Title: "Batches"}
+	id, err := strconv.ParseUint(s.text, 10, 64)
+	if b := m.Batch(id); err == nil && b != nil && s.wantsCategory("batch") {
+		g.Items = append(g.Items, searchResult{To: "ui/batches/" + s.text, Text: "batch " + s.text, Note: b.Name, Exact: true})
 	}
 	return g
 }

@@ -15,119 +15,119 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-// errors finds errors by their title or their example. What varies within one group, such as a number, may differ.
-func (l *look) errors() foundGroup {
-	g := foundGroup{Title: "Errors"}
-	alike := strings.ToLower(traceback.Title(l.text))
-	all := l.h.causes(l.r.Context(), "")
+// findErrors finds errors by their title or their example. What varies within one group, such as a number, may differ.
+func (s *searcher) findErrors() searchGroup {
+	g := searchGroup{Title: "Errors"}
+	normalized := strings.ToLower(traceback.Title(s.text))
+	all := s.h.listCauses(s.r.Context(), "")
 	slices.SortFunc(all, causeOrders[0].compare)
 	for _, c := range all {
 		if c.Dead == 0 && c.Failures == 1 { // contents finds its one task
 			continue
 		}
 		title := strings.ToLower(c.Title)
-		similar := strings.Trim(alike, "# ") != "" && strings.Contains(title, alike)
-		if !similar && !strings.Contains(title, l.low) && !strings.Contains(strings.ToLower(c.Message), l.low) {
+		similar := strings.Trim(normalized, "# ") != "" && strings.Contains(title, normalized)
+		if !similar && !strings.Contains(title, s.lowerText) && !strings.Contains(strings.ToLower(c.Message), s.lowerText) {
 			continue
 		}
-		if g.More = len(g.Items) == mostFound; g.More {
+		if g.More = len(g.Items) == maxResultsPerGroup; g.More {
 			break
 		}
 		note := plural(int(c.Failures), "failure") + " in " + strings.Join(c.Queues(), ", ")
 		if c.Kind != "" {
 			note += ", kind " + c.Kind
 		}
-		g.Items = append(g.Items, foundItem{To: c.To(), Text: c.Title, Note: note, said: true})
+		g.Items = append(g.Items, searchResult{To: c.To(), Text: c.Title, Note: note, inContent: true})
 	}
 	return g
 }
 
-// contents searches the tasks, then the archive, and the stored output. The API limits the time of each
+// findInContents searches the tasks, then the archive, and the stored output. The API limits the time of each
 // search, and leaves out what the viewer may not read.
-func (l *look) contents() []foundGroup {
-	tasks := foundGroup{Title: "In payloads, results and errors", All: address("ui/tasks", url.Values{"text": {l.text}})}
-	var output foundGroup
+func (s *searcher) findInContents() []searchGroup {
+	tasks := searchGroup{Title: "In payloads, results and errors", All: pageURL("ui/tasks", url.Values{"text": {s.text}})}
+	var output searchGroup
 	var wg sync.WaitGroup
-	wg.Go(func() { output = l.output("") })
-	resp, _ := l.h.tasks.ListTasks(l.r.Context(), &taskraftv1.ListTasksRequest{PageSize: mostFound, Filter: "text=" + strconv.Quote(l.text), Full: true, Consistency: stale})
+	wg.Go(func() { output = s.findInOutput("") })
+	resp, _ := s.h.tasks.ListTasks(s.r.Context(), &taskraftv1.ListTasksRequest{PageSize: maxResultsPerGroup, Filter: "text=" + strconv.Quote(s.text), Full: true, Consistency: stale})
 	wg.Wait()
 	for _, t := range resp.GetTasks() {
 		texts := []string{string(t.GetSpec().GetPayload()), t.GetError()}
-		if p := programOf(t, t.GetResult()); p != nil {
-			texts = append(texts, string(p.out()), string(p.err()))
+		if p := parseCommandResult(t, t.GetResult()); p != nil {
+			texts = append(texts, string(p.stdout()), string(p.stderr()))
 		}
-		tasks.Items = append(tasks.Items, taskItem(t.GetId(), taskNote(t), l.quote(append(texts, string(t.GetResult()))...)))
+		tasks.Items = append(tasks.Items, newTaskResult(t.GetId(), taskNote(t), s.excerpt(append(texts, string(t.GetResult()))...)))
 	}
 	if to := resp.GetSearchedTo(); to != 0 {
-		l.cut, l.further = append(l.cut, "Payloads, results and errors: searched back to task "+number(to)+"."), tasks.All
+		s.notices, s.continueURL = append(s.notices, "Payloads, results and errors: searched back to task "+formatNumber(to)+"."), tasks.All
 	}
-	l.warn(resp.GetWarning())
-	tasks.More = len(tasks.Items) == mostFound && resp.GetNextPageToken() != ""
-	return []foundGroup{tasks, output}
+	s.addWarning(resp.GetWarning())
+	tasks.More = len(tasks.Items) == maxResultsPerGroup && resp.GetNextPageToken() != ""
+	return []searchGroup{tasks, output}
 }
 
-// output searches the stored output from a page token. It lists the first matching line of each attempt.
-func (l *look) output(token string) foundGroup {
-	g := foundGroup{Title: "In output"}
-	resp, err := l.h.tasks.SearchOutput(l.r.Context(), &taskraftv1.SearchOutputRequest{
-		Text: l.text, IgnoreCase: true, PageSize: 4 * mostFound, PageToken: token, Consistency: stale,
+// findInOutput searches the stored output from a page token. It lists the first matching line of each attempt.
+func (s *searcher) findInOutput(token string) searchGroup {
+	g := searchGroup{Title: "In output"}
+	resp, err := s.h.tasks.SearchOutput(s.r.Context(), &taskraftv1.SearchOutputRequest{
+		Text: s.text, IgnoreCase: true, PageSize: 4 * maxResultsPerGroup, PageToken: token, Consistency: stale,
 	})
 	if err != nil && (token != "" || problem.FromError(err).Status >= http.StatusInternalServerError) {
-		l.cut = append(l.cut, "The output cannot be searched: "+visible(problem.FromError(err).Detail))
+		s.notices = append(s.notices, "The output cannot be searched: "+revealInvisible(problem.FromError(err).Detail))
 	}
-	l.warn(resp.GetWarning())
+	s.addWarning(resp.GetWarning())
 	for _, line := range resp.GetLines() {
-		item := taskItem(line.GetTask(), fmt.Sprint("attempt ", line.GetAttempt()), l.quote(string(printed([]byte(line.GetText()))), line.GetText()))
-		item.To = fmt.Sprintf("ui/output/%d/%d/find?q=%s", line.GetTask(), line.GetFence(), url.QueryEscape(l.text))
-		if slices.ContainsFunc(g.Items, func(x foundItem) bool { return x.To == item.To }) {
+		item := newTaskResult(line.GetTask(), fmt.Sprint("attempt ", line.GetAttempt()), s.excerpt(string(renderTerminalOutput([]byte(line.GetText()))), line.GetText()))
+		item.To = fmt.Sprintf("ui/output/%d/%d/find?q=%s", line.GetTask(), line.GetFence(), url.QueryEscape(s.text))
+		if slices.ContainsFunc(g.Items, func(x searchResult) bool { return x.To == item.To }) {
 			continue
 		}
-		if t, err := l.h.taskNow(l.r.Context(), line.GetTask()); err == nil {
+		if t, err := s.h.getTask(s.r.Context(), line.GetTask()); err == nil {
 			item.Note += "; " + taskNote(t)
 		}
 		g.Items = append(g.Items, item)
 	}
 	if next := resp.GetNextPageToken(); next != "" {
-		l.cut = append(l.cut, "There is more output to search.")
-		l.furtherOutput = address("ui/find", url.Values{"q": {l.text}, "output": {next}})
+		s.notices = append(s.notices, "There is more output to search.")
+		s.continueOutputURL = pageURL("ui/find", url.Values{"q": {s.text}, "output": {next}})
 	}
 	return g
 }
 
-// warn reports why matches may be missing. Both searches read the archive, and may give the same reason.
-func (l *look) warn(why string) {
-	if why != "" && !slices.Contains(l.cut, upper(why)) {
-		l.cut = append(l.cut, upper(why))
+// addWarning reports why matches may be missing. Both searches read the archive, and may give the same reason.
+func (s *searcher) addWarning(message string) {
+	if message != "" && !slices.Contains(s.notices, capitalize(message)) {
+		s.notices = append(s.notices, capitalize(message))
 	}
 }
 
 func taskNote(t *taskraftv1.Task) string {
-	note := fmt.Sprintf("%s, %s in %s, submitted %s", state(t.GetState()), t.GetSpec().GetKind(), t.GetSpec().GetQueue(), age(t.GetSubmitTime()))
+	note := fmt.Sprintf("%s, %s in %s, submitted %s", stateName(t.GetState()), t.GetSpec().GetKind(), t.GetSpec().GetQueue(), formatAge(t.GetSubmitTime()))
 	if t.GetArchived() {
 		note += ", archived"
 	}
 	return note
 }
 
-func taskItem(id uint64, note, quote string) foundItem {
-	return foundItem{To: fmt.Sprint("ui/tasks/", id), Text: fmt.Sprint("task ", id), Note: note, Quote: quote, said: true, task: id}
+func newTaskResult(id uint64, note, quote string) searchResult {
+	return searchResult{To: fmt.Sprint("ui/tasks/", id), Text: fmt.Sprint("task ", id), Note: note, Quote: quote, inContent: true, task: id}
 }
 
-// quote returns the surroundings of the first occurrence in these texts.
-func (l *look) quote(texts ...string) string {
+// excerpt returns the surroundings of the first occurrence in these texts.
+func (s *searcher) excerpt(texts ...string) string {
 	const before = 40
 	for _, text := range texts {
-		at := min(strings.Index(strings.ToLower(text), l.low), len(text)-1) // a letter may be longer in lower case
+		at := min(strings.Index(strings.ToLower(text), s.lowerText), len(text)-1) // a letter may be longer in lower case
 		if at < 0 {
 			continue
 		}
 		if at <= before {
-			return short(text)
+			return shortenText(text)
 		}
 		for at -= before; at > 0 && !utf8.RuneStart(text[at]); {
 			at--
 		}
-		return "…" + short(text[at:])
+		return "…" + shortenText(text[at:])
 	}
 	return ""
 }

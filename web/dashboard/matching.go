@@ -8,16 +8,16 @@ import (
 
 // The states of tasks that can be cancelled, changed and retried.
 var (
-	living  = []string{"SCHEDULED", "READY", "RUNNING", "STOPPING"}
-	waiting = []string{"SCHEDULED", "READY"}
-	failed  = []string{"DEAD", "CANCELLED"}
+	unfinishedStates = []string{"SCHEDULED", "READY", "RUNNING", "STOPPING"}
+	waitingStates    = []string{"SCHEDULED", "READY"}
+	retryableStates  = []string{"DEAD", "CANCELLED"}
 )
 
 // bulkAction is a button for all tasks that match a filter.
 type bulkAction struct{ Verb, Text, Target string }
 
 // Bulk returns the actions that would change some of the matching tasks.
-func (p *taskPage) Bulk() (out []bulkAction) {
+func (p *taskListPage) Bulk() (out []bulkAction) {
 	f := p.Filter
 	if len(p.Tasks) == 0 || f.String() == "" || f.onlyArchived() {
 		return nil
@@ -27,7 +27,7 @@ func (p *taskPage) Bulk() (out []bulkAction) {
 			states = slices.DeleteFunc(slices.Clone(states), func(s string) bool { return !f.Has(s) })
 		}
 		if slices.ContainsFunc(states, func(s string) bool { return p.counts == nil || p.counts[s] > 0 }) {
-			out = append(out, bulkAction{verb, text, f.within(states)})
+			out = append(out, bulkAction{verb, text, f.withStates(states)})
 		}
 	}
 	switch {
@@ -36,16 +36,16 @@ func (p *taskPage) Bulk() (out []bulkAction) {
 	case len(f.States) == 0:
 		add("filter.again", "Retry all that failed", "DEAD")
 	default:
-		add("filter.again", "Retry all that match", failed...)
+		add("filter.again", "Retry all that match", retryableStates...)
 	}
 	add("filter.now", "Run all now", "SCHEDULED")
-	add("filter.priority", "Set priority", waiting...)
-	add("filter.cancel", "Cancel all that match", living...)
+	add("filter.priority", "Set priority", waitingStates...)
+	add("filter.cancel", "Cancel all that match", unfinishedStates...)
 	return out
 }
 
-// within is the filter with other states, for a bulk action.
-func (f *taskFilter) within(states []string) string {
+// withStates is the filter with other states, for a bulk action.
+func (f *taskFilter) withStates(states []string) string {
 	narrow := *f
 	narrow.States = states
 	narrow.More = slices.DeleteFunc(slices.Clone(f.More), func(x *filterField) bool { return x.Name == "archived" })
@@ -55,8 +55,8 @@ func (f *taskFilter) within(states []string) string {
 // Queue is the one that the filter names, and else stands for all.
 func (f *taskFilter) Queue() string { return cmp.Or(f.value("queue"), "*") }
 
-// deadTerms are the fields by which dead tasks are retried together, by their names there.
-var deadTerms = map[string]string{"queue": "queue", "kind": "kind", "error": "group"}
+// deadFilterFields are the fields by which dead tasks are retried together, by their names there.
+var deadFilterFields = map[string]string{"queue": "queue", "kind": "kind", "error": "group"}
 
 // DeadQuery names the dead tasks of the filter for the action that retries them; "" if it asks for others
 // or for more than that action knows.
@@ -66,7 +66,7 @@ func (f *taskFilter) DeadQuery() string {
 	}
 	q := url.Values{"dead": {"1"}}
 	for field := range f.fields {
-		name, known := deadTerms[field.Name]
+		name, known := deadFilterFields[field.Name]
 		switch {
 		case len(field.Values) == 0:
 		case !known:

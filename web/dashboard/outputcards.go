@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	attemptsShown = 5        // at a time; the timeline links to all
-	outputShown   = 32 << 10 // bytes of one attempt at a time
+	maxOutputCards  = 5        // at a time; the timeline links to all
+	outputCardBytes = 32 << 10 // bytes of one attempt at a time
 )
 
 // outputCards is the output of a task, attempt by attempt.
@@ -30,42 +30,42 @@ type outputCards struct {
 type outputCard struct {
 	*taskraftv1.AttemptOutput
 	Title, Outcome, Worker, Note string
-	Folded, Open                 []outputRun
+	Folded, Open                 []styledText
 	Stderr                       bool   // some of the lines are standard error
 	Download                     string // an address without its last word: output, stdout or stderr
 	First, Earlier, Later, Last  string // the addresses of other parts
 }
 
-// outputRun is text with one look. Class has the words err, gap and hit.
-type outputRun struct{ Class, Text string }
+// styledText is text with one look. Class has the words err, gap and hit.
+type styledText struct{ Class, Text string }
 
-// outputLink is the address of an attempt's card, with more parameters.
-func outputLink(id, fence uint64, more string) string {
-	return fmt.Sprintf("ui/tasks/%d?fence=%d%s#output-%[2]d", id, fence, more)
+// outputCardURL is the address of an attempt's card, with more parameters.
+func outputCardURL(id, fence uint64, params string) string {
+	return fmt.Sprintf("ui/tasks/%d?fence=%d%s#output-%[2]d", id, fence, params)
 }
 
-// outputCards reads the output of the newest attempts, or of those around the one that the address selects.
-func (h *Handler) outputCards(r *http.Request, t *taskraftv1.Task) (out outputCards) {
+// loadOutputCards reads the output of the newest attempts, or of those around the one that the address selects.
+func (h *Handler) loadOutputCards(r *http.Request, t *taskraftv1.Task) (out outputCards) {
 	if t.GetAttempts() == 0 && len(t.GetEnded()) == 0 {
 		return out
 	}
-	reader, query := h.outputOf(r, t), r.URL.Query()
+	reader, query := h.newOutputReader(r, t), r.URL.Query()
 	selected, _ := strconv.ParseUint(query.Get("fence"), 10, 64) // anything else selects none
-	list, err := reader.page(0, 0, 1, "")
+	list, err := reader.readPage(0, 0, 1, "")
 	attempts := slices.DeleteFunc(list.GetAttempts(), func(a *taskraftv1.AttemptOutput) bool { return a.GetSize() == 0 })
 	slices.Reverse(attempts)
-	at := max(slices.IndexFunc(attempts, func(a *taskraftv1.AttemptOutput) bool { return a.GetFence() == selected }), 0)
+	selectedIndex := max(slices.IndexFunc(attempts, func(a *taskraftv1.AttemptOutput) bool { return a.GetFence() == selected }), 0)
 	out.Links = make(map[uint64]string)
 	for i, a := range attempts {
-		link := outputLink(t.GetId(), a.GetFence(), "")
+		link := outputCardURL(t.GetId(), a.GetFence(), "")
 		out.Links[a.GetFence()] = link
 		switch {
-		case err != nil, i < at-at%attemptsShown:
-		case len(out.Cards) < attemptsShown:
-			from, bad := strconv.ParseUint(query.Get("offset"), 10, 64)
-			atEnd := bad != nil || a.GetFence() != selected || from >= a.GetSize()
+		case err != nil, i < selectedIndex-selectedIndex%maxOutputCards:
+		case len(out.Cards) < maxOutputCards:
+			from, parseErr := strconv.ParseUint(query.Get("offset"), 10, 64)
+			atEnd := parseErr != nil || a.GetFence() != selected || from >= a.GetSize()
 			if atEnd {
-				from = a.GetSize() - min(a.GetSize(), outputShown)
+				from = a.GetSize() - min(a.GetSize(), outputCardBytes)
 			}
 			c := newOutputCard(t, a)
 			if err = c.read(reader, from, query.Get("mark"), atEnd); err == nil {
@@ -81,8 +81,8 @@ func (h *Handler) outputCards(r *http.Request, t *taskraftv1.Task) (out outputCa
 	return out
 }
 
-// hasLast reports whether a card has all the output of the task's last attempt.
-func (o outputCards) hasLast(t *taskraftv1.Task) bool {
+// hasCompleteLastAttempt reports whether a card has all the output of the task's last attempt.
+func (o outputCards) hasCompleteLastAttempt(t *taskraftv1.Task) bool {
 	return len(o.Cards) > 0 && o.Cards[0].GetFence() == lastFence(t) && o.Cards[0].GetComplete()
 }
 
@@ -107,66 +107,68 @@ func newOutputCard(t *taskraftv1.Task, a *taskraftv1.AttemptOutput) *outputCard 
 			c.Outcome, c.Worker, c.Note = e.GetCause(), e.GetWorkerId(), e.GetError()
 		}
 	}
-	switch p := programOf(t, t.GetResult()); {
+	switch p := parseCommandResult(t, t.GetResult()); {
 	case t.GetFinishTime() == nil && t.GetAttempt().GetFence() == a.GetFence():
 		c.Outcome, c.Worker, c.Note = "running", t.GetAttempt().GetWorkerId(), ""
 	case p != nil && t.GetFinishTime() != nil && a.GetFence() == lastFence(t):
-		c.Note = p.ended()
+		c.Note = p.exitSummary()
 	}
 	return c
 }
 
 // read fills the card from an offset. It highlights the lines that contain mark, and may fold all but the last lines.
 func (c *outputCard) read(reader *outputReader, from uint64, mark string, fold bool) error {
-	var lines []outputRun
+	var lines []styledText
 	var text []byte // of one stream, without a gap: chunks may split characters and lines
-	at, room, stderr := from, outputShown, false
+	position, remaining, stderr := from, outputCardBytes, false
 	skipTo := func(offset uint64) {
 		lines, text = appendLines(lines, text, stderr, mark), nil
-		if offset > at {
-			lines = append(lines, outputRun{"gap", missingText(offset - at)})
-			at = offset
+		if offset > position {
+			lines = append(lines, styledText{"gap", gapNotice(offset - position)})
+			position = offset
 		}
 	}
-	for chunk, err := range reader.chunks(c.GetFence(), from, outputShown) {
+	for chunk, err := range reader.chunks(c.GetFence(), from, outputCardBytes) {
 		if err != nil {
 			return err
 		}
-		if chunk.GetOffset() > at || isStderr(chunk) != stderr {
+		if chunk.GetOffset() > position || isStderr(chunk) != stderr {
 			skipTo(chunk.GetOffset())
 		}
-		data := chunk.GetData()[min(at, endOf(chunk))-chunk.GetOffset():]
-		data = data[:min(len(data), room)]
-		text, stderr, at = append(text, data...), isStderr(chunk), at+uint64(len(data))
+		data := chunk.GetData()[min(position, chunkEnd(chunk))-chunk.GetOffset():]
+		data = data[:min(len(data), remaining)]
+		text, stderr, position = append(text, data...), isStderr(chunk), position+uint64(len(data))
 		c.Stderr = c.Stderr || stderr && len(data) > 0
-		if room -= len(data); room == 0 {
+		if remaining -= len(data); remaining == 0 {
 			break
 		}
 	}
-	if skipTo(at); room > 0 {
+	if skipTo(position); remaining > 0 {
 		skipTo(c.GetSize())
 	}
 	folded := 0
-	if fold && len(lines) > 2*headLines {
-		folded = len(lines) - headLines
+	if fold && len(lines) > 2*unfoldedLines {
+		folded = len(lines) - unfoldedLines
 	}
-	c.Folded, c.Open = joinRuns(lines[:folded]), joinRuns(lines[folded:])
-	link := func(offset uint64) string { return outputLink(reader.id, c.GetFence(), fmt.Sprint("&offset=", offset)) }
+	c.Folded, c.Open = mergeStyledText(lines[:folded]), mergeStyledText(lines[folded:])
+	link := func(offset uint64) string {
+		return outputCardURL(reader.id, c.GetFence(), fmt.Sprint("&offset=", offset))
+	}
 	if from > 0 {
-		c.First, c.Earlier = link(0), link(from-min(from, outputShown))
+		c.First, c.Earlier = link(0), link(from-min(from, outputCardBytes))
 	}
-	if at < c.GetSize() {
-		c.Later, c.Last = link(at), outputLink(reader.id, c.GetFence(), "")
+	if position < c.GetSize() {
+		c.Later, c.Last = link(position), outputCardURL(reader.id, c.GetFence(), "")
 	}
 	return nil
 }
 
-func missingText(n uint64) string { return fmt.Sprintf("[%d bytes of output are missing here]", n) }
+func gapNotice(n uint64) string { return fmt.Sprintf("[%d bytes of output are missing here]", n) }
 
-func appendLines(lines []outputRun, text []byte, stderr bool, mark string) []outputRun {
+func appendLines(lines []styledText, text []byte, stderr bool, mark string) []styledText {
 	mark = strings.ToLower(mark)
-	for line := range bytes.Lines(printed(text)) {
-		run := outputRun{Text: visible(strings.ToValidUTF8(string(line), "?"))}
+	for line := range bytes.Lines(renderTerminalOutput(text)) {
+		run := styledText{Text: revealInvisible(strings.ToValidUTF8(string(line), "?"))}
 		if stderr {
 			run.Class = "err"
 		}
@@ -178,13 +180,13 @@ func appendLines(lines []outputRun, text []byte, stderr bool, mark string) []out
 	return lines
 }
 
-// joinRuns joins the neighbours that look the same.
-func joinRuns(lines []outputRun) (out []outputRun) {
+// mergeStyledText joins the neighbours that look the same.
+func mergeStyledText(lines []styledText) (out []styledText) {
 	var text strings.Builder
 	for i, line := range lines {
 		text.WriteString(line.Text)
 		if i+1 == len(lines) || lines[i+1].Class != line.Class {
-			out = append(out, outputRun{line.Class, text.String()})
+			out = append(out, styledText{line.Class, text.String()})
 			text.Reset()
 		}
 	}

@@ -13,36 +13,36 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// leaderPatience is how long a page waits for the leader's output before it shows this master's copy.
-const leaderPatience = 3 * time.Second
+// leaderOutputTimeout is how long a page waits for the leader's output before it shows this master's copy.
+const leaderOutputTimeout = 3 * time.Second
 
 // outputReader reads one task's output with the viewer's permissions.
 type outputReader struct {
-	h      *Handler
-	r      *http.Request
-	id     uint64
-	leader bool // the leader may have output that this master lacks
+	h         *Handler
+	r         *http.Request
+	id        uint64
+	tryLeader bool // the leader may have output that this master lacks
 }
 
-func (h *Handler) outputOf(r *http.Request, t *taskraftv1.Task) *outputReader {
-	return &outputReader{h: h, r: r, id: t.GetId(), leader: h.recent(t)}
+func (h *Handler) newOutputReader(r *http.Request, t *taskraftv1.Task) *outputReader {
+	return &outputReader{h: h, r: r, id: t.GetId(), tryLeader: h.leaderMayHaveOutput(t)}
 }
 
-// page reads up to size bytes from an offset. Fence 0 selects all attempts.
-func (o *outputReader) page(fence, offset uint64, size int32, token string) (*taskraftv1.ReadOutputResponse, error) {
-	if o.leader {
-		ctx, cancel := context.WithTimeout(o.r.Context(), leaderPatience)
+// readPage reads up to size bytes from an offset. Fence 0 selects all attempts.
+func (o *outputReader) readPage(fence, offset uint64, size int32, token string) (*taskraftv1.ReadOutputResponse, error) {
+	if o.tryLeader {
+		ctx, cancel := context.WithTimeout(o.r.Context(), leaderOutputTimeout)
 		defer cancel()
 		path := fmt.Sprintf("/v1/tasks/%d/output?fence=%d&offset=%d&page_size=%d", o.id, fence, offset, size)
 		if token != "" {
 			path += "&page_token=" + url.QueryEscape(token)
 		}
 		resp := new(taskraftv1.ReadOutputResponse)
-		status, body := o.h.call(o.r.WithContext(ctx), http.MethodGet, path, nil)
+		status, body := o.h.callAPIBody(o.r.WithContext(ctx), http.MethodGet, path, nil)
 		if status == http.StatusOK && (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(body, resp) == nil {
 			return resp, nil
 		}
-		o.leader = false
+		o.tryLeader = false
 	}
 	return o.h.tasks.ReadOutput(o.r.Context(), &taskraftv1.ReadOutputRequest{
 		Id: o.id, Fence: fence, Offset: offset, PageSize: size, PageToken: token, Consistency: stale,
@@ -53,7 +53,7 @@ func (o *outputReader) page(fence, offset uint64, size int32, token string) (*ta
 func (o *outputReader) chunks(fence, offset uint64, size int32) iter.Seq2[*taskraftv1.OutputChunk, error] {
 	return func(yield func(*taskraftv1.OutputChunk, error) bool) {
 		for token := ""; ; {
-			resp, err := o.page(fence, offset, size, token)
+			resp, err := o.readPage(fence, offset, size, token)
 			if err != nil {
 				yield(nil, err)
 				return
@@ -72,4 +72,4 @@ func (o *outputReader) chunks(fence, offset uint64, size int32) iter.Seq2[*taskr
 
 func isStderr(c *taskraftv1.OutputChunk) bool { return c.GetStream() == taskraftv1.OutputStream_STDERR }
 
-func endOf(c *taskraftv1.OutputChunk) uint64 { return c.GetOffset() + uint64(len(c.GetData())) }
+func chunkEnd(c *taskraftv1.OutputChunk) uint64 { return c.GetOffset() + uint64(len(c.GetData())) }

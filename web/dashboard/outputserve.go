@@ -11,59 +11,59 @@ import (
 )
 
 const (
-	outputPage    = 1 << 20  // bytes
-	outputScanned = 64 << 20 // bytes of an attempt in which a line is looked for
-	linesBefore   = 5        // that are shown before it
+	outputPageBytes    = 1 << 20  // bytes
+	maxOutputScanBytes = 64 << 20 // bytes of an attempt in which a line is looked for
+	contextLines       = 5        // that are shown before it
 )
 
-// attemptOutput serves an attempt's output as a file, or leads to the first line that contains a text.
-func (h *Handler) attemptOutput(w http.ResponseWriter, r *http.Request) {
-	t, err := h.taskNow(r.Context(), taskID(r))
+// serveAttemptOutput serves an attempt's output as a file, or leads to the first line that contains a text.
+func (h *Handler) serveAttemptOutput(w http.ResponseWriter, r *http.Request) {
+	t, err := h.getTask(r.Context(), pathTaskID(r))
 	fence, _ := strconv.ParseUint(r.PathValue("fence"), 10, 64)
 	switch part := r.PathValue("part"); {
 	case err != nil:
 	case fence != 0 && part == "find":
 		text := r.URL.Query().Get("q")
-		more := "&mark=" + url.QueryEscape(text)
-		if offset, found := h.outputOf(r, t).locate(fence, text); found {
-			more += fmt.Sprint("&offset=", offset)
+		params := "&mark=" + url.QueryEscape(text)
+		if offset, found := h.newOutputReader(r, t).locate(fence, text); found {
+			params += fmt.Sprint("&offset=", offset)
 		}
-		show(w, r, "/"+outputLink(t.GetId(), fence, more))
+		redirect(w, r, "/"+outputCardURL(t.GetId(), fence, params))
 	case fence != 0 && (part == "output" || part == "stdout" || part == "stderr"):
-		err = h.outputOf(r, t).download(w, fence, part)
+		err = h.newOutputReader(r, t).download(w, fence, part)
 	default:
-		h.fail(w, r, http.StatusNotFound, noSuchOutput)
+		h.showError(w, r, http.StatusNotFound, noSuchOutputText)
 	}
 	if err != nil {
 		p := problem.FromError(err)
-		h.fail(w, r, p.Status, p.Detail)
+		h.showError(w, r, p.Status, p.Detail)
 	}
 }
 
 // download writes one stream or both, with a notice for each gap. It returns an error only before the first byte.
 func (o *outputReader) download(w http.ResponseWriter, fence uint64, part string) error {
-	list, err := o.page(fence, 0, 1, "")
+	list, err := o.readPage(fence, 0, 1, "")
 	if err != nil {
 		return err
 	}
 	if len(list.GetAttempts()) == 0 {
-		o.h.fail(w, o.r, http.StatusNotFound, noSuchOutput)
+		o.h.showError(w, o.r, http.StatusNotFound, noSuchOutputText)
 		return nil
 	}
 	attempt := list.GetAttempts()[0]
-	asAttachment(w, fmt.Sprintf("task-%d-attempt-%d-%s", o.id, attempt.GetAttempt(), part))
+	setAttachmentHeaders(w, fmt.Sprintf("task-%d-attempt-%d-%s", o.id, attempt.GetAttempt(), part))
 	var at uint64
 	skipTo := func(offset uint64) {
 		if offset > at {
-			fmt.Fprintf(w, "\n%s\n", missingText(offset-at))
+			fmt.Fprintf(w, "\n%s\n", gapNotice(offset-at))
 		}
 	}
-	for c, err := range o.chunks(fence, 0, outputPage) {
+	for c, err := range o.chunks(fence, 0, outputPageBytes) {
 		if err != nil {
 			panic(http.ErrAbortHandler) // so that the browser reports a failed download
 		}
 		skipTo(c.GetOffset())
-		if at = endOf(c); part == "output" || isStderr(c) == (part == "stderr") {
+		if at = chunkEnd(c); part == "output" || isStderr(c) == (part == "stderr") {
 			_, _ = w.Write(c.GetData()) // if the browser is gone, the next read fails
 		}
 	}
@@ -77,21 +77,21 @@ func (o *outputReader) locate(fence uint64, text string) (offset uint64, found b
 	wanted := bytes.ToLower([]byte(text))
 	var window []byte // begins at offset
 	scanned := 0
-	for c, err := range o.chunks(fence, 0, outputPage) {
-		if err != nil || scanned > outputScanned {
+	for c, err := range o.chunks(fence, 0, outputPageBytes) {
+		if err != nil || scanned > maxOutputScanBytes {
 			break
 		}
 		if c.GetOffset() != offset+uint64(len(window)) {
 			window = nil
 		}
 		window = append(window[max(len(window)-overlap, 0):], c.GetData()...)
-		offset, scanned = endOf(c)-uint64(len(window)), scanned+len(window)
+		offset, scanned = chunkEnd(c)-uint64(len(window)), scanned+len(window)
 		at := min(bytes.Index(bytes.ToLower(window), wanted), len(window)) // a letter may be longer in lower case
 		if at < 0 {
 			continue
 		}
 		lines := bytes.SplitAfter(window[max(at-overlap/2, 0):at], []byte("\n"))
-		for _, line := range lines[max(len(lines)-linesBefore-1, 0):] {
+		for _, line := range lines[max(len(lines)-contextLines-1, 0):] {
 			at -= len(line)
 		}
 		return offset + uint64(at), true

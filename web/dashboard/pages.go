@@ -12,33 +12,33 @@ import (
 )
 
 const (
-	pageSize        = 50
-	errorsPreviewed = 3 // on the overview and on a queue's page
-	stale           = taskraftv1.Consistency_STALE
+	pageSize          = 50
+	errorPreviewCount = 3 // on the overview and on a queue's page
+	stale             = taskraftv1.Consistency_STALE
 )
 
-// overview is the first page.
-type overview struct {
+// overviewPage is the first page.
+type overviewPage struct {
 	Status   cluster.Status
-	Members  []member
+	Members  []memberView
 	Sum      taskraftv1.Queue
 	Sessions int
 	Slots    int
 	Oldest   string
 	Queues   []*taskraftv1.Queue // the busiest
-	Charts   *charts
+	Charts   *chartPanel
 	Errors   *errorList
 }
 
-// member is a master with what it lags behind.
-type member struct {
+// memberView is a master with what it lags behind.
+type memberView struct {
 	cluster.Member
 	Behind uint64
 	Page   string // its dashboard
 }
 
-func (h *Handler) masters(r *http.Request) []member {
-	var out []member
+func (h *Handler) memberViews(r *http.Request) []memberView {
+	var out []memberView
 	var newest uint64
 	list := h.members.get(r.Context(), h.cfg.Node)
 	for _, m := range list {
@@ -47,7 +47,7 @@ func (h *Handler) masters(r *http.Request) []member {
 		}
 	}
 	for _, m := range list {
-		out = append(out, member{m, newest - min(m.AppliedIndex, newest), scheme(r) + m.HTTP + "/ui/"})
+		out = append(out, memberView{m, newest - min(m.AppliedIndex, newest), urlScheme(r) + m.HTTP + "/ui/"})
 	}
 	return out
 }
@@ -67,13 +67,13 @@ func (h *Handler) allQueues(ctx context.Context) ([]*taskraftv1.Queue, error) {
 	}
 }
 
-func (h *Handler) overview(r *http.Request) (string, any, error) {
+func (h *Handler) loadOverview(r *http.Request) (string, any, error) {
 	queues, err := h.allQueues(r.Context())
 	if err != nil {
 		return "", nil, err
 	}
-	o := &overview{Status: h.cfg.Node.Status(), Members: h.masters(r), Oldest: "–", Charts: h.charts(r, "")}
-	o.Errors = h.errorsOf(r, "", causeOrders[2], 0, errorsPreviewed)
+	o := &overviewPage{Status: h.cfg.Node.Status(), Members: h.memberViews(r), Oldest: "–", Charts: h.loadCharts(r, "")}
+	o.Errors = h.newErrorList(r, "", causeOrders[2], 0, errorPreviewCount)
 	for _, q := range queues {
 		o.Sum.Scheduled += q.GetScheduled()
 		o.Sum.Ready += q.GetReady()
@@ -87,14 +87,14 @@ func (h *Handler) overview(r *http.Request) (string, any, error) {
 		}
 	}
 	if t := o.Sum.GetOldestReadyTime(); t != nil {
-		o.Oldest = coarse(time.Since(t.AsTime()))
+		o.Oldest = formatCoarseDuration(time.Since(t.AsTime()))
 	}
-	live := func(q *taskraftv1.Queue) int64 {
+	taskCount := func(q *taskraftv1.Queue) int64 {
 		return int64(q.GetReady() + q.GetRunning() + q.GetScheduled() + q.GetDead())
 	}
-	slices.SortStableFunc(queues, func(a, b *taskraftv1.Queue) int { return int(live(b) - live(a)) })
+	slices.SortStableFunc(queues, func(a, b *taskraftv1.Queue) int { return int(taskCount(b) - taskCount(a)) })
 	o.Queues = queues[:min(len(queues), 8)]
-	h.table(r.Context(), func(m stateview.View) {
+	h.readState(r.Context(), func(m stateview.View) {
 		for s := range m.Sessions() {
 			o.Sessions++
 			o.Slots += s.Slots
@@ -103,7 +103,7 @@ func (h *Handler) overview(r *http.Request) (string, any, error) {
 	return "Overview", o, nil
 }
 
-func (h *Handler) queueList(r *http.Request) (string, any, error) {
+func (h *Handler) loadQueueList(r *http.Request) (string, any, error) {
 	queues, err := h.allQueues(r.Context())
 	return "Queues", queues, err
 }
@@ -114,19 +114,19 @@ type queuePage struct {
 	Tasks   []*taskraftv1.Task
 	Workers []string // that serve it
 	Others  int      // more of them
-	Options []option
-	Charts  *charts
+	Options []settingRow
+	Charts  *chartPanel
 	Errors  *errorList
 }
 
-func (h *Handler) queue(r *http.Request) (string, any, error) {
+func (h *Handler) loadQueuePage(r *http.Request) (string, any, error) {
 	name := r.PathValue("name")
 	resp, err := h.queues.GetQueue(r.Context(), &taskraftv1.GetQueueRequest{Name: name, Consistency: stale})
 	if err != nil {
 		return "", nil, err
 	}
-	tasks, err := h.newest(r.Context(), "queue="+name, 20)
-	p := h.queuePage(r.Context(), resp.GetQueue(), tasks)
-	p.Charts, p.Errors = h.charts(r, name), h.errorsOf(r, name, causeOrders[0], 0, errorsPreviewed)
+	tasks, err := h.newestTasks(r.Context(), "queue="+name, 20)
+	p := h.newQueuePage(r.Context(), resp.GetQueue(), tasks)
+	p.Charts, p.Errors = h.loadCharts(r, name), h.newErrorList(r, name, causeOrders[0], 0, errorPreviewCount)
 	return "Queue " + name, p, err
 }

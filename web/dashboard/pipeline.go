@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-const pipelineShown = 40 // tasks
+const maxPipelineTasks = 40 // tasks
 
 // Sizes of a pipeline's drawing, in pixels. The template has the size of a box too.
 const (
@@ -19,50 +19,50 @@ const (
 	columnGap, rowGap   = 48, 14
 )
 
-// pipeline is the tasks that are connected to one by dependencies, from left to right.
-type pipeline struct {
+// pipelineGraph is the tasks that are connected to one by dependencies, from left to right.
+type pipelineGraph struct {
 	Width, Height int
-	Boxes         []box
+	Boxes         []pipelineBox
 	Edges         []string // SVG paths
 	Cut           bool     // it has more tasks
 }
 
-// box is a task of a pipeline.
-type box struct {
-	node
+// pipelineBox is a task of a pipeline.
+type pipelineBox struct {
+	taskNode
 	X, Y int
 	Self bool
 }
 
 // Label is the task's name, cut to the width of the box.
-func (b box) Label() string {
-	const most = 22
-	if utf8.RuneCountInString(b.Name) > most {
-		return string([]rune(b.Name)[:most-1]) + "…"
+func (b pipelineBox) Label() string {
+	const maxRunes = 22
+	if utf8.RuneCountInString(b.Name) > maxRunes {
+		return string([]rune(b.Name)[:maxRunes-1]) + "…"
 	}
 	return b.Name
 }
 
-// pipelineOf returns nil for a task that is connected to fewer than two others.
-func (h *Handler) pipelineOf(ctx context.Context, t *taskraftv1.Task, r *relations) (p *pipeline) {
-	if len(t.GetSpec().GetAfter()) == 0 && !slices.ContainsFunc(r.After, func(g group) bool { return g.Title == "Dependents" }) {
+// loadPipeline returns nil for a task that is connected to fewer than two others.
+func (h *Handler) loadPipeline(ctx context.Context, t *taskraftv1.Task, r *taskRelations) (p *pipelineGraph) {
+	if len(t.GetSpec().GetAfter()) == 0 && !slices.ContainsFunc(r.After, func(g relationGroup) bool { return g.Title == "Dependents" }) {
 		return nil
 	}
-	h.table(ctx, func(m stateview.View) {
-		ids, parents, cut := connected(m, t.GetId())
+	h.readState(ctx, func(m stateview.View) {
+		ids, parents, cut := findConnectedTasks(m, t.GetId())
 		if len(ids) < 3 {
 			return
 		}
-		f := family{m: m}
-		p = layOut(ids, parents, f.node)
+		b := relationBuilder{m: m}
+		p = layOutPipeline(ids, parents, b.newNode)
 		p.Cut, p.Boxes[slices.Index(ids, t.GetId())].Self = cut, true
 	})
 	return p
 }
 
-// connected returns the tasks nearest to one in the graph of dependencies, by id, with their parents.
+// findConnectedTasks returns the tasks nearest to one in the graph of dependencies, by id, with their parents.
 // Only waiting dependents are indexed, so the others are looked for among nearby ids.
-func connected(m stateview.View, id uint64) (ids []uint64, parents map[uint64][]uint64, cut bool) {
+func findConnectedTasks(m stateview.View, id uint64) (ids []uint64, parents map[uint64][]uint64, truncated bool) {
 	children := make(map[uint64][]uint64)
 	parentsOf := func(t *fsm.Task) (out []uint64) {
 		if t != nil && t.Extras != nil {
@@ -72,7 +72,7 @@ func connected(m stateview.View, id uint64) (ids []uint64, parents map[uint64][]
 		}
 		return out
 	}
-	for t := range first(m.Sample().TasksBefore(id+nearby/2), nearby) {
+	for t := range takeFirst(m.Sample().TasksBefore(id+nearbyIDRange/2), nearbyIDRange) {
 		for _, parent := range parentsOf(t) {
 			children[parent] = append(children[parent], t.ID)
 		}
@@ -82,26 +82,26 @@ func connected(m stateview.View, id uint64) (ids []uint64, parents map[uint64][]
 		t, _ := m.Task(ids[i])
 		parents[ids[i]] = parentsOf(t)
 		next := slices.Concat(parents[ids[i]], children[ids[i]])
-		for child := range first(m.AwaitedBy(ids[i]), pipelineShown) {
+		for child := range takeFirst(m.AwaitedBy(ids[i]), maxPipelineTasks) {
 			next = append(next, child.ID)
 		}
 		for _, other := range next {
 			if slices.Contains(ids, other) {
 				continue
 			}
-			if len(ids) == pipelineShown {
-				cut = true
+			if len(ids) == maxPipelineTasks {
+				truncated = true
 				break
 			}
 			ids = append(ids, other)
 		}
 	}
 	slices.Sort(ids)
-	return ids, parents, cut
+	return ids, parents, truncated
 }
 
-// layOut puts each task in the column after its last parent, and centres the columns.
-func layOut(ids []uint64, parents map[uint64][]uint64, describe func(uint64) node) *pipeline {
+// layOutPipeline puts each task in the column after its last parent, and centres the columns.
+func layOutPipeline(ids []uint64, parents map[uint64][]uint64, describe func(uint64) taskNode) *pipelineGraph {
 	columns := make([]int, len(ids))
 	var edges [][2]int
 	for to, id := range ids {
@@ -123,9 +123,9 @@ func layOut(ids []uint64, parents map[uint64][]uint64, describe func(uint64) nod
 	}
 	const margin, across, down = 2, boxWidth + columnGap, boxHeight + rowGap
 	tallest := slices.Max(heights)
-	p := &pipeline{Width: len(heights)*across - columnGap + 2*margin, Height: tallest*down - rowGap + 2*margin}
+	p := &pipelineGraph{Width: len(heights)*across - columnGap + 2*margin, Height: tallest*down - rowGap + 2*margin}
 	for i, id := range ids {
-		p.Boxes = append(p.Boxes, box{node: describe(id), X: margin + columns[i]*across, Y: margin + rows[i]*down + (tallest-heights[columns[i]])*down/2})
+		p.Boxes = append(p.Boxes, pipelineBox{taskNode: describe(id), X: margin + columns[i]*across, Y: margin + rows[i]*down + (tallest-heights[columns[i]])*down/2})
 	}
 	for _, e := range edges {
 		from, to := p.Boxes[e[0]], p.Boxes[e[1]]

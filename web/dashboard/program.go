@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// program is the result of a task of the kind command.
-type program struct {
+// commandResult is the result of a task of the kind command.
+type commandResult struct {
 	ExitCode      *int    `json:"exit_code"`
 	Signal        string  `json:"signal"`
 	Stdout        *string `json:"stdout"`
@@ -23,61 +23,61 @@ type program struct {
 	DurationMS    int64   `json:"duration_ms"`
 }
 
-// programOf reads the result of a program, nil if it is none.
-func programOf(t *taskraftv1.Task, result []byte) *program {
-	p := new(program)
+// parseCommandResult reads the result of a program, nil if it is none.
+func parseCommandResult(t *taskraftv1.Task, result []byte) *commandResult {
+	p := new(commandResult)
 	if t.GetSpec().GetKind() != "command" || json.Unmarshal(result, p) != nil || p.ExitCode == nil || p.Stdout == nil {
 		return nil
 	}
 	return p
 }
 
-func (p *program) out() []byte {
+func (p *commandResult) stdout() []byte {
 	if len(p.StdoutBytes) > 0 {
 		return p.StdoutBytes
 	}
 	return []byte(*p.Stdout)
 }
 
-func (p *program) err() []byte {
+func (p *commandResult) stderr() []byte {
 	if len(p.StderrBytes) > 0 {
 		return p.StderrBytes
 	}
 	return []byte(p.Stderr)
 }
 
-// ended says how the program ended.
-func (p *program) ended() string {
+// exitSummary says how the program ended.
+func (p *commandResult) exitSummary() string {
 	how := fmt.Sprintf("exit code %d", *p.ExitCode)
 	if p.Signal != "" {
-		how += ", signal " + visible(p.Signal)
+		how += ", signal " + revealInvisible(p.Signal)
 	}
-	return how + " after " + span(time.Duration(p.DurationMS)*time.Millisecond)
+	return how + " after " + formatDuration(time.Duration(p.DurationMS)*time.Millisecond)
 }
 
-// texts are the two streams; one that was not used is left out.
-func (p *program) texts() []*text {
-	var out []*text
+// textBlocks are the two streams; one that was not used is left out.
+func (p *commandResult) textBlocks() []*textBlock {
+	var out []*textBlock
 	for _, s := range []struct {
 		title, part string
 		data        []byte
 		dropped     int64
-	}{{"Standard error", "stderr", p.err(), p.StderrDropped}, {"Output", "stdout", p.out(), p.StdoutDropped}} {
+	}{{"Standard error", "stderr", p.stderr(), p.StderrDropped}, {"Output", "stdout", p.stdout(), p.StdoutDropped}} {
 		if len(s.data) == 0 {
 			continue
 		}
-		x := newText(s.title, s.part, s.data, true)
+		x := newTextBlock(s.title, s.part, s.data, true)
 		if s.dropped > 0 {
-			x.Note = number(s.dropped) + " earlier bytes were discarded"
+			x.Note = formatNumber(s.dropped) + " earlier bytes were discarded"
 		}
 		out = append(out, x)
 	}
 	if len(out) == 0 {
-		out = append(out, &text{Title: "Output"})
+		out = append(out, &textBlock{Title: "Output"})
 	}
 	if *p.ExitCode == 0 {
 		slices.Reverse(out) // its errors were none
 	}
-	out[0].Note = strings.TrimSuffix(p.ended()+". "+out[0].Note, ". ")
+	out[0].Note = strings.TrimSuffix(p.exitSummary()+". "+out[0].Note, ". ")
 	return out
 }

@@ -11,29 +11,29 @@ import (
 )
 
 // drawQueue draws the charts of one queue.
-func (h *Handler) drawQueue(scope stateview.Scope, span *timeSpan, queue string, to int64) *charts {
-	t := h.series(scope, span, to)
-	throughput := t.chart("throughput", "Throughput, per second",
-		chart.Line{Name: "tasks finished", Class: "succeeded", Values: t.values(func(s *history.Step) float64 { return each(s.Queue(queue).Ended, s) })},
-		chart.Line{Name: "failures", Class: "died", Values: t.values(func(s *history.Step) float64 { return each(attemptsOf(s, queue).Failed, s) })},
+func (h *Handler) drawQueue(scope stateview.Scope, span *timeSpan, queue string, to int64) *chartPanel {
+	t := h.readSeries(scope, span, to)
+	throughput := t.newChart("throughput", "Throughput, per second",
+		chart.Line{Name: "tasks finished", Class: "succeeded", Values: t.values(func(s *history.Step) float64 { return perSecond(s.Queue(queue).Ended, s) })},
+		chart.Line{Name: "failures", Class: "died", Values: t.values(func(s *history.Step) float64 { return perSecond(queueAttempts(s, queue).Failed, s) })},
 	)
-	failures := t.chart("failures", "Failure rate, in % of attempts", chart.Line{Name: "failed", Class: "died", Values: t.values(func(s *history.Step) float64 {
-		if a := attemptsOf(s, queue); a.Count() > 0 {
-			return rounded(100 * float64(a.Failed) / float64(a.Count()))
+	failures := t.newChart("failures", "Failure rate, in % of attempts", chart.Line{Name: "failed", Class: "died", Values: t.values(func(s *history.Step) float64 {
+		if a := queueAttempts(s, queue); a.Count() > 0 {
+			return roundToThousandths(100 * float64(a.Failed) / float64(a.Count()))
 		}
 		return chart.Missing
 	})})
 	failures.Unit, failures.Least, failures.Sparse = "%", 4, true
-	waits := t.percentiles("waits", "Wait time", func(s *history.Step) *history.Histogram { return &attemptsOf(s, queue).Waits })
-	runs := t.percentiles("runtimes", "Run time", func(s *history.Step) *history.Histogram { return &attemptsOf(s, queue).Runs })
-	trend := h.trend(scope, queue)
-	for c, r := range map[*chart.Lines]*rise{failures: trend.Failing, waits: trend.Waiting, runs: trend.Running} {
+	waits := t.percentileChart("waits", "Wait time", func(s *history.Step) *history.Histogram { return &queueAttempts(s, queue).Waits })
+	runs := t.percentileChart("runtimes", "Run time", func(s *history.Step) *history.Histogram { return &queueAttempts(s, queue).Runs })
+	trend := h.scopedTrend(scope, queue)
+	for c, r := range map[*chart.Lines]*meanRise{failures: trend.Failing, waits: trend.Waiting, runs: trend.Running} {
 		if r != nil && r.Since.Unix() >= t.from {
 			c.Marks = append([]chart.Mark{{At: r.Since.Unix(), Text: "rise"}}, c.Marks...)
 		}
 	}
 	lines := []*chart.Lines{throughput, failures, waits, runs}
-	c := &charts{data: chartData(lines, nil)}
+	c := &chartPanel{valuesJSON: encodeChartValues(lines, nil)}
 	for _, l := range lines {
 		c.Lines = append(c.Lines, l.Draw())
 	}
@@ -45,20 +45,20 @@ func (h *Handler) drawQueue(scope stateview.Scope, span *timeSpan, queue string,
 
 var noAttempts history.Attempts
 
-// attemptsOf returns a queue's attempts in a step. The caller must not change them.
-func attemptsOf(s *history.Step, queue string) *history.Attempts {
+// queueAttempts returns a queue's attempts in a step. The caller must not change them.
+func queueAttempts(s *history.Step, queue string) *history.Attempts {
 	if a := s.Queue(queue).Attempts; a != nil {
 		return a
 	}
 	return &noAttempts
 }
 
-// percentiles charts the median and two high percentiles of durations, in a unit that suits them.
-func (t *series) percentiles(id, title string, of func(*history.Step) *history.Histogram) *chart.Lines {
+// percentileChart charts the median and two high percentiles of durations, in a unit that suits them.
+func (t *stepSeries) percentileChart(id, title string, histogram func(*history.Step) *history.Histogram) *chart.Lines {
 	quantile := func(q float64, unit time.Duration) []float64 {
 		return t.values(func(s *history.Step) float64 {
-			if h := of(s); h.Count() > 0 {
-				return rounded(float64(h.Quantile(q)) / float64(unit))
+			if h := histogram(s); h.Count() > 0 {
+				return roundToThousandths(float64(h.Quantile(q)) / float64(unit))
 			}
 			return chart.Missing
 		})
@@ -67,7 +67,7 @@ func (t *series) percentiles(id, title string, of func(*history.Step) *history.H
 	if slices.Max(quantile(0.99, time.Second)) >= 2 {
 		unit, name = time.Second, "s"
 	}
-	c := t.chart(id, title+", in "+name,
+	c := t.newChart(id, title+", in "+name,
 		chart.Line{Name: "median", Class: "q4", Values: quantile(0.5, unit)},
 		chart.Line{Name: "p95", Class: "q1", Values: quantile(0.95, unit)},
 		chart.Line{Name: "p99", Class: "q0 dash2", Values: quantile(0.99, unit)},

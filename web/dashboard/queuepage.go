@@ -14,18 +14,18 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// option is a setting of a queue that somebody has made.
-type option struct{ Name, Value string }
+// settingRow is a setting of a queue that somebody has made.
+type settingRow struct{ Name, Value string }
 
-// workersNamed is how many workers a queue's page names.
-const workersNamed = 50
+// maxListedWorkers is how many workers a queue's page names.
+const maxListedWorkers = 50
 
-func (h *Handler) queuePage(ctx context.Context, q *taskraftv1.Queue, tasks []*taskraftv1.Task) *queuePage {
-	p := &queuePage{Queue: q, Tasks: tasks, Options: options(q.GetSettings())}
-	h.table(ctx, func(m stateview.View) {
+func (h *Handler) newQueuePage(ctx context.Context, q *taskraftv1.Queue, tasks []*taskraftv1.Task) *queuePage {
+	p := &queuePage{Queue: q, Tasks: tasks, Options: describeQueueSettings(q.GetSettings())}
+	h.readState(ctx, func(m stateview.View) {
 		for s := range m.Sessions() {
 			switch serves := slices.ContainsFunc(s.Queues, func(w fsm.QueueWeight) bool { return w.Queue == q.GetName() }); {
-			case serves && len(p.Workers) < workersNamed:
+			case serves && len(p.Workers) < maxListedWorkers:
 				p.Workers = append(p.Workers, s.Worker)
 			case serves:
 				p.Others++
@@ -36,85 +36,85 @@ func (h *Handler) queuePage(ctx context.Context, q *taskraftv1.Queue, tasks []*t
 	return p
 }
 
-// options are the settings that differ from the cluster's, in words.
-func options(s *taskraftv1.QueueSettings) (out []option) {
-	count := func(name string, set bool, n any) {
+// describeQueueSettings are the settings that differ from the cluster's, in words.
+func describeQueueSettings(s *taskraftv1.QueueSettings) (out []settingRow) {
+	addCount := func(name string, set bool, n any) {
 		if set {
-			out = append(out, option{name, number(n)})
+			out = append(out, settingRow{name, formatNumber(n)})
 		}
 	}
-	long := func(name string, d *durationpb.Duration) {
+	addDuration := func(name string, d *durationpb.Duration) {
 		if d != nil {
-			out = append(out, option{name, duration(d)})
+			out = append(out, settingRow{name, formatProtoDuration(d)})
 		}
 	}
 	if s == nil {
 		return nil
 	}
-	count("Concurrency limit", s.MaxRunning != nil, s.GetMaxRunning())
-	count("Concurrency limit per key", s.MaxRunningPerKey != nil, s.GetMaxRunningPerKey())
-	rate := func(name string, r *taskraftv1.RateLimit) {
+	addCount("Concurrency limit", s.MaxRunning != nil, s.GetMaxRunning())
+	addCount("Concurrency limit per key", s.MaxRunningPerKey != nil, s.GetMaxRunningPerKey())
+	addRate := func(name string, r *taskraftv1.RateLimit) {
 		if r != nil {
-			out = append(out, option{name, fmt.Sprintf("%s per %s", number(r.GetTokens()), duration(r.GetPeriod()))})
+			out = append(out, settingRow{name, fmt.Sprintf("%s per %s", formatNumber(r.GetTokens()), formatProtoDuration(r.GetPeriod()))})
 		}
 	}
-	rate("Rate limit", s.GetRate())
-	rate("Rate limit per key", s.GetRatePerKey())
+	addRate("Rate limit", s.GetRate())
+	addRate("Rate limit per key", s.GetRatePerKey())
 	if s.GetShare() {
-		out = append(out, option{"Fair scheduling", sharesOf(s.GetWeights())})
+		out = append(out, settingRow{"Fair scheduling", formatWeights(s.GetWeights())})
 	}
-	count("Maximum tasks", s.MaxTasks != nil, s.GetMaxTasks())
-	count("Maximum bytes", s.MaxBytes != nil, s.GetMaxBytes())
-	count("Priority", s.Priority != nil, s.GetPriority())
-	count("Attempts", s.MaxAttempts != nil, s.GetMaxAttempts())
-	long("Timeout", s.GetTimeout())
-	long("Ageing", s.GetAgeing())
-	long("Retention time", s.GetRetain())
-	count("Retention count", s.RetainCount != nil, s.GetRetainCount())
-	long("Idempotency window", s.GetIdempotencyWindow())
-	long("Dead letter retention time", s.GetRetainDead())
-	count("Dead letter retention count", s.RetainDeadCount != nil, s.GetRetainDeadCount())
-	count("Stored output per attempt, in bytes", s.KeepOutput != nil, s.GetKeepOutput())
-	count("Dead letter retention bytes", s.RetainDeadBytes != nil, s.GetRetainDeadBytes())
+	addCount("Maximum tasks", s.MaxTasks != nil, s.GetMaxTasks())
+	addCount("Maximum bytes", s.MaxBytes != nil, s.GetMaxBytes())
+	addCount("Priority", s.Priority != nil, s.GetPriority())
+	addCount("Attempts", s.MaxAttempts != nil, s.GetMaxAttempts())
+	addDuration("Timeout", s.GetTimeout())
+	addDuration("Ageing", s.GetAgeing())
+	addDuration("Retention time", s.GetRetain())
+	addCount("Retention count", s.RetainCount != nil, s.GetRetainCount())
+	addDuration("Idempotency window", s.GetIdempotencyWindow())
+	addDuration("Dead letter retention time", s.GetRetainDead())
+	addCount("Dead letter retention count", s.RetainDeadCount != nil, s.GetRetainDeadCount())
+	addCount("Stored output per attempt, in bytes", s.KeepOutput != nil, s.GetKeepOutput())
+	addCount("Dead letter retention bytes", s.RetainDeadBytes != nil, s.GetRetainDeadBytes())
 	switch s.GetOrdered() {
 	case taskraftv1.Ordering_ORDERING_ON:
-		out = append(out, option{"Ordered", "by concurrency key; a dead task lets the next one start"})
+		out = append(out, settingRow{"Ordered", "by concurrency key; a dead task lets the next one start"})
 	case taskraftv1.Ordering_ORDERING_STRICT:
-		out = append(out, option{"Ordered", "strictly, by concurrency key; a dead task blocks its key"})
+		out = append(out, settingRow{"Ordered", "strictly, by concurrency key; a dead task blocks its key"})
 	}
 	if s.Archive != nil {
-		out = append(out, option{"Archive", plain(strings.TrimPrefix(s.GetArchive().String(), "ARCHIVING_"))})
+		out = append(out, settingRow{"Archive", formatEnumName(strings.TrimPrefix(s.GetArchive().String(), "ARCHIVING_"))})
 	}
 	if s.ArchivePayloads != nil && !s.GetArchivePayloads() {
-		out = append(out, option{"Archived payloads", "not kept"})
+		out = append(out, settingRow{"Archived payloads", "not kept"})
 	}
 	if s.GetRequireSignalRole() {
-		out = append(out, option{"Signals", "only from tokens with the role signal or admin"})
+		out = append(out, settingRow{"Signals", "only from tokens with the role signal or admin"})
 	}
 	if len(s.GetKeyLimits()) > 0 {
-		out = append(out, option{"Keys with their own limit", number(len(s.GetKeyLimits()))})
+		out = append(out, settingRow{"Keys with their own limit", formatNumber(len(s.GetKeyLimits()))})
 	}
 	if s.GetKeepSteps() {
-		out = append(out, option{"Step results", "kept after a success"})
+		out = append(out, settingRow{"Step results", "kept after a success"})
 	}
 	if s.GetSelfFence() {
-		out = append(out, option{"Self-fencing", "on"})
+		out = append(out, settingRow{"Self-fencing", "on"})
 	}
 	return out
 }
 
-// sharesOf says by which weights concurrency keys take turns, the greatest first.
-func sharesOf(weights map[string]uint32) string {
+// formatWeights says by which weights concurrency keys take turns, the greatest first.
+func formatWeights(weights map[string]uint32) string {
 	if len(weights) == 0 {
 		return "equal weights"
 	}
 	keys, more := quantity.Heaviest(weights)
 	var out strings.Builder
 	for _, key := range keys {
-		fmt.Fprintf(&out, "%s %s, ", visible(key), number(weights[key]))
+		fmt.Fprintf(&out, "%s %s, ", revealInvisible(key), formatNumber(weights[key]))
 	}
 	if more > 0 {
-		fmt.Fprintf(&out, "%s more, ", number(more))
+		fmt.Fprintf(&out, "%s more, ", formatNumber(more))
 	}
 	return out.String() + "others 1"
 }

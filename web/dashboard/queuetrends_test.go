@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/web/history"
 )
 
-// TestTrends gives a queue one step for each letter: normal, slow, failing, always failing, or with one outlier.
-func TestTrends(t *testing.T) {
+// TestComputeTrendsDetectsRises gives a queue one step for each letter: normal, slow, failing, always failing, or with one outlier.
+func TestComputeTrendsDetectsRises(t *testing.T) {
 	attempts := map[rune]history.Attempts{
 		'n': {Runs: history.Histogram{5: 10, 6: 10}},
 		's': {Runs: history.Histogram{11: 20}},
@@ -31,7 +31,7 @@ func TestTrends(t *testing.T) {
 			series = append(series, history.Step{At: int64(i), Queues: []history.Queue{{Name: "q", Attempts: new(attempts[letter])}}})
 		}
 		var got []any
-		for _, c := range trendsIn(series)["q"].Changes() {
+		for _, c := range computeTrends(series)["q"].Changes() {
 			got = append(got, c.Word, c.Since.Unix())
 		}
 		if fmt.Sprint(got) != want {

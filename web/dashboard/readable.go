@@ -7,28 +7,28 @@ import (
 )
 
 const (
-	inlineWidth = 72 // of a list or an object that stands on one line
-	deepest     = 24 // levels that are indented; a hostile text may have thousands
+	maxInlineJSONWidth = 72 // of a list or an object that stands on one line
+	maxIndentDepth     = 24 // levels that are indented; a hostile text may have thousands
 )
 
-// readable shows JSON for people: short lists and objects on one line, and a text of several lines
+// prettyPayload shows JSON for people: short lists and objects on one line, and a text of several lines
 // as these lines. Anything else is shown as it is.
-func readable(data []byte) string {
+func prettyPayload(data []byte) string {
 	if !json.Valid(data) {
-		return asText(data)
+		return textOrHex(data)
 	}
 	var s string
 	if json.Unmarshal(data, &s) == nil {
 		return s
 	}
 	var b strings.Builder
-	writeJSON(&b, data, 0)
+	writePrettyJSON(&b, data, 0)
 	return b.String()
 }
 
-// writeJSON writes a value. One that ends with lines of a text takes no comma: it would be read as
+// writePrettyJSON writes a value. One that ends with lines of a text takes no comma: it would be read as
 // the text's.
-func writeJSON(b *strings.Builder, raw json.RawMessage, depth int) (lines bool) {
+func writePrettyJSON(b *strings.Builder, raw json.RawMessage, depth int) (endsInTextBlock bool) {
 	raw = bytes.TrimSpace(raw)
 	indent := "\n" + strings.Repeat("  ", depth)
 	if raw[0] == '"' {
@@ -38,8 +38,8 @@ func writeJSON(b *strings.Builder, raw json.RawMessage, depth int) (lines bool) 
 			return true
 		}
 	}
-	whole := depth == deepest || raw[0] != '{' && raw[0] != '['
-	if line, short := inline(raw, whole); short || whole {
+	forceInline := depth == maxIndentDepth || raw[0] != '{' && raw[0] != '['
+	if line, short := inlineJSON(raw, forceInline); short || forceInline {
 		b.WriteString(line)
 		return false
 	}
@@ -47,61 +47,61 @@ func writeJSON(b *strings.Builder, raw json.RawMessage, depth int) (lines bool) 
 	_, _ = d.Token() // it is valid, and begins with a bracket
 	b.WriteByte(raw[0])
 	for first := true; d.More(); first = false {
-		if !first && !lines {
+		if !first && !endsInTextBlock {
 			b.WriteByte(',')
 		}
 		b.WriteString(indent + "  ")
 		if raw[0] == '{' {
 			key, _ := d.Token()
-			b.WriteString(quoted(key) + ": ")
+			b.WriteString(encodeToken(key) + ": ")
 		}
 		var value json.RawMessage
 		if d.Decode(&value) != nil {
 			return false
 		}
-		lines = writeJSON(b, value, depth+1)
+		endsInTextBlock = writePrettyJSON(b, value, depth+1)
 	}
 	b.WriteString(indent)
 	b.WriteByte(raw[len(raw)-1])
 	return false
 }
 
-// inline writes JSON on one line. It is not short if that is long, or a text has several lines; then
+// inlineJSON writes JSON on one line. It is not short if that is long, or a text has several lines; then
 // only the whole is of use.
-func inline(raw []byte, whole bool) (line string, short bool) {
+func inlineJSON(raw []byte, force bool) (line string, short bool) {
 	var b strings.Builder
 	d := json.NewDecoder(bytes.NewReader(raw))
 	d.UseNumber()
 	short = true
 	var open []json.Delim // the brackets around the next token
-	for key, between := false, ""; ; {
+	for expectKey, separator := false, ""; ; {
 		token, err := d.Token()
-		if short = short && b.Len() <= inlineWidth; err != nil || !short && !whole {
+		if short = short && b.Len() <= maxInlineJSONWidth; err != nil || !short && !force {
 			return b.String(), short
 		}
-		if end, ok := token.(json.Delim); ok && (end == '}' || end == ']') {
-			b.WriteString(end.String())
+		if delim, ok := token.(json.Delim); ok && (delim == '}' || delim == ']') {
+			b.WriteString(delim.String())
 			open = open[:len(open)-1]
 		} else {
-			b.WriteString(between)
+			b.WriteString(separator)
 			text, isText := token.(string)
 			short = short && !(isText && strings.Contains(text, "\n"))
-			b.WriteString(quoted(token))
-			if key {
-				key, between = false, ": "
+			b.WriteString(encodeToken(token))
+			if expectKey {
+				expectKey, separator = false, ": "
 				continue
 			}
-			if isBegin := ok; isBegin {
-				open, between, key = append(open, end), "", end == '{'
+			if isOpening := ok; isOpening {
+				open, separator, expectKey = append(open, delim), "", delim == '{'
 				continue
 			}
 		}
-		between, key = ", ", len(open) > 0 && open[len(open)-1] == '{'
+		separator, expectKey = ", ", len(open) > 0 && open[len(open)-1] == '{'
 	}
 }
 
-// quoted is a token as JSON without the escapes that it does not need.
-func quoted(token json.Token) string {
+// encodeToken is a token as JSON without the escapes that it does not need.
+func encodeToken(token json.Token) string {
 	if d, ok := token.(json.Delim); ok {
 		return d.String()
 	}

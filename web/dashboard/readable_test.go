@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestReadable(t *testing.T) {
+func TestPrettyPayload(t *testing.T) {
 	long := strings.Repeat("x", 80)
 	for _, tt := range []struct{ name, data, want string }{
 		{"text", "plain\ntext", "plain\ntext"},
@@ -17,12 +17,12 @@ func TestReadable(t *testing.T) {
 		{"long", `["` + long + `"]`, "[\n  \"" + long + "\"\n]"},
 		{"bytes", "\x00\xff", "00000000  00 ff                                             |..|\n"},
 	} {
-		if got := readable([]byte(tt.data)); got != tt.want {
+		if got := prettyPayload([]byte(tt.data)); got != tt.want {
 			t.Errorf("%s: got\n%s\nwant\n%s", tt.name, got, tt.want)
 		}
 	}
 	deep := strings.Repeat("[", 5000) + strings.Repeat("]", 5000)
-	if n := len(readable([]byte(deep))); n > 3*len(deep) {
+	if n := len(prettyPayload([]byte(deep))); n > 3*len(deep) {
 		t.Errorf("%d bytes of brackets become %d", len(deep), n)
 	}
 }

@@ -17,63 +17,63 @@ import (
 )
 
 const (
-	// nodesShown is how many tasks of a kind are drawn; the others are counted.
-	nodesShown = 6
-	// nearby is how many tasks behind one are looked through for those that came after it.
-	nearby = 2048
+	// maxNodesPerGroup is how many tasks of a kind are drawn; the others are counted.
+	maxNodesPerGroup = 6
+	// nearbyIDRange is how many tasks behind one are looked through for those that came after it.
+	nearbyIDRange = 2048
 )
 
-// relations are the tasks before and after one: each is a step further.
-type relations struct {
-	Before, After []group
-	Batch         *batchOf
+// taskRelations are the tasks before and after one: each is a step further.
+type taskRelations struct {
+	Before, After []relationGroup
+	Batch         *taskBatchView
 }
 
-// group is tasks that are related to one in the same way.
-type group struct {
+// relationGroup is tasks that are related to one in the same way.
+type relationGroup struct {
 	Title  string
-	Nodes  []node
+	Nodes  []taskNode
 	Others string // that are not drawn, counted by state
 }
 
-// node is a task, or what will be one.
-type node struct {
+// taskNode is a task, or what will be one.
+type taskNode struct {
 	ID          uint64 // 0: it is none yet
 	Name, State string
 }
 
 // Any reports whether there is anything to draw.
-func (r *relations) Any() bool { return len(r.Before)+len(r.After) > 0 || r.Batch != nil }
+func (r *taskRelations) Any() bool { return len(r.Before)+len(r.After) > 0 || r.Batch != nil }
 
-// family collects relations while the table may be read.
-type family struct {
+// relationBuilder collects relations while the table may be read.
+type relationBuilder struct {
 	m stateview.View
-	relations
+	taskRelations
 }
 
-// nameOf is what people know a task by: the line of a program, else its kind.
-func nameOf(kind string, payload []byte) string {
+// displayName is what people know a task by: the line of a program, else its kind.
+func displayName(kind string, payload []byte) string {
 	return cmp.Or(cmdline.FromPayload(kind, payload), kind)
 }
 
-// relations finds the tasks around one.
-func (h *Handler) relations(ctx context.Context, t *taskraftv1.Task) *relations {
-	followUps := h.followUps(ctx, t)
-	var f family
-	h.table(ctx, func(m stateview.View) {
-		f.m = m
-		f.before(t)
-		f.after(t, followUps)
+// loadRelations finds the tasks around one.
+func (h *Handler) loadRelations(ctx context.Context, t *taskraftv1.Task) *taskRelations {
+	followUps := h.findFollowUps(ctx, t)
+	var b relationBuilder
+	h.readState(ctx, func(m stateview.View) {
+		b.m = m
+		b.addPredecessors(t)
+		b.addSuccessors(t, followUps)
 	})
 	if t.GetBatch() != 0 {
-		f.Batch = h.batchOf(ctx, t)
+		b.Batch = h.loadTaskBatch(ctx, t)
 	}
-	return &f.relations
+	return &b.taskRelations
 }
 
-// state is that of a task; nobody knows how one has ended whose record is removed.
-func (f *family) state(id uint64) string {
-	switch t, known := f.m.Task(id); {
+// taskState is that of a task; nobody knows how one has ended whose record is removed.
+func (b *relationBuilder) taskState(id uint64) string {
+	switch t, known := b.m.Task(id); {
 	case t != nil:
 		return strings.ToLower(t.State.String())
 	case known:
@@ -82,46 +82,46 @@ func (f *family) state(id uint64) string {
 	return "restricted"
 }
 
-// node describes a task.
-func (f *family) node(id uint64) node {
-	t, _ := f.m.Task(id)
+// newNode describes a task.
+func (b *relationBuilder) newNode(id uint64) taskNode {
+	t, _ := b.m.Task(id)
 	if t == nil {
-		return node{ID: id, State: f.state(id)}
+		return taskNode{ID: id, State: b.taskState(id)}
 	}
-	return node{id, visible(nameOf(t.Kind, t.Payload)), f.state(id)}
+	return taskNode{id, revealInvisible(displayName(t.Kind, t.Payload)), b.taskState(id)}
 }
 
-// group draws the first tasks, those that did not succeed before the others, and counts the rest.
-func (f *family) group(title string, ids []uint64) group {
-	g, rest, states := group{Title: title}, make(map[string]int), make(map[uint64]string, len(ids))
+// newGroup draws the first tasks, those that did not succeed before the others, and counts the rest.
+func (b *relationBuilder) newGroup(title string, ids []uint64) relationGroup {
+	g, rest, states := relationGroup{Title: title}, make(map[string]int), make(map[uint64]string, len(ids))
 	for _, id := range ids {
-		states[id] = f.state(id)
+		states[id] = b.taskState(id)
 	}
 	rank := func(id uint64) int {
 		return slices.Index([]string{"dead", "cancelled", "stopping", "running", "ready", "scheduled", "removed", "restricted", "succeeded"}, states[id])
 	}
 	slices.SortStableFunc(ids, func(a, b uint64) int { return rank(a) - rank(b) })
 	for i, id := range ids {
-		if i < nodesShown {
-			g.Nodes = append(g.Nodes, f.node(id))
+		if i < maxNodesPerGroup {
+			g.Nodes = append(g.Nodes, b.newNode(id))
 		} else {
 			rest[states[id]]++
 		}
 	}
-	var words []string
+	var counts []string
 	for state, n := range rest {
-		words = append(words, number(n)+" "+state)
+		counts = append(counts, formatNumber(n)+" "+state)
 	}
-	slices.Sort(words)
-	g.Others = strings.Join(words, ", ")
+	slices.Sort(counts)
+	g.Others = strings.Join(counts, ", ")
 	return g
 }
 
-// before is what led to a task.
-func (f *family) before(t *taskraftv1.Task) {
+// addPredecessors is what led to a task.
+func (b *relationBuilder) addPredecessors(t *taskraftv1.Task) {
 	add := func(title string, ids ...uint64) {
 		if len(ids) > 0 && ids[0] != 0 {
-			f.Before = append(f.Before, f.group(title, ids))
+			b.Before = append(b.Before, b.newGroup(title, ids))
 		}
 	}
 	title := "Dependencies"
@@ -133,11 +133,11 @@ func (f *family) before(t *taskraftv1.Task) {
 	add("Part of the broadcast", t.GetTargetOf().GetBroadcast())
 }
 
-// after is what a task led to, or will.
-func (f *family) after(t *taskraftv1.Task, followUps []uint64) {
+// addSuccessors is what a task led to, or will.
+func (b *relationBuilder) addSuccessors(t *taskraftv1.Task, followUps []uint64) {
 	var called, waiting, targets []uint64
 	if t.GetBroadcast() != nil {
-		for target := range f.m.Targets(t.GetId()) {
+		for target := range b.m.Targets(t.GetId()) {
 			targets = append(targets, target.ID)
 		}
 	}
@@ -151,10 +151,10 @@ func (f *family) after(t *taskraftv1.Task, followUps []uint64) {
 			called = append(called, w.GetTask())
 		}
 	}
-	for child := range f.m.AwaitedBy(t.GetId()) {
+	for child := range b.m.AwaitedBy(t.GetId()) {
 		waiting = append(waiting, child.ID)
 	}
-	for other := range f.m.Sample().TasksBefore(t.GetId() + nearby) {
+	for other := range b.m.Sample().TasksBefore(t.GetId() + nearbyIDRange) {
 		if other.ID <= t.GetId() {
 			break
 		}
@@ -168,7 +168,7 @@ func (f *family) after(t *taskraftv1.Task, followUps []uint64) {
 		ids   []uint64
 	}{{"For each worker", targets}, {"Called", called}, {"Dependents", slices.Compact(waiting)}, {"Submitted by this task", followUps}} {
 		if ids := slices.DeleteFunc(g.ids, func(id uint64) bool { return g.title == "Submitted by this task" && slices.Contains(called, id) }); len(ids) > 0 {
-			f.After = append(f.After, f.group(g.title, ids))
+			b.After = append(b.After, b.newGroup(g.title, ids))
 		}
 	}
 	for _, g := range []struct {
@@ -178,26 +178,26 @@ func (f *family) after(t *taskraftv1.Task, followUps []uint64) {
 		if len(g.specs) == 0 || t.GetState() == taskraftv1.TaskState_SUCCEEDED {
 			continue
 		}
-		x := group{Title: g.title}
-		for _, s := range g.specs[:min(len(g.specs), nodesShown)] {
-			x.Nodes = append(x.Nodes, node{Name: visible(cmp.Or(nameOf(s.GetKind(), s.GetPayload()), s.GetQueue())), State: "later"})
+		x := relationGroup{Title: g.title}
+		for _, s := range g.specs[:min(len(g.specs), maxNodesPerGroup)] {
+			x.Nodes = append(x.Nodes, taskNode{Name: revealInvisible(cmp.Or(displayName(s.GetKind(), s.GetPayload()), s.GetQueue())), State: "later"})
 		}
-		if n := len(g.specs) - nodesShown; n > 0 {
-			x.Others = number(n) + " more"
+		if n := len(g.specs) - maxNodesPerGroup; n > 0 {
+			x.Others = formatNumber(n) + " more"
 		}
-		f.After = append(f.After, x)
+		b.After = append(b.After, x)
 	}
 }
 
-// followUps finds the tasks that were submitted when one ended: in the same entry of the log, and so
+// findFollowUps finds the tasks that were submitted when one ended: in the same entry of the log, and so
 // at the same time.
-func (h *Handler) followUps(ctx context.Context, t *taskraftv1.Task) (ids []uint64) {
-	ends := []*timestamppb.Timestamp{t.GetFinishTime()}
+func (h *Handler) findFollowUps(ctx context.Context, t *taskraftv1.Task) (ids []uint64) {
+	endTimes := []*timestamppb.Timestamp{t.GetFinishTime()}
 	for _, a := range t.GetEnded() {
-		ends = append(ends, a.GetEndTime())
+		endTimes = append(endTimes, a.GetEndTime())
 	}
 	seen := make(map[int64]bool)
-	for _, end := range ends {
+	for _, end := range endTimes {
 		if end == nil || seen[end.AsTime().UnixNano()] {
 			continue
 		}

@@ -11,10 +11,10 @@ import (
 // confirmResume asks before queues are resumed whose paused retention would then delete dead letters. It
 // reports whether it has asked.
 func (h *Handler) confirmResume(w http.ResponseWriter, r *http.Request, queues []string, back string) bool {
-	v, lost, now := h.view(r, "confirm", "Resume, and delete expired dead letters?"), uint64(0), time.Now().UnixNano()
+	v, lost, now := h.newPageView(r, "confirm", "Resume, and delete expired dead letters?"), uint64(0), time.Now().UnixNano()
 	for _, name := range queues {
 		if v.May("operate", name) {
-			h.table(r.Context(), func(m stateview.View) {
+			h.readState(r.Context(), func(m stateview.View) {
 				lost += m.DeadLossOfQueue(&fsmpb.SetQueue{Queue: name, Paused: new(false)}, now)
 			})
 		}

@@ -9,9 +9,9 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/httprecord"
 )
 
-// retryOptions is the body of a retry of one task, which may begin at a step.
-func retryOptions(form url.Values) map[string]any {
-	body := withDependents(form)
+// retryBody is the body of a retry of one task, which may begin at a step.
+func retryBody(form url.Values) map[string]any {
+	body := dependentsBody(form)
 	if step := form.Get("from_step"); step != "" {
 		body["from_step"] = step
 	}
@@ -22,18 +22,18 @@ func retryOptions(form url.Values) map[string]any {
 }
 
 // confirmAtOnce asks again if the API has rejected a retry that it would accept with at_once. It reports whether it has asked.
-func (h *Handler) confirmAtOnce(w http.ResponseWriter, r *http.Request, answer *httprecord.Response, back string) bool {
-	var refusal struct{ Detail string }
-	_ = json.Unmarshal(answer.Body.Bytes(), &refusal) // any other answer has no detail
+func (h *Handler) confirmAtOnce(w http.ResponseWriter, r *http.Request, resp *httprecord.Response, back string) bool {
+	var rejection struct{ Detail string }
+	_ = json.Unmarshal(resp.Body.Bytes(), &rejection) // any other answer has no detail
 	// Several reasons have this remedy, and one of them only in some cases, so the API's own advice decides.
-	if answer.Status < http.StatusBadRequest || !strings.Contains(refusal.Detail, " with at_once") || r.PostForm.Get("at_once") != "" {
+	if resp.Status < http.StatusBadRequest || !strings.Contains(rejection.Detail, " with at_once") || r.PostForm.Get("at_once") != "" {
 		return false
 	}
-	v := h.view(r, "confirm", "Retry task "+visible(r.PostForm.Get("target"))+" anyway?")
+	v := h.newPageView(r, "confirm", "Retry task "+revealInvisible(r.PostForm.Get("target"))+" anyway?")
 	v.Data = &confirmation{
 		Verb: "task.retry", Yes: "Retry anyway", Back: back, Targets: r.PostForm["target"], Count: 1,
-		FromStep: r.PostForm.Get("from_step"), Risk: visible(refusal.Detail),
+		FromStep: r.PostForm.Get("from_step"), Risk: revealInvisible(rejection.Detail),
 	}
-	h.render(w, answer.Status, v)
+	h.render(w, resp.Status, v)
 	return true
 }

@@ -14,8 +14,8 @@ type viewer struct {
 	Out    bool // there is a session to log out of
 }
 
-// viewerOf returns who asks for a page.
-func viewerOf(r *http.Request) viewer { return viewer{caller: auth.FromContext(r.Context())} }
+// requestViewer returns who asks for a page.
+func requestViewer(r *http.Request) viewer { return viewer{caller: auth.FromContext(r.Context())} }
 
 // Who is how the page calls the viewer; "" where nobody has to say who he is.
 func (v viewer) Who() string {
@@ -41,12 +41,12 @@ type taskRows struct {
 	Choose bool
 }
 
-func rows(v *view, tasks []*taskraftv1.Task, choose bool) taskRows {
-	some := len(tasks) == 0 && v.May("operate", auth.AnyQueue)
+func newTaskRows(v *pageView, tasks []*taskraftv1.Task, choose bool) taskRows {
+	canOperate := len(tasks) == 0 && v.May("operate", auth.AnyQueue)
 	for _, t := range tasks {
-		some = some || v.May("operate", t.GetSpec().GetQueue())
+		canOperate = canOperate || v.May("operate", t.GetSpec().GetQueue())
 	}
-	return taskRows{v.viewer, tasks, choose && some}
+	return taskRows{v.viewer, tasks, choose && canOperate}
 }
 
 // errorRows are errors for a table, on a page to which a retry returns.
@@ -55,4 +55,4 @@ type errorRows struct {
 	Back string
 }
 
-func errorRowsOf(v *view, l *errorList) errorRows { return errorRows{l, v.Path} }
+func newErrorRows(v *pageView, l *errorList) errorRows { return errorRows{l, v.Path} }

@@ -2,35 +2,35 @@ package dashboard
 
 import "time"
 
-// leastSamples is how many attempts are needed on each side of a rise.
-const leastSamples = 10
+// minRiseSamples is how many attempts are needed on each side of a rise.
+const minRiseSamples = 10
 
-// rise is a lasting increase of a mean.
-type rise struct {
+// meanRise is a lasting increase of a mean.
+type meanRise struct {
 	Since         time.Time
 	Before, After float64
-	samples       float64 // since then
+	sampleCount   float64 // since then
 }
 
-// samples are measurements of the step that begins at a time: their number and their sum.
-type samples struct {
+// stepSamples are measurements of the step that begins at a time: their number and their sum.
+type stepSamples struct {
 	at     int64
 	n, sum float64
 }
 
-// riseIn splits a series where the means before and after differ most significantly, which is the
+// findRise splits a series where the means before and after differ most significantly, which is the
 // split with the least squared error. It returns nil unless the mean has risen, and the last quarter of
 // the later samples is still nearer to the new mean than to the old one.
-func riseIn(series []samples) *rise {
-	var all, before samples
+func findRise(series []stepSamples) *meanRise {
+	var all, before stepSamples
 	for _, s := range series {
 		all.n, all.sum = all.n+s.n, all.sum+s.sum
 	}
-	var best *rise
+	var best *meanRise
 	bestScore := 0.0
 	for _, s := range series {
-		if n := all.n - before.n; before.n >= leastSamples && n >= leastSamples {
-			r := rise{time.Unix(s.at, 0), before.sum / before.n, (all.sum - before.sum) / n, n}
+		if n := all.n - before.n; before.n >= minRiseSamples && n >= minRiseSamples {
+			r := meanRise{time.Unix(s.at, 0), before.sum / before.n, (all.sum - before.sum) / n, n}
 			if step := r.After - r.Before; step > 0 && step*step*before.n*n > bestScore {
 				best, bestScore = &r, step*step*before.n*n
 			}
@@ -40,8 +40,8 @@ func riseIn(series []samples) *rise {
 	if best == nil {
 		return nil
 	}
-	var last samples
-	for i := len(series) - 1; last.n < max(best.samples/4, leastSamples); i-- {
+	var last stepSamples
+	for i := len(series) - 1; last.n < max(best.sampleCount/4, minRiseSamples); i-- {
 		last.n, last.sum = last.n+series[i].n, last.sum+series[i].sum
 	}
 	if last.sum/last.n < (best.Before+best.After)/2 {

@@ -16,93 +16,93 @@ import (
 // A master that is further behind makes up for what happened earlier: that is not put into the
 // present.
 const (
-	longestAge  = 2 * time.Second // since it heard the leader
-	mostWaiting = 1000            // entries that it has and must apply
-	mostMissed  = 10_000          // entries that another one has applied; how far that was is known a second later
+	maxSampleLeaderAge = 2 * time.Second // since it heard the leader
+	maxSampleApplyLag  = 1000            // entries that it has and must apply
+	maxSamplePeerLag   = 10_000          // entries that another one has applied; how far that was is known a second later
 )
 
 // sampler looks at this master's table now and then. Every master has its own charts.
 type sampler struct {
-	h         *Handler
-	at        time.Time // of the last look; zero: there was none, or the table was behind
-	submitted uint64    // by then
-	settled   int       // looks since the table was behind
+	h            *Handler
+	lastSample   time.Time // of the last look; zero: there was none, or the table was behind
+	submitted    uint64    // by then
+	freshSamples int       // looks since the table was behind
 }
 
-// settles is how many looks, a second apart, a table must be up to date before it counts: the last
+// minFreshSamples is how many looks, a second apart, a table must be up to date before it counts: the last
 // entries that a master makes up for are few.
-const settles = 3
+const minFreshSamples = 3
 
-// sample samples the table until ctx ends.
-func (h *Handler) sample(ctx context.Context) {
-	s, began := sampler{h: h}, time.Now().Unix()
-	loaded := h.history.Loaded()
+// runSampler samples the table until ctx ends.
+func (h *Handler) runSampler(ctx context.Context) {
+	s, start := sampler{h: h}, time.Now().Unix()
+	loaded := h.seriesStore.Loaded()
 	tick := time.NewTimer(0)
 	defer tick.Stop()
 	for {
 		leader, changed := h.cfg.Node.Leader()
 		if loaded == nil { // the changes before come first
-			h.led.note(leader.Name, leader.Term, time.Now())
+			h.leaderLog.observe(leader.Name, leader.Term, time.Now())
 		}
 		select {
 		case <-changed:
 		case <-tick.C:
-			s.look(ctx, time.Now())
+			s.takeSample(ctx, time.Now())
 			wait := aligned.Next(history.StepLength)
-			if s.at.IsZero() { // charts begin as soon as there is a leader
+			if s.lastSample.IsZero() { // charts begin as soon as there is a leader
 				wait = min(wait, time.Second)
 			}
 			tick.Reset(wait)
 		case <-loaded:
 			loaded = nil
-			h.traces.load(h.history, began)
-			h.led.load(h.history, time.Now())
+			h.sparklines.load(h.seriesStore, start)
+			h.leaderLog.load(h.seriesStore, time.Now())
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// look adds a step with what has happened since the last look.
-func (s *sampler) look(ctx context.Context, now time.Time) {
-	step, workers := s.read()
-	s.h.history.RemoveErrors(s.h.cfg.Node.Erased().Has)
-	submitted, before, at := step.Submitted, s.submitted, s.at
-	s.submitted, s.at = submitted, now
-	if s.behind(ctx) || at.IsZero() && step.Leader == "" { // a master that starts reads its log first
-		s.at, s.settled = time.Time{}, 0
+// takeSample adds a step with what has happened since the last look.
+func (s *sampler) takeSample(ctx context.Context, now time.Time) {
+	step, workers := s.readStep()
+	s.h.seriesStore.RemoveErrors(s.h.cfg.Node.Erased().Has)
+	submitted, prevSubmitted, prevTime := step.Submitted, s.submitted, s.lastSample
+	s.submitted, s.lastSample = submitted, now
+	if s.isBehind(ctx) || prevTime.IsZero() && step.Leader == "" { // a master that starts reads its log first
+		s.lastSample, s.freshSamples = time.Time{}, 0
 		return
 	}
-	if s.settled++; s.settled < settles {
-		s.at = time.Time{}
+	if s.freshSamples++; s.freshSamples < minFreshSamples {
+		s.lastSample = time.Time{}
 		return
 	}
-	passed := now.Sub(at)
-	if at.IsZero() || passed <= 0 {
+	elapsed := now.Sub(prevTime)
+	if prevTime.IsZero() || elapsed <= 0 {
 		return
 	}
 	const length = int64(history.StepLength / time.Second)
 	step.At = now.Add(history.StepLength/2).Unix()/length*length - length
-	step.Watched = uint64(passed.Milliseconds())
-	step.Submitted = submitted - min(before, submitted)
+	step.Watched = uint64(elapsed.Milliseconds())
+	step.Submitted = submitted - min(prevSubmitted, submitted)
 	step.Busy *= step.Watched
 	for i := range step.Queues {
 		step.Queues[i].Busy *= step.Watched
 	}
-	s.h.traces.add(&step, workers)
-	s.h.history.Put(step)
+	s.h.sparklines.add(&step, workers)
+	s.h.seriesStore.Put(step)
 }
 
-// read returns what the table holds, as a step that lacks the time: Submitted is of all time, and
+// readStep returns what the table holds, as a step that lacks the time: Submitted is of all time, and
 // Busy how many tasks run. The workers have the number of their tasks.
-func (s *sampler) read() (history.Step, map[string]int) {
+func (s *sampler) readStep() (history.Step, map[string]int) {
 	var step history.Step
-	add := make(map[string]int) // place in Queues
+	queueIndex := make(map[string]int) // place in Queues
 	queue := func(name string) *history.Queue {
-		i, ok := add[name]
+		i, ok := queueIndex[name]
 		if !ok {
 			i = len(step.Queues)
-			add[name] = i
+			queueIndex[name] = i
 			step.Queues = append(step.Queues, history.Queue{Name: name})
 		}
 		return &step.Queues[i]
@@ -117,7 +117,7 @@ func (s *sampler) read() (history.Step, map[string]int) {
 		}
 		q := queue(e.Queue)
 		q.Ended += uint64(e.Succeeded) + uint64(e.Dead) + uint64(e.Cancelled)
-		if a := s.attempts(&e); a.Count() > 0 {
+		if a := s.recordAttempts(&e); a.Count() > 0 {
 			a.Add(q.Attempts)
 			q.Attempts = a
 		}
@@ -156,28 +156,28 @@ func (s *sampler) read() (history.Step, map[string]int) {
 	return step, workers
 }
 
-// attempts returns the attempts of a queue and kind, and counts their errors. A failure has its own
+// recordAttempts returns the attempts of a queue and kind, and counts their errors. A failure has its own
 // time, so it counts even while the master catches up.
-func (s *sampler) attempts(e *cluster.AttemptStats) *history.Attempts {
+func (s *sampler) recordAttempts(e *cluster.AttemptStats) *history.Attempts {
 	a := &history.Attempts{Failed: uint64(e.PassedOn)}
 	for b := range e.Runs {
 		a.Runs[b], a.Waits[b] = uint64(e.Runs[b]), uint64(e.Waits[b])
 	}
 	for _, f := range e.Failures {
 		a.Failed += uint64(f.Count)
-		s.h.history.RecordFailure(history.ErrorKey{Queue: e.Queue, Kind: e.Kind, Title: cmp.Or(traceback.Title(f.Error), noMessage)}, f)
+		s.h.seriesStore.RecordFailure(history.ErrorKey{Queue: e.Queue, Kind: e.Kind, Title: cmp.Or(traceback.Title(f.Error), noMessageTitle)}, f)
 	}
 	return a
 }
 
-// behind reports whether the table is not that of the present.
-func (s *sampler) behind(ctx context.Context) bool {
+// isBehind reports whether the table is not that of the present.
+func (s *sampler) isBehind(ctx context.Context) bool {
 	pos, status := s.h.cfg.Node.Position(), s.h.cfg.Node.Status()
-	if !s.h.cfg.Node.CaughtUp() || pos.Age > longestAge || status.Commit > status.Applied+mostWaiting {
+	if !s.h.cfg.Node.CaughtUp() || pos.Age > maxSampleLeaderAge || status.Commit > status.Applied+maxSampleApplyLag {
 		return true
 	}
 	for _, m := range s.h.members.get(ctx, s.h.cfg.Node) {
-		if m.Reachable && m.AppliedIndex > pos.Index+mostMissed {
+		if m.Reachable && m.AppliedIndex > pos.Index+maxSamplePeerLag {
 			return true
 		}
 	}

@@ -23,54 +23,54 @@ import (
 	"github.com/taskraft/taskraft/web/history"
 )
 
-// table is a master's, without the master.
-type table struct {
-	m       *fsm.Machine
-	index   uint64
-	age     time.Duration
-	others  uint64 // how far another master is
-	endings []cluster.AttemptStats
-	erased  erasure.Set
-	alone   bool // no leader is known
+// fakeNode is a master's, without the master.
+type fakeNode struct {
+	m         *fsm.Machine
+	index     uint64
+	age       time.Duration
+	peerIndex uint64 // how far another master is
+	endings   []cluster.AttemptStats
+	erased    erasure.Set
+	noLeader  bool // no leader is known
 }
 
-func (n *table) ClusterID() string             { return "c1" }
-func (n *table) Erased() *erasure.Set          { return &n.erased }
-func (n *table) CaughtUp() bool                { return true }
-func (n *table) CatchUp(context.Context) error { return nil }
-func (n *table) Status() cluster.Status        { return cluster.Status{} }
-func (n *table) Position() leader.Position {
+func (n *fakeNode) ClusterID() string             { return "c1" }
+func (n *fakeNode) Erased() *erasure.Set          { return &n.erased }
+func (n *fakeNode) CaughtUp() bool                { return true }
+func (n *fakeNode) CatchUp(context.Context) error { return nil }
+func (n *fakeNode) Status() cluster.Status        { return cluster.Status{} }
+func (n *fakeNode) Position() leader.Position {
 	return leader.Position{Term: 1, Index: n.index, Age: n.age}
 }
 
-func (n *table) Leader() (leader.Leader, <-chan struct{}) {
-	if n.alone {
+func (n *fakeNode) Leader() (leader.Leader, <-chan struct{}) {
+	if n.noLeader {
 		return leader.Leader{}, nil
 	}
 	return leader.Leader{Name: "n1"}, nil
 }
 
-func (n *table) Members(context.Context) []cluster.Member {
-	return []cluster.Member{{Name: "n1", Reachable: true, AppliedIndex: n.index}, {Name: "n2", Reachable: true, AppliedIndex: n.others}}
+func (n *fakeNode) Members(context.Context) []cluster.Member {
+	return []cluster.Member{{Name: "n1", Reachable: true, AppliedIndex: n.index}, {Name: "n2", Reachable: true, AppliedIndex: n.peerIndex}}
 }
 
-func (n *table) Read(_ context.Context, _ leader.ReadOptions, f func(*fsm.Machine)) (leader.Position, error) {
+func (n *fakeNode) Read(_ context.Context, _ leader.ReadOptions, f func(*fsm.Machine)) (leader.Position, error) {
 	f(n.m)
 	return n.Position(), nil
 }
 
-func (n *table) Events(cluster.EventsFrom, events.Filter) (*events.Stream, error) { return nil, nil }
-func (n *table) MoreEvents(context.Context, *events.Stream) error                 { return nil }
-func (n *table) EventRange() (oldest, last uint64)                                { return 0, 0 }
+func (n *fakeNode) Events(cluster.EventsFrom, events.Filter) (*events.Stream, error) { return nil, nil }
+func (n *fakeNode) MoreEvents(context.Context, *events.Stream) error                 { return nil }
+func (n *fakeNode) EventRange() (oldest, last uint64)                                { return 0, 0 }
 
-func (n *table) TakeAttemptStats() []cluster.AttemptStats {
+func (n *fakeNode) TakeAttemptStats() []cluster.AttemptStats {
 	list := n.endings
 	n.endings = nil
 	return list
 }
 
 // apply applies a command.
-func (n *table) apply(tb testing.TB, c *fsmpb.Command) {
+func (n *fakeNode) apply(tb testing.TB, c *fsmpb.Command) {
 	tb.Helper()
 	n.index++
 	a := n.m.Apply(n.index, 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: time.Now().UnixNano()}, Commands: []*fsmpb.Command{c}})
@@ -79,7 +79,7 @@ func (n *table) apply(tb testing.TB, c *fsmpb.Command) {
 	}
 }
 
-func (n *table) submit(tb testing.TB, queues ...string) {
+func (n *fakeNode) submit(tb testing.TB, queues ...string) {
 	var specs []*fsmpb.TaskSpec
 	for _, q := range queues {
 		specs = append(specs, &fsmpb.TaskSpec{Queue: q, Kind: "send"})
@@ -87,9 +87,9 @@ func (n *table) submit(tb testing.TB, queues ...string) {
 	n.apply(tb, &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs}}})
 }
 
-// newTable has a worker with free slots.
-func newTable(tb testing.TB, queues ...string) *table {
-	n := &table{m: fsm.New()}
+// newFakeNode has a worker with free slots.
+func newFakeNode(tb testing.TB, queues ...string) *fakeNode {
+	n := &fakeNode{m: fsm.New()}
 	var served []*fsmpb.QueueWeight
 	for _, q := range queues {
 		served = append(served, &fsmpb.QueueWeight{Queue: q, Weight: 1})
@@ -99,66 +99,66 @@ func newTable(tb testing.TB, queues ...string) *table {
 }
 
 // assign starts all tasks.
-func (n *table) assign(tb testing.TB, tasks uint32) {
+func (n *fakeNode) assign(tb testing.TB, tasks uint32) {
 	n.apply(tb, &fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: 1, N: tasks}}})
 }
 
-// keyHolder may see everything.
-var keyHolder = viewer{caller: new(auth.Caller)}
+// rootViewer may see everything.
+var rootViewer = viewer{caller: new(auth.Caller)}
 
-func newHandler(tb testing.TB, n Node) *Handler {
-	h := &Handler{cfg: Config{Node: n}, history: history.Open("", slog.New(slog.DiscardHandler)), traces: newTraces()}
-	tb.Cleanup(h.history.Close)
+func newTestHandler(tb testing.TB, n Node) *Handler {
+	h := &Handler{cfg: Config{Node: n}, seriesStore: history.Open("", slog.New(slog.DiscardHandler)), sparklines: newSparklineStore()}
+	tb.Cleanup(h.seriesStore.Close)
 	return h
 }
 
-// TestSampler looks at a table as time goes by: also late, and while the table is out of date.
-func TestSampler(t *testing.T) {
-	n := newTable(t, "mail", "bill")
-	h := newHandler(t, n)
+// TestSamplerSkipsStaleState looks at a table as time goes by: also late, and while the table is out of date.
+func TestSamplerSkipsStaleState(t *testing.T) {
+	n := newFakeNode(t, "mail", "bill")
+	h := newTestHandler(t, n)
 	s := sampler{h: h}
 	now := time.Unix(time.Now().Unix()/3600*3600, 0)
-	look := func(after time.Duration) {
+	sampleAfter := func(after time.Duration) {
 		now = now.Add(after)
-		h.members = members{}
-		s.look(t.Context(), now)
+		h.members = memberCache{}
+		s.takeSample(t.Context(), now)
 	}
 	settle := func() {
-		for range settles - 1 {
-			look(0)
+		for range minFreshSamples - 1 {
+			sampleAfter(0)
 		}
 	}
 	ended := func(queue string, tasks uint32) {
 		n.endings = append(n.endings, cluster.AttemptStats{Queue: queue, Kind: "send", Succeeded: tasks})
 	}
-	n.alone = true // it starts
-	look(0)
-	n.alone = false
+	n.noLeader = true // it starts
+	sampleAfter(0)
+	n.noLeader = false
 	settle()
 	ended("mail", 1000) // it has read its log
-	look(5 * time.Second)
+	sampleAfter(5 * time.Second)
 	n.submit(t, "mail", "mail", "bill")
 	n.assign(t, 2)
 	ended("mail", 10)
-	look(5 * time.Second)
+	sampleAfter(5 * time.Second)
 	ended("bill", 30)
-	look(15 * time.Second) // late
+	sampleAfter(15 * time.Second) // late
 	n.age = time.Minute
 	ended("mail", 1000)
-	look(5 * time.Second)
-	n.age, n.others = 0, n.index+mostMissed+1 // it makes up for what it has missed
+	sampleAfter(5 * time.Second)
+	n.age, n.peerIndex = 0, n.index+maxSamplePeerLag+1 // it makes up for what it has missed
 	ended("mail", 1000)
-	look(5 * time.Second)
-	n.others = n.index
+	sampleAfter(5 * time.Second)
+	n.peerIndex = n.index
 	settle()
 	ended("mail", 1000)
-	look(5 * time.Second)
+	sampleAfter(5 * time.Second)
 	ended("mail", 5)
-	look(5 * time.Second)
+	sampleAfter(5 * time.Second)
 
 	var got strings.Builder
 	first := now.Unix() - 40
-	for _, x := range h.history.Read(first, now.Unix(), 5) {
+	for _, x := range h.seriesStore.Read(first, now.Unix(), 5) {
 		fmt.Fprintf(&got, "%d: %d ms, %d submitted, %d ended, %d running\n", x.At-first, x.Watched, x.Submitted, x.Ended(), x.Busy/x.Watched)
 	}
 	const want = `0: 5000 ms, 3 submitted, 10 ended, 2 running
@@ -170,14 +170,14 @@ func TestSampler(t *testing.T) {
 	}
 
 	span := &timeSpan{Length: 60, Step: 5}
-	line := newSeries(span, first, h.history.Read(first, now.Unix(), 5)).rates().Lines[1]
+	line := newSeries(span, first, h.seriesStore.Read(first, now.Unix(), 5)).rateChart().Lines[1]
 	if got, want := fmt.Sprint(line.Values), "[2 2 2 2 -1 -1 -1 1 -1 -1 -1 -1]"; got != want {
 		t.Errorf("succeeded each second: %s, want %s", got, want)
 	}
 }
 
-// TestLeaderLog: a change is known as soon as it is seen, and also after a restart.
-func TestLeaderLog(t *testing.T) {
+// TestLeaderLogRecordsChanges: a change is known as soon as it is seen, and also after a restart.
+func TestLeaderLogRecordsChanges(t *testing.T) {
 	h := history.Open("", slog.New(slog.DiscardHandler))
 	defer h.Close()
 	now := time.Unix(time.Now().Unix()/60*60, 0)
@@ -186,9 +186,9 @@ func TestLeaderLog(t *testing.T) {
 	}
 	var l leaderLog
 	l.load(h, now)
-	l.note("", 6, now)
-	l.note("n5", 5, now)
-	l.note("n7", 7, now)
+	l.observe("", 6, now)
+	l.observe("n5", 5, now)
+	l.observe("n7", 7, now)
 	var got []string
 	for _, e := range l.leaders() {
 		got = append(got, fmt.Sprint(e.GetMember(), " ", e.GetTime().AsTime().Sub(now)))
@@ -198,9 +198,9 @@ func TestLeaderLog(t *testing.T) {
 	}
 }
 
-// TestTraces: a line ends with the present, and who does nothing has none.
-func TestTraces(t *testing.T) {
-	x := newTraces()
+// TestSparklines: a line ends with the present, and who does nothing has none.
+func TestSparklines(t *testing.T) {
+	x := newSparklineStore()
 	put := func(at int64, ended uint64, held int) {
 		x.add(&history.Step{At: at, Queues: []history.Queue{{Name: "mail", Ended: ended}}}, map[string]int{"w": held})
 	}
@@ -208,27 +208,27 @@ func TestTraces(t *testing.T) {
 	put(305, 3, 4)
 	put(330, 7, 2)
 	put(329, 1, 0) // late
-	values, sum, most := x.values(&x.queues, "mail")
-	if got := fmt.Sprint(values[len(values)-3:], sum, most); got != "[-1 6 7] 13 7" {
+	values, sum, peak := x.values(&x.queues, "mail")
+	if got := fmt.Sprint(values[len(values)-3:], sum, peak); got != "[-1 6 7] 13 7" {
 		t.Errorf("mail: %s", got)
 	}
 	if values, _, _ = x.values(&x.workers, "w"); fmt.Sprint(values[len(values)-2:]) != "[4 2]" {
 		t.Errorf("w: %v", values)
 	}
-	put(330+traceStep*tracePoints, 0, 0)
-	if len(x.queues.names)+len(x.workers.names) > 0 {
-		t.Errorf("%d idle queues and workers have a line", len(x.queues.names)+len(x.workers.names))
+	put(330+sparklineStepSeconds*sparklinePoints, 0, 0)
+	if len(x.queues.byName)+len(x.workers.byName) > 0 {
+		t.Errorf("%d idle queues and workers have a line", len(x.queues.byName)+len(x.workers.byName))
 	}
 }
 
-// busy is a handler with a thousand busy queues.
-func busy(b *testing.B) (*Handler, []cluster.AttemptStats) {
+// newBusyHandler is a handler with a thousand busy queues.
+func newBusyHandler(b *testing.B) (*Handler, []cluster.AttemptStats) {
 	const count = 1000
 	var names []string
 	for i := range count {
 		names = append(names, fmt.Sprint("queue-", i))
 	}
-	n := newTable(b, names...)
+	n := newFakeNode(b, names...)
 	n.submit(b, names...)
 	n.assign(b, count/2)
 	endings := make([]cluster.AttemptStats, count)
@@ -238,64 +238,64 @@ func busy(b *testing.B) (*Handler, []cluster.AttemptStats) {
 			endings[i].Runs[j+i%10] = 50
 		}
 	}
-	return newHandler(b, n), endings
+	return newTestHandler(b, n), endings
 }
 
 // BenchmarkSample keeps, in each round, what five seconds of 100,000 tasks a second in a thousand
-// queues leave. What it costs to count them is BenchmarkEndings of package cluster.
+// queues leave. What it costs to count them is BenchmarkAttemptStats of package cluster.
 func BenchmarkSample(b *testing.B) {
-	h, endings := busy(b)
-	s := sampler{h: h, settled: settles}
+	h, endings := newBusyHandler(b)
+	s := sampler{h: h, freshSamples: minFreshSamples}
 	now := time.Now()
-	before := cpu()
+	before := cpuTime()
 	for b.Loop() {
-		h.cfg.Node.(*table).endings = endings
+		h.cfg.Node.(*fakeNode).endings = endings
 		now = now.Add(history.StepLength)
-		s.look(b.Context(), now)
+		s.takeSample(b.Context(), now)
 	}
-	b.ReportMetric(100*float64(cpu()-before)/float64(b.N)/float64(history.StepLength), "%core")
+	b.ReportMetric(100*float64(cpuTime()-before)/float64(b.N)/float64(history.StepLength), "%core")
 }
 
 // BenchmarkCharts draws all charts of a span that was busy all the time, as for the first page that
 // shows it; pages after that have them ready until there is something new.
 func BenchmarkCharts(b *testing.B) {
-	h, endings := busy(b)
-	s := sampler{h: h, settled: settles}
+	h, endings := newBusyHandler(b)
+	s := sampler{h: h, freshSamples: minFreshSamples}
 	now := time.Now().Add(-7 * 24 * time.Hour)
 	for now.Before(time.Now()) {
-		h.cfg.Node.(*table).endings = endings
-		s.look(b.Context(), now)
+		h.cfg.Node.(*fakeNode).endings = endings
+		s.takeSample(b.Context(), now)
 		if now = now.Add(10 * time.Minute); time.Since(now) < time.Hour {
 			now = now.Add(history.StepLength - 10*time.Minute)
 		}
 	}
 	for _, span := range timeSpans {
 		b.Run(span.Name, func(b *testing.B) {
-			size, before := 0, cpu()
+			size, before := 0, cpuTime()
 			for b.Loop() {
-				h.drawings.made = nil
-				c := h.charts(httptest.NewRequestWithContext(auth.NewContext(b.Context(), keyHolder.caller), "GET", "/ui/?span="+span.Name, nil), "")
+				h.chartCache.entries = nil
+				c := h.loadCharts(httptest.NewRequestWithContext(auth.NewContext(b.Context(), rootViewer.caller), "GET", "/ui/?span="+span.Name, nil), "")
 				size = len(c.Heat)
 				for _, l := range c.Lines {
 					size += len(l)
 				}
 			}
 			b.ReportMetric(float64(size)/1024, "KiB")
-			b.ReportMetric(float64(cpu()-before)/float64(b.N)/1e6, "cpu-ms/op")
+			b.ReportMetric(float64(cpuTime()-before)/float64(b.N)/1e6, "cpu-ms/op")
 		})
 	}
 }
 
 // BenchmarkQueueLines draws the small lines of a list of a thousand queues.
 func BenchmarkQueueLines(b *testing.B) {
-	h, endings := busy(b)
-	s := sampler{h: h, settled: settles}
+	h, endings := newBusyHandler(b)
+	s := sampler{h: h, freshSamples: minFreshSamples}
 	for i := range 180 {
-		h.cfg.Node.(*table).endings = endings[i%10:]
-		s.look(b.Context(), time.Unix(int64(5*i), 0))
+		h.cfg.Node.(*fakeNode).endings = endings[i%10:]
+		s.takeSample(b.Context(), time.Unix(int64(5*i), 0))
 	}
-	v := &view{traces: h.traces}
-	size, before := 0, cpu()
+	v := &pageView{sparklines: h.sparklines}
+	size, before := 0, cpuTime()
 	for b.Loop() {
 		size = 0
 		for i := range endings {
@@ -303,74 +303,74 @@ func BenchmarkQueueLines(b *testing.B) {
 		}
 	}
 	b.ReportMetric(float64(size)/1024, "KiB")
-	b.ReportMetric(float64(cpu()-before)/float64(b.N)/1e6, "cpu-ms/op")
+	b.ReportMetric(float64(cpuTime()-before)/float64(b.N)/1e6, "cpu-ms/op")
 }
 
-// cpu returns the processor's time that the process has used, in nanoseconds.
-func cpu() int64 {
+// cpuTime returns the processor's time that the process has used, in nanoseconds.
+func cpuTime() int64 {
 	var u syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)
 	return u.Utime.Nano() + u.Stime.Nano()
 }
 
-// queueList answers with the same queues each time.
-type queueList struct {
+// fakeQueueClient answers with the same queues each time.
+type fakeQueueClient struct {
 	taskraftv1.QueueServiceClient
-	answer taskraftv1.ListQueuesResponse
+	response taskraftv1.ListQueuesResponse
 }
 
-func (q *queueList) ListQueues(context.Context, *taskraftv1.ListQueuesRequest, ...grpc.CallOption) (*taskraftv1.ListQueuesResponse, error) {
-	return &q.answer, nil
+func (q *fakeQueueClient) ListQueues(context.Context, *taskraftv1.ListQueuesRequest, ...grpc.CallOption) (*taskraftv1.ListQueuesResponse, error) {
+	return &q.response, nil
 }
 
 // BenchmarkOverview is the first page of a master with a thousand busy queues. An open page asks for
 // it up to three times a second while the table changes, and once in five seconds the charts are new.
 func BenchmarkOverview(b *testing.B) {
-	h, endings := busy(b)
-	s := sampler{h: h, settled: settles}
+	h, endings := newBusyHandler(b)
+	s := sampler{h: h, freshSamples: minFreshSamples}
 	now := time.Now().Truncate(history.StepLength)
 	for at := now.Add(-15 * time.Minute); !at.After(now); at = at.Add(history.StepLength) {
-		h.cfg.Node.(*table).endings = endings
-		s.look(b.Context(), at)
+		h.cfg.Node.(*fakeNode).endings = endings
+		s.takeSample(b.Context(), at)
 	}
-	list := new(queueList)
+	list := new(fakeQueueClient)
 	for i := range endings {
-		list.answer.Queues = append(list.answer.Queues, &taskraftv1.Queue{Name: endings[i].Queue, Ready: uint64(i), Running: 1, Succeeded: 500_000})
+		list.response.Queues = append(list.response.Queues, &taskraftv1.Queue{Name: endings[i].Queue, Ready: uint64(i), Running: 1, Succeeded: 500_000})
 	}
 	h.queues = list
-	page := h.page("overview", h.overview)
-	size, before, n := 0, cpu(), 0
+	page := h.pageHandler("overview", h.loadOverview)
+	size, before, n := 0, cpuTime(), 0
 	for b.Loop() {
 		if n%15 == 0 {
-			h.drawings.made = nil
+			h.chartCache.entries = nil
 		}
 		n++
 		w := httptest.NewRecorder()
-		page(w, httptest.NewRequestWithContext(auth.NewContext(b.Context(), keyHolder.caller), "GET", "/ui/", nil))
+		page(w, httptest.NewRequestWithContext(auth.NewContext(b.Context(), rootViewer.caller), "GET", "/ui/", nil))
 		size = w.Body.Len()
 	}
-	cost := float64(cpu()-before) / float64(b.N)
+	cost := float64(cpuTime()-before) / float64(b.N)
 	b.ReportMetric(float64(size)/1024, "KiB")
 	b.ReportMetric(100*3*cost/1e9, "%core")
 }
 
-// TestNewMastersCharts: they begin with the first thing that the master has seen, and then show as
+// TestTrimSpanForNewMaster: they begin with the first thing that the master has seen, and then show as
 // much as they can.
-func TestNewMastersCharts(t *testing.T) {
-	h := &Handler{history: history.Open("", slog.New(slog.DiscardHandler))}
-	t.Cleanup(h.history.Close)
+func TestTrimSpanForNewMaster(t *testing.T) {
+	h := &Handler{seriesStore: history.Open("", slog.New(slog.DiscardHandler))}
+	t.Cleanup(h.seriesStore.Close)
 	const to = 1_000_000
 	for _, x := range []struct{ ago, want int64 }{{10, 60}, {300, 300}, {310, 330}, {3000, 900}} {
-		h.history.Put(history.Step{At: to - x.ago})
-		if got := h.since(timeSpans[0], to).Length; got != x.want {
+		h.seriesStore.Put(history.Step{At: to - x.ago})
+		if got := h.trimSpan(timeSpans[0], to).Length; got != x.want {
 			t.Errorf("a master that began to watch %d s ago shows %d s, want %d", x.ago, got, x.want)
 		}
-		if got := h.since(timeSpans[4], to); got.Length < x.ago || got.Length > x.ago+60 || got.Step > 15 {
+		if got := h.trimSpan(timeSpans[4], to); got.Length < x.ago || got.Length > x.ago+60 || got.Step > 15 {
 			t.Errorf("after %d s, a week is %d s in steps of %d s", x.ago, got.Length, got.Step)
 		}
 	}
 }
 
-func (*table) HandleCalls(string, cluster.ServiceHandler) {}
+func (*fakeNode) HandleCalls(string, cluster.ServiceHandler) {}
 
-func (*table) CallOthers(context.Context, string, []byte) []byte { return nil }
+func (*fakeNode) CallOthers(context.Context, string, []byte) []byte { return nil }

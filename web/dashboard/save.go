@@ -11,54 +11,54 @@ import (
 )
 
 const (
-	// mostSaved is how many rows a file has. A page of the API is in memory, and no more.
-	mostSaved = 100_000
-	savedPage = 1000
+	// maxDownloadRows is how many rows a file has. A page of the API is in memory, and no more.
+	maxDownloadRows  = 100_000
+	downloadPageSize = 1000
 )
 
-// saveLinks lead to a whole list as files.
-type saveLinks struct{ CSV, JSON string }
+// downloadLinks lead to a whole list as files.
+type downloadLinks struct{ CSV, JSON string }
 
-func saveAs(list string, q url.Values) saveLinks {
-	return saveLinks{address("ui/save/"+list+".csv", q), address("ui/save/"+list+".json", q)}
+func newDownloadLinks(list string, q url.Values) downloadLinks {
+	return downloadLinks{pageURL("ui/save/"+list+".csv", q), pageURL("ui/save/"+list+".json", q)}
 }
 
-// saved is a list that can be saved: where the API has it, and what a table shows of a row.
-type saved struct {
-	path    string
-	rows    string                      // the field of the answer that has them
-	ask     func(url.Values) url.Values // the API's parameters for the page's; nil: none
-	columns []string                    // paths of fields, by the API's names
-	// backwards lists what the API has in another order.
-	backwards func(*Handler, *http.Request) iter.Seq2[json.RawMessage, error]
+// downloadSpec is a list that can be saved: where the API has it, and what a table shows of a row.
+type downloadSpec struct {
+	path      string
+	rowsField string                      // the field of the answer that has them
+	apiParams func(url.Values) url.Values // the API's parameters for the page's; nil: none
+	columns   []string                    // paths of fields, by the API's names
+	// customRows lists what the API has in another order.
+	customRows func(*Handler, *http.Request) iter.Seq2[json.RawMessage, error]
 }
 
-var savedLists = map[string]saved{
-	"tasks": {path: "/v1/tasks", rows: "tasks", ask: askTasks, columns: taskColumns},
-	"dead": {path: "/v1/dead/groups", rows: "groups", columns: []string{
+var downloadSpecs = map[string]downloadSpec{
+	"tasks": {path: "/v1/tasks", rowsField: "tasks", apiParams: taskAPIParams, columns: taskColumns},
+	"dead": {path: "/v1/dead/groups", rowsField: "groups", columns: []string{
 		"id", "queue", "kind", "error", "count", "first_time", "last_time", "example", "example_error",
 	}},
-	"queues": {path: "/v1/queues", rows: "queues", columns: []string{
+	"queues": {path: "/v1/queues", rowsField: "queues", columns: []string{
 		"name", "paused", "held_by", "scheduled", "ready", "running", "stopping", "succeeded", "dead", "cancelled", "submitted_total", "trimmed_total",
 		"wanted", "oldest_ready_time", "payload_bytes", "settings.max_running", "settings.max_running_per_key", "settings.rate", "settings.share", "settings.weights", "settings.rate_per_key", "settings.max_tasks", "settings.max_bytes",
 		"settings.timeout", "settings.max_attempts", "settings.priority", "settings.retain",
 	}},
-	"workers": {path: "/v1/workers", rows: "workers", ask: askWorkers, columns: []string{
+	"workers": {path: "/v1/workers", rowsField: "workers", apiParams: workerAPIParams, columns: []string{
 		"worker_id", "state", "mode", "host", "pid", "version", "slots", "held", "stuck", "queues", "labels", "kinds", "programs", "refused", "drained",
 		"open_time", "seen_time", "silent", "assigned_total", "completed_total", "failed_total", "push", "has", "taken",
 	}},
-	"batches": {path: "/v1/batches", rows: "batches", columns: []string{
+	"batches": {path: "/v1/batches", rowsField: "batches", columns: []string{
 		"id", "name", "request_id", "state", "first_task", "total", "scheduled", "ready", "running", "stopping", "succeeded", "dead", "cancelled",
 		"submit_time", "finish_time", "cancel_time", "reason",
 	}},
-	"schedules": {path: "/v1/schedules", rows: "schedules", columns: []string{
+	"schedules": {path: "/v1/schedules", rowsField: "schedules", columns: []string{
 		"name", "paused", "spec.cron", "spec.time_zone", "spec.task.queue", "spec.task.kind", "spec.misfire", "spec.overlap", "next_times", "last_time", "last_task",
 		"last_refusal", "fired_total", "misfires_total", "overlaps_total", "refused_total", "create_time", "update_time", "owner", "owner_removed",
 	}},
-	"tokens": {path: "/v1/tokens", rows: "tokens", columns: []string{
+	"tokens": {path: "/v1/tokens", rowsField: "tokens", columns: []string{
 		"name", "may", "expire_time", "from", "rate", "create_time", "created_by", "renewed_until", "id", "cluster_keys",
 	}},
-	"events": {rows: "events", backwards: (*Handler).savedEvents, columns: []string{
+	"events": {rowsField: "events", customRows: (*Handler).eventRows, columns: []string{
 		"time", "cursor", "type", "task", "generation", "state", "queue", "kind", "attempt", "fence", "worker_id", "session", "cause", "outcome", "reason", "error",
 		"batch", "broadcast", "schedule", "member", "number", "count", "detail", "principal", "term", "index",
 	}},
@@ -70,45 +70,45 @@ var taskColumns = []string{
 	"attempt.deadline", "reason", "error", "batch", "schedule", "fire_time", "follows", "follows_batch", "waits_for", "parked_for.kind", "parked_for.name", "spec.needs",
 }
 
-func askTasks(q url.Values) url.Values {
-	if filter := readTaskFilter(q).String(); filter != "" {
+func taskAPIParams(q url.Values) url.Values {
+	if filter := parseTaskFilter(q).String(); filter != "" {
 		return url.Values{"filter": {filter}}
 	}
 	return url.Values{}
 }
 
-func askWorkers(q url.Values) url.Values {
+func workerAPIParams(q url.Values) url.Values {
 	return url.Values{"consistency": {"STALE"}, "gone": {strconv.FormatBool(q.Get("gone") != "")}}
 }
 
-// save sends a list as a file, row by row. What fails after its beginning breaks the connection, so
+// serveDownload sends a list as a file, row by row. What fails after its beginning breaks the connection, so
 // that nobody takes a part for the whole.
-func (h *Handler) save(w http.ResponseWriter, r *http.Request) {
-	name, kind, _ := strings.Cut(r.PathValue("file"), ".")
-	list, ok := savedLists[name]
-	if !ok || kind != "csv" && kind != "json" {
-		h.fail(w, r, http.StatusNotFound, "There is no list with this name to export.")
+func (h *Handler) serveDownload(w http.ResponseWriter, r *http.Request) {
+	name, format, _ := strings.Cut(r.PathValue("file"), ".")
+	list, ok := downloadSpecs[name]
+	if !ok || format != "csv" && format != "json" {
+		h.showError(w, r, http.StatusNotFound, "There is no list with this name to export.")
 		return
 	}
-	rows := h.rowsOf(list, r)
-	if list.backwards != nil {
-		rows = list.backwards(h, r)
+	rows := h.apiRows(list, r)
+	if list.customRows != nil {
+		rows = list.customRows(h, r)
 	}
 	next, stop := iter.Pull2(rows)
 	defer stop()
 	row, err, more := next() // a refusal comes before the file
 	if err != nil {
-		status, detail := problemOf(err)
-		h.fail(w, r, status, detail)
+		status, detail := errorStatus(err)
+		h.showError(w, r, status, detail)
 		return
 	}
-	file := newSavedFile(w, list, kind)
-	head := w.Header()
-	head.Set("Content-Type", file.media())
-	head.Set("Content-Disposition", fmt.Sprintf("attachment; filename=taskraft-%s.%s", name, kind))
-	head.Set("Taskraft-Most-Rows", strconv.Itoa(mostSaved))
+	file := newRowWriter(w, list, format)
+	header := w.Header()
+	header.Set("Content-Type", file.contentType())
+	header.Set("Content-Disposition", fmt.Sprintf("attachment; filename=taskraft-%s.%s", name, format))
+	header.Set("Taskraft-Most-Rows", strconv.Itoa(maxDownloadRows))
 	for n := 0; more && err == nil; n++ {
-		if n == mostSaved {
+		if n == maxDownloadRows {
 			break
 		}
 		if err = file.add(row); err == nil {
@@ -116,34 +116,34 @@ func (h *Handler) save(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	if err == nil {
-		err = file.end(more)
+		err = file.finish(more)
 	}
 	if err != nil {
 		panic(http.ErrAbortHandler)
 	}
 }
 
-// rowsOf asks the API for one page after the other.
-func (h *Handler) rowsOf(list saved, r *http.Request) iter.Seq2[json.RawMessage, error] {
+// apiRows asks the API for one page after the other.
+func (h *Handler) apiRows(list downloadSpec, r *http.Request) iter.Seq2[json.RawMessage, error] {
 	return func(yield func(json.RawMessage, error) bool) {
 		q := url.Values{}
-		if list.ask != nil {
-			q = list.ask(r.URL.Query())
+		if list.apiParams != nil {
+			q = list.apiParams(r.URL.Query())
 		}
-		if list.rows != "tokens" { // a list without pages
-			q.Set("page_size", strconv.Itoa(savedPage))
+		if list.rowsField != "tokens" { // a list without pages
+			q.Set("page_size", strconv.Itoa(downloadPageSize))
 		}
 		for {
-			status, body := h.call(r, http.MethodGet, address(list.path, q), nil)
+			status, body := h.callAPIBody(r, http.MethodGet, pageURL(list.path, q), nil)
 			var page map[string]json.RawMessage
 			var rows []json.RawMessage
 			if status != http.StatusOK || json.Unmarshal(body, &page) != nil {
-				yield(nil, &refusedError{status, refusedBecause(status, body)})
+				yield(nil, &pageError{status, apiErrorText(status, body)})
 				return
 			}
 			token := ""
 			_ = json.Unmarshal(page["next_page_token"], &token) // left out on the last page
-			_ = json.Unmarshal(page[list.rows], &rows)          // left out where there are none
+			_ = json.Unmarshal(page[list.rowsField], &rows)     // left out where there are none
 			for _, row := range rows {
 				if !yield(row, nil) {
 					return

@@ -17,10 +17,10 @@ func TestColumnsAreFieldsOfTheAPI(t *testing.T) {
 		"tasks": new(taskraftv1.Task), "dead": new(taskraftv1.DeadGroup), "queues": new(taskraftv1.Queue), "workers": new(taskraftv1.Worker),
 		"batches": new(taskraftv1.Batch), "schedules": new(taskraftv1.Schedule), "tokens": new(taskraftv1.Token), "events": new(taskraftv1.Event),
 	}
-	if len(rows) != len(savedLists) {
-		t.Errorf("%d lists can be saved, and %d are tested", len(savedLists), len(rows))
+	if len(rows) != len(downloadSpecs) {
+		t.Errorf("%d lists can be saved, and %d are tested", len(downloadSpecs), len(rows))
 	}
-	for name, list := range savedLists {
+	for name, list := range downloadSpecs {
 		for _, path := range list.columns {
 			in := rows[name].ProtoReflect().Descriptor()
 			for field := range strings.SplitSeq(path, ".") {
@@ -37,7 +37,7 @@ func TestColumnsAreFieldsOfTheAPI(t *testing.T) {
 	}
 }
 
-func TestCells(t *testing.T) {
+func TestCSVCellsEscapeFormulas(t *testing.T) {
 	for in, want := range map[string]string{
 		`"=HYPERLINK(\"x\")"`: `'=HYPERLINK("x")`, `"+1"`: `'+1`, `"-1"`: `'-1`, `"@SUM(A1)"`: `'@SUM(A1)`, `"\t=1"`: "'\t=1", `"＝1"`: "'＝1",
 		`"x;=1+1;y"`: "x;'=1+1;y", `"x\n=1\n\n y"`: "x\n'=1\n\n y",
@@ -48,21 +48,21 @@ func TestCells(t *testing.T) {
 		`{"=cmd|' /C calc'!A0": "", "b": "2"}`: "'=cmd|' /C calc'!A0= b=2",
 	} {
 		var out strings.Builder
-		f := newSavedFile(&out, saved{columns: []string{"x"}}, "csv")
+		f := newRowWriter(&out, downloadSpec{columns: []string{"x"}}, "csv")
 		if err := f.add(json.RawMessage(`{"x": ` + in + `}`)); err != nil {
 			t.Fatal(err)
 		}
-		if err := f.end(false); err != nil {
+		if err := f.finish(false); err != nil {
 			t.Fatal(err)
 		}
-		if got := unquoted(strings.TrimPrefix(out.String(), "\ufeffx\n")); got != want {
+		if got := unquoteCell(strings.TrimPrefix(out.String(), "\ufeffx\n")); got != want {
 			t.Errorf("%s: got %q, want %q", in, got, want)
 		}
 	}
 }
 
-// unquoted is the only cell of a line.
-func unquoted(line string) string {
+// unquoteCell is the only cell of a line.
+func unquoteCell(line string) string {
 	line = strings.TrimSuffix(line, "\n")
 	if strings.HasPrefix(line, `"`) {
 		return strings.ReplaceAll(line[1:len(line)-1], `""`, `"`)
@@ -70,17 +70,17 @@ func unquoted(line string) string {
 	return line
 }
 
-func TestSavedFilesSayThatTheyAreCutShort(t *testing.T) {
+func TestTruncatedDownloadHasNotice(t *testing.T) {
 	for _, kind := range []string{"csv", "json"} {
 		for _, more := range []bool{false, true} {
 			var out strings.Builder
-			f := newSavedFile(&out, savedLists["queues"], kind)
+			f := newRowWriter(&out, downloadSpecs["queues"], kind)
 			for range 2 {
 				if err := f.add(json.RawMessage(`{"name": "mail"}`)); err != nil {
 					t.Fatal(err)
 				}
 			}
-			if err := f.end(more); err != nil {
+			if err := f.finish(more); err != nil {
 				t.Fatal(err)
 			}
 			lines := strings.Split(strings.TrimSpace(out.String()), "\n")

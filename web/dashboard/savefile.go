@@ -12,76 +12,76 @@ import (
 	"strings"
 )
 
-// savedFile writes rows in one form.
-type savedFile interface {
-	media() string
+// rowWriter writes rows in one form.
+type rowWriter interface {
+	contentType() string
 	add(row json.RawMessage) error
-	end(more bool) error // more: the list goes on behind the last row
+	finish(more bool) error // more: the list goes on behind the last row
 }
 
-func newSavedFile(w io.Writer, list saved, kind string) savedFile {
-	if kind == "json" {
-		return &savedJSON{w: w, name: list.rows}
+func newRowWriter(w io.Writer, list downloadSpec, format string) rowWriter {
+	if format == "json" {
+		return &jsonRowWriter{w: w, name: list.rowsField}
 	}
-	return &savedCSV{w: csv.NewWriter(w), raw: w, columns: list.columns}
+	return &csvRowWriter{w: csv.NewWriter(w), raw: w, columns: list.columns}
 }
 
-// cutShort says in the file itself that it is not the whole list.
-var cutShort = fmt.Sprintf("truncated: these are the first %d rows; use a narrower filter to export the rest", mostSaved)
+// truncationNotice says in the file itself that it is not the whole list.
+var truncationNotice = fmt.Sprintf("truncated: these are the first %d rows; use a narrower filter to export the rest", maxDownloadRows)
 
-// savedJSON is an answer of the API with all pages in one.
-type savedJSON struct {
-	w     io.Writer
-	name  string
-	begun bool
+// jsonRowWriter is an answer of the API with all pages in one.
+type jsonRowWriter struct {
+	w       io.Writer
+	name    string
+	started bool
 }
 
-func (f *savedJSON) media() string { return "application/json" }
+func (f *jsonRowWriter) contentType() string { return "application/json" }
 
-func (f *savedJSON) add(row json.RawMessage) error {
-	before := ",\n"
-	if !f.begun {
-		f.begun, before = true, fmt.Sprintf("{%q: [\n", f.name)
+func (f *jsonRowWriter) add(row json.RawMessage) error {
+	prefix := ",\n"
+	if !f.started {
+		f.started, prefix = true, fmt.Sprintf("{%q: [\n", f.name)
 	}
-	_, err := fmt.Fprintf(f.w, "%s%s", before, row)
+	_, err := fmt.Fprintf(f.w, "%s%s", prefix, row)
 	return err
 }
 
-func (f *savedJSON) end(more bool) error {
+func (f *jsonRowWriter) finish(more bool) error {
 	text := "\n]}\n"
-	if !f.begun {
+	if !f.started {
 		text = fmt.Sprintf("{%q: []}\n", f.name)
 	}
 	if more {
-		text = fmt.Sprintf("\n], \"note\": %q}\n", cutShort)
+		text = fmt.Sprintf("\n], \"note\": %q}\n", truncationNotice)
 	}
 	_, err := io.WriteString(f.w, text)
 	return err
 }
 
-// savedCSV has a column for each path. It begins with the mark by which spreadsheets know UTF-8.
-type savedCSV struct {
+// csvRowWriter has a column for each path. It begins with the mark by which spreadsheets know UTF-8.
+type csvRowWriter struct {
 	w       *csv.Writer
 	raw     io.Writer
 	columns []string
-	begun   bool
+	started bool
 }
 
-func (f *savedCSV) media() string { return "text/csv; charset=utf-8" }
+func (f *csvRowWriter) contentType() string { return "text/csv; charset=utf-8" }
 
-func (f *savedCSV) begin() error {
-	if f.begun {
+func (f *csvRowWriter) writeHeader() error {
+	if f.started {
 		return nil
 	}
-	f.begun = true
+	f.started = true
 	if _, err := io.WriteString(f.raw, "\ufeff"); err != nil {
 		return err
 	}
 	return f.w.Write(f.columns)
 }
 
-func (f *savedCSV) add(row json.RawMessage) error {
-	if err := f.begin(); err != nil {
+func (f *csvRowWriter) add(row json.RawMessage) error {
+	if err := f.writeHeader(); err != nil {
 		return err
 	}
 	var fields map[string]any
@@ -92,17 +92,17 @@ func (f *savedCSV) add(row json.RawMessage) error {
 	}
 	cells := make([]string, len(f.columns))
 	for i, path := range f.columns {
-		cells[i] = cell(at(fields, path))
+		cells[i] = csvCell(fieldAtPath(fields, path))
 	}
 	return f.w.Write(cells)
 }
 
-func (f *savedCSV) end(more bool) error {
-	if err := f.begin(); err != nil {
+func (f *csvRowWriter) finish(more bool) error {
+	if err := f.writeHeader(); err != nil {
 		return err
 	}
 	if more {
-		if err := f.w.Write([]string{"# " + cutShort}); err != nil {
+		if err := f.w.Write([]string{"# " + truncationNotice}); err != nil {
 			return err
 		}
 	}
@@ -110,8 +110,8 @@ func (f *savedCSV) end(more bool) error {
 	return f.w.Error()
 }
 
-// at returns the field at a path, nil if there is none.
-func at(v any, path string) any {
+// fieldAtPath returns the field at a path, nil if there is none.
+func fieldAtPath(v any, path string) any {
 	for name := range strings.SplitSeq(path, ".") {
 		fields, _ := v.(map[string]any)
 		v = fields[name]
@@ -119,13 +119,13 @@ func at(v any, path string) any {
 	return v
 }
 
-// formula is where one may begin within a text. Where a semicolon separates cells, spreadsheets take
+// embeddedFormula is where one may begin within a text. Where a semicolon separates cells, spreadsheets take
 // this file apart there and at line breaks: quotes in the middle of a cell do not count.
-var formula = regexp.MustCompile(`([;\r\n])([=+\-@＝＋－＠])`)
+var embeddedFormula = regexp.MustCompile(`([;\r\n])([=+\-@＝＋－＠])`)
 
-// cell is a value as a spreadsheet takes it. A text that would be read as a formula gets an
+// csvCell is a value as a spreadsheet takes it. A text that would be read as a formula gets an
 // apostrophe, which spreadsheets take for the mark of a text.
-func cell(v any) string {
+func csvCell(v any) string {
 	switch v := v.(type) {
 	case nil:
 		return ""
@@ -134,26 +134,26 @@ func cell(v any) string {
 	case bool:
 		return fmt.Sprint(v)
 	}
-	text := formula.ReplaceAllString(words(v), "$1'$2")
+	text := embeddedFormula.ReplaceAllString(flattenValue(v), "$1'$2")
 	if text != "" && strings.ContainsRune("=+-@\t\r\n＝＋－＠", []rune(text)[0]) {
 		return "'" + text
 	}
 	return text
 }
 
-// words is a text, or several joined by blanks: those of a list, and KEY=VALUE of a map.
-func words(v any) string {
+// flattenValue is a text, or several joined by blanks: those of a list, and KEY=VALUE of a map.
+func flattenValue(v any) string {
 	var out []string
 	switch v := v.(type) {
 	case string:
 		return v
 	case []any:
 		for _, x := range v {
-			out = append(out, words(x))
+			out = append(out, flattenValue(x))
 		}
 	case map[string]any:
 		for _, key := range slices.Sorted(maps.Keys(v)) {
-			out = append(out, key+"="+words(v[key]))
+			out = append(out, key+"="+flattenValue(v[key]))
 		}
 	default:
 		return fmt.Sprint(v)

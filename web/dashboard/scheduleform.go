@@ -14,26 +14,26 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// timesShown are the times that somebody sees before a schedule is saved.
-const timesShown = 10
+// previewFireTimes are the times that somebody sees before a schedule is saved.
+const previewFireTimes = 10
 
 // scheduleForm makes a schedule, or changes one.
 type scheduleForm struct {
 	*form
 	Old     bool // it changes a schedule, whose name stays
 	Zone    string
-	Next    []zoned
+	Next    []zonedTime
 	Looked  string // the rule and zone of Next
 	Never   bool   // it would never fire
 	Unsaved bool   // it was sent, and comes back as a preview
 	Opaque  bool   // the payload is not text, and stays as it is
-	Choices map[string][]choice
+	Choices map[string][]selectOption
 }
 
-// choice is one of several values.
-type choice struct{ Value, Text string }
+// selectOption is one of several values.
+type selectOption struct{ Value, Text string }
 
-var scheduleChoices = map[string][]choice{
+var scheduleChoices = map[string][]selectOption{
 	"overlap": {
 		{"OVERLAP_ALLOW", "start another run"},
 		{"OVERLAP_SKIP", "skip this run"},
@@ -45,8 +45,8 @@ var scheduleChoices = map[string][]choice{
 	},
 }
 
-func newScheduleForm(f *form, old bool) *scheduleForm {
-	return &scheduleForm{form: f, Old: old, Choices: scheduleChoices}
+func newScheduleForm(f *form, existing bool) *scheduleForm {
+	return &scheduleForm{form: f, Old: existing, Choices: scheduleChoices}
 }
 
 func (f *scheduleForm) title() string {
@@ -56,14 +56,14 @@ func (f *scheduleForm) title() string {
 	return "New schedule"
 }
 
-// scheduleEdit is an empty form, or one with the schedule that the address names.
-func (h *Handler) scheduleEdit(r *http.Request) (string, any, error) {
+// loadScheduleForm is an empty form, or one with the schedule that the address names.
+func (h *Handler) loadScheduleForm(r *http.Request) (string, any, error) {
 	name := r.URL.Query().Get("name")
 	f := newScheduleForm(&form{Values: url.Values{"name": {name}}}, name != "")
 	if !f.Old {
 		return f.title(), f, nil
 	}
-	s, err := h.schedule(r.Context(), name)
+	s, err := h.getSchedule(r.Context(), name)
 	if err != nil {
 		return "", nil, err
 	}
@@ -73,52 +73,52 @@ func (h *Handler) scheduleEdit(r *http.Request) (string, any, error) {
 	} {
 		f.Set(field, value)
 	}
-	for field, value := range typedTask(spec.GetTask()) {
+	for field, value := range taskFormValues(spec.GetTask()) {
 		f.Set(field, value)
 	}
-	f.Opaque = opaque(spec.GetTask())
-	f.look()
+	f.Opaque = hasOpaquePayload(spec.GetTask())
+	f.previewTimes()
 	return f.title(), f, nil
 }
 
-func (h *Handler) schedule(ctx context.Context, name string) (*taskraftv1.Schedule, error) {
+func (h *Handler) getSchedule(ctx context.Context, name string) (*taskraftv1.Schedule, error) {
 	resp, err := h.schedules.GetSchedule(ctx, &taskraftv1.GetScheduleRequest{Name: name, Consistency: stale})
 	return resp.GetSchedule(), err
 }
 
-// look finds the next times, or what is wrong with the rule.
-func (f *scheduleForm) look() {
-	zone, err := cron.NormalizeZone(f.word("time_zone"))
+// previewTimes finds the next times, or what is wrong with the rule.
+func (f *scheduleForm) previewTimes() {
+	zone, err := cron.NormalizeZone(f.trimmed("time_zone"))
 	if err != nil {
-		f.wrong("time_zone", upper(err.Error()))
+		f.setError("time_zone", capitalize(err.Error()))
 		return
 	}
-	rule, zone, err := cron.Normalize(f.word("cron"), zone)
+	rule, zone, err := cron.Normalize(f.trimmed("cron"), zone)
 	if err != nil {
-		f.wrong("cron", upper(err.Error()))
+		f.setError("cron", capitalize(err.Error()))
 		return
 	}
 	parsed, err := cron.Parse(rule, zone)
 	if err != nil {
-		f.wrong("cron", upper(err.Error()))
+		f.setError("cron", capitalize(err.Error()))
 		return
 	}
-	f.Zone, f.Next, f.Looked = zoneName(zone), inZone(parsed.Upcoming(time.Now(), timesShown), zone), rule+" "+zone
+	f.Zone, f.Next, f.Looked = zoneName(zone), formatInZone(parsed.Upcoming(time.Now(), previewFireTimes), zone), rule+" "+zone
 	f.Never = len(f.Next) == 0
 }
 
-// scheduleSave saves a schedule whose times somebody has seen, and shows them otherwise.
-func (h *Handler) scheduleSave(w http.ResponseWriter, r *http.Request) {
-	typed, ok := h.posted(w, r, 2<<20)
+// handleSaveSchedule saves a schedule whose times somebody has seen, and shows them otherwise.
+func (h *Handler) handleSaveSchedule(w http.ResponseWriter, r *http.Request) {
+	typed, ok := h.parsePostedForm(w, r, 2<<20)
 	if !ok {
 		return
 	}
 	f := newScheduleForm(typed, typed.Get("old") != "")
-	if f.word("name") == "" {
-		f.wrong("name", "A schedule needs a name.")
+	if f.trimmed("name") == "" {
+		f.setError("name", "A schedule needs a name.")
 	}
-	f.look()
-	spec, err := h.scheduleSpec(r.Context(), f)
+	f.previewTimes()
+	spec, err := h.buildScheduleSpec(r.Context(), f)
 	if err != nil {
 		f.Why = err.Error()
 	}
@@ -128,34 +128,34 @@ func (h *Handler) scheduleSave(w http.ResponseWriter, r *http.Request) {
 		if f.Bad() {
 			status = http.StatusUnprocessableEntity
 		}
-		h.again(w, r, status, "schedule", f.title(), f)
+		h.redisplayForm(w, r, status, "schedule", f.title(), f)
 		return
 	}
-	answer := h.ask(r, http.MethodPost, "/v1/schedules", map[string]any{"name": f.word("name"), "spec": spec, "replace": f.Old})
-	if answer.Status >= 300 {
-		f.refused(answer)
-		h.again(w, r, answer.Status, "schedule", f.title(), f)
+	resp := h.callAPI(r, http.MethodPost, "/v1/schedules", map[string]any{"name": f.trimmed("name"), "spec": spec, "replace": f.Old})
+	if resp.Status >= 300 {
+		f.setAPIError(resp)
+		h.redisplayForm(w, r, resp.Status, "schedule", f.title(), f)
 		return
 	}
-	show(w, r, with("/ui/schedules", "after", answer.Header.Get("Taskraft-Index")))
+	redirect(w, r, withParam("/ui/schedules", "after", resp.Header.Get("Taskraft-Index")))
 }
 
-// scheduleSpec is what the form says. Of a schedule that is changed, what the form does not show stays
+// buildScheduleSpec is what the form says. Of a schedule that is changed, what the form does not show stays
 // as it is.
-func (h *Handler) scheduleSpec(ctx context.Context, f *scheduleForm) (map[string]any, error) {
+func (h *Handler) buildScheduleSpec(ctx context.Context, f *scheduleForm) (map[string]any, error) {
 	spec := make(map[string]any)
 	if f.Old {
-		s, err := h.schedule(ctx, f.word("name"))
+		s, err := h.getSchedule(ctx, f.trimmed("name"))
 		if err != nil {
 			return nil, err
 		}
 		if f.Get("version") != strconv.FormatUint(s.GetVersion(), 10) {
 			f.Why = "This schedule was changed while you were editing it. Reopen it to see the current version."
 		}
-		if err := asMap(s.GetSpec(), &spec); err != nil {
+		if err := specToMap(s.GetSpec(), &spec); err != nil {
 			return nil, err
 		}
-		f.Opaque = opaque(s.GetSpec().GetTask())
+		f.Opaque = hasOpaquePayload(s.GetSpec().GetTask())
 		task, _ := spec["task"].(map[string]any)
 		if task == nil {
 			task = make(map[string]any)
@@ -163,10 +163,10 @@ func (h *Handler) scheduleSpec(ctx context.Context, f *scheduleForm) (map[string
 		f.editTask(task, s.GetSpec().GetTask())
 		spec["task"] = task
 	} else {
-		spec["task"] = f.task()
+		spec["task"] = f.taskSpec()
 	}
 	for _, name := range []string{"cron", "time_zone", "overlap", "misfire"} {
-		spec[name] = f.word(name)
+		spec[name] = f.trimmed(name)
 	}
 	if spec["misfire"] != "MISFIRE_ALL" {
 		delete(spec, "max_misfires")
@@ -174,7 +174,7 @@ func (h *Handler) scheduleSpec(ctx context.Context, f *scheduleForm) (map[string
 	return spec, nil
 }
 
-func asMap(spec *taskraftv1.ScheduleSpec, out *map[string]any) error {
+func specToMap(spec *taskraftv1.ScheduleSpec, out *map[string]any) error {
 	data, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(spec)
 	if err != nil {
 		return err

@@ -17,25 +17,25 @@ import (
 type scheduleRow struct {
 	*taskraftv1.Schedule
 	Zone string
-	Next []zoned
+	Next []zonedTime
 }
 
-// zoned is a time for people, and for programs.
-type zoned struct{ Text, ISO string }
+// zonedTime is a time for people, and for programs.
+type zonedTime struct{ Text, ISO string }
 
-func (h *Handler) scheduleList(r *http.Request) (string, any, error) {
+func (h *Handler) loadScheduleList(r *http.Request) (string, any, error) {
 	list, err := h.schedules.ListSchedules(r.Context(), &taskraftv1.ListSchedulesRequest{PageSize: 200, Consistency: stale})
 	if err != nil {
 		return "", nil, err
 	}
 	var out []scheduleRow
 	for _, s := range list.GetSchedules() {
-		whole, err := h.schedules.GetSchedule(r.Context(), &taskraftv1.GetScheduleRequest{Name: s.GetName(), Next: 5, Consistency: stale})
+		resp, err := h.schedules.GetSchedule(r.Context(), &taskraftv1.GetScheduleRequest{Name: s.GetName(), Next: 5, Consistency: stale})
 		if err != nil { // it was deleted meanwhile
 			continue
 		}
-		s := whole.GetSchedule()
-		out = append(out, scheduleRow{s, zoneName(s.GetSpec().GetTimeZone()), inZone(times(s.GetNextTimes()), s.GetSpec().GetTimeZone())})
+		s := resp.GetSchedule()
+		out = append(out, scheduleRow{s, zoneName(s.GetSpec().GetTimeZone()), formatInZone(toTimes(s.GetNextTimes()), s.GetSpec().GetTimeZone())})
 	}
 	slices.SortStableFunc(out, func(a, b scheduleRow) int { return min(len(b.Failing()), 1) - min(len(a.Failing()), 1) })
 	return "Schedules", out, nil
@@ -48,7 +48,7 @@ func zoneName(zone string) string {
 	return zone
 }
 
-func times(in []*timestamppb.Timestamp) []time.Time {
+func toTimes(in []*timestamppb.Timestamp) []time.Time {
 	var out []time.Time
 	for _, t := range in {
 		out = append(out, t.AsTime())
@@ -56,31 +56,31 @@ func times(in []*timestamppb.Timestamp) []time.Time {
 	return out
 }
 
-// inZone writes times of one schedule, with seconds where the rule has some.
-func inZone(all []time.Time, zone string) []zoned {
-	at, err := cron.LoadZone(zone)
+// formatInZone writes times of one schedule, with seconds where the rule has some.
+func formatInZone(all []time.Time, zone string) []zonedTime {
+	location, err := cron.LoadZone(zone)
 	if err != nil { // of another version's database
-		at = time.UTC
+		location = time.UTC
 	}
-	form := "Mon 2 Jan 2006, 15:04 MST"
+	layout := "Mon 2 Jan 2006, 15:04 MST"
 	for _, t := range all {
 		if t.Second() != 0 {
-			form = "Mon 2 Jan 2006, 15:04:05 MST"
+			layout = "Mon 2 Jan 2006, 15:04:05 MST"
 		}
 	}
-	var out []zoned
+	var out []zonedTime
 	for _, t := range all {
-		out = append(out, zoned{t.In(at).Format(form), t.UTC().Format(time.RFC3339)})
+		out = append(out, zonedTime{t.In(location).Format(layout), t.UTC().Format(time.RFC3339)})
 	}
 	return out
 }
 
 // LastOne is the schedule's last time in its own zone.
-func (s scheduleRow) LastOne() zoned {
+func (s scheduleRow) LastOne() zonedTime {
 	if s.GetLastTime() == nil {
-		return zoned{}
+		return zonedTime{}
 	}
-	return inZone(times([]*timestamppb.Timestamp{s.GetLastTime()}), s.GetSpec().GetTimeZone())[0]
+	return formatInZone(toTimes([]*timestamppb.Timestamp{s.GetLastTime()}), s.GetSpec().GetTimeZone())[0]
 }
 
 // Queue is where its tasks go.
@@ -119,13 +119,13 @@ func (s scheduleRow) outcomes() (out []fsm.State) {
 }
 
 // Failing says how the schedule is failing, or is "".
-func (s scheduleRow) Failing() string { return failingText(s.outcomes()) }
+func (s scheduleRow) Failing() string { return scheduleFailureText(s.outcomes()) }
 
 // Score says how many of the recent runs succeeded.
 func (s scheduleRow) Score() string {
 	all := s.outcomes()
 	good := slices.DeleteFunc(slices.Clone(all), func(s fsm.State) bool { return s != fsm.Succeeded })
-	return number(len(good)) + " of " + plural(len(all), "run") + " succeeded"
+	return formatNumber(len(good)) + " of " + plural(len(all), "run") + " succeeded"
 }
 
 // Strip returns the recent runs, oldest first, followed by the unfinished ones.

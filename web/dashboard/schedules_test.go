@@ -11,7 +11,7 @@ import (
 )
 
 // Times are those that clocks of the schedule's zone show, with seconds where the rule has some.
-func TestScheduleTimes(t *testing.T) {
+func TestFormatInZone(t *testing.T) {
 	at := func(text string) time.Time {
 		out, err := time.Parse(time.RFC3339, text)
 		if err != nil {
@@ -22,16 +22,16 @@ func TestScheduleTimes(t *testing.T) {
 	for name, tt := range map[string]struct {
 		zone string
 		in   []time.Time
-		want []zoned
+		want []zonedTime
 	}{
-		"a summer's day in Berlin": {"Europe/Berlin", []time.Time{at("2026-07-01T00:30:00Z")}, []zoned{{"Wed 1 Jul 2026, 02:30 CEST", "2026-07-01T00:30:00Z"}}},
-		"two in a minute": {"", []time.Time{at("2026-07-01T00:30:00Z"), at("2026-07-01T00:30:30Z")}, []zoned{
+		"a summer's day in Berlin": {"Europe/Berlin", []time.Time{at("2026-07-01T00:30:00Z")}, []zonedTime{{"Wed 1 Jul 2026, 02:30 CEST", "2026-07-01T00:30:00Z"}}},
+		"two in a minute": {"", []time.Time{at("2026-07-01T00:30:00Z"), at("2026-07-01T00:30:30Z")}, []zonedTime{
 			{"Wed 1 Jul 2026, 00:30:00 UTC", "2026-07-01T00:30:00Z"}, {"Wed 1 Jul 2026, 00:30:30 UTC", "2026-07-01T00:30:30Z"},
 		}},
-		"a zone that is not known here": {"Mars/Base", []time.Time{at("2026-07-01T00:30:00Z")}, []zoned{{"Wed 1 Jul 2026, 00:30 UTC", "2026-07-01T00:30:00Z"}}},
+		"a zone that is not known here": {"Mars/Base", []time.Time{at("2026-07-01T00:30:00Z")}, []zonedTime{{"Wed 1 Jul 2026, 00:30 UTC", "2026-07-01T00:30:00Z"}}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if diff := cmp.Diff(tt.want, inZone(tt.in, tt.zone)); diff != "" {
+			if diff := cmp.Diff(tt.want, formatInZone(tt.in, tt.zone)); diff != "" {
 				t.Errorf("(-want +got):\n%s", diff)
 			}
 		})
@@ -39,7 +39,7 @@ func TestScheduleTimes(t *testing.T) {
 }
 
 // What is wrong with a rule or a zone stands beside its field, and else ten times are shown.
-func TestScheduleLook(t *testing.T) {
+func TestSchedulePreviewTimes(t *testing.T) {
 	for name, tt := range map[string]struct {
 		cron, zone, wrong string
 		times             int
@@ -53,7 +53,7 @@ func TestScheduleLook(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newScheduleForm(&form{Values: url.Values{"cron": {tt.cron}, "time_zone": {tt.zone}}}, false)
-			f.look()
+			f.previewTimes()
 			if len(f.Next) != tt.times || f.Never != (tt.times == 0 && tt.wrong == "") || (tt.wrong != "") != f.Bad() || tt.wrong != "" && f.Wrong[tt.wrong] == "" {
 				t.Errorf("got %d times, never %v, wrong %v", len(f.Next), f.Never, f.Wrong)
 			}

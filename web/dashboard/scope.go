@@ -10,22 +10,22 @@ import (
 	"github.com/taskraft/taskraft/web/history"
 )
 
-// scopeOf returns the part of the state in which a request's viewer has a role.
-func scopeOf(ctx context.Context, role rights.Role) stateview.Scope {
+// viewerScope returns the part of the state in which a request's viewer has a role.
+func viewerScope(ctx context.Context, role rights.Role) stateview.Scope {
 	return stateview.For(auth.FromContext(ctx), role)
 }
 
-// table reads the viewer's part of this master's state. A stale read of a running node cannot fail, and a
+// readState reads the viewer's part of this master's state. A stale read of a running node cannot fail, and a
 // stopped one has nothing.
-func (h *Handler) table(ctx context.Context, f func(stateview.View)) {
-	_, _ = scopeOf(ctx, rights.Watch).Read(ctx, h.cfg.Node, 0, f)
+func (h *Handler) readState(ctx context.Context, f func(stateview.View)) {
+	_, _ = viewerScope(ctx, rights.Watch).Read(ctx, h.cfg.Node, 0, f)
 }
 
-// series reads a scope's part of the history. Totals and kinds are not recorded by queue, so they are
+// readSeries reads a scope's part of the history. Totals and kinds are not recorded by queue, so they are
 // empty unless the scope has all queues.
-func (h *Handler) series(scope stateview.Scope, span *timeSpan, to int64) *series {
-	from := span.begin(to, span.Step)
-	steps := h.history.Read(from, to, span.Step)
+func (h *Handler) readSeries(scope stateview.Scope, span *timeSpan, to int64) *stepSeries {
+	from := span.startTime(to, span.Step)
+	steps := h.seriesStore.Read(from, to, span.Step)
 	if !scope.All() {
 		for i, s := range steps {
 			queues := slices.DeleteFunc(s.Queues, func(q history.Queue) bool { return !scope.Queue(q.Name) })
@@ -35,8 +35,8 @@ func (h *Handler) series(scope stateview.Scope, span *timeSpan, to int64) *serie
 	return newSeries(span, from, steps)
 }
 
-// trend returns how a queue is doing, or nothing if it is outside the scope.
-func (h *Handler) trend(scope stateview.Scope, queue string) queueTrend {
+// scopedTrend returns how a queue is doing, or nothing if it is outside the scope.
+func (h *Handler) scopedTrend(scope stateview.Scope, queue string) queueTrend {
 	if !scope.Queue(queue) {
 		return queueTrend{}
 	}
@@ -45,14 +45,14 @@ func (h *Handler) trend(scope stateview.Scope, queue string) queueTrend {
 
 // countedErrors returns the history's errors that the viewer may read.
 func (h *Handler) countedErrors(ctx context.Context) []history.Error {
-	scope := scopeOf(ctx, rights.Read)
-	h.history.RemoveErrors(h.cfg.Node.Erased().Has)
-	return slices.DeleteFunc(h.history.Errors(), func(e history.Error) bool { return !scope.Queue(e.Queue) })
+	scope := viewerScope(ctx, rights.Read)
+	h.seriesStore.RemoveErrors(h.cfg.Node.Erased().Has)
+	return slices.DeleteFunc(h.seriesStore.Errors(), func(e history.Error) bool { return !scope.Queue(e.Queue) })
 }
 
 // deadGroups returns the groups of dead tasks that the viewer may read, without origins that it may not read.
 func (h *Handler) deadGroups(ctx context.Context) []deadGroup {
-	scope := scopeOf(ctx, rights.Read)
+	scope := viewerScope(ctx, rights.Read)
 	hidden := func(queue string) bool { return !scope.Queue(queue) }
 	groups := slices.DeleteFunc(slices.Clone(h.allDeadGroups(ctx)), func(g deadGroup) bool { return hidden(g.Queue) })
 	for i, g := range groups {

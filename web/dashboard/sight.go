@@ -15,61 +15,61 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// askWithin is how long another master may take to say how it is.
-const askWithin = 500 * time.Millisecond
+// peerStatusTimeout is how long another master may take to say how it is.
+const peerStatusTimeout = 500 * time.Millisecond
 
-// refused is why a master does not answer whose process has ended.
-const refused = "connection refused"
+// connRefusedText is why a master does not answer whose process has ended.
+const connRefusedText = "connection refused"
 
-// sight is what this master has found out about the cluster at one moment. It is frozen.
-type sight struct {
-	at      time.Time
-	cluster findings.Cluster
-	found   findings.List
-	alerts  []alert
-	took    time.Duration // to read the lists of workers and queues
+// healthSnapshot is what this master has found out about the cluster at one moment. It is frozen.
+type healthSnapshot struct {
+	takenAt      time.Time
+	cluster      findings.Cluster
+	results      findings.List
+	alerts       []alert
+	scanDuration time.Duration // to read the lists of workers and queues
 }
 
-// inspect asks every master how it is, and the leader for its workers. With masters that hang it takes
+// takeHealthSnapshot asks every master how it is, and the leader for its workers. With masters that hang it takes
 // a second.
-func (h *Handler) inspect(ctx context.Context) *sight {
-	ctx = h.itself(ctx)
+func (h *Handler) takeHealthSnapshot(ctx context.Context) *healthSnapshot {
+	ctx = h.withMasterIdentity(ctx)
 	lead, _ := h.cfg.Node.Leader()
-	s := &sight{at: time.Now(), cluster: findings.Cluster{Leader: lead.Name}}
-	members := h.ownMembers(ctx)
-	s.cluster.Masters = h.statuses(ctx, members)
-	ctx, cancel := context.WithTimeout(ctx, 4*askWithin)
+	s := &healthSnapshot{takenAt: time.Now(), cluster: findings.Cluster{Leader: lead.Name}}
+	members := h.localMembers(ctx)
+	s.cluster.Masters = h.fetchStatuses(ctx, members)
+	ctx, cancel := context.WithTimeout(ctx, 4*peerStatusTimeout)
 	defer cancel()
 	var workers []*taskraftv1.Worker
-	began := time.Now()
+	start := time.Now()
 	if lead.Name != "" {
-		s.cluster.Members = h.asTheLeader(ctx, lead, members, s.cluster.Masters)
+		s.cluster.Members = h.membersFromLeader(ctx, lead, members, s.cluster.Masters)
 		workers = h.allWorkers(ctx, lead)
 	}
-	s.found.CheckMasters(&s.cluster)
-	s.found.CheckWorkers(workers)
+	s.results.CheckMasters(&s.cluster)
+	s.results.CheckWorkers(workers)
 	if h.cfg.Node.CaughtUp() {
 		if queues, err := h.allQueues(ctx); err == nil { // else this master has just stopped
-			s.found.CheckQueues(queues)
+			s.results.CheckQueues(queues)
 		}
-		s.alerts = h.alerts(ctx)
+		s.alerts = h.findAlerts(ctx)
 	}
-	s.took = time.Since(began)
-	s.found.Finish()
+	s.scanDuration = time.Since(start)
+	s.results.Finish()
 	return s
 }
 
-// itself returns a context for calls that this master makes for itself.
-func (h *Handler) itself(ctx context.Context) context.Context {
-	own, err := h.cfg.Callers.Identify(auth.CallCredentials{Secure: true, Who: trust.Identity{Role: trust.Master}})
+// withMasterIdentity returns a context for calls that this master makes for itself.
+func (h *Handler) withMasterIdentity(ctx context.Context) context.Context {
+	caller, err := h.cfg.Callers.Identify(auth.CallCredentials{Secure: true, Who: trust.Identity{Role: trust.Master}})
 	if err != nil { // a master may always
 		return ctx
 	}
-	return auth.NewContext(ctx, own)
+	return auth.NewContext(ctx, caller)
 }
 
-func (h *Handler) ownMembers(ctx context.Context) []*taskraftv1.Member {
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+func (h *Handler) localMembers(ctx context.Context) []*taskraftv1.Member {
+	ctx, cancel := context.WithTimeout(ctx, peerStatusTimeout)
 	defer cancel()
 	resp, err := h.clusters.ListMembers(ctx, &taskraftv1.ListMembersRequest{})
 	if err != nil { // it has just stopped
@@ -78,9 +78,9 @@ func (h *Handler) ownMembers(ctx context.Context) []*taskraftv1.Member {
 	return resp.GetMembers()
 }
 
-// statuses asks all members at once. Before there are any, this master has only itself to look at.
-func (h *Handler) statuses(ctx context.Context, members []*taskraftv1.Member) []findings.Master {
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+// fetchStatuses asks all members at once. Before there are any, this master has only itself to look at.
+func (h *Handler) fetchStatuses(ctx context.Context, members []*taskraftv1.Member) []findings.Master {
+	ctx, cancel := context.WithTimeout(ctx, peerStatusTimeout)
 	defer cancel()
 	if len(members) == 0 {
 		members = []*taskraftv1.Member{{Name: h.cfg.Name}}
@@ -88,7 +88,7 @@ func (h *Handler) statuses(ctx context.Context, members []*taskraftv1.Member) []
 	out := make([]findings.Master, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
-		wg.Go(func() { out[i] = h.status(ctx, m) })
+		wg.Go(func() { out[i] = h.fetchStatus(ctx, m) })
 	}
 	wg.Wait()
 	newest := uint64(0)
@@ -104,9 +104,9 @@ func (h *Handler) statuses(ctx context.Context, members []*taskraftv1.Member) []
 	return out
 }
 
-// status asks one master. One that answers pings but not this question, which may be a matter of a
+// fetchStatus asks one master. One that answers pings but not this question, which may be a matter of a
 // firewall, is not taken for dead.
-func (h *Handler) status(ctx context.Context, m *taskraftv1.Member) findings.Master {
+func (h *Handler) fetchStatus(ctx context.Context, m *taskraftv1.Member) findings.Master {
 	out := findings.Master{Name: m.GetName(), Address: m.GetGrpc()}
 	s, err := new(taskraftv1.GetStatusResponse), error(nil)
 	switch {
@@ -121,7 +121,7 @@ func (h *Handler) status(ctx context.Context, m *taskraftv1.Member) findings.Mas
 	case err == nil:
 		out.Status = s
 	case errors.Is(err, syscall.ECONNREFUSED):
-		out.Error, m.Reachable = refused, false // its last ping may be fresh
+		out.Error, m.Reachable = connRefusedText, false // its last ping may be fresh
 	case m.GetReachable():
 		out.Status = &taskraftv1.GetStatusResponse{Name: m.GetName(), ClusterId: h.cfg.Node.ClusterID(), AppliedIndex: m.GetAppliedIndex(), Version: m.GetVersion()}
 	case errors.Is(err, context.DeadlineExceeded):
@@ -132,18 +132,18 @@ func (h *Handler) status(ctx context.Context, m *taskraftv1.Member) findings.Mas
 	return out
 }
 
-// asTheLeader returns the members as the leader sees them. It takes a moment to miss one whose
+// membersFromLeader returns the members as the leader sees them. It takes a moment to miss one whose
 // connections are refused already.
-func (h *Handler) asTheLeader(ctx context.Context, lead leader.Leader, own []*taskraftv1.Member, masters []findings.Master) []*taskraftv1.Member {
+func (h *Handler) membersFromLeader(ctx context.Context, lead leader.Leader, local []*taskraftv1.Member, masters []findings.Master) []*taskraftv1.Member {
 	if lead.Self || lead.HTTP == "" {
-		return own
+		return local
 	}
 	resp := new(taskraftv1.ListMembersResponse)
 	if h.cfg.Ask(ctx, lead.HTTP, "/v1/cluster/members", resp) != nil {
-		return own
+		return local
 	}
 	for _, m := range resp.GetMembers() {
-		if slices.ContainsFunc(masters, func(x findings.Master) bool { return x.Name == m.GetName() && x.Error == refused }) {
+		if slices.ContainsFunc(masters, func(x findings.Master) bool { return x.Name == m.GetName() && x.Error == connRefusedText }) {
 			m.Reachable = false
 		}
 	}

@@ -18,12 +18,12 @@ import (
 const (
 	// flowCookie ties a sign-in to the browser that began it. It is Lax, because the callback comes from another site.
 	flowCookie = "__Host-taskraft-sign-in"
-	// cliLogin is the page that taskraft login --sso opens. A sign-in for it shows a token instead of setting a cookie.
-	cliLogin = "/ui/login/cli"
-	// maxOnward is the longest address that a sign-in returns to, because providers limit the state parameter.
-	maxOnward = 512
-	// signInCatchUp is how long a sign-in waits for a leader.
-	signInCatchUp = 5 * time.Second
+	// cliLoginPath is the page that taskraft login --sso opens. A sign-in for it shows a token instead of setting a cookie.
+	cliLoginPath = "/ui/login/cli"
+	// maxReturnURLBytes is the longest address that a sign-in returns to, because providers limit the state parameter.
+	maxReturnURLBytes = 512
+	// signInCatchUpTimeout is how long a sign-in waits for a leader.
+	signInCatchUpTimeout = 5 * time.Second
 )
 
 // signInLink starts a single sign-on.
@@ -48,14 +48,14 @@ func (h *Handler) publicURL(issuer string) string {
 	return ""
 }
 
-func (h *Handler) cliLoginForm(w http.ResponseWriter, r *http.Request) {
-	h.caughtUp(r.Context()) // for its issuers
-	h.showLogin(w, r, http.StatusOK, loginPage{To: cliLogin})
+func (h *Handler) serveCLILoginForm(w http.ResponseWriter, r *http.Request) {
+	h.awaitCatchUp(r.Context()) // for its issuers
+	h.showLogin(w, r, http.StatusOK, loginPage{To: cliLoginPath})
 }
 
 func (h *Handler) beginSignIn(w http.ResponseWriter, r *http.Request) {
-	to, browser := ours(r.URL.Query().Get("to")).String(), rand.Text()
-	if len(to) > maxOnward {
+	to, browser := parseLocalURL(r.URL.Query().Get("to")).String(), rand.Text()
+	if len(to) > maxReturnURLBytes {
 		to = "/ui/"
 	}
 	if c, err := r.Cookie(flowCookie); err == nil && len(c.Value) == len(browser) {
@@ -66,7 +66,7 @@ func (h *Handler) beginSignIn(w http.ResponseWriter, r *http.Request) {
 	}
 	provider, err := h.cfg.SignIn.Begin(r.URL.Query().Get("issuer"), browser, to, r.URL.Query().Has("prompt"))
 	if err != nil {
-		h.signInFailed(w, r, to, err)
+		h.showSignInError(w, r, to, err)
 		return
 	}
 	http.SetCookie(w, &http.Cookie{
@@ -90,18 +90,18 @@ func (h *Handler) finishSignIn(w http.ResponseWriter, r *http.Request) {
 	var caller *auth.Caller
 	login, err := h.cfg.SignIn.Finish(r.Context(), r.URL.Query(), browser, r.RemoteAddr)
 	if err == nil {
-		cookie, caller, err = h.logins.SignIn(login.Secret, login.Until, addrOf(r))
+		cookie, caller, err = h.logins.SignIn(login.Secret, login.Until, remoteAddr(r))
 	}
-	if err == nil && login.To != cliLogin {
+	if err == nil && login.To != cliLoginPath {
 		err = h.cfg.Callers.Authorize(caller, rights.Watch, auth.AnyQueue)
 	}
 	if err != nil {
-		h.signInFailed(w, r, login.To, err)
+		h.showSignInError(w, r, login.To, err)
 		return
 	}
 	h.cfg.Callers.AuditLogin(caller, r.RemoteAddr)
 	page := loginPage{Done: "You are signed in as " + caller.Token.Name + ".", Warning: login.Warning}
-	if login.To == cliLogin {
+	if login.To == cliLoginPath {
 		var masters []string
 		for _, m := range h.members.get(r.Context(), h.cfg.Node) {
 			if m.GRPC != "" {
@@ -119,11 +119,11 @@ func (h *Handler) finishSignIn(w http.ResponseWriter, r *http.Request) {
 
 // readyForSignIn answers a request that this master cannot serve. A master that is behind might judge by old rules.
 func (h *Handler) readyForSignIn(w http.ResponseWriter, r *http.Request) bool {
-	ctx, cancel := context.WithTimeout(r.Context(), signInCatchUp)
+	ctx, cancel := context.WithTimeout(r.Context(), signInCatchUpTimeout)
 	defer cancel()
 	switch {
 	case r.TLS == nil:
-		h.signInFailed(w, r, "", &auth.Rejection{Reason: reason.TLSOnly, Message: "single sign-on requires TLS, also between a proxy and the masters"})
+		h.showSignInError(w, r, "", &auth.Rejection{Reason: reason.TLSOnly, Message: "single sign-on requires TLS, also between a proxy and the masters"})
 	case h.cfg.Node.CatchUp(ctx) != nil:
 		w.Header().Set("Refresh", "2") // the provider's code is still unused
 		h.showLogin(w, r, http.StatusServiceUnavailable, loginPage{To: "/ui/", Why: "This master cannot reach a leader. The page will try again."})
@@ -133,16 +133,16 @@ func (h *Handler) readyForSignIn(w http.ResponseWriter, r *http.Request) bool {
 	return false
 }
 
-func (h *Handler) signInFailed(w http.ResponseWriter, r *http.Request, to string, err error) {
+func (h *Handler) showSignInError(w http.ResponseWriter, r *http.Request, to string, err error) {
 	h.cfg.Callers.AuditRejection(r.Method+" "+r.URL.Path, r.RemoteAddr, err)
-	status, page := refusalStatus(err), loginPage{To: ours(to).String(), Why: err.Error()}
-	switch why, ok := errors.AsType[*auth.Rejection](err); {
+	status, page := authErrorStatus(err), loginPage{To: parseLocalURL(to).String(), Why: err.Error()}
+	switch rejection, ok := errors.AsType[*auth.Rejection](err); {
 	case !ok:
 		h.cfg.Logger.Error("sign-in failed", "err", err)
 		status, page.Why = http.StatusInternalServerError, "The sign-in failed. The log of the master "+h.cfg.Name+" has the cause."
-	case why.Reason == reason.ProviderFailed:
+	case rejection.Reason == reason.ProviderFailed:
 		status = http.StatusFailedDependency // proxies would replace the page of a 502
-	case why.Reason == reason.TokenRefused, why.Reason == reason.TokenExpired:
+	case rejection.Reason == reason.TokenRefused, rejection.Reason == reason.TokenExpired:
 		status = http.StatusUnauthorized
 	}
 	h.showLogin(w, r, status, page)

@@ -39,8 +39,8 @@ func (b traceBlock) Lines() (out []traceLine) {
 	return out
 }
 
-func (h *Handler) traceOfTask(ctx context.Context, t *taskraftv1.Task) *stackTrace {
-	trace, title := traceOf(t.GetError()), traceback.Title(t.GetError())
+func (h *Handler) taskStackTrace(ctx context.Context, t *taskraftv1.Task) *stackTrace {
+	trace, title := parseStackTrace(t.GetError()), traceback.Title(t.GetError())
 	if trace == nil {
 		return nil
 	}
@@ -48,7 +48,7 @@ func (h *Handler) traceOfTask(ctx context.Context, t *taskraftv1.Task) *stackTra
 	if grouped || slices.ContainsFunc(h.countedErrors(ctx), func(e history.Error) bool {
 		return e.ErrorKey == history.ErrorKey{Queue: t.GetSpec().GetQueue(), Kind: t.GetSpec().GetKind(), Title: title}
 	}) {
-		trace.To = causeOf(t.GetSpec().GetKind(), title).To()
+		trace.To = newCauseID(t.GetSpec().GetKind(), title).To()
 	}
 	if grouped && len(t.GetSteps()) > 0 { // the row may be that of a step or a child task
 		id := fsm.GroupID(t.GetSpec().GetQueue(), t.GetSpec().GetKind(), title)
@@ -61,23 +61,23 @@ func (h *Handler) traceOfTask(ctx context.Context, t *taskraftv1.Task) *stackTra
 	return trace
 }
 
-// traceOf returns nil for an empty error. Library frames are folded only if the application has a frame too.
-func traceOf(text string) *stackTrace {
+// parseStackTrace returns nil for an empty error. Library frames are folded only if the application has a frame too.
+func parseStackTrace(text string) *stackTrace {
 	if text = strings.TrimSpace(text); text == "" {
 		return nil
 	}
 	t := &stackTrace{Headline: traceback.Headline(text)}
 	_, rest, _ := strings.Cut(text, "\n")
-	parts, folds := traceback.Parse(strings.TrimLeft(rest, "\r\n")), false
+	parts, hasOwnFrame := traceback.Parse(strings.TrimLeft(rest, "\r\n")), false
 	for _, p := range parts {
-		folds = folds || p.Language != 0 && !p.Library
+		hasOwnFrame = hasOwnFrame || p.Language != 0 && !p.Library
 	}
 	for _, p := range parts {
 		sort := "own"
 		switch {
 		case p.Language == 0:
 			sort = "message"
-		case p.Library && folds:
+		case p.Library && hasOwnFrame:
 			sort = "library"
 		}
 		if n := len(t.Blocks); n == 0 || t.Blocks[n-1].Sort != sort {

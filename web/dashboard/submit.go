@@ -8,42 +8,42 @@ import (
 
 const submitTitle = "Submit a task"
 
-func (h *Handler) submitForm(r *http.Request) (string, any, error) {
+func (h *Handler) loadSubmitForm(r *http.Request) (string, any, error) {
 	return submitTitle, &form{Values: r.URL.Query()}, nil
 }
 
-// submit makes a task of the form.
-func (h *Handler) submit(w http.ResponseWriter, r *http.Request) {
-	f, ok := h.posted(w, r, 2<<20)
+// handleSubmit makes a task of the form.
+func (h *Handler) handleSubmit(w http.ResponseWriter, r *http.Request) {
+	f, ok := h.parsePostedForm(w, r, 2<<20)
 	if !ok {
 		return
 	}
-	spec := f.task()
+	spec := f.taskSpec()
 	for _, name := range []string{"delay", "request_id"} {
-		if v := f.word(name); v != "" {
+		if v := f.trimmed(name); v != "" {
 			spec[name] = v
 		}
 	}
 	if f.Bad() {
-		h.again(w, r, http.StatusUnprocessableEntity, "submit", submitTitle, f)
+		h.redisplayForm(w, r, http.StatusUnprocessableEntity, "submit", submitTitle, f)
 		return
 	}
-	answer := h.ask(r, http.MethodPost, "/v1/tasks", spec)
+	resp := h.callAPI(r, http.MethodPost, "/v1/tasks", spec)
 	var task struct{ ID string }
-	if answer.Status >= 300 || json.Unmarshal(answer.Body.Bytes(), &task) != nil {
-		f.refused(answer)
-		h.again(w, r, answer.Status, "submit", submitTitle, f)
+	if resp.Status >= 300 || json.Unmarshal(resp.Body.Bytes(), &task) != nil {
+		f.setAPIError(resp)
+		h.redisplayForm(w, r, resp.Status, "submit", submitTitle, f)
 		return
 	}
-	show(w, r, "/ui/tasks/"+url.PathEscape(task.ID)+"?after="+url.QueryEscape(answer.Header.Get("Taskraft-Index")))
+	redirect(w, r, "/ui/tasks/"+url.PathEscape(task.ID)+"?after="+url.QueryEscape(resp.Header.Get("Taskraft-Index")))
 }
 
-// task is what the form says of a task, as it was written: the API reads it as it reads any body. One
+// taskSpec is what the form says of a task, as it was written: the API reads it as it reads any body. One
 // that says nothing is a slip, though the API takes it.
-func (f *form) task() map[string]any {
+func (f *form) taskSpec() map[string]any {
 	spec := make(map[string]any)
 	for _, name := range []string{"queue", "cmd", "kind", "timeout", "priority", "max_attempts"} {
-		if v := f.word(name); v != "" {
+		if v := f.trimmed(name); v != "" {
 			spec[name] = v
 		}
 	}
@@ -62,9 +62,9 @@ func (f *form) task() map[string]any {
 		if !f.Has(name) { // who may not submit commands has no such field
 			name = "kind"
 		}
-		f.wrong(name, "Enter a command, or a kind with an optional payload.")
+		f.setError(name, "Enter a command, or a kind with an optional payload.")
 	case spec["cmd"] != nil && (spec["kind"] != nil || spec["payload"] != nil):
-		f.wrong("cmd", "Enter either a command, or a kind and a payload, but not both.")
+		f.setError("cmd", "Enter either a command, or a kind and a payload, but not both.")
 	}
 	return spec
 }

@@ -20,8 +20,8 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-// longHistory is the number of steps from which a page does not ask for liveOutput, whose answer would have them all.
-const longHistory = 1000
+// longHistorySteps is the number of steps from which a page does not ask for liveOutput, whose answer would have them all.
+const longHistorySteps = 1000
 
 // taskView is one task with all that became of it.
 type taskView struct {
@@ -29,24 +29,24 @@ type taskView struct {
 	Own     bool   // the viewer's token has made it
 	Removed bool   // its record is, and only events tell of it
 	Command string // the line of a program
-	Life    *lifeLine
-	Related *relations
+	Life    *timelineView
+	Related *taskRelations
 	Output  outputCards
-	Texts   []*text
+	Texts   []*textBlock
 	Trace   *stackTrace
-	Values  []*text // that a workflow has published
-	Graph   *pipeline
+	Values  []*textBlock // that a workflow has published
+	Graph   *pipelineGraph
 	Place   string // in its queue
 	Labels  []labelLink
 }
 
 // Self is the task among its relations.
-func (v *taskView) Self() node {
-	return node{v.GetId(), visible(nameOf(v.GetSpec().GetKind(), v.GetSpec().GetPayload())), state(v.GetState())}
+func (v *taskView) Self() taskNode {
+	return taskNode{v.GetId(), revealInvisible(displayName(v.GetSpec().GetKind(), v.GetSpec().GetPayload())), stateName(v.GetState())}
 }
 
 // Waiting reports whether the task's start time and priority can be changed.
-func (v *taskView) Waiting() bool { return slices.Contains(waiting, v.GetState().String()) }
+func (v *taskView) Waiting() bool { return slices.Contains(waitingStates, v.GetState().String()) }
 
 // Suspended reports whether the task is a workflow that waits for a step, or for room for its children.
 func (v *taskView) Suspended() bool {
@@ -60,8 +60,8 @@ func (v *taskView) Delayed() bool {
 
 // Long reports whether there is so much text that people search in it.
 func (v *taskView) Long() bool {
-	return slices.ContainsFunc(v.Texts, func(x *text) bool { return x.Folded != "" }) ||
-		slices.ContainsFunc(v.Output.Cards, func(c *outputCard) bool { return c.Folded != nil || c.GetSize() > headBytes })
+	return slices.ContainsFunc(v.Texts, func(x *textBlock) bool { return x.Folded != "" }) ||
+		slices.ContainsFunc(v.Output.Cards, func(c *outputCard) bool { return c.Folded != nil || c.GetSize() > unfoldedBytes })
 }
 
 // Doing is what a workflow is doing now.
@@ -69,11 +69,11 @@ func (v *taskView) Doing() []tasklife.Part { return tasklife.Activities(v.Task, 
 
 // Retryable reports whether the task's state allows a manual retry.
 func (v *taskView) Retryable() bool {
-	return !v.Removed && slices.Contains(failed, v.GetState().String())
+	return !v.Removed && slices.Contains(retryableStates, v.GetState().String())
 }
 
-// allTexts returns the page's values, the most important first. Some are nil.
-func (v *taskView) allTexts() []*text {
+// allTextBlocks returns the page's values, the most important first. Some are nil.
+func (v *taskView) allTextBlocks() []*textBlock {
 	texts := slices.Concat(v.Texts, v.Values)
 	for _, row := range slices.Backward(v.Life.Rows) {
 		texts = append(texts, row.Value)
@@ -84,26 +84,26 @@ func (v *taskView) allTexts() []*text {
 // labelLink leads to the tasks with the same label.
 type labelLink struct{ Text, To string }
 
-func (h *Handler) task(r *http.Request) (string, any, error) {
-	ctx, id := r.Context(), taskID(r)
+func (h *Handler) loadTaskPage(r *http.Request) (string, any, error) {
+	ctx, id := r.Context(), pathTaskID(r)
 	index := h.cfg.Node.Position().Index
-	t, err := h.taskNow(ctx, id)
+	t, err := h.getTask(ctx, id)
 	if problem.FromError(err).Reason == reason.Forgotten {
-		return h.removedTask(r, id, err)
+		return h.loadRemovedTaskPage(r, id, err)
 	}
 	if err != nil {
 		return "", nil, err
 	}
-	facts, complete, err := h.trails.read(ctx, h.events, t)
+	facts, complete, err := h.taskEvents.read(ctx, h.events, t)
 	if err != nil {
 		return "", nil, err
 	}
 	if n := len(facts.Events); n > 0 && facts.Events[n-1].GetIndex() > index { // the record must not be older than the events
-		if t, err = h.taskNow(ctx, id); err != nil {
+		if t, err = h.getTask(ctx, id); err != nil {
 			return "", nil, err
 		}
 	}
-	if t.GetState() == taskraftv1.TaskState_READY && scopeOf(ctx, rights.Watch).Queue(t.GetSpec().GetQueue()) { // its submitter may see only the task
+	if t.GetState() == taskraftv1.TaskState_READY && viewerScope(ctx, rights.Watch).Queue(t.GetSpec().GetQueue()) { // its submitter may see only the task
 		q, err := h.queues.GetQueue(ctx, &taskraftv1.GetQueueRequest{Name: t.GetSpec().GetQueue(), Consistency: stale})
 		if err != nil {
 			return "", nil, err
@@ -111,55 +111,55 @@ func (h *Handler) task(r *http.Request) (string, any, error) {
 		facts.Queue = q.GetQueue()
 	}
 	facts.ErrorsHidden = h.hidesErrors(ctx, t)
-	facts.Leaders = sooner(facts.Leaders, h.led.leaders())
-	v := &taskView{Task: t, Own: h.made(ctx, id), Command: cmdline.FromPayload(t.GetSpec().GetKind(), t.GetSpec().GetPayload())}
-	v.Related = h.relations(ctx, t)
-	v.Output = h.outputCards(r, t)
+	facts.Leaders = mergeLeaderChanges(facts.Leaders, h.leaderLog.leaders())
+	v := &taskView{Task: t, Own: h.isOwnTask(ctx, id), Command: cmdline.FromPayload(t.GetSpec().GetKind(), t.GetSpec().GetPayload())}
+	v.Related = h.loadRelations(ctx, t)
+	v.Output = h.loadOutputCards(r, t)
 	var output []byte
-	if len(v.Output.Links) == 0 && v.Output.Fault == "" && len(t.GetSteps()) < longHistory {
+	if len(v.Output.Links) == 0 && v.Output.Fault == "" && len(t.GetSteps()) < longHistorySteps {
 		output = h.liveOutput(r, t)
 	}
-	h.addLive(r, t)
-	v.Life = h.lineOf(r, t, facts)
+	h.addProgress(r, t)
+	v.Life = h.newTimelineView(r, t, facts)
 	v.Life.Reading = !complete
-	v.Texts, v.Values = textsOf(t, output, v.Output.hasLast(t)), publishedValues(t, v.Life.Flow)
-	h.addPreviews(r, id, v.allTexts())
-	v.Trace, v.Graph, v.Place = h.traceOfTask(ctx, t), h.pipelineOf(ctx, t, v.Related), h.placeOf(ctx, t)
+	v.Texts, v.Values = taskTextBlocks(t, output, v.Output.hasCompleteLastAttempt(t)), publishedValues(t, v.Life.Flow)
+	h.addPreviews(r, id, v.allTextBlocks())
+	v.Trace, v.Graph, v.Place = h.taskStackTrace(ctx, t), h.loadPipeline(ctx, t, v.Related), h.describeQueuePosition(ctx, t)
 	for _, x := range v.Texts {
 		x.To = fmt.Sprintf("ui/tasks/%d/%s", id, x.Part)
 	}
 	for key, value := range t.GetSpec().GetLabels() {
-		v.Labels = append(v.Labels, labelLink{visible(key + "=" + value), address("ui/tasks", url.Values{"label": {labelText(key, value)}})})
+		v.Labels = append(v.Labels, labelLink{revealInvisible(key + "=" + value), pageURL("ui/tasks", url.Values{"label": {formatLabel(key, value)}})})
 	}
 	slices.SortFunc(v.Labels, func(a, b labelLink) int { return strings.Compare(a.Text, b.Text) })
 	return "Task " + strconv.FormatUint(id, 10), v, nil
 }
 
-// removedTask shows what events still tell of a task whose record is removed; gone is the answer if
+// loadRemovedTaskPage shows what events still tell of a task whose record is removed; gone is the answer if
 // they do not.
-func (h *Handler) removedTask(r *http.Request, id uint64, gone error) (string, any, error) {
+func (h *Handler) loadRemovedTaskPage(r *http.Request, id uint64, removedErr error) (string, any, error) {
 	ctx := r.Context()
-	facts, complete, err := h.trails.read(ctx, h.events, &taskraftv1.Task{Id: id})
+	facts, complete, err := h.taskEvents.read(ctx, h.events, &taskraftv1.Task{Id: id})
 	if err != nil {
 		return "", nil, err
 	}
 	t := tasklife.TaskFromEvents(id, facts.Events)
 	if t == nil {
-		return "", nil, gone
+		return "", nil, removedErr
 	}
 	facts.KnownFrom = time.Time{} // all of its events are kept
-	v := &taskView{Task: t, Removed: true, Life: h.lineOf(r, t, facts), Related: new(relations), Trace: traceOf(t.GetError())}
+	v := &taskView{Task: t, Removed: true, Life: h.newTimelineView(r, t, facts), Related: new(taskRelations), Trace: parseStackTrace(t.GetError())}
 	v.Life.Reading = !complete
 	return "Task " + strconv.FormatUint(id, 10), v, nil
 }
 
-func (h *Handler) taskNow(ctx context.Context, id uint64) (*taskraftv1.Task, error) {
+func (h *Handler) getTask(ctx context.Context, id uint64) (*taskraftv1.Task, error) {
 	resp, err := h.tasks.GetTask(ctx, &taskraftv1.GetTaskRequest{Id: id, Consistency: stale})
 	return resp.GetTask(), err
 }
 
-// taskID is that of a page's address; 0 if it is none: the API's error explains what an id is.
-func taskID(r *http.Request) uint64 {
+// pathTaskID is that of a page's address; 0 if it is none: the API's error explains what an id is.
+func pathTaskID(r *http.Request) uint64 {
 	id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
 	if err != nil {
 		return 0
@@ -169,16 +169,16 @@ func taskID(r *http.Request) uint64 {
 
 // hidesErrors reports whether the API leaves out a task's errors and values for the viewer.
 func (h *Handler) hidesErrors(ctx context.Context, t *taskraftv1.Task) bool {
-	return !scopeOf(ctx, rights.Read).Queue(t.GetSpec().GetQueue()) && !h.made(ctx, t.GetId())
+	return !viewerScope(ctx, rights.Read).Queue(t.GetSpec().GetQueue()) && !h.isOwnTask(ctx, t.GetId())
 }
 
-// made reports whether a task was made with the token of who looks at it.
-func (h *Handler) made(ctx context.Context, id uint64) (own bool) {
+// isOwnTask reports whether a task was made with the token of who looks at it.
+func (h *Handler) isOwnTask(ctx context.Context, id uint64) (own bool) {
 	caller := auth.FromContext(ctx)
 	if caller == nil || caller.Token == nil {
 		return false
 	}
-	h.table(ctx, func(m stateview.View) {
+	h.readState(ctx, func(m stateview.View) {
 		t, _ := m.Task(id)
 		own = t != nil && caller.IsCreator(t.Maker)
 	})

@@ -9,12 +9,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// batchOf is a task's batch, with its neighbours.
-type batchOf struct {
+// taskBatchView is a task's batch, with its neighbours.
+type taskBatchView struct {
 	*taskraftv1.Batch
 	Place    uint64 // of the task, from 1
-	Previous *node
-	Next     *node
+	Previous *taskNode
+	Next     *taskNode
 }
 
 // stateCount is a link to the tasks of a batch in one state.
@@ -24,7 +24,7 @@ type stateCount struct {
 }
 
 // Counts are the states that tasks of the batch are in.
-func (b *batchOf) Counts() []stateCount {
+func (b *taskBatchView) Counts() []stateCount {
 	var out []stateCount
 	for _, c := range []stateCount{
 		{"scheduled", "", b.GetScheduled()},
@@ -43,20 +43,20 @@ func (b *batchOf) Counts() []stateCount {
 	return out
 }
 
-// batchOf reads the counts of a task's batch, and who is next to it.
-func (h *Handler) batchOf(ctx context.Context, t *taskraftv1.Task) *batchOf {
+// loadTaskBatch reads the counts of a task's batch, and who is next to it.
+func (h *Handler) loadTaskBatch(ctx context.Context, t *taskraftv1.Task) *taskBatchView {
 	resp, err := h.batches.GetBatch(ctx, &taskraftv1.GetBatchRequest{Id: t.GetBatch(), Consistency: stale})
 	if err != nil {
 		return nil // its record is removed a day after its end
 	}
-	b := &batchOf{Batch: resp.GetBatch(), Place: t.GetId() - resp.GetBatch().GetFirstTask() + 1}
-	h.table(ctx, func(m stateview.View) {
-		f := family{m: m}
+	b := &taskBatchView{Batch: resp.GetBatch(), Place: t.GetId() - resp.GetBatch().GetFirstTask() + 1}
+	h.readState(ctx, func(m stateview.View) {
+		builder := relationBuilder{m: m}
 		if b.Place > 1 {
-			b.Previous = new(f.node(t.GetId() - 1))
+			b.Previous = new(builder.newNode(t.GetId() - 1))
 		}
 		if b.Place < b.GetTotal() {
-			b.Next = new(f.node(t.GetId() + 1))
+			b.Next = new(builder.newNode(t.GetId() + 1))
 		}
 	})
 	return b

@@ -14,29 +14,29 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// withBlobs is a connection whose answers have references in place of large values.
-type withBlobs struct{ grpc.ClientConnInterface }
+// blobRefConn is a connection whose answers have references in place of large values.
+type blobRefConn struct{ grpc.ClientConnInterface }
 
 // Invoke implements grpc.ClientConnInterface.
-func (c withBlobs) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+func (c blobRefConn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	return c.ClientConnInterface.Invoke(metadata.AppendToOutgoingContext(ctx, blobref.Header, "1"), method, args, reply, opts...)
 }
 
-// blobText offers a large value as a download, and for addPreviews.
-func blobText(title, ref, contentType string) *text {
-	return &text{Title: title, Part: ref, Note: visible(contentType), Size: blobref.Size(ref), Blob: true, Sealed: isSealed(contentType)}
+// newBlobBlock offers a large value as a download, and for addPreviews.
+func newBlobBlock(title, ref, contentType string) *textBlock {
+	return &textBlock{Title: title, Part: ref, Note: revealInvisible(contentType), Size: blobref.Size(ref), Blob: true, Sealed: isSealed(contentType)}
 }
 
-// blobTexts returns the large values of a task outside its steps.
-func blobTexts(t *taskraftv1.Task) (out []*text) {
+// blobBlocks returns the large values of a task outside its steps.
+func blobBlocks(t *taskraftv1.Task) (out []*textBlock) {
 	if ref := t.GetResultBlob(); ref != "" {
-		out = append(out, blobText("Result", ref, t.GetResultContentType()))
+		out = append(out, newBlobBlock("Result", ref, t.GetResultContentType()))
 	}
 	if ref := t.GetSpec().GetPayloadBlob(); ref != "" {
-		out = append(out, blobText("Payload", ref, t.GetSpec().GetContentType()))
+		out = append(out, newBlobBlock("Payload", ref, t.GetSpec().GetContentType()))
 	}
 	for i, ref := range t.GetSpec().GetAttachments() {
-		out = append(out, blobText(fmt.Sprint("Attachment ", i+1), ref, ""))
+		out = append(out, newBlobBlock(fmt.Sprint("Attachment ", i+1), ref, ""))
 	}
 	return out
 }
@@ -62,14 +62,14 @@ func (h *Handler) copyBlobs(r *http.Request, t *taskraftv1.Task, queue string) *
 		if !ok {
 			continue
 		}
-		answer := h.ask(r, http.MethodGet, fmt.Sprintf("/v1/tasks/%d/blobs/%s", t.GetId(), ref), nil)
-		if answer.Status < 300 {
+		resp := h.callAPI(r, http.MethodGet, fmt.Sprintf("/v1/tasks/%d/blobs/%s", t.GetId(), ref), nil)
+		if resp.Status < 300 {
 			// Its size was accepted before, whether it is sealed or not.
 			query := url.Values{"queue": {queue}, "sha256": {digest}, "sealed": {"true"}}
-			answer = h.askRaw(r, http.MethodPost, "/v1/blobs?"+query.Encode(), answer.Body.Bytes())
+			resp = h.callAPIRaw(r, http.MethodPost, "/v1/blobs?"+query.Encode(), resp.Body.Bytes())
 		}
-		if answer.Status >= 300 {
-			return answer
+		if resp.Status >= 300 {
+			return resp
 		}
 	}
 	return nil

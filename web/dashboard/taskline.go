@@ -13,64 +13,64 @@ import (
 )
 
 const (
-	// linesShown is about how many lines a life has before what reads alike becomes one.
-	linesShown = 20
-	// leastShare of the drawing is for each part, however short it was.
-	leastShare = 0.025
-	// ticksDrawn are those of a line that stands for many attempts.
-	ticksDrawn = 120
+	// maxUnfoldedRows is about how many lines a life has before what reads alike becomes one.
+	maxUnfoldedRows = 20
+	// minBarFraction of the drawing is for each part, however short it was.
+	minBarFraction = 0.025
+	// maxFoldedBars are those of a line that stands for many attempts.
+	maxFoldedBars = 120
 )
 
-// lifeLine is a task's life as a table with a drawing in each row.
-type lifeLine struct {
+// timelineView is a task's life as a table with a drawing in each row.
+type timelineView struct {
 	*tasklife.Life
 	Flow    *tasklife.Workflow // nil if the task is none
-	Rows    []lifeRow
-	Count   int   // of the rows if nothing were folded
-	Lane    []bar // all parts in one drawing
-	Hidden  int   // parts that stand folded in the rows
-	All     bool  // nothing is folded
-	Reading bool  // more events will come
-	Uneven  bool  // some parts are drawn longer than they were
+	Rows    []timelineRow
+	Count   int           // of the rows if nothing were folded
+	Lane    []timelineBar // all parts in one drawing
+	Hidden  int           // parts that stand folded in the rows
+	All     bool          // nothing is folded
+	Reading bool          // more events will come
+	Uneven  bool          // some parts are drawn longer than they were
 
 	Earlier, Later, Last string // addresses of a workflow's other entries
 }
 
-// lifeRow is one part, or one entry of a workflow.
-type lifeRow struct {
+// timelineRow is one part, or one entry of a workflow.
+type timelineRow struct {
 	tasklife.Entry
 	Day   string // before the first row of a day
 	After string // since the submit
-	Bars  []bar
+	Bars  []timelineBar
 
 	Depth  int             // 1 for a try or a step of a child task, and so on
-	Value  *text           // what a step has returned
+	Value  *textBlock      // what a step has returned
 	Trace  *stackTrace     // of its error
 	Doing  []tasklife.Part // what a child task is doing
 	Unfold string          // the address of the entries that it stands for
 }
 
-// bar is a piece of a row's drawing, in percent of its width.
-type bar struct{ X, Width, Class string }
+// timelineBar is a piece of a row's drawing, in percent of its width.
+type timelineBar struct{ X, Width, Class string }
 
-// lineOf lays a task's life out. With the parameter all, nothing is folded.
-func (h *Handler) lineOf(r *http.Request, t *taskraftv1.Task, f tasklife.Facts) *lifeLine {
+// newTimelineView lays a task's life out. With the parameter all, nothing is folded.
+func (h *Handler) newTimelineView(r *http.Request, t *taskraftv1.Task, f tasklife.Facts) *timelineView {
 	if flow := tasklife.BuildWorkflow(t, f, time.Now()); flow != nil {
-		return h.workflowLine(r, t, flow)
+		return h.newWorkflowTimeline(r, t, flow)
 	}
 	life := tasklife.Build(t, f, time.Now())
-	l := &lifeLine{Life: life, All: r.URL.Query().Has("all"), Count: len(life.Parts)}
+	l := &timelineView{Life: life, All: r.URL.Query().Has("all"), Count: len(life.Parts)}
 	parts := l.Parts
 	if !l.All {
-		parts = l.Folded(linesShown)
+		parts = l.Folded(maxUnfoldedRows)
 	}
-	scale := tasklife.NewScale(parts, leastShare)
-	var rows []lifeRow
+	scale := tasklife.NewScale(parts, minBarFraction)
+	var rows []timelineRow
 	for i := range parts {
 		p := &parts[i]
-		row := lifeRow{Entry: tasklife.Entry{Part: *p, State: p.Outcome()}, Bars: barsOf(p, scale)}
+		row := timelineRow{Entry: tasklife.Entry{Part: *p, State: p.Outcome()}, Bars: partBars(p, scale)}
 		l.Hidden += len(p.Parts)
-		l.Uneven = l.Uneven || p.Kind != tasklife.Moment && p.Took().Seconds() < leastShare*l.To.Sub(l.From).Seconds()
+		l.Uneven = l.Uneven || p.Kind != tasklife.Moment && p.Took().Seconds() < minBarFraction*l.To.Sub(l.From).Seconds()
 		rows = append(rows, row)
 		if p.Kind != tasklife.Moment {
 			l.Lane = append(l.Lane, row.Bars...)
@@ -81,11 +81,11 @@ func (h *Handler) lineOf(r *http.Request, t *taskraftv1.Task, f tasklife.Facts) 
 }
 
 // setRows sets the rows, with their days and the time since the submit.
-func (l *lifeLine) setRows(rows []lifeRow) {
+func (l *timelineView) setRows(rows []timelineRow) {
 	day := ""
 	for i := range rows {
 		row := &rows[i]
-		row.After = "+" + lasting(row.From.Sub(l.From))
+		row.After = "+" + formatTotalDuration(row.From.Sub(l.From))
 		if d := row.From.UTC().Format("2 Jan 2006"); d != day {
 			row.Day, day = d, d
 		}
@@ -93,36 +93,36 @@ func (l *lifeLine) setRows(rows []lifeRow) {
 	l.Rows = rows
 }
 
-// barsOf draws a part: from where to where it was, and each attempt of a folded one.
-func barsOf(p *tasklife.Part, s *tasklife.Scale) []bar {
-	draw := func(from, to time.Time, class string) bar {
+// partBars draws a part: from where to where it was, and each attempt of a folded one.
+func partBars(p *tasklife.Part, s *tasklife.Scale) []timelineBar {
+	draw := func(from, to time.Time, class string) timelineBar {
 		x := s.At(from)
-		return bar{fmt.Sprintf("%.2f%%", 100*x), fmt.Sprintf("%.2f%%", 100*(s.At(to)-x)), class}
+		return timelineBar{fmt.Sprintf("%.2f%%", 100*x), fmt.Sprintf("%.2f%%", 100*(s.At(to)-x)), class}
 	}
 	switch p.Kind {
 	case tasklife.Moment:
-		return []bar{draw(p.From, p.From, "")}
+		return []timelineBar{draw(p.From, p.From, "")}
 	case tasklife.Run:
-		return []bar{draw(p.From, p.To, "run "+classOf(p))}
+		return []timelineBar{draw(p.From, p.To, "run "+attemptClass(p))}
 	case tasklife.Fold:
-		bars := []bar{draw(p.From, p.To, "wait")}
-		for i := 0; i < len(p.Parts); i += 1 + len(p.Parts)/(2*ticksDrawn) {
+		bars := []timelineBar{draw(p.From, p.To, "wait")}
+		for i := 0; i < len(p.Parts); i += 1 + len(p.Parts)/(2*maxFoldedBars) {
 			if x := &p.Parts[i]; x.Kind == tasklife.Run {
-				bars = append(bars, draw(x.From, x.To, "run "+classOf(x)))
+				bars = append(bars, draw(x.From, x.To, "run "+attemptClass(x)))
 			}
 		}
 		return bars
 	case tasklife.Gap:
-		return []bar{draw(p.From, p.To, "gap")}
+		return []timelineBar{draw(p.From, p.To, "gap")}
 	}
 	if p.Bad {
-		return []bar{draw(p.From, p.To, "wait held")}
+		return []timelineBar{draw(p.From, p.To, "wait held")}
 	}
-	return []bar{draw(p.From, p.To, "wait")}
+	return []timelineBar{draw(p.From, p.To, "wait")}
 }
 
-// classOf is how an attempt ended, as a colour.
-func classOf(p *tasklife.Part) string {
+// attemptClass is how an attempt ended, as a colour.
+func attemptClass(p *tasklife.Part) string {
 	switch {
 	case p.Open:
 		return "open"
@@ -134,18 +134,18 @@ func classOf(p *tasklife.Part) string {
 	return "back"
 }
 
-// lasting is span with the hours of days: sums have to be right.
-func lasting(d time.Duration) string {
+// formatTotalDuration is span with the hours of days: sums have to be right.
+func formatTotalDuration(d time.Duration) string {
 	days, hours := d/(24*time.Hour), d%(24*time.Hour)/time.Hour
 	if days < 2 || hours == 0 {
-		return span(d)
+		return formatDuration(d)
 	}
 	return fmt.Sprintf("%d days %d h", days, hours)
 }
 
 // Summary says in a sentence what the rows say.
-func (l *lifeLine) Summary() string {
-	sum := lasting(l.To.Sub(l.From))
+func (l *timelineView) Summary() string {
+	sum := formatTotalDuration(l.To.Sub(l.From))
 	if l.Live {
 		sum += " so far"
 	}
@@ -155,36 +155,36 @@ func (l *lifeLine) Summary() string {
 	if l.Attempts == 0 {
 		return sum + ", all of it waiting"
 	}
-	ran := fmt.Sprintf("%s in %s", lasting(l.Ran), plural(l.Attempts, "attempt"))
+	ran := fmt.Sprintf("%s in %s", formatTotalDuration(l.Ran), plural(l.Attempts, "attempt"))
 	if l.Waited == 0 {
 		return sum + ": " + ran
 	}
-	return fmt.Sprintf("%s: %s of waiting, %s", sum, lasting(l.Waited), ran)
+	return fmt.Sprintf("%s: %s of waiting, %s", sum, formatTotalDuration(l.Waited), ran)
 }
 
-func plural(n int, what string) string {
+func plural(n int, noun string) string {
 	if n == 1 {
-		return "1 " + what
+		return "1 " + noun
 	}
-	return number(n) + " " + what + "s"
+	return formatNumber(n) + " " + noun + "s"
 }
 
 // Clock is the time of day at which a part begins.
-func (r *lifeRow) Clock() string { return r.From.UTC().Format("15:04:05.000") }
+func (r *timelineRow) Clock() string { return r.From.UTC().Format("15:04:05.000") }
 
 // ISO is the same for programs.
-func (r *lifeRow) ISO() string { return r.From.UTC().Format(time.RFC3339Nano) }
+func (r *timelineRow) ISO() string { return r.From.UTC().Format(time.RFC3339Nano) }
 
 // Length is how long a part was; a moment has none.
-func (r *lifeRow) Length() string {
+func (r *timelineRow) Length() string {
 	if r.Kind == tasklife.Moment {
 		return ""
 	}
-	return lasting(r.Took())
+	return formatTotalDuration(r.Took())
 }
 
 // Ends is when the part ends at the latest.
-func (r *lifeRow) Ends() *timestamppb.Timestamp {
+func (r *timelineRow) Ends() *timestamppb.Timestamp {
 	if r.Until.IsZero() {
 		return nil
 	}
@@ -192,19 +192,19 @@ func (r *lifeRow) Ends() *timestamppb.Timestamp {
 }
 
 // Mood is the class of a row.
-func (r *lifeRow) Mood() string {
-	words := []string{[...]string{"moment", "wait", "run", "fold", "gap"}[r.Kind]}
+func (r *timelineRow) Mood() string {
+	classes := []string{[...]string{"moment", "wait", "run", "fold", "gap"}[r.Kind]}
 	if r.Depth > 0 {
-		words = append(words, fmt.Sprint("below depth", r.Depth))
+		classes = append(classes, fmt.Sprint("below depth", r.Depth))
 	}
 	if r.Open {
-		words = append(words, "open")
+		classes = append(classes, "open")
 	}
 	switch {
 	case r.Bad:
-		words = append(words, "bad")
+		classes = append(classes, "bad")
 	case r.Cause == "completed":
-		words = append(words, "good")
+		classes = append(classes, "good")
 	}
-	return strings.Join(words, " ")
+	return strings.Join(classes, " ")
 }

@@ -14,45 +14,45 @@ import (
 )
 
 const (
-	mostLive = 1000
-	liveWait = 2 * time.Second
+	maxProgressTasks = 1000
+	progressTimeout  = 2 * time.Second
 )
 
-// addLive gives a task the progress and the running steps of its attempt, which only the leader has.
-func (h *Handler) addLive(r *http.Request, t *taskraftv1.Task) {
+// addProgress gives a task the progress and the running steps of its attempt, which only the leader has.
+func (h *Handler) addProgress(r *http.Request, t *taskraftv1.Task) {
 	if lead, _ := h.cfg.Node.Leader(); t.GetAttempt() == nil || lead.Name == h.cfg.Name {
 		return
 	}
-	for _, live := range h.listLive(r, fmt.Sprintf("id>=%d id<=%d", t.GetId(), t.GetId())) {
+	for _, live := range h.listProgress(r, fmt.Sprintf("id>=%d id<=%d", t.GetId(), t.GetId())) {
 		t.Progress, t.RunningSteps = live.GetProgress(), live.GetRunningSteps()
 	}
 }
 
-// listLive asks the leader for the newest tasks that match a filter. They may have only their ids, progress and running
+// listProgress asks the leader for the newest tasks that match a filter. They may have only their ids, progress and running
 // steps. Without an answer it returns nil, and pages do without.
-func (h *Handler) listLive(r *http.Request, filter string) (out []*taskraftv1.Task) {
-	ctx, cancel := context.WithTimeout(r.Context(), liveWait)
+func (h *Handler) listProgress(r *http.Request, filter string) (out []*taskraftv1.Task) {
+	ctx, cancel := context.WithTimeout(r.Context(), progressTimeout)
 	defer cancel()
 	switch lead, _ := h.cfg.Node.Leader(); lead.Name {
 	case "": // a call would wait
 		return nil
 	case h.cfg.Name:
-		out, _ = h.newest(ctx, filter, mostLive)
+		out, _ = h.newestTasks(ctx, filter, maxProgressTasks)
 		return out
 	}
 	query := url.Values{
-		"filter": {filter + " archived=false"}, "page_size": {fmt.Sprint(mostLive)}, "consistency": {taskraftv1.Consistency_LINEARIZABLE.String()},
+		"filter": {filter + " archived=false"}, "page_size": {fmt.Sprint(maxProgressTasks)}, "consistency": {taskraftv1.Consistency_LINEARIZABLE.String()},
 	}
-	_, body := h.call(r.WithContext(ctx), http.MethodGet, "/v1/tasks?"+query.Encode(), nil)
-	var answer struct { // decoding whole histories would take long
+	_, body := h.callAPIBody(r.WithContext(ctx), http.MethodGet, "/v1/tasks?"+query.Encode(), nil)
+	var resp struct { // decoding whole histories would take long
 		Tasks []struct {
 			ID           json.RawMessage `json:"id"`
 			Progress     json.RawMessage `json:"progress,omitempty"`
 			RunningSteps json.RawMessage `json:"running_steps,omitempty"`
 		}
 	}
-	_ = json.Unmarshal(body, &answer) // an error has no tasks
-	for _, fields := range answer.Tasks {
+	_ = json.Unmarshal(body, &resp) // an error has no tasks
+	for _, fields := range resp.Tasks {
 		data, _ := json.Marshal(fields) // they are valid JSON
 		t := new(taskraftv1.Task)
 		if protojson.Unmarshal(data, t) == nil {

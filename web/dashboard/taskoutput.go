@@ -11,22 +11,22 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// outputAsked is how long after its end the leader is asked for a task's output: it forgets it soon.
-const outputAsked = 10 * time.Minute
+// leaderOutputMaxAge is how long after its end the leader is asked for a task's output: it forgets it soon.
+const leaderOutputMaxAge = 10 * time.Minute
 
-// recent reports whether there is a leader that may have the task's progress and output in its memory.
-func (h *Handler) recent(t *taskraftv1.Task) bool {
+// leaderMayHaveOutput reports whether there is a leader that may have the task's progress and output in its memory.
+func (h *Handler) leaderMayHaveOutput(t *taskraftv1.Task) bool {
 	lead, _ := h.cfg.Node.Leader() // without one, a call would wait
-	end := t.GetFinishTime()
-	return lead.Name != "" && (end == nil || time.Since(end.AsTime()) <= outputAsked)
+	finishTime := t.GetFinishTime()
+	return lead.Name != "" && (finishTime == nil || time.Since(finishTime.AsTime()) <= leaderOutputMaxAge)
 }
 
 // liveOutput asks the leader for the output of the last attempt: a leader of an earlier version has no ReadOutput.
 func (h *Handler) liveOutput(r *http.Request, t *taskraftv1.Task) (out []byte) {
-	if t.GetAttempts() == 0 || !h.recent(t) {
+	if t.GetAttempts() == 0 || !h.leaderMayHaveOutput(t) {
 		return nil
 	}
-	status, body := h.call(r, http.MethodGet, "/v1/tasks/"+strconv.FormatUint(t.GetId(), 10)+":follow?once=true", nil)
+	status, body := h.callAPIBody(r, http.MethodGet, "/v1/tasks/"+strconv.FormatUint(t.GetId(), 10)+":follow?once=true", nil)
 	if status != http.StatusOK {
 		return nil
 	}
@@ -44,13 +44,13 @@ func (h *Handler) liveOutput(r *http.Request, t *taskraftv1.Task) (out []byte) {
 	return out
 }
 
-// colours are what programs write for terminals that show them.
-var colours = regexp.MustCompile("\x1b\\[[0-9;:]*m")
+// ansiColours are what programs write for terminals that show them.
+var ansiColours = regexp.MustCompile("\x1b\\[[0-9;:]*m")
 
-// printed is output as a terminal shows it, without its colours: of a line that a program has
+// renderTerminalOutput is output as a terminal shows it, without its colours: of a line that a program has
 // written over itself, as for progress, the last text stays.
-func printed(out []byte) []byte {
-	out = bytes.ReplaceAll(colours.ReplaceAll(out, nil), []byte("\r\n"), []byte("\n"))
+func renderTerminalOutput(out []byte) []byte {
+	out = bytes.ReplaceAll(ansiColours.ReplaceAll(out, nil), []byte("\r\n"), []byte("\n"))
 	if !bytes.Contains(out, []byte("\r")) {
 		return out
 	}

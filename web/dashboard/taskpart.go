@@ -12,14 +12,14 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-const noSuchOutput = "The task has no such output, or you do not have permission to read it."
+const noSuchOutputText = "The task has no such output, or you do not have permission to read it."
 
-// taskPart serves one text of a task as its bytes are, to be copied or kept.
-func (h *Handler) taskPart(w http.ResponseWriter, r *http.Request) {
-	t, err := h.taskNow(r.Context(), taskID(r))
+// serveTaskPart serves one text of a task as its bytes are, to be copied or kept.
+func (h *Handler) serveTaskPart(w http.ResponseWriter, r *http.Request) {
+	t, err := h.getTask(r.Context(), pathTaskID(r))
 	if err != nil {
 		p := problem.FromError(err)
-		h.fail(w, r, p.Status, p.Detail)
+		h.showError(w, r, p.Status, p.Detail)
 		return
 	}
 	part := r.PathValue("part")
@@ -27,47 +27,47 @@ func (h *Handler) taskPart(w http.ResponseWriter, r *http.Request) {
 		h.downloadBlob(w, r, t, part)
 		return
 	}
-	data := partOf(t, part)
+	data := taskPartBytes(t, part)
 	if part == "output" {
-		if stored, _ := h.outputOf(r, t).page(lastFence(t), 0, 1, ""); len(stored.GetOutput()) > 0 { // it may not fit in memory
-			show(w, r, fmt.Sprintf("/ui/output/%d/%d/output", t.GetId(), lastFence(t)))
+		if stored, _ := h.newOutputReader(r, t).readPage(lastFence(t), 0, 1, ""); len(stored.GetOutput()) > 0 { // it may not fit in memory
+			redirect(w, r, fmt.Sprintf("/ui/output/%d/%d/output", t.GetId(), lastFence(t)))
 			return
 		}
 		data = h.liveOutput(r, t)
 	}
 	if len(data) == 0 {
-		h.fail(w, r, http.StatusNotFound, noSuchOutput)
+		h.showError(w, r, http.StatusNotFound, noSuchOutputText)
 		return
 	}
-	asAttachment(w, fmt.Sprintf("task-%d-%s", t.GetId(), part))
+	setAttachmentHeaders(w, fmt.Sprintf("task-%d-%s", t.GetId(), part))
 	_, _ = w.Write(data) // the browser is gone: the error is of no use
 }
 
-// asAttachment sets the headers of a text file to download.
-func asAttachment(w http.ResponseWriter, name string) {
-	head := w.Header()
-	head.Set("Content-Type", "text/plain; charset=utf-8") // whatever it is, no browser may take it for a page
-	head.Set("X-Content-Type-Options", "nosniff")
-	head.Set("Content-Disposition", `attachment; filename="`+name+`.txt"`)
+// setAttachmentHeaders sets the headers of a text file to download.
+func setAttachmentHeaders(w http.ResponseWriter, name string) {
+	header := w.Header()
+	header.Set("Content-Type", "text/plain; charset=utf-8") // whatever it is, no browser may take it for a page
+	header.Set("X-Content-Type-Options", "nosniff")
+	header.Set("Content-Disposition", `attachment; filename="`+name+`.txt"`)
 }
 
-// partOf returns a text of a task by its name in an address.
-func partOf(t *taskraftv1.Task, part string) []byte {
+// taskPartBytes returns a text of a task by its name in an address.
+func taskPartBytes(t *taskraftv1.Task, part string) []byte {
 	kind, number, _ := strings.Cut(part, "-")
 	n, err := strconv.Atoi(number)
-	switch p := programOf(t, t.GetResult()); {
+	switch p := parseCommandResult(t, t.GetResult()); {
 	case part == "payload":
 		return t.GetSpec().GetPayload()
 	case part == "result":
 		return t.GetResult()
 	case part == "stdout" && p != nil:
-		return p.out()
+		return p.stdout()
 	case part == "stderr" && p != nil:
-		return p.err()
+		return p.stderr()
 	case err != nil || n < 0:
 	case kind == "late" && n < len(t.GetSuperseded()):
-		if p := programOf(t, t.GetSuperseded()[n].GetResult()); p != nil {
-			return slices.Concat(p.out(), p.err())
+		if p := parseCommandResult(t, t.GetSuperseded()[n].GetResult()); p != nil {
+			return slices.Concat(p.stdout(), p.stderr())
 		}
 		return t.GetSuperseded()[n].GetResult()
 	case kind == "step" && n < len(t.GetSteps()):

@@ -10,27 +10,27 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// placeOf says where a READY task stands among the ready tasks of its queue, by priority and then by
+// describeQueuePosition says where a READY task stands among the ready tasks of its queue, by priority and then by
 // wait time. In a long queue it only counts the tasks that were submitted earlier, which an index knows.
-func (h *Handler) placeOf(ctx context.Context, t *taskraftv1.Task) (text string) {
-	h.table(ctx, func(m stateview.View) {
+func (h *Handler) describeQueuePosition(ctx context.Context, t *taskraftv1.Task) (text string) {
+	h.readState(ctx, func(m stateview.View) {
 		self, _ := m.Task(t.GetId())
 		if self == nil || self.State != fsm.Ready {
 			return
 		}
 		ready := &fsmpb.TaskFilter{Queue: self.Queue, States: []uint32{uint32(fsm.Ready)}}
-		all, place := m.Count(ready), 1
-		if all > mostLooked {
+		total, position := m.Count(ready), 1
+		if total > maxScannedTasks {
 			ready.Last = self.ID
-			text = "Number " + number(m.Count(ready)) + " of " + number(all) + " ready tasks by submit time. Higher priorities go first."
+			text = "Number " + formatNumber(m.Count(ready)) + " of " + formatNumber(total) + " ready tasks by submit time. Higher priorities go first."
 			return
 		}
 		for other := range m.Find(ready, 0) {
 			if cmp.Or(cmp.Compare(self.Priority, other.Priority), cmp.Compare(other.EligibleAt, self.EligibleAt), cmp.Compare(other.ID, self.ID)) < 0 {
-				place++
+				position++
 			}
 		}
-		text = "Number " + number(place) + " of " + plural(all, "ready task") + "."
+		text = "Number " + formatNumber(position) + " of " + plural(total, "ready task") + "."
 	})
 	return text
 }

@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	previewBytes = 8 << 10
-	previewsRead = 8   // for one page; its other large values have a link
-	previewsKept = 256 // so that a page that refreshes itself does not download them again
-	previewWait  = 2 * time.Second
+	previewBytes       = 8 << 10
+	maxPreviewsPerPage = 8   // for one page; its other large values have a link
+	maxCachedPreviews  = 256 // so that a page that refreshes itself does not download them again
+	previewTimeout     = 2 * time.Second
 )
 
 // previewKey identifies the beginning of a large value. Deleting a task changes erased, and so forgets its values.
@@ -23,22 +23,22 @@ type previewKey struct {
 	ref          string
 }
 
-// previews remembers the beginnings of large values.
-type previews struct {
+// previewCache remembers the beginnings of large values.
+type previewCache struct {
 	mu    sync.Mutex
 	heads map[previewKey][]byte
 }
 
-func (p *previews) get(key previewKey) []byte {
+func (p *previewCache) get(key previewKey) []byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.heads[key]
 }
 
-func (p *previews) put(key previewKey, head []byte) {
+func (p *previewCache) put(key previewKey, head []byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.heads == nil || len(p.heads) >= previewsKept {
+	if p.heads == nil || len(p.heads) >= maxCachedPreviews {
 		p.heads = make(map[previewKey][]byte)
 	}
 	p.heads[key] = head
@@ -46,33 +46,33 @@ func (p *previews) put(key previewKey, head []byte) {
 
 // addPreviews shows the beginnings of a page's first large values, and of the one that the parameter preview names. The
 // texts must come from the API's answer to the viewer, which has a reference only if the viewer may read the value.
-func (h *Handler) addPreviews(r *http.Request, id uint64, texts []*text) {
-	texts = slices.DeleteFunc(texts, func(x *text) bool { return x == nil || !x.Blob || x.Sealed })
-	ctx, cancel := context.WithTimeout(r.Context(), previewWait)
+func (h *Handler) addPreviews(r *http.Request, id uint64, texts []*textBlock) {
+	texts = slices.DeleteFunc(texts, func(x *textBlock) bool { return x == nil || !x.Blob || x.Sealed })
+	ctx, cancel := context.WithTimeout(r.Context(), previewTimeout)
 	defer cancel()
 	query := r.URL.Query()
-	asked := query.Get("preview")
+	requested := query.Get("preview")
 	lead, _ := h.cfg.Node.Leader() // without one, a call would wait
 	for i, x := range texts {
 		key := previewKey{id, h.cfg.Node.Erased().Count(), x.Part}
 		head := h.previews.get(key)
-		if head == nil && lead.Name != "" && (i < previewsRead || x.Part == asked) {
+		if head == nil && lead.Name != "" && (i < maxPreviewsPerPage || x.Part == requested) {
 			head = h.readHead(r.WithContext(ctx), id, x.Part, min(x.Size, previewBytes))
 			h.previews.put(key, head)
 		}
 		if head == nil {
 			query.Set("preview", x.Part)
-			x.PreviewTo = address(fmt.Sprint("ui/tasks/", id), query) + "#preview"
+			x.PreviewTo = pageURL(fmt.Sprint("ui/tasks/", id), query) + "#preview"
 			continue
 		}
-		x.Asked = x.Part == asked
-		x.showHead(head)
+		x.Asked = x.Part == requested
+		x.setPreview(head)
 	}
 }
 
-// showHead fills the text of a large value from its first bytes.
-func (x *text) showHead(head []byte) {
-	shown := newText(x.Title, x.Part, head, false)
+// setPreview fills the text of a large value from its first bytes.
+func (x *textBlock) setPreview(head []byte) {
+	shown := newTextBlock(x.Title, x.Part, head, false)
 	x.Cut, x.Binary = len(head) < x.Size, shown.Binary
 	if !x.Binary {
 		x.Open, x.Folded, x.Lines = shown.Open, shown.Folded, shown.Lines

@@ -17,30 +17,30 @@ type awaitedSignal struct {
 	Output  string // the address of the output that says so
 }
 
-// skippedLine is what every SDK writes to the output. The masters cannot tell whether a handler accepts a value.
-var skippedLine = regexp.MustCompile(`skipped signal (["'].*?["']) number (\d+), which cannot be decoded: (.+)`)
+// skippedSignalPattern is what every SDK writes to the output. The masters cannot tell whether a handler accepts a value.
+var skippedSignalPattern = regexp.MustCompile(`skipped signal (["'].*?["']) number (\d+), which cannot be decoded: (.+)`)
 
 // Signals are the signals that the task waits for.
 func (v *taskView) Signals() (out []awaitedSignal) {
 	for _, w := range v.GetWaits() {
 		listed := slices.ContainsFunc(out, func(s awaitedSignal) bool { return s.Name == w.GetName() })
 		if tasklife.IsSignal(w.GetKind()) && v.GetFinishTime() == nil && !listed {
-			out = append(out, v.awaited(w))
+			out = append(out, v.newAwaitedSignal(w))
 		}
 	}
 	return out
 }
 
-func (v *taskView) awaited(w *taskraftv1.StepWait) awaitedSignal {
+func (v *taskView) newAwaitedSignal(w *taskraftv1.StepWait) awaitedSignal {
 	previous := strconv.FormatUint(uint64(w.GetIndex()), 10) // the line counts from 1, and the index from 0
 	for _, c := range v.Output.Cards {
 		var text strings.Builder
 		for _, run := range slices.Concat(c.Folded, c.Open) {
 			text.WriteString(run.Text)
 		}
-		for _, m := range skippedLine.FindAllStringSubmatch(text.String(), -1) {
+		for _, m := range skippedSignalPattern.FindAllStringSubmatch(text.String(), -1) {
 			if quoted := m[1]; m[2] == previous && (quoted[1:len(quoted)-1] == w.GetName() || quoted == strconv.Quote(w.GetName())) {
-				return awaitedSignal{w.GetName(), m[3], outputLink(v.GetId(), c.GetFence(), "")}
+				return awaitedSignal{w.GetName(), m[3], outputCardURL(v.GetId(), c.GetFence(), "")}
 			}
 		}
 	}

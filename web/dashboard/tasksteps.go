@@ -14,29 +14,29 @@ import (
 )
 
 const (
-	entriesShown    = 40  // of a workflow, before the others are folded
-	entriesPerPage  = 200 // when none are
-	triesPerStep    = 200 // the same
-	childrenRead    = 20  // child tasks whose own state and steps are shown
-	childStepsRead  = 20_000
-	valuesShown     = 50
-	deepestChild    = 3
-	entriesOfAChild = 8
+	maxUnfoldedEntries = 40  // of a workflow, before the others are folded
+	entriesPerPage     = 200 // when none are
+	maxTriesPerStep    = 200 // the same
+	maxChildTasksRead  = 20  // child tasks whose own state and steps are shown
+	maxChildStepsRead  = 20_000
+	maxPublishedValues = 50
+	maxChildDepth      = 3
+	maxEntriesPerChild = 8
 )
 
-// workflowRows turns the entries of a workflow, and of its child tasks, into rows.
-type workflowRows struct {
-	h               *Handler
-	ctx             context.Context
-	page            *taskraftv1.Task
-	unfolded        bool
-	children, steps int // how many may still be read
-	rows            []lifeRow
+// workflowRowBuilder turns the entries of a workflow, and of its child tasks, into rows.
+type workflowRowBuilder struct {
+	h                       *Handler
+	ctx                     context.Context
+	rootTask                *taskraftv1.Task
+	unfolded                bool
+	childBudget, stepBudget int // how many may still be read
+	rows                    []timelineRow
 }
 
-// workflowLine lays out the timeline of a workflow. With the parameter all, it is a page of the entries from that position on.
-func (h *Handler) workflowLine(r *http.Request, t *taskraftv1.Task, flow *tasklife.Workflow) *lifeLine {
-	l := &lifeLine{Life: flow.Life, Flow: flow, All: r.URL.Query().Has("all"), Count: len(flow.Entries)}
+// newWorkflowTimeline lays out the timeline of a workflow. With the parameter all, it is a page of the entries from that position on.
+func (h *Handler) newWorkflowTimeline(r *http.Request, t *taskraftv1.Task, flow *tasklife.Workflow) *timelineView {
+	l := &timelineView{Life: flow.Life, Flow: flow, All: r.URL.Query().Has("all"), Count: len(flow.Entries)}
 	var entries []tasklife.Entry
 	if l.All {
 		from, _ := strconv.Atoi(r.URL.Query().Get("all")) // anything else is the first page
@@ -44,55 +44,55 @@ func (h *Handler) workflowLine(r *http.Request, t *taskraftv1.Task, flow *taskli
 		to := min(from+entriesPerPage, l.Count)
 		entries = flow.Entries[from:to]
 		if from > 0 {
-			l.Earlier = entriesLink(t.GetId(), max(from-entriesPerPage, 0))
+			l.Earlier = entriesURL(t.GetId(), max(from-entriesPerPage, 0))
 		}
 		if to < l.Count {
-			l.Later = entriesLink(t.GetId(), to)
-			l.Last = entriesLink(t.GetId(), l.Count-entriesPerPage)
+			l.Later = entriesURL(t.GetId(), to)
+			l.Last = entriesURL(t.GetId(), l.Count-entriesPerPage)
 		}
 	} else {
-		entries = flow.Folded(entriesShown)
+		entries = flow.Folded(maxUnfoldedEntries)
 		l.Hidden = l.Count - len(entries)
 	}
-	b := &workflowRows{h: h, ctx: r.Context(), page: t, unfolded: l.All, children: childrenRead, steps: childStepsRead}
+	b := &workflowRowBuilder{h: h, ctx: r.Context(), rootTask: t, unfolded: l.All, childBudget: maxChildTasksRead, stepBudget: maxChildStepsRead}
 	b.add(t, entries, 0, !l.All)
 	l.setRows(b.rows)
-	drawOverlapping(l.Rows)
+	layOutWorkflowBars(l.Rows)
 	for _, e := range flow.Entries {
 		l.Hidden += len(e.Below) - len(e.WithFewTries().Below)
 	}
 	return l
 }
 
-func entriesLink(id uint64, from int) string {
+func entriesURL(id uint64, from int) string {
 	return fmt.Sprintf("ui/tasks/%d?all=%d#timeline", id, from)
 }
 
 // add adds entries of a task, with what is below them. nested includes the steps of child tasks.
-func (b *workflowRows) add(t *taskraftv1.Task, entries []tasklife.Entry, depth int, nested bool) {
+func (b *workflowRowBuilder) add(t *taskraftv1.Task, entries []tasklife.Entry, depth int, nested bool) {
 	for _, e := range entries {
-		if !b.unfolded || len(e.Below) > triesPerStep {
+		if !b.unfolded || len(e.Below) > maxTriesPerStep {
 			e = e.WithFewTries()
 		}
-		row := lifeRow{Entry: e, Depth: min(depth, deepestChild+1)}
-		row.Redo = e.Redo && t == b.page
-		if trace := traceOf(e.Text); trace != nil && len(trace.Blocks) > 0 {
+		row := timelineRow{Entry: e, Depth: min(depth, maxChildDepth+1)}
+		row.Redo = e.Redo && t == b.rootTask
+		if trace := parseStackTrace(e.Text); trace != nil && len(trace.Blocks) > 0 {
 			row.Trace = trace
 		}
-		if t == b.page {
-			row.Value = stepText(t, &e)
+		if t == b.rootTask {
+			row.Value = stepValueBlock(t, &e)
 		}
 		if e.Kind == tasklife.Fold {
-			row.Unfold = entriesLink(t.GetId(), e.Position)
+			row.Unfold = entriesURL(t.GetId(), e.Position)
 		}
-		child := b.child(&e)
+		child := b.readChild(&e)
 		if child != nil && child.GetFinishTime() == nil && e.Open {
-			row.State = state(child.GetState())
+			row.State = stateName(child.GetState())
 			row.Doing = tasklife.Activities(child, 0)
 		}
 		var below []tasklife.Entry
-		if child != nil && nested && depth < deepestChild {
-			below = b.stepsOfChild(child)
+		if child != nil && nested && depth < maxChildDepth {
+			below = b.childEntries(child)
 		}
 		if len(below) > 0 {
 			row.Doing = nil
@@ -103,42 +103,42 @@ func (b *workflowRows) add(t *taskraftv1.Task, entries []tasklife.Entry, depth i
 	}
 }
 
-// child reads the child task of an entry. It returns nil if there is none, the viewer may not see it, or the page has read enough.
-func (b *workflowRows) child(e *tasklife.Entry) *taskraftv1.Task {
-	if e.Task == 0 || !e.Redo || b.children == 0 || b.steps <= 0 {
+// readChild reads the child task of an entry. It returns nil if there is none, the viewer may not see it, or the page has read enough.
+func (b *workflowRowBuilder) readChild(e *tasklife.Entry) *taskraftv1.Task {
+	if e.Task == 0 || !e.Redo || b.childBudget == 0 || b.stepBudget <= 0 {
 		return nil
 	}
-	b.children--
-	child, err := b.h.taskNow(b.ctx, e.Task)
+	b.childBudget--
+	child, err := b.h.getTask(b.ctx, e.Task)
 	if err != nil {
 		return nil
 	}
-	b.steps -= len(child.GetSteps())
+	b.stepBudget -= len(child.GetSteps())
 	return child
 }
 
-// stepsOfChild returns the last steps and waits of a child task. Its own page has the rest.
-func (b *workflowRows) stepsOfChild(t *taskraftv1.Task) []tasklife.Entry {
+// childEntries returns the last steps and waits of a child task. Its own page has the rest.
+func (b *workflowRowBuilder) childEntries(t *taskraftv1.Task) []tasklife.Entry {
 	flow := tasklife.BuildWorkflow(t, tasklife.Facts{ErrorsHidden: b.h.hidesErrors(b.ctx, t)}, time.Now())
 	if flow == nil {
 		return nil
 	}
 	entries := slices.DeleteFunc(flow.Entries, func(e tasklife.Entry) bool { return e.Name == "" })
-	earlier := len(entries) - entriesOfAChild
+	earlier := len(entries) - maxEntriesPerChild
 	if earlier <= 1 {
 		return entries
 	}
-	rest := tasklife.Part{Kind: tasklife.Fold, From: entries[0].From, To: entries[earlier].From, What: number(earlier) + " earlier entries"}
+	rest := tasklife.Part{Kind: tasklife.Fold, From: entries[0].From, To: entries[earlier].From, What: formatNumber(earlier) + " earlier entries"}
 	return append([]tasklife.Entry{{Part: rest}}, entries[earlier:]...)
 }
 
-// stepText returns the value of an entry of a task, or nil.
-func stepText(t *taskraftv1.Task, e *tasklife.Entry) (x *text) {
+// stepValueBlock returns the value of an entry of a task, or nil.
+func stepValueBlock(t *taskraftv1.Task, e *tasklife.Entry) (x *textBlock) {
 	switch s := e.Step; {
 	case len(s.GetResult()) > 0 && string(s.GetResult()) != "null":
-		x = valueText(s.GetName(), fmt.Sprintf("step-%d", e.Position), s.GetResult(), s.GetContentType())
+		x = newValueBlock(s.GetName(), fmt.Sprintf("step-%d", e.Position), s.GetResult(), s.GetContentType())
 	case s.GetResultBlob() != "" && !s.GetOmitted():
-		x = blobText(s.GetName(), s.GetResultBlob(), s.GetContentType())
+		x = newBlobBlock(s.GetName(), s.GetResultBlob(), s.GetContentType())
 	default:
 		return nil
 	}
@@ -147,14 +147,14 @@ func stepText(t *taskraftv1.Task, e *tasklife.Entry) (x *text) {
 }
 
 // publishedValues returns the current values of a workflow, which may be nil.
-func publishedValues(t *taskraftv1.Task, flow *tasklife.Workflow) (out []*text) {
+func publishedValues(t *taskraftv1.Task, flow *tasklife.Workflow) (out []*textBlock) {
 	if flow == nil {
 		return nil
 	}
-	for _, e := range flow.Values[:min(len(flow.Values), valuesShown)] {
-		x := stepText(t, &e)
+	for _, e := range flow.Values[:min(len(flow.Values), maxPublishedValues)] {
+		x := stepValueBlock(t, &e)
 		if x == nil { // it is null, or the viewer may not read it
-			x = &text{Title: e.Name, Open: string(e.Step.GetResult())}
+			x = &textBlock{Title: e.Name, Open: string(e.Step.GetResult())}
 		}
 		x.At = e.Step.GetTime()
 		out = append(out, x)
@@ -163,31 +163,31 @@ func publishedValues(t *taskraftv1.Task, flow *tasklife.Workflow) (out []*text) 
 }
 
 // Brief reports whether a text fits into a line of a table.
-func (x *text) Brief() bool {
-	return x.Open != "" && !x.Cut && x.Folded == "" && len(x.Open) <= inlineWidth && !strings.Contains(x.Open, "\n")
+func (x *textBlock) Brief() bool {
+	return x.Open != "" && !x.Cut && x.Folded == "" && len(x.Open) <= maxInlineJSONWidth && !strings.Contains(x.Open, "\n")
 }
 
-// drawOverlapping places the bars on one axis. Each interval between two bar ends has a least width, so that a
+// layOutWorkflowBars places the bars on one axis. Each interval between two bar ends has a least width, so that a
 // step of a second stays visible beside a wait of a week.
-func drawOverlapping(rows []lifeRow) {
-	var ends []time.Time
+func layOutWorkflowBars(rows []timelineRow) {
+	var edges []time.Time
 	for i := range rows {
-		ends = append(ends, rows[i].From, rows[i].To)
+		edges = append(edges, rows[i].From, rows[i].To)
 	}
-	slices.SortFunc(ends, time.Time.Compare)
-	ends = slices.CompactFunc(ends, time.Time.Equal)
-	at := make([]float64, len(ends))
-	for i := 1; i < len(ends); i++ {
-		at[i] = at[i-1] + max(float64(ends[i].Sub(ends[i-1]))/float64(ends[len(ends)-1].Sub(ends[0])), 0.2/float64(len(ends)))
+	slices.SortFunc(edges, time.Time.Compare)
+	edges = slices.CompactFunc(edges, time.Time.Equal)
+	offsets := make([]float64, len(edges))
+	for i := 1; i < len(edges); i++ {
+		offsets[i] = offsets[i-1] + max(float64(edges[i].Sub(edges[i-1]))/float64(edges[len(edges)-1].Sub(edges[0])), 0.2/float64(len(edges)))
 	}
 	percent := func(t time.Time) float64 {
-		i, _ := slices.BinarySearchFunc(ends, t, time.Time.Compare)
-		return 99 * at[i] / max(at[len(at)-1], 1)
+		i, _ := slices.BinarySearchFunc(edges, t, time.Time.Compare)
+		return 99 * offsets[i] / max(offsets[len(offsets)-1], 1)
 	}
 	for i := range rows {
 		row := &rows[i]
 		x := percent(row.From)
-		row.Bars = []bar{{fmt.Sprintf("%.2f%%", x), fmt.Sprintf("%.2f%%", max(percent(row.To)-x, 1)), barClass(&row.Part)}}
+		row.Bars = []timelineBar{{fmt.Sprintf("%.2f%%", x), fmt.Sprintf("%.2f%%", max(percent(row.To)-x, 1)), barClass(&row.Part)}}
 	}
 }
 
@@ -201,17 +201,17 @@ func barClass(p *tasklife.Part) string {
 	case p.Kind == tasklife.Wait, p.Kind == tasklife.Fold && p.Cause == "":
 		return "wait"
 	}
-	return "run " + classOf(p)
+	return "run " + attemptClass(p)
 }
 
 // workflowSummary counts what a workflow has done.
 func workflowSummary(w *tasklife.Workflow) (counts []string) {
-	count := func(n int, one, many string) {
+	count := func(n int, singular, pluralForm string) {
 		switch {
 		case n == 1:
-			counts = append(counts, "1 "+one)
+			counts = append(counts, "1 "+singular)
 		case n > 1:
-			counts = append(counts, number(n)+" "+many)
+			counts = append(counts, formatNumber(n)+" "+pluralForm)
 		}
 	}
 	count(w.Steps, "step", "steps")

@@ -26,29 +26,29 @@ type menuItem struct {
 	Here     bool
 }
 
-// link is a menu item; a page below another shows that one as the present.
-func link(page, name, to, text string) menuItem {
-	return menuItem{to, text, page == name || above[page] == name}
+// newMenuItem is a menu item; a page below another shows that one as the present.
+func newMenuItem(page, name, to, text string) menuItem {
+	return menuItem{to, text, page == name || parentPage[page] == name}
 }
 
-// above has the list to which a page of one thing belongs.
-var above = map[string]string{
+// parentPage has the list to which a page of one thing belongs.
+var parentPage = map[string]string{
 	"task": "tasks", "queue": "queues", "batch": "batches", "broadcast": "broadcasts", "worker": "workers", "token": "tokens", "schedule": "schedules",
 	"cause": "dead", "rerun": "tasks", "limits": "queues", "backfill": "schedules",
 }
 
-var functions = template.FuncMap{
-	"link": link, "rows": rows, "amounts": quantity.FormatAmounts,
-	"age": age, "clock": clock, "content": content, "duration": duration, "lower": strings.ToLower, "number": number,
-	"short": short, "spared": spared, "span": span, "state": state, "upper": strings.ToUpper, "visible": visible, "percent": percent,
-	"activities": tasklife.Activities, "ago": timestamppb.New, "since": func(t time.Time) string { return coarse(max(time.Since(t), 0)) },
-	"usedAttempts": tasklife.UsedAttempts, "errorRows": errorRowsOf, "groupID": groupID, "headline": traceback.Summary, "lastAttempt": lastAttempt, "plural": plural, "size": func(n uint64) string { return quantity.FormatSize(int64(n)) }, "iso": iso, "moment": moment, "rfc": rfc,
-	"answer": answer, "author": authorOf, "masterPage": masterPage, "plain": plain, "saved": func(list string) saveLinks { return saveAs(list, nil) }, "stamp": stamp, "tasksIn": tasksIn, "schedulePage": schedulePage,
+var templateFuncs = template.FuncMap{
+	"link": newMenuItem, "rows": newTaskRows, "amounts": quantity.FormatAmounts,
+	"age": formatAge, "clock": formatTimestamp, "content": formatContent, "duration": formatProtoDuration, "lower": strings.ToLower, "number": formatNumber,
+	"short": shortenText, "spared": skippedText, "span": formatDuration, "state": stateName, "upper": strings.ToUpper, "visible": revealInvisible, "percent": progressPercent,
+	"activities": tasklife.Activities, "ago": timestamppb.New, "since": func(t time.Time) string { return formatCoarseDuration(max(time.Since(t), 0)) },
+	"usedAttempts": tasklife.UsedAttempts, "errorRows": newErrorRows, "groupID": groupID, "headline": traceback.Summary, "lastAttempt": lastAttempt, "plural": plural, "size": func(n uint64) string { return quantity.FormatSize(int64(n)) }, "iso": formatISOTimestamp, "moment": formatDateTime, "rfc": formatRFC3339,
+	"answer": targetStateText, "author": parseAuthor, "masterPage": masterURL, "plain": formatEnumName, "saved": func(list string) downloadLinks { return newDownloadLinks(list, nil) }, "stamp": formatColumnTime, "tasksIn": newTaskListLink, "schedulePage": scheduleURL,
 }
 
-// visible shows what a text holds that is not printed: control characters, among
+// revealInvisible shows what a text holds that is not printed: control characters, among
 // them those of terminals, and those that turn the direction of writing.
-func visible(s string) string {
+func revealInvisible(s string) string {
 	hidden := func(r rune) bool {
 		return r != '\n' && r != '\t' && (unicode.IsControl(r) || unicode.Is(unicode.Cf, r) || r == utf8.RuneError)
 	}
@@ -69,36 +69,36 @@ func visible(s string) string {
 	return b.String()
 }
 
-// short is visible, cut for a table.
-func short(s string) string {
-	const most = 120
-	if n := utf8.RuneCountInString(s); n > most {
-		s = string([]rune(s)[:most-1]) + "…"
+// shortenText is visible, cut for a table.
+func shortenText(s string) string {
+	const maxRunes = 120
+	if n := utf8.RuneCountInString(s); n > maxRunes {
+		s = string([]rune(s)[:maxRunes-1]) + "…"
 	}
-	return visible(strings.Join(strings.Fields(s), " "))
+	return revealInvisible(strings.Join(strings.Fields(s), " "))
 }
 
-// content shows a payload or a result: JSON indented, other text as it is, and bytes
+// formatContent shows a payload or a result: JSON indented, other text as it is, and bytes
 // in hexadecimal; the first 16 KiB.
-func content(b []byte) string {
-	const most = 16 << 10
+func formatContent(b []byte) string {
+	const maxBytes = 16 << 10
 	var out bytes.Buffer
-	if len(b) <= most && json.Valid(b) && json.Indent(&out, b, "", "  ") == nil {
-		return visible(out.String())
+	if len(b) <= maxBytes && json.Valid(b) && json.Indent(&out, b, "", "  ") == nil {
+		return revealInvisible(out.String())
 	}
 	rest := ""
-	if len(b) > most {
-		rest = fmt.Sprintf("\n… and %d bytes more", len(b)-most)
-		b = b[:most]
+	if len(b) > maxBytes {
+		rest = fmt.Sprintf("\n… and %d bytes more", len(b)-maxBytes)
+		b = b[:maxBytes]
 	}
 	if utf8.Valid(b) && bytes.IndexByte(b, 0) < 0 {
-		return visible(string(b)) + rest
+		return revealInvisible(string(b)) + rest
 	}
 	return hex.Dump(b[:min(len(b), 4096)]) + rest
 }
 
-// number is a whole number with its thousands apart.
-func number(n any) string {
+// formatNumber is a whole number with its thousands apart.
+func formatNumber(n any) string {
 	s := fmt.Sprint(n)
 	for i := len(s) - 3; i > 0; i -= 3 {
 		s = s[:i] + "\u202f" + s[i:]
@@ -106,8 +106,8 @@ func number(n any) string {
 	return s
 }
 
-// span is a length of time as people write it.
-func span(d time.Duration) string {
+// formatDuration is a length of time as people write it.
+func formatDuration(d time.Duration) string {
 	switch d = max(d, 0); {
 	case d < time.Millisecond:
 		return d.Round(time.Microsecond).String()
@@ -123,59 +123,59 @@ func span(d time.Duration) string {
 	return fmt.Sprintf("%d days", d/(24*time.Hour))
 }
 
-func duration(d *durationpb.Duration) string { return span(d.AsDuration()) }
+func formatProtoDuration(d *durationpb.Duration) string { return formatDuration(d.AsDuration()) }
 
-// age is how long ago, or in how long.
-func age(t *timestamppb.Timestamp) string {
+// formatAge is how long ago, or in how long.
+func formatAge(t *timestamppb.Timestamp) string {
 	if t == nil {
 		return "–"
 	}
 	d := time.Since(t.AsTime())
 	if d < 0 {
-		return "in " + coarse(-d)
+		return "in " + formatCoarseDuration(-d)
 	}
-	return coarse(d) + " ago"
+	return formatCoarseDuration(d) + " ago"
 }
 
-// coarse is a span that changes at most once a second.
-func coarse(d time.Duration) string {
+// formatCoarseDuration is a span that changes at most once a second.
+func formatCoarseDuration(d time.Duration) string {
 	if d < time.Minute {
 		return fmt.Sprintf("%d s", d/time.Second)
 	}
-	return span(d)
+	return formatDuration(d)
 }
 
-func clock(t *timestamppb.Timestamp) string {
+func formatTimestamp(t *timestamppb.Timestamp) string {
 	if t == nil {
 		return "–"
 	}
 	return t.AsTime().UTC().Format("2006-01-02 15:04:05.000 MST")
 }
 
-// rfc is a time for programs.
-func rfc(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+// formatRFC3339 is a time for programs.
+func formatRFC3339(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-// moment is a time to the second.
-func moment(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 MST") }
+// formatDateTime is a time to the second.
+func formatDateTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 MST") }
 
-func iso(t *timestamppb.Timestamp) string {
+func formatISOTimestamp(t *timestamppb.Timestamp) string {
 	if t == nil {
 		return ""
 	}
 	return t.AsTime().UTC().Format(time.RFC3339Nano)
 }
 
-func state(s taskraftv1.TaskState) string { return strings.ToLower(s.String()) }
+func stateName(s taskraftv1.TaskState) string { return strings.ToLower(s.String()) }
 
-func percent(p *taskraftv1.Progress) int {
+func progressPercent(p *taskraftv1.Progress) int {
 	return int(min(max(p.GetFraction(), 0), 1) * 100)
 }
 
-// plain is a name of the API as words.
-func plain(s string) string { return strings.ToLower(strings.ReplaceAll(s, "_", " ")) }
+// formatEnumName is a name of the API as words.
+func formatEnumName(s string) string { return strings.ToLower(strings.ReplaceAll(s, "_", " ")) }
 
-// stamp is a time for a column: without the day if that is today.
-func stamp(t *timestamppb.Timestamp) string {
+// formatColumnTime is a time for a column: without the day if that is today.
+func formatColumnTime(t *timestamppb.Timestamp) string {
 	at := t.AsTime().UTC()
 	if at.Format(time.DateOnly) == time.Now().UTC().Format(time.DateOnly) {
 		return at.Format("15:04:05.000")

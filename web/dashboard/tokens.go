@@ -18,7 +18,7 @@ import (
 type tokenList struct {
 	Tokens []tokenView
 	Since  *timestamppb.Timestamp // from then on uses were looked for
-	Save   saveLinks
+	Save   downloadLinks
 }
 
 // tokenView is a token without anything secret.
@@ -37,23 +37,23 @@ func (t tokenView) Soon() bool {
 	return t.GetExpireTime() != nil && !t.Ended() && time.Until(t.GetExpireTime().AsTime()) < 14*24*time.Hour
 }
 
-// refusedError is what a page fails with that the API has refused.
-type refusedError struct {
+// pageError is what a page fails with that the API has refused.
+type pageError struct {
 	status int
 	detail string
 }
 
-func (e *refusedError) Error() string { return e.detail }
+func (e *pageError) Error() string { return e.detail }
 
 // allTokens asks the leader, who alone answers, and only those who may administer.
 func (h *Handler) allTokens(r *http.Request) ([]*taskraftv1.Token, error) {
 	if lead, _ := h.cfg.Node.Leader(); lead.Name == "" { // the call would wait for one
-		return nil, &refusedError{http.StatusServiceUnavailable, "Tokens can be listed only by the leader, and there is no leader at the moment."}
+		return nil, &pageError{http.StatusServiceUnavailable, "Tokens can be listed only by the leader, and there is no leader at the moment."}
 	}
-	status, body := h.call(r, http.MethodGet, "/v1/tokens", nil)
+	status, body := h.callAPIBody(r, http.MethodGet, "/v1/tokens", nil)
 	list := new(taskraftv1.ListTokensResponse)
 	if status != http.StatusOK {
-		return nil, &refusedError{status, refusedBecause(status, body)}
+		return nil, &pageError{status, apiErrorText(status, body)}
 	}
 	if err := protojson.Unmarshal(body, list); err != nil {
 		return nil, fmt.Errorf("read tokens: %w", err)
@@ -61,24 +61,24 @@ func (h *Handler) allTokens(r *http.Request) ([]*taskraftv1.Token, error) {
 	return list.GetTokens(), nil
 }
 
-func (h *Handler) tokenList(r *http.Request) (string, any, error) {
+func (h *Handler) loadTokenList(r *http.Request) (string, any, error) {
 	tokens, err := h.allTokens(r)
 	if err != nil {
 		return "", nil, err
 	}
-	p := &tokenList{Save: saveAs("tokens", nil)}
+	p := &tokenList{Save: newDownloadLinks("tokens", nil)}
 	uses := make(map[string]*taskraftv1.Event)
-	back := &eventsBack{h: h, ctx: r.Context(), ask: new(taskraftv1.ListEventsRequest), by: func(who string) bool { return authorOf(who).Token != "" }}
-	if err := back.start(); err != nil {
+	reader := &reverseEventReader{h: h, ctx: r.Context(), request: new(taskraftv1.ListEventsRequest), matchesAuthor: func(principal string) bool { return parseAuthor(principal).Token != "" }}
+	if err := reader.start(); err != nil {
 		return "", nil, err
 	}
-	for began := time.Now(); len(uses) < len(tokens) && !back.done() && time.Since(began) < lookBack; {
-		found, err := back.more()
+	for start := time.Now(); len(uses) < len(tokens) && !reader.done() && time.Since(start) < eventScanTimeout; {
+		found, err := reader.next()
 		if err != nil {
 			return "", nil, err
 		}
 		for _, e := range found {
-			if name := authorOf(e.GetPrincipal()).Token; uses[name] == nil {
+			if name := parseAuthor(e.GetPrincipal()).Token; uses[name] == nil {
 				uses[name] = e
 			}
 			p.Since = e.GetTime()
@@ -97,7 +97,7 @@ type tokenPage struct {
 	Events  []*taskraftv1.Event
 }
 
-func (h *Handler) token(r *http.Request) (string, any, error) {
+func (h *Handler) loadTokenPage(r *http.Request) (string, any, error) {
 	tokens, err := h.allTokens(r)
 	if err != nil {
 		return "", nil, err
@@ -110,20 +110,20 @@ func (h *Handler) token(r *http.Request) (string, any, error) {
 		}
 	}
 	if p.Token == nil {
-		return "", nil, &refusedError{http.StatusNotFound, "There is no token with this name. The event log shows whether there was one."}
+		return "", nil, &pageError{http.StatusNotFound, "There is no token with this name. The event log shows whether there was one."}
 	}
-	back := &eventsBack{h: h, ctx: r.Context(), ask: new(taskraftv1.ListEventsRequest), keep: 20, by: func(who string) bool { return authorOf(who).Token == name }}
-	err = back.start()
-	for began := time.Now(); err == nil && len(p.Events) < back.keep && !back.done() && time.Since(began) < lookBack; {
+	reader := &reverseEventReader{h: h, ctx: r.Context(), request: new(taskraftv1.ListEventsRequest), maxPerSpan: 20, matchesAuthor: func(principal string) bool { return parseAuthor(principal).Token == name }}
+	err = reader.start()
+	for start := time.Now(); err == nil && len(p.Events) < reader.maxPerSpan && !reader.done() && time.Since(start) < eventScanTimeout; {
 		var found []*taskraftv1.Event
-		found, err = back.more()
+		found, err = reader.next()
 		p.Events = append(p.Events, found...)
 	}
 	if len(p.Events) > 0 {
-		p.Events = p.Events[:min(len(p.Events), back.keep)]
+		p.Events = p.Events[:min(len(p.Events), reader.maxPerSpan)]
 		p.LastUse = p.Events[0].GetTime()
 	}
-	h.table(r.Context(), func(m stateview.View) {
+	h.readState(r.Context(), func(m stateview.View) {
 		number := uint64(0)
 		for t := range m.Tokens() {
 			if t.Name == name {
@@ -139,31 +139,31 @@ func (h *Handler) token(r *http.Request) (string, any, error) {
 	return "Token " + name, p, err
 }
 
-// author is who made a change, by the principal that its event names.
-type author struct {
+// eventAuthor is who made a change, by the principal that its event names.
+type eventAuthor struct {
 	Token, Worker, Master string // those that have a page
 	Rest                  string // what a client calls itself, or where it called from
 }
 
-// authorOf reads client:ID, client:TOKEN/ID, worker:ID, worker:ID/TOKEN and master:NAME.
-func authorOf(principal string) (a author) {
+// parseAuthor reads client:ID, client:TOKEN/ID, worker:ID, worker:ID/TOKEN and master:NAME.
+func parseAuthor(principal string) (a eventAuthor) {
 	kind, rest, _ := strings.Cut(principal, ":")
-	first, second, two := strings.Cut(rest, "/")
+	first, second, hasSlash := strings.Cut(rest, "/")
 	switch {
 	case kind == "worker":
-		return author{Worker: first, Token: second}
+		return eventAuthor{Worker: first, Token: second}
 	case kind == "master":
-		return author{Master: first}
-	case kind == "client" && two:
-		return author{Token: first, Rest: second}
+		return eventAuthor{Master: first}
+	case kind == "client" && hasSlash:
+		return eventAuthor{Token: first, Rest: second}
 	}
-	return author{Rest: rest}
+	return eventAuthor{Rest: rest}
 }
 
-// problemOf is what a page says of an error.
-func problemOf(err error) (status int, detail string) {
-	if refused, ok := err.(*refusedError); ok {
-		return refused.status, refused.detail
+// errorStatus is what a page says of an error.
+func errorStatus(err error) (status int, detail string) {
+	if pageErr, ok := err.(*pageError); ok {
+		return pageErr.status, pageErr.detail
 	}
 	p := problem.FromError(err)
 	return p.Status, p.Detail

@@ -11,8 +11,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// trailsKept is how many tasks' events are remembered: an open page reads on where it was.
-const trailsKept = 64
+// maxCachedTrails is how many tasks' events are remembered: an open page reads on where it was.
+const maxCachedTrails = 64
 
 // trailKey is a task with the scopes that decide which of its events and errors a viewer gets.
 type trailKey struct {
@@ -20,52 +20,52 @@ type trailKey struct {
 	watch, read stateview.Key
 }
 
-// trails remember the events of the tasks that were looked at last. To find those of one task, a
+// taskEventCache remember the events of the tasks that were looked at last. To find those of one task, a
 // master goes through those of all that have happened since its submit.
-type trails struct {
-	mu  sync.Mutex
-	all map[trailKey]*keptTrail
+type taskEventCache struct {
+	mu      sync.Mutex
+	entries map[trailKey]*cachedTrail
 }
 
-type keptTrail struct {
-	used time.Time // guarded by trails.mu
+type cachedTrail struct {
+	lastUsed time.Time // guarded by taskEventCache.mu
 
 	mu    sync.Mutex // guards the rest
 	trail tasklife.EventReader
 }
 
-// of returns the trail of a task. The one that nobody has looked at for longest makes room.
-func (s *trails) of(key trailKey) *keptTrail {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	k := s.all[key]
-	if k == nil {
-		if s.all == nil {
-			s.all = make(map[trailKey]*keptTrail)
+// getOrCreate returns the trail of a task. The one that nobody has looked at for longest makes room.
+func (c *taskEventCache) getOrCreate(key trailKey) *cachedTrail {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	entry := c.entries[key]
+	if entry == nil {
+		if c.entries == nil {
+			c.entries = make(map[trailKey]*cachedTrail)
 		}
-		if len(s.all) >= trailsKept {
+		if len(c.entries) >= maxCachedTrails {
 			var oldest trailKey
-			for other, x := range s.all {
-				if o := s.all[oldest]; o == nil || x.used.Before(o.used) {
+			for other, x := range c.entries {
+				if o := c.entries[oldest]; o == nil || x.lastUsed.Before(o.lastUsed) {
 					oldest = other
 				}
 			}
-			delete(s.all, oldest)
+			delete(c.entries, oldest)
 		}
-		k = new(keptTrail)
-		s.all[key] = k
+		entry = new(cachedTrail)
+		c.entries[key] = entry
 	}
-	k.used = time.Now()
-	return k
+	entry.lastUsed = time.Now()
+	return entry
 }
 
 // read reads what has happened to a task since the last time; complete: there is no more.
-func (s *trails) read(ctx context.Context, events taskraftv1.EventServiceClient, t *taskraftv1.Task) (f tasklife.Facts, complete bool, err error) {
-	k := s.of(trailKey{t.GetId(), scopeOf(ctx, rights.Watch).Key(), scopeOf(ctx, rights.Read).Key()})
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	err = k.trail.Read(ctx, func(ctx context.Context, req *taskraftv1.ListEventsRequest) (*taskraftv1.ListEventsResponse, error) {
+func (c *taskEventCache) read(ctx context.Context, events taskraftv1.EventServiceClient, t *taskraftv1.Task) (f tasklife.Facts, complete bool, err error) {
+	entry := c.getOrCreate(trailKey{t.GetId(), viewerScope(ctx, rights.Watch).Key(), viewerScope(ctx, rights.Read).Key()})
+	entry.mu.Lock()
+	defer entry.mu.Unlock()
+	err = entry.trail.Read(ctx, func(ctx context.Context, req *taskraftv1.ListEventsRequest) (*taskraftv1.ListEventsResponse, error) {
 		return events.ListEvents(ctx, req)
 	}, t)
-	return k.trail.Facts(), k.trail.Complete(), err
+	return entry.trail.Facts(), entry.trail.Complete(), err
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// everyTrouble is a cluster in which all is wrong that can be, in parts.
-func everyTrouble() []findings.Finding {
+// allFindings is a cluster in which all is wrong that can be, in parts.
+func allFindings() []findings.Finding {
 	status := func(name string) *taskraftv1.GetStatusResponse {
 		return &taskraftv1.GetStatusResponse{Name: name, ClusterId: "c", FeatureLevel: 1, Security: "mixed"}
 	}
@@ -38,12 +38,12 @@ func everyTrouble() []findings.Finding {
 }
 
 // Every finding says what it means, and leads to a page that is there.
-func TestEveryTroubleHasAMeaning(t *testing.T) {
+func TestEveryFindingHasImpact(t *testing.T) {
 	seen := map[string]bool{}
 	bad := true
-	var all trouble
-	for _, f := range everyTrouble() {
-		all.Shown = append(all.Shown, troubleOf(&sight{found: findings.List{Findings: []findings.Finding{f}}}, keyHolder).Shown...)
+	var all healthBanner
+	for _, f := range allFindings() {
+		all.Shown = append(all.Shown, newHealthBanner(&healthSnapshot{results: findings.List{Findings: []findings.Finding{f}}}, rootViewer).Shown...)
 	}
 	for i, a := range all.Shown {
 		check, _, _ := strings.Cut(a.Key, " ")
@@ -57,7 +57,7 @@ func TestEveryTroubleHasAMeaning(t *testing.T) {
 		}
 		bad = a.Bad
 	}
-	for check := range meanings {
+	for check := range impactByCheck {
 		if !seen[check] {
 			t.Errorf("%s has a meaning, but no finding here", check)
 		}
@@ -67,41 +67,41 @@ func TestEveryTroubleHasAMeaning(t *testing.T) {
 // The banner names the worst first and hides the rest; what users have typed is text.
 func TestBanner(t *testing.T) {
 	h := &Handler{}
-	html := h.banner(&sight{found: findings.List{Findings: everyTrouble()}}, keyHolder)
+	html := h.renderBanner(&healthSnapshot{results: findings.List{Findings: allFindings()}}, rootViewer)
 	if first, _, _ := strings.Cut(html, "<details>"); !strings.Contains(first, "There is no leader: 3 of 4 masters respond") || !strings.Contains(first, `href="ui/cluster"`) {
 		t.Errorf("first comes %s", first)
 	}
 	var typed findings.List
 	typed.CheckQueues([]*taskraftv1.Queue{{Name: "mail", Unserved: []*taskraftv1.Unserved{{Kind: "<b>send</b>", Tasks: 3}}}})
-	if html = h.banner(&sight{found: typed}, keyHolder); !strings.Contains(html, "&lt;b&gt;send") || strings.Contains(html, "<b>send") {
+	if html = h.renderBanner(&healthSnapshot{results: typed}, rootViewer); !strings.Contains(html, "&lt;b&gt;send") || strings.Contains(html, "<b>send") {
 		t.Errorf("a kind is not text: %s", html)
 	}
-	lacking := findings.List{Findings: everyTrouble()[:1]}
+	lacking := findings.List{Findings: allFindings()[:1]}
 	for range 1000 {
 		lacking.CheckQueues([]*taskraftv1.Queue{{Name: "q", Unserved: []*taskraftv1.Unserved{{Tasks: 1}}}})
 	}
-	html = h.banner(&sight{found: lacking}, keyHolder)
+	html = h.renderBanner(&healthSnapshot{results: lacking}, rootViewer)
 	if !strings.Contains(html, "and 1\u202f000 notes more") || len(html) > 20<<10 {
 		t.Errorf("a thousand notes take %d bytes: %.2000s", len(html), html)
 	}
-	if got := strings.TrimSpace(h.banner(nil, keyHolder)); got != "" {
+	if got := strings.TrimSpace(h.renderBanner(nil, rootViewer)); got != "" {
 		t.Errorf("without a sight there is %q", got)
 	}
 }
 
 // While there is a sight, no page waits for the next; the first one waits a second at most.
-func TestPagesDoNotWait(t *testing.T) {
+func TestPagesDoNotWaitForHealthSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWatch()
-		began := time.Now()
-		if s := w.get(t.Context()); s != nil || time.Since(began) != firstPatience {
-			t.Errorf("got %v after %v", s, time.Since(began))
+		w := newHealthMonitor()
+		start := time.Now()
+		if s := w.get(t.Context()); s != nil || time.Since(start) != firstSnapshotTimeout {
+			t.Errorf("got %v after %v", s, time.Since(start))
 		}
-		old := &sight{at: time.Now()}
-		w.set(old)
-		began = time.Now()
-		if s := w.get(t.Context()); s != old || time.Since(began) > 0 {
-			t.Errorf("got %v after %v", s, time.Since(began))
+		old := &healthSnapshot{takenAt: time.Now()}
+		w.publish(old)
+		start = time.Now()
+		if s := w.get(t.Context()); s != old || time.Since(start) > 0 {
+			t.Errorf("got %v after %v", s, time.Since(start))
 		}
 	})
 }

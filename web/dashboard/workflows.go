@@ -18,9 +18,9 @@ import (
 
 // No index tells workflows from other tasks, so the list reads the tasks of its states one by one.
 const (
-	workflowSearchFor = time.Second
-	slowSearch        = workflowSearchFor / 4 // a page that takes longer does not refresh itself
-	tasksAtOnce       = 1000                  // under one lock
+	workflowScanTimeout = time.Second
+	slowScanThreshold   = workflowScanTimeout / 4 // a page that takes longer does not refresh itself
+	workflowScanPerLock = 1000                    // under one lock
 )
 
 // workflowTab is a choice of states.
@@ -30,11 +30,11 @@ type workflowTab struct {
 }
 
 var workflowTabs = []workflowTab{
-	{"unfinished", living}, {"dead", []string{"DEAD"}}, {"succeeded", []string{"SUCCEEDED"}}, {"cancelled", []string{"CANCELLED"}},
+	{"unfinished", unfinishedStates}, {"dead", []string{"DEAD"}}, {"succeeded", []string{"SUCCEEDED"}}, {"cancelled", []string{"CANCELLED"}},
 }
 
-// workflowPage is one page of the workflows that are not child tasks, newest first.
-type workflowPage struct {
+// workflowListPage is one page of the workflows that are not child tasks, newest first.
+type workflowListPage struct {
 	Tabs        []stateTab
 	Tab         string
 	Queue, Kind string
@@ -51,29 +51,29 @@ type workflowRow struct {
 }
 
 // Still keeps a long search from being repeated with every change.
-func (p *workflowPage) Still() bool { return p.slow }
+func (p *workflowListPage) Still() bool { return p.slow }
 
 // Took is the time since the submit, until the end.
 func (r workflowRow) Took() string {
 	if end := r.GetFinishTime(); end != nil {
-		return lasting(end.AsTime().Sub(r.GetSubmitTime().AsTime()))
+		return formatTotalDuration(end.AsTime().Sub(r.GetSubmitTime().AsTime()))
 	}
-	return coarse(time.Since(r.GetSubmitTime().AsTime()))
+	return formatCoarseDuration(time.Since(r.GetSubmitTime().AsTime()))
 }
 
-func (h *Handler) workflowList(r *http.Request) (string, any, error) {
+func (h *Handler) loadWorkflowList(r *http.Request) (string, any, error) {
 	q := r.URL.Query()
 	tab := workflowTabs[max(slices.IndexFunc(workflowTabs, func(t workflowTab) bool { return t.name == q.Get("show") }), 0)]
-	p := &workflowPage{Tab: tab.name, Queue: strings.TrimSpace(q.Get("queue")), Kind: strings.TrimSpace(q.Get("kind"))}
+	p := &workflowListPage{Tab: tab.name, Queue: strings.TrimSpace(q.Get("queue")), Kind: strings.TrimSpace(q.Get("kind"))}
 	for _, t := range workflowTabs {
-		p.Tabs = append(p.Tabs, stateTab{To: p.link(t.name, 0), Text: t.name, Here: t.name == tab.name})
+		p.Tabs = append(p.Tabs, stateTab{To: p.tabURL(t.name, 0), Text: t.name, Here: t.name == tab.name})
 	}
-	if _, err := h.newest(r.Context(), "id<=1", 1); err != nil { // the API explains a missing role
+	if _, err := h.newestTasks(r.Context(), "id<=1", 1); err != nil { // the API explains a missing role
 		return "", nil, err
 	}
 	before, _ := strconv.ParseUint(q.Get("before"), 10, 64) // anything else is the first page
 	if before != 0 {
-		p.First = p.link(tab.name, 0)
+		p.First = p.tabURL(tab.name, 0)
 	}
 	filter := &fsmpb.TaskFilter{Queue: p.Queue, Kind: p.Kind}
 	for _, name := range tab.states {
@@ -87,7 +87,7 @@ func (h *Handler) workflowList(r *http.Request) (string, any, error) {
 	return "Workflows", p, err
 }
 
-func (p *workflowPage) link(tab string, before uint64) string {
+func (p *workflowListPage) tabURL(tab string, before uint64) string {
 	q := url.Values{"show": {tab}}
 	if p.Queue != "" {
 		q.Set("queue", p.Queue)
@@ -98,7 +98,7 @@ func (p *workflowPage) link(tab string, before uint64) string {
 	if before != 0 {
 		q.Set("before", strconv.FormatUint(before, 10))
 	}
-	return address("ui/workflows", q)
+	return pageURL("ui/workflows", q)
 }
 
 // workflowCandidate is a task that the state shows to be a workflow.
@@ -108,14 +108,14 @@ type workflowCandidate struct {
 }
 
 // findWorkflows fills a page with the workflows below an id.
-func (h *Handler) findWorkflows(ctx context.Context, p *workflowPage, filter *fsmpb.TaskFilter, before uint64, running map[uint64][]*taskraftv1.RunningStep) error {
-	began := time.Now()
-	defer func() { p.slow = time.Since(began) > slowSearch }()
+func (h *Handler) findWorkflows(ctx context.Context, p *workflowListPage, filter *fsmpb.TaskFilter, before uint64, running map[uint64][]*taskraftv1.RunningStep) error {
+	start := time.Now()
+	defer func() { p.slow = time.Since(start) > slowScanThreshold }()
 	for more := true; more; {
 		var found []workflowCandidate
 		more = false
-		h.table(ctx, func(m stateview.View) {
-			for t := range first(m.Sample().Find(filter, before), tasksAtOnce) {
+		h.readState(ctx, func(m stateview.View) {
+			for t := range takeFirst(m.Sample().Find(filter, before), workflowScanPerLock) {
 				before, more = t.ID, true
 				if (t.IsWorkflow() || len(t.Steps().Done) > 0 || running[t.ID] != nil) && !t.IsChild() {
 					found = append(found, workflowCandidate{t.ID, len(t.Steps().Calls)})
@@ -123,16 +123,16 @@ func (h *Handler) findWorkflows(ctx context.Context, p *workflowPage, filter *fs
 			}
 		})
 		for _, c := range found {
-			if len(p.Rows) == pageSize || len(p.Rows) > 0 && time.Since(began) > workflowSearchFor {
-				p.Next = p.link(p.Tab, c.id+1)
+			if len(p.Rows) == pageSize || len(p.Rows) > 0 && time.Since(start) > workflowScanTimeout {
+				p.Next = p.tabURL(p.Tab, c.id+1)
 				return nil
 			}
 			if err := h.addWorkflow(ctx, p, c, running[c.id]); err != nil {
 				return err
 			}
 		}
-		if more && time.Since(began) > workflowSearchFor {
-			p.SearchedTo, p.Next = before, p.link(p.Tab, before)
+		if more && time.Since(start) > workflowScanTimeout {
+			p.SearchedTo, p.Next = before, p.tabURL(p.Tab, before)
 			return nil
 		}
 	}
@@ -140,8 +140,8 @@ func (h *Handler) findWorkflows(ctx context.Context, p *workflowPage, filter *fs
 }
 
 // addWorkflow adds the row of a candidate, as the API shows it to the viewer.
-func (h *Handler) addWorkflow(ctx context.Context, p *workflowPage, c workflowCandidate, running []*taskraftv1.RunningStep) error {
-	tasks, err := h.newest(ctx, fmt.Sprintf("id>=%d id<=%d", c.id, c.id), 1)
+func (h *Handler) addWorkflow(ctx context.Context, p *workflowListPage, c workflowCandidate, running []*taskraftv1.RunningStep) error {
+	tasks, err := h.newestTasks(ctx, fmt.Sprintf("id>=%d id<=%d", c.id, c.id), 1)
 	if err != nil || len(tasks) == 0 || tasks[0].GetCaller() != 0 { // the state hides the caller from viewers that may only watch
 		return err
 	}
@@ -155,7 +155,7 @@ func (h *Handler) addWorkflow(ctx context.Context, p *workflowPage, c workflowCa
 
 // runningSteps asks the leader for the running steps of a page's newest running tasks, by task. Until a workflow has recorded
 // its first step, they are the only sign that it is one.
-func (h *Handler) runningSteps(r *http.Request, p *workflowPage, before uint64) map[uint64][]*taskraftv1.RunningStep {
+func (h *Handler) runningSteps(r *http.Request, p *workflowListPage, before uint64) map[uint64][]*taskraftv1.RunningStep {
 	filter := "state=RUNNING,STOPPING"
 	if p.Queue != "" {
 		filter += " queue=" + strconv.Quote(p.Queue)
@@ -167,7 +167,7 @@ func (h *Handler) runningSteps(r *http.Request, p *workflowPage, before uint64) 
 		filter += fmt.Sprint(" id<=", before-1)
 	}
 	out := make(map[uint64][]*taskraftv1.RunningStep)
-	for _, t := range h.listLive(r, filter) {
+	for _, t := range h.listProgress(r, filter) {
 		out[t.GetId()] = t.GetRunningSteps()
 	}
 	return out

@@ -17,8 +17,8 @@ const Prefix = "/debug/"
 
 // The seconds of a CPU profile.
 const (
-	defaultSeconds = 5
-	maxSeconds     = 300
+	defaultProfileSeconds = 5
+	maxProfileSeconds     = 300
 )
 
 // Sources are the parts that the master's process provides. Without one, its path does not exist.
@@ -30,50 +30,50 @@ type Sources struct {
 // Handlers returns the handlers by path.
 func Handlers(s Sources) map[string]http.HandlerFunc {
 	all := map[string]http.HandlerFunc{
-		Prefix + "pprof/profile":   cpuProfile,
-		Prefix + "pprof/heap":      profile("heap"),
-		Prefix + "pprof/goroutine": profile("goroutine"),
+		Prefix + "pprof/profile":   serveCPUProfile,
+		Prefix + "pprof/heap":      profileHandler("heap"),
+		Prefix + "pprof/goroutine": profileHandler("goroutine"),
 	}
 	if s.Settings != nil {
-		all[Prefix+"settings"] = func(w http.ResponseWriter, _ *http.Request) { send(w, "application/json", s.Settings) }
+		all[Prefix+"settings"] = func(w http.ResponseWriter, _ *http.Request) { writeResponse(w, "application/json", s.Settings) }
 	}
 	if s.Log != nil {
-		all[Prefix+"log"] = func(w http.ResponseWriter, _ *http.Request) { send(w, "application/jsonl", s.Log()) }
+		all[Prefix+"log"] = func(w http.ResponseWriter, _ *http.Request) { writeResponse(w, "application/jsonl", s.Log()) }
 	}
 	return all
 }
 
-func send(w http.ResponseWriter, contentType string, data []byte) {
+func writeResponse(w http.ResponseWriter, contentType string, data []byte) {
 	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("Cache-Control", "no-store")
 	_, _ = w.Write(data) // the client has disconnected
 }
 
-// profile serves one of the runtime's profiles, as text with ?debug=1. Unlike net/http/pprof it has no
+// profileHandler serves one of the runtime's profiles, as text with ?debug=1. Unlike net/http/pprof it has no
 // form that prints the arguments of calls or the command line.
-func profile(name string) http.HandlerFunc {
+func profileHandler(name string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		form, contentType := 0, "application/octet-stream"
+		debugLevel, contentType := 0, "application/octet-stream"
 		if r.URL.Query().Get("debug") == "1" {
-			form, contentType = 1, "text/plain; charset=utf-8"
+			debugLevel, contentType = 1, "text/plain; charset=utf-8"
 		}
 		if gc, _ := strconv.Atoi(r.URL.Query().Get("gc")); gc > 0 && name == "heap" {
 			runtime.GC() // the profile is as of the last collection
 		}
 		var out bytes.Buffer
-		_ = pprof.Lookup(name).WriteTo(&out, form) // a buffer accepts everything
-		send(w, contentType, out.Bytes())
+		_ = pprof.Lookup(name).WriteTo(&out, debugLevel) // a buffer accepts everything
+		writeResponse(w, contentType, out.Bytes())
 	}
 }
 
-func cpuProfile(w http.ResponseWriter, r *http.Request) {
-	seconds := defaultSeconds
+func serveCPUProfile(w http.ResponseWriter, r *http.Request) {
+	seconds := defaultProfileSeconds
 	if text := r.URL.Query().Get("seconds"); text != "" {
 		var err error
-		if seconds, err = strconv.Atoi(text); err != nil || seconds < 1 || seconds > maxSeconds {
+		if seconds, err = strconv.Atoi(text); err != nil || seconds < 1 || seconds > maxProfileSeconds {
 			problem.Write(w, problem.Problem{
 				Status: http.StatusBadRequest, Reason: reason.InvalidField,
-				Detail: "seconds: got " + problem.Quote(text) + ", want 1 to " + strconv.Itoa(maxSeconds),
+				Detail: "seconds: got " + problem.Quote(text) + ", want 1 to " + strconv.Itoa(maxProfileSeconds),
 			})
 			return
 		}
@@ -81,7 +81,7 @@ func cpuProfile(w http.ResponseWriter, r *http.Request) {
 	var out bytes.Buffer
 	if pprof.StartCPUProfile(&out) != nil {
 		problem.Write(w, problem.Problem{
-			Status: http.StatusTooManyRequests, Reason: reason.Overloaded, RetryAfter: defaultSeconds * time.Second,
+			Status: http.StatusTooManyRequests, Reason: reason.Overloaded, RetryAfter: defaultProfileSeconds * time.Second,
 			Detail: "another CPU profile of this master is in progress",
 		})
 		return
@@ -91,5 +91,5 @@ func cpuProfile(w http.ResponseWriter, r *http.Request) {
 	case <-r.Context().Done():
 	}
 	pprof.StopCPUProfile()
-	send(w, "application/octet-stream", out.Bytes())
+	writeResponse(w, "application/octet-stream", out.Bytes())
 }

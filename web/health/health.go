@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	// maxBehind is how many committed entries a ready master may still have to apply.
-	maxBehind = 1000
-	// maxAge is how long ago a ready follower had contact to the leader, at most.
-	maxAge = 3 * time.Second
+	// maxUnappliedEntries is how many committed entries a ready master may still have to apply.
+	maxUnappliedEntries = 1000
+	// maxLeaderContactAge is how long ago a ready follower had contact to the leader, at most.
+	maxLeaderContactAge = 3 * time.Second
 )
 
 // Node is what the checks look at.
@@ -60,10 +60,10 @@ type Report struct {
 }
 
 // ServeReady answers 200 if every check holds, else 503. Strangers are not told why one does not.
-func (c *Checker) ServeReady(w http.ResponseWriter, stranger bool) {
+func (c *Checker) ServeReady(w http.ResponseWriter, hideReasons bool) {
 	r := c.Report()
 	for i := range r.Checks {
-		if stranger {
+		if hideReasons {
 			r.Checks[i].Reason = ""
 		}
 	}
@@ -91,21 +91,21 @@ func (c *Checker) Report() Report {
 	check("formed", st.ClusterID != "", "not yet a member of a cluster")
 	check("leader", leader.Name != "", "no leader is known: a majority of the masters is needed: start them, or see taskraft cluster recover if they are permanently lost")
 	if c.node.CaughtUp() {
-		check("caught_up", st.Commit <= st.Applied+maxBehind, "%d entries are still to be applied", st.Commit-min(st.Applied, st.Commit))
+		check("caught_up", st.Commit <= st.Applied+maxUnappliedEntries, "%d entries are still to be applied", st.Commit-min(st.Applied, st.Commit))
 	} else { // heartbeats do not carry the commit index, so it may not know how far behind it is
 		check("caught_up", false, "the master has not caught up with a leader since it started")
 	}
-	check("fresh", pos.Age <= maxAge && pos.Term == st.Term, "the leader of term %d was heard %s ago, the table is of term %d", st.Term, pos.Age.Round(time.Millisecond), pos.Term)
+	check("fresh", pos.Age <= maxLeaderContactAge && pos.Term == st.Term, "the leader of term %d was heard %s ago, the table is of term %d", st.Term, pos.Age.Round(time.Millisecond), pos.Term)
 	check("disk_space", !slices.Contains(st.Alarms, cluster.AlarmDiskLow), "free space is low: submits are rejected")
 	check("voter", !st.Learner, "the master is not a voter yet")
 	// If all masters are copying, as after a restore, clients must still be able to reach them.
 	check("history", st.HistoryCopy == nil || !st.HistoryCopy.Unready, "the archive, stored output and events are still being copied")
-	r.warn(st.Alarms)
+	r.addWarnings(st.Alarms)
 	return r
 }
 
-// warn adds what does not make a master unready, but needs attention.
-func (r *Report) warn(alarms []string) {
+// addWarnings adds what does not make a master unready, but needs attention.
+func (r *Report) addWarnings(alarms []string) {
 	for _, x := range []struct{ alarm, name, reason string }{
 		{cluster.AlarmSlowDisk, "disk_speed", "writes take too long for the heartbeat"},
 		{cluster.AlarmMemoryLow, "memory", "memory is nearly full: submits are rejected"},

@@ -13,29 +13,29 @@ import (
 )
 
 const (
-	// failPause is how long the disk is left alone after it failed.
-	failPause = time.Minute
-	// stopWithin bounds the wait for a disk that may hang.
-	stopWithin = 2 * time.Second
+	// diskRetryDelay is how long the disk is left alone after it failed.
+	diskRetryDelay = time.Minute
+	// stopTimeout bounds the wait for a disk that may hang.
+	stopTimeout = 2 * time.Second
 )
 
-var errNoFile = errors.New("not a regular file")
+var errNotRegularFile = errors.New("not a regular file")
 
-// disk reads the files once and then writes what is new, in a goroutine of its own.
-type disk struct {
-	h      *Store
-	dir    string
-	log    *slog.Logger
-	bell   chan struct{} // there is something new
-	ends   chan struct{}
-	loaded chan struct{}
-	done   chan struct{}
-	once   sync.Once
+// diskWriter reads the files once and then writes what is new, in a goroutine of its own.
+type diskWriter struct {
+	store    *Store
+	dir      string
+	log      *slog.Logger
+	wakeup   chan struct{} // there is something new
+	stopping chan struct{}
+	loaded   chan struct{}
+	done     chan struct{}
+	stopOnce sync.Once
 }
 
-func (d *disk) start(h *Store, dir string, log *slog.Logger) {
-	d.h, d.dir, d.log = h, dir, log
-	d.bell, d.ends = make(chan struct{}, 1), make(chan struct{})
+func (d *diskWriter) start(st *Store, dir string, log *slog.Logger) {
+	d.store, d.dir, d.log = st, dir, log
+	d.wakeup, d.stopping = make(chan struct{}, 1), make(chan struct{})
 	d.loaded, d.done = make(chan struct{}), make(chan struct{})
 	if dir == "" {
 		close(d.loaded)
@@ -45,46 +45,46 @@ func (d *disk) start(h *Store, dir string, log *slog.Logger) {
 	go d.run()
 }
 
-func (d *disk) wake() {
+func (d *diskWriter) wake() {
 	select {
-	case d.bell <- struct{}{}:
+	case d.wakeup <- struct{}{}:
 	default:
 	}
 }
 
 // stop has the rest written and waits, but not for a disk that hangs.
-func (d *disk) stop() {
-	d.once.Do(func() { close(d.ends) })
-	late := time.NewTimer(stopWithin)
-	defer late.Stop()
+func (d *diskWriter) stop() {
+	d.stopOnce.Do(func() { close(d.stopping) })
+	timeout := time.NewTimer(stopTimeout)
+	defer timeout.Stop()
 	select {
 	case <-d.done:
-	case <-late.C:
+	case <-timeout.C:
 		d.log.Warn("history of the charts not written: the disk does not answer", slog.String("dir", d.dir))
 	}
 }
 
 // run is the goroutine.
-func (d *disk) run() {
+func (d *diskWriter) run() {
 	defer close(d.done)
-	err := d.each(d.load)
-	d.h.errors.load(d.dir)
-	d.h.foldAll(time.Now().Unix())
+	err := d.forEachRing(d.load)
+	d.store.errors.load(d.dir)
+	d.store.rollUpAll(time.Now().Unix())
 	close(d.loaded)
 	for {
 		if err != nil {
 			d.log.Warn("history of the charts is kept in memory only", slog.String("dir", d.dir), slog.Any("err", err))
 			select {
-			case <-time.After(failPause):
-			case <-d.ends:
+			case <-time.After(diskRetryDelay):
+			case <-d.stopping:
 				return
 			}
 		}
 		select {
-		case <-d.bell:
-			err = errors.Join(d.each(d.save), d.h.errors.save(d.dir, saveErrorsEvery))
-		case <-d.ends:
-			if err = errors.Join(d.each(d.save), d.h.errors.save(d.dir, 0)); err != nil {
+		case <-d.wakeup:
+			err = errors.Join(d.forEachRing(d.save), d.store.errors.save(d.dir, errorsSaveInterval))
+		case <-d.stopping:
+			if err = errors.Join(d.forEachRing(d.save), d.store.errors.save(d.dir, 0)); err != nil {
 				d.log.Warn("history of the charts not written", slog.String("dir", d.dir), slog.Any("err", err))
 			}
 			return
@@ -92,9 +92,9 @@ func (d *disk) run() {
 	}
 }
 
-// each calls f with every ring and its file. They are opened each time, since an operator may have
+// forEachRing calls f with every ring and its file. They are opened each time, since an operator may have
 // replaced the directory.
-func (d *disk) each(f func(*ring, *os.File) error) error {
+func (d *diskWriter) forEachRing(f func(*ring, *os.File) error) error {
 	if err := os.MkdirAll(d.dir, 0o700); err != nil {
 		return fmt.Errorf("make the directory: %w", err)
 	}
@@ -103,14 +103,14 @@ func (d *disk) each(f func(*ring, *os.File) error) error {
 		return fmt.Errorf("open the directory: %w", err)
 	}
 	defer dir.Close()
-	for i := range d.h.rings {
-		r := &d.h.rings[i]
-		file, err := openFile(dir, r.name)
+	for i := range d.store.rings {
+		r := &d.store.rings[i]
+		file, err := openFile(dir, r.fileName)
 		if err != nil {
-			return fmt.Errorf("open %s: %w", r.name, err)
+			return fmt.Errorf("open %s: %w", r.fileName, err)
 		}
 		if err := errors.Join(f(r, file), file.Close()); err != nil {
-			return fmt.Errorf("use %s: %w", r.name, err)
+			return fmt.Errorf("use %s: %w", r.fileName, err)
 		}
 	}
 	return nil
@@ -124,7 +124,7 @@ func openFile(dir *os.Root, name string) (*os.File, error) {
 	}
 	info, err := file.Stat()
 	if err == nil && !info.Mode().IsRegular() {
-		err = errNoFile
+		err = errNotRegularFile
 	}
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
@@ -133,8 +133,8 @@ func openFile(dir *os.Root, name string) (*os.File, error) {
 }
 
 // load takes in every step of a file that is whole. Where the disk does not read, the rest counts.
-func (d *disk) load(r *ring, file *os.File) error {
-	var failed error
+func (d *diskWriter) load(r *ring, file *os.File) error {
+	var readErr error
 	buf := make([]byte, slotBytes)
 	for i := range r.slots {
 		n, err := file.ReadAt(buf, int64(i*slotBytes))
@@ -142,27 +142,27 @@ func (d *disk) load(r *ring, file *os.File) error {
 			break
 		}
 		if err != nil && !errors.Is(err, io.EOF) {
-			failed = err
+			readErr = err
 			continue
 		}
-		record := check(buf[:n])
+		record := verifyRecord(buf[:n])
 		if record == nil {
 			continue
 		}
-		if s, err := decode(record); err == nil && s.At > 0 && s.At%r.step == 0 {
-			d.h.restore(r, slot{at: s.At, record: bytes.Clone(record), saved: true})
+		if s, err := decodeStep(record); err == nil && s.At > 0 && s.At%r.step == 0 {
+			d.store.restore(r, slot{at: s.At, record: bytes.Clone(record), saved: true})
 		}
 	}
-	return failed
+	return readErr
 }
 
 // save writes what the file does not have yet.
-func (d *disk) save(r *ring, file *os.File) error {
-	for i, s := range d.h.unsaved(r) {
+func (d *diskWriter) save(r *ring, file *os.File) error {
+	for i, s := range d.store.unsavedSlots(r) {
 		if _, err := file.WriteAt(s.record, int64(i*slotBytes)); err != nil {
 			return err
 		}
-		d.h.wrote(r, i, s)
+		d.store.markSaved(r, i, s)
 	}
 	return nil
 }

@@ -10,14 +10,14 @@ import (
 )
 
 const (
-	errorsFile      = "errors.json"
-	saveErrorsEvery = time.Minute
+	errorsFile         = "errors.json"
+	errorsSaveInterval = time.Minute
 )
 
 // load reads the errors of an earlier process. If the file is missing or damaged, counting starts again.
 func (l *errorLog) load(dir string) {
 	var stored []*Error
-	err := useFile(dir, errorsFile, func(_ *os.Root, file *os.File) error {
+	err := withFile(dir, errorsFile, func(_ *os.Root, file *os.File) error {
 		return json.NewDecoder(io.LimitReader(file, 16<<20)).Decode(&stored)
 	})
 	if err != nil {
@@ -29,25 +29,25 @@ func (l *errorLog) load(dir string) {
 		if e == nil {
 			continue
 		}
-		if l.put(e); e.Last.After(l.through) && e.Last.Before(time.Now()) {
-			l.through = e.Last
+		if l.put(e); e.Last.After(l.loadedThrough) && e.Last.Before(time.Now()) {
+			l.loadedThrough = e.Last
 		}
 	}
 }
 
 // save replaces the file if the errors have changed, unless it was saved within the given time.
-func (l *errorLog) save(dir string, within time.Duration) error {
+func (l *errorLog) save(dir string, minInterval time.Duration) error {
 	l.mu.Lock()
-	due := l.changed && time.Since(l.savedAt) >= within
+	due := l.dirty && time.Since(l.savedAt) >= minInterval
 	if due {
-		l.changed, l.savedAt = false, time.Now()
+		l.dirty, l.savedAt = false, time.Now()
 	}
 	l.mu.Unlock()
 	if !due {
 		return nil
 	}
 	const temporary = errorsFile + ".new"
-	err := useFile(dir, temporary, func(root *os.Root, file *os.File) error {
+	err := withFile(dir, temporary, func(root *os.Root, file *os.File) error {
 		if err := errors.Join(file.Truncate(0), json.NewEncoder(file).Encode(l.list())); err != nil {
 			return err
 		}
@@ -59,7 +59,7 @@ func (l *errorLog) save(dir string, within time.Duration) error {
 	return nil
 }
 
-func useFile(dir, name string, use func(*os.Root, *os.File) error) error {
+func withFile(dir, name string, use func(*os.Root, *os.File) error) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err

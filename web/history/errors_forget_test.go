@@ -7,7 +7,7 @@ import (
 	"github.com/taskraft/taskraft/cluster"
 )
 
-func TestErrorOfADeletedTaskLeavesTheFile(t *testing.T) {
+func TestDeletedTaskErrorIsRemovedFromFile(t *testing.T) {
 	var h Store
 	dir := t.TempDir()
 	for task, title := range []string{"secret", "timeout"} {

@@ -11,15 +11,15 @@ import (
 
 // TestErrorsSurviveARestart also checks that failures that the master applies again are not counted twice.
 func TestErrorsSurviveARestart(t *testing.T) {
-	dir, key, began := t.TempDir(), ErrorKey{"mail", "send", "mailbox # is full"}, time.Unix(begin(3*time.Hour), 0)
+	dir, key, began := t.TempDir(), ErrorKey{"mail", "send", "mailbox # is full"}, time.Unix(hourStart(3*time.Hour), 0)
 	fail := func(h *Store, task uint64, after time.Duration, worker string) {
 		h.RecordFailure(key, cluster.Failure{Task: task, At: began.Add(after).UnixNano(), Worker: worker, Count: 2})
 	}
-	h := open(t, dir)
+	h := openLoaded(t, dir)
 	fail(h, 1, 0, "w1")
 	fail(h, 2, time.Minute, "w1")
 	h.Close()
-	h = open(t, dir)
+	h = openLoaded(t, dir)
 	defer h.Close()
 	fail(h, 2, time.Minute, "w1")
 	fail(h, 3, 2*time.Hour, "w2")
@@ -31,23 +31,23 @@ func TestErrorsSurviveARestart(t *testing.T) {
 }
 
 func TestSingleErrorsDoNotDisplaceOthers(t *testing.T) {
-	h := open(t, "")
+	h := openLoaded(t, "")
 	h.RecordFailure(ErrorKey{Title: "often"}, cluster.Failure{At: time.Now().Add(-time.Hour).UnixNano(), Count: 30})
-	for i := range 2 * errorsKept {
+	for i := range 2 * maxErrors {
 		h.RecordFailure(ErrorKey{Title: fmt.Sprint(i)}, cluster.Failure{At: time.Now().UnixNano(), Count: 1})
 	}
-	if all := h.Errors(); len(all) != errorsKept || !slices.ContainsFunc(all, func(e Error) bool { return e.Title == "often" }) {
-		t.Errorf("%d errors are kept, want %d with the frequent one", len(all), errorsKept)
+	if all := h.Errors(); len(all) != maxErrors || !slices.ContainsFunc(all, func(e Error) bool { return e.Title == "often" }) {
+		t.Errorf("%d errors are kept, want %d with the frequent one", len(all), maxErrors)
 	}
 }
 
 // TestOldest checks that a master's first coarse step, which begins before the master did, does not count.
 func TestOldest(t *testing.T) {
-	h := open(t, t.TempDir())
+	h := openLoaded(t, t.TempDir())
 	defer h.Close()
-	first := begin(time.Hour) + 590
+	first := hourStart(time.Hour) + 590
 	for at := first; at < first+200; at += 5 {
-		h.Put(step(at, 1))
+		h.Put(newTestStep(at, 1))
 	}
 	if got := h.Oldest(); got != first {
 		t.Errorf("the history begins %d s after its first step", got-first)

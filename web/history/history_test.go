@@ -12,12 +12,12 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-var quiet = slog.New(slog.DiscardHandler)
+var discardLogger = slog.New(slog.DiscardHandler)
 
-// open returns a history that has read its files.
-func open(t *testing.T, dir string) *Store {
+// openLoaded returns a history that has read its files.
+func openLoaded(t *testing.T, dir string) *Store {
 	t.Helper()
-	h := Open(dir, quiet)
+	h := Open(dir, discardLogger)
 	select {
 	case <-h.Loaded():
 	case <-time.After(time.Minute):
@@ -26,8 +26,8 @@ func open(t *testing.T, dir string) *Store {
 	return h
 }
 
-// step is one at a time, in which n tasks ended.
-func step(at int64, n uint64) Step {
+// newTestStep is one at a time, in which n tasks ended.
+func newTestStep(at int64, n uint64) Step {
 	s := Step{At: at, Watched: 5000, Submitted: n, Succeeded: n, Busy: 5000 * n, Oldest: n, Term: 3, Leader: "n2"}
 	s.Queues = []Queue{{Name: "mail", Ended: n, Busy: 5000 * n, Attempts: &Attempts{Failed: n, Runs: Histogram{7: n}, Waits: Histogram{2: n}}}}
 	s.Kinds = []Kind{{Name: "send"}}
@@ -35,17 +35,17 @@ func step(at int64, n uint64) Step {
 	return s
 }
 
-// begin is a whole number of hours ago, so that every ring begins a step there.
-func begin(ago time.Duration) int64 { return time.Now().Add(-ago).Unix() / 3600 * 3600 }
+// hourStart is a whole number of hours ago, so that every ring begins a step there.
+func hourStart(ago time.Duration) int64 { return time.Now().Add(-ago).Unix() / 3600 * 3600 }
 
-// TestSurvives reads the same after a restart, in every length of step.
-func TestSurvives(t *testing.T) {
+// TestStepsSurviveRestart reads the same after a restart, in every length of step.
+func TestStepsSurviveRestart(t *testing.T) {
 	dir := t.TempDir()
-	h := open(t, dir)
-	from := begin(2 * time.Hour)
+	h := openLoaded(t, dir)
+	from := hourStart(2 * time.Hour)
 	to := from + 3600
 	for at := from; at < to; at += 5 {
-		h.Put(step(at, 2))
+		h.Put(newTestStep(at, 2))
 	}
 	want := map[int64][]Step{}
 	for _, length := range []int64{5, 15, 60, 120, 600, 1800} {
@@ -60,7 +60,7 @@ func TestSurvives(t *testing.T) {
 	}
 	h.Close()
 
-	h = open(t, dir)
+	h = openLoaded(t, dir)
 	defer h.Close()
 	for length, steps := range want {
 		if diff := cmp.Diff(steps, h.Read(from, to, length)); diff != "" {
@@ -69,13 +69,13 @@ func TestSurvives(t *testing.T) {
 	}
 }
 
-// TestGap: times without a master are missing, and are no zeros.
-func TestGap(t *testing.T) {
-	h := open(t, "")
+// TestGapsHaveNoSteps: times without a master are missing, and are no zeros.
+func TestGapsHaveNoSteps(t *testing.T) {
+	h := openLoaded(t, "")
 	defer h.Close()
-	from := begin(time.Hour)
+	from := hourStart(time.Hour)
 	for _, at := range []int64{0, 5, 300, 305} {
-		h.Put(step(from+at, 1))
+		h.Put(newTestStep(from+at, 1))
 	}
 	var seen []int64
 	for _, s := range h.Read(from, from+600, 60) {
@@ -86,9 +86,9 @@ func TestGap(t *testing.T) {
 	}
 }
 
-// TestDamage: a file that is torn or changed costs the steps that it hits.
-func TestDamage(t *testing.T) {
-	for name, hurt := range map[string]func([]byte) []byte{
+// TestCorruptionLosesOnlyAffectedSteps: a file that is torn or changed costs the steps that it hits.
+func TestCorruptionLosesOnlyAffectedSteps(t *testing.T) {
+	for name, corrupt := range map[string]func([]byte) []byte{
 		"a bit":  func(b []byte) []byte { b[10] ^= 4; return b },
 		"length": func(b []byte) []byte { b[4], b[5] = 255, 255; return b },
 		"zeros":  func(b []byte) []byte { clear(b[:slotBytes]); return b },
@@ -97,23 +97,23 @@ func TestDamage(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			h := open(t, dir)
+			h := openLoaded(t, dir)
 			r := &h.rings[0]
-			from := begin(time.Hour)
+			from := hourStart(time.Hour)
 			from -= from / 5 % int64(len(r.slots)) * 5 // the file's first slot
 			for i := range int64(10) {
-				h.Put(step(from+5*i, 1))
+				h.Put(newTestStep(from+5*i, 1))
 			}
 			h.Close()
-			path := filepath.Join(dir, r.name)
+			path := filepath.Join(dir, r.fileName)
 			data, err := os.ReadFile(path)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := os.WriteFile(path, hurt(data), 0o600); err != nil {
+			if err := os.WriteFile(path, corrupt(data), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			h = open(t, dir)
+			h = openLoaded(t, dir)
 			defer h.Close()
 			if got := len(h.Read(from, from+50, 5)); got != 9 {
 				t.Errorf("%d of 10 steps are left, want 9", got)
@@ -122,12 +122,12 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// TestBounded: neither many queues with long names nor a long time let the files grow beyond what
+// TestFileSizeIsBounded: neither many queues with long names nor a long time let the files grow beyond what
 // the manual says, and the busiest queues are named.
-func TestBounded(t *testing.T) {
+func TestFileSizeIsBounded(t *testing.T) {
 	dir := t.TempDir()
-	h := open(t, dir)
-	s := step(0, 1)
+	h := openLoaded(t, dir)
+	s := newTestStep(0, 1)
 	for i := range 5000 {
 		name := fmt.Sprintf("%s%05d", strings.Repeat("q", 120), i)
 		s.Queues = append(s.Queues, Queue{Name: name, Ended: uint64(i)})
@@ -137,7 +137,7 @@ func TestBounded(t *testing.T) {
 		}
 		s.Kinds = append(s.Kinds, k)
 	}
-	from := begin(9 * 24 * time.Hour)
+	from := hourStart(9 * 24 * time.Hour)
 	for i := range int64(20) {
 		s.At = from + 5*i
 		h.Put(s)
@@ -155,15 +155,15 @@ func TestBounded(t *testing.T) {
 	}
 	h.Close()
 	for i := range h.rings {
-		info, err := os.Stat(filepath.Join(dir, h.rings[i].name))
+		info, err := os.Stat(filepath.Join(dir, h.rings[i].fileName))
 		if err != nil || info.Size() > int64(len(h.rings[i].slots)*slotBytes) {
-			t.Errorf("%s: %v, %v", h.rings[i].name, info, err)
+			t.Errorf("%s: %v, %v", h.rings[i].fileName, info, err)
 		}
 	}
 }
 
-// TestBrokenDisk: where no file can be, memory does.
-func TestBrokenDisk(t *testing.T) {
+// TestBrokenDiskFallsBackToMemory: where no file can be, memory does.
+func TestBrokenDiskFallsBackToMemory(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -173,10 +173,10 @@ func TestBrokenDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, dir := range []string{filepath.Join(file, "history"), taken} {
-		h := open(t, dir)
-		from := begin(time.Hour)
+		h := openLoaded(t, dir)
+		from := hourStart(time.Hour)
 		for i := range int64(24) {
-			h.Put(step(from+5*i, 1))
+			h.Put(newTestStep(from+5*i, 1))
 		}
 		if got := len(h.Read(from, from+120, 60)); got != 2 {
 			t.Errorf("%s: %d minutes are there, want 2", dir, got)
@@ -187,16 +187,16 @@ func TestBrokenDisk(t *testing.T) {
 
 // FuzzDecode: whatever a record holds, it is a step or an error.
 func FuzzDecode(f *testing.F) {
-	s := step(5, 70_000)
-	f.Add(encode(&s)[recordHead:])
-	f.Add([]byte{version})
+	s := newTestStep(5, 70_000)
+	f.Add(encodeStep(&s)[recordHeaderBytes:])
+	f.Add([]byte{recordVersion})
 	f.Fuzz(func(t *testing.T, body []byte) {
-		s, err := decode(append(make([]byte, recordHead), body...))
+		s, err := decodeStep(append(make([]byte, recordHeaderBytes), body...))
 		if err != nil {
 			return
 		}
 		s.sort()
-		again, err := decode(encode(&s))
+		again, err := decodeStep(encodeStep(&s))
 		if err != nil {
 			t.Fatal(err)
 		}

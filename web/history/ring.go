@@ -4,9 +4,9 @@ import "time"
 
 // ring keeps the newest steps of one length.
 type ring struct {
-	name  string // of its file
-	step  int64  // seconds
-	slots []slot
+	fileName string // of its file
+	step     int64  // seconds
+	slots    []slot
 }
 
 // slot has one step as a record, nil until there is one.
@@ -17,41 +17,41 @@ type slot struct {
 }
 
 func newRings() []ring {
-	rings := []ring{{name: "5s.ring", step: 5}, {name: "1m.ring", step: 60}, {name: "10m.ring", step: 600}}
-	for i, keep := range []time.Duration{70 * time.Minute, 25 * time.Hour, 8 * 24 * time.Hour} {
-		rings[i].slots = make([]slot, int64(keep/time.Second)/rings[i].step)
+	rings := []ring{{fileName: "5s.ring", step: 5}, {fileName: "1m.ring", step: 60}, {fileName: "10m.ring", step: 600}}
+	for i, retention := range []time.Duration{70 * time.Minute, 25 * time.Hour, 8 * 24 * time.Hour} {
+		rings[i].slots = make([]slot, int64(retention/time.Second)/rings[i].step)
 	}
 	return rings
 }
 
-// slot returns the one for the step that holds a time.
-func (r *ring) slot(at int64) *slot { return &r.slots[at/r.step%int64(len(r.slots))] }
+// slotFor returns the one for the step that holds a time.
+func (r *ring) slotFor(at int64) *slot { return &r.slots[at/r.step%int64(len(r.slots))] }
 
-// begin returns when the step begins that holds a time.
-func (r *ring) begin(at int64) int64 { return at - at%r.step }
+// stepStart returns when the step begins that holds a time.
+func (r *ring) stepStart(at int64) int64 { return at - at%r.step }
 
 // has reports whether the step that begins at a time is kept.
 func (r *ring) has(at int64) bool {
-	s := r.slot(at)
+	s := r.slotFor(at)
 	return s.record != nil && s.at == at
 }
 
-func (r *ring) put(s *Step) { *r.slot(s.At) = slot{at: s.At, record: encode(s)} }
+func (r *ring) put(s *Step) { *r.slotFor(s.At) = slot{at: s.At, record: encodeStep(s)} }
 
 // records returns what is kept of the steps that begin from a time to another, the oldest first.
 func (r *ring) records(from, to int64) [][]byte {
 	var out [][]byte
-	for at := max(r.begin(from+r.step-1), to-r.step*int64(len(r.slots))); at < to; at += r.step {
+	for at := max(r.stepStart(from+r.step-1), to-r.step*int64(len(r.slots))); at < to; at += r.step {
 		if r.has(at) {
-			out = append(out, r.slot(at).record)
+			out = append(out, r.slotFor(at).record)
 		}
 	}
 	return out
 }
 
-// newest returns the end of the newest step before a time, or from.
-func (r *ring) newest(from, to int64) int64 {
-	for at := r.begin(to - 1); at >= from; at -= r.step {
+// newestEnd returns the end of the newest step before a time, or from.
+func (r *ring) newestEnd(from, to int64) int64 {
+	for at := r.stepStart(to - 1); at >= from; at -= r.step {
 		if r.has(at) {
 			return at + r.step
 		}
@@ -60,18 +60,18 @@ func (r *ring) newest(from, to int64) int64 {
 }
 
 // restore takes in a step from a file, unless there is a newer one by now.
-func (h *Store) restore(r *ring, s slot) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if at := r.slot(s.at); at.record == nil {
-		*at = s
+func (st *Store) restore(r *ring, s slot) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if target := r.slotFor(s.at); target.record == nil {
+		*target = s
 	}
 }
 
-// unsaved returns the slots that have something new, by their place.
-func (h *Store) unsaved(r *ring) map[int]slot {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+// unsavedSlots returns the slots that have something new, by their place.
+func (st *Store) unsavedSlots(r *ring) map[int]slot {
+	st.mu.Lock()
+	defer st.mu.Unlock()
 	out := make(map[int]slot)
 	for i, s := range r.slots {
 		if s.record != nil && !s.saved {
@@ -81,11 +81,11 @@ func (h *Store) unsaved(r *ring) map[int]slot {
 	return out
 }
 
-// wrote says that a file has what unsaved returned.
-func (h *Store) wrote(r *ring, i int, s slot) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if now := &r.slots[i]; &now.record[0] == &s.record[0] {
-		now.saved = true
+// markSaved says that a file has what unsaved returned.
+func (st *Store) markSaved(r *ring, i int, s slot) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if current := &r.slots[i]; &current.record[0] == &s.record[0] {
+		current.saved = true
 	}
 }

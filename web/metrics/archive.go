@@ -5,8 +5,8 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// archive describes this master's copy of the archive.
-func archive(s sink, a *cluster.ArchiveStats) {
+// collectArchive describes this master's copy of the archive.
+func collectArchive(s metricSink, a *cluster.ArchiveStats) {
 	for series, outcome := range [...]string{fsm.SeriesSucceeded: "succeeded", fsm.SeriesFailed: "failed"} {
 		s.gauge("archive_tasks", "Tasks in this master's archive. Failed tasks are DEAD or CANCELLED (node).", float64(a.Tasks[series]), "outcome", outcome)
 	}

@@ -50,62 +50,62 @@ func (*collector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
 func (c *collector) Collect(out chan<- prometheus.Metric) {
-	s := sink{out}
+	s := metricSink{out}
 	st := c.node.Status()
-	s.build(st.Version)
-	c.raft(s, &st)
-	archive(s, &st.Archive)
-	output(s, &st.Output)
+	s.buildInfo(st.Version)
+	c.collectNode(s, &st)
+	collectArchive(s, &st.Archive)
+	collectOutput(s, &st.Output)
 	s.gauge("backup_age_seconds", "Age of the newest state that can be restored from the backup store; 0 on followers and if no master has a store (node).", st.BackupAge.Seconds())
 	s.gauge("backup_full_age_seconds", "Age of the newest full backup in the backup store; 0 on followers and if no master has a store (node).", st.FullBackupAge.Seconds())
 	if c.node.CaughtUp() { // else counters would go back, and tasks that finished long ago would fire alerts
-		c.table(s)
+		c.collectState(s)
 	}
-	c.queueLatencies(s)
+	c.collectQueueLatencies(s)
 }
 
-// sink makes series.
-type sink struct{ out chan<- prometheus.Metric }
+// metricSink makes series.
+type metricSink struct{ out chan<- prometheus.Metric }
 
-func desc(name, help string, labels []string) *prometheus.Desc {
+func newDesc(name, help string, labels []string) *prometheus.Desc {
 	return prometheus.NewDesc("taskraft_"+name, help, labels, nil)
 }
 
 // labels are names and values in turn.
-func split(labels []string) (names, values []string) {
+func splitLabels(labels []string) (names, values []string) {
 	for i := 0; i+1 < len(labels); i += 2 {
 		names, values = append(names, labels[i]), append(values, labels[i+1])
 	}
 	return names, values
 }
 
-func (s sink) gauge(name, help string, v float64, labels ...string) {
-	names, values := split(labels)
-	s.out <- prometheus.MustNewConstMetric(desc(name, help, names), prometheus.GaugeValue, v, values...)
+func (s metricSink) gauge(name, help string, v float64, labels ...string) {
+	names, values := splitLabels(labels)
+	s.out <- prometheus.MustNewConstMetric(newDesc(name, help, names), prometheus.GaugeValue, v, values...)
 }
 
-func (s sink) counter(name, help string, v float64, labels ...string) {
-	names, values := split(labels)
-	s.out <- prometheus.MustNewConstMetric(desc(name, help, names), prometheus.CounterValue, v, values...)
+func (s metricSink) counter(name, help string, v float64, labels ...string) {
+	names, values := splitLabels(labels)
+	s.out <- prometheus.MustNewConstMetric(newDesc(name, help, names), prometheus.CounterValue, v, values...)
 }
 
-func (s sink) build(version string) {
+func (s metricSink) buildInfo(version string) {
 	s.gauge("build_info", "Always 1; the labels identify the build (node).", 1, "version", version, "goversion", runtime.Version())
 }
 
-func truth(b bool) float64 {
+func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}
 	return 0
 }
 
-// raft collects the state of the node itself.
-func (c *collector) raft(s sink, st *cluster.Status) {
+// collectNode collects the state of the node itself.
+func (c *collector) collectNode(s metricSink, st *cluster.Status) {
 	for _, role := range []string{"leader", "follower", "candidate", "isolated", "forming"} {
-		s.gauge("raft_role", "1 for this master's current Raft role, 0 for the other roles (node).", truth(st.Role == role), "role", role)
+		s.gauge("raft_role", "1 for this master's current Raft role, 0 for the other roles (node).", boolToFloat(st.Role == role), "role", role)
 	}
-	s.gauge("raft_serving", "1 if this master is the leader and has applied the first entry of its term (node).", truth(st.Serving))
+	s.gauge("raft_serving", "1 if this master is the leader and has applied the first entry of its term (node).", boolToFloat(st.Serving))
 	s.gauge("raft_term", "Current Raft term (node).", float64(st.Term))
 	s.gauge("raft_commit_index", "Index of the last log entry known to be committed (node).", float64(st.Commit))
 	s.gauge("raft_applied_index", "Index of the last log entry that this master has applied (node).", float64(st.Applied))
@@ -116,10 +116,10 @@ func (c *collector) raft(s sink, st *cluster.Status) {
 	s.gauge("log_fsync_seconds", "Latency percentiles of the last 1,024 durable log writes (node).", st.FsyncP99.Seconds(), "percentile", "99")
 	s.gauge("start_time_seconds", "Start time of this master, as a Unix timestamp (node).", float64(st.Started.UnixNano())/1e9)
 	for _, a := range cluster.AllAlarms() {
-		s.gauge("alarm", "1 while the alarm is active (node).", truth(slices.Contains(st.Alarms, a)), "alarm", strings.ToLower(a))
+		s.gauge("alarm", "1 while the alarm is active (node).", boolToFloat(slices.Contains(st.Alarms, a)), "alarm", strings.ToLower(a))
 	}
 	for _, w := range cluster.AllWarnings() {
-		s.gauge("warning", "1 while the disk or the memory is filling, and submits are still accepted (node).", truth(slices.Contains(st.Warnings, w)), "warning", strings.ToLower(w))
+		s.gauge("warning", "1 while the disk or the memory is filling, and submits are still accepted (node).", boolToFloat(slices.Contains(st.Warnings, w)), "warning", strings.ToLower(w))
 	}
 	s.gauge("disk_free_bytes", "Free space on the data directory's file system (node).", float64(st.DiskFree))
 	s.gauge("feature_level", "The cluster's feature level, which taskraft cluster finalize raises (node).", float64(st.Level))
@@ -129,13 +129,13 @@ func (c *collector) raft(s sink, st *cluster.Status) {
 		}
 		s.counter(name+"_total", counterHelp[name]+" (node).", float64(n))
 	}
-	c.events(s)
-	c.members(s, st.Serving)
+	c.collectEvents(s)
+	c.collectMembers(s, st.Serving)
 	s.histogram("commit_seconds", "Time from proposing a log entry to applying it (leader).", c.node.CommitLatencies())
 }
 
-// events collects what this master keeps of the event log.
-func (c *collector) events(s sink) {
+// collectEvents collects what this master keeps of the event log.
+func (c *collector) collectEvents(s metricSink) {
 	st := c.node.EventStats()
 	s.gauge("event_oldest_index", "Index of the oldest log entry whose events this master retains (node).", float64(st.Oldest))
 	s.gauge("event_newest_index", "Index of the newest log entry whose events this master has (node).", float64(st.Last))
@@ -144,16 +144,16 @@ func (c *collector) events(s sink) {
 	s.gauge("event_watchers", "Number of open event streams (node).", float64(st.Streams))
 }
 
-// members collects this master's view of the members.
-func (c *collector) members(s sink, leads bool) {
+// collectMembers collects this master's view of the members.
+func (c *collector) collectMembers(s metricSink, isLeader bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	for _, m := range c.node.Members(ctx) {
-		s.gauge("peer_reachable", "1 if this master can reach the member's Raft address (node).", truth(m.Reachable), "member", m.Name)
-		if !leads {
+		s.gauge("peer_reachable", "1 if this master can reach the member's Raft address (node).", boolToFloat(m.Reachable), "member", m.Name)
+		if !isLeader {
 			continue
 		}
-		s.gauge("member_reachable", "1 if the leader can reach the member (leader).", truth(m.Reachable), "member", m.Name)
+		s.gauge("member_reachable", "1 if the leader can reach the member (leader).", boolToFloat(m.Reachable), "member", m.Name)
 		s.gauge("member_applied_index", "Index of the last log entry that the member has applied, as known to the leader (leader).", float64(m.AppliedIndex), "member", m.Name)
 		s.gauge("member_clock_offset_seconds", "The member's clock minus the leader's clock (leader).", m.ClockOffset.Seconds(), "member", m.Name)
 	}

@@ -24,7 +24,7 @@ func Families() ([]Family, error) {
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(prometheus.CollectorFunc(func(out chan<- prometheus.Metric) {
 		(&collector{sampleNode{}}).Collect(out)
-		sink{out}.queue(&fsm.Queue{Name: "sample"}, 0)
+		metricSink{out}.queue(&fsm.Queue{Name: "sample"}, 0)
 	}))
 	gathered, err := reg.Gather()
 	if err != nil {

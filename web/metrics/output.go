@@ -2,8 +2,8 @@ package metrics
 
 import "github.com/taskraft/taskraft/cluster"
 
-// output describes this master's copy of the stored output.
-func output(s sink, o *cluster.OutputStats) {
+// collectOutput describes this master's copy of the stored output.
+func collectOutput(s metricSink, o *cluster.OutputStats) {
 	failing := 0.0
 	if o.Err != nil {
 		failing = 1

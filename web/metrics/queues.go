@@ -10,16 +10,16 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 )
 
-// perQueue is one series for each queue.
-var perQueue = []struct {
+// perQueueMetrics is one series for each queue.
+var perQueueMetrics = []struct {
 	name, help string
 	counter    bool
 	value      func(q *fsm.Queue, now int64) float64
 }{
 	{"queue_submitted_total", "Tasks submitted to the queue (table).", true, func(q *fsm.Queue, _ int64) float64 { return float64(q.SubmittedTotal) }},
 	{"queue_trimmed_total", "Finished task records removed by retention (table).", true, func(q *fsm.Queue, _ int64) float64 { return float64(q.TrimmedTotal) }},
-	{"queue_paused", "1 while the queue is paused (table).", false, func(q *fsm.Queue, _ int64) float64 { return truth(q.Paused) }},
-	{"queue_held", "1 while a pause, concurrency limit, rate limit or lack of room prevents all of the queue's tasks from starting (table).", false, func(q *fsm.Queue, _ int64) float64 { return truth(q.HeldBy != fsm.NotHeld) }},
+	{"queue_paused", "1 while the queue is paused (table).", false, func(q *fsm.Queue, _ int64) float64 { return boolToFloat(q.Paused) }},
+	{"queue_held", "1 while a pause, concurrency limit, rate limit or lack of room prevents all of the queue's tasks from starting (table).", false, func(q *fsm.Queue, _ int64) float64 { return boolToFloat(q.HeldBy != fsm.NotHeld) }},
 	{"queue_wanted", "Worker slots that the queue could use now: running tasks, plus ready tasks that its limits allow to start. Use it for autoscaling (table).", false, func(q *fsm.Queue, _ int64) float64 { return float64(q.Wanted) }},
 	{"queue_dead_keys", "Concurrency keys of a strictly ordered queue that a DEAD task blocks until it is retried or deleted (table).", false, func(q *fsm.Queue, _ int64) float64 { return float64(q.DeadKeys) }},
 	{"queue_request_ids", "Stored request ids (idempotency keys) that follow the queue's idempotency window (table).", false, func(q *fsm.Queue, _ int64) float64 { return float64(q.RequestIDs) }},
@@ -31,67 +31,67 @@ var perQueue = []struct {
 	}},
 }
 
-// queues collects the series of queues: of at most fsm.MaxNamedQueues by name, and of the rest
+// collectQueues collects the series of queues: of at most fsm.MaxNamedQueues by name, and of the rest
 // together. Queues come and go, and no counter may go back, or on by what others have counted: the
 // table says which are named, and counts for the rest.
-func (c *collector) queues(s sink, now int64) {
-	byTable, n := false, 0
-	rest := &fsm.Queue{Name: leader.OverflowName}
+func (c *collector) collectQueues(s metricSink, now int64) {
+	stateNamesQueues, n := false, 0
+	other := &fsm.Queue{Name: leader.OverflowName}
 	_, _ = c.node.Read(context.Background(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
-		if byTable = m.FeatureLevel() >= feature.NamedQueues; byTable {
-			rest.SubmittedTotal, rest.TrimmedTotal = m.UnnamedTotals()
+		if stateNamesQueues = m.FeatureLevel() >= feature.NamedQueues; stateNamesQueues {
+			other.SubmittedTotal, other.TrimmedTotal = m.UnnamedTotals()
 		}
 	})
-	some := rest.SubmittedTotal > 0
+	hasOther := other.SubmittedTotal > 0
 	cluster.EachQueue(c.node, func(q *fsm.Queue) {
 		n++
-		if byTable && q.Named || !byTable && n <= fsm.MaxNamedQueues {
+		if stateNamesQueues && q.Named || !stateNamesQueues && n <= fsm.MaxNamedQueues {
 			s.queue(q, now)
 			return
 		}
-		some = true
-		addQueue(rest, q)
-		if !byTable {
-			rest.SubmittedTotal += q.SubmittedTotal
-			rest.TrimmedTotal += q.TrimmedTotal
+		hasOther = true
+		addQueueGauges(other, q)
+		if !stateNamesQueues {
+			other.SubmittedTotal += q.SubmittedTotal
+			other.TrimmedTotal += q.TrimmedTotal
 		}
 	})
-	if some {
-		s.queue(rest, now)
+	if hasOther {
+		s.queue(other, now)
 	}
 }
 
-func (s sink) queue(q *fsm.Queue, now int64) {
+func (s metricSink) queue(q *fsm.Queue, now int64) {
 	for state := fsm.Scheduled; state <= fsm.Cancelled; state++ {
 		s.gauge("queue_tasks", "Number of tasks in each state: the queue depth (table).", float64(q.Counts[state]), "queue", q.Name, "state", strings.ToLower(state.String()))
 	}
-	for _, x := range perQueue {
-		make := s.gauge
+	for _, x := range perQueueMetrics {
+		emit := s.gauge
 		if x.counter {
-			make = s.counter
+			emit = s.counter
 		}
-		make(x.name, x.help, x.value(q, now), "queue", q.Name)
+		emit(x.name, x.help, x.value(q, now), "queue", q.Name)
 	}
 	if q.Name == leader.OverflowName {
 		return
 	}
 	s.counter("queue_dead_evicted_total", "Dead letters removed before their retention period ended, because of a limit on their number or size; only for queues that are reported by name (table).",
 		float64(q.DeadEvicted), "queue", q.Name)
-	for why, n := range q.TrimmedBy {
+	for trimReason, n := range q.TrimmedBy {
 		s.counter("queue_trimmed_by_total", "Finished task records removed, by cause: age, count, bytes or deleted. Only for queues that are reported by name (table).",
-			float64(n), "queue", q.Name, "reason", fsm.TrimReason(why).String())
+			float64(n), "queue", q.Name, "reason", fsm.TrimReason(trimReason).String())
 	}
 }
 
-// addQueue adds the gauges of one more queue.
-func addQueue(all, q *fsm.Queue) {
+// addQueueGauges adds the gauges of one more queue.
+func addQueueGauges(total, q *fsm.Queue) {
 	for state, n := range q.Counts {
-		all.Counts[state] += n
+		total.Counts[state] += n
 	}
-	all.Wanted += q.Wanted
-	all.DeadKeys += q.DeadKeys
-	all.RequestIDs += q.RequestIDs
-	if q.OldestReadyAt != 0 && (all.OldestReadyAt == 0 || q.OldestReadyAt < all.OldestReadyAt) {
-		all.OldestReadyAt = q.OldestReadyAt
+	total.Wanted += q.Wanted
+	total.DeadKeys += q.DeadKeys
+	total.RequestIDs += q.RequestIDs
+	if q.OldestReadyAt != 0 && (total.OldestReadyAt == 0 || q.OldestReadyAt < total.OldestReadyAt) {
+		total.OldestReadyAt = q.OldestReadyAt
 	}
 }

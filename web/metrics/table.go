@@ -8,15 +8,15 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// table collects what this master's table holds.
-func (c *collector) table(s sink) {
-	var tasks, sessions, count, schedules, requests int
+// collectState collects what this master's table holds.
+func (c *collector) collectState(s metricSink) {
+	var tasks, sessions, queues, schedules, requests int
 	var blobs fsm.BlobUsage
 	slots, held := 0, 0
 	now := c.node.Now()
 	// A stale read of a running node cannot fail; of a stopped one there is nothing.
 	_, _ = c.node.Read(context.Background(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
-		tasks, sessions, count = m.Counts()
+		tasks, sessions, queues = m.Counts()
 		for x := range m.Sessions() {
 			slots += x.Slots
 			held += x.Held
@@ -32,17 +32,17 @@ func (c *collector) table(s sink) {
 	s.gauge("blob_bytes", "Room that large values take, including those of finished tasks (table).", float64(blobs.Used))
 	s.gauge("blob_limit_bytes", "The limit for large values (table).", float64(blobs.Limit))
 	s.counter("blob_uploads_rejected_total", "Uploads of large values that were rejected with BLOBS_FULL (table).", float64(blobs.Rejected))
-	s.gauge("queues", "Number of queues (table).", float64(count))
+	s.gauge("queues", "Number of queues (table).", float64(queues))
 	s.gauge("sessions", "Number of worker sessions (table).", float64(sessions))
 	s.gauge("schedules", "Number of schedules (table).", float64(schedules))
 	s.gauge("request_ids", "Number of stored request ids (idempotency keys). Below feature level 6 there are at most 20,000,000, and below level 4 2,000,000 (table).", float64(requests))
 	s.gauge("session_slots", "Total slots of all worker sessions (table).", float64(slots))
 	s.gauge("session_held", "Number of attempts currently assigned to workers (table).", float64(held))
-	c.queues(s, now)
+	c.collectQueues(s, now)
 }
 
-// queueLatencies collects the outcomes of tasks while this node led.
-func (c *collector) queueLatencies(s sink) {
+// collectQueueLatencies collects the outcomes of tasks while this node led.
+func (c *collector) collectQueueLatencies(s metricSink) {
 	var all []leader.QueueLatencies
 	c.node.QueueLatencies(func(w *leader.QueueLatencies) {
 		x := *w

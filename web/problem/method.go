@@ -10,8 +10,8 @@ import (
 
 // WriteAllowedMethods answers a request whose method its path does not have: OPTIONS with those
 // that it has, any other one with 405. HEAD is wherever GET is.
-func WriteAllowedMethods(w http.ResponseWriter, r *http.Request, has ...string) {
-	allow := slices.Clone(has)
+func WriteAllowedMethods(w http.ResponseWriter, r *http.Request, supported ...string) {
+	allow := slices.Clone(supported)
 	if slices.Contains(allow, http.MethodGet) {
 		allow = append(allow, http.MethodHead)
 	}

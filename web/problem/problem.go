@@ -77,9 +77,9 @@ func FromError(err error) Problem {
 			p.RetryAfter = d.GetRetryDelay().AsDuration()
 		}
 	}
-	p.Status = statusOf(st.Code(), p.Reason)
+	p.Status = httpStatus(st.Code(), p.Reason)
 	if p.Reason == "" {
-		p.Reason = reasons[st.Code()]
+		p.Reason = defaultReasonByCode[st.Code()]
 	}
 	if p.Reason == "" {
 		p.Reason = reason.Internal
@@ -87,9 +87,9 @@ func FromError(err error) Problem {
 	return p
 }
 
-// statusOf is the HTTP status of a code, or of a reason with a more precise status.
-func statusOf(c codes.Code, why string) int {
-	switch why {
+// httpStatus is the HTTP status of a code, or of a reason with a more precise status.
+func httpStatus(c codes.Code, errReason string) int {
+	switch errReason {
 	case reason.NotLeader: // no leader was found to forward it to
 		return http.StatusServiceUnavailable
 	case reason.OutcomeUnknown:
@@ -103,13 +103,13 @@ func statusOf(c codes.Code, why string) int {
 			return http.StatusRequestEntityTooLarge
 		}
 	}
-	if s, ok := statuses[c]; ok {
+	if s, ok := statusByCode[c]; ok {
 		return s
 	}
 	return http.StatusInternalServerError
 }
 
-var statuses = map[codes.Code]int{
+var statusByCode = map[codes.Code]int{
 	codes.Unauthenticated:    http.StatusUnauthorized,
 	codes.PermissionDenied:   http.StatusForbidden,
 	codes.InvalidArgument:    http.StatusBadRequest,
@@ -125,8 +125,8 @@ var statuses = map[codes.Code]int{
 	codes.Unimplemented:      http.StatusNotImplemented,
 }
 
-// reasons are those of errors that come from the transport and name none.
-var reasons = map[codes.Code]string{
+// defaultReasonByCode are those of errors that come from the transport and name none.
+var defaultReasonByCode = map[codes.Code]string{
 	codes.InvalidArgument:  reason.MalformedRequest,
 	codes.DeadlineExceeded: reason.OutcomeUnknown,
 	codes.Unavailable:      reason.Stopping,
@@ -134,9 +134,9 @@ var reasons = map[codes.Code]string{
 
 // Quote shows a caller's text safely and shortly.
 func Quote(s string) string {
-	const most = 80
-	if len(s) > most {
-		s = s[:most] + "…"
+	const maxBytes = 80
+	if len(s) > maxBytes {
+		s = s[:maxBytes] + "…"
 	}
 	return fmt.Sprintf("%+q", s)
 }

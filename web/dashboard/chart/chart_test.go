@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// steady is traffic that goes up and down a little, with what f changes.
-func steady(f func([]float64)) []float64 {
+// steadyTraffic is traffic that goes up and down a little, with what f changes.
+func steadyTraffic(f func([]float64)) []float64 {
 	out := make([]float64, 180)
 	for i := range out {
 		out[i] = 40 + float64(i%7)*3
@@ -26,20 +26,20 @@ func TestScale(t *testing.T) {
 		values     []float64
 		compressed bool
 	}{
-		{"steady", steady(func([]float64) {}), false},
-		{"a burst of a hundred times", steady(func(v []float64) { v[90], v[91] = 4000, 5000 }), true},
-		{"two minutes of it", steady(func(v []float64) {
+		{"steady", steadyTraffic(func([]float64) {}), false},
+		{"a burst of a hundred times", steadyTraffic(func(v []float64) { v[90], v[91] = 4000, 5000 }), true},
+		{"two minutes of it", steadyTraffic(func(v []float64) {
 			for i := range 24 {
 				v[i+50] = 4000
 			}
 		}), true},
-		{"twice as much is no burst", steady(func(v []float64) { v[90] = 100 }), false},
-		{"half of the time is none", steady(func(v []float64) {
+		{"twice as much is no burst", steadyTraffic(func(v []float64) { v[90] = 100 }), false},
+		{"half of the time is none", steadyTraffic(func(v []float64) {
 			for i := range 90 {
 				v[i] = 5000
 			}
 		}), false},
-		{"nothing else", steady(func(v []float64) {
+		{"nothing else", steadyTraffic(func(v []float64) {
 			clear(v)
 			v[90] = 5000
 		}), false},
@@ -47,8 +47,8 @@ func TestScale(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			s := newScale(tt.values, false)
-			if s.compressed() != tt.compressed {
-				t.Errorf("%+v: compressed is %v, want %v", s, s.compressed(), tt.compressed)
+			if s.isCompressed() != tt.compressed {
+				t.Errorf("%+v: compressed is %v, want %v", s, s.isCompressed(), tt.compressed)
 			}
 			if tt.compressed && s.height(40) < 0.4 {
 				t.Errorf("%+v: normal traffic has %.2f of the height", s, s.height(40))
@@ -68,14 +68,14 @@ func TestScale(t *testing.T) {
 	}
 }
 
-func TestNumbers(t *testing.T) {
+func TestFormatValues(t *testing.T) {
 	for v, want := range map[float64]string{0: "0", 0.25: "0.25", 2.5: "2.5", 12: "12", 999: "999", 1000: "1k", 3450: "3.45k", 120_000: "120k", 1.5e6: "1.5M", 2e9: "2G"} {
-		if got := short(v); got != want {
+		if got := formatAxisValue(v); got != want {
 			t.Errorf("short(%v) is %q, want %q", v, got, want)
 		}
 	}
 	for v, want := range map[float64]string{0.123: "0.123", 42.4: "42.4", 1234.5: "1\u202f234", 1234567: "1\u202f234\u202f567"} {
-		if got := exact(v); got != want {
+		if got := formatGrouped(v); got != want {
 			t.Errorf("exact(%v) is %q, want %q", v, got, want)
 		}
 	}
@@ -84,7 +84,7 @@ func TestNumbers(t *testing.T) {
 // TestDraw: the true value of a burst is written, a gap stays one, a change of the leader is
 // marked, and names stay text.
 func TestDraw(t *testing.T) {
-	values := steady(func(v []float64) {
+	values := steadyTraffic(func(v []float64) {
 		v[120] = 5432
 		for i := range 20 {
 			v[i+40] = Missing
@@ -100,10 +100,10 @@ func TestDraw(t *testing.T) {
 	if strings.Contains(html, "<b>mail") || strings.Contains(html, "style=") {
 		t.Error("the picture has a name as markup, or a style that the pages' policy forbids")
 	}
-	if got := strings.Count(d(values, newScale(values, false), false), "M"); got != 2 {
+	if got := strings.Count(svgPath(values, newScale(values, false), false), "M"); got != 2 {
 		t.Errorf("the line has %d parts, want 2", got)
 	}
-	wellFormed(t, html)
+	checkWellFormed(t, html)
 }
 
 func TestHeat(t *testing.T) {
@@ -124,20 +124,20 @@ func TestHeat(t *testing.T) {
 	if n := strings.Count(html, "<tr>"); n != 4 {
 		t.Errorf("the table has %d rows, want one for its head and one for each time with attempts", n)
 	}
-	wellFormed(t, html)
+	checkWellFormed(t, html)
 }
 
 func TestSpark(t *testing.T) {
 	html := string(Spark([]float64{0, 0, 5, 5, 2}, Color("mail"), `12 "ended"`))
-	wellFormed(t, html)
+	checkWellFormed(t, html)
 	if !strings.Contains(html, "M0 19h0h2l2 -17h2l2 10") {
 		t.Error(html)
 	}
-	wellFormed(t, string(Spark(nil, "", "")))
+	checkWellFormed(t, string(Spark(nil, "", "")))
 }
 
-// wellFormed wants every element closed.
-func wellFormed(t *testing.T, html string) {
+// checkWellFormed wants every element closed.
+func checkWellFormed(t *testing.T, html string) {
 	t.Helper()
 	for d := xml.NewDecoder(strings.NewReader(html)); ; {
 		if _, err := d.Token(); errors.Is(err, io.EOF) {
@@ -148,14 +148,14 @@ func wellFormed(t *testing.T, html string) {
 	}
 }
 
-// TestLooks: a name has the same colour in every company, and no two names of a chart look alike.
-func TestLooks(t *testing.T) {
+// TestStyleClassesAreStableAndDistinct: a name has the same colour in every company, and no two names of a chart look alike.
+func TestStyleClassesAreStableAndDistinct(t *testing.T) {
 	for first := range 500 {
 		var names []string
 		for i := range 8 {
 			names = append(names, fmt.Sprintf("queue-%d", first*(i+1)+i))
 		}
-		all := looks(names)
+		all := styleClasses(names)
 		for i, look := range all {
 			if color, _, _ := strings.Cut(look, " "); color != Color(names[i]) {
 				t.Fatalf("%s is %s among others and %s alone", names[i], color, Color(names[i]))

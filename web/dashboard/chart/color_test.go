@@ -9,40 +9,40 @@ import (
 	"testing"
 )
 
-// vision is what reaches an eye of linear red, green and blue: with all cones, and with one kind
+// visionMatrices is what reaches an eye of linear red, green and blue: with all cones, and with one kind
 // missing (Machado, Oliveira and Fernandes 2009, severity 1).
-var vision = map[string][3][3]float64{
+var visionMatrices = map[string][3][3]float64{
 	"all":    {{1, 0, 0}, {0, 1, 0}, {0, 0, 1}},
 	"protan": {{0.152286, 1.052583, -0.204868}, {0.114503, 0.786281, 0.099216}, {-0.003882, -0.048116, 1.051998}},
 	"deutan": {{0.367322, 0.860646, -0.227968}, {0.280085, 0.672501, 0.047413}, {-0.011820, 0.042940, 0.968881}},
 	"tritan": {{1.255528, -0.076749, -0.178779}, {-0.078411, 0.930809, 0.147602}, {0.004733, 0.691367, 0.303900}},
 }
 
-// TestColors: everybody can tell the queues' colours apart, and sees them on a card.
-func TestColors(t *testing.T) {
+// TestColorsAreDistinguishable: everybody can tell the queues' colours apart, and sees them on a card.
+func TestColorsAreDistinguishable(t *testing.T) {
 	css, err := os.ReadFile("../static/charts.css")
 	if err != nil {
 		t.Fatal(err)
 	}
 	found := regexp.MustCompile(`--q(\d): #([0-9a-f]{6})`).FindAllStringSubmatch(string(css), -1)
-	if len(found) != 2*colors {
-		t.Fatalf("%d colours, want %d for each theme", len(found), colors)
+	if len(found) != 2*colorCount {
+		t.Fatalf("%d colours, want %d for each theme", len(found), colorCount)
 	}
 	for theme, card := range map[int]string{0: "ffffff", 1: "161f27"} { // --card of app.css
 		var all [][3]float64
-		for _, x := range found[theme*colors:][:colors] {
-			c := linearOf(t, x[2])
+		for _, x := range found[theme*colorCount:][:colorCount] {
+			c := toLinearRGB(t, x[2])
 			all = append(all, c)
-			if got := contrast(c, linearOf(t, card)); got < 3 {
+			if got := contrast(c, toLinearRGB(t, card)); got < 3 {
 				t.Errorf("#%s has a contrast of %.1f on #%s, want 3", x[2], got, card)
 			}
 		}
-		for eye, m := range vision {
+		for eye, m := range visionMatrices {
 			for i := range all {
 				for j := range i {
 					// 0.02 is what people just notice.
-					if got := distance(seen(m, all[i]), seen(m, all[j])); got < 0.07 {
-						t.Errorf("%s on #%s: %s is %.3f away", eye, card, fmt.Sprint(found[theme*colors+i][2], " ", found[theme*colors+j][2]), got)
+					if got := oklabDistance(simulateVision(m, all[i]), simulateVision(m, all[j])); got < 0.07 {
+						t.Errorf("%s on #%s: %s is %.3f away", eye, card, fmt.Sprint(found[theme*colorCount+i][2], " ", found[theme*colorCount+j][2]), got)
 					}
 				}
 			}
@@ -50,7 +50,7 @@ func TestColors(t *testing.T) {
 	}
 }
 
-func linearOf(t *testing.T, hex string) (out [3]float64) {
+func toLinearRGB(t *testing.T, hex string) (out [3]float64) {
 	t.Helper()
 	n, err := strconv.ParseUint(hex, 16, 32)
 	if err != nil {
@@ -70,15 +70,15 @@ func contrast(a, b [3]float64) float64 {
 	return max(light(a), light(b)) / min(light(a), light(b))
 }
 
-func seen(m [3][3]float64, c [3]float64) (out [3]float64) {
+func simulateVision(m [3][3]float64, c [3]float64) (out [3]float64) {
 	for i, row := range m {
 		out[i] = min(max(row[0]*c[0]+row[1]*c[1]+row[2]*c[2], 0), 1)
 	}
 	return out
 }
 
-// distance is that of Oklab.
-func distance(a, b [3]float64) float64 {
+// oklabDistance is that of Oklab.
+func oklabDistance(a, b [3]float64) float64 {
 	x, y := oklab(a), oklab(b)
 	return math.Sqrt((x[0]-y[0])*(x[0]-y[0]) + (x[1]-y[1])*(x[1]-y[1]) + (x[2]-y[2])*(x[2]-y[2]))
 }

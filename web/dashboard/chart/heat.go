@@ -21,18 +21,18 @@ type Heat struct {
 }
 
 const (
-	shades    = 6  // in static/charts.css
-	rowHeight = 16 // pixels
-	fewestRow = 6
+	shadeCount  = 6  // in static/charts.css
+	rowHeight   = 16 // pixels
+	minHeatRows = 6
 )
 
-// heatPicture is what chart.html writes.
-type heatPicture struct {
+// heatTemplateData is what chart.html writes.
+type heatTemplateData struct {
 	*Heat
 	Height, Inside, Columns, Rows int
 	Bounds, Times                 []label
 	Shades                        []shade
-	Table                         []row
+	Table                         []tableRow
 	Summary                       string
 }
 
@@ -43,27 +43,27 @@ type shade struct {
 
 // Draw returns the map and, folded up, its numbers as a table.
 func (h *Heat) Draw() template.HTML {
-	low, high := h.extent()
-	least := h.shadesOf()
-	h.Ranges = ranges(h.Columns)
+	low, high := h.bucketRange()
+	thresholds := h.shadeThresholds()
+	h.Ranges = bucketLabels(h.Columns)
 	rows := high - low + 1
-	p := &heatPicture{Heat: h, Columns: len(h.Columns), Rows: rows, Inside: rows * rowHeight, Height: rows*rowHeight + below}
+	p := &heatTemplateData{Heat: h, Columns: len(h.Columns), Rows: rows, Inside: rows * rowHeight, Height: rows*rowHeight + bottomMargin}
 	for b := low; b <= high; b++ {
-		if last := b+1 == len(h.Ranges); !last && ((b-low)%2 == 1 || rows <= fewestRow) { // the last one has no end
-			p.Bounds = append(p.Bounds, label{Y: float64((high - b) * rowHeight), Text: bound(b)})
+		if last := b+1 == len(h.Ranges); !last && ((b-low)%2 == 1 || rows <= minHeatRows) { // the last one has no end
+			p.Bounds = append(p.Bounds, label{Y: float64((high - b) * rowHeight), Text: formatBucketBound(b)})
 		}
 	}
-	cells := make([]strings.Builder, shades)
+	cells := make([]strings.Builder, shadeCount)
 	total := uint64(0)
 	for x, column := range h.Columns {
-		r := row{At: moment(h.From+int64(x)*h.Step, h.Step, h.Step*int64(len(h.Columns)))}
+		r := tableRow{At: timeLabel(h.From+int64(x)*h.Step, h.Step, h.Step*int64(len(h.Columns)))}
 		sum := uint64(0)
 		for b := low; b <= high && column != nil; b++ {
 			n := column[b]
-			r.Cells = append(r.Cells, cell{h.Ranges[b], exact(float64(n))})
+			r.Cells = append(r.Cells, tableCell{h.Ranges[b], formatGrouped(float64(n))})
 			if sum += n; n > 0 {
 				shade := 0
-				for shade < shades-1 && n >= least[shade+1] {
+				for shade < shadeCount-1 && n >= thresholds[shade+1] {
 					shade++
 				}
 				fmt.Fprintf(&cells[shade], "M%d %dh1v1h-1z", x, high-b)
@@ -76,16 +76,16 @@ func (h *Heat) Draw() template.HTML {
 	}
 	for i := range cells {
 		if cells[i].Len() > 0 {
-			p.Shades = append(p.Shades, shade{fmt.Sprintf("heat%d", i), cells[i].String(), exact(float64(least[i]))})
+			p.Shades = append(p.Shades, shade{fmt.Sprintf("heat%d", i), cells[i].String(), formatGrouped(float64(thresholds[i]))})
 		}
 	}
-	p.Times = times(h.From, h.Step*int64(len(h.Columns)))
-	p.Summary = fmt.Sprintf("%s: %s attempts. The table below has the numbers.", h.Title, exact(float64(total)))
-	return write("heat", p)
+	p.Times = timeLabels(h.From, h.Step*int64(len(h.Columns)))
+	p.Summary = fmt.Sprintf("%s: %s attempts. The table below has the numbers.", h.Title, formatGrouped(float64(total)))
+	return render("heat", p)
 }
 
-// extent returns the lowest and the highest bucket to show.
-func (h *Heat) extent() (low, high int) {
+// bucketRange returns the lowest and the highest bucket to show.
+func (h *Heat) bucketRange() (low, high int) {
 	low, high = math.MaxInt, 0
 	buckets := 0
 	for _, column := range h.Columns {
@@ -97,60 +97,60 @@ func (h *Heat) extent() (low, high int) {
 		}
 	}
 	if low > high {
-		return 0, fewestRow - 1
+		return 0, minHeatRows - 1
 	}
-	if missing := fewestRow - (high - low + 1); missing > 0 {
+	if missing := minHeatRows - (high - low + 1); missing > 0 {
 		high = min(high+missing/2, buckets-1)
-		low = max(high-fewestRow+1, 0)
-		high = max(high, min(low+fewestRow, buckets)-1)
+		low = max(high-minHeatRows+1, 0)
+		high = max(high, min(low+minHeatRows, buckets)-1)
 	}
 	return low, high
 }
 
-// parts are the cells that have a lighter shade than each one. So a burst leaves the rest its
+// shadeQuantiles are the cells that have a lighter shade than each one. So a burst leaves the rest its
 // shades, too.
-var parts = [shades]float64{0, 0.3, 0.55, 0.75, 0.9, 0.97}
+var shadeQuantiles = [shadeCount]float64{0, 0.3, 0.55, 0.75, 0.9, 0.97}
 
-// shadesOf returns the number from which on each shade is used.
-func (h *Heat) shadesOf() (least [shades]uint64) {
-	var seen []uint64
+// shadeThresholds returns the number from which on each shade is used.
+func (h *Heat) shadeThresholds() (thresholds [shadeCount]uint64) {
+	var counts []uint64
 	for _, column := range h.Columns {
 		for _, n := range column {
 			if n > 0 {
-				seen = append(seen, n)
+				counts = append(counts, n)
 			}
 		}
 	}
-	slices.Sort(seen)
-	for i, part := range parts {
-		if len(seen) > 0 {
-			least[i] = seen[int(part*float64(len(seen)))]
+	slices.Sort(counts)
+	for i, quantile := range shadeQuantiles {
+		if len(counts) > 0 {
+			thresholds[i] = counts[int(quantile*float64(len(counts)))]
 		}
 		if i > 0 {
-			least[i] = max(least[i], least[i-1]+1)
+			thresholds[i] = max(thresholds[i], thresholds[i-1]+1)
 		}
 	}
-	return least
+	return thresholds
 }
 
-// bound writes the end of a bucket: 2^i ms.
-func bound(i int) string {
+// formatBucketBound writes the end of a bucket: 2^i ms.
+func formatBucketBound(i int) string {
 	switch ms := math.Pow(2, float64(i)); {
 	case ms < 1000:
-		return digits(ms) + " ms"
+		return formatThreeDigits(ms) + " ms"
 	case ms < 60_000:
-		return two(ms/1000) + " s"
+		return formatTwoDigits(ms/1000) + " s"
 	case ms < 3600_000:
-		return two(ms/60_000) + " min"
+		return formatTwoDigits(ms/60_000) + " min"
 	default:
-		return two(ms/3600_000) + " h"
+		return formatTwoDigits(ms/3600_000) + " h"
 	}
 }
 
-func two(v float64) string { return fmt.Sprintf("%.2g", v) }
+func formatTwoDigits(v float64) string { return fmt.Sprintf("%.2g", v) }
 
-// ranges says what is in each bucket.
-func ranges(columns [][]uint64) []string {
+// bucketLabels says what is in each bucket.
+func bucketLabels(columns [][]uint64) []string {
 	buckets := 0
 	for _, column := range columns {
 		buckets = max(buckets, len(column))
@@ -161,9 +161,9 @@ func ranges(columns [][]uint64) []string {
 		case 0:
 			out[i] = "below 1 ms"
 		case buckets - 1:
-			out[i] = bound(i-1) + " and more"
+			out[i] = formatBucketBound(i-1) + " and more"
 		default:
-			out[i] = bound(i-1) + " to " + bound(i)
+			out[i] = formatBucketBound(i-1) + " to " + formatBucketBound(i)
 		}
 	}
 	return out

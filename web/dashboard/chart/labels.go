@@ -17,28 +17,30 @@ type label struct {
 	Form string // in this form of static/times.js
 }
 
-// percent places the middle of a step.
-func (c *Lines) percent(step int) string {
-	return percent((float64(step) + 0.5) / float64(c.steps()))
+// stepPercent places the middle of a step.
+func (c *Lines) stepPercent(step int) string {
+	return formatPercent((float64(step) + 0.5) / float64(c.stepCount()))
 }
 
-func percent(part float64) string { return strconv.FormatFloat(100*part, 'f', 1, 64) + "%" }
+func formatPercent(fraction float64) string {
+	return strconv.FormatFloat(100*fraction, 'f', 1, 64) + "%"
+}
 
-// side keeps a text within the picture.
-func side(part float64) string {
+// labelSide keeps a text within the picture.
+func labelSide(fraction float64) string {
 	switch {
-	case part < 0.08:
+	case fraction < 0.08:
 		return "left"
-	case part > 0.92:
+	case fraction > 0.92:
 		return "right"
 	}
 	return ""
 }
 
-// bursts writes the true value over each place that the scale compresses, the highest first where
+// burstLabels writes the true value over each place that the scale compresses, the highest first where
 // there is no room for all.
-func (c *Lines) bursts(s scale) []label {
-	const apart = 0.2
+func (c *Lines) burstLabels(s scale) []label {
+	const minDistance = 0.2
 	peaks := c.peaks()
 	var tops []int
 	for i := 0; i < len(peaks); i++ {
@@ -56,31 +58,31 @@ func (c *Lines) bursts(s scale) []label {
 	var out []label
 	var taken []float64
 	for _, i := range tops {
-		part := (float64(i) + 0.5) / float64(len(peaks))
-		if slices.ContainsFunc(taken, func(x float64) bool { return max(x-part, part-x) < apart }) {
+		fraction := (float64(i) + 0.5) / float64(len(peaks))
+		if slices.ContainsFunc(taken, func(x float64) bool { return max(x-fraction, fraction-x) < minDistance }) {
 			continue
 		}
-		taken = append(taken, part)
-		out = append(out, label{X: percent(part), Y: above - 3, Text: exact(peaks[i]), Side: side(part)})
+		taken = append(taken, fraction)
+		out = append(out, label{X: formatPercent(fraction), Y: topMargin - 3, Text: formatGrouped(peaks[i]), Side: labelSide(fraction)})
 	}
 	return out
 }
 
-// leaders places the marks; those close to another one have no text.
-func (c *Lines) leaders() []label {
-	const apart = 0.2
+// markLabels places the marks; those close to another one have no text.
+func (c *Lines) markLabels() []label {
+	const minDistance = 0.2
 	var out []label
-	before := -1.0
+	lastLabelled := -1.0
 	for _, m := range c.Marks {
-		part := (float64(m.At-c.From)/float64(c.Step) + 0.5) / float64(c.steps())
-		l := label{X: percent(part), Text: m.Text, Side: "left"}
-		if part > 0.85 {
+		fraction := (float64(m.At-c.From)/float64(c.Step) + 0.5) / float64(c.stepCount())
+		l := label{X: formatPercent(fraction), Text: m.Text, Side: "left"}
+		if fraction > 0.85 {
 			l.Side = "right"
 		}
-		if part-before < apart {
+		if fraction-lastLabelled < minDistance {
 			l.Text = ""
 		} else {
-			before = part
+			lastLabelled = fraction
 		}
 		out = append(out, l)
 	}
@@ -100,33 +102,33 @@ func (c *Lines) gaps() []gap {
 			continue
 		}
 		if last >= 0 && i > last+1 {
-			out = append(out, gap{c.percent(last), percent(float64(i-last) / float64(len(peaks)))})
+			out = append(out, gap{c.stepPercent(last), formatPercent(float64(i-last) / float64(len(peaks)))})
 		}
 		last = i
 	}
 	return out
 }
 
-// layouts are the forms in which static/times.js writes times.
-var layouts = map[string]string{"second": "15:04:05", "minute": "15:04", "weekday": "Mon 2", "date": "Mon 2 Jan 15:04"}
+// timeLayouts are the forms in which static/times.js writes times.
+var timeLayouts = map[string]string{"second": "15:04:05", "minute": "15:04", "weekday": "Mon 2", "date": "Mon 2 Jan 15:04"}
 
-// times returns what stands below: whole minutes, hours or days, in UTC.
-func times(from, length int64) []label {
+// timeLabels returns what stands below: whole minutes, hours or days, in UTC.
+func timeLabels(from, length int64) []label {
 	var out []label
-	for _, every := range []int64{15, 30, 60, 180, 600, 1800, 3600, 4 * 3600, 24 * 3600} {
-		if length/every > 7 {
+	for _, interval := range []int64{15, 30, 60, 180, 600, 1800, 3600, 4 * 3600, 24 * 3600} {
+		if length/interval > 7 {
 			continue
 		}
 		form := "minute"
-		switch every {
+		switch interval {
 		case 15, 30:
 			form = "second"
 		case 24 * 3600:
 			form = "weekday"
 		}
-		for at := from + every - from%every; at < from+length; at += every {
-			if part := float64(at-from) / float64(length); part > 0.04 && part < 0.96 {
-				out = append(out, label{X: percent(part), Text: time.Unix(at, 0).UTC().Format(layouts[form]), At: at, Form: form})
+		for at := from + interval - from%interval; at < from+length; at += interval {
+			if fraction := float64(at-from) / float64(length); fraction > 0.04 && fraction < 0.96 {
+				out = append(out, label{X: formatPercent(fraction), Text: time.Unix(at, 0).UTC().Format(timeLayouts[form]), At: at, Form: form})
 			}
 		}
 		break

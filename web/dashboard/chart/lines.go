@@ -43,14 +43,14 @@ type Lines struct {
 
 // Of the picture, in pixels. The width is the page's.
 const (
-	above  = 12 // room over the highest line of the grid
-	inside = 150
-	below  = 22 // for times
-	perDot = 4  // units of width for each step; heights are in halves of a pixel
+	topMargin    = 12 // room over the highest line of the grid
+	plotHeight   = 150
+	bottomMargin = 22 // for times
+	unitsPerStep = 4  // units of width for each step; heights are in halves of a pixel
 )
 
-// picture is what chart.html writes.
-type picture struct {
+// linesTemplateData is what chart.html writes.
+type linesTemplateData struct {
 	*Lines
 	Height, Inside      int // pixels
 	Width, Units        int // of the lines' own coordinates
@@ -59,60 +59,60 @@ type picture struct {
 	Gaps                []gap
 	Limit               string // above it the scale is compressed
 	LimitY, LimitHeight float64
-	Paths               []path
-	Table               []row
+	Paths               []linePath
+	Table               []tableRow
 	Summary             string
 }
 
-// path is a line as drawn, and what the legend says of it.
-type path struct {
+// linePath is a line as drawn, and what the legend says of it.
+type linePath struct {
 	Line
 	D, Last, Most string
 }
 
 // Draw returns the chart as HTML.
 func (c *Lines) Draw() template.HTML {
-	c.look()
+	c.assignClasses()
 	s := newScale(c.peaks(), c.Whole)
 	if s.top < c.Least {
 		s = scale{limit: c.Least, top: c.Least, step: c.Least / 4}
 	}
-	p := &picture{Lines: c, Width: c.steps() * perDot, Height: above + inside + below, Inside: above + inside, Units: 2 * (above + inside)}
+	p := &linesTemplateData{Lines: c, Width: c.stepCount() * unitsPerStep, Height: topMargin + plotHeight + bottomMargin, Inside: topMargin + plotHeight, Units: 2 * (topMargin + plotHeight)}
 	for _, v := range s.ticks() {
-		p.Grid = append(p.Grid, label{Y: y(s, v), Text: short(v)})
+		p.Grid = append(p.Grid, label{Y: pixelY(s, v), Text: formatAxisValue(v)})
 	}
-	if s.compressed() {
-		p.Limit, p.LimitY, p.LimitHeight = short(s.limit), y(s, s.limit), y(s, s.limit)-above
-		p.Grid = append(p.Grid, label{Y: above, Text: short(s.top)})
-		p.Bursts = c.bursts(s)
+	if s.isCompressed() {
+		p.Limit, p.LimitY, p.LimitHeight = formatAxisValue(s.limit), pixelY(s, s.limit), pixelY(s, s.limit)-topMargin
+		p.Grid = append(p.Grid, label{Y: topMargin, Text: formatAxisValue(s.top)})
+		p.Bursts = c.burstLabels(s)
 	}
-	p.Times = times(c.From, c.Step*int64(c.steps()))
-	p.Leaders = c.leaders()
+	p.Times = timeLabels(c.From, c.Step*int64(c.stepCount()))
+	p.Leaders = c.markLabels()
 	if !c.Sparse {
 		p.Gaps = c.gaps()
 	}
-	var said []string
+	var summaries []string
 	for _, l := range c.Lines {
-		x := path{Line: l, D: d(l.Values, s, c.Sparse), Last: "–", Most: "–"}
+		x := linePath{Line: l, D: svgPath(l.Values, s, c.Sparse), Last: "–", Most: "–"}
 		if n := len(l.Values); n > 0 && slices.Max(l.Values) >= 0 {
-			x.Most = exact(slices.Max(l.Values))
+			x.Most = formatGrouped(slices.Max(l.Values))
 			for c.Sparse && l.Values[n-1] < 0 {
 				n--
 			}
 			if last := l.Values[n-1]; last >= 0 {
-				x.Last = exact(last)
+				x.Last = formatGrouped(last)
 			}
 		}
-		said = append(said, fmt.Sprintf("%s: now %s, at most %s", l.Name, x.Last, x.Most))
+		summaries = append(summaries, fmt.Sprintf("%s: now %s, at most %s", l.Name, x.Last, x.Most))
 		p.Paths = append(p.Paths, x)
 	}
 	p.Table = c.table()
-	p.Summary = c.Title + ". " + cmp.Or(strings.Join(said, "; "), "No data yet") + "."
-	return write("lines", p)
+	p.Summary = c.Title + ". " + cmp.Or(strings.Join(summaries, "; "), "No data yet") + "."
+	return render("lines", p)
 }
 
-// look gives the lines without a colour that of their names.
-func (c *Lines) look() {
+// assignClasses gives the lines without a colour that of their names.
+func (c *Lines) assignClasses() {
 	var names []string
 	for _, l := range c.Lines {
 		if l.Class == "" {
@@ -120,7 +120,7 @@ func (c *Lines) look() {
 		}
 	}
 	slices.Sort(names) // so that a name has the same dashes while the others stay
-	classes := looks(names)
+	classes := styleClasses(names)
 	for i := range c.Lines {
 		if l := &c.Lines[i]; l.Class == "" {
 			l.Class = classes[slices.Index(names, l.Name)]
@@ -128,7 +128,7 @@ func (c *Lines) look() {
 	}
 }
 
-func (c *Lines) steps() int {
+func (c *Lines) stepCount() int {
 	if len(c.Lines) == 0 {
 		return 1
 	}
@@ -137,7 +137,7 @@ func (c *Lines) steps() int {
 
 // peaks returns the highest line of each step.
 func (c *Lines) peaks() []float64 {
-	out := make([]float64, c.steps())
+	out := make([]float64, c.stepCount())
 	for i := range out {
 		out[i] = Missing
 		for _, l := range c.Lines {
@@ -147,14 +147,14 @@ func (c *Lines) peaks() []float64 {
 	return out
 }
 
-func y(s scale, v float64) float64 { return above + inside*(1-s.height(v)) }
+func pixelY(s scale, v float64) float64 { return topMargin + plotHeight*(1-s.height(v)) }
 
-// d writes a line as the data of an SVG path. It has a gap where nobody watched, and a dot where
+// svgPath writes a line as the data of an SVG path. It has a gap where nobody watched, and a dot where
 // only one moment was.
-func d(values []float64, s scale, sparse bool) string {
+func svgPath(values []float64, s scale, sparse bool) string {
 	b := make([]byte, 0, 6*len(values))
-	flat, at, before, open := 0, 0, 0, false
-	end := func() {
+	flat, prevY, prevStep, open := 0, 0, 0, false
+	flushFlat := func() {
 		if flat > 0 {
 			b = strconv.AppendInt(append(b, 'h'), int64(flat), 10)
 			flat = 0
@@ -162,22 +162,22 @@ func d(values []float64, s scale, sparse bool) string {
 	}
 	for i, v := range values {
 		if v < 0 {
-			end()
+			flushFlat()
 			open = open && sparse
 			continue
 		}
-		to := int(2*y(s, v) + 0.5)
+		nextY := int(2*pixelY(s, v) + 0.5)
 		switch {
 		case !open:
-			b = fmt.Appendf(b, "M%d %dh0", i*perDot+perDot/2, to)
-		case to == at:
-			flat += (i - before) * perDot
+			b = fmt.Appendf(b, "M%d %dh0", i*unitsPerStep+unitsPerStep/2, nextY)
+		case nextY == prevY:
+			flat += (i - prevStep) * unitsPerStep
 		default:
-			end()
-			b = fmt.Appendf(b, "l%d %d", (i-before)*perDot, to-at)
+			flushFlat()
+			b = fmt.Appendf(b, "l%d %d", (i-prevStep)*unitsPerStep, nextY-prevY)
 		}
-		at, before, open = to, i, true
+		prevY, prevStep, open = nextY, i, true
 	}
-	end()
+	flushFlat()
 	return string(b)
 }

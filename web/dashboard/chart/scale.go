@@ -7,12 +7,12 @@ import (
 )
 
 const (
-	// linear is the part of the height that normal values get when others are far above them.
-	linear = 0.78
+	// linearFraction is the part of the height that normal values get when others are far above them.
+	linearFraction = 0.78
 	// A value is far above the others when it is several times what most do not exceed.
-	most, several = 0.85, 3
-	// worth is how much lower the axis must become for a compressed scale.
-	worth = 2.5
+	normalQuantile, burstFactor = 0.85, 3
+	// minCompressionGain is how much lower the axis must become for a compressed scale.
+	minCompressionGain = 2.5
 )
 
 // scale turns values into heights from 0 to 1. Up to limit it is linear. Above, if there is
@@ -24,23 +24,23 @@ type scale struct {
 
 // newScale returns one that fits a value of each moment, the greatest there. With whole, there is
 // nothing between two whole numbers.
-func newScale(values []float64, whole bool) scale {
-	seen := slices.DeleteFunc(slices.Clone(values), func(v float64) bool { return v <= 0 })
-	if len(seen) == 0 {
+func newScale(values []float64, integers bool) scale {
+	positive := slices.DeleteFunc(slices.Clone(values), func(v float64) bool { return v <= 0 })
+	if len(positive) == 0 {
 		return scale{limit: 1, top: 1, step: 1}
 	}
-	slices.Sort(seen)
-	top := seen[len(seen)-1]
-	normal := several * seen[int(most*float64(len(seen)-1))]
+	slices.Sort(positive)
+	top := positive[len(positive)-1]
+	normal := burstFactor * positive[int(normalQuantile*float64(len(positive)-1))]
 	limit := top
-	for i := len(seen) - 1; limit > normal; i-- {
-		limit = seen[i]
+	for i := len(positive) - 1; limit > normal; i-- {
+		limit = positive[i]
 	}
-	if top < worth*limit {
+	if top < minCompressionGain*limit {
 		limit = top
 	}
-	s := scale{limit: limit, top: top, step: round(limit / 4)}
-	if whole {
+	s := scale{limit: limit, top: top, step: roundUpToNice(limit / 4)}
+	if integers {
 		s.step = max(s.step, 1)
 	}
 	s.limit = s.step * math.Ceil(limit/s.step-1e-9)
@@ -48,8 +48,8 @@ func newScale(values []float64, whole bool) scale {
 	return s
 }
 
-// round returns the next of 1, 2, 2.5, 5 and 10, or one of them times a power of ten.
-func round(v float64) float64 {
+// roundUpToNice returns the next of 1, 2, 2.5, 5 and 10, or one of them times a power of ten.
+func roundUpToNice(v float64) float64 {
 	unit := math.Pow(10, math.Floor(math.Log10(v)))
 	for _, n := range []float64{1, 2, 2.5, 5} {
 		if v <= n*unit*(1+1e-9) {
@@ -59,17 +59,17 @@ func round(v float64) float64 {
 	return 10 * unit
 }
 
-// compressed reports whether the scale is not linear all the way.
-func (s scale) compressed() bool { return s.top > s.limit }
+// isCompressed reports whether the scale is not linear all the way.
+func (s scale) isCompressed() bool { return s.top > s.limit }
 
 func (s scale) height(v float64) float64 {
 	switch {
-	case !s.compressed():
+	case !s.isCompressed():
 		return v / s.limit
 	case v <= s.limit:
-		return linear * v / s.limit
+		return linearFraction * v / s.limit
 	}
-	return linear + (1-linear)*math.Log(v/s.limit)/math.Log(s.top/s.limit)
+	return linearFraction + (1-linearFraction)*math.Log(v/s.limit)/math.Log(s.top/s.limit)
 }
 
 // ticks returns the values that the axis names.
@@ -81,33 +81,33 @@ func (s scale) ticks() []float64 {
 	return out
 }
 
-// short writes a value for an axis: 0.25, 12, 3.4k, 120k, 1.5M.
-func short(v float64) string {
+// formatAxisValue writes a value for an axis: 0.25, 12, 3.4k, 120k, 1.5M.
+func formatAxisValue(v float64) string {
 	for _, unit := range []struct {
 		size float64
 		name string
 	}{{1e9, "G"}, {1e6, "M"}, {1e3, "k"}} {
 		if v >= 0.9995*unit.size {
-			return digits(v/unit.size) + unit.name
+			return formatThreeDigits(v/unit.size) + unit.name
 		}
 	}
-	return digits(v)
+	return formatThreeDigits(v)
 }
 
-// digits writes three digits that count.
-func digits(v float64) string {
+// formatThreeDigits writes three digits that count.
+func formatThreeDigits(v float64) string {
 	if v == 0 {
 		return "0"
 	}
-	after := max(2-int(math.Floor(math.Log10(v)+1e-9)), 0)
-	unit := math.Pow(10, float64(min(after, 3)))
+	decimals := max(2-int(math.Floor(math.Log10(v)+1e-9)), 0)
+	unit := math.Pow(10, float64(min(decimals, 3)))
 	return strconv.FormatFloat(math.Round(v*unit)/unit, 'f', -1, 64)
 }
 
-// exact writes a value with all digits before the point, in groups of three.
-func exact(v float64) string {
+// formatGrouped writes a value with all digits before the point, in groups of three.
+func formatGrouped(v float64) string {
 	if v < 1000 {
-		return digits(v)
+		return formatThreeDigits(v)
 	}
 	s := strconv.FormatFloat(v, 'f', 0, 64)
 	for i := len(s) - 3; i > 0; i -= 3 {

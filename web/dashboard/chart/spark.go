@@ -17,7 +17,7 @@ func Spark(values []float64, class, text string) template.HTML {
 		values = values[1:]
 	}
 	s := newScale(values, false)
-	if len(values) > 0 && !s.compressed() {
+	if len(values) > 0 && !s.isCompressed() {
 		top := max(slices.Max(values), 1)
 		s = scale{limit: top, top: top}
 	}

@@ -7,12 +7,12 @@ import (
 )
 
 //go:embed chart.html
-var source string
+var templateSource string
 
-var templates = template.Must(template.New("chart").Parse(source))
+var templates = template.Must(template.New("chart").Parse(templateSource))
 
-// write fills in a template; those of this package fit what it gives them.
-func write(name string, data any) template.HTML {
+// render fills in a template; those of this package fit what it gives them.
+func render(name string, data any) template.HTML {
 	var b strings.Builder
 	if err := templates.ExecuteTemplate(&b, name, data); err != nil {
 		panic(err)
