@@ -15,13 +15,15 @@ import (
 	"github.com/taskraft/taskraft/rpc/stateview"
 )
 
-// taskJIDPrefix begins the jid of a task that was submitted without one; its id follows.
+// taskJIDPrefix starts the jid of a task that was submitted without a jid. The task's id follows
+// the prefix.
 const taskJIDPrefix = "taskraft-"
 
-// replicationLag is how long this master usually takes to learn what the leader has told it.
+// replicationLag is how long this master usually takes to apply a change that the leader has
+// acknowledged.
 const replicationLag = time.Second
 
-// taskJID returns the id by which clients know a task.
+// taskJID returns the job id (jid) by which Faktory clients know a task.
 func taskJID(t *fsm.Task) string {
 	if jid, ok := submittedJID(t); ok {
 		return jid
@@ -29,7 +31,7 @@ func taskJID(t *fsm.Task) string {
 	return taskJIDPrefix + strconv.FormatUint(t.ID, 10)
 }
 
-// submittedJID returns the jid that a task was submitted with.
+// submittedJID returns the value of a task's jid label, and whether the task has that label.
 func submittedJID(t *fsm.Task) (string, bool) {
 	if t.Extras != nil {
 		for _, l := range t.Extras.Labels {
@@ -41,15 +43,15 @@ func submittedJID(t *fsm.Task) (string, bool) {
 	return "", false
 }
 
-// attempt is one that a client may report on.
+// attempt identifies a running attempt in the API calls that complete or fail it.
 type attempt struct {
 	task, fence  uint64
 	worker, boot string
 }
 
-// findAttempt returns the attempt on which a client reports, by the job's id. If there is none, it returns the
-// newest task of that id, which may be nil, too. Tasks in queues where the client may not work do not
-// exist for it.
+// findAttempt returns the attempt that an ACK or FAIL for jid refers to. If no attempt is running,
+// it returns only the newest task with that jid, or nil if there is no such task. It ignores tasks
+// in queues where the client has no work role.
 func (c *conn) findAttempt(ctx context.Context, jid string) (*attempt, *fsm.Task, error) {
 	if c.process != nil {
 		if a := c.s.recent.take(reservation{c.process.key, jid}); a != nil {
@@ -59,7 +61,7 @@ func (c *conn) findAttempt(ctx context.Context, jid string) (*attempt, *fsm.Task
 	var t *fsm.Task
 	lookup := func(m stateview.View) { t = findTaskByJID(m, jid) }
 	err := c.s.read(ctx, c.caller.scope(rights.Work), lookup)
-	if err == nil && (t == nil || t.Fence == 0 || t.Boot != c.hello.WID) { // another master may have handed it out
+	if err == nil && (t == nil || t.Fence == 0 || t.Boot != c.hello.WID) { // another master may have assigned the job
 		if err = c.s.catchUp(ctx); err == nil {
 			err = c.s.read(ctx, c.caller.scope(rights.Work), lookup)
 		}
@@ -75,8 +77,9 @@ func (c *conn) findAttempt(ctx context.Context, jid string) (*attempt, *fsm.Task
 	return &attempt{t.ID, t.Fence, t.Worker, t.Boot}, t, nil
 }
 
-// isSuperseded reports whether a process had an attempt of t, and another process has had one since. A
-// report names only the job, so it would otherwise count for the wrong attempt.
+// isSuperseded reports whether the process with this boot id had an attempt of t, and another
+// process has had an attempt since. A report names only the job, so without this check it would
+// apply to the wrong attempt.
 func isSuperseded(t *fsm.Task, boot string) bool {
 	latest := t.Boot
 	if t.Fence == 0 && len(t.Ended) > 0 {
@@ -85,7 +88,8 @@ func isSuperseded(t *fsm.Task, boot string) bool {
 	return boot != "" && latest != boot && slices.ContainsFunc(t.Ended, func(e fsm.EndedAttempt) bool { return e.Boot == boot })
 }
 
-// findTaskByJID returns the newest task of a job's id, or an older one that has an attempt: ids are used again.
+// findTaskByJID returns the task with a jid, or nil. Clients may reuse a jid, so it prefers a task
+// with a running attempt, and otherwise returns the newest match.
 func findTaskByJID(m stateview.View, jid string) (newest *fsm.Task) {
 	if id, isTask := strings.CutPrefix(jid, taskJIDPrefix); isTask {
 		if n, err := strconv.ParseUint(id, 10, 64); err == nil {
@@ -105,18 +109,19 @@ func findTaskByJID(m stateview.View, jid string) (newest *fsm.Task) {
 	return newest
 }
 
-// reservation is a job that a process has fetched.
+// reservation identifies a job that a process has fetched.
 type reservation struct {
 	process processKey
 	jid     string
 }
 
-// recentAttempts has the attempts that this master has handed out lately: its table may not show them yet when their
-// ends are reported.
+// recentAttempts caches the attempts that this master has recently given to clients. A client may
+// report on an attempt before this master's state shows it. The cache has two generations, which
+// rotate after replicationLag.
 type recentAttempts struct {
 	mu                sync.Mutex
 	current, previous map[reservation]*attempt
-	rotatedAt         time.Time // of now
+	rotatedAt         time.Time // when current was created
 }
 
 func (r *recentAttempts) add(key reservation, a *attempt) {
@@ -131,11 +136,11 @@ func (r *recentAttempts) add(key reservation, a *attempt) {
 	r.current[key] = a
 }
 
-// take removes an attempt and returns it, or nil.
+// take removes a cached attempt and returns it. It returns nil on a cache miss.
 func (r *recentAttempts) take(key reservation) *attempt {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if time.Since(r.rotatedAt) > 2*replicationLag { // the process may have a newer attempt, from another master
+	if time.Since(r.rotatedAt) > 2*replicationLag { // the process may since have fetched a newer attempt from another master
 		r.current, r.previous = nil, nil
 	}
 	a := cmp.Or(r.current[key], r.previous[key])

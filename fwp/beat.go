@@ -16,15 +16,17 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// In Faktory a job is reserved for its reserve_for, whether or not its worker sends BEAT: a process
-// with one thread cannot, while it works. The leader treats a session the same way until it gets the
-// session's first heartbeat, so a BEAT is not passed on as one.
+// In Faktory, a job stays reserved for its reserve_for whether or not its worker sends BEAT,
+// because a single-threaded process cannot send BEAT while it works. The leader treats a session
+// the same way until it receives the session's first heartbeat. A BEAT is therefore not forwarded
+// as that first heartbeat.
 //
-// The first heartbeat is sent when a process seems to have crashed: it has fetched and sent BEAT, it
-// usually keeps its connections open, and now it has closed them all. Its jobs are requeued after Config.Silence, unless it is connected
-// to some master again by then. That master sends heartbeats for it from then on.
+// The first heartbeat is sent only when a process appears to have crashed: it has sent FETCH and
+// BEAT, it normally keeps its connections open, and it has closed all of them. Its jobs are then
+// requeued after Config.Silence, unless it reconnects to some master in time. From then on, that
+// master sends heartbeats for it.
 
-// The states of a process. It never returns to an earlier one.
+// The lifecycle states of a process, in order. A process never returns to an earlier state.
 const (
 	stateRunning = iota
 	stateQuiet
@@ -36,7 +38,7 @@ var (
 	beatReplies = [...]reply{okReply, bulkReply([]byte(`{"state":"quiet"}`)), bulkReply([]byte(`{"state":"terminate"}`))}
 )
 
-// beat tells a process whether an operator has drained or removed it.
+// beat handles BEAT. The reply tells the process whether an operator has drained or removed it.
 func (c *conn) beat(ctx context.Context, arg string) (reply, error) {
 	var b struct {
 		WID   string `json:"wid"`
@@ -64,8 +66,9 @@ func (c *conn) beat(ctx context.Context, arg string) (reply, error) {
 	return beatReplies[state], nil
 }
 
-// keepAlive sends the heartbeats that the leader expects of a process, and returns the state that an
-// operator has given it. The process is a worker for each master that it has fetched from.
+// keepAlive sends the heartbeats that the leader expects for the process called name, and returns
+// the lifecycle state that an operator has requested for it. The process has a separate worker id
+// for each master that it has fetched from.
 func (s *Server) keepAlive(ctx context.Context, by caller, name string) (state int32, err error) {
 	var heartbeatIDs []string
 	err = s.read(ctx, by.scope(rights.Work), func(m stateview.View) {
@@ -90,7 +93,7 @@ func (s *Server) keepAlive(ctx context.Context, by caller, name string) (state i
 		switch heartbeatErr := s.heartbeat(ctx, by, id, name); errorReason(heartbeatErr) {
 		case reason.BootReplaced:
 			state = stateTerminating
-		case reason.NoSession: // it has ended meanwhile
+		case reason.NoSession: // the session has closed since the read
 		default:
 			err = errors.Join(err, heartbeatErr)
 		}
@@ -117,16 +120,17 @@ func (s *Server) heartbeatLoop() {
 		s.mu.Lock()
 		connected := slices.DeleteFunc(slices.Collect(maps.Values(s.processes)), func(p *workerProcess) bool { return p.connCount == 0 })
 		s.mu.Unlock()
-		_ = forEachParallel(connected, func(p *workerProcess) error { // the next tick tries again
+		_ = forEachParallel(connected, func(p *workerProcess) error { // the next tick retries after an error
 			_, err := s.keepAlive(s.ctx, *p.latestCaller.Load(), p.key.wid)
 			return err
 		})
 	}
 }
 
-// onDisconnect starts the countdown for the jobs of a process whose last connection has closed.
+// onDisconnect runs when the last connection of a process closes. If the process appears to have
+// crashed, onDisconnect sends a heartbeat, which starts the TTL after which its jobs are requeued.
 func (p *workerProcess) onDisconnect() {
 	if p.sentBeat.Load() && p.sentFetch.Load() && p.reusesConns.Load() && p.s.ctx.Err() == nil {
-		_ = p.s.heartbeat(p.s.ctx, *p.latestCaller.Load(), p.id, p.boot) // otherwise they wait for their reserve_for
+		_ = p.s.heartbeat(p.s.ctx, *p.latestCaller.Load(), p.id, p.boot) // on error, the jobs stay reserved for their reserve_for
 	}
 }

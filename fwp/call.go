@@ -20,23 +20,24 @@ import (
 )
 
 const (
-	// callTimeout is how long a command may look for a leader: the libraries wait for five seconds.
+	// callTimeout is how long a command may wait for a leader. It is just below the five seconds
+	// after which Faktory's libraries time out.
 	callTimeout = 4500 * time.Millisecond
-	// retryDelay is the pause before a call is repeated.
+	// retryDelay is the delay before a call is retried.
 	retryDelay = 20 * time.Millisecond
 )
 
-// apiRequest is a call of the API. Each is safe to repeat.
+// apiRequest describes a call of the HTTP API. Every such call is safe to retry.
 type apiRequest struct {
 	method, path string
-	in, out      proto.Message // nil: none
+	in, out      proto.Message // the request and response bodies; either may be nil
 }
 
 func newAPIRequest(method, path string, in, out proto.Message) apiRequest {
 	return apiRequest{method: method, path: path, in: in, out: out}
 }
 
-// apiError is how the API refuses a call.
+// apiError is the body of an error response from the API.
 type apiError struct {
 	Reason string `json:"reason"`
 	Detail string `json:"detail"`
@@ -44,7 +45,7 @@ type apiError struct {
 
 func (p *apiError) Error() string { return p.Reason + ": " + p.Detail }
 
-// errorReason returns the reason of a problem, and "" for other errors.
+// errorReason returns the reason code of an apiError, or "" for any other error.
 func errorReason(err error) string {
 	if p, ok := errors.AsType[*apiError](err); ok {
 		return p.Reason
@@ -52,7 +53,7 @@ func errorReason(err error) string {
 	return ""
 }
 
-// isRetryable reports whether another try may succeed: on the next leader, or a little later.
+// isRetryable reports whether the call may succeed on the next leader, or a little later.
 func (p *apiError) isRetryable() bool {
 	switch p.Reason {
 	case reason.NotLeader, reason.NoLeader, reason.Stopping, reason.OutcomeUnknown, reason.Overloaded:
@@ -61,12 +62,13 @@ func (p *apiError) isRetryable() bool {
 	return false
 }
 
-// isStalePoll reports whether a poll found another session, or another poll, than it began with.
+// isStalePoll reports whether a poll failed because its session closed or a newer poll replaced it.
 func (p *apiError) isStalePoll() bool {
 	return p.Reason == reason.NoSession || p.Reason == reason.StreamReplaced
 }
 
-// call makes a request until it has an answer. The number of the call lets the cluster recognize a repeat.
+// call sends a request, and retries it until it succeeds, the API rejects it permanently, or ctx is
+// done. All tries carry the same call id, so that the cluster recognizes duplicates.
 func (s *Server) call(ctx context.Context, by caller, r apiRequest) error {
 	number := s.callIDs.Take()
 	defer s.callIDs.Put(number)
@@ -88,13 +90,14 @@ func (s *Server) call(ctx context.Context, by caller, r apiRequest) error {
 	}
 }
 
-// read calls f with a client's view of this master's table as it is.
+// read calls f with a view of this master's state, limited to scope. The state may be stale.
 func (s *Server) read(ctx context.Context, scope stateview.Scope, f func(stateview.View)) error {
 	return s.readAtIndex(ctx, scope, 0, f)
 }
 
-// readMonotonic calls f with this master's table once that shows all that its clients were told. A master that
-// follows hears of the newest entries with those that come next, which takes some time; one that is cut off never does.
+// readMonotonic is like read, but first waits until the state includes every API response that this
+// server has received. A follower learns that an entry is committed only with later entries, which
+// takes some time. A partitioned follower never learns it, and the read times out.
 func (s *Server) readMonotonic(ctx context.Context, scope stateview.Scope, f func(stateview.View)) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -105,7 +108,7 @@ func (s *Server) readMonotonic(ctx context.Context, scope stateview.Scope, f fun
 }
 
 func (s *Server) readAtIndex(ctx context.Context, scope stateview.Scope, minIndex uint64, f func(stateview.View)) error {
-	if !s.cfg.Node.CaughtUp() { // queue settings, jobs and workers may be an hour old
+	if !s.cfg.Node.CaughtUp() { // queue settings, jobs and workers may be as much as an hour out of date
 		if err := s.catchUp(ctx); err != nil {
 			return err
 		}
@@ -117,7 +120,7 @@ func (s *Server) readAtIndex(ctx context.Context, scope stateview.Scope, minInde
 	return nil
 }
 
-// catchUp waits until this master's table has everything that any client was told.
+// catchUp waits until this master's state includes every change that any master has acknowledged.
 func (s *Server) catchUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -130,8 +133,8 @@ func (s *Server) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// awaitRestore waits for an expected restore. Until then the table is empty, and a command such as ACK or
-// MUTATE would find no job and report success.
+// awaitRestore blocks while the cluster waits for a backup to be restored. Until then the state is
+// empty, so a command such as ACK or MUTATE would find no job and report success.
 func (s *Server) awaitRestore(ctx context.Context) error {
 	for s.cfg.Node.AwaitsRestore() {
 		select {
@@ -143,13 +146,13 @@ func (s *Server) awaitRestore(ctx context.Context) error {
 	return nil
 }
 
-// observeIndex notes that clients were told of an index.
+// observeIndex raises observedIndex to the log index of an API response.
 func (s *Server) observeIndex(index uint64) {
 	for old := s.observedIndex.Load(); old < index && !s.observedIndex.CompareAndSwap(old, index); old = s.observedIndex.Load() {
 	}
 }
 
-// callOnce makes a request once.
+// callOnce sends a request without retrying. number is the value of its call id header.
 func (s *Server) callOnce(ctx context.Context, by caller, r apiRequest, number string) (err error) {
 	var body []byte
 	if r.in != nil {
@@ -168,7 +171,7 @@ func (s *Server) callOnce(ctx context.Context, by caller, r apiRequest, number s
 	}
 	w := httprecord.Call(s.cfg.API, req)
 	switch {
-	case w.Status == 0: // ctx has ended
+	case w.Status == 0: // ctx is done
 		return &apiError{Reason: reason.NoLeader, Detail: "no leader was found in time: send the command again"}
 	case w.Header.Get("Taskraft-Reason") != "":
 		p := new(apiError)

@@ -13,23 +13,23 @@ import (
 	"github.com/taskraft/taskraft/rpc/auth"
 )
 
-// conn is one connection.
+// conn is a client connection.
 type conn struct {
 	net.Conn
 	s            *Server
 	r            *bufio.Reader
-	call         *auth.Call // lasts as long as the token; nil without one
+	call         *auth.Call // tracks the client's token until it expires or is revoked; nil without a token
 	caller       caller
 	hello        helloMessage
 	commandCount int
-	process      *workerProcess // nil: it has no wid, and has not fetched
+	process      *workerProcess // nil if the client has sent neither a wid nor a FETCH
 }
 
 func newConn(s *Server, c net.Conn) *conn {
 	return &conn{Conn: c, s: s, r: bufio.NewReader(c), caller: caller{addr: c.RemoteAddr().String()}}
 }
 
-// commandHandler carries one out. Its argument is the rest of the line.
+// commandHandler executes one command. arg is the rest of the line after the verb.
 type commandHandler func(c *conn, ctx context.Context, arg string) (reply, error)
 
 var commandHandlers = map[string]commandHandler{
@@ -45,7 +45,8 @@ func unsupportedCommand(message string) commandHandler {
 	return func(*conn, context.Context, string) (reply, error) { return nil, clientError(message) }
 }
 
-// serve answers the client's commands until either side ends, or its token does.
+// serve executes the client's commands until either side closes the connection, or the client's
+// token expires or is revoked.
 func (c *conn) serve(ctx context.Context) {
 	if c.caller.who.Token != nil {
 		var err error
@@ -77,20 +78,21 @@ func (c *conn) serve(ctx context.Context) {
 		line, err := readLine(c.r, maxLineBytes, &c.s.bufferedBytes)
 		if err != nil {
 			if text := clientErrorText(err); text != "" {
-				c.writeReply(errorReply(text)) // the rest of the line is not read
+				c.writeReply(errorReply(text)) // the rest of the line stays unread, so the connection must close
 			}
 			return
 		}
 		_ = c.SetReadDeadline(time.Time{})
 		c.s.commandCount.Add(1)
 		size := int64(len(line))
-		c.s.bufferedBytes.Add(size) // it takes at least that much until it is answered
+		c.s.bufferedBytes.Add(size) // the command uses at least this much memory until its reply is sent
 		more = c.execute(ctx, string(line))
 		c.s.bufferedBytes.Add(-size)
 	}
 }
 
-// execute answers one line. It returns false if that was the last.
+// execute runs the command in one line and writes the reply. It returns false if the connection
+// should be closed.
 func (c *conn) execute(ctx context.Context, line string) bool {
 	verb, arg, _ := strings.Cut(line, " ")
 	if c.call != nil {
@@ -128,7 +130,7 @@ func (c *conn) execute(ctx context.Context, line string) bool {
 	return c.writeReply(r)
 }
 
-// replyForError says why a command was not carried out.
+// replyForError converts the error of a command to an error reply.
 func (c *conn) replyForError(err error) reply {
 	text := clientErrorText(err)
 	if r, isRefusal := errors.AsType[*auth.Rejection](err); isRefusal {
@@ -139,15 +141,16 @@ func (c *conn) replyForError(err error) reply {
 	return errorReply(text)
 }
 
+// writeReply sends a reply, and reports whether the write succeeded.
 func (c *conn) writeReply(r reply) bool {
 	_ = c.SetWriteDeadline(time.Now().Add(lineTimeout))
 	_, err := c.Write(r)
 	return err == nil
 }
 
-// watchDisconnect returns a context that ends when the client does not wait for its answer any more: it says nothing
-// meanwhile, but END, or hangs up. The caller calls stop before it reads again, which reports whether that
-// has happened.
+// watchDisconnect returns a context that is cancelled if the client stops waiting for its reply, by
+// sending END or by closing the connection. The caller must call stop before it reads from the
+// connection again. stop reports whether the client has disconnected.
 func (c *conn) watchDisconnect(ctx context.Context) (_ context.Context, stop func() bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	result := make(chan bool, 1)

@@ -1,4 +1,4 @@
 package fwp
 
-// Commands has the commands besides HELLO, FETCH and END.
+// Commands exports the handlers of all commands except HELLO, FETCH and END.
 var Commands = commandHandlers

@@ -22,22 +22,22 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxFetchQueues is how many queues one FETCH names.
+// maxFetchQueues is the maximum number of queues in one FETCH.
 const maxFetchQueues = 1000
 
-// fetch answers a FETCH. It returns false when the client is gone.
+// fetch handles FETCH and writes the reply. It returns false if the client has disconnected.
 func (c *conn) fetch(ctx context.Context, queues []string) bool {
 	if len(queues) > maxFetchQueues {
 		return c.writeReply(errorReply(fmt.Sprintf("FETCH: got %d queues, want at most %d", len(queues), maxFetchQueues)))
 	}
-	if queues = uniqueQueueNames(queues); len(queues) > maxPollQueues { // no poll names them all
+	if queues = uniqueQueueNames(queues); len(queues) > maxPollQueues { // no single poll names all of these queues, so the API cannot check every permission
 		for _, q := range queues {
 			if err := c.authorize(rights.Work, q); err != nil {
 				return c.writeReply(c.replyForError(err))
 			}
 		}
 	}
-	if c.process == nil { // it is nobody's worker, and sends no BEAT
+	if c.process == nil { // a client without a wid is not a worker process, and sends no BEAT
 		b := make([]byte, 8)
 		rand.Read(b)
 		c.hello.WID = "client-" + hex.EncodeToString(b)
@@ -63,7 +63,7 @@ func (c *conn) fetch(ctx context.Context, queues []string) bool {
 	if err != nil {
 		c.s.cfg.Logger.Warn("a task cannot be given to a client for Faktory", "task", got.GetTask(), "err", err)
 	}
-	if message := clientErrorText(err); message != "" { // in its old place it would be the next one again
+	if message := clientErrorText(err); message != "" { // fail the attempt, because a released task would be the next to be fetched again
 		c.process.fail(c.caller, got.assignment, &taskraftv1.Failure{Error: message})
 		return c.writeReply(nullReply)
 	}
@@ -71,12 +71,14 @@ func (c *conn) fetch(ctx context.Context, queues []string) bool {
 	return c.writeReply(nullReply)
 }
 
-// notDueError is how much longer a job must wait whose time was too far ahead for a task's.
+// notDueError is the time remaining until a job is due. It occurs for a job that is scheduled
+// further ahead than a task can be (see maxTaskDelay).
 type notDueError time.Duration
 
 func (d notDueError) Error() string { return "the job is due in " + time.Duration(d).String() }
 
-// uniqueQueueNames maps the names of queues, and drops repeats.
+// uniqueQueueNames converts Faktory queue names to Taskraft's and removes duplicates. An empty list
+// selects the default queue.
 func uniqueQueueNames(queues []string) []string {
 	var out []string
 	for _, q := range queues {
@@ -90,7 +92,8 @@ func uniqueQueueNames(queues []string) []string {
 	return out
 }
 
-// jobReply returns what a worker gets of a task: the job as it was pushed, with what has become of it.
+// jobReply encodes an assigned task as the reply to FETCH: the job as it was pushed, updated with
+// its enqueue time and its last failure. It also adds the attempt to the cache of recent attempts.
 func (c *conn) jobReply(ctx context.Context, a *assignment) (reply, error) {
 	t, err := c.s.readAssignedTask(ctx, c.caller.scope(rights.Work), a)
 	if err != nil {
@@ -107,7 +110,8 @@ func (c *conn) jobReply(ctx context.Context, a *assignment) (reply, error) {
 			fields[name] = b
 		}
 	}
-	// A task that was pushed as a job keeps the names that were mapped for it.
+	// A task that was pushed as a job keeps its original jid and queue name, even if they had to be
+	// mapped.
 	if jid := jsonString(fields["jid"]); jid == "" || jidKey(jid) != taskJID(t) {
 		set("jid", taskJID(t))
 	} else if at, _ := parseTime("at", jsonString(fields["at"])); time.Until(at) > time.Minute && t.Failures == 0 && t.EligibleAt-t.SubmittedAt > int64(maxTaskDelay-time.Hour) {
@@ -132,14 +136,14 @@ func (c *conn) jobReply(ctx context.Context, a *assignment) (reply, error) {
 	return jsonReply(fields)
 }
 
-// readAssignedTask returns the record of a task that was assigned. Mostly this master has it, though not yet the news
-// that it was assigned.
+// readAssignedTask returns the task of an assignment. This master's state usually has the task
+// already, even if it does not show the assignment yet.
 func (s *Server) readAssignedTask(ctx context.Context, scope stateview.Scope, a *assignment) (t *fsm.Task, err error) {
 	lookup := func(m stateview.View) { t, _ = m.Task(a.GetTask()) }
 	if err := s.read(ctx, scope, lookup); err != nil {
 		return nil, err
 	}
-	if t == nil || t.Attempts+1 < a.GetAttempt() { // then not the end of the last attempt either
+	if t == nil || t.Attempts+1 < a.GetAttempt() { // the state does not even show the previous attempt
 		err = s.readMonotonic(ctx, scope, lookup)
 	}
 	if err == nil && t == nil {
@@ -148,8 +152,9 @@ func (s *Server) readAssignedTask(ctx context.Context, scope stateview.Scope, a 
 	return t, err
 }
 
-// decodeJobFields returns the job in a task's payload. Any other payload becomes the arguments of one: a list all
-// of them, anything else the only one.
+// decodeJobFields returns the fields of the job in a task's payload. If the payload is not a job,
+// it becomes the arguments of a new job: a JSON list supplies all arguments, and any other JSON
+// value or text is the only argument.
 func decodeJobFields(t *fsm.Task) (map[string]json.RawMessage, error) {
 	var fields map[string]json.RawMessage
 	payload := bytes.TrimSpace(t.Payload)
@@ -177,15 +182,15 @@ func decodeJobFields(t *fsm.Task) (map[string]json.RawMessage, error) {
 	return map[string]json.RawMessage{"args": b}, err
 }
 
-// jsonString returns a JSON string, and "" for any other value.
+// jsonString decodes a JSON string. It returns "" for any other value.
 func jsonString(b json.RawMessage) (text string) {
 	_ = json.Unmarshal(b, &text)
 	return text
 }
 
-// jobFailure is what a job says of its last attempt.
+// jobFailure is the "failure" field of a job, which describes its last failed attempt.
 type jobFailure struct {
-	Retries   uint32   `json:"retry_count"` // from 0
+	Retries   uint32   `json:"retry_count"` // 0 after the first failure
 	Remaining uint32   `json:"remaining"`
 	At        string   `json:"failed_at"`
 	Next      string   `json:"next_at"`

@@ -21,31 +21,32 @@ import (
 
 const (
 	protocolVersion = 2
-	// passwordIterations is how often clients hash their password.
+	// passwordIterations is the number of times that a client hashes its password.
 	passwordIterations = 1000
 	maxLabels          = 12
-	maxLabelBytes      = 64 // bytes
+	maxLabelBytes      = 64
 	maxHostnameBytes   = 256
 )
 
-// helloMessage is what a client says of itself.
+// helloMessage is the argument of HELLO, in which a client describes itself.
 type helloMessage struct {
 	Version  int      `json:"v"`
 	Password string   `json:"pwdhash"`
 	Hostname string   `json:"hostname"`
-	WID      string   `json:"wid"` // of its process, if it fetches
+	WID      string   `json:"wid"` // the id of the worker process; empty for a producer
 	PID      int      `json:"pid"`
 	Labels   []string `json:"labels"`
 }
 
-// greeting is what a client is greeted with. Some split it at blanks.
+// greeting is the argument of HI, the server's first line. Its JSON must contain no spaces, because
+// some clients split the line at them.
 type greeting struct {
 	Version    int    `json:"v"`
 	Iterations int    `json:"i,omitempty"`
 	Salt       string `json:"s,omitempty"`
 }
 
-// handshake reports whether the client has said who it is, and may come in.
+// handshake sends HI, reads HELLO, and reports whether the client is authenticated.
 func (c *conn) handshake() bool {
 	g := greeting{Version: protocolVersion}
 	if c.s.cfg.Passwords != nil {
@@ -58,7 +59,8 @@ func (c *conn) handshake() bool {
 		return false
 	}
 	_ = c.SetReadDeadline(time.Now().Add(helloTimeout))
-	line, err := readLine(c.r, maxHelloBytes, new(atomic.Int64)) // takes no room from the lines of authenticated clients
+	// a separate counter, so that a HELLO does not use the memory budget of authenticated clients
+	line, err := readLine(c.r, maxHelloBytes, new(atomic.Int64))
 	_ = c.SetReadDeadline(time.Time{})
 	if err == nil {
 		err = c.handleHello(string(line), g)
@@ -72,7 +74,7 @@ func (c *conn) handshake() bool {
 	return err == nil
 }
 
-// handleHello reads a HELLO.
+// handleHello parses and sanitizes a HELLO line, and authenticates the client.
 func (c *conn) handleHello(line string, g greeting) error {
 	verb, arg, _ := strings.Cut(line, " ")
 	if verb != "HELLO" {
@@ -93,8 +95,8 @@ func (c *conn) handleHello(line string, g greeting) error {
 	return c.authenticate(g)
 }
 
-// authenticate finds out who the client is, by the password of which it has sent a hash. One with a certificate of
-// the cluster's needs none.
+// authenticate identifies the client by the password whose hash it has sent. A client with a
+// certificate of the cluster needs no password.
 func (c *conn) authenticate(g greeting) error {
 	presented := auth.CallCredentials{Addr: c.RemoteAddr()}
 	if t, secured := c.Conn.(*trust.Conn); secured {
@@ -109,7 +111,8 @@ func (c *conn) authenticate(g greeting) error {
 			presented.Authorization = []string{"Bearer " + password}
 		}
 	}
-	who, err := c.s.cfg.Callers.Verify(presented, callTimeout) // the libraries do not retry
+	// wait for a lagging state to catch up, because the libraries do not retry
+	who, err := c.s.cfg.Callers.Verify(presented, callTimeout)
 	if r, isRefusal := errors.AsType[*auth.Rejection](err); isRefusal {
 		return clientError(r.Message)
 	}
@@ -117,21 +120,23 @@ func (c *conn) authenticate(g greeting) error {
 	return err
 }
 
-// authorize returns nil if the client may do what no call of the API looks at.
+// authorize returns nil if the client has a role on a queue. Commands use it for permissions that
+// no API call checks on their behalf.
 func (c *conn) authorize(role rights.Role, queue string) error {
 	err := c.s.cfg.Callers.Authorize(c.caller.who, role, queue)
-	if err == nil && !c.caller.who.May(role, queue) { // this master has just learned of the role, and reads need it
+	if err == nil && !c.caller.who.May(role, queue) { // this master has only just learned of the role; refresh the caller, because its scope filters reads
 		err = c.call.Revalidate()
 		c.caller.who = c.call.Caller()
 	}
 	return err
 }
 
-// errInvalidPassword begins as Faktory's does, for libraries that look at it.
+// errInvalidPassword starts with the same words as Faktory's error, because some libraries match
+// them.
 var errInvalidPassword = clientError("Invalid password: put it in the URL, as in tcp://:PASSWORD@HOST:PORT or tcp+tls://:TOKEN@HOST:PORT, and in every master's --fwp-password-file")
 
-// matchPassword returns the password that gives a HELLO's hash. Version 1 of the protocol hashes once, and
-// a library that names no version may do either.
+// matchPassword returns the password whose hash is in a HELLO. Version 1 of the protocol hashes
+// only once, and a library that specifies no version may use either scheme.
 func matchPassword(passwords []string, h helloMessage, g greeting) (string, error) {
 	proof, err := hex.DecodeString(h.Password)
 	if err != nil || len(proof) != sha256.Size {
@@ -152,13 +157,13 @@ func matchPassword(passwords []string, h helloMessage, g greeting) (string, erro
 	return "", errInvalidPassword
 }
 
-// caller makes calls of the API.
+// caller is the identity and remote address with which a connection makes API calls.
 type caller struct {
 	who  *auth.Caller
 	addr string
 }
 
-// token returns the number of the caller's token, 0 without one.
+// token returns the number of the caller's token, or 0 if it has no token.
 func (c caller) token() uint64 {
 	if c.who.Token == nil {
 		return 0

@@ -12,17 +12,19 @@ import (
 	"github.com/taskraft/taskraft/rpc/stateview"
 )
 
-// faktoryVersion is what clients compare to find out which commands a server has.
+// faktoryVersion is the version of Faktory that INFO reports. Clients compare it to find out which
+// commands a server supports.
 const faktoryVersion = "1.10.0"
 
-// maxScheduledScan is how many scheduled tasks are looked at one by one, to find those that wait for another attempt.
+// maxScheduledScan is the maximum number of scheduled tasks that INFO scans to count retries. If
+// there are more, it reports all of them as scheduled.
 const maxScheduledScan = 10_000
 
 type setSize struct {
 	Size int64 `json:"size"`
 }
 
-// infoReply is the answer to INFO.
+// infoReply is the reply to INFO.
 type infoReply struct {
 	Now    string     `json:"now"`
 	Clock  string     `json:"server_utc_time"`
@@ -33,7 +35,7 @@ type infoReply struct {
 type taskInfo struct {
 	Queues    map[string]int64   `json:"queues"`
 	Sets      map[string]int64   `json:"sets"`
-	Older     map[string]setSize `json:"tasks"` // the same, as libraries read it before Faktory 1.9
+	Older     map[string]setSize `json:"tasks"` // the sizes of Sets, in the format that libraries read before Faktory 1.9
 	Default   int64              `json:"default_size"`
 	Enqueued  int64              `json:"total_enqueued"`
 	Processed int64              `json:"total_processed"`
@@ -50,7 +52,7 @@ type serverInfo struct {
 	Memory      uint64 `json:"used_memory_mb"`
 }
 
-// info counts the tasks in the queues that the client may watch.
+// info handles INFO. It counts only the tasks in queues where the client has the watch role.
 func (c *conn) info(ctx context.Context, _ string) (reply, error) {
 	if err := c.authorize(rights.Watch, auth.AnyQueue); err != nil {
 		return nil, err
@@ -69,7 +71,7 @@ func (c *conn) info(ctx context.Context, _ string) (reply, error) {
 	}
 	err := c.s.readMonotonic(ctx, scope, func(m stateview.View) {
 		out.Tasks.count(m)
-		for s := range m.Sessions() { // this master knows better which processes are connected to it
+		for s := range m.Sessions() { // count the workers of other masters only, because this master knows its own connections better than the state does
 			if s.Labels["client"] == "faktory" && s.Worker != workerID(s.Boot, c.s.cfg.Name) {
 				workers[s.Boot] = true
 			}
@@ -82,7 +84,7 @@ func (c *conn) info(ctx context.Context, _ string) (reply, error) {
 	return jsonReply(out)
 }
 
-// connectedProcesses returns the names of the processes that are connected to this master.
+// connectedProcesses returns the set of wids that have a connection to this master.
 func (s *Server) connectedProcesses() map[string]bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -118,7 +120,7 @@ func (t *taskInfo) count(m stateview.View) {
 	t.Older = map[string]setSize{"Scheduled": {scheduled}, "Retries": {retries}, "Dead": {all[fsm.Dead]}, "Busy": {working}, "Working": {working}}
 }
 
-// processMemoryBytes returns what this process has of the machine's, in bytes.
+// processMemoryBytes returns the memory that the Go runtime has mapped.
 func processMemoryBytes() uint64 {
 	sample := []metrics.Sample{{Name: "/memory/classes/total:bytes"}}
 	metrics.Read(sample)

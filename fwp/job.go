@@ -17,7 +17,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// What a job has that neither it nor its queue says. With this back-off, 25 retries take three weeks.
+// Defaults for settings that neither a job nor its queue specifies. With this backoff, 25 retries
+// take three weeks.
 const (
 	defaultQueue          = "default"
 	defaultRetries        = 25
@@ -31,46 +32,51 @@ const (
 	jidLabel     = "jid"
 	minJIDBytes  = 8
 	jidKeyPrefix = "faktory-"
-	// contentKeyPrefix begins the unique key of a job of which there may be no other like it.
+	// contentKeyPrefix starts the unique key of a job that sets unique_for. All other jobs use
+	// jidKeyPrefix and their jid.
 	contentKeyPrefix  = "faktory:"
-	minReserveSeconds = 60 // seconds
+	minReserveSeconds = 60
 	maxRetries        = 99
 	maxReserveSeconds = 30 * 24 * 60 * 60
-	maxTaskDelay      = 364 * 24 * time.Hour // of a task; a job that is due later waits again when it is fetched
-	activeJobType     = "ActiveJob::QueueAdapters::FaktoryAdapter::JobWrapper"
-	mimeJSON          = "application/json"
+	// maxTaskDelay is how far ahead a task can be scheduled. A job that is due later is snoozed
+	// when it is fetched.
+	maxTaskDelay  = 364 * 24 * time.Hour
+	activeJobType = "ActiveJob::QueueAdapters::FaktoryAdapter::JobWrapper"
+	mimeJSON      = "application/json"
 )
 
-// job is what is read of a job; its payload keeps the whole.
+// job has the fields of a Faktory job that this package reads. The task's payload stores the
+// complete job.
 type job struct {
 	JID        string          `json:"jid"`
 	Type       string          `json:"jobtype"`
 	Args       json.RawMessage `json:"args"`
 	Queue      string          `json:"queue"`
-	Priority   json.RawMessage `json:"priority"` // Faktory no longer reads it
+	Priority   json.RawMessage `json:"priority"` // Faktory itself ignores this field
 	ReserveFor int64           `json:"reserve_for"`
 	At         string          `json:"at"`
 	Retry      *int64          `json:"retry"`
 	Custom     customFields    `json:"custom"`
 }
 
-// customFields is what is read of a job's custom fields. They belong to its user, so a value of another
-// type than the expected one is ignored.
+// customFields has the custom fields of a job that this package reads. The application owns these
+// fields, so a value of an unexpected type is ignored.
 type customFields struct {
 	ExpiresAt   json.RawMessage `json:"expires_at"`
 	UniqueFor   json.RawMessage `json:"unique_for"`
-	UniqueUntil json.RawMessage `json:"unique_until"` // "start"; anything else: its success
+	UniqueUntil json.RawMessage `json:"unique_until"` // "start"; any other value means until the job succeeds
 	Wrapped     json.RawMessage `json:"wrapped"`      // the class of an ActiveJob
 }
 
-// parseJob reads a job of at most most bytes. Its id is returned even with an error, if there is one.
+// parseJob decodes and validates a job of at most maxBytes. Even with an error it returns a job,
+// whose JID is set if it could be decoded.
 func parseJob(b []byte, maxBytes int) (*job, error) {
 	j := new(job)
 	if len(b) > maxBytes {
 		var id struct {
 			JID string `json:"jid"`
 		}
-		_ = json.Unmarshal(b, &id) // the size is the error to report
+		_ = json.Unmarshal(b, &id) // report the size, not a decoding error
 		j.JID = id.JID
 		return j, clientError(fmt.Sprintf("the job has %d bytes, want at most %d: see the masters' --max-payload", len(b), maxBytes))
 	}
@@ -91,8 +97,9 @@ func parseJob(b []byte, maxBytes int) (*job, error) {
 	return j, nil
 }
 
-// kind returns the name under which people look for the job. All jobs of ActiveJob have one type, and
-// all its mails one class.
+// kind returns the task kind for a job, which is the name that users search for. All ActiveJob jobs
+// have the same job type, so their kind is the wrapped class. All mails have the same class, so
+// their kind is "Mailer#method".
 func (j *job) kind() string {
 	class := jsonString(j.Custom.Wrapped)
 	if class == "" || j.Type != activeJobType {
@@ -111,7 +118,8 @@ func (j *job) kind() string {
 	return sanitizeText(class, maxKindBytes)
 }
 
-// toTaskSpec returns the task that a job becomes. payload is the job as it was pushed; settings are its queue's, nil if that has none.
+// toTaskSpec converts a job to a task. payload is the job as it was pushed. settings are the
+// settings of its queue, and may be nil.
 func (j *job) toTaskSpec(payload []byte, settings *fsmpb.QueueSettings, now time.Time) (*taskraftv1.TaskSpec, error) {
 	t := &taskraftv1.TaskSpec{
 		Queue: queueName(j.Queue), Kind: j.kind(), Payload: payload, ContentType: mimeJSON,
@@ -153,30 +161,34 @@ func (j *job) toTaskSpec(payload []byte, settings *fsmpb.QueueSettings, now time
 	}
 	if expires, err := parseTime("", jsonString(j.Custom.ExpiresAt)); err == nil && !expires.IsZero() && expires.Sub(now) < maxTaskDelay {
 		t.ExpiresIn = durationpb.New(max(expires.Sub(now), time.Millisecond))
-		if !expires.After(now) { // it must expire before a waiting worker gets it
+		if !expires.After(now) { // delay the task, so that it expires before a waiting worker gets it
 			t.Start = &taskraftv1.TaskSpec_Delay{Delay: durationpb.New(time.Minute)}
 		}
 	}
 	return t, nil
 }
 
-// isUnique reports whether no equal job may live beside it. Some libraries write the seconds as text.
+// isUnique reports whether the job sets unique_for, which forbids an equal job until this one
+// finishes, or until it starts if unique_until is "start". Some libraries encode the number of
+// seconds as a string.
 func (j *job) isUnique() bool {
 	seconds, err := strconv.ParseFloat(strings.Trim(string(j.Custom.UniqueFor), `"`), 64)
 	return err == nil && seconds > 0
 }
 
-// contentKey is a key that equal jobs share: those of one type in one queue with the same arguments.
+// contentKey returns the unique key that equal jobs share. Jobs are equal if they have the same
+// queue, type and arguments.
 func (j *job) contentKey() string {
 	b, err := json.Marshal([]any{j.Queue, j.Type, j.Args})
 	if err != nil {
-		panic(err) // what was decoded encodes
+		panic(err) // decoded JSON can always be encoded
 	}
 	sum := sha256.Sum256(b)
 	return contentKeyPrefix + hex.EncodeToString(sum[:])
 }
 
-// parseTime reads a time; "" is none.
+// parseTime parses an RFC 3339 time, and returns the zero time for "". field names the value in the
+// error.
 func parseTime(field, s string) (time.Time, error) {
 	if s == "" {
 		return time.Time{}, nil

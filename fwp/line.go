@@ -13,17 +13,18 @@ import (
 )
 
 const (
-	maxHelloBytes      = 16 << 10  // bytes of a HELLO
-	maxLineBytes       = 4 << 20   // of any other line: a PUSHB with a thousand jobs
-	maxNameListBytes   = 64 << 10  // of a line that has only names
-	maxBufferedBytes   = 256 << 20 // of all lines at a time, until they are answered
-	maxErrorReplyBytes = 1 << 10   // of a refusal
+	maxHelloBytes      = 16 << 10  // a HELLO line
+	maxLineBytes       = 4 << 20   // any other line; fits a PUSHB of 1,000 jobs
+	maxNameListBytes   = 64 << 10  // a line that contains only names
+	maxBufferedBytes   = 256 << 20 // all lines that await their replies
+	maxErrorReplyBytes = 1 << 10   // the text of an error reply
 )
 
 var errBufferBudget = clientError("too many long lines are under way: send this one later")
 
-// readLine reads a line without its end. What is longer than most is refused, and counts in reading
-// until then.
+// readLine reads a line and strips its terminator. It rejects a line that is longer than maxBytes.
+// While it reads a line that exceeds r's buffer, it charges the bytes to buffered, and fails if
+// that total exceeds maxBufferedBytes.
 func readLine(r *bufio.Reader, maxBytes int, buffered *atomic.Int64) ([]byte, error) {
 	line, err := r.ReadSlice('\n')
 	if err == nil {
@@ -49,7 +50,7 @@ func readLine(r *bufio.Reader, maxBytes int, buffered *atomic.Int64) ([]byte, er
 	return bytes.TrimRight(append(long, line...), "\r\n"), nil
 }
 
-// A reply is what a command is answered with, in the encoding of Redis.
+// reply is the reply to a command, encoded in the Redis protocol (RESP).
 type reply []byte
 
 var (
@@ -61,7 +62,8 @@ func simpleReply(text string) reply { return reply("+" + text + "\r\n") }
 
 func bulkReply(b []byte) reply { return fmt.Appendf(nil, "$%d\r\n%s\r\n", len(b), b) }
 
-// errorReply says why a command was refused, on one line.
+// errorReply encodes text as an error reply: one line of valid UTF-8, truncated to
+// maxErrorReplyBytes.
 func errorReply(text string) reply {
 	text = strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
@@ -78,18 +80,19 @@ func errorReply(text string) reply {
 	return reply("-ERR " + text + "\r\n")
 }
 
-// jsonReply answers with a value that encodes.
+// jsonReply encodes v as JSON in a bulk reply.
 func jsonReply(v any) (reply, error) {
 	b, err := json.Marshal(v)
 	return bulkReply(b), err
 }
 
-// clientError is an error that the client is told.
+// clientError is an error whose text is meant for the client.
 type clientError string
 
 func (r clientError) Error() string { return string(r) }
 
-// clientErrorText returns what the client is told of an error; "": its connection is of no more use.
+// clientErrorText returns the text of a clientError. It returns "" for any other error, such as
+// that of a broken connection.
 func clientErrorText(err error) string {
 	if r, ok := errors.AsType[clientError](err); ok {
 		return string(r)

@@ -8,9 +8,9 @@ import (
 
 func isJSONList(b []byte) bool { return len(b) > 0 && b[0] == '[' }
 
-// decodeListPrefix decodes the first elements of a JSON list, at most most of them, and reports whether there
-// are more. Decoding a whole list of tiny elements would take thirty times its size. The list must be
-// valid JSON; null or nothing is an empty list.
+// decodeListPrefix decodes up to limit elements of a JSON list, and reports whether there are more.
+// The limit matters because a decoded list of tiny elements takes thirty times the memory of its
+// JSON. list must be valid JSON. Null or empty input counts as an empty list.
 func decodeListPrefix[T any](list []byte, limit int) (out []T, more bool, err error) {
 	if list = bytes.TrimSpace(list); len(list) == 0 || string(list) == "null" {
 		return nil, false, nil

@@ -27,16 +27,17 @@ import (
 	"github.com/taskraft/taskraft/web"
 )
 
-// testMaster is a real master with the port of Faktory's clients on loopback.
+// testMaster is a real master that serves the Faktory protocol on loopback.
 type testMaster struct {
 	addr string
 	node *cluster.Node
 	api  grpc.ClientConnInterface
-	root *auth.Caller // who has the cluster key
-	tls  *tls.Config  // nil: plain text
+	root *auth.Caller // a caller with the cluster key
+	tls  *tls.Config  // nil for plaintext
 }
 
-// startMasters runs masters of one cluster until the test ends; the first one leads.
+// startMasters starts a cluster of n masters, which runs until the test ends. The first master in
+// the result is the leader.
 func startMasters(t *testing.T, n int, change func(*fwp.Config)) []*testMaster {
 	t.Helper()
 	var peers []cluster.Peer
@@ -82,7 +83,7 @@ func runMaster(t *testing.T, peers []cluster.Peer, i int, change func(*fwp.Confi
 	}
 	rc := rpc.DefaultConfig()
 	rc.Logger, rc.Negotiator = cfg.Logger, cfg.Negotiator
-	// Package frontend cannot set all of fwp.Config.
+	// Package frontend cannot set every field of the Faktory server's Config.
 	frontends := func(_ *server.Config, node *cluster.Node, api *rpc.Server) server.Frontends {
 		pages := web.NewServer(web.Config{
 			Node: node, Conn: api.Local(), Callers: api.Authenticator(), Name: cfg.Name, MaxPayload: rc.MaxPayload, Negotiator: cfg.Negotiator, Logger: cfg.Logger,
@@ -100,14 +101,14 @@ func runMaster(t *testing.T, peers []cluster.Peer, i int, change func(*fwp.Confi
 	return &testMaster{addr: s.Addrs.FWP, node: s.Node, api: s.API.Local(), root: root}
 }
 
-// exhaustedPort serves on an exhausted listener.
+// exhaustedPort wraps the listener of a frontend in an exhaustedListener.
 type exhaustedPort struct{ server.Frontend }
 
 func (p exhaustedPort) Serve(l net.Listener) error {
 	return p.Frontend.Serve(&exhaustedListener{Listener: l})
 }
 
-// exhaustedListener is a listener that has no file descriptor for its first connection.
+// exhaustedListener fails its first Accept with EMFILE, as if file descriptors had run out.
 type exhaustedListener struct {
 	net.Listener
 	failed bool
@@ -121,7 +122,7 @@ func (l *exhaustedListener) Accept() (net.Conn, error) {
 	return l.Listener.Accept()
 }
 
-// testClient speaks the protocol line by line.
+// testClient speaks the Faktory protocol line by line.
 type testClient struct {
 	t *testing.T
 	net.Conn
@@ -147,7 +148,7 @@ func (m *testMaster) dial(t *testing.T) (*testClient, string) {
 	return c, c.readReply()
 }
 
-// dialWorker connects as a client's process.
+// dialWorker connects and sends the HELLO of a worker process.
 func (m *testMaster) dialWorker(t *testing.T, wid string) *testClient {
 	t.Helper()
 	c, _ := m.dial(t)
@@ -155,7 +156,8 @@ func (m *testMaster) dialWorker(t *testing.T, wid string) *testClient {
 	return c
 }
 
-// readReply reads one answer: a line, or the content of a bulk string. "nil" is none.
+// readReply returns the next reply: a line, the content of a bulk string, or "nil" for a null
+// reply. If the read fails, it returns the error's text.
 func (c *testClient) readReply() string {
 	c.t.Helper()
 	line, err := c.r.ReadString('\n')
@@ -189,7 +191,7 @@ func (c *testClient) do(line string) string {
 	return c.readReply()
 }
 
-// expect sends lines, each of which is answered with something that begins so.
+// expect sends each line, and checks that its reply starts with prefix.
 func (c *testClient) expect(prefix string, lines ...string) {
 	c.t.Helper()
 	for _, line := range lines {
@@ -199,7 +201,7 @@ func (c *testClient) expect(prefix string, lines ...string) {
 	}
 }
 
-// fetch returns the next job.
+// fetch sends FETCH and returns the job, or nil if there is none.
 func (c *testClient) fetch(queues string) map[string]any {
 	c.t.Helper()
 	var job map[string]any
@@ -211,7 +213,7 @@ func (c *testClient) fetch(queues string) map[string]any {
 	return job
 }
 
-// newNegotiator returns the gate of a master with a cluster key.
+// newNegotiator returns the TLS negotiator of a master with a cluster key.
 func newNegotiator(t *testing.T, name string, key *trust.Key) *trust.Negotiator {
 	t.Helper()
 	p, err := trust.FromKeys([]*trust.Key{key}, trust.Master, name, "127.0.0.1")

@@ -23,30 +23,32 @@ import (
 )
 
 const (
-	// mutateTimeout is how long a MUTATE may take; clients are warned that it is slow.
+	// mutateTimeout bounds a MUTATE, FLUSH or QUEUE command. Clients are warned that MUTATE is
+	// slow.
 	mutateTimeout = time.Minute
-	// maxParallelCalls is how many jobs it changes at a time.
+	// maxParallelCalls is the concurrency of forEachParallel.
 	maxParallelCalls = 32
-	// scanPageSize is how many tasks it looks at while it holds up the table.
+	// scanPageSize is the number of tasks that findJobs reads each time it locks the state.
 	scanPageSize = 1000
-	// maxPatternBytes is the size of a filter's pattern, in bytes.
+	// maxPatternBytes is the maximum size of a filter's pattern.
 	maxPatternBytes = 4 << 10
 )
 
-// mutation changes all jobs of a set that match.
+// mutation is the argument of MUTATE. It changes all jobs of a set that match its filter.
 type mutation struct {
 	Do     string `json:"cmd"`
 	Target string `json:"target"`
 	Filter struct {
 		JIDs    json.RawMessage `json:"jids"`
 		Type    string          `json:"jobtype"`
-		Pattern string          `json:"regexp"` // of the whole job, as Redis has them
+		Pattern string          `json:"regexp"` // a Redis glob for the job's whole JSON
 	} `json:"filter"`
 
-	jids map[string]bool // the keys of Filter.JIDs
+	jids map[string]bool // the set of Filter.JIDs, mapped by jidKey
 }
 
-// mutate changes jobs that wait or are dead. Tasks that were not pushed as jobs are left alone.
+// mutate handles MUTATE, which changes scheduled, retrying or dead jobs. It ignores tasks that were
+// not pushed as jobs.
 func (c *conn) mutate(ctx context.Context, arg string) (reply, error) {
 	var m mutation
 	if err := json.Unmarshal([]byte(arg), &m); err != nil {
@@ -67,7 +69,8 @@ func (c *conn) mutate(ctx context.Context, arg string) (reply, error) {
 	return okReply, forEachParallel(ids, func(id uint64) error { return c.mutateJob(ctx, m.Do, m.Target == "dead", id) })
 }
 
-// flush discards all jobs. Tasks that were not pushed as jobs are left alone, as others may have submitted them.
+// flush handles FLUSH, which discards all jobs. It ignores tasks that were not pushed as jobs,
+// because other applications may have submitted them.
 func (c *conn) flush(ctx context.Context, _ string) (reply, error) {
 	if err := c.authorize(rights.Operate, auth.AllQueues); err != nil {
 		return nil, err
@@ -86,7 +89,7 @@ func (c *conn) flush(ctx context.Context, _ string) (reply, error) {
 	return okReply, nil
 }
 
-// forEachParallel calls do with every item, a few at a time.
+// forEachParallel calls do for every item, with bounded concurrency, and returns the first error.
 func forEachParallel[T any](items []T, do func(T) error) error {
 	var group errgroup.Group
 	group.SetLimit(maxParallelCalls)
@@ -103,7 +106,7 @@ func (m *mutation) validate() error {
 	if !slices.Contains([]string{"scheduled", "retries", "dead"}, m.Target) {
 		return clientError("MUTATE: target: want scheduled, retries or dead")
 	}
-	if m.Do == "clear" { // it takes no filter
+	if m.Do == "clear" { // clear takes no filter
 		m.Filter.JIDs, m.Filter.Type, m.Filter.Pattern = nil, "", ""
 	}
 	jids, more, err := decodeListPrefix[string](m.Filter.JIDs, maxBatchJobs)
@@ -111,13 +114,14 @@ func (m *mutation) validate() error {
 		return clientError(fmt.Sprintf("MUTATE: filter: want a list of at most %d jids, and a regexp of at most %d bytes", maxBatchJobs, maxPatternBytes))
 	}
 	m.jids = make(map[string]bool, len(jids))
-	for _, jid := range jids { // as in Faktory, they take precedence over the rest of the filter
+	for _, jid := range jids { // as in Faktory, jids take precedence over the rest of the filter
 		m.jids[jidKey(jid)], m.Filter.Type, m.Filter.Pattern = true, "", ""
 	}
 	return nil
 }
 
-// taskFilter are those among which a mutation chooses.
+// taskFilter returns a filter for the tasks that the mutation may apply to. matcher makes the final
+// decision.
 func (m *mutation) taskFilter() *fsmpb.TaskFilter {
 	filter := &fsmpb.TaskFilter{States: []uint32{uint32(fsm.Scheduled)}}
 	if m.Target == "dead" {
@@ -128,13 +132,14 @@ func (m *mutation) taskFilter() *fsmpb.TaskFilter {
 			filter.Labels = []*fsmpb.Label{{Key: jidLabel, Value: jid}}
 		}
 	}
-	if m.Filter.Type != activeJobType { // whose jobs have their classes as kinds
+	if m.Filter.Type != activeJobType { // the kind of an ActiveJob is its class, not its job type
 		filter.Kind = sanitizeText(m.Filter.Type, maxKindBytes)
 	}
 	return filter
 }
 
-// matcher returns what decides about each of them.
+// matcher returns a predicate that reports whether the mutation applies to a task that taskFilter
+// has selected.
 func (m *mutation) matcher() func(*fsm.Task) bool {
 	re := compileGlob(m.Filter.Pattern)
 	return func(t *fsm.Task) bool {
@@ -152,7 +157,8 @@ func (m *mutation) matcher() func(*fsm.Task) bool {
 	}
 }
 
-// findJobs returns the ids of matching tasks that were pushed as jobs.
+// findJobs returns the ids of the tasks that were pushed as jobs, and that pass both filter and
+// matches.
 func (c *conn) findJobs(ctx context.Context, filter *fsmpb.TaskFilter, matches func(*fsm.Task) bool) (ids []uint64, err error) {
 	for before, more := uint64(0), true; more && err == nil; {
 		more = false
@@ -175,7 +181,8 @@ func (c *conn) findJobs(ctx context.Context, filter *fsmpb.TaskFilter, matches f
 	return ids, err
 }
 
-// mutateJob changes one job. If it is not what it was any more, that is as if it had not been chosen.
+// mutateJob applies a MUTATE command to one job. If the job has changed state or been deleted since
+// it was selected, mutateJob skips it without an error.
 func (c *conn) mutateJob(ctx context.Context, cmd string, dead bool, id uint64) error {
 	task := "/v1/tasks/" + strconv.FormatUint(id, 10)
 	do := func(verb string, in proto.Message) error {
@@ -188,7 +195,7 @@ func (c *conn) mutateJob(ctx context.Context, cmd string, dead bool, id uint64) 
 		if !dead {
 			err = do("kill", &taskraftv1.KillTaskRequest{})
 		}
-	case "requeue": // killed first: if the rest fails, it is found among the dead
+	case "requeue": // kill the job first, so that it stays in the dead set if the retry fails
 		if !dead {
 			err = do("kill", &taskraftv1.KillTaskRequest{Reason: "requeue"})
 		}

@@ -17,21 +17,23 @@ import (
 const (
 	maxQueueNameBytes = 64
 	maxKindBytes      = 128
-	maxJIDBytes       = 120 // with jidKeyPrefix before it, the limit of a unique key
+	maxJIDBytes       = 120 // together with jidKeyPrefix, the size limit of a unique key
 )
 
 var (
 	validFaktoryQueue  = regexp.MustCompile(`^[A-Za-z0-9._-]+$`)
 	validTaskraftQueue = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]{0,63}$`)
 	mappedQueuePattern = regexp.MustCompile(`^(.+)--([cp])([0-9a-f]{1,16})$`)
-	// validWID leaves room for the name of a master in the id of a worker.
+	// validWID matches a wid that is short enough for a worker id, which also contains the name of
+	// a master.
 	validWID       = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.:-]{0,62}$`)
 	invalidIDChars = regexp.MustCompile(`^[^A-Za-z0-9]+|[^A-Za-z0-9._-]+`)
 )
 
-// queueName returns the queue for a Faktory queue. Capitals become lower case, and a suffix has a bit
-// for each of their positions: "Mail" is "mail--c1", and stays apart from "mail". A name that begins
-// with punctuation gets a leading q, and p for the c. A name that is then too long ends in a hash.
+// queueName maps a Faktory queue name to a Taskraft queue name. It converts capitals to lower case,
+// and appends "--c" and a bit mask of their positions, so "Mail" becomes "mail--c1" and stays
+// distinct from "mail". A name that starts with punctuation gets a leading "q", and "--p" instead
+// of "--c". If the result is too long, it is truncated and ends in a hash.
 func queueName(name string) string {
 	if validTaskraftQueue.MatchString(name) {
 		return name
@@ -55,7 +57,7 @@ func queueName(name string) string {
 	return hashedName(lower, name)
 }
 
-// faktoryQueueName reverses queueName, except for a hash.
+// faktoryQueueName is the inverse of queueName. It returns a hashed name unchanged.
 func faktoryQueueName(queue string) string {
 	m := mappedQueuePattern.FindStringSubmatch(queue)
 	if m == nil {
@@ -65,7 +67,7 @@ func faktoryQueueName(queue string) string {
 	if m[2] == "p" {
 		name = name[1:]
 	}
-	capitals, _ := strconv.ParseUint(m[3], 16, 64) // at most 16 digits
+	capitals, _ := strconv.ParseUint(m[3], 16, 64) // cannot fail: the pattern allows at most 16 hex digits
 	for i, c := range name {
 		if capitals>>i&1 == 1 {
 			name[i] = byte(unicode.ToUpper(rune(c)))
@@ -77,14 +79,15 @@ func faktoryQueueName(queue string) string {
 	return string(name)
 }
 
-// hashedName returns at most 59 characters that any id may have: the beginning of readable, and a hash of name.
+// hashedName returns a prefix of readable followed by a hash of name. The result has at most 59
+// characters, all of which are valid in any id.
 func hashedName(readable, name string) string {
 	sum := sha256.Sum256([]byte(name))
 	readable = invalidIDChars.ReplaceAllString(readable[:min(len(readable), 40)], "")
 	return strings.TrimPrefix(readable+"--h", "--") + hex.EncodeToString(sum[:8])
 }
 
-// workerName returns the part of a worker's id that stands for a wid. It is also its boot id.
+// workerName maps a wid to the first part of a worker id. The result is also the worker's boot id.
 func workerName(wid string) string {
 	if validWID.MatchString(wid) {
 		return wid
@@ -92,7 +95,8 @@ func workerName(wid string) string {
 	return hashedName(wid, wid)
 }
 
-// jidKey returns the value of the label jid.
+// jidKey maps a jid to the value of the jid label. It hashes a jid that is too long or has control
+// characters.
 func jidKey(jid string) string {
 	if len(jid) <= maxJIDBytes && !strings.ContainsFunc(jid, isControl) {
 		return jid
@@ -100,7 +104,8 @@ func jidKey(jid string) string {
 	return hashedName(jid, jid)
 }
 
-// sanitizeText makes a text that is only displayed fit a field of most bytes.
+// sanitizeText truncates text to maxBytes, drops invalid UTF-8 and replaces control characters with
+// spaces. The mapping is lossy, so it suits only text that is displayed.
 func sanitizeText(text string, maxBytes int) string {
 	return strings.Map(func(r rune) rune {
 		if isControl(r) {

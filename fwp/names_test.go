@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Stored tasks and tokens have these names, so they never change.
+// Stored tasks and tokens contain the mapped names, so the mapping must never change.
 func TestQueueNameMappingIsStable(t *testing.T) {
 	for name, want := range map[string]string{
 		"mail": "mail", "Mail": "mail--c1", "highPriority": "highpriority--c10", "_low": "q_low--p0", "MAIL": "mail--cf",

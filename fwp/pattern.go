@@ -5,7 +5,9 @@ import (
 	"strings"
 )
 
-// compileGlob translates one of Redis: * is any text, ? any character, […] one of some, \ takes the next as it is.
+// compileGlob translates a Redis glob to a regular expression. In a glob, * matches any text, ? any
+// character, and […] one character of a set, and \ escapes the next character. The empty glob
+// matches everything.
 func compileGlob(glob string) *regexp.Regexp {
 	if glob == "" {
 		return regexp.MustCompile("")
@@ -32,7 +34,7 @@ func compileGlob(glob string) *regexp.Regexp {
 	}
 	b.WriteString(`\z`)
 	re, err := regexp.Compile(b.String())
-	if err != nil { // a range that runs backwards: it is taken as it is written
+	if err != nil { // a range is reversed, so match the glob literally
 		return regexp.MustCompile(`\A` + regexp.QuoteMeta(glob) + `\z`)
 	}
 	return re

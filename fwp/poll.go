@@ -16,10 +16,11 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxPollQueues is how many queues one poll can name.
+// maxPollQueues is the maximum number of queues in one poll.
 const maxPollQueues = 64
 
-// runRound asks for the jobs of a round: first in the first queue that has some, then in all.
+// runRound polls for the jobs of a round. To respect the client's queue order, it first tries the
+// queues with ready tasks one by one. Then it waits on all queues together.
 func (p *workerProcess) runRound(ctx context.Context, by caller, r pollRound) ([]*assignment, error) {
 	if r.first == nil {
 		return p.sendPoll(ctx, by, p.queues, r.maxJobs, 0)
@@ -31,18 +32,19 @@ func (p *workerProcess) runRound(ctx context.Context, by caller, r pollRound) ([
 			}
 		}
 	}
-	if len(r.first.queueSet) > maxPollQueues { // a job in the other queues is found by the next FETCH
+	if len(r.first.queueSet) > maxPollQueues { // the next FETCH finds any job in the remaining queues
 		return p.sendPoll(ctx, by, r.first.queues[:maxPollQueues], r.maxJobs, r.wait)
 	}
 	return p.sendPoll(ctx, by, r.first.queueSet, r.maxJobs, r.wait)
 }
 
-// readyQueues returns the queues that have something to start, as far as this master knows.
+// readyQueues returns the queues that have a task ready to start, according to this master's state.
+// It returns nil for fewer than two queues, where order does not matter.
 func (p *workerProcess) readyQueues(ctx context.Context, by caller, queues []string) (out []string) {
 	if len(queues) < 2 {
 		return nil
 	}
-	_ = p.s.read(ctx, by.scope(rights.Work), func(m stateview.View) { // without an answer all are asked at once
+	_ = p.s.read(ctx, by.scope(rights.Work), func(m stateview.View) { // if the read fails, all queues are polled together
 		for _, name := range queues {
 			if q := m.Queue(name); q != nil && q.Counts[fsm.Ready] > 0 && q.HeldBy == fsm.NotHeld {
 				out = append(out, name)
@@ -52,7 +54,8 @@ func (p *workerProcess) readyQueues(ctx context.Context, by caller, queues []str
 	return out
 }
 
-// sendPoll makes one poll. After one without an answer it is the same one again, whose answer is the same.
+// sendPoll polls once for up to n jobs. If the outcome of the previous poll is unknown, it reuses
+// that poll's sequence number, so that the leader returns the same response.
 func (p *workerProcess) sendPoll(ctx context.Context, by caller, queues []string, n uint32, wait time.Duration) ([]*assignment, error) {
 	p.queues = queues
 	if err := p.initStartIndex(ctx, by); err != nil {
@@ -90,13 +93,14 @@ func (p *workerProcess) sendPoll(ctx context.Context, by caller, queues []string
 	return got, nil
 }
 
-// initStartIndex finds out from where on the log has all that the process was given before: by this master before it
-// started again, or by connections that have ended. What it does not list as held would come a second time.
+// initStartIndex sets p.startIndex, if it is unset, to a log index that includes all earlier
+// assignments to the process. Those were made before this master restarted, or over connections
+// that have closed. A poll must list them as held, or the leader would deliver them again.
 func (p *workerProcess) initStartIndex(ctx context.Context, by caller) error {
 	if p.startIndex != 0 {
 		return nil
 	}
-	if p.s.observedIndex.Load() == 0 { // the answer to any report has an index: here to one on a task that there is not
+	if p.s.observedIndex.Load() == 0 { // to learn an index, report on a task that does not exist: every response has an index
 		req := &taskraftv1.ReportTasksRequest{BootId: p.boot, Releases: []*taskraftv1.Handback{{}}}
 		if err := p.s.call(ctx, by, newAPIRequest("POST", "/v1/workers/"+url.PathEscape(p.id)+":report", req, nil)); err != nil {
 			return err
@@ -106,12 +110,14 @@ func (p *workerProcess) initStartIndex(ctx context.Context, by caller) error {
 	return nil
 }
 
-// heldFences returns the fences of all that the process was given and has not reported.
+// heldFences returns the fencing tokens of the attempts that the process has received and not yet
+// reported on.
 func (p *workerProcess) heldFences(ctx context.Context, by caller) (fences []uint64, err error) {
 	err = p.s.readAtIndex(ctx, by.scope(rights.Work), p.startIndex, func(m stateview.View) {
 		if w := m.OwnWorker(p.id); w != nil && w.Session != nil {
 			if !p.outcomeUnknown {
-				p.pollSeq = max(p.pollSeq, w.Session.PollSeq) // it began with the time, and clocks may be set back
+				// pollSeq is initialized from the clock, which may have been set back
+				p.pollSeq = max(p.pollSeq, w.Session.PollSeq)
 			}
 			fences = m.Fences(w.Session)
 		}
@@ -125,7 +131,8 @@ func (p *workerProcess) heldFences(ctx context.Context, by caller) (fences []uin
 	return fences, err
 }
 
-// labels are what the client says of itself, for people and for tasks that require them.
+// labels returns the worker labels for the process, taken from its HELLO. Users see them, and tasks
+// can require them.
 func (p *workerProcess) labels() map[string]string {
 	out := map[string]string{"client": "faktory", "hostname": p.hello.Hostname, "pid": strconv.Itoa(p.hello.PID)}
 	for _, l := range p.hello.Labels {
@@ -134,7 +141,8 @@ func (p *workerProcess) labels() map[string]string {
 	return out
 }
 
-// release gives jobs back that nobody took. They keep their places, and no attempt is counted.
+// release returns undelivered jobs to their queues. They keep their positions, and no attempt is
+// counted.
 func (p *workerProcess) release(by caller, jobs []*assignment) {
 	if len(jobs) == 0 {
 		return
@@ -146,13 +154,13 @@ func (p *workerProcess) release(by caller, jobs []*assignment) {
 	p.report(by, req)
 }
 
-// fail ends the attempt of a task that no client can take.
+// fail fails or snoozes the attempt of a task that cannot be delivered to a client.
 func (p *workerProcess) fail(by caller, a *assignment, f *taskraftv1.Failure) {
 	f.Task, f.Fence = a.GetTask(), a.GetFence()
 	p.report(by, &taskraftv1.ReportTasksRequest{BootId: p.boot, Failures: []*taskraftv1.Failure{f}})
 }
 
-// report makes a report that no client waits for.
+// report sends a report that no client is waiting for, and logs any error.
 func (p *workerProcess) report(by caller, req *taskraftv1.ReportTasksRequest) {
 	ctx, cancel := context.WithTimeout(p.s.pollCtx, releaseTimeout)
 	defer cancel()

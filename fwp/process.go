@@ -14,76 +14,80 @@ import (
 const (
 	// fetchTimeout is how long a FETCH waits for a job.
 	fetchTimeout = 2 * time.Second
-	// roundTimeSlice is how long it keeps others waiting who want jobs of other queues.
+	// roundTimeSlice is how long a poll may wait while other FETCHes of the process need different
+	// queues.
 	roundTimeSlice = 100 * time.Millisecond
-	// defaultSilence is longer than the 60 seconds in which Faktory expects a BEAT.
+	// defaultSilence is the default of Config.Silence. It exceeds the 60 seconds within which
+	// Faktory expects a BEAT.
 	defaultSilence = 75 * time.Second
-	// releaseTimeout is how long a master tries to give a job back that nobody took.
+	// releaseTimeout is how long a master tries to release an undelivered job.
 	releaseTimeout = 30 * time.Second
 )
 
-// processKey names a process by its wid and the number of its token.
+// processKey identifies a process by its wid and the number of its token.
 type processKey struct {
 	wid   string
 	token uint64
 }
 
-// workerProcess is a client's process, as far as it is connected to this master: a worker WID@MASTER, which
-// goes on when that master starts again. Its connections fetch at the same time, and a worker has one
-// poll: so theirs are made together.
+// workerProcess represents a client process that is connected to this master. To the cluster it is
+// the worker WID@MASTER, whose session survives a restart of this master. The connections of a
+// process fetch concurrently, but a worker may have only one poll in flight, so pollLoop merges
+// their FETCHes.
 type workerProcess struct {
 	s         *Server
 	key       processKey
 	id, boot  string
 	hello     helloMessage
-	connCount int // how many there are; guarded by Server.mu
+	connCount int // guarded by Server.mu
 
-	latestCaller        atomic.Pointer[caller] // of its newest connection
-	sentBeat, sentFetch atomic.Bool            // it has sent such a command
-	reusesConns         atomic.Bool            // it does not connect for each command
+	latestCaller        atomic.Pointer[caller] // the caller of the newest connection
+	sentBeat, sentFetch atomic.Bool            // whether it has ever sent BEAT, and FETCH
+	reusesConns         atomic.Bool            // whether it sends several commands per connection
 
 	mu             sync.Mutex
-	waiting        []*pendingFetch // the oldest first
-	announcedState int32           // the state that it has announced
+	waiting        []*pendingFetch // oldest first
+	announcedState int32           // the lifecycle state from its BEATs
 	polling        bool
-	cancelPoll     context.CancelFunc // ends the open poll; nil: there is none
-	lastQueueSet   []string           // the set of queues of the last round
+	cancelPoll     context.CancelFunc // nil if no poll is in flight
+	lastQueueSet   []string           // the queues of the last round
 
-	// The rest is the polling goroutine's.
+	// The remaining fields belong to the pollLoop goroutine.
 	pollSeq              uint64
-	outcomeUnknown       bool // seq is that of a poll whose answer is not known
+	outcomeUnknown       bool // the poll numbered pollSeq has had no response
 	queues               []string
-	startIndex           uint64        // the index of the log that has all that it was given before; 0: not known
-	unappliedAssignments []*assignment // that this master's table may not show yet
+	startIndex           uint64        // a log index that includes all earlier assignments; 0 if unknown
+	unappliedAssignments []*assignment // assignments that this master's state may not show yet
 	slots                uint32
 }
 
-// pendingFetch is a FETCH under way.
+// pendingFetch is a FETCH that is waiting for a job.
 type pendingFetch struct {
 	by       caller
-	queues   []string // in the order of the client's preference
-	queueSet []string // the same, sorted
+	queues   []string // in the client's order of preference
+	queueSet []string // the same queues, sorted
 	deadline time.Time
 	result   chan fetchResult
 }
 
-// fetchResult is the answer to a FETCH: a job, nothing or an error.
+// fetchResult is the result of a FETCH: a job, an error, or neither.
 type fetchResult struct {
 	*assignment
 	err error
 }
 
-// assignment is a job that a process was given.
+// assignment is a task that the leader has assigned to a process.
 type assignment struct {
 	*taskraftv1.Assignment
 	worker, boot string
-	index        uint64 // of the log, at which it was known
+	index        uint64 // a log index that includes the assignment
 }
 
-// workerID is the id of a process as a worker that is connected to a master.
+// workerID returns the worker id of a process that is connected to a master.
 func workerID(wid, master string) string { return wid + "@" + master }
 
-// acquireProcess returns the process of a connection. The caller leaves it.
+// acquireProcess returns the process of a connection, creating it if necessary, and counts the
+// connection. The caller must call releaseProcess when the connection closes.
 func (s *Server) acquireProcess(c *conn) *workerProcess {
 	k := processKey{c.hello.WID, c.caller.token()}
 	s.mu.Lock()
@@ -109,7 +113,7 @@ func (s *Server) releaseProcess(p *workerProcess) {
 	}
 }
 
-// removeIfIdle drops a process that has no connection, once its last poll is over.
+// removeIfIdle removes a process from the server if it has no connection and is not polling.
 func (s *Server) removeIfIdle(p *workerProcess) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -120,7 +124,8 @@ func (s *Server) removeIfIdle(p *workerProcess) {
 	}
 }
 
-// fetch returns the next job, or nothing if there is none for two seconds or the client hangs up.
+// fetch waits for a job from one of the queues. It returns an empty result after fetchTimeout, or
+// when ctx is done.
 func (p *workerProcess) fetch(ctx context.Context, by caller, queues []string) fetchResult {
 	f := &pendingFetch{by: by, queues: queues, queueSet: slices.Sorted(slices.Values(queues)), deadline: time.Now().Add(fetchTimeout), result: make(chan fetchResult, 1)}
 	p.sentFetch.Store(true)
@@ -162,7 +167,7 @@ func (p *workerProcess) fetch(ctx context.Context, by caller, queues []string) f
 	return <-f.result
 }
 
-// pollLoop asks for jobs as long as somebody waits for them.
+// pollLoop polls for jobs until no FETCH is waiting and the outcome of the last poll is known.
 func (p *workerProcess) pollLoop() {
 	defer p.s.removeIfIdle(p)
 	var by caller
@@ -184,7 +189,7 @@ func (p *workerProcess) pollLoop() {
 		got, err := p.runRound(ctx, by, round)
 		cancel()
 		if p.s.pollCtx.Err() != nil {
-			p.outcomeUnknown = false // who serves this master next asks the table what the process has
+			p.outcomeUnknown = false // shutting down: after a restart, the server reads the assignments from the state
 		}
 		p.mu.Lock()
 		p.cancelPoll = nil
@@ -197,14 +202,16 @@ func (p *workerProcess) pollLoop() {
 	}
 }
 
-// pollRound is what is asked for at once: jobs of one set of queues.
+// pollRound describes one round of polling, which serves all FETCHes that have the same set of
+// queues.
 type pollRound struct {
-	first   *pendingFetch // nil: only the answer that is missing
+	first   *pendingFetch // nil if the round only recovers a lost response
 	maxJobs uint32
 	wait    time.Duration
 }
 
-// nextRound chooses for whom to ask: those who want other queues than in the last round take turns. It is called with mu held.
+// nextRound chooses the FETCHes to poll for. It prefers a set of queues that differs from the last
+// round's, so that the sets take turns. The caller must hold mu.
 func (p *workerProcess) nextRound() pollRound {
 	if len(p.waiting) == 0 {
 		return pollRound{maxJobs: 1}
@@ -222,7 +229,8 @@ func (p *workerProcess) nextRound() pollRound {
 	return r
 }
 
-// expireFetches answers those who have waited long enough. It is called with mu held.
+// expireFetches sends an empty result to each FETCH whose deadline has passed. The caller must hold
+// mu.
 func (p *workerProcess) expireFetches() {
 	now := time.Now()
 	p.waiting = slices.DeleteFunc(p.waiting, func(f *pendingFetch) bool {
@@ -234,7 +242,8 @@ func (p *workerProcess) expireFetches() {
 	})
 }
 
-// deliver hands jobs to those who wait for their queues, and returns the others. It is called with mu held.
+// deliver passes each job to the oldest FETCH that is waiting on its queue, and returns the jobs
+// that are left over. The caller must hold mu.
 func (p *workerProcess) deliver(got []*assignment) (undelivered []*assignment) {
 	for _, a := range got {
 		i := slices.IndexFunc(p.waiting, func(f *pendingFetch) bool { return slices.Contains(f.queueSet, a.GetQueue()) })
@@ -248,8 +257,8 @@ func (p *workerProcess) deliver(got []*assignment) (undelivered []*assignment) {
 	return undelivered
 }
 
-// failFetches answers those who wait for the same as a round that was refused. Their clients may ask again at
-// once, so they are kept waiting for a while.
+// failFetches sends err to each FETCH that has the same queues as a rejected round. It waits first,
+// because the clients may retry immediately.
 func (p *workerProcess) failFetches(r pollRound, err error) {
 	select {
 	case <-time.After(fetchTimeout / 2):

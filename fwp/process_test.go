@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// newestTask returns the newest task that matches.
+// newestTask returns the newest task that matches filter.
 func (m *testMaster) newestTask(t *testing.T, filter string) *taskraftv1.Task {
 	t.Helper()
 	tasks := taskraftv1.NewTaskServiceClient(m.api)
@@ -36,7 +36,8 @@ func setBackoffRequest(queue string, d time.Duration) *taskraftv1.UpdateQueueReq
 	}
 }
 
-// All connections of a process, on all masters, get each job once, and report it on any of them.
+// A process with connections to all masters receives each job once, and can acknowledge it on any
+// master.
 func TestProcessFetchesEachJobOnceAcrossMasters(t *testing.T) {
 	const jobs = 200
 	masters := startMasters(t, 3, nil)
@@ -70,7 +71,7 @@ func TestProcessFetchesEachJobOnceAcrossMasters(t *testing.T) {
 	}
 }
 
-// A job that nobody takes any more goes to the next.
+// If a client disconnects during a FETCH, the next worker gets the job.
 func TestUndeliveredJobGoesToNextWorker(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
 	for i := range 20 {
@@ -88,7 +89,7 @@ func TestUndeliveredJobGoesToNextWorker(t *testing.T) {
 	}
 }
 
-// A process hears that an operator has drained or removed it, on every master.
+// On every master, BEAT tells a process that an operator has drained or removed it.
 func TestDrainAndRemove(t *testing.T) {
 	masters := startMasters(t, 3, nil)
 	c, other := masters[0].dialWorker(t, "drained"), masters[1].dialWorker(t, "drained")
@@ -112,7 +113,7 @@ func TestDrainAndRemove(t *testing.T) {
 	}
 	c.expect(`{"state":"quiet"}`, beat)
 	eventually(t, `{"state":"quiet"}`, func() string { return other.do(beat) })
-	other.expect("+OK", `ACK {"jid":"keeps-it"}`) // what it has it may finish
+	other.expect("+OK", `ACK {"jid":"keeps-it"}`) // a drained process may finish its jobs
 	if _, err := workers.RemoveWorker(t.Context(), &taskraftv1.RemoveWorkerRequest{WorkerId: w.GetWorkerId()}); err != nil {
 		t.Fatal(err)
 	}
@@ -120,7 +121,7 @@ func TestDrainAndRemove(t *testing.T) {
 	eventually(t, `{"state":"terminate"}`, func() string { return other.do(beat) })
 }
 
-// eventually waits until a master that follows has heard.
+// eventually calls get until it returns want, which gives a follower time to catch up.
 func eventually(t *testing.T, want string, get func() string) {
 	t.Helper()
 	got := get()
@@ -132,7 +133,7 @@ func eventually(t *testing.T, want string, get func() string) {
 	}
 }
 
-// What was submitted over the API can be worked on, too.
+// Faktory workers can run tasks that were submitted through Taskraft's own API.
 func TestFetchTasksSubmittedThroughAPI(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
 	c, tasks := m.dialWorker(t, "works"), taskraftv1.NewTaskServiceClient(m.api)
@@ -167,7 +168,7 @@ func TestFetchTasksSubmittedThroughAPI(t *testing.T) {
 	}
 }
 
-// Jobs that wait or are dead can be changed by what they are; tasks of others stay as they are.
+// MUTATE and FLUSH change the jobs that they select, and leave other tasks alone.
 func TestMutate(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
 	c := m.dialWorker(t, "mutates")

@@ -13,15 +13,15 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxBatchJobs is how many jobs a PUSHB has; maxChunkBytes is what one call of the API takes of them, in base64
-// still less than a request's limit.
+// Limits of PUSHB, which accepts up to maxBatchJobs jobs and submits them in chunks of one API call
+// each. Even in base64, a chunk of maxChunkBytes is below the size limit of a request.
 const (
 	maxBatchJobs  = 10_000
 	maxChunkJobs  = 1000
 	maxChunkBytes = 700 << 10
 )
 
-// push submits one job.
+// push handles PUSH, which submits one job.
 func (c *conn) push(ctx context.Context, arg string) (reply, error) {
 	t, _, err := c.toTask(ctx, []byte(arg))
 	if err != nil {
@@ -39,13 +39,14 @@ func (c *conn) push(ctx context.Context, arg string) (reply, error) {
 	return okReply, nil
 }
 
-// notUniqueReply says that an equal job lives; libraries know the word.
+// notUniqueReply reports that an equal job is unfinished. Faktory's libraries match the word
+// NOTUNIQUE.
 var notUniqueReply = reply("-" + notUniqueText + "\r\n")
 
 const notUniqueText = "NOTUNIQUE an equal job waits or runs"
 
-// isDifferentJob reports whether the task that lives in place of t is another job, and not the same that was pushed
-// again.
+// isDifferentJob reports whether the existing task id, which has the unique key of t, belongs to
+// another job. Otherwise the same job was pushed twice, which is no error.
 func (c *conn) isDifferentJob(ctx context.Context, t *taskraftv1.TaskSpec, id uint64) bool {
 	jid := ""
 	err := c.s.readMonotonic(ctx, c.caller.scope(rights.Submit), func(m stateview.View) {
@@ -56,7 +57,7 @@ func (c *conn) isDifferentJob(ctx context.Context, t *taskraftv1.TaskSpec, id ui
 	return err == nil && jid != t.GetLabels()[jidLabel]
 }
 
-// toTask reads a job; its id is known even if it is refused.
+// toTask parses a job and converts it to a task. It returns the jid even if it rejects the job.
 func (c *conn) toTask(ctx context.Context, b []byte) (t *taskraftv1.TaskSpec, jid string, err error) {
 	j, err := parseJob(b, c.s.cfg.MaxPayload)
 	if err != nil {
@@ -74,7 +75,7 @@ func (c *conn) toTask(ctx context.Context, b []byte) (t *taskraftv1.TaskSpec, ji
 	return t, j.JID, err
 }
 
-// pushBatch submits jobs and answers with why some of them were refused, by their ids.
+// pushBatch handles PUSHB. The reply maps the jid of each rejected job to its error.
 func (c *conn) pushBatch(ctx context.Context, arg string) (reply, error) {
 	list := []byte(arg)
 	jobs, more, err := decodeListPrefix[json.RawMessage](list, maxBatchJobs)
@@ -103,13 +104,14 @@ func (c *conn) pushBatch(ctx context.Context, arg string) (reply, error) {
 	return jsonReply(failed)
 }
 
-// pushedJID returns the id of a task's job as the client knows it.
+// pushedJID returns the original jid in a task's payload, before any mapping by jidKey.
 func pushedJID(t *taskraftv1.TaskSpec) string {
-	j, _ := parseJob(t.GetPayload(), len(t.GetPayload())) // it was read before
+	j, _ := parseJob(t.GetPayload(), len(t.GetPayload())) // toTask has already parsed this payload
 	return j.JID
 }
 
-// submitChunk submits tasks together. If one of them is refused, all are: then each is submitted by itself.
+// submitChunk submits tasks in one call, and records errors in failed, by jid. One invalid task
+// makes the API reject the whole call, so submitChunk then bisects the list to isolate that task.
 func (c *conn) submitChunk(ctx context.Context, tasks []*taskraftv1.TaskSpec, failed map[string]string) {
 	if len(tasks) == 0 {
 		return

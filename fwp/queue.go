@@ -14,7 +14,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// latency says for how many seconds the oldest job of each queue has waited.
+// latency handles QUEUE LATENCY. The reply has the number of seconds that the oldest ready job of
+// each queue has waited.
 func (c *conn) latency(ctx context.Context, names []string) (reply, error) {
 	out := make(map[string]float64)
 	for _, name := range names {
@@ -37,7 +38,8 @@ func (c *conn) latency(ctx context.Context, names []string) (reply, error) {
 	return jsonReply(out)
 }
 
-// queue pauses queues, resumes them or cancels what waits in them.
+// queue handles QUEUE, which pauses or resumes queues, cancels their ready jobs, or reports their
+// latency.
 func (c *conn) queue(ctx context.Context, arg string) (reply, error) {
 	args := strings.Fields(arg)
 	if len(args) > 0 {
@@ -55,7 +57,7 @@ func (c *conn) queue(ctx context.Context, arg string) (reply, error) {
 	}
 	var names []string
 	for _, name := range args[1:] {
-		if validFaktoryQueue.MatchString(name) { // no queue has another name
+		if validFaktoryQueue.MatchString(name) { // a queue with an invalid name cannot exist
 			names = append(names, queueName(name))
 		}
 	}
@@ -75,7 +77,7 @@ func (c *conn) queue(ctx context.Context, arg string) (reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, mutateTimeout)
 	defer cancel()
 	for _, name := range names {
-		if args[0] == "REMOVE" { // which also ends a pause, as in Faktory
+		if args[0] == "REMOVE" { // as in Faktory, REMOVE also resumes the queue
 			if err := c.cancelEnqueued(ctx, name); err != nil {
 				return nil, err
 			}

@@ -15,7 +15,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// jobReport is what a client says of a job: of one that is done only the first field.
+// jobReport is the argument of ACK or FAIL. An ACK has only the JID.
 type jobReport struct {
 	JID       string          `json:"jid"`
 	Type      string          `json:"errtype"`
@@ -23,21 +23,22 @@ type jobReport struct {
 	Backtrace json.RawMessage `json:"backtrace"`
 }
 
-// What is kept of a failure. All but maxBacktraceBytes, in bytes, are Faktory's limits.
+// Limits on the stored details of a failure. All but maxBacktraceBytes are Faktory's own.
 const (
 	maxErrorTypeBytes = 100
 	maxBacktraceLines = 50
 	maxBacktraceBytes = 16 << 10
 )
 
-// ack completes a job.
+// ack handles ACK, which completes a job.
 func (c *conn) ack(ctx context.Context, arg string) (reply, error) {
 	return c.report(ctx, arg, fsm.Succeeded, func(a *attempt, _ *jobReport) (string, proto.Message) {
 		return "complete", &taskraftv1.CompleteTaskRequest{BootId: a.boot, Completion: &taskraftv1.Completion{Task: a.task, Fence: a.fence}}
 	})
 }
 
-// fail ends an attempt with an error. Whether there is another one was decided when the job was pushed.
+// fail handles FAIL, which fails a job's attempt. Whether the job is retried depends on the
+// settings that it got when it was pushed.
 func (c *conn) fail(ctx context.Context, arg string) (reply, error) {
 	return c.report(ctx, arg, fsm.Dead, func(a *attempt, r *jobReport) (string, proto.Message) {
 		f := &taskraftv1.Failure{Task: a.task, Fence: a.fence, Error: clipOrUnknown(r.Type, maxErrorTypeBytes) + ": " + clipOrUnknown(r.Message, fsm.MaxError)}
@@ -52,7 +53,8 @@ func clipOrUnknown(text string, maxBytes int) string {
 	return cmp.Or(fsm.Clip(strings.TrimSpace(text), maxBytes), "unknown")
 }
 
-// report finds the attempt of a job and ends it. ended is the state of a job whose report is a repeat.
+// report finds the running attempt of the job in arg, and finishes it with the call that newRequest
+// builds. If the job is already in finalState, the report is a duplicate and succeeds.
 func (c *conn) report(ctx context.Context, arg string, finalState fsm.State, newRequest func(*attempt, *jobReport) (verb string, in proto.Message)) (reply, error) {
 	r := new(jobReport)
 	if err := json.Unmarshal([]byte(arg), r); err != nil || r.JID == "" {
@@ -69,7 +71,7 @@ func (c *conn) report(ctx context.Context, arg string, finalState fsm.State, new
 	case err != nil:
 		return nil, err
 	case a != nil:
-	case t == nil && finalState == fsm.Succeeded: // as in Faktory: the job may have been flushed
+	case t == nil && finalState == fsm.Succeeded: // as in Faktory, this is no error: the job may have been flushed
 		return okReply, nil
 	case t == nil:
 		return nil, clientError("no job has the jid " + r.JID)
@@ -79,7 +81,7 @@ func (c *conn) report(ctx context.Context, arg string, finalState fsm.State, new
 		return nil, clientError("job " + r.JID + " is " + t.State.String() + ": nobody works on it, its time has passed or it was taken from its worker")
 	}
 	verb, in := newRequest(a, r)
-	out := new(taskraftv1.CompleteTaskResponse) // that to a failure has the same fields
+	out := new(taskraftv1.CompleteTaskResponse) // the response to a failure has the same fields
 	if err := c.s.call(ctx, c.caller, newAPIRequest("POST", "/v1/workers/"+url.PathEscape(a.worker)+":"+verb, in, out)); err != nil {
 		return nil, err
 	}
@@ -91,8 +93,8 @@ func (c *conn) report(ctx context.Context, arg string, finalState fsm.State, new
 	}
 }
 
-// formatBacktrace returns the lines that are kept of a backtrace.
+// formatBacktrace joins the first lines of a backtrace, and truncates the result.
 func formatBacktrace(list json.RawMessage) string {
-	lines, _, _ := decodeListPrefix[string](list, maxBacktraceLines) // the failure counts without them
+	lines, _, _ := decodeListPrefix[string](list, maxBacktraceLines) // an invalid backtrace does not invalidate the FAIL
 	return fsm.Clip(strings.Join(lines, "\n"), maxBacktraceBytes)
 }

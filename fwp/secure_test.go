@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// login says HELLO with a password, as the specification has it hashed.
+// login connects and sends HELLO with a password, hashed as Faktory's specification requires.
 func (m *testMaster) login(t *testing.T, password string) (*testClient, string) {
 	t.Helper()
 	return m.loginAs(t, "has-a-password", password)
@@ -64,7 +64,7 @@ func TestPassword(t *testing.T) {
 	c.expect("-ERR a line has at most", `HELLO {"v":2,"hostname":"`+strings.Repeat("x", 20<<10))
 }
 
-// createToken makes the token of a line known to the cluster.
+// createToken registers the token whose secret is line with the cluster.
 func (m *testMaster) createToken(t *testing.T, name, line string, permissions ...string) {
 	t.Helper()
 	token, err := trust.ParseToken(line)
@@ -79,7 +79,7 @@ func (m *testMaster) createToken(t *testing.T, name, line string, permissions ..
 	}
 }
 
-// With a cluster key the port speaks TLS, and a token is the password.
+// With a cluster key, the port requires TLS and the password is a token.
 func TestTokenAsPassword(t *testing.T) {
 	key, err := trust.ParseKey(trust.NewKey())
 	if err != nil {
@@ -93,7 +93,7 @@ func TestTokenAsPassword(t *testing.T) {
 	if !strings.Contains(hi, "requires TLS") || plain.readReply() != "EOF" {
 		t.Errorf("in plain text: %s", hi)
 	}
-	m.tls = &tls.Config{InsecureSkipVerify: true} // its certificate is tested with the other ports
+	m.tls = &tls.Config{InsecureSkipVerify: true} // the tests of the other ports cover the certificate
 	if _, got := m.login(t, mails); !strings.Contains(got, "this cluster has no token") {
 		t.Errorf("a token that the cluster does not know: %s", got)
 	}
@@ -112,7 +112,7 @@ func TestTokenAsPassword(t *testing.T) {
 	c.expect("-ERR mails may not watch", `INFO`)
 	c.expect("-ERR mails may not operate", `MUTATE {"cmd":"clear","target":"dead"}`)
 
-	// It learns nothing about other queues.
+	// The client learns nothing about other queues.
 	if _, err := taskraftv1.NewTaskServiceClient(m.api).SubmitTask(auth.NewContext(t.Context(), m.root), &taskraftv1.SubmitTaskRequest{Task: &taskraftv1.TaskSpec{
 		Queue: "payroll", Kind: "pay", Labels: map[string]string{"jid": "payroll-1"},
 	}}); err != nil {

@@ -19,48 +19,49 @@ import (
 	"github.com/taskraft/taskraft/rpc/auth"
 )
 
-// Limits of the port.
+// Limits and timeouts of connections.
 const (
-	maxConns            = 4096 // that have sent their HELLO
+	maxConns            = 4096 // connections that have sent HELLO
 	acceptRetryDelay    = 50 * time.Millisecond
-	tlsHandshakeTimeout = 2 * time.Second  // a client that speaks TLS says so
-	helloTimeout        = 5 * time.Second  // it says who it is
-	lineTimeout         = 15 * time.Second // a line arrives that has begun, or an answer is taken
+	tlsHandshakeTimeout = 2 * time.Second  // for a client to complete the TLS handshake
+	helloTimeout        = 5 * time.Second  // for a client to send HELLO
+	lineTimeout         = 15 * time.Second // to read the rest of a line, or to write a reply
 )
 
 const tooManyConnsText = "this master has reached its connection limit: close some, or use another master"
 
 var errPlaintext = clientError("this master requires TLS: use a URL that begins with tcp+tls://, or pass tlsOptions to the library for Node.js")
 
-// Config is what the port needs.
+// Config configures a Server.
 type Config struct {
-	// Node is the master. API is its HTTP API, which sends requests on to the leader.
+	// Node is the local master. API is its HTTP API, which forwards requests to the leader.
 	Node *cluster.Node
 	API  http.Handler
-	// Callers tells who makes a call, as the master's other ports do.
+	// Callers authenticates and authorizes clients. The master's other ports use it too.
 	Callers *auth.Authenticator
-	// Name and Version of the master.
+	// Name and Version are the master's name and version.
 	Name, Version string
-	// Passwords returns what clients can prove by the hash in their HELLO. With a Gate each is a token,
-	// whose permissions they get. Without one there are no permissions. If it is nil, nobody is asked.
+	// Passwords returns the passwords that a client may authenticate with in HELLO. With a
+	// Negotiator, each password is a token, and the client gets its permissions. Without a
+	// Negotiator, permissions are not checked. If Passwords is nil, no password is required.
 	Passwords func() []string
-	// MaxPayload is the size limit of a job in bytes, as the API has it.
+	// MaxPayload is the size limit of a job in bytes. It should equal the API's limit.
 	MaxPayload int
-	// Silence is how long a process that has disconnected keeps its jobs. The default is 75 seconds.
+	// Silence is how long a disconnected process keeps its jobs. The default is 75 seconds.
 	Silence time.Duration
-	// Negotiator makes the port speak TLS; nil: plain text.
+	// Negotiator enables TLS on the port. If it is nil, the port uses plaintext.
 	Negotiator *trust.Negotiator
-	// Owner is the only user, besides root, whose programs are answered; nil: all are.
+	// Owner is the only local user, besides root, who may connect. If it is nil, every user may.
 	Owner  *localuser.Owner
 	Logger *slog.Logger
 }
 
-// Server answers on one master's port.
+// Server serves the Faktory protocol on one master.
 type Server struct {
 	cfg         Config
-	ctx         context.Context // of connections
+	ctx         context.Context // the parent context of connections
 	cancelConns context.CancelFunc
-	pollCtx     context.Context // of polls, which give back what no client takes any more
+	pollCtx     context.Context // the parent context of polls; outlives ctx, to release undelivered jobs
 	cancelPolls context.CancelFunc
 	wg          sync.WaitGroup
 	startTime   time.Time
@@ -68,8 +69,8 @@ type Server struct {
 	recent      recentAttempts
 
 	connCount, commandCount atomic.Int64
-	observedIndex           atomic.Uint64 // the highest index of the log that an answer has shown
-	bufferedBytes           atomic.Int64  // bytes of lines that are read or carried out
+	observedIndex           atomic.Uint64 // the highest log index in any API response
+	bufferedBytes           atomic.Int64  // the size of the lines being read or executed
 
 	mu        sync.Mutex
 	closed    bool
@@ -78,7 +79,7 @@ type Server struct {
 	processes map[processKey]*workerProcess
 }
 
-// NewServer returns a server; Serve starts it.
+// NewServer returns a server. Call Serve to start it.
 func NewServer(cfg Config) *Server {
 	cfg.Silence, cfg.MaxPayload = cmp.Or(cfg.Silence, defaultSilence), cmp.Or(cfg.MaxPayload, fsm.MaxPayload)
 	s := &Server{cfg: cfg, startTime: time.Now(), conns: map[net.Conn]struct{}{}, processes: map[processKey]*workerProcess{}}
@@ -87,7 +88,7 @@ func NewServer(cfg Config) *Server {
 	return s
 }
 
-// Serve answers on l until Stop or Close.
+// Serve accepts connections on l until Stop or Close is called.
 func (s *Server) Serve(l net.Listener) error {
 	s.mu.Lock()
 	s.listener = l
@@ -108,7 +109,7 @@ func (s *Server) Serve(l net.Listener) error {
 			return nil
 		case errors.Is(err, net.ErrClosed):
 			return err
-		default: // file descriptors or memory have run out, and clients wait in the listener's backlog
+		default: // out of file descriptors or memory; clients wait in the listener's backlog
 			if time.Since(lastWarning) > time.Minute {
 				lastWarning = time.Now()
 				s.cfg.Logger.Warn("cannot accept Faktory connections at present", "err", err)
@@ -133,7 +134,8 @@ func (s *Server) Serve(l net.Listener) error {
 func (s *Server) trackConn(c net.Conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// Connections above maxConns are told why. With a gate, its budget bounds the unauthenticated ones.
+	// Accept more than maxConns connections, so that the excess ones get an error reply. With a
+	// Negotiator, its budget limits the unauthenticated connections instead.
 	if s.closed || (s.cfg.Negotiator == nil && len(s.conns) >= 2*maxConns) {
 		return false
 	}
@@ -148,11 +150,11 @@ func (s *Server) closeConn(c net.Conn) {
 	delete(s.conns, c)
 }
 
-// serveConn lets a connection in, and answers its commands.
+// serveConn authenticates a connection, and then executes its commands.
 func (s *Server) serveConn(raw net.Conn) {
 	c, err := s.secureConn(raw)
 	if c != nil {
-		defer c.Close() // the gate forgets the connection
+		defer c.Close() // also makes the Negotiator forget the connection
 	}
 	if err != nil {
 		if text := clientErrorText(err); text != "" {
@@ -180,9 +182,10 @@ func (s *Server) serveConn(raw net.Conn) {
 	conn.serve(s.ctx)
 }
 
-// secureConn finds out who has made a connection. Where there is a cluster key, that takes TLS: clients
-// of plain text wait for a greeting, and are told. The caller closes a connection that is returned,
-// also with an error.
+// secureConn checks the peer at the transport level. Without a cluster key it checks the local
+// user. With a key it requires TLS. A plaintext client waits for the greeting, so the handshake
+// times out and secureConn returns errPlaintext. The caller must close a non-nil connection, even
+// if there is an error.
 func (s *Server) secureConn(raw net.Conn) (net.Conn, error) {
 	if s.cfg.Negotiator == nil {
 		own, err := s.cfg.Owner.Owns(raw)
@@ -207,8 +210,8 @@ func (s *Server) secureConn(raw net.Conn) (net.Conn, error) {
 	return c, c.SetDeadline(time.Time{})
 }
 
-// Stop closes the listener and every connection. Jobs that no client has taken are given back until ctx
-// is done.
+// Stop closes the listener and every connection. It then waits for undelivered jobs to be released,
+// until ctx is done.
 func (s *Server) Stop(ctx context.Context) {
 	s.cancelConns()
 	s.mu.Lock()
@@ -224,7 +227,7 @@ func (s *Server) Stop(ctx context.Context) {
 	s.wg.Wait()
 }
 
-// Close closes the listener and every connection at once.
+// Close closes the listener and every connection, without releasing undelivered jobs.
 func (s *Server) Close() {
 	s.cancelPolls()
 	s.Stop(context.Background())

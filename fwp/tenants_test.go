@@ -9,7 +9,8 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// TestTenantsSeeNothingOfEachOther plays every command as two tenants.
+// TestTenantsSeeNothingOfEachOther sends every command as each of two tenants, and checks that no
+// reply mentions the other tenant.
 func TestTenantsSeeNothingOfEachOther(t *testing.T) {
 	key, err := trust.ParseKey(trust.NewKey())
 	if err != nil {

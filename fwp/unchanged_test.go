@@ -16,7 +16,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Faktory accepts these jobs, and a worker gets their fields as they were pushed.
+// Faktory accepts these unusual jobs, so Taskraft must too. A worker gets their fields as they were
+// pushed.
 func TestUnusualJobsRoundTrip(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
 	c, _ := m.dial(t)
@@ -94,7 +95,7 @@ func TestActiveJob(t *testing.T) {
 	}
 }
 
-// A process keeps its job while it is connected, whether or not it sends BEAT. After a crash it loses it.
+// A connected process keeps its job whether or not it sends BEAT. A crashed process loses its job.
 func TestBusyWorkerKeepsItsJob(t *testing.T) {
 	m := startMasters(t, 1, func(c *fwp.Config) { c.Silence = time.Second })[0]
 	busy, crashes, brief, next := m.dialWorker(t, "busy"), m.dialWorker(t, "crashes"), m.dialWorker(t, "brief"), m.dialWorker(t, "next")
@@ -103,7 +104,7 @@ func TestBusyWorkerKeepsItsJob(t *testing.T) {
 		c.fetch("default")
 	}
 	busy.expect("+OK", `BEAT {"wid":"busy"}`)
-	brief.Close() // it connects for each command
+	brief.Close() // this process opens a connection for each command
 	m.dialWorker(t, "brief").expect("+OK", `BEAT {"wid":"brief"}`, "END")
 	crashes.expect("+OK", `BEAT {"wid":"crashes"}`)
 	crashes.Close()
@@ -114,7 +115,7 @@ func TestBusyWorkerKeepsItsJob(t *testing.T) {
 	busy.expect("+OK", `ACK {"jid":"job-of-busy"}`)
 }
 
-// A report does not count once its job has timed out or another worker has received it.
+// A report is rejected once its job has timed out or another worker has received the job.
 func TestLateReportIsRejected(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
 	queues := taskraftv1.NewQueueServiceClient(m.api)
@@ -145,7 +146,7 @@ func TestLateReportIsRejected(t *testing.T) {
 	first.expect("-ERR job passed-on is no longer reserved", `ACK {"jid":"passed-on"}`)
 }
 
-// A line full of tiny values is rejected before they are decoded.
+// A line full of tiny values is rejected before the values are decoded.
 func TestLongListsTakeLittleMemory(t *testing.T) {
 	c := startMasters(t, 1, nil)[0].dialWorker(t, "floods")
 	zeros, texts := strings.Repeat("0,", 2_000_000)+"0", strings.Repeat(`"",`, 1_300_000)+`""`
@@ -168,7 +169,8 @@ func TestLongListsTakeLittleMemory(t *testing.T) {
 	}
 }
 
-// Faktory keeps scheduled jobs and retries outside their queue, so they survive its removal. Its pause does not.
+// Faktory stores scheduled jobs and retries outside their queue, so they survive QUEUE REMOVE.
+// Removing a paused queue resumes it.
 func TestQueueRemove(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
 	c := m.dialWorker(t, "worker-a")

@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// What the specification says of a job's life: pushed, fetched, and reported on.
+// A job is pushed, fetched and reported on as Faktory's specification describes.
 func TestJobLifecycle(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
 	c, hi := m.dial(t)
@@ -26,10 +26,10 @@ func TestJobLifecycle(t *testing.T) {
 	if s := fmt.Sprint(j["created_at"], j["enqueued_at"], j["custom"]); strings.Contains(s, "nil") || !strings.Contains(s, "rate:1.5") {
 		t.Errorf("fetched %v", j)
 	}
-	c.expect("+OK", `ACK {"jid":"0123456789"}`, `ACK {"jid":"0123456789"}`) // a repeat does no harm
+	c.expect("+OK", `ACK {"jid":"0123456789"}`, `ACK {"jid":"0123456789"}`) // a duplicate ACK succeeds
 	c.expect("+OK", `ACK {"jid":"never-was"}`)
 	c.expect("-ERR no job has the jid never-was", `FAIL {"jid":"never-was"}`)
-	// The id may be used again once its job has ended.
+	// A jid may be reused once its job has finished.
 	c.expect("+OK", `PUSH {"jid":"0123456789","jobtype":"Send","args":[2],"retry":2,"backtrace":1}`)
 	c.fetch("default")
 	c.expect("+OK", `FAIL {"jid":"0123456789","errtype":"IOError","message":"no: such host","backtrace":["a.rb:1","b.rb:2"]}`)
@@ -40,7 +40,7 @@ func TestJobLifecycle(t *testing.T) {
 	}
 }
 
-// A retried job says what its last attempt came to.
+// A retried job describes the failure of its previous attempt.
 func TestRetriedJobHasLastFailure(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
 	if _, err := taskraftv1.NewQueueServiceClient(m.api).UpdateQueue(t.Context(), setBackoffRequest("default", 5*time.Millisecond)); err != nil {
@@ -64,7 +64,6 @@ func TestRetriedJobHasLastFailure(t *testing.T) {
 	}
 }
 
-// The fields of a job become those of a task.
 func TestJobFieldsMapToTask(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
 	c, _ := m.dial(t)
@@ -90,7 +89,7 @@ func TestJobFieldsMapToTask(t *testing.T) {
 	}
 }
 
-// What cannot be done is refused, with the cause.
+// An invalid or unsupported command gets an error reply that gives the reason.
 func TestInvalidCommandsAreRejected(t *testing.T) {
 	c := startMasters(t, 1, nil)[0].dialWorker(t, "refused")
 	for line, why := range map[string]string{
@@ -119,7 +118,7 @@ func TestInvalidCommandsAreRejected(t *testing.T) {
 	c.expect("-ERR a line has at most", "PUSH "+strings.Repeat("x", 5<<20))
 }
 
-// A list of jobs is accepted but for those that are refused.
+// PUSHB rejects the invalid jobs of a list, and accepts the rest.
 func TestPushBatch(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
 	c := m.dialWorker(t, "pushes")
@@ -139,7 +138,7 @@ func TestPushBatch(t *testing.T) {
 	c.expect("{}", "PUSHB []")
 }
 
-// Queues are tried in their order; then a job of any is waited for.
+// FETCH tries its queues in order, and then waits for a job in any of them.
 func TestFetchRespectsQueueOrder(t *testing.T) {
 	m := startMasters(t, 1, nil)[0]
 	c, other := m.dialWorker(t, "orders"), m.dialWorker(t, "orders")
@@ -155,7 +154,7 @@ func TestFetchRespectsQueueOrder(t *testing.T) {
 	if j := c.fetch("critical default bulk"); j != nil || time.Since(began) < 1900*time.Millisecond {
 		t.Errorf("got %v after %v, want nothing after 2 s", j, time.Since(began))
 	}
-	// Connections of one process that want different queues do not hold each other up.
+	// Connections of one process that fetch from different queues do not block each other.
 	waits := make(chan map[string]any)
 	go func() { waits <- other.fetch("none") }()
 	for i := range 3 {
@@ -169,7 +168,7 @@ func TestFetchRespectsQueueOrder(t *testing.T) {
 	}
 }
 
-// Of jobs that are to be unique, only one lives.
+// Of several equal jobs with unique_for, only one can be unfinished at a time.
 func TestUniqueJobs(t *testing.T) {
 	c := startMasters(t, 1, nil)[0].dialWorker(t, "unique")
 	job := func(jid, args, custom string) string {
@@ -183,6 +182,6 @@ func TestUniqueJobs(t *testing.T) {
 	for range 3 {
 		c.fetch("default")
 	}
-	c.expect("-NOTUNIQUE ", "PUSH "+job("unique-6", "[1]", "")) // it runs
+	c.expect("-NOTUNIQUE ", "PUSH "+job("unique-6", "[1]", "")) // the equal job is running
 	c.expect("+OK", "PUSH "+job("unique-7", "[3]", ""), `ACK {"jid":"unique-2"}`, "PUSH "+job("unique-8", "[1]", ""))
 }

@@ -21,13 +21,14 @@ type Frontend interface {
 	Close()
 }
 
-// Frontends are the protocols that a master translates to calls of its gRPC server. Each is
-// nil unless its port is open.
+// Frontends are the servers that translate other protocols to calls of the master's gRPC server.
+// Each is nil unless its port is open.
 type Frontends struct{ HTTP, FWP Frontend }
 
-// edge is the servers on the client ports, from their start until they are closed.
+// edge is the set of running servers on the client ports. A master replaces it after each period of
+// isolation.
 type edge struct {
-	servers []Frontend // each calls the handlers of the one before it
+	servers []Frontend // each server calls the handlers of the previous one
 	failed  chan error
 	serving sync.WaitGroup
 }
@@ -68,7 +69,7 @@ func (e *edge) stop(ctx context.Context) {
 	e.serving.Wait()
 }
 
-// close is stop without a wait for running calls.
+// close is like stop, but does not wait for running calls.
 func (e *edge) close() {
 	for _, f := range slices.Backward(e.servers) {
 		f.Close()

@@ -16,7 +16,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// joinTimeout is how long a master that joins looks for the cluster's leader.
+// joinTimeout is how long a joining master searches for the cluster's leader.
 const joinTimeout = 30 * time.Second
 
 // Join returns a function for cluster.Config.Join that asks a running cluster to add this master.
@@ -52,7 +52,8 @@ func toAdmission(resp *taskraftv1.AddMemberResponse) cluster.Admission {
 	return a
 }
 
-// explainJoinError explains a refusal to a master that wants to join.
+// explainJoinError converts the error of AddMember to a fault, and adds advice for the operator
+// where it can.
 func explainJoinError(err error, j cluster.Joiner) error {
 	e, ok := errors.AsType[*client.Error](err)
 	switch {
@@ -68,7 +69,8 @@ func explainJoinError(err error, j cluster.Joiner) error {
 	return &fault.Error{Kind: fault.Identity, Err: fmt.Errorf("join the cluster: %w", err)}
 }
 
-// unreachableError is the leader's fault.ErrUnreachable.
+// unreachableError reports that the leader could not reach the joining master. It matches
+// fault.ErrUnreachable.
 type unreachableError struct{ error }
 
 func (e unreachableError) Unwrap() []error { return []error{e.error, fault.ErrUnreachable} }

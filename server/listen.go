@@ -12,7 +12,7 @@ type Addrs struct{ GRPC, HTTP, FWP string }
 
 // Listeners are a master's bound client ports.
 type Listeners struct {
-	grpc, http, fwp net.Listener // nil: not opened
+	grpc, http, fwp net.Listener // nil if the port is not opened
 	addrs           Addrs
 }
 

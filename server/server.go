@@ -74,7 +74,7 @@ func (s *Server) Err() error {
 	return s.err
 }
 
-// Stop shuts the master down gracefully and waits for that.
+// Stop shuts the master down gracefully, and waits until it has stopped.
 func (s *Server) Stop() error {
 	s.Shutdown()
 	return s.Err()
@@ -116,8 +116,8 @@ func (s *Server) run(ctx context.Context) error {
 	}
 }
 
-// stop stops the node before the edge, because the node transfers leadership and tells open
-// streams where to go.
+// stop stops the node before the edge, because the node transfers leadership and redirects open
+// streams to the new leader.
 func (s *Server) stop() error {
 	if s.cfg.Stopping != nil {
 		s.cfg.Stopping()

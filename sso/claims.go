@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/wildcard"
 )
 
-// claims are those of an ID token, or of a UserInfo response.
+// claims holds the claims of an ID token or of a UserInfo response.
 type claims map[string]any
 
 // UnmarshalJSON keeps numbers exact.
@@ -20,7 +20,8 @@ func (c *claims) UnmarshalJSON(data []byte) error {
 	return d.Decode((*map[string]any)(c))
 }
 
-// lookup returns a claim, or nil. Dots lead into objects, as in realm_access.roles, unless they are part of a name.
+// lookup returns a claim, or nil. A dot in path selects a field of a nested object, as in
+// realm_access.roles, unless the dot is part of a claim's name.
 func (c claims) lookup(path string) any {
 	if value, ok := c[path]; ok {
 		return value
@@ -50,20 +51,22 @@ func (c claims) values(name string) (texts []string) {
 
 func (c claims) isTrue(name string) bool { return slices.Contains(c.values(name), "true") }
 
-// isDistributed reports whether the provider has left out a claim that the person has, and has sent a reference to
-// another service instead (OpenID Connect Core 5.6.2). Entra ID does so for people in too many groups.
+// isDistributed reports whether the provider has omitted a claim that the user has, and sent a
+// reference to another service instead (OpenID Connect Core 5.6.2). Entra ID does so for users in
+// too many groups.
 func (c claims) isDistributed(name string) bool {
 	references, _ := c["_claim_names"].(map[string]any)
 	outer, _, _ := strings.Cut(name, ".")
 	return references[name] != nil || references[outer] != nil || (name == "groups" && c.isTrue("hasgroups"))
 }
 
-// matchesRule reports whether a value satisfies that of a rule.
+// matchesRule reports whether a claim's value matches want, the value of a rule. If isPattern is
+// set, want may contain wildcards.
 func matchesRule(want string, isPattern bool, value string) bool {
 	if !isPattern {
 		return value == want
 	}
-	if strings.Contains(want, "@") && strings.Count(value, "@") != 1 { // as in a@evil.example@example.com
+	if strings.Contains(want, "@") && strings.Count(value, "@") != 1 { // reject addresses such as a@evil.example@example.com
 		return false
 	}
 	return wildcard.Match(want, value)

@@ -14,8 +14,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// oauthClient always has an AuthStyle. Without one, the library would send the code again after any error, and
-// report only the second.
+// oauthClient returns the OAuth 2 configuration for an issuer. It always sets AuthStyle. Otherwise
+// the library would send the code again after any error, and report only the second error.
 func oauthClient(issuer *fsmpb.Issuer) *oauth2.Config {
 	return &oauth2.Config{
 		ClientID: issuer.ClientId, RedirectURL: issuer.RedirectUrl, Scopes: append([]string{oidc.ScopeOpenID}, issuer.Scopes...),
@@ -50,8 +50,9 @@ func (s SignIn) exchange(ctx context.Context, issuer *fsmpb.Issuer, f flowState,
 		"and that the client secret in --oidc-secret-file is right on every master and has not expired", detail)
 }
 
-// redeem sends a secret in the header, and if the provider objects to that, in the body. Discovery does not say for
-// which of them the client is registered.
+// redeem sends the code to the token endpoint. It passes the client secret in the header, and
+// retries with the secret in the body if the provider rejects that. Discovery does not reveal which
+// method the client is registered for.
 func redeem(ctx context.Context, issuer *fsmpb.Issuer, secret, code, verifier string) (*oauth2.Token, error) {
 	send := func(style oauth2.AuthStyle) (*oauth2.Token, error) {
 		client := oauthClient(issuer)
@@ -69,18 +70,19 @@ func redeem(ctx context.Context, issuer *fsmpb.Issuer, secret, code, verifier st
 	}
 	tokens, errInBody := send(oauth2.AuthStyleInParams)
 	if errInBody != nil {
-		return nil, err // the first request may have used up the code
+		return nil, err // report the first error, because the first request may have consumed the code
 	}
 	return tokens, nil
 }
 
-// isClientAuthError reports whether an error of the token endpoint is about the client's credentials (RFC 6749 section 5.2).
+// isClientAuthError reports whether an error of the token endpoint is about the client's
+// credentials (RFC 6749 section 5.2).
 func isClientAuthError(tokenErr *oauth2.RetrieveError) bool {
 	return tokenErr.ErrorCode == "invalid_client" || tokenErr.ErrorCode == "unauthorized_client" || tokenErr.Response.StatusCode == http.StatusUnauthorized
 }
 
-// describeTokenError quotes an error of the token endpoint. It leaves out the response's body and the request's secrets,
-// which some providers repeat.
+// describeTokenError formats an error of the token endpoint for a message. It omits the response
+// body and redacts secrets, because some providers echo the request.
 func describeTokenError(tokenErr *oauth2.RetrieveError, secrets ...string) string {
 	description := tokenErr.ErrorDescription
 	for _, secret := range secrets {

@@ -23,11 +23,11 @@ import (
 	"github.com/taskraft/taskraft/sso/ssotest"
 )
 
-// fakeNode is a leader without Raft, whose provider is reached without a network.
+// fakeNode is a leader without Raft. It calls its provider in memory, without a network.
 type fakeNode struct {
 	*Service
 	idp       *ssotest.Provider
-	overrides map[string]http.HandlerFunc // the provider's endpoints that a test answers, by path
+	overrides map[string]http.HandlerFunc // replaces endpoints of the provider, by path
 	level     uint32
 	signIn    SignIn
 
@@ -103,7 +103,8 @@ func (n *fakeNode) HandleCalls(_ string, h func(context.Context, []byte) ([]byte
 	n.handler = h
 }
 
-// verifyResult returns ISSUER/SUBJECT, or the reason and the message of a rejection.
+// verifyResult verifies a JWT, and returns ISSUER/SUBJECT, or the reason and the message of the
+// rejection.
 func (n *fakeNode) verifyResult(jwt string) string {
 	tokens, _ := n.Tokens()
 	b, _, err := n.Verify(jwt, tokens)
@@ -130,8 +131,8 @@ func (n *fakeNode) bind(t testing.TB, name, issuer, subject string) {
 	}
 }
 
-// signInAs runs the flow like a browser. It returns the person's name, claims and addresses with any warning, or the
-// reason and the message of a rejection.
+// signInAs runs the flow like a browser. It returns the user's name, claims and addresses with any
+// warning, or the reason and the message of a rejection.
 func (n *fakeNode) signInAs(t testing.TB, idToken, userInfo ssotest.Claims) string {
 	n.idp.SetUser(idToken, userInfo)
 	atProvider := httptest.NewRequest(http.MethodGet, must(n.signIn.Begin("corp", "browser", "/ui/", false)), nil)

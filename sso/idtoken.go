@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/auth"
 )
 
-// identify exchanges an authorization code for the person's claims. A warning names trouble at the provider that does
-// not prevent the sign-in.
+// identify exchanges an authorization code for the user's claims. A warning describes a failure of
+// the provider that does not prevent the sign-in.
 func (s SignIn) identify(ctx context.Context, issuer *fsmpb.Issuer, f flowState, code string) (user userClaims, warning string, err error) {
 	tokens, err := s.exchange(ctx, issuer, f, code)
 	if err != nil {
@@ -36,7 +36,8 @@ func (s SignIn) identify(ctx context.Context, issuer *fsmpb.Issuer, f flowState,
 	return user, warning, err
 }
 
-// verifyWithKeyRefresh runs a verification, and runs it again with newly fetched keys if the JWT has an unknown key.
+// verifyWithKeyRefresh calls verify. If the JWT may be signed with a new key, it has the leader
+// fetch the issuer's keys, and calls verify again.
 func (s SignIn) verifyWithKeyRefresh(ctx context.Context, issuer *fsmpb.Issuer, verify func(*fsmpb.Issuer) error) error {
 	err := verify(issuer)
 	if !auth.MayBeNewKey(err) {
@@ -55,8 +56,9 @@ func (s SignIn) verifyWithKeyRefresh(ctx context.Context, issuer *fsmpb.Issuer, 
 	return err
 }
 
-// verifyIDToken applies OpenID Connect Core 3.1.3.7. Its rules on encryption, acr and auth_time concern features
-// that the flow does not request. The nonce also limits the token's age to FlowTimeout.
+// verifyIDToken validates an ID token as OpenID Connect Core 3.1.3.7 specifies. It skips the rules
+// on encryption, acr and auth_time, which concern features that the flow does not request. The
+// nonce also limits the token's age to FlowTimeout.
 func verifyIDToken(raw string, issuer *fsmpb.Issuer, nonce string) (userClaims, error) {
 	u, err := parseJWT(raw)
 	if err != nil {

@@ -20,10 +20,11 @@ import (
 const (
 	// clockLeeway is how far the clocks of a provider and a master may differ.
 	clockLeeway     = time.Minute
-	maxSubjectBytes = 512 // bytes
+	maxSubjectBytes = 512
 )
 
-// unverifiedJWT is a parsed JWT. Before verify has succeeded, its fields only choose an issuer and a key.
+// unverifiedJWT is a parsed JWT. Until verify has succeeded, its fields may be used only to choose
+// an issuer and a key.
 type unverifiedJWT struct {
 	raw    string
 	header jose.Header
@@ -40,7 +41,7 @@ func parseJWT(raw string) (*unverifiedJWT, error) {
 	}
 	u := &unverifiedJWT{raw: raw}
 	if err != nil || token.UnsafeClaimsWithoutVerification(&u.Claims) != nil {
-		return nil, rejectionError("the JWT is malformed") // the library's error may quote it
+		return nil, rejectionError("the JWT is malformed") // omit the library's error, which may quote the JWT
 	}
 	u.header = token.Headers[0]
 	return u, nil
@@ -53,8 +54,11 @@ func (u *unverifiedJWT) verify(issuer *fsmpb.Issuer, audience string) (*oidc.IDT
 		return nil, err
 	}
 	token, err := oidc.NewVerifier(issuer.Url, verifiedPayload(payload), &oidc.Config{
-		ClientID: audience, SupportedSigningAlgs: []string{u.header.Algorithm}, // parse has restricted it
-		SkipExpiryCheck: true, // it has no leeway for exp, and five minutes for nbf
+		// parseJWT has already restricted the algorithm
+		ClientID: audience, SupportedSigningAlgs: []string{u.header.Algorithm},
+		// the library allows no leeway for exp and five minutes for nbf, so the times are checked
+		// below
+		SkipExpiryCheck: true,
 	}).Verify(context.Background(), u.raw)
 	switch {
 	case err != nil:
@@ -73,7 +77,7 @@ func (u *unverifiedJWT) verify(issuer *fsmpb.Issuer, audience string) (*oidc.IDT
 	return token, nil
 }
 
-// verifySignature checks only the signature. Errors are *auth.Rejection.
+// verifySignature checks only the signature, and returns the payload. Errors are *auth.Rejection.
 func (u *unverifiedJWT) verifySignature(ctx context.Context, issuer *fsmpb.Issuer) ([]byte, error) {
 	keys, matchedID := candidateKeys(issuer, u.header)
 	payload, err := (&oidc.StaticKeySet{PublicKeys: keys}).VerifySignature(ctx, u.raw)
@@ -86,7 +90,8 @@ func (u *unverifiedJWT) verifySignature(ctx context.Context, issuer *fsmpb.Issue
 	return nil, auth.ErrUnknownKey
 }
 
-// verifiedPayload is the result of verifySignature, so that the verifier does not check the signature again.
+// verifiedPayload is a payload that verifySignature has returned. It stands in for a key set, so
+// that the verifier does not check the signature again.
 type verifiedPayload []byte
 
 // VerifySignature implements oidc.KeySet.

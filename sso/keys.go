@@ -15,19 +15,22 @@ import (
 
 const (
 	maxKeys     = 64
-	maxKeyBytes = 2 << 10 // bytes of JSON, enough for RSA with 8,192 bits
+	maxKeyBytes = 2 << 10 // as JSON; enough for an 8,192-bit RSA key
 	minRSABits  = 2048
 )
 
-// allowedAlgorithms are the asymmetric ones. With HMAC, anybody who has the public key could sign.
+// allowedAlgorithms lists only asymmetric algorithms. With HMAC, anyone who has the public key
+// could sign.
 var allowedAlgorithms = []jose.SignatureAlgorithm{
 	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
 }
 
-// ParseKeys returns the public signing keys of a JSON Web Key Set, as an issuer stores them.
+// ParseKeys returns the public signing keys of a JSON Web Key Set, in the form in which an issuer
+// stores them.
 func (*Service) ParseKeys(set []byte) ([]string, error) { return parseKeys(set) }
 
-// parseKeys skips the keys that it cannot use, as RFC 7517 section 5 advises. It drops certificates and private parts.
+// parseKeys implements ParseKeys. It skips unusable keys, as RFC 7517 section 5 advises, and strips
+// certificates and private key material.
 func parseKeys(data []byte) ([]string, error) {
 	var set struct{ Keys []json.RawMessage }
 	if err := json.Unmarshal(data, &set); err != nil {
@@ -61,7 +64,8 @@ func isSigningKey(k jose.JSONWebKey) bool {
 	return k.Valid() && (k.Use == "" || k.Use == "sig") && (k.Algorithm == "" || slices.Contains(allowedAlgorithms, jose.SignatureAlgorithm(k.Algorithm)))
 }
 
-// candidateKeys returns the keys of an issuer that may have signed a JWT, and whether the JWT names one by its id.
+// candidateKeys returns the keys of an issuer that may have signed a JWT, and whether the JWT's key
+// id matches one of the issuer's keys.
 func candidateKeys(issuer *fsmpb.Issuer, h jose.Header) (keys []crypto.PublicKey, matchedID bool) {
 	for _, text := range issuer.Keys {
 		var k jose.JSONWebKey

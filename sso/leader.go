@@ -17,7 +17,7 @@ import (
 
 const serviceName = "sso"
 
-// Node is a master; *cluster.Node implements it.
+// Node is the part of a master that this package uses. *cluster.Node implements it.
 type Node interface {
 	Tokens() (*fsm.Tokens, <-chan struct{})
 	FeatureLevel() uint32
@@ -45,17 +45,19 @@ func New(node Node, log *slog.Logger) *Service {
 	return s
 }
 
-// leaderRequest is safe to repeat. It travels between masters of different versions, so its names are frozen.
+// leaderRequest is a request from any master to the leader, and is safe to retry. Masters of
+// different versions exchange it, so its JSON names are frozen.
 type leaderRequest struct {
-	FetchKeys string `json:"fetch_keys,omitempty"` // an issuer's name
-	Command   []byte `json:"command,omitempty"`    // a login or a logout
+	FetchKeys string `json:"fetch_keys,omitempty"` // the name of an issuer
+	Command   []byte `json:"command,omitempty"`    // an encoded login or logout command
 }
 
-// fetchFailed is the outcome of a request for keys if the provider has not delivered them. Older masters answer
-// every such request with fsm.Accepted.
+// fetchFailed is the outcome of a FetchKeys request if the leader could not get the keys from the
+// provider. Older masters respond to every such request with fsm.Accepted.
 const fetchFailed = fsm.NoIssuer
 
-// callLeader returns once this master has applied the request's effect.
+// callLeader sends a request to the leader, and returns once this master has applied the request's
+// effect.
 func callLeader(ctx context.Context, node Node, r leaderRequest) (outcome fsm.Outcome, err error) {
 	request, err := json.Marshal(r)
 	if err != nil {
@@ -77,7 +79,7 @@ func propose(ctx context.Context, node Node, cmd *fsmpb.Command) (fsm.Outcome, e
 	return callLeader(ctx, node, leaderRequest{Command: data})
 }
 
-// handleLeaderRequest runs on the leader.
+// handleLeaderRequest serves a leaderRequest on the leader.
 func (s *Service) handleLeaderRequest(ctx context.Context, request []byte) ([]byte, error) {
 	var r leaderRequest
 	if err := json.Unmarshal(request, &r); err != nil {

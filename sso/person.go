@@ -13,19 +13,20 @@ import (
 )
 
 const (
-	maxAddresses    = 4   // of one sign-in
-	maxAddressBytes = 254 // bytes (RFC 5321)
+	maxAddresses    = 4   // per sign-in
+	maxAddressBytes = 254 // from RFC 5321
 )
 
-// userClaims is somebody who has signed in. The sources stay apart, so that one cannot verify the other's email address.
+// userClaims holds the claims of a user who has signed in. It keeps their sources separate, so that
+// email_verified in one source cannot vouch for an address in the other.
 type userClaims struct {
 	issuer  *fsmpb.Issuer
 	subject string
-	sources []claims // the ID token, and perhaps UserInfo
+	sources []claims // the ID token, and possibly the UserInfo response
 }
 
-// trustedEmails returns the addresses that rules can match, in lower case. Anybody can type an unverified address, so
-// that needs the issuer's consent.
+// trustedEmails returns the addresses that rules can match, in lower case. Anyone can enter any
+// address at a provider, so an unverified address counts only if the issuer allows it.
 func (u userClaims) trustedEmails() (addresses []string) {
 	for _, c := range u.sources {
 		address, _ := c["email"].(string)
@@ -36,7 +37,8 @@ func (u userClaims) trustedEmails() (addresses []string) {
 	return addresses
 }
 
-// addresses returns those by which an administrator may know the person, verified or not. They grant nothing.
+// addresses returns the addresses by which an administrator may identify the user, whether verified
+// or not. They grant no access.
 func (u userClaims) addresses() (all []string) {
 	for _, name := range slices.Concat([]string{"email"}, people.UsernameClaims) {
 		for _, value := range u.values(name) {
@@ -66,7 +68,8 @@ func (u userClaims) lookup(name string) any {
 	return nil
 }
 
-// tokenName proposes a token's name. Only a trusted address appears as it is.
+// tokenName proposes a name for the user's token. Only a trusted email address is used unchanged.
+// Any other name is qualified with the issuer.
 func (u userClaims) tokenName() string {
 	if address := cmp.Or(u.trustedEmails()...); strings.Contains(address, "@") {
 		return people.NameByAddress(address)
@@ -78,7 +81,7 @@ func (u userClaims) tokenName() string {
 	return people.NameAtIssuer(cmp.Or(append(usernames, u.subject)...), u.issuer.Name)
 }
 
-// matchedRules returns the claims of the rules that apply.
+// matchedRules returns the Claim, in the form name=value, of each rule that matches the user.
 func (u userClaims) matchedRules() (matched []string) {
 	for _, rule := range u.issuer.Rules {
 		name, want, _ := strings.Cut(rule.Claim, "=")
@@ -103,7 +106,8 @@ func (u userClaims) ruleClaims() (names []string) {
 	return names
 }
 
-// missingClaims returns the claims that have a rule, and that the provider has not sent in a usable form.
+// missingClaims returns the claims that have a rule, and that the provider has not sent in a usable
+// form.
 func (u userClaims) missingClaims() []string {
 	return slices.DeleteFunc(u.ruleClaims(), func(name string) bool {
 		if name == "email" {
@@ -113,14 +117,15 @@ func (u userClaims) missingClaims() []string {
 	})
 }
 
-// withheldClaims returns the missing claims that the person does have, according to the provider.
+// withheldClaims returns the missing claims that the user does have, according to the provider.
 func (u userClaims) withheldClaims() []string {
 	return slices.DeleteFunc(u.missingClaims(), func(name string) bool {
 		return !slices.ContainsFunc(u.sources, func(c claims) bool { return c.isDistributed(name) })
 	})
 }
 
-// explainMismatch explains why no rule applies. It shows the person's own values, and not those of the rules.
+// explainMismatch explains why no rule matches. It shows the user's own values, and does not reveal
+// those of the rules.
 func (u userClaims) explainMismatch() string {
 	var causes []string
 	for _, name := range u.ruleClaims() {
@@ -130,7 +135,7 @@ func (u userClaims) explainMismatch() string {
 		case name == "email" && len(u.trustedEmails()) == 0:
 			causes = append(causes, "the email address is not verified (see taskraft issuer set --allow-unverified-email)")
 		default:
-			text, _ := json.Marshal(value) // it was decoded from JSON
+			text, _ := json.Marshal(value) // cannot fail: the value was decoded from JSON
 			causes = append(causes, fmt.Sprintf("no rule matches %s=%.300s", name, text))
 		}
 	}

@@ -19,11 +19,12 @@ import (
 
 const (
 	providerTimeout  = 8 * time.Second // for one request, and for a whole discovery
-	maxResponseBytes = 1 << 20         // bytes
-	maxEndpointBytes = 2 << 10         // bytes of a URL
+	maxResponseBytes = 1 << 20
+	maxEndpointBytes = 2 << 10 // the length of a URL
 )
 
-// newTransport is a variable because tests in virtual time cannot use sockets.
+// newTransport returns a transport that trusts an issuer's CA. It is a variable because tests in
+// virtual time cannot use sockets.
 var newTransport = func(issuer *fsmpb.Issuer) http.RoundTripper {
 	cfg := new(tls.Config)
 	if issuer.Ca != "" {
@@ -37,7 +38,7 @@ func newHTTPClient(issuer *fsmpb.Issuer) *http.Client {
 	return &http.Client{Transport: guardedTransport{newTransport(issuer)}, Timeout: providerTimeout}
 }
 
-// guardedTransport requires HTTPS, also after a redirect, and limits the size of responses.
+// guardedTransport requires HTTPS, even after a redirect, and limits the size of responses.
 type guardedTransport struct{ next http.RoundTripper }
 
 // RoundTrip implements http.RoundTripper.
@@ -52,8 +53,9 @@ func (g guardedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// Discover adds the provider's endpoints to an issuer, and its keys unless they are fixed. An issuer with fixed keys
-// and only workloads needs neither.
+// Discover fills in an issuer's endpoints from the provider, and also its keys unless an
+// administrator has set fixed keys. An issuer that has fixed keys and serves only workloads needs
+// neither.
 func (*Service) Discover(ctx context.Context, issuer *fsmpb.Issuer) error {
 	fixed := len(issuer.Keys) > 0 && issuer.KeysFetched == 0
 	if fixed && issuer.ClientId == "" {
@@ -83,7 +85,8 @@ func (*Service) Discover(ctx context.Context, issuer *fsmpb.Issuer) error {
 }
 
 func discover(ctx context.Context, client *http.Client, url string) (found oidc.ProviderConfig, err error) {
-	provider, err := oidc.NewProvider(oidc.ClientContext(ctx, client), url) // it fails if the document names another issuer
+	// fails if the discovery document names another issuer
+	provider, err := oidc.NewProvider(oidc.ClientContext(ctx, client), url)
 	if err == nil {
 		err = provider.Claims(&found)
 	}
@@ -105,7 +108,8 @@ func getKeys(ctx context.Context, client *http.Client, url string) ([]string, er
 	return parseKeys(set)
 }
 
-// httpGet returns a response with the status 200. Its errors leave out the body, which may repeat an access token.
+// httpGet returns the body of a response, and fails unless the status is 200. Its errors omit the
+// body, which may echo an access token.
 func httpGet(ctx context.Context, client *http.Client, url string, header http.Header) (body []byte, contentType string, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
@@ -124,12 +128,13 @@ func httpGet(ctx context.Context, client *http.Client, url string, header http.H
 	return body, resp.Header.Get("Content-Type"), err
 }
 
-// oneLine makes a provider's text fit for a message.
+// oneLine collapses text from a provider into one line of at most 300 bytes.
 func oneLine(text string) string {
 	return fsm.Clip(strings.Join(strings.Fields(strings.ToValidUTF8(text, "?")), " "), 300)
 }
 
-// describeError shortens a provider's error, which may contain a whole web page, and adds advice for the usual ones.
+// describeError shortens a provider's error, which may contain a whole web page, and adds advice
+// for common errors.
 func describeError(err error) string {
 	text := oneLine(err.Error())
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {

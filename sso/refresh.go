@@ -14,29 +14,33 @@ import (
 )
 
 const (
-	// keyFetchInterval bounds how long a key that the provider has withdrawn is accepted.
+	// keyFetchInterval is the time between regular fetches. It bounds how long a key is accepted
+	// after the provider has withdrawn it.
 	keyFetchInterval = time.Hour
-	// minKeyFetchInterval is the least time between two fetches for one issuer, whatever JWTs arrive.
+	// minKeyFetchInterval is the minimum time between two fetches for one issuer, however many JWTs
+	// with unknown keys arrive.
 	minKeyFetchInterval = time.Minute
-	// keyRecordInterval is how often a fetch that changed nothing is written to the log, so that the age of the keys
-	// is known to every master and survives a failover.
+	// keyRecordInterval is how often a fetch that changed nothing is written to the log, so that
+	// every master knows the age of the keys, even after a failover.
 	keyRecordInterval = 6 * time.Hour
 )
 
-// keyFetch is the latest attempt to get an issuer's keys.
+// keyFetch is one attempt to fetch an issuer's keys.
 type keyFetch struct {
 	startTime time.Time
 	done      chan struct{}
 	err       error // set before done is closed
 }
 
-// fetchRequest asks Run for a fetch that began within minKeyFetchInterval. The answer is nil if the issuer's keys are not fetched.
+// fetchRequest asks Run for a fetch that started within the last minKeyFetchInterval. The response
+// is nil if the issuer is unknown or has fixed keys.
 type fetchRequest struct {
 	issuer   string
 	response chan *keyFetch
 }
 
-// Run fetches the issuers' keys while this master leads, regularly and on demand, until ctx ends.
+// Run fetches the issuers' keys until ctx is done: on demand, and regularly while this master is
+// the leader.
 func (s *Service) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -79,7 +83,8 @@ func (s *Service) Run(ctx context.Context) {
 	}
 }
 
-// isDue reports whether it is time for the next regular fetch. f may be nil.
+// isDue reports whether it is time for the next regular fetch. f is the latest fetch, and may be
+// nil.
 func (f *keyFetch) isDue(issuer *fsmpb.Issuer) bool {
 	if f == nil {
 		return keyAge(issuer) >= keyFetchInterval
@@ -99,12 +104,14 @@ func (f *keyFetch) failed() bool {
 	}
 }
 
-// keyAge also counts a time in the future, which a wrong clock has recorded, as old.
+// keyAge returns the time since an issuer's keys were fetched. A fetch time in the future, which a
+// wrong clock has recorded, also counts as old.
 func keyAge(issuer *fsmpb.Issuer) time.Duration {
 	return time.Since(time.Unix(0, issuer.KeysFetched)).Abs()
 }
 
-// awaitKeys waits for a recent fetch, and returns it or nil. The fetch continues if ctx ends first.
+// awaitKeys starts a fetch or joins a recent one, waits for it, and returns it. The result may be
+// nil. If ctx is done first, the fetch continues in the background.
 func (s *Service) awaitKeys(ctx context.Context, issuer string) *keyFetch {
 	d := fetchRequest{issuer, make(chan *keyFetch, 1)}
 	select {
@@ -122,7 +129,8 @@ func (s *Service) awaitKeys(ctx context.Context, issuer string) *keyFetch {
 	return f
 }
 
-// refresh proposes an issuer's present keys and endpoints. Its revision keeps it from undoing a concurrent change.
+// refresh fetches an issuer's current keys and endpoints, and proposes them. The command carries
+// the issuer's revision, so it cannot undo a concurrent change.
 func (s *Service) refresh(ctx context.Context, old *fsmpb.Issuer) error {
 	next := proto.CloneOf(old)
 	if err := s.Discover(ctx, next); err != nil {

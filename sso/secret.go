@@ -13,7 +13,8 @@ func CheckSecretFile(path string) error {
 	return err
 }
 
-// clientSecret reads the secret of one of several issuers, or returns "" for a public client. The file is read for
+// clientSecret reads an issuer's client secret from the file at path, or returns "" for a public
+// client. issuerCount is the number of issuers that users can sign in with. The file is read for
 // every sign-in, so a new secret needs no restart.
 func clientSecret(path, issuer string, issuerCount int) (secret string, err error) {
 	if path == "" {
@@ -28,7 +29,7 @@ func clientSecret(path, issuer string, issuerCount int) (secret string, err erro
 	}
 	for _, line := range lines {
 		switch fields := strings.Fields(line); {
-		case len(fields) == 1 && len(lines) == 1 && issuerCount == 1: // one provider must not get another one's secret
+		case len(fields) == 1 && len(lines) == 1 && issuerCount == 1: // a bare secret needs a single issuer, or one provider could get another's secret
 			secret = line
 		case len(fields) == 1:
 			return "", fmt.Errorf("%s: with several issuers or secrets, each line must be ISSUER SECRET", path)

@@ -21,7 +21,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// FlowTimeout is how long a person may take at the provider.
+// FlowTimeout is how long a user may take to sign in at the provider.
 const FlowTimeout = 10 * time.Minute
 
 const (
@@ -30,8 +30,8 @@ const (
 	logoutTimeout         = 5 * time.Second
 )
 
-// SignIn runs the authorization code flow with PKCE. It stores no flows, so any master can finish one. With the zero
-// value, nobody can sign in.
+// SignIn runs the authorization code flow with PKCE. It stores no flows, so any master can finish a
+// flow that another has started. The zero value rejects all sign-ins.
 type SignIn struct {
 	node       Node
 	negotiator *trust.Negotiator
@@ -39,14 +39,15 @@ type SignIn struct {
 	log        *slog.Logger
 }
 
-// NewSignIn returns the sign-in of a master. Without a cluster key, gate is nil and nobody can sign in. secretFile has
-// the client secrets, and is "" if all clients are public.
+// NewSignIn returns the SignIn of a master. Without a cluster key, negotiator is nil and sign-in is
+// disabled. secretFile has the client secrets, and is "" if all clients are public.
 func NewSignIn(node Node, negotiator *trust.Negotiator, secretFile string, log *slog.Logger) SignIn {
 	return SignIn{node: node, negotiator: negotiator, secretFile: secretFile, log: log}
 }
 
-// flowState travels through the provider as the state parameter, encrypted with the cluster key. The browser keeps only
-// a random value that all its flows share, so several tabs can sign in at the same time.
+// flowState is the state of one sign-in. It travels through the provider as the OAuth state
+// parameter, encrypted with the cluster key. The browser stores only a random value that all its
+// flows share, so several tabs can sign in at the same time.
 type flowState struct {
 	Issuer, Browser, Verifier, Nonce, To string
 	Until                                int64 // Unix seconds
@@ -56,13 +57,14 @@ type flowState struct {
 type Login struct {
 	To     string    // as passed to Begin; also set with most errors
 	Token  string    // the new secret
-	Secret trust.Pin // its id
+	Secret trust.Pin // the id of the secret
 	Until  time.Time
-	// Warning names trouble at the provider that has not prevented the sign-in; usually "".
+	// Warning describes a failure of the provider that has not prevented the sign-in. It is usually
+	// "".
 	Warning string
 }
 
-// Issuers returns those with which people can sign in.
+// Issuers returns the issuers that users can sign in with.
 func (s SignIn) Issuers() []*fsmpb.Issuer {
 	if s.negotiator == nil {
 		return nil
@@ -73,8 +75,9 @@ func (s SignIn) Issuers() []*fsmpb.Issuer {
 
 var errNoIssuer = rejectionError("single sign-on with this provider is not set up")
 
-// Begin returns the provider's URL for a browser to open. browser is a random value that only this browser has.
-// With prompt, the provider asks for credentials even if it remembers the person.
+// Begin starts a flow, and returns the provider's URL for the browser to open. browser is a random
+// value that only this browser has. If prompt is set, the provider asks for credentials even if the
+// user has a session there.
 func (s SignIn) Begin(issuerName, browser, to string, prompt bool) (string, error) {
 	issuer := lookupIssuer(s.node, issuerName)
 	if s.negotiator == nil || issuer.GetClientId() == "" {
@@ -96,8 +99,8 @@ func (s SignIn) Begin(issuerName, browser, to string, prompt bool) (string, erro
 	return oauthClient(issuer).AuthCodeURL(state, options...), nil
 }
 
-// Finish takes the query of the provider's callback from a browser at addr, and logs the person in. Errors are
-// *auth.Rejection, unless they are internal.
+// Finish completes a flow and logs the user in. callback is the query of the provider's redirect,
+// and addr is the browser's address. Errors are *auth.Rejection, unless they are internal.
 func (s SignIn) Finish(ctx context.Context, callback url.Values, browser, addr string) (Login, error) {
 	if s.negotiator == nil {
 		return Login{}, errNoIssuer
@@ -120,7 +123,7 @@ func (s SignIn) Finish(ctx context.Context, callback url.Values, browser, addr s
 	case callback.Has("error"):
 		return login, callbackError(callback.Get("error"), callback.Get("error_description"))
 	}
-	// The request may belong to an earlier login, which this one can end.
+	// Detach from ctx: the request may belong to an earlier login, which this login can revoke.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
 	defer cancel()
 	user, warning, err := s.identify(ctx, issuer, f, callback.Get("code"))
@@ -140,7 +143,8 @@ func (s SignIn) Finish(ctx context.Context, callback url.Values, browser, addr s
 	return login, s.logIn(ctx, user, token, addr)
 }
 
-// logIn also proposes a person without a matching rule, which ends that person's earlier logins.
+// logIn proposes a login with a new secret. It does so even if no rule matches, because that
+// command revokes the user's earlier logins.
 func (s SignIn) logIn(ctx context.Context, user userClaims, token *trust.Token, addr string) error {
 	id, sum, key := token.ID(), token.Sum(), token.Cluster()
 	login := &fsmpb.Login{
@@ -164,13 +168,15 @@ func (s SignIn) logIn(ctx context.Context, user userClaims, token *trust.Token, 
 	return rejectionError("the subject %q belongs to a workload's token, or its token was just revoked", user.subject)
 }
 
-// LogOut ends the login with which a person has authenticated, on all masters. For other callers it does nothing.
+// LogOut revokes the login with which a user has authenticated, on all masters. It does nothing for
+// other callers.
 func (s SignIn) LogOut(ctx context.Context, c *auth.Caller, addr string) error {
 	secret, ok := c.Login()
 	if !ok {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), logoutTimeout) // the request ends with its login
+	// revoking the login cancels the request's context
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), logoutTimeout)
 	defer cancel()
 	_, err := propose(ctx, s.node, &fsmpb.Command{
 		Principal: "client:" + c.Token.Name + "/" + addr, Kind: &fsmpb.Command_Logout{Logout: &fsmpb.Logout{SecretId: secret.ID[:]}},

@@ -10,9 +10,11 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// checkComplete fails a sign-in whose claims are incomplete through the provider's fault. A sign-in replaces the
-// roles of all the person's logins and schedules, so it would take roles that the person still deserves. If it takes
-// none and grants some, the trouble is only a warning.
+// checkComplete rejects a sign-in whose claims are incomplete because of the provider. A sign-in
+// replaces the roles of all the user's logins and schedules, so incomplete claims would remove
+// roles that the user should keep. If the sign-in grants some roles and removes none, checkComplete
+// only returns a warning. However, a failure of the UserInfo endpoint always rejects the sign-in if
+// a claim that has a rule is missing.
 func (s SignIn) checkComplete(user userClaims, userInfoErr error) (warning string, err error) {
 	matched := user.matchedRules()
 	tokens, _ := s.node.Tokens()
@@ -39,7 +41,8 @@ func (s SignIn) checkComplete(user userClaims, userInfoErr error) (warning strin
 	return failure, nil
 }
 
-// lostClaims returns the names of the claims by which a token has roles, and which no longer match. old may be nil.
+// lostClaims returns the names of the claims that give the token old its roles, and that no longer
+// match. old may be nil.
 func lostClaims(old *fsm.Token, matched []string) (names []string) {
 	if old == nil || old.Person == nil {
 		return nil

@@ -66,7 +66,7 @@ func TestProviderFailureLeavesTokensUnchanged(t *testing.T) {
 		t.Error("a failed sign-in has changed the tokens")
 	}
 
-	// Trouble that takes no role is a warning.
+	// A failure that removes no role is only a warning.
 	n.overrides["/userinfo"] = nil
 	wantContains(t, n.signInAs(t, claims{"sub": "bob", "roles": "staff", "hasgroups": true}, nil), "bob@corp [roles=staff] [] the provider has sent only a reference")
 	n.overrides["/userinfo"] = outage
@@ -99,7 +99,7 @@ func TestClientSecretFallsBackFromHeaderToBody(t *testing.T) {
 	expired := respond(401, "application/json", `{"error": "invalid_client", "error_description": "s3cret has\nexpired"}`)
 	used := respond(400, "application/json", `{"error": "invalid_grant"}`)
 	for _, tt := range []struct {
-		header, body   http.HandlerFunc // the answer to a secret that is sent there; nil accepts it
+		header, body   http.HandlerFunc // the response to a secret sent there; nil accepts the secret
 		want, wantSent string
 	}{
 		{nil, expired, "pod@corp", "[header]"},

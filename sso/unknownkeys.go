@@ -12,20 +12,22 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// unknownKeyAlarmDuration is how long one JWT with an unknown key is reported. Rejected workloads retry more often.
+// unknownKeyAlarmDuration is how long the alarm lasts after a JWT with an unknown key. A rejected
+// workload retries sooner than this, which keeps the alarm raised.
 const unknownKeyAlarmDuration = 10 * time.Minute
 
-// unknownKeyTracker remembers the issuers whose workloads this master rejects for a key that it cannot get. Such a JWT
-// cannot be verified and may be forged, so nothing of it is kept.
+// unknownKeyTracker records the issuers whose workloads this master rejects because it cannot get
+// their signing key. Such a JWT cannot be verified and may be forged, so none of its contents are
+// stored.
 type unknownKeyTracker struct {
 	mu     sync.Mutex
 	latest map[string]keyRejection // by issuer name
 }
 
-// keyRejection is the latest one for an unknown key.
+// keyRejection records when a JWT of an issuer was last rejected for an unknown key.
 type keyRejection struct {
 	at   time.Time
-	keys []string // the issuer's, at the time
+	keys []string // the issuer's keys at that time
 }
 
 func (k *unknownKeyTracker) record(issuers []*fsmpb.Issuer) {
@@ -50,7 +52,8 @@ func (s *Service) issuersWithUnknownKeys() []string {
 	return slices.Sorted(maps.Keys(s.unknown.latest))
 }
 
-// isPlausible reports whether a JWT would authenticate a workload of an issuer, if its signature were valid.
+// isPlausible reports whether a JWT would authenticate a workload of an issuer, if its signature
+// were valid.
 func (u *unverifiedJWT) isPlausible(issuer *fsmpb.Issuer, tokens *fsm.Tokens) bool {
 	expected := jwt.Expected{AnyAudience: jwt.Audience{issuer.Audience}}
 	if issuer.Audience == "" || u.Expiry == nil || u.ValidateWithLeeway(expected, clockLeeway) != nil {

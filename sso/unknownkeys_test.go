@@ -12,7 +12,8 @@ import (
 	"github.com/taskraft/taskraft/sso/ssotest"
 )
 
-// reportedIssuers returns the issuers that are reported after a workload has sent a JWT with an unknown key.
+// reportedIssuers returns the issuers that the alarm lists after a workload has sent a JWT with an
+// unknown key.
 func (n *fakeNode) reportedIssuers(t *testing.T, jwt string) string {
 	n.FetchKeys(t.Context(), jwt)
 	return fmt.Sprint(n.issuersWithUnknownKeys())

@@ -13,7 +13,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// userInfo returns the claims of the provider's UserInfo endpoint (OpenID Connect Core 5.3.2), as JSON or signed.
+// userInfo fetches the claims from the provider's UserInfo endpoint (OpenID Connect Core 5.3.2).
+// The response may be plain JSON or a signed JWT.
 func (s SignIn) userInfo(ctx context.Context, user userClaims, accessToken string) (claims, error) {
 	body, contentType, err := httpGet(ctx, newHTTPClient(user.issuer), user.issuer.UserinfoUrl, http.Header{"Authorization": {"Bearer " + accessToken}})
 	if err != nil {
@@ -39,8 +40,8 @@ func (s SignIn) userInfo(ctx context.Context, user userClaims, accessToken strin
 	return all, nil
 }
 
-// verifyUserInfo returns the payload of a signed response. Providers may leave out its issuer, audience and times,
-// but those that it has must be right.
+// verifyUserInfo verifies a signed UserInfo response, and returns its payload. The issuer, audience
+// and times are optional, but must be valid if they are present.
 func verifyUserInfo(ctx context.Context, raw string, issuer *fsmpb.Issuer) ([]byte, error) {
 	u, err := parseJWT(raw)
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	maxBearerBytes = 8 << 10 // bytes of a workload's JWT
-	maxCachedJWTs  = 1 << 14 // JWTs, which usually have about 1 KiB
+	maxBearerBytes = 8 << 10 // the size of a workload's JWT
+	maxCachedJWTs  = 1 << 14 // a JWT usually has about 1 KiB
 )
 
 // Verify implements auth.JWTs.
@@ -53,29 +53,32 @@ func (s *Service) FetchKeys(ctx context.Context, raw string) {
 	if len(stuck) == 0 {
 		return
 	}
-	tokens, _ = s.node.Tokens() // another issuer with this URL may have got the key
+	tokens, _ = s.node.Tokens() // another issuer with this URL may have fetched the key
 	if _, err := verifyWorkload(raw, tokens); auth.MayBeNewKey(err) {
 		s.unknown.record(stuck)
 	}
 }
 
-// updateKeys has the leader fetch an issuer's keys. It returns false if they are fixed, or the provider has failed.
+// updateKeys asks the leader to fetch an issuer's keys. It returns false if the keys are fixed, or
+// if the provider has failed.
 func (s *Service) updateKeys(ctx context.Context, issuer *fsmpb.Issuer) bool {
 	if issuer.KeysFetched == 0 {
 		return false
 	}
-	outcome, _ := callLeader(ctx, s.node, leaderRequest{FetchKeys: issuer.Name}) // without the key, Verify fails again
+	// after an error the key is still missing, so Verify fails again
+	outcome, _ := callLeader(ctx, s.node, leaderRequest{FetchKeys: issuer.Name})
 	return outcome != fetchFailed
 }
 
-// verifiedJWT is a verified JWT.
+// verifiedJWT is the cached result of verifying a workload's JWT.
 type verifiedJWT struct {
-	subject fsm.Binding // as in the JWT
+	subject fsm.Binding // the exact subject in the JWT
 	expiry  time.Time
-	issuers []*fsmpb.Issuer // all, at the time
+	issuers []*fsmpb.Issuer // all issuers at the time of verification
 
-	// binding is that of the subject's token, so that a pattern costs a call no more than an exact subject. It is
-	// valid while the tokens have tokensHash.
+	// binding is the binding of the token that matches subject. It is cached so that a subject
+	// pattern costs a call no more than an exact subject. It is valid while the hash of the tokens
+	// equals tokensHash.
 	binding    fsm.Binding
 	tokensHash uint64
 }
@@ -84,7 +87,8 @@ func (w verifiedJWT) isValid(tokens *fsm.Tokens) bool {
 	return time.Now().Before(w.expiry) && slices.Equal(w.issuers, tokens.Issuers())
 }
 
-// verifyWorkload tries every issuer with the JWT's URL. Kubernetes clusters often share one, and differ in their keys.
+// verifyWorkload verifies a workload's JWT against every issuer that has the JWT's URL. Kubernetes
+// clusters often share a URL, and differ only in their keys.
 func verifyWorkload(raw string, tokens *fsm.Tokens) (verifiedJWT, error) {
 	if len(raw) > maxBearerBytes {
 		return verifiedJWT{}, rejectionError("the JWT has %d bytes, and the limit is %d", len(raw), maxBearerBytes)
@@ -108,7 +112,7 @@ func verifyWorkload(raw string, tokens *fsm.Tokens) (verifiedJWT, error) {
 			subject := fsm.Binding{Issuer: issuer.Name, Subject: u.Subject}
 			return verifiedJWT{subject: subject, expiry: u.Expiry.Time().Add(clockLeeway), issuers: tokens.Issuers()}, nil
 		}
-		score := 0 // the error comes from the issuer that the JWT was most likely meant for
+		score := 0 // report the error of the issuer that the JWT was most likely meant for
 		if u.Audience.Contains(issuer.Audience) {
 			score += 2
 		}
@@ -122,12 +126,12 @@ func verifyWorkload(raw string, tokens *fsm.Tokens) (verifiedJWT, error) {
 	return verifiedJWT{}, err
 }
 
-// jwtCache has the verified JWTs. The key is the JWT itself, because its SHA-256 would cost more than all the rest of
-// authenticating a call.
+// jwtCache caches verified JWTs. The key is the JWT itself, because computing its SHA-256 would
+// cost more than all the rest of authenticating a call.
 type jwtCache struct {
 	mu          sync.RWMutex
 	jwts        map[string]verifiedJWT
-	evictAtSize int // the size at which invalid entries are removed
+	evictAtSize int // the size at which put next evicts entries
 }
 
 func (c *jwtCache) get(raw string) verifiedJWT {

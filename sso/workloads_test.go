@@ -112,7 +112,7 @@ func TestCacheIsBounded(t *testing.T) {
 	}
 }
 
-// BenchmarkAuthenticate repeats what the gRPC server does for one call.
+// BenchmarkAuthenticate measures the authentication that the gRPC server performs for one call.
 func BenchmarkAuthenticate(b *testing.B) {
 	n, negotiator := newNode(b), newNegotiator()
 	line := trust.NewToken(negotiator.Pin())

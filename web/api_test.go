@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// watchLeader reads the first line of the stream of leaders.
+// watchLeader checks that the first message of the leader stream names n1.
 func (m *testMaster) watchLeader() {
 	m.t.Helper()
 	if a := m.readFirstLine("/v1/cluster/leader:watch"); a.stringAt("result", "name") != "n1" {
@@ -20,7 +20,7 @@ func (m *testMaster) watchLeader() {
 	}
 }
 
-// readFirstLine reads the first line of a stream.
+// readFirstLine opens a stream, and returns its first line as a response.
 func (m *testMaster) readFirstLine(path string) *testResponse {
 	m.t.Helper()
 	ctx, cancel := context.WithTimeout(m.t.Context(), 10*time.Second)
@@ -109,7 +109,7 @@ func TestPreferWait(t *testing.T) {
 	if got := <-responses; got.stringAt("state") != "CANCELLED" {
 		t.Errorf("got %s", got.raw)
 	}
-	// A worker that is there gives an answer in one round trip.
+	// If a worker is available, the submit returns the result in one round trip.
 	var worker sync.WaitGroup
 	worker.Go(func() {
 		poll := m.call("POST", "/v1/workers/w:poll", `{"boot_id": "b", "queues": [{"queue": "fast"}], "max": 1, "poll_seq": "1", "wait": "20s"}`)
@@ -119,7 +119,7 @@ func TestPreferWait(t *testing.T) {
 	if got := m.wantStatus(201, "POST", "/tasks", `{"queue": "fast"}`, "Prefer", "wait=30"); got.stringAt("state") != "SUCCEEDED" || got.stringAt("result") != "NDI=" {
 		t.Errorf("got %s", got.raw)
 	}
-	worker.Wait() // its own answer may come later
+	worker.Wait() // the worker's own response may arrive later
 }
 
 func TestReadParametersAndErrors(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// kedaManifest is what a manifest for KEDA says, as far as deploy/kubernetes/keda.yaml uses it.
+// kedaManifest has the fields of a KEDA manifest that deploy/kubernetes/keda.yaml uses.
 type kedaManifest struct {
 	APIVersion string `yaml:"apiVersion"`
 	Kind       string
@@ -36,7 +36,8 @@ type kedaManifest struct {
 	}
 }
 
-// TestKEDAExampleReadsWantedSlots asks a master as the example for KEDA does. Its values are those of the chart.
+// The KEDA example gets a usable response from a master, and its values match those of the Helm
+// chart.
 func TestKEDAExampleReadsWantedSlots(t *testing.T) {
 	file, err := os.Open("../deploy/kubernetes/keda.yaml")
 	if err != nil {
@@ -76,7 +77,7 @@ func TestKEDAExampleReadsWantedSlots(t *testing.T) {
 	m := startMaster(t)
 	wanted := func() any { return m.wantStatus(200, "GET", target.Path, "").body[trigger.Metadata.ValueLocation] }
 	m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "`+queue+`", "delay": "1h"}`)
-	if got := wanted(); got != 0.0 { // KEDA refuses an answer without the number
+	if got := wanted(); got != 0.0 { // KEDA rejects a response that omits the number
 		t.Errorf("with nothing to do the queue wants %#v, want the number 0", got)
 	}
 	m.wantStatus(201, "POST", "/v1/tasks:batch", `{"tasks": [{"queue": "`+queue+`"}, {"queue": "`+queue+`"}]}`)

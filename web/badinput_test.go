@@ -56,14 +56,14 @@ func TestMalformedBodiesAreRejected(t *testing.T) {
 		m := &testMaster{t: t, addr: m.addr}
 		m.wantProblem(m.call("POST", "/tasks", `{"kind": "`+strings.Repeat("x", 1<<20)+`"}`), 413, "BODY_TOO_LARGE", "1048576")
 	})
-	// Nothing of all that was accepted but the one that was well-formed.
+	// Only the one well-formed request has created a task.
 	if got := m.wantStatus(200, "GET", "/v1/tasks", ""); len(got.body["tasks"].([]any)) != 1 {
 		t.Errorf("tasks: %s", got.raw)
 	}
 }
 
-// sendRaw writes to a connection of its own and returns the status of the answer, 0 for
-// none, and how long it took.
+// sendRaw calls write on a new connection. It returns the status of the response, or 0 if there is
+// none, and how long that took.
 func (m *testMaster) sendRaw(write func(net.Conn)) (status int, took time.Duration) {
 	m.t.Helper()
 	conn, err := net.Dial("tcp", m.addr)
@@ -135,7 +135,7 @@ func TestSlowAndEndlessRequestsAreRejected(t *testing.T) {
 			t.Parallel()
 			m := &testMaster{t: t, addr: m.addr}
 			status, took := m.sendRaw(tt.write)
-			// Without an answer the connection is closed, which is one too (408 or none).
+			// A case that expects a closed connection also accepts a 408.
 			if status != tt.status && !(tt.status == 0 && status == 408) {
 				t.Errorf("got %d after %v, want %d", status, took, tt.status)
 			}
@@ -157,10 +157,10 @@ func TestHostAndOriginChecks(t *testing.T) {
 		{"F07", []string{"Sec-Fetch-Site", "same-site"}, 403, "CROSS_ORIGIN"},
 		{"F07", []string{"Sec-Fetch-Site", "same-origin", "Origin", "http://" + m.addr}, 201, ""},
 		{"F07", nil, 201, ""},
-		// Without TLS and off loopback, a browser sends the origin alone.
+		// Without TLS, and except on loopback, a browser sends only Origin.
 		{"F07", []string{"Host", "tasks.example:7402", "Origin", "http://tasks.example:7402"}, 201, ""},
 		{"F07", []string{"Host", "tasks.example:7402", "Origin", "http://tasks.example:8080"}, 403, "CROSS_ORIGIN"},
-		// A proxy that sends on another Host.
+		// A proxy that rewrites the Host header.
 		{"F07", []string{"Origin", "http://tasks.example"}, 201, ""},
 		{"F07", []string{"Origin", "http://tasks.example:8080"}, 403, "CROSS_ORIGIN"},
 		{"F07", []string{"Origin", "http://localhost"}, 403, "CROSS_ORIGIN"},
@@ -190,8 +190,8 @@ func TestHostAndOriginChecks(t *testing.T) {
 	}
 }
 
-// TestConnectionsAreLimited (F05): one more than the cap is closed at once, and when
-// one goes there is room again.
+// A connection beyond the limit is closed immediately. When another connection closes, its slot
+// becomes available.
 func TestConnectionsAreLimited(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -203,7 +203,8 @@ func TestConnectionsAreLimited(t *testing.T) {
 			c.Close()
 		}
 	}()
-	// After a request, a connection may be idle for minutes. A silent one would lose its place within seconds.
+	// After a request, a connection may stay idle for minutes. Without a request, it would lose its
+	// slot within seconds.
 	probe := func(c net.Conn) error {
 		c.SetDeadline(time.Now().Add(time.Minute))
 		if _, err := io.WriteString(c, "HEAD /livez HTTP/1.1\r\nHost: localhost\r\n\r\n"); err != nil {

@@ -24,7 +24,7 @@ func TestBlobsPassThroughEveryMaster(t *testing.T) {
 		m.wantProblem(m.call("POST", "/v1/blobs?queu=a", "x"), 400, "MALFORMED_REQUEST", "queu")
 		ref := m.wantStatus(200, "POST", "/v1/blobs", value, "Content-Type", "text/html").stringAt("blob")
 		id := m.wantStatus(201, "POST", "/v1/tasks", `{"content_type": "text/html", "payload_blob": "`+ref+`"}`).stringAt("id")
-		m.wantStatus(200, "POST", "/v1/blobs?sha256="+ref[:64], value) // it is answered before its body is read
+		m.wantStatus(200, "POST", "/v1/blobs?sha256="+ref[:64], value) // the response is sent before the body is read
 		link := "ui/tasks/" + id + "/" + ref
 		if !strings.Contains(m.mustGetPage("/ui/tasks/"+id), link) {
 			t.Errorf("the task's page lacks %s", link)

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// Who has logged in has the rights of the same table as with a bearer. Who may watch no queue
-// cannot log in.
+// A logged-in browser has the same permissions as a caller with the bearer token. A token that may
+// not watch any queue cannot log in.
 func TestLoginSessionHasItsTokensPermissions(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -27,8 +27,8 @@ func TestLoginSessionHasItsTokensPermissions(t *testing.T) {
 	}
 }
 
-// A page has a button if and only if the table of rights allows what it asks for. Without the button,
-// the form is refused all the same.
+// A page has a button if and only if the permission table allows the button's request. If the
+// button is missing, posting its form is rejected too.
 func TestButtonsMatchPermissions(t *testing.T) {
 	k, rows := startKeyedCluster(t, 1), readPermissionTable(t)
 	dead := k.createDeadTask("mail")
@@ -59,7 +59,7 @@ func TestButtonsMatchPermissions(t *testing.T) {
 				if has := strings.Contains(body, `value="`+x.verb+`"`); status != http.StatusOK && want || has != want {
 					t.Errorf("%s%s, %s: %d, has the button for %s: %v, want %v", role, scope, x.page, status, x.verb, has, want)
 				}
-				if want { // it is not carried out here: the next role needs what is there
+				if want { // do not post the form, because the next role needs the same state
 					continue
 				}
 				if _, body = b.postForm("/ui/do", url.Values{"verb": {x.verb}, "target": {x.target}, "yes": {"1"}}); !strings.Contains(body, "taskraft token allow") {
@@ -77,7 +77,8 @@ func TestButtonsMatchPermissions(t *testing.T) {
 	}
 }
 
-// createDeadTask makes a task that has failed for good, with everything that only some may read.
+// createDeadTask creates a DEAD task whose payload, error and result only some roles may read, and
+// returns its id.
 func (k *keyedCluster) createDeadTask(queue string) string {
 	k.t.Helper()
 	id := k.postAsRoot("/v1/tasks", `{"queue": "`+queue+`", "text": "secret payload"}`, "id")
@@ -85,7 +86,7 @@ func (k *keyedCluster) createDeadTask(queue string) string {
 	return id
 }
 
-// failTask lets the worker w fail a task, the next one of its queue.
+// failTask makes the worker w fail a task permanently. The task must be the next one in its queue.
 func (k *keyedCluster) failTask(queue, id string) {
 	k.t.Helper()
 	status, body := k.request(k.rootClient, k.masters[0], "", "POST", "/v1/workers/w:poll", `{"boot_id": "b", "max": 1, "poll_seq": "`+id+`", "queues": [{"queue": "`+queue+`"}], "wait": "20s"}`)
@@ -96,7 +97,7 @@ func (k *keyedCluster) failTask(queue, id string) {
 	k.postAsRoot("/v1/workers/w:fail", `{"boot_id": "b", "failure": {"task": "`+id+`", "fence": "`+got.Assignments[0].Fence+`", "error": "secret error", "result": "c2VjcmV0IHJlc3VsdA==", "permanent": true}}`, "")
 }
 
-// onlyDeadGroup returns the only group of dead tasks in a queue.
+// onlyDeadGroup returns the id of the only group of dead tasks in a queue.
 func (k *keyedCluster) onlyDeadGroup(queue string) string {
 	k.t.Helper()
 	status, body := k.request(k.rootClient, k.masters[0], "", "GET", "/v1/dead/groups?filter.queue="+queue, "")

@@ -9,12 +9,14 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// limitedListener is a listener with a limited number of slots for the connections of authenticated clients.
-// While all slots are taken, further connections are closed at once, so that a client with many idle
-// ones does not make others wait. What they read is framed.
+// limitedListener is a listener with a limited number of slots for the connections of authenticated
+// clients. While all slots are taken, it closes new connections immediately, so that other clients
+// do not wait behind a client with many idle connections. It also wraps each connection in a
+// framingConn.
 //
 // Without a cluster key, a connection takes its slot when it is accepted. With a key, it counts
-// against the gate's budget instead, until a request has authenticated.
+// against the pre-authentication memory budget instead, until one of its requests has
+// authenticated.
 type limitedListener struct {
 	net.Listener
 	maxSlots  int64
@@ -37,31 +39,32 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 	}
 }
 
-// limitedConn is a connection of a capped listener.
+// limitedConn is a connection of a limitedListener.
 type limitedConn struct {
 	*framingConn
-	accepted *trust.LazyConn // nil: there is no cluster key
+	accepted *trust.LazyConn // nil if there is no cluster key
 	listener *limitedListener
 
 	// Only the connection's own goroutine uses these two fields.
-	wantsTunnel      bool // in its latest request
-	hasAuthenticated bool // in any request
+	wantsTunnel      bool // the latest request is for a tunnel
+	hasAuthenticated bool // at least one request has authenticated
 
 	mu      sync.Mutex
 	hasSlot bool
 	closed  bool
 }
 
-// markAuthenticated moves the connection from the gate's budget to a slot. It reports false if no
-// slot is free, and the caller then closes the connection.
+// markAuthenticated moves the connection from the pre-authentication budget to a slot. It returns
+// false if no slot is free, and the caller must then close the connection.
 func (c *limitedConn) markAuthenticated() bool {
 	c.hasAuthenticated = true
 	c.accepted.State().MarkAuthenticated()
 	return c.takeSlot()
 }
 
-// markAnonymous moves the connection to the gate's budget, for a request without a valid credential.
-// A proxy sends the requests of all its clients over the same connections, one at a time on each.
+// markAnonymous moves the connection back to the pre-authentication budget, for a request without a
+// valid credential. That can follow an authenticated request, because a proxy sends the requests of
+// all its clients over the same connections, one at a time on each.
 func (c *limitedConn) markAnonymous(r *http.Request) {
 	headerBytes := len(r.RequestURI)
 	for name, values := range r.Header {
@@ -73,7 +76,8 @@ func (c *limitedConn) markAnonymous(r *http.Request) {
 	c.releaseSlot()
 }
 
-// takeSlot reports whether the connection has a slot now.
+// takeSlot takes a slot if the connection has none and one is free. It reports whether the
+// connection has a slot.
 func (c *limitedConn) takeSlot() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -114,11 +118,11 @@ func connStateChanged(conn net.Conn, state http.ConnState) {
 		return
 	}
 	switch state {
-	case http.StateIdle: // a proxy's next request may be authenticated, and must not find the connection evicted
+	case http.StateIdle: // A proxy's next request may be authenticated, so its idle connection must not be evicted.
 		if c.hasAuthenticated && !c.markAuthenticated() {
 			c.Close()
 		}
-	case http.StateHijacked: // a WebSocket carries no further requests
+	case http.StateHijacked: // a WebSocket carries no further HTTP requests
 		c.parser.state = statePassThrough
 		if c.wantsTunnel { // tunnels have their own limit
 			c.releaseSlot()

@@ -14,8 +14,8 @@ import (
 	_ "github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TestResponsesMatchOpenAPIDocument calls every operation of /openapi.json and compares every answer
-// with its description in the document.
+// The test calls every operation in /openapi.json, and compares every response with its description
+// in that document.
 func TestResponsesMatchOpenAPIDocument(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -29,7 +29,7 @@ func TestResponsesMatchOpenAPIDocument(t *testing.T) {
 	callBatches(m)
 	callSchedules(m)
 	callWorkers(m)
-	for _, path := range []string{"/v1/tasks:watch", "/v1/workers:work", "/v1/cluster:tunnel"} { // socket_test.go opens them
+	for _, path := range []string{"/v1/tasks:watch", "/v1/workers:work", "/v1/cluster:tunnel"} { // websocket_test.go opens them
 		m.wantProblem(m.call("GET", path, ""), 426, "MALFORMED_REQUEST", "WebSocket")
 	}
 	callEvents(m)
@@ -135,7 +135,8 @@ func callTasks(m *testMaster) {
 	m.wantStatus(200, "POST", "/v1/dead:retry", `{"filter": {"queue": "a"}, "validate_only": true}`)
 }
 
-// callTokens asks a master without a cluster key, for which nobody can prove a token.
+// callTokens calls the token API of a master without a cluster key, which cannot authenticate
+// tokens.
 func callTokens(m *testMaster) {
 	if got := m.wantStatus(200, "GET", "/v1/whoami", ""); !strings.HasPrefix(got.stringAt("principal"), "client:") {
 		m.t.Errorf("who am I: %s", got.raw)
@@ -210,7 +211,7 @@ func callSchedules(m *testMaster) {
 	m.wantProblem(m.call("GET", "/v1/schedules/s", ""), 404, "SCHEDULE_NOT_FOUND", "s")
 }
 
-// callWorkers is a worker that pulls: two tasks, one of which fails.
+// callWorkers acts as a polling worker that runs two tasks, one of which fails.
 func callWorkers(m *testMaster) {
 	m.wantStatus(201, "POST", "/v1/tasks:batch", `{"tasks": [{"queue": "w", "payload": "eA=="}, {"queue": "w"}]}`)
 	poll := m.wantStatus(200, "POST", "/v1/workers/w1:poll", `{"boot_id": "b1", "queues": [{"queue": "w"}], "slots": 2, "max": 2, "poll_seq": "1", "wait": "5s"}`)
@@ -307,12 +308,13 @@ func callCluster(m *testMaster) {
 	m.watchLeader()
 }
 
-// contractChecker is the document, and which of its operations were called.
+// contractChecker checks responses against the OpenAPI document, and records which operations were
+// called.
 type contractChecker struct {
 	t           *testing.T
 	definitions map[string]any
 	responses   map[string]any
-	operations  map[string]map[string]any // "GET /v1/tasks/{id}" → operation
+	operations  map[string]map[string]any // keyed like "GET /v1/tasks/{id}"
 	called      map[string]bool
 }
 
@@ -328,8 +330,8 @@ func newContractChecker(t *testing.T, doc map[string]any) *contractChecker {
 
 var pathParamPattern = regexp.MustCompile(`\\\{[a-z_]+\\\}`)
 
-// findOperation returns the operation of a request: of those that match, that with the most
-// fixed text.
+// findOperation returns the key of a request's operation. If several match, it returns the longest,
+// which is the most specific.
 func (c *contractChecker) findOperation(method, path string) string {
 	path, _, _ = strings.Cut(path, "?")
 	best := ""
@@ -359,13 +361,13 @@ func (c *contractChecker) check(method, path string, a *testResponse) {
 	if ref, ok := r["$ref"].(string); ok {
 		r = c.responses[strings.TrimPrefix(ref, "#/responses/")].(map[string]any)
 	}
-	if a.status == 409 && a.stringAt("reason") != "" { // this version of OpenAPI names only the body with an outcome
+	if a.status == 409 && a.stringAt("reason") != "" { // this version of OpenAPI allows one body for each status, and that one has an outcome
 		r = c.responses["Conflict"].(map[string]any)
 	}
 	c.checkSchema(op, a.body, r["schema"].(map[string]any))
 }
 
-// checkSchema compares a value with its schema.
+// checkSchema checks a value against its schema. path locates the value in error messages.
 func (c *contractChecker) checkSchema(path string, v any, schema map[string]any) {
 	c.t.Helper()
 	if ref, ok := schema["$ref"].(string); ok {
@@ -409,7 +411,7 @@ func (c *contractChecker) checkSchema(path string, v any, schema map[string]any)
 	}
 }
 
-// unroutedMethods are the methods that HTTP does not have, and why.
+// unroutedMethods maps the gRPC methods that have no HTTP route to the reason.
 var unroutedMethods = map[string]string{
 	"taskraft.v1.TaskExecutor.Describe":          "push workers serve it, not masters",
 	"taskraft.v1.TaskExecutor.DoTask":            "push workers serve it, not masters",
@@ -419,8 +421,8 @@ var unroutedMethods = map[string]string{
 	"taskraft.v1.ClusterService.RestoreSnapshot": "a file, not JSON: taskraft snapshot restore",
 }
 
-// TestEveryMethodHasARoute fails when a method was added to the API and to neither
-// web/routes.yaml nor the exceptions above.
+// TestEveryMethodHasARoute fails if a method of the API is in neither routes.yaml nor
+// unroutedMethods.
 func TestEveryMethodHasARoute(t *testing.T) {
 	m := startMaster(t)
 	routed := make(map[string]bool)

@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// visit asks for a page, or sends a form if there is one, and follows where the master leads.
+// visit gets a page, or posts form if that is not nil, and follows redirects.
 func (m *testMaster) visit(path string, form url.Values) (status int, text string) {
 	m.t.Helper()
 	method := http.MethodGet
@@ -39,7 +39,8 @@ func (m *testMaster) visit(path string, form url.Values) (status int, text strin
 
 var hiddenFieldPattern = regexp.MustCompile(`<input type="hidden" name="([a-z_]+)" value="([^"]*)">`)
 
-// pressButton sends the first form of a page that has a button, with the fields that the page has given it.
+// pressButton submits the first form on a page that has a button for verb, with the form's hidden
+// fields.
 func (m *testMaster) pressButton(page, verb string) (status int, text string) {
 	m.t.Helper()
 	for form := range strings.SplitSeq(page, "<form") {
@@ -69,8 +70,8 @@ func mustContain(t *testing.T, step, page string, texts ...string) {
 	}
 }
 
-// An action on many tasks shows first what it would change, changes that and nothing newer, and can be
-// taken back.
+// A bulk action first previews its changes, then changes only the previewed tasks and no newer
+// ones, and can be undone.
 func TestBulkActionsArePreviewedAndUndoable(t *testing.T) {
 	m := startMaster(t)
 	for range 3 {
@@ -93,14 +94,14 @@ func TestBulkActionsArePreviewedAndUndoable(t *testing.T) {
 			t.Errorf("task %s is %s, want %s", id, got, want)
 		}
 	}
-	_, page = m.pressButton(page, "task.retry") // the message's own button
+	_, page = m.pressButton(page, "task.retry") // the Undo button in the confirmation
 	mustContain(t, "the undo", page, "Done: 4 tasks retried.")
 	if got := m.wantStatus(200, "GET", "/v1/tasks/1", "").stringAt("state"); got != "READY" {
 		t.Errorf("task 1 is %s after the undo", got)
 	}
 
 	_, page = m.visit("/ui/tasks?kind="+url.QueryEscape("a state=READY"), nil)
-	_, preview = m.pressButton(page, "filter.cancel") // a kind is one value, whatever stands in it
+	_, preview = m.pressButton(page, "filter.cancel") // a kind is a single filter value, even if it contains spaces
 	mustContain(t, "a kind with blanks", preview, "Cancel 1 task?", `href="ui/tasks/5"`)
 
 	_, page = m.visit("/ui/queues/mail", nil)
@@ -116,7 +117,8 @@ func TestBulkActionsArePreviewedAndUndoable(t *testing.T) {
 	}
 }
 
-// Before a large batch is cancelled, the page says how many tasks it has, not how many it has looked at.
+// The preview for cancelling a large batch reports the batch's total number of tasks, not only the
+// number that it has scanned.
 func TestCancelPreviewCountsWholeBatch(t *testing.T) {
 	m := startMaster(t)
 	batch, err := taskraftv1.NewBatchServiceClient(m.conn).SubmitBatch(t.Context())
@@ -136,7 +138,7 @@ func TestCancelPreviewCountsWholeBatch(t *testing.T) {
 	mustContain(t, "the preview", preview, "Cancel batch 1?", "The table covers the newest 5\u202f000 of 6\u202f000.")
 }
 
-// All dead tasks of a list are retried together, whatever the filter names of them.
+// All dead tasks in a list are retried together, whichever fields the filter has.
 func TestRetryAllThatMatch(t *testing.T) {
 	m := startMaster(t)
 	for _, filter := range []string{"", "&queue=mail", "&kind=send", "&queue=mail&kind=send"} {
@@ -151,7 +153,7 @@ func TestRetryAllThatMatch(t *testing.T) {
 	}
 }
 
-// What pauses can be resumed from the message, and no address can bring such a button about.
+// The confirmation of a pause has an Undo button, which a crafted URL cannot produce.
 func TestPauseCanBeUndone(t *testing.T) {
 	m := startMaster(t)
 	m.wantStatus(201, "POST", "/tasks", `{"queue": "mail", "kind": "send"}`)
@@ -165,7 +167,8 @@ func TestPauseCanBeUndone(t *testing.T) {
 	}
 }
 
-// A schedule is saved only after somebody has seen its times, and a change keeps what the form does not show.
+// A schedule is saved only after the user has seen its fire times, and an edit preserves the fields
+// that the form does not show.
 func TestScheduleForm(t *testing.T) {
 	m := startMaster(t)
 	form := url.Values{"name": {"nightly"}, "cron": {"30 2 * * *"}, "time_zone": {"Europe/Berlin"}, "overlap": {"OVERLAP_SKIP"}, "misfire": {"MISFIRE_LAST"}, "queue": {"reports"}, "cmd": {"backup --all 'a b'"}, "kind": {""}, "payload": {""}, "do": {"save"}}
@@ -195,7 +198,7 @@ func TestScheduleForm(t *testing.T) {
 	if got.stringAt("spec", "cron") != "@hourly" || got.stringAt("spec", "task", "labels", "a") != "b" || got.stringAt("spec", "task", "payload") != "aGVsbG8=" {
 		t.Errorf("saved as %s", got.raw)
 	}
-	_, page = m.visit("/ui/schedule", change) // with the version of before
+	_, page = m.visit("/ui/schedule", change) // with the outdated version
 	mustContain(t, "somebody was faster", page, "changed while you were editing it")
 	form.Set("cron", "at night")
 	_, page = m.visit("/ui/schedule", form)

@@ -7,7 +7,8 @@ import (
 
 func TestBatchKeepsItsCallbacksAfterARetry(t *testing.T) {
 	m := startMaster(t)
-	// A page remembers its search, so only the first batch is looked at before its retry.
+	// The page caches its search for callbacks, so only the first batch's page is opened before its
+	// retry.
 	for _, ids := range []struct{ batch, task, callback, onSuccess, poll string }{{"1", "1", "2", "3", "1"}, {"2", "4", "5", "6", "2"}} {
 		callbacks := func() string {
 			_, card, _ := strings.Cut(m.mustGetPage("/ui/batches/"+ids.batch), "<h2>Callbacks</h2>")

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// TestInlineHandlersHaveSeparateErrorGroups has two handlers to which Node.js gives the same name.
+// Errors from two handlers are grouped separately, although Node.js gives both handlers the same
+// name.
 func TestInlineHandlersHaveSeparateErrorGroups(t *testing.T) {
 	m := startMaster(t)
 	const stack = "\n    at Task.handler (file:///srv/app.mjs:3:70)"

@@ -17,7 +17,8 @@ var (
 	textAreaPattern   = regexp.MustCompile(`<textarea[^>]* name="(\w+)"[^>]*>\n?([^<]*)</textarea>`)
 )
 
-// uneditedForm returns what a browser sends for a form that nobody has edited.
+// uneditedForm returns the values that a browser submits for a page's form if the user changes
+// nothing.
 func uneditedForm(page string) url.Values {
 	form := url.Values{}
 	for _, f := range inputFieldPattern.FindAllStringSubmatch(mainElement(page), -1) {
@@ -83,7 +84,7 @@ func TestScheduleEditChangesOnlyEditedFields(t *testing.T) {
 func TestSubmitFormKeepsMultiLineCommand(t *testing.T) {
 	m := startMaster(t)
 	_, page := m.visit("/ui/submit", url.Values{"cmd": {"sh -c 'a\r\nb'"}, "delay": {"soon"}})
-	form := uneditedForm(page) // the form comes back because of the delay
+	form := uneditedForm(page) // the form is shown again because the delay is invalid
 	form.Del("delay")
 	m.visit("/ui/submit", form)
 	if got, want := m.storedSpec("1")["payload"], `{"argv":["sh","-c","a\nb"]}`; got != want {

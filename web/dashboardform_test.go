@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestSubmitFormPreservesInput: what somebody types there arrives as it was typed, or not at all.
+// Input to the submit form is either stored exactly as it was typed, or rejected.
 func TestSubmitFormPreservesInput(t *testing.T) {
 	m := startMaster(t)
 	submit := func(form url.Values) (status int, page string) {
@@ -53,7 +53,7 @@ func TestSubmitFormPreservesInput(t *testing.T) {
 			}
 		}
 	}
-	// What is wrong stands beside its field, and what was typed stays.
+	// Each error appears next to its field, and the form keeps the other input.
 	for name, bad := range map[string]struct{ value, problem string }{
 		"priority": {"high", `Got "high", want a whole number`}, "max_attempts": {"007", `Got "007"`},
 		"timeout": {"soon", "Got"}, "delay": {"5", "Got"}, "kind": {"K\xf6ln", "This is not valid UTF-8"},

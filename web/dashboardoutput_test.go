@@ -9,8 +9,9 @@ import (
 	"testing"
 )
 
-// failWithOutput runs the next attempt of a task with complete output in queue q, and has it fail. The texts alternate
-// between standard output and standard error, and an empty one stands for 100 lost bytes.
+// failWithOutput runs the next attempt of a task with complete output in queue q, writes the texts
+// as its output, and fails the attempt. The texts alternate between standard output and standard
+// error, and an empty text stands for 100 lost bytes.
 func (m *testMaster) failWithOutput(number int, texts ...string) {
 	m.t.Helper()
 	attempt, offset := m.startAttempt("q", fmt.Sprint(number)), 0
@@ -28,7 +29,7 @@ func (m *testMaster) failWithOutput(number int, texts ...string) {
 	m.wantStatus(200, "POST", "/v1/workers/w:fail", `{"boot_id": "b", "failure": {`+attempt+`, "error": "refused", "retry_after": "0.001s"}}`)
 }
 
-// followLink returns what the first link with a text leads to.
+// followLink follows the first link on a page whose text matches, and returns the response body.
 func (m *testMaster) followLink(page, text string) string {
 	m.t.Helper()
 	links := findSubmatches(page, `href="(ui/[^"]*)"[^>]*>(?:<bdi>)?`+text+`<`)
@@ -70,7 +71,7 @@ func TestTaskPageShowsOutputOfEachAttempt(t *testing.T) {
 	}
 }
 
-// TestSearchInLongOutput has matches for two pages, far from both ends of the output.
+// The output has two pages of matches, far from both its start and its end.
 func TestSearchInLongOutput(t *testing.T) {
 	m := startMaster(t)
 	m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "q", "max_attempts": 1, "complete_output": true}`)

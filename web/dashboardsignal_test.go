@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestSkippedSignalIsExplainedInItsForm plays a handler that skips two signals and accepts the third.
+// The test acts as a handler that skips two signals and accepts the third.
 func TestSkippedSignalIsExplainedInItsForm(t *testing.T) {
 	m := startMaster(t)
 	m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "q", "kind": "order", "complete_output": true}`)

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// TestLargestErrorGroupsComeFirst has more groups than fit on a page.
+// The test has more error groups than fit on one page.
 func TestLargestErrorGroupsComeFirst(t *testing.T) {
 	m := startMaster(t)
 	fail := func(errText string) {
@@ -30,7 +30,7 @@ func TestLargestErrorGroupsComeFirst(t *testing.T) {
 	mustContain(t, "the error", m.mustGetPage("/"+findSubmatches(first, `href="(ui/errors/\w+)"`)[0]), "KeyError: c", "<summary>1 library frame</summary>", `id="t3"`)
 }
 
-// TestButtonsChangeTasks uses the buttons that change tasks, for one task and for a filter.
+// The test uses each button that changes tasks, both for one task and for a filter.
 func TestButtonsChangeTasks(t *testing.T) {
 	m := startMaster(t)
 	wantField := func(id, want string, path ...string) {
@@ -101,7 +101,7 @@ func TestQueueLimitsForm(t *testing.T) {
 	mustContain(t, "the form", m.mustGetPage("/ui/limits/mail"), `value="10/1m burst 2"`)
 }
 
-// TestBackfillForm also checks that a schedule whose runs fail is marked.
+// TestBackfillForm also checks that the schedule list flags a schedule whose runs fail.
 func TestBackfillForm(t *testing.T) {
 	m := startMaster(t)
 	m.wantStatus(201, "POST", "/v1/schedules", `{"name": "nightly", "spec": {"cron": "0 3 1 1 *", "time_zone": "Asia/Tokyo", "task": {"queue": "reports", "cmd": "backup --all"}}}`)
@@ -118,13 +118,13 @@ func TestBackfillForm(t *testing.T) {
 	mustContain(t, "the schedule", m.mustGetPage("/ui/schedules"), "The last 2 runs failed", "0 of 2 runs succeeded", "backup --all")
 }
 
-// TestErrorPageLinksToArchivedTasks goes from an error to its dead tasks, none of which is in memory.
+// An error's page leads to its dead tasks, even if all of them are in the archive.
 func TestErrorPageLinksToArchivedTasks(t *testing.T) {
 	m := startMaster(t)
 	m.wantStatus(200, "POST", "/v1/cluster:archive", `{"retain": "14d"}`)
 	m.wantStatus(200, "PATCH", "/v1/queues/mail", `{"retain_dead_count": 0, "archive": "ARCHIVING_ALL"}`)
 	var links []string
-	for timeout := time.After(2 * time.Minute); len(links) == 0; { // a new master does not count failures yet
+	for timeout := time.After(2 * time.Minute); len(links) == 0; { // a master that has just started does not count failures yet
 		m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "mail", "kind": "send"}`)
 		m.failNextTask("mail", "KeyError: c\n\n  File \"/srv/billing.py\", line 1, in charge\n    rates[c]", true)
 		select {

@@ -1,12 +1,14 @@
-// Package web is the HTTP side of a master, on a port of its own. Its parts are:
+// Package web is a master's HTTP server, which listens on its own port. It serves these
+// subpackages:
 //
-//	web/api      the JSON API: taskraft.v1 through generated routes (routes.yaml)
-//	web/gateway  those routes, generated
-//	web/health   /livez and /readyz
-//	web/metrics  /metrics
-//	web/dashboard  the page that people open
+//	api         the JSON API, which exposes taskraft.v1 through the routes in routes.yaml
+//	gateway     the generated code for those routes
+//	health      /livez and /readyz
+//	metrics     /metrics
+//	debug       /debug/
+//	dashboard   the web UI
 //
-// What all of them share is decided here: which hosts and origins may ask, how many
-// connections may wait, how slow a request may be, and that a panic ends a request
-// and not the master.
+// This package applies the rules that they all share. It authenticates requests, checks their hosts
+// and origins, limits the number of connections and the time to send headers, and recovers from
+// panics, so that a panic fails one request and not the master.
 package web

@@ -9,12 +9,12 @@ import (
 	"testing"
 )
 
-// TestEventPagesListEachEventOnce reads the events from the newest to the oldest, page by page, and none twice.
+// Paging from the newest event to the oldest lists every event exactly once.
 func TestEventPagesListEachEventOnce(t *testing.T) {
 	checkEventPages(t, startMaster(t))
 }
 
-// The cursors of a restored cluster have a mark.
+// Paging also works in a restored cluster, whose event cursors identify the restore.
 func TestEventPagesAfterRestore(t *testing.T) {
 	m := startMaster(t)
 	var file bytes.Buffer
@@ -72,7 +72,7 @@ func checkEventPages(t *testing.T, m *testMaster) {
 	}
 }
 
-// TestLinksOnEveryPageKindWork opens a page of each kind and follows every link on it.
+// The test opens one page of each kind, and follows every link on it.
 func TestLinksOnEveryPageKindWork(t *testing.T) {
 	m := startMaster(t)
 	m.wantStatus(201, "POST", "/v1/batches", `{"batch": {"name": "album", "follow_up": [{"queue": "mail", "kind": "tell"}], "on_success": [{"kind": "frame"}]}, "tasks": [{"queue": "photos"}, {"queue": "photos", "kind": "print"}]}`)

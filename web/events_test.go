@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// watchEvents reads the first line of the stream of events.
+// watchEvents checks the first message of the event stream.
 func (m *testMaster) watchEvents() {
 	m.t.Helper()
 	if a := m.readFirstLine("/v1/events:watch?since=1&limit=3"); a.stringAt("result", "cursor") != "1.0" {
@@ -18,8 +18,8 @@ func (m *testMaster) watchEvents() {
 	}
 }
 
-// readSSE reads server-sent events until n of them have data. It returns them, and the last
-// id that a browser would keep.
+// readSSE reads server-sent events until n of them have data. It returns their data, and the last
+// event id that a browser would store.
 func (m *testMaster) readSSE(path, lastEventID string, n int) (got []map[string]any, id string) {
 	m.t.Helper()
 	ctx, cancel := context.WithTimeout(m.t.Context(), 20*time.Second)
@@ -55,7 +55,7 @@ func (m *testMaster) readSSE(path, lastEventID string, n int) (got []map[string]
 				m.t.Errorf("id %s of event %v", next, e["cursor"])
 			}
 			got = append(got, e)
-		case "": // only now it counts
+		case "": // an empty line completes the event
 			if id = next; len(got) == n {
 				return got, id
 			}
@@ -67,7 +67,7 @@ func (m *testMaster) readSSE(path, lastEventID string, n int) (got []map[string]
 	return nil, ""
 }
 
-// TestEventStreamResumesFromLastEventID breaks a browser's stream off and goes on with its last id.
+// The test interrupts a browser's event stream, and resumes it with the last event id.
 func TestEventStreamResumesFromLastEventID(t *testing.T) {
 	m := startMaster(t)
 	const path = "/v1/events:watch?since=1&types=created"

@@ -14,7 +14,8 @@ import (
 	"testing"
 )
 
-// getPageText opens a page of the dashboard, as text; a redirect is not followed.
+// getPageText gets a dashboard page, and returns it with HTML entities unescaped. It does not
+// follow redirects.
 func (m *testMaster) getPageText(path string) (status int, location, text string) {
 	m.t.Helper()
 	req, err := http.NewRequestWithContext(m.t.Context(), "GET", "http://"+m.addr+path, nil)
@@ -33,14 +34,14 @@ func (m *testMaster) getPageText(path string) (status int, location, text string
 	return resp.StatusCode, resp.Header.Get("Location"), html.UnescapeString(string(body))
 }
 
-// mainElement is a page without its menu.
+// mainElement returns the main element of a page, which excludes the menu.
 func mainElement(page string) string {
 	_, page, _ = strings.Cut(page, "<main")
 	page, _, _ = strings.Cut(page, "</main>")
 	return page
 }
 
-// failNextTask lets a worker fail a queue's next task.
+// failNextTask makes a worker take the next task of a queue and fail it.
 func (m *testMaster) failNextTask(queue, errText string, permanent bool) {
 	m.t.Helper()
 	m.pollSeq++
@@ -53,7 +54,7 @@ func (m *testMaster) failNextTask(queue, errText string, permanent bool) {
 	m.wantStatus(200, "POST", "/v1/workers/eu-1:fail", fmt.Sprintf(`{"boot_id": "b", "failure": {"task": %q, "fence": %q, "error": %q, %s}}`, x["task"], x["fence"], errText, disposition))
 }
 
-// TestSearchLeadsToMatchingPage goes from what people have at hand to its page.
+// The search box leads from an id, a name, a key, a label or an error text to the matching page.
 func TestSearchLeadsToMatchingPage(t *testing.T) {
 	m := startMaster(t)
 	m.wantStatus(201, "POST", "/v1/batches", `{"batch": {"name": "Spring mailing", "request_id": "spring"}, "tasks": [{"queue": "letters"}, {"queue": "letters"}]}`)
@@ -77,7 +78,7 @@ func TestSearchLeadsToMatchingPage(t *testing.T) {
 			t.Errorf("%s: got %d %s, want ui/%s\n%s", text, status, location, want, searchResultLinks(body))
 		}
 	}
-	// The number of an error's address differs from time to time.
+	// The search finds an error although the IP address in its text differs.
 	if status, location, body := m.getPageText("/ui/find?q=" + url.QueryEscape("connect to 10.0.0.99:25")); status != http.StatusSeeOther || !strings.HasPrefix(location, "../ui/errors/") {
 		t.Errorf("an error like that of a dead task: %d %s\n%s", status, location, searchResultLinks(body))
 	}
@@ -95,7 +96,7 @@ func TestSearchLeadsToMatchingPage(t *testing.T) {
 	}
 }
 
-// searchResultLinks are those of what a search has found.
+// searchResultLinks returns the targets of the links in a page's search results.
 func searchResultLinks(page string) (out []string) {
 	for _, list := range regexp.MustCompile(`(?s)<ul class="found">.*?</ul>`).FindAllString(page, -1) {
 		for _, m := range regexp.MustCompile(`href="([^"]*)"`).FindAllStringSubmatch(list, -1) {
@@ -111,8 +112,8 @@ func equalUnordered(a, b []string) bool {
 	return slices.Equal(a, b)
 }
 
-// TestTaskListFilters shows the matches of each state with their number, and explains what it cannot read
-// beside what was typed.
+// The task list shows the number of matches in each state. It shows the error for an invalid filter
+// next to the user's input.
 func TestTaskListFilters(t *testing.T) {
 	m := startMaster(t)
 	for i := range 5 {
@@ -149,7 +150,7 @@ func TestTaskListFilters(t *testing.T) {
 			t.Errorf("mistakes: %d, want %q in %s", status, want, mainElement(body))
 		}
 	}
-	if got := len(findSubmatches(body, `(aria-invalid)`)); got != 4 { // a label's mistake is at its fields
+	if got := len(findSubmatches(body, `(aria-invalid)`)); got != 4 { // an invalid label marks both of its fields
 		t.Errorf("%d fields are at fault, want those of queue, since and label", got)
 	}
 	if status, location, _ := m.getPageText("/ui/tasks?state=&queue=mail&kind=&label=&label="); status != http.StatusSeeOther || location != "../ui/tasks?queue=mail" {
@@ -164,7 +165,7 @@ func findSubmatches(text, pattern string) (out []string) {
 	return out
 }
 
-// TestListsCanBeDownloaded saves the whole list that a page shows the beginning of.
+// A download has the whole list, of which the page shows only the start.
 func TestListsCanBeDownloaded(t *testing.T) {
 	m := startMaster(t)
 	var tasks []string

@@ -9,15 +9,16 @@ import (
 	"time"
 )
 
-// eventSource is what a browser keeps of a stream.
+// eventSource simulates a browser's EventSource, which stores the last event id between
+// connections.
 type eventSource struct {
 	t           *testing.T
 	url         string
-	lastEventID string // Last-Event-ID
+	lastEventID string
 }
 
-// read reads a stream as EventSource does, until it ends or more says no. It returns the
-// status and the data of its events.
+// read opens the stream and reads it as EventSource does, until the stream closes or keepReading
+// returns false. It returns the HTTP status and the data of the events.
 func (e *eventSource) read(keepReading func(data string) bool) (status int, got []string) {
 	e.t.Helper()
 	ctx, cancel := context.WithTimeout(e.t.Context(), 30*time.Second)
@@ -66,8 +67,8 @@ func (e *eventSource) read(keepReading func(data string) bool) (status int, got 
 	return resp.StatusCode, got
 }
 
-// TestFollowResumesWithEventSource follows a task on a follower as EventSource does: it breaks off and
-// goes on twice, gets each thing once, and is told to stop behind the end.
+// The test follows a task through a follower as EventSource does. It disconnects and resumes twice,
+// gets each update once, and gets a 204 after the task has finished.
 func TestFollowResumesWithEventSource(t *testing.T) {
 	masters := startMasters(t, 3)
 	leader, follower := masters[0], masters[1]
@@ -95,7 +96,7 @@ func TestFollowResumesWithEventSource(t *testing.T) {
 	output("5", "c2Vjb25k")
 	leader.wantStatus(200, "POST", "/v1/workers/w:complete", `{"boot_id": "b", "completion": {"task": "`+id+`", "fence": "`+fence+`"}}`)
 	var all strings.Builder
-	for range 10 { // a stream ends early with a change of the leader, and is opened again
+	for range 10 { // a change of leader closes the stream early, so reopen it
 		_, got = e.read(func(string) bool { return true })
 		all.WriteString(strings.Join(got, "\n"))
 		if strings.Contains(all.String(), `"SUCCEEDED"`) {
@@ -110,7 +111,7 @@ func TestFollowResumesWithEventSource(t *testing.T) {
 	}
 }
 
-// TestStreamsAreRejectedBeforeTheyStart wants a refusal, with its status, before a stream begins.
+// An invalid stream request is rejected with its HTTP status, before the stream starts.
 func TestStreamsAreRejectedBeforeTheyStart(t *testing.T) {
 	masters := startMasters(t, 3)
 	id := masters[0].wantStatus(201, "POST", "/tasks", `{}`).stringAt("id")

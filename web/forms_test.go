@@ -10,13 +10,13 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// submitAndGetSpec submits a body and returns what the master keeps of the task.
+// submitAndGetSpec submits a body, and returns the spec that the master has stored for the task.
 func (m *testMaster) submitAndGetSpec(path, body string) map[string]any {
 	m.t.Helper()
 	return m.storedSpec(m.wantStatus(201, "POST", path, body).stringAt("id"))
 }
 
-// storedSpec is what the master keeps of a task, with its payload decoded.
+// storedSpec returns the spec that the master has stored for a task, with its payload decoded.
 func (m *testMaster) storedSpec(id string) map[string]any {
 	m.t.Helper()
 	spec := m.wantStatus(200, "GET", "/v1/tasks/"+id, "").body["spec"].(map[string]any)
@@ -51,7 +51,7 @@ func TestTaskBodyAcceptsShorthands(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			got := (&testMaster{t: t, addr: m.addr}).submitAndGetSpec("/tasks", tt.body)
 			for key := range got {
-				if _, wanted := tt.want[key]; !wanted { // a default
+				if _, wanted := tt.want[key]; !wanted { // ignore fields that have their defaults
 					delete(got, key)
 				}
 			}
@@ -62,7 +62,7 @@ func TestTaskBodyAcceptsShorthands(t *testing.T) {
 	}
 }
 
-// TestOtherBodiesAcceptShorthands: tasks are read alike wherever a body has them, and so are other values.
+// Tasks and other values accept the same shorthands in every request body.
 func TestOtherBodiesAcceptShorthands(t *testing.T) {
 	m := startMaster(t)
 	many := m.wantStatus(201, "POST", "/v1/tasks:batch", `{"tasks": [{"text": "a"}, {"argv": ["b"], "timeout": "1m"}]}`)
@@ -141,7 +141,7 @@ func TestRetryWarnsInHeader(t *testing.T) {
 	}
 }
 
-// TestJSONTestSuitePayloadsArePreserved: every text of a public test suite for JSON arrives byte for byte.
+// Every valid text of JSONTestSuite is stored as a payload byte for byte.
 func TestJSONTestSuitePayloadsArePreserved(t *testing.T) {
 	files, err := filepath.Glob("../../shared/cases/public/json/y_*.json")
 	if err != nil || len(files) == 0 {

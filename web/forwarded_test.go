@@ -11,8 +11,9 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// The leader judges a caller by the token that the master in between has seen, and never as that
-// master: neither a header that drops the token on the way nor a form of the dashboard helps.
+// The leader authorizes a forwarded request with the caller's token, and never with the forwarding
+// master's identity. Neither a Connection header that would strip the token nor a dashboard form
+// gets around that.
 func TestForwardedCallerKeepsItsToken(t *testing.T) {
 	k := startKeyedCluster(t, 3)
 	ci := k.createToken("ci", "submit:build")
@@ -46,8 +47,9 @@ func TestForwardedCallerKeepsItsToken(t *testing.T) {
 	}
 }
 
-// A master that has not heard of the lock yet still takes plain text. What it passes on for strangers
-// is refused by a leader that knows better, and not taken for that master's own.
+// A follower that has not learned of the lock yet still accepts plaintext. A locked leader rejects
+// the unauthenticated requests that this follower forwards, and does not treat them as the
+// follower's own.
 func TestLockedLeaderRejectsForwardedAnonymousRequests(t *testing.T) {
 	key, negotiators := newKey(t), []*trust.Negotiator(nil)
 	masters := startMastersWith(t, 3, func() *trust.Negotiator {
@@ -57,14 +59,14 @@ func TestLockedLeaderRejectsForwardedAnonymousRequests(t *testing.T) {
 	leaderNode := masters[0].node
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	for err := leaderNode.SetLock(ctx, false, false); err != nil; err = leaderNode.SetLock(ctx, false, false) { // it may be busy with a change of its own
+	for err := leaderNode.SetLock(ctx, false, false); err != nil; err = leaderNode.SetLock(ctx, false, false) { // the leader may be busy with another change
 		select {
 		case <-time.After(20 * time.Millisecond):
 		case <-ctx.Done():
 			t.Fatal(err)
 		}
 	}
-	negotiators[leaderNode.Status().Name[1]-'1'].SetLocked(true) // as if the others had not followed yet
+	negotiators[leaderNode.Status().Name[1]-'1'].SetLocked(true) // as if the followers had not applied the lock yet
 	for _, m := range masters[1:] {
 		m.wantProblem(m.call("POST", "/v1/tasks", `{}`), http.StatusUnauthorized, "NO_CLUSTER_KEY", "locked")
 	}

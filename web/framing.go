@@ -8,12 +8,14 @@ import (
 	"strings"
 )
 
-// errAmbiguousFraming ends a connection. The server answers 400 to an error like it.
+// errAmbiguousFraming is the read error that closes a connection. net/http responds to such an
+// error with 400.
 var errAmbiguousFraming = errors.New("the end of the request is ambiguous")
 
-// framingConn is a connection that refuses requests whose end two readers may see at two
-// places: a proxy and a master that disagree let one client write another's request
-// (RFC 9112, 11.2). net/http would accept some of them, and hides that they were so.
+// framingConn is a connection that rejects requests whose length is ambiguous, to prevent request
+// smuggling. If a proxy and a master disagree on where a request ends, one client can inject bytes
+// into another client's request (RFC 9112, 11.2). net/http would accept some of these requests, and
+// hides the ambiguity from handlers.
 type framingConn struct {
 	net.Conn
 	parser framingParser
@@ -30,43 +32,46 @@ func (c *framingConn) Read(b []byte) (int, error) {
 	if !ambiguous {
 		return n, err
 	}
-	c.err = errAmbiguousFraming // what is before it is still answered
+	c.err = errAmbiguousFraming // earlier requests are still served
 	if valid == 0 {
 		return 0, c.err
 	}
 	return valid, nil
 }
 
-// framingState is where in a request a connection is.
+// framingState is the part of a request that the parser is reading.
 type framingState int
 
 const (
-	stateHead        framingState = iota // request line and fields
-	stateBody                            // of a known length
+	stateHead        framingState = iota // the request line and header fields
+	stateBody                            // a body with a Content-Length
 	stateChunkSize                       // the line with the size of a chunk
-	stateChunkData                       // a chunk and the line end behind it
-	stateTrailers                        // fields behind the last chunk
-	statePassThrough                     // the server refuses the rest itself, or it is no HTTP
+	stateChunkData                       // a chunk and the CRLF after it
+	stateTrailers                        // the trailer fields after the last chunk
+	statePassThrough                     // no more parsing: net/http rejects the rest, or it is not HTTP
 )
 
-// maxLineBytes is how much of a line is kept: enough for each field that matters here.
+// maxLineBytes is how much of a line the parser stores. It is enough for every field that affects
+// framing.
 const maxLineBytes = 256
 
-// framingParser follows where requests begin and end.
+// framingParser tracks where the HTTP/1 requests on a connection start and end.
 type framingParser struct {
 	state             framingState
-	line              []byte // so far
-	truncated         bool   // the line is longer than what is kept
-	remaining         int64  // of a body or a chunk
-	sawRequestLine    bool   // the head has its request line
-	isHTTP10          bool   // HTTP/1.0 or older
+	line              []byte // the part of the current line that has been read
+	truncated         bool   // the current line is longer than maxLineBytes
+	remaining         int64  // bytes left in the body or chunk
+	sawRequestLine    bool   // the request line has been read
+	isHTTP10          bool   // the request is HTTP/1.0
 	contentLengths    int
 	transferEncodings int
 	chunked           bool
 	badField          bool
 }
 
-// feed follows b. If a head in it is ambiguous, it returns how much is before its end.
+// feed parses the next bytes of the connection. If b completes an ambiguous request head, it
+// returns the number of bytes before that head's final newline, and true. Otherwise it returns
+// len(b) and false.
 func (p *framingParser) feed(b []byte) (valid int, ambiguous bool) {
 	for i := 0; i < len(b); {
 		switch p.state {
@@ -101,7 +106,8 @@ func (p *framingParser) appendToLine(b []byte) {
 	p.line = append(p.line, b...)
 }
 
-// finishData follows a body or a chunk.
+// finishData moves on to the next chunk after a chunk, and otherwise resets the parser for the next
+// request.
 func (p *framingParser) finishData() {
 	if p.state == stateChunkData {
 		p.state = stateChunkSize
@@ -110,7 +116,7 @@ func (p *framingParser) finishData() {
 	*p = framingParser{line: p.line[:0]}
 }
 
-// finishLine reads a complete line. It returns false at the end of an ambiguous head.
+// finishLine handles a complete line. It returns false if the line ends an ambiguous request head.
 func (p *framingParser) finishLine() bool {
 	line, truncated := strings.TrimSuffix(string(p.line), "\r"), p.truncated
 	p.line, p.truncated = p.line[:0], false
@@ -128,14 +134,14 @@ func (p *framingParser) finishLine() bool {
 			p.sawRequestLine, p.isHTTP10 = true, !truncated && strings.HasSuffix(line, " HTTP/1.0")
 		case line != "":
 			p.parseHeaderField(line, truncated)
-		case p.sawRequestLine: // an empty line before a request is skipped
+		case p.sawRequestLine: // an empty line ends the head, but is skipped before the request line
 			return p.finishHead()
 		}
 	}
 	return true
 }
 
-// parseChunkSize reads the line before a chunk.
+// parseChunkSize handles the line before a chunk.
 func (p *framingParser) parseChunkSize(line string) {
 	digits, _, _ := strings.Cut(line, ";")
 	n, err := strconv.ParseInt(strings.TrimSpace(digits), 16, 62)
@@ -149,12 +155,12 @@ func (p *framingParser) parseChunkSize(line string) {
 	}
 }
 
-// parseHeaderField notes what a field of a head says about the body.
+// parseHeaderField records how a header field affects the length of the body.
 func (p *framingParser) parseHeaderField(line string, truncated bool) {
 	name, value, _ := strings.Cut(line, ":")
 	value = strings.Trim(value, " \t")
 	switch {
-	case line[0] == ' ' || line[0] == '\t': // goes on with the field before: nobody needs it
+	case line[0] == ' ' || line[0] == '\t': // reject obsolete line folding, which no client needs
 		p.badField = true
 	case strings.EqualFold(strings.TrimSpace(name), "Content-Length"):
 		n, err := strconv.ParseUint(value, 10, 62)
@@ -168,12 +174,13 @@ func (p *framingParser) parseHeaderField(line string, truncated bool) {
 	}
 }
 
+// finishHead selects the state for the body, and returns false if the head is ambiguous.
 func (p *framingParser) finishHead() bool {
 	switch {
 	case p.badField, p.contentLengths > 1, p.transferEncodings > 1, p.transferEncodings > 0 && (p.contentLengths > 0 || p.isHTTP10):
 		return false
 	case p.transferEncodings > 0 && !p.chunked:
-		p.state = statePassThrough // 501
+		p.state = statePassThrough // net/http responds with 501
 	case p.transferEncodings > 0:
 		p.state = stateChunkSize
 	case p.remaining > 0:

@@ -16,17 +16,17 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-// requestGuard decides whether a request is answered at all.
+// requestGuard is the middleware that decides whether a request is served at all.
 type requestGuard struct {
 	hosts        []string
-	anyHostPaths map[string]http.Handler // paths that answer under any name
+	anyHostPaths map[string]http.Handler // paths that are served for any Host header
 	origins      *originChecker
 	callers      *auth.Authenticator
 	negotiator   *trust.Negotiator
-	clusterID    func() string // its id
+	clusterID    func() string
 	log          *slog.Logger
 
-	// serveLoginPage answers people who are not let in.
+	// serveLoginPage responds to a rejected browser request with the login page.
 	serveLoginPage func(http.ResponseWriter, *http.Request, problem.Problem)
 }
 
@@ -39,7 +39,8 @@ func newRequestGuard(cfg Config, anyHostPaths map[string]http.Handler) *requestG
 	return g
 }
 
-// wrap answers what h may answer.
+// wrap returns a handler that checks a request's credential, host, origin and role, and then passes
+// the request to h.
 func (g *requestGuard) wrap(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer g.recoverPanic(w, r)
@@ -67,8 +68,9 @@ func (g *requestGuard) wrap(h http.Handler) http.Handler {
 	})
 }
 
-// isAllowedHost reports whether the request is for a name of this master. A page whose
-// attacker lets its name point here sends that name; what sends none is no browser.
+// isAllowedHost reports whether the Host header names this master. That prevents DNS rebinding: if
+// an attacker points their own name at this master, the browser sends that name. A request without
+// a Host does not come from a browser, and is allowed.
 func (g *requestGuard) isAllowedHost(r *http.Request) bool {
 	if _, anyHost := g.anyHostPaths[r.URL.Path]; anyHost || r.Host == "" {
 		return true
@@ -97,7 +99,7 @@ func (g *requestGuard) isKnownName(host string) bool {
 	return slices.Contains(g.hosts, strings.ToLower(host))
 }
 
-// stripPort is the host of HOST, HOST:PORT, [IP] and [IP]:PORT.
+// stripPort returns the host in HOST, HOST:PORT, [IP] or [IP]:PORT.
 func stripPort(s string) string {
 	if host, _, err := net.SplitHostPort(s); err == nil {
 		return host
@@ -105,14 +107,14 @@ func stripPort(s string) string {
 	return strings.Trim(s, "[]")
 }
 
-// recoverPanic turns a handler's panic into an answer with an id, under which the log has
-// its stack.
+// recoverPanic turns a handler's panic into a 500 response with a random id, and logs the stack
+// with the same id. It must be deferred directly.
 func (g *requestGuard) recoverPanic(w http.ResponseWriter, r *http.Request) {
 	p := recover()
 	if p == nil {
 		return
 	}
-	if p == http.ErrAbortHandler { // an answer that cannot be finished: the server handles it
+	if p == http.ErrAbortHandler { // the handler has aborted its response; net/http handles that
 		panic(p)
 	}
 	var b [6]byte

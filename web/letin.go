@@ -19,14 +19,15 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-// tokenCatchUpTimeout is how long a request with a token that is not known here waits for this master to
-// catch up. A caller that knows only this master is better served by a delay than by a 503.
+// tokenCatchUpTimeout is how long a request with an unknown token waits for this master to catch up
+// with the log. For a caller that knows only this master, a delay is better than a 503.
 const tokenCatchUpTimeout = 2 * time.Second
 
 type connKey struct{}
 
-// withConn keeps a connection where its requests find who is at its other end. Their context ends
-// if the gate's budget evicts the connection.
+// withConn is the server's ConnContext hook. If there is a cluster key, it stores the connection in
+// the context, so that requests can find the peer's identity. The context is cancelled if the
+// pre-authentication budget evicts the connection.
 func withConn(ctx context.Context, c net.Conn) context.Context {
 	if c, ok := c.(*limitedConn); ok && c.accepted != nil {
 		ctx, cancel := context.WithCancel(ctx)
@@ -36,8 +37,9 @@ func withConn(ctx context.Context, c net.Conn) context.Context {
 	return ctx
 }
 
-// authenticate finds out who makes a request, and returns the request with its caller. Those that are
-// refused it answers, and returns nil.
+// authenticate identifies the caller, and returns the request with the caller in its context. A
+// request for a public path needs no caller. If authenticate rejects the request, it writes a
+// response or closes the connection, and returns nil.
 func (g *requestGuard) authenticate(w http.ResponseWriter, r *http.Request) *http.Request {
 	presented := auth.CallCredentials{Authorization: r.Header.Values("Authorization"), Addr: parsePeerAddr(r.RemoteAddr)}
 	c, hasClusterKey := r.Context().Value(connKey{}).(*limitedConn)
@@ -45,16 +47,16 @@ func (g *requestGuard) authenticate(w http.ResponseWriter, r *http.Request) *htt
 	if hasClusterKey {
 		conn := c.accepted.State()
 		r.TLS, plaintextRejected = conn.TLS(), conn.Refused()
-		presented.Addr = conn.RemoteAddr() // behind a tunnel it is known only after the handshake
+		presented.Addr = conn.RemoteAddr() // behind a tunnel, the address is known only after the handshake
 		r.RemoteAddr = presented.Addr.String()
 		c.wantsTunnel = r.URL.Path == tunnel.Path
 		presented.Secure, presented.Who = r.TLS != nil, conn.Identity()
-		if presented.Who.Role == trust.Master { // it has let the request in, and says where from
+		if presented.Who.Role == trust.Master { // Another master has admitted and forwarded the request, so trust its headers about the client.
 			presented.Forwarded = true
 			if from := r.Header.Get("X-Forwarded-For"); from != "" {
 				r.RemoteAddr, presented.Addr = from, parsePeerAddr(from)
 			}
-			if r.Header.Get(auth.AnonymousHeader) != "" { // that master may not know of the lock yet
+			if r.Header.Get(auth.AnonymousHeader) != "" { // The client has no credential. Check it again, because the other master may not know yet that the cluster is locked.
 				presented.Who = trust.Identity{}
 			}
 			presented.Session = r.Header.Get(auth.PassHeader)
@@ -70,7 +72,7 @@ func (g *requestGuard) authenticate(w http.ResponseWriter, r *http.Request) *htt
 	}
 	caller, err := g.callers.IdentifyWithin(presented, wait)
 	if err != nil && presented.Session != "" && !presented.Forwarded {
-		presented.Session = "" // where nobody has to log in, a login that has ended is none
+		presented.Session = "" // if no login is required, treat an expired login as no login
 		if fallback, fallbackErr := g.callers.Identify(presented); fallbackErr == nil {
 			caller, err = fallback, nil
 		}
@@ -97,8 +99,9 @@ func (g *requestGuard) authenticate(w http.ResponseWriter, r *http.Request) *htt
 	return r.WithContext(auth.NewContext(r.Context(), caller))
 }
 
-// prepareAnonymous prepares a request that needs no credential and has none. It answers one whose body is
-// too large, and returns nil. c is nil without a cluster key.
+// prepareAnonymous limits the body of a request that neither needs nor has a credential. If the
+// declared body is too large, it writes a response and returns nil. c is nil if there is no cluster
+// key.
 func prepareAnonymous(w http.ResponseWriter, r *http.Request, c *limitedConn) *http.Request {
 	if c == nil {
 		return r
@@ -115,8 +118,9 @@ func prepareAnonymous(w http.ResponseWriter, r *http.Request, c *limitedConn) *h
 	return r
 }
 
-// reject answers a request that is not let in, or whose caller may not make it. People get a page on
-// which they can log in; that they come to it without a token is nothing to report.
+// reject responds to a request that has failed authentication or authorization, and reports the
+// rejection. A browser gets the login page instead of a problem document. A browser that merely has
+// no credential yet is not reported.
 func (g *requestGuard) reject(w http.ResponseWriter, r *http.Request, status int, err error) {
 	p := problem.Problem{Status: status, Detail: err.Error()}
 	if rejection, ok := errors.AsType[*auth.Rejection](err); ok {
@@ -142,16 +146,17 @@ func (g *requestGuard) reject(w http.ResponseWriter, r *http.Request, status int
 	problem.Write(w, p)
 }
 
-// wantsHTMLPage reports whether a browser will show the answer to somebody.
+// wantsHTMLPage reports whether the request is a browser's navigation to a dashboard page.
 func wantsHTMLPage(r *http.Request) bool {
 	return strings.HasPrefix(r.URL.Path, "/ui/") && strings.Contains(r.Header.Get("Accept"), "text/html")
 }
 
-// isPublicPath reports whether a path answers who has no token: balancers and supervisors ask
-// whether a master lives, and nothing there tells of the cluster.
+// isPublicPath reports whether a path is served without a credential. Load balancers and
+// supervisors need the health checks, and browsers need the login pages. None of these paths
+// reveals anything about the cluster.
 func isPublicPath(path string) bool {
 	switch path {
-	case tunnel.Path: // the caller authenticates inside
+	case tunnel.Path: // the caller authenticates inside the tunnel
 		return true
 	case "/", "/ui", "/livez", "/readyz", "/openapi.json", "/openapi3.json", "/ui/login", "/ui/login/sso", "/ui/login/callback", "/ui/login/cli", "/ui/logout":
 		return true
@@ -159,9 +164,13 @@ func isPublicPath(path string) bool {
 	return strings.HasPrefix(path, "/ui/static/")
 }
 
-// authorize returns a request that lasts as long as its caller has the role for it, if it is for the
-// dashboard, the metrics or /debug/. One of a browser that has logged in lasts as long as the login.
-// Others it returns as they are; the API judges them. The caller of authorize calls end.
+// authorize checks a token's role for the dashboard, the metrics and /debug/, and returns the
+// request with a context that is cancelled when the token loses that role. The context of a request
+// from a logged-in browser is also cancelled when the login expires or is revoked. Other requests
+// are returned unchanged, because the API authorizes them.
+//
+// The caller must call release when the request has finished. If authorize rejects the request, it
+// writes the response and returns nil for both results.
 func (g *requestGuard) authorize(w http.ResponseWriter, r *http.Request) (_ *http.Request, release func()) {
 	caller := auth.FromContext(r.Context())
 	role, queue, needed := requiredRole(r)
@@ -184,8 +193,9 @@ func (g *requestGuard) authorize(w http.ResponseWriter, r *http.Request) (_ *htt
 	return r.WithContext(auth.NewContext(ctx, call.Caller())), call.End
 }
 
-// requiredRole returns the role that a request needs and where, if it needs one. The dashboard filters its
-// pages by their viewer, and the API judges the requests of its forms.
+// requiredRole returns the role that a request requires, and the queues on which it requires it.
+// needed is false if the guard checks no role. The dashboard also filters each page for its viewer,
+// and the API authorizes the requests of the dashboard's forms.
 func requiredRole(r *http.Request) (role rights.Role, queue string, needed bool) {
 	path := r.URL.Path
 	switch {
@@ -197,7 +207,7 @@ func requiredRole(r *http.Request) (role rights.Role, queue string, needed bool)
 	return rights.Watch, auth.AnyQueue, r.Method != http.MethodPost && strings.HasPrefix(path, "/ui/") && !isPublicPath(path)
 }
 
-// parsePeerAddr reads IP:PORT, or an IP address alone.
+// parsePeerAddr parses IP:PORT or a bare IP address. It returns nil for anything else.
 func parsePeerAddr(s string) net.Addr {
 	if addrPort, err := netip.ParseAddrPort(s); err == nil {
 		return net.TCPAddrFromAddrPort(addrPort)

@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// testBrowser is somebody without a token or certificate, who keeps cookies and follows links.
+// testBrowser is an HTTP client without a token or certificate, which stores cookies and follows
+// redirects.
 type testBrowser struct {
 	*keyedCluster
 	client *http.Client
@@ -28,20 +29,21 @@ func (k *keyedCluster) newBrowser(m *testMaster) *testBrowser {
 	return &testBrowser{k, &http.Client{Transport: k.anonClient.Transport, Jar: jar, Timeout: 2 * time.Minute}, m}
 }
 
-// getPage opens a page as browsers do.
+// getPage gets a page with a browser's Accept header.
 func (b *testBrowser) getPage(path string) (int, string) {
 	b.t.Helper()
 	return b.request(b.client, b.master, "", "GET", path, "", "Accept", "text/html,*/*;q=0.8")
 }
 
-// postForm sends a form of the master's page.
+// postForm posts a form as if from one of the master's own pages.
 func (b *testBrowser) postForm(path string, form url.Values) (int, string) {
 	b.t.Helper()
 	return b.request(b.client, b.master, "", "POST", path, form.Encode(),
 		"Content-Type", "application/x-www-form-urlencoded", "Accept", "text/html", "Sec-Fetch-Site", "same-origin")
 }
 
-// createLoginCode asks a master for a code: by a token's bearer, or for "" with the cluster key.
+// createLoginCode gets a login code from a master, authenticated with token, or with the cluster
+// key if token is empty.
 func (k *keyedCluster) createLoginCode(m *testMaster, token string) string {
 	k.t.Helper()
 	c := k.anonClient
@@ -78,7 +80,7 @@ func TestLoginAndLogoutAtEveryMaster(t *testing.T) {
 		if status != http.StatusOK || !strings.Contains(body, "ada") || !strings.Contains(body, "Log out") {
 			t.Errorf("master %d, after the login: %d %s", i, status, body)
 		}
-		// The leader decides about what the page asks for, also if another master shows it.
+		// The leader authorizes the form's request, even if another master serves the page.
 		for queue, want := range map[string]string{"mail": "paused", "other": "ada may operate mail, not other"} {
 			if _, body = b.postForm("/ui/do", url.Values{"verb": {"queue.pause"}, "target": {queue}, "back": {"/ui/queues"}}); !strings.Contains(body, want) {
 				t.Errorf("master %d, pause %s: want %q in %s", i, queue, want, body)
@@ -96,7 +98,7 @@ func TestLoginAndLogoutAtEveryMaster(t *testing.T) {
 	}
 }
 
-// What a code is good for: once, at any master, and for no more than its maker may do.
+// A login code works once, at any master, and grants no more permissions than its creator has.
 func TestLoginCodesAreSingleUse(t *testing.T) {
 	k := startKeyedCluster(t, 3)
 	ada, mail := k.createToken("ada", "watch"), k.createToken("mail", "submit:mail")
@@ -134,7 +136,8 @@ func TestLoginCodesAreSingleUse(t *testing.T) {
 	}
 }
 
-// A session ends with its token, wherever it is shown, and so does what it has open.
+// Rotating or revoking a token invalidates its login sessions on every master, and closes their
+// live streams.
 func TestLoginSessionIsRevokedWithItsToken(t *testing.T) {
 	k := startKeyedCluster(t, 3)
 	for _, how := range []struct{ name, method, path, body, says string }{
@@ -167,7 +170,7 @@ func TestLoginSessionIsRevokedWithItsToken(t *testing.T) {
 	}
 }
 
-// Who has the cluster key may do everything, also with a session.
+// A login with the cluster key has full access.
 func TestLoginWithClusterKey(t *testing.T) {
 	k := startKeyedCluster(t, 3)
 	for i, m := range k.masters {
@@ -182,8 +185,8 @@ func TestLoginWithClusterKey(t *testing.T) {
 	}
 }
 
-// A page that loses its master goes on at another one with a ticket: once, there, and no longer than
-// the login lasts.
+// A page that loses its master continues at another master with a ticket. A ticket works once, only
+// at that master, and only while the login is valid.
 func TestFailoverTicketsAreSingleUse(t *testing.T) {
 	k := startKeyedCluster(t, 3)
 	ada := k.createToken("ada", "watch")
@@ -229,7 +232,7 @@ func TestFailoverTicketsAreSingleUse(t *testing.T) {
 	}
 }
 
-// Browsers send cookies to every port of a host, and several clusters may be there.
+// Browsers send cookies to every port of a host, and one host may run several clusters.
 func TestLoginsToTwoClustersCoexist(t *testing.T) {
 	one, two := startKeyedCluster(t, 1), startKeyedCluster(t, 1)
 	b, other := one.newBrowser(one.masters[0]), two.newBrowser(two.masters[0])
@@ -241,7 +244,8 @@ func TestLoginsToTwoClustersCoexist(t *testing.T) {
 	}
 }
 
-// A master is known by the names of its certificates, and people learn why it is not by others.
+// A master accepts the host names in its certificates. For any other name, the error explains how
+// to add it.
 func TestCertificateNamesAreAllowedHosts(t *testing.T) {
 	k := startKeyedCluster(t, 1)
 	m := k.masters[0]

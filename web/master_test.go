@@ -23,7 +23,7 @@ import (
 	"github.com/taskraft/taskraft/sso"
 )
 
-// testMaster is a real single-node master with its HTTP side on loopback.
+// testMaster is a real master whose HTTP server listens on loopback.
 type testMaster struct {
 	t      *testing.T
 	addr   string
@@ -33,13 +33,13 @@ type testMaster struct {
 	cfg    cluster.Config
 	stop   func()
 	audit  *auditLog
-	// pollSeq counts those of the worker that fails tasks.
+	// pollSeq is the last poll_seq that failNextTask has used.
 	pollSeq int
-	// onResponse is called with every answer.
+	// onResponse, if set, is called with every response.
 	onResponse func(method, path string, a *testResponse)
 }
 
-// testResponse is an HTTP answer with its body as JSON.
+// testResponse is an HTTP response with its body decoded as JSON.
 type testResponse struct {
 	status int
 	header http.Header
@@ -47,19 +47,20 @@ type testResponse struct {
 	body   map[string]any
 }
 
-// startMaster runs a master until the test ends and waits until it leads.
+// startMaster runs a single master for the duration of the test, and waits until it is the leader.
 func startMaster(t *testing.T) *testMaster {
 	t.Helper()
 	return startMasters(t, 1)[0]
 }
 
-// startMasters runs masters of one cluster until the test ends; the first one leads.
+// startMasters runs a cluster of n masters for the duration of the test. The leader is first in the
+// result.
 func startMasters(t *testing.T, n int) []*testMaster {
 	t.Helper()
 	return startMastersWith(t, n, func() *trust.Negotiator { return nil })
 }
 
-// startMastersWith runs masters that each have a gate.
+// startMastersWith is like startMasters, and gives each master a negotiator from newNegotiator.
 func startMastersWith(t *testing.T, n int, newNegotiator func() *trust.Negotiator) []*testMaster {
 	t.Helper()
 	var peers []cluster.Peer
@@ -100,7 +101,7 @@ func runMaster(t *testing.T, peers []cluster.Peer, i int, negotiator *trust.Nego
 	return runMasterWithConfig(t, cfg)
 }
 
-// runMasterWithConfig runs a master on new client ports, until it is stopped or the test ends.
+// runMasterWithConfig runs a master on new client ports, until it is stopped or the test finishes.
 func runMasterWithConfig(t *testing.T, cfg cluster.Config) *testMaster {
 	t.Helper()
 	rpcCfg := rpc.DefaultConfig()
@@ -114,7 +115,8 @@ func runMasterWithConfig(t *testing.T, cfg cluster.Config) *testMaster {
 	return &testMaster{t: t, cfg: cfg, stop: s.Stop, addr: s.Addrs.HTTP, node: s.Node, conn: s.API.Local(), server: s.Frontends.HTTP, audit: audit}
 }
 
-// call makes a request; a body is sent as JSON. header is NAME, VALUE, ….
+// call makes a request, and sends a non-empty body as JSON. header holds pairs of a name and a
+// value, where an empty value removes the header.
 func (m *testMaster) call(method, path, body string, header ...string) *testResponse {
 	m.t.Helper()
 	var r io.Reader
@@ -138,7 +140,7 @@ func (m *testMaster) call(method, path, body string, header ...string) *testResp
 			req.Header.Set(header[i], header[i+1])
 		}
 	}
-	resp, err := http.DefaultTransport.RoundTrip(req) // no redirect is followed
+	resp, err := http.DefaultTransport.RoundTrip(req) // does not follow redirects
 	if err != nil {
 		m.t.Fatalf("%s %s: %v", method, path, err)
 	}
@@ -147,7 +149,7 @@ func (m *testMaster) call(method, path, body string, header ...string) *testResp
 	if a.raw, err = io.ReadAll(resp.Body); err != nil {
 		m.t.Fatalf("%s %s: %v", method, path, err)
 	}
-	// A stream's first line is looked at.
+	// Decode only the first message of a stream.
 	line := a.raw
 	if _, data, found := bytes.Cut(line, []byte("data: ")); found && a.header.Get("Content-Type") == "text/event-stream" {
 		line = data
@@ -162,7 +164,7 @@ func (m *testMaster) call(method, path, body string, header ...string) *testResp
 	return a
 }
 
-// wantStatus is call with a status that must be the answer's.
+// wantStatus is like call, but fails the test unless the response has the given status.
 func (m *testMaster) wantStatus(status int, method, path, body string, header ...string) *testResponse {
 	m.t.Helper()
 	a := m.call(method, path, body, header...)
@@ -172,7 +174,7 @@ func (m *testMaster) wantStatus(status int, method, path, body string, header ..
 	return a
 }
 
-// stringAt returns a field by its path.
+// stringAt returns the string at a path of field names in the body, or "" if there is none.
 func (a *testResponse) stringAt(path ...string) string {
 	var v any = a.body
 	for _, name := range path {
@@ -183,7 +185,8 @@ func (a *testResponse) stringAt(path ...string) string {
 	return s
 }
 
-// wantProblem wants a problem with a reason, and a word of its detail or fields.
+// wantProblem checks that a response is a problem document with the status and reason, and that its
+// body contains substr.
 func (m *testMaster) wantProblem(a *testResponse, status int, reason, substr string) {
 	m.t.Helper()
 	if a.status != status || a.stringAt("reason") != reason || a.header.Get("Content-Type") != "application/problem+json" {

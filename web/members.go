@@ -7,8 +7,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/auth"
 )
 
-// announceMembers names the cluster and its members in the responses of the API and of /livez, from which the
-// SDKs learn where to fail over. A caller that has not authenticated is told nothing.
+// announceMembers adds headers with the cluster's id and members to the responses of the API and of
+// /livez. The SDKs learn from them where to fail over. A caller that has not authenticated does not
+// get these headers.
 func announceMembers(cfg Config, next http.Handler) http.Handler {
 	if cfg.Members == nil {
 		return next

@@ -38,7 +38,7 @@ func (m *testMaster) scrape() string {
 	return string(text)
 }
 
-// runOneTask submits a task of a kind and lets it succeed or die.
+// runOneTask submits a task of a kind, and makes it succeed or fail permanently.
 func (m *testMaster) runOneTask(queue, kind string, seq int, succeed bool) {
 	m.t.Helper()
 	m.wantStatus(201, "POST", "/tasks", fmt.Sprintf(`{"queue": %q, "kind": %q}`, queue, kind))
@@ -98,7 +98,7 @@ func TestMetrics(t *testing.T) {
 	m.checkMetricsExported(text, "grafana.json")
 }
 
-// promtoolPath finds the machine's promtool or the one in .tools, and skips the test if there is none.
+// promtoolPath finds promtool on the PATH or in .tools, and skips the test if it is in neither.
 func promtoolPath(t *testing.T) string {
 	t.Helper()
 	unpacked, err := filepath.Abs("../.tools/bin/promtool")
@@ -114,7 +114,8 @@ func promtoolPath(t *testing.T) string {
 	return ""
 }
 
-// runPromtool runs Prometheus's own checks.
+// runPromtool runs Prometheus's promtool in monitoringDir, and fails the test if it reports a
+// problem.
 func runPromtool(t *testing.T, in io.Reader, args ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), promtoolPath(t), args...)
@@ -134,7 +135,8 @@ func TestAlertRulesPassPromtool(t *testing.T) {
 
 var metricNamePattern = regexp.MustCompile(`\b(taskraft|process)_[a-z_]+\b`)
 
-// checkMetricsExported wants every series that a file names to be exported.
+// checkMetricsExported checks that every metric named in a file of monitoringDir appears in text,
+// the output of /metrics.
 func (m *testMaster) checkMetricsExported(text, file string) {
 	m.t.Helper()
 	b, err := os.ReadFile(filepath.Join(monitoringDir, file))
@@ -152,7 +154,7 @@ func (m *testMaster) checkMetricsExported(text, file string) {
 	}
 }
 
-// TestNativeHistograms asks as a Prometheus with native histograms does.
+// TestNativeHistograms scrapes like a Prometheus server that has native histograms enabled.
 func TestNativeHistograms(t *testing.T) {
 	m := startMaster(t)
 	m.runOneTask("mail", "send", 1, true)
@@ -188,7 +190,7 @@ func TestNativeHistograms(t *testing.T) {
 	}
 }
 
-// TestQueueSeriesAreLimited (F12) makes more queues than have series of their own.
+// Only 1,000 queues get their own series, and the others are summed up as "_other".
 func TestQueueSeriesAreLimited(t *testing.T) {
 	m := startMaster(t)
 	const queues = 1500
@@ -201,7 +203,7 @@ func TestQueueSeriesAreLimited(t *testing.T) {
 		fmt.Fprintf(&lines, "{\"tasks\": [%s]}\n", strings.Join(tasks, ","))
 	}
 	m.wantStatus(201, "POST", "/v1/batches", lines.String(), "Content-Type", "application/x-ndjson")
-	w := httptest.NewRecorder() // not a scrape, whose timeout a busy machine with the race detector can exceed
+	w := httptest.NewRecorder() // not a real scrape, which can time out on a busy machine with the race detector
 	promhttp.HandlerFor(metrics.Gatherer(m.node), promhttp.HandlerOpts{}).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
 	text := w.Body.String()
 	if n := strings.Count(text, "\ntaskraft_queue_submitted_total{"); n != 1001 {
@@ -215,7 +217,8 @@ func TestQueueSeriesAreLimited(t *testing.T) {
 	}
 }
 
-// The reference page is generated from metrics.Families, so it must have all that a master exports.
+// The reference page is generated from metrics.Families, which must therefore list every metric
+// that a master exports.
 func TestEveryMetricIsDescribed(t *testing.T) {
 	families, err := metrics.Families()
 	if err != nil {

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// Numbered calls are carried out once each, by way of any master, and need no key for every task.
+// A numbered call is applied once, through whichever master it is sent, and its tasks need no
+// idempotency keys.
 func TestNumberedCallsAreAppliedOnce(t *testing.T) {
 	masters := startMasters(t, 3)
 	const client = "00112233445566778899aabbccddeeff"
@@ -29,7 +30,7 @@ func TestNumberedCallsAreAppliedOnce(t *testing.T) {
 		t.Errorf("the same call made %s and %s", a.raw, b.raw)
 	}
 	masters[0].wantStatus(200, "POST", "/v1/tasks/"+first+":cancel", "", "Taskraft-Call", client+" 4 4")
-	masters[0].wantStatus(200, "GET", "/v1/queues", "", "Taskraft-Call", client+" 5 5") // a read is safe to repeat anyway
+	masters[0].wantStatus(200, "GET", "/v1/queues", "", "Taskraft-Call", client+" 5 5") // a read is safe to retry in any case
 
 	masters[0].wantProblem(masters[0].call("POST", "/tasks", `{"cmd": "echo 1"}`, "Taskraft-Call", client+" 1 1 again"), 409, "CALL_FORGOTTEN", "")
 	for _, bad := range []string{"1 1", client, client + " 0 1", client + " 2 3", client + " 1 1 twice", strings.Repeat("g", 32) + " 1 1", client + "00 1 1", client + " -1 1"} {
@@ -38,7 +39,7 @@ func TestNumberedCallsAreAppliedOnce(t *testing.T) {
 	masters[0].wantProblem(masters[0].call("POST", "/tasks", `{"cmd": "echo 1"}`, "Taskraft-Call", client+" 6 6", "Idempotency-Key", "a"), 400, "MALFORMED_REQUEST", "send only one")
 }
 
-// A follower numbers the requests that it forwards, also those that have a key.
+// A follower numbers the requests that it forwards, even those that have an idempotency key.
 func TestIdempotencyKeyWorksThroughAnyMaster(t *testing.T) {
 	masters := startMasters(t, 3)
 	for i, first := range masters {

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestPagesRespectPermissions: who may only watch finds no error on any page, by any search or in any file.
-// Tokens are for who may administer, without their secrets.
+// A user with only the watch role sees no error text on any page, in any search or in any download.
+// Only administrators see tokens, and never their secrets.
 func TestPagesRespectPermissions(t *testing.T) {
 	k := startKeyedCluster(t, 1)
 	k.postAsRoot("/v1/batches", `{"tasks": [{"queue": "mail"}, {"queue": "later", "delay": "24h"}]}`, "id")

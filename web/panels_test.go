@@ -12,7 +12,7 @@ import (
 )
 
 // latencyExpressions returns the expressions of the Grafana dashboard that read a histogram, with
-// values for its variables.
+// values in place of the dashboard's variables.
 func latencyExpressions(t *testing.T) []string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(monitoringDir, "grafana.json"))
@@ -36,8 +36,8 @@ func latencyExpressions(t *testing.T) []string {
 	return out
 }
 
-// TestLatencyPanels asks each panel for latencies of which all lie between 1 and 2 s, from
-// a Prometheus that keeps classic buckets and from one that keeps native ones.
+// TestLatencyPanels evaluates each latency panel on samples between 1 and 2 s, once with classic
+// histograms and once with native ones.
 func TestLatencyPanels(t *testing.T) {
 	all := latencyExpressions(t)
 	if len(all) < 10 {
@@ -82,7 +82,7 @@ func writeTempFile(t *testing.T, text string) string {
 	return name
 }
 
-// supportsNativeHistograms reports whether promtool understands native histograms in its tests.
+// supportsNativeHistograms reports whether promtool accepts native histograms in rule tests.
 func supportsNativeHistograms(t *testing.T) bool {
 	t.Helper()
 	text := "tests:\n  - input_series: [{series: x, values: '{{count:1}}'}]\n"

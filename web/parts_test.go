@@ -13,7 +13,7 @@ import (
 
 const chunkBytes = fsm.BlobChunk
 
-// multiChunkValue has no two equal chunks.
+// multiChunkValue spans several blob chunks, no two of which are equal.
 var multiChunkValue = strings.Repeat("a", chunkBytes) + strings.Repeat("bc", chunkBytes)[1:] + "d and the rest"
 
 func partPath(id string, offset int) string {
@@ -37,7 +37,7 @@ func TestUploadInParts(t *testing.T) {
 	m.wantProblem(m.call("POST", partPath(startUpload(), chunkBytes), strings.ToUpper(multiChunkValue[chunkBytes:])), 400, "INVALID_FIELD", "digest")
 
 	id := startUpload()
-	for i, end := range []int{2 * chunkBytes, 2 * chunkBytes, 3 * chunkBytes} { // a repeat, and then an overlap
+	for i, end := range []int{2 * chunkBytes, 2 * chunkBytes, 3 * chunkBytes} { // the second part is a duplicate, and the third overlaps it
 		if a := masters[i].wantStatus(200, "POST", partPath(id, chunkBytes), multiChunkValue[chunkBytes:end]); a.body["offset"] != float64(end) || a.stringAt("blob") != "" {
 			t.Fatalf("after %d bytes: %s", end, a.raw)
 		}

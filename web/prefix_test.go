@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// TestDashboardWorksUnderPathPrefix shows the dashboard below a path, as a proxy does that strips it
-// and says nothing: every link, file and redirect stays below.
+// The test serves the dashboard through a proxy that strips a path prefix, and does not tell the
+// master. Every link, asset and redirect stays under the prefix.
 func TestDashboardWorksUnderPathPrefix(t *testing.T) {
 	m := startMaster(t)
 	id := m.wantStatus(201, "POST", "/tasks", `{"queue": "a"}`).stringAt("id")
@@ -40,7 +40,7 @@ func TestDashboardWorksUnderPathPrefix(t *testing.T) {
 		body, _ := io.ReadAll(resp.Body)
 		resp.Body.Close()
 		if strings.HasSuffix(at, "/do") {
-			continue // a form's
+			continue // the target of a form, which accepts no GET
 		}
 		if resp.StatusCode != 200 {
 			t.Errorf("%s: %s", at, resp.Status)
@@ -55,7 +55,7 @@ func TestDashboardWorksUnderPathPrefix(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if next.Host != m.addr { // which the list of masters leads to
+			if next.Host != m.addr { // the list of masters links to this address directly
 				pending = append(pending, next.String())
 			}
 		}

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// rawRoundTrip sends a text on a connection of its own and reads one answer with its body.
+// rawRoundTrip sends text on a new connection, and reads one response with its body.
 func (m *testMaster) rawRoundTrip(text string) (*http.Response, string, net.Conn) {
 	m.t.Helper()
 	conn, err := net.Dial("tcp", m.addr)
@@ -35,8 +35,8 @@ func (m *testMaster) rawRoundTrip(text string) (*http.Response, string, net.Conn
 	return resp, string(body), conn
 }
 
-// TestHealthAndMetricsAcceptAnyHost asks as balancers and Prometheus do, who know a master by any
-// name or by none.
+// The test sends requests like load balancers and Prometheus, which use an arbitrary Host header or
+// none.
 func TestHealthAndMetricsAcceptAnyHost(t *testing.T) {
 	m := startMaster(t)
 	for _, path := range []string{"/livez", "/readyz", "/metrics"} {
@@ -67,7 +67,7 @@ func TestHealthAndMetricsAcceptAnyHost(t *testing.T) {
 	}
 }
 
-// TestAmbiguousFramingIsRejected sends requests whose end is ambiguous, with another one hidden behind it.
+// The test sends requests whose length is ambiguous, each with another request smuggled after it.
 func TestAmbiguousFramingIsRejected(t *testing.T) {
 	m := startMaster(t)
 	head := "POST /tasks HTTP/1.1\r\nHost: " + m.addr + "\r\nContent-Type: application/json\r\n"
@@ -93,7 +93,7 @@ func TestAmbiguousFramingIsRejected(t *testing.T) {
 			if rest, err := io.ReadAll(conn); len(rest) > 0 || err != nil && strings.Contains(err.Error(), "timeout") {
 				t.Errorf("the connection goes on with %q, %v", rest, err)
 			}
-			// A client that sends more at once gets what it asked for before.
+			// A pipelining client still gets the responses to its earlier requests.
 			if resp, _, _ := m.rawRoundTrip(before + tt.request + smuggled); resp.StatusCode != 200 {
 				t.Errorf("the request before it: %s", resp.Status)
 			}
@@ -104,7 +104,8 @@ func TestAmbiguousFramingIsRejected(t *testing.T) {
 	}
 }
 
-// TestPipelinedRequestsAreServed sends many requests in one piece, and in pieces of every size.
+// The test sends several pipelined requests, both in one write and split into writes of various
+// sizes.
 func TestPipelinedRequestsAreServed(t *testing.T) {
 	m := startMaster(t)
 	head := "POST /tasks HTTP/1.1\r\nHost: " + m.addr + "\r\nContent-Type: application/json\r\n"
@@ -161,7 +162,7 @@ func TestOptionsHeadAndAllow(t *testing.T) {
 	m.wantProblem(m.call("OPTIONS", "/v1/nothing", ""), 404, "NO_ROUTE", "nothing")
 }
 
-// checkHeadMatchesGet wants of HEAD what GET has, without the body.
+// checkHeadMatchesGet checks that HEAD returns the same status and headers as GET.
 func checkHeadMatchesGet(t *testing.T, url string) {
 	t.Helper()
 	var seen [2]string
@@ -172,7 +173,7 @@ func checkHeadMatchesGet(t *testing.T, url string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		resp.Body.Close() // a stream has no end
+		resp.Body.Close() // do not read the body, because a stream never finishes
 		for _, name := range []string{"Date", "Taskraft-Index", "Taskraft-Term", "Content-Length"} {
 			resp.Header.Del(name)
 		}

@@ -19,7 +19,8 @@ import (
 	"github.com/taskraft/taskraft/web/api"
 )
 
-// interceptedConn is a master's API with a function around each unary call.
+// interceptedConn is a connection to a master's API that runs each unary call inside the function
+// around.
 type interceptedConn struct {
 	api.Conn
 	around func(call func() error) error
@@ -34,7 +35,8 @@ func newRejection(code codes.Code, errReason string) error {
 	return st.Err()
 }
 
-// startEdge serves the API of m on another port, as a master that believes in a leader and a feature level.
+// startEdge serves the API of m on another port, with a handler that sees the given leader and
+// feature level.
 func (m *testMaster) startEdge(t *testing.T, l leader.Leader, level uint32, around func(func() error) error) *testMaster {
 	h := api.New(api.Config{
 		Conn: interceptedConn{m.conn.(api.Conn), around}, Name: "edge", FeatureLevel: func() uint32 { return level },
@@ -48,7 +50,7 @@ func (m *testMaster) startEdge(t *testing.T, l leader.Leader, level uint32, arou
 	return &testMaster{t: t, addr: server.Listener.Addr().String()}
 }
 
-// A submit without a key survives the loss of its leader, and creates one task (S3).
+// A submit without an idempotency key survives the loss of its leader, and creates one task (S3).
 func TestInterruptedSubmitIsRetried(t *testing.T) {
 	t.Parallel()
 	m := startMaster(t)
@@ -75,7 +77,7 @@ func TestInterruptedSubmitIsRetried(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var n atomic.Int32
-			tries := append([]try{overloaded}, tt.tries...) // the first number never reaches the table
+			tries := append([]try{overloaded}, tt.tries...) // the first call number never reaches the state machine
 			edge := m.startEdge(t, leader.Leader{Name: "n1", Self: true}, tt.level, func(call func() error) error { return tries[n.Add(1)-1](call) })
 			if tt.forwarded {
 				edge = m.startEdge(t, leader.Leader{Name: "n1", HTTP: edge.addr}, tt.level, func(func() error) error {

@@ -9,7 +9,8 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// A master starts alone, from a snapshot with a token that was revoked and a task that was cancelled since.
+// A master restarts without a quorum, from a snapshot that predates the revocation of a token and
+// the cancellation of a task. It must not serve that outdated state.
 func TestRestartedMasterDoesNotServeStaleState(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -37,7 +38,7 @@ func TestRestartedMasterDoesNotServeStaleState(t *testing.T) {
 	task += "?consistency=STALE"
 
 	for _, c := range []struct {
-		token, path string // no token: the cluster key
+		token, path string // an empty token selects the cluster key
 		status      int
 	}{
 		{revoked, task, 503},
@@ -53,7 +54,7 @@ func TestRestartedMasterDoesNotServeStaleState(t *testing.T) {
 		if c.token == "" {
 			client = k.rootClient
 		}
-		// A request that counts as forwarded does not wait for a leader.
+		// A request that is marked as forwarded does not wait for a leader.
 		resp := k.openRequest(client, m, c.token, "GET", c.path, "", "Taskraft-Forwarded", "test")
 		body, err := io.ReadAll(resp.Body)
 		resp.Body.Close()

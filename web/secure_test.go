@@ -32,8 +32,8 @@ func newKey(t *testing.T) *trust.Key {
 	return k
 }
 
-// The HTTP ports of a locked cluster: who has the key gets answers, also by way of a master
-// that does not lead. Others only learn whether a master lives.
+// In a locked cluster, a client with the cluster key is served by every master, including
+// followers. Other clients can only check whether a master is live.
 func TestLockedClusterRequiresAuthentication(t *testing.T) {
 	key := newKey(t)
 	masters := startMastersWith(t, 3, func() *trust.Negotiator { return trust.NewNegotiator(newCredentials(t, trust.Master, key), false) })
@@ -44,7 +44,7 @@ func TestLockedClusterRequiresAuthentication(t *testing.T) {
 		"root": newCredentials(t, trust.Root, key).Client(trust.HTTP), "a browser": {InsecureSkipVerify: true}, "TLS 1.2": old,
 		"another key": func() *tls.Config {
 			c := newCredentials(t, trust.Root, newKey(t)).Client(trust.HTTP)
-			c.VerifyConnection = nil // it does not look whom it calls
+			c.VerifyConnection = nil // this client does not verify the server
 			return c
 		}(),
 	} {
@@ -53,7 +53,7 @@ func TestLockedClusterRequiresAuthentication(t *testing.T) {
 		callers[name] = &http.Client{Transport: tr}
 	}
 	for _, m := range masters {
-		for range 200 { // they say nothing, and keep nobody out
+		for range 200 { // silent connections must not lock other clients out
 			c, err := net.Dial("tcp", m.addr)
 			if err != nil {
 				t.Fatal(err)
@@ -63,7 +63,7 @@ func TestLockedClusterRequiresAuthentication(t *testing.T) {
 	}
 	for _, c := range []struct {
 		who, scheme, path string
-		status            int // 0: no answer
+		status            int // 0 if no response is expected
 		want              string
 	}{
 		{"root", "https", "/v1/queues", http.StatusOK, "position"},
@@ -95,7 +95,7 @@ func TestLockedClusterRequiresAuthentication(t *testing.T) {
 	}
 }
 
-// startUnlocked runs a master with a cluster key that also speaks plain text.
+// startUnlocked runs a master that has a cluster key, but also accepts plaintext.
 func startUnlocked(t *testing.T) *testMaster {
 	t.Helper()
 	m := startMastersWith(t, 1, func() *trust.Negotiator {
@@ -107,8 +107,8 @@ func startUnlocked(t *testing.T) *testMaster {
 	return m
 }
 
-// A stream that a browser follows with TLS, without a certificate, ends when the cluster is
-// locked: a new request would be refused.
+// Locking the cluster closes a stream that a browser has opened over TLS without a certificate,
+// because a new request like it would be rejected.
 func TestLockClosesUnauthenticatedStreams(t *testing.T) {
 	m := startUnlocked(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -136,11 +136,11 @@ func TestLockClosesUnauthenticatedStreams(t *testing.T) {
 	}
 }
 
-// While the cluster is not locked, who makes requests is no stranger, with or without a
-// certificate: many callers may come from the one address of a proxy.
+// While the cluster is unlocked, a client that makes requests does not count as unauthenticated,
+// with or without a certificate. Many clients may share the address of one proxy.
 func TestUnlockedClusterDoesNotLimitAnonymousConnections(t *testing.T) {
 	m := startUnlocked(t)
-	callers := make([]net.Conn, 600) // all of them are there before one says anything
+	callers := make([]net.Conn, 600) // all of them connect before any sends a request
 	for i := range callers {
 		c, err := net.Dial("tcp", m.addr)
 		if err != nil {

@@ -25,38 +25,41 @@ const (
 	idleTimeout       = 2 * time.Minute
 	maxHeaderBytes    = 16 << 10
 	maxConns          = 4096
-	// maxAnonymousBodyBytes limits a request without a credential. The largest one is the login form.
+	// maxAnonymousBodyBytes limits the body of a request without a credential. The largest such
+	// body is the login form.
 	maxAnonymousBodyBytes = 16 << 10
 )
 
-// Config is what the HTTP side needs.
+// Config configures a [Server].
 type Config struct {
-	// Node is the master; Conn calls its API without a network.
+	// Node is the master, and Conn calls its gRPC API in process.
 	Node *cluster.Node
 	Conn api.Conn
-	// Callers tells who makes a request, as the master's gRPC server does.
+	// Callers identifies the caller of a request, in the same way as for the master's gRPC server.
 	Callers *auth.Authenticator
-	// Members returns the masters' HTTP addresses for the header Taskraft-Members; nil: there is no such header.
+	// Members returns the masters' HTTP addresses for the Taskraft-Members header. If it is nil,
+	// the header is not sent.
 	Members func() string
-	// Name of the master.
+	// Name is the master's name.
 	Name string
-	// Hosts are further names under which clients reach this master. Loopback, the
-	// address that a connection came in on and Advertised are always accepted; any
-	// other Host is refused, so that no name of an attacker leads a browser here.
+	// Hosts are additional host names under which clients reach this master. Loopback, the local
+	// address of the connection and Advertised are always accepted. Any other Host header is
+	// rejected, to prevent DNS rebinding.
 	Hosts      []string
 	Advertised string
-	// Negotiator says which connections are TLS; nil: none is.
+	// Negotiator decides which connections use TLS. If it is nil, all are plaintext.
 	Negotiator *trust.Negotiator
-	// OIDCSecretFile has the client secrets for single sign-on; "": there are none.
+	// OIDCSecretFile is the path of a file with the client secrets for single sign-on. It is empty
+	// if there are none.
 	OIDCSecretFile string
 	// MaxPayload is the largest payload or result in bytes that the API accepts.
 	MaxPayload int
 	Logger     *slog.Logger
-	// Debug is served below /debug/, with the profiles.
+	// Debug provides the data that is served under /debug/, in addition to the profiles.
 	Debug debug.Sources
 }
 
-// Server answers HTTP for one master.
+// Server is the HTTP server of one master.
 type Server struct {
 	http       *http.Server
 	negotiator *trust.Negotiator
@@ -64,7 +67,7 @@ type Server struct {
 	dashboard  *dashboard.Handler
 }
 
-// NewServer returns a server; Serve starts it.
+// NewServer returns a server. Call Serve to start it.
 func NewServer(cfg Config) *Server {
 	apiHandler := api.New(api.Config{
 		Conn: cfg.Conn, Leader: cfg.Node.Leader, FeatureLevel: cfg.Node.FeatureLevel, Name: cfg.Name, MaxPayload: cfg.MaxPayload, Negotiator: cfg.Negotiator,
@@ -83,7 +86,7 @@ func NewServer(cfg Config) *Server {
 		SignIn: sso.NewSignIn(cfg.Node, cfg.Negotiator, cfg.OIDCSecretFile, cfg.Logger),
 	})
 	mux.Handle("/ui/", dashboardHandler)
-	for _, path := range []string{"/{$}", "/ui"} { // a relative link stays below a proxy's path
+	for _, path := range []string{"/{$}", "/ui"} { // a relative redirect also works under a proxy's path prefix
 		mux.Handle(path, problem.ReadOnly(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Location", "ui/")
 			w.WriteHeader(http.StatusSeeOther)
@@ -102,12 +105,14 @@ func NewServer(cfg Config) *Server {
 	}}
 }
 
-// API returns the JSON API without its guard, for code that serves it in another form. Its callers are those
-// of auth.NewContext. It ends with the server.
+// API returns the JSON API's handler without the request guard, for front ends that offer the API
+// in another protocol. They must authenticate each request themselves, and set its caller with
+// auth.NewContext. The handler is closed with the server.
 func (s *Server) API() http.Handler { return s.api }
 
-// anyHostHandlers are read by balancers, supervisors and Prometheus under any name or address,
-// also without one. They hold nothing of a task.
+// anyHostHandlers returns the handlers that are served for any Host header, or none, because load
+// balancers, supervisors and Prometheus use arbitrary names and addresses. Their responses contain
+// no task data.
 func anyHostHandlers(n *cluster.Node) map[string]http.Handler {
 	checks := health.New(n)
 	return map[string]http.Handler{
@@ -119,8 +124,8 @@ func anyHostHandlers(n *cluster.Node) map[string]http.Handler {
 	}
 }
 
-// Serve answers on l until Stop or Close; more than a few thousand connections at a
-// time are closed at once.
+// Serve serves HTTP on l until Stop or Close is called. Connections beyond maxConns are closed
+// immediately.
 func (s *Server) Serve(l net.Listener) error {
 	err := s.http.Serve(&limitedListener{Listener: s.negotiator.Listen(trust.HTTP, l), maxSlots: maxConns})
 	if err == http.ErrServerClosed {
@@ -129,18 +134,19 @@ func (s *Server) Serve(l net.Listener) error {
 	return err
 }
 
-// Stop lets running requests end until ctx is done, then closes every connection.
+// Stop shuts the server down gracefully. It waits for running requests until ctx is done, and then
+// closes all connections.
 func (s *Server) Stop(ctx context.Context) {
-	s.dashboard.Close()              // open pages would wait for ever
-	if s.http.Shutdown(ctx) != nil { // some did not end in time
+	s.dashboard.Close()              // the live streams of open pages would never finish
+	if s.http.Shutdown(ctx) != nil { // some requests did not finish in time
 		s.Close()
 	}
 	s.api.Close()
 }
 
-// Close closes the listener and every connection at once.
+// Close closes the listener and all connections immediately.
 func (s *Server) Close() {
-	_ = s.http.Close() // a listener that is closed already
+	_ = s.http.Close() // the listener may already be closed
 	s.dashboard.Close()
 	s.api.Close()
 }

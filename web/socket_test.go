@@ -12,7 +12,7 @@ import (
 	"github.com/coder/websocket"
 )
 
-// testSocket is a client's end of a WebSocket.
+// testSocket is the client's side of a WebSocket.
 type testSocket struct {
 	t    *testing.T
 	ctx  context.Context
@@ -50,7 +50,8 @@ func (s *testSocket) send(format string, args ...any) {
 	}
 }
 
-// readUntil reads up to a message that has a field, and returns the field, or the first item of a list.
+// readUntil reads messages until one has the field. The result's body is that field, or its first
+// element if it is a list.
 func (s *testSocket) readUntil(field string) *testResponse {
 	s.t.Helper()
 	for {
@@ -76,7 +77,8 @@ func (s *testSocket) readUntil(field string) *testResponse {
 	}
 }
 
-// awaitClose reads to the end, and returns the close code, or -1 if the connection was cut.
+// awaitClose reads until the socket closes. It returns the close code, or -1 if the connection was
+// dropped without one.
 func (s *testSocket) awaitClose() int {
 	s.t.Helper()
 	for {
@@ -142,7 +144,7 @@ func TestWebSocketsWorkAtEveryMaster(t *testing.T) {
 		t.Errorf("got %s to %s, want a redirect to %s", resp.Status, resp.Header.Get("Location"), want)
 	}
 
-	// An attempt outlives its leader: the worker attaches again, and reports to the next one.
+	// An attempt outlives its leader: the worker attaches again, and reports to the next leader.
 	m := masters[1]
 	id := m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "moving"}`).stringAt("id")
 	results, work := m.openSocket("/v1/tasks:watch"), m.openSocket("/v1/workers:work")
@@ -152,7 +154,7 @@ func TestWebSocketsWorkAtEveryMaster(t *testing.T) {
 	m.wantStatus(200, "POST", "/v1/cluster:transfer", "{}")
 	work.awaitClose()
 	results.awaitClose()
-	m.wantStatus(200, "GET", "/v1/tasks/"+id, "") // the next leader serves
+	m.wantStatus(200, "GET", "/v1/tasks/"+id, "") // waits until the next leader is serving
 	results, work = m.openSocket("/v1/tasks:watch"), m.openSocket("/v1/workers:work")
 	results.send(`{"ids": [%s]}`, id)
 	work.send(attachFormat, "w", "moving", fence)
@@ -239,6 +241,6 @@ func TestWebSocketPermissions(t *testing.T) {
 	}
 	idle.wantError(401, "TOKEN_REFUSED", "")
 	for _, s := range attached {
-		s.readUntil("error") // about the token, or about the session that was closed with it
+		s.readUntil("error") // the error is about the token, or about the session that was closed with it
 	}
 }

@@ -142,7 +142,7 @@ func TestUserIsIdentifiedBySubject(t *testing.T) {
 	c := startSSOCluster(t, 1)
 	m := c.masters[0]
 	c.adminCall("POST", "/v1/issuers/corp:allow", `{"claim": "groups=mail", "may": ["submit:mail"]}`)
-	c.expect(403, "taskraft issuer allow corp")(c.newBrowser(m).signIn()) // only the dashboard needs watch
+	c.expect(403, "taskraft issuer allow corp")(c.newBrowser(m).signIn()) // only the dashboard requires the watch role
 	c.expect(201)(c.request(c.anonClient, m, c.cliToken(), "POST", "/v1/tasks", `{"queue": "mail"}`))
 
 	c.idp.SetUser(adaClaimsWith(ssotest.Claims{"email": "lovelace@example.com"}), nil)
@@ -177,6 +177,6 @@ func TestSchedulesNameTheirOwner(t *testing.T) {
 	}
 	shows(`"owner":"ada@example.com"`, "<dd>ada@example.com")
 	c.adminCall("DELETE", "/v1/tokens/ada@example.com", "")
-	c.cliToken() // a new token of that name
+	c.cliToken() // creates a new token with the same name
 	shows(`"owner_removed":true`, "a token that was removed")
 }

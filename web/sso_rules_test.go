@@ -18,7 +18,7 @@ func TestIssuerRuleWildcards(t *testing.T) {
 	c := startSSOCluster(t, 1)
 	m := c.masters[0]
 
-	// A rule and a subject as feature level 5 has stored them.
+	// A rule and a subject in the form in which feature level 5 stores them.
 	known, _ := m.node.Tokens()
 	old := proto.CloneOf(known.Issuer("corp"))
 	old.Rules = []*fsmpb.IssuerRule{{Claim: "groups=ma*", Rights: []string{"watch"}}}
@@ -80,7 +80,7 @@ func TestRemoveUsersByEmailAddress(t *testing.T) {
 	verified := signIn("c", ssotest.Claims{})
 	c.expect(200, "ada@example.com")(c.request(c.rootClient, m, "", "GET", "/ui/tokens/a@corp", ""))
 
-	// The caller is one of the two people.
+	// The caller is one of the two users that it removes.
 	status, body := c.request(c.anonClient, m, unverified, "DELETE", "/v1/tokens/Ada@example.com", "")
 	c.expect(200, `"removed":["ada@example.com","a@corp"]`, `"without_address":["b@corp"]`)(status, strings.ReplaceAll(body, " ", ""))
 	c.expect(401)(c.whoami(m, unverified))

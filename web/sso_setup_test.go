@@ -70,7 +70,8 @@ func (c *ssoCluster) catchUpAll() {
 	}
 }
 
-// expect returns a check of an answer's status and words, which returns the body.
+// expect returns a function that checks a response's status, checks that its body contains all
+// substrs, and returns the body.
 func (c *ssoCluster) expect(want int, substrs ...string) func(int, string) string {
 	return func(status int, body string) string {
 		c.t.Helper()
@@ -85,14 +86,15 @@ func (c *ssoCluster) whoami(m *testMaster, bearer string) (int, string) {
 	return c.request(c.anonClient, m, bearer, "GET", "/v1/whoami", "")
 }
 
-// cliToken signs the provider's present user in for the CLI.
+// cliToken signs the provider's current user in for the CLI, and returns the token.
 func (c *ssoCluster) cliToken() string {
 	c.t.Helper()
 	b := c.newBrowser(c.masters[0])
 	return regexp.MustCompile(`tktok1_\S+`).FindString(c.expect(200, "TASKRAFT_MASTERS=127.0.0.1:")(b.getPage(b.visitProvider("/ui/login/cli"))))
 }
 
-// visitProvider begins a sign-in, and returns the callback that the provider redirects to.
+// visitProvider starts a sign-in, and returns the path and query of the callback that the provider
+// redirects to.
 func (b *testBrowser) visitProvider(to string) string {
 	b.t.Helper()
 	client := *b.client

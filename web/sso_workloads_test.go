@@ -20,7 +20,7 @@ func TestWorkloadJWTsAuthenticate(t *testing.T) {
 	c.adminCall("POST", "/v1/tokens", `{"name": "mailer", "may": ["submit:mail", "watch"], "issuer": "corp", "subject": "pod"}`)
 	pod, follower := ssotest.Claims{"sub": "pod"}, c.masters[1]
 	before, _ := follower.node.Tokens()
-	for _, m := range c.masters { // each JWT is new
+	for _, m := range c.masters { // each request has a new JWT
 		c.expect(201)(c.request(c.anonClient, m, c.idp.Sign(pod), "POST", "/v1/tasks", `{"queue": "mail"}`))
 		c.expect(403, "mailer may")(c.request(c.anonClient, m, c.idp.Sign(pod), "POST", "/v1/tasks", `{"queue": "payroll"}`))
 	}
@@ -36,7 +36,7 @@ func TestWorkloadJWTsAuthenticate(t *testing.T) {
 		t.Errorf("want the reason and no JWT in the audit log: %s", log)
 	}
 
-	// A proxy's JWT changes nothing for a caller with credentials.
+	// A JWT that a proxy adds is ignored if the caller has another credential.
 	b := c.newBrowser(follower)
 	c.expect(200)(b.signIn())
 	c.expect(200, "ada@")(c.request(b.client, follower, wrong, "GET", "/v1/whoami", ""))
@@ -49,7 +49,7 @@ func TestWorkloadJWTsAuthenticate(t *testing.T) {
 	c.expect(200)(c.whoami(follower, old))
 	c.idp.Rotate(false)
 	_, fetched := follower.node.Tokens()
-	c.whoami(follower, c.idp.Sign(pod)) // it succeeds too, unless the machine is very slow
+	c.whoami(follower, c.idp.Sign(pod)) // this call succeeds too, unless the machine is very slow
 	<-fetched
 	c.idp.Down.Store(true)
 	c.expect(200, "mailer")(c.whoami(follower, c.idp.Sign(pod)))

@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-// workflowAttempt is an attempt of the worker w, which knows steps.
+// workflowAttempt is an attempt that runs on the worker w, which supports steps.
 type workflowAttempt struct {
 	m       *testMaster
-	attempt string // its task and fence, as JSON
+	attempt string // the JSON fields task and fence
 }
 
 func (m *testMaster) startWorkflowAttempt(queue string) workflowAttempt {
@@ -31,7 +31,7 @@ func (r workflowAttempt) failOrSuspend(fields string) {
 	r.m.wantStatus(200, "POST", "/v1/workers/w:fail", `{"boot_id": "b", "failure": {`+r.attempt+`, `+fields+`}}`)
 }
 
-// heartbeat reports running steps as a worker.
+// heartbeat sends a heartbeat from the given worker, which reports the named steps as running.
 func (r workflowAttempt) heartbeat(worker string, names ...string) {
 	r.m.t.Helper()
 	var steps []string
@@ -51,7 +51,7 @@ func wantNone(t *testing.T, what, text string, all ...string) {
 	}
 }
 
-// TestTaskPageShowsSteps: a task's page shows what it has behind it and what it waits for.
+// A task's page shows its recorded steps and what it is waiting for.
 func TestTaskPageShowsSteps(t *testing.T) {
 	m := startMaster(t)
 	m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "w", "kind": "order"}`)
@@ -133,7 +133,8 @@ func TestRunningSteps(t *testing.T) {
 	want("in the next attempt")
 }
 
-// TestPropagatedErrorFormsOneGroup fails a step inside a step of a grandchild, whose error makes all three tasks DEAD.
+// A nested step of a grandchild fails, and its error makes all three tasks DEAD. The dashboard
+// shows a single error group.
 func TestPropagatedErrorFormsOneGroup(t *testing.T) {
 	t.Parallel()
 	m := startMaster(t)

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// get returns an answer to a browser, with its body.
+// get makes a GET request without following redirects, and returns the response and its body.
 func (m *testMaster) get(path string) (*http.Response, string) {
 	m.t.Helper()
 	req, err := http.NewRequestWithContext(m.t.Context(), "GET", "http://"+m.addr+path, http.NoBody)
@@ -29,7 +29,7 @@ func (m *testMaster) get(path string) (*http.Response, string) {
 	return resp, string(body)
 }
 
-// mustGetPage returns a page of the dashboard that is there.
+// mustGetPage returns a dashboard page, and fails the test unless the status is 200.
 func (m *testMaster) mustGetPage(path string) string {
 	m.t.Helper()
 	resp, body := m.get(path)
@@ -41,12 +41,13 @@ func (m *testMaster) mustGetPage(path string) string {
 
 var htmlTagPattern = regexp.MustCompile(`<[^>]*>`)
 
-// visibleText is what a page says, without its tags.
+// visibleText returns the text of a page, without tags and with whitespace collapsed.
 func visibleText(page string) string {
 	return strings.Join(strings.Fields(html.UnescapeString(htmlTagPattern.ReplaceAllString(page, " "))), " ")
 }
 
-// startAttempt gives a worker the next task of a queue, and returns how it reports on it.
+// startAttempt assigns the next task of a queue to the worker w. It returns the JSON fields task
+// and fence, for use in reports.
 func (m *testMaster) startAttempt(queue, seq string) string {
 	m.t.Helper()
 	poll := m.wantStatus(200, "POST", "/v1/workers/w:poll", fmt.Sprintf(`{"boot_id": "b", "queues": [{"queue": %q}], "max": 1, "poll_seq": %q, "wait": "20s"}`, queue, seq))
@@ -63,7 +64,8 @@ func wantAll(t *testing.T, what, text string, all ...string) {
 	}
 }
 
-// TestTaskPageShowsEscapedDetails: what people look for is there as text, and text it stays.
+// A task's page shows its command, error and output, and escapes them so that they cannot become
+// markup.
 func TestTaskPageShowsEscapedDetails(t *testing.T) {
 	m := startMaster(t)
 	const script = `<script>hurt()</script>`
@@ -85,7 +87,8 @@ func TestTaskPageShowsEscapedDetails(t *testing.T) {
 	}
 }
 
-// TestTaskDownloadsAreRawAttachments: the address of a text has its bytes as they are, and no browser takes them for a page.
+// The download URL of a payload or result returns the exact bytes, with headers that keep browsers
+// from rendering them.
 func TestTaskDownloadsAreRawAttachments(t *testing.T) {
 	m := startMaster(t)
 	id := m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "q", "kind": "k", "text": "<h1>\r\n\u202e"}`).stringAt("id")
@@ -106,8 +109,8 @@ func TestTaskDownloadsAreRawAttachments(t *testing.T) {
 	}
 }
 
-// TestTaskPageLinksRelatedTasks: from a task, people reach those that it waited for, that wait for it, that it
-// submitted and that are next to it in its batch, and are told of those that have no room.
+// A task's page links to its dependencies, its dependents and the callbacks that it has submitted.
+// It counts the tasks that do not fit on the page.
 func TestTaskPageLinksRelatedTasks(t *testing.T) {
 	m := startMaster(t)
 	first := m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "q", "kind": "first", "on_success": [{"queue": "later", "kind": "follower"}], "on_dead": [{"queue": "later", "kind": "mourner"}]}`).stringAt("id")
@@ -127,8 +130,8 @@ func TestTaskPageLinksRelatedTasks(t *testing.T) {
 	wantAll(t, "the page of a child that could go on", visibleText(m.mustGetPage("/ui/tasks/"+after[0])), "waited for task "+first, "Dependencies "+first+" first succeeded")
 }
 
-// TestTaskPageOfDeletedTask: events tell of a task when its record is gone, and no button that would be refused
-// is offered.
+// After a task's record has been deleted, its page is built from events, and has no buttons whose
+// requests would be rejected.
 func TestTaskPageOfDeletedTask(t *testing.T) {
 	m := startMaster(t)
 	id := m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "q", "kind": "k", "payload": "aGVsbG8="}`).stringAt("id")
@@ -147,7 +150,8 @@ func TestTaskPageOfDeletedTask(t *testing.T) {
 	}
 }
 
-// TestTaskPageShowsItsBatch: however many there are, the page counts them and shows who is next.
+// A task's page counts the tasks of its batch by state, and links to the previous and the next
+// task.
 func TestTaskPageShowsItsBatch(t *testing.T) {
 	m := startMaster(t)
 	b := m.wantStatus(201, "POST", "/v1/batches", `{"batch": {"name": "album"}, "tasks": [{"queue": "a", "kind": "one"}, {"queue": "a", "kind": "two"}, {"queue": "a", "kind": "three", "after_items": [0]}]}`)

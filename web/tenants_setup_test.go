@@ -10,13 +10,13 @@ import (
 	"testing"
 )
 
-// tenantCluster is a cluster that acme and globex share. Every name and text of a tenant contains the tenant's
-// name, and its payloads, results, output and errors end in "-secret".
+// tenantCluster is a cluster that the tenants acme and globex share. Every name and text of a
+// tenant contains the tenant's name, and its payloads, results, output and errors end in "-secret".
 type tenantCluster struct {
 	*keyedCluster
 	tokens              map[string]string
-	placeholders        map[string][]string // for the placeholders of requests, of both tenants
-	crossTenantRequests []string            // requests whose answers have data of the other tenant
+	placeholders        map[string][]string // the values of each request placeholder, from both tenants
+	crossTenantRequests []string            // requests whose responses may contain the other tenant's data
 	pollSeq             int
 }
 
@@ -36,7 +36,7 @@ func startTenantCluster(t *testing.T) *tenantCluster {
 	for id := 1; id <= last; id++ {
 		c.addPlaceholderValues("{task}", strconv.Itoa(id))
 	}
-	c.populate("globex", "acme") // its tasks mirror those ids, which both tenants request
+	c.populate("globex", "acme") // its tasks mirror acme's, so those ids suffice for both tenants
 	c.awaitHistory()
 	c.addPlaceholderValues("{error}", findGroups(`id="g-([^"]+)"`, c.mustSend("admin", "GET /ui/dead"))...)
 	c.addPlaceholderValues("{group}", findGroups(`"id":"(\w+)"`, c.mustSend("admin", "GET /v1/dead/groups"))...)
@@ -47,7 +47,7 @@ func (c *tenantCluster) addPlaceholderValues(placeholder string, values ...strin
 	c.placeholders[placeholder] = append(c.placeholders[placeholder], values...)
 }
 
-// findGroups returns the first group of every match.
+// findGroups returns the first capture group of every match.
 func findGroups(pattern, text string) (out []string) {
 	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
 		out = append(out, m[1])
@@ -55,7 +55,7 @@ func findGroups(pattern, text string) (out []string) {
 	return out
 }
 
-// mustSend returns the answer to a request that has to succeed.
+// mustSend sends a request that must succeed, and returns the response body.
 func (c *tenantCluster) mustSend(who, request string) string {
 	c.t.Helper()
 	status, body := c.send(who, request)
@@ -65,7 +65,8 @@ func (c *tenantCluster) mustSend(who, request string) string {
 	return body
 }
 
-// populate creates the records of one tenant, and those that lead from its queues to the other's.
+// populate creates the records of the tenant us, including records that lead from its queues to
+// those of the tenant them.
 func (c *tenantCluster) populate(us, them string) {
 	secret := func(tenant string) string { return base64.StdEncoding.EncodeToString([]byte(tenant + "-secret")) }
 	spec := func(tenant, queue string) string {
@@ -81,21 +82,22 @@ func (c *tenantCluster) populate(us, them string) {
 		c.t.Helper()
 		return findGroups(`"(?:id|task|sweep)":"(\d+)"`, do(who, format, args...))[0]
 	}
-	// start assigns the next task of a queue, and returns the fields that name its attempt.
+	// start assigns the next task of a queue, and returns the JSON fields that identify its
+	// attempt.
 	start := func(who, worker, queue string) string {
 		c.t.Helper()
 		c.pollSeq++
 		body := do(who, `POST /v1/workers/%s:poll {"boot_id": "b", "max": 1, "poll_seq": %d, "steps": true, "wait": "20s", "queues": [{"queue": %q}]}`, worker, c.pollSeq, queue)
 		return findGroups(`("task":"\d+","fence":"\d+")`, body)[0]
 	}
-	// run ends the next attempt in a queue, on a worker that serves both tenants.
+	// run starts and finishes the next attempt in a queue, on a worker that serves both tenants.
 	run := func(queue, report, fields string) {
 		c.t.Helper()
 		do("platform", `POST /v1/workers/both:report {"boot_id": "b", %q: [{%s, %s}]}`, report, start("platform", "both", queue), fields)
 	}
 	const permanentFailure = `"error": "$us-secret", "permanent": true`
 
-	// Dead, archived and succeeded tasks, each with a callback in the other's queue.
+	// Dead, archived and succeeded tasks, each with a callback in the other tenant's queue.
 	do(us, `PATCH /v1/queues/$us.old {"retain_dead_count": 0, "archive": "ARCHIVING_ALL"}`)
 	for _, queue := range []string{"old", "main"} {
 		do("platform", `POST /v1/tasks {%s, "request_id": "$us-%s", $callback}`, spec(us, queue), queue)
@@ -105,7 +107,7 @@ func (c *tenantCluster) populate(us, them string) {
 	run("$us.main", "completions", `"result": "$secret"`)
 	c.crossTenantRequests = append(c.crossTenantRequests, fmt.Sprintf("GET /v1/tasks/%d/inputs", id+1)) // a callback reads the task that it follows
 
-	// A workflow with a child there. The parent may read the child's outcome.
+	// A workflow with a child in the other tenant's queue. The parent may read the child's outcome.
 	parent := create(us, `POST /v1/tasks {%s}`, spec(us, "flow"))
 	run("$us.flow", "failures", `"park": {"kind": "STEP_CALL", "name": "$us-step", "call": {`+spec(them, "child")+`}}`)
 	run("$them.child", "completions", `"result": "b2s="`)
@@ -113,8 +115,9 @@ func (c *tenantCluster) populate(us, them string) {
 	c.addPlaceholderValues("{child}", strconv.Itoa(id+1))
 	c.crossTenantRequests = append(c.crossTenantRequests, fmt.Sprintf("GET /v1/tasks/%d/inputs?children=%d", id, id+1))
 
-	// A failing schedule. One of its runs moves, and fails again with an error of the same title.
-	schedule := fmt.Sprint("nightly-", len(us)) // a run takes this name along
+	// A failing schedule. One of its runs moves to the other tenant's queue, and fails again with
+	// an error that has the same title.
+	schedule := fmt.Sprint("nightly-", len(us)) // has no tenant name, because a moved run keeps it
 	do("platform", `POST /v1/schedules {"name": %q, "spec": {"cron": "0 3 1 1 *", "task": {"queue": "$us.main"}}}`, schedule)
 	moved := create(us, `POST /v1/schedules/%s:trigger {}`, schedule)
 	run("$us.main", "failures", `"error": "KeyError: 'name'", "retry_after": "1h"`)
@@ -131,7 +134,7 @@ func (c *tenantCluster) populate(us, them string) {
 	do(us, `POST /v1/tasks {"queue": "$us.main", "cmd": "$us-program $us-secret", "require": {"site": "$us-site"}}`)
 	do(us, `POST /v1/tasks {%s, "broadcast": {"deadline": "1h"}}`, spec(us, "main"))
 
-	// A batch of its own, and one whose dependencies cross the boundary twice.
+	// A batch of the tenant's own, and a batch whose dependencies cross between the tenants twice.
 	c.addPlaceholderValues("{batch}", create(us, `POST /v1/batches {"batch": {"name": "$us-batch"}, "tasks": [{%s}]}`, spec(us, "later")))
 	c.addPlaceholderValues("{batch}", create("platform", `POST /v1/batches {"batch": {"follow_up": [{%[1]s}]}, "tasks": [{%[1]s, "after": [%[3]s]}, {%[2]s, "after": [%[3]s]}]}`,
 		spec(them, "later"), spec(us, "later"), running))
@@ -151,7 +154,8 @@ func (c *tenantCluster) populate(us, them string) {
 	c.addPlaceholderValues("{word}", us[:3], us+"-kind", "of%3D"+us+"-label")
 }
 
-// awaitHistory waits until the charts, the banner and the archive have the tenant that was populated last.
+// awaitHistory waits until the charts, the banner and the archive include the tenant that was
+// populated last.
 func (c *tenantCluster) awaitHistory() {
 	resp := c.openRequest(c.rootClient, c.masters[0], "", "GET", "/ui/live", "")
 	defer resp.Body.Close()

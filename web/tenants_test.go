@@ -28,7 +28,7 @@ var routePlaceholders = strings.NewReplacer(
 	"tokens/{name}", "tokens/{token}", "members/{name}", "members/{master}", "errors/{key}", "errors/{error}", "{id}/{fence}", "{output}", "{$}", "",
 )
 
-// routeVariants has the queries and bodies of the routes that need any.
+// routeVariants has the queries and bodies for the routes that need them.
 var routeVariants = map[string][]string{
 	"GET /v1/tasks":             {"?full=true", "?filter=archived%3Dtrue&full=true", "?filter=text%3D{word}", "?filter=batch%3D{batch}", "?filter=worker%3D{worker}", "?filter=error%3D{group}"},
 	"GET /v1/tasks:find":        {"?unique_key={key}"},
@@ -92,13 +92,14 @@ var routeVariants = map[string][]string{
 	"POST /ui/backfill/{name}": {" start_time=2025-01-01&end_time=2025-02-01"},
 }
 
-// actionTargets has the targets of the dashboard's actions, by the first word of their verbs.
+// actionTargets has the targets of the dashboard's actions, keyed by the first word of their verbs.
 var actionTargets = map[string]string{
 	"task": "{task}", "queue": "{queue}", "filter": "queue%3D{queue}", "schedule": "{schedule}", "cluster": "{master}",
 	"worker": "{worker}", "batch": "{batch}", "dead": "{group}+{queue}",
 }
 
-// findInSources returns the first group of every match in some source files.
+// findInSources returns the first capture group of every match in the source files that a glob
+// selects.
 func findInSources(t *testing.T, files, pattern string) (out []string) {
 	names, _ := filepath.Glob(files)
 	for _, name := range names {
@@ -114,8 +115,8 @@ func findInSources(t *testing.T, files, pattern string) (out []string) {
 	return out
 }
 
-// allRoutes reads every route, page, export and action from the sources, so that a new one is played too.
-// Reads come first and deletions last.
+// allRoutes extracts every route, page, export and action from the source files, so that new ones
+// are tested automatically. Reads come first and deletions last.
 func (c *tenantCluster) allRoutes() []string {
 	all := append(findInSources(c.t, "dashboard/*.go", `mux\.Handle(?:Func)?\("?([^",]+)`), "GET /metrics", "GET /readyz", "GET /debug/pprof/heap")
 	for _, route := range findInSources(c.t, "routes.yaml", `(?m)^[ -]+(\w+: /\S*)`) {
@@ -144,7 +145,7 @@ func (c *tenantCluster) allRoutes() []string {
 
 var placeholderPattern = regexp.MustCompile(`\{\w+\}`)
 
-// expand returns a request with every combination of values for its placeholders.
+// expand returns the request once for every combination of values for its placeholders.
 func (c *tenantCluster) expand(request string) (out []string) {
 	name := placeholderPattern.FindString(request)
 	if name == "" {
@@ -156,8 +157,9 @@ func (c *tenantCluster) expand(request string) (out []string) {
 	return out
 }
 
-// send sends "METHOD PATH BODY". A GET with a body opens a WebSocket. Of an endless stream it returns the
-// first message.
+// send sends a request of the form "METHOD PATH BODY" with the token of who, and returns the status
+// and body. A GET with a body opens a WebSocket. For an endless stream, it returns only the first
+// message.
 func (c *tenantCluster) send(who, request string) (int, string) {
 	c.t.Helper()
 	method, rest, _ := strings.Cut(request, " ")
@@ -174,7 +176,7 @@ func (c *tenantCluster) send(who, request string) (int, string) {
 			if err != nil {
 				c.t.Fatalf("%s, %s: %v", who, request, err)
 			}
-			if !strings.HasPrefix(string(data), `{"position"`) { // else it only confirms that the stream is open
+			if !strings.HasPrefix(string(data), `{"position"`) { // skip the message that only confirms that the stream is open
 				return http.StatusOK, string(data)
 			}
 		}
@@ -202,16 +204,18 @@ var (
 	base64FieldPattern   = regexp.MustCompile(`":"[\w+/]{8,}=*"`)
 )
 
-// findTenantMarkers returns the texts of a tenant in an answer, also in base64, unless the request had them too.
+// findTenantMarkers returns the names and texts of a tenant that occur in a response, in plain form
+// or in base64. It omits those that also occur in the request.
 func findTenantMarkers(tenant, request, response string) []string {
 	for _, field := range base64FieldPattern.FindAllString(response, -1) {
-		data, _ := base64.StdEncoding.DecodeString(strings.Trim(field, `":`)) // most fields are no base64
+		data, _ := base64.StdEncoding.DecodeString(strings.Trim(field, `":`)) // most fields are not base64
 		response += " " + string(data)
 	}
 	return slices.DeleteFunc(tenantMarkerPatterns[tenant].FindAllString(response, -1), func(m string) bool { return strings.Contains(request, m) })
 }
 
-// TestTenantsSeeNothingOfEachOther plays every route with the ids and names of both tenants.
+// The test calls every route with the ids and names of both tenants, and checks that no response
+// leaks the other tenant's data.
 func TestTenantsSeeNothingOfEachOther(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -221,7 +225,7 @@ func TestTenantsSeeNothingOfEachOther(t *testing.T) {
 	w.checkTeamDashboard()
 	seen := make(map[string]bool)
 	for _, route := range w.allRoutes() {
-		if !strings.HasPrefix(route, "GET") { // changes take longer, and get fewer targets
+		if !strings.HasPrefix(route, "GET") { // mutations are slower, so they get fewer targets
 			w.placeholders["{task}"] = []string{"1", "2", "4"} // acme's archived and dead tasks, and a ready task of globex
 			w.placeholders["{queue}"] = []string{"acme.main", "globex.main"}
 			w.placeholders["{schedule}"] = []string{"acme-schedule", "globex-schedule"}
@@ -248,7 +252,7 @@ func TestTenantsSeeNothingOfEachOther(t *testing.T) {
 					}
 					leaks := findTenantMarkers(them, request, body)
 					for _, m := range findTenantMarkers(us, request, body) {
-						if seen[m] = true; who != us && m == "acme-secret" { // it lacks the role read
+						if seen[m] = true; who != us && m == "acme-secret" { // this user does not have the read role
 							leaks = append(leaks, m)
 						}
 					}
@@ -258,7 +262,7 @@ func TestTenantsSeeNothingOfEachOther(t *testing.T) {
 				}
 			}
 		}
-		// A route was played if it has answered a tenant, or is refused to all of them.
+		// A route counts as tested if it has served a tenant, or has rejected all of them.
 		got, rejection := slices.Sorted(maps.Keys(statuses)), http.StatusForbidden
 		if strings.HasPrefix(route, "GET /ui/login/") { // a sign-in ignores the caller's token
 			rejection = http.StatusUnauthorized
@@ -274,7 +278,8 @@ func TestTenantsSeeNothingOfEachOther(t *testing.T) {
 	}
 }
 
-// checkTeamDashboard checks that a team's pages have its own data, and that their links work.
+// checkTeamDashboard checks that a team's pages show the team's own data, and that their links
+// work.
 func (c *tenantCluster) checkTeamDashboard() {
 	b, opened := c.newBrowser(c.masters[0]), make(map[string]bool)
 	b.logIn(c.tokens["acme watcher"])
@@ -306,7 +311,8 @@ func (c *tenantCluster) checkTeamDashboard() {
 	}
 }
 
-// An open page follows the roles of its token: its banner loses the queue that the token loses.
+// Live updates follow changes to the viewer's token: the banner drops a queue when the token loses
+// its role there.
 func TestLiveUpdatesFollowTheToken(t *testing.T) {
 	t.Parallel()
 	k := startKeyedCluster(t, 1)
@@ -329,7 +335,8 @@ func TestLiveUpdatesFollowTheToken(t *testing.T) {
 	awaitBanner(false)
 }
 
-// A stream that follows a task has no output from after the task's move to another tenant.
+// A stream that follows a task gets no output from after the task has moved to another tenant's
+// queue.
 func TestFollowStopsOutputAfterMoveToOtherTenant(t *testing.T) {
 	t.Parallel()
 	k := startKeyedCluster(t, 1)

@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// keyedCluster are masters with a cluster key; the first one leads.
+// keyedCluster is a test cluster with a cluster key. The leader is first in masters.
 type keyedCluster struct {
 	t          *testing.T
 	masters    []*testMaster
@@ -41,7 +41,8 @@ func (k *keyedCluster) newHTTPClient(c *tls.Config) *http.Client {
 	return &http.Client{Transport: tr, Timeout: 2 * time.Minute}
 }
 
-// openRequest makes a request, with a bearer unless token is "". The caller closes the answer's body.
+// openRequest makes a request, with a bearer token unless token is empty. The caller must close the
+// response body.
 func (k *keyedCluster) openRequest(c *http.Client, m *testMaster, token, method, path, body string, header ...string) *http.Response {
 	k.t.Helper()
 	req, err := http.NewRequestWithContext(k.t.Context(), method, "https://"+m.addr+path, strings.NewReader(body))
@@ -67,8 +68,8 @@ func (k *keyedCluster) openRequest(c *http.Client, m *testMaster, token, method,
 	return resp
 }
 
-// request is open with the whole answer. Masters that are too busy to keep a leader have done nothing, and
-// are asked again.
+// request is like openRequest, but returns the status and the whole body. It retries after a 503,
+// which means that the masters were too busy to keep a leader, and have changed nothing.
 func (k *keyedCluster) request(c *http.Client, m *testMaster, token, method, path, body string, header ...string) (int, string) {
 	k.t.Helper()
 	for timeout := time.After(2 * time.Minute); ; {
@@ -89,7 +90,8 @@ func (k *keyedCluster) request(c *http.Client, m *testMaster, token, method, pat
 	}
 }
 
-// postAsRoot has root make something, and returns a field of the answer.
+// postAsRoot makes a POST request with the cluster key that must succeed, and returns a string
+// field of the response.
 func (k *keyedCluster) postAsRoot(path, body, field string) string {
 	k.t.Helper()
 	status, respBody := k.request(k.rootClient, k.masters[0], "", "POST", path, body)
@@ -101,6 +103,7 @@ func (k *keyedCluster) postAsRoot(path, body, field string) string {
 	return text
 }
 
+// createToken creates a token with the given roles, and returns its secret.
 func (k *keyedCluster) createToken(name string, may ...string) string {
 	k.t.Helper()
 	list, err := json.Marshal(may)
@@ -110,7 +113,8 @@ func (k *keyedCluster) createToken(name string, may ...string) string {
 	return k.postAsRoot("/v1/tokens", `{"name": "`+name+`", "may": `+string(list)+`}`, "secret")
 }
 
-// readPermissionTable returns the rows of the table of roles and methods; the first one has the roles.
+// readPermissionTable returns the rows of the table of roles and methods. The first row has the
+// names of the roles.
 func readPermissionTable(t *testing.T) (rows [][]string) {
 	t.Helper()
 	data, err := os.ReadFile("../rpc/testdata/rights.tsv")
@@ -123,7 +127,8 @@ func readPermissionTable(t *testing.T) (rows [][]string) {
 	return rows
 }
 
-// checkPermissions makes every request of the table, and wants those allowed whose cell for a role is one of some.
+// checkPermissions makes every request in the permission table. A request must be allowed if and
+// only if its cell in the role's column is in allowedCells.
 func (k *keyedCluster) checkPermissions(who string, c *http.Client, token string, rows [][]string, role int, allowedCells []string) {
 	k.t.Helper()
 	for _, row := range rows[1:] {
@@ -133,8 +138,8 @@ func (k *keyedCluster) checkPermissions(who string, c *http.Client, token string
 		}
 		filled := strings.SplitN(k.fillPlaceholders(path+"\n"+row[3]), "\n", 2)
 		resp := k.openRequest(c, k.masters[0], token, method, filled[0], filled[1])
-		if !strings.Contains(path, ":watch") { // those go on for ever
-			_, _ = io.Copy(io.Discard, resp.Body) // for the next request on the connection
+		if !strings.Contains(path, ":watch") { // those streams never finish
+			_, _ = io.Copy(io.Discard, resp.Body) // lets the next request reuse the connection
 		}
 		resp.Body.Close()
 		want := slices.Contains(allowedCells, row[4+role])
@@ -144,7 +149,8 @@ func (k *keyedCluster) checkPermissions(who string, c *http.Client, token string
 	}
 }
 
-// What each role may do over HTTP, from the same table as over gRPC: see rpc/auth_roles_test.go.
+// Each role has the same permissions over HTTP as over gRPC. rpc/auth_roles_test.go uses the same
+// table.
 func TestRolePermissionsOverHTTP(t *testing.T) {
 	k, rows := startKeyedCluster(t, 1), readPermissionTable(t)
 	for i, role := range rows[0][4:] {
@@ -160,7 +166,8 @@ func TestRolePermissionsOverHTTP(t *testing.T) {
 	}
 }
 
-// fillPlaceholders puts what is needed into the places of a request.
+// fillPlaceholders replaces the placeholders in a request, and creates the objects that they refer
+// to.
 func (k *keyedCluster) fillPlaceholders(request string) string {
 	k.t.Helper()
 	for name, value := range map[string]func() string{
@@ -186,8 +193,8 @@ func (k *keyedCluster) fillPlaceholders(request string) string {
 	return request
 }
 
-// Any master takes a token, and the leader judges it: by the bearer that the other one passes on,
-// and by the address that the caller has there.
+// Every master accepts a token. The leader authorizes a forwarded request with the caller's own
+// token and address, which the follower passes on.
 func TestTokensWorkAtEveryMaster(t *testing.T) {
 	k := startKeyedCluster(t, 3)
 	ci := k.createToken("ci", "submit:build")
@@ -221,7 +228,7 @@ func TestTokensWorkAtEveryMaster(t *testing.T) {
 			{"with the cluster key", "", "mail", k.rootClient, 201, `"id"`},
 			{"a token and the cluster key", ci, "build", k.rootClient, 401, "two sets of credentials"},
 		} {
-			// No header that a caller adds makes him somebody else, or somewhere else.
+			// A caller cannot change its identity or its address by adding a header.
 			got, body := k.request(c.client, m, c.token, "POST", "/v1/tasks", `{"queue": "`+c.queue+`"}`, "X-Forwarded-For", "10.0.0.1")
 			if got != c.status || !strings.Contains(body, c.says) {
 				t.Errorf("master %d, %s: %d %s, want %d with %q", i, c.name, got, body, c.status, c.says)
@@ -233,11 +240,11 @@ func TestTokensWorkAtEveryMaster(t *testing.T) {
 	}
 }
 
-// awaitCatchUp waits until a master has what the others have.
+// awaitCatchUp waits until a master has applied everything that any master has applied.
 func (k *keyedCluster) awaitCatchUp(m *testMaster) {
 	k.t.Helper()
 	newest := uint64(0)
-	for _, other := range k.masters { // the first one may lead no more
+	for _, other := range k.masters { // the first master may no longer be the leader
 		newest = max(newest, other.node.Position().Index)
 	}
 	index := strconv.FormatUint(newest, 10)
@@ -246,7 +253,8 @@ func (k *keyedCluster) awaitCatchUp(m *testMaster) {
 	}
 }
 
-// What follows events, the dashboard's pages and forwarded streams among them, ends with its token.
+// Revoking a token closes its streams, including event streams, the dashboard's live updates and
+// forwarded streams.
 func TestStreamsCloseWhenTokenIsRevoked(t *testing.T) {
 	k := startKeyedCluster(t, 3)
 	token := k.createToken("viewer", "read")

@@ -19,7 +19,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// startTLSProxy returns the URL of a proxy that ends TLS, and connects to a master from an address.
+// startTLSProxy starts a proxy that terminates TLS and connects to a master from the address from,
+// and returns its URL.
 func startTLSProxy(t *testing.T, m *testMaster, from string) string {
 	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
 	if conn, err := dialer.Dial("tcp", m.addr); err != nil {

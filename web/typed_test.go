@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestQueryParametersAcceptCLISyntax: parameters mean what the same values mean on the command line.
+// A value means the same in a query parameter as on the command line.
 func TestQueryParametersAcceptCLISyntax(t *testing.T) {
 	m := startMaster(t)
 	m.wantStatus(201, "POST", "/tasks", `{"queue": "mail", "kind": "send"}`)
@@ -29,7 +29,7 @@ func TestQueryParametersAcceptCLISyntax(t *testing.T) {
 	m.wantStatus(200, "GET", "/v1/tasks/1:wait?timeout="+url.QueryEscape("1 ms"), "")
 }
 
-// TestQueriesAcceptWhitespaceIdentifiers: what a body can name, a query can too.
+// A query parameter can express every identifier that a request body can, including a single space.
 func TestQueriesAcceptWhitespaceIdentifiers(t *testing.T) {
 	m := startMaster(t)
 	id := m.wantStatus(201, "POST", "/v1/tasks", `{"queue": "mail", "unique_key": " "}`).stringAt("id")
@@ -46,7 +46,8 @@ func TestQueriesAcceptWhitespaceIdentifiers(t *testing.T) {
 	m.wantStatus(400, "GET", "/v1/tasks:value?unique_key=&name=status", "")
 }
 
-// TestEmptyFilterValuesAreRejected: a value that an unset variable left empty is refused.
+// An empty filter value, as an unset shell variable produces it, is rejected instead of matching
+// everything.
 func TestEmptyFilterValuesAreRejected(t *testing.T) {
 	m := startMaster(t)
 	for _, tt := range []struct{ method, path, body, want string }{

@@ -38,8 +38,9 @@ func submitWithAll(t *testing.T, age string, clients map[string]submitter) {
 	}
 }
 
-// connectClients returns a client for each way in which a connection leaves the budget. Each connects
-// at its first submit, and disconnects when the test ends.
+// connectClients returns a client for each way in which a connection can authenticate, and so leave
+// the budget for unauthenticated connections. Each client connects at its first submit, and
+// disconnects when the test ends.
 func (m *lockedMaster) connectClients(t *testing.T) map[string]submitter {
 	direct := func(addr string) func() net.Conn { return func() net.Conn { return dial(t, addr) } }
 	tunnelled := func(to string) func() net.Conn {
@@ -68,7 +69,8 @@ func (m *lockedMaster) connectClients(t *testing.T) map[string]submitter {
 	}
 }
 
-// lazySubmitter connects at the first submit, so that no client waits unauthenticated for its turn.
+// lazySubmitter connects at the first submit, so that a client does not sit unauthenticated while
+// the others submit.
 func lazySubmitter(connect func() submitter) submitter {
 	var submit submitter
 	return func(ctx context.Context) error {
@@ -88,12 +90,13 @@ func dial(t *testing.T, addr string) net.Conn {
 	return conn
 }
 
-// anonymousTLSConfig uses the key exchange that is quickest under the race detector.
+// anonymousTLSConfig returns a client configuration without a certificate. It uses the key exchange
+// that is fastest under the race detector.
 func anonymousTLSConfig(protocols ...string) *tls.Config {
 	return &tls.Config{InsecureSkipVerify: true, NextProtos: protocols, CurvePreferences: []tls.CurveID{tls.X25519}}
 }
 
-// newSingleConnClient returns a gRPC client that has only one connection.
+// newSingleConnClient returns a gRPC client that uses conn and cannot reconnect.
 func newSingleConnClient(t *testing.T, conn net.Conn, cfg *tls.Config) *grpc.ClientConn {
 	var used atomic.Bool
 	dialOnce := func(context.Context, string) (net.Conn, error) {

@@ -41,7 +41,7 @@ func serviceMethods(service protoreflect.ServiceDescriptor) (methods []string) {
 // frameClient is a gRPC client that can leave messages unfinished, and responses unread.
 type frameClient struct {
 	*http2.Framer
-	streamID uint32 // of the latest call
+	streamID uint32 // the stream of the latest call
 }
 
 func newFrameClient(conn net.Conn, settings ...http2.Setting) *frameClient {
@@ -51,7 +51,8 @@ func newFrameClient(conn net.Conn, settings ...http2.Setting) *frameClient {
 	return c
 }
 
-// startCall starts a call. fields are further names and values in turn.
+// startCall sends the headers of a new call. fields has additional headers, as alternating names
+// and values.
 func (c *frameClient) startCall(method string, fields ...string) {
 	c.streamID = (c.streamID + 1) | 1
 	var block bytes.Buffer
@@ -63,7 +64,7 @@ func (c *frameClient) startCall(method string, fields ...string) {
 	_ = c.WriteHeaders(http2.HeadersFrameParam{StreamID: c.streamID, BlockFragment: block.Bytes(), EndHeaders: true})
 }
 
-// sendEmpty sends an empty request, and ends the input of the latest call.
+// sendEmpty sends an empty request on the latest call, and half-closes its stream.
 func (c *frameClient) sendEmpty() { _ = c.WriteData(c.streamID, true, make([]byte, 5)) }
 
 // sendUnfinished sends a message of the latest call, except for its last byte.
@@ -74,7 +75,7 @@ func (c *frameClient) sendUnfinished(messageBytes int) {
 	}
 }
 
-// await reads frames up to the first that matches. It reports false if the connection ends before.
+// await reads frames until one matches. It returns false if the connection closes first.
 func (c *frameClient) await(matches func(http2.Frame) bool) bool {
 	for {
 		frame, err := c.ReadFrame()

@@ -57,7 +57,7 @@ func (m *lockedMaster) openPaths(t *testing.T) (open []string) {
 				t.Fatalf("%s %s: %v", method, path, err)
 			}
 			defer resp.Body.Close()
-			_, _ = io.Copy(io.Discard, resp.Body) // the connection is reused
+			_, _ = io.Copy(io.Discard, resp.Body) // drain the body, so that the connection is reused
 			return resp.StatusCode != http.StatusUnauthorized
 		})
 		if served {
@@ -77,14 +77,14 @@ func requestHead(method, path string, fields ...string) string {
 	return strings.Join(lines, "\r\n") + "\r\n\r\n"
 }
 
-// openWebSocket makes the handshake of a WebSocket, and reports whether the master has accepted it.
+// openWebSocket performs a WebSocket handshake, and reports whether the master has accepted it.
 func openWebSocket(conn net.Conn, path string) bool {
 	writeTexts(requestHead("GET", path, "Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Version: 13", "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA=="))(conn)
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	return err == nil && resp.StatusCode == http.StatusSwitchingProtocols
 }
 
-// webSocketFrameHeader begins a text message of a WebSocket. Its mask is zero.
+// webSocketFrameHeader returns the header of a WebSocket text frame, with a zero mask.
 func webSocketFrameHeader(payloadBytes int) string {
 	return string(binary.BigEndian.AppendUint64([]byte{0x81, 0xff}, uint64(payloadBytes))) + "\x00\x00\x00\x00"
 }
@@ -95,7 +95,7 @@ func (m *lockedMaster) httpFloods(t *testing.T) []flood {
 	for i := 0; manyFields.Len() < 16<<10; i++ {
 		fmt.Fprintf(&manyFields, "%x:\n", i)
 	}
-	// tunnelTo opens a tunnel, and waits for the master's answer.
+	// tunnelTo opens a tunnel, and waits for the master's response.
 	tunnelTo := func(addr string) func(net.Conn) {
 		return func(conn net.Conn) {
 			if openWebSocket(conn, tunnel.Path) {
@@ -124,7 +124,8 @@ func (m *lockedMaster) httpFloods(t *testing.T) []flood {
 	for _, path := range m.openPaths(t) {
 		length := fmt.Sprint("Content-Length: ", largeInputBytes+1)
 		chunk := fmt.Sprintf("%x\r\n", largeInputBytes+1)
-		// The connections take turns with the kinds of input, because a flood for each would take too long.
+		// The connections rotate through the kinds of input, because a separate flood for each
+		// would take too long.
 		inputs := []func(net.Conn){
 			writeTexts(requestHead("POST", path, "Content-Type: application/json", length), largeInput),
 			writeTexts(requestHead("GET", path, "Content-Type: application/json", "Transfer-Encoding: chunked"), chunk, largeInput),

@@ -30,7 +30,7 @@ import (
 const (
 	// budgetBytes is small, so that a few connections fill the budget.
 	budgetBytes = 2 << 20
-	// maxGrowthBytes leaves room for estimates that are too low, for the race detector's larger stacks,
+	// maxGrowthBytes allows for the budget's underestimates, for the race detector's larger stacks,
 	// and for the test's own sockets and tasks.
 	maxGrowthBytes = 2*budgetBytes + 3<<20
 
@@ -42,7 +42,7 @@ const (
 	silentConns     = 1400
 )
 
-// flood is one kind of input that needs no credential.
+// flood is an attack with one kind of input that needs no credential.
 type flood struct {
 	name  string
 	conns int
@@ -52,8 +52,9 @@ type flood struct {
 }
 
 // TestAnonymousClientsUseBoundedMemory floods every port, gRPC method and HTTP route that accepts
-// input without a credential. It finds them itself, so a new one is covered or fails the test. It
-// measures the memory of the whole process, so no test of this package may run in parallel.
+// input without a credential. The test discovers these itself, so a new one is either covered or
+// fails the test. It measures the memory of the whole process, so no test of this package may run
+// in parallel.
 func TestAnonymousClientsUseBoundedMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -115,9 +116,10 @@ func (f flood) run(t *testing.T) {
 	wg.Wait()
 }
 
-// settledGrowth returns how far the memory exceeds baseline. It measures again while that is too much,
-// because an evicted connection holds its memory until its goroutines have run, and net/http pauses
-// before it closes some. It gives up before the master's own timeouts would free the memory.
+// settledGrowth returns the number of bytes by which memory use exceeds baseline. It measures again
+// while the growth is over the limit, because an evicted connection holds its memory until its
+// goroutines have run, and net/http delays closing some connections. It stops before the master's
+// own timeouts would free the memory.
 func settledGrowth(baseline int) int {
 	began := time.Now()
 	for try := 1; ; try++ {
@@ -140,7 +142,7 @@ func liveBytes() int {
 // lockedMaster is a master that requires a credential, with all its ports open.
 type lockedMaster struct {
 	*servertest.Master
-	ports  map[string]string // addresses by the fields of server.Addrs, and "Raft"
+	ports  map[string]string // keyed by the field names of server.Addrs, and "Raft"
 	budget *preauth.Budget
 	root   *trust.Credentials
 	token  string

@@ -18,11 +18,13 @@ import (
 // largeInput is shared by all floods, so that it adds nothing to the measured memory.
 var largeInput = strings.Repeat("a", largeInputBytes)
 
-// floodTimeout ends the reads and writes of a flood that the master neither serves nor closes.
+// floodTimeout bounds the reads and writes of a flood connection that the master neither serves nor
+// closes.
 const floodTimeout = 10 * time.Second
 
-// dialAnonymously connects from another address than the authenticated clients. Input of a flood that
-// the master reads late would otherwise be newer than they are, and could evict them.
+// dialAnonymously connects from a different IP address than the authenticated clients. Otherwise
+// flood input that the master reads late would count as newer than those clients, and could evict
+// them.
 func dialAnonymously(t *testing.T, addr string) net.Conn {
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 9)}}
 	socket, err := dialer.Dial("tcp", addr)
@@ -35,7 +37,8 @@ func dialAnonymously(t *testing.T, addr string) net.Conn {
 	return socket
 }
 
-// overTLS returns a flood's function that calls send for a TLS connection without a certificate.
+// overTLS returns a function for flood.send. That function opens a TLS connection without a client
+// certificate, and passes it to send.
 func overTLS(addr string, service trust.Service, send func(net.Conn)) func(*testing.T) net.Conn {
 	return func(t *testing.T) net.Conn {
 		socket := dialAnonymously(t, addr)
@@ -44,7 +47,7 @@ func overTLS(addr string, service trust.Service, send func(net.Conn)) func(*test
 	}
 }
 
-// writeTexts returns a function that writes texts, and reads nothing.
+// writeTexts returns a function that writes texts to a connection, and reads nothing.
 func writeTexts(texts ...string) func(net.Conn) {
 	return func(conn net.Conn) {
 		for _, text := range texts {
@@ -53,7 +56,8 @@ func writeTexts(texts ...string) func(net.Conn) {
 	}
 }
 
-// handshakeFloods are the floods that every port gets.
+// handshakeFloods returns the floods that stall before or during the TLS handshake. They apply to
+// every port.
 func (m *lockedMaster) handshakeFloods(addr string, service trust.Service) []flood {
 	raw := func(text string) func(*testing.T) net.Conn {
 		return func(t *testing.T) net.Conn {
@@ -62,7 +66,7 @@ func (m *lockedMaster) handshakeFloods(addr string, service trust.Service) []flo
 			return socket
 		}
 	}
-	_, key, _ := ed25519.GenerateKey(nil) // it fails only with a reader that fails
+	_, key, _ := ed25519.GenerateKey(nil) // fails only if the source of randomness does
 	certificate := must(x509.CreateCertificate(rand.Reader, new(x509.Certificate), new(x509.Certificate), key.Public(), key))
 	chain := tls.Certificate{Certificate: slices.Repeat([][]byte{certificate}, (250<<10)/(len(certificate)+5)), PrivateKey: key}
 	return []flood{

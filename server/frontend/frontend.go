@@ -21,7 +21,7 @@ type Config struct {
 	FWP bool
 	// FWPPasswords returns the passwords that Faktory clients may authenticate with; nil if they need none.
 	FWPPasswords func() []string
-	// Debug is the process's part of a debug bundle.
+	// Debug supplies the process-wide contents of a debug bundle.
 	Debug debug.Sources
 }
 
@@ -45,7 +45,7 @@ func (c Config) New(cfg *server.Config, node *cluster.Node, api *rpc.Server) ser
 	return out
 }
 
-// wrappedFrontend is a server whose connections pass through a listener of its own.
+// wrappedFrontend is a frontend that wraps its listener before it serves.
 type wrappedFrontend struct {
 	server.Frontend
 	wrap func(net.Listener) net.Listener

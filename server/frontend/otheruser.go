@@ -14,25 +14,27 @@ import (
 )
 
 const (
-	// otherUserTimeout is how long another user's connection lasts at most.
+	// otherUserTimeout is the read and write timeout of a connection from another local user.
 	otherUserTimeout = 5 * time.Second
-	// maxOtherUserConns bounds how many of them there are at a time; more are closed at once.
+	// maxOtherUserConns limits the concurrent connections from other users. Further ones are closed
+	// immediately.
 	maxOtherUserConns = 64
 )
 
-// ownerListener accepts the HTTP connections of one user and of root. Those of others get an answer
-// that says so.
+// ownerListener accepts the HTTP connections of one local user and of root. It passes the
+// connections of other users to a separate server, which responds with 403 and an explanation.
 type ownerListener struct {
 	net.Listener
 	owner        *localuser.Owner
 	log          *slog.Logger
 	rejectServer *http.Server
 	rejected     *chanListener
-	rejectSlots  chan struct{} // one for each of others' connections
+	rejectSlots  chan struct{} // a semaphore for the connections of other users
 	wg           sync.WaitGroup
 }
 
-// restrictToOwner returns l as it is for a nil owner. refused is called with each request of others.
+// restrictToOwner wraps l in an ownerListener, or returns l itself if owner is nil. onReject is
+// called for each request from another user.
 func restrictToOwner(owner *localuser.Owner, l net.Listener, onReject func(method, addr string, err error), log *slog.Logger) net.Listener {
 	if owner == nil {
 		return l
@@ -54,7 +56,7 @@ func restrictToOwner(owner *localuser.Owner, l net.Listener, onReject func(metho
 			}
 		},
 	}
-	o.wg.Go(func() { _ = o.rejectServer.Serve(o.rejected) }) // it ends with Close alone
+	o.wg.Go(func() { _ = o.rejectServer.Serve(o.rejected) }) // Serve returns only after Close
 	return o
 }
 
@@ -78,6 +80,8 @@ func (o *ownerListener) Accept() (net.Conn, error) {
 	}
 }
 
+// reject passes a connection to the server for other users. It returns false if that server is at
+// its limit or closed.
 func (o *ownerListener) reject(c net.Conn) bool {
 	select {
 	case o.rejectSlots <- struct{}{}:
@@ -99,7 +103,8 @@ func (o *ownerListener) Close() error {
 	return err
 }
 
-// chanListener is a listener of connections that another one has accepted.
+// chanListener is a net.Listener that receives its connections over a channel, from another
+// listener.
 type chanListener struct {
 	addr   net.Addr
 	conns  chan net.Conn

@@ -22,10 +22,11 @@ const (
 type Master struct {
 	Node  *cluster.Node
 	Addrs server.Addrs
-	// API and Frontends are the servers that it has started with.
+	// API and Frontends are the master's first servers. They are not updated after a period of
+	// isolation.
 	API       *rpc.Server
 	Frontends server.Frontends
-	// Stop stops it before the test ends.
+	// Stop stops the master before the test ends.
 	Stop func()
 }
 
@@ -45,7 +46,7 @@ func Start(t testing.TB, cfg server.Config, addrs server.Addrs) *Master {
 		if newFrontends != nil {
 			f = newFrontends(cfg, node, api)
 		}
-		if m.API == nil { // a later call follows an isolation, while the test reads these
+		if m.API == nil { // later calls follow an isolation, and would race with the test's reads
 			m.API, m.Frontends = api, f
 		}
 		return f
@@ -64,7 +65,7 @@ func Start(t testing.TB, cfg server.Config, addrs server.Addrs) *Master {
 	return m
 }
 
-// AwaitLeadership waits until the master leads.
+// AwaitLeadership waits until the master is the leader.
 func (m *Master) AwaitLeadership(t testing.TB) {
 	t.Helper()
 	for {

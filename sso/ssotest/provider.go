@@ -29,23 +29,23 @@ const (
 	Audience = "taskraft"
 )
 
-// Claims add to the usual claims of a JWT, or replace them. A nil value removes one.
+// Claims add to the default claims of a JWT, or replace them. A nil value removes a claim.
 type Claims map[string]any
 
 // Provider is an identity provider.
 type Provider struct {
-	URL, CA    string       // CA is in PEM
-	Secret     string       // of the client; set it before the first request
-	Down       atomic.Bool  // it answers 503
-	KeyFetches atomic.Int64 // requests for its key set
+	URL, CA    string       // CA is PEM-encoded
+	Secret     string       // the client secret; set it before the first request
+	Down       atomic.Bool  // if set, every request gets a 503
+	KeyFetches atomic.Int64 // the number of requests for the key set
 
 	mu             sync.Mutex
-	keys           []jose.JSONWebKey // the last one signs
+	keys           []jose.JSONWebKey // the last key signs
 	user, userInfo Claims
-	codes          map[string]url.Values // the requests that they answer
+	codes          map[string]url.Values // authorization requests, by the code issued
 }
 
-// New returns a provider that is only an http.Handler.
+// New returns a provider that listens on no port. Use it as an http.Handler.
 func New(issuerURL string) *Provider {
 	p := &Provider{URL: issuerURL, codes: make(map[string]url.Values)}
 	p.Rotate(false)
@@ -63,7 +63,7 @@ func Start(t testing.TB) *Provider {
 	return p
 }
 
-// Rotate starts to sign with a new key.
+// Rotate switches to a new signing key. If keepOld is set, the old keys stay in the key set.
 func (p *Provider) Rotate(keepOld bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -73,15 +73,15 @@ func (p *Provider) Rotate(keepOld bool) {
 	p.keys = append(p.keys, jose.JSONWebKey{Key: must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)), KeyID: rand.Text(), Algorithm: "ES256", Use: "sig"})
 }
 
-// ReplaceKey signs with a new key that has the id of the last one.
+// ReplaceKey switches to a new signing key that has the same id as the current key.
 func (p *Provider) ReplaceKey() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.keys[len(p.keys)-1].Key = must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 }
 
-// UseRSA starts to sign with an RSA key, which is published without an algorithm. Tests share the key, because it takes
-// long to generate.
+// UseRSA switches to an RSA signing key, which is published without an algorithm. Tests share the
+// key, because it is slow to generate.
 func (p *Provider) UseRSA() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -115,7 +115,8 @@ func (p *Provider) Sign(claims ...Claims) string {
 	return must(jwt.Signed(signer).Claims(all).Serialize())
 }
 
-// SetUser sets the claims of the next ID tokens, and the whole of the UserInfo response. Without one, that has only sub.
+// SetUser sets the claims of subsequent ID tokens, and the complete UserInfo response. If userInfo
+// is nil, that response has only sub.
 func (p *Provider) SetUser(idToken, userInfo Claims) {
 	if userInfo == nil {
 		userInfo = Claims{"sub": idToken["sub"]}
@@ -181,7 +182,7 @@ func (p *Provider) exchange(w http.ResponseWriter, r *http.Request) {
 func writeJSON(w http.ResponseWriter, status int, body any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(body) // the client has gone
+	_ = json.NewEncoder(w).Encode(body) // fails only if the client has disconnected
 }
 
 func must[T any](v T, err error) T {

@@ -5,8 +5,9 @@ import (
 	"strconv"
 )
 
-// negotiateMediaType returns the type that a client likes best of those that answers may have:
-// the highest q, then the first. It is empty when the client names none of them.
+// negotiateMediaType returns the supported response type that the Accept headers prefer: the one
+// with the highest q value, and the first of those. It returns "" if the headers name no supported
+// type.
 func negotiateMediaType(headers []string) string {
 	best, bestQ := "", 0.0
 	for _, h := range headers {

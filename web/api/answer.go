@@ -13,31 +13,32 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// The headers of an answer.
+// Response headers.
 const (
-	// The answer's position in the log: give index as min_index to read on any
-	// master at least this state.
+	// These headers give the log position of the response. A client passes the index as min_index
+	// to read at least that state from any master.
 	clusterHeader = "Taskraft-Cluster"
 	termHeader    = "Taskraft-Term"
 	indexHeader   = "Taskraft-Index"
-	ageHeader     = "Taskraft-Age" // seconds since the answering master had contact to the leader
-	// leaderHeader has the leader's address.
+	ageHeader     = "Taskraft-Age" // seconds since the responding master last had contact with the leader
+	// leaderHeader has the leader's URL.
 	leaderHeader = "Taskraft-Leader"
-	// warningHeader says which values of the body can be read in two ways, and how they were. It also has the
-	// warnings of a retry or an update.
+	// warningHeader reports which values in the request body were ambiguous, and how they were
+	// interpreted. It also has the warnings of a retry or an update.
 	warningHeader = "Taskraft-Warning"
-	// forwardedHeader names the master that sent a request on.
+	// forwardedHeader is a request header that names the master that has forwarded the request.
 	forwardedHeader = "Taskraft-Forwarded"
 )
 
-// setLeaderHeader sets the headers about the leader.
+// setLeaderHeader sets leaderHeader, if the leader's address is known.
 func (h *Handler) setLeaderHeader(w http.ResponseWriter, req *apiRequest, l leader.Leader) {
 	if l.HTTP != "" {
 		w.Header().Set(leaderHeader, req.scheme()+"://"+l.HTTP)
 	}
 }
 
-// scheme is that of the address by which the caller reached this master, and reaches others.
+// scheme returns the URL scheme with which the client has reached this master, and can therefore
+// reach the others.
 func (req *apiRequest) scheme() string {
 	if req.TLS != nil {
 		return "https"
@@ -45,17 +46,19 @@ func (req *apiRequest) scheme() string {
 	return "http"
 }
 
-// taskWithWarnings is a response whose HTTP body is only its task, so its warnings go into a header.
+// taskWithWarnings is a response whose HTTP body is only its task, so its warnings go into a
+// header.
 type taskWithWarnings interface {
 	GetTask() *taskraftv1.Task
 	GetWarnings() []string
 }
 
-// decorateResponse adds status and headers to what the gateway writes.
+// decorateResponse sets the status and the headers for a response message, before the gateway
+// writes the message.
 func decorateResponse(ctx context.Context, w http.ResponseWriter, m proto.Message) error {
 	h := w.Header()
-	if m == nil { // a stream begins
-		h.Set("X-Accel-Buffering", "no") // nginx would hold its messages back
+	if m == nil { // the gateway passes nil at the start of a stream
+		h.Set("X-Accel-Buffering", "no") // otherwise nginx would buffer the stream's messages
 	}
 	if m, ok := m.(interface{ GetPosition() *taskraftv1.Position }); ok {
 		setPositionHeaders(h, m.GetPosition())
@@ -89,7 +92,8 @@ func decorateResponse(ctx context.Context, w http.ResponseWriter, m proto.Messag
 	return nil
 }
 
-// writeCreated sets the location of the new resource, or of the one that was there.
+// writeCreated sets Location to the resource with this id, and writes the status 201 unless the
+// resource already existed.
 func writeCreated(ctx context.Context, w http.ResponseWriter, existing bool, id string) {
 	collection, _ := runtime.HTTPPathPattern(ctx)
 	w.Header().Set("Location", collection+"/"+id)

@@ -10,13 +10,13 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// maxPeerResponseBytes is how much of another master's answer is read.
+// maxPeerResponseBytes limits how much of another master's response is read.
 const maxPeerResponseBytes = 16 << 20
 
-// QueryPeer reads what another master answers to GET path, for this master itself: nobody's rights are
-// looked at. to is the other one's HTTP address.
+// QueryPeer sends GET path to the master at the HTTP address addr, and decodes the response into
+// out. It makes the request with this master's own identity, so no user's permissions are checked.
 func (h *Handler) QueryPeer(ctx context.Context, addr, path string, out proto.Message) error {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+path, nil) // the transport knows when it is TLS
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+path, nil) // the transport adds TLS when it is needed
 	if err != nil {
 		return fmt.Errorf("ask %s: %w", addr, err)
 	}
@@ -32,7 +32,7 @@ func (h *Handler) QueryPeer(ctx context.Context, addr, path string, out proto.Me
 	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("ask %s: %s", addr, resp.Status)
 	}
-	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(data, out); err != nil { // a newer one says more
+	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(data, out); err != nil { // a newer master may send more fields
 		return fmt.Errorf("read the answer of %s: %w", addr, err)
 	}
 	return nil

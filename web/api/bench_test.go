@@ -16,7 +16,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// acceptingConn answers every call as a submit that was accepted.
+// acceptingConn responds to every call as to a submit that was accepted.
 type acceptingConn struct{ Conn }
 
 func (acceptingConn) Invoke(_ context.Context, _ string, _, reply any, _ ...grpc.CallOption) error {
@@ -30,17 +30,17 @@ func (acceptingConn) Invoke(_ context.Context, _ string, _, reply any, _ ...grpc
 	return nil
 }
 
-// BenchmarkPost is a POST /v1/tasks without the table behind it.
+// BenchmarkPost measures POST /v1/tasks without a state machine behind it.
 func BenchmarkPost(b *testing.B) {
 	benchmarkPost(b, "/v1/tasks", `{"cmd": "touch test.txt"}`)
 }
 
-// BenchmarkPostShorthand has a body that is not in protobuf's mapping.
+// BenchmarkPostShorthand posts a body that is not in protobuf's JSON mapping.
 func BenchmarkPostShorthand(b *testing.B) {
 	benchmarkPost(b, "/v1/tasks", `{"kind": "send", "payload": {"to": "ann@example.org"}, "timeout": "5m"}`)
 }
 
-// BenchmarkPost64 has the submits that an SDK's concurrent callers share.
+// BenchmarkPost64 posts 64 tasks in one request, as an SDK does for concurrent submits.
 func BenchmarkPost64(b *testing.B) {
 	const task = `{"queue":"default","kind":"send","payload":"eyJ0byI6ImFubkBleGFtcGxlLm9yZyJ9","content_type":"application/json"}`
 	benchmarkPost(b, "/v1/tasks:batch", `{"tasks":[`+strings.Repeat(task+",", 63)+task+`]}`)

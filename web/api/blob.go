@@ -28,7 +28,7 @@ const (
 	mimeBytes = "application/octet-stream"
 )
 
-// announceBlobs passes the header Taskraft-Blobs on to a call.
+// announceBlobs passes the request's Taskraft-Blobs header on to the gRPC call, as metadata.
 func announceBlobs(ctx context.Context) context.Context {
 	if !headersFromContext(ctx).acceptsBlobs {
 		return ctx
@@ -36,7 +36,8 @@ func announceBlobs(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, blobref.Header, "1")
 }
 
-// serveBlobs is the gateway's middleware that serves the two streams of blobs as raw bytes.
+// serveBlobs is the gateway middleware that serves blob uploads and downloads as raw bytes instead
+// of JSON.
 func (h *Handler) serveBlobs(next runtime.HandlerFunc) runtime.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request, parameters map[string]string) {
 		transfer := h.upload
@@ -75,7 +76,7 @@ func (h *Handler) upload(w http.ResponseWriter, r *http.Request, fields url.Valu
 		return malformedError("an upload needs a body that is not empty, and its size as Content-Length or as the parameter size")
 	}
 	blobs := taskraftv1.NewBlobServiceClient(h.cfg.Conn)
-	if r.Header.Get("Expect") != "" { // the client sends the body when it is first read
+	if r.Header.Get("Expect") != "" { // A client that sends Expect: 100-continue holds its body back until the handler starts to read. Validate the upload first, so that the body of a rejected upload is never sent.
 		if _, err := blobs.PrepareUpload(r.Context(), &taskraftv1.PrepareUploadRequest{Upload: upload}); err != nil {
 			return err
 		}
@@ -85,9 +86,10 @@ func (h *Handler) upload(w http.ResponseWriter, r *http.Request, fields url.Valu
 		return err
 	}
 	resp, recvErr := new(taskraftv1.UploadBlobResponse), make(chan error, 1)
-	go func() { recvErr <- stream.RecvMsg(resp) }() // ends with the request at the latest
-	// After an early answer the body is still read, or most clients would report a broken connection instead.
-	_ = stream.Send(&taskraftv1.UploadBlobRequest{Upload: upload}) // the answer has the error
+	go func() { recvErr <- stream.RecvMsg(resp) }() // returns at the latest when the request finishes
+	// Read the whole body even after an early response. Otherwise most clients would report a
+	// broken connection instead of that response.
+	_ = stream.Send(&taskraftv1.UploadBlobRequest{Upload: upload}) // RecvMsg reports the error
 	for buf, body := make([]byte, 64<<10), io.LimitReader(r.Body, 2*blobref.MaxSize); err == nil; {
 		var n int
 		n, err = body.Read(buf)
@@ -115,9 +117,10 @@ func (h *Handler) download(w http.ResponseWriter, r *http.Request, fields url.Va
 	if err != nil {
 		return err
 	}
-	w.Header().Set("Content-Type", mimeBytes) // whatever it is, no browser may take it for a page
+	w.Header().Set("Content-Type", mimeBytes) // browsers must never render a blob as a page
 	w.Header().Set("Content-Disposition", fmt.Sprintf(`attachment; filename="task-%d-%.8s"`, req.GetId(), req.GetBlob()))
-	w.Header().Set("Content-Length", strconv.Itoa(blobref.Size(m.GetBlob()))) // which also reveals a download that breaks off
+	// also lets the client detect a truncated download
+	w.Header().Set("Content-Length", strconv.Itoa(blobref.Size(m.GetBlob())))
 	w.Header().Set("ETag", strconv.Quote(m.GetBlob()))
 	for err == nil && !headersFromContext(r.Context()).isHead {
 		if _, err = w.Write(m.GetData()); err == nil {

@@ -15,11 +15,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// unaryCallTimeout bounds a call that is no stream: the longest wait, and some.
+// unaryCallTimeout limits a call that is not a stream. It is the longest wait that a client can
+// request, plus a margin.
 const unaryCallTimeout = maxWait + 15*time.Second
 
-// gatewayConn is the connection of the gateway's clients. It adds to each call what its
-// request has in headers rather than in body and path.
+// gatewayConn is the connection that the gateway's gRPC clients use. It copies the values that a
+// request has in its HTTP headers into the message of each call.
 type gatewayConn struct{ grpc.ClientConnInterface }
 
 // Invoke implements grpc.ClientConnInterface.
@@ -44,7 +45,7 @@ func (c gatewayConn) NewStream(ctx context.Context, d *grpc.StreamDesc, method s
 	return &firstMessageStream{ClientStream: s, ctx: ctx}, nil
 }
 
-// firstMessageStream completes the first message of a stream.
+// firstMessageStream applies the request's headers to the first message that is sent on a stream.
 type firstMessageStream struct {
 	grpc.ClientStream
 	ctx  context.Context
@@ -62,13 +63,15 @@ func (s *firstMessageStream) SendMsg(m any) error {
 	return s.ClientStream.SendMsg(m)
 }
 
-// applyHeaders adds the values of the HTTP request's headers to a request message.
+// applyHeaders copies values from the HTTP request's headers into the request message m: the resume
+// position, the idempotency key or the call id. It also normalizes the update mask of queue
+// settings, and rejects an unsupported dry run.
 func applyHeaders(ctx context.Context, m any) error {
 	if m, ok := m.(*taskraftv1.UpdateQueueRequest); ok {
 		m.UpdateMask = topLevelPaths(m.GetUpdateMask())
 	}
 	if m, ok := m.(*taskraftv1.WatchEventsRequest); ok && headersFromContext(ctx).lastEventID != "" {
-		m.Since = headersFromContext(ctx).lastEventID // the same URL again, from where it broke off
+		m.Since = headersFromContext(ctx).lastEventID // EventSource reconnects with the original URL, so override its start
 	}
 	if m, ok := m.(*taskraftv1.FollowTaskRequest); ok && headersFromContext(ctx).lastEventID != "" {
 		cursor := headersFromContext(ctx).cursor
@@ -101,7 +104,7 @@ func applyHeaders(ctx context.Context, m any) error {
 		id = &m.RequestId
 	case interface{ GetCall() *taskraftv1.Call }:
 		return malformedError("Idempotency-Key: supported only when submitting one task or a batch, or asking a task")
-	default: // reads, and what is safe to repeat anyway
+	default: // reads, and calls that are idempotent in any case
 		return nil
 	}
 	if *id != "" && *id != key {
@@ -111,8 +114,8 @@ func applyHeaders(ctx context.Context, m any) error {
 	return nil
 }
 
-// topLevelPaths keeps of each path the setting itself: the gateway derives a mask from
-// the body and names what is inside of settings too.
+// topLevelPaths reduces each path in a mask to its first element, which names a queue setting. The
+// gateway derives the mask from the body, and so also lists the fields inside a setting.
 func topLevelPaths(mask *fieldmaskpb.FieldMask) *fieldmaskpb.FieldMask {
 	if mask == nil {
 		return nil
@@ -120,7 +123,7 @@ func topLevelPaths(mask *fieldmaskpb.FieldMask) *fieldmaskpb.FieldMask {
 	out := &fieldmaskpb.FieldMask{}
 	for _, path := range mask.GetPaths() {
 		path, _, _ = strings.Cut(path, ".")
-		if n := len(out.Paths); n == 0 || out.Paths[n-1] != path { // they are sorted
+		if n := len(out.Paths); n == 0 || out.Paths[n-1] != path { // the paths are sorted, so duplicates are adjacent
 			out.Paths = append(out.Paths, path)
 		}
 	}
@@ -131,7 +134,7 @@ func malformedError(detail string) error {
 	return statusError(codes.InvalidArgument, reason.MalformedRequest, detail)
 }
 
-// statusError is an error in the form that the gRPC API gives its errors.
+// statusError returns a gRPC error with a reason code, in the form that the gRPC API uses.
 func statusError(code codes.Code, errReason, detail string) error {
 	st, err := status.New(code, detail).WithDetails(&errdetails.ErrorInfo{Reason: errReason, Domain: reason.Domain})
 	if err != nil {

@@ -1,23 +1,25 @@
-// Package api is the JSON API of a master: taskraft.v1 by the routes of
-// web/routes.yaml, through the generated package gateway.
+// Package api is a master's JSON API. It serves taskraft.v1 over the HTTP routes in routes.yaml of
+// package web, through the generated package gateway.
 //
-// A request goes through these files and packages:
+// A request passes through these files and packages:
 //
-//	request.go   reads the body, within limits of size and time
-//	headers.go   and its headers, with prefer.go, accept.go and place.go (Last-Event-ID)
-//	query.go     reads the parameters of the URL
-//	methods.go   knows which methods a path has
-//	handler.go   tries it here; a master that does not lead
-//	leader.go    sends it on to the one that does, or waits until one does
-//	repeat.go    numbers it, and decides whether to repeat it at the next leader
-//	gateway      makes a message of it and calls the method
-//	trial.go     keeps what one run of a request leaves: warnings, refused values
-//	calls.go     adds the values of the request's headers (Idempotency-Key)
-//	responses.go waits for the first message of a stream, which may be a refusal
-//	answer.go    adds status and headers: 201 and Location, the position in the log
-//	eventsource.go  adds ids and comments to server-sent events
-//	socket.go    serves the bidirectional streams as WebSockets instead, with socketpeer.go
-//	problem      writes refusals, with the reasons of the gRPC API
+//	request.go           reads the body, within limits on size and time
+//	headers.go           parses the headers, with prefer.go, accept.go and follow_cursor.go
+//	query.go             parses the query parameters
+//	methods.go           finds the HTTP methods that a path supports
+//	handler.go           tries the request on this master
+//	forward.go           forwards it to the leader, if this master cannot serve it
+//	leader_change.go     cancels a forwarded request when its leader is replaced
+//	retry.go             gives it a call id, and decides whether to retry it at the next leader
+//	gateway              converts it to a message and calls the gRPC method
+//	local_try.go         collects the warnings and errors of one local try
+//	gateway_conn.go      copies headers such as Idempotency-Key into the message
+//	response_stream.go   waits for a stream's first message, which may be an error
+//	response_headers.go  sets the status and headers: 201 and Location, the log position
+//	sse.go               adds ids and keep-alive comments to server-sent events
+//	websocket.go         serves bidirectional streams as WebSockets, with websocket_peer.go
+//	problem              writes errors, with the reason codes of the gRPC API
 //
-// openapi.go serves the document that describes all of it, with openapiresponses.go. openapi3.go converts it.
+// openapi.go and openapi_responses.go build the OpenAPI 2.0 document that describes the API, and
+// openapi3.go converts it to OpenAPI 3.0.
 package api

@@ -10,41 +10,44 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxSSESilence is how long server-sent events may pause before a comment says that the
-// stream is alive: proxies close a silent one, mostly after half a minute or a minute.
+// maxSSESilence is the longest that a stream of server-sent events stays silent before it gets a
+// keep-alive comment. Proxies close a silent stream, typically after 30 or 60 seconds.
 const maxSSESilence = 10 * time.Second
 
-// sseWriter writes one stream of server-sent events. It puts an id before each
-// message, under which a browser's EventSource goes on, and comments into pauses.
+// sseWriter is the response writer for one stream of server-sent events. It writes an id before
+// each message, from which a browser's EventSource resumes, and writes keep-alive comments while
+// the stream is idle.
 type sseWriter struct {
 	http.ResponseWriter
 	control *http.ResponseController
-	cursor  followCursor // what the client has
+	cursor  followCursor // what the client has received so far
 
-	mu        sync.Mutex // guards the rest and the writing
-	nextID    string     // of the next message; empty: it brings its own
-	inMessage bool       // a message is not complete yet
-	lastWrite time.Time  // zero: nothing is written yet
+	mu        sync.Mutex // guards the fields below, and writes to the response
+	nextID    string     // id of the next message; empty if the message has its own
+	inMessage bool       // a message is partly written
+	lastWrite time.Time  // zero before the first write
 	done      chan struct{}
 	wg        sync.WaitGroup
 }
 
 type sseWriterKey struct{}
 
-// newSSEWriter returns a writer that goes on from a Last-Event-ID. Close it after use.
+// newSSEWriter returns a writer that resumes from the cursor in a Last-Event-ID. The caller must
+// close it.
 func newSSEWriter(w http.ResponseWriter, from followCursor) *sseWriter {
 	s := &sseWriter{ResponseWriter: w, control: http.NewResponseController(w), cursor: from, done: make(chan struct{})}
 	s.wg.Go(s.keepAliveLoop)
 	return s
 }
 
-// close ends the comments; the handler may not return before.
+// close stops the keep-alive goroutine. The HTTP handler must call it before it returns.
 func (s *sseWriter) close() {
 	close(s.done)
 	s.wg.Wait()
 }
 
-// prepareMessage takes out of a message what the client has, and sets its id.
+// prepareMessage is called before a message is written. For a FollowTask message, it removes the
+// parts that the client already has, and sets the event id.
 func (s *sseWriter) prepareMessage(m any) {
 	id := ""
 	if m, ok := m.(*taskraftv1.FollowTaskResponse); ok {
@@ -68,7 +71,8 @@ func (s *sseWriter) Write(b []byte) (int, error) {
 	return s.ResponseWriter.Write(b)
 }
 
-// FlushError is http.Flusher with its error; the gateway flushes behind each message.
+// FlushError is the form of Flush that http.ResponseController uses. The gateway flushes after each
+// message, so a flush marks the end of a message.
 func (s *sseWriter) FlushError() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -97,6 +101,6 @@ func (s *sseWriter) writeKeepAlive() {
 	}
 	s.lastWrite = time.Now()
 	if _, err := io.WriteString(s.ResponseWriter, ": still here\n\n"); err == nil {
-		_ = s.control.Flush() // the client is gone: the stream ends by itself
+		_ = s.control.Flush() // if the client has disconnected, the stream closes by itself
 	}
 }

@@ -22,47 +22,47 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-// leaderWaitTimeout is how long a request may wait here for a leader.
+// leaderWaitTimeout is how long a request waits on this master for a leader.
 const leaderWaitTimeout = 5 * time.Second
 
-// Conn calls the gRPC API without a network, as inproc.Conn does.
+// Conn calls the gRPC API in process. inproc.Conn implements it.
 type Conn interface {
 	grpc.ClientConnInterface
 	Serve(ctx context.Context, method string, peer inproc.Peer) error
 }
 
-// Config is what the API needs.
+// Config configures a [Handler].
 type Config struct {
 	// Conn calls the API of this master.
 	Conn Conn
-	// Leader returns the present leader and a channel closed at the next change.
+	// Leader returns the current leader, and a channel that is closed at the next change.
 	Leader func() (leader.Leader, <-chan struct{})
-	// FeatureLevel returns the feature level of this master's table.
+	// FeatureLevel returns the feature level of this master's state.
 	FeatureLevel func() uint32
-	// Name of this master.
+	// Name is this master's name.
 	Name string
 	// MaxPayload is the largest payload or result in bytes.
 	MaxPayload int
-	// Negotiator says how other masters are called; nil: in plain text.
+	// Negotiator secures the connections to other masters. If it is nil, they use plaintext.
 	Negotiator *trust.Negotiator
 }
 
-// Handler is the API. Close it after use.
+// Handler serves the JSON API. Close it after use.
 type Handler struct {
 	cfg            Config
 	conn           grpc.ClientConnInterface
 	mux            *runtime.ServeMux
 	forwarder      *forwarder
 	callIDs        callpool.Pool
-	closeCtx       context.Context // ends the WebSockets
+	closeCtx       context.Context // cancelled by Close, which closes the WebSockets
 	cancelCloseCtx context.CancelFunc
 }
 
-// setQueryParser applies an option that the gateway keeps in a global variable, which the other handlers
-// of this process read while they serve.
+// setQueryParser installs the query parser once per process. The gateway stores that option in a
+// global variable, which other handlers in this process read while they serve requests.
 var setQueryParser = sync.OnceFunc(func() { runtime.NewServeMux(runtime.SetQueryParameterParser(strictQueryParser{})) })
 
-// New returns the API of one master.
+// New returns the API handler of one master.
 func New(cfg Config) *Handler {
 	h := &Handler{cfg: cfg, conn: gatewayConn{cfg.Conn}, forwarder: newForwarder(cfg.Name, cfg.Negotiator, cfg.Leader)}
 	h.closeCtx, h.cancelCloseCtx = context.WithCancel(context.Background())
@@ -91,18 +91,19 @@ func New(cfg Config) *Handler {
 		bindService(gateway.RegisterClusterServiceHandlerClient, taskraftv1.NewClusterServiceClient),
 		bindService(gateway.RegisterTokenServiceHandlerClient, taskraftv1.NewTokenServiceClient),
 		bindService(gateway.RegisterBlobServiceHandlerClient, taskraftv1.NewBlobServiceClient),
-		// The gateway tries the routes in reverse order, and these are called most.
+		// The gateway tries routes in the reverse order of registration, and these services are
+		// called most often.
 		bindService(gateway.RegisterWorkerServiceHandlerClient, taskraftv1.NewWorkerServiceClient),
 		bindService(gateway.RegisterTaskServiceHandlerClient, taskraftv1.NewTaskServiceClient),
 	} {
 		if err := register(ctx, h.mux, h.conn); err != nil {
-			panic(err) // the generated code returns nil
+			panic(err) // the generated code always returns nil
 		}
 	}
 	return h
 }
 
-// bindService joins a generated registration and its client.
+// bindService combines a generated registration function with the constructor of its gRPC client.
 func bindService[C any](
 	register func(context.Context, *runtime.ServeMux, C) error, client func(grpc.ClientConnInterface) C,
 ) func(context.Context, *runtime.ServeMux, grpc.ClientConnInterface) error {
@@ -113,7 +114,8 @@ func bindService[C any](
 
 func matchNoHeader(string) (string, bool) { return "", false }
 
-// matchTraceHeader passes the trace context of a request on to its call; other headers stay here.
+// matchTraceHeader selects the HTTP headers that are passed on as gRPC metadata, which are only
+// those of the trace context.
 func matchTraceHeader(header string) (string, bool) {
 	switch header {
 	case "Traceparent":
@@ -152,7 +154,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Cache-Control", "no-store")
-	if req.headers.cursor.finished { // an EventSource stops asking at this status
+	if req.headers.cursor.finished { // this status stops an EventSource from reconnecting
 		w.WriteHeader(http.StatusNoContent)
 		return
 	}
@@ -166,8 +168,9 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serveWithRetries tries a request here and, as long as another master leads or none does, there. It repeats
-// a request that a change of leader has interrupted.
+// serveWithRetries tries a request on this master, and forwards it if another master is the leader.
+// It waits up to leaderWaitTimeout while there is no leader, and retries a request that a change of
+// leader has interrupted.
 func (h *Handler) serveWithRetries(w http.ResponseWriter, req *apiRequest) {
 	deadline := time.NewTimer(leaderWaitTimeout)
 	defer deadline.Stop()
@@ -180,13 +183,13 @@ func (h *Handler) serveWithRetries(w http.ResponseWriter, req *apiRequest) {
 		if err == nil {
 			return
 		}
-		if req.forwarded { // the master that sent it here finds the leader again
+		if req.forwarded { // the forwarding master looks for the leader again
 			problem.Write(w, problem.FromError(err))
 			return
 		}
 		var forwardErr error
 		if leader.HTTP != "" && !leader.Self {
-			if req.redirect && !req.maybeApplied { // else the client would not know that it repeats
+			if req.redirect && !req.maybeApplied { // after a redirect, the client would not know that its request is a retry
 				h.redirect(w, req, leader)
 				return
 			}
@@ -199,7 +202,8 @@ func (h *Handler) serveWithRetries(w http.ResponseWriter, req *apiRequest) {
 			}
 		}
 		if errors.Is(forwardErr, errLeaderReplaced) || req.maybeApplied && !extended {
-			// The time at the old leader, which is long for a poll, was not spent on finding one.
+			// Restart the timeout. The time at the old leader, which is long for a poll, was not
+			// spent on finding a leader.
 			extended = true
 			deadline.Reset(leaderWaitTimeout)
 		}
@@ -220,8 +224,9 @@ func (h *Handler) serveWithRetries(w http.ResponseWriter, req *apiRequest) {
 	problem.Write(w, outcomeUnknownProblem)
 }
 
-// writeNoLeader answers a request for which no leader was found. NO_LEADER promises that nothing was
-// done, so a change that an earlier leader may have received gets OUTCOME_UNKNOWN instead.
+// writeNoLeader responds to a request for which no leader was found. NO_LEADER promises that
+// nothing was changed, so a mutation that an earlier leader may have received gets OUTCOME_UNKNOWN
+// instead.
 func writeNoLeader(w http.ResponseWriter, req *apiRequest, noLeader error) {
 	if req.maybeApplied && req.Method != http.MethodGet && req.Method != http.MethodHead {
 		problem.Write(w, outcomeUnknownProblem)
@@ -230,11 +235,12 @@ func writeNoLeader(w http.ResponseWriter, req *apiRequest, noLeader error) {
 	problem.Write(w, problem.FromError(noLeader))
 }
 
-// leaderRetryInterval is the pause before a leader that did not answer is asked again.
+// leaderRetryInterval is the delay before a request is tried again, if the leader has not changed.
 const leaderRetryInterval = 25 * time.Millisecond
 
-// tryLocally runs a request here. An error is one that another master, or the same a
-// little later, may not answer with; nothing is written then.
+// tryLocally runs a request against this master's gRPC API. It returns nil if it has written a
+// response, even an error response. It returns an error, and writes nothing, if another master or a
+// later try may succeed.
 func (h *Handler) tryLocally(w http.ResponseWriter, req *apiRequest) error {
 	t := &localTry{handler: h, req: req, header: w.Header()}
 	ctx := context.WithValue(req.Context(), localTryKey{}, t)
@@ -254,7 +260,8 @@ func (h *Handler) tryLocally(w http.ResponseWriter, req *apiRequest) error {
 	return t.retryErr
 }
 
-// handleError answers with an error, unless the request is to be tried elsewhere.
+// handleError is the gateway's error handler. It writes err as a problem, unless the request should
+// be tried again, in which case it stores err in the request's localTry.
 func handleError(ctx context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, _ *http.Request, err error) {
 	if _, isProbe := ctx.Value(routeProbeKey{}).(*routeProbe); isProbe {
 		return
@@ -296,7 +303,7 @@ func (h *Handler) handleRoutingError(ctx context.Context, _ *runtime.ServeMux, _
 	problem.Write(w, p)
 }
 
-// clientAddr is the address that the log keeps as the caller's.
+// clientAddr is the address that the log records as the caller's.
 type clientAddr string
 
 func (clientAddr) Network() string  { return "tcp" }

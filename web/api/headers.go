@@ -12,17 +12,17 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-// requestHeaders are the values of a request's headers.
+// requestHeaders holds the parsed headers of a request.
 type requestHeaders struct {
-	idempotencyKey string // Idempotency-Key
+	idempotencyKey string
 	call           *taskraftv1.Call
 	wait           time.Duration // Prefer: wait=N
-	lastEventID    string        // Last-Event-ID
-	cursor         followCursor  // the same, of a stream about one task
-	accept         string        // the media type of the answer; empty: JSON
-	isHead         bool          // only the headers of the answer are wanted
-	isWebSocket    bool          // the request is the handshake of a WebSocket
-	acceptsBlobs   bool          // the client can download blobs
+	lastEventID    string
+	cursor         followCursor // lastEventID in parsed form, for a stream that follows a task
+	accept         string       // the media type of the response; empty means JSON
+	isHead         bool         // a HEAD request, which gets only the response headers
+	isWebSocket    bool         // the request is the handshake of a WebSocket
+	acceptsBlobs   bool         // the client can download blobs
 }
 
 type headersKey struct{}
@@ -33,14 +33,14 @@ func headersFromContext(ctx context.Context) requestHeaders {
 }
 
 const (
-	maxIdempotencyKeyBytes = 128 // bytes, as of request_id
+	maxIdempotencyKeyBytes = 128 // the same limit as for request_id
 	maxWait                = 60 * time.Second
 )
 
 func (req *apiRequest) parseHeaders() *problem.Problem {
 	for _, h := range []string{"Traceparent", "Tracestate"} {
 		if strings.ContainsFunc(req.Header.Get(h), func(r rune) bool { return r < ' ' || r > '~' }) {
-			req.Header.Del(h) // a trace context that cannot be read is ignored
+			req.Header.Del(h) // ignore a malformed trace context
 		}
 	}
 	if v := req.Header.Values("Idempotency-Key"); len(v) > 0 {
@@ -78,7 +78,8 @@ func (req *apiRequest) parseHeaders() *problem.Problem {
 	return nil
 }
 
-// parseIdempotencyKey reads key and "key"; parameters behind the latter mean nothing here.
+// parseIdempotencyKey parses a key with or without quotes, and reports whether it is valid. It
+// ignores any parameters after a quoted key.
 func parseIdempotencyKey(s string) (string, bool) {
 	if strings.HasPrefix(s, `"`) {
 		s = unquote(strings.TrimSpace(splitOutsideQuotes(s, ';')[0]))

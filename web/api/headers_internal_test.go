@@ -62,7 +62,7 @@ func TestFollowCursorRoundTrip(t *testing.T) {
 	}
 }
 
-// TestKeepAliveCommentsOnlyBetweenMessages lets a stream pause: comments come between messages and not into one.
+// An idle stream gets keep-alive comments between messages, and never inside a message.
 func TestKeepAliveCommentsOnlyBetweenMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := httptest.NewRecorder()

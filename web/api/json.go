@@ -19,14 +19,14 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// jsonMarshaler is how messages are written and read: snake case, what is empty left out,
-// and nothing unknown accepted.
+// jsonMarshaler encodes and decodes messages for the gateway. It writes field names in snake case,
+// omits empty fields, and rejects unknown fields.
 type jsonMarshaler struct {
 	runtime.JSONPb
 	media        string
-	prefix       string // before each message of a stream
-	delimiter    string // behind it
-	multiMessage bool   // a body is a sequence of messages
+	prefix       string // written before each message of a stream
+	delimiter    string // written after each message of a stream
+	multiMessage bool   // a request body is a sequence of messages
 }
 
 var (
@@ -38,7 +38,7 @@ var (
 
 // ContentType implements runtime.Marshaler.
 func (f *jsonMarshaler) ContentType(any) string {
-	if f.media == mimeSSE { // an answer that is no stream is one thing, not an event
+	if f.media == mimeSSE { // a response that is not a stream is plain JSON, not an event
 		return mimeJSON
 	}
 	return f.media
@@ -69,7 +69,7 @@ func (f *jsonMarshaler) Marshal(v any) ([]byte, error) {
 			return f.marshalEvents(m)
 		case *taskraftv1.FollowTaskResponse:
 			if isEmptyUpdate(m) {
-				return []byte(":"), nil // its id alone
+				return []byte(":"), nil // an empty comment, so that the event has only an id
 			}
 		}
 	}
@@ -77,7 +77,7 @@ func (f *jsonMarshaler) Marshal(v any) ([]byte, error) {
 	return append([]byte(f.prefix), b...), err
 }
 
-// typicalResponseBytes is room for the most frequent answers, in bytes.
+// typicalResponseBytes is an initial buffer size that fits the most frequent responses.
 const typicalResponseBytes = 512
 
 // appendMessage appends the JSON of a message.
@@ -88,8 +88,8 @@ func appendMessage(b []byte, m proto.Message) ([]byte, error) {
 	return jsonpb.MarshalAppend(b, m)
 }
 
-// marshalEvents makes a server-sent event of each event, under its cursor. A last one without
-// data moves a browser's Last-Event-ID on behind what did not match.
+// marshalEvents encodes each event as a server-sent event, with its cursor as the id. A final event
+// without data advances the browser's Last-Event-ID past the events that did not match the filter.
 func (f *jsonMarshaler) marshalEvents(m *taskraftv1.WatchEventsResponse) ([]byte, error) {
 	var out []byte
 	for _, e := range m.GetEvents() {
@@ -108,7 +108,7 @@ func (f *jsonMarshaler) NewDecoder(r io.Reader) runtime.Decoder {
 	if f.multiMessage {
 		in := bufio.NewReader(r)
 		if bom, _ := in.Peek(len(byteOrderMark)); string(bom) == byteOrderMark {
-			_, _ = in.Discard(len(bom)) // it was read
+			_, _ = in.Discard(len(bom)) // cannot fail, because Peek has buffered these bytes
 		}
 		d := json.NewDecoder(in)
 		return runtime.DecoderFunc(func(v any) error {
@@ -131,16 +131,17 @@ func (f *jsonMarshaler) NewDecoder(r io.Reader) runtime.Decoder {
 	})
 }
 
-// byteOrderMark is what some editors write before a text.
+// byteOrderMark is the UTF-8 BOM, which some editors write at the start of a file.
 const byteOrderMark = "\ufeff"
 
-// requestBody is that of a request; what its reader has to say goes to the trial.
+// requestBody is a request's body, with the try to which its decoder reports warnings and invalid
+// fields.
 type requestBody struct {
 	io.ReadCloser
 	try *localTry
 }
 
-// readAll is io.ReadAll, without a copy for a body that is in memory.
+// readAll is like io.ReadAll, but avoids a copy if the body is already in memory.
 func readAll(r io.Reader) ([]byte, error) {
 	if b, ok := r.(*requestBody); ok {
 		if buffered, ok := b.ReadCloser.(bufferedBody); ok {
@@ -150,14 +151,15 @@ func readAll(r io.Reader) ([]byte, error) {
 	return io.ReadAll(r)
 }
 
-// bufferedBody is a body that has been read from its connection.
+// bufferedBody is a body that has already been read into memory.
 type bufferedBody struct{ *bytes.Buffer }
 
 // Close implements io.Closer.
 func (bufferedBody) Close() error { return nil }
 
-// unmarshal reads one message and nothing behind it; v is a message or a pointer to
-// a field that holds one. Without a body, as for PATCH, it says nothing but its error.
+// unmarshal decodes data as exactly one message. v is a message, or a pointer to a field that holds
+// a message. b is nil if the gateway has replaced the body's reader, as it does for PATCH. Warnings
+// and invalid fields are then not recorded, and only the error is returned.
 func (b *requestBody) unmarshal(data []byte, v any) error {
 	m, ok := v.(proto.Message)
 	if !ok {
@@ -179,7 +181,8 @@ func (b *requestBody) unmarshal(data []byte, v any) error {
 	return err
 }
 
-// cleanProtoError takes out of a message what only its library means.
+// cleanProtoError removes the protobuf library's prefix and non-breaking spaces from an error
+// message.
 func cleanProtoError(s string) string {
 	s = strings.ReplaceAll(s, "\u00a0", " ")
 	return strings.TrimSpace(strings.TrimPrefix(s, "proto:"))

@@ -21,21 +21,21 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-// forwarder sends requests on to the leader.
+// forwarder forwards requests to the leader.
 type forwarder struct {
 	transport        *http.Transport
-	tlsOnlyTransport *http.Transport // for requests with a token, which no plain text may carry
+	tlsOnlyTransport *http.Transport // for requests with a token, which must never be sent in plaintext
 	proxy            *httputil.ReverseProxy
 	currentLeader    leaderFunc
-	lastTerm         atomic.Uint64 // of the leader that the last request went to
+	lastTerm         atomic.Uint64 // the term of the leader that the last request was forwarded to
 }
 
-// forwardState is one forwarded request: its target and its result.
+// forwardState holds the target and the result of one forwarded request.
 type forwardState struct {
 	req        *apiRequest
 	leaderAddr string
-	connected  atomic.Bool // there was a connection: the leader may have received the request
-	err        error       // why there is no answer; nothing is written then
+	connected  atomic.Bool // a connection was obtained, so the leader may have received the request
+	err        error       // why there is no response, in which case nothing has been written
 }
 
 type forwardStateKey struct{}
@@ -48,7 +48,7 @@ func newForwarder(name string, negotiator *trust.Negotiator, currentLeader leade
 	f := &forwarder{transport: newTransport(dial), tlsOnlyTransport: newTransport(requireTLS(dial)), currentLeader: currentLeader}
 	f.proxy = &httputil.ReverseProxy{
 		Transport:     f,
-		FlushInterval: -1, // streams are passed on at once
+		FlushInterval: -1, // flush streams immediately
 		ErrorLog:      nil,
 		Rewrite: func(r *httputil.ProxyRequest) {
 			fwd := r.In.Context().Value(forwardStateKey{}).(*forwardState)
@@ -57,7 +57,8 @@ func newForwarder(name string, negotiator *trust.Negotiator, currentLeader leade
 			r.Out.Header.Set(forwardedHeader, name)
 			setCallHeaders(r.Out.Header, fwd.req.headers.call)
 			setCallerIdentity(r.Out.Header, auth.FromContext(r.In.Context()), negotiator)
-			// Whether the page may call was decided here, for the name that it used.
+			// This master has already checked the origin, against the host name that the browser
+			// used.
 			for _, h := range []string{"Origin", "Sec-Fetch-Site", "Sec-Fetch-Mode", "Sec-Fetch-Dest"} {
 				r.Out.Header.Del(h)
 			}
@@ -72,10 +73,12 @@ func newForwarder(name string, negotiator *trust.Negotiator, currentLeader leade
 	return f
 }
 
-// setCallerIdentity shows the leader the token that was seen here, and not what is left of the caller's own
-// headers: without a token the leader would take the request for this master's. A caller may have
-// its header dropped on the way (Connection: Authorization), and forms of the dashboard send none.
-// What a certificate or a browser's session has proved here is passed on as a pass.
+// setCallerIdentity replaces the credentials in a forwarded request with the identity that this
+// master has authenticated. Without a token, the leader would treat the request as this master's
+// own. The caller's original headers cannot be relied on: it can have the proxy strip them
+// (Connection: Authorization), and the dashboard's forms send none.
+//
+// A token that was proved by a certificate or a browser session is forwarded in auth.PassHeader.
 func setCallerIdentity(h http.Header, c *auth.Caller, negotiator *trust.Negotiator) {
 	for _, name := range []string{"Authorization", "Cookie", auth.PassHeader} {
 		h.Del(name)
@@ -89,7 +92,7 @@ func setCallerIdentity(h http.Header, c *auth.Caller, negotiator *trust.Negotiat
 	default:
 		pass, err := c.Pass(negotiator.Credentials)
 		if err != nil {
-			pass = "none" // which the leader refuses
+			pass = "none" // an invalid value, which the leader rejects
 		}
 		h.Set(auth.PassHeader, pass)
 	}
@@ -101,7 +104,8 @@ func newTransport(dial dialFunc) *http.Transport {
 	return &http.Transport{DialContext: dial, MaxIdleConnsPerHost: 256, IdleConnTimeout: time.Minute, DisableCompression: true}
 }
 
-// requireTLS dials with TLS only: a leader that has no cluster key yet is spoken to in plain text.
+// requireTLS wraps dial so that it fails if the connection is in plaintext, as it is to a leader
+// that has no cluster key yet.
 func requireTLS(dial dialFunc) dialFunc {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := dial(ctx, network, addr)
@@ -131,12 +135,13 @@ func (f *forwarder) close() {
 	f.tlsOnlyTransport.CloseIdleConnections()
 }
 
-// forward forwards a request to the leader, and returns nil once it is answered. It returns an error
-// when the leader has done nothing, or when what it may have done is safe to repeat; nothing is
-// written then. A response that has begun is aborted when the leader is replaced.
+// forward sends a request to the leader, and returns nil once a response has been written or the
+// client has disconnected. It returns an error, and writes nothing, if the leader has done nothing
+// or the request is safe to retry. A response that has started is aborted when the leader is
+// replaced.
 func (f *forwarder) forward(w http.ResponseWriter, req *apiRequest, to leader.Leader) error {
 	if f.lastTerm.Swap(to.Term) != to.Term {
-		f.close() // idle connections to an earlier leader may be dead without a sign
+		f.close() // idle connections to an earlier leader may have died silently
 	}
 	fwd := &forwardState{req: req, leaderAddr: to.HTTP}
 	leaderCtx, stop := cancelOnLeaderLoss(req.Context(), to, req.gracePeriod(), f.currentLeader)
@@ -149,9 +154,9 @@ func (f *forwarder) forward(w http.ResponseWriter, req *apiRequest, to leader.Le
 		r.ContentLength = int64(len(req.body))
 	}
 	before := w.Header().Clone()
-	clear(w.Header()) // the answer has them all
+	clear(w.Header()) // the leader's response has all the headers
 	f.proxy.ServeHTTP(w, r)
-	if fwd.err == nil || req.Context().Err() != nil { // answered, or the client is gone
+	if fwd.err == nil || req.Context().Err() != nil { // a response was written, or the client has disconnected
 		return nil
 	}
 	restoreHeader(w.Header(), before)
@@ -176,7 +181,7 @@ func restoreHeader(h, before http.Header) {
 	maps.Copy(h, before)
 }
 
-// redirect sends the client to the leader.
+// redirect responds with a 307 redirect to the leader.
 func (h *Handler) redirect(w http.ResponseWriter, req *apiRequest, l leader.Leader) {
 	u := *req.URL
 	q := u.Query()
@@ -188,7 +193,8 @@ func (h *Handler) redirect(w http.ResponseWriter, req *apiRequest, l leader.Lead
 	})
 }
 
-// serveStreamedBody passes a body that is read only once to the leader at its beginning.
+// serveStreamedBody serves a request whose body can be read only once. It decides up front whether
+// to serve the request locally, redirect it or forward it, and does not retry.
 func (h *Handler) serveStreamedBody(w http.ResponseWriter, req *apiRequest) {
 	leader, _ := h.cfg.Leader()
 	h.setLeaderHeader(w, req, leader)

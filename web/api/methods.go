@@ -7,15 +7,17 @@ import (
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 )
 
-// routeProbe asks the gateway whether a path has a method, without a call.
+// routeProbe is put into a request's context to find out whether the gateway has a route for the
+// method and path, without calling it.
 type routeProbe struct {
 	matched bool
-	verb    string // of the path that it has, as in {id}:verb
+	verb    string // the verb of the matched route, as in {id}:verb
 }
 
 type routeProbeKey struct{}
 
-// interceptRouteProbes is the gateway's middleware for questions.
+// interceptRouteProbes is the gateway middleware that records the match for a routeProbe, instead
+// of serving the request.
 func interceptRouteProbes(next runtime.HandlerFunc) runtime.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request, parameters map[string]string) {
 		if probe, ok := r.Context().Value(routeProbeKey{}).(*routeProbe); ok {
@@ -27,7 +29,7 @@ func interceptRouteProbes(next runtime.HandlerFunc) runtime.HandlerFunc {
 	}
 }
 
-// allowedMethods returns those that a path has, for the header Allow.
+// allowedMethods returns the HTTP methods that the request's path supports, for the Allow header.
 func (h *Handler) allowedMethods(r *http.Request) []string {
 	if r.URL.Path == openAPI2Path || r.URL.Path == openAPI3Path {
 		return []string{http.MethodGet}
@@ -38,8 +40,8 @@ func (h *Handler) allowedMethods(r *http.Request) []string {
 		probe := &routeProbe{}
 		probeReq := r.Clone(context.WithValue(r.Context(), routeProbeKey{}, probe))
 		probeReq.Method = m
-		h.mux.ServeHTTP(nil, probeReq)                       // nothing is written for a question
-		if probe.matched && probe.verb != "" && verb == "" { // the others took the verb for a part of the id
+		h.mux.ServeHTTP(nil, probeReq)                       // a probe writes no response
+		if probe.matched && probe.verb != "" && verb == "" { // the earlier matches took the verb for a part of the id
 			out, verb = nil, probe.verb
 		}
 		if probe.matched && probe.verb == verb {

@@ -16,18 +16,20 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-// callHeader numbers the calls of a client, which makes every change safe to repeat: the cluster
-// remembers the answers that the client does not have yet, and needs no key for each task.
+// callHeader has the call id of a request, which makes any mutation safe to retry. The cluster
+// stores the responses that the client has not acknowledged yet, so tasks need no idempotency keys.
 const callHeader = "Taskraft-Call"
 
-// nonceHeader has a random number for each call, which tells identical calls of cloned processes apart.
-// It is a header of its own because older masters reject a callHeader with more words.
+// nonceHeader has a random number for each call, which distinguishes identical calls from cloned
+// processes. It is a separate header because older masters reject a callHeader with more fields.
 const nonceHeader = "Taskraft-Nonce"
 
-// clientIDBytes is how long the random name of a client is, in bytes.
+// clientIDBytes is the length of a client's random id.
 const clientIDBytes = 16
 
-// parseCallHeader reads CLIENT NUMBER UNANSWERED and, for a request that may have been sent before, again.
+// parseCallHeader parses "CLIENT NUMBER UNANSWERED": the client id in hexadecimal, the number of
+// this call, and the lowest number without a response. The word "again" follows if the request may
+// have been sent before.
 func parseCallHeader(s string) (*taskraftv1.Call, bool) {
 	words := strings.Fields(s)
 	if len(words) != 3 && (len(words) != 4 || words[3] != "again") {
@@ -46,7 +48,7 @@ func parseCallHeader(s string) (*taskraftv1.Call, bool) {
 	return c, c.AckedBelow <= c.Seq
 }
 
-// parseCallID reads the number of a request.
+// parseCallID parses the request's call id and nonce, if it has them.
 func (req *apiRequest) parseCallID() *problem.Problem {
 	values := req.Header.Values(callHeader)
 	if len(values) == 0 {
@@ -57,7 +59,7 @@ func (req *apiRequest) parseCallID() *problem.Problem {
 		return newProblem(http.StatusBadRequest, reason.MalformedRequest,
 			callHeader+": want 32 hexadecimal digits that the client has drawn, the number of the call, and the lowest number that has no answer yet")
 	}
-	if req.headers.idempotencyKey != "" && !req.forwarded { // a master adds its own number to a key
+	if req.headers.idempotencyKey != "" && !req.forwarded { // a forwarding master may add its own call id to a request with a key
 		return newProblem(http.StatusBadRequest, reason.MalformedRequest, "Idempotency-Key and "+callHeader+" have the same purpose: send only one")
 	}
 	if nonce := req.Header.Get(nonceHeader); nonce != "" {
@@ -70,7 +72,8 @@ func (req *apiRequest) parseCallID() *problem.Problem {
 	return nil
 }
 
-// markMaybeApplied notes that a master may have carried the request out.
+// markMaybeApplied records that a master may have applied the request, so that later tries are
+// marked as retries.
 func (req *apiRequest) markMaybeApplied() {
 	req.maybeApplied = true
 	if c := req.headers.call; c != nil && !c.GetRepeat() {
@@ -78,7 +81,7 @@ func (req *apiRequest) markMaybeApplied() {
 	}
 }
 
-// setCallHeaders passes the number of a request on to the leader.
+// setCallHeaders sets the headers that forward a call id to the leader.
 func setCallHeaders(h http.Header, c *taskraftv1.Call) {
 	if c == nil {
 		return
@@ -89,7 +92,8 @@ func setCallHeaders(h http.Header, c *taskraftv1.Call) {
 	}
 }
 
-// setCallField puts the call into a message that has room for one. Others are safe to repeat anyway.
+// setCallField sets the call field of m to a copy of call. It does nothing if call is nil, or if m
+// has no such field, which means that it is safe to retry in any case.
 func setCallField(m any, call *taskraftv1.Call) error {
 	p, ok := m.(proto.Message)
 	if call == nil || !ok {
@@ -103,6 +107,7 @@ func setCallField(m any, call *taskraftv1.Call) error {
 	case r.Has(field):
 		return malformedError(callHeader + ": the body has a call, too")
 	}
-	r.Set(field, protoreflect.ValueOfMessage(proto.Clone(call).ProtoReflect())) // the API recycles some messages
+	// clone it, because the API recycles some messages
+	r.Set(field, protoreflect.ValueOfMessage(proto.Clone(call).ProtoReflect()))
 	return nil
 }

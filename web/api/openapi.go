@@ -13,7 +13,7 @@ import (
 //go:embed openapi.json
 var generatedOpenAPI []byte
 
-// jsonObject is a JSON object of the document.
+// jsonObject is a decoded JSON object.
 type jsonObject = map[string]any
 
 const openAPI2Path = "/openapi.json"
@@ -24,18 +24,18 @@ const (
 	tokenDescription = "A cluster with a cluster key requires an access token (taskraft token create), and accepts it only over HTTPS."
 )
 
-// serveOpenAPI2 answers with the OpenAPI document.
+// serveOpenAPI2 serves the OpenAPI 2.0 document.
 func serveOpenAPI2(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", mimeJSON)
-	_, _ = w.Write(openAPI2Document()) // the client is gone: the error is of no use
+	_, _ = w.Write(openAPI2Document()) // fails only if the client has disconnected
 }
 
-// openAPI2Document is the generated one and what a generator cannot add: headers, statuses
-// and problems.
+// openAPI2Document returns the generated document, extended with the parts that the generator
+// cannot produce: headers, statuses and problems.
 var openAPI2Document = sync.OnceValue(func() []byte {
 	var doc jsonObject
 	if err := json.Unmarshal(generatedOpenAPI, &doc); err != nil {
-		panic(err) // it is built in
+		panic(err) // the document is embedded, so it is valid
 	}
 	doc["info"] = jsonObject{
 		"title": "Taskraft", "version": "v1",
@@ -50,8 +50,8 @@ var openAPI2Document = sync.OnceValue(func() []byte {
 	definitions := doc["definitions"].(jsonObject)
 	definitions["Problem"] = problemSchema
 	maps.Copy(definitionProperties(definitions, "TaskSpec"), payloadAlternatives)
-	// Generated Java clients send an unset list or map as an empty one, unless it is nullable. But an
-	// empty argv is rejected, and an empty setting replaces the queue's.
+	// Generated Java clients send an unset list or map as an empty one, unless it is nullable. But
+	// an empty argv is rejected, and an empty setting replaces the queue's current value.
 	definitionProperties(definitions, "TaskSpec")["argv"].(jsonObject)["x-nullable"] = true
 	for _, setting := range definitionProperties(definitions, "QueueSettings") {
 		setting := setting.(jsonObject)
@@ -63,7 +63,8 @@ var openAPI2Document = sync.OnceValue(func() []byte {
 			delete(definitions[strings.TrimPrefix(ref, "#/definitions/")].(jsonObject), "default")
 		}
 	}
-	// Generated clients have one type for all successes of an operation, so this one has the fields of both answers.
+	// Generated clients have one type for all successful responses of an operation, so this type
+	// gets the fields of both possible responses.
 	submitted := definitions["SubmitTaskResponse"].(jsonObject)
 	submitted["description"] = "The task's id, with existing, replaced and position. With Prefer: wait it is the task's record instead."
 	maps.Copy(submitted["properties"].(jsonObject), definitionProperties(definitions, "Task"))
@@ -79,13 +80,14 @@ var openAPI2Document = sync.OnceValue(func() []byte {
 	return out
 })
 
-// definitionProperties returns the properties of a definition. An empty message has none.
+// definitionProperties returns the properties of a definition, or nil for an empty message.
 func definitionProperties(definitions jsonObject, name string) jsonObject {
 	fields, _ := definitions[name].(jsonObject)["properties"].(jsonObject)
 	return fields
 }
 
-// extendOperation adds to one operation.
+// extendOperation adds the responses, media types and parameters that the generator cannot produce
+// to one operation.
 func extendOperation(path, method string, op, definitions jsonObject) {
 	if op["operationId"] == "SubmitTask2" {
 		op["operationId"] = "SubmitTaskShort"
@@ -95,7 +97,7 @@ func extendOperation(path, method string, op, definitions jsonObject) {
 	parameters, _ := op["parameters"].([]any)
 	switch {
 	case e.isWebSocket():
-		parameters = nil // the generator takes the fields of the messages for parameters
+		parameters = nil // the generator mistakes the fields of the messages for parameters
 		op["description"] = "A WebSocket with one JSON message in each text message. The response schema describes the master's messages."
 	case path == blobsPath:
 		op["consumes"] = []string{mimeBytes}
@@ -179,7 +181,8 @@ func headerParameter(name, description string) jsonObject {
 	return jsonObject{"name": name, "in": "header", "type": "string", "required": false, "description": description}
 }
 
-// payloadAlternatives may stand for the payload in a body; answers have none of them.
+// payloadAlternatives are the fields that a request body may have instead of payload. Responses
+// never have them.
 var payloadAlternatives = jsonObject{
 	"text": jsonObject{"type": "string", "description": "the payload as plain text, instead of payload"},
 	"json": jsonObject{"description": "the payload as any JSON value, kept byte for byte"},

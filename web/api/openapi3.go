@@ -8,20 +8,21 @@ import (
 	"sync"
 )
 
-// openAPI3Path has what openAPI2Path has, in the form that present generators of code read.
+// openAPI3Path serves the same description as openAPI2Path, in the version that current code
+// generators read.
 const openAPI3Path = "/openapi3.json"
 
 func serveOpenAPI3(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", mimeJSON)
-	_, _ = w.Write(openAPI3Document()) // the client is gone: the error is of no use
+	_, _ = w.Write(openAPI3Document()) // fails only if the client has disconnected
 }
 
-// openAPI3Document is document in OpenAPI 3.0: the generator writes only the second version, of which
-// ours uses little.
+// openAPI3Document returns openAPI2Document converted to OpenAPI 3.0, because the generator writes
+// only 2.0. The conversion covers only the few features that the document uses.
 var openAPI3Document = sync.OnceValue(func() []byte {
 	var doc jsonObject
 	if err := json.Unmarshal(openAPI2Document(), &doc); err != nil {
-		panic(err) // it is built in
+		panic(err) // the document is built in, so it is valid
 	}
 	for _, methods := range doc["paths"].(jsonObject) {
 		for _, op := range methods.(jsonObject) {
@@ -51,7 +52,7 @@ var openAPI3Document = sync.OnceValue(func() []byte {
 })
 
 func convertField(field jsonObject) {
-	if ref, ok := field["$ref"]; ok && len(field) > 1 { // a reference may have nothing beside it, not even a description
+	if ref, ok := field["$ref"]; ok && len(field) > 1 { // a $ref must have no sibling keys, not even a description
 		field["allOf"] = []jsonObject{{"$ref": ref}}
 		delete(field, "$ref")
 	}
@@ -82,13 +83,14 @@ func convertOperation(op jsonObject) {
 			continue
 		}
 		convertResponse(r, produces)
-		if status == "409" { // the second version can name only one of its two bodies
+		if status == "409" { // OpenAPI 2.0 can describe only one of this status's two bodies
 			r["content"].(jsonObject)[mimeProblem] = jsonObject{"schema": problemRef}
 		}
 	}
 }
 
-// takeMediaTypes removes a list of media types from an operation, and returns those that are not for errors.
+// takeMediaTypes removes a list of media types from an operation, and returns it without the type
+// for problems. The default is JSON.
 func takeMediaTypes(op jsonObject, key string) []any {
 	media, ok := op[key].([]any)
 	if delete(op, key); !ok {
@@ -101,7 +103,7 @@ func contentByMediaType(media []any, schema any) jsonObject {
 	all := jsonObject{}
 	for _, m := range media {
 		all[m.(string)] = jsonObject{"schema": schema}
-		if m == mimeSSE { // its events have JSON in them, but it is none
+		if m == mimeSSE { // the events contain JSON, but the stream is not JSON
 			all[mimeSSE] = jsonObject{}
 		}
 	}
@@ -119,14 +121,14 @@ func convertResponse(r jsonObject, media []any) {
 	}
 }
 
-// convertParameter moves what says of which type a parameter is into a schema of its own.
+// convertParameter moves the keys that describe a parameter's type into a nested schema.
 func convertParameter(p jsonObject) jsonObject {
 	schema, out := jsonObject{}, jsonObject{}
 	for key, value := range p {
 		switch key {
 		case "name", "in", "description", "required":
 			out[key] = value
-		case "collectionFormat": // repeated, which is what the third version takes for granted
+		case "collectionFormat": // repeated parameters are the default in OpenAPI 3.0
 		default:
 			schema[key] = value
 		}

@@ -11,7 +11,8 @@ import (
 
 var problemRef = jsonObject{"$ref": "#/definitions/Problem"}
 
-// problemStatuses are the statuses whose body is a problem. Those without applies can answer any request.
+// problemStatuses lists the statuses whose body is a problem. If applies is nil, any request can
+// get the status.
 var problemStatuses = []struct {
 	status      int
 	description string
@@ -40,7 +41,7 @@ var problemStatuses = []struct {
 
 func (e endpoint) hasBody() bool { return e.method == "post" || e.method == "patch" }
 
-// responseName is the name of a status among the document's shared responses.
+// responseName returns the name of a status among the document's shared responses.
 func responseName(status int) string { return strings.ReplaceAll(http.StatusText(status), " ", "") }
 
 const otherProblemName = "OtherError"
@@ -78,7 +79,7 @@ func responseHeaders(names ...string) jsonObject {
 	return all
 }
 
-// responses returns all responses of an operation, given the one that the generator knows.
+// responses returns all responses of an operation, given the success response from the generator.
 func (e endpoint) responses(generated, definitions jsonObject) jsonObject {
 	all := jsonObject{"default": jsonObject{"$ref": "#/responses/" + otherProblemName}}
 	for _, p := range problemStatuses {
@@ -126,7 +127,7 @@ func (e endpoint) responses(generated, definitions jsonObject) jsonObject {
 	return all
 }
 
-// streamErrorSchema is the last line of a stream that fails after it has begun.
+// streamErrorSchema describes the last line of a stream that fails after it has started.
 var streamErrorSchema = jsonObject{"error": jsonObject{
 	"type": "object", "description": "In place of result in the last line: why the stream has failed, as a google.rpc.Status.",
 	"properties": jsonObject{

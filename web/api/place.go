@@ -8,13 +8,14 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-// followCursor is how far a client has followed a task. As an id of server-sent events it is
-// GENERATION.ATTEMPTS.STATE.FENCE.OFFSET.PROGRESS, with .end behind it after the last.
+// followCursor records how far a client has followed a task. As the id of a server-sent event, it
+// has the form GENERATION.ATTEMPTS.STATE.FENCE.OFFSET.PROGRESS, followed by ".end" in the last
+// event.
 type followCursor struct {
 	generation, attempts uint32
 	state                taskraftv1.TaskState
-	fence, offset        uint64 // the end of the output
-	progressTime         int64  // when the progress was, in nanoseconds of Unix time
+	fence, offset        uint64 // the position after the last output
+	progressTime         int64  // the time of the last progress report, in Unix nanoseconds
 	finished             bool
 }
 
@@ -28,7 +29,7 @@ func (c followCursor) String() string {
 	return s
 }
 
-// parseFollowCursor reads the id of an event.
+// parseFollowCursor parses an event id.
 func parseFollowCursor(id string) (followCursor, error) {
 	var c followCursor
 	numbers, finished := strings.CutSuffix(id, finishedSuffix)
@@ -40,8 +41,8 @@ func parseFollowCursor(id string) (followCursor, error) {
 	return c, nil
 }
 
-// advance moves p on behind a message, out of which it takes what p is behind already. It
-// returns the message's id.
+// advance moves c past m, and removes the task and the progress from m if the client already has
+// them. It returns the event id for m.
 func (c *followCursor) advance(m *taskraftv1.FollowTaskResponse) string {
 	before := *c
 	if t := m.GetTask(); t != nil {
@@ -64,7 +65,7 @@ func (c *followCursor) advance(m *taskraftv1.FollowTaskResponse) string {
 	return c.String()
 }
 
-// isEmptyUpdate reports whether a message has no news for a client that follows a task.
+// isEmptyUpdate reports whether m has nothing new for a client that follows a task.
 func isEmptyUpdate(m *taskraftv1.FollowTaskResponse) bool {
 	return m.GetTask() == nil && m.GetProgress() == nil && len(m.GetOutput()) == 0 && !m.GetDone()
 }

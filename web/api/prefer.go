@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// findPreference returns the value of a preference in the headers Prefer of a request
-// (RFC 7240): the first one of its name counts, whatever comes behind it.
+// findPreference returns the value of a preference in a request's Prefer headers (RFC 7240). Only
+// the first preference with the name counts, and its parameters are ignored.
 func findPreference(headers []string, name string) (value string, ok bool) {
 	for _, h := range headers {
 		for _, preference := range splitOutsideQuotes(h, ',') {
@@ -22,8 +22,8 @@ func findPreference(headers []string, name string) (value string, ok bool) {
 	return "", false
 }
 
-// preferredWait is how long the client would wait for an end. What cannot be understood
-// is no preference.
+// preferredWait returns how long the client wants to wait for a task or batch to finish, up to
+// maxWait. It returns 0 if the preference is missing or malformed.
 func preferredWait(headers []string) time.Duration {
 	value, _ := findPreference(headers, "wait")
 	seconds, err := strconv.ParseUint(value, 10, 64)
@@ -50,7 +50,8 @@ func splitOutsideQuotes(s string, sep byte) []string {
 	return append(out, s[from:])
 }
 
-// unquote is a value without its quotes and escapes.
+// unquote removes the quotes and escapes from a quoted string. It returns any other value
+// unchanged.
 func unquote(s string) string {
 	if len(s) < 2 || s[0] != '"' || s[len(s)-1] != '"' {
 		return s

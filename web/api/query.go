@@ -18,10 +18,10 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-// strictQueryParser reads parameters as the gateway does, but refuses what it would pass over: a
-// misspelled parameter must not silently mean nothing, and one that an unset variable
-// left empty must not mean everything. Durations, times and switches are read as the
-// command line reads them.
+// strictQueryParser parses query parameters like the gateway's parser, but rejects those that the
+// gateway would ignore. A misspelled parameter must not be dropped silently, and a filter that an
+// unset variable has left empty must not match everything. Durations, times and booleans have the
+// same syntax as on the command line.
 type strictQueryParser struct{ runtime.DefaultQueryParser }
 
 // Parse implements runtime.QueryParameterParser.
@@ -44,7 +44,8 @@ func (q strictQueryParser) Parse(msg proto.Message, values url.Values, filter *u
 	return q.DefaultQueryParser.Parse(msg, normalized, filter)
 }
 
-// normalizeParam turns the text of a parameter into what the gateway takes for its field.
+// normalizeParam validates the text of a parameter, and converts it to the syntax that the gateway
+// expects for its field.
 func normalizeParam(field protoreflect.FieldDescriptor, text string) (string, error) {
 	switch {
 	case text == "" && isCursorParam(field):
@@ -75,17 +76,20 @@ func normalizeParam(field protoreflect.FieldDescriptor, text string) (string, er
 	return text, nil
 }
 
-// isCursorParam reports whether a parameter says where to go on: without a value that is the beginning.
+// isCursorParam reports whether a parameter is a position to resume from. Such a parameter may be
+// empty, which means the start.
 func isCursorParam(field protoreflect.FieldDescriptor) bool {
 	return field.Kind() == protoreflect.StringKind && (field.Name() == "page_token" || field.Name() == "since")
 }
 
-// isVerbatim reports whether a parameter is an identifier that a program has chosen, which may consist of spaces.
+// isVerbatim reports whether a parameter is an identifier chosen by the application, which may
+// consist only of spaces.
 func isVerbatim(field protoreflect.FieldDescriptor) bool {
 	return field.Name() == "name" || field.Name() == "unique_key" || field.Name() == "request_id"
 }
 
-// findField returns the field of a message at a path of names, nil if it has none.
+// findField returns the field of a message at a path of field names, or nil if there is no such
+// field.
 func findField(m protoreflect.MessageDescriptor, path []string) protoreflect.FieldDescriptor {
 	for i, name := range path {
 		field := m.Fields().ByTextName(name)
@@ -102,8 +106,9 @@ func findField(m protoreflect.MessageDescriptor, path []string) protoreflect.Fie
 	return nil
 }
 
-// checkDryRun rejects a request whose query asks for a dry run that its message would not be. The gateway
-// does not read the query of a route whose body is the whole message.
+// checkDryRun rejects a request whose query asks for a dry run, unless its message has
+// validate_only set. The gateway ignores the query of a route whose body is the whole message, so
+// the call would otherwise take effect.
 func checkDryRun(u *url.URL, m any) error {
 	validated, supported := m.(interface{ GetValidateOnly() bool })
 	if u.RawQuery == "" || supported && validated.GetValidateOnly() {

@@ -12,16 +12,19 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// A change of leader should not fail a request. The master that a client has called therefore repeats
-// the request at the next leader, if that is safe. It makes it safe by numbering the calls of clients
-// that send no number. Below level 6 an Idempotency-Key is enough. From then on, a key can expire during a failover.
+// A change of leader should not fail a request. The master that a client has called therefore
+// retries the request at the next leader, if that is safe. To make it safe, the master assigns a
+// call id to requests that have none. Below feature level 6, an Idempotency-Key is enough. From
+// that level on, a key can expire during a failover.
 
-// maxRetryAge is far less than the hour for which the cluster remembers a call. Only a master that
-// was suspended has a request for so long.
+// maxRetryAge limits how long a request is retried with this master's call id. It is far less than
+// the hour for which the cluster stores a call's outcome. Only a master that has been suspended
+// holds a request for that long.
 const maxRetryAge = 10 * time.Minute
 
-// assignCallID looks at the message that a request has become, and numbers the request if that is needed and
-// possible. Every request is tried here before it is forwarded, so this precedes any effect.
+// assignCallID inspects the message that the gateway has built from a request, and gives the
+// request a call id if that is needed and possible. It also sets req.deduplicated. Every request is
+// tried locally before it is forwarded, so this happens before the request can have any effect.
 func (h *Handler) assignCallID(req *apiRequest, m any) {
 	switch m := m.(type) {
 	case *taskraftv1.SubmitBatchRequest:
@@ -37,7 +40,7 @@ func (h *Handler) assignCallID(req *apiRequest, m any) {
 	}
 }
 
-// releaseCallID frees the number that protect has given to a request.
+// releaseCallID returns the id from assignCallID, if there is one, to the pool.
 func (h *Handler) releaseCallID(req *apiRequest) {
 	if req.hasLocalCallID() {
 		h.callIDs.Put(req.headers.call)
@@ -46,21 +49,22 @@ func (h *Handler) releaseCallID(req *apiRequest) {
 
 func (req *apiRequest) hasLocalCallID() bool { return !req.callIDAssignedAt.IsZero() }
 
-// isTooOldToRetry reports whether the cluster may have forgotten a first try under this master's number. The
-// monotonic clock can stand still while a machine sleeps, so the wall clock counts too.
+// isTooOldToRetry reports whether the cluster may have evicted the outcome of an earlier try with
+// this master's call id. It checks the wall clock too, because the monotonic clock can stop while a
+// machine sleeps.
 func (req *apiRequest) isTooOldToRetry() bool {
 	return req.maybeApplied && req.hasLocalCallID() && max(time.Since(req.callIDAssignedAt), time.Since(req.callIDAssignedAt.Round(0))) > maxRetryAge
 }
 
-// Why an answer is withheld from the client.
+// Reasons to withhold a response from the client.
 var (
-	errNotLeader     = errors.New("no longer the leader") // and it has done nothing
+	errNotLeader     = errors.New("no longer the leader") // the master has not applied the request
 	errInterrupted   = errors.New("leadership was lost during the request")
 	errRetryRejected = errors.New("the repeat was rejected")
 )
 
-// withholdReason returns why an answer is not for the client, or nil if it is. why is the reason of its
-// problem, and "" for a success.
+// withholdReason returns why a response must be withheld from the client, or nil if it can be sent.
+// problemReason is the reason code of an error response, and "" for a success.
 func (req *apiRequest) withholdReason(status int, problemReason string) error {
 	busy := status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable
 	switch {
@@ -69,16 +73,18 @@ func (req *apiRequest) withholdReason(status int, problemReason string) error {
 	case problemReason == reason.OutcomeUnknown && !req.forwarded && req.isIdempotent():
 		return errInterrupted
 	case problemReason != "" && req.maybeApplied && (req.hasLocalCallID() || req.deduplicated && busy):
-		// A rejection, say by a rate limit, promises that nothing was stored, but the first try may have been.
+		// A rejection, for example by a rate limit, promises that nothing was stored, but the first
+		// try may have been applied.
 		return errRetryRejected
 	}
 	return nil
 }
 
-// isIdempotent reports whether a request that is repeated has the same effect and an equivalent answer.
+// isIdempotent reports whether a retry of the request has the same effect, and gets an equivalent
+// response.
 func (req *apiRequest) isIdempotent() bool {
 	if req.streamed {
-		return false // its body is gone
+		return false // its body has been consumed
 	}
 	path := req.URL.Path
 	switch path[max(strings.LastIndexAny(path, "/:"), 0):] {
@@ -88,7 +94,8 @@ func (req *apiRequest) isIdempotent() bool {
 	return req.deduplicated
 }
 
-// isRetryable reports whether a request that is repeated has the same effect, at least.
+// isRetryable reports whether a retry of the request has the same effect. Unlike with isIdempotent,
+// the response may differ.
 func (req *apiRequest) isRetryable() bool {
 	switch req.Method {
 	case http.MethodGet, http.MethodHead, http.MethodDelete, http.MethodPatch:
@@ -97,5 +104,5 @@ func (req *apiRequest) isRetryable() bool {
 	return req.isIdempotent() || !req.streamed && req.URL.Path != batchesPath && (req.headers.idempotencyKey != "" || req.headers.call != nil)
 }
 
-// batchesPath is where batches are submitted. They have no room for a call number.
+// batchesPath is the path for submitting batches, whose message has no field for a call id.
 const batchesPath = "/v1/batches"

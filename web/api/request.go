@@ -18,35 +18,37 @@ import (
 )
 
 const (
-	// bodyReadTimeout is how long a body may take, or the next piece of a stream.
+	// bodyReadTimeout limits the time to read a buffered body, or each read of a streamed body.
 	bodyReadTimeout = 15 * time.Second
-	// maxBodyBytes is the largest body in bytes, unless payloads may be larger.
+	// maxBodyBytes is the size limit of a buffered body. A large Config.MaxPayload raises it.
 	maxBodyBytes = 1 << 20
-	// maxStreamBytes is the largest stream of tasks.
+	// maxStreamBytes is the size limit of a streamed body.
 	maxStreamBytes = 256 << 20
 
 	mimeJSON       = "application/json"
 	mimeNDJSON     = "application/x-ndjson"
 	mimeSSE        = "text/event-stream"
 	mimeProblem    = "application/problem+json"
-	mimeMergePatch = "application/merge-patch+json" // what PATCH does (RFC 7396)
+	mimeMergePatch = "application/merge-patch+json" // the semantics of PATCH (RFC 7396)
 )
 
-// apiRequest is one whose body was read, so that it can be tried more than once.
+// apiRequest is an HTTP request with its headers parsed and its body buffered, so that it can be
+// tried more than once.
 type apiRequest struct {
 	*http.Request
 	body         []byte
-	streamed     bool // the body is yet to be read, once
-	forwarded    bool // by another master
-	redirect     bool // the client would rather go to the leader itself
-	maybeApplied bool // to a leader that did not answer, and may have carried it out
+	streamed     bool // the body is not buffered, and can be read only once
+	forwarded    bool // another master has forwarded the request
+	redirect     bool // the client prefers a redirect to the leader over forwarding
+	maybeApplied bool // a leader has received the request without responding, and may have applied it
 	headers      requestHeaders
 
-	deduplicated     bool      // the cluster recognizes a repeat
-	callIDAssignedAt time.Time // when this master chose requestHeaders.call; zero: it did not
+	deduplicated     bool      // the cluster recognizes a retry of this request
+	callIDAssignedAt time.Time // when this master assigned the request's call id; zero if it did not
 }
 
-// readRequest reads a request, or returns why it cannot.
+// readRequest parses a request's headers, and reads its body unless that is streamed. It returns a
+// problem if the request is invalid.
 func (h *Handler) readRequest(w http.ResponseWriter, r *http.Request) (*apiRequest, *problem.Problem) {
 	req := &apiRequest{Request: r, forwarded: r.Header.Get(forwardedHeader) != ""}
 	if p := req.parseHeaders(); p != nil {
@@ -80,7 +82,7 @@ func (req *apiRequest) readBody(w http.ResponseWriter, maxBytes int64) *problem.
 		return tooLarge()
 	}
 	control := http.NewResponseController(w)
-	_ = control.SetReadDeadline(time.Now().Add(bodyReadTimeout)) // a test's recorder has none
+	_ = control.SetReadDeadline(time.Now().Add(bodyReadTimeout)) // a test's recorder does not support deadlines
 	var buf bytes.Buffer
 	if req.ContentLength > 0 {
 		buf.Grow(int(req.ContentLength) + bytes.MinRead)
@@ -106,11 +108,11 @@ func newProblem(status int, errReason, detail string) *problem.Problem {
 	return &problem.Problem{Status: status, Reason: errReason, Detail: detail}
 }
 
-// cloneForTry is the request for one run of the gateway.
+// cloneForTry returns a copy of the request for one run of the gateway.
 func (req *apiRequest) cloneForTry(ctx context.Context, t *localTry) *http.Request {
 	r := req.Clone(ctx)
 	if r.Method == http.MethodHead {
-		r.Method = http.MethodGet // the server leaves the body out
+		r.Method = http.MethodGet // net/http omits the response body
 	}
 	if r.Header.Del("Accept"); req.headers.accept != "" {
 		r.Header.Set("Accept", req.headers.accept)
@@ -134,7 +136,8 @@ func (req *apiRequest) cloneForTry(ctx context.Context, t *localTry) *http.Reque
 
 const redirectParam = "redirect"
 
-// rewriteToWait turns the reading of a task or a batch into waiting for its end.
+// rewriteToWait rewrites the URL that gets a task or a batch to the URL that waits for it to
+// finish. It leaves other URLs unchanged.
 func rewriteToWait(u *url.URL, wait time.Duration) {
 	collection, id, ok := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(u.Path, "/v1"), "/"), "/")
 	if !ok || collection != "tasks" && collection != "batches" || strings.ContainsAny(id, ":/") {
@@ -144,14 +147,14 @@ func rewriteToWait(u *url.URL, wait time.Duration) {
 	u.RawQuery = url.Values{"timeout": {wait.String()}}.Encode()
 }
 
-// deadlineReader is a streamed body of which each piece has its time.
+// deadlineReader is a streamed body that gives each read bodyReadTimeout to complete.
 type deadlineReader struct {
 	io.ReadCloser
 	control *http.ResponseController
 }
 
 func (p *deadlineReader) Read(b []byte) (int, error) {
-	_ = p.control.SetReadDeadline(time.Now().Add(bodyReadTimeout)) // a test's recorder has none
+	_ = p.control.SetReadDeadline(time.Now().Add(bodyReadTimeout)) // a test's recorder does not support deadlines
 	n, err := p.ReadCloser.Read(b)
 	if err != nil {
 		_ = p.control.SetReadDeadline(time.Time{})

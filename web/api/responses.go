@@ -13,23 +13,22 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 )
 
-// responseStream is the stream of answers to one request. Its Header waits for the first
-// of them: a stream that is refused is refused with a status of its own, and can still
-// be tried on another master.
+// responseStream wraps a server stream. Its Header method waits for the first message, so that a
+// stream that is rejected gets a proper HTTP status, and can still be tried on another master.
 type responseStream struct {
 	grpc.ClientStream
 	ctx         context.Context
 	messageType protoreflect.FullName
-	first       proto.Message // received and not yet given out
-	firstErr    error         // in place of the first
-	recvCount   int           // given out
+	first       proto.Message // received by Header, and not yet returned by RecvMsg
+	firstErr    error         // io.EOF if the stream closed without a message
+	recvCount   int           // number of RecvMsg calls so far
 }
 
 func newResponseStream(ctx context.Context, s grpc.ClientStream, method string) *responseStream {
 	name := protoreflect.FullName(strings.ReplaceAll(strings.TrimPrefix(method, "/"), "/", "."))
 	d, err := protoregistry.GlobalFiles.FindDescriptorByName(name)
 	if err != nil {
-		panic(err) // the gateway calls methods that exist
+		panic(err) // the gateway calls only methods that exist
 	}
 	return &responseStream{ClientStream: s, ctx: ctx, messageType: d.(protoreflect.MethodDescriptor).Output().FullName()}
 }
@@ -55,7 +54,7 @@ func (s *responseStream) Header() (metadata.MD, error) {
 // RecvMsg implements grpc.ClientStream.
 func (s *responseStream) RecvMsg(m any) error {
 	if s.recvCount > 0 && headersFromContext(s.ctx).isHead {
-		return io.EOF // HEAD asks for what comes before the stream
+		return io.EOF // a HEAD request needs only the headers
 	}
 	s.recvCount++
 	switch {

@@ -18,25 +18,27 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-// socketMethod is a bidirectional stream, which HTTP carries as a WebSocket.
+// socketMethod describes a streaming gRPC method that is served as a WebSocket.
 type socketMethod struct {
 	name                 string
 	clientSendsFirst     bool // the handler does nothing until the client has sent a message
-	anyMaster            bool // else only the leader serves it
+	anyMaster            bool // if false, only the leader serves the method
 	endsWithEmptyMessage bool // the client's last message is {}, and the response follows it
 }
 
-// socketMethods has the routes of web/routes.yaml that the gateway's generated code does not serve.
+// socketMethods has the routes of routes.yaml that the gateway's generated code does not serve.
 var socketMethods = map[string]socketMethod{
 	"/v1/tasks:watch":  {name: taskraftv1.TaskService_WatchTasks_FullMethodName},
 	"/v1/workers:work": {name: taskraftv1.WorkerService_Work_FullMethodName, clientSendsFirst: true},
 	tunnel.Path:        {name: taskraftv1.ClusterService_Tunnel_FullMethodName, clientSendsFirst: true, anyMaster: true},
 }
 
-// batchSocketMethod is a second way to submit a batch, for one that exceeds a proxy's limit on the size of requests.
+// batchSocketMethod is a second way to submit a batch, for batches that exceed a proxy's limit on
+// the size of a request.
 var batchSocketMethod = socketMethod{name: taskraftv1.BatchService_SubmitBatch_FullMethodName, clientSendsFirst: true, endsWithEmptyMessage: true}
 
-// isWebSocketHandshake reports whether a request is the opening handshake of a WebSocket (RFC 6455, 4.2.1).
+// isWebSocketHandshake reports whether a request is the opening handshake of a WebSocket (RFC 6455,
+// 4.2.1).
 func isWebSocketHandshake(r *http.Request) bool {
 	if r.Method != http.MethodGet || !r.ProtoAtLeast(1, 1) ||
 		!httpguts.HeaderValuesContainsToken(r.Header["Upgrade"], "websocket") ||
@@ -51,7 +53,8 @@ func isWebSocketHandshake(r *http.Request) bool {
 	return err == nil && len(key) == 16
 }
 
-// serveSockets is the gateway's middleware that takes over the routes of socketMethods.
+// serveSockets is the gateway middleware that serves the routes of socketMethods, and batches over
+// a WebSocket.
 func (h *Handler) serveSockets(next runtime.HandlerFunc) runtime.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request, parameters map[string]string) {
 		method, ok := socketMethods[r.URL.Path]
@@ -66,8 +69,9 @@ func (h *Handler) serveSockets(next runtime.HandlerFunc) runtime.HandlerFunc {
 	}
 }
 
-// serveSocket runs a stream to its end. The upgrade cannot be undone, so a follower declines
-// before it if only the leader serves the stream. Handler.serveWithRetries then forwards the handshake.
+// serveSocket upgrades the connection, and runs the stream until it finishes. An upgrade cannot be
+// undone, so if only the leader serves the method, a follower fails before upgrading.
+// Handler.serveWithRetries then forwards the handshake.
 func (h *Handler) serveSocket(w http.ResponseWriter, r *http.Request, method socketMethod) {
 	ctx := r.Context()
 	if !headersFromContext(ctx).isWebSocket {
@@ -88,17 +92,18 @@ func (h *Handler) serveSocket(w http.ResponseWriter, r *http.Request, method soc
 		handleError(ctx, h.mux, plainMarshaler, w, r, statusError(codes.Unavailable, reason.NoLeader, "no leader is available"))
 		return
 	}
-	// The guard has checked the origin, with its knowledge of proxies.
+	// Package web has already checked the origin, and takes proxies into account.
 	conn, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true})
 	if err != nil {
-		return // Accept has answered
+		return // Accept has written the response
 	}
 	s := newSocketPeer(ctx, conn, method)
 	s.close(h.cfg.Conn.Serve(announceBlobs(ctx), method.name, s))
 }
 
-// upgradeWriter is the response writer of a WebSocket's handshake. The HTTP server forgets a connection that
-// was taken over, so upgrading ties it to the request's context: the end of either ends the other.
+// upgradeWriter is the response writer for a WebSocket handshake. The HTTP server stops tracking a
+// hijacked connection, so upgradeWriter ties the connection to the request's context: cancelling
+// the context closes the connection, and closing the connection cancels the context.
 type upgradeWriter struct {
 	http.ResponseWriter
 	ctx    context.Context
@@ -115,7 +120,7 @@ func (u upgradeWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return upgradedConn{conn, u.cancel}, buffers, nil
 }
 
-// Unwrap is for http.ResponseController.
+// Unwrap gives http.ResponseController access to the underlying writer.
 func (u upgradeWriter) Unwrap() http.ResponseWriter { return u.ResponseWriter }
 
 type upgradedConn struct {
@@ -129,7 +134,8 @@ func (u upgradedConn) Close() error {
 	return u.Conn.Close()
 }
 
-// serveUpgrade serves a handshake, here or through the leader, until the WebSocket or the handler is closed.
+// serveUpgrade serves a WebSocket, locally or through the leader, until the WebSocket or the
+// Handler is closed.
 func (h *Handler) serveUpgrade(w http.ResponseWriter, req *apiRequest) {
 	ctx, cancel := context.WithCancel(req.Context())
 	defer cancel()

@@ -19,35 +19,39 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-// The limits of a client's message, as over gRPC.
+// Limits on a client's message, which are the same as over gRPC.
 const (
 	maxSocketMessageBytes = 4 << 20
-	maxSocketObjects      = 250_000 // an empty object takes three bytes, and hundreds when it is decoded
+	maxSocketObjects      = 250_000 // an empty object takes three bytes in JSON, but hundreds when decoded
 )
 
-// maxAnonymousMessageBytes limits the messages of a WebSocket that was opened without a credential. It has
-// room for the 32 KiB of a tunnel's message in base64.
+// maxAnonymousMessageBytes limits the messages of a WebSocket that was opened without a credential.
+// It fits a tunnel's message of 32 KiB in base64.
 const maxAnonymousMessageBytes = 48 << 10
 
-// maxRetainedBufferBytes is the largest buffer that a socket keeps between messages.
+// maxRetainedBufferBytes is the size of the largest buffer that a socketPeer reuses between
+// messages.
 const maxRetainedBufferBytes = 64 << 10
 
 var errSocketLost = status.Error(codes.Canceled, "the connection was lost")
 
-// socketPeer carries the messages of one stream as JSON, one in each WebSocket message. It implements
-// inproc.Peer. Its reads and writes end with the connection, which upgrading closes.
+// socketPeer implements inproc.Peer over a WebSocket, with one JSON message in each WebSocket
+// message. Blocked reads and writes return when the connection closes, which upgradeWriter
+// arranges.
 type socketPeer struct {
-	ctx      context.Context // never done: a context that can be would cost a timer in each call
+	ctx      context.Context // never cancelled, because a cancellable context would cost a timer for each call
 	conn     *websocket.Conn
 	method   socketMethod
-	maxBytes int         // of a message from the client
-	deadline *time.Timer // of the first message if the handler waits for one, and of each that has begun
+	maxBytes int // the size limit of a message from the client
+	// deadline aborts the connection if a message that has started does not arrive in time. It also
+	// limits the wait for the first message, if the handler needs one.
+	deadline *time.Timer
 	in       bytes.Buffer
 	out      []byte
 }
 
 func newSocketPeer(ctx context.Context, conn *websocket.Conn, method socketMethod) *socketPeer {
-	conn.SetReadLimit(-1) // Receive has the limit, and reports it as a problem
+	conn.SetReadLimit(-1) // Receive enforces the limit, and reports it as a problem
 	s := &socketPeer{ctx: context.WithoutCancel(ctx), conn: conn, method: method, maxBytes: maxSocketMessageBytes}
 	if trust.AnonymousConn(ctx) != nil {
 		s.maxBytes = maxAnonymousMessageBytes
@@ -94,7 +98,8 @@ func (s *socketPeer) Receive(m proto.Message) error {
 	return nil
 }
 
-// readMessage returns the next message, cut one byte behind the limit. It is valid until the next call.
+// readMessage returns the next message, truncated to one byte more than the limit. The result is
+// valid until the next call.
 func (s *socketPeer) readMessage() ([]byte, error) {
 	if s.in.Reset(); s.in.Cap() > maxRetainedBufferBytes {
 		s.in = bytes.Buffer{}
@@ -106,7 +111,7 @@ func (s *socketPeer) readMessage() ([]byte, error) {
 	}
 	s.deadline.Stop()
 	switch {
-	case websocket.CloseStatus(err) != -1 && !s.method.endsWithEmptyMessage: // else a part would pass for the whole
+	case websocket.CloseStatus(err) != -1 && !s.method.endsWithEmptyMessage: // If the method has an end message, a close must not count as EOF. Otherwise a partial batch would pass for a complete one.
 		return nil, io.EOF
 	case err != nil:
 		return nil, errSocketLost
@@ -115,10 +120,11 @@ func (s *socketPeer) readMessage() ([]byte, error) {
 }
 
 // Abort implements inproc.Peer.
-func (s *socketPeer) Abort() { _ = s.conn.CloseNow() } // it fails if the connection is closed already
+func (s *socketPeer) Abort() { _ = s.conn.CloseNow() } // fails only if the connection is already closed
 
-// close ends the stream. A close frame has room for 123 bytes, so an error is a message of its own.
-// Writing fails if the client is gone, and then there is nobody to tell.
+// close closes the WebSocket, and reports err to the client if it is not nil. A close frame holds
+// only 123 bytes, so the error is sent as a separate message. Write errors are ignored, because
+// they mean that the client has disconnected.
 func (s *socketPeer) close(err error) {
 	s.deadline.Stop()
 	if err == nil {
@@ -134,11 +140,11 @@ func (s *socketPeer) close(err error) {
 	_ = s.conn.Close(websocket.StatusCode(closeCodeBase+p.Status), p.Reason)
 }
 
-// closeCodeBase is where the close codes for applications begin. A stream that fails closes with this
-// number plus its HTTP status.
+// closeCodeBase is the first WebSocket close code for applications. A failed stream closes with
+// this number plus its HTTP status.
 const closeCodeBase = 4000
 
-// hasMoreObjectsThan reports whether a JSON text has more than most objects.
+// hasMoreObjectsThan reports whether a JSON text has more than limit objects.
 func hasMoreObjectsThan(data []byte, limit int) bool {
 	if bytes.Count(data, []byte("{")) <= limit {
 		return false

@@ -8,15 +8,17 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 )
 
-// replacedLeaderGracePeriod is how long a replaced leader may still answer: one that hands over answers the
-// requests that it has.
+// replacedLeaderGracePeriod is how long a forwarded request keeps waiting for a leader that has
+// been replaced. A leader that hands over its leadership still responds to the requests that it has
+// received.
 const replacedLeaderGracePeriod = 100 * time.Millisecond
 
-// transferPath is where leadership is transferred.
+// transferPath is the path for transferring leadership.
 const transferPath = "/v1/cluster:transfer"
 
-// gracePeriod returns how long a replaced leader may still answer a request. A transfer is answered only after its
-// leader has been replaced, and must not be repeated.
+// gracePeriod returns how long the request keeps waiting for a leader that has been replaced. A
+// leadership transfer gets longer, because its response comes only after the leader has been
+// replaced, and it must not be retried.
 func (req *apiRequest) gracePeriod() time.Duration {
 	if req.URL.Path == transferPath {
 		return leaderWaitTimeout
@@ -24,18 +26,19 @@ func (req *apiRequest) gracePeriod() time.Duration {
 	return replacedLeaderGracePeriod
 }
 
-// Why a forwarded request was cancelled.
+// Causes for cancelling a forwarded request.
 var (
 	errLeaderReplaced = errors.New("another leader was elected")
 	errLeaderless     = errors.New("no leader is known any more")
 )
 
-// leaderFunc returns the present leader and a channel that is closed at the next change.
+// leaderFunc returns the current leader, and a channel that is closed at the next change.
 type leaderFunc func() (leader.Leader, <-chan struct{})
 
-// cancelOnLeaderLoss returns a context that is cancelled once this master has known the leader of a later
-// term than l's for grace, or no leader for leaderWaitTimeout. A leader whose machine has gone silent closes
-// no connection, so nothing else would end a request that waits for it. The caller calls stop.
+// cancelOnLeaderLoss returns a context that is cancelled once this master has known a leader with a
+// later term than l for the duration grace, or no leader for leaderWaitTimeout. A leader whose
+// machine has gone silent closes no connections, so nothing else would interrupt a request that
+// waits for it. The caller must call stop.
 func cancelOnLeaderLoss(parent context.Context, l leader.Leader, grace time.Duration, currentLeader leaderFunc) (ctx context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(parent)
 	done := make(chan struct{})
@@ -49,7 +52,8 @@ func cancelOnLeaderLoss(parent context.Context, l leader.Leader, grace time.Dura
 	}
 }
 
-// awaitLeaderLoss returns why l is no longer worth waiting for, or nil when ctx ends first.
+// awaitLeaderLoss blocks until l is no longer worth waiting for, and returns the cause. It returns
+// nil if ctx is done first.
 func awaitLeaderLoss(ctx context.Context, l leader.Leader, grace time.Duration, currentLeader leaderFunc) error {
 	var timeout <-chan time.Time
 	var cause error

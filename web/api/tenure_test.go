@@ -24,7 +24,7 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-// followerConn answers every call as a master that does not lead.
+// followerConn rejects every call, like a master that is not the leader.
 type followerConn struct{ Conn }
 
 func (followerConn) Invoke(context.Context, string, any, any, ...grpc.CallOption) error {
@@ -50,7 +50,8 @@ func (l *pipeListener) Accept() (net.Conn, error) {
 }
 func (l *pipeListener) Close() error { return nil }
 
-// newFollowerHandler returns a follower's API whose leaders are handlers, by their HTTP addresses.
+// newFollowerHandler returns the API of a follower that forwards to fake leaders. leaders maps
+// their HTTP addresses to their handlers.
 func newFollowerHandler(known *notify.Value[leader.Leader], leaders map[string]http.HandlerFunc) *Handler {
 	h := New(Config{Conn: followerConn{}, Name: "n3", MaxPayload: 1 << 10, Leader: known.Get, FeatureLevel: func() uint32 { return feature.CallHeader }})
 	h.forwarder.transport.DialContext = func(_ context.Context, _, addr string) (net.Conn, error) {
@@ -61,8 +62,8 @@ func newFollowerHandler(known *notify.Value[leader.Leader], leaders map[string]h
 	return h
 }
 
-// A request that waits at a silent leader is repeated at the next one if that is safe, and is never
-// answered as if nothing had been done.
+// A request that waits at a silent leader is retried at the next leader if that is safe. A mutation
+// never gets a response that claims that nothing was changed.
 func TestRequestAtSilentLeaderIsRetried(t *testing.T) {
 	const (
 		ms   = time.Millisecond
@@ -76,7 +77,7 @@ func TestRequestAtSilentLeaderIsRetried(t *testing.T) {
 	elected := []leaderChange{{300 * ms, leader.Leader{Term: 2}}, {20 * ms, second}}
 	for name, tt := range map[string]struct {
 		method, header, value string
-		answersAfter          time.Duration // the first leader; 0: never
+		answersAfter          time.Duration // the delay of the first leader's response; 0 means never
 		changes               []leaderChange
 		status                int
 		body                  string
@@ -141,7 +142,8 @@ func TestRequestAtSilentLeaderIsRetried(t *testing.T) {
 	}
 }
 
-// A transfer ends its leader's tenure on purpose. A busy leader may answer well after its successor is known.
+// A transfer replaces its leader on purpose, and a busy leader may respond well after its successor
+// is known.
 func TestTransferWaitsForReplacedLeader(t *testing.T) {
 	for answersAfter, want := range map[time.Duration]int{2 * time.Second: http.StatusOK, time.Hour: http.StatusGatewayTimeout} {
 		synctest.Test(t, func(t *testing.T) {
@@ -164,7 +166,7 @@ func TestTransferWaitsForReplacedLeader(t *testing.T) {
 	}
 }
 
-// A stream from a silent leader ends, so that its reader can resume it at the next one.
+// A stream from a silent leader is closed, so that its reader can resume it at the next leader.
 func TestStreamFromSilentLeaderIsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		known := notify.NewValue(leader.Leader{Name: "n1", HTTP: "n1:1", Term: 1})

@@ -8,19 +8,20 @@ import (
 	"github.com/taskraft/taskraft/internal/input/taskinput"
 )
 
-// localTry is one run of a request.
+// localTry holds the state of one run of a request against this master's gRPC API.
 type localTry struct {
 	handler  *Handler
 	req      *apiRequest
-	retryErr error            // why it is to be repeated
-	header   http.Header      // of the answer
-	warnings []string         // of the body's reader
-	inputErr *taskinput.Error // the value for which it refused the body
+	retryErr error            // set if the request should be tried again
+	header   http.Header      // the response headers
+	warnings []string         // all warnings so far
+	inputErr *taskinput.Error // the value that made the decoder reject the body
 }
 
 type localTryKey struct{}
 
-// addWarnings puts what is doubtful about a body into a header of the answer.
+// addWarnings records warnings, and writes the first few of all warnings to the response's
+// warningHeader.
 func (t *localTry) addWarnings(warnings []string) {
 	if len(warnings) == 0 {
 		return
@@ -31,5 +32,5 @@ func (t *localTry) addWarnings(warnings []string) {
 	if more := len(t.warnings) - maxShown; more > 0 {
 		text += "; and " + strconv.Itoa(more) + " more"
 	}
-	t.header.Set(warningHeader, strings.ReplaceAll(text, "…", "...")) // headers are ASCII
+	t.header.Set(warningHeader, strings.ReplaceAll(text, "…", "...")) // headers must be ASCII
 }

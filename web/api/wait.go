@@ -12,8 +12,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// submitAndWait answers a submit that prefers to wait for the task's end: with the
-// task, 201 when it has ended and 202 when it has not.
+// submitAndWait serves a POST with Prefer: wait. If the request submits one task, it waits for the
+// task, and responds with the task's record: with 201 if the task has finished, and with 202 if it
+// has not. Any other request is served as usual.
 func (h *Handler) submitAndWait(w http.ResponseWriter, r *http.Request, req *apiRequest) {
 	collection := r.URL.Path
 	if collection != "/v1/tasks" && collection != "/tasks" {
@@ -40,7 +41,7 @@ func (h *Handler) submitAndWait(w http.ResponseWriter, r *http.Request, req *api
 	w.Header().Set("Location", collection+"/"+strconv.FormatUint(receipt.GetId(), 10))
 	waitResp, err := tasks.WaitTask(ctx, &taskraftv1.WaitTaskRequest{Id: receipt.GetId(), Timeout: durationpb.New(req.headers.wait)})
 	status, task := http.StatusAccepted, waitResp.GetTask()
-	if err != nil { // it is accepted, and more is not known here
+	if err != nil { // the task has been accepted, but only its id is known
 		task = &taskraftv1.Task{Id: receipt.GetId()}
 	} else {
 		setPreferenceApplied(w.Header(), req.headers.wait)
@@ -56,10 +57,10 @@ func (h *Handler) submitAndWait(w http.ResponseWriter, r *http.Request, req *api
 	}
 	w.Header().Set("Content-Type", mimeJSON)
 	w.WriteHeader(status)
-	_, _ = w.Write(body) // the client is gone: the error is of no use
+	_, _ = w.Write(body) // fails only if the client has disconnected
 }
 
-// setPreferenceApplied notes in a header that the preference to wait was followed.
+// setPreferenceApplied sets the header that confirms that Prefer: wait was honoured.
 func setPreferenceApplied(h http.Header, wait time.Duration) {
 	h.Set("Preference-Applied", "wait="+strconv.Itoa(int(wait/time.Second)))
 }

@@ -12,20 +12,20 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/httprecord"
 )
 
-// action is something that a form may ask for.
+// action describes an operation that a form can request, and the API call that performs it.
 type action struct {
-	path          string // with %s for the target
-	targetField   string // of the body, for a value of the form
-	confirmPrompt string // the question before it is done; empty: it is done at once
-	confirmButton string // the text of the button then
-	doneText      string // the message afterwards
-	undoVerb      string // the action that takes it back, for the same targets; empty: none does
+	path          string // the API path, with %s for the target
+	targetField   string // the field of the request body that holds the target, if any
+	confirmPrompt string // with %s for the targets; "" if no confirmation is needed
+	confirmButton string // the label of the button that confirms
+	doneText      string // the message after success
+	undoVerb      string // the action that reverses this one for the same targets, if any
 
-	method string // "": POST
+	method string // the HTTP method; "" means POST
 
-	states []string // of the tasks that it changes; nil if its target is no task or filter
+	states []string // the states of the tasks that it changes; nil unless its targets are task ids
 
-	body func(form url.Values) map[string]any // the same for each target
+	body func(form url.Values) map[string]any // builds the fields that all targets share; may be nil
 }
 
 var actions = map[string]action{
@@ -55,7 +55,7 @@ var actions = map[string]action{
 }
 
 var (
-	dependentsBody = constantBody("dependents", true) // which were cancelled with the task
+	dependentsBody = constantBody("dependents", true) // also retries the dependents that were cancelled with the task
 	startNowBody   = constantBody("delay", "0s")
 )
 
@@ -83,12 +83,13 @@ func signalBody(values url.Values) map[string]any {
 // isRetry reports whether an action retries tasks.
 func (a action) isRetry() bool { return a.doneText == "retried" }
 
-// isBulk reports whether a target may stand for any number of tasks.
+// isBulk reports whether a target of the action is a filter, which may match any number of tasks.
 func (a action) isBulk() bool {
 	return a.targetField == "filter" || a.targetField == "dead" || a.targetField == "group"
 }
 
-// handleAction carries out an action, after a yes if it is one that needs a look first.
+// handleAction performs the action that a form has posted, and redirects back. If the action needs
+// a confirmation and has none yet, it shows the confirmation page instead.
 func (h *Handler) handleAction(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, 64<<10)
 	if err := r.ParseForm(); err != nil {
@@ -116,7 +117,7 @@ func (h *Handler) handleAction(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		result.add(t, resp, a.isBulk())
-		if resp.Status >= http.StatusInternalServerError { // nobody leads: the next one would wait in vain, too
+		if resp.Status >= http.StatusInternalServerError { // probably no leader, so the remaining targets would time out too
 			break
 		}
 	}
@@ -124,10 +125,10 @@ func (h *Handler) handleAction(w http.ResponseWriter, r *http.Request) {
 		h.showError(w, r, result.status, result.errorMessage(a))
 		return
 	}
-	if verb == "task.retry" && len(targets) == 1 && result.returnedID != targets[0] && result.returnedID != "" { // an archived task is copied
+	if verb == "task.retry" && len(targets) == 1 && result.returnedID != targets[0] && result.returnedID != "" { // retrying an archived task creates a copy
 		back, undo = "/ui/tasks/"+url.PathEscape(result.returnedID), undoAction{}
 	}
-	if verb == "schedule.trigger" && result.createdTask != "" { // what it has made can be cancelled
+	if verb == "schedule.trigger" && result.createdTask != "" { // undo cancels the task that the trigger has created
 		undo = undoAction{Verb: "task.cancel", Targets: []string{result.createdTask}}
 	}
 	if kind, _, _ := strings.Cut(verb, "."); kind == "queue" || kind == "schedule" || kind == "worker" || kind == "cluster" {
@@ -140,7 +141,7 @@ func (h *Handler) handleAction(w http.ResponseWriter, r *http.Request) {
 	redirect(w, r, to)
 }
 
-// withParam adds a parameter to a page's address.
+// withParam appends a query parameter to a URL.
 func withParam(page, name, value string) string {
 	sep := "?"
 	if strings.Contains(page, "?") {
@@ -149,15 +150,15 @@ func withParam(page, name, value string) string {
 	return page + sep + name + "=" + url.QueryEscape(value)
 }
 
-// actionResult is what became of an action's targets.
+// actionResult accumulates the API's responses for the targets of an action.
 type actionResult struct {
-	count       int    // tasks or other things that it has changed
-	index       string // of the last change in the log
-	createdTask string // that it has made
-	returnedID  string // of the task that it has returned
-	firstError  string // why the first refused target was refused
-	status      int    // of that answer
-	otherErrors int    // refused, too
+	count       int    // the number of tasks or other objects changed
+	index       string // the log index of the last change
+	createdTask string // the id of the task that the action has created
+	returnedID  string // the id of the task in the last response
+	firstError  string // the error of the first target that failed
+	status      int    // the HTTP status of firstError
+	otherErrors int    // the number of further targets that failed
 }
 
 func (o *actionResult) add(target string, resp *httprecord.Response, isBulk bool) {
@@ -170,16 +171,16 @@ func (o *actionResult) add(target string, resp *httprecord.Response, isBulk bool
 		return
 	}
 	var fields struct{ Count, Task, ID string }
-	_ = json.Unmarshal(resp.Body.Bytes(), &fields) // most answers have neither
+	_ = json.Unmarshal(resp.Body.Bytes(), &fields) // most responses have none of these fields
 	n := 1
 	if isBulk {
-		n, _ = strconv.Atoi(fields.Count) // left out when it is none
+		n, _ = strconv.Atoi(fields.Count) // the response omits a count of 0
 	}
 	o.count, o.index, o.createdTask = o.count+n, resp.Header.Get("Taskraft-Index"), fields.Task
 	o.returnedID = fields.ID
 }
 
-// errorMessage says what was refused, and what was done all the same.
+// errorMessage describes the first failure, and how many other targets failed and succeeded.
 func (o *actionResult) errorMessage(a action) string {
 	text := o.firstError
 	if o.otherErrors > 0 {
@@ -191,7 +192,7 @@ func (o *actionResult) errorMessage(a action) string {
 	return text
 }
 
-// actionBody returns the request for one target, or nil if it has no body.
+// actionBody returns the request body for one target, or nil if the request has no body.
 func actionBody(verb, target string, form url.Values) map[string]any {
 	a, body := actions[verb], make(map[string]any)
 	if a.body != nil {
@@ -213,17 +214,21 @@ func actionBody(verb, target string, form url.Values) map[string]any {
 	return body
 }
 
-// parseGroupTarget reads GROUP or GROUP QUEUE. Who may act in some queues only has to name one.
+// parseGroupTarget converts a target of the form "GROUP" or "GROUP QUEUE" to an API filter. A
+// viewer who may operate only some queues must name the queue.
 func parseGroupTarget(target string) map[string]string {
 	group, queue, _ := strings.Cut(target, " ")
 	return map[string]string{"group": group, "queue": queue}
 }
 
-// parseDeadTarget reads a query with queue and kind, as the list of tasks has it.
+// parseDeadTarget converts a target that is a URL query with queue, group and kind, as in the task
+// list, to an API filter.
 func parseDeadTarget(target string) map[string]string {
-	q, _ := url.ParseQuery(target) // what cannot be read is left out, and matches more: the preview has shown it
+	// malformed parameters are dropped, which widens the filter, but the preview has shown the same
+	// matches
+	q, _ := url.ParseQuery(target)
 	out := make(map[string]string)
-	for _, name := range []string{"queue", "group", "kind"} { // the API takes no empty ones
+	for _, name := range []string{"queue", "group", "kind"} { // the API rejects empty fields
 		if q.Has(name) {
 			out[name] = q.Get(name)
 		}
@@ -231,7 +236,8 @@ func parseDeadTarget(target string) map[string]string {
 	return out
 }
 
-// parseLocalURL is a page of ours; for another address it is the first one.
+// parseLocalURL parses the URL of a dashboard page. For any other URL it returns the overview,
+// which prevents open redirects.
 func parseLocalURL(s string) *url.URL {
 	u, err := url.Parse(s)
 	if err != nil || u.Host != "" || u.Scheme != "" || !strings.HasPrefix(u.Path, "/ui/") {
@@ -240,7 +246,8 @@ func parseLocalURL(s string) *url.URL {
 	return &url.URL{Path: u.Path, RawQuery: u.RawQuery}
 }
 
-// returnURL is a page of ours, without the message of an earlier action.
+// returnURL returns the dashboard URL to return to after an action, without the parameters of an
+// earlier action's message.
 func returnURL(s string) string {
 	u := parseLocalURL(s)
 	q := u.Query()
@@ -250,8 +257,9 @@ func returnURL(s string) string {
 	return (&url.URL{Path: u.Path, RawQuery: q.Encode()}).String()
 }
 
-// doneMessage is the message for VERB.COUNT; a page's address must not be able to make it
-// anything else.
+// doneMessage returns the success message for a code of the form VERB.COUNT, or "" for an invalid
+// code. The URL carries a code instead of the text, so that a crafted link cannot display arbitrary
+// text.
 func doneMessage(code string) string {
 	i := strings.LastIndexByte(code, '.')
 	if i < 0 {

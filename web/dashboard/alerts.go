@@ -12,20 +12,21 @@ import (
 	"github.com/taskraft/taskraft/rpc/stateview"
 )
 
-// alert is a line of the banner about the application, as opposed to the cluster.
+// alert is a line of the health banner that concerns the application, not the cluster.
 type alert struct {
-	Key          string // the same until there is something new to report; a dismissal refers to it
+	Key          string // stable until there is something new to report; a dismissal refers to it
 	Bad          bool
 	Fact, Detail string
 	Since        time.Time
-	To, At       string // address and name of the page
-	Others       int    // alerts of the same sort that it stands for
+	To, At       string // the URL and label of its link
+	Others       int    // the number of further alerts of its category
 
 	category    string
-	role, queue string // what its viewer needs
+	role, queue string // the permission needed to see it
 }
 
-// findAlerts finds new errors, rising failure rates and failing schedules, the most recent of each sort first.
+// findAlerts returns alerts for new errors, rising failure rates and failing schedules. They are
+// sorted by category, and then newest first.
 func (h *Handler) findAlerts(ctx context.Context) (out []alert) {
 	for _, c := range h.listCauses(ctx, "") {
 		if !c.New() || c.Dead == 0 && time.Since(c.Last) > time.Hour {
@@ -72,7 +73,8 @@ func (h *Handler) findAlerts(ctx context.Context) (out []alert) {
 	return out
 }
 
-// visibleAlerts returns one line for each sort of alert that the viewer may see.
+// visibleAlerts returns the newest alert of each category that the viewer may see, with a count of
+// the others.
 func visibleAlerts(s *healthSnapshot, who viewer) (out []alert) {
 	if s == nil {
 		return nil
@@ -91,14 +93,15 @@ func visibleAlerts(s *healthSnapshot, who viewer) (out []alert) {
 	}
 	for i := range out {
 		a := &out[i]
-		if a.Key = a.category + " " + a.Key; a.category == "schedule" { // its time moves with its history
+		if a.Key = a.category + " " + a.Key; a.category == "schedule" { // a schedule's Since moves as its history is trimmed, so the count marks what is new
 			a.Key += " " + strconv.Itoa(a.Others)
 		}
 	}
 	return out
 }
 
-// consecutiveFailures counts the dead runs at the beginning of a schedule's outcomes, which are newest first.
+// consecutiveFailures counts the dead runs at the start of a schedule's outcomes, which are newest
+// first.
 func consecutiveFailures(outcomes []fsm.State) (n int) {
 	for n < len(outcomes) && outcomes[n] == fsm.Dead {
 		n++
@@ -106,7 +109,8 @@ func consecutiveFailures(outcomes []fsm.State) (n int) {
 	return n
 }
 
-// scheduleFailureText says how a schedule is failing, or is "" unless its last two runs failed, or its only one.
+// scheduleFailureText describes a failing schedule. It returns "" unless the last two runs failed,
+// or the only run.
 func scheduleFailureText(outcomes []fsm.State) string {
 	switch n := consecutiveFailures(outcomes); {
 	case n > 1:

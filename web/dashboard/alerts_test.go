@@ -9,7 +9,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/auth"
 )
 
-// TestRetriedFailuresRaiseAnAlert has no dead task: the errors come from the attempts that the sampler has seen.
+// TestRetriedFailuresRaiseAnAlert has no dead task. The errors come from the failed attempts that
+// the sampler has recorded.
 func TestRetriedFailuresRaiseAnAlert(t *testing.T) {
 	n := newFakeNode(t, "mail")
 	h := newTestHandler(t, n)

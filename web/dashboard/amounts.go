@@ -7,13 +7,14 @@ import (
 	"github.com/taskraft/taskraft/internal/input/quantity"
 )
 
-// resourceUsage is something that the tasks of a worker share.
+// resourceUsage is a resource that the tasks of a worker share, with the amount in use (Taken) and
+// the capacity (Has).
 type resourceUsage struct {
 	Name, Taken, Has string
 	Load             int // percent
 }
 
-// Shared is how much is in use of what the worker has.
+// Shared returns the usage of each of the worker's resources, sorted by name.
 func (w workerView) Shared() (out []resourceUsage) {
 	for _, name := range slices.Sorted(maps.Keys(w.GetHas())) {
 		has, taken := w.GetHas()[name], w.GetTaken()[name]

@@ -13,7 +13,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// backfillForm runs a schedule for a range of past times, after a preview.
+// backfillForm is the form that runs a schedule for a range of past times, after a preview.
 type backfillForm struct {
 	*form
 	Name, Zone string
@@ -33,15 +33,16 @@ func (h *Handler) loadBackfillForm(r *http.Request) (string, any, error) {
 	return f.title(), f, err
 }
 
-// resolveTime reads a time in the schedule's zone, and replaces it with an absolute one. The tasks that are
-// submitted are therefore those of the preview, however much later it is confirmed.
+// resolveTime parses the field called name as a time in the schedule's zone, replaces it with an
+// absolute time, and returns that. The submitted tasks therefore match the preview, however late
+// the user confirms it.
 func (f *backfillForm) resolveTime(name string) string {
 	zone, err := cron.LoadZone(f.Zone)
-	if err != nil { // of another version's database
+	if err != nil { // the zone may come from another version's time zone database
 		zone = time.UTC
 	}
 	at, err := quantity.ParseTimeOrAgo(f.trimmed(name), time.Now(), zone)
-	for _, layout := range []string{time.DateOnly, "2006-01-02 15:04", time.DateTime} { // Ago wants a zone
+	for _, layout := range []string{time.DateOnly, "2006-01-02 15:04", time.DateTime} { // quantity.ParseTimeOrAgo accepts these layouts only with a zone
 		if local, parseErr := time.ParseInLocation(layout, strings.Replace(f.trimmed(name), "T", " ", 1), zone); parseErr == nil {
 			at, err = local, nil
 		}

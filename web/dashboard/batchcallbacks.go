@@ -13,34 +13,35 @@ import (
 )
 
 const (
-	callbackIDsPerLock   = 4096 // task ids that a search for callbacks covers under one lock
+	callbackIDsPerLock   = 4096 // task ids that a search scans each time it locks the state
 	callbackLocksPerPage = 64
 	maxCallbackSearches  = 256
 )
 
-// batchCallback is a task that the batch's end submits, or has submitted.
+// batchCallback is a task that a batch submits when it finishes.
 type batchCallback struct {
-	Task        uint64 // 0: not yet
+	Task        uint64 // 0 until it is submitted
 	State       string
 	Queue, Kind string
-	When        string // what it waits for
-	NewQueue    bool   // it will be the queue's first task
+	When        string // the condition that it waits for
+	NewQueue    bool   // its queue does not exist yet
 }
 
-// callbackSearch is the progress of a search for the callbacks that a batch has submitted. No index has
-// them, and a retry erases the time at which the batch first finished.
+// callbackSearch is the progress of a scan for the callbacks that a batch has submitted. The scan
+// is needed because callbacks have no index, and a retry erases the time at which the batch first
+// finished.
 type callbackSearch struct {
-	next  uint64 // the first task id that is not covered yet
+	next  uint64 // the first task id that is not scanned yet
 	found []uint64
 }
 
-// callbackSearchKey is a batch, and the scope in which its callbacks are searched.
+// callbackSearchKey identifies a search by its batch and the viewer's scope.
 type callbackSearchKey struct {
 	id    uint64
 	scope stateview.Key
 }
 
-// callbackSearchCache lets a page continue the search of the previous one.
+// callbackSearchCache lets a page load resume the search of the previous load.
 type callbackSearchCache struct {
 	mu      sync.Mutex
 	byBatch map[callbackSearchKey]callbackSearch
@@ -62,9 +63,9 @@ func (c *callbackSearchCache) put(batch callbackSearchKey, s callbackSearch) {
 	c.byBatch[batch] = s
 }
 
-// advance covers the next ids, and reports whether more remain.
+// advance scans the next range of task ids, and reports whether more remain.
 func (s *callbackSearch) advance(m stateview.View, b *fsm.Batch) (more bool) {
-	if b.CommittedAt == 0 || b.Total == 0 || len(b.FollowUp) > 0 { // it cannot have finished twice
+	if b.CommittedAt == 0 || b.Total == 0 || len(b.FollowUp) > 0 { // such a batch cannot have finished before
 		return false
 	}
 	var last uint64
@@ -79,7 +80,7 @@ func (s *callbackSearch) advance(m stateview.View, b *fsm.Batch) (more bool) {
 	return end < last
 }
 
-// matchingCallbacks returns the callbacks of a batch among the tasks that match a filter.
+// matchingCallbacks returns the ids of a batch's callbacks among the tasks that match a filter.
 func matchingCallbacks(m stateview.View, batch uint64, f *fsmpb.TaskFilter) (ids []uint64) {
 	for t := range takeFirst(m.Find(f, 0), callbackIDsPerLock) {
 		if t.Extras != nil && t.Extras.FollowsBatch == batch {
@@ -89,8 +90,8 @@ func matchingCallbacks(m stateview.View, batch uint64, f *fsmpb.TaskFilter) (ids
 	return ids
 }
 
-// findCallbacks returns the callbacks that a batch has submitted, and those that still wait. If searching is
-// true, the next call may find more.
+// findCallbacks returns the callbacks that a batch has submitted, and those that are still pending.
+// If searching is true, the scan is incomplete and the next call may find more.
 func (h *Handler) findCallbacks(ctx context.Context, id uint64) (out []batchCallback, searching bool) {
 	key := callbackSearchKey{id, viewerScope(ctx, rights.Watch).Key()}
 	s, searching := h.callbacks.get(key), true

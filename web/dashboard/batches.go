@@ -19,24 +19,25 @@ import (
 // batchList is one page of batches.
 type batchList struct {
 	Batches     []batchView
-	First, Next string // as of taskListPage
+	First, Next string // URLs of the first and next page, or ""
 	Save        downloadLinks
 }
 
-// batchView is a batch with how its tasks are shared out among the states.
+// batchView is a batch with a bar that shows its tasks by state.
 type batchView struct {
 	*taskraftv1.Batch
 	Parts []barSegment
 }
 
-// barSegment is a state's share of many tasks, from Left on, in thousandths.
+// barSegment is one state's part of a stacked bar. Left and Width are in thousandths of the bar.
 type barSegment struct {
 	State       string
 	Count       uint64
 	Left, Width uint64
 }
 
-// layOutBar lays counts out over a bar. What there is of a state is seen, however little it is.
+// layOutBar sets Left and Width from the counts. A segment with a nonzero count gets a minimum
+// width, so that it is visible.
 func layOutBar(parts []barSegment) []barSegment {
 	total := uint64(0)
 	for _, p := range parts {
@@ -65,7 +66,7 @@ func newBatchView(b *taskraftv1.Batch) batchView {
 	})}
 }
 
-// Status is its state, as in "running".
+// Status returns the batch's state in lower case, such as "running".
 func (b batchView) Status() string {
 	if b.GetCancelTime() != nil {
 		return "cancelled"
@@ -73,13 +74,13 @@ func (b batchView) Status() string {
 	return strings.ToLower(strings.TrimPrefix(b.GetState().String(), "BATCH_"))
 }
 
-// LastTask is the greatest id of its tasks.
+// LastTask returns the highest id of the batch's tasks.
 func (b batchView) LastTask() uint64 { return b.GetFirstTask() + b.GetTotal() - 1 }
 
-// Ended is how many tasks have ended.
+// Ended returns the number of finished tasks.
 func (b batchView) Ended() uint64 { return b.GetSucceeded() + b.GetDead() + b.GetCancelled() }
 
-// Percent of the tasks have ended. It is 100 only when all have.
+// Percent returns the percentage of finished tasks. It is 100 only when all have finished.
 func (b batchView) Percent() uint64 {
 	if b.GetTotal() == 0 {
 		return 100
@@ -87,7 +88,8 @@ func (b batchView) Percent() uint64 {
 	return 100 * b.Ended() / b.GetTotal()
 }
 
-// Left is how long the batch takes from now on if it goes on as it did; "" if that cannot be told.
+// Left estimates the remaining time from the batch's average rate so far. It returns "" if there is
+// no estimate.
 func (b batchView) Left() string {
 	ended, open := b.Ended(), b.GetTotal()-min(b.Ended(), b.GetTotal())
 	if ended < 10 || open == 0 || b.GetFinishTime() != nil {
@@ -113,28 +115,28 @@ func (h *Handler) loadBatchList(r *http.Request) (string, any, error) {
 	return "Batches", p, err
 }
 
-// batchPage is one batch.
+// batchPage is the page of one batch.
 type batchPage struct {
 	batchView
 	Failed []batchFailure
-	Cut    bool // there are more dead tasks than were looked at
+	Cut    bool // Failed covers only some of the dead tasks
 	After  []batchCallback
 	Newest []*taskraftv1.Task
 
 	Searching bool // After may lack callbacks from before a retry
 }
 
-// batchFailure is dead tasks of a batch whose errors are alike.
+// batchFailure is a group of a batch's dead tasks that have the same queue, kind and error title.
 type batchFailure struct {
 	Queue, Kind, Error string
 	Count              int
 	Example            uint64
 }
 
-// To is the address of the error's page.
+// To returns the URL of the error's page.
 func (f batchFailure) To() string { return newCauseID(f.Kind, f.Error).To() }
 
-// maxScannedTasks is how many tasks a page looks at for what no index tells.
+// maxScannedTasks limits the tasks that a page scans for information that has no index.
 const maxScannedTasks = 2000
 
 func (h *Handler) loadBatchPage(r *http.Request) (string, any, error) {
@@ -150,8 +152,8 @@ func (h *Handler) loadBatchPage(r *http.Request) (string, any, error) {
 	return "Batch " + strconv.FormatUint(id, 10), p, err
 }
 
-// batchFailures groups the newest dead tasks of a batch by what their errors have in common. Who may not
-// read errors sees how many there are.
+// batchFailures groups the newest dead tasks of a batch, and returns the 20 largest groups. A
+// viewer who may not read errors sees only the counts.
 func (h *Handler) batchFailures(r *http.Request, id uint64) (out []batchFailure, truncated bool) {
 	scanned := 0
 	groups := make(map[batchFailure]*batchFailure)

@@ -12,27 +12,27 @@ import (
 )
 
 const (
-	// The table has no index of broadcasts: a page looks at so many tasks, and no more than some
-	// of them under one lock.
+	// The state has no index of broadcasts, so a page scans up to maxBroadcastScan tasks. It
+	// releases the state's lock after every broadcastScanPerLock tasks.
 	maxBroadcastScan     = 50_000
 	broadcastScanPerLock = 2000
-	broadcastPageSize    = 25 // on one page
+	broadcastPageSize    = 25
 )
 
-// broadcastList is the newest broadcasts.
+// broadcastList is one page of broadcasts, newest first.
 type broadcastList struct {
 	Broadcasts  []broadcastView
 	First, Next string
-	Cut         string // where the look ended, if there may be more
+	Cut         string // tells where the scan stopped, if it hit its limit
 }
 
-// broadcastView is a broadcast with how its workers have answered.
+// broadcastView is a broadcast with a bar that shows its workers' responses.
 type broadcastView struct {
 	*taskraftv1.Task
 	Parts []barSegment
 }
 
-// Audience says which workers are meant.
+// Audience describes the workers that the broadcast selects.
 func (b broadcastView) Audience() string {
 	if labels := keyValuePairs(b.GetSpec().GetBroadcast().GetSelector()); len(labels) > 0 {
 		return strings.Join(labels, " ")
@@ -40,7 +40,7 @@ func (b broadcastView) Audience() string {
 	return "all workers"
 }
 
-// Wanted is how many answers make it succeed.
+// Wanted returns the number of acknowledgements that the broadcast needs to succeed, or "all".
 func (b broadcastView) Wanted() string {
 	if n := b.GetSpec().GetBroadcast().GetRequire(); n > 0 {
 		return formatNumber(n)
@@ -61,7 +61,7 @@ func (h *Handler) loadBroadcastList(r *http.Request) (string, any, error) {
 	p := &broadcastList{}
 	for _, id := range ids {
 		resp, err := h.tasks.GetTask(r.Context(), &taskraftv1.GetTaskRequest{Id: id, Consistency: stale})
-		if err == nil { // else it was deleted meanwhile
+		if err == nil { // otherwise it was deleted after the scan
 			p.Broadcasts = append(p.Broadcasts, newBroadcastView(resp.GetTask()))
 		}
 	}
@@ -77,8 +77,8 @@ func (h *Handler) loadBroadcastList(r *http.Request) (string, any, error) {
 	return "Broadcasts", p, nil
 }
 
-// findBroadcasts returns the newest broadcasts with ids below before, and the id down to which it has
-// looked; 0: at all.
+// findBroadcasts returns the newest broadcasts with ids below before. scannedTo is the id at which
+// the scan stopped, or 0 if it reached the oldest task.
 func (h *Handler) findBroadcasts(ctx context.Context, before uint64) (ids []uint64, scannedTo uint64) {
 	for scanned := 0; scanned < maxBroadcastScan; scanned += broadcastScanPerLock {
 		more := false
@@ -103,7 +103,7 @@ func (h *Handler) findBroadcasts(ctx context.Context, before uint64) (ids []uint
 	return ids, before
 }
 
-// broadcastPage is one broadcast with the answers of its workers.
+// broadcastPage is the page of one broadcast, with the responses of its workers.
 type broadcastPage struct {
 	broadcastView
 	Targets     []*taskraftv1.Target
@@ -128,7 +128,7 @@ func (h *Handler) loadBroadcastPage(r *http.Request) (string, any, error) {
 	return "Broadcast " + strconv.FormatUint(id, 10), p, nil
 }
 
-// targetStateText is a target's state, as in "acked".
+// targetStateText returns the state of a broadcast's target in lower case, such as "acked".
 func targetStateText(s taskraftv1.TargetState) string {
 	return strings.ToLower(strings.TrimPrefix(s.String(), "TARGET_"))
 }

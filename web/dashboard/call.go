@@ -10,22 +10,23 @@ import (
 	"github.com/taskraft/taskraft/internal/codec/blobref"
 )
 
-// callAPIBody makes a request to the API, which finds the leader.
+// callAPIBody is like callAPI, but returns only the status and the body.
 func (h *Handler) callAPIBody(from *http.Request, method, path string, body map[string]any) (int, []byte) {
 	w := h.callAPI(from, method, path, body)
 	return w.Status, w.Body.Bytes()
 }
 
-// callAPI is call with the headers of the answer.
+// callAPI calls the master's HTTP API on behalf of the request from, with an optional JSON body.
+// The API forwards the call to the leader.
 func (h *Handler) callAPI(from *http.Request, method, path string, body map[string]any) *httprecord.Response {
 	var data []byte
 	if body != nil {
-		data, _ = json.Marshal(body) // maps of texts and numbers encode
+		data, _ = json.Marshal(body) // cannot fail for maps of strings and numbers
 	}
 	return h.callAPIRaw(from, method, path, data)
 }
 
-// callAPIRaw is ask with a body that is encoded already, or is a blob.
+// callAPIRaw is like callAPI, for a body that is already encoded or is a blob.
 func (h *Handler) callAPIRaw(from *http.Request, method, path string, data []byte) *httprecord.Response {
 	r, err := http.NewRequestWithContext(from.Context(), method, path, bytes.NewReader(data))
 	if err != nil {
@@ -39,7 +40,8 @@ func (h *Handler) callAPIRaw(from *http.Request, method, path string, data []byt
 	return httprecord.Call(h.cfg.API, r)
 }
 
-// apiErrorText reads a problem, or an outcome.
+// apiErrorText returns the message for a failed API call: the detail of its error, its outcome, or
+// else the text of its status.
 func apiErrorText(status int, body []byte) string {
 	var p struct{ Detail, Outcome string }
 	if json.Unmarshal(body, &p) == nil {

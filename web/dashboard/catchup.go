@@ -7,10 +7,11 @@ import (
 	"time"
 )
 
-// catchUpTimeout is how long a page waits for a master that has just started.
+// catchUpTimeout is how long a page waits for a master that has just started to catch up.
 const catchUpTimeout = time.Second
 
-// routeReadsState reports whether a route answers from this master's table. Forms are sent to the leader.
+// routeReadsState reports whether a route is served from this master's state. Posted forms are not,
+// because they go to the leader.
 func routeReadsState(pattern string) bool {
 	switch pattern {
 	case "GET /ui/cluster", "GET /ui/live", "GET /ui/charts", "GET /ui/static/":
@@ -19,7 +20,8 @@ func routeReadsState(pattern string) bool {
 	return strings.HasPrefix(pattern, "GET ") && !strings.HasPrefix(pattern, "GET /ui/login")
 }
 
-// awaitCatchUp reports whether this master has caught up since its start, or does so in a moment.
+// awaitCatchUp reports whether this master has caught up since its start. It waits for up to
+// catchUpTimeout.
 func (h *Handler) awaitCatchUp(ctx context.Context) bool {
 	if h.cfg.Node.CaughtUp() {
 		return true
@@ -29,7 +31,8 @@ func (h *Handler) awaitCatchUp(ctx context.Context) bool {
 	return h.cfg.Node.CatchUp(ctx) == nil
 }
 
-// showCatchingUp stands in for a page until the master can show it.
+// showCatchingUp responds with a placeholder page, which reloads itself until the master has caught
+// up.
 func (h *Handler) showCatchingUp(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Refresh", "3")
 	h.showError(w, r, http.StatusServiceUnavailable,

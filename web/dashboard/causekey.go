@@ -7,7 +7,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// causeID identifies a row of the Errors page.
+// causeID identifies a cause, which is one row of the Errors page.
 type causeID struct {
 	Title string
 	Kind  string // set only if the title is vague
@@ -22,8 +22,9 @@ var vagueTitle = regexp.MustCompile(`^(?:` +
 	`|[\w.]+ in (?:\S*\.)?(?:handler|_|<\w+>) \(.*\)` + // an inline handler, <lambda> or <anonymous>
 	`)$`)
 
-// newCauseID returns the row of an error. Equal titles share a row across task kinds only if they identify
-// the cause: Node.js, for example, names every inline handler Task.handler.
+// newCauseID returns the id of the cause for an error title and a task kind. Tasks of different
+// kinds share a cause only if the title is specific. Node.js, for example, names every inline
+// handler Task.handler.
 func newCauseID(kind, title string) causeID {
 	if !vagueTitle.MatchString(title) {
 		kind = ""
@@ -31,8 +32,8 @@ func newCauseID(kind, title string) causeID {
 	return causeID{title, kind}
 }
 
-// Key identifies the error on every master.
+// Key returns an identifier for the cause that is the same on every master.
 func (c causeID) Key() string { return fmt.Sprintf("%016x", fsm.GroupID("", c.Kind, c.Title)) }
 
-// To is the address of the error's page.
+// To returns the URL of the cause's page.
 func (c causeID) To() string { return "ui/errors/" + c.Key() }

@@ -13,17 +13,18 @@ import (
 )
 
 const (
-	originSampleSize = 20 // the newest tasks of a group
-	maxOriginDepth   = 16 // child tasks
+	originSampleSize = 20 // the newest tasks of a group that are compared
+	maxOriginDepth   = 16 // levels of child tasks
 )
 
-// deadGroup is a group of dead tasks, with the origin of their error if they have only passed it on.
+// deadGroup is a group of dead tasks. If the tasks only propagated their error, origin is where it
+// came from.
 type deadGroup struct {
 	*fsm.DeadGroup
 	origin *errorOrigin
 }
 
-// cause returns the group's row of the Errors page.
+// cause returns the id of the cause that the group belongs to.
 func (g deadGroup) cause() causeID {
 	if g.origin != nil {
 		return g.origin.causeID
@@ -31,22 +32,24 @@ func (g deadGroup) cause() causeID {
 	return newCauseID(g.Kind, g.Error)
 }
 
-// errorOrigin is the failed try, or the failed child task, that a workflow has died of. It is frozen.
+// errorOrigin is the failed try of a step, or the failed child task, that made a workflow fail. It
+// is immutable.
 type errorOrigin struct {
 	causeID
 	message string
-	step    string   // "" unless it is a try
-	queues  []string // of the child tasks that were read to find it
+	step    string   // "" unless the origin is a try
+	queues  []string // the queues of the child tasks that were read to find it
 }
 
-// originKey changes when a group gains or loses a task.
+// originKey is the cache key of a group's origin. It changes when the group gains or loses a task.
 type originKey struct {
 	group, example uint64
 	count          int
 }
 
-// findGroupOrigin returns the origin that a group's newest tasks have in common, or nil. The state machine groups them by
-// their own error, which can be the same for different steps.
+// findGroupOrigin returns the origin that a group's newest tasks have in common, or nil. They may
+// have none in common, because the state machine groups tasks by their own error, which can be the
+// same for different steps.
 func findGroupOrigin(m stateview.View, g *fsm.DeadGroup) *errorOrigin {
 	example, _ := m.Task(g.Example)
 	common := findOrigin(m, example)
@@ -61,8 +64,8 @@ func findGroupOrigin(m stateview.View, g *fsm.DeadGroup) *errorOrigin {
 	return common
 }
 
-// findOrigin follows the error of a dead task, which may be nil, down through its child tasks. It returns nil if the error
-// is the task's own.
+// findOrigin traces the error of a dead task down through its child tasks. It returns nil if t is
+// nil or the error is the task's own.
 func findOrigin(m stateview.View, t *fsm.Task) (o *errorOrigin) {
 	var queues []string
 	newOrigin := func(kind, message, step string) *errorOrigin {
@@ -78,7 +81,7 @@ func findOrigin(m stateview.View, t *fsm.Task) (o *errorOrigin) {
 			return newOrigin(t.Kind, step.Error, step.Name)
 		}
 		child, _ := m.Task(step.Task)
-		if child == nil || child.State != fsm.Dead { // it was removed or retried, but the call has a copy of its error
+		if child == nil || child.State != fsm.Dead { // the child was removed or retried, but the step has a copy of its error
 			return newOrigin(t.Kind, strings.TrimPrefix(step.Error, fsm.Dead.String()+": "), "")
 		}
 		queues = append(queues, child.Queue)

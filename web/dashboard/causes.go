@@ -18,32 +18,33 @@ import (
 
 const (
 	noMessageTitle    = "(no message)"
-	newErrorAge       = 24 * time.Hour // after an error was first seen
-	deadGroupsPerLock = 500            // under one lock
-	maxTriesSearched  = 20             // of one task, for an error's message
+	newErrorAge       = 24 * time.Hour // how long an error counts as new
+	deadGroupsPerLock = 500
+	maxTriesSearched  = 20 // per task, to find an error's message
 )
 
-// errorCause is an error in all queues: the groups of dead tasks with one causeID, and the failed attempts
-// and tries with that causeID that this master has counted.
+// errorCause is one error across all queues. It merges the groups of dead tasks that have its
+// causeID with the failed attempts and tries that this master has counted for the same causeID.
 type errorCause struct {
 	causeID
-	Message        string // of the example; "" if that has succeeded or was removed
+	Message        string // the example's full error; "" if that task has succeeded or was removed
 	Example        uint64 // the task that failed last
 	First, Last    time.Time
 	Dead, Failures uint64
 	Groups         []*fsm.DeadGroup
 	Places         []queueKind
 	Workers        []string
-	Steps          []string // of workflows
+	Steps          []string // names of workflow steps
 
-	propagatedCount uint64 // the dead tasks that have it from a child task
+	propagatedCount uint64 // dead tasks that got the error from a child task
 	counted         []history.Error
 }
 
-// queueKind is a queue and kind in which an error occurs.
+// queueKind is a queue and a task kind in which an error occurs.
 type queueKind struct{ Queue, Kind string }
 
-// Archived is the address of the archived tasks that died of the error in a place.
+// Archived returns the URL of the list of archived tasks that failed with this error in one queue
+// and kind.
 func (c *errorCause) Archived(p queueKind) string {
 	title := c.Title
 	if title == noMessageTitle {
@@ -51,17 +52,17 @@ func (c *errorCause) Archived(p queueKind) string {
 	}
 	id := fsm.GroupID(p.Queue, p.Kind, title)
 	for _, g := range c.Groups {
-		if g.Queue == p.Queue && g.Kind == p.Kind && g.Error != c.Title { // workflows that have passed it on
+		if g.Queue == p.Queue && g.Kind == p.Kind && g.Error != c.Title { // workflows that propagated the error are grouped by their own title
 			id = g.ID
 		}
 	}
 	return fmt.Sprintf("ui/tasks?archived=true&error=%016x&queue=%s", id, p.Queue)
 }
 
-// New reports whether the error began recently.
+// New reports whether the error first occurred within newErrorAge.
 func (c *errorCause) New() bool { return time.Since(c.First) < newErrorAge }
 
-// Headline is the message of the example, unless it only repeats the title.
+// Headline returns the summary of the example's message, or "" if that only repeats the title.
 func (c *errorCause) Headline() string {
 	if line := traceback.Summary(c.Message); line != c.Title {
 		return line
@@ -69,7 +70,7 @@ func (c *errorCause) Headline() string {
 	return ""
 }
 
-// Queues are the affected queues.
+// Queues returns the affected queues.
 func (c *errorCause) Queues() (out []string) {
 	for _, p := range c.Places {
 		out = append(out, p.Queue)
@@ -106,7 +107,8 @@ func (c *errorCause) addGroup(g deadGroup) {
 	}
 }
 
-// listCauses returns the errors that the viewer may read in a queue, or in all for "", in no order.
+// listCauses returns the errors that the viewer may read, unsorted. If queue is not "", it returns
+// only that queue's.
 func (h *Handler) listCauses(ctx context.Context, queue string) []*errorCause {
 	var out []*errorCause
 	byID := make(map[causeID]*errorCause)
@@ -142,7 +144,8 @@ func (h *Handler) listCauses(ctx context.Context, queue string) []*errorCause {
 	return out
 }
 
-// addMessages reads the errors of examples, which the history does not keep.
+// addMessages sets each cause's Message from its example task, because the time series store has
+// only titles.
 func (h *Handler) addMessages(ctx context.Context, causes []*errorCause) {
 	h.readState(ctx, func(m stateview.View) {
 		for _, c := range causes {
@@ -165,7 +168,7 @@ func (h *Handler) addMessages(ctx context.Context, causes []*errorCause) {
 	})
 }
 
-// findFailedTry returns the error of a recent failed try with this title, or "".
+// findFailedTry returns the error of a recent failed try that has this title, or "".
 func findFailedTry(done []fsm.Step, title string) string {
 	for i, remaining := len(done)-1, maxTriesSearched; i >= 0 && remaining > 0; i-- {
 		if done[i].Kind != fsm.StepFailure {
@@ -179,7 +182,8 @@ func findFailedTry(done []fsm.Step, title string) string {
 	return ""
 }
 
-// archivedMessage returns the error of an example that has left memory, or "" if the archive lacks it too.
+// archivedMessage returns the error of an example task that is no longer in the state, or "" if the
+// archive does not have it either.
 func (h *Handler) archivedMessage(ctx context.Context, c *errorCause) string {
 	resp, err := h.tasks.GetTask(ctx, &taskraftv1.GetTaskRequest{Id: c.Example, Consistency: stale})
 	if err != nil {
@@ -196,18 +200,20 @@ func (h *Handler) archivedMessage(ctx context.Context, c *errorCause) string {
 	return ""
 }
 
-// deadGroupCache keeps the groups of dead tasks if there are so many that reading them takes noticeable time.
+// deadGroupCache caches the groups of dead tasks, if there are so many that reading them takes
+// noticeable time.
 type deadGroupCache struct {
 	mu          sync.Mutex
 	expiry      time.Time
-	erasedCount uint64 // a deletion ends it early
+	erasedCount uint64 // a change means that tasks were deleted, and invalidates the cache
 	groups      []deadGroup
 
-	origins map[originKey]*errorOrigin // of the last read; nil for a group without one
+	origins map[originKey]*errorOrigin // from the last read; a nil value means no origin
 }
 
-// allDeadGroups returns every group, with the title that it has from feature level 4 on. The caller must
-// not change them.
+// allDeadGroups returns the groups of dead tasks in all queues, regardless of the viewer. Below
+// feature level 4, it computes the titles that the groups would have at that level. The caller must
+// not modify the result.
 func (h *Handler) allDeadGroups(ctx context.Context) []deadGroup {
 	c := &h.deadCache
 	c.mu.Lock()
@@ -224,7 +230,7 @@ func (h *Handler) allDeadGroups(ctx context.Context) []deadGroup {
 	c.groups, c.expiry, c.erasedCount = nil, time.Time{}, erased
 	for after, more := uint64(0), true; more; {
 		more = false
-		_, _ = stateview.Everything.Read(ctx, h.cfg.Node, 0, func(m stateview.View) { // as in table
+		_, _ = stateview.Everything.Read(ctx, h.cfg.Node, 0, func(m stateview.View) { // the error is ignored, as in readState
 			for g := range takeFirst(m.DeadGroups(after), deadGroupsPerLock) {
 				if m.FeatureLevel() < feature.ErrorTitles {
 					g.Error = traceback.Title(g.Message)

@@ -19,16 +19,16 @@ import (
 )
 
 const (
-	maxChartedQueues = 8 // that have lines of their own in a chart; each looks different
-	maxKindLinks     = 8 // that have a link to their map of run times
+	maxChartedQueues = 8 // queues with a line of their own, each in a distinct style
+	maxKindLinks     = 8 // kinds with a link to their heat map of run times
 )
 
-// timeSpan is a length of time that the charts can show, in seconds.
+// timeSpan is a time range that the charts can show. All its numbers are seconds.
 type timeSpan struct {
 	Name, Text string
 	Length     int64
-	Step       int64 // of lines
-	HeatStep   int64 // of the map of run times
+	Step       int64 // the resolution of line charts
+	HeatStep   int64 // the resolution of the heat map of run times
 }
 
 var timeSpans = []timeSpan{
@@ -39,17 +39,18 @@ var timeSpans = []timeSpan{
 	{"7d", "7 days", 7 * 24 * 3600, 1800, 4 * 3600},
 }
 
-// chartPanel are those of the overview or of a queue, for one span.
+// chartPanel holds the rendered charts of the overview or of a queue, for one time span.
 type chartPanel struct {
 	Lines []template.HTML
 	Heat  template.HTML
 	Spans []menuItem
 	Kinds []menuItem
 
-	valuesJSON []byte // the values as JSON, for who points at them
+	valuesJSON []byte // for the tooltips of charts.js
 }
 
-// chartCache keeps charts until there is something new to see, since open pages ask often.
+// chartCache caches rendered charts until there is new data to show, because open pages reload
+// often.
 type chartCache struct {
 	mu      sync.Mutex
 	entries map[chartCacheKey]cachedPanel
@@ -65,13 +66,13 @@ type cachedPanel struct {
 	*chartPanel
 }
 
-// loadCharts returns what a request asks for: ?span=NAME&kind=KIND. They are those of a queue, or of the
-// overview if queue is "".
+// loadCharts returns the charts that a request selects with ?span=NAME&kind=KIND. They are the
+// charts of queue, or of the overview if queue is "".
 func (h *Handler) loadCharts(r *http.Request, queue string) *chartPanel {
 	q := r.URL.Query()
 	i := max(slices.IndexFunc(timeSpans, func(s timeSpan) bool { return s.Name == q.Get("span") }), 0)
 	to := h.chartEndTime(time.Now().Unix())
-	// Long spans do not change to be seen every five seconds.
+	// A long span does not change visibly every five seconds, so it is redrawn less often.
 	span := h.trimSpan(timeSpans[i], to)
 	version := to / min(span.Step, 60)
 	scope := viewerScope(r.Context(), rights.Watch)
@@ -95,13 +96,14 @@ func (h *Handler) loadCharts(r *http.Request, queue string) *chartPanel {
 	return c
 }
 
-// serveChartValues answers with the values behind the charts.
+// serveChartValues responds with the values behind the charts, as JSON.
 func (h *Handler) serveChartValues(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(h.loadCharts(r, r.URL.Query().Get("queue")).valuesJSON) // the browser is gone: the error is of no use
+	_, _ = w.Write(h.loadCharts(r, r.URL.Query().Get("queue")).valuesJSON) // fails only if the browser has disconnected
 }
 
-// chartEndTime returns when the charts end: with the newest step, or now if there is none of late.
+// chartEndTime returns the Unix time at which the charts end: the end of the newest time step, or
+// the current time if no step is recent.
 func (h *Handler) chartEndTime(now int64) int64 {
 	const length = int64(history.StepLength / time.Second)
 	newest, _ := h.seriesStore.Newest()
@@ -111,11 +113,13 @@ func (h *Handler) chartEndTime(now int64) int64 {
 	return now / length * length
 }
 
-// startTime returns when the first of a span's steps of a length does, if the last one holds a time.
+// startTime returns the Unix time at which the span starts. The span ends at the Unix time to,
+// rounded up to a multiple of step seconds.
 func (s *timeSpan) startTime(to, step int64) int64 { return (to+step-1)/step*step - s.Length }
 
-// trimSpan returns the span without the time before this master began to watch, in the resolution of the
-// shortest span that holds the rest. The charts of a new cluster would otherwise be mostly empty.
+// trimSpan shortens a span to the time for which this master has samples. It uses the resolution of
+// the shortest span that covers that time. Otherwise the charts of a new cluster would be mostly
+// empty.
 func (h *Handler) trimSpan(s timeSpan, to int64) *timeSpan {
 	const minLength = 60
 	age := to - cmp.Or(h.seriesStore.Oldest(), to)
@@ -158,7 +162,7 @@ func (h *Handler) drawOverview(scope stateview.Scope, span *timeSpan, kind strin
 }
 
 func encodeChartValues(lines []*chart.Lines, heat *chart.Heat) []byte {
-	data, _ := json.Marshal(struct { // our own types encode
+	data, _ := json.Marshal(struct { // cannot fail for these types
 		Lines []*chart.Lines `json:"lines"`
 		Heat  *chart.Heat    `json:"heat"`
 	}{lines, heat})
@@ -169,7 +173,7 @@ func chartsURL(span, kind string) string {
 	return "ui/?" + url.Values{"span": {span}, "kind": {kind}}.Encode()
 }
 
-// busiestKinds returns the kinds of steps, those with the most attempts first.
+// busiestKinds returns the task kinds that occur in steps, those with the most attempts first.
 func busiestKinds(steps []history.Step) []string {
 	attempts := make(map[string]uint64)
 	for i := range steps {
@@ -183,7 +187,7 @@ func busiestKinds(steps []history.Step) []string {
 	})
 }
 
-// newRunTimeHeatMap returns the map of how long the attempts at a kind ran.
+// newRunTimeHeatMap returns the heat map of the run times of one kind's attempts.
 func newRunTimeHeatMap(span *timeSpan, kind string, to int64, steps []history.Step) *chart.Heat {
 	m := &chart.Heat{
 		ID: "runs", Title: "Run times of " + shortenText(cmp.Or(kind, "tasks")),

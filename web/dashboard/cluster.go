@@ -12,32 +12,32 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// clusterPage is how the masters are.
+// clusterPage is the page that shows the health of the masters.
 type clusterPage struct {
 	Leads    leaderTenure
-	Spare    int // masters that may fail
-	Answer   int // of the masters, so many do
+	Spare    int // how many more masters can fail without losing the quorum
+	Answer   int // the number of masters that respond
 	Masters  []masterRow
 	Level    uint32
-	Possible uint32 // the level that every master knows
-	Security string // tls, mixed, plain
+	Possible uint32 // the highest feature level that every master supports
+	Security string // "tls", "mixed" or "plain"
 	Status   cluster.Status
 	Counters []explainedCounter
-	Archive  *taskraftv1.ArchiveStatus // this master's copy
+	Archive  *taskraftv1.ArchiveStatus // the status of this master's copy
 }
 
-// masterRow is a master with a judgement of each value.
+// masterRow is one master's row of the Cluster page.
 type masterRow struct {
 	Name, Role, HTTP, Page, GRPC string
 	Leader, Voter, Answers       bool
 	Error                        string
 	Behind, Disk, Write, Clock   healthValue
-	DiskUsed                     int // percent; 0: unknown
+	DiskUsed                     int // percent; 0 if unknown
 	Version                      string
-	Up                           string // for how long it runs
+	Up                           string // its uptime
 }
 
-// healthValue is a value that is as it should be, or not.
+// healthValue is a formatted value, and whether it indicates a problem.
 type healthValue struct {
 	Text string
 	Bad  bool
@@ -47,7 +47,7 @@ func (h *Handler) loadClusterPage(r *http.Request) (string, any, error) {
 	p := &clusterPage{Status: h.cfg.Node.Status(), Leads: h.health.leaderTenure()}
 	p.Counters = nonzeroNotableCounters(p.Status.Counters)
 	s := h.health.get(r.Context())
-	if s == nil { // nobody has answered yet, this master neither
+	if s == nil { // no health check has completed yet, not even of this master
 		return "Cluster", p, nil
 	}
 	members := s.cluster.Members
@@ -76,10 +76,11 @@ func (h *Handler) loadClusterPage(r *http.Request) (string, any, error) {
 	return "Cluster", p, nil
 }
 
-// inFlightEntries are entries that a master lacks because they were written while it was asked.
+// inFlightEntries is the lag up to which a master counts as up to date. That many entries may be
+// written while its status is being requested.
 const inFlightEntries = 100
 
-// newMasterRow judges what a master says of itself.
+// newMasterRow formats a master's status, and flags the values that indicate a problem.
 func newMasterRow(m findings.Master, leader string) masterRow {
 	s := m.Status
 	row := masterRow{Name: m.Name, Role: s.GetRole(), Leader: m.Name == leader && leader != "", Answers: s != nil, Error: m.Error, Version: s.GetVersion()}
@@ -105,7 +106,7 @@ func newMasterRow(m findings.Master, leader string) masterRow {
 	return row
 }
 
-// formatDiskSize is a number of bytes as people say it.
+// formatDiskSize formats a number of bytes in MiB, GiB or TiB.
 func formatDiskSize(n uint64) string {
 	switch {
 	case n >= 1<<40:
@@ -116,14 +117,14 @@ func formatDiskSize(n uint64) string {
 	return fmt.Sprintf("%d\u00a0MiB", n>>20)
 }
 
-// explainedCounter is a number that says something, with what it says.
+// explainedCounter is a counter's value with an explanation of what it counts.
 type explainedCounter struct {
 	Name, Means string
 	Value       uint64
 }
 
-// notableCounters are the counters that tell of something that went wrong or was mended, the worst first. The
-// rest is for graphs: /metrics has it.
+// notableCounters are the counters of failures and recoveries, the most serious first. The other
+// counters are useful only in graphs, and /metrics has them.
 var notableCounters = []explainedCounter{
 	{Name: "event_segments_dropped", Means: "event log segments that could not be written: readers of those events get an error"},
 	{Name: "proposals_overloaded", Means: "calls rejected because the leader was overloaded: clients retry them"},

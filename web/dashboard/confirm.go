@@ -14,35 +14,36 @@ import (
 )
 
 const (
-	previewTaskCount = 8    // tasks that a preview names
-	maxPreviewTasks  = 5000 // tasks that it sorts by queue and state
+	previewTaskCount = 8    // tasks that a preview lists individually
+	maxPreviewTasks  = 5000 // tasks per target that it groups by queue and state
 )
 
-// confirmation is an action that waits for a yes, with what it would change.
+// confirmation is the page that asks the user to confirm an action, and previews what it would
+// change.
 type confirmation struct {
 	Verb, Yes, Back string
-	Hint            string // what else happens
-	Priority        string // that the tasks get
-	FromStep        string // at which a retry begins
-	Risk            string // why the API has rejected it without at_once
+	Hint            string // further effects of the action
+	Priority        string // the new priority of the tasks
+	FromStep        string // the step at which a retry starts
+	Risk            string // why the API has rejected the retry without at_once
 	Targets         []string
 	Groups          []affectedGroup
-	Sorted          int // so many tasks are in Groups
-	Count           int // that it would change
+	Sorted          int // the number of tasks that Groups covers
+	Count           int // the number of objects that the action would change
 	First           []*taskraftv1.Task
-	Spared          int // chosen tasks to which it does nothing
+	Spared          int // selected tasks that the action does not apply to
 	Dependents      bool
-	Final           bool // nothing takes it back
+	Final           bool // the action cannot be undone
 }
 
-// affectedGroup are tasks of one queue in one state.
+// affectedGroup counts the affected tasks of one queue in one state.
 type affectedGroup struct {
 	Queue string
 	State taskraftv1.TaskState
 	Count int
 }
 
-// showConfirmation asks before an action.
+// showConfirmation responds with the confirmation page of an action.
 func (h *Handler) showConfirmation(w http.ResponseWriter, r *http.Request, verb string, targets []string, back string) {
 	a := actions[verb]
 	c := &confirmation{Verb: verb, Yes: a.confirmButton, Priority: r.PostForm.Get("priority"), Back: back, Targets: targets, Count: len(targets)}
@@ -63,7 +64,8 @@ func (h *Handler) showConfirmation(w http.ResponseWriter, r *http.Request, verb 
 	h.render(w, http.StatusOK, v)
 }
 
-// previewAction finds what an action would change. An error is one for people.
+// previewAction fills in c with the tasks that its action would change. On failure it returns an
+// HTTP status and a message for the user.
 func (h *Handler) previewAction(r *http.Request, c *confirmation) (status int, message string) {
 	var all []*taskraftv1.Task
 	c.Dependents = actions[c.Verb].isRetry()
@@ -83,12 +85,12 @@ func (h *Handler) previewAction(r *http.Request, c *confirmation) (status int, m
 			if len(matches) == 0 {
 				continue
 			}
-			if c.Verb == "batch.cancel" { // it stands for all its tasks, also later ones
+			if c.Verb == "batch.cancel" { // cancelling a batch affects all its tasks, even those added after the preview
 				c.Count += max(h.countUnfinishedInBatch(r.Context(), target), len(matches))
 				all = append(all, matches...)
 				continue
 			}
-			if actions[c.Verb].targetField == "filter" && !strings.Contains(target, "id<=") { // what comes later is not affected
+			if actions[c.Verb].targetField == "filter" && !strings.Contains(target, "id<=") { // bound the filter, so that tasks submitted after the preview are not affected
 				c.Targets[i] = strings.TrimSpace(fmt.Sprintf("%s id<=%d", target, matches[0].GetId()))
 				c.Final = len(matches) > pageSize && (c.Verb == "filter.cancel" || c.Verb == "filter.purge")
 			}
@@ -106,10 +108,11 @@ func (h *Handler) previewAction(r *http.Request, c *confirmation) (status int, m
 	return 0, ""
 }
 
-// eligibleTasks returns the tasks to which an action does something, and how many it leaves alone.
+// eligibleTasks returns the target tasks whose state the action applies to, and the number of other
+// targets.
 func (h *Handler) eligibleTasks(ctx context.Context, verb string, targets []string) (out []*taskraftv1.Task, skipped int) {
 	for _, t := range targets {
-		id, _ := strconv.ParseUint(t, 10, 64) // 0 is no task
+		id, _ := strconv.ParseUint(t, 10, 64) // an invalid id yields 0, which matches no task
 		resp, err := h.tasks.GetTask(ctx, &taskraftv1.GetTaskRequest{Id: id, Consistency: stale})
 		if err == nil && slices.Contains(actions[verb].states, resp.GetTask().GetState().String()) {
 			out = append(out, resp.GetTask())
@@ -120,7 +123,7 @@ func (h *Handler) eligibleTasks(ctx context.Context, verb string, targets []stri
 	return out, skipped
 }
 
-// skippedText says why an action leaves tasks alone.
+// skippedText explains why an action skips n tasks.
 func skippedText(verb string, n int) string {
 	if verb == "task.cancel" {
 		return plural(n, "task") + " already finished or removed."
@@ -128,7 +131,8 @@ func skippedText(verb string, n int) string {
 	return plural(n, "task") + " neither dead nor cancelled."
 }
 
-// matchingTasks returns the newest tasks that a filter or a group of dead ones stands for.
+// matchingTasks returns up to limit of the newest tasks that match a target, which is a filter, a
+// batch or a group of dead tasks.
 func (h *Handler) matchingTasks(ctx context.Context, verb, target string, limit int) ([]*taskraftv1.Task, error) {
 	var all []*taskraftv1.Task
 	token := ""
@@ -158,12 +162,12 @@ func (h *Handler) matchingTasks(ctx context.Context, verb, target string, limit 
 	}
 }
 
-// countUnfinishedInBatch counts the tasks of a batch that have not ended.
+// countUnfinishedInBatch returns the number of a batch's unfinished tasks.
 func (h *Handler) countUnfinishedInBatch(ctx context.Context, batch string) int {
-	id, _ := strconv.ParseUint(batch, 10, 64) // its tasks were found by it
+	id, _ := strconv.ParseUint(batch, 10, 64) // the id is valid, because it has just matched tasks
 	resp, err := h.batches.GetBatch(ctx, &taskraftv1.GetBatchRequest{Id: id, Consistency: stale})
 	if err != nil {
-		return 0 // it has just been removed
+		return 0 // the batch has just been removed
 	}
 	b := resp.GetBatch()
 	return int(b.GetScheduled() + b.GetReady() + b.GetRunning() + b.GetStopping())
@@ -181,7 +185,8 @@ func deadFilter(verb, target string) *taskraftv1.DeadFilter {
 	return out
 }
 
-// countAffected asks the leader how many tasks an action would change.
+// countAffected asks the leader how many tasks an action would change, with a dry run. On failure
+// it returns an HTTP status and a message.
 func (h *Handler) countAffected(r *http.Request, verb, target string) (n, status int, message string) {
 	body := actionBody(verb, target, r.PostForm)
 	body["validate_only"] = true
@@ -190,11 +195,11 @@ func (h *Handler) countAffected(r *http.Request, verb, target string) (n, status
 	if status != http.StatusOK || json.Unmarshal(data, &resp) != nil {
 		return 0, status, apiErrorText(status, data)
 	}
-	n, _ = strconv.Atoi(resp.Count) // left out when it is none
+	n, _ = strconv.Atoi(resp.Count) // the response omits a count of 0
 	return n, status, ""
 }
 
-// groupByQueueAndState counts tasks by queue and state, the most first.
+// groupByQueueAndState counts tasks by queue and state, the largest group first.
 func groupByQueueAndState(tasks []*taskraftv1.Task) []affectedGroup {
 	var out []affectedGroup
 	for _, t := range tasks {
@@ -216,6 +221,8 @@ func taskIDs(tasks []*taskraftv1.Task) []string {
 	return out
 }
 
+// describeTargets names the targets of an action for its confirmation prompt. n is the number of
+// affected tasks.
 func describeTargets(verb string, targets []string, n int) string {
 	kind, _, _ := strings.Cut(verb, ".")
 	switch {

@@ -6,17 +6,19 @@ import (
 	"github.com/taskraft/taskraft/web/history"
 )
 
-// minReportedGap is more than a late sample can be off, and less than a restart loses.
+// minReportedGap is the shortest gap in the samples that a page reports. It is longer than the
+// error of a late sample, and shorter than the gap of a restart.
 const minReportedGap = 3 * time.Second
 
-// sampleCoverage is how much of the last 15 minutes this master's history has.
+// sampleCoverage tells how much of the last 15 minutes this master has samples for.
 type sampleCoverage struct {
-	Young   bool          // the history began later
-	Length  time.Duration // since it began, at most the 15 minutes
-	Missing time.Duration // of Length; 0 if it is less than minReportedGap
+	Young   bool          // sampling started less than 15 minutes ago
+	Length  time.Duration // since sampling started, at most 15 minutes
+	Missing time.Duration // the part of Length without samples; 0 below minReportedGap
 }
 
-// measureCoverage measures the finest steps between two times, in Unix seconds. oldest is Store.Oldest.
+// measureCoverage computes the coverage of the finest time steps between from and to, in Unix
+// seconds. oldest is the result of Store.Oldest.
 func measureCoverage(steps []history.Step, from, to, oldest int64) sampleCoverage {
 	if oldest == 0 {
 		return sampleCoverage{Young: true}
@@ -26,7 +28,7 @@ func measureCoverage(steps []history.Step, from, to, oldest int64) sampleCoverag
 	missing := c.Length
 	for _, s := range steps {
 		watched := time.Duration(s.Watched) * time.Millisecond
-		if s.At == start { // its sample began at an unknown time
+		if s.At == start { // the first sample started at an unknown time, so count it in full
 			watched = history.StepLength
 		}
 		missing -= watched
@@ -37,7 +39,7 @@ func measureCoverage(steps []history.Step, from, to, oldest int64) sampleCoverag
 	return c
 }
 
-// Gap is the missing time in words, or "".
+// Gap returns the missing time as text, or "" if there is no gap.
 func (c sampleCoverage) Gap() string {
 	if c.Missing == 0 {
 		return ""
@@ -45,7 +47,7 @@ func (c sampleCoverage) Gap() string {
 	return formatDuration(c.Missing)
 }
 
-// Covered is the length in words, or "" before the first sample.
+// Covered returns Length as text, or "" before the first sample.
 func (c sampleCoverage) Covered() string {
 	if c.Length <= 0 {
 		return ""
@@ -53,7 +55,7 @@ func (c sampleCoverage) Covered() string {
 	return formatDuration(c.Length)
 }
 
-// trendCoverage returns that of the figures in queueTrends.
+// trendCoverage returns the coverage of the samples behind queueTrends.
 func (h *Handler) trendCoverage() sampleCoverage {
 	h.queueTrends()
 	h.trends.mu.Lock()
@@ -61,5 +63,5 @@ func (h *Handler) trendCoverage() sampleCoverage {
 	return h.trends.coverage
 }
 
-// Coverage returns how complete the rates and times of queues are.
+// Coverage returns how complete the samples behind the rates and times of queues are.
 func (v *pageView) Coverage() sampleCoverage { return v.coverage() }

@@ -8,7 +8,8 @@ import (
 	"github.com/taskraft/taskraft/web/history"
 )
 
-// TestCoverage gives a window of 30 s one step for each letter: whole, short, late, or missing.
+// Each letter is one time step of a 30 s window: w is whole, s is short, l is late, and - is
+// missing.
 func TestCoverage(t *testing.T) {
 	const from, to = 1000, 1030
 	watched := map[rune]uint64{'w': 5000, 's': 1000, 'l': 10_000}

@@ -36,7 +36,7 @@ import (
 //go:embed pages static
 var embeddedFiles embed.FS
 
-// Node is what the pages show of a master.
+// Node is the part of a master that the dashboard uses. *cluster.Node implements it.
 type Node interface {
 	stateview.Node
 	auth.Peers
@@ -54,19 +54,22 @@ type Node interface {
 	EventRange() (oldest, last uint64)
 }
 
-// Config is what the dashboard needs.
+// Config configures a Handler.
 type Config struct {
 	Node Node
-	// Conn reads on this master; API acts, on the leader.
+	// Conn is this master's gRPC API, which pages read from. API is its HTTP API, which forwards
+	// changes to the leader.
 	Conn grpc.ClientConnInterface
 	API  http.Handler
-	// Ask reads what another master, by its HTTP address, answers to this one.
+	// Ask requests path from the master with the HTTP address to, and decodes the response into
+	// answer.
 	Ask func(ctx context.Context, to, path string, answer proto.Message) error
-	// Callers tells who logs in.
+	// Callers authenticates and authorizes users.
 	Callers *auth.Authenticator
 	SignIn  sso.SignIn
 	Name    string
-	// History is the directory of what the charts show; "": they forget it with the process.
+	// History is the directory for the data of the charts. If it is "", the data is lost when the
+	// process exits.
 	History string
 	Logger  *slog.Logger
 }
@@ -107,7 +110,7 @@ var (
 	staticAssets  = loadAssets()
 )
 
-// New returns the dashboard of one master and begins to sample it.
+// New returns the dashboard of one master, and starts its sampler and its health monitor.
 func New(cfg Config) *Handler {
 	h := &Handler{
 		cfg: cfg, mux: http.NewServeMux(), seriesStore: history.Open(cfg.History, cfg.Logger), sparklines: newSparklineStore(), logins: auth.NewLogins(cfg.Callers, cfg.Name, cfg.Node),
@@ -167,7 +170,7 @@ func New(cfg Config) *Handler {
 	return h
 }
 
-// Close ends the sampling and the streams.
+// Close stops the background goroutines and the live streams.
 func (h *Handler) Close() {
 	h.cancel()
 	h.wg.Wait()
@@ -183,7 +186,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			problem.WriteAllowedMethods(w, r, allowed...)
 			return
 		}
-		if auth.FromContext(r.Context()) == nil { // the layout names the masters
+		if auth.FromContext(r.Context()) == nil { // send no error page, because its layout would reveal the masters
 			http.NotFound(w, r)
 			return
 		}
@@ -194,7 +197,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.showCatchingUp(w, r)
 		return
 	}
-	if from := remoteAddr(r); from != nil { // calls have it, as those over gRPC do
+	if from := remoteAddr(r); from != nil { // give local calls the browser's address, as gRPC does for remote calls
 		r = r.WithContext(peer.NewContext(r.Context(), &peer.Peer{Addr: from}))
 	}
 	h.mux.ServeHTTP(w, r)
@@ -203,14 +206,14 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (h *Handler) setSecurityHeaders(w http.ResponseWriter, r *http.Request) {
 	header := w.Header()
 	header.Set("Content-Security-Policy", h.contentSecurityPolicy(r))
-	header.Set("Referrer-Policy", "same-origin") // with none, browsers hide a form's origin
+	header.Set("Referrer-Policy", "same-origin") // with no-referrer, browsers would hide a form's origin
 	if isSecureContext(r) {
 		header.Set("Cross-Origin-Opener-Policy", "same-origin")
 	}
 	header.Set("Cache-Control", "no-store")
 }
 
-// allowedMethods returns those that a path has.
+// allowedMethods returns the HTTP methods that have a route for the request's path.
 func (h *Handler) allowedMethods(r *http.Request) []string {
 	var out []string
 	for _, m := range []string{http.MethodGet, http.MethodPost} {
@@ -223,8 +226,9 @@ func (h *Handler) allowedMethods(r *http.Request) []string {
 	return out
 }
 
-// contentSecurityPolicy allows what comes from this master, and to ask the others whether they
-// live, should this one be lost. Who is not let in does not hear where they are.
+// contentSecurityPolicy returns a policy that allows only resources from this master. It also
+// allows connections to the other masters, so that a page can find a live master if this one fails.
+// An unauthenticated client does not get their addresses.
 func (h *Handler) contentSecurityPolicy(r *http.Request) string {
 	var connect strings.Builder
 	connect.WriteString("connect-src 'self'")
@@ -239,7 +243,7 @@ func (h *Handler) contentSecurityPolicy(r *http.Request) string {
 		"; form-action 'self'; frame-ancestors 'none'; base-uri 'self'; require-trusted-types-for 'script'; trusted-types taskraft"
 }
 
-// memberCache remembers the masters for a moment: to ask them costs a round trip.
+// memberCache caches the list of masters for a second, because fetching it costs a round trip.
 type memberCache struct {
 	mu        sync.Mutex
 	fetchedAt time.Time
@@ -249,33 +253,34 @@ type memberCache struct {
 func (m *memberCache) get(ctx context.Context, n Node) []cluster.Member {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if time.Since(m.fetchedAt) > time.Second || len(m.list) == 0 { // there are none before there is a cluster
-		ctx, cancel := context.WithTimeout(ctx, peerWaitTimeout) // one that hangs holds up no page
+	if time.Since(m.fetchedAt) > time.Second || len(m.list) == 0 { // the list is empty until the cluster has formed
+		ctx, cancel := context.WithTimeout(ctx, peerWaitTimeout) // a master that hangs must not block the page
 		defer cancel()
 		m.list, m.fetchedAt = n.Members(ctx), time.Now()
 	}
 	return m.list
 }
 
-// pageView is what every page shows, and its own data.
+// pageView is the input of a page's template: the data that every page shows, and the page's own
+// Data.
 type pageView struct {
 	viewer
 	Page, Title string
-	Root, Here  string // where links begin, and the page itself from there
+	Root, Here  string // the base of relative links, and the page's URL relative to that base
 	Static      string
 	Name        string
 	Leader      leader.Leader
 	Term, Index uint64
 	Age         time.Duration
-	Stale       bool // there was no contact to the leader lately
+	Stale       bool // there has been no recent contact with the leader
 	Trouble     healthBanner
 	Alerts      []alert
-	Others      string      // addresses of the other masters, for when this one is lost
-	Path        string      // with its query
-	Said        string      // what an action did
-	Undo        *undoAction // takes that back
-	Refused     string      // why an action did nothing
-	Lost        string      // the master that the page came from
+	Others      string      // the HTTP addresses of the other masters, for failover
+	Path        string      // the page's path and query
+	Said        string      // the success message of an action
+	Undo        *undoAction // reverses that action; may be nil
+	Refused     string      // the message of an error page
+	Lost        string      // the failed master that the browser has switched from
 	Sought      string      // the text of the search box
 	Now         time.Time
 	Data        any
@@ -285,16 +290,17 @@ type pageView struct {
 	coverage    func() sampleCoverage
 }
 
-// stillPage is the data of a page that may be one that must not refresh itself: a form, or a costly search.
+// stillPage is implemented by page data that can disable automatic refresh, such as a form or an
+// expensive search.
 type stillPage interface{ Still() bool }
 
-// pageHandler serves a page whose data comes from load.
+// pageHandler returns a handler that renders the template called name with the data from load.
 func (h *Handler) pageHandler(name string, load func(*http.Request) (title string, data any, err error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if after := r.URL.Query().Get("after"); after != "" {
-			h.awaitIndex(r.Context(), after) // what the leader has done is seen here, too
+			h.awaitIndex(r.Context(), after) // wait until this master has applied the preceding action
 		}
-		index := h.cfg.Node.Position().Index // before: a change during the load makes the page be read again
+		index := h.cfg.Node.Position().Index // read before loading, so that a concurrent change triggers a refresh
 		title, data, err := load(r)
 		if err != nil {
 			status, detail := errorStatus(err)
@@ -350,26 +356,27 @@ func (h *Handler) render(w http.ResponseWriter, status int, v *pageView) {
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(status)
-	_, _ = w.Write(buf.Bytes()) // the browser is gone: the error is of no use
+	_, _ = w.Write(buf.Bytes()) // fails only if the browser has disconnected
 }
 
-// showError shows an error, on a page.
+// showError responds with an error page.
 func (h *Handler) showError(w http.ResponseWriter, r *http.Request, status int, detail string) {
 	v := h.newPageView(r, "error", http.StatusText(status))
 	v.Refused = detail
 	h.render(w, status, v)
 }
 
-// sharedTemplates are the files that every page needs.
+// sharedTemplates are the template files that every page includes.
 var sharedTemplates = []string{"layout", "parts", "names", "trouble", "matching", "form", "errors"}
 
-// pageTemplates returns each page together with the layout. A page is parsed when it is first used: parsing
-// all of them at the start would take longer than most commands of this binary.
+// pageTemplates returns, for each page, a function that returns its template together with the
+// layout. The files in overrides replace shared definitions. A page is parsed on first use, because
+// parsing all pages at startup would take longer than most commands of this binary.
 func pageTemplates(overrides ...string) map[string]func() *template.Template {
 	out := make(map[string]func() *template.Template)
 	names, err := fs.Glob(embeddedFiles, "pages/*.html")
 	if err != nil {
-		panic(err) // it is built in
+		panic(err) // the files are embedded
 	}
 	for _, name := range names {
 		base := strings.TrimSuffix(path.Base(name), ".html")
@@ -387,7 +394,8 @@ func pageTemplates(overrides ...string) map[string]func() *template.Template {
 	return out
 }
 
-// assetFiles are the static files, under a path that changes with them.
+// assetFiles serves the static files. version is a hash of their contents and part of their URLs,
+// so that browsers can cache them indefinitely.
 type assetFiles struct {
 	http.Handler
 	version string

@@ -2,7 +2,7 @@ package dashboard
 
 import "testing"
 
-// A page with a syntax error would otherwise panic only when somebody opens it.
+// A page with a syntax error would otherwise panic only when a user opens it.
 func TestEveryPageParses(t *testing.T) {
 	if len(templates) == 0 {
 		t.Fatal("there are no pages")

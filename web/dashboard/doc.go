@@ -1,38 +1,56 @@
-// Package dashboard is the web page of a master: what the cluster does, live, and
-// the actions of the command line.
+// Package dashboard serves a master's web UI, which shows the cluster live and offers the actions
+// of the command line.
 //
-// Pages are written by the server (pages/*.html, html/template) and readable without
-// JavaScript; actions are plain forms. A few ES modules (static/*.js) keep an open
-// page true: live.js listens to a stream of server-sent events whose ids are
-// INDEX.SUB of the log, and lets the page be read again when the table has changed;
-// morph.js changes what differs; charts.js shows values where somebody points;
-// times.js writes times in the viewer's zone. When the
-// master behind the page is lost, live.js goes on at another one, at the same index.
+// The server renders the pages (pages/*.html, html/template). They are readable without JavaScript,
+// and actions are plain forms. A few ES modules (static/*.js) keep an open page up to date. live.js
+// listens to server-sent events, whose ids are log positions (INDEX.SUB), and fetches the page
+// again when the state has changed. If the master fails, live.js continues on another master at the
+// same index. morph.js patches the differences into the page, charts.js shows the values under the
+// pointer, times.js converts times to the viewer's zone, and texts.js searches and copies long
+// texts.
 //
-// Package history keeps what sample.go sees of the table every five seconds. series.go makes lines
-// of it, and package chart draws them. traces.go has the small lines of lists.
+// A page loads no script, font or image from another origin. A Content-Security-Policy with Trusted
+// Types enforces that.
 //
-// The page of a task (task.go) has its time line, which package tasklife tells and taskline.go draws;
-// trails.go remembers the events for it. What users and their programs wrote is prepared by
-// tasktext.go, readable.go and program.go, and searched and copied by texts.js. relations.go finds
-// the tasks around one.
+// Templates look up exported fields and methods by name at run time, so the compiler does not
+// notice if one of them is renamed.
 //
-// Errors are grouped by the titles of package traceback. causes.go joins the groups of dead tasks with
-// the failed attempts that the history has counted, and errorpages.go shows them. queuetrends.go finds
-// the queues that have become slow or begun to fail. alerts.go turns both into lines of the banner.
+// # Access control
 //
-// Where callers need a token, people log in with a code (login.go). An open page has a ticket for
-// each other master, since its browser has no session there. What a page shows and offers follows
-// the rights of its viewer (rights.go). Pages read through the API, or through the viewer's scope
-// (scope.go). A cache either has that scope in its key, or is filtered when it is read.
+// If the cluster requires tokens, users log in with a code (auth_login.go) or by single sign-on
+// (auth_sso.go). An open page holds a ticket for each other master, because the browser has no
+// login there. A page shows and offers only what its viewer is permitted (auth_viewer.go). Pages
+// read through the API, or through the viewer's scope (scope.go). A cache either has that scope in
+// its key, or is filtered when it is read.
 //
-// Every page begins with what is wrong in the cluster (trouble.go). While somebody looks, each master
-// asks the others every two seconds how they are (watch.go, sight.go), so that no page waits for one
-// that hangs. Actions show first what they would change (confirm.go), and can be taken back (undo.go).
-// The search (find.go, look*.go) goes through the table's indexes and looks at a bounded part of what
-// has none. Lists are saved as files (save.go) from the answers of the API, so that they have its names
-// and leave out what their reader may not see.
+// # Files
 //
-// Nothing comes from elsewhere: no script, font or image, by a Content-Security-Policy
-// with Trusted Types.
+// dashboard.go has the Handler and its routes, scope.go reads the state for a viewer, and api.go
+// calls the HTTP API. The name of every other file starts with its subject:
+//   - action: buttons that change something. A confirmation page previews the change, and many
+//     actions can be undone.
+//   - auth: logins, single sign-on, the viewer's permissions, and the pages of tokens.
+//   - batch, broadcast: their lists and pages.
+//   - chart: chart_sampler.go samples the state every five seconds, and package timeseries stores
+//     the samples. chart_series.go turns them into lines, which package chart draws.
+//     chart_sparklines.go has the small charts in lists.
+//   - cluster: the Cluster page and the list of past leaders.
+//   - download: lists as files. They are built from API responses, so they use the API's field
+//     names and omit what the viewer may not see.
+//   - error: the Errors page, which groups errors by the titles of package traceback. It merges the
+//     groups of dead tasks with the failed attempts that package timeseries has counted.
+//   - event: the Events page.
+//   - health: the banner above every page. While a page is open, its master polls the other masters
+//     every two seconds in the background, so that no page waits for a master that hangs.
+//     health_alerts.go adds new errors, failing queues and failing schedules.
+//   - page: parts that all pages share, such as forms, filters, links, template functions and live
+//     updates, and the overview.
+//   - queue: a queue's page, charts and limits, and the detection of queues that have become slow
+//     or started to fail.
+//   - schedule: schedules, their form and their backfill.
+//   - search: the search box. It uses the state's indexes, and scans a bounded amount of whatever
+//     has no index.
+//   - task: the task list and a task's page, with its payloads, output, related tasks and timeline.
+//     Package timeline builds the timeline from the events that task_event_cache.go caches.
+//   - worker, workflow: their lists, and a worker's page.
 package dashboard

@@ -16,7 +16,7 @@ import (
 	"github.com/taskraft/taskraft/web/history"
 )
 
-// causeOrder is a value of the parameter sort.
+// causeOrder is a sort order of the Errors page. name is its value of the query parameter "sort".
 type causeOrder struct {
 	name, text string
 	compare    func(a, b *errorCause) int
@@ -32,21 +32,22 @@ var causeOrders = []causeOrder{
 type errorList struct {
 	Rows           []errorRow
 	Orders         []menuItem
-	Queue          string // of the filter
-	Span           string // of the trends
+	Queue          string // the queue that the list is filtered by
+	Span           string // the time that the trend charts cover
 	From, To, All  int
 	Previous, Next string
 }
 
-// errorRow is an error with what its viewer may do.
+// errorRow is a cause with its trend chart, and the retry that its viewer may request.
 type errorRow struct {
 	*errorCause
 	Trend     template.HTML
 	Retryable uint64   // dead tasks that the viewer may retry
-	Targets   []string // their groups
+	Targets   []string // their groups, as targets of the action dead.retry
 }
 
-// newErrorList returns so many of the errors that the viewer may read, in a queue or in all.
+// newErrorList returns up to limit of the errors that the viewer may read, starting at offset. If
+// queue is not "", it lists only that queue's errors.
 func (h *Handler) newErrorList(r *http.Request, queue string, order causeOrder, offset, limit int) *errorList {
 	all := h.listCauses(r.Context(), queue)
 	slices.SortFunc(all, func(a, b *errorCause) int {
@@ -78,7 +79,7 @@ func newErrorRow(c *errorCause, who viewer, w errorWindow) errorRow {
 
 func groupID(g *fsm.DeadGroup) string { return fmt.Sprintf("%016x", g.ID) }
 
-// authorizeReadErrors lets the API explain to a viewer without the role why there is no page.
+// authorizeReadErrors returns the API's error if the viewer may not read errors.
 func (h *Handler) authorizeReadErrors(r *http.Request) error {
 	_, err := h.dead.ListDeadGroups(r.Context(), &taskraftv1.ListDeadGroupsRequest{PageSize: 1, Consistency: stale})
 	return err
@@ -90,7 +91,7 @@ func (h *Handler) loadErrorList(r *http.Request) (string, any, error) {
 	}
 	q := r.URL.Query()
 	order := causeOrders[max(slices.IndexFunc(causeOrders, func(o causeOrder) bool { return o.name == q.Get("sort") }), 0)]
-	from, _ := strconv.Atoi(q.Get("from")) // anything else is the first page
+	from, _ := strconv.Atoi(q.Get("from")) // an invalid value selects the first page
 	l := h.newErrorList(r, q.Get("queue"), order, max(from, 0), pageSize)
 	link := func(sort string, from int) string {
 		to := url.Values{"sort": {sort}}
@@ -114,12 +115,12 @@ func (h *Handler) loadErrorList(r *http.Request) (string, any, error) {
 	return "Errors and dead letters", l, nil
 }
 
-// errorPage is one error.
+// errorPage is the page of one cause.
 type errorPage struct {
 	errorRow
 	Trace *stackTrace
 	Chart template.HTML
-	Tasks []*taskraftv1.Task // the newest dead ones
+	Tasks []*taskraftv1.Task // the newest dead tasks
 }
 
 func (h *Handler) loadErrorPage(r *http.Request) (string, any, error) {
@@ -155,11 +156,12 @@ func (h *Handler) loadErrorPage(r *http.Request) (string, any, error) {
 	return c.Title, p, nil
 }
 
-// errorWindow is the time that trends of errors cover: n steps of so many seconds.
+// errorWindow is the time range of the trend charts of errors: n steps of step seconds, starting at
+// the Unix time from.
 type errorWindow struct{ from, step, n int64 }
 
-// chooseErrorWindow chooses minutes while all errors are less than an hour old, and otherwise hours, for
-// at most two days.
+// chooseErrorWindow returns a window in minutes if all causes are less than an hour old. Otherwise
+// it returns a window in hours, of at most two days.
 func chooseErrorWindow(causes []*errorCause) errorWindow {
 	var age time.Duration
 	for _, c := range causes {
@@ -189,7 +191,7 @@ func (w errorWindow) points(e *history.Error) []history.Point {
 	return e.Hours
 }
 
-// counts returns the failures in each step, and their sum.
+// counts returns the number of a cause's failures in each step, and their sum.
 func (w errorWindow) counts(c *errorCause) (counts []float64, sum int) {
 	counts = make([]float64, w.n)
 	for _, e := range c.counted {

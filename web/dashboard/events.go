@@ -23,17 +23,17 @@ type eventPage struct {
 	Fields []*filterField
 	Kinds  []eventCategory
 	Types  []string
-	Type   string // of the address: a name of Kinds, or types joined by commas
-	Fault  string // of the type
+	Type   string // from the URL: the name of a category, or comma-separated types
+	Fault  string // the validation error of Type
 	Known  autocompleteLists
 	Events []*taskraftv1.Event
-	First  string // address of the newest ones; empty there
-	Next   string // of older ones, if there may be some
-	Cut    string // how far back was looked, if the page is not full for lack of time
+	First  string // the URL of the first page; "" on that page
+	Next   string // the URL of older events, if there may be any
+	Cut    string // tells where the scan stopped, if it timed out
 	Save   downloadLinks
 }
 
-// eventCategory are types of events that people look for together.
+// eventCategory is a named set of event types that users search for together.
 type eventCategory struct {
 	Name, Text string
 	Types      []string
@@ -53,7 +53,7 @@ var eventCategories = []eventCategory{
 	{"cluster", "Cluster", []string{"member_set", "member_removed", "level_raised", "locked", "unlocked", "token_set", "token_removed", "token_expired", "issuer_set", "issuer_removed"}},
 }
 
-// eventScanTimeout is how long a page of events may take to look for those that match.
+// eventScanTimeout is how long a page may scan for matching events.
 const eventScanTimeout = 400 * time.Millisecond
 
 func parseEventFields(q url.Values) []*filterField {
@@ -73,8 +73,8 @@ func parseEventFields(q url.Values) []*filterField {
 	return fields
 }
 
-// reader returns what reads the events that an address asks for. What cannot be read of the address
-// is explained at its field.
+// newEventReader returns a reader for the events that match the page's filter. If it cannot parse a
+// field, it sets that field's Fault.
 func (h *Handler) newEventReader(r *http.Request, p *eventPage) (*reverseEventReader, error) {
 	b := &reverseEventReader{h: h, ctx: r.Context(), request: new(taskraftv1.ListEventsRequest)}
 	for _, f := range p.Fields {
@@ -120,8 +120,8 @@ func (h *Handler) newEventReader(r *http.Request, p *eventPage) (*reverseEventRe
 	return b, b.start()
 }
 
-// authorMatcher tells whose changes an address asks for: those of "token ci" and of no other token, or of
-// everybody with a part of a name.
+// authorMatcher returns a predicate on the principal of an event. "token NAME" matches exactly that
+// token. Any other text matches every principal that contains it.
 func authorMatcher(by string) func(principal string) bool {
 	if token, isToken := strings.CutPrefix(by, "token "); isToken {
 		return func(principal string) bool { return parseAuthor(principal).Token == token }
@@ -133,7 +133,7 @@ func newEventPage(q url.Values) *eventPage {
 	return &eventPage{Fields: parseEventFields(q), Kinds: eventCategories, Types: events.TypeNames(), Type: strings.TrimSpace(q.Get("type"))}
 }
 
-// query is the filter as the page's address has it.
+// query returns the filter as URL parameters.
 func (p *eventPage) query() url.Values {
 	q := url.Values{}
 	if p.Type != "" {
@@ -147,7 +147,8 @@ func (p *eventPage) query() url.Values {
 	return q
 }
 
-// recordFaults reports whether a field is explained. It also finds the fields that the API refuses.
+// recordFaults attaches the field violations in an API error, which may be nil, to their fields. It
+// reports whether any field has a fault.
 func (p *eventPage) recordFaults(err error) bool {
 	for _, violation := range problem.FromError(err).Fields {
 		if violation.Field == "types" {
@@ -197,6 +198,7 @@ func (h *Handler) loadEventList(r *http.Request) (string, any, error) {
 	return "Events", p, nil
 }
 
+// unlessFieldError returns err, or nil if the page can show the error beside a field of its filter.
 func unlessFieldError(p *eventPage, err error) error {
 	if p.recordFaults(err) {
 		return nil
@@ -204,7 +206,7 @@ func unlessFieldError(p *eventPage, err error) error {
 	return err
 }
 
-// eventRows are the rows of a file.
+// eventRows yields the events that match a request's filter, as the rows of a download.
 func (h *Handler) eventRows(r *http.Request) iter.Seq2[json.RawMessage, error] {
 	return func(yield func(json.RawMessage, error) bool) {
 		p := newEventPage(r.URL.Query())
@@ -216,7 +218,7 @@ func (h *Handler) eventRows(r *http.Request) iter.Seq2[json.RawMessage, error] {
 			var found []*taskraftv1.Event
 			found, err = b.next()
 			for _, e := range found {
-				row, _ := protojson.MarshalOptions{UseProtoNames: true}.Marshal(e) // what the API made encodes
+				row, _ := protojson.MarshalOptions{UseProtoNames: true}.Marshal(e) // cannot fail for a message from the API
 				if !yield(row, nil) {
 					return
 				}

@@ -14,35 +14,36 @@ import (
 )
 
 const (
-	initialSpanEntries  = 4    // entries
-	targetEventsPerSpan = 2000 // about as many are wanted of a span
+	initialSpanEntries  = 4    // log entries
+	targetEventsPerSpan = 2000 // if a span has more matches, the next span is half as long
 	targetSpanDuration  = 100 * time.Millisecond
 )
 
-// reverseEventReader reads events from the newest on, while a stream has them in the order of the log. It
-// looks through spans of entries, each of which ends where the last one began; they grow while little
-// is found.
+// reverseEventReader reads events newest first, although an event stream runs only forwards. It
+// scans spans of log entries, each of which ends where the previous one started. The spans grow
+// while they contain few matches.
 type reverseEventReader struct {
 	h             *Handler
 	ctx           context.Context
-	request       *taskraftv1.ListEventsRequest // what is wanted
-	matchesAuthor func(principal string) bool   // whose changes are wanted; nil: everybody's
-	maxPerSpan    int                           // of a span; 0: all
-	position      events.Cursor                 // everything from here on was looked at
+	request       *taskraftv1.ListEventsRequest // has the filter
+	matchesAuthor func(principal string) bool   // nil matches every principal
+	maxPerSpan    int                           // how many of a span's newest matches are returned; 0 means all
+	position      events.Cursor                 // everything from here on has been scanned
 	oldest        uint64
 	spanEntries   uint64
-	mark          events.Mark   // of the API's cursors
-	filter        events.Filter // as ask
+	mark          events.Mark   // the mark that the API's cursors carry
+	filter        events.Filter // the filter of request, for local streams
 }
 
-// start has the API check what is wanted, and finds the newest event, unless reading begins elsewhere.
+// start has the API validate the filter. It positions the reader after the newest event, unless an
+// earlier position is set.
 func (r *reverseEventReader) start() error {
 	r.request.Since, r.request.PageSize = "now", 1
 	resp, err := r.h.events.ListEvents(r.ctx, r.request)
 	if err != nil {
 		return err
 	}
-	next, _ := events.ParseCursor(resp.GetNext()) // this master wrote it
+	next, _ := events.ParseCursor(resp.GetNext()) // this master wrote the cursor, so it is valid
 	_, r.mark = next.Unmarked()
 	r.filter = events.Filter{Task: r.request.GetTask(), Queue: r.request.GetQueue(), Worker: r.request.GetWorkerId(), Batch: r.request.GetBatch()}
 	for _, name := range r.request.GetTypes() {
@@ -59,7 +60,7 @@ func (r *reverseEventReader) start() error {
 // done reports whether there are no older events.
 func (r *reverseEventReader) done() bool { return !(events.Cursor{Index: r.oldest}).Before(r.position) }
 
-// next returns what matches in the next span, newest first.
+// next returns the matching events of the next older span, newest first.
 func (r *reverseEventReader) next() ([]*taskraftv1.Event, error) {
 	from, to, start := events.Cursor{Index: r.oldest}, r.position, time.Now()
 	last := to.Index // the newest entry of the span
@@ -70,7 +71,7 @@ func (r *reverseEventReader) next() ([]*taskraftv1.Event, error) {
 		from.Index = last - r.spanEntries + 1
 	}
 	cursors, err := r.scan(from, to)
-	if compacted := (*events.CompactedError)(nil); errors.As(err, &compacted) { // dropped since then
+	if compacted := (*events.CompactedError)(nil); errors.As(err, &compacted) { // these events were dropped after the reader started
 		r.oldest = to.Index + 1
 		return nil, nil
 	}
@@ -88,7 +89,7 @@ func (r *reverseEventReader) next() ([]*taskraftv1.Event, error) {
 	return found, err
 }
 
-// scan returns the places of the events between two that are wanted.
+// scan returns the cursors of the matching events between from and to.
 func (r *reverseEventReader) scan(from, to events.Cursor) (cursors []events.Cursor, err error) {
 	feed, err := r.h.cfg.Node.Events(cluster.EventsFrom{Cursor: from}, r.filter)
 	if err != nil {
@@ -119,12 +120,13 @@ func (r *reverseEventReader) scan(from, to events.Cursor) (cursors []events.Curs
 	return cursors, nil
 }
 
-// fetch asks the API for the events at these places: it leaves out what the viewer may not read.
+// fetch reads the events at the given cursors through the API, which omits what the viewer may not
+// read.
 func (r *reverseEventReader) fetch(cursors []events.Cursor) (out []*taskraftv1.Event, err error) {
 	for len(cursors) > 0 {
 		r.request.Since = events.Cursor{Index: cursors[0].Index, Sub: cursors[0].Sub - 1}.Marked(r.mark).String()
 		r.request.PageSize = int32(min(len(cursors), downloadPageSize))
-		if r.matchesAuthor != nil { // those between them are not wanted
+		if r.matchesAuthor != nil { // the API cannot filter by author, so fetch events one by one
 			r.request.PageSize = 1
 		}
 		resp, err := r.h.events.ListEvents(r.ctx, r.request)
@@ -137,14 +139,14 @@ func (r *reverseEventReader) fetch(cursors []events.Cursor) (out []*taskraftv1.E
 				out, cursors = append(out, e), cursors[1:]
 			}
 		}
-		if len(cursors) == before { // the viewer may not see it
+		if len(cursors) == before { // no progress: the viewer may not see this event
 			cursors = cursors[1:]
 		}
 	}
 	return out, nil
 }
 
-// cursorAtTime returns the place before the first event from a time on.
+// cursorAtTime returns the cursor just before the first event at or after t, by binary search.
 func (h *Handler) cursorAtTime(ctx context.Context, t time.Time) (events.Cursor, error) {
 	low, last := h.cfg.Node.EventRange()
 	for high := last + 1; low < high; {

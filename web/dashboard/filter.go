@@ -12,17 +12,17 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// filterField is a field of a list's filter. Its name is a parameter of the page's address.
+// filterField is a field of a list's filter. Its Name is a parameter of the page's URL.
 type filterField struct {
 	Name, Label string
-	Hint        string   // what it may look like
-	Values      []string // as they were typed; several where a task may have several
-	Fault       string   // why the API does not take it
-	List        string   // of the names that the browser offers; "" for none
+	Hint        string   // example input
+	Values      []string // as typed; only labels can have several
+	Fault       string   // the validation error, if any
+	List        string   // the key of its list in autocompleteLists; "" for none
 	Numeric     bool
 }
 
-// Value is that of a field with one.
+// Value returns the field's first value, or "".
 func (f filterField) Value() string {
 	if len(f.Values) == 0 {
 		return ""
@@ -30,21 +30,22 @@ func (f filterField) Value() string {
 	return f.Values[0]
 }
 
-// Places are the values and an empty one, for the next.
+// Places returns the contents of the field's input boxes: its values, and an empty box for another
+// value.
 func (f filterField) Places() []string { return append(slices.Clone(f.Values), "") }
 
-// taskFilter is the filter of the list of tasks: a field for each term of the API's filter.
+// taskFilter is the filter of the task list. It has a field for each term of the API's filter.
 type taskFilter struct {
 	States []string
-	Main   []*filterField // that most people need
+	Main   []*filterField // the common fields; More is collapsed at first
 	More   []*filterField
-	Fault  string // of the states
+	Fault  string // the validation error of States
 }
 
-// taskStates are those of a task, in the order of its life.
+// taskStates lists the states of a task in lifecycle order.
 var taskStates = []string{"SCHEDULED", "READY", "RUNNING", "STOPPING", "SUCCEEDED", "DEAD", "CANCELLED"}
 
-// parseTaskFilter reads the filter in a page's address.
+// parseTaskFilter parses the filter in a page's URL.
 func parseTaskFilter(q url.Values) *taskFilter {
 	f := &taskFilter{
 		Main: []*filterField{
@@ -91,7 +92,7 @@ func (f *taskFilter) fields(yield func(*filterField) bool) {
 	}
 }
 
-// value is that of a field with one.
+// value returns the first value of the named field, or "".
 func (f *taskFilter) value(name string) string {
 	for field := range f.fields {
 		if field.Name == name {
@@ -101,9 +102,9 @@ func (f *taskFilter) value(name string) string {
 	return ""
 }
 
-// onlyArchived reports whether the filter leaves out the tasks that retention still keeps.
+// onlyArchived reports whether the filter selects only archived tasks.
 func (f *taskFilter) onlyArchived() bool {
-	only, _ := quantity.ParseBool(f.value("archived")) // the API explains a bad value
+	only, _ := quantity.ParseBool(f.value("archived")) // the API reports an invalid value
 	return only
 }
 
@@ -112,15 +113,15 @@ func (f *taskFilter) requiresScan() bool {
 	return f.value("text") != "" || f.value("unique") != "" || f.onlyArchived()
 }
 
-// Narrow reports whether a field that is hidden at first is in use.
+// Narrow reports whether the filter uses a field that is collapsed at first.
 func (f *taskFilter) Narrow() bool {
 	return len(f.States) > 1 || slices.ContainsFunc(f.More, func(x *filterField) bool { return len(x.Values) > 0 })
 }
 
-// Has reports whether a state is asked for.
+// Has reports whether the filter selects a state.
 func (f *taskFilter) Has(state string) bool { return slices.Contains(f.States, state) }
 
-// String is the filter as the API reads it.
+// String returns the filter in the API's syntax.
 func (f *taskFilter) String() string {
 	var terms []string
 	if len(f.States) > 0 {
@@ -136,7 +137,7 @@ func (f *taskFilter) String() string {
 
 func stateTerm(states []string) string { return "state=" + strconv.Quote(strings.Join(states, ",")) }
 
-// term is a value as a term of the API's filter.
+// term formats a value of the field as a term of the API's filter.
 func (f *filterField) term(value string) string {
 	switch f.Name {
 	case "first":
@@ -150,17 +151,17 @@ func (f *filterField) term(value string) string {
 	return f.Name + "=" + strconv.Quote(value)
 }
 
-// parseLabel reads KEY=VALUE. A key that has an equals sign itself is in quotes.
+// parseLabel parses KEY=VALUE. A key that contains an equals sign must be quoted.
 func parseLabel(s string) (key, value string) {
 	if q, err := strconv.QuotedPrefix(s); err == nil && strings.HasPrefix(s[len(q):], "=") && q[0] == '"' {
-		key, _ = strconv.Unquote(q) // QuotedPrefix has read it
+		key, _ = strconv.Unquote(q) // QuotedPrefix has validated it
 		return key, s[len(q)+1:]
 	}
 	key, value, _ = strings.Cut(s, "=")
 	return strings.TrimSpace(key), strings.TrimSpace(value)
 }
 
-// formatLabel is a label as parseLabel reads it.
+// formatLabel is the inverse of parseLabel.
 func formatLabel(key, value string) string {
 	if strings.ContainsAny(key, `="`) || strings.TrimSpace(key) != key {
 		key = strconv.Quote(key)
@@ -168,7 +169,7 @@ func formatLabel(key, value string) string {
 	return key + "=" + value
 }
 
-// query is the filter as the page's address has it.
+// query returns the filter as URL parameters.
 func (f *taskFilter) query() url.Values {
 	q := url.Values{}
 	if len(f.States) > 0 {
@@ -182,7 +183,8 @@ func (f *taskFilter) query() url.Values {
 	return q
 }
 
-// toStateFilter is the filter as the table reads it. The API has accepted its terms.
+// toStateFilter converts the filter to the state machine's form. The API must already have
+// validated its terms.
 func (f *taskFilter) toStateFilter(now time.Time) *fsmpb.TaskFilter {
 	out := new(fsmpb.TaskFilter)
 	for _, s := range f.States {

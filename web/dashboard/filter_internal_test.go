@@ -17,7 +17,7 @@ func TestParseTaskFilter(t *testing.T) {
 		{`label="a=b"=c`, `label."a=b"="c"`, "label=%22a%3Db%22%3Dc"},
 		{"since=1h&until=15m&first=5&last=9", `since="1h" until="15m" id>="5" id<="9"`, "first=5&last=9&since=1h&until=15m"},
 		{"batch=3&error=9a3f01c2d4e5b687&waits_for=approve", `batch="3" error="9a3f01c2d4e5b687" waits_for="approve"`, "batch=3&error=9a3f01c2d4e5b687&waits_for=approve"},
-		{"queue=%22+id%3E%3D1", `queue="\" id>=1"`, "queue=%22+id%3E%3D1"}, // a value is never another term
+		{"queue=%22+id%3E%3D1", `queue="\" id>=1"`, "queue=%22+id%3E%3D1"}, // a value cannot inject another term
 	} {
 		q, err := url.ParseQuery(tt.address)
 		if err != nil {
@@ -39,7 +39,7 @@ func TestFilterListURL(t *testing.T) {
 		`state=READY,RUNNING AND kind="send it"`:     "ui/tasks?kind=send+it&state=READY%2CRUNNING",
 		`label."a=b"='c d' time>=2026-01-31 id<=7`:   "ui/tasks?label=%22a%3Db%22%3Dc+d&last=7&since=2026-01-31",
 		"time<1h id>=3":                              "ui/tasks?first=3&until=1h",
-		"tenant=7":                                   "", // a label
+		"tenant=7":                                   "", // a label, not a filter
 		"state":                                      "",
 		"state=DEAD and more":                        "",
 		"exit status 1: queue=mail is not reachable": "",

@@ -7,36 +7,37 @@ import (
 	"strings"
 )
 
-// searchPage is what matches the text of the search box.
+// searchPage shows the results for the text in the search box.
 type searchPage struct {
 	Text          string
 	Groups        []searchGroup
-	Cut           []string // where a look ended before the end
-	Further       string   // the page on which the search continues
-	FurtherOutput string   // the same for the search in output
+	Cut           []string // notes on the scans that stopped at their limit
+	Further       string   // the URL that continues the search
+	FurtherOutput string   // the URL that continues the search in output
 }
 
-// searchGroup is what matches of one kind.
+// searchGroup has the results of one category, such as queues.
 type searchGroup struct {
 	Title string
 	Items []searchResult
-	More  bool   // than are shown
-	All   string // the address of all of them, if there is one
+	More  bool   // there are more results than Items
+	All   string // the URL of a list of all results, if any
 }
 
-// searchResult is a thing with a page.
+// searchResult is one match, with a link to its page.
 type searchResult struct {
 	To, Text, Note string
-	Exact          bool   // it is what the text names, and does not only contain it
-	Quote          string // where the text occurs
-	inContent      bool   // the text is in its contents, not its name
-	task           uint64 // whose contents have the text
+	Exact          bool   // the text is the whole name, not only a part
+	Quote          string // an excerpt around the match
+	inContent      bool   // the match is in the contents, not the name
+	task           uint64 // the task whose contents match
 }
 
-// maxResultsPerGroup is how many of one kind are shown.
+// maxResultsPerGroup is the number of results that are shown for each category.
 const maxResultsPerGroup = 12
 
-// handleSearch goes to the one thing that a text names, or shows what matches.
+// handleSearch redirects to the only object that the search text identifies, or else shows the
+// results.
 func (h *Handler) handleSearch(w http.ResponseWriter, r *http.Request) {
 	text := strings.TrimSpace(r.URL.Query().Get("q"))
 	p := &searchPage{Text: text}
@@ -50,7 +51,7 @@ func (h *Handler) handleSearch(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		s := newSearcher(h, r, text)
-		if p.Groups = s.searchAll(); len(p.Groups) == 0 && s.category != "" { // the word was a part of the text
+		if p.Groups = s.searchAll(); len(p.Groups) == 0 && s.category != "" { // the first word may be part of the text, and not a category
 			s = &searcher{h: h, r: r, text: text, lowerText: strings.ToLower(text)}
 			p.Groups = s.searchAll()
 		}
@@ -65,8 +66,9 @@ func (h *Handler) handleSearch(w http.ResponseWriter, r *http.Request) {
 	h.render(w, http.StatusOK, v)
 }
 
-// soleResultURL returns the address of the one thing that is meant, "" if it could be several: what the text
-// names with its kind, or else the only match. Of errors there may be more where a look has ended early.
+// soleResultURL returns the URL to redirect to, or "" if the search is ambiguous. That is the only
+// exact match if the text named a category, and otherwise the only match. A match in contents does
+// not count as the only one if a scan stopped early.
 func (p *searchPage) soleResultURL(hasCategory bool) string {
 	var exact, all []searchResult
 	for _, g := range p.Groups {
@@ -88,11 +90,11 @@ func (p *searchPage) soleResultURL(hasCategory bool) string {
 	return ""
 }
 
-// filterTermPattern is one of the API's filter, as people write it.
+// filterTermPattern matches one term of the API's filter syntax.
 var filterTermPattern = regexp.MustCompile(`^\s*(?:AND\s+)?([a-z_]+|label\.(?:"(?:[^"\\]|\\.)*"|[^=\s]+))(>=|<=|==|=|<)("(?:[^"\\]|\\.)*"|'[^']*'|\S+)`)
 
-// filterListURL returns the address of the list of tasks for a text that is a filter of the API; "" for
-// others. The list explains what is wrong with a value.
+// filterListURL returns the URL of the task list for a text in the API's filter syntax, or "" for
+// any other text. The list reports invalid values.
 func filterListURL(text string) string {
 	q := make(map[string][]string)
 	for rest := text; strings.TrimSpace(rest) != ""; {
@@ -114,7 +116,8 @@ func filterListURL(text string) string {
 	return pageURL("ui/tasks", q)
 }
 
-// filterParamsByTerm are those of the list of tasks, by the API's names of terms without an equals sign.
+// filterParamsByTerm maps the name and operator of a filter term, without equals signs, to the URL
+// parameter of the task list.
 var filterParamsByTerm = map[string]string{
 	"state": "state", "queue": "queue", "kind": "kind", "worker": "worker", "batch": "batch", "error": "error", "waits_for": "waits_for",
 	"text": "text", "unique": "unique", "archived": "archived", "since": "since", "until": "until", "time>": "since", "time<": "until", "id>": "first", "id<": "last",

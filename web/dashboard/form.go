@@ -10,26 +10,26 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/httprecord"
 )
 
-// form is what somebody has typed, and what is wrong with it: a page shows both again.
+// form holds a user's input and its validation errors, so that a page can show both again.
 type form struct {
 	url.Values
-	Wrong map[string]string // by field
-	Why   string            // what is wrong with none of the fields
+	Wrong map[string]string // errors by field name
+	Why   string            // an error that belongs to no field
 }
 
-// formField is one field of a form for a template.
+// formField is one field of a form, for a template.
 type formField struct{ Name, Value, Wrong string }
 
-// Rows is the height of a text area that shows the value.
+// Rows returns the height of a text area that shows the value.
 func (f formField) Rows() int { return min(strings.Count(f.Value, "\n")+1, 12) }
 
-// Field returns a field with what is wrong with it.
+// Field returns the value and the error of a field.
 func (f *form) Field(name string) formField { return formField{name, f.Get(name), f.Wrong[name]} }
 
-// Still keeps what is being typed.
+// Still disables automatic refresh, which would discard the user's input.
 func (f *form) Still() bool { return true }
 
-// Bad reports whether something is wrong.
+// Bad reports whether the form has any error.
 func (f *form) Bad() bool { return f.Why != "" || len(f.Wrong) > 0 }
 
 func (f *form) setError(name, message string) {
@@ -41,7 +41,8 @@ func (f *form) setError(name, message string) {
 	}
 }
 
-// trimmed returns a field without the blanks around it.
+// trimmed returns a field's value without surrounding white space. It records an error if the value
+// is not valid UTF-8.
 func (f *form) trimmed(name string) string {
 	v := strings.TrimSpace(f.Get(name))
 	if !utf8.ValidString(v) {
@@ -50,10 +51,12 @@ func (f *form) trimmed(name string) string {
 	return v
 }
 
-// Text returns a field of several lines. Browsers send each line break as two characters.
+// Text returns the value of a multi-line field. It converts the CRLF line breaks that browsers
+// send.
 func (f *form) Text(name string) string { return strings.ReplaceAll(f.Get(name), "\r\n", "\n") }
 
-// setAPIError puts what the API says of its fields beside those of the form.
+// setAPIError attaches the field violations in a failed API response to the form's fields. Any
+// other error goes into Why.
 func (f *form) setAPIError(resp *httprecord.Response) {
 	var p struct {
 		Detail string
@@ -73,14 +76,15 @@ func (f *form) setAPIError(resp *httprecord.Response) {
 	}
 }
 
-// redisplayForm shows a form with what is wrong.
+// redisplayForm renders a posted form again, with its errors or its preview.
 func (h *Handler) redisplayForm(w http.ResponseWriter, r *http.Request, status int, page, title string, data any) {
 	v := h.newPageView(r, page, title)
 	v.Data = data
 	h.render(w, status, v)
 }
 
-// parsePostedForm reads a form of at most so many bytes.
+// parsePostedForm parses a form of at most maxBytes. On failure it responds with an error page and
+// returns false.
 func (h *Handler) parsePostedForm(w http.ResponseWriter, r *http.Request, maxBytes int64) (*form, bool) {
 	r.Body = http.MaxBytesReader(w, r.Body, maxBytes)
 	if err := r.ParseForm(); err != nil {

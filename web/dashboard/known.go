@@ -13,16 +13,18 @@ import (
 )
 
 const (
-	maxAutocompleteNames   = 200  // in each list
-	autocompleteTaskSample = 2000 // the newest, whose kinds and labels are offered
+	maxAutocompleteNames   = 200  // per list
+	autocompleteTaskSample = 2000 // the newest tasks, which supply kinds and labels
 )
 
-// autocompleteLists are names that the browser offers in the fields of filters, by list.
+// autocompleteLists has the values that the browser suggests in filter fields, keyed by
+// filterField.List.
 type autocompleteLists map[string][]autocompleteOption
 
 type autocompleteOption struct{ Value, Text string }
 
-// loadAutocomplete reads what names there are: a bounded look, since it only saves typing.
+// loadAutocomplete collects names from the state. The scan is bounded and may miss some, because
+// the lists only save typing.
 func (h *Handler) loadAutocomplete(ctx context.Context) autocompleteLists {
 	seen := make(map[string]map[string]string)
 	add := func(list, value, text string) {
@@ -56,7 +58,7 @@ func (h *Handler) loadAutocomplete(ctx context.Context) autocompleteLists {
 			}
 		}
 	})
-	// Who may not read errors is offered none.
+	// If the viewer may not read errors, this call fails and the list stays empty.
 	groups, _ := h.dead.ListDeadGroups(ctx, &taskraftv1.ListDeadGroupsRequest{PageSize: maxAutocompleteNames, Consistency: stale})
 	for _, g := range groups.GetGroups() {
 		add("errors", g.GetId(), g.GetQueue()+": "+shortenText(g.GetError()))
@@ -70,7 +72,8 @@ func (h *Handler) loadAutocomplete(ctx context.Context) autocompleteLists {
 	return out
 }
 
-// compareNames puts numbers in front, the greatest and so the newest first, and other names by letters.
+// compareNames orders two numbers descending, so that the newest id is first. It orders any other
+// pair of names alphabetically.
 func compareNames(a, b string) int {
 	x, errX := strconv.ParseUint(a, 10, 64)
 	y, errY := strconv.ParseUint(b, 10, 64)

@@ -13,17 +13,19 @@ import (
 	"github.com/taskraft/taskraft/web/history"
 )
 
-// maxLeaderChanges is how many changes of the leader are remembered.
+// maxLeaderChanges is the number of leader changes that leaderLog retains.
 const maxLeaderChanges = 100
 
-// leaderLog has the changes of the leader that this master has seen, as events of a task's life.
+// leaderLog records the leader changes that this master has observed, as events for the timelines
+// of tasks.
 type leaderLog struct {
 	mu      sync.Mutex
-	term    uint64 // of the newest leader; 0: none was seen
+	term    uint64 // the term of the latest leader; 0 until a leader is seen
 	changes []*taskraftv1.Event
 }
 
-// observe takes in who leads at a time. The first one is no change.
+// observe records the leader at a given time. The first leader that it sees does not count as a
+// change.
 func (l *leaderLog) observe(name string, term uint64, at time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -37,7 +39,7 @@ func (l *leaderLog) observe(name string, term uint64, at time.Time) {
 	l.term = term
 }
 
-// load takes in what the history knows of the last hour.
+// load replays the last hour's leaders from the time series store.
 func (l *leaderLog) load(h *history.Store, now time.Time) {
 	for _, s := range h.Read(now.Add(-time.Hour).Unix(), now.Unix(), int64(history.StepLength/time.Second)) {
 		l.observe(s.Leader, s.Term, time.Unix(s.At, 0))
@@ -50,8 +52,9 @@ func (l *leaderLog) leaders() []*taskraftv1.Event {
 	return slices.Clone(l.changes)
 }
 
-// mergeLeaderChanges adds the leaders that this master has seen to those that the events tell of, which are told
-// with the first thing that happens under one.
+// mergeLeaderChanges merges the leader changes that this master has observed with those derived
+// from events, ordered by term. It prefers an observed change, because the events reveal a new
+// leader only with the first event of its term.
 func mergeLeaderChanges(fromEvents, observed []*taskraftv1.Event) []*taskraftv1.Event {
 	all := slices.Clone(observed)
 	for _, e := range fromEvents {

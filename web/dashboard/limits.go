@@ -17,7 +17,7 @@ type limitsForm struct {
 	Queue string
 }
 
-// limitField is a field of that form.
+// limitField describes a field of a limitsForm.
 type limitField struct{ Name, Label, Hint string }
 
 var limitFields = []limitField{
@@ -28,7 +28,7 @@ var limitFields = []limitField{
 	{"rate_per_key", "Rate limit per key", "The same for each concurrency key."},
 }
 
-// Fields are those of the form.
+// Fields returns the fields of the form.
 func (*limitsForm) Fields() []limitField { return limitFields }
 
 func (f *limitsForm) title() string { return "Limits of queue " + f.Queue }
@@ -63,7 +63,8 @@ func formatRateInput(r *taskraftv1.RateLimit) string {
 	return text
 }
 
-// parseRate reads a field in the form of formatRateInput.
+// parseRate parses a field in the format of formatRateInput, and returns the rate limit for an API
+// request.
 func (f *limitsForm) parseRate(name string) map[string]any {
 	text, burst, hasBurst := strings.Cut(f.trimmed(name), "burst")
 	tokens, period, err := quantity.ParseRate(strings.TrimSpace(text))
@@ -90,7 +91,7 @@ func (h *Handler) handleSetLimits(w http.ResponseWriter, r *http.Request) {
 			continue
 		}
 		switch mask = append(mask, field.Name); {
-		case v == "": // the mask resets it
+		case v == "": // a field that is in the mask but has no value is reset
 		case strings.HasPrefix(field.Name, "rate"):
 			settings[field.Name] = f.parseRate(field.Name)
 		default:

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// pageURL is a page's with its parameters, if it has any.
+// pageURL returns the URL of a page with its query parameters, if there are any.
 func pageURL(page string, q url.Values) string {
 	if len(q) == 0 {
 		return page
@@ -16,7 +16,7 @@ func pageURL(page string, q url.Values) string {
 	return page + "?" + q.Encode()
 }
 
-// takeFirst yields the first n of a sequence.
+// takeFirst yields the first n elements of a sequence.
 func takeFirst[T any](all iter.Seq[T], n int) iter.Seq[T] {
 	return func(yield func(T) bool) {
 		remaining := n
@@ -28,8 +28,8 @@ func takeFirst[T any](all iter.Seq[T], n int) iter.Seq[T] {
 	}
 }
 
-// dropEmptyParams leads to the address without its empty parameters, which a form sends for each of its fields:
-// people copy what they see.
+// dropEmptyParams is middleware that redirects to the same URL without its empty parameters. A form
+// sends a parameter for each of its fields, and users copy the URL that they see.
 func dropEmptyParams(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		q, empty := url.Values{}, false
@@ -50,11 +50,11 @@ func dropEmptyParams(next http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// Pages of things whose addresses are not only their names.
+// Schedules and masters have no pages of their own, so their URLs are anchors in a list.
 func scheduleURL(name string) string { return "ui/schedules#s-" + name }
 func masterURL(name string) string   { return "ui/cluster#m-" + name }
 
-// unquote reads a word in double or single quotes; others stay.
+// unquote removes double or single quotes from a string. It returns any other string unchanged.
 func unquote(s string) string {
 	if text, err := strconv.Unquote(s); err == nil && s[0] == '"' {
 		return text
@@ -65,7 +65,7 @@ func unquote(s string) string {
 	return s
 }
 
-// taskListLink leads to the tasks of a queue in a state.
+// taskListLink is a count that links to the tasks of one queue in one state.
 type taskListLink struct {
 	Queue, State string
 	Count        uint64

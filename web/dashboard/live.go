@@ -15,31 +15,31 @@ import (
 )
 
 const (
-	livePollInterval      = 250 * time.Millisecond // how soon a page gets a change
-	liveKeepAliveInterval = 10 * time.Second       // a stream that sends nothing is dead
-	awaitIndexTimeout     = 5 * time.Second        // to the index at which another master was left
+	livePollInterval      = 250 * time.Millisecond // bounds how soon a page learns of a change
+	liveKeepAliveInterval = 10 * time.Second       // a stream that stays silent counts as dead
+	awaitIndexTimeout     = 5 * time.Second        // to reach an index that the page has seen elsewhere
 
 	ticketInterval = auth.CodeTTL / 10
 )
 
-// liveUpdate is one event of the stream.
+// liveUpdate is the data of a "news" event, which tells a page that it may be out of date.
 type liveUpdate struct {
-	Name   string `json:"name"` // of the master that sends it
+	Name   string `json:"name"` // the master that sends the event
 	Leader string `json:"leader"`
 	Term   uint64 `json:"term"`
 	Index  uint64 `json:"index"`
-	Step   int64  `json:"step"` // when the newest of the charts begins
+	Step   int64  `json:"step"` // the start of the charts' newest time step
 }
 
-// serveLive streams server-sent events: at once, and whenever the table, the leader or
-// the charts have something new. An id is INDEX.SUB; a page that comes from another
-// master brings the last one and gets nothing older.
+// serveLive streams server-sent events: one immediately, and another whenever the state, the leader
+// or the charts change. An event's id is INDEX.SUB. A page that has switched from another master
+// sends its last id, and the stream first waits for this master to reach that index.
 func (h *Handler) serveLive(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	defer context.AfterFunc(h.ctx, cancel)()
 	caller := func() *auth.Caller { return auth.FromContext(ctx) }
-	if caller().Token != nil { // it may lose some of its queues while the page is open
+	if caller().Token != nil { // the token may lose some of its queues while the page is open
 		_, call, err := h.cfg.Callers.Begin(ctx, caller())
 		if err != nil {
 			http.Error(w, err.Error(), authErrorStatus(err))
@@ -54,7 +54,7 @@ func (h *Handler) serveLive(w http.ResponseWriter, r *http.Request) {
 	}
 	h.awaitIndex(ctx, id)
 	w.Header().Set("Content-Type", "text/event-stream")
-	w.Header().Set("X-Accel-Buffering", "no") // nginx would hold the events back
+	w.Header().Set("X-Accel-Buffering", "no") // nginx would otherwise buffer the events
 	out := http.NewResponseController(w)
 	tick := time.NewTicker(livePollInterval)
 	defer tick.Stop()
@@ -72,7 +72,8 @@ func (h *Handler) serveLive(w http.ResponseWriter, r *http.Request) {
 			sub = 0
 		}
 		last = update
-		// These come before the news, at which a hidden page closes its stream.
+		// Send the banner and the tickets first, because a hidden page closes its stream at the
+		// "news" event.
 		h.sendBanner(w, viewer{caller: caller()}, &shown)
 		if time.Since(lastTickets) > ticketInterval {
 			lastTickets = time.Now()
@@ -82,7 +83,7 @@ func (h *Handler) serveLive(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case changed:
 			lastSent = time.Now()
-			data, _ := json.Marshal(update) // it always encodes
+			data, _ := json.Marshal(update) // cannot fail for this type
 			_, err = fmt.Fprintf(w, "id: %d.%d\nevent: news\ndata: %s\n\n", update.Index, sub, data)
 		case time.Since(lastSent) > liveKeepAliveInterval:
 			lastSent = time.Now()
@@ -101,8 +102,8 @@ func (h *Handler) serveLive(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// sendTickets sends a page by what it logs in at each other master, should this one be lost. There the
-// browser has no session.
+// sendTickets sends the page a login ticket for each other master, for use if this master fails.
+// The browser has no login at the other masters.
 func (h *Handler) sendTickets(w http.ResponseWriter, r *http.Request) {
 	caller := auth.FromContext(r.Context())
 	if isProxied(r) || caller == nil || !caller.HasBrowserSession() {
@@ -114,11 +115,12 @@ func (h *Handler) sendTickets(w http.ResponseWriter, r *http.Request) {
 			tickets[m.HTTP] = h.logins.Ticket(caller, m.Name)
 		}
 	}
-	data, _ := json.Marshal(tickets)                            // it always encodes
-	_, _ = fmt.Fprintf(w, "event: tickets\ndata: %s\n\n", data) // Flush has the error
+	data, _ := json.Marshal(tickets)                            // cannot fail for a map of strings
+	_, _ = fmt.Fprintf(w, "event: tickets\ndata: %s\n\n", data) // Flush reports any error
 }
 
-// awaitIndex waits until this master shows what the page has seen elsewhere.
+// awaitIndex waits, for up to awaitIndexTimeout, until this master has applied the log index in id.
+// id has the form INDEX or INDEX.SUB.
 func (h *Handler) awaitIndex(ctx context.Context, id string) {
 	index, err := strconv.ParseUint(strings.SplitN(id, ".", 2)[0], 10, 64)
 	if err != nil {
@@ -126,6 +128,6 @@ func (h *Handler) awaitIndex(ctx context.Context, id string) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, awaitIndexTimeout)
 	defer cancel()
-	// After that the page gets what there is: the event has its age.
+	// After a timeout the page gets the older state, whose index tells how old it is.
 	_, _ = viewerScope(ctx, rights.Watch).Read(ctx, h.cfg.Node, index, func(stateview.View) {})
 }

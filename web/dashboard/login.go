@@ -15,15 +15,15 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-// loginPage is for who is not let in. It tells nothing of the cluster.
+// loginPage is the page for unauthenticated users. It reveals nothing about the cluster.
 type loginPage struct {
 	Root, Static string
-	To           string // the page that was asked for
-	Master       string // its address, to ask for a code; "" behind a proxy
-	Why          string // nobody is let in
+	To           string // the page that the user requested
+	Master       string // the master's address, for requesting a code; "" behind a proxy
+	Why          string // why access was denied
 	Done         string
-	Warning      string // with Done: trouble at the provider; the page then waits to be read
-	Form         bool   // it asks for a code
+	Warning      string // with Done: a failure of the provider, which stops the automatic redirect
+	Form         bool   // the page asks for a code
 	CLI          bool   // the sign-in is for taskraft login
 	SignIn       []signInLink
 	// After a sign-in, one of these is set.
@@ -32,25 +32,25 @@ type loginPage struct {
 	Public string // with Paste: the URL of the masters
 }
 
-// AskToLogIn answers who may not see a page by one to log in.
+// AskToLogIn responds with the login page to a request that was rejected with p.
 func (h *Handler) AskToLogIn(w http.ResponseWriter, r *http.Request, p problem.Problem) {
 	h.setSecurityHeaders(w, r)
 	v := loginPage{To: "/ui/", Why: p.Detail}
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
 		v.To = r.URL.RequestURI()
 	}
-	if p.Reason == reason.NoClusterKey { // that nobody has logged in yet needs no reason
+	if p.Reason == reason.NoClusterKey { // not being logged in yet needs no explanation
 		v.Why = ""
 	}
 	if p.Status == http.StatusServiceUnavailable && r.Method == http.MethodGet {
-		w.Header().Set("Refresh", "2") // the login may well be valid
+		w.Header().Set("Refresh", "2") // the login may be valid, so try again
 	}
 	h.showLogin(w, r, p.Status, v)
 }
 
 func (h *Handler) showLogin(w http.ResponseWriter, r *http.Request, status int, v loginPage) {
 	v.Root, v.Static = relativeRoot(r), "ui/static/"+staticAssets.version
-	if v.To != "" && r.Header.Get(auth.UIHeader) == "" { // the browser of taskraft ui has nothing to log in with
+	if v.To != "" && r.Header.Get(auth.UIHeader) == "" { // a browser behind taskraft ui cannot log in itself
 		v.Form, v.CLI, v.SignIn = v.To != cliLoginPath, v.To == cliLoginPath, h.signInLinks(v.To)
 	}
 	if !isProxied(r) {
@@ -64,11 +64,11 @@ func (h *Handler) showLogin(w http.ResponseWriter, r *http.Request, status int, 
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(status)
-	_, _ = w.Write(buf.Bytes()) // the browser is gone: the error is of no use
+	_, _ = w.Write(buf.Bytes()) // fails only if the browser has disconnected
 }
 
 func (h *Handler) serveLoginForm(w http.ResponseWriter, r *http.Request) {
-	if caller := auth.FromContext(r.Context()); caller != nil && caller.IsAnonymous() && len(h.cfg.SignIn.Issuers()) == 0 { // nobody has to
+	if caller := auth.FromContext(r.Context()); caller != nil && caller.IsAnonymous() && len(h.cfg.SignIn.Issuers()) == 0 { // the cluster requires no login
 		redirect(w, r, "/ui/")
 		return
 	}
@@ -79,7 +79,8 @@ func (h *Handler) serveLoginForm(w http.ResponseWriter, r *http.Request) {
 	h.showLogin(w, r, http.StatusOK, v)
 }
 
-// handleLogin gives a browser a session for a code, or for what it brings from another master.
+// handleLogin gives a browser a session cookie in exchange for a login code, or for a ticket from
+// another master.
 func (h *Handler) handleLogin(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, 8<<10)
 	if err := r.ParseForm(); err != nil {
@@ -119,7 +120,7 @@ func (h *Handler) sessionCookie(value string, expiry time.Time) *http.Cookie {
 	}
 }
 
-// handleLoginCode answers taskraft ui --code.
+// handleLoginCode issues a login code for taskraft ui --code.
 func (h *Handler) handleLoginCode(w http.ResponseWriter, r *http.Request) {
 	caller := auth.FromContext(r.Context())
 	err := h.cfg.Callers.Authorize(caller, rights.Watch, auth.AnyQueue)
@@ -136,10 +137,10 @@ func (h *Handler) handleLoginCode(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(map[string]string{"code": code}) // the client is gone: the error is of no use
+	_ = json.NewEncoder(w).Encode(map[string]string{"code": code}) // fails only if the client has disconnected
 }
 
-// authErrorStatus is the HTTP status of a failed login.
+// authErrorStatus returns the HTTP status for an authentication error.
 func authErrorStatus(err error) int {
 	if auth.IsTemporary(err) {
 		return http.StatusServiceUnavailable
@@ -147,7 +148,7 @@ func authErrorStatus(err error) int {
 	return http.StatusForbidden
 }
 
-// remoteAddr returns where a request comes from.
+// remoteAddr returns the client address of a request, or nil if it cannot be parsed.
 func remoteAddr(r *http.Request) net.Addr {
 	at, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil {

@@ -9,23 +9,24 @@ import (
 	"github.com/taskraft/taskraft/rpc/stateview"
 )
 
-// maxScannedNames is how many names of one kind are compared with a text.
+// maxScannedNames limits how many objects of one category, such as queues, a scan of their names
+// reads.
 const maxScannedNames = 10_000
 
-// searcher searches for one text.
+// searcher runs one search.
 type searcher struct {
 	h         *Handler
 	r         *http.Request
-	text      string // without the word before it
-	lowerText string // in small letters
-	category  string // the kind that the text names, as in "task 12"; "": any
+	text      string // without the category prefix
+	lowerText string
+	category  string // the prefix, as in "task 12"; "" searches all categories
 	notices   []string
 
-	continueURL       string // the page on which a search that ran out of time continues
-	continueOutputURL string // the same for the search in output
+	continueURL       string // continues a search that timed out
+	continueOutputURL string // continues the search in output
 }
 
-// searchCategories are the kinds of things with which a text may begin.
+// searchCategories are the words that a search text may start with, to search only that category.
 var searchCategories = []string{"task", "batch", "queue", "worker", "schedule", "master", "token", "broadcast"}
 
 func newSearcher(h *Handler, r *http.Request, text string) *searcher {
@@ -40,8 +41,8 @@ func newSearcher(h *Handler, r *http.Request, text string) *searcher {
 	return s
 }
 
-// searchAll returns what matches: what the text names if there is such a thing, and otherwise what
-// contains it.
+// searchAll returns the tasks and batches that the text identifies by id or key. If there are none,
+// it returns everything whose name or contents contain the text.
 func (s *searcher) searchAll() []searchGroup {
 	var ids []searchGroup
 	s.readState(func(m stateview.View) { ids = []searchGroup{s.findTasksByID(m), s.findBatchByID(m)} })
@@ -70,7 +71,7 @@ func (s *searcher) wantsCategory(category string) bool {
 	return s.category == "" || s.category == category
 }
 
-// add adds a thing if its name contains the text, and reports whether there is room for more.
+// add adds a result if name contains the search text. It returns false once the group is full.
 func (g *searchGroup) add(s *searcher, to, name, note string) bool {
 	exact := strings.EqualFold(name, s.text)
 	if !exact && !strings.Contains(strings.ToLower(name), s.lowerText) {
@@ -89,7 +90,8 @@ func (g *searchGroup) add(s *searcher, to, name, note string) bool {
 	return true
 }
 
-// findTasksByID looks for a task by its id, request id and unique key, each by an index.
+// findTasksByID looks the text up as a task id, a request id and a unique key. Each lookup uses an
+// index.
 func (s *searcher) findTasksByID(m stateview.View) searchGroup {
 	g := searchGroup{Title: "Tasks"}
 	if !s.wantsCategory("task") && !s.wantsCategory("broadcast") {

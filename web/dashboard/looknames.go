@@ -87,14 +87,14 @@ func (s *searcher) findTokens() searchGroup {
 	return g
 }
 
-// findLabelsAndKinds are those of tasks with a label or of a kind. Whole ones are counted by an index; parts are
-// looked for among those of the newest tasks.
+// findLabelsAndKinds returns links to the tasks that have a matching label or kind. An index finds
+// exact matches. Partial matches are found only among the labels and kinds of the newest tasks.
 func (s *searcher) findLabelsAndKinds(m stateview.View) searchGroup {
 	g := searchGroup{Title: "Tasks with this label or kind"}
 	seen := make(map[string]bool)
 	addList := func(name, value string, f *fsmpb.TaskFilter, exact bool) {
 		to := pageURL("ui/tasks", map[string][]string{name: {value}})
-		if seen[to] { // counting takes longer the more tasks there are
+		if seen[to] { // count each list only once, because the cost grows with the number of tasks
 			return
 		}
 		if len(g.Items) == maxResultsPerGroup {

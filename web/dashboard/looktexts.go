@@ -15,14 +15,15 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-// findErrors finds errors by their title or their example. What varies within one group, such as a number, may differ.
+// findErrors finds errors by their title or their example's message. It also normalizes the text
+// like a title, so that the parts that vary within a group, such as numbers, need not match.
 func (s *searcher) findErrors() searchGroup {
 	g := searchGroup{Title: "Errors"}
 	normalized := strings.ToLower(traceback.Title(s.text))
 	all := s.h.listCauses(s.r.Context(), "")
 	slices.SortFunc(all, causeOrders[0].compare)
 	for _, c := range all {
-		if c.Dead == 0 && c.Failures == 1 { // contents finds its one task
+		if c.Dead == 0 && c.Failures == 1 { // findInContents finds the only task with this error
 			continue
 		}
 		title := strings.ToLower(c.Title)
@@ -42,8 +43,8 @@ func (s *searcher) findErrors() searchGroup {
 	return g
 }
 
-// findInContents searches the tasks, then the archive, and the stored output. The API limits the time of each
-// search, and leaves out what the viewer may not read.
+// findInContents searches the contents of tasks, including archived ones, and the stored output.
+// The API limits the duration of each search, and omits what the viewer may not read.
 func (s *searcher) findInContents() []searchGroup {
 	tasks := searchGroup{Title: "In payloads, results and errors", All: pageURL("ui/tasks", url.Values{"text": {s.text}})}
 	var output searchGroup
@@ -66,7 +67,8 @@ func (s *searcher) findInContents() []searchGroup {
 	return []searchGroup{tasks, output}
 }
 
-// findInOutput searches the stored output from a page token. It lists the first matching line of each attempt.
+// findInOutput searches the stored output, starting at a page token. It lists the first matching
+// line of each attempt.
 func (s *searcher) findInOutput(token string) searchGroup {
 	g := searchGroup{Title: "In output"}
 	resp, err := s.h.tasks.SearchOutput(s.r.Context(), &taskraftv1.SearchOutputRequest{
@@ -94,7 +96,8 @@ func (s *searcher) findInOutput(token string) searchGroup {
 	return g
 }
 
-// addWarning reports why matches may be missing. Both searches read the archive, and may give the same reason.
+// addWarning adds a notice that matches may be missing. It drops duplicates, because the searches
+// of tasks and of output both read the archive, and may return the same warning.
 func (s *searcher) addWarning(message string) {
 	if message != "" && !slices.Contains(s.notices, capitalize(message)) {
 		s.notices = append(s.notices, capitalize(message))
@@ -113,11 +116,12 @@ func newTaskResult(id uint64, note, quote string) searchResult {
 	return searchResult{To: fmt.Sprint("ui/tasks/", id), Text: fmt.Sprint("task ", id), Note: note, Quote: quote, inContent: true, task: id}
 }
 
-// excerpt returns the surroundings of the first occurrence in these texts.
+// excerpt returns the text around the first match in texts, or "".
 func (s *searcher) excerpt(texts ...string) string {
 	const before = 40
 	for _, text := range texts {
-		at := min(strings.Index(strings.ToLower(text), s.lowerText), len(text)-1) // a letter may be longer in lower case
+		// clamp the offset, because a letter may be longer in lower case
+		at := min(strings.Index(strings.ToLower(text), s.lowerText), len(text)-1)
 		if at < 0 {
 			continue
 		}

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// The states of tasks that can be cancelled, changed and retried.
+// The states in which a task can be cancelled, changed and retried, respectively.
 var (
 	unfinishedStates = []string{"SCHEDULED", "READY", "RUNNING", "STOPPING"}
 	waitingStates    = []string{"SCHEDULED", "READY"}
@@ -31,7 +31,7 @@ func (p *taskListPage) Bulk() (out []bulkAction) {
 		}
 	}
 	switch {
-	case f.DeadQuery() != "" && (p.counts == nil || p.counts["DEAD"] > 0): // this works below feature level 4 too
+	case f.DeadQuery() != "" && (p.counts == nil || p.counts["DEAD"] > 0): // unlike filter.again, this also works below feature level 4
 		out = append(out, bulkAction{"filter.retry", "Retry all that match", f.DeadQuery()})
 	case len(f.States) == 0:
 		add("filter.again", "Retry all that failed", "DEAD")
@@ -44,7 +44,8 @@ func (p *taskListPage) Bulk() (out []bulkAction) {
 	return out
 }
 
-// withStates is the filter with other states, for a bulk action.
+// withStates returns the filter in the API's syntax, for a bulk action: with its states replaced,
+// and without the term "archived".
 func (f *taskFilter) withStates(states []string) string {
 	narrow := *f
 	narrow.States = states
@@ -52,14 +53,15 @@ func (f *taskFilter) withStates(states []string) string {
 	return narrow.String()
 }
 
-// Queue is the one that the filter names, and else stands for all.
+// Queue returns the queue that the filter selects, or "*" for all queues.
 func (f *taskFilter) Queue() string { return cmp.Or(f.value("queue"), "*") }
 
-// deadFilterFields are the fields by which dead tasks are retried together, by their names there.
+// deadFilterFields maps the filter fields that a bulk retry of dead tasks supports to their names
+// in that API call.
 var deadFilterFields = map[string]string{"queue": "queue", "kind": "kind", "error": "group"}
 
-// DeadQuery names the dead tasks of the filter for the action that retries them; "" if it asks for others
-// or for more than that action knows.
+// DeadQuery returns the filter as the target of the action filter.retry. It returns "" if the
+// filter selects other states than DEAD, or uses a field that the action does not support.
 func (f *taskFilter) DeadQuery() string {
 	if !slices.Equal(f.States, []string{"DEAD"}) {
 		return ""

@@ -6,19 +6,20 @@ import (
 	"github.com/taskraft/taskraft/internal/explain/findings"
 )
 
-// findingImpact is what a finding means for the tasks, and where one can act.
+// findingImpact explains what a health finding means for tasks, and links to the page where a user
+// can act on it.
 type findingImpact struct {
-	rank                           int // the worst have the lowest
+	rank                           int // lower is more severe
 	explanation, linkURL, linkText string
 }
 
-// The ranks.
+// The ranks of findings, the most severe first.
 const (
-	rankOutage        = iota // nothing goes on
-	rankPartialOutage        // new tasks are refused, or some may be lost
-	rankNoRedundancy         // another fault may stop all
+	rankOutage        = iota // no task makes progress
+	rankPartialOutage        // new tasks are rejected, or tasks may be lost
+	rankNoRedundancy         // one more fault may cause an outage
 	rankDegraded             // something does not work as it should
-	rankTasksWaiting         // tasks wait for somebody
+	rankTasksWaiting         // tasks are waiting for a worker
 	rankInformational        // everything works
 )
 
@@ -65,7 +66,7 @@ var impactByCheck = map[string]findingImpact{
 	"versions":         {rankInformational, "The cluster works normally. New features may be unavailable until all masters are upgraded.", clusterPath, clusterLinkText},
 	"level":            {rankInformational, "New features are unavailable until you finalize the upgrade. After that, you cannot roll back.", clusterPath, clusterLinkText},
 	"security":         {rankDegraded, "Plaintext clients bypass authentication until the cluster requires TLS.", clusterPath, clusterLinkText},
-	"workers":          {rankDegraded, "The worker is disconnected from the leader.", "ui/workers/", "View worker"}, // and its id
+	"workers":          {rankDegraded, "The worker is disconnected from the leader.", "ui/workers/", "View worker"}, // lookupImpact appends the worker's id
 }
 
 func lookupImpact(f findings.Finding) findingImpact {

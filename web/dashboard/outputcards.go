@@ -14,43 +14,45 @@ import (
 )
 
 const (
-	maxOutputCards  = 5        // at a time; the timeline links to all
-	outputCardBytes = 32 << 10 // bytes of one attempt at a time
+	maxOutputCards  = 5        // per page; the timeline links to all attempts
+	outputCardBytes = 32 << 10 // the output that one card shows
 )
 
-// outputCards is the output of a task, attempt by attempt.
+// outputCards is the output section of a task's page, with one card for each attempt.
 type outputCards struct {
 	Cards []*outputCard     // newest first
-	Links map[uint64]string // to every attempt that has output, by its fence
-	Older string            // the address of attempts that have no card
+	Links map[uint64]string // the URL for each attempt with output, by fencing token
+	Older string            // the URL of the older attempts that have no card
 	Fault string
 }
 
-// outputCard is a part of one attempt's output: its end, unless the address selects another.
+// outputCard shows a part of one attempt's output. That is the end of the output, unless the URL
+// selects an offset.
 type outputCard struct {
 	*taskraftv1.AttemptOutput
 	Title, Outcome, Worker, Note string
 	Folded, Open                 []styledText
 	Stderr                       bool   // some of the lines are standard error
-	Download                     string // an address without its last word: output, stdout or stderr
-	First, Earlier, Later, Last  string // the addresses of other parts
+	Download                     string // a URL prefix; append "output", "stdout" or "stderr"
+	First, Earlier, Later, Last  string // the URLs of other parts of the output
 }
 
-// styledText is text with one look. Class has the words err, gap and hit.
+// styledText is a run of output with one style. Class may contain the CSS classes err, gap and hit.
 type styledText struct{ Class, Text string }
 
-// outputCardURL is the address of an attempt's card, with more parameters.
+// outputCardURL returns the URL of an attempt's card. params is appended to its query.
 func outputCardURL(id, fence uint64, params string) string {
 	return fmt.Sprintf("ui/tasks/%d?fence=%d%s#output-%[2]d", id, fence, params)
 }
 
-// loadOutputCards reads the output of the newest attempts, or of those around the one that the address selects.
+// loadOutputCards reads the output of the newest attempts, or of the page of attempts that contains
+// the one that the URL selects.
 func (h *Handler) loadOutputCards(r *http.Request, t *taskraftv1.Task) (out outputCards) {
 	if t.GetAttempts() == 0 && len(t.GetEnded()) == 0 {
 		return out
 	}
 	reader, query := h.newOutputReader(r, t), r.URL.Query()
-	selected, _ := strconv.ParseUint(query.Get("fence"), 10, 64) // anything else selects none
+	selected, _ := strconv.ParseUint(query.Get("fence"), 10, 64) // an invalid value selects no attempt
 	list, err := reader.readPage(0, 0, 1, "")
 	attempts := slices.DeleteFunc(list.GetAttempts(), func(a *taskraftv1.AttemptOutput) bool { return a.GetSize() == 0 })
 	slices.Reverse(attempts)
@@ -81,7 +83,8 @@ func (h *Handler) loadOutputCards(r *http.Request, t *taskraftv1.Task) (out outp
 	return out
 }
 
-// hasCompleteLastAttempt reports whether a card has all the output of the task's last attempt.
+// hasCompleteLastAttempt reports whether the first card belongs to the task's last attempt, and
+// that attempt's stored output is complete.
 func (o outputCards) hasCompleteLastAttempt(t *taskraftv1.Task) bool {
 	return len(o.Cards) > 0 && o.Cards[0].GetFence() == lastFence(t) && o.Cards[0].GetComplete()
 }
@@ -97,7 +100,7 @@ func newOutputCard(t *taskraftv1.Task, a *taskraftv1.AttemptOutput) *outputCard 
 	c := &outputCard{AttemptOutput: a, Title: "Output of an earlier attempt", Download: fmt.Sprintf("ui/output/%d/%d/", t.GetId(), a.GetFence())}
 	switch {
 	case a.GetAttempt() == 0:
-	case tasklife.IsWorkflow(t): // its attempts also end at waits
+	case tasklife.IsWorkflow(t): // a workflow also starts a new attempt after each wait
 		c.Title = fmt.Sprint("Output of run ", a.GetAttempt())
 	default:
 		c.Title = fmt.Sprint("Output of attempt ", a.GetAttempt())
@@ -116,10 +119,11 @@ func newOutputCard(t *taskraftv1.Task, a *taskraftv1.AttemptOutput) *outputCard 
 	return c
 }
 
-// read fills the card from an offset. It highlights the lines that contain mark, and may fold all but the last lines.
+// read fills the card with the output from an offset. It highlights the lines that contain mark. If
+// fold is set, it collapses all but the last lines of a long text.
 func (c *outputCard) read(reader *outputReader, from uint64, mark string, fold bool) error {
 	var lines []styledText
-	var text []byte // of one stream, without a gap: chunks may split characters and lines
+	var text []byte // contiguous bytes of one stream; buffered because chunks may split characters and lines
 	position, remaining, stderr := from, outputCardBytes, false
 	skipTo := func(offset uint64) {
 		lines, text = appendLines(lines, text, stderr, mark), nil
@@ -180,7 +184,7 @@ func appendLines(lines []styledText, text []byte, stderr bool, mark string) []st
 	return lines
 }
 
-// mergeStyledText joins the neighbours that look the same.
+// mergeStyledText merges adjacent lines that have the same style.
 func mergeStyledText(lines []styledText) (out []styledText) {
 	var text strings.Builder
 	for i, line := range lines {

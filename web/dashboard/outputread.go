@@ -13,7 +13,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// leaderOutputTimeout is how long a page waits for the leader's output before it shows this master's copy.
+// leaderOutputTimeout is how long a page waits for the leader's output before it falls back to this
+// master's copy.
 const leaderOutputTimeout = 3 * time.Second
 
 // outputReader reads one task's output with the viewer's permissions.
@@ -21,14 +22,14 @@ type outputReader struct {
 	h         *Handler
 	r         *http.Request
 	id        uint64
-	tryLeader bool // the leader may have output that this master lacks
+	tryLeader bool // the leader may have output that has not reached this master
 }
 
 func (h *Handler) newOutputReader(r *http.Request, t *taskraftv1.Task) *outputReader {
 	return &outputReader{h: h, r: r, id: t.GetId(), tryLeader: h.leaderMayHaveOutput(t)}
 }
 
-// readPage reads up to size bytes from an offset. Fence 0 selects all attempts.
+// readPage reads up to size bytes from an offset. A fence of 0 selects all attempts.
 func (o *outputReader) readPage(fence, offset uint64, size int32, token string) (*taskraftv1.ReadOutputResponse, error) {
 	if o.tryLeader {
 		ctx, cancel := context.WithTimeout(o.r.Context(), leaderOutputTimeout)

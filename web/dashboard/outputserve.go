@@ -11,12 +11,13 @@ import (
 )
 
 const (
-	outputPageBytes    = 1 << 20  // bytes
-	maxOutputScanBytes = 64 << 20 // bytes of an attempt in which a line is looked for
-	contextLines       = 5        // that are shown before it
+	outputPageBytes    = 1 << 20  // the size of one read
+	maxOutputScanBytes = 64 << 20 // how much of an attempt's output locate searches
+	contextLines       = 5        // lines shown before a match
 )
 
-// serveAttemptOutput serves an attempt's output as a file, or leads to the first line that contains a text.
+// serveAttemptOutput serves an attempt's output as a file, or redirects to the first line that
+// contains a text.
 func (h *Handler) serveAttemptOutput(w http.ResponseWriter, r *http.Request) {
 	t, err := h.getTask(r.Context(), pathTaskID(r))
 	fence, _ := strconv.ParseUint(r.PathValue("fence"), 10, 64)
@@ -64,18 +65,19 @@ func (o *outputReader) download(w http.ResponseWriter, fence uint64, part string
 		}
 		skipTo(c.GetOffset())
 		if at = chunkEnd(c); part == "output" || isStderr(c) == (part == "stderr") {
-			_, _ = w.Write(c.GetData()) // if the browser is gone, the next read fails
+			_, _ = w.Write(c.GetData()) // if the browser has disconnected, the next read fails
 		}
 	}
 	skipTo(attempt.GetSize())
 	return nil
 }
 
-// locate returns the offset of a line shortly before the first one that contains a text, in any case.
+// locate finds the first occurrence of text in an attempt's output, ignoring case. It returns the
+// offset of a line shortly before the match.
 func (o *outputReader) locate(fence uint64, text string) (offset uint64, found bool) {
-	const overlap = 2 << 10 // more than a text that is searched for
+	const overlap = 2 << 10 // longer than a search text, so that a match can span chunks
 	wanted := bytes.ToLower([]byte(text))
-	var window []byte // begins at offset
+	var window []byte // starts at offset
 	scanned := 0
 	for c, err := range o.chunks(fence, 0, outputPageBytes) {
 		if err != nil || scanned > maxOutputScanBytes {
@@ -86,7 +88,8 @@ func (o *outputReader) locate(fence uint64, text string) (offset uint64, found b
 		}
 		window = append(window[max(len(window)-overlap, 0):], c.GetData()...)
 		offset, scanned = chunkEnd(c)-uint64(len(window)), scanned+len(window)
-		at := min(bytes.Index(bytes.ToLower(window), wanted), len(window)) // a letter may be longer in lower case
+		// clamp the offset, because a letter may be longer in lower case
+		at := min(bytes.Index(bytes.ToLower(window), wanted), len(window))
 		if at < 0 {
 			continue
 		}

@@ -17,7 +17,7 @@ const (
 	stale             = taskraftv1.Consistency_STALE
 )
 
-// overviewPage is the first page.
+// overviewPage is the dashboard's start page.
 type overviewPage struct {
 	Status   cluster.Status
 	Members  []memberView
@@ -25,16 +25,17 @@ type overviewPage struct {
 	Sessions int
 	Slots    int
 	Oldest   string
-	Queues   []*taskraftv1.Queue // the busiest
+	Queues   []*taskraftv1.Queue // the busiest queues
 	Charts   *chartPanel
 	Errors   *errorList
 }
 
-// memberView is a master with what it lags behind.
+// memberView is a master, with the number of entries by which it lags behind the most advanced
+// master.
 type memberView struct {
 	cluster.Member
 	Behind uint64
-	Page   string // its dashboard
+	Page   string // the URL of its dashboard
 }
 
 func (h *Handler) memberViews(r *http.Request) []memberView {
@@ -108,12 +109,12 @@ func (h *Handler) loadQueueList(r *http.Request) (string, any, error) {
 	return "Queues", queues, err
 }
 
-// queuePage is one queue and its newest tasks.
+// queuePage is the page of one queue, with its newest tasks.
 type queuePage struct {
 	*taskraftv1.Queue
 	Tasks   []*taskraftv1.Task
-	Workers []string // that serve it
-	Others  int      // more of them
+	Workers []string // the workers that serve the queue
+	Others  int      // the number of further workers
 	Options []settingRow
 	Charts  *chartPanel
 	Errors  *errorList

@@ -11,30 +11,30 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-const maxPipelineTasks = 40 // tasks
+const maxPipelineTasks = 40
 
-// Sizes of a pipeline's drawing, in pixels. The template has the size of a box too.
+// The dimensions of a pipeline's drawing, in pixels. The template repeats the size of a box.
 const (
 	boxWidth, boxHeight = 180, 46
 	columnGap, rowGap   = 48, 14
 )
 
-// pipelineGraph is the tasks that are connected to one by dependencies, from left to right.
+// pipelineGraph is the drawing of the dependency graph around a task, from left to right.
 type pipelineGraph struct {
 	Width, Height int
 	Boxes         []pipelineBox
 	Edges         []string // SVG paths
-	Cut           bool     // it has more tasks
+	Cut           bool     // the graph has more tasks than are drawn
 }
 
-// pipelineBox is a task of a pipeline.
+// pipelineBox is one task of a pipelineGraph.
 type pipelineBox struct {
 	taskNode
 	X, Y int
 	Self bool
 }
 
-// Label is the task's name, cut to the width of the box.
+// Label returns the task's name, truncated to the width of the box.
 func (b pipelineBox) Label() string {
 	const maxRunes = 22
 	if utf8.RuneCountInString(b.Name) > maxRunes {
@@ -43,7 +43,8 @@ func (b pipelineBox) Label() string {
 	return b.Name
 }
 
-// loadPipeline returns nil for a task that is connected to fewer than two others.
+// loadPipeline returns the dependency graph around a task, or nil if the task is connected to fewer
+// than two others.
 func (h *Handler) loadPipeline(ctx context.Context, t *taskraftv1.Task, r *taskRelations) (p *pipelineGraph) {
 	if len(t.GetSpec().GetAfter()) == 0 && !slices.ContainsFunc(r.After, func(g relationGroup) bool { return g.Title == "Dependents" }) {
 		return nil
@@ -60,8 +61,9 @@ func (h *Handler) loadPipeline(ctx context.Context, t *taskraftv1.Task, r *taskR
 	return p
 }
 
-// findConnectedTasks returns the tasks nearest to one in the graph of dependencies, by id, with their parents.
-// Only waiting dependents are indexed, so the others are looked for among nearby ids.
+// findConnectedTasks searches the dependency graph breadth first from a task. It returns the sorted
+// ids of the nearest tasks, and the dependencies of each. Only waiting dependents are indexed, so
+// it scans nearby ids for the other dependents.
 func findConnectedTasks(m stateview.View, id uint64) (ids []uint64, parents map[uint64][]uint64, truncated bool) {
 	children := make(map[uint64][]uint64)
 	parentsOf := func(t *fsm.Task) (out []uint64) {
@@ -100,7 +102,8 @@ func findConnectedTasks(m stateview.View, id uint64) (ids []uint64, parents map[
 	return ids, parents, truncated
 }
 
-// layOutPipeline puts each task in the column after its last parent, and centres the columns.
+// layOutPipeline puts each task in the column after its last dependency, and centres the columns
+// vertically.
 func layOutPipeline(ids []uint64, parents map[uint64][]uint64, describe func(uint64) taskNode) *pipelineGraph {
 	columns := make([]int, len(ids))
 	var edges [][2]int
@@ -111,7 +114,7 @@ func layOutPipeline(ids []uint64, parents map[uint64][]uint64, describe func(uin
 			}
 		}
 	}
-	for range ids { // no path is longer
+	for range ids { // no path has more edges than there are tasks
 		for _, e := range edges {
 			columns[e[1]] = max(columns[e[1]], columns[e[0]]+1)
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// commandResult is the result of a task of the kind command.
+// commandResult is the result of a task of the kind "command".
 type commandResult struct {
 	ExitCode      *int    `json:"exit_code"`
 	Signal        string  `json:"signal"`
@@ -23,7 +23,8 @@ type commandResult struct {
 	DurationMS    int64   `json:"duration_ms"`
 }
 
-// parseCommandResult reads the result of a program, nil if it is none.
+// parseCommandResult decodes the result of a command task. It returns nil for any other task or
+// result.
 func parseCommandResult(t *taskraftv1.Task, result []byte) *commandResult {
 	p := new(commandResult)
 	if t.GetSpec().GetKind() != "command" || json.Unmarshal(result, p) != nil || p.ExitCode == nil || p.Stdout == nil {
@@ -46,7 +47,7 @@ func (p *commandResult) stderr() []byte {
 	return []byte(p.Stderr)
 }
 
-// exitSummary says how the program ended.
+// exitSummary describes the command's exit code, signal and duration.
 func (p *commandResult) exitSummary() string {
 	how := fmt.Sprintf("exit code %d", *p.ExitCode)
 	if p.Signal != "" {
@@ -55,7 +56,8 @@ func (p *commandResult) exitSummary() string {
 	return how + " after " + formatDuration(time.Duration(p.DurationMS)*time.Millisecond)
 }
 
-// textBlocks are the two streams; one that was not used is left out.
+// textBlocks returns the command's standard error and standard output, omitting a stream that is
+// empty.
 func (p *commandResult) textBlocks() []*textBlock {
 	var out []*textBlock
 	for _, s := range []struct {
@@ -76,7 +78,7 @@ func (p *commandResult) textBlocks() []*textBlock {
 		out = append(out, &textBlock{Title: "Output"})
 	}
 	if *p.ExitCode == 0 {
-		slices.Reverse(out) // its errors were none
+		slices.Reverse(out) // after a success, show standard output first
 	}
 	out[0].Note = strings.TrimSuffix(p.exitSummary()+". "+out[0].Note, ". ")
 	return out

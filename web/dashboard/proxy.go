@@ -6,20 +6,20 @@ import (
 	"strings"
 )
 
-// relativeRoot is the way from a page to where /ui/ begins. Links are relative to it, so that
-// they stay below whatever path a proxy shows the dashboard under.
+// relativeRoot returns the relative path from a page to the parent of /ui/. All links are relative
+// to it, so that they work under whatever path prefix a proxy serves the dashboard.
 func relativeRoot(r *http.Request) string {
 	return strings.Repeat("../", max(strings.Count(r.URL.EscapedPath(), "/")-1, 0))
 }
 
-// redirect sends the browser to another page, by a link of the same kind.
+// redirect sends the browser to another page, with a URL that is relative like all links.
 func redirect(w http.ResponseWriter, r *http.Request, path string) {
 	w.Header().Set("Location", relativeRoot(r)+strings.TrimPrefix(path, "/"))
 	w.WriteHeader(http.StatusSeeOther)
 }
 
-// isSecureContext reports whether the browser has the page over TLS or loopback. Elsewhere it
-// ignores some headers, with an error in its console.
+// isSecureContext reports whether the browser has loaded the page over TLS or from loopback.
+// Otherwise the browser ignores some security headers, and logs an error in its console.
 func isSecureContext(r *http.Request) bool {
 	host, _, err := net.SplitHostPort(r.Host)
 	if err != nil {
@@ -30,7 +30,7 @@ func isSecureContext(r *http.Request) bool {
 	return r.TLS != nil && !isProxied(r) || loopback && !isProxied(r) || strings.EqualFold(r.Header.Get("X-Forwarded-Proto"), "https")
 }
 
-// urlScheme is how the addresses of the other masters begin: they speak TLS if this one does.
+// urlScheme returns the scheme for URLs of the other masters, which use TLS if this master does.
 func urlScheme(r *http.Request) string {
 	if r.TLS != nil {
 		return "https://"
@@ -38,8 +38,8 @@ func urlScheme(r *http.Request) string {
 	return "http://"
 }
 
-// isProxied reports whether the browser sees a proxy. The proxy finds another master when
-// this one is lost; the browser may not reach any.
+// isProxied reports whether a request came through a proxy. The proxy then handles failover, and
+// the browser may be unable to reach any master directly.
 func isProxied(r *http.Request) bool {
 	for _, h := range []string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Prefix", "Via"} {
 		if r.Header.Get(h) != "" {

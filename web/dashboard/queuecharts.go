@@ -45,7 +45,8 @@ func (h *Handler) drawQueue(scope stateview.Scope, span *timeSpan, queue string,
 
 var noAttempts history.Attempts
 
-// queueAttempts returns a queue's attempts in a step. The caller must not change them.
+// queueAttempts returns the statistics of a queue's attempts in a time step. The result is never
+// nil, and the caller must not modify it.
 func queueAttempts(s *history.Step, queue string) *history.Attempts {
 	if a := s.Queue(queue).Attempts; a != nil {
 		return a
@@ -53,7 +54,7 @@ func queueAttempts(s *history.Step, queue string) *history.Attempts {
 	return &noAttempts
 }
 
-// percentileChart charts the median and two high percentiles of durations, in a unit that suits them.
+// percentileChart charts the median, p95 and p99 of durations, in milliseconds or seconds.
 func (t *stepSeries) percentileChart(id, title string, histogram func(*history.Step) *history.Histogram) *chart.Lines {
 	quantile := func(q float64, unit time.Duration) []float64 {
 		return t.values(func(s *history.Step) float64 {

@@ -14,10 +14,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// settingRow is a setting of a queue that somebody has made.
+// settingRow is the name and formatted value of a setting.
 type settingRow struct{ Name, Value string }
 
-// maxListedWorkers is how many workers a queue's page names.
+// maxListedWorkers is the number of workers that a queue's page lists.
 const maxListedWorkers = 50
 
 func (h *Handler) newQueuePage(ctx context.Context, q *taskraftv1.Queue, tasks []*taskraftv1.Task) *queuePage {
@@ -36,7 +36,7 @@ func (h *Handler) newQueuePage(ctx context.Context, q *taskraftv1.Queue, tasks [
 	return p
 }
 
-// describeQueueSettings are the settings that differ from the cluster's, in words.
+// describeQueueSettings returns the settings in which a queue overrides the cluster's defaults.
 func describeQueueSettings(s *taskraftv1.QueueSettings) (out []settingRow) {
 	addCount := func(name string, set bool, n any) {
 		if set {
@@ -103,7 +103,7 @@ func describeQueueSettings(s *taskraftv1.QueueSettings) (out []settingRow) {
 	return out
 }
 
-// formatWeights says by which weights concurrency keys take turns, the greatest first.
+// formatWeights describes the fair scheduling weights of concurrency keys, the largest first.
 func formatWeights(weights map[string]uint32) string {
 	if len(weights) == 0 {
 		return "equal weights"

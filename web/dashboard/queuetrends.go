@@ -12,18 +12,20 @@ import (
 	"github.com/taskraft/taskraft/web/history"
 )
 
-// trendWindows are searched for rises, the finest first. Both numbers are seconds.
+// trendWindows are the time windows that are searched for rises, the finest first. length and step
+// are in seconds.
 var trendWindows = [...]struct{ length, step int64 }{{900, 5}, {3 * 3600, 60}, {48 * 3600, 600}}
 
-// queueTrend is how a queue is doing.
+// queueTrend has a queue's recent statistics, and the rises that were detected in them.
 type queueTrend struct {
-	history.Attempts // of the last 15 minutes
+	history.Attempts // for the last 15 minutes
 
-	// Rises of the failure rate, and of the mean histogram bucket of wait times and run times; nil: none.
+	// Failing is a rise of the failure rate. Waiting and Running are rises of the mean histogram
+	// bucket of wait times and run times. Each is nil if there is no rise.
 	Failing, Waiting, Running *meanRise
 }
 
-// trendCache keeps the trends of each window until the window has a new step.
+// trendCache caches the trends of each window until the window gains a time step.
 type trendCache struct {
 	mu       sync.Mutex
 	endSteps [len(trendWindows)]int64
@@ -33,7 +35,8 @@ type trendCache struct {
 	coverage sampleCoverage // of the first window
 }
 
-// queueTrends returns the trends by queue. The caller must not change them.
+// queueTrends returns the trends of all queues by name, regardless of the viewer. The caller must
+// not modify the result.
 func (h *Handler) queueTrends() map[string]queueTrend {
 	c, to := &h.trends, h.chartEndTime(time.Now().Unix())
 	c.mu.Lock()
@@ -63,8 +66,9 @@ func (h *Handler) queueTrends() map[string]queueTrend {
 	return c.merged
 }
 
-// computeTrends finds the queues whose failure rate has tripled to at least 10 % or risen by 30 points, or whose
-// times have quadrupled to at least a second of waiting or a quarter of a second of running.
+// computeTrends returns the trend of each queue in steps. It reports a rise if the failure rate is
+// at least 10 % and has tripled or grown by 30 points. It also reports a rise if a time has
+// quadrupled, to at least a second of waiting or a quarter of a second of running.
 func computeTrends(steps []history.Step) map[string]queueTrend {
 	type queueSeries struct {
 		sum                   history.Attempts
@@ -95,7 +99,8 @@ func computeTrends(steps []history.Step) map[string]queueTrend {
 	return out
 }
 
-// bucketSamples measures durations by their bucket, which is their logarithm, so that outliers weigh little.
+// bucketSamples measures each duration of a histogram by its bucket number, which is its logarithm,
+// so that outliers have little weight.
 func bucketSamples(at int64, h *history.Histogram) stepSamples {
 	s := stepSamples{at: at}
 	for bucket, n := range h {
@@ -111,12 +116,12 @@ func findSlowdown(series []stepSamples, minDuration time.Duration) *meanRise {
 	return nil
 }
 
-// bucketMidpoint is the duration in the middle of a bucket.
+// bucketMidpoint returns the duration in the middle of a histogram bucket.
 func bucketMidpoint(bucket float64) time.Duration {
 	return time.Duration(math.Exp2(bucket-0.5) * float64(time.Millisecond))
 }
 
-// trendChange is a rise in words.
+// trendChange describes a rise for display.
 type trendChange struct {
 	Word, Text string
 	Since      time.Time
@@ -136,10 +141,10 @@ func (t queueTrend) Changes() (out []trendChange) {
 	return out
 }
 
-// WaitTime is the 95th percentile of the wait times.
+// WaitTime returns the 95th percentile of the wait times.
 func (t queueTrend) WaitTime() string { return formatP95(&t.Waits) }
 
-// RunTime is the 95th percentile of the run times.
+// RunTime returns the 95th percentile of the run times.
 func (t queueTrend) RunTime() string { return formatP95(&t.Runs) }
 
 func formatP95(h *history.Histogram) string {
@@ -149,7 +154,7 @@ func formatP95(h *history.Histogram) string {
 	return formatDuration(max(h.Quantile(0.95), time.Millisecond))
 }
 
-// FailureRate is the share of the attempts that failed.
+// FailureRate returns the percentage of attempts that failed.
 func (t queueTrend) FailureRate() string {
 	if t.Count() == 0 {
 		return "–"
@@ -157,7 +162,7 @@ func (t queueTrend) FailureRate() string {
 	return fmt.Sprintf("%.0f %%", math.Ceil(100*float64(t.Failed)/float64(t.Count())))
 }
 
-// Trend returns how a queue is doing.
+// Trend returns a queue's trend, if the viewer may watch the queue.
 func (v *pageView) Trend(queue string) queueTrend {
 	return v.trend(stateview.For(v.caller, rights.Watch), queue)
 }

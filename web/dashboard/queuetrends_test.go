@@ -7,7 +7,8 @@ import (
 	"github.com/taskraft/taskraft/web/history"
 )
 
-// TestComputeTrendsDetectsRises gives a queue one step for each letter: normal, slow, failing, always failing, or with one outlier.
+// Each letter is one time step of a queue: n is normal, s is slow, f has failures, a has only
+// failures, and o has one outlier.
 func TestComputeTrendsDetectsRises(t *testing.T) {
 	attempts := map[rune]history.Attempts{
 		'n': {Runs: history.Histogram{5: 10, 6: 10}},
@@ -18,7 +19,7 @@ func TestComputeTrendsDetectsRises(t *testing.T) {
 	}
 	for steps, want := range map[string]string{
 		"nnnnnnnn":       "[]",
-		"ssssssss":       "[]", // it was always like this
+		"ssssssss":       "[]", // it has always been slow
 		"nnnnnnoo":       "[]",
 		"nnnnnsss":       "[slow 5]",
 		"ffffaaaa":       "[failing 4]",

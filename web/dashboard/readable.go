@@ -7,12 +7,12 @@ import (
 )
 
 const (
-	maxInlineJSONWidth = 72 // of a list or an object that stands on one line
-	maxIndentDepth     = 24 // levels that are indented; a hostile text may have thousands
+	maxInlineJSONWidth = 72 // for a list or an object on one line
+	maxIndentDepth     = 24 // hostile input may have thousands of levels
 )
 
-// prettyPayload shows JSON for people: short lists and objects on one line, and a text of several lines
-// as these lines. Anything else is shown as it is.
+// prettyPayload formats JSON for display. Short lists and objects stay on one line, and a
+// multi-line string becomes a block of lines. Data that is not JSON is formatted by textOrHex.
 func prettyPayload(data []byte) string {
 	if !json.Valid(data) {
 		return textOrHex(data)
@@ -26,8 +26,9 @@ func prettyPayload(data []byte) string {
 	return b.String()
 }
 
-// writePrettyJSON writes a value. One that ends with lines of a text takes no comma: it would be read as
-// the text's.
+// writePrettyJSON writes an indented value, and reports whether it ends in the block of a
+// multi-line string. No comma may follow such a block, because it would look like part of the
+// string.
 func writePrettyJSON(b *strings.Builder, raw json.RawMessage, depth int) (endsInTextBlock bool) {
 	raw = bytes.TrimSpace(raw)
 	indent := "\n" + strings.Repeat("  ", depth)
@@ -44,7 +45,7 @@ func writePrettyJSON(b *strings.Builder, raw json.RawMessage, depth int) (endsIn
 		return false
 	}
 	d := json.NewDecoder(bytes.NewReader(raw))
-	_, _ = d.Token() // it is valid, and begins with a bracket
+	_, _ = d.Token() // raw is valid, and starts with a bracket
 	b.WriteByte(raw[0])
 	for first := true; d.More(); first = false {
 		if !first && !endsInTextBlock {
@@ -66,14 +67,14 @@ func writePrettyJSON(b *strings.Builder, raw json.RawMessage, depth int) (endsIn
 	return false
 }
 
-// inlineJSON writes JSON on one line. It is not short if that is long, or a text has several lines; then
-// only the whole is of use.
+// inlineJSON formats JSON on one line. short is false if the line is too wide or contains a
+// multi-line string. In that case line is incomplete, unless force is set.
 func inlineJSON(raw []byte, force bool) (line string, short bool) {
 	var b strings.Builder
 	d := json.NewDecoder(bytes.NewReader(raw))
 	d.UseNumber()
 	short = true
-	var open []json.Delim // the brackets around the next token
+	var open []json.Delim // the brackets that enclose the next token
 	for expectKey, separator := false, ""; ; {
 		token, err := d.Token()
 		if short = short && b.Len() <= maxInlineJSONWidth; err != nil || !short && !force {
@@ -100,7 +101,7 @@ func inlineJSON(raw []byte, force bool) (line string, short bool) {
 	}
 }
 
-// encodeToken is a token as JSON without the escapes that it does not need.
+// encodeToken encodes a JSON token, without HTML escapes.
 func encodeToken(token json.Token) string {
 	if d, ok := token.(json.Delim); ok {
 		return d.String()
@@ -108,6 +109,6 @@ func encodeToken(token json.Token) string {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
-	_ = e.Encode(token) // it was decoded
+	_ = e.Encode(token) // a decoded token can always be encoded
 	return strings.TrimSuffix(b.String(), "\n")
 }

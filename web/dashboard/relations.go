@@ -17,46 +17,48 @@ import (
 )
 
 const (
-	// maxNodesPerGroup is how many tasks of a kind are drawn; the others are counted.
+	// maxNodesPerGroup is the number of tasks that are drawn for each kind of relation. The others
+	// are only counted.
 	maxNodesPerGroup = 6
-	// nearbyIDRange is how many tasks behind one are looked through for those that came after it.
+	// nearbyIDRange is the number of task ids next to a task that are scanned for its dependents.
 	nearbyIDRange = 2048
 )
 
-// taskRelations are the tasks before and after one: each is a step further.
+// taskRelations has the direct predecessors and successors of a task.
 type taskRelations struct {
 	Before, After []relationGroup
 	Batch         *taskBatchView
 }
 
-// relationGroup is tasks that are related to one in the same way.
+// relationGroup is a set of tasks that have the same relation to a task.
 type relationGroup struct {
 	Title  string
 	Nodes  []taskNode
-	Others string // that are not drawn, counted by state
+	Others string // the counts, by state, of the tasks that are not drawn
 }
 
-// taskNode is a task, or what will be one.
+// taskNode is a related task, or a callback that has not been submitted yet.
 type taskNode struct {
-	ID          uint64 // 0: it is none yet
+	ID          uint64 // 0 if it has not been submitted
 	Name, State string
 }
 
 // Any reports whether there is anything to draw.
 func (r *taskRelations) Any() bool { return len(r.Before)+len(r.After) > 0 || r.Batch != nil }
 
-// relationBuilder collects relations while the table may be read.
+// relationBuilder collects the relations of a task. It may be used only during the read of the
+// state that supplied m.
 type relationBuilder struct {
 	m stateview.View
 	taskRelations
 }
 
-// displayName is what people know a task by: the line of a program, else its kind.
+// displayName returns the command line of a command task, and the kind of any other task.
 func displayName(kind string, payload []byte) string {
 	return cmp.Or(cmdline.FromPayload(kind, payload), kind)
 }
 
-// loadRelations finds the tasks around one.
+// loadRelations finds the tasks that are related to t.
 func (h *Handler) loadRelations(ctx context.Context, t *taskraftv1.Task) *taskRelations {
 	followUps := h.findFollowUps(ctx, t)
 	var b relationBuilder
@@ -71,7 +73,8 @@ func (h *Handler) loadRelations(ctx context.Context, t *taskraftv1.Task) *taskRe
 	return &b.taskRelations
 }
 
-// taskState is that of a task; nobody knows how one has ended whose record is removed.
+// taskState returns a task's state in lower case. It returns "removed" if the task's record no
+// longer exists, and "restricted" if the viewer may not see the task.
 func (b *relationBuilder) taskState(id uint64) string {
 	switch t, known := b.m.Task(id); {
 	case t != nil:
@@ -82,7 +85,7 @@ func (b *relationBuilder) taskState(id uint64) string {
 	return "restricted"
 }
 
-// newNode describes a task.
+// newNode returns the node for a task id.
 func (b *relationBuilder) newNode(id uint64) taskNode {
 	t, _ := b.m.Task(id)
 	if t == nil {
@@ -91,7 +94,8 @@ func (b *relationBuilder) newNode(id uint64) taskNode {
 	return taskNode{id, revealInvisible(displayName(t.Kind, t.Payload)), b.taskState(id)}
 }
 
-// newGroup draws the first tasks, those that did not succeed before the others, and counts the rest.
+// newGroup returns a group with nodes for the first tasks, unsuccessful ones first, and counts for
+// the rest. It reorders ids.
 func (b *relationBuilder) newGroup(title string, ids []uint64) relationGroup {
 	g, rest, states := relationGroup{Title: title}, make(map[string]int), make(map[uint64]string, len(ids))
 	for _, id := range ids {
@@ -117,7 +121,7 @@ func (b *relationBuilder) newGroup(title string, ids []uint64) relationGroup {
 	return g
 }
 
-// addPredecessors is what led to a task.
+// addPredecessors adds a task's dependencies, the task that submitted it, and its broadcast.
 func (b *relationBuilder) addPredecessors(t *taskraftv1.Task) {
 	add := func(title string, ids ...uint64) {
 		if len(ids) > 0 && ids[0] != 0 {
@@ -133,7 +137,8 @@ func (b *relationBuilder) addPredecessors(t *taskraftv1.Task) {
 	add("Part of the broadcast", t.GetTargetOf().GetBroadcast())
 }
 
-// addSuccessors is what a task led to, or will.
+// addSuccessors adds a task's broadcast targets, child tasks, dependents, follow-ups and pending
+// callbacks.
 func (b *relationBuilder) addSuccessors(t *taskraftv1.Task, followUps []uint64) {
 	var called, waiting, targets []uint64
 	if t.GetBroadcast() != nil {
@@ -189,8 +194,8 @@ func (b *relationBuilder) addSuccessors(t *taskraftv1.Task, followUps []uint64) 
 	}
 }
 
-// findFollowUps finds the tasks that were submitted when one ended: in the same entry of the log, and so
-// at the same time.
+// findFollowUps returns the ids of a task's follow-ups. They are submitted in the log entry that
+// finishes an attempt or the task, so it searches by those exact times.
 func (h *Handler) findFollowUps(ctx context.Context, t *taskraftv1.Task) (ids []uint64) {
 	endTimes := []*timestamppb.Timestamp{t.GetFinishTime()}
 	for _, a := range t.GetEnded() {
@@ -207,7 +212,7 @@ func (h *Handler) findFollowUps(ctx context.Context, t *taskraftv1.Task) (ids []
 			PageSize: 1000, Consistency: stale, Filter: fmt.Sprintf("archived=false time>=%s time<%s", at.Format(time.RFC3339Nano), at.Add(1).Format(time.RFC3339Nano)),
 		})
 		if err != nil {
-			return ids // the page is of use without them
+			return ids // the page is still useful without the follow-ups
 		}
 		for _, x := range resp.GetTasks() {
 			if x.GetFollows() == t.GetId() {

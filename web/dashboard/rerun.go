@@ -20,23 +20,25 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// rerunForm edits a finished task and runs it again.
+// rerunForm is the form that edits a finished task and runs it again.
 type rerunForm struct {
 	*form
 	Task *taskraftv1.Task
 }
 
-// Copies reports whether the form submits a new task, because this one cannot be retried.
+// Copies reports whether the form submits a new task, because a task that has succeeded cannot be
+// retried.
 func (f *rerunForm) Copies() bool {
 	return f.Task.GetState() == taskraftv1.TaskState_SUCCEEDED
 }
 
-// Opaque reports whether the payload is none that a text area can hold. It stays as it is.
+// Opaque reports whether the payload cannot be edited in a text area. Such a payload stays
+// unchanged.
 func (f *rerunForm) Opaque() bool { return hasOpaquePayload(f.Task.GetSpec()) }
 
 func (f *rerunForm) title() string { return fmt.Sprint("Edit and rerun task ", f.Task.GetId()) }
 
-// rerunFormValues are a task's options as the form first shows them.
+// rerunFormValues returns a task's options as the initial values of the form.
 func rerunFormValues(s *taskraftv1.TaskSpec) url.Values {
 	return url.Values{
 		"queue": {s.GetQueue()}, "priority": {strconv.Itoa(int(s.GetPriority()))},
@@ -56,7 +58,7 @@ func (h *Handler) loadRerunForm(r *http.Request) (string, any, error) {
 	return f.title(), f, nil
 }
 
-// handleRerun retries the task with the fields that were changed, or submits a copy.
+// handleRerun retries the task with the edited fields, or submits a copy of it.
 func (h *Handler) handleRerun(w http.ResponseWriter, r *http.Request) {
 	typed, ok := h.parsePostedForm(w, r, 4<<20)
 	if !ok {
@@ -122,8 +124,9 @@ func (f *rerunForm) buildRequest() (path string, body map[string]any) {
 	return fmt.Sprintf("/v1/tasks/%d:retry", f.Task.GetId()), body
 }
 
-// uncopiedOptions are the options that identify a task or tie it to others. retain is among them because the record does
-// not show whether it came from the queue, and setting it would keep the copy out of the archive.
+// uncopiedOptions are the options that a copy does not inherit, because they identify a task or tie
+// it to other tasks. The copy does not inherit retain either, because the record does not show
+// whether its value came from the queue, and setting it would keep the copy out of the archive.
 var uncopiedOptions = []string{
 	"request_id", "unique_key", "unique_until", "after", "after_policy", "on_success", "on_dead", "broadcast", "traceparent", "tracestate", "retain",
 }
@@ -132,7 +135,7 @@ var uncopiedOptions = []string{
 func copiedOptions(spec *taskraftv1.TaskSpec, payload []byte) (options map[string]any) {
 	spec = proto.CloneOf(spec)
 	spec.Payload = payload
-	text, _ := protojson.MarshalOptions{UseProtoNames: true}.Marshal(spec) // it was read from the API
+	text, _ := protojson.MarshalOptions{UseProtoNames: true}.Marshal(spec) // cannot fail for a message from the API
 	_ = json.Unmarshal(text, &options)
 	typed := rerunFormValues(spec)
 	maps.DeleteFunc(options, func(name string, _ any) bool { return typed.Has(name) || slices.Contains(uncopiedOptions, name) })

@@ -8,8 +8,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/stateview"
 )
 
-// confirmResume asks before queues are resumed whose paused retention would then delete dead letters. It
-// reports whether it has asked.
+// confirmResume shows a confirmation page if resuming the queues would restart their paused
+// retention and so delete dead letters. It reports whether it has shown the page.
 func (h *Handler) confirmResume(w http.ResponseWriter, r *http.Request, queues []string, back string) bool {
 	v, lost, now := h.newPageView(r, "confirm", "Resume, and delete expired dead letters?"), uint64(0), time.Now().UnixNano()
 	for _, name := range queues {

@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/httprecord"
 )
 
-// retryBody is the body of a retry of one task, which may begin at a step.
+// retryBody returns the request body for the retry of one task, which may start at a step.
 func retryBody(form url.Values) map[string]any {
 	body := dependentsBody(form)
 	if step := form.Get("from_step"); step != "" {
@@ -21,11 +21,13 @@ func retryBody(form url.Values) map[string]any {
 	return body
 }
 
-// confirmAtOnce asks again if the API has rejected a retry that it would accept with at_once. It reports whether it has asked.
+// confirmAtOnce shows a second confirmation page if the API has rejected a retry that it would
+// accept with at_once. It reports whether it has shown the page.
 func (h *Handler) confirmAtOnce(w http.ResponseWriter, r *http.Request, resp *httprecord.Response, back string) bool {
 	var rejection struct{ Detail string }
-	_ = json.Unmarshal(resp.Body.Bytes(), &rejection) // any other answer has no detail
-	// Several reasons have this remedy, and one of them only in some cases, so the API's own advice decides.
+	_ = json.Unmarshal(resp.Body.Bytes(), &rejection) // any other response has no detail
+	// Match the advice in the API's message, because at_once overrides several reason codes, and
+	// one of them only in some cases.
 	if resp.Status < http.StatusBadRequest || !strings.Contains(rejection.Detail, " with at_once") || r.PostForm.Get("at_once") != "" {
 		return false
 	}

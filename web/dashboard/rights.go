@@ -8,16 +8,16 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// viewer is who looks at a page.
+// viewer is the user who requests a page.
 type viewer struct {
 	caller *auth.Caller
-	Out    bool // there is a session to log out of
+	Out    bool // the viewer has a login, and so can log out
 }
 
-// requestViewer returns who asks for a page.
+// requestViewer returns the viewer of a request.
 func requestViewer(r *http.Request) viewer { return viewer{caller: auth.FromContext(r.Context())} }
 
-// Who is how the page calls the viewer; "" where nobody has to say who he is.
+// Who returns the name that a page shows for the viewer, or "" for an anonymous viewer.
 func (v viewer) Who() string {
 	switch {
 	case v.caller == nil || v.caller.IsAnonymous():
@@ -28,13 +28,14 @@ func (v viewer) Who() string {
 	return v.caller.Token.Name
 }
 
-// May reports whether the viewer has a role in a queue; in "*" it is all queues, in "" any. A page
-// shows no button that would be refused.
+// May reports whether the viewer has a role in a queue. The queue "*" means all queues, and ""
+// means at least one. Templates use May to hide buttons whose actions would be rejected.
 func (v viewer) May(role, queue string) bool {
 	return v.caller != nil && v.caller.May(rights.Role(role), queue)
 }
 
-// taskRows are tasks for a table, with boxes to choose those that the viewer may change, or without.
+// taskRows is the input of the template for a table of tasks. If Choose is set, the tasks that the
+// viewer may change have checkboxes.
 type taskRows struct {
 	viewer
 	Tasks  []*taskraftv1.Task
@@ -49,7 +50,8 @@ func newTaskRows(v *pageView, tasks []*taskraftv1.Task, choose bool) taskRows {
 	return taskRows{v.viewer, tasks, choose && canOperate}
 }
 
-// errorRows are errors for a table, on a page to which a retry returns.
+// errorRows is the input of the template for a table of errors. Back is the page that a retry
+// returns to.
 type errorRows struct {
 	*errorList
 	Back string

@@ -2,25 +2,26 @@ package dashboard
 
 import "time"
 
-// minRiseSamples is how many attempts are needed on each side of a rise.
+// minRiseSamples is the number of attempts that are required on each side of a rise.
 const minRiseSamples = 10
 
 // meanRise is a lasting increase of a mean.
 type meanRise struct {
 	Since         time.Time
 	Before, After float64
-	sampleCount   float64 // since then
+	sampleCount   float64 // the number of samples after the rise
 }
 
-// stepSamples are measurements of the step that begins at a time: their number and their sum.
+// stepSamples has the number and the sum of the measurements in the time step that starts at at.
 type stepSamples struct {
 	at     int64
 	n, sum float64
 }
 
-// findRise splits a series where the means before and after differ most significantly, which is the
-// split with the least squared error. It returns nil unless the mean has risen, and the last quarter of
-// the later samples is still nearer to the new mean than to the old one.
+// findRise detects a change point. It splits a series where the means before and after differ most
+// significantly, which is the split with the least squared error. It returns nil unless the mean
+// has risen, and the last quarter of the later samples is still closer to the new mean than to the
+// old one.
 func findRise(series []stepSamples) *meanRise {
 	var all, before stepSamples
 	for _, s := range series {

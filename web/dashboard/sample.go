@@ -13,27 +13,28 @@ import (
 	"github.com/taskraft/taskraft/web/history"
 )
 
-// A master that is further behind makes up for what happened earlier: that is not put into the
-// present.
+// Limits beyond which a master counts as behind. Such a master is replaying earlier entries, which
+// the charts must not show as current activity.
 const (
-	maxSampleLeaderAge = 2 * time.Second // since it heard the leader
-	maxSampleApplyLag  = 1000            // entries that it has and must apply
-	maxSamplePeerLag   = 10_000          // entries that another one has applied; how far that was is known a second later
+	maxSampleLeaderAge = 2 * time.Second // since the last contact with the leader
+	maxSampleApplyLag  = 1000            // entries that are committed but not applied
+	maxSamplePeerLag   = 10_000          // entries behind another master, whose index may be a second old
 )
 
-// sampler looks at this master's table now and then. Every master has its own charts.
+// sampler periodically samples this master's state. Every master has its own charts.
 type sampler struct {
 	h            *Handler
-	lastSample   time.Time // of the last look; zero: there was none, or the table was behind
-	submitted    uint64    // by then
-	freshSamples int       // looks since the table was behind
+	lastSample   time.Time // zero before the first sample, and while the state is behind
+	submitted    uint64    // the total of submitted tasks at the last sample
+	freshSamples int       // samples since the state was last behind
 }
 
-// minFreshSamples is how many looks, a second apart, a table must be up to date before it counts: the last
-// entries that a master makes up for are few.
+// minFreshSamples is the number of consecutive samples, a second apart, at which the state must be
+// up to date before the charts resume. The last entries of a replay are too few for isBehind to
+// detect.
 const minFreshSamples = 3
 
-// runSampler samples the table until ctx ends.
+// runSampler samples the state until ctx is done.
 func (h *Handler) runSampler(ctx context.Context) {
 	s, start := sampler{h: h}, time.Now().Unix()
 	loaded := h.seriesStore.Loaded()
@@ -41,7 +42,7 @@ func (h *Handler) runSampler(ctx context.Context) {
 	defer tick.Stop()
 	for {
 		leader, changed := h.cfg.Node.Leader()
-		if loaded == nil { // the changes before come first
+		if loaded == nil { // wait for the stored leader changes, which must be recorded first
 			h.leaderLog.observe(leader.Name, leader.Term, time.Now())
 		}
 		select {
@@ -49,7 +50,7 @@ func (h *Handler) runSampler(ctx context.Context) {
 		case <-tick.C:
 			s.takeSample(ctx, time.Now())
 			wait := aligned.Next(history.StepLength)
-			if s.lastSample.IsZero() { // charts begin as soon as there is a leader
+			if s.lastSample.IsZero() { // sample sooner, so that the charts start as soon as there is a leader
 				wait = min(wait, time.Second)
 			}
 			tick.Reset(wait)
@@ -63,13 +64,13 @@ func (h *Handler) runSampler(ctx context.Context) {
 	}
 }
 
-// takeSample adds a step with what has happened since the last look.
+// takeSample stores a time step with the activity since the previous sample.
 func (s *sampler) takeSample(ctx context.Context, now time.Time) {
 	step, workers := s.readStep()
 	s.h.seriesStore.RemoveErrors(s.h.cfg.Node.Erased().Has)
 	submitted, prevSubmitted, prevTime := step.Submitted, s.submitted, s.lastSample
 	s.submitted, s.lastSample = submitted, now
-	if s.isBehind(ctx) || prevTime.IsZero() && step.Leader == "" { // a master that starts reads its log first
+	if s.isBehind(ctx) || prevTime.IsZero() && step.Leader == "" { // a starting master replays its log first
 		s.lastSample, s.freshSamples = time.Time{}, 0
 		return
 	}
@@ -93,11 +94,12 @@ func (s *sampler) takeSample(ctx context.Context, now time.Time) {
 	s.h.seriesStore.Put(step)
 }
 
-// readStep returns what the table holds, as a step that lacks the time: Submitted is of all time, and
-// Busy how many tasks run. The workers have the number of their tasks.
+// readStep samples the state. The step that it returns is not yet scaled by time: Submitted is the
+// all-time total, and Busy is the number of running tasks. The map has the number of tasks that
+// each worker holds.
 func (s *sampler) readStep() (history.Step, map[string]int) {
 	var step history.Step
-	queueIndex := make(map[string]int) // place in Queues
+	queueIndex := make(map[string]int) // indexes into step.Queues
 	queue := func(name string) *history.Queue {
 		i, ok := queueIndex[name]
 		if !ok {
@@ -112,7 +114,7 @@ func (s *sampler) readStep() (history.Step, map[string]int) {
 		step.Succeeded += uint64(e.Succeeded)
 		step.Dead += uint64(e.Dead)
 		step.Cancelled += uint64(e.Cancelled)
-		if e.Queue == "" { // of too many to tell apart
+		if e.Queue == "" { // the overflow bucket, used when there are too many queues and kinds
 			continue
 		}
 		q := queue(e.Queue)
@@ -143,7 +145,7 @@ func (s *sampler) readStep() (history.Step, map[string]int) {
 		}
 	})
 	workers := make(map[string]int)
-	// A stale read of a running node cannot fail; of a stopped one there is nothing.
+	// A stale read fails only if the node has stopped, and then there is nothing to sample.
 	pos, _ := s.h.cfg.Node.Read(context.Background(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
 		removed, _ := m.RemovedTotals()
 		step.Submitted += removed
@@ -156,8 +158,8 @@ func (s *sampler) readStep() (history.Step, map[string]int) {
 	return step, workers
 }
 
-// recordAttempts returns the attempts of a queue and kind, and counts their errors. A failure has its own
-// time, so it counts even while the master catches up.
+// recordAttempts stores the errors in e, and returns its attempt statistics. Each failure carries
+// its own time, so errors are stored even while the master catches up.
 func (s *sampler) recordAttempts(e *cluster.AttemptStats) *history.Attempts {
 	a := &history.Attempts{Failed: uint64(e.PassedOn)}
 	for b := range e.Runs {
@@ -170,7 +172,7 @@ func (s *sampler) recordAttempts(e *cluster.AttemptStats) *history.Attempts {
 	return a
 }
 
-// isBehind reports whether the table is not that of the present.
+// isBehind reports whether this master's state is out of date.
 func (s *sampler) isBehind(ctx context.Context) bool {
 	pos, status := s.h.cfg.Node.Position(), s.h.cfg.Node.Status()
 	if !s.h.cfg.Node.CaughtUp() || pos.Age > maxSampleLeaderAge || status.Commit > status.Applied+maxSampleApplyLag {

@@ -23,15 +23,15 @@ import (
 	"github.com/taskraft/taskraft/web/history"
 )
 
-// fakeNode is a master's, without the master.
+// fakeNode implements Node with a state machine and no Raft.
 type fakeNode struct {
 	m         *fsm.Machine
 	index     uint64
 	age       time.Duration
-	peerIndex uint64 // how far another master is
+	peerIndex uint64 // the applied index of the other master
 	endings   []cluster.AttemptStats
 	erased    erasure.Set
-	noLeader  bool // no leader is known
+	noLeader  bool
 }
 
 func (n *fakeNode) ClusterID() string             { return "c1" }
@@ -69,7 +69,7 @@ func (n *fakeNode) TakeAttemptStats() []cluster.AttemptStats {
 	return list
 }
 
-// apply applies a command.
+// apply applies a command, and fails the test unless it is accepted.
 func (n *fakeNode) apply(tb testing.TB, c *fsmpb.Command) {
 	tb.Helper()
 	n.index++
@@ -87,7 +87,7 @@ func (n *fakeNode) submit(tb testing.TB, queues ...string) {
 	n.apply(tb, &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs}}})
 }
 
-// newFakeNode has a worker with free slots.
+// newFakeNode returns a node that has one worker with free slots for the queues.
 func newFakeNode(tb testing.TB, queues ...string) *fakeNode {
 	n := &fakeNode{m: fsm.New()}
 	var served []*fsmpb.QueueWeight
@@ -98,7 +98,7 @@ func newFakeNode(tb testing.TB, queues ...string) *fakeNode {
 	return n
 }
 
-// assign starts all tasks.
+// assign starts the given number of tasks on the worker.
 func (n *fakeNode) assign(tb testing.TB, tasks uint32) {
 	n.apply(tb, &fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: 1, N: tasks}}})
 }
@@ -112,7 +112,7 @@ func newTestHandler(tb testing.TB, n Node) *Handler {
 	return h
 }
 
-// TestSamplerSkipsStaleState looks at a table as time goes by: also late, and while the table is out of date.
+// The sampler handles late samples, and records nothing while the state is out of date.
 func TestSamplerSkipsStaleState(t *testing.T) {
 	n := newFakeNode(t, "mail", "bill")
 	h := newTestHandler(t, n)
@@ -131,11 +131,11 @@ func TestSamplerSkipsStaleState(t *testing.T) {
 	ended := func(queue string, tasks uint32) {
 		n.endings = append(n.endings, cluster.AttemptStats{Queue: queue, Kind: "send", Succeeded: tasks})
 	}
-	n.noLeader = true // it starts
+	n.noLeader = true // the master is starting
 	sampleAfter(0)
 	n.noLeader = false
 	settle()
-	ended("mail", 1000) // it has read its log
+	ended("mail", 1000) // from the replay of its log
 	sampleAfter(5 * time.Second)
 	n.submit(t, "mail", "mail", "bill")
 	n.assign(t, 2)
@@ -146,7 +146,7 @@ func TestSamplerSkipsStaleState(t *testing.T) {
 	n.age = time.Minute
 	ended("mail", 1000)
 	sampleAfter(5 * time.Second)
-	n.age, n.peerIndex = 0, n.index+maxSamplePeerLag+1 // it makes up for what it has missed
+	n.age, n.peerIndex = 0, n.index+maxSamplePeerLag+1 // the master is catching up
 	ended("mail", 1000)
 	sampleAfter(5 * time.Second)
 	n.peerIndex = n.index
@@ -176,7 +176,8 @@ func TestSamplerSkipsStaleState(t *testing.T) {
 	}
 }
 
-// TestLeaderLogRecordsChanges: a change is known as soon as it is seen, and also after a restart.
+// A leader change is recorded when it is observed, and is loaded from the time series store after a
+// restart.
 func TestLeaderLogRecordsChanges(t *testing.T) {
 	h := history.Open("", slog.New(slog.DiscardHandler))
 	defer h.Close()
@@ -198,7 +199,7 @@ func TestLeaderLogRecordsChanges(t *testing.T) {
 	}
 }
 
-// TestSparklines: a line ends with the present, and who does nothing has none.
+// A sparkline ends at the newest step, and idle queues and workers have none.
 func TestSparklines(t *testing.T) {
 	x := newSparklineStore()
 	put := func(at int64, ended uint64, held int) {
@@ -221,7 +222,8 @@ func TestSparklines(t *testing.T) {
 	}
 }
 
-// newBusyHandler is a handler with a thousand busy queues.
+// newBusyHandler returns a handler with a thousand busy queues, and their statistics for one
+// sample.
 func newBusyHandler(b *testing.B) (*Handler, []cluster.AttemptStats) {
 	const count = 1000
 	var names []string
@@ -241,8 +243,9 @@ func newBusyHandler(b *testing.B) (*Handler, []cluster.AttemptStats) {
 	return newTestHandler(b, n), endings
 }
 
-// BenchmarkSample keeps, in each round, what five seconds of 100,000 tasks a second in a thousand
-// queues leave. What it costs to count them is BenchmarkAttemptStats of package cluster.
+// BenchmarkSample stores one sample in each round: five seconds of 100,000 tasks a second in a
+// thousand queues. BenchmarkAttemptStats in package cluster measures the cost of counting those
+// tasks.
 func BenchmarkSample(b *testing.B) {
 	h, endings := newBusyHandler(b)
 	s := sampler{h: h, freshSamples: minFreshSamples}
@@ -256,8 +259,7 @@ func BenchmarkSample(b *testing.B) {
 	b.ReportMetric(100*float64(cpuTime()-before)/float64(b.N)/float64(history.StepLength), "%core")
 }
 
-// BenchmarkCharts draws all charts of a span that was busy all the time, as for the first page that
-// shows it; pages after that have them ready until there is something new.
+// BenchmarkCharts draws all charts of a span that was busy throughout, with an empty cache.
 func BenchmarkCharts(b *testing.B) {
 	h, endings := newBusyHandler(b)
 	s := sampler{h: h, freshSamples: minFreshSamples}
@@ -286,7 +288,7 @@ func BenchmarkCharts(b *testing.B) {
 	}
 }
 
-// BenchmarkQueueLines draws the small lines of a list of a thousand queues.
+// BenchmarkQueueLines draws the sparklines for a list of a thousand queues.
 func BenchmarkQueueLines(b *testing.B) {
 	h, endings := newBusyHandler(b)
 	s := sampler{h: h, freshSamples: minFreshSamples}
@@ -306,14 +308,14 @@ func BenchmarkQueueLines(b *testing.B) {
 	b.ReportMetric(float64(cpuTime()-before)/float64(b.N)/1e6, "cpu-ms/op")
 }
 
-// cpuTime returns the processor's time that the process has used, in nanoseconds.
+// cpuTime returns the CPU time that the process has used, in nanoseconds.
 func cpuTime() int64 {
 	var u syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)
 	return u.Utime.Nano() + u.Stime.Nano()
 }
 
-// fakeQueueClient answers with the same queues each time.
+// fakeQueueClient always lists the same queues.
 type fakeQueueClient struct {
 	taskraftv1.QueueServiceClient
 	response taskraftv1.ListQueuesResponse
@@ -323,8 +325,9 @@ func (q *fakeQueueClient) ListQueues(context.Context, *taskraftv1.ListQueuesRequ
 	return &q.response, nil
 }
 
-// BenchmarkOverview is the first page of a master with a thousand busy queues. An open page asks for
-// it up to three times a second while the table changes, and once in five seconds the charts are new.
+// BenchmarkOverview renders the overview of a master with a thousand busy queues. An open page
+// reloads up to three times a second while the state changes, and its charts are redrawn every five
+// seconds.
 func BenchmarkOverview(b *testing.B) {
 	h, endings := newBusyHandler(b)
 	s := sampler{h: h, freshSamples: minFreshSamples}
@@ -354,8 +357,8 @@ func BenchmarkOverview(b *testing.B) {
 	b.ReportMetric(100*3*cost/1e9, "%core")
 }
 
-// TestTrimSpanForNewMaster: they begin with the first thing that the master has seen, and then show as
-// much as they can.
+// The charts of a new master start at its first sample, and use the finest resolution that covers
+// them.
 func TestTrimSpanForNewMaster(t *testing.T) {
 	h := &Handler{seriesStore: history.Open("", slog.New(slog.DiscardHandler))}
 	t.Cleanup(h.seriesStore.Close)

@@ -11,25 +11,28 @@ import (
 )
 
 const (
-	// maxDownloadRows is how many rows a file has. A page of the API is in memory, and no more.
+	// maxDownloadRows limits the rows of a download. Only one page of the API is in memory at a
+	// time.
 	maxDownloadRows  = 100_000
 	downloadPageSize = 1000
 )
 
-// downloadLinks lead to a whole list as files.
+// downloadLinks has the URLs that download a whole list.
 type downloadLinks struct{ CSV, JSON string }
 
 func newDownloadLinks(list string, q url.Values) downloadLinks {
 	return downloadLinks{pageURL("ui/save/"+list+".csv", q), pageURL("ui/save/"+list+".json", q)}
 }
 
-// downloadSpec is a list that can be saved: where the API has it, and what a table shows of a row.
+// downloadSpec describes a list that can be downloaded: its API path, and the columns of its CSV
+// file.
 type downloadSpec struct {
 	path      string
-	rowsField string                      // the field of the answer that has them
-	apiParams func(url.Values) url.Values // the API's parameters for the page's; nil: none
-	columns   []string                    // paths of fields, by the API's names
-	// customRows lists what the API has in another order.
+	rowsField string                      // the field of the response that has the rows
+	apiParams func(url.Values) url.Values // converts the page's parameters to the API's; may be nil
+	columns   []string                    // dotted paths of fields, with the API's names
+	// customRows, if set, supplies the rows instead of path. Events need it because the API lists
+	// them oldest first.
 	customRows func(*Handler, *http.Request) iter.Seq2[json.RawMessage, error]
 }
 
@@ -81,8 +84,8 @@ func workerAPIParams(q url.Values) url.Values {
 	return url.Values{"consistency": {"STALE"}, "gone": {strconv.FormatBool(q.Get("gone") != "")}}
 }
 
-// serveDownload sends a list as a file, row by row. What fails after its beginning breaks the connection, so
-// that nobody takes a part for the whole.
+// serveDownload streams a list as a CSV or JSON file. An error after the first row aborts the
+// connection, so that the user does not mistake a partial file for a complete one.
 func (h *Handler) serveDownload(w http.ResponseWriter, r *http.Request) {
 	name, format, _ := strings.Cut(r.PathValue("file"), ".")
 	list, ok := downloadSpecs[name]
@@ -96,7 +99,7 @@ func (h *Handler) serveDownload(w http.ResponseWriter, r *http.Request) {
 	}
 	next, stop := iter.Pull2(rows)
 	defer stop()
-	row, err, more := next() // a refusal comes before the file
+	row, err, more := next() // read a row before sending the headers, so that a rejection gets an error page
 	if err != nil {
 		status, detail := errorStatus(err)
 		h.showError(w, r, status, detail)
@@ -123,14 +126,14 @@ func (h *Handler) serveDownload(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// apiRows asks the API for one page after the other.
+// apiRows yields the rows of a list, reading the API's pages as needed.
 func (h *Handler) apiRows(list downloadSpec, r *http.Request) iter.Seq2[json.RawMessage, error] {
 	return func(yield func(json.RawMessage, error) bool) {
 		q := url.Values{}
 		if list.apiParams != nil {
 			q = list.apiParams(r.URL.Query())
 		}
-		if list.rowsField != "tokens" { // a list without pages
+		if list.rowsField != "tokens" { // the token list is not paginated
 			q.Set("page_size", strconv.Itoa(downloadPageSize))
 		}
 		for {
@@ -142,8 +145,8 @@ func (h *Handler) apiRows(list downloadSpec, r *http.Request) iter.Seq2[json.Raw
 				return
 			}
 			token := ""
-			_ = json.Unmarshal(page["next_page_token"], &token) // left out on the last page
-			_ = json.Unmarshal(page[list.rowsField], &rows)     // left out where there are none
+			_ = json.Unmarshal(page["next_page_token"], &token) // absent on the last page
+			_ = json.Unmarshal(page[list.rowsField], &rows)     // absent if there are no rows
 			for _, row := range rows {
 				if !yield(row, nil) {
 					return

@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// The columns of a file are fields that the API has.
+// Every column of a download is a field of the API.
 func TestColumnsAreFieldsOfTheAPI(t *testing.T) {
 	rows := map[string]proto.Message{
 		"tasks": new(taskraftv1.Task), "dead": new(taskraftv1.DeadGroup), "queues": new(taskraftv1.Queue), "workers": new(taskraftv1.Worker),
@@ -61,7 +61,7 @@ func TestCSVCellsEscapeFormulas(t *testing.T) {
 	}
 }
 
-// unquoteCell is the only cell of a line.
+// unquoteCell returns the content of the only cell in a CSV line.
 func unquoteCell(line string) string {
 	line = strings.TrimSuffix(line, "\n")
 	if strings.HasPrefix(line, `"`) {

@@ -12,11 +12,11 @@ import (
 	"strings"
 )
 
-// rowWriter writes rows in one form.
+// rowWriter writes the rows of a download in one file format.
 type rowWriter interface {
 	contentType() string
 	add(row json.RawMessage) error
-	finish(more bool) error // more: the list goes on behind the last row
+	finish(more bool) error // more is set if the list was truncated
 }
 
 func newRowWriter(w io.Writer, list downloadSpec, format string) rowWriter {
@@ -26,10 +26,10 @@ func newRowWriter(w io.Writer, list downloadSpec, format string) rowWriter {
 	return &csvRowWriter{w: csv.NewWriter(w), raw: w, columns: list.columns}
 }
 
-// truncationNotice says in the file itself that it is not the whole list.
+// truncationNotice is written into a file that does not contain the whole list.
 var truncationNotice = fmt.Sprintf("truncated: these are the first %d rows; use a narrower filter to export the rest", maxDownloadRows)
 
-// jsonRowWriter is an answer of the API with all pages in one.
+// jsonRowWriter writes a file that looks like one API response with the rows of all pages.
 type jsonRowWriter struct {
 	w       io.Writer
 	name    string
@@ -59,7 +59,8 @@ func (f *jsonRowWriter) finish(more bool) error {
 	return err
 }
 
-// csvRowWriter has a column for each path. It begins with the mark by which spreadsheets know UTF-8.
+// csvRowWriter writes a column for each field path. The file starts with a byte order mark, by
+// which spreadsheets recognize UTF-8.
 type csvRowWriter struct {
 	w       *csv.Writer
 	raw     io.Writer
@@ -86,7 +87,7 @@ func (f *csvRowWriter) add(row json.RawMessage) error {
 	}
 	var fields map[string]any
 	d := json.NewDecoder(bytes.NewReader(row))
-	d.UseNumber() // as it was written
+	d.UseNumber() // preserve numbers exactly
 	if err := d.Decode(&fields); err != nil {
 		return err
 	}
@@ -110,7 +111,7 @@ func (f *csvRowWriter) finish(more bool) error {
 	return f.w.Error()
 }
 
-// fieldAtPath returns the field at a path, nil if there is none.
+// fieldAtPath returns the field at a dotted path in decoded JSON, or nil.
 func fieldAtPath(v any, path string) any {
 	for name := range strings.SplitSeq(path, ".") {
 		fields, _ := v.(map[string]any)
@@ -119,12 +120,13 @@ func fieldAtPath(v any, path string) any {
 	return v
 }
 
-// embeddedFormula is where one may begin within a text. Where a semicolon separates cells, spreadsheets take
-// this file apart there and at line breaks: quotes in the middle of a cell do not count.
+// embeddedFormula matches the start of a formula in the middle of a text. In locales where a
+// semicolon separates cells, spreadsheets split the file at semicolons and line breaks, and ignore
+// quotes in the middle of a cell.
 var embeddedFormula = regexp.MustCompile(`([;\r\n])([=+\-@＝＋－＠])`)
 
-// csvCell is a value as a spreadsheet takes it. A text that would be read as a formula gets an
-// apostrophe, which spreadsheets take for the mark of a text.
+// csvCell formats a value as a CSV cell. To prevent formula injection, it puts an apostrophe before
+// text that looks like a formula. Spreadsheets treat the apostrophe as the marker of plain text.
 func csvCell(v any) string {
 	switch v := v.(type) {
 	case nil:
@@ -141,7 +143,8 @@ func csvCell(v any) string {
 	return text
 }
 
-// flattenValue is a text, or several joined by blanks: those of a list, and KEY=VALUE of a map.
+// flattenValue formats decoded JSON as text. It joins the elements of a list, or the KEY=VALUE
+// pairs of an object, with spaces.
 func flattenValue(v any) string {
 	var out []string
 	switch v := v.(type) {

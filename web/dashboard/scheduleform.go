@@ -14,23 +14,23 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// previewFireTimes are the times that somebody sees before a schedule is saved.
+// previewFireTimes is the number of upcoming fire times that a user sees before saving a schedule.
 const previewFireTimes = 10
 
-// scheduleForm makes a schedule, or changes one.
+// scheduleForm is the form that creates or edits a schedule.
 type scheduleForm struct {
 	*form
-	Old     bool // it changes a schedule, whose name stays
+	Old     bool // it edits an existing schedule, whose name is fixed
 	Zone    string
 	Next    []zonedTime
-	Looked  string // the rule and zone of Next
-	Never   bool   // it would never fire
-	Unsaved bool   // it was sent, and comes back as a preview
-	Opaque  bool   // the payload is not text, and stays as it is
+	Looked  string // the rule and zone that Next was computed from
+	Never   bool   // the schedule would never fire
+	Unsaved bool   // the form was posted, and is shown again as a preview
+	Opaque  bool   // the payload is not editable text, and stays unchanged
 	Choices map[string][]selectOption
 }
 
-// selectOption is one of several values.
+// selectOption is an option of a select box.
 type selectOption struct{ Value, Text string }
 
 var scheduleChoices = map[string][]selectOption{
@@ -56,7 +56,7 @@ func (f *scheduleForm) title() string {
 	return "New schedule"
 }
 
-// loadScheduleForm is an empty form, or one with the schedule that the address names.
+// loadScheduleForm returns an empty form, or a form filled from the schedule that the URL names.
 func (h *Handler) loadScheduleForm(r *http.Request) (string, any, error) {
 	name := r.URL.Query().Get("name")
 	f := newScheduleForm(&form{Values: url.Values{"name": {name}}}, name != "")
@@ -86,7 +86,7 @@ func (h *Handler) getSchedule(ctx context.Context, name string) (*taskraftv1.Sch
 	return resp.GetSchedule(), err
 }
 
-// previewTimes finds the next times, or what is wrong with the rule.
+// previewTimes computes the next fire times, or records an error for the rule or the zone.
 func (f *scheduleForm) previewTimes() {
 	zone, err := cron.NormalizeZone(f.trimmed("time_zone"))
 	if err != nil {
@@ -107,7 +107,8 @@ func (f *scheduleForm) previewTimes() {
 	f.Never = len(f.Next) == 0
 }
 
-// handleSaveSchedule saves a schedule whose times somebody has seen, and shows them otherwise.
+// handleSaveSchedule saves a schedule if the user has seen the preview of its fire times. Otherwise
+// it shows that preview.
 func (h *Handler) handleSaveSchedule(w http.ResponseWriter, r *http.Request) {
 	typed, ok := h.parsePostedForm(w, r, 2<<20)
 	if !ok {
@@ -140,8 +141,8 @@ func (h *Handler) handleSaveSchedule(w http.ResponseWriter, r *http.Request) {
 	redirect(w, r, withParam("/ui/schedules", "after", resp.Header.Get("Taskraft-Index")))
 }
 
-// buildScheduleSpec is what the form says. Of a schedule that is changed, what the form does not show stays
-// as it is.
+// buildScheduleSpec converts the form to a schedule spec for the API. When it edits a schedule, the
+// fields that the form does not show keep their values.
 func (h *Handler) buildScheduleSpec(ctx context.Context, f *scheduleForm) (map[string]any, error) {
 	spec := make(map[string]any)
 	if f.Old {

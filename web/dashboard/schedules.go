@@ -13,14 +13,14 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// scheduleRow is a schedule with its times as the clocks of its zone show them.
+// scheduleRow is a schedule with its next fire times in its own time zone.
 type scheduleRow struct {
 	*taskraftv1.Schedule
 	Zone string
 	Next []zonedTime
 }
 
-// zonedTime is a time for people, and for programs.
+// zonedTime is a time as text for display, and in RFC 3339 for scripts.
 type zonedTime struct{ Text, ISO string }
 
 func (h *Handler) loadScheduleList(r *http.Request) (string, any, error) {
@@ -31,7 +31,7 @@ func (h *Handler) loadScheduleList(r *http.Request) (string, any, error) {
 	var out []scheduleRow
 	for _, s := range list.GetSchedules() {
 		resp, err := h.schedules.GetSchedule(r.Context(), &taskraftv1.GetScheduleRequest{Name: s.GetName(), Next: 5, Consistency: stale})
-		if err != nil { // it was deleted meanwhile
+		if err != nil { // it was deleted after the list was read
 			continue
 		}
 		s := resp.GetSchedule()
@@ -56,10 +56,11 @@ func toTimes(in []*timestamppb.Timestamp) []time.Time {
 	return out
 }
 
-// formatInZone writes times of one schedule, with seconds where the rule has some.
+// formatInZone formats the fire times of one schedule in its zone. It includes seconds if any of
+// the times has them.
 func formatInZone(all []time.Time, zone string) []zonedTime {
 	location, err := cron.LoadZone(zone)
-	if err != nil { // of another version's database
+	if err != nil { // the zone may come from another version's time zone database
 		location = time.UTC
 	}
 	layout := "Mon 2 Jan 2006, 15:04 MST"
@@ -75,7 +76,7 @@ func formatInZone(all []time.Time, zone string) []zonedTime {
 	return out
 }
 
-// LastOne is the schedule's last time in its own zone.
+// LastOne returns the schedule's last fire time in its own zone.
 func (s scheduleRow) LastOne() zonedTime {
 	if s.GetLastTime() == nil {
 		return zonedTime{}
@@ -83,7 +84,7 @@ func (s scheduleRow) LastOne() zonedTime {
 	return formatInZone(toTimes([]*timestamppb.Timestamp{s.GetLastTime()}), s.GetSpec().GetTimeZone())[0]
 }
 
-// Queue is where its tasks go.
+// Queue returns the queue of the schedule's tasks.
 func (s scheduleRow) Queue() string {
 	if q := s.GetSpec().GetTask().GetQueue(); q != "" {
 		return q
@@ -91,7 +92,8 @@ func (s scheduleRow) Queue() string {
 	return "default"
 }
 
-// NewestRun is the finished run that was created last, or nil. After a retry, LastRun can be an older one.
+// NewestRun returns the finished run that was created last, or nil. After a retry, LastRun can be
+// an older run.
 func (s scheduleRow) NewestRun() *taskraftv1.ScheduleRun {
 	newest := s.GetLastRun()
 	for _, r := range s.GetHistory() {
@@ -102,13 +104,14 @@ func (s scheduleRow) NewestRun() *taskraftv1.ScheduleRun {
 	return newest
 }
 
-// Command is the command line of its tasks, or their payload. It is "" for a viewer who may not read them.
+// Command returns the command line of the schedule's tasks, or their payload. It returns "" to a
+// viewer who may not read them.
 func (s scheduleRow) Command() string {
 	t := s.GetSpec().GetTask()
 	return cmdline.Summary(t.GetKind(), t.GetPayload())
 }
 
-// outcomes are the states of the finished runs, newest first.
+// outcomes returns the states of the finished runs, newest first.
 func (s scheduleRow) outcomes() (out []fsm.State) {
 	for _, r := range s.GetHistory() {
 		if r.GetTask() != 0 {
@@ -118,10 +121,10 @@ func (s scheduleRow) outcomes() (out []fsm.State) {
 	return out
 }
 
-// Failing says how the schedule is failing, or is "".
+// Failing describes the schedule's recent failures, or returns "" if it is not failing.
 func (s scheduleRow) Failing() string { return scheduleFailureText(s.outcomes()) }
 
-// Score says how many of the recent runs succeeded.
+// Score describes how many of the recent runs succeeded.
 func (s scheduleRow) Score() string {
 	all := s.outcomes()
 	good := slices.DeleteFunc(slices.Clone(all), func(s fsm.State) bool { return s != fsm.Succeeded })

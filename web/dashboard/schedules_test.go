@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Times are those that clocks of the schedule's zone show, with seconds where the rule has some.
+// Fire times are shown in the schedule's zone, with seconds if any of them has seconds.
 func TestFormatInZone(t *testing.T) {
 	at := func(text string) time.Time {
 		out, err := time.Parse(time.RFC3339, text)
@@ -38,7 +38,7 @@ func TestFormatInZone(t *testing.T) {
 	}
 }
 
-// What is wrong with a rule or a zone stands beside its field, and else ten times are shown.
+// An invalid rule or zone gets an error at its field. A valid one gets a preview of ten fire times.
 func TestSchedulePreviewTimes(t *testing.T) {
 	for name, tt := range map[string]struct {
 		cron, zone, wrong string

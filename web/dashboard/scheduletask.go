@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// taskFormValues is a task as somebody would have typed it into the form.
+// taskFormValues returns a task as the values of the form's fields.
 func taskFormValues(t *taskraftv1.TaskSpec) map[string]string {
 	out := map[string]string{"queue": t.GetQueue(), "cmd": "", "kind": t.GetKind(), "payload": ""}
 	switch line := cmdline.FromPayload(t.GetKind(), t.GetPayload()); {
@@ -22,13 +22,14 @@ func taskFormValues(t *taskraftv1.TaskSpec) map[string]string {
 	return out
 }
 
-// hasOpaquePayload reports whether a payload is none that a text area can hold.
+// hasOpaquePayload reports whether a task's payload cannot be edited in a text area: it is a blob,
+// is not UTF-8, or contains characters that a browser would change.
 func hasOpaquePayload(t *taskraftv1.TaskSpec) bool {
 	return t.GetPayloadBlob() != "" || !utf8.Valid(t.GetPayload()) || bytes.ContainsAny(t.GetPayload(), "\x00\r")
 }
 
-// A browser changes a value even if nobody edits it: a text area turns carriage returns into line
-// breaks, and an input drops both.
+// A browser changes a value even if the user does not edit it: a text area converts carriage
+// returns to line feeds, and an input drops both. These replacers imitate that.
 var (
 	textAreaNormalizer = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\x00", "\ufffd")
 	inputNormalizer    = strings.NewReplacer("\r", "", "\n", "", "\x00", "\ufffd")
@@ -87,11 +88,11 @@ func (f *scheduleForm) editedCommand(payload []byte, shown string) []byte {
 		f.setError("cmd", capitalize(err.Error()))
 	}
 	fields := make(map[string]any)
-	_ = json.Unmarshal(payload, &fields) // cmdline.FromPayload has read it
+	_ = json.Unmarshal(payload, &fields) // cmdline.FromPayload has already parsed it
 	fields["argv"] = argv
 	var out bytes.Buffer
 	enc := json.NewEncoder(&out)
-	enc.SetEscapeHTML(false) // as in every other command's payload
-	_ = enc.Encode(fields)   // decoded JSON always encodes
+	enc.SetEscapeHTML(false) // match the encoding of every other command's payload
+	_ = enc.Encode(fields)   // decoded JSON can always be encoded
 	return bytes.TrimSpace(out.Bytes())
 }

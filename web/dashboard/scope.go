@@ -15,14 +15,14 @@ func viewerScope(ctx context.Context, role rights.Role) stateview.Scope {
 	return stateview.For(auth.FromContext(ctx), role)
 }
 
-// readState reads the viewer's part of this master's state. A stale read of a running node cannot fail, and a
-// stopped one has nothing.
+// readState calls f with the part of this master's state that the viewer may watch. It ignores
+// errors, because a stale read fails only if the node has stopped. In that case f is not called.
 func (h *Handler) readState(ctx context.Context, f func(stateview.View)) {
 	_, _ = viewerScope(ctx, rights.Watch).Read(ctx, h.cfg.Node, 0, f)
 }
 
-// readSeries reads a scope's part of the history. Totals and kinds are not recorded by queue, so they are
-// empty unless the scope has all queues.
+// readSeries reads the time steps of a span, limited to a scope. Totals and kinds are not recorded
+// by queue, so they are empty unless the scope includes all queues.
 func (h *Handler) readSeries(scope stateview.Scope, span *timeSpan, to int64) *stepSeries {
 	from := span.startTime(to, span.Step)
 	steps := h.seriesStore.Read(from, to, span.Step)
@@ -35,7 +35,7 @@ func (h *Handler) readSeries(scope stateview.Scope, span *timeSpan, to int64) *s
 	return newSeries(span, from, steps)
 }
 
-// scopedTrend returns how a queue is doing, or nothing if it is outside the scope.
+// scopedTrend returns a queue's trend, or the zero value if the queue is outside the scope.
 func (h *Handler) scopedTrend(scope stateview.Scope, queue string) queueTrend {
 	if !scope.Queue(queue) {
 		return queueTrend{}
@@ -43,14 +43,15 @@ func (h *Handler) scopedTrend(scope stateview.Scope, queue string) queueTrend {
 	return h.queueTrends()[queue]
 }
 
-// countedErrors returns the history's errors that the viewer may read.
+// countedErrors returns the errors in the time series store that the viewer may read.
 func (h *Handler) countedErrors(ctx context.Context) []history.Error {
 	scope := viewerScope(ctx, rights.Read)
 	h.seriesStore.RemoveErrors(h.cfg.Node.Erased().Has)
 	return slices.DeleteFunc(h.seriesStore.Errors(), func(e history.Error) bool { return !scope.Queue(e.Queue) })
 }
 
-// deadGroups returns the groups of dead tasks that the viewer may read, without origins that it may not read.
+// deadGroups returns the groups of dead tasks that the viewer may read. It removes any origin that
+// involves a queue that the viewer may not read.
 func (h *Handler) deadGroups(ctx context.Context) []deadGroup {
 	scope := viewerScope(ctx, rights.Read)
 	hidden := func(queue string) bool { return !scope.Queue(queue) }

@@ -9,11 +9,11 @@ import (
 	"github.com/taskraft/taskraft/web/history"
 )
 
-// stepSeries has the steps of a span in their places.
+// stepSeries arranges the stored time steps of a span on the regular grid of a chart.
 type stepSeries struct {
 	from, step int64
 	steps      []history.Step
-	slots      []*history.Step // nil: not watched
+	slots      []*history.Step // one per point of the chart; nil if there is no sample
 }
 
 func newSeries(span *timeSpan, from int64, steps []history.Step) *stepSeries {
@@ -25,7 +25,7 @@ func newSeries(span *timeSpan, from int64, steps []history.Step) *stepSeries {
 			continue
 		}
 		t.slots[at] = s
-		// A look that came late speaks for the steps before it, too.
+		// A late sample also covers the empty slots before it.
 		for late := s.Watched + uint64(t.step)*500; late >= uint64(t.step)*2000 && at > 0 && t.slots[at-1] == nil; late -= uint64(t.step) * 1000 {
 			at--
 			t.slots[at] = s
@@ -34,7 +34,7 @@ func newSeries(span *timeSpan, from int64, steps []history.Step) *stepSeries {
 	return t
 }
 
-// values returns what f says of each step.
+// values returns f's result for each slot, and chart.Missing for an empty slot.
 func (t *stepSeries) values(f func(*history.Step) float64) []float64 {
 	out := make([]float64, len(t.slots))
 	for i, s := range t.slots {
@@ -46,12 +46,12 @@ func (t *stepSeries) values(f func(*history.Step) float64) []float64 {
 	return out
 }
 
-// perSecond is a number of tasks as so many in a second.
+// perSecond converts a count in a time step to a rate per second.
 func perSecond(n uint64, s *history.Step) float64 {
 	return roundToThousandths(1000 * float64(n) / float64(s.Watched))
 }
 
-// roundToThousandths keeps three digits that count behind the point, so that the values take less room.
+// roundToThousandths rounds to three decimal places, which shortens the encoded values.
 func roundToThousandths(v float64) float64 {
 	return float64(int64(v*1000+0.5)) / 1000
 }
@@ -75,7 +75,7 @@ func (t *stepSeries) oldestReadyChart() *chart.Lines {
 	return c
 }
 
-// leaderMarks marks where another term began.
+// leaderMarks returns a mark for each change of the Raft term.
 func (t *stepSeries) leaderMarks() []chart.Mark {
 	out := []chart.Mark{}
 	var previous *history.Step
@@ -91,8 +91,9 @@ func (t *stepSeries) leaderMarks() []chart.Mark {
 	return out
 }
 
-// byQueueChart has a line for each of the busiest queues, and one for all others: of the tasks that ran,
-// or of those that ended.
+// byQueueChart returns a chart with a line for each of the busiest queues, and one line for all
+// others. It shows the mean number of running tasks if running is set, and otherwise the rate of
+// finished tasks.
 func (t *stepSeries) byQueueChart(id, title string, running bool) *chart.Lines {
 	value := func(q *history.Queue, s *history.Step) float64 {
 		if running {

@@ -15,23 +15,23 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// peerStatusTimeout is how long another master may take to say how it is.
+// peerStatusTimeout is how long another master may take to report its status.
 const peerStatusTimeout = 500 * time.Millisecond
 
-// connRefusedText is why a master does not answer whose process has ended.
+// connRefusedText is the error that is shown for a master whose process has exited.
 const connRefusedText = "connection refused"
 
-// healthSnapshot is what this master has found out about the cluster at one moment. It is frozen.
+// healthSnapshot is the result of one health check of the cluster by this master. It is immutable.
 type healthSnapshot struct {
 	takenAt      time.Time
 	cluster      findings.Cluster
 	results      findings.List
 	alerts       []alert
-	scanDuration time.Duration // to read the lists of workers and queues
+	scanDuration time.Duration // the time spent on the lists of workers and queues
 }
 
-// takeHealthSnapshot asks every master how it is, and the leader for its workers. With masters that hang it takes
-// a second.
+// takeHealthSnapshot requests the status of every master and the leader's list of workers, and
+// evaluates them. It takes about a second if masters hang.
 func (h *Handler) takeHealthSnapshot(ctx context.Context) *healthSnapshot {
 	ctx = h.withMasterIdentity(ctx)
 	lead, _ := h.cfg.Node.Leader()
@@ -49,7 +49,7 @@ func (h *Handler) takeHealthSnapshot(ctx context.Context) *healthSnapshot {
 	s.results.CheckMasters(&s.cluster)
 	s.results.CheckWorkers(workers)
 	if h.cfg.Node.CaughtUp() {
-		if queues, err := h.allQueues(ctx); err == nil { // else this master has just stopped
+		if queues, err := h.allQueues(ctx); err == nil { // otherwise this master has just stopped
 			s.results.CheckQueues(queues)
 		}
 		s.alerts = h.findAlerts(ctx)
@@ -59,10 +59,11 @@ func (h *Handler) takeHealthSnapshot(ctx context.Context) *healthSnapshot {
 	return s
 }
 
-// withMasterIdentity returns a context for calls that this master makes for itself.
+// withMasterIdentity returns a context whose API calls have the master's own permissions, not those
+// of a viewer.
 func (h *Handler) withMasterIdentity(ctx context.Context) context.Context {
 	caller, err := h.cfg.Callers.Identify(auth.CallCredentials{Secure: true, Who: trust.Identity{Role: trust.Master}})
-	if err != nil { // a master may always
+	if err != nil { // not expected: a master's identity is always accepted
 		return ctx
 	}
 	return auth.NewContext(ctx, caller)
@@ -72,13 +73,14 @@ func (h *Handler) localMembers(ctx context.Context) []*taskraftv1.Member {
 	ctx, cancel := context.WithTimeout(ctx, peerStatusTimeout)
 	defer cancel()
 	resp, err := h.clusters.ListMembers(ctx, &taskraftv1.ListMembersRequest{})
-	if err != nil { // it has just stopped
+	if err != nil { // this master has just stopped
 		return nil
 	}
 	return resp.GetMembers()
 }
 
-// fetchStatuses asks all members at once. Before there are any, this master has only itself to look at.
+// fetchStatuses requests the status of all members concurrently. Before the cluster has members, it
+// checks only this master.
 func (h *Handler) fetchStatuses(ctx context.Context, members []*taskraftv1.Member) []findings.Master {
 	ctx, cancel := context.WithTimeout(ctx, peerStatusTimeout)
 	defer cancel()
@@ -104,8 +106,8 @@ func (h *Handler) fetchStatuses(ctx context.Context, members []*taskraftv1.Membe
 	return out
 }
 
-// fetchStatus asks one master. One that answers pings but not this question, which may be a matter of a
-// firewall, is not taken for dead.
+// fetchStatus requests the status of one master. A master that responds to pings but not to this
+// request, perhaps because of a firewall, still counts as alive.
 func (h *Handler) fetchStatus(ctx context.Context, m *taskraftv1.Member) findings.Master {
 	out := findings.Master{Name: m.GetName(), Address: m.GetGrpc()}
 	s, err := new(taskraftv1.GetStatusResponse), error(nil)
@@ -121,7 +123,7 @@ func (h *Handler) fetchStatus(ctx context.Context, m *taskraftv1.Member) finding
 	case err == nil:
 		out.Status = s
 	case errors.Is(err, syscall.ECONNREFUSED):
-		out.Error, m.Reachable = connRefusedText, false // its last ping may be fresh
+		out.Error, m.Reachable = connRefusedText, false // even if its last ping is recent
 	case m.GetReachable():
 		out.Status = &taskraftv1.GetStatusResponse{Name: m.GetName(), ClusterId: h.cfg.Node.ClusterID(), AppliedIndex: m.GetAppliedIndex(), Version: m.GetVersion()}
 	case errors.Is(err, context.DeadlineExceeded):
@@ -132,8 +134,9 @@ func (h *Handler) fetchStatus(ctx context.Context, m *taskraftv1.Member) finding
 	return out
 }
 
-// membersFromLeader returns the members as the leader sees them. It takes a moment to miss one whose
-// connections are refused already.
+// membersFromLeader returns the members as the leader sees them, or local if the leader cannot be
+// asked. It marks a master that refuses connections as unreachable, because the leader takes a
+// moment to notice that.
 func (h *Handler) membersFromLeader(ctx context.Context, lead leader.Leader, local []*taskraftv1.Member, masters []findings.Master) []*taskraftv1.Member {
 	if lead.Self || lead.HTTP == "" {
 		return local
@@ -150,7 +153,8 @@ func (h *Handler) membersFromLeader(ctx context.Context, lead leader.Leader, loc
 	return resp.GetMembers()
 }
 
-// allWorkers asks the leader, which alone knows who is away.
+// allWorkers lists the workers on the leader, because only the leader knows which of them are
+// disconnected.
 func (h *Handler) allWorkers(ctx context.Context, lead leader.Leader) []*taskraftv1.Worker {
 	var all []*taskraftv1.Worker
 	for token := ""; ; {

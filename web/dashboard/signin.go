@@ -16,20 +16,24 @@ import (
 )
 
 const (
-	// flowCookie ties a sign-in to the browser that began it. It is Lax, because the callback comes from another site.
+	// flowCookie ties a sign-in to the browser that started it. It is SameSite=Lax, because the
+	// callback comes from another site.
 	flowCookie = "__Host-taskraft-sign-in"
-	// cliLoginPath is the page that taskraft login --sso opens. A sign-in for it shows a token instead of setting a cookie.
+	// cliLoginPath is the page that taskraft login --sso opens. A sign-in from that page shows a
+	// token instead of setting a cookie.
 	cliLoginPath = "/ui/login/cli"
-	// maxReturnURLBytes is the longest address that a sign-in returns to, because providers limit the state parameter.
+	// maxReturnURLBytes limits the URL that a sign-in returns to, because providers limit the size
+	// of the state parameter.
 	maxReturnURLBytes = 512
 	// signInCatchUpTimeout is how long a sign-in waits for a leader.
 	signInCatchUpTimeout = 5 * time.Second
 )
 
-// signInLink starts a single sign-on.
+// signInLink is a link that starts a single sign-on with one issuer.
 type signInLink struct{ Issuer, URL string }
 
-// signInLinks lead to the host of each issuer's callback, because only that host gets the flow's cookie back.
+// signInLinks returns a link for each issuer. A link points at the host of the issuer's callback,
+// because the browser sends the flow's cookie only to the host that set it.
 func (h *Handler) signInLinks(to string) (links []signInLink) {
 	for _, i := range h.cfg.SignIn.Issuers() {
 		query := url.Values{"issuer": {i.Name}, "to": {to}}
@@ -38,7 +42,7 @@ func (h *Handler) signInLinks(to string) (links []signInLink) {
 	return links
 }
 
-// publicURL returns the URL at which the people of an issuer reach the masters.
+// publicURL returns the URL at which the users of an issuer reach the masters.
 func (h *Handler) publicURL(issuer string) string {
 	for _, i := range h.cfg.SignIn.Issuers() {
 		if i.Name == issuer {
@@ -49,7 +53,7 @@ func (h *Handler) publicURL(issuer string) string {
 }
 
 func (h *Handler) serveCLILoginForm(w http.ResponseWriter, r *http.Request) {
-	h.awaitCatchUp(r.Context()) // for its issuers
+	h.awaitCatchUp(r.Context()) // so that the list of issuers is current
 	h.showLogin(w, r, http.StatusOK, loginPage{To: cliLoginPath})
 }
 
@@ -77,8 +81,9 @@ func (h *Handler) beginSignIn(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusSeeOther)
 }
 
-// finishSignIn answers with a page that navigates onward. After a redirect, the request would still count as coming
-// from the provider's site, and lack the Strict session cookie.
+// finishSignIn handles the provider's callback. It responds with a page that navigates onward
+// instead of a redirect. A redirected request would still count as coming from the provider's site,
+// and so lack the SameSite=Strict session cookie.
 func (h *Handler) finishSignIn(w http.ResponseWriter, r *http.Request) {
 	if !h.readyForSignIn(w, r) {
 		return
@@ -117,7 +122,8 @@ func (h *Handler) finishSignIn(w http.ResponseWriter, r *http.Request) {
 	h.showLogin(w, r, http.StatusOK, page)
 }
 
-// readyForSignIn answers a request that this master cannot serve. A master that is behind might judge by old rules.
+// readyForSignIn reports whether the request uses TLS and this master has caught up. If not, it
+// responds with an error. A master that is behind might apply outdated rules.
 func (h *Handler) readyForSignIn(w http.ResponseWriter, r *http.Request) bool {
 	ctx, cancel := context.WithTimeout(r.Context(), signInCatchUpTimeout)
 	defer cancel()
@@ -141,7 +147,7 @@ func (h *Handler) showSignInError(w http.ResponseWriter, r *http.Request, to str
 		h.cfg.Logger.Error("sign-in failed", "err", err)
 		status, page.Why = http.StatusInternalServerError, "The sign-in failed. The log of the master "+h.cfg.Name+" has the cause."
 	case rejection.Reason == reason.ProviderFailed:
-		status = http.StatusFailedDependency // proxies would replace the page of a 502
+		status = http.StatusFailedDependency // not 502, because proxies would replace that page
 	case rejection.Reason == reason.TokenRefused, rejection.Reason == reason.TokenExpired:
 		status = http.StatusUnauthorized
 	}

@@ -11,16 +11,16 @@ import (
 	"github.com/taskraft/taskraft/web/history"
 )
 
-// stackTrace is an error for a page: its first line, and the rest in blocks.
+// stackTrace is an error prepared for display: its first line, and the remaining lines in blocks.
 type stackTrace struct {
 	Headline string
-	To       string // the page of the error, with its other tasks; "" if there is none
+	To       string // the URL of the error's page; "" if it has none
 	Blocks   []traceBlock
 }
 
-// traceBlock is consecutive lines of one sort.
+// traceBlock is a run of consecutive lines of the same Sort.
 type traceBlock struct {
-	Sort   string // message, own or library
+	Sort   string // "message", "own" or "library"
 	Text   string
 	Frames int
 }
@@ -28,10 +28,10 @@ type traceBlock struct {
 // traceLine is a line of a block, with its line break.
 type traceLine struct {
 	Text   string
-	Carets bool // it only underlines the line above, which makes no sense once that wraps
+	Carets bool // it only underlines the previous line, which is useless once that line wraps
 }
 
-// Lines splits the block.
+// Lines splits the block into lines.
 func (b traceBlock) Lines() (out []traceLine) {
 	for line := range strings.Lines(b.Text) {
 		out = append(out, traceLine{line, b.Sort != "message" && strings.Trim(line, " ^~\n") == ""})
@@ -50,7 +50,7 @@ func (h *Handler) taskStackTrace(ctx context.Context, t *taskraftv1.Task) *stack
 	}) {
 		trace.To = newCauseID(t.GetSpec().GetKind(), title).To()
 	}
-	if grouped && len(t.GetSteps()) > 0 { // the row may be that of a step or a child task
+	if grouped && len(t.GetSteps()) > 0 { // a workflow's cause may be that of a step or a child task
 		id := fsm.GroupID(t.GetSpec().GetQueue(), t.GetSpec().GetKind(), title)
 		for _, g := range h.deadGroups(ctx) {
 			if g.ID == id {
@@ -61,7 +61,8 @@ func (h *Handler) taskStackTrace(ctx context.Context, t *taskraftv1.Task) *stack
 	return trace
 }
 
-// parseStackTrace returns nil for an empty error. Library frames are folded only if the application has a frame too.
+// parseStackTrace splits an error into blocks, and returns nil for an empty error. Library frames
+// are collapsed only if there is also an application frame.
 func parseStackTrace(text string) *stackTrace {
 	if text = strings.TrimSpace(text); text == "" {
 		return nil

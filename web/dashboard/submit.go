@@ -12,7 +12,7 @@ func (h *Handler) loadSubmitForm(r *http.Request) (string, any, error) {
 	return submitTitle, &form{Values: r.URL.Query()}, nil
 }
 
-// handleSubmit makes a task of the form.
+// handleSubmit submits the task in a posted form.
 func (h *Handler) handleSubmit(w http.ResponseWriter, r *http.Request) {
 	f, ok := h.parsePostedForm(w, r, 2<<20)
 	if !ok {
@@ -38,8 +38,9 @@ func (h *Handler) handleSubmit(w http.ResponseWriter, r *http.Request) {
 	redirect(w, r, "/ui/tasks/"+url.PathEscape(task.ID)+"?after="+url.QueryEscape(resp.Header.Get("Taskraft-Index")))
 }
 
-// taskSpec is what the form says of a task, as it was written: the API reads it as it reads any body. One
-// that says nothing is a slip, though the API takes it.
+// taskSpec converts the form to a task for the API. The values stay as the user typed them, and the
+// API parses them. A form without a command, kind or payload is probably a mistake, so it gets an
+// error even though the API would accept it.
 func (f *form) taskSpec() map[string]any {
 	spec := make(map[string]any)
 	for _, name := range []string{"queue", "cmd", "kind", "timeout", "priority", "max_attempts"} {
@@ -51,7 +52,7 @@ func (f *form) taskSpec() map[string]any {
 		spec["cmd"] = f.Text("cmd") // a quoted argument may span lines
 	}
 	if p := f.Text("payload"); p != "" {
-		spec["payload"] = []byte(p) // base64
+		spec["payload"] = []byte(p) // JSON encodes the bytes in base64
 		if json.Valid([]byte(p)) {
 			spec["content_type"] = "application/json"
 		}
@@ -59,7 +60,7 @@ func (f *form) taskSpec() map[string]any {
 	switch {
 	case spec["cmd"] == nil && spec["kind"] == nil && spec["payload"] == nil:
 		name := "cmd"
-		if !f.Has(name) { // who may not submit commands has no such field
+		if !f.Has(name) { // the form omits this field if the viewer may not submit commands
 			name = "kind"
 		}
 		f.setError(name, "Enter a command, or a kind with an optional payload.")

@@ -20,27 +20,28 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-// longHistorySteps is the number of steps from which a page does not ask for liveOutput, whose answer would have them all.
+// longHistorySteps is the number of steps from which a page skips liveOutput, because that response
+// would repeat all the steps.
 const longHistorySteps = 1000
 
-// taskView is one task with all that became of it.
+// taskView is the page of one task.
 type taskView struct {
 	*taskraftv1.Task
-	Own     bool   // the viewer's token has made it
-	Removed bool   // its record is, and only events tell of it
-	Command string // the line of a program
+	Own     bool   // the viewer's token created the task
+	Removed bool   // the record was removed, so the page is built from events
+	Command string // the command line of a command task
 	Life    *timelineView
 	Related *taskRelations
 	Output  outputCards
 	Texts   []*textBlock
 	Trace   *stackTrace
-	Values  []*textBlock // that a workflow has published
+	Values  []*textBlock // the values that a workflow has published
 	Graph   *pipelineGraph
-	Place   string // in its queue
+	Place   string // describes the task's position in its queue
 	Labels  []labelLink
 }
 
-// Self is the task among its relations.
+// Self returns the task's own node in the drawing of its relations.
 func (v *taskView) Self() taskNode {
 	return taskNode{v.GetId(), revealInvisible(displayName(v.GetSpec().GetKind(), v.GetSpec().GetPayload())), stateName(v.GetState())}
 }
@@ -48,7 +49,8 @@ func (v *taskView) Self() taskNode {
 // Waiting reports whether the task's start time and priority can be changed.
 func (v *taskView) Waiting() bool { return slices.Contains(waitingStates, v.GetState().String()) }
 
-// Suspended reports whether the task is a workflow that waits for a step, or for room for its children.
+// Suspended reports whether the task is a workflow that waits for a step, or for capacity to start
+// its child tasks.
 func (v *taskView) Suspended() bool {
 	return v.GetParkedFor() != nil || tasklife.DeferralReason(v.Task) != "" && v.GetState() != taskraftv1.TaskState_READY
 }
@@ -58,13 +60,13 @@ func (v *taskView) Delayed() bool {
 	return v.GetState() == taskraftv1.TaskState_SCHEDULED && !v.Suspended() && v.GetWaitsFor() == 0 && !v.GetHeld()
 }
 
-// Long reports whether there is so much text that people search in it.
+// Long reports whether the page has enough text to need a search box.
 func (v *taskView) Long() bool {
 	return slices.ContainsFunc(v.Texts, func(x *textBlock) bool { return x.Folded != "" }) ||
 		slices.ContainsFunc(v.Output.Cards, func(c *outputCard) bool { return c.Folded != nil || c.GetSize() > unfoldedBytes })
 }
 
-// Doing is what a workflow is doing now.
+// Doing returns a workflow's current activities.
 func (v *taskView) Doing() []tasklife.Part { return tasklife.Activities(v.Task, 0) }
 
 // Retryable reports whether the task's state allows a manual retry.
@@ -72,7 +74,7 @@ func (v *taskView) Retryable() bool {
 	return !v.Removed && slices.Contains(retryableStates, v.GetState().String())
 }
 
-// allTextBlocks returns the page's values, the most important first. Some are nil.
+// allTextBlocks returns the page's text blocks, the most important first. Some elements are nil.
 func (v *taskView) allTextBlocks() []*textBlock {
 	texts := slices.Concat(v.Texts, v.Values)
 	for _, row := range slices.Backward(v.Life.Rows) {
@@ -81,7 +83,7 @@ func (v *taskView) allTextBlocks() []*textBlock {
 	return texts
 }
 
-// labelLink leads to the tasks with the same label.
+// labelLink is a link to the tasks that have the same label.
 type labelLink struct{ Text, To string }
 
 func (h *Handler) loadTaskPage(r *http.Request) (string, any, error) {
@@ -103,7 +105,7 @@ func (h *Handler) loadTaskPage(r *http.Request) (string, any, error) {
 			return "", nil, err
 		}
 	}
-	if t.GetState() == taskraftv1.TaskState_READY && viewerScope(ctx, rights.Watch).Queue(t.GetSpec().GetQueue()) { // its submitter may see only the task
+	if t.GetState() == taskraftv1.TaskState_READY && viewerScope(ctx, rights.Watch).Queue(t.GetSpec().GetQueue()) { // the task's submitter may be allowed to see the task but not its queue
 		q, err := h.queues.GetQueue(ctx, &taskraftv1.GetQueueRequest{Name: t.GetSpec().GetQueue(), Consistency: stale})
 		if err != nil {
 			return "", nil, err
@@ -135,8 +137,8 @@ func (h *Handler) loadTaskPage(r *http.Request) (string, any, error) {
 	return "Task " + strconv.FormatUint(id, 10), v, nil
 }
 
-// loadRemovedTaskPage shows what events still tell of a task whose record is removed; gone is the answer if
-// they do not.
+// loadRemovedTaskPage builds the page of a removed task from its events. It returns removedErr if
+// the events do not describe the task.
 func (h *Handler) loadRemovedTaskPage(r *http.Request, id uint64, removedErr error) (string, any, error) {
 	ctx := r.Context()
 	facts, complete, err := h.taskEvents.read(ctx, h.events, &taskraftv1.Task{Id: id})
@@ -147,7 +149,7 @@ func (h *Handler) loadRemovedTaskPage(r *http.Request, id uint64, removedErr err
 	if t == nil {
 		return "", nil, removedErr
 	}
-	facts.KnownFrom = time.Time{} // all of its events are kept
+	facts.KnownFrom = time.Time{} // all of the task's events are retained
 	v := &taskView{Task: t, Removed: true, Life: h.newTimelineView(r, t, facts), Related: new(taskRelations), Trace: parseStackTrace(t.GetError())}
 	v.Life.Reading = !complete
 	return "Task " + strconv.FormatUint(id, 10), v, nil
@@ -158,7 +160,8 @@ func (h *Handler) getTask(ctx context.Context, id uint64) (*taskraftv1.Task, err
 	return resp.GetTask(), err
 }
 
-// pathTaskID is that of a page's address; 0 if it is none: the API's error explains what an id is.
+// pathTaskID returns the task id in a request's path. For an invalid id it returns 0, and the API's
+// error then explains what an id is.
 func pathTaskID(r *http.Request) uint64 {
 	id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
 	if err != nil {
@@ -172,7 +175,7 @@ func (h *Handler) hidesErrors(ctx context.Context, t *taskraftv1.Task) bool {
 	return !viewerScope(ctx, rights.Read).Queue(t.GetSpec().GetQueue()) && !h.isOwnTask(ctx, t.GetId())
 }
 
-// isOwnTask reports whether a task was made with the token of who looks at it.
+// isOwnTask reports whether the viewer's token created a task.
 func (h *Handler) isOwnTask(ctx context.Context, id uint64) (own bool) {
 	caller := auth.FromContext(ctx)
 	if caller == nil || caller.Token == nil {

@@ -9,10 +9,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// taskBatchView is a task's batch, with its neighbours.
+// taskBatchView is the batch of a task, with the task's neighbours in that batch.
 type taskBatchView struct {
 	*taskraftv1.Batch
-	Place    uint64 // of the task, from 1
+	Place    uint64 // the task's position, starting at 1
 	Previous *taskNode
 	Next     *taskNode
 }
@@ -23,7 +23,7 @@ type stateCount struct {
 	N         uint64
 }
 
-// Counts are the states that tasks of the batch are in.
+// Counts returns a link for each state that has tasks of the batch.
 func (b *taskBatchView) Counts() []stateCount {
 	var out []stateCount
 	for _, c := range []stateCount{
@@ -43,11 +43,12 @@ func (b *taskBatchView) Counts() []stateCount {
 	return out
 }
 
-// loadTaskBatch reads the counts of a task's batch, and who is next to it.
+// loadTaskBatch reads a task's batch and its neighbours. It returns nil if the batch cannot be
+// read.
 func (h *Handler) loadTaskBatch(ctx context.Context, t *taskraftv1.Task) *taskBatchView {
 	resp, err := h.batches.GetBatch(ctx, &taskraftv1.GetBatchRequest{Id: t.GetBatch(), Consistency: stale})
 	if err != nil {
-		return nil // its record is removed a day after its end
+		return nil // a batch's record is removed a day after it finishes
 	}
 	b := &taskBatchView{Batch: resp.GetBatch(), Place: t.GetId() - resp.GetBatch().GetFirstTask() + 1}
 	h.readState(ctx, func(m stateview.View) {

@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// blobRefConn is a connection whose answers have references in place of large values.
+// blobRefConn wraps a connection so that its responses have references in place of large values.
 type blobRefConn struct{ grpc.ClientConnInterface }
 
 // Invoke implements grpc.ClientConnInterface.
@@ -22,7 +22,8 @@ func (c blobRefConn) Invoke(ctx context.Context, method string, args, reply any,
 	return c.ClientConnInterface.Invoke(metadata.AppendToOutgoingContext(ctx, blobref.Header, "1"), method, args, reply, opts...)
 }
 
-// newBlobBlock offers a large value as a download, and for addPreviews.
+// newBlobBlock returns a text block for a large value. The block offers a download, and addPreviews
+// may fill it.
 func newBlobBlock(title, ref, contentType string) *textBlock {
 	return &textBlock{Title: title, Part: ref, Note: revealInvisible(contentType), Size: blobref.Size(ref), Blob: true, Sealed: isSealed(contentType)}
 }
@@ -43,7 +44,7 @@ func blobBlocks(t *taskraftv1.Task) (out []*textBlock) {
 
 // downloadBlob streams a blob through the API, which checks the viewer's permissions and finds the leader.
 func (h *Handler) downloadBlob(w http.ResponseWriter, from *http.Request, t *taskraftv1.Task, ref string) {
-	switch ref { // which also names the file
+	switch ref { // the API also uses these aliases as the file name
 	case t.GetResultBlob():
 		ref = "result"
 	case t.GetSpec().GetPayloadBlob():
@@ -54,8 +55,8 @@ func (h *Handler) downloadBlob(w http.ResponseWriter, from *http.Request, t *tas
 	h.cfg.API.ServeHTTP(w, r)
 }
 
-// copyBlobs uploads a task's payload and attachments as the viewer, who can submit only its own uploads. It returns the
-// answer that has rejected that, or nil.
+// copyBlobs uploads a task's large payload and attachments again as the viewer, because a caller
+// may submit only its own uploads. It returns the first failed response, or nil.
 func (h *Handler) copyBlobs(r *http.Request, t *taskraftv1.Task, queue string) *httprecord.Response {
 	for _, ref := range append([]string{t.GetSpec().GetPayloadBlob()}, t.GetSpec().GetAttachments()...) {
 		digest, _, ok := blobref.Parse(ref)
@@ -64,7 +65,7 @@ func (h *Handler) copyBlobs(r *http.Request, t *taskraftv1.Task, queue string) *
 		}
 		resp := h.callAPI(r, http.MethodGet, fmt.Sprintf("/v1/tasks/%d/blobs/%s", t.GetId(), ref), nil)
 		if resp.Status < 300 {
-			// Its size was accepted before, whether it is sealed or not.
+			// Upload it as sealed whether it is or not, because its size has been accepted before.
 			query := url.Values{"queue": {queue}, "sha256": {digest}, "sealed": {"true"}}
 			resp = h.callAPIRaw(r, http.MethodPost, "/v1/blobs?"+query.Encode(), resp.Body.Bytes())
 		}

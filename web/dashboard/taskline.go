@@ -13,47 +13,49 @@ import (
 )
 
 const (
-	// maxUnfoldedRows is about how many lines a life has before what reads alike becomes one.
+	// maxUnfoldedRows is roughly the number of rows above which similar rows of a timeline are
+	// folded into one.
 	maxUnfoldedRows = 20
-	// minBarFraction of the drawing is for each part, however short it was.
+	// minBarFraction is the minimum fraction of the drawing's width that a part gets, however short
+	// it was.
 	minBarFraction = 0.025
-	// maxFoldedBars are those of a line that stands for many attempts.
+	// maxFoldedBars is roughly the number of attempts that are drawn in a folded row.
 	maxFoldedBars = 120
 )
 
-// timelineView is a task's life as a table with a drawing in each row.
+// timelineView is a task's timeline as a table with a bar chart in each row.
 type timelineView struct {
 	*tasklife.Life
-	Flow    *tasklife.Workflow // nil if the task is none
+	Flow    *tasklife.Workflow // nil unless the task is a workflow
 	Rows    []timelineRow
-	Count   int           // of the rows if nothing were folded
+	Count   int           // the number of rows without folding
 	Lane    []timelineBar // all parts in one drawing
-	Hidden  int           // parts that stand folded in the rows
+	Hidden  int           // the number of parts inside folded rows
 	All     bool          // nothing is folded
-	Reading bool          // more events will come
-	Uneven  bool          // some parts are drawn longer than they were
+	Reading bool          // not all events have been read yet
+	Uneven  bool          // some parts are drawn wider than to scale
 
-	Earlier, Later, Last string // addresses of a workflow's other entries
+	Earlier, Later, Last string // the URLs of a workflow's other entries
 }
 
-// timelineRow is one part, or one entry of a workflow.
+// timelineRow is one part of a timeline, or one entry of a workflow.
 type timelineRow struct {
 	tasklife.Entry
-	Day   string // before the first row of a day
-	After string // since the submit
+	Day   string // the date; set only on the first row of a day
+	After string // the time since the submit
 	Bars  []timelineBar
 
-	Depth  int             // 1 for a try or a step of a child task, and so on
-	Value  *textBlock      // what a step has returned
-	Trace  *stackTrace     // of its error
-	Doing  []tasklife.Part // what a child task is doing
-	Unfold string          // the address of the entries that it stands for
+	Depth  int             // the nesting level: 1 for a try or a step of a child task, and so on
+	Value  *textBlock      // the step's result
+	Trace  *stackTrace     // the entry's error
+	Doing  []tasklife.Part // the current activities of a child task
+	Unfold string          // the URL of the entries that are folded into this row
 }
 
-// timelineBar is a piece of a row's drawing, in percent of its width.
+// timelineBar is one bar of a row's drawing. X and Width are percentages of the row's width.
 type timelineBar struct{ X, Width, Class string }
 
-// newTimelineView lays a task's life out. With the parameter all, nothing is folded.
+// newTimelineView lays out a task's timeline. The query parameter "all" disables folding.
 func (h *Handler) newTimelineView(r *http.Request, t *taskraftv1.Task, f tasklife.Facts) *timelineView {
 	if flow := tasklife.BuildWorkflow(t, f, time.Now()); flow != nil {
 		return h.newWorkflowTimeline(r, t, flow)
@@ -80,7 +82,7 @@ func (h *Handler) newTimelineView(r *http.Request, t *taskraftv1.Task, f tasklif
 	return l
 }
 
-// setRows sets the rows, with their days and the time since the submit.
+// setRows sets the rows, and fills in their Day and After.
 func (l *timelineView) setRows(rows []timelineRow) {
 	day := ""
 	for i := range rows {
@@ -93,7 +95,7 @@ func (l *timelineView) setRows(rows []timelineRow) {
 	l.Rows = rows
 }
 
-// partBars draws a part: from where to where it was, and each attempt of a folded one.
+// partBars returns the bar of a part, followed by the bars of its attempts if the part is folded.
 func partBars(p *tasklife.Part, s *tasklife.Scale) []timelineBar {
 	draw := func(from, to time.Time, class string) timelineBar {
 		x := s.At(from)
@@ -121,7 +123,7 @@ func partBars(p *tasklife.Part, s *tasklife.Scale) []timelineBar {
 	return []timelineBar{draw(p.From, p.To, "wait")}
 }
 
-// attemptClass is how an attempt ended, as a colour.
+// attemptClass returns the CSS class that colours an attempt by its outcome.
 func attemptClass(p *tasklife.Part) string {
 	switch {
 	case p.Open:
@@ -134,7 +136,8 @@ func attemptClass(p *tasklife.Part) string {
 	return "back"
 }
 
-// formatTotalDuration is span with the hours of days: sums have to be right.
+// formatTotalDuration is like formatDuration, but keeps the hours of a duration of several days, so
+// that the durations of a timeline add up.
 func formatTotalDuration(d time.Duration) string {
 	days, hours := d/(24*time.Hour), d%(24*time.Hour)/time.Hour
 	if days < 2 || hours == 0 {
@@ -143,7 +146,7 @@ func formatTotalDuration(d time.Duration) string {
 	return fmt.Sprintf("%d days %d h", days, hours)
 }
 
-// Summary says in a sentence what the rows say.
+// Summary summarizes the timeline in one sentence.
 func (l *timelineView) Summary() string {
 	sum := formatTotalDuration(l.To.Sub(l.From))
 	if l.Live {
@@ -169,13 +172,13 @@ func plural(n int, noun string) string {
 	return formatNumber(n) + " " + noun + "s"
 }
 
-// Clock is the time of day at which a part begins.
+// Clock returns the time of day at which the part starts.
 func (r *timelineRow) Clock() string { return r.From.UTC().Format("15:04:05.000") }
 
-// ISO is the same for programs.
+// ISO returns the part's start in RFC 3339, for scripts.
 func (r *timelineRow) ISO() string { return r.From.UTC().Format(time.RFC3339Nano) }
 
-// Length is how long a part was; a moment has none.
+// Length returns the part's duration, or "" for an instantaneous event.
 func (r *timelineRow) Length() string {
 	if r.Kind == tasklife.Moment {
 		return ""
@@ -183,7 +186,7 @@ func (r *timelineRow) Length() string {
 	return formatTotalDuration(r.Took())
 }
 
-// Ends is when the part ends at the latest.
+// Ends returns the part's deadline, or nil.
 func (r *timelineRow) Ends() *timestamppb.Timestamp {
 	if r.Until.IsZero() {
 		return nil
@@ -191,7 +194,7 @@ func (r *timelineRow) Ends() *timestamppb.Timestamp {
 	return timestamppb.New(r.Until)
 }
 
-// Mood is the class of a row.
+// Mood returns the row's CSS classes.
 func (r *timelineRow) Mood() string {
 	classes := []string{[...]string{"moment", "wait", "run", "fold", "gap"}[r.Kind]}
 	if r.Depth > 0 {

@@ -16,26 +16,27 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-// taskListPage is one page of tasks.
+// taskListPage is one page of the task list.
 type taskListPage struct {
 	Filter *taskFilter
-	States []string // all that there are
+	States []string // all task states
 	Tabs   []stateTab
 	Known  autocompleteLists
 	Tasks  []*taskraftv1.Task
-	First  string // address of the first page; empty on it
-	Next   string // of the next one, if there is more
+	First  string // the URL of the first page; "" on that page
+	Next   string // the URL of the next page, if any
 	Save   downloadLinks
 
-	SearchedTo uint64 // the search ran out of time at this id
+	SearchedTo uint64 // the id at which the search timed out
 	Warning    string
-	counts     map[string]int // by state, without the archive; nil if they were not counted
+	counts     map[string]int // by state, without the archive; nil if not counted
 }
 
-// Still keeps a search of text or of the archive from being repeated with every change.
+// Still disables automatic refresh for a search of text or of the archive, which is too expensive
+// to repeat at every change.
 func (p *taskListPage) Still() bool { return p.Filter.requiresScan() || p.SearchedTo != 0 }
 
-// newestTasks returns the newest tasks that match a filter, without the archive.
+// newestTasks returns the n newest tasks that match a filter, without the archive.
 func (h *Handler) newestTasks(ctx context.Context, filter string, n int32) ([]*taskraftv1.Task, error) {
 	resp, err := h.tasks.ListTasks(ctx, &taskraftv1.ListTasksRequest{PageSize: n, Filter: filter + " archived=false", Consistency: stale})
 	return resp.GetTasks(), err
@@ -58,15 +59,15 @@ func lastAttempt(t *taskraftv1.Task) attemptRow {
 	return attemptRow{}
 }
 
-// stateTab leads to the matching tasks of one state, or of all.
+// stateTab is a link to the matching tasks of one state, or of all states.
 type stateTab struct {
 	To, Text string
-	Count    string // of the tasks there; "" if they were not counted
+	Count    string // the number of matches; "" if not counted
 	Here     bool
 }
 
-// maxCountedTasks is how many tasks a table may have for a page to count matches in it. It takes a
-// millisecond for each million.
+// maxCountedTasks is the size of the state, in tasks, up to which a page counts matches. Counting
+// takes a millisecond for each million tasks.
 const maxCountedTasks = 5_000_000
 
 func (h *Handler) loadTaskList(r *http.Request) (string, any, error) {
@@ -97,7 +98,8 @@ func (h *Handler) loadTaskList(r *http.Request) (string, any, error) {
 	return "Tasks", p, nil
 }
 
-// findFilterFaults asks the API for each field of a refused filter, and reports whether one is at fault.
+// findFilterFaults tests each term of a rejected filter with the API, and sets the Fault of each
+// invalid field. It reports whether it has found any.
 func (h *Handler) findFilterFaults(ctx context.Context, f *taskFilter) (found bool) {
 	fault := func(term string) string {
 		_, err := h.tasks.ListTasks(ctx, &taskraftv1.ListTasksRequest{PageSize: 1, Filter: term, Consistency: stale})
@@ -124,8 +126,8 @@ func (h *Handler) findFilterFaults(ctx context.Context, f *taskFilter) (found bo
 	return found
 }
 
-// countByState counts the matches in each state, and all of them under "". It returns nil if no index
-// can count them.
+// countByState counts the matches in each state, with the total under the key "". It returns nil if
+// the filter requires a scan, or if there are too many tasks.
 func (h *Handler) countByState(ctx context.Context, f *taskFilter) (counts map[string]int) {
 	search := f.toStateFilter(time.Now())
 	h.readState(ctx, func(m stateview.View) {
@@ -147,8 +149,8 @@ func (p *taskListPage) Archived() bool {
 	return slices.ContainsFunc(p.Tasks, (*taskraftv1.Task).GetArchived)
 }
 
-// tabs are the states, with the number of matches in each. The archive is not counted, so a list with
-// archived tasks has no numbers for finished states.
+// tabs returns a tab for each state, with its number of matches. The archive is not counted, so a
+// list with archived tasks shows no numbers for the finished states.
 func (p *taskListPage) tabs() []stateTab {
 	f := p.Filter
 	var out []stateTab

@@ -18,7 +18,8 @@ const (
 	progressTimeout  = 2 * time.Second
 )
 
-// addProgress gives a task the progress and the running steps of its attempt, which only the leader has.
+// addProgress sets the progress and the running steps of a task's attempt, which only the leader
+// has.
 func (h *Handler) addProgress(r *http.Request, t *taskraftv1.Task) {
 	if lead, _ := h.cfg.Node.Leader(); t.GetAttempt() == nil || lead.Name == h.cfg.Name {
 		return
@@ -28,13 +29,14 @@ func (h *Handler) addProgress(r *http.Request, t *taskraftv1.Task) {
 	}
 }
 
-// listProgress asks the leader for the newest tasks that match a filter. They may have only their ids, progress and running
-// steps. Without an answer it returns nil, and pages do without.
+// listProgress asks the leader for the newest tasks that match a filter. The tasks may have only
+// their ids, progress and running steps. It returns nil on failure, and pages then show no
+// progress.
 func (h *Handler) listProgress(r *http.Request, filter string) (out []*taskraftv1.Task) {
 	ctx, cancel := context.WithTimeout(r.Context(), progressTimeout)
 	defer cancel()
 	switch lead, _ := h.cfg.Node.Leader(); lead.Name {
-	case "": // a call would wait
+	case "": // without a leader, the call would block
 		return nil
 	case h.cfg.Name:
 		out, _ = h.newestTasks(ctx, filter, maxProgressTasks)
@@ -44,16 +46,16 @@ func (h *Handler) listProgress(r *http.Request, filter string) (out []*taskraftv
 		"filter": {filter + " archived=false"}, "page_size": {fmt.Sprint(maxProgressTasks)}, "consistency": {taskraftv1.Consistency_LINEARIZABLE.String()},
 	}
 	_, body := h.callAPIBody(r.WithContext(ctx), http.MethodGet, "/v1/tasks?"+query.Encode(), nil)
-	var resp struct { // decoding whole histories would take long
+	var resp struct { // decoding whole histories would be slow
 		Tasks []struct {
 			ID           json.RawMessage `json:"id"`
 			Progress     json.RawMessage `json:"progress,omitempty"`
 			RunningSteps json.RawMessage `json:"running_steps,omitempty"`
 		}
 	}
-	_ = json.Unmarshal(body, &resp) // an error has no tasks
+	_ = json.Unmarshal(body, &resp) // an error response has no tasks
 	for _, fields := range resp.Tasks {
-		data, _ := json.Marshal(fields) // they are valid JSON
+		data, _ := json.Marshal(fields) // the fields are valid JSON
 		t := new(taskraftv1.Task)
 		if protojson.Unmarshal(data, t) == nil {
 			out = append(out, t)

@@ -11,17 +11,20 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// leaderOutputMaxAge is how long after its end the leader is asked for a task's output: it forgets it soon.
+// leaderOutputMaxAge is how long after a task finishes the leader is still asked for its output.
+// The leader soon evicts that output from memory.
 const leaderOutputMaxAge = 10 * time.Minute
 
-// leaderMayHaveOutput reports whether there is a leader that may have the task's progress and output in its memory.
+// leaderMayHaveOutput reports whether there is a leader that may have the task's progress and
+// output in memory.
 func (h *Handler) leaderMayHaveOutput(t *taskraftv1.Task) bool {
-	lead, _ := h.cfg.Node.Leader() // without one, a call would wait
+	lead, _ := h.cfg.Node.Leader() // without a leader, a call would block
 	finishTime := t.GetFinishTime()
 	return lead.Name != "" && (finishTime == nil || time.Since(finishTime.AsTime()) <= leaderOutputMaxAge)
 }
 
-// liveOutput asks the leader for the output of the last attempt: a leader of an earlier version has no ReadOutput.
+// liveOutput asks the leader for the output of the last attempt. It is the fallback for a leader of
+// an earlier version, which has no ReadOutput.
 func (h *Handler) liveOutput(r *http.Request, t *taskraftv1.Task) (out []byte) {
 	if t.GetAttempts() == 0 || !h.leaderMayHaveOutput(t) {
 		return nil
@@ -44,11 +47,11 @@ func (h *Handler) liveOutput(r *http.Request, t *taskraftv1.Task) (out []byte) {
 	return out
 }
 
-// ansiColours are what programs write for terminals that show them.
+// ansiColours matches the escape sequences that set a terminal's colours.
 var ansiColours = regexp.MustCompile("\x1b\\[[0-9;:]*m")
 
-// renderTerminalOutput is output as a terminal shows it, without its colours: of a line that a program has
-// written over itself, as for progress, the last text stays.
+// renderTerminalOutput returns output as a terminal would show it, without colours. If a line was
+// overwritten with carriage returns, as by a progress bar, only its last text remains.
 func renderTerminalOutput(out []byte) []byte {
 	out = bytes.ReplaceAll(ansiColours.ReplaceAll(out, nil), []byte("\r\n"), []byte("\n"))
 	if !bytes.Contains(out, []byte("\r")) {

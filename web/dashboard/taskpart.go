@@ -14,7 +14,8 @@ import (
 
 const noSuchOutputText = "The task has no such output, or you do not have permission to read it."
 
-// serveTaskPart serves one text of a task as its bytes are, to be copied or kept.
+// serveTaskPart serves the raw bytes of one part of a task, such as its payload or result, for
+// copying or downloading.
 func (h *Handler) serveTaskPart(w http.ResponseWriter, r *http.Request) {
 	t, err := h.getTask(r.Context(), pathTaskID(r))
 	if err != nil {
@@ -29,7 +30,7 @@ func (h *Handler) serveTaskPart(w http.ResponseWriter, r *http.Request) {
 	}
 	data := taskPartBytes(t, part)
 	if part == "output" {
-		if stored, _ := h.newOutputReader(r, t).readPage(lastFence(t), 0, 1, ""); len(stored.GetOutput()) > 0 { // it may not fit in memory
+		if stored, _ := h.newOutputReader(r, t).readPage(lastFence(t), 0, 1, ""); len(stored.GetOutput()) > 0 { // stream stored output, because it may not fit into memory
 			redirect(w, r, fmt.Sprintf("/ui/output/%d/%d/output", t.GetId(), lastFence(t)))
 			return
 		}
@@ -40,18 +41,18 @@ func (h *Handler) serveTaskPart(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	setAttachmentHeaders(w, fmt.Sprintf("task-%d-%s", t.GetId(), part))
-	_, _ = w.Write(data) // the browser is gone: the error is of no use
+	_, _ = w.Write(data) // fails only if the browser has disconnected
 }
 
-// setAttachmentHeaders sets the headers of a text file to download.
+// setAttachmentHeaders sets the headers that make a response download as a text file.
 func setAttachmentHeaders(w http.ResponseWriter, name string) {
 	header := w.Header()
-	header.Set("Content-Type", "text/plain; charset=utf-8") // whatever it is, no browser may take it for a page
+	header.Set("Content-Type", "text/plain; charset=utf-8") // a browser must never render the content as a page
 	header.Set("X-Content-Type-Options", "nosniff")
 	header.Set("Content-Disposition", `attachment; filename="`+name+`.txt"`)
 }
 
-// taskPartBytes returns a text of a task by its name in an address.
+// taskPartBytes returns the part of a task that a URL names, or nil.
 func taskPartBytes(t *taskraftv1.Task, part string) []byte {
 	kind, number, _ := strings.Cut(part, "-")
 	n, err := strconv.Atoi(number)

@@ -10,8 +10,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// describeQueuePosition says where a READY task stands among the ready tasks of its queue, by priority and then by
-// wait time. In a long queue it only counts the tasks that were submitted earlier, which an index knows.
+// describeQueuePosition describes the position of a READY task among the ready tasks of its queue,
+// by priority and then by wait time. In a long queue it counts only by submit order, which an index
+// can do. It returns "" for a task in any other state.
 func (h *Handler) describeQueuePosition(ctx context.Context, t *taskraftv1.Task) (text string) {
 	h.readState(ctx, func(m stateview.View) {
 		self, _ := m.Task(t.GetId())

@@ -12,18 +12,19 @@ import (
 
 const (
 	previewBytes       = 8 << 10
-	maxPreviewsPerPage = 8   // for one page; its other large values have a link
-	maxCachedPreviews  = 256 // so that a page that refreshes itself does not download them again
+	maxPreviewsPerPage = 8   // further large values only get a link
+	maxCachedPreviews  = 256 // saves a page that refreshes itself from downloading them again
 	previewTimeout     = 2 * time.Second
 )
 
-// previewKey identifies the beginning of a large value. Deleting a task changes erased, and so forgets its values.
+// previewKey identifies the preview of a large value. Deleting a task changes erased, which
+// invalidates the cached previews.
 type previewKey struct {
 	task, erased uint64
 	ref          string
 }
 
-// previewCache remembers the beginnings of large values.
+// previewCache caches the first bytes of large values.
 type previewCache struct {
 	mu    sync.Mutex
 	heads map[previewKey][]byte
@@ -44,15 +45,16 @@ func (p *previewCache) put(key previewKey, head []byte) {
 	p.heads[key] = head
 }
 
-// addPreviews shows the beginnings of a page's first large values, and of the one that the parameter preview names. The
-// texts must come from the API's answer to the viewer, which has a reference only if the viewer may read the value.
+// addPreviews fills in the previews of a page's first large values, and of the value that the query
+// parameter "preview" names. texts must come from an API response to the viewer, which has a
+// reference only if the viewer may read the value. The cache does not check permissions.
 func (h *Handler) addPreviews(r *http.Request, id uint64, texts []*textBlock) {
 	texts = slices.DeleteFunc(texts, func(x *textBlock) bool { return x == nil || !x.Blob || x.Sealed })
 	ctx, cancel := context.WithTimeout(r.Context(), previewTimeout)
 	defer cancel()
 	query := r.URL.Query()
 	requested := query.Get("preview")
-	lead, _ := h.cfg.Node.Leader() // without one, a call would wait
+	lead, _ := h.cfg.Node.Leader() // without a leader, a call would block
 	for i, x := range texts {
 		key := previewKey{id, h.cfg.Node.Erased().Count(), x.Part}
 		head := h.previews.get(key)
@@ -70,7 +72,7 @@ func (h *Handler) addPreviews(r *http.Request, id uint64, texts []*textBlock) {
 	}
 }
 
-// setPreview fills the text of a large value from its first bytes.
+// setPreview fills the text block of a large value from its first bytes.
 func (x *textBlock) setPreview(head []byte) {
 	shown := newTextBlock(x.Title, x.Part, head, false)
 	x.Cut, x.Binary = len(head) < x.Size, shown.Binary
@@ -79,15 +81,15 @@ func (x *textBlock) setPreview(head []byte) {
 	}
 }
 
-// readHead returns the first bytes of a large value, or nil. It reads through the API, which finds the leader, and breaks the
-// download off.
+// readHead returns the first size bytes of a large value, or nil. It downloads the value through
+// the API, which finds the leader, and then aborts the download.
 func (h *Handler) readHead(from *http.Request, id uint64, ref string, size int) (head []byte) {
 	r := from.Clone(from.Context())
 	r.URL = &url.URL{Path: fmt.Sprintf("/v1/tasks/%d/blobs/%s", id, ref)}
 	r.Header = http.Header{}
 	w := &headWriter{header: http.Header{}, size: size}
 	defer func() {
-		if reason := recover(); reason != nil && reason != http.ErrAbortHandler { // that is how a proxy ends a response early
+		if reason := recover(); reason != nil && reason != http.ErrAbortHandler { // the proxy to the leader panics with this error when a write fails
 			panic(reason)
 		}
 		if w.status < http.StatusMultipleChoices && len(w.head) == size {
@@ -100,7 +102,8 @@ func (h *Handler) readHead(from *http.Request, id uint64, ref string, size int) 
 	return nil
 }
 
-// headWriter is a response that takes only so many bytes.
+// headWriter is an http.ResponseWriter that stores the first size bytes, and fails any write beyond
+// them.
 type headWriter struct {
 	header       http.Header
 	status, size int

@@ -14,13 +14,14 @@ import (
 type awaitedSignal struct {
 	Name    string
 	Skipped string // why the handler skipped the previous signal of this name; "" if it did not
-	Output  string // the address of the output that says so
+	Output  string // the URL of the output that reports the skip
 }
 
-// skippedSignalPattern is what every SDK writes to the output. The masters cannot tell whether a handler accepts a value.
+// skippedSignalPattern matches the line that every SDK writes to the output when it skips a signal.
+// The page relies on that line because the masters cannot tell whether a handler accepts a value.
 var skippedSignalPattern = regexp.MustCompile(`skipped signal (["'].*?["']) number (\d+), which cannot be decoded: (.+)`)
 
-// Signals are the signals that the task waits for.
+// Signals returns the signals that the task waits for.
 func (v *taskView) Signals() (out []awaitedSignal) {
 	for _, w := range v.GetWaits() {
 		listed := slices.ContainsFunc(out, func(s awaitedSignal) bool { return s.Name == w.GetName() })

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	maxUnfoldedEntries = 40  // of a workflow, before the others are folded
-	entriesPerPage     = 200 // when none are
-	maxTriesPerStep    = 200 // the same
+	maxUnfoldedEntries = 40  // further entries of a workflow are folded
+	entriesPerPage     = 200 // when folding is disabled
+	maxTriesPerStep    = 200 // the limit when folding is disabled
 	maxChildTasksRead  = 20  // child tasks whose own state and steps are shown
 	maxChildStepsRead  = 20_000
 	maxPublishedValues = 50
@@ -24,22 +24,23 @@ const (
 	maxEntriesPerChild = 8
 )
 
-// workflowRowBuilder turns the entries of a workflow, and of its child tasks, into rows.
+// workflowRowBuilder converts the entries of a workflow and of its child tasks to timeline rows.
 type workflowRowBuilder struct {
 	h                       *Handler
 	ctx                     context.Context
 	rootTask                *taskraftv1.Task
 	unfolded                bool
-	childBudget, stepBudget int // how many may still be read
+	childBudget, stepBudget int // how many more child tasks, and steps of theirs, may be read
 	rows                    []timelineRow
 }
 
-// newWorkflowTimeline lays out the timeline of a workflow. With the parameter all, it is a page of the entries from that position on.
+// newWorkflowTimeline lays out the timeline of a workflow. With the query parameter all=N, it shows
+// one page of unfolded entries from position N.
 func (h *Handler) newWorkflowTimeline(r *http.Request, t *taskraftv1.Task, flow *tasklife.Workflow) *timelineView {
 	l := &timelineView{Life: flow.Life, Flow: flow, All: r.URL.Query().Has("all"), Count: len(flow.Entries)}
 	var entries []tasklife.Entry
 	if l.All {
-		from, _ := strconv.Atoi(r.URL.Query().Get("all")) // anything else is the first page
+		from, _ := strconv.Atoi(r.URL.Query().Get("all")) // an invalid value selects the first page
 		from = max(min(from, l.Count-1), 0)
 		to := min(from+entriesPerPage, l.Count)
 		entries = flow.Entries[from:to]
@@ -68,7 +69,8 @@ func entriesURL(id uint64, from int) string {
 	return fmt.Sprintf("ui/tasks/%d?all=%d#timeline", id, from)
 }
 
-// add adds entries of a task, with what is below them. nested includes the steps of child tasks.
+// add appends rows for a task's entries and for the entries below them. If nested is set, it
+// includes the steps of child tasks.
 func (b *workflowRowBuilder) add(t *taskraftv1.Task, entries []tasklife.Entry, depth int, nested bool) {
 	for _, e := range entries {
 		if !b.unfolded || len(e.Below) > maxTriesPerStep {
@@ -103,7 +105,8 @@ func (b *workflowRowBuilder) add(t *taskraftv1.Task, entries []tasklife.Entry, d
 	}
 }
 
-// readChild reads the child task of an entry. It returns nil if there is none, the viewer may not see it, or the page has read enough.
+// readChild reads the child task of an entry. It returns nil if there is no child, if the viewer
+// may not see it, or if the page has used up its budget.
 func (b *workflowRowBuilder) readChild(e *tasklife.Entry) *taskraftv1.Task {
 	if e.Task == 0 || !e.Redo || b.childBudget == 0 || b.stepBudget <= 0 {
 		return nil
@@ -117,7 +120,8 @@ func (b *workflowRowBuilder) readChild(e *tasklife.Entry) *taskraftv1.Task {
 	return child
 }
 
-// childEntries returns the last steps and waits of a child task. Its own page has the rest.
+// childEntries returns the last steps and waits of a child task. The child's own page shows the
+// rest.
 func (b *workflowRowBuilder) childEntries(t *taskraftv1.Task) []tasklife.Entry {
 	flow := tasklife.BuildWorkflow(t, tasklife.Facts{ErrorsHidden: b.h.hidesErrors(b.ctx, t)}, time.Now())
 	if flow == nil {
@@ -132,7 +136,7 @@ func (b *workflowRowBuilder) childEntries(t *taskraftv1.Task) []tasklife.Entry {
 	return append([]tasklife.Entry{{Part: rest}}, entries[earlier:]...)
 }
 
-// stepValueBlock returns the value of an entry of a task, or nil.
+// stepValueBlock returns the text block for an entry's result, or nil if it has no result to show.
 func stepValueBlock(t *taskraftv1.Task, e *tasklife.Entry) (x *textBlock) {
 	switch s := e.Step; {
 	case len(s.GetResult()) > 0 && string(s.GetResult()) != "null":
@@ -146,14 +150,14 @@ func stepValueBlock(t *taskraftv1.Task, e *tasklife.Entry) (x *textBlock) {
 	return x
 }
 
-// publishedValues returns the current values of a workflow, which may be nil.
+// publishedValues returns the values that a workflow currently publishes. flow may be nil.
 func publishedValues(t *taskraftv1.Task, flow *tasklife.Workflow) (out []*textBlock) {
 	if flow == nil {
 		return nil
 	}
 	for _, e := range flow.Values[:min(len(flow.Values), maxPublishedValues)] {
 		x := stepValueBlock(t, &e)
-		if x == nil { // it is null, or the viewer may not read it
+		if x == nil { // the value is null, or the viewer may not read it
 			x = &textBlock{Title: e.Name, Open: string(e.Step.GetResult())}
 		}
 		x.At = e.Step.GetTime()
@@ -162,13 +166,13 @@ func publishedValues(t *taskraftv1.Task, flow *tasklife.Workflow) (out []*textBl
 	return out
 }
 
-// Brief reports whether a text fits into a line of a table.
+// Brief reports whether a text fits into one line of a table.
 func (x *textBlock) Brief() bool {
 	return x.Open != "" && !x.Cut && x.Folded == "" && len(x.Open) <= maxInlineJSONWidth && !strings.Contains(x.Open, "\n")
 }
 
-// layOutWorkflowBars places the bars on one axis. Each interval between two bar ends has a least width, so that a
-// step of a second stays visible beside a wait of a week.
+// layOutWorkflowBars places the bars of all rows on one time axis. Each interval between two bar
+// edges gets a minimum width, so that a step of a second stays visible beside a wait of a week.
 func layOutWorkflowBars(rows []timelineRow) {
 	var edges []time.Time
 	for i := range rows {
@@ -191,7 +195,7 @@ func layOutWorkflowBars(rows []timelineRow) {
 	}
 }
 
-// barClass returns the colour of a workflow's entry; "" draws a dot.
+// barClass returns the CSS class for the bar of a workflow's entry. "" draws a dot.
 func barClass(p *tasklife.Part) string {
 	switch {
 	case p.Kind == tasklife.Moment:
@@ -204,7 +208,8 @@ func barClass(p *tasklife.Part) string {
 	return "run " + attemptClass(p)
 }
 
-// workflowSummary counts what a workflow has done.
+// workflowSummary returns the nonzero counts of a workflow's steps, child tasks and failures as
+// phrases.
 func workflowSummary(w *tasklife.Workflow) (counts []string) {
 	count := func(n int, singular, pluralForm string) {
 		switch {

@@ -15,30 +15,31 @@ import (
 )
 
 const (
-	maxTextBytes  = 64 << 10 // bytes of one text; its address has all of it
-	unfoldedLines = 12       // of a long one that stand open
+	maxTextBytes  = 64 << 10 // shown per text; the download has all of it
+	unfoldedLines = 12       // the lines of a long text that are visible at first
 	unfoldedBytes = 1500
 )
 
-// textBlock is something that users or their programs wrote.
+// textBlock is a payload, result or output, prepared for display.
 type textBlock struct {
 	Title, Note string
-	Part, To    string // its name in an address, and the whole address
-	Open        string // what stands open
-	Folded      string // the rest of a long one
+	Part, To    string // its name in the download URL, and that URL
+	Open        string // the part that is visible at first
+	Folded      string // the collapsed rest of a long text
 	Lines, Size int
-	FromEnd     bool // the end stands open: that is where a program says why it failed
-	Cut         bool // there is more than is shown
-	Blob        bool // it is a large value, of which at most the beginning is shown
-	Sealed      bool // it is encrypted
-	Binary      bool // it is no text
+	FromEnd     bool // show the end first, where a command reports why it failed
+	Cut         bool // the text is truncated
+	Blob        bool // a large value, of which at most a preview is shown
+	Sealed      bool // the value is encrypted
+	Binary      bool // the value is not text
 
-	PreviewTo string                 // the address of a page that shows the beginning of this large value
-	Asked     bool                   // this is that page
+	PreviewTo string                 // the URL of the page with this large value's preview
+	Asked     bool                   // the request asked for this preview
 	At        *timestamppb.Timestamp // when a value was published
 }
 
-// newValueBlock is newTextBlock for a payload or a result.
+// newValueBlock is like newTextBlock, for a payload or a result. It shows no contents for a sealed
+// value.
 func newValueBlock(title, part string, data []byte, contentType string) *textBlock {
 	if isSealed(contentType) {
 		return &textBlock{Title: title, Part: part, Size: len(data), Sealed: true}
@@ -48,10 +49,12 @@ func newValueBlock(title, part string, data []byte, contentType string) *textBlo
 	return x
 }
 
-// isSealed ignores the parameters that the SDKs add to the type of a step's result.
+// isSealed reports whether a content type marks an encrypted value. It ignores the parameters that
+// the SDKs append to the type of a step's result.
 func isSealed(contentType string) bool { return strings.HasPrefix(contentType, fsm.SealedType) }
 
-// newTextBlock prepares a text for people.
+// newTextBlock prepares data for display. If fromEnd is set, it treats data as terminal output and
+// shows the end.
 func newTextBlock(title, part string, data []byte, fromEnd bool) *textBlock {
 	x := &textBlock{Title: title, Part: part, Size: len(data), FromEnd: fromEnd, Cut: len(data) > maxTextBytes}
 	_, isText := decodeText(data[:min(len(data), maxTextBytes)])
@@ -75,12 +78,13 @@ func newTextBlock(title, part string, data []byte, fromEnd bool) *textBlock {
 	return x
 }
 
-// Wide reports whether a text needs the whole width of a page.
+// Wide reports whether a text needs the full width of a page.
 func (x *textBlock) Wide() bool {
 	return x.Folded != "" || x.Lines > unfoldedLines || len(x.Open) > unfoldedBytes/3
 }
 
-// foldOffset is where a text is folded: behind its first lines, or before its last ones.
+// foldOffset returns the offset at which a text is split: after its first lines, or before its last
+// lines if fromEnd is set. For a short text, the offset leaves nothing folded.
 func foldOffset(s string, fromEnd bool) int {
 	noFold := len(s)
 	if fromEnd {
@@ -114,7 +118,7 @@ func foldOffset(s string, fromEnd bool) int {
 	return at
 }
 
-// textOrHex shows bytes that are no text in hexadecimal.
+// textOrHex returns b as a string if it is text, and otherwise a hex dump of its first 4 KiB.
 func textOrHex(b []byte) string {
 	if s, ok := decodeText(b); ok {
 		return s
@@ -122,9 +126,9 @@ func textOrHex(b []byte) string {
 	return hex.Dump(b[:min(len(b), 4096)])
 }
 
-// decodeText returns bytes as text, and false if they are none.
+// decodeText returns b as a string, and whether it is text: valid UTF-8 without NUL bytes.
 func decodeText(b []byte) (string, bool) {
-	for n := 0; n < utf8.UTFMax && len(b) > n; n++ { // a cut may have split a character at either end
+	for n := 0; n < utf8.UTFMax && len(b) > n; n++ { // truncation may have split a character at either end
 		for m := 0; m < utf8.UTFMax && len(b)-m > n; m++ {
 			if s := b[n : len(b)-m]; utf8.Valid(s) && bytes.IndexByte(s, 0) < 0 {
 				return string(s), true
@@ -134,8 +138,8 @@ func decodeText(b []byte) (string, bool) {
 	return "", false
 }
 
-// taskTextBlocks are the texts of a task, what people look for first. stored leaves out the output in a
-// program's result.
+// taskTextBlocks returns the text blocks of a task, the most important first. If outputStored is
+// set, it omits the output in a command's result, which the output cards already show.
 func taskTextBlocks(t *taskraftv1.Task, output []byte, outputStored bool) []*textBlock {
 	var out []*textBlock
 	p := parseCommandResult(t, t.GetResult())

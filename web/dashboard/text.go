@@ -20,18 +20,19 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// menuItem is a link of the menu.
+// menuItem is a link in a menu. Here marks the current item.
 type menuItem struct {
 	To, Text string
 	Here     bool
 }
 
-// newMenuItem is a menu item; a page below another shows that one as the present.
+// newMenuItem returns the menu item for the page called name. The item is current if page is that
+// page, or a detail page below it.
 func newMenuItem(page, name, to, text string) menuItem {
 	return menuItem{to, text, page == name || parentPage[page] == name}
 }
 
-// parentPage has the list to which a page of one thing belongs.
+// parentPage maps each detail page to the list that it belongs to.
 var parentPage = map[string]string{
 	"task": "tasks", "queue": "queues", "batch": "batches", "broadcast": "broadcasts", "worker": "workers", "token": "tokens", "schedule": "schedules",
 	"cause": "dead", "rerun": "tasks", "limits": "queues", "backfill": "schedules",
@@ -46,8 +47,9 @@ var templateFuncs = template.FuncMap{
 	"answer": targetStateText, "author": parseAuthor, "masterPage": masterURL, "plain": formatEnumName, "saved": func(list string) downloadLinks { return newDownloadLinks(list, nil) }, "stamp": formatColumnTime, "tasksIn": newTaskListLink, "schedulePage": scheduleURL,
 }
 
-// revealInvisible shows what a text holds that is not printed: control characters, among
-// them those of terminals, and those that turn the direction of writing.
+// revealInvisible replaces the unprintable characters in s with visible symbols. These are control
+// characters, including terminal escapes, and format characters such as those that change the
+// writing direction.
 func revealInvisible(s string) string {
 	hidden := func(r rune) bool {
 		return r != '\n' && r != '\t' && (unicode.IsControl(r) || unicode.Is(unicode.Cf, r) || r == utf8.RuneError)
@@ -69,7 +71,8 @@ func revealInvisible(s string) string {
 	return b.String()
 }
 
-// shortenText is visible, cut for a table.
+// shortenText is like revealInvisible, but also truncates s and collapses its white space, for a
+// table cell.
 func shortenText(s string) string {
 	const maxRunes = 120
 	if n := utf8.RuneCountInString(s); n > maxRunes {
@@ -78,8 +81,8 @@ func shortenText(s string) string {
 	return revealInvisible(strings.Join(strings.Fields(s), " "))
 }
 
-// formatContent shows a payload or a result: JSON indented, other text as it is, and bytes
-// in hexadecimal; the first 16 KiB.
+// formatContent formats the first 16 KiB of a payload or a result. It indents JSON, leaves other
+// text as it is, and shows binary data as a hex dump.
 func formatContent(b []byte) string {
 	const maxBytes = 16 << 10
 	var out bytes.Buffer
@@ -97,7 +100,7 @@ func formatContent(b []byte) string {
 	return hex.Dump(b[:min(len(b), 4096)]) + rest
 }
 
-// formatNumber is a whole number with its thousands apart.
+// formatNumber formats an integer with narrow spaces as thousands separators.
 func formatNumber(n any) string {
 	s := fmt.Sprint(n)
 	for i := len(s) - 3; i > 0; i -= 3 {
@@ -106,7 +109,8 @@ func formatNumber(n any) string {
 	return s
 }
 
-// formatDuration is a length of time as people write it.
+// formatDuration formats a duration with a precision that suits its size. A negative duration
+// counts as zero.
 func formatDuration(d time.Duration) string {
 	switch d = max(d, 0); {
 	case d < time.Millisecond:
@@ -125,7 +129,7 @@ func formatDuration(d time.Duration) string {
 
 func formatProtoDuration(d *durationpb.Duration) string { return formatDuration(d.AsDuration()) }
 
-// formatAge is how long ago, or in how long.
+// formatAge formats a time relative to now, as in "5 s ago" or "in 5 s".
 func formatAge(t *timestamppb.Timestamp) string {
 	if t == nil {
 		return "–"
@@ -137,7 +141,8 @@ func formatAge(t *timestamppb.Timestamp) string {
 	return formatCoarseDuration(d) + " ago"
 }
 
-// formatCoarseDuration is a span that changes at most once a second.
+// formatCoarseDuration is like formatDuration, but omits fractions of a second, so that the text
+// changes at most once a second.
 func formatCoarseDuration(d time.Duration) string {
 	if d < time.Minute {
 		return fmt.Sprintf("%d s", d/time.Second)
@@ -152,10 +157,10 @@ func formatTimestamp(t *timestamppb.Timestamp) string {
 	return t.AsTime().UTC().Format("2006-01-02 15:04:05.000 MST")
 }
 
-// formatRFC3339 is a time for programs.
+// formatRFC3339 formats a time for scripts.
 func formatRFC3339(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-// formatDateTime is a time to the second.
+// formatDateTime formats a time to the second.
 func formatDateTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 MST") }
 
 func formatISOTimestamp(t *timestamppb.Timestamp) string {
@@ -171,10 +176,10 @@ func progressPercent(p *taskraftv1.Progress) int {
 	return int(min(max(p.GetFraction(), 0), 1) * 100)
 }
 
-// formatEnumName is a name of the API as words.
+// formatEnumName converts an upper-case name of the API to lower-case words.
 func formatEnumName(s string) string { return strings.ToLower(strings.ReplaceAll(s, "_", " ")) }
 
-// formatColumnTime is a time for a column: without the day if that is today.
+// formatColumnTime formats a time for a table column. It omits the date if that is today.
 func formatColumnTime(t *timestamppb.Timestamp) string {
 	at := t.AsTime().UTC()
 	if at.Format(time.DateOnly) == time.Now().UTC().Format(time.DateOnly) {

@@ -14,30 +14,30 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-// tokenList is all tokens.
+// tokenList is the page that lists all tokens.
 type tokenList struct {
 	Tokens []tokenView
-	Since  *timestamppb.Timestamp // from then on uses were looked for
+	Since  *timestamppb.Timestamp // how far back the search for last uses went
 	Save   downloadLinks
 }
 
-// tokenView is a token without anything secret.
+// tokenView is a token without its secrets.
 type tokenView struct {
 	*taskraftv1.Token
-	LastUse *timestamppb.Timestamp // its newest event; nil: not known
+	LastUse *timestamppb.Timestamp // the time of its newest event; nil if unknown
 }
 
-// Ended reports whether the token is not taken any more.
+// Ended reports whether the token has expired.
 func (t tokenView) Ended() bool {
 	return t.GetExpireTime() != nil && t.GetExpireTime().AsTime().Before(time.Now())
 }
 
-// Soon reports whether somebody should renew it.
+// Soon reports whether the token expires within two weeks.
 func (t tokenView) Soon() bool {
 	return t.GetExpireTime() != nil && !t.Ended() && time.Until(t.GetExpireTime().AsTime()) < 14*24*time.Hour
 }
 
-// pageError is what a page fails with that the API has refused.
+// pageError is an error with the HTTP status and the message for an error page.
 type pageError struct {
 	status int
 	detail string
@@ -45,9 +45,9 @@ type pageError struct {
 
 func (e *pageError) Error() string { return e.detail }
 
-// allTokens asks the leader, who alone answers, and only those who may administer.
+// allTokens lists the tokens. Only the leader serves that call, and only to administrators.
 func (h *Handler) allTokens(r *http.Request) ([]*taskraftv1.Token, error) {
-	if lead, _ := h.cfg.Node.Leader(); lead.Name == "" { // the call would wait for one
+	if lead, _ := h.cfg.Node.Leader(); lead.Name == "" { // without a leader, the call would block
 		return nil, &pageError{http.StatusServiceUnavailable, "Tokens can be listed only by the leader, and there is no leader at the moment."}
 	}
 	status, body := h.callAPIBody(r, http.MethodGet, "/v1/tokens", nil)
@@ -90,10 +90,10 @@ func (h *Handler) loadTokenList(r *http.Request) (string, any, error) {
 	return "Tokens", p, nil
 }
 
-// tokenPage is one token with what was done with it.
+// tokenPage is the page of one token, with its recent events.
 type tokenPage struct {
 	tokenView
-	Workers []string // whose processes have it now
+	Workers []string // the workers whose sessions use the token
 	Events  []*taskraftv1.Event
 }
 
@@ -139,13 +139,13 @@ func (h *Handler) loadTokenPage(r *http.Request) (string, any, error) {
 	return "Token " + name, p, err
 }
 
-// eventAuthor is who made a change, by the principal that its event names.
+// eventAuthor identifies who made a change. It is parsed from the principal of an event.
 type eventAuthor struct {
-	Token, Worker, Master string // those that have a page
-	Rest                  string // what a client calls itself, or where it called from
+	Token, Worker, Master string // the parts that have a page to link to
+	Rest                  string // a client's id or address
 }
 
-// parseAuthor reads client:ID, client:TOKEN/ID, worker:ID, worker:ID/TOKEN and master:NAME.
+// parseAuthor parses client:ID, client:TOKEN/ID, worker:ID, worker:ID/TOKEN and master:NAME.
 func parseAuthor(principal string) (a eventAuthor) {
 	kind, rest, _ := strings.Cut(principal, ":")
 	first, second, hasSlash := strings.Cut(rest, "/")
@@ -160,7 +160,7 @@ func parseAuthor(principal string) (a eventAuthor) {
 	return eventAuthor{Rest: rest}
 }
 
-// errorStatus is what a page says of an error.
+// errorStatus returns the HTTP status and the message with which a page reports an error.
 func errorStatus(err error) (status int, detail string) {
 	if pageErr, ok := err.(*pageError); ok {
 		return pageErr.status, pageErr.detail

@@ -11,35 +11,36 @@ import (
 )
 
 const (
-	sparklineStepSeconds = 30 // seconds
+	sparklineStepSeconds = 30
 	sparklinePoints      = 30
-	maxSparklines        = 10_000 // queues, and as many workers; who does nothing needs none
+	maxSparklines        = 10_000 // for queues, and again for workers; idle ones need none
 )
 
-// sparklineStore are the last quarter of an hour of each queue and worker, for the small lines in their
-// lists. The history has room for the busiest queues alone.
+// sparklineStore holds the last 15 minutes of activity of each queue and worker, for the sparklines
+// in their lists. The time series store cannot supply that, because it has capacity for only the
+// busiest queues.
 type sparklineStore struct {
 	mu      sync.Mutex
 	queues  sparklineSet
 	workers sparklineSet
 }
 
-// sparklineSet has the traces of one sort, by name.
+// sparklineSet holds the sparklines of all queues, or of all workers.
 type sparklineSet struct {
 	newest  int64                 // the newest point, in steps since 1970
-	sampled [sparklinePoints]bool // whether anybody watched then; the places are those of a trace
+	sampled [sparklinePoints]bool // which points have a sample; indexed like a sparkline
 	byName  map[string]*sparkline
 }
 
-// sparkline has a point for each step, at its number modulo the number of points.
+// sparkline is a ring buffer of points, indexed by step number modulo sparklinePoints.
 type sparkline [sparklinePoints]uint32
 
 func newSparklineStore() *sparklineStore {
 	return &sparklineStore{queues: sparklineSet{byName: make(map[string]*sparkline)}, workers: sparklineSet{byName: make(map[string]*sparkline)}}
 }
 
-// add takes in a step: the tasks that ended in a queue, the most that a worker ran at a time. With
-// nil, nobody knows of the workers.
+// add records a time step. A queue's point sums its finished tasks, and a worker's point is the
+// maximum of its running tasks. workers is nil if there is no data on workers.
 func (t *sparklineStore) add(s *history.Step, workers map[string]int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -60,7 +61,8 @@ func (t *sparklineStore) add(s *history.Step, workers map[string]int) {
 	}
 }
 
-// load takes in what the history has of the time before this process began.
+// load fills in the queues' points from the time series store, for the time before this process
+// started.
 func (t *sparklineStore) load(h *history.Store, startTime int64) {
 	const length = int64(history.StepLength / time.Second)
 	for _, s := range h.Read(startTime-sparklineStepSeconds*sparklinePoints, startTime/length*length, length) {
@@ -68,7 +70,8 @@ func (t *sparklineStore) load(h *history.Store, startTime int64) {
 	}
 }
 
-// getOrCreate returns the trace that a number belongs to, nil if there is nothing to add.
+// getOrCreate returns the sparkline to which the value n should be added. It returns nil if name
+// has no sparkline yet, and n is 0 or the set is full.
 func (l *sparklineSet) getOrCreate(name string, n uint64) *sparkline {
 	x := l.byName[name]
 	if x == nil && n > 0 && len(l.byName) < maxSparklines {
@@ -78,8 +81,8 @@ func (l *sparklineSet) getOrCreate(name string, n uint64) *sparkline {
 	return x
 }
 
-// advanceTo makes room for a point and reports whether there is any: it may be too old. Who has no other
-// point left is dropped.
+// advanceTo moves the ring buffers forward to step at, and marks that step as sampled. It returns
+// false if the step is too old to store. It drops sparklines that have become empty.
 func (l *sparklineSet) advanceTo(at int64) bool {
 	if at > l.newest {
 		first := max(l.newest+1, at-sparklinePoints+1)
@@ -103,7 +106,7 @@ func (l *sparklineSet) advanceTo(at int64) bool {
 	return true
 }
 
-// values returns the points of a name, the oldest first, their sum and the greatest.
+// values returns the points of a sparkline, oldest first, with their sum and their maximum.
 func (t *sparklineStore) values(l *sparklineSet, name string) (out []float64, sum, peak uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -125,13 +128,13 @@ func (t *sparklineStore) values(l *sparklineSet, name string) (out []float64, su
 	return out, sum, peak
 }
 
-// QueueLine draws how many tasks of a queue ended in the last quarter of an hour.
+// QueueLine draws a sparkline of the tasks that a queue has finished in the last 15 minutes.
 func (v *pageView) QueueLine(name string) template.HTML {
 	values, sum, _ := v.sparklines.values(&v.sparklines.queues, name)
 	return chart.Spark(values, chart.Color(name), fmt.Sprintf("%s finished in 15 minutes", formatNumber(sum)))
 }
 
-// WorkerLine draws how many tasks a worker ran in the last quarter of an hour.
+// WorkerLine draws a sparkline of the tasks that a worker has run in the last 15 minutes.
 func (v *pageView) WorkerLine(name string) template.HTML {
 	values, _, peak := v.sparklines.values(&v.sparklines.workers, name)
 	return chart.Spark(values, "", fmt.Sprintf("at most %s at a time in 15 minutes", formatNumber(peak)))

@@ -11,17 +11,19 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxCachedTrails is how many tasks' events are remembered: an open page reads on where it was.
+// maxCachedTrails is the number of tasks whose events are cached, so that an open page reads only
+// new events.
 const maxCachedTrails = 64
 
-// trailKey is a task with the scopes that decide which of its events and errors a viewer gets.
+// trailKey identifies a task, and the scopes that decide which of its events and errors a viewer
+// gets.
 type trailKey struct {
 	task        uint64
 	watch, read stateview.Key
 }
 
-// taskEventCache remember the events of the tasks that were looked at last. To find those of one task, a
-// master goes through those of all that have happened since its submit.
+// taskEventCache is an LRU cache of the events of recently viewed tasks. Finding the events of one
+// task is expensive, because a master scans all events since the task's submit.
 type taskEventCache struct {
 	mu      sync.Mutex
 	entries map[trailKey]*cachedTrail
@@ -30,11 +32,12 @@ type taskEventCache struct {
 type cachedTrail struct {
 	lastUsed time.Time // guarded by taskEventCache.mu
 
-	mu    sync.Mutex // guards the rest
+	mu    sync.Mutex // guards trail
 	trail tasklife.EventReader
 }
 
-// getOrCreate returns the trail of a task. The one that nobody has looked at for longest makes room.
+// getOrCreate returns the entry of a task. If the cache is full, a new entry evicts the least
+// recently used one.
 func (c *taskEventCache) getOrCreate(key trailKey) *cachedTrail {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -59,7 +62,8 @@ func (c *taskEventCache) getOrCreate(key trailKey) *cachedTrail {
 	return entry
 }
 
-// read reads what has happened to a task since the last time; complete: there is no more.
+// read fetches a task's new events, and returns the facts of all its cached events. complete is
+// false if more events remain to be read.
 func (c *taskEventCache) read(ctx context.Context, events taskraftv1.EventServiceClient, t *taskraftv1.Task) (f tasklife.Facts, complete bool, err error) {
 	entry := c.getOrCreate(trailKey{t.GetId(), viewerScope(ctx, rights.Watch).Key(), viewerScope(ctx, rights.Read).Key()})
 	entry.mu.Lock()

@@ -16,27 +16,28 @@ import (
 	"github.com/taskraft/taskraft/rpc/stateview"
 )
 
-// healthBanner is what stands above every page: the findings of `taskraft cluster health`, worst first.
+// healthBanner is the banner above every page. It has the findings of `taskraft cluster health`,
+// the most severe first.
 type healthBanner struct {
-	Shown      []bannerFinding // the first of them: a thousand queues may lack a worker
-	Bad, Notes int             // how many there are
+	Shown      []bannerFinding // only the first findings, because a thousand queues may lack a worker
+	Bad, Notes int             // the total numbers of problems and notes
 }
 
-// maxBannerFindings are at most on a page.
+// maxBannerFindings is the number of findings that a banner shows.
 const maxBannerFindings = 20
 
-// bannerFinding is one of them, with what it means, and the page on which one can act.
+// bannerFinding is a finding with its impact, and a link to the page where a user can act on it.
 type bannerFinding struct {
-	Bad    bool   // a problem; else a note
-	Text   string // what is so
-	Means  string // for the tasks
+	Bad    bool   // a problem, not only a note
+	Text   string // what was found
+	Means  string // its impact on tasks
 	Do     []advicePart
-	To, At string // address and name of the page
+	To, At string // the URL and label of the link
 	rank   int
-	Key    string // the same as long as it is the same trouble, whatever its figures
+	Key    string // stable for the same problem, even if its numbers change
 }
 
-// Others says how many there are besides the first.
+// Others describes how many findings there are besides the first.
 func (t healthBanner) Others() string {
 	if t.Shown[0].Bad {
 		t.Bad--
@@ -53,11 +54,11 @@ func (t healthBanner) Others() string {
 	return strings.Join(parts, " and ")
 }
 
-// More is how many are not shown.
+// More returns the number of findings that are not shown.
 func (t healthBanner) More() int { return t.Bad + t.Notes - len(t.Shown) }
 
-// newHealthBanner returns the troubles that a viewer may see, none before the first sight. Every token may see
-// the status of the masters.
+// newHealthBanner returns the banner with the findings that a viewer may see. It is empty before
+// the first snapshot. Every token may see the status of the masters.
 func newHealthBanner(s *healthSnapshot, who viewer) healthBanner {
 	if s == nil {
 		return healthBanner{}
@@ -86,7 +87,7 @@ func newHealthBanner(s *healthSnapshot, who viewer) healthBanner {
 	return t
 }
 
-// advicePart is some text, or a command to copy.
+// advicePart is a part of a finding's advice: plain text, or a command to copy.
 type advicePart struct {
 	Text string
 	Code bool
@@ -94,7 +95,7 @@ type advicePart struct {
 
 var commandLinePattern = regexp.MustCompile(`taskraft( [A-Za-z0-9_.-]+)+`)
 
-// splitCommands finds the commands in a text.
+// splitCommands splits a text into plain parts and taskraft command lines.
 func splitCommands(s string) []advicePart {
 	var out []advicePart
 	for s != "" {
@@ -111,7 +112,8 @@ func splitCommands(s string) []advicePart {
 	return out
 }
 
-// capitalize begins a sentence, unless it begins with a command.
+// capitalize converts the first letter of a sentence to upper case, unless the sentence starts with
+// a command.
 func capitalize(s string) string {
 	if strings.HasPrefix(s, "taskraft ") {
 		return s
@@ -120,7 +122,7 @@ func capitalize(s string) string {
 	return string(unicode.ToUpper(r)) + s[n:]
 }
 
-// renderBanner writes the part of a page that tells of troubles.
+// renderBanner returns the HTML of the health banner and the alerts.
 func (h *Handler) renderBanner(s *healthSnapshot, who viewer) string {
 	var buf bytes.Buffer
 	if err := templates["error"]().ExecuteTemplate(&buf, "trouble", &pageView{Trouble: newHealthBanner(s, who), Alerts: visibleAlerts(s, who)}); err != nil {
@@ -129,14 +131,15 @@ func (h *Handler) renderBanner(s *healthSnapshot, who viewer) string {
 	return buf.String()
 }
 
-// sentBanner is what an open page has been told of troubles.
+// sentBanner is the banner that was last sent to an open page.
 type sentBanner struct {
 	snapshot *healthSnapshot
 	html     string
 	sent     bool
 }
 
-// sendBanner sends a page the banner when it is another one, and at first: the page may be older.
+// sendBanner sends the banner to a page's event stream if it has changed. It also sends it on the
+// first call, because the page may have been rendered from an older snapshot.
 func (h *Handler) sendBanner(w io.Writer, who viewer, b *sentBanner) {
 	latest, _, _ := h.health.peek()
 	if b.sent && latest == b.snapshot {
@@ -145,7 +148,7 @@ func (h *Handler) sendBanner(w io.Writer, who viewer, b *sentBanner) {
 	b.snapshot = latest
 	if text := h.renderBanner(latest, who); !b.sent || text != b.html {
 		b.html, b.sent = text, true
-		data, _ := json.Marshal(text)                               // a text always encodes
-		_, _ = fmt.Fprintf(w, "event: trouble\ndata: %s\n\n", data) // Flush has the error
+		data, _ := json.Marshal(text)                               // cannot fail for a string
+		_, _ = fmt.Fprintf(w, "event: trouble\ndata: %s\n\n", data) // Flush reports any error
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// allFindings is a cluster in which all is wrong that can be, in parts.
+// allFindings returns every kind of finding, collected from several unhealthy clusters.
 func allFindings() []findings.Finding {
 	status := func(name string) *taskraftv1.GetStatusResponse {
 		return &taskraftv1.GetStatusResponse{Name: name, ClusterId: "c", FeatureLevel: 1, Security: "mixed"}
@@ -37,7 +37,7 @@ func allFindings() []findings.Finding {
 	return l.Findings
 }
 
-// Every finding says what it means, and leads to a page that is there.
+// Every finding has an explanation, and links to a page that exists.
 func TestEveryFindingHasImpact(t *testing.T) {
 	seen := map[string]bool{}
 	bad := true
@@ -64,7 +64,7 @@ func TestEveryFindingHasImpact(t *testing.T) {
 	}
 }
 
-// The banner names the worst first and hides the rest; what users have typed is text.
+// The banner shows the most severe finding first, collapses the rest, and escapes user input.
 func TestBanner(t *testing.T) {
 	h := &Handler{}
 	html := h.renderBanner(&healthSnapshot{results: findings.List{Findings: allFindings()}}, rootViewer)
@@ -89,7 +89,8 @@ func TestBanner(t *testing.T) {
 	}
 }
 
-// While there is a sight, no page waits for the next; the first one waits a second at most.
+// A page does not wait if there is a recent snapshot. It waits at most a second for the first
+// snapshot.
 func TestPagesDoNotWaitForHealthSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newHealthMonitor()

@@ -13,15 +13,16 @@ const (
 	maxStoredUndos = 1000
 )
 
-// undoAction is an action that takes back another one. Only the message after that one offers it.
+// undoAction is an action that reverses another one. Only the success message of that other action
+// offers it.
 type undoAction struct {
 	Verb, Back string
 	Targets    []string
-	Said       string // what the action did, with the name of what it was done to; "" for tasks
+	Said       string // the success message with the target's name; "" for tasks
 }
 
-// undoStore are those that pages may still offer. An address has only the number of one, so that no link
-// of somebody else can put a button onto a page.
+// undoStore holds the undo actions that pages may still offer. A URL carries only a random code for
+// an action, so that a crafted link cannot put a button onto a page.
 type undoStore struct {
 	mu   sync.Mutex
 	list []storedUndo // oldest first
@@ -33,7 +34,7 @@ type storedUndo struct {
 	createdAt time.Time
 }
 
-// put returns the number of an undo, "" for none.
+// put stores an undo action and returns its code. It returns "" if x is empty.
 func (u *undoStore) put(x undoAction, back string) string {
 	if x.Verb == "" {
 		return ""
@@ -50,7 +51,8 @@ func (u *undoStore) put(x undoAction, back string) string {
 	return code
 }
 
-// get returns an undo by its number; nil if it is too late, or another master has it.
+// get returns the undo action for a code. It returns nil if the action has expired, or if another
+// master stored it.
 func (u *undoStore) get(code string) *undoAction {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -62,13 +64,14 @@ func (u *undoStore) get(code string) *undoAction {
 	return nil
 }
 
-// prepareUndo returns what would take an action back, as things are before it.
+// prepareUndo returns the action that would reverse verb, or the zero value. Call it before
+// performing verb, because it reads the current state.
 func (h *Handler) prepareUndo(r *http.Request, verb string, targets []string) undoAction {
 	switch lead, _ := h.cfg.Node.Leader(); {
 	case verb == "cluster.transfer" && lead.Name != "":
 		return undoAction{Verb: verb, Targets: []string{lead.Name}}
 	case verb == "filter.cancel" || verb == "filter.purge":
-		// Ended tasks are retried one by one: that is no way back for thousands.
+		// Cancelled tasks are retried one by one, so offer no undo for more than a page of them.
 		found, err := h.matchingTasks(r.Context(), verb, targets[0], pageSize+1)
 		if err != nil || len(found) > pageSize {
 			return undoAction{}

@@ -9,31 +9,34 @@ import (
 )
 
 const (
-	// minHealthInterval is the pause between two looks at the cluster while somebody has a page open, and
-	// maxHealthInterval the longest one, where lists are so long that reading them takes a while.
+	// minHealthInterval is the delay between two health checks while a page is open. The delay
+	// grows up to maxHealthInterval if the lists of workers and queues are slow to read.
 	minHealthInterval, maxHealthInterval = 2 * time.Second, 10 * time.Second
-	// healthIdleTimeout is for how long a page wants to hear more.
+	// healthIdleTimeout is how long health checks continue after a page last asked for a snapshot.
 	healthIdleTimeout = 10 * time.Second
-	// peerWaitTimeout is how long a page may wait for what others have to say; the first one has more,
-	// since it would otherwise say nothing.
+	// peerWaitTimeout is how long a page may wait for information from other masters.
+	// firstSnapshotTimeout applies before the first snapshot. It is longer because the page would
+	// otherwise show no health at all.
 	peerWaitTimeout, firstSnapshotTimeout = 250 * time.Millisecond, time.Second
-	// electionGracePeriod is how long nobody may lead before that is trouble.
+	// electionGracePeriod is how long the cluster may have no leader before that is reported as a
+	// problem.
 	electionGracePeriod = 1500 * time.Millisecond
 )
 
-// leaderTenure is who leads, and since when.
+// leaderTenure is the current leader, and the time since which this master has known of it.
 type leaderTenure struct {
 	leader.Leader
 	Since time.Time
-	Seen  bool // this master has seen it begin
+	Seen  bool // this master saw the change, so Since is accurate
 }
 
-// healthMonitor is the last sight of the cluster. It is renewed only while somebody looks at a page.
+// healthMonitor holds the latest health snapshot of the cluster. The snapshot is refreshed only
+// while a page is open.
 type healthMonitor struct {
 	mu          sync.Mutex
 	latest      *healthSnapshot
 	lastRequest time.Time
-	updated     chan struct{} // closed by the next sight
+	updated     chan struct{} // closed when the next snapshot is published
 	wake        chan struct{}
 	tenure      leaderTenure
 }
@@ -42,21 +45,24 @@ func newHealthMonitor() *healthMonitor {
 	return &healthMonitor{updated: make(chan struct{}), wake: make(chan struct{}, 1)}
 }
 
-// peek returns the last sight, nil before the first, and has it renewed. news is closed by the next one.
+// peek returns the latest snapshot, which is nil before the first check, and keeps the monitor
+// active. If idle is set, the snapshot is missing or out of date, and peek has woken the monitor.
+// updated is closed by the next snapshot.
 func (m *healthMonitor) peek() (latest *healthSnapshot, idle bool, updated <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if idle = m.latest == nil || time.Since(m.lastRequest) > healthIdleTimeout; idle {
 		select {
 		case m.wake <- struct{}{}:
-		default: // it is awake
+		default: // a wakeup is already pending
 		}
 	}
 	m.lastRequest = time.Now()
 	return m.latest, idle, m.updated
 }
 
-// get is peek for a page, which may wait a moment if nobody has looked lately.
+// get returns the latest snapshot for a page. If the monitor was idle, it waits briefly for a fresh
+// snapshot.
 func (m *healthMonitor) get(ctx context.Context) *healthSnapshot {
 	latest, idle, updated := m.peek()
 	if !idle {
@@ -77,7 +83,7 @@ func (m *healthMonitor) get(ctx context.Context) *healthSnapshot {
 	return latest
 }
 
-// leaderTenure returns who leads since when.
+// leaderTenure returns the current leader, and since when it has been known.
 func (m *healthMonitor) leaderTenure() leaderTenure {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -92,11 +98,12 @@ func (m *healthMonitor) publish(s *healthSnapshot) {
 	m.updated = make(chan struct{})
 }
 
-// observeLeader notes who leads; the first one may have done so for long.
+// observeLeader records the current leader. first marks the first observation, whose leader may
+// have been elected long ago.
 func (m *healthMonitor) observeLeader(l leader.Leader, first bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if first || l.Name != m.tenure.Name || l.Name != "" && l.Term != m.tenure.Term { // elections have terms, too
+	if first || l.Name != m.tenure.Name || l.Name != "" && l.Term != m.tenure.Term { // without a leader, ignore the terms of failed elections
 		m.tenure = leaderTenure{l, time.Now(), !first || l.Name == ""}
 	}
 }
@@ -107,8 +114,8 @@ func (m *healthMonitor) isActive() bool {
 	return time.Since(m.lastRequest) < healthIdleTimeout
 }
 
-// runHealthMonitor looks at the cluster again and again while somebody wants to know, and at once when
-// another master leads. An election is no trouble until it takes too long.
+// runHealthMonitor takes snapshots periodically while the monitor is active, and immediately after
+// a change of leader. It skips them during an election, until electionGracePeriod has passed.
 func (h *Handler) runHealthMonitor(ctx context.Context) {
 	tick := time.NewTimer(minHealthInterval)
 	defer tick.Stop()

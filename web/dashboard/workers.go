@@ -14,26 +14,26 @@ import (
 // workerList is one page of workers.
 type workerList struct {
 	Workers     []workerView
-	Gone        bool // those without a session are there, too
+	Gone        bool // the list includes workers without a session
 	First, Next string
 	Save        downloadLinks
 }
 
-// workerView is a worker with what its page and the list say in words.
+// workerView is a worker with the methods that its templates use.
 type workerView struct{ *taskraftv1.Worker }
 
-// Status is its state, as in "draining".
+// Status returns the worker's state in lower case, such as "draining".
 func (w workerView) Status() string {
 	return strings.ToLower(strings.TrimPrefix(w.GetState().String(), "WORKER_"))
 }
 
-// Load is how many percent of its slots are in use.
+// Load returns the percentage of the worker's slots that are in use.
 func (w workerView) Load() uint32 { return min(100*w.GetHeld()/max(w.GetSlots(), 1), 100) }
 
-// LabelTexts are the labels as KEY=VALUE.
+// LabelTexts returns the worker's labels as KEY=VALUE.
 func (w workerView) LabelTexts() []string { return keyValuePairs(w.GetLabels()) }
 
-// keyValuePairs are the entries of a map as KEY=VALUE, by key.
+// keyValuePairs returns the entries of a map as sorted KEY=VALUE strings.
 func keyValuePairs(m map[string]string) []string {
 	var out []string
 	for k, v := range m {
@@ -65,14 +65,14 @@ func (h *Handler) loadWorkerList(r *http.Request) (string, any, error) {
 	return "Workers", p, err
 }
 
-// workerPage is one worker, what it runs and what it ran.
+// workerPage is the page of one worker, with its running and its recent attempts.
 type workerPage struct {
 	workerView
 	Runs []runningAttempt
-	Ran  []finishedAttempt // the newest first
+	Ran  []finishedAttempt // newest first
 }
 
-// finishedAttempt is an attempt that has ended here.
+// finishedAttempt is an attempt that has finished on the worker.
 type finishedAttempt struct {
 	*taskraftv1.EndedAttempt
 	Task        uint64
@@ -80,7 +80,7 @@ type finishedAttempt struct {
 	Took        string
 }
 
-// runningAttempt is an attempt with how much of its time it has used.
+// runningAttempt is a running attempt, with the share of its timeout that has elapsed.
 type runningAttempt struct {
 	*taskraftv1.HeldTask
 	Used int // percent
@@ -102,7 +102,8 @@ func (h *Handler) loadWorkerPage(r *http.Request) (string, any, error) {
 	return "Worker " + id, p, err
 }
 
-// recentAttempts returns what has ended at a worker lately, among the newest tasks that it held last.
+// recentAttempts returns a worker's most recently finished attempts. It searches only the newest
+// tasks whose last worker it is.
 func (h *Handler) recentAttempts(ctx context.Context, worker string) (out []finishedAttempt, err error) {
 	tasks, err := h.newestTasks(ctx, "worker="+worker, 4*pageSize)
 	for _, t := range tasks {

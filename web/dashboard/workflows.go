@@ -16,14 +16,15 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// No index tells workflows from other tasks, so the list reads the tasks of its states one by one.
+// No index distinguishes workflows from other tasks, so the list scans the tasks in the selected
+// states.
 const (
 	workflowScanTimeout = time.Second
-	slowScanThreshold   = workflowScanTimeout / 4 // a page that takes longer does not refresh itself
-	workflowScanPerLock = 1000                    // under one lock
+	slowScanThreshold   = workflowScanTimeout / 4 // a slower page does not refresh itself
+	workflowScanPerLock = 1000                    // tasks per lock of the state
 )
 
-// workflowTab is a choice of states.
+// workflowTab is a tab of the workflow list, with the states that it selects.
 type workflowTab struct {
 	name   string
 	states []string
@@ -39,21 +40,21 @@ type workflowListPage struct {
 	Tab         string
 	Queue, Kind string
 	Rows        []workflowRow
-	First, Next string // addresses
-	SearchedTo  uint64 // the search ran out of time at this id
+	First, Next string // the URLs of the first and next page
+	SearchedTo  uint64 // the id at which the scan timed out
 	slow        bool
 }
 
 type workflowRow struct {
 	*taskraftv1.Task
 	Doing  []tasklife.Part
-	Unread []string // names of signals
+	Unread []string // the names of signals that it has not read
 }
 
-// Still keeps a long search from being repeated with every change.
+// Still disables automatic refresh after a slow scan.
 func (p *workflowListPage) Still() bool { return p.slow }
 
-// Took is the time since the submit, until the end.
+// Took returns the time from the submit until the workflow finished, or until now.
 func (r workflowRow) Took() string {
 	if end := r.GetFinishTime(); end != nil {
 		return formatTotalDuration(end.AsTime().Sub(r.GetSubmitTime().AsTime()))
@@ -68,10 +69,10 @@ func (h *Handler) loadWorkflowList(r *http.Request) (string, any, error) {
 	for _, t := range workflowTabs {
 		p.Tabs = append(p.Tabs, stateTab{To: p.tabURL(t.name, 0), Text: t.name, Here: t.name == tab.name})
 	}
-	if _, err := h.newestTasks(r.Context(), "id<=1", 1); err != nil { // the API explains a missing role
+	if _, err := h.newestTasks(r.Context(), "id<=1", 1); err != nil { // get the API's error if the viewer lacks the role
 		return "", nil, err
 	}
-	before, _ := strconv.ParseUint(q.Get("before"), 10, 64) // anything else is the first page
+	before, _ := strconv.ParseUint(q.Get("before"), 10, 64) // an invalid value selects the first page
 	if before != 0 {
 		p.First = p.tabURL(tab.name, 0)
 	}
@@ -104,10 +105,10 @@ func (p *workflowListPage) tabURL(tab string, before uint64) string {
 // workflowCandidate is a task that the state shows to be a workflow.
 type workflowCandidate struct {
 	id       uint64
-	children int // unfinished ones
+	children int // the number of unfinished child tasks
 }
 
-// findWorkflows fills a page with the workflows below an id.
+// findWorkflows fills a page with the workflows whose ids are below before.
 func (h *Handler) findWorkflows(ctx context.Context, p *workflowListPage, filter *fsmpb.TaskFilter, before uint64, running map[uint64][]*taskraftv1.RunningStep) error {
 	start := time.Now()
 	defer func() { p.slow = time.Since(start) > slowScanThreshold }()
@@ -142,7 +143,7 @@ func (h *Handler) findWorkflows(ctx context.Context, p *workflowListPage, filter
 // addWorkflow adds the row of a candidate, as the API shows it to the viewer.
 func (h *Handler) addWorkflow(ctx context.Context, p *workflowListPage, c workflowCandidate, running []*taskraftv1.RunningStep) error {
 	tasks, err := h.newestTasks(ctx, fmt.Sprintf("id>=%d id<=%d", c.id, c.id), 1)
-	if err != nil || len(tasks) == 0 || tasks[0].GetCaller() != 0 { // the state hides the caller from viewers that may only watch
+	if err != nil || len(tasks) == 0 || tasks[0].GetCaller() != 0 { // check again, because the state view hides the calling task from viewers that may only watch
 		return err
 	}
 	t := tasks[0]
@@ -153,8 +154,9 @@ func (h *Handler) addWorkflow(ctx context.Context, p *workflowListPage, c workfl
 	return nil
 }
 
-// runningSteps asks the leader for the running steps of a page's newest running tasks, by task. Until a workflow has recorded
-// its first step, they are the only sign that it is one.
+// runningSteps asks the leader for the running steps of the newest running tasks on a page, keyed
+// by task id. Until a workflow has recorded its first step, a running step is the only sign that
+// the task is a workflow.
 func (h *Handler) runningSteps(r *http.Request, p *workflowListPage, before uint64) map[uint64][]*taskraftv1.RunningStep {
 	filter := "state=RUNNING,STOPPING"
 	if p.Queue != "" {

@@ -1,4 +1,4 @@
-// Package debug serves what `taskraft debug bundle` collects from a master: its settings, its recent
-// log and Go's profiles. Each master answers for itself, with or without a leader. Package web
-// requires the role admin for these paths.
+// Package debug serves the data that `taskraft debug bundle` collects from a master: its settings,
+// its recent log and Go's runtime profiles. Each master serves its own data, with or without a
+// leader. Package web requires the admin role for these paths.
 package debug

@@ -12,22 +12,23 @@ import (
 	"github.com/taskraft/taskraft/web/problem"
 )
 
-// Prefix begins all paths of this package.
+// Prefix is the prefix of all paths that this package serves.
 const Prefix = "/debug/"
 
-// The seconds of a CPU profile.
+// The default and the maximum duration of a CPU profile.
 const (
 	defaultProfileSeconds = 5
 	maxProfileSeconds     = 300
 )
 
-// Sources are the parts that the master's process provides. Without one, its path does not exist.
+// Sources holds the data that the master's process provides. If a field is nil, its path is not
+// served.
 type Sources struct {
 	Settings []byte        // JSON, without secrets
 	Log      func() []byte // JSON lines, oldest first
 }
 
-// Handlers returns the handlers by path.
+// Handlers returns the handlers, keyed by path.
 func Handlers(s Sources) map[string]http.HandlerFunc {
 	all := map[string]http.HandlerFunc{
 		Prefix + "pprof/profile":   serveCPUProfile,
@@ -46,11 +47,11 @@ func Handlers(s Sources) map[string]http.HandlerFunc {
 func writeResponse(w http.ResponseWriter, contentType string, data []byte) {
 	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("Cache-Control", "no-store")
-	_, _ = w.Write(data) // the client has disconnected
+	_, _ = w.Write(data) // fails only if the client has disconnected
 }
 
-// profileHandler serves one of the runtime's profiles, as text with ?debug=1. Unlike net/http/pprof it has no
-// form that prints the arguments of calls or the command line.
+// profileHandler serves one of the runtime's profiles, as text if the query has debug=1. Unlike
+// net/http/pprof, it offers no format that reveals function arguments or the command line.
 func profileHandler(name string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		debugLevel, contentType := 0, "application/octet-stream"
@@ -58,10 +59,10 @@ func profileHandler(name string) http.HandlerFunc {
 			debugLevel, contentType = 1, "text/plain; charset=utf-8"
 		}
 		if gc, _ := strconv.Atoi(r.URL.Query().Get("gc")); gc > 0 && name == "heap" {
-			runtime.GC() // the profile is as of the last collection
+			runtime.GC() // the heap profile reflects the last collection
 		}
 		var out bytes.Buffer
-		_ = pprof.Lookup(name).WriteTo(&out, debugLevel) // a buffer accepts everything
+		_ = pprof.Lookup(name).WriteTo(&out, debugLevel) // writing to a buffer cannot fail
 		writeResponse(w, contentType, out.Bytes())
 	}
 }

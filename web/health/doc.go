@@ -1,3 +1,4 @@
-// Package health answers whether a master lives (/livez) and whether it should get
-// requests (/readyz). Each check of readiness has the reason when it fails.
+// Package health serves a master's liveness check (/livez) and its readiness check (/readyz), which
+// tells whether the master should receive requests. Each readiness condition reports a reason when
+// it fails.
 package health

@@ -14,11 +14,11 @@ import (
 const (
 	// maxUnappliedEntries is how many committed entries a ready master may still have to apply.
 	maxUnappliedEntries = 1000
-	// maxLeaderContactAge is how long ago a ready follower had contact to the leader, at most.
+	// maxLeaderContactAge is how long a ready follower may have had no contact with the leader.
 	maxLeaderContactAge = 3 * time.Second
 )
 
-// Node is what the checks look at.
+// Node is the part of a master that the checks inspect.
 type Node interface {
 	Status() cluster.Status
 	Position() leader.Position
@@ -26,32 +26,32 @@ type Node interface {
 	Leader() (leader.Leader, <-chan struct{})
 }
 
-// Checker answers for one node.
+// Checker serves the health checks of one master.
 type Checker struct{ node Node }
 
-// New returns the checks of a node.
+// New returns a Checker for a node.
 func New(n Node) *Checker { return &Checker{node: n} }
 
-// ServeLive answers 200 as long as the process serves at all: it needs no quorum, so
-// that masters are not restarted because others are gone. While the master knows no
-// leader, a header says so: SDKs then move their calls to a master that does.
+// ServeLive responds with 200 as long as the process serves HTTP. It does not require a quorum, so
+// that a master is not restarted because others are down. While the master knows no leader, it sets
+// the header Taskraft-Leaderless, which makes the SDKs move their calls to a master that knows one.
 func (c *Checker) ServeLive(w http.ResponseWriter, _ *http.Request) {
 	if l, _ := c.node.Leader(); l.Name == "" {
 		w.Header().Set("Taskraft-Leaderless", "true")
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
-	_, _ = w.Write([]byte(`{"live":true}` + "\n")) // the client is gone: the error is of no use
+	_, _ = w.Write([]byte(`{"live":true}` + "\n")) // fails only if the client has disconnected
 }
 
 // Check is one condition of readiness.
 type Check struct {
 	Name   string `json:"name"`
 	OK     bool   `json:"ok"`
-	Reason string `json:"reason,omitempty"` // why not; or a warning
+	Reason string `json:"reason,omitempty"` // why the check has failed, or a warning if OK is true
 }
 
-// Report is the answer of /readyz.
+// Report is the response body of /readyz.
 type Report struct {
 	Ready  bool    `json:"ready"`
 	Name   string  `json:"name"`
@@ -59,7 +59,8 @@ type Report struct {
 	Checks []Check `json:"checks"`
 }
 
-// ServeReady answers 200 if every check holds, else 503. Strangers are not told why one does not.
+// ServeReady responds with 200 if every check passes, and otherwise with 503. Set hideReasons for
+// an unauthenticated caller, to omit the reasons of the checks.
 func (c *Checker) ServeReady(w http.ResponseWriter, hideReasons bool) {
 	r := c.Report()
 	for i := range r.Checks {
@@ -72,10 +73,10 @@ func (c *Checker) ServeReady(w http.ResponseWriter, hideReasons bool) {
 	if !r.Ready {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}
-	_ = json.NewEncoder(w).Encode(r) // the client is gone: the error is of no use
+	_ = json.NewEncoder(w).Encode(r) // fails only if the client has disconnected
 }
 
-// Report makes every check.
+// Report runs every readiness check.
 func (c *Checker) Report() Report {
 	st, pos := c.node.Status(), c.node.Position()
 	leader, _ := c.node.Leader()
@@ -92,19 +93,20 @@ func (c *Checker) Report() Report {
 	check("leader", leader.Name != "", "no leader is known: a majority of the masters is needed: start them, or see taskraft cluster recover if they are permanently lost")
 	if c.node.CaughtUp() {
 		check("caught_up", st.Commit <= st.Applied+maxUnappliedEntries, "%d entries are still to be applied", st.Commit-min(st.Applied, st.Commit))
-	} else { // heartbeats do not carry the commit index, so it may not know how far behind it is
+	} else { // heartbeats do not carry the commit index, so the master may not know its lag
 		check("caught_up", false, "the master has not caught up with a leader since it started")
 	}
 	check("fresh", pos.Age <= maxLeaderContactAge && pos.Term == st.Term, "the leader of term %d was heard %s ago, the table is of term %d", st.Term, pos.Age.Round(time.Millisecond), pos.Term)
 	check("disk_space", !slices.Contains(st.Alarms, cluster.AlarmDiskLow), "free space is low: submits are rejected")
 	check("voter", !st.Learner, "the master is not a voter yet")
+	// A master that is copying fails this check only if another master can serve in the meantime.
 	// If all masters are copying, as after a restore, clients must still be able to reach them.
 	check("history", st.HistoryCopy == nil || !st.HistoryCopy.Unready, "the archive, stored output and events are still being copied")
 	r.addWarnings(st.Alarms)
 	return r
 }
 
-// addWarnings adds what does not make a master unready, but needs attention.
+// addWarnings adds checks for the alarms that need attention, but do not make a master unready.
 func (r *Report) addWarnings(alarms []string) {
 	for _, x := range []struct{ alarm, name, reason string }{
 		{cluster.AlarmSlowDisk, "disk_speed", "writes take too long for the heartbeat"},

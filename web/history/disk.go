@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// diskRetryDelay is how long the disk is left alone after it failed.
+	// diskRetryDelay is how long the writer waits after a disk error.
 	diskRetryDelay = time.Minute
 	// stopTimeout bounds the wait for a disk that may hang.
 	stopTimeout = 2 * time.Second
@@ -21,12 +21,12 @@ const (
 
 var errNotRegularFile = errors.New("not a regular file")
 
-// diskWriter reads the files once and then writes what is new, in a goroutine of its own.
+// diskWriter loads the files once, and then saves new data, in a goroutine of its own.
 type diskWriter struct {
 	store    *Store
 	dir      string
 	log      *slog.Logger
-	wakeup   chan struct{} // there is something new
+	wakeup   chan struct{} // signals that there is data to save
 	stopping chan struct{}
 	loaded   chan struct{}
 	done     chan struct{}
@@ -52,7 +52,7 @@ func (d *diskWriter) wake() {
 	}
 }
 
-// stop has the rest written and waits, but not for a disk that hangs.
+// stop makes the goroutine save the remaining data and exit. It waits for up to stopTimeout.
 func (d *diskWriter) stop() {
 	d.stopOnce.Do(func() { close(d.stopping) })
 	timeout := time.NewTimer(stopTimeout)
@@ -64,7 +64,7 @@ func (d *diskWriter) stop() {
 	}
 }
 
-// run is the goroutine.
+// run loads the files, and then saves new data until stop is called.
 func (d *diskWriter) run() {
 	defer close(d.done)
 	err := d.forEachRing(d.load)
@@ -92,13 +92,13 @@ func (d *diskWriter) run() {
 	}
 }
 
-// forEachRing calls f with every ring and its file. They are opened each time, since an operator may have
-// replaced the directory.
+// forEachRing calls f with every ring and its file. It opens the files on each call, because an
+// operator may have replaced the directory.
 func (d *diskWriter) forEachRing(f func(*ring, *os.File) error) error {
 	if err := os.MkdirAll(d.dir, 0o700); err != nil {
 		return fmt.Errorf("make the directory: %w", err)
 	}
-	dir, err := os.OpenRoot(d.dir) // no link leads out of it
+	dir, err := os.OpenRoot(d.dir) // prevents symbolic links from leading outside the directory
 	if err != nil {
 		return fmt.Errorf("open the directory: %w", err)
 	}
@@ -116,7 +116,8 @@ func (d *diskWriter) forEachRing(f func(*ring, *os.File) error) error {
 	return nil
 }
 
-// openFile does not wait for the other end of a named pipe.
+// openFile opens or creates a regular file. It uses O_NONBLOCK, so that a named pipe in its place
+// cannot block it.
 func openFile(dir *os.Root, name string) (*os.File, error) {
 	file, err := dir.OpenFile(name, os.O_RDWR|os.O_CREATE|syscall.O_NONBLOCK, 0o600)
 	if err != nil {
@@ -132,7 +133,8 @@ func openFile(dir *os.Root, name string) (*os.File, error) {
 	return file, nil
 }
 
-// load takes in every step of a file that is whole. Where the disk does not read, the rest counts.
+// load restores every intact step in a ring's file. After a read error it continues with the next
+// slot, and returns the error at the end.
 func (d *diskWriter) load(r *ring, file *os.File) error {
 	var readErr error
 	buf := make([]byte, slotBytes)
@@ -156,7 +158,7 @@ func (d *diskWriter) load(r *ring, file *os.File) error {
 	return readErr
 }
 
-// save writes what the file does not have yet.
+// save writes a ring's unsaved slots to its file.
 func (d *diskWriter) save(r *ring, file *os.File) error {
 	for i, s := range d.store.unsavedSlots(r) {
 		if _, err := file.WriteAt(s.record, int64(i*slotBytes)); err != nil {

@@ -1,26 +1,27 @@
-// Package history keeps what a master's charts show, for seven days, in memory and in files that
-// never grow beyond 14 MiB.
+// Package timeseries stores the data of a master's charts for seven days, in memory and in files
+// that never exceed 14 MiB.
 //
 //	Put ─► 5 s, for 70 minutes ─► 1 min, for 25 hours ─► 10 min, for 8 days
 //	           │                      │                      │
 //	           ▼                      ▼                      ▼
 //	       5s.ring                 1m.ring                10m.ring
 //
-// A ring has a fixed number of slots of 4 KiB, and a step's time says which one is its own. When a
-// minute is over, its steps are added up to one of the next ring. A slot has its own checksum, so
-// that damage costs the steps that it hit. A step names the busiest queues and kinds that fit into
-// its slot; its totals are those of all.
+// The unit of data is a time step (Step), which is unrelated to the steps of workflows. Each
+// resolution has a ring buffer with a fixed number of 4 KiB slots, and the time of a step
+// determines its slot. When a minute is over, its steps are summed into one step of the next ring.
+// Each slot has its own checksum, so corruption loses only the affected steps. A step lists as many
+// of the busiest queues and kinds as fit into its slot, but its totals cover all of them.
 //
-// Beside the rings, errors.json counts the failed attempts of the same week by error. It takes a few
+// In addition, errors.json counts the failed attempts of the same week by error. It takes a few
 // megabytes at most.
 //
-// Files are read and written by one goroutine, without fsync. Nobody waits for it: with a disk that
-// is full, broken or stuck, memory has all that there is.
+// One goroutine reads and writes the files, without fsync. No caller waits for it, so the data in
+// memory stays available if the disk is full, broken or hanging.
 //
-//	history.go putting in, and reading
-//	step.go    what one step says, and how steps add up
-//	errors.go  failed attempts by error; errors_file.go stores them
-//	record.go  a step as bytes
-//	ring.go    the steps of one length
-//	disk.go    the goroutine, the files
+//	store.go   adding and reading steps
+//	step.go    the contents of a step, and how steps are summed
+//	errors.go  failed attempts by error; errors_file.go saves them
+//	record.go  the encoding of a step
+//	ring.go    the ring buffer of one resolution
+//	disk.go    the goroutine that reads and writes the files
 package history

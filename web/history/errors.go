@@ -11,8 +11,8 @@ import (
 
 const (
 	maxErrors          = 500
-	maxWorkersPerError = 20 // of one error
-	maxStepsPerError   = 5  // the same
+	maxWorkersPerError = 20
+	maxStepsPerError   = 5
 	errorRetention     = 7 * 24 * time.Hour
 )
 
@@ -25,13 +25,13 @@ type Error struct {
 	Count       uint64
 	First, Last time.Time
 	Example     uint64   // the task that failed last
-	Workers     []string // the first that reported it
-	Steps       []string `json:",omitempty"` // the first workflow steps that failed with it
-	Minutes     []Point  // of the hour before Last
-	Hours       []Point  // of the week before Last
+	Workers     []string // the first workers that reported the error
+	Steps       []string `json:",omitempty"` // the first workflow steps that failed with the error
+	Minutes     []Point  // counts for the hour before Last
+	Hours       []Point  // counts for the week before Last
 }
 
-// Point is a count in the minute or hour that begins at a time, in Unix seconds.
+// Point is the count for one minute or hour. At is its start, in Unix seconds.
 type Point struct {
 	At int64  `json:"t"`
 	N  uint64 `json:"n"`
@@ -41,13 +41,13 @@ type Point struct {
 type errorLog struct {
 	mu            sync.Mutex
 	byKey         map[ErrorKey]*Error
-	loadedThrough time.Time // the file had counted the failures until then
+	loadedThrough time.Time // the time of the newest failure in the loaded file
 	dirty         bool
 	savedAt       time.Time
 }
 
-// RecordFailure counts a failure. It ignores one that an earlier process has counted, because a master applies
-// the end of its log again when it starts.
+// RecordFailure counts a failure. It ignores a failure that an earlier process has already counted,
+// because a master replays the end of its log when it starts.
 func (st *Store) RecordFailure(key ErrorKey, f cluster.Failure) {
 	l, at, n := &st.errors, time.Unix(0, f.At), uint64(f.Count)
 	l.mu.Lock()
@@ -72,8 +72,8 @@ func (st *Store) RecordFailure(key ErrorKey, f cluster.Failure) {
 	l.dirty = true
 }
 
-// put adds an error. Those that occurred only once make room first, so that errors that each have their
-// own title do not displace the others.
+// put adds an error. If the log is full, it evicts the least recent error, preferring those that
+// occurred only once. That keeps a flood of unique titles from displacing the recurring errors.
 func (l *errorLog) put(e *Error) {
 	if l.byKey == nil {
 		l.byKey = make(map[ErrorKey]*Error)
@@ -99,7 +99,8 @@ func addPoint(points []Point, at time.Time, n uint64, retention time.Duration) [
 	return append(points, Point{at.Unix(), n})
 }
 
-// RemoveErrors removes the errors whose latest task was deleted: it may have been the last one with that text.
+// RemoveErrors removes each error whose most recent task has been deleted, because that task may
+// have been the last one to contain the error's text.
 func (st *Store) RemoveErrors(isDeleted func(task uint64, queue string) bool) {
 	l := &st.errors
 	l.mu.Lock()
@@ -112,7 +113,7 @@ func (st *Store) RemoveErrors(isDeleted func(task uint64, queue string) bool) {
 	}
 }
 
-// Errors returns copies of the errors of the last week, in no order.
+// Errors returns copies of the last week's errors, in no particular order.
 func (st *Store) Errors() []Error { return st.errors.list() }
 
 func (l *errorLog) list() []Error {

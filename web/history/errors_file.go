@@ -14,7 +14,8 @@ const (
 	errorsSaveInterval = time.Minute
 )
 
-// load reads the errors of an earlier process. If the file is missing or damaged, counting starts again.
+// load reads the errors that an earlier process has saved. If the file is missing or corrupt,
+// counting starts from zero.
 func (l *errorLog) load(dir string) {
 	var stored []*Error
 	err := withFile(dir, errorsFile, func(_ *os.Root, file *os.File) error {
@@ -35,7 +36,7 @@ func (l *errorLog) load(dir string) {
 	}
 }
 
-// save replaces the file if the errors have changed, unless it was saved within the given time.
+// save replaces the file if the errors have changed and the last save is at least minInterval ago.
 func (l *errorLog) save(dir string, minInterval time.Duration) error {
 	l.mu.Lock()
 	due := l.dirty && time.Since(l.savedAt) >= minInterval

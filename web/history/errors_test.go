@@ -9,7 +9,8 @@ import (
 	"github.com/taskraft/taskraft/cluster"
 )
 
-// TestErrorsSurviveARestart also checks that failures that the master applies again are not counted twice.
+// TestErrorsSurviveARestart also checks that failures that the master replays are not counted
+// twice.
 func TestErrorsSurviveARestart(t *testing.T) {
 	dir, key, began := t.TempDir(), ErrorKey{"mail", "send", "mailbox # is full"}, time.Unix(hourStart(3*time.Hour), 0)
 	fail := func(h *Store, task uint64, after time.Duration, worker string) {
@@ -41,7 +42,7 @@ func TestSingleErrorsDoNotDisplaceOthers(t *testing.T) {
 	}
 }
 
-// TestOldest checks that a master's first coarse step, which begins before the master did, does not count.
+// TestOldest checks that the first coarse step, which starts before the master did, does not count.
 func TestOldest(t *testing.T) {
 	h := openLoaded(t, t.TempDir())
 	defer h.Close()

@@ -18,7 +18,7 @@ func (h *Histogram) Count() (n uint64) {
 	return n
 }
 
-// Quantile estimates the duration below which the share q of all durations lies. It is 0 if there are none.
+// Quantile estimates the q-quantile of the durations. It returns 0 for an empty histogram.
 func (h *Histogram) Quantile(q float64) time.Duration {
 	rank := q * float64(h.Count())
 	for i, count := range h {

@@ -6,34 +6,35 @@ import (
 	"time"
 )
 
-// StepLength is that of the steps that Put takes.
+// StepLength is the length of the steps that Put accepts, which is the finest resolution.
 const StepLength = 5 * time.Second
 
-// Store keeps steps. All methods may be called at the same time.
+// Store holds time steps at three resolutions, and counts of errors. It is safe for concurrent use.
 type Store struct {
 	disk   diskWriter
 	errors errorLog
 
 	mu          sync.Mutex
 	rings       []ring // the finest first
-	loaded      bool   // the files were read: before that, a sum would lack what they have
-	newestStart int64  // begin of the newest step
+	loaded      bool   // the files have been read; an earlier roll-up would miss their steps
+	newestStart int64  // the start of the newest step
 	stepAdded   chan struct{}
 }
 
-// Open returns the history whose files are in a directory, which is made if needed; "" keeps it in
-// memory alone. It returns at once: what the files hold is there when Loaded is closed. Close it
-// after use.
+// Open returns a store with its files in dir, which is created if necessary. If dir is "", the
+// store uses only memory. Open does not block: the contents of the files are available once Loaded
+// is closed. Call Close after use.
 func Open(dir string, log *slog.Logger) *Store {
 	st := &Store{rings: newRings(), stepAdded: make(chan struct{})}
 	st.disk.start(st, dir, log)
 	return st
 }
 
-// Loaded is closed once the files have been read, or cannot be.
+// Loaded returns a channel that is closed once the files have been read, or reading them has
+// failed.
 func (st *Store) Loaded() <-chan struct{} { return st.disk.loaded }
 
-// Put adds the newest step, which begins at a multiple of StepLength.
+// Put adds the newest step, which must start at a multiple of StepLength.
 func (st *Store) Put(s Step) {
 	s.sort()
 	st.mu.Lock()
@@ -50,16 +51,16 @@ func (st *Store) Put(s Step) {
 	st.disk.wake()
 }
 
-// Newest returns when the newest step begins, 0 if there is none yet, and a channel that is closed
-// by the next one.
+// Newest returns the start of the newest step, or 0 if there is none yet, and a channel that the
+// next Put closes.
 func (st *Store) Newest() (int64, <-chan struct{}) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	return st.newestStart, st.stepAdded
 }
 
-// Oldest returns when the oldest step begins, or 0 if there is none. A coarse step counts only if it
-// ends before the finer ones begin, because it may begin long before the master did.
+// Oldest returns the start of the oldest step, or 0 if there is none. A coarse step counts only if
+// it ends before the finer steps start, because it may start long before the master did.
 func (st *Store) Oldest() (oldest int64) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -74,7 +75,8 @@ func (st *Store) Oldest() (oldest int64) {
 	return oldest
 }
 
-// rollUp makes a step of a ring from those of the finer one; with mu held.
+// rollUp builds the step of ring i that starts at at, by summing the steps of the next finer ring.
+// The caller must hold mu.
 func (st *Store) rollUp(i int, at int64) {
 	if steps := decodeAll(st.rings[i-1].records(at, at+st.rings[i].step)); len(steps) > 0 {
 		sum := Sum(at, steps)
@@ -82,7 +84,8 @@ func (st *Store) rollUp(i int, at int64) {
 	}
 }
 
-// rollUpAll makes the steps that an earlier process could not, since it ended.
+// rollUpAll builds the coarse steps that an earlier process missed because it exited, and marks the
+// store as loaded.
 func (st *Store) rollUpAll(now int64) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -98,8 +101,8 @@ func (st *Store) rollUpAll(now int64) {
 	}
 }
 
-// Read returns what is kept from one time to another, in Unix seconds, as steps of a length that is
-// a multiple of StepLength. Times that the master did not watch are missing.
+// Read returns the stored data between from and to, in Unix seconds, summed into steps of length
+// seconds. length must be a multiple of StepLength. Times without samples have no step.
 func (st *Store) Read(from, to, length int64) []Step {
 	var records [][]byte
 	st.mu.Lock()
@@ -107,7 +110,7 @@ func (st *Store) Read(from, to, length int64) []Step {
 	for i > 0 && (length < st.rings[i].step || length%st.rings[i].step != 0) {
 		i--
 	}
-	for at := from; i >= 0; i-- { // what the coarser ring does not have yet, the finer one has
+	for at := from; i >= 0; i-- { // finer rings supply the recent time that is not rolled up yet
 		end := st.rings[i].newestEnd(at, to)
 		records = append(records, st.rings[i].records(at, end)...)
 		at = end
@@ -134,12 +137,13 @@ func (st *Store) Read(from, to, length int64) []Step {
 func decodeAll(records [][]byte) []Step {
 	out := make([]Step, 0, len(records))
 	for _, r := range records {
-		if s, err := decodeStep(r); err == nil { // else a later version has written it
+		if s, err := decodeStep(r); err == nil { // otherwise a later version has written the record
 			out = append(out, s)
 		}
 	}
 	return out
 }
 
-// Close has the last steps written and ends the goroutine; it does not wait for a disk that hangs.
+// Close saves the last steps and stops the goroutine. It gives up after a timeout if the disk
+// hangs.
 func (st *Store) Close() { st.disk.stop() }

@@ -14,7 +14,7 @@ import (
 
 var discardLogger = slog.New(slog.DiscardHandler)
 
-// openLoaded returns a history that has read its files.
+// openLoaded opens a store, and waits until it has read its files.
 func openLoaded(t *testing.T, dir string) *Store {
 	t.Helper()
 	h := Open(dir, discardLogger)
@@ -26,7 +26,7 @@ func openLoaded(t *testing.T, dir string) *Store {
 	return h
 }
 
-// newTestStep is one at a time, in which n tasks ended.
+// newTestStep returns a step that starts at at, in which n tasks finished.
 func newTestStep(at int64, n uint64) Step {
 	s := Step{At: at, Watched: 5000, Submitted: n, Succeeded: n, Busy: 5000 * n, Oldest: n, Term: 3, Leader: "n2"}
 	s.Queues = []Queue{{Name: "mail", Ended: n, Busy: 5000 * n, Attempts: &Attempts{Failed: n, Runs: Histogram{7: n}, Waits: Histogram{2: n}}}}
@@ -35,10 +35,11 @@ func newTestStep(at int64, n uint64) Step {
 	return s
 }
 
-// hourStart is a whole number of hours ago, so that every ring begins a step there.
+// hourStart returns the start of the hour that contains the time ago. A step of every ring starts
+// there.
 func hourStart(ago time.Duration) int64 { return time.Now().Add(-ago).Unix() / 3600 * 3600 }
 
-// TestStepsSurviveRestart reads the same after a restart, in every length of step.
+// After a restart, Read returns the same steps at every resolution.
 func TestStepsSurviveRestart(t *testing.T) {
 	dir := t.TempDir()
 	h := openLoaded(t, dir)
@@ -69,7 +70,7 @@ func TestStepsSurviveRestart(t *testing.T) {
 	}
 }
 
-// TestGapsHaveNoSteps: times without a master are missing, and are no zeros.
+// A time without samples has no step, instead of a step of zeros.
 func TestGapsHaveNoSteps(t *testing.T) {
 	h := openLoaded(t, "")
 	defer h.Close()
@@ -86,7 +87,7 @@ func TestGapsHaveNoSteps(t *testing.T) {
 	}
 }
 
-// TestCorruptionLosesOnlyAffectedSteps: a file that is torn or changed costs the steps that it hits.
+// A torn or modified file loses only the affected steps.
 func TestCorruptionLosesOnlyAffectedSteps(t *testing.T) {
 	for name, corrupt := range map[string]func([]byte) []byte{
 		"a bit":  func(b []byte) []byte { b[10] ^= 4; return b },
@@ -122,8 +123,8 @@ func TestCorruptionLosesOnlyAffectedSteps(t *testing.T) {
 	}
 }
 
-// TestFileSizeIsBounded: neither many queues with long names nor a long time let the files grow beyond what
-// the manual says, and the busiest queues are named.
+// Even with many queues with long names, and over a long time, the files stay within their
+// documented size. The busiest queues are still listed.
 func TestFileSizeIsBounded(t *testing.T) {
 	dir := t.TempDir()
 	h := openLoaded(t, dir)
@@ -162,7 +163,7 @@ func TestFileSizeIsBounded(t *testing.T) {
 	}
 }
 
-// TestBrokenDiskFallsBackToMemory: where no file can be, memory does.
+// If the files cannot be created, the store works in memory.
 func TestBrokenDiskFallsBackToMemory(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
@@ -185,7 +186,7 @@ func TestBrokenDiskFallsBackToMemory(t *testing.T) {
 	}
 }
 
-// FuzzDecode: whatever a record holds, it is a step or an error.
+// FuzzDecode checks that any record decodes to a step or an error, without a panic.
 func FuzzDecode(f *testing.F) {
 	s := newTestStep(5, 70_000)
 	f.Add(encodeStep(&s)[recordHeaderBytes:])

@@ -6,16 +6,17 @@ import (
 	"hash/crc32"
 )
 
-// A record is CRC-32C of the rest, its length and its body. The body is a version and then what a
-// Step has, as varints; texts have their length before them, lists their number of items. The
-// Attempts of the queues come last, so that versions that do not know them read the rest.
+// A record consists of a CRC-32C of the remaining bytes, the length of the body, and the body. The
+// body is a version followed by the fields of a Step as varints. A string is prefixed with its
+// length, and a list with its number of items. The Attempts of the queues come last, so that
+// versions that do not know them can read the rest.
 const (
 	slotBytes             = 4 << 10
 	recordHeaderBytes     = 6
 	recordVersion         = 1
-	maxQueuesBytes        = slotBytes * 5 / 8 // what queues may fill of a slot, so that kinds have room
-	reservedAttemptsBytes = slotBytes / 4     // what kinds leave to the attempts of queues, if these need it
-	maxItemBytes          = 512               // more than any queue or kind takes
+	maxQueuesBytes        = slotBytes * 5 / 8 // queues may fill this much of a slot, which leaves space for kinds
+	reservedAttemptsBytes = slotBytes / 4     // kinds leave up to this much for the attempts of queues
+	maxItemBytes          = 512               // exceeds the size of any queue or kind
 )
 
 var (
@@ -23,8 +24,8 @@ var (
 	errCorruptStep = errors.New("a step of the history is damaged")
 )
 
-// encodeStep returns a step as a record that fits into a slot: the least busy queues and kinds are
-// left out. The step must be sorted.
+// encodeStep encodes a step as a record that fits into a slot, by omitting the least busy queues
+// and kinds. The step must be sorted.
 func encodeStep(s *Step) []byte {
 	b := make([]byte, recordHeaderBytes, 256)
 	b = append(b, recordVersion)
@@ -61,7 +62,8 @@ func encodeStep(s *Step) []byte {
 	return b
 }
 
-// appendAttempts writes the attempts of queues, each after its queue's index, while b stays within limit.
+// appendAttempts appends the attempts of each queue, after the queue's index, for as long as b
+// stays within limit bytes.
 func appendAttempts(b []byte, queues []Queue, limit int) []byte {
 	for i, q := range queues {
 		if a := q.Attempts; a != nil {
@@ -75,7 +77,7 @@ func appendAttempts(b []byte, queues []Queue, limit int) []byte {
 	return b
 }
 
-// maxTextBytes bounds names; queues and kinds have less.
+// maxTextBytes is the length at which names are truncated. Valid queue names and kinds are shorter.
 const maxTextBytes = 255
 
 func appendText(b []byte, s string) []byte {
@@ -83,7 +85,7 @@ func appendText(b []byte, s string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-// appendHistogram writes the buckets from the first to the last that has something.
+// appendHistogram appends the buckets from the first to the last nonzero one.
 func appendHistogram(b []byte, buckets []uint64) []byte {
 	first, end := 0, len(buckets)
 	for first < end && buckets[first] == 0 {
@@ -99,7 +101,8 @@ func appendHistogram(b []byte, buckets []uint64) []byte {
 	return b
 }
 
-// verifyRecord returns the record at the begin of a slot, nil if there is none that is whole.
+// verifyRecord returns the record at the start of a slot, or nil if the slot is empty or its
+// checksum is wrong.
 func verifyRecord(slot []byte) []byte {
 	if len(slot) < recordHeaderBytes {
 		return nil
@@ -111,7 +114,8 @@ func verifyRecord(slot []byte) []byte {
 	return slot[:end]
 }
 
-// decodeStep reads a record that check returned. Another version's is an error, too.
+// decodeStep decodes a record that verifyRecord has returned. It also fails for a record of another
+// version.
 func decodeStep(record []byte) (Step, error) {
 	r := recordReader{rest: record[recordHeaderBytes:]}
 	if r.byte() != recordVersion {
@@ -144,7 +148,8 @@ func decodeStep(record []byte) (Step, error) {
 	return s, nil
 }
 
-// recordReader takes what a body has from its begin; bad once something is not there.
+// recordReader consumes the body of a record. It sets failed once the input is too short or
+// invalid.
 type recordReader struct {
 	rest   []byte
 	failed bool
@@ -190,7 +195,7 @@ func (r *recordReader) histogram() (h Histogram) {
 
 func (r *recordReader) text() string { return string(r.take(int(min(r.uvarint(), slotBytes)))) }
 
-// itemCount reads how many there are: not more than there are bytes.
+// itemCount reads the length of a list, which cannot exceed the number of remaining bytes.
 func (r *recordReader) itemCount() int {
 	n := r.uvarint()
 	if n > uint64(len(r.rest)) {

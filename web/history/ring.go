@@ -2,14 +2,14 @@ package history
 
 import "time"
 
-// ring keeps the newest steps of one length.
+// ring is a ring buffer of the newest steps of one resolution.
 type ring struct {
-	fileName string // of its file
-	step     int64  // seconds
+	fileName string
+	step     int64 // the length of a step, in seconds
 	slots    []slot
 }
 
-// slot has one step as a record, nil until there is one.
+// slot holds one encoded step. record is nil while the slot is empty.
 type slot struct {
 	at     int64
 	record []byte
@@ -24,13 +24,13 @@ func newRings() []ring {
 	return rings
 }
 
-// slotFor returns the one for the step that holds a time.
+// slotFor returns the slot for the step that contains a time.
 func (r *ring) slotFor(at int64) *slot { return &r.slots[at/r.step%int64(len(r.slots))] }
 
-// stepStart returns when the step begins that holds a time.
+// stepStart returns the start of the step that contains a time.
 func (r *ring) stepStart(at int64) int64 { return at - at%r.step }
 
-// has reports whether the step that begins at a time is kept.
+// has reports whether the ring holds the step that starts at a time.
 func (r *ring) has(at int64) bool {
 	s := r.slotFor(at)
 	return s.record != nil && s.at == at
@@ -38,7 +38,7 @@ func (r *ring) has(at int64) bool {
 
 func (r *ring) put(s *Step) { *r.slotFor(s.At) = slot{at: s.At, record: encodeStep(s)} }
 
-// records returns what is kept of the steps that begin from a time to another, the oldest first.
+// records returns the records of the stored steps that start in [from, to), oldest first.
 func (r *ring) records(from, to int64) [][]byte {
 	var out [][]byte
 	for at := max(r.stepStart(from+r.step-1), to-r.step*int64(len(r.slots))); at < to; at += r.step {
@@ -49,7 +49,8 @@ func (r *ring) records(from, to int64) [][]byte {
 	return out
 }
 
-// newestEnd returns the end of the newest step before a time, or from.
+// newestEnd returns the end of the newest stored step that starts in [from, to), or from if there
+// is none.
 func (r *ring) newestEnd(from, to int64) int64 {
 	for at := r.stepStart(to - 1); at >= from; at -= r.step {
 		if r.has(at) {
@@ -59,7 +60,7 @@ func (r *ring) newestEnd(from, to int64) int64 {
 	return from
 }
 
-// restore takes in a step from a file, unless there is a newer one by now.
+// restore adds a step that was read from a file, unless a newer step already occupies its slot.
 func (st *Store) restore(r *ring, s slot) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -68,7 +69,7 @@ func (st *Store) restore(r *ring, s slot) {
 	}
 }
 
-// unsavedSlots returns the slots that have something new, by their place.
+// unsavedSlots returns the slots that have not been written to the file, keyed by index.
 func (st *Store) unsavedSlots(r *ring) map[int]slot {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -81,7 +82,8 @@ func (st *Store) unsavedSlots(r *ring) map[int]slot {
 	return out
 }
 
-// markSaved says that a file has what unsaved returned.
+// markSaved records that s, a result of unsavedSlots, has been written. It does nothing if slot i
+// has been replaced since.
 func (st *Store) markSaved(r *ring, i int, s slot) {
 	st.mu.Lock()
 	defer st.mu.Unlock()

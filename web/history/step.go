@@ -5,45 +5,46 @@ import (
 	"slices"
 )
 
-// Step is what a master saw of its table in a length of time.
+// Step is what a master has observed of its state during one interval of time.
 type Step struct {
-	// At is when it begins, in Unix seconds.
+	// At is the start of the step, in Unix seconds.
 	At int64
-	// Watched is for how long the table was looked at, in milliseconds. It is more than the step's
-	// length when a look came late, and then reaches back before At.
+	// Watched is the time that the step's samples cover, in milliseconds. After a late sample it
+	// exceeds the step's length, and reaches back before At.
 	Watched uint64
 
 	Submitted, Succeeded, Dead, Cancelled uint64
 
-	Busy   uint64 // milliseconds that tasks ran, all added up: Busy / Watched were running
-	Oldest uint64 // the longest that a ready task had waited, in milliseconds
+	Busy   uint64 // the total run time of tasks, in ms; Busy / Watched is the mean number running
+	Oldest uint64 // the longest wait of a ready task, in ms
 
-	Term   uint64 // at its end
-	Leader string // "": none was known
+	Term   uint64 // the Raft term at the end of the step
+	Leader string // "" if no leader was known
 
 	Queues []Queue // the busiest first
-	Kinds  []Kind  // the same
+	Kinds  []Kind  // the busiest first
 }
 
-// Queue is what a queue adds to a step.
+// Queue is one queue's share of a step.
 type Queue struct {
 	Name  string
-	Ended uint64 // tasks
+	Ended uint64 // the number of finished tasks
 	Busy  uint64 // as in Step
 
-	Attempts *Attempts // nil if none ended, or if the step had no room for them
+	Attempts *Attempts // nil if no attempt finished, or if they did not fit into the record
 }
 
 // Attempts describes the attempts of a queue that succeeded, failed or timed out.
 type Attempts struct {
-	Failed      uint64 // or timed out, with the failed tries of workflow steps
+	Failed      uint64 // includes timeouts, and the failed tries of workflow steps
 	Runs, Waits Histogram
 }
 
-// Count returns the number of which Failed is a share. One attempt can have several failed tries.
+// Count returns the denominator of the failure rate. It is at least Failed, because one attempt can
+// have several failed tries.
 func (a *Attempts) Count() uint64 { return max(a.Runs.Count(), a.Failed) }
 
-// Add adds other attempts, which may be nil.
+// Add adds the counts of b, which may be nil.
 func (a *Attempts) Add(b *Attempts) {
 	if b == nil {
 		return
@@ -55,7 +56,7 @@ func (a *Attempts) Add(b *Attempts) {
 	}
 }
 
-// Queue returns a queue's part of the step, which is empty if the step does not name it.
+// Queue returns a queue's share of the step, or the zero value if the step does not list the queue.
 func (s *Step) Queue(name string) Queue {
 	for _, q := range s.Queues {
 		if q.Name == name {
@@ -65,22 +66,22 @@ func (s *Step) Queue(name string) Queue {
 	return Queue{}
 }
 
-// Kind is how long attempts at tasks of one kind ran.
+// Kind has the run times of the attempts of one task kind.
 type Kind struct {
 	Name string
 	Runs Histogram
 }
 
-// Attempts returns how many there were.
+// Attempts returns the number of attempts.
 func (k *Kind) Attempts() uint64 { return k.Runs.Count() }
 
-// Ended returns how many tasks did.
+// Ended returns the number of tasks that finished during the step.
 func (s *Step) Ended() uint64 { return s.Succeeded + s.Dead + s.Cancelled }
 
-// weight orders queues: a task that ended counts like one that ran for a second.
+// weight measures how busy a queue was. A finished task counts as much as one second of run time.
 func (q *Queue) weight() uint64 { return 1000*q.Ended + q.Busy }
 
-// sort puts the busiest queues and kinds first, and equal ones in the order of their names.
+// sort orders the queues and kinds with the busiest first, and breaks ties by name.
 func (s *Step) sort() {
 	slices.SortFunc(s.Queues, func(a, b Queue) int {
 		return cmp.Or(cmp.Compare(b.weight(), a.weight()), cmp.Compare(a.Name, b.Name))
@@ -90,7 +91,7 @@ func (s *Step) sort() {
 	})
 }
 
-// Sum adds steps up, the oldest first, to one that begins at a time.
+// Sum combines steps, which must be oldest first, into one step that starts at at.
 func Sum(at int64, steps []Step) Step {
 	sum := Step{At: at}
 	queues, kinds := make(map[string]int), make(map[string]int)

@@ -5,7 +5,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// collectArchive describes this master's copy of the archive.
+// collectArchive collects the metrics of this master's copy of the archive.
 func collectArchive(s metricSink, a *cluster.ArchiveStats) {
 	for series, outcome := range [...]string{fsm.SeriesSucceeded: "succeeded", fsm.SeriesFailed: "failed"} {
 		s.gauge("archive_tasks", "Tasks in this master's archive. Failed tasks are DEAD or CANCELLED (node).", float64(a.Tasks[series]), "outcome", outcome)

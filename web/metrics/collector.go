@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// Node is what is looked at.
+// Node is the part of a master that the metrics are read from. *cluster.Node implements it.
 type Node interface {
 	Status() cluster.Status
 	Position() leader.Position
@@ -30,22 +30,23 @@ type Node interface {
 	EventStats() cluster.EventStats
 }
 
-// Handler answers /metrics for one node.
+// Handler serves /metrics for one node.
 func Handler(n Node) http.Handler {
 	return promhttp.HandlerFor(Gatherer(n), promhttp.HandlerOpts{MaxRequestsInFlight: 4, Timeout: 10 * time.Second})
 }
 
-// Gatherer collects the metrics of one node, without the limits of a scrape.
+// Gatherer collects the metrics of one node, without Handler's timeout and concurrency limit.
 func Gatherer(n Node) prometheus.Gatherer {
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(&collector{n}, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return reg
 }
 
-// collector makes all series of one scrape.
+// collector is the prometheus.Collector for all of Taskraft's own metrics.
 type collector struct{ node Node }
 
-// Describe implements prometheus.Collector: the series depend on what there is.
+// Describe implements prometheus.Collector. It sends nothing, because the set of series depends on
+// the state.
 func (*collector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
@@ -58,20 +59,20 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	collectOutput(s, &st.Output)
 	s.gauge("backup_age_seconds", "Age of the newest state that can be restored from the backup store; 0 on followers and if no master has a store (node).", st.BackupAge.Seconds())
 	s.gauge("backup_full_age_seconds", "Age of the newest full backup in the backup store; 0 on followers and if no master has a store (node).", st.FullBackupAge.Seconds())
-	if c.node.CaughtUp() { // else counters would go back, and tasks that finished long ago would fire alerts
+	if c.node.CaughtUp() { // a stale state would make counters decrease, and long finished tasks fire alerts
 		c.collectState(s)
 	}
 	c.collectQueueLatencies(s)
 }
 
-// metricSink makes series.
+// metricSink creates metrics and sends them to a scrape.
 type metricSink struct{ out chan<- prometheus.Metric }
 
 func newDesc(name, help string, labels []string) *prometheus.Desc {
 	return prometheus.NewDesc("taskraft_"+name, help, labels, nil)
 }
 
-// labels are names and values in turn.
+// splitLabels splits a list of alternating label names and values.
 func splitLabels(labels []string) (names, values []string) {
 	for i := 0; i+1 < len(labels); i += 2 {
 		names, values = append(names, labels[i]), append(values, labels[i+1])
@@ -100,7 +101,8 @@ func boolToFloat(b bool) float64 {
 	return 0
 }
 
-// collectNode collects the state of the node itself.
+// collectNode collects the metrics of the node itself: Raft, its disk, alarms, counters, events and
+// members.
 func (c *collector) collectNode(s metricSink, st *cluster.Status) {
 	for _, role := range []string{"leader", "follower", "candidate", "isolated", "forming"} {
 		s.gauge("raft_role", "1 for this master's current Raft role, 0 for the other roles (node).", boolToFloat(st.Role == role), "role", role)
@@ -125,7 +127,7 @@ func (c *collector) collectNode(s metricSink, st *cluster.Status) {
 	s.gauge("feature_level", "The cluster's feature level, which taskraft cluster finalize raises (node).", float64(st.Level))
 	for name, n := range st.Counters {
 		if name == cluster.CounterCommits || name == cluster.CounterCommitTime {
-			continue // commit_seconds has them
+			continue // the histogram commit_seconds covers these
 		}
 		s.counter(name+"_total", counterHelp[name]+" (node).", float64(n))
 	}
@@ -134,7 +136,7 @@ func (c *collector) collectNode(s metricSink, st *cluster.Status) {
 	s.histogram("commit_seconds", "Time from proposing a log entry to applying it (leader).", c.node.CommitLatencies())
 }
 
-// collectEvents collects what this master keeps of the event log.
+// collectEvents collects the metrics of this master's event log.
 func (c *collector) collectEvents(s metricSink) {
 	st := c.node.EventStats()
 	s.gauge("event_oldest_index", "Index of the oldest log entry whose events this master retains (node).", float64(st.Oldest))

@@ -1,13 +1,13 @@
-// Package metrics answers /metrics for Prometheus. Everything is collected when it
-// is asked for, from counters that the node keeps anyway: a master that is not
-// scraped pays nothing.
+// Package metrics serves /metrics for Prometheus. It collects everything at scrape time, from
+// counters that the node maintains anyway, so a master that is not scraped pays nothing.
 //
-// Three kinds of series differ in how masters are added up, as their help texts state:
+// There are three kinds of series, which are aggregated across masters in different ways. Each help
+// text ends with its kind:
 //
-//	table   every master has the same, from its copy of the table: max over masters
-//	leader  counted by the master that led at that time: sum over masters
-//	node    of this master alone
+//	table   read from the replicated state, so equal on all masters: take the maximum
+//	leader  counted by whichever master was the leader: take the sum
+//	node    specific to one master
 //
-// Labels with names of users (queues, kinds) have at most 1,000 values; the rest is
-// counted as "_other", which is no valid name.
+// A label whose values users choose, such as a queue or a kind, has at most 1,000 values. The rest
+// is counted as "_other", which is not a valid name.
 package metrics

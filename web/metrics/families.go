@@ -19,7 +19,7 @@ type Family struct {
 }
 
 // Families lists every Taskraft metric by name, for the reference page. It runs the real collector
-// on a node that has one of everything.
+// on a fake node that produces every metric.
 func Families() ([]Family, error) {
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(prometheus.CollectorFunc(func(out chan<- prometheus.Metric) {

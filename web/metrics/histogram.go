@@ -10,17 +10,17 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 )
 
-// classic are the bounds that a scraper without native histograms gets: powers of
-// four from a quarter of a millisecond to a bit over an hour, as exponents of two.
+// The classic bucket bounds, for scrapers without native histograms, as exponents of two. They are
+// the powers of four from a quarter of a millisecond to just over an hour.
 const (
 	classicMinExp, classicMaxExp, classicExpStep = -12, 12, 2
-	// nativeSchema is the native one whose buckets the node's are.
+	// nativeSchema is the native histogram schema whose buckets match those of leader.Histogram.
 	nativeSchema = 2
 )
 
-// dualHistogram has classic and native buckets at once.
+// dualHistogram is a histogram with both classic and native buckets.
 type dualHistogram struct {
-	prometheus.Metric // with the native ones
+	prometheus.Metric // has the native buckets
 	data              leader.Histogram
 }
 

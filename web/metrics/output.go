@@ -2,7 +2,7 @@ package metrics
 
 import "github.com/taskraft/taskraft/cluster"
 
-// collectOutput describes this master's copy of the stored output.
+// collectOutput collects the metrics of this master's copy of the stored output.
 func collectOutput(s metricSink, o *cluster.OutputStats) {
 	failing := 0.0
 	if o.Err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/feature"
 )
 
-// perQueueMetrics is one series for each queue.
+// perQueueMetrics lists the metrics that have one series for each queue.
 var perQueueMetrics = []struct {
 	name, help string
 	counter    bool
@@ -31,9 +31,10 @@ var perQueueMetrics = []struct {
 	}},
 }
 
-// collectQueues collects the series of queues: of at most fsm.MaxNamedQueues by name, and of the rest
-// together. Queues come and go, and no counter may go back, or on by what others have counted: the
-// table says which are named, and counts for the rest.
+// collectQueues collects the series of up to fsm.MaxNamedQueues queues by name, and one combined
+// series for the rest. As queues are created and deleted, a counter must neither decrease nor jump
+// by another series' count. The replicated state therefore decides which queues are named, and
+// keeps the totals for the rest.
 func (c *collector) collectQueues(s metricSink, now int64) {
 	stateNamesQueues, n := false, 0
 	other := &fsm.Queue{Name: leader.OverflowName}
@@ -83,7 +84,7 @@ func (s metricSink) queue(q *fsm.Queue, now int64) {
 	}
 }
 
-// addQueueGauges adds the gauges of one more queue.
+// addQueueGauges adds the gauges of q to total.
 func addQueueGauges(total, q *fsm.Queue) {
 	for state, n := range q.Counts {
 		total.Counts[state] += n

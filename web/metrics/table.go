@@ -8,13 +8,13 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// collectState collects what this master's table holds.
+// collectState collects the metrics of this master's copy of the replicated state.
 func (c *collector) collectState(s metricSink) {
 	var tasks, sessions, queues, schedules, requests int
 	var blobs fsm.BlobUsage
 	slots, held := 0, 0
 	now := c.node.Now()
-	// A stale read of a running node cannot fail; of a stopped one there is nothing.
+	// A stale read fails only if the node has stopped, and then there is nothing to collect.
 	_, _ = c.node.Read(context.Background(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
 		tasks, sessions, queues = m.Counts()
 		for x := range m.Sessions() {
@@ -41,7 +41,8 @@ func (c *collector) collectState(s metricSink) {
 	c.collectQueues(s, now)
 }
 
-// collectQueueLatencies collects the outcomes of tasks while this node led.
+// collectQueueLatencies collects the latencies and outcomes of tasks that this master has recorded
+// as the leader.
 func (c *collector) collectQueueLatencies(s metricSink) {
 	var all []leader.QueueLatencies
 	c.node.QueueLatencies(func(w *leader.QueueLatencies) {

@@ -1,3 +1,3 @@
-// Package problem writes refusals as application/problem+json (RFC 9457), with the
-// reasons and the fields of the gRPC API.
+// Package problem writes HTTP error responses as application/problem+json (RFC 9457), with the
+// reason codes and invalid fields of the gRPC API.
 package problem

@@ -8,8 +8,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// WriteAllowedMethods answers a request whose method its path does not have: OPTIONS with those
-// that it has, any other one with 405. HEAD is wherever GET is.
+// WriteAllowedMethods responds to a request whose method the path does not support, and lists the
+// supported methods in the Allow header. The status is 204 for OPTIONS, and 405 for any other
+// method. A path that supports GET also supports HEAD.
 func WriteAllowedMethods(w http.ResponseWriter, r *http.Request, supported ...string) {
 	allow := slices.Clone(supported)
 	if slices.Contains(allow, http.MethodGet) {
@@ -28,7 +29,8 @@ func WriteAllowedMethods(w http.ResponseWriter, r *http.Request, supported ...st
 	})
 }
 
-// ReadOnly answers GET and HEAD with h.
+// ReadOnly returns a handler that passes GET and HEAD requests to h, and responds to other methods
+// with [WriteAllowedMethods].
 func ReadOnly(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {

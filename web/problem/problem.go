@@ -15,36 +15,37 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// Problem is why a request was refused.
+// Problem describes why a request was rejected or has failed.
 type Problem struct {
 	Type   string `json:"type"`  // urn:taskraft:reason:REASON
-	Title  string `json:"title"` // of the status
+	Title  string `json:"title"` // the standard text of the status
 	Status int    `json:"status"`
 	Detail string `json:"detail,omitempty"`
-	// Reason is one of package reason.
+	// Reason is a reason code from package reason.
 	Reason string `json:"reason"`
-	// Metadata has the details of the reason.
+	// Metadata has details, which depend on the reason.
 	Metadata map[string]string `json:"metadata,omitempty"`
-	// Fields are the fields of the request that break a rule.
+	// Fields lists the invalid fields of the request.
 	Fields []Field `json:"fields,omitempty"`
 
-	// RetryAfter is when to repeat, if that may help; in the header Retry-After.
+	// RetryAfter is the delay after which a retry may succeed, or 0. It is sent in the Retry-After
+	// header.
 	RetryAfter time.Duration `json:"-"`
 }
 
-// Field is a field and what is wrong with it.
+// Field names an invalid field of a request, and describes the error.
 type Field struct {
 	Field       string `json:"field"`
 	Description string `json:"description"`
 }
 
-// Complete returns p with the Type and Title that follow from its reason and status.
+// Complete returns p with Type and Title derived from its reason and status.
 func (p Problem) Complete() Problem {
 	p.Type, p.Title = "urn:taskraft:reason:"+p.Reason, http.StatusText(p.Status)
 	return p
 }
 
-// Write answers with p. Type and Title may be left out.
+// Write writes p as the response. It fills in Type and Title.
 func Write(w http.ResponseWriter, p Problem) {
 	p = p.Complete()
 	h := w.Header()
@@ -55,13 +56,13 @@ func Write(w http.ResponseWriter, p Problem) {
 		h.Set("Retry-After", strconv.Itoa(int(math.Ceil(p.RetryAfter.Seconds()))))
 	}
 	w.WriteHeader(p.Status)
-	_ = json.NewEncoder(w).Encode(p) // the client is gone: the error is of no use
+	_ = json.NewEncoder(w).Encode(p) // fails only if the client has disconnected
 }
 
-// ReasonHeader has the reason of a refusal, for clients that do not read bodies.
+// ReasonHeader has the reason code of an error response, for clients that do not read the body.
 const ReasonHeader = "Taskraft-Reason"
 
-// FromError makes a problem of an error of the gRPC API.
+// FromError converts an error of the gRPC API to a Problem.
 func FromError(err error) Problem {
 	st := status.Convert(err)
 	p := Problem{Detail: st.Message()}
@@ -87,10 +88,11 @@ func FromError(err error) Problem {
 	return p
 }
 
-// httpStatus is the HTTP status of a code, or of a reason with a more precise status.
+// httpStatus returns the HTTP status for a gRPC code, unless the reason code has a more specific
+// status.
 func httpStatus(c codes.Code, errReason string) int {
 	switch errReason {
-	case reason.NotLeader: // no leader was found to forward it to
+	case reason.NotLeader: // no leader was found to forward the request to
 		return http.StatusServiceUnavailable
 	case reason.OutcomeUnknown:
 		return http.StatusGatewayTimeout
@@ -121,18 +123,19 @@ var statusByCode = map[codes.Code]int{
 	codes.ResourceExhausted:  http.StatusTooManyRequests,
 	codes.Unavailable:        http.StatusServiceUnavailable,
 	codes.DeadlineExceeded:   http.StatusGatewayTimeout,
-	codes.Canceled:           499, // the client closed the request and does not read it
+	codes.Canceled:           499, // the client has cancelled the request, and will not read the response
 	codes.Unimplemented:      http.StatusNotImplemented,
 }
 
-// defaultReasonByCode are those of errors that come from the transport and name none.
+// defaultReasonByCode has the reason codes for errors that have none, such as transport errors.
 var defaultReasonByCode = map[codes.Code]string{
 	codes.InvalidArgument:  reason.MalformedRequest,
 	codes.DeadlineExceeded: reason.OutcomeUnknown,
 	codes.Unavailable:      reason.Stopping,
 }
 
-// Quote shows a caller's text safely and shortly.
+// Quote formats a client's input for an error message. It truncates s to 80 bytes, quotes it, and
+// escapes all characters other than printable ASCII.
 func Quote(s string) string {
 	const maxBytes = 80
 	if len(s) > maxBytes {

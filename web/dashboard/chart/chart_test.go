@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// steadyTraffic is traffic that goes up and down a little, with what f changes.
+// steadyTraffic returns values that vary only slightly, after f has modified them.
 func steadyTraffic(f func([]float64)) []float64 {
 	out := make([]float64, 180)
 	for i := range out {
@@ -81,8 +81,8 @@ func TestFormatValues(t *testing.T) {
 	}
 }
 
-// TestDraw: the true value of a burst is written, a gap stays one, a change of the leader is
-// marked, and names stay text.
+// A chart labels a burst with its true value, shows gaps, marks a change of leader, and escapes
+// names.
 func TestDraw(t *testing.T) {
 	values := steadyTraffic(func(v []float64) {
 		v[120] = 5432
@@ -136,7 +136,7 @@ func TestSpark(t *testing.T) {
 	checkWellFormed(t, string(Spark(nil, "", "")))
 }
 
-// checkWellFormed wants every element closed.
+// checkWellFormed fails the test unless html is well-formed XML.
 func checkWellFormed(t *testing.T, html string) {
 	t.Helper()
 	for d := xml.NewDecoder(strings.NewReader(html)); ; {
@@ -148,7 +148,7 @@ func checkWellFormed(t *testing.T, html string) {
 	}
 }
 
-// TestStyleClassesAreStableAndDistinct: a name has the same colour in every company, and no two names of a chart look alike.
+// A name has the same colour on every chart, and no two names on a chart look alike.
 func TestStyleClassesAreStableAndDistinct(t *testing.T) {
 	for first := range 500 {
 		var names []string
@@ -165,7 +165,7 @@ func TestStyleClassesAreStableAndDistinct(t *testing.T) {
 			}
 		}
 	}
-	// Masters of several versions show the same colours.
+	// Masters of different versions must show the same colours.
 	for name, want := range map[string]string{"default": "q5", "mail": "q6", "reports": "q3"} {
 		if got := Color(name); got != want {
 			t.Errorf("%s is %s, was %s", name, got, want)

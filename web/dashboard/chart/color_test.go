@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// visionMatrices is what reaches an eye of linear red, green and blue: with all cones, and with one kind
+// visionMatrices transform linear RGB to simulate normal vision, and vision with one kind of cone
 // missing (Machado, Oliveira and Fernandes 2009, severity 1).
 var visionMatrices = map[string][3][3]float64{
 	"all":    {{1, 0, 0}, {0, 1, 0}, {0, 0, 1}},
@@ -18,7 +18,8 @@ var visionMatrices = map[string][3][3]float64{
 	"tritan": {{1.255528, -0.076749, -0.178779}, {-0.078411, 0.930809, 0.147602}, {0.004733, 0.691367, 0.303900}},
 }
 
-// TestColorsAreDistinguishable: everybody can tell the queues' colours apart, and sees them on a card.
+// With every kind of vision, the colours of queues are distinct. They also contrast with the
+// background of a card.
 func TestColorsAreDistinguishable(t *testing.T) {
 	css, err := os.ReadFile("../static/charts.css")
 	if err != nil {
@@ -40,7 +41,7 @@ func TestColorsAreDistinguishable(t *testing.T) {
 		for eye, m := range visionMatrices {
 			for i := range all {
 				for j := range i {
-					// 0.02 is what people just notice.
+					// 0.02 is a just noticeable difference.
 					if got := oklabDistance(simulateVision(m, all[i]), simulateVision(m, all[j])); got < 0.07 {
 						t.Errorf("%s on #%s: %s is %.3f away", eye, card, fmt.Sprint(found[theme*colorCount+i][2], " ", found[theme*colorCount+j][2]), got)
 					}
@@ -77,7 +78,7 @@ func simulateVision(m [3][3]float64, c [3]float64) (out [3]float64) {
 	return out
 }
 
-// oklabDistance is that of Oklab.
+// oklabDistance returns the distance between two colours in the Oklab colour space.
 func oklabDistance(a, b [3]float64) float64 {
 	x, y := oklab(a), oklab(b)
 	return math.Sqrt((x[0]-y[0])*(x[0]-y[0]) + (x[1]-y[1])*(x[1]-y[1]) + (x[2]-y[2])*(x[2]-y[2]))

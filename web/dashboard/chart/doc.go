@@ -1,12 +1,12 @@
-// Package chart draws what the dashboard shows over time, as SVG inside its pages: lines, small
-// lines for tables, and maps of durations. Browsers need no script for it. Colours, dashes and sizes
-// are classes of static/charts.css, since the pages' policy forbids inline styles.
+// Package chart draws the dashboard's charts as inline SVG: line charts, sparklines and heat maps
+// of durations. Browsers need no script to show them. Colours, dashes and sizes are CSS classes in
+// static/charts.css, because the pages' Content-Security-Policy forbids inline styles.
 //
-//	scale.go  how values become heights, so that a burst leaves the rest readable
-//	look.go   the colour of a name
-//	lines.go  lines over time
-//	labels.go what stands at them: times, bursts, leaders, gaps
-//	heat.go   how often something took how long, over time
-//	spark.go  a small line
-//	table.go  the numbers for who does not see or point
+//	lines.go   line charts
+//	heat.go    heat maps of durations over time
+//	spark.go   sparklines for tables
+//	scale.go   the vertical scale, which keeps a chart readable beside a burst
+//	labels.go  labels for times, bursts, leader changes and gaps
+//	style.go   the colour and dash pattern for a name
+//	table.go   a chart's values as a table, for users who cannot see or point at it
 package chart

@@ -8,25 +8,25 @@ import (
 	"strings"
 )
 
-// Heat is a map of how often something took how long, over time.
+// Heat is a heat map of durations over time.
 type Heat struct {
 	ID    string `json:"id"`
 	Title string `json:"title"`
 	From  int64  `json:"from"` // Unix seconds
-	Step  int64  `json:"step"` // seconds of a column
-	// Columns have a number for each bucket: the first is below a millisecond, bucket i below
-	// 2^i ms, the last one has all above, too. A time that nobody watched has none.
+	Step  int64  `json:"step"` // seconds per column
+	// Columns has a count for each bucket of each column. Bucket 0 is below a millisecond, bucket i
+	// is below 2^i ms, and the last bucket has no upper bound. A column without samples is nil.
 	Columns [][]uint64 `json:"columns"`
-	Ranges  []string   `json:"ranges"` // what Draw calls the buckets
+	Ranges  []string   `json:"ranges"` // the labels of the buckets; set by Draw
 }
 
 const (
-	shadeCount  = 6  // in static/charts.css
+	shadeCount  = 6  // must match static/charts.css
 	rowHeight   = 16 // pixels
 	minHeatRows = 6
 )
 
-// heatTemplateData is what chart.html writes.
+// heatTemplateData is the input of the heat map's template in chart.html.
 type heatTemplateData struct {
 	*Heat
 	Height, Inside, Columns, Rows int
@@ -36,12 +36,12 @@ type heatTemplateData struct {
 	Summary                       string
 }
 
-// shade is a colour with its cells, and from which number on it begins.
+// shade is one colour of a heat map. D is the SVG path of its cells, and From is its lowest count.
 type shade struct {
 	Class, D, From string
 }
 
-// Draw returns the map and, folded up, its numbers as a table.
+// Draw returns the heat map, followed by a collapsed table of its counts.
 func (h *Heat) Draw() template.HTML {
 	low, high := h.bucketRange()
 	thresholds := h.shadeThresholds()
@@ -49,7 +49,7 @@ func (h *Heat) Draw() template.HTML {
 	rows := high - low + 1
 	p := &heatTemplateData{Heat: h, Columns: len(h.Columns), Rows: rows, Inside: rows * rowHeight, Height: rows*rowHeight + bottomMargin}
 	for b := low; b <= high; b++ {
-		if last := b+1 == len(h.Ranges); !last && ((b-low)%2 == 1 || rows <= minHeatRows) { // the last one has no end
+		if last := b+1 == len(h.Ranges); !last && ((b-low)%2 == 1 || rows <= minHeatRows) { // the last bucket has no upper bound
 			p.Bounds = append(p.Bounds, label{Y: float64((high - b) * rowHeight), Text: formatBucketBound(b)})
 		}
 	}
@@ -107,11 +107,11 @@ func (h *Heat) bucketRange() (low, high int) {
 	return low, high
 }
 
-// shadeQuantiles are the cells that have a lighter shade than each one. So a burst leaves the rest its
-// shades, too.
+// shadeQuantiles has, for each shade, the fraction of cells that are lighter. Shading by quantile
+// keeps a burst from washing out the other cells.
 var shadeQuantiles = [shadeCount]float64{0, 0.3, 0.55, 0.75, 0.9, 0.97}
 
-// shadeThresholds returns the number from which on each shade is used.
+// shadeThresholds returns the lowest count of each shade.
 func (h *Heat) shadeThresholds() (thresholds [shadeCount]uint64) {
 	var counts []uint64
 	for _, column := range h.Columns {
@@ -133,7 +133,7 @@ func (h *Heat) shadeThresholds() (thresholds [shadeCount]uint64) {
 	return thresholds
 }
 
-// formatBucketBound writes the end of a bucket: 2^i ms.
+// formatBucketBound formats the upper bound of bucket i, which is 2^i ms.
 func formatBucketBound(i int) string {
 	switch ms := math.Pow(2, float64(i)); {
 	case ms < 1000:
@@ -149,7 +149,7 @@ func formatBucketBound(i int) string {
 
 func formatTwoDigits(v float64) string { return fmt.Sprintf("%.2g", v) }
 
-// bucketLabels says what is in each bucket.
+// bucketLabels returns the range of durations of each bucket as text.
 func bucketLabels(columns [][]uint64) []string {
 	buckets := 0
 	for _, column := range columns {

@@ -7,17 +7,17 @@ import (
 	"time"
 )
 
-// label is a text, or a line with one, somewhere on the picture.
+// label is a text at a position in a chart. Some labels also get a line.
 type label struct {
-	X    string // percent of the width
+	X    string // a percentage of the width
 	Y    float64
 	Text string
-	Side string // class: "" centred, "left" or "right" of X
-	At   int64  // of a time, in Unix seconds: the browser writes it in the viewer's zone
-	Form string // in this form of static/times.js
+	Side string // a CSS class: "" is centred on X, or "left" or "right"
+	At   int64  // for a time: Unix seconds, which the browser formats in the viewer's zone
+	Form string // for a time: the name of its format in static/times.js
 }
 
-// stepPercent places the middle of a step.
+// stepPercent returns the horizontal position of the middle of a step.
 func (c *Lines) stepPercent(step int) string {
 	return formatPercent((float64(step) + 0.5) / float64(c.stepCount()))
 }
@@ -26,7 +26,7 @@ func formatPercent(fraction float64) string {
 	return strconv.FormatFloat(100*fraction, 'f', 1, 64) + "%"
 }
 
-// labelSide keeps a text within the picture.
+// labelSide returns the alignment that keeps a label within the chart, at a fraction of its width.
 func labelSide(fraction float64) string {
 	switch {
 	case fraction < 0.08:
@@ -37,8 +37,8 @@ func labelSide(fraction float64) string {
 	return ""
 }
 
-// burstLabels writes the true value over each place that the scale compresses, the highest first where
-// there is no room for all.
+// burstLabels returns a label with the true peak value for each burst that the scale compresses. If
+// labels would overlap, the higher burst wins.
 func (c *Lines) burstLabels(s scale) []label {
 	const minDistance = 0.2
 	peaks := c.peaks()
@@ -68,7 +68,8 @@ func (c *Lines) burstLabels(s scale) []label {
 	return out
 }
 
-// markLabels places the marks; those close to another one have no text.
+// markLabels returns a label for each mark. A mark that is close to the previous labelled one gets
+// no text.
 func (c *Lines) markLabels() []label {
 	const minDistance = 0.2
 	var out []label
@@ -89,10 +90,10 @@ func (c *Lines) markLabels() []label {
 	return out
 }
 
-// gap is a part of the width that nobody watched.
+// gap is a part of the chart's width that has no samples.
 type gap struct{ X, Width string }
 
-// gaps returns those between times that were watched.
+// gaps returns the gaps between samples. It ignores missing values at either end.
 func (c *Lines) gaps() []gap {
 	peaks := c.peaks()
 	var out []gap
@@ -109,10 +110,10 @@ func (c *Lines) gaps() []gap {
 	return out
 }
 
-// timeLayouts are the forms in which static/times.js writes times.
+// timeLayouts maps the time formats of static/times.js to Go layouts.
 var timeLayouts = map[string]string{"second": "15:04:05", "minute": "15:04", "weekday": "Mon 2", "date": "Mon 2 Jan 15:04"}
 
-// timeLabels returns what stands below: whole minutes, hours or days, in UTC.
+// timeLabels returns the labels of the time axis, at round times in UTC.
 func timeLabels(from, length int64) []label {
 	var out []label
 	for _, interval := range []int64{15, 30, 60, 180, 600, 1800, 3600, 4 * 3600, 24 * 3600} {

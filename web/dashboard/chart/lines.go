@@ -9,62 +9,63 @@ import (
 	"strings"
 )
 
-// Missing is the value of a time that nobody watched.
+// Missing is the value of a step that has no sample.
 const Missing = -1
 
-// Line is one of a chart.
+// Line is one line of a chart.
 type Line struct {
 	Name   string    `json:"name"`
-	Link   string    `json:"-"`      // where the name leads to; "": nowhere
-	Class  string    `json:"class"`  // its colour; "": that of the name
+	Link   string    `json:"-"`      // the URL that the name links to, if any
+	Class  string    `json:"class"`  // the CSS class of its colour; "" derives it from Name
 	Values []float64 `json:"values"` // one for each step, or Missing
 }
 
-// Mark is something that happened at a time, in Unix seconds.
+// Mark is an event on the time axis. At is in Unix seconds.
 type Mark struct {
 	At   int64  `json:"at"`
 	Text string `json:"text"`
 }
 
-// Lines is a chart of lines over the same times.
+// Lines is a line chart. All its lines share the same time steps.
 type Lines struct {
 	ID    string  `json:"id"`
 	Title string  `json:"title"`
-	Unit  string  `json:"unit"` // behind values
+	Unit  string  `json:"unit"` // shown after values
 	From  int64   `json:"from"` // Unix seconds
 	Step  int64   `json:"step"` // seconds
-	Whole bool    `json:"-"`    // values count things
-	Least float64 `json:"-"`    // what the axis reaches at least
-	// Sparse lines continue across Missing values: these are steps in which there was nothing to measure.
+	Whole bool    `json:"-"`    // the values are integers
+	Least float64 `json:"-"`    // the minimum for the top of the axis
+	// Sparse connects the lines across Missing values, which then mean that a step had nothing to
+	// measure.
 	Sparse bool   `json:"-"`
 	Lines  []Line `json:"lines"`
 	Marks  []Mark `json:"marks"`
 }
 
-// Of the picture, in pixels. The width is the page's.
+// The dimensions of a chart, in pixels. The page determines the width.
 const (
-	topMargin    = 12 // room over the highest line of the grid
+	topMargin    = 12 // above the highest grid line
 	plotHeight   = 150
-	bottomMargin = 22 // for times
-	unitsPerStep = 4  // units of width for each step; heights are in halves of a pixel
+	bottomMargin = 22 // for the time labels
+	unitsPerStep = 4  // in path coordinates, whose vertical unit is half a pixel
 )
 
-// linesTemplateData is what chart.html writes.
+// linesTemplateData is the input of the line chart's template in chart.html.
 type linesTemplateData struct {
 	*Lines
 	Height, Inside      int // pixels
-	Width, Units        int // of the lines' own coordinates
+	Width, Units        int // the width and height in path coordinates
 	Grid, Times         []label
 	Leaders, Bursts     []label
 	Gaps                []gap
-	Limit               string // above it the scale is compressed
+	Limit               string // the value above which the scale is compressed
 	LimitY, LimitHeight float64
 	Paths               []linePath
 	Table               []tableRow
 	Summary             string
 }
 
-// linePath is a line as drawn, and what the legend says of it.
+// linePath is a line with its SVG path data, and its last and highest value for the legend.
 type linePath struct {
 	Line
 	D, Last, Most string
@@ -111,7 +112,7 @@ func (c *Lines) Draw() template.HTML {
 	return render("lines", p)
 }
 
-// assignClasses gives the lines without a colour that of their names.
+// assignClasses gives each line without a Class the style for its name.
 func (c *Lines) assignClasses() {
 	var names []string
 	for _, l := range c.Lines {
@@ -119,7 +120,7 @@ func (c *Lines) assignClasses() {
 			names = append(names, l.Name)
 		}
 	}
-	slices.Sort(names) // so that a name has the same dashes while the others stay
+	slices.Sort(names) // so that a name keeps its dash pattern while the set of names is unchanged
 	classes := styleClasses(names)
 	for i := range c.Lines {
 		if l := &c.Lines[i]; l.Class == "" {
@@ -135,7 +136,7 @@ func (c *Lines) stepCount() int {
 	return len(c.Lines[0].Values)
 }
 
-// peaks returns the highest line of each step.
+// peaks returns the highest value of each step, across all lines.
 func (c *Lines) peaks() []float64 {
 	out := make([]float64, c.stepCount())
 	for i := range out {
@@ -149,8 +150,8 @@ func (c *Lines) peaks() []float64 {
 
 func pixelY(s scale, v float64) float64 { return topMargin + plotHeight*(1-s.height(v)) }
 
-// svgPath writes a line as the data of an SVG path. It has a gap where nobody watched, and a dot where
-// only one moment was.
+// svgPath returns a line as SVG path data. Missing values leave a gap unless sparse is set, and an
+// isolated value becomes a dot.
 func svgPath(values []float64, s scale, sparse bool) string {
 	b := make([]byte, 0, 6*len(values))
 	flat, prevY, prevStep, open := 0, 0, 0, false

@@ -5,22 +5,24 @@ import (
 	"strconv"
 )
 
-// colorCount is how many there are in static/charts.css: as many as people who see few colours can
-// still tell apart.
+// colorCount is the number of colours in static/charts.css. It is as many as users with colour
+// blindness can tell apart.
 const colorCount = 8
 
-// Color is the class of a name's colour: the same on every chart, page and master.
+// Color returns the CSS class of a name's colour, which is the same on every chart, page and
+// master.
 func Color(name string) string { return "q" + strconv.Itoa(colorIndex(name)) }
 
 func colorIndex(name string) int {
 	h := fnv.New32a()
-	_, _ = h.Write([]byte(name)) // it cannot fail
+	_, _ = h.Write([]byte(name)) // a hash's Write cannot fail
 	n := h.Sum32()
-	return int((n ^ n>>16) % colorCount) // the low bits alone repeat for names that differ at the end
+	// mix in the high bits, because the low bits repeat for names that differ only at the end
+	return int((n ^ n>>16) % colorCount)
 }
 
-// styleClasses returns the classes of names that stand on one chart. Where two have the same colour, the
-// later one has dashes, so at most eight names never look the same.
+// styleClasses returns the CSS classes for the names on one chart. If two names have the same
+// colour, the later one gets dashes, so up to eight names always look different.
 func styleClasses(names []string) []string {
 	var taken [colorCount]int
 	out := make([]string, len(names))

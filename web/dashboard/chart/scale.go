@@ -7,23 +7,24 @@ import (
 )
 
 const (
-	// linearFraction is the part of the height that normal values get when others are far above them.
+	// linearFraction is the fraction of the height that normal values get on a compressed scale.
 	linearFraction = 0.78
-	// A value is far above the others when it is several times what most do not exceed.
+	// A value is a burst if it exceeds burstFactor times the normalQuantile of all values.
 	normalQuantile, burstFactor = 0.85, 3
-	// minCompressionGain is how much lower the axis must become for a compressed scale.
+	// minCompressionGain is the minimum ratio of the highest value to the highest normal value at
+	// which the scale is compressed.
 	minCompressionGain = 2.5
 )
 
-// scale turns values into heights from 0 to 1. Up to limit it is linear. Above, if there is
-// anything, lies the rest up to top, compressed by a logarithm.
+// scale maps values to heights from 0 to 1. It is linear up to limit, and logarithmic from limit to
+// top.
 type scale struct {
 	limit, top float64
-	step       float64 // between two lines of the grid
+	step       float64 // the distance between grid lines
 }
 
-// newScale returns one that fits a value of each moment, the greatest there. With whole, there is
-// nothing between two whole numbers.
+// newScale returns a scale that fits values, which has the highest value of each step. If integers
+// is set, the grid lines are at least 1 apart.
 func newScale(values []float64, integers bool) scale {
 	positive := slices.DeleteFunc(slices.Clone(values), func(v float64) bool { return v <= 0 })
 	if len(positive) == 0 {
@@ -48,7 +49,7 @@ func newScale(values []float64, integers bool) scale {
 	return s
 }
 
-// roundUpToNice returns the next of 1, 2, 2.5, 5 and 10, or one of them times a power of ten.
+// roundUpToNice rounds v up to 1, 2, 2.5 or 5 times a power of ten.
 func roundUpToNice(v float64) float64 {
 	unit := math.Pow(10, math.Floor(math.Log10(v)))
 	for _, n := range []float64{1, 2, 2.5, 5} {
@@ -59,7 +60,7 @@ func roundUpToNice(v float64) float64 {
 	return 10 * unit
 }
 
-// isCompressed reports whether the scale is not linear all the way.
+// isCompressed reports whether the scale has a logarithmic part.
 func (s scale) isCompressed() bool { return s.top > s.limit }
 
 func (s scale) height(v float64) float64 {
@@ -72,7 +73,7 @@ func (s scale) height(v float64) float64 {
 	return linearFraction + (1-linearFraction)*math.Log(v/s.limit)/math.Log(s.top/s.limit)
 }
 
-// ticks returns the values that the axis names.
+// ticks returns the values of the grid lines.
 func (s scale) ticks() []float64 {
 	var out []float64
 	for i := range int(s.limit/s.step+0.5) + 1 {
@@ -81,7 +82,7 @@ func (s scale) ticks() []float64 {
 	return out
 }
 
-// formatAxisValue writes a value for an axis: 0.25, 12, 3.4k, 120k, 1.5M.
+// formatAxisValue formats a value compactly: 0.25, 12, 3.4k, 120k, 1.5M.
 func formatAxisValue(v float64) string {
 	for _, unit := range []struct {
 		size float64
@@ -94,7 +95,7 @@ func formatAxisValue(v float64) string {
 	return formatThreeDigits(v)
 }
 
-// formatThreeDigits writes three digits that count.
+// formatThreeDigits formats a value with three significant digits.
 func formatThreeDigits(v float64) string {
 	if v == 0 {
 		return "0"
@@ -104,7 +105,7 @@ func formatThreeDigits(v float64) string {
 	return strconv.FormatFloat(math.Round(v*unit)/unit, 'f', -1, 64)
 }
 
-// formatGrouped writes a value with all digits before the point, in groups of three.
+// formatGrouped formats a value with all its integer digits, in groups of three.
 func formatGrouped(v float64) string {
 	if v < 1000 {
 		return formatThreeDigits(v)

@@ -9,9 +9,9 @@ import (
 
 const sparkHeight = 20
 
-// Spark returns a small line for a table. Its text is what it says to people who do not see it. It
-// has no axis: the highest value is at the top. Missing values are a gap, except at the
-// beginning, where they take no room.
+// Spark returns a sparkline for a table cell. text is its description for screen readers. A
+// sparkline has no axis, and its highest value is at the top. Missing values leave a gap, but
+// leading ones are dropped.
 func Spark(values []float64, class, text string) template.HTML {
 	for len(values) > 2 && values[0] < 0 {
 		values = values[1:]
@@ -45,7 +45,8 @@ func Spark(values []float64, class, text string) template.HTML {
 	return template.HTML(out.String())
 }
 
-// Bars returns a small bar chart of counts for a table, with a text like that of Spark.
+// Bars returns a small bar chart of counts for a table cell. text is its description for screen
+// readers.
 func Bars(counts []float64, text string) template.HTML {
 	top := max(slices.Max(counts), 1)
 	var b []byte

@@ -2,10 +2,10 @@ package chart
 
 import "time"
 
-// maxTableRows is how many times a chart's table has: enough to read, without the width of a picture.
+// maxTableRows limits the rows of a line chart's table, to keep it short enough to read.
 const maxTableRows = 12
 
-// tableRow is a time with its numbers.
+// tableRow has the values for one time.
 type tableRow struct {
 	At    label
 	Cells []tableCell
@@ -13,7 +13,8 @@ type tableRow struct {
 
 type tableCell struct{ Head, Text string }
 
-// table has the highest values of each line, since the beginning of a part of the time.
+// table divides the chart's time into at most maxTableRows intervals, and returns the highest value
+// of each line in each interval.
 func (c *Lines) table() []tableRow {
 	stepsPerRow := max((c.stepCount()+maxTableRows-1)/maxTableRows, 1)
 	var out []tableRow
@@ -38,7 +39,8 @@ func (c *Lines) table() []tableRow {
 	return out
 }
 
-// timeLabel writes a time as exactly as steps of a length need, in a span of another.
+// timeLabel returns the label for the time at. Its format depends on the step and on the chart's
+// whole span, both in seconds.
 func timeLabel(at, step, span int64) label {
 	form := "minute"
 	switch {

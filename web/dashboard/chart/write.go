@@ -11,7 +11,8 @@ var templateSource string
 
 var templates = template.Must(template.New("chart").Parse(templateSource))
 
-// render fills in a template; those of this package fit what it gives them.
+// render executes a template of chart.html. It panics on an error, which would be a bug in this
+// package.
 func render(name string, data any) template.HTML {
 	var b strings.Builder
 	if err := templates.ExecuteTemplate(&b, name, data); err != nil {
