@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	// maxBytes is the size from which the queue is full.
-	maxBytes = 1 << 20
-	// flushWithin bounds Flush.
-	flushWithin = 2 * time.Second
+	// maxQueueBytes is the size from which the queue is full.
+	maxQueueBytes = 1 << 20
+	// flushTimeout bounds Flush.
+	flushTimeout = 2 * time.Second
 )
 
 // Writer passes lines on in the background, in order. Its methods may be called from any goroutine.
@@ -43,7 +43,7 @@ func (w *Writer) ReportTo(log *slog.Logger) {
 func (w *Writer) Write(line []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.size >= maxBytes {
+	if w.size >= maxQueueBytes {
 		w.dropped++
 		return len(line), nil
 	}
@@ -72,23 +72,23 @@ func (w *Writer) Flush() {
 	}
 	select {
 	case <-drained:
-	case <-time.After(flushWithin):
+	case <-time.After(flushTimeout):
 	}
 }
 
 // drain writes until the queue is empty. Each line is one write, so that the lines of processes that
 // share a pipe do not mix.
 func (w *Writer) drain() {
-	for line, ok := w.next(); ok; line, ok = w.next() {
+	for line, ok := w.dequeue(); ok; line, ok = w.dequeue() {
 		_, err := w.out.Write(line)
-		if log, n := w.written(err); n > 0 {
+		if log, n := w.recordWrite(err); n > 0 {
 			log.Error("log lines were dropped because the log's output was blocked or failed", slog.Uint64("count", n))
 		}
 	}
 }
 
-// next takes the oldest line. If there is none, drain must return.
-func (w *Writer) next() (line []byte, ok bool) {
+// dequeue takes the oldest line. If there is none, drain must return.
+func (w *Writer) dequeue() (line []byte, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.lines) == 0 {
@@ -101,8 +101,8 @@ func (w *Writer) next() (line []byte, ok bool) {
 	return line, true
 }
 
-// written takes the outcome of a write, and returns how many dropped lines to report now.
-func (w *Writer) written(err error) (log *slog.Logger, n uint64) {
+// recordWrite takes the outcome of a write, and returns how many dropped lines to report now.
+func (w *Writer) recordWrite(err error) (log *slog.Logger, n uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if err != nil {

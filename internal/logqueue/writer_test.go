@@ -14,7 +14,7 @@ func TestBlockedOutput(t *testing.T) {
 		reader, out := io.Pipe()
 		w := New(out)
 		w.ReportTo(slog.New(slog.NewTextHandler(w, nil)))
-		const kept, extra = 1 + maxBytes/1024, 7 // one line is in the blocked write
+		const kept, extra = 1 + maxQueueBytes/1024, 7 // one line is in the blocked write
 		var want strings.Builder
 		for i := range kept + extra {
 			line := fmt.Sprintf("%1023d\n", i)

@@ -21,13 +21,13 @@ const (
 	// SealedType is the content type of an encrypted value, which may be a little larger than others.
 	SealedType = "application/vnd.taskraft.sealed"
 
-	level         = 5 // feature.Blobs
-	absenceMemory = 2 * time.Second
+	blobFeatureLevel = 5 // feature.Blobs
+	negativeCacheTTL = 2 * time.Second
 )
 
 // Limits returns the leader's limits, which may be cached, or nil if the cluster has no blobs yet.
 func (c *Client) Limits(ctx context.Context) (*taskraftv1.BlobStatus, error) {
-	if s := c.status.Load(); s != nil && (s.blobs != nil || time.Since(s.read) < absenceMemory) {
+	if s := c.status.Load(); s != nil && (s.blobs != nil || time.Since(s.fetchedAt) < negativeCacheTTL) {
 		return s.blobs, nil
 	}
 	return c.Status(ctx)
@@ -35,9 +35,9 @@ func (c *Client) Limits(ctx context.Context) (*taskraftv1.BlobStatus, error) {
 
 // Status is like [Client.Limits], and always asks the leader.
 func (c *Client) Status(ctx context.Context) (blobs *taskraftv1.BlobStatus, err error) {
-	err = c.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	err = c.tracker.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		s, err := taskraftv1.NewClusterServiceClient(conn).GetStatus(ctx, &taskraftv1.GetStatusRequest{})
-		if blobs = s.GetBlobs(); err != nil || blobs != nil || s.GetNewestFeatureLevel() < level {
+		if blobs = s.GetBlobs(); err != nil || blobs != nil || s.GetNewestFeatureLevel() < blobFeatureLevel {
 			return err
 		}
 		// Any master answers, also one that has not applied the feature level yet. A linearizable read finds the leader.
@@ -50,14 +50,14 @@ func (c *Client) Status(ctx context.Context) (blobs *taskraftv1.BlobStatus, err 
 		return err
 	})
 	if err == nil {
-		c.status.Store(&knownStatus{blobs, time.Now()})
+		c.status.Store(&cachedStatus{blobs, time.Now()})
 	}
 	return blobs, err
 }
 
-type knownStatus struct {
-	blobs *taskraftv1.BlobStatus
-	read  time.Time
+type cachedStatus struct {
+	blobs     *taskraftv1.BlobStatus
+	fetchedAt time.Time
 }
 
 // CheckSize returns an error that names the limit if a value is too large for a blob.
@@ -70,5 +70,5 @@ func CheckInline(data []byte, limit int) error {
 	if len(data) <= limit {
 		return nil
 	}
-	return fmt.Errorf("got %d bytes, want at most %d: up to 16 MiB needs feature level %d (taskraft cluster finalize)", len(data), limit, level)
+	return fmt.Errorf("got %d bytes, want at most %d: up to 16 MiB needs feature level %d (taskraft cluster finalize)", len(data), limit, blobFeatureLevel)
 }

@@ -18,22 +18,22 @@ import (
 )
 
 const (
-	chunkSize    = 256 << 10
-	prepareAbove = 1 << 20
+	chunkBytes            = 256 << 10
+	prepareThresholdBytes = 1 << 20
 	// MaxConcurrentTransfers is how many transfers a Caller makes concurrently in each direction.
 	MaxConcurrentTransfers = 4
 )
 
 // Client transfers the blobs of one cluster. Its methods retry like leaderconn.Tracker.Do, and return its errors.
 type Client struct {
-	follow             *leaderconn.Tracker
-	status             atomic.Pointer[knownStatus]
+	tracker            *leaderconn.Tracker
+	status             atomic.Pointer[cachedStatus]
 	uploads, downloads chan struct{} // hold a token for each transfer
 }
 
 // New returns a Caller that uses the connections of f.
-func New(f *leaderconn.Tracker) *Client {
-	return &Client{follow: f, uploads: make(chan struct{}, MaxConcurrentTransfers), downloads: make(chan struct{}, MaxConcurrentTransfers)}
+func New(tracker *leaderconn.Tracker) *Client {
+	return &Client{tracker: tracker, uploads: make(chan struct{}, MaxConcurrentTransfers), downloads: make(chan struct{}, MaxConcurrentTransfers)}
 }
 
 // WithBlobSupport returns a context whose calls tell the masters that the caller can download blobs.
@@ -55,7 +55,7 @@ func (c *Client) Upload(ctx context.Context, o Owner, ref string, data []byte) e
 		Sealed: len(data) > blobref.MaxSize, // CheckSize has seen the content type
 	}
 	return c.transfer(ctx, c.uploads, func(ctx context.Context, service taskraftv1.BlobServiceClient) error {
-		if len(data) > prepareAbove {
+		if len(data) > prepareThresholdBytes {
 			if resp, err := service.PrepareUpload(ctx, &taskraftv1.PrepareUploadRequest{Upload: u}); err != nil || resp.GetBlob() != "" {
 				return err
 			}
@@ -65,7 +65,7 @@ func (c *Client) Upload(ctx context.Context, o Owner, ref string, data []byte) e
 			return err
 		}
 		first := u
-		for chunk := range slices.Chunk(data, chunkSize) {
+		for chunk := range slices.Chunk(data, chunkBytes) {
 			if stream.Send(&taskraftv1.UploadBlobRequest{Upload: first, Data: chunk}) != nil {
 				break // the response has the reason
 			}
@@ -101,13 +101,13 @@ func (c *Client) Download(ctx context.Context, task, input uint64, ref string) (
 	return data, nil
 }
 
-func (c *Client) transfer(ctx context.Context, turns chan struct{}, try func(context.Context, taskraftv1.BlobServiceClient) error) error {
+func (c *Client) transfer(ctx context.Context, semaphore chan struct{}, try func(context.Context, taskraftv1.BlobServiceClient) error) error {
 	select {
-	case turns <- struct{}{}:
-		defer func() { <-turns }()
+	case semaphore <- struct{}{}:
+		defer func() { <-semaphore }()
 	case <-ctx.Done(): // Do reports it
 	}
-	return c.follow.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	return c.tracker.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		return try(ctx, taskraftv1.NewBlobServiceClient(conn))
 	})
 }
@@ -115,19 +115,19 @@ func (c *Client) transfer(ctx context.Context, turns chan struct{}, try func(con
 // ForEachConcurrently calls transfer for the items, a few at a time. It starts no further call after an error, and returns the first.
 func ForEachConcurrently[T any](items []T, transfer func(T) error) error {
 	var next atomic.Int64
-	var failure atomic.Pointer[error]
+	var firstErr atomic.Pointer[error]
 	var wg sync.WaitGroup
 	for range min(MaxConcurrentTransfers, len(items)) {
 		wg.Go(func() {
-			for i := next.Add(1); i <= int64(len(items)) && failure.Load() == nil; i = next.Add(1) {
+			for i := next.Add(1); i <= int64(len(items)) && firstErr.Load() == nil; i = next.Add(1) {
 				if err := transfer(items[i-1]); err != nil {
-					failure.CompareAndSwap(nil, &err)
+					firstErr.CompareAndSwap(nil, &err)
 				}
 			}
 		})
 	}
-	if wg.Wait(); failure.Load() != nil {
-		return *failure.Load()
+	if wg.Wait(); firstErr.Load() != nil {
+		return *firstErr.Load()
 	}
 	return nil
 }

@@ -9,11 +9,11 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// mark begins the client ids of pools. Their other 12 bytes are random.
-const mark = "pool"
+// clientIDPrefix begins the client ids of pools. Their other 12 bytes are random.
+const clientIDPrefix = "pool"
 
 // IsPooled reports whether a client id is from a Pool, and so says nothing about who has called.
-func IsPooled(clientID []byte) bool { return bytes.HasPrefix(clientID, []byte(mark)) }
+func IsPooled(clientID []byte) bool { return bytes.HasPrefix(clientID, []byte(clientIDPrefix)) }
 
 // Pool has the client ids of one master. Each makes one call at a time, so the cluster keeps one outcome
 // for it. The zero value is ready for concurrent use.
@@ -32,7 +32,7 @@ func (p *Pool) Take() *taskraftv1.Call {
 		return &taskraftv1.Call{ClientId: last.ClientId, Seq: last.Seq + 1, AckedBelow: last.Seq + 1}
 	}
 	id := make([]byte, 16)
-	rand.Read(id[copy(id, mark):])
+	rand.Read(id[copy(id, clientIDPrefix):])
 	return &taskraftv1.Call{ClientId: id, Seq: 1, AckedBelow: 1}
 }
 

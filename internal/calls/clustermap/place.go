@@ -11,12 +11,12 @@ func (m *Map) ClustersFor(queue string) []string {
 	if queue == "" {
 		queue = "default"
 	}
-	if places := m.queues[queue]; places != nil {
-		return places
+	if names := m.queues[queue]; names != nil {
+		return names
 	}
 	for n := len(queue); n > 0; n-- {
-		if places := m.queues[queue[:n]+"*"]; places != nil {
-			return places
+		if names := m.queues[queue[:n]+"*"]; names != nil {
+			return names
 		}
 	}
 	return m.queues["*"]

@@ -57,24 +57,24 @@ func parse(data []byte, dir string) (*Map, error) {
 	if err := checkKeys("", top, "clusters", "queues"); err != nil {
 		return nil, err
 	}
-	clusters, err := object(top, "clusters")
+	clusters, err := objectField(top, "clusters")
 	if err != nil {
 		return nil, err
 	}
 	m := &Map{queues: make(map[string][]string)}
-	for _, name := range sorted(clusters) {
+	for _, name := range sortedKeys(clusters) {
 		c, err := readCluster(name, clusters[name], dir)
 		if err != nil {
 			return nil, err
 		}
 		m.Clusters = append(m.Clusters, c)
 	}
-	queues, err := object(top, "queues")
+	queues, err := objectField(top, "queues")
 	if err != nil {
 		return nil, err
 	}
-	for _, pattern := range sorted(queues) {
-		if m.queues[pattern], err = readPlaces(pattern, queues[pattern], clusters); err != nil {
+	for _, pattern := range sortedKeys(queues) {
+		if m.queues[pattern], err = readQueueClusters(pattern, queues[pattern], clusters); err != nil {
 			return nil, err
 		}
 	}
@@ -85,24 +85,24 @@ func parse(data []byte, dir string) (*Map, error) {
 }
 
 func readCluster(name string, value any, dir string) (Cluster, error) {
-	at := "clusters." + name
+	path := "clusters." + name
 	fields, ok := value.(map[string]any)
 	if !ok {
-		return Cluster{}, errors.New(at + ": want an object with masters or http")
+		return Cluster{}, errors.New(path + ": want an object with masters or http")
 	}
-	if err := checkKeys(at+".", fields, "masters", "http", "token_file", "cluster_key_file", "ca_file", "cert_file"); err != nil {
+	if err := checkKeys(path+".", fields, "masters", "http", "token_file", "cluster_key_file", "ca_file", "cert_file"); err != nil {
 		return Cluster{}, err
 	}
 	c := Cluster{Name: name}
 	var err error
-	if c.Masters, err = addresses(at, fields, "masters"); err != nil {
+	if c.Masters, err = addressListField(path, fields, "masters"); err != nil {
 		return c, err
 	}
-	if _, err = addresses(at, fields, "http"); err != nil {
+	if _, err = addressListField(path, fields, "http"); err != nil {
 		return c, err
 	}
 	for _, key := range []string{"token_file", "cluster_key_file", "ca_file", "cert_file"} {
-		file, err := fileName(at, fields, key, dir)
+		file, err := fileNameField(path, fields, key, dir)
 		switch {
 		case err != nil:
 			return c, err
@@ -115,7 +115,7 @@ func readCluster(name string, value any, dir string) (Cluster, error) {
 		}
 	}
 	if c.TokenFile != "" && (c.ClusterKeyFile != "" || fields["cert_file"] != nil) {
-		return c, errors.New(at + ": has a token file and a key or certificate: want one of them")
+		return c, errors.New(path + ": has a token file and a key or certificate: want one of them")
 	}
 	return c, nil
 }

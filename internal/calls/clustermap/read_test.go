@@ -10,14 +10,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// cases are those of every SDK.
-type cases struct {
+// sharedCases are those of every SDK.
+type sharedCases struct {
 	Map    json.RawMessage
 	Places map[string][]string
 	Errors [][2]string
 }
 
-func readCases(t *testing.T) (c cases) {
+func readSharedCases(t *testing.T) (c sharedCases) {
 	data, err := os.ReadFile("../../../sdk/testdata/clustermap.json")
 	if err == nil {
 		err = json.Unmarshal(data, &c)
@@ -29,7 +29,7 @@ func readCases(t *testing.T) (c cases) {
 }
 
 func TestRead(t *testing.T) {
-	c, file := readCases(t), filepath.Join(t.TempDir(), "clusters.json")
+	c, file := readSharedCases(t), filepath.Join(t.TempDir(), "clusters.json")
 	if err := os.WriteFile(file, c.Map, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func TestErrorsNameFileKeyAndCause(t *testing.T) {
 			t.Errorf("%s\ngot  %v\nwant %s", content, err, want)
 		}
 	}
-	for _, c := range readCases(t).Errors {
+	for _, c := range readSharedCases(t).Errors {
 		refused(c[0], c[1])
 	}
 	refused("clusters:", "is no JSON: ")

@@ -22,15 +22,15 @@ func IsOwnTask(ctx context.Context, cluster string, id uint64) bool {
 	return ok && a.IsOfTask(cluster, id)
 }
 
-// definedQueues maps a task kind to the function that returns the queue of its definition.
-var definedQueues sync.Map
+// queuesByKind maps a task kind to the function that returns the queue of its definition.
+var queuesByKind sync.Map
 
 // RegisterQueue records how to find the queue to which the definition of a kind submits.
-func RegisterQueue(kind string, queue func() string) { definedQueues.Store(kind, queue) }
+func RegisterQueue(kind string, queue func() string) { queuesByKind.Store(kind, queue) }
 
 // RegisteredQueue returns the queue to which the definition of a kind submits, or "" if that is not known.
 func RegisteredQueue(kind string) string {
-	queue, ok := definedQueues.Load(kind)
+	queue, ok := queuesByKind.Load(kind)
 	if !ok {
 		return ""
 	}

@@ -17,27 +17,27 @@ type Response struct {
 // Call serves a request with h and returns the response.
 func Call(h http.Handler, r *http.Request) *Response {
 	response := &Response{Header: make(http.Header)}
-	h.ServeHTTP(writer{response}, r)
+	h.ServeHTTP(recorder{response}, r)
 	return response
 }
 
-type writer struct{ to *Response }
+type recorder struct{ response *Response }
 
 // Header implements http.ResponseWriter.
-func (w writer) Header() http.Header { return w.to.Header }
+func (w recorder) Header() http.Header { return w.response.Header }
 
 // WriteHeader implements http.ResponseWriter.
-func (w writer) WriteHeader(status int) {
-	if w.to.Status == 0 {
-		w.to.Status = status
+func (w recorder) WriteHeader(status int) {
+	if w.response.Status == 0 {
+		w.response.Status = status
 	}
 }
 
 // Write implements http.ResponseWriter.
-func (w writer) Write(b []byte) (int, error) {
+func (w recorder) Write(b []byte) (int, error) {
 	w.WriteHeader(http.StatusOK)
-	return w.to.Body.Write(b)
+	return w.response.Body.Write(b)
 }
 
 // Flush implements http.Flusher, which streaming routes require.
-func (writer) Flush() {}
+func (recorder) Flush() {}

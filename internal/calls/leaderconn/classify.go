@@ -57,12 +57,12 @@ func (e *GaveUpError) Unwrap() []error {
 
 // errorClass is what an error means for a call.
 type errorClass struct {
-	again    bool          // repeat it
-	cut      bool          // its context ended, here or there
-	maybe    bool          // it may have taken effect
-	noLeader bool          // the master does not lead, or cannot be reached
-	after    time.Duration // wait at least this long
-	redirect *taskraftv1.LeaderInfo
+	retryable    bool          // repeat it
+	interrupted  bool          // its context ended, here or there
+	maybeApplied bool          // it may have taken effect
+	noLeader     bool          // the master does not lead, or cannot be reached
+	retryAfter   time.Duration // wait at least this long
+	redirect     *taskraftv1.LeaderInfo
 }
 
 // classify decides whether a failed try is repeated. All calls are safe to repeat; a
@@ -70,43 +70,43 @@ type errorClass struct {
 func classify(err error) errorClass {
 	unsent := errors.As(err, new(*unsentError))
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		return errorClass{again: true, cut: true, maybe: !unsent, noLeader: unsent}
+		return errorClass{retryable: true, interrupted: true, maybeApplied: !unsent, noLeader: unsent}
 	}
 	if errors.Is(err, ErrStaleResponse) {
-		return errorClass{again: true}
+		return errorClass{retryable: true}
 	}
 	st, ok := status.FromError(err)
 	if !ok {
 		return errorClass{}
 	}
-	info, delay := details(st)
+	info, delay := statusDetails(st)
 	switch info.GetReason() {
 	case reason.NotLeader:
-		return errorClass{again: true, noLeader: true, redirect: redirect(info.GetMetadata())}
+		return errorClass{retryable: true, noLeader: true, redirect: parseRedirect(info.GetMetadata())}
 	case reason.NoLeader, reason.Stopping:
-		return errorClass{again: true, noLeader: true}
+		return errorClass{retryable: true, noLeader: true}
 	case reason.OutcomeUnknown:
-		return errorClass{again: true, maybe: true}
+		return errorClass{retryable: true, maybeApplied: true}
 	case reason.Overloaded:
-		return errorClass{again: true, after: delay}
+		return errorClass{retryable: true, retryAfter: delay}
 	case "":
 	default:
 		return errorClass{}
 	}
 	switch st.Code() {
 	case codes.Unavailable:
-		return errorClass{again: true, maybe: !unsent, noLeader: true}
+		return errorClass{retryable: true, maybeApplied: !unsent, noLeader: true}
 	case codes.Canceled, codes.DeadlineExceeded:
-		return errorClass{again: true, cut: true, maybe: !unsent, noLeader: unsent}
+		return errorClass{retryable: true, interrupted: true, maybeApplied: !unsent, noLeader: unsent}
 	}
 	return errorClass{}
 }
 
 // MayHaveApplied reports whether a try that failed with err may have taken effect.
-func MayHaveApplied(err error) bool { return classify(err).maybe }
+func MayHaveApplied(err error) bool { return classify(err).maybeApplied }
 
 // IsRetryable reports whether Do would retry after err.
-func IsRetryable(err error) bool { return classify(err).again }
+func IsRetryable(err error) bool { return classify(err).retryable }
 
 // Reason returns the reason of package reason that err carries, or "".
 func Reason(err error) string {
@@ -114,12 +114,12 @@ func Reason(err error) string {
 	if !ok {
 		return ""
 	}
-	info, _ := details(st)
+	info, _ := statusDetails(st)
 	return info.GetReason()
 }
 
-// details returns a status's ErrorInfo, if it is ours, and its RetryInfo.
-func details(st *status.Status) (*errdetails.ErrorInfo, time.Duration) {
+// statusDetails returns a status's ErrorInfo, if it is ours, and its RetryInfo.
+func statusDetails(st *status.Status) (*errdetails.ErrorInfo, time.Duration) {
 	var info *errdetails.ErrorInfo
 	var delay time.Duration
 	for _, d := range st.Details() {
@@ -135,8 +135,8 @@ func details(st *status.Status) (*errdetails.ErrorInfo, time.Duration) {
 	return info, delay
 }
 
-// redirect reads the metadata of NOT_LEADER.
-func redirect(md map[string]string) *taskraftv1.LeaderInfo {
+// parseRedirect reads the metadata of NOT_LEADER.
+func parseRedirect(md map[string]string) *taskraftv1.LeaderInfo {
 	term, _ := strconv.ParseUint(md[reason.MetaTerm], 10, 64)
 	info := &taskraftv1.LeaderInfo{
 		Name:      md[reason.MetaLeader],

@@ -51,15 +51,15 @@ func listen(t *testing.T, serve func(net.Conn)) string {
 	return l.Addr().String()
 }
 
-func speakingHTTP(t *testing.T) string {
+func startHTTPServer(t *testing.T) string {
 	t.Helper()
 	s := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(s.Close)
 	return s.Listener.Addr().String()
 }
 
-// gateway speaks HTTP/2 and has no master behind it.
-func gateway(t *testing.T) string {
+// startEmptyGateway speaks HTTP/2 and has no master behind it.
+func startEmptyGateway(t *testing.T) string {
 	t.Helper()
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "no backend", http.StatusServiceUnavailable)
@@ -71,7 +71,7 @@ func gateway(t *testing.T) string {
 	return s.Listener.Addr().String()
 }
 
-func otherService(t *testing.T) string {
+func startOtherGRPCServer(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -86,27 +86,27 @@ func otherService(t *testing.T) string {
 	return l.Addr().String()
 }
 
-func TestUnreachableSaysWhy(t *testing.T) {
+func TestUnreachableGivesReason(t *testing.T) {
 	for _, tt := range []struct {
 		name, addr, why string
 		stranger        bool
 	}{
 		{"refuses", testport.Address(t), "connection refused", false},
-		{"HTTP", speakingHTTP(t), "answers HTTP, not gRPC: the gRPC port is usually two lower", true},
-		{"another gRPC server", otherService(t), "answers, but is not a Taskraft master", true},
-		{"a gateway without masters", gateway(t), "answers with HTTP status 503 (Service Unavailable)", false},
+		{"HTTP", startHTTPServer(t), "answers HTTP, not gRPC: the gRPC port is usually two lower", true},
+		{"another gRPC server", startOtherGRPCServer(t), "answers, but is not a Taskraft master", true},
+		{"a gateway without masters", startEmptyGateway(t), "answers with HTTP status 503 (Service Unavailable)", false},
 		{"silent", listen(t, func(net.Conn) {}), "accepts connections, but does not answer", false},
 		{"closes", listen(t, func(c net.Conn) { c.Close() }), "closes the connection without an answer", false},
 		{"another protocol", listen(t, func(c net.Conn) { _, _ = io.WriteString(c, "SSH-2.0-OpenSSH_9.9\r\n") }), "answers, but not in gRPC", true},
 		{"no such host", "master.invalid:7400", "no such host", false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			f := start(t, tt.addr)
+			tracker := startTracker(t, tt.addr)
 			want := tt.addr + " " + tt.why
-			eventually(t, want, func() bool { err := f.Unreachable(); return err != nil && err.Error() == want })
-			f.mu.Lock()
-			defer f.mu.Unlock()
-			if got := !f.order[0].stranger.IsZero(); got != tt.stranger {
+			eventually(t, want, func() bool { err := tracker.Unreachable(); return err != nil && err.Error() == want })
+			tracker.mu.Lock()
+			defer tracker.mu.Unlock()
+			if got := !tracker.rotation[0].nonMasterSince.IsZero(); got != tt.stranger {
 				t.Errorf("taken for something else than a master: %v, want %v", got, tt.stranger)
 			}
 		})
@@ -114,8 +114,8 @@ func TestUnreachableSaysWhy(t *testing.T) {
 }
 
 // Only what can never succeed ends a call before its context does.
-func TestCallsToStrangersEnd(t *testing.T) {
-	web, other, dead := speakingHTTP(t), otherService(t), testport.Address(t)
+func TestCallsToNonMastersFailEarly(t *testing.T) {
+	web, other, dead := startHTTPServer(t), startOtherGRPCServer(t), testport.Address(t)
 	for _, tt := range []struct {
 		name     string
 		masters  []string
@@ -126,14 +126,14 @@ func TestCallsToStrangersEnd(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			f := start(t, tt.masters...)
-			for _, do := range []func(context.Context, Call) error{f.Do, f.DoAny, f.DoOnce} {
+			tracker := startTracker(t, tt.masters...)
+			for _, do := range []func(context.Context, Call) error{tracker.Do, tracker.DoAny, tracker.DoOnce} {
 				ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 				if !tt.hopeless {
 					cancel()
-					ctx, cancel = context.WithTimeout(t.Context(), strangerLimit/2)
+					ctx, cancel = context.WithTimeout(t.Context(), nonMasterGracePeriod/2)
 				}
-				_, err := ask(ctx, do)
+				_, err := callGetTask(ctx, do)
 				cancel()
 				gave, ok := errors.AsType[*GaveUpError](err)
 				if !ok || !gave.NoLeader || gave.Maybe || errors.Is(err, ErrNoMaster) != tt.hopeless {
@@ -150,40 +150,48 @@ func TestCallsToStrangersEnd(t *testing.T) {
 }
 
 // One address of another service does not keep calls from the master at the next.
-func TestAStrangerAmongMasters(t *testing.T) {
+func TestNonMasterAddressIsSkipped(t *testing.T) {
 	c := leaderconntest.New(t, 1)
 	c.Call = echo
 	c.Lead(c.Masters[0])
 	for range 4 { // calls begin with either
-		f := start(t, otherService(t), c.Addrs()[0])
-		wantAnswerOf(t, f, "n1")
-		eventually(t, "one is reached", func() bool { return f.Unreachable() == nil })
+		tracker := startTracker(t, startOtherGRPCServer(t), c.Addrs()[0])
+		wantServedBy(t, tracker, "n1")
+		eventually(t, "one is reached", func() bool { return tracker.Unreachable() == nil })
 	}
 }
 
-func TestHopeless(t *testing.T) {
+func TestHasOnlyNonMasters(t *testing.T) {
 	web := status.Error(codes.Unavailable, "the frame header looked like an HTTP/1.1 header")
 	refused := status.Error(codes.Unavailable, "connection refused")
 	for _, tt := range []struct {
 		name string
-		news func(f *Tracker, a, b *master)
+		news func(tracker *Tracker, a, b *master)
 		want bool
 	}{
 		{"nothing is known", func(*Tracker, *master, *master) {}, false},
-		{"both are strangers", func(f *Tracker, a, b *master) { f.missed(a, web); f.missed(b, web) }, true},
-		{"one is", func(f *Tracker, a, b *master) { f.missed(a, web); f.missed(b, refused) }, false},
-		{"one was", func(f *Tracker, a, b *master) { f.missed(a, web); f.missed(b, web); f.missed(b, refused) }, false},
-		{"a master was met before", func(f *Tracker, a, b *master) { f.reached(a); f.missed(a, web); f.missed(b, web) }, false},
+		{"both are strangers", func(tracker *Tracker, a, b *master) { tracker.markDown(a, web); tracker.markDown(b, web) }, true},
+		{"one is", func(tracker *Tracker, a, b *master) { tracker.markDown(a, web); tracker.markDown(b, refused) }, false},
+		{"one was", func(tracker *Tracker, a, b *master) {
+			tracker.markDown(a, web)
+			tracker.markDown(b, web)
+			tracker.markDown(b, refused)
+		}, false},
+		{"a master was met before", func(tracker *Tracker, a, b *master) {
+			tracker.markUp(a)
+			tracker.markDown(a, web)
+			tracker.markDown(b, web)
+		}, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				a, b := new(master), new(master)
-				f := &Tracker{order: []*master{a, b}}
-				tt.news(f, a, b)
-				if time.Sleep(strangerLimit - time.Nanosecond); f.hopeless() {
+				tracker := &Tracker{rotation: []*master{a, b}}
+				tt.news(tracker, a, b)
+				if time.Sleep(nonMasterGracePeriod - time.Nanosecond); tracker.hasOnlyNonMasters() {
 					t.Error("hopeless too soon")
 				}
-				if time.Sleep(time.Nanosecond); f.hopeless() != tt.want {
+				if time.Sleep(time.Nanosecond); tracker.hasOnlyNonMasters() != tt.want {
 					t.Errorf("hopeless: %v, want %v", !tt.want, tt.want)
 				}
 			})
@@ -196,34 +204,34 @@ func TestOutageLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		a := &master{addr: "127.0.0.1:1"}
-		f := &Tracker{order: []*master{a}, log: slog.New(slog.NewTextHandler(&log, nil))}
-		a.f = f
-		var o outage
+		tracker := &Tracker{rotation: []*master{a}, log: slog.New(slog.NewTextHandler(&log, nil))}
+		a.tracker = tracker
+		var o outageLogger
 		lines := func(d time.Duration) int {
 			before := strings.Count(log.String(), "\n")
-			for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(probeAfter / 4) {
-				o.watch(f)
+			for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(probeDelay / 4) {
+				o.update(tracker)
 			}
 			return strings.Count(log.String(), "\n") - before
 		}
-		f.missed(a, status.Error(codes.Unavailable, "connection refused"))
+		tracker.markDown(a, status.Error(codes.Unavailable, "connection refused"))
 		for _, step := range []struct {
 			name string
 			d    time.Duration
 			up   bool
 			want int
 		}{
-			{"a restart", outageAfter, false, 0},
+			{"a restart", outageLogDelay, false, 0},
 			{"is over", time.Second, true, 0},
-			{"an outage", outageAfter + time.Second, false, 1},
-			{"goes on", outageAgain - 2*time.Second, false, 0},
-			{"and on", 2 * outageAgain, false, 2},
+			{"an outage", outageLogDelay + time.Second, false, 1},
+			{"goes on", outageLogInterval - 2*time.Second, false, 0},
+			{"and on", 2 * outageLogInterval, false, 2},
 			{"is over", time.Hour, true, 1},
 		} {
 			if step.up {
-				f.reached(a)
+				tracker.markUp(a)
 			} else {
-				f.missed(a, status.Error(codes.Unavailable, "connection refused"))
+				tracker.markDown(a, status.Error(codes.Unavailable, "connection refused"))
 			}
 			if got := lines(step.d); got != step.want {
 				t.Errorf("%s: %d lines, want %d; log:\n%s", step.name, got, step.want, &log)
@@ -244,9 +252,9 @@ func TestTheProxyIsNamed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		f := start(t, "n1.example:7400")
+		tracker := startTracker(t, "n1.example:7400")
 		want := "n1.example:7400 the proxy answers 403 Forbidden (through the proxy " + proxy.Host + " from HTTPS_PROXY; add n1.example to NO_PROXY to connect directly)"
-		eventually(t, want, func() bool { err := f.Unreachable(); return err != nil && err.Error() == want })
+		eventually(t, want, func() bool { err := tracker.Unreachable(); return err != nil && err.Error() == want })
 		return
 	}
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }))

@@ -11,14 +11,14 @@ import (
 )
 
 const (
-	minPause = 20 * time.Millisecond
-	maxPause = time.Second
-	maxHops  = 3 // redirects in a row without a pause
+	minBackoff   = 20 * time.Millisecond
+	maxBackoff   = time.Second
+	maxRedirects = 3 // redirects in a row without a pause
 
-	// noLeaderPause is how long a call that found no leader waits at least, unless a
+	// noLeaderDelay is how long a call that found no leader waits at least, unless a
 	// leader becomes known, before it asks again: an election after an observed death
 	// takes less, and repeats would only slow the masters down.
-	noLeaderPause = 50 * time.Millisecond
+	noLeaderDelay = 50 * time.Millisecond
 )
 
 // errClosed answers calls on a closed Follower.
@@ -31,153 +31,153 @@ type Call func(ctx context.Context, conn grpc.ClientConnInterface) error
 // Do makes a call on the leader and repeats it until it is answered. It returns
 // nil, the error of an answer that repeating cannot change, or a *GaveUpError when
 // ctx ended or the Follower was closed first.
-func (f *Tracker) Do(ctx context.Context, call Call) error {
-	t := tries{f: f, ctx: ctx}
-	return t.onLeader(call)
+func (t *Tracker) Do(ctx context.Context, call Call) error {
+	r := retryState{tracker: t, ctx: ctx}
+	return r.runOnLeader(call)
 }
 
 // DoOnce is Do for calls that are not safe to repeat: it repeats only tries that
 // took no effect for certain.
-func (f *Tracker) DoOnce(ctx context.Context, call Call) error {
-	t := tries{f: f, ctx: ctx, once: true}
-	return t.onLeader(call)
+func (t *Tracker) DoOnce(ctx context.Context, call Call) error {
+	r := retryState{tracker: t, ctx: ctx, atMostOnce: true}
+	return r.runOnLeader(call)
 }
 
 // DoAny is Do for calls that every master answers from its own table. It begins
 // with the next master in rotation and goes on to the others.
-func (f *Tracker) DoAny(ctx context.Context, call Call) error {
-	t := tries{f: f, ctx: ctx}
+func (t *Tracker) DoAny(ctx context.Context, call Call) error {
+	r := retryState{tracker: t, ctx: ctx}
 	for n := 1; ; n++ {
-		to, masters := f.nextMaster()
-		if done, err := t.one(to, call); done {
+		to, masters := t.nextTarget()
+		if done, err := r.tryOnce(to, call); done {
 			return err
 		}
 		if n%masters != 0 {
 			continue // each master once before a pause
 		}
-		t.hops = maxHops
-		if err := t.pause(to); err != nil {
+		r.redirects = maxRedirects
+		if err := r.waitBeforeRetry(to); err != nil {
 			return err
 		}
 	}
 }
 
-// tries is the course of one Do.
-type tries struct {
-	f    *Tracker
-	ctx  context.Context
-	p    Backoff
-	hops int
-	last error
+// retryState is the course of one Do.
+type retryState struct {
+	tracker   *Tracker
+	ctx       context.Context
+	backoff   Backoff
+	redirects int
+	lastErr   error
 	errorClass
-	once    bool      // not again when it may have taken effect
-	unknown bool      // some try may have taken effect
-	refused time.Time // when a master first did not know the token
-	expired time.Time // since when its JWT is rejected with TOKEN_EXPIRED
+	atMostOnce      bool      // not again when it may have taken effect
+	outcomeUnknown  bool      // some try may have taken effect
+	tokenRejectedAt time.Time // when a master first did not know the token
+	jwtExpiredAt    time.Time // since when its JWT is rejected with TOKEN_EXPIRED
 }
 
-func (t *tries) onLeader(call Call) error {
+func (r *retryState) runOnLeader(call Call) error {
 	for {
-		t.f.awaitIntroduction(t.ctx)
-		to := t.f.leader()
-		if done, err := t.one(to, call); done {
+		r.tracker.awaitLeaderConfirmation(r.ctx)
+		to := r.tracker.leaderTarget()
+		if done, err := r.tryOnce(to, call); done {
 			return err
 		}
-		if err := t.pause(to); err != nil {
+		if err := r.waitBeforeRetry(to); err != nil {
 			return err
 		}
 	}
 }
 
-// one makes a try. done means that err is Do's answer.
-func (t *tries) one(to target, call Call) (done bool, err error) {
-	if t.f.ctx.Err() != nil {
-		return true, &GaveUpError{Cause: errClosed, Last: t.last, Maybe: t.unknown}
+// tryOnce makes a try. done means that err is Do's answer.
+func (r *retryState) tryOnce(to target, call Call) (done bool, err error) {
+	if r.tracker.ctx.Err() != nil {
+		return true, &GaveUpError{Cause: errClosed, Last: r.lastErr, Maybe: r.outcomeUnknown}
 	}
-	if t.ctx.Err() != nil {
-		return true, t.gaveUp()
+	if r.ctx.Err() != nil {
+		return true, r.contextError()
 	}
-	ctx, cancel := context.WithCancelCause(t.ctx)
-	unbind := context.AfterFunc(to.bound, func() { cancel(errNewLeader) })
-	began, jwt := time.Now(), t.f.cfg.Credentials.JWT()
+	ctx, cancel := context.WithCancelCause(r.ctx)
+	unbind := context.AfterFunc(to.callScope, func() { cancel(errNewLeader) })
+	start, jwt := time.Now(), r.tracker.cfg.Credentials.JWT()
 	err = call(ctx, to.master)
-	switch took := time.Since(began); {
-	case took > maxPause: // a stream that was served: what ended it is new
-		t.p.Reset()
-		t.hops = 0
-	case took > noLeaderPause: // no hop, whatever ended it
-		t.hops = 0
+	switch elapsed := time.Since(start); {
+	case elapsed > maxBackoff: // a stream that was served: what ended it is new
+		r.backoff.Reset()
+		r.redirects = 0
+	case elapsed > noLeaderDelay: // no hop, whatever ended it
+		r.redirects = 0
 	}
 	unbind()
 	cancel(nil)
 	if err == nil {
 		return true, nil
 	}
-	noLeader := t.noLeader
-	t.errorClass = classify(err)
-	t.again = t.again || t.awaitsJWT(jwt, began, err)
-	if !t.again && (t.showedOldToken(began, err) || t.lags(to.master, err) || t.f.stranger(t.ctx, to.master, err)) {
-		t.errorClass = errorClass{again: true, noLeader: true}
+	noLeader := r.noLeader
+	r.errorClass = classify(err)
+	r.retryable = r.retryable || r.shouldRetryJWT(jwt, start, err)
+	if !r.retryable && (r.dropOutdatedConns(start, err) || r.mayLackNewToken(to.master, err) || r.tracker.detectNonMaster(r.ctx, to.master, err)) {
+		r.errorClass = errorClass{retryable: true, noLeader: true}
 	}
-	t.unknown = t.unknown || t.maybe
+	r.outcomeUnknown = r.outcomeUnknown || r.maybeApplied
 	switch {
-	case t.cut && context.Cause(ctx) == errNewLeader: // another master is known to lead
-		t.noLeader = false
-	case t.cut && t.unknown && t.f.leads(to.master): // the leader was reached, now or before, but is slow
-		t.noLeader = false
-	case t.cut: // no information about the master: noLeader stays as it was
-		t.noLeader = t.noLeader || noLeader
+	case r.interrupted && context.Cause(ctx) == errNewLeader: // another master is known to lead
+		r.noLeader = false
+	case r.interrupted && r.outcomeUnknown && r.tracker.isLeader(to.master): // the leader was reached, now or before, but is slow
+		r.noLeader = false
+	case r.interrupted: // no information about the master: noLeader stays as it was
+		r.noLeader = r.noLeader || noLeader
 	default:
-		t.last = err
+		r.lastErr = err
 	}
 	switch {
-	case !t.again, t.once && t.maybe:
-		return true, cmp.Or(t.stillExpired(), err)
-	case t.ctx.Err() != nil:
-		return true, t.gaveUp()
-	case t.noLeader && t.f.untrusted():
-		return true, t.gaveUpFor(ErrNotTrusted)
-	case t.noLeader && t.f.hopeless():
-		return true, t.gaveUpFor(ErrNoMaster)
+	case !r.retryable, r.atMostOnce && r.maybeApplied:
+		return true, cmp.Or(r.jwtExpiredError(), err)
+	case r.ctx.Err() != nil:
+		return true, r.contextError()
+	case r.noLeader && r.tracker.isUntrusted():
+		return true, r.newGaveUpError(ErrNotTrusted)
+	case r.noLeader && r.tracker.hasOnlyNonMasters():
+		return true, r.newGaveUpError(ErrNoMaster)
 	}
-	if t.redirect != nil {
-		t.f.redirected(t.redirect, to.addr)
+	if r.redirect != nil {
+		r.tracker.handleRedirect(r.redirect, to.addr)
 	}
 	return false, nil
 }
 
-// pause waits before the next try: not at all when another leader is known and
+// waitBeforeRetry waits before the next try: not at all when another leader is known and
 // the hops allow it.
-func (t *tries) pause(to target) error {
-	var over <-chan struct{}
-	least := t.after
-	if (t.hops < maxHops || Mutated("M20b")) && t.after == 0 {
-		over = to.over
-		if t.noLeader && t.redirect == nil {
-			least = noLeaderPause
+func (r *retryState) waitBeforeRetry(to target) error {
+	var leaderChanged <-chan struct{}
+	minDelay := r.retryAfter
+	if (r.redirects < maxRedirects || Mutated("M20b")) && r.retryAfter == 0 {
+		leaderChanged = to.leaderChanged
+		if r.noLeader && r.redirect == nil {
+			minDelay = noLeaderDelay
 		}
 	}
-	began := time.Now()
-	waited := t.p.waitAtLeast(t.ctx, over, least)
-	if t.ctx.Err() != nil {
-		return t.gaveUp()
+	start := time.Now()
+	waited := r.backoff.waitAtLeast(r.ctx, leaderChanged, minDelay)
+	if r.ctx.Err() != nil {
+		return r.contextError()
 	}
-	if waited || time.Since(began) > minPause {
-		t.hops = 0
+	if waited || time.Since(start) > minBackoff {
+		r.redirects = 0
 	} else {
-		t.hops++
+		r.redirects++
 	}
 	return nil
 }
 
-func (t *tries) gaveUp() error {
-	return cmp.Or(t.stillExpired(), t.gaveUpFor(context.Cause(t.ctx)))
+func (r *retryState) contextError() error {
+	return cmp.Or(r.jwtExpiredError(), r.newGaveUpError(context.Cause(r.ctx)))
 }
 
-func (t *tries) gaveUpFor(cause error) error {
-	err := &GaveUpError{Cause: cause, Last: t.last, Maybe: t.unknown, NoLeader: t.noLeader}
-	if t.noLeader {
-		err.Unreachable = t.f.Unreachable()
+func (r *retryState) newGaveUpError(cause error) error {
+	err := &GaveUpError{Cause: cause, Last: r.lastErr, Maybe: r.outcomeUnknown, NoLeader: r.noLeader}
+	if r.noLeader {
+		err.Unreachable = r.tracker.Unreachable()
 		err.NoLeader = cause != ErrNotTrusted // there may well be one
 	}
 	return err
@@ -188,20 +188,20 @@ func (t *tries) gaveUpFor(cause error) error {
 type Backoff struct{ limit time.Duration }
 
 // Reset starts over with the shortest limit.
-func (p *Backoff) Reset() { p.limit = 0 }
+func (b *Backoff) Reset() { b.limit = 0 }
 
 // Wait pauses until the time is over, ctx ends, or early is closed. It reports
 // whether the time was over.
-func (p *Backoff) Wait(ctx context.Context, early <-chan struct{}) bool {
-	return p.waitAtLeast(ctx, early, 0)
+func (b *Backoff) Wait(ctx context.Context, interrupt <-chan struct{}) bool {
+	return b.waitAtLeast(ctx, interrupt, 0)
 }
 
-func (p *Backoff) waitAtLeast(ctx context.Context, early <-chan struct{}, least time.Duration) bool {
-	p.limit = min(max(2*p.limit, minPause), maxPause)
-	timer := time.NewTimer(least + rand.N(p.limit))
+func (b *Backoff) waitAtLeast(ctx context.Context, interrupt <-chan struct{}, minDelay time.Duration) bool {
+	b.limit = min(max(2*b.limit, minBackoff), maxBackoff)
+	timer := time.NewTimer(minDelay + rand.N(b.limit))
 	defer timer.Stop()
 	select {
-	case <-early:
+	case <-interrupt:
 		return false
 	case <-ctx.Done():
 		return false

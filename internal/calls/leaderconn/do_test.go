@@ -31,13 +31,13 @@ func TestHangingCallsAreAbandoned(t *testing.T) {
 		return echo(ctx, m, req)
 	}
 	c.Lead(c.Masters[0])
-	f := start(t, c.Addrs()...)
-	eventually(t, "every master is watched", func() bool { return len(f.Masters()) == 3 && f.Leader().GetGrpc() == c.Addrs()[0] })
+	tracker := startTracker(t, c.Addrs()...)
+	eventually(t, "every master is watched", func() bool { return len(tracker.Masters()) == 3 && tracker.Leader().GetGrpc() == c.Addrs()[0] })
 	const calls = 4
 	got := make(chan string, calls)
 	for range calls {
 		go func() {
-			name, _ := ask(t.Context(), f.Do)
+			name, _ := callGetTask(t.Context(), tracker.Do)
 			got <- name
 		}()
 	}
@@ -55,7 +55,7 @@ func TestHangingCallsAreAbandoned(t *testing.T) {
 
 // No new leader is announced, but the other masters know one: the probe detects the
 // frozen leader.
-func TestAHungMasterIsLeft(t *testing.T) {
+func TestCallsLeaveHungMaster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -63,17 +63,17 @@ func TestAHungMasterIsLeft(t *testing.T) {
 	c.Call = echo
 	c.Silent.Store(true)
 	c.Lead(c.Masters[0])
-	f := start(t, c.Addrs()...)
-	wantAnswerOf(t, f, "n1")
+	tracker := startTracker(t, c.Addrs()...)
+	wantServedBy(t, tracker, "n1")
 	c.Masters[0].Freeze()
 	c.Lead(c.Masters[1])
-	wantAnswerOf(t, f, "n2")
+	wantServedBy(t, tracker, "n2")
 	c.Masters[0].Thaw()
-	wantAnswerOf(t, f, "n2")
+	wantServedBy(t, tracker, "n2")
 }
 
 // A call that only takes long is left alone.
-func TestASlowAnswerIsWaitedFor(t *testing.T) {
+func TestSlowResponseIsNotRetried(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
@@ -81,7 +81,7 @@ func TestASlowAnswerIsWaitedFor(t *testing.T) {
 	var calls atomic.Int32
 	c.Call = func(ctx context.Context, m *leaderconntest.Master, req proto.Message) (proto.Message, error) {
 		calls.Add(1)
-		slow := time.NewTimer(probeAfter + 2*minProbeTimeout)
+		slow := time.NewTimer(probeDelay + 2*minProbeTimeout)
 		defer slow.Stop()
 		select {
 		case <-slow.C:
@@ -91,14 +91,14 @@ func TestASlowAnswerIsWaitedFor(t *testing.T) {
 		}
 	}
 	c.Lead(c.Masters[0])
-	f := start(t, c.Addrs()...)
-	wantAnswerOf(t, f, "n1")
+	tracker := startTracker(t, c.Addrs()...)
+	wantServedBy(t, tracker, "n1")
 	if n := calls.Load(); n != 1 {
 		t.Fatalf("called %d times, want once", n)
 	}
 }
 
-func TestGivingUp(t *testing.T) {
+func TestGaveUpErrorFields(t *testing.T) {
 	tests := []struct {
 		name            string
 		answer          error
@@ -120,9 +120,9 @@ func TestGivingUp(t *testing.T) {
 			c.Call = func(context.Context, *leaderconntest.Master, proto.Message) (proto.Message, error) {
 				return nil, tt.answer
 			}
-			f := start(t, c.Addrs()...)
+			tracker := startTracker(t, c.Addrs()...)
 			answers := 0
-			err := f.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+			err := tracker.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 				_, err := taskraftv1.NewTaskServiceClient(conn).GetTask(ctx, &taskraftv1.GetTaskRequest{Id: 1})
 				if answers++; answers == 3 {
 					cancel()
@@ -142,7 +142,7 @@ func TestGivingUp(t *testing.T) {
 
 // A call that waits on the leader until its time is up has found a leader, also
 // when tries before met masters that do not lead.
-func TestTheLeaderTakesItsTime(t *testing.T) {
+func TestTimeoutOnLeaderIsNotNoLeader(t *testing.T) {
 	const leader, other = "127.0.0.1:1", "127.0.0.1:2"
 	refuse := func(context.Context, grpc.ClientConnInterface) error {
 		return leaderconntest.Status(codes.Unavailable, reason.NoLeader, nil)
@@ -157,14 +157,14 @@ func TestTheLeaderTakesItsTime(t *testing.T) {
 		{"before the leader was reached", leader, &unsentError{status.Error(codes.DeadlineExceeded, "late")}, true},
 		{"on whoever", "", status.Error(codes.DeadlineExceeded, "late"), true},
 	} {
-		f := start(t, leader, other)
+		tracker := startTracker(t, leader, other)
 		ctx, cancel := context.WithCancel(t.Context())
-		tr := tries{f: f, ctx: ctx}
-		if done, err := tr.one(f.leader(), refuse); done {
+		tr := retryState{tracker: tracker, ctx: ctx}
+		if done, err := tr.tryOnce(tracker.leaderTarget(), refuse); done {
 			t.Fatalf("%s: a refused try ended the tries: %v", tt.name, err)
 		}
-		f.Learn(&taskraftv1.LeaderInfo{Grpc: tt.leads, Term: 1, ClusterId: "x"}, other)
-		_, err := tr.one(f.leader(), func(context.Context, grpc.ClientConnInterface) error {
+		tracker.Learn(&taskraftv1.LeaderInfo{Grpc: tt.leads, Term: 1, ClusterId: "x"}, other)
+		_, err := tr.tryOnce(tracker.leaderTarget(), func(context.Context, grpc.ClientConnInterface) error {
 			cancel()
 			return tt.last
 		})
@@ -175,20 +175,20 @@ func TestTheLeaderTakesItsTime(t *testing.T) {
 	}
 }
 
-// TestTheMastersClockIsFaster: the leader gives a call up just before its caller does,
+// TestLeaderTimesOutBeforeCaller: the leader gives a call up just before its caller does,
 // which has no time left for another try.
-func TestTheMastersClockIsFaster(t *testing.T) {
+func TestLeaderTimesOutBeforeCaller(t *testing.T) {
 	c := leaderconntest.New(t, 1)
 	c.Lead(c.Masters[0]) // and reports the same to its watchers
-	f := start(t, c.Addrs()...)
-	f.Learn(c.Info(), c.Masters[0].Addr)
+	tracker := startTracker(t, c.Addrs()...)
+	tracker.Learn(c.Info(), c.Masters[0].Addr)
 	ctx, cancel := context.WithCancel(t.Context())
-	tr := tries{f: f, ctx: ctx}
+	tr := retryState{tracker: tracker, ctx: ctx}
 	late := status.Error(codes.DeadlineExceeded, "late")
-	if done, err := tr.one(f.leader(), func(context.Context, grpc.ClientConnInterface) error { return late }); done {
+	if done, err := tr.tryOnce(tracker.leaderTarget(), func(context.Context, grpc.ClientConnInterface) error { return late }); done {
 		t.Fatalf("a caller with time left gave up: %v", err)
 	}
-	_, err := tr.one(f.leader(), func(context.Context, grpc.ClientConnInterface) error {
+	_, err := tr.tryOnce(tracker.leaderTarget(), func(context.Context, grpc.ClientConnInterface) error {
 		cancel()
 		return &unsentError{late}
 	})
@@ -197,20 +197,20 @@ func TestTheMastersClockIsFaster(t *testing.T) {
 	}
 }
 
-func TestNoMasterThere(t *testing.T) {
+func TestNoMasterReachable(t *testing.T) {
 	c := leaderconntest.New(t, 1)
 	c.Masters[0].Kill()
-	f := start(t, c.Addrs()...)
+	tracker := startTracker(t, c.Addrs()...)
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	_, err := ask(ctx, f.Do)
+	_, err := callGetTask(ctx, tracker.Do)
 	gave, ok := errors.AsType[*GaveUpError](err)
 	if !ok || gave.Maybe || !gave.NoLeader {
 		t.Fatalf("got %v (%+v), want: nothing was sent, no leader", err, gave)
 	}
 }
 
-func TestFinalAnswersAreNotRepeated(t *testing.T) {
+func TestFinalErrorsAreNotRetried(t *testing.T) {
 	c := leaderconntest.New(t, 1)
 	c.Lead(c.Masters[0])
 	var calls atomic.Int32
@@ -219,7 +219,7 @@ func TestFinalAnswersAreNotRepeated(t *testing.T) {
 		calls.Add(1)
 		return nil, answer
 	}
-	f := start(t, c.Addrs()...)
+	tracker := startTracker(t, c.Addrs()...)
 	for _, answer = range []error{
 		leaderconntest.Status(codes.NotFound, reason.TaskNotFound, nil),
 		leaderconntest.Status(codes.Internal, reason.Internal, nil),
@@ -228,7 +228,7 @@ func TestFinalAnswersAreNotRepeated(t *testing.T) {
 		status.Error(codes.Unimplemented, "no such method"),
 	} {
 		calls.Store(0)
-		_, err := ask(t.Context(), f.Do)
+		_, err := callGetTask(t.Context(), tracker.Do)
 		if status.Code(err) != status.Code(answer) || Reason(err) != Reason(answer) || calls.Load() != 1 {
 			t.Errorf("got %v after %d calls, want %v after one", err, calls.Load(), answer)
 		}
@@ -244,13 +244,13 @@ func TestDoOnce(t *testing.T) {
 		calls.Add(1)
 		return nil, status.Error(codes.Unavailable, "transport is closing")
 	}
-	f := start(t, c.Addrs()...)
-	if _, err := ask(t.Context(), f.DoOnce); status.Code(err) != codes.Unavailable || calls.Load() != 1 {
+	tracker := startTracker(t, c.Addrs()...)
+	if _, err := callGetTask(t.Context(), tracker.DoOnce); status.Code(err) != codes.Unavailable || calls.Load() != 1 {
 		t.Fatalf("got %v after %d calls, want one call", err, calls.Load())
 	}
 }
 
-func TestDoAnyGoesAround(t *testing.T) {
+func TestDoAnyTriesEveryMaster(t *testing.T) {
 	c := leaderconntest.New(t, 3)
 	c.EveryMaster = func(proto.Message) bool { return true }
 	asked := make(chan string, 100)
@@ -261,9 +261,9 @@ func TestDoAnyGoesAround(t *testing.T) {
 		}
 		return echo(ctx, m, req)
 	}
-	f := start(t, c.Addrs()...)
+	tracker := startTracker(t, c.Addrs()...)
 	for range 6 {
-		if name, err := ask(t.Context(), f.DoAny); name != "n2" {
+		if name, err := callGetTask(t.Context(), tracker.DoAny); name != "n2" {
 			t.Fatalf("answered by %q, %v", name, err)
 		}
 	}
@@ -282,9 +282,9 @@ func TestCloseDuringACall(t *testing.T) {
 		{"sent", status.Error(codes.Unavailable, "transport is closing"), true},
 		{"refused", leaderconntest.Status(codes.Unavailable, reason.NoLeader, nil), false},
 	} {
-		f := start(t, leaderconntest.New(t, 1).Addrs()...)
-		err := f.Do(t.Context(), func(context.Context, grpc.ClientConnInterface) error {
-			f.Close()
+		tracker := startTracker(t, leaderconntest.New(t, 1).Addrs()...)
+		err := tracker.Do(t.Context(), func(context.Context, grpc.ClientConnInterface) error {
+			tracker.Close()
 			return tt.last
 		})
 		gave, ok := errors.AsType[*GaveUpError](err)
@@ -294,17 +294,17 @@ func TestCloseDuringACall(t *testing.T) {
 	}
 }
 
-// TestAServedCallStartsOver shows that a worker's stream that lived through
+// TestLongLivedCallResetsBackoff shows that a worker's stream that lived through
 // failovers before is not slower at the next one.
-func TestAServedCallStartsOver(t *testing.T) {
-	f := start(t, leaderconntest.New(t, 1).Addrs()...)
+func TestLongLivedCallResetsBackoff(t *testing.T) {
+	tracker := startTracker(t, leaderconntest.New(t, 1).Addrs()...)
 	broken := status.Error(codes.Unavailable, "connection lost")
 	for _, tt := range []struct {
 		served time.Duration
 		want   time.Duration
-	}{{0, maxPause}, {maxPause + time.Millisecond, 0}} {
-		tr := tries{f: f, ctx: t.Context(), p: Backoff{limit: maxPause}}
-		done, err := tr.one(f.leader(), func(context.Context, grpc.ClientConnInterface) error {
+	}{{0, maxBackoff}, {maxBackoff + time.Millisecond, 0}} {
+		tr := retryState{tracker: tracker, ctx: t.Context(), backoff: Backoff{limit: maxBackoff}}
+		done, err := tr.tryOnce(tracker.leaderTarget(), func(context.Context, grpc.ClientConnInterface) error {
 			timer := time.NewTimer(tt.served)
 			defer timer.Stop()
 			<-timer.C
@@ -313,8 +313,8 @@ func TestAServedCallStartsOver(t *testing.T) {
 		if done || err != nil {
 			t.Fatalf("a broken stream ended the tries: %v", err)
 		}
-		if tr.p.limit != tt.want {
-			t.Errorf("after %v of service the longest pause is %v, want %v", tt.served, tr.p.limit, tt.want)
+		if tr.backoff.limit != tt.want {
+			t.Errorf("after %v of service the longest pause is %v, want %v", tt.served, tr.backoff.limit, tt.want)
 		}
 	}
 }
@@ -324,13 +324,13 @@ func TestAHungFollowerIsSkipped(t *testing.T) {
 	c := leaderconntest.New(t, 3)
 	c.Call = echo
 	c.Lead(c.Masters[0])
-	f := start(t, c.Addrs()...)
-	wantAnswerOf(t, f, "n1")
+	tracker := startTracker(t, c.Addrs()...)
+	wantServedBy(t, tracker, "n1")
 	c.Masters[1].Freeze()
 	tries := 0
 	for range 9 {
-		_, err := ask(t.Context(), func(ctx context.Context, call Call) error {
-			return f.DoAny(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		_, err := callGetTask(t.Context(), func(ctx context.Context, call Call) error {
+			return tracker.DoAny(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 				if conn.(*master).addr == c.Addrs()[1] {
 					tries++
 				}

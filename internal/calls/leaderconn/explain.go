@@ -14,7 +14,7 @@ import (
 
 // gRPC returns why a connection failed as text only. Each line has words of that text and
 // what they mean; the first that is found counts.
-var meanings = []struct {
+var knownConnErrors = []struct {
 	text, why string
 	stranger  bool // something answers that is no master
 }{
@@ -33,18 +33,18 @@ var meanings = []struct {
 	{"transport is closing", "connection lost", false},
 }
 
-// proxyAnswers begins the reason when a proxy does not connect to the address.
-const proxyAnswers = "the proxy answers "
+// proxyErrorPrefix begins the reason when a proxy does not connect to the address.
+const proxyErrorPrefix = "the proxy answers "
 
-// proxyStatus finds the proxy's status in gRPC's text.
-var proxyStatus = regexp.MustCompile(`failed to do connect handshake, .*?([1-5]\d\d [A-Z][A-Za-z -]*)`)
+// proxyStatusPattern finds the proxy's status in gRPC's text.
+var proxyStatusPattern = regexp.MustCompile(`failed to do connect handshake, .*?([1-5]\d\d [A-Z][A-Za-z -]*)`)
 
-// httpStatus finds the status with which a server of HTTP/2 answers that has no gRPC.
-var httpStatus = regexp.MustCompile(`unexpected HTTP status code received from server: (\d+ \([^)]*\))`)
+// httpStatusPattern finds the status with which a server of HTTP/2 answers that has no gRPC.
+var httpStatusPattern = regexp.MustCompile(`unexpected HTTP status code received from server: (\d+ \([^)]*\))`)
 
-// explain says in plain words why a master's watch stream failed, and whether something
+// explainConnError says in plain words why a master's watch stream failed, and whether something
 // answers there that is no master.
-func explain(err error) (why string, stranger bool) {
+func explainConnError(err error) (explanation string, nonMaster bool) {
 	st := status.Convert(err)
 	text := st.Message()
 	switch {
@@ -57,21 +57,21 @@ func explain(err error) (why string, stranger bool) {
 	case st.Code() == codes.Unimplemented:
 		return "answers, but is not a Taskraft master", true
 	}
-	if found := httpStatus.FindStringSubmatch(text); found != nil {
+	if found := httpStatusPattern.FindStringSubmatch(text); found != nil {
 		return "answers with HTTP status " + found[1], false
 	}
 	if st.Code() != codes.Unavailable {
 		return "answers with an error: " + text, false
 	}
-	if found := proxyStatus.FindStringSubmatch(text); found != nil {
-		return proxyAnswers + found[1], false
+	if found := proxyStatusPattern.FindStringSubmatch(text); found != nil {
+		return proxyErrorPrefix + found[1], false
 	}
-	if _, why, rejected := strings.Cut(text, tunnel.RejectedPrefix); rejected {
-		return tunnel.RejectedPrefix + strings.TrimSuffix(why, `"`), true
+	if _, explanation, rejected := strings.Cut(text, tunnel.RejectedPrefix); rejected {
+		return tunnel.RejectedPrefix + strings.TrimSuffix(explanation, `"`), true
 	}
-	for _, m := range meanings {
-		if strings.Contains(text, m.text) {
-			return m.why, m.stranger
+	for _, known := range knownConnErrors {
+		if strings.Contains(text, known.text) {
+			return known.why, known.stranger
 		}
 	}
 	if _, cause, dialled := strings.Cut(text, "Error while dialing: "); dialled {
@@ -82,6 +82,6 @@ func explain(err error) (why string, stranger bool) {
 
 // Explain says in plain words why the call that ended with err did not reach a master.
 func Explain(err error) string {
-	why, _ := explain(err)
-	return why
+	explanation, _ := explainConnError(err)
+	return explanation
 }

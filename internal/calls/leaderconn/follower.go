@@ -44,26 +44,26 @@ type Config struct {
 // Tracker knows the masters and the leader. Its methods may be called from any
 // goroutine.
 type Tracker struct {
-	cfg   Config
-	log   *slog.Logger
-	began time.Time
-	ctx   context.Context // ends with Close
-	stop  context.CancelFunc
-	wg    sync.WaitGroup
+	cfg       Config
+	log       *slog.Logger
+	startTime time.Time
+	ctx       context.Context // ends with Close
+	stop      context.CancelFunc
+	wg        sync.WaitGroup
 
 	outerTLS *tls.Config // for URLs
 	nextURL  atomic.Uint32
 
-	mu      sync.Mutex
-	masters map[string]*master
-	extra   map[string]*master // others that Conn was asked for: not watched, never called by Do
-	order   []*master          // for rotation; replaced, never changed
-	next    int                // rotation
-	known   knownLeader
-	met     bool // some master has answered since New
-	current *leadership
+	mu            sync.Mutex
+	masters       map[string]*master
+	unwatched     map[string]*master // others that Conn was asked for: not watched, never called by Do
+	rotation      []*master          // for rotation; replaced, never changed
+	rotationIndex int                // rotation
+	known         knownLeader
+	everReached   bool // some master has answered since New
+	current       *leadership
 
-	warnedOfJWT time.Time
+	lastJWTWarning time.Time
 
 	posMu sync.Mutex
 	pos   Position
@@ -74,57 +74,57 @@ func New(cfg Config) (*Tracker, error) {
 	if len(cfg.Masters) == 0 {
 		return nil, errors.New("no master address given: want host:port,…")
 	}
-	var bad []error
+	var errs []error
 	for _, addr := range cfg.Masters {
-		bad = append(bad, checkConfigured(addr))
+		errs = append(errs, checkConfiguredAddr(addr))
 	}
-	if err := errors.Join(bad...); err != nil {
+	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
-	outer, err := outerTLS(&cfg)
+	outer, err := newOuterTLSConfig(&cfg)
 	if err != nil {
 		return nil, err
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	f := &Tracker{cfg: cfg, log: cfg.Logger, began: time.Now(), masters: map[string]*master{}, extra: map[string]*master{}, next: rand.IntN(maxMasters)}
-	f.outerTLS = outer
-	f.ctx, f.stop = context.WithCancel(context.Background())
-	f.current = &leadership{over: make(chan struct{})}
-	f.mu.Lock()
-	f.setMasters(nil)
-	n := len(f.order)
-	f.mu.Unlock()
+	tracker := &Tracker{cfg: cfg, log: cfg.Logger, startTime: time.Now(), masters: map[string]*master{}, unwatched: map[string]*master{}, rotationIndex: rand.IntN(maxMasters)}
+	tracker.outerTLS = outer
+	tracker.ctx, tracker.stop = context.WithCancel(context.Background())
+	tracker.current = &leadership{superseded: make(chan struct{})}
+	tracker.mu.Lock()
+	tracker.setMasters(nil)
+	n := len(tracker.rotation)
+	tracker.mu.Unlock()
 	if n == 0 {
-		f.Close()
+		tracker.Close()
 		return nil, fmt.Errorf("no usable master address in %q", cfg.Masters)
 	}
-	f.wg.Go(f.watchdog)
-	f.wg.Go(func() { cfg.Credentials.WatchFiles(f.ctx, f.log) })
-	return f, nil
+	tracker.wg.Go(tracker.watchdog)
+	tracker.wg.Go(func() { cfg.Credentials.WatchFiles(tracker.ctx, tracker.log) })
+	return tracker, nil
 }
 
 // Close ends every call and waits until nothing of the Follower runs any more.
-func (f *Tracker) Close() {
-	f.stop()
-	f.mu.Lock()
-	for _, m := range f.masters {
+func (t *Tracker) Close() {
+	t.stop()
+	t.mu.Lock()
+	for _, m := range t.masters {
 		m.close()
 	}
-	for _, m := range f.extra {
+	for _, m := range t.unwatched {
 		m.close()
 	}
-	f.mu.Unlock()
-	f.wg.Wait()
+	t.mu.Unlock()
+	t.wg.Wait()
 }
 
 // Masters returns the gRPC addresses known now, in rotation order.
-func (f *Tracker) Masters() []string {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	addrs := make([]string, len(f.order))
-	for i, m := range f.order {
+func (t *Tracker) Masters() []string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	addrs := make([]string, len(t.rotation))
+	for i, m := range t.rotation {
 		addrs[i] = m.addr
 	}
 	return addrs
@@ -133,77 +133,77 @@ func (f *Tracker) Masters() []string {
 // Conn returns the connection to one master by address. An address that is not
 // known as a master's gets a connection of its own until Close. Its answers do not
 // change the known leader, since it may belong to another cluster.
-func (f *Tracker) Conn(addr string) (grpc.ClientConnInterface, error) {
-	if err := checkConfigured(addr); err != nil {
+func (t *Tracker) Conn(addr string) (grpc.ClientConnInterface, error) {
+	if err := checkConfiguredAddr(addr); err != nil {
 		return nil, err
 	}
-	f.awaitAddress(addr)
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if m := f.masters[addr]; m != nil {
-		f.needTunnel(m)
+	t.awaitAddress(addr)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if m := t.masters[addr]; m != nil {
+		t.tunnelIfNeeded(m)
 		return m, nil
 	}
-	if m := f.extra[addr]; m != nil {
+	if m := t.unwatched[addr]; m != nil {
 		return m, nil
 	}
-	if f.ctx.Err() != nil {
+	if t.ctx.Err() != nil {
 		return nil, errClosed
 	}
-	if len(f.extra) >= maxMasters {
-		return nil, fmt.Errorf("too many master addresses: %d", len(f.extra))
+	if len(t.unwatched) >= maxMasters {
+		return nil, fmt.Errorf("too many master addresses: %d", len(t.unwatched))
 	}
-	m, err := newMaster(f, addr)
+	m, err := newMaster(t, addr)
 	if err != nil {
 		return nil, err
 	}
-	f.extra[addr] = m
+	t.unwatched[addr] = m
 	return m, nil
 }
 
 // setMasters makes the set of masters what was configured plus learned. The
 // addresses given by the user stay: the advertised ones may not be reachable
 // from here. Called with mu held.
-func (f *Tracker) setMasters(learned []string) {
-	want := slices.Concat(f.cfg.Masters, learned)
-	for addr, m := range f.masters {
+func (t *Tracker) setMasters(learned []string) {
+	want := slices.Concat(t.cfg.Masters, learned)
+	for addr, m := range t.masters {
 		if !slices.Contains(want, addr) {
-			delete(f.masters, addr)
-			f.order = without(f.order, m)
+			delete(t.masters, addr)
+			t.rotation = withoutMaster(t.rotation, m)
 			m.close()
 		}
 	}
 	for _, addr := range want {
-		if f.masters[addr] != nil || len(f.masters) >= maxMasters || (checkAddr(addr) != nil && !slices.Contains(f.cfg.Masters, addr)) {
+		if t.masters[addr] != nil || len(t.masters) >= maxMasters || (checkAddr(addr) != nil && !slices.Contains(t.cfg.Masters, addr)) {
 			continue
 		}
-		if _, err := f.addMaster(addr); err != nil {
-			f.log.Warn("master address not usable", "addr", addr, "err", err)
+		if _, err := t.addMaster(addr); err != nil {
+			t.log.Warn("master address not usable", "addr", addr, "err", err)
 		}
 	}
 }
 
 // addMaster connects to addr and watches it. Called with mu held.
-func (f *Tracker) addMaster(addr string) (*master, error) {
-	if f.ctx.Err() != nil {
+func (t *Tracker) addMaster(addr string) (*master, error) {
+	if t.ctx.Err() != nil {
 		return nil, errClosed
 	}
-	m, err := newMaster(f, addr)
+	m, err := newMaster(t, addr)
 	if err != nil {
 		return nil, err
 	}
-	f.masters[addr] = m
-	f.order = append(slices.Clip(f.order), m)
-	f.wg.Go(m.watch)
+	t.masters[addr] = m
+	t.rotation = append(slices.Clip(t.rotation), m)
+	t.wg.Go(m.watch)
 	return m, nil
 }
 
-func without(ms []*master, m *master) []*master {
+func withoutMaster(ms []*master, m *master) []*master {
 	return slices.DeleteFunc(slices.Clone(ms), func(o *master) bool { return o == m })
 }
 
-// checkConfigured is checkAddr for an address from the user, which may be a URL.
-func checkConfigured(addr string) error {
+// checkConfiguredAddr is checkAddr for an address from the user, which may be a URL.
+func checkConfiguredAddr(addr string) error {
 	if !tunnel.IsURL(addr) {
 		return checkAddr(addr)
 	}

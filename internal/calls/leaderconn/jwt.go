@@ -12,66 +12,66 @@ import (
 )
 
 const (
-	// renewalLimit is how long a call waits for a valid JWT. The masters fetch a new signing key within a minute.
-	renewalLimit = 70 * time.Second
-	// servedAfter is longer than a rejection takes: such a try was a stream whose JWT was valid until now.
-	servedAfter = 5 * time.Second
+	// jwtRenewalTimeout is how long a call waits for a valid JWT. The masters fetch a new signing key within a minute.
+	jwtRenewalTimeout = 70 * time.Second
+	// maxRejectionLatency is longer than a rejection takes: such a try was a stream whose JWT was valid until now.
+	maxRejectionLatency = 5 * time.Second
 )
 
-// bearer adds the party's current JWT to each call, so a rotation needs no new connection.
-type bearer struct{ party *trust.Credentials }
+// bearerCredentials adds the party's current JWT to each call, so a rotation needs no new connection.
+type bearerCredentials struct{ creds *trust.Credentials }
 
 // GetRequestMetadata implements credentials.PerRPCCredentials.
-func (b bearer) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
-	if jwt := b.party.JWT(); jwt != "" {
+func (b bearerCredentials) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	if jwt := b.creds.JWT(); jwt != "" {
 		return map[string]string{"authorization": "Bearer " + jwt}, nil
 	}
 	return nil, nil
 }
 
 // RequireTransportSecurity implements credentials.PerRPCCredentials.
-func (bearer) RequireTransportSecurity() bool { return true }
+func (bearerCredentials) RequireTransportSecurity() bool { return true }
 
-// awaitsJWT reports whether a try that was rejected for the JWT sent is worth a retry: the token file has
+// shouldRetryJWT reports whether a try that was rejected for the JWT sent is worth a retry: the token file has
 // another one, or may get one.
-func (t *tries) awaitsJWT(sent string, began time.Time, err error) bool {
+func (r *retryState) shouldRetryJWT(sent string, start time.Time, err error) bool {
 	if sent == "" || status.Code(err) != codes.Unauthenticated {
 		return false
 	}
-	party := t.f.cfg.Credentials
-	renewable := party.RereadJWT()
-	if party.JWT() != sent {
-		t.expired = time.Time{}
+	creds := r.tracker.cfg.Credentials
+	renewable := creds.RereadJWT()
+	if creds.JWT() != sent {
+		r.jwtExpiredAt = time.Time{}
 		return true
 	}
 	if Reason(err) != reason.TokenExpired {
 		return false
 	}
-	if t.expired.IsZero() || time.Since(began) > servedAfter {
-		t.expired = time.Now()
+	if r.jwtExpiredAt.IsZero() || time.Since(start) > maxRejectionLatency {
+		r.jwtExpiredAt = time.Now()
 	}
-	t.f.warnExpired(err)
-	return t.f.cfg.AwaitJWT || renewable && time.Since(t.expired) < renewalLimit
+	r.tracker.warnJWTExpired(err)
+	return r.tracker.cfg.AwaitJWT || renewable && time.Since(r.jwtExpiredAt) < jwtRenewalTimeout
 }
 
-// stillExpired returns the error of a call that ends while its JWT is rejected, and otherwise nil.
-func (t *tries) stillExpired() error {
-	cancelled := t.ctx.Err() == context.Canceled && context.Cause(t.ctx) != context.DeadlineExceeded
+// jwtExpiredError returns the error of a call that ends while its JWT is rejected, and otherwise nil.
+func (r *retryState) jwtExpiredError() error {
+	cancelled := r.ctx.Err() == context.Canceled && context.Cause(r.ctx) != context.DeadlineExceeded
 	switch {
-	case t.expired.IsZero() || Reason(t.last) != reason.TokenExpired || cancelled:
+	case r.jwtExpiredAt.IsZero() || Reason(r.lastErr) != reason.TokenExpired || cancelled:
 		return nil
-	case t.unknown:
-		return &GaveUpError{Cause: WrapAuthError(t.last), Maybe: true}
+	case r.outcomeUnknown:
+		return &GaveUpError{Cause: WrapAuthError(r.lastErr), Maybe: true}
 	}
-	return t.last
+	return r.lastErr
 }
 
-// warnExpired logs at most once a minute.
-func (f *Tracker) warnExpired(err error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if time.Since(f.warnedOfJWT) >= time.Minute {
-		f.warnedOfJWT = time.Now()
-		f.log.Warn("the masters reject the JWT, and there is no newer one", "err", WrapAuthError(err))
+// warnJWTExpired logs at most once a minute.
+func (t *Tracker) warnJWTExpired(err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if time.Since(t.lastJWTWarning) >= time.Minute {
+		t.lastJWTWarning = time.Now()
+		t.log.Warn("the masters reject the JWT, and there is no newer one", "err", WrapAuthError(err))
 	}
 }

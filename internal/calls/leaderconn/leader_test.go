@@ -38,29 +38,29 @@ func TestKnownLeader(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			f := start(t, a, b, c)
+			tracker := startTracker(t, a, b, c)
 			for _, n := range tt.news {
-				f.Learn(&taskraftv1.LeaderInfo{Grpc: n.leader, Term: n.term, ClusterId: n.cluster}, n.from)
+				tracker.Learn(&taskraftv1.LeaderInfo{Grpc: n.leader, Term: n.term, ClusterId: n.cluster}, n.from)
 			}
-			got := f.Leader()
+			got := tracker.Leader()
 			if got.GetGrpc() != tt.leader || got.GetTerm() != tt.term {
 				t.Fatalf("believes in %q in term %d, want %q in term %d", got.GetGrpc(), got.GetTerm(), tt.leader, tt.term)
 			}
-			if to := f.leader(); checkAddr(tt.leader) == nil && to.addr != tt.leader {
+			if to := tracker.leaderTarget(); checkAddr(tt.leader) == nil && to.addr != tt.leader {
 				t.Fatalf("calls go to %s, want %s", to.addr, tt.leader)
 			}
 		})
 	}
 }
 
-func TestMastersAreReplacedButTheGivenStay(t *testing.T) {
-	f := start(t, "127.0.0.1:1")
+func TestLearnedMastersAreReplacedAndConfiguredOnesStay(t *testing.T) {
+	tracker := startTracker(t, "127.0.0.1:1")
 	learn := func(term uint64, masters ...string) {
-		f.Learn(&taskraftv1.LeaderInfo{Term: term, ClusterId: "x", Masters: masters}, "127.0.0.1:1")
+		tracker.Learn(&taskraftv1.LeaderInfo{Term: term, ClusterId: "x", Masters: masters}, "127.0.0.1:1")
 	}
 	learn(1, "127.0.0.1:2", "127.0.0.1:3", "bad")
 	learn(2, "127.0.0.1:3", "127.0.0.1:4")
-	got := f.Masters()
+	got := tracker.Masters()
 	want := []string{"127.0.0.1:1", "127.0.0.1:3", "127.0.0.1:4"}
 	if len(got) != len(want) {
 		t.Fatalf("masters %q, want %q", got, want)
@@ -75,23 +75,23 @@ func TestMastersAreReplacedButTheGivenStay(t *testing.T) {
 		many = append(many, "127.0.0.1:"+string(rune('1'+i%9))+string(rune('0'+i/9)))
 	}
 	learn(3, many...)
-	if n := len(f.Masters()); n > maxMasters {
+	if n := len(tracker.Masters()); n > maxMasters {
 		t.Fatalf("%d masters, want at most %d", n, maxMasters)
 	}
 }
 
 // The connection to the leader survives a list of masters without it.
-func TestTheLeaderIsKept(t *testing.T) {
+func TestLeaderConnectionSurvivesIncompleteList(t *testing.T) {
 	const given, leader, other = "127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"
-	f := start(t, given)
+	tracker := startTracker(t, given)
 	learn := func(term uint64, leader string, masters ...string) {
-		f.Learn(&taskraftv1.LeaderInfo{Grpc: leader, Term: term, ClusterId: "x", Masters: masters}, given)
+		tracker.Learn(&taskraftv1.LeaderInfo{Grpc: leader, Term: term, ClusterId: "x", Masters: masters}, given)
 	}
 	learn(1, leader, given, leader, other)
 	leading := func() *master {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		return f.current.master
+		tracker.mu.Lock()
+		defer tracker.mu.Unlock()
+		return tracker.current.master
 	}
 	to := leading()
 	learn(1, leader, given, other)
@@ -104,18 +104,18 @@ func TestTheLeaderIsKept(t *testing.T) {
 	}
 	learn(2, other, given)
 	learn(2, other, given, other)
-	if got, want := f.Masters(), []string{given, other}; !slices.Equal(got, want) {
+	if got, want := tracker.Masters(), []string{given, other}; !slices.Equal(got, want) {
 		t.Fatalf("masters %q, want %q: the old leader is in no list", got, want)
 	}
 	learn(3, "nowhere", given)
 	learn(3, "nowhere", given)
-	if now := f.leader(); now.addr != given || now.master.ctx.Err() != nil {
+	if now := tracker.leaderTarget(); now.addr != given || now.master.ctx.Err() != nil {
 		t.Fatalf("calls go to %s, closed: %v; want the one master there is", now.addr, now.master.ctx.Err())
 	}
 }
 
 func TestPositionNeverGoesBack(t *testing.T) {
-	f := start(t, "127.0.0.1:1")
+	tracker := startTracker(t, "127.0.0.1:1")
 	for _, step := range []struct{ see, want Position }{
 		{Position{"x", 2, 10}, Position{"x", 2, 10}},
 		{Position{"x", 2, 9}, Position{"x", 2, 10}},
@@ -124,8 +124,8 @@ func TestPositionNeverGoesBack(t *testing.T) {
 		{Position{}, Position{"x", 3, 5}},
 		{Position{"y", 1, 1}, Position{"y", 1, 1}},
 	} {
-		f.Observe(step.see)
-		if got := f.Position(); got != step.want {
+		tracker.Observe(step.see)
+		if got := tracker.Position(); got != step.want {
 			t.Fatalf("after %+v: %+v, want %+v", step.see, got, step.want)
 		}
 	}

@@ -28,18 +28,18 @@ func echo(_ context.Context, m *leaderconntest.Master, req proto.Message) (proto
 	return &taskraftv1.GetTaskResponse{Task: &taskraftv1.Task{Id: req.(*taskraftv1.GetTaskRequest).GetId(), Reason: m.Name}}, nil
 }
 
-func start(t *testing.T, masters ...string) *Tracker {
+func startTracker(t *testing.T, masters ...string) *Tracker {
 	t.Helper()
-	f, err := New(Config{Masters: masters})
+	tracker, err := New(Config{Masters: masters})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(f.Close)
-	return f
+	t.Cleanup(tracker.Close)
+	return tracker
 }
 
-// ask returns the name of the master that answered.
-func ask(ctx context.Context, do func(context.Context, Call) error) (name string, err error) {
+// callGetTask returns the name of the master that answered.
+func callGetTask(ctx context.Context, do func(context.Context, Call) error) (name string, err error) {
 	err = do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		resp, err := taskraftv1.NewTaskServiceClient(conn).GetTask(ctx, &taskraftv1.GetTaskRequest{Id: 1})
 		name = resp.GetTask().GetReason()
@@ -48,9 +48,9 @@ func ask(ctx context.Context, do func(context.Context, Call) error) (name string
 	return name, err
 }
 
-func wantAnswerOf(t *testing.T, f *Tracker, want string) {
+func wantServedBy(t *testing.T, tracker *Tracker, want string) {
 	t.Helper()
-	if got, err := ask(t.Context(), f.Do); err != nil || got != want {
+	if got, err := callGetTask(t.Context(), tracker.Do); err != nil || got != want {
 		t.Fatalf("answered by %q, %v; want %q", got, err, want)
 	}
 }
@@ -75,16 +75,16 @@ func TestOneFollowersAddressIsEnough(t *testing.T) {
 	c := leaderconntest.New(t, 3)
 	c.Call = echo
 	c.Lead(c.Masters[2])
-	f := start(t, c.Addrs()[0])
-	wantAnswerOf(t, f, "n3")
-	eventually(t, "all masters are known", func() bool { return len(f.Masters()) == 3 })
+	tracker := startTracker(t, c.Addrs()[0])
+	wantServedBy(t, tracker, "n3")
+	eventually(t, "all masters are known", func() bool { return len(tracker.Masters()) == 3 })
 
 	// The only address it was given dies, and then the leader.
 	c.Masters[0].Kill()
-	wantAnswerOf(t, f, "n3")
+	wantServedBy(t, tracker, "n3")
 	c.Masters[2].Kill()
 	c.Lead(c.Masters[1])
-	wantAnswerOf(t, f, "n2")
+	wantServedBy(t, tracker, "n2")
 }
 
 func TestDNSName(t *testing.T) {
@@ -92,18 +92,18 @@ func TestDNSName(t *testing.T) {
 	c.Call = echo
 	c.Lead(c.Masters[0])
 	addr := c.Addrs()[0]
-	f := start(t, "localhost"+addr[len("127.0.0.1"):])
-	wantAnswerOf(t, f, "n1")
+	tracker := startTracker(t, "localhost"+addr[len("127.0.0.1"):])
+	wantServedBy(t, tracker, "n1")
 }
 
-func TestRedirectsAloneLeadToTheLeader(t *testing.T) {
+func TestLeaderIsFoundByRedirectsOnly(t *testing.T) {
 	c := leaderconntest.New(t, 3)
 	c.Call = echo
 	c.Silent.Store(true)
-	f := start(t, c.Addrs()[0])
+	tracker := startTracker(t, c.Addrs()[0])
 	for _, i := range []int{2, 0, 1, 2} {
 		c.Lead(c.Masters[i])
-		wantAnswerOf(t, f, c.Masters[i].Name)
+		wantServedBy(t, tracker, c.Masters[i].Name)
 	}
 }
 
@@ -111,38 +111,38 @@ func TestRedirectsAloneLeadToTheLeader(t *testing.T) {
 func TestWaitsForALeader(t *testing.T) {
 	c := leaderconntest.New(t, 3)
 	c.Call = echo
-	f := start(t, c.Addrs()...)
+	tracker := startTracker(t, c.Addrs()...)
 	got := make(chan string, 1)
 	go func() {
-		name, _ := ask(t.Context(), f.Do)
+		name, _ := callGetTask(t.Context(), tracker.Do)
 		got <- name
 	}()
-	eventually(t, "somebody was heard", func() bool { return f.Leader().GetTerm() == 1 })
+	eventually(t, "somebody was heard", func() bool { return tracker.Leader().GetTerm() == 1 })
 	c.Lead(c.Masters[1])
 	if name := <-got; name != "n2" {
 		t.Fatalf("answered by %q, want n2", name)
 	}
 }
 
-func TestARestoredClusterStartsOver(t *testing.T) {
+func TestRestoredClusterResetsLeaderAndPosition(t *testing.T) {
 	c := leaderconntest.New(t, 2)
 	c.Call = echo
 	for range 5 {
 		c.Lead(c.Masters[0])
 	}
-	f := start(t, c.Addrs()...)
-	wantAnswerOf(t, f, "n1")
-	f.Observe(Position{Cluster: "c1", Term: 6, Index: 100})
+	tracker := startTracker(t, c.Addrs()...)
+	wantServedBy(t, tracker, "n1")
+	tracker.Observe(Position{Cluster: "c1", Term: 6, Index: 100})
 	c.Restore("c2", c.Masters[1])
-	eventually(t, "the other cluster is followed", func() bool { l := f.Leader(); return l.GetClusterId() == "c2" && l.GetTerm() == 1 })
-	wantAnswerOf(t, f, "n2")
-	f.Observe(Position{Cluster: "c2", Term: 1, Index: 3})
-	if got := f.Position(); got.Cluster != "c2" || got.Index != 3 {
+	eventually(t, "the other cluster is followed", func() bool { l := tracker.Leader(); return l.GetClusterId() == "c2" && l.GetTerm() == 1 })
+	wantServedBy(t, tracker, "n2")
+	tracker.Observe(Position{Cluster: "c2", Term: 1, Index: 3})
+	if got := tracker.Position(); got.Cluster != "c2" || got.Index != 3 {
 		t.Fatalf("position %+v, want the new cluster's", got)
 	}
 }
 
-func TestRedirectLoopPauses(t *testing.T) {
+func TestRedirectLoopBacksOff(t *testing.T) {
 	c := leaderconntest.New(t, 2)
 	c.Silent.Store(true)
 	var calls, term atomic.Uint64
@@ -157,18 +157,18 @@ func TestRedirectLoopPauses(t *testing.T) {
 			reason.MetaLeaderGRPC: other.Addr, reason.MetaTerm: "1" + string(rune('0'+term.Add(1)%10)),
 		})
 	}
-	f := start(t, c.Addrs()...)
+	tracker := startTracker(t, c.Addrs()...)
 	// On a busy machine the deadline can fall into a call instead of a pause: then try a longer one.
 	const brief = 300 * time.Millisecond
 	for limit := brief; ; limit *= 2 {
 		calls.Store(0)
 		ctx, cancel := context.WithTimeout(t.Context(), limit)
-		_, err := ask(ctx, f.Do)
+		_, err := callGetTask(ctx, tracker.Do)
 		cancel()
 		gave, ok := errors.AsType[*GaveUpError](err)
 		// Back-off doubles: in 300 ms there are some twenty pauses at the very most.
 		switch n := calls.Load(); {
-		case n > uint64(limit/brief)*40*(maxHops+1):
+		case n > uint64(limit/brief)*40*(maxRedirects+1):
 			t.Fatalf("called %d times in %v", n, limit)
 		case ok && gave.NoLeader && !gave.Maybe && n >= 2:
 			return
@@ -178,20 +178,20 @@ func TestRedirectLoopPauses(t *testing.T) {
 	}
 }
 
-func TestClosedFollower(t *testing.T) {
+func TestClosedTracker(t *testing.T) {
 	c := leaderconntest.New(t, 1)
-	f := start(t, c.Addrs()...)
-	f.Close()
-	if _, err := ask(t.Context(), f.Do); !errors.Is(err, errClosed) {
+	tracker := startTracker(t, c.Addrs()...)
+	tracker.Close()
+	if _, err := callGetTask(t.Context(), tracker.Do); !errors.Is(err, errClosed) {
 		t.Fatalf("got %v", err)
 	}
-	if _, err := f.Conn("127.0.0.1:1"); !errors.Is(err, errClosed) {
+	if _, err := tracker.Conn("127.0.0.1:1"); !errors.Is(err, errClosed) {
 		t.Fatalf("got %v", err)
 	}
 }
 
 // Asking a master of another cluster changes nothing for the calls of this one.
-func TestAForeignMasterIsNotFollowed(t *testing.T) {
+func TestMasterOfAnotherClusterIsNotFollowed(t *testing.T) {
 	home, abroad := leaderconntest.New(t, 1), leaderconntest.New(t, 1)
 	for _, c := range []*leaderconntest.Cluster{home, abroad} {
 		c.Call = echo
@@ -199,12 +199,12 @@ func TestAForeignMasterIsNotFollowed(t *testing.T) {
 	}
 	home.Lead(home.Masters[0])
 	abroad.Restore("abroad", abroad.Masters[0])
-	f := start(t, home.Addrs()...)
-	wantAnswerOf(t, f, home.Masters[0].Name)
+	tracker := startTracker(t, home.Addrs()...)
+	wantServedBy(t, tracker, home.Masters[0].Name)
 	foreign := abroad.Addrs()[0]
 	for range 2 {
-		name, err := ask(t.Context(), func(ctx context.Context, call Call) error {
-			conn, err := f.Conn(foreign)
+		name, err := callGetTask(t.Context(), func(ctx context.Context, call Call) error {
+			conn, err := tracker.Conn(foreign)
 			if err != nil {
 				return err
 			}
@@ -214,18 +214,18 @@ func TestAForeignMasterIsNotFollowed(t *testing.T) {
 			t.Fatalf("answered by %q, %v; want %q", name, err, abroad.Masters[0].Name)
 		}
 	}
-	if slices.Contains(f.Masters(), foreign) {
-		t.Fatalf("masters %q, want none of the other cluster's", f.Masters())
+	if slices.Contains(tracker.Masters(), foreign) {
+		t.Fatalf("masters %q, want none of the other cluster's", tracker.Masters())
 	}
 	home.Lead(home.Masters[0])
-	eventually(t, "the next term is known", func() bool { return f.Leader().GetTerm() == home.Info().GetTerm() })
-	wantAnswerOf(t, f, home.Masters[0].Name)
+	eventually(t, "the next term is known", func() bool { return tracker.Leader().GetTerm() == home.Info().GetTerm() })
+	wantServedBy(t, tracker, home.Masters[0].Name)
 }
 
-func TestAddresses(t *testing.T) {
+func TestInvalidAddressesAreRejected(t *testing.T) {
 	for _, addr := range []string{"", "foo", ":7400", "foo:", "foo:0", "foo:99999", "foo:-1", "[::1", "1.2.3.4"} {
-		if f, err := New(Config{Masters: []string{addr}}); err == nil {
-			f.Close()
+		if tracker, err := New(Config{Masters: []string{addr}}); err == nil {
+			tracker.Close()
 			t.Errorf("%q was accepted", addr)
 		}
 	}
@@ -244,12 +244,12 @@ func TestWaitsForLeaderChange(t *testing.T) {
 		news        time.Duration // 0: none
 		least, most time.Duration
 	}{
-		{"news", errorClass{noLeader: true}, 0, noLeaderPause / 2, noLeaderPause / 2, noLeaderPause / 2},
-		{"no news", errorClass{noLeader: true}, 0, 0, noLeaderPause, noLeaderPause + minPause},
-		{"nowhere to be redirected to", errorClass{noLeader: true, redirect: redirect}, 0, 0, 0, minPause},
-		{"too many hops", errorClass{noLeader: true}, maxHops, time.Nanosecond, 0, minPause},
-		{"a leader that failed", errorClass{}, 0, 0, 0, minPause},
-		{"an overloaded leader", errorClass{after: time.Second}, 0, time.Nanosecond, time.Second, time.Second + minPause},
+		{"news", errorClass{noLeader: true}, 0, noLeaderDelay / 2, noLeaderDelay / 2, noLeaderDelay / 2},
+		{"no news", errorClass{noLeader: true}, 0, 0, noLeaderDelay, noLeaderDelay + minBackoff},
+		{"nowhere to be redirected to", errorClass{noLeader: true, redirect: redirect}, 0, 0, 0, minBackoff},
+		{"too many hops", errorClass{noLeader: true}, maxRedirects, time.Nanosecond, 0, minBackoff},
+		{"a leader that failed", errorClass{}, 0, 0, 0, minBackoff},
+		{"an overloaded leader", errorClass{retryAfter: time.Second}, 0, time.Nanosecond, time.Second, time.Second + minBackoff},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -257,12 +257,12 @@ func TestWaitsForLeaderChange(t *testing.T) {
 				if tt.news > 0 {
 					time.AfterFunc(tt.news, func() { close(over) })
 				}
-				tr := tries{ctx: t.Context(), errorClass: tt.class, hops: tt.hops}
-				began := time.Now()
-				if err := tr.pause(target{over: over}); err != nil {
+				tr := retryState{ctx: t.Context(), errorClass: tt.class, redirects: tt.hops}
+				start := time.Now()
+				if err := tr.waitBeforeRetry(target{leaderChanged: over}); err != nil {
 					t.Fatal(err)
 				}
-				if d := time.Since(began); d < tt.least || d > tt.most {
+				if d := time.Since(start); d < tt.least || d > tt.most {
 					t.Errorf("paused for %v, want %v to %v", d, tt.least, tt.most)
 				}
 				synctest.Wait()
@@ -273,22 +273,22 @@ func TestWaitsForLeaderChange(t *testing.T) {
 
 // A worker's streams that end one soon after another, each with its leader, are no
 // redirects in a row: however many, the news of the next leader is followed at once.
-func TestFailoversAreNoHops(t *testing.T) {
+func TestFailoversDoNotCountAsRedirects(t *testing.T) {
 	broken := status.Error(codes.Unavailable, "connection lost")
 	for _, tt := range []struct {
 		name         string
 		served, news time.Duration
 		blind        bool
 	}{
-		{"streams", maxPause / 2, minPause / 2, false},
-		{"elections", 0, noLeaderPause / 2, false},
+		{"streams", maxBackoff / 2, minBackoff / 2, false},
+		{"elections", 0, noLeaderDelay / 2, false},
 		{"redirects", 0, 0, true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				tr := tries{f: &Tracker{ctx: t.Context()}, ctx: t.Context()}
-				for range 3 * maxHops {
-					done, err := tr.one(target{master: &master{}, bound: t.Context()}, func(context.Context, grpc.ClientConnInterface) error {
+				tr := retryState{tracker: &Tracker{ctx: t.Context()}, ctx: t.Context()}
+				for range 3 * maxRedirects {
+					done, err := tr.tryOnce(target{master: &master{}, callScope: t.Context()}, func(context.Context, grpc.ClientConnInterface) error {
 						<-time.After(tt.served)
 						return broken
 					})
@@ -298,13 +298,13 @@ func TestFailoversAreNoHops(t *testing.T) {
 					over := make(chan struct{})
 					time.AfterFunc(tt.news, func() { close(over) })
 					synctest.Wait()
-					began := time.Now()
-					if err := tr.pause(target{over: over}); err != nil {
+					start := time.Now()
+					if err := tr.waitBeforeRetry(target{leaderChanged: over}); err != nil {
 						t.Fatal(err)
 					}
-					if blind := time.Since(began) > tt.news; blind {
+					if blind := time.Since(start) > tt.news; blind {
 						if !tt.blind {
-							t.Errorf("paused for %v, with news after %v", time.Since(began), tt.news)
+							t.Errorf("paused for %v, with news after %v", time.Since(start), tt.news)
 						}
 						return
 					}
@@ -319,16 +319,16 @@ func TestFailoversAreNoHops(t *testing.T) {
 
 // A master that comes back and leads is not kept waiting by the back-off of the
 // time when it was down.
-func TestANewLeaderIsDialledAtOnce(t *testing.T) {
+func TestNewLeaderIsDialledImmediately(t *testing.T) {
 	c := leaderconntest.New(t, 2)
 	c.Call = echo
 	c.Lead(c.Masters[0])
-	f := start(t, c.Addrs()...)
-	wantAnswerOf(t, f, "n1")
+	tracker := startTracker(t, c.Addrs()...)
+	wantServedBy(t, tracker, "n1")
 	conn := func() *grpc.ClientConn {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		return f.masters[c.Masters[1].Addr].conn.Load()
+		tracker.mu.Lock()
+		defer tracker.mu.Unlock()
+		return tracker.masters[c.Masters[1].Addr].conn.Load()
 	}
 	c.Masters[1].Kill()
 	eventually(t, "the connection is given up for a while", func() bool { return conn().GetState() == connectivity.TransientFailure })
@@ -336,7 +336,7 @@ func TestANewLeaderIsDialledAtOnce(t *testing.T) {
 	c.Lead(c.Masters[1])
 	eventually(t, "there is a new connection", func() bool { return conn() != old })
 	c.Masters[1].Start()
-	wantAnswerOf(t, f, "n2")
+	wantServedBy(t, tracker, "n2")
 	if old.GetState() != connectivity.Shutdown {
 		t.Fatal("the old connection is still open")
 	}

@@ -12,108 +12,108 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// introductionTime is how long after learning the leader's address calls wait for its first answer.
-const introductionTime = 500 * time.Millisecond
+// firstWatchTimeout is how long after learning the leader's address calls wait for its first answer.
+const firstWatchTimeout = 500 * time.Millisecond
 
-// usable reports whether calls may go to m. Behind a proxy or a port-forward, a learned address can be
+// isUsable reports whether calls may go to m. Behind a proxy or a port-forward, a learned address can be
 // unreachable or lead to another cluster, so its watch stream must have reported the known cluster.
 // Called with mu held.
-func (f *Tracker) usable(m *master) bool {
-	return m.cluster == f.known.cluster || f.configured(m)
+func (t *Tracker) isUsable(m *master) bool {
+	return m.cluster == t.known.cluster || t.isConfigured(m)
 }
 
-func (f *Tracker) configured(m *master) bool { return slices.Contains(f.cfg.Masters, m.addr) }
+func (t *Tracker) isConfigured(m *master) bool { return slices.Contains(t.cfg.Masters, m.addr) }
 
-// watched takes in a message of m's watch stream, unless that comes from a foreign cluster.
-func (f *Tracker) watched(m *master, info *taskraftv1.LeaderInfo) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	m.introduced()
-	wasUsable := f.usable(m)
+// handleWatchMessage takes in a message of m's watch stream, unless that comes from a foreign cluster.
+func (t *Tracker) handleWatchMessage(m *master, info *taskraftv1.LeaderInfo) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	m.finishFirstWatch()
+	wasUsable := t.isUsable(m)
 	m.cluster = info.GetClusterId()
-	if !f.usable(m) && f.known.cluster != "" && !f.restoredAt(m) {
+	if !t.isUsable(m) && t.known.cluster != "" && !t.isRestoredCluster(m) {
 		m.up = false
-		m.why = "is not a member of this cluster"
+		m.downReason = "is not a member of this cluster"
 		return
 	}
 	m.up = true
 	m.wasMember = true
-	m.answeredDirectly = m.answeredDirectly || m.entryAddr() == ""
-	f.learn(info, m.addr)
-	if !wasUsable && f.current.master == m {
-		f.beginLeadership(m) // wakes the calls that have been redirected to it
+	m.reachedDirectly = m.reachedDirectly || m.relayAddr() == ""
+	t.learnLocked(info, m.addr)
+	if !wasUsable && t.current.master == m {
+		t.beginLeadership(m) // wakes the calls that have been redirected to it
 	}
 }
 
-// restoredAt reports whether the other cluster at m has replaced the known one, as after a restore: it has
+// isRestoredCluster reports whether the other cluster at m has replaced the known one, as after a restore: it has
 // the cluster key and a member's address, and no other master answers. Called with mu held.
-func (f *Tracker) restoredAt(m *master) bool {
-	otherUp := slices.ContainsFunc(f.order, func(other *master) bool { return other != m && other.up && f.usable(other) })
-	return f.cfg.Credentials != nil && m.wasMember && m.cluster != "" && !otherUp
+func (t *Tracker) isRestoredCluster(m *master) bool {
+	otherUp := slices.ContainsFunc(t.rotation, func(other *master) bool { return other != m && other.up && t.isUsable(other) })
+	return t.cfg.Credentials != nil && m.wasMember && m.cluster != "" && !otherUp
 }
 
-// watchEnded forgets m's cluster, because another process may answer there next. A member that rejects
+// handleWatchError forgets m's cluster, because another process may answer there next. A member that rejects
 // the credentials stays usable, so that calls report the rejection or bring new credentials.
-func (f *Tracker) watchEnded(m *master, conn *grpc.ClientConn, err error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	m.introduced()
+func (t *Tracker) handleWatchError(m *master, conn *grpc.ClientConn, err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	m.finishFirstWatch()
 	m.cluster = ""
-	if entry := m.entryAddr(); entry != "" && conn == m.conn.Load() && status.Code(err) == codes.Unavailable {
-		if usual := f.usualEntry(m.addr); usual != entry {
-			m.reroute(usual)
+	if relay := m.relayAddr(); relay != "" && conn == m.conn.Load() && status.Code(err) == codes.Unavailable {
+		if defaultRelay := t.defaultRelay(m.addr); defaultRelay != relay {
+			m.reroute(defaultRelay)
 		}
 	}
 	if m.wasMember && status.Code(err) == codes.Unauthenticated {
-		m.cluster = f.known.cluster
+		m.cluster = t.known.cluster
 	}
 }
 
-// awaitIntroduction lets a leader that was just learned report its cluster. On a detour, a follower would
+// awaitLeaderConfirmation lets a leader that was just learned report its cluster. On a detour, a follower would
 // answer some calls from its own view.
-func (f *Tracker) awaitIntroduction(ctx context.Context) {
-	f.mu.Lock()
-	m := f.current.master
-	pending := m != nil && !f.usable(m)
-	f.mu.Unlock()
+func (t *Tracker) awaitLeaderConfirmation(ctx context.Context) {
+	t.mu.Lock()
+	m := t.current.master
+	pending := m != nil && !t.isUsable(m)
+	t.mu.Unlock()
 	if pending {
 		select {
-		case <-m.introducing.Done():
+		case <-m.firstWatch.Done():
 		case <-ctx.Done():
 		}
 	}
 }
 
 // awaitAddress gives the masters a moment to name an address, and the address or a relay a moment to answer.
-func (f *Tracker) awaitAddress(addr string) {
+func (t *Tracker) awaitAddress(addr string) {
 	for range 2 {
-		f.mu.Lock()
-		m := f.masters[addr]
-		pending := m != nil && !f.configured(m) && m.entryAddr() == ""
-		if m == nil && f.known.cluster == "" {
-			m, pending = f.order[0], true
+		t.mu.Lock()
+		m := t.masters[addr]
+		pending := m != nil && !t.isConfigured(m) && m.relayAddr() == ""
+		if m == nil && t.known.cluster == "" {
+			m, pending = t.rotation[0], true
 		}
-		f.mu.Unlock()
+		t.mu.Unlock()
 		if pending {
-			<-m.introducing.Done()
+			<-m.firstWatch.Done()
 		}
 	}
-	for _, relay := range f.possibleRelays(addr) {
-		<-relay.introducing.Done()
+	for _, relay := range t.possibleRelays(addr) {
+		<-relay.firstWatch.Done()
 	}
 }
 
 // possibleRelays returns the configured masters if addr has never answered, and none of them is known to be up. A call
 // can learn an address before the watch stream of the master that has named it reports that master as up.
-func (f *Tracker) possibleRelays(addr string) (relays []*master) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if m := f.masters[addr]; m == nil || f.usable(m) || m.answeredDirectly {
+func (t *Tracker) possibleRelays(addr string) (relays []*master) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if m := t.masters[addr]; m == nil || t.isUsable(m) || m.reachedDirectly {
 		return nil
 	}
-	for _, m := range f.order {
+	for _, m := range t.rotation {
 		switch {
-		case !f.configured(m):
+		case !t.isConfigured(m):
 		case m.up:
 			return nil
 		default:
@@ -123,22 +123,22 @@ func (f *Tracker) possibleRelays(addr string) (relays []*master) {
 	return relays
 }
 
-// redirected takes in the leader that a master has named instead of answering a call.
-func (f *Tracker) redirected(to *taskraftv1.LeaderInfo, from string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.learn(to, from)
-	f.needTunnel(f.current.master)
+// handleRedirect takes in the leader that a master has named instead of answering a call.
+func (t *Tracker) handleRedirect(to *taskraftv1.LeaderInfo, from string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.learnLocked(to, from)
+	t.tunnelIfNeeded(t.current.master)
 }
 
-// detour returns where calls go while the leader's own address is not usable: to a master that answers,
+// fallbackMaster returns where calls go while the leader's own address is not usable: to a master that answers,
 // or a proxy before the leader. Called with mu held.
-func (f *Tracker) detour() *master {
-	for range f.order {
-		m := f.rotate()
+func (t *Tracker) fallbackMaster() *master {
+	for range t.rotation {
+		m := t.rotate()
 		if m.up {
 			return m
 		}
 	}
-	return f.rotate()
+	return t.rotate()
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // Behind a port-forward, the address that the leader advertises leads elsewhere (conformance case 23).
-func TestAProxyStaysInUse(t *testing.T) {
+func TestProxyIsUsedIfAdvertisedAddressIsUnusable(t *testing.T) {
 	for name, spoil := range map[string]func(*leaderconntest.Master){
 		"closed":          (*leaderconntest.Master).Kill,
 		"silent":          (*leaderconntest.Master).Freeze,
@@ -23,17 +23,17 @@ func TestAProxyStaysInUse(t *testing.T) {
 			theirs.Restore("theirs", advertised)
 			spoil(advertised)
 
-			f := start(t, ours.Addrs()...)
-			f.Learn(&taskraftv1.LeaderInfo{Grpc: advertised.Addr, Term: 1, ClusterId: "ours", Masters: theirs.Addrs()}, ours.Addrs()[0])
-			wantAnswerOf(t, f, "n1")
+			tracker := startTracker(t, ours.Addrs()...)
+			tracker.Learn(&taskraftv1.LeaderInfo{Grpc: advertised.Addr, Term: 1, ClusterId: "ours", Masters: theirs.Addrs()}, ours.Addrs()[0])
+			wantServedBy(t, tracker, "n1")
 			eventually(t, "the address has been tried", func() bool {
-				f.mu.Lock()
-				defer f.mu.Unlock()
-				return name == "silent" || f.masters[advertised.Addr].why != ""
+				tracker.mu.Lock()
+				defer tracker.mu.Unlock()
+				return name == "silent" || tracker.masters[advertised.Addr].downReason != ""
 			})
 			for range 2 {
-				wantAnswerOf(t, f, "n1")
-				if _, err := ask(t.Context(), f.DoAny); err != nil {
+				wantServedBy(t, tracker, "n1")
+				if _, err := callGetTask(t.Context(), tracker.DoAny); err != nil {
 					t.Error(err)
 				}
 			}
@@ -42,25 +42,25 @@ func TestAProxyStaysInUse(t *testing.T) {
 }
 
 func TestARestoreAtLearnedAddressesIsFollowedWithTheKey(t *testing.T) {
-	c, all := withToken(t, 2)
+	c, all := startWithToken(t, 2)
 	c.Call = echo
 	c.Lead(c.Masters[1])
-	f, err := New(Config{Masters: c.Addrs()[:1], Credentials: all.cfg.Credentials})
+	tracker, err := New(Config{Masters: c.Addrs()[:1], Credentials: all.cfg.Credentials})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(f.Close)
-	wantAnswerOf(t, f, "n2")
+	t.Cleanup(tracker.Close)
+	wantServedBy(t, tracker, "n2")
 	eventually(t, "the learned member has reported its cluster", func() bool {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		return f.masters[c.Masters[1].Addr].wasMember
+		tracker.mu.Lock()
+		defer tracker.mu.Unlock()
+		return tracker.masters[c.Masters[1].Addr].wasMember
 	})
 	for _, m := range c.Masters {
 		m.Kill()
 	}
-	eventually(t, "the cluster is lost", func() bool { return f.Unreachable() != nil })
+	eventually(t, "the cluster is lost", func() bool { return tracker.Unreachable() != nil })
 	c.Restore("restored", c.Masters[1])
 	c.Masters[1].Start()
-	wantAnswerOf(t, f, "n2")
+	wantServedBy(t, tracker, "n2")
 }

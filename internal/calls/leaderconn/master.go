@@ -23,20 +23,20 @@ import (
 )
 
 const (
-	maxMessage = 16 << 20 // bytes, both ways
-	probeAfter = time.Second
+	maxMessageBytes = 16 << 20 // bytes, both ways
+	probeDelay      = time.Second
 
 	// A follower is probed sooner, and its probe has half the time: any other master can answer its
 	// calls. Leaving the leader gains nothing until the masters name another one.
-	probeFollowerAfter = 300 * time.Millisecond
-	// avoidFor is how long a hung follower is left out of the rotation.
-	avoidFor = 30 * time.Second
+	followerProbeDelay = 300 * time.Millisecond
+	// hungAvoidPeriod is how long a hung follower is left out of the rotation.
+	hungAvoidPeriod = 30 * time.Second
 
 	// A probe has minProbeTimeout. The timeout doubles up to maxProbeTimeout while a
-	// master answers late, and is back at the minimum after lateProbeMemory.
-	minProbeTimeout = time.Second
-	maxProbeTimeout = 16 * time.Second
-	lateProbeMemory = time.Minute
+	// master answers late, and is back at the minimum after probeTimeoutResetPeriod.
+	minProbeTimeout         = time.Second
+	maxProbeTimeout         = 16 * time.Second
+	probeTimeoutResetPeriod = time.Minute
 
 	// dialTimeout is for the TCP connection, which the other machine's kernel accepts;
 	// handshakeTimeout is for the HTTP/2 handshake with the master. A master that
@@ -47,46 +47,46 @@ const (
 	handshakeTimeout = 20 * time.Second
 
 	// Flow control windows for incoming data; fixed, as at the masters.
-	streamWindow = 1 << 20
-	connWindow   = 4 << 20
+	streamWindowBytes = 1 << 20
+	connWindowBytes   = 4 << 20
 )
 
 // master is one address: its connection, its watch stream, and when it last answered.
 // It is a grpc.ClientConnInterface that notes the answers.
 type master struct {
-	f    *Tracker
-	addr string
-	conn atomic.Pointer[grpc.ClientConn]
-	ctx  context.Context // ends when the address is dropped
-	stop context.CancelFunc
-	bulk bulkConn
+	tracker *Tracker
+	addr    string
+	conn    atomic.Pointer[grpc.ClientConn]
+	ctx     context.Context // ends when the address is dropped
+	stop    context.CancelFunc
+	bulk    bulkConn
 
-	entry            atomic.Pointer[string] // see entryAddr
-	answeredDirectly bool                   // as a member, without a tunnel; guarded by Tracker.mu
+	relay           atomic.Pointer[string] // see relayAddr
+	reachedDirectly bool                   // as a member, without a tunnel; guarded by Tracker.mu
 
-	contact                         // who answers there
-	accepted atomic.Int64           // when the last dial was accepted, ns since Tracker.began; 0: it was not
-	barred   atomic.Pointer[string] // why one side does not trust the other; nil: it does
+	reachability                        // who answers there
+	acceptedAt   atomic.Int64           // when the last dial was accepted, ns since Tracker.startTime; 0: it was not
+	trustFailure atomic.Pointer[string] // why one side does not trust the other; nil: it does
 
-	verification     atomic.Uint32 // selects among the party's verifications
-	failedHandshakes atomic.Uint32 // in a row
+	verificationIndex atomic.Uint32 // selects among the party's verifications
+	failedHandshakes  atomic.Uint32 // in a row
 
-	// cluster is the id that the open watch stream has reported: see Tracker.usable. Guarded by Tracker.mu.
+	// cluster is the id that the open watch stream has reported: see Tracker.isUsable. Guarded by Tracker.mu.
 	cluster   string
 	wasMember bool          // it has once reported the known cluster; guarded by Tracker.mu
 	rewatch   chan struct{} // ends the pause before the next watch stream
 
-	// introducing ends with the first outcome of the watch stream, or after introductionTime.
-	introducing context.Context
-	introduced  context.CancelFunc
+	// firstWatch ends with the first outcome of the watch stream, or after firstWatchTimeout.
+	firstWatch       context.Context
+	finishFirstWatch context.CancelFunc
 
-	waiting atomic.Int64 // unary calls without an answer
-	active  atomic.Int64 // when an answer last arrived, or a call began to wait: ns since Tracker.began
-	probing atomic.Bool
+	pendingCalls atomic.Int64 // unary calls without an answer
+	lastActivity atomic.Int64 // when an answer last arrived, or a call began to wait: ns since Tracker.startTime
+	probing      atomic.Bool
 
 	// Only the goroutine that is probing uses these.
-	probeTimeout time.Duration
-	late         time.Time // when a probe last timed out
+	probeTimeout     time.Duration
+	lastProbeTimeout time.Time // when a probe last timed out
 
 	// All calls to m are cancelled when it is taken for hung; those meant for the
 	// leader also when another master leads. Later calls have new scopes, which begin
@@ -96,25 +96,25 @@ type master struct {
 }
 
 type cancelScope struct {
-	ctx context.Context
-	end context.CancelCauseFunc
+	ctx    context.Context
+	cancel context.CancelCauseFunc
 }
 
 func newCancelScope(parent context.Context) (s cancelScope) {
-	s.ctx, s.end = context.WithCancelCause(parent)
+	s.ctx, s.cancel = context.WithCancelCause(parent)
 	return s
 }
 
-func newMaster(f *Tracker, addr string) (*master, error) {
-	m := &master{f: f, addr: addr, rewatch: make(chan struct{}, 1), contact: contact{first: make(chan struct{})}}
-	m.entry.Store(new(f.usualEntry(addr)))
+func newMaster(tracker *Tracker, addr string) (*master, error) {
+	m := &master{tracker: tracker, addr: addr, rewatch: make(chan struct{}, 1), reachability: reachability{firstTryDone: make(chan struct{})}}
+	m.relay.Store(new(tracker.defaultRelay(addr)))
 	conn, err := m.dial()
 	if err != nil {
 		return nil, err
 	}
 	m.conn.Store(conn)
-	m.ctx, m.stop = context.WithCancel(f.ctx)
-	m.introducing, m.introduced = context.WithTimeout(m.ctx, introductionTime)
+	m.ctx, m.stop = context.WithCancel(tracker.ctx)
+	m.firstWatch, m.finishFirstWatch = context.WithTimeout(m.ctx, firstWatchTimeout)
 	m.calls = newCancelScope(m.ctx)
 	m.leaderCalls = newCancelScope(m.calls.ctx)
 	return m, nil
@@ -122,49 +122,49 @@ func newMaster(f *Tracker, addr string) (*master, error) {
 
 func (m *master) dial() (*grpc.ClientConn, error) {
 	params := grpc.ConnectParams{
-		Backoff:           backoff.Config{BaseDelay: minPause, Multiplier: 1.6, Jitter: 0.2, MaxDelay: maxPause},
+		Backoff:           backoff.Config{BaseDelay: minBackoff, Multiplier: 1.6, Jitter: 0.2, MaxDelay: maxBackoff},
 		MinConnectTimeout: dialTimeout,
 	}
 	var opts []grpc.DialOption
-	entry := m.entryAddr()
-	if entry != "" {
+	relay := m.relayAddr()
+	if relay != "" {
 		params.MinConnectTimeout = handshakeTimeout
-	} else if len(m.f.cfg.Dial) == 0 && !proxied(m.addr) {
+	} else if len(m.tracker.cfg.Dial) == 0 && !usesProxy(m.addr) {
 		params.MinConnectTimeout = handshakeTimeout
 		opts = append(opts, grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
 			conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", addr)
 			if err != nil {
-				m.accepted.Store(0)
+				m.acceptedAt.Store(0)
 				return nil, err
 			}
-			m.accepted.Store(int64(time.Since(m.f.began)))
+			m.acceptedAt.Store(int64(time.Since(m.tracker.startTime)))
 			return conn, nil
 		}))
 	}
 	opts = append(opts,
-		grpc.WithTransportCredentials(m.credentials(entry != "")),
+		grpc.WithTransportCredentials(m.transportCredentials(relay != "")),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 3 * time.Second, PermitWithoutStream: true}),
 		grpc.WithConnectParams(params),
 		grpc.WithIdleTimeout(0),
-		grpc.WithStaticStreamWindowSize(streamWindow),
-		grpc.WithStaticConnWindowSize(connWindow),
+		grpc.WithStaticStreamWindowSize(streamWindowBytes),
+		grpc.WithStaticConnWindowSize(connWindowBytes),
 		grpc.WithDisableServiceConfig(),
-		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(grpccodec.Proto{}), grpc.MaxCallRecvMsgSize(maxMessage), grpc.MaxCallSendMsgSize(maxMessage)),
+		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(grpccodec.Proto{}), grpc.MaxCallRecvMsgSize(maxMessageBytes), grpc.MaxCallSendMsgSize(maxMessageBytes)),
 	)
-	if party := m.f.cfg.Credentials; party.MayHaveJWT() {
-		opts = append(opts, grpc.WithPerRPCCredentials(bearer{party}))
+	if creds := m.tracker.cfg.Credentials; creds.MayHaveJWT() {
+		opts = append(opts, grpc.WithPerRPCCredentials(bearerCredentials{creds}))
 	}
-	opts = append(opts, m.f.cfg.Dial...)
-	if entry == "" {
-		return grpc.NewClient(uri(m.addr), opts...)
+	opts = append(opts, m.tracker.cfg.Dial...)
+	if relay == "" {
+		return grpc.NewClient(dialTarget(m.addr), opts...)
 	}
-	dial := func(ctx context.Context, _ string) (net.Conn, error) { return m.f.openTunnel(ctx, entry, m.addr) }
+	dial := func(ctx context.Context, _ string) (net.Conn, error) { return m.tracker.openTunnel(ctx, relay, m.addr) }
 	return grpc.NewClient("passthrough:///tunnel", append(opts, grpc.WithContextDialer(dial))...)
 }
 
-// proxied reports whether gRPC goes through a proxy to an address, as the environment
+// usesProxy reports whether gRPC goes through a proxy to an address, as the environment
 // may configure it: with a dialer of our own it would not.
-func proxied(addr string) bool {
+func usesProxy(addr string) bool {
 	proxy, err := proxyFor(addr)
 	return err != nil || proxy != nil
 }
@@ -194,8 +194,8 @@ func (m *master) redial() {
 	old.Close()
 }
 
-// uri spares addresses that are literal IPs the resolver.
-func uri(addr string) string {
+// dialTarget spares addresses that are literal IPs the resolver.
+func dialTarget(addr string) string {
 	host, _, _ := net.SplitHostPort(addr)
 	if net.ParseIP(host) != nil {
 		return "passthrough:///" + addr
@@ -211,13 +211,13 @@ func (m *master) close() {
 
 // cancelCalls and cancelLeaderCalls are called with Tracker.mu held.
 func (m *master) cancelCalls() {
-	m.calls.end(errNewLeader)
+	m.calls.cancel(errNewLeader)
 	m.calls = newCancelScope(m.ctx)
 	m.leaderCalls = newCancelScope(m.calls.ctx)
 }
 
 func (m *master) cancelLeaderCalls() {
-	m.leaderCalls.end(errNewLeader)
+	m.leaderCalls.cancel(errNewLeader)
 	m.leaderCalls = newCancelScope(m.calls.ctx)
 }
 
@@ -231,49 +231,49 @@ func (m *master) watchNow() {
 
 // watch holds the WatchLeader stream until m is closed.
 func (m *master) watch() {
-	var p Backoff
+	var retryBackoff Backoff
 	for m.ctx.Err() == nil {
 		conn := m.conn.Load()
 		stream, err := taskraftv1.NewClusterServiceClient(conn).WatchLeader(m.ctx, &taskraftv1.WatchLeaderRequest{})
 		for first := true; err == nil; first = false {
 			var info *taskraftv1.LeaderInfo
 			if info, err = stream.Recv(); err == nil {
-				p.Reset()
+				retryBackoff.Reset()
 				if first {
-					m.f.reached(m)
+					m.tracker.markUp(m)
 				}
-				m.f.watched(m, info)
+				m.tracker.handleWatchMessage(m, info)
 			}
 		}
-		m.f.watchEnded(m, conn, err)
+		m.tracker.handleWatchError(m, conn, err)
 		if status.Code(err) == codes.Unauthenticated { // a push worker makes no other call that would find out
-			m.f.cfg.Credentials.CloseOutdated(time.Now())
+			m.tracker.cfg.Credentials.CloseOutdated(time.Now())
 		}
 		if Reason(err) == reason.TokenExpired { // the master is up
-			m.f.cfg.Credentials.RereadJWT()
-			m.f.reached(m)
+			m.tracker.cfg.Credentials.RereadJWT()
+			m.tracker.markUp(m)
 		} else {
-			m.f.missed(m, err)
+			m.tracker.markDown(m, err)
 		}
-		p.Wait(m.ctx, m.rewatch)
+		retryBackoff.Wait(m.ctx, m.rewatch)
 	}
 }
 
 // Invoke makes one unary call and notes whether it was sent and answered.
 func (m *master) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	m.begin()
-	defer m.waiting.Add(-1)
+	m.beginCall()
+	defer m.pendingCalls.Add(-1)
 	var p peer.Peer
 	err := m.conn.Load().Invoke(ctx, method, args, reply, append(opts, grpc.Peer(&p))...)
 	if err == nil {
-		m.touch()
+		m.recordActivity()
 		return nil
 	}
 	if p.Addr == nil {
 		return &unsentError{err}
 	}
 	if ctx.Err() == nil {
-		m.touch()
+		m.recordActivity()
 	}
 	return err
 }
@@ -285,65 +285,65 @@ func (m *master) NewStream(ctx context.Context, desc *grpc.StreamDesc, method st
 	if err != nil {
 		return nil, err
 	}
-	m.begin()
+	m.beginCall()
 	s, err := conn.NewStream(ctx, desc, method, opts...)
 	if err != nil {
-		m.waiting.Add(-1)
+		m.pendingCalls.Add(-1)
 		return nil, err
 	}
-	return &stream{ClientStream: s, m: m}, nil
+	return &trackedStream{ClientStream: s, m: m}, nil
 }
 
-type stream struct {
+type trackedStream struct {
 	grpc.ClientStream
 	m        *master
-	answered bool // only the receiver uses it
+	received bool // only the receiver uses it
 }
 
-func (s *stream) RecvMsg(msg any) error {
+func (s *trackedStream) RecvMsg(msg any) error {
 	err := s.ClientStream.RecvMsg(msg)
-	if !s.answered {
-		s.answered = true
-		s.m.waiting.Add(-1)
-		s.m.touch()
+	if !s.received {
+		s.received = true
+		s.m.pendingCalls.Add(-1)
+		s.m.recordActivity()
 	}
 	return err
 }
 
-func (m *master) begin() {
-	if m.waiting.Add(1) == 1 {
-		m.touch()
+func (m *master) beginCall() {
+	if m.pendingCalls.Add(1) == 1 {
+		m.recordActivity()
 	}
 }
 
-// touch notes that an answer arrived, or that the master owed none until now.
-func (m *master) touch() { m.active.Store(int64(time.Since(m.f.began))) }
+// recordActivity notes that an answer arrived, or that the master owed none until now.
+func (m *master) recordActivity() { m.lastActivity.Store(int64(time.Since(m.tracker.startTime))) }
 
-func (m *master) silent() time.Duration {
-	return time.Since(m.f.began) - time.Duration(m.active.Load())
+func (m *master) idleTime() time.Duration {
+	return time.Since(m.tracker.startTime) - time.Duration(m.lastActivity.Load())
 }
 
 // watchdog probes masters that have calls waiting and send nothing.
-func (f *Tracker) watchdog() {
-	tick := time.NewTicker(probeAfter / 4)
+func (t *Tracker) watchdog() {
+	tick := time.NewTicker(probeDelay / 4)
 	defer tick.Stop()
-	var o outage
+	var outages outageLogger
 	for {
 		select {
-		case <-f.ctx.Done():
+		case <-t.ctx.Done():
 			return
 		case <-tick.C:
-			o.watch(f)
-			f.mu.Lock()
-			masters, leader := f.order, f.current.master
-			f.mu.Unlock()
+			outages.update(t)
+			t.mu.Lock()
+			masters, leader := t.rotation, t.current.master
+			t.mu.Unlock()
 			for _, m := range masters {
-				after, follows := probeAfter, leader != nil && leader != m
-				if follows {
-					after = probeFollowerAfter
+				delay, isFollower := probeDelay, leader != nil && leader != m
+				if isFollower {
+					delay = followerProbeDelay
 				}
-				if m.waiting.Load() > 0 && m.silent() > after && m.probing.CompareAndSwap(false, true) {
-					f.wg.Go(func() { m.probe(follows) })
+				if m.pendingCalls.Load() > 0 && m.idleTime() > delay && m.probing.CompareAndSwap(false, true) {
+					t.wg.Go(func() { m.probe(isFollower) })
 				}
 			}
 		}
@@ -353,14 +353,14 @@ func (f *Tracker) watchdog() {
 // probe checks whether m answers at all. After a timeout the next probe has twice as
 // long: if thousands of clients leave a master because it is overloaded, and then return,
 // its load only grows.
-func (m *master) probe(follows bool) {
+func (m *master) probe(isFollower bool) {
 	defer m.probing.Store(false)
-	began := time.Now()
-	if began.Sub(m.late) > lateProbeMemory {
+	start := time.Now()
+	if start.Sub(m.lastProbeTimeout) > probeTimeoutResetPeriod {
 		m.probeTimeout = minProbeTimeout
 	}
 	timeout := m.probeTimeout
-	if follows {
+	if isFollower {
 		timeout /= 2
 	}
 	ctx, cancel := context.WithTimeout(m.ctx, timeout)
@@ -368,13 +368,13 @@ func (m *master) probe(follows bool) {
 	var p peer.Peer
 	_, err := healthpb.NewHealthClient(m.conn.Load()).Check(ctx, &healthpb.HealthCheckRequest{}, grpc.Peer(&p))
 	if err == nil || ctx.Err() == nil {
-		m.probeTimeout = min(max(minProbeTimeout, 2*time.Since(began)), m.probeTimeout)
-		m.touch()
+		m.probeTimeout = min(max(minProbeTimeout, 2*time.Since(start)), m.probeTimeout)
+		m.recordActivity()
 		return
 	}
 	if m.ctx.Err() == nil {
-		m.probeTimeout, m.late = min(2*m.probeTimeout, maxProbeTimeout), time.Now()
-		m.touch() // the next round begins now
-		m.f.hung(m)
+		m.probeTimeout, m.lastProbeTimeout = min(2*m.probeTimeout, maxProbeTimeout), time.Now()
+		m.recordActivity() // the next round begins now
+		m.tracker.markHung(m)
 	}
 }

@@ -34,39 +34,39 @@ func AuthErrorForCode(code codes.Code) error {
 // what a master answered; its text is the master's.
 func WrapAuthError(err error) error {
 	st, ok := status.FromError(err)
-	if is := AuthErrorForCode(st.Code()); ok && is != nil {
-		return &refusal{st.Message(), err, is}
+	if sentinel := AuthErrorForCode(st.Code()); ok && sentinel != nil {
+		return &authError{st.Message(), err, sentinel}
 	}
 	return err
 }
 
-// refusal is an error that is also ErrNotTrusted or ErrNotAllowed.
-type refusal struct {
-	text string
-	err  error
-	is   error
+// authError is an error that is also ErrNotTrusted or ErrNotAllowed.
+type authError struct {
+	text     string
+	err      error
+	sentinel error
 }
 
-func (r *refusal) Error() string        { return r.text }
-func (r *refusal) Unwrap() error        { return r.err }
-func (r *refusal) Is(target error) bool { return target == r.is }
+func (e *authError) Error() string        { return e.text }
+func (e *authError) Unwrap() error        { return e.err }
+func (e *authError) Is(target error) bool { return target == e.sentinel }
 
-// lag is how long a follower may not know a token yet that the leader has made.
-const lag = 300 * time.Millisecond
+// tokenPropagationDelay is how long a follower may not know a token yet that the leader has made.
+const tokenPropagationDelay = 300 * time.Millisecond
 
-// lags reports whether err, the answer of m, may only mean that m is behind the leader.
-func (t *tries) lags(m *master, err error) bool {
-	if status.Code(err) != codes.Unauthenticated || Reason(err) == reason.TLSOnly || t.f.cfg.Credentials == nil || t.f.leads(m) {
+// mayLackNewToken reports whether err, the answer of m, may only mean that m is behind the leader.
+func (r *retryState) mayLackNewToken(m *master, err error) bool {
+	if status.Code(err) != codes.Unauthenticated || Reason(err) == reason.TLSOnly || r.tracker.cfg.Credentials == nil || r.tracker.isLeader(m) {
 		return false
 	}
-	if t.refused.IsZero() {
-		t.refused = time.Now()
+	if r.tokenRejectedAt.IsZero() {
+		r.tokenRejectedAt = time.Now()
 	}
-	return time.Since(t.refused) < lag
+	return time.Since(r.tokenRejectedAt) < tokenPropagationDelay
 }
 
-// showedOldToken reports whether err may be about a token that the token file has replaced since the
+// dropOutdatedConns reports whether err may be about a token that the token file has replaced since the
 // connection was made. The next try then has a new connection.
-func (t *tries) showedOldToken(began time.Time, err error) bool {
-	return status.Code(err) == codes.Unauthenticated && t.f.cfg.Credentials.CloseOutdated(began)
+func (r *retryState) dropOutdatedConns(start time.Time, err error) bool {
+	return status.Code(err) == codes.Unauthenticated && r.tracker.cfg.Credentials.CloseOutdated(start)
 }

@@ -23,8 +23,8 @@ func OnlyURLs(masters []string) bool {
 	return len(masters) > 0 && !slices.ContainsFunc(masters, func(addr string) bool { return !tunnel.IsURL(addr) })
 }
 
-// outerTLS returns the configuration for connections to URLs.
-func outerTLS(cfg *Config) (*tls.Config, error) {
+// newOuterTLSConfig returns the configuration for connections to URLs.
+func newOuterTLSConfig(cfg *Config) (*tls.Config, error) {
 	switch {
 	case !slices.ContainsFunc(cfg.Masters, tunnel.IsURL):
 		return nil, nil
@@ -37,60 +37,60 @@ func outerTLS(cfg *Config) (*tls.Config, error) {
 	return &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true}, nil
 }
 
-// usualEntry returns the address through which a master is reached until a call needs another: "" if there is none.
-func (f *Tracker) usualEntry(addr string) string {
+// defaultRelay returns the address through which a master is reached until a call needs another: "" if there is none.
+func (t *Tracker) defaultRelay(addr string) string {
 	switch {
 	case tunnel.IsURL(addr):
 		return addr
-	case OnlyURLs(f.cfg.Masters):
-		return f.cfg.Masters[int(f.nextURL.Add(1))%len(f.cfg.Masters)]
+	case OnlyURLs(t.cfg.Masters):
+		return t.cfg.Masters[int(t.nextURL.Add(1))%len(t.cfg.Masters)]
 	}
 	return ""
 }
 
 // openTunnel connects to a master's address through the master at entry.
-func (f *Tracker) openTunnel(ctx context.Context, entry, to string) (net.Conn, error) {
-	if to == entry {
+func (t *Tracker) openTunnel(ctx context.Context, relayAddr, to string) (net.Conn, error) {
+	if to == relayAddr {
 		to = ""
 	}
-	if tunnel.IsURL(entry) {
-		return tunnel.OverWebSocket(ctx, entry, f.outerTLS, to)
+	if tunnel.IsURL(relayAddr) {
+		return tunnel.OverWebSocket(ctx, relayAddr, t.outerTLS, to)
 	}
-	f.mu.Lock()
-	relay := f.masters[entry]
-	f.mu.Unlock()
+	t.mu.Lock()
+	relay := t.masters[relayAddr]
+	t.mu.Unlock()
 	if relay == nil {
-		relay = &master{f: f, addr: entry}
+		relay = &master{tracker: t, addr: relayAddr}
 	}
 	return tunnel.OverGRPC(ctx, relay.dial, to)
 }
 
-// entryAddr returns the address through which m is reached: "" if there is none.
-func (m *master) entryAddr() string {
-	return *cmp.Or(m.entry.Load(), new(string))
+// relayAddr returns the address through which m is reached: "" if there is none.
+func (m *master) relayAddr() string {
+	return *cmp.Or(m.relay.Load(), new(string))
 }
 
-// needTunnel has m reached through a configured address, if that is the only way. Called with mu held.
-func (f *Tracker) needTunnel(m *master) {
-	if m == nil || f.usable(m) || m.answeredDirectly || m.entryAddr() != "" {
+// tunnelIfNeeded has m reached through a configured address, if that is the only way. Called with mu held.
+func (t *Tracker) tunnelIfNeeded(m *master) {
+	if m == nil || t.isUsable(m) || m.reachedDirectly || m.relayAddr() != "" {
 		return
 	}
-	connecting := m.why == "" && (m.introducing.Err() == nil || m.accepted.Load() != 0 || len(f.cfg.Dial) > 0)
-	i := slices.IndexFunc(f.order, func(other *master) bool { return other.up && f.configured(other) })
+	connecting := m.downReason == "" && (m.firstWatch.Err() == nil || m.acceptedAt.Load() != 0 || len(t.cfg.Dial) > 0)
+	i := slices.IndexFunc(t.rotation, func(other *master) bool { return other.up && t.isConfigured(other) })
 	if !connecting && i >= 0 {
-		f.log.Debug("opening a tunnel", "addr", m.addr, "through", f.order[i].addr)
-		m.reroute(f.order[i].addr)
+		t.log.Debug("opening a tunnel", "addr", m.addr, "through", t.rotation[i].addr)
+		m.reroute(t.rotation[i].addr)
 		m.watchNow()
 	}
 }
 
 // reroute replaces m's connections with those through entry, or with direct ones. Called with Tracker.mu held.
-func (m *master) reroute(entry string) {
+func (m *master) reroute(relayAddr string) {
 	if m.ctx.Err() != nil {
 		return
 	}
-	m.entry.Store(&entry)
-	m.barred.Store(nil)
+	m.relay.Store(&relayAddr)
+	m.trustFailure.Store(nil)
 	m.redial()
 	m.bulk.close()
 }
@@ -98,25 +98,25 @@ func (m *master) reroute(entry string) {
 // DialMember connects to another port of a master, such as its HTTP address, as a Follower with this configuration
 // would: directly, or through a tunnel.
 func DialMember(ctx context.Context, cfg Config, addr string) (net.Conn, error) {
-	var failure error
+	var firstErr error
 	if !OnlyURLs(cfg.Masters) {
 		conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", addr)
 		if err == nil {
 			return conn, nil
 		}
-		failure = err
+		firstErr = err
 	}
-	f := &Tracker{cfg: cfg}
+	tracker := &Tracker{cfg: cfg}
 	var err error
-	if f.outerTLS, err = outerTLS(&cfg); err != nil {
+	if tracker.outerTLS, err = newOuterTLSConfig(&cfg); err != nil {
 		return nil, err
 	}
-	for _, entry := range cfg.Masters {
-		conn, err := f.openTunnel(ctx, entry, addr)
+	for _, relayAddr := range cfg.Masters {
+		conn, err := tracker.openTunnel(ctx, relayAddr, addr)
 		if err == nil {
 			return conn, nil
 		}
-		failure = cmp.Or(failure, err)
+		firstErr = cmp.Or(firstErr, err)
 	}
-	return nil, failure
+	return nil, firstErr
 }

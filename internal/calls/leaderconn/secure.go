@@ -23,33 +23,33 @@ type CredentialSource struct {
 
 // LoadCredentials returns the party that proves itself so, nil for plain text. A secret that is none is an
 // ErrNotTrusted.
-func (p CredentialSource) LoadCredentials(name string) (*trust.Credentials, error) {
-	given := 0
-	for _, s := range []string{p.Token, p.TokenFile, p.ClusterKeyFile} {
+func (src CredentialSource) LoadCredentials(name string) (*trust.Credentials, error) {
+	numSet := 0
+	for _, s := range []string{src.Token, src.TokenFile, src.ClusterKeyFile} {
 		if s != "" {
-			given++
+			numSet++
 		}
 	}
-	if given > 1 {
+	if numSet > 1 {
 		return nil, errors.New("more than one of token, token file and cluster key file is set: want only one")
 	}
-	party, err := p.party(name)
+	creds, err := src.load(name)
 	if errors.Is(err, trust.ErrCorrupted) || errors.Is(err, trust.ErrWrongKind) {
-		err = &refusal{err.Error(), err, ErrNotTrusted}
+		err = &authError{err.Error(), err, ErrNotTrusted}
 	}
-	return party, err
+	return creds, err
 }
 
-func (p CredentialSource) party(name string) (*trust.Credentials, error) {
+func (src CredentialSource) load(name string) (*trust.Credentials, error) {
 	switch {
-	case p.TokenFile != "":
-		return trust.FromTokenFile(p.TokenFile, p.CAFile)
-	case trust.ExtractJWT(p.Token) != "":
-		return trust.FromJWT(trust.ExtractJWT(p.Token), p.CAFile)
-	case p.Token == "":
-		return trust.RootFromKeyFile(p.ClusterKeyFile, name)
+	case src.TokenFile != "":
+		return trust.FromTokenFile(src.TokenFile, src.CAFile)
+	case trust.ExtractJWT(src.Token) != "":
+		return trust.FromJWT(trust.ExtractJWT(src.Token), src.CAFile)
+	case src.Token == "":
+		return trust.RootFromKeyFile(src.ClusterKeyFile, name)
 	}
-	t, err := trust.ParseToken(p.Token)
+	t, err := trust.ParseToken(src.Token)
 	if err != nil {
 		return nil, fmt.Errorf("read the token: %w", err)
 	}
@@ -71,52 +71,52 @@ func RedactToken(token string) string {
 	return "(" + t.String() + ")"
 }
 
-// secured has gRPC speak TLS with a master, and notes why that will never work.
-type secured struct {
+// tlsCredentials has gRPC speak TLS with a master, and notes why that will never work.
+type tlsCredentials struct {
 	credentials.TransportCredentials // for servers, which there are none of here
 	m                                *master
 	tunnelled                        bool // the other end is a master, and no proxy
 }
 
-func (m *master) credentials(tunnelled bool) credentials.TransportCredentials {
-	if m.f.cfg.Credentials == nil {
+func (m *master) transportCredentials(tunnelled bool) credentials.TransportCredentials {
+	if m.tracker.cfg.Credentials == nil {
 		return insecure.NewCredentials()
 	}
-	return secured{insecure.NewCredentials(), m, tunnelled}
+	return tlsCredentials{insecure.NewCredentials(), m, tunnelled}
 }
 
 // ClientHandshake implements credentials.TransportCredentials. After a failure, gRPC's next connection
 // uses the party's next verification. A master is barred once all have failed.
-func (s secured) ClientHandshake(ctx context.Context, _ string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	party := s.m.f.cfg.Credentials
-	all := party.Verifications()
-	if s.tunnelled {
-		all = []trust.Verification{trust.ByKey}
+func (c tlsCredentials) ClientHandshake(ctx context.Context, _ string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	creds := c.m.tracker.cfg.Credentials
+	verifications := creds.Verifications()
+	if c.tunnelled {
+		verifications = []trust.Verification{trust.ByKey}
 	}
-	turn := s.m.verification.Load()
-	conn, err := party.SecureBy(ctx, all[turn%uint32(len(all))], trust.GRPC, s.m.addr, raw)
+	index := c.m.verificationIndex.Load()
+	conn, err := creds.SecureBy(ctx, verifications[index%uint32(len(verifications))], trust.GRPC, c.m.addr, raw)
 	if err != nil {
-		s.m.verification.Store(turn + 1)
-		failures := s.m.failedHandshakes.Add(1)
-		if why := trust.Explain(err); why != "" && int(failures) >= len(all) {
-			s.m.barred.Store(&why)
+		c.m.verificationIndex.Store(index + 1)
+		failures := c.m.failedHandshakes.Add(1)
+		if explanation := trust.Explain(err); explanation != "" && int(failures) >= len(verifications) {
+			c.m.trustFailure.Store(&explanation)
 		}
 		return nil, nil, err
 	}
-	s.m.failedHandshakes.Store(0)
-	s.m.barred.Store(nil)
-	return conn, secureInfo{credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}, nil
+	c.m.failedHandshakes.Store(0)
+	c.m.trustFailure.Store(nil)
+	return conn, tlsAuthInfo{credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}, nil
 }
 
 // Info implements credentials.TransportCredentials.
-func (s secured) Info() credentials.ProtocolInfo {
+func (c tlsCredentials) Info() credentials.ProtocolInfo {
 	return credentials.ProtocolInfo{SecurityProtocol: "tls"}
 }
 
 // Clone implements credentials.TransportCredentials.
-func (s secured) Clone() credentials.TransportCredentials { return s }
+func (c tlsCredentials) Clone() credentials.TransportCredentials { return c }
 
-type secureInfo struct{ credentials.CommonAuthInfo }
+type tlsAuthInfo struct{ credentials.CommonAuthInfo }
 
 // AuthType implements credentials.AuthInfo.
-func (secureInfo) AuthType() string { return "tls" }
+func (tlsAuthInfo) AuthType() string { return "tls" }

@@ -36,20 +36,20 @@ func TestAProxyIsVerifiedByName(t *testing.T) {
 				t.Fatal(err)
 			}
 			connect := func(host string) *Tracker {
-				party, err := CredentialSource{Token: "eyJ9.e30." + strings.Repeat("s", 86), CAFile: file}.LoadCredentials("")
+				creds, err := CredentialSource{Token: "eyJ9.e30." + strings.Repeat("s", 86), CAFile: file}.LoadCredentials("")
 				if err != nil {
 					t.Fatal(err)
 				}
-				f, err := New(Config{Masters: []string{strings.Replace(proxy.URL, "https://127.0.0.1", host, 1)}, Credentials: party})
+				tracker, err := New(Config{Masters: []string{strings.Replace(proxy.URL, "https://127.0.0.1", host, 1)}, Credentials: creds})
 				if err != nil {
 					t.Fatal(err)
 				}
-				t.Cleanup(f.Close)
-				return f
+				t.Cleanup(tracker.Close)
+				return tracker
 			}
-			f := connect("127.0.0.1")
-			eventually(t, "the proxy answers", func() bool { return f.Unreachable() == nil })
-			if _, err := ask(t.Context(), connect("localhost").Do); !errors.Is(err, ErrNotTrusted) {
+			tracker := connect("127.0.0.1")
+			eventually(t, "the proxy answers", func() bool { return tracker.Unreachable() == nil })
+			if _, err := callGetTask(t.Context(), connect("localhost").Do); !errors.Is(err, ErrNotTrusted) {
 				t.Errorf("under another name: %v, want ErrNotTrusted", err)
 			}
 		})

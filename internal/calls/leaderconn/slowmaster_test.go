@@ -18,27 +18,27 @@ func TestASlowHandshakeIsWaitedFor(t *testing.T) {
 	busy := c.Masters[0]
 	c.Lead(busy)
 	busy.Freeze()
-	f := start(t, c.Addrs()...)
+	tracker := startTracker(t, c.Addrs()...)
 	late := time.AfterFunc(dialTimeout+time.Second, busy.Thaw)
 	defer late.Stop()
-	wantAnswerOf(t, f, "n1")
+	wantServedBy(t, tracker, "n1")
 	if n := busy.Connections(); n != 1 {
 		t.Errorf("dialled %d times, want once", n)
 	}
 }
 
-func TestProbeTimeoutGrowsWithALateMaster(t *testing.T) {
+func TestProbeTimeoutGrowsWithSlowMaster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
 	c := leaderconntest.New(t, 1)
 	c.Call = echo
 	c.Lead(c.Masters[0])
-	f := start(t, c.Addrs()...)
-	wantAnswerOf(t, f, "n1")
-	f.mu.Lock()
-	m := f.order[0]
-	f.mu.Unlock()
+	tracker := startTracker(t, c.Addrs()...)
+	wantServedBy(t, tracker, "n1")
+	tracker.mu.Lock()
+	m := tracker.rotation[0]
+	tracker.mu.Unlock()
 	c.Masters[0].Freeze()
 	for _, want := range []time.Duration{2 * minProbeTimeout, 4 * minProbeTimeout} {
 		if m.probe(false); m.probeTimeout != want {

@@ -11,7 +11,7 @@ import (
 
 // AttemptSpanID is the id of an attempt's span: the same on every master.
 func AttemptSpanID(t trace.TraceID, fence uint64) (id trace.SpanID) {
-	sum := derived("attempt", t[:], fence)
+	sum := deriveID("attempt", t[:], fence)
 	copy(id[:], sum[:])
 	return id
 }
@@ -19,14 +19,14 @@ func AttemptSpanID(t trace.TraceID, fence uint64) (id trace.SpanID) {
 // ScheduledTaskIDs is the trace of a task that a schedule submitted at that time, and the id
 // of its first span: the same on every master.
 func ScheduledTaskIDs(task uint64, schedule string, submittedAt int64) (t trace.TraceID, id trace.SpanID) {
-	sum := derived("fired", []byte(schedule), task, uint64(submittedAt))
+	sum := deriveID("fired", []byte(schedule), task, uint64(submittedAt))
 	copy(t[:], sum[:])
 	copy(id[:], sum[len(t):])
 	return t, id
 }
 
-func derived(what string, of []byte, numbers ...uint64) [sha256.Size]byte {
-	b := append([]byte("taskraft "+what+"\x00"), of...)
+func deriveID(domain string, data []byte, numbers ...uint64) [sha256.Size]byte {
+	b := append([]byte("taskraft "+domain+"\x00"), data...)
 	for _, n := range numbers {
 		b = binary.BigEndian.AppendUint64(b, n)
 	}
@@ -37,9 +37,9 @@ func derived(what string, of []byte, numbers ...uint64) [sha256.Size]byte {
 // random ones.
 type IDGenerator struct{}
 
-type idsKey struct{}
+type presetIDsKey struct{}
 
-type ids struct {
+type presetIDs struct {
 	trace trace.TraceID
 	span  trace.SpanID
 }
@@ -47,13 +47,13 @@ type ids struct {
 // WithIDs has the next span that is started in ctx get these ids. The trace is
 // used only when ctx has no span.
 func WithIDs(ctx context.Context, t trace.TraceID, s trace.SpanID) context.Context {
-	return context.WithValue(ctx, idsKey{}, ids{t, s})
+	return context.WithValue(ctx, presetIDsKey{}, presetIDs{t, s})
 }
 
 // NewIDs returns the ids of a trace's first span.
 func (IDGenerator) NewIDs(ctx context.Context) (t trace.TraceID, s trace.SpanID) {
-	if given, ok := ctx.Value(idsKey{}).(ids); ok {
-		return given.trace, given.span
+	if preset, ok := ctx.Value(presetIDsKey{}).(presetIDs); ok {
+		return preset.trace, preset.span
 	}
 	for !t.IsValid() {
 		binary.NativeEndian.PutUint64(t[:8], rand.Uint64())
@@ -64,8 +64,8 @@ func (IDGenerator) NewIDs(ctx context.Context) (t trace.TraceID, s trace.SpanID)
 
 // NewSpanID returns the id of a further span.
 func (IDGenerator) NewSpanID(ctx context.Context, _ trace.TraceID) trace.SpanID {
-	if given, ok := ctx.Value(idsKey{}).(ids); ok {
-		return given.span
+	if preset, ok := ctx.Value(presetIDsKey{}).(presetIDs); ok {
+		return preset.span
 	}
 	return RandomSpanID()
 }

@@ -10,32 +10,32 @@ import (
 )
 
 const (
-	good  = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
-	quiet = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-00"
+	sampledParent   = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
+	unsampledParent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-00"
 )
 
-func TestParseAsTheStandardSays(t *testing.T) {
+func TestParseFollowsTheStandard(t *testing.T) {
 	for _, tt := range []struct {
 		name, parent, state string
 		want, wantState     string
 	}{
-		{"sampled", good, "", good, ""},
-		{"not sampled", quiet, "", quiet, ""},
-		{"with state", good, "a=1,b=2", good, "a=1,b=2"},
-		{"a later version with more", "cc" + good[2:] + "-what-the-future-will-be-like", "", good, ""},
-		{"state that cannot be read", good, "no", good, ""},
-		{"state that is too long", good, "a=" + strings.Repeat("x", maxState), good, ""},
+		{"sampled", sampledParent, "", sampledParent, ""},
+		{"not sampled", unsampledParent, "", unsampledParent, ""},
+		{"with state", sampledParent, "a=1,b=2", sampledParent, "a=1,b=2"},
+		{"a later version with more", "cc" + sampledParent[2:] + "-what-the-future-will-be-like", "", sampledParent, ""},
+		{"state that cannot be read", sampledParent, "no", sampledParent, ""},
+		{"state that is too long", sampledParent, "a=" + strings.Repeat("x", maxStateBytes), sampledParent, ""},
 		{"nothing", "", "a=1", "", ""},
-		{"version ff", "ff" + good[2:], "", "", ""},
-		{"version 00 with more", good + "-00", "", "", ""},
-		{"capitals", strings.ToUpper(good), "", "", ""},
+		{"version ff", "ff" + sampledParent[2:], "", "", ""},
+		{"version 00 with more", sampledParent + "-00", "", "", ""},
+		{"capitals", strings.ToUpper(sampledParent), "", "", ""},
 		{"no trace", "00-00000000000000000000000000000000-00f067aa0ba902b7-01", "", "", ""},
 		{"no span", "00-4bf92f3577b34da6a3ce929d0e0e4736-0000000000000000-01", "", "", ""},
-		{"too short", good[:54], "", "", ""},
+		{"too short", sampledParent[:54], "", "", ""},
 		{"not hexadecimal", "00-4bf92f3577b34da6a3ce929d0e0e473x-00f067aa0ba902b7-01", "", "", ""},
-		{"blanks", " " + good, "", "", ""},
+		{"blanks", " " + sampledParent, "", "", ""},
 		{"a text", "hello", "", "", ""},
-		{"a null byte", good[:10] + "\x00" + good[11:], "", "", ""},
+		{"a null byte", sampledParent[:10] + "\x00" + sampledParent[11:], "", "", ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			sc := Parse(tt.parent, tt.state)
@@ -77,8 +77,8 @@ func TestIDs(t *testing.T) {
 	}
 }
 
-// TestLikeThePropagator replaces each character of a parent.
-func TestLikeThePropagator(t *testing.T) {
+// TestParseAndFormatMatchPropagator replaces each character of a parent.
+func TestParseAndFormatMatchPropagator(t *testing.T) {
 	const good = "00-000000000000000000000000000000a0-0b00000000000000-01"
 	for i := range len(good) {
 		for _, c := range []string{"", "0", "2", "3", "4", "f", "F", "g", "-", "1-x", "\xff"} {

@@ -11,8 +11,8 @@ import (
 const (
 	// OpenTimeout is how long opening a tunnel may take. A load balancer may have chosen a master that hangs.
 	OpenTimeout = 4 * time.Second
-	// chunkSize is the most that one message carries, in bytes.
-	chunkSize = 32 << 10
+	// maxChunkBytes is the most that one message carries, in bytes.
+	maxChunkBytes = 32 << 10
 )
 
 // Stream is either end of ClusterService.Tunnel.
@@ -37,7 +37,7 @@ func Relay(s Stream, conn net.Conn) {
 			}
 		}
 	}()
-	buf := make([]byte, chunkSize)
+	buf := make([]byte, maxChunkBytes)
 	for {
 		n, err := conn.Read(buf)
 		if err != nil || s.Send(&taskraftv1.TunnelMessage{Data: buf[:n:n]}) != nil {
@@ -51,9 +51,9 @@ func Relay(s Stream, conn net.Conn) {
 func open(ctx context.Context, to string, start func(context.Context) (Stream, error)) (net.Conn, error) {
 	ctx, stopOpening := context.WithTimeout(ctx, OpenTimeout)
 	defer stopOpening()
-	life, end := context.WithCancel(context.Background())
-	detach := context.AfterFunc(ctx, end)
-	s, err := start(life)
+	streamCtx, cancelStream := context.WithCancel(context.Background())
+	detach := context.AfterFunc(ctx, cancelStream)
+	s, err := start(streamCtx)
 	if err == nil {
 		_ = s.Send(&taskraftv1.TunnelMessage{To: to}) // Recv has the error
 		_, err = s.Recv()
@@ -62,25 +62,25 @@ func open(ctx context.Context, to string, start func(context.Context) (Stream, e
 		err = ctx.Err()
 	}
 	if err != nil {
-		end()
+		cancelStream()
 		return nil, err
 	}
-	near, far := net.Pipe()
+	local, remote := net.Pipe()
 	go func() {
-		defer end()
-		Relay(s, far)
+		defer cancelStream()
+		Relay(s, remote)
 	}()
-	return pipeEnd{near, end}, nil
+	return tunnelConn{local, cancelStream}, nil
 }
 
-// pipeEnd also ends its stream, which may be blocked in Send.
-type pipeEnd struct {
+// tunnelConn also ends its stream, which may be blocked in Send.
+type tunnelConn struct {
 	net.Conn
-	end context.CancelFunc
+	cancelStream context.CancelFunc
 }
 
 // Close implements net.Conn.
-func (p pipeEnd) Close() error {
-	p.end()
-	return p.Conn.Close()
+func (c tunnelConn) Close() error {
+	c.cancelStream()
+	return c.Conn.Close()
 }

@@ -23,11 +23,11 @@ const Path = "/v1/cluster:tunnel"
 // RejectedPrefix begins the text of an answer that another try will not change.
 const RejectedPrefix = "opens no tunnel: "
 
-// maxMessage bounds what a master may send, in bytes of JSON.
-const maxMessage = 1 << 20
+// maxMessageBytes bounds what a master may send, in bytes of JSON.
+const maxMessageBytes = 1 << 20
 
-// handshakeTries is more than the number of masters, because other clients take their turns too.
-const handshakeTries = 8
+// maxHandshakeTries is more than the number of masters, because other clients take their turns too.
+const maxHandshakeTries = 8
 
 // IsURL reports whether a master's address has the scheme of a URL that OverWebSocket takes.
 func IsURL(addr string) bool {
@@ -48,18 +48,18 @@ func CheckURL(addr string) error {
 // OverWebSocket returns a connection to a master's address, through the master that serves a URL. If to is "", that is
 // this master's gRPC port. outer is the TLS configuration for the URL.
 func OverWebSocket(ctx context.Context, base string, outer *tls.Config, to string) (net.Conn, error) {
-	return open(ctx, to, func(life context.Context) (Stream, error) {
+	return open(ctx, to, func(streamCtx context.Context) (Stream, error) {
 		client := &http.Client{
 			Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: outer, DisableKeepAlives: true},
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		}
-		conn, err := handshake(life, client, strings.TrimRight(base, "/")+Path)
+		conn, err := handshake(streamCtx, client, strings.TrimRight(base, "/")+Path)
 		if err != nil {
 			return nil, err
 		}
-		conn.SetReadLimit(maxMessage)
-		context.AfterFunc(life, func() { _ = conn.CloseNow() }) // it may be closed already
-		return socket{conn}, nil
+		conn.SetReadLimit(maxMessageBytes)
+		context.AfterFunc(streamCtx, func() { _ = conn.CloseNow() }) // it may be closed already
+		return socketStream{conn}, nil
 	})
 }
 
@@ -70,14 +70,14 @@ func handshake(ctx context.Context, client *http.Client, url string) (*websocket
 		if err == nil {
 			return conn, nil
 		}
-		if resp == nil || resp.StatusCode < http.StatusInternalServerError || try == handshakeTries {
-			return nil, dialFailure(resp, err)
+		if resp == nil || resp.StatusCode < http.StatusInternalServerError || try == maxHandshakeTries {
+			return nil, handshakeError(resp, err)
 		}
 	}
 }
 
-// dialFailure says who has answered a handshake, and what. resp is nil if nobody has.
-func dialFailure(resp *http.Response, err error) error {
+// handshakeError says who has answered a handshake, and what. resp is nil if nobody has.
+func handshakeError(resp *http.Response, err error) error {
 	if u, ok := errors.AsType[*url.Error](err); ok {
 		return u.Err
 	}
@@ -85,7 +85,7 @@ func dialFailure(resp *http.Response, err error) error {
 		return err
 	}
 	text := "a proxy or another server answers with HTTP status " + resp.Status
-	var p problem
+	var p apiError
 	if body, _ := io.ReadAll(resp.Body); json.Unmarshal(body, &p) == nil && p.Reason != "" {
 		text = p.Detail
 	}
@@ -98,21 +98,21 @@ func dialFailure(resp *http.Response, err error) error {
 	return errors.New(RejectedPrefix + text)
 }
 
-// problem is an error of the HTTP API.
-type problem struct{ Reason, Detail string }
+// apiError is an error of the HTTP API.
+type apiError struct{ Reason, Detail string }
 
 // socketMessage is the JSON of a TunnelMessage, or of the error that ends its stream.
 type socketMessage struct {
-	To    string   `json:"to,omitempty"`
-	Data  []byte   `json:"data,omitempty"`
-	Error *problem `json:"error,omitempty"`
+	To    string    `json:"to,omitempty"`
+	Data  []byte    `json:"data,omitempty"`
+	Error *apiError `json:"error,omitempty"`
 }
 
-// socket is a Stream. Its calls end when it is closed.
-type socket struct{ conn *websocket.Conn }
+// socketStream is a Stream. Its calls end when it is closed.
+type socketStream struct{ conn *websocket.Conn }
 
 // Send implements Stream.
-func (s socket) Send(m *taskraftv1.TunnelMessage) error {
+func (s socketStream) Send(m *taskraftv1.TunnelMessage) error {
 	text, err := json.Marshal(socketMessage{To: m.GetTo(), Data: m.GetData()})
 	if err != nil {
 		return err
@@ -121,7 +121,7 @@ func (s socket) Send(m *taskraftv1.TunnelMessage) error {
 }
 
 // Recv implements Stream.
-func (s socket) Recv() (*taskraftv1.TunnelMessage, error) {
+func (s socketStream) Recv() (*taskraftv1.TunnelMessage, error) {
 	_, text, err := s.conn.Read(context.Background())
 	if err != nil {
 		return nil, err

@@ -9,13 +9,13 @@ import (
 	"github.com/coder/websocket"
 )
 
-func TestHandshakePassesOverMastersThatAreDown(t *testing.T) {
+func TestHandshakeRetriesWhenMastersAreDown(t *testing.T) {
 	for _, tt := range []struct {
 		status, failures, wantTries int
 		wantOpen                    bool
 	}{
 		{http.StatusBadGateway, 2, 3, true},
-		{http.StatusServiceUnavailable, 100, handshakeTries, false},
+		{http.StatusServiceUnavailable, 100, maxHandshakeTries, false},
 		{http.StatusForbidden, 100, 1, false},
 	} {
 		var tries atomic.Int32

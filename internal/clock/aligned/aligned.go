@@ -12,10 +12,10 @@ var Epoch = time.Unix(0, 0)
 // Next returns how long it is until the next whole multiple of every since Epoch, or
 // until the one after it when that is less than an eighth of every away: while a clock
 // is being adjusted a timer may fire early, and its owner must not do the same twice.
-func Next(every time.Duration) time.Duration {
-	left := every - time.Since(Epoch)%every
-	if left < every/8 {
-		left += every
+func Next(interval time.Duration) time.Duration {
+	remaining := interval - time.Since(Epoch)%interval
+	if remaining < interval/8 {
+		remaining += interval
 	}
-	return left
+	return remaining
 }

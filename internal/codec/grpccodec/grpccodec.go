@@ -22,8 +22,8 @@ func (Proto) Marshal(v any) (mem.BufferSlice, error) {
 	if !ok {
 		return nil, fmt.Errorf("marshal %T: want a proto.Message", v)
 	}
-	if n := sizeOf(v); n > 0 {
-		if b, ok := write(v, n); ok {
+	if n := fastSizeBound(v); n > 0 {
+		if b, ok := writeFast(v, n); ok {
 			return mem.BufferSlice{mem.NewBuffer(b, buffers)}, nil
 		}
 	}
@@ -46,8 +46,8 @@ func (Proto) Marshal(v any) (mem.BufferSlice, error) {
 
 // Unmarshal fails for what is no message, and as proto.Unmarshal does.
 func (Proto) Unmarshal(data mem.BufferSlice, v any) error {
-	in, judged := v.(*Incoming)
-	if judged {
+	in, filtered := v.(*Incoming)
+	if filtered {
 		v = in.Message
 	}
 	m, ok := v.(proto.Message)
@@ -56,10 +56,10 @@ func (Proto) Unmarshal(data mem.BufferSlice, v any) error {
 	}
 	b := data.MaterializeToBuffer(buffers)
 	defer b.Free() // protobuf copies what it takes from it
-	if judged && !in.Accept(b.ReadOnlyData()) {
+	if filtered && !in.Accept(b.ReadOnlyData()) {
 		return nil
 	}
-	if read(b.ReadOnlyData(), v) {
+	if readFast(b.ReadOnlyData(), v) {
 		return nil
 	}
 	return proto.Unmarshal(b.ReadOnlyData(), m)

@@ -16,8 +16,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// submit and assign return the messages that carry n tasks to a master and to a worker.
-func submit(n int) proto.Message {
+// submitMessage and assign return the messages that carry n tasks to a master and to a worker.
+func submitMessage(n int) proto.Message {
 	m := &taskraftv1.SubmitTasksRequest{Call: &taskraftv1.Call{ClientId: make([]byte, 16), Seq: 1234, AckedBelow: 1230}}
 	for i := range n {
 		m.Tasks = append(m.Tasks, &taskraftv1.TaskSpec{Queue: "bench", Kind: "noop", Payload: bytes.Repeat([]byte{byte(i)}, 256)})
@@ -25,7 +25,7 @@ func submit(n int) proto.Message {
 	return m
 }
 
-func assign(n int) proto.Message {
+func assignMessage(n int) proto.Message {
 	m := &taskraftv1.MasterMessage{}
 	for i := range n {
 		m.Assignments = append(m.Assignments, &taskraftv1.Assignment{
@@ -36,14 +36,14 @@ func assign(n int) proto.Message {
 	return m
 }
 
-// TestAsGRPC compares with gRPC's own codec, in buffers that others have used.
-func TestAsGRPC(t *testing.T) {
+// TestMatchesStandardCodec compares with gRPC's own codec, in buffers that others have used.
+func TestMatchesStandardCodec(t *testing.T) {
 	theirs := encoding.GetCodecV2(standard.Name)
 	if got := (Proto{}).Name(); got != theirs.Name() {
 		t.Errorf("name %q, want %q", got, theirs.Name())
 	}
 	for _, n := range []int{500, 0, 1, 3, 4, 100, 499, 5000} {
-		for _, m := range []proto.Message{submit(n), assign(n)} {
+		for _, m := range []proto.Message{submitMessage(n), assignMessage(n)} {
 			got, err := Proto{}.Marshal(m)
 			if err != nil {
 				t.Fatal(err)
@@ -83,7 +83,7 @@ func scribble(n int) {
 	}
 }
 
-func TestRefusals(t *testing.T) {
+func TestInvalidInputIsRejected(t *testing.T) {
 	bad := &taskraftv1.GetQueueRequest{Name: "\xff\xfe"}
 	for name, m := range map[string]any{"no message": 7, "invalid UTF-8": bad, "invalid UTF-8 in a large one": &taskraftv1.SubmitTasksRequest{
 		Tasks: []*taskraftv1.TaskSpec{{Payload: make([]byte, 10_000)}, {Queue: "\xff"}},
@@ -100,7 +100,7 @@ func TestRefusals(t *testing.T) {
 }
 
 func TestPool(t *testing.T) {
-	var p pool
+	var p bufferPool
 	for _, tt := range []struct{ n, capacity int }{{0, 1}, {1, 1}, {2, 2}, {3, 4}, {4096, 4096}, {4097, 8192}, {140_000, 1 << 18}, {1<<24 + 1, 1 << 25}} {
 		b := p.Get(tt.n)
 		if len(*b) != tt.n || cap(*b) != tt.capacity {
@@ -122,14 +122,14 @@ func TestPool(t *testing.T) {
 func BenchmarkProto(b *testing.B) {
 	// With next to nothing on the heap, the collector would be most of what is measured.
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
-	for name, m := range map[string]proto.Message{"submit": submit(500), "assign": assign(500)} {
-		for of, codec := range map[string]encoding.CodecV2{"ours": Proto{}, "gRPC": encoding.GetCodecV2(standard.Name)} {
+	for name, m := range map[string]proto.Message{"submit": submitMessage(500), "assign": assignMessage(500)} {
+		for codecName, codec := range map[string]encoding.CodecV2{"ours": Proto{}, "gRPC": encoding.GetCodecV2(standard.Name)} {
 			data, err := codec.Marshal(m)
 			if err != nil {
 				b.Fatal(err)
 			}
 			frames := mem.BufferSlice{mem.SliceBuffer(data.Materialize()[:1000]), mem.SliceBuffer(data.Materialize()[1000:])}
-			b.Run(name+"/marshal/"+of, func(b *testing.B) {
+			b.Run(name+"/marshal/"+codecName, func(b *testing.B) {
 				for b.Loop() {
 					data, err := codec.Marshal(m)
 					if err != nil {
@@ -138,7 +138,7 @@ func BenchmarkProto(b *testing.B) {
 					data.Free()
 				}
 			})
-			b.Run(name+"/unmarshal/"+of, func(b *testing.B) {
+			b.Run(name+"/unmarshal/"+codecName, func(b *testing.B) {
 				for b.Loop() {
 					if err := codec.Unmarshal(frames, m.ProtoReflect().New().Interface()); err != nil {
 						b.Fatal(err)

@@ -25,14 +25,14 @@ type Footprint struct {
 // Sizes in memory.
 const structBytes, fieldBytes, numberBytes = 48, 16, 8
 
-// EstimateFootprint measures an encoded message of m's type, until it has found more than maxParts.
+// EstimateFootprint measures an encoded message of m's type, until it has found more than maxMessageParts.
 func EstimateFootprint(encoded []byte, m proto.Message, maxParts int) (f Footprint) {
-	f.add(encoded, layoutOf(m.ProtoReflect().Descriptor()), maxParts, protowire.DefaultRecursionLimit)
+	f.add(encoded, loadFieldCosts(m.ProtoReflect().Descriptor()), maxParts, protowire.DefaultRecursionLimit)
 	return f
 }
 
 // add stops at what cannot be read or is nested too deeply, which is not decoded either.
-func (f *Footprint) add(b []byte, fields layout, maxParts, depth int) {
+func (f *Footprint) add(b []byte, fields fieldCosts, maxParts, depth int) {
 	for len(b) > 0 && f.Parts <= maxParts && depth > 0 {
 		num, typ, tag := protowire.ConsumeTag(b)
 		if tag < 0 {
@@ -56,34 +56,34 @@ func (f *Footprint) add(b []byte, fields layout, maxParts, depth int) {
 	}
 }
 
-// layout has the sizes of a message's fields in memory, by their numbers. Asking the descriptors for each field
+// fieldCosts has the sizes of a message's fields in memory, by their numbers. Asking the descriptors for each field
 // would take half as long as decoding it.
-type layout []struct {
-	inner                  func() layout // of a message; types can be recursive
+type fieldCosts []struct {
+	inner                  func() fieldCosts // of a message; types can be recursive
 	message, each, perByte int
 }
 
-var layouts sync.Map // by descriptor
+var fieldCostsCache sync.Map // by descriptor
 
-func layoutOf(m protoreflect.MessageDescriptor) layout {
-	if known, ok := layouts.Load(m); ok {
-		return known.(layout)
+func loadFieldCosts(m protoreflect.MessageDescriptor) fieldCosts {
+	if cached, ok := fieldCostsCache.Load(m); ok {
+		return cached.(fieldCosts)
 	}
-	var all layout
+	var costs fieldCosts
 	for i := range m.Fields().Len() {
 		field := m.Fields().Get(i)
-		all = append(all, make(layout, max(int(field.Number())+1-len(all), 0))...)
-		of := &all[field.Number()]
+		costs = append(costs, make(fieldCosts, max(int(field.Number())+1-len(costs), 0))...)
+		cost := &costs[field.Number()]
 		if inner := field.Message(); inner != nil {
-			of.inner, of.message = sync.OnceValue(func() layout { return layoutOf(inner) }), structBytes+fieldBytes*inner.Fields().Len()
+			cost.inner, cost.message = sync.OnceValue(func() fieldCosts { return loadFieldCosts(inner) }), structBytes+fieldBytes*inner.Fields().Len()
 		}
 		switch {
 		case field.IsPacked():
-			of.perByte = numberBytes
+			cost.perByte = numberBytes
 		case field.IsList():
-			of.each = fieldBytes
+			cost.each = fieldBytes
 		}
 	}
-	layouts.Store(m, all)
-	return all
+	fieldCostsCache.Store(m, costs)
+	return costs
 }

@@ -5,14 +5,14 @@ import (
 	"sync"
 )
 
-// pool is a mem.BufferPool with buffers of every power of two. It does not clear
+// bufferPool is a mem.BufferPool with buffers of every power of two. It does not clear
 // them: the caller overwrites all of it.
-type pool [25]sync.Pool // up to 16 MiB, the largest message that an SDK takes
+type bufferPool [25]sync.Pool // up to 16 MiB, the largest message that an SDK takes
 
-var buffers = new(pool)
+var buffers = new(bufferPool)
 
 // Get returns n bytes of any content.
-func (p *pool) Get(n int) *[]byte {
+func (p *bufferPool) Get(n int) *[]byte {
 	i := bits.Len(uint(max(n, 1) - 1))
 	if i < len(p) {
 		if b, ok := p[i].Get().(*[]byte); ok {
@@ -25,7 +25,7 @@ func (p *pool) Get(n int) *[]byte {
 }
 
 // Put takes back what Get returned. It drops what is too large to keep.
-func (p *pool) Put(b *[]byte) {
+func (p *bufferPool) Put(b *[]byte) {
 	if i := bits.Len(uint(cap(*b))) - 1; i >= 0 && i < len(p) && cap(*b) == 1<<i {
 		p[i].Put(b)
 	}

@@ -12,49 +12,49 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// loads returns the messages of a load, n tasks in each.
-func loads(n int) []proto.Message {
+// hotMessages returns the messages of a load, n tasks in each.
+func hotMessages(n int) []proto.Message {
 	replies, reports := new(taskraftv1.MasterMessage), new(taskraftv1.WorkerMessage)
 	for i := range n {
 		replies.Outcomes = append(replies.Outcomes, &taskraftv1.OutcomeReply{Task: uint64(i), Fence: 1, Outcome: taskraftv1.Outcome_ACCEPTED})
 		reports.Completions = append(reports.Completions, &taskraftv1.Completion{Task: uint64(i), Fence: 1, Result: []byte("ok")})
 	}
-	batch := &taskraftv1.SubmitBatchRequest{Tasks: submit(n).(*taskraftv1.SubmitTasksRequest).Tasks}
-	return []proto.Message{submit(n), assign(n), replies, reports, batch}
+	batch := &taskraftv1.SubmitBatchRequest{Tasks: submitMessage(n).(*taskraftv1.SubmitTasksRequest).Tasks}
+	return []proto.Message{submitMessage(n), assignMessage(n), replies, reports, batch}
 }
 
-// TestQuick: the messages of a load go the quick way.
-func TestQuick(t *testing.T) {
-	keyed := submit(many).(*taskraftv1.SubmitTasksRequest)
+// TestHotMessagesUseFastPath: the messages of a load go the quick way.
+func TestHotMessagesUseFastPath(t *testing.T) {
+	keyed := submitMessage(minFastPathTasks).(*taskraftv1.SubmitTasksRequest)
 	for _, task := range keyed.Tasks {
 		task.ConcurrencyKey, task.UniqueKey = "customer-7", "order-12"
 		task.Labels, task.Traceparent = map[string]string{"tenant": "7", "order": "12", "urgent": ""}, "00-1"
 	}
-	for _, m := range append(loads(many), keyed) {
-		b, ok := write(m, sizeOf(m))
+	for _, m := range append(hotMessages(minFastPathTasks), keyed) {
+		b, ok := writeFast(m, fastSizeBound(m))
 		if !ok {
 			t.Errorf("%T is not written quickly", m)
 			continue
 		}
-		if back := m.ProtoReflect().New().Interface(); !read(*b, back) {
+		if back := m.ProtoReflect().New().Interface(); !readFast(*b, back) {
 			t.Errorf("%T is not read quickly", m)
 		}
 	}
 }
 
-// TestReadAgain reads one message after the other into the same one: nothing is left of
+// TestReadReusesMessage reads one message after the other into the same one: nothing is left of
 // the last, and payloads that are still in use stay.
-func TestReadAgain(t *testing.T) {
-	for kind := range loads(1) {
-		into := loads(1)[kind].ProtoReflect().New().Interface()
+func TestReadReusesMessage(t *testing.T) {
+	for kind := range hotMessages(1) {
+		into := hotMessages(1)[kind].ProtoReflect().New().Interface()
 		var payload []byte
 		for _, n := range []int{30, 2, 30, 31, 0, 5} {
-			want := loads(n)[kind]
+			want := hotMessages(n)[kind]
 			b, err := proto.Marshal(want)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if !read(b, into) || !proto.Equal(into, want) {
+			if !readFast(b, into) || !proto.Equal(into, want) {
 				t.Errorf("%d tasks: read %v, want %v", n, into, want)
 			}
 			clear(b)
@@ -68,16 +68,16 @@ func TestReadAgain(t *testing.T) {
 	}
 }
 
-// TestDone: the tasks of a call that is done are those of a later one, empty at first.
-func TestDone(t *testing.T) {
+// TestReleasedTasksAreClearedOnReuse: the tasks of a call that is done are those of a later one, empty at first.
+func TestReleasedTasksAreClearedOnReuse(t *testing.T) {
 	for _, n := range []int{500, 3, 700} {
-		want := submit(n)
+		want := submitMessage(n)
 		b, err := proto.Marshal(want)
 		if err != nil {
 			t.Fatal(err)
 		}
 		got := new(taskraftv1.SubmitTasksRequest)
-		if !read(b, got) || !proto.Equal(got, want) {
+		if !readFast(b, got) || !proto.Equal(got, want) {
 			t.Errorf("%d tasks: read %v, want %v", n, got, want)
 		}
 		for _, task := range got.Tasks {
@@ -88,18 +88,18 @@ func TestDone(t *testing.T) {
 }
 
 func TestFits(t *testing.T) {
-	large := submit(3).(*taskraftv1.SubmitTasksRequest)
+	large := submitMessage(3).(*taskraftv1.SubmitTasksRequest)
 	large.Tasks[1].Labels = map[string]string{"a": string(make([]byte, 1000))}
-	for _, m := range []*taskraftv1.SubmitTasksRequest{submit(0).(*taskraftv1.SubmitTasksRequest), submit(500).(*taskraftv1.SubmitTasksRequest), large, {Tasks: []*taskraftv1.TaskSpec{nil}}} {
+	for _, m := range []*taskraftv1.SubmitTasksRequest{submitMessage(0).(*taskraftv1.SubmitTasksRequest), submitMessage(500).(*taskraftv1.SubmitTasksRequest), large, {Tasks: []*taskraftv1.TaskSpec{nil}}} {
 		if n := proto.Size(m); !Fits(m, n) || Fits(m, n-1) {
 			t.Errorf("%d tasks of %d bytes: fit into %d is %t, into one less %t", len(m.Tasks), n, n, Fits(m, n), Fits(m, n-1))
 		}
 	}
 }
 
-// full returns each message whose fields the quick ways know, with all of its fields set,
+// fullyPopulatedMessages returns each message whose fields the quick ways know, with all of its fields set,
 // and a message that carries it many times.
-func full() map[proto.Message]func(proto.Message) proto.Message {
+func fullyPopulatedMessages() map[proto.Message]func(proto.Message) proto.Message {
 	spec := &taskraftv1.TaskSpec{Queue: "mail"}
 	minute, now := durationpb.New(90e9), &timestamppb.Timestamp{Seconds: 1_800_000_000, Nanos: 7}
 	return map[proto.Message]func(proto.Message) proto.Message{
@@ -113,13 +113,13 @@ func full() map[proto.Message]func(proto.Message) proto.Message {
 			Traceparent: "00-1", Tracestate: "v=1", OnExisting: 2, AtLatest: minute, Deadline: minute, CompleteOutput: true, Needs: map[string]uint64{"gpu": 1},
 		}: func(m proto.Message) proto.Message {
 			r := new(taskraftv1.SubmitTasksRequest)
-			for range many {
+			for range minFastPathTasks {
 				r.Tasks = append(r.Tasks, m.(*taskraftv1.TaskSpec))
 			}
 			return r
 		},
 		&taskraftv1.Call{ClientId: []byte("0123456789abcdef"), Seq: 7, AckedBelow: 5, Repeat: true, Nonce: 9}: func(m proto.Message) proto.Message {
-			r := submit(many).(*taskraftv1.SubmitTasksRequest)
+			r := submitMessage(minFastPathTasks).(*taskraftv1.SubmitTasksRequest)
 			r.Call = m.(*taskraftv1.Call)
 			return r
 		},
@@ -132,26 +132,26 @@ func full() map[proto.Message]func(proto.Message) proto.Message {
 			Published: []*taskraftv1.Published{{Name: "status", Count: 1}}, Retried: true,
 		}: func(m proto.Message) proto.Message {
 			r := new(taskraftv1.MasterMessage)
-			for range many {
+			for range minFastPathTasks {
 				r.Assignments = append(r.Assignments, m.(*taskraftv1.Assignment))
 			}
 			return r
 		},
 		&taskraftv1.OutcomeReply{Task: 1, Fence: 2, Outcome: taskraftv1.Outcome_CONFLICT}: func(m proto.Message) proto.Message {
 			r := new(taskraftv1.MasterMessage)
-			for range many {
+			for range minFastPathTasks {
 				r.Outcomes = append(r.Outcomes, m.(*taskraftv1.OutcomeReply))
 			}
 			return r
 		},
 		&taskraftv1.MasterMessage{
-			Attached: &taskraftv1.Attached{}, Assignments: assign(many).(*taskraftv1.MasterMessage).Assignments,
+			Attached: &taskraftv1.Attached{}, Assignments: assignMessage(minFastPathTasks).(*taskraftv1.MasterMessage).Assignments,
 			Outcomes: []*taskraftv1.OutcomeReply{{Task: 1}}, Aborts: []*taskraftv1.Abort{{Task: 1}}, Heartbeat: &taskraftv1.HeartbeatAck{},
 			Moved: &taskraftv1.LeaderInfo{}, NoMoreTasks: true,
-		}: func(m proto.Message) proto.Message { return merged(m, assign(many)) },
+		}: func(m proto.Message) proto.Message { return merged(m, assignMessage(minFastPathTasks)) },
 		&taskraftv1.Completion{Task: 1, Fence: 2, Result: []byte("ok"), ResultBlob: "a-1", Attachments: []string{"b-2", ""}, ContentType: "text/plain", FollowUp: []*taskraftv1.TaskSpec{spec}, Signals: []*taskraftv1.ReceivedSignals{{Name: "a"}}}: func(m proto.Message) proto.Message {
 			r := new(taskraftv1.WorkerMessage)
-			for range many {
+			for range minFastPathTasks {
 				r.Completions = append(r.Completions, m.(*taskraftv1.Completion))
 			}
 			return r
@@ -160,7 +160,7 @@ func full() map[proto.Message]func(proto.Message) proto.Message {
 			Attach: &taskraftv1.Attach{}, Completions: []*taskraftv1.Completion{{}, {}, {}, {}}, Failures: []*taskraftv1.Failure{{}}, Releases: []*taskraftv1.Handback{{}},
 			Heartbeat: &taskraftv1.StreamHeartbeat{}, Draining: true, Goodbye: true, Progress: []*taskraftv1.Progress{{}}, Output: []*taskraftv1.OutputChunk{{}}, Stuck: &taskraftv1.StuckSlots{Fences: []uint64{7}}, Withheld: proto.Uint32(2),
 			Running: &taskraftv1.RunningSteps{},
-		}: func(m proto.Message) proto.Message { return merged(m, loads(many)[3]) },
+		}: func(m proto.Message) proto.Message { return merged(m, hotMessages(minFastPathTasks)[3]) },
 	}
 }
 
@@ -174,7 +174,7 @@ func merged(m, other proto.Message) proto.Message {
 // TestEachField puts each field alone into each message, and leaves it out of the full one:
 // one that a quick way forgets is found whatever it is beside.
 func TestEachField(t *testing.T) {
-	for m, in := range full() {
+	for m, wrap := range fullyPopulatedMessages() {
 		fields := m.ProtoReflect().Descriptor().Fields()
 		for i := range fields.Len() {
 			f := fields.Get(i)
@@ -189,25 +189,25 @@ func TestEachField(t *testing.T) {
 			without := proto.Clone(m)
 			without.ProtoReflect().Clear(f)
 			for _, m := range []proto.Message{alone.Interface(), without, m} {
-				asProtobuf(t, f.FullName(), in(m))
+				checkMatchesProtobuf(t, f.FullName(), wrap(m))
 			}
 		}
 	}
 }
 
-// asProtobuf compares both ways with protobuf's.
-func asProtobuf(t *testing.T, what protoreflect.FullName, m proto.Message) {
+// checkMatchesProtobuf compares both ways with protobuf's.
+func checkMatchesProtobuf(t *testing.T, what protoreflect.FullName, m proto.Message) {
 	t.Helper()
 	want, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n := sizeOf(m); n > 0 {
-		if got, ok := write(m, n); ok && !bytes.Equal(*got, want) {
+	if n := fastSizeBound(m); n > 0 {
+		if got, ok := writeFast(m, n); ok && !bytes.Equal(*got, want) {
 			t.Errorf("%s: wrote %v as\n%x, protobuf as\n%x", what, m, *got, want)
 		}
 	}
-	if back := m.ProtoReflect().New().Interface(); read(want, back) && !proto.Equal(m, back) {
+	if back := m.ProtoReflect().New().Interface(); readFast(want, back) && !proto.Equal(m, back) {
 		t.Errorf("%s: read %v, want %v", what, back, m)
 	}
 }
@@ -221,21 +221,21 @@ func FuzzRead(f *testing.F) {
 		}
 		f.Add(b)
 	}
-	for _, m := range loads(many) {
+	for _, m := range hotMessages(minFastPathTasks) {
 		add(m)
 	}
-	for m, in := range full() {
-		add(in(m))
+	for m, wrap := range fullyPopulatedMessages() {
+		add(wrap(m))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, m := range []proto.Message{new(taskraftv1.MasterMessage), new(taskraftv1.WorkerMessage), new(taskraftv1.SubmitTasksRequest), new(taskraftv1.SubmitBatchRequest)} {
 			want := m.ProtoReflect().New().Interface()
 			err := proto.Unmarshal(b, want)
-			if read(bytes.Clone(b), m) && (err != nil || !proto.Equal(m, want)) {
+			if readFast(bytes.Clone(b), m) && (err != nil || !proto.Equal(m, want)) {
 				t.Fatalf("read %v, protobuf %v, %v", m, want, err)
 			}
 			if err == nil {
-				asProtobuf(t, "fuzzed", want)
+				checkMatchesProtobuf(t, "fuzzed", want)
 			}
 		}
 	})

@@ -16,7 +16,7 @@ import (
 type reader struct {
 	lastTimes
 	size     int // of the message
-	payloads copies
+	payloads payloadArena
 	texts    protofast.Texts
 
 	// The items of an earlier message, which are overwritten.
@@ -26,11 +26,11 @@ type reader struct {
 	tasks       []*taskraftv1.TaskSpec
 }
 
-// read decodes the messages that carry many tasks, as long as they have only their common fields.
+// readFast decodes the messages that carry many tasks, as long as they have only their common fields.
 // If it returns false, protobuf must decode b. The tasks of a message are one piece of memory, and
 // neighbours share equal strings and times. Tasks that v already has are overwritten, so reading a
 // stream into one message creates no garbage.
-func read(b []byte, v any) bool {
+func readFast(b []byte, v any) bool {
 	switch m := v.(type) {
 	case *taskraftv1.MasterMessage:
 		r := reader{size: len(b), assignments: m.Assignments, outcomes: m.Outcomes}
@@ -41,7 +41,7 @@ func read(b []byte, v any) bool {
 		m.Reset()
 		return r.readWorkerMessage(b, m)
 	case *taskraftv1.SubmitTasksRequest:
-		old, _ := calls.Get().(*taskraftv1.SubmitTasksRequest)
+		old, _ := submitRequestPool.Get().(*taskraftv1.SubmitTasksRequest)
 		r := reader{tasks: old.GetTasks()}
 		m.Reset()
 		return r.readSubmitTasksRequest(bytes.Clone(b), m) // see taskSpecPayload
@@ -52,12 +52,12 @@ func read(b []byte, v any) bool {
 	return false
 }
 
-// calls holds calls that were answered, for the memory of their tasks.
-var calls sync.Pool
+// submitRequestPool holds calls that were answered, for the memory of their tasks.
+var submitRequestPool sync.Pool
 
 // ReleaseRequest releases a call and its tasks for reuse: the caller must not use them any more.
 // What their fields point to stays as it is.
-func ReleaseRequest(m *taskraftv1.SubmitTasksRequest) { calls.Put(m) }
+func ReleaseRequest(m *taskraftv1.SubmitTasksRequest) { submitRequestPool.Put(m) }
 
 func (r *reader) masterMessageAssignments(n int) protofast.List[taskraftv1.Assignment] {
 	return protofast.Reuse(r.assignments, n)
@@ -82,28 +82,28 @@ func (r *reader) submitBatchRequestTasks(n int) protofast.List[taskraftv1.TaskSp
 // taskSpecPayload points into the one copy of the message, because payloads live as long as the call.
 func (*reader) taskSpecPayload(b []byte) []byte { return slices.Clip(b) }
 
-func (r *reader) assignmentPayload(b []byte) []byte { return r.payloads.of(b, r.size) }
+func (r *reader) assignmentPayload(b []byte) []byte { return r.payloads.clone(b, r.size) }
 
 const (
-	// sharedBytes is how much memory payloads share, those of at most smallBytes. It is
+	// arenaChunkBytes is how much memory payloads share, those of at most maxArenaPayloadBytes. It is
 	// what one of them holds on to when its task outlives the others.
-	sharedBytes = 4 << 10
-	smallBytes  = sharedBytes / 8
+	arenaChunkBytes      = 4 << 10
+	maxArenaPayloadBytes = arenaChunkBytes / 8
 )
 
-// copies is where the payloads of a message go.
-type copies struct{ rest []byte }
+// payloadArena is where the payloads of a message go.
+type payloadArena struct{ free []byte }
 
-// of returns a copy of b, from a message of that size.
-func (c *copies) of(b []byte, size int) []byte {
-	if len(b) > smallBytes {
+// clone returns a copy of b, from a message of that size.
+func (a *payloadArena) clone(b []byte, messageSize int) []byte {
+	if len(b) > maxArenaPayloadBytes {
 		return bytes.Clone(b)
 	}
-	if len(b) > len(c.rest) {
-		c.rest = make([]byte, min(sharedBytes, size))
+	if len(b) > len(a.free) {
+		a.free = make([]byte, min(arenaChunkBytes, messageSize))
 	}
-	out := c.rest[:len(b):len(b)]
-	c.rest = c.rest[copy(out, b):]
+	out := a.free[:len(b):len(b)]
+	a.free = a.free[copy(out, b):]
 	return out
 }
 
@@ -113,7 +113,7 @@ type times[T any] struct {
 	last *T
 }
 
-func (t *times[T]) read(r *protofast.Reader, of func(seconds int64, nanos int32) *T) *T {
+func (t *times[T]) read(r *protofast.Reader, newValue func(seconds int64, nanos int32) *T) *T {
 	body := r.Body()
 	if t.last != nil && bytes.Equal(body, t.body) {
 		return t.last
@@ -134,7 +134,7 @@ func (t *times[T]) read(r *protofast.Reader, of func(seconds int64, nanos int32)
 	if !f.OK() {
 		r.Fail()
 	}
-	t.body, t.last = body, of(seconds, nanos)
+	t.body, t.last = body, newValue(seconds, nanos)
 	return t.last
 }
 

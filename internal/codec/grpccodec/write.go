@@ -10,30 +10,30 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// many is how many tasks, of a message that carries them, make it worth a quick way.
-const many = 4
+// minFastPathTasks is how many tasks, of a message that carries them, make it worth a quick way.
+const minFastPathTasks = 4
 
 // writer writes the messages that carry many tasks, with the generated methods in codec.gen.go.
 type writer struct{ protofast.Writer }
 
-// sizeOf bounds how many bytes a message with many tasks takes; 0: it is left to
+// fastSizeBound bounds how many bytes a message with many tasks takes; 0: it is left to
 // protobuf.
-func sizeOf(v any) int {
+func fastSizeBound(v any) int {
 	switch m := v.(type) {
 	case *taskraftv1.MasterMessage:
-		if len(m.Assignments)+len(m.Outcomes) >= many {
+		if len(m.Assignments)+len(m.Outcomes) >= minFastPathTasks {
 			return maxSizeMasterMessage(m)
 		}
 	case *taskraftv1.WorkerMessage:
-		if len(m.Completions) >= many {
+		if len(m.Completions) >= minFastPathTasks {
 			return maxSizeWorkerMessage(m)
 		}
 	case *taskraftv1.SubmitTasksRequest:
-		if len(m.Tasks) >= many {
+		if len(m.Tasks) >= minFastPathTasks {
 			return maxSizeSubmitTasksRequest(m)
 		}
 	case *taskraftv1.SubmitBatchRequest:
-		if len(m.Tasks) >= many {
+		if len(m.Tasks) >= minFastPathTasks {
 			return maxSizeSubmitBatchRequest(m)
 		}
 	}
@@ -41,11 +41,11 @@ func sizeOf(v any) int {
 }
 
 // Fits reports whether a call takes at most so many bytes.
-func Fits(m *taskraftv1.SubmitTasksRequest, most int) bool {
-	if n := sizeOf(m); n > 0 && n <= most && isFastSubmitTasksRequest(m) {
+func Fits(m *taskraftv1.SubmitTasksRequest, maxBytes int) bool {
+	if n := fastSizeBound(m); n > 0 && n <= maxBytes && isFastSubmitTasksRequest(m) {
 		return true
 	}
-	return proto.Size(m) <= most
+	return proto.Size(m) <= maxBytes
 }
 
 // Append appends what protobuf's deterministic encoder writes for m.
@@ -56,8 +56,8 @@ func Append(b []byte, m proto.Message) ([]byte, error) {
 	return proto.MarshalOptions{Deterministic: true}.MarshalAppend(b, m)
 }
 
-// write writes a message into a buffer of that size.
-func write(v any, size int) (b *[]byte, ok bool) {
+// writeFast writes a message into a buffer of that size.
+func writeFast(v any, size int) (b *[]byte, ok bool) {
 	b = buffers.Get(size)
 	w := writer{protofast.Writer{Buf: (*b)[:0]}}
 	if !w.message(v) || w.Err != nil || len(w.Buf) > size {
@@ -68,7 +68,7 @@ func write(v any, size int) (b *[]byte, ok bool) {
 	return b, true
 }
 
-// message writes what sizeOf has seen.
+// message writes what fastSizeBound has seen.
 func (w *writer) message(v any) bool {
 	switch m := v.(type) {
 	case *taskraftv1.MasterMessage:
@@ -85,18 +85,18 @@ func (w *writer) message(v any) bool {
 
 func (w *writer) duration(num protowire.Number, d *durationpb.Duration) {
 	if d != nil {
-		w.moment(num, d.Seconds, d.Nanos)
+		w.secondsAndNanos(num, d.Seconds, d.Nanos)
 	}
 }
 
 func (w *writer) timestamp(num protowire.Number, t *timestamppb.Timestamp) {
 	if t != nil {
-		w.moment(num, t.Seconds, t.Nanos)
+		w.secondsAndNanos(num, t.Seconds, t.Nanos)
 	}
 }
 
-// moment writes a Duration or a Timestamp, which look the same.
-func (w *writer) moment(num protowire.Number, seconds int64, nanos int32) {
+// secondsAndNanos writes a Duration or a Timestamp, which look the same.
+func (w *writer) secondsAndNanos(num protowire.Number, seconds int64, nanos int32) {
 	start := w.Open(num)
 	w.Number(1, uint64(seconds))
 	w.Number(2, uint64(int64(nanos)))

@@ -17,11 +17,11 @@ import (
 )
 
 var (
-	written = []proto.Message{
+	writableTypes = []proto.Message{
 		&taskraftv1.MasterMessage{}, &taskraftv1.RequestTaskResponse{}, &taskraftv1.ReportTasksResponse{}, &taskraftv1.SubmitTaskResponse{},
 		&taskraftv1.SubmitTasksResponse{}, &taskraftv1.Task{}, &taskraftv1.WatchTasksResponse{},
 	}
-	read = []proto.Message{
+	readableTypes = []proto.Message{
 		&taskraftv1.ReportTasksRequest{}, &taskraftv1.RequestTaskRequest{}, &taskraftv1.SubmitTasksRequest{}, &taskraftv1.TaskSpec{},
 		&taskraftv1.WatchTasksRequest{}, &taskraftv1.WorkerMessage{},
 	}
@@ -30,40 +30,40 @@ var (
 
 func pick[T any](rng *rand.Rand, from ...T) T { return from[rng.IntN(len(from))] }
 
-// random returns a message of the type of like, in which about a third of the fields are set.
-func random(rng *rand.Rand, like protoreflect.Message, depth int) proto.Message {
+// randomMessage returns a message of the type of like, in which about a third of the fields are set.
+func randomMessage(rng *rand.Rand, prototype protoreflect.Message, depth int) proto.Message {
 	nanos := pick[int32](rng, 0, 1, 1000, 5e8, 1e6, 999_999_999, rng.Int32N(1e9))
-	switch like.Interface().(type) {
+	switch prototype.Interface().(type) {
 	case *durationpb.Duration:
-		return &durationpb.Duration{Seconds: pick[int64](rng, 0, 1000, maxSeconds, rng.Int64N(1e6)), Nanos: nanos}
+		return &durationpb.Duration{Seconds: pick[int64](rng, 0, 1000, maxDurationSeconds, rng.Int64N(1e6)), Nanos: nanos}
 	case *timestamppb.Timestamp:
 		return &timestamppb.Timestamp{Seconds: pick[int64](rng, 0, -62135596800, 253402300799, rng.Int64N(2e9)), Nanos: nanos}
 	}
-	m := like.New()
+	m := prototype.New()
 	for i := range m.Descriptor().Fields().Len() {
 		f := m.Descriptor().Fields().Get(i)
 		switch {
 		case rng.IntN(3) > 0 || f.Message() != nil && depth == 0:
 		case f.IsMap():
 			for range rng.IntN(4) {
-				m.Mutable(f).Map().Set(value(rng, f.MapKey(), nil, 0).MapKey(), value(rng, f.MapValue(), nil, 0))
+				m.Mutable(f).Map().Set(randomValue(rng, f.MapKey(), nil, 0).MapKey(), randomValue(rng, f.MapValue(), nil, 0))
 			}
 		case f.IsList():
 			for list := m.Mutable(f).List(); rng.IntN(3) > 0; {
-				list.Append(value(rng, f, list.NewElement, depth))
+				list.Append(randomValue(rng, f, list.NewElement, depth))
 			}
 		default:
-			m.Set(f, value(rng, f, func() protoreflect.Value { return m.NewField(f) }, depth))
+			m.Set(f, randomValue(rng, f, func() protoreflect.Value { return m.NewField(f) }, depth))
 		}
 	}
 	return m.Interface()
 }
 
-func value(rng *rand.Rand, f protoreflect.FieldDescriptor, empty func() protoreflect.Value, depth int) protoreflect.Value {
+func randomValue(rng *rand.Rand, f protoreflect.FieldDescriptor, empty func() protoreflect.Value, depth int) protoreflect.Value {
 	text := pick(rng, "", "a", "mail", "{", "[", `"quoted" \`, "\x00\x1f\b\f\n\r\t\x7f", "größe <&> 🙂\u2028")
 	switch f.Kind() {
 	case protoreflect.MessageKind:
-		return protoreflect.ValueOf(random(rng, empty().Message(), depth-1).ProtoReflect())
+		return protoreflect.ValueOf(randomMessage(rng, empty().Message(), depth-1).ProtoReflect())
 	case protoreflect.StringKind:
 		return protoreflect.ValueOf(text)
 	case protoreflect.BytesKind:
@@ -90,10 +90,10 @@ const rounds = 1000
 
 func TestAppendEqualsProtojson(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
-	for _, like := range written {
+	for _, prototype := range writableTypes {
 		handled := 0
 		for range rounds {
-			m := random(rng, like.ProtoReflect(), 3)
+			m := randomMessage(rng, prototype.ProtoReflect(), 3)
 			got, ok := Append(nil, m)
 			if !ok {
 				continue
@@ -105,7 +105,7 @@ func TestAppendEqualsProtojson(t *testing.T) {
 			}
 		}
 		if handled < rounds/2 {
-			t.Errorf("%T: the codec wrote only %d of %d", like, handled, rounds)
+			t.Errorf("%T: the codec wrote only %d of %d", prototype, handled, rounds)
 		}
 	}
 }
@@ -114,7 +114,7 @@ func TestAppendDeclinesInvalidMessages(t *testing.T) {
 	for _, m := range []any{
 		(*taskraftv1.Task)(nil), &taskraftv1.Queue{}, &taskraftv1.Task{Error: "\xff"},
 		&taskraftv1.Task{SubmitTime: &timestamppb.Timestamp{Nanos: -1}},
-		&taskraftv1.RequestTaskResponse{Ttl: &durationpb.Duration{Seconds: maxSeconds + 1}},
+		&taskraftv1.RequestTaskResponse{Ttl: &durationpb.Duration{Seconds: maxDurationSeconds + 1}},
 	} {
 		if got, ok := Append([]byte("before"), m); ok || string(got) != "before" {
 			t.Errorf("%T: got %s, %v", m, got, ok)
@@ -123,40 +123,40 @@ func TestAppendDeclinesInvalidMessages(t *testing.T) {
 }
 
 // readLikeProtojson reports whether the codec reads data, and fails if protojson reads it differently.
-func readLikeProtojson(t *testing.T, data []byte, like proto.Message) bool {
-	got, want := like.ProtoReflect().New().Interface(), like.ProtoReflect().New().Interface()
+func readLikeProtojson(t *testing.T, data []byte, prototype proto.Message) bool {
+	got, want := prototype.ProtoReflect().New().Interface(), prototype.ProtoReflect().New().Interface()
 	scratch := bytes.Clone(data)
 	if !Read(scratch, got) {
 		return false
 	}
 	clear(scratch)
 	if err := protojson.Unmarshal(data, want); err != nil || !proto.Equal(got, want) {
-		t.Fatalf("%T of %q:\ngot  %v\nwant %v, %v", like, data, got, want, err)
+		t.Fatalf("%T of %q:\ngot  %v\nwant %v, %v", prototype, data, got, want, err)
 	}
 	return true
 }
 
 func TestReadEqualsProtojson(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
-	for _, like := range read {
+	for _, prototype := range readableTypes {
 		handled := 0
 		for range rounds {
 			format := protojson.MarshalOptions{UseProtoNames: rng.IntN(2) == 0, Multiline: rng.IntN(2) == 0}
-			data, err := format.Marshal(random(rng, like.ProtoReflect(), 2))
+			data, err := format.Marshal(randomMessage(rng, prototype.ProtoReflect(), 2))
 			if err != nil {
 				t.Fatal(err)
 			}
-			if readLikeProtojson(t, data, like) {
+			if readLikeProtojson(t, data, prototype) {
 				handled++
 			}
 			for range 5 {
 				damaged := bytes.Clone(data)
 				damaged[rng.IntN(len(data))] = pick(rng, []byte("\"\\,:{}[]0-.e \n=u\xff")...)
-				readLikeProtojson(t, damaged, like)
+				readLikeProtojson(t, damaged, prototype)
 			}
 		}
 		if handled < rounds/3 {
-			t.Errorf("%T: the codec read only %d of %d", like, handled, rounds)
+			t.Errorf("%T: the codec read only %d of %d", prototype, handled, rounds)
 		}
 	}
 }
@@ -173,8 +173,8 @@ func FuzzRead(f *testing.F) {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		for _, like := range read {
-			readLikeProtojson(t, data, like)
+		for _, prototype := range readableTypes {
+			readLikeProtojson(t, data, prototype)
 		}
 	})
 }

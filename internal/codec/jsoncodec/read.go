@@ -42,8 +42,8 @@ func (r *reader) skipSpace() {
 	}
 }
 
-// take consumes c if it is the next token.
-func (r *reader) take(c byte) bool {
+// consume consumes c if it is the next token.
+func (r *reader) consume(c byte) bool {
 	if r.skipSpace(); len(r.rest) == 0 || r.rest[0] != c {
 		return false
 	}
@@ -52,14 +52,14 @@ func (r *reader) take(c byte) bool {
 }
 
 func (r *reader) expect(c byte) {
-	if !r.take(c) {
+	if !r.consume(c) {
 		r.fail()
 	}
 }
 
 // open begins an object or a list, and reports whether it has an item.
 func (r *reader) open(opening, closing byte) bool {
-	if r.expect(opening); r.take(closing) {
+	if r.expect(opening); r.consume(closing) {
 		return false
 	}
 	if r.depth++; r.depth > maxDepth {
@@ -70,7 +70,7 @@ func (r *reader) open(opening, closing byte) bool {
 
 // next reports whether another item follows, and otherwise ends the object or list.
 func (r *reader) next(closing byte) bool {
-	if r.take(',') {
+	if r.consume(',') {
 		return true
 	}
 	r.expect(closing)
@@ -86,21 +86,21 @@ func (r *reader) once(seen *uint64, field int) {
 	*seen |= 1 << field
 }
 
-// word returns the bytes up to the next quote. The caller checks them, and rejects a backslash.
-func (r *reader) word() []byte {
+// rawString returns the bytes up to the next quote. The caller checks them, and rejects a backslash.
+func (r *reader) rawString() []byte {
 	r.expect('"')
 	n := bytes.IndexByte(r.rest, '"')
 	if n < 0 {
 		r.fail()
 		return nil
 	}
-	word := r.rest[:n]
+	raw := r.rest[:n]
 	r.rest = r.rest[n+1:]
-	return word
+	return raw
 }
 
 func (r *reader) key() []byte {
-	name := r.word()
+	name := r.rawString()
 	r.expect(':')
 	return name
 }
@@ -120,7 +120,7 @@ func readMap[T any](r *reader, read func() T) map[string]T {
 	items := make(map[string]T)
 	for more := r.open('{', '}'); more; more = r.next('}') {
 		key := r.text()
-		if _, twice := items[key]; twice {
+		if _, duplicate := items[key]; duplicate {
 			r.fail()
 		}
 		r.expect(':')
@@ -161,9 +161,9 @@ func (r *reader) unquote(quoted []byte, escaped bool) string {
 }
 
 func (r *reader) blob() []byte {
-	word := r.word()
-	b, err := base64.StdEncoding.AppendDecode(nil, word)
-	if err != nil || base64.StdEncoding.EncodedLen(len(b)) != len(word) { // the decoder skips line breaks
+	encoded := r.rawString()
+	b, err := base64.StdEncoding.AppendDecode(nil, encoded)
+	if err != nil || base64.StdEncoding.EncodedLen(len(b)) != len(encoded) { // the decoder skips line breaks
 		r.fail()
 	}
 	return b
@@ -184,7 +184,7 @@ func (r *reader) flag() bool {
 }
 
 func (r *reader) enum(values map[string]int32) int32 {
-	v, ok := values[string(r.word())]
+	v, ok := values[string(r.rawString())]
 	if !ok {
 		r.fail()
 	}
@@ -192,10 +192,10 @@ func (r *reader) enum(values map[string]int32) int32 {
 }
 
 // number reads a whole number from 0 to most, with or without quotes.
-func (r *reader) number(most uint64) uint64 {
+func (r *reader) number(maxValue uint64) uint64 {
 	var digits []byte
 	if r.skipSpace(); len(r.rest) > 0 && r.rest[0] == '"' {
-		digits = r.word()
+		digits = r.rawString()
 	} else {
 		n := 0
 		for n < len(r.rest) && r.rest[n]-'0' <= 9 {
@@ -203,17 +203,17 @@ func (r *reader) number(most uint64) uint64 {
 		}
 		digits, r.rest = r.rest[:n], r.rest[n:]
 	}
-	return r.natural(digits, most)
+	return r.parseDigits(digits, maxValue)
 }
 
-// natural returns the value of digits without a leading zero.
-func (r *reader) natural(digits []byte, most uint64) (v uint64) {
+// parseDigits returns the value of digits without a leading zero.
+func (r *reader) parseDigits(digits []byte, maxValue uint64) (v uint64) {
 	if len(digits) == 0 || len(digits) > 1 && digits[0] == '0' {
 		r.fail()
 	}
 	for _, c := range digits {
 		d := uint64(c - '0')
-		if d > 9 || v > (most-d)/10 {
+		if d > 9 || v > (maxValue-d)/10 {
 			r.fail()
 			return 0
 		}
@@ -233,11 +233,11 @@ func (r *reader) int32() int32 {
 	return int32(r.number(math.MaxInt32))
 }
 
-// maxSeconds is the longest Duration: 10,000 years.
-const maxSeconds = 315_576_000_000
+// maxDurationSeconds is the longest Duration: 10,000 years.
+const maxDurationSeconds = 315_576_000_000
 
 func (r *reader) duration() *durationpb.Duration {
-	number, ok := bytes.CutSuffix(r.word(), []byte("s"))
+	number, ok := bytes.CutSuffix(r.rawString(), []byte("s"))
 	whole, fraction, _ := bytes.Cut(number, []byte("."))
 	if !ok || len(fraction) > 9 {
 		r.fail()
@@ -245,5 +245,5 @@ func (r *reader) duration() *durationpb.Duration {
 	}
 	padded := []byte("1000000000") // the 1 keeps the leading zeros
 	copy(padded[1:], fraction)
-	return &durationpb.Duration{Seconds: int64(r.natural(whole, maxSeconds)), Nanos: int32(r.natural(padded, 2e9) - 1e9)}
+	return &durationpb.Duration{Seconds: int64(r.parseDigits(whole, maxDurationSeconds)), Nanos: int32(r.parseDigits(padded, 2e9) - 1e9)}
 }

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
-// TestLengths: a message's length is written as short as it can be, however long its body.
-func TestLengths(t *testing.T) {
+// TestLengthPrefixIsMinimal: a message's length is written as short as it can be, however long its body.
+func TestLengthPrefixIsMinimal(t *testing.T) {
 	for _, n := range []int{0, 1, 124, 125, 126, 16_379, 16_380, 16_381, 1 << 21} {
 		m := &descriptorpb.FileDescriptorProto{MessageType: []*descriptorpb.DescriptorProto{
 			{Name: new(strings.Repeat("x", n))}, {Name: new("next")},
@@ -33,7 +33,7 @@ func TestLengths(t *testing.T) {
 	}
 }
 
-func TestWriterRefuses(t *testing.T) {
+func TestWriterRejectsInvalidUTF8(t *testing.T) {
 	var w Writer
 	w.Text(1, "\xff")
 	if w.Text(2, "fine"); w.Err == nil {
@@ -41,8 +41,8 @@ func TestWriterRefuses(t *testing.T) {
 	}
 }
 
-// TestReaderLeaves holds what is protobuf's to read.
-func TestReaderLeaves(t *testing.T) {
+// TestReaderFailsOnUnsupportedInput holds what is protobuf's to read.
+func TestReaderFailsOnUnsupportedInput(t *testing.T) {
 	number := protowire.AppendVarint(protowire.AppendTag(nil, 1, protowire.VarintType), 7)
 	text := protowire.AppendString(protowire.AppendTag(nil, 1, protowire.BytesType), "seven")
 	for name, b := range map[string][]byte{
@@ -114,8 +114,8 @@ func TestAgreesWithProtowire(t *testing.T) {
 		}
 		num, typ, n := protowire.ConsumeField(b)
 		r := Read(b)
-		if ok := r.Next(); ok != (n > 0 && num < 128 && typ <= protowire.BytesType) || ok && (r.Num != num || r.next != n) {
-			t.Fatalf("%x: field %d up to %d (%t), want %d up to %d", b, r.Num, r.next, ok, num, n)
+		if ok := r.Next(); ok != (n > 0 && num < 128 && typ <= protowire.BytesType) || ok && (r.Num != num || r.fieldEnd != n) {
+			t.Fatalf("%x: field %d up to %d (%t), want %d up to %d", b, r.Num, r.fieldEnd, ok, num, n)
 		}
 		if count, _ := Count(b, num); count > 0 != (n > 0) {
 			t.Fatalf("%x: %d fields are counted, the first has %d bytes", b, count, n)

@@ -72,8 +72,8 @@ func (w *Writer) Blob(num protowire.Number, b []byte) {
 	}
 }
 
-// usualWidth is how many bytes the length of a message takes that has 128 to 16,383.
-const usualWidth = 2
+// reservedLengthBytes is how many bytes the length of a message takes that has 128 to 16,383.
+const reservedLengthBytes = 2
 
 // Open begins a message in a field, Begin one that has only its length before it. What
 // is appended until Close is its body, from start on.
@@ -84,7 +84,7 @@ func (w *Writer) Open(num protowire.Number) (start int) {
 
 // Begin is described at Open.
 func (w *Writer) Begin() (start int) {
-	w.Buf = append(w.Buf, 0, 0) // usualWidth
+	w.Buf = append(w.Buf, 0, 0) // reservedLengthBytes
 	return len(w.Buf)
 }
 
@@ -100,7 +100,7 @@ func (w *Writer) Close(start int) {
 	default:
 		var length [binary.MaxVarintLen64]byte
 		width := binary.PutUvarint(length[:], uint64(size))
-		w.Buf = slices.Replace(w.Buf, start-usualWidth, start, length[:width]...)
+		w.Buf = slices.Replace(w.Buf, start-reservedLengthBytes, start, length[:width]...)
 	}
 }
 

@@ -3,9 +3,9 @@
 package slab
 
 const (
-	// least and most bound how many items a Slab keeps for the next use.
-	least = 64
-	most  = 4096
+	// minCapacity and most bound how many items a Slab keeps for the next use.
+	minCapacity         = 64
+	maxRetainedCapacity = 4096
 )
 
 // Slab hands out zeroed items from memory that it uses again. The zero value is ready
@@ -17,7 +17,7 @@ func (s *Slab[T]) Take(n int) []T {
 	from := len(s.items)
 	if n > cap(s.items)-from {
 		// Items that were handed out stay valid.
-		s.items, from = make([]T, 0, max(n, min(2*cap(s.items), most), least)), 0
+		s.items, from = make([]T, 0, max(n, min(2*cap(s.items), maxRetainedCapacity), minCapacity)), 0
 	}
 	s.items = s.items[:from+n]
 	return s.items[from : from+n : from+n]
@@ -28,7 +28,7 @@ func (s *Slab[T]) Taken() []T { return s.items }
 
 // Reset takes back all items, so that they hold on to nothing.
 func (s *Slab[T]) Reset() {
-	if cap(s.items) > most {
+	if cap(s.items) > maxRetainedCapacity {
 		s.items = nil
 		return
 	}

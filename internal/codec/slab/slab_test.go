@@ -6,7 +6,7 @@ import "testing"
 // when there is no room for more.
 func TestSlab(t *testing.T) {
 	var s Slab[int]
-	first := s.Take(least)
+	first := s.Take(minCapacity)
 	second := s.Take(1) // beside the first there is no room
 	for i := range first {
 		first[i] = 7
@@ -21,7 +21,7 @@ func TestSlab(t *testing.T) {
 	if got := append(s.Take(1), 9); &got[0] == &s.Take(1)[0] {
 		t.Error("appending to items reaches the next ones")
 	}
-	s.Take(most + 1)
+	s.Take(maxRetainedCapacity + 1)
 	if s.Reset(); cap(s.items) != 0 {
 		t.Errorf("room for %d items is kept, want none after a large use", cap(s.items))
 	}

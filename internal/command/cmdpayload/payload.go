@@ -64,7 +64,7 @@ func (e *Env) UnmarshalJSON(data []byte) error {
 		if !ok {
 			return fmt.Errorf("env: %.64q: want a string", name)
 		}
-		if _, twice := (*e)[name]; twice {
+		if _, duplicate := (*e)[name]; duplicate {
 			return fmt.Errorf("env: %.64q is given twice", name)
 		}
 		(*e)[name] = text
@@ -83,7 +83,7 @@ func Parse(data []byte) (*Payload, error) {
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
 		return nil, errors.New("read command payload: more than one JSON value")
 	}
-	if err := p.check(); err != nil {
+	if err := p.validate(); err != nil {
 		return nil, fmt.Errorf("command payload: %w", err)
 	}
 	return &p, nil
@@ -92,7 +92,7 @@ func Parse(data []byte) (*Payload, error) {
 // Encode returns the payload as JSON, the same bytes for the same payload. It rejects what Parse rejects, and
 // text that is not UTF-8, which JSON cannot carry.
 func (p *Payload) Encode() ([]byte, error) {
-	if err := p.check(); err != nil {
+	if err := p.validate(); err != nil {
 		return nil, err
 	}
 	for _, text := range slices.AppendSeq(slices.Concat(p.Argv, []string{p.Dir, p.Stdin}), maps.Values(p.Env)) {
@@ -109,7 +109,7 @@ func (p *Payload) Encode() ([]byte, error) {
 	return bytes.TrimSpace(data.Bytes()), nil
 }
 
-func (p *Payload) check() error {
+func (p *Payload) validate() error {
 	if len(p.Argv) == 0 || p.Argv[0] == "" {
 		return errors.New("argv: want a program and its arguments")
 	}

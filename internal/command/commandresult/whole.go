@@ -24,14 +24,14 @@ func CompleteOutput(result []byte) (stdout, stderr []byte, ok bool) {
 	if json.Unmarshal(result, &r) != nil || r.Stdout == nil || r.Stderr == nil || r.StdoutTruncated || r.StderrTruncated {
 		return nil, nil, false
 	}
-	stdout, outOK := exact(*r.Stdout, r.StdoutBytes)
-	stderr, errOK := exact(*r.Stderr, r.StderrBytes)
+	stdout, outOK := exactBytes(*r.Stdout, r.StdoutBytes)
+	stderr, errOK := exactBytes(*r.Stderr, r.StderrBytes)
 	return stdout, stderr, outOK && errOK
 }
 
-// exact returns the bytes of a stream. A replacement character in its text may stand for invalid UTF-8 for
+// exactBytes returns the bytes of a stream. A replacement character in its text may stand for invalid UTF-8 for
 // which the result had no room.
-func exact(text string, raw []byte) ([]byte, bool) {
+func exactBytes(text string, raw []byte) ([]byte, bool) {
 	if len(raw) > 0 {
 		return raw, true
 	}

@@ -14,9 +14,9 @@ func CopyInputs(out io.Writer, socket string) error {
 		return fmt.Errorf("reach the worker: %w", err)
 	}
 	defer conn.Close()
-	c := &Call{conn: conn, in: json.NewDecoder(conn)}
-	answer, err := c.ask(Ask{Inputs: true})
-	for ; err == nil && !answer.Done; answer, err = c.hear() {
+	c := &Call{conn: conn, decoder: json.NewDecoder(conn)}
+	answer, err := c.roundTrip(Ask{Inputs: true})
+	for ; err == nil && !answer.Done; answer, err = c.receive() {
 		if _, err := fmt.Fprintf(out, "%s\n", answer.Input); err != nil {
 			return err
 		}

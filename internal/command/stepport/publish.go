@@ -20,7 +20,7 @@ func Publish(socket string, v Value) error {
 		return fmt.Errorf("reach the worker: %w", err)
 	}
 	defer conn.Close()
-	c := &Call{conn: conn, in: json.NewDecoder(conn)}
-	_, err = c.ask(Ask{Publish: &v})
+	c := &Call{conn: conn, decoder: json.NewDecoder(conn)}
+	_, err = c.roundTrip(Ask{Publish: &v})
 	return err
 }

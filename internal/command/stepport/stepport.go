@@ -14,7 +14,7 @@ const SocketVariable = "TASKRAFT_STEPS"
 const KeyVariable = "TASKRAFT_STEP_KEY"
 
 // How many bytes of a step's standard output are kept, without and with large values. They must fit into the step as base64.
-const maxOutput, maxLargeOutput = 45 << 10, 12_000_000
+const maxOutputBytes, maxLargeOutputBytes = 45 << 10, 12_000_000
 
 // Ask names a step.
 type Ask struct {
@@ -43,10 +43,10 @@ type Answer struct {
 
 // Call is the program's side of one step.
 type Call struct {
-	conn net.Conn
-	in   *json.Decoder
-	Key  string // for who does it
-	Left *Left  // nil: it is to be done
+	conn    net.Conn
+	decoder *json.Decoder
+	Key     string // for who does it
+	Left    *Left  // nil: it is to be done
 
 	MaxOutput int64 // bytes that can be recorded
 }
@@ -57,23 +57,23 @@ func Begin(socket, name string) (*Call, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reach the worker: %w", err)
 	}
-	c := &Call{conn: conn, in: json.NewDecoder(conn)}
-	answer, err := c.ask(Ask{Step: name})
+	c := &Call{conn: conn, decoder: json.NewDecoder(conn)}
+	answer, err := c.roundTrip(Ask{Step: name})
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
 	if c.Key, c.Left = answer.Key, answer.Left; !answer.Do && c.Left == nil {
 		return nil, errors.Join(errors.New("the worker's answer is of another version"), conn.Close())
 	}
-	if c.MaxOutput = maxOutput; answer.Large {
-		c.MaxOutput = maxLargeOutput
+	if c.MaxOutput = maxOutputBytes; answer.Large {
+		c.MaxOutput = maxLargeOutputBytes
 	}
 	return c, nil
 }
 
 // Record returns once what the step has left is recorded.
-func (c *Call) Record(left Left) error {
-	answer, err := c.ask(left)
+func (c *Call) Record(output Left) error {
+	answer, err := c.roundTrip(output)
 	if err == nil && !answer.Done {
 		err = errors.New("the worker's answer is of another version")
 	}
@@ -83,16 +83,16 @@ func (c *Call) Record(left Left) error {
 // Close ends the call. Without a Record the step counts as not done.
 func (c *Call) Close() error { return c.conn.Close() }
 
-func (c *Call) ask(message any) (Answer, error) {
+func (c *Call) roundTrip(message any) (Answer, error) {
 	if err := json.NewEncoder(c.conn).Encode(message); err != nil {
 		return Answer{}, fmt.Errorf("ask the worker: %w", err)
 	}
-	return c.hear()
+	return c.receive()
 }
 
-func (c *Call) hear() (Answer, error) {
+func (c *Call) receive() (Answer, error) {
 	var answer Answer
-	if err := c.in.Decode(&answer); err != nil {
+	if err := c.decoder.Decode(&answer); err != nil {
 		return answer, fmt.Errorf("hear the worker: %w", err)
 	}
 	if answer.Error != "" {

@@ -6,28 +6,28 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// evictionNews is for how long an eviction is reported: long enough to be seen after a weekend.
-const evictionNews = 3 * 24 * time.Hour
+// evictionReportPeriod is for how long an eviction is reported: long enough to be seen after a weekend.
+const evictionReportPeriod = 3 * 24 * time.Hour
 
-// deadLetters finds a queue that has recently removed dead letters before their time, unless it is
+// checkEvictedDeadLetters finds a queue that has recently removed dead letters before their time, unless it is
 // configured to keep none.
-func (l *List) deadLetters(q *taskraftv1.Queue) {
+func (l *List) checkEvictedDeadLetters(q *taskraftv1.Queue) {
 	last, s := q.GetDeadEvictedTime(), q.GetSettings()
-	if last == nil || time.Since(last.AsTime()) > evictionNews || s != nil && s.RetainDeadCount != nil && s.GetRetainDeadCount() == 0 {
+	if last == nil || time.Since(last.AsTime()) > evictionReportPeriod || s != nil && s.RetainDeadCount != nil && s.GetRetainDeadCount() == 0 {
 		return
 	}
-	advice, why := "retry or delete dead tasks, or raise", "because its dead-letter queue was full"
+	advice, reason := "retry or delete dead tasks, or raise", "because its dead-letter queue was full"
 	if s != nil && (s.RetainDeadCount != nil || s.RetainDeadBytes != nil) {
-		advice, why = "if that is not intended, raise", "to stay within the configured limits"
+		advice, reason = "if that is not intended, raise", "to stay within the configured limits"
 	}
 	l.Add(Note, "dead_letters", "", advice+" --retain-dead-count and --retain-dead-bytes with taskraft queue set "+q.GetName(),
 		"queue %s has evicted %s %s, most recently at %s",
-		q.GetName(), plural(int(q.GetDeadEvictedTotal()), "dead letter"), why, last.AsTime().Format(time.RFC3339))
+		q.GetName(), plural(int(q.GetDeadEvictedTotal()), "dead letter"), reason, last.AsTime().Format(time.RFC3339))
 	l.Findings[len(l.Findings)-1].Queue = q.GetName()
 }
 
-// deadKeys finds a strictly ordered queue in which dead tasks block keys.
-func (l *List) deadKeys(q *taskraftv1.Queue) {
+// checkBlockedKeys finds a strictly ordered queue in which dead tasks block keys.
+func (l *List) checkBlockedKeys(q *taskraftv1.Queue) {
 	if q.GetDeadKeyCount() == 0 {
 		return
 	}

@@ -30,20 +30,20 @@ type List struct {
 }
 
 // Add adds a finding; format and args make its text.
-func (l *List) Add(severity, check, who, do, format string, args ...any) {
-	l.Findings = append(l.Findings, Finding{Severity: severity, Check: check, Who: who, Text: fmt.Sprintf(format, args...), Do: do})
+func (l *List) Add(severity, check, subject, advice, format string, args ...any) {
+	l.Findings = append(l.Findings, Finding{Severity: severity, Check: check, Who: subject, Text: fmt.Sprintf(format, args...), Do: advice})
 }
 
 // Finish puts the problems first and says whether there are any.
 func (l *List) Finish() {
-	slices.SortStableFunc(l.Findings, func(a, b Finding) int { return a.urgency() - b.urgency() })
+	slices.SortStableFunc(l.Findings, func(a, b Finding) int { return a.sortRank() - b.sortRank() })
 	l.Healthy = len(l.Findings) == 0 || l.Findings[0].Severity != Problem
 	if l.Findings == nil {
 		l.Findings = []Finding{} // in JSON a list, too
 	}
 }
 
-func (f *Finding) urgency() int {
+func (f *Finding) sortRank() int {
 	if f.Severity == Problem {
 		return 0
 	}
@@ -51,9 +51,9 @@ func (f *Finding) urgency() int {
 }
 
 // plural is a number of things: 1 task, 2 tasks.
-func plural(n int, what string) string {
+func plural(n int, noun string) string {
 	if n == 1 {
-		return "1 " + what
+		return "1 " + noun
 	}
-	return fmt.Sprintf("%d %ss", n, what)
+	return fmt.Sprintf("%d %ss", n, noun)
 }

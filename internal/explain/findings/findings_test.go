@@ -14,10 +14,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// three is a cluster of masters of which some answer.
-func three(leader string, answer ...bool) *findings.Cluster {
+// newCluster is a cluster of masters of which some answer.
+func newCluster(leader string, responds ...bool) *findings.Cluster {
 	c := &findings.Cluster{Leader: leader}
-	for i, up := range answer {
+	for i, up := range responds {
 		name := string('a' + rune(i))
 		m := findings.Master{Name: name, Address: name + ":1", Error: "connection refused"}
 		if up {
@@ -38,14 +38,14 @@ func TestMasters(t *testing.T) {
 		cluster *findings.Cluster
 		want    []row
 	}{
-		"healthy": {three("a", true, true, true), nil},
-		"one away": {three("a", true, true, false), []row{
+		"healthy": {newCluster("a", true, true, true), nil},
+		"one away": {newCluster("a", true, true, false), []row{
 			{"problem", "quorum", "c", "does not answer the leader: the cluster cannot survive another failure", "start it, or remove it from the cluster"},
 		}},
-		"one of five away": {three("a", true, true, true, true, false), []row{
+		"one of five away": {newCluster("a", true, true, true, true, false), []row{
 			{"problem", "quorum", "e", "does not answer the leader: 1 more can fail", "start it, or remove it from the cluster"},
 		}},
-		"no majority": {three("", true, false, false), []row{
+		"no majority": {newCluster("", true, false, false), []row{
 			{"problem", "quorum", "", "there is no leader: 1 of 3 masters respond", findings.RegainQuorumAdvice},
 			{"problem", "reachable", "b", "does not answer at b:1: connection refused", "start it"},
 			{"problem", "reachable", "c", "does not answer at c:1: connection refused", "start it"},
@@ -101,8 +101,8 @@ func TestMastersWithOldAndNewAddressesCountOnce(t *testing.T) {
 	}
 }
 
-func TestTasksThatWaitForBlobRoom(t *testing.T) {
-	c := three("a", true, true, true)
+func TestTasksWaitingForBlobSpace(t *testing.T) {
+	c := newCluster("a", true, true, true)
 	c.Masters[0].Status.Blobs = &taskraftv1.BlobStatus{Waiting: 2}
 	var l findings.List
 	if l.CheckMasters(c); len(l.Findings) != 1 || l.Findings[0].Text != "has no room for the large values of 2 running tasks" {
@@ -110,9 +110,9 @@ func TestTasksThatWaitForBlobRoom(t *testing.T) {
 	}
 }
 
-func TestArchiveThatIsShortOfRoom(t *testing.T) {
+func TestArchiveShortOfSpace(t *testing.T) {
 	const day = 24 * time.Hour
-	c := three("a", true, true, true)
+	c := newCluster("a", true, true, true)
 	c.Masters[0].Status.Archive = &taskraftv1.ArchiveStatus{Retain: durationpb.New(30 * day), ValuesRemovedUntil: timestamppb.New(time.Now().Add(-3 * day))}
 	var l findings.List
 	l.CheckMasters(c)
@@ -121,9 +121,9 @@ func TestArchiveThatIsShortOfRoom(t *testing.T) {
 	}
 }
 
-func TestJoiningMasterIsNoOtherCluster(t *testing.T) {
+func TestJoiningMasterIsNotAnotherCluster(t *testing.T) {
 	for id, want := range map[string]bool{"": false, "other": true} {
-		c := three("a", true, true, true)
+		c := newCluster("a", true, true, true)
 		c.Masters[2].Status.ClusterId = id
 		var l findings.List
 		l.CheckMasters(c)

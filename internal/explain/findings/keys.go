@@ -6,19 +6,19 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// manyKeys is how many idempotency keys of a queue are worth naming: they take at least 2 MB of memory, and 8 MB of disk.
-const manyKeys = 100_000
+// minReportedKeys is how many idempotency keys of a queue are worth naming: they take at least 2 MB of memory, and 8 MB of disk.
+const minReportedKeys = 100_000
 
-// lacksRoom reports whether a master has been found short of memory or disk space.
-func (l *List) lacksRoom() bool {
+// hasSpaceFinding reports whether a master has been found short of memory or disk space.
+func (l *List) hasSpaceFinding() bool {
 	return slices.ContainsFunc(l.Findings, func(f Finding) bool {
 		return slices.Contains([]string{"memory", "memory_filling", "disk_space", "disk_filling"}, f.Check)
 	})
 }
 
-// idempotencyKeys names a queue whose keys take the room that a master lacks. Unlike a backlog, they show in no list of tasks.
-func (l *List) idempotencyKeys(q *taskraftv1.Queue) {
-	if q.GetRequestIds() < manyKeys || !l.lacksRoom() {
+// checkIdempotencyKeys names a queue whose keys take the room that a master lacks. Unlike a backlog, they show in no list of tasks.
+func (l *List) checkIdempotencyKeys(q *taskraftv1.Queue) {
+	if q.GetRequestIds() < minReportedKeys || !l.hasSpaceFinding() {
 		return
 	}
 	l.Add(Note, "idempotency_keys", "", "shorten its --idempotency-window with taskraft queue set "+q.GetName(),

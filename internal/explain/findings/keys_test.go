@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-func TestKeysAreNamedWhenAMasterLacksRoom(t *testing.T) {
+func TestIdempotencyKeysAreReportedWhenSpaceIsLow(t *testing.T) {
 	for alarm, want := range map[string][]string{
 		"MEMORY_FILLING": {"clicks"}, "MEMORY_LOW": {"clicks"}, "DISK_FILLING": {"clicks"}, "DISK_LOW": {"clicks"}, "SLOW_DISK": nil,
 	} {

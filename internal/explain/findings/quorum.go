@@ -32,54 +32,54 @@ const RegainQuorumAdvice = "start a majority of the masters, and check in their 
 
 // CheckMasters checks what the masters say of themselves and of each other.
 func (l *List) CheckMasters(c *Cluster) {
-	l.quorum(c)
-	l.silent(c)
-	l.replication(c)
+	l.checkQuorum(c)
+	l.checkUnreachable(c)
+	l.checkReplication(c)
 	for i := range c.Masters {
 		if c.Masters[i].Status != nil {
-			l.master(&c.Masters[i])
+			l.checkMaster(&c.Masters[i])
 		}
 	}
-	l.members(c)
-	l.security(c)
+	l.checkMembers(c)
+	l.checkSecurity(c)
 }
 
-// quorum checks whether somebody leads, and which members the leader misses.
-func (l *List) quorum(c *Cluster) {
-	answers, clusters := 0, map[string]bool{}
+// checkQuorum checks whether somebody leads, and which members the leader misses.
+func (l *List) checkQuorum(c *Cluster) {
+	responding, clusters := 0, map[string]bool{}
 	for _, m := range c.Masters {
 		if m.Status != nil {
-			answers++
+			responding++
 		}
 		if id := m.Status.GetClusterId(); id != "" { // a master that waits to join has none
 			clusters[id] = true
 		}
 	}
 	if c.Leader == "" {
-		l.Add(Problem, "quorum", "", RegainQuorumAdvice, "there is no leader: %d of %d masters respond", answers, c.size())
+		l.Add(Problem, "quorum", "", RegainQuorumAdvice, "there is no leader: %d of %d masters respond", responding, c.countMasters())
 	}
 	if len(clusters) > 1 {
 		l.Add(Problem, "identity", "", "correct --masters", "the masters belong to %d different clusters", len(clusters))
 	}
-	spare := "the cluster cannot survive another failure"
+	tolerance := "the cluster cannot survive another failure"
 	if n := FailureTolerance(c.Members); n > 0 {
-		spare = fmt.Sprintf("%d more can fail", n)
+		tolerance = fmt.Sprintf("%d more can fail", n)
 	}
 	for _, m := range c.Members {
 		if m.GetReachable() {
 			continue
 		}
-		do := "start it, or remove it from the cluster"
-		if c.runs(m.GetName()) {
-			do = checkPath(m)
+		advice := "start it, or remove it from the cluster"
+		if c.isResponding(m.GetName()) {
+			advice = networkAdvice(m)
 		}
-		l.Add(Problem, "quorum", m.GetName(), do, "does not answer the leader: %s", spare)
+		l.Add(Problem, "quorum", m.GetName(), advice, "does not answer the leader: %s", tolerance)
 	}
 }
 
-// size counts the masters. After a change of addresses one master can be silent at several, so names count
+// countMasters counts the masters. After a change of addresses one master can be silent at several, so names count
 // if a master that responds knows those of the others.
-func (c *Cluster) size() int {
+func (c *Cluster) countMasters() int {
 	names, known := map[string]bool{}, false
 	for _, m := range c.Masters {
 		if m.Name != "" {
@@ -106,20 +106,20 @@ func FailureTolerance(members []*taskraftv1.Member) int {
 	return max(up-voters/2-1, 0)
 }
 
-// silent finds the masters that do not answer who asks, unless the leader misses them, too.
-func (l *List) silent(c *Cluster) {
+// checkUnreachable finds the masters that do not answer who asks, unless the leader misses them, too.
+func (l *List) checkUnreachable(c *Cluster) {
 	for _, m := range c.Masters {
-		known := slices.ContainsFunc(c.Members, func(x *taskraftv1.Member) bool { return x.GetGrpc() == m.Address && !x.GetReachable() })
-		if m.Status != nil || known {
+		reported := slices.ContainsFunc(c.Members, func(x *taskraftv1.Member) bool { return x.GetGrpc() == m.Address && !x.GetReachable() })
+		if m.Status != nil || reported {
 			continue
 		}
-		who, do := "no master responds", "start it"
+		subject, advice := "no master responds", "start it"
 		if m.Name != "" {
-			who = "does not answer"
+			subject = "does not answer"
 		}
 		if c.Given {
-			do += ", or remove it from --masters if it is there"
+			advice += ", or remove it from --masters if it is there"
 		}
-		l.Add(Problem, "reachable", m.Name, do, "%s at %s: %s", who, m.Address, m.Error)
+		l.Add(Problem, "reachable", m.Name, advice, "%s at %s: %s", subject, m.Address, m.Error)
 	}
 }

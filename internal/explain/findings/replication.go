@@ -8,42 +8,42 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// mostAge is how long ago a healthy follower has heard from the leader, as for /readyz.
-const mostAge = 3 * time.Second
+// maxLeaderContactAge is how long ago a healthy follower has heard from the leader, as for /readyz.
+const maxLeaderContactAge = 3 * time.Second
 
-// replication finds masters that run and answer, but could not help to form the next quorum.
-func (l *List) replication(c *Cluster) {
+// checkReplication finds masters that run and answer, but could not help to form the next quorum.
+func (l *List) checkReplication(c *Cluster) {
 	if c.Leader == "" {
 		return
 	}
 	for _, m := range c.Masters {
-		who := m.Status.GetName()
-		if !c.connected(who) { // reported already
+		subject := m.Status.GetName()
+		if !c.isConnected(subject) { // reported already
 			continue
 		}
-		if age := m.Status.GetPosition().GetAge().AsDuration(); age > mostAge {
-			l.Add(Problem, "replication", who, "check its log, and the network between the masters", "has not heard from the leader for %s", quantity.FormatApproxDuration(age))
+		if age := m.Status.GetPosition().GetAge().AsDuration(); age > maxLeaderContactAge {
+			l.Add(Problem, "replication", subject, "check its log, and the network between the masters", "has not heard from the leader for %s", quantity.FormatApproxDuration(age))
 		} else if m.Stalled && !IsLagging(m.Lag) {
-			l.Add(Problem, "replication", who, "check its log and its disk, and the network between the masters", "is behind the leader and is not catching up")
+			l.Add(Problem, "replication", subject, "check its log and its disk, and the network between the masters", "is behind the leader and is not catching up")
 		}
 		for _, other := range m.Sees {
-			if !other.GetReachable() && other.GetName() != who && c.connected(other.GetName()) {
-				l.Add(Problem, "network", who, checkPath(other), "cannot reach %s", other.GetName())
+			if !other.GetReachable() && other.GetName() != subject && c.isConnected(other.GetName()) {
+				l.Add(Problem, "network", subject, networkAdvice(other), "cannot reach %s", other.GetName())
 			}
 		}
 	}
 }
 
-// runs reports whether a master answers on its client port.
-func (c *Cluster) runs(name string) bool {
+// isResponding reports whether a master answers on its client port.
+func (c *Cluster) isResponding(name string) bool {
 	return slices.ContainsFunc(c.Masters, func(m Master) bool { return m.Status != nil && m.Status.GetName() == name })
 }
 
-// connected reports whether a master runs, and the leader does not miss it.
-func (c *Cluster) connected(name string) bool {
-	return c.runs(name) && !slices.ContainsFunc(c.Members, func(m *taskraftv1.Member) bool { return m.GetName() == name && !m.GetReachable() })
+// isConnected reports whether a master runs, and the leader does not miss it.
+func (c *Cluster) isConnected(name string) bool {
+	return c.isResponding(name) && !slices.ContainsFunc(c.Members, func(m *taskraftv1.Member) bool { return m.GetName() == name && !m.GetReachable() })
 }
 
-func checkPath(to *taskraftv1.Member) string {
+func networkAdvice(to *taskraftv1.Member) string {
 	return "check the firewall and the network on the way to the Raft address " + to.GetRaft()
 }

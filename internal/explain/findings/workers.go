@@ -25,9 +25,9 @@ func (l *List) CheckWorkers(workers []*taskraftv1.Worker) {
 // that dead tasks block, and idempotency keys that fill a master. Call it after Masters.
 func (l *List) CheckQueues(queues []*taskraftv1.Queue) {
 	for _, q := range queues {
-		l.deadLetters(q)
-		l.deadKeys(q)
-		l.idempotencyKeys(q)
+		l.checkEvictedDeadLetters(q)
+		l.checkBlockedKeys(q)
+		l.checkIdempotencyKeys(q)
 		n := uint64(0)
 		for _, u := range q.GetUnserved() {
 			n += u.GetTasks()
@@ -35,32 +35,32 @@ func (l *List) CheckQueues(queues []*taskraftv1.Queue) {
 		if n == 0 {
 			continue
 		}
-		needs := ""
+		requirements := ""
 		if first := DescribeRequirements(q.GetUnserved()[0]); first != "" {
-			needs = ": " + first
+			requirements = ": " + first
 			if more := len(q.GetUnserved()) - 1; more > 0 {
-				needs += fmt.Sprintf(", and %d more", more)
+				requirements += fmt.Sprintf(", and %d more", more)
 			}
 		}
-		l.Add(Note, "queues", "", "start a worker that can run them; see taskraft queue get "+q.GetName(), "queue %s has %s that no connected worker can run%s", q.GetName(), plural(int(n), "task"), needs)
+		l.Add(Note, "queues", "", "start a worker that can run them; see taskraft queue get "+q.GetName(), "queue %s has %s that no connected worker can run%s", q.GetName(), plural(int(n), "task"), requirements)
 		l.Findings[len(l.Findings)-1].Queue = q.GetName()
 	}
 }
 
 // DescribeRequirements says what a worker must have for tasks that wait for one.
 func DescribeRequirements(u *taskraftv1.Unserved) string {
-	var needs []string
+	var requirements []string
 	if u.GetKind() != "" {
-		needs = append(needs, "kind "+u.GetKind())
+		requirements = append(requirements, "kind "+u.GetKind())
 	}
 	if u.GetProgram() != "" {
-		needs = append(needs, "program "+u.GetProgram())
+		requirements = append(requirements, "program "+u.GetProgram())
 	}
 	for _, key := range slices.Sorted(maps.Keys(u.GetRequire())) {
-		needs = append(needs, "label "+key+"="+u.GetRequire()[key])
+		requirements = append(requirements, "label "+key+"="+u.GetRequire()[key])
 	}
 	for _, amount := range quantity.FormatAmounts(u.GetNeeds()) {
-		needs = append(needs, "amount "+amount)
+		requirements = append(requirements, "amount "+amount)
 	}
-	return strings.Join(needs, ", ")
+	return strings.Join(requirements, ", ")
 }

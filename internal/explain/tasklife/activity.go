@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// activitiesShown of one workflow.
-const activitiesShown = 3
+// maxActivities of one workflow.
+const maxActivities = 3
 
 // Activities returns what a workflow is doing now, as a few open parts: its running steps, and then its waits. children is the
 // number of its unfinished child tasks, or 0 to count those in t, which a list cuts short.
@@ -20,15 +20,15 @@ func Activities(t *taskraftv1.Task, children int) (out []Part) {
 		out = append(out, Part{Kind: Run, Open: true, What: "running step", Name: s.GetName(), From: s.GetStartTime().AsTime()})
 	}
 	var calls []Part
-	for _, w := range waitsOf(t) {
-		p := Part{Kind: Wait, Open: true, Name: w.GetName(), From: w.GetSince().AsTime(), Until: timeOf(w.GetUntil())}
+	for _, w := range openWaits(t) {
+		p := Part{Kind: Wait, Open: true, Name: w.GetName(), From: w.GetSince().AsTime(), Until: toTime(w.GetUntil())}
 		switch w.GetKind() {
 		case taskraftv1.StepKind_STEP_CALL:
 			p.What, p.Task = "waiting for child task", w.GetTask()
 			calls = append(calls, p)
 			continue
 		case taskraftv1.StepKind_STEP_BACKOFF:
-			p.What, p.Bad, p.Text = "retrying step", true, lastErrorOf(t, p.Name)
+			p.What, p.Bad, p.Text = "retrying step", true, lastStepError(t, p.Name)
 			p.Why = fmt.Sprintf("try %d", w.GetIndex()+2)
 		case taskraftv1.StepKind_STEP_SLEEP:
 			p.What = "in sleep"
@@ -37,15 +37,15 @@ func Activities(t *taskraftv1.Task, children int) (out []Part) {
 		}
 		out = append(out, p)
 	}
-	out = out[:min(len(out), activitiesShown)]
+	out = out[:min(len(out), maxActivities)]
 	if n := max(children, len(calls)); n > 1 && len(calls) > 0 {
 		calls = []Part{{Kind: Wait, Open: true, What: fmt.Sprintf("waiting for %d child tasks", n), From: calls[0].From}}
 	}
 	return append(out, calls...)
 }
 
-// lastErrorOf returns the error of a step's last failed try.
-func lastErrorOf(t *taskraftv1.Task, name string) string {
+// lastStepError returns the error of a step's last failed try.
+func lastStepError(t *taskraftv1.Task, name string) string {
 	for _, s := range slices.Backward(t.GetSteps()) {
 		if s.GetKind() == taskraftv1.StepKind_STEP_FAILURE && s.GetName() == name {
 			return s.GetError()

@@ -8,55 +8,55 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// resumed is the Why of the second part of an attempt whose worker was away.
-const resumed = "its worker reconnected and resumed it"
+// whyResumed is the Why of the second part of an attempt whose worker was away.
+const whyResumed = "its worker reconnected and resumed it"
 
-func (n *narrator) start(e *taskraftv1.Event) {
+func (b *lifeBuilder) startAttempt(e *taskraftv1.Event) {
 	at := e.GetTime().AsTime()
-	if came, ok := n.came[e.GetWorkerId()]; ok && at.Sub(came) < time.Second && at.Sub(n.parts[n.open].From) > time.Second && n.parts[n.open].Why == "" {
-		n.parts[n.open].Why, n.parts[n.open].Worker = "until this worker connected:", e.GetWorkerId()
+	if connectedAt, ok := b.connectedAt[e.GetWorkerId()]; ok && at.Sub(connectedAt) < time.Second && at.Sub(b.parts[b.openIndex].From) > time.Second && b.parts[b.openIndex].Why == "" {
+		b.parts[b.openIndex].Why, b.parts[b.openIndex].Worker = "until this worker connected:", e.GetWorkerId()
 	}
-	if e.GetAttempt() > n.number+1 && n.open >= 0 {
-		n.forgotten(n.number+1, e.GetAttempt()-1)
+	if e.GetAttempt() > b.lastAttempt+1 && b.openIndex >= 0 {
+		b.markGap(b.lastAttempt+1, e.GetAttempt()-1)
 	}
 	p := Part{Kind: Run, From: at, What: "attempt", Worker: e.GetWorkerId(), Attempt: e.GetAttempt(), Fence: e.GetFence()}
 	if e.GetAttempt() > 0 {
 		p.What = fmt.Sprintf("attempt %d", e.GetAttempt())
-		n.number = e.GetAttempt()
+		b.lastAttempt = e.GetAttempt()
 	}
 	if e.GetType() == "resumed" {
-		p.Why = resumed
+		p.Why = whyResumed
 	}
-	n.begin(p)
+	b.openPart(p)
 }
 
-// forgotten makes the wait that goes on a gap: there were attempts of which nothing is known.
-func (n *narrator) forgotten(from, to uint32) {
-	p := &n.parts[n.open]
-	p.Kind, p.What, p.Why, p.Until = Gap, fmt.Sprintf("attempts %d to %d", from, to), "no longer recorded", time.Time{}
-	if from == to {
-		p.What = fmt.Sprintf("attempt %d", from)
+// markGap makes the wait that goes on a gap: there were attempts of which nothing is known.
+func (b *lifeBuilder) markGap(first, last uint32) {
+	p := &b.parts[b.openIndex]
+	p.Kind, p.What, p.Why, p.Until = Gap, fmt.Sprintf("attempts %d to %d", first, last), "no longer recorded", time.Time{}
+	if first == last {
+		p.What = fmt.Sprintf("attempt %d", first)
 	}
 }
 
-// stop ends an attempt, with all that the record has of its error.
-func (n *narrator) stop(e *taskraftv1.Event) {
-	if n.open < 0 || n.parts[n.open].Kind != Run {
+// finishAttempt ends an attempt, with all that the record has of its error.
+func (b *lifeBuilder) finishAttempt(e *taskraftv1.Event) {
+	if b.openIndex < 0 || b.parts[b.openIndex].Kind != Run {
 		return
 	}
 	at := e.GetTime().AsTime()
-	for i := len(n.parts) - 1; i > n.open; i-- {
-		if n.parts[i].Why == stopReasons["timed_out"] && at.Sub(n.parts[i].From) < time.Second {
-			n.parts = slices.Delete(n.parts, i, i+1) // it did so at once: that it timed out says all
+	for i := len(b.parts) - 1; i > b.openIndex; i-- {
+		if b.parts[i].Why == stopTexts["timed_out"] && at.Sub(b.parts[i].From) < time.Second {
+			b.parts = slices.Delete(b.parts, i, i+1) // it did so at once: that it timed out says all
 		}
 	}
-	p := &n.parts[n.open]
-	n.end(at)
+	p := &b.parts[b.openIndex]
+	b.closePart(at)
 	p.Cause, p.Text = e.GetCause(), e.GetError()
 	if p.Cause == "" {
 		p.Cause = e.GetType()
 	}
-	for _, a := range n.task.GetEnded() {
+	for _, a := range b.task.GetEnded() {
 		if a.GetFence() == p.Fence && a.GetCause() == p.Cause && a.GetError() != "" {
 			p.Text = a.GetError()
 		}

@@ -8,33 +8,33 @@ import (
 )
 
 const (
-	// alike is how many parts in a row that read alike are folded into one.
-	alike = 6
-	// rounds is the same for attempts with what follows them.
-	rounds = 4
+	// minFoldedMoments is how many parts in a row that read alike are folded into one.
+	minFoldedMoments = 6
+	// minFoldedAttempts is the same for attempts with what follows them.
+	minFoldedAttempts = 4
 )
 
 // Folded returns the parts of a life with a few lines for what happened over and over, and as a
 // rule at most so many of them. What was different stays by itself, as do the first and the last.
-func (l *Life) Folded(most int) []Part {
-	parts := foldMoments(l.joinWaits())
-	if len(parts) <= most {
+func (l *Life) Folded(limit int) []Part {
+	parts := foldMoments(l.mergeShortWaits())
+	if len(parts) <= limit {
 		return parts
 	}
-	parts = foldRounds(parts)
-	if len(parts) <= most {
+	parts = foldSimilarAttempts(parts)
+	if len(parts) <= limit {
 		return parts
 	}
-	return foldMiddle(parts, most)
+	return foldMiddle(parts, limit)
 }
 
-// joinWaits adds a short wait for a worker to the pause before it: nobody looks for that.
-func (l *Life) joinWaits() []Part {
+// mergeShortWaits adds a short wait for a worker to the pause before it: nobody looks for that.
+func (l *Life) mergeShortWaits() []Part {
 	var out []Part
 	short := l.To.Sub(l.From) / 50
 	for i := range l.Parts {
 		p := &l.Parts[i]
-		if n := len(out) - 1; n >= 0 && usual(p) && out[n].Kind == Wait && out[n].Task == 0 && p.Took() < max(short, out[n].Took()/4) {
+		if n := len(out) - 1; n >= 0 && isPlainWorkerWait(p) && out[n].Kind == Wait && out[n].Task == 0 && p.Took() < max(short, out[n].Took()/4) {
 			out[n].To = p.To
 			continue
 		}
@@ -43,9 +43,9 @@ func (l *Life) joinWaits() []Part {
 	return out
 }
 
-// usual reports whether a part is a wait for a worker that nothing explains.
-func usual(p *Part) bool {
-	return p.Kind == Wait && !p.Open && p.Why == "" && p.What == "waited "+forWorker.What
+// isPlainWorkerWait reports whether a part is a wait for a worker that nothing explains.
+func isPlainWorkerWait(p *Part) bool {
+	return p.Kind == Wait && !p.Open && p.Why == "" && p.What == "waited "+workerWait.What
 }
 
 // foldMoments makes one of steps, signals and the like that follow each other.
@@ -56,7 +56,7 @@ func foldMoments(parts []Part) []Part {
 		for end < len(parts) && parts[i].Kind == Moment && parts[end].Kind == Moment && parts[end].What == parts[i].What && parts[end].Task == 0 {
 			end++
 		}
-		if end-i < alike {
+		if end-i < minFoldedMoments {
 			out = append(out, parts[i:end]...)
 		} else {
 			p := Part{From: parts[i].From, To: parts[end-1].To, Parts: parts[i:end], What: parts[i].What, Bad: parts[i].Bad}
@@ -71,11 +71,11 @@ func foldMoments(parts []Part) []Part {
 	return out
 }
 
-// round is an attempt with what followed it.
-type round struct{ from, to int }
+// attemptSpan is an attempt with what followed it.
+type attemptSpan struct{ from, to int }
 
-func roundsOf(parts []Part) []round {
-	var out []round
+func splitByAttempt(parts []Part) []attemptSpan {
+	var out []attemptSpan
 	for i := range parts {
 		if parts[i].Kind != Run {
 			continue
@@ -83,17 +83,17 @@ func roundsOf(parts []Part) []round {
 		if len(out) > 0 {
 			out[len(out)-1].to = i
 		}
-		out = append(out, round{i, len(parts)})
+		out = append(out, attemptSpan{i, len(parts)})
 	}
 	return out
 }
 
-// reads is what two parts have in common that read alike: numbers may differ.
-func reads(parts []Part) string {
+// similarityKey is what two parts have in common that read alike: numbers may differ.
+func similarityKey(parts []Part) string {
 	var b strings.Builder
 	for i := range parts {
 		p := &parts[i]
-		if usual(p) {
+		if isPlainWorkerWait(p) {
 			continue
 		}
 		fmt.Fprint(&b, p.Kind, p.Open, p.Cause, "\x00", p.What, "\x00", p.Why, "\x00", p.Text, "\x00")
@@ -106,24 +106,24 @@ func reads(parts []Part) string {
 	}, b.String())
 }
 
-// foldRounds makes one part of attempts that went alike, but for the first and the last of them.
-func foldRounds(parts []Part) []Part {
-	all := roundsOf(parts)
-	if len(all) == 0 {
+// foldSimilarAttempts makes one part of attempts that went alike, but for the first and the last of them.
+func foldSimilarAttempts(parts []Part) []Part {
+	spans := splitByAttempt(parts)
+	if len(spans) == 0 {
 		return parts
 	}
-	out := slices.Clone(parts[:all[0].from])
-	for i := 0; i < len(all); {
-		end, like := i+1, reads(parts[all[i].from:all[i].to])
-		for end < len(all) && reads(parts[all[end].from:all[end].to]) == like {
+	out := slices.Clone(parts[:spans[0].from])
+	for i := 0; i < len(spans); {
+		end, key := i+1, similarityKey(parts[spans[i].from:spans[i].to])
+		for end < len(spans) && similarityKey(parts[spans[end].from:spans[end].to]) == key {
 			end++
 		}
-		if end-i < rounds {
-			out = append(out, parts[all[i].from:all[end-1].to]...)
+		if end-i < minFoldedAttempts {
+			out = append(out, parts[spans[i].from:spans[end-1].to]...)
 		} else {
-			out = append(out, parts[all[i].from:all[i].to]...)
-			out = append(out, fold(parts[all[i+1].from:all[end-1].from]))
-			out = append(out, parts[all[end-1].from:all[end-1].to]...)
+			out = append(out, parts[spans[i].from:spans[i].to]...)
+			out = append(out, foldAttempts(parts[spans[i+1].from:spans[end-1].from]))
+			out = append(out, parts[spans[end-1].from:spans[end-1].to]...)
 		}
 		i = end
 	}
@@ -131,20 +131,20 @@ func foldRounds(parts []Part) []Part {
 }
 
 // foldMiddle leaves the first and the last parts, whatever is between them.
-func foldMiddle(parts []Part, most int) []Part {
-	all := roundsOf(parts)
-	first := slices.IndexFunc(all, func(r round) bool { return r.to > most/3 })
-	last := slices.IndexFunc(all, func(r round) bool { return len(parts)-r.from <= most/2 })
+func foldMiddle(parts []Part, limit int) []Part {
+	spans := splitByAttempt(parts)
+	first := slices.IndexFunc(spans, func(r attemptSpan) bool { return r.to > limit/3 })
+	last := slices.IndexFunc(spans, func(r attemptSpan) bool { return len(parts)-r.from <= limit/2 })
 	if first < 0 || last < 0 || last-first < 2 {
 		return parts
 	}
-	out := slices.Clone(parts[:all[first].to])
-	out = append(out, fold(parts[all[first].to:all[last].from]))
-	return append(out, parts[all[last].from:]...)
+	out := slices.Clone(parts[:spans[first].to])
+	out = append(out, foldAttempts(parts[spans[first].to:spans[last].from]))
+	return append(out, parts[spans[last].from:]...)
 }
 
-// fold makes one part of attempts and what followed them.
-func fold(parts []Part) Part {
+// foldAttempts makes one part of attempts and what followed them.
+func foldAttempts(parts []Part) Part {
 	f := Part{Kind: Fold, From: parts[0].From, To: parts[0].To}
 	var runs []*Part
 	counts := make(map[string]int)

@@ -8,8 +8,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// mostLeaders is how many changes of the leader one Read looks for.
-const mostLeaders = 20
+// maxLeaderChanges is how many changes of the leader one Read looks for.
+const maxLeaderChanges = 20
 
 // findLeaders finds when the leader changed during the task's life. Events have the term in which
 // they happened, and terms only rise: between two events of different terms, the first event of
@@ -20,14 +20,14 @@ func (r *EventReader) findLeaders(ctx context.Context, list Lister, t *taskraftv
 		return err
 	}
 	last, term := now.GetPosition().GetIndex(), now.GetPosition().GetTerm()
-	if n := len(r.own.events); n > 0 && r.over(t) {
-		last, term = r.own.events[n-1].GetIndex(), r.own.events[n-1].GetTerm()
+	if n := len(r.taskEvents.events); n > 0 && r.hasReadFinish(t) {
+		last, term = r.taskEvents.events[n-1].GetIndex(), r.taskEvents.events[n-1].GetTerm()
 	}
 	if r.term == 0 {
 		r.term = term
 	}
-	for low := max(now.GetOldestIndex(), 1); r.term < term && len(r.led) < mostLeaders; {
-		e, err := search(ctx, list, low, last, func(e *taskraftv1.Event) bool { return e.GetTerm() > r.term })
+	for low := max(now.GetOldestIndex(), 1); r.term < term && len(r.leaderChanges) < maxLeaderChanges; {
+		e, err := searchEvents(ctx, list, low, last, func(e *taskraftv1.Event) bool { return e.GetTerm() > r.term })
 		if e == nil || err != nil {
 			return err // nothing has happened in the new term so far
 		}
@@ -35,7 +35,7 @@ func (r *EventReader) findLeaders(ctx context.Context, list Lister, t *taskraftv
 		if err != nil {
 			return err
 		}
-		r.led = append(r.led, &taskraftv1.Event{Type: LeaderChanged, Index: e.GetIndex(), Term: e.GetTerm(), Time: e.GetTime(), Member: name})
+		r.leaderChanges = append(r.leaderChanges, &taskraftv1.Event{Type: LeaderChanged, Index: e.GetIndex(), Term: e.GetTerm(), Time: e.GetTime(), Member: name})
 		r.term, low = e.GetTerm(), e.GetIndex()
 	}
 	return nil

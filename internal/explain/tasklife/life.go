@@ -79,26 +79,26 @@ type Facts struct {
 	// ErrorsHidden says that the viewer gets no errors, so that a call or a wait without one may have failed.
 	ErrorsHidden bool
 
-	withoutSteps bool // the record's steps, of which there can be thousands, do not become parts
+	skipRecordSteps bool // the record's steps, of which there can be thousands, do not become parts
 }
 
 // Build tells the life of a task until now. The record must not be older than the events.
 func Build(t *taskraftv1.Task, f Facts, now time.Time) *Life {
-	n := narrator{task: t, facts: f, now: now, open: -1}
+	b := lifeBuilder{task: t, facts: f, now: now, openIndex: -1}
 	if t.GetFinishTime() != nil {
-		n.now = t.GetFinishTime().AsTime()
+		b.now = t.GetFinishTime().AsTime()
 	}
-	for _, e := range told(t, f) {
-		n.tell(e)
+	for _, e := range completeEvents(t, f) {
+		b.addEvent(e)
 	}
-	l := &Life{From: t.GetSubmitTime().AsTime(), To: n.now, Live: t.GetFinishTime() == nil, KnownFrom: f.KnownFrom}
-	n.present()
-	l.Parts = n.parts
+	l := &Life{From: t.GetSubmitTime().AsTime(), To: b.now, Live: t.GetFinishTime() == nil, KnownFrom: f.KnownFrom}
+	b.describeOpenPart()
+	l.Parts = b.parts
 	for i := range l.Parts {
 		switch p := &l.Parts[i]; p.Kind {
 		case Run:
 			l.Ran += p.Took()
-			if p.Why != resumed {
+			if p.Why != whyResumed {
 				l.Attempts++
 			}
 		case Wait, Gap:

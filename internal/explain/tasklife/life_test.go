@@ -32,12 +32,12 @@ const (
 	ms  = time.Millisecond
 )
 
-var began = time.Date(2026, 11, 23, 9, 0, 0, 0, time.UTC)
+var submitTime = time.Date(2026, 11, 23, 9, 0, 0, 0, time.UTC)
 
-func at(d time.Duration) *timestamppb.Timestamp { return timestamppb.New(began.Add(d)) }
+func at(d time.Duration) *timestamppb.Timestamp { return timestamppb.New(submitTime.Add(d)) }
 
-// on is an event at a time after the submit.
-func on(d time.Duration, e *event) *event {
+// eventAt is an event at a time after the submit.
+func eventAt(d time.Duration, e *event) *event {
 	e.Time, e.Task = at(d), 7
 	if e.Generation == 0 {
 		e.Generation = 1
@@ -45,9 +45,9 @@ func on(d time.Duration, e *event) *event {
 	return e
 }
 
-// says is a part as a person reads it.
-func says(p *tasklife.Part) string {
-	line := []string{"+" + p.From.Sub(began).String(), p.What}
+// formatPart is a part as a person reads it.
+func formatPart(p *tasklife.Part) string {
+	line := []string{"+" + p.From.Sub(submitTime).String(), p.What}
 	add := func(format, text string) {
 		if text != "" {
 			line = append(line, fmt.Sprintf(format, text))
@@ -71,20 +71,20 @@ func says(p *tasklife.Part) string {
 	}
 	add("“%s”", p.Text)
 	if !p.Until.IsZero() {
-		add("until +%s", p.Until.Sub(began).String())
+		add("until +%s", p.Until.Sub(submitTime).String())
 	}
 	return strings.Join(line, " ")
 }
 
-func read(parts []tasklife.Part) []string {
+func formatParts(parts []tasklife.Part) []string {
 	var out []string
 	for i := range parts {
-		out = append(out, says(&parts[i]))
+		out = append(out, formatPart(&parts[i]))
 	}
 	return out
 }
 
-func TestLives(t *testing.T) {
+func TestBuild(t *testing.T) {
 	simple := &task{Id: 7, Generation: 1, State: succeeded, SubmitTime: at(0), EligibleTime: at(0), FinishTime: at(8 * ms), Attempts: 1, Ended: []*ended{
 		{Fence: 1, WorkerId: "w1", Cause: "completed", StartTime: at(3 * ms), EndTime: at(8 * ms)},
 	}}
@@ -96,9 +96,9 @@ func TestLives(t *testing.T) {
 		want  []string
 	}{
 		{"eight milliseconds", simple, tasklife.Facts{Events: []*event{
-			on(0, &event{Type: "created", State: ready, Principal: "client:ada"}),
-			on(3*ms, &event{Type: "assigned", Fence: 1, WorkerId: "w1", Attempt: 1}),
-			on(8*ms, &event{Type: "completed", Fence: 1, WorkerId: "w1", Attempt: 1, Cause: "completed"}),
+			eventAt(0, &event{Type: "created", State: ready, Principal: "client:ada"}),
+			eventAt(3*ms, &event{Type: "assigned", Fence: 1, WorkerId: "w1", Attempt: 1}),
+			eventAt(8*ms, &event{Type: "completed", Fence: 1, WorkerId: "w1", Attempt: 1, Cause: "completed"}),
 		}}, day, []string{
 			"+0s submitted by client:ada",
 			"+0s waited for a worker after 3ms",
@@ -114,10 +114,10 @@ func TestLives(t *testing.T) {
 		{"a paused queue", &task{Id: 7, Generation: 1, State: running, SubmitTime: at(0), Attempts: 1, Spec: &spec{Queue: "mail"}, Attempt: &taskraftv1.Attempt{
 			Number: 1, Fence: 1, WorkerId: "w1", StartTime: at(3 * day), Deadline: at(3*day + time.Hour),
 		}}, tasklife.Facts{Events: []*event{
-			on(0, &event{Type: "created", State: ready, Principal: "client:ada"}),
-			on(day, &event{Type: "queue_paused", Queue: "other"}),
-			on(3*day, &event{Type: "queue_resumed", Queue: "mail", Principal: "client:bo"}),
-			on(3*day, &event{Type: "assigned", Fence: 1, WorkerId: "w1", Attempt: 1}),
+			eventAt(0, &event{Type: "created", State: ready, Principal: "client:ada"}),
+			eventAt(day, &event{Type: "queue_paused", Queue: "other"}),
+			eventAt(3*day, &event{Type: "queue_resumed", Queue: "mail", Principal: "client:bo"}),
+			eventAt(3*day, &event{Type: "assigned", Fence: 1, WorkerId: "w1", Attempt: 1}),
 		}}, 3*day + time.Minute, []string{
 			"+0s submitted by client:ada",
 			"+0s waited for a worker after 72h0m0s (the queue was paused)",
@@ -125,10 +125,10 @@ func TestLives(t *testing.T) {
 			"+72h0m0s attempt 1 on w1 running after 1m0s until +73h0m0s",
 		}},
 		{"no worker until one came", &task{Id: 7, Generation: 1, State: running, SubmitTime: at(0), Attempts: 1, Attempt: &taskraftv1.Attempt{Number: 1, Fence: 1, WorkerId: "w1", StartTime: at(time.Hour)}}, tasklife.Facts{Events: []*event{
-			on(0, &event{Type: "created", State: ready}),
-			on(time.Minute, &event{Type: "session_opened", WorkerId: "unable"}),
-			on(time.Hour-ms, &event{Type: "session_opened", WorkerId: "w1"}),
-			on(time.Hour, &event{Type: "assigned", Fence: 1, WorkerId: "w1", Attempt: 1}),
+			eventAt(0, &event{Type: "created", State: ready}),
+			eventAt(time.Minute, &event{Type: "session_opened", WorkerId: "unable"}),
+			eventAt(time.Hour-ms, &event{Type: "session_opened", WorkerId: "w1"}),
+			eventAt(time.Hour, &event{Type: "assigned", Fence: 1, WorkerId: "w1", Attempt: 1}),
 		}}, 2 * time.Hour, []string{
 			"+0s submitted",
 			"+0s waited for a worker after 1h0m0s (until this worker connected:) w1",
@@ -138,12 +138,12 @@ func TestLives(t *testing.T) {
 			{Fence: 1, WorkerId: "w1", Cause: "failed", StartTime: at(0), EndTime: at(time.Second), Error: "no route to host, and the rest that events cut off"},
 			{Fence: 2, WorkerId: "w2", Cause: "failed", StartTime: at(4 * time.Second), EndTime: at(9 * time.Second), Error: "no route"},
 		}}, tasklife.Facts{Events: []*event{
-			on(0, &event{Type: "created", State: ready}),
-			on(0, &event{Type: "assigned", Fence: 1, WorkerId: "w1", Attempt: 1}),
-			on(time.Second, &event{Type: "failed", State: scheduled, Fence: 1, Attempt: 1, Cause: "failed", Error: "no route to host, …"}),
-			on(3*time.Second, &event{Type: "ready", State: ready}),
-			on(4*time.Second, &event{Type: "assigned", Fence: 2, WorkerId: "w2", Attempt: 2}),
-			on(9*time.Second, &event{Type: "dead", Fence: 2, Cause: "failed", Error: "no route", Reason: "max_attempts"}),
+			eventAt(0, &event{Type: "created", State: ready}),
+			eventAt(0, &event{Type: "assigned", Fence: 1, WorkerId: "w1", Attempt: 1}),
+			eventAt(time.Second, &event{Type: "failed", State: scheduled, Fence: 1, Attempt: 1, Cause: "failed", Error: "no route to host, …"}),
+			eventAt(3*time.Second, &event{Type: "ready", State: ready}),
+			eventAt(4*time.Second, &event{Type: "assigned", Fence: 2, WorkerId: "w2", Attempt: 2}),
+			eventAt(9*time.Second, &event{Type: "dead", Fence: 2, Cause: "failed", Error: "no route", Reason: "max_attempts"}),
 		}}, day, []string{
 			"+0s submitted",
 			"+0s attempt 1 on w1 failed after 1s “no route to host, and the rest that events cut off”",
@@ -153,12 +153,12 @@ func TestLives(t *testing.T) {
 			"+9s dead (no attempts are left)",
 		}},
 		{"a lost worker that came back, and a new leader", &task{Id: 7, Generation: 1, State: succeeded, SubmitTime: at(0), FinishTime: at(60 * time.Second), Attempts: 1}, tasklife.Facts{Events: []*event{
-			on(0, &event{Type: "created", State: ready, Term: 2}),
-			on(0, &event{Type: "assigned", Fence: 1, WorkerId: "w1", Attempt: 1}),
-			on(20*time.Second, &event{Type: "requeued", State: ready, Fence: 1, Cause: "expired"}),
-			on(30*time.Second, &event{Type: "resumed", Fence: 1, WorkerId: "w1", Attempt: 1, Cause: "expired"}),
-			on(60*time.Second, &event{Type: "completed", Fence: 1, WorkerId: "w1", Cause: "completed"}),
-		}, Leaders: []*event{on(ms, &event{Type: tasklife.LeaderChanged, Term: 2, Member: "n1"}), on(5*time.Second, &event{Type: tasklife.LeaderChanged, Term: 3, Member: "n2"}), on(day, &event{Type: tasklife.LeaderChanged, Term: 4, Member: "n3"})}}, day, []string{
+			eventAt(0, &event{Type: "created", State: ready, Term: 2}),
+			eventAt(0, &event{Type: "assigned", Fence: 1, WorkerId: "w1", Attempt: 1}),
+			eventAt(20*time.Second, &event{Type: "requeued", State: ready, Fence: 1, Cause: "expired"}),
+			eventAt(30*time.Second, &event{Type: "resumed", Fence: 1, WorkerId: "w1", Attempt: 1, Cause: "expired"}),
+			eventAt(60*time.Second, &event{Type: "completed", Fence: 1, WorkerId: "w1", Cause: "completed"}),
+		}, Leaders: []*event{eventAt(ms, &event{Type: tasklife.LeaderChanged, Term: 2, Member: "n1"}), eventAt(5*time.Second, &event{Type: tasklife.LeaderChanged, Term: 3, Member: "n2"}), eventAt(day, &event{Type: tasklife.LeaderChanged, Term: 4, Member: "n3"})}}, day, []string{
 			"+0s submitted",
 			"+0s attempt 1 on w1 worker lost after 20s",
 			"+5s new leader in term 3: n2",
@@ -177,18 +177,18 @@ func TestLives(t *testing.T) {
 			"+2s waits for signal approve after 23h59m58s until +72h0m0s",
 		}},
 		{"parents, one of which failed", &task{Id: 7, Generation: 1, State: cancelled, SubmitTime: at(0), FinishTime: at(day), Reason: "parent", Error: "task 3 is DEAD", Spec: &spec{After: []uint64{3, 4}}}, tasklife.Facts{Events: []*event{
-			on(0, &event{Type: "created", State: scheduled}),
-			on(day, &event{Type: "cancelled", Reason: "parent", Error: "task 3 is DEAD", Cause: "cancelled"}),
+			eventAt(0, &event{Type: "created", State: scheduled}),
+			eventAt(day, &event{Type: "cancelled", Reason: "parent", Error: "task 3 is DEAD", Cause: "cancelled"}),
 		}}, 2 * day, []string{
 			"+0s submitted",
 			"+0s waited for 2 tasks after 24h0m0s",
 			"+24h0m0s cancelled (a dependency did not succeed) “task 3 is DEAD”",
 		}},
 		{"cancelled by a person while it ran", &task{Id: 7, Generation: 1, State: cancelled, SubmitTime: at(0), FinishTime: at(3 * time.Second), Attempts: 1, Reason: "wrong file"}, tasklife.Facts{Events: []*event{
-			on(0, &event{Type: "created", State: ready}),
-			on(0, &event{Type: "assigned", Fence: 1, WorkerId: "w1", Attempt: 1}),
-			on(2*time.Second, &event{Type: "stopping", Fence: 1, Cause: "cancelled", Reason: "wrong file", Principal: "client:ada"}),
-			on(3*time.Second, &event{Type: "cancelled", Fence: 1, Cause: "cancelled", Reason: "wrong file", Principal: "worker:w1"}),
+			eventAt(0, &event{Type: "created", State: ready}),
+			eventAt(0, &event{Type: "assigned", Fence: 1, WorkerId: "w1", Attempt: 1}),
+			eventAt(2*time.Second, &event{Type: "stopping", Fence: 1, Cause: "cancelled", Reason: "wrong file", Principal: "client:ada"}),
+			eventAt(3*time.Second, &event{Type: "cancelled", Fence: 1, Cause: "cancelled", Reason: "wrong file", Principal: "worker:w1"}),
 		}}, day, []string{
 			"+0s submitted",
 			"+0s attempt 1 on w1 cancelled after 3s",
@@ -210,12 +210,12 @@ func TestLives(t *testing.T) {
 		{"replaced by later submits", &task{Id: 7, Generation: 1, State: succeeded, SubmitTime: at(0), EligibleTime: at(9 * time.Second), FinishTime: at(10 * time.Second), Attempts: 1, Ended: []*ended{
 			{Fence: 1, WorkerId: "w1", Cause: "completed", StartTime: at(9 * time.Second), EndTime: at(10 * time.Second)},
 		}}, tasklife.Facts{Events: []*event{
-			on(0, &event{Type: "created", State: scheduled, Principal: "client:ada"}),
-			on(3*time.Second, &event{Type: "replaced", State: scheduled, Principal: "client:ada"}),
-			on(4*time.Second, &event{Type: "replaced", State: scheduled, Principal: "client:bo"}),
-			on(9*time.Second, &event{Type: "ready", State: ready}),
-			on(9*time.Second, &event{Type: "assigned", Fence: 1, WorkerId: "w1", Attempt: 1}),
-			on(10*time.Second, &event{Type: "completed", Fence: 1, WorkerId: "w1", Attempt: 1, Cause: "completed"}),
+			eventAt(0, &event{Type: "created", State: scheduled, Principal: "client:ada"}),
+			eventAt(3*time.Second, &event{Type: "replaced", State: scheduled, Principal: "client:ada"}),
+			eventAt(4*time.Second, &event{Type: "replaced", State: scheduled, Principal: "client:bo"}),
+			eventAt(9*time.Second, &event{Type: "ready", State: ready}),
+			eventAt(9*time.Second, &event{Type: "assigned", Fence: 1, WorkerId: "w1", Attempt: 1}),
+			eventAt(10*time.Second, &event{Type: "completed", Fence: 1, WorkerId: "w1", Attempt: 1, Cause: "completed"}),
 		}}, day, []string{
 			"+0s submitted by client:ada",
 			"+0s waited for its start time after 9s (submitted with a delay)",
@@ -231,23 +231,23 @@ func TestLives(t *testing.T) {
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			l := tasklife.Build(tt.task, tt.facts, began.Add(tt.now))
-			if diff := cmp.Diff(tt.want, read(l.Parts)); diff != "" {
+			l := tasklife.Build(tt.task, tt.facts, submitTime.Add(tt.now))
+			if diff := cmp.Diff(tt.want, formatParts(l.Parts)); diff != "" {
 				t.Errorf("(-want +got):\n%s", diff)
 			}
-			whole(t, l)
+			checkContiguous(t, l)
 		})
 	}
 }
 
-// whole checks that what has a length fills the life from its beginning to its end.
-func whole(t *testing.T, l *tasklife.Life) {
+// checkContiguous checks that what has a length fills the life from its beginning to its end.
+func checkContiguous(t *testing.T, l *tasklife.Life) {
 	t.Helper()
 	last := l.From
 	for i := range l.Parts {
 		if p := &l.Parts[i]; p.Kind != tasklife.Moment {
 			if !p.From.Equal(last) {
-				t.Errorf("a hole before %s", says(p))
+				t.Errorf("a hole before %s", formatPart(p))
 			}
 			last = p.To
 		}
@@ -257,10 +257,10 @@ func whole(t *testing.T, l *tasklife.Life) {
 	}
 }
 
-// hundred is a task with 100 attempts; one of them went otherwise.
-func hundred() (*task, tasklife.Facts) {
+// taskWithHundredAttempts is a task with 100 attempts; one of them went otherwise.
+func taskWithHundredAttempts() (*task, tasklife.Facts) {
 	x, f := &task{Id: 7, Generation: 1, State: dead, SubmitTime: at(0), Attempts: 100, Failures: 100, FinishTime: at(200*time.Second - time.Second)}, tasklife.Facts{}
-	f.Events = append(f.Events, on(0, &event{Type: "created", State: ready}))
+	f.Events = append(f.Events, eventAt(0, &event{Type: "created", State: ready}))
 	for i := range uint32(100) {
 		begin, e := time.Duration(2*i)*time.Second, &event{Type: "failed", State: scheduled, Fence: uint64(i + 1), Cause: "failed", Error: fmt.Sprintf("port %d is closed", i)}
 		switch i {
@@ -270,16 +270,16 @@ func hundred() (*task, tasklife.Facts) {
 			e.Type, e.Reason = "dead", "max_attempts"
 		}
 		x.Ended = append(x.Ended, &ended{Fence: uint64(i + 1), WorkerId: "w1", Cause: e.Cause, StartTime: at(begin), EndTime: at(begin + time.Second), Error: e.Error})
-		f.Events = append(f.Events, on(begin, &event{Type: "assigned", Fence: uint64(i + 1), WorkerId: "w1", Attempt: i + 1}), on(begin+time.Second, e))
+		f.Events = append(f.Events, eventAt(begin, &event{Type: "assigned", Fence: uint64(i + 1), WorkerId: "w1", Attempt: i + 1}), eventAt(begin+time.Second, e))
 	}
 	x.Ended = x.Ended[84:]
 	return x, f
 }
 
-func TestAHundredAttempts(t *testing.T) {
-	x, f := hundred()
-	l := tasklife.Build(x, f, began.Add(day))
-	whole(t, l)
+func TestHundredAttemptsAreFolded(t *testing.T) {
+	x, f := taskWithHundredAttempts()
+	l := tasklife.Build(x, f, submitTime.Add(day))
+	checkContiguous(t, l)
 	if l.Attempts != 100 || len(l.Parts) != 201 {
 		t.Errorf("%d attempts in %d parts", l.Attempts, len(l.Parts))
 	}
@@ -296,34 +296,34 @@ func TestAHundredAttempts(t *testing.T) {
 		"+3m18s attempt 100 on w1 failed after 1s “port 99 is closed”",
 		"+3m19s dead (no attempts are left)",
 	}
-	if diff := cmp.Diff(want, read(l.Folded(24))); diff != "" {
+	if diff := cmp.Diff(want, formatParts(l.Folded(24))); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 
 	// Without events the last sixteen are known, and that there were others.
-	l = tasklife.Build(x, tasklife.Facts{KnownFrom: began.Add(day)}, began.Add(day))
-	whole(t, l)
-	if diff := cmp.Diff([]string{"+0s submitted", "+0s attempts 1 to 84 after 2m48s (no longer recorded)", "+2m48s attempt 85 on w1 failed after 1s “port 84 is closed”"}, read(l.Parts[:3])); diff != "" {
+	l = tasklife.Build(x, tasklife.Facts{KnownFrom: submitTime.Add(day)}, submitTime.Add(day))
+	checkContiguous(t, l)
+	if diff := cmp.Diff([]string{"+0s submitted", "+0s attempts 1 to 84 after 2m48s (no longer recorded)", "+2m48s attempt 85 on w1 failed after 1s “port 84 is closed”"}, formatParts(l.Parts[:3])); diff != "" {
 		t.Errorf("without events (-want +got):\n%s", diff)
 	}
 }
 
-// TestScale: what is short keeps its place beside what is long.
-func TestScale(t *testing.T) {
+// TestScaleKeepsShortPartsVisible: what is short keeps its place beside what is long.
+func TestScaleKeepsShortPartsVisible(t *testing.T) {
 	x := &task{Id: 7, Generation: 1, State: succeeded, SubmitTime: at(0), EligibleTime: at(0), FinishTime: at(3*day + 8*ms), Attempts: 1, Ended: []*ended{
 		{Fence: 1, Cause: "completed", StartTime: at(3 * day), EndTime: at(3*day + 8*ms)},
 	}}
-	l := tasklife.Build(x, tasklife.Facts{}, began.Add(5*day))
+	l := tasklife.Build(x, tasklife.Facts{}, submitTime.Add(5*day))
 	s := tasklife.NewScale(l.Parts, 0.05)
 	for _, tt := range []struct {
 		at   time.Duration
 		want string
 	}{{-day, "0.00"}, {0, "0.00"}, {3 * day, "0.95"}, {3*day + 4*ms, "0.98"}, {3*day + 8*ms, "1.00"}, {5 * day, "1.00"}} {
-		if got := fmt.Sprintf("%.2f", s.At(began.Add(tt.at))); got != tt.want {
+		if got := fmt.Sprintf("%.2f", s.At(submitTime.Add(tt.at))); got != tt.want {
 			t.Errorf("%v is drawn at %s, want %s", tt.at, got, tt.want)
 		}
 	}
-	if got := tasklife.NewScale(nil, 0.05).At(began); got != 0 {
+	if got := tasklife.NewScale(nil, 0.05).At(submitTime); got != 0 {
 		t.Errorf("nothing is drawn at %v", got)
 	}
 }

@@ -10,153 +10,153 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// narrator turns events into parts, one after the other.
-type narrator struct {
+// lifeBuilder turns events into parts, one after the other.
+type lifeBuilder struct {
 	task  *taskraftv1.Task
 	facts Facts
 	now   time.Time
 
-	parts  []Part
-	open   int                  // the part with a length that goes on; -1: none
-	number uint32               // of the last attempt in this generation
-	came   map[string]time.Time // workers that have connected while the task waits
-	paused bool                 // the queue was, while the task waits
+	parts       []Part
+	openIndex   int                  // the part with a length that goes on; -1: none
+	lastAttempt uint32               // of the last attempt in this generation
+	connectedAt map[string]time.Time // workers that have connected while the task waits
+	queuePaused bool                 // the queue was, while the task waits
 }
 
-func (n *narrator) tell(e *taskraftv1.Event) {
+func (b *lifeBuilder) addEvent(e *taskraftv1.Event) {
 	at := e.GetTime().AsTime()
 	switch e.GetType() {
 	case "created":
-		n.submitted(e)
-		n.wait(at, n.waitAfter(e))
+		b.addSubmit(e)
+		b.beginWait(at, b.waitAfter(e))
 	case "ready":
-		n.wait(at, forWorker)
+		b.beginWait(at, workerWait)
 	case "replaced":
-		n.add(Part{From: at, What: "replaced by a later submit", By: asked(e)})
-		n.wait(at, n.waitAfter(e))
+		b.addMoment(Part{From: at, What: "replaced by a later submit", By: requester(e)})
+		b.beginWait(at, b.waitAfter(e))
 	case "updated":
-		n.add(Part{From: at, What: "updated", Text: e.GetDetail(), By: asked(e)})
-		if n.open < 0 || n.parts[n.open].Kind != Wait || strings.Contains(e.GetDetail(), "run_at=") {
-			n.wait(at, n.waitAfter(e))
+		b.addMoment(Part{From: at, What: "updated", Text: e.GetDetail(), By: requester(e)})
+		if b.openIndex < 0 || b.parts[b.openIndex].Kind != Wait || strings.Contains(e.GetDetail(), "run_at=") {
+			b.beginWait(at, b.waitAfter(e))
 		}
 	case "retried":
-		n.number = 0
-		n.add(Part{From: at, What: retriedManually, By: asked(e), Why: onlyIf(e.GetDetail() == unknown, "at this time or earlier")})
-		n.wait(at, n.waitAfter(e))
+		b.lastAttempt = 0
+		b.addMoment(Part{From: at, What: whatRetried, By: requester(e), Why: onlyIf(e.GetDetail() == detailUnknown, "at this time or earlier")})
+		b.beginWait(at, b.waitAfter(e))
 	case "assigned", "resumed":
-		n.start(e)
+		b.startAttempt(e)
 	case "stopping":
-		n.add(Part{From: at, What: "told to stop", Why: stopReasons[e.GetCause()], Text: n.given(e.GetReason()), By: asked(e), Bad: true})
+		b.addMoment(Part{From: at, What: "told to stop", Why: stopTexts[e.GetCause()], Text: b.userReason(e.GetReason()), By: requester(e), Bad: true})
 	case "failed", "snoozed", "released", "timed_out", "requeued", "parked":
-		n.stop(e)
-		n.wait(at, n.waitAfter(e))
+		b.finishAttempt(e)
+		b.beginWait(at, b.waitAfter(e))
 	case "completed", "dead", "cancelled", "expired":
-		lost := e.GetType() == "completed" && (n.open < 0 || n.parts[n.open].Kind != Run)
-		n.stop(e)
-		n.finish(e, lost)
+		workerLost := e.GetType() == "completed" && (b.openIndex < 0 || b.parts[b.openIndex].Kind != Run)
+		b.finishAttempt(e)
+		b.addFinish(e, workerLost)
 	case "refused":
-		n.add(Part{From: at, What: "late result rejected", Why: refusals[e.GetOutcome()], Worker: e.GetWorkerId(), Bad: true})
-	case stepRecorded:
-		p := Part{From: at, What: "step recorded:", Cause: stepRecorded, Name: e.GetDetail()}
+		b.addMoment(Part{From: at, What: "late result rejected", Why: rejectionTexts[e.GetOutcome()], Worker: e.GetWorkerId(), Bad: true})
+	case eventStepRecorded:
+		p := Part{From: at, What: "step recorded:", Cause: eventStepRecorded, Name: e.GetDetail()}
 		if e.GetError() != "" {
 			p.What, p.Text, p.Bad = "step failed:", e.GetError(), true
 		}
-		n.add(p)
-	case signalSent:
-		n.add(Part{From: at, What: signalled, Cause: signalSent, Name: e.GetDetail(), By: asked(e)})
+		b.addMoment(p)
+	case eventSignalled:
+		b.addMoment(Part{From: at, What: whatSignalSent, Cause: eventSignalled, Name: e.GetDetail(), By: requester(e)})
 	default:
-		n.around(e)
+		b.addRelatedEvent(e)
 	}
 }
 
-// around tells what happened to others, where it explains why the task waits.
-func (n *narrator) around(e *taskraftv1.Event) {
+// addRelatedEvent tells what happened to others, where it explains why the task waits.
+func (b *lifeBuilder) addRelatedEvent(e *taskraftv1.Event) {
 	at := e.GetTime().AsTime()
-	waits := n.open >= 0 && n.parts[n.open].Kind == Wait
+	waiting := b.openIndex >= 0 && b.parts[b.openIndex].Kind == Wait
 	switch {
-	case e.GetType() == LeaderChanged && len(n.parts) > 0:
-		n.add(Part{From: at, What: fmt.Sprintf("new leader in term %d:", e.GetTerm()), Name: cmp.Or(e.GetMember(), "not known")})
-	case !waits:
+	case e.GetType() == LeaderChanged && len(b.parts) > 0:
+		b.addMoment(Part{From: at, What: fmt.Sprintf("new leader in term %d:", e.GetTerm()), Name: cmp.Or(e.GetMember(), "not known")})
+	case !waiting:
 	case e.GetType() == "session_opened":
-		if n.came == nil {
-			n.came = make(map[string]time.Time)
+		if b.connectedAt == nil {
+			b.connectedAt = make(map[string]time.Time)
 		}
-		n.came[e.GetWorkerId()] = at
-	case e.GetQueue() != n.task.GetSpec().GetQueue():
+		b.connectedAt[e.GetWorkerId()] = at
+	case e.GetQueue() != b.task.GetSpec().GetQueue():
 	case e.GetType() == "queue_paused":
-		n.paused = true
-		n.add(Part{From: at, What: "queue paused", By: asked(e), Bad: true})
+		b.queuePaused = true
+		b.addMoment(Part{From: at, What: "queue paused", By: requester(e), Bad: true})
 	case e.GetType() == "queue_resumed":
-		n.paused = true // until now, whenever that began
-		n.add(Part{From: at, What: "queue resumed", By: asked(e)})
+		b.queuePaused = true // until now, whenever that began
+		b.addMoment(Part{From: at, What: "queue resumed", By: requester(e)})
 	case e.GetType() == "queue_set":
-		n.add(Part{From: at, What: "queue changed:", Name: e.GetDetail(), By: asked(e)})
+		b.addMoment(Part{From: at, What: "queue changed:", Name: e.GetDetail(), By: requester(e)})
 	}
 }
 
-// add appends a moment.
-func (n *narrator) add(p Part) {
+// addMoment appends a moment.
+func (b *lifeBuilder) addMoment(p Part) {
 	p.To = p.From
-	if last := len(n.parts) - 1; n.open == last && last >= 0 && p.What == signalled && n.parts[last].From.Equal(p.From) {
-		n.parts = slices.Insert(n.parts, last, p) // it has ended the wait before
-		n.open++
+	if last := len(b.parts) - 1; b.openIndex == last && last >= 0 && p.What == whatSignalSent && b.parts[last].From.Equal(p.From) {
+		b.parts = slices.Insert(b.parts, last, p) // it has ended the wait before
+		b.openIndex++
 		return
 	}
-	n.parts = append(n.parts, p)
+	b.parts = append(b.parts, p)
 }
 
-// begin ends the part that goes on and begins another.
-func (n *narrator) begin(p Part) {
-	n.end(p.From)
+// openPart ends the part that goes on and begins another.
+func (b *lifeBuilder) openPart(p Part) {
+	b.closePart(p.From)
 	p.Open = true
-	n.open = len(n.parts)
-	n.parts = append(n.parts, p)
+	b.openIndex = len(b.parts)
+	b.parts = append(b.parts, p)
 }
 
-// end ends the part that goes on. A wait that took no time was none.
-func (n *narrator) end(at time.Time) {
-	if n.open < 0 {
+// closePart ends the part that goes on. A wait that took no time was none.
+func (b *lifeBuilder) closePart(at time.Time) {
+	if b.openIndex < 0 {
 		return
 	}
-	p := &n.parts[n.open]
+	p := &b.parts[b.openIndex]
 	p.To, p.Open = at, false
 	if p.Kind == Wait {
 		p.What = "waited " + p.What
-		if n.paused {
+		if b.queuePaused {
 			p.Why, p.Bad = "the queue was paused", true
 		}
 		if !p.To.After(p.From) {
-			n.parts = slices.Delete(n.parts, n.open, n.open+1)
+			b.parts = slices.Delete(b.parts, b.openIndex, b.openIndex+1)
 		}
 	}
-	n.open, n.paused = -1, false
-	clear(n.came)
+	b.openIndex, b.queuePaused = -1, false
+	clear(b.connectedAt)
 }
 
-// wait begins a wait, unless the task waits for the same already.
-func (n *narrator) wait(at time.Time, p Part) {
-	if n.open >= 0 && n.parts[n.open].Kind == Wait && n.parts[n.open].What == p.What && n.parts[n.open].Name == p.Name {
+// beginWait begins a wait, unless the task waits for the same already.
+func (b *lifeBuilder) beginWait(at time.Time, p Part) {
+	if b.openIndex >= 0 && b.parts[b.openIndex].Kind == Wait && b.parts[b.openIndex].What == p.What && b.parts[b.openIndex].Name == p.Name {
 		return
 	}
 	p.Kind, p.From = Wait, at
-	n.begin(p)
+	b.openPart(p)
 }
 
 // The What of a signal, which the handler may never take, and of a manual retry.
 const (
-	signalled       = "signal sent:"
-	retriedManually = "retried manually"
+	whatSignalSent = "signal sent:"
+	whatRetried    = "retried manually"
 )
 
 // The types of the events about a workflow's history, which are also the Cause of their parts.
 const (
-	stepRecorded = "step_recorded"
-	signalSent   = "signalled"
+	eventStepRecorded = "step_recorded"
+	eventSignalled    = "signalled"
 )
 
-// submitted tells who, or what, made the task.
-func (n *narrator) submitted(e *taskraftv1.Event) {
-	t, p := n.task, Part{From: e.GetTime().AsTime(), What: "submitted", By: asked(e)}
+// addSubmit tells who, or what, made the task.
+func (b *lifeBuilder) addSubmit(e *taskraftv1.Event) {
+	t, p := b.task, Part{From: e.GetTime().AsTime(), What: "submitted", By: requester(e)}
 	switch {
 	case t.GetSchedule() != "":
 		p.What, p.Name, p.By = "submitted by schedule", t.GetSchedule(), ""
@@ -165,16 +165,16 @@ func (n *narrator) submitted(e *taskraftv1.Event) {
 	case t.GetFollowsBatch() != 0:
 		p.What, p.By = fmt.Sprintf("submitted when batch %d ended", t.GetFollowsBatch()), ""
 	}
-	n.add(p)
+	b.addMoment(p)
 }
 
-// finish tells how the task ended; lost: by a worker that had been given up.
-func (n *narrator) finish(e *taskraftv1.Event, lost bool) {
+// addFinish tells how the task ended; lost: by a worker that had been given up.
+func (b *lifeBuilder) addFinish(e *taskraftv1.Event, workerLost bool) {
 	at := e.GetTime().AsTime()
-	n.end(at)
-	p := Part{From: at, What: ends[e.GetType()], Cause: e.GetType(), Bad: e.GetType() != "completed"}
+	b.closePart(at)
+	p := Part{From: at, What: finishTexts[e.GetType()], Cause: e.GetType(), Bad: e.GetType() != "completed"}
 	if p.Bad {
-		p.Why, p.Text = reasons[e.GetReason()], n.given(e.GetReason())
+		p.Why, p.Text = reasonTexts[e.GetReason()], b.userReason(e.GetReason())
 		if strings.HasPrefix(e.GetPrincipal(), "client:") {
 			p.By = e.GetPrincipal()
 		}
@@ -182,33 +182,33 @@ func (n *narrator) finish(e *taskraftv1.Event, lost bool) {
 			p.Text = e.GetError()
 		}
 	}
-	if lost && e.GetWorkerId() != "" {
+	if workerLost && e.GetWorkerId() != "" {
 		p.Why, p.Worker = "the result came from a worker whose session had expired:", e.GetWorkerId()
 	}
-	n.add(p)
-	if e.GetGeneration() < n.task.GetGeneration() { // it was retried later
-		n.wait(at, Part{What: "to be retried manually"})
+	b.addMoment(p)
+	if e.GetGeneration() < b.task.GetGeneration() { // it was retried later
+		b.beginWait(at, Part{What: "to be retried manually"})
 	}
 }
 
-// given is a reason that a person gave.
-func (n *narrator) given(reason string) string {
-	if _, ours := reasons[reason]; ours {
+// userReason is a reason that a person gave.
+func (b *lifeBuilder) userReason(reason string) string {
+	if _, builtin := reasonTexts[reason]; builtin {
 		return ""
 	}
 	return reason
 }
 
-// asked is who asked for something; masters do much without being asked.
-func asked(e *taskraftv1.Event) string {
+// requester is who asked for something; masters do much without being asked.
+func requester(e *taskraftv1.Event) string {
 	if strings.HasPrefix(e.GetPrincipal(), "master:") {
 		return ""
 	}
 	return e.GetPrincipal()
 }
 
-func onlyIf(on bool, s string) string {
-	if on {
+func onlyIf(cond bool, s string) string {
+	if cond {
 		return s
 	}
 	return ""

@@ -8,8 +8,8 @@ import (
 )
 
 // addSteps adds what was recorded.
-func (r *record) addSteps() {
-	for _, s := range r.t.GetSteps() {
+func (syn *eventSynthesizer) addSteps() {
+	for _, s := range syn.task.GetSteps() {
 		e := &taskraftv1.Event{Type: "step_recorded", Detail: s.GetName(), Fence: s.GetFence()}
 		switch s.GetKind() {
 		case taskraftv1.StepKind_STEP_SIGNAL, taskraftv1.StepKind_STEP_REPEATED_SIGNAL:
@@ -18,48 +18,48 @@ func (r *record) addSteps() {
 		default:
 			e.Type = ""
 		}
-		if e.Type != "" && s.GetError() == "" && !r.steps[e.Type+e.Detail] {
-			r.add(s.GetTime(), e)
+		if e.Type != "" && s.GetError() == "" && !syn.steps[e.Type+e.Detail] {
+			syn.add(s.GetTime(), e)
 		}
 	}
 }
 
 // addWaits adds for what the task was parked, and when that ended.
-func (r *record) addWaits() {
-	for _, e := range r.missing {
+func (syn *eventSynthesizer) addWaits() {
+	for _, e := range syn.missing {
 		if e.GetType() != "parked" {
 			continue
 		}
-		next := r.startAfter(e.GetFence())
-		if w := r.t.GetParkedFor(); w != nil && next.IsZero() {
-			e.Detail = waitText(w.GetKind(), w.GetName(), w.GetTask())
+		next := syn.nextAttemptStart(e.GetFence())
+		if w := syn.task.GetParkedFor(); w != nil && next.IsZero() {
+			e.Detail = formatWaitDetail(w.GetKind(), w.GetName(), w.GetTask())
 			continue
 		}
-		s := r.wakingStep(e.GetTime().AsTime(), next)
+		s := syn.wakingStep(e.GetTime().AsTime(), next)
 		if s == nil {
 			continue
 		}
-		e.Detail = waitText(s.GetKind(), s.GetName(), s.GetTask())
+		e.Detail = formatWaitDetail(s.GetKind(), s.GetName(), s.GetTask())
 		if !s.GetTime().AsTime().Equal(next) {
-			r.add(s.GetTime(), &taskraftv1.Event{Type: "ready", State: taskraftv1.TaskState_READY})
+			syn.add(s.GetTime(), &taskraftv1.Event{Type: "ready", State: taskraftv1.TaskState_READY})
 		}
 	}
 }
 
-// startAfter returns when the attempt after this one began, or zero.
-func (r *record) startAfter(fence uint64) time.Time {
-	for _, a := range r.t.GetEnded() {
+// nextAttemptStart returns when the attempt after this one began, or zero.
+func (syn *eventSynthesizer) nextAttemptStart(fence uint64) time.Time {
+	for _, a := range syn.task.GetEnded() {
 		if a.GetFence() > fence {
-			return timeOf(a.GetStartTime())
+			return toTime(a.GetStartTime())
 		}
 	}
-	return timeOf(r.t.GetAttempt().GetStartTime())
+	return toTime(syn.task.GetAttempt().GetStartTime())
 }
 
 // wakingStep returns the last step that has ended a wait between two attempts, or nil. until is zero if there is no second
 // attempt. Older histories do not say which steps have ended a wait, and it is then the first that has arrived.
-func (r *record) wakingStep(from, until time.Time) (found *taskraftv1.Step) {
-	for _, s := range r.t.GetSteps() {
+func (syn *eventSynthesizer) wakingStep(from, until time.Time) (found *taskraftv1.Step) {
+	for _, s := range syn.task.GetSteps() {
 		if s.GetFence() != 0 {
 			continue
 		}
@@ -72,8 +72,8 @@ func (r *record) wakingStep(from, until time.Time) (found *taskraftv1.Step) {
 	return found
 }
 
-// waitText is Event.detail of a task that is parked.
-func waitText(k taskraftv1.StepKind, name string, task uint64) string {
+// formatWaitDetail is Event.detail of a task that is parked.
+func formatWaitDetail(k taskraftv1.StepKind, name string, task uint64) string {
 	switch k {
 	case taskraftv1.StepKind_STEP_SLEEP:
 		return "sleep " + name

@@ -8,25 +8,25 @@ import (
 // Scale tells where times are drawn between 0 and 1. Parts are as wide as they are long, but none
 // is narrower than can be seen: three attempts behind three days of waiting stay three.
 type Scale struct {
-	times []time.Time // where parts with a length begin, and the end of the last
-	at    []float64
+	times     []time.Time // where parts with a length begin, and the end of the last
+	positions []float64
 }
 
 // NewScale returns the scale of parts, each of which gets at least that share.
-func NewScale(parts []Part, least float64) *Scale {
+func NewScale(parts []Part, minShare float64) *Scale {
 	s, sum := new(Scale), 0.0
-	long := slices.DeleteFunc(slices.Clone(parts), func(p Part) bool { return p.Kind == Moment })
-	if len(long) == 0 {
+	periods := slices.DeleteFunc(slices.Clone(parts), func(p Part) bool { return p.Kind == Moment })
+	if len(periods) == 0 {
 		return s
 	}
-	life := long[len(long)-1].To.Sub(long[0].From).Seconds()
-	for i := range long {
-		s.times, s.at = append(s.times, long[i].From), append(s.at, sum)
-		sum += max(long[i].Took().Seconds()/max(life, 1e-9), least)
+	totalSeconds := periods[len(periods)-1].To.Sub(periods[0].From).Seconds()
+	for i := range periods {
+		s.times, s.positions = append(s.times, periods[i].From), append(s.positions, sum)
+		sum += max(periods[i].Took().Seconds()/max(totalSeconds, 1e-9), minShare)
 	}
-	s.times, s.at = append(s.times, long[len(long)-1].To), append(s.at, sum)
-	for i := range s.at {
-		s.at[i] /= sum
+	s.times, s.positions = append(s.times, periods[len(periods)-1].To), append(s.positions, sum)
+	for i := range s.positions {
+		s.positions[i] /= sum
 	}
 	return s
 }
@@ -41,5 +41,5 @@ func (s *Scale) At(t time.Time) float64 {
 		return 1
 	}
 	part := s.times[i].Sub(s.times[i-1]).Seconds()
-	return s.at[i-1] + (s.at[i]-s.at[i-1])*t.Sub(s.times[i-1]).Seconds()/max(part, 1e-9)
+	return s.positions[i-1] + (s.positions[i]-s.positions[i-1])*t.Sub(s.times[i-1]).Seconds()/max(part, 1e-9)
 }

@@ -17,21 +17,21 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// ring answers as a master does that keeps these events, one in each entry.
-type ring struct {
+// fakeEventLog answers as a master does that keeps these events, one in each entry.
+type fakeEventLog struct {
 	events []*event
 	oldest uint64
-	asked  int
+	calls  int
 }
 
-func (r *ring) add(e *event) {
+func (r *fakeEventLog) add(e *event) {
 	e.Index = uint64(len(r.events) + 1)
 	e.Cursor = fmt.Sprintf("%d.1", e.Index)
 	r.events = append(r.events, e)
 }
 
-func (r *ring) list(_ context.Context, req *taskraftv1.ListEventsRequest) (*taskraftv1.ListEventsResponse, error) {
-	r.asked++
+func (r *fakeEventLog) list(_ context.Context, req *taskraftv1.ListEventsRequest) (*taskraftv1.ListEventsResponse, error) {
+	r.calls++
 	last := uint64(len(r.events))
 	since, sub, _ := strings.Cut(req.GetSince(), ".")
 	from, _ := strconv.ParseUint(since, 10, 64)
@@ -57,9 +57,9 @@ func (r *ring) list(_ context.Context, req *taskraftv1.ListEventsRequest) (*task
 	return out, nil
 }
 
-// busy is a ring with much around a task that waits a long time, under two leaders.
-func busy() *ring {
-	r := &ring{oldest: 1}
+// newBusyEventLog is a ring with much around a task that waits a long time, under two leaders.
+func newBusyEventLog() *fakeEventLog {
+	r := &fakeEventLog{oldest: 1}
 	for i := range 2000 {
 		e := &event{Task: 1000, Type: "completed", Time: at(time.Duration(i-500) * time.Second), Term: 2, Principal: "worker:w"}
 		if i > 1200 {
@@ -80,19 +80,19 @@ func busy() *ring {
 	return r
 }
 
-func TestTrail(t *testing.T) {
-	r := busy()
+func TestEventReaderReadsIncrementally(t *testing.T) {
+	r := newBusyEventLog()
 	x := &task{Id: 7, Generation: 1, State: running, SubmitTime: at(0), Attempts: 1, Spec: &spec{Queue: "q"}, Attempt: &taskraftv1.Attempt{Number: 1, Fence: 1, WorkerId: "w1", StartTime: at(1000 * time.Second)}}
-	var trail tasklife.EventReader
+	var reader tasklife.EventReader
 	life := func() []string {
 		t.Helper()
-		if err := trail.Read(t.Context(), r.list, x); err != nil {
+		if err := reader.Read(t.Context(), r.list, x); err != nil {
 			t.Fatal(err)
 		}
-		if !trail.Complete() {
+		if !reader.Complete() {
 			t.Error("something is left to read")
 		}
-		return read(tasklife.Build(x, trail.Facts(), began.Add(1600*time.Second)).Parts)
+		return formatParts(tasklife.Build(x, reader.Facts(), submitTime.Add(1600*time.Second)).Parts)
 	}
 	want := []string{
 		"+0s submitted by client:ada",
@@ -104,7 +104,7 @@ func TestTrail(t *testing.T) {
 	if diff := cmp.Diff(want, life()); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
-	first := r.asked
+	first := r.calls
 	if first > 60 {
 		t.Errorf("%d questions for the life of one task", first)
 	}
@@ -116,69 +116,69 @@ func TestTrail(t *testing.T) {
 	if diff := cmp.Diff(want, life()); diff != "" {
 		t.Errorf("at its end (-want +got):\n%s", diff)
 	}
-	if n := r.asked - first; n > 8 {
+	if n := r.calls - first; n > 8 {
 		t.Errorf("%d questions for one more event", n)
 	}
-	last := r.asked
+	last := r.calls
 	life()
-	if r.asked != last {
+	if r.calls != last {
 		t.Error("a task that has ended is asked for again")
 	}
 }
 
-// TestOlderEventsAreGone: what is left is read, also when it went between two reads, and from when on
+// TestOlderEventsAreNoLongerRetained: what is left is read, also when it went between two reads, and from when on
 // it is known.
-func TestOlderEventsAreGone(t *testing.T) {
-	r := busy()
+func TestOlderEventsAreNoLongerRetained(t *testing.T) {
+	r := newBusyEventLog()
 	x := &task{Id: 7, Generation: 1, State: running, SubmitTime: at(0), EligibleTime: at(0), Attempts: 1, Attempt: &taskraftv1.Attempt{Number: 1, Fence: 1, WorkerId: "w1", StartTime: at(1000 * time.Second)}}
-	var trail tasklife.EventReader
-	if err := trail.Read(t.Context(), r.list, x); err != nil {
+	var reader tasklife.EventReader
+	if err := reader.Read(t.Context(), r.list, x); err != nil {
 		t.Fatal(err)
 	}
 	for range 10 {
 		r.add(&event{Task: 1000, Type: "created", Time: at(1600 * time.Second), Term: 3})
 	}
 	r.oldest = 2005
-	if err := trail.Read(t.Context(), r.list, x); err != nil {
+	if err := reader.Read(t.Context(), r.list, x); err != nil {
 		t.Fatal(err)
 	}
-	l := tasklife.Build(x, trail.Facts(), began.Add(1600*time.Second))
-	if !l.KnownFrom.Equal(began.Add(1600 * time.Second)) {
+	l := tasklife.Build(x, reader.Facts(), submitTime.Add(1600*time.Second))
+	if !l.KnownFrom.Equal(submitTime.Add(1600 * time.Second)) {
 		t.Errorf("it is known from %v on", l.KnownFrom)
 	}
 	want := []string{"+0s submitted", "+0s waited for a worker after 16m40s", "+16m40s attempt 1 on w1 running after 10m0s"}
-	if diff := cmp.Diff(want, read(l.Parts)); diff != "" {
+	if diff := cmp.Diff(want, formatParts(l.Parts)); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 }
 
-// TestRecordRemoved: while there are events, a task whose record is removed still has a life.
-func TestRecordRemoved(t *testing.T) {
-	r := busy()
+// TestRemovedTaskIsRebuiltFromEvents: while there are events, a task whose record is removed still has a life.
+func TestRemovedTaskIsRebuiltFromEvents(t *testing.T) {
+	r := newBusyEventLog()
 	r.add(&event{Task: 7, Type: "dead", State: dead, Generation: 1, Attempt: 1, Fence: 1, Cause: "failed", Queue: "q", Kind: "k", Error: "no", Reason: "max_attempts", Time: at(1700 * time.Second), Term: 3})
 	r.add(&event{Task: 7, Type: "trimmed", State: dead, Generation: 1, Attempt: 1, Queue: "q", Kind: "k", Reason: "count", Time: at(1800 * time.Second), Term: 3})
-	told := func() *task {
-		var trail tasklife.EventReader
-		if err := trail.Read(t.Context(), r.list, &task{Id: 7}); err != nil {
+	rebuild := func() *task {
+		var reader tasklife.EventReader
+		if err := reader.Read(t.Context(), r.list, &task{Id: 7}); err != nil {
 			t.Fatal(err)
 		}
-		x := tasklife.TaskFromEvents(7, trail.Facts().Events)
+		x := tasklife.TaskFromEvents(7, reader.Facts().Events)
 		if x != nil {
 			want := []string{
 				"+0s submitted by client:ada", "+0s waited for a worker after 16m40s (the queue was paused)", "+1m40s queue paused by client:bo",
 				"+11m41s new leader in term 3: n2", "+16m40s attempt 1 on w1 failed after 11m40s “no”", "+28m20s dead (no attempts are left)",
 			}
-			if diff := cmp.Diff(want, read(tasklife.Build(x, trail.Facts(), began.Add(day)).Parts)); diff != "" {
+			if diff := cmp.Diff(want, formatParts(tasklife.Build(x, reader.Facts(), submitTime.Add(day)).Parts)); diff != "" {
 				t.Errorf("(-want +got):\n%s", diff)
 			}
 		}
 		return x
 	}
-	if x := told(); x == nil || x.GetState() != dead || x.GetSpec().GetQueue() != "q" || x.GetError() != "no" {
+	if x := rebuild(); x == nil || x.GetState() != dead || x.GetSpec().GetQueue() != "q" || x.GetError() != "no" {
 		t.Errorf("remembered is %v", x)
 	}
 	r.oldest = 1000
-	if x := told(); x != nil {
+	if x := rebuild(); x != nil {
 		t.Errorf("without its submit the task is %v", x)
 	}
 }

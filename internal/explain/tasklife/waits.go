@@ -12,46 +12,46 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// forWorker is the wait of a READY task.
-var forWorker = Part{What: "for a worker"}
+// workerWait is the wait of a READY task.
+var workerWait = Part{What: "for a worker"}
 
-// forAttempt is the What of a wait between attempts.
-const forAttempt = "for the next attempt"
+// whatNextAttempt is the What of a wait between attempts.
+const whatNextAttempt = "for the next attempt"
 
 // waitAfter is what the task waits for from an event on.
-func (n *narrator) waitAfter(e *taskraftv1.Event) Part {
-	parents := len(n.task.GetSpec().GetAfter())
+func (b *lifeBuilder) waitAfter(e *taskraftv1.Event) Part {
+	parents := len(b.task.GetSpec().GetAfter())
 	switch {
 	case e.GetType() == "parked":
-		p := parked(e.GetDetail())
+		p := parseSuspension(e.GetDetail())
 		p.Suspended = true
 		return p
-	case e.GetDetail() == unknown:
-		return Part{What: forAttempt}
+	case e.GetDetail() == detailUnknown:
+		return Part{What: whatNextAttempt}
 	case e.GetState() == taskraftv1.TaskState_READY:
-		return forWorker
+		return workerWait
 	case e.GetState() == taskraftv1.TaskState_RUNNING: // a broadcast has no attempts of its own
 		return Part{What: "for its target workers"}
 	case e.GetType() == "failed", e.GetType() == "timed_out":
-		return Part{What: forAttempt, Why: "retry backoff"}
+		return Part{What: whatNextAttempt, Why: "retry backoff"}
 	case e.GetType() == "snoozed":
-		return Part{What: forAttempt, Why: "snoozed by its handler"}
+		return Part{What: whatNextAttempt, Why: "snoozed by its handler"}
 	case parents == 1:
-		return Part{What: "for task", Task: n.task.GetSpec().GetAfter()[0]}
+		return Part{What: "for task", Task: b.task.GetSpec().GetAfter()[0]}
 	case parents > 1:
 		return Part{What: fmt.Sprintf("for %d tasks", parents)}
 	case e.GetType() == "updated":
 		return Part{What: "for its start time"}
-	case e.GetType() == "created" && n.task.GetCaller() != 0:
+	case e.GetType() == "created" && b.task.GetCaller() != 0:
 		return Part{What: "for its start time", Why: "its caller delays it, or limits how many child tasks run at once"}
 	case e.GetType() == "created", e.GetType() == "replaced":
 		return Part{What: "for its start time", Why: "submitted with a delay"}
 	}
-	return Part{What: forAttempt}
+	return Part{What: whatNextAttempt}
 }
 
-// parked is a wait without a worker, of which Event.detail says what for.
-func parked(detail string) Part {
+// parseSuspension is a wait without a worker, of which Event.detail says what for.
+func parseSuspension(detail string) Part {
 	kind, name, _ := strings.Cut(detail, " ")
 	switch kind {
 	case "room":
@@ -74,35 +74,35 @@ func parked(detail string) Part {
 	return Part{What: "as its handler asked"}
 }
 
-// present completes the part that goes on with what the table says now.
-func (n *narrator) present() {
-	if n.open < 0 {
+// describeOpenPart completes the part that goes on with what the table says now.
+func (b *lifeBuilder) describeOpenPart() {
+	if b.openIndex < 0 {
 		return
 	}
-	p, t := &n.parts[n.open], n.task
-	p.To = n.now
+	p, t := &b.parts[b.openIndex], b.task
+	p.To = b.now
 	if p.Kind == Run {
-		p.Until = timeOf(t.GetAttempt().GetDeadline())
+		p.Until = toTime(t.GetAttempt().GetDeadline())
 		return
 	}
 	p.What = "waits " + p.What
 	switch t.GetState() {
 	case taskraftv1.TaskState_SCHEDULED:
-		if why := DeferralReason(t); why != "" {
-			p.Why, p.Bad = why, true
+		if reason := DeferralReason(t); reason != "" {
+			p.Why, p.Bad = reason, true
 		} else if w := t.GetParkedFor(); w != nil {
-			p.Until = timeOf(w.GetUntil())
+			p.Until = toTime(w.GetUntil())
 		} else if t.GetHeld() && t.GetSchedule() != "" {
 			p.Why = "an earlier run of its schedule has not finished"
 		} else if t.GetHeld() {
 			p.Why = "its caller limits how many child tasks run at once"
 		} else if t.GetWaitsFor() == 0 {
-			p.Until = timeOf(t.GetEligibleTime())
+			p.Until = toTime(t.GetEligibleTime())
 		} else if t.GetWaitsFor() > 0 && p.Task == 0 {
 			p.Why = fmt.Sprintf("%d of them have not finished", t.GetWaitsFor())
 		}
 	case taskraftv1.TaskState_READY:
-		n.whyReady(p)
+		b.explainReadyWait(p)
 	}
 	if e := t.GetExpireTime(); e != nil && t.GetAttempts() == 0 && p.Until.IsZero() {
 		p.Until = e.AsTime()
@@ -127,17 +127,17 @@ func DeferralReason(t *taskraftv1.Task) string {
 	return ""
 }
 
-// whyReady says why a task does not start that could.
-func (n *narrator) whyReady(p *Part) {
-	q, spec := n.facts.Queue, n.task.GetSpec()
+// explainReadyWait says why a task does not start that could.
+func (b *lifeBuilder) explainReadyWait(p *Part) {
+	q, spec := b.facts.Queue, b.task.GetSpec()
 	p.Bad = true
 	switch perKey := q.GetSettings().GetMaxRunningPerKey(); {
 	case q.GetHeldBy() == "paused":
 		p.Why = "the queue is paused"
-	case n.task.GetWaitsForWorker() != "":
-		p.Why, p.Text = "no connected worker can run it; it needs", n.task.GetWaitsForWorker()
-	case DeferralReason(n.task) != "":
-		p.Why = "the queue's tasks add to the stored data, and " + DeferralReason(n.task)
+	case b.task.GetWaitsForWorker() != "":
+		p.Why, p.Text = "no connected worker can run it; it needs", b.task.GetWaitsForWorker()
+	case DeferralReason(b.task) != "":
+		p.Why = "the queue's tasks add to the stored data, and " + DeferralReason(b.task)
 	case q.GetHeldBy() == "concurrency":
 		p.Why = fmt.Sprintf("the queue is at its concurrency limit of %d", q.GetSettings().GetMaxRunning())
 	case q.GetHeldBy() == "rate":
@@ -149,8 +149,8 @@ func (n *narrator) whyReady(p *Part) {
 	}
 }
 
-// timeOf is zero where there is none.
-func timeOf(at *timestamppb.Timestamp) (t time.Time) {
+// toTime is zero where there is none.
+func toTime(at *timestamppb.Timestamp) (t time.Time) {
 	if at != nil {
 		t = at.AsTime()
 	}

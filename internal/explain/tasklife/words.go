@@ -4,14 +4,14 @@ package tasklife
 // one again in a later term. Member is its name.
 const LeaderChanged = "led"
 
-// ends are the events with which a task ends.
-var ends = map[string]string{"completed": "succeeded", "dead": "dead", "cancelled": "cancelled", "expired": "cancelled"}
+// finishTexts are the events with which a task ends.
+var finishTexts = map[string]string{"completed": "succeeded", "dead": "dead", "cancelled": "cancelled", "expired": "cancelled"}
 
-// stopReasons are the causes of stopping.
-var stopReasons = map[string]string{"timed_out": "it ran longer than its timeout", "cancelled": "it is cancelled"}
+// stopTexts are the causes of stopping.
+var stopTexts = map[string]string{"timed_out": "it ran longer than its timeout", "cancelled": "it is cancelled"}
 
-// reasons explain Task.reason where the masters gave it; others are a person's own words.
-var reasons = map[string]string{
+// reasonTexts explain Task.reason where the masters gave it; others are a person's own words.
+var reasonTexts = map[string]string{
 	"":                 "",
 	"permanent":        "its handler reported a permanent error",
 	"max_attempts":     "no attempts are left",
@@ -30,8 +30,8 @@ var reasons = map[string]string{
 	"gone":             "its worker did not come back in time",
 }
 
-// refusals explain Event.outcome of a report that came too late.
-var refusals = map[string]string{
+// rejectionTexts explain Event.outcome of a report that came too late.
+var rejectionTexts = map[string]string{
 	"STALE_TIMED_OUT":  "its attempt had expired",
 	"STALE_REASSIGNED": "another attempt had the task",
 	"ALREADY_TERMINAL": "another attempt had finished the task",
@@ -39,8 +39,8 @@ var refusals = map[string]string{
 	"CONFLICT":         "another report was recorded before",
 }
 
-// causes are the words for how an attempt ended.
-var causes = map[string]string{
+// causeTexts are the words for how an attempt ended.
+var causeTexts = map[string]string{
 	"completed":  "completed",
 	"failed":     "failed",
 	"snoozed":    "snoozed",
@@ -65,8 +65,8 @@ func (p *Part) Outcome() string {
 		return ""
 	case p.Open:
 		return "running"
-	case causes[p.Cause] == "":
+	case causeTexts[p.Cause] == "":
 		return p.Cause
 	}
-	return causes[p.Cause]
+	return causeTexts[p.Cause]
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// noticeable is how long a workflow must wait for a worker, or run outside steps, for that to get an entry.
-const noticeable = time.Second
+// minShownDuration is how long a workflow must wait for a worker, or run outside steps, for that to get an entry.
+const minShownDuration = time.Second
 
 // Entry is a line of a workflow's timeline: a step, a wait or a signal, or a part of its Life that those do not explain.
 // Its Kind is Run for work, and its Cause is "completed" if that work has succeeded.
@@ -42,102 +42,102 @@ func IsWorkflow(t *taskraftv1.Task) bool {
 
 // BuildWorkflow returns the timeline of a task, or nil if it is no workflow. Its arguments are those of Of.
 func BuildWorkflow(t *taskraftv1.Task, f Facts, now time.Time) *Workflow {
-	aboutStep := func(e *taskraftv1.Event) bool { return e.GetType() == stepRecorded || e.GetStep() != "" }
+	aboutStep := func(e *taskraftv1.Event) bool { return e.GetType() == eventStepRecorded || e.GetStep() != "" }
 	if !IsWorkflow(t) && !slices.ContainsFunc(f.Events, aboutStep) {
 		return nil
 	}
-	f.withoutSteps = true
-	h := newHistory(t, Build(t, f, now))
-	h.errorsHidden = f.ErrorsHidden
-	h.readTries(f.Events)
+	f.skipRecordSteps = true
+	wb := newWorkflowBuilder(t, Build(t, f, now))
+	wb.errorsHidden = f.ErrorsHidden
+	wb.readTries(f.Events)
 	for i, s := range t.GetSteps() {
-		h.addStep(i, s)
+		wb.addStep(i, s)
 	}
-	h.addFailedAttempts(math.MaxUint64)
-	h.addOpen()
-	h.addTimeOutsideSteps()
-	h.finishSteps()
-	h.markUnread()
-	h.addLife()
-	slices.SortStableFunc(h.Entries, func(a, b Entry) int { return a.From.Compare(b.From) })
-	slices.SortFunc(h.Values, func(a, b Entry) int { return strings.Compare(a.Name, b.Name) })
-	return &h.Workflow
+	wb.addFailedAttempts(math.MaxUint64)
+	wb.addOpenEntries()
+	wb.addTimeOutsideSteps()
+	wb.finishSteps()
+	wb.setSignalStates()
+	wb.addLifeParts()
+	slices.SortStableFunc(wb.Entries, func(a, b Entry) int { return a.From.Compare(b.From) })
+	slices.SortFunc(wb.Values, func(a, b Entry) int { return strings.Compare(a.Name, b.Name) })
+	return &wb.Workflow
 }
 
-// addLife adds the parts of the task's life that its steps do not explain. Those that can cause a step, such as the submit or
+// addLifeParts adds the parts of the task's life that its steps do not explain. Those that can cause a step, such as the submit or
 // a retry, go first, because that step can have the same time.
-func (h *history) addLife() {
+func (wb *workflowBuilder) addLifeParts() {
 	var first, rest []Entry
-	for _, p := range h.Life.Parts {
-		e, shown := h.entryOf(p)
+	for _, p := range wb.Life.Parts {
+		e, shown := wb.entryForPart(p)
 		switch {
 		case !shown:
 		case len(first) == 0:
 			first = append(first, e)
-		case e.From.Before(h.restarted): // the history before a restart is gone
+		case e.From.Before(wb.restartedAt): // the history before a restart is gone
 		case e.Kind == Moment && e.Cause == "":
 			first = append(first, e)
 		default:
 			rest = append(rest, e)
 		}
 	}
-	h.Entries = slices.Concat(first, h.Entries, rest)
+	wb.Entries = slices.Concat(first, wb.Entries, rest)
 }
 
-// entryOf returns the entry for a part of the task's life, if it needs one.
-func (h *history) entryOf(p Part) (e Entry, shown bool) {
+// entryForPart returns the entry for a part of the task's life, if it needs one.
+func (wb *workflowBuilder) entryForPart(p Part) (e Entry, shown bool) {
 	e = Entry{Part: p}
 	switch p.Kind {
 	case Moment:
-		if p.Cause == stepRecorded || p.Cause == signalSent {
-			return h.lostStep(p)
+		if p.Cause == eventStepRecorded || p.Cause == eventSignalled {
+			return wb.entryForDroppedStep(p)
 		}
 		return e, true
 	case Wait:
-		if lastUntil(h.workedAt, p.To).After(p.From) { // a Trail has dropped the events of the attempts in between
+		if latestAtOrBefore(wb.workedAt, p.To).After(p.From) { // a Trail has dropped the events of the attempts in between
 			return e, false
 		}
-		if p.What == "waited "+forAttempt && !p.Bad && h.backoffFrom[p.From.UnixNano()] { // like the backoff of a step's policy
+		if p.What == "waited "+whatNextAttempt && !p.Bad && wb.backoffFrom[p.From.UnixNano()] { // like the backoff of a step's policy
 			return e, false
 		}
 		if p.Suspended {
-			return e, p.Bad || p.Open && len(h.task.GetWaits()) == 0
+			return e, p.Bad || p.Open && len(wb.task.GetWaits()) == 0
 		}
-		return e, p.Open || p.Bad || p.Why != "" || p.What != "waited "+forAttempt && p.Took() >= noticeable
+		return e, p.Open || p.Bad || p.Why != "" || p.What != "waited "+whatNextAttempt && p.Took() >= minShownDuration
 	case Run:
-		return h.attemptEntry(p)
+		return wb.attemptEntry(p)
 	}
 	return e, false
 }
 
 // attemptEntry returns the entry for what an attempt did after its last step.
-func (h *history) attemptEntry(p Part) (e Entry, shown bool) {
+func (wb *workflowBuilder) attemptEntry(p Part) (e Entry, shown bool) {
 	e = Entry{Part: p, State: p.Outcome()}
 	e.What = "attempt"
-	if last := lastUntil(h.recordedAt, p.To); last.After(p.From) {
+	if last := latestAtOrBefore(wb.recordedAt, p.To); last.After(p.From) {
 		e.From = last
 	}
 	switch {
 	case p.Open:
 		e.What, e.Why = "handler", ""
-		return e, len(h.task.GetRunningSteps()) == 0
+		return e, len(wb.task.GetRunningSteps()) == 0
 	case p.Cause == "parked", p.Cause == "completed", p.Cause == "":
 		e.What, e.State, e.Cause = whatOutside, "", "completed"
-		stepsKnown := len(h.recordedAt) > 0 && !p.From.Before(h.retried)
-		return e, stepsKnown && e.Took() >= noticeable
-	case h.shownAsTry[p.Fence], p.Cause == "failed" && h.passesOn(p):
+		stepsKnown := len(wb.recordedAt) > 0 && !p.From.Before(wb.retriedAt)
+		return e, stepsKnown && e.Took() >= minShownDuration
+	case wb.shownAsTry[p.Fence], p.Cause == "failed" && wb.onlyPropagatesError(p):
 		return e, false
 	case p.Cause == "failed", p.Cause == "timed_out":
-		h.FailedAttempts++
+		wb.FailedAttempts++
 	}
 	if e.From.After(p.From) { // the time since its last step would read as the attempt's own
-		e.Kind, e.From, e.Why = Moment, p.To, "after "+rounded(p.Took())
+		e.Kind, e.From, e.Why = Moment, p.To, "after "+formatRounded(p.Took())
 	}
 	return e, true
 }
 
-// lastUntil returns the last of these sorted times that is not after end, or zero.
-func lastUntil(times []time.Time, end time.Time) time.Time {
+// latestAtOrBefore returns the last of these sorted times that is not after end, or zero.
+func latestAtOrBefore(times []time.Time, end time.Time) time.Time {
 	i, _ := slices.BinarySearchFunc(times, end.Add(time.Nanosecond), time.Time.Compare)
 	if i == 0 {
 		return time.Time{}
@@ -145,28 +145,28 @@ func lastUntil(times []time.Time, end time.Time) time.Time {
 	return times[i-1]
 }
 
-// passesOn reports whether an attempt has only ended the task with the error of a step or a child task, whose entry has it.
-func (h *history) passesOn(p Part) bool {
-	if end := h.task.GetFinishTime(); end == nil || !end.AsTime().Equal(p.To) || h.lastError == "" || h.task.GetFailures() > 1 {
+// onlyPropagatesError reports whether an attempt has only ended the task with the error of a step or a child task, whose entry has it.
+func (wb *workflowBuilder) onlyPropagatesError(p Part) bool {
+	if end := wb.task.GetFinishTime(); end == nil || !end.AsTime().Equal(p.To) || wb.lastError == "" || wb.task.GetFailures() > 1 {
 		return false
 	}
-	headline, _, _ := strings.Cut(strings.TrimSpace(h.lastError), "\n")
+	headline, _, _ := strings.Cut(strings.TrimSpace(wb.lastError), "\n")
 	return strings.Contains(p.Text, headline)
 }
 
-// lostStep returns the entry for a step or a signal of which only an event is left.
-func (h *history) lostStep(p Part) (e Entry, shown bool) {
+// entryForDroppedStep returns the entry for a step or a signal of which only an event is left.
+func (wb *workflowBuilder) entryForDroppedStep(p Part) (e Entry, shown bool) {
 	e = Entry{Part: p}
 	if isMarker(taskraftv1.StepKind_STEP_RUN, p.Name) {
 		return e, false
 	}
-	if len(h.task.GetSteps()) == 0 && h.task.GetGeneration() <= 1 { // the record is removed, or has dropped them all
+	if len(wb.task.GetSteps()) == 0 && wb.task.GetGeneration() <= 1 { // the record is removed, or has dropped them all
 		return e, true
 	}
-	if p.Cause != stepRecorded || !p.From.Before(h.retried) || lastUntil(h.recordedAt, p.From).Equal(p.From) {
+	if p.Cause != eventStepRecorded || !p.From.Before(wb.retriedAt) || latestAtOrBefore(wb.recordedAt, p.From).Equal(p.From) {
 		return e, false
 	}
-	if _, published := h.values[p.Name]; published { // its events look like those of steps
+	if _, published := wb.valueIndex[p.Name]; published { // its events look like those of steps
 		return e, false
 	}
 	e.Why = "before the retry, which has dropped it"

@@ -7,25 +7,25 @@ import (
 )
 
 const (
-	// manyChildren in a row become one entry.
-	manyChildren = 8
-	// examples is how many failed child tasks, and how many unfinished ones, stay below that entry.
-	examples = 3
-	// triesShown of one step: the first and the last ones.
-	triesShown = 4
+	// minFoldedChildren in a row become one entry.
+	minFoldedChildren = 8
+	// maxChildExamples is how many failed child tasks, and how many unfinished ones, stay below that entry.
+	maxChildExamples = 3
+	// maxTriesShown of one step: the first and the last ones.
+	maxTriesShown = 4
 )
 
 // Folded returns about so many entries at most. It keeps the first, the last, and the latest of those that are open or bad.
 // The others are summed up by entries of the kind Fold.
-func (w *Workflow) Folded(most int) []Entry {
+func (w *Workflow) Folded(limit int) []Entry {
 	spans := w.spans()
 	keep := make([]bool, len(spans))
-	notable := most / 4
+	notableBudget := limit / 4
 	for i, s := range slices.Backward(spans) {
-		keep[i] = len(spans) <= most || i < most/4 || i >= len(spans)-most/2
-		if !keep[i] && notable > 0 && slices.ContainsFunc(w.Entries[s.from:s.to], isNotable) {
+		keep[i] = len(spans) <= limit || i < limit/4 || i >= len(spans)-limit/2
+		if !keep[i] && notableBudget > 0 && slices.ContainsFunc(w.Entries[s.from:s.to], isNotable) {
 			keep[i] = true
-			notable--
+			notableBudget--
 		}
 	}
 	var out []Entry
@@ -52,7 +52,7 @@ func (w *Workflow) spans() (out []entrySpan) {
 		for to < len(w.Entries) && w.Entries[to].What == whatChild {
 			to++
 		}
-		if to-from < manyChildren {
+		if to-from < minFoldedChildren {
 			to = from + 1
 		}
 		out = append(out, entrySpan{from, to})
@@ -69,7 +69,7 @@ func (w *Workflow) fold(s entrySpan) Entry {
 	}
 	f := Entry{Part: Part{Kind: Fold, From: entries[0].From, To: entries[0].To, Cause: "completed"}, Position: s.from}
 	var failed, open []Entry
-	states, sorts := make(map[string]int), make(map[string]bool)
+	states, kinds := make(map[string]int), make(map[string]bool)
 	for i := range entries {
 		e := &entries[i]
 		if e.To.After(f.To) {
@@ -77,21 +77,21 @@ func (w *Workflow) fold(s entrySpan) Entry {
 		}
 		f.Open = f.Open || e.Open
 		f.Bad = f.Bad || e.Bad
-		sorts[e.What] = true
+		kinds[e.What] = true
 		states[e.countedAs()]++
-		if e.Bad && len(failed) < examples {
+		if e.Bad && len(failed) < maxChildExamples {
 			failed = append(failed, *e)
 		}
-		if e.Open && !e.Bad && len(open) < examples {
+		if e.Open && !e.Bad && len(open) < maxChildExamples {
 			open = append(open, *e)
 		}
 	}
 	f.What = fmt.Sprintf("%d more entries", len(entries))
 	f.Name = entries[0].Name + " … " + entries[len(entries)-1].Name
 	switch {
-	case len(sorts) == 1 && sorts[whatChild]:
+	case len(kinds) == 1 && kinds[whatChild]:
 		f.What, f.Below = fmt.Sprintf("%d child tasks", len(entries)), slices.Concat(failed, open)
-	case len(sorts) == 1 && sorts[whatStep]:
+	case len(kinds) == 1 && kinds[whatStep]:
 		f.What = fmt.Sprintf("%d more steps", len(entries))
 	default:
 		f.Name = ""
@@ -123,10 +123,10 @@ func (e *Entry) countedAs() string {
 // WithFewTries returns the entry with one line for the middle of its tries, if it has many.
 func (e Entry) WithFewTries() Entry {
 	n := len(e.Below)
-	if e.What != whatStep || n <= triesShown+1 {
+	if e.What != whatStep || n <= maxTriesShown+1 {
 		return e
 	}
-	middle := e.Below[1 : n-triesShown+2]
+	middle := e.Below[1 : n-maxTriesShown+2]
 	f := Entry{State: "failed", Part: Part{
 		Kind: Run, From: middle[0].From, To: middle[len(middle)-1].To, What: fmt.Sprintf("tries 2 to %d", len(middle)+1), Bad: true,
 	}}

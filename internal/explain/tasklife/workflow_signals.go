@@ -10,59 +10,59 @@ import (
 // Unread is the State of a signal that the handler is known not to have taken.
 const Unread = "unread"
 
-// request identifies a signal that can be answered.
-type request struct{ name, id string }
+// signalRequest identifies a signal that can be answered.
+type signalRequest struct{ name, id string }
 
 // addSignal adds a signal with the wait that it has ended, or the timeout of such a wait.
-func (h *history) addSignal(e Entry) {
+func (wb *workflowBuilder) addSignal(e Entry) {
 	e.What, e.Redo = whatSignal, e.Step.GetIndex() == 0
-	e.By = h.senders[e.To.UnixNano()]
+	e.By = wb.senders[e.To.UnixNano()]
 	if sender := e.Step.GetSender(); sender != "" {
 		e.By = "client:" + sender + "/"
 	}
 	if e.Step.GetSince() != nil {
 		e.Kind, e.State = Wait, "received"
 	}
-	if e.Kind == Wait && h.errorsHidden {
+	if e.Kind == Wait && wb.errorsHidden {
 		e.State = "received or timed out"
 	}
 	if e.Text != "" {
 		e.State, e.Text = "timed out", ""
 	}
 	if id := e.Step.GetRequestId(); id != "" {
-		h.requests[request{e.Name, id}] = len(h.Entries)
+		wb.requestIndex[signalRequest{e.Name, id}] = len(wb.Entries)
 	}
-	h.Entries = append(h.Entries, e)
+	wb.Entries = append(wb.Entries, e)
 }
 
 // addAnswer puts an answer below its signal, if the history still has that, and the handler has done nothing in between.
-func (h *history) addAnswer(e Entry) {
+func (wb *workflowBuilder) addAnswer(e Entry) {
 	e.What, e.From = "answered", e.To
 	switch {
-	case h.errorsHidden:
+	case wb.errorsHidden:
 		e.What = "answered or rejected"
 	case e.Text != "":
 		e.What = "rejected"
 	}
-	i, known := h.requests[request{e.Name, e.Step.GetRequestId()}]
-	if known && h.Entries[i].State == "" {
-		h.Entries[i].State = "received"
+	i, known := wb.requestIndex[signalRequest{e.Name, e.Step.GetRequestId()}]
+	if known && wb.Entries[i].State == "" {
+		wb.Entries[i].State = "received"
 	}
-	if !known || h.lastWork > h.Entries[i].Position {
+	if !known || wb.lastWork > wb.Entries[i].Position {
 		e.What += " the signal"
-		h.lastWork = e.Position
-		h.Entries = append(h.Entries, e)
+		wb.lastWork = e.Position
+		wb.Entries = append(wb.Entries, e)
 		return
 	}
 	e.Name = ""
-	h.Entries[i].Below = append(h.Entries[i].Below, e)
+	wb.Entries[i].Below = append(wb.Entries[i].Below, e)
 }
 
-// markUnread says what is known of the signals that arrived while no wait was open for them.
-func (h *history) markUnread() {
-	receipts := receiptsOf(h.task)
-	for i := range h.Entries {
-		e := &h.Entries[i]
+// setSignalStates says what is known of the signals that arrived while no wait was open for them.
+func (wb *workflowBuilder) setSignalStates() {
+	receipts := newSignalReceipts(wb.task)
+	for i := range wb.Entries {
+		e := &wb.Entries[i]
 		if e.What != whatSignal || e.Step == nil {
 			continue
 		}
@@ -70,9 +70,9 @@ func (h *history) markUnread() {
 		case e.Step.GetUnreceived():
 			e.State, e.Why, e.Bad = Unread, "the workflow has finished without it", true
 		case e.State != "":
-		case receipts.taken(e.Step):
+		case receipts.isReceived(e.Step):
 			e.State = "received"
-		case receipts.unread(e.Step):
+		case receipts.isUnread(e.Step):
 			e.State, e.Why, e.Bad = Unread, "no wait has taken it", true
 		default:
 			e.State, e.Why = "sent", "no wait was open for it; the handler may have taken it later"
@@ -83,45 +83,47 @@ func (h *history) markUnread() {
 
 // UnreadSignals returns the first few names of the signals that a task's handler is known not to have taken.
 func UnreadSignals(t *taskraftv1.Task) (names []string) {
-	receipts := receiptsOf(t)
+	receipts := newSignalReceipts(t)
 	for _, s := range t.GetSteps() {
-		if len(names) < activitiesShown && IsSignal(s.GetKind()) && receipts.unread(s) && !slices.Contains(names, s.GetName()) {
+		if len(names) < maxActivities && IsSignal(s.GetKind()) && receipts.isUnread(s) && !slices.Contains(names, s.GetName()) {
 			names = append(names, s.GetName())
 		}
 	}
 	return names
 }
 
-// receipts is what a record reveals about the signals that a handler has taken. A handler takes an early signal from its
+// signalReceipts is what a record reveals about the signals that a handler has taken. A handler takes an early signal from its
 // history without telling the masters, so a signal can be neither taken nor unread.
-type receipts struct {
-	passed    map[string]uint32 // the handler has taken the signals of a name below this index
-	lastStart time.Time         // of an attempt; zero if there was none
+type signalReceipts struct {
+	receivedBelow map[string]uint32 // the handler has taken the signals of a name below this index
+	lastStart     time.Time         // of an attempt; zero if there was none
 }
 
-func receiptsOf(t *taskraftv1.Task) receipts {
-	r := receipts{passed: make(map[string]uint32), lastStart: timeOf(t.GetAttempt().GetStartTime())}
+func newSignalReceipts(t *taskraftv1.Task) signalReceipts {
+	r := signalReceipts{receivedBelow: make(map[string]uint32), lastStart: toTime(t.GetAttempt().GetStartTime())}
 	if ended := t.GetEnded(); t.GetAttempt() == nil && len(ended) > 0 {
-		r.lastStart = timeOf(ended[len(ended)-1].GetStartTime())
+		r.lastStart = toTime(ended[len(ended)-1].GetStartTime())
 	}
-	for _, w := range waitsOf(t) {
+	for _, w := range openWaits(t) {
 		if IsSignal(w.GetKind()) {
-			r.passed[w.GetName()] = max(r.passed[w.GetName()], w.GetIndex())
+			r.receivedBelow[w.GetName()] = max(r.receivedBelow[w.GetName()], w.GetIndex())
 		}
 	}
 	for _, s := range t.GetSteps() {
 		if IsSignal(s.GetKind()) && (s.GetSince() != nil || s.GetAnswered()) {
-			r.passed[s.GetName()] = max(r.passed[s.GetName()], s.GetIndex()+1)
+			r.receivedBelow[s.GetName()] = max(r.receivedBelow[s.GetName()], s.GetIndex()+1)
 		}
 	}
 	return r
 }
 
-func (r receipts) taken(s *taskraftv1.Step) bool { return s.GetIndex() < r.passed[s.GetName()] }
+func (r signalReceipts) isReceived(s *taskraftv1.Step) bool {
+	return s.GetIndex() < r.receivedBelow[s.GetName()]
+}
 
-// unread relies on the rule that nothing reaches a running attempt.
-func (r receipts) unread(s *taskraftv1.Step) bool {
-	return s.GetUnreceived() || (!r.taken(s) && r.lastStart.Before(s.GetTime().AsTime()))
+// isUnread relies on the rule that nothing reaches a running attempt.
+func (r signalReceipts) isUnread(s *taskraftv1.Step) bool {
+	return s.GetUnreceived() || (!r.isReceived(s) && r.lastStart.Before(s.GetTime().AsTime()))
 }
 
 // IsSignal reports whether a kind is that of a signal, or of a wait for one.

@@ -14,10 +14,10 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-func second(n int) *timestamppb.Timestamp { return timestamppb.New(time.Unix(1e9+int64(n), 0)) }
+func atSecond(n int) *timestamppb.Timestamp { return timestamppb.New(time.Unix(1e9+int64(n), 0)) }
 
 func suspension(fence uint64, from, to int) *taskraftv1.EndedAttempt {
-	return &taskraftv1.EndedAttempt{Fence: fence, Cause: "parked", StartTime: second(from), EndTime: second(to)}
+	return &taskraftv1.EndedAttempt{Fence: fence, Cause: "parked", StartTime: atSecond(from), EndTime: atSecond(to)}
 }
 
 func entryLines(entries []Entry, indent string) (lines []string) {
@@ -29,45 +29,45 @@ func entryLines(entries []Entry, indent string) (lines []string) {
 	return lines
 }
 
-func TestWorkflowOf(t *testing.T) {
+func TestBuildWorkflow(t *testing.T) {
 	type step = taskraftv1.Step
 	const (
 		run, failure, backoff = taskraftv1.StepKind_STEP_RUN, taskraftv1.StepKind_STEP_FAILURE, taskraftv1.StepKind_STEP_BACKOFF
 		signal, repeated      = taskraftv1.StepKind_STEP_SIGNAL, taskraftv1.StepKind_STEP_REPEATED_SIGNAL
 		value, answer         = taskraftv1.StepKind_STEP_VALUE, taskraftv1.StepKind_STEP_ANSWER
 	)
-	approve := &taskraftv1.StepWait{Kind: signal, Name: "approve", Since: second(5)}
-	pause := &taskraftv1.StepWait{Kind: backoff, Name: "charge", Since: second(1), Until: second(20)}
+	approve := &taskraftv1.StepWait{Kind: signal, Name: "approve", Since: atSecond(5)}
+	pause := &taskraftv1.StepWait{Kind: backoff, Name: "charge", Since: atSecond(1), Until: atSecond(20)}
 	for name, tt := range map[string]struct {
 		task *taskraftv1.Task
 		want []string
 	}{
 		"tries are below their step, and suspensions are no attempts": {&taskraftv1.Task{
 			State: taskraftv1.TaskState_RUNNING, Attempts: 2, Ended: []*taskraftv1.EndedAttempt{suspension(1, 0, 1)},
-			Attempt:      &taskraftv1.Attempt{Number: 2, Fence: 2, StartTime: second(3)},
-			RunningSteps: []*taskraftv1.RunningStep{{Name: "ship", StartTime: second(4)}},
+			Attempt:      &taskraftv1.Attempt{Number: 2, Fence: 2, StartTime: atSecond(3)},
+			RunningSteps: []*taskraftv1.RunningStep{{Name: "ship", StartTime: atSecond(4)}},
 			Steps: []*step{
-				{Kind: failure, Name: "charge", Error: "down", Fence: 1, Time: second(1)},
-				{Kind: backoff, Name: "charge", Since: second(1), Time: second(3)},
-				{Kind: run, Name: "charge", Fence: 2, Time: second(4)},
-				{Kind: run, Name: "ship (started)", Fence: 2, Time: second(4)},
+				{Kind: failure, Name: "charge", Error: "down", Fence: 1, Time: atSecond(1)},
+				{Kind: backoff, Name: "charge", Since: atSecond(1), Time: atSecond(3)},
+				{Kind: run, Name: "charge", Fence: 2, Time: atSecond(4)},
+				{Kind: run, Name: "ship (started)", Fence: 2, Time: atSecond(4)},
 			},
 		}, []string{"submitted 0s", "step charge 4s after 2 tries", "  try 1 failed 1s down", "  try 2 succeeded 1s", "step ship running 6s"}},
 		"a step in its backoff": {&taskraftv1.Task{
 			State: taskraftv1.TaskState_SCHEDULED, Attempts: 1, Ended: []*taskraftv1.EndedAttempt{suspension(1, 0, 1)},
 			ParkedFor: pause, Waits: []*taskraftv1.StepWait{pause},
-			Steps: []*step{{Kind: failure, Name: "charge", Error: "down", Fence: 1, Time: second(1)}},
+			Steps: []*step{{Kind: failure, Name: "charge", Error: "down", Fence: 1, Time: atSecond(1)}},
 		}, []string{"submitted 0s", "step charge retrying 10s", "  try 1 failed 1s down"}},
 		"signals, answers and values": {&taskraftv1.Task{
 			State: taskraftv1.TaskState_SCHEDULED, Attempts: 2, Ended: []*taskraftv1.EndedAttempt{suspension(1, 2, 2), suspension(2, 5, 5)},
-			EligibleTime: second(0), ParkedFor: approve, Waits: []*taskraftv1.StepWait{approve},
+			EligibleTime: atSecond(0), ParkedFor: approve, Waits: []*taskraftv1.StepWait{approve},
 			Steps: []*step{
-				{Kind: signal, Name: "note", Time: second(1)},
-				{Kind: signal, Name: "add", Time: second(1)},
-				{Kind: repeated, Name: "add", Index: 1, RequestId: "r", Since: second(2), Time: second(5)},
-				{Kind: answer, Name: "add", RequestId: "r", Error: "sold out", Fence: 2, Time: second(5)},
-				{Kind: value, Name: "status", Index: 2, Fence: 2, Time: second(5)},
-				{Kind: signal, Name: "aprove", Time: second(7)},
+				{Kind: signal, Name: "note", Time: atSecond(1)},
+				{Kind: signal, Name: "add", Time: atSecond(1)},
+				{Kind: repeated, Name: "add", Index: 1, RequestId: "r", Since: atSecond(2), Time: atSecond(5)},
+				{Kind: answer, Name: "add", RequestId: "r", Error: "sold out", Fence: 2, Time: atSecond(5)},
+				{Kind: value, Name: "status", Index: 2, Fence: 2, Time: atSecond(5)},
+				{Kind: signal, Name: "aprove", Time: atSecond(7)},
 			},
 		}, []string{
 			"submitted 0s", "waited for a worker 2s",
@@ -76,8 +76,8 @@ func TestWorkflowOf(t *testing.T) {
 			"signal approve waiting 5s", "signal aprove unread 0s no wait has taken it",
 		}},
 	} {
-		tt.task.SubmitTime, tt.task.Generation = second(0), 1
-		got := entryLines(BuildWorkflow(tt.task, Facts{}, second(10).AsTime()).Entries, "")
+		tt.task.SubmitTime, tt.task.Generation = atSecond(0), 1
+		got := entryLines(BuildWorkflow(tt.task, Facts{}, atSecond(10).AsTime()).Entries, "")
 		if diff := cmp.Diff(tt.want, got); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
@@ -92,11 +92,11 @@ func TestWorkflowWithEvents(t *testing.T) {
 		value, answer = taskraftv1.StepKind_STEP_VALUE, taskraftv1.StepKind_STEP_ANSWER
 	)
 	seconds := func(n int) *durationpb.Duration { return durationpb.New(time.Duration(n) * time.Second) }
-	assigned := func(fence uint64, at int) *event { return &event{Type: "assigned", Fence: fence, Time: second(at)} }
+	assigned := func(fence uint64, at int) *event { return &event{Type: "assigned", Fence: fence, Time: atSecond(at)} }
 	failed := func(how string, fence uint64, at int, name string, elapsed int) *event {
-		return &event{Type: how, Cause: how, Fence: fence, Time: second(at), Step: name, StepElapsed: seconds(elapsed), State: taskraftv1.TaskState_SCHEDULED}
+		return &event{Type: how, Cause: how, Fence: fence, Time: atSecond(at), Step: name, StepElapsed: seconds(elapsed), State: taskraftv1.TaskState_SCHEDULED}
 	}
-	quick := &step{Kind: run, Name: "quick", Fence: 1, Time: second(3)}
+	quick := &step{Kind: run, Name: "quick", Fence: 1, Time: atSecond(3)}
 	for name, tt := range map[string]struct {
 		steps  []*step
 		events []*event
@@ -104,7 +104,7 @@ func TestWorkflowWithEvents(t *testing.T) {
 		redo   []string
 	}{
 		"failed attempts are tries of their step": {
-			[]*step{{Kind: run, Name: "book", Fence: 3, Time: second(7)}},
+			[]*step{{Kind: run, Name: "book", Fence: 3, Time: atSecond(7)}},
 			[]*event{assigned(1, 0), failed("failed", 1, 1, "book", 1), assigned(2, 2), failed("failed", 2, 4, "book", 2), assigned(3, 6)},
 			[]string{"step book 7s after 3 tries", "  try 1 failed 1s", "  try 2 failed 2s", "  try 3 succeeded 1s"},
 			[]string{"book"},
@@ -119,7 +119,7 @@ func TestWorkflowWithEvents(t *testing.T) {
 			[]*step{quick},
 			[]*event{
 				assigned(1, 0),
-				{Type: stepRecorded, Detail: "quick", Fence: 1, Time: second(3), StepElapsed: seconds(1)},
+				{Type: eventStepRecorded, Detail: "quick", Fence: 1, Time: atSecond(3), StepElapsed: seconds(1)},
 				failed("timed_out", 1, 9, "hang", 6),
 			},
 			[]string{"ran outside steps 2s", "step quick 1s", "step hang timed out 6s its attempt ran for 9s"},
@@ -133,19 +133,19 @@ func TestWorkflowWithEvents(t *testing.T) {
 		},
 		"values and answers keep their places when starts are guessed": {
 			[]*step{
-				{Kind: signal, Name: "add", RequestId: "r", Time: second(0)},
-				{Kind: value, Name: "status", Fence: 1, Time: second(1)},
+				{Kind: signal, Name: "add", RequestId: "r", Time: atSecond(0)},
+				{Kind: value, Name: "status", Fence: 1, Time: atSecond(1)},
 				quick,
-				{Kind: answer, Name: "add", RequestId: "r", Fence: 1, Time: second(4)},
-				{Kind: run, Name: "ship", Fence: 1, Time: second(6)},
+				{Kind: answer, Name: "add", RequestId: "r", Fence: 1, Time: atSecond(4)},
+				{Kind: run, Name: "ship", Fence: 1, Time: atSecond(6)},
 			},
 			[]*event{assigned(1, 0)},
 			[]string{"signal add received 0s", "published status 0s", "step quick 2s", "answered the signal add 0s", "step ship 2s"},
 			[]string{"add", "quick", "ship"},
 		},
 	} {
-		task := &taskraftv1.Task{SubmitTime: second(0), EligibleTime: second(0), Generation: 1, Steps: tt.steps}
-		entries := BuildWorkflow(task, Facts{Events: tt.events}, second(10).AsTime()).Entries
+		task := &taskraftv1.Task{SubmitTime: atSecond(0), EligibleTime: atSecond(0), Generation: 1, Steps: tt.steps}
+		entries := BuildWorkflow(task, Facts{Events: tt.events}, atSecond(10).AsTime()).Entries
 		entries = slices.DeleteFunc(entries[1:], func(e Entry) bool { return e.Open })
 		if diff := cmp.Diff(tt.want, entryLines(entries, "")); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
@@ -162,10 +162,10 @@ func TestWorkflowWithEvents(t *testing.T) {
 	}
 }
 
-func TestFoldedWorkflowKeepsWhatIsNotable(t *testing.T) {
-	task := &taskraftv1.Task{SubmitTime: second(0), Generation: 1}
+func TestFoldedWorkflowKeepsNotableEntries(t *testing.T) {
+	task := &taskraftv1.Task{SubmitTime: atSecond(0), Generation: 1}
 	for i := range 20_000 {
-		s := &taskraftv1.Step{Kind: taskraftv1.StepKind_STEP_RUN, Name: fmt.Sprint("s", i), Time: second(0)}
+		s := &taskraftv1.Step{Kind: taskraftv1.StepKind_STEP_RUN, Name: fmt.Sprint("s", i), Time: atSecond(0)}
 		if i >= 19_700 {
 			s.Kind, s.Task = taskraftv1.StepKind_STEP_CALL, uint64(i)
 		}
@@ -182,7 +182,7 @@ func TestFoldedWorkflowKeepsWhatIsNotable(t *testing.T) {
 		"14697 more steps s5001 … s19697 0s all succeeded", "step s19698 0s", "step s19699 0s",
 		"300 child tasks s19700 … s19999 0s 299 succeeded, 1 failed", "  child task s19800 failed 0s no mailbox", "waits for a worker 0s",
 	}
-	if diff := cmp.Diff(want, entryLines(BuildWorkflow(task, Facts{}, second(0).AsTime()).Folded(8), "")); diff != "" {
+	if diff := cmp.Diff(want, entryLines(BuildWorkflow(task, Facts{}, atSecond(0).AsTime()).Folded(8), "")); diff != "" {
 		t.Error(diff)
 	}
 }

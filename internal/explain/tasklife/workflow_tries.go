@@ -44,87 +44,87 @@ type trySpan struct {
 }
 
 // readTries finds the starts of tries, and the attempts that have ended in one.
-func (h *history) readTries(events []*taskraftv1.Event) {
-	h.tryStart, h.shownAsTry = make(map[recordedTry]time.Time), make(map[uint64]bool)
+func (wb *workflowBuilder) readTries(events []*taskraftv1.Event) {
+	wb.tryStart, wb.shownAsTry = make(map[recordedTry]time.Time), make(map[uint64]bool)
 	endings := make(map[uint64]*taskraftv1.Event)
 	for _, e := range events {
 		switch {
 		case e.GetStep() != "":
 			endings[e.GetFence()] = e
 		case e.GetStepElapsed() != nil:
-			h.tryStart[recordedTry{e.GetDetail(), e.GetTime().AsTime().UnixNano()}] = startOfStep(e)
+			wb.tryStart[recordedTry{e.GetDetail(), e.GetTime().AsTime().UnixNano()}] = stepStartTime(e)
 		}
 	}
 	if len(endings) == 0 {
 		return
 	}
-	h.backoffFrom = make(map[int64]bool)
+	wb.backoffFrom = make(map[int64]bool)
 	recorded := make(map[attemptStep]bool) // such as a step that has returned after its attempt's timeout
-	for _, s := range h.task.GetSteps() {
+	for _, s := range wb.task.GetSteps() {
 		if s.GetKind() == taskraftv1.StepKind_STEP_RUN || s.GetKind() == taskraftv1.StepKind_STEP_FAILURE {
 			recorded[attemptStep{s.GetName(), s.GetFence()}] = true
 		}
 	}
-	for _, p := range h.Life.Parts {
+	for _, p := range wb.Life.Parts {
 		e := endings[p.Fence]
 		if e != nil && p.Kind == Run && p.Cause == e.GetCause() && !recorded[attemptStep{e.GetStep(), p.Fence}] {
-			h.failedInStep = append(h.failedInStep, failedAttempt{Part: p, step: e.GetStep(), stepStart: startOfStep(e)})
-			h.shownAsTry[p.Fence] = true
-			h.backoffFrom[p.To.UnixNano()] = true
+			wb.failedInStep = append(wb.failedInStep, failedAttempt{Part: p, step: e.GetStep(), stepStart: stepStartTime(e)})
+			wb.shownAsTry[p.Fence] = true
+			wb.backoffFrom[p.To.UnixNano()] = true
 		}
 	}
 }
 
-// startOfStep returns when the step of an event was called, or zero.
-func startOfStep(e *taskraftv1.Event) time.Time {
+// stepStartTime returns when the step of an event was called, or zero.
+func stepStartTime(e *taskraftv1.Event) time.Time {
 	if e.GetStepElapsed() == nil {
 		return time.Time{}
 	}
 	return e.GetTime().AsTime().Add(-e.GetStepElapsed().AsDuration())
 }
 
-// placeTry sets the start of a try. Without a reported one, it begins with its attempt or after the entry before it.
-func (h *history) placeTry(try *Entry, reported time.Time) {
-	try.From = cmp.Or(reported, h.latest)
-	if start := h.attemptStart[try.Fence]; start.After(try.From) {
+// setTryStart sets the start of a try. Without a reported one, it begins with its attempt or after the entry before it.
+func (wb *workflowBuilder) setTryStart(try *Entry, reported time.Time) {
+	try.From = cmp.Or(reported, wb.latest)
+	if start := wb.attemptStart[try.Fence]; start.After(try.From) {
 		try.From = start
 	}
 	if try.From.After(try.To) {
 		try.From = try.To
 	}
-	h.tries = append(h.tries, trySpan{from: try.From, to: try.To, fence: try.Fence, reported: !reported.IsZero()})
+	wb.tries = append(wb.tries, trySpan{from: try.From, to: try.To, fence: try.Fence, reported: !reported.IsZero()})
 }
 
 // addFailedAttempts adds the attempts before a fence that have ended in a step, as failed tries of that step.
-func (h *history) addFailedAttempts(before uint64) {
-	for len(h.failedInStep) > 0 && h.failedInStep[0].Fence < before {
-		a := h.failedInStep[0]
-		h.failedInStep = h.failedInStep[1:]
-		if a.From.Before(h.restarted) { // the history before a restart is gone
+func (wb *workflowBuilder) addFailedAttempts(before uint64) {
+	for len(wb.failedInStep) > 0 && wb.failedInStep[0].Fence < before {
+		a := wb.failedInStep[0]
+		wb.failedInStep = wb.failedInStep[1:]
+		if a.From.Before(wb.restartedAt) { // the history before a restart is gone
 			continue
 		}
 		try := Entry{Part: a.Part, State: a.Outcome()}
-		try.Name, try.Why = a.step, onlyIf(a.Cause == "timed_out", "its attempt ran for "+rounded(a.Took()))
-		h.placeTry(&try, a.stepStart)
-		h.FailedAttempts++
-		if a.From.Before(h.retried) { // the steps before it may have run again since
+		try.Name, try.Why = a.step, onlyIf(a.Cause == "timed_out", "its attempt ran for "+formatRounded(a.Took()))
+		wb.setTryStart(&try, a.stepStart)
+		wb.FailedAttempts++
+		if a.From.Before(wb.retriedAt) { // the steps before it may have run again since
 			try.What = whatStep
-			h.Entries = append(h.Entries, try)
+			wb.Entries = append(wb.Entries, try)
 			continue
 		}
-		h.putTry(try)
+		wb.attachTry(try)
 	}
 }
 
 // addTimeOutsideSteps adds the noticeable time for which an attempt ran no step before it began one.
-func (h *history) addTimeOutsideSteps() {
-	slices.SortFunc(h.tries, func(a, b trySpan) int { return a.from.Compare(b.from) })
+func (wb *workflowBuilder) addTimeOutsideSteps() {
+	slices.SortFunc(wb.tries, func(a, b trySpan) int { return a.from.Compare(b.from) })
 	var busyUntil time.Time
-	for _, try := range h.tries {
-		start, known := h.attemptStart[try.fence]
-		from := slices.MaxFunc([]time.Time{start, busyUntil, lastUntil(h.workedAt, try.from)}, time.Time.Compare)
-		if known && try.reported && try.from.Sub(from) >= noticeable && !from.Before(h.retried) {
-			h.Entries = append(h.Entries, Entry{Part: Part{Kind: Run, From: from, To: try.from, What: whatOutside, Cause: "completed", Fence: try.fence}})
+	for _, try := range wb.tries {
+		start, known := wb.attemptStart[try.fence]
+		from := slices.MaxFunc([]time.Time{start, busyUntil, latestAtOrBefore(wb.workedAt, try.from)}, time.Time.Compare)
+		if known && try.reported && try.from.Sub(from) >= minShownDuration && !from.Before(wb.retriedAt) {
+			wb.Entries = append(wb.Entries, Entry{Part: Part{Kind: Run, From: from, To: try.from, What: whatOutside, Cause: "completed", Fence: try.fence}})
 		}
 		if try.to.After(busyUntil) {
 			busyUntil = try.to
@@ -132,8 +132,8 @@ func (h *history) addTimeOutsideSteps() {
 	}
 }
 
-// rounded returns a duration with few digits.
-func rounded(d time.Duration) string {
+// formatRounded returns a duration with few digits.
+func formatRounded(d time.Duration) string {
 	switch {
 	case d >= time.Minute:
 		return d.Round(time.Second).String()

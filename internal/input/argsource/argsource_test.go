@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// shown returns the inputs between bars, and then the error.
-func shown(s Source) string {
+// formatSource returns the inputs between bars, and then the error.
+func formatSource(s Source) string {
 	var all []string
 	for in, err := range s {
 		if err != nil {
@@ -85,7 +85,7 @@ func TestSources(t *testing.T) {
 		{numbers("1..0,1-0:1,2-1"), "1|0|1|0|2|1"},
 		{Group(numbers("1-5"), 2), "1,2|3,4|5"},
 	} {
-		got := shown(c.source)
+		got := formatSource(c.source)
 		if want, cut := strings.CutSuffix(c.want, "…"); got != want && (!cut || !strings.HasPrefix(got, want)) {
 			t.Errorf("case %d: got %q, want %q", i, got, c.want)
 		}

@@ -22,20 +22,20 @@ func join(a, b Input) Input {
 // the inputs of inner in memory.
 func Product(outer, inner Source) Source {
 	return func(yield func(Input, error) bool) {
-		var held []Input
+		var inners []Input
 		for b, err := range inner {
 			if err != nil {
 				yield(b, err)
 				return
 			}
-			held = append(held, b)
+			inners = append(inners, b)
 		}
 		for a, err := range outer {
 			if err != nil {
 				yield(a, err)
 				return
 			}
-			for _, b := range held {
+			for _, b := range inners {
 				if !yield(join(a, b), nil) {
 					return
 				}

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// span is one part of a range: 7, 1-100, 1..100, or either with a step, as in 0-100:5 and 0..100..5.
-var span = regexp.MustCompile(`^(-?\d{1,18})(?:(?:-|\.\.)(-?\d{1,18})(?:(?::|\.\.)(\d{1,18}))?)?$`)
+// spanPattern is one part of a range: 7, 1-100, 1..100, or either with a step, as in 0-100:5 and 0..100..5.
+var spanPattern = regexp.MustCompile(`^(-?\d{1,18})(?:(?:-|\.\.)(-?\d{1,18})(?:(?::|\.\.)(\d{1,18}))?)?$`)
 
 // Range returns the whole numbers of a list such as "1,3,10-20:2", which is the syntax of Slurm's job arrays.
 // Both ends of a span are included, a span can count down, and 001-100 keeps its leading zeros. 1-0 and 0--1 are
@@ -20,15 +20,15 @@ func Range(list string) (Source, error) {
 	}
 	var spans []numbers
 	for part := range strings.SplitSeq(list, ",") {
-		found := span.FindStringSubmatch(strings.TrimSpace(part))
+		found := spanPattern.FindStringSubmatch(strings.TrimSpace(part))
 		if found == nil {
 			return nil, fmt.Errorf("%.40q is not a range such as 1-100, 0-100:5 or 1,3,7", part)
 		}
-		number := func(text string, otherwise int64) int64 {
+		number := func(text string, fallback int64) int64 {
 			if n, err := strconv.ParseInt(text, 10, 64); err == nil {
 				return n
 			}
-			return otherwise
+			return fallback
 		}
 		s := numbers{from: number(found[1], 0), step: number(found[3], 1)}
 		if s.to = number(found[2], s.from); s.step == 0 {

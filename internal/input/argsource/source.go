@@ -27,7 +27,7 @@ type Source = iter.Seq2[Input, error]
 func Values(values []string, columns *regexp.Regexp) Source {
 	return func(yield func(Input, error) bool) {
 		for _, value := range values {
-			if !yield(split(value, columns, 0), nil) {
+			if !yield(splitColumns(value, columns, 0), nil) {
 				return
 			}
 		}
@@ -39,15 +39,15 @@ func Values(values []string, columns *regexp.Regexp) Source {
 func Lines(in io.Reader, name string, columns *regexp.Regexp) Source {
 	return func(yield func(Input, error) bool) {
 		text := bufio.NewReader(in)
-		hasNul := fmt.Errorf("%s contains NUL bytes: use --null if they separate the inputs", name)
+		errNul := fmt.Errorf("%s contains NUL bytes: use --null if they separate the inputs", name)
 		head, err := text.Peek(text.Size())
 		if err != nil && !errors.Is(err, io.EOF) {
-			yield(Input{}, fault(name, err))
+			yield(Input{}, withFileName(name, err))
 			return
 		}
 		// The output of "find . -print0" begins like UTF-16, but lacks its line breaks.
 		if bytes.IndexByte(head, 0) == 1 && !bytes.Contains(head, []byte("\n\x00")) {
-			yield(Input{}, hasNul)
+			yield(Input{}, errNul)
 			return
 		}
 		var all io.Reader = text
@@ -58,14 +58,14 @@ func Lines(in io.Reader, name string, columns *regexp.Regexp) Source {
 		for line, err := range records.Lines(all) {
 			switch {
 			case err != nil:
-				yield(Input{}, fault(name, err))
+				yield(Input{}, withFileName(name, err))
 				return
 			case strings.ContainsRune(line, 0):
-				yield(Input{}, hasNul)
+				yield(Input{}, errNul)
 				return
 			case strings.TrimSpace(line) == "":
 				blanks++
-			case !yield(split(line, columns, blanks), nil):
+			case !yield(splitColumns(line, columns, blanks), nil):
 				return
 			default:
 				blanks = 0
@@ -84,11 +84,11 @@ func NulSeparated(in io.Reader, name string, columns *regexp.Regexp) Source {
 				err = errors.New("an item is larger than 4 MiB: omit --null if the inputs are lines")
 			}
 			if err != nil && !errors.Is(err, io.EOF) {
-				yield(Input{}, fault(name, err))
+				yield(Input{}, withFileName(name, err))
 				return
 			}
 			value := strings.TrimSuffix(string(item), "\x00")
-			if value != "" && !yield(split(value, columns, blanks), nil) || err != nil {
+			if value != "" && !yield(splitColumns(value, columns, blanks), nil) || err != nil {
 				return
 			}
 			if blanks++; value != "" {
@@ -98,7 +98,7 @@ func NulSeparated(in io.Reader, name string, columns *regexp.Regexp) Source {
 	}
 }
 
-func split(line string, columns *regexp.Regexp, blanks int) Input {
+func splitColumns(line string, columns *regexp.Regexp, blanks int) Input {
 	if columns == nil {
 		return Input{Values: []string{line}, Blanks: blanks}
 	}
@@ -115,11 +115,11 @@ func Table(in io.Reader, name string, wanted []string, warn func(string)) Source
 	return func(yield func(Input, error) bool) {
 		for row, err := range records.Rows(in, name, wanted) {
 			if err != nil {
-				yield(Input{}, fault(name, err))
+				yield(Input{}, withFileName(name, err))
 				return
 			}
-			for _, doubt := range row.Doubts {
-				warn(name + ": " + doubt)
+			for _, warning := range row.Doubts {
+				warn(name + ": " + warning)
 			}
 			if !yield(Input{Values: row.Values, Names: row.Names}, nil) {
 				return
@@ -128,10 +128,10 @@ func Table(in io.Reader, name string, wanted []string, warn func(string)) Source
 	}
 }
 
-// fault adds the file's name to an error, in the form FILE:LINE.
-func fault(name string, err error) error {
-	if bad, ok := errors.AsType[*records.Error](err); ok && bad.Line > 0 {
-		return fmt.Errorf("%s:%d: %w", name, bad.Line, bad.Err)
+// withFileName adds the file's name to an error, in the form FILE:LINE.
+func withFileName(name string, err error) error {
+	if recordErr, ok := errors.AsType[*records.Error](err); ok && recordErr.Line > 0 {
+		return fmt.Errorf("%s:%d: %w", name, recordErr.Line, recordErr.Err)
 	}
 	return fmt.Errorf("%s: %w", name, err)
 }

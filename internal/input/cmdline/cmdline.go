@@ -9,18 +9,18 @@ import (
 	"github.com/kballard/go-shellquote"
 )
 
-// assignment is what a shell takes for a variable of the program that follows.
-var assignment = regexp.MustCompile(`^\s*[A-Za-z_][A-Za-z0-9_]{0,63}=`)
+// assignmentPattern is what a shell takes for a variable of the program that follows.
+var assignmentPattern = regexp.MustCompile(`^\s*[A-Za-z_][A-Za-z0-9_]{0,63}=`)
 
 // Split returns the program and its arguments. Quotes and backslashes mean what they mean
 // to a POSIX shell; $NAME, ~, * and # are plain text. What only a shell could do is an error,
 // as are a quote without an end and a line without a program.
 func Split(line string) ([]string, error) {
-	if name := assignment.FindString(line); name != "" {
+	if name := assignmentPattern.FindString(line); name != "" {
 		return nil, fmt.Errorf("commands run without a shell, so %s sets no variable: put env before it", strings.TrimSpace(name))
 	}
 	plain := []byte(line)
-	if found := operator(plain); found != "" {
+	if found := findShellOperator(plain); found != "" {
 		return nil, fmt.Errorf("commands run without a shell, so %s has no special meaning: quote it, or use sh -c '…'", found)
 	}
 	words, err := shellquote.Split(string(plain))
@@ -33,14 +33,14 @@ func Split(line string) ([]string, error) {
 	return words, nil
 }
 
-// operator returns the first thing in a line that only a shell could carry out. It turns a
+// findShellOperator returns the first thing in a line that only a shell could carry out. It turns a
 // carriage return between words into a blank.
-func operator(line []byte) string {
+func findShellOperator(line []byte) string {
 	var quote byte
-	begun, ended := false, false // the command, at a line break
+	commandStarted, commandEnded := false, false // the command, at a line break
 	for i := 0; i < len(line); i++ {
 		c := line[i]
-		if ended && !strings.ContainsRune(" \t\r\n", rune(c)) {
+		if commandEnded && !strings.ContainsRune(" \t\r\n", rune(c)) {
 			return "a line break"
 		}
 		switch {
@@ -50,7 +50,7 @@ func operator(line []byte) string {
 			}
 		case c == '\\':
 			i++
-			begun = begun || i < len(line) && line[i] != '\n'
+			commandStarted = commandStarted || i < len(line) && line[i] != '\n'
 		case c == '`':
 			return "`"
 		case c == '$' && i+1 < len(line) && line[i+1] == '(':
@@ -59,15 +59,15 @@ func operator(line []byte) string {
 			quote = 0
 		case quote != 0:
 		case c == '\'', c == '"':
-			quote, begun = c, true
+			quote, commandStarted = c, true
 		case strings.IndexByte(";&|<>()", c) >= 0:
 			return string(c)
 		case c == '\n':
-			ended = begun
+			commandEnded = commandStarted
 		case c == '\r':
 			line[i] = ' '
 		case c != ' ' && c != '\t':
-			begun = true
+			commandStarted = true
 		}
 	}
 	return ""

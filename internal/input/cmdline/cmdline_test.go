@@ -9,8 +9,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// shell returns the words that sh makes of a line.
-func shell(t *testing.T, line string) []string {
+// splitWithShell returns the words that sh makes of a line.
+func splitWithShell(t *testing.T, line string) []string {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), "sh", "-c", `set -f; words() { printf '%s\0' "$@"; }; words `+strings.TrimLeft(line, "\n")).Output()
 	if err != nil {
@@ -19,7 +19,7 @@ func shell(t *testing.T, line string) []string {
 	return strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00")
 }
 
-func TestSplitAsShell(t *testing.T) {
+func TestSplitMatchesShell(t *testing.T) {
 	for _, line := range []string{
 		`touch test.txt`, `echo 'a b' "c d" e\ f ""`, `  echo	tab  `, `a'b'"c"\d`,
 		`grep "\d+\.\d*" log`, `printf 'K\366ln\n'`, `printf "a\nb"`, `printf a\nb`, `echo "\$x \" \\ \a \` + "`" + `"`,
@@ -29,14 +29,14 @@ func TestSplitAsShell(t *testing.T) {
 		got, err := Split(line)
 		if err != nil {
 			t.Errorf("%q: %v", line, err)
-		} else if diff := cmp.Diff(shell(t, line), got); diff != "" {
+		} else if diff := cmp.Diff(splitWithShell(t, line), got); diff != "" {
 			t.Errorf("%q (-sh +got):\n%s", line, diff)
 		}
 	}
 }
 
-// TestPlainText has what a shell would replace or leave out, and what a task gets.
-func TestPlainText(t *testing.T) {
+// TestExpansionsAndCommentsAreLiteral has what a shell would replace or leave out, and what a task gets.
+func TestExpansionsAndCommentsAreLiteral(t *testing.T) {
 	for line, want := range map[string][]string{
 		`echo $HOME "$HOME" ~ *.go`: {"echo", "$HOME", "$HOME", "~", "*.go"},
 		`close #12 now`:             {"close", "#12", "now"},
@@ -50,7 +50,7 @@ func TestPlainText(t *testing.T) {
 	}
 }
 
-func TestRefusals(t *testing.T) {
+func TestShellSyntaxIsRejected(t *testing.T) {
 	for line, want := range map[string]string{
 		`echo a; rm b`: "; has no", `a | b`: "| has no", `a > b`: "> has no", `a < b`: "< has no", `sleep 9 &`: "& has no", `(a)`: "( has no", `a )`: ") has no",
 		`tar cf "$(date).tar" x`: "$( has no", "echo `date`": "` has no", "echo \"`date`\"": "` has no", "cd /srv\nmake": "a line break has no",
@@ -63,8 +63,8 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TestSplitRandomly compares random lines with sh, which is asked about all of them at once.
-func TestSplitRandomly(t *testing.T) {
+// TestSplitMatchesShellOnRandomLines compares random lines with sh, which is asked about all of them at once.
+func TestSplitMatchesShellOnRandomLines(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	const letters = `aé0-$/ ` + "\t\n" + `''""\\`
 	var lines []string
@@ -102,7 +102,7 @@ func TestSplitRandomly(t *testing.T) {
 	}
 }
 
-func TestLinesOfTasks(t *testing.T) {
+func TestFromPayload(t *testing.T) {
 	for _, tt := range []struct{ kind, payload, want string }{
 		{"command", `{"argv": ["grep", "two words", "a|b"]}`, `grep 'two words' a\|b`},
 		{"command", `{"argv": []}`, ""},

@@ -5,18 +5,18 @@ import "iter"
 
 // Closest returns the known name that is most like the given one, "" if none is
 // close enough to be meant.
-func Closest(given string, known iter.Seq[string]) string {
-	best, bestCost := "", max(len(given)/3, min(len(given)/2, 2))+1
+func Closest(word string, known iter.Seq[string]) string {
+	best, bestCost := "", max(len(word)/3, min(len(word)/2, 2))+1
 	for name := range known {
-		if cost := distance(given, name); cost < bestCost {
+		if cost := editDistance(word, name); cost < bestCost {
 			best, bestCost = name, cost
 		}
 	}
 	return best
 }
 
-// distance counts the insertions, deletions and replacements that turn a into b.
-func distance(a, b string) int {
+// editDistance counts the insertions, deletions and replacements that turn a into b.
+func editDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j

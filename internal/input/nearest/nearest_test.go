@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestWord(t *testing.T) {
+func TestClosest(t *testing.T) {
 	known := []string{"data-dir", "peers", "raft-addr", "grpc-addr", "name"}
 	for given, want := range map[string]string{
 		"dta-dir": "data-dir", "datadir": "data-dir", "peer": "peers", "nmae": "name", "grpc-adr": "grpc-addr",

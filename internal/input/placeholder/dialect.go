@@ -9,8 +9,8 @@ import (
 )
 
 var (
-	bashCommand   = regexp.MustCompile(`^((source|pushd|popd|shopt|mapfile|readarray) |echo -n?en? |printf -v |set .*pipefail |(\[|test) .* == )`)
-	bashVariables = []string{"RANDOM", "SECONDS", "HOSTNAME", "PIPESTATUS", "BASHPID", "UID", "EUID", "EPOCHSECONDS"}
+	bashCommandPattern = regexp.MustCompile(`^((source|pushd|popd|shopt|mapfile|readarray) |echo -n?en? |printf -v |set .*pipefail |(\[|test) .* == )`)
+	bashVariables      = []string{"RANDOM", "SECONDS", "HOSTNAME", "PIPESTATUS", "BASHPID", "UID", "EUID", "EPOCHSECONDS"}
 )
 
 // ShellFor returns the shell for a script without placeholders: "bash" if it has Bash's syntax, and otherwise "sh".
@@ -61,12 +61,12 @@ func isBashOnly(n syntax.Node) bool {
 		for _, arg := range n.Args {
 			line.WriteString(arg.Lit() + " ")
 		}
-		return bashCommand.MatchString(line.String()) || slices.ContainsFunc(n.Args, expandsBraces)
+		return bashCommandPattern.MatchString(line.String()) || slices.ContainsFunc(n.Args, expandsBraces)
 	}
 	return false
 }
 
 func expandsBraces(w *syntax.Word) bool {
 	split := &syntax.Word{Parts: slices.Clone(w.Parts)}
-	return syntax.SplitBraces(split) && slices.ContainsFunc(split.Parts, func(p syntax.WordPart) bool { return is[*syntax.BraceExp](p) })
+	return syntax.SplitBraces(split) && slices.ContainsFunc(split.Parts, func(p syntax.WordPart) bool { return isNode[*syntax.BraceExp](p) })
 }

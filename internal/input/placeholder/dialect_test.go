@@ -14,7 +14,7 @@ func TestBashSyntaxRunsInBash(t *testing.T) {
 		"sh": {`x {} > log 2>&1`, `x '&>' "{a,b}" \{}`, `awk '{print $1,$2}'`, `export v={}; x "${v%.*}" $((1+2))`, `x source`},
 	} {
 		for _, script := range scripts {
-			if argv, err := expand([]string{script}, Options{Shell: true}, values("a")); err != nil || argv[0] != want {
+			if argv, err := bindAndExpand([]string{script}, Options{Shell: true}, inputWith("a")); err != nil || argv[0] != want {
 				t.Errorf("%s: got %q, %v; want %s", script, argv, err, want)
 			}
 		}
@@ -31,7 +31,7 @@ func TestLostWorkIsReported(t *testing.T) {
 		`x > {}.out 2> /dev/null`:     "",
 		`x {} >> out 2> "$TMPDIR/$$"`: "",
 	} {
-		warnings, err := Parse(Command{Argv: []string{"sh", "-c", script}}, Options{}).Bind(values("a"))
+		warnings, err := Parse(Command{Argv: []string{"sh", "-c", script}}, Options{}).Bind(inputWith("a"))
 		if got := strings.Join(warnings, "\n"); err != nil || !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%s: got %q, %v; want %q", script, got, err, want)
 		}
@@ -40,7 +40,7 @@ func TestLostWorkIsReported(t *testing.T) {
 
 func TestOwnDirectoryIsNotOverwritten(t *testing.T) {
 	for file, want := range map[string]int{"out": 0, "/shared/out": 1} {
-		warnings, err := Parse(Command{Argv: []string{"x {} > " + file}}, Options{Shell: true, OwnDir: true}).Bind(values("a"))
+		warnings, err := Parse(Command{Argv: []string{"x {} > " + file}}, Options{Shell: true, OwnDir: true}).Bind(inputWith("a"))
 		if err != nil || len(warnings) != want {
 			t.Errorf("%s: got %q, %v", file, warnings, err)
 		}

@@ -17,25 +17,25 @@ var (
 	arithmeticTests    = []string{"-eq", "-ne", "-lt", "-le", "-gt", "-ge"}
 )
 
-// evaluation returns why the shell could run a value at a place as code, or "".
-func (s *script) evaluation(at place) hazard {
+// evaluationHazard returns why the shell could run a value at a place as code, or "".
+func (s *script) evaluationHazard(at nodePath) hazard {
 	for i := len(at) - 2; i >= 0; i-- {
-		if why := s.evaluates(at[i], at[i+1:]); why != "" {
-			return why
+		if reason := s.nodeHazard(at[i], at[i+1:]); reason != "" {
+			return reason
 		}
 		// The command never sees the name of a redirected file, so it cannot print it, as in $(( $(wc -l < {}) )).
-		if r, ok := at[i].(*syntax.Redirect); ok && r.Op == syntax.RdrIn && !slices.ContainsFunc(at[i:], is[*syntax.ProcSubst]) {
+		if r, ok := at[i].(*syntax.Redirect); ok && r.Op == syntax.RdrIn && !slices.ContainsFunc(at[i:], isNode[*syntax.ProcSubst]) {
 			break
 		}
 	}
-	if s.exportsFunctions && slices.ContainsFunc(at, is[*syntax.FuncDecl]) {
+	if s.exportsFunctions && slices.ContainsFunc(at, isNode[*syntax.FuncDecl]) {
 		return inExported
 	}
 	return ""
 }
 
-// evaluates returns why a node evaluates the text that comes from the nodes below it, or "".
-func (s *script) evaluates(n syntax.Node, below place) hazard {
+// nodeHazard returns why a node evaluates the text that comes from the nodes below it, or "".
+func (s *script) nodeHazard(n syntax.Node, below nodePath) hazard {
 	child := below[0]
 	if isArithmetic(n) {
 		return inArithmetic
@@ -44,48 +44,48 @@ func (s *script) evaluates(n syntax.Node, below place) hazard {
 	case *syntax.ParamExp:
 		switch {
 		case n.Exp != nil && n.Exp.Word == child:
-			return when(strings.HasSuffix(n.Exp.Op.String(), "=") && n.Param != nil && slices.Contains(s.evaluated, n.Param.Value), inEvaluatedVar)
+			return hazardIf(strings.HasSuffix(n.Exp.Op.String(), "=") && n.Param != nil && slices.Contains(s.evaluated, n.Param.Value), inEvaluatedVar)
 		case n.Repl == nil || n.Repl.Orig != child && n.Repl.With != child:
 			return inSubscript
 		}
 	case *syntax.ArrayElem:
-		return when(n.Value != child, inSubscript)
+		return hazardIf(n.Value != child, inSubscript)
 	case *syntax.Assign:
 		if n.Index == child {
 			return inSubscript
 		}
-		if n.Name != nil && !slices.ContainsFunc(below, is[*syntax.CmdSubst]) && s.calculatesWith(n.Name.Value) {
+		if n.Name != nil && !slices.ContainsFunc(below, isNode[*syntax.CmdSubst]) && s.isArithmeticOperand(n.Name.Value) {
 			return inArithmetic
 		}
-		return when(n.Name != nil && slices.Contains(s.evaluated, n.Name.Value), inEvaluatedVar)
+		return hazardIf(n.Name != nil && slices.Contains(s.evaluated, n.Name.Value), inEvaluatedVar)
 	case *syntax.WordIter:
-		return when(slices.Contains(s.evaluated, n.Name.Value), inEvaluatedVar)
+		return hazardIf(slices.Contains(s.evaluated, n.Name.Value), inEvaluatedVar)
 	case *syntax.DeclClause:
-		return s.declares(n, child.(*syntax.Assign))
+		return s.declarationHazard(n, child.(*syntax.Assign))
 	case *syntax.BinaryTest:
-		return when(slices.Contains(arithmeticTests, n.Op.String()), inArithmetic)
+		return hazardIf(slices.Contains(arithmeticTests, n.Op.String()), inArithmetic)
 	case *syntax.UnaryTest:
-		return when(n.Op == syntax.TsVarSet || n.Op == syntax.TsRefVar, inVariableName)
+		return hazardIf(n.Op == syntax.TsVarSet || n.Op == syntax.TsRefVar, inVariableName)
 	case *syntax.Redirect:
-		return when(n.Op == syntax.DplOut || n.Op == syntax.DplIn, inDescriptor)
+		return hazardIf(n.Op == syntax.DplOut || n.Op == syntax.DplIn, inDescriptor)
 	case *syntax.CallExpr:
-		argv, words := s.arguments(n)
+		argv, words := s.commandArgs(n)
 		if i := slices.IndexFunc(words, func(w *syntax.Word) bool { return w == child }); i > 0 {
-			if scriptFile(argv) == i && slices.ContainsFunc(below, is[*syntax.ProcSubst]) {
+			if scriptFileIndex(argv) == i && slices.ContainsFunc(below, isNode[*syntax.ProcSubst]) {
 				return inShellInput
 			}
 			return argumentHazard(argv, i)
 		}
 	case *syntax.Stmt:
 		r, ok := child.(*syntax.Redirect)
-		return when(ok && strings.HasPrefix(r.Op.String(), "<") && s.runsInput(n), inShellInput)
+		return hazardIf(ok && strings.HasPrefix(r.Op.String(), "<") && s.runsStdin(n), inShellInput)
 	case *syntax.BinaryCmd:
-		return when((n.Op == syntax.Pipe || n.Op == syntax.PipeAll) && n.X == child && s.runsInput(n.Y), inShellInput)
+		return hazardIf((n.Op == syntax.Pipe || n.Op == syntax.PipeAll) && n.X == child && s.runsStdin(n.Y), inShellInput)
 	}
 	return ""
 }
 
-func when(condition bool, h hazard) hazard {
+func hazardIf(condition bool, h hazard) hazard {
 	if condition {
 		return h
 	}
@@ -102,17 +102,17 @@ func isArithmetic(n syntax.Node) bool {
 	return false
 }
 
-// calculatesWith reports whether a variable is an arithmetic operand anywhere in the script.
-func (s *script) calculatesWith(name string) bool {
+// isArithmeticOperand reports whether a variable is an arithmetic operand anywhere in the script.
+func (s *script) isArithmeticOperand(name string) bool {
 	for n := range syntax.Preorder(s.file) {
 		if test, ok := n.(*syntax.BinaryTest); !isArithmetic(n) && (!ok || !slices.Contains(arithmeticTests, test.Op.String())) {
 			continue
 		}
 		found := false
 		syntax.Walk(n, func(n syntax.Node) bool {
-			found = found || is[*syntax.Lit](n) && ownText(n) == name
+			found = found || isNode[*syntax.Lit](n) && ownText(n) == name
 			param, ok := n.(*syntax.ParamExp)
-			return !is[*syntax.CmdSubst](n) && (!ok || !param.Length)
+			return !isNode[*syntax.CmdSubst](n) && (!ok || !param.Length)
 		})
 		if found {
 			return true
@@ -121,10 +121,10 @@ func (s *script) calculatesWith(name string) bool {
 	return false
 }
 
-// arguments returns the words of a command and their texts, without a "command" or "builtin" before them.
-func (s *script) arguments(call *syntax.CallExpr) (argv []string, words []*syntax.Word) {
+// commandArgs returns the words of a command and their texts, without a "command" or "builtin" before them.
+func (s *script) commandArgs(call *syntax.CallExpr) (argv []string, words []*syntax.Word) {
 	for i, w := range call.Args {
-		text := s.text(w)
+		text := s.unquotedText(w)
 		if len(argv) > 0 || text != "command" && text != "builtin" && (i == 0 || !strings.HasPrefix(text, "-")) {
 			argv, words = append(argv, text), append(words, w)
 		}
@@ -132,18 +132,18 @@ func (s *script) arguments(call *syntax.CallExpr) (argv []string, words []*synta
 	return argv, words
 }
 
-// runsInput reports whether a statement runs its standard input as a script.
-func (s *script) runsInput(stmt *syntax.Stmt) bool {
+// runsStdin reports whether a statement runs its standard input as a script.
+func (s *script) runsStdin(stmt *syntax.Stmt) bool {
 	switch cmd := stmt.Cmd.(type) {
 	case *syntax.CallExpr:
-		argv, _ := s.arguments(cmd)
-		return scriptFile(argv) == len(argv)
+		argv, _ := s.commandArgs(cmd)
+		return scriptFileIndex(argv) == len(argv)
 	case *syntax.BinaryCmd:
-		return s.runsInput(cmd.X) || s.runsInput(cmd.Y)
+		return s.runsStdin(cmd.X) || s.runsStdin(cmd.Y)
 	case *syntax.Subshell:
-		return slices.ContainsFunc(cmd.Stmts, s.runsInput)
+		return slices.ContainsFunc(cmd.Stmts, s.runsStdin)
 	case *syntax.Block:
-		return slices.ContainsFunc(cmd.Stmts, s.runsInput)
+		return slices.ContainsFunc(cmd.Stmts, s.runsStdin)
 	}
 	return false
 }
@@ -151,7 +151,7 @@ func (s *script) runsInput(stmt *syntax.Stmt) bool {
 // argumentHazard returns why a command evaluates argv[i], or "".
 func argumentHazard(argv []string, i int) hazard {
 	// follows reports whether argv[i] is the value of an option with one of the letters.
-	follows := func(letters string) bool {
+	isOptionValue := func(letters string) bool {
 		before := argv[i-1]
 		return strings.HasPrefix(before, "-") && strings.ContainsAny(before[len(before)-1:], letters) ||
 			len(argv[i]) > 2 && argv[i][0] == '-' && strings.ContainsAny(argv[i][1:2], letters)
@@ -160,7 +160,7 @@ func argumentHazard(argv []string, i int) hazard {
 	case "eval", "alias", "complete", "bind", "fc":
 		return inEval
 	case "compgen":
-		return when(follows("WCF"), inEval)
+		return hazardIf(isOptionValue("WCF"), inEval)
 	case "trap":
 		return inTrap
 	case "let":
@@ -168,44 +168,44 @@ func argumentHazard(argv []string, i int) hazard {
 	case "unset", "declare", "typeset", "local", "export", "readonly": // the parser has a node for most uses of these
 		return inVariableName
 	case "read":
-		return when(!follows("dinNptu"), inVariableName)
+		return hazardIf(!isOptionValue("dinNptu"), inVariableName)
 	case "mapfile", "readarray":
-		if follows("C") {
+		if isOptionValue("C") {
 			return inEval
 		}
-		return when(!follows("dnOsuc"), inVariableName)
+		return hazardIf(!isOptionValue("dnOsuc"), inVariableName)
 	case "getopts":
-		return when(i == 2, inVariableName)
+		return hazardIf(i == 2, inVariableName)
 	case "wait":
-		return when(follows("p"), inVariableName)
+		return hazardIf(isOptionValue("p"), inVariableName)
 	case "test", "[":
-		return when(argv[i-1] == "-v" || argv[i-1] == "-R", inVariableName)
+		return hazardIf(argv[i-1] == "-v" || argv[i-1] == "-R", inVariableName)
 	case "printf":
-		if i == 1 && strings.HasPrefix(strings.TrimPrefix(argv[i], "-"), valueMark) { // it could be -vNAME
+		if i == 1 && strings.HasPrefix(strings.TrimPrefix(argv[i], "-"), valueSentinel) { // it could be -vNAME
 			return inFormat
 		}
-		return when(i == 2 && argv[1] == "-v" || i == 1 && strings.HasPrefix(argv[1], "-v"), inVariableName)
+		return hazardIf(i == 2 && argv[1] == "-v" || i == 1 && strings.HasPrefix(argv[1], "-v"), inVariableName)
 	}
-	return when(isScript(argv, i), inNestedShell)
+	return hazardIf(isScript(argv, i), inNestedShell)
 }
 
-// declares returns why a command such as declare or export evaluates one of its arguments, or "".
-func (s *script) declares(n *syntax.DeclClause, arg *syntax.Assign) hazard {
+// declarationHazard returns why a command such as declare or export evaluates one of its arguments, or "".
+func (s *script) declarationHazard(n *syntax.DeclClause, arg *syntax.Assign) hazard {
 	if arg.Name != nil {
-		return when(arg.Array == nil && strings.ContainsAny(s.options(n), "aA"), inEvaluatedVar) // the value could be (…)
+		return hazardIf(arg.Array == nil && strings.ContainsAny(s.optionLetters(n), "aA"), inEvaluatedVar) // the value could be (…)
 	}
-	name, _, assigns := strings.Cut(s.text(arg.Value), "=") // as in export "name={}"
+	name, _, assigns := strings.Cut(s.unquotedText(arg.Value), "=") // as in export "name={}"
 	if !assigns || !syntax.ValidName(name) {
 		return inVariableName
 	}
-	return when(strings.ContainsAny(s.options(n), "aAinEF") || slices.Contains(s.evaluated, name), inEvaluatedVar)
+	return hazardIf(strings.ContainsAny(s.optionLetters(n), "aAinEF") || slices.Contains(s.evaluated, name), inEvaluatedVar)
 }
 
-// options returns the letters of a declaration's options.
-func (s *script) options(n *syntax.DeclClause) (letters string) {
+// optionLetters returns the letters of a declaration's options.
+func (s *script) optionLetters(n *syntax.DeclClause) (letters string) {
 	for _, arg := range n.Args {
-		if arg.Name == nil && arg.Value != nil && strings.HasPrefix(s.text(arg.Value), "-") {
-			letters += s.text(arg.Value)[1:]
+		if arg.Name == nil && arg.Value != nil && strings.HasPrefix(s.unquotedText(arg.Value), "-") {
+			letters += s.unquotedText(arg.Value)[1:]
 		}
 	}
 	return letters
@@ -219,7 +219,7 @@ func (s *script) readDeclarations() {
 		if !ok {
 			continue
 		}
-		options := s.options(declaration)
+		options := s.optionLetters(declaration)
 		s.exportsFunctions = s.exportsFunctions || strings.Contains(options, "f")
 		for _, arg := range declaration.Args {
 			if arg.Name != nil && (strings.ContainsAny(options, "inEF") || declaration.Variant.Value == "nameref") {

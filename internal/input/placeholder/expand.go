@@ -16,7 +16,7 @@ func (t *Template) Expand(in argsource.Input, number int) (c Command, err error)
 	c.Argv = make([]string, 0, len(t.argv))
 	script := 0
 	for i, w := range t.argv {
-		if i > 0 && i == t.script { // written below, when the number of arguments is known
+		if i > 0 && i == t.scriptIndex { // written below, when the number of arguments is known
 			script, c.Argv = len(c.Argv), append(c.Argv, "")
 			continue
 		}
@@ -30,8 +30,8 @@ func (t *Template) Expand(in argsource.Input, number int) (c Command, err error)
 		}
 		c.Argv = append(c.Argv, args...)
 	}
-	if t.script > 0 {
-		if c.Argv, err = t.argv[t.script].expandScript(c.Argv, script, t.copied, in, number); err != nil {
+	if t.scriptIndex > 0 {
+		if c.Argv, err = t.argv[t.scriptIndex].expandScript(c.Argv, script, t.copyParams, in, number); err != nil {
 			return c, err
 		}
 	}
@@ -39,34 +39,34 @@ func (t *Template) Expand(in argsource.Input, number int) (c Command, err error)
 		c.Env = make(map[string]string, len(t.env))
 	}
 	for name, w := range t.env {
-		if c.Env[name], err = w.text(in, number); err != nil {
+		if c.Env[name], err = w.expandText(in, number); err != nil {
 			return c, err
 		}
 	}
-	c.Dir, err = t.dir.text(in, number)
+	c.Dir, err = t.dir.expandText(in, number)
 	return c, err
 }
 
 // expand returns the arguments for a word: one, or one for each value if it is nothing but a placeholder.
 func (w word) expand(in argsource.Input, number int) ([]string, error) {
-	if w.isPlaceholder() {
+	if w.isSinglePlaceholder() {
 		return w[1].values(in, number)
 	}
-	text, err := w.text(in, number)
+	text, err := w.expandText(in, number)
 	return []string{text}, err
 }
 
-func (w word) isPlaceholder() bool {
-	return len(w) == 3 && w[0].text == "" && w[1].holder && w[2].text == ""
+func (w word) isSinglePlaceholder() bool {
+	return len(w) == 3 && w[0].text == "" && w[1].isPlaceholder && w[2].text == ""
 }
 
-func (w word) text(in argsource.Input, number int) (string, error) {
+func (w word) expandText(in argsource.Input, number int) (string, error) {
 	if len(w) == 1 {
 		return w[0].text, nil
 	}
 	var text strings.Builder
 	for _, p := range w {
-		if !p.holder {
+		if !p.isPlaceholder {
 			text.WriteString(p.text)
 			continue
 		}
@@ -80,38 +80,38 @@ func (w word) text(in argsource.Input, number int) (string, error) {
 }
 
 // values returns what a placeholder stands for.
-func (p piece) values(in argsource.Input, number int) ([]string, error) {
+func (f fragment) values(in argsource.Input, number int) ([]string, error) {
 	values := in.Values
 	switch {
-	case p.trim == "#":
+	case f.modifier == "#":
 		return []string{strconv.Itoa(number)}, nil
-	case p.name != "":
-		i := column(in.Names, p.name)
+	case f.column != "":
+		i := columnIndex(in.Names, f.column)
 		if i < 0 {
-			return nil, fmt.Errorf("it has no value for %s", p.text)
+			return nil, fmt.Errorf("it has no value for %s", f.text)
 		}
 		values = values[i : i+1]
-	case max(p.number, -p.number) > len(values): // a short last group, or a short line
+	case max(f.index, -f.index) > len(values): // a short last group, or a short line
 		return nil, nil
-	case p.number > 0:
-		values = values[p.number-1 : p.number]
-	case p.number < 0:
-		values = values[len(values)+p.number:][:1]
+	case f.index > 0:
+		values = values[f.index-1 : f.index]
+	case f.index < 0:
+		values = values[len(values)+f.index:][:1]
 	}
-	if p.trim == "" {
+	if f.modifier == "" {
 		return values, nil
 	}
 	trimmed := make([]string, len(values))
 	for i, value := range values {
-		trimmed[i] = trimPath(value, p.trim)
+		trimmed[i] = trimPath(value, f.modifier)
 	}
 	return trimmed, nil
 }
 
 // trimPath returns a part of a path or URL. Unlike package path, it cleans nothing.
-func trimPath(value, part string) string {
+func trimPath(value, modifier string) string {
 	slash := strings.LastIndexAny(value, "/"+string(filepath.Separator))
-	switch part {
+	switch modifier {
 	case "/":
 		return value[slash+1:]
 	case "/.":
@@ -120,7 +120,7 @@ func trimPath(value, part string) string {
 		return strings.TrimSuffix(value, path.Ext(value[slash+1:]))
 	}
 	if bare := strings.TrimRight(value, "/"); bare != value && bare != "" {
-		return trimPath(bare, part)
+		return trimPath(bare, modifier)
 	}
 	if slash < 0 {
 		return "."
@@ -132,11 +132,11 @@ func trimPath(value, part string) string {
 // for each of its values.
 func ExpandNames(text, replace string, in argsource.Input, number int, group bool) (names []string, _ error) {
 	w := parseWord(text, replace, in.Names, false)
-	if !group || slices.ContainsFunc(w, func(p piece) bool { return p.number != 0 || p.name != "" }) {
+	if !group || slices.ContainsFunc(w, func(p fragment) bool { return p.index != 0 || p.column != "" }) {
 		return w.expand(in, number)
 	}
 	for value := range slices.Chunk(in.Values, 1) {
-		name, err := w.text(argsource.Input{Values: value}, number)
+		name, err := w.expandText(argsource.Input{Values: value}, number)
 		if err != nil {
 			return nil, err
 		}

@@ -11,13 +11,13 @@ var (
 // rejects one that makes them a part of one name, as in pict{}.jpg. Call it after Bind.
 func (t *Template) CheckGroups() (warnings []string, err error) {
 	for at, w := range t.argv {
-		script := at > 0 && at == t.script
+		script := at > 0 && at == t.scriptIndex
 		for i := 1; i < len(w)-1; i++ {
 			switch p := &w[i]; {
-			case !p.holder || p.number != 0 || p.trim == "#":
-			case script && p.quoting == wholeWord, !script && w.isPlaceholder():
+			case !p.isPlaceholder || p.index != 0 || p.modifier == "#":
+			case script && p.quoting == wholeWord, !script && w.isSinglePlaceholder():
 			case endsInName.MatchString(w[i-1].text) || beginsWithName.MatchString(w[i+1].text):
-				return nil, inGroupName.of(p)
+				return nil, inGroupName.errorFor(p)
 			default:
 				warnings = []string{p.text + " joins the inputs of -n into one argument: write it as a word by itself, without quotes, for one argument each"}
 			}

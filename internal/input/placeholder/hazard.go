@@ -34,10 +34,10 @@ const (
 	afterDollarSign   hazard = `{} follows a dollar sign: write \${} for a dollar sign before the value`
 	inGroupName       hazard = `{} is in a longer word, so the inputs of -n would become one name with spaces: omit -n, or use a loop, as in 'for v in {}; do touch "$v.txt"; done'`
 	inComment         hazard = `the script ends with a comment, so the input cannot be appended: write {} where it belongs`
-	unknownPlace      hazard = `{} is in a place where the shell cannot expand it to exactly the value: assign it first, as in v={}, and write "$v" there`
+	inUnknownContext  hazard = `{} is in a place where the shell cannot expand it to exactly the value: assign it first, as in v={}, and write "$v" there`
 )
 
-// of returns the error for a placeholder.
-func (h hazard) of(p *piece) error {
+// errorFor returns the error for a placeholder.
+func (h hazard) errorFor(p *fragment) error {
 	return errors.New(strings.ReplaceAll(string(h), "{}", cmp.Or(p.text, "{}")))
 }

@@ -8,11 +8,11 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-var inWord = regexp.MustCompile(`^\S&\w+=`)
+var ampersandInWordPattern = regexp.MustCompile(`^\S&\w+=`)
 
-// lostWork warns of a script whose tasks would succeed although their work is lost. several: it has inputs.
-func (t *Template) lostWork(several bool) (warnings []string) {
-	s, err := parseScript(t.argv[t.script], t.shell)
+// lostWorkWarnings warns of a script whose tasks would succeed although their work is lost. several: it has inputs.
+func (t *Template) lostWorkWarnings(hasInputs bool) (warnings []string) {
+	s, err := parseScript(t.argv[t.scriptIndex], t.shell)
 	if err != nil { // bindScript or the shell reports it
 		return nil
 	}
@@ -24,13 +24,13 @@ func (t *Template) lostWork(several bool) (warnings []string) {
 	for n := range syntax.Preorder(s.file) {
 		switch n := n.(type) {
 		case *syntax.Stmt:
-			splitsWord = splitsWord || n.Background && inWord.MatchString(s.source[n.Semicolon.Offset()-1:])
+			splitsWord = splitsWord || n.Background && ampersandInWordPattern.MatchString(s.source[n.Semicolon.Offset()-1:])
 		case *syntax.CallExpr:
 			if len(n.Args) > 0 {
 				calls[n.Args[0].Lit()] = true
 			}
 		case *syntax.Redirect:
-			if file := s.text(n.Word); (n.Op == syntax.RdrOut || n.Op == syntax.RdrAll) && !strings.ContainsAny(file, "$"+valueMark) && !strings.HasPrefix(file, "/dev/") {
+			if file := s.unquotedText(n.Word); (n.Op == syntax.RdrOut || n.Op == syntax.RdrAll) && !strings.ContainsAny(file, "$"+valueSentinel) && !strings.HasPrefix(file, "/dev/") {
 				overwritten = file
 			}
 		}
@@ -42,8 +42,8 @@ func (t *Template) lostWork(several bool) (warnings []string) {
 		warnings = append(warnings, "& within a word starts a background job: quote it if it is text, as in a URL")
 	}
 	ownDir := t.options.OwnDir && !strings.HasPrefix(overwritten, "/") ||
-		calls["cd"] || calls["pushd"] || slices.ContainsFunc(t.dir, func(p piece) bool { return p.holder })
-	if several && overwritten != "" && !ownDir {
+		calls["cd"] || calls["pushd"] || slices.ContainsFunc(t.dir, func(p fragment) bool { return p.isPlaceholder })
+	if hasInputs && overwritten != "" && !ownDir {
 		warnings = append(warnings, "every task overwrites "+overwritten+": put {#} in its name, or redirect the output of the whole run")
 	}
 	return warnings

@@ -25,45 +25,45 @@ type Variable struct {
 
 // Scanner finds the needs of commands. It parses a script once for consecutive commands.
 type Scanner struct {
-	argv  []string // up to the script or its file
-	dir   string
-	needs Needs
-	files map[string]*fileScript // by path; nil: it is no script
+	argv   []string // up to the script or its file
+	dir    string
+	cached Needs
+	files  map[string]*fileScript // by path; nil: it is no script
 }
 
 // Scan returns the needs of a command without placeholders. dir is its working directory, or "" if this machine lacks that.
 func (s *Scanner) Scan(argv []string, dir string) Needs {
-	at, shell := scriptIn(argv)
-	argv = argv[:max(at, fileIn(argv))+1]
+	at, shell := findInlineScript(argv)
+	argv = argv[:max(at, findScriptFile(argv))+1]
 	if slices.Equal(argv, s.argv) && dir == s.dir {
-		return s.needs
+		return s.cached
 	}
 	s.argv, s.dir = slices.Clone(argv), dir
-	s.needs = Needs{Script: at, Programs: []string{argv[0]}}
-	r := needsReader{Needs: &s.needs, scanner: s, dir: dir, known: make(map[string]bool)}
+	s.cached = Needs{Script: at, Programs: []string{argv[0]}}
+	r := needsWalker{Needs: &s.cached, scanner: s, dir: dir, known: make(map[string]bool)}
 	if at == 0 {
-		r.runFile(argv, nil)
+		r.walkScriptFile(argv, nil)
 	} else if parsed, err := parseScript(word{{text: argv[at]}}, shell); err == nil { // else the shell reports it
-		r.assign(argv[:at])
+		r.recordAssignments(argv[:at])
 		r.walk(parsed.file)
 	}
-	return s.needs
+	return s.cached
 }
 
-// needsReader follows a script in the order in which the shell expands it.
-type needsReader struct {
+// needsWalker follows a script in the order in which the shell expands it.
+type needsWalker struct {
 	*Needs
-	scanner   *Scanner
-	dir       string // "": unknown
-	inFile    bool
-	known     map[string]bool
-	sourced   bool
-	mayStop   bool               // the script may have succeeded before it gets here
-	functions []*syntax.FuncDecl // that have not been called yet
+	scanner       *Scanner
+	dir           string // "": unknown
+	inFile        bool
+	known         map[string]bool
+	sourced       bool
+	mayHaveExited bool               // the script may have succeeded before it gets here
+	uncalledFuncs []*syntax.FuncDecl // that have not been called yet
 }
 
-// assign notes the variables in a command such as env NAME=VALUE sh.
-func (r *needsReader) assign(argv []string) {
+// recordAssignments notes the variables in a command such as env NAME=VALUE sh.
+func (r *needsWalker) recordAssignments(argv []string) {
 	for _, arg := range argv {
 		if name, _, assigns := strings.Cut(arg, "="); assigns {
 			r.known[name] = true
@@ -71,9 +71,9 @@ func (r *needsReader) assign(argv []string) {
 	}
 }
 
-// runFile adds the variables of the script file that a command runs, if there is one. at is the command's place in a script.
-func (r *needsReader) runFile(argv []string, at place) {
-	i := fileIn(argv)
+// walkScriptFile adds the variables of the script file that a command runs, if there is one. at is the command's place in a script.
+func (r *needsWalker) walkScriptFile(argv []string, at nodePath) {
+	i := findScriptFile(argv)
 	if i < 0 || r.inFile {
 		return
 	}
@@ -81,10 +81,10 @@ func (r *needsReader) runFile(argv []string, at place) {
 	if script == nil || !(startsShell(argv) || startsShell(script.shebang)) {
 		return
 	}
-	inner := needsReader{Needs: new(Needs), inFile: true, known: maps.Clone(r.known)}
+	inner := needsWalker{Needs: new(Needs), inFile: true, known: maps.Clone(r.known)}
 	inner.sourced = r.sourced || loadsProfile(argv[:i]) || loadsProfile(script.shebang)
-	inner.assign(argv[:i])
-	if call, ok := at.up(0).(*syntax.CallExpr); ok {
+	inner.recordAssignments(argv[:i])
+	if call, ok := at.ancestor(0).(*syntax.CallExpr); ok {
 		for _, assignment := range call.Assigns {
 			inner.known[assignment.Name.Value] = true
 		}
@@ -96,33 +96,33 @@ func (r *needsReader) runFile(argv []string, at place) {
 	}
 }
 
-func (r *needsReader) walk(file *syntax.File) {
-	r.walkBelow(nil, file)
-	for len(r.functions) > 0 { // a trap or another program may call them
-		f := r.functions[0]
-		r.functions = r.functions[1:]
-		r.walkBelow(place{f}, f.Body)
+func (r *needsWalker) walk(file *syntax.File) {
+	r.walkSubtree(nil, file)
+	for len(r.uncalledFuncs) > 0 { // a trap or another program may call them
+		f := r.uncalledFuncs[0]
+		r.uncalledFuncs = r.uncalledFuncs[1:]
+		r.walkSubtree(nodePath{f}, f.Body)
 	}
 }
 
 // callFunction follows a function of the script at its first call.
-func (r *needsReader) callFunction(at place, name string) {
-	if i := slices.IndexFunc(r.functions, func(f *syntax.FuncDecl) bool { return f.Name != nil && f.Name.Value == name }); i >= 0 {
-		body := r.functions[i].Body
-		r.functions = slices.Delete(r.functions, i, i+1)
-		r.walkBelow(at, body)
+func (r *needsWalker) callFunction(at nodePath, name string) {
+	if i := slices.IndexFunc(r.uncalledFuncs, func(f *syntax.FuncDecl) bool { return f.Name != nil && f.Name.Value == name }); i >= 0 {
+		body := r.uncalledFuncs[i].Body
+		r.uncalledFuncs = slices.Delete(r.uncalledFuncs, i, i+1)
+		r.walkSubtree(at, body)
 	}
 }
 
-func (r *needsReader) walkBelow(at place, top syntax.Node) {
+func (r *needsWalker) walkSubtree(at nodePath, top syntax.Node) {
 	at = slices.Clone(at)
 	visit := func(n syntax.Node) bool {
 		switch n := n.(type) {
 		case *syntax.FuncDecl: // it runs later than it is written
-			r.functions = append(r.functions, n)
+			r.uncalledFuncs = append(r.uncalledFuncs, n)
 			return false
 		case nil:
-			r.leave(at)
+			r.leaveNode(at)
 			at = at[:len(at)-1]
 		default:
 			at = append(at, n)
@@ -132,9 +132,9 @@ func (r *needsReader) walkBelow(at place, top syntax.Node) {
 	syntax.Walk(top, visit)
 }
 
-// leave notes the effect of a node, after that of the nodes below it.
-func (r *needsReader) leave(at place) {
-	switch n := at.up(0).(type) {
+// leaveNode notes the effect of a node, after that of the nodes below it.
+func (r *needsWalker) leaveNode(at nodePath) {
+	switch n := at.ancestor(0).(type) {
 	case *syntax.ParamExp:
 		var op string
 		if n.Exp != nil {
@@ -143,21 +143,21 @@ func (r *needsReader) leave(at place) {
 		if n.Param != nil && strings.HasSuffix(op, "?") {
 			r.known[n.Param.Value] = true
 		} else if n.Param != nil {
-			r.read(at, n.Param.Value, strings.ContainsAny(op, "-+=") || at.toleratesEmpty(n.Param.Value))
+			r.recordRead(at, n.Param.Value, strings.ContainsAny(op, "-+=") || at.toleratesEmpty(n.Param.Value))
 		}
 	case *syntax.Word:
-		if sum, ok := at.up(1).(*syntax.BinaryArithm); ok && sum.Op == syntax.Assgn && sum.X == n {
+		if sum, ok := at.ancestor(1).(*syntax.BinaryArithm); ok && sum.Op == syntax.Assgn && sum.X == n {
 			r.known[n.Lit()] = true
-		} else if isArithmetic(at.up(1)) {
-			r.read(at, n.Lit(), false)
+		} else if isArithmetic(at.ancestor(1)) {
+			r.recordRead(at, n.Lit(), false)
 		}
 	case *syntax.Assign:
-		call, _ := at.up(1).(*syntax.CallExpr)
-		declaration, _ := at.up(1).(*syntax.DeclClause)
+		call, _ := at.ancestor(1).(*syntax.CallExpr)
+		declaration, _ := at.ancestor(1).(*syntax.DeclClause)
 		switch {
 		case n.Name == nil, call != nil && len(call.Args) > 0: // only for that program
 		case n.Append, n.Naked && declaration != nil && declaration.Variant.Value == "export":
-			r.read(at, n.Name.Value, true)
+			r.recordRead(at, n.Name.Value, true)
 		default:
 			r.known[n.Name.Value] = true
 		}
@@ -169,14 +169,14 @@ func (r *needsReader) leave(at place) {
 		r.known[n.Name.Value] = true
 	case *syntax.CallExpr:
 		if len(n.Args) > 0 {
-			r.call(n.Args[0].Lit(), n.Args[1:])
+			r.recordCall(n.Args[0].Lit(), n.Args[1:])
 			r.callFunction(at, n.Args[0].Lit())
-			r.runFile(leadingText(n.Args), at)
+			r.walkScriptFile(leadingText(n.Args), at)
 		}
 	}
 }
 
-func (r *needsReader) call(program string, args []*syntax.Word) {
+func (r *needsWalker) recordCall(program string, args []*syntax.Word) {
 	r.Programs = append(r.Programs, program)
 	switch program {
 	case ".", "source", "eval":
@@ -184,9 +184,9 @@ func (r *needsReader) call(program string, args []*syntax.Word) {
 	case "cd", "pushd":
 		r.dir = ""
 	case "exit", "return", "continue", "break":
-		r.mayStop = r.mayStop || program != "exit" || len(args) == 0 || strings.Trim(args[0].Lit(), "0") == ""
+		r.mayHaveExited = r.mayHaveExited || program != "exit" || len(args) == 0 || strings.Trim(args[0].Lit(), "0") == ""
 	case "exec":
-		r.mayStop = r.mayStop || len(args) > 0
+		r.mayHaveExited = r.mayHaveExited || len(args) > 0
 	case "wait":
 		r.Background = false
 	case "printf":
@@ -200,10 +200,10 @@ func (r *needsReader) call(program string, args []*syntax.Word) {
 	}
 }
 
-func (r *needsReader) read(at place, name string, optional bool) {
+func (r *needsWalker) recordRead(at nodePath, name string, optional bool) {
 	if syntax.ValidName(name) && !r.known[name] {
 		r.known[name] = true
-		optional = optional || (r.inFile && (r.mayStop || at.isConditional())) // a file often has branches for other uses
+		optional = optional || (r.inFile && (r.mayHaveExited || at.isConditional())) // a file often has branches for other uses
 		r.Variables = append(r.Variables, Variable{Name: name, Optional: optional, Sourced: r.sourced})
 	}
 }
@@ -220,18 +220,18 @@ func leadingText(words []*syntax.Word) []string {
 }
 
 // isConditional reports whether a script can finish without reaching the place.
-func (p place) isConditional() bool {
+func (p nodePath) isConditional() bool {
 	return slices.ContainsFunc(p, func(n syntax.Node) bool {
 		if list, ok := n.(*syntax.BinaryCmd); ok {
 			return (list.Op == syntax.AndStmt || list.Op == syntax.OrStmt) && slices.Contains(p, syntax.Node(list.Y))
 		}
-		return is[*syntax.IfClause](n) || is[*syntax.CaseClause](n) || is[*syntax.FuncDecl](n)
+		return isNode[*syntax.IfClause](n) || isNode[*syntax.CaseClause](n) || isNode[*syntax.FuncDecl](n)
 	})
 }
 
 // toleratesEmpty reports whether the variable at the place is only tested, as in [ -n "$DEBUG" ], or is a search path that
 // is being extended.
-func (p place) toleratesEmpty(name string) bool {
+func (p nodePath) toleratesEmpty(name string) bool {
 	comparesText := func(op string) bool { return slices.Contains([]string{"-n", "-z", "=", "==", "!="}, op) }
 	for _, n := range slices.Backward(p) {
 		switch n := n.(type) {

@@ -9,7 +9,7 @@ import (
 	"github.com/taskraft/taskraft/internal/input/argsource"
 )
 
-func expand(argv []string, o Options, in argsource.Input) ([]string, error) {
+func bindAndExpand(argv []string, o Options, in argsource.Input) ([]string, error) {
 	t := Parse(Command{Argv: argv}, o)
 	if _, err := t.Bind(in); err != nil {
 		return nil, err
@@ -18,7 +18,7 @@ func expand(argv []string, o Options, in argsource.Input) ([]string, error) {
 	return c.Argv, err
 }
 
-func values(v ...string) argsource.Input { return argsource.Input{Values: v} }
+func inputWith(v ...string) argsource.Input { return argsource.Input{Values: v} }
 
 func TestExpand(t *testing.T) {
 	row := argsource.Input{Names: []string{"lr", "Input File"}, Values: []string{"0.1", "in/a.csv"}}
@@ -27,28 +27,28 @@ func TestExpand(t *testing.T) {
 		in   argsource.Input
 		want string // the arguments between bars, or a part of the error
 	}{
-		{"x {} {.} {/} {//} {/.} {#}", values("d.d/a b.tar.gz"), "x|d.d/a b.tar.gz|d.d/a b.tar|a b.tar.gz|d.d|a b.tar|7"},
-		{"x {.} {//}", values("d.d/a"), "x|d.d/a|d.d"},
-		{"x {//}", values("a", "/a", "a/b/", "http://h/a"), "x|.|/|a|http://h"},
-		{"x", values("a", "b"), "x|a|b"},
-		{"x {2}-{1/.} {-1}", values("d/a.c", "b"), "x|b-a|b"},
-		{"x <{}>", values("a", "b"), "x|<a b>"},
-		{"x {}", values("{#}"), "x|{#}"},
-		{"x {}", values(""), "x|"},
-		{"grep a{2}", values("f"), "grep|a{2}|f"},
-		{"awk {print} {}", values("f"), "awk|{print}|f"},
-		{"x {} {1}", values(), "x|{}|{1}"},
+		{"x {} {.} {/} {//} {/.} {#}", inputWith("d.d/a b.tar.gz"), "x|d.d/a b.tar.gz|d.d/a b.tar|a b.tar.gz|d.d|a b.tar|7"},
+		{"x {.} {//}", inputWith("d.d/a"), "x|d.d/a|d.d"},
+		{"x {//}", inputWith("a", "/a", "a/b/", "http://h/a"), "x|.|/|a|http://h"},
+		{"x", inputWith("a", "b"), "x|a|b"},
+		{"x {2}-{1/.} {-1}", inputWith("d/a.c", "b"), "x|b-a|b"},
+		{"x <{}>", inputWith("a", "b"), "x|<a b>"},
+		{"x {}", inputWith("{#}"), "x|{#}"},
+		{"x {}", inputWith(""), "x|"},
+		{"grep a{2}", inputWith("f"), "grep|a{2}|f"},
+		{"awk {print} {}", inputWith("f"), "awk|{print}|f"},
+		{"x {} {1}", inputWith(), "x|{}|{1}"},
 		{"x --lr={lr} {input_file/.}", row, "x|--lr=0.1|a"},
 		{"x {lr} {input_fiel}", argsource.Input{Names: []string{"lr", "input_file"}, Values: row.Values}, "did you mean {input_file}"},
 		{"x {learning}", row, "the columns are lr, Input File"},
-		{"x {%}", values("a"), "job slot"},
+		{"x {%}", inputWith("a"), "job slot"},
 	} {
-		argv, err := expand(strings.Fields(c.argv), Options{}, c.in)
+		argv, err := bindAndExpand(strings.Fields(c.argv), Options{}, c.in)
 		if got := strings.Join(argv, "|"); err == nil && got != c.want || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s with %q: got %q, %v; want %q", c.argv, c.in.Values, got, err, c.want)
 		}
 	}
-	argv, err := expand([]string{"find", "%", "-exec", "{}"}, Options{Replace: "%"}, values("d"))
+	argv, err := bindAndExpand([]string{"find", "%", "-exec", "{}"}, Options{Replace: "%"}, inputWith("d"))
 	if !slices.Equal(argv, []string{"find", "d", "-exec", "{}"}) {
 		t.Errorf("with -I %%: got %q, %v", argv, err)
 	}
@@ -60,7 +60,7 @@ func TestAmbiguousColumns(t *testing.T) {
 		t.Errorf("{name}: got %q, %v; want one warning", warnings, err)
 	}
 	for _, name := range []string{"{NAME}", "{n}"} {
-		if _, err := expand([]string{"x", name}, Options{}, row); err == nil || !strings.Contains(err.Error(), "fits the columns") {
+		if _, err := bindAndExpand([]string{"x", name}, Options{}, row); err == nil || !strings.Contains(err.Error(), "fits the columns") {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
@@ -89,7 +89,7 @@ func TestValueIsNeverCode(t *testing.T) {
 			if len(typed) > 1 && !strings.Contains(script, "{}") {
 				continue // the value is appended as $1
 			}
-			argv, err := expand(typed, Options{Shell: len(typed) == 1}, values(value))
+			argv, err := bindAndExpand(typed, Options{Shell: len(typed) == 1}, inputWith(value))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -21,8 +21,8 @@ var (
 	// wrappers run the command in their arguments.
 	wrappers = []string{"env", "exec", "sudo", "doas", "nice", "nohup", "setsid", "stdbuf", "timeout", "busybox", "chroot", "ssh", "docker", "podman", "kubectl"}
 
-	commandOption = regexp.MustCompile(`^(-[a-zA-Z]*c[a-zA-Z]*|--command)$`)
-	stdinOption   = regexp.MustCompile(`^-[a-zA-Z]*s[a-zA-Z]*$`)
+	commandOptionPattern = regexp.MustCompile(`^(-[a-zA-Z]*c[a-zA-Z]*|--command)$`)
+	stdinOptionPattern   = regexp.MustCompile(`^-[a-zA-Z]*s[a-zA-Z]*$`)
 )
 
 func isShell(program string) bool {
@@ -30,26 +30,26 @@ func isShell(program string) bool {
 	return known || slices.Contains(otherShells, path.Base(program))
 }
 
-// operand returns the index of the first argument after the options of the shell argv[at], which may be
+// firstOperand returns the index of the first argument after the options of the shell argv[at], which may be
 // len(argv). command reports that it is a script, rather than the name of a file.
-func operand(argv []string, at int) (i int, command bool) {
+func firstOperand(argv []string, at int) (i int, isCode bool) {
 	for i = at + 1; i < len(argv) && (strings.HasPrefix(argv[i], "-") || strings.HasPrefix(argv[i], "+")); i++ {
 		option := argv[i]
-		command = command || commandOption.MatchString(option)
+		isCode = isCode || commandOptionPattern.MatchString(option)
 		if option == "--rcfile" || option == "--init-file" || !strings.HasPrefix(option, "--") && strings.ContainsAny(option, "oO") { // as in -o pipefail
 			i++
 		}
 	}
-	return min(i, len(argv)), command
+	return min(i, len(argv)), isCode
 }
 
-// scriptIn returns the index of the script in a command such as "nice bash -ec SCRIPT", or 0, and the shell's name.
-func scriptIn(argv []string) (script int, shell string) {
+// findInlineScript returns the index of the script in a command such as "nice bash -ec SCRIPT", or 0, and the shell's name.
+func findInlineScript(argv []string) (script int, shell string) {
 	for at, program := range argv {
 		if _, known := shells[path.Base(program)]; !known {
 			continue
 		}
-		if i, command := operand(argv, at); command && i < len(argv) {
+		if i, command := firstOperand(argv, at); command && i < len(argv) {
 			return i, path.Base(program)
 		}
 	}
@@ -59,7 +59,7 @@ func scriptIn(argv []string) (script int, shell string) {
 // isScript reports whether a shell will run argv[i] as code.
 func isScript(argv []string, i int) bool {
 	for at, program := range argv[:i] {
-		if script, command := operand(argv, at); isShell(program) && command && script == i {
+		if script, command := firstOperand(argv, at); isShell(program) && command && script == i {
 			return true
 		}
 		if !isShell(program) && !slices.Contains(shellStarters, path.Base(program)) {
@@ -69,15 +69,15 @@ func isScript(argv []string, i int) bool {
 			return true
 		}
 		// In "flock FILE grep -c x", the option is grep's.
-		if !isShell(program) && commandOption.MatchString(argv[i-1]) && operands(argv[at+1:i]) <= 1 {
+		if !isShell(program) && commandOptionPattern.MatchString(argv[i-1]) && countOperands(argv[at+1:i]) <= 1 {
 			return true
 		}
 	}
 	return false
 }
 
-// operands counts the arguments that are neither options nor numbers, which are mostly values of options.
-func operands(args []string) (n int) {
+// countOperands counts the arguments that are neither options nor numbers, which are mostly values of options.
+func countOperands(args []string) (n int) {
 	for _, arg := range args {
 		if !strings.HasPrefix(arg, "-") && strings.Trim(arg, "0123456789.") != "" {
 			n++
@@ -86,9 +86,9 @@ func operands(args []string) (n int) {
 	return n
 }
 
-// scriptFile returns the index of the file that a command runs as a script, or len(argv) if it runs its
+// scriptFileIndex returns the index of the file that a command runs as a script, or len(argv) if it runs its
 // standard input. It returns -1 for any other command.
-func scriptFile(argv []string) int {
+func scriptFileIndex(argv []string) int {
 	at := slices.IndexFunc(argv, isShell)
 	if len(argv) > 0 && (argv[0] == "." || argv[0] == "source") {
 		at = 0
@@ -96,11 +96,11 @@ func scriptFile(argv []string) int {
 	if at < 0 || at > 0 && !slices.Contains(wrappers, path.Base(argv[0])) {
 		return -1
 	}
-	i, command := operand(argv, at)
+	i, command := firstOperand(argv, at)
 	switch {
 	case command:
 		return -1
-	case i < len(argv) && argv[i] == "/dev/stdin", slices.ContainsFunc(argv[at:i], stdinOption.MatchString):
+	case i < len(argv) && argv[i] == "/dev/stdin", slices.ContainsFunc(argv[at:i], stdinOptionPattern.MatchString):
 		return len(argv)
 	}
 	return i

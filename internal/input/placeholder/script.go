@@ -13,21 +13,21 @@ import (
 
 // script is the syntax tree of a shell script, in which a marker such as ${taskraft0} stands for each placeholder.
 type script struct {
-	shell  string
-	source string // with the markers
-	file   *syntax.File
-	marker *regexp.Regexp
-	places map[int]place // by the index of the piece
+	shell       string
+	source      string // with the markers
+	file        *syntax.File
+	marker      *regexp.Regexp
+	markerPaths map[int]nodePath // by the index of the piece
 
 	evaluated        []string // variables that evaluate the text assigned to them
 	exportsFunctions bool
 }
 
-// place is the nodes from the root of a script to the one that is, or contains, a marker.
-type place []syntax.Node
+// nodePath is the nodes from the root of a script to the one that is, or contains, a marker.
+type nodePath []syntax.Node
 
-// up returns the nth node above the last one, or nil.
-func (p place) up(n int) syntax.Node {
+// ancestor returns the nth node above the last one, or nil.
+func (p nodePath) ancestor(n int) syntax.Node {
 	if n >= len(p) {
 		return nil
 	}
@@ -35,38 +35,38 @@ func (p place) up(n int) syntax.Node {
 }
 
 // isProgram reports whether the place is in the first word of a command.
-func (p place) isProgram() bool {
-	call, ok := p.up(2).(*syntax.CallExpr)
-	return ok && len(call.Args) > 0 && call.Args[0] == p.up(1)
+func (p nodePath) isProgram() bool {
+	call, ok := p.ancestor(2).(*syntax.CallExpr)
+	return ok && len(call.Args) > 0 && call.Args[0] == p.ancestor(1)
 }
 
-func is[T syntax.Node](n syntax.Node) bool {
+func isNode[T syntax.Node](n syntax.Node) bool {
 	_, ok := n.(T)
 	return ok
 }
 
 func parseScript(w word, shell string) (*script, error) {
 	name := "taskraft"
-	for slices.ContainsFunc(w, func(p piece) bool { return strings.Contains(p.text, name) }) {
+	for slices.ContainsFunc(w, func(p fragment) bool { return strings.Contains(p.text, name) }) {
 		name += "_"
 	}
 	var source strings.Builder
 	for i, p := range w {
-		if p.holder {
+		if p.isPlaceholder {
 			fmt.Fprintf(&source, "${%s%d}", name, i)
 		} else {
 			source.WriteString(p.text)
 		}
 	}
-	s := &script{shell: shell, source: source.String(), marker: regexp.MustCompile(`\$\{` + name + `(\d+)\}`), places: make(map[int]place)}
+	s := &script{shell: shell, source: source.String(), marker: regexp.MustCompile(`\$\{` + name + `(\d+)\}`), markerPaths: make(map[int]nodePath)}
 	var err error
 	if s.file, err = syntax.NewParser(syntax.Variant(shells[shell]), syntax.KeepComments(true)).Parse(strings.NewReader(s.source), ""); err != nil {
-		if bad, ok := errors.AsType[syntax.ParseError](err); ok { // its column counts the markers
-			return nil, fmt.Errorf("line %d: %s", bad.Pos.Line(), s.marker.ReplaceAllString(bad.Text, "{}"))
+		if parseErr, ok := errors.AsType[syntax.ParseError](err); ok { // its column counts the markers
+			return nil, fmt.Errorf("line %d: %s", parseErr.Pos.Line(), s.marker.ReplaceAllString(parseErr.Text, "{}"))
 		}
 		return nil, err
 	}
-	var at place
+	var at nodePath
 	syntax.Walk(s.file, func(n syntax.Node) bool {
 		if n == nil {
 			at = at[:len(at)-1]
@@ -75,7 +75,7 @@ func parseScript(w word, shell string) (*script, error) {
 		at = append(at, n)
 		for _, found := range s.marker.FindAllStringSubmatch(ownText(n), -1) {
 			i, _ := strconv.Atoi(found[1]) // it was written above
-			s.places[i] = slices.Clone(at)
+			s.markerPaths[i] = slices.Clone(at)
 		}
 		return true
 	})
@@ -105,7 +105,7 @@ func ownText(n syntax.Node) string {
 func (w word) unescape(shell string) {
 	var escaped []int
 	for i := 1; i < len(w); i++ {
-		if before := w[i-1].text; w[i].holder && (len(before)-len(strings.TrimRight(before, `\`)))%2 == 1 {
+		if before := w[i-1].text; w[i].isPlaceholder && (len(before)-len(strings.TrimRight(before, `\`)))%2 == 1 {
 			escaped = append(escaped, i)
 		}
 	}
@@ -114,84 +114,84 @@ func (w word) unescape(shell string) {
 	}
 	s, err := parseScript(w, shell)
 	for _, i := range escaped {
-		w[i].holder = false
+		w[i].isPlaceholder = false
 		if err == nil { // else Bind reports it, if it matters
-			quotes, ok := s.places[i].up(0).(*syntax.SglQuoted)
-			w[i].holder = ok && !quotes.Dollar
+			quotes, ok := s.markerPaths[i].ancestor(0).(*syntax.SglQuoted)
+			w[i].isPlaceholder = ok && !quotes.Dollar
 		}
 	}
 }
 
 // bindScript finds the quoting of each placeholder, and rejects those whose value the shell could change or run.
 func (w word) bindScript(shell string) error {
-	if !slices.ContainsFunc(w, func(p piece) bool { return p.holder }) {
+	if !slices.ContainsFunc(w, func(p fragment) bool { return p.isPlaceholder }) {
 		return nil
 	}
 	s, err := parseScript(w, shell)
 	if err != nil {
-		if w[len(w)-1].holder {
+		if w[len(w)-1].isPlaceholder {
 			err = fmt.Errorf("%w (the input is appended, because there is no placeholder)", err)
 		}
 		return fmt.Errorf("cannot parse the script: %w: correct it, or save it in a file and pass {} as an argument", err)
 	}
 	for i := range w {
-		p, at := &w[i], s.places[i]
-		if !p.holder {
+		p, at := &w[i], s.markerPaths[i]
+		if !p.isPlaceholder {
 			continue
 		}
-		var why hazard
+		var reason hazard
 		switch {
 		case at == nil && strings.HasSuffix(w[i-1].text, "$"):
-			why = afterDollarSign
+			reason = afterDollarSign
 		case at == nil:
-			why = unknownPlace
-		case is[*syntax.Comment](at.up(0)):
+			reason = inUnknownContext
+		case isNode[*syntax.Comment](at.ancestor(0)):
 			if i == len(w)-1 {
-				why = inComment
+				reason = inComment
 			}
 		case i == len(w)-1 && at.isProgram():
-			why = asProgram
+			reason = asProgram
 		default:
-			if p.quoting, why = s.quotingAt(at); why == "" && p.trim != "#" { // the number is not an input
-				why = s.evaluation(at)
+			if p.quoting, reason = s.quotingAt(at); reason == "" && p.modifier != "#" { // the number is not an input
+				reason = s.evaluationHazard(at)
 			}
 		}
-		if why != "" {
-			return why.of(p)
+		if reason != "" {
+			return reason.errorFor(p)
 		}
 	}
 	return nil
 }
 
-var braceRange = regexp.MustCompile(`\{[-\w\x00]+\.\.[-\w\x00]+(\.\.[-\w\x00]+)?\}`)
+var braceRangePattern = regexp.MustCompile(`\{[-\w\x00]+\.\.[-\w\x00]+(\.\.[-\w\x00]+)?\}`)
 
 // quotingAt returns the quoting of a place, or why no code there expands to exactly a value.
-func (s *script) quotingAt(at place) (quoting, hazard) {
-	if why := s.ambiguity(at); why != "" {
-		return 0, why
+func (s *script) quotingAt(at nodePath) (quoting, hazard) {
+	if reason := s.quotingHazard(at); reason != "" {
+		return 0, reason
 	}
-	if quotes, ok := at.up(0).(*syntax.SglQuoted); ok && quotes.Dollar {
+	if quotes, ok := at.ancestor(0).(*syntax.SglQuoted); ok && quotes.Dollar {
 		return dollarQuotes, ""
 	} else if ok {
 		return singleQuotes, ""
 	}
-	if is[*syntax.Lit](at.up(0)) {
-		if r, ok := at.up(2).(*syntax.Redirect); ok && r.Hdoc == at.up(1) {
+	if isNode[*syntax.Lit](at.ancestor(0)) {
+		if r, ok := at.ancestor(2).(*syntax.Redirect); ok && r.Hdoc == at.ancestor(1) {
 			return 0, inQuotedHereDoc
 		}
-		return 0, unknownPlace
+		return 0, inUnknownContext
 	}
-	w, ok := at.up(1).(*syntax.Word)
+	w, ok := at.ancestor(1).(*syntax.Word)
 	if !ok {
 		return unsplit, ""
 	}
-	if isArithmetic(at.up(2)) || isHereDoc(at.up(2), w) {
+	if isArithmetic(at.ancestor(2)) || isHereDoc(at.ancestor(2), w) {
 		return unsplit, ""
 	}
-	if strings.Contains(braceRange.FindString(s.text(w)), valueMark) {
+	if strings.Contains(braceRangePattern.FindString(s.unquotedText(w)), valueSentinel) {
 		return 0, inBraceRange
 	}
-	if len(w.Parts) == 1 && (is[*syntax.CallExpr](at.up(2)) || is[*syntax.WordIter](at.up(2)) || is[*syntax.ArrayElem](at.up(2))) {
+	if len(w.Parts) == 1 && (isNode[*syntax.CallExpr](at.ancestor(2)) || isNode[*syntax.WordIter](at.ancestor(2)) || isNode[*syntax.ArrayElem](at.ancestor(2))) {
 		return wholeWord, ""
 	}
 	return unquoted, ""
@@ -202,11 +202,11 @@ func isHereDoc(parent, child syntax.Node) bool {
 	return ok && r.Hdoc == child
 }
 
-// ambiguity returns why shells differ on the quoting of a place, or why quotes there would not protect a value.
-func (s *script) ambiguity(at place) hazard {
+// quotingHazard returns why shells differ on the quoting of a place, or why quotes there would not protect a value.
+func (s *script) quotingHazard(at nodePath) hazard {
 	if s.shell == "sh" || s.shell == "dash" || s.shell == "ash" { // which may not know $'…'
 		for n := range syntax.Preorder(s.file) {
-			if q, ok := n.(*syntax.SglQuoted); ok && q.Dollar && (n == at.up(0) || strings.Contains(q.Value, "'")) {
+			if q, ok := n.(*syntax.SglQuoted); ok && q.Dollar && (n == at.ancestor(0) || strings.Contains(q.Value, "'")) {
 				return withDollarQuotes
 			}
 		}
@@ -222,40 +222,40 @@ func (s *script) ambiguity(at place) hazard {
 			inQuotes = true
 		case *syntax.Redirect:
 			if inQuotes = n.Hdoc == at[i+1]; !inQuotes && (n.Op == syntax.Hdoc || n.Op == syntax.DashHdoc) {
-				return unknownPlace
+				return inUnknownContext
 			}
 		case *syntax.ParamExp:
-			if why := expansionAmbiguity(n, at[:i], at[i+1:], inQuotes); why != "" {
-				return why
+			if reason := expansionQuotingHazard(n, at[:i], at[i+1:], inQuotes); reason != "" {
+				return reason
 			}
 		}
 	}
 	return ""
 }
 
-// expansionAmbiguity is ambiguity for a place within ${…}, which has the nodes above and below it.
-func expansionAmbiguity(n *syntax.ParamExp, above, below place, inQuotes bool) hazard {
+// expansionQuotingHazard is ambiguity for a place within ${…}, which has the nodes above and below it.
+func expansionQuotingHazard(n *syntax.ParamExp, above, below nodePath, inQuotes bool) hazard {
 	var op string
 	if n.Exp != nil && n.Exp.Word == below[0] {
 		op = strings.TrimPrefix(n.Exp.Op.String(), ":")
 	}
 	pattern := op == "#" || op == "##" || op == "%" || op == "%%"
 	switch {
-	case inQuotes && len(below) == 2 && is[*syntax.SglQuoted](below[1]):
+	case inQuotes && len(below) == 2 && isNode[*syntax.SglQuoted](below[1]):
 		return inQuotedExpansion
 	case pattern && slices.ContainsFunc(above, func(n syntax.Node) bool { r, ok := n.(*syntax.Redirect); return ok && r.Hdoc != nil }):
 		return inHereDocPattern
-	case !inQuotes && !is[*syntax.Assign](above.up(1)) && (op == "=" || n.Repl != nil && n.Repl.With == below[0]):
+	case !inQuotes && !isNode[*syntax.Assign](above.ancestor(1)) && (op == "=" || n.Repl != nil && n.Repl.With == below[0]):
 		return inSplitExpansion
 	}
 	return ""
 }
 
-// valueMark stands for a placeholder in the text of a word. No argument can contain it.
-const valueMark = "\x00"
+// valueSentinel stands for a placeholder in the text of a word. No argument can contain it.
+const valueSentinel = "\x00"
 
-// text returns a word without its quotes, as far as that is known before the script runs.
-func (s *script) text(n syntax.Node) string {
+// unquotedText returns a word without its quotes, as far as that is known before the script runs.
+func (s *script) unquotedText(n syntax.Node) string {
 	var parts []syntax.WordPart
 	switch n := n.(type) {
 	case *syntax.Word:
@@ -265,10 +265,10 @@ func (s *script) text(n syntax.Node) string {
 	case *syntax.Lit:
 		return strings.ReplaceAll(n.Value, `\`, "")
 	case *syntax.SglQuoted:
-		return s.marker.ReplaceAllString(n.Value, valueMark)
+		return s.marker.ReplaceAllString(n.Value, valueSentinel)
 	case *syntax.ParamExp:
 		if s.marker.MatchString(ownText(n)) {
-			return valueMark
+			return valueSentinel
 		}
 		return "$" + strings.Trim(ownText(n), "${}")
 	default:
@@ -276,7 +276,7 @@ func (s *script) text(n syntax.Node) string {
 	}
 	var text strings.Builder
 	for _, part := range parts {
-		text.WriteString(s.text(part))
+		text.WriteString(s.unquotedText(part))
 	}
 	return text.String()
 }

@@ -46,7 +46,7 @@ func TestScriptsGetExactValues(t *testing.T) {
 		dir := t.TempDir()
 		for script, want := range c.scripts {
 			for _, value := range []string{"a  b", "*", "?b", `&\'"`, "a[$(touch ran)];touch ran\n`touch ran`"} {
-				argv, err := expand([]string{c.shell, "-c", script}, Options{}, values(value))
+				argv, err := bindAndExpand([]string{c.shell, "-c", script}, Options{}, inputWith(value))
 				if err != nil {
 					t.Errorf("%s: %v", script, err)
 					break
@@ -65,7 +65,7 @@ func TestScriptsGetExactValues(t *testing.T) {
 }
 
 func TestSeveralValuesAreOneWordOutsideArguments(t *testing.T) {
-	argv, err := expand([]string{`x={}; printf '[%s]' "$x" {} '{}'; env y={} printenv y`}, Options{Shell: true}, values("a", "false"))
+	argv, err := bindAndExpand([]string{`x={}; printf '[%s]' "$x" {} '{}'; env y={} printenv y`}, Options{Shell: true}, inputWith("a", "false"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,10 +107,10 @@ func TestHazardsAreRejected(t *testing.T) {
 		inBraceRange:      {`echo {1..{}}`},
 		afterDollarSign:   {`echo "${}"`, `echo ${}`},
 		inComment:         {`echo # all`},
-		unknownPlace:      {`ls @({}|b)`},
+		inUnknownContext:  {`ls @({}|b)`},
 	} {
 		for _, script := range scripts {
-			if _, err := expand([]string{script}, Options{Shell: true}, values("1")); err == nil || err.Error() != string(want) {
+			if _, err := bindAndExpand([]string{script}, Options{Shell: true}, inputWith("1")); err == nil || err.Error() != string(want) {
 				t.Errorf("%s: got %v, want %s", script, err, want)
 			}
 		}
@@ -130,12 +130,12 @@ func TestHazardsAreRejected(t *testing.T) {
 		{[]string{"su", "--command=echo {}"}, string(inNestedShell)},
 		{[]string{"sh", "-c", `"$@"`, "sh", "sh", "-c", "echo {}"}, string(inNestedShell)},
 	} {
-		if _, err := expand(c.argv, Options{}, values("1")); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err := bindAndExpand(c.argv, Options{}, inputWith("1")); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%q: got %v, want %s", c.argv, err, c.want)
 		}
 	}
 	for _, argv := range [][]string{{"flock", "lock", "grep", "-c", "{}"}, {"sh", "{}"}, {"sh", "-c", "sh < {}; . {}"}, {"sh", "-c", `echo "$1" ((`, "sh", "{}"}} {
-		if _, err := expand(argv, Options{}, values("1")); err != nil {
+		if _, err := bindAndExpand(argv, Options{}, inputWith("1")); err != nil {
 			t.Errorf("%q: %v", argv, err)
 		}
 	}

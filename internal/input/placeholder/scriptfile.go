@@ -19,9 +19,9 @@ const (
 
 var (
 	// localWrappers run the command in their arguments on the same machine, and with the same variables.
-	localWrappers   = []string{"env", "exec", "nice", "nohup", "setsid", "stdbuf", "time", "timeout"}
-	wrapperArgument = regexp.MustCompile(`^(-|[\d.]+[smhd]?$|\w+=)`)
-	profileOption   = regexp.MustCompile(`^(-[a-zA-Z]*[li][a-zA-Z]*|--login)$`)
+	localWrappers        = []string{"env", "exec", "nice", "nohup", "setsid", "stdbuf", "time", "timeout"}
+	wrapperArgPattern    = regexp.MustCompile(`^(-|[\d.]+[smhd]?$|\w+=)`)
+	profileOptionPattern = regexp.MustCompile(`^(-[a-zA-Z]*[li][a-zA-Z]*|--login)$`)
 )
 
 // fileScript is a file that can be parsed as a shell script.
@@ -30,9 +30,9 @@ type fileScript struct {
 	shebang []string // the words of its #! line
 }
 
-// afterWrappers returns the index of the program in a command such as "nice -n 5 PROGRAM".
-func afterWrappers(argv []string) (at int) {
-	for at < len(argv)-1 && (slices.Contains(localWrappers, path.Base(argv[at])) || (at > 0 && wrapperArgument.MatchString(argv[at]))) {
+// skipWrappers returns the index of the program in a command such as "nice -n 5 PROGRAM".
+func skipWrappers(argv []string) (at int) {
+	for at < len(argv)-1 && (slices.Contains(localWrappers, path.Base(argv[at])) || (at > 0 && wrapperArgPattern.MatchString(argv[at]))) {
 		at++
 	}
 	return at
@@ -43,15 +43,15 @@ func startsShell(argv []string) bool {
 	if len(argv) == 0 {
 		return false
 	}
-	_, known := shells[path.Base(argv[afterWrappers(argv)])]
+	_, known := shells[path.Base(argv[skipWrappers(argv)])]
 	return known
 }
 
-// fileIn returns the index of the argument that may be a script's file, as in ./job.sh or "bash job.sh", or -1.
-func fileIn(argv []string) int {
-	at := afterWrappers(argv)
+// findScriptFile returns the index of the argument that may be a script's file, as in ./job.sh or "bash job.sh", or -1.
+func findScriptFile(argv []string) int {
+	at := skipWrappers(argv)
 	if startsShell(argv) {
-		if i, command := operand(argv, at); !command && i < len(argv) {
+		if i, command := firstOperand(argv, at); !command && i < len(argv) {
 			return i
 		}
 	} else if strings.Contains(argv[at], "/") {
@@ -62,7 +62,7 @@ func fileIn(argv []string) int {
 
 // loadsProfile reports whether the shell that a command starts runs startup files, which can set variables.
 func loadsProfile(argv []string) bool {
-	return slices.ContainsFunc(argv, func(arg string) bool { return path.Base(arg) == "zsh" || profileOption.MatchString(arg) })
+	return slices.ContainsFunc(argv, func(arg string) bool { return path.Base(arg) == "zsh" || profileOptionPattern.MatchString(arg) })
 }
 
 // load returns the script in a file of this machine, or nil.

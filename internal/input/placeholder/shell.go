@@ -10,19 +10,19 @@ import (
 	"github.com/taskraft/taskraft/internal/input/argsource"
 )
 
-// touchesParameters matches code that may hide, change or pass on the positional parameters.
-var touchesParameters = regexp.MustCompile(`\(\s*\)|\b(function|set|shift|source|eval)\b|(^|[\s;&|(])\.\s`)
+// touchesParametersPattern matches code that may hide, change or pass on the positional parameters.
+var touchesParametersPattern = regexp.MustCompile(`\(\s*\)|\b(function|set|shift|source|eval)\b|(^|[\s;&|(])\.\s`)
 
 // expandScript writes the script into argv[at], with references to arguments that it appends. With copied,
 // the script first copies them to variables.
-func (w word) expandScript(argv []string, at int, copied bool, in argsource.Input, number int) ([]string, error) {
+func (w word) expandScript(argv []string, at int, copyParams bool, in argsource.Input, number int) ([]string, error) {
 	var script strings.Builder
-	given, prefix := len(argv), ""
-	if copied {
+	firstValue, prefix := len(argv), ""
+	if copyParams {
 		prefix = "taskraft_"
 	}
 	for _, p := range w {
-		if !p.holder {
+		if !p.isPlaceholder {
 			script.WriteString(p.text)
 			continue
 		}
@@ -33,22 +33,22 @@ func (w word) expandScript(argv []string, at int, copied bool, in argsource.Inpu
 		references := make([]string, len(values))
 		for i, value := range values {
 			if len(argv) == at+1 {
-				argv, given = append(argv, "sh"), given+1 // $0
+				argv, firstValue = append(argv, "sh"), firstValue+1 // $0
 			}
-			index := slices.Index(argv[given:], value)
+			index := slices.Index(argv[firstValue:], value)
 			if index < 0 {
-				index, argv = len(argv)-given, append(argv, value)
+				index, argv = len(argv)-firstValue, append(argv, value)
 			}
-			references[i] = "${" + prefix + strconv.Itoa(given+index-at-1) + "}"
+			references[i] = "${" + prefix + strconv.Itoa(firstValue+index-at-1) + "}"
 		}
 		script.WriteString(p.quoting.quote(references))
 	}
 	var prologue strings.Builder
-	if copied && len(argv) > given {
-		for i := given; i < len(argv); i++ {
+	if copyParams && len(argv) > firstValue {
+		for i := firstValue; i < len(argv); i++ {
 			fmt.Fprintf(&prologue, "%s%d=${%[2]d}; ", prefix, i-at-1)
 		}
-		if given == at+2 { // the script has no arguments of its own, so a sourced file must see none
+		if firstValue == at+2 { // the script has no arguments of its own, so a sourced file must see none
 			prologue.WriteString("set --; ")
 		}
 	}

@@ -10,7 +10,7 @@ import (
 // ParseAmount reads how much there is of something that tasks share: a whole number, or a size.
 func ParseAmount(s string) (uint64, error) {
 	n, err := ParseSize(s)
-	if bad, ok := err.(*ParseError); ok && bad.Problem == "not a size" {
+	if parseErr, ok := err.(*ParseError); ok && parseErr.Problem == "not a size" {
 		return 0, &ParseError{Problem: "not an amount", Want: "a whole number, or a size like 64GiB"}
 	}
 	return uint64(n), err

@@ -17,16 +17,16 @@ type ParseError struct {
 
 func (e *ParseError) Error() string { return e.Problem + ", want " + e.Want }
 
-// term is a number with its unit, and what stands around them.
-var term = regexp.MustCompile(`^\s*([0-9]+(?:\.[0-9]+)?)\s*([A-Za-zµμ]+)\s*`)
+// termPattern is a number with its unit, and what stands around them.
+var termPattern = regexp.MustCompile(`^\s*([0-9]+(?:\.[0-9]+)?)\s*([A-Za-zµμ]+)\s*`)
 
 const (
 	day  = 24 * time.Hour
 	week = 7 * day
 )
 
-// units are the names of a unit of time, in lower case, and its length.
-var units = map[string]time.Duration{
+// durationUnits are the names of a unit of time, in lower case, and its length.
+var durationUnits = map[string]time.Duration{
 	"ns": time.Nanosecond, "us": time.Microsecond, "µs": time.Microsecond, "μs": time.Microsecond,
 	"ms": time.Millisecond, "msec": time.Millisecond, "millisecond": time.Millisecond,
 	"s": time.Second, "sec": time.Second, "second": time.Second,
@@ -48,15 +48,15 @@ func ParseDuration(s string) (time.Duration, error) {
 	}
 	sum := time.Duration(0)
 	for rest := s; rest != ""; {
-		m := term.FindStringSubmatch(rest)
+		m := termPattern.FindStringSubmatch(rest)
 		if m == nil {
 			return 0, invalid
 		}
-		unit, ok := unitOf(m[2])
+		unit, ok := lookupDurationUnit(m[2])
 		if !ok {
 			return 0, invalid
 		}
-		part, ok := times(m[1], unit)
+		part, ok := multiplyUnit(m[1], unit)
 		if !ok || sum > math.MaxInt64-part {
 			return 0, &ParseError{Problem: "too long", Want: "less than 292 years"}
 		}
@@ -66,29 +66,29 @@ func ParseDuration(s string) (time.Duration, error) {
 	return sum, nil
 }
 
-func unitOf(name string) (time.Duration, bool) {
+func lookupDurationUnit(name string) (time.Duration, bool) {
 	if name == "M" {
 		return 0, false
 	}
 	name = strings.ToLower(name)
-	unit, ok := units[name]
-	if one, plural := strings.CutSuffix(name, "s"); !ok && plural && len(one) > 1 {
-		unit, ok = units[one]
+	unit, ok := durationUnits[name]
+	if singular, plural := strings.CutSuffix(name, "s"); !ok && plural && len(singular) > 1 {
+		unit, ok = durationUnits[singular]
 	}
 	return unit, ok
 }
 
-// times multiplies a unit by a decimal number, as exactly as time.ParseDuration does.
-func times(number string, unit time.Duration) (time.Duration, bool) {
+// multiplyUnit multiplies a unit by a decimal number, as exactly as time.ParseDuration does.
+func multiplyUnit(number string, unit time.Duration) (time.Duration, bool) {
 	factor := time.Duration(1)
 	if unit > time.Hour { // which ParseDuration does not know
 		factor, unit = unit/time.Hour, time.Hour
 	}
-	d, err := time.ParseDuration(number + unitNames[unit])
+	d, err := time.ParseDuration(number + goUnitNames[unit])
 	return d * factor, err == nil && d <= math.MaxInt64/factor
 }
 
-// unitNames are what time.ParseDuration calls them.
-var unitNames = map[time.Duration]string{
+// goUnitNames are what time.ParseDuration calls them.
+var goUnitNames = map[time.Duration]string{
 	time.Nanosecond: "ns", time.Microsecond: "us", time.Millisecond: "ms", time.Second: "s", time.Minute: "m", time.Hour: "h",
 }

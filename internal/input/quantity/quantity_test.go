@@ -7,21 +7,21 @@ import (
 	"time"
 )
 
-// refused checks that an error says what is wrong, and the right form.
-func refused(t *testing.T, err error, want string) {
+// checkParseError checks that an error says what is wrong, and the right form.
+func checkParseError(t *testing.T, err error, want string) {
 	t.Helper()
-	bad, ok := errors.AsType[*ParseError](err)
+	parseErr, ok := errors.AsType[*ParseError](err)
 	switch {
 	case !ok:
 		t.Errorf("the error is no *Invalid: %v", err)
-	case bad.Problem == "" || bad.Want == "":
-		t.Errorf("%+v lacks the cause or the right form", bad)
+	case parseErr.Problem == "" || parseErr.Want == "":
+		t.Errorf("%+v lacks the cause or the right form", parseErr)
 	case !strings.Contains(err.Error(), want):
 		t.Errorf("got %q, want %q in it", err, want)
 	}
 }
 
-func TestDuration(t *testing.T) {
+func TestParseDuration(t *testing.T) {
 	const day = 24 * time.Hour
 	for text, want := range map[string]time.Duration{
 		"2h": 2 * time.Hour, "1d": day, "2 days": 2 * day, "90 min": 90 * time.Minute, "1h 30m": 90 * time.Minute, "2w": 14 * day,
@@ -41,12 +41,12 @@ func TestDuration(t *testing.T) {
 		if got, err := ParseDuration(text); err == nil {
 			t.Errorf("Duration(%q) = %v", text, got)
 		} else {
-			refused(t, err, want)
+			checkParseError(t, err, want)
 		}
 	}
 }
 
-func TestSize(t *testing.T) {
+func TestParseSize(t *testing.T) {
 	for text, want := range map[string]int64{
 		"10 MB": 10_000_000, "10mb": 10_000_000, "10Mi": 10 << 20, "1.5GiB": 3 << 29, "64KiB": 64 << 10, "1kB": 1000, "1KB": 1000,
 		"0": 0, "0B": 0, "1000": 1000, "12 bytes": 12, "2 tib": 2 << 40, "1.3GiB": 1395864371, "0.1kB": 100, "9223372036854775807": 1<<63 - 1,
@@ -64,12 +64,12 @@ func TestSize(t *testing.T) {
 		if got, err := ParseSize(text); err == nil {
 			t.Errorf("Size(%q) = %d", text, got)
 		} else {
-			refused(t, err, want)
+			checkParseError(t, err, want)
 		}
 	}
 }
 
-func TestRate(t *testing.T) {
+func TestParseRate(t *testing.T) {
 	for text, want := range map[string]time.Duration{
 		"100/s": time.Second, "100/sec": time.Second, "100/min": time.Minute, "100 per minute": time.Minute, "100/10s": 10 * time.Second,
 		"100 / h": time.Hour, "100/second": time.Second, "100 Per Day": 24 * time.Hour, "100/100ms": 100 * time.Millisecond,
@@ -82,12 +82,12 @@ func TestRate(t *testing.T) {
 		if n, period, err := ParseRate(text); err == nil {
 			t.Errorf("Rate(%q) = %d, %v", text, n, period)
 		} else {
-			refused(t, err, "N/PERIOD")
+			checkParseError(t, err, "N/PERIOD")
 		}
 	}
 }
 
-func TestSwitch(t *testing.T) {
+func TestParseBool(t *testing.T) {
 	for text, want := range map[string]bool{
 		"true": true, "TRUE": true, "True": true, "yes": true, "on": true, "1": true,
 		"false": false, "False": false, "FALSE": false, "no": false, "Off": false, "0": false,
@@ -100,12 +100,12 @@ func TestSwitch(t *testing.T) {
 		if got, err := ParseBool(text); err == nil {
 			t.Errorf("Switch(%q) = %v", text, got)
 		} else {
-			refused(t, err, "true or false")
+			checkParseError(t, err, "true or false")
 		}
 	}
 }
 
-func TestTime(t *testing.T) {
+func TestParseTime(t *testing.T) {
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	if err != nil {
 		t.Fatal(err)
@@ -149,12 +149,12 @@ func TestTime(t *testing.T) {
 		if got, err := ParseTime(text, berlin); err == nil {
 			t.Errorf("Time(%q) = %v", text, got)
 		} else {
-			refused(t, err, want)
+			checkParseError(t, err, want)
 		}
 	}
 }
 
-func TestAgo(t *testing.T) {
+func TestParseTimeOrAgo(t *testing.T) {
 	now := time.Date(2026, 12, 22, 12, 0, 0, 0, time.UTC)
 	for text, want := range map[string]time.Time{
 		"1d": now.AddDate(0, 0, -1), "90m": now.Add(-90 * time.Minute), "0s": now, "now": now, "2 days ago": now.AddDate(0, 0, -2),
@@ -168,7 +168,7 @@ func TestAgo(t *testing.T) {
 		if got, err := ParseTimeOrAgo(text, now, time.UTC); err == nil {
 			t.Errorf("Ago(%q) = %v", text, got)
 		} else {
-			refused(t, err, want)
+			checkParseError(t, err, want)
 		}
 	}
 }

@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-var rate = regexp.MustCompile(`^\s*([0-9]+)\s*(?:/|(?i:per)\s)\s*(\S.*)$`)
+var ratePattern = regexp.MustCompile(`^\s*([0-9]+)\s*(?:/|(?i:per)\s)\s*(\S.*)$`)
 
 // ParseRate reads a number for a period: 100/s, 10/min, 5 per minute, 5/10s.
 func ParseRate(s string) (n uint64, period time.Duration, err error) {
 	invalid := &ParseError{Problem: "not a rate", Want: "N/PERIOD, as in 100/s, 10/m or 5/10s"}
-	m := rate.FindStringSubmatch(s)
+	m := ratePattern.FindStringSubmatch(s)
 	if m == nil {
 		return 0, 0, invalid
 	}

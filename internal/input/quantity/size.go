@@ -7,10 +7,10 @@ import (
 	"strings"
 )
 
-var size = regexp.MustCompile(`^\s*([0-9]{1,20}(?:\.[0-9]{1,20})?)\s*([A-Za-z]*)\s*$`)
+var sizePattern = regexp.MustCompile(`^\s*([0-9]{1,20}(?:\.[0-9]{1,20})?)\s*([A-Za-z]*)\s*$`)
 
-// sizes are the names of the units, in lower case, with their bytes.
-var sizes = map[string]int64{
+// sizeUnits are the names of the units, in lower case, with their bytes.
+var sizeUnits = map[string]int64{
 	"": 1, "b": 1, "byte": 1, "bytes": 1,
 	"kb": 1e3, "mb": 1e6, "gb": 1e9, "tb": 1e12,
 	"kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30, "tib": 1 << 40,
@@ -23,7 +23,7 @@ var sizes = map[string]int64{
 // rounded down to whole bytes.
 func ParseSize(s string) (int64, error) {
 	invalid := &ParseError{Problem: "not a size", Want: "a number of B, KiB, MiB, GiB, kB, MB or GB"}
-	m := size.FindStringSubmatch(s)
+	m := sizePattern.FindStringSubmatch(s)
 	if m == nil {
 		return 0, invalid
 	}
@@ -35,7 +35,7 @@ func ParseSize(s string) (int64, error) {
 			Want:    fmt.Sprintf("%s%sB for powers of 1000, or %s%siB for powers of 1024", number, letter, number, letter),
 		}
 	}
-	unit, ok := sizes[name]
+	unit, ok := sizeUnits[name]
 	if !ok || unit == 1 && strings.Contains(number, ".") {
 		return 0, invalid
 	}

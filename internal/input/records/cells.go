@@ -12,34 +12,34 @@ import (
 
 // cellReader reads the rows of data below a header.
 type cellReader struct {
-	text   *text
+	text   *textReader
 	rows   *csv.Reader
 	header header
 	notes  noteFinder
 	raw    *bytes.Buffer // the text of the last row; nil: a quote within a cell is an error
 
-	count  int      // rows so far
-	totals bool     // one of them began like a total row, so that word is data
-	ahead  []string // the next row, if it was read already
-	line   int      // of ahead
+	rowCount      int      // rows so far
+	sawTotalWord  bool     // one of them began like a total row, so that word is data
+	lookahead     []string // the next row, if it was read already
+	lookaheadLine int      // of ahead
 }
 
-func newCellReader(t *text, h header) *cellReader {
+func newCellReader(t *textReader, h header) *cellReader {
 	r := &cellReader{text: t, header: h}
 	var in io.Reader = t
-	if h.comma == '\t' || len(h.cells) == 1 { // most programs write these without quoting
+	if h.separator == '\t' || len(h.cells) == 1 { // most programs write these without quoting
 		r.raw = new(bytes.Buffer)
 		in = io.TeeReader(t, r.raw)
 	}
 	rows := csv.NewReader(in)
-	rows.Comma, rows.FieldsPerRecord, rows.ReuseRecord, rows.TrimLeadingSpace = h.comma, -1, true, h.spaced()
+	rows.Comma, rows.FieldsPerRecord, rows.ReuseRecord, rows.TrimLeadingSpace = h.separator, -1, true, h.hasSpaceAfterSeparators()
 	r.rows = rows
 	return r
 }
 
 // readRow returns the next row, even if it is empty or the header.
 func (r *cellReader) readRow() (line int, cells []string, err error) {
-	r.text.begin()
+	r.text.beginRecord()
 	if r.raw != nil {
 		r.raw.Reset()
 	}
@@ -48,57 +48,57 @@ func (r *cellReader) readRow() (line int, cells []string, err error) {
 		return line, cells, nil
 	}
 	// LazyQuotes would also accept a quote that is never closed, and make one cell of all the rows after it.
-	bad, ok := errors.AsType[*csv.ParseError](err)
-	if !ok || r.raw == nil || r.text.err != nil || !errors.Is(bad.Err, csv.ErrBareQuote) || bad.StartLine != bad.Line {
+	parseErr, ok := errors.AsType[*csv.ParseError](err)
+	if !ok || r.raw == nil || r.text.err != nil || !errors.Is(parseErr.Err, csv.ErrBareQuote) || parseErr.StartLine != parseErr.Line {
 		return 0, nil, err
 	}
-	cells = strings.Split(strings.Trim(r.raw.String(), "\n"), string(r.header.comma))
+	cells = strings.Split(strings.Trim(r.raw.String(), "\n"), string(r.header.separator))
 	for i, cell := range cells {
-		if quotedCell.MatchString(cell) {
+		if quotedCellPattern.MatchString(cell) {
 			cells[i] = strings.ReplaceAll(cell[1:len(cell)-1], `""`, `"`)
 		} else if strings.HasPrefix(cell, `"`) {
 			return 0, nil, err
 		}
 	}
-	return bad.Line, cells, nil
+	return parseErr.Line, cells, nil
 }
 
 var (
-	// totalWord begins the row of sums that spreadsheets put below a table. In lower case, most of these
+	// totalWordPattern begins the row of sums that spreadsheets put below a table. In lower case, most of these
 	// words are as likely to be data.
-	totalWord  = regexp.MustCompile(`^((?i:(grand |sub)?totals?)|Sum|SUM|Summe|Gesamt|Gesamtergebnis|Ergebnis|Totale|Totaal|Somme|Suma):?$`)
-	quotedCell = regexp.MustCompile(`^"([^"]|"")*"$`)
-	figure     = regexp.MustCompile(`^[^\pL]*$`)
+	totalWordPattern  = regexp.MustCompile(`^((?i:(grand |sub)?totals?)|Sum|SUM|Summe|Gesamt|Gesamtergebnis|Ergebnis|Totale|Totaal|Somme|Suma):?$`)
+	quotedCellPattern = regexp.MustCompile(`^"([^"]|"")*"$`)
+	noLettersPattern  = regexp.MustCompile(`^[^\pL]*$`)
 )
 
 // read returns the next row, which is valid until the next call, or io.EOF. It rejects a last row that is
 // a total, which would otherwise become a task.
 func (r *cellReader) read() (line int, cells []string, err error) {
-	if line, cells, r.ahead = r.line, r.ahead, nil; cells == nil {
+	if line, cells, r.lookahead = r.lookaheadLine, r.lookahead, nil; cells == nil {
 		if line, cells, err = r.skipToData(); err != nil {
 			return 0, nil, err
 		}
 	}
-	r.count++
-	first := slices.IndexFunc(cells, filled)
+	r.rowCount++
+	first := slices.IndexFunc(cells, isNonBlank)
 	word := strings.TrimSpace(cells[first])
-	if r.totals || !totalWord.MatchString(word) {
+	if r.sawTotalWord || !totalWordPattern.MatchString(word) {
 		return line, cells, nil
 	}
-	r.totals = true
-	if r.count == 1 || !allMatch(cells[first+1:], figure) {
+	r.sawTotalWord = true
+	if r.rowCount == 1 || !allMatch(cells[first+1:], noLettersPattern) {
 		return line, cells, nil
 	}
 	cells = slices.Clone(cells)
-	if r.line, r.ahead, err = r.skipToData(); errors.Is(err, io.EOF) {
-		return 0, nil, wrong(line, "the last row, %q, looks like a total row: remove it, or move it up if it is data", word)
+	if r.lookaheadLine, r.lookahead, err = r.skipToData(); errors.Is(err, io.EOF) {
+		return 0, nil, errorAtLine(line, "the last row, %q, looks like a total row: remove it, or move it up if it is data", word)
 	}
 	return line, cells, err
 }
 
-// strayDoubts warns if the row that was just read may not be meant as data.
-func (r *cellReader) strayDoubts(cells []string) []string {
-	return append(commentDoubts(cells), r.notes.doubts(cells, r.header.comma)...)
+// nonDataWarnings warns if the row that was just read may not be meant as data.
+func (r *cellReader) nonDataWarnings(cells []string) []string {
+	return append(commentWarnings(cells), r.notes.warnings(cells, r.header.separator)...)
 }
 
 // skipToData reads rows until one is neither a header nor empty.
@@ -109,23 +109,23 @@ func (r *cellReader) skipToData() (line int, cells []string, err error) {
 			return 0, nil, io.EOF
 		}
 		if err != nil {
-			return 0, nil, r.fault(err)
+			return 0, nil, r.wrapError(err)
 		}
-		if line <= r.header.line || !slices.ContainsFunc(cells, filled) || r.header.repeated(cells) {
+		if line <= r.header.line || !slices.ContainsFunc(cells, isNonBlank) || r.header.isRepeatedBy(cells) {
 			continue
 		}
 		return line, cells, r.header.checkRow(line, cells)
 	}
 }
 
-func (r *cellReader) fault(err error) error {
-	if bad, ok := errors.AsType[*csv.ParseError](err); ok && r.text.err == nil {
-		return wrong(bad.Line, "column %d: %w: enclose text that contains quotes in quotes, and double each inner quote", bad.Column, bad.Err)
+func (r *cellReader) wrapError(err error) error {
+	if parseErr, ok := errors.AsType[*csv.ParseError](err); ok && r.text.err == nil {
+		return errorAtLine(parseErr.Line, "column %d: %w: enclose text that contains quotes in quotes, and double each inner quote", parseErr.Column, parseErr.Err)
 	}
-	return r.text.fault(err)
+	return r.text.wrapError(err)
 }
 
-// unnamed is the error for a cell without a column.
-func unnamed(line, index int, cell string) error {
-	return wrong(line, "cell %d, %.40q, has no name in the header: quote text that contains separators, or name the column", index+1, cell)
+// unnamedCellError is the error for a cell without a column.
+func unnamedCellError(line, index int, cell string) error {
+	return errorAtLine(line, "cell %d, %.40q, has no name in the header: quote text that contains separators, or name the column", index+1, cell)
 }

@@ -30,14 +30,14 @@ func cutType(cell string) (name string, t cellType) {
 	return cell, untyped
 }
 
-var plainNumber = regexp.MustCompile(`^-?(0|[1-9]\d*)(\.\d+)?([eE][-+]?\d+)?$`)
+var jsonNumberPattern = regexp.MustCompile(`^-?(0|[1-9]\d*)(\.\d+)?([eE][-+]?\d+)?$`)
 
 // parse returns the value of a cell. A number keeps all of its digits.
 func (t cellType) parse(cell string) (any, error) {
 	text := strings.TrimSpace(cell)
 	switch t {
 	case asNumber:
-		if text = strings.TrimPrefix(text, "+"); !plainNumber.MatchString(text) {
+		if text = strings.TrimPrefix(text, "+"); !jsonNumberPattern.MatchString(text) {
 			return nil, fmt.Errorf("%.40q is not a number such as 1234.5: use a decimal point, and no thousands separators, units or leading zeros", cell)
 		}
 		return json.Number(text), nil
@@ -51,7 +51,7 @@ func (t cellType) parse(cell string) (any, error) {
 		if !json.Valid([]byte(text)) {
 			return nil, fmt.Errorf("%.40q is not JSON", cell)
 		}
-		if key, _, twice := duplicate([]byte(text)); twice {
+		if key, _, duplicate := findDuplicateKey([]byte(text)); duplicate {
 			return nil, errors.New("duplicate key " + key)
 		}
 		return json.RawMessage(text), nil
@@ -59,22 +59,22 @@ func (t cellType) parse(cell string) (any, error) {
 	return cell, nil
 }
 
-// doubts warns, once for each column, of a number or a boolean that reaches the handler as a string.
-func (tab *table) doubts(cells []string) (doubts []string) {
+// typeWarnings warns, once for each column, of a number or a boolean that reaches the handler as a string.
+func (tab *tableReader) typeWarnings(cells []string) (warnings []string) {
 	for i, cell := range cells[:min(len(cells), len(tab.columns))] {
 		c, cell := &tab.columns[i], strings.TrimSpace(cell)
-		if !c.doubt || cell == "" {
+		if !c.needsTypeCheck || cell == "" {
 			continue
 		}
-		c.doubt = false // the first cell speaks for the column
+		c.needsTypeCheck = false // the first cell speaks for the column
 		likely := asNumber
 		if strings.EqualFold(cell, "true") || strings.EqualFold(cell, "false") {
 			likely = asBool
-		} else if !plainNumber.MatchString(cell) {
+		} else if !jsonNumberPattern.MatchString(cell) {
 			continue
 		}
-		doubts = append(doubts, fmt.Sprintf("%s: %s is sent as the string %q: name the column %[1]s:%[4]s if the handler expects a %[4]s, or %[1]s:text",
+		warnings = append(warnings, fmt.Sprintf("%s: %s is sent as the string %q: name the column %[1]s:%[4]s if the handler expects a %[4]s, or %[1]s:text",
 			c.name, cell, cell, likely))
 	}
-	return doubts
+	return warnings
 }

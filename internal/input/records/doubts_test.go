@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestLegalSlipsGetOneWarning(t *testing.T) {
+func TestValidButSuspiciousInputGetsOneWarning(t *testing.T) {
 	for name, cases := range map[string]map[string]string{
 		"f.csv": {
 			"a,b\nx,1\nGenerated on Dec 29, 2026\n":     "footer",

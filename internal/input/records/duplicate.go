@@ -5,11 +5,11 @@ import (
 	"encoding/json"
 )
 
-// duplicate finds a key that an object within data has twice, and the end of its second occurrence.
+// findDuplicateKey finds a key that an object within data has twice, and the end of its second occurrence.
 // Package json would drop the first value silently. data must be valid JSON.
 //
 // It scans the bytes itself: json.Decoder.Token takes longer than all other reading of a record.
-func duplicate(data []byte) (key string, at int64, found bool) {
+func findDuplicateKey(data []byte) (key string, end int64, found bool) {
 	type member struct {
 		object int // where it begins
 		key    string
@@ -33,7 +33,7 @@ func duplicate(data []byte) (key string, at int64, found bool) {
 				continue
 			}
 			m := member{open[len(open)-1], unquote(data[start : i+1])}
-			if _, twice := seen[m]; twice {
+			if _, duplicate := seen[m]; duplicate {
 				return m.key, int64(i + 1), true
 			}
 			seen[m] = struct{}{}

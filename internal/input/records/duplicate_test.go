@@ -3,11 +3,11 @@ package records
 import "testing"
 
 func hasDuplicate(data []byte) bool {
-	_, _, found := duplicate(data)
+	_, _, found := findDuplicateKey(data)
 	return found
 }
 
-func TestDuplicate(t *testing.T) {
+func TestFindDuplicateKey(t *testing.T) {
 	for _, tt := range []struct {
 		json, key string
 		at        int64 // 0: no key is repeated
@@ -23,7 +23,7 @@ func TestDuplicate(t *testing.T) {
 		{`[1,{"x":{"a":1,"\u0061":2}}]`, "a", 23},
 		{`{"a\\":"}","a\\":2}`, `a\`, 16},
 	} {
-		if key, at, found := duplicate([]byte(tt.json)); key != tt.key || at != tt.at || found != (tt.at > 0) {
+		if key, at, found := findDuplicateKey([]byte(tt.json)); key != tt.key || at != tt.at || found != (tt.at > 0) {
 			t.Errorf("%s: key %q at %d, found %v; want %q at %d", tt.json, key, at, found, tt.key, tt.at)
 		}
 	}

@@ -11,57 +11,57 @@ import (
 	"github.com/taskraft/taskraft/internal/input/syntaxhint"
 )
 
-// errCut: the text ends where more must come.
-var errCut = errors.New("the text ends inside a task or a list of tasks")
+// errTruncated: the text ends where more must come.
+var errTruncated = errors.New("the text ends inside a task or a list of tasks")
 
-// curlyQuote matches JSON that has a typographic quote outside its strings.
-var curlyQuote = regexp.MustCompile(`^([^"]|"([^"\\]|\\.)*")*[“”„‘’]`)
+// curlyQuotePattern matches JSON that has a typographic quote outside its strings.
+var curlyQuotePattern = regexp.MustCompile(`^([^"]|"([^"\\]|\\.)*")*[“”„‘’]`)
 
-// jsonText reads the values of a stream, or the elements of one list.
-type jsonText struct {
-	text   *text
-	dec    *json.Decoder
-	opens  int // tokens up to the first element: 0 for a stream, 1 for a list, 3 for one under a key
-	opened bool
+// jsonReader reads the values of a stream, or the elements of one list.
+type jsonReader struct {
+	text          *textReader
+	dec           *json.Decoder
+	openingTokens int // tokens up to the first element: 0 for a stream, 1 for a list, 3 for one under a key
+	opened        bool
 }
 
-func newJSON(t *text, opens int) next {
-	j := &jsonText{text: t, dec: json.NewDecoder(t), opens: opens}
+func newJSONReader(t *textReader, openingTokens int) nextFunc {
+	j := &jsonReader{text: t, dec: json.NewDecoder(t), openingTokens: openingTokens}
 	return j.next
 }
 
-func (j *jsonText) next() (Record, error) {
-	j.text.begin()
-	if j.opens > 0 {
-		if err := j.open(); err != nil {
-			return Record{}, j.fault(err)
+func (j *jsonReader) next() (Record, error) {
+	j.text.beginRecord()
+	if j.openingTokens > 0 {
+		if err := j.skipOpening(); err != nil {
+			return Record{}, j.wrapError(err)
 		}
 		if !j.dec.More() {
-			if err := j.close(); err != nil {
-				return Record{}, j.fault(err)
+			if err := j.checkClosing(); err != nil {
+				return Record{}, j.wrapError(err)
 			}
 			return Record{}, io.EOF
 		}
 	}
 	var data json.RawMessage
 	err := j.dec.Decode(&data)
-	if errors.Is(err, io.EOF) && j.opens == 0 {
+	if errors.Is(err, io.EOF) && j.openingTokens == 0 {
 		return Record{}, io.EOF
 	}
 	if err != nil {
-		return Record{}, j.fault(err)
+		return Record{}, j.wrapError(err)
 	}
 	r := Record{Line: j.text.line - bytes.Count(data, []byte("\n")), Data: data}
-	if key, at, twice := duplicate(data); twice {
-		return r, wrong(r.Line+bytes.Count(data[:at], []byte("\n")), "%s: duplicate key", key)
+	if key, end, duplicate := findDuplicateKey(data); duplicate {
+		return r, errorAtLine(r.Line+bytes.Count(data[:end], []byte("\n")), "%s: duplicate key", key)
 	}
-	return j.text.whole(r)
+	return j.text.checkUTF16(r)
 }
 
-// open reads up to the first element.
-func (j *jsonText) open() error {
-	for ; j.opens > 0 && !j.opened; j.opened = true {
-		for range j.opens {
+// skipOpening reads up to the first element.
+func (j *jsonReader) skipOpening() error {
+	for ; j.openingTokens > 0 && !j.opened; j.opened = true {
+		for range j.openingTokens {
 			if _, err := j.dec.Token(); err != nil {
 				return err
 			}
@@ -70,12 +70,12 @@ func (j *jsonText) open() error {
 	return nil
 }
 
-// close reads from the last element to the end of the text.
-func (j *jsonText) close() error {
+// checkClosing reads from the last element to the end of the text.
+func (j *jsonReader) checkClosing() error {
 	if _, err := j.dec.Token(); err != nil {
 		return err
 	}
-	if j.opens > 1 {
+	if j.openingTokens > 1 {
 		switch end, err := j.dec.Token(); {
 		case err != nil:
 			return err
@@ -90,15 +90,15 @@ func (j *jsonText) close() error {
 	return nil
 }
 
-func (j *jsonText) fault(err error) error {
+func (j *jsonReader) wrapError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		err = errCut
+		err = errTruncated
 	}
 	if _, ok := errors.AsType[*json.SyntaxError](err); ok {
-		if rest, _ := io.ReadAll(j.dec.Buffered()); curlyQuote.Match(rest) {
+		if rest, _ := io.ReadAll(j.dec.Buffered()); curlyQuotePattern.Match(rest) {
 			err = errors.New(syntaxhint.CurlyQuotes)
 		}
 		err = fmt.Errorf("JSON: %w", err)
 	}
-	return j.text.fault(err)
+	return j.text.wrapError(err)
 }

@@ -38,7 +38,7 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Err }
 
-func wrong(line int, format string, args ...any) error {
+func errorAtLine(line int, format string, args ...any) error {
 	return &Error{Line: line, Err: fmt.Errorf(format, args...)}
 }
 
@@ -60,20 +60,20 @@ type Options struct {
 	Values []string
 }
 
-// next returns the next record; io.EOF: there is none.
-type next func() (Record, error)
+// nextFunc returns the next record; io.EOF: there is none.
+type nextFunc func() (Record, error)
 
 // Read reads JSON values one after the other, the elements of one JSON array, YAML documents and lists, or the
 // rows of a table below their header. It holds one record at a time, and ends after the first error, an *Error
 // or ErrEmpty.
 func Read(in io.Reader, o Options) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
-		text, err := decode(in)
+		text, err := newTextReader(in)
 		if err != nil {
 			yield(Record{}, err)
 			return
 		}
-		read, err := o.reader(text)
+		read, err := o.newRecordReader(text)
 		for n := 0; err == nil; n++ {
 			var r Record
 			if r, err = read(); err == nil && !yield(r, nil) {
@@ -89,25 +89,25 @@ func Read(in io.Reader, o Options) iter.Seq2[Record, error] {
 	}
 }
 
-// reader looks at the beginning of the text and chooses how to read it.
-func (o Options) reader(text *text) (next, error) {
-	head, err := text.in.Peek(headSize) // an error behind the head comes again when it is reached
-	whole := errors.Is(err, io.EOF)
-	if len(head) == 0 && err != nil && !whole {
-		return nil, text.fault(err)
+// newRecordReader looks at the beginning of the text and chooses how to read it.
+func (o Options) newRecordReader(text *textReader) (nextFunc, error) {
+	head, err := text.in.Peek(headBytes) // an error behind the head comes again when it is reached
+	complete := errors.Is(err, io.EOF)
+	if len(head) == 0 && err != nil && !complete {
+		return nil, text.wrapError(err)
 	}
-	switch o.form(head, whole) {
-	case formNone:
+	switch o.detectFormat(head, complete) {
+	case formatEmpty:
 		return nil, ErrEmpty
-	case formJSON:
-		return newJSON(text, o.opens(head)), nil
-	case formYAML:
-		return newYAML(text, o, head), nil
-	case formTOML:
-		return nil, wrong(0, "this looks like TOML or INI (key = value): write it as YAML (key: value), JSON or CSV")
-	case formTable:
-		return newTable(text, o, head)
+	case formatJSON:
+		return newJSONReader(text, o.countOpeningTokens(head)), nil
+	case formatYAML:
+		return newYAMLReader(text, o, head), nil
+	case formatTOML:
+		return nil, errorAtLine(0, "this looks like TOML or INI (key = value): write it as YAML (key: value), JSON or CSV")
+	case formatTable:
+		return newTableReader(text, o, head)
 	default:
-		return nil, wrong(0, "not JSON, YAML or a table with a header: remove any text around the tasks")
+		return nil, errorAtLine(0, "not JSON, YAML or a table with a header: remove any text around the tasks")
 	}
 }

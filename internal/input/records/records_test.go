@@ -16,13 +16,13 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-var options = Options{
+var testOptions = Options{
 	List: "tasks", Keys: strings.Fields("kind text payload labels a b c d"), Objects: []string{"payload", "argv"}, Exact: []string{"payload", "text"},
 	Texts: []string{"text", "labels"}, Values: []string{"payload"},
 }
 
-// read returns the records of a text, each behind its line.
-func read(text string, o Options) (got []string, err error) {
+// readAll returns the records of a text, each behind its line.
+func readAll(text string, o Options) (got []string, err error) {
 	for r, err := range Read(strings.NewReader(text), o) {
 		if err != nil {
 			return got, err
@@ -36,8 +36,8 @@ func read(text string, o Options) (got []string, err error) {
 	return got, nil
 }
 
-// lines returns where the records of a text begin.
-func lines(text string, o Options) (at []int) {
+// recordLines returns where the records of a text begin.
+func recordLines(text string, o Options) (at []int) {
 	for r, err := range Read(strings.NewReader(text), o) {
 		if err == nil {
 			at = append(at, r.Line)
@@ -46,7 +46,7 @@ func lines(text string, o Options) (at []int) {
 	return at
 }
 
-func wide(text string, little bool) string {
+func encodeUTF16(text string, little bool) string {
 	var b strings.Builder
 	for _, u := range utf16.Encode([]rune(text)) {
 		if little {
@@ -58,8 +58,8 @@ func wide(text string, little bool) string {
 	return b.String()
 }
 
-// forms are two tasks, the second on line 2 or where at says.
-var forms = []struct {
+// formatCases are two tasks, the second on line 2 or where at says.
+var formatCases = []struct {
 	name, text string
 	file       string
 	at         []int
@@ -98,28 +98,28 @@ var forms = []struct {
 	{name: "title of one cell in a file of a table", file: "x.csv", text: "Tasks: all\nkind,payload.to\na,Köln\nb\n", at: []int{3, 4}},
 }
 
-// TestForms: each form gives the same tasks, also as other programs save it.
-func TestForms(t *testing.T) {
+// TestAllFormatsYieldSameRecords: each form gives the same tasks, also as other programs save it.
+func TestAllFormatsYieldSameRecords(t *testing.T) {
 	saved := map[string]func(string) string{
 		"clean":                       func(s string) string { return s },
 		"byte order mark":             func(s string) string { return "\ufeff" + s },
 		"line ends of Windows":        func(s string) string { return strings.ReplaceAll(s, "\n", "\r\n") },
 		"line ends of old Macs":       func(s string) string { return strings.ReplaceAll(s, "\n", "\r") },
-		"UTF-16, little end first":    func(s string) string { return wide("\ufeff"+s, true) },
-		"UTF-16, big end first":       func(s string) string { return wide("\ufeff"+s, false) },
-		"UTF-16 without a mark":       func(s string) string { return wide(strings.ReplaceAll(s, "\n", "\r\n"), true) },
-		"UTF-16 without a mark, big":  func(s string) string { return wide(s, false) },
+		"UTF-16, little end first":    func(s string) string { return encodeUTF16("\ufeff"+s, true) },
+		"UTF-16, big end first":       func(s string) string { return encodeUTF16("\ufeff"+s, false) },
+		"UTF-16 without a mark":       func(s string) string { return encodeUTF16(strings.ReplaceAll(s, "\n", "\r\n"), true) },
+		"UTF-16 without a mark, big":  func(s string) string { return encodeUTF16(s, false) },
 		"mark and line ends, at once": func(s string) string { return "\ufeff" + strings.ReplaceAll(s, "\n", "\r\n") },
 		"more empty lines at its end": func(s string) string { return strings.TrimRight(s, "\n") + "\n\n\n" },
 	}
 	want := []string{`{"kind":"a","payload":{"to":"Köln"}}`, `{"kind":"b"}`}
-	for _, tt := range forms {
+	for _, tt := range formatCases {
 		for name, save := range saved {
 			t.Run(tt.name+"/"+name, func(t *testing.T) {
-				o := options
+				o := testOptions
 				o.Name = tt.file
 				text := save(tt.text)
-				got, err := read(text, o)
+				got, err := readAll(text, o)
 				if diff := cmp.Diff(want, got); diff != "" || err != nil {
 					t.Errorf("error %v, records (-want +got):\n%s", err, diff)
 				}
@@ -127,7 +127,7 @@ func TestForms(t *testing.T) {
 				if at == nil {
 					at = []int{1, 2}
 				}
-				if diff := cmp.Diff(at, lines(text, o)); diff != "" {
+				if diff := cmp.Diff(at, recordLines(text, o)); diff != "" {
 					t.Errorf("lines (-want +got):\n%s", diff)
 				}
 			})
@@ -135,8 +135,8 @@ func TestForms(t *testing.T) {
 	}
 }
 
-// TestValues: a value stays as it was written.
-func TestValues(t *testing.T) {
+// TestValuesArePreserved: a value stays as it was written.
+func TestValuesArePreserved(t *testing.T) {
 	tests := []struct{ name, text, want string }{
 		{"dates", "d: 2026-12-24\nt: 2026-12-24T10:00:00Z\nc: 12:30:45", `{"c":"12:30:45","d":"2026-12-24","t":"2026-12-24T10:00:00Z"}`},
 		{"leading zeros", "z: 01234\nn: 0\no: 0o17\nx: 0x1F", `{"n":0,"o":"0o17","x":"0x1F","z":"01234"}`},
@@ -164,7 +164,7 @@ func TestValues(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			got, err := read(tt.text, options)
+			got, err := readAll(tt.text, testOptions)
 			if diff := cmp.Diff([]string{tt.want}, got); diff != "" || err != nil {
 				t.Errorf("error %v, records (-want +got):\n%s", err, diff)
 			}
@@ -172,8 +172,8 @@ func TestValues(t *testing.T) {
 	}
 }
 
-// TestRefusals: what cannot be read for certain is refused with its line and the right form.
-func TestRefusals(t *testing.T) {
+// TestAmbiguousInputIsRejected: what cannot be read for certain is refused with its line and the right form.
+func TestAmbiguousInputIsRejected(t *testing.T) {
 	tests := []struct {
 		name, text string
 		file       string
@@ -231,28 +231,28 @@ func TestRefusals(t *testing.T) {
 		{"another separator", "kind,text\na,b\nc;d\n", "", 3, "1 of the header's 2 cells"},
 		{"payload and its parts", "payload,payload.to\nx,y\n", "", 2, "payload.to: given together with payload"},
 		{"a quote in a cell", "kind,text\na,say \"hi\"\n", "", 2, "double each inner quote"},
-		{"broken UTF-16", wide("\ufeff{\"kind\":\"", true) + "\x00\xd8" + wide("\"}", true), "", 1, "broken UTF-16"},
+		{"broken UTF-16", encodeUTF16("\ufeff{\"kind\":\"", true) + "\x00\xd8" + encodeUTF16("\"}", true), "", 1, "broken UTF-16"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			o := options
+			o := testOptions
 			o.Name = tt.file
-			_, err := read(tt.text, o)
-			bad, ok := errors.AsType[*Error](err)
-			if !ok || bad.Line != tt.line && tt.name != "aliases that grow" || !strings.Contains(err.Error(), tt.want) {
+			_, err := readAll(tt.text, o)
+			parseErr, ok := errors.AsType[*Error](err)
+			if !ok || parseErr.Line != tt.line && tt.name != "aliases that grow" || !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("error %v, want line %d and %q", err, tt.line, tt.want)
 			}
 		})
 	}
 	for _, text := range []string{"", " \n", "\ufeff", "# nothing\n", "---\n---\n"} {
-		if _, err := read(text, options); !errors.Is(err, ErrEmpty) {
+		if _, err := readAll(text, testOptions); !errors.Is(err, ErrEmpty) {
 			t.Errorf("%q: error %v, want %v", text, err, ErrEmpty)
 		}
 	}
 }
 
-// TestDoubtfulRecords: a record that may be a mistake is read with a warning.
-func TestDoubtfulRecords(t *testing.T) {
+// TestSuspiciousRecordsGetWarnings: a record that may be a mistake is read with a warning.
+func TestSuspiciousRecordsGetWarnings(t *testing.T) {
 	for text, want := range map[string]string{
 		"kind,a,b\nx,y\n":             "2 of the header's 3 cells",
 		"kind,a\n# first, the mail\n": "no comments",
@@ -260,7 +260,7 @@ func TestDoubtfulRecords(t *testing.T) {
 		"payload: {to: '“ann”'}\n":    "",
 		"a,kind,,\n#ff0000,paint\n":   "",
 	} {
-		for r, err := range Read(strings.NewReader(text), options) {
+		for r, err := range Read(strings.NewReader(text), testOptions) {
 			if got := strings.Join(r.Doubts, "\n"); err != nil || !strings.Contains(got, want) || want == "" && got != "" {
 				t.Errorf("%q: warnings %q, error %v, want %q", text, got, err, want)
 			}
@@ -269,19 +269,19 @@ func TestDoubtfulRecords(t *testing.T) {
 }
 
 func FuzzRead(f *testing.F) {
-	for _, tt := range forms {
+	for _, tt := range formatCases {
 		f.Add(tt.text, tt.file)
-		f.Add(wide("\ufeff"+tt.text, true), tt.file)
+		f.Add(encodeUTF16("\ufeff"+tt.text, true), tt.file)
 	}
-	f.Fuzz(wellFormed)
+	f.Fuzz(checkWellFormed)
 }
 
-// TestDamagedForms changes each form in a few places. The seed is fixed.
-func TestDamagedForms(t *testing.T) {
+// TestCorruptedInput changes each form in a few places. The seed is fixed.
+func TestCorruptedInput(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	const pieces = "{}[]\"':,;\t\r\n-#&*!|>%@`~=. \\a0\x00\xff"
 	for range 50 {
-		for _, tt := range forms {
+		for _, tt := range formatCases {
 			text := []byte(tt.text)
 			for range 1 + random.IntN(3) {
 				at, piece := random.IntN(len(text)), pieces[random.IntN(len(pieces))]
@@ -291,14 +291,14 @@ func TestDamagedForms(t *testing.T) {
 					text = slices.Insert(text, at, piece)
 				}
 			}
-			wellFormed(t, string(text), tt.file)
+			checkWellFormed(t, string(text), tt.file)
 		}
 	}
 }
 
-// wellFormed wants JSON without doubled keys in each record, on lines that go up.
-func wellFormed(t *testing.T, text, file string) {
-	o, last := options, 0
+// checkWellFormed wants JSON without doubled keys in each record, on lines that go up.
+func checkWellFormed(t *testing.T, text, file string) {
+	o, last := testOptions, 0
 	o.Name = file
 	for r, err := range Read(strings.NewReader(text), o) {
 		if err != nil {
@@ -311,28 +311,28 @@ func wellFormed(t *testing.T, text, file string) {
 	}
 }
 
-// repeated is a text so many times, which is never in memory as a whole.
-type repeated struct {
-	text string
-	n    int
-	at   int
+// repeatReader is a text so many times, which is never in memory as a whole.
+type repeatReader struct {
+	text   string
+	n      int
+	offset int
 }
 
-func (r *repeated) Read(p []byte) (int, error) {
+func (r *repeatReader) Read(p []byte) (int, error) {
 	if r.n == 0 {
 		return 0, io.EOF
 	}
-	n := copy(p, r.text[r.at:])
-	if r.at += n; r.at == len(r.text) {
-		r.at = 0
+	n := copy(p, r.text[r.offset:])
+	if r.offset += n; r.offset == len(r.text) {
+		r.offset = 0
 		r.n--
 	}
 	return n, nil
 }
 
-// large are texts of 1 MiB times n, in every form.
-func large(n int) map[string]io.Reader {
-	times := func(text string) io.Reader { return &repeated{text: text, n: n << 20 / len(text)} }
+// largeInputs are texts of 1 MiB times n, in every form.
+func largeInputs(n int) map[string]io.Reader {
+	times := func(text string) io.Reader { return &repeatReader{text: text, n: n << 20 / len(text)} }
 	return map[string]io.Reader{
 		"json": times(`{"kind":"send","payload":{"to":"ann@example.org"}}` + "\n"),
 		"yaml": times("kind: send\npayload: {to: ann@example.org}\n---\n"),
@@ -349,7 +349,7 @@ func BenchmarkRead(b *testing.B) {
 				peak := uint64(0)
 				for b.Loop() {
 					n := 0
-					for _, err := range Read(large(size)[form], options) {
+					for _, err := range Read(largeInputs(size)[form], testOptions) {
 						if err != nil {
 							b.Fatal(err)
 						}
@@ -370,9 +370,9 @@ func BenchmarkRead(b *testing.B) {
 func TestTooLong(t *testing.T) {
 	for name, text := range map[string]string{"json": `{"kind":"`, "yaml": "kind: \"", "csv": "kind,text\na,\""} {
 		t.Run(name, func(t *testing.T) {
-			rest := &repeated{text: strings.Repeat("a", 1<<10), n: 64 << 10}
+			rest := &repeatReader{text: strings.Repeat("a", 1<<10), n: 64 << 10}
 			var failed error
-			for _, err := range Read(io.MultiReader(strings.NewReader(text), rest), options) {
+			for _, err := range Read(io.MultiReader(strings.NewReader(text), rest), testOptions) {
 				failed = err
 			}
 			if !errors.Is(failed, errTooLong) {

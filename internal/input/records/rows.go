@@ -25,20 +25,20 @@ type Row struct {
 // Lines reads a text line by line, without the line endings. It ends after the first error, an *Error.
 func Lines(in io.Reader) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		t, err := decode(in)
+		t, err := newTextReader(in)
 		if err != nil {
 			yield("", err)
 			return
 		}
 		lines := bufio.NewScanner(t)
 		lines.Buffer(nil, MaxRecordBytes+1)
-		for ; lines.Scan() && t.err == nil; t.begin() {
-			if _, err := t.whole(Record{Line: t.line, Data: lines.Bytes()}); !yield(lines.Text(), err) || err != nil {
+		for ; lines.Scan() && t.err == nil; t.beginRecord() {
+			if _, err := t.checkUTF16(Record{Line: t.line, Data: lines.Bytes()}); !yield(lines.Text(), err) || err != nil {
 				return
 			}
 		}
 		if err := lines.Err(); err != nil {
-			yield("", t.fault(err))
+			yield("", t.wrapError(err))
 		}
 	}
 }
@@ -47,7 +47,7 @@ func Lines(in io.Reader) iter.Seq2[string, error] {
 // they tell the header from a title. An empty input has no rows. Rows ends after the first error, an *Error.
 func Rows(in io.Reader, name string, wanted []string) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
-		read, err := rowReader(in, name, wanted)
+		read, err := newRowReader(in, name, wanted)
 		for err == nil {
 			var row Row
 			if row, err = read(); err == nil && !yield(row, nil) {
@@ -61,58 +61,58 @@ func Rows(in io.Reader, name string, wanted []string) iter.Seq2[Row, error] {
 }
 
 // SameName reports whether two names of a column differ at most in case, spaces and hyphens.
-func SameName(a, b string) bool { return a == b || spelled(a) == spelled(b) }
+func SameName(a, b string) bool { return a == b || normalizeKey(a) == normalizeKey(b) }
 
-func rowReader(in io.Reader, name string, wanted []string) (func() (Row, error), error) {
-	t, err := decode(in)
+func newRowReader(in io.Reader, name string, wanted []string) (func() (Row, error), error) {
+	t, err := newTextReader(in)
 	if err != nil {
 		return nil, err
 	}
-	head, err := t.in.Peek(headSize) // an error behind the head comes again when it is reached
+	head, err := t.in.Peek(headBytes) // an error behind the head comes again when it is reached
 	if len(head) == 0 && !errors.Is(err, io.EOF) {
-		return nil, t.fault(err)
+		return nil, t.wrapError(err)
 	}
 	o := Options{Name: name}
 	for _, key := range wanted {
-		o.Keys = append(o.Keys, spelled(key))
+		o.Keys = append(o.Keys, normalizeKey(key))
 	}
-	ending := strings.ToLower(filepath.Ext(name))
-	switch lines := significant(head); {
+	ext := strings.ToLower(filepath.Ext(name))
+	switch lines := significantLines(head); {
 	case len(lines) == 0 && errors.Is(err, io.EOF):
 		return nil, io.EOF
-	case slices.Contains(yamlEndings, ending):
-		return objectRows(newYAML(t, o, head)), nil
-	case slices.Contains(jsonEndings, ending), !slices.Contains(tableEndings, ending) && len(lines) > 0 && bytes.ContainsAny(lines[0][:1], "{["):
-		return objectRows(newJSON(t, o.opens(head))), nil
+	case slices.Contains(yamlExtensions, ext):
+		return objectRows(newYAMLReader(t, o, head)), nil
+	case slices.Contains(jsonExtensions, ext), !slices.Contains(tableExtensions, ext) && len(lines) > 0 && bytes.ContainsAny(lines[0][:1], "{["):
+		return objectRows(newJSONReader(t, o.countOpeningTokens(head))), nil
 	}
 	h, err := o.findHeader(head)
 	if h.line > 0 && err != nil {
 		return nil, err
 	}
 	if len(h.cells) == 1 && strings.HasPrefix(h.cells[0], "\t") { // a column without a name, not a space before one
-		h = o.headerWith('\t', head)
+		h = o.findHeaderWith('\t', head)
 	}
-	var doubts []string
+	var warnings []string
 	if h.line == 0 {
 		h = guessHeader(head)
-		doubts = []string{fmt.Sprintf("the row %.60q is taken as the header, and is not an input", strings.Join(h.cells, string(h.comma)))}
+		warnings = []string{fmt.Sprintf("the row %.60q is taken as the header, and is not an input", strings.Join(h.cells, string(h.separator)))}
 	}
-	return tableRows(newCellReader(t, h), doubts)
+	return tableRows(newCellReader(t, h), warnings)
 }
 
-var rowNumber = regexp.MustCompile(`^\d+$`)
+var rowNumberPattern = regexp.MustCompile(`^\d+$`)
 
 // guessHeader finds a header of unknown names: of the first two rows that are not empty, the first one with
 // the most cells.
 func guessHeader(head []byte) header {
 	choices := separators
-	comma, isAnnounced := announced(head)
-	if isAnnounced {
-		choices = comma
+	separator, declared := declaredSeparator(head)
+	if declared {
+		choices = separator
 	}
-	best, most := header{comma: ','}, 0
-	for _, comma := range choices {
-		rows := headRows(head, comma)
+	best, maxCells := header{separator: ','}, 0
+	for _, separator := range choices {
+		rows := newHeadCSVReader(head, separator)
 		var first header
 		for seen := 0; seen < 2; {
 			cells, err := rows.Read()
@@ -120,36 +120,36 @@ func guessHeader(head []byte) header {
 				break
 			}
 			line, _ := rows.FieldPos(0)
-			n := len(slices.DeleteFunc(slices.Clone(cells), func(cell string) bool { return !filled(cell) }))
-			if n == 0 || strings.HasPrefix(cells[0], "#") || isAnnounced && line == 1 {
+			n := len(slices.DeleteFunc(slices.Clone(cells), func(cell string) bool { return !isNonBlank(cell) }))
+			if n == 0 || strings.HasPrefix(cells[0], "#") || declared && line == 1 {
 				continue
 			}
-			h := header{line: line, comma: comma, cells: cells}
+			h := header{line: line, separator: separator, cells: cells}
 			if seen++; seen == 1 {
 				first = h
-			} else if len(cells) == len(first.cells) && !filled(first.cells[0]) && rowNumber.MatchString(cells[0]) {
+			} else if len(cells) == len(first.cells) && !isNonBlank(first.cells[0]) && rowNumberPattern.MatchString(cells[0]) {
 				h = first // of a table with an index
 			}
-			if n > most && (seen == 1 || most == 1) {
-				best, most = h, n
+			if n > maxCells && (seen == 1 || maxCells == 1) {
+				best, maxCells = h, n
 			}
 		}
 	}
 	return best
 }
 
-// headRows reads the beginning of a text as a table, however it uses quotes.
-func headRows(head []byte, comma rune) *csv.Reader {
-	rows := csv.NewReader(&text{in: bufio.NewReaderSize(bytes.NewReader(head), headSize), ended: true, left: headSize})
-	rows.Comma, rows.FieldsPerRecord, rows.LazyQuotes = comma, -1, true
+// newHeadCSVReader reads the beginning of a text as a table, however it uses quotes.
+func newHeadCSVReader(head []byte, separator rune) *csv.Reader {
+	rows := csv.NewReader(&textReader{in: bufio.NewReaderSize(bytes.NewReader(head), headBytes), atLineStart: true, recordBudget: headBytes})
+	rows.Comma, rows.FieldsPerRecord, rows.LazyQuotes = separator, -1, true
 	return rows
 }
 
-var decimalComma = regexp.MustCompile(`^-?\d[\d.]*,\d+([eE][-+]?\d+)?$`)
+var decimalCommaPattern = regexp.MustCompile(`^-?\d[\d.]*,\d+([eE][-+]?\d+)?$`)
 
 // tableRows returns the cells of named columns, without the spaces around them. It skips columns without a name,
 // such as the index that pandas and R write. Text after the last named column is rather a separator without quotes.
-func tableRows(r *cellReader, doubts []string) (func() (Row, error), error) {
+func tableRows(r *cellReader, warnings []string) (func() (Row, error), error) {
 	var names []string
 	last := 0 // the index of the last named column
 	for i, name := range r.header.cells {
@@ -158,7 +158,7 @@ func tableRows(r *cellReader, doubts []string) (func() (Row, error), error) {
 		}
 		last = i
 		if slices.Contains(names, name) {
-			return nil, wrong(r.header.line, "two columns are named %s", name)
+			return nil, errorAtLine(r.header.line, "two columns are named %s", name)
 		}
 		names = append(names, name)
 	}
@@ -168,40 +168,40 @@ func tableRows(r *cellReader, doubts []string) (func() (Row, error), error) {
 		if err != nil {
 			return Row{}, err
 		}
-		row := Row{Line: line, Names: names, Doubts: append(doubts, r.strayDoubts(cells)...)}
-		doubts = nil
+		row := Row{Line: line, Names: names, Doubts: append(warnings, r.nonDataWarnings(cells)...)}
+		warnings = nil
 		for i, cell := range cells {
 			cell = strings.TrimSpace(cell)
-			if i >= len(r.header.cells) || !filled(r.header.cells[i]) {
+			if i >= len(r.header.cells) || !isNonBlank(r.header.cells[i]) {
 				if cell != "" && i > last {
-					return row, unnamed(line, i, cell)
+					return row, unnamedCellError(line, i, cell)
 				}
 				continue
 			}
-			if _, err := r.text.whole(Record{Line: line, Data: []byte(cell)}); err != nil {
+			if _, err := r.text.checkUTF16(Record{Line: line, Data: []byte(cell)}); err != nil {
 				return row, err
 			}
-			if !warned && decimalComma.MatchString(cell) {
+			if !warned && decimalCommaPattern.MatchString(cell) {
 				warned, row.Doubts = true, append(row.Doubts, fmt.Sprintf("%s is passed as written, with its comma: most programs expect numbers such as 1234.5", cell))
 			}
 			row.Values = append(row.Values, cell)
 		}
 		if len(row.Values) < len(names) {
-			return row, wrong(line, "the row has %d of the header's %d cells: add the missing separators, or remove the row", len(row.Values), len(names))
+			return row, errorAtLine(line, "the row has %d of the header's %d cells: add the missing separators, or remove the row", len(row.Values), len(names))
 		}
 		return row, nil
 	}, nil
 }
 
 // objectRows returns the members of each object in their order. Any other value is one value without a name.
-func objectRows(read next) func() (Row, error) {
+func objectRows(read nextFunc) func() (Row, error) {
 	return func() (Row, error) {
 		r, err := read()
 		if err != nil {
 			return Row{}, err
 		}
 		if r.Data[0] != '{' {
-			return Row{Line: r.Line, Names: []string{""}, Values: []string{textOf(r.Data)}, Doubts: r.Doubts}, nil
+			return Row{Line: r.Line, Names: []string{""}, Values: []string{jsonToText(r.Data)}, Doubts: r.Doubts}, nil
 		}
 		row := Row{Line: r.Line, Doubts: r.Doubts}
 		members := json.NewDecoder(bytes.NewReader(r.Data))
@@ -210,18 +210,18 @@ func objectRows(read next) func() (Row, error) {
 			var value json.RawMessage
 			if name, err = members.Token(); err == nil {
 				err = members.Decode(&value)
-				row.Names, row.Values = append(row.Names, fmt.Sprint(name)), append(row.Values, textOf(value))
+				row.Names, row.Values = append(row.Names, fmt.Sprint(name)), append(row.Values, jsonToText(value))
 			}
 		}
 		if err != nil {
-			return row, wrong(r.Line, "%w", err)
+			return row, errorAtLine(r.Line, "%w", err)
 		}
 		return row, nil
 	}
 }
 
-// textOf returns a string without its quotes, null as "", and any other value as compact JSON.
-func textOf(value json.RawMessage) string {
+// jsonToText returns a string without its quotes, null as "", and any other value as compact JSON.
+func jsonToText(value json.RawMessage) string {
 	var text string
 	if json.Unmarshal(value, &text) == nil {
 		return text

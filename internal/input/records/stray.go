@@ -8,17 +8,17 @@ import (
 )
 
 var (
-	// footer is the row count that database clients print below a result.
-	footer = regexp.MustCompile(`(?i)^(\(\d+ (rows?|row\(s\)|zeilen?|lignes?|filas?)( \pL+)?\)|\d+ (rows?|records?|row\(s\)|record\(s\)) (selected|affected|returned|fetched|in set)\b.*)$`)
-	// rule is the line that they print below the header.
-	rule    = regexp.MustCompile(`^\s*[-=+:]{3,}\s*$`)
-	comment = regexp.MustCompile(`^\s*(#|//|--)\s`)
+	// rowCountFooterPattern is the row count that database clients print below a result.
+	rowCountFooterPattern = regexp.MustCompile(`(?i)^(\(\d+ (rows?|row\(s\)|zeilen?|lignes?|filas?)( \pL+)?\)|\d+ (rows?|records?|row\(s\)|record\(s\)) (selected|affected|returned|fetched|in set)\b.*)$`)
+	// horizontalRulePattern is the line that they print below the header.
+	horizontalRulePattern = regexp.MustCompile(`^\s*[-=+:]{3,}\s*$`)
+	commentPattern        = regexp.MustCompile(`^\s*(#|//|--)\s`)
 )
 
 // width is the number of cells up to the last named column.
 func (h header) width() int {
 	n := len(h.cells)
-	for n > 0 && !filled(h.cells[n-1]) {
+	for n > 0 && !isNonBlank(h.cells[n-1]) {
 		n--
 	}
 	return n
@@ -27,32 +27,32 @@ func (h header) width() int {
 // checkRow rejects a line that is no row of the table, and would otherwise become a task.
 func (h header) checkRow(line int, cells []string) error {
 	first := strings.TrimSpace(cells[0])
-	alone, short := !slices.ContainsFunc(cells[1:], filled), len(cells) < h.width()
+	onlyFirstCell, short := !slices.ContainsFunc(cells[1:], isNonBlank), len(cells) < h.width()
 	switch {
-	case alone && strings.HasPrefix(first, string(fence)):
-		return wrong(line, "a Markdown code fence: remove it")
-	case alone && footer.MatchString(first):
-		return wrong(line, "%.40q looks like the footer of an export: remove it", first)
-	case !slices.ContainsFunc(cells, func(cell string) bool { return filled(cell) && !rule.MatchString(cell) }):
-		return wrong(line, "a horizontal rule: remove it")
-	case short && (strings.HasPrefix(first, "#") || comment.MatchString(first)):
-		return wrong(line, "%.40q looks like a comment: remove it, or add the missing separators if it is data", first)
+	case onlyFirstCell && strings.HasPrefix(first, string(markdownFence)):
+		return errorAtLine(line, "a Markdown code fence: remove it")
+	case onlyFirstCell && rowCountFooterPattern.MatchString(first):
+		return errorAtLine(line, "%.40q looks like the footer of an export: remove it", first)
+	case !slices.ContainsFunc(cells, func(cell string) bool { return isNonBlank(cell) && !horizontalRulePattern.MatchString(cell) }):
+		return errorAtLine(line, "a horizontal rule: remove it")
+	case short && (strings.HasPrefix(first, "#") || commentPattern.MatchString(first)):
+		return errorAtLine(line, "%.40q looks like a comment: remove it, or add the missing separators if it is data", first)
 	case short && len(cells) == 1 && strings.ContainsAny(first, " "+separators):
-		return wrong(line, "the row has 1 of the header's %d cells: add the missing separators (%q), or remove the row", h.width(), h.comma)
+		return errorAtLine(line, "the row has 1 of the header's %d cells: add the missing separators (%q), or remove the row", h.width(), h.separator)
 	}
 	return nil
 }
 
-// commentDoubts warns of a complete row that may be a comment.
-func commentDoubts(cells []string) []string {
-	if !comment.MatchString(cells[0]) {
+// commentWarnings warns of a complete row that may be a comment.
+func commentWarnings(cells []string) []string {
+	if !commentPattern.MatchString(cells[0]) {
 		return nil
 	}
 	return []string{fmt.Sprintf("%.40q is read as data: a table has no comments below its header", cells[0])}
 }
 
-// shortDoubts warns of a row with too few cells. People omit empty cells at the end, but a file can also be cut off.
-func (h header) shortDoubts(cells []string) []string {
+// shortRowWarnings warns of a row with too few cells. People omit empty cells at the end, but a file can also be cut off.
+func (h header) shortRowWarnings(cells []string) []string {
 	if len(cells) >= h.width() {
 		return nil
 	}

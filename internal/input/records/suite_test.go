@@ -12,8 +12,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// publicTexts returns the texts of a public test suite that lies beside the repository.
-func publicTexts(t *testing.T, kind string) map[string]string {
+// loadPublicSuite returns the texts of a public test suite that lies beside the repository.
+func loadPublicSuite(t *testing.T, kind string) map[string]string {
 	t.Helper()
 	dir := filepath.Join("..", "..", "..", "..", "shared", "cases", "public", kind)
 	files, err := os.ReadDir(dir)
@@ -33,10 +33,10 @@ func publicTexts(t *testing.T, kind string) map[string]string {
 
 // TestPublicJSON: each text arrives in a record byte for byte. Only one with a key twice is refused.
 func TestPublicJSON(t *testing.T) {
-	for name, text := range publicTexts(t, "json") {
+	for name, text := range loadPublicSuite(t, "json") {
 		var records []Record
 		var failed error
-		for r, err := range Read(strings.NewReader(`{"payload":`+text+`}`), options) {
+		for r, err := range Read(strings.NewReader(`{"payload":`+text+`}`), testOptions) {
 			if err != nil {
 				failed = err
 				break
@@ -63,12 +63,12 @@ func TestPublicJSON(t *testing.T) {
 // TestPublicYAML: each text has the value that the library gives it. All of them lack dates and other words with two
 // readings.
 func TestPublicYAML(t *testing.T) {
-	for name, text := range publicTexts(t, "yaml") {
-		o := options
+	for name, text := range loadPublicSuite(t, "yaml") {
+		o := testOptions
 		o.Name = name
 		var want any
 		if yaml.Unmarshal([]byte(text), &want) != nil { // the library does not know a few forms: they are refused
-			if _, err := read(text, o); err == nil {
+			if _, err := readAll(text, o); err == nil {
 				t.Errorf("%s: read, although the library refuses it", name)
 			}
 			continue
@@ -89,14 +89,14 @@ func TestPublicYAML(t *testing.T) {
 			}
 			got = append(got, v)
 		}
-		if diff := cmp.Diff(plain(t, list), any(got)); diff != "" {
+		if diff := cmp.Diff(viaJSON(t, list), any(got)); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
 	}
 }
 
-// plain is a value with the types that package json uses.
-func plain(t *testing.T, v any) (out any) {
+// viaJSON is a value with the types that package json uses.
+func viaJSON(t *testing.T, v any) (out any) {
 	t.Helper()
 	data, err := json.Marshal(v)
 	if err == nil {

@@ -7,51 +7,51 @@ import (
 	"strings"
 )
 
-// table reads rows below a header whose cells are keys. A cell is text unless its column names a type, and an
+// tableReader reads rows below a header whose cells are keys. A cell is text unless its column names a type, and an
 // empty one is none.
-type table struct {
+type tableReader struct {
 	*cellReader
 	columns []column
 }
 
 // column is where the cells of a column go.
 type column struct {
-	name   string
-	path   []string // payload.to is the key to of the object payload
-	object bool     // its cells may be JSON objects and lists
-	exact  bool     // blanks around its cells belong to them
-	typed  cellType
-	doubt  bool // a number in it may not be meant as text, and that has not been said yet
+	name            string
+	path            []string // payload.to is the key to of the object payload
+	allowsJSON      bool     // its cells may be JSON objects and lists
+	keepsWhitespace bool     // blanks around its cells belong to them
+	cellType        cellType
+	needsTypeCheck  bool // a number in it may not be meant as text, and that has not been said yet
 }
 
-func newTable(t *text, o Options, head []byte) (next, error) {
+func newTableReader(t *textReader, o Options, head []byte) (nextFunc, error) {
 	h, err := o.findHeader(head)
 	if err != nil {
 		return nil, err
 	}
-	tab := &table{cellReader: newCellReader(t, h)}
+	tab := &tableReader{cellReader: newCellReader(t, h)}
 	for _, name := range h.cells {
 		name, typed := cutType(strings.TrimSpace(name))
-		path, certain := o.key(name)
-		if !certain {
-			return nil, wrong(h.line, "column %q: want %s. followed by the name in its exact case", name, path[0])
+		path, unambiguous := o.columnPath(name)
+		if !unambiguous {
+			return nil, errorAtLine(h.line, "column %q: want %s. followed by the name in its exact case", name, path[0])
 		}
 		if name != "" && slices.ContainsFunc(tab.columns, func(c column) bool { return slices.Equal(c.path, path) }) {
-			return nil, wrong(h.line, "two columns are named %s", name)
+			return nil, errorAtLine(h.line, "two columns are named %s", name)
 		}
 		if slices.Contains(path, "") && name != "" {
-			return nil, wrong(h.line, "column %q: want a key, or KEY.NAME for one in an object", name)
+			return nil, errorAtLine(h.line, "column %q: want a key, or KEY.NAME for one in an object", name)
 		}
 		tab.columns = append(tab.columns, column{
-			name: name, path: path, object: slices.Contains(o.Objects, strings.Join(path, ".")), exact: o.exact(path),
-			typed: typed, doubt: typed == untyped && slices.ContainsFunc(path[:len(path)-1], func(key string) bool { return slices.Contains(o.Values, key) }),
+			name: name, path: path, allowsJSON: slices.Contains(o.Objects, strings.Join(path, ".")), keepsWhitespace: o.keepsWhitespace(path),
+			cellType: typed, needsTypeCheck: typed == untyped && slices.ContainsFunc(path[:len(path)-1], func(key string) bool { return slices.Contains(o.Values, key) }),
 		})
 	}
 	return tab.next, nil
 }
 
-// exact reports whether blanks belong to the text at a path, or to that around it.
-func (o Options) exact(path []string) bool {
+// keepsWhitespace reports whether blanks belong to the text at a path, or to that around it.
+func (o Options) keepsWhitespace(path []string) bool {
 	for n := range path {
 		if slices.Contains(o.Exact, strings.Join(path[:n+1], ".")) {
 			return true
@@ -60,36 +60,36 @@ func (o Options) exact(path []string) bool {
 	return false
 }
 
-func (tab *table) next() (Record, error) {
+func (tab *tableReader) next() (Record, error) {
 	line, cells, err := tab.read()
 	if err != nil {
 		return Record{}, err
 	}
-	object, err := tab.object(line, cells)
+	object, err := tab.rowToObject(line, cells)
 	if err != nil {
 		return Record{}, err
 	}
 	data, err := json.Marshal(object)
 	if err != nil {
-		return Record{}, wrong(line, "%w", err)
+		return Record{}, errorAtLine(line, "%w", err)
 	}
-	return tab.text.whole(Record{Line: line, Data: data, Doubts: slices.Concat(tab.strayDoubts(cells), tab.header.shortDoubts(cells), tab.doubts(cells))})
+	return tab.text.checkUTF16(Record{Line: line, Data: data, Doubts: slices.Concat(tab.nonDataWarnings(cells), tab.header.shortRowWarnings(cells), tab.typeWarnings(cells))})
 }
 
-func filled(cell string) bool { return strings.TrimSpace(cell) != "" }
+func isNonBlank(cell string) bool { return strings.TrimSpace(cell) != "" }
 
-// object puts the cells of a row under the keys of the header.
-func (tab *table) object(line int, cells []string) (map[string]any, error) {
+// rowToObject puts the cells of a row under the keys of the header.
+func (tab *tableReader) rowToObject(line int, cells []string) (map[string]any, error) {
 	object := make(map[string]any)
 	for i, cell := range cells {
-		if !filled(cell) {
+		if !isNonBlank(cell) {
 			continue
 		}
 		if i >= len(tab.columns) || tab.columns[i].name == "" {
-			return nil, unnamed(line, i, cell)
+			return nil, unnamedCellError(line, i, cell)
 		}
 		if strings.ContainsRune(cell, 0) {
-			return nil, wrong(line, "%s: a zero byte", tab.columns[i].name)
+			return nil, errorAtLine(line, "%s: a zero byte", tab.columns[i].name)
 		}
 		if err := tab.columns[i].put(object, cell); err != nil {
 			return nil, &Error{Line: line, Err: err}
@@ -100,7 +100,7 @@ func (tab *table) object(line int, cells []string) (map[string]any, error) {
 
 // put stores a cell in the object for its row.
 func (c column) put(object map[string]any, cell string) error {
-	if !c.exact {
+	if !c.keepsWhitespace {
 		cell = strings.TrimSpace(cell)
 	}
 	last := len(c.path) - 1
@@ -117,8 +117,8 @@ func (c column) put(object map[string]any, cell string) error {
 	if object[c.path[last]] != nil {
 		return errors.New(c.name + ": given together with its parts, want one of them")
 	}
-	if c.typed != untyped {
-		value, err := c.typed.parse(cell)
+	if c.cellType != untyped {
+		value, err := c.cellType.parse(cell)
 		if err != nil {
 			return errors.New(c.name + ": " + err.Error())
 		}
@@ -126,8 +126,8 @@ func (c column) put(object map[string]any, cell string) error {
 		return nil
 	}
 	object[c.path[last]] = cell
-	if text := strings.TrimSpace(cell); c.object && (text[0] == '{' || text[0] == '[') && json.Valid([]byte(text)) {
-		if key, _, twice := duplicate([]byte(text)); twice {
+	if text := strings.TrimSpace(cell); c.allowsJSON && (text[0] == '{' || text[0] == '[') && json.Valid([]byte(text)) {
+		if key, _, duplicate := findDuplicateKey([]byte(text)); duplicate {
 			return errors.New(c.name + ": duplicate key " + key)
 		}
 		object[c.path[last]] = json.RawMessage(text)

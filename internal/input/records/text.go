@@ -11,8 +11,8 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// headSize is how much of a text is looked at to find out its form.
-const headSize = 64 << 10
+// headBytes is how much of a text is looked at to find out its form.
+const headBytes = 64 << 10
 
 var (
 	errEncoding = errors.New("not UTF-8, perhaps Latin-1 or Windows-1252: save the file as UTF-8, " +
@@ -20,44 +20,44 @@ var (
 	errTooLong = errors.New("a record or YAML document is larger than 24 MiB: split it, for example into JSON lines")
 )
 
-// text hands out a file as UTF-8 without byte order marks, with \n at the end of each line, and never more than
+// textReader hands out a file as UTF-8 without byte order marks, with \n at the end of each line, and never more than
 // one line per Read. Its reader has then seen nothing behind the line that it is in, and line is right for it.
-type text struct {
-	in    *bufio.Reader
-	line  int  // of what was handed out last
-	ended bool // that was a whole line
-	first int  // the line behind the last record
-	left  int  // what may be handed out before the next record must begin
-	empty bool // the text ends without a record or an empty list
-	utf16 bool
-	err   error // why no more can be read, unless that is the end
+type textReader struct {
+	in           *bufio.Reader
+	line         int  // of what was handed out last
+	atLineStart  bool // that was a whole line
+	recordLine   int  // the line behind the last record
+	recordBudget int  // what may be handed out before the next record must begin
+	empty        bool // the text ends without a record or an empty list
+	utf16        bool
+	err          error // why no more can be read, unless that is the end
 }
 
 // NewTextReader returns a text of at most MaxRecordBytes bytes as UTF-8 without a byte order mark, with \n at the end of each line.
 // An error of its reader is an *Error.
-func NewTextReader(in io.Reader) (io.Reader, error) { return decode(in) }
+func NewTextReader(in io.Reader) (io.Reader, error) { return newTextReader(in) }
 
-// decode finds out how a file is encoded: by its mark, or because of zero bytes, which no other text has.
-func decode(in io.Reader) (*text, error) {
+// newTextReader finds out how a file is encoded: by its mark, or because of zero bytes, which no other text has.
+func newTextReader(in io.Reader) (*textReader, error) {
 	raw := bufio.NewReader(in)
 	head, err := raw.Peek(4)
 	if err != nil && !errors.Is(err, io.EOF) {
-		return nil, wrong(0, "%w", err)
+		return nil, errorAtLine(0, "%w", err)
 	}
-	if kind := packed(head); kind != "" {
-		return nil, wrong(0, "this is %s: save or unpack it as text, for example as CSV", kind)
+	if kind := binaryFileKind(head); kind != "" {
+		return nil, errorAtLine(0, "this is %s: save or unpack it as text, for example as CSV", kind)
 	}
-	t := &text{ended: true, empty: true, left: MaxRecordBytes}
+	t := &textReader{atLineStart: true, empty: true, recordBudget: MaxRecordBytes}
 	var decoder transform.Transformer = encoding.UTF8Validator
-	if order, wide := byteOrder(head); wide {
+	if order, isUTF16 := byteOrder(head); isUTF16 {
 		t.utf16, decoder = true, unicode.UTF16(order, unicode.IgnoreBOM).NewDecoder()
 	}
-	t.in = bufio.NewReaderSize(transform.NewReader(raw, decoder), headSize)
+	t.in = bufio.NewReaderSize(transform.NewReader(raw, decoder), headBytes)
 	return t, nil
 }
 
-// packed names what a file is that people take for a text.
-func packed(head []byte) string {
+// binaryFileKind names what a file is that people take for a text.
+func binaryFileKind(head []byte) string {
 	for magic, kind := range map[string]string{
 		"PK\x03\x04": "a workbook or another zip file", "\xd0\xcf\x11\xe0": "a workbook in an old office format",
 		"\x1f\x8b": "a gzip file", "\x28\xb5\x2f\xfd": "a zstd file", "%PDF": "a PDF",
@@ -82,54 +82,54 @@ func byteOrder(head []byte) (order unicode.Endianness, utf16 bool) {
 	return unicode.LittleEndian, false
 }
 
-func (t *text) Read(p []byte) (int, error) {
+func (t *textReader) Read(p []byte) (int, error) {
 	n, err := t.read(p)
 	if err == nil || errors.Is(err, io.EOF) {
 		return n, err
 	}
 	line := t.line
-	if t.ended {
+	if t.atLineStart {
 		line++ // the next line failed
 	}
 	switch {
 	case errors.Is(err, encoding.ErrInvalidUTF8):
 		err = errEncoding
 	case errors.Is(err, errTooLong):
-		line = max(t.first, 1)
+		line = max(t.recordLine, 1)
 	}
 	t.err = &Error{Line: line, Err: err}
 	return n, t.err
 }
 
-func (t *text) read(p []byte) (int, error) {
-	if t.ended {
-		if err := t.skipMark(); err != nil {
+func (t *textReader) read(p []byte) (int, error) {
+	if t.atLineStart {
+		if err := t.skipBOM(); err != nil {
 			return 0, err
 		}
 	}
 	if _, err := t.in.Peek(1); err != nil {
 		return 0, err
 	}
-	if t.left == 0 {
+	if t.recordBudget == 0 {
 		return 0, errTooLong
 	}
-	b, err := t.in.Peek(min(t.in.Buffered(), len(p), t.left))
+	b, err := t.in.Peek(min(t.in.Buffered(), len(p), t.recordBudget))
 	if err != nil {
 		return 0, err
 	}
-	if t.ended {
+	if t.atLineStart {
 		t.line++
-		t.ended = false
+		t.atLineStart = false
 	}
 	if end := bytes.IndexAny(b, "\r\n"); end >= 0 {
-		b, t.ended = b[:end+1], true
+		b, t.atLineStart = b[:end+1], true
 	}
 	n := copy(p, b)
-	t.left -= n
+	t.recordBudget -= n
 	if _, err := t.in.Discard(n); err != nil {
 		return 0, err
 	}
-	if t.ended && p[n-1] == '\r' {
+	if t.atLineStart && p[n-1] == '\r' {
 		p[n-1] = '\n'
 		if after, _ := t.in.Peek(1); len(after) == 1 && after[0] == '\n' {
 			_, err = t.in.Discard(1)
@@ -138,40 +138,40 @@ func (t *text) read(p []byte) (int, error) {
 	return n, err
 }
 
-// skipMark skips a byte order mark. Files that were joined have some in the middle.
-func (t *text) skipMark() error {
-	const mark = "\ufeff"
-	b, err := t.in.Peek(len(mark))
-	if string(b) != mark {
+// skipBOM skips a byte order mark. Files that were joined have some in the middle.
+func (t *textReader) skipBOM() error {
+	const bom = "\ufeff"
+	b, err := t.in.Peek(len(bom))
+	if string(b) != bom {
 		if len(b) > 0 {
 			return nil
 		}
 		return err
 	}
-	_, err = t.in.Discard(len(mark))
+	_, err = t.in.Discard(len(bom))
 	return err
 }
 
-// begin allows the next record.
-func (t *text) begin() {
-	t.left, t.first = MaxRecordBytes, t.line
-	if t.ended {
-		t.first++
+// beginRecord allows the next record.
+func (t *textReader) beginRecord() {
+	t.recordBudget, t.recordLine = MaxRecordBytes, t.line
+	if t.atLineStart {
+		t.recordLine++
 	}
 }
 
-// fault adds the line to what a parser says. If the text could not be read, that is the reason.
-func (t *text) fault(err error) error {
+// wrapError adds the line to what a parser says. If the text could not be read, that is the reason.
+func (t *textReader) wrapError(err error) error {
 	if t.err != nil {
 		return t.err
 	}
 	return &Error{Line: t.line, Err: err}
 }
 
-// whole refuses a record with characters that the file does not have. The decoder puts them where UTF-16 is broken.
-func (t *text) whole(r Record) (Record, error) {
+// checkUTF16 refuses a record with characters that the file does not have. The decoder puts them where UTF-16 is broken.
+func (t *textReader) checkUTF16(r Record) (Record, error) {
 	if t.utf16 && bytes.ContainsRune(r.Data, '\ufffd') {
-		return r, wrong(r.Line, "broken UTF-16: save the file as UTF-8")
+		return r, errorAtLine(r.Line, "broken UTF-16: save the file as UTF-8")
 	}
 	return r, nil
 }

@@ -11,51 +11,51 @@ import (
 	"github.com/taskraft/taskraft/internal/input/syntaxhint"
 )
 
-// yamlText reads documents one by one; a list in one has a record in each element.
-type yamlText struct {
-	text    *text
-	head    []byte // the beginning of the text, to explain errors
-	dec     *yaml.Decoder
-	options Options
-	rest    []*yaml.Node // of the list that is read
-	room    int          // what the document may still grow to, in bytes
+// yamlReader reads documents one by one; a list in one has a record in each element.
+type yamlReader struct {
+	text        *textReader
+	head        []byte // the beginning of the text, to explain errors
+	dec         *yaml.Decoder
+	options     Options
+	pending     []*yaml.Node // of the list that is read
+	aliasBudget int          // what the document may still grow to, in bytes
 }
 
-func newYAML(t *text, o Options, head []byte) next {
-	y := &yamlText{text: t, head: bytes.Clone(head), dec: yaml.NewDecoder(t), options: o}
+func newYAMLReader(t *textReader, o Options, head []byte) nextFunc {
+	y := &yamlReader{text: t, head: bytes.Clone(head), dec: yaml.NewDecoder(t), options: o}
 	return y.next
 }
 
-func (y *yamlText) next() (Record, error) {
-	for len(y.rest) == 0 {
-		if err := y.document(); err != nil {
+func (y *yamlReader) next() (Record, error) {
+	for len(y.pending) == 0 {
+		if err := y.readDocument(); err != nil {
 			return Record{}, err
 		}
 	}
-	node := y.rest[0]
-	y.rest = y.rest[1:]
-	e := expansion{room: min(y.room, maxExpansion), options: y.options}
-	before := e.room
-	value, err := e.value(node)
-	y.room -= before - e.room
+	node := y.pending[0]
+	y.pending = y.pending[1:]
+	converter := yamlConverter{aliasBudget: min(y.aliasBudget, maxRecordAliasBytes), options: y.options}
+	before := converter.aliasBudget
+	value, err := converter.convert(node)
+	y.aliasBudget -= before - converter.aliasBudget
 	if err != nil {
 		return Record{}, err
 	}
 	data, err := json.Marshal(value)
 	if err != nil {
-		return Record{}, wrong(node.Line, "%w", err)
+		return Record{}, errorAtLine(node.Line, "%w", err)
 	}
-	return y.text.whole(Record{Line: node.Line, Data: data, Doubts: e.doubts})
+	return y.text.checkUTF16(Record{Line: node.Line, Data: data, Doubts: converter.warnings})
 }
 
-// document reads the next one. One without content, as behind a last separator, has no record.
-func (y *yamlText) document() error {
-	y.text.begin()
+// readDocument reads the next one. One without content, as behind a last separator, has no record.
+func (y *yamlReader) readDocument() error {
+	y.text.beginRecord()
 	var doc yaml.Node
 	if err := y.dec.Decode(&doc); err != nil {
-		return y.fault(err)
+		return y.wrapError(err)
 	}
-	y.room = maxDocument
+	y.aliasBudget = maxDocumentAliasBytes
 	root := &doc
 	if doc.Kind == yaml.DocumentNode {
 		root = doc.Content[0]
@@ -65,20 +65,20 @@ func (y *yamlText) document() error {
 	}
 	switch {
 	case root.Kind == yaml.SequenceNode:
-		y.rest, y.text.empty = root.Content, false
+		y.pending, y.text.empty = root.Content, false
 	case root.Kind != yaml.ScalarNode || root.Tag != "!!null":
-		y.rest = []*yaml.Node{root}
+		y.pending = []*yaml.Node{root}
 	}
 	return nil
 }
 
-func (y *yamlText) fault(err error) error {
+func (y *yamlReader) wrapError(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.EOF
 	}
 	if y.text.err != nil {
-		return y.text.fault(err)
+		return y.text.wrapError(err)
 	}
 	line, cause := syntaxhint.ExplainYAMLError(err, y.head)
-	return wrong(min(line, max(y.text.line, 1)), "YAML: %s", cause)
+	return errorAtLine(min(line, max(y.text.line, 1)), "YAML: %s", cause)
 }

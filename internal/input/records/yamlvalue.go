@@ -13,99 +13,99 @@ import (
 )
 
 const (
-	maxExpansion = 8 << 20   // bytes that the aliases of one record may stand for,
-	maxDocument  = 256 << 20 // and those of all records of a document together
-	nodeBytes    = 32        // counted for a value besides its text
-	maxDepth     = 1000
+	maxRecordAliasBytes   = 8 << 20   // bytes that the aliases of one record may stand for,
+	maxDocumentAliasBytes = 256 << 20 // and those of all records of a document together
+	nodeOverheadBytes     = 32        // counted for a value besides its text
+	maxDepth              = 1000
 )
 
 // The words and numbers of YAML 1.2's core schema that JSON has, too. Numbers such as 0x1F or 01234 stay text: they are
 // more often names than quantities. So do those that may be telephone numbers, whose plus must not get lost.
 var (
-	yamlNull   = regexp.MustCompile(`^(|~|null|Null|NULL)$`)
-	yamlTrue   = regexp.MustCompile(`^(true|True|TRUE)$`)
-	yamlFalse  = regexp.MustCompile(`^(false|False|FALSE)$`)
-	yamlNumber = regexp.MustCompile(`^([-+]?)(0|[1-9][0-9]*|)(\.[0-9]*|)((?:[eE][-+]?[0-9]+)?)$`)
-	telephone  = regexp.MustCompile(`^\+[0-9]{7,15}$`)
+	yamlNull           = regexp.MustCompile(`^(|~|null|Null|NULL)$`)
+	yamlTrue           = regexp.MustCompile(`^(true|True|TRUE)$`)
+	yamlFalse          = regexp.MustCompile(`^(false|False|FALSE)$`)
+	yamlNumber         = regexp.MustCompile(`^([-+]?)(0|[1-9][0-9]*|)(\.[0-9]*|)((?:[eE][-+]?[0-9]+)?)$`)
+	phoneNumberPattern = regexp.MustCompile(`^\+[0-9]{7,15}$`)
 )
 
-// reading is how words such as true, and numbers, are read.
-type reading int
+// scalarMode is how words such as true, and numbers, are read.
+type scalarMode int
 
 const (
-	byKey   reading = iota // as the next key says, and until then as values
-	asTexts                // as they are written
-	asValues
+	modeByKey scalarMode = iota // as the next key says, and until then as values
+	modeText                    // as they are written
+	modeTyped
 )
 
-// expansion turns nodes into what package json writes, with aliases and merges resolved.
-type expansion struct {
-	room    int // for what aliases stand for, in bytes
-	depth   int
-	aliases int // that this value is within
-	options Options
-	reading reading
-	doubts  []string
+// yamlConverter turns nodes into what package json writes, with aliases and merges resolved.
+type yamlConverter struct {
+	aliasBudget int // for what aliases stand for, in bytes
+	depth       int
+	aliasDepth  int // that this value is within
+	options     Options
+	mode        scalarMode
+	warnings    []string
 }
 
-// under returns the value of a key. What it is read as holds for all that is in it.
-func (e *expansion) under(key string, n *yaml.Node) (any, error) {
-	if e.reading != byKey {
-		return e.value(n)
+// convertMember returns the value of a key. What it is read as holds for all that is in it.
+func (c *yamlConverter) convertMember(key string, n *yaml.Node) (any, error) {
+	if c.mode != modeByKey {
+		return c.convert(n)
 	}
 	switch {
-	case slices.Contains(e.options.Texts, key):
-		e.reading = asTexts
-	case slices.Contains(e.options.Values, key):
-		e.reading = asValues
+	case slices.Contains(c.options.Texts, key):
+		c.mode = modeText
+	case slices.Contains(c.options.Values, key):
+		c.mode = modeTyped
 	}
-	defer func() { e.reading = byKey }()
-	return e.value(n)
+	defer func() { c.mode = modeByKey }()
+	return c.convert(n)
 }
 
-func (e *expansion) value(n *yaml.Node) (any, error) {
-	if e.aliases > 0 {
-		e.room -= len(n.Value) + nodeBytes
+func (c *yamlConverter) convert(n *yaml.Node) (any, error) {
+	if c.aliasDepth > 0 {
+		c.aliasBudget -= len(n.Value) + nodeOverheadBytes
 	}
-	if e.room < 0 {
-		return nil, wrong(n.Line, "aliases make the document too large: use fewer aliases, or split it")
+	if c.aliasBudget < 0 {
+		return nil, errorAtLine(n.Line, "aliases make the document too large: use fewer aliases, or split it")
 	}
-	if e.depth++; e.depth > maxDepth {
-		return nil, wrong(n.Line, "more than %d levels of nesting, or an alias that refers to itself", maxDepth)
+	if c.depth++; c.depth > maxDepth {
+		return nil, errorAtLine(n.Line, "more than %d levels of nesting, or an alias that refers to itself", maxDepth)
 	}
-	defer func() { e.depth-- }()
+	defer func() { c.depth-- }()
 	switch n.Kind {
 	case yaml.AliasNode:
-		e.aliases++
-		defer func() { e.aliases-- }()
-		return e.value(n.Alias)
+		c.aliasDepth++
+		defer func() { c.aliasDepth-- }()
+		return c.convert(n.Alias)
 	case yaml.SequenceNode:
 		list := make([]any, len(n.Content))
 		for i, item := range n.Content {
 			var err error
-			if list[i], err = e.value(item); err != nil {
+			if list[i], err = c.convert(item); err != nil {
 				return nil, err
 			}
 		}
 		return list, nil
 	case yaml.MappingNode:
-		return e.object(n)
+		return c.convertMapping(n)
 	default:
-		if n.Style == 0 && e.aliases == 0 && syntaxhint.IsCurlyQuoted(n.Value) {
-			if e.reading == byKey && e.options.Texts != nil { // a setting, such as a cron expression, and not free text
-				return nil, wrong(n.Line, "%.60s: %s", n.Value, syntaxhint.CurlyQuotes)
+		if n.Style == 0 && c.aliasDepth == 0 && syntaxhint.IsCurlyQuoted(n.Value) {
+			if c.mode == modeByKey && c.options.Texts != nil { // a setting, such as a cron expression, and not free text
+				return nil, errorAtLine(n.Line, "%.60s: %s", n.Value, syntaxhint.CurlyQuotes)
 			}
-			e.doubts = append(e.doubts, fmt.Sprintf("%.60s keeps its quotes, because %s", n.Value, syntaxhint.CurlyQuotes))
+			c.warnings = append(c.warnings, fmt.Sprintf("%.60s keeps its quotes, because %s", n.Value, syntaxhint.CurlyQuotes))
 		}
-		if e.aliases == 0 {
-			e.doubts = append(e.doubts, scalarSlips(n)...)
+		if c.aliasDepth == 0 {
+			c.warnings = append(c.warnings, scalarWarnings(n)...)
 		}
-		return scalar(n, e.reading == asTexts)
+		return convertScalar(n, c.mode == modeText)
 	}
 }
 
-// object resolves a mapping: its own keys come before merged ones, and of these the first.
-func (e *expansion) object(n *yaml.Node) (map[string]any, error) {
+// convertMapping resolves a mapping: its own keys come before merged ones, and of these the first.
+func (c *yamlConverter) convertMapping(n *yaml.Node) (map[string]any, error) {
 	object := make(map[string]any, len(n.Content)/2)
 	var merged []*yaml.Node
 	for i := 0; i < len(n.Content); i += 2 {
@@ -118,18 +118,18 @@ func (e *expansion) object(n *yaml.Node) (map[string]any, error) {
 		if err != nil {
 			return nil, err
 		}
-		if _, twice := object[name]; twice {
-			return nil, wrong(key.Line, "%s: duplicate key", name)
+		if _, duplicate := object[name]; duplicate {
+			return nil, errorAtLine(key.Line, "%s: duplicate key", name)
 		}
-		if e.aliases == 0 {
-			e.doubts = append(e.doubts, memberSlips(n, key, value)...)
+		if c.aliasDepth == 0 {
+			c.warnings = append(c.warnings, memberWarnings(n, key, value)...)
 		}
-		if object[name], err = e.under(name, value); err != nil {
+		if object[name], err = c.convertMember(name, value); err != nil {
 			return nil, err
 		}
 	}
 	for _, from := range merged {
-		if err := e.merge(object, from); err != nil {
+		if err := c.merge(object, from); err != nil {
 			return nil, err
 		}
 	}
@@ -137,8 +137,8 @@ func (e *expansion) object(n *yaml.Node) (map[string]any, error) {
 }
 
 // merge adds the keys of a mapping, or of a list of them, that object does not have.
-func (e *expansion) merge(object map[string]any, from *yaml.Node) error {
-	value, err := e.value(from)
+func (c *yamlConverter) merge(object map[string]any, from *yaml.Node) error {
+	value, err := c.convert(from)
 	if err != nil {
 		return err
 	}
@@ -149,7 +149,7 @@ func (e *expansion) merge(object map[string]any, from *yaml.Node) error {
 	for _, item := range list {
 		more, ok := item.(map[string]any)
 		if !ok {
-			return wrong(from.Line, "<<: want a mapping, or a list of them")
+			return errorAtLine(from.Line, "<<: want a mapping, or a list of them")
 		}
 		for name, v := range more {
 			if _, own := object[name]; !own {
@@ -166,13 +166,13 @@ func keyName(key *yaml.Node) (string, error) {
 		key = key.Alias
 	}
 	if key.Kind != yaml.ScalarNode {
-		return "", wrong(key.Line, "a list or mapping is used as a key: JSON keys must be strings")
+		return "", errorAtLine(key.Line, "a list or mapping is used as a key: JSON keys must be strings")
 	}
 	return key.Value, nil
 }
 
-// scalar is a value as it was written. Only plain text can be something else than text; text: only null can.
-func scalar(n *yaml.Node, text bool) (any, error) {
+// convertScalar is a value as it was written. Only plain text can be something else than text; text: only null can.
+func convertScalar(n *yaml.Node, keepText bool) (any, error) {
 	const quoted = yaml.SingleQuotedStyle | yaml.DoubleQuotedStyle | yaml.LiteralStyle | yaml.FoldedStyle
 	tagged := n.Style&yaml.TaggedStyle != 0
 	number := n.Tag == "!!int" || n.Tag == "!!float"
@@ -182,7 +182,7 @@ func scalar(n *yaml.Node, text bool) (any, error) {
 		return n.Value, nil
 	case yamlNull.MatchString(n.Value) && !number:
 		return nil, nil
-	case text, telephone.MatchString(n.Value) && !tagged:
+	case keepText, phoneNumberPattern.MatchString(n.Value) && !tagged:
 		return n.Value, nil
 	case yamlTrue.MatchString(n.Value):
 		return true, nil
@@ -191,9 +191,9 @@ func scalar(n *yaml.Node, text bool) (any, error) {
 	case isDecimal:
 		return value, nil
 	case tagged:
-		return nil, wrong(n.Line, "%s %s: JSON has no such value", n.Tag, n.Value)
+		return nil, errorAtLine(n.Line, "%s %s: JSON has no such value", n.Tag, n.Value)
 	case strings.HasPrefix(strings.TrimLeft(strings.ToLower(n.Value), "+-"), ".inf"), strings.EqualFold(n.Value, ".nan"):
-		return nil, wrong(n.Line, "%s: JSON has no such number: write it in quotes if it is text", n.Value)
+		return nil, errorAtLine(n.Line, "%s: JSON has no such number: write it in quotes if it is text", n.Value)
 	}
 	return n.Value, nil
 }

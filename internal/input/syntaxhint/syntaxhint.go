@@ -10,73 +10,73 @@ import (
 const CurlyQuotes = `curly quotes do not quote text: replace them with straight quotes (")`
 
 var (
-	curlyQuoted = regexp.MustCompile(`^([“„«][^“”„«»]*[”“»]|[‘‚][^‘’]*[’‘])$`)
-	// toml matches a text that begins with key = value, after any comments and [sections].
-	toml = regexp.MustCompile(`^\x{feff}?(\s*(#.*|\[\[?[\w.-]+\]\]?[ \t\r]*(#.*)?)\n)*\s*[\w.-]+( += *\S|=["'\[\w/])`)
-	// faultLine is how errors of package yaml begin.
-	faultLine = regexp.MustCompile(`^line (\d+): `)
-	// early are errors for which yaml v3.0.6 names the line before.
-	early = regexp.MustCompile(`^did not find expected (node content|'-' indicator|key|',' or|<)`)
+	curlyQuotedPattern = regexp.MustCompile(`^([“„«][^“”„«»]*[”“»]|[‘‚][^‘’]*[’‘])$`)
+	// tomlPattern matches a text that begins with key = value, after any comments and [sections].
+	tomlPattern = regexp.MustCompile(`^\x{feff}?(\s*(#.*|\[\[?[\w.-]+\]\]?[ \t\r]*(#.*)?)\n)*\s*[\w.-]+( += *\S|=["'\[\w/])`)
+	// errorLinePattern is how errors of package yaml begin.
+	errorLinePattern = regexp.MustCompile(`^line (\d+): `)
+	// offByOnePattern are errors for which yaml v3.0.6 names the line before.
+	offByOnePattern = regexp.MustCompile(`^did not find expected (node content|'-' indicator|key|',' or|<)`)
 )
 
 // IsCurlyQuoted reports whether one pair of typographic quotes encloses all of s.
-func IsCurlyQuoted(s string) bool { return curlyQuoted.MatchString(s) }
+func IsCurlyQuoted(s string) bool { return curlyQuotedPattern.MatchString(s) }
 
 // LooksLikeTOML reports whether a text begins like a TOML or INI file.
-func LooksLikeTOML(text []byte) bool { return toml.Match(text) }
+func LooksLikeTOML(text []byte) bool { return tomlPattern.Match(text) }
 
 const (
-	tabs = "a tab in the indentation: indent with spaces, not tabs"
-	star = `text that begins with * or & must be quoted, as in cron: "*/5 * * * *"`
+	tabsHint = "a tab in the indentation: indent with spaces, not tabs"
+	starHint = `text that begins with * or & must be quoted, as in cron: "*/5 * * * *"`
 )
 
-// byLine recognizes mistakes in the line of an error. The first match counts.
-var byLine = []struct {
+// hintsByLine recognizes mistakes in the line of an error. The first match counts.
+var hintsByLine = []struct {
 	pattern *regexp.Regexp
 	cause   string
 }{
-	{regexp.MustCompile(`^ *\t`), tabs},
+	{regexp.MustCompile(`^ *\t`), tabsHint},
 	{regexp.MustCompile(`^ *\x{a0}|:\x{a0}`), "a non-breaking space: replace it with a plain space"},
 	{regexp.MustCompile(`^[^"']*(^|[:,\[{-])\s*[“„‘«]|^[^"]*"[^"]*”[^"]*$`), CurlyQuotes},
 	{regexp.MustCompile("^[^\"']*[:-] +[@`%]"), "text that begins with @, % or ` must be quoted, as in cron: \"@daily\""},
 }
 
-// byMessage explains errors by the parser's words alone.
-var byMessage = map[string]string{
-	"did not find expected alphabetic or numeric character":        star,
-	"found a tab character that violates indentation":              tabs,
-	"found a tab character where an indentation space is expected": tabs,
+// hintsByMessage explains errors by the parser's words alone.
+var hintsByMessage = map[string]string{
+	"did not find expected alphabetic or numeric character":        starHint,
+	"found a tab character that violates indentation":              tabsHint,
+	"found a tab character where an indentation space is expected": tabsHint,
 	"found character that cannot start any token":                  "unexpected character: indent with spaces, not tabs, and quote text that begins with @ or `",
 	"mapping values are not allowed in this context":               "unexpected colon: check the indentation, quote text that contains a colon, and put a plain space after each key's colon",
 	"found unexpected end of stream":                               "a quote is never closed",
-	"found unknown escape character":                               backslash,
-	"did not find expected hexdecimal number":                      backslash,
+	"found unknown escape character":                               backslashHint,
+	"did not find expected hexdecimal number":                      backslashHint,
 }
 
-const backslash = "a backslash within double quotes begins an escape: use single quotes, or double the backslash"
+const backslashHint = "a backslash within double quotes begins an escape: use single quotes, or double the backslash"
 
 // ExplainYAMLError returns the line, from 1, and the cause of an error of the YAML parser. text is the file, or its
 // beginning. Without a known cause it returns the parser's words.
 func ExplainYAMLError(err error, text []byte) (line int, cause string) {
 	line, cause = 1, strings.TrimPrefix(err.Error(), "yaml: ")
-	if m := faultLine.FindStringSubmatch(cause); m != nil {
+	if m := errorLinePattern.FindStringSubmatch(cause); m != nil {
 		line, _ = strconv.Atoi(m[1])
-		if cause = cause[len(m[0]):]; early.MatchString(cause) {
+		if cause = cause[len(m[0]):]; offByOnePattern.MatchString(cause) {
 			line++
 		}
 	}
 	lines := strings.Split(string(text), "\n")
-	for n := line; byMessage[cause] == tabs && n <= len(lines); n++ { // the parser names the value before the tab
-		if byLine[0].pattern.MatchString(lines[n-1]) {
-			return n, tabs
+	for n := line; hintsByMessage[cause] == tabsHint && n <= len(lines); n++ { // the parser names the value before the tab
+		if hintsByLine[0].pattern.MatchString(lines[n-1]) {
+			return n, tabsHint
 		}
 	}
-	for _, mistake := range byLine {
+	for _, mistake := range hintsByLine {
 		if line <= len(lines) && mistake.pattern.MatchString(lines[line-1]) {
 			return line, mistake.cause
 		}
 	}
-	if known, ok := byMessage[cause]; ok {
+	if known, ok := hintsByMessage[cause]; ok {
 		return line, known
 	}
 	return line, cause

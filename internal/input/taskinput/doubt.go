@@ -14,88 +14,88 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// doubt warns of base64 that somebody may have meant as text.
-func (r *reader) doubt(at string, raw []byte) {
-	s, ok := text(raw)
-	s = unbroken.Replace(s)
-	if !ok || !words(s, len(s)/5) {
+// warnIfPlainText warns of base64 that somebody may have meant as text.
+func (r *reader) warnIfPlainText(path string, raw []byte) {
+	s, ok := decodeString(raw)
+	s = lineBreakRemover.Replace(s)
+	if !ok || !looksLikeWords(s, len(s)/5) {
 		return
 	}
 	data, err := base64.RawURLEncoding.DecodeString(strings.ReplaceAll(s, "/", "_"))
-	if err != nil || !garbled(data) {
+	if err != nil || !isBinary(data) {
 		return
 	}
-	other := "encode it in base64"
-	if len(s) <= longestShown {
-		other = fmt.Sprintf("write %q", base64.StdEncoding.EncodeToString([]byte(s)))
+	advice := "encode it in base64"
+	if len(s) <= maxShownBytes {
+		advice = fmt.Sprintf("write %q", base64.StdEncoding.EncodeToString([]byte(s)))
 	}
-	if at == "payload" || strings.HasSuffix(at, ".payload") {
-		other = `use the key "text"`
+	if path == "payload" || strings.HasSuffix(path, ".payload") {
+		advice = `use the key "text"`
 	}
 	bytes := fmt.Sprintf("% x", data[:min(len(data), 8)])
 	if len(data) > 8 {
 		bytes += " …"
 	}
-	r.warn(at, "%s is decoded as base64, to the bytes %s; %s for the text itself", quoted(s), bytes, other)
+	r.warn(path, "%s is decoded as base64, to the bytes %s; %s for the text itself", quoteClipped(s), bytes, advice)
 }
 
-// doubtful reports whether some base64 in a message may have been words, or a task has
+// isSuspicious reports whether some base64 in a message may have been words, or a task has
 // nothing to do, or a condition is empty. It looks at what was decoded, so that it costs next to nothing.
-func doubtful(m proto.Message) bool {
+func isSuspicious(m proto.Message) bool {
 	switch m := m.(type) {
 	case *taskraftv1.TaskSpec:
-		return doubtfulTasks(m)
+		return anyTaskSuspicious(m)
 	case *taskraftv1.SubmitTasksRequest:
-		return doubtfulTasks(m.GetTasks()...)
+		return anyTaskSuspicious(m.GetTasks()...)
 	case *taskraftv1.SubmitBatchRequest:
-		return doubtfulTasks(m.GetTasks()...) || doubtfulTasks(m.GetBatch().GetFollowUp()...) || doubtfulTasks(m.GetBatch().GetOnSuccess()...)
+		return anyTaskSuspicious(m.GetTasks()...) || anyTaskSuspicious(m.GetBatch().GetFollowUp()...) || anyTaskSuspicious(m.GetBatch().GetOnSuccess()...)
 	case *taskraftv1.RetryDeadRequest: // an empty condition and none are one message
 		return true
 	case *taskraftv1.CreateScheduleRequest:
-		return doubtfulTasks(m.GetSpec().GetTask())
+		return anyTaskSuspicious(m.GetSpec().GetTask())
 	case *taskraftv1.CompleteTaskRequest:
-		return doubtfulBytes(m.GetCompletion().GetResult()) || doubtfulTasks(m.GetCompletion().GetFollowUp()...)
+		return mayBePlainText(m.GetCompletion().GetResult()) || anyTaskSuspicious(m.GetCompletion().GetFollowUp()...)
 	case *taskraftv1.ReportTasksRequest:
 		return slices.ContainsFunc(m.GetCompletions(), func(c *taskraftv1.Completion) bool {
-			return doubtfulBytes(c.GetResult()) || doubtfulTasks(c.GetFollowUp()...)
-		}) || slices.ContainsFunc(m.GetFailures(), func(f *taskraftv1.Failure) bool { return doubtfulBytes(f.GetResult()) })
+			return mayBePlainText(c.GetResult()) || anyTaskSuspicious(c.GetFollowUp()...)
+		}) || slices.ContainsFunc(m.GetFailures(), func(f *taskraftv1.Failure) bool { return mayBePlainText(f.GetResult()) })
 	case *taskraftv1.FailTaskRequest:
-		return doubtfulBytes(m.GetFailure().GetResult())
+		return mayBePlainText(m.GetFailure().GetResult())
 	}
 	return false
 }
 
-func doubtfulTasks(tasks ...*taskraftv1.TaskSpec) bool {
+func anyTaskSuspicious(tasks ...*taskraftv1.TaskSpec) bool {
 	for _, t := range tasks {
 		if t.GetKind() == "" && t.GetCmd() == "" && len(t.GetPayload()) == 0 { // was cmd an empty text?
 			return true
 		}
-		if doubtfulBytes(t.GetPayload()) || len(t.GetOnSuccess()) > 0 && doubtfulTasks(t.GetOnSuccess()...) || len(t.GetOnDead()) > 0 && doubtfulTasks(t.GetOnDead()...) {
+		if mayBePlainText(t.GetPayload()) || len(t.GetOnSuccess()) > 0 && anyTaskSuspicious(t.GetOnSuccess()...) || len(t.GetOnDead()) > 0 && anyTaskSuspicious(t.GetOnDead()...) {
 			return true
 		}
 	}
 	return false
 }
 
-// doubtfulBytes looks at the first bytes, and not at the last two, whose base64 may have been
+// mayBePlainText looks at the first bytes, and not at the last two, whose base64 may have been
 // written otherwise.
-func doubtfulBytes(data []byte) bool {
+func mayBePlainText(data []byte) bool {
 	data = data[:min(len(data), 96)]
-	return len(data) > 0 && garbled(data) && words(base64.RawURLEncoding.EncodeToString(data[:len(data)/3*3]), len(data)/3+1)
+	return len(data) > 0 && isBinary(data) && looksLikeWords(base64.RawURLEncoding.EncodeToString(data[:len(data)/3*3]), len(data)/3+1)
 }
 
-// garbled reports whether data is no text that somebody could have written.
-func garbled(data []byte) bool {
+// isBinary reports whether data is no text that somebody could have written.
+func isBinary(data []byte) bool {
 	for len(data) > 0 && data[0] >= ' ' && data[0] <= '~' { // most payloads are nothing else
 		data = data[1:]
 	}
 	return !utf8.Valid(data) || bytes.ContainsFunc(data, func(c rune) bool { return !unicode.IsPrint(c) && !unicode.IsSpace(c) })
 }
 
-// words reports whether s looks like words, numbers or names rather than like base64, in
+// looksLikeWords reports whether s looks like words, numbers or names rather than like base64, in
 // which capitals, small letters and digits mix: it has only one of the two cases, or
 // changes between them and digits at most so many times.
-func words(s string, most int) bool {
+func looksLikeWords(s string, maxChanges int) bool {
 	const upper, lower, digit = 1, 2, 4
 	changes, last, all := 0, 0, 0
 	for i := range len(s) {
@@ -117,5 +117,5 @@ func words(s string, most int) bool {
 			last, all = class, all|class
 		}
 	}
-	return all&(upper|lower) != upper|lower || changes <= most
+	return all&(upper|lower) != upper|lower || changes <= maxChanges
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// forms are tasks as people write them, each with the same in protobuf's mapping.
-var forms = []struct{ name, text, clean string }{
+// lenientForms are tasks as people write them, each with the same in protobuf's mapping.
+var lenientForms = []struct{ name, text, clean string }{
 	{"nothing", ` {} `, `{}`},
 	{"empty texts", `{"cmd": "", "kind": "k", "payload": "", "text": "", "timeout": "1m"}`, `{"kind": "k", "timeout": "60s"}`},
 	{"byte order mark", "\ufeff" + `{"queue": "a"}`, `{"queue": "a"}`},
@@ -57,8 +57,8 @@ var forms = []struct{ name, text, clean string }{
 	},
 }
 
-func TestForms(t *testing.T) {
-	for _, tt := range forms {
+func TestLenientFormsMatchProtobufMapping(t *testing.T) {
+	for _, tt := range lenientForms {
 		t.Run(tt.name, func(t *testing.T) {
 			want := new(taskraftv1.TaskSpec)
 			if err := protojson.Unmarshal([]byte(tt.clean), want); err != nil {
@@ -76,8 +76,8 @@ func TestForms(t *testing.T) {
 	}
 }
 
-// TestOtherMessages: what holds for tasks holds for what else a request has.
-func TestOtherMessages(t *testing.T) {
+// TestLenientFormsInOtherMessages: what holds for tasks holds for what else a request has.
+func TestLenientFormsInOtherMessages(t *testing.T) {
 	for _, tt := range []struct {
 		name, text, clean string
 		m                 proto.Message
@@ -109,7 +109,7 @@ func TestOtherMessages(t *testing.T) {
 	}
 }
 
-func TestRefusals(t *testing.T) {
+func TestInvalidTasksAreRejected(t *testing.T) {
 	for text, want := range map[string]string{
 		`{"qeue": "a"}`:                                        `unknown key "qeue" (did you mean queue?)`,
 		`{"command": "date"}`:                                  `unknown key "command" (did you mean cmd?)`,
@@ -211,20 +211,20 @@ func TestWarnings(t *testing.T) {
 	}
 }
 
-// TestEveryKind: the reader knows what every field of the API holds.
-func TestEveryKind(t *testing.T) {
+// TestEveryFieldKindIsSupported: the reader knows what every field of the API holds.
+func TestEveryFieldKindIsSupported(t *testing.T) {
 	protoregistry.GlobalFiles.RangeFilesByPackage("taskraft.v1", func(file protoreflect.FileDescriptor) bool {
 		for i := range file.Messages().Len() {
 			fields := file.Messages().Get(i).Fields()
 			for j := range fields.Len() {
 				f := fields.Get(j)
-				if _, known := scalars[f.Kind()]; !known && f.Message() == nil && f.Enum() == nil {
+				if _, known := scalarKinds[f.Kind()]; !known && f.Message() == nil && f.Enum() == nil {
 					t.Errorf("%s is of kind %s", f.FullName(), f.Kind())
 				}
 			}
 		}
 		for i := range file.Enums().Len() {
-			if p := prefix(file.Enums().Get(i)); p != "" && !strings.HasSuffix(p, "_") {
+			if p := enumPrefix(file.Enums().Get(i)); p != "" && !strings.HasSuffix(p, "_") {
 				t.Errorf("the words of %s begin with %q", file.Enums().Get(i).FullName(), p)
 			}
 		}

@@ -14,26 +14,26 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// stricter are refusals of what masters refuse later, or would run as nothing.
-var stricter = regexp.MustCompile(`given together|depth|cmd: got ""`)
+// stricterErrorPattern are refusals of what masters refuse later, or would run as nothing.
+var stricterErrorPattern = regexp.MustCompile(`given together|depth|cmd: got ""`)
 
-// agree reads a text in both ways: what protobuf's mapping takes means the same to the
+// checkAgreesWithProtojson reads a text in both ways: what protobuf's mapping takes means the same to the
 // reader, and what the reader takes can be written in that mapping and read again.
-func agree(t *testing.T, text string) (taken bool) {
+func checkAgreesWithProtojson(t *testing.T, text string) (accepted bool) {
 	t.Helper()
 	strict, spec := new(taskraftv1.TaskSpec), new(taskraftv1.TaskSpec)
-	refused := protojson.Unmarshal([]byte(text), strict)
-	if err := check([]byte(text)); err != nil {
-		if refused == nil {
+	strictErr := protojson.Unmarshal([]byte(text), strict)
+	if err := validateJSON([]byte(text)); err != nil {
+		if strictErr == nil {
 			t.Errorf("%q: protobuf takes it, and we do not: %v", text, err)
 		}
 		return false
 	}
-	err := new(reader).message("", []byte(strings.TrimSpace(text)), spec.ProtoReflect())
+	err := new(reader).readMessage("", []byte(strings.TrimSpace(text)), spec.ProtoReflect())
 	switch {
-	case refused == nil && err != nil && !stricter.MatchString(err.Error()):
+	case strictErr == nil && err != nil && !stricterErrorPattern.MatchString(err.Error()):
 		t.Errorf("%q: protobuf takes it, and we do not: %v", text, err)
-	case refused == nil && err == nil:
+	case strictErr == nil && err == nil:
 		if diff := cmp.Diff(strict, spec, protocmp.Transform()); diff != "" {
 			t.Errorf("%q (-protobuf +reader):\n%s", text, diff)
 		}
@@ -52,34 +52,34 @@ func agree(t *testing.T, text string) (taken bool) {
 // TestRandomTasks puts keys and values together that fit, and those that do not.
 func TestRandomTasks(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
-	keys := append(keysOf(specDescriptor), "maxAttempts", "onDead", "afterItems", "no_key", "k\\u0069nd", "")
+	keys := append(validKeys(specDescriptor), "maxAttempts", "onDead", "afterItems", "no_key", "k\\u0069nd", "")
 	values := []string{
 		`null`, `true`, `0`, `-1`, `7`, `1.0`, `5e0`, `1.10`, `99999999999`, `1e400`, `""`, `"a"`, `"7"`, `"7,8"`, `"5m"`, `"300s"`, `"1.5s"`, `"aGk="`, `"test"`, `"\u00e9"`, `"\ud800"`,
 		`"AFTER_RUN"`, `"run"`, `"start"`, `2`, `"2026-12-24T18:00:00Z"`, `[]`, `[1, "2"]`, `["a", 1]`, `[null]`, `{}`, `{"a": "b"}`, `{"a": 1, "a": 2}`, `"{\"a\": 1}"`,
 		`{"base": "1s", "max": "5m"}`, `{"selector": {"a": "b"}, "require": "any"}`, `[{"kind": "k"}]`, `[{"cmd": "a b"}, {"json": [1]}]`,
 	}
-	taken := 0
+	accepted := 0
 	const rounds = 20_000
 	for range rounds {
 		var members []string
 		for range rng.IntN(3) + 1 {
 			members = append(members, `"`+keys[rng.IntN(len(keys))]+`": `+values[rng.IntN(len(values))])
 		}
-		if agree(t, "{"+strings.Join(members, ", ")+"}") {
-			taken++
+		if checkAgreesWithProtojson(t, "{"+strings.Join(members, ", ")+"}") {
+			accepted++
 		}
 	}
-	if taken < rounds/20 || taken > rounds*3/4 {
-		t.Errorf("%d of %d texts are taken: the test finds little", taken, rounds)
+	if accepted < rounds/20 || accepted > rounds*3/4 {
+		t.Errorf("%d of %d texts are taken: the test finds little", accepted, rounds)
 	}
 }
 
 func FuzzUnmarshal(f *testing.F) {
-	for _, tt := range forms {
+	for _, tt := range lenientForms {
 		f.Add(tt.text)
 		f.Add(tt.clean)
 	}
-	f.Fuzz(func(t *testing.T, text string) { agree(t, text) })
+	f.Fuzz(func(t *testing.T, text string) { checkAgreesWithProtojson(t, text) })
 }
 
 // FuzzCut compares the cutting of JSON with encoding/json.

@@ -14,10 +14,10 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
-// check refuses what is no JSON text. All other functions here rely on it.
-func check(data []byte) error {
-	if at := invalidUTF8(data); at >= 0 {
-		return fmt.Errorf("not UTF-8 (%s)", position(data, at))
+// validateJSON refuses what is no JSON text. All other functions here rely on it.
+func validateJSON(data []byte) error {
+	if offset := indexInvalidUTF8(data); offset >= 0 {
+		return fmt.Errorf("not UTF-8 (%s)", formatPosition(data, offset))
 	}
 	if json.Valid(data) {
 		return nil
@@ -27,14 +27,14 @@ func check(data []byte) error {
 		return fmt.Errorf("the JSON ends within a value, after %d bytes", len(data))
 	}
 	err := json.Unmarshal(data, &raw)
-	if bad, ok := errors.AsType[*json.SyntaxError](err); ok {
-		return fmt.Errorf("not JSON (%s): %w", position(data, int(bad.Offset)-1), err)
+	if syntaxErr, ok := errors.AsType[*json.SyntaxError](err); ok {
+		return fmt.Errorf("not JSON (%s): %w", formatPosition(data, int(syntaxErr.Offset)-1), err)
 	}
 	return fmt.Errorf("not JSON: %w", err)
 }
 
-// invalidUTF8 is the place of the first byte that is none, or -1.
-func invalidUTF8(data []byte) int {
+// indexInvalidUTF8 is the place of the first byte that is none, or -1.
+func indexInvalidUTF8(data []byte) int {
 	if utf8.Valid(data) {
 		return -1
 	}
@@ -47,9 +47,9 @@ func invalidUTF8(data []byte) int {
 	}
 }
 
-// position is that of a byte, as line LINE:COLUMN, from 1.
-func position(data []byte, at int) string {
-	before := data[:min(max(at, 0), len(data))]
+// formatPosition is that of a byte, as line LINE:COLUMN, from 1.
+func formatPosition(data []byte, offset int) string {
+	before := data[:min(max(offset, 0), len(data))]
 	line := bytes.LastIndexByte(before, '\n') + 1
 	return fmt.Sprintf("line %d:%d", bytes.Count(before, []byte("\n"))+1, utf8.RuneCount(before[line:])+1)
 }
@@ -57,13 +57,13 @@ func position(data []byte, at int) string {
 // members are the keys and values of an object as they were written.
 func members(object []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func([]byte, []byte) bool) {
-		for rest := blank(object[1:]); rest[0] != '}'; {
-			key, after := cut(rest)
-			value, after := cut(blank(blank(after)[1:])) // behind the colon
+		for rest := skipSpace(object[1:]); rest[0] != '}'; {
+			key, after := cutValue(rest)
+			value, after := cutValue(skipSpace(skipSpace(after)[1:])) // behind the colon
 			if !yield(key, value) {
 				return
 			}
-			rest = comma(after)
+			rest = skipComma(after)
 		}
 	}
 }
@@ -72,35 +72,35 @@ func members(object []byte) iter.Seq2[[]byte, []byte] {
 func elements(array []byte) iter.Seq2[int, []byte] {
 	return func(yield func(int, []byte) bool) {
 		i := 0
-		for rest := blank(array[1:]); rest[0] != ']'; i++ {
-			value, after := cut(rest)
+		for rest := skipSpace(array[1:]); rest[0] != ']'; i++ {
+			value, after := cutValue(rest)
 			if !yield(i, value) {
 				return
 			}
-			rest = comma(after)
+			rest = skipComma(after)
 		}
 	}
 }
 
-// comma moves on to the next value, or to the end of what holds it.
-func comma(s []byte) []byte {
-	s = blank(s)
+// skipComma moves on to the next value, or to the end of what holds it.
+func skipComma(s []byte) []byte {
+	s = skipSpace(s)
 	if s[0] == ',' {
-		s = blank(s[1:])
+		s = skipSpace(s[1:])
 	}
 	return s
 }
 
-// blank skips white space. It is called for every token, where bytes.TrimLeft is too slow.
-func blank(s []byte) []byte {
+// skipSpace skips white space. It is called for every token, where bytes.TrimLeft is too slow.
+func skipSpace(s []byte) []byte {
 	for len(s) > 0 && (s[0] == ' ' || s[0] == '\t' || s[0] == '\r' || s[0] == '\n') {
 		s = s[1:]
 	}
 	return s
 }
 
-// cut returns the value at the start of s, and what is behind it.
-func cut(s []byte) (value, rest []byte) {
+// cutValue returns the value at the start of s, and what is behind it.
+func cutValue(s []byte) (value, rest []byte) {
 	depth := 0
 	for i := 0; i < len(s); i++ {
 		switch s[i] {
@@ -132,9 +132,9 @@ func cut(s []byte) (value, rest []byte) {
 	return s, nil
 }
 
-// text decodes a string. It refuses half a pair of surrogates, for which encoding/json
+// decodeString decodes a string. It refuses half a pair of surrogates, for which encoding/json
 // puts another character.
-func text(raw []byte) (string, bool) {
+func decodeString(raw []byte) (string, bool) {
 	if raw[0] != '"' {
 		return "", false
 	}
@@ -146,14 +146,14 @@ func text(raw []byte) (string, bool) {
 	return s.GetValue(), err == nil
 }
 
-// longestShown is how many bytes of a value an error shows.
-const longestShown = 60
+// maxShownBytes is how many bytes of a value an error shows.
+const maxShownBytes = 60
 
-// shown is a value for an error: short, and without characters that nobody sees.
-func shown(raw []byte) string {
-	switch s, ok := text(raw); {
+// describeValue is a value for an error: short, and without characters that nobody sees.
+func describeValue(raw []byte) string {
+	switch s, ok := decodeString(raw); {
 	case ok:
-		return quoted(s)
+		return quoteClipped(s)
 	case raw[0] == '{':
 		return "an object"
 	case raw[0] == '[':
@@ -162,17 +162,17 @@ func shown(raw []byte) string {
 	return clip(string(raw))
 }
 
-func quoted(s string) string {
+func quoteClipped(s string) string {
 	short, cut := strings.CutSuffix(clip(s), "…")
-	if !cut || len(s) <= longestShown {
+	if !cut || len(s) <= maxShownBytes {
 		return fmt.Sprintf("%+q", s)
 	}
 	return fmt.Sprintf("%+q…", short)
 }
 
 func clip(s string) string {
-	if len(s) <= longestShown {
+	if len(s) <= maxShownBytes {
 		return s
 	}
-	return strings.ToValidUTF8(s[:longestShown], "") + "…"
+	return strings.ToValidUTF8(s[:maxShownBytes], "") + "…"
 }

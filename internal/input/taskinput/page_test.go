@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestPage reads the task that the page about tasks shows.
-func TestPage(t *testing.T) {
+// TestDocumentedExampleParses reads the task that the page about tasks shows.
+func TestDocumentedExampleParses(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/reference/task-options.md")
 	if err != nil {
 		t.Fatal(err)

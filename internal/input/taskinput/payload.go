@@ -12,38 +12,38 @@ import (
 )
 
 const (
-	programKind = "command" // of tasks that run a program
-	jsonType    = "application/json"
+	commandKind     = "command" // of tasks that run a program
+	jsonContentType = "application/json"
 )
 
 var specDescriptor = new(taskraftv1.TaskSpec).ProtoReflect().Descriptor()
 
-// taskKeys are those of a task that the API's message has no field for.
-var taskKeys = []string{"argv", "json", "text"}
+// extraTaskKeys are those of a task that the API's message has no field for.
+var extraTaskKeys = []string{"argv", "json", "text"}
 
-// payload is what the keys of one message say about what it carries.
-type payload struct {
-	at, key string // of the key that says it: one is enough
-	json    bool   // it is JSON, unless content_type says otherwise
-	program bool   // it is what a task of kind command has
-	noCmd   string // the place of an empty command line
+// payloadState is what the keys of one message say about what it carries.
+type payloadState struct {
+	path, key    string // of the key that says it: one is enough
+	isJSON       bool   // it is JSON, unless content_type says otherwise
+	isCommand    bool   // it is what a task of kind command has
+	emptyCmdPath string // the place of an empty command line
 }
 
-// has reports whether a message has a key that is no field of it.
-func (p *payload) has(m protoreflect.Message, key string) bool {
-	return m.Descriptor() == specDescriptor && slices.Contains(taskKeys, key)
+// isExtraKey reports whether a message has a key that is no field of it.
+func (p *payloadState) isExtraKey(m protoreflect.Message, key string) bool {
+	return m.Descriptor() == specDescriptor && slices.Contains(extraTaskKeys, key)
 }
 
-// take reads the value of a key that says what the message carries. It reports false for
+// handleKey reads the value of a key that says what the message carries. It reports false for
 // what any field is read as.
-func (p *payload) take(r *reader, at, key string, raw []byte, m protoreflect.Message) (bool, error) {
+func (p *payloadState) handleKey(r *reader, path, key string, raw []byte, m protoreflect.Message) (bool, error) {
 	null := string(raw) == "null"
 	if m.Descriptor() != specDescriptor {
 		f := m.Descriptor().Fields().ByTextName(key)
 		if null || raw[0] == '"' || f.Kind() != protoreflect.BytesKind || m.Descriptor().Fields().ByName("content_type") == nil {
 			return false, nil
 		}
-		p.json = true // the result of a task
+		p.isJSON = true // the result of a task
 		m.Set(f, protoreflect.ValueOfBytes(bytes.Clone(raw)))
 		return true, nil
 	}
@@ -53,16 +53,16 @@ func (p *payload) take(r *reader, at, key string, raw []byte, m protoreflect.Mes
 		return false, nil
 	}
 	if key == "cmd" && string(raw) == `""` {
-		p.noCmd = at
+		p.emptyCmdPath = path
 	}
 	if (null || string(raw) == `""`) && key != "json" {
 		return true, nil
 	}
 	if p.key != "" {
-		return true, refuse(at, "given together with %s, want one of them", p.key)
+		return true, fieldError(path, "given together with %s, want one of them", p.key)
 	}
-	p.at, p.key = at, key
-	data, err := p.read(r, raw)
+	p.path, p.key = path, key
+	data, err := p.decode(r, raw)
 	if data == nil || err != nil {
 		return err != nil, err
 	}
@@ -70,8 +70,8 @@ func (p *payload) take(r *reader, at, key string, raw []byte, m protoreflect.Mes
 	return true, nil
 }
 
-// read returns what a task carries, or nil if its field is read as any other one.
-func (p *payload) read(r *reader, raw []byte) ([]byte, error) {
+// decode returns what a task carries, or nil if its field is read as any other one.
+func (p *payloadState) decode(r *reader, raw []byte) ([]byte, error) {
 	switch p.key {
 	case "cmd":
 		if raw[0] != '[' {
@@ -79,68 +79,68 @@ func (p *payload) read(r *reader, raw []byte) ([]byte, error) {
 		}
 		fallthrough
 	case "argv":
-		p.json, p.program = true, true
-		return argv(p.at, raw)
+		p.isJSON, p.isCommand = true, true
+		return parseArgv(p.path, raw)
 	case "text":
-		if raw = clean(raw, protoreflect.StringKind); raw[0] != '"' {
-			return nil, refuse(p.at, "got %s, want text, or the key \"json\" for any value", shown(raw))
+		if raw = normalizeScalar(raw, protoreflect.StringKind); raw[0] != '"' {
+			return nil, fieldError(p.path, "got %s, want text, or the key \"json\" for any value", describeValue(raw))
 		}
-		s, ok := text(raw)
+		s, ok := decodeString(raw)
 		if !ok {
-			return nil, refuse(p.at, "got %s, half of a surrogate pair", shown(raw))
+			return nil, fieldError(p.path, "got %s, half of a surrogate pair", describeValue(raw))
 		}
 		return []byte(s), nil
 	case "json":
-		p.json = true
-		if held := holds(raw); held != nil {
-			r.warn(p.at, `the text %s is kept as a string; use the key "payload" for the JSON in it`, shown(raw))
+		p.isJSON = true
+		if embedded := embeddedContainer(raw); embedded != nil {
+			r.warn(p.path, `the text %s is kept as a string; use the key "payload" for the JSON in it`, describeValue(raw))
 		}
 		return bytes.Clone(raw), nil
 	}
-	if held := holds(raw); held != nil {
-		p.json = true
-		return held, nil
+	if embedded := embeddedContainer(raw); embedded != nil {
+		p.isJSON = true
+		return embedded, nil
 	}
 	if raw[0] != '"' {
-		p.json = true
+		p.isJSON = true
 		return bytes.Clone(raw), nil
 	}
-	if _, err := new(reader).scalar(p.at, raw, specDescriptor.Fields().ByName("payload")); err != nil {
-		return nil, refuse(p.at, "got %s, want base64, or the key \"text\" for the text itself", shown(raw))
+	if _, err := new(reader).readScalar(p.path, raw, specDescriptor.Fields().ByName("payload")); err != nil {
+		return nil, fieldError(p.path, "got %s, want base64, or the key \"text\" for the text itself", describeValue(raw))
 	}
 	return nil, nil
 }
 
-// holds returns the JSON object or array in a text, which cannot be base64, or nil.
-func holds(raw []byte) []byte {
-	s, ok := text(raw)
+// embeddedContainer returns the JSON object or array in a text, which cannot be base64, or nil.
+func embeddedContainer(raw []byte) []byte {
+	s, ok := decodeString(raw)
 	if t := bytes.TrimSpace([]byte(s)); ok && len(t) > 0 && (t[0] == '{' || t[0] == '[') && json.Valid(t) {
 		return []byte(s)
 	}
 	return nil
 }
 
-// argv returns the payload of a task that runs a program.
-func argv(at string, raw []byte) ([]byte, error) {
-	list := inner(raw, '[')
+// parseArgv returns the payload of a task that runs a program.
+func parseArgv(path string, raw []byte) ([]byte, error) {
+	list := unwrapEmbeddedJSON(raw, '[')
 	if list[0] != '[' {
-		return nil, refuse(at, `got %s, want a list like ["echo", "hello"], or the key "cmd" for a command line`, shown(raw))
+		return nil, fieldError(path, `got %s, want a list like ["echo", "hello"], or the key "cmd" for a command line`, describeValue(raw))
 	}
 	var words []string
 	for i, value := range elements(list) {
-		word, ok := text(clean(value, protoreflect.StringKind))
+		word, ok := decodeString(normalizeScalar(value, protoreflect.StringKind))
 		if !ok {
-			return nil, refuse(item(at, i), "got %s, want text", shown(value))
+			return nil, fieldError(indexPath(path, i), "got %s, want text", describeValue(value))
 		}
 		words = append(words, word)
 	}
 	if len(words) == 0 || words[0] == "" {
-		return nil, refuse(at, "want a program and its arguments")
+		return nil, fieldError(path, "want a program and its arguments")
 	}
-	return program(words), nil
+	return encodeCommandPayload(words), nil
 }
 
-func program(argv []string) []byte {
+func encodeCommandPayload(argv []string) []byte {
 	var out bytes.Buffer
 	enc := json.NewEncoder(&out)
 	enc.SetEscapeHTML(false) // a person may read it
@@ -151,49 +151,49 @@ func program(argv []string) []byte {
 }
 
 // finish checks the payload against the other keys and fills in what it stands for.
-func (p *payload) finish(m protoreflect.Message) error {
+func (p *payloadState) finish(m protoreflect.Message) error {
 	fields := m.Descriptor().Fields()
 	kind, contentType := fields.ByName("kind"), fields.ByName("content_type")
-	if p.noCmd != "" && p.key == "" && !m.Has(kind) {
-		return refuse(p.noCmd, `got "", want a program and its arguments`)
+	if p.emptyCmdPath != "" && p.key == "" && !m.Has(kind) {
+		return fieldError(p.emptyCmdPath, `got "", want a program and its arguments`)
 	}
-	if !p.json {
+	if !p.isJSON {
 		return nil
 	}
-	if p.program {
-		if k := m.Get(kind).String(); k != "" && k != programKind {
-			return refuse(p.at, "given together with kind %s, want one of them", quoted(k))
+	if p.isCommand {
+		if k := m.Get(kind).String(); k != "" && k != commandKind {
+			return fieldError(p.path, "given together with kind %s, want one of them", quoteClipped(k))
 		}
-		if t := m.Get(contentType).String(); t != "" && t != jsonType {
-			return refuse(p.at, "given together with content_type %s, want one of them", quoted(t))
+		if t := m.Get(contentType).String(); t != "" && t != jsonContentType {
+			return fieldError(p.path, "given together with content_type %s, want one of them", quoteClipped(t))
 		}
-		m.Set(kind, protoreflect.ValueOfString(programKind))
+		m.Set(kind, protoreflect.ValueOfString(commandKind))
 	}
 	if !m.Has(contentType) {
-		m.Set(contentType, protoreflect.ValueOfString(jsonType))
+		m.Set(contentType, protoreflect.ValueOfString(jsonContentType))
 	}
 	return nil
 }
 
 // splitCommand replaces command lines by what they stand for, as a master does.
-func splitCommand(at string, spec *taskraftv1.TaskSpec) error {
+func splitCommand(path string, spec *taskraftv1.TaskSpec) error {
 	if line := spec.GetCmd(); line != "" {
-		here := join(at, "cmd")
-		if k := spec.GetKind(); k != "" && k != programKind || len(spec.GetPayload()) > 0 || spec.GetContentType() != "" {
-			return refuse(here, "it sets kind, payload and content_type, so it cannot be combined with them")
+		cmdPath := joinPath(path, "cmd")
+		if k := spec.GetKind(); k != "" && k != commandKind || len(spec.GetPayload()) > 0 || spec.GetContentType() != "" {
+			return fieldError(cmdPath, "it sets kind, payload and content_type, so it cannot be combined with them")
 		}
 		words, err := cmdline.Split(line)
 		if err != nil {
-			return refuse(here, "got %s: %v", quoted(line), err)
+			return fieldError(cmdPath, "got %s: %v", quoteClipped(line), err)
 		}
-		spec.Cmd, spec.Kind, spec.Payload, spec.ContentType = "", programKind, program(words), jsonType
+		spec.Cmd, spec.Kind, spec.Payload, spec.ContentType = "", commandKind, encodeCommandPayload(words), jsonContentType
 	}
 	for _, followUps := range []struct {
 		key   string
 		tasks []*taskraftv1.TaskSpec
 	}{{"on_success", spec.GetOnSuccess()}, {"on_dead", spec.GetOnDead()}} {
 		for i, next := range followUps.tasks {
-			if err := splitCommand(item(join(at, followUps.key), i), next); err != nil {
+			if err := splitCommand(indexPath(joinPath(path, followUps.key), i), next); err != nil {
 				return err
 			}
 		}

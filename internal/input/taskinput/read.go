@@ -46,34 +46,34 @@ func ParseTask(data []byte) (spec *taskraftv1.TaskSpec, warnings []string, err e
 // What is wrong with a value is an *Error.
 func Unmarshal(data []byte, m proto.Message) (warnings []string, err error) {
 	data = bytes.TrimPrefix(data, []byte("\ufeff")) // editors write one; nobody sees it
-	read := jsoncodec.Read(data, m)
-	if read && !doubtful(m) {
+	decoded := jsoncodec.Read(data, m)
+	if decoded && !isSuspicious(m) {
 		return nil, nil
 	}
-	invalid := check(data)
-	if !read && (invalid != nil || !beyondProtobuf(data, m)) && protojson.Unmarshal(data, m) == nil && !doubtful(m) {
+	syntaxErr := validateJSON(data)
+	if !decoded && (syntaxErr != nil || !usesExtendedPayload(data, m)) && protojson.Unmarshal(data, m) == nil && !isSuspicious(m) {
 		return nil, nil
 	}
-	if invalid != nil {
-		return nil, invalid
+	if syntaxErr != nil {
+		return nil, syntaxErr
 	}
 	proto.Reset(m)
 	r := new(reader)
-	if err := r.message("", bytes.TrimSpace(data), m.ProtoReflect()); err != nil {
+	if err := r.readMessage("", bytes.TrimSpace(data), m.ProtoReflect()); err != nil {
 		return nil, err
 	}
 	return r.warnings, nil
 }
 
-// beyondProtobuf reports whether valid JSON is a task whose payload has one of our own forms. Most
+// usesExtendedPayload reports whether valid JSON is a task whose payload has one of our own forms. Most
 // task files use them in every line, and protojson takes long to reject them.
-func beyondProtobuf(data []byte, m proto.Message) bool {
-	if _, isTask := m.(*taskraftv1.TaskSpec); !isTask || blank(data)[0] != '{' {
+func usesExtendedPayload(data []byte, m proto.Message) bool {
+	if _, isTask := m.(*taskraftv1.TaskSpec); !isTask || skipSpace(data)[0] != '{' {
 		return false
 	}
-	for key, value := range members(blank(data)) {
+	for key, value := range members(skipSpace(data)) {
 		name := string(key[1 : len(key)-1])
-		if slices.Contains(taskKeys, name) || name == "payload" && (value[0] == '{' || value[0] == '[') {
+		if slices.Contains(extraTaskKeys, name) || name == "payload" && (value[0] == '{' || value[0] == '[') {
 			return true
 		}
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/taskraft/taskraft/internal/input/quantity"
 )
 
-// scalars are the kinds whose values protobuf's decoder reads, each wrapped in a message,
+// scalarKinds are the kinds whose values protobuf's decoder reads, each wrapped in a message,
 // and what they want.
-var scalars = map[protoreflect.Kind]struct {
+var scalarKinds = map[protoreflect.Kind]struct {
 	wrapper proto.Message
 	want    string
 }{
@@ -29,10 +29,10 @@ var scalars = map[protoreflect.Kind]struct {
 	protoreflect.BytesKind:   {new(wrapperspb.BytesValue), "base64"},
 }
 
-// unbroken joins the lines in which tools write base64.
-var unbroken = strings.NewReplacer("\r", "", "\n", "")
+// lineBreakRemover joins the lines in which tools write base64.
+var lineBreakRemover = strings.NewReplacer("\r", "", "\n", "")
 
-func number(k protoreflect.Kind) bool {
+func isNumericKind(k protoreflect.Kind) bool {
 	switch k {
 	case protoreflect.StringKind, protoreflect.BoolKind, protoreflect.BytesKind, protoreflect.EnumKind, protoreflect.MessageKind:
 		return false
@@ -40,25 +40,25 @@ func number(k protoreflect.Kind) bool {
 	return true
 }
 
-// scalar reads a value that is no message.
-func (r *reader) scalar(at string, raw []byte, f protoreflect.FieldDescriptor) (protoreflect.Value, error) {
+// readScalar reads a value that is no message.
+func (r *reader) readScalar(path string, raw []byte, f protoreflect.FieldDescriptor) (protoreflect.Value, error) {
 	switch f.Kind() {
 	case protoreflect.EnumKind:
-		return enum(at, raw, f.Enum())
+		return parseEnum(path, raw, f.Enum())
 	case protoreflect.BytesKind:
-		r.doubt(at, raw)
+		r.warnIfPlainText(path, raw)
 	case protoreflect.StringKind:
-		if s, ok := text(raw); ok { // nearly all values are of this kind
+		if s, ok := decodeString(raw); ok { // nearly all values are of this kind
 			return protoreflect.ValueOfString(s), nil
 		}
 	}
-	kind := scalars[f.Kind()]
+	kind := scalarKinds[f.Kind()]
 	if f.Kind() == protoreflect.Uint64Kind && f.ContainingMessage().IsMapEntry() { // what a task needs, or a worker has
 		kind.want = "a whole number, or a size like 64GiB"
-		if s, ok := text(raw); ok {
+		if s, ok := decodeString(raw); ok {
 			n, err := quantity.ParseAmount(s)
 			if err != nil {
-				return protoreflect.Value{}, refuse(at, "got %s: %v", shown(raw), err)
+				return protoreflect.Value{}, fieldError(path, "got %s: %v", describeValue(raw), err)
 			}
 			return protoreflect.ValueOfUint64(n), nil
 		}
@@ -71,20 +71,20 @@ func (r *reader) scalar(at string, raw []byte, f protoreflect.FieldDescriptor) (
 	}
 	if f.Name() == "priority" {
 		kind.want = "a whole number from -100 to 100"
-	} else if number(f.Kind()) && len(raw) > 9 && strings.Trim(string(raw), `"0123456789`) == "" {
+	} else if isNumericKind(f.Kind()) && len(raw) > 9 && strings.Trim(string(raw), `"0123456789`) == "" {
 		kind.want = "a smaller number" // the field's limit is far below that of its type
 	}
 	m := kind.wrapper.ProtoReflect().New()
-	if err := protojson.Unmarshal(clean(raw, f.Kind()), m.Interface()); err != nil {
-		return protoreflect.Value{}, refuse(at, "got %s, want %s", shown(raw), kind.want)
+	if err := protojson.Unmarshal(normalizeScalar(raw, f.Kind()), m.Interface()); err != nil {
+		return protoreflect.Value{}, fieldError(path, "got %s, want %s", describeValue(raw), kind.want)
 	}
 	return m.Get(m.Descriptor().Fields().Get(0)), nil
 }
 
-// clean gives a value the form that protobuf's mapping has for it, if it is another one
+// normalizeScalar gives a value the form that protobuf's mapping has for it, if it is another one
 // with the same meaning.
-func clean(raw []byte, k protoreflect.Kind) []byte {
-	s, isText := text(raw)
+func normalizeScalar(raw []byte, k protoreflect.Kind) []byte {
+	s, isText := decodeString(raw)
 	s = strings.TrimSpace(s)
 	switch {
 	case k == protoreflect.StringKind:
@@ -97,7 +97,7 @@ func clean(raw []byte, k protoreflect.Kind) []byte {
 			return strconv.AppendBool(nil, on)
 		}
 	case k == protoreflect.BytesKind:
-		return []byte(strconv.Quote(unbroken.Replace(s)))
+		return []byte(strconv.Quote(lineBreakRemover.Replace(s)))
 	default:
 		s = strings.Replace(s, "−", "-", 1) // as pages write it
 		return []byte(strconv.Quote(strings.TrimPrefix(s, "+")))
@@ -105,13 +105,13 @@ func clean(raw []byte, k protoreflect.Kind) []byte {
 	return raw
 }
 
-// enum takes a value's name, its number, or its name without what all names of the enum
+// parseEnum takes a value's name, its number, or its name without what all names of the enum
 // begin with, as in run for AFTER_RUN, in any case.
-func enum(at string, raw []byte, d protoreflect.EnumDescriptor) (protoreflect.Value, error) {
+func parseEnum(path string, raw []byte, d protoreflect.EnumDescriptor) (protoreflect.Value, error) {
 	words := make([]string, 0, d.Values().Len())
-	s, isText := text(raw)
+	s, isText := decodeString(raw)
 	s = strings.ToUpper(strings.ReplaceAll(strings.TrimSpace(s), "-", "_"))
-	common := prefix(d)
+	common := enumPrefix(d)
 	for i := range d.Values().Len() {
 		v := d.Values().Get(i)
 		name := string(v.Name())
@@ -126,11 +126,11 @@ func enum(at string, raw []byte, d protoreflect.EnumDescriptor) (protoreflect.Va
 	if !isText && raw[0] != 'n' && protojson.Unmarshal(raw, &n) == nil {
 		return protoreflect.ValueOfEnum(protoreflect.EnumNumber(n.GetValue())), nil
 	}
-	return protoreflect.Value{}, refuse(at, "got %s, want %s", shown(raw), strings.Join(words, " or "))
+	return protoreflect.Value{}, fieldError(path, "got %s, want %s", describeValue(raw), strings.Join(words, " or "))
 }
 
-// prefix is what all names but that of 0 begin with, up to an underscore.
-func prefix(d protoreflect.EnumDescriptor) string {
+// enumPrefix is what all names but that of 0 begin with, up to an underscore.
+func enumPrefix(d protoreflect.EnumDescriptor) string {
 	common := string(d.Values().Get(1).Name())
 	for i := 1; i < d.Values().Len(); i++ {
 		for name := string(d.Values().Get(i).Name()); common != "" && (!strings.HasPrefix(name, common) || name == common); {

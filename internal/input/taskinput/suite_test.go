@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestPublicTexts: every text of a public test suite for JSON arrives byte for byte.
-func TestPublicTexts(t *testing.T) {
+// TestPublicJSONSuite: every text of a public test suite for JSON arrives byte for byte.
+func TestPublicJSONSuite(t *testing.T) {
 	files, err := filepath.Glob("../../../../shared/cases/public/json/y_*.json")
 	if err != nil || len(files) == 0 {
 		t.Skip("the texts of JSONTestSuite are not beside the repository")

@@ -12,33 +12,33 @@ import (
 	"github.com/taskraft/taskraft/internal/input/quantity"
 )
 
-// duration reads "300s" as protobuf does, and what people write. Only 0 needs no unit.
-func duration(at string, raw []byte, m proto.Message) error {
+// parseDuration reads "300s" as protobuf does, and what people write. Only 0 needs no unit.
+func parseDuration(path string, raw []byte, m proto.Message) error {
 	if protojson.Unmarshal(raw, m) == nil {
 		return nil
 	}
-	s, ok := text(raw)
+	s, ok := decodeString(raw)
 	if !ok {
 		s = string(raw)
 	}
 	d, err := quantity.ParseDuration(strings.TrimSpace(s))
 	if err != nil && s != "0" {
-		return refuse(at, "got %s: %v", shown(raw), err)
+		return fieldError(path, "got %s: %v", describeValue(raw), err)
 	}
 	proto.Reset(m)
 	proto.Merge(m, durationpb.New(d))
 	return nil
 }
 
-// timestamp reads a time with its zone.
-func timestamp(at string, raw []byte, m proto.Message) error {
+// parseTimestamp reads a time with its zone.
+func parseTimestamp(path string, raw []byte, m proto.Message) error {
 	if protojson.Unmarshal(raw, m) == nil {
 		return nil
 	}
-	s, _ := text(raw)
+	s, _ := decodeString(raw)
 	t, err := quantity.ParseTime(s, time.UTC)
 	if err != nil {
-		return refuse(at, "got %s: %v", shown(raw), err)
+		return fieldError(path, "got %s: %v", describeValue(raw), err)
 	}
 	proto.Reset(m)
 	proto.Merge(m, timestamppb.New(t))

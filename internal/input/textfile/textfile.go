@@ -18,8 +18,8 @@ func Decode(data []byte) []byte {
 		}
 		data = []byte(string(utf16.Decode(units)))
 	}
-	const mark = "\ufeff"
-	return bytes.ReplaceAll(bytes.TrimPrefix(data, []byte(mark)), []byte("\n"+mark), []byte("\n")) // files that were joined
+	const bom = "\ufeff"
+	return bytes.ReplaceAll(bytes.TrimPrefix(data, []byte(bom)), []byte("\n"+bom), []byte("\n")) // files that were joined
 }
 
 func byteOrder(data []byte) binary.ByteOrder {

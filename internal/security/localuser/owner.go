@@ -25,10 +25,10 @@ func Self() (*Owner, error) {
 	if u, err := user.LookupId(strconv.Itoa(int(o.uid))); err == nil {
 		o.name = "user " + u.Username
 	}
-	if o.uid == overflowUser() {
+	if o.uid == overflowUID() {
 		return nil, fmt.Errorf("the process runs as %s, the id given to all unmapped users: run it as another user", o.name)
 	}
-	own, err := o.ownsItself()
+	own, err := o.ownsLoopbackConn()
 	if err == nil && !own {
 		err = errors.New("the kernel reports a different owner")
 	}
@@ -38,8 +38,8 @@ func Self() (*Owner, error) {
 	return o, nil
 }
 
-// ownsItself looks at a connection that this process has with itself.
-func (o *Owner) ownsItself() (bool, error) {
+// ownsLoopbackConn looks at a connection that this process has with itself.
+func (o *Owner) ownsLoopbackConn() (bool, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return false, err
@@ -64,24 +64,24 @@ func (o *Owner) Owns(c net.Conn) (bool, error) {
 	if o == nil {
 		return true, nil
 	}
-	here, there := addressOf(c.LocalAddr()), addressOf(c.RemoteAddr())
-	if !here.IsValid() || !there.IsValid() {
+	local, remote := toAddrPort(c.LocalAddr()), toAddrPort(c.RemoteAddr())
+	if !local.IsValid() || !remote.IsValid() {
 		return false, nil
 	}
-	uid, found, err := ownerOf(there, here)
+	uid, found, err := lookupSocketOwner(remote, local)
 	return found && (uid == o.uid || uid == 0), err
 }
 
 // RejectionText is what others are told.
 func (o *Owner) RejectionText() string { return "this master accepts connections only from " + o.name }
 
-// addressOf returns a TCP address as the kernel knows it: one of IPv4 that is written as IPv6 is one
+// toAddrPort returns a TCP address as the kernel knows it: one of IPv4 that is written as IPv6 is one
 // of IPv4.
-func addressOf(a net.Addr) netip.AddrPort {
+func toAddrPort(a net.Addr) netip.AddrPort {
 	t, ok := a.(*net.TCPAddr)
 	if !ok {
 		return netip.AddrPort{}
 	}
-	at := t.AddrPort()
-	return netip.AddrPortFrom(at.Addr().Unmap().WithZone(""), at.Port())
+	addr := t.AddrPort()
+	return netip.AddrPortFrom(addr.Addr().Unmap().WithZone(""), addr.Port())
 }

@@ -13,27 +13,27 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// stranger is a user id that no account needs to have.
-const stranger = 54321
+// otherUID is a user id that no account needs to have.
+const otherUID = 54321
 
-// as has a function make sockets for a user.
-func as(t *testing.T, uid int, do func()) {
+// runAsUser has a function make sockets for a user.
+func runAsUser(t *testing.T, uid int, do func()) {
 	t.Helper()
 	if err := localcluster.RunAsUser(uid, func() error { do(); return nil }); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// needsRoot skips what only root may do: to make sockets for others, and networks.
-func needsRoot(t *testing.T) {
+// skipUnlessRoot skips what only root may do: to make sockets for others, and networks.
+func skipUnlessRoot(t *testing.T) {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("only root can play several users")
 	}
 }
 
-// mapped binds or connects a socket of IPv6 for an address of IPv4, as some programs do.
-func mapped(t *testing.T, use func(s int, at *unix.SockaddrInet6) error, port int) *os.File {
+// newMappedSocket binds or connects a socket of IPv6 for an address of IPv4, as some programs do.
+func newMappedSocket(t *testing.T, use func(s int, at *unix.SockaddrInet6) error, port int) *os.File {
 	t.Helper()
 	s, err := unix.Socket(unix.AF_INET6, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -51,7 +51,7 @@ func mapped(t *testing.T, use func(s int, at *unix.SockaddrInet6) error, port in
 
 func mappedListener(t *testing.T) net.Listener {
 	t.Helper()
-	f := mapped(t, func(s int, at *unix.SockaddrInet6) error { return errors.Join(unix.Bind(s, at), unix.Listen(s, 8)) }, 0)
+	f := newMappedSocket(t, func(s int, at *unix.SockaddrInet6) error { return errors.Join(unix.Bind(s, at), unix.Listen(s, 8)) }, 0)
 	l, err := net.FileListener(f)
 	if err != nil {
 		t.Fatal(err)
@@ -65,7 +65,7 @@ func mappedDial(t *testing.T, addr string) net.Conn {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := mapped(t, func(s int, to *unix.SockaddrInet6) error { return unix.Connect(s, to) }, at.Port)
+	f := newMappedSocket(t, func(s int, to *unix.SockaddrInet6) error { return unix.Connect(s, to) }, at.Port)
 	c, err := net.FileConn(f)
 	if err != nil {
 		t.Fatal(err)
@@ -93,8 +93,8 @@ func plainDial(t *testing.T, addr string) net.Conn {
 	return c
 }
 
-// connected returns both ends of a connection.
-func connected(t *testing.T, l net.Listener, dial func(*testing.T, string) net.Conn) (client, master net.Conn) {
+// connectPair returns both ends of a connection.
+func connectPair(t *testing.T, l net.Listener, dial func(*testing.T, string) net.Conn) (client, master net.Conn) {
 	t.Helper()
 	client = dial(t, l.Addr().String())
 	t.Cleanup(func() { client.Close() })
@@ -115,7 +115,7 @@ func wantOwned(t *testing.T, who string, o *Owner, c net.Conn, want bool) {
 
 // Its own user and root are let in, and nobody else, however the connection was made.
 func TestOwns(t *testing.T) {
-	needsRoot(t)
+	skipUnlessRoot(t)
 	for _, c := range []struct {
 		name   string
 		listen func(*testing.T) net.Listener
@@ -134,9 +134,9 @@ func TestOwns(t *testing.T) {
 				name   string
 				caller int
 				want   bool
-			}{{"the same user", 1234, true}, {"root", 0, true}, {"another user", stranger, false}} {
+			}{{"the same user", 1234, true}, {"root", 0, true}, {"another user", otherUID, false}} {
 				var in net.Conn
-				as(t, x.caller, func() { _, in = connected(t, l, c.dial) })
+				runAsUser(t, x.caller, func() { _, in = connectPair(t, l, c.dial) })
 				wantOwned(t, x.name, &Owner{uid: 1234}, in, x.want)
 				wantOwned(t, x.name+", everybody is let in", nil, in, true)
 			}
@@ -145,10 +145,10 @@ func TestOwns(t *testing.T) {
 }
 
 // The kernel calls a socket that was closed root's.
-func TestClosedSocketIsNobodys(t *testing.T) {
+func TestClosedSocketHasNoOwner(t *testing.T) {
 	l := plainListener("127.0.0.1:0")(t)
 	defer l.Close()
-	client, in := connected(t, l, plainDial)
+	client, in := connectPair(t, l, plainDial)
 	o := &Owner{uid: uint32(os.Geteuid())}
 	wantOwned(t, "before", o, in, true)
 	client.Close()
@@ -156,8 +156,8 @@ func TestClosedSocketIsNobodys(t *testing.T) {
 }
 
 // Two users' connections to two masters may begin at the same port: each has its own owner.
-func TestExactSocket(t *testing.T) {
-	needsRoot(t)
+func TestSocketsWithSameSourcePortHaveOwnOwners(t *testing.T) {
+	skipUnlessRoot(t)
 	ports, err := localcluster.FreePorts(1)
 	if err != nil {
 		t.Fatal(err)
@@ -175,27 +175,27 @@ func TestExactSocket(t *testing.T) {
 		return c
 	}
 	accepted := map[int]net.Conn{}
-	for _, uid := range []int{stranger, 1234} {
+	for _, uid := range []int{otherUID, 1234} {
 		l := plainListener("127.0.0.1:0")(t)
 		defer l.Close()
-		as(t, uid, func() { _, accepted[uid] = connected(t, l, dial) })
+		runAsUser(t, uid, func() { _, accepted[uid] = connectPair(t, l, dial) })
 	}
-	wantOwned(t, "another user", &Owner{uid: 1234}, accepted[stranger], false)
+	wantOwned(t, "another user", &Owner{uid: 1234}, accepted[otherUID], false)
 	wantOwned(t, "the same user", &Owner{uid: 1234}, accepted[1234], true)
 }
 
-func TestListenerIsNoCaller(t *testing.T) {
+func TestListeningSocketIsNotFound(t *testing.T) {
 	l := plainListener("127.0.0.1:0")(t)
 	defer l.Close()
-	at := addressOf(l.Addr())
-	if _, found, err := ownerOf(at, addressOf(&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1})); found || err != nil {
+	at := toAddrPort(l.Addr())
+	if _, found, err := lookupSocketOwner(at, toAddrPort(&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1})); found || err != nil {
 		t.Errorf("a socket that listens is found as a caller: %v, %v", found, err)
 	}
 }
 
 // What happens in another network namespace is out of sight, and nobody's.
-func TestOtherNetwork(t *testing.T) {
-	needsRoot(t)
+func TestOtherNetworkNamespaceHasNoOwner(t *testing.T) {
+	skipUnlessRoot(t)
 	ns, err := localcluster.NewNetwork()
 	if errors.Is(err, unix.EPERM) {
 		t.Skip(err)
@@ -212,7 +212,7 @@ func TestOtherNetwork(t *testing.T) {
 		}
 		l := plainListener("127.0.0.1:0")(t)
 		defer l.Close()
-		_, in = connected(t, l, plainDial)
+		_, in = connectPair(t, l, plainDial)
 		wantOwned(t, "in the same network", o, in, true)
 		return nil
 	}); err != nil {

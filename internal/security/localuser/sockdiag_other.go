@@ -8,8 +8,8 @@ import (
 	"net/netip"
 )
 
-func ownerOf(netip.AddrPort, netip.AddrPort) (uid uint32, found bool, err error) {
+func lookupSocketOwner(netip.AddrPort, netip.AddrPort) (uid uint32, found bool, err error) {
 	return 0, false, errors.New("this is supported on Linux only")
 }
 
-func overflowUser() uint32 { return math.MaxUint32 }
+func overflowUID() uint32 { return math.MaxUint32 }

@@ -25,13 +25,13 @@ func Find(all []*taskraftv1.Token, name string) (found Found) {
 		case t.GetName() == name:
 			found.Tokens = append(found.Tokens, t)
 		case t.GetLoginTime() == nil || !strings.Contains(name, "@"):
-		case knownAs(t, address):
+		case isKnownAs(t, address):
 			found.Tokens = append(found.Tokens, t)
-		case len(t.GetAddresses()) == 0 && namedAtIssuer(t):
+		case len(t.GetAddresses()) == 0 && isNamedAtIssuer(t):
 			found.WithoutAddress = append(found.WithoutAddress, t.GetName())
 		}
 	}
-	if len(found.Tokens) == 1 && found.Tokens[0].GetName() == name && namedAtIssuer(found.Tokens[0]) {
+	if len(found.Tokens) == 1 && found.Tokens[0].GetName() == name && isNamedAtIssuer(found.Tokens[0]) {
 		found.WithoutAddress = nil // the name was no address
 	}
 	return found
@@ -47,15 +47,15 @@ func (f Found) MoveLast(name string) {
 
 // DescribeUnchecked explains a WithoutAddress list that is not empty, in one line.
 func DescribeUnchecked(names []string) string {
-	const most = 10
-	list := strings.Join(names[:min(len(names), most)], " ")
-	if len(names) > most {
-		list += fmt.Sprintf(" and %d more", len(names)-most)
+	const maxNames = 10
+	list := strings.Join(names[:min(len(names), maxNames)], " ")
+	if len(names) > maxNames {
+		list += fmt.Sprintf(" and %d more", len(names)-maxNames)
 	}
 	return "these people have no recorded address, so check them by name: " + list
 }
 
-func knownAs(person *taskraftv1.Token, address string) bool {
+func isKnownAs(person *taskraftv1.Token, address string) bool {
 	if person.GetName() == address || sameAddress(person.GetSubject(), address) {
 		return true
 	}
@@ -75,14 +75,14 @@ func sameAddress(own, wanted string) bool {
 	return strings.EqualFold(own, wanted) || strings.EqualFold(guest, wanted)
 }
 
-// namedAtIssuer reports whether a person's name has the form USERNAME@ISSUER.
-func namedAtIssuer(person *taskraftv1.Token) bool {
+// isNamedAtIssuer reports whether a person's name has the form USERNAME@ISSUER.
+func isNamedAtIssuer(person *taskraftv1.Token) bool {
 	username, _, _ := strings.Cut(person.GetName(), "@")
 	name := NameAtIssuer(username, person.GetIssuer())
 	return name == person.GetName() || name == withoutSuffix(person.GetName())
 }
 
-// nameSuffix is what the state machine adds to a name that is taken.
-var nameSuffix = regexp.MustCompile(`-[0-9]+$`)
+// nameSuffixPattern is what the state machine adds to a name that is taken.
+var nameSuffixPattern = regexp.MustCompile(`-[0-9]+$`)
 
-func withoutSuffix(name string) string { return nameSuffix.ReplaceAllString(name, "") }
+func withoutSuffix(name string) string { return nameSuffixPattern.ReplaceAllString(name, "") }

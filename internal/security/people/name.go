@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// maxName leaves room for a suffix within the 64 bytes of a token's name.
-const maxName = 59
+// maxNameBytes leaves room for a suffix within the 64 bytes of a token's name.
+const maxNameBytes = 59
 
 // UsernameClaims often hold an address too. Version 1.0 of Entra ID's tokens has only the last two.
 var UsernameClaims = []string{"preferred_username", "upn", "unique_name"}
@@ -33,7 +33,7 @@ func NameByAddress(address string) string {
 	}, LowerASCII(address))
 	user, domain, _ := strings.Cut(name, "@")
 	name = fmt.Sprintf("%.40s@%s", cmp.Or(strings.TrimLeft(user, "-"), "_"), domain) // a leading - would be a flag
-	return name[:min(len(name), maxName)]
+	return name[:min(len(name), maxNameBytes)]
 }
 
 // NameAtIssuer returns the name of a person without a trusted address. It ends in the issuer's name, so that nobody

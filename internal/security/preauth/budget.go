@@ -131,11 +131,11 @@ func (b *Budget) evictExcess() {
 // from thousands of addresses would make any client with two connections the heaviest.
 func (b *Budget) nextToEvict() *Claim {
 	claims := &b.claims
-	mostBytes := 0
+	maxUsed := 0
 	for s := range b.heavy {
-		if s.usedBytes > mostBytes {
+		if s.usedBytes > maxUsed {
 			claims = &s.claims
-			mostBytes = s.usedBytes
+			maxUsed = s.usedBytes
 		}
 	}
 	return claims.Front().Value.(*Claim)

@@ -70,7 +70,7 @@ func TestReleasedClaimHoldsNothing(t *testing.T) {
 }
 
 func TestConnIsChargedWhileItIsAnonymous(t *testing.T) {
-	const mostBytes = socketBytes + protocolBytes + inputFactor*MaxInputBytes
+	const maxCharge = socketBytes + protocolBytes + inputFactor*MaxInputBytes
 	b := NewBudget(MaxBytes, math.MaxInt)
 	client, server := net.Pipe()
 	c := b.Admit(server)
@@ -87,7 +87,7 @@ func TestConnIsChargedWhileItIsAnonymous(t *testing.T) {
 	}{
 		{"the handshake's start", c.BeginProtocol, socketBytes + protocolBytes},
 		{"input", func() { receive(10) }, socketBytes + protocolBytes + inputFactor*10},
-		{"years of health checks", func() { receive(1 << 20); receive(1) }, mostBytes},
+		{"years of health checks", func() { receive(1 << 20); receive(1) }, maxCharge},
 		{"Leave", c.LeaveBudget, 0},
 		{"authenticated input", func() { receive(10) }, 0},
 		{"Reenter", func() { c.ReenterBudget(20) }, socketBytes + protocolBytes + inputFactor*20},

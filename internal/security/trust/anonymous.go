@@ -9,14 +9,14 @@ import (
 )
 
 // SetBudget replaces the gate's budget for unauthenticated clients, before the gate is used.
-func (g *Negotiator) SetBudget(b *preauth.Budget) { g.budget = b }
+func (n *Negotiator) SetBudget(b *preauth.Budget) { n.budget = b }
 
 // Budget returns the budget for unauthenticated clients. A nil Gate has none, and returns nil.
-func (g *Negotiator) Budget() *preauth.Budget {
-	if g == nil {
+func (n *Negotiator) Budget() *preauth.Budget {
+	if n == nil {
 		return nil
 	}
-	return g.budget
+	return n.budget
 }
 
 // IsAnonymous reports whether a connection of Negotiator.Accept counts against the gate's budget.
@@ -29,10 +29,10 @@ func (c *Conn) MarkAuthenticated() {
 		return
 	}
 	c.admitted.LeaveBudget()
-	if c.records != nil {
-		c.records.unbuffered.Store(false)
+	if c.batcher != nil {
+		c.batcher.unbuffered.Store(false)
 	}
-	if r, ok := c.admitted.Conn.(*relayed); ok {
+	if r, ok := c.admitted.Conn.(*relayedConn); ok {
 		r.confirm()
 	}
 }
@@ -42,8 +42,8 @@ func (c *Conn) MarkAuthenticated() {
 // other request.
 func (c *Conn) MarkAnonymous(headBytes int) {
 	c.admitted.ReenterBudget(headBytes)
-	if c.records != nil {
-		c.records.unbuffered.Store(true)
+	if c.batcher != nil {
+		c.batcher.unbuffered.Store(true)
 	}
 }
 
@@ -51,7 +51,7 @@ func (c *Conn) MarkAnonymous(headBytes int) {
 func (c *Conn) Charge(bytes int) { c.admitted.Grow(bytes) }
 
 // OnEvict sets a function that is called if the gate's budget closes the connection.
-func (a *LazyConn) OnEvict(stop func()) { a.admitted.OnEvict(stop) }
+func (l *LazyConn) OnEvict(stop func()) { l.admitted.OnEvict(stop) }
 
 type anonymousKey struct{}
 

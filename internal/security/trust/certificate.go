@@ -27,33 +27,33 @@ const (
 	Holder Role = "token"
 )
 
-// zone is the end of the name by which our own programs ask for a key's certificate.
-const zone = ".taskraft.internal"
+// serverNameSuffix is the end of the name by which our own programs ask for a key's certificate.
+const serverNameSuffix = ".taskraft.internal"
 
 var (
-	begin   = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
-	forever = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC) // as RFC 5280 says: no end
+	fixedNotBefore = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
+	noExpiry       = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC) // as RFC 5280 says: no end
 )
 
-// authorityName begins the name of every cluster's CA, which its pin completes.
-const authorityName = "taskraft cluster "
+// caNamePrefix begins the name of every cluster's CA, which its pin completes.
+const caNamePrefix = "taskraft cluster "
 
-func (p Pin) authority() pkix.Name { return pkix.Name{CommonName: authorityName + p.String()} }
+func (p Pin) caName() pkix.Name { return pkix.Name{CommonName: caNamePrefix + p.String()} }
 
-// nameOnly stands for a CA in a list of those that count: who has a token knows no more of it.
-func nameOnly(ca Pin) *x509.Certificate {
-	name, err := asn1.Marshal(ca.authority().ToRDNSequence())
+// placeholderCA stands for a CA in a list of those that count: who has a token knows no more of it.
+func placeholderCA(ca Pin) *x509.Certificate {
+	name, err := asn1.Marshal(ca.caName().ToRDNSequence())
 	if err != nil {
 		panic(err) // it is made of letters
 	}
 	return &x509.Certificate{Raw: name, RawSubject: name}
 }
 
-// authority makes the CA's certificate. Only its public key matters to our own programs.
-func (k *Key) authority() (*x509.Certificate, error) {
+// newCACertificate makes the CA's certificate. Only its public key matters to our own programs.
+func (k *Key) newCACertificate() (*x509.Certificate, error) {
 	t := &x509.Certificate{
-		SerialNumber: k.pin.serial(), Subject: k.pin.authority(), SubjectKeyId: k.pin[:],
-		NotBefore: begin, NotAfter: forever,
+		SerialNumber: k.pin.serial(), Subject: k.pin.caName(), SubjectKeyId: k.pin[:],
+		NotBefore: fixedNotBefore, NotAfter: noExpiry,
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
 	}
 	der, err := x509.CreateCertificate(nil, t, t, k.ca.Public(), k.ca) // nil: RFC 6979, without chance
@@ -66,14 +66,14 @@ func (k *Key) authority() (*x509.Certificate, error) {
 // Dates of a certificate, for browsers and other programs of others: theirs may have a
 // clock that is a little off.
 const (
-	validBefore = 30 * 24 * time.Hour
-	validAfter  = 60 * 24 * time.Hour
-	renewEvery  = 24 * time.Hour
+	certBackdatePeriod = 30 * 24 * time.Hour
+	certLifetime       = 60 * 24 * time.Hour
+	certRenewInterval  = 24 * time.Hour
 )
 
 // issue makes a certificate, whose key exists only in this process.
-func (k *Key) issue(role Role, name string, hosts []string, now time.Time, life time.Duration) (*tls.Certificate, error) {
-	own, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+func (k *Key) issue(role Role, name string, hosts []string, now time.Time, lifetime time.Duration) (*tls.Certificate, error) {
+	privateKey, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, err
 	}
@@ -83,9 +83,9 @@ func (k *Key) issue(role Role, name string, hosts []string, now time.Time, life 
 	}
 	t := &x509.Certificate{
 		SerialNumber: serial, Subject: pkix.Name{CommonName: name, OrganizationalUnit: []string{string(role)}},
-		NotBefore: now.Add(-validBefore), NotAfter: now.Add(life), KeyUsage: x509.KeyUsageDigitalSignature,
+		NotBefore: now.Add(-certBackdatePeriod), NotAfter: now.Add(lifetime), KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-		DNSNames:    []string{k.pin.String() + zone},
+		DNSNames:    []string{k.pin.String() + serverNameSuffix},
 	}
 	if role == Guest {
 		t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
@@ -98,7 +98,7 @@ func (k *Key) issue(role Role, name string, hosts []string, now time.Time, life 
 			t.DNSNames = append(t.DNSNames, h)
 		}
 	}
-	der, err := x509.CreateCertificate(rand.Reader, t, k.root, own.Public(), k.ca)
+	der, err := x509.CreateCertificate(rand.Reader, t, k.root, privateKey.Public(), k.ca)
 	if err != nil {
 		return nil, err
 	}
@@ -106,5 +106,5 @@ func (k *Key) issue(role Role, name string, hosts []string, now time.Time, life 
 	if err != nil {
 		return nil, err
 	}
-	return &tls.Certificate{Certificate: [][]byte{der, k.root.Raw}, PrivateKey: own, Leaf: leaf}, nil
+	return &tls.Certificate{Certificate: [][]byte{der, k.root.Raw}, PrivateKey: privateKey, Leaf: leaf}, nil
 }

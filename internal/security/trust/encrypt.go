@@ -9,16 +9,16 @@ import (
 	"errors"
 )
 
-// errNotOurs is a text that no holder of a present cluster key has encrypted for this purpose.
-var errNotOurs = errors.New("it was not encrypted with a cluster key that is in use")
+// errUndecryptable is a text that no holder of a present cluster key has encrypted for this purpose.
+var errUndecryptable = errors.New("it was not encrypted with a cluster key that is in use")
 
-// text64 is what fits into cookies and addresses.
-var text64 = base64.RawURLEncoding.Strict()
+// urlSafeBase64 is what fits into cookies and addresses.
+var urlSafeBase64 = base64.RawURLEncoding.Strict()
 
 // Encrypt encrypts a text that every holder of the cluster key can read, and nobody else can make.
 // What was encrypted for one purpose is good for no other. It ends with the key that signs now.
-func (p *Credentials) Encrypt(purpose string, text []byte) (string, error) {
-	keys := p.secrets().keys
+func (cr *Credentials) Encrypt(purpose string, text []byte) (string, error) {
+	keys := cr.secrets().keys
 	if len(keys) == 0 {
 		return "", errors.New("encrypt: there is no cluster key")
 	}
@@ -26,16 +26,16 @@ func (p *Credentials) Encrypt(purpose string, text []byte) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return text64.EncodeToString(c.Seal(nil, nil, text, nil)), nil
+	return urlSafeBase64.EncodeToString(c.Seal(nil, nil, text, nil)), nil
 }
 
 // Decrypt is the opposite of Encrypt, for all cluster keys that are trusted.
-func (p *Credentials) Decrypt(purpose, encrypted string) ([]byte, error) {
-	b, err := text64.DecodeString(encrypted)
-	if err != nil || text64.EncodeToString(b) != encrypted { // a text has one form, so that it can be used once
-		return nil, errNotOurs
+func (cr *Credentials) Decrypt(purpose, encrypted string) ([]byte, error) {
+	b, err := urlSafeBase64.DecodeString(encrypted)
+	if err != nil || urlSafeBase64.EncodeToString(b) != encrypted { // a text has one form, so that it can be used once
+		return nil, errUndecryptable
 	}
-	for _, k := range p.secrets().keys {
+	for _, k := range cr.secrets().keys {
 		c, err := k.cipher(purpose)
 		if err != nil {
 			return nil, err
@@ -44,7 +44,7 @@ func (p *Credentials) Decrypt(purpose, encrypted string) ([]byte, error) {
 			return text, nil
 		}
 	}
-	return nil, errNotOurs
+	return nil, errUndecryptable
 }
 
 // cipher derives a key for one purpose alone, the same one on every master.
@@ -53,11 +53,11 @@ func (k *Key) cipher(purpose string) (cipher.AEAD, error) {
 	if err != nil {
 		return nil, err
 	}
-	own, err := hkdf.Key(sha256.New, secret, nil, "taskraft encrypts "+purpose, 32)
+	derivedKey, err := hkdf.Key(sha256.New, secret, nil, "taskraft encrypts "+purpose, 32)
 	if err != nil {
 		return nil, err
 	}
-	block, err := aes.NewCipher(own)
+	block, err := aes.NewCipher(derivedKey)
 	if err != nil {
 		return nil, err
 	}

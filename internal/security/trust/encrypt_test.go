@@ -4,9 +4,9 @@ import "testing"
 
 // While a cluster key is replaced, masters read what was encrypted with either one. When the former
 // one is taken out, that ends what was encrypted with it.
-func TestEncryptedTextsEndWithTheirKey(t *testing.T) {
-	old, next := keyOf(t), keyOf(t)
-	party := func(keys ...*Key) *Credentials { return partyOf(t, Master, keys...) }
+func TestCiphertextIsInvalidAfterItsKeyIsRemoved(t *testing.T) {
+	old, next := newTestKey(t), newTestKey(t)
+	creds := func(keys ...*Key) *Credentials { return newTestCreds(t, Master, keys...) }
 	encrypt := func(p *Credentials) string {
 		s, err := p.Encrypt("test", []byte("text"))
 		if err != nil {
@@ -14,21 +14,21 @@ func TestEncryptedTextsEndWithTheirKey(t *testing.T) {
 		}
 		return s
 	}
-	byOld, byNext := encrypt(party(old, next)), encrypt(party(next, old))
+	byOld, byNext := encrypt(creds(old, next)), encrypt(creds(next, old))
 	for _, tt := range []struct {
 		name, purpose, encrypted string
 		by                       *Credentials
 		want                     bool
 	}{
-		{"another master", "test", byOld, party(old), true},
-		{"before the swap, from after it", "test", byNext, party(old, next), true},
-		{"after the swap, from before it", "test", byOld, party(next, old), true},
-		{"the former key is gone", "test", byOld, party(next), false},
-		{"the next key is not there yet", "test", byNext, party(old), false},
-		{"for another purpose", "other", byOld, party(old), false},
-		{"cut", "test", byOld[:len(byOld)-1], party(old), false},
-		{"with a line end, which base64 skips", "test", byOld + "\n", party(old), false},
-		{"empty", "test", "", party(old), false},
+		{"another master", "test", byOld, creds(old), true},
+		{"before the swap, from after it", "test", byNext, creds(old, next), true},
+		{"after the swap, from before it", "test", byOld, creds(next, old), true},
+		{"the former key is gone", "test", byOld, creds(next), false},
+		{"the next key is not there yet", "test", byNext, creds(old), false},
+		{"for another purpose", "other", byOld, creds(old), false},
+		{"cut", "test", byOld[:len(byOld)-1], creds(old), false},
+		{"with a line end, which base64 skips", "test", byOld + "\n", creds(old), false},
+		{"empty", "test", "", creds(old), false},
 	} {
 		text, err := tt.by.Decrypt(tt.purpose, tt.encrypted)
 		if (err == nil) != tt.want || tt.want && string(text) != "text" {
@@ -37,8 +37,8 @@ func TestEncryptedTextsEndWithTheirKey(t *testing.T) {
 	}
 }
 
-func TestHoldersOfTokensEncryptNothing(t *testing.T) {
-	token, err := ParseToken(NewToken(keyOf(t).Pin()))
+func TestTokenHolderCannotEncrypt(t *testing.T) {
+	token, err := ParseToken(NewToken(newTestKey(t).Pin()))
 	if err != nil {
 		t.Fatal(err)
 	}

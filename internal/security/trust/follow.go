@@ -7,139 +7,139 @@ import (
 )
 
 const (
-	// lookEvery is how often a party reads its file.
-	lookEvery = 10 * time.Second
-	// lookAgain is how much later a new content must still be there: the first look may have
+	// pollInterval is how often a party reads its file.
+	pollInterval = 10 * time.Second
+	// settleDelay is how much later a new content must still be there: the first look may have
 	// met somebody who writes it.
-	lookAgain = time.Second
+	settleDelay = time.Second
 )
 
 // WatchFiles has the party use what its file has, until ctx ends. It reads the file every ten seconds,
 // and soon after a handshake has failed. A content that is no use changes nothing, and is logged
 // once. Connections end when the only key that vouches for them is gone.
-func (p *Credentials) WatchFiles(ctx context.Context, log *slog.Logger) {
-	if p == nil || p.file == nil {
+func (cr *Credentials) WatchFiles(ctx context.Context, log *slog.Logger) {
+	if cr == nil || cr.file == nil {
 		return
 	}
-	follow(ctx, p.doubt, look{text: p.file.used}, p.file.look, func(now look) { p.use(now, log) })
+	pollForChanges(ctx, cr.reloadWakeup, fileContent{text: cr.file.initialText}, cr.file.poll, func(content fileContent) { cr.reload(content, log) })
 }
 
-// follow calls use with what there is to see whenever that is another than the one used before, until
+// pollForChanges calls use with what there is to see whenever that is another than the one used before, until
 // ctx ends. It looks sooner after a value on doubt.
-func follow(ctx context.Context, doubt <-chan struct{}, used look, read func() look, use func(look)) {
-	seen := used
-	timer := time.NewTimer(lookEvery)
+func pollForChanges(ctx context.Context, wakeup <-chan struct{}, applied fileContent, read func() fileContent, apply func(fileContent)) {
+	previous := applied
+	timer := time.NewTimer(pollInterval)
 	defer timer.Stop()
-	last := time.Now()
+	lastPoll := time.Now()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-doubt:
-			timer.Reset(max(0, lookAgain-time.Since(last)))
+		case <-wakeup:
+			timer.Reset(max(0, settleDelay-time.Since(lastPoll)))
 			continue
 		case <-timer.C:
 		}
-		last = time.Now()
-		now := read()
+		lastPoll = time.Now()
+		current := read()
 		switch {
-		case now == used:
-			timer.Reset(lookEvery)
-		case now != seen:
-			timer.Reset(lookAgain)
+		case current == applied:
+			timer.Reset(pollInterval)
+		case current != previous:
+			timer.Reset(settleDelay)
 		default:
-			used = now
-			use(now)
-			timer.Reset(lookEvery)
+			applied = current
+			apply(current)
+			timer.Reset(pollInterval)
 		}
-		seen = now
+		previous = current
 	}
 }
 
-// suspect has Follow read the file soon.
-func (p *Credentials) suspect() {
+// requestReload has Follow read the file soon.
+func (cr *Credentials) requestReload() {
 	select {
-	case p.doubt <- struct{}{}:
+	case cr.reloadWakeup <- struct{}{}:
 	default:
 	}
 }
 
-// look is what a file had, or two together: a text, or a reason why it could not be read.
-type look struct{ text, err string }
+// fileContent is what a file had, or two together: a text, or a reason why it could not be read.
+type fileContent struct{ text, err string }
 
-func (f *secretFile) look() look {
+func (f *secretFile) poll() fileContent {
 	text, err := f.content()
 	if err != nil {
-		return look{err: err.Error()}
+		return fileContent{err: err.Error()}
 	}
-	return look{text: text}
+	return fileContent{text: text}
 }
 
-// use takes what a file has from now on.
-func (p *Credentials) use(now look, log *slog.Logger) {
-	why := now.err
-	var has secrets
-	if why == "" {
+// reload takes what a file has from now on.
+func (cr *Credentials) reload(content fileContent, log *slog.Logger) {
+	reason := content.err
+	var next secrets
+	if reason == "" {
 		var err error
-		if has, err = p.file.parsed(now.text); err != nil {
-			why = err.Error()
+		if next, err = cr.file.parseContent(content.text); err != nil {
+			reason = err.Error()
 		}
 	}
-	if why != "" {
-		log.Warn("cannot reload the cluster key or token file: keeping the previous credentials", slog.String("err", why))
+	if reason != "" {
+		log.Warn("cannot reload the cluster key or token file: keeping the previous credentials", slog.String("err", reason))
 		return
 	}
-	p.mu.Lock()
-	was := p.has
-	p.has, p.certs = has, nil
-	var ended []*Conn
-	for c := range p.open {
-		c.outdated = c.outdated || has.tokenID() != was.tokenID()
-		if !has.vouchesFor(c) {
-			delete(p.open, c)
-			ended = append(ended, c)
+	cr.mu.Lock()
+	previous := cr.current
+	cr.current, cr.certs = next, nil
+	var closed []*Conn
+	for c := range cr.conns {
+		c.outdated = c.outdated || next.tokenID() != previous.tokenID()
+		if !next.trustsConn(c) {
+			delete(cr.conns, c)
+			closed = append(closed, c)
 		}
 	}
-	p.mu.Unlock()
-	for _, c := range ended {
+	cr.mu.Unlock()
+	for _, c := range closed {
 		c.raw.Close() // of a relayed connection this is the relay's Conn, which takes the lock
 	}
-	log.Info("reloaded the cluster key or token", slog.String("key", has.String()), slog.String("was", was.String()), slog.Int("ended", len(ended)))
+	log.Info("reloaded the cluster key or token", slog.String("key", next.String()), slog.String("was", previous.String()), slog.Int("ended", len(closed)))
 }
 
 // CloseOutdated closes the connections that were authenticated with a token that the file no longer has. It
 // reports whether any were closed since a time: a call that began then and was rejected is worth a retry.
 // Until a master rejects the old token, its connections stay open, so that a rotation interrupts nothing.
-func (p *Credentials) CloseOutdated(since time.Time) bool {
-	if p == nil {
+func (cr *Credentials) CloseOutdated(since time.Time) bool {
+	if cr == nil {
 		return false
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for c := range p.open {
+	cr.mu.Lock()
+	defer cr.mu.Unlock()
+	for c := range cr.conns {
 		if c.outdated {
 			c.raw.Close()
-			delete(p.open, c)
-			p.closedAt = time.Now()
+			delete(cr.conns, c)
+			cr.lastOutdatedClose = time.Now()
 		}
 	}
-	return !p.closedAt.Before(since)
+	return !cr.lastOutdatedClose.Before(since)
 }
 
-// keep registers a connection that ends with the key that vouches for it, which may be gone by now.
-func (p *Credentials) keep(c *Conn) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.has.vouchesFor(c) {
-		return errStranger
+// trackConn registers a connection that ends with the key that vouches for it, which may be gone by now.
+func (cr *Credentials) trackConn(c *Conn) error {
+	cr.mu.Lock()
+	defer cr.mu.Unlock()
+	if !cr.current.trustsConn(c) {
+		return errUntrustedCert
 	}
-	p.open[c] = struct{}{}
-	c.party = p
+	cr.conns[c] = struct{}{}
+	c.creds = cr
 	return nil
 }
 
-func (p *Credentials) forget(c *Conn) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	delete(p.open, c)
+func (cr *Credentials) untrackConn(c *Conn) {
+	cr.mu.Lock()
+	defer cr.mu.Unlock()
+	delete(cr.conns, c)
 }

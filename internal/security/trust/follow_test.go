@@ -13,96 +13,96 @@ import (
 	"time"
 )
 
-// rewritten is a file of secrets that a party follows, in a bubble.
-type rewritten struct {
+// watchedFile is a file of secrets that a party follows, in a bubble.
+type watchedFile struct {
 	t     *testing.T
 	path  string
-	party *Credentials
-	log   *logged
+	creds *Credentials
+	log   *logBuffer
 }
 
-// logged are lines of a log, which a bubble's clock does not order for the race detector.
-type logged struct {
+// logBuffer are lines of a log, which a bubble's clock does not order for the race detector.
+type logBuffer struct {
 	mu   sync.Mutex
 	text strings.Builder
 }
 
-func (l *logged) Write(b []byte) (int, error) {
+func (l *logBuffer) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(b)
 }
 
 // take returns what was logged since the last call.
-func (l *logged) take() string {
+func (l *logBuffer) take() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	defer l.text.Reset()
 	return l.text.String()
 }
 
-func following(t *testing.T, read func(string) (*Credentials, error), lines ...string) *rewritten {
+func newWatchedFile(t *testing.T, read func(string) (*Credentials, error), lines ...string) *watchedFile {
 	t.Helper()
-	r := &rewritten{t: t, path: filepath.Join(t.TempDir(), "secret"), log: new(logged)}
+	r := &watchedFile{t: t, path: filepath.Join(t.TempDir(), "secret"), log: new(logBuffer)}
 	r.write(lines...)
 	var err error
-	if r.party, err = read(r.path); err != nil {
+	if r.creds, err = read(r.path); err != nil {
 		t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		r.party.WatchFiles(ctx, slog.New(slog.NewTextHandler(r.log, nil)))
+		r.creds.WatchFiles(ctx, slog.New(slog.NewTextHandler(r.log, nil)))
 	}()
 	t.Cleanup(func() { stop(); <-done })
 	return r
 }
 
-func (r *rewritten) write(lines ...string) {
-	r.t.Helper()
-	if err := os.WriteFile(r.path, []byte(strings.Join(lines, "\n")+"\n"), 0o600); err != nil {
-		r.t.Fatal(err)
+func (w *watchedFile) write(lines ...string) {
+	w.t.Helper()
+	if err := os.WriteFile(w.path, []byte(strings.Join(lines, "\n")+"\n"), 0o600); err != nil {
+		w.t.Fatal(err)
 	}
 }
 
-// after lets the party look at its file at least once more, and returns which keys it has.
-func (r *rewritten) after(d time.Duration) string {
+// secretsAfter lets the party look at its file at least once more, and returns which keys it has.
+func (w *watchedFile) secretsAfter(d time.Duration) string {
 	time.Sleep(d)
 	synctest.Wait()
-	return r.party.secrets().String()
+	return w.creds.secrets().String()
 }
 
-func pins(t *testing.T, lines ...string) string {
+func formatPins(t *testing.T, lines ...string) string {
 	t.Helper()
-	has, err := parseKeys(strings.Join(lines, "\n"))
+	s, err := parseKeys(strings.Join(lines, "\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return has.String()
+	return s.String()
 }
 
-func asMaster(path string) (*Credentials, error) { return MasterFromKeyFile(path, "n1") }
+func loadMaster(path string) (*Credentials, error) { return MasterFromKeyFile(path, "n1") }
 
 // A new content counts when it was there twice; one that cannot reload is logged once.
-func TestKeyFileIsReadAnew(t *testing.T) {
+func TestKeyFileIsReloaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old, next, half := NewKey(), NewKey(), NewKey()
-		r := following(t, asMaster, old)
+		r := newWatchedFile(t, loadMaster, old)
 		r.write(old, next)
-		if got := r.after(lookEvery / 2); got != pins(t, old) {
+		if got := r.secretsAfter(pollInterval / 2); got != formatPins(t, old) {
 			t.Errorf("before the file is read it has %s", got)
 		}
-		if got := r.after(lookEvery); got != pins(t, old, next) {
+		if got := r.secretsAfter(pollInterval); got != formatPins(t, old, next) {
 			t.Errorf("with a second line it has %s", got)
 		}
 		r.write(next, old)
-		if got := r.after(lookEvery + 2*lookAgain); got != pins(t, next, old) || r.party.Pin().Short() != pins(t, next) {
+		if got := r.secretsAfter(pollInterval + 2*settleDelay); got != formatPins(t, next, old) || r.creds.Pin().Short() != formatPins(t, next) {
 			t.Errorf("with its lines swapped it has %s", got)
 		}
 		r.log.take()
 		r.write(half[:20])
-		if got := r.after(time.Hour); got != pins(t, next, old) {
+		if got := r.secretsAfter(time.Hour); got != formatPins(t, next, old) {
 			t.Errorf("with a broken file it has %s", got)
 		}
 		if log := r.log.take(); strings.Count(log, "\n") != 1 || !strings.Contains(log, "corrupted") || strings.Contains(log, half[8:20]) {
@@ -111,11 +111,11 @@ func TestKeyFileIsReadAnew(t *testing.T) {
 		if err := os.Remove(r.path); err != nil {
 			t.Fatal(err)
 		}
-		if got := r.after(time.Hour); got != pins(t, next, old) {
+		if got := r.secretsAfter(time.Hour); got != formatPins(t, next, old) {
 			t.Errorf("without a file it has %s", got)
 		}
 		r.write(next)
-		if got := r.after(lookEvery + 2*lookAgain); got != pins(t, next) {
+		if got := r.secretsAfter(pollInterval + 2*settleDelay); got != formatPins(t, next) {
 			t.Errorf("with one line it has %s", got)
 		}
 	})
@@ -125,14 +125,14 @@ func TestKeyFileIsReadAnew(t *testing.T) {
 func TestHalfWrittenKeyFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old, next := NewKey(), NewKey()
-		r := following(t, asMaster, old)
-		time.Sleep(lookEvery - time.Millisecond)
+		r := newWatchedFile(t, loadMaster, old)
+		time.Sleep(pollInterval - time.Millisecond)
 		r.write(next) // the second line comes a moment later
-		if got := r.after(lookAgain / 2); got != pins(t, old) {
+		if got := r.secretsAfter(settleDelay / 2); got != formatPins(t, old) {
 			t.Errorf("after the first half it has %s", got)
 		}
 		r.write(next, old)
-		if got := r.after(2 * lookAgain); got != pins(t, next, old) {
+		if got := r.secretsAfter(2 * settleDelay); got != formatPins(t, next, old) {
 			t.Errorf("after both it has %s", got)
 		}
 	})
@@ -142,21 +142,21 @@ func TestHalfWrittenKeyFile(t *testing.T) {
 func TestFailedHandshakeReadsTheKeyFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old, next := NewKey(), NewKey()
-		r := following(t, asMaster, old)
+		r := newWatchedFile(t, loadMaster, old)
 		k, err := ParseKey(next)
 		if err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * lookAgain)
+		time.Sleep(2 * settleDelay)
 		r.write(old, next)
-		newcomer := partyOf(t, Master, k)
-		if _, _, err := connect(t, r.party, newcomer); err == nil {
+		newcomer := newTestCreds(t, Master, k)
+		if _, _, err := connect(t, r.creds, newcomer); err == nil {
 			t.Error("a key was trusted before it was read")
 		}
-		if got := r.after(2 * lookAgain); got != pins(t, old, next) {
+		if got := r.secretsAfter(2 * settleDelay); got != formatPins(t, old, next) {
 			t.Errorf("soon after it has %s", got)
 		}
-		if _, _, err := connect(t, r.party, newcomer); err != nil {
+		if _, _, err := connect(t, r.creds, newcomer); err != nil {
 			t.Errorf("with the new key: %v", err)
 		}
 	})
@@ -181,48 +181,48 @@ func connect(t *testing.T, server, client *Credentials) (here, there *Conn, err 
 }
 
 // A connection ends, on both sides, when the only key that vouches for it is taken out of the file.
-func TestConnectionsEndWithTheirKey(t *testing.T) {
+func TestConnectionsCloseWhenTheirKeyIsRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old, next := NewKey(), NewKey()
-		server, client := following(t, asMaster, old, next), following(t, asMaster, old, next)
-		_, before, err := connect(t, server.party, client.party)
+		server, client := newWatchedFile(t, loadMaster, old, next), newWatchedFile(t, loadMaster, old, next)
+		_, before, err := connect(t, server.creds, client.creds)
 		if err != nil {
 			t.Fatal(err)
 		}
 		server.write(next, old)
 		client.write(next, old)
-		server.after(lookEvery + 2*lookAgain)
-		_, after, err := connect(t, server.party, client.party)
+		server.secretsAfter(pollInterval + 2*settleDelay)
+		_, after, err := connect(t, server.creds, client.creds)
 		if err != nil {
 			t.Fatal(err)
 		}
 		server.write(next)
-		server.after(lookEvery + 2*lookAgain)
+		server.secretsAfter(pollInterval + 2*settleDelay)
 		if _, err := before.Read(make([]byte, 1)); err == nil {
 			t.Error("a connection outlives its key")
 		}
-		if len(server.party.open) != 1 {
-			t.Errorf("%d connections are left, want that of the new key", len(server.party.open))
+		if len(server.creds.conns) != 1 {
+			t.Errorf("%d connections are left, want that of the new key", len(server.creds.conns))
 		}
 		after.Close()
-		if len(client.party.open) != 1 { // the other end of before, which nobody has closed
-			t.Errorf("the caller has %d connections", len(client.party.open))
+		if len(client.creds.conns) != 1 { // the other end of before, which nobody has closed
+			t.Errorf("the caller has %d connections", len(client.creds.conns))
 		}
 	})
 }
 
 // A token in a file is replaced as a key is.
-func TestTokenFileIsReadAnew(t *testing.T) {
+func TestTokenFileIsReloaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k := keyOf(t)
-		r := following(t, func(path string) (*Credentials, error) { return FromTokenFile(path, "") }, NewToken(k.Pin()))
+		k := newTestKey(t)
+		r := newWatchedFile(t, func(path string) (*Credentials, error) { return FromTokenFile(path, "") }, NewToken(k.Pin()))
 		line := NewToken(k.Pin())
 		r.write(line)
 		token, err := ParseToken(line)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := r.after(lookEvery + 2*lookAgain); got != token.String() {
+		if got := r.secretsAfter(pollInterval + 2*settleDelay); got != token.String() {
 			t.Errorf("it has %s, want %s", got, token)
 		}
 	})

@@ -17,13 +17,13 @@ import (
 	"github.com/taskraft/taskraft/internal/security/preauth"
 )
 
-// handshakeWithin bounds a handshake of TLS, from the first byte on.
-const handshakeWithin = 5 * time.Second
+// handshakeTimeout bounds a handshake of TLS, from the first byte on.
+const handshakeTimeout = 5 * time.Second
 
-// maxPlain bounds the memory of who spoke plain text; plainMemory is how long it lasts.
+// maxPlaintextPeers bounds the memory of who spoke plain text; plaintextPeerTTL is how long it lasts.
 const (
-	maxPlain    = 1024
-	plainMemory = 24 * time.Hour
+	maxPlaintextPeers = 1024
+	plaintextPeerTTL  = 24 * time.Hour
 )
 
 // Negotiator decides at a master's ports, and when it calls others, between TLS and plain text.
@@ -34,119 +34,119 @@ type Negotiator struct {
 	*Credentials
 	budget *preauth.Budget
 
-	mu     sync.Mutex
-	tokens func(Pin) bool // whether the cluster has one with this id
-	locked bool
-	strict bool               // plain text is refused even though the cluster is not locked
-	open   map[*Conn]struct{} // whose other side has not proved to have the key
-	spoke  map[plainKey]time.Time
+	mu              sync.Mutex
+	hasToken        func(Pin) bool // whether the cluster has one with this id
+	locked          bool
+	strict          bool               // plain text is refused even though the cluster is not locked
+	unauthenticated map[*Conn]struct{} // whose other side has not proved to have the key
+	plaintextSeen   map[plaintextPeerKey]time.Time
 }
 
-type plainKey struct {
-	host    string
-	service Service
-	called  bool // this master called
+type plaintextPeerKey struct {
+	host     string
+	service  Service
+	outbound bool // this master called
 }
 
 // NewNegotiator returns a gate that is locked. strict keeps plain text out for good.
 func NewNegotiator(p *Credentials, strict bool) *Negotiator {
 	return &Negotiator{
 		Credentials: p, budget: preauth.NewBudget(preauth.MaxBytes, math.MaxInt),
-		locked: true, strict: strict, open: map[*Conn]struct{}{}, spoke: map[plainKey]time.Time{},
+		locked: true, strict: strict, unauthenticated: map[*Conn]struct{}{}, plaintextSeen: map[plaintextPeerKey]time.Time{},
 	}
 }
 
 // SetPublicCert has callers who do not name the cluster see a certificate of the operator's, before the gate
 // is used.
-func (g *Negotiator) SetPublicCert(c *Public) { g.public = c }
+func (n *Negotiator) SetPublicCert(c *Public) { n.publicCert = c }
 
 // Public returns the certificate of Show, nil if there is none.
-func (g *Negotiator) Public() *Public {
-	if g == nil {
+func (n *Negotiator) Public() *Public {
+	if n == nil {
 		return nil
 	}
-	return g.public
+	return n.publicCert
 }
 
 // HasCertFor reports whether one of the certificates that the gate shows is for a host.
-func (g *Negotiator) HasCertFor(host string) bool {
-	if g == nil {
+func (n *Negotiator) HasCertFor(host string) bool {
+	if n == nil {
 		return false
 	}
-	if pin, ok := strings.CutSuffix(host, zone); ok {
-		g.Credentials.mu.Lock()
-		defer g.Credentials.mu.Unlock()
-		return slices.ContainsFunc(g.has.keys, func(k *Key) bool { return k.pin.String() == pin })
+	if pin, ok := strings.CutSuffix(host, serverNameSuffix); ok {
+		n.Credentials.mu.Lock()
+		defer n.Credentials.mu.Unlock()
+		return slices.ContainsFunc(n.current.keys, func(k *Key) bool { return k.pin.String() == pin })
 	}
-	return g.public != nil && g.public.certificate().Leaf.VerifyHostname(host) == nil
+	return n.publicCert != nil && n.publicCert.certificate().Leaf.VerifyHostname(host) == nil
 }
 
 // SetTokenLookup says how the gate finds out whether the cluster has a token with an id.
-func (g *Negotiator) SetTokenLookup(has func(id Pin) bool) {
-	if g == nil {
+func (n *Negotiator) SetTokenLookup(hasToken func(id Pin) bool) {
+	if n == nil {
 		return
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.tokens = has
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.hasToken = hasToken
 }
 
 // WatchFiles has the gate use what the files of its party and of its public certificate have, until ctx
 // ends.
-func (g *Negotiator) WatchFiles(ctx context.Context, log *slog.Logger) {
-	if g == nil {
+func (n *Negotiator) WatchFiles(ctx context.Context, log *slog.Logger) {
+	if n == nil {
 		return
 	}
-	var both sync.WaitGroup
-	both.Go(func() { g.public.follow(ctx, log) })
-	g.Credentials.WatchFiles(ctx, log)
-	both.Wait()
+	var wg sync.WaitGroup
+	wg.Go(func() { n.publicCert.watchFiles(ctx, log) })
+	n.Credentials.WatchFiles(ctx, log)
+	wg.Wait()
 }
 
-// knows reports whether a proved identity is one of this cluster's.
-func (g *Negotiator) knows(who Identity) bool {
-	if who.Role != Holder {
-		return who.Role != ""
+// recognizes reports whether a proved identity is one of this cluster's.
+func (n *Negotiator) recognizes(peer Identity) bool {
+	if peer.Role != Holder {
+		return peer.Role != ""
 	}
-	g.mu.Lock()
-	has := g.tokens
-	g.mu.Unlock()
-	return has != nil && has(who.Token)
+	n.mu.Lock()
+	hasToken := n.hasToken
+	n.mu.Unlock()
+	return hasToken != nil && hasToken(peer.Token)
 }
 
 // SetLocked says whether the cluster is locked. A change ends all connections in plain text, and
 // those with TLS whose other side showed no certificate: some may be no longer, such as a
 // browser's that follows events, and others were let in only to be told so and now may try again.
-func (g *Negotiator) SetLocked(on bool) {
-	if g == nil {
+func (n *Negotiator) SetLocked(locked bool) {
+	if n == nil {
 		return
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	was := g.plain()
-	g.locked = on
-	if g.plain() != was {
-		for c := range g.open {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	wasAllowed := n.allowsPlaintextLocked()
+	n.locked = locked
+	if n.allowsPlaintextLocked() != wasAllowed {
+		for c := range n.unauthenticated {
 			c.raw.Close()
 		}
-		clear(g.open)
+		clear(n.unauthenticated)
 	}
 }
 
 // AllowsPlaintext reports whether plain text is spoken here.
-func (g *Negotiator) AllowsPlaintext() bool {
-	if g == nil {
+func (n *Negotiator) AllowsPlaintext() bool {
+	if n == nil {
 		return true
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.plain()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.allowsPlaintextLocked()
 }
 
-func (g *Negotiator) plain() bool { return !g.locked && !g.strict }
+func (n *Negotiator) allowsPlaintextLocked() bool { return !n.locked && !n.strict }
 
 // IsStrict reports whether plain text is refused even in a cluster that is not locked.
-func (g *Negotiator) IsStrict() bool { return g.strict }
+func (n *Negotiator) IsStrict() bool { return n.strict }
 
 // PlaintextPeer is who spoke plain text with a master, and when last.
 type PlaintextPeer struct {
@@ -157,104 +157,104 @@ type PlaintextPeer struct {
 }
 
 // PlaintextPeers returns who spoke plain text within the last day, the latest first.
-func (g *Negotiator) PlaintextPeers() []PlaintextPeer {
-	if g == nil {
+func (n *Negotiator) PlaintextPeers() []PlaintextPeer {
+	if n == nil {
 		return nil
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	var out []PlaintextPeer
-	for k, last := range g.spoke {
-		if time.Since(last) < plainMemory {
-			out = append(out, PlaintextPeer{k.host, k.service, k.called, last})
+	for k, last := range n.plaintextSeen {
+		if time.Since(last) < plaintextPeerTTL {
+			out = append(out, PlaintextPeer{k.host, k.service, k.outbound, last})
 		}
 	}
 	slices.SortFunc(out, func(a, b PlaintextPeer) int { return cmp.Or(b.Last.Compare(a.Last), cmp.Compare(a.Host, b.Host)) })
 	return out
 }
 
-// admit registers a connection in plain text, and reports whether there may be one.
-func (g *Negotiator) admit(c *Conn, called bool) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.open[c] = struct{}{}
-	if !g.plain() {
+// admitPlaintext registers a connection in plain text, and reports whether there may be one.
+func (n *Negotiator) admitPlaintext(c *Conn, outbound bool) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.unauthenticated[c] = struct{}{}
+	if !n.allowsPlaintextLocked() {
 		return false
 	}
 	host, _, err := net.SplitHostPort(c.raw.RemoteAddr().String())
 	if err != nil {
 		host = c.raw.RemoteAddr().String()
 	}
-	k := plainKey{host, c.service, called}
-	if _, known := g.spoke[k]; !known && len(g.spoke) >= maxPlain {
-		for old := range g.spoke { // any: the list is long enough to act on
-			delete(g.spoke, old)
+	k := plaintextPeerKey{host, c.service, outbound}
+	if _, known := n.plaintextSeen[k]; !known && len(n.plaintextSeen) >= maxPlaintextPeers {
+		for old := range n.plaintextSeen { // any: the list is long enough to act on
+			delete(n.plaintextSeen, old)
 			break
 		}
 	}
-	g.spoke[k] = time.Now()
+	n.plaintextSeen[k] = time.Now()
 	return true
 }
 
-// remember registers a connection with TLS that ends with a change of the lock.
-func (g *Negotiator) remember(c *Conn) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.open[c] = struct{}{}
+// trackUnauthenticated registers a connection with TLS that ends with a change of the lock.
+func (n *Negotiator) trackUnauthenticated(c *Conn) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.unauthenticated[c] = struct{}{}
 }
 
-func (g *Negotiator) forget(c *Conn) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	delete(g.open, c)
+func (n *Negotiator) untrackUnauthenticated(c *Conn) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	delete(n.unauthenticated, c)
 }
 
 // Dial has dial connect to a service of another master, and speaks TLS there. An unlocked
 // cluster speaks plain text with who hangs up on TLS; one that does not answer is not asked twice.
-func (g *Negotiator) Dial(ctx context.Context, to Service, dial func(context.Context) (net.Conn, error)) (net.Conn, error) {
-	return g.dial(ctx, to, dial, keyHolder)
+func (n *Negotiator) Dial(ctx context.Context, to Service, dial func(context.Context) (net.Conn, error)) (net.Conn, error) {
+	return n.dial(ctx, to, dial, requireClusterKey)
 }
 
 // DialWorker is Dial for a push worker, which has the cluster key or a token that the cluster knows.
 // The connection is a *Conn, but for a nil Gate.
-func (g *Negotiator) DialWorker(ctx context.Context, dial func(context.Context) (net.Conn, error)) (net.Conn, error) {
-	return g.dial(ctx, GRPC, dial, func(who Identity) error {
-		if who.Role != Holder {
-			return keyHolder(who)
+func (n *Negotiator) DialWorker(ctx context.Context, dial func(context.Context) (net.Conn, error)) (net.Conn, error) {
+	return n.dial(ctx, GRPC, dial, func(peer Identity) error {
+		if peer.Role != Holder {
+			return requireClusterKey(peer)
 		}
-		if !g.knows(who) {
+		if !n.recognizes(peer) {
 			return errors.New("it has a token that this cluster does not know")
 		}
 		return nil
 	})
 }
 
-func (g *Negotiator) dial(ctx context.Context, to Service, dial func(context.Context) (net.Conn, error), accept func(Identity) error) (net.Conn, error) {
+func (n *Negotiator) dial(ctx context.Context, to Service, dial func(context.Context) (net.Conn, error), accept func(Identity) error) (net.Conn, error) {
 	raw, err := dial(ctx)
-	if err != nil || g == nil {
+	if err != nil || n == nil {
 		return raw, err
 	}
-	c, err := g.secure(ctx, to, raw, accept)
+	c, err := n.secure(ctx, to, raw, accept)
 	switch {
 	case err == nil:
 		return c, nil
-	case ctx.Err() != nil || !speaksPlain(err) || !g.AllowsPlaintext():
+	case ctx.Err() != nil || !isPlaintextPeerError(err) || !n.AllowsPlaintext():
 		return nil, err
 	}
 	if raw, err = dial(ctx); err != nil {
 		return nil, err
 	}
-	plain := &Conn{Conn: raw, raw: raw, gate: g, service: to}
-	if !g.admit(plain, true) {
+	plain := &Conn{Conn: raw, raw: raw, negotiator: n, service: to}
+	if !n.admitPlaintext(plain, true) {
 		plain.Close()
-		return nil, errPlain
+		return nil, errPlaintext
 	}
 	return plain, nil
 }
 
-// speaksPlain reports whether a handshake ended as one does with who knows no TLS: it hangs
+// isPlaintextPeerError reports whether a handshake ended as one does with who knows no TLS: it hangs
 // up, or what it says is none.
-func speaksPlain(err error) bool {
-	return notTLS(err) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
+func isPlaintextPeerError(err error) bool {
+	return isNotTLS(err) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
 		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-func keyOf(t testing.TB) *Key {
+func newTestKey(t testing.TB) *Key {
 	t.Helper()
 	k, err := ParseKey(NewKey())
 	if err != nil {
@@ -23,7 +23,7 @@ func keyOf(t testing.TB) *Key {
 	return k
 }
 
-func partyOf(t testing.TB, role Role, keys ...*Key) *Credentials {
+func newTestCreds(t testing.TB, role Role, keys ...*Key) *Credentials {
 	t.Helper()
 	p, err := FromKeys(keys, role, "n1", "127.0.0.1", "localhost")
 	if err != nil {
@@ -32,15 +32,15 @@ func partyOf(t testing.TB, role Role, keys ...*Key) *Credentials {
 	return p
 }
 
-// echo serves lines behind a gate and returns its address.
-func echo(t testing.TB, g *Negotiator, of Service) string {
+// startEchoServer serves lines behind a gate and returns its address.
+func startEchoServer(t testing.TB, g *Negotiator, service Service) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	var wg sync.WaitGroup
-	l = g.Listen(of, l)
+	l = g.Listen(service, l)
 	wg.Go(func() {
 		for {
 			c, err := l.Accept()
@@ -51,7 +51,7 @@ func echo(t testing.TB, g *Negotiator, of Service) string {
 				defer c.Close()
 				_ = c.SetDeadline(time.Now().Add(5 * time.Second))
 				r := bufio.NewReader(c)
-				if first, err := r.Peek(1); err != nil || first[0] == tlsRecord { // as a master without a key
+				if first, err := r.Peek(1); err != nil || first[0] == tlsHandshakeByte { // as a master without a key
 					return
 				}
 				for {
@@ -78,16 +78,16 @@ func dialTo(addr string) func(context.Context) (net.Conn, error) {
 	return func(ctx context.Context) (net.Conn, error) { return new(net.Dialer).DialContext(ctx, "tcp", addr) }
 }
 
-// say sends a line and returns the answer.
-func say(c net.Conn, err error) (string, error) {
+// sendHelloAndClose sends a line and returns the answer.
+func sendHelloAndClose(c net.Conn, err error) (string, error) {
 	if err != nil {
 		return "", err
 	}
 	defer c.Close()
-	return talk(c)
+	return sendHello(c)
 }
 
-func talk(c net.Conn) (string, error) {
+func sendHello(c net.Conn) (string, error) {
 	_ = c.SetDeadline(time.Now().Add(5 * time.Second))
 	if _, err := io.WriteString(c, "hello\n"); err != nil {
 		return "", err
@@ -97,40 +97,40 @@ func talk(c net.Conn) (string, error) {
 
 // Each service of a locked master, against everybody who may call it.
 func TestLockedServices(t *testing.T) {
-	k, other := keyOf(t), keyOf(t)
-	g := NewNegotiator(partyOf(t, Master, k), false)
-	with := func(p *Credentials, of Service, change func(*tls.Config)) func(string) (net.Conn, error) {
+	k, other := newTestKey(t), newTestKey(t)
+	g := NewNegotiator(newTestCreds(t, Master, k), false)
+	with := func(p *Credentials, service Service, change func(*tls.Config)) func(string) (net.Conn, error) {
 		return func(addr string) (net.Conn, error) {
-			c := p.Client(of)
+			c := p.Client(service)
 			if change != nil {
 				change(c)
 			}
 			return (&tls.Dialer{Config: c}).DialContext(t.Context(), "tcp", addr)
 		}
 	}
-	for _, of := range []Service{Raft, GRPC, HTTP} {
-		addr := echo(t, g, of)
+	for _, service := range []Service{Raft, GRPC, HTTP} {
+		addr := startEchoServer(t, g, service)
 		wrong := GRPC
-		if of == GRPC {
+		if service == GRPC {
 			wrong = Raft
 		}
-		stranger := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{string(of)}}
+		stranger := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{string(service)}}
 		for _, c := range []struct {
 			name string
 			call func(string) (net.Conn, error)
 			want string // the answer; "": none
 		}{
-			{"a master", with(partyOf(t, Master, k), of, nil), "hello\n"},
-			{"a command of root's", with(partyOf(t, Root, k), of, nil), map[bool]string{false: "hello\n"}[of == Raft]},
-			{"a master of another cluster", with(partyOf(t, Master, other), of, nil), ""},
-			{"one that does not look", with(partyOf(t, Master, other), of, func(c *tls.Config) { c.VerifyConnection = nil }), ""},
-			{"TLS 1.2", with(partyOf(t, Master, k), of, func(c *tls.Config) { c.MinVersion, c.MaxVersion = 0, tls.VersionTLS12 }), ""},
-			{"another service's caller", with(partyOf(t, Master, k), wrong, nil), ""},
-			{"no certificate", func(addr string) (net.Conn, error) { return tls.Dial("tcp", addr, stranger) }, map[bool]string{false: "hello\n"}[of == Raft]},
-			{"plain text", func(addr string) (net.Conn, error) { return dialTo(addr)(t.Context()) }, map[bool]string{false: "refused\n"}[of == Raft]},
+			{"a master", with(newTestCreds(t, Master, k), service, nil), "hello\n"},
+			{"a command of root's", with(newTestCreds(t, Root, k), service, nil), map[bool]string{false: "hello\n"}[service == Raft]},
+			{"a master of another cluster", with(newTestCreds(t, Master, other), service, nil), ""},
+			{"one that does not look", with(newTestCreds(t, Master, other), service, func(c *tls.Config) { c.VerifyConnection = nil }), ""},
+			{"TLS 1.2", with(newTestCreds(t, Master, k), service, func(c *tls.Config) { c.MinVersion, c.MaxVersion = 0, tls.VersionTLS12 }), ""},
+			{"another service's caller", with(newTestCreds(t, Master, k), wrong, nil), ""},
+			{"no certificate", func(addr string) (net.Conn, error) { return tls.Dial("tcp", addr, stranger) }, map[bool]string{false: "hello\n"}[service == Raft]},
+			{"plain text", func(addr string) (net.Conn, error) { return dialTo(addr)(t.Context()) }, map[bool]string{false: "refused\n"}[service == Raft]},
 		} {
-			if got, err := say(c.call(addr)); got != c.want {
-				t.Errorf("%s, %s: %q, %v; want %q", of, c.name, got, err, c.want)
+			if got, err := sendHelloAndClose(c.call(addr)); got != c.want {
+				t.Errorf("%s, %s: %q, %v; want %q", service, c.name, got, err, c.want)
 			}
 		}
 	}
@@ -138,39 +138,39 @@ func TestLockedServices(t *testing.T) {
 
 // A chain that names the cluster's CA without its signature opens nothing.
 func TestForgedCertificate(t *testing.T) {
-	k := keyOf(t)
-	forged, err := partyOf(t, Master, keyOf(t)).certificate(Pin{})
+	k := newTestKey(t)
+	forged, err := newTestCreds(t, Master, newTestKey(t)).certificate(Pin{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	addr := echo(t, NewNegotiator(partyOf(t, Master, k), false), Raft)
+	addr := startEchoServer(t, NewNegotiator(newTestCreds(t, Master, k), false), Raft)
 	forged.Certificate[1] = k.root.Raw
 	c := &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{*forged}, NextProtos: []string{string(Raft)}}
-	if got, err := say(tls.Dial("tcp", addr, c)); err == nil {
+	if got, err := sendHelloAndClose(tls.Dial("tcp", addr, c)); err == nil {
 		t.Errorf("it was let in: %q", got)
 	}
 }
 
-func TestOtherClusterIsNamed(t *testing.T) {
-	k, other := keyOf(t), keyOf(t)
-	addr := echo(t, NewNegotiator(partyOf(t, Master, k), false), GRPC)
-	_, err := tls.Dial("tcp", addr, partyOf(t, Root, other).Client(GRPC))
+func TestKeyMismatchNamesBothKeys(t *testing.T) {
+	k, other := newTestKey(t), newTestKey(t)
+	addr := startEchoServer(t, NewNegotiator(newTestCreds(t, Master, k), false), GRPC)
+	_, err := tls.Dial("tcp", addr, newTestCreds(t, Root, other).Client(GRPC))
 	if e, ok := errors.AsType[*KeyMismatchError](err); !ok || e.Got != k.Pin() || e.Want != other.Pin() {
 		t.Errorf("%v; want both keys", err)
 	}
 }
 
 // While a key is replaced, masters have both, in either order, or only one of them.
-func TestTwoKeys(t *testing.T) {
-	old, next := keyOf(t), keyOf(t)
+func TestKeyRotationSteps(t *testing.T) {
+	old, next := newTestKey(t), newTestKey(t)
 	steps := [][]*Key{{old}, {old, next}, {next, old}, {next}}
 	for i, server := range steps {
 		for _, j := range []int{i - 1, i, i + 1} {
 			if j < 0 || j == len(steps) {
 				continue
 			}
-			addr := echo(t, NewNegotiator(partyOf(t, Master, server...), false), Raft)
-			if _, err := say(tls.Dial("tcp", addr, partyOf(t, Master, steps[j]...).Client(Raft))); err != nil {
+			addr := startEchoServer(t, NewNegotiator(newTestCreds(t, Master, server...), false), Raft)
+			if _, err := sendHelloAndClose(tls.Dial("tcp", addr, newTestCreds(t, Master, steps[j]...).Client(Raft))); err != nil {
 				t.Errorf("step %d calls step %d: %v", j, i, err)
 			}
 		}
@@ -178,19 +178,19 @@ func TestTwoKeys(t *testing.T) {
 }
 
 // No clock has a say between our own programs, whatever year it shows.
-func TestClocks(t *testing.T) {
-	k := keyOf(t)
+func TestCertificateDatesAreIgnored(t *testing.T) {
+	k := newTestKey(t)
 	for _, year := range []int{1970, 2099} {
 		now := time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC)
 		made, err := k.issue(Master, "n2", nil, now, time.Hour)
 		if err != nil {
 			t.Fatal(err)
 		}
-		server, client := partyOf(t, Master, k), partyOf(t, Master, k).Client(Raft)
+		server, client := newTestCreds(t, Master, k), newTestCreds(t, Master, k).Client(Raft)
 		server.certs[k.pin] = made
 		client.Time = func() time.Time { return now }
 		client.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return made, nil }
-		if _, err := say(tls.Dial("tcp", echo(t, NewNegotiator(server, false), Raft), client)); err != nil {
+		if _, err := sendHelloAndClose(tls.Dial("tcp", startEchoServer(t, NewNegotiator(server, false), Raft), client)); err != nil {
 			t.Errorf("in %d: %v", year, err)
 		}
 	}
@@ -198,13 +198,13 @@ func TestClocks(t *testing.T) {
 
 // A cluster that is not locked speaks as the other side does, and both ways end with the lock.
 func TestUnlocked(t *testing.T) {
-	k := keyOf(t)
-	open, caller := NewNegotiator(partyOf(t, Master, k), false), NewNegotiator(partyOf(t, Master, k), false)
+	k := newTestKey(t)
+	open, caller := NewNegotiator(newTestCreds(t, Master, k), false), NewNegotiator(newTestCreds(t, Master, k), false)
 	open.SetLocked(false)
 	caller.SetLocked(false)
-	withKey, without := echo(t, open, Raft), echo(t, nil, Raft)
+	withKey, without := startEchoServer(t, open, Raft), startEchoServer(t, nil, Raft)
 	for name, addr := range map[string]string{"with a key": withKey, "without": without} {
-		if got, err := say(caller.Dial(t.Context(), Raft, dialTo(addr))); err != nil || got != "hello\n" {
+		if got, err := sendHelloAndClose(caller.Dial(t.Context(), Raft, dialTo(addr))); err != nil || got != "hello\n" {
 			t.Errorf("to a master %s: %q, %v", name, got, err)
 		}
 	}
@@ -216,7 +216,7 @@ func TestUnlocked(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer plain.Close()
-	if got, err := talk(plain); err != nil || got != "hello\n" {
+	if got, err := sendHello(plain); err != nil || got != "hello\n" {
 		t.Fatalf("a caller in plain text: %q, %v", got, err)
 	}
 	open.SetLocked(true)
@@ -225,22 +225,22 @@ func TestUnlocked(t *testing.T) {
 	if _, err := plain.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("a connection in plain text outlives the lock: %v", err)
 	}
-	if _, err := say(caller.Dial(t.Context(), Raft, dialTo(without))); err == nil {
+	if _, err := sendHelloAndClose(caller.Dial(t.Context(), Raft, dialTo(without))); err == nil {
 		t.Error("a locked master speaks plain text")
 	}
-	refused, err := dialTo(echo(t, open, HTTP))(t.Context())
+	refused, err := dialTo(startEchoServer(t, open, HTTP))(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer refused.Close()
-	if got, err := talk(refused); got != "refused\n" {
+	if got, err := sendHello(refused); got != "refused\n" {
 		t.Fatalf("a caller in plain text: %q, %v", got, err)
 	}
 	open.SetLocked(false)
 	if _, err := refused.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("a refused connection outlives the lock: %v", err)
 	}
-	strict := NewNegotiator(partyOf(t, Master, k), true)
+	strict := NewNegotiator(newTestCreds(t, Master, k), true)
 	strict.SetLocked(false)
 	if strict.AllowsPlaintext() {
 		t.Error("plain text where it was never allowed")
@@ -249,11 +249,11 @@ func TestUnlocked(t *testing.T) {
 
 // Who speaks TLS without a certificate, as a browser does, goes when the cluster is locked, and
 // does not count as one who speaks plain text. Who has the key stays.
-func TestLockEndsStrangers(t *testing.T) {
-	k := keyOf(t)
-	g := NewNegotiator(partyOf(t, Master, k), false)
+func TestLockClosesUnauthenticatedTLSConnections(t *testing.T) {
+	k := newTestKey(t)
+	g := NewNegotiator(newTestCreds(t, Master, k), false)
 	g.SetLocked(false)
-	addr := echo(t, g, HTTP)
+	addr := startEchoServer(t, g, HTTP)
 	call := func(c *tls.Config) net.Conn {
 		t.Helper()
 		conn, err := tls.Dial("tcp", addr, c)
@@ -261,12 +261,12 @@ func TestLockEndsStrangers(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { conn.Close() })
-		if got, err := talk(conn); err != nil || got != "hello\n" {
+		if got, err := sendHello(conn); err != nil || got != "hello\n" {
 			t.Fatalf("before the lock: %q, %v", got, err)
 		}
 		return conn
 	}
-	stranger, root := call(&tls.Config{InsecureSkipVerify: true}), call(partyOf(t, Root, k).Client(HTTP))
+	stranger, root := call(&tls.Config{InsecureSkipVerify: true}), call(newTestCreds(t, Root, k).Client(HTTP))
 	if talks := g.PlaintextPeers(); len(talks) > 0 {
 		t.Errorf("with TLS alone, %v spoke plain text", talks)
 	}
@@ -274,14 +274,14 @@ func TestLockEndsStrangers(t *testing.T) {
 	if _, err := stranger.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("a stranger's connection outlives the lock: %v", err)
 	}
-	if got, err := talk(root); err != nil || got != "hello\n" {
+	if got, err := sendHello(root); err != nil || got != "hello\n" {
 		t.Errorf("who has the key, after the lock: %q, %v", got, err)
 	}
 }
 
 // A gate has no memory of connections that have ended.
-func TestClosedStrangersAreForgotten(t *testing.T) {
-	g := NewNegotiator(partyOf(t, Master, keyOf(t)), false)
+func TestClosedConnectionsAreUntracked(t *testing.T) {
+	g := NewNegotiator(newTestCreds(t, Master, newTestKey(t)), false)
 	here, there := net.Pipe()
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = tls.Client(there, &tls.Config{InsecureSkipVerify: true}).HandshakeContext(t.Context()) })
@@ -289,19 +289,19 @@ func TestClosedStrangersAreForgotten(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(g.open) != 1 {
-		t.Errorf("%d connections are open, want 1", len(g.open))
+	if len(g.unauthenticated) != 1 {
+		t.Errorf("%d connections are open, want 1", len(g.unauthenticated))
 	}
 	c.Close()
-	if len(g.open) != 0 {
-		t.Errorf("%d connections are open after the end of the only one", len(g.open))
+	if len(g.unauthenticated) != 0 {
+		t.Errorf("%d connections are open after the end of the only one", len(g.unauthenticated))
 	}
 	wg.Wait()
 }
 
-func TestSilentConnections(t *testing.T) {
-	g := NewNegotiator(partyOf(t, Master, keyOf(t)), false)
-	addr := echo(t, g, GRPC)
+func TestSilentConnectionsDoNotBlockOthers(t *testing.T) {
+	g := NewNegotiator(newTestCreds(t, Master, newTestKey(t)), false)
+	addr := startEchoServer(t, g, GRPC)
 	for range 300 {
 		c, err := dialTo(addr)(t.Context())
 		if err != nil {
@@ -309,14 +309,14 @@ func TestSilentConnections(t *testing.T) {
 		}
 		defer c.Close()
 	}
-	if got, err := say(tls.Dial("tcp", addr, g.Client(GRPC))); err != nil || got != "hello\n" {
+	if got, err := sendHelloAndClose(tls.Dial("tcp", addr, g.Client(GRPC))); err != nil || got != "hello\n" {
 		t.Errorf("behind silent connections: %q, %v", got, err)
 	}
 }
 
 func FuzzFirstByte(f *testing.F) {
-	k := keyOf(f)
-	g := NewNegotiator(partyOf(f, Master, k), false)
+	k := newTestKey(f)
+	g := NewNegotiator(newTestCreds(f, Master, k), false)
 	for _, s := range []string{"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "GET / HTTP/1.1\r\n\r\n", "TKRF\x01\x01", "\x16\x03\x01\x00\x05hello", "\x16", "\x80\x2e\x01"} {
 		f.Add([]byte(s))
 	}
@@ -344,16 +344,16 @@ func FuzzFirstByte(f *testing.F) {
 	})
 }
 
-// TestGuestsServeNobody: who has a certificate for callers cannot take a master's place.
-func TestGuestsServeNobody(t *testing.T) {
-	k := keyOf(t)
+// TestGuestCannotActAsServer: who has a certificate for callers cannot take a master's place.
+func TestGuestCannotActAsServer(t *testing.T) {
+	k := newTestKey(t)
 	for role, want := range map[Role]bool{Master: true, Root: true, Guest: false} {
-		addr := echo(t, NewNegotiator(partyOf(t, role, k), false), GRPC)
+		addr := startEchoServer(t, NewNegotiator(newTestCreds(t, role, k), false), GRPC)
 		raw, err := net.Dial("tcp", addr)
 		if err != nil {
 			t.Fatal(err)
 		}
-		c, err := partyOf(t, Root, k).Secure(t.Context(), GRPC, raw)
+		c, err := newTestCreds(t, Root, k).Secure(t.Context(), GRPC, raw)
 		if (err == nil) != want {
 			t.Errorf("a %s that serves: %v", role, err)
 		}

@@ -10,24 +10,24 @@ import (
 	"testing"
 )
 
-// counted counts what is written in one go, and fails from a number of bytes on.
-type counted struct {
+// countingConn counts what is written in one go, and fails from a number of bytes on.
+type countingConn struct {
 	net.Conn
-	writes, bytes, room atomic.Int64 // room 0: no end
+	writes, bytes, limit atomic.Int64 // room 0: no end
 }
 
-func (c *counted) Write(b []byte) (int, error) {
+func (c *countingConn) Write(b []byte) (int, error) {
 	c.writes.Add(1)
-	if sum := c.bytes.Add(int64(len(b))); c.room.Load() > 0 && sum > c.room.Load() {
+	if sum := c.bytes.Add(int64(len(b))); c.limit.Load() > 0 && sum > c.limit.Load() {
 		return 0, errors.New("full")
 	}
 	return c.Conn.Write(b)
 }
 
-// sent connects two parties, and returns the sender, its socket and where what arrives can be read.
-func sent(t testing.TB) (*Conn, *counted, net.Conn) {
+// newCountedPair connects two parties, and returns the sender, its socket and where what arrives can be read.
+func newCountedPair(t testing.TB) (*Conn, *countingConn, net.Conn) {
 	t.Helper()
-	k := keyOf(t)
+	k := newTestKey(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -37,7 +37,7 @@ func sent(t testing.TB) (*Conn, *counted, net.Conn) {
 	go func() {
 		raw, err := l.Accept()
 		if err == nil {
-			c, err := partyOf(t, Master, k).AcceptMaster(raw)
+			c, err := newTestCreds(t, Master, k).AcceptMaster(raw)
 			if err != nil {
 				t.Error(err)
 			}
@@ -48,8 +48,8 @@ func sent(t testing.TB) (*Conn, *counted, net.Conn) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	socket := &counted{Conn: raw}
-	c, err := partyOf(t, Master, k).Secure(t.Context(), GRPC, socket)
+	socket := &countingConn{Conn: raw}
+	c, err := newTestCreds(t, Master, k).Secure(t.Context(), GRPC, socket)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,8 +59,8 @@ func sent(t testing.TB) (*Conn, *counted, net.Conn) {
 }
 
 // Long and short writes of several goroutines arrive whole, each long one with few calls.
-func TestLongWritesLeaveTogether(t *testing.T) {
-	c, socket, there := sent(t)
+func TestLongWritesAreBatched(t *testing.T) {
+	c, socket, there := newCountedPair(t)
 	const writers, each, long, short = 4, 50, 100_000, 100
 	got := make(chan []byte)
 	go func() {
@@ -97,9 +97,9 @@ func TestLongWritesLeaveTogether(t *testing.T) {
 }
 
 // What TLS takes for sent and the socket did not send is the end of the connection.
-func TestLostRecordsEndTheConnection(t *testing.T) {
-	c, socket, _ := sent(t)
-	socket.room.Store(socket.bytes.Load() + 1<<20)
+func TestLostRecordsBreakTheConnection(t *testing.T) {
+	c, socket, _ := newCountedPair(t)
+	socket.limit.Store(socket.bytes.Load() + 1<<20)
 	for range 2 {
 		if n, err := c.Write(make([]byte, 4<<20)); n == 4<<20 || err == nil {
 			t.Errorf("wrote %d bytes beyond the end: %v", n, err)
@@ -111,7 +111,7 @@ func TestLostRecordsEndTheConnection(t *testing.T) {
 }
 
 func BenchmarkLongWrites(b *testing.B) {
-	c, _, there := sent(b)
+	c, _, there := newCountedPair(b)
 	go func() { _, _ = io.Copy(io.Discard, there) }()
 	data := make([]byte, 256<<10)
 	b.SetBytes(int64(len(data)))

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func tokenFor(t testing.TB, k *Key) *Token {
+func newTestToken(t testing.TB, k *Key) *Token {
 	t.Helper()
 	token, err := ParseToken(NewToken(k.Pin()))
 	if err != nil {
@@ -19,7 +19,7 @@ func tokenFor(t testing.TB, k *Key) *Token {
 	return token
 }
 
-func holderOf(t testing.TB, token *Token) *Credentials {
+func newTokenCreds(t testing.TB, token *Token) *Credentials {
 	t.Helper()
 	p, err := FromToken(token)
 	if err != nil {
@@ -28,8 +28,8 @@ func holderOf(t testing.TB, token *Token) *Credentials {
 	return p
 }
 
-// accepted returns what a handshake of g's had to say of who called.
-func accepted(t *testing.T, g *Negotiator, of Service, c *tls.Config) (who Identity, proved bool) {
+// acceptOne returns what a handshake of g's had to say of who called.
+func acceptOne(t *testing.T, g *Negotiator, service Service, c *tls.Config) (peer Identity, proved bool) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -50,7 +50,7 @@ func accepted(t *testing.T, g *Negotiator, of Service, c *tls.Config) (who Ident
 		t.Fatal(err)
 	}
 	defer raw.Close()
-	conn, err := g.Accept(of, raw)
+	conn, err := g.Accept(service, raw)
 	if err != nil {
 		return Identity{}, false
 	}
@@ -58,12 +58,12 @@ func accepted(t *testing.T, g *Negotiator, of Service, c *tls.Config) (who Ident
 }
 
 // A token opens the ports for callers, once the cluster knows it, and never the masters' own.
-func TestTokensAtThePorts(t *testing.T) {
-	k, other := keyOf(t), keyOf(t)
-	known, unknown, foreign := tokenFor(t, k), tokenFor(t, k), tokenFor(t, other)
-	g := NewNegotiator(partyOf(t, Master, k), false)
+func TestTokensOpenOnlyClientPorts(t *testing.T) {
+	k, other := newTestKey(t), newTestKey(t)
+	known, unknown, foreign := newTestToken(t, k), newTestToken(t, k), newTestToken(t, other)
+	g := NewNegotiator(newTestCreds(t, Master, k), false)
 	g.SetTokenLookup(func(id Pin) bool { return id == known.ID() || id == foreign.ID() })
-	for _, of := range []Service{Raft, GRPC, HTTP} {
+	for _, service := range []Service{Raft, GRPC, HTTP} {
 		for _, c := range []struct {
 			name   string
 			token  *Token
@@ -71,39 +71,39 @@ func TestTokensAtThePorts(t *testing.T) {
 			let    bool
 			proved bool
 		}{
-			{"known", known, nil, of != Raft, of != Raft},
-			{"unknown", unknown, nil, of != Raft, false},
+			{"known", known, nil, service != Raft, service != Raft},
+			{"unknown", unknown, nil, service != Raft, false},
 			{"for another key", foreign, func(c *tls.Config) { c.VerifyConnection = nil }, false, false},
 			{"with TLS 1.2", known, func(c *tls.Config) { c.MinVersion, c.MaxVersion = 0, tls.VersionTLS12 }, false, false},
 		} {
-			cfg := holderOf(t, c.token).Client(of)
+			cfg := newTokenCreds(t, c.token).Client(service)
 			if c.change != nil {
 				c.change(cfg)
 			}
-			who, proved := accepted(t, g, of, cfg)
+			peer, proved := acceptOne(t, g, service, cfg)
 			want := Identity{}
 			if c.let {
 				want = Identity{Role: Holder, Token: c.token.ID(), Key: k.Pin()}
 			}
-			if who != want || proved != c.proved {
-				t.Errorf("%s, a token %s: %v, proved %v; want %v, %v", of, c.name, who, proved, want, c.proved)
+			if peer != want || proved != c.proved {
+				t.Errorf("%s, a token %s: %v, proved %v; want %v, %v", service, c.name, peer, proved, want, c.proved)
 			}
 		}
 	}
 }
 
 // Who has a token is told which clusters do not fit, and believes no caller who serves.
-func TestHoldersChooseMasters(t *testing.T) {
-	k, other := keyOf(t), keyOf(t)
-	holder := holderOf(t, tokenFor(t, k))
+func TestTokenHolderVerifiesServer(t *testing.T) {
+	k, other := newTestKey(t), newTestKey(t)
+	holder := newTokenCreds(t, newTestToken(t, k))
 	for _, c := range []struct {
 		name, addr, want string
 	}{
-		{"a master", echo(t, NewNegotiator(partyOf(t, Master, k), false), GRPC), ""},
-		{"another cluster", echo(t, NewNegotiator(partyOf(t, Master, other), false), GRPC), "has cluster key " + other.Pin().Short() + ", but the token is for " + k.Pin().Short()},
-		{"plain text", greeter(t), "uses plaintext, but the token requires TLS"},
-		{"a guest", echo(t, NewNegotiator(partyOf(t, Guest, k), false), GRPC), "-"},
-		{"another holder", echo(t, NewNegotiator(holderOf(t, tokenFor(t, k)), false), GRPC), "presents no Taskraft cluster certificate"},
+		{"a master", startEchoServer(t, NewNegotiator(newTestCreds(t, Master, k), false), GRPC), ""},
+		{"another cluster", startEchoServer(t, NewNegotiator(newTestCreds(t, Master, other), false), GRPC), "has cluster key " + other.Pin().Short() + ", but the token is for " + k.Pin().Short()},
+		{"plain text", startPlaintextServer(t), "uses plaintext, but the token requires TLS"},
+		{"a guest", startEchoServer(t, NewNegotiator(newTestCreds(t, Guest, k), false), GRPC), "-"},
+		{"another holder", startEchoServer(t, NewNegotiator(newTokenCreds(t, newTestToken(t, k)), false), GRPC), "presents no Taskraft cluster certificate"},
 	} {
 		raw, err := dialTo(c.addr)(t.Context())
 		if err != nil {
@@ -119,8 +119,8 @@ func TestHoldersChooseMasters(t *testing.T) {
 	}
 }
 
-// greeter says something in plain text to who connects.
-func greeter(t *testing.T) string {
+// startPlaintextServer says something in plain text to who connects.
+func startPlaintextServer(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -139,8 +139,8 @@ func greeter(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// pushWorker answers masters that call who has a push worker's listener.
-func pushWorker(t *testing.T, p *Credentials) string {
+// startPushWorker answers masters that call who has a push worker's listener.
+func startPushWorker(t *testing.T, p *Credentials) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -165,8 +165,8 @@ func pushWorker(t *testing.T, p *Credentials) string {
 	return l.Addr().String()
 }
 
-// greeted reports whether a connection got through on both sides.
-func greeted(c net.Conn, err error) bool {
+// gotGreeting reports whether a connection got through on both sides.
+func gotGreeting(c net.Conn, err error) bool {
 	if err != nil {
 		return false
 	}
@@ -178,10 +178,10 @@ func greeted(c net.Conn, err error) bool {
 // Push workers and masters: who has a token lets in masters of its cluster alone, and masters call
 // who has the cluster key or a token that they know. Any of two keys will do for both.
 func TestPushWorkers(t *testing.T) {
-	k, next, other := keyOf(t), keyOf(t), keyOf(t)
-	known, late, unknown, foreign := tokenFor(t, k), tokenFor(t, next), tokenFor(t, k), tokenFor(t, other)
+	k, next, other := newTestKey(t), newTestKey(t), newTestKey(t)
+	known, late, unknown, foreign := newTestToken(t, k), newTestToken(t, next), newTestToken(t, k), newTestToken(t, other)
 	gate := func(keys ...*Key) *Negotiator {
-		g := NewNegotiator(partyOf(t, Master, keys...), false)
+		g := NewNegotiator(newTestCreds(t, Master, keys...), false)
 		g.SetTokenLookup(func(id Pin) bool { return id == known.ID() || id == late.ID() || id == foreign.ID() })
 		return g
 	}
@@ -191,61 +191,61 @@ func TestPushWorkers(t *testing.T) {
 		gate   *Negotiator
 		want   bool
 	}{
-		{"the cluster key", partyOf(t, Root, k), gate(k), true},
-		{"a token", holderOf(t, known), gate(k), true},
-		{"a token for the second key", holderOf(t, late), gate(k, next), true},
-		{"a token for the first key", holderOf(t, late), gate(next, k), true},
-		{"a token for a key to come", holderOf(t, late), gate(k), false},
-		{"a token that is not known", holderOf(t, unknown), gate(k), false},
-		{"a token of another cluster", holderOf(t, foreign), gate(k), false},
-		{"a guest's certificate", partyOf(t, Guest, k), gate(k), false},
-		{"another cluster key", partyOf(t, Root, other), gate(k), false},
+		{"the cluster key", newTestCreds(t, Root, k), gate(k), true},
+		{"a token", newTokenCreds(t, known), gate(k), true},
+		{"a token for the second key", newTokenCreds(t, late), gate(k, next), true},
+		{"a token for the first key", newTokenCreds(t, late), gate(next, k), true},
+		{"a token for a key to come", newTokenCreds(t, late), gate(k), false},
+		{"a token that is not known", newTokenCreds(t, unknown), gate(k), false},
+		{"a token of another cluster", newTokenCreds(t, foreign), gate(k), false},
+		{"a guest's certificate", newTestCreds(t, Guest, k), gate(k), false},
+		{"another cluster key", newTestCreds(t, Root, other), gate(k), false},
 	} {
-		addr := pushWorker(t, c.worker)
-		if got := greeted(c.gate.DialWorker(t.Context(), dialTo(addr))); got != c.want {
+		addr := startPushWorker(t, c.worker)
+		if got := gotGreeting(c.gate.DialWorker(t.Context(), dialTo(addr))); got != c.want {
 			t.Errorf("a master calls a worker with %s: %v, want %v", c.name, got, c.want)
 		}
 	}
-	addr := pushWorker(t, holderOf(t, known))
+	addr := startPushWorker(t, newTokenCreds(t, known))
 	for name, c := range map[string]*tls.Config{
-		"root": partyOf(t, Root, k).Client(GRPC), "a guest": partyOf(t, Guest, k).Client(GRPC), "itself": holderOf(t, known).Client(GRPC),
-		"a master of another cluster": partyOf(t, Master, other).Client(GRPC), "nobody": {NextProtos: []string{string(GRPC)}},
+		"root": newTestCreds(t, Root, k).Client(GRPC), "a guest": newTestCreds(t, Guest, k).Client(GRPC), "itself": newTokenCreds(t, known).Client(GRPC),
+		"a master of another cluster": newTestCreds(t, Master, other).Client(GRPC), "nobody": {NextProtos: []string{string(GRPC)}},
 	} {
 		c.InsecureSkipVerify, c.VerifyConnection = true, nil // whatever it takes the worker for
 		conn, err := tls.Dial("tcp", addr, c)
-		if err == nil && greeted(conn, nil) {
+		if err == nil && gotGreeting(conn, nil) {
 			t.Errorf("%s was let in by a push worker with a token", name)
 		}
 	}
-	if got, err := say(dialTo(addr)(t.Context())); err == nil {
+	if got, err := sendHelloAndClose(dialTo(addr)(t.Context())); err == nil {
 		t.Errorf("plain text was let in by a push worker with a token: %q", got)
 	}
 }
 
 // No clock has a say in who a token's holder is, or whom it believes.
-func TestClocksOfHolders(t *testing.T) {
-	k := keyOf(t)
-	token := tokenFor(t, k)
+func TestTokenAuthenticationIgnoresDates(t *testing.T) {
+	k := newTestKey(t)
+	token := newTestToken(t, k)
 	for _, year := range []int{1970, 2099} {
 		now := time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC)
 		made, err := k.issue(Master, "n1", nil, now, time.Hour)
 		if err != nil {
 			t.Fatal(err)
 		}
-		master := partyOf(t, Master, k)
+		master := newTestCreds(t, Master, k)
 		master.certs[k.pin] = made
 		g := NewNegotiator(master, false)
 		g.SetTokenLookup(func(Pin) bool { return true })
-		client := holderOf(t, token).Client(GRPC)
+		client := newTokenCreds(t, token).Client(GRPC)
 		client.Time = func() time.Time { return now }
-		if who, proved := accepted(t, g, GRPC, client); !proved || who.Token != token.ID() {
-			t.Errorf("in %d: %v, proved %v", year, who, proved)
+		if peer, proved := acceptOne(t, g, GRPC, client); !proved || peer.Token != token.ID() {
+			t.Errorf("in %d: %v, proved %v", year, peer, proved)
 		}
 	}
 }
 
 func FuzzToken(f *testing.F) {
-	line := seal(tokenPrefix, secretOf(0))
+	line := encodeSecret(tokenPrefix, sequentialSecret(0))
 	for _, s := range []string{line, " " + line + "\r\n", line[:30], line + "a", strings.ToUpper(line), goldenKey, tokenPrefix, ""} {
 		f.Add(s)
 	}

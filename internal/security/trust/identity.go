@@ -30,10 +30,10 @@ func (e *KeyMismatchError) text() string {
 }
 
 var (
-	// errStranger is the certificate of another CA, or none.
-	errStranger = errors.New("it presented no Taskraft cluster certificate")
-	// errOldToken is a token for a key that masters do not have any more.
-	errOldToken = errors.New("its token is for another cluster key")
+	// errUntrustedCert is the certificate of another CA, or none.
+	errUntrustedCert = errors.New("it presented no Taskraft cluster certificate")
+	// errTokenForOtherKey is a token for a key that masters do not have any more.
+	errTokenForOtherKey = errors.New("its token is for another cluster key")
 )
 
 // Identity is who the other side of a connection has proved to be.
@@ -48,31 +48,31 @@ type Identity struct {
 func (s secrets) identify(state tls.ConnectionState) (Identity, error) {
 	certs := state.PeerCertificates
 	if len(certs) == 0 {
-		return Identity{}, errStranger
+		return Identity{}, errUntrustedCert
 	}
 	if len(s.keys) == 0 {
 		return s.identifyMaster(certs)
 	}
-	if id, ok := tokenOf(certs[0]); ok {
-		key := pinIn(state.ServerName)
-		if !s.trust(key) {
-			return Identity{}, errOldToken
+	if id, ok := tokenIDFromCert(certs[0]); ok {
+		key := pinFromServerName(state.ServerName)
+		if !s.trusts(key) {
+			return Identity{}, errTokenForOtherKey
 		}
 		return Identity{Role: Holder, Token: id, Key: key}, nil
 	}
 	for _, k := range s.keys {
 		if certs[0].CheckSignatureFrom(k.root) == nil {
-			role, err := roleOf(certs[0], time.Now())
+			role, err := certificateRole(certs[0], time.Now())
 			return Identity{Role: role, Key: k.pin}, err
 		}
 	}
-	if len(certs) > 1 && strings.HasPrefix(certs[1].Subject.CommonName, authorityName) {
-		return Identity{}, &KeyMismatchError{Got: pinOf(certs[1].RawSubjectPublicKeyInfo), Want: s.pin()}
+	if len(certs) > 1 && strings.HasPrefix(certs[1].Subject.CommonName, caNamePrefix) {
+		return Identity{}, &KeyMismatchError{Got: computePin(certs[1].RawSubjectPublicKeyInfo), Want: s.pin()}
 	}
-	return Identity{}, errStranger
+	return Identity{}, errUntrustedCert
 }
 
-func roleOf(c *x509.Certificate, now time.Time) (Role, error) {
+func certificateRole(c *x509.Certificate, now time.Time) (Role, error) {
 	for _, r := range []Role{Master, Root, Guest} {
 		if !slices.Contains(c.Subject.OrganizationalUnit, string(r)) {
 			continue

@@ -16,13 +16,13 @@ import (
 // ErrNoCA reports a JWT without a usable CA file. Unlike a token, a JWT does not name its cluster.
 var ErrNoCA = errors.New("a JWT requires a CA file with the output of taskraft key ca, to verify the masters")
 
-// jwtShape is a JSON object, a payload and a signature, each in base64url.
-var jwtShape = regexp.MustCompile(`^e[wy][\w-]+\.[\w-]+\.[\w-]{40,}$`)
+// jwtPattern is a JSON object, a payload and a signature, each in base64url.
+var jwtPattern = regexp.MustCompile(`^e[wy][\w-]+\.[\w-]+\.[\w-]{40,}$`)
 
 // ExtractJWT returns the JWT that is the only credential in a token's text, or "". It checks only the shape.
 func ExtractJWT(text string) (jwt string) {
-	for _, line := range lines(text) {
-		if jwt != "" || !jwtShape.MatchString(line) {
+	for _, line := range secretLines(text) {
+		if jwt != "" || !jwtPattern.MatchString(line) {
 			return ""
 		}
 		jwt = line
@@ -32,7 +32,7 @@ func ExtractJWT(text string) (jwt string) {
 
 // FromJWT returns the party of a caller with a fixed JWT. It follows the CA file.
 func FromJWT(jwt, caFile string) (*Credentials, error) {
-	return readParty(&secretFile{what: "token", fixed: jwt, caFile: caFile}, Holder, "", nil)
+	return loadCredentials(&secretFile{kind: "token", fixedJWT: jwt, caFile: caFile}, Holder, "", nil)
 }
 
 // withCA appends the CA file to a JWT, so that both are followed together.
@@ -44,70 +44,70 @@ func (f *secretFile) withCA(jwt string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("%w: %w", ErrNoCA, err)
 	}
-	return jwt + pairEnd + string(textfile.Decode(ca)), nil
+	return jwt + fileSeparator + string(textfile.Decode(ca)), nil
 }
 
-// parseWorkload takes the pins of the CA file's cluster keys. With them it verifies masters as a token does.
+// parseJWTSecrets takes the pins of the CA file's cluster keys. With them it verifies masters as a token does.
 // The file's other CAs are for ByName.
-func (f *secretFile) parseWorkload(jwt, ca string) (secrets, error) {
-	has := secrets{jwt: jwt}
+func (f *secretFile) parseJWTSecrets(jwt, ca string) (secrets, error) {
+	s := secrets{jwt: jwt}
 	for block, rest := pem.Decode([]byte(ca)); block != nil; block, rest = pem.Decode(rest) {
 		c, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
 			continue
 		}
-		pin := pinOf(c.RawSubjectPublicKeyInfo)
-		if c.Subject.CommonName == pin.authority().CommonName {
-			has.cas = append(has.cas, pin)
+		pin := computePin(c.RawSubjectPublicKeyInfo)
+		if c.Subject.CommonName == pin.caName().CommonName {
+			s.cas = append(s.cas, pin)
 			continue
 		}
-		if has.otherCAs == nil {
-			has.otherCAs = x509.NewCertPool()
+		if s.otherCAs == nil {
+			s.otherCAs = x509.NewCertPool()
 		}
-		has.otherCAs.AddCert(c)
-		has.otherCAsSum = pinOf(slices.Concat(has.otherCAsSum[:], c.Raw))
+		s.otherCAs.AddCert(c)
+		s.otherCAsSum = computePin(slices.Concat(s.otherCAsSum[:], c.Raw))
 	}
-	if len(has.cas) == 0 && has.otherCAs == nil {
+	if len(s.cas) == 0 && s.otherCAs == nil {
 		return secrets{}, fmt.Errorf("%w, but %s contains no Taskraft cluster certificate and no other CA", ErrNoCA, f.caFile)
 	}
-	return has, nil
+	return s, nil
 }
 
 // MayHaveJWT reports whether the party has a JWT, or would accept one in its token file.
-func (p *Credentials) MayHaveJWT() bool { return p != nil && p.file != nil && p.file.caFile != "" }
+func (cr *Credentials) MayHaveJWT() bool { return cr != nil && cr.file != nil && cr.file.caFile != "" }
 
 // JWT returns the bearer token for a connection that the party has secured, or "" if it has no JWT.
-func (p *Credentials) JWT() string {
-	if !p.MayHaveJWT() {
+func (cr *Credentials) JWT() string {
+	if !cr.MayHaveJWT() {
 		return ""
 	}
-	return p.secrets().jwt
+	return cr.secrets().jwt
 }
 
 // RereadJWT takes the JWT that the token file has now, without waiting for Follow, which also reports
 // the file's errors. It returns false if there is no file in which another JWT could appear.
-func (p *Credentials) RereadJWT() bool {
-	if p.JWT() == "" || p.file.fixed != "" {
+func (cr *Credentials) RereadJWT() bool {
+	if cr.JWT() == "" || cr.file.fixedJWT != "" {
 		return false
 	}
-	if info, err := os.Stat(p.file.path); err == nil && !info.Mode().IsRegular() {
+	if info, err := os.Stat(cr.file.path); err == nil && !info.Mode().IsRegular() {
 		return false // a pipe can be read only once
 	}
-	text, _ := p.file.text()
+	text, _ := cr.file.readText()
 	jwt := ExtractJWT(text)
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if jwt != "" && p.has.jwt != "" {
-		p.has.jwt = jwt
+	cr.mu.Lock()
+	defer cr.mu.Unlock()
+	if jwt != "" && cr.current.jwt != "" {
+		cr.current.jwt = jwt
 	}
 	return true
 }
 
 // WithJWT returns the request with the current JWT, if the party has one. Send it only over a
 // connection that the party has secured.
-func (p *Credentials) WithJWT(r *http.Request) *http.Request {
-	p.RereadJWT()
-	if jwt := p.JWT(); jwt != "" {
+func (cr *Credentials) WithJWT(r *http.Request) *http.Request {
+	cr.RereadJWT()
+	if jwt := cr.JWT(); jwt != "" {
 		r = r.Clone(r.Context())
 		r.Header.Set("Authorization", "Bearer "+jwt)
 	}

@@ -15,13 +15,13 @@ import (
 // Pin names a public key: the first half of its SHA-256, as SubjectPublicKeyInfo.
 type Pin [16]byte
 
-func pinOf(spki []byte) Pin {
+func computePin(spki []byte) Pin {
 	sum := sha256.Sum256(spki)
 	return Pin(sum[:16])
 }
 
 // String returns the pin as it stands in names of hosts and certificates.
-func (p Pin) String() string { return letters.EncodeToString(p[:]) }
+func (p Pin) String() string { return lowerBase32.EncodeToString(p[:]) }
 
 // Short returns the beginning of the pin, which is enough for people to tell keys apart.
 func (p Pin) Short() string { return p.String()[:8] }
@@ -35,19 +35,19 @@ type Key struct {
 
 // NewKey draws a cluster key and returns the line that its file has.
 func NewKey() string {
-	b := make([]byte, secretSize)
+	b := make([]byte, secretBytes)
 	rand.Read(b)
-	return seal(keyPrefix, b)
+	return encodeSecret(keyPrefix, b)
 }
 
 // ParseKey derives the CA from the line of a cluster key: the same one on every master.
 // Errors: ErrCorrupted, ErrWrongKind.
 func ParseKey(line string) (*Key, error) {
-	secret, err := unseal(keyPrefix, line)
+	secret, err := decodeSecret(keyPrefix, line)
 	if err != nil {
 		return nil, err
 	}
-	ca, err := derive(secret, nil, "ca")
+	ca, err := deriveKey(secret, nil, "ca")
 	if err != nil {
 		return nil, err
 	}
@@ -55,8 +55,8 @@ func ParseKey(line string) (*Key, error) {
 	if err != nil {
 		return nil, err
 	}
-	k := &Key{ca: ca, pin: pinOf(spki)}
-	if k.root, err = k.authority(); err != nil {
+	k := &Key{ca: ca, pin: computePin(spki)}
+	if k.root, err = k.newCACertificate(); err != nil {
 		return nil, fmt.Errorf("make the certificate of the CA: %w", err)
 	}
 	return k, nil
@@ -65,9 +65,9 @@ func ParseKey(line string) (*Key, error) {
 // Pin names the key; it is no secret.
 func (k *Key) Pin() Pin { return k.pin }
 
-// derive makes a P-256 key from a secret, the same one everywhere and for ever: see
+// deriveKey makes a P-256 key from a secret, the same one everywhere and for ever: see
 // docs/adr/0010-cluster-key.md.
-func derive(secret, salt []byte, purpose string) (*ecdsa.PrivateKey, error) {
+func deriveKey(secret, salt []byte, purpose string) (*ecdsa.PrivateKey, error) {
 	for i := range 8 { // one in 2^32 numbers is out of range
 		b, err := hkdf.Key(sha256.New, secret, salt, fmt.Sprintf("taskraft %s %d", purpose, i), 32)
 		if err != nil {

@@ -14,18 +14,18 @@ const maxKeys = 2
 // # do not count. The first key signs, all are trusted. A file that every user of the
 // machine may read is refused.
 func ReadKeys(path string) ([]*Key, error) {
-	has, err := keyFile.at(path).read()
-	return has.keys, err
+	s, err := keyFile.withPath(path).read()
+	return s.keys, err
 }
 
 func parseKeys(text string) (secrets, error) {
 	var keys []*Key
-	for n, line := range lines(text) {
+	for n, line := range secretLines(text) {
 		k, err := ParseKey(line)
 		if err != nil {
 			return secrets{}, fmt.Errorf("line %d: %w", n, err)
 		}
-		if (secrets{keys: keys}).trust(k.pin) {
+		if (secrets{keys: keys}).trusts(k.pin) {
 			return secrets{}, fmt.Errorf("line %d: the same key again", n)
 		}
 		if len(keys) == maxKeys {

@@ -34,7 +34,7 @@ func TestKeyFile(t *testing.T) {
 }
 
 func TestTokenFile(t *testing.T) {
-	line := NewToken(keyOf(t).Pin())
+	line := NewToken(newTestKey(t).Pin())
 	for _, x := range []struct {
 		name, text, want string
 		mode             os.FileMode

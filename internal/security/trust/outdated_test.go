@@ -20,7 +20,7 @@ func TestCloseOutdated(t *testing.T) {
 	}
 	connect := func() (open func() bool) {
 		raw, _ := net.Pipe()
-		if err := p.keep(&Conn{raw: raw, who: Identity{Key: key}}); err != nil {
+		if err := p.trackConn(&Conn{raw: raw, peer: Identity{Key: key}}); err != nil {
 			t.Fatal(err)
 		}
 		return func() bool { return raw.SetDeadline(time.Time{}) == nil }
@@ -29,7 +29,7 @@ func TestCloseOutdated(t *testing.T) {
 	if p.CloseOutdated(began) {
 		t.Error("a rejection of the present token is retried")
 	}
-	p.use(look{text: NewToken(key)}, slog.New(slog.DiscardHandler))
+	p.reload(fileContent{text: NewToken(key)}, slog.New(slog.DiscardHandler))
 	fresh := connect()
 	if !old() {
 		t.Error("a rotation closes connections")

@@ -28,21 +28,21 @@ const (
 // Credentials is a holder of the cluster key, or of a token: what it shows to others, and whom it
 // believes. Its methods may be called from any goroutine.
 type Credentials struct {
-	role  Role
-	name  string
-	hosts []string
-	file  *secretFile   // that Follow reads anew; nil: what it has stays
-	doubt chan struct{} // holds a value after a handshake that failed
+	role         Role
+	name         string
+	hosts        []string
+	file         *secretFile   // that Follow reads anew; nil: what it has stays
+	reloadWakeup chan struct{} // holds a value after a handshake that failed
 
-	public *Public // for callers who do not name the cluster; nil: they get the certificate of the cluster's
+	publicCert *Public // for callers who do not name the cluster; nil: they get the certificate of the cluster's
 
-	mu    sync.Mutex // guards the rest
-	has   secrets
-	certs map[Pin]*tls.Certificate // by cluster key
-	made  time.Time
-	open  map[*Conn]struct{} // for which one of the keys vouches
+	mu            sync.Mutex // guards the rest
+	current       secrets
+	certs         map[Pin]*tls.Certificate // by cluster key
+	certsIssuedAt time.Time
+	conns         map[*Conn]struct{} // for which one of the keys vouches
 
-	closedAt time.Time // when CloseOutdated last closed one
+	lastOutdatedClose time.Time // when CloseOutdated last closed one
 }
 
 // secrets are what a party proves itself by: a token, a JWT, or cluster keys.
@@ -93,27 +93,27 @@ func (s secrets) pin() Pin {
 	return s.keys[0].pin
 }
 
-// trust reports whether a cluster key is one of those that count.
-func (s secrets) trust(pin Pin) bool {
+// trusts reports whether a cluster key is one of those that count.
+func (s secrets) trusts(pin Pin) bool {
 	return s.token != nil && s.token.cluster == pin || slices.Contains(s.cas, pin) ||
 		slices.ContainsFunc(s.keys, func(k *Key) bool { return k.pin == pin })
 }
 
-func newParty(file *secretFile, has secrets, role Role, name string, hosts []string) (*Credentials, error) {
-	p := &Credentials{file: file, has: has, role: role, name: name, hosts: hosts, doubt: make(chan struct{}, 1), open: map[*Conn]struct{}{}}
-	_, err := p.certificate(has.pin())
-	return p, err
+func newCredentials(file *secretFile, s secrets, role Role, name string, hosts []string) (*Credentials, error) {
+	creds := &Credentials{file: file, current: s, role: role, name: name, hosts: hosts, reloadWakeup: make(chan struct{}, 1), conns: map[*Conn]struct{}{}}
+	_, err := creds.certificate(s.pin())
+	return creds, err
 }
 
 // FromKeys returns a party that shows certificates for its role and name. Programs of others
 // can check them for hosts, names or IP addresses.
 func FromKeys(keys []*Key, role Role, name string, hosts ...string) (*Credentials, error) {
-	return newParty(nil, secrets{keys: keys}, role, name, hosts)
+	return newCredentials(nil, secrets{keys: keys}, role, name, hosts)
 }
 
 // MasterFromKeyFile returns the party of a master that has the cluster key in a file.
 func MasterFromKeyFile(path, name string, hosts ...string) (*Credentials, error) {
-	return readParty(keyFile.at(path), Master, name, hosts)
+	return loadCredentials(keyFile.withPath(path), Master, name, hosts)
 }
 
 // RootFromKeyFile returns the party of a program that has the cluster key in a file, and is no
@@ -122,67 +122,67 @@ func RootFromKeyFile(path, name string) (*Credentials, error) {
 	if path == "" {
 		return nil, nil
 	}
-	p, err := readParty(keyFile.at(path), Root, name, nil)
+	creds, err := loadCredentials(keyFile.withPath(path), Root, name, nil)
 	if err != nil {
 		return nil, fmt.Errorf("read the cluster key: %w", err)
 	}
-	return p, nil
+	return creds, nil
 }
 
 // FromToken returns the party of who has a token. It serves nobody but masters.
 func FromToken(t *Token) (*Credentials, error) {
-	return newParty(nil, secrets{token: t}, Holder, "", nil)
+	return newCredentials(nil, secrets{token: t}, Holder, "", nil)
 }
 
 // FromTokenFile is FromToken for a token in a file. The token may be a JWT, and only then is caFile read.
 func FromTokenFile(path, caFile string) (*Credentials, error) {
-	f := tokenFile.at(path)
+	f := tokenFile.withPath(path)
 	f.caFile = caFile
-	p, err := readParty(f, Holder, "", nil)
+	creds, err := loadCredentials(f, Holder, "", nil)
 	if err != nil {
 		return nil, fmt.Errorf("read the token: %w", err)
 	}
-	return p, nil
+	return creds, nil
 }
 
-func readParty(f *secretFile, role Role, name string, hosts []string) (*Credentials, error) {
-	has, err := f.read()
+func loadCredentials(f *secretFile, role Role, name string, hosts []string) (*Credentials, error) {
+	s, err := f.read()
 	if err != nil {
 		return nil, err
 	}
-	return newParty(f, has, role, name, hosts)
+	return newCredentials(f, s, role, name, hosts)
 }
 
-func (p *Credentials) secrets() secrets {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.has
+func (cr *Credentials) secrets() secrets {
+	cr.mu.Lock()
+	defer cr.mu.Unlock()
+	return cr.current
 }
 
 // Pin names the key that signs, or that the token is for.
-func (p *Credentials) Pin() Pin { return p.secrets().pin() }
+func (cr *Credentials) Pin() Pin { return cr.secrets().pin() }
 
 // HasToken reports whether it is a token's holder; a nil Party is not.
-func (p *Credentials) HasToken() bool { return p != nil && p.role == Holder }
+func (cr *Credentials) HasToken() bool { return cr != nil && cr.role == Holder }
 
 // Trusts reports whether a cluster key counts here. Tokens for others do not.
-func (p *Credentials) Trusts(key Pin) bool { return p.secrets().trust(key) }
+func (cr *Credentials) Trusts(key Pin) bool { return cr.secrets().trusts(key) }
 
 // certificate returns the certificate of a key, or of the key that signs if it is not ours.
-func (p *Credentials) certificate(pin Pin) (*tls.Certificate, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.certs == nil || time.Since(p.made) > renewEvery {
-		certs, err := p.has.certificates(p.role, p.name, p.hosts)
+func (cr *Credentials) certificate(pin Pin) (*tls.Certificate, error) {
+	cr.mu.Lock()
+	defer cr.mu.Unlock()
+	if cr.certs == nil || time.Since(cr.certsIssuedAt) > certRenewInterval {
+		certs, err := cr.current.certificates(cr.role, cr.name, cr.hosts)
 		if err != nil {
 			return nil, fmt.Errorf("make a certificate: %w", err)
 		}
-		p.certs, p.made = certs, time.Now()
+		cr.certs, cr.certsIssuedAt = certs, time.Now()
 	}
-	if c := p.certs[pin]; c != nil {
+	if c := cr.certs[pin]; c != nil {
 		return c, nil
 	}
-	return p.certs[p.has.pin()], nil
+	return cr.certs[cr.current.pin()], nil
 }
 
 func (s secrets) certificates(role Role, name string, hosts []string) (map[Pin]*tls.Certificate, error) {
@@ -195,7 +195,7 @@ func (s secrets) certificates(role Role, name string, hosts []string) (map[Pin]*
 	}
 	certs := make(map[Pin]*tls.Certificate)
 	for _, k := range s.keys {
-		c, err := k.issue(role, name, hosts, time.Now(), validAfter)
+		c, err := k.issue(role, name, hosts, time.Now(), certLifetime)
 		if err != nil {
 			return nil, err
 		}
@@ -208,7 +208,7 @@ func (s secrets) certificates(role Role, name string, hosts []string) (map[Pin]*
 func (s secrets) authorities() *x509.CertPool {
 	pool := x509.NewCertPool()
 	if s.token != nil {
-		pool.AddCert(nameOnly(s.token.cluster))
+		pool.AddCert(placeholderCA(s.token.cluster))
 	}
 	for _, k := range s.keys {
 		pool.AddCert(k.root)

@@ -16,28 +16,30 @@ var errNoPassword = errors.New("the file contains no password")
 
 // Passwords is a file of passwords that may change while it is in use.
 type Passwords struct {
-	path   string
-	tokens bool
-	log    *slog.Logger
+	path          string
+	requireTokens bool
+	log           *slog.Logger
 
-	mu      sync.Mutex
-	current []string
-	failure string // the last one that was logged
+	mu            sync.Mutex
+	current       []string
+	lastLoggedErr string // the last one that was logged
 }
 
 // OpenPasswords reads a file as [ReadPasswords] does. A file of tokens may be missing or empty,
 // because only a running cluster can create them.
-func OpenPasswords(path string, tokens bool, log *slog.Logger) (*Passwords, error) {
-	p := &Passwords{path: path, tokens: tokens, log: log}
+func OpenPasswords(path string, requireTokens bool, log *slog.Logger) (*Passwords, error) {
+	p := &Passwords{path: path, requireTokens: requireTokens, log: log}
 	var err error
-	if p.current, err = ReadPasswords(path, tokens); tokens && hasNone(err) {
+	if p.current, err = ReadPasswords(path, requireTokens); requireTokens && isMissingOrEmpty(err) {
 		log.Warn("the password file has no token yet, so Faktory clients cannot authenticate", "err", err)
-		p.failure, err = err.Error(), nil
+		p.lastLoggedErr, err = err.Error(), nil
 	}
 	return p, err
 }
 
-func hasNone(err error) bool { return errors.Is(err, errNoPassword) || errors.Is(err, fs.ErrNotExist) }
+func isMissingOrEmpty(err error) bool {
+	return errors.Is(err, errNoPassword) || errors.Is(err, fs.ErrNotExist)
+}
 
 // Current returns the passwords that the file has now. While it is invalid or unreadable, the previous
 // ones apply.
@@ -47,14 +49,14 @@ func (p *Passwords) Current() []string {
 	if info, err := os.Stat(p.path); err == nil && !info.Mode().IsRegular() {
 		return p.current // a pipe can be read only once
 	}
-	found, err := ReadPasswords(p.path, p.tokens)
-	if err == nil || hasNone(err) {
+	found, err := ReadPasswords(p.path, p.requireTokens)
+	if err == nil || isMissingOrEmpty(err) {
 		p.current = found
 	}
 	if err == nil {
-		p.failure = ""
-	} else if p.failure != err.Error() {
-		p.failure = err.Error()
+		p.lastLoggedErr = ""
+	} else if p.lastLoggedErr != err.Error() {
+		p.lastLoggedErr = err.Error()
 		p.log.Error("cannot use the password file for Faktory clients", "err", err)
 	}
 	return p.current
@@ -62,13 +64,13 @@ func (p *Passwords) Current() []string {
 
 // ReadPasswords reads a file of passwords, one a line; empty lines and those that begin with # do not
 // count. tokens says that each must be a token.
-func ReadPasswords(path string, tokens bool) (out []string, err error) {
-	text, err := (&secretFile{path: path, what: "passwords"}).text()
+func ReadPasswords(path string, requireTokens bool) (out []string, err error) {
+	text, err := (&secretFile{path: path, kind: "passwords"}).readText()
 	if err != nil {
 		return nil, err
 	}
-	for n, line := range lines(text) {
-		if tokens {
+	for n, line := range secretLines(text) {
+		if requireTokens {
 			if _, err := ParseToken(line); err != nil {
 				return nil, fmt.Errorf("%s: line %d: %w", path, n, err)
 			}

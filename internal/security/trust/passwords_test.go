@@ -37,7 +37,7 @@ func TestReadPasswords(t *testing.T) {
 }
 
 // A file of tokens starts empty, and each change counts without a restart.
-func TestPasswordsFollowTheirFile(t *testing.T) {
+func TestPasswordFileIsReloaded(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "passwords")
 	if _, err := OpenPasswords(path, false, slog.New(slog.DiscardHandler)); err == nil {
 		t.Error("a missing file of plain passwords was accepted")

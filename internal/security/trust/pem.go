@@ -13,8 +13,8 @@ func (k *Key) Certificate() []byte {
 
 // WriteCertificate writes a certificate for a program that knows nothing of cluster keys,
 // with its private key, into a new file that only this user may read.
-func (k *Key) WriteCertificate(path string, now time.Time, life time.Duration) error {
-	c, err := k.issue(Guest, "taskraft key cert", nil, now, life)
+func (k *Key) WriteCertificate(path string, now time.Time, lifetime time.Duration) error {
+	c, err := k.issue(Guest, "taskraft key cert", nil, now, lifetime)
 	if err != nil {
 		return err
 	}

@@ -18,51 +18,51 @@ import (
 type Public struct {
 	certFile string
 	key      *secretFile
-	read     look // at first
+	initial  fileContent // at first
 
-	mu     sync.Mutex
-	shown  *tls.Certificate
-	broken bool
+	mu      sync.Mutex
+	current *tls.Certificate
+	broken  bool
 }
 
 // ReadPublicCert reads a certificate with those that lead to its CA, and its private key.
 func ReadPublicCert(certFile, keyFile string) (*Public, error) {
-	p := &Public{certFile: certFile, key: &secretFile{path: keyFile, what: "private key"}}
-	p.read = p.look()
+	p := &Public{certFile: certFile, key: &secretFile{path: keyFile, kind: "private key"}}
+	p.initial = p.poll()
 	var err error
-	p.shown, err = p.parse(p.read)
+	p.current, err = p.parse(p.initial)
 	return p, err
 }
 
-// maxChain bounds a file of certificates, in bytes.
-const maxChain = 1 << 20
+// maxChainBytes bounds a file of certificates, in bytes.
+const maxChainBytes = 1 << 20
 
-// pairEnd is between both files in a look: no PEM has it.
-const pairEnd = "\x00"
+// fileSeparator is between both files in a look: no PEM has it.
+const fileSeparator = "\x00"
 
-// look reads both files.
-func (p *Public) look() look {
+// poll reads both files.
+func (p *Public) poll() fileContent {
 	f, err := os.Open(p.certFile)
 	if err != nil {
-		return look{err: err.Error()}
+		return fileContent{err: err.Error()}
 	}
 	defer f.Close()
-	chain, err := io.ReadAll(io.LimitReader(f, maxChain))
+	chain, err := io.ReadAll(io.LimitReader(f, maxChainBytes))
 	if err != nil {
-		return look{err: err.Error()}
+		return fileContent{err: err.Error()}
 	}
-	key := p.key.look()
+	key := p.key.poll()
 	if key.err != "" {
 		return key
 	}
-	return look{text: string(chain) + pairEnd + key.text}
+	return fileContent{text: string(chain) + fileSeparator + key.text}
 }
 
-func (p *Public) parse(l look) (*tls.Certificate, error) {
-	if l.err != "" {
-		return nil, errors.New(l.err)
+func (p *Public) parse(content fileContent) (*tls.Certificate, error) {
+	if content.err != "" {
+		return nil, errors.New(content.err)
 	}
-	chain, key, _ := strings.Cut(l.text, pairEnd)
+	chain, key, _ := strings.Cut(content.text, fileSeparator)
 	c, err := tls.X509KeyPair([]byte(chain), []byte(key))
 	if err != nil {
 		return nil, fmt.Errorf("%s with %s: %w", p.certFile, p.key.path, err)
@@ -70,20 +70,20 @@ func (p *Public) parse(l look) (*tls.Certificate, error) {
 	return &c, nil
 }
 
-// follow reads the files anew until ctx ends. A pair that is no use leaves the one before.
-func (p *Public) follow(ctx context.Context, log *slog.Logger) {
+// watchFiles reads the files anew until ctx ends. A pair that is no use leaves the one before.
+func (p *Public) watchFiles(ctx context.Context, log *slog.Logger) {
 	if p == nil {
 		return
 	}
-	follow(ctx, nil, p.read, p.look, func(now look) {
-		c, err := p.parse(now)
+	pollForChanges(ctx, nil, p.initial, p.poll, func(content fileContent) {
+		c, err := p.parse(content)
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if p.broken = err != nil; p.broken {
 			log.Error("cannot reload the TLS certificate: keeping the previous one", slog.Any("err", err))
 			return
 		}
-		p.shown = c
+		p.current = c
 		log.Info("reloaded the TLS certificate", slog.Time("expires", c.Leaf.NotAfter))
 	})
 }
@@ -98,9 +98,9 @@ func (p *Public) IsBroken() bool {
 	return p.broken
 }
 
-// expiringWithin is how long before its end a certificate should have been renewed, if it lasts for
+// expiryWarningPeriod is how long before its end a certificate should have been renewed, if it lasts for
 // weeks; one that lasts for days should have been in the last third of its life.
-const expiringWithin = 7 * 24 * time.Hour
+const expiryWarningPeriod = 7 * 24 * time.Hour
 
 // IsExpiring reports whether the certificate that is shown ends soon, or has ended.
 func (p *Public) IsExpiring() bool {
@@ -108,11 +108,11 @@ func (p *Public) IsExpiring() bool {
 		return false
 	}
 	leaf := p.certificate().Leaf
-	return time.Until(leaf.NotAfter) < min(expiringWithin, leaf.NotAfter.Sub(leaf.NotBefore)/3)
+	return time.Until(leaf.NotAfter) < min(expiryWarningPeriod, leaf.NotAfter.Sub(leaf.NotBefore)/3)
 }
 
 func (p *Public) certificate() *tls.Certificate {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.shown
+	return p.current
 }

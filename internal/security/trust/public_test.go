@@ -19,8 +19,8 @@ import (
 	"time"
 )
 
-// webPair writes a certificate for a name, and its key, as a public CA would have made them.
-func webPair(t *testing.T, certFile, keyFile, name string, end time.Time) {
+// writeCertPair writes a certificate for a name, and its key, as a public CA would have made them.
+func writeCertPair(t *testing.T, certFile, keyFile, name string, end time.Time) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -42,16 +42,16 @@ func webPair(t *testing.T, certFile, keyFile, name string, end time.Time) {
 	}
 }
 
-// pairIn returns the names of a certificate's files in a new directory.
-func pairIn(t *testing.T, name string, end time.Time) (certFile, keyFile string) {
+// newCertPair returns the names of a certificate's files in a new directory.
+func newCertPair(t *testing.T, name string, end time.Time) (certFile, keyFile string) {
 	t.Helper()
 	dir := t.TempDir()
 	certFile, keyFile = filepath.Join(dir, "tls.crt"), filepath.Join(dir, "tls.key")
-	webPair(t, certFile, keyFile, name, end)
+	writeCertPair(t, certFile, keyFile, name, end)
 	return certFile, keyFile
 }
 
-func public(t *testing.T, certFile, keyFile string) *Public {
+func mustReadPublicCert(t *testing.T, certFile, keyFile string) *Public {
 	t.Helper()
 	p, err := ReadPublicCert(certFile, keyFile)
 	if err != nil {
@@ -61,56 +61,56 @@ func public(t *testing.T, certFile, keyFile string) *Public {
 }
 
 // Who names the cluster is shown the cluster's own certificate, everybody else the operator's.
-func TestWhoSeesThePublicCertificate(t *testing.T) {
-	k := keyOf(t)
-	g := NewNegotiator(partyOf(t, Master, k), false)
-	certFile, keyFile := pairIn(t, "tasks.example", time.Now().Add(time.Hour))
-	g.SetPublicCert(public(t, certFile, keyFile))
+func TestServerNameSelectsCertificate(t *testing.T) {
+	k := newTestKey(t)
+	g := NewNegotiator(newTestCreds(t, Master, k), false)
+	certFile, keyFile := newCertPair(t, "tasks.example", time.Now().Add(time.Hour))
+	g.SetPublicCert(mustReadPublicCert(t, certFile, keyFile))
 	g.SetTokenLookup(func(Pin) bool { return true })
-	for _, of := range []Service{GRPC, HTTP} {
-		addr := echo(t, g, of)
+	for _, service := range []Service{GRPC, HTTP} {
+		addr := startEchoServer(t, g, service)
 		for _, c := range []struct{ server, want string }{
-			{"", "tasks.example"}, {"tasks.example", "tasks.example"}, {"elsewhere.example", "tasks.example"}, {k.Pin().String() + zone, "n1"},
+			{"", "tasks.example"}, {"tasks.example", "tasks.example"}, {"elsewhere.example", "tasks.example"}, {k.Pin().String() + serverNameSuffix, "n1"},
 		} {
-			conn, err := tls.Dial("tcp", addr, &tls.Config{InsecureSkipVerify: true, ServerName: c.server, NextProtos: []string{string(of)}})
+			conn, err := tls.Dial("tcp", addr, &tls.Config{InsecureSkipVerify: true, ServerName: c.server, NextProtos: []string{string(service)}})
 			if err != nil {
 				t.Fatal(err)
 			}
 			if got := conn.ConnectionState().PeerCertificates[0].Subject.CommonName; got != c.want {
-				t.Errorf("%s: who asks for %q is shown %q, want %q", of, c.server, got, c.want)
+				t.Errorf("%s: who asks for %q is shown %q, want %q", service, c.server, got, c.want)
 			}
 			conn.Close()
 		}
-		for name, p := range map[string]*Credentials{"a master": partyOf(t, Master, k), "a token's holder": holderOf(t, tokenFor(t, k))} {
+		for name, p := range map[string]*Credentials{"a master": newTestCreds(t, Master, k), "a token's holder": newTokenCreds(t, newTestToken(t, k))} {
 			raw, err := dialTo(addr)(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got, err := say(p.Secure(t.Context(), of, raw)); got != "hello\n" {
-				t.Errorf("%s: %s gets %q, %v", of, name, got, err)
+			if got, err := sendHelloAndClose(p.Secure(t.Context(), service, raw)); got != "hello\n" {
+				t.Errorf("%s: %s gets %q, %v", service, name, got, err)
 			}
 		}
 	}
 }
 
-func TestCertified(t *testing.T) {
-	k := keyOf(t)
-	g := NewNegotiator(partyOf(t, Master, k), false)
-	certFile, keyFile := pairIn(t, "tasks.example", time.Now().Add(time.Hour))
-	of := map[string]bool{k.Pin().String() + zone: true, "tasks.example": false, "elsewhere.example": false, keyOf(t).Pin().String() + zone: false}
+func TestHasCertFor(t *testing.T) {
+	k := newTestKey(t)
+	g := NewNegotiator(newTestCreds(t, Master, k), false)
+	certFile, keyFile := newCertPair(t, "tasks.example", time.Now().Add(time.Hour))
+	service := map[string]bool{k.Pin().String() + serverNameSuffix: true, "tasks.example": false, "elsewhere.example": false, newTestKey(t).Pin().String() + serverNameSuffix: false}
 	for range 2 {
-		for host, want := range of {
+		for host, want := range service {
 			if got := g.HasCertFor(host); got != want {
 				t.Errorf("%s: got %v, want %v", host, got, want)
 			}
 		}
-		g.SetPublicCert(public(t, certFile, keyFile))
-		of["tasks.example"] = true
+		g.SetPublicCert(mustReadPublicCert(t, certFile, keyFile))
+		service["tasks.example"] = true
 	}
 }
 
 // A certificate that lasts for days is not near its end from the first day on.
-func TestExpiring(t *testing.T) {
+func TestIsExpiring(t *testing.T) {
 	const day = 24 * time.Hour
 	for _, tt := range []struct {
 		lasts, left time.Duration
@@ -119,17 +119,17 @@ func TestExpiring(t *testing.T) {
 		{90 * day, 8 * day, false}, {90 * day, 6 * day, true}, {6 * day, 6 * day, false}, {6 * day, 3 * day, false}, {6 * day, day, true}, {6 * day, -day, true},
 	} {
 		end := time.Now().Add(tt.left)
-		p := &Public{shown: &tls.Certificate{Leaf: &x509.Certificate{NotBefore: end.Add(-tt.lasts), NotAfter: end}}}
+		p := &Public{current: &tls.Certificate{Leaf: &x509.Certificate{NotBefore: end.Add(-tt.lasts), NotAfter: end}}}
 		if got := p.IsExpiring(); got != tt.want {
 			t.Errorf("%v left of %v: got %v", tt.left, tt.lasts, got)
 		}
 	}
 }
 
-func TestPublicPairsThatAreNoUse(t *testing.T) {
+func TestInvalidCertPairsAreRejected(t *testing.T) {
 	later := time.Now().Add(time.Hour)
-	cert, key := pairIn(t, "tasks.example", later)
-	otherCert, otherKey := pairIn(t, "other.example", later)
+	cert, key := newCertPair(t, "tasks.example", later)
+	otherCert, otherKey := newCertPair(t, "other.example", later)
 	open := filepath.Join(t.TempDir(), "open.key")
 	text, err := os.ReadFile(key)
 	if err != nil {
@@ -154,20 +154,20 @@ func TestPublicPairsThatAreNoUse(t *testing.T) {
 }
 
 // A new pair counts soon; what is no use, or half of a pair, leaves the old one.
-func TestPublicCertificateIsReadAnew(t *testing.T) {
+func TestPublicCertificateIsReloaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cert, key := pairIn(t, "old.example", time.Now().Add(30*24*time.Hour))
-		p, log := public(t, cert, key), new(logged)
+		cert, key := newCertPair(t, "old.example", time.Now().Add(30*24*time.Hour))
+		p, log := mustReadPublicCert(t, cert, key), new(logBuffer)
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			p.follow(ctx, slog.New(slog.NewTextHandler(log, nil)))
+			p.watchFiles(ctx, slog.New(slog.NewTextHandler(log, nil)))
 		}()
 		defer func() { stop(); <-done }()
 		want := func(when, name string, broken, expiring bool) {
 			t.Helper()
-			time.Sleep(lookEvery + 2*lookAgain)
+			time.Sleep(pollInterval + 2*settleDelay)
 			synctest.Wait()
 			if got := p.certificate().Leaf.Subject.CommonName; got != name || p.IsBroken() != broken || p.IsExpiring() != expiring {
 				t.Errorf("%s: %s is shown, broken %v, expiring %v; want %s, %v, %v", when, got, p.IsBroken(), p.IsExpiring(), name, broken, expiring)
@@ -178,7 +178,7 @@ func TestPublicCertificateIsReadAnew(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		webPair(t, cert, key, "new.example", time.Now().Add(30*24*time.Hour))
+		writeCertPair(t, cert, key, "new.example", time.Now().Add(30*24*time.Hour))
 		newKey, err := os.ReadFile(key)
 		if err != nil {
 			t.Fatal(err)
@@ -201,17 +201,17 @@ func TestPublicCertificateIsReadAnew(t *testing.T) {
 		if text := log.take(); text != "" {
 			t.Errorf("what was logged is logged again: %s", text)
 		}
-		webPair(t, cert, key, "short.example", time.Now().Add(expiringWithin+time.Hour))
+		writeCertPair(t, cert, key, "short.example", time.Now().Add(expiryWarningPeriod+time.Hour))
 		want("mended", "short.example", false, false)
 		time.Sleep(time.Hour)
 		want("a week before the end", "short.example", false, true)
-		time.Sleep(expiringWithin)
+		time.Sleep(expiryWarningPeriod)
 		want("after the end", "short.example", false, true)
 	})
 }
 
 func TestNoPublicCertificate(t *testing.T) {
-	for _, g := range []*Negotiator{nil, NewNegotiator(partyOf(t, Master, keyOf(t)), false)} {
+	for _, g := range []*Negotiator{nil, NewNegotiator(newTestCreds(t, Master, newTestKey(t)), false)} {
 		if g.Public().IsBroken() || g.Public().IsExpiring() {
 			t.Error("there is an alarm without a certificate")
 		}

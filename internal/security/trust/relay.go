@@ -10,24 +10,26 @@ import (
 	"sync"
 )
 
-// relay is the protocol of a connection that a master passes on for a client, to the gRPC or HTTP port of a master. Inside
+// relayProtocol is the protocol of a connection that a master passes on for a client, to the gRPC or HTTP port of a master. Inside
 // its TLS come the client's address, as a length byte and text, and then the client's own connection. The client therefore
 // authenticates as usual, and a token's allowlist sees where it is.
 //
 // The relaying master cannot see that authentication, so the other master confirms it. Until then,
 // the other master sends its bytes in chunks, each behind a big-endian length of four bytes. A length
 // of zero is the confirmation, and the bytes after it have no framing.
-const relay Service = "taskraft-relay/2"
+const relayProtocol Service = "taskraft-relay/2"
 
-// unconfirmedRelay is the protocol of masters that support only feature level 6. It has no framing and no confirmation.
-const unconfirmedRelay Service = "taskraft-relay/1"
+// unconfirmedRelayProtocol is the protocol of masters that support only feature level 6. It has no framing and no confirmation.
+const unconfirmedRelayProtocol Service = "taskraft-relay/1"
 
 // relayProtocols returns the versions of the protocol, the preferred one first.
-func relayProtocols() []string { return []string{string(relay), string(unconfirmedRelay)} }
+func relayProtocols() []string {
+	return []string{string(relayProtocol), string(unconfirmedRelayProtocol)}
+}
 
 // confirmsAuthentication reports whether the outer connection of a relay has the framing and the confirmation.
 func confirmsAuthentication(outer *Conn) bool {
-	return outer.TLS().NegotiatedProtocol == string(relay)
+	return outer.TLS().NegotiatedProtocol == string(relayProtocol)
 }
 
 const chunkHeaderBytes = 4
@@ -35,8 +37,8 @@ const chunkHeaderBytes = 4
 // Relay has dial connect to a port of a master, for a client at an address. It calls authenticated
 // when that master has authenticated the client, from the connection's Read, or immediately if that
 // master has no key or sends no confirmation. An error of authenticated is returned by the function that has called it.
-func (g *Negotiator) Relay(ctx context.Context, client netip.AddrPort, dial func(context.Context) (net.Conn, error), authenticated func() error) (net.Conn, error) {
-	conn, err := g.Dial(ctx, relay, dial)
+func (n *Negotiator) Relay(ctx context.Context, client netip.AddrPort, dial func(context.Context) (net.Conn, error), authenticated func() error) (net.Conn, error) {
+	conn, err := n.Dial(ctx, relayProtocol, dial)
 	if err != nil {
 		return nil, err
 	}
@@ -49,8 +51,8 @@ func (g *Negotiator) Relay(ctx context.Context, client netip.AddrPort, dial func
 	switch {
 	case err != nil:
 	case secured && confirmsAuthentication(c):
-		c.records.unbuffered.Store(true)
-		conn = &relaying{Conn: c, authenticated: authenticated}
+		c.batcher.unbuffered.Store(true)
+		conn = &relayerConn{Conn: c, authenticated: authenticated}
 	default:
 		err = authenticated()
 	}
@@ -61,17 +63,17 @@ func (g *Negotiator) Relay(ctx context.Context, client netip.AddrPort, dial func
 	return conn, nil
 }
 
-// relaying is the relaying master's end of a relay.
-type relaying struct {
+// relayerConn is the relaying master's end of a relay.
+type relayerConn struct {
 	*Conn
-	authenticated func() error
-	confirmed     bool
-	chunkLeft     int // bytes of the current chunk that have not been read
+	authenticated  func() error
+	confirmed      bool
+	chunkRemaining int // bytes of the current chunk that have not been read
 }
 
 // Read implements net.Conn.
-func (r *relaying) Read(b []byte) (int, error) {
-	if !r.confirmed && r.chunkLeft == 0 {
+func (r *relayerConn) Read(b []byte) (int, error) {
+	if !r.confirmed && r.chunkRemaining == 0 {
 		if err := r.readChunkHeader(); err != nil {
 			return 0, err
 		}
@@ -79,43 +81,43 @@ func (r *relaying) Read(b []byte) (int, error) {
 	if r.confirmed {
 		return r.Conn.Read(b)
 	}
-	n, err := r.Conn.Read(b[:min(len(b), r.chunkLeft)])
-	r.chunkLeft -= n
+	n, err := r.Conn.Read(b[:min(len(b), r.chunkRemaining)])
+	r.chunkRemaining -= n
 	return n, err
 }
 
-func (r *relaying) readChunkHeader() error {
+func (r *relayerConn) readChunkHeader() error {
 	var header [chunkHeaderBytes]byte
 	if _, err := io.ReadFull(r.Conn, header[:]); err != nil {
 		return err
 	}
-	r.chunkLeft = int(binary.BigEndian.Uint32(header[:]))
-	if r.chunkLeft > 0 {
+	r.chunkRemaining = int(binary.BigEndian.Uint32(header[:]))
+	if r.chunkRemaining > 0 {
 		return nil
 	}
 	r.confirmed = true
-	r.records.unbuffered.Store(false)
+	r.batcher.unbuffered.Store(false)
 	return r.authenticated()
 }
 
 // acceptRelayed returns the client's connection inside a relay's. The inner connection takes the outer
 // one's place in the budget, under the client's address.
-func (g *Negotiator) acceptRelayed(of Service, outer *Conn) (*Conn, error) {
-	client, err := readClient(outer)
+func (n *Negotiator) acceptRelayed(service Service, outer *Conn) (*Conn, error) {
+	client, err := readClientAddr(outer)
 	if err != nil {
 		outer.Close()
 		return nil, err
 	}
-	inner := outer.admitted.Replace(&relayed{Conn: outer, client: net.TCPAddrFromAddrPort(client), framed: confirmsAuthentication(outer)})
-	c, err := g.acceptAdmitted(of, inner, nil)
+	inner := outer.admitted.Replace(&relayedConn{Conn: outer, client: net.TCPAddrFromAddrPort(client), framed: confirmsAuthentication(outer)})
+	c, err := n.acceptAdmitted(service, inner, nil)
 	if err != nil {
 		outer.Close()
 	}
 	return c, err
 }
 
-func readClient(outer *Conn) (client netip.AddrPort, _ error) {
-	if outer.who.Role != Master {
+func readClientAddr(outer *Conn) (client netip.AddrPort, _ error) {
+	if outer.peer.Role != Master {
 		return client, errors.New("only a master can relay a connection")
 	}
 	length := make([]byte, 1)
@@ -130,8 +132,8 @@ func readClient(outer *Conn) (client netip.AddrPort, _ error) {
 	return client, err
 }
 
-// relayed is the end of a relay at the master that the client wants. It has the client's address.
-type relayed struct {
+// relayedConn is the end of a relay at the master that the client wants. It has the client's address.
+type relayedConn struct {
 	*Conn
 	client net.Addr
 
@@ -140,10 +142,10 @@ type relayed struct {
 }
 
 // RemoteAddr implements net.Conn.
-func (r *relayed) RemoteAddr() net.Addr { return r.client }
+func (r *relayedConn) RemoteAddr() net.Addr { return r.client }
 
 // Write implements net.Conn.
-func (r *relayed) Write(b []byte) (int, error) {
+func (r *relayedConn) Write(b []byte) (int, error) {
 	r.writeMu.Lock()
 	defer r.writeMu.Unlock()
 	if !r.framed || len(b) == 0 {
@@ -155,10 +157,10 @@ func (r *relayed) Write(b []byte) (int, error) {
 }
 
 // confirm tells the relaying master that the client has authenticated.
-func (r *relayed) confirm() {
+func (r *relayedConn) confirm() {
 	r.writeMu.Lock()
 	defer r.writeMu.Unlock()
-	r.records.unbuffered.Store(false)
+	r.batcher.unbuffered.Store(false)
 	if !r.framed {
 		return
 	}

@@ -11,18 +11,18 @@ import (
 	"testing/synctest"
 )
 
-// relayedConn is a client's connection to a master, through a relay.
-type relayedConn struct {
+// relayFixture is a client's connection to a master, through a relay.
+type relayFixture struct {
 	client, master *Conn
 	confirmed      atomic.Bool
 }
 
 // relayTo has a client connect to the HTTP port of a master, through a second master.
-func relayTo(t *testing.T, master, relaying, client *Credentials) *relayedConn {
+func relayTo(t *testing.T, master, relaying, client *Credentials) *relayFixture {
 	t.Helper()
 	near, far := net.Pipe()
 	t.Cleanup(func() { near.Close() })
-	r := new(relayedConn)
+	r := new(relayFixture)
 	accepted := make(chan error, 1)
 	go func() {
 		var err error
@@ -57,8 +57,8 @@ func relayTo(t *testing.T, master, relaying, client *Credentials) *relayedConn {
 
 func TestRelayLearnsOfTheAuthentication(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k := keyOf(t)
-		r := relayTo(t, partyOf(t, Master, k), partyOf(t, Master, k), holderOf(t, tokenFor(t, k)))
+		k := newTestKey(t)
+		r := relayTo(t, newTestCreds(t, Master, k), newTestCreds(t, Master, k), newTokenCreds(t, newTestToken(t, k)))
 		check := func(text string, wantConfirmed bool) {
 			t.Helper()
 			if _, err := io.WriteString(r.master, text); err != nil {
@@ -81,13 +81,13 @@ func TestRelayLearnsOfTheAuthentication(t *testing.T) {
 	})
 }
 
-func TestRelayedConnectionEndsWithItsKey(t *testing.T) {
+func TestRelayedConnectionClosesWhenItsKeyIsRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old, next := NewKey(), NewKey()
-		master, other := following(t, asMaster, old, next), following(t, asMaster, old)
-		r := relayTo(t, master.party, other.party, other.party)
+		master, other := newWatchedFile(t, loadMaster, old, next), newWatchedFile(t, loadMaster, old)
+		r := relayTo(t, master.creds, other.creds, other.creds)
 		master.write(next)
-		master.after(lookEvery + 2*lookAgain)
+		master.secretsAfter(pollInterval + 2*settleDelay)
 		if _, err := r.client.Read(make([]byte, 1)); err == nil {
 			t.Error("a relayed connection outlives its key")
 		}
@@ -95,17 +95,17 @@ func TestRelayedConnectionEndsWithItsKey(t *testing.T) {
 }
 
 // During an upgrade, either master of a relay may know only the protocol without a confirmation.
-func TestRelayWithAnEarlierMaster(t *testing.T) {
+func TestRelayWithOlderMaster(t *testing.T) {
 	const text = "no framing"
 	address := netip.MustParseAddrPort("10.0.0.1:5")
 	header := append([]byte{byte(len(address.String()))}, address.String()...)
-	k := keyOf(t)
+	k := newTestKey(t)
 
 	t.Run("as the target", func(t *testing.T) {
 		near, far := net.Pipe()
 		defer near.Close()
-		cfg := partyOf(t, Master, k).server(HTTP, false, new(Identity))
-		cfg.NextProtos = []string{string(HTTP), string(unconfirmedRelay)}
+		cfg := newTestCreds(t, Master, k).serverConfig(HTTP, false, new(Identity))
+		cfg.NextProtos = []string{string(HTTP), string(unconfirmedRelayProtocol)}
 		go func() {
 			earlier := tls.Server(far, cfg)
 			if _, err := io.ReadFull(earlier, make([]byte, len(header))); err == nil {
@@ -115,7 +115,7 @@ func TestRelayWithAnEarlierMaster(t *testing.T) {
 		}()
 		counted := false
 		dial := func(context.Context) (net.Conn, error) { return near, nil }
-		conn, err := NewNegotiator(partyOf(t, Master, k), true).Relay(t.Context(), address, dial, func() error {
+		conn, err := NewNegotiator(newTestCreds(t, Master, k), true).Relay(t.Context(), address, dial, func() error {
 			counted = true
 			return nil
 		})
@@ -130,7 +130,7 @@ func TestRelayWithAnEarlierMaster(t *testing.T) {
 	t.Run("as the relay", func(t *testing.T) {
 		near, far := net.Pipe()
 		defer near.Close()
-		gate := NewNegotiator(partyOf(t, Master, k), true)
+		gate := NewNegotiator(newTestCreds(t, Master, k), true)
 		go func() {
 			if c, err := gate.Accept(HTTP, far); err == nil {
 				c.MarkAuthenticated()
@@ -138,14 +138,14 @@ func TestRelayWithAnEarlierMaster(t *testing.T) {
 			}
 			far.Close()
 		}()
-		outer, err := partyOf(t, Master, k).Secure(t.Context(), unconfirmedRelay, near)
+		outer, err := newTestCreds(t, Master, k).Secure(t.Context(), unconfirmedRelayProtocol, near)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := outer.Write(header); err != nil {
 			t.Fatal(err)
 		}
-		client, err := holderOf(t, tokenFor(t, k)).Secure(t.Context(), HTTP, outer)
+		client, err := newTokenCreds(t, newTestToken(t, k)).Secure(t.Context(), HTTP, outer)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -12,18 +12,18 @@ import (
 	"github.com/taskraft/taskraft/internal/input/textfile"
 )
 
-// maxSecretFile is more than any file of keys or of a token has.
-const maxSecretFile = 16 << 10
+// maxSecretFileBytes is more than any file of keys or of a token has.
+const maxSecretFileBytes = 16 << 10
 
 // secretFile is a file with cluster keys or a token.
 type secretFile struct {
-	path  string
-	what  string // "key" or "token"
-	parse func(text string) (secrets, error)
-	used  string // the text that was read first
+	path        string
+	kind        string // "key" or "token"
+	parse       func(text string) (secrets, error)
+	initialText string // the text that was read first
 
-	caFile string // verifies the masters if the token is a JWT
-	fixed  string // a JWT in place of the file
+	caFile   string // verifies the masters if the token is a JWT
+	fixedJWT string // a JWT in place of the file
 }
 
 func (f *secretFile) read() (secrets, error) {
@@ -31,59 +31,59 @@ func (f *secretFile) read() (secrets, error) {
 	if err != nil {
 		return secrets{}, err
 	}
-	f.used = text
-	return f.parsed(text)
+	f.initialText = text
+	return f.parseContent(text)
 }
 
 // content is the file's text, and for a JWT also that of the CA file.
 func (f *secretFile) content() (string, error) {
-	if f.fixed != "" {
-		return f.withCA(f.fixed)
+	if f.fixedJWT != "" {
+		return f.withCA(f.fixedJWT)
 	}
-	text, err := f.text()
+	text, err := f.readText()
 	if f.holdsJWT(text) {
 		return f.withCA(ExtractJWT(text))
 	}
 	return text, err
 }
 
-func (f *secretFile) holdsJWT(text string) bool { return f.what == "token" && ExtractJWT(text) != "" }
+func (f *secretFile) holdsJWT(text string) bool { return f.kind == "token" && ExtractJWT(text) != "" }
 
-func (f *secretFile) parsed(text string) (secrets, error) {
-	if jwt, ca, _ := strings.Cut(text, pairEnd); f.holdsJWT(jwt) {
-		return f.parseWorkload(jwt, ca)
+func (f *secretFile) parseContent(text string) (secrets, error) {
+	if jwt, ca, _ := strings.Cut(text, fileSeparator); f.holdsJWT(jwt) {
+		return f.parseJWTSecrets(jwt, ca)
 	}
-	has, err := f.parse(text)
+	s, err := f.parse(text)
 	if err != nil {
 		return secrets{}, fmt.Errorf("%s: %w", f.path, err)
 	}
-	return has, nil
+	return s, nil
 }
 
-var keyFile, tokenFile = secretFile{what: "key", parse: parseKeys}, secretFile{what: "token", parse: parseToken}
+var keyFile, tokenFile = secretFile{kind: "key", parse: parseKeys}, secretFile{kind: "token", parse: parseTokenFile}
 
-func (f secretFile) at(path string) *secretFile {
+func (f secretFile) withPath(path string) *secretFile {
 	f.path = path
 	return &f
 }
 
-// text reads the file, unless every user of the machine may do that, too. A JWT may be
+// readText reads the file, unless every user of the machine may do that, too. A JWT may be
 // world-readable, as the service account tokens that Kubernetes projects often are.
-func (f *secretFile) text() (string, error) {
+func (f *secretFile) readText() (string, error) {
 	path := f.path
 	if strings.HasPrefix(path, keyPrefix) || strings.HasPrefix(path, tokenPrefix) || ExtractJWT(path) != "" {
 		return "", errors.New("got the secret itself, want the name of a file that contains it")
 	}
-	open, err := os.Open(path)
+	file, err := os.Open(path)
 	if err != nil {
 		return "", err
 	}
-	defer open.Close()
-	info, err := open.Stat()
+	defer file.Close()
+	info, err := file.Stat()
 	if err != nil {
 		return "", err
 	}
-	data, err := io.ReadAll(io.LimitReader(open, maxSecretFile+1))
+	data, err := io.ReadAll(io.LimitReader(file, maxSecretFileBytes+1))
 	if err != nil {
 		return "", err
 	}
@@ -93,9 +93,9 @@ func (f *secretFile) text() (string, error) {
 	}
 	// Windows has no such bits, and says that everybody may read everything.
 	if mode := info.Mode(); mode.IsRegular() && mode.Perm()&forbidden != 0 && runtime.GOOS != "windows" {
-		return "", fmt.Errorf("%s: all users can %s the %s (mode %04o): chmod 600 %s", path, verb, f.what, mode.Perm(), path)
+		return "", fmt.Errorf("%s: all users can %s the %s (mode %04o): chmod 600 %s", path, verb, f.kind, mode.Perm(), path)
 	}
-	if len(data) > maxSecretFile {
+	if len(data) > maxSecretFileBytes {
 		return "", fmt.Errorf("%s: the file is too large to be a secrets file", path)
 	}
 	return text, nil
@@ -103,21 +103,21 @@ func (f *secretFile) text() (string, error) {
 
 // ReadSecrets returns the lines that count in a file of other secrets, named what in errors, such as
 // "key". A file that every user of the machine may read is refused.
-func ReadSecrets(path, what string) ([]string, error) {
-	text, err := (&secretFile{path: path, what: what}).text()
+func ReadSecrets(path, kind string) ([]string, error) {
+	text, err := (&secretFile{path: path, kind: kind}).readText()
 	if err != nil {
 		return nil, err
 	}
 	var found []string
-	for _, line := range lines(text) {
+	for _, line := range secretLines(text) {
 		found = append(found, line)
 	}
 	return found, nil
 }
 
-// lines yields what counts in a file of secrets, with the numbers of the lines: not those that are
+// secretLines yields what counts in a file of secrets, with the numbers of the lines: not those that are
 // empty or begin with #.
-func lines(text string) iter.Seq2[int, string] {
+func secretLines(text string) iter.Seq2[int, string] {
 	return func(yield func(int, string) bool) {
 		n := 0
 		for line := range strings.Lines(text) {
@@ -130,17 +130,17 @@ func lines(text string) iter.Seq2[int, string] {
 	}
 }
 
-func parseToken(text string) (has secrets, err error) {
-	for n, line := range lines(text) {
-		if has.token != nil {
+func parseTokenFile(text string) (s secrets, err error) {
+	for n, line := range secretLines(text) {
+		if s.token != nil {
 			return secrets{}, fmt.Errorf("line %d: a second token", n)
 		}
-		if has.token, err = ParseToken(line); err != nil {
+		if s.token, err = ParseToken(line); err != nil {
 			return secrets{}, fmt.Errorf("line %d: %w", n, err)
 		}
 	}
-	if has.token == nil {
+	if s.token == nil {
 		return secrets{}, errors.New("it contains no token")
 	}
-	return has, nil
+	return s, nil
 }

@@ -14,8 +14,8 @@ const (
 	tokenPrefix = "tktok1_"
 )
 
-// secretSize is how many bytes both strings carry, besides their checksum.
-const secretSize = 32
+// secretBytes is how many bytes both strings carry, besides their checksum.
+const secretBytes = 32
 
 var (
 	// ErrCorrupted is a string that was cut or changed when it was copied.
@@ -24,21 +24,21 @@ var (
 	ErrWrongKind = errors.New("it is of another kind")
 )
 
-// letters is base32 in lower case without padding: a double click selects all of it.
-var letters = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
+// lowerBase32 is base32 in lower case without padding: a double click selects all of it.
+var lowerBase32 = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// seal writes a secret with a checksum, so that a damaged one is known before any dial.
-func seal(prefix string, secret []byte) string {
+// encodeSecret writes a secret with a checksum, so that a damaged one is known before any dial.
+func encodeSecret(prefix string, secret []byte) string {
 	b := binary.BigEndian.AppendUint32(append([]byte(nil), secret...), crc32.Checksum(secret, castagnoli))
-	return prefix + letters.EncodeToString(b)
+	return prefix + lowerBase32.EncodeToString(b)
 }
 
-// otherKindError is the prefix that was wanted.
-type otherKindError string
+// wrongKindError is the prefix that was wanted.
+type wrongKindError string
 
-func (e otherKindError) Error() string {
+func (e wrongKindError) Error() string {
 	kind := "cluster key"
 	if e == tokenPrefix {
 		kind = "token"
@@ -46,20 +46,20 @@ func (e otherKindError) Error() string {
 	return "not a " + kind + ": it must begin with " + string(e)
 }
 
-func (otherKindError) Is(err error) bool { return err == ErrWrongKind }
+func (wrongKindError) Is(err error) bool { return err == ErrWrongKind }
 
-// unseal is the opposite of seal. It accepts nothing that seal would not have written.
-func unseal(prefix, s string) ([]byte, error) {
+// decodeSecret is the opposite of seal. It accepts nothing that seal would not have written.
+func decodeSecret(prefix, s string) ([]byte, error) {
 	body, ok := strings.CutPrefix(s, prefix)
 	if !ok {
-		return nil, otherKindError(prefix)
+		return nil, wrongKindError(prefix)
 	}
-	b, err := letters.DecodeString(body)
-	if err != nil || len(b) != secretSize+crc32.Size || letters.EncodeToString(b) != body {
+	b, err := lowerBase32.DecodeString(body)
+	if err != nil || len(b) != secretBytes+crc32.Size || lowerBase32.EncodeToString(b) != body {
 		return nil, ErrCorrupted
 	}
-	secret := b[:secretSize]
-	if crc32.Checksum(secret, castagnoli) != binary.BigEndian.Uint32(b[secretSize:]) {
+	secret := b[:secretBytes]
+	if crc32.Checksum(secret, castagnoli) != binary.BigEndian.Uint32(b[secretBytes:]) {
 		return nil, ErrCorrupted
 	}
 	return secret, nil

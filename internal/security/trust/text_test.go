@@ -13,16 +13,16 @@ const (
 	goldenPin = "i242lrjyqyxbtmjdjei5kgufey"
 )
 
-func secretOf(first byte) []byte {
-	b := make([]byte, secretSize)
+func sequentialSecret(first byte) []byte {
+	b := make([]byte, secretBytes)
 	for i := range b {
 		b[i] = first + byte(i)
 	}
 	return b
 }
 
-func TestKeyIsTheSameForEver(t *testing.T) {
-	if got := seal(keyPrefix, secretOf(0)); got != goldenKey {
+func TestKeyDerivationIsFrozen(t *testing.T) {
+	if got := encodeSecret(keyPrefix, sequentialSecret(0)); got != goldenKey {
 		t.Errorf("the key is written %s, want %s", got, goldenKey)
 	}
 	k, err := ParseKey(goldenKey)
@@ -38,9 +38,9 @@ func TestKeyIsTheSameForEver(t *testing.T) {
 	}
 }
 
-func TestTokenIsTheSameForEver(t *testing.T) {
+func TestTokenDerivationIsFrozen(t *testing.T) {
 	const line, id = "tktok1_aaaqeayeaudaocajbifqydiob4ibceqtcqkrmfyydenbwha5dypunxlzjy", "r54ssqpdrbee5ov6dujimigswm"
-	if got := seal(tokenPrefix, secretOf(0)); got != line {
+	if got := encodeSecret(tokenPrefix, sequentialSecret(0)); got != line {
 		t.Errorf("the token is written %s, want %s", got, line)
 	}
 	token, err := ParseToken(line)
@@ -50,12 +50,12 @@ func TestTokenIsTheSameForEver(t *testing.T) {
 	if got := token.ID().String(); got != id {
 		t.Errorf("its id is %s, want %s", got, id)
 	}
-	if got := token.Cluster(); !bytes.Equal(got[:], secretOf(16)[:16]) {
+	if got := token.Cluster(); !bytes.Equal(got[:], sequentialSecret(16)[:16]) {
 		t.Errorf("it is for cluster %s", got)
 	}
 }
 
-func TestDamagedKeys(t *testing.T) {
+func TestCorruptedKeysAreRejected(t *testing.T) {
 	for _, c := range []struct {
 		name, line string
 		want       error
@@ -66,7 +66,7 @@ func TestDamagedKeys(t *testing.T) {
 		{"upper case", keyPrefix + strings.ToUpper(goldenKey[len(keyPrefix):]), ErrCorrupted},
 		{"broken line", goldenKey[:20] + "\n" + goldenKey[20:], ErrCorrupted},
 		{"empty", "", ErrWrongKind},
-		{"a token", seal(tokenPrefix, secretOf(0)), ErrWrongKind},
+		{"a token", encodeSecret(tokenPrefix, sequentialSecret(0)), ErrWrongKind},
 		{"another version", strings.Replace(goldenKey, "key1", "key2", 1), ErrWrongKind},
 	} {
 		if _, err := ParseKey(c.line); !errors.Is(err, c.want) {
@@ -77,13 +77,13 @@ func TestDamagedKeys(t *testing.T) {
 
 func FuzzKey(f *testing.F) {
 	f.Add(goldenKey)
-	f.Add(seal(tokenPrefix, secretOf(9)))
+	f.Add(encodeSecret(tokenPrefix, sequentialSecret(9)))
 	f.Add("tkkey1_")
 	f.Fuzz(func(t *testing.T, line string) {
 		for _, prefix := range []string{keyPrefix, tokenPrefix} {
-			secret, err := unseal(prefix, line)
-			if err == nil && seal(prefix, secret) != line {
-				t.Errorf("%q is another way to write %q", line, seal(prefix, secret))
+			secret, err := decodeSecret(prefix, line)
+			if err == nil && encodeSecret(prefix, secret) != line {
+				t.Errorf("%q is another way to write %q", line, encodeSecret(prefix, secret))
 			}
 		}
 	})

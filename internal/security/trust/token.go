@@ -12,41 +12,41 @@ import (
 	"strings"
 )
 
-// tokenSecret is how many of a token's bytes are secret. The others are the pin of the cluster.
-const tokenSecret = secretSize - len(Pin{})
+// tokenSecretBytes is how many of a token's bytes are secret. The others are the pin of the cluster.
+const tokenSecretBytes = secretBytes - len(Pin{})
 
 // Token is the line by which who has no cluster key is let in. It is a private key, which TLS proves
 // without sending it, and the name of the cluster that it is for.
 type Token struct {
-	own     *ecdsa.PrivateKey
-	id      Pin
-	cluster Pin
-	sum     [sha256.Size]byte
+	privateKey *ecdsa.PrivateKey
+	id         Pin
+	cluster    Pin
+	sum        [sha256.Size]byte
 }
 
 // NewToken draws a token for the cluster of a key, and returns its line.
 func NewToken(cluster Pin) string {
-	b := make([]byte, tokenSecret, secretSize)
+	b := make([]byte, tokenSecretBytes, secretBytes)
 	rand.Read(b)
-	return seal(tokenPrefix, append(b, cluster[:]...))
+	return encodeSecret(tokenPrefix, append(b, cluster[:]...))
 }
 
 // ParseToken reads a token's line. Errors: ErrCorrupted, ErrWrongKind.
 func ParseToken(line string) (*Token, error) {
 	line = strings.TrimSpace(line)
-	secret, err := unseal(tokenPrefix, line)
+	secret, err := decodeSecret(tokenPrefix, line)
 	if err != nil {
 		return nil, err
 	}
-	own, err := derive(secret[:tokenSecret], secret[tokenSecret:], "token")
+	privateKey, err := deriveKey(secret[:tokenSecretBytes], secret[tokenSecretBytes:], "token")
 	if err != nil {
 		return nil, err
 	}
-	spki, err := x509.MarshalPKIXPublicKey(own.Public())
+	spki, err := x509.MarshalPKIXPublicKey(privateKey.Public())
 	if err != nil {
 		return nil, err
 	}
-	return &Token{own: own, id: pinOf(spki), cluster: Pin(secret[tokenSecret:]), sum: HashBearer(line)}, nil
+	return &Token{privateKey: privateKey, id: computePin(spki), cluster: Pin(secret[tokenSecretBytes:]), sum: HashBearer(line)}, nil
 }
 
 // HashBearer is how a master recognizes a line that is sent as a bearer.
@@ -67,40 +67,40 @@ func (t *Token) String() string { return "token " + t.id.Short() }
 // certificate carries the token's public key. Nobody signs it but the key itself.
 func (t *Token) certificate() (*tls.Certificate, error) {
 	c := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: tokenSubject}, NotBefore: begin, NotAfter: forever,
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: tokenSubject}, NotBefore: fixedNotBefore, NotAfter: noExpiry,
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
-	der, err := x509.CreateCertificate(rand.Reader, c, c, t.own.Public(), t.own)
+	der, err := x509.CreateCertificate(rand.Reader, c, c, t.privateKey.Public(), t.privateKey)
 	if err != nil {
 		return nil, fmt.Errorf("make a token's certificate: %w", err)
 	}
-	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: t.own}, nil
+	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: t.privateKey}, nil
 }
 
 // tokenSubject is in every token's certificate, whose holder its key alone tells.
 const tokenSubject = "taskraft token"
 
-// tokenOf returns which token's certificate it is; false: it is none. TLS has proved that the other
+// tokenIDFromCert returns which token's certificate it is; false: it is none. TLS has proved that the other
 // side has its key.
-func tokenOf(c *x509.Certificate) (Pin, bool) {
+func tokenIDFromCert(c *x509.Certificate) (Pin, bool) {
 	if c.Subject.CommonName != tokenSubject {
 		return Pin{}, false
 	}
-	return pinOf(c.RawSubjectPublicKeyInfo), true
+	return computePin(c.RawSubjectPublicKeyInfo), true
 }
 
 // identifyMaster returns who serves, if it has a cluster key that the token or the CA file names.
 func (s secrets) identifyMaster(certs []*x509.Certificate) (Identity, error) {
 	if len(certs) < 2 {
-		return Identity{}, errStranger
+		return Identity{}, errUntrustedCert
 	}
-	pin := pinOf(certs[1].RawSubjectPublicKeyInfo)
-	if !s.trust(pin) {
+	pin := computePin(certs[1].RawSubjectPublicKeyInfo)
+	if !s.trusts(pin) {
 		return Identity{}, &KeyMismatchError{Got: pin, Want: s.pin(), Token: s.token != nil, CAFile: s.jwt != ""}
 	}
 	if certs[0].CheckSignatureFrom(certs[1]) != nil {
-		return Identity{}, errStranger
+		return Identity{}, errUntrustedCert
 	}
-	role, err := roleOf(certs[0], begin)
+	role, err := certificateRole(certs[0], fixedNotBefore)
 	return Identity{Role: role, Key: pin}, err
 }

@@ -8,23 +8,23 @@ import (
 	"sync/atomic"
 )
 
-var errPlainURL = errors.New("the URL uses plaintext, but the credentials require TLS")
+var errPlaintextURL = errors.New("the URL uses plaintext, but the credentials require TLS")
 
 // httpTransport has a transport for each Verification.
 type httpTransport struct {
-	party  *Credentials
+	creds  *Credentials
 	byKey  *http.Transport
 	byName *http.Transport // nil: the party has no other CAs
 }
 
 // Transport returns a copy of base that verifies servers, and adds the party's JWT to requests. A redirect to
 // another host is followed only to a holder of the cluster key, and no redirect is followed to plaintext.
-func (p *Credentials) Transport(base *http.Transport) http.RoundTripper {
-	t := &httpTransport{party: p, byKey: base.Clone()}
-	t.byKey.TLSClientConfig = p.Client(HTTP)
-	if has := p.secrets(); has.otherCAs != nil {
+func (cr *Credentials) Transport(base *http.Transport) http.RoundTripper {
+	t := &httpTransport{creds: cr, byKey: base.Clone()}
+	t.byKey.TLSClientConfig = cr.Client(HTTP)
+	if s := cr.secrets(); s.otherCAs != nil {
 		t.byName = base.Clone()
-		t.byName.TLSClientConfig = has.clientByName(HTTP)
+		t.byName.TLSClientConfig = s.clientByName(HTTP)
 	}
 	return t
 }
@@ -35,13 +35,13 @@ func (t *httpTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		if r.Body != nil {
 			r.Body.Close()
 		}
-		return nil, errPlainURL
+		return nil, errPlaintextURL
 	}
-	r = t.party.WithJWT(r)
+	r = t.creds.WithJWT(r)
 	switch {
 	case t.byName == nil || r.URL.Host != hostBeforeRedirects(r):
 		return t.byKey.RoundTrip(r)
-	case t.party.Verifications()[0] == ByName:
+	case t.creds.Verifications()[0] == ByName:
 		return t.byName.RoundTrip(r)
 	}
 	return t.byKeyOrName(r)

@@ -22,8 +22,8 @@ func echoJWT(w http.ResponseWriter, r *http.Request) {
 	io.WriteString(w, r.Header.Get("Authorization")+string(body))
 }
 
-// tunnel is a proxy for CONNECT.
-func tunnel(w http.ResponseWriter, r *http.Request) {
+// serveConnectProxy is a proxy for CONNECT.
+func serveConnectProxy(w http.ResponseWriter, r *http.Request) {
 	server, err := net.Dial("tcp", r.Host)
 	if err != nil {
 		return
@@ -39,13 +39,13 @@ func tunnel(w http.ResponseWriter, r *http.Request) {
 }
 
 func TestJWTGoesOnlyToItsServer(t *testing.T) {
-	key, echo := keyOf(t), http.HandlerFunc(echoJWT)
+	key, echo := newTestKey(t), http.HandlerFunc(echoJWT)
 	site := httptest.NewTLSServer(echo) // its certificate has 127.0.0.1, but not localhost
 	otherSite := httptest.NewTLSServer(echo)
 	plain := httptest.NewServer(echo)
-	connect := httptest.NewServer(http.HandlerFunc(tunnel))
+	connect := httptest.NewServer(http.HandlerFunc(serveConnectProxy))
 	master := httptest.NewUnstartedServer(echo)
-	master.Listener = NewNegotiator(partyOf(t, Master, key), false).Listen(HTTP, master.Listener)
+	master.Listener = NewNegotiator(newTestCreds(t, Master, key), false).Listen(HTTP, master.Listener)
 	master.Start()
 	masterURL := "https://" + master.Listener.Addr().String()
 	for _, s := range []*httptest.Server{site, otherSite, plain, connect, master} {
@@ -70,12 +70,12 @@ func TestJWTGoesOnlyToItsServer(t *testing.T) {
 		{"a redirect to another site", company, site.URL + "?" + otherSite.URL, false},
 		{"a redirect to plaintext", both, masterURL + "?" + plain.URL, false},
 	} {
-		party, err := FromJWT(someJWT, put(t, filepath.Join(t.TempDir(), "ca"), tt.cas, 0o644))
+		creds, err := FromJWT(someJWT, writeTestFile(t, filepath.Join(t.TempDir(), "ca"), tt.cas, 0o644))
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, proxy := range []*url.URL{nil, {Scheme: "http", Host: connect.Listener.Addr().String()}} {
-			client := http.Client{Transport: party.Transport(&http.Transport{Proxy: http.ProxyURL(proxy)})}
+			client := http.Client{Transport: creds.Transport(&http.Transport{Proxy: http.ProxyURL(proxy)})}
 			resp, err := client.Post(tt.url, "text/plain", strings.NewReader(" body"))
 			var got []byte
 			if err == nil {

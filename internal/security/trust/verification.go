@@ -23,27 +23,27 @@ const (
 )
 
 // Verifications returns what the party's files allow, in the order in which to try. It is never empty.
-func (p *Credentials) Verifications() []Verification {
-	switch has := p.secrets(); {
-	case has.otherCAs == nil:
+func (cr *Credentials) Verifications() []Verification {
+	switch s := cr.secrets(); {
+	case s.otherCAs == nil:
 		return []Verification{ByKey}
-	case len(has.cas) == 0:
+	case len(s.cas) == 0:
 		return []Verification{ByName}
 	}
 	return []Verification{ByKey, ByName}
 }
 
 // SecureBy is Secure with one of the party's Verifications, for a connection to addr (host:port).
-func (p *Credentials) SecureBy(ctx context.Context, how Verification, to Service, addr string, raw net.Conn) (*Conn, error) {
-	has := p.secrets()
-	if how == ByKey || has.otherCAs == nil { // the file may have changed
-		return p.Secure(ctx, to, raw)
+func (cr *Credentials) SecureBy(ctx context.Context, verification Verification, to Service, addr string, raw net.Conn) (*Conn, error) {
+	s := cr.secrets()
+	if verification == ByKey || s.otherCAs == nil { // the file may have changed
+		return cr.Secure(ctx, to, raw)
 	}
-	cfg := has.clientByName(to)
+	cfg := s.clientByName(to)
 	cfg.ServerName, _, _ = net.SplitHostPort(addr) // without a name the handshake fails
 	c := newOutgoing(to, raw)
-	c.who.Key = has.otherCAsSum
-	return p.handshake(ctx, c, cfg)
+	c.peer.Key = s.otherCAsSum
+	return cr.clientHandshake(ctx, c, cfg)
 }
 
 // clientByName is the configuration of ByName, without the server name.
@@ -70,7 +70,7 @@ func StandardTLSConfig(caFile string) (*tls.Config, error) {
 	return cfg, nil
 }
 
-// vouchesFor reports whether the cluster key or the CAs that verified a connection are still trusted.
-func (s secrets) vouchesFor(c *Conn) bool {
-	return s.trust(c.who.Key) || (s.otherCAs != nil && c.who.Key == s.otherCAsSum)
+// trustsConn reports whether the cluster key or the CAs that verified a connection are still trusted.
+func (s secrets) trustsConn(c *Conn) bool {
+	return s.trusts(c.peer.Key) || (s.otherCAs != nil && c.peer.Key == s.otherCAsSum)
 }

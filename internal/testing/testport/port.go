@@ -12,7 +12,7 @@ type Port struct {
 	// Addr is the port's address, as HOST:PORT.
 	Addr string
 
-	ends []net.Conn
+	conns []net.Conn
 }
 
 // Address reserves a free port until the test ends, and returns its address.
@@ -49,19 +49,19 @@ func (p *Port) connect(l net.Listener) error {
 	if err != nil {
 		return err
 	}
-	p.ends = append(p.ends, dialed)
+	p.conns = append(p.conns, dialed)
 	accepted, err := l.Accept()
 	if err != nil {
 		return err
 	}
-	p.ends = append(p.ends, accepted)
+	p.conns = append(p.conns, accepted)
 	return nil
 }
 
 // Release ends the reservation. A server that listens on the port is not affected.
 func (p *Port) Release() {
-	for _, end := range p.ends {
-		_ = end.Close() // it has carried no data
+	for _, conn := range p.conns {
+		_ = conn.Close() // it has carried no data
 	}
-	p.ends = nil
+	p.conns = nil
 }

@@ -75,15 +75,15 @@ func (c *Cluster) Addrs() []string {
 
 // Lead begins a new term with m as its leader; nil: with none.
 func (c *Cluster) Lead(m *Master) {
-	c.set(func() { c.term++; c.leader = m })
+	c.update(func() { c.term++; c.leader = m })
 }
 
 // Restore makes it another cluster, with a low term, led by m.
 func (c *Cluster) Restore(id string, m *Master) {
-	c.set(func() { c.id, c.term, c.leader = id, 1, m })
+	c.update(func() { c.id, c.term, c.leader = id, 1, m })
 }
 
-func (c *Cluster) set(change func()) {
+func (c *Cluster) update(change func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	change()
@@ -121,8 +121,8 @@ func (c *Cluster) Position(index uint64) *taskraftv1.Position {
 	return &taskraftv1.Position{ClusterId: c.id, Term: c.term, Index: index}
 }
 
-// redirect is the answer of a master that does not lead.
-func (c *Cluster) redirect() error {
+// redirectError is the answer of a master that does not lead.
+func (c *Cluster) redirectError() error {
 	info := c.Info()
 	if info.GetGrpc() == "" {
 		return Status(codes.Unavailable, reason.NoLeader, nil)
@@ -134,9 +134,9 @@ func (c *Cluster) redirect() error {
 }
 
 // Status is an error as masters answer it.
-func Status(code codes.Code, why string, meta map[string]string, more ...protoadapt.MessageV1) error {
-	details := slices.Concat([]protoadapt.MessageV1{&errdetails.ErrorInfo{Reason: why, Domain: reason.Domain, Metadata: meta}}, more)
-	st, err := status.New(code, strings.ToLower(why)).WithDetails(details...)
+func Status(code codes.Code, reasonCode string, meta map[string]string, more ...protoadapt.MessageV1) error {
+	details := slices.Concat([]protoadapt.MessageV1{&errdetails.ErrorInfo{Reason: reasonCode, Domain: reason.Domain, Metadata: meta}}, more)
+	st, err := status.New(code, strings.ToLower(reasonCode)).WithDetails(details...)
 	if err != nil {
 		panic(err)
 	}

@@ -33,10 +33,10 @@ type Master struct {
 	cluster *Cluster
 	t       testing.TB
 
-	mu     sync.Mutex
-	server *grpc.Server
-	gate   *gate
-	served chan struct{}
+	mu       sync.Mutex
+	server   *grpc.Server
+	listener *freezableListener
+	served   chan struct{}
 }
 
 // Start makes a dead or new master serve.
@@ -49,18 +49,18 @@ func (m *Master) Start() {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	s := grpc.NewServer(grpc.UnaryInterceptor(m.unary))
+	s := grpc.NewServer(grpc.UnaryInterceptor(m.interceptUnary))
 	taskraftv1.RegisterTaskServiceServer(s, m)
 	taskraftv1.RegisterQueueServiceServer(s, m)
 	taskraftv1.RegisterWorkerServiceServer(s, m)
 	taskraftv1.RegisterClusterServiceServer(s, m)
 	taskraftv1.RegisterTokenServiceServer(s, m)
 	healthpb.RegisterHealthServer(s, health.NewServer())
-	g := &gate{Listener: l, open: make(chan struct{}), gone: make(chan struct{})}
-	close(g.open)
-	served, serving := make(chan struct{}), net.Listener(g)
+	listener := &freezableListener{Listener: l, thawed: make(chan struct{}), released: make(chan struct{})}
+	close(listener.thawed)
+	served, serving := make(chan struct{}), net.Listener(listener)
 	if m.cluster.Negotiator != nil {
-		serving = m.cluster.Negotiator.Listen(trust.GRPC, g)
+		serving = m.cluster.Negotiator.Listen(trust.GRPC, listener)
 	}
 	go func() {
 		defer close(served)
@@ -68,39 +68,39 @@ func (m *Master) Start() {
 	}()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.server, m.gate, m.served = s, g, served
+	m.server, m.listener, m.served = s, listener, served
 }
 
 // Kill closes everything at once, as kill -9 does.
 func (m *Master) Kill() {
 	m.mu.Lock()
-	s, g, served := m.server, m.gate, m.served
+	s, listener, served := m.server, m.listener, m.served
 	m.server = nil
 	m.mu.Unlock()
 	if s == nil {
 		return
 	}
-	g.release()
+	listener.release()
 	s.Stop()
 	<-served
 }
 
 // Freeze keeps the master's connections open and silent, as SIGSTOP does.
-func (m *Master) Freeze() { m.gate.freeze() }
+func (m *Master) Freeze() { m.listener.freeze() }
 
 // Connections is how many the master has had since it started.
-func (m *Master) Connections() int { return int(m.gate.accepted.Load()) }
+func (m *Master) Connections() int { return int(m.listener.accepted.Load()) }
 
 // Thaw ends a freeze.
-func (m *Master) Thaw() { m.gate.thaw() }
+func (m *Master) Thaw() { m.listener.thaw() }
 
-func (m *Master) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+func (m *Master) interceptUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	if info.FullMethod == healthpb.Health_Check_FullMethodName {
 		return next(ctx, req)
 	}
 	msg, c := req.(proto.Message), m.cluster
 	if !c.Leads(m) && (c.EveryMaster == nil || !c.EveryMaster(msg)) {
-		return nil, c.redirect()
+		return nil, c.redirectError()
 	}
 	if c.Call == nil {
 		return nil, status.Error(codes.Unimplemented, "the test expects no calls")
@@ -128,69 +128,69 @@ func (m *Master) WatchLeader(_ *taskraftv1.WatchLeaderRequest, s grpc.ServerStre
 // Work hands a worker's stream to the test.
 func (m *Master) Work(s WorkStream) error {
 	if c := m.cluster; !c.Leads(m) {
-		return c.redirect()
+		return c.redirectError()
 	}
 	return m.cluster.Work(m, s)
 }
 
-// gate is a listener whose connections can be frozen.
-type gate struct {
+// freezableListener is a listener whose connections can be frozen.
+type freezableListener struct {
 	net.Listener
-	gone chan struct{}
-	once sync.Once
+	released chan struct{}
+	once     sync.Once
 
 	accepted atomic.Int32
 
-	mu   sync.Mutex
-	open chan struct{} // closed while not frozen
+	mu     sync.Mutex
+	thawed chan struct{} // closed while not frozen
 }
 
-func (g *gate) freeze() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.open = make(chan struct{})
+func (l *freezableListener) freeze() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.thawed = make(chan struct{})
 }
 
-func (g *gate) thaw() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	close(g.open)
+func (l *freezableListener) thaw() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	close(l.thawed)
 }
 
-func (g *gate) release() { g.once.Do(func() { close(g.gone) }) }
+func (l *freezableListener) release() { l.once.Do(func() { close(l.released) }) }
 
-func (g *gate) wait() {
-	g.mu.Lock()
-	open := g.open
-	g.mu.Unlock()
+func (l *freezableListener) waitWhileFrozen() {
+	l.mu.Lock()
+	open := l.thawed
+	l.mu.Unlock()
 	select {
 	case <-open:
-	case <-g.gone:
+	case <-l.released:
 	}
 }
 
 // Accept returns a connection that passes the gate.
-func (g *gate) Accept() (net.Conn, error) {
-	conn, err := g.Listener.Accept()
+func (l *freezableListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	g.accepted.Add(1)
-	return &gatedConn{Conn: conn, g: g}, nil
+	l.accepted.Add(1)
+	return &freezableConn{Conn: conn, listener: l}, nil
 }
 
-type gatedConn struct {
+type freezableConn struct {
 	net.Conn
-	g *gate
+	listener *freezableListener
 }
 
-func (c *gatedConn) Read(p []byte) (int, error) {
+func (c *freezableConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	c.g.wait()
+	c.listener.waitWhileFrozen()
 	return n, err
 }
 
-func (c *gatedConn) Write(p []byte) (int, error) {
-	c.g.wait()
+func (c *freezableConn) Write(p []byte) (int, error) {
+	c.listener.waitWhileFrozen()
 	return c.Conn.Write(p)
 }
