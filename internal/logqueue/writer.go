@@ -9,30 +9,31 @@ import (
 )
 
 const (
-	// maxQueueBytes is the size from which the queue is full.
+	// maxQueueBytes is the size at which the queue is full.
 	maxQueueBytes = 1 << 20
-	// flushTimeout bounds Flush.
+	// flushTimeout limits how long Flush waits.
 	flushTimeout = 2 * time.Second
 )
 
-// Writer passes lines on in the background, in order. Its methods may be called from any goroutine.
+// Writer queues lines, and writes them to its output in the background, in order. It is safe for
+// concurrent use.
 type Writer struct {
 	out io.Writer
 
 	mu       sync.Mutex
 	log      *slog.Logger
 	lines    [][]byte
-	size     int           // of lines, in bytes
-	drained  chan struct{} // closed when drain returns; nil: it does not run
+	size     int           // total bytes in lines
+	drained  chan struct{} // closed when drain returns; nil if drain is not running
 	dropped  uint64
-	reported uint64 // of dropped
+	reported uint64 // how many of the dropped lines have been reported
 }
 
 // New returns a Writer to out. Call Flush before the process exits.
 func New(out io.Writer) *Writer { return &Writer{out: out} }
 
-// ReportTo sets the logger that is told of dropped lines once the output has taken all others. It may
-// write to w.
+// ReportTo sets the logger on which dropped lines are reported once the queue has drained. The
+// logger may write to w.
 func (w *Writer) ReportTo(log *slog.Logger) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -55,14 +56,15 @@ func (w *Writer) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// Dropped returns how many lines found the queue full, or could not be written.
+// Dropped returns the number of lines that were lost because the queue was full or the write
+// failed.
 func (w *Writer) Dropped() uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.dropped
 }
 
-// Flush waits until the queue is empty, but at most two seconds.
+// Flush waits until the queue is empty, for at most two seconds.
 func (w *Writer) Flush() {
 	w.mu.Lock()
 	drained := w.drained
@@ -76,8 +78,8 @@ func (w *Writer) Flush() {
 	}
 }
 
-// drain writes until the queue is empty. Each line is one write, so that the lines of processes that
-// share a pipe do not mix.
+// drain writes lines until the queue is empty. It uses one write per line, so that the lines of
+// processes that share a pipe do not interleave.
 func (w *Writer) drain() {
 	for line, ok := w.dequeue(); ok; line, ok = w.dequeue() {
 		_, err := w.out.Write(line)
@@ -87,7 +89,8 @@ func (w *Writer) drain() {
 	}
 }
 
-// dequeue takes the oldest line. If there is none, drain must return.
+// dequeue removes the oldest line. If the queue is empty, it marks drain as finished, and drain
+// must return.
 func (w *Writer) dequeue() (line []byte, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -101,7 +104,8 @@ func (w *Writer) dequeue() (line []byte, ok bool) {
 	return line, true
 }
 
-// recordWrite takes the outcome of a write, and returns how many dropped lines to report now.
+// recordWrite records the result of a write. It returns the logger and the number of dropped lines
+// that are due to be reported.
 func (w *Writer) recordWrite(err error) (log *slog.Logger, n uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

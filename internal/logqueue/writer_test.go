@@ -23,7 +23,7 @@ func TestBlockedOutput(t *testing.T) {
 			}
 			synctest.Wait()
 		}
-		w.Flush() // gives up
+		w.Flush() // times out
 		if n := w.Dropped(); n != extra {
 			t.Errorf("%d lines dropped, want %d", n, extra)
 		}

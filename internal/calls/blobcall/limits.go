@@ -14,18 +14,23 @@ import (
 )
 
 const (
-	// AlwaysInlineBytes is the size up to which a value is sent inline without asking the masters.
+	// AlwaysInlineBytes is the size up to which a value is sent inline without first fetching the
+	// cluster's limits.
 	AlwaysInlineBytes = 64 << 10
-	// MaxInlineBytes is the largest value that any master accepts inside a message.
+	// MaxInlineBytes is the size of the largest value that any master accepts inside a message.
 	MaxInlineBytes = 1 << 20
-	// SealedType is the content type of an encrypted value, which may be a little larger than others.
+	// SealedType is the content type of an encrypted value, whose size limit is slightly higher
+	// than that of other values.
 	SealedType = "application/vnd.taskraft.sealed"
 
-	blobFeatureLevel = 5 // feature.Blobs
+	blobFeatureLevel = 5 // the feature level that introduces blobs (feature.Blobs)
+	// negativeCacheTTL is how long Limits caches the response that the cluster does not support
+	// blobs.
 	negativeCacheTTL = 2 * time.Second
 )
 
-// Limits returns the leader's limits, which may be cached, or nil if the cluster has no blobs yet.
+// Limits returns the leader's limits on blobs, possibly from a cache. It returns nil if the cluster
+// does not support blobs yet.
 func (c *Client) Limits(ctx context.Context) (*taskraftv1.BlobStatus, error) {
 	if s := c.status.Load(); s != nil && (s.blobs != nil || time.Since(s.fetchedAt) < negativeCacheTTL) {
 		return s.blobs, nil
@@ -33,14 +38,16 @@ func (c *Client) Limits(ctx context.Context) (*taskraftv1.BlobStatus, error) {
 	return c.Status(ctx)
 }
 
-// Status is like [Client.Limits], and always asks the leader.
+// Status is like [Client.Limits], but bypasses the cache and refreshes it.
 func (c *Client) Status(ctx context.Context) (blobs *taskraftv1.BlobStatus, err error) {
 	err = c.tracker.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		s, err := taskraftv1.NewClusterServiceClient(conn).GetStatus(ctx, &taskraftv1.GetStatusRequest{})
 		if blobs = s.GetBlobs(); err != nil || blobs != nil || s.GetNewestFeatureLevel() < blobFeatureLevel {
 			return err
 		}
-		// Any master answers, also one that has not applied the feature level yet. A linearizable read finds the leader.
+		// Any master responds to GetStatus, including one that has not applied the feature level
+		// yet. A linearizable read is redirected to the leader, so use one to get there before
+		// asking again.
 		_, err = taskraftv1.NewTaskServiceClient(conn).GetTask(ctx, &taskraftv1.GetTaskRequest{Id: math.MaxInt64, Consistency: taskraftv1.Consistency_LINEARIZABLE})
 		if leaderconn.IsRetryable(err) {
 			return err

@@ -8,8 +8,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// FillSteps sets the results of steps that have references. It downloads each blob once, also a bundle of many results.
-// If download returns no bytes, the steps of that blob stay as they are.
+// FillSteps downloads the results of steps that refer to blobs, and sets each step's Result. It
+// downloads each blob once, even if the blob is a bundle of many results. If download returns no
+// bytes for a blob, the steps of that blob are left unchanged.
 func FillSteps(steps []*taskraftv1.Step, download func(ref string) ([]byte, error)) error {
 	var refs []string
 	byRef := make(map[string][]*taskraftv1.Step)

@@ -18,41 +18,47 @@ import (
 )
 
 const (
-	chunkBytes            = 256 << 10
+	chunkBytes = 256 << 10
+	// prepareThresholdBytes is the size above which Upload first calls PrepareUpload, to avoid
+	// sending a blob that the cluster already has or would reject.
 	prepareThresholdBytes = 1 << 20
-	// MaxConcurrentTransfers is how many transfers a Caller makes concurrently in each direction.
+	// MaxConcurrentTransfers is the number of concurrent transfers that a Client allows in each
+	// direction.
 	MaxConcurrentTransfers = 4
 )
 
-// Client transfers the blobs of one cluster. Its methods retry like leaderconn.Tracker.Do, and return its errors.
+// Client uploads and downloads the blobs of one cluster. Its methods retry like
+// [leaderconn.Tracker.Do], and return the same errors.
 type Client struct {
 	tracker            *leaderconn.Tracker
 	status             atomic.Pointer[cachedStatus]
-	uploads, downloads chan struct{} // hold a token for each transfer
+	uploads, downloads chan struct{} // semaphores that limit concurrent transfers
 }
 
-// New returns a Caller that uses the connections of f.
+// New returns a Client that uses the connections of tracker.
 func New(tracker *leaderconn.Tracker) *Client {
 	return &Client{tracker: tracker, uploads: make(chan struct{}, MaxConcurrentTransfers), downloads: make(chan struct{}, MaxConcurrentTransfers)}
 }
 
-// WithBlobSupport returns a context whose calls tell the masters that the caller can download blobs.
+// WithBlobSupport returns a context whose calls tell the masters that the caller can download
+// blobs.
 func WithBlobSupport(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, blobref.Header, "1")
 }
 
-// Owner is the queue of a producer's task, or the attempt of a worker.
+// Owner identifies the owner of an upload. A producer sets the queue of its task, and a worker sets
+// the task and fencing token of its attempt.
 type Owner struct {
 	Queue       string
 	Task, Fence uint64
 }
 
-// Upload stores data, whose reference is ref.
+// Upload stores data as a blob. ref must be the blob reference of data.
 func (c *Client) Upload(ctx context.Context, o Owner, ref string, data []byte) error {
 	digest, _, _ := blobref.Parse(ref)
 	u := &taskraftv1.Upload{
 		Size: uint32(len(data)), Sha256: digest, Queue: o.Queue, Task: o.Task, Fence: o.Fence,
-		Sealed: len(data) > blobref.MaxSize, // CheckSize has seen the content type
+		Sealed: len(data) > blobref.MaxSize, // CheckSize allows only sealed values to exceed MaxSize
 	}
 	return c.transfer(ctx, c.uploads, func(ctx context.Context, service taskraftv1.BlobServiceClient) error {
 		if len(data) > prepareThresholdBytes {
@@ -67,7 +73,7 @@ func (c *Client) Upload(ctx context.Context, o Owner, ref string, data []byte) e
 		first := u
 		for chunk := range slices.Chunk(data, chunkBytes) {
 			if stream.Send(&taskraftv1.UploadBlobRequest{Upload: first, Data: chunk}) != nil {
-				break // the response has the reason
+				break // CloseAndRecv returns the actual error
 			}
 			first = nil
 		}
@@ -76,7 +82,8 @@ func (c *Client) Upload(ctx context.Context, o Owner, ref string, data []byte) e
 	})
 }
 
-// Download returns a blob of a task, or of its input or child if that is not 0. It verifies the digest.
+// Download returns a blob of a task, and verifies its digest. If input is not 0, the blob belongs
+// to the task's input or child task with that id.
 func (c *Client) Download(ctx context.Context, task, input uint64, ref string) ([]byte, error) {
 	var data []byte
 	size := blobref.Size(ref)
@@ -101,18 +108,20 @@ func (c *Client) Download(ctx context.Context, task, input uint64, ref string) (
 	return data, nil
 }
 
+// transfer runs try on the leader, with retries, while it holds a slot of the semaphore.
 func (c *Client) transfer(ctx context.Context, semaphore chan struct{}, try func(context.Context, taskraftv1.BlobServiceClient) error) error {
 	select {
 	case semaphore <- struct{}{}:
 		defer func() { <-semaphore }()
-	case <-ctx.Done(): // Do reports it
+	case <-ctx.Done(): // Do returns the context's error
 	}
 	return c.tracker.Do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		return try(ctx, taskraftv1.NewBlobServiceClient(conn))
 	})
 }
 
-// ForEachConcurrently calls transfer for the items, a few at a time. It starts no further call after an error, and returns the first.
+// ForEachConcurrently calls transfer for each item, with up to MaxConcurrentTransfers calls at a
+// time. After an error it starts no further calls, and returns the first error.
 func ForEachConcurrently[T any](items []T, transfer func(T) error) error {
 	var next atomic.Int64
 	var firstErr atomic.Pointer[error]

@@ -9,20 +9,21 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// clientIDPrefix begins the client ids of pools. Their other 12 bytes are random.
+// clientIDPrefix starts every pooled client id. The other 12 bytes are random.
 const clientIDPrefix = "pool"
 
-// IsPooled reports whether a client id is from a Pool, and so says nothing about who has called.
+// IsPooled reports whether a client id comes from a Pool. Such an id does not identify the original
+// caller.
 func IsPooled(clientID []byte) bool { return bytes.HasPrefix(clientID, []byte(clientIDPrefix)) }
 
-// Pool has the client ids of one master. Each makes one call at a time, so the cluster keeps one outcome
-// for it. The zero value is ready for concurrent use.
+// Pool is a free list of one master's client ids. Each id makes one call at a time, so the cluster
+// stores only one outcome per id. The zero value is ready to use, and is safe for concurrent use.
 type Pool struct {
 	mu   sync.Mutex
 	free []*taskraftv1.Call // the last call of each idle id
 }
 
-// Take returns a number that was never used.
+// Take returns a call id that has never been used, and reserves its client id until Put.
 func (p *Pool) Take() *taskraftv1.Call {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -36,25 +37,26 @@ func (p *Pool) Take() *taskraftv1.Call {
 	return &taskraftv1.Call{ClientId: id, Seq: 1, AckedBelow: 1}
 }
 
-// Put frees the client id of a call that will not be repeated any more.
+// Put returns the client id of c to the pool. The call must not be retried afterwards.
 func (p *Pool) Put(c *taskraftv1.Call) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.free = append(p.free, c)
 }
 
-// MarkRetry marks any call as one that may have been sent before.
+// MarkRetry flags a call, pooled or not, as one that may have been sent before.
 //
-// The cluster rejects a repeat that acknowledges earlier calls of a client that it does not know. It may
-// never have known a pooled id, whose earlier calls can have been invalid or made with another token. So
-// such a repeat acknowledges nothing, and must follow its first try well within fsm.KeepClient.
+// The cluster rejects a retry that acknowledges earlier calls of an unknown client. The cluster may
+// never have seen a pooled id, because the id's earlier calls may have been invalid or made with
+// another token. The retry of a pooled call therefore acknowledges nothing, and must follow the
+// first try well within fsm.KeepClient.
 func MarkRetry(c *taskraftv1.Call) {
 	if c.Repeat = true; IsPooled(c.ClientId) {
 		c.AckedBelow = 1
 	}
 }
 
-// FormatHeader returns a call as the value of the HTTP header Taskraft-Call.
+// FormatHeader formats a call id as the value of the HTTP header Taskraft-Call.
 func FormatHeader(c *taskraftv1.Call) string {
 	h := fmt.Sprintf("%x %d %d", c.ClientId, c.Seq, c.AckedBelow)
 	if c.Repeat {

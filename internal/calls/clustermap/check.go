@@ -8,11 +8,12 @@ import (
 	"strings"
 )
 
-// All errors of a file are looked for in the order of its keys' names, so that every SDK finds the
-// same one first.
+// sortedKeys returns the keys of m in sorted order. Validation visits keys in this order, so that
+// every SDK reports the same first error.
 func sortedKeys(m map[string]any) []string { return slices.Sorted(maps.Keys(m)) }
 
-// checkKeys finds a key that has no meaning, such as a misspelled one. at stands before its name.
+// checkKeys returns an error if m has a key that is not among the known ones, such as a misspelled
+// key. The error prefixes the key with path.
 func checkKeys(path string, m map[string]any, known ...string) error {
 	for _, key := range sortedKeys(m) {
 		if !slices.Contains(known, key) {
@@ -22,7 +23,8 @@ func checkKeys(path string, m map[string]any, known ...string) error {
 	return nil
 }
 
-// objectField returns what a key of the file has, which may not be empty.
+// objectField returns the JSON object under a top-level key. Neither the object nor any name in it
+// may be empty.
 func objectField(top map[string]any, key string) (map[string]any, error) {
 	m, ok := top[key].(map[string]any)
 	if !ok || len(m) == 0 {
@@ -36,7 +38,7 @@ func objectField(top map[string]any, key string) (map[string]any, error) {
 	return m, nil
 }
 
-// addressListField returns a list of addresses; nil if there is none.
+// addressListField returns the list of addresses under key, or nil if the key is missing.
 func addressListField(path string, m map[string]any, key string) ([]string, error) {
 	if m[key] == nil {
 		return nil, nil
@@ -48,7 +50,8 @@ func addressListField(path string, m map[string]any, key string) ([]string, erro
 	return found, nil
 }
 
-// toStringList returns a list of texts; nil if it is empty or has anything else.
+// toStringList converts a JSON array of non-empty strings. It returns nil for an empty array and
+// for any other value.
 func toStringList(value any) []string {
 	list, _ := value.([]any)
 	var found []string
@@ -62,7 +65,8 @@ func toStringList(value any) []string {
 	return found
 }
 
-// fileNameField returns the name of a file, which is relative to dir, where the map is.
+// fileNameField returns the file name under key, or "" if the key is missing. It resolves a
+// relative name against dir, the directory of the cluster map.
 func fileNameField(path string, m map[string]any, key, dir string) (string, error) {
 	if m[key] == nil {
 		return "", nil
@@ -77,7 +81,8 @@ func fileNameField(path string, m map[string]any, key, dir string) (string, erro
 	return name, nil
 }
 
-// readQueueClusters returns the clusters that a queue, or all with a prefix, belong to.
+// readQueueClusters returns the cluster names of one entry under "queues". pattern is a queue name,
+// or a prefix followed by *.
 func readQueueClusters(pattern string, value any, clusters map[string]any) ([]string, error) {
 	path := "queues." + pattern
 	if strings.Contains(strings.TrimSuffix(pattern, "*"), "*") {

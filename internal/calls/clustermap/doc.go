@@ -1,7 +1,8 @@
-// Package clustermap reads the file that says which cluster has which queue. The SDKs for Python and
-// TypeScript read the same file by the same rules: sdk/testdata/clustermap.json has the cases for all.
+// Package clustermap reads the cluster map, a file that assigns queues to clusters. The Python and
+// TypeScript SDKs read the same file by the same rules, and all SDKs share the test cases in
+// sdk/testdata/clustermap.json.
 //
-//	read.go   the file, and where its parts belong
-//	check.go  what is wrong with it
-//	place.go  where a queue belongs
+//	read.go    the types, and reading the file
+//	fields.go  parsing and validating single fields
+//	lookup.go  finding a cluster by queue or by name
 package clustermap

@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// ClustersFor returns the names of the clusters that workers serve a queue on. Submits go to the first.
-// An entry with the queue's name counts before those with a *, and of these the longest.
+// ClustersFor returns the names of the clusters on which workers serve a queue. Submits go to the
+// first cluster. An entry with the queue's exact name takes precedence, followed by the wildcard
+// entry with the longest prefix.
 func (m *Map) ClustersFor(queue string) []string {
 	if queue == "" {
 		queue = "default"
@@ -22,7 +23,7 @@ func (m *Map) ClustersFor(queue string) []string {
 	return m.queues["*"]
 }
 
-// Cluster returns the cluster of that name, nil if there is none.
+// Cluster returns the cluster with the given name, or nil if there is none.
 func (m *Map) Cluster(name string) *Cluster {
 	i := slices.IndexFunc(m.Clusters, func(c Cluster) bool { return c.Name == name })
 	if i < 0 {
@@ -31,7 +32,7 @@ func (m *Map) Cluster(name string) *Cluster {
 	return &m.Clusters[i]
 }
 
-// Names returns the clusters' names as a sentence has them.
+// Names returns the names of all clusters, separated by commas, for use in messages.
 func (m *Map) Names() string {
 	names := make([]string, len(m.Clusters))
 	for i, c := range m.Clusters {

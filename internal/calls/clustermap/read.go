@@ -10,22 +10,23 @@ import (
 	"github.com/taskraft/taskraft/internal/input/textfile"
 )
 
-// Map is a file that names clusters, and says which of them have which queues.
+// Map is a parsed cluster map. It lists the clusters and assigns queues to them.
 type Map struct {
-	Clusters []Cluster // by name
+	Clusters []Cluster // sorted by name
 	queues   map[string][]string
 }
 
-// Cluster is where the masters of one cluster are, and what proves to them who calls. File names are
-// absolute, or relative to the working directory.
+// Cluster holds the addresses of one cluster's masters and the files with the credentials for them.
+// File names are absolute, or relative to the working directory.
 type Cluster struct {
 	Name                      string
 	Masters                   []string // gRPC addresses
 	TokenFile, ClusterKeyFile string
-	CAFile                    string // for a JWT in TokenFile
+	CAFile                    string // verifies the masters if TokenFile holds a JWT
 }
 
-// Read reads the map in file. An error names the file, the key and what is wrong.
+// Read reads and validates the cluster map in file. An error names the file, the key and the
+// problem.
 func Read(file string) (*Map, error) {
 	data, err := os.ReadFile(file)
 	if err != nil {
@@ -43,7 +44,7 @@ func Read(file string) (*Map, error) {
 	return m, nil
 }
 
-// parse reads a map whose file is in dir.
+// parse parses a cluster map, and resolves relative file names against dir.
 func parse(data []byte, dir string) (*Map, error) {
 	var root any
 	data = textfile.Decode(data)

@@ -10,7 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// sharedCases are those of every SDK.
+// sharedCases holds the test cases that all SDKs run.
 type sharedCases struct {
 	Map    json.RawMessage
 	Places map[string][]string

@@ -12,7 +12,8 @@ type AttemptKey struct{}
 
 // Attempt is an execution of a task by a worker of this process.
 type Attempt interface {
-	// IsOfTask reports whether it executes this task. The cluster's name is empty without a cluster map.
+	// IsOfTask reports whether the attempt executes the given task. cluster is empty if there is no
+	// cluster map.
 	IsOfTask(cluster string, id uint64) bool
 }
 
@@ -22,13 +23,16 @@ func IsOwnTask(ctx context.Context, cluster string, id uint64) bool {
 	return ok && a.IsOfTask(cluster, id)
 }
 
-// queuesByKind maps a task kind to the function that returns the queue of its definition.
+// queuesByKind maps a task kind to a function that returns the queue of the kind's typed
+// definition.
 var queuesByKind sync.Map
 
-// RegisterQueue records how to find the queue to which the definition of a kind submits.
+// RegisterQueue records a function that returns the queue to which the typed definition of a kind
+// submits.
 func RegisterQueue(kind string, queue func() string) { queuesByKind.Store(kind, queue) }
 
-// RegisteredQueue returns the queue to which the definition of a kind submits, or "" if that is not known.
+// RegisteredQueue returns the queue to which the typed definition of a kind submits, or "" if none
+// is registered.
 func RegisteredQueue(kind string) string {
 	queue, ok := queuesByKind.Load(kind)
 	if !ok {

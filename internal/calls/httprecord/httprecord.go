@@ -1,5 +1,5 @@
-// Package httprecord keeps the response of an HTTP handler that is called in the same process. The
-// dashboard and the Faktory port call the JSON API that way, because it finds the leader.
+// Package httprecord calls an HTTP handler in-process and records its response. The dashboard and
+// the Faktory port call the JSON API this way, because the API forwards requests to the leader.
 package httprecord
 
 import (

@@ -9,14 +9,16 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// bulkConn is a second connection to a master, which is opened for the first blob. On a slow link, heartbeats and
-// probes would time out behind the bytes of a transfer.
+// bulkConn is a second connection to a master, which carries blob transfers and is opened on first
+// use. On a shared connection over a slow link, heartbeats and probes would time out behind the
+// bytes of a transfer.
 type bulkConn struct {
 	mu   sync.Mutex
 	conn *grpc.ClientConn
 }
 
-// connFor returns the connection for a stream.
+// connFor returns the connection for a streaming method: the bulk connection for blob transfers,
+// and otherwise the main one.
 func (m *master) connFor(method string) (_ *grpc.ClientConn, err error) {
 	if method != taskraftv1.BlobService_UploadBlob_FullMethodName && method != taskraftv1.BlobService_DownloadBlob_FullMethodName {
 		return m.conn.Load(), nil
@@ -24,7 +26,7 @@ func (m *master) connFor(method string) (_ *grpc.ClientConn, err error) {
 	m.bulk.mu.Lock()
 	defer m.bulk.mu.Unlock()
 	if old := m.bulk.conn; old != nil && old.GetState() == connectivity.TransientFailure {
-		old.Close() // see reconnect
+		old.Close() // skips gRPC's backoff, as master.reconnect does
 		m.bulk.conn = nil
 	}
 	if err = m.ctx.Err(); err == nil && m.bulk.conn == nil {

@@ -15,25 +15,26 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// ErrStaleResponse is for calls to return when the answer is older than one seen
-// before: another master may have a newer one.
+// ErrStaleResponse is the error that a [Call] returns if its response is older than one seen
+// before. The call is retried, because another master may have newer state.
 var ErrStaleResponse = errors.New("the response is older than an earlier one")
 
-// unsentError is the failure of a call that never reached a connection.
+// unsentError wraps the error of a call that never reached a connection, and so had no effect.
 type unsentError struct{ error }
 
 func (e *unsentError) Unwrap() error { return e.error }
 
-// GaveUpError means that the context ended, or the Follower was closed, before a
-// call got its answer.
+// GaveUpError means that a call was abandoned before it got a final response: its context was done,
+// the Tracker was closed, or retrying was pointless (see ErrNoMaster and ErrNotTrusted).
 type GaveUpError struct {
-	Cause error // why the context ended
-	Last  error // the last try's error, if there was one before
-	// Maybe is true when a try may have taken effect.
+	Cause error // why the call was abandoned, usually the context's cause
+	Last  error // the error of the last failed try, or nil
+	// Maybe is true if any try may have taken effect.
 	Maybe bool
-	// NoLeader is true when the last try found no master that leads.
+	// NoLeader is true if the last try found no leader.
 	NoLeader bool
-	// Unreachable says of each address why no master answers there; nil: one does.
+	// Unreachable gives, for each address, the reason why no master responds there. It is nil if a
+	// master responds.
 	Unreachable error
 }
 
@@ -47,7 +48,7 @@ func (e *GaveUpError) Error() string {
 	return e.Cause.Error() + " (last try: " + e.Last.Error() + ")"
 }
 
-// Unwrap returns both errors.
+// Unwrap returns Cause, and Last if it is set.
 func (e *GaveUpError) Unwrap() []error {
 	if e.Last == nil {
 		return []error{e.Cause}
@@ -55,18 +56,18 @@ func (e *GaveUpError) Unwrap() []error {
 	return []error{e.Cause, e.Last}
 }
 
-// errorClass is what an error means for a call.
+// errorClass describes the consequences of a failed try for its call.
 type errorClass struct {
-	retryable    bool          // repeat it
-	interrupted  bool          // its context ended, here or there
-	maybeApplied bool          // it may have taken effect
-	noLeader     bool          // the master does not lead, or cannot be reached
-	retryAfter   time.Duration // wait at least this long
+	retryable    bool          // the call should be retried
+	interrupted  bool          // the try was cancelled or timed out, at the client or at the master
+	maybeApplied bool          // the try may have taken effect
+	noLeader     bool          // the master is not the leader, or is unreachable
+	retryAfter   time.Duration // the minimum delay before the retry
 	redirect     *taskraftv1.LeaderInfo
 }
 
-// classify decides whether a failed try is repeated. All calls are safe to repeat; a
-// call is repeated if another try or another master may succeed.
+// classify decides whether a failed try is retried. It assumes that the call is idempotent, so an
+// error is retryable if another try or another master may succeed.
 func classify(err error) errorClass {
 	unsent := errors.As(err, new(*unsentError))
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
@@ -108,7 +109,7 @@ func MayHaveApplied(err error) bool { return classify(err).maybeApplied }
 // IsRetryable reports whether Do would retry after err.
 func IsRetryable(err error) bool { return classify(err).retryable }
 
-// Reason returns the reason of package reason that err carries, or "".
+// Reason returns the reason code in err (see package reason), or "" if there is none.
 func Reason(err error) string {
 	st, ok := status.FromError(err)
 	if !ok {
@@ -118,7 +119,8 @@ func Reason(err error) string {
 	return info.GetReason()
 }
 
-// statusDetails returns a status's ErrorInfo, if it is ours, and its RetryInfo.
+// statusDetails returns the ErrorInfo of a status, if it is in Taskraft's domain, and the delay
+// from its RetryInfo.
 func statusDetails(st *status.Status) (*errdetails.ErrorInfo, time.Duration) {
 	var info *errdetails.ErrorInfo
 	var delay time.Duration
@@ -135,7 +137,7 @@ func statusDetails(st *status.Status) (*errdetails.ErrorInfo, time.Duration) {
 	return info, delay
 }
 
-// parseRedirect reads the metadata of NOT_LEADER.
+// parseRedirect converts the metadata of a NOT_LEADER error to a LeaderInfo.
 func parseRedirect(md map[string]string) *taskraftv1.LeaderInfo {
 	term, _ := strconv.ParseUint(md[reason.MetaTerm], 10, 64)
 	info := &taskraftv1.LeaderInfo{

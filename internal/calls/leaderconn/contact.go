@@ -16,27 +16,27 @@ import (
 )
 
 const (
-	// nonMasterGracePeriod is how long something else than a master has to answer at every
-	// address before calls fail for it: a proxy may answer in place of a master that
-	// starts.
+	// nonMasterGracePeriod is how long other services must respond at every address before calls
+	// fail with ErrNoMaster. A proxy may respond in place of a master that is still starting.
 	nonMasterGracePeriod = 3 * time.Second
 
-	// An outage is logged after outageLogDelay, and again every outageLogInterval.
+	// An outage is logged once it has lasted for outageLogDelay, and then every outageLogInterval.
 	outageLogDelay    = 3 * time.Second
 	outageLogInterval = 5 * time.Minute
 )
 
-// ErrNoMaster is the cause of a GaveUpError when something else than a master answers at
-// every address, and no master has answered since New.
+// ErrNoMaster is the cause of a GaveUpError when a service other than a master responds at every
+// address, and no master has responded since New.
 var ErrNoMaster = errors.New("none of the addresses belongs to a master")
 
-// reachability is what is known of whoever answers at an address. Guarded by Tracker.mu.
+// reachability records whether a master responds at an address, and if not, why. It is guarded by
+// Tracker.mu.
 type reachability struct {
-	up             bool      // a master, now
-	downReason     string    // why not, in plain words; empty: no attempt has ended yet
-	nonMasterSince time.Time // since when something else answers; zero: nothing else does
+	up             bool      // a master currently responds
+	downReason     string    // readable cause of the last failure; empty if there is none
+	nonMasterSince time.Time // when another service began to respond; zero if none does
 
-	firstTryDone chan struct{} // closed when the first attempt has ended or was answered; then nil
+	firstTryDone chan struct{} // closed and set to nil once the first try has succeeded or failed
 }
 
 func (r *reachability) finishFirstTry() {
@@ -46,7 +46,7 @@ func (r *reachability) finishFirstTry() {
 	}
 }
 
-// markUp notes that m has answered as a master.
+// markUp records that m has responded as a master.
 func (t *Tracker) markUp(m *master) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -55,7 +55,7 @@ func (t *Tracker) markUp(m *master) {
 	t.everReached = true
 }
 
-// markDown notes why m's watch stream could not be opened, or ended.
+// markDown records the error with which m's watch stream failed to open, or broke.
 func (t *Tracker) markDown(m *master, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -74,9 +74,11 @@ func (r *reachability) recordFailure(err error) {
 	}
 }
 
-// detectNonMaster reports whether err, which ended a call to m, only means that m is no master:
-// another address may have one. A master that lacks the method answers its watcher, for
-// which a first call may have to wait.
+// detectNonMaster reports whether err, the error of a call to m, means only that m is not a master,
+// so that the call should try another address. If so, it marks m as down.
+//
+// A master that lacks the method also returns UNIMPLEMENTED, but it serves the watch stream. To
+// tell the two apart, an early call may have to wait for the first result of that stream.
 func (t *Tracker) detectNonMaster(ctx context.Context, m *master, err error) bool {
 	if status.Code(err) != codes.Unimplemented || Reason(err) != "" {
 		return false
@@ -100,9 +102,13 @@ func (t *Tracker) detectNonMaster(ctx context.Context, m *master, err error) boo
 	return true
 }
 
-// isUntrusted reports whether repeating a call is of no use: every address has been tried, one
-// side does not trust the other at some of them, and the others do not answer. Once a master has
-// answered, a key may only be late; but a token that all masters bar has ended with its key.
+// isUntrusted reports whether retrying is pointless because of the credentials: every address has
+// been tried, the TLS handshake shows a lack of trust at some of them, and the others do not
+// respond.
+//
+// Once a master has responded, a mismatch of cluster keys may be temporary. From then on
+// isUntrusted is true only for a token that fails at every master, because the key that the token
+// names has been retired.
 func (t *Tracker) isUntrusted() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -120,9 +126,9 @@ func (t *Tracker) isUntrusted() bool {
 	return untrusted > 0
 }
 
-// hasOnlyNonMasters reports whether repeating a call is of no use: something else than a master
-// answers at every address, and has for a while. Whoever has met a master once goes on:
-// its addresses were right.
+// hasOnlyNonMasters reports whether retrying is pointless because other services have responded at
+// every address for nonMasterGracePeriod. It is false once any master has responded, because that
+// proves the addresses correct.
 func (t *Tracker) hasOnlyNonMasters() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -137,8 +143,8 @@ func (t *Tracker) hasOnlyNonMasters() bool {
 	return len(t.rotation) > 0
 }
 
-// Unreachable returns an error that says of each address why no master answers there, or
-// nil while one answers at any.
+// Unreachable returns an error that gives, for each address, the reason why no master responds
+// there. It returns nil while any master responds.
 func (t *Tracker) Unreachable() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -152,12 +158,14 @@ func (t *Tracker) Unreachable() error {
 	return errors.New(strings.Join(reasons, "; "))
 }
 
-// anyUp is called with mu held. A call's handshake can fail before the watcher has noticed that its stream has closed.
+// anyUp reports whether any master is up and trusted. It checks both because a call's handshake can
+// fail before the watcher notices that its stream has closed. The caller must hold mu.
 func (t *Tracker) anyUp() bool {
 	return slices.ContainsFunc(t.rotation, func(m *master) bool { return m.up && m.trustFailure.Load() == nil })
 }
 
-// unreachableReason says why no master answers at m's address. Called with Tracker.mu held.
+// unreachableReason describes why no master responds at m's address. The caller must hold
+// Tracker.mu.
 func (m *master) unreachableReason() string {
 	if explanation := m.trustFailure.Load(); explanation != nil {
 		return *explanation
@@ -171,24 +179,29 @@ func (m *master) unreachableReason() string {
 		return explanation
 	}
 	if len(m.tracker.cfg.Dial) > 0 && !strings.HasPrefix(explanation, proxyErrorPrefix) {
-		return explanation // the options may go past the proxy
+		return explanation // custom dial options may bypass the proxy
 	}
 	proxy, err := proxyFor(m.addr)
 	return explanation + proxyHint(proxy, err, m.addr)
 }
 
-// isSilentSinceDial reports whether somebody has accepted the latest connection and sent
-// nothing. The calls that fail meanwhile only repeat why the dial before it failed.
+// isSilentSinceDial reports whether the peer has accepted the latest TCP connection but sent
+// nothing. In that state, failed calls still report the error of the previous dial, which is
+// misleading.
 func (m *master) isSilentSinceDial() bool {
 	acceptedAt := time.Duration(m.acceptedAt.Load())
 	if acceptedAt == 0 || !m.nonMasterSince.IsZero() || m.conn.Load().GetState() == connectivity.Ready {
 		return false
 	}
-	// A connection that was closed again is followed by the next dial within redialled.
+	// If the accepted connection had been closed, the next dial would have followed within
+	// maxRedialDelay.
 	const maxRedialDelay = maxBackoff * 3 / 2
 	return m.downReason == "" || time.Since(m.tracker.startTime)-acceptedAt > maxRedialDelay
 }
 
+// proxyHint returns a suffix for an error message that names the environment's proxy and explains
+// how to bypass it. proxy and err are the results of proxyFor. The suffix is empty if there is no
+// proxy.
 func proxyHint(proxy *url.URL, err error, addr string) string {
 	host, _, _ := net.SplitHostPort(addr)
 	switch {
@@ -200,12 +213,15 @@ func proxyHint(proxy *url.URL, err error, addr string) string {
 	return ""
 }
 
-// outageLogger is what the log was told of a time without masters.
+// outageLogger logs the periods in which no master responds.
 type outageLogger struct {
-	since, lastLogged time.Time // zero: there is none; nothing yet
+	// since is the start of the current outage, or zero if there is none. lastLogged is zero until
+	// the outage has been logged.
+	since, lastLogged time.Time
 }
 
-// update logs an outage that lasts, rarely while it goes on, and its end.
+// update checks for an outage. It logs a lasting outage, repeats the message every
+// outageLogInterval, and logs the recovery.
 func (o *outageLogger) update(tracker *Tracker) {
 	tracker.mu.Lock()
 	up := tracker.anyUp()

@@ -24,7 +24,8 @@ import (
 	"github.com/taskraft/taskraft/internal/testing/testport"
 )
 
-// listen returns a listener on loopback; serve has its connections, one at a time.
+// listen starts a loopback listener and returns its address. It passes the connections to serve,
+// one at a time.
 func listen(t *testing.T, serve func(net.Conn)) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -58,7 +59,7 @@ func startHTTPServer(t *testing.T) string {
 	return s.Listener.Addr().String()
 }
 
-// startEmptyGateway speaks HTTP/2 and has no master behind it.
+// startEmptyGateway starts an HTTP/2 gateway that has no master behind it, and returns its address.
 func startEmptyGateway(t *testing.T) string {
 	t.Helper()
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -80,7 +81,7 @@ func startOtherGRPCServer(t *testing.T) string {
 	s, done := grpc.NewServer(), make(chan struct{})
 	go func() {
 		defer close(done)
-		_ = s.Serve(l) // ends with Stop
+		_ = s.Serve(l) // returns after Stop
 	}()
 	t.Cleanup(func() { s.Stop(); <-done })
 	return l.Addr().String()
@@ -113,7 +114,7 @@ func TestUnreachableGivesReason(t *testing.T) {
 	}
 }
 
-// Only what can never succeed ends a call before its context does.
+// A call fails before its context is done only if it can never succeed.
 func TestCallsToNonMastersFailEarly(t *testing.T) {
 	web, other, dead := startHTTPServer(t), startOtherGRPCServer(t), testport.Address(t)
 	for _, tt := range []struct {
@@ -149,12 +150,12 @@ func TestCallsToNonMastersFailEarly(t *testing.T) {
 	}
 }
 
-// One address of another service does not keep calls from the master at the next.
+// Another service at one address does not keep calls from reaching the master at the next address.
 func TestNonMasterAddressIsSkipped(t *testing.T) {
 	c := leaderconntest.New(t, 1)
 	c.Call = echo
 	c.Lead(c.Masters[0])
-	for range 4 { // calls begin with either
+	for range 4 { // the first address to be tried is random
 		tracker := startTracker(t, startOtherGRPCServer(t), c.Addrs()[0])
 		wantServedBy(t, tracker, "n1")
 		eventually(t, "one is reached", func() bool { return tracker.Unreachable() == nil })
@@ -199,7 +200,8 @@ func TestHasOnlyNonMasters(t *testing.T) {
 	}
 }
 
-// The log has an outage once it lasts, rarely while it goes on, and its end.
+// An outage is logged once it has lasted a while, then at long intervals, and again when it is
+// over.
 func TestOutageLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
@@ -243,8 +245,8 @@ func TestOutageLog(t *testing.T) {
 	})
 }
 
-// A proxy of the environment is named. The environment is read once in a process, so the
-// test runs itself in another one.
+// The error names the proxy from the environment. A process reads those variables only once, so the
+// test runs itself in a subprocess.
 func TestTheProxyIsNamed(t *testing.T) {
 	const child = "TASKRAFT_TEST_PROXIED"
 	if os.Getenv(child) != "" {

@@ -13,38 +13,38 @@ import (
 const (
 	minBackoff   = 20 * time.Millisecond
 	maxBackoff   = time.Second
-	maxRedirects = 3 // redirects in a row without a pause
+	maxRedirects = 3 // consecutive redirects that are followed without a delay
 
-	// noLeaderDelay is how long a call that found no leader waits at least, unless a
-	// leader becomes known, before it asks again: an election after an observed death
-	// takes less, and repeats would only slow the masters down.
+	// noLeaderDelay is the minimum delay before a call that found no leader is retried, unless a
+	// leader becomes known. An election after an observed crash takes less time than this, and
+	// earlier retries would only slow the masters down.
 	noLeaderDelay = 50 * time.Millisecond
 )
 
-// errClosed answers calls on a closed Follower.
+// errClosed is the error of calls on a closed Tracker.
 var errClosed = errors.New("closed")
 
-// Call is one try of a call on the given connection. ctx ends early when another
-// master is known to lead.
+// Call makes one try of a call on the given connection. ctx is cancelled early if another master is
+// known to be the leader.
 type Call func(ctx context.Context, conn grpc.ClientConnInterface) error
 
-// Do makes a call on the leader and repeats it until it is answered. It returns
-// nil, the error of an answer that repeating cannot change, or a *GaveUpError when
-// ctx ended or the Follower was closed first.
+// Do makes a call on the leader, and retries it until it gets a final response. It returns nil, an
+// error that a retry cannot change, or a *GaveUpError. It gives up if ctx is done, if the Tracker
+// is closed, or if the addresses or the credentials are evidently wrong.
 func (t *Tracker) Do(ctx context.Context, call Call) error {
 	r := retryState{tracker: t, ctx: ctx}
 	return r.runOnLeader(call)
 }
 
-// DoOnce is Do for calls that are not safe to repeat: it repeats only tries that
-// took no effect for certain.
+// DoOnce is like Do, but for calls that are not idempotent. It retries only after tries that
+// certainly had no effect.
 func (t *Tracker) DoOnce(ctx context.Context, call Call) error {
 	r := retryState{tracker: t, ctx: ctx, atMostOnce: true}
 	return r.runOnLeader(call)
 }
 
-// DoAny is Do for calls that every master answers from its own table. It begins
-// with the next master in rotation and goes on to the others.
+// DoAny is like Do, but for calls that any master can serve from its own state. It tries the
+// masters in round-robin order.
 func (t *Tracker) DoAny(ctx context.Context, call Call) error {
 	r := retryState{tracker: t, ctx: ctx}
 	for n := 1; ; n++ {
@@ -53,7 +53,7 @@ func (t *Tracker) DoAny(ctx context.Context, call Call) error {
 			return err
 		}
 		if n%masters != 0 {
-			continue // each master once before a pause
+			continue // try each master once before backing off
 		}
 		r.redirects = maxRedirects
 		if err := r.waitBeforeRetry(to); err != nil {
@@ -62,7 +62,8 @@ func (t *Tracker) DoAny(ctx context.Context, call Call) error {
 	}
 }
 
-// retryState is the course of one Do.
+// retryState is the state of one call of Do, DoOnce or DoAny across its tries. The embedded
+// errorClass describes the latest try.
 type retryState struct {
 	tracker   *Tracker
 	ctx       context.Context
@@ -70,10 +71,10 @@ type retryState struct {
 	redirects int
 	lastErr   error
 	errorClass
-	atMostOnce      bool      // not again when it may have taken effect
+	atMostOnce      bool      // do not retry a try that may have taken effect
 	outcomeUnknown  bool      // some try may have taken effect
-	tokenRejectedAt time.Time // when a master first did not know the token
-	jwtExpiredAt    time.Time // since when its JWT is rejected with TOKEN_EXPIRED
+	tokenRejectedAt time.Time // when a master first rejected the token
+	jwtExpiredAt    time.Time // when rejections with TOKEN_EXPIRED began
 }
 
 func (r *retryState) runOnLeader(call Call) error {
@@ -89,7 +90,8 @@ func (r *retryState) runOnLeader(call Call) error {
 	}
 }
 
-// tryOnce makes a try. done means that err is Do's answer.
+// tryOnce makes one try and classifies its error. If done is true, err is the final result of the
+// call.
 func (r *retryState) tryOnce(to target, call Call) (done bool, err error) {
 	if r.tracker.ctx.Err() != nil {
 		return true, &GaveUpError{Cause: errClosed, Last: r.lastErr, Maybe: r.outcomeUnknown}
@@ -102,10 +104,10 @@ func (r *retryState) tryOnce(to target, call Call) (done bool, err error) {
 	start, jwt := time.Now(), r.tracker.cfg.Credentials.JWT()
 	err = call(ctx, to.master)
 	switch elapsed := time.Since(start); {
-	case elapsed > maxBackoff: // a stream that was served: what ended it is new
+	case elapsed > maxBackoff: // a long-lived stream broke, so this failure is unrelated to earlier ones
 		r.backoff.Reset()
 		r.redirects = 0
-	case elapsed > noLeaderDelay: // no hop, whatever ended it
+	case elapsed > noLeaderDelay: // too slow to be part of a redirect loop
 		r.redirects = 0
 	}
 	unbind()
@@ -121,11 +123,11 @@ func (r *retryState) tryOnce(to target, call Call) (done bool, err error) {
 	}
 	r.outcomeUnknown = r.outcomeUnknown || r.maybeApplied
 	switch {
-	case r.interrupted && context.Cause(ctx) == errNewLeader: // another master is known to lead
+	case r.interrupted && context.Cause(ctx) == errNewLeader: // another master is known to be the leader
 		r.noLeader = false
-	case r.interrupted && r.outcomeUnknown && r.tracker.isLeader(to.master): // the leader was reached, now or before, but is slow
+	case r.interrupted && r.outcomeUnknown && r.tracker.isLeader(to.master): // this try or an earlier one reached the leader, which is slow
 		r.noLeader = false
-	case r.interrupted: // no information about the master: noLeader stays as it was
+	case r.interrupted: // the try reveals nothing about the master, so keep the previous noLeader
 		r.noLeader = r.noLeader || noLeader
 	default:
 		r.lastErr = err
@@ -146,8 +148,9 @@ func (r *retryState) tryOnce(to target, call Call) (done bool, err error) {
 	return false, nil
 }
 
-// waitBeforeRetry waits before the next try: not at all when another leader is known and
-// the hops allow it.
+// waitBeforeRetry backs off before the next try. The wait ends as soon as another leader is known,
+// unless the call has used up maxRedirects or the master has requested a delay. It returns the
+// call's final error if the context is done.
 func (r *retryState) waitBeforeRetry(to target) error {
 	var leaderChanged <-chan struct{}
 	minDelay := r.retryAfter
@@ -170,6 +173,7 @@ func (r *retryState) waitBeforeRetry(to target) error {
 	return nil
 }
 
+// contextError returns the final error of a call whose context is done.
 func (r *retryState) contextError() error {
 	return cmp.Or(r.jwtExpiredError(), r.newGaveUpError(context.Cause(r.ctx)))
 }
@@ -178,20 +182,20 @@ func (r *retryState) newGaveUpError(cause error) error {
 	err := &GaveUpError{Cause: cause, Last: r.lastErr, Maybe: r.outcomeUnknown, NoLeader: r.noLeader}
 	if r.noLeader {
 		err.Unreachable = r.tracker.Unreachable()
-		err.NoLeader = cause != ErrNotTrusted // there may well be one
+		err.NoLeader = cause != ErrNotTrusted // if the credentials fail, the cluster may well have a leader
 	}
 	return err
 }
 
-// Backoff makes full-jitter back-off: between zero and a limit that doubles from
-// 20 ms to 1 s.
+// Backoff implements exponential backoff with full jitter. Each delay is random between zero and a
+// limit that doubles from 20 ms to 1 s.
 type Backoff struct{ limit time.Duration }
 
-// Reset starts over with the shortest limit.
+// Reset returns to the shortest limit.
 func (b *Backoff) Reset() { b.limit = 0 }
 
-// Wait pauses until the time is over, ctx ends, or early is closed. It reports
-// whether the time was over.
+// Wait blocks until the next delay has elapsed, ctx is done, or interrupt is ready. It reports
+// whether the full delay elapsed.
 func (b *Backoff) Wait(ctx context.Context, interrupt <-chan struct{}) bool {
 	return b.waitAtLeast(ctx, interrupt, 0)
 }

@@ -72,7 +72,7 @@ func TestCallsLeaveHungMaster(t *testing.T) {
 	wantServedBy(t, tracker, "n2")
 }
 
-// A call that only takes long is left alone.
+// A slow call on a responsive master is not interrupted.
 func TestSlowResponseIsNotRetried(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -140,8 +140,8 @@ func TestGaveUpErrorFields(t *testing.T) {
 	}
 }
 
-// A call that waits on the leader until its time is up has found a leader, also
-// when tries before met masters that do not lead.
+// A call that times out on the leader does not report NoLeader, even if earlier tries reached
+// masters that were not the leader.
 func TestTimeoutOnLeaderIsNotNoLeader(t *testing.T) {
 	const leader, other = "127.0.0.1:1", "127.0.0.1:2"
 	refuse := func(context.Context, grpc.ClientConnInterface) error {
@@ -175,11 +175,11 @@ func TestTimeoutOnLeaderIsNotNoLeader(t *testing.T) {
 	}
 }
 
-// TestLeaderTimesOutBeforeCaller: the leader gives a call up just before its caller does,
-// which has no time left for another try.
+// The leader's deadline for a call expires just before the caller's, which leaves no time for
+// another try. The call must not report NoLeader.
 func TestLeaderTimesOutBeforeCaller(t *testing.T) {
 	c := leaderconntest.New(t, 1)
-	c.Lead(c.Masters[0]) // and reports the same to its watchers
+	c.Lead(c.Masters[0]) // the watch stream reports the same leader as Learn
 	tracker := startTracker(t, c.Addrs()...)
 	tracker.Learn(c.Info(), c.Masters[0].Addr)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -272,7 +272,7 @@ func TestDoAnyTriesEveryMaster(t *testing.T) {
 	}
 }
 
-// A call that was sent may have taken effect, whatever ends it.
+// A call that was sent may have taken effect, even if Close interrupts it.
 func TestCloseDuringACall(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
@@ -294,8 +294,8 @@ func TestCloseDuringACall(t *testing.T) {
 	}
 }
 
-// TestLongLivedCallResetsBackoff shows that a worker's stream that lived through
-// failovers before is not slower at the next one.
+// A long-lived call resets the backoff, so earlier failovers do not slow down the next failover of
+// a worker's stream.
 func TestLongLivedCallResetsBackoff(t *testing.T) {
 	tracker := startTracker(t, leaderconntest.New(t, 1).Addrs()...)
 	broken := status.Error(codes.Unavailable, "connection lost")
@@ -319,7 +319,7 @@ func TestLongLivedCallResetsBackoff(t *testing.T) {
 	}
 }
 
-// Reads that any master answers leave a frozen follower, and do not return to it.
+// DoAny abandons a frozen follower, and later calls avoid it.
 func TestAHungFollowerIsSkipped(t *testing.T) {
 	c := leaderconntest.New(t, 3)
 	c.Call = echo

@@ -12,11 +12,11 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/tunnel"
 )
 
-// gRPC returns why a connection failed as text only. Each line has words of that text and
-// what they mean; the first that is found counts.
+// knownConnErrors maps substrings of gRPC's connection errors to readable descriptions, because
+// gRPC reports the cause only as text. The first match wins.
 var knownConnErrors = []struct {
 	text, why string
-	stranger  bool // something answers that is no master
+	stranger  bool // the responder is not a master
 }{
 	{"looked like an HTTP/1.1 header", "answers HTTP, not gRPC: the gRPC port is usually two lower", true},
 	{"tls: no application protocol", "uses TLS, but not for gRPC: if it is a master's Raft or HTTP port, the gRPC port is usually one or two lower", true},
@@ -33,17 +33,18 @@ var knownConnErrors = []struct {
 	{"transport is closing", "connection lost", false},
 }
 
-// proxyErrorPrefix begins the reason when a proxy does not connect to the address.
+// proxyErrorPrefix starts the description of an error in which a proxy refuses to connect to the
+// address.
 const proxyErrorPrefix = "the proxy answers "
 
-// proxyStatusPattern finds the proxy's status in gRPC's text.
+// proxyStatusPattern extracts the proxy's HTTP status from a gRPC error.
 var proxyStatusPattern = regexp.MustCompile(`failed to do connect handshake, .*?([1-5]\d\d [A-Z][A-Za-z -]*)`)
 
-// httpStatusPattern finds the status with which a server of HTTP/2 answers that has no gRPC.
+// httpStatusPattern extracts the status with which an HTTP/2 server without gRPC has responded.
 var httpStatusPattern = regexp.MustCompile(`unexpected HTTP status code received from server: (\d+ \([^)]*\))`)
 
-// explainConnError says in plain words why a master's watch stream failed, and whether something
-// answers there that is no master.
+// explainConnError returns a readable description of why a master's watch stream failed. It also
+// reports whether a service other than a master responds at the address.
 func explainConnError(err error) (explanation string, nonMaster bool) {
 	st := status.Convert(err)
 	text := st.Message()
@@ -80,7 +81,7 @@ func explainConnError(err error) (explanation string, nonMaster bool) {
 	return text, false
 }
 
-// Explain says in plain words why the call that ended with err did not reach a master.
+// Explain returns a readable description of why a call that failed with err did not reach a master.
 func Explain(err error) string {
 	explanation, _ := explainConnError(err)
 	return explanation

@@ -20,47 +20,49 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// maxMasters bounds what a bad answer can make a Follower connect to.
+// maxMasters limits the number of addresses that a Tracker connects to, in case a response lists
+// too many.
 const maxMasters = 32
 
-// Config is where to start.
+// Config configures a Tracker.
 type Config struct {
 	// Masters are gRPC addresses as host:port; hosts may be DNS names. One
 	// reachable master is enough, the others are learned from it. An address may
 	// instead be the URL of an HTTP port, or of a proxy in front of it: see route.go.
 	Masters []string
-	// CAFile adds to the system's CAs for an https URL without a Party.
+	// CAFile holds CAs that are trusted in addition to the system's. It applies to https URLs if
+	// Credentials is nil.
 	CAFile string
-	// Credentials has the cluster key or a token, with which TLS is spoken; nil: plain text is. The
-	// Follower has it read its file anew.
+	// Credentials holds the cluster key or the token for TLS. If it is nil, connections are
+	// plaintext. The Tracker reloads the credentials when their file changes.
 	Credentials *trust.Credentials
 	// AwaitJWT retries TOKEN_EXPIRED until the context is done, as a worker must.
 	AwaitJWT bool
-	// Dial adds to the options of every connection.
+	// Dial holds additional options for every connection.
 	Dial   []grpc.DialOption
-	Logger *slog.Logger // nil: discard
+	Logger *slog.Logger // nil discards the logs
 }
 
-// Tracker knows the masters and the leader. Its methods may be called from any
-// goroutine.
+// Tracker tracks the masters of a cluster and its leader, and routes calls to them. It is safe for
+// concurrent use.
 type Tracker struct {
 	cfg       Config
 	log       *slog.Logger
 	startTime time.Time
-	ctx       context.Context // ends with Close
+	ctx       context.Context // cancelled by Close
 	stop      context.CancelFunc
 	wg        sync.WaitGroup
 
-	outerTLS *tls.Config // for URLs
+	outerTLS *tls.Config // for the connection to a URL, which carries a tunnel
 	nextURL  atomic.Uint32
 
 	mu            sync.Mutex
 	masters       map[string]*master
-	unwatched     map[string]*master // others that Conn was asked for: not watched, never called by Do
-	rotation      []*master          // for rotation; replaced, never changed
-	rotationIndex int                // rotation
+	unwatched     map[string]*master // other addresses that were passed to Conn; never used by Do
+	rotation      []*master          // round-robin order; copy-on-write
+	rotationIndex int
 	known         knownLeader
-	everReached   bool // some master has answered since New
+	everReached   bool // some master has responded since New
 	current       *leadership
 
 	lastJWTWarning time.Time
@@ -69,7 +71,7 @@ type Tracker struct {
 	pos   Position
 }
 
-// New checks the addresses and starts to connect; it does not wait for an answer.
+// New validates the addresses and starts connecting to them. It does not wait for a response.
 func New(cfg Config) (*Tracker, error) {
 	if len(cfg.Masters) == 0 {
 		return nil, errors.New("no master address given: want host:port,…")
@@ -105,7 +107,7 @@ func New(cfg Config) (*Tracker, error) {
 	return tracker, nil
 }
 
-// Close ends every call and waits until nothing of the Follower runs any more.
+// Close cancels all calls, closes the connections and waits for the Tracker's goroutines to exit.
 func (t *Tracker) Close() {
 	t.stop()
 	t.mu.Lock()
@@ -119,7 +121,7 @@ func (t *Tracker) Close() {
 	t.wg.Wait()
 }
 
-// Masters returns the gRPC addresses known now, in rotation order.
+// Masters returns the currently known gRPC addresses, in round-robin order.
 func (t *Tracker) Masters() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -130,9 +132,9 @@ func (t *Tracker) Masters() []string {
 	return addrs
 }
 
-// Conn returns the connection to one master by address. An address that is not
-// known as a master's gets a connection of its own until Close. Its answers do not
-// change the known leader, since it may belong to another cluster.
+// Conn returns the connection to the master at addr. An address that is not a known master's gets a
+// separate connection, which stays open until Close. Responses on that connection do not change the
+// known leader, because the address may belong to another cluster.
 func (t *Tracker) Conn(addr string) (grpc.ClientConnInterface, error) {
 	if err := checkConfiguredAddr(addr); err != nil {
 		return nil, err
@@ -161,9 +163,9 @@ func (t *Tracker) Conn(addr string) (grpc.ClientConnInterface, error) {
 	return m, nil
 }
 
-// setMasters makes the set of masters what was configured plus learned. The
-// addresses given by the user stay: the advertised ones may not be reachable
-// from here. Called with mu held.
+// setMasters sets the masters to the configured addresses plus the learned ones. The configured
+// addresses are always kept, because the advertised ones may be unreachable from this process. The
+// caller must hold mu.
 func (t *Tracker) setMasters(learned []string) {
 	want := slices.Concat(t.cfg.Masters, learned)
 	for addr, m := range t.masters {
@@ -183,7 +185,7 @@ func (t *Tracker) setMasters(learned []string) {
 	}
 }
 
-// addMaster connects to addr and watches it. Called with mu held.
+// addMaster connects to addr and starts its watch stream. The caller must hold mu.
 func (t *Tracker) addMaster(addr string) (*master, error) {
 	if t.ctx.Err() != nil {
 		return nil, errClosed
@@ -202,7 +204,7 @@ func withoutMaster(ms []*master, m *master) []*master {
 	return slices.DeleteFunc(slices.Clone(ms), func(o *master) bool { return o == m })
 }
 
-// checkConfiguredAddr is checkAddr for an address from the user, which may be a URL.
+// checkConfiguredAddr is like checkAddr, but for an address from the user, which may also be a URL.
 func checkConfiguredAddr(addr string) error {
 	if !tunnel.IsURL(addr) {
 		return checkAddr(addr)

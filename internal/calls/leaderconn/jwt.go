@@ -12,13 +12,16 @@ import (
 )
 
 const (
-	// jwtRenewalTimeout is how long a call waits for a valid JWT. The masters fetch a new signing key within a minute.
+	// jwtRenewalTimeout is how long a call waits for a valid JWT. The masters fetch a new signing
+	// key within a minute.
 	jwtRenewalTimeout = 70 * time.Second
-	// maxRejectionLatency is longer than a rejection takes: such a try was a stream whose JWT was valid until now.
+	// maxRejectionLatency is an upper bound on the time that a rejection takes. A try that lasted
+	// longer was a stream whose JWT has only just expired.
 	maxRejectionLatency = 5 * time.Second
 )
 
-// bearerCredentials adds the party's current JWT to each call, so a rotation needs no new connection.
+// bearerCredentials adds the current JWT to each call, so that rotating the JWT needs no new
+// connection.
 type bearerCredentials struct{ creds *trust.Credentials }
 
 // GetRequestMetadata implements credentials.PerRPCCredentials.
@@ -32,8 +35,8 @@ func (b bearerCredentials) GetRequestMetadata(context.Context, ...string) (map[s
 // RequireTransportSecurity implements credentials.PerRPCCredentials.
 func (bearerCredentials) RequireTransportSecurity() bool { return true }
 
-// shouldRetryJWT reports whether a try that was rejected for the JWT sent is worth a retry: the token file has
-// another one, or may get one.
+// shouldRetryJWT reports whether err rejects sent, the JWT of the try, and a retry may succeed.
+// That is the case if the token file already holds another JWT, or may get one soon.
 func (r *retryState) shouldRetryJWT(sent string, start time.Time, err error) bool {
 	if sent == "" || status.Code(err) != codes.Unauthenticated {
 		return false
@@ -54,7 +57,8 @@ func (r *retryState) shouldRetryJWT(sent string, start time.Time, err error) boo
 	return r.tracker.cfg.AwaitJWT || renewable && time.Since(r.jwtExpiredAt) < jwtRenewalTimeout
 }
 
-// jwtExpiredError returns the error of a call that ends while its JWT is rejected, and otherwise nil.
+// jwtExpiredError returns the final error of a call that stops retrying while its JWT is rejected
+// as expired. It returns nil for any other call, and if the caller has cancelled.
 func (r *retryState) jwtExpiredError() error {
 	cancelled := r.ctx.Err() == context.Canceled && context.Cause(r.ctx) != context.DeadlineExceeded
 	switch {
@@ -66,7 +70,7 @@ func (r *retryState) jwtExpiredError() error {
 	return r.lastErr
 }
 
-// warnJWTExpired logs at most once a minute.
+// warnJWTExpired logs that the JWT is rejected, at most once a minute.
 func (t *Tracker) warnJWTExpired(err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -9,26 +9,27 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// errNewLeader ends calls to a master whose leadership is over.
+// errNewLeader is the cause with which calls are cancelled when their master is deposed or
+// considered hung.
 var errNewLeader = errors.New("another master is now the leader")
 
-// knownLeader is the latest leader that the Follower knows of. It only moves forward
-// within one cluster.
+// knownLeader is the latest leader that the Tracker knows of. Within one cluster, its term never
+// decreases.
 type knownLeader struct {
 	cluster string
 	term    uint64
-	leader  string // gRPC address, empty: unknown in this term
+	leader  string // gRPC address; empty if the leader of this term is unknown
 	name    string
 	http    string
 }
 
-// leadership is the time from one known leader to the next.
+// leadership is the period from one known leader to the next.
 type leadership struct {
-	master     *master       // nil: no leader is known; guarded by Tracker.mu
-	superseded chan struct{} // closed when another leadership begins
+	master     *master       // nil if no leader is known; guarded by Tracker.mu
+	superseded chan struct{} // closed when the next leadership begins
 }
 
-// Leader returns the known leader; without an address there is none.
+// Leader returns the known leader. Its address is empty if no leader is known.
 func (t *Tracker) Leader() *taskraftv1.LeaderInfo {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -36,8 +37,8 @@ func (t *Tracker) Leader() *taskraftv1.LeaderInfo {
 	return &taskraftv1.LeaderInfo{Name: known.name, Grpc: known.leader, Http: known.http, Term: known.term, ClusterId: known.cluster}
 }
 
-// Learn takes in a LeaderInfo that came over a stream, from the master with the
-// address from (empty: the present leader).
+// Learn updates the known leader and the set of masters from a LeaderInfo that arrived on a stream.
+// from is the sender's address, or empty for the current leader.
 func (t *Tracker) Learn(info *taskraftv1.LeaderInfo, from string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -47,7 +48,7 @@ func (t *Tracker) Learn(info *taskraftv1.LeaderInfo, from string) {
 	t.learnLocked(info, from)
 }
 
-// learnLocked is Learn with mu held.
+// learnLocked is like Learn, but the caller must hold mu.
 func (t *Tracker) learnLocked(info *taskraftv1.LeaderInfo, from string) {
 	if t.ctx.Err() != nil {
 		return
@@ -64,7 +65,7 @@ func (t *Tracker) learnLocked(info *taskraftv1.LeaderInfo, from string) {
 	}
 	leader := info.GetGrpc()
 	if masters := info.GetMasters(); len(masters) > 0 {
-		// A list may lack the leader: members announce their addresses one by one.
+		// The list may omit the leader, because members announce their addresses one by one.
 		t.setMasters(slices.Concat([]string{leader, known.leader}, masters))
 	}
 	switch {
@@ -73,8 +74,8 @@ func (t *Tracker) learnLocked(info *taskraftv1.LeaderInfo, from string) {
 		return
 	case known.leader == "":
 	case from == known.leader || from == leader:
-		// These two are reliable. A third master may pair a new term with the old
-		// leader for a moment.
+		// Within a term, believe only the known leader and the newly named one. Any other master
+		// may briefly pair a new term with the old leader.
 	default:
 		return
 	}
@@ -82,18 +83,19 @@ func (t *Tracker) learnLocked(info *taskraftv1.LeaderInfo, from string) {
 	t.followLeader()
 }
 
-// followLeader makes the known leader the target of calls. Called with mu held.
+// followLeader directs calls to the known leader, and cancels the leader-only calls that are
+// pending on other masters. The caller must hold mu.
 func (t *Tracker) followLeader() {
 	if t.known.leader == "" {
-		// Calls under way on the old leader go on: it is alive or its connection
-		// breaks, and either answers them.
+		// Pending calls on the old leader continue. They finish either way, because that master
+		// responds or its connection breaks.
 		t.current.master = nil
 		t.log.Debug("no leader is known", "term", t.known.term)
 		return
 	}
 	m := t.masters[t.known.leader]
 	if m == nil {
-		t.current.master = nil // in any case the old leader does not lead any more
+		t.current.master = nil // even if the new address is unusable, the old leader is deposed
 		if checkAddr(t.known.leader) != nil || len(t.masters) >= maxMasters {
 			t.log.Warn("the leader's address is not usable", "addr", t.known.leader)
 			return
@@ -105,7 +107,7 @@ func (t *Tracker) followLeader() {
 		}
 	}
 	t.log.Debug("following the leader", "addr", m.addr, "term", t.known.term)
-	m.reconnect() // it may have been down until a moment ago, but leads now
+	m.reconnect() // it may have been down until just now, so skip the backoff
 	m.watchNow()
 	t.beginLeadership(m)
 	for _, other := range t.rotation {
@@ -120,32 +122,34 @@ func (t *Tracker) beginLeadership(m *master) {
 	t.current = &leadership{master: m, superseded: make(chan struct{})}
 }
 
-// markHung marks m as hung: calls that wait for it are repeated elsewhere.
+// markHung records that m has failed a probe, and cancels its pending calls so that they are
+// retried elsewhere.
 func (t *Tracker) markHung(m *master) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.log.Warn("a master does not answer", "addr", m.addr)
 	m.cancelCalls()
 	m.avoidUntil = time.Now().Add(hungAvoidPeriod)
-	if m.relayAddr() != "" { // the master that relays it may be the one that hangs
+	if m.relayAddr() != "" { // the hung master may be the tunnel's relay
 		m.reroute(t.defaultRelay(m.addr))
 	}
 	if t.current.master != m {
 		return
 	}
-	t.known.leader, t.known.name, t.known.http = "", "", "" // within this term others may still name it
+	t.known.leader, t.known.name, t.known.http = "", "", "" // keep the term, in which other masters may name m again
 	t.beginLeadership(nil)
 }
 
-// target is a master to call, and what ends the call early.
+// target is the master for one try, together with the signals that cut the try or its backoff
+// short.
 type target struct {
 	*master
-	callScope     context.Context // ends when the answer should come from elsewhere
+	callScope     context.Context // cancelled when the call should be retried on another master
 	leaderChanged <-chan struct{} // closed when another leader is known
 }
 
-// leaderTarget returns the leader as a target, or, when none is known, the next master
-// in rotation.
+// leaderTarget returns the leader as a target. If no leader is known, it returns the next master in
+// round-robin order. If the leader's address is unusable, it returns a fallback.
 func (t *Tracker) leaderTarget() target {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -158,14 +162,14 @@ func (t *Tracker) leaderTarget() target {
 	return target{m, m.leaderCalls.ctx, t.current.superseded}
 }
 
-// isLeader reports whether m is the leader, as far as is known.
+// isLeader reports whether m is the known leader.
 func (t *Tracker) isLeader(m *master) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.current.master == m
 }
 
-// nextTarget returns the next master in rotation as a target, and how many there are.
+// nextTarget returns the next master in round-robin order as a target, and the number of masters.
 func (t *Tracker) nextTarget() (target, int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -173,10 +177,11 @@ func (t *Tracker) nextTarget() (target, int) {
 	return target{m, m.calls.ctx, t.current.superseded}, len(t.rotation)
 }
 
-// rotate returns the next usable master. While a leader is known, which can answer every call, it skips
-// followers that have hung lately. Called with mu held.
+// rotate returns the next usable master in round-robin order. While a leader is known, it skips
+// followers that have hung recently, because the leader can serve any call. The caller must hold
+// mu.
 func (t *Tracker) rotate() *master {
-	m := t.rotation[0] // a configured address
+	m := t.rotation[0] // the default is a configured address
 	for range t.rotation {
 		t.rotationIndex++
 		next := t.rotation[t.rotationIndex%len(t.rotation)]
@@ -191,7 +196,7 @@ func (t *Tracker) rotate() *master {
 	return m
 }
 
-// Position is how far a cluster had come when it answered.
+// Position is the point in a cluster's log at which a response was produced.
 type Position struct {
 	Cluster     string
 	Term, Index uint64
@@ -202,20 +207,20 @@ func (p Position) Before(q Position) bool {
 	return p.Cluster == q.Cluster && (p.Term < q.Term || p.Term == q.Term && p.Index < q.Index)
 }
 
-// PositionFromProto converts the API's message.
+// PositionFromProto converts the API's message to a Position.
 func PositionFromProto(p *taskraftv1.Position) Position {
 	return Position{Cluster: p.GetClusterId(), Term: p.GetTerm(), Index: p.GetIndex()}
 }
 
-// Position returns the furthest position seen in an answer.
+// Position returns the latest position that was passed to Observe.
 func (t *Tracker) Position() Position {
 	t.posMu.Lock()
 	defer t.posMu.Unlock()
 	return t.pos
 }
 
-// Observe notes the position of an answer. It never goes back within a cluster;
-// another cluster starts over.
+// Observe records the position of a response. Within a cluster, the recorded position never moves
+// backwards. A position of another cluster replaces it.
 func (t *Tracker) Observe(p Position) {
 	if p.Cluster == "" {
 		return

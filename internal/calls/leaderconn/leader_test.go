@@ -98,7 +98,7 @@ func TestLeaderConnectionSurvivesIncompleteList(t *testing.T) {
 	if now := leading(); now != to || now.ctx.Err() != nil {
 		t.Fatalf("calls go to %s, closed: %v; want the leader's open connection", now.addr, now.ctx.Err())
 	}
-	learn(1, "", given, other) // one that does not list the leader
+	learn(1, "", given, other) // a report that omits the leader entirely
 	if now := leading(); now != to || now.ctx.Err() != nil {
 		t.Fatalf("calls go to %s, closed: %v; want the leader's open connection", now.addr, now.ctx.Err())
 	}

@@ -23,7 +23,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// echo answers GetTask with the name of the master that was asked.
+// echo responds to GetTask with the name of the master that serves the call.
 func echo(_ context.Context, m *leaderconntest.Master, req proto.Message) (proto.Message, error) {
 	return &taskraftv1.GetTaskResponse{Task: &taskraftv1.Task{Id: req.(*taskraftv1.GetTaskRequest).GetId(), Reason: m.Name}}, nil
 }
@@ -38,7 +38,7 @@ func startTracker(t *testing.T, masters ...string) *Tracker {
 	return tracker
 }
 
-// callGetTask returns the name of the master that answered.
+// callGetTask calls GetTask through do, and returns the name of the master that responded.
 func callGetTask(ctx context.Context, do func(context.Context, Call) error) (name string, err error) {
 	err = do(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		resp, err := taskraftv1.NewTaskServiceClient(conn).GetTask(ctx, &taskraftv1.GetTaskRequest{Id: 1})
@@ -55,7 +55,7 @@ func wantServedBy(t *testing.T, tracker *Tracker, want string) {
 	}
 }
 
-// eventually waits for cond with a deadline that only a broken build meets.
+// eventually polls until cond is true. Its deadline is so long that only a real failure reaches it.
 func eventually(t *testing.T, what string, cond func() bool) {
 	t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
@@ -79,7 +79,7 @@ func TestOneFollowersAddressIsEnough(t *testing.T) {
 	wantServedBy(t, tracker, "n3")
 	eventually(t, "all masters are known", func() bool { return len(tracker.Masters()) == 3 })
 
-	// The only address it was given dies, and then the leader.
+	// The only configured master dies, and then the leader.
 	c.Masters[0].Kill()
 	wantServedBy(t, tracker, "n3")
 	c.Masters[2].Kill()
@@ -158,7 +158,8 @@ func TestRedirectLoopBacksOff(t *testing.T) {
 		})
 	}
 	tracker := startTracker(t, c.Addrs()...)
-	// On a busy machine the deadline can fall into a call instead of a pause: then try a longer one.
+	// On a busy machine, the deadline can expire during a call instead of a backoff. In that case,
+	// try a longer deadline.
 	const brief = 300 * time.Millisecond
 	for limit := brief; ; limit *= 2 {
 		calls.Store(0)
@@ -166,7 +167,7 @@ func TestRedirectLoopBacksOff(t *testing.T) {
 		_, err := callGetTask(ctx, tracker.Do)
 		cancel()
 		gave, ok := errors.AsType[*GaveUpError](err)
-		// Back-off doubles: in 300 ms there are some twenty pauses at the very most.
+		// The backoff doubles, so 300 ms hold about twenty delays at the very most.
 		switch n := calls.Load(); {
 		case n > uint64(limit/brief)*40*(maxRedirects+1):
 			t.Fatalf("called %d times in %v", n, limit)
@@ -190,7 +191,7 @@ func TestClosedTracker(t *testing.T) {
 	}
 }
 
-// Asking a master of another cluster changes nothing for the calls of this one.
+// A call to a master of another cluster does not affect the calls to the tracked cluster.
 func TestMasterOfAnotherClusterIsNotFollowed(t *testing.T) {
 	home, abroad := leaderconntest.New(t, 1), leaderconntest.New(t, 1)
 	for _, c := range []*leaderconntest.Cluster{home, abroad} {
@@ -234,14 +235,14 @@ func TestInvalidAddressesAreRejected(t *testing.T) {
 	}
 }
 
-// A call that found no leader waits for one, and goes on the moment it is known.
+// A call that found no leader waits, and resumes as soon as a leader is known.
 func TestWaitsForLeaderChange(t *testing.T) {
 	redirect := &taskraftv1.LeaderInfo{}
 	for _, tt := range []struct {
 		name        string
 		class       errorClass
 		hops        int
-		news        time.Duration // 0: none
+		news        time.Duration // when a new leader becomes known; 0 for never
 		least, most time.Duration
 	}{
 		{"news", errorClass{noLeader: true}, 0, noLeaderDelay / 2, noLeaderDelay / 2, noLeaderDelay / 2},
@@ -271,8 +272,8 @@ func TestWaitsForLeaderChange(t *testing.T) {
 	}
 }
 
-// A worker's streams that end one soon after another, each with its leader, are no
-// redirects in a row: however many, the news of the next leader is followed at once.
+// Failovers that break a worker's streams in quick succession do not count as consecutive
+// redirects. However many there are, each new leader is followed immediately.
 func TestFailoversDoNotCountAsRedirects(t *testing.T) {
 	broken := status.Error(codes.Unavailable, "connection lost")
 	for _, tt := range []struct {
@@ -317,8 +318,8 @@ func TestFailoversDoNotCountAsRedirects(t *testing.T) {
 	}
 }
 
-// A master that comes back and leads is not kept waiting by the back-off of the
-// time when it was down.
+// A master that restarts and becomes the leader is dialled without the backoff that built up while
+// it was down.
 func TestNewLeaderIsDialledImmediately(t *testing.T) {
 	c := leaderconntest.New(t, 2)
 	c.Call = echo

@@ -12,19 +12,21 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// firstWatchTimeout is how long after learning the leader's address calls wait for its first answer.
+// firstWatchTimeout is how long calls wait for the first result of the watch stream at a newly
+// learned address.
 const firstWatchTimeout = 500 * time.Millisecond
 
-// isUsable reports whether calls may go to m. Behind a proxy or a port-forward, a learned address can be
-// unreachable or lead to another cluster, so its watch stream must have reported the known cluster.
-// Called with mu held.
+// isUsable reports whether calls may be sent to m. Behind a proxy or a port-forward, a learned
+// address can be unreachable or lead to another cluster, so its watch stream must have reported the
+// known cluster. The caller must hold mu.
 func (t *Tracker) isUsable(m *master) bool {
 	return m.cluster == t.known.cluster || t.isConfigured(m)
 }
 
 func (t *Tracker) isConfigured(m *master) bool { return slices.Contains(t.cfg.Masters, m.addr) }
 
-// handleWatchMessage takes in a message of m's watch stream, unless that comes from a foreign cluster.
+// handleWatchMessage processes a message from m's watch stream. If m is a learned address that
+// belongs to an unrelated cluster, it marks m as down and ignores the message.
 func (t *Tracker) handleWatchMessage(m *master, info *taskraftv1.LeaderInfo) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -41,19 +43,21 @@ func (t *Tracker) handleWatchMessage(m *master, info *taskraftv1.LeaderInfo) {
 	m.reachedDirectly = m.reachedDirectly || m.relayAddr() == ""
 	t.learnLocked(info, m.addr)
 	if !wasUsable && t.current.master == m {
-		t.beginLeadership(m) // wakes the calls that have been redirected to it
+		t.beginLeadership(m) // wakes the calls that were redirected to m
 	}
 }
 
-// isRestoredCluster reports whether the other cluster at m has replaced the known one, as after a restore: it has
-// the cluster key and a member's address, and no other master answers. Called with mu held.
+// isRestoredCluster reports whether the different cluster at m has replaced the known one, as after
+// a restore. It has if it holds the same cluster key and the address of a former member, and no
+// other master responds. The caller must hold mu.
 func (t *Tracker) isRestoredCluster(m *master) bool {
 	otherUp := slices.ContainsFunc(t.rotation, func(other *master) bool { return other != m && other.up && t.isUsable(other) })
 	return t.cfg.Credentials != nil && m.wasMember && m.cluster != "" && !otherUp
 }
 
-// handleWatchError forgets m's cluster, because another process may answer there next. A member that rejects
-// the credentials stays usable, so that calls report the rejection or bring new credentials.
+// handleWatchError clears m's cluster id when its watch stream fails, because a different process
+// may respond at that address next. A member that rejects the credentials stays usable, so that
+// calls either report the rejection or present new credentials.
 func (t *Tracker) handleWatchError(m *master, conn *grpc.ClientConn, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -69,8 +73,8 @@ func (t *Tracker) handleWatchError(m *master, conn *grpc.ClientConn, err error) 
 	}
 }
 
-// awaitLeaderConfirmation lets a leader that was just learned report its cluster. On a detour, a follower would
-// answer some calls from its own view.
+// awaitLeaderConfirmation waits briefly for a newly learned leader to report its cluster id.
+// Otherwise the call would fall back to a follower, which serves some calls from its own view.
 func (t *Tracker) awaitLeaderConfirmation(ctx context.Context) {
 	t.mu.Lock()
 	m := t.current.master
@@ -84,7 +88,8 @@ func (t *Tracker) awaitLeaderConfirmation(ctx context.Context) {
 	}
 }
 
-// awaitAddress gives the masters a moment to name an address, and the address or a relay a moment to answer.
+// awaitAddress waits briefly for the masters to advertise addr, and then for addr or a relay to
+// respond.
 func (t *Tracker) awaitAddress(addr string) {
 	for range 2 {
 		t.mu.Lock()
@@ -103,8 +108,9 @@ func (t *Tracker) awaitAddress(addr string) {
 	}
 }
 
-// possibleRelays returns the configured masters if addr has never answered, and none of them is known to be up. A call
-// can learn an address before the watch stream of the master that has named it reports that master as up.
+// possibleRelays returns the configured masters if addr has never responded and none of them is
+// known to be up. The caller waits for them, because a call can learn an address from a master
+// before that master's watch stream has marked it as up.
 func (t *Tracker) possibleRelays(addr string) (relays []*master) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -123,7 +129,8 @@ func (t *Tracker) possibleRelays(addr string) (relays []*master) {
 	return relays
 }
 
-// handleRedirect takes in the leader that a master has named instead of answering a call.
+// handleRedirect records the leader that the master at from has named in a redirect, and opens a
+// tunnel to that leader if necessary.
 func (t *Tracker) handleRedirect(to *taskraftv1.LeaderInfo, from string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -131,8 +138,9 @@ func (t *Tracker) handleRedirect(to *taskraftv1.LeaderInfo, from string) {
 	t.tunnelIfNeeded(t.current.master)
 }
 
-// fallbackMaster returns where calls go while the leader's own address is not usable: to a master that answers,
-// or a proxy before the leader. Called with mu held.
+// fallbackMaster returns the target for calls while the leader's own address is unusable. It
+// prefers an address that responds, which is another master or a proxy in front of the leader. The
+// caller must hold mu.
 func (t *Tracker) fallbackMaster() *master {
 	for range t.rotation {
 		m := t.rotate()

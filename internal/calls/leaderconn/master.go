@@ -23,78 +23,85 @@ import (
 )
 
 const (
-	maxMessageBytes = 16 << 20 // bytes, both ways
-	probeDelay      = time.Second
+	maxMessageBytes = 16 << 20 // in both directions
+	// probeDelay is how long a master with pending calls may be silent before it is probed.
+	probeDelay = time.Second
 
-	// A follower is probed sooner, and its probe has half the time: any other master can answer its
-	// calls. Leaving the leader gains nothing until the masters name another one.
+	// followerProbeDelay replaces probeDelay for followers, whose probes also have half the
+	// timeout, because any other master can serve their calls. Abandoning the leader gains nothing
+	// until the masters name a new one.
 	followerProbeDelay = 300 * time.Millisecond
 	// hungAvoidPeriod is how long a hung follower is left out of the rotation.
 	hungAvoidPeriod = 30 * time.Second
 
-	// A probe has minProbeTimeout. The timeout doubles up to maxProbeTimeout while a
-	// master answers late, and is back at the minimum after probeTimeoutResetPeriod.
+	// The timeout of a probe starts at minProbeTimeout, and doubles up to maxProbeTimeout while
+	// probes time out. It returns to the minimum after probeTimeoutResetPeriod without a timeout.
 	minProbeTimeout         = time.Second
 	maxProbeTimeout         = 16 * time.Second
 	probeTimeoutResetPeriod = time.Minute
 
-	// dialTimeout is for the TCP connection, which the other machine's kernel accepts;
-	// handshakeTimeout is for the HTTP/2 handshake with the master. A master that
-	// thousands dial at the same time takes seconds for it, and minutes if all of them
-	// begin again. Behind a proxy, or with dial options of the user's, dialTimeout is
-	// for both.
+	// dialTimeout limits the TCP connect, which the peer's kernel completes. handshakeTimeout
+	// limits the HTTP/2 handshake with the master. If thousands of clients dial at the same time,
+	// handshakes take seconds, or minutes if all those clients time out and redial. Behind a proxy,
+	// or with custom dial options, dialTimeout covers both steps.
 	dialTimeout      = 2 * time.Second
 	handshakeTimeout = 20 * time.Second
 
-	// Flow control windows for incoming data; fixed, as at the masters.
+	// The flow control windows for incoming data have fixed sizes, as on the masters.
 	streamWindowBytes = 1 << 20
 	connWindowBytes   = 4 << 20
 )
 
-// master is one address: its connection, its watch stream, and when it last answered.
-// It is a grpc.ClientConnInterface that notes the answers.
+// master is the Tracker's state for one address: its connection, its watch stream and the time of
+// its last response. It implements grpc.ClientConnInterface, so that it can track pending calls and
+// responses.
 type master struct {
 	tracker *Tracker
 	addr    string
 	conn    atomic.Pointer[grpc.ClientConn]
-	ctx     context.Context // ends when the address is dropped
+	ctx     context.Context // cancelled when the address is dropped
 	stop    context.CancelFunc
 	bulk    bulkConn
 
 	relay           atomic.Pointer[string] // see relayAddr
-	reachedDirectly bool                   // as a member, without a tunnel; guarded by Tracker.mu
+	reachedDirectly bool                   // it has responded as a member without a tunnel; guarded by Tracker.mu
 
-	reachability                        // who answers there
-	acceptedAt   atomic.Int64           // when the last dial was accepted, ns since Tracker.startTime; 0: it was not
-	trustFailure atomic.Pointer[string] // why one side does not trust the other; nil: it does
+	reachability
+	acceptedAt   atomic.Int64           // when the last dial succeeded, in ns since Tracker.startTime; 0 if it failed
+	trustFailure atomic.Pointer[string] // why the TLS peers do not trust each other; nil if they do
 
-	verificationIndex atomic.Uint32 // selects among the party's verifications
-	failedHandshakes  atomic.Uint32 // in a row
+	verificationIndex atomic.Uint32 // selects the next way to verify the master's certificate
+	failedHandshakes  atomic.Uint32 // consecutive failures
 
-	// cluster is the id that the open watch stream has reported: see Tracker.isUsable. Guarded by Tracker.mu.
+	// cluster is the cluster id that the open watch stream has reported. See Tracker.isUsable. It
+	// is guarded by Tracker.mu.
 	cluster   string
-	wasMember bool          // it has once reported the known cluster; guarded by Tracker.mu
-	rewatch   chan struct{} // ends the pause before the next watch stream
+	wasMember bool          // it has reported the known cluster at some time; guarded by Tracker.mu
+	rewatch   chan struct{} // interrupts the backoff before the next watch stream
 
-	// firstWatch ends with the first outcome of the watch stream, or after firstWatchTimeout.
+	// firstWatch is done once the watch stream has delivered its first message or error, or after
+	// firstWatchTimeout.
 	firstWatch       context.Context
 	finishFirstWatch context.CancelFunc
 
-	pendingCalls atomic.Int64 // unary calls without an answer
-	lastActivity atomic.Int64 // when an answer last arrived, or a call began to wait: ns since Tracker.startTime
+	pendingCalls atomic.Int64 // calls that have no response yet
+	// lastActivity is the time of the last response, or the time at which pendingCalls last rose
+	// from zero, in nanoseconds since Tracker.startTime.
+	lastActivity atomic.Int64
 	probing      atomic.Bool
 
-	// Only the goroutine that is probing uses these.
+	// Only the goroutine that has set probing uses these fields.
 	probeTimeout     time.Duration
 	lastProbeTimeout time.Time // when a probe last timed out
 
-	// All calls to m are cancelled when it is taken for hung; those meant for the
-	// leader also when another master leads. Later calls have new scopes, which begin
-	// at once. Guarded by Tracker.mu.
+	// calls is cancelled when the master is considered hung. leaderCalls covers the calls that need
+	// the leader, and is also cancelled when another master becomes the leader. A cancelled scope
+	// is replaced immediately, for later calls. Both are guarded by Tracker.mu.
 	calls, leaderCalls cancelScope
-	avoidUntil         time.Time // it was taken for hung; guarded by Tracker.mu
+	avoidUntil         time.Time // set when the master is considered hung; guarded by Tracker.mu
 }
 
+// cancelScope is a context that cancels a group of calls.
 type cancelScope struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
@@ -162,8 +169,8 @@ func (m *master) dial() (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///tunnel", append(opts, grpc.WithContextDialer(dial))...)
 }
 
-// usesProxy reports whether gRPC goes through a proxy to an address, as the environment
-// may configure it: with a dialer of our own it would not.
+// usesProxy reports whether the environment configures a proxy for addr. A custom dialer would make
+// gRPC bypass that proxy.
 func usesProxy(addr string) bool {
 	proxy, err := proxyFor(addr)
 	return err != nil || proxy != nil
@@ -173,28 +180,28 @@ func proxyFor(addr string) (*url.URL, error) {
 	return http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: addr}})
 }
 
-// reconnect replaces a connection that waits for its next attempt. (grpc's
-// ResetConnectBackoff would do, but walks a map that another goroutine may write.)
-// Called with Tracker.mu held.
+// reconnect replaces the connection if it is backing off after a failure. gRPC's
+// ResetConnectBackoff would have the same effect, but it iterates over a map that another goroutine
+// may write. The caller must hold Tracker.mu.
 func (m *master) reconnect() {
 	if m.conn.Load().GetState() == connectivity.TransientFailure {
 		m.redial()
 	}
 }
 
-// redial replaces the connection. Called with Tracker.mu held.
+// redial replaces the connection. The caller must hold Tracker.mu.
 func (m *master) redial() {
 	old := m.conn.Load()
 	conn, err := m.dial()
 	if err != nil {
-		return // the old one will do, a little later
+		return // the old connection reconnects after its backoff
 	}
 	m.conn.Store(conn)
 	conn.Connect()
 	old.Close()
 }
 
-// dialTarget spares addresses that are literal IPs the resolver.
+// dialTarget returns the gRPC target for addr. IP literals bypass the DNS resolver.
 func dialTarget(addr string) string {
 	host, _, _ := net.SplitHostPort(addr)
 	if net.ParseIP(host) != nil {
@@ -209,7 +216,8 @@ func (m *master) close() {
 	m.bulk.close()
 }
 
-// cancelCalls and cancelLeaderCalls are called with Tracker.mu held.
+// cancelCalls cancels all pending calls to m, whereas cancelLeaderCalls cancels only the calls that
+// need the leader. Callers of both must hold Tracker.mu.
 func (m *master) cancelCalls() {
 	m.calls.cancel(errNewLeader)
 	m.calls = newCancelScope(m.ctx)
@@ -221,7 +229,7 @@ func (m *master) cancelLeaderCalls() {
 	m.leaderCalls = newCancelScope(m.calls.ctx)
 }
 
-// watchNow ends the pause before the next watch stream.
+// watchNow interrupts the backoff before the next watch stream.
 func (m *master) watchNow() {
 	select {
 	case m.rewatch <- struct{}{}:
@@ -229,7 +237,7 @@ func (m *master) watchNow() {
 	}
 }
 
-// watch holds the WatchLeader stream until m is closed.
+// watch keeps a WatchLeader stream open until m is closed.
 func (m *master) watch() {
 	var retryBackoff Backoff
 	for m.ctx.Err() == nil {
@@ -246,10 +254,10 @@ func (m *master) watch() {
 			}
 		}
 		m.tracker.handleWatchError(m, conn, err)
-		if status.Code(err) == codes.Unauthenticated { // a push worker makes no other call that would find out
+		if status.Code(err) == codes.Unauthenticated { // a push worker makes no other call that would detect a replaced token
 			m.tracker.cfg.Credentials.CloseOutdated(time.Now())
 		}
-		if Reason(err) == reason.TokenExpired { // the master is up
+		if Reason(err) == reason.TokenExpired { // the master is up, and rejects only the JWT
 			m.tracker.cfg.Credentials.RereadJWT()
 			m.tracker.markUp(m)
 		} else {
@@ -259,7 +267,8 @@ func (m *master) watch() {
 	}
 }
 
-// Invoke makes one unary call and notes whether it was sent and answered.
+// Invoke makes one unary call and tracks it for liveness probing. If the call was never sent, it
+// returns an *unsentError.
 func (m *master) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	m.beginCall()
 	defer m.pendingCalls.Add(-1)
@@ -278,8 +287,9 @@ func (m *master) Invoke(ctx context.Context, method string, args, reply any, opt
 	return err
 }
 
-// NewStream opens a stream. Until it is answered by a first message it counts as a
-// call; from then on its user has to watch its liveness, and must receive.
+// NewStream opens a stream, which counts as a pending call until its first RecvMsg returns. The
+// caller must therefore receive from the stream, and must monitor its liveness after the first
+// message.
 func (m *master) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	conn, err := m.connFor(method)
 	if err != nil {
@@ -294,10 +304,11 @@ func (m *master) NewStream(ctx context.Context, desc *grpc.StreamDesc, method st
 	return &trackedStream{ClientStream: s, m: m}, nil
 }
 
+// trackedStream stops counting as a pending call when its first RecvMsg returns.
 type trackedStream struct {
 	grpc.ClientStream
 	m        *master
-	received bool // only the receiver uses it
+	received bool // used only by the receiving goroutine
 }
 
 func (s *trackedStream) RecvMsg(msg any) error {
@@ -316,14 +327,16 @@ func (m *master) beginCall() {
 	}
 }
 
-// recordActivity notes that an answer arrived, or that the master owed none until now.
+// recordActivity restarts the idle time. It is called when a response arrives, and when a call
+// begins while no other is pending.
 func (m *master) recordActivity() { m.lastActivity.Store(int64(time.Since(m.tracker.startTime))) }
 
 func (m *master) idleTime() time.Duration {
 	return time.Since(m.tracker.startTime) - time.Duration(m.lastActivity.Load())
 }
 
-// watchdog probes masters that have calls waiting and send nothing.
+// watchdog probes masters that have pending calls but send nothing, and logs outages. It runs until
+// the Tracker is closed.
 func (t *Tracker) watchdog() {
 	tick := time.NewTicker(probeDelay / 4)
 	defer tick.Stop()
@@ -350,9 +363,9 @@ func (t *Tracker) watchdog() {
 	}
 }
 
-// probe checks whether m answers at all. After a timeout the next probe has twice as
-// long: if thousands of clients leave a master because it is overloaded, and then return,
-// its load only grows.
+// probe sends m a health check, and marks m as hung if the check times out. The next probe then has
+// twice the timeout, because thousands of clients that leave an overloaded master and return only
+// add to its load.
 func (m *master) probe(isFollower bool) {
 	defer m.probing.Store(false)
 	start := time.Now()
@@ -374,7 +387,7 @@ func (m *master) probe(isFollower bool) {
 	}
 	if m.ctx.Err() == nil {
 		m.probeTimeout, m.lastProbeTimeout = min(2*m.probeTimeout, maxProbeTimeout), time.Now()
-		m.recordActivity() // the next round begins now
+		m.recordActivity() // the delay before the next probe starts here
 		m.tracker.markHung(m)
 	}
 }

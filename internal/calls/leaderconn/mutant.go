@@ -2,7 +2,7 @@
 
 package leaderconn
 
-// Mutated reports whether a bug is seeded in the SDKs on purpose, to see that the
-// simulator of clusters finds it (make mutants). In every product it is false when
-// compiled: nothing of what it guards is there.
+// Mutated reports whether the named bug is deliberately seeded in the SDKs, to check that the
+// cluster simulator finds it (make mutants). In normal builds it is constantly false, so the
+// compiler removes the code that it guards.
 func Mutated(string) bool { return false }

@@ -11,15 +11,17 @@ import (
 )
 
 var (
-	// ErrNotTrusted means that this program is not let in, or does not believe the masters: it has no
-	// token or cluster key, or one that is of no use there. It is the cause of a GaveUpError when no
-	// master answers and those that are there are of another cluster or speak otherwise.
+	// ErrNotTrusted means that the masters do not authenticate this process, or that it does not
+	// trust them. It has no token or cluster key, or one that is not valid for this cluster.
+	// ErrNotTrusted is the cause of a GaveUpError when no master serves the call, and the reachable
+	// ones belong to another cluster or disagree about using TLS.
 	ErrNotTrusted = errors.New("authentication failed")
-	// ErrNotAllowed means that a token has no right to a call. Others may go through.
+	// ErrNotAllowed means that the token lacks permission for a call. Other calls may succeed.
 	ErrNotAllowed = errors.New("permission denied for this token")
 )
 
-// AuthErrorForCode returns ErrNotTrusted or ErrNotAllowed if a master answered with that, else nil.
+// AuthErrorForCode returns ErrNotTrusted for UNAUTHENTICATED, ErrNotAllowed for PERMISSION_DENIED,
+// and nil for any other code.
 func AuthErrorForCode(code codes.Code) error {
 	switch code {
 	case codes.Unauthenticated:
@@ -30,8 +32,9 @@ func AuthErrorForCode(code codes.Code) error {
 	return nil
 }
 
-// WrapAuthError returns err, which errors.Is then finds to be an ErrNotTrusted or ErrNotAllowed if that is
-// what a master answered; its text is the master's.
+// WrapAuthError wraps a master's authentication or permission error, so that errors.Is matches it
+// with ErrNotTrusted or ErrNotAllowed. The result has the master's message as its text. Other
+// errors are returned unchanged.
 func WrapAuthError(err error) error {
 	st, ok := status.FromError(err)
 	if sentinel := AuthErrorForCode(st.Code()); ok && sentinel != nil {
@@ -40,7 +43,7 @@ func WrapAuthError(err error) error {
 	return err
 }
 
-// authError is an error that is also ErrNotTrusted or ErrNotAllowed.
+// authError wraps an error so that it also matches ErrNotTrusted or ErrNotAllowed.
 type authError struct {
 	text     string
 	err      error
@@ -51,10 +54,13 @@ func (e *authError) Error() string        { return e.text }
 func (e *authError) Unwrap() error        { return e.err }
 func (e *authError) Is(target error) bool { return target == e.sentinel }
 
-// tokenPropagationDelay is how long a follower may not know a token yet that the leader has made.
+// tokenPropagationDelay is how long a follower may take to learn of a token that the leader has
+// created.
 const tokenPropagationDelay = 300 * time.Millisecond
 
-// mayLackNewToken reports whether err, the answer of m, may only mean that m is behind the leader.
+// mayLackNewToken reports whether m may have returned err only because it is a follower that has
+// not applied the creation of the token yet. It is true for at most tokenPropagationDelay after the
+// first such rejection.
 func (r *retryState) mayLackNewToken(m *master, err error) bool {
 	if status.Code(err) != codes.Unauthenticated || Reason(err) == reason.TLSOnly || r.tracker.cfg.Credentials == nil || r.tracker.isLeader(m) {
 		return false
@@ -65,8 +71,9 @@ func (r *retryState) mayLackNewToken(m *master, err error) bool {
 	return time.Since(r.tokenRejectedAt) < tokenPropagationDelay
 }
 
-// dropOutdatedConns reports whether err may be about a token that the token file has replaced since the
-// connection was made. The next try then has a new connection.
+// dropOutdatedConns handles an authentication error by closing connections that presented a token
+// that has since been replaced in the token file. It reports whether err may have come from such a
+// connection, in which case the next try uses a new one.
 func (r *retryState) dropOutdatedConns(start time.Time, err error) bool {
 	return status.Code(err) == codes.Unauthenticated && r.tracker.cfg.Credentials.CloseOutdated(start)
 }

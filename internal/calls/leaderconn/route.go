@@ -12,18 +12,20 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// A master is reached directly, or through a tunnel that the master at a configured address relays. If all configured
-// addresses are URLs, every connection is a tunnel. Otherwise a learned address gets one when a call needs it, if it has never
-// answered directly, and loses it when the tunnel breaks.
+// A master is reached either directly, or through a tunnel that is relayed by the master at a
+// configured address. If all configured addresses are URLs, every connection is a tunnel. Otherwise
+// a learned address that has never responded directly gets a tunnel when a call needs it, and
+// returns to direct connections when the tunnel breaks.
 
 var errJWTNeedsClusterCA = errors.New("a JWT and a master's URL require the output of taskraft key ca in the CA file, because TLS passes through a proxy to the masters")
 
-// OnlyURLs reports whether all of some masters' addresses are URLs.
+// OnlyURLs reports whether masters is not empty and consists only of URLs.
 func OnlyURLs(masters []string) bool {
 	return len(masters) > 0 && !slices.ContainsFunc(masters, func(addr string) bool { return !tunnel.IsURL(addr) })
 }
 
-// newOuterTLSConfig returns the configuration for connections to URLs.
+// newOuterTLSConfig returns the TLS configuration for connections to URLs, which carry the tunnels.
+// It returns nil if no address is a URL.
 func newOuterTLSConfig(cfg *Config) (*tls.Config, error) {
 	switch {
 	case !slices.ContainsFunc(cfg.Masters, tunnel.IsURL):
@@ -33,11 +35,14 @@ func newOuterTLSConfig(cfg *Config) (*tls.Config, error) {
 	case cfg.Credentials.Pin() == trust.Pin{}:
 		return nil, errJWTNeedsClusterCA
 	}
-	// Nothing but the party's own TLS passes through it, which verifies the master.
+	// The outer connection needs no verification. It carries only the inner TLS session, which
+	// verifies the master.
 	return &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true}, nil
 }
 
-// defaultRelay returns the address through which a master is reached until a call needs another: "" if there is none.
+// defaultRelay returns the address through which the master at addr is reached by default, or ""
+// for a direct connection. If all configured addresses are URLs, it picks them in round-robin
+// order.
 func (t *Tracker) defaultRelay(addr string) string {
 	switch {
 	case tunnel.IsURL(addr):
@@ -48,7 +53,7 @@ func (t *Tracker) defaultRelay(addr string) string {
 	return ""
 }
 
-// openTunnel connects to a master's address through the master at entry.
+// openTunnel connects to the address to through the master at relayAddr.
 func (t *Tracker) openTunnel(ctx context.Context, relayAddr, to string) (net.Conn, error) {
 	if to == relayAddr {
 		to = ""
@@ -65,12 +70,13 @@ func (t *Tracker) openTunnel(ctx context.Context, relayAddr, to string) (net.Con
 	return tunnel.OverGRPC(ctx, relay.dial, to)
 }
 
-// relayAddr returns the address through which m is reached: "" if there is none.
+// relayAddr returns the address through which m is reached, or "" for a direct connection.
 func (m *master) relayAddr() string {
 	return *cmp.Or(m.relay.Load(), new(string))
 }
 
-// tunnelIfNeeded has m reached through a configured address, if that is the only way. Called with mu held.
+// tunnelIfNeeded reroutes m through a configured address that is up, if m has never responded
+// directly and is not still connecting. The caller must hold mu.
 func (t *Tracker) tunnelIfNeeded(m *master) {
 	if m == nil || t.isUsable(m) || m.reachedDirectly || m.relayAddr() != "" {
 		return
@@ -84,7 +90,8 @@ func (t *Tracker) tunnelIfNeeded(m *master) {
 	}
 }
 
-// reroute replaces m's connections with those through entry, or with direct ones. Called with Tracker.mu held.
+// reroute replaces m's connections with tunnels through relayAddr, or with direct connections if
+// relayAddr is empty. The caller must hold Tracker.mu.
 func (m *master) reroute(relayAddr string) {
 	if m.ctx.Err() != nil {
 		return
@@ -95,8 +102,8 @@ func (m *master) reroute(relayAddr string) {
 	m.bulk.close()
 }
 
-// DialMember connects to another port of a master, such as its HTTP address, as a Follower with this configuration
-// would: directly, or through a tunnel.
+// DialMember connects to another port of a master, such as its HTTP address. Like a Tracker with
+// the same configuration, it connects directly or through a tunnel.
 func DialMember(ctx context.Context, cfg Config, addr string) (net.Conn, error) {
 	var firstErr error
 	if !OnlyURLs(cfg.Masters) {

@@ -12,17 +12,18 @@ import (
 	"github.com/taskraft/taskraft/internal/security/trust"
 )
 
-// CredentialSource is how a program that is no master proves who it is: at most one of the first three fields is
-// set. With none it speaks plain text.
+// CredentialSource specifies how a process other than a master authenticates. At most one of the
+// first three fields may be set. If none is set, connections are plaintext.
 type CredentialSource struct {
-	Token          string // the line itself
+	Token          string // the text of the token
 	TokenFile      string
 	ClusterKeyFile string
 	CAFile         string // ignored unless the token is a JWT
 }
 
-// LoadCredentials returns the party that proves itself so, nil for plain text. A secret that is none is an
-// ErrNotTrusted.
+// LoadCredentials returns the credentials, or nil for plaintext. name identifies the process in its
+// certificate if it uses the cluster key. If the secret is malformed or of the wrong kind, the
+// error matches ErrNotTrusted.
 func (src CredentialSource) LoadCredentials(name string) (*trust.Credentials, error) {
 	numSet := 0
 	for _, s := range []string{src.Token, src.TokenFile, src.ClusterKeyFile} {
@@ -56,7 +57,7 @@ func (src CredentialSource) load(name string) (*trust.Credentials, error) {
 	return trust.FromToken(t)
 }
 
-// RedactToken returns what logs may have of a token's line.
+// RedactToken returns a description of a token that is safe to log.
 func RedactToken(token string) string {
 	if token == "" {
 		return ""
@@ -71,11 +72,12 @@ func RedactToken(token string) string {
 	return "(" + t.String() + ")"
 }
 
-// tlsCredentials has gRPC speak TLS with a master, and notes why that will never work.
+// tlsCredentials makes gRPC use TLS with a master, and records handshake failures that are due to a
+// lack of trust.
 type tlsCredentials struct {
-	credentials.TransportCredentials // for servers, which there are none of here
+	credentials.TransportCredentials // supplies the server-side methods, which are unused
 	m                                *master
-	tunnelled                        bool // the other end is a master, and no proxy
+	tunnelled                        bool // the peer is known to be a master and not a proxy
 }
 
 func (m *master) transportCredentials(tunnelled bool) credentials.TransportCredentials {
@@ -85,8 +87,9 @@ func (m *master) transportCredentials(tunnelled bool) credentials.TransportCrede
 	return tlsCredentials{insecure.NewCredentials(), m, tunnelled}
 }
 
-// ClientHandshake implements credentials.TransportCredentials. After a failure, gRPC's next connection
-// uses the party's next verification. A master is barred once all have failed.
+// ClientHandshake implements credentials.TransportCredentials. After a failure, gRPC's next
+// connection uses the next way to verify the peer. Once all of them have failed, it sets the
+// master's trustFailure.
 func (c tlsCredentials) ClientHandshake(ctx context.Context, _ string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	creds := c.m.tracker.cfg.Credentials
 	verifications := creds.Verifications()

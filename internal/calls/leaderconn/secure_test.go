@@ -23,7 +23,7 @@ func TestAProxyIsVerifiedByName(t *testing.T) {
 	}
 	calls := grpc.NewServer()
 	taskraftv1.RegisterClusterServiceServer(calls, leaderconntest.New(t, 1).Masters[0])
-	proxy := httptest.NewUnstartedServer(calls) // its certificate has 127.0.0.1, but not localhost
+	proxy := httptest.NewUnstartedServer(calls) // its certificate covers 127.0.0.1, but not localhost
 	proxy.EnableHTTP2 = true
 	proxy.StartTLS()
 	t.Cleanup(proxy.Close)

@@ -7,8 +7,8 @@ import (
 	"github.com/taskraft/taskraft/internal/calls/leaderconn/leaderconntest"
 )
 
-// A master that thousands dial at once answers some handshakes only after seconds. A
-// client that gave up and dialled again would have to wait as long once more.
+// A master that thousands of clients dial concurrently takes seconds for some handshakes. A client
+// that timed out and redialled would have to wait just as long again.
 func TestASlowHandshakeIsWaitedFor(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -29,7 +29,7 @@ func newNegotiator(t *testing.T) *trust.Negotiator {
 	return trust.NewNegotiator(p, false)
 }
 
-// startWithToken returns masters that speak TLS, and a Follower with a token for them.
+// startWithToken starts n masters that use TLS, and a Tracker that has a token for them.
 func startWithToken(t *testing.T, n int) (*leaderconntest.Cluster, *Tracker) {
 	t.Helper()
 	c := leaderconntest.New(t, n)
@@ -50,8 +50,8 @@ func startWithToken(t *testing.T, n int) (*leaderconntest.Cluster, *Tracker) {
 	return c, tracker
 }
 
-// A token that was made a moment ago may not have reached every master; the leader knows it, or
-// nobody does.
+// A new token may not have reached every master yet, so a follower's rejection is retried. The
+// leader's rejection is final.
 func TestUnknownTokenIsRetriedOnlyOnFollowers(t *testing.T) {
 	c, tracker := startWithToken(t, 2)
 	var calls, rejections atomic.Int32
@@ -81,7 +81,8 @@ func TestUnknownTokenIsRetriedOnlyOnFollowers(t *testing.T) {
 	}
 }
 
-// A token ends with the key that it names, also for who has met the masters before.
+// A token stops working when the cluster key that it names is replaced, even for a Tracker that has
+// reached the masters before.
 func TestTokenFailsAfterItsKeyIsReplaced(t *testing.T) {
 	c, tracker := startWithToken(t, 1)
 	c.Call = echo

@@ -8,18 +8,18 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// The headers of W3C Trace Context, as HTTP and gRPC metadata have them.
+// The names of the W3C Trace Context headers, in HTTP and in gRPC metadata.
 const (
 	ParentHeader = "traceparent"
 	StateHeader  = "tracestate"
 )
 
-// maxStateBytes is the longest tracestate that is carried: what every system must be able
-// to carry, by the standard.
+// maxStateBytes is the length of the longest tracestate that is propagated. The standard requires
+// every system to support this length.
 const maxStateBytes = 512
 
-// Parse reads a context. As the standard has it, a parent that cannot be read is
-// none (the result is not valid then), and a state that cannot be read is dropped.
+// Parse parses the traceparent and tracestate headers. As the standard specifies, a malformed
+// parent yields an invalid context, and a malformed state is dropped.
 func Parse(parent, state string) trace.SpanContext {
 	if parent == "" {
 		return trace.SpanContext{}
@@ -35,11 +35,13 @@ func Parse(parent, state string) trace.SpanContext {
 	return trace.SpanContextFromContext(ctx)
 }
 
-// parentTemplate is the form of nearly every parent. The propagator takes several allocations to read or write one, and a
-// task passes it four times.
+// parentTemplate is the format of nearly every traceparent. It has a fast path, because
+// OpenTelemetry's propagator allocates several times to read or write a header, and each task needs
+// that four times.
 const parentTemplate = "00-tttttttttttttttttttttttttttttttt-ssssssssssssssss-0f"
 
-// parseParentFast returns a context that is not valid for any other form.
+// parseParentFast parses a traceparent in the format of parentTemplate. It returns an invalid
+// context for any other format.
 func parseParentFast(p string) trace.SpanContext {
 	if len(p) != len(parentTemplate) || p[:3] != "00-" || p[35] != '-' || p[52:54] != "-0" || p[54] < '0' || p[54] > '3' {
 		return trace.SpanContext{}
@@ -52,7 +54,7 @@ func parseParentFast(p string) trace.SpanContext {
 	return trace.NewSpanContext(trace.SpanContextConfig{TraceID: t, SpanID: s, TraceFlags: trace.TraceFlags(p[54] - '0'), Remote: true})
 }
 
-// Format is the inverse of Parse; both texts are empty for a context that is not valid.
+// Format is the inverse of Parse. It returns empty strings for an invalid context.
 func Format(sc trace.SpanContext) (parent, state string) {
 	if !sc.IsValid() {
 		return "", ""
@@ -64,10 +66,10 @@ func Format(sc trace.SpanContext) (parent, state string) {
 	return string(p[:]), sc.TraceState().String()
 }
 
-// packedBytes is the length of a context in the log: trace, span, flags.
+// packedBytes is the size of a span context in the log: trace id, span id and flags.
 const packedBytes = 16 + 8 + 1
 
-// Pack writes a context as the log keeps it; nil for one that is not valid.
+// Pack encodes a span context for the log. It returns nil for an invalid context.
 func Pack(sc trace.SpanContext) (parent []byte, state string) {
 	if !sc.IsValid() {
 		return nil, ""
@@ -79,8 +81,8 @@ func Pack(sc trace.SpanContext) (parent []byte, state string) {
 	return append(parent, byte(sc.TraceFlags())), sc.TraceState().String()
 }
 
-// Unpack is the inverse. Bytes of another length, from a version that keeps more,
-// are no context.
+// Unpack is the inverse of Pack. It returns an invalid context if parent has another length, such
+// as from a version that stores more.
 func Unpack(parent []byte, state string) trace.SpanContext {
 	if len(parent) != packedBytes {
 		return trace.SpanContext{}

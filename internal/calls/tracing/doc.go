@@ -1,18 +1,18 @@
-// Package tracing is what masters, workers and clients have to agree on so that a
-// task's life is one trace: how a span's context travels (W3C Trace Context as
-// text, 25 bytes in the log), how spans and attributes are called, and which ids
-// can be derived again by the next leader.
+// Package tracing holds the conventions that masters, workers and clients share so that a task's
+// whole life forms one trace. It defines the encodings of a span context (W3C Trace Context as
+// text, and 25 bytes in the log), the names of spans and attributes, and the ids that a later
+// leader can derive again.
 //
-//	client  taskraft.submit                       what the caller waits for
-//	master  └ taskraft.accept                     to its entry's commit
+//	client  taskraft.submit                       while the caller waits
+//	master  └ taskraft.accept                     until the entry is committed
 //	        ├── taskraft.wait                     from the submit, or the last attempt, to the assignment
-//	        └── taskraft.attempt                  to the end of the attempt, whatever that was
+//	        └── taskraft.attempt                  until the attempt finishes, with any outcome
 //	worker        └ taskraft.run                  the handler
 //
-// The table keeps the context of taskraft.accept. An attempt's span id is derived
-// from the trace and the fence, so the master that sees the end of an attempt gives
-// its span the id that the leader at its beginning has sent to the worker.
+// The replicated state stores the context of taskraft.accept. An attempt's span id is derived from
+// the trace id and the fencing token. The master that sees an attempt finish therefore gives the
+// span the same id that an earlier leader sent to the worker.
 //
-// It imports OpenTelemetry's API and not its SDK: a program that does not trace
-// pays for a lookup in a context.
+// The package imports OpenTelemetry's API but not its SDK, so a program that does not trace pays
+// only for a context lookup.
 package tracing

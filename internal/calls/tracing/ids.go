@@ -9,15 +9,15 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// AttemptSpanID is the id of an attempt's span: the same on every master.
+// AttemptSpanID derives the id of an attempt's span. Every master derives the same id.
 func AttemptSpanID(t trace.TraceID, fence uint64) (id trace.SpanID) {
 	sum := deriveID("attempt", t[:], fence)
 	copy(id[:], sum[:])
 	return id
 }
 
-// ScheduledTaskIDs is the trace of a task that a schedule submitted at that time, and the id
-// of its first span: the same on every master.
+// ScheduledTaskIDs derives the trace id and the first span id of a task that a schedule has
+// submitted. Every master derives the same ids.
 func ScheduledTaskIDs(task uint64, schedule string, submittedAt int64) (t trace.TraceID, id trace.SpanID) {
 	sum := deriveID("fired", []byte(schedule), task, uint64(submittedAt))
 	copy(t[:], sum[:])
@@ -33,8 +33,8 @@ func deriveID(domain string, data []byte, numbers ...uint64) [sha256.Size]byte {
 	return sha256.Sum256(b)
 }
 
-// IDGenerator makes ids for OpenTelemetry's SDK, as its IDGenerator: those of WithIDs, or
-// random ones.
+// IDGenerator implements the IDGenerator interface of OpenTelemetry's SDK. It returns the ids that
+// [WithIDs] has set, or else random ids.
 type IDGenerator struct{}
 
 type presetIDsKey struct{}
@@ -44,8 +44,8 @@ type presetIDs struct {
 	span  trace.SpanID
 }
 
-// WithIDs has the next span that is started in ctx get these ids. The trace is
-// used only when ctx has no span.
+// WithIDs returns a context in which the next span is started with the given ids. The trace id is
+// used only if ctx has no span.
 func WithIDs(ctx context.Context, t trace.TraceID, s trace.SpanID) context.Context {
 	return context.WithValue(ctx, presetIDsKey{}, presetIDs{t, s})
 }
@@ -62,7 +62,7 @@ func (IDGenerator) NewIDs(ctx context.Context) (t trace.TraceID, s trace.SpanID)
 	return t, RandomSpanID()
 }
 
-// NewSpanID returns the id of a further span.
+// NewSpanID returns the id of a span in an existing trace.
 func (IDGenerator) NewSpanID(ctx context.Context, _ trace.TraceID) trace.SpanID {
 	if preset, ok := ctx.Value(presetIDsKey{}).(presetIDs); ok {
 		return preset.span
@@ -70,7 +70,7 @@ func (IDGenerator) NewSpanID(ctx context.Context, _ trace.TraceID) trace.SpanID 
 	return RandomSpanID()
 }
 
-// RandomSpanID returns a random id of a span.
+// RandomSpanID returns a random, valid span id.
 func RandomSpanID() (s trace.SpanID) {
 	for !s.IsValid() {
 		binary.NativeEndian.PutUint64(s[:], rand.Uint64())

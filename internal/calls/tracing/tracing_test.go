@@ -77,7 +77,8 @@ func TestIDs(t *testing.T) {
 	}
 }
 
-// TestParseAndFormatMatchPropagator replaces each character of a parent.
+// The test replaces each character of a traceparent in turn, and compares the results with those of
+// OpenTelemetry's propagator.
 func TestParseAndFormatMatchPropagator(t *testing.T) {
 	const good = "00-000000000000000000000000000000a0-0b00000000000000-01"
 	for i := range len(good) {

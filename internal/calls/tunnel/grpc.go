@@ -9,8 +9,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// OverGRPC returns a connection to a master's address, through the master that dial connects to. The tunnel has that
-// connection to itself, so that it holds up no other, and a load balancer chooses again for each.
+// OverGRPC opens a tunnel to the master address to, relayed by the master that dial connects to.
+// Each tunnel has its own gRPC connection, so that it blocks no other tunnel, and a load balancer
+// picks a backend for each.
 func OverGRPC(ctx context.Context, dial func() (*grpc.ClientConn, error), to string) (net.Conn, error) {
 	return open(ctx, to, func(streamCtx context.Context) (Stream, error) {
 		conn, err := dial()

@@ -9,9 +9,10 @@ import (
 )
 
 const (
-	// OpenTimeout is how long opening a tunnel may take. A load balancer may have chosen a master that hangs.
+	// OpenTimeout limits the time to open a tunnel, because a load balancer may have chosen a hung
+	// master.
 	OpenTimeout = 4 * time.Second
-	// maxChunkBytes is the most that one message carries, in bytes.
+	// maxChunkBytes is the maximum payload of one message.
 	maxChunkBytes = 32 << 10
 )
 
@@ -21,8 +22,9 @@ type Stream interface {
 	Recv() (*taskraftv1.TunnelMessage, error)
 }
 
-// Relay copies bytes between a stream and a connection until either ends, and closes the connection. The caller
-// must then end the stream, from which a goroutine may still be receiving.
+// Relay copies bytes in both directions between a stream and a connection until either fails or
+// closes, and then closes the connection. The caller must then close the stream, because a
+// goroutine may still be receiving from it.
 func Relay(s Stream, conn net.Conn) {
 	defer conn.Close()
 	go func() {
@@ -46,8 +48,8 @@ func Relay(s Stream, conn net.Conn) {
 	}
 }
 
-// open returns a connection to a master's address. start begins a stream that ends with its context. ctx bounds
-// only the opening.
+// open opens a tunnel to the master address to. start must open a stream that closes when its
+// context is done. ctx limits only the opening, not the life of the tunnel.
 func open(ctx context.Context, to string, start func(context.Context) (Stream, error)) (net.Conn, error) {
 	ctx, stopOpening := context.WithTimeout(ctx, OpenTimeout)
 	defer stopOpening()
@@ -55,7 +57,7 @@ func open(ctx context.Context, to string, start func(context.Context) (Stream, e
 	detach := context.AfterFunc(ctx, cancelStream)
 	s, err := start(streamCtx)
 	if err == nil {
-		_ = s.Send(&taskraftv1.TunnelMessage{To: to}) // Recv has the error
+		_ = s.Send(&taskraftv1.TunnelMessage{To: to}) // Recv returns the error
 		_, err = s.Recv()
 	}
 	if !detach() {
@@ -73,7 +75,8 @@ func open(ctx context.Context, to string, start func(context.Context) (Stream, e
 	return tunnelConn{local, cancelStream}, nil
 }
 
-// tunnelConn also ends its stream, which may be blocked in Send.
+// tunnelConn is the client's end of a tunnel. Closing it also cancels the stream, which may be
+// blocked in Send.
 type tunnelConn struct {
 	net.Conn
 	cancelStream context.CancelFunc

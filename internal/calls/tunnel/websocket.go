@@ -20,13 +20,14 @@ import (
 // Path is the route of the WebSocket.
 const Path = "/v1/cluster:tunnel"
 
-// RejectedPrefix begins the text of an answer that another try will not change.
+// RejectedPrefix starts the text of an error that a retry cannot fix.
 const RejectedPrefix = "opens no tunnel: "
 
-// maxMessageBytes bounds what a master may send, in bytes of JSON.
+// maxMessageBytes limits the size of a JSON message from a master.
 const maxMessageBytes = 1 << 20
 
-// maxHandshakeTries is more than the number of masters, because other clients take their turns too.
+// maxHandshakeTries exceeds the number of masters, because other clients also advance a proxy's
+// round-robin position.
 const maxHandshakeTries = 8
 
 // IsURL reports whether a master's address has the scheme of a URL that OverWebSocket takes.
@@ -35,8 +36,8 @@ func IsURL(addr string) bool {
 	return strings.Contains(addr, "://") && (scheme == "http" || scheme == "https")
 }
 
-// CheckURL returns an error unless a URL has only a scheme, a host, and perhaps a port and a path. The error does not
-// repeat the URL, which may have a password.
+// CheckURL returns an error unless addr consists of a scheme, a host, and optionally a port and a
+// path. The error does not quote the URL, which may contain a password.
 func CheckURL(addr string) error {
 	u, err := url.Parse(addr)
 	if err != nil || u.Hostname() == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
@@ -45,8 +46,9 @@ func CheckURL(addr string) error {
 	return nil
 }
 
-// OverWebSocket returns a connection to a master's address, through the master that serves a URL. If to is "", that is
-// this master's gRPC port. outer is the TLS configuration for the URL.
+// OverWebSocket opens a tunnel to the master address to, relayed by the master that serves the URL
+// base. If to is empty, the tunnel leads to the relaying master's own gRPC port. outer is the TLS
+// configuration for the URL.
 func OverWebSocket(ctx context.Context, base string, outer *tls.Config, to string) (net.Conn, error) {
 	return open(ctx, to, func(streamCtx context.Context) (Stream, error) {
 		client := &http.Client{
@@ -63,7 +65,8 @@ func OverWebSocket(ctx context.Context, base string, outer *tls.Config, to strin
 	})
 }
 
-// handshake tries again if the proxy has chosen a master that is down, as one without health checks does in turn.
+// handshake opens the WebSocket. It retries after a 5xx status, because a round-robin proxy without
+// health checks also picks masters that are down.
 func handshake(ctx context.Context, client *http.Client, url string) (*websocket.Conn, error) {
 	for try := 1; ; try++ {
 		conn, resp, err := websocket.Dial(ctx, url, &websocket.DialOptions{HTTPClient: client})
@@ -76,7 +79,8 @@ func handshake(ctx context.Context, client *http.Client, url string) (*websocket
 	}
 }
 
-// handshakeError says who has answered a handshake, and what. resp is nil if nobody has.
+// handshakeError describes a failed handshake: which server responded, and how. resp is nil if
+// there was no response.
 func handshakeError(resp *http.Response, err error) error {
 	if u, ok := errors.AsType[*url.Error](err); ok {
 		return u.Err
@@ -98,17 +102,17 @@ func handshakeError(resp *http.Response, err error) error {
 	return errors.New(RejectedPrefix + text)
 }
 
-// apiError is an error of the HTTP API.
+// apiError is the body of an error response of the HTTP API.
 type apiError struct{ Reason, Detail string }
 
-// socketMessage is the JSON of a TunnelMessage, or of the error that ends its stream.
+// socketMessage is the JSON form of a TunnelMessage, or of the error that terminates the stream.
 type socketMessage struct {
 	To    string    `json:"to,omitempty"`
 	Data  []byte    `json:"data,omitempty"`
 	Error *apiError `json:"error,omitempty"`
 }
 
-// socketStream is a Stream. Its calls end when it is closed.
+// socketStream implements Stream over a WebSocket. Closing the WebSocket unblocks its methods.
 type socketStream struct{ conn *websocket.Conn }
 
 // Send implements Stream.

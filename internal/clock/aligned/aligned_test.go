@@ -7,7 +7,7 @@ import (
 )
 
 func TestNext(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // begins with a whole second
+	synctest.Test(t, func(t *testing.T) { // the fake clock starts at a whole second
 		for _, tt := range []struct{ at, every, want time.Duration }{
 			{0, 250 * time.Millisecond, 250 * time.Millisecond},
 			{10 * time.Millisecond, 250 * time.Millisecond, 240 * time.Millisecond},

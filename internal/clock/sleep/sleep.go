@@ -1,4 +1,4 @@
-// Package sleep waits for a time, but no longer than a context.
+// Package sleep provides a sleep that a context can interrupt.
 package sleep
 
 import (
@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// For returns nil after d, or context.Cause(ctx) as soon as ctx ends.
+// For sleeps for d and returns nil. If ctx is done first, it returns context.Cause(ctx).
 func For(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

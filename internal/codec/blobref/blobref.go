@@ -1,4 +1,5 @@
-// Package blobref reads and writes the references by which messages name blobs, and has their limits.
+// Package blobref formats and parses blob references, which identify a blob in messages by its
+// SHA-256 and size. It also defines the limits on blobs.
 package blobref
 
 import (
@@ -14,7 +15,7 @@ const (
 	Header = "taskraft-blobs"
 	// MaxSize is the size of the largest value in bytes.
 	MaxSize = 16 << 20
-	// MaxSealedSize leaves room for the encryption of such a value.
+	// MaxSealedSize is MaxSize plus an allowance for the overhead of encryption.
 	MaxSealedSize = MaxSize + 1<<10
 	// MaxAttachments is how many blobs a submit or a completion can attach to a task.
 	MaxAttachments = 256
@@ -29,7 +30,8 @@ func Of(value []byte) string {
 // New returns the reference of a value with this SHA-256 and size.
 func New(sum []byte, size int) string { return hex.EncodeToString(sum) + "-" + strconv.Itoa(size) }
 
-// Parse returns the hexadecimal SHA-256 and the size in a reference. It accepts only what New returns for a blob.
+// Parse returns the hexadecimal SHA-256 and the size in a reference. It accepts only the canonical
+// form that New returns, with a size that a blob can have.
 func Parse(ref string) (digest string, size int, ok bool) {
 	digest, digits, _ := strings.Cut(ref, "-")
 	sum, _ := hex.DecodeString(digest)

@@ -1,12 +1,13 @@
-// Package grpccodec puts gRPC messages into bytes and back for Taskraft's own servers and
-// connections: as gRPC does, but in buffers that fit, and those that carry many tasks with
-// generated code, which takes a third to a half of the time and a quarter of the allocations.
+// Package grpccodec is the gRPC codec of Taskraft's own servers and connections. It is compatible
+// with gRPC's protobuf codec, but uses buffers that fit the message, and has a generated fast path
+// for messages that carry many tasks. The fast path takes a third to a half of the time, and a
+// quarter of the allocations.
 //
-// gRPC's default pool has no buffer between 32 KiB and 1 MiB, and clears each before
-// it is used. A call with 500 tasks takes 140 KB, in four buffers from the client to
-// the worker, so that clearing them was 2 % of all CPU. The pool cannot be had without
-// the codec, except for the whole process.
+// gRPC's default pool has no buffer size between 32 KiB and 1 MiB, and clears each buffer before
+// use. A call with 500 tasks takes 140 KB, and passes through four buffers between client and
+// worker, so clearing them would cost 2 % of all CPU time. Without a custom codec, the pool can be
+// replaced only for the whole process.
 //
-// The codec is an option of servers and connections and never registered: programs
-// that link an SDK have gRPC connections of their own.
+// The codec is passed as an option to servers and connections. It is never registered globally,
+// because programs that link an SDK have gRPC connections of their own.
 package grpccodec

@@ -8,15 +8,15 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Proto implements encoding.CodecV2 as gRPC's own codec of that name does.
+// Proto implements encoding.CodecV2, with the same wire format as gRPC's "proto" codec.
 type Proto struct{}
 
 var _ encoding.CodecV2 = Proto{}
 
-// Name is the content subtype, application/grpc+proto.
+// Name returns the content subtype, as in application/grpc+proto.
 func (Proto) Name() string { return "proto" }
 
-// Marshal fails for what is no message, and for strings that are not UTF-8.
+// Marshal encodes v. It fails if v is not a proto.Message, or contains a string that is not UTF-8.
 func (Proto) Marshal(v any) (mem.BufferSlice, error) {
 	m, ok := v.(proto.Message)
 	if !ok {
@@ -28,7 +28,7 @@ func (Proto) Marshal(v any) (mem.BufferSlice, error) {
 		}
 	}
 	size := proto.Size(m)
-	options := proto.MarshalOptions{UseCachedSize: true} // of the line above
+	options := proto.MarshalOptions{UseCachedSize: true} // cached by proto.Size above
 	if mem.IsBelowBufferPoolingThreshold(size) {
 		b, err := options.Marshal(m)
 		if err != nil {
@@ -44,7 +44,8 @@ func (Proto) Marshal(v any) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.NewBuffer(b, buffers)}, nil
 }
 
-// Unmarshal fails for what is no message, and as proto.Unmarshal does.
+// Unmarshal decodes data into v, which must be a proto.Message or an *Incoming. It rejects the same
+// input as proto.Unmarshal.
 func (Proto) Unmarshal(data mem.BufferSlice, v any) error {
 	in, filtered := v.(*Incoming)
 	if filtered {
@@ -55,7 +56,7 @@ func (Proto) Unmarshal(data mem.BufferSlice, v any) error {
 		return fmt.Errorf("unmarshal %T: want a proto.Message", v)
 	}
 	b := data.MaterializeToBuffer(buffers)
-	defer b.Free() // protobuf copies what it takes from it
+	defer b.Free() // the decoded message does not alias b
 	if filtered && !in.Accept(b.ReadOnlyData()) {
 		return nil
 	}

@@ -16,7 +16,8 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// submitMessage and assign return the messages that carry n tasks to a master and to a worker.
+// submitMessage and assignMessage return the messages that carry n tasks to a master and to a
+// worker.
 func submitMessage(n int) proto.Message {
 	m := &taskraftv1.SubmitTasksRequest{Call: &taskraftv1.Call{ClientId: make([]byte, 16), Seq: 1234, AckedBelow: 1230}}
 	for i := range n {
@@ -36,7 +37,7 @@ func assignMessage(n int) proto.Message {
 	return m
 }
 
-// TestMatchesStandardCodec compares with gRPC's own codec, in buffers that others have used.
+// The codec produces the same bytes as gRPC's own codec, even with dirty buffers from the pool.
 func TestMatchesStandardCodec(t *testing.T) {
 	theirs := encoding.GetCodecV2(standard.Name)
 	if got := (Proto{}).Name(); got != theirs.Name() {
@@ -55,7 +56,7 @@ func TestMatchesStandardCodec(t *testing.T) {
 			if !bytes.Equal(got.Materialize(), want.Materialize()) {
 				t.Fatalf("%d tasks: other bytes than gRPC's", n)
 			}
-			// As it arrives: in frames.
+			// Split the message into frames, as it arrives from the network.
 			var frames mem.BufferSlice
 			for rest := got.Materialize(); len(rest) > 0; {
 				size := min(len(rest), 16<<10)
@@ -74,7 +75,7 @@ func TestMatchesStandardCodec(t *testing.T) {
 	}
 }
 
-// scribble writes over a buffer that was free, of the size for n bytes.
+// scribble overwrites a pooled buffer of the size class for n bytes.
 func scribble(n int) {
 	b := buffers.Get(n)
 	defer buffers.Put(b)
@@ -113,14 +114,14 @@ func TestPool(t *testing.T) {
 		}
 	}
 	p.Put(new([]byte))
-	p.Put(new(make([]byte, 3))) // not ours
+	p.Put(new(make([]byte, 3))) // not from the pool
 	if b := p.Get(4); cap(*b) != 4 {
 		t.Errorf("Get(4) has %d bytes", cap(*b))
 	}
 }
 
 func BenchmarkProto(b *testing.B) {
-	// With next to nothing on the heap, the collector would be most of what is measured.
+	// With an almost empty heap, garbage collection would dominate the measurement.
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	for name, m := range map[string]proto.Message{"submit": submitMessage(500), "assign": assignMessage(500)} {
 		for codecName, codec := range map[string]encoding.CodecV2{"ours": Proto{}, "gRPC": encoding.GetCodecV2(standard.Name)} {

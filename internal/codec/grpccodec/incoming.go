@@ -8,30 +8,33 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// Incoming has Unmarshal ask whether to accept a message before it decodes it. One that is not
-// accepted stays empty. That is no error of Unmarshal: gRPC would answer with a status of its own.
+// Incoming wraps a message so that Unmarshal calls Accept before decoding it. If Accept returns
+// false, the message stays empty. Unmarshal returns no error in that case, because gRPC would
+// respond with a status of its own.
 type Incoming struct {
 	Message any
 	Accept  func(encoded []byte) bool
 }
 
-// Footprint is what decoding adds to the bytes of a message. An empty message within it takes two bytes, and
-// hundreds when it is decoded.
+// Footprint estimates the memory that a decoded message needs beyond its encoded bytes. An empty
+// nested message takes two bytes on the wire, but hundreds once it is decoded.
 type Footprint struct {
-	Parts int // messages, at any depth
+	Parts int // nested messages, at any depth
 	Bytes int // an estimate for their structs, and for the elements of lists
 }
 
-// Sizes in memory.
+// Estimated sizes in memory of a struct's header, of a field, and of a number in a list.
 const structBytes, fieldBytes, numberBytes = 48, 16, 8
 
-// EstimateFootprint measures an encoded message of m's type, until it has found more than maxMessageParts.
+// EstimateFootprint scans an encoded message of m's type. It stops once it has found more than
+// maxParts nested messages.
 func EstimateFootprint(encoded []byte, m proto.Message, maxParts int) (f Footprint) {
 	f.add(encoded, loadFieldCosts(m.ProtoReflect().Descriptor()), maxParts, protowire.DefaultRecursionLimit)
 	return f
 }
 
-// add stops at what cannot be read or is nested too deeply, which is not decoded either.
+// add adds the footprint of the message in b. It stops at malformed or too deeply nested input,
+// where the decoder also stops.
 func (f *Footprint) add(b []byte, fields fieldCosts, maxParts, depth int) {
 	for len(b) > 0 && f.Parts <= maxParts && depth > 0 {
 		num, typ, tag := protowire.ConsumeTag(b)
@@ -56,14 +59,14 @@ func (f *Footprint) add(b []byte, fields fieldCosts, maxParts, depth int) {
 	}
 }
 
-// fieldCosts has the sizes of a message's fields in memory, by their numbers. Asking the descriptors for each field
-// would take half as long as decoding it.
+// fieldCosts holds the memory costs of a message's fields, indexed by field number. Consulting the
+// descriptors for each field would take half as long as decoding the message.
 type fieldCosts []struct {
-	inner                  func() fieldCosts // of a message; types can be recursive
+	inner                  func() fieldCosts // for a nested message; lazy, because types can be recursive
 	message, each, perByte int
 }
 
-var fieldCostsCache sync.Map // by descriptor
+var fieldCostsCache sync.Map // keyed by message descriptor
 
 func loadFieldCosts(m protoreflect.MessageDescriptor) fieldCosts {
 	if cached, ok := fieldCostsCache.Load(m); ok {

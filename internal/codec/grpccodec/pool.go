@@ -5,13 +5,13 @@ import (
 	"sync"
 )
 
-// bufferPool is a mem.BufferPool with buffers of every power of two. It does not clear
-// them: the caller overwrites all of it.
-type bufferPool [25]sync.Pool // up to 16 MiB, the largest message that an SDK takes
+// bufferPool is a mem.BufferPool with a size class for each power of two. It does not clear
+// buffers, so the caller must overwrite them completely.
+type bufferPool [25]sync.Pool // up to 16 MiB, the largest message that an SDK accepts
 
 var buffers = new(bufferPool)
 
-// Get returns n bytes of any content.
+// Get returns a buffer of n bytes with arbitrary content.
 func (p *bufferPool) Get(n int) *[]byte {
 	i := bits.Len(uint(max(n, 1) - 1))
 	if i < len(p) {
@@ -24,7 +24,8 @@ func (p *bufferPool) Get(n int) *[]byte {
 	return &b
 }
 
-// Put takes back what Get returned. It drops what is too large to keep.
+// Put returns a buffer from Get to the pool. It drops a buffer whose capacity is not one of the
+// size classes.
 func (p *bufferPool) Put(b *[]byte) {
 	if i := bits.Len(uint(cap(*b))) - 1; i >= 0 && i < len(p) && cap(*b) == 1<<i {
 		p[i].Put(b)

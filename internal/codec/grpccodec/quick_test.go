@@ -12,7 +12,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// hotMessages returns the messages of a load, n tasks in each.
+// hotMessages returns the messages that make up most of the traffic under load, each with n tasks.
 func hotMessages(n int) []proto.Message {
 	replies, reports := new(taskraftv1.MasterMessage), new(taskraftv1.WorkerMessage)
 	for i := range n {
@@ -23,7 +23,6 @@ func hotMessages(n int) []proto.Message {
 	return []proto.Message{submitMessage(n), assignMessage(n), replies, reports, batch}
 }
 
-// TestHotMessagesUseFastPath: the messages of a load go the quick way.
 func TestHotMessagesUseFastPath(t *testing.T) {
 	keyed := submitMessage(minFastPathTasks).(*taskraftv1.SubmitTasksRequest)
 	for _, task := range keyed.Tasks {
@@ -42,8 +41,8 @@ func TestHotMessagesUseFastPath(t *testing.T) {
 	}
 }
 
-// TestReadReusesMessage reads one message after the other into the same one: nothing is left of
-// the last, and payloads that are still in use stay.
+// Decoding repeatedly into one message leaves nothing of the previous content, and does not
+// overwrite payloads that are still in use.
 func TestReadReusesMessage(t *testing.T) {
 	for kind := range hotMessages(1) {
 		into := hotMessages(1)[kind].ProtoReflect().New().Interface()
@@ -68,7 +67,7 @@ func TestReadReusesMessage(t *testing.T) {
 	}
 }
 
-// TestReleasedTasksAreClearedOnReuse: the tasks of a call that is done are those of a later one, empty at first.
+// A later request reuses the tasks of a released one, without their old field values.
 func TestReleasedTasksAreClearedOnReuse(t *testing.T) {
 	for _, n := range []int{500, 3, 700} {
 		want := submitMessage(n)
@@ -97,8 +96,9 @@ func TestFits(t *testing.T) {
 	}
 }
 
-// fullyPopulatedMessages returns each message whose fields the quick ways know, with all of its fields set,
-// and a message that carries it many times.
+// fullyPopulatedMessages returns each message type that the fast path knows, with all fields set.
+// Each maps to a function that wraps such a message in a top-level message that is large enough for
+// the fast path.
 func fullyPopulatedMessages() map[proto.Message]func(proto.Message) proto.Message {
 	spec := &taskraftv1.TaskSpec{Queue: "mail"}
 	minute, now := durationpb.New(90e9), &timestamppb.Timestamp{Seconds: 1_800_000_000, Nanos: 7}
@@ -171,8 +171,8 @@ func merged(m, other proto.Message) proto.Message {
 	return m
 }
 
-// TestEachField puts each field alone into each message, and leaves it out of the full one:
-// one that a quick way forgets is found whatever it is beside.
+// The test encodes each field alone, and each full message without that field. This finds a field
+// that the fast path drops, whichever other fields are set.
 func TestEachField(t *testing.T) {
 	for m, wrap := range fullyPopulatedMessages() {
 		fields := m.ProtoReflect().Descriptor().Fields()
@@ -195,7 +195,7 @@ func TestEachField(t *testing.T) {
 	}
 }
 
-// checkMatchesProtobuf compares both ways with protobuf's.
+// checkMatchesProtobuf checks that the fast path encodes and decodes m as protobuf does.
 func checkMatchesProtobuf(t *testing.T, what protoreflect.FullName, m proto.Message) {
 	t.Helper()
 	want, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
@@ -212,7 +212,7 @@ func checkMatchesProtobuf(t *testing.T, what protoreflect.FullName, m proto.Mess
 	}
 }
 
-// FuzzRead: what is read quickly, protobuf reads the same, and writes as write does.
+// FuzzRead checks that readFast and writeFast agree with protobuf on any input that they accept.
 func FuzzRead(f *testing.F) {
 	add := func(m proto.Message) {
 		b, err := proto.Marshal(m)

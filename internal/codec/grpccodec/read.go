@@ -15,21 +15,23 @@ import (
 // reader is the state of the generated code in codec.gen.go while it decodes one message.
 type reader struct {
 	lastTimes
-	size     int // of the message
+	size     int // size of the encoded message
 	payloads payloadArena
 	texts    protofast.Texts
 
-	// The items of an earlier message, which are overwritten.
+	// The items of an earlier message, whose memory is reused.
 	assignments []*taskraftv1.Assignment
 	outcomes    []*taskraftv1.OutcomeReply
 	completions []*taskraftv1.Completion
 	tasks       []*taskraftv1.TaskSpec
 }
 
-// readFast decodes the messages that carry many tasks, as long as they have only their common fields.
-// If it returns false, protobuf must decode b. The tasks of a message are one piece of memory, and
-// neighbours share equal strings and times. Tasks that v already has are overwritten, so reading a
-// stream into one message creates no garbage.
+// readFast decodes b into v, if v is one of the messages that carry many tasks and b has only its
+// common fields. If it returns false, the caller must decode b with protobuf.
+//
+// The tasks of a message share one allocation, and adjacent tasks share equal strings and times.
+// Tasks that v already holds are overwritten, so reading a stream into one message creates no
+// garbage.
 func readFast(b []byte, v any) bool {
 	switch m := v.(type) {
 	case *taskraftv1.MasterMessage:
@@ -52,11 +54,11 @@ func readFast(b []byte, v any) bool {
 	return false
 }
 
-// submitRequestPool holds calls that were answered, for the memory of their tasks.
+// submitRequestPool holds released requests, so that the memory of their tasks can be reused.
 var submitRequestPool sync.Pool
 
-// ReleaseRequest releases a call and its tasks for reuse: the caller must not use them any more.
-// What their fields point to stays as it is.
+// ReleaseRequest releases a request and its tasks for reuse. The caller must not use them
+// afterwards. The values that their fields point to are not overwritten.
 func ReleaseRequest(m *taskraftv1.SubmitTasksRequest) { submitRequestPool.Put(m) }
 
 func (r *reader) masterMessageAssignments(n int) protofast.List[taskraftv1.Assignment] {
@@ -79,22 +81,23 @@ func (r *reader) submitBatchRequestTasks(n int) protofast.List[taskraftv1.TaskSp
 	return r.submitTasksRequestTasks(n)
 }
 
-// taskSpecPayload points into the one copy of the message, because payloads live as long as the call.
+// taskSpecPayload returns b without copying it. b points into readFast's single copy of the
+// message, which suffices because all payloads live as long as the call.
 func (*reader) taskSpecPayload(b []byte) []byte { return slices.Clip(b) }
 
 func (r *reader) assignmentPayload(b []byte) []byte { return r.payloads.clone(b, r.size) }
 
 const (
-	// arenaChunkBytes is how much memory payloads share, those of at most maxArenaPayloadBytes. It is
-	// what one of them holds on to when its task outlives the others.
+	// arenaChunkBytes is the size of a chunk that payloads of up to maxArenaPayloadBytes share. A
+	// task that outlives its neighbours keeps one such chunk alive.
 	arenaChunkBytes      = 4 << 10
 	maxArenaPayloadBytes = arenaChunkBytes / 8
 )
 
-// payloadArena is where the payloads of a message go.
+// payloadArena allocates the small payloads of one message from shared chunks.
 type payloadArena struct{ free []byte }
 
-// clone returns a copy of b, from a message of that size.
+// clone returns a copy of b. messageSize limits the size of a new chunk.
 func (a *payloadArena) clone(b []byte, messageSize int) []byte {
 	if len(b) > maxArenaPayloadBytes {
 		return bytes.Clone(b)
@@ -107,7 +110,8 @@ func (a *payloadArena) clone(b []byte, messageSize int) []byte {
 	return out
 }
 
-// times remembers the last Duration, or Timestamp, of a field.
+// times caches the last Duration or Timestamp that was decoded for a field, so that equal values
+// share memory.
 type times[T any] struct {
 	body []byte
 	last *T

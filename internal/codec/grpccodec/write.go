@@ -10,14 +10,14 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// minFastPathTasks is how many tasks, of a message that carries them, make it worth a quick way.
+// minFastPathTasks is the number of tasks from which a message is worth encoding on the fast path.
 const minFastPathTasks = 4
 
 // writer writes the messages that carry many tasks, with the generated methods in codec.gen.go.
 type writer struct{ protofast.Writer }
 
-// fastSizeBound bounds how many bytes a message with many tasks takes; 0: it is left to
-// protobuf.
+// fastSizeBound returns an upper bound on the encoded size of a message with many tasks. It returns
+// 0 if the message should be left to protobuf.
 func fastSizeBound(v any) int {
 	switch m := v.(type) {
 	case *taskraftv1.MasterMessage:
@@ -40,7 +40,7 @@ func fastSizeBound(v any) int {
 	return 0
 }
 
-// Fits reports whether a call takes at most so many bytes.
+// Fits reports whether the encoded request takes at most maxBytes.
 func Fits(m *taskraftv1.SubmitTasksRequest, maxBytes int) bool {
 	if n := fastSizeBound(m); n > 0 && n <= maxBytes && isFastSubmitTasksRequest(m) {
 		return true
@@ -48,7 +48,7 @@ func Fits(m *taskraftv1.SubmitTasksRequest, maxBytes int) bool {
 	return proto.Size(m) <= maxBytes
 }
 
-// Append appends what protobuf's deterministic encoder writes for m.
+// Append appends the encoding of m to b. The bytes equal those of protobuf's deterministic encoder.
 func Append(b []byte, m proto.Message) ([]byte, error) {
 	if w := (writer{protofast.Writer{Buf: b}}); w.message(m) && w.Err == nil {
 		return w.Buf, nil
@@ -56,7 +56,8 @@ func Append(b []byte, m proto.Message) ([]byte, error) {
 	return proto.MarshalOptions{Deterministic: true}.MarshalAppend(b, m)
 }
 
-// writeFast writes a message into a buffer of that size.
+// writeFast encodes v into a pooled buffer of the given size. It returns false if the fast path
+// cannot encode v.
 func writeFast(v any, size int) (b *[]byte, ok bool) {
 	b = buffers.Get(size)
 	w := writer{protofast.Writer{Buf: (*b)[:0]}}
@@ -68,7 +69,7 @@ func writeFast(v any, size int) (b *[]byte, ok bool) {
 	return b, true
 }
 
-// message writes what fastSizeBound has seen.
+// message encodes v and returns true if the fast path supports v's type and fields.
 func (w *writer) message(v any) bool {
 	switch m := v.(type) {
 	case *taskraftv1.MasterMessage:
@@ -95,7 +96,7 @@ func (w *writer) timestamp(num protowire.Number, t *timestamppb.Timestamp) {
 	}
 }
 
-// secondsAndNanos writes a Duration or a Timestamp, which look the same.
+// secondsAndNanos writes a Duration or a Timestamp, which have the same wire format.
 func (w *writer) secondsAndNanos(num protowire.Number, seconds int64, nanos int32) {
 	start := w.Open(num)
 	w.Number(1, uint64(seconds))

@@ -30,7 +30,8 @@ var (
 
 func pick[T any](rng *rand.Rand, from ...T) T { return from[rng.IntN(len(from))] }
 
-// randomMessage returns a message of the type of like, in which about a third of the fields are set.
+// randomMessage returns a message of prototype's type, in which about a third of the fields are
+// set.
 func randomMessage(rng *rand.Rand, prototype protoreflect.Message, depth int) proto.Message {
 	nanos := pick[int32](rng, 0, 1, 1000, 5e8, 1e6, 999_999_999, rng.Int32N(1e9))
 	switch prototype.Interface().(type) {
@@ -72,7 +73,7 @@ func randomValue(rng *rand.Rand, f protoreflect.FieldDescriptor, empty func() pr
 		return protoreflect.ValueOf(rng.IntN(2) == 0)
 	case protoreflect.EnumKind:
 		n := f.Enum().Values().Len()
-		if rng.IntN(10) > 0 { // else a number without a name, for which the reader declines the whole message
+		if rng.IntN(10) > 0 { // otherwise an unnamed number, which makes the reader decline the message
 			n = rng.IntN(n)
 		}
 		return protoreflect.ValueOf(protoreflect.EnumNumber(n))
@@ -122,7 +123,8 @@ func TestAppendDeclinesInvalidMessages(t *testing.T) {
 	}
 }
 
-// readLikeProtojson reports whether the codec reads data, and fails if protojson reads it differently.
+// readLikeProtojson reports whether the codec accepts data. It fails the test if protojson decodes
+// data differently.
 func readLikeProtojson(t *testing.T, data []byte, prototype proto.Message) bool {
 	got, want := prototype.ProtoReflect().New().Interface(), prototype.ProtoReflect().New().Interface()
 	scratch := bytes.Clone(data)
@@ -179,7 +181,8 @@ func FuzzRead(f *testing.F) {
 	})
 }
 
-// BenchmarkLifecycle is the JSON of one task that is submitted, assigned, completed and awaited.
+// BenchmarkLifecycle measures all the JSON of one task that is submitted, assigned, completed and
+// awaited.
 func BenchmarkLifecycle(b *testing.B) {
 	now, minutes := timestamppb.Now(), durationpb.New(300e9)
 	spec := &taskraftv1.TaskSpec{Queue: "default", Kind: "send", ContentType: "application/json"}

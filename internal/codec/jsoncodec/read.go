@@ -24,10 +24,11 @@ func Read(data []byte, m proto.Message) bool {
 	return !r.failed && len(r.rest) == 0
 }
 
-// maxDepth is the deepest nesting of lists and objects. It bounds the stack: tasks can contain tasks.
+// maxDepth limits the nesting of lists and objects. It bounds the stack, because tasks can contain
+// tasks.
 const maxDepth = 16
 
-// reader consumes JSON. After a failure nothing is left to read, so that all loops end.
+// reader consumes JSON. A failure discards the remaining input, so that all loops terminate.
 type reader struct {
 	rest   []byte
 	depth  int
@@ -42,7 +43,7 @@ func (r *reader) skipSpace() {
 	}
 }
 
-// consume consumes c if it is the next token.
+// consume skips c and returns true if c is the next token.
 func (r *reader) consume(c byte) bool {
 	if r.skipSpace(); len(r.rest) == 0 || r.rest[0] != c {
 		return false
@@ -57,7 +58,7 @@ func (r *reader) expect(c byte) {
 	}
 }
 
-// open begins an object or a list, and reports whether it has an item.
+// open consumes the start of an object or a list, and reports whether it has any items.
 func (r *reader) open(opening, closing byte) bool {
 	if r.expect(opening); r.consume(closing) {
 		return false
@@ -68,7 +69,7 @@ func (r *reader) open(opening, closing byte) bool {
 	return !r.failed
 }
 
-// next reports whether another item follows, and otherwise ends the object or list.
+// next reports whether another item follows. If not, it consumes the end of the object or list.
 func (r *reader) next(closing byte) bool {
 	if r.consume(',') {
 		return true
@@ -78,7 +79,7 @@ func (r *reader) next(closing byte) bool {
 	return false
 }
 
-// once fails if a field was seen before.
+// once records a field in the bit set seen, and fails if the field is a duplicate.
 func (r *reader) once(seen *uint64, field int) {
 	if *seen&(1<<field) != 0 {
 		r.fail()
@@ -86,7 +87,8 @@ func (r *reader) once(seen *uint64, field int) {
 	*seen |= 1 << field
 }
 
-// rawString returns the bytes up to the next quote. The caller checks them, and rejects a backslash.
+// rawString returns the bytes of a quoted string without unescaping them. The caller must validate
+// them, and reject backslashes.
 func (r *reader) rawString() []byte {
 	r.expect('"')
 	n := bytes.IndexByte(r.rest, '"')
@@ -152,7 +154,8 @@ func (r *reader) unquote(quoted []byte, escaped bool) string {
 	if !escaped && utf8.Valid(quoted) {
 		return string(quoted[1 : len(quoted)-1])
 	}
-	// encoding/json replaces what protojson rejects: invalid UTF-8, and half a surrogate pair.
+	// encoding/json substitutes U+FFFD for input that protojson rejects: invalid UTF-8 and unpaired
+	// surrogates.
 	var s string
 	if json.Unmarshal(quoted, &s) != nil || strings.ContainsRune(s, utf8.RuneError) {
 		r.fail()
@@ -191,7 +194,7 @@ func (r *reader) enum(values map[string]int32) int32 {
 	return v
 }
 
-// number reads a whole number from 0 to most, with or without quotes.
+// number reads an integer from 0 to maxValue, with or without quotes.
 func (r *reader) number(maxValue uint64) uint64 {
 	var digits []byte
 	if r.skipSpace(); len(r.rest) > 0 && r.rest[0] == '"' {
@@ -206,7 +209,7 @@ func (r *reader) number(maxValue uint64) uint64 {
 	return r.parseDigits(digits, maxValue)
 }
 
-// parseDigits returns the value of digits without a leading zero.
+// parseDigits parses a decimal number. It fails on a leading zero, and on a value above maxValue.
 func (r *reader) parseDigits(digits []byte, maxValue uint64) (v uint64) {
 	if len(digits) == 0 || len(digits) > 1 && digits[0] == '0' {
 		r.fail()
@@ -233,7 +236,7 @@ func (r *reader) int32() int32 {
 	return int32(r.number(math.MaxInt32))
 }
 
-// maxDurationSeconds is the longest Duration: 10,000 years.
+// maxDurationSeconds is the limit of a protobuf Duration: 10,000 years.
 const maxDurationSeconds = 315_576_000_000
 
 func (r *reader) duration() *durationpb.Duration {
@@ -243,7 +246,7 @@ func (r *reader) duration() *durationpb.Duration {
 		r.fail()
 		return nil
 	}
-	padded := []byte("1000000000") // the 1 keeps the leading zeros
+	padded := []byte("1000000000") // the leading 1 allows the fraction to start with zeros
 	copy(padded[1:], fraction)
 	return &durationpb.Duration{Seconds: int64(r.parseDigits(whole, maxDurationSeconds)), Nanos: int32(r.parseDigits(padded, 2e9) - 1e9)}
 }

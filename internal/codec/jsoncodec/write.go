@@ -21,13 +21,15 @@ func Append(b []byte, m any) ([]byte, bool) {
 	return w.buf, true
 }
 
-// writer puts a comma before each key and list item but the first, which it knows by the byte before.
+// writer appends JSON to buf. It decides from the previous byte whether a key or a list item needs
+// a comma.
 type writer struct {
 	buf    []byte
 	failed bool
 }
 
-// open begins an object, unless its message is nil.
+// open starts an object and returns exists. If exists is false, the message is nil and the writer
+// fails.
 func (w *writer) open(exists bool) bool {
 	w.buf, w.failed = append(w.buf, '{'), w.failed || !exists
 	return exists
@@ -41,7 +43,7 @@ func (w *writer) comma() {
 	}
 }
 
-// key writes a name that has its quotes and its colon.
+// key writes an object key. name must include the quotes and the colon.
 func (w *writer) key(name string) {
 	w.comma()
 	w.buf = append(w.buf, name...)
@@ -84,7 +86,7 @@ func (w *writer) enum(names map[int32]string, v int32) {
 	}
 }
 
-// escapes has the letter behind the backslash for the characters that have one.
+// escapes maps each character that has a short escape sequence to the letter after the backslash.
 var escapes = [256]byte{'"': '"', '\\': '\\', '\b': 'b', '\f': 'f', '\n': 'n', '\r': 'r', '\t': 't'}
 
 func (w *writer) text(s string) {
@@ -134,7 +136,7 @@ func (w *writer) fraction(nanos int32) {
 	}
 	point := len(w.buf)
 	w.buf = strconv.AppendInt(w.buf, 1e9+int64(nanos), 10)
-	w.buf[point] = '.' // replaces the 1 that has kept the leading zeros
+	w.buf[point] = '.' // replaces the 1 that preserved the leading zeros
 	for bytes.HasSuffix(w.buf, []byte("000")) {
 		w.buf = w.buf[:len(w.buf)-3]
 	}

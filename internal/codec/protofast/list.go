@@ -2,16 +2,17 @@ package protofast
 
 import "slices"
 
-// List is the memory for the messages of a repeated field, allocated before they are decoded.
+// List is preallocated memory for the messages of a repeated field.
 type List[T any] struct {
-	Items  []*T // the decoded items; its capacity holds the others
+	Items  []*T // the decoded items; the spare capacity points to the unused ones
 	reused bool
 }
 
-// NewList returns a list that decodes into items, which are zero.
+// NewList returns a list that decodes into items, which must be zeroed.
 func NewList[T any](items []T) List[T] { return NewListWithPointers(items, make([]*T, len(items))) }
 
-// NewListWithPointers is NewList with memory for as many pointers.
+// NewListWithPointers is like NewList, but the caller also supplies the slice for the pointers to
+// the items.
 func NewListWithPointers[T any](items []T, pointers []*T) List[T] {
 	for i := range pointers {
 		pointers[i] = &items[i]
@@ -19,7 +20,8 @@ func NewListWithPointers[T any](items []T, pointers []*T) List[T] {
 	return List[T]{Items: slices.Clip(pointers)[:0]}
 }
 
-// Reuse returns a list for n items. It overwrites the items of old if there are enough.
+// Reuse returns a list with capacity for n items. It reuses and overwrites the items of old if
+// there are enough, and otherwise allocates.
 func Reuse[T any](old []*T, n int) List[T] {
 	if old = old[:cap(old)]; n <= len(old) && !slices.Contains(old[:n], nil) {
 		return List[T]{Items: old[:0], reused: true}
@@ -27,7 +29,7 @@ func Reuse[T any](old []*T, n int) List[T] {
 	return NewList(make([]T, n))
 }
 
-// Full reports whether there is no memory for another item.
+// Full reports whether all preallocated items are in use.
 func (l *List[T]) Full() bool { return len(l.Items) == cap(l.Items) }
 
 // Next appends a zero item and returns it with its predecessor, which is nil for the first.
@@ -43,7 +45,8 @@ func (l *List[T]) Next() (item, previous *T) {
 	return item, previous
 }
 
-// NextLike is Next with the item at the same place of another list as the predecessor.
+// NextLike is like Next, but returns the item at the same index of other instead of the
+// predecessor. That item is nil if other is too short.
 func (l *List[T]) NextLike(other []*T) (item, like *T) {
 	if i := len(l.Items); i < len(other) {
 		like = other[i]

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
-// TestLengthPrefixIsMinimal: a message's length is written as short as it can be, however long its body.
 func TestLengthPrefixIsMinimal(t *testing.T) {
 	for _, n := range []int{0, 1, 124, 125, 126, 16_379, 16_380, 16_381, 1 << 21} {
 		m := &descriptorpb.FileDescriptorProto{MessageType: []*descriptorpb.DescriptorProto{
@@ -41,7 +40,7 @@ func TestWriterRejectsInvalidUTF8(t *testing.T) {
 	}
 }
 
-// TestReaderFailsOnUnsupportedInput holds what is protobuf's to read.
+// The reader fails on the input that it must leave to protobuf.
 func TestReaderFailsOnUnsupportedInput(t *testing.T) {
 	number := protowire.AppendVarint(protowire.AppendTag(nil, 1, protowire.VarintType), 7)
 	text := protowire.AppendString(protowire.AppendTag(nil, 1, protowire.BytesType), "seven")
@@ -99,7 +98,8 @@ func TestCount(t *testing.T) {
 	}
 }
 
-// TestAgreesWithProtowire: numbers and fields end where protowire says, also overlong and cut ones.
+// The reader finds the same values and field boundaries as protowire, even in overlong and
+// truncated input.
 func TestAgreesWithProtowire(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	some := []byte{0x80, 0xff, 0x8a, 0, 1, 2, 8, 9, 10, 0x7f}

@@ -7,24 +7,25 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Reader walks the fields of a message. It stops, and is bad, at what is left to
-// protobuf: groups, 32-bit numbers, a field twice, a field of another type.
+// Reader iterates over the fields of an encoded message. It stops and fails at anything that it
+// leaves to protobuf, such as groups, fixed 32-bit numbers, duplicate fields and unexpected wire
+// types.
 type Reader struct {
-	Num protowire.Number // of the present field
+	Num protowire.Number // number of the current field
 
 	buf       []byte
-	bodyStart int // where the present field's bytes begin
-	fieldEnd  int // and where the field ends
+	bodyStart int // offset of the current field's body
+	fieldEnd  int // offset just past the current field
 	typ       protowire.Type
-	value     uint64    // of a number
-	seen      [2]uint64 // bit set of numbers below 128
+	value     uint64    // the current field's value, if it is numeric
+	seen      [2]uint64 // bit set of the field numbers read so far, all below 128
 	failed    bool
 }
 
-// Read returns a Reader of the message with these bytes.
+// Read returns a Reader for the encoded message b.
 func Read(b []byte) Reader { return Reader{buf: b} }
 
-// Next goes to the next field, if there is one.
+// Next advances to the next field. It returns false at the end of the message, and after a failure.
 func (r *Reader) Next() bool {
 	b, offset := r.buf, r.fieldEnd
 	if offset >= len(b) || r.failed {
@@ -55,8 +56,9 @@ func (r *Reader) Next() bool {
 	return !r.failed
 }
 
-// varint returns the number at an offset and where it ends; if there is none, 0 and an offset beyond
-// the end of b. Unlike protowire.ConsumeVarint it is small enough to be inlined.
+// varint decodes the varint at offset, and returns it with the offset of its end. If the varint is
+// invalid, it returns 0 and an offset beyond the end of b. Unlike protowire.ConsumeVarint, it is
+// small enough to be inlined.
 func varint(b []byte, offset int) (v uint64, end int) {
 	for shift := uint(0); uint(offset) < uint(len(b)); shift += 7 {
 		c := uint64(b[offset])
@@ -70,31 +72,33 @@ func varint(b []byte, offset int) (v uint64, end int) {
 	return 0, len(b) + 1
 }
 
-// OK reports whether all fields were read.
+// OK reports whether the reader has not failed.
 func (r *Reader) OK() bool { return !r.failed }
 
-// Fail leaves the present field, and with it the message, to protobuf.
+// Fail marks the reader as failed, so that the whole message is left to protobuf.
 func (r *Reader) Fail() { r.failed = true }
 
-// Again allows the present field to come once more, if it was read well.
+// Again allows the current field to occur again, as a repeated field does. If ok is false, the
+// reader fails.
 func (r *Reader) Again(ok bool) {
 	r.seen[r.Num/64] &^= 1 << (r.Num % 64)
 	r.failed = r.failed || !ok
 }
 
-// Number returns the present field, a varint.
+// Number returns the value of the current field, which must be a varint.
 func (r *Reader) Number() uint64 {
 	r.failed = r.failed || r.typ != protowire.VarintType
 	return r.value
 }
 
-// Fixed returns the present field of 8 bytes.
+// Fixed returns the value of the current field, which must be a fixed 64-bit number.
 func (r *Reader) Fixed() uint64 {
 	r.failed = r.failed || r.typ != protowire.Fixed64Type
 	return r.value
 }
 
-// Text returns the present field as a string, last's when it is the same; last must be UTF-8.
+// Text returns the current field as a string, and fails if it is not UTF-8. If the string equals
+// last, it returns last to save an allocation. last must be valid UTF-8.
 func (r *Reader) Text(last string) string {
 	b := r.Body()
 	switch {
@@ -107,7 +111,7 @@ func (r *Reader) Text(last string) string {
 	return string(b)
 }
 
-// Body returns the bytes of the present field, a message as a rule, where they are.
+// Body returns the bytes of the current field, usually a nested message, without copying them.
 func (r *Reader) Body() []byte {
 	r.failed = r.failed || r.typ != protowire.BytesType
 	if r.failed {
@@ -116,21 +120,21 @@ func (r *Reader) Body() []byte {
 	return r.buf[r.bodyStart:r.fieldEnd]
 }
 
-// Blob returns a copy of the present field's bytes: the whole message must not stay in
-// memory for one of them. Empty ones, which encoders leave out, are left to protobuf.
+// Blob returns a copy of the current field's bytes, so that the result does not keep the whole
+// message in memory. An empty field, which encoders omit, makes the reader fail.
 func (r *Reader) Blob() []byte {
 	b := r.Body()
 	if len(b) == 0 {
 		r.failed = true
 		return nil
 	}
-	clone := make([]byte, len(b)) // which the compiler does not clear before a copy
+	clone := make([]byte, len(b)) // the compiler skips zeroing when a copy follows
 	copy(clone, b)
 	return clone
 }
 
-// Count returns how many fields of that number the message b has, as far as it can be
-// read, and whether it has no others and all are made of bytes.
+// Count returns the number of fields numbered want in the message b, up to the first malformed
+// field. only is true if b has no other fields, and all its fields are length-delimited.
 func Count(b []byte, want protowire.Number) (n int, only bool) {
 	only = true
 	for len(b) > 0 {
@@ -152,8 +156,9 @@ func Count(b []byte, want protowire.Number) (n int, only bool) {
 	return n, only
 }
 
-// Run returns how many fields like the present one, which is made of bytes, follow each other from it on. Encoders
-// write the items of a list together.
+// Run returns the number of consecutive length-delimited fields with the current field's number,
+// including the current field. Encoders write the items of a list together, so this is normally the
+// length of the list.
 func (r *Reader) Run() int {
 	b, want := r.buf, uint64(r.Num)<<3|uint64(protowire.BytesType)
 	for n, offset := 1, r.fieldEnd; ; n++ {
@@ -166,7 +171,8 @@ func (r *Reader) Run() int {
 	}
 }
 
-// Item returns the body of the first field of b, which Count has seen, and the rest.
+// Item returns the body of the first field of b, and the bytes after that field. b must have been
+// validated by Count.
 func Item(b []byte) (body, rest []byte) {
 	_, offset := varint(b, 0)
 	size, offset := varint(b, offset)

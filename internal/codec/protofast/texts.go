@@ -8,11 +8,11 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Texts reads maps from strings to strings. The maps of neighbouring messages usually have the same
-// keys, which then share their memory. The zero value is ready for use.
+// Texts decodes maps from strings to strings. The maps of adjacent messages usually have the same
+// keys, so it caches keys to share their memory. The zero value is ready to use.
 type Texts struct{ keys [8]string }
 
-// Read adds the present field, an entry of a map, to that map.
+// Read decodes the current field of r as a map entry, and adds it to *to.
 func (t *Texts) Read(r *Reader, to *map[string]string) {
 	var key, value string
 	last := &t.keys[len(*to)%len(t.keys)]
@@ -34,7 +34,7 @@ func (t *Texts) Read(r *Reader, to *map[string]string) {
 	r.Again(f.OK())
 }
 
-// Texts appends a map, in the order of its keys.
+// Texts appends a map of strings, sorted by key.
 func (w *Writer) Texts(num protowire.Number, m map[string]string) {
 	if len(m) > 0 {
 		w.texts(num, m)
@@ -46,7 +46,7 @@ func (w *Writer) texts(num protowire.Number, m map[string]string) {
 	entries := make([]entry, 0, 8)
 	for key, value := range m {
 		if entries = append(entries, entry{key, value}); len(entries) == len(m) {
-			break // finding that no entry is left costs as much as one
+			break // detecting the end of the map costs as much as visiting an entry
 		}
 	}
 	slices.SortFunc(entries, func(a, b entry) int { return strings.Compare(a.key, b.key) })

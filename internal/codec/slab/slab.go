@@ -1,22 +1,23 @@
-// Package slab hands out the memory of items that live as long as each other, and are
-// many: those of a log entry, of a call, of a message.
+// Package slab allocates many items that share one lifetime, such as the items of a log entry, a
+// call or a message.
 package slab
 
 const (
-	// minCapacity and most bound how many items a Slab keeps for the next use.
+	// minCapacity is the size of the smallest array that a Slab allocates. maxRetainedCapacity is
+	// the size of the largest array that it keeps for reuse.
 	minCapacity         = 64
 	maxRetainedCapacity = 4096
 )
 
-// Slab hands out zeroed items from memory that it uses again. The zero value is ready
-// for use, by one goroutine at a time.
+// Slab allocates zeroed items from memory that it reuses after each Reset. The zero value is ready
+// to use. It is not safe for concurrent use.
 type Slab[T any] struct{ items []T }
 
-// Take returns n items, valid until Reset.
+// Take returns n zeroed items, which are valid until Reset.
 func (s *Slab[T]) Take(n int) []T {
 	from := len(s.items)
 	if n > cap(s.items)-from {
-		// Items that were handed out stay valid.
+		// Start a new array. Items in the old one stay valid.
 		s.items, from = make([]T, 0, max(n, min(2*cap(s.items), maxRetainedCapacity), minCapacity)), 0
 	}
 	s.items = s.items[:from+n]
@@ -26,7 +27,7 @@ func (s *Slab[T]) Take(n int) []T {
 // Taken returns the items that Reset will clear.
 func (s *Slab[T]) Taken() []T { return s.items }
 
-// Reset takes back all items, so that they hold on to nothing.
+// Reset frees all items for reuse. It clears them, so that they keep no other memory alive.
 func (s *Slab[T]) Reset() {
 	if cap(s.items) > maxRetainedCapacity {
 		s.items = nil

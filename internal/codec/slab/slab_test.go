@@ -2,12 +2,11 @@ package slab
 
 import "testing"
 
-// TestSlab: items are zeroed when they are given out again, and stay valid for their users
-// when there is no room for more.
+// Reused items are zeroed, and items that are in use stay valid when the slab grows.
 func TestSlab(t *testing.T) {
 	var s Slab[int]
 	first := s.Take(minCapacity)
-	second := s.Take(1) // beside the first there is no room
+	second := s.Take(1) // does not fit into the first array
 	for i := range first {
 		first[i] = 7
 	}

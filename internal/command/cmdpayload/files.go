@@ -16,17 +16,19 @@ import (
 	"github.com/taskraft/taskraft/internal/codec/blobref"
 )
 
-// File is a file that travels with a command.
+// File is a file that is transferred to the worker with a command.
 type File struct {
 	Name string      `json:"name"`           // see CheckName
 	Mode fs.FileMode `json:"mode"`           // permission bits
 	Blob string      `json:"blob,omitempty"` // an attachment of the task; empty for an empty file
-	// Cache lets a worker keep the file for other tasks that have the same Blob and Cache. It must not follow from the
-	// reference, which alone grants nothing.
+	// Cache is a key that lets a worker cache the file for other tasks with the same Blob and
+	// Cache. It must not be derivable from the blob reference, because knowing a reference must not
+	// grant access to the content.
 	Cache string `json:"cache,omitempty"`
 }
 
-// HasFiles reports whether the command runs in a directory of its own, for files in either direction.
+// HasFiles reports whether the command sends or returns files, and therefore runs in a private
+// directory.
 func (p *Payload) HasFiles() bool { return len(p.Files)+len(p.Return) > 0 }
 
 // TransfersProgram reports whether the program is one of the files, as in ./convert.sh.
@@ -34,7 +36,8 @@ func (p *Payload) TransfersProgram() bool {
 	return len(p.Files) > 0 && strings.Contains(p.Argv[0], "/") && slices.ContainsFunc(p.Files, func(f File) bool { return f.Name == path.Clean(p.Argv[0]) })
 }
 
-// CheckName accepts a clean relative path with slashes that stays below its directory.
+// CheckName returns an error unless name is a clean, slash-separated relative path that stays
+// inside its directory.
 func CheckName(name string) error {
 	if _, err := filepath.Localize(name); err != nil || name == "." {
 		return fmt.Errorf("%.200q: want a relative path in UTF-8 that stays below the working directory", name)
@@ -71,9 +74,10 @@ func checkNames(field string, names []string) error {
 	return nil
 }
 
-// ReadFile reads a file that is to travel. open is os.OpenFile, or that of an os.Root.
+// ReadFile reads a regular file for transfer, and fails if it is too large for a blob. open is
+// os.OpenFile, or the OpenFile method of an os.Root.
 func ReadFile(open func(string, int, fs.FileMode) (*os.File, error), name string) ([]byte, fs.FileInfo, error) {
-	f, err := open(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a FIFO would block
+	f, err := open(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // opening a FIFO would otherwise block
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", name, cmp.Or(errors.Unwrap(err), err))
 	}

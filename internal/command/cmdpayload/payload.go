@@ -13,31 +13,36 @@ import (
 	"unicode/utf8"
 )
 
-// RunContentType is the content type of a task of taskraft run. Such a task lasts until all its processes have exited, and its
-// retries prefer another worker. Older workers would reject a new field of the payload, and ignore this.
+// RunContentType is the content type of tasks that taskraft run submits. Such a task lasts until
+// all its processes have exited, and its retries prefer another worker. This is marked in the
+// content type because older workers ignore it there, but would reject a new field in the payload.
 const RunContentType = "application/json; run=1"
 
-// taskraft run passes further options as variables. Older workers ignore them, and accept their prefix together with files.
+// taskraft run passes further options as environment variables. Older workers ignore these
+// variables, and accept their prefix in a command that has files.
 const (
-	// ReturnVariable, unless it is empty, asks for the files of Return after the task's last failure too.
+	// ReturnVariable, if it is not empty, requests the files in Return after the task's final
+	// failure too.
 	ReturnVariable = "RUN_INPUT_RETURN"
-	// RequiredEnvVariable lists, between spaces, the variables without which the command must not start.
+	// RequiredEnvVariable holds a space-separated list of the environment variables without which
+	// the command must not start.
 	RequiredEnvVariable = "RUN_INPUT_NEEDS"
 )
 
-// Payload is what a task asks for.
+// Payload describes the command that a task runs.
 type Payload struct {
 	Argv  []string `json:"argv"`
 	Env   Env      `json:"env,omitempty"`
 	Dir   string   `json:"dir,omitempty"`
 	Stdin string   `json:"stdin,omitempty"`
 
-	// A task with these fields needs an attachment, which keeps it from older workers.
-	Files  []File   `json:"files,omitempty"`  // are written before the command starts
-	Return []string `json:"return,omitempty"` // files or directories, which its result lists: see commandresult.Files
+	// A task that sets these fields must have an attachment, which keeps it from being assigned to
+	// older workers.
+	Files  []File   `json:"files,omitempty"`  // written before the command starts
+	Return []string `json:"return,omitempty"` // files or directories to return; see commandresult.Files
 }
 
-// Env is a JSON object whose names are unique.
+// Env holds environment variables. Its JSON form is an object without duplicate names.
 type Env map[string]string
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -72,7 +77,8 @@ func (e *Env) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// Parse reads a payload. It rejects one that no worker can run, whatever its machine and its settings.
+// Parse decodes and validates a payload. It rejects payloads that no worker could run, regardless
+// of its machine and settings.
 func Parse(data []byte) (*Payload, error) {
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.DisallowUnknownFields()
@@ -89,7 +95,7 @@ func Parse(data []byte) (*Payload, error) {
 	return &p, nil
 }
 
-// Encode returns the payload as JSON, the same bytes for the same payload. It rejects what Parse rejects, and
+// Encode returns the payload as deterministic JSON. It rejects the payloads that Parse rejects, and
 // text that is not UTF-8, which JSON cannot carry.
 func (p *Payload) Encode() ([]byte, error) {
 	if err := p.validate(); err != nil {
@@ -102,7 +108,7 @@ func (p *Payload) Encode() ([]byte, error) {
 	}
 	var data bytes.Buffer
 	enc := json.NewEncoder(&data)
-	enc.SetEscapeHTML(false) // a person may read it
+	enc.SetEscapeHTML(false) // keeps the payload readable for users
 	if err := enc.Encode(p); err != nil {
 		return nil, fmt.Errorf("encode the command: %w", err)
 	}
@@ -137,7 +143,7 @@ func SelectsCode(name string) bool {
 	return name == "PATH" || name == "GCONV_PATH" || name == "GLIBC_TUNABLES" || strings.HasPrefix(name, "LD_") || strings.HasPrefix(name, "DYLD_")
 }
 
-// checkVariable refuses what no program could read.
+// checkVariable rejects an environment variable that is malformed or reserved for the worker.
 func checkVariable(name, value string) error {
 	switch {
 	case name == "":

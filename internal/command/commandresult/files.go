@@ -7,16 +7,19 @@ import (
 	"time"
 )
 
-// Files is the part of a result that accounts for what a command has left in its private directory.
+// Files is the part of a result that describes the files that a command has left in its private
+// directory.
 type Files struct {
 	Returned []File `json:"files,omitempty"`
-	// Discarded is nil if the command had no such directory, or if its worker is too old to look.
+	// Discarded is nil if the command had no private directory, or if its worker is too old to
+	// report discarded files.
 	Discarded *Discarded `json:"discarded,omitempty"`
 }
 
-// File is a returned file. Unless it is empty, it has Blob after a success and Data after a failure.
+// File is a returned file. Its content, unless empty, is in Blob after a success and in Data after
+// a failure.
 type File struct {
-	Name     string      `json:"name"` // a directory's ends with a slash, so that older clients do not take it for an empty file
+	Name     string      `json:"name"` // ends with a slash for a directory, so that older clients do not mistake it for an empty file
 	Mode     fs.FileMode `json:"mode"` // permission bits
 	Modified time.Time   `json:"modified,omitzero"`
 	Blob     string      `json:"blob,omitempty"` // an attachment of the task
@@ -32,7 +35,8 @@ type Discarded struct {
 	Names []string `json:"names,omitempty"` // the first few, possibly shortened
 }
 
-// ParseFiles returns the files in a result, and none if it is malformed. Their names are the worker's, and unchecked.
+// ParseFiles returns the files in a result, or none if the result is malformed. The names come from
+// the worker, and are not validated.
 func ParseFiles(result []byte) Files {
 	var files Files
 	if json.Unmarshal(result, &files) != nil {

@@ -11,7 +11,8 @@ import (
 // Kind is the kind of tasks that run a command.
 const Kind = "command"
 
-// CompleteOutput returns the standard output and standard error in a result, if it has every byte of both.
+// CompleteOutput returns the standard output and standard error in a result. ok is true only if the
+// result holds every byte of both.
 func CompleteOutput(result []byte) (stdout, stderr []byte, ok bool) {
 	var r struct {
 		Stdout          *string `json:"stdout"`
@@ -29,8 +30,9 @@ func CompleteOutput(result []byte) (stdout, stderr []byte, ok bool) {
 	return stdout, stderr, outOK && errOK
 }
 
-// exactBytes returns the bytes of a stream. A replacement character in its text may stand for invalid UTF-8 for
-// which the result had no room.
+// exactBytes returns the bytes of one output stream, and reports whether they are exact. Without
+// raw bytes, a replacement character in text may stand for invalid UTF-8 that did not fit into the
+// result.
 func exactBytes(text string, raw []byte) ([]byte, bool) {
 	if len(raw) > 0 {
 		return raw, true
@@ -38,8 +40,8 @@ func exactBytes(text string, raw []byte) ([]byte, bool) {
 	return []byte(text), !strings.Contains(text, string(utf8.RuneError))
 }
 
-// LastAttemptOutput is Whole for the last attempt of a task. It reports false if the task is running, runs no command, or
-// has the result of an earlier attempt.
+// LastAttemptOutput returns the [CompleteOutput] of a task's last attempt. ok is false if the task
+// is running, is not a command, or holds the result of an earlier attempt.
 func LastAttemptOutput(t *taskraftv1.Task) (stdout, stderr []byte, ok bool) {
 	ended := t.GetEnded()
 	if t.GetSpec().GetKind() != Kind || t.GetAttempt() != nil || len(ended) == 0 || !HasResult(ended[len(ended)-1]) {
@@ -48,7 +50,7 @@ func LastAttemptOutput(t *taskraftv1.Task) (stdout, stderr []byte, ok bool) {
 	return CompleteOutput(t.GetResult())
 }
 
-// HasResult reports whether an attempt finished with its worker's result.
+// HasResult reports whether an attempt finished with a result from its worker.
 func HasResult(a *taskraftv1.EndedAttempt) bool {
 	return a.GetCause() == "completed" || a.GetCause() == "failed"
 }

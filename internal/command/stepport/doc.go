@@ -1,10 +1,10 @@
-// Package stepport is how a program that a task runs asks its worker for the steps of the task: over a
-// socket, with a line of JSON for each message.
+// Package stepport implements the protocol by which a task's subprocess runs workflow steps through
+// its worker. Messages are lines of JSON on a Unix socket.
 //
-//	program  Ask                          which step it is about to do
-//	worker   Answer with Do or Done       nobody has done it, or what it left
-//	program  Left                         it has done it; it hangs up if that failed
-//	worker   Answer with Done             it is recorded
+//	subprocess  Ask                     names the step that it is about to run
+//	worker      Answer with Do or Done  run the step, or here is its recorded output
+//	subprocess  Left                    the output; after a failure it disconnects instead
+//	worker      Answer with Done        the step is recorded
 //
-// An Ask for the task's inputs gets an Answer with each Input, and then one with Done.
+// An Ask for the task's inputs gets one Answer for each Input, followed by one with Done.
 package stepport

@@ -7,7 +7,8 @@ import (
 	"net"
 )
 
-// CopyInputs asks the worker at a socket for the task's inputs, and writes a line of JSON for each.
+// CopyInputs requests the task's inputs from the worker at socket, and writes each to out as a line
+// of JSON.
 func CopyInputs(out io.Writer, socket string) error {
 	conn, err := net.Dial("unix", socket)
 	if err != nil {

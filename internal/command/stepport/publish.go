@@ -6,14 +6,14 @@ import (
 	"net"
 )
 
-// Value is a value that a program publishes.
+// Value is a value that a task's subprocess publishes.
 type Value struct {
 	Name    string          `json:"name"`
 	JSON    json.RawMessage `json:"json"`
-	StepKey string          `json:"step_key,omitempty"` // of the step that the program is a part of
+	StepKey string          `json:"step_key,omitempty"` // key of the enclosing step, if any
 }
 
-// Publish has the worker at a socket publish a value.
+// Publish publishes a value through the worker at socket.
 func Publish(socket string, v Value) error {
 	conn, err := net.Dial("unix", socket)
 	if err != nil {

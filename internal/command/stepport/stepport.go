@@ -7,51 +7,54 @@ import (
 	"net"
 )
 
-// SocketVariable names the socket in the environment of programs.
+// SocketVariable is the environment variable that holds the path of the worker's socket.
 const SocketVariable = "TASKRAFT_STEPS"
 
-// KeyVariable is the step's idempotency key in the environment of what does it.
+// KeyVariable is the environment variable that passes the step's idempotency key to the command
+// that runs the step.
 const KeyVariable = "TASKRAFT_STEP_KEY"
 
-// How many bytes of a step's standard output are kept, without and with large values. They must fit into the step as base64.
+// The limits on a step's recorded standard output, without and with support for large values. The
+// output must fit into the step as base64.
 const maxOutputBytes, maxLargeOutputBytes = 45 << 10, 12_000_000
 
-// Ask names a step.
+// Ask is the first message from the subprocess. It starts a step, requests the inputs, or publishes
+// a value.
 type Ask struct {
 	Step    string `json:"step"`
 	Inputs  bool   `json:"inputs,omitempty"`  // instead of a step
 	Publish *Value `json:"publish,omitempty"` // instead of a step
 }
 
-// Left is what a step has written to its standard output. Of more than Call.MaxOutput bytes only their
-// number is kept.
+// Left is the standard output that a step has left behind. If the output exceeds Call.MaxOutput
+// bytes, only its size is recorded, in Dropped.
 type Left struct {
 	Output  []byte `json:"output,omitempty"`
 	Dropped int64  `json:"dropped,omitempty"`
 }
 
-// Answer is the worker's.
+// Answer is a message from the worker.
 type Answer struct {
 	Do    bool            `json:"do,omitempty"`
-	Key   string          `json:"key,omitempty"`   // with Do
-	Large bool            `json:"large,omitempty"` // with Do: the cluster has large values
+	Key   string          `json:"key,omitempty"`   // with Do: the step's idempotency key
+	Large bool            `json:"large,omitempty"` // with Do: the cluster supports large values
 	Done  bool            `json:"done,omitempty"`
-	Left  *Left           `json:"left,omitempty"` // with Done, of a step that was done before
+	Left  *Left           `json:"left,omitempty"` // with Done: the output of a step that ran earlier
 	Error string          `json:"error,omitempty"`
 	Input json.RawMessage `json:"input,omitempty"`
 }
 
-// Call is the program's side of one step.
+// Call is the subprocess's side of the exchange for one step.
 type Call struct {
 	conn    net.Conn
 	decoder *json.Decoder
-	Key     string // for who does it
-	Left    *Left  // nil: it is to be done
+	Key     string // the step's idempotency key, if the step must run
+	Left    *Left  // the recorded output; nil if the step must run
 
-	MaxOutput int64 // bytes that can be recorded
+	MaxOutput int64 // limit on the recorded output, in bytes
 }
 
-// Begin asks the worker at a socket for a step.
+// Begin connects to the worker at socket, and asks whether the named step must run.
 func Begin(socket, name string) (*Call, error) {
 	conn, err := net.Dial("unix", socket)
 	if err != nil {
@@ -71,7 +74,7 @@ func Begin(socket, name string) (*Call, error) {
 	return c, nil
 }
 
-// Record returns once what the step has left is recorded.
+// Record sends the step's output, and returns once the worker has recorded it.
 func (c *Call) Record(output Left) error {
 	answer, err := c.roundTrip(output)
 	if err == nil && !answer.Done {
@@ -80,7 +83,7 @@ func (c *Call) Record(output Left) error {
 	return err
 }
 
-// Close ends the call. Without a Record the step counts as not done.
+// Close closes the connection. If Record has not been called, the step counts as not done.
 func (c *Call) Close() error { return c.conn.Close() }
 
 func (c *Call) roundTrip(message any) (Answer, error) {

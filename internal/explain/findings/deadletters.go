@@ -6,11 +6,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// evictionReportPeriod is for how long an eviction is reported: long enough to be seen after a weekend.
+// evictionReportPeriod is how long an eviction is reported. It is long enough for the finding to be
+// seen after a weekend.
 const evictionReportPeriod = 3 * 24 * time.Hour
 
-// checkEvictedDeadLetters finds a queue that has recently removed dead letters before their time, unless it is
-// configured to keep none.
+// checkEvictedDeadLetters reports a queue that has recently evicted dead letters before their
+// retention expired, unless the queue is configured to keep none.
 func (l *List) checkEvictedDeadLetters(q *taskraftv1.Queue) {
 	last, s := q.GetDeadEvictedTime(), q.GetSettings()
 	if last == nil || time.Since(last.AsTime()) > evictionReportPeriod || s != nil && s.RetainDeadCount != nil && s.GetRetainDeadCount() == 0 {
@@ -26,7 +27,7 @@ func (l *List) checkEvictedDeadLetters(q *taskraftv1.Queue) {
 	l.Findings[len(l.Findings)-1].Queue = q.GetName()
 }
 
-// checkBlockedKeys finds a strictly ordered queue in which dead tasks block keys.
+// checkBlockedKeys reports a strictly ordered queue in which dead tasks block keys.
 func (l *List) checkBlockedKeys(q *taskraftv1.Queue) {
 	if q.GetDeadKeyCount() == 0 {
 		return

@@ -5,15 +5,16 @@ import (
 	"slices"
 )
 
-// Finding is one thing that somebody should know of.
+// Finding is one condition that an operator should know about. Text describes it, and Do is the
+// advice.
 type Finding struct {
-	Severity string `json:"severity"` // problem, note
+	Severity string `json:"severity"` // Problem or Note
 	Check    string `json:"check"`
-	Who      string `json:"who,omitempty"` // a master or worker
+	Who      string `json:"who,omitempty"` // the master or worker concerned
 	Text     string `json:"text"`
 	Do       string `json:"do,omitempty"`
 
-	Queue string `json:"-"` // that it is about
+	Queue string `json:"-"` // the queue concerned, if any
 }
 
 // The severities. A list with a problem is not healthy.
@@ -22,24 +23,24 @@ const (
 	Note    = "note"
 )
 
-// List is all that was found, and what was looked at.
+// List collects the findings of a health check, with a summary of what was checked.
 type List struct {
 	Healthy  bool      `json:"healthy"`
 	Summary  string    `json:"summary"`
 	Findings []Finding `json:"findings"`
 }
 
-// Add adds a finding; format and args make its text.
+// Add adds a finding whose text is formatted from format and args.
 func (l *List) Add(severity, check, subject, advice, format string, args ...any) {
 	l.Findings = append(l.Findings, Finding{Severity: severity, Check: check, Who: subject, Text: fmt.Sprintf(format, args...), Do: advice})
 }
 
-// Finish puts the problems first and says whether there are any.
+// Finish sorts problems before notes, and sets Healthy.
 func (l *List) Finish() {
 	slices.SortStableFunc(l.Findings, func(a, b Finding) int { return a.sortRank() - b.sortRank() })
 	l.Healthy = len(l.Findings) == 0 || l.Findings[0].Severity != Problem
 	if l.Findings == nil {
-		l.Findings = []Finding{} // in JSON a list, too
+		l.Findings = []Finding{} // encodes as an empty JSON array, not as null
 	}
 }
 
@@ -50,7 +51,7 @@ func (f *Finding) sortRank() int {
 	return 1
 }
 
-// plural is a number of things: 1 task, 2 tasks.
+// plural formats a count with its noun, as in "1 task" or "2 tasks".
 func plural(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun

@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// newCluster is a cluster of masters of which some answer.
+// newCluster returns a cluster with one master for each element of responds.
 func newCluster(leader string, responds ...bool) *findings.Cluster {
 	c := &findings.Cluster{Leader: leader}
 	for i, up := range responds {
@@ -31,7 +31,7 @@ func newCluster(leader string, responds ...bool) *findings.Cluster {
 	return c
 }
 
-// Who asks the masters of one cluster hears what is wrong, and no advice about flags that he has not used.
+// The findings describe what is wrong, and give no advice about flags that the user has not passed.
 func TestMasters(t *testing.T) {
 	type row struct{ Severity, Check, Who, Text, Do string }
 	for name, tt := range map[string]struct {
@@ -69,7 +69,7 @@ func TestMasters(t *testing.T) {
 	}
 }
 
-// A finding about a queue says which, so that a page can lead there.
+// A finding about a queue names it, so that the dashboard can link to it.
 func TestQueues(t *testing.T) {
 	var l findings.List
 	l.CheckQueues([]*taskraftv1.Queue{

@@ -6,17 +6,19 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// minReportedKeys is how many idempotency keys of a queue are worth naming: they take at least 2 MB of memory, and 8 MB of disk.
+// minReportedKeys is the number of idempotency keys from which a queue is reported. That many keys
+// take at least 2 MB of memory and 8 MB of disk.
 const minReportedKeys = 100_000
 
-// hasSpaceFinding reports whether a master has been found short of memory or disk space.
+// hasSpaceFinding reports whether the list has a master that is short of memory or disk space.
 func (l *List) hasSpaceFinding() bool {
 	return slices.ContainsFunc(l.Findings, func(f Finding) bool {
 		return slices.Contains([]string{"memory", "memory_filling", "disk_space", "disk_filling"}, f.Check)
 	})
 }
 
-// checkIdempotencyKeys names a queue whose keys take the room that a master lacks. Unlike a backlog, they show in no list of tasks.
+// checkIdempotencyKeys reports a queue with many idempotency keys if a master is short of memory or
+// disk space. Unlike a backlog, the keys appear in no list of tasks.
 func (l *List) checkIdempotencyKeys(q *taskraftv1.Queue) {
 	if q.GetRequestIds() < minReportedKeys || !l.hasSpaceFinding() {
 		return

@@ -49,13 +49,14 @@ func (l *List) checkMaster(m *Master) {
 	}
 }
 
-// addArchiveTruncated reports that a master has removed a part of its archive before its time.
+// addArchiveTruncated reports that a master has removed part of its archive before the retention
+// expired. what names the removed data, and until is the time up to which it was removed.
 func (l *List) addArchiveTruncated(s *taskraftv1.GetStatusResponse, what string, until time.Time) {
 	l.Add(Note, "archive_reach", s.GetName(), "raise --archive-bytes, give it a larger disk, or shorten taskraft cluster retention --archive",
 		"has room to archive %s for only %s of %s", what, quantity.FormatApproxDuration(time.Since(until)), quantity.FormatApproxDuration(s.GetArchive().GetRetain().AsDuration()))
 }
 
-// addAlarm says what an alarm of a master means.
+// addAlarm adds the finding that explains one of a master's alarms or warnings.
 func (l *List) addAlarm(m *Master, alarm string) {
 	s := m.Status
 	subject := s.GetName()
@@ -87,7 +88,7 @@ func (l *List) addAlarm(m *Master, alarm string) {
 			"has archived tasks or events that are only in memory, because its disk has failed or is too slow")
 	case "HISTORY_LOST":
 		l.Add(Note, "history_lost", subject, "check its log, and compare the masters with taskraft archive status", "has lost archived tasks or stored output in the last 24 hours")
-	case "SETTINGS_DIFFER": // no problem, or they could not be changed one master at a time
+	case "SETTINGS_DIFFER": // only a note, because settings are changed one master at a time
 		l.Add(Note, "settings", subject, "use the same values on every master", "differs from another master in --%s", strings.Join(s.GetDifferingSettings(), ", --"))
 	case "CLOCK_SKEW":
 		l.Add(Problem, "clock", subject, "check its time synchronization", "has a clock that differs from the masters' median")
@@ -121,7 +122,7 @@ func (l *List) addAlarm(m *Master, alarm string) {
 		}
 		advice := "fetch the keys with taskraft issuer set " + name + " --unset keys; if the masters cannot reach the issuer, give its new keys with --keys"
 		l.Add(Problem, "issuer_key", subject, advice, "rejects JWTs that are signed with an unknown key, for the issuer %s", strings.Join(issuers, " and "))
-	default: // of a newer version
+	default: // an alarm from a newer version
 		l.Add(Problem, "alarm", subject, "see the documentation of the version that it runs", "raises the alarm %s, which this version does not recognize", alarm)
 	}
 }

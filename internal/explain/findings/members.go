@@ -10,13 +10,14 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxClockOffset is how far a healthy master's clock may be off.
+// maxClockOffset is how far a healthy master's clock may differ from the leader's.
 const maxClockOffset = 2 * time.Second
 
-// IsClockSkewed reports whether a clock is too far off the leader's.
+// IsClockSkewed reports whether an offset from the leader's clock is too large.
 func IsClockSkewed(offset time.Duration) bool { return offset.Abs() > maxClockOffset }
 
-// checkMembers checks the leader's view of the others, and their versions.
+// checkMembers checks the members as the leader sees them: their clocks, voting status, versions
+// and feature levels.
 func (l *List) checkMembers(c *Cluster) {
 	versions := map[string][]string{}
 	for _, m := range c.Members {
@@ -42,7 +43,8 @@ func (l *List) checkMembers(c *Cluster) {
 	}
 }
 
-// Levels returns the table's feature level, and the newest one that every member knows.
+// Levels returns the cluster's current feature level, and the highest level that every member
+// supports.
 func (c *Cluster) Levels() (current, supported uint32) {
 	for _, m := range c.Masters {
 		current = max(current, m.Status.GetFeatureLevel())
@@ -54,7 +56,8 @@ func (c *Cluster) Levels() (current, supported uint32) {
 	return current, max(oldest.GetFeatureLevel(), current)
 }
 
-// checkSecurity checks what the masters speak.
+// checkSecurity reports masters that lack the cluster key that others have, and a cluster that has
+// a key but still accepts plaintext.
 func (l *List) checkSecurity(c *Cluster) {
 	mastersByMode := map[string][]string{}
 	keys := map[string]bool{}

@@ -7,30 +7,30 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Cluster is what there is to judge. What nobody could see is left empty.
+// Cluster is the input of a health check. Fields that could not be observed are left empty.
 type Cluster struct {
 	Leader  string // name; empty without a serving leader
 	Masters []Master
 	Members []*taskraftv1.Member // as the leader sees them
-	Given   bool                 // somebody has named the masters with --masters
+	Given   bool                 // the user has listed the masters with --masters
 }
 
-// Master is one master's own status, or why it does not answer.
+// Master holds one master's own status, or the error with which the request for it failed.
 type Master struct {
-	Name    string // also of a silent one, if another master knows it
+	Name    string // set for an unresponsive master too, if another master knows it
 	Address string
 	Error   string
 	Lag     uint64                        // entries behind the leader
-	Status  *taskraftv1.GetStatusResponse // nil: it does not answer
-	Sees    []*taskraftv1.Member          // the members as it sees them
-	Stalled bool                          // it was watched for some seconds, and applied none of the entries that it lacks
+	Status  *taskraftv1.GetStatusResponse // nil if the master does not respond
+	Sees    []*taskraftv1.Member          // the members as this master sees them
+	Stalled bool                          // it is behind, and applied no entries while it was observed for several seconds
 }
 
 // RegainQuorumAdvice is the advice for a cluster without a leader.
 const RegainQuorumAdvice = "start a majority of the masters, and check in their logs that they reach each other; " +
 	"if a majority is permanently lost, see taskraft cluster recover --help"
 
-// CheckMasters checks what the masters say of themselves and of each other.
+// CheckMasters checks what the masters report about themselves and about each other.
 func (l *List) CheckMasters(c *Cluster) {
 	l.checkQuorum(c)
 	l.checkUnreachable(c)
@@ -44,14 +44,15 @@ func (l *List) CheckMasters(c *Cluster) {
 	l.checkSecurity(c)
 }
 
-// checkQuorum checks whether somebody leads, and which members the leader misses.
+// checkQuorum checks that there is a leader, that all masters belong to one cluster, and that the
+// leader reaches every member.
 func (l *List) checkQuorum(c *Cluster) {
 	responding, clusters := 0, map[string]bool{}
 	for _, m := range c.Masters {
 		if m.Status != nil {
 			responding++
 		}
-		if id := m.Status.GetClusterId(); id != "" { // a master that waits to join has none
+		if id := m.Status.GetClusterId(); id != "" { // a master that is waiting to join has no cluster id
 			clusters[id] = true
 		}
 	}
@@ -77,8 +78,9 @@ func (l *List) checkQuorum(c *Cluster) {
 	}
 }
 
-// countMasters counts the masters. After a change of addresses one master can be silent at several, so names count
-// if a master that responds knows those of the others.
+// countMasters returns the number of masters. After a change of addresses, one master can appear as
+// unresponsive at several addresses. It therefore counts distinct names if the names of
+// unresponsive masters are known.
 func (c *Cluster) countMasters() int {
 	names, known := map[string]bool{}, false
 	for _, m := range c.Masters {
@@ -92,7 +94,7 @@ func (c *Cluster) countMasters() int {
 	return len(c.Masters)
 }
 
-// FailureTolerance is how many more masters may fail before the rest is no majority.
+// FailureTolerance returns how many more voters may fail without the loss of the quorum.
 func FailureTolerance(members []*taskraftv1.Member) int {
 	voters, up := 0, 0
 	for _, m := range members {
@@ -106,7 +108,8 @@ func FailureTolerance(members []*taskraftv1.Member) int {
 	return max(up-voters/2-1, 0)
 }
 
-// checkUnreachable finds the masters that do not answer who asks, unless the leader misses them, too.
+// checkUnreachable reports the masters that did not respond to the health check. It skips those
+// that the leader cannot reach either, because checkQuorum reports them.
 func (l *List) checkUnreachable(c *Cluster) {
 	for _, m := range c.Masters {
 		reported := slices.ContainsFunc(c.Members, func(x *taskraftv1.Member) bool { return x.GetGrpc() == m.Address && !x.GetReachable() })

@@ -8,17 +8,18 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxLeaderContactAge is how long ago a healthy follower has heard from the leader, as for /readyz.
+// maxLeaderContactAge is the longest time since a healthy follower last heard from the leader.
+// /readyz uses the same limit.
 const maxLeaderContactAge = 3 * time.Second
 
-// checkReplication finds masters that run and answer, but could not help to form the next quorum.
+// checkReplication reports masters that respond, but could not help to form the next quorum.
 func (l *List) checkReplication(c *Cluster) {
 	if c.Leader == "" {
 		return
 	}
 	for _, m := range c.Masters {
 		subject := m.Status.GetName()
-		if !c.isConnected(subject) { // reported already
+		if !c.isConnected(subject) { // already reported
 			continue
 		}
 		if age := m.Status.GetPosition().GetAge().AsDuration(); age > maxLeaderContactAge {
@@ -34,12 +35,13 @@ func (l *List) checkReplication(c *Cluster) {
 	}
 }
 
-// isResponding reports whether a master answers on its client port.
+// isResponding reports whether the named master responds on its client port.
 func (c *Cluster) isResponding(name string) bool {
 	return slices.ContainsFunc(c.Masters, func(m Master) bool { return m.Status != nil && m.Status.GetName() == name })
 }
 
-// isConnected reports whether a master runs, and the leader does not miss it.
+// isConnected reports whether the named master responds, and the leader does not list it as
+// unreachable.
 func (c *Cluster) isConnected(name string) bool {
 	return c.isResponding(name) && !slices.ContainsFunc(c.Members, func(m *taskraftv1.Member) bool { return m.GetName() == name && !m.GetReachable() })
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// CheckWorkers finds those that are away.
+// CheckWorkers reports the workers that are disconnected but still have a session.
 func (l *List) CheckWorkers(workers []*taskraftv1.Worker) {
 	for _, w := range workers {
 		if w.GetState() == taskraftv1.WorkerState_WORKER_AWAY {
@@ -21,8 +21,8 @@ func (l *List) CheckWorkers(workers []*taskraftv1.Worker) {
 	}
 }
 
-// CheckQueues finds tasks that no worker at their queue can run, dead letters that were evicted, keys
-// that dead tasks block, and idempotency keys that fill a master. Call it after Masters.
+// CheckQueues reports tasks that no worker of their queue can run, evicted dead letters, keys that
+// dead tasks block, and idempotency keys that fill a master. Call it after Masters.
 func (l *List) CheckQueues(queues []*taskraftv1.Queue) {
 	for _, q := range queues {
 		l.checkEvictedDeadLetters(q)
@@ -47,7 +47,7 @@ func (l *List) CheckQueues(queues []*taskraftv1.Queue) {
 	}
 }
 
-// DescribeRequirements says what a worker must have for tasks that wait for one.
+// DescribeRequirements lists what a worker must offer to run a group of unserved tasks.
 func DescribeRequirements(u *taskraftv1.Unserved) string {
 	var requirements []string
 	if u.GetKind() != "" {

@@ -7,11 +7,13 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxActivities of one workflow.
+// maxActivities limits the running steps and waits that are listed for one workflow, not counting
+// its child tasks. It also limits the names of unread signals.
 const maxActivities = 3
 
-// Activities returns what a workflow is doing now, as a few open parts: its running steps, and then its waits. children is the
-// number of its unfinished child tasks, or 0 to count those in t, which a list cuts short.
+// Activities returns a workflow's current activities as a few open parts: its running steps,
+// followed by its waits. children is the number of its unfinished child tasks. If it is 0, the
+// waits in t are counted instead, although a task listing truncates them.
 func Activities(t *taskraftv1.Task, children int) (out []Part) {
 	if t.GetFinishTime() != nil {
 		return nil

@@ -8,9 +8,11 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// whyResumed is the Why of the second part of an attempt whose worker was away.
+// whyResumed is the Why of the part that continues an attempt after its worker has reconnected.
 const whyResumed = "its worker reconnected and resumed it"
 
+// startAttempt begins the part for an attempt. If its worker connected just before, after a long
+// wait, it records that as the explanation of the wait.
 func (b *lifeBuilder) startAttempt(e *taskraftv1.Event) {
 	at := e.GetTime().AsTime()
 	if connectedAt, ok := b.connectedAt[e.GetWorkerId()]; ok && at.Sub(connectedAt) < time.Second && at.Sub(b.parts[b.openIndex].From) > time.Second && b.parts[b.openIndex].Why == "" {
@@ -30,7 +32,8 @@ func (b *lifeBuilder) startAttempt(e *taskraftv1.Event) {
 	b.openPart(p)
 }
 
-// markGap makes the wait that goes on a gap: there were attempts of which nothing is known.
+// markGap turns the open wait into a Gap that stands for the attempts numbered first through last,
+// of which nothing is recorded.
 func (b *lifeBuilder) markGap(first, last uint32) {
 	p := &b.parts[b.openIndex]
 	p.Kind, p.What, p.Why, p.Until = Gap, fmt.Sprintf("attempts %d to %d", first, last), "no longer recorded", time.Time{}
@@ -39,7 +42,8 @@ func (b *lifeBuilder) markGap(first, last uint32) {
 	}
 }
 
-// finishAttempt ends an attempt, with all that the record has of its error.
+// finishAttempt closes the open attempt. It prefers the error in the task's record, because events
+// truncate errors.
 func (b *lifeBuilder) finishAttempt(e *taskraftv1.Event) {
 	if b.openIndex < 0 || b.parts[b.openIndex].Kind != Run {
 		return
@@ -47,7 +51,8 @@ func (b *lifeBuilder) finishAttempt(e *taskraftv1.Event) {
 	at := e.GetTime().AsTime()
 	for i := len(b.parts) - 1; i > b.openIndex; i-- {
 		if b.parts[i].Why == stopTexts["timed_out"] && at.Sub(b.parts[i].From) < time.Second {
-			b.parts = slices.Delete(b.parts, i, i+1) // it did so at once: that it timed out says all
+			// the attempt stopped promptly, so its outcome "timed out" suffices
+			b.parts = slices.Delete(b.parts, i, i+1)
 		}
 	}
 	p := &b.parts[b.openIndex]
@@ -67,8 +72,10 @@ func (b *lifeBuilder) finishAttempt(e *taskraftv1.Event) {
 	p.Bad = !slices.Contains([]string{"completed", "parked", "snoozed", "released", "closed", "left"}, p.Cause)
 }
 
-// UsedAttempts returns a task's assignments, unless some were suspended or went to workers that could not run it. Those
-// have no limit, and the record keeps only the last ones, so it then counts the failures and the attempt after them.
+// UsedAttempts returns the number of attempts to show for a task. That is its number of
+// assignments, unless some were suspended or declined by workers. Such assignments are unlimited,
+// and the record keeps only the latest, so in that case it counts the failures plus the attempt
+// after them.
 func UsedAttempts(t *taskraftv1.Task) uint32 {
 	if !slices.ContainsFunc(t.GetEnded(), func(e *taskraftv1.EndedAttempt) bool { return WasDeclined(e) || e.GetCause() == "parked" }) {
 		return t.GetAttempts()
@@ -85,7 +92,8 @@ func UsedAttempts(t *taskraftv1.Task) uint32 {
 	return min(used, t.GetAttempts())
 }
 
-// WasDeclined reports whether a worker has released an attempt because it cannot run the task, at all or for now.
+// WasDeclined reports whether a worker released an attempt because it cannot run the task,
+// permanently or temporarily.
 func WasDeclined(e *taskraftv1.EndedAttempt) bool {
 	return e.GetCause() == "cannot_run" || e.GetCause() == "unwell"
 }

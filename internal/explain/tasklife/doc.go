@@ -1,16 +1,18 @@
-// Package tasklife tells what became of one task, from its submit to its end or to now: for
-// how long it waited and for what, which workers had it, and what happened meanwhile.
+// Package timeline reconstructs the history of one task, from its submit until it finishes or until
+// now: how long it waited and for what, which workers ran it, and what else happened in that time.
 //
 //	EventReader.Read ──► events ─┐
-//	                       ├─► Of ──► Life: parts in the order of time ──► Fold ──► a page, a terminal
-//	record, queue, now ────┘                                          └──► Scale: where they are drawn
+//	                             ├─► Build ──► Life ──► Folded ──► a page, a terminal
+//	record, queue, now ──────────┘              └─────► Scale: positions for drawing
 //
-// Of is a pure function. Events are a bounded cache: what they do not tell any more is taken
-// from the task's record (record.go), which keeps the last attempts and all steps.
+// [Build] is a pure function that returns a [Life], a list of parts in chronological order. The
+// event log is bounded, so events that are no longer retained are reconstructed from the task's
+// record (record.go), which keeps the last attempts and all steps.
 //
-// A workflow's attempts end at every wait, so they say little. BuildWorkflow builds its timeline from its
-// steps instead, and adds the parts of its Life that these do not explain.
+// A workflow's attempt finishes at every wait, so its attempts say little. [BuildWorkflow] builds
+// the timeline from the steps instead, and adds the parts of the Life that the steps do not
+// explain.
 //
-// Words of ours and texts of users are in different fields. Who shows a Life has to make the
-// latter harmless.
+// Text that Taskraft generates and text that users supply are in separate fields. Code that
+// displays a Life must escape the latter.
 package tasklife

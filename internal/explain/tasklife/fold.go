@@ -8,14 +8,15 @@ import (
 )
 
 const (
-	// minFoldedMoments is how many parts in a row that read alike are folded into one.
+	// minFoldedMoments is the number of consecutive similar moments from which they are folded into
+	// one part.
 	minFoldedMoments = 6
-	// minFoldedAttempts is the same for attempts with what follows them.
+	// minFoldedAttempts is the number of consecutive similar attempts from which they are folded.
 	minFoldedAttempts = 4
 )
 
-// Folded returns the parts of a life with a few lines for what happened over and over, and as a
-// rule at most so many of them. What was different stays by itself, as do the first and the last.
+// Folded returns the parts with repetitions summarized, usually in at most limit parts. Parts that
+// differ from their neighbours stay separate if possible, as do the first and the last parts.
 func (l *Life) Folded(limit int) []Part {
 	parts := foldMoments(l.mergeShortWaits())
 	if len(parts) <= limit {
@@ -28,7 +29,8 @@ func (l *Life) Folded(limit int) []Part {
 	return foldMiddle(parts, limit)
 }
 
-// mergeShortWaits adds a short wait for a worker to the pause before it: nobody looks for that.
+// mergeShortWaits returns the parts with each short wait for a worker merged into the wait before
+// it, because such a wait is of no interest.
 func (l *Life) mergeShortWaits() []Part {
 	var out []Part
 	short := l.To.Sub(l.From) / 50
@@ -43,12 +45,13 @@ func (l *Life) mergeShortWaits() []Part {
 	return out
 }
 
-// isPlainWorkerWait reports whether a part is a wait for a worker that nothing explains.
+// isPlainWorkerWait reports whether p is a finished wait for a worker that has no explanation.
 func isPlainWorkerWait(p *Part) bool {
 	return p.Kind == Wait && !p.Open && p.Why == "" && p.What == "waited "+workerWait.What
 }
 
-// foldMoments makes one of steps, signals and the like that follow each other.
+// foldMoments replaces each long run of moments with the same What, such as steps or signals, by
+// one part.
 func foldMoments(parts []Part) []Part {
 	var out []Part
 	for i := 0; i < len(parts); {
@@ -71,7 +74,7 @@ func foldMoments(parts []Part) []Part {
 	return out
 }
 
-// attemptSpan is an attempt with what followed it.
+// attemptSpan is the range of parts from one attempt up to the next.
 type attemptSpan struct{ from, to int }
 
 func splitByAttempt(parts []Part) []attemptSpan {
@@ -88,7 +91,8 @@ func splitByAttempt(parts []Part) []attemptSpan {
 	return out
 }
 
-// similarityKey is what two parts have in common that read alike: numbers may differ.
+// similarityKey returns a string that is equal for sequences of parts that differ only in numbers
+// and in plain waits for a worker.
 func similarityKey(parts []Part) string {
 	var b strings.Builder
 	for i := range parts {
@@ -106,7 +110,8 @@ func similarityKey(parts []Part) string {
 	}, b.String())
 }
 
-// foldSimilarAttempts makes one part of attempts that went alike, but for the first and the last of them.
+// foldSimilarAttempts folds each long run of similar attempts into one part, except for the first
+// and the last attempt of the run.
 func foldSimilarAttempts(parts []Part) []Part {
 	spans := splitByAttempt(parts)
 	if len(spans) == 0 {
@@ -130,7 +135,8 @@ func foldSimilarAttempts(parts []Part) []Part {
 	return out
 }
 
-// foldMiddle leaves the first and the last parts, whatever is between them.
+// foldMiddle keeps the first and the last parts, and folds the attempts between them whether or not
+// they are similar.
 func foldMiddle(parts []Part, limit int) []Part {
 	spans := splitByAttempt(parts)
 	first := slices.IndexFunc(spans, func(r attemptSpan) bool { return r.to > limit/3 })
@@ -143,7 +149,8 @@ func foldMiddle(parts []Part, limit int) []Part {
 	return append(out, parts[spans[last].from:]...)
 }
 
-// foldAttempts makes one part of attempts and what followed them.
+// foldAttempts summarizes attempts and their following parts in one Fold. parts must contain an
+// attempt.
 func foldAttempts(parts []Part) Part {
 	f := Part{Kind: Fold, From: parts[0].From, To: parts[0].To}
 	var runs []*Part

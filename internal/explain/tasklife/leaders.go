@@ -8,12 +8,11 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// maxLeaderChanges is how many changes of the leader one Read looks for.
+// maxLeaderChanges limits the leader changes that an EventReader collects.
 const maxLeaderChanges = 20
 
-// findLeaders finds when the leader changed during the task's life. Events have the term in which
-// they happened, and terms only rise: between two events of different terms, the first event of
-// the later one is searched for.
+// findLeaders finds the leader changes during the task's life. Each event carries its term, and
+// terms only increase, so a binary search finds the first event of each later term.
 func (r *EventReader) findLeaders(ctx context.Context, list Lister, t *taskraftv1.Task) error {
 	now, err := list(ctx, &taskraftv1.ListEventsRequest{Since: "now", PageSize: 1})
 	if err != nil {
@@ -29,7 +28,7 @@ func (r *EventReader) findLeaders(ctx context.Context, list Lister, t *taskraftv
 	for low := max(now.GetOldestIndex(), 1); r.term < term && len(r.leaderChanges) < maxLeaderChanges; {
 		e, err := searchEvents(ctx, list, low, last, func(e *taskraftv1.Event) bool { return e.GetTerm() > r.term })
 		if e == nil || err != nil {
-			return err // nothing has happened in the new term so far
+			return err // without an error, the new term has no events yet
 		}
 		name, err := leaderAt(ctx, list, e)
 		if err != nil {
@@ -41,8 +40,8 @@ func (r *EventReader) findLeaders(ctx context.Context, list Lister, t *taskraftv
 	return nil
 }
 
-// leaderAt returns who led when an event happened, "" if that is not told: masters give their name
-// to what they do by themselves, as to assign tasks.
+// leaderAt returns the name of the leader in e's term, or "" if the following events do not reveal
+// it. A leader is the principal of the events that it causes itself, such as assignments.
 func leaderAt(ctx context.Context, list Lister, e *taskraftv1.Event) (string, error) {
 	page, err := list(ctx, &taskraftv1.ListEventsRequest{Since: strconv.FormatUint(e.GetIndex(), 10), PageSize: 100})
 	if err != nil {

@@ -7,46 +7,47 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Kind is what a part of a life is.
+// Kind is the type of a [Part].
 type Kind uint8
 
 // The kinds of parts.
 const (
-	Moment Kind = iota // it has no length
-	Wait               // no worker had the task
+	Moment Kind = iota // an instant, without a duration
+	Wait               // a period in which no worker had the task
 	Run                // an attempt
-	Fold               // several parts that read alike, see Fold
-	Gap                // nobody knows any more what was
+	Fold               // a summary of several parts; see Life.Folded
+	Gap                // a period whose attempts are no longer recorded
 )
 
-// Part is a piece of a task's life. What does not concern it is empty.
+// Part is a period or an instant in a task's timeline. Fields that do not apply are empty.
 type Part struct {
 	Kind     Kind
-	From, To time.Time // the same for a moment
-	Open     bool      // it goes on: To is now
-	Until    time.Time // when it ends at the latest, if it is open and that is known
+	From, To time.Time // equal for a Moment
+	Open     bool      // still in progress, so To is now
+	Until    time.Time // the latest possible end of an open part, if known
 
-	What   string // in words of ours: "waited for a worker", "attempt 3"
-	Why    string // the same: what is behind it
-	Cause  string // how an attempt ended, as EndedAttempt.cause; how the task did, as Event.type
-	Bad    bool   // a person may want to see it first
-	Name   string // from users, after What: of a step, a signal, a schedule, a master
-	Text   string // from users: an error, a reason, what a worker would need
-	By     string // who asked for it, as Event.principal
+	What   string // generated text, such as "waited for a worker" or "attempt 3"
+	Why    string // generated text that explains the part
+	Cause  string // EndedAttempt.cause for an attempt; Event.type for the task's end
+	Bad    bool   // a failure or an obstacle, which deserves attention
+	Name   string // user text that follows What: a step, signal, schedule or master
+	Text   string // user text: an error, a reason, or the requirements for a worker
+	By     string // the requester, in the format of Event.principal
 	Worker string
 
-	Suspended bool // it is a wait for a workflow's sleep, signal or child task
+	Suspended bool // the part is a wait for a workflow's sleep, signal or child task
 
 	Attempt uint32
 	Fence   uint64
-	Task    uint64 // another one that it is about
-	Parts   []Part // of a Fold, in order
+	Task    uint64 // another task that the part refers to
+	Parts   []Part // the parts that a Fold summarizes, in order
 }
 
-// Took is how long a part lasted, so far.
+// Took returns the duration of the part so far.
 func (p *Part) Took() time.Duration { return max(p.To.Sub(p.From), 0) }
 
-// Who asked for it: the name of a token, or what else is known of the caller.
+// Who returns the requester for display: the name of a token, or whatever else is known about the
+// caller.
 func (p *Part) Who() string {
 	kind, who, _ := strings.Cut(p.By, ":")
 	if name, _, named := strings.Cut(who, "/"); named && kind == "client" {
@@ -55,34 +56,36 @@ func (p *Part) Who() string {
 	return strings.TrimSpace(kind + " " + who)
 }
 
-// Life is what became of one task.
+// Life is the timeline of one task.
 type Life struct {
-	From, To time.Time // To is the end of the task, or now
-	Live     bool      // it has not ended
-	Parts    []Part    // in order; those with a length follow each other without a hole
-	// KnownFrom is when the oldest event that is kept happened, if the task is older: before that
-	// there is only what its record says.
+	From, To time.Time // To is when the task finished, or now
+	Live     bool      // the task has not finished
+	Parts    []Part    // chronological; the parts with a duration are contiguous
+	// KnownFrom is the time of the oldest retained event, if the task is older than that. The parts
+	// before it come only from the task's record.
 	KnownFrom time.Time
 
 	Waited, Ran time.Duration
-	Attempts    int // of all generations, as far as they are known
+	Attempts    int // known attempts of all generations
 }
 
-// Facts is what there is about a task beside its record.
+// Facts holds the information about a task that is not in its record.
 type Facts struct {
-	// Events are those of the task, its queue and its workers, in order; see Trail.
+	// Events holds the events of the task, its queue and its workers, in order. See [EventReader].
 	Events []*taskraftv1.Event
-	// Leaders are events of the type Led, in order.
+	// Leaders holds events of the type LeaderChanged, in order.
 	Leaders   []*taskraftv1.Event
-	KnownFrom time.Time         // as of Life
-	Queue     *taskraftv1.Queue // the task's, as it is now; nil: not known
-	// ErrorsHidden says that the viewer gets no errors, so that a call or a wait without one may have failed.
+	KnownFrom time.Time         // see Life.KnownFrom
+	Queue     *taskraftv1.Queue // the current state of the task's queue; nil if unknown
+	// ErrorsHidden means that errors are withheld from the viewer, so a call or a wait without an
+	// error may still have failed.
 	ErrorsHidden bool
 
-	skipRecordSteps bool // the record's steps, of which there can be thousands, do not become parts
+	skipRecordSteps bool // create no parts for the record's steps, which can be thousands
 }
 
-// Build tells the life of a task until now. The record must not be older than the events.
+// Build returns the timeline of a task up to now. The record t must not be older than the events in
+// f.
 func Build(t *taskraftv1.Task, f Facts, now time.Time) *Life {
 	b := lifeBuilder{task: t, facts: f, now: now, openIndex: -1}
 	if t.GetFinishTime() != nil {

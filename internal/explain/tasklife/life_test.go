@@ -36,7 +36,7 @@ var submitTime = time.Date(2026, 11, 23, 9, 0, 0, 0, time.UTC)
 
 func at(d time.Duration) *timestamppb.Timestamp { return timestamppb.New(submitTime.Add(d)) }
 
-// eventAt is an event at a time after the submit.
+// eventAt returns e as an event of the test task, at time d after the submit.
 func eventAt(d time.Duration, e *event) *event {
 	e.Time, e.Task = at(d), 7
 	if e.Generation == 0 {
@@ -45,7 +45,7 @@ func eventAt(d time.Duration, e *event) *event {
 	return e
 }
 
-// formatPart is a part as a person reads it.
+// formatPart formats a part as one line, roughly as a user would see it.
 func formatPart(p *tasklife.Part) string {
 	line := []string{"+" + p.From.Sub(submitTime).String(), p.What}
 	add := func(format, text string) {
@@ -240,7 +240,7 @@ func TestBuild(t *testing.T) {
 	}
 }
 
-// checkContiguous checks that what has a length fills the life from its beginning to its end.
+// checkContiguous checks that the parts with a duration cover the timeline without holes.
 func checkContiguous(t *testing.T, l *tasklife.Life) {
 	t.Helper()
 	last := l.From
@@ -257,7 +257,8 @@ func checkContiguous(t *testing.T, l *tasklife.Life) {
 	}
 }
 
-// taskWithHundredAttempts is a task with 100 attempts; one of them went otherwise.
+// taskWithHundredAttempts returns a dead task whose 100 attempts all failed alike, except for one
+// that timed out.
 func taskWithHundredAttempts() (*task, tasklife.Facts) {
 	x, f := &task{Id: 7, Generation: 1, State: dead, SubmitTime: at(0), Attempts: 100, Failures: 100, FinishTime: at(200*time.Second - time.Second)}, tasklife.Facts{}
 	f.Events = append(f.Events, eventAt(0, &event{Type: "created", State: ready}))
@@ -300,7 +301,8 @@ func TestHundredAttemptsAreFolded(t *testing.T) {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 
-	// Without events the last sixteen are known, and that there were others.
+	// Without events, the record reveals the last sixteen attempts, and that there were earlier
+	// ones.
 	l = tasklife.Build(x, tasklife.Facts{KnownFrom: submitTime.Add(day)}, submitTime.Add(day))
 	checkContiguous(t, l)
 	if diff := cmp.Diff([]string{"+0s submitted", "+0s attempts 1 to 84 after 2m48s (no longer recorded)", "+2m48s attempt 85 on w1 failed after 1s “port 84 is closed”"}, formatParts(l.Parts[:3])); diff != "" {
@@ -308,7 +310,6 @@ func TestHundredAttemptsAreFolded(t *testing.T) {
 	}
 }
 
-// TestScaleKeepsShortPartsVisible: what is short keeps its place beside what is long.
 func TestScaleKeepsShortPartsVisible(t *testing.T) {
 	x := &task{Id: 7, Generation: 1, State: succeeded, SubmitTime: at(0), EligibleTime: at(0), FinishTime: at(3*day + 8*ms), Attempts: 1, Ended: []*ended{
 		{Fence: 1, Cause: "completed", StartTime: at(3 * day), EndTime: at(3*day + 8*ms)},

@@ -10,17 +10,17 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// lifeBuilder turns events into parts, one after the other.
+// lifeBuilder converts a task's events into parts, one event at a time.
 type lifeBuilder struct {
 	task  *taskraftv1.Task
 	facts Facts
 	now   time.Time
 
 	parts       []Part
-	openIndex   int                  // the part with a length that goes on; -1: none
-	lastAttempt uint32               // of the last attempt in this generation
-	connectedAt map[string]time.Time // workers that have connected while the task waits
-	queuePaused bool                 // the queue was, while the task waits
+	openIndex   int                  // index of the wait or attempt in progress, or -1
+	lastAttempt uint32               // number of the latest attempt in this generation
+	connectedAt map[string]time.Time // workers that have connected during the open wait
+	queuePaused bool                 // the queue was paused during the open wait
 }
 
 func (b *lifeBuilder) addEvent(e *taskraftv1.Event) {
@@ -69,7 +69,8 @@ func (b *lifeBuilder) addEvent(e *taskraftv1.Event) {
 	}
 }
 
-// addRelatedEvent tells what happened to others, where it explains why the task waits.
+// addRelatedEvent handles an event that is not the task's own: a leader change, or an event of a
+// queue or worker that may explain the open wait.
 func (b *lifeBuilder) addRelatedEvent(e *taskraftv1.Event) {
 	at := e.GetTime().AsTime()
 	waiting := b.openIndex >= 0 && b.parts[b.openIndex].Kind == Wait
@@ -87,25 +88,25 @@ func (b *lifeBuilder) addRelatedEvent(e *taskraftv1.Event) {
 		b.queuePaused = true
 		b.addMoment(Part{From: at, What: "queue paused", By: requester(e), Bad: true})
 	case e.GetType() == "queue_resumed":
-		b.queuePaused = true // until now, whenever that began
+		b.queuePaused = true // it was paused until now, even if the pause event is missing
 		b.addMoment(Part{From: at, What: "queue resumed", By: requester(e)})
 	case e.GetType() == "queue_set":
 		b.addMoment(Part{From: at, What: "queue changed:", Name: e.GetDetail(), By: requester(e)})
 	}
 }
 
-// addMoment appends a moment.
+// addMoment appends a part without a duration.
 func (b *lifeBuilder) addMoment(p Part) {
 	p.To = p.From
 	if last := len(b.parts) - 1; b.openIndex == last && last >= 0 && p.What == whatSignalSent && b.parts[last].From.Equal(p.From) {
-		b.parts = slices.Insert(b.parts, last, p) // it has ended the wait before
+		b.parts = slices.Insert(b.parts, last, p) // the signal ended the previous wait, so it precedes the open part
 		b.openIndex++
 		return
 	}
 	b.parts = append(b.parts, p)
 }
 
-// openPart ends the part that goes on and begins another.
+// openPart closes the open part, and appends p as the new open part.
 func (b *lifeBuilder) openPart(p Part) {
 	b.closePart(p.From)
 	p.Open = true
@@ -113,7 +114,7 @@ func (b *lifeBuilder) openPart(p Part) {
 	b.parts = append(b.parts, p)
 }
 
-// closePart ends the part that goes on. A wait that took no time was none.
+// closePart closes the open part, if there is one. It drops a wait of zero duration.
 func (b *lifeBuilder) closePart(at time.Time) {
 	if b.openIndex < 0 {
 		return
@@ -133,7 +134,7 @@ func (b *lifeBuilder) closePart(at time.Time) {
 	clear(b.connectedAt)
 }
 
-// beginWait begins a wait, unless the task waits for the same already.
+// beginWait opens the wait p, unless the open part is already a wait for the same thing.
 func (b *lifeBuilder) beginWait(at time.Time, p Part) {
 	if b.openIndex >= 0 && b.parts[b.openIndex].Kind == Wait && b.parts[b.openIndex].What == p.What && b.parts[b.openIndex].Name == p.Name {
 		return
@@ -142,7 +143,7 @@ func (b *lifeBuilder) beginWait(at time.Time, p Part) {
 	b.openPart(p)
 }
 
-// The What of a signal, which the handler may never take, and of a manual retry.
+// The What of a signal, which the handler may never receive, and of a manual retry.
 const (
 	whatSignalSent = "signal sent:"
 	whatRetried    = "retried manually"
@@ -154,7 +155,8 @@ const (
 	eventSignalled    = "signalled"
 )
 
-// addSubmit tells who, or what, made the task.
+// addSubmit adds the moment at which the task was submitted, and names the client, schedule, task
+// or batch that submitted it.
 func (b *lifeBuilder) addSubmit(e *taskraftv1.Event) {
 	t, p := b.task, Part{From: e.GetTime().AsTime(), What: "submitted", By: requester(e)}
 	switch {
@@ -168,7 +170,8 @@ func (b *lifeBuilder) addSubmit(e *taskraftv1.Event) {
 	b.addMoment(p)
 }
 
-// addFinish tells how the task ended; lost: by a worker that had been given up.
+// addFinish adds the moment at which the task finished. workerLost means that the result came from
+// a worker whose session had expired.
 func (b *lifeBuilder) addFinish(e *taskraftv1.Event, workerLost bool) {
 	at := e.GetTime().AsTime()
 	b.closePart(at)
@@ -191,7 +194,7 @@ func (b *lifeBuilder) addFinish(e *taskraftv1.Event, workerLost bool) {
 	}
 }
 
-// userReason is a reason that a person gave.
+// userReason returns reason if a user wrote it, and "" if it is one of the masters' own codes.
 func (b *lifeBuilder) userReason(reason string) string {
 	if _, builtin := reasonTexts[reason]; builtin {
 		return ""
@@ -199,7 +202,7 @@ func (b *lifeBuilder) userReason(reason string) string {
 	return reason
 }
 
-// requester is who asked for something; masters do much without being asked.
+// requester returns the principal that requested an event, or "" if a master acted on its own.
 func requester(e *taskraftv1.Event) string {
 	if strings.HasPrefix(e.GetPrincipal(), "master:") {
 		return ""

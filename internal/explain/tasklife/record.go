@@ -8,10 +8,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// detailUnknown is the detail of an event that is added, where the record does not say all of it.
+// detailUnknown is the Detail of a synthesized event whose time or state the record does not fully
+// determine.
 const detailUnknown = "unknown"
 
-// completeEvents returns the events in order, with those added that only the task's record still has.
+// completeEvents returns the events in f, merged in order with events that are synthesized from the
+// task's record to replace those that are no longer retained.
 func completeEvents(t *taskraftv1.Task, f Facts) []*taskraftv1.Event {
 	syn := eventSynthesizer{task: t, started: make(map[uint64]bool), ended: make(map[uint64]bool), steps: make(map[string]bool)}
 	for _, e := range f.Events {
@@ -31,7 +33,8 @@ func completeEvents(t *taskraftv1.Task, f Facts) []*taskraftv1.Event {
 	return mergeByTime(f.Events, syn.missing)
 }
 
-// addLeaderChanges adds those that led later than the first one of the task's life.
+// addLeaderChanges adds the leader changes that happened during the task's life, after the term of
+// its first event.
 func (syn *eventSynthesizer) addLeaderChanges(f Facts) {
 	var term uint64
 	if len(f.Events) > 0 {
@@ -46,7 +49,8 @@ func (syn *eventSynthesizer) addLeaderChanges(f Facts) {
 	}
 }
 
-// mergeByTime keeps the order of both: events of one entry have one time.
+// mergeByTime merges two chronological lists of events. It preserves the order within each list,
+// because the events of one log entry have the same time.
 func mergeByTime(retained, missing []*taskraftv1.Event) []*taskraftv1.Event {
 	out := make([]*taskraftv1.Event, 0, len(retained)+len(missing))
 	for _, e := range retained {
@@ -58,16 +62,18 @@ func mergeByTime(retained, missing []*taskraftv1.Event) []*taskraftv1.Event {
 	return append(out, missing...)
 }
 
-// eventSynthesizer finds what the events do not tell of a task's record.
+// eventSynthesizer reconstructs, from a task's record, the events that are missing from the event
+// log.
 type eventSynthesizer struct {
 	task              *taskraftv1.Task
 	missing           []*taskraftv1.Event
 	created, finished bool
-	retried           bool // the present generation's beginning is told
+	retried           bool // the retry that started the current generation has an event
 	started, ended    map[uint64]bool
 	steps             map[string]bool
 }
 
+// observe records that an event is retained, so that it is not synthesized again.
 func (syn *eventSynthesizer) observe(e *taskraftv1.Event) {
 	switch e.GetType() {
 	case "created":
@@ -95,11 +101,11 @@ func (syn *eventSynthesizer) add(at *timestamppb.Timestamp, e *taskraftv1.Event)
 	syn.missing = append(syn.missing, e)
 }
 
-// addAttempts adds those whose beginning or end is not told. The record keeps the last 16 of all
-// generations, and counts those of the present one.
+// addAttempts adds the missing start and end events of attempts. The record keeps the last 16
+// attempts across all generations, but counts only those of the current generation.
 func (syn *eventSynthesizer) addAttempts() {
 	t, attempts := syn.task, syn.task.GetEnded()
-	number := int(t.GetAttempts()) - len(attempts) // of the one before the first
+	number := int(t.GetAttempts()) - len(attempts) // number of the attempt before the first recorded one
 	if a := t.GetAttempt(); a != nil {
 		number--
 		if !syn.started[a.GetFence()] {
@@ -111,7 +117,7 @@ func (syn *eventSynthesizer) addAttempts() {
 		if !syn.started[e.GetFence()] && e.GetStartTime() != nil {
 			syn.add(e.GetStartTime(), &taskraftv1.Event{Type: "assigned", Fence: e.GetFence(), WorkerId: e.GetWorkerId(), Attempt: uint32(max(number, 0))})
 		}
-		last := number == 0 && t.GetGeneration() > 1 // of the generation before
+		last := number == 0 && t.GetGeneration() > 1 // the last attempt of the previous generation
 		if syn.ended[e.GetFence()] || i == len(attempts)-1 && t.GetFinishTime() != nil && e.GetEndTime().AsTime().Equal(t.GetFinishTime().AsTime()) {
 			continue
 		}
@@ -126,7 +132,9 @@ func (syn *eventSynthesizer) addAttempts() {
 	}
 }
 
-// addManualRetry adds that the task was retried manually. When that was is known only until it starts.
+// addManualRetry adds the event of a manual retry. later lists the finished attempts after it. The
+// record has the time of the retry only until the next attempt starts, so afterwards that attempt's
+// start is used.
 func (syn *eventSynthesizer) addManualRetry(later []*taskraftv1.EndedAttempt) {
 	at, e := syn.task.GetEligibleTime(), &taskraftv1.Event{Type: "retried", State: taskraftv1.TaskState_READY}
 	switch {
@@ -138,7 +146,8 @@ func (syn *eventSynthesizer) addManualRetry(later []*taskraftv1.EndedAttempt) {
 	syn.add(at, e)
 }
 
-// attemptEndEvent is the event with which an attempt ended; last: the task ended with it.
+// attemptEndEvent returns the event with which an attempt finished. last means that the attempt
+// also finished the task.
 func attemptEndEvent(a *taskraftv1.EndedAttempt, last bool) *taskraftv1.Event {
 	e := &taskraftv1.Event{Fence: a.GetFence(), WorkerId: a.GetWorkerId(), Cause: a.GetCause(), Error: a.GetError(), State: taskraftv1.TaskState_SCHEDULED}
 	switch cause := a.GetCause(); {
@@ -156,7 +165,7 @@ func attemptEndEvent(a *taskraftv1.EndedAttempt, last bool) *taskraftv1.Event {
 	return e
 }
 
-// addFinish adds the end of the task.
+// addFinish adds the event with which the task finished, if it is missing.
 func (syn *eventSynthesizer) addFinish() {
 	t := syn.task
 	if t.GetFinishTime() == nil || syn.finished {
@@ -177,8 +186,8 @@ func (syn *eventSynthesizer) addFinish() {
 	syn.add(t.GetFinishTime(), e)
 }
 
-// addSubmit adds the submit. When the task became ready for the first time is known as long as no
-// failure has given it a later time.
+// addSubmit adds the event of the submit, and that of the task first becoming ready. The record has
+// the latter time only as long as no failure has overwritten it.
 func (syn *eventSynthesizer) addSubmit() {
 	t := syn.task
 	e := &taskraftv1.Event{Type: "created", Generation: 1, State: taskraftv1.TaskState_READY}

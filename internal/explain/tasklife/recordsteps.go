@@ -7,7 +7,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// addSteps adds what was recorded.
+// addSteps adds the missing events of successful steps and of signals.
 func (syn *eventSynthesizer) addSteps() {
 	for _, s := range syn.task.GetSteps() {
 		e := &taskraftv1.Event{Type: "step_recorded", Detail: s.GetName(), Fence: s.GetFence()}
@@ -24,7 +24,8 @@ func (syn *eventSynthesizer) addSteps() {
 	}
 }
 
-// addWaits adds for what the task was parked, and when that ended.
+// addWaits fills in what each synthesized suspension was waiting for, and adds an event for the end
+// of the wait.
 func (syn *eventSynthesizer) addWaits() {
 	for _, e := range syn.missing {
 		if e.GetType() != "parked" {
@@ -46,7 +47,8 @@ func (syn *eventSynthesizer) addWaits() {
 	}
 }
 
-// nextAttemptStart returns when the attempt after this one began, or zero.
+// nextAttemptStart returns the start of the attempt that follows the one with this fencing token,
+// or zero if there is none.
 func (syn *eventSynthesizer) nextAttemptStart(fence uint64) time.Time {
 	for _, a := range syn.task.GetEnded() {
 		if a.GetFence() > fence {
@@ -56,8 +58,9 @@ func (syn *eventSynthesizer) nextAttemptStart(fence uint64) time.Time {
 	return toTime(syn.task.GetAttempt().GetStartTime())
 }
 
-// wakingStep returns the last step that has ended a wait between two attempts, or nil. until is zero if there is no second
-// attempt. Older histories do not say which steps have ended a wait, and it is then the first that has arrived.
+// wakingStep returns the last step that ended a wait between two attempts, or nil. until is zero if
+// there is no second attempt. Older histories do not mark the steps that ended a wait, in which
+// case it returns the first step that arrived.
 func (syn *eventSynthesizer) wakingStep(from, until time.Time) (found *taskraftv1.Step) {
 	for _, s := range syn.task.GetSteps() {
 		if s.GetFence() != 0 {
@@ -72,7 +75,7 @@ func (syn *eventSynthesizer) wakingStep(from, until time.Time) (found *taskraftv
 	return found
 }
 
-// formatWaitDetail is Event.detail of a task that is parked.
+// formatWaitDetail returns the Event.detail of a suspension.
 func formatWaitDetail(k taskraftv1.StepKind, name string, task uint64) string {
 	switch k {
 	case taskraftv1.StepKind_STEP_SLEEP:

@@ -6,8 +6,9 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// TaskFromEvents returns what the events tell of a task whose record is removed, nil if not even its
-// submit is told any more. EventReader.Read finds them for a task that has nothing but an id.
+// TaskFromEvents reconstructs a finished task, whose record has been removed, from its events. It
+// returns nil if the submit is no longer retained, or if the events do not show the task finishing.
+// To get the events, call [EventReader.Read] with a task that has only an id.
 func TaskFromEvents(id uint64, events []*taskraftv1.Event) *taskraftv1.Task {
 	var t *taskraftv1.Task
 	for _, e := range events {

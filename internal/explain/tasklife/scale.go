@@ -5,14 +5,16 @@ import (
 	"time"
 )
 
-// Scale tells where times are drawn between 0 and 1. Parts are as wide as they are long, but none
-// is narrower than can be seen: three attempts behind three days of waiting stay three.
+// Scale maps times to positions between 0 and 1, for drawing. A part's width is proportional to its
+// duration, but has a minimum, so that three short attempts stay visible after three days of
+// waiting.
 type Scale struct {
-	times     []time.Time // where parts with a length begin, and the end of the last
+	times     []time.Time // the start of each part with a duration, and the end of the last
 	positions []float64
 }
 
-// NewScale returns the scale of parts, each of which gets at least that share.
+// NewScale returns a scale for parts. minShare is the minimum width of a part, as a fraction of the
+// total duration.
 func NewScale(parts []Part, minShare float64) *Scale {
 	s, sum := new(Scale), 0.0
 	periods := slices.DeleteFunc(slices.Clone(parts), func(p Part) bool { return p.Kind == Moment })
@@ -31,7 +33,7 @@ func NewScale(parts []Part, minShare float64) *Scale {
 	return s
 }
 
-// At returns the place of a time.
+// At returns the position of a time.
 func (s *Scale) At(t time.Time) float64 {
 	i, _ := slices.BinarySearchFunc(s.times, t, time.Time.Compare)
 	switch {

@@ -18,36 +18,39 @@ import (
 type Lister func(context.Context, *taskraftv1.ListEventsRequest) (*taskraftv1.ListEventsResponse, error)
 
 const (
-	// readTimeout is how long Read looks for events. The next one goes on where it ended.
+	// readTimeout limits one call of Read. The next call continues where it stopped.
 	readTimeout = 2 * time.Second
-	// maxEvents of one task are kept; those in the middle go first.
+	// maxEvents limits the events that one eventStream keeps. Events in the middle are dropped
+	// first.
 	maxEvents = 4000
 	pageSize  = 1000
-	// minExplainedDuration is a life in which nothing needs an explanation.
+	// minExplainedDuration is the duration above which a finished task's waits are worth explaining
+	// with the events of queues and workers.
 	minExplainedDuration = time.Second
 )
 
-// relatedEventTypes explain why a task waits.
+// relatedEventTypes are the types of queue and worker events that can explain why a task waits.
 var relatedEventTypes = []string{"queue_paused", "queue_resumed", "queue_set", "session_opened"}
 
-// EventReader is the events that concern one task, as far as they were read. The zero value has read
-// none. It is not safe for concurrent use.
+// EventReader incrementally reads the events that concern one task. The zero value is ready to use.
+// It is not safe for concurrent use.
 type EventReader struct {
 	knownFrom                 time.Time
 	taskEvents, relatedEvents eventStream
 	leaderChanges             []*taskraftv1.Event
-	term                      uint64 // in which the last event happened, or was looked for
-	done                      bool   // the task has, and so have its events
+	term                      uint64 // the term up to which leader changes have been searched
+	done                      bool   // the task has finished, and all its events have been read
 }
 
-// eventStream is one kind of events, in order, and the cursor behind them.
+// eventStream holds the events that match one filter, in order, and the cursor at which reading
+// continues.
 type eventStream struct {
 	cursor   string
 	events   []*taskraftv1.Event
-	caughtUp bool // there were no more
+	caughtUp bool // the last read found all events that it needed
 }
 
-// Facts is what was read, for Of.
+// Facts returns the events that have been read, as input for [Build].
 func (r *EventReader) Facts() Facts {
 	f := Facts{KnownFrom: r.knownFrom, Leaders: slices.Clone(r.leaderChanges)}
 	f.Events = slices.Concat(r.taskEvents.events, r.relatedEvents.events)
@@ -57,13 +60,13 @@ func (r *EventReader) Facts() Facts {
 	return f
 }
 
-// Complete reports whether all events were read that there were.
+// Complete reports whether the last Read got all the events that existed at that time.
 func (r *EventReader) Complete() bool {
 	return r.done || r.taskEvents.caughtUp && r.relatedEvents.caughtUp
 }
 
-// Read reads on, for a record of the task that was read before. What it could not read is read the
-// next time.
+// Read reads further events. t is the task's record, which must have been fetched before this call.
+// Running out of time is not an error: the next call reads the remaining events.
 func (r *EventReader) Read(ctx context.Context, list Lister, t *taskraftv1.Task) error {
 	if r.done && r.hasReadFinish(t) {
 		return nil
@@ -71,7 +74,7 @@ func (r *EventReader) Read(ctx context.Context, list Lister, t *taskraftv1.Task)
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	err := r.read(ctx, list, t)
-	if status.Code(err) == codes.OutOfRange { // the events behind the cursor are gone
+	if status.Code(err) == codes.OutOfRange { // the events at the cursor are no longer retained
 		*r = EventReader{}
 		err = r.read(ctx, list, t)
 	}
@@ -89,11 +92,12 @@ func (r *EventReader) read(ctx context.Context, list Lister, t *taskraftv1.Task)
 		}
 		r.taskEvents.cursor, r.relatedEvents.cursor = from, from
 	}
-	if end := t.GetFinishTime(); end != nil && end.AsTime().Before(r.knownFrom) { // all of its events are gone
+	if end := t.GetFinishTime(); end != nil && end.AsTime().Before(r.knownFrom) { // none of the task's events are retained
 		r.taskEvents.caughtUp, r.relatedEvents.caughtUp = true, true
 		return nil
 	}
-	// An ended task has few events and a busy cluster has many behind them: small pages end early.
+	// A finished task has few events, but a busy cluster has many after them. A small page fills
+	// up, and so stops the scan early.
 	size := pageSize
 	if t.GetFinishTime() != nil {
 		size = min(2*int(t.GetAttempts())+len(t.GetSteps())+1, pageSize)
@@ -118,14 +122,16 @@ func (r *EventReader) read(ctx context.Context, list Lister, t *taskraftv1.Task)
 	return r.findLeaders(ctx, list, t)
 }
 
-// hasReadFinish reports whether the end of the present generation was read.
+// hasReadFinish reports whether the event that finished the task's current generation has been
+// read.
 func (r *EventReader) hasReadFinish(t *taskraftv1.Task) bool {
 	n := len(r.taskEvents.events)
 	return t.GetFinishTime() != nil && n > 0 && r.taskEvents.events[n-1].GetGeneration() == t.GetGeneration() &&
 		slices.Contains([]string{"completed", "dead", "cancelled", "expired", "refused"}, r.taskEvents.events[n-1].GetType())
 }
 
-// read reads pages until there is nothing more, or enough.
+// read reads pages until enough returns true, or until it passes the log index of the first
+// response.
 func (s *eventStream) read(ctx context.Context, list Lister, req *taskraftv1.ListEventsRequest, enough func() bool) error {
 	s.caughtUp = false
 	for until := uint64(0); !enough(); {
@@ -138,7 +144,7 @@ func (s *eventStream) read(ctx context.Context, list Lister, req *taskraftv1.Lis
 			until = resp.GetPosition().GetIndex()
 		}
 		s.events, s.cursor = append(s.events, resp.GetEvents()...), resp.GetNext()
-		req.PageSize = min(2*req.GetPageSize(), pageSize) // it has more events than was to be expected
+		req.PageSize = min(2*req.GetPageSize(), pageSize) // there may be more events than expected
 		if n := len(s.events); n > maxEvents {
 			s.events = slices.Delete(s.events, maxEvents/4, n-maxEvents*3/4)
 		}
@@ -150,21 +156,22 @@ func (s *eventStream) read(ctx context.Context, list Lister, req *taskraftv1.Lis
 	return nil
 }
 
-// cursorIndex is the entry of a cursor.
+// cursorIndex returns the log index in an event cursor.
 func cursorIndex(cursor string) uint64 {
 	index, _, _ := strings.Cut(cursor, ".")
-	n, _ := strconv.ParseUint(index, 10, 64) // the master wrote it
+	n, _ := strconv.ParseUint(index, 10, 64) // a master's cursor is well formed
 	return n
 }
 
-// offsetInEntry is an event's place in its entry.
+// offsetInEntry returns the position of an event among the events of its log entry.
 func offsetInEntry(e *taskraftv1.Event) uint64 {
 	_, sub, _ := strings.Cut(e.GetCursor(), ".")
-	n, _ := strconv.ParseUint(sub, 10, 32) // the master wrote it
+	n, _ := strconv.ParseUint(sub, 10, 32) // a master's cursor is well formed
 	return n
 }
 
-// findStartCursor finds the entry in which the task was submitted, or the oldest one that is kept.
+// findStartCursor returns a cursor for the log entry in which the task was submitted, or for the
+// oldest retained entry if that is later.
 func (r *EventReader) findStartCursor(ctx context.Context, list Lister, submitted time.Time) (string, error) {
 	resp, err := list(ctx, &taskraftv1.ListEventsRequest{PageSize: 1})
 	if err != nil || len(resp.GetEvents()) == 0 {
@@ -186,8 +193,9 @@ func (r *EventReader) findStartCursor(ctx context.Context, list Lister, submitte
 	return strconv.FormatUint(at.GetIndex(), 10), err
 }
 
-// searchEvents returns the first event for which is holds, in entries from low to high; nil if there is
-// none. From one event on it has to hold for all.
+// searchEvents does a binary search of the log entries from low to high. It returns the first event
+// for which match is true, or nil. Once match is true for an event, it must be true for all later
+// events.
 func searchEvents(ctx context.Context, list Lister, low, high uint64, match func(*taskraftv1.Event) bool) (found *taskraftv1.Event, err error) {
 	for low <= high {
 		mid := low + (high-low)/2

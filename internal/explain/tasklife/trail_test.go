@@ -17,7 +17,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// fakeEventLog answers as a master does that keeps these events, one in each entry.
+// fakeEventLog serves ListEvents like a master that retains these events, one per log entry.
 type fakeEventLog struct {
 	events []*event
 	oldest uint64
@@ -57,7 +57,8 @@ func (r *fakeEventLog) list(_ context.Context, req *taskraftv1.ListEventsRequest
 	return out, nil
 }
 
-// newBusyEventLog is a ring with much around a task that waits a long time, under two leaders.
+// newBusyEventLog returns a log in which one task waits for a long time, among many other events
+// and under two leaders.
 func newBusyEventLog() *fakeEventLog {
 	r := &fakeEventLog{oldest: 1}
 	for i := range 2000 {
@@ -109,7 +110,7 @@ func TestEventReaderReadsIncrementally(t *testing.T) {
 		t.Errorf("%d questions for the life of one task", first)
 	}
 
-	// The next time only what is new is read.
+	// The next Read fetches only the new events.
 	r.add(&event{Task: 7, Type: "completed", Generation: 1, Fence: 1, Cause: "completed", Time: at(1700 * time.Second), Term: 3})
 	x.State, x.Attempt, x.FinishTime = succeeded, nil, at(1700*time.Second)
 	want = append(want[:4], "+16m40s attempt 1 on w1 completed after 11m40s", "+28m20s succeeded")
@@ -126,8 +127,8 @@ func TestEventReaderReadsIncrementally(t *testing.T) {
 	}
 }
 
-// TestOlderEventsAreNoLongerRetained: what is left is read, also when it went between two reads, and from when on
-// it is known.
+// The reader gets the retained events and sets KnownFrom, even if older events are dropped between
+// two reads.
 func TestOlderEventsAreNoLongerRetained(t *testing.T) {
 	r := newBusyEventLog()
 	x := &task{Id: 7, Generation: 1, State: running, SubmitTime: at(0), EligibleTime: at(0), Attempts: 1, Attempt: &taskraftv1.Attempt{Number: 1, Fence: 1, WorkerId: "w1", StartTime: at(1000 * time.Second)}}
@@ -152,7 +153,7 @@ func TestOlderEventsAreNoLongerRetained(t *testing.T) {
 	}
 }
 
-// TestRemovedTaskIsRebuiltFromEvents: while there are events, a task whose record is removed still has a life.
+// A task whose record has been removed still has a timeline, as long as its events are retained.
 func TestRemovedTaskIsRebuiltFromEvents(t *testing.T) {
 	r := newBusyEventLog()
 	r.add(&event{Task: 7, Type: "dead", State: dead, Generation: 1, Attempt: 1, Fence: 1, Cause: "failed", Queue: "q", Kind: "k", Error: "no", Reason: "max_attempts", Time: at(1700 * time.Second), Term: 3})

@@ -18,7 +18,7 @@ var workerWait = Part{What: "for a worker"}
 // whatNextAttempt is the What of a wait between attempts.
 const whatNextAttempt = "for the next attempt"
 
-// waitAfter is what the task waits for from an event on.
+// waitAfter returns the wait that begins with an event.
 func (b *lifeBuilder) waitAfter(e *taskraftv1.Event) Part {
 	parents := len(b.task.GetSpec().GetAfter())
 	switch {
@@ -50,7 +50,8 @@ func (b *lifeBuilder) waitAfter(e *taskraftv1.Event) Part {
 	return Part{What: whatNextAttempt}
 }
 
-// parseSuspension is a wait without a worker, of which Event.detail says what for.
+// parseSuspension returns the wait of a suspended task, from the Event.detail that names what it
+// waits for.
 func parseSuspension(detail string) Part {
 	kind, name, _ := strings.Cut(detail, " ")
 	switch kind {
@@ -68,13 +69,13 @@ func parseSuspension(detail string) Part {
 		if i < 0 {
 			break
 		}
-		id, _ := strconv.ParseUint(name[i+len(task):], 10, 64) // else it is no link
+		id, _ := strconv.ParseUint(name[i+len(task):], 10, 64) // an id of 0 is shown without a link
 		return Part{What: "for the task that it called:", Name: name[:i], Task: id}
 	}
 	return Part{What: "as its handler asked"}
 }
 
-// describeOpenPart completes the part that goes on with what the table says now.
+// describeOpenPart completes the open part with the current state of the task and its queue.
 func (b *lifeBuilder) describeOpenPart() {
 	if b.openIndex < 0 {
 		return
@@ -109,8 +110,9 @@ func (b *lifeBuilder) describeOpenPart() {
 	}
 }
 
-// DeferralReason says why the child tasks of a suspended workflow, or what the tasks of a ready task's queue add, have no
-// room; "" if they have.
+// DeferralReason describes the limit that holds a task back, or returns "" if there is none. For a
+// suspended workflow, the limit keeps its child tasks from being created. For a ready task, it
+// applies to the data that the tasks of its queue add.
 func DeferralReason(t *taskraftv1.Task) string {
 	switch t.GetHeldBy() {
 	case "queue_full":
@@ -127,7 +129,7 @@ func DeferralReason(t *taskraftv1.Task) string {
 	return ""
 }
 
-// explainReadyWait says why a task does not start that could.
+// explainReadyWait sets the reason why a READY task has not started.
 func (b *lifeBuilder) explainReadyWait(p *Part) {
 	q, spec := b.facts.Queue, b.task.GetSpec()
 	p.Bad = true
@@ -149,7 +151,7 @@ func (b *lifeBuilder) explainReadyWait(p *Part) {
 	}
 }
 
-// toTime is zero where there is none.
+// toTime converts a timestamp, and returns the zero time for nil.
 func toTime(at *timestamppb.Timestamp) (t time.Time) {
 	if at != nil {
 		t = at.AsTime()

@@ -1,16 +1,17 @@
 package tasklife
 
-// LeaderChanged is the type of an event that Trail adds: from here on, another master leads, or the same
-// one again in a later term. Member is its name.
+// LeaderChanged is the type of an event that EventReader synthesizes at the start of a term. Member
+// names the leader, which may be the same master as before.
 const LeaderChanged = "led"
 
-// finishTexts are the events with which a task ends.
+// finishTexts maps the type of each event that finishes a task to its description.
 var finishTexts = map[string]string{"completed": "succeeded", "dead": "dead", "cancelled": "cancelled", "expired": "cancelled"}
 
-// stopTexts are the causes of stopping.
+// stopTexts maps each cause of a "stopping" event to its description.
 var stopTexts = map[string]string{"timed_out": "it ran longer than its timeout", "cancelled": "it is cancelled"}
 
-// reasonTexts explain Task.reason where the masters gave it; others are a person's own words.
+// reasonTexts describes the values of Task.reason that the masters set. Any other value was written
+// by a user.
 var reasonTexts = map[string]string{
 	"":                 "",
 	"permanent":        "its handler reported a permanent error",
@@ -30,7 +31,7 @@ var reasonTexts = map[string]string{
 	"gone":             "its worker did not come back in time",
 }
 
-// rejectionTexts explain Event.outcome of a report that came too late.
+// rejectionTexts describes the Event.outcome of a report that arrived too late.
 var rejectionTexts = map[string]string{
 	"STALE_TIMED_OUT":  "its attempt had expired",
 	"STALE_REASSIGNED": "another attempt had the task",
@@ -39,7 +40,7 @@ var rejectionTexts = map[string]string{
 	"CONFLICT":         "another report was recorded before",
 }
 
-// causeTexts are the words for how an attempt ended.
+// causeTexts describes the causes with which an attempt can finish.
 var causeTexts = map[string]string{
 	"completed":  "completed",
 	"failed":     "failed",
@@ -58,7 +59,8 @@ var causeTexts = map[string]string{
 	"parked":     "suspended",
 }
 
-// Outcome says in words how an attempt ended, or that it runs.
+// Outcome describes how an attempt finished, or returns "running". It returns "" if the part is not
+// an attempt.
 func (p *Part) Outcome() string {
 	switch {
 	case p.Kind != Run:

@@ -9,27 +9,31 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// minShownDuration is how long a workflow must wait for a worker, or run outside steps, for that to get an entry.
+// minShownDuration is how long a workflow must wait for a worker, or run outside steps, for that
+// time to get an entry.
 const minShownDuration = time.Second
 
-// Entry is a line of a workflow's timeline: a step, a wait or a signal, or a part of its Life that those do not explain.
-// Its Kind is Run for work, and its Cause is "completed" if that work has succeeded.
+// Entry is one line of a workflow's timeline: a step, a wait, a signal, or a part of the Life that
+// none of these explain. Its Kind is Run if it stands for work, and its Cause is "completed" if
+// that work has succeeded.
 type Entry struct {
 	Part
-	State string  // in words of ours; "" if What says all
+	State string  // generated text; empty if What suffices
 	Below []Entry // the tries of a step, the answer to a signal, or the notable entries of a Fold
 
-	Step     *taskraftv1.Step // that has its value; nil if there is none
-	Position int              // of Step in Task.steps; of the first hidden entry in Workflow.Entries, for a Fold
-	Redo     bool             // a manual retry can begin here, by Name
+	Step *taskraftv1.Step // the step that holds the entry's value, or nil
+	// Position is the index of Step in Task.steps. For a Fold, it is the index of the first hidden
+	// entry in Workflow.Entries.
+	Position int
+	Redo     bool // a manual retry can start from this entry's Name
 }
 
-// Workflow is the timeline of a task that has steps. Suspensions end attempts, so it does not number attempts, and it
-// shows only those that went wrong.
+// Workflow is the timeline of a task that has steps. Every suspension finishes an attempt, so the
+// timeline does not number attempts, and shows only those that went wrong.
 type Workflow struct {
-	Life    *Life   // without the steps that only the record has
-	Entries []Entry // in the order in which they began
-	Values  []Entry // the current value of each published name, by name
+	Life    *Life   // omits the steps that appear only in the record
+	Entries []Entry // sorted by start time
+	Values  []Entry // the current value of each published name, sorted by name
 
 	Steps, Children, FailedTries, FailedAttempts int
 }
@@ -40,7 +44,8 @@ func IsWorkflow(t *taskraftv1.Task) bool {
 		slices.ContainsFunc(t.GetEnded(), func(a *taskraftv1.EndedAttempt) bool { return a.GetCause() == "parked" })
 }
 
-// BuildWorkflow returns the timeline of a task, or nil if it is no workflow. Its arguments are those of Of.
+// BuildWorkflow returns the timeline of a workflow, or nil if the task is not a workflow. It takes
+// the same arguments as [Build].
 func BuildWorkflow(t *taskraftv1.Task, f Facts, now time.Time) *Workflow {
 	aboutStep := func(e *taskraftv1.Event) bool { return e.GetType() == eventStepRecorded || e.GetStep() != "" }
 	if !IsWorkflow(t) && !slices.ContainsFunc(f.Events, aboutStep) {
@@ -64,8 +69,8 @@ func BuildWorkflow(t *taskraftv1.Task, f Facts, now time.Time) *Workflow {
 	return &wb.Workflow
 }
 
-// addLifeParts adds the parts of the task's life that its steps do not explain. Those that can cause a step, such as the submit or
-// a retry, go first, because that step can have the same time.
+// addLifeParts adds the parts of the Life that the steps do not explain. Parts that can trigger a
+// step, such as the submit or a retry, are put first, because the step can have the same time.
 func (wb *workflowBuilder) addLifeParts() {
 	var first, rest []Entry
 	for _, p := range wb.Life.Parts {
@@ -74,7 +79,7 @@ func (wb *workflowBuilder) addLifeParts() {
 		case !shown:
 		case len(first) == 0:
 			first = append(first, e)
-		case e.From.Before(wb.restartedAt): // the history before a restart is gone
+		case e.From.Before(wb.restartedAt): // a restart drops the history before it
 		case e.Kind == Moment && e.Cause == "":
 			first = append(first, e)
 		default:
@@ -84,7 +89,8 @@ func (wb *workflowBuilder) addLifeParts() {
 	wb.Entries = slices.Concat(first, wb.Entries, rest)
 }
 
-// entryForPart returns the entry for a part of the task's life, if it needs one.
+// entryForPart returns the entry for a part of the Life, and reports whether the entry should be
+// shown.
 func (wb *workflowBuilder) entryForPart(p Part) (e Entry, shown bool) {
 	e = Entry{Part: p}
 	switch p.Kind {
@@ -94,10 +100,10 @@ func (wb *workflowBuilder) entryForPart(p Part) (e Entry, shown bool) {
 		}
 		return e, true
 	case Wait:
-		if latestAtOrBefore(wb.workedAt, p.To).After(p.From) { // a Trail has dropped the events of the attempts in between
+		if latestAtOrBefore(wb.workedAt, p.To).After(p.From) { // the EventReader has dropped the events of attempts within this wait
 			return e, false
 		}
-		if p.What == "waited "+whatNextAttempt && !p.Bad && wb.backoffFrom[p.From.UnixNano()] { // like the backoff of a step's policy
+		if p.What == "waited "+whatNextAttempt && !p.Bad && wb.backoffFrom[p.From.UnixNano()] { // hidden, like the backoff of a step's retry policy
 			return e, false
 		}
 		if p.Suspended {
@@ -130,13 +136,14 @@ func (wb *workflowBuilder) attemptEntry(p Part) (e Entry, shown bool) {
 	case p.Cause == "failed", p.Cause == "timed_out":
 		wb.FailedAttempts++
 	}
-	if e.From.After(p.From) { // the time since its last step would read as the attempt's own
+	if e.From.After(p.From) { // the time since the last step would be mistaken for the attempt's duration
 		e.Kind, e.From, e.Why = Moment, p.To, "after "+formatRounded(p.Took())
 	}
 	return e, true
 }
 
-// latestAtOrBefore returns the last of these sorted times that is not after end, or zero.
+// latestAtOrBefore returns the last of the sorted times that is not after end, or zero if there is
+// none.
 func latestAtOrBefore(times []time.Time, end time.Time) time.Time {
 	i, _ := slices.BinarySearchFunc(times, end.Add(time.Nanosecond), time.Time.Compare)
 	if i == 0 {
@@ -145,7 +152,8 @@ func latestAtOrBefore(times []time.Time, end time.Time) time.Time {
 	return times[i-1]
 }
 
-// onlyPropagatesError reports whether an attempt has only ended the task with the error of a step or a child task, whose entry has it.
+// onlyPropagatesError reports whether an attempt merely finished the task with the error of a step
+// or child task, whose own entry already shows that error.
 func (wb *workflowBuilder) onlyPropagatesError(p Part) bool {
 	if end := wb.task.GetFinishTime(); end == nil || !end.AsTime().Equal(p.To) || wb.lastError == "" || wb.task.GetFailures() > 1 {
 		return false
@@ -154,19 +162,20 @@ func (wb *workflowBuilder) onlyPropagatesError(p Part) bool {
 	return strings.Contains(p.Text, headline)
 }
 
-// entryForDroppedStep returns the entry for a step or a signal of which only an event is left.
+// entryForDroppedStep returns the entry for the event of a step or signal. The entry is shown only
+// if the record no longer has that step or signal.
 func (wb *workflowBuilder) entryForDroppedStep(p Part) (e Entry, shown bool) {
 	e = Entry{Part: p}
 	if isMarker(taskraftv1.StepKind_STEP_RUN, p.Name) {
 		return e, false
 	}
-	if len(wb.task.GetSteps()) == 0 && wb.task.GetGeneration() <= 1 { // the record is removed, or has dropped them all
+	if len(wb.task.GetSteps()) == 0 && wb.task.GetGeneration() <= 1 { // the record was removed, or has dropped all steps
 		return e, true
 	}
 	if p.Cause != eventStepRecorded || !p.From.Before(wb.retriedAt) || latestAtOrBefore(wb.recordedAt, p.From).Equal(p.From) {
 		return e, false
 	}
-	if _, published := wb.valueIndex[p.Name]; published { // its events look like those of steps
+	if _, published := wb.valueIndex[p.Name]; published { // the events of published values look like those of steps
 		return e, false
 	}
 	e.Why = "before the retry, which has dropped it"

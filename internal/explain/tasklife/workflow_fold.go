@@ -7,16 +7,20 @@ import (
 )
 
 const (
-	// minFoldedChildren in a row become one entry.
+	// minFoldedChildren is the number of consecutive child tasks from which they are folded into
+	// one entry.
 	minFoldedChildren = 8
-	// maxChildExamples is how many failed child tasks, and how many unfinished ones, stay below that entry.
+	// maxChildExamples is how many failed child tasks, and how many unfinished ones, are listed
+	// below a folded entry.
 	maxChildExamples = 3
-	// maxTriesShown of one step: the first and the last ones.
+	// maxTriesShown is the number of lines to which a step's tries are folded: the first try, a
+	// summary, and the last tries.
 	maxTriesShown = 4
 )
 
-// Folded returns about so many entries at most. It keeps the first, the last, and the latest of those that are open or bad.
-// The others are summed up by entries of the kind Fold.
+// Folded returns the entries, reduced to roughly limit. It keeps the first entries, the last
+// entries, and the latest of those that are open or bad. Entries of the kind Fold summarize the
+// rest.
 func (w *Workflow) Folded(limit int) []Entry {
 	spans := w.spans()
 	keep := make([]bool, len(spans))
@@ -45,7 +49,7 @@ func isNotable(e Entry) bool { return e.Open || e.Bad }
 // entrySpan is a range of Workflow.Entries.
 type entrySpan struct{ from, to int }
 
-// spans returns one span for each entry, except that many child tasks in a row share one.
+// spans returns one span for each entry, except that a long run of child tasks shares one span.
 func (w *Workflow) spans() (out []entrySpan) {
 	for from := 0; from < len(w.Entries); {
 		to := from
@@ -109,7 +113,7 @@ func (w *Workflow) fold(s entrySpan) Entry {
 	return f
 }
 
-// countedAs returns the word under which a Fold counts an entry.
+// countedAs returns the state under which a Fold counts the entry.
 func (e *Entry) countedAs() string {
 	switch {
 	case e.Open:
@@ -120,7 +124,8 @@ func (e *Entry) countedAs() string {
 	return e.State
 }
 
-// WithFewTries returns the entry with one line for the middle of its tries, if it has many.
+// WithFewTries returns the entry with its middle tries summarized in one line, if it has many
+// tries.
 func (e Entry) WithFewTries() Entry {
 	n := len(e.Below)
 	if e.What != whatStep || n <= maxTriesShown+1 {

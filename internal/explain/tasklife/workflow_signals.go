@@ -7,13 +7,14 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Unread is the State of a signal that the handler is known not to have taken.
+// Unread is the State of a signal that the handler is known not to have received.
 const Unread = "unread"
 
 // signalRequest identifies a signal that can be answered.
 type signalRequest struct{ name, id string }
 
-// addSignal adds a signal with the wait that it has ended, or the timeout of such a wait.
+// addSignal adds the entry for a signal, including the wait that it ended, or for the timeout of a
+// wait for a signal.
 func (wb *workflowBuilder) addSignal(e Entry) {
 	e.What, e.Redo = whatSignal, e.Step.GetIndex() == 0
 	e.By = wb.senders[e.To.UnixNano()]
@@ -35,7 +36,8 @@ func (wb *workflowBuilder) addSignal(e Entry) {
 	wb.Entries = append(wb.Entries, e)
 }
 
-// addAnswer puts an answer below its signal, if the history still has that, and the handler has done nothing in between.
+// addAnswer puts an answer below the entry of its signal. If the history no longer has the signal,
+// or the handler did other work in between, the answer gets its own entry.
 func (wb *workflowBuilder) addAnswer(e Entry) {
 	e.What, e.From = "answered", e.To
 	switch {
@@ -58,7 +60,7 @@ func (wb *workflowBuilder) addAnswer(e Entry) {
 	wb.Entries[i].Below = append(wb.Entries[i].Below, e)
 }
 
-// setSignalStates says what is known of the signals that arrived while no wait was open for them.
+// setSignalStates sets the State of the signals that arrived while no wait was open for them.
 func (wb *workflowBuilder) setSignalStates() {
 	receipts := newSignalReceipts(wb.task)
 	for i := range wb.Entries {
@@ -81,7 +83,8 @@ func (wb *workflowBuilder) setSignalStates() {
 	}
 }
 
-// UnreadSignals returns the first few names of the signals that a task's handler is known not to have taken.
+// UnreadSignals returns the names of the first few signals that a task's handler is known not to
+// have received.
 func UnreadSignals(t *taskraftv1.Task) (names []string) {
 	receipts := newSignalReceipts(t)
 	for _, s := range t.GetSteps() {
@@ -92,11 +95,12 @@ func UnreadSignals(t *taskraftv1.Task) (names []string) {
 	return names
 }
 
-// signalReceipts is what a record reveals about the signals that a handler has taken. A handler takes an early signal from its
-// history without telling the masters, so a signal can be neither taken nor unread.
+// signalReceipts holds what a record reveals about which signals the handler has received. A
+// handler takes an early signal from its history without notifying the masters, so isReceived and
+// isUnread can both be false.
 type signalReceipts struct {
-	receivedBelow map[string]uint32 // the handler has taken the signals of a name below this index
-	lastStart     time.Time         // of an attempt; zero if there was none
+	receivedBelow map[string]uint32 // by name: the signals below this index have been received
+	lastStart     time.Time         // start of the latest attempt; zero if there was none
 }
 
 func newSignalReceipts(t *taskraftv1.Task) signalReceipts {
@@ -121,12 +125,13 @@ func (r signalReceipts) isReceived(s *taskraftv1.Step) bool {
 	return s.GetIndex() < r.receivedBelow[s.GetName()]
 }
 
-// isUnread relies on the rule that nothing reaches a running attempt.
+// isUnread reports whether the handler is known not to have received a signal. It relies on the
+// rule that a running attempt sees nothing that arrives after its start.
 func (r signalReceipts) isUnread(s *taskraftv1.Step) bool {
 	return s.GetUnreceived() || (!r.isReceived(s) && r.lastStart.Before(s.GetTime().AsTime()))
 }
 
-// IsSignal reports whether a kind is that of a signal, or of a wait for one.
+// IsSignal reports whether kind denotes a signal, or a wait for a signal.
 func IsSignal(kind taskraftv1.StepKind) bool {
 	return kind == taskraftv1.StepKind_STEP_SIGNAL || kind == taskraftv1.StepKind_STEP_REPEATED_SIGNAL
 }

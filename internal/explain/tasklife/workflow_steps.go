@@ -21,24 +21,26 @@ const (
 	whatOutside = "ran outside steps"
 )
 
-// workflowBuilder turns a task's steps and waits into entries.
+// workflowBuilder converts a task's steps and waits into the entries of a Workflow.
 type workflowBuilder struct {
 	Workflow
 	tryEvents
 	task         *taskraftv1.Task
-	errorsHidden bool // as in Facts
+	errorsHidden bool // see Facts.ErrorsHidden
 
-	attemptStart           map[uint64]time.Time  // by fence
-	recordedAt, workedAt   []time.Time           // when all steps were recorded, and those of attempts; in order
-	senders                map[int64]string      // of signals by their times, as events have them
-	stepIndex              map[string]int        // positions in Entries, by name
-	requestIndex           map[signalRequest]int // the same for signals
-	valueIndex             map[string]int        // positions in Values
-	finishedBackoffs       map[string]uint32     // how many backoffs of a step have ended
-	latest                 time.Time             // of the steps so far
-	lastWork               int                   // the position in the history of the last entry that is no signal
-	lastError              string                // of a try or a child task
-	restartedAt, retriedAt time.Time             // the last time; zero: never
+	attemptStart map[uint64]time.Time // keyed by fencing token
+	// recordedAt holds the times of all steps, and workedAt those of the steps that attempts
+	// recorded. Both are sorted.
+	recordedAt, workedAt   []time.Time
+	senders                map[int64]string      // senders from the events, keyed by the signal's UnixNano
+	stepIndex              map[string]int        // index in Entries, keyed by step name
+	requestIndex           map[signalRequest]int // index in Entries of each signal that can be answered
+	valueIndex             map[string]int        // index in Values, keyed by name
+	finishedBackoffs       map[string]uint32     // number of finished backoffs, keyed by step name
+	latest                 time.Time             // the latest time of the steps added so far
+	lastWork               int                   // history position of the last entry that is not a signal
+	lastError              string                // the latest error of a try or a child task
+	restartedAt, retriedAt time.Time             // the latest of each; zero if it never happened
 }
 
 func newWorkflowBuilder(t *taskraftv1.Task, l *Life) *workflowBuilder {
@@ -69,7 +71,8 @@ func newWorkflowBuilder(t *taskraftv1.Task, l *Life) *workflowBuilder {
 	return wb
 }
 
-// markerNamePattern matches the steps and sleeps that the SDKs record for their own purposes.
+// markerNamePattern matches the names of the steps and sleeps that the SDKs record for their own
+// bookkeeping.
 var markerNamePattern = regexp.MustCompile(` \((?:started|after cancelling|checking waits)(?: \d+)?\)$`)
 
 func isMarker(kind taskraftv1.StepKind, name string) bool {
@@ -119,7 +122,7 @@ func (wb *workflowBuilder) addStep(position int, s *taskraftv1.Step) {
 	}
 }
 
-// addTry adds a recorded try. A record has only its end.
+// addTry adds a recorded try of a step. The record has only the time at which the try finished.
 func (wb *workflowBuilder) addTry(e Entry) {
 	wb.setTryStart(&e, wb.tryStart[recordedTry{e.Name, e.To.UnixNano()}])
 	e.Kind, e.Cause, e.Redo = Run, "completed", true
@@ -131,7 +134,8 @@ func (wb *workflowBuilder) addTry(e Entry) {
 	wb.attachTry(e)
 }
 
-// attachTry makes a try the entry of its step, or puts it below that with the earlier ones.
+// attachTry makes a try the entry of its step. If the step has earlier tries, all its tries are
+// listed below that entry.
 func (wb *workflowBuilder) attachTry(try Entry) {
 	i, known := wb.stepIndex[try.Name]
 	if !known {
@@ -152,7 +156,8 @@ func (wb *workflowBuilder) attachTry(try Entry) {
 	step.Text, step.Below = "", tries
 }
 
-// asTryEntry returns the entry of a try below its step, which has the result.
+// asTryEntry converts an entry to the form in which it is listed below its step. The step's own
+// entry keeps the result.
 func asTryEntry(e Entry, number int) Entry {
 	e.What, e.Name, e.Redo, e.Step = fmt.Sprint("try ", number), "", false, nil
 	e.State = cmp.Or(e.State, "succeeded")
@@ -161,7 +166,8 @@ func asTryEntry(e Entry, number int) Entry {
 
 func (wb *workflowBuilder) addChild(e Entry) {
 	e.Kind, e.What, e.Task, e.Redo = Run, whatChild, e.Step.GetTask(), true
-	// The error of a call begins with the child's state. Any other error is for old workers, and says that the result is omitted.
+	// The error of a call starts with the child's state. Any other error is meant for old workers,
+	// and says that the result is omitted.
 	state, message, _ := strings.Cut(e.Text, ": ")
 	switch {
 	case wb.errorsHidden:
@@ -198,7 +204,7 @@ func (wb *workflowBuilder) addValue(e Entry) {
 	wb.Values = append(wb.Values, e)
 }
 
-// addOpenEntries adds the waits that have not ended, and the running steps.
+// addOpenEntries adds the unfinished waits and the running steps.
 func (wb *workflowBuilder) addOpenEntries() {
 	for _, w := range openWaits(wb.task) {
 		e := Entry{Part: Part{Kind: Wait, From: w.GetSince().AsTime(), To: wb.Life.To, Name: w.GetName(), Task: w.GetTask()}, State: "unfinished", Redo: w.GetTask() != 0}
@@ -226,7 +232,7 @@ func (wb *workflowBuilder) addOpenEntries() {
 		try := Entry{State: "running", Part: Part{
 			Kind: Run, From: s.GetStartTime().AsTime(), To: wb.Life.To, Open: true, Name: s.GetName(), Worker: attempt.GetWorkerId(), Fence: attempt.GetFence(),
 		}}
-		if i, known := wb.stepIndex[try.Name]; !known || wb.Entries[i].Cause != "completed" { // else the record is newer than the report
+		if i, known := wb.stepIndex[try.Name]; !known || wb.Entries[i].Cause != "completed" { // otherwise the step has completed since the worker reported it
 			wb.attachTry(try)
 			wb.tries = append(wb.tries, trySpan{from: try.From, to: try.To})
 		}
@@ -241,7 +247,7 @@ func openWaits(t *taskraftv1.Task) []*taskraftv1.StepWait {
 	return t.GetWaits()
 }
 
-// markRetrying notes that a step waits for its next try.
+// markRetrying marks a step as waiting for its next try.
 func (wb *workflowBuilder) markRetrying(wait Entry) {
 	i, known := wb.stepIndex[wait.Name]
 	if !known || !wait.Open {
@@ -263,7 +269,7 @@ func (wb *workflowBuilder) finishSteps() {
 			step.State, step.Open, step.To = "retrying", true, wb.Life.To
 		}
 		if step.Bad {
-			step.Step = nil // its result is the SDK's own note
+			step.Step = nil // a failed try's result is only the SDK's bookkeeping
 		}
 		if n := len(step.Below); n > 1 && !step.Open {
 			step.Why = fmt.Sprintf("after %d tries", n)
@@ -271,12 +277,14 @@ func (wb *workflowBuilder) finishSteps() {
 	}
 }
 
-// willRetry reports whether a failed try without an open backoff is known not to be its step's last one.
+// willRetry reports whether a failed try that has no open backoff is known to be followed by
+// another try.
 func (wb *workflowBuilder) willRetry(try *taskraftv1.Step) bool {
 	if !wb.Life.Live || wb.task.GetParkedFor() != nil {
 		return false
 	}
-	// The SDKs give the last try a result. A viewer that does not get the error does not get that either.
+	// The SDKs give a step's last try a result. A viewer that cannot see the error cannot see the
+	// result either.
 	notLast := try.GetError() != "" && len(try.GetResult()) == 0
 	return wb.finishedBackoffs[try.GetName()] > try.GetIndex() || (notLast && try.GetFence() == wb.task.GetAttempt().GetFence())
 }

@@ -20,30 +20,32 @@ type attemptStep struct {
 	fence uint64
 }
 
-// failedAttempt is an attempt that failed or timed out in a step which has recorded nothing of that.
+// failedAttempt is an attempt that failed or timed out during a step, without recording a try of
+// that step.
 type failedAttempt struct {
 	Part
 	step      string
-	stepStart time.Time // zero if it is not known
+	stepStart time.Time // zero if unknown
 }
 
-// tryEvents is what only events tell about the tries of steps.
+// tryEvents holds the information about the tries of steps that only events provide.
 type tryEvents struct {
 	tryStart     map[recordedTry]time.Time
-	failedInStep []failedAttempt // those that have no entry yet, in order
-	shownAsTry   map[uint64]bool // the fences of all of them
-	backoffFrom  map[int64]bool  // their ends
+	failedInStep []failedAttempt // the attempts that have no entry yet, in order
+	shownAsTry   map[uint64]bool // the fencing tokens of all attempts that failed in a step
+	backoffFrom  map[int64]bool  // the times at which those attempts finished, as UnixNano
 	tries        []trySpan
 }
 
-// trySpan is the time that a try has taken.
+// trySpan is the period of one try.
 type trySpan struct {
 	from, to time.Time
 	fence    uint64
-	reported bool // an event has its start
+	reported bool // the start comes from an event, and is not estimated
 }
 
-// readTries finds the starts of tries, and the attempts that have ended in one.
+// readTries extracts from the events the start times of tries, and the attempts that finished
+// during a try.
 func (wb *workflowBuilder) readTries(events []*taskraftv1.Event) {
 	wb.tryStart, wb.shownAsTry = make(map[recordedTry]time.Time), make(map[uint64]bool)
 	endings := make(map[uint64]*taskraftv1.Event)
@@ -59,7 +61,7 @@ func (wb *workflowBuilder) readTries(events []*taskraftv1.Event) {
 		return
 	}
 	wb.backoffFrom = make(map[int64]bool)
-	recorded := make(map[attemptStep]bool) // such as a step that has returned after its attempt's timeout
+	recorded := make(map[attemptStep]bool) // includes steps that returned after their attempt's timeout
 	for _, s := range wb.task.GetSteps() {
 		if s.GetKind() == taskraftv1.StepKind_STEP_RUN || s.GetKind() == taskraftv1.StepKind_STEP_FAILURE {
 			recorded[attemptStep{s.GetName(), s.GetFence()}] = true
@@ -75,7 +77,7 @@ func (wb *workflowBuilder) readTries(events []*taskraftv1.Event) {
 	}
 }
 
-// stepStartTime returns when the step of an event was called, or zero.
+// stepStartTime returns when the step of an event was called, or zero if that is unknown.
 func stepStartTime(e *taskraftv1.Event) time.Time {
 	if e.GetStepElapsed() == nil {
 		return time.Time{}
@@ -83,7 +85,8 @@ func stepStartTime(e *taskraftv1.Event) time.Time {
 	return e.GetTime().AsTime().Add(-e.GetStepElapsed().AsDuration())
 }
 
-// setTryStart sets the start of a try. Without a reported one, it begins with its attempt or after the entry before it.
+// setTryStart sets the start of a try. If no start was reported, the try starts with its attempt or
+// at the previous step, whichever is later.
 func (wb *workflowBuilder) setTryStart(try *Entry, reported time.Time) {
 	try.From = cmp.Or(reported, wb.latest)
 	if start := wb.attemptStart[try.Fence]; start.After(try.From) {
@@ -95,19 +98,20 @@ func (wb *workflowBuilder) setTryStart(try *Entry, reported time.Time) {
 	wb.tries = append(wb.tries, trySpan{from: try.From, to: try.To, fence: try.Fence, reported: !reported.IsZero()})
 }
 
-// addFailedAttempts adds the attempts before a fence that have ended in a step, as failed tries of that step.
+// addFailedAttempts adds the attempts that failed during a step and have a fencing token below
+// before. Each appears as a failed try of that step.
 func (wb *workflowBuilder) addFailedAttempts(before uint64) {
 	for len(wb.failedInStep) > 0 && wb.failedInStep[0].Fence < before {
 		a := wb.failedInStep[0]
 		wb.failedInStep = wb.failedInStep[1:]
-		if a.From.Before(wb.restartedAt) { // the history before a restart is gone
+		if a.From.Before(wb.restartedAt) { // a restart drops the history before it
 			continue
 		}
 		try := Entry{Part: a.Part, State: a.Outcome()}
 		try.Name, try.Why = a.step, onlyIf(a.Cause == "timed_out", "its attempt ran for "+formatRounded(a.Took()))
 		wb.setTryStart(&try, a.stepStart)
 		wb.FailedAttempts++
-		if a.From.Before(wb.retriedAt) { // the steps before it may have run again since
+		if a.From.Before(wb.retriedAt) { // the retry may have rerun the steps before it
 			try.What = whatStep
 			wb.Entries = append(wb.Entries, try)
 			continue
@@ -116,7 +120,8 @@ func (wb *workflowBuilder) addFailedAttempts(before uint64) {
 	}
 }
 
-// addTimeOutsideSteps adds the noticeable time for which an attempt ran no step before it began one.
+// addTimeOutsideSteps adds an entry for each period of at least minShownDuration in which an
+// attempt ran no step before it started the next.
 func (wb *workflowBuilder) addTimeOutsideSteps() {
 	slices.SortFunc(wb.tries, func(a, b trySpan) int { return a.from.Compare(b.from) })
 	var busyUntil time.Time
@@ -132,7 +137,7 @@ func (wb *workflowBuilder) addTimeOutsideSteps() {
 	}
 }
 
-// formatRounded returns a duration with few digits.
+// formatRounded formats a duration with few significant digits.
 func formatRounded(d time.Duration) string {
 	switch {
 	case d >= time.Minute:

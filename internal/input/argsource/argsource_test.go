@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// formatSource returns the inputs between bars, and then the error.
+// formatSource returns the inputs of s and its error, separated by bars.
 func formatSource(s Source) string {
 	var all []string
 	for in, err := range s {
@@ -37,7 +37,7 @@ func TestSources(t *testing.T) {
 	const sweep = "lr=0.1,seed=1|lr=0.2,seed=2"
 	for i, c := range []struct {
 		source Source
-		want   string // ending in …: the beginning
+		want   string // a trailing … makes it a prefix
 	}{
 		{lines("a b\n\n c\n  \nd"), "a b| c|d"},
 		{lines("\ufeffa\r\nb\r\n"), "a|b"},

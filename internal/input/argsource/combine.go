@@ -18,8 +18,8 @@ func join(a, b Input) Input {
 	return both
 }
 
-// Product returns every combination of an input of outer with one of inner, which varies faster. It holds
-// the inputs of inner in memory.
+// Product returns the Cartesian product of two sources, in which inner varies faster. It holds all
+// inputs of inner in memory.
 func Product(outer, inner Source) Source {
 	return func(yield func(Input, error) bool) {
 		var inners []Input
@@ -44,11 +44,12 @@ func Product(outer, inner Source) Source {
 	}
 }
 
-// ErrUneven reports that sources which are paired have different lengths.
+// ErrUneven means that paired sources have different lengths.
 var ErrUneven = errors.New("the lists that :::+ or ::::+ pairs have different lengths")
 
-// Pair returns the first input of left with the first of right, the second with the second, and so on. If one
-// source ends early, the last error is ErrUneven. Blank lines must be at the same places in both.
+// Pair zips two sources: it joins the first input of left with the first of right, and so on. If
+// one source is shorter, the final error is ErrUneven. Blank lines must be at the same positions in
+// both.
 func Pair(left, right Source) Source {
 	return func(yield func(Input, error) bool) {
 		next, stop := iter.Pull2(right)

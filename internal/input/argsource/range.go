@@ -7,12 +7,13 @@ import (
 	"strings"
 )
 
-// spanPattern is one part of a range: 7, 1-100, 1..100, or either with a step, as in 0-100:5 and 0..100..5.
+// spanPattern matches one comma-separated part of a range: 7, 1-100, 1..100, or a span with a step,
+// as in 0-100:5 and 0..100..5.
 var spanPattern = regexp.MustCompile(`^(-?\d{1,18})(?:(?:-|\.\.)(-?\d{1,18})(?:(?::|\.\.)(\d{1,18}))?)?$`)
 
-// Range returns the whole numbers of a list such as "1,3,10-20:2", which is the syntax of Slurm's job arrays.
-// Both ends of a span are included, a span can count down, and 001-100 keeps its leading zeros. 1-0 and 0--1 are
-// empty, because a script means no items by them.
+// Range returns the integers of a list such as "1,3,10-20:2", which is the syntax of Slurm's job
+// arrays. A span includes both ends and can count down, and 001-100 keeps its leading zeros. 1-0
+// and 0--1 are empty, because scripts produce them when they have zero items.
 func Range(list string) (Source, error) {
 	type numbers struct {
 		from, to, step int64

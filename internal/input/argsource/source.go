@@ -13,14 +13,14 @@ import (
 	"github.com/taskraft/taskraft/internal/input/records"
 )
 
-// Input is the values for one command.
+// Input holds the values for one command.
 type Input struct {
 	Values []string
-	Names  []string // of the values that come from a table, and "" for the others; nil if none has a name
-	Blanks int      // the number of blank lines that were skipped just before it
+	Names  []string // column name of each value, or ""; nil if no value has a name
+	Blanks int      // the number of blank lines that were skipped before this input
 }
 
-// Source is a sequence of inputs. It ends after its first error, and can be read once.
+// Source is a sequence of inputs. It stops after its first error, and can be read only once.
 type Source = iter.Seq2[Input, error]
 
 // Values returns one input for each value. If columns is not nil, it splits each into several values.
@@ -34,8 +34,8 @@ func Values(values []string, columns *regexp.Regexp) Source {
 	}
 }
 
-// Lines returns one input for each line of the file name that is not blank. If columns is not nil, it
-// splits each line into several values.
+// Lines returns one input for each non-blank line of in. name is the file's name, for errors. If
+// columns is not nil, it splits each line into several values.
 func Lines(in io.Reader, name string, columns *regexp.Regexp) Source {
 	return func(yield func(Input, error) bool) {
 		text := bufio.NewReader(in)
@@ -45,13 +45,13 @@ func Lines(in io.Reader, name string, columns *regexp.Regexp) Source {
 			yield(Input{}, withFileName(name, err))
 			return
 		}
-		// The output of "find . -print0" begins like UTF-16, but lacks its line breaks.
+		// The output of "find . -print0" starts like UTF-16, but has no UTF-16 line breaks.
 		if bytes.IndexByte(head, 0) == 1 && !bytes.Contains(head, []byte("\n\x00")) {
 			yield(Input{}, errNul)
 			return
 		}
 		var all io.Reader = text
-		if err != nil { // a terminal reports its end only once
+		if err != nil { // a terminal reports EOF only once
 			all = bytes.NewReader(head)
 		}
 		blanks := 0
@@ -109,8 +109,9 @@ func splitColumns(line string, columns *regexp.Regexp, blanks int) Input {
 	return Input{Values: values, Blanks: blanks}
 }
 
-// Table returns one input for each row of a CSV or TSV file, or each object of a JSON or YAML file. wanted
-// are the column names that the command may refer to. warn gets doubts about the file.
+// Table returns one input for each row of a CSV or TSV file, or each object of a JSON or YAML file.
+// wanted lists the column names that the command may refer to. warn receives warnings about the
+// file.
 func Table(in io.Reader, name string, wanted []string, warn func(string)) Source {
 	return func(yield func(Input, error) bool) {
 		for row, err := range records.Rows(in, name, wanted) {
@@ -128,7 +129,7 @@ func Table(in io.Reader, name string, wanted []string, warn func(string)) Source
 	}
 }
 
-// withFileName adds the file's name to an error, in the form FILE:LINE.
+// withFileName prefixes an error with the file's name, or with FILE:LINE if the line is known.
 func withFileName(name string, err error) error {
 	if recordErr, ok := errors.AsType[*records.Error](err); ok && recordErr.Line > 0 {
 		return fmt.Errorf("%s:%d: %w", name, recordErr.Line, recordErr.Err)

@@ -9,12 +9,12 @@ import (
 	"github.com/kballard/go-shellquote"
 )
 
-// assignmentPattern is what a shell takes for a variable of the program that follows.
+// assignmentPattern matches a leading NAME=, which a shell treats as a variable assignment.
 var assignmentPattern = regexp.MustCompile(`^\s*[A-Za-z_][A-Za-z0-9_]{0,63}=`)
 
-// Split returns the program and its arguments. Quotes and backslashes mean what they mean
-// to a POSIX shell; $NAME, ~, * and # are plain text. What only a shell could do is an error,
-// as are a quote without an end and a line without a program.
+// Split returns the program and its arguments. Quotes and backslashes work as in a POSIX shell,
+// while $NAME, ~, * and # are literal text. It returns an error for syntax that needs a shell, for
+// an unterminated quote, and for a line without a program.
 func Split(line string) ([]string, error) {
 	if name := assignmentPattern.FindString(line); name != "" {
 		return nil, fmt.Errorf("commands run without a shell, so %s sets no variable: put env before it", strings.TrimSpace(name))
@@ -33,11 +33,11 @@ func Split(line string) ([]string, error) {
 	return words, nil
 }
 
-// findShellOperator returns the first thing in a line that only a shell could carry out. It turns a
-// carriage return between words into a blank.
+// findShellOperator returns the first construct in line that needs a shell, or "". It also replaces
+// unquoted carriage returns in line with spaces.
 func findShellOperator(line []byte) string {
 	var quote byte
-	commandStarted, commandEnded := false, false // the command, at a line break
+	commandStarted, commandEnded := false, false // an unquoted line break ends the command
 	for i := 0; i < len(line); i++ {
 		c := line[i]
 		if commandEnded && !strings.ContainsRune(" \t\r\n", rune(c)) {

@@ -9,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// splitWithShell returns the words that sh makes of a line.
+// splitWithShell returns the words into which sh splits a line.
 func splitWithShell(t *testing.T, line string) []string {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), "sh", "-c", `set -f; words() { printf '%s\0' "$@"; }; words `+strings.TrimLeft(line, "\n")).Output()
@@ -35,7 +35,7 @@ func TestSplitMatchesShell(t *testing.T) {
 	}
 }
 
-// TestExpansionsAndCommentsAreLiteral has what a shell would replace or leave out, and what a task gets.
+// Text that a shell would expand or drop reaches the task unchanged.
 func TestExpansionsAndCommentsAreLiteral(t *testing.T) {
 	for line, want := range map[string][]string{
 		`echo $HOME "$HOME" ~ *.go`: {"echo", "$HOME", "$HOME", "~", "*.go"},
@@ -63,7 +63,7 @@ func TestShellSyntaxIsRejected(t *testing.T) {
 	}
 }
 
-// TestSplitMatchesShellOnRandomLines compares random lines with sh, which is asked about all of them at once.
+// One sh process splits all the random lines.
 func TestSplitMatchesShellOnRandomLines(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	const letters = `aé0-$/ ` + "\t\n" + `''""\\`

@@ -1,2 +1,3 @@
-// Package cmdline splits a command line into words as a shell does, though none runs.
+// Package cmdline splits and quotes command lines by the rules of a POSIX shell, without running a
+// shell.
 package cmdline

@@ -8,15 +8,17 @@ import (
 	"github.com/kballard/go-shellquote"
 )
 
-// ViaBash is the script by which taskraft run makes sh pass the next argument to Bash. [FromPayload] shows that as bash -c.
+// ViaBash is the script with which taskraft run makes sh pass the next argument to Bash.
+// [FromPayload] displays it as bash -c.
 const ViaBash = `eval "$IN_BASH"`
 
-// InBash is the value of IN_BASH. It is code for sh, which is all that a worker may have or allow.
+// InBash is the value of IN_BASH. It is written for sh, which may be the only shell that a worker
+// has or allows.
 const InBash = `command -v bash >/dev/null && exec bash -c "$0" "$@"; ` +
 	`echo "taskraft: warning: worker $TASKRAFT_WORKER has no bash, so the script runs in sh" >&2; exec sh -c "$0" "$@"`
 
-// FromPayload returns the line of the program that a task runs, such that Split, or a shell, takes it apart
-// again; "" for a task of another kind than command.
+// FromPayload returns the command line of a task, quoted so that Split or a shell yields the
+// original arguments. It returns "" if the task is not a command.
 func FromPayload(kind string, payload []byte) string {
 	var p struct {
 		Argv []string

@@ -5,11 +5,12 @@ import (
 	"unicode/utf8"
 )
 
-// maxSummaryBytes is the length of a summary in bytes.
+// maxSummaryBytes limits the length of a summary.
 const maxSummaryBytes = 200
 
-// Summary returns one short line that tells a task from others of its kind: its command line, or its
-// payload. It returns "" for a payload that is not text, such as an encrypted one.
+// Summary returns one short line that distinguishes a task from others of its kind: its command
+// line, or else its payload. It returns "" for a payload that is not text, such as an encrypted
+// one.
 func Summary(kind string, payload []byte) string {
 	text := FromPayload(kind, payload)
 	if text == "" {
@@ -22,8 +23,8 @@ func Summary(kind string, payload []byte) string {
 	return Shorten(text, maxSummaryBytes)
 }
 
-// Shorten returns text in at most so many bytes. If it is longer, it ends with an ellipsis after a whole
-// character.
+// Shorten truncates text to at most maxBytes. Truncated text is cut at a character boundary, and
+// ends with an ellipsis.
 func Shorten(text string, maxBytes int) string {
 	if len(text) <= maxBytes {
 		return text

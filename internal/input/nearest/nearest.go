@@ -1,10 +1,10 @@
-// Package nearest finds what a misspelled word was meant to be.
+// Package suggest suggests corrections for misspelled words.
 package nearest
 
 import "iter"
 
-// Closest returns the known name that is most like the given one, "" if none is
-// close enough to be meant.
+// Closest returns the known name that is most similar to word, or "" if none is close enough to be
+// a likely correction.
 func Closest(word string, known iter.Seq[string]) string {
 	best, bestCost := "", max(len(word)/3, min(len(word)/2, 2))+1
 	for name := range known {
@@ -15,7 +15,8 @@ func Closest(word string, known iter.Seq[string]) string {
 	return best
 }
 
-// editDistance counts the insertions, deletions and replacements that turn a into b.
+// editDistance returns the Levenshtein distance: the number of insertions, deletions and
+// substitutions that turn a into b.
 func editDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {

@@ -9,10 +9,12 @@ import (
 	"github.com/taskraft/taskraft/internal/input/records"
 )
 
-// columnNamePattern matches what could be a column's name, such as {dose (mg)}, but hardly code, a list or a repetition.
+// columnNamePattern matches text in braces that could be a column's name, such as {dose (mg)}. It
+// mostly excludes code, lists and repetition counts.
 var columnNamePattern = regexp.MustCompile(`\{[\pN%#(]*\pL[^{}$,;:=|"'\\\n]*\}`)
 
-// columnAt returns the placeholder for one of the columns with which a text begins. A name can have any characters.
+// columnAt returns the placeholder at the start of text, if it names one of the columns. A column's
+// name can contain any characters.
 func columnAt(text string, columns []string) (fragment, bool) {
 	inner, _, closed := strings.Cut(text[1:], "}")
 	for _, modifier := range []string{"", "//", "/.", "/", "."} {
@@ -23,7 +25,8 @@ func columnAt(text string, columns []string) (fragment, bool) {
 	return fragment{}, false
 }
 
-// possibleColumnNames returns what looks like the names of columns in a piece of text.
+// possibleColumnNames returns the texts in braces that look like column names, in a fragment of
+// literal text.
 func (f *fragment) possibleColumnNames() (names []string) {
 	for _, match := range columnNamePattern.FindAllStringIndex(f.text, -1) {
 		name := f.text[match[0]+1 : match[1]-1]
@@ -34,7 +37,9 @@ func (f *fragment) possibleColumnNames() (names []string) {
 	return names
 }
 
-// checkColumn reports a name that fits several columns. It is an error unless exactly one has the same spelling.
+// checkColumn checks whether the placeholder is ambiguous. A name that matches several columns is
+// an error unless exactly one has the same spelling, and then a warning. It also warns if a column
+// is named like a built-in placeholder.
 func (f *fragment) checkColumn(names []string) (warning string, err error) {
 	if index := slices.Index(names, strings.Trim(f.text, "{}")); f.column == "" && index >= 0 && names[index] != "" && index+1 != f.index {
 		return fmt.Sprintf("%s has its usual meaning: write {%d} for the column of that name", f.text, index+1), nil
@@ -49,7 +54,7 @@ func (f *fragment) checkColumn(names []string) (warning string, err error) {
 	return fmt.Sprintf("%s fits the columns %q, and is the one with exactly that spelling", f.text, matches), nil
 }
 
-// columnIndex returns the index of a name, or -1. The exact spelling takes precedence.
+// columnIndex returns the index of name in names, or -1. An exact match takes precedence.
 func columnIndex(names []string, name string) int {
 	if i := slices.Index(names, name); i >= 0 {
 		return i

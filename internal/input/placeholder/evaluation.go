@@ -7,17 +7,19 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// A value reaches the shell as a parameter, so it becomes code only where the shell evaluates the result of an
-// expansion. This file lists those places. It follows a value out of command substitutions and along pipes, and
-// from a variable into arithmetic, but not otherwise through variables or files.
+// A value reaches the shell as a parameter, so it becomes code only where the shell evaluates the
+// result of an expansion. This file detects those contexts. It tracks a value out of command
+// substitutions, along pipes, and from a variable into arithmetic, but not otherwise through
+// variables or files.
 
 var (
-	// evaluatedVariables are the shell's own: its integers, and those that it expands again.
+	// evaluatedVariables are the shell's built-in variables whose values it evaluates, either as
+	// integers or by expanding them again.
 	evaluatedVariables = []string{"RANDOM", "SRANDOM", "SECONDS", "OPTIND", "HISTCMD", "PS4", "BASH_ENV"}
 	arithmeticTests    = []string{"-eq", "-ne", "-lt", "-le", "-gt", "-ge"}
 )
 
-// evaluationHazard returns why the shell could run a value at a place as code, or "".
+// evaluationHazard returns the reason why the shell could run the value at a path as code, or "".
 func (s *script) evaluationHazard(at nodePath) hazard {
 	for i := len(at) - 2; i >= 0; i-- {
 		if reason := s.nodeHazard(at[i], at[i+1:]); reason != "" {
@@ -34,7 +36,7 @@ func (s *script) evaluationHazard(at nodePath) hazard {
 	return ""
 }
 
-// nodeHazard returns why a node evaluates the text that comes from the nodes below it, or "".
+// nodeHazard returns the reason why n evaluates the text that the nodes below it produce, or "".
 func (s *script) nodeHazard(n syntax.Node, below nodePath) hazard {
 	child := below[0]
 	if isArithmetic(n) {
@@ -102,7 +104,7 @@ func isArithmetic(n syntax.Node) bool {
 	return false
 }
 
-// isArithmeticOperand reports whether a variable is an arithmetic operand anywhere in the script.
+// isArithmeticOperand reports whether the script uses the named variable in arithmetic anywhere.
 func (s *script) isArithmeticOperand(name string) bool {
 	for n := range syntax.Preorder(s.file) {
 		if test, ok := n.(*syntax.BinaryTest); !isArithmetic(n) && (!ok || !slices.Contains(arithmeticTests, test.Op.String())) {
@@ -121,7 +123,8 @@ func (s *script) isArithmeticOperand(name string) bool {
 	return false
 }
 
-// commandArgs returns the words of a command and their texts, without a "command" or "builtin" before them.
+// commandArgs returns the words of a command and their texts, without a leading "command" or
+// "builtin".
 func (s *script) commandArgs(call *syntax.CallExpr) (argv []string, words []*syntax.Word) {
 	for i, w := range call.Args {
 		text := s.unquotedText(w)
@@ -148,9 +151,9 @@ func (s *script) runsStdin(stmt *syntax.Stmt) bool {
 	return false
 }
 
-// argumentHazard returns why a command evaluates argv[i], or "".
+// argumentHazard returns the reason why a command evaluates argv[i], or "".
 func argumentHazard(argv []string, i int) hazard {
-	// follows reports whether argv[i] is the value of an option with one of the letters.
+	// isOptionValue reports whether argv[i] is the value of an option with one of the letters.
 	isOptionValue := func(letters string) bool {
 		before := argv[i-1]
 		return strings.HasPrefix(before, "-") && strings.ContainsAny(before[len(before)-1:], letters) ||
@@ -165,7 +168,7 @@ func argumentHazard(argv []string, i int) hazard {
 		return inTrap
 	case "let":
 		return inArithmetic
-	case "unset", "declare", "typeset", "local", "export", "readonly": // the parser has a node for most uses of these
+	case "unset", "declare", "typeset", "local", "export", "readonly": // the parser turns most uses of these into a DeclClause instead
 		return inVariableName
 	case "read":
 		return hazardIf(!isOptionValue("dinNptu"), inVariableName)
@@ -181,7 +184,7 @@ func argumentHazard(argv []string, i int) hazard {
 	case "test", "[":
 		return hazardIf(argv[i-1] == "-v" || argv[i-1] == "-R", inVariableName)
 	case "printf":
-		if i == 1 && strings.HasPrefix(strings.TrimPrefix(argv[i], "-"), valueSentinel) { // it could be -vNAME
+		if i == 1 && strings.HasPrefix(strings.TrimPrefix(argv[i], "-"), valueSentinel) { // the value could be -vNAME
 			return inFormat
 		}
 		return hazardIf(i == 2 && argv[1] == "-v" || i == 1 && strings.HasPrefix(argv[1], "-v"), inVariableName)
@@ -189,7 +192,8 @@ func argumentHazard(argv []string, i int) hazard {
 	return hazardIf(isScript(argv, i), inNestedShell)
 }
 
-// declarationHazard returns why a command such as declare or export evaluates one of its arguments, or "".
+// declarationHazard returns the reason why a command such as declare or export evaluates arg, or
+// "".
 func (s *script) declarationHazard(n *syntax.DeclClause, arg *syntax.Assign) hazard {
 	if arg.Name != nil {
 		return hazardIf(arg.Array == nil && strings.ContainsAny(s.optionLetters(n), "aA"), inEvaluatedVar) // the value could be (…)
@@ -211,7 +215,8 @@ func (s *script) optionLetters(n *syntax.DeclClause) (letters string) {
 	return letters
 }
 
-// readDeclarations finds the variables that evaluate their values, and whether functions leave the shell.
+// readDeclarations finds the variables that evaluate their values, and whether the script exports
+// functions.
 func (s *script) readDeclarations() {
 	s.evaluated = slices.Clone(evaluatedVariables)
 	for n := range syntax.Preorder(s.file) {

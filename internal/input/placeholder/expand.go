@@ -11,7 +11,7 @@ import (
 	"github.com/taskraft/taskraft/internal/input/argsource"
 )
 
-// Expand returns the command for an input, which has that number among the inputs.
+// Expand returns the command for one input. number is the input's sequence number, for {#}.
 func (t *Template) Expand(in argsource.Input, number int) (c Command, err error) {
 	c.Argv = make([]string, 0, len(t.argv))
 	script := 0
@@ -47,7 +47,8 @@ func (t *Template) Expand(in argsource.Input, number int) (c Command, err error)
 	return c, err
 }
 
-// expand returns the arguments for a word: one, or one for each value if it is nothing but a placeholder.
+// expand returns the arguments for a word. A word that is just a placeholder yields one argument
+// per value, and any other word yields one argument.
 func (w word) expand(in argsource.Input, number int) ([]string, error) {
 	if w.isSinglePlaceholder() {
 		return w[1].values(in, number)
@@ -79,7 +80,7 @@ func (w word) expandText(in argsource.Input, number int) (string, error) {
 	return text.String(), nil
 }
 
-// values returns what a placeholder stands for.
+// values returns the values that a placeholder stands for.
 func (f fragment) values(in argsource.Input, number int) ([]string, error) {
 	values := in.Values
 	switch {
@@ -108,7 +109,8 @@ func (f fragment) values(in argsource.Input, number int) ([]string, error) {
 	return trimmed, nil
 }
 
-// trimPath returns a part of a path or URL. Unlike package path, it cleans nothing.
+// trimPath returns the part of a path or URL that modifier selects. Unlike package path, it does
+// not clean the path.
 func trimPath(value, modifier string) string {
 	slash := strings.LastIndexAny(value, "/"+string(filepath.Separator))
 	switch modifier {
@@ -128,8 +130,8 @@ func trimPath(value, modifier string) string {
 	return value[:max(len(strings.TrimRight(value[:slash], "/")), 1)]
 }
 
-// ExpandNames returns the file names that a text stands for. If the input is a group, a text such as {.}.png gives a name
-// for each of its values.
+// ExpandNames expands the placeholders in text to file names. If the input is a group, a text such
+// as {.}.png yields one name for each of its values.
 func ExpandNames(text, replace string, in argsource.Input, number int, group bool) (names []string, _ error) {
 	w := parseWord(text, replace, in.Names, false)
 	if !group || slices.ContainsFunc(w, func(p fragment) bool { return p.index != 0 || p.column != "" }) {

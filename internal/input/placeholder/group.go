@@ -7,8 +7,9 @@ var (
 	beginsWithName = regexp.MustCompile(`^["']*[\pL\pN_./-]`)
 )
 
-// CheckGroups is for inputs that are groups of values. It warns of a placeholder that joins them into one argument, and
-// rejects one that makes them a part of one name, as in pict{}.jpg. Call it after Bind.
+// CheckGroups checks the template for use with inputs that are groups of values. It warns about a
+// placeholder that joins the values into one argument, and rejects one that makes them part of one
+// name, as in pict{}.jpg. Call it after Bind.
 func (t *Template) CheckGroups() (warnings []string, err error) {
 	for at, w := range t.argv {
 		script := at > 0 && at == t.scriptIndex

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// hazard is why a placeholder is rejected, and what to write instead. {} stands for the placeholder.
+// hazard is a message that explains why a placeholder is rejected, and what to write instead. {} in
+// the message stands for the placeholder.
 type hazard string
 
 const (
@@ -37,7 +38,7 @@ const (
 	inUnknownContext  hazard = `{} is in a place where the shell cannot expand it to exactly the value: assign it first, as in v={}, and write "$v" there`
 )
 
-// errorFor returns the error for a placeholder.
+// errorFor returns the hazard as an error about the placeholder p.
 func (h hazard) errorFor(p *fragment) error {
 	return errors.New(strings.ReplaceAll(string(h), "{}", cmp.Or(p.text, "{}")))
 }

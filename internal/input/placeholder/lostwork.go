@@ -10,10 +10,11 @@ import (
 
 var ampersandInWordPattern = regexp.MustCompile(`^\S&\w+=`)
 
-// lostWorkWarnings warns of a script whose tasks would succeed although their work is lost. several: it has inputs.
+// lostWorkWarnings returns warnings about a script whose tasks would succeed although their work is
+// lost, for example because they all overwrite one file.
 func (t *Template) lostWorkWarnings(hasInputs bool) (warnings []string) {
 	s, err := parseScript(t.argv[t.scriptIndex], t.shell)
-	if err != nil { // bindScript or the shell reports it
+	if err != nil { // bindScript or the shell reports the error
 		return nil
 	}
 	var (

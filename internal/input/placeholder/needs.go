@@ -8,30 +8,34 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// Needs is what a command takes from its environment, as far as its text shows.
+// Needs lists what a command requires from its environment, as far as its text reveals.
 type Needs struct {
-	Script     int        // the index of its shell script among the arguments; 0: it has none
-	Programs   []string   // that it calls
-	Variables  []Variable // that its scripts, also those in files, read before they set them, except with ${NAME?}, which checks for itself
-	Background bool       // the script starts processes for which it does not wait
+	Script   int      // index of the shell script in the arguments; 0 if there is none
+	Programs []string // the programs that the command calls
+	// Variables lists the variables that the command's scripts, including script files, read before
+	// setting them. It omits those read with ${NAME?}, which the shell checks itself.
+	Variables  []Variable
+	Background bool // the script starts processes for which it does not wait
 }
 
 // Variable is a variable that a script reads.
 type Variable struct {
 	Name     string
-	Optional bool // the script has a default for it, tests it, or may not get to read it
-	Sourced  bool // code that the script has loaded may have set it
+	Optional bool // the script has a default for it, tests it, or may not reach it
+	Sourced  bool // code that the script has sourced may have set it
 }
 
-// Scanner finds the needs of commands. It parses a script once for consecutive commands.
+// Scanner finds the requirements of commands. It caches the last result, so consecutive commands
+// with the same script are parsed once.
 type Scanner struct {
-	argv   []string // up to the script or its file
+	argv   []string // the last command, up to its script or script file
 	dir    string
 	cached Needs
-	files  map[string]*fileScript // by path; nil: it is no script
+	files  map[string]*fileScript // cache by path; nil for a file that is not a script
 }
 
-// Scan returns the needs of a command without placeholders. dir is its working directory, or "" if this machine lacks that.
+// Scan returns the requirements of a command whose placeholders have been expanded. dir is its
+// working directory, or "" if that directory is not on this machine.
 func (s *Scanner) Scan(argv []string, dir string) Needs {
 	at, shell := findInlineScript(argv)
 	argv = argv[:max(at, findScriptFile(argv))+1]
@@ -43,26 +47,27 @@ func (s *Scanner) Scan(argv []string, dir string) Needs {
 	r := needsWalker{Needs: &s.cached, scanner: s, dir: dir, known: make(map[string]bool)}
 	if at == 0 {
 		r.walkScriptFile(argv, nil)
-	} else if parsed, err := parseScript(word{{text: argv[at]}}, shell); err == nil { // else the shell reports it
+	} else if parsed, err := parseScript(word{{text: argv[at]}}, shell); err == nil { // otherwise the shell reports the error
 		r.recordAssignments(argv[:at])
 		r.walk(parsed.file)
 	}
 	return s.cached
 }
 
-// needsWalker follows a script in the order in which the shell expands it.
+// needsWalker walks a script in the order in which the shell expands it, and collects its
+// requirements.
 type needsWalker struct {
 	*Needs
 	scanner       *Scanner
-	dir           string // "": unknown
+	dir           string // empty if unknown
 	inFile        bool
 	known         map[string]bool
 	sourced       bool
-	mayHaveExited bool               // the script may have succeeded before it gets here
-	uncalledFuncs []*syntax.FuncDecl // that have not been called yet
+	mayHaveExited bool // the script may have exited successfully before this point
+	uncalledFuncs []*syntax.FuncDecl
 }
 
-// recordAssignments notes the variables in a command such as env NAME=VALUE sh.
+// recordAssignments records the variables that a command's arguments set, as in env NAME=VALUE sh.
 func (r *needsWalker) recordAssignments(argv []string) {
 	for _, arg := range argv {
 		if name, _, assigns := strings.Cut(arg, "="); assigns {
@@ -71,7 +76,8 @@ func (r *needsWalker) recordAssignments(argv []string) {
 	}
 }
 
-// walkScriptFile adds the variables of the script file that a command runs, if there is one. at is the command's place in a script.
+// walkScriptFile adds the variables of the script file that a command runs, if there is one. at is
+// the command's path in the calling script, if any.
 func (r *needsWalker) walkScriptFile(argv []string, at nodePath) {
 	i := findScriptFile(argv)
 	if i < 0 || r.inFile {
@@ -105,7 +111,7 @@ func (r *needsWalker) walk(file *syntax.File) {
 	}
 }
 
-// callFunction follows a function of the script at its first call.
+// callFunction walks the body of one of the script's functions, on its first call.
 func (r *needsWalker) callFunction(at nodePath, name string) {
 	if i := slices.IndexFunc(r.uncalledFuncs, func(f *syntax.FuncDecl) bool { return f.Name != nil && f.Name.Value == name }); i >= 0 {
 		body := r.uncalledFuncs[i].Body
@@ -118,7 +124,7 @@ func (r *needsWalker) walkSubtree(at nodePath, top syntax.Node) {
 	at = slices.Clone(at)
 	visit := func(n syntax.Node) bool {
 		switch n := n.(type) {
-		case *syntax.FuncDecl: // it runs later than it is written
+		case *syntax.FuncDecl: // the body runs when the function is called
 			r.uncalledFuncs = append(r.uncalledFuncs, n)
 			return false
 		case nil:
@@ -132,7 +138,7 @@ func (r *needsWalker) walkSubtree(at nodePath, top syntax.Node) {
 	syntax.Walk(top, visit)
 }
 
-// leaveNode notes the effect of a node, after that of the nodes below it.
+// leaveNode records the effect of the last node of at, after its children have been visited.
 func (r *needsWalker) leaveNode(at nodePath) {
 	switch n := at.ancestor(0).(type) {
 	case *syntax.ParamExp:
@@ -155,7 +161,7 @@ func (r *needsWalker) leaveNode(at nodePath) {
 		call, _ := at.ancestor(1).(*syntax.CallExpr)
 		declaration, _ := at.ancestor(1).(*syntax.DeclClause)
 		switch {
-		case n.Name == nil, call != nil && len(call.Args) > 0: // only for that program
+		case n.Name == nil, call != nil && len(call.Args) > 0: // set only for that program
 		case n.Append, n.Naked && declaration != nil && declaration.Variant.Value == "export":
 			r.recordRead(at, n.Name.Value, true)
 		default:
@@ -219,7 +225,7 @@ func leadingText(words []*syntax.Word) []string {
 	return texts
 }
 
-// isConditional reports whether a script can finish without reaching the place.
+// isConditional reports whether the script can finish without reaching the end of the path.
 func (p nodePath) isConditional() bool {
 	return slices.ContainsFunc(p, func(n syntax.Node) bool {
 		if list, ok := n.(*syntax.BinaryCmd); ok {
@@ -229,8 +235,8 @@ func (p nodePath) isConditional() bool {
 	})
 }
 
-// toleratesEmpty reports whether the variable at the place is only tested, as in [ -n "$DEBUG" ], or is a search path that
-// is being extended.
+// toleratesEmpty reports whether the variable at the end of the path is only tested, as in [ -n
+// "$DEBUG" ], or is a search path that is being extended.
 func (p nodePath) toleratesEmpty(name string) bool {
 	comparesText := func(op string) bool { return slices.Contains([]string{"-n", "-z", "=", "==", "!="}, op) }
 	for _, n := range slices.Backward(p) {

@@ -11,7 +11,7 @@ func TestVariablesOfScriptFiles(t *testing.T) {
 	const plain = "#!/bin/sh\necho $A"
 	for _, c := range []struct {
 		argv, file string
-		want       string // with ? if the script can run without it
+		want       string // ? marks a variable that the script can run without
 	}{
 		{"./job,x", plain, "A"},
 		{"nice,-n,5,./job", "#!/usr/bin/env bash\necho $A", "A"},

@@ -25,7 +25,7 @@ func TestExpand(t *testing.T) {
 	for _, c := range []struct {
 		argv string
 		in   argsource.Input
-		want string // the arguments between bars, or a part of the error
+		want string // the arguments separated by bars, or a part of the error
 	}{
 		{"x {} {.} {/} {//} {/.} {#}", inputWith("d.d/a b.tar.gz"), "x|d.d/a b.tar.gz|d.d/a b.tar|a b.tar.gz|d.d|a b.tar|7"},
 		{"x {.} {//}", inputWith("d.d/a"), "x|d.d/a|d.d"},

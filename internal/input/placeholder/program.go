@@ -10,15 +10,16 @@ import (
 )
 
 var (
-	// shells are those whose scripts can have placeholders. sh is parsed as Bash, which it is on some systems.
+	// shells maps the shells whose scripts can have placeholders to their syntax. sh is parsed as
+	// Bash, because it is Bash on some systems.
 	shells = map[string]syntax.LangVariant{
 		"sh": syntax.LangBash, "dash": syntax.LangBash, "ash": syntax.LangBash, "bash": syntax.LangBash, "rbash": syntax.LangBash,
 		"ksh": syntax.LangMirBSDKorn, "mksh": syntax.LangMirBSDKorn, "zsh": syntax.LangZsh,
 	}
 	otherShells = []string{"csh", "tcsh", "fish", "ksh93", "yash", "posh", "$SHELL", "$BASH", "$0"}
-	// shellStarters pass the value of their option -c to a shell.
+	// shellStarters are programs that pass the value of their option -c to a shell.
 	shellStarters = []string{"su", "runuser", "sg", "flock", "script"}
-	// wrappers run the command in their arguments.
+	// wrappers are programs that run the command in their arguments.
 	wrappers = []string{"env", "exec", "sudo", "doas", "nice", "nohup", "setsid", "stdbuf", "timeout", "busybox", "chroot", "ssh", "docker", "podman", "kubectl"}
 
 	commandOptionPattern = regexp.MustCompile(`^(-[a-zA-Z]*c[a-zA-Z]*|--command)$`)
@@ -30,8 +31,9 @@ func isShell(program string) bool {
 	return known || slices.Contains(otherShells, path.Base(program))
 }
 
-// firstOperand returns the index of the first argument after the options of the shell argv[at], which may be
-// len(argv). command reports that it is a script, rather than the name of a file.
+// firstOperand returns the index of the first argument after the options of the shell argv[at],
+// which may be len(argv). isCode is true if that argument is a script, and false if it is a file
+// name.
 func firstOperand(argv []string, at int) (i int, isCode bool) {
 	for i = at + 1; i < len(argv) && (strings.HasPrefix(argv[i], "-") || strings.HasPrefix(argv[i], "+")); i++ {
 		option := argv[i]
@@ -43,7 +45,8 @@ func firstOperand(argv []string, at int) (i int, isCode bool) {
 	return min(i, len(argv)), isCode
 }
 
-// findInlineScript returns the index of the script in a command such as "nice bash -ec SCRIPT", or 0, and the shell's name.
+// findInlineScript returns the index of the script in a command such as "nice bash -ec SCRIPT", and
+// the shell's name. The index is 0 if there is no such script.
 func findInlineScript(argv []string) (script int, shell string) {
 	for at, program := range argv {
 		if _, known := shells[path.Base(program)]; !known {
@@ -68,7 +71,7 @@ func isScript(argv []string, i int) bool {
 		if strings.HasPrefix(argv[i], "--command=") {
 			return true
 		}
-		// In "flock FILE grep -c x", the option is grep's.
+		// In "flock FILE grep -c x", the option belongs to grep.
 		if !isShell(program) && commandOptionPattern.MatchString(argv[i-1]) && countOperands(argv[at+1:i]) <= 1 {
 			return true
 		}
@@ -76,7 +79,8 @@ func isScript(argv []string, i int) bool {
 	return false
 }
 
-// countOperands counts the arguments that are neither options nor numbers, which are mostly values of options.
+// countOperands counts the arguments that are neither options nor numbers. Numbers are usually the
+// values of options.
 func countOperands(args []string) (n int) {
 	for _, arg := range args {
 		if !strings.HasPrefix(arg, "-") && strings.Trim(arg, "0123456789.") != "" {
@@ -86,8 +90,8 @@ func countOperands(args []string) (n int) {
 	return n
 }
 
-// scriptFileIndex returns the index of the file that a command runs as a script, or len(argv) if it runs its
-// standard input. It returns -1 for any other command.
+// scriptFileIndex returns the index of the file that a command runs as a script, or len(argv) if it
+// runs its standard input. It returns -1 for any other command.
 func scriptFileIndex(argv []string) int {
 	at := slices.IndexFunc(argv, isShell)
 	if len(argv) > 0 && (argv[0] == "." || argv[0] == "source") {

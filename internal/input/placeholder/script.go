@@ -17,16 +17,17 @@ type script struct {
 	source      string // with the markers
 	file        *syntax.File
 	marker      *regexp.Regexp
-	markerPaths map[int]nodePath // by the index of the piece
+	markerPaths map[int]nodePath // keyed by the index of the fragment
 
 	evaluated        []string // variables that evaluate the text assigned to them
 	exportsFunctions bool
 }
 
-// nodePath is the nodes from the root of a script to the one that is, or contains, a marker.
+// nodePath is a path in the syntax tree, from the root down to one node. Usually that node is, or
+// contains, a marker.
 type nodePath []syntax.Node
 
-// ancestor returns the nth node above the last one, or nil.
+// ancestor returns the nth node above the last one, or nil. ancestor(0) is the last node itself.
 func (p nodePath) ancestor(n int) syntax.Node {
 	if n >= len(p) {
 		return nil
@@ -34,7 +35,7 @@ func (p nodePath) ancestor(n int) syntax.Node {
 	return p[len(p)-1-n]
 }
 
-// isProgram reports whether the place is in the first word of a command.
+// isProgram reports whether the path ends in the first word of a command.
 func (p nodePath) isProgram() bool {
 	call, ok := p.ancestor(2).(*syntax.CallExpr)
 	return ok && len(call.Args) > 0 && call.Args[0] == p.ancestor(1)
@@ -45,6 +46,7 @@ func isNode[T syntax.Node](n syntax.Node) bool {
 	return ok
 }
 
+// parseScript parses w as a script, with a marker in place of each placeholder.
 func parseScript(w word, shell string) (*script, error) {
 	name := "taskraft"
 	for slices.ContainsFunc(w, func(p fragment) bool { return strings.Contains(p.text, name) }) {
@@ -61,7 +63,7 @@ func parseScript(w word, shell string) (*script, error) {
 	s := &script{shell: shell, source: source.String(), marker: regexp.MustCompile(`\$\{` + name + `(\d+)\}`), markerPaths: make(map[int]nodePath)}
 	var err error
 	if s.file, err = syntax.NewParser(syntax.Variant(shells[shell]), syntax.KeepComments(true)).Parse(strings.NewReader(s.source), ""); err != nil {
-		if parseErr, ok := errors.AsType[syntax.ParseError](err); ok { // its column counts the markers
+		if parseErr, ok := errors.AsType[syntax.ParseError](err); ok { // omit the column, which the markers distort
 			return nil, fmt.Errorf("line %d: %s", parseErr.Pos.Line(), s.marker.ReplaceAllString(parseErr.Text, "{}"))
 		}
 		return nil, err
@@ -74,7 +76,7 @@ func parseScript(w word, shell string) (*script, error) {
 		}
 		at = append(at, n)
 		for _, found := range s.marker.FindAllStringSubmatch(ownText(n), -1) {
-			i, _ := strconv.Atoi(found[1]) // it was written above
+			i, _ := strconv.Atoi(found[1]) // the marker was formatted above
 			s.markerPaths[i] = slices.Clone(at)
 		}
 		return true
@@ -83,7 +85,7 @@ func parseScript(w word, shell string) (*script, error) {
 	return s, nil
 }
 
-// ownText returns the text of a node in which a marker can be.
+// ownText returns the text of a node that can contain a marker, or "" for other nodes.
 func ownText(n syntax.Node) string {
 	switch n := n.(type) {
 	case *syntax.Lit:
@@ -100,8 +102,8 @@ func ownText(n syntax.Node) string {
 	return ""
 }
 
-// unescape turns the placeholders after a backslash into text, except in single quotes, where a backslash
-// escapes nothing.
+// unescape turns each placeholder that follows a backslash into literal text, except in single
+// quotes, where a backslash escapes nothing.
 func (w word) unescape(shell string) {
 	var escaped []int
 	for i := 1; i < len(w); i++ {
@@ -115,7 +117,7 @@ func (w word) unescape(shell string) {
 	s, err := parseScript(w, shell)
 	for _, i := range escaped {
 		w[i].isPlaceholder = false
-		if err == nil { // else Bind reports it, if it matters
+		if err == nil { // otherwise Bind reports the error, if it matters
 			quotes, ok := s.markerPaths[i].ancestor(0).(*syntax.SglQuoted)
 			w[i].isPlaceholder = ok && !quotes.Dollar
 		}
@@ -152,7 +154,7 @@ func (w word) bindScript(shell string) error {
 		case i == len(w)-1 && at.isProgram():
 			reason = asProgram
 		default:
-			if p.quoting, reason = s.quotingAt(at); reason == "" && p.modifier != "#" { // the number is not an input
+			if p.quoting, reason = s.quotingAt(at); reason == "" && p.modifier != "#" { // {#} is a number, and so is safe
 				reason = s.evaluationHazard(at)
 			}
 		}
@@ -165,7 +167,8 @@ func (w word) bindScript(shell string) error {
 
 var braceRangePattern = regexp.MustCompile(`\{[-\w\x00]+\.\.[-\w\x00]+(\.\.[-\w\x00]+)?\}`)
 
-// quotingAt returns the quoting of a place, or why no code there expands to exactly a value.
+// quotingAt returns the quoting context at a path, or the reason why no code there can expand to
+// exactly the value.
 func (s *script) quotingAt(at nodePath) (quoting, hazard) {
 	if reason := s.quotingHazard(at); reason != "" {
 		return 0, reason
@@ -202,16 +205,17 @@ func isHereDoc(parent, child syntax.Node) bool {
 	return ok && r.Hdoc == child
 }
 
-// quotingHazard returns why shells differ on the quoting of a place, or why quotes there would not protect a value.
+// quotingHazard returns a hazard if shells disagree about the quoting at a path, or if quotes there
+// would not protect a value.
 func (s *script) quotingHazard(at nodePath) hazard {
-	if s.shell == "sh" || s.shell == "dash" || s.shell == "ash" { // which may not know $'…'
+	if s.shell == "sh" || s.shell == "dash" || s.shell == "ash" { // these shells may not support $'…'
 		for n := range syntax.Preorder(s.file) {
 			if q, ok := n.(*syntax.SglQuoted); ok && q.Dollar && (n == at.ancestor(0) || strings.Contains(q.Value, "'")) {
 				return withDollarQuotes
 			}
 		}
 	}
-	inQuotes := false // of the innermost command
+	inQuotes := false // within the innermost command
 	for i, n := range at[:len(at)-1] {
 		switch n := n.(type) {
 		case *syntax.CmdSubst:
@@ -233,7 +237,8 @@ func (s *script) quotingHazard(at nodePath) hazard {
 	return ""
 }
 
-// expansionQuotingHazard is ambiguity for a place within ${…}, which has the nodes above and below it.
+// expansionQuotingHazard is the part of quotingHazard for a path that passes through the ${…}
+// expansion n. above and below are the parts of the path on either side of n.
 func expansionQuotingHazard(n *syntax.ParamExp, above, below nodePath, inQuotes bool) hazard {
 	var op string
 	if n.Exp != nil && n.Exp.Word == below[0] {
@@ -254,7 +259,8 @@ func expansionQuotingHazard(n *syntax.ParamExp, above, below nodePath, inQuotes 
 // valueSentinel stands for a placeholder in the text of a word. No argument can contain it.
 const valueSentinel = "\x00"
 
-// unquotedText returns a word without its quotes, as far as that is known before the script runs.
+// unquotedText returns the text of a word without its quotes, as far as it is known before the
+// script runs.
 func (s *script) unquotedText(n syntax.Node) string {
 	var parts []syntax.WordPart
 	switch n := n.(type) {

@@ -18,13 +18,14 @@ const (
 )
 
 var (
-	// localWrappers run the command in their arguments on the same machine, and with the same variables.
+	// localWrappers are programs that run the command in their arguments on the same machine, and
+	// with the same variables.
 	localWrappers        = []string{"env", "exec", "nice", "nohup", "setsid", "stdbuf", "time", "timeout"}
 	wrapperArgPattern    = regexp.MustCompile(`^(-|[\d.]+[smhd]?$|\w+=)`)
 	profileOptionPattern = regexp.MustCompile(`^(-[a-zA-Z]*[li][a-zA-Z]*|--login)$`)
 )
 
-// fileScript is a file that can be parsed as a shell script.
+// fileScript is a file that has been parsed as a shell script.
 type fileScript struct {
 	file    *syntax.File
 	shebang []string // the words of its #! line
@@ -47,7 +48,8 @@ func startsShell(argv []string) bool {
 	return known
 }
 
-// findScriptFile returns the index of the argument that may be a script's file, as in ./job.sh or "bash job.sh", or -1.
+// findScriptFile returns the index of the argument that may name a script file, as in ./job.sh or
+// "bash job.sh", or -1.
 func findScriptFile(argv []string) int {
 	at := skipWrappers(argv)
 	if startsShell(argv) {
@@ -65,13 +67,14 @@ func loadsProfile(argv []string) bool {
 	return slices.ContainsFunc(argv, func(arg string) bool { return path.Base(arg) == "zsh" || profileOptionPattern.MatchString(arg) })
 }
 
-// load returns the script in a file of this machine, or nil.
+// load returns the parsed script in a local file, or nil if the file is missing, too large or not a
+// script. It caches the result.
 func (s *Scanner) load(dir, name string) *fileScript {
 	if !filepath.IsAbs(name) {
 		if dir == "" {
 			return nil
 		}
-		name = dir + string(filepath.Separator) + name // Join would resolve .. before a link
+		name = dir + string(filepath.Separator) + name // filepath.Join would resolve .. before a symbolic link
 	}
 	script, known := s.files[name]
 	if !known {

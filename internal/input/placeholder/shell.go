@@ -13,8 +13,9 @@ import (
 // touchesParametersPattern matches code that may hide, change or pass on the positional parameters.
 var touchesParametersPattern = regexp.MustCompile(`\(\s*\)|\b(function|set|shift|source|eval)\b|(^|[\s;&|(])\.\s`)
 
-// expandScript writes the script into argv[at], with references to arguments that it appends. With copied,
-// the script first copies them to variables.
+// expandScript writes the script into argv[at], and returns the new argv. It appends the values as
+// arguments, and replaces each placeholder with a reference to them. If copyParams is set, the
+// script first copies those arguments to variables.
 func (w word) expandScript(argv []string, at int, copyParams bool, in argsource.Input, number int) ([]string, error) {
 	var script strings.Builder
 	firstValue, prefix := len(argv), ""
@@ -67,8 +68,9 @@ const (
 	unsplit              // in double quotes, a here-document or arithmetic
 )
 
-// quote returns the code that expands to exactly the values of some parameters. They are separate words only
-// among arguments: in x={}, a second word would be a command.
+// quote returns shell code that expands to exactly the values of the referenced parameters. The
+// values become separate words only for wholeWord, because in x={} a second word would run as a
+// command.
 func (q quoting) quote(references []string) string {
 	joined := strings.Join(references, " ")
 	switch {

@@ -28,33 +28,40 @@ type Template struct {
 	argv          []word
 	env           map[string]word
 	dir           word
-	scriptIndex   int    // the index in argv of a shell's script; 0: there is none
+	scriptIndex   int    // index in argv of a shell's script; 0 if there is none
 	shell         string // the name of that shell
-	implicitShell bool   // the user has given the script, but not the shell
-	copyParams    bool   // the script cannot rely on its positional parameters, so the values are copied to variables
+	implicitShell bool   // the user gave only the script, so the template picks the shell
+	// copyParams means that the script cannot rely on its positional parameters, so the values are
+	// copied to variables.
+	copyParams bool
 }
 
-// word is one argument, in pieces.
+// word is one argument, split into fragments.
 type word []fragment
 
-// fragment is literal text or a placeholder.
+// fragment is either literal text or a placeholder.
 type fragment struct {
 	text          string // as written
 	isPlaceholder bool
-	column        string // a column
-	index         int    // a position from 1, or from the end if it is negative; 0 and no name: all values
-	modifier      string // ".", "/", "//" or "/."; "#": the input's number
-	quoting       quoting
+	column        string // the column's name, if the placeholder has one
+	// index selects a value, counting from 1, or from the end if it is negative. If it is 0 and
+	// column is empty, the placeholder stands for all values.
+	index    int
+	modifier string // ".", "/", "//" or "/."; or "#" for the input's number
+	quoting  quoting
 }
 
-// Options say how a command is written.
+// Options control how a command is interpreted.
 type Options struct {
-	Shell   bool   // the words are a script, joined by spaces, for sh or, if it has its syntax, for Bash
+	// Shell means that the words, joined by spaces, are a script. It runs in sh, or in Bash if it
+	// uses Bash syntax.
+	Shell   bool
 	Replace string // the placeholder for the whole input, in place of {}
-	OwnDir  bool   // each task has a working directory of its own
+	OwnDir  bool   // each task has its own working directory
 }
 
-// Parse finds everything that may be a placeholder. Bind decides which ones are.
+// Parse finds all candidates for placeholders in c. [Template.Bind] decides which of them are
+// placeholders.
 func Parse(c Command, o Options) *Template { return parse(c, o, nil) }
 
 func parse(c Command, o Options, columns []string) *Template {
@@ -82,7 +89,7 @@ func parseWord(text, replace string, columns []string, script bool) (w word) {
 	from := 0
 	for i := 0; i < len(text); {
 		p, found := placeholderAt(text[i:], replace, columns)
-		if !found || script && isShellExpansion(text, i) { // ${name} is the shell's
+		if !found || script && isShellExpansion(text, i) { // ${name} is left to the shell
 			i++
 			continue
 		}
@@ -93,7 +100,8 @@ func parseWord(text, replace string, columns []string, script bool) (w word) {
 	return append(w, fragment{text: text[from:]})
 }
 
-// isShellExpansion reports whether the brace at text[i] begins one of the shell's own expansions.
+// isShellExpansion reports whether the brace at text[i] starts one of the shell's own ${…}
+// expansions.
 func isShellExpansion(text string, i int) bool {
 	return i > 0 && text[i-1] == '$' && text[i] == '{' && !strings.HasPrefix(text[i:], "{}")
 }
@@ -120,7 +128,7 @@ func placeholderAt(text, replace string, columns []string) (fragment, bool) {
 	return fragment{text: found[0], isPlaceholder: true, index: number, column: found[3], modifier: found[1] + found[4]}, true
 }
 
-// fragments returns all pieces of the template, to read or to change.
+// fragments returns pointers to all fragments of the template.
 func (t *Template) fragments() (all []*fragment) {
 	for _, w := range slices.Concat(t.argv, []word{t.dir}, slices.Collect(maps.Values(t.env))) {
 		for i := range w {
@@ -143,15 +151,16 @@ func (t *Template) Names() (names []string) {
 	return names
 }
 
-// NeedsInput reports whether the command has a placeholder that cannot be meant as text, unlike {2} in a
-// regular expression or {print} in an awk program.
+// NeedsInput reports whether the command has a placeholder that cannot be meant as literal text.
+// {2} in a regular expression and {print} in an awk program can be, so they do not count.
 func (t *Template) NeedsInput() bool {
 	return slices.ContainsFunc(t.fragments(), func(p *fragment) bool { return p.isPlaceholder && p.column == "" && (p.index == 0 || p.modifier != "") })
 }
 
-// Bind fits the template to its first input, or to an input without values if there is none. Braces that refer
-// to nothing remain text, unless they look like a mistake. If no placeholder is left, the values are appended
-// to the command. A placeholder whose value a shell could change or run is an error. Call Bind once, before Expand.
+// Bind resolves the placeholders against the first input, or against an empty input if there is
+// none. Braces that refer to nothing stay literal text, unless they look like a mistake. If no
+// placeholder remains, the values are appended to the command. A placeholder whose value a shell
+// could change or run is an error. Call Bind once, before Expand.
 func (t *Template) Bind(first argsource.Input) (warnings []string, err error) {
 	*t = *parse(t.original, t.options, first.Names)
 	used, unknownColumn := false, ""
@@ -209,7 +218,8 @@ func (t *Template) Bind(first argsource.Input) (warnings []string, err error) {
 	return append(warnings, t.lostWorkWarnings(len(first.Values) > 0)...), t.argv[t.scriptIndex].bindScript(t.shell)
 }
 
-// checkArguments rejects a placeholder in any script but t.script, because its value would be written into the code.
+// checkArguments rejects a placeholder in any script other than the one at t.scriptIndex, because
+// its value would be written into the code.
 func (t *Template) checkArguments() error {
 	argv := make([]string, len(t.argv))
 	for i, w := range t.argv {
@@ -221,7 +231,7 @@ func (t *Template) checkArguments() error {
 		at := slices.IndexFunc(w, func(p fragment) bool { return p.isPlaceholder && p.modifier != "#" })
 		switch {
 		case at < 0 || i == t.scriptIndex || !isScript(argv, i):
-		case argv[i] == "": // it was appended
+		case argv[i] == "": // the placeholder was appended by Bind
 			return asScript.errorFor(&w[at])
 		default:
 			return inNestedShell.errorFor(&w[at])

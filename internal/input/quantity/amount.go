@@ -7,7 +7,7 @@ import (
 	"strconv"
 )
 
-// ParseAmount reads how much there is of something that tasks share: a whole number, or a size.
+// ParseAmount parses the amount of a resource that tasks share: an integer, or a size.
 func ParseAmount(s string) (uint64, error) {
 	n, err := ParseSize(s)
 	if parseErr, ok := err.(*ParseError); ok && parseErr.Problem == "not a size" {
@@ -16,7 +16,7 @@ func ParseAmount(s string) (uint64, error) {
 	return uint64(n), err
 }
 
-// FormatAmount prints an amount: whole MiB as a size, all else as a number.
+// FormatAmount formats an amount as a size if it is a multiple of 1 MiB, and otherwise as a number.
 func FormatAmount(n uint64) string {
 	if n >= 1<<20 && n%(1<<20) == 0 && n <= math.MaxInt64 {
 		return FormatSize(int64(n))
@@ -24,7 +24,7 @@ func FormatAmount(n uint64) string {
 	return strconv.FormatUint(n, 10)
 }
 
-// FormatAmounts prints amounts as NAME=AMOUNT, by name.
+// FormatAmounts formats each amount as NAME=AMOUNT, sorted by name.
 func FormatAmounts(amounts map[string]uint64) []string {
 	var out []string
 	for _, name := range slices.Sorted(maps.Keys(amounts)) {

@@ -1,17 +1,17 @@
-// Package quantity reads values as people type them, or as other programs print
-// them: durations, sizes, rates, moments and switches.
+// Package quantity parses durations, sizes, rates, times and booleans as users type them, or as
+// other programs print them.
 //
-// Each function takes every form that can mean one thing only. What can mean two, such
-// as 10M or a time without its zone, is refused: an *Invalid says why, and what to write
-// instead. The command line, the configuration file, the variables of the environment
-// and the queries of the API read their values here, so that they are alike everywhere.
+// Each function accepts every unambiguous form. It rejects ambiguous input, such as 10M or a time
+// without a zone, with a [*ParseError] that names the problem and the expected form. The command
+// line, the configuration file, environment variables and API queries all use this package, so that
+// they accept the same syntax.
 //
 //	duration.go  90m, 1d 12h, 2 weeks
 //	size.go      64KiB, 1.5 GiB, 10mb
 //	amount.go    2, 64GiB
 //	rate.go      100/s, 10/min, 5 per minute
-//	moment.go    RFC 3339, what date prints, and so long ago
-//	switch.go    true, no, on, 0
-//	weights.go   which of many weights people see
-//	print.go     sizes and durations as the command line and the dashboard write them
+//	time.go      RFC 3339, the output of date, and relative times
+//	bool.go      true, no, on, 0
+//	weights.go   which of many weights to display
+//	format.go    formatting sizes and durations for the command line and the dashboard
 package quantity

@@ -7,17 +7,17 @@ import (
 	"time"
 )
 
-// ParseError is why a text is refused.
+// ParseError explains why a text was rejected.
 type ParseError struct {
-	// Problem says what is wrong with it, as in "not a size".
+	// Problem says what is wrong with the text, as in "not a size".
 	Problem string
-	// Want is the right form.
+	// Want describes the expected form.
 	Want string
 }
 
 func (e *ParseError) Error() string { return e.Problem + ", want " + e.Want }
 
-// termPattern is a number with its unit, and what stands around them.
+// termPattern matches a leading number with its unit, and the whitespace around them.
 var termPattern = regexp.MustCompile(`^\s*([0-9]+(?:\.[0-9]+)?)\s*([A-Za-zµμ]+)\s*`)
 
 const (
@@ -25,7 +25,7 @@ const (
 	week = 7 * day
 )
 
-// durationUnits are the names of a unit of time, in lower case, and its length.
+// durationUnits maps the lower-case names of time units to their lengths.
 var durationUnits = map[string]time.Duration{
 	"ns": time.Nanosecond, "us": time.Microsecond, "µs": time.Microsecond, "μs": time.Microsecond,
 	"ms": time.Millisecond, "msec": time.Millisecond, "millisecond": time.Millisecond,
@@ -35,9 +35,9 @@ var durationUnits = map[string]time.Duration{
 	"d": day, "day": day, "w": week, "week": week,
 }
 
-// ParseDuration reads numbers with their units: what time.ParseDuration takes, also with
-// blanks, with whole words, and with days of 24 hours and weeks. A number without a
-// unit is refused, also 0, and so is M, which is a minute to some and a month to others.
+// ParseDuration parses a sequence of numbers with units. It accepts the syntax of
+// time.ParseDuration, plus spaces, spelled-out units, days of 24 hours and weeks. It rejects a
+// number without a unit, even 0, and the unit M, which could mean minutes or months.
 func ParseDuration(s string) (time.Duration, error) {
 	if d, err := time.ParseDuration(s); err == nil && strings.Trim(s, "+-0") != "" {
 		return d, nil
@@ -78,17 +78,18 @@ func lookupDurationUnit(name string) (time.Duration, bool) {
 	return unit, ok
 }
 
-// multiplyUnit multiplies a unit by a decimal number, as exactly as time.ParseDuration does.
+// multiplyUnit multiplies a unit by a decimal number, with the precision of time.ParseDuration. It
+// returns false on overflow.
 func multiplyUnit(number string, unit time.Duration) (time.Duration, bool) {
 	factor := time.Duration(1)
-	if unit > time.Hour { // which ParseDuration does not know
+	if unit > time.Hour { // time.ParseDuration has no larger unit
 		factor, unit = unit/time.Hour, time.Hour
 	}
 	d, err := time.ParseDuration(number + goUnitNames[unit])
 	return d * factor, err == nil && d <= math.MaxInt64/factor
 }
 
-// goUnitNames are what time.ParseDuration calls them.
+// goUnitNames maps units to their names in time.ParseDuration.
 var goUnitNames = map[time.Duration]string{
 	time.Nanosecond: "ns", time.Microsecond: "us", time.Millisecond: "ms", time.Second: "s", time.Minute: "m", time.Hour: "h",
 }

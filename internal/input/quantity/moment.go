@@ -7,30 +7,31 @@ import (
 	"time"
 )
 
-// wantTimeFormat is what Time asks for.
+// wantTimeFormat is the form that ParseTime suggests in its errors.
 const wantTimeFormat = "RFC 3339 like 2026-01-31T09:00:00Z"
 
-// timestampPattern is RFC 3339 and its relatives: date, time, zone. A day of the week may stand
-// before it.
+// timestampPattern matches RFC 3339 and its variants, optionally after a day of the week. It
+// captures the date, the time and the zone.
 var timestampPattern = regexp.MustCompile(`^(?:[A-Za-z]{3,9},? )?([0-9]{4}-[0-9]{2}-[0-9]{2})(?:[Tt _]([0-9]{2}(?::[0-9]{2}(?::[0-9]{2}(?:[.,][0-9]+)?)?)?))? ?(.*)$`)
 
-// offsetPattern is a zone as hours and minutes.
+// offsetPattern matches a numeric zone offset, and captures its hours and minutes.
 var offsetPattern = regexp.MustCompile(`^([+-][0-9]{2}):?([0-9]{2})?(?: .*)?$`)
 
-// dateCommandLayouts are the forms of date, of date -R, and of date in English locales, without
-// the day of the week. Offsets come first: +0000 would also pass for a zone's name.
+// dateCommandLayouts are the output formats of date, of date -R, and of date in English locales,
+// without the day of the week. The layouts with offsets come first, because +0000 would also parse
+// as a zone's name.
 var dateCommandLayouts = []string{
 	"2 Jan 2006 15:04:05 -0700", "Jan 2 15:04:05 -07 2006", "Jan 2 03:04:05 PM -07 2006",
 	"Jan 2 15:04:05 MST 2006", "Jan 2 03:04:05 PM MST 2006", "2 Jan 2006 03:04:05 PM MST", "2 Jan 2006 15:04:05 MST",
-	// Without a zone: to say so.
+	// Layouts without a zone, so that the error can name the missing zone.
 	"Jan 2 15:04:05 2006", "Jan 2 03:04:05 PM 2006", "2 Jan 2006 15:04:05", "2 Jan 2006 03:04:05 PM",
 }
 
 var weekdayPattern = regexp.MustCompile(`^(?i:mon|tue|wed|thu|fri|sat|sun)[a-z]*,? `)
 
-// ParseTime reads a moment: RFC 3339, the same with a blank or lower-case letters, with or
-// without seconds, with an offset such as +0100, and what date prints. Names of zones
-// are known if they are UTC, GMT or one of here. A time without a zone is refused.
+// ParseTime parses a point in time. It accepts RFC 3339, also with a space or lower-case letters,
+// without seconds, or with an offset such as +0100, and the output of date. A zone name must be
+// UTC, GMT or one of local's. A time without a zone is rejected.
 func ParseTime(s string, local *time.Location) (time.Time, error) {
 	s = strings.Join(strings.Fields(s), " ")
 	if m := timestampPattern.FindStringSubmatch(s); m != nil {
@@ -50,7 +51,8 @@ func ParseTime(s string, local *time.Location) (time.Time, error) {
 	return time.Time{}, &ParseError{Problem: "not a time", Want: wantTimeFormat}
 }
 
-// parseTimestampParts joins the parts of a moment again, as RFC 3339 has them.
+// parseTimestampParts parses the parts that timestampPattern has captured, after normalizing them
+// to RFC 3339.
 func parseTimestampParts(date, clock, zone string, local *time.Location) (time.Time, error) {
 	switch {
 	case clock == "" && zone == "":
@@ -87,8 +89,8 @@ func missingZoneError(example string) error {
 	return &ParseError{Problem: "a time without a zone", Want: example + "Z for UTC, or an offset as in " + example + "+01:00"}
 }
 
-// checkZoneKnown refuses a time whose zone has a name that means nothing here: package time
-// would take it for UTC.
+// checkZoneKnown rejects a time whose zone name is unknown in local, because package time would
+// treat that zone as UTC.
 func checkZoneKnown(t time.Time, local *time.Location) (time.Time, error) {
 	name, seconds := t.Zone()
 	if name == "" || name == "UTC" || name == "GMT" || seconds != 0 || t.Location() == local {
@@ -97,7 +99,8 @@ func checkZoneKnown(t time.Time, local *time.Location) (time.Time, error) {
 	return time.Time{}, &ParseError{Problem: "unknown time zone " + name, Want: "an offset, as in 2026-01-31T09:00:00+01:00"}
 }
 
-// ParseTimeOrAgo reads a moment as Time does, or a duration for so long before now.
+// ParseTimeOrAgo parses a time as ParseTime does, or "now", or a duration that means that long
+// before now.
 func ParseTimeOrAgo(s string, now time.Time, local *time.Location) (time.Time, error) {
 	text := strings.TrimSpace(s)
 	if strings.EqualFold(text, "now") {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// FormatSize prints bytes in the largest binary unit that divides them.
+// FormatSize formats a number of bytes in the largest binary unit that divides it.
 func FormatSize(n int64) string {
 	for _, u := range []struct {
 		name  string
@@ -20,7 +20,8 @@ func FormatSize(n int64) string {
 	return strconv.FormatInt(n, 10)
 }
 
-// FormatDuration is d without the zero parts that time.Duration prints: 10m, not 10m0s.
+// FormatDuration formats d like time.Duration.String, but without trailing zero units: 10m, not
+// 10m0s.
 func FormatDuration(d time.Duration) string {
 	s := d.String()
 	if strings.HasSuffix(s, "m0s") {
@@ -32,7 +33,7 @@ func FormatDuration(d time.Duration) string {
 	return s
 }
 
-// FormatApproxDuration prints d with two significant units at most, "-" for zero.
+// FormatApproxDuration formats d with at most two units. It returns "-" for zero.
 func FormatApproxDuration(d time.Duration) string {
 	switch {
 	case d == 0:

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// checkParseError checks that an error says what is wrong, and the right form.
+// checkParseError checks that err is a *ParseError that names both the problem and the expected
+// form, and contains want.
 func checkParseError(t *testing.T, err error, want string) {
 	t.Helper()
 	parseErr, ok := errors.AsType[*ParseError](err)

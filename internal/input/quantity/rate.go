@@ -8,7 +8,7 @@ import (
 
 var ratePattern = regexp.MustCompile(`^\s*([0-9]+)\s*(?:/|(?i:per)\s)\s*(\S.*)$`)
 
-// ParseRate reads a number for a period: 100/s, 10/min, 5 per minute, 5/10s.
+// ParseRate parses a count per period, such as 100/s, 10/min, 5 per minute or 5/10s.
 func ParseRate(s string) (n uint64, period time.Duration, err error) {
 	invalid := &ParseError{Problem: "not a rate", Want: "N/PERIOD, as in 100/s, 10/m or 5/10s"}
 	m := ratePattern.FindStringSubmatch(s)

@@ -9,7 +9,7 @@ import (
 
 var sizePattern = regexp.MustCompile(`^\s*([0-9]{1,20}(?:\.[0-9]{1,20})?)\s*([A-Za-z]*)\s*$`)
 
-// sizeUnits are the names of the units, in lower case, with their bytes.
+// sizeUnits maps the lower-case names of units to their sizes in bytes.
 var sizeUnits = map[string]int64{
 	"": 1, "b": 1, "byte": 1, "bytes": 1,
 	"kb": 1e3, "mb": 1e6, "gb": 1e9, "tb": 1e12,
@@ -17,10 +17,9 @@ var sizeUnits = map[string]int64{
 	"ki": 1 << 10, "mi": 1 << 20, "gi": 1 << 30, "ti": 1 << 40,
 }
 
-// ParseSize reads a number of bytes, with or without a unit, in any case: 10 MB is ten
-// million, 10MiB or 10Mi is ten times 2²⁰. The letter alone means the one to some
-// programs and the other to others, so that 10M is refused. Fractions of a unit are
-// rounded down to whole bytes.
+// ParseSize parses a number of bytes with an optional, case-insensitive unit: 10 MB is ten million,
+// and 10MiB or 10Mi is ten times 2²⁰. It rejects 10M, because programs disagree about the meaning
+// of a single letter. Fractions are rounded down to whole bytes.
 func ParseSize(s string) (int64, error) {
 	invalid := &ParseError{Problem: "not a size", Want: "a number of B, KiB, MiB, GiB, kB, MB or GB"}
 	m := sizePattern.FindStringSubmatch(s)
@@ -39,7 +38,7 @@ func ParseSize(s string) (int64, error) {
 	if !ok || unit == 1 && strings.Contains(number, ".") {
 		return 0, invalid
 	}
-	n, _ := new(big.Rat).SetString(number) // the expression lets only numbers pass
+	n, _ := new(big.Rat).SetString(number) // sizePattern has validated the number
 	n.Mul(n, new(big.Rat).SetInt64(unit))
 	bytes := new(big.Int).Quo(n.Num(), n.Denom())
 	if !bytes.IsInt64() {

@@ -2,8 +2,7 @@ package quantity
 
 import "strings"
 
-// ParseBool reads what turns something on or off: true or false, yes or no, on or off,
-// 1 or 0, in any case.
+// ParseBool parses true or false, yes or no, on or off, and 1 or 0, ignoring case.
 func ParseBool(s string) (bool, error) {
 	switch strings.ToLower(strings.TrimSpace(s)) {
 	case "true", "t", "yes", "y", "on", "1":

@@ -10,24 +10,24 @@ import (
 	"strings"
 )
 
-// cellReader reads the rows of data below a header.
+// cellReader reads the data rows below a table's header.
 type cellReader struct {
 	text   *textReader
 	rows   *csv.Reader
 	header header
 	notes  noteFinder
-	raw    *bytes.Buffer // the text of the last row; nil: a quote within a cell is an error
+	raw    *bytes.Buffer // raw text of the last row; nil if bare quotes in cells are errors
 
-	rowCount      int      // rows so far
-	sawTotalWord  bool     // one of them began like a total row, so that word is data
-	lookahead     []string // the next row, if it was read already
-	lookaheadLine int      // of ahead
+	rowCount      int      // data rows read so far
+	sawTotalWord  bool     // an earlier row began like a total row, so such words are data
+	lookahead     []string // the next row, if it has already been read
+	lookaheadLine int
 }
 
 func newCellReader(t *textReader, h header) *cellReader {
 	r := &cellReader{text: t, header: h}
 	var in io.Reader = t
-	if h.separator == '\t' || len(h.cells) == 1 { // most programs write these without quoting
+	if h.separator == '\t' || len(h.cells) == 1 { // most programs write such tables without quoting
 		r.raw = new(bytes.Buffer)
 		in = io.TeeReader(t, r.raw)
 	}
@@ -47,7 +47,8 @@ func (r *cellReader) readRow() (line int, cells []string, err error) {
 		line, _ = r.rows.FieldPos(0)
 		return line, cells, nil
 	}
-	// LazyQuotes would also accept a quote that is never closed, and make one cell of all the rows after it.
+	// Tolerate a bare quote by splitting the raw row. LazyQuotes would also accept an unclosed
+	// quote, and merge all following rows into one cell.
 	parseErr, ok := errors.AsType[*csv.ParseError](err)
 	if !ok || r.raw == nil || r.text.err != nil || !errors.Is(parseErr.Err, csv.ErrBareQuote) || parseErr.StartLine != parseErr.Line {
 		return 0, nil, err
@@ -64,15 +65,15 @@ func (r *cellReader) readRow() (line int, cells []string, err error) {
 }
 
 var (
-	// totalWordPattern begins the row of sums that spreadsheets put below a table. In lower case, most of these
-	// words are as likely to be data.
+	// totalWordPattern matches the first cell of the row of sums that spreadsheets put below a
+	// table. In lower case, most of these words are just as likely to be data.
 	totalWordPattern  = regexp.MustCompile(`^((?i:(grand |sub)?totals?)|Sum|SUM|Summe|Gesamt|Gesamtergebnis|Ergebnis|Totale|Totaal|Somme|Suma):?$`)
 	quotedCellPattern = regexp.MustCompile(`^"([^"]|"")*"$`)
 	noLettersPattern  = regexp.MustCompile(`^[^\pL]*$`)
 )
 
-// read returns the next row, which is valid until the next call, or io.EOF. It rejects a last row that is
-// a total, which would otherwise become a task.
+// read returns the next data row, which is valid until the next call, or io.EOF. It rejects a final
+// row of totals, which would otherwise become a task.
 func (r *cellReader) read() (line int, cells []string, err error) {
 	if line, cells, r.lookahead = r.lookaheadLine, r.lookahead, nil; cells == nil {
 		if line, cells, err = r.skipToData(); err != nil {
@@ -96,7 +97,7 @@ func (r *cellReader) read() (line int, cells []string, err error) {
 	return line, cells, err
 }
 
-// nonDataWarnings warns if the row that was just read may not be meant as data.
+// nonDataWarnings returns warnings if the row that was just read may not be meant as data.
 func (r *cellReader) nonDataWarnings(cells []string) []string {
 	return append(commentWarnings(cells), r.notes.warnings(cells, r.header.separator)...)
 }
@@ -125,7 +126,7 @@ func (r *cellReader) wrapError(err error) error {
 	return r.text.wrapError(err)
 }
 
-// unnamedCellError is the error for a cell without a column.
+// unnamedCellError returns the error for a cell whose column has no name in the header.
 func unnamedCellError(line, index int, cell string) error {
 	return errorAtLine(line, "cell %d, %.40q, has no name in the header: quote text that contains separators, or name the column", index+1, cell)
 }

@@ -59,14 +59,15 @@ func (t cellType) parse(cell string) (any, error) {
 	return cell, nil
 }
 
-// typeWarnings warns, once for each column, of a number or a boolean that reaches the handler as a string.
+// typeWarnings warns, at most once per column, about a number or a boolean that will reach the
+// handler as a string.
 func (tab *tableReader) typeWarnings(cells []string) (warnings []string) {
 	for i, cell := range cells[:min(len(cells), len(tab.columns))] {
 		c, cell := &tab.columns[i], strings.TrimSpace(cell)
 		if !c.needsTypeCheck || cell == "" {
 			continue
 		}
-		c.needsTypeCheck = false // the first cell speaks for the column
+		c.needsTypeCheck = false // only the first non-empty cell of a column is checked
 		likely := asNumber
 		if strings.EqualFold(cell, "true") || strings.EqualFold(cell, "false") {
 			likely = asBool

@@ -5,17 +5,19 @@ import (
 	"encoding/json"
 )
 
-// findDuplicateKey finds a key that an object within data has twice, and the end of its second occurrence.
-// Package json would drop the first value silently. data must be valid JSON.
+// findDuplicateKey finds a key that occurs twice in one object within data, and returns the offset
+// of the end of its second occurrence. Package json would silently drop the first value. data must
+// be valid JSON.
 //
-// It scans the bytes itself: json.Decoder.Token takes longer than all other reading of a record.
+// It scans the bytes itself, because json.Decoder.Token would take longer than the rest of reading
+// a record.
 func findDuplicateKey(data []byte) (key string, end int64, found bool) {
 	type member struct {
-		object int // where it begins
+		object int // offset of the object's opening brace
 		key    string
 	}
 	seen := make(map[member]struct{})
-	open := make([]int, 0, 8) // the objects around i, innermost last
+	open := make([]int, 0, 8) // the objects that enclose i, innermost last
 	for i := 0; i < len(data); i++ {
 		switch data[i] {
 		case '{':
@@ -48,6 +50,6 @@ func unquote(quoted []byte) string {
 		return string(quoted[1 : len(quoted)-1])
 	}
 	var s string
-	_ = json.Unmarshal(quoted, &s) // it is valid
+	_ = json.Unmarshal(quoted, &s) // the caller has validated the string
 	return s
 }

@@ -10,7 +10,7 @@ func hasDuplicate(data []byte) bool {
 func TestFindDuplicateKey(t *testing.T) {
 	for _, tt := range []struct {
 		json, key string
-		at        int64 // 0: no key is repeated
+		at        int64 // 0 if there is no duplicate
 	}{
 		{`"a"`, "", 0},
 		{`{"a":"a","b":["a","a"]}`, "", 0},

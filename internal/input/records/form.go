@@ -12,27 +12,29 @@ import (
 	"github.com/taskraft/taskraft/internal/input/syntaxhint"
 )
 
-// fileFormat is how the records of a text are written down.
+// fileFormat is the syntax of a file of records.
 type fileFormat int
 
 const (
 	formatUnknown fileFormat = iota
-	formatEmpty              // there is no text
+	formatEmpty              // the file has no content
 	formatJSON
 	formatYAML
 	formatTable
-	formatTOML // recognized only to be rejected by name
+	formatTOML // recognized only so that the error can name it
 )
 
-// markdownFence stands around code that was copied out of Markdown.
+// markdownFence surrounds code that was copied from Markdown.
 var markdownFence = []byte("```")
 
 var (
-	// yamlStartPattern begins a YAML document: a directive, a separator, a list, or a key with a colon and a space.
+	// yamlStartPattern matches the first line of a YAML document: a directive, a separator, a list
+	// item, or a key with a colon and a space.
 	yamlStartPattern = regexp.MustCompile(`^(%|---|\? |-\s|-$|"[^"]*"\s*:(\s|$)|'[^']*'\s*:(\s|$)|[^,;\t|"]*:(\s|$))`)
-	// yamlFlowPattern begins a flow mapping of YAML, or a list of them, with a key that has no quotes.
+	// yamlFlowPattern matches the start of a YAML flow mapping, or of a list of them, whose first
+	// key is unquoted.
 	yamlFlowPattern = regexp.MustCompile(`^(\[\s*)?\{\s*[A-Za-z_][\w.-]*\s*:\s`)
-	// wrappedListPattern begins an object that holds all records under one key.
+	// wrappedListPattern matches the start of a JSON object that holds all records under one key.
 	wrappedListPattern = regexp.MustCompile(`^\s*\{\s*"(\w+)"\s*:\s*\[`)
 )
 
@@ -42,7 +44,8 @@ var (
 	tableExtensions = []string{".csv", ".tsv", ".tab"}
 )
 
-// detectFormat looks at the beginning of a text; whole: it is all of it.
+// detectFormat detects the format from head, the start of a file. complete means that head is the
+// whole file.
 func (o Options) detectFormat(head []byte, complete bool) fileFormat {
 	ext := strings.ToLower(filepath.Ext(o.Name))
 	lines := significantLines(head)
@@ -50,7 +53,7 @@ func (o Options) detectFormat(head []byte, complete bool) fileFormat {
 	case len(lines) == 0 && complete:
 		return formatEmpty
 	case len(lines) == 0:
-		return formatYAML // long comments
+		return formatYAML // head contains only comments
 	case bytes.HasPrefix(lines[0], markdownFence):
 		return formatUnknown
 	case slices.Contains(tableExtensions, ext):
@@ -61,7 +64,8 @@ func (o Options) detectFormat(head []byte, complete bool) fileFormat {
 		if (startsWithComment(head) || yamlFlowPattern.Match(bytes.Join(lines, []byte("\n")))) && !slices.Contains(jsonExtensions, ext) {
 			return formatYAML
 		}
-		// Flow mappings of YAML begin alike. What such a word as None means there is certain only in a YAML file.
+		// YAML's flow mappings start like JSON. Only in a YAML file is the meaning of a bare word
+		// such as None certain.
 		if slices.Contains(yamlExtensions, ext) && !startsAsJSON(head) {
 			return formatYAML
 		}
@@ -73,7 +77,7 @@ func (o Options) detectFormat(head []byte, complete bool) fileFormat {
 	case slices.ContainsFunc(lines, func(line []byte) bool { return bytes.ContainsAny(line, ",;\t|=") }):
 		return formatTable
 	case slices.ContainsFunc(lines[:min(len(lines), 2)], func(line []byte) bool { return o.countKnownKeys([]string{string(bytes.Trim(line, `"`))}) > 0 }):
-		return formatTable // of one column, which has no separator
+		return formatTable // a table with one column has no separator
 	}
 	return formatUnknown
 }
@@ -84,7 +88,8 @@ func (o Options) hasHeader(head []byte) bool {
 	return err == nil
 }
 
-// significantLines returns the lines that are neither empty nor comments, without white space around them.
+// significantLines returns the lines that are neither empty nor comments, with surrounding
+// whitespace trimmed.
 func significantLines(head []byte) (lines [][]byte) {
 	for line := range bytes.FieldsFuncSeq(head, func(r rune) bool { return r == '\n' || r == '\r' }) {
 		if line = bytes.TrimSpace(bytes.TrimPrefix(line, []byte("\ufeff"))); len(line) > 0 && line[0] != '#' {
@@ -94,12 +99,12 @@ func significantLines(head []byte) (lines [][]byte) {
 	return lines
 }
 
-// startsWithComment reports whether a text begins with a comment, which JSON does not have.
+// startsWithComment reports whether a text starts with a comment, which JSON does not allow.
 func startsWithComment(head []byte) bool {
 	return bytes.HasPrefix(bytes.TrimSpace(bytes.TrimPrefix(head, []byte("\ufeff"))), []byte("#"))
 }
 
-// startsAsJSON reports whether the first value is JSON, as far as it is known.
+// startsAsJSON reports whether the first value is valid JSON, as far as head contains it.
 func startsAsJSON(head []byte) bool {
 	var v json.RawMessage
 	err := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(head, []byte("\ufeff")))).Decode(&v)
@@ -107,7 +112,7 @@ func startsAsJSON(head []byte) bool {
 	return !invalid
 }
 
-// countOpeningTokens counts the tokens before the first record of a JSON text.
+// countOpeningTokens returns the number of JSON tokens before the first record.
 func (o Options) countOpeningTokens(head []byte) int {
 	head = bytes.TrimPrefix(head, []byte("\ufeff"))
 	if m := wrappedListPattern.FindSubmatch(head); m != nil && o.List == string(m[1]) {

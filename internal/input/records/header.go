@@ -8,20 +8,24 @@ import (
 
 // header is the row with the names of the columns.
 type header struct {
-	line         int
-	separator    rune
-	cells        []string
-	extraRowLine int // the line of the second row above it that has text; 0: there is a title at most
+	line      int
+	separator rune
+	cells     []string
+	// extraRowLine is the line of the second non-empty row above the header, or 0 if there is at
+	// most a title.
+	extraRowLine int
 }
 
-// separators are what spreadsheets put between cells. Which one depends on the language of the system.
+// separators are the characters that spreadsheets put between cells, depending on the system's
+// locale.
 const separators = ",;\t|"
 
-// columnAliases are other names of columns: a single label is one.
+// columnAliases maps alternative column prefixes to keys, so that label.NAME means labels.NAME.
 var columnAliases = map[string]string{"label": "labels"}
 
-// findHeader finds the separator and the row with the most keys. A title may stand above them. More rows are rather
-// records without a header, one of which happens to have a key as its text.
+// findHeader finds the separator and the header row that yield the most known keys. One title may
+// precede the header. More rows above it are an error, because they are probably records without a
+// header, one of which happens to contain a key.
 func (o Options) findHeader(head []byte) (header, error) {
 	choices := separators
 	if separator, ok := declaredSeparator(head); ok {
@@ -42,7 +46,8 @@ func (o Options) findHeader(head []byte) (header, error) {
 	return best, nil
 }
 
-// declaredSeparator is the separator of a first line like sep=; which spreadsheets write for each other.
+// declaredSeparator returns the separator from a first line such as sep=; which some spreadsheets
+// write.
 func declaredSeparator(head []byte) (separator string, ok bool) {
 	line := bytes.TrimPrefix(head, []byte("\ufeff"))
 	if end := bytes.IndexAny(line, "\r\n"); end >= 0 {
@@ -52,7 +57,7 @@ func declaredSeparator(head []byte) (separator string, ok bool) {
 	return separator, ok && len(separator) == 1 && strings.Contains(separators, separator)
 }
 
-// findHeaderWith returns the first row that has a key when cells end with comma.
+// findHeaderWith returns the first row that contains a known key when it is split at separator.
 func (o Options) findHeaderWith(separator rune, head []byte) header {
 	rows := newHeadCSVReader(head, separator)
 	_, declared := declaredSeparator(head)
@@ -75,23 +80,25 @@ func (o Options) findHeaderWith(separator rune, head []byte) header {
 	}
 }
 
-// isRepeatedBy reports whether a row is the header once more, as where files were joined.
+// isRepeatedBy reports whether a row repeats the header, as happens in concatenated files.
 func (h header) isRepeatedBy(cells []string) bool {
 	return slices.EqualFunc(h.cells, cells, func(a, b string) bool { return strings.TrimSpace(a) == strings.TrimSpace(b) })
 }
 
-// hasSpaceAfterSeparators reports whether a space follows each separator, as people type lists.
+// hasSpaceAfterSeparators reports whether a space follows each separator, as in hand-typed lists.
 func (h header) hasSpaceAfterSeparators() bool {
 	return len(h.cells) > 1 && !slices.ContainsFunc(h.cells[1:], func(cell string) bool { return !strings.HasPrefix(cell, " ") })
 }
 
-// normalizeKey returns a key as keys are written. Spreadsheets begin words with capitals, and people put blanks between them.
+// normalizeKey converts a column name to snake_case. Spreadsheets capitalize words, and users put
+// spaces between them.
 func normalizeKey(key string) string {
 	return strings.NewReplacer(" ", "_", "-", "_").Replace(strings.ToLower(strings.TrimSpace(key)))
 }
 
-// columnPath returns the name of a column as a path. The names within an object are the handler's: their spelling is certain
-// only if that of the key is.
+// columnPath splits a column name into a path, and normalizes its first element if that is a known
+// key. The other elements belong to the handler, and cannot be normalized. Their spelling is
+// therefore unambiguous only if the first element needed no normalization.
 func (o Options) columnPath(name string) (path []string, unambiguous bool) {
 	path = strings.Split(name, ".")
 	key := normalizeKey(path[0])
@@ -105,7 +112,7 @@ func (o Options) columnPath(name string) (path []string, unambiguous bool) {
 	return path, unambiguous
 }
 
-// countKnownKeys counts the cells that name a key or a part of one.
+// countKnownKeys counts the cells that name a known key, or a member of one.
 func (o Options) countKnownKeys(cells []string) (n int) {
 	for _, cell := range cells {
 		key, _, _ := strings.Cut(cell, ".")

@@ -11,17 +11,16 @@ import (
 	"github.com/taskraft/taskraft/internal/input/syntaxhint"
 )
 
-// errTruncated: the text ends where more must come.
 var errTruncated = errors.New("the text ends inside a task or a list of tasks")
 
 // curlyQuotePattern matches JSON that has a typographic quote outside its strings.
 var curlyQuotePattern = regexp.MustCompile(`^([^"]|"([^"\\]|\\.)*")*[“”„‘’]`)
 
-// jsonReader reads the values of a stream, or the elements of one list.
+// jsonReader reads a stream of JSON values, or the elements of one list.
 type jsonReader struct {
 	text          *textReader
 	dec           *json.Decoder
-	openingTokens int // tokens up to the first element: 0 for a stream, 1 for a list, 3 for one under a key
+	openingTokens int // 0 for a stream, 1 for a list, 3 for a list under a key
 	opened        bool
 }
 
@@ -58,7 +57,7 @@ func (j *jsonReader) next() (Record, error) {
 	return j.text.checkUTF16(r)
 }
 
-// skipOpening reads up to the first element.
+// skipOpening consumes the tokens before the first element, on its first call.
 func (j *jsonReader) skipOpening() error {
 	for ; j.openingTokens > 0 && !j.opened; j.opened = true {
 		for range j.openingTokens {
@@ -70,7 +69,7 @@ func (j *jsonReader) skipOpening() error {
 	return nil
 }
 
-// checkClosing reads from the last element to the end of the text.
+// checkClosing consumes the tokens after the last element, and rejects any further content.
 func (j *jsonReader) checkClosing() error {
 	if _, err := j.dec.Token(); err != nil {
 		return err

@@ -13,11 +13,12 @@ var (
 	unitPattern         = regexp.MustCompile(`^(-|\([\pL%°/]+\)|\[[\pL%°/]+\])$`)
 )
 
-// noteFinder finds rows that fit the table but look like notes about it: units, sums and footers. They may be data,
-// so it only warns. It does not read ahead, because a footer can have several lines, and a pipe must not stall.
+// noteFinder finds rows that fit the table but look like notes about it: units, sums and footers.
+// Such rows may be data, so it only warns. It does not read ahead, because a footer can have
+// several lines, and input from a pipe must not stall.
 type noteFinder struct {
 	sawFirstRow bool
-	seen        []string // kinds of notes that were reported, or that the first row has shown to be data
+	seen        []string // kinds of notes already reported, or shown to be data by the first row
 }
 
 func (f *noteFinder) warnings(cells []string, separator rune) []string {
@@ -37,7 +38,7 @@ func (f *noteFinder) warnings(cells []string, separator rune) []string {
 	return []string{fmt.Sprintf("%.60q looks like %s, but is read as data: remove the row if it is not data", strings.Join(cells, string(separator)), kind)}
 }
 
-// noteKind returns what a row that is not empty looks like, or "".
+// noteKind describes the kind of note that a non-empty row looks like, or returns "".
 func noteKind(cells []string) string {
 	switch first := strings.TrimSpace(cells[0]); {
 	case exportFooterPattern.MatchString(first):

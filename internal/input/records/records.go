@@ -8,24 +8,24 @@ import (
 	"iter"
 )
 
-// MaxRecordBytes is the largest record in bytes of text. A YAML document counts as one record. It has room for the
-// largest payload in base64.
+// MaxRecordBytes limits the text of one record. A YAML document counts as one record. The limit
+// fits the largest payload in base64.
 const MaxRecordBytes = 24 << 20
 
-// ErrEmpty: the input is empty.
+// ErrEmpty means that the input has no records, and not even an empty list.
 var ErrEmpty = errors.New("the input is empty")
 
 // Record is one of the values that a file holds.
 type Record struct {
-	Line int             // of the file, from 1, where it begins
-	Data json.RawMessage // it as JSON; no object in it has a key twice
-	// Doubts are warnings about values that can be read in two ways.
+	Line int             // the line on which the record starts, counting from 1
+	Data json.RawMessage // the record as JSON, without duplicate keys
+	// Doubts holds warnings about ambiguous values.
 	Doubts []string
 }
 
-// Error is what is wrong with a file, and where.
+// Error is an error at a line of a file.
 type Error struct {
-	Line int // from 1; 0: the file as a whole
+	Line int // counting from 1; 0 for the file as a whole
 	Err  error
 }
 
@@ -42,30 +42,33 @@ func errorAtLine(line int, format string, args ...any) error {
 	return &Error{Line: line, Err: fmt.Errorf(format, args...)}
 }
 
-// Options say what the text alone does not.
+// Options provide the context that is needed to interpret a file.
 type Options struct {
-	// Name is the file's. Its ending decides where the text leaves a choice.
+	// Name is the file's name. Its extension decides the format if the content is ambiguous.
 	Name string
 	// List is a key under which a file may hold all its records, as in {"tasks": […]}.
 	List string
-	// Keys are those of a record. They tell the header of a table from a title above it.
+	// Keys lists the keys of a record. They distinguish a table's header from a title above it.
 	Keys []string
-	// Objects are the columns of a table whose cells may be JSON objects and lists.
+	// Objects lists the columns whose cells may be JSON objects and lists.
 	Objects []string
-	// Exact are the columns of a table, with those for their parts, in which blanks around a text belong to it.
+	// Exact lists the columns whose cells keep their surrounding whitespace. It also covers the
+	// columns for their members.
 	Exact []string
-	// Texts are keys of which all values are texts, so that in YAML they are kept as they are written.
+	// Texts lists the keys whose values are always strings, so that YAML scalars under them are
+	// kept as written.
 	Texts []string
-	// Values are keys with objects that may have any keys, also those in Texts.
+	// Values lists the keys that hold arbitrary objects. Within those objects, the names in Texts
+	// have no special meaning.
 	Values []string
 }
 
-// nextFunc returns the next record; io.EOF: there is none.
+// nextFunc returns the next record, or io.EOF.
 type nextFunc func() (Record, error)
 
-// Read reads JSON values one after the other, the elements of one JSON array, YAML documents and lists, or the
-// rows of a table below their header. It holds one record at a time, and ends after the first error, an *Error
-// or ErrEmpty.
+// Read iterates over the records of a file: a stream of JSON values, the elements of one JSON
+// array, YAML documents and lists, or the rows below a table's header. It holds one record in
+// memory at a time. It stops after the first error, which is an *Error or ErrEmpty.
 func Read(in io.Reader, o Options) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		text, err := newTextReader(in)
@@ -80,7 +83,7 @@ func Read(in io.Reader, o Options) iter.Seq2[Record, error] {
 				return
 			}
 			if errors.Is(err, io.EOF) && n == 0 && text.empty {
-				err = ErrEmpty // also a file of comments
+				err = ErrEmpty // for example, a file of comments
 			}
 		}
 		if !errors.Is(err, io.EOF) {
@@ -89,9 +92,9 @@ func Read(in io.Reader, o Options) iter.Seq2[Record, error] {
 	}
 }
 
-// newRecordReader looks at the beginning of the text and chooses how to read it.
+// newRecordReader detects the format from the start of the text, and returns a reader for it.
 func (o Options) newRecordReader(text *textReader) (nextFunc, error) {
-	head, err := text.in.Peek(headBytes) // an error behind the head comes again when it is reached
+	head, err := text.in.Peek(headBytes) // an error after the head recurs when reading reaches it
 	complete := errors.Is(err, io.EOF)
 	if len(head) == 0 && err != nil && !complete {
 		return nil, text.wrapError(err)

@@ -21,7 +21,7 @@ var testOptions = Options{
 	Texts: []string{"text", "labels"}, Values: []string{"payload"},
 }
 
-// readAll returns the records of a text, each behind its line.
+// readAll returns the records of a text as compact JSON.
 func readAll(text string, o Options) (got []string, err error) {
 	for r, err := range Read(strings.NewReader(text), o) {
 		if err != nil {
@@ -36,7 +36,7 @@ func readAll(text string, o Options) (got []string, err error) {
 	return got, nil
 }
 
-// recordLines returns where the records of a text begin.
+// recordLines returns the line on which each record of a text starts.
 func recordLines(text string, o Options) (at []int) {
 	for r, err := range Read(strings.NewReader(text), o) {
 		if err == nil {
@@ -58,7 +58,8 @@ func encodeUTF16(text string, little bool) string {
 	return b.String()
 }
 
-// formatCases are two tasks, the second on line 2 or where at says.
+// formatCases holds the same two tasks in many formats. They start on the lines in at, or by
+// default on lines 1 and 2.
 var formatCases = []struct {
 	name, text string
 	file       string
@@ -98,7 +99,7 @@ var formatCases = []struct {
 	{name: "title of one cell in a file of a table", file: "x.csv", text: "Tasks: all\nkind,payload.to\na,Köln\nb\n", at: []int{3, 4}},
 }
 
-// TestAllFormatsYieldSameRecords: each form gives the same tasks, also as other programs save it.
+// Each format yields the same tasks, with any encoding and line endings.
 func TestAllFormatsYieldSameRecords(t *testing.T) {
 	saved := map[string]func(string) string{
 		"clean":                       func(s string) string { return s },
@@ -135,7 +136,6 @@ func TestAllFormatsYieldSameRecords(t *testing.T) {
 	}
 }
 
-// TestValuesArePreserved: a value stays as it was written.
 func TestValuesArePreserved(t *testing.T) {
 	tests := []struct{ name, text, want string }{
 		{"dates", "d: 2026-12-24\nt: 2026-12-24T10:00:00Z\nc: 12:30:45", `{"c":"12:30:45","d":"2026-12-24","t":"2026-12-24T10:00:00Z"}`},
@@ -172,7 +172,7 @@ func TestValuesArePreserved(t *testing.T) {
 	}
 }
 
-// TestAmbiguousInputIsRejected: what cannot be read for certain is refused with its line and the right form.
+// The error gives the line and the expected form.
 func TestAmbiguousInputIsRejected(t *testing.T) {
 	tests := []struct {
 		name, text string
@@ -251,7 +251,6 @@ func TestAmbiguousInputIsRejected(t *testing.T) {
 	}
 }
 
-// TestSuspiciousRecordsGetWarnings: a record that may be a mistake is read with a warning.
 func TestSuspiciousRecordsGetWarnings(t *testing.T) {
 	for text, want := range map[string]string{
 		"kind,a,b\nx,y\n":             "2 of the header's 3 cells",
@@ -276,7 +275,7 @@ func FuzzRead(f *testing.F) {
 	f.Fuzz(checkWellFormed)
 }
 
-// TestCorruptedInput changes each form in a few places. The seed is fixed.
+// The test corrupts a few bytes of each format, with a fixed seed.
 func TestCorruptedInput(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	const pieces = "{}[]\"':,;\t\r\n-#&*!|>%@`~=. \\a0\x00\xff"
@@ -296,7 +295,8 @@ func TestCorruptedInput(t *testing.T) {
 	}
 }
 
-// checkWellFormed wants JSON without doubled keys in each record, on lines that go up.
+// checkWellFormed checks that each record is valid JSON without duplicate keys, and that line
+// numbers do not decrease.
 func checkWellFormed(t *testing.T, text, file string) {
 	o, last := testOptions, 0
 	o.Name = file
@@ -311,7 +311,7 @@ func checkWellFormed(t *testing.T, text, file string) {
 	}
 }
 
-// repeatReader is a text so many times, which is never in memory as a whole.
+// repeatReader yields text n times, without holding the whole result in memory.
 type repeatReader struct {
 	text   string
 	n      int
@@ -330,7 +330,7 @@ func (r *repeatReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// largeInputs are texts of 1 MiB times n, in every form.
+// largeInputs returns an input of n MiB in each format.
 func largeInputs(n int) map[string]io.Reader {
 	times := func(text string) io.Reader { return &repeatReader{text: text, n: n << 20 / len(text)} }
 	return map[string]io.Reader{
@@ -366,7 +366,7 @@ func BenchmarkRead(b *testing.B) {
 	}
 }
 
-// TestTooLong: a record over the limit is refused when the limit is reached, not when it ends.
+// An oversized record is rejected as soon as it reaches the limit, and is not read to its end.
 func TestTooLong(t *testing.T) {
 	for name, text := range map[string]string{"json": `{"kind":"`, "yaml": "kind: \"", "csv": "kind,text\na,\""} {
 		t.Run(name, func(t *testing.T) {

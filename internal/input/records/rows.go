@@ -15,14 +15,15 @@ import (
 	"strings"
 )
 
-// Row is a record whose keys are the user's own, and whose values are text.
+// Row is a record with user-defined column names and text values.
 type Row struct {
 	Line          int
-	Names, Values []string // equally many; rows may share their Names
-	Doubts        []string // as in Record
+	Names, Values []string // of equal length; rows may share one Names slice
+	Doubts        []string // warnings, as in Record
 }
 
-// Lines reads a text line by line, without the line endings. It ends after the first error, an *Error.
+// Lines iterates over the lines of a text, without their line endings. It stops after the first
+// error, which is an *Error.
 func Lines(in io.Reader) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		t, err := newTextReader(in)
@@ -43,8 +44,9 @@ func Lines(in io.Reader) iter.Seq2[string, error] {
 	}
 }
 
-// Rows reads a table with a header, or JSON or YAML objects. wanted are names that the columns may have:
-// they tell the header from a title. An empty input has no rows. Rows ends after the first error, an *Error.
+// Rows iterates over a table with a header, or over JSON or YAML objects. wanted lists likely
+// column names, which distinguish the header from a title. An empty input has no rows. Rows stops
+// after the first error, which is an *Error.
 func Rows(in io.Reader, name string, wanted []string) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
 		read, err := newRowReader(in, name, wanted)
@@ -68,7 +70,7 @@ func newRowReader(in io.Reader, name string, wanted []string) (func() (Row, erro
 	if err != nil {
 		return nil, err
 	}
-	head, err := t.in.Peek(headBytes) // an error behind the head comes again when it is reached
+	head, err := t.in.Peek(headBytes) // an error after the head recurs when reading reaches it
 	if len(head) == 0 && !errors.Is(err, io.EOF) {
 		return nil, t.wrapError(err)
 	}
@@ -89,7 +91,7 @@ func newRowReader(in io.Reader, name string, wanted []string) (func() (Row, erro
 	if h.line > 0 && err != nil {
 		return nil, err
 	}
-	if len(h.cells) == 1 && strings.HasPrefix(h.cells[0], "\t") { // a column without a name, not a space before one
+	if len(h.cells) == 1 && strings.HasPrefix(h.cells[0], "\t") { // the tab follows an unnamed column, and is not whitespace
 		h = o.findHeaderWith('\t', head)
 	}
 	var warnings []string
@@ -102,8 +104,9 @@ func newRowReader(in io.Reader, name string, wanted []string) (func() (Row, erro
 
 var rowNumberPattern = regexp.MustCompile(`^\d+$`)
 
-// guessHeader finds a header of unknown names: of the first two rows that are not empty, the first one with
-// the most cells.
+// guessHeader finds a header without knowing its names. Of the first two non-empty rows, it picks
+// the first unless that is a title of one cell, and it picks the separator that yields the most
+// cells.
 func guessHeader(head []byte) header {
 	choices := separators
 	separator, declared := declaredSeparator(head)
@@ -128,7 +131,7 @@ func guessHeader(head []byte) header {
 			if seen++; seen == 1 {
 				first = h
 			} else if len(cells) == len(first.cells) && !isNonBlank(first.cells[0]) && rowNumberPattern.MatchString(cells[0]) {
-				h = first // of a table with an index
+				h = first // the header of a table with an unnamed index column
 			}
 			if n > maxCells && (seen == 1 || maxCells == 1) {
 				best, maxCells = h, n
@@ -138,7 +141,7 @@ func guessHeader(head []byte) header {
 	return best
 }
 
-// newHeadCSVReader reads the beginning of a text as a table, however it uses quotes.
+// newHeadCSVReader returns a CSV reader for the start of a text that tolerates any use of quotes.
 func newHeadCSVReader(head []byte, separator rune) *csv.Reader {
 	rows := csv.NewReader(&textReader{in: bufio.NewReaderSize(bytes.NewReader(head), headBytes), atLineStart: true, recordBudget: headBytes})
 	rows.Comma, rows.FieldsPerRecord, rows.LazyQuotes = separator, -1, true
@@ -147,8 +150,9 @@ func newHeadCSVReader(head []byte, separator rune) *csv.Reader {
 
 var decimalCommaPattern = regexp.MustCompile(`^-?\d[\d.]*,\d+([eE][-+]?\d+)?$`)
 
-// tableRows returns the cells of named columns, without the spaces around them. It skips columns without a name,
-// such as the index that pandas and R write. Text after the last named column is rather a separator without quotes.
+// tableRows returns a reader for the cells of named columns, with surrounding spaces trimmed. It
+// skips unnamed columns, such as the index that pandas and R write. Text after the last named
+// column is an error, because it probably comes from an unquoted separator.
 func tableRows(r *cellReader, warnings []string) (func() (Row, error), error) {
 	var names []string
 	last := 0 // the index of the last named column
@@ -193,7 +197,8 @@ func tableRows(r *cellReader, warnings []string) (func() (Row, error), error) {
 	}, nil
 }
 
-// objectRows returns the members of each object in their order. Any other value is one value without a name.
+// objectRows returns a reader that converts each object to a row with its members in order. Any
+// other value becomes a row with one unnamed value.
 func objectRows(read nextFunc) func() (Row, error) {
 	return func() (Row, error) {
 		r, err := read()
@@ -227,6 +232,6 @@ func jsonToText(value json.RawMessage) string {
 		return text
 	}
 	var compact bytes.Buffer
-	_ = json.Compact(&compact, value) // it was decoded before
+	_ = json.Compact(&compact, value) // the value has already been decoded once
 	return compact.String()
 }

@@ -8,14 +8,14 @@ import (
 )
 
 var (
-	// rowCountFooterPattern is the row count that database clients print below a result.
+	// rowCountFooterPattern matches the row count that database clients print below a result.
 	rowCountFooterPattern = regexp.MustCompile(`(?i)^(\(\d+ (rows?|row\(s\)|zeilen?|lignes?|filas?)( \pL+)?\)|\d+ (rows?|records?|row\(s\)|record\(s\)) (selected|affected|returned|fetched|in set)\b.*)$`)
-	// horizontalRulePattern is the line that they print below the header.
+	// horizontalRulePattern matches the line that database clients print below the header.
 	horizontalRulePattern = regexp.MustCompile(`^\s*[-=+:]{3,}\s*$`)
 	commentPattern        = regexp.MustCompile(`^\s*(#|//|--)\s`)
 )
 
-// width is the number of cells up to the last named column.
+// width returns the number of cells up to the last named column.
 func (h header) width() int {
 	n := len(h.cells)
 	for n > 0 && !isNonBlank(h.cells[n-1]) {
@@ -24,7 +24,7 @@ func (h header) width() int {
 	return n
 }
 
-// checkRow rejects a line that is no row of the table, and would otherwise become a task.
+// checkRow rejects a line that is not a data row, and would otherwise become a task.
 func (h header) checkRow(line int, cells []string) error {
 	first := strings.TrimSpace(cells[0])
 	onlyFirstCell, short := !slices.ContainsFunc(cells[1:], isNonBlank), len(cells) < h.width()
@@ -43,7 +43,7 @@ func (h header) checkRow(line int, cells []string) error {
 	return nil
 }
 
-// commentWarnings warns of a complete row that may be a comment.
+// commentWarnings warns about a complete row that may be a comment.
 func commentWarnings(cells []string) []string {
 	if !commentPattern.MatchString(cells[0]) {
 		return nil
@@ -51,7 +51,8 @@ func commentWarnings(cells []string) []string {
 	return []string{fmt.Sprintf("%.40q is read as data: a table has no comments below its header", cells[0])}
 }
 
-// shortRowWarnings warns of a row with too few cells. People omit empty cells at the end, but a file can also be cut off.
+// shortRowWarnings warns about a row with too few cells. Users omit trailing empty cells, but the
+// file may also be truncated.
 func (h header) shortRowWarnings(cells []string) []string {
 	if len(cells) >= h.width() {
 		return nil

@@ -12,7 +12,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// loadPublicSuite returns the texts of a public test suite that lies beside the repository.
+// loadPublicSuite returns the files of a public test suite that is stored next to the repository.
+// It skips the test if the suite is missing.
 func loadPublicSuite(t *testing.T, kind string) map[string]string {
 	t.Helper()
 	dir := filepath.Join("..", "..", "..", "..", "shared", "cases", "public", kind)
@@ -31,7 +32,7 @@ func loadPublicSuite(t *testing.T, kind string) map[string]string {
 	return texts
 }
 
-// TestPublicJSON: each text arrives in a record byte for byte. Only one with a key twice is refused.
+// Each text arrives in a record byte for byte. Only texts with duplicate keys are rejected.
 func TestPublicJSON(t *testing.T) {
 	for name, text := range loadPublicSuite(t, "json") {
 		var records []Record
@@ -60,14 +61,14 @@ func TestPublicJSON(t *testing.T) {
 	}
 }
 
-// TestPublicYAML: each text has the value that the library gives it. All of them lack dates and other words with two
-// readings.
+// Each text yields the same value as the YAML library does. None of the texts has dates or other
+// ambiguous scalars.
 func TestPublicYAML(t *testing.T) {
 	for name, text := range loadPublicSuite(t, "yaml") {
 		o := testOptions
 		o.Name = name
 		var want any
-		if yaml.Unmarshal([]byte(text), &want) != nil { // the library does not know a few forms: they are refused
+		if yaml.Unmarshal([]byte(text), &want) != nil { // the library lacks a few forms, which must be rejected
 			if _, err := readAll(text, o); err == nil {
 				t.Errorf("%s: read, although the library refuses it", name)
 			}
@@ -95,7 +96,7 @@ func TestPublicYAML(t *testing.T) {
 	}
 }
 
-// viaJSON is a value with the types that package json uses.
+// viaJSON converts a value to the types that package json uses.
 func viaJSON(t *testing.T, v any) (out any) {
 	t.Helper()
 	data, err := json.Marshal(v)

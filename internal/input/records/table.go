@@ -7,21 +7,23 @@ import (
 	"strings"
 )
 
-// tableReader reads rows below a header whose cells are keys. A cell is text unless its column names a type, and an
-// empty one is none.
+// tableReader reads the rows below a header whose cells are keys. A cell is a string unless its
+// column declares a type. Empty cells are omitted.
 type tableReader struct {
 	*cellReader
 	columns []column
 }
 
-// column is where the cells of a column go.
+// column describes how the cells of one column are stored in a record.
 type column struct {
 	name            string
-	path            []string // payload.to is the key to of the object payload
-	allowsJSON      bool     // its cells may be JSON objects and lists
-	keepsWhitespace bool     // blanks around its cells belong to them
+	path            []string // payload.to is the key "to" in the object "payload"
+	allowsJSON      bool     // cells may be JSON objects and lists
+	keepsWhitespace bool     // whitespace around cells is significant
 	cellType        cellType
-	needsTypeCheck  bool // a number in it may not be meant as text, and that has not been said yet
+	// needsTypeCheck means that a number in this column may not be meant as a string, and that no
+	// cell has been checked for that yet.
+	needsTypeCheck bool
 }
 
 func newTableReader(t *textReader, o Options, head []byte) (nextFunc, error) {
@@ -50,7 +52,7 @@ func newTableReader(t *textReader, o Options, head []byte) (nextFunc, error) {
 	return tab.next, nil
 }
 
-// keepsWhitespace reports whether blanks belong to the text at a path, or to that around it.
+// keepsWhitespace reports whether Exact lists a path or one of its ancestors.
 func (o Options) keepsWhitespace(path []string) bool {
 	for n := range path {
 		if slices.Contains(o.Exact, strings.Join(path[:n+1], ".")) {
@@ -78,7 +80,7 @@ func (tab *tableReader) next() (Record, error) {
 
 func isNonBlank(cell string) bool { return strings.TrimSpace(cell) != "" }
 
-// rowToObject puts the cells of a row under the keys of the header.
+// rowToObject stores the cells of a row under the keys of the header.
 func (tab *tableReader) rowToObject(line int, cells []string) (map[string]any, error) {
 	object := make(map[string]any)
 	for i, cell := range cells {

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// headBytes is how much of a text is looked at to find out its form.
+// headBytes is how much of a text is inspected to detect its format.
 const headBytes = 64 << 10
 
 var (
@@ -20,24 +20,26 @@ var (
 	errTooLong = errors.New("a record or YAML document is larger than 24 MiB: split it, for example into JSON lines")
 )
 
-// textReader hands out a file as UTF-8 without byte order marks, with \n at the end of each line, and never more than
-// one line per Read. Its reader has then seen nothing behind the line that it is in, and line is right for it.
+// textReader decodes a file to UTF-8 without byte order marks, and normalizes line endings to \n.
+// Each Read returns at most one line. A parser therefore never reads past its current line, which
+// keeps the line number accurate for its errors.
 type textReader struct {
 	in           *bufio.Reader
-	line         int  // of what was handed out last
-	atLineStart  bool // that was a whole line
-	recordLine   int  // the line behind the last record
-	recordBudget int  // what may be handed out before the next record must begin
-	empty        bool // the text ends without a record or an empty list
+	line         int  // line number of the bytes returned last
+	atLineStart  bool // the last Read finished a line
+	recordLine   int  // the line after the previous record
+	recordBudget int  // bytes that may still be read before the next record must begin
+	empty        bool // true unless a list has been read, which is valid without records
 	utf16        bool
-	err          error // why no more can be read, unless that is the end
+	err          error // the read error other than io.EOF, if any
 }
 
-// NewTextReader returns a text of at most MaxRecordBytes bytes as UTF-8 without a byte order mark, with \n at the end of each line.
-// An error of its reader is an *Error.
+// NewTextReader returns a reader that decodes a text of at most MaxRecordBytes to UTF-8 without a
+// byte order mark, and normalizes line endings to \n. The reader's errors are of type *Error.
 func NewTextReader(in io.Reader) (io.Reader, error) { return newTextReader(in) }
 
-// newTextReader finds out how a file is encoded: by its mark, or because of zero bytes, which no other text has.
+// newTextReader detects the encoding of a file. It recognizes UTF-16 by its byte order mark, or by
+// zero bytes, which no other text contains.
 func newTextReader(in io.Reader) (*textReader, error) {
 	raw := bufio.NewReader(in)
 	head, err := raw.Peek(4)
@@ -56,7 +58,8 @@ func newTextReader(in io.Reader) (*textReader, error) {
 	return t, nil
 }
 
-// binaryFileKind names what a file is that people take for a text.
+// binaryFileKind recognizes binary formats that users mistake for text. It returns a description,
+// or "".
 func binaryFileKind(head []byte) string {
 	for magic, kind := range map[string]string{
 		"PK\x03\x04": "a workbook or another zip file", "\xd0\xcf\x11\xe0": "a workbook in an old office format",
@@ -89,7 +92,7 @@ func (t *textReader) Read(p []byte) (int, error) {
 	}
 	line := t.line
 	if t.atLineStart {
-		line++ // the next line failed
+		line++ // the error is in the next line
 	}
 	switch {
 	case errors.Is(err, encoding.ErrInvalidUTF8):
@@ -138,7 +141,7 @@ func (t *textReader) read(p []byte) (int, error) {
 	return n, err
 }
 
-// skipBOM skips a byte order mark. Files that were joined have some in the middle.
+// skipBOM skips a byte order mark. Concatenated files have them in the middle too.
 func (t *textReader) skipBOM() error {
 	const bom = "\ufeff"
 	b, err := t.in.Peek(len(bom))
@@ -152,7 +155,7 @@ func (t *textReader) skipBOM() error {
 	return err
 }
 
-// beginRecord allows the next record.
+// beginRecord marks the start of a record, and resets the size limit.
 func (t *textReader) beginRecord() {
 	t.recordBudget, t.recordLine = MaxRecordBytes, t.line
 	if t.atLineStart {
@@ -160,7 +163,8 @@ func (t *textReader) beginRecord() {
 	}
 }
 
-// wrapError adds the line to what a parser says. If the text could not be read, that is the reason.
+// wrapError adds the current line to a parser's error. If reading the text has failed, it returns
+// that error instead, because it is the cause.
 func (t *textReader) wrapError(err error) error {
 	if t.err != nil {
 		return t.err
@@ -168,7 +172,8 @@ func (t *textReader) wrapError(err error) error {
 	return &Error{Line: t.line, Err: err}
 }
 
-// checkUTF16 refuses a record with characters that the file does not have. The decoder puts them where UTF-16 is broken.
+// checkUTF16 rejects a record from a UTF-16 file if it contains U+FFFD, which the decoder
+// substitutes for malformed input.
 func (t *textReader) checkUTF16(r Record) (Record, error) {
 	if t.utf16 && bytes.ContainsRune(r.Data, '\ufffd') {
 		return r, errorAtLine(r.Line, "broken UTF-16: save the file as UTF-8")

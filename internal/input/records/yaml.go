@@ -11,14 +11,15 @@ import (
 	"github.com/taskraft/taskraft/internal/input/syntaxhint"
 )
 
-// yamlReader reads documents one by one; a list in one has a record in each element.
+// yamlReader reads YAML documents one by one. A document that is a list yields one record for each
+// element.
 type yamlReader struct {
 	text        *textReader
-	head        []byte // the beginning of the text, to explain errors
+	head        []byte // the start of the text, for explaining errors
 	dec         *yaml.Decoder
 	options     Options
-	pending     []*yaml.Node // of the list that is read
-	aliasBudget int          // what the document may still grow to, in bytes
+	pending     []*yaml.Node // the remaining records of the current document
+	aliasBudget int          // bytes to which the document's aliases may still expand
 }
 
 func newYAMLReader(t *textReader, o Options, head []byte) nextFunc {
@@ -48,7 +49,8 @@ func (y *yamlReader) next() (Record, error) {
 	return y.text.checkUTF16(Record{Line: node.Line, Data: data, Doubts: converter.warnings})
 }
 
-// readDocument reads the next one. One without content, as behind a last separator, has no record.
+// readDocument reads the next document into pending. An empty document, such as one after a
+// trailing separator, has no records.
 func (y *yamlReader) readDocument() error {
 	y.text.beginRecord()
 	var doc yaml.Node

@@ -9,12 +9,12 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// unspacedCommentPattern is a comment without the usual space, such as #fff or #12.
+// unspacedCommentPattern matches a comment without the usual space, such as #fff or #12.
 var unspacedCommentPattern = regexp.MustCompile(`^#[^\s#]`)
 
 func isOmitted(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Style == 0 && n.Value == "" }
 
-// scalarWarnings warns of unquoted text of which YAML reads a part as its own syntax.
+// scalarWarnings warns about unquoted text that YAML partly interprets as its own syntax.
 func scalarWarnings(n *yaml.Node) []string {
 	switch {
 	case n.Style == 0 && n.Value != "" && unspacedCommentPattern.MatchString(n.LineComment):
@@ -27,7 +27,7 @@ func scalarWarnings(n *yaml.Node) []string {
 	return nil
 }
 
-// memberWarnings warns of a key that has lost its value to YAML's syntax.
+// memberWarnings warns about a key whose intended value YAML has interpreted as its own syntax.
 func memberWarnings(mapping, key, value *yaml.Node) []string {
 	switch comment := cmp.Or(key.LineComment, value.LineComment); {
 	case !isOmitted(value):

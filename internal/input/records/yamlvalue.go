@@ -13,14 +13,15 @@ import (
 )
 
 const (
-	maxRecordAliasBytes   = 8 << 20   // bytes that the aliases of one record may stand for,
-	maxDocumentAliasBytes = 256 << 20 // and those of all records of a document together
-	nodeOverheadBytes     = 32        // counted for a value besides its text
+	maxRecordAliasBytes   = 8 << 20   // limit on the expansion of aliases in one record
+	maxDocumentAliasBytes = 256 << 20 // the same limit for all records of a document together
+	nodeOverheadBytes     = 32        // charged for each value in addition to its text
 	maxDepth              = 1000
 )
 
-// The words and numbers of YAML 1.2's core schema that JSON has, too. Numbers such as 0x1F or 01234 stay text: they are
-// more often names than quantities. So do those that may be telephone numbers, whose plus must not get lost.
+// These patterns match the keywords and numbers of YAML 1.2's core schema that JSON also has.
+// Numbers such as 0x1F or 01234 stay text, because they are more often names than quantities. So do
+// possible telephone numbers, whose plus sign must not be lost.
 var (
 	yamlNull           = regexp.MustCompile(`^(|~|null|Null|NULL)$`)
 	yamlTrue           = regexp.MustCompile(`^(true|True|TRUE)$`)
@@ -29,26 +30,28 @@ var (
 	phoneNumberPattern = regexp.MustCompile(`^\+[0-9]{7,15}$`)
 )
 
-// scalarMode is how words such as true, and numbers, are read.
+// scalarMode determines how unquoted numbers and keywords such as true are converted.
 type scalarMode int
 
 const (
-	modeByKey scalarMode = iota // as the next key says, and until then as values
-	modeText                    // as they are written
+	modeByKey scalarMode = iota // typed, until a key in Options.Texts or Options.Values sets the mode
+	modeText                    // kept as written
 	modeTyped
 )
 
-// yamlConverter turns nodes into what package json writes, with aliases and merges resolved.
+// yamlConverter converts YAML nodes to values that package json can encode, and resolves aliases
+// and merges.
 type yamlConverter struct {
-	aliasBudget int // for what aliases stand for, in bytes
+	aliasBudget int // bytes to which aliases may still expand
 	depth       int
-	aliasDepth  int // that this value is within
+	aliasDepth  int // number of aliases that enclose the current value
 	options     Options
 	mode        scalarMode
 	warnings    []string
 }
 
-// convertMember returns the value of a key. What it is read as holds for all that is in it.
+// convertMember converts the value of a key. If the key selects a scalarMode, that mode applies to
+// everything within the value.
 func (c *yamlConverter) convertMember(key string, n *yaml.Node) (any, error) {
 	if c.mode != modeByKey {
 		return c.convert(n)
@@ -104,7 +107,8 @@ func (c *yamlConverter) convert(n *yaml.Node) (any, error) {
 	}
 }
 
-// convertMapping resolves a mapping: its own keys come before merged ones, and of these the first.
+// convertMapping converts a mapping. Its own keys take precedence over merged keys, and earlier
+// merges over later ones.
 func (c *yamlConverter) convertMapping(n *yaml.Node) (map[string]any, error) {
 	object := make(map[string]any, len(n.Content)/2)
 	var merged []*yaml.Node
@@ -160,7 +164,7 @@ func (c *yamlConverter) merge(object map[string]any, from *yaml.Node) error {
 	return nil
 }
 
-// keyName is a key as it was written.
+// keyName returns a mapping's key as it was written.
 func keyName(key *yaml.Node) (string, error) {
 	if key.Kind == yaml.AliasNode {
 		key = key.Alias
@@ -171,7 +175,8 @@ func keyName(key *yaml.Node) (string, error) {
 	return key.Value, nil
 }
 
-// convertScalar is a value as it was written. Only plain text can be something else than text; text: only null can.
+// convertScalar converts a scalar. Quoted text stays a string. If keepText is set, so does every
+// other scalar except null.
 func convertScalar(n *yaml.Node, keepText bool) (any, error) {
 	const quoted = yaml.SingleQuotedStyle | yaml.DoubleQuotedStyle | yaml.LiteralStyle | yaml.FoldedStyle
 	tagged := n.Style&yaml.TaggedStyle != 0
@@ -198,7 +203,8 @@ func convertScalar(n *yaml.Node, keepText bool) (any, error) {
 	return n.Value, nil
 }
 
-// jsonNumber returns a number with all its digits as JSON writes it: without a plus, and with digits on both sides of a point.
+// jsonNumber rewrites a YAML number in JSON syntax, which has no plus sign and needs digits on both
+// sides of a point. It keeps all digits.
 func jsonNumber(text string) (n json.Number, ok bool) {
 	m := yamlNumber.FindStringSubmatch(text)
 	if m == nil || m[2] == "" && len(m[3]) < 2 {

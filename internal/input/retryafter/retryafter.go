@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	// OverdueDelay replaces a negative delay, so that a provider whose clock is behind gets no flood of requests.
+	// OverdueDelay replaces a negative delay, so that a provider whose clock is behind is not
+	// flooded with requests.
 	OverdueDelay = time.Second
 	// MaxDelay is the longest delay that a task can have between two attempts.
 	MaxDelay = 364 * 24 * time.Hour
@@ -33,7 +34,7 @@ func Parse(value string, now time.Time) (delay time.Duration, ok bool) {
 	return 0, false
 }
 
-// Clamp returns the delay that a task gets if its handler asks for d.
+// Clamp returns the delay that a task gets if its handler requests d.
 func Clamp(d time.Duration) time.Duration {
 	if d < 0 {
 		return OverdueDelay

@@ -1,3 +1,3 @@
-// Package syntaxhint names the mistake behind a syntax error in a file that a person wrote. Parsers report
-// what they expected, which rarely tells the author what to change.
+// Package syntaxhint identifies the mistake behind a syntax error in a hand-written file. Parsers
+// report what they expected, which rarely tells the author what to change.
 package syntaxhint

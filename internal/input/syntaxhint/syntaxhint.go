@@ -13,9 +13,9 @@ var (
 	curlyQuotedPattern = regexp.MustCompile(`^([“„«][^“”„«»]*[”“»]|[‘‚][^‘’]*[’‘])$`)
 	// tomlPattern matches a text that begins with key = value, after any comments and [sections].
 	tomlPattern = regexp.MustCompile(`^\x{feff}?(\s*(#.*|\[\[?[\w.-]+\]\]?[ \t\r]*(#.*)?)\n)*\s*[\w.-]+( += *\S|=["'\[\w/])`)
-	// errorLinePattern is how errors of package yaml begin.
+	// errorLinePattern matches the line number at the start of an error of package yaml.
 	errorLinePattern = regexp.MustCompile(`^line (\d+): `)
-	// offByOnePattern are errors for which yaml v3.0.6 names the line before.
+	// offByOnePattern matches the errors for which yaml v3.0.6 reports the preceding line.
 	offByOnePattern = regexp.MustCompile(`^did not find expected (node content|'-' indicator|key|',' or|<)`)
 )
 
@@ -30,7 +30,7 @@ const (
 	starHint = `text that begins with * or & must be quoted, as in cron: "*/5 * * * *"`
 )
 
-// hintsByLine recognizes mistakes in the line of an error. The first match counts.
+// hintsByLine recognizes mistakes in the source line of an error. The first match wins.
 var hintsByLine = []struct {
 	pattern *regexp.Regexp
 	cause   string
@@ -41,7 +41,7 @@ var hintsByLine = []struct {
 	{regexp.MustCompile("^[^\"']*[:-] +[@`%]"), "text that begins with @, % or ` must be quoted, as in cron: \"@daily\""},
 }
 
-// hintsByMessage explains errors by the parser's words alone.
+// hintsByMessage maps the parser's messages to their likely causes.
 var hintsByMessage = map[string]string{
 	"did not find expected alphabetic or numeric character":        starHint,
 	"found a tab character that violates indentation":              tabsHint,
@@ -55,8 +55,8 @@ var hintsByMessage = map[string]string{
 
 const backslashHint = "a backslash within double quotes begins an escape: use single quotes, or double the backslash"
 
-// ExplainYAMLError returns the line, from 1, and the cause of an error of the YAML parser. text is the file, or its
-// beginning. Without a known cause it returns the parser's words.
+// ExplainYAMLError returns the line, counting from 1, and the cause of an error of the YAML parser.
+// text is the file, or its start. If the cause is unknown, it returns the parser's message.
 func ExplainYAMLError(err error, text []byte) (line int, cause string) {
 	line, cause = 1, strings.TrimPrefix(err.Error(), "yaml: ")
 	if m := errorLinePattern.FindStringSubmatch(cause); m != nil {
@@ -66,7 +66,7 @@ func ExplainYAMLError(err error, text []byte) (line int, cause string) {
 		}
 	}
 	lines := strings.Split(string(text), "\n")
-	for n := line; hintsByMessage[cause] == tabsHint && n <= len(lines); n++ { // the parser names the value before the tab
+	for n := line; hintsByMessage[cause] == tabsHint && n <= len(lines); n++ { // the parser reports the line of the value before the tab
 		if hintsByLine[0].pattern.MatchString(lines[n-1]) {
 			return n, tabsHint
 		}

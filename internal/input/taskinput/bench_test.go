@@ -7,7 +7,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// BenchmarkUnmarshal reads 1,000 tasks, in protobuf's mapping and as people write them.
+// BenchmarkUnmarshal decodes 1,000 tasks, in protobuf's mapping and in hand-written forms.
 func BenchmarkUnmarshal(b *testing.B) {
 	for name, task := range map[string]string{
 		"clean":   `{"queue": "mail", "kind": "send", "payload": "eyJ0byI6ICJhbm4ifQ==", "timeout": "300s", "labels": {"tenant": "7"}}`,

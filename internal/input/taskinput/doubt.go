@@ -14,7 +14,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// warnIfPlainText warns of base64 that somebody may have meant as text.
+// warnIfPlainText warns about a base64 value that the user may have meant as plain text.
 func (r *reader) warnIfPlainText(path string, raw []byte) {
 	s, ok := decodeString(raw)
 	s = lineBreakRemover.Replace(s)
@@ -39,8 +39,9 @@ func (r *reader) warnIfPlainText(path string, raw []byte) {
 	r.warn(path, "%s is decoded as base64, to the bytes %s; %s for the text itself", quoteClipped(s), bytes, advice)
 }
 
-// isSuspicious reports whether some base64 in a message may have been words, or a task has
-// nothing to do, or a condition is empty. It looks at what was decoded, so that it costs next to nothing.
+// isSuspicious reports whether a decoded message needs a second look by the lenient reader: some
+// base64 in it may have been plain text, a task has nothing to run, or a condition may be empty. It
+// inspects the decoded message, so it costs almost nothing.
 func isSuspicious(m proto.Message) bool {
 	switch m := m.(type) {
 	case *taskraftv1.TaskSpec:
@@ -49,7 +50,7 @@ func isSuspicious(m proto.Message) bool {
 		return anyTaskSuspicious(m.GetTasks()...)
 	case *taskraftv1.SubmitBatchRequest:
 		return anyTaskSuspicious(m.GetTasks()...) || anyTaskSuspicious(m.GetBatch().GetFollowUp()...) || anyTaskSuspicious(m.GetBatch().GetOnSuccess()...)
-	case *taskraftv1.RetryDeadRequest: // an empty condition and none are one message
+	case *taskraftv1.RetryDeadRequest: // an empty condition decodes like a missing one
 		return true
 	case *taskraftv1.CreateScheduleRequest:
 		return anyTaskSuspicious(m.GetSpec().GetTask())
@@ -67,7 +68,7 @@ func isSuspicious(m proto.Message) bool {
 
 func anyTaskSuspicious(tasks ...*taskraftv1.TaskSpec) bool {
 	for _, t := range tasks {
-		if t.GetKind() == "" && t.GetCmd() == "" && len(t.GetPayload()) == 0 { // was cmd an empty text?
+		if t.GetKind() == "" && t.GetCmd() == "" && len(t.GetPayload()) == 0 { // cmd may have been an empty string
 			return true
 		}
 		if mayBePlainText(t.GetPayload()) || len(t.GetOnSuccess()) > 0 && anyTaskSuspicious(t.GetOnSuccess()...) || len(t.GetOnDead()) > 0 && anyTaskSuspicious(t.GetOnDead()...) {
@@ -77,24 +78,25 @@ func anyTaskSuspicious(tasks ...*taskraftv1.TaskSpec) bool {
 	return false
 }
 
-// mayBePlainText looks at the first bytes, and not at the last two, whose base64 may have been
-// written otherwise.
+// mayBePlainText reports whether data may be the result of decoding plain text as base64. It
+// inspects only the first bytes, and skips an incomplete last group, whose base64 may have been
+// written differently.
 func mayBePlainText(data []byte) bool {
 	data = data[:min(len(data), 96)]
 	return len(data) > 0 && isBinary(data) && looksLikeWords(base64.RawURLEncoding.EncodeToString(data[:len(data)/3*3]), len(data)/3+1)
 }
 
-// isBinary reports whether data is no text that somebody could have written.
+// isBinary reports whether data is invalid UTF-8 or contains unprintable characters.
 func isBinary(data []byte) bool {
-	for len(data) > 0 && data[0] >= ' ' && data[0] <= '~' { // most payloads are nothing else
+	for len(data) > 0 && data[0] >= ' ' && data[0] <= '~' { // fast path, because most payloads are printable ASCII
 		data = data[1:]
 	}
 	return !utf8.Valid(data) || bytes.ContainsFunc(data, func(c rune) bool { return !unicode.IsPrint(c) && !unicode.IsSpace(c) })
 }
 
-// looksLikeWords reports whether s looks like words, numbers or names rather than like base64, in
-// which capitals, small letters and digits mix: it has only one of the two cases, or
-// changes between them and digits at most so many times.
+// looksLikeWords reports whether s looks like words, numbers or names rather than like base64,
+// which mixes upper case, lower case and digits. That is so if s does not have both cases, or
+// switches between the three classes at most maxChanges times.
 func looksLikeWords(s string, maxChanges int) bool {
 	const upper, lower, digit = 1, 2, 4
 	changes, last, all := 0, 0, 0
@@ -110,7 +112,7 @@ func looksLikeWords(s string, maxChanges int) bool {
 		case c != '-' && c != '_' && c != '/':
 			return false
 		}
-		if last != 0 && class != 0 && class != last && (last != upper || class != lower) { // Ann is one word
+		if last != 0 && class != 0 && class != last && (last != upper || class != lower) { // a capitalized word such as Ann is not a change
 			changes++
 		}
 		if class != 0 {

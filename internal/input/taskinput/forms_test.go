@@ -15,7 +15,7 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// lenientForms are tasks as people write them, each with the same in protobuf's mapping.
+// lenientForms pairs hand-written tasks with their equivalents in protobuf's mapping.
 var lenientForms = []struct{ name, text, clean string }{
 	{"nothing", ` {} `, `{}`},
 	{"empty texts", `{"cmd": "", "kind": "k", "payload": "", "text": "", "timeout": "1m"}`, `{"kind": "k", "timeout": "60s"}`},
@@ -76,7 +76,6 @@ func TestLenientFormsMatchProtobufMapping(t *testing.T) {
 	}
 }
 
-// TestLenientFormsInOtherMessages: what holds for tasks holds for what else a request has.
 func TestLenientFormsInOtherMessages(t *testing.T) {
 	for _, tt := range []struct {
 		name, text, clean string
@@ -190,8 +189,8 @@ func TestWarnings(t *testing.T) {
 		`{"json": "{\"a\": 1}"}`:                                  `json: the text "{\"a\": 1}" is kept as a string; use the key "payload" for the JSON in it`,
 		`{"payload": "aGVsbG8="}`:                                 "",
 		`{"payload": "aGVsbG8h"}`:                                 "",
-		`{"payload": "CgVoZWxsbxIDCMgB"}`:                         "", // a message of protobuf
-		`{"payload": "iVBORw0KGgoAAAANSUhEUgAA"}`:                 "", // a picture
+		`{"payload": "CgVoZWxsbxIDCMgB"}`:                         "", // a protobuf message
+		`{"payload": "iVBORw0KGgoAAAANSUhEUgAA"}`:                 "", // a PNG image
 		`{"payload": "AAAAAAAAAAE="}`:                             "",
 		`{"text": "test"}`:                                        "",
 	} {
@@ -211,7 +210,6 @@ func TestWarnings(t *testing.T) {
 	}
 }
 
-// TestEveryFieldKindIsSupported: the reader knows what every field of the API holds.
 func TestEveryFieldKindIsSupported(t *testing.T) {
 	protoregistry.GlobalFiles.RangeFilesByPackage("taskraft.v1", func(file protoreflect.FileDescriptor) bool {
 		for i := range file.Messages().Len() {

@@ -14,11 +14,13 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// stricterErrorPattern are refusals of what masters refuse later, or would run as nothing.
+// stricterErrorPattern matches the errors for input that protojson accepts, but that a master would
+// reject later or run as an empty task.
 var stricterErrorPattern = regexp.MustCompile(`given together|depth|cmd: got ""`)
 
-// checkAgreesWithProtojson reads a text in both ways: what protobuf's mapping takes means the same to the
-// reader, and what the reader takes can be written in that mapping and read again.
+// checkAgreesWithProtojson decodes text with both protojson and the lenient reader, and reports
+// whether the reader accepts it. Input that protojson accepts must have the same meaning for the
+// reader. Input that only the reader accepts must survive a round trip through protojson.
 func checkAgreesWithProtojson(t *testing.T, text string) (accepted bool) {
 	t.Helper()
 	strict, spec := new(taskraftv1.TaskSpec), new(taskraftv1.TaskSpec)
@@ -49,7 +51,7 @@ func checkAgreesWithProtojson(t *testing.T, text string) (accepted bool) {
 	return err == nil
 }
 
-// TestRandomTasks puts keys and values together that fit, and those that do not.
+// The test combines random keys with random values, whether or not they fit.
 func TestRandomTasks(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	keys := append(validKeys(specDescriptor), "maxAttempts", "onDead", "afterItems", "no_key", "k\\u0069nd", "")
@@ -82,7 +84,7 @@ func FuzzUnmarshal(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) { checkAgreesWithProtojson(t, text) })
 }
 
-// FuzzCut compares the cutting of JSON with encoding/json.
+// FuzzCut checks that members and elements split JSON as encoding/json does.
 func FuzzCut(f *testing.F) {
 	for _, s := range []string{`{"a": [1, {"b": "]"}], "c\"": "\\"}`, ` [ 1 , "a" ,null, {} ] `, `[[],[ ]]`, `{"":{"":-1e5}}`} {
 		f.Add(s)

@@ -14,7 +14,8 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
-// validateJSON refuses what is no JSON text. All other functions here rely on it.
+// validateJSON returns an error unless data is valid JSON in UTF-8. The other functions in this
+// file rely on validated input.
 func validateJSON(data []byte) error {
 	if offset := indexInvalidUTF8(data); offset >= 0 {
 		return fmt.Errorf("not UTF-8 (%s)", formatPosition(data, offset))
@@ -33,7 +34,7 @@ func validateJSON(data []byte) error {
 	return fmt.Errorf("not JSON: %w", err)
 }
 
-// indexInvalidUTF8 is the place of the first byte that is none, or -1.
+// indexInvalidUTF8 returns the offset of the first byte that is not valid UTF-8, or -1.
 func indexInvalidUTF8(data []byte) int {
 	if utf8.Valid(data) {
 		return -1
@@ -47,19 +48,19 @@ func indexInvalidUTF8(data []byte) int {
 	}
 }
 
-// formatPosition is that of a byte, as line LINE:COLUMN, from 1.
+// formatPosition formats a byte offset as "line LINE:COLUMN", counting from 1.
 func formatPosition(data []byte, offset int) string {
 	before := data[:min(max(offset, 0), len(data))]
 	line := bytes.LastIndexByte(before, '\n') + 1
 	return fmt.Sprintf("line %d:%d", bytes.Count(before, []byte("\n"))+1, utf8.RuneCount(before[line:])+1)
 }
 
-// members are the keys and values of an object as they were written.
+// members iterates over the raw keys and values of an object.
 func members(object []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func([]byte, []byte) bool) {
 		for rest := skipSpace(object[1:]); rest[0] != '}'; {
 			key, after := cutValue(rest)
-			value, after := cutValue(skipSpace(skipSpace(after)[1:])) // behind the colon
+			value, after := cutValue(skipSpace(skipSpace(after)[1:])) // skip the colon
 			if !yield(key, value) {
 				return
 			}
@@ -68,7 +69,7 @@ func members(object []byte) iter.Seq2[[]byte, []byte] {
 	}
 }
 
-// elements are the values of an array as they were written.
+// elements iterates over the raw values of an array.
 func elements(array []byte) iter.Seq2[int, []byte] {
 	return func(yield func(int, []byte) bool) {
 		i := 0
@@ -82,7 +83,7 @@ func elements(array []byte) iter.Seq2[int, []byte] {
 	}
 }
 
-// skipComma moves on to the next value, or to the end of what holds it.
+// skipComma advances to the next value, or to the end of the enclosing object or array.
 func skipComma(s []byte) []byte {
 	s = skipSpace(s)
 	if s[0] == ',' {
@@ -91,7 +92,7 @@ func skipComma(s []byte) []byte {
 	return s
 }
 
-// skipSpace skips white space. It is called for every token, where bytes.TrimLeft is too slow.
+// skipSpace skips whitespace. It is called for every token, for which bytes.TrimLeft is too slow.
 func skipSpace(s []byte) []byte {
 	for len(s) > 0 && (s[0] == ' ' || s[0] == '\t' || s[0] == '\r' || s[0] == '\n') {
 		s = s[1:]
@@ -99,7 +100,7 @@ func skipSpace(s []byte) []byte {
 	return s
 }
 
-// cutValue returns the value at the start of s, and what is behind it.
+// cutValue splits s into its first JSON value and the rest.
 func cutValue(s []byte) (value, rest []byte) {
 	depth := 0
 	for i := 0; i < len(s); i++ {
@@ -114,7 +115,7 @@ func cutValue(s []byte) (value, rest []byte) {
 			depth++
 			continue
 		case '}', ']':
-			if depth--; depth < 0 { // of what holds a number or a word
+			if depth--; depth < 0 { // a number or literal ends at its container's bracket
 				return s[:i], s[i:]
 			}
 		case ',', ':', ' ', '\t', '\r', '\n':
@@ -132,8 +133,8 @@ func cutValue(s []byte) (value, rest []byte) {
 	return s, nil
 }
 
-// decodeString decodes a string. It refuses half a pair of surrogates, for which encoding/json
-// puts another character.
+// decodeString decodes a JSON string, and returns false for any other value. It rejects an unpaired
+// surrogate, which encoding/json would replace with another character.
 func decodeString(raw []byte) (string, bool) {
 	if raw[0] != '"' {
 		return "", false
@@ -149,7 +150,8 @@ func decodeString(raw []byte) (string, bool) {
 // maxShownBytes is how many bytes of a value an error shows.
 const maxShownBytes = 60
 
-// describeValue is a value for an error: short, and without characters that nobody sees.
+// describeValue formats a raw value for an error message, shortened and with invisible characters
+// escaped.
 func describeValue(raw []byte) string {
 	switch s, ok := decodeString(raw); {
 	case ok:

@@ -13,10 +13,10 @@ import (
 	"github.com/taskraft/taskraft/internal/input/nearest"
 )
 
-// maxNestingDepth is how many messages may lie in each other: more than any request of the API has.
+// maxNestingDepth limits the nesting of messages. It is deeper than any request of the API.
 const maxNestingDepth = 16
 
-// messageExamples of messages that errors may show.
+// messageExamples holds the examples that errors show, by message type.
 var messageExamples = map[protoreflect.FullName]string{
 	"taskraft.v1.TaskSpec":           ` like {"queue": "mail", "cmd": "echo hello"}`,
 	"taskraft.v1.SubmitTasksRequest": ` like {"tasks": [{"queue": "mail", "cmd": "echo hello"}]}`,
@@ -26,7 +26,7 @@ var messageExamples = map[protoreflect.FullName]string{
 	"taskraft.v1.RateLimit":          ` like {"tokens": 10, "period": "1s"}`,
 }
 
-// reader fills messages and remembers what has two readings.
+// reader leniently decodes JSON into messages, and collects warnings about ambiguous values.
 type reader struct {
 	warnings []string
 	depth    int
@@ -40,7 +40,7 @@ func fieldError(path, format string, args ...any) error {
 	return &Error{Field: path, Problem: fmt.Sprintf(format, args...)}
 }
 
-// readMessage reads an object.
+// readMessage decodes a JSON object into m. path locates the object in errors.
 func (r *reader) readMessage(path string, raw []byte, m protoreflect.Message) error {
 	if raw = unwrapEmbeddedJSON(raw, '{'); raw[0] != '{' {
 		return fieldError(path, "got %s, want an object%s", describeValue(raw), messageExamples[m.Descriptor().FullName()])
@@ -95,16 +95,16 @@ func isOptionalReport(d protoreflect.MessageDescriptor, field string) bool {
 	return fromWorker && (field == "progress" || field == "output" || field == "running")
 }
 
-// isEmptyFilter reports whether a condition was written and is empty, as a variable leaves it that was
-// not set: in a message that is the same as none, which would choose everything. A kind may be
-// empty, since there are tasks without one.
+// isEmptyFilter reports whether a condition of a DeadFilter is present but empty, as when it comes
+// from an unset shell variable. In the message that would equal no condition, and so select every
+// task. The kind may be empty, because there are tasks without a kind.
 func isEmptyFilter(m protoreflect.Message, name string, value []byte) bool {
 	s, isText := decodeString(value)
 	return m.Descriptor().FullName() == "taskraft.v1.DeadFilter" && name != "kind" && isText && strings.TrimSpace(s) == ""
 }
 
-// unwrapEmbeddedJSON is the JSON in a text like "{\"a\": 1}", as cells of tables have it, if it
-// begins with that character; else it is the value itself.
+// unwrapEmbeddedJSON returns the JSON inside a string such as "{\"a\": 1}", as found in the cells
+// of tables, if that JSON starts with the byte first. Otherwise it returns raw unchanged.
 func unwrapEmbeddedJSON(raw []byte, first byte) []byte {
 	if s, ok := decodeString(raw); ok {
 		s = strings.TrimSpace(s)
@@ -125,17 +125,18 @@ func joinPath(path, name string) string {
 
 func indexPath(path string, i int) string { return path + "[" + strconv.Itoa(i) + "]" }
 
-// keySynonyms are the names that other systems have for our keys.
+// keySynonyms maps the names that other systems use to Taskraft's keys.
 var keySynonyms = map[string]string{"command": "cmd", "idempotency_key": "request_id", "depends_on": "after", "retries": "max_attempts", "attempts": "max_attempts"}
 
-// unknownKeyError names the key that was probably meant, in the spelling of the API.
+// unknownKeyError returns the error for an unknown key. It suggests the key that was probably
+// meant, in the API's spelling.
 func unknownKeyError(path, name string, d protoreflect.MessageDescriptor) error {
 	known := validKeys(d)
 	suggestion := nearest.Closest(toSnakeCase(clip(name)), slices.Values(known))
 	if synonym := keySynonyms[toSnakeCase(name)]; slices.Contains(known, synonym) {
 		suggestion = synonym
 	}
-	for i := range d.Fields().Len() { // one level too high
+	for i := range d.Fields().Len() { // the key may belong one level deeper
 		f := d.Fields().Get(i)
 		if m := f.Message(); m != nil && f.Cardinality() != protoreflect.Repeated && m.ParentFile().Package() == d.ParentFile().Package() && m.Fields().ByTextName(toSnakeCase(name)) != nil {
 			suggestion = f.TextName() + "." + toSnakeCase(name)
@@ -179,7 +180,7 @@ func toSnakeCase(name string) string {
 	return b.String()
 }
 
-// readField reads a value. Null leaves a field out, as in protobuf's mapping.
+// readField decodes the value of one field. Null leaves the field unset, as in protobuf's mapping.
 func (r *reader) readField(path string, raw []byte, m protoreflect.Message, f protoreflect.FieldDescriptor) error {
 	if string(raw) == "null" {
 		return nil
@@ -200,7 +201,8 @@ func (r *reader) readField(path string, raw []byte, m protoreflect.Message, f pr
 	return err
 }
 
-// readValue reads one value of a field, a list or a map; fresh is an empty one.
+// readValue decodes a singular value, a list element or a map value. empty is a new value of that
+// type.
 func (r *reader) readValue(path string, raw []byte, f protoreflect.FieldDescriptor, empty protoreflect.Value) (protoreflect.Value, error) {
 	if f.Message() == nil {
 		return r.readScalar(path, raw, f)
@@ -220,7 +222,7 @@ func (r *reader) readValue(path string, raw []byte, f protoreflect.FieldDescript
 	return empty, r.readMessage(path, raw, m)
 }
 
-// readMap reads a map, whose keys are texts.
+// readMap decodes a map with string keys.
 func (r *reader) readMap(path string, raw []byte, dst protoreflect.Map, f protoreflect.FieldDescriptor) error {
 	if raw = unwrapEmbeddedJSON(raw, '{'); raw[0] != '{' {
 		return fieldError(path, `got %s, want an object like {"name": "value"}`, describeValue(raw))
@@ -244,8 +246,8 @@ func (r *reader) readMap(path string, raw []byte, dst protoreflect.Map, f protor
 	return nil
 }
 
-// readList reads an array. One value stands for a list of one, unless it is a text that may
-// be meant as several; numbers may also be in a text like "7,8".
+// readList decodes an array. A single value stands for a list of one, except in a list of strings,
+// where it might be meant as several. A list of numbers may also be a string such as "7,8".
 func (r *reader) readList(path string, raw []byte, dst protoreflect.List, f protoreflect.FieldDescriptor) error {
 	raw = unwrapEmbeddedJSON(raw, '[')
 	if s, ok := decodeString(raw); ok && isNumericKind(f.Kind()) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestDocumentedExampleParses reads the task that the page about tasks shows.
+// The test parses the example in the reference page for task options.
 func TestDocumentedExampleParses(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/reference/task-options.md")
 	if err != nil {

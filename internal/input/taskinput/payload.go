@@ -12,30 +12,30 @@ import (
 )
 
 const (
-	commandKind     = "command" // of tasks that run a program
+	commandKind     = "command" // the kind of tasks that run a command
 	jsonContentType = "application/json"
 )
 
 var specDescriptor = new(taskraftv1.TaskSpec).ProtoReflect().Descriptor()
 
-// extraTaskKeys are those of a task that the API's message has no field for.
+// extraTaskKeys are the keys of a task's JSON that have no field in TaskSpec.
 var extraTaskKeys = []string{"argv", "json", "text"}
 
-// payloadState is what the keys of one message say about what it carries.
+// payloadState tracks the keys of one message that set its payload or result.
 type payloadState struct {
-	path, key    string // of the key that says it: one is enough
-	isJSON       bool   // it is JSON, unless content_type says otherwise
-	isCommand    bool   // it is what a task of kind command has
-	emptyCmdPath string // the place of an empty command line
+	path, key    string // of the key that set the payload; only one key may
+	isJSON       bool   // the payload is JSON, unless content_type says otherwise
+	isCommand    bool   // the payload is that of a task of kind command
+	emptyCmdPath string // path of an empty cmd, if there is one
 }
 
-// isExtraKey reports whether a message has a key that is no field of it.
+// isExtraKey reports whether key is valid for m although m has no such field.
 func (p *payloadState) isExtraKey(m protoreflect.Message, key string) bool {
 	return m.Descriptor() == specDescriptor && slices.Contains(extraTaskKeys, key)
 }
 
-// handleKey reads the value of a key that says what the message carries. It reports false for
-// what any field is read as.
+// handleKey handles a key that sets the payload or result of m. It returns false if the key should
+// be decoded like any other field.
 func (p *payloadState) handleKey(r *reader, path, key string, raw []byte, m protoreflect.Message) (bool, error) {
 	null := string(raw) == "null"
 	if m.Descriptor() != specDescriptor {
@@ -43,7 +43,7 @@ func (p *payloadState) handleKey(r *reader, path, key string, raw []byte, m prot
 		if null || raw[0] == '"' || f.Kind() != protoreflect.BytesKind || m.Descriptor().Fields().ByName("content_type") == nil {
 			return false, nil
 		}
-		p.isJSON = true // the result of a task
+		p.isJSON = true // a task's result
 		m.Set(f, protoreflect.ValueOfBytes(bytes.Clone(raw)))
 		return true, nil
 	}
@@ -70,7 +70,8 @@ func (p *payloadState) handleKey(r *reader, path, key string, raw []byte, m prot
 	return true, nil
 }
 
-// decode returns what a task carries, or nil if its field is read as any other one.
+// decode returns the payload that the value of p.key stands for, or nil if the key should be
+// decoded like any other field.
 func (p *payloadState) decode(r *reader, raw []byte) ([]byte, error) {
 	switch p.key {
 	case "cmd":
@@ -111,7 +112,8 @@ func (p *payloadState) decode(r *reader, raw []byte) ([]byte, error) {
 	return nil, nil
 }
 
-// embeddedContainer returns the JSON object or array in a text, which cannot be base64, or nil.
+// embeddedContainer returns the content of a string if it is a JSON object or array, and otherwise
+// nil. Such a string cannot be base64.
 func embeddedContainer(raw []byte) []byte {
 	s, ok := decodeString(raw)
 	if t := bytes.TrimSpace([]byte(s)); ok && len(t) > 0 && (t[0] == '{' || t[0] == '[') && json.Valid(t) {
@@ -120,7 +122,7 @@ func embeddedContainer(raw []byte) []byte {
 	return nil
 }
 
-// parseArgv returns the payload of a task that runs a program.
+// parseArgv converts a list of arguments to the payload of a command.
 func parseArgv(path string, raw []byte) ([]byte, error) {
 	list := unwrapEmbeddedJSON(raw, '[')
 	if list[0] != '[' {
@@ -143,14 +145,15 @@ func parseArgv(path string, raw []byte) ([]byte, error) {
 func encodeCommandPayload(argv []string) []byte {
 	var out bytes.Buffer
 	enc := json.NewEncoder(&out)
-	enc.SetEscapeHTML(false) // a person may read it
+	enc.SetEscapeHTML(false) // keeps the payload readable for users
 	_ = enc.Encode(struct {
 		Argv []string `json:"argv"`
 	}{argv})
 	return bytes.TrimSpace(out.Bytes())
 }
 
-// finish checks the payload against the other keys and fills in what it stands for.
+// finish checks the payload against the other keys, and sets the kind and content type that it
+// implies.
 func (p *payloadState) finish(m protoreflect.Message) error {
 	fields := m.Descriptor().Fields()
 	kind, contentType := fields.ByName("kind"), fields.ByName("content_type")
@@ -175,7 +178,8 @@ func (p *payloadState) finish(m protoreflect.Message) error {
 	return nil
 }
 
-// splitCommand replaces command lines by what they stand for, as a master does.
+// splitCommand replaces the command line of a task and of its follow-ups with the equivalent kind
+// and payload, as a master does.
 func splitCommand(path string, spec *taskraftv1.TaskSpec) error {
 	if line := spec.GetCmd(); line != "" {
 		cmdPath := joinPath(path, "cmd")

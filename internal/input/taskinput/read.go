@@ -11,12 +11,12 @@ import (
 	"github.com/taskraft/taskraft/rpc/taskraftv1"
 )
 
-// Error is a value that is refused.
+// Error describes a rejected value.
 type Error struct {
-	Field   string // where it stands, as in on_success[0].timeout; empty: the whole
-	Problem string // what it is and what is wanted there
+	Field   string // path, as in on_success[0].timeout; empty for the whole message
+	Problem string // the value found and the form expected
 
-	text string // both, if that is not FIELD: PROBLEM
+	text string // the full message, if it is not FIELD: PROBLEM
 }
 
 func (e *Error) Error() string {
@@ -29,8 +29,8 @@ func (e *Error) Error() string {
 	return e.Field + ": " + e.Problem
 }
 
-// ParseTask reads one task. Command lines are split, here and in its follow-ups: Cmd is empty.
-// Each warning names its field. What is wrong with a value is an *Error.
+// ParseTask parses one task. It splits the command lines of the task and its follow-ups, so Cmd is
+// empty in the result. Each warning names its field. An invalid value yields an *Error.
 func ParseTask(data []byte) (spec *taskraftv1.TaskSpec, warnings []string, err error) {
 	spec = new(taskraftv1.TaskSpec)
 	if warnings, err = Unmarshal(data, spec); err != nil {
@@ -42,10 +42,10 @@ func ParseTask(data []byte) (spec *taskraftv1.TaskSpec, warnings []string, err e
 	return spec, warnings, nil
 }
 
-// Unmarshal reads a JSON object into m, which it resets first. Each warning names its field.
-// What is wrong with a value is an *Error.
+// Unmarshal resets m and decodes a JSON object into it. Each warning names its field. An invalid
+// value yields an *Error.
 func Unmarshal(data []byte, m proto.Message) (warnings []string, err error) {
-	data = bytes.TrimPrefix(data, []byte("\ufeff")) // editors write one; nobody sees it
+	data = bytes.TrimPrefix(data, []byte("\ufeff")) // some editors write an invisible byte order mark
 	decoded := jsoncodec.Read(data, m)
 	if decoded && !isSuspicious(m) {
 		return nil, nil
@@ -65,8 +65,9 @@ func Unmarshal(data []byte, m proto.Message) (warnings []string, err error) {
 	return r.warnings, nil
 }
 
-// usesExtendedPayload reports whether valid JSON is a task whose payload has one of our own forms. Most
-// task files use them in every line, and protojson takes long to reject them.
+// usesExtendedPayload reports whether valid JSON is a task whose payload has a form that protojson
+// does not accept. Most task files use such forms in every line, and protojson is slow to reject
+// them.
 func usesExtendedPayload(data []byte, m proto.Message) bool {
 	if _, isTask := m.(*taskraftv1.TaskSpec); !isTask || skipSpace(data)[0] != '{' {
 		return false

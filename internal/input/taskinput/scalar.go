@@ -12,8 +12,8 @@ import (
 	"github.com/taskraft/taskraft/internal/input/quantity"
 )
 
-// scalarKinds are the kinds whose values protobuf's decoder reads, each wrapped in a message,
-// and what they want.
+// scalarKinds maps each scalar kind to the wrapper message through which protojson decodes it, and
+// to the expected form for errors.
 var scalarKinds = map[protoreflect.Kind]struct {
 	wrapper proto.Message
 	want    string
@@ -29,7 +29,7 @@ var scalarKinds = map[protoreflect.Kind]struct {
 	protoreflect.BytesKind:   {new(wrapperspb.BytesValue), "base64"},
 }
 
-// lineBreakRemover joins the lines in which tools write base64.
+// lineBreakRemover joins the lines into which tools wrap base64.
 var lineBreakRemover = strings.NewReplacer("\r", "", "\n", "")
 
 func isNumericKind(k protoreflect.Kind) bool {
@@ -40,7 +40,7 @@ func isNumericKind(k protoreflect.Kind) bool {
 	return true
 }
 
-// readScalar reads a value that is no message.
+// readScalar decodes a value that is not a message.
 func (r *reader) readScalar(path string, raw []byte, f protoreflect.FieldDescriptor) (protoreflect.Value, error) {
 	switch f.Kind() {
 	case protoreflect.EnumKind:
@@ -48,12 +48,12 @@ func (r *reader) readScalar(path string, raw []byte, f protoreflect.FieldDescrip
 	case protoreflect.BytesKind:
 		r.warnIfPlainText(path, raw)
 	case protoreflect.StringKind:
-		if s, ok := decodeString(raw); ok { // nearly all values are of this kind
+		if s, ok := decodeString(raw); ok { // fast path for nearly all values
 			return protoreflect.ValueOfString(s), nil
 		}
 	}
 	kind := scalarKinds[f.Kind()]
-	if f.Kind() == protoreflect.Uint64Kind && f.ContainingMessage().IsMapEntry() { // what a task needs, or a worker has
+	if f.Kind() == protoreflect.Uint64Kind && f.ContainingMessage().IsMapEntry() { // an amount of a resource that a task needs or a worker has
 		kind.want = "a whole number, or a size like 64GiB"
 		if s, ok := decodeString(raw); ok {
 			n, err := quantity.ParseAmount(s)
@@ -81,15 +81,15 @@ func (r *reader) readScalar(path string, raw []byte, f protoreflect.FieldDescrip
 	return m.Get(m.Descriptor().Fields().Get(0)), nil
 }
 
-// normalizeScalar gives a value the form that protobuf's mapping has for it, if it is another one
-// with the same meaning.
+// normalizeScalar rewrites an alternative form of a value to the form that protobuf's mapping
+// expects.
 func normalizeScalar(raw []byte, k protoreflect.Kind) []byte {
 	s, isText := decodeString(raw)
 	s = strings.TrimSpace(s)
 	switch {
 	case k == protoreflect.StringKind:
 		if c := raw[0]; c != '"' && c != '{' && c != '[' && c != 'n' {
-			return []byte(`"` + string(raw) + `"`) // a number with the digits that it has, or true
+			return []byte(`"` + string(raw) + `"`) // a number with its original digits, or a boolean
 		}
 	case !isText:
 	case k == protoreflect.BoolKind:
@@ -99,14 +99,14 @@ func normalizeScalar(raw []byte, k protoreflect.Kind) []byte {
 	case k == protoreflect.BytesKind:
 		return []byte(strconv.Quote(lineBreakRemover.Replace(s)))
 	default:
-		s = strings.Replace(s, "−", "-", 1) // as pages write it
+		s = strings.Replace(s, "−", "-", 1) // the Unicode minus sign, as copied from web pages
 		return []byte(strconv.Quote(strings.TrimPrefix(s, "+")))
 	}
 	return raw
 }
 
-// parseEnum takes a value's name, its number, or its name without what all names of the enum
-// begin with, as in run for AFTER_RUN, in any case.
+// parseEnum accepts a value's number, its name, or its name without the enum's common prefix, as in
+// run for AFTER_RUN. Names are case-insensitive.
 func parseEnum(path string, raw []byte, d protoreflect.EnumDescriptor) (protoreflect.Value, error) {
 	words := make([]string, 0, d.Values().Len())
 	s, isText := decodeString(raw)
@@ -129,7 +129,8 @@ func parseEnum(path string, raw []byte, d protoreflect.EnumDescriptor) (protoref
 	return protoreflect.Value{}, fieldError(path, "got %s, want %s", describeValue(raw), strings.Join(words, " or "))
 }
 
-// enumPrefix is what all names but that of 0 begin with, up to an underscore.
+// enumPrefix returns the common prefix of an enum's names, up to an underscore. It ignores the name
+// of the zero value.
 func enumPrefix(d protoreflect.EnumDescriptor) string {
 	common := string(d.Values().Get(1).Name())
 	for i := 1; i < d.Values().Len(); i++ {

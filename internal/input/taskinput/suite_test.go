@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestPublicJSONSuite: every text of a public test suite for JSON arrives byte for byte.
+// Every text of a public JSON test suite arrives in the payload byte for byte.
 func TestPublicJSONSuite(t *testing.T) {
 	files, err := filepath.Glob("../../../../shared/cases/public/json/y_*.json")
 	if err != nil || len(files) == 0 {
@@ -20,7 +20,7 @@ func TestPublicJSONSuite(t *testing.T) {
 		}
 		want := strings.Trim(string(data), " \t\r\n")
 		keys := []string{"json"}
-		if want[0] != '"' && want != "null" { // as a payload the one is base64, the other none
+		if want[0] != '"' && want != "null" { // as a payload, a string is base64 and null is no payload
 			keys = append(keys, "payload")
 		}
 		for _, key := range keys {

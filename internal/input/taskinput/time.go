@@ -12,7 +12,8 @@ import (
 	"github.com/taskraft/taskraft/internal/input/quantity"
 )
 
-// parseDuration reads "300s" as protobuf does, and what people write. Only 0 needs no unit.
+// parseDuration accepts protobuf's form, such as "300s", and the forms of package quantity. Only 0
+// needs no unit.
 func parseDuration(path string, raw []byte, m proto.Message) error {
 	if protojson.Unmarshal(raw, m) == nil {
 		return nil
@@ -30,7 +31,7 @@ func parseDuration(path string, raw []byte, m proto.Message) error {
 	return nil
 }
 
-// parseTimestamp reads a time with its zone.
+// parseTimestamp accepts a time that includes its zone.
 func parseTimestamp(path string, raw []byte, m proto.Message) error {
 	if protojson.Unmarshal(raw, m) == nil {
 		return nil

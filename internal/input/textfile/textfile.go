@@ -8,8 +8,9 @@ import (
 	"unicode/utf16"
 )
 
-// Decode returns the contents of a file as UTF-8 without byte order marks. It recognizes UTF-16 by its
-// mark, or by a zero byte in a first character that is ASCII. Other bytes are returned unchanged.
+// Decode returns the contents of a file as UTF-8 without byte order marks. It recognizes UTF-16 by
+// its byte order mark, or by the zero byte in a first character that is ASCII. Other content is
+// returned unchanged.
 func Decode(data []byte) []byte {
 	if order := byteOrder(data); order != nil {
 		units := make([]uint16, len(data)/2)
@@ -19,7 +20,8 @@ func Decode(data []byte) []byte {
 		data = []byte(string(utf16.Decode(units)))
 	}
 	const bom = "\ufeff"
-	return bytes.ReplaceAll(bytes.TrimPrefix(data, []byte(bom)), []byte("\n"+bom), []byte("\n")) // files that were joined
+	// concatenated files have marks in the middle
+	return bytes.ReplaceAll(bytes.TrimPrefix(data, []byte(bom)), []byte("\n"+bom), []byte("\n"))
 }
 
 func byteOrder(data []byte) binary.ByteOrder {

@@ -1,11 +1,11 @@
-// Package localuser finds out whose program on this machine is at the other end of a connection, for
-// masters that speak plain text.
+// Package localuser identifies the local user at the other end of a TCP connection, for masters
+// that use plaintext.
 //
-// Only the kernel can know. It is asked for one socket, by its four addresses and ports, and says who
-// has made it (sock_diag(7), on Linux). Programs of other machines have no socket here, and neither
-// have those of another network namespace, such as a container's. Of a user whom a user namespace does
-// not know it only says that it is the overflow user.
+// Only the kernel has this information. The package looks up one socket by its addresses and ports,
+// and the kernel returns the user that created it (sock_diag(7), on Linux). Processes on other
+// machines or in other network namespaces, such as containers, have no socket that this lookup can
+// find. A user that is not mapped in the user namespace is reported as the overflow user.
 //
-//	owner.go            whom a master answers
-//	sockdiag_linux.go   the question to the kernel
+//	owner.go            which users a master accepts
+//	sockdiag_linux.go   the query to the kernel
 package localuser

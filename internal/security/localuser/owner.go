@@ -10,15 +10,15 @@ import (
 	"strconv"
 )
 
-// Owner is the user whose programs a master answers, besides those of root. A nil Owner answers
-// everybody.
+// Owner is the user whose connections a master accepts, in addition to root's. A nil Owner accepts
+// all connections.
 type Owner struct {
 	uid  uint32
 	name string
 }
 
-// Self returns the user of this process, once it has seen that the kernel names the owners of
-// connections.
+// Self returns the user of this process as an Owner. It first verifies that the kernel reports the
+// owners of connections.
 func Self() (*Owner, error) {
 	o := &Owner{uid: uint32(os.Geteuid())}
 	o.name = "user " + strconv.Itoa(int(o.uid))
@@ -38,7 +38,8 @@ func Self() (*Owner, error) {
 	return o, nil
 }
 
-// ownsLoopbackConn looks at a connection that this process has with itself.
+// ownsLoopbackConn connects the process to itself, and reports whether Owns accepts that
+// connection.
 func (o *Owner) ownsLoopbackConn() (bool, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -58,8 +59,8 @@ func (o *Owner) ownsLoopbackConn() (bool, error) {
 	return o.Owns(in)
 }
 
-// Owns reports whether the other side of an accepted TCP connection is a program of the owner's, or
-// of root's. An error says that nobody knows.
+// Owns reports whether the peer of an accepted TCP connection belongs to the owner or to root. An
+// error means that the lookup failed.
 func (o *Owner) Owns(c net.Conn) (bool, error) {
 	if o == nil {
 		return true, nil
@@ -72,11 +73,11 @@ func (o *Owner) Owns(c net.Conn) (bool, error) {
 	return found && (uid == o.uid || uid == 0), err
 }
 
-// RejectionText is what others are told.
+// RejectionText returns the message for the connections of other users.
 func (o *Owner) RejectionText() string { return "this master accepts connections only from " + o.name }
 
-// toAddrPort returns a TCP address as the kernel knows it: one of IPv4 that is written as IPv6 is one
-// of IPv4.
+// toAddrPort converts a TCP address to the form that the kernel reports, in which an IPv4-mapped
+// IPv6 address is an IPv4 address.
 func toAddrPort(a net.Addr) netip.AddrPort {
 	t, ok := a.(*net.TCPAddr)
 	if !ok {

@@ -13,10 +13,10 @@ import (
 	"github.com/taskraft/taskraft/lab/localcluster"
 )
 
-// otherUID is a user id that no account needs to have.
+// otherUID is the id of another user. No account needs to have it.
 const otherUID = 54321
 
-// runAsUser has a function make sockets for a user.
+// runAsUser runs do so that the sockets it creates belong to uid.
 func runAsUser(t *testing.T, uid int, do func()) {
 	t.Helper()
 	if err := localcluster.RunAsUser(uid, func() error { do(); return nil }); err != nil {
@@ -24,7 +24,8 @@ func runAsUser(t *testing.T, uid int, do func()) {
 	}
 }
 
-// skipUnlessRoot skips what only root may do: to make sockets for others, and networks.
+// skipUnlessRoot skips a test that needs root to create sockets for other users, or network
+// namespaces.
 func skipUnlessRoot(t *testing.T) {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -32,7 +33,8 @@ func skipUnlessRoot(t *testing.T) {
 	}
 }
 
-// newMappedSocket binds or connects a socket of IPv6 for an address of IPv4, as some programs do.
+// newMappedSocket binds or connects an IPv6 socket with an IPv4-mapped address, as some programs
+// do.
 func newMappedSocket(t *testing.T, use func(s int, at *unix.SockaddrInet6) error, port int) *os.File {
 	t.Helper()
 	s, err := unix.Socket(unix.AF_INET6, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
@@ -113,7 +115,7 @@ func wantOwned(t *testing.T, who string, o *Owner, c net.Conn, want bool) {
 	}
 }
 
-// Its own user and root are let in, and nobody else, however the connection was made.
+// Only the owner and root are accepted, however the connection was made.
 func TestOwns(t *testing.T) {
 	skipUnlessRoot(t)
 	for _, c := range []struct {
@@ -144,7 +146,7 @@ func TestOwns(t *testing.T) {
 	}
 }
 
-// The kernel calls a socket that was closed root's.
+// The kernel attributes a closed socket to root.
 func TestClosedSocketHasNoOwner(t *testing.T) {
 	l := plainListener("127.0.0.1:0")(t)
 	defer l.Close()
@@ -155,7 +157,8 @@ func TestClosedSocketHasNoOwner(t *testing.T) {
 	wantOwned(t, "after it was closed", o, in, false)
 }
 
-// Two users' connections to two masters may begin at the same port: each has its own owner.
+// Two users may connect to two masters from the same port, and each connection still has its own
+// owner.
 func TestSocketsWithSameSourcePortHaveOwnOwners(t *testing.T) {
 	skipUnlessRoot(t)
 	ports, err := localcluster.FreePorts(1)
@@ -193,7 +196,7 @@ func TestListeningSocketIsNotFound(t *testing.T) {
 	}
 }
 
-// What happens in another network namespace is out of sight, and nobody's.
+// Sockets in another network namespace are invisible, and so have no owner.
 func TestOtherNetworkNamespaceHasNoOwner(t *testing.T) {
 	skipUnlessRoot(t)
 	ns, err := localcluster.NewNetwork()
@@ -221,7 +224,7 @@ func TestOtherNetworkNamespaceHasNoOwner(t *testing.T) {
 	wantOwned(t, "in another network", o, in, false)
 }
 
-// loopbackUp has the loopback of the thread's network work.
+// loopbackUp enables the loopback interface in the thread's network namespace.
 func loopbackUp() error {
 	s, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

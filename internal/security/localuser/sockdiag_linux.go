@@ -14,13 +14,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The messages of sock_diag(7) for one TCP socket. Ports and addresses are big-endian, other numbers
-// as the machine has them.
+// The layout of sock_diag(7) messages for one TCP socket. Ports and addresses are big-endian, and
+// other numbers are in native byte order.
 const (
 	requestBytes  = unix.NLMSG_HDRLEN + 56
 	responseBytes = 72
 
-	sockIDOffset = 8 // of the socket's name in a request, behind its header; in an answer it is at 4
+	sockIDOffset = 8 // in a request, after the netlink header; in a response the offset is 4
 	stateOffset  = 1
 	uidOffset    = 64
 	inodeOffset  = 68
@@ -28,11 +28,13 @@ const (
 	tcpEstablished = 1
 )
 
-// responseTimeout bounds the wait for the kernel, which answers before the question returns.
+// responseTimeout limits the wait for the kernel, which normally responds before the request's
+// system call returns.
 const responseTimeout = time.Second
 
-// lookupSocketOwner returns who has the socket that is connected from one address to another. One that its
-// program has closed is not found, although the kernel still knows it and would call it root's.
+// lookupSocketOwner returns the user that owns the socket connected from one address to another. A
+// socket that its process has closed counts as not found, although the kernel still tracks it and
+// would attribute it to root.
 func lookupSocketOwner(from, to netip.AddrPort) (uid uint32, found bool, err error) {
 	s, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
 	if err != nil {
@@ -57,7 +59,7 @@ func lookupSocketOwner(from, to netip.AddrPort) (uid uint32, found bool, err err
 	return parseResponse(b[:n], from, to)
 }
 
-// encodeRequest asks for the one socket with these two addresses.
+// encodeRequest returns a request for the socket with these two addresses.
 func encodeRequest(from, to netip.AddrPort) []byte {
 	b := make([]byte, requestBytes)
 	order := binary.NativeEndian
@@ -75,11 +77,12 @@ func encodeRequest(from, to netip.AddrPort) []byte {
 	binary.BigEndian.PutUint16(id[2:], to.Port())
 	copy(id[4:20], from.Addr().AsSlice())
 	copy(id[20:36], to.Addr().AsSlice())
-	order.PutUint64(id[40:], ^uint64(0)) // no cookie: whichever socket it is
+	order.PutUint64(id[40:], ^uint64(0)) // no cookie, so any socket matches
 	return b
 }
 
-// parseResponse reads the answer. Where no connection fits, the kernel takes a socket that listens there.
+// parseResponse extracts the socket's owner from the kernel's response. It verifies the state and
+// addresses, because the kernel falls back to a listening socket if no connection matches.
 func parseResponse(response []byte, from, to netip.AddrPort) (uid uint32, found bool, err error) {
 	messages, err := syscall.ParseNetlinkMessage(response)
 	if err != nil || len(messages) == 0 {
@@ -112,7 +115,7 @@ func parseResponse(response []byte, from, to netip.AddrPort) (uid uint32, found 
 	return order.Uint32(b[uidOffset:]), true, nil
 }
 
-// decodeAddress reads one of the two of a socket. One of IPv6 may be connected over IPv4.
+// decodeAddress decodes one of a socket's two addresses. An IPv6 socket may be connected over IPv4.
 func decodeAddress(family byte, ip, port []byte) netip.AddrPort {
 	a := netip.AddrFrom16([16]byte(ip)).Unmap()
 	if family == unix.AF_INET {
@@ -121,7 +124,8 @@ func decodeAddress(family byte, ip, port []byte) netip.AddrPort {
 	return netip.AddrPortFrom(a, binary.BigEndian.Uint16(port))
 }
 
-// overflowUID stands for users whom a user namespace does not know.
+// overflowUID returns the id that the kernel reports for users that are not mapped in the user
+// namespace.
 func overflowUID() uint32 {
 	const defaultUID = 65534
 	text, err := os.ReadFile("/proc/sys/kernel/overflowuid")

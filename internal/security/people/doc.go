@@ -1,3 +1,3 @@
-// Package people derives the names of people's tokens from what an identity provider says, and finds those tokens
-// again by an email address.
+// Package people derives the names of users' tokens from an identity provider's claims, and finds
+// those tokens by email address.
 package people

@@ -12,12 +12,13 @@ import (
 // Found is the result of Find.
 type Found struct {
 	Tokens []*taskraftv1.Token
-	// WithoutAddress names the other people whose address is unknown. One of them may be the wanted person.
+	// WithoutAddress names the other users whose address is unknown. Any of them may be the user in
+	// question.
 	WithoutAddress []string
 }
 
-// Find returns the token with a name. If the name is an address, Find also returns the token of every person who is
-// known by it, verified or not.
+// Find returns the token with the given name. If the name is an email address, Find also returns
+// the token of every user who is known by that address, verified or not.
 func Find(all []*taskraftv1.Token, name string) (found Found) {
 	address := LowerASCII(name)
 	for _, t := range all {
@@ -32,12 +33,13 @@ func Find(all []*taskraftv1.Token, name string) (found Found) {
 		}
 	}
 	if len(found.Tokens) == 1 && found.Tokens[0].GetName() == name && isNamedAtIssuer(found.Tokens[0]) {
-		found.WithoutAddress = nil // the name was no address
+		found.WithoutAddress = nil // the name was not an email address
 	}
 	return found
 }
 
-// MoveLast moves a token to the end, if it was found. Callers revoke their own token last, because that ends their call.
+// MoveLast moves the named token to the end, if it was found. Callers revoke their own token last,
+// because revoking it cuts off their access.
 func (f Found) MoveLast(name string) {
 	last := len(f.Tokens) - 1
 	if i := slices.IndexFunc(f.Tokens, func(t *taskraftv1.Token) bool { return t.GetName() == name }); i >= 0 {
@@ -45,7 +47,7 @@ func (f Found) MoveLast(name string) {
 	}
 }
 
-// DescribeUnchecked explains a WithoutAddress list that is not empty, in one line.
+// DescribeUnchecked returns a one-line warning about a non-empty WithoutAddress list.
 func DescribeUnchecked(names []string) string {
 	const maxNames = 10
 	list := strings.Join(names[:min(len(names), maxNames)], " ")
@@ -62,27 +64,28 @@ func isKnownAs(person *taskraftv1.Token, address string) bool {
 	if recorded := person.GetAddresses(); len(recorded) > 0 {
 		return slices.ContainsFunc(recorded, func(own string) bool { return sameAddress(own, address) })
 	}
-	// Sign-ins below feature level 6 record no address, but the name may come from one. Different addresses can give
-	// the same name, so this is the last resort.
+	// Sign-ins below feature level 6 record no address, but the name may be derived from one.
+	// Different addresses can yield the same name, so this is the last resort.
 	names := []string{NameByAddress(address), NameAtIssuer(address, person.GetIssuer())}
 	return slices.Contains(names, person.GetName()) || slices.Contains(names, withoutSuffix(person.GetName()))
 }
 
-// sameAddress is wider than a rule's comparison, because it only takes rights away. Entra ID writes a guest's address
-// behind the name of its provider, as in live.com#ada@example.com.
+// sameAddress compares addresses more loosely than an issuer's rules do, which is safe because it
+// is used only to revoke permissions. Entra ID prefixes a guest's address with the name of its
+// provider, as in live.com#ada@example.com.
 func sameAddress(own, wanted string) bool {
 	_, guest, _ := strings.Cut(own, "#")
 	return strings.EqualFold(own, wanted) || strings.EqualFold(guest, wanted)
 }
 
-// isNamedAtIssuer reports whether a person's name has the form USERNAME@ISSUER.
+// isNamedAtIssuer reports whether a user's token name has the form USERNAME@ISSUER.
 func isNamedAtIssuer(person *taskraftv1.Token) bool {
 	username, _, _ := strings.Cut(person.GetName(), "@")
 	name := NameAtIssuer(username, person.GetIssuer())
 	return name == person.GetName() || name == withoutSuffix(person.GetName())
 }
 
-// nameSuffixPattern is what the state machine adds to a name that is taken.
+// nameSuffixPattern matches the suffix that the state machine adds to a name that is already taken.
 var nameSuffixPattern = regexp.MustCompile(`-[0-9]+$`)
 
 func withoutSuffix(name string) string { return nameSuffixPattern.ReplaceAllString(name, "") }

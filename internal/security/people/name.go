@@ -6,13 +6,15 @@ import (
 	"strings"
 )
 
-// maxNameBytes leaves room for a suffix within the 64 bytes of a token's name.
+// maxNameBytes leaves space for a suffix within the 64 bytes of a token's name.
 const maxNameBytes = 59
 
-// UsernameClaims often hold an address too. Version 1.0 of Entra ID's tokens has only the last two.
+// UsernameClaims are the claims with a username, which is often an email address too. Version 1.0
+// of Entra ID's tokens has only the last two.
 var UsernameClaims = []string{"preferred_username", "upn", "unique_name"}
 
-// LowerASCII changes only ASCII letters. Unicode's rules would make different addresses equal, by the Kelvin sign for example.
+// LowerASCII converts only ASCII letters to lower case. Unicode's rules would make different
+// addresses equal, for example through the Kelvin sign.
 func LowerASCII(s string) string {
 	return strings.Map(func(r rune) rune {
 		if 'A' <= r && r <= 'Z' {
@@ -22,8 +24,8 @@ func LowerASCII(s string) string {
 	}, s)
 }
 
-// NameByAddress returns an address in the characters and the length that a token's name can have. The name always has
-// an @, which the names of other tokens cannot have.
+// NameByAddress converts an email address to the characters and the length that a token's name
+// allows. The result always contains an @, which the names of other tokens cannot contain.
 func NameByAddress(address string) string {
 	name := strings.Map(func(r rune) rune {
 		if ('a' <= r && r <= 'z') || ('0' <= r && r <= '9') || strings.ContainsRune("@._-", r) {
@@ -32,12 +34,12 @@ func NameByAddress(address string) string {
 		return '_'
 	}, LowerASCII(address))
 	user, domain, _ := strings.Cut(name, "@")
-	name = fmt.Sprintf("%.40s@%s", cmp.Or(strings.TrimLeft(user, "-"), "_"), domain) // a leading - would be a flag
+	name = fmt.Sprintf("%.40s@%s", cmp.Or(strings.TrimLeft(user, "-"), "_"), domain) // a leading - would be parsed as a flag
 	return name[:min(len(name), maxNameBytes)]
 }
 
-// NameAtIssuer returns the name of a person without a trusted address. It ends in the issuer's name, so that nobody
-// can pose as somebody else by choosing a username.
+// NameAtIssuer returns the token name for a user without a trusted address. The name ends in the
+// issuer's name, so that a user cannot impersonate another by choosing a username.
 func NameAtIssuer(username, issuer string) string {
 	return NameByAddress(fmt.Sprintf("%.40s@%s", strings.ReplaceAll(username, "@", "_"), issuer))
 }

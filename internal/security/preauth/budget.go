@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// MaxBytes is the size of a master's budget. It has room for the simultaneous TLS handshakes of
+// MaxBytes is the size of a master's budget. It is enough for the simultaneous TLS handshakes of
 // more than a thousand clients.
 const MaxBytes = 128 << 20
 
@@ -75,7 +75,8 @@ func (b *Budget) Claim(client net.Addr, bytes int, evict func()) *Claim {
 	return c
 }
 
-// Evictions returns how many claims were evicted because the budget was full. A nil Budget has none.
+// Evictions returns how many claims were evicted because the budget was full. It returns 0 for a
+// nil Budget.
 func (b *Budget) Evictions() uint64 {
 	if b == nil {
 		return 0

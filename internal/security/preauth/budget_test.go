@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// evictionLog makes claims, and records their evictions by name.
+// evictionLog creates claims, and records their evictions by name.
 type evictionLog struct {
 	budget  *Budget
 	evicted []string

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 )
 
-// What a connection is charged.
+// The charges for a connection.
 const (
 	// socketBytes covers the socket, and the goroutine that waits for its first byte.
 	socketBytes = 12 << 10
@@ -14,9 +14,9 @@ const (
 	// inputFactor is the charge for each byte received. Parsed certificates and headers are much
 	// larger than their encoding.
 	inputFactor = 16
-	// MaxInputBytes is how much of a connection's input is charged. No protocol may keep more than
-	// that without a claim of its own. Later input replaces earlier input, so the connection of a load
-	// balancer's health checks does not grow for ever.
+	// MaxInputBytes limits how much of a connection's input is charged. No protocol may retain more
+	// than that without a claim of its own. Later input replaces earlier input, so the charge for a
+	// load balancer's health check connection does not grow indefinitely.
 	MaxInputBytes = 32 << 10
 )
 
@@ -25,7 +25,7 @@ const (
 type Conn struct {
 	net.Conn
 	budget     *Budget
-	claim      atomic.Pointer[Claim] // nil: the client has authenticated
+	claim      atomic.Pointer[Claim] // nil once the client has authenticated
 	inputBytes atomic.Int64          // received while the client was anonymous
 	onEvict    atomic.Pointer[func()]
 	closed     atomic.Bool
@@ -38,8 +38,9 @@ func (b *Budget) Admit(raw net.Conn) *Conn {
 	return c
 }
 
-// Replace takes c out of the budget, and admits a connection that runs inside c. The inner connection
-// is charged for the protocols of both, and inherits the function of OnEvict.
+// Replace takes c out of the budget, and admits a connection that is tunnelled inside c. The inner
+// connection is charged for the protocols of both, and inherits the function that was set with
+// OnEvict.
 func (c *Conn) Replace(inner net.Conn) *Conn {
 	c.LeaveBudget()
 	admitted := c.budget.Admit(inner)

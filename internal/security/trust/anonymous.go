@@ -8,10 +8,10 @@ import (
 	"github.com/taskraft/taskraft/internal/security/preauth"
 )
 
-// SetBudget replaces the gate's budget for unauthenticated clients, before the gate is used.
+// SetBudget replaces the budget for unauthenticated clients. Call it before the Negotiator is used.
 func (n *Negotiator) SetBudget(b *preauth.Budget) { n.budget = b }
 
-// Budget returns the budget for unauthenticated clients. A nil Gate has none, and returns nil.
+// Budget returns the budget for unauthenticated clients, or nil for a nil Negotiator.
 func (n *Negotiator) Budget() *preauth.Budget {
 	if n == nil {
 		return nil
@@ -19,11 +19,11 @@ func (n *Negotiator) Budget() *preauth.Budget {
 	return n.budget
 }
 
-// IsAnonymous reports whether a connection of Negotiator.Accept counts against the gate's budget.
+// IsAnonymous reports whether a connection from [Negotiator.Accept] counts against the budget.
 func (c *Conn) IsAnonymous() bool { return c.admitted.IsAnonymous() }
 
-// MarkAuthenticated takes a connection of Negotiator.Accept out of the gate's budget. Accept does that for
-// a client certificate. The protocol above does it for every other credential.
+// MarkAuthenticated takes a connection from [Negotiator.Accept] out of the budget. Accept does so
+// for a valid client certificate. For any other credential, the application protocol must call it.
 func (c *Conn) MarkAuthenticated() {
 	if !c.IsAnonymous() {
 		return
@@ -37,9 +37,9 @@ func (c *Conn) MarkAuthenticated() {
 	}
 }
 
-// MarkAnonymous puts a connection of Negotiator.Accept back into the gate's budget, for a request without a
-// credential, of which headBytes have been read. The connection may then be closed, so it must carry no
-// other request.
+// MarkAnonymous puts a connection from [Negotiator.Accept] back into the budget, for a request
+// without a credential of which headBytes have been read. The connection may then be evicted, so it
+// must carry no other request.
 func (c *Conn) MarkAnonymous(headBytes int) {
 	c.admitted.ReenterBudget(headBytes)
 	if c.batcher != nil {
@@ -50,17 +50,18 @@ func (c *Conn) MarkAnonymous(headBytes int) {
 // Charge adds bytes to the claim of an anonymous connection.
 func (c *Conn) Charge(bytes int) { c.admitted.Grow(bytes) }
 
-// OnEvict sets a function that is called if the gate's budget closes the connection.
+// OnEvict sets a function that is called if the budget evicts the connection.
 func (l *LazyConn) OnEvict(stop func()) { l.admitted.OnEvict(stop) }
 
 type anonymousKey struct{}
 
-// WithAnonymous returns the context of a request without a credential, which has c to itself.
+// WithAnonymous returns the context for a request without a credential, which must be the only
+// request on c.
 func WithAnonymous(ctx context.Context, c *Conn) context.Context {
 	return context.WithValue(ctx, anonymousKey{}, c)
 }
 
-// AnonymousConn returns the connection of WithAnonymous, or nil if there is none.
+// AnonymousConn returns the connection that was passed to WithAnonymous, or nil if there is none.
 func AnonymousConn(ctx context.Context) *Conn {
 	c, _ := ctx.Value(anonymousKey{}).(*Conn)
 	return c

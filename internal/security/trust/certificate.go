@@ -14,12 +14,12 @@ import (
 	"time"
 )
 
-// Role is what the CA says of the holder of a certificate.
+// Role is the role of a peer, as its certificate proves it.
 type Role string
 
-// The roles. Masters and root have the cluster key; only a master's certificate opens the Raft
-// port. A guest has nothing but a certificate in a file, so its dates count. The CA says nothing of
-// who has a token: its rights are in the table.
+// The roles. Master and Root have the cluster key, and only Master may use the Raft port. A Guest
+// has only a certificate file, so its validity dates are checked. A Holder has a token, which the
+// CA does not sign, and whose permissions are in the replicated state.
 const (
 	Master Role = "master"
 	Root   Role = "root"
@@ -27,51 +27,54 @@ const (
 	Holder Role = "token"
 )
 
-// serverNameSuffix is the end of the name by which our own programs ask for a key's certificate.
+// serverNameSuffix follows the pin in the TLS server name with which Taskraft's programs request
+// the certificate of a cluster key.
 const serverNameSuffix = ".taskraft.internal"
 
 var (
 	fixedNotBefore = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
-	noExpiry       = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC) // as RFC 5280 says: no end
+	noExpiry       = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC) // RFC 5280's value for no expiry
 )
 
-// caNamePrefix begins the name of every cluster's CA, which its pin completes.
+// caNamePrefix starts the name of every cluster's CA. The pin follows it.
 const caNamePrefix = "taskraft cluster "
 
 func (p Pin) caName() pkix.Name { return pkix.Name{CommonName: caNamePrefix + p.String()} }
 
-// placeholderCA stands for a CA in a list of those that count: who has a token knows no more of it.
+// placeholderCA returns a certificate that has only the name of a CA, for a list of acceptable CAs.
+// A token's holder knows nothing else about the CA.
 func placeholderCA(ca Pin) *x509.Certificate {
 	name, err := asn1.Marshal(ca.caName().ToRDNSequence())
 	if err != nil {
-		panic(err) // it is made of letters
+		panic(err) // the name is plain ASCII
 	}
 	return &x509.Certificate{Raw: name, RawSubject: name}
 }
 
-// newCACertificate makes the CA's certificate. Only its public key matters to our own programs.
+// newCACertificate creates the CA's certificate. Taskraft's programs use only its public key.
 func (k *Key) newCACertificate() (*x509.Certificate, error) {
 	t := &x509.Certificate{
 		SerialNumber: k.pin.serial(), Subject: k.pin.caName(), SubjectKeyId: k.pin[:],
 		NotBefore: fixedNotBefore, NotAfter: noExpiry,
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
 	}
-	der, err := x509.CreateCertificate(nil, t, t, k.ca.Public(), k.ca) // nil: RFC 6979, without chance
+	// a nil random source signs deterministically (RFC 6979)
+	der, err := x509.CreateCertificate(nil, t, t, k.ca.Public(), k.ca)
 	if err != nil {
 		return nil, err
 	}
 	return x509.ParseCertificate(der)
 }
 
-// Dates of a certificate, for browsers and other programs of others: theirs may have a
-// clock that is a little off.
+// The validity of issued certificates matters only to browsers and other third-party programs. It
+// has wide margins, because their clocks may be wrong.
 const (
 	certBackdatePeriod = 30 * 24 * time.Hour
 	certLifetime       = 60 * 24 * time.Hour
 	certRenewInterval  = 24 * time.Hour
 )
 
-// issue makes a certificate, whose key exists only in this process.
+// issue issues a certificate for a new private key, which exists only in this process's memory.
 func (k *Key) issue(role Role, name string, hosts []string, now time.Time, lifetime time.Duration) (*tls.Certificate, error) {
 	privateKey, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -89,7 +92,7 @@ func (k *Key) issue(role Role, name string, hosts []string, now time.Time, lifet
 	}
 	if role == Guest {
 		t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
-		t.DNSNames = nil // it serves nobody
+		t.DNSNames = nil // a guest never acts as a server
 	}
 	for _, h := range hosts {
 		if ip := net.ParseIP(h); ip != nil {

@@ -12,40 +12,46 @@ import (
 	"github.com/taskraft/taskraft/internal/security/preauth"
 )
 
-// tlsHandshakeByte is the first byte of every connection of TLS. Those of ours begin with T on the
-// Raft port and with P for gRPC, and HTTP begins with a letter.
+// tlsHandshakeByte is the first byte of every TLS connection. Plaintext connections start with T on
+// the Raft port, with P for gRPC, and with some letter for HTTP.
 const tlsHandshakeByte = 0x16
 
-// errPlaintext ends a connection in plain text.
+// errPlaintext rejects a plaintext connection.
 var errPlaintext = errors.New("plaintext connection, but this cluster requires TLS")
 
-// Conn is a connection of one of a master's services.
+// Conn is a TLS or plaintext connection to or from one of a master's services, together with the
+// peer's identity.
 type Conn struct {
-	net.Conn         // the TLS connection, or the raw one
-	raw              net.Conn
-	admitted         *preauth.Conn // raw, if Negotiator.Accept has returned the connection
-	batcher          *batchingConn // below TLS; nil: plain text
-	negotiator       *Negotiator   // that knows of it, as a change of the lock ends it; nil: it has proved itself
-	creds            *Credentials  // that knows of it, as it ends with a key; nil: no key vouches for it
+	net.Conn // the TLS connection, or the raw one
+	raw      net.Conn
+	admitted *preauth.Conn // same as raw; set only on connections from Negotiator.Accept
+	batcher  *batchingConn // the layer below TLS; nil for plaintext
+	// negotiator closes the connection when the cluster is locked or unlocked. It is nil if the
+	// peer authenticated in the handshake.
+	negotiator *Negotiator
+	// creds closes the connection when the key that verified the peer is removed. It is nil if no
+	// key verified the peer.
+	creds            *Credentials
 	service          Service
 	peer             Identity
 	tlsAuthenticated bool
 	refused          bool
-	outdated         bool // the party has another token by now; guarded by party.mu
+	outdated         bool // the token has been replaced since the handshake; guarded by creds.mu
 }
 
-// IsTLSAuthenticated reports whether the other side has proved to have the cluster key or a token that the
-// cluster knows, which is never so in plain text.
+// IsTLSAuthenticated reports whether the peer proved in the TLS handshake that it has the cluster
+// key, or a certificate or token that the cluster accepts. It is false for plaintext.
 func (c *Conn) IsTLSAuthenticated() bool { return c.tlsAuthenticated }
 
-// Identity returns who the other side has proved to be; a Holder's token may be unknown.
+// Identity returns the identity that the peer has proved. A Holder's token may be unknown to the
+// cluster.
 func (c *Conn) Identity() Identity { return c.peer }
 
-// Refused reports whether the other side speaks plain text where it may not. It was let in to
-// be told, in its own language.
+// Refused reports whether the peer uses plaintext although that is not allowed. Such a connection
+// is accepted only so that the application protocol can send it an error.
 func (c *Conn) Refused() bool { return c.refused }
 
-// TLS returns the state of a connection with TLS, nil without.
+// TLS returns the state of the TLS connection, or nil for plaintext.
 func (c *Conn) TLS() *tls.ConnectionState {
 	t, ok := c.Conn.(*tls.Conn)
 	if !ok {
@@ -63,7 +69,8 @@ func (c *Conn) Write(b []byte) (int, error) {
 	return c.batcher.writeBatched(c.Conn.Write, b)
 }
 
-// Close closes the socket at once: TLS could wait five seconds to say goodbye.
+// Close closes the socket immediately, because TLS could block for five seconds to send its close
+// notification.
 func (c *Conn) Close() error {
 	if c.negotiator != nil {
 		c.negotiator.untrackUnauthenticated(c)
@@ -74,22 +81,23 @@ func (c *Conn) Close() error {
 	return c.raw.Close()
 }
 
-// Accept finds out by the first byte whether an accepted connection speaks TLS, and carries
-// out its handshake. Where plain text is not allowed, gRPC and HTTP let a connection in that
-// is Refused; others end. The caller closes raw after an error.
+// Accept detects from the first byte whether an accepted connection uses TLS, and if so performs
+// the handshake. If plaintext is not allowed, Accept fails for the Raft service, and for other
+// services returns a connection for which Refused is true. The caller must close raw after an
+// error.
 //
-// The connection counts against the gate's budget until it is marked as authenticated.
+// The connection counts against the budget until it is marked as authenticated.
 func (n *Negotiator) Accept(service Service, raw net.Conn) (*Conn, error) {
 	return n.AcceptPaced(service, raw, nil)
 }
 
-// AcceptPaced is Accept for a port that paces its handshakes. It calls awaitTurn after the first byte,
-// so a silent connection takes nobody's turn.
+// AcceptPaced is like Accept, for a port that limits the rate of its handshakes. It calls awaitTurn
+// only after the first byte, so a silent connection delays no other.
 func (n *Negotiator) AcceptPaced(service Service, raw net.Conn, awaitTurn func() error) (*Conn, error) {
 	return n.acceptAdmitted(service, n.budget.Admit(raw), awaitTurn)
 }
 
-// acceptAdmitted is AcceptPaced for a connection that already counts against the budget.
+// acceptAdmitted is like AcceptPaced, for a connection that already counts against the budget.
 func (n *Negotiator) acceptAdmitted(service Service, raw *preauth.Conn, awaitTurn func() error) (*Conn, error) {
 	c, err := n.negotiate(service, raw, awaitTurn)
 	if err != nil {
@@ -113,7 +121,7 @@ func (n *Negotiator) acceptAdmitted(service Service, raw *preauth.Conn, awaitTur
 	return c, nil
 }
 
-// negotiate reads the first byte, and carries out the TLS handshake if that byte begins one.
+// negotiate reads the first byte, and performs the TLS handshake if that byte starts one.
 func (n *Negotiator) negotiate(service Service, raw *preauth.Conn, awaitTurn func() error) (*Conn, error) {
 	first := make([]byte, 1)
 	if _, err := raw.Read(first); err != nil {
@@ -144,8 +152,8 @@ func (n *Negotiator) negotiate(service Service, raw *preauth.Conn, awaitTurn fun
 	return c, nil
 }
 
-// AcceptMaster carries out the handshake of a connection to a push worker, whom nobody calls but
-// masters. The caller closes raw after an error.
+// AcceptMaster performs the handshake of an incoming connection at a push worker, which accepts
+// only masters. The caller must close raw after an error.
 func (cr *Credentials) AcceptMaster(raw net.Conn) (*Conn, error) {
 	c, err := cr.serverHandshake(GRPC, true, raw, &batchingConn{Conn: raw})
 	if err == nil {
@@ -154,7 +162,7 @@ func (cr *Credentials) AcceptMaster(raw net.Conn) (*Conn, error) {
 	return c, err
 }
 
-// serverHandshake carries out the handshake of a connection that reads from records.
+// serverHandshake performs the server's side of the TLS handshake on batcher, which wraps raw.
 func (cr *Credentials) serverHandshake(service Service, mastersOnly bool, raw net.Conn, batcher *batchingConn) (*Conn, error) {
 	c := &Conn{raw: raw, batcher: batcher, service: service}
 	t := tls.Server(c.batcher, cr.serverConfig(service, mastersOnly, &c.peer))
@@ -171,7 +179,7 @@ func (cr *Credentials) serverHandshake(service Service, mastersOnly bool, raw ne
 	return c, cr.trackConn(c)
 }
 
-// peekedConn gives back the byte that was looked at.
+// peekedConn replays the byte that was read to detect TLS.
 type peekedConn struct {
 	net.Conn
 	first []byte
@@ -186,8 +194,8 @@ func (c *peekedConn) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// Listen returns a listener whose connections find out with their first Read what Accept
-// does: until then whoever accepts them is not held up. They have to be read first.
+// Listen wraps l so that each connection does the work of Accept on its first Read or Write. A slow
+// client therefore cannot block the accept loop. The client must send first.
 func (n *Negotiator) Listen(service Service, l net.Listener) net.Listener {
 	if n == nil {
 		return l
@@ -210,16 +218,17 @@ func (l *listener) Accept() (net.Conn, error) {
 	return &LazyConn{Conn: admitted, admitted: admitted, negotiator: l.negotiator, service: l.service}, nil
 }
 
-// LazyConn is a connection of Negotiator.Listen.
+// LazyConn is a connection from [Negotiator.Listen], which negotiates TLS or plaintext on first
+// use.
 type LazyConn struct {
-	net.Conn                 // raw
-	admitted   *preauth.Conn // raw too
+	net.Conn                 // the raw connection
+	admitted   *preauth.Conn // the same raw connection
 	negotiator *Negotiator
 	service    Service
 
 	once   sync.Once
 	mu     sync.Mutex
-	conn   *Conn // nil before the first Read, and after a handshake that failed
+	conn   *Conn // nil before the first use, and after a failed handshake
 	err    error
 	closed bool
 }
@@ -234,7 +243,7 @@ func (l *LazyConn) negotiate() {
 	}
 }
 
-// State returns the connection once the handshake is over, nil before.
+// State returns the negotiated connection, or nil if the handshake has not succeeded yet.
 func (l *LazyConn) State() *Conn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -271,5 +280,5 @@ func (l *LazyConn) Close() error {
 	return l.Conn.Close()
 }
 
-// SetDeadline implements net.Conn. The deadlines of TLS are those of the socket.
+// SetDeadline implements net.Conn. TLS uses the deadlines of the underlying socket.
 func (l *LazyConn) SetDeadline(t time.Time) error { return l.Conn.SetDeadline(t) }

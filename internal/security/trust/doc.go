@@ -1,39 +1,41 @@
-// Package trust is how the parts of a cluster know each other: the cluster key, tokens, the
-// certificates that follow from them, and TLS on every port of a master.
+// Package trust implements authentication between the parts of a cluster: the cluster key, tokens,
+// the certificates that are derived from them, and TLS on every port of a master.
 //
 //	cluster.key ─► Key: the CA, the same on every master
-//	                └► Party: this process, with a certificate that only it has
-//	token ───────────► Party: a caller or push worker, which has no cluster key
-//	                     ├► Client, Secure: calls a master
+//	                └► Credentials: this process, with a certificate of its own
+//	token ───────────► Credentials: a client or push worker without the cluster key
+//	                     ├► Client, Secure: connect to a master
 //	                     ├► AcceptMaster: a push worker's port
-//	                     └► Gate: a master's ports, where a cluster that is not locked
-//	                              also speaks plain text
+//	                     └► Negotiator: a master's ports, which also accept plaintext
+//	                                    if the cluster is not locked
 //
-// There is nothing to enrol and nothing that expires: who has the cluster key makes its own
-// certificate, in memory, whenever it starts, and a token is a private key. Our own programs
-// check that the other side's certificate comes from the same key, or which token's it is. They
-// look at no name and at no date, so a wrong clock keeps nobody out. What a token allows is in the
-// masters' table. docs/adr/0010-cluster-key.md has what can never change.
+// There is no enrolment and no expiry. A process with the cluster key issues its own certificate in
+// memory whenever it starts, and a token is itself a private key. Taskraft's programs check that
+// the peer's certificate was signed by the same cluster key, or else identify the token that it
+// belongs to. They ignore host names and dates, so a wrong clock locks nobody out. A token's
+// permissions are part of the replicated state. docs/adr/0010-cluster-key.md lists the details that
+// can never change.
 //
-// A Party whose key or token is in a file follows that file. While a key is replaced there are two
-// in it: the first signs, both are trusted.
+// Credentials that come from a file are reloaded when the file changes. While a cluster key is
+// being rotated, the file holds two keys: the first signs, and both are trusted.
 //
-//	text.go         the strings that people copy
-//	key.go          the key, its pin, what is derived from it
-//	token.go        the same of a token
+//	encoding.go     the text form of keys and tokens
+//	key.go          the cluster key, its pin, and key derivation
+//	token.go        tokens
 //	jwt.go          a workload's JWT, which is a bearer token, and its CA file
-//	secretfile.go   the files that they lie in; keyfile.go: those of keys
-//	certificate.go  what the CA signs
-//	party.go        what a process has, and shows
-//	follow.go       its file, read anew, and connections that end with a key
-//	public.go       the operator's own certificate, for browsers
-//	handshake.go    TLS between parties
-//	verification.go the cluster key, or ordinary TLS with a proxy's CA; transport.go: both for HTTP
-//	identity.go     who the other side is
-//	gate.go         TLS or plain text at a master's ports
-//	conn.go         one accepted connection; secure.go: one that was made
-//	anonymous.go    its claim on the budget for unauthenticated clients
-//	relay.go        one that a master passes on for a client
+//	secretfile.go   files of secrets; keyfile.go: files of cluster keys
+//	certificate.go  the certificates that the CA signs
+//	credentials.go  a process's secrets and certificates
+//	reload.go       reloading files, and closing the connections of a removed key
+//	public_cert.go  the operator's own certificate, for browsers
+//	handshake.go    the TLS configurations of clients and servers
+//	verification.go verifying by cluster key or by a proxy's CA; transport.go: both for HTTP
+//	identity.go     identifying the peer
+//	negotiator.go   TLS or plaintext at a master's ports
+//	conn.go         accepted connections; secure.go: outgoing connections
+//	batching.go     batching TLS records into fewer system calls
+//	anonymous.go    a connection's claim on the budget for unauthenticated clients
+//	relay.go        connections that a master relays for a client
 //	pem.go          certificates for other programs
-//	encrypt.go      what masters keep outside, such as in browsers
+//	encrypt.go      data that masters store elsewhere, such as in browsers
 package trust

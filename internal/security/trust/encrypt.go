@@ -9,14 +9,15 @@ import (
 	"errors"
 )
 
-// errUndecryptable is a text that no holder of a present cluster key has encrypted for this purpose.
+// errUndecryptable means that a text was not encrypted for this purpose with a current cluster key.
 var errUndecryptable = errors.New("it was not encrypted with a cluster key that is in use")
 
-// urlSafeBase64 is what fits into cookies and addresses.
+// urlSafeBase64 is an encoding that is safe in cookies and URLs.
 var urlSafeBase64 = base64.RawURLEncoding.Strict()
 
-// Encrypt encrypts a text that every holder of the cluster key can read, and nobody else can make.
-// What was encrypted for one purpose is good for no other. It ends with the key that signs now.
+// Encrypt encrypts and authenticates a text, so that only holders of the cluster key can read or
+// forge it. A ciphertext for one purpose is invalid for any other. It also becomes invalid when the
+// current signing key is removed.
 func (cr *Credentials) Encrypt(purpose string, text []byte) (string, error) {
 	keys := cr.secrets().keys
 	if len(keys) == 0 {
@@ -29,10 +30,10 @@ func (cr *Credentials) Encrypt(purpose string, text []byte) (string, error) {
 	return urlSafeBase64.EncodeToString(c.Seal(nil, nil, text, nil)), nil
 }
 
-// Decrypt is the opposite of Encrypt, for all cluster keys that are trusted.
+// Decrypt is the inverse of Encrypt. It tries all trusted cluster keys.
 func (cr *Credentials) Decrypt(purpose, encrypted string) ([]byte, error) {
 	b, err := urlSafeBase64.DecodeString(encrypted)
-	if err != nil || urlSafeBase64.EncodeToString(b) != encrypted { // a text has one form, so that it can be used once
+	if err != nil || urlSafeBase64.EncodeToString(b) != encrypted { // accept only the canonical encoding, so that callers can detect reuse
 		return nil, errUndecryptable
 	}
 	for _, k := range cr.secrets().keys {
@@ -47,7 +48,7 @@ func (cr *Credentials) Decrypt(purpose, encrypted string) ([]byte, error) {
 	return nil, errUndecryptable
 }
 
-// cipher derives a key for one purpose alone, the same one on every master.
+// cipher returns a cipher whose key is derived for one purpose, and is the same on every master.
 func (k *Key) cipher(purpose string) (cipher.AEAD, error) {
 	secret, err := k.ca.Bytes()
 	if err != nil {

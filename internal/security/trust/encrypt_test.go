@@ -2,8 +2,8 @@ package trust
 
 import "testing"
 
-// While a cluster key is replaced, masters read what was encrypted with either one. When the former
-// one is taken out, that ends what was encrypted with it.
+// During a key rotation, masters decrypt texts that were encrypted with either key. Removing the
+// old key invalidates its texts.
 func TestCiphertextIsInvalidAfterItsKeyIsRemoved(t *testing.T) {
 	old, next := newTestKey(t), newTestKey(t)
 	creds := func(keys ...*Key) *Credentials { return newTestCreds(t, Master, keys...) }

@@ -7,16 +7,16 @@ import (
 )
 
 const (
-	// pollInterval is how often a party reads its file.
+	// pollInterval is how often a watched file is read.
 	pollInterval = 10 * time.Second
-	// settleDelay is how much later a new content must still be there: the first look may have
-	// met somebody who writes it.
+	// settleDelay is how long new content must stay unchanged before it is used, because the first
+	// read may have seen a partial write.
 	settleDelay = time.Second
 )
 
-// WatchFiles has the party use what its file has, until ctx ends. It reads the file every ten seconds,
-// and soon after a handshake has failed. A content that is no use changes nothing, and is logged
-// once. Connections end when the only key that vouches for them is gone.
+// WatchFiles reloads the credentials when their file changes, until ctx is done. It polls the file
+// every ten seconds, and soon after a failed handshake. Invalid content is ignored, and logged
+// once. A connection is closed when the key that verified it is removed from the file.
 func (cr *Credentials) WatchFiles(ctx context.Context, log *slog.Logger) {
 	if cr == nil || cr.file == nil {
 		return
@@ -24,8 +24,9 @@ func (cr *Credentials) WatchFiles(ctx context.Context, log *slog.Logger) {
 	pollForChanges(ctx, cr.reloadWakeup, fileContent{text: cr.file.initialText}, cr.file.poll, func(content fileContent) { cr.reload(content, log) })
 }
 
-// pollForChanges calls use with what there is to see whenever that is another than the one used before, until
-// ctx ends. It looks sooner after a value on doubt.
+// pollForChanges calls read periodically until ctx is done. It calls apply when two consecutive
+// reads agree on content that differs from the content applied last. A value on wakeup brings the
+// next read forward.
 func pollForChanges(ctx context.Context, wakeup <-chan struct{}, applied fileContent, read func() fileContent, apply func(fileContent)) {
 	previous := applied
 	timer := time.NewTimer(pollInterval)
@@ -56,7 +57,7 @@ func pollForChanges(ctx context.Context, wakeup <-chan struct{}, applied fileCon
 	}
 }
 
-// requestReload has Follow read the file soon.
+// requestReload makes WatchFiles read the file soon.
 func (cr *Credentials) requestReload() {
 	select {
 	case cr.reloadWakeup <- struct{}{}:
@@ -64,7 +65,8 @@ func (cr *Credentials) requestReload() {
 	}
 }
 
-// fileContent is what a file had, or two together: a text, or a reason why it could not be read.
+// fileContent is the result of reading a file, or a pair of files: either the text or an error
+// message.
 type fileContent struct{ text, err string }
 
 func (f *secretFile) poll() fileContent {
@@ -75,7 +77,8 @@ func (f *secretFile) poll() fileContent {
 	return fileContent{text: text}
 }
 
-// reload takes what a file has from now on.
+// reload switches to the secrets in content, and closes the connections that they no longer verify.
+// If content is invalid, it keeps the previous secrets.
 func (cr *Credentials) reload(content fileContent, log *slog.Logger) {
 	reason := content.err
 	var next secrets
@@ -102,14 +105,15 @@ func (cr *Credentials) reload(content fileContent, log *slog.Logger) {
 	}
 	cr.mu.Unlock()
 	for _, c := range closed {
-		c.raw.Close() // of a relayed connection this is the relay's Conn, which takes the lock
+		c.raw.Close() // outside the lock, because the raw side of a relayed connection is a Conn whose Close takes it
 	}
 	log.Info("reloaded the cluster key or token", slog.String("key", next.String()), slog.String("was", previous.String()), slog.Int("ended", len(closed)))
 }
 
-// CloseOutdated closes the connections that were authenticated with a token that the file no longer has. It
-// reports whether any were closed since a time: a call that began then and was rejected is worth a retry.
-// Until a master rejects the old token, its connections stay open, so that a rotation interrupts nothing.
+// CloseOutdated closes the connections that authenticated with a token that has since been replaced
+// in the file. It reports whether any were closed at or after since, in which case a rejected call
+// that began at that time is worth a retry. Call it only after a master has rejected the token, so
+// that a rotation interrupts nothing.
 func (cr *Credentials) CloseOutdated(since time.Time) bool {
 	if cr == nil {
 		return false
@@ -126,7 +130,8 @@ func (cr *Credentials) CloseOutdated(since time.Time) bool {
 	return !cr.lastOutdatedClose.Before(since)
 }
 
-// trackConn registers a connection that ends with the key that vouches for it, which may be gone by now.
+// trackConn registers a connection, so that it is closed when the key that verified it is removed.
+// It fails if that key has already been removed.
 func (cr *Credentials) trackConn(c *Conn) error {
 	cr.mu.Lock()
 	defer cr.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// watchedFile is a file of secrets that a party follows, in a bubble.
+// watchedFile is a file of secrets, with credentials that watch it inside a synctest bubble.
 type watchedFile struct {
 	t     *testing.T
 	path  string
@@ -21,7 +21,8 @@ type watchedFile struct {
 	log   *logBuffer
 }
 
-// logBuffer are lines of a log, which a bubble's clock does not order for the race detector.
+// logBuffer collects log output. It needs a lock, because a bubble's clock does not order accesses
+// for the race detector.
 type logBuffer struct {
 	mu   sync.Mutex
 	text strings.Builder
@@ -66,7 +67,7 @@ func (w *watchedFile) write(lines ...string) {
 	}
 }
 
-// secretsAfter lets the party look at its file at least once more, and returns which keys it has.
+// secretsAfter sleeps for d, and then describes the secrets that the credentials hold.
 func (w *watchedFile) secretsAfter(d time.Duration) string {
 	time.Sleep(d)
 	synctest.Wait()
@@ -84,7 +85,7 @@ func formatPins(t *testing.T, lines ...string) string {
 
 func loadMaster(path string) (*Credentials, error) { return MasterFromKeyFile(path, "n1") }
 
-// A new content counts when it was there twice; one that cannot reload is logged once.
+// New content is used once two reads have seen it. Invalid content is logged once.
 func TestKeyFileIsReloaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old, next, half := NewKey(), NewKey(), NewKey()
@@ -121,7 +122,7 @@ func TestKeyFileIsReloaded(t *testing.T) {
 	})
 }
 
-// What somebody writes in two steps is not used between them.
+// A file that is written in two steps is not used between them.
 func TestHalfWrittenKeyFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old, next := NewKey(), NewKey()
@@ -138,7 +139,7 @@ func TestHalfWrittenKeyFile(t *testing.T) {
 	})
 }
 
-// A handshake that fails for a key has the file read at once.
+// A handshake that fails because of an unknown key triggers a prompt reload.
 func TestFailedHandshakeReadsTheKeyFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old, next := NewKey(), NewKey()
@@ -162,7 +163,7 @@ func TestFailedHandshakeReadsTheKeyFile(t *testing.T) {
 	})
 }
 
-// connect has a master call a locked master, and returns both ends.
+// connect connects one master to a locked master, and returns both ends.
 func connect(t *testing.T, server, client *Credentials) (here, there *Conn, err error) {
 	t.Helper()
 	a, b := net.Pipe()
@@ -180,7 +181,7 @@ func connect(t *testing.T, server, client *Credentials) (here, there *Conn, err 
 	return here, there, err
 }
 
-// A connection ends, on both sides, when the only key that vouches for it is taken out of the file.
+// A connection is closed when the key that verified it is removed from the file.
 func TestConnectionsCloseWhenTheirKeyIsRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old, next := NewKey(), NewKey()
@@ -205,13 +206,12 @@ func TestConnectionsCloseWhenTheirKeyIsRemoved(t *testing.T) {
 			t.Errorf("%d connections are left, want that of the new key", len(server.creds.conns))
 		}
 		after.Close()
-		if len(client.creds.conns) != 1 { // the other end of before, which nobody has closed
+		if len(client.creds.conns) != 1 { // the other end of before, which is still open
 			t.Errorf("the caller has %d connections", len(client.creds.conns))
 		}
 	})
 }
 
-// A token in a file is replaced as a key is.
 func TestTokenFileIsReloaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newTestKey(t)

@@ -17,38 +17,43 @@ import (
 	"github.com/taskraft/taskraft/internal/security/preauth"
 )
 
-// handshakeTimeout bounds a handshake of TLS, from the first byte on.
+// handshakeTimeout limits a TLS handshake, counted from its first byte.
 const handshakeTimeout = 5 * time.Second
 
-// maxPlaintextPeers bounds the memory of who spoke plain text; plaintextPeerTTL is how long it lasts.
+// maxPlaintextPeers limits how many plaintext peers are recorded, and plaintextPeerTTL is how long
+// each is reported.
 const (
 	maxPlaintextPeers = 1024
 	plaintextPeerTTL  = 24 * time.Hour
 )
 
-// Negotiator decides at a master's ports, and when it calls others, between TLS and plain text.
-// A locked cluster speaks TLS alone. One that is not locked, because it was formed without a
-// key or was unlocked, speaks TLS with who does, which the first byte shows, and plain text
-// with others. A nil Gate is that of a master without a key: plain text alone.
+// Negotiator chooses between TLS and plaintext for a master's incoming and outgoing connections,
+// and authenticates the peers.
+//
+// A locked cluster uses only TLS. An unlocked cluster, which was formed without a key or has been
+// unlocked, uses TLS with peers that support it and plaintext with the others. The first byte of an
+// incoming connection tells them apart. A nil Negotiator belongs to a master without a key, and
+// uses only plaintext.
 type Negotiator struct {
 	*Credentials
 	budget *preauth.Budget
 
 	mu              sync.Mutex
-	hasToken        func(Pin) bool // whether the cluster has one with this id
+	hasToken        func(Pin) bool // reports whether the cluster has the token with this id
 	locked          bool
-	strict          bool               // plain text is refused even though the cluster is not locked
-	unauthenticated map[*Conn]struct{} // whose other side has not proved to have the key
+	strict          bool               // reject plaintext even if the cluster is unlocked
+	unauthenticated map[*Conn]struct{} // open connections whose peer did not authenticate in a handshake
 	plaintextSeen   map[plaintextPeerKey]time.Time
 }
 
 type plaintextPeerKey struct {
 	host     string
 	service  Service
-	outbound bool // this master called
+	outbound bool // this master opened the connection
 }
 
-// NewNegotiator returns a gate that is locked. strict keeps plain text out for good.
+// NewNegotiator returns a Negotiator that starts out locked. If strict is set, it never allows
+// plaintext.
 func NewNegotiator(p *Credentials, strict bool) *Negotiator {
 	return &Negotiator{
 		Credentials: p, budget: preauth.NewBudget(preauth.MaxBytes, math.MaxInt),
@@ -56,11 +61,11 @@ func NewNegotiator(p *Credentials, strict bool) *Negotiator {
 	}
 }
 
-// SetPublicCert has callers who do not name the cluster see a certificate of the operator's, before the gate
-// is used.
+// SetPublicCert sets the operator's certificate, which is presented to clients that do not request
+// the cluster's own. Call it before the Negotiator is used.
 func (n *Negotiator) SetPublicCert(c *Public) { n.publicCert = c }
 
-// Public returns the certificate of Show, nil if there is none.
+// Public returns the certificate that was set with SetPublicCert, or nil.
 func (n *Negotiator) Public() *Public {
 	if n == nil {
 		return nil
@@ -68,7 +73,7 @@ func (n *Negotiator) Public() *Public {
 	return n.publicCert
 }
 
-// HasCertFor reports whether one of the certificates that the gate shows is for a host.
+// HasCertFor reports whether one of the master's certificates is valid for host.
 func (n *Negotiator) HasCertFor(host string) bool {
 	if n == nil {
 		return false
@@ -81,7 +86,7 @@ func (n *Negotiator) HasCertFor(host string) bool {
 	return n.publicCert != nil && n.publicCert.certificate().Leaf.VerifyHostname(host) == nil
 }
 
-// SetTokenLookup says how the gate finds out whether the cluster has a token with an id.
+// SetTokenLookup sets the function that reports whether the cluster has the token with an id.
 func (n *Negotiator) SetTokenLookup(hasToken func(id Pin) bool) {
 	if n == nil {
 		return
@@ -91,8 +96,8 @@ func (n *Negotiator) SetTokenLookup(hasToken func(id Pin) bool) {
 	n.hasToken = hasToken
 }
 
-// WatchFiles has the gate use what the files of its party and of its public certificate have, until ctx
-// ends.
+// WatchFiles reloads the credentials and the public certificate when their files change, until ctx
+// is done.
 func (n *Negotiator) WatchFiles(ctx context.Context, log *slog.Logger) {
 	if n == nil {
 		return
@@ -103,7 +108,8 @@ func (n *Negotiator) WatchFiles(ctx context.Context, log *slog.Logger) {
 	wg.Wait()
 }
 
-// recognizes reports whether a proved identity is one of this cluster's.
+// recognizes reports whether a verified identity belongs to this cluster. A token must also exist
+// in the replicated state.
 func (n *Negotiator) recognizes(peer Identity) bool {
 	if peer.Role != Holder {
 		return peer.Role != ""
@@ -114,9 +120,11 @@ func (n *Negotiator) recognizes(peer Identity) bool {
 	return hasToken != nil && hasToken(peer.Token)
 }
 
-// SetLocked says whether the cluster is locked. A change ends all connections in plain text, and
-// those with TLS whose other side showed no certificate: some may be no longer, such as a
-// browser's that follows events, and others were let in only to be told so and now may try again.
+// SetLocked records whether the cluster is locked. It is not a mutex operation. If the new value
+// changes whether plaintext is allowed, Lock closes all plaintext connections, and all TLS
+// connections whose peer did not authenticate in the handshake. After locking, some of them are no
+// longer permitted, such as a browser's event stream. After unlocking, the clients that were
+// rejected can reconnect.
 func (n *Negotiator) SetLocked(locked bool) {
 	if n == nil {
 		return
@@ -133,7 +141,7 @@ func (n *Negotiator) SetLocked(locked bool) {
 	}
 }
 
-// AllowsPlaintext reports whether plain text is spoken here.
+// AllowsPlaintext reports whether plaintext connections are currently allowed.
 func (n *Negotiator) AllowsPlaintext() bool {
 	if n == nil {
 		return true
@@ -145,18 +153,19 @@ func (n *Negotiator) AllowsPlaintext() bool {
 
 func (n *Negotiator) allowsPlaintextLocked() bool { return !n.locked && !n.strict }
 
-// IsStrict reports whether plain text is refused even in a cluster that is not locked.
+// IsStrict reports whether plaintext is rejected even if the cluster is unlocked.
 func (n *Negotiator) IsStrict() bool { return n.strict }
 
-// PlaintextPeer is who spoke plain text with a master, and when last.
+// PlaintextPeer is a peer that has used plaintext with this master, and the last time at which it
+// connected.
 type PlaintextPeer struct {
 	Host    string // without a port
 	Service Service
-	Called  bool // the master called, as it does with push workers and other masters
+	Called  bool // this master opened the connection, as it does to push workers and other masters
 	Last    time.Time
 }
 
-// PlaintextPeers returns who spoke plain text within the last day, the latest first.
+// PlaintextPeers returns the peers that have used plaintext within the last day, most recent first.
 func (n *Negotiator) PlaintextPeers() []PlaintextPeer {
 	if n == nil {
 		return nil
@@ -173,7 +182,8 @@ func (n *Negotiator) PlaintextPeers() []PlaintextPeer {
 	return out
 }
 
-// admitPlaintext registers a connection in plain text, and reports whether there may be one.
+// admitPlaintext tracks a plaintext connection, and reports whether plaintext is allowed. If it is,
+// the peer is recorded for PlaintextPeers.
 func (n *Negotiator) admitPlaintext(c *Conn, outbound bool) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -187,7 +197,7 @@ func (n *Negotiator) admitPlaintext(c *Conn, outbound bool) bool {
 	}
 	k := plaintextPeerKey{host, c.service, outbound}
 	if _, known := n.plaintextSeen[k]; !known && len(n.plaintextSeen) >= maxPlaintextPeers {
-		for old := range n.plaintextSeen { // any: the list is long enough to act on
+		for old := range n.plaintextSeen { // evict any entry, because the list is long enough to act on
 			delete(n.plaintextSeen, old)
 			break
 		}
@@ -196,7 +206,7 @@ func (n *Negotiator) admitPlaintext(c *Conn, outbound bool) bool {
 	return true
 }
 
-// trackUnauthenticated registers a connection with TLS that ends with a change of the lock.
+// trackUnauthenticated registers a TLS connection that Lock must close.
 func (n *Negotiator) trackUnauthenticated(c *Conn) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -209,14 +219,15 @@ func (n *Negotiator) untrackUnauthenticated(c *Conn) {
 	delete(n.unauthenticated, c)
 }
 
-// Dial has dial connect to a service of another master, and speaks TLS there. An unlocked
-// cluster speaks plain text with who hangs up on TLS; one that does not answer is not asked twice.
+// Dial connects to a service of another master with dial, and performs the TLS handshake. If
+// plaintext is allowed and the peer does not support TLS, it dials again and uses plaintext. It
+// does not dial again after a timeout.
 func (n *Negotiator) Dial(ctx context.Context, to Service, dial func(context.Context) (net.Conn, error)) (net.Conn, error) {
 	return n.dial(ctx, to, dial, requireClusterKey)
 }
 
-// DialWorker is Dial for a push worker, which has the cluster key or a token that the cluster knows.
-// The connection is a *Conn, but for a nil Gate.
+// DialWorker is like Dial, but for a push worker, which must have the cluster key or a token that
+// the cluster knows. The connection is a *Conn unless the Negotiator is nil.
 func (n *Negotiator) DialWorker(ctx context.Context, dial func(context.Context) (net.Conn, error)) (net.Conn, error) {
 	return n.dial(ctx, GRPC, dial, func(peer Identity) error {
 		if peer.Role != Holder {
@@ -252,8 +263,8 @@ func (n *Negotiator) dial(ctx context.Context, to Service, dial func(context.Con
 	return plain, nil
 }
 
-// isPlaintextPeerError reports whether a handshake ended as one does with who knows no TLS: it hangs
-// up, or what it says is none.
+// isPlaintextPeerError reports whether a handshake failed as it does with a peer that has no TLS:
+// the peer closed the connection, or sent something other than TLS.
 func isPlaintextPeerError(err error) bool {
 	return isNotTLS(err) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
 		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)

@@ -32,7 +32,7 @@ func newTestCreds(t testing.TB, role Role, keys ...*Key) *Credentials {
 	return p
 }
 
-// startEchoServer serves lines behind a gate and returns its address.
+// startEchoServer starts a server behind a Negotiator that echoes lines, and returns its address.
 func startEchoServer(t testing.TB, g *Negotiator, service Service) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -51,7 +51,7 @@ func startEchoServer(t testing.TB, g *Negotiator, service Service) string {
 				defer c.Close()
 				_ = c.SetDeadline(time.Now().Add(5 * time.Second))
 				r := bufio.NewReader(c)
-				if first, err := r.Peek(1); err != nil || first[0] == tlsHandshakeByte { // as a master without a key
+				if first, err := r.Peek(1); err != nil || first[0] == tlsHandshakeByte { // reject TLS, as a master without a key does
 					return
 				}
 				for {
@@ -78,7 +78,7 @@ func dialTo(addr string) func(context.Context) (net.Conn, error) {
 	return func(ctx context.Context) (net.Conn, error) { return new(net.Dialer).DialContext(ctx, "tcp", addr) }
 }
 
-// sendHelloAndClose sends a line and returns the answer.
+// sendHelloAndClose sends a line, closes the connection, and returns the response.
 func sendHelloAndClose(c net.Conn, err error) (string, error) {
 	if err != nil {
 		return "", err
@@ -95,7 +95,7 @@ func sendHello(c net.Conn) (string, error) {
 	return bufio.NewReader(c).ReadString('\n')
 }
 
-// Each service of a locked master, against everybody who may call it.
+// The test calls each service of a locked master with every kind of client.
 func TestLockedServices(t *testing.T) {
 	k, other := newTestKey(t), newTestKey(t)
 	g := NewNegotiator(newTestCreds(t, Master, k), false)
@@ -118,7 +118,7 @@ func TestLockedServices(t *testing.T) {
 		for _, c := range []struct {
 			name string
 			call func(string) (net.Conn, error)
-			want string // the answer; "": none
+			want string // the response; empty if there is none
 		}{
 			{"a master", with(newTestCreds(t, Master, k), service, nil), "hello\n"},
 			{"a command of root's", with(newTestCreds(t, Root, k), service, nil), map[bool]string{false: "hello\n"}[service == Raft]},
@@ -136,7 +136,7 @@ func TestLockedServices(t *testing.T) {
 	}
 }
 
-// A chain that names the cluster's CA without its signature opens nothing.
+// A chain that includes the cluster's CA but is not signed by it is rejected.
 func TestForgedCertificate(t *testing.T) {
 	k := newTestKey(t)
 	forged, err := newTestCreds(t, Master, newTestKey(t)).certificate(Pin{})
@@ -160,7 +160,8 @@ func TestKeyMismatchNamesBothKeys(t *testing.T) {
 	}
 }
 
-// While a key is replaced, masters have both, in either order, or only one of them.
+// During a key rotation, masters have both keys in either order, or only one. Masters at adjacent
+// steps can connect.
 func TestKeyRotationSteps(t *testing.T) {
 	old, next := newTestKey(t), newTestKey(t)
 	steps := [][]*Key{{old}, {old, next}, {next, old}, {next}}
@@ -177,7 +178,7 @@ func TestKeyRotationSteps(t *testing.T) {
 	}
 }
 
-// No clock has a say between our own programs, whatever year it shows.
+// Taskraft's programs accept each other whatever year their clocks show.
 func TestCertificateDatesAreIgnored(t *testing.T) {
 	k := newTestKey(t)
 	for _, year := range []int{1970, 2099} {
@@ -196,7 +197,8 @@ func TestCertificateDatesAreIgnored(t *testing.T) {
 	}
 }
 
-// A cluster that is not locked speaks as the other side does, and both ways end with the lock.
+// An unlocked cluster uses TLS or plaintext as the peer does. Locking it stops plaintext in both
+// directions.
 func TestUnlocked(t *testing.T) {
 	k := newTestKey(t)
 	open, caller := NewNegotiator(newTestCreds(t, Master, k), false), NewNegotiator(newTestCreds(t, Master, k), false)
@@ -247,8 +249,8 @@ func TestUnlocked(t *testing.T) {
 	}
 }
 
-// Who speaks TLS without a certificate, as a browser does, goes when the cluster is locked, and
-// does not count as one who speaks plain text. Who has the key stays.
+// Locking the cluster closes a TLS connection without a client certificate, such as a browser's,
+// but not one with the cluster key. Neither counts as a plaintext peer.
 func TestLockClosesUnauthenticatedTLSConnections(t *testing.T) {
 	k := newTestKey(t)
 	g := NewNegotiator(newTestCreds(t, Master, k), false)
@@ -279,7 +281,6 @@ func TestLockClosesUnauthenticatedTLSConnections(t *testing.T) {
 	}
 }
 
-// A gate has no memory of connections that have ended.
 func TestClosedConnectionsAreUntracked(t *testing.T) {
 	g := NewNegotiator(newTestCreds(t, Master, newTestKey(t)), false)
 	here, there := net.Pipe()
@@ -344,7 +345,7 @@ func FuzzFirstByte(f *testing.F) {
 	})
 }
 
-// TestGuestCannotActAsServer: who has a certificate for callers cannot take a master's place.
+// The holder of a Guest certificate cannot impersonate a master.
 func TestGuestCannotActAsServer(t *testing.T) {
 	k := newTestKey(t)
 	for role, want := range map[Role]bool{Master: true, Root: true, Guest: false} {

@@ -7,33 +7,33 @@ import (
 )
 
 const (
-	// maxRecordBytes is what TLS puts in one record, and so hands to the system at a time.
+	// maxRecordBytes is the maximum payload of a TLS record. TLS makes one system call per record.
 	maxRecordBytes = 16 << 10
-	// maxBatchBytes bounds what is copied to save calls of the system: beyond it there is little to save.
+	// maxBatchBytes limits how much is copied to save system calls. Larger batches gain little.
 	maxBatchBytes = 256 << 10
-	// readAheadBytes is what a socket is asked for that has more than TLS wants at a time.
+	// readAheadBytes is the size of a read from a socket that has more data than TLS has requested.
 	readAheadBytes = 128 << 10
 )
 
-// batchingConn is the socket below a TLS connection. TLS writes and reads record by record, and a call
-// of the system for each costs as much as its encryption. So the records of one long Write leave
-// together, and those that wait in the socket are read together.
+// batchingConn is the socket below a TLS connection. TLS writes and reads one record at a time, and
+// a system call per record costs as much as the encryption. batchingConn therefore sends the
+// records of one long Write together, and reads the records that wait in the socket together.
 type batchingConn struct {
 	net.Conn
-	// unbuffered turns off gathering and reading ahead, because an anonymous client could hold their
-	// buffers for ever.
+	// unbuffered disables batching and read-ahead, because an anonymous client could hold their
+	// buffers indefinitely.
 	unbuffered atomic.Bool
 
-	batchMu sync.Mutex // one long Write at a time
+	batchMu sync.Mutex // serializes calls of writeBatched
 
-	mu    sync.Mutex // what TLS answers by itself may come between
-	batch *[]byte    // nil: nothing is held back
-	err   error      // of records that TLS takes for sent: none may follow them
+	mu    sync.Mutex // guards batch and err, because TLS also sends records on its own
+	batch *[]byte    // nil outside writeBatched
+	err   error      // a batch that TLS considers sent was lost, so all later writes fail
 
-	// Those of reading, of which TLS does one at a time.
-	moreAvailable bool    // the socket had more than the last Read took
-	readBuf       *[]byte // nil: nothing was read ahead, as on every idle connection
-	unread        []byte  // of ahead
+	// The remaining fields are for reading, which TLS serializes.
+	moreAvailable bool    // the socket probably has more data than the last Read took
+	readBuf       *[]byte // nil if nothing was read ahead, as on every idle connection
+	unread        []byte  // the part of readBuf that has not been returned yet
 }
 
 var (
@@ -60,7 +60,7 @@ func (c *batchingConn) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// flushLocked has what is held leave. The lock is held.
+// flushLocked sends the batch. The caller must hold mu.
 func (c *batchingConn) flushLocked() {
 	if len(*c.batch) > 0 && c.err == nil {
 		_, c.err = c.Conn.Write(*c.batch)
@@ -68,7 +68,8 @@ func (c *batchingConn) flushLocked() {
 	*c.batch = (*c.batch)[:0]
 }
 
-// writeBatched carries out a Write of the TLS connection above, and sends its records as one.
+// writeBatched calls write, the Write method of the TLS connection above, and sends the resulting
+// records in batches.
 func (c *batchingConn) writeBatched(write func([]byte) (int, error), b []byte) (int, error) {
 	c.batchMu.Lock()
 	defer c.batchMu.Unlock()
@@ -92,7 +93,7 @@ func (c *batchingConn) Read(b []byte) (int, error) {
 	if c.readBuf == nil {
 		if !c.moreAvailable || len(b) >= readAheadBytes || c.unbuffered.Load() {
 			n, err := c.Conn.Read(b)
-			c.moreAvailable = n == len(b) && n > maxRecordBytes/4 // a header alone says nothing
+			c.moreAvailable = n == len(b) && n > maxRecordBytes/4 // filling a small buffer is no sign of more data
 			return n, err
 		}
 		c.readBuf = readBufPool.Get().(*[]byte)
@@ -100,7 +101,7 @@ func (c *batchingConn) Read(b []byte) (int, error) {
 		if c.unread, c.moreAvailable = (*c.readBuf)[:n], n > len(b); n == 0 {
 			c.releaseReadBuf()
 			return 0, err
-		} // an error after the last bytes comes again
+		} // an error that came with data recurs on the next read
 	}
 	n := copy(b, c.unread)
 	if c.unread = c.unread[n:]; len(c.unread) == 0 {

@@ -10,10 +10,10 @@ import (
 	"testing"
 )
 
-// countingConn counts what is written in one go, and fails from a number of bytes on.
+// countingConn counts writes and bytes, and fails once the bytes exceed a limit.
 type countingConn struct {
 	net.Conn
-	writes, bytes, limit atomic.Int64 // room 0: no end
+	writes, bytes, limit atomic.Int64 // a limit of 0 means no limit
 }
 
 func (c *countingConn) Write(b []byte) (int, error) {
@@ -24,7 +24,8 @@ func (c *countingConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// newCountedPair connects two parties, and returns the sender, its socket and where what arrives can be read.
+// newCountedPair opens a TLS connection, and returns the sender's end, the socket below it, and the
+// receiver's end.
 func newCountedPair(t testing.TB) (*Conn, *countingConn, net.Conn) {
 	t.Helper()
 	k := newTestKey(t)
@@ -58,7 +59,8 @@ func newCountedPair(t testing.TB) (*Conn, *countingConn, net.Conn) {
 	return c, socket, there
 }
 
-// Long and short writes of several goroutines arrive whole, each long one with few calls.
+// Long and short writes of several goroutines arrive intact, and each long write takes few system
+// calls.
 func TestLongWritesAreBatched(t *testing.T) {
 	c, socket, there := newCountedPair(t)
 	const writers, each, long, short = 4, 50, 100_000, 100
@@ -96,7 +98,7 @@ func TestLongWritesAreBatched(t *testing.T) {
 	}
 }
 
-// What TLS takes for sent and the socket did not send is the end of the connection.
+// If the socket fails to send records that TLS considers sent, all later writes fail.
 func TestLostRecordsBreakTheConnection(t *testing.T) {
 	c, socket, _ := newCountedPair(t)
 	socket.limit.Store(socket.bytes.Load() + 1<<20)

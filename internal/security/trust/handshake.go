@@ -9,12 +9,13 @@ import (
 	"strings"
 )
 
-// Client is the configuration of who calls a service of a master or push worker.
+// Client returns the TLS configuration for connections to a service of a master or push worker.
 func (cr *Credentials) Client(to Service) *tls.Config {
 	return cr.clientConfig(to, nil, requireClusterKey)
 }
 
-// requireClusterKey refuses who could otherwise stand between callers and masters.
+// requireClusterKey rejects a server that does not have the cluster key, because it could intercept
+// the traffic between clients and masters.
 func requireClusterKey(peer Identity) error {
 	if peer.Role != Master && peer.Role != Root {
 		return errors.New("it presented a client certificate, but the cluster key is required")
@@ -22,8 +23,9 @@ func requireClusterKey(peer Identity) error {
 	return nil
 }
 
-// clientConfig calls accept with who serves. It keeps that in who, unless that is nil, as it must be for
-// more than one handshake.
+// clientConfig returns a TLS configuration that passes the server's identity to accept. It also
+// stores that identity in peer, which must be nil if the configuration is used for more than one
+// handshake.
 func (cr *Credentials) clientConfig(to Service, peer *Identity, accept func(Identity) error) *tls.Config {
 	protocols := []string{string(to)}
 	if to == relayProtocol {
@@ -31,7 +33,7 @@ func (cr *Credentials) clientConfig(to Service, peer *Identity, accept func(Iden
 	}
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: protocols, ServerName: cr.Pin().String() + serverNameSuffix,
-		InsecureSkipVerify: true, // VerifyConnection checks more, and neither names nor dates
+		InsecureSkipVerify: true, // VerifyConnection verifies the server instead, ignoring names and dates
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if !slices.Contains(protocols, s.NegotiatedProtocol) {
 				return fmt.Errorf("it does not support %s", to)
@@ -55,7 +57,8 @@ func (cr *Credentials) clientConfig(to Service, peer *Identity, accept func(Iden
 	}
 }
 
-// sharedKey names the first key that the other side trusts, too.
+// sharedKey returns the first cluster key that the peer also trusts, or the default key if there is
+// none.
 func (s secrets) sharedKey(authorities [][]byte) Pin {
 	for _, k := range s.keys {
 		if slices.ContainsFunc(authorities, func(name []byte) bool { return bytes.Equal(name, k.root.RawSubject) }) {
@@ -65,13 +68,15 @@ func (s secrets) sharedKey(authorities [][]byte) Pin {
 	return s.pin()
 }
 
-// serverConfig keeps in who as whom the other side has proved itself. HTTP and gRPC also talk to
-// strangers: who sends a bearer has no certificate. The others end the handshake without one.
+// serverConfig returns a TLS configuration that stores the client's verified identity in peer. The
+// Raft service and mastersOnly require a client certificate. Otherwise it is optional, because a
+// client may send a bearer token instead.
 func (cr *Credentials) serverConfig(service Service, mastersOnly bool, peer *Identity) *tls.Config {
 	c := &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{string(service)}, SessionTicketsDisabled: true,
 		ClientAuth: tls.RequireAnyClientCert,
-		ClientCAs:  cr.secrets().authorities(), // browsers ask their user only if they have a certificate of one
+		// a browser prompts its user only if it has a certificate from one of these CAs
+		ClientCAs: cr.secrets().authorities(),
 		GetCertificate: func(h *tls.ClientHelloInfo) (*tls.Certificate, error) {
 			pin := pinFromServerName(h.ServerName)
 			if pin == (Pin{}) && cr.publicCert != nil {
@@ -80,7 +85,7 @@ func (cr *Credentials) serverConfig(service Service, mastersOnly bool, peer *Ide
 			return cr.certificate(pin)
 		},
 		VerifyConnection: func(s tls.ConnectionState) error {
-			if service != Raft && !mastersOnly && len(s.PeerCertificates) == 0 { // it may have a bearer
+			if service != Raft && !mastersOnly && len(s.PeerCertificates) == 0 { // the client may send a bearer token
 				return nil
 			}
 			if service == Raft && s.NegotiatedProtocol != string(service) {
@@ -103,7 +108,8 @@ func (cr *Credentials) serverConfig(service Service, mastersOnly bool, peer *Ide
 	return c
 }
 
-// pinFromServerName reads the key that one of our own programs asks for; zero: it is another program.
+// pinFromServerName returns the pin of the cluster key that a Taskraft program requests by its
+// server name. It returns zero for any other name.
 func pinFromServerName(serverName string) (pin Pin) {
 	if label, ok := strings.CutSuffix(serverName, serverNameSuffix); ok {
 		if b, err := lowerBase32.DecodeString(label); err == nil && len(b) == len(pin) {

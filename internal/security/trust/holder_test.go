@@ -28,7 +28,8 @@ func newTokenCreds(t testing.TB, token *Token) *Credentials {
 	return p
 }
 
-// acceptOne returns what a handshake of g's had to say of who called.
+// acceptOne accepts a connection from a client with the configuration c, and returns the result of
+// its authentication.
 func acceptOne(t *testing.T, g *Negotiator, service Service, c *tls.Config) (peer Identity, proved bool) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -57,7 +58,7 @@ func acceptOne(t *testing.T, g *Negotiator, service Service, c *tls.Config) (pee
 	return conn.Identity(), conn.IsTLSAuthenticated()
 }
 
-// A token opens the ports for callers, once the cluster knows it, and never the masters' own.
+// A token that the cluster knows authenticates at the client ports, but never at the Raft port.
 func TestTokensOpenOnlyClientPorts(t *testing.T) {
 	k, other := newTestKey(t), newTestKey(t)
 	known, unknown, foreign := newTestToken(t, k), newTestToken(t, k), newTestToken(t, other)
@@ -92,7 +93,8 @@ func TestTokensOpenOnlyClientPorts(t *testing.T) {
 	}
 }
 
-// Who has a token is told which clusters do not fit, and believes no caller who serves.
+// A token's holder gets an explanation for a server that does not match, and trusts no server that
+// lacks the cluster key.
 func TestTokenHolderVerifiesServer(t *testing.T) {
 	k, other := newTestKey(t), newTestKey(t)
 	holder := newTokenCreds(t, newTestToken(t, k))
@@ -119,7 +121,8 @@ func TestTokenHolderVerifiesServer(t *testing.T) {
 	}
 }
 
-// startPlaintextServer says something in plain text to who connects.
+// startPlaintextServer starts a server that sends a plaintext line to its first client, and returns
+// its address.
 func startPlaintextServer(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -139,7 +142,8 @@ func startPlaintextServer(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// startPushWorker answers masters that call who has a push worker's listener.
+// startPushWorker starts a listener that greets the masters that connect to it, as a push worker
+// accepts them, and returns its address.
 func startPushWorker(t *testing.T, p *Credentials) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -165,7 +169,7 @@ func startPushWorker(t *testing.T, p *Credentials) string {
 	return l.Addr().String()
 }
 
-// gotGreeting reports whether a connection got through on both sides.
+// gotGreeting reports whether both sides accepted a connection.
 func gotGreeting(c net.Conn, err error) bool {
 	if err != nil {
 		return false
@@ -175,8 +179,8 @@ func gotGreeting(c net.Conn, err error) bool {
 	return strings.HasPrefix(string(line), "ready")
 }
 
-// Push workers and masters: who has a token lets in masters of its cluster alone, and masters call
-// who has the cluster key or a token that they know. Any of two keys will do for both.
+// A push worker with a token accepts only the masters of its cluster. Masters accept a worker that
+// has the cluster key or a known token. During a rotation, either key works in both directions.
 func TestPushWorkers(t *testing.T) {
 	k, next, other := newTestKey(t), newTestKey(t), newTestKey(t)
 	known, late, unknown, foreign := newTestToken(t, k), newTestToken(t, next), newTestToken(t, k), newTestToken(t, other)
@@ -211,7 +215,7 @@ func TestPushWorkers(t *testing.T) {
 		"root": newTestCreds(t, Root, k).Client(GRPC), "a guest": newTestCreds(t, Guest, k).Client(GRPC), "itself": newTokenCreds(t, known).Client(GRPC),
 		"a master of another cluster": newTestCreds(t, Master, other).Client(GRPC), "nobody": {NextProtos: []string{string(GRPC)}},
 	} {
-		c.InsecureSkipVerify, c.VerifyConnection = true, nil // whatever it takes the worker for
+		c.InsecureSkipVerify, c.VerifyConnection = true, nil // skip the verification of the worker
 		conn, err := tls.Dial("tcp", addr, c)
 		if err == nil && gotGreeting(conn, nil) {
 			t.Errorf("%s was let in by a push worker with a token", name)
@@ -222,7 +226,7 @@ func TestPushWorkers(t *testing.T) {
 	}
 }
 
-// No clock has a say in who a token's holder is, or whom it believes.
+// Clocks affect neither how a token's holder is identified, nor which servers it trusts.
 func TestTokenAuthenticationIgnoresDates(t *testing.T) {
 	k := newTestKey(t)
 	token := newTestToken(t, k)

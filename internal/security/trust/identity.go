@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// KeyMismatchError means that the other side has the key of another cluster.
+// KeyMismatchError means that the peer has a different cluster key than expected.
 type KeyMismatchError struct {
 	Got, Want Pin
-	Token     bool // it is a token that wants the other key
-	CAFile    bool // it is the CA file of a JWT
+	Token     bool // Want comes from a token
+	CAFile    bool // Want comes from the CA file of a JWT
 }
 
 func (e *KeyMismatchError) Error() string { return "it " + e.text() }
@@ -30,21 +30,23 @@ func (e *KeyMismatchError) text() string {
 }
 
 var (
-	// errUntrustedCert is the certificate of another CA, or none.
+	// errUntrustedCert means that the peer presented no certificate, or one from an unrelated CA.
 	errUntrustedCert = errors.New("it presented no Taskraft cluster certificate")
-	// errTokenForOtherKey is a token for a key that masters do not have any more.
+	// errTokenForOtherKey means that a token is for a cluster key that this master does not have,
+	// or no longer has.
 	errTokenForOtherKey = errors.New("its token is for another cluster key")
 )
 
-// Identity is who the other side of a connection has proved to be.
+// Identity is the verified identity of a connection's peer.
 type Identity struct {
-	Role  Role // "" for a stranger
-	Token Pin  // a Holder's: the table knows whether there is such a token
-	Key   Pin  // the cluster key that vouches for it, or that a Holder has asked for
+	Role  Role // empty for a peer without a certificate
+	Token Pin  // for a Holder; the cluster may not know this token
+	Key   Pin  // the cluster key that verified the peer, or that a Holder has requested
 }
 
-// identify returns what the CA says of the other side, or which token it has. Names and clocks
-// have no say: the CA signs nothing but holders of its own key.
+// identify verifies the peer's certificate, and returns its role or its token. It ignores host
+// names, because the CA signs only for holders of its own key, and it checks dates only for a
+// Guest.
 func (s secrets) identify(state tls.ConnectionState) (Identity, error) {
 	certs := state.PeerCertificates
 	if len(certs) == 0 {

@@ -13,13 +13,14 @@ import (
 	"github.com/taskraft/taskraft/internal/input/textfile"
 )
 
-// ErrNoCA reports a JWT without a usable CA file. Unlike a token, a JWT does not name its cluster.
+// ErrNoCA means that a JWT has no usable CA file. Unlike a token, a JWT does not name its cluster.
 var ErrNoCA = errors.New("a JWT requires a CA file with the output of taskraft key ca, to verify the masters")
 
-// jwtPattern is a JSON object, a payload and a signature, each in base64url.
+// jwtPattern matches a JSON header, a payload and a signature, each in base64url.
 var jwtPattern = regexp.MustCompile(`^e[wy][\w-]+\.[\w-]+\.[\w-]{40,}$`)
 
-// ExtractJWT returns the JWT that is the only credential in a token's text, or "". It checks only the shape.
+// ExtractJWT returns the JWT in text if that is its only credential, and otherwise "". It checks
+// only the shape of the JWT.
 func ExtractJWT(text string) (jwt string) {
 	for _, line := range secretLines(text) {
 		if jwt != "" || !jwtPattern.MatchString(line) {
@@ -30,12 +31,12 @@ func ExtractJWT(text string) (jwt string) {
 	return jwt
 }
 
-// FromJWT returns the party of a caller with a fixed JWT. It follows the CA file.
+// FromJWT returns the credentials of a client with a fixed JWT. WatchFiles reloads the CA file.
 func FromJWT(jwt, caFile string) (*Credentials, error) {
 	return loadCredentials(&secretFile{kind: "token", fixedJWT: jwt, caFile: caFile}, Holder, "", nil)
 }
 
-// withCA appends the CA file to a JWT, so that both are followed together.
+// withCA appends the content of the CA file to a JWT, so that a change to either triggers a reload.
 func (f *secretFile) withCA(jwt string) (string, error) {
 	if f.caFile == "" || ExtractJWT(f.caFile) != "" {
 		return "", ErrNoCA
@@ -47,8 +48,8 @@ func (f *secretFile) withCA(jwt string) (string, error) {
 	return jwt + fileSeparator + string(textfile.Decode(ca)), nil
 }
 
-// parseJWTSecrets takes the pins of the CA file's cluster keys. With them it verifies masters as a token does.
-// The file's other CAs are for ByName.
+// parseJWTSecrets extracts the pins of the cluster keys in the CA file, which verify masters as a
+// token's pin does. The file's other CAs are used for ByName.
 func (f *secretFile) parseJWTSecrets(jwt, ca string) (secrets, error) {
 	s := secrets{jwt: jwt}
 	for block, rest := pem.Decode([]byte(ca)); block != nil; block, rest = pem.Decode(rest) {
@@ -73,10 +74,11 @@ func (f *secretFile) parseJWTSecrets(jwt, ca string) (secrets, error) {
 	return s, nil
 }
 
-// MayHaveJWT reports whether the party has a JWT, or would accept one in its token file.
+// MayHaveJWT reports whether the credentials have a JWT, or would accept one in their token file.
 func (cr *Credentials) MayHaveJWT() bool { return cr != nil && cr.file != nil && cr.file.caFile != "" }
 
-// JWT returns the bearer token for a connection that the party has secured, or "" if it has no JWT.
+// JWT returns the current JWT, or "" if there is none. Send it only over a connection that these
+// credentials have secured.
 func (cr *Credentials) JWT() string {
 	if !cr.MayHaveJWT() {
 		return ""
@@ -84,8 +86,8 @@ func (cr *Credentials) JWT() string {
 	return cr.secrets().jwt
 }
 
-// RereadJWT takes the JWT that the token file has now, without waiting for Follow, which also reports
-// the file's errors. It returns false if there is no file in which another JWT could appear.
+// RereadJWT reloads the JWT from the token file immediately. It ignores errors, which WatchFiles
+// reports. It returns false if there is no file in which another JWT could appear.
 func (cr *Credentials) RereadJWT() bool {
 	if cr.JWT() == "" || cr.file.fixedJWT != "" {
 		return false
@@ -103,8 +105,8 @@ func (cr *Credentials) RereadJWT() bool {
 	return true
 }
 
-// WithJWT returns the request with the current JWT, if the party has one. Send it only over a
-// connection that the party has secured.
+// WithJWT returns the request with the current JWT added, if there is one. Send it only over a
+// connection that these credentials have secured.
 func (cr *Credentials) WithJWT(r *http.Request) *http.Request {
 	cr.RereadJWT()
 	if jwt := cr.JWT(); jwt != "" {

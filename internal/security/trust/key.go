@@ -12,7 +12,8 @@ import (
 	"math/big"
 )
 
-// Pin names a public key: the first half of its SHA-256, as SubjectPublicKeyInfo.
+// Pin is the fingerprint of a public key: the first half of the SHA-256 of its
+// SubjectPublicKeyInfo.
 type Pin [16]byte
 
 func computePin(spki []byte) Pin {
@@ -20,28 +21,28 @@ func computePin(spki []byte) Pin {
 	return Pin(sum[:16])
 }
 
-// String returns the pin as it stands in names of hosts and certificates.
+// String returns the pin as it appears in host names and certificates.
 func (p Pin) String() string { return lowerBase32.EncodeToString(p[:]) }
 
-// Short returns the beginning of the pin, which is enough for people to tell keys apart.
+// Short returns a prefix of the pin that is long enough for users to tell keys apart.
 func (p Pin) Short() string { return p.String()[:8] }
 
-// Key is a cluster key: whoever has it can make the certificate of a master.
+// Key is a cluster key. Its holder can issue a master's certificate.
 type Key struct {
 	ca   *ecdsa.PrivateKey
 	root *x509.Certificate
 	pin  Pin
 }
 
-// NewKey draws a cluster key and returns the line that its file has.
+// NewKey generates a random cluster key, and returns its line for a key file.
 func NewKey() string {
 	b := make([]byte, secretBytes)
 	rand.Read(b)
 	return encodeSecret(keyPrefix, b)
 }
 
-// ParseKey derives the CA from the line of a cluster key: the same one on every master.
-// Errors: ErrCorrupted, ErrWrongKind.
+// ParseKey parses the line of a cluster key and derives its CA, which is the same on every master.
+// It returns ErrCorrupted or ErrWrongKind for a malformed line.
 func ParseKey(line string) (*Key, error) {
 	secret, err := decodeSecret(keyPrefix, line)
 	if err != nil {
@@ -62,13 +63,13 @@ func ParseKey(line string) (*Key, error) {
 	return k, nil
 }
 
-// Pin names the key; it is no secret.
+// Pin returns the key's fingerprint, which is not secret.
 func (k *Key) Pin() Pin { return k.pin }
 
-// deriveKey makes a P-256 key from a secret, the same one everywhere and for ever: see
-// docs/adr/0010-cluster-key.md.
+// deriveKey derives a P-256 key from a secret. The derivation is deterministic and must never
+// change. See docs/adr/0010-cluster-key.md.
 func deriveKey(secret, salt []byte, purpose string) (*ecdsa.PrivateKey, error) {
-	for i := range 8 { // one in 2^32 numbers is out of range
+	for i := range 8 { // about one in 2^32 candidates is out of range
 		b, err := hkdf.Key(sha256.New, secret, salt, fmt.Sprintf("taskraft %s %d", purpose, i), 32)
 		if err != nil {
 			return nil, err
@@ -80,7 +81,8 @@ func deriveKey(secret, salt []byte, purpose string) (*ecdsa.PrivateKey, error) {
 	return nil, errors.New("no key in eight tries")
 }
 
-// serial is a number for the CA's own certificate: browsers refuse two CAs that share one.
+// serial returns the serial number of the CA's certificate. It depends on the pin, because browsers
+// reject two CAs that share a serial number.
 func (p Pin) serial() *big.Int {
 	n := new(big.Int).SetBytes(p[:])
 	return n.Add(n, big.NewInt(1)) // never 0

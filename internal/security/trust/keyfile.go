@@ -6,13 +6,12 @@ import (
 	"os"
 )
 
-// maxKeys is how many cluster keys a file may have: the present one and, while it is
-// replaced, the next.
+// maxKeys is how many cluster keys a file may hold: the current key and, during a rotation, a
+// second one.
 const maxKeys = 2
 
-// ReadKeys reads a file of cluster keys, one a line; empty lines and those that begin with
-// # do not count. The first key signs, all are trusted. A file that every user of the
-// machine may read is refused.
+// ReadKeys reads a file of cluster keys, one per line. It ignores empty lines and lines that start
+// with #. The first key signs, and all are trusted. It rejects a world-readable file.
 func ReadKeys(path string) ([]*Key, error) {
 	s, err := keyFile.withPath(path).read()
 	return s.keys, err
@@ -39,7 +38,7 @@ func parseKeys(text string) (secrets, error) {
 	return secrets{keys: keys}, nil
 }
 
-// WriteKey draws a cluster key and writes it into a new file that only this user may read.
+// WriteKey generates a cluster key and writes it to a new file that only this user can read.
 func WriteKey(path string) (*Key, error) {
 	line := NewKey()
 	k, err := ParseKey(line)
@@ -49,7 +48,7 @@ func WriteKey(path string) (*Key, error) {
 	return k, WriteSecret(path, line+"\n")
 }
 
-// WriteSecret writes a file that does not exist yet, and that only this user may read.
+// WriteSecret writes text to a new file that only this user can read. It fails if the file exists.
 func WriteSecret(path, text string) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {

@@ -10,9 +10,8 @@ import (
 	"time"
 )
 
-// Service is one of a master's ports, or a push worker's. Its text is the protocol that
-// both sides name in the handshake, so that no connection reaches another port than it was
-// made for.
+// Service identifies a port of a master or push worker. Its value is the ALPN protocol that both
+// sides name in the handshake, so that a connection cannot be diverted to a different port.
 type Service string
 
 // The services.
@@ -21,42 +20,44 @@ const (
 	GRPC Service = "h2"
 	HTTP Service = "http/1.1"
 
-	// Faktory's clients name no protocol.
+	// Faktory clients negotiate no protocol.
 	Faktory Service = "faktory"
 )
 
-// Credentials is a holder of the cluster key, or of a token: what it shows to others, and whom it
-// believes. Its methods may be called from any goroutine.
+// Credentials holds a process's cluster key, token or JWT. It provides the certificates that the
+// process presents, and decides which peers the process trusts. It is safe for concurrent use.
 type Credentials struct {
 	role         Role
 	name         string
 	hosts        []string
-	file         *secretFile   // that Follow reads anew; nil: what it has stays
-	reloadWakeup chan struct{} // holds a value after a handshake that failed
+	file         *secretFile   // reloaded by WatchFiles; nil if the secrets are fixed
+	reloadWakeup chan struct{} // signalled after a failed handshake
 
-	publicCert *Public // for callers who do not name the cluster; nil: they get the certificate of the cluster's
+	// publicCert is presented to clients that do not request the cluster's own certificate. If it
+	// is nil, they get the cluster's certificate.
+	publicCert *Public
 
-	mu            sync.Mutex // guards the rest
+	mu            sync.Mutex // guards the fields below
 	current       secrets
-	certs         map[Pin]*tls.Certificate // by cluster key
+	certs         map[Pin]*tls.Certificate // keyed by the pin of the cluster key
 	certsIssuedAt time.Time
-	conns         map[*Conn]struct{} // for which one of the keys vouches
+	conns         map[*Conn]struct{} // open connections that one of the keys has verified
 
-	lastOutdatedClose time.Time // when CloseOutdated last closed one
+	lastOutdatedClose time.Time // when CloseOutdated last closed a connection
 }
 
-// secrets are what a party proves itself by: a token, a JWT, or cluster keys.
+// secrets holds the material with which a process authenticates: a token, a JWT, or cluster keys.
 type secrets struct {
 	token *Token
-	keys  []*Key // the first signs, all are trusted
+	keys  []*Key // the first signs, and all are trusted
 	jwt   string
-	cas   []Pin // with a JWT: the cluster keys of the CA file
+	cas   []Pin // with a JWT: the cluster keys in the CA file
 
-	otherCAs    *x509.CertPool // with a JWT: the rest of the CA file; nil: there is none
-	otherCAsSum Pin            // changes with otherCAs
+	otherCAs    *x509.CertPool // with a JWT: the other CAs in the CA file, or nil
+	otherCAsSum Pin            // a fingerprint of otherCAs
 }
 
-// tokenID names the token that connections are authenticated with. It is zero without one.
+// tokenID returns the id of the token, or zero if there is none.
 func (s secrets) tokenID() Pin {
 	if s.token == nil {
 		return Pin{}
@@ -64,7 +65,7 @@ func (s secrets) tokenID() Pin {
 	return s.token.id
 }
 
-// String names what they are; nobody is let in by it.
+// String describes the secrets without revealing them.
 func (s secrets) String() string {
 	if s.token != nil {
 		return s.token.String()
@@ -79,7 +80,8 @@ func (s secrets) String() string {
 	return strings.Join(names, " ")
 }
 
-// pin names the key that signs, or that the token is for. It is zero for a JWT without the cluster's CA.
+// pin returns the pin of the signing key, or of the cluster key that the token or CA file names. It
+// is zero for a JWT without the cluster's CA.
 func (s secrets) pin() Pin {
 	if s.token != nil {
 		return s.token.cluster
@@ -93,31 +95,33 @@ func (s secrets) pin() Pin {
 	return s.keys[0].pin
 }
 
-// trusts reports whether a cluster key is one of those that count.
+// trusts reports whether the cluster key with this pin is trusted.
 func (s secrets) trusts(pin Pin) bool {
 	return s.token != nil && s.token.cluster == pin || slices.Contains(s.cas, pin) ||
 		slices.ContainsFunc(s.keys, func(k *Key) bool { return k.pin == pin })
 }
 
+// newCredentials returns credentials with the given secrets, and issues their first certificates.
 func newCredentials(file *secretFile, s secrets, role Role, name string, hosts []string) (*Credentials, error) {
 	creds := &Credentials{file: file, current: s, role: role, name: name, hosts: hosts, reloadWakeup: make(chan struct{}, 1), conns: map[*Conn]struct{}{}}
 	_, err := creds.certificate(s.pin())
 	return creds, err
 }
 
-// FromKeys returns a party that shows certificates for its role and name. Programs of others
-// can check them for hosts, names or IP addresses.
+// FromKeys returns credentials that present certificates with the given role and name. The
+// certificates also list hosts, which are names or IP addresses, so that third-party programs can
+// verify them.
 func FromKeys(keys []*Key, role Role, name string, hosts ...string) (*Credentials, error) {
 	return newCredentials(nil, secrets{keys: keys}, role, name, hosts)
 }
 
-// MasterFromKeyFile returns the party of a master that has the cluster key in a file.
+// MasterFromKeyFile returns the credentials of a master whose cluster key is in a file.
 func MasterFromKeyFile(path, name string, hosts ...string) (*Credentials, error) {
 	return loadCredentials(keyFile.withPath(path), Master, name, hosts)
 }
 
-// RootFromKeyFile returns the party of a program that has the cluster key in a file, and is no
-// master. For "" it is nil.
+// RootFromKeyFile returns the credentials of a process other than a master whose cluster key is in
+// a file. It returns nil if path is empty.
 func RootFromKeyFile(path, name string) (*Credentials, error) {
 	if path == "" {
 		return nil, nil
@@ -129,12 +133,13 @@ func RootFromKeyFile(path, name string) (*Credentials, error) {
 	return creds, nil
 }
 
-// FromToken returns the party of who has a token. It serves nobody but masters.
+// FromToken returns the credentials of a token's holder. As a server, they accept only masters.
 func FromToken(t *Token) (*Credentials, error) {
 	return newCredentials(nil, secrets{token: t}, Holder, "", nil)
 }
 
-// FromTokenFile is FromToken for a token in a file. The token may be a JWT, and only then is caFile read.
+// FromTokenFile is like FromToken, for a token in a file. The token may be a JWT, and only in that
+// case is caFile read.
 func FromTokenFile(path, caFile string) (*Credentials, error) {
 	f := tokenFile.withPath(path)
 	f.caFile = caFile
@@ -159,16 +164,17 @@ func (cr *Credentials) secrets() secrets {
 	return cr.current
 }
 
-// Pin names the key that signs, or that the token is for.
+// Pin returns the pin of the signing key, or of the cluster key that the token is for.
 func (cr *Credentials) Pin() Pin { return cr.secrets().pin() }
 
-// HasToken reports whether it is a token's holder; a nil Party is not.
+// HasToken reports whether the credentials are a token or a JWT. It is false for nil.
 func (cr *Credentials) HasToken() bool { return cr != nil && cr.role == Holder }
 
-// Trusts reports whether a cluster key counts here. Tokens for others do not.
+// Trusts reports whether a cluster key is trusted. Tokens for other keys are not accepted.
 func (cr *Credentials) Trusts(key Pin) bool { return cr.secrets().trusts(key) }
 
-// certificate returns the certificate of a key, or of the key that signs if it is not ours.
+// certificate returns the certificate for a cluster key, or for the signing key if pin is unknown.
+// It reissues the certificates when they are due for renewal.
 func (cr *Credentials) certificate(pin Pin) (*tls.Certificate, error) {
 	cr.mu.Lock()
 	defer cr.mu.Unlock()
@@ -191,7 +197,7 @@ func (s secrets) certificates(role Role, name string, hosts []string) (map[Pin]*
 		return map[Pin]*tls.Certificate{s.token.cluster: c}, err
 	}
 	if s.jwt != "" {
-		return map[Pin]*tls.Certificate{s.pin(): {}}, nil // it presents none
+		return map[Pin]*tls.Certificate{s.pin(): {}}, nil // a JWT's holder presents no certificate
 	}
 	certs := make(map[Pin]*tls.Certificate)
 	for _, k := range s.keys {
@@ -204,7 +210,7 @@ func (s secrets) certificates(role Role, name string, hosts []string) (map[Pin]*
 	return certs, nil
 }
 
-// authorities are the CAs whose certificates count, for the other side to choose one.
+// authorities returns the trusted CAs, from which the peer chooses one for its certificate.
 func (s secrets) authorities() *x509.CertPool {
 	pool := x509.NewCertPool()
 	if s.token != nil {

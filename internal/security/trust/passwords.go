@@ -9,7 +9,7 @@ import (
 	"sync"
 )
 
-// maxPasswords is how many passwords a file has: each is tried when somebody shows a hash.
+// maxPasswords limits the passwords in a file, because each is tried when a client presents a hash.
 const maxPasswords = 100
 
 var errNoPassword = errors.New("the file contains no password")
@@ -22,11 +22,11 @@ type Passwords struct {
 
 	mu            sync.Mutex
 	current       []string
-	lastLoggedErr string // the last one that was logged
+	lastLoggedErr string
 }
 
-// OpenPasswords reads a file as [ReadPasswords] does. A file of tokens may be missing or empty,
-// because only a running cluster can create them.
+// OpenPasswords reads a file as [ReadPasswords] does. If requireTokens is set, the file may be
+// missing or empty, because only a running cluster can create tokens.
 func OpenPasswords(path string, requireTokens bool, log *slog.Logger) (*Passwords, error) {
 	p := &Passwords{path: path, requireTokens: requireTokens, log: log}
 	var err error
@@ -41,8 +41,8 @@ func isMissingOrEmpty(err error) bool {
 	return errors.Is(err, errNoPassword) || errors.Is(err, fs.ErrNotExist)
 }
 
-// Current returns the passwords that the file has now. While it is invalid or unreadable, the previous
-// ones apply.
+// Current rereads the file and returns its passwords. While the file is invalid or unreadable, it
+// returns the previous passwords. A missing or empty file has none.
 func (p *Passwords) Current() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -62,8 +62,8 @@ func (p *Passwords) Current() []string {
 	return p.current
 }
 
-// ReadPasswords reads a file of passwords, one a line; empty lines and those that begin with # do not
-// count. tokens says that each must be a token.
+// ReadPasswords reads a file of passwords, one per line. It ignores empty lines and lines that
+// start with #. If requireTokens is set, each password must be a token.
 func ReadPasswords(path string, requireTokens bool) (out []string, err error) {
 	text, err := (&secretFile{path: path, kind: "passwords"}).readText()
 	if err != nil {

@@ -36,7 +36,7 @@ func TestReadPasswords(t *testing.T) {
 	}
 }
 
-// A file of tokens starts empty, and each change counts without a restart.
+// A file of tokens may start out missing, and each change takes effect without a restart.
 func TestPasswordFileIsReloaded(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "passwords")
 	if _, err := OpenPasswords(path, false, slog.New(slog.DiscardHandler)); err == nil {

@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// Certificate returns the CA's certificate as PEM. It is no secret.
+// Certificate returns the CA's certificate as PEM. It is not secret.
 func (k *Key) Certificate() []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: k.root.Raw})
 }
 
-// WriteCertificate writes a certificate for a program that knows nothing of cluster keys,
-// with its private key, into a new file that only this user may read.
+// WriteCertificate issues a Guest certificate for a program that does not support cluster keys. It
+// writes the certificate and its private key to a new file that only this user can read.
 func (k *Key) WriteCertificate(path string, now time.Time, lifetime time.Duration) error {
 	c, err := k.issue(Guest, "taskraft key cert", nil, now, lifetime)
 	if err != nil {

@@ -13,19 +13,20 @@ import (
 	"time"
 )
 
-// Public is a certificate of the operator's, which a master shows to callers who do not name its
-// cluster, such as browsers. It lies in two files of PEM that somebody else renews.
+// Public is a certificate from the operator, which a master presents to clients that do not request
+// the cluster's own, such as browsers. It is stored in two PEM files, which an external process
+// renews.
 type Public struct {
 	certFile string
 	key      *secretFile
-	initial  fileContent // at first
+	initial  fileContent // the content at startup
 
 	mu      sync.Mutex
 	current *tls.Certificate
 	broken  bool
 }
 
-// ReadPublicCert reads a certificate with those that lead to its CA, and its private key.
+// ReadPublicCert reads a certificate chain and its private key.
 func ReadPublicCert(certFile, keyFile string) (*Public, error) {
 	p := &Public{certFile: certFile, key: &secretFile{path: keyFile, kind: "private key"}}
 	p.initial = p.poll()
@@ -34,10 +35,10 @@ func ReadPublicCert(certFile, keyFile string) (*Public, error) {
 	return p, err
 }
 
-// maxChainBytes bounds a file of certificates, in bytes.
+// maxChainBytes limits the size of the certificate file.
 const maxChainBytes = 1 << 20
 
-// fileSeparator is between both files in a look: no PEM has it.
+// fileSeparator separates two files in one fileContent. PEM never contains it.
 const fileSeparator = "\x00"
 
 // poll reads both files.
@@ -70,7 +71,8 @@ func (p *Public) parse(content fileContent) (*tls.Certificate, error) {
 	return &c, nil
 }
 
-// watchFiles reads the files anew until ctx ends. A pair that is no use leaves the one before.
+// watchFiles reloads the certificate when its files change, until ctx is done. If the new files are
+// invalid, it keeps the previous certificate.
 func (p *Public) watchFiles(ctx context.Context, log *slog.Logger) {
 	if p == nil {
 		return
@@ -88,7 +90,7 @@ func (p *Public) watchFiles(ctx context.Context, log *slog.Logger) {
 	})
 }
 
-// IsBroken reports whether the files have no pair that can be used, and an older one is shown.
+// IsBroken reports whether the files are invalid, so that an older certificate is being served.
 func (p *Public) IsBroken() bool {
 	if p == nil {
 		return false
@@ -98,11 +100,11 @@ func (p *Public) IsBroken() bool {
 	return p.broken
 }
 
-// expiryWarningPeriod is how long before its end a certificate should have been renewed, if it lasts for
-// weeks; one that lasts for days should have been in the last third of its life.
+// expiryWarningPeriod is how long before its expiry a certificate should have been renewed. For a
+// short-lived certificate, a third of its lifetime applies instead.
 const expiryWarningPeriod = 7 * 24 * time.Hour
 
-// IsExpiring reports whether the certificate that is shown ends soon, or has ended.
+// IsExpiring reports whether the served certificate expires soon, or has expired.
 func (p *Public) IsExpiring() bool {
 	if p == nil {
 		return false

@@ -19,7 +19,8 @@ import (
 	"time"
 )
 
-// writeCertPair writes a certificate for a name, and its key, as a public CA would have made them.
+// writeCertPair writes a certificate for a host name, and its key, in the form in which a public CA
+// provides them.
 func writeCertPair(t *testing.T, certFile, keyFile, name string, end time.Time) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -42,7 +43,7 @@ func writeCertPair(t *testing.T, certFile, keyFile, name string, end time.Time) 
 	}
 }
 
-// newCertPair returns the names of a certificate's files in a new directory.
+// newCertPair writes a certificate and its key to a new directory, and returns their paths.
 func newCertPair(t *testing.T, name string, end time.Time) (certFile, keyFile string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -60,7 +61,8 @@ func mustReadPublicCert(t *testing.T, certFile, keyFile string) *Public {
 	return p
 }
 
-// Who names the cluster is shown the cluster's own certificate, everybody else the operator's.
+// A client that requests the cluster's name gets the cluster's certificate. All other clients get
+// the operator's.
 func TestServerNameSelectsCertificate(t *testing.T) {
 	k := newTestKey(t)
 	g := NewNegotiator(newTestCreds(t, Master, k), false)
@@ -109,7 +111,7 @@ func TestHasCertFor(t *testing.T) {
 	}
 }
 
-// A certificate that lasts for days is not near its end from the first day on.
+// A certificate that is valid for only a few days does not count as expiring from its first day.
 func TestIsExpiring(t *testing.T) {
 	const day = 24 * time.Hour
 	for _, tt := range []struct {
@@ -153,7 +155,7 @@ func TestInvalidCertPairsAreRejected(t *testing.T) {
 	}
 }
 
-// A new pair counts soon; what is no use, or half of a pair, leaves the old one.
+// A new pair takes effect promptly. An invalid or half-written pair leaves the old one in use.
 func TestPublicCertificateIsReloaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cert, key := newCertPair(t, "old.example", time.Now().Add(30*24*time.Hour))

@@ -10,13 +10,14 @@ import (
 	"sync"
 )
 
-// relayProtocol is the protocol of a connection that a master passes on for a client, to the gRPC or HTTP port of a master. Inside
-// its TLS come the client's address, as a length byte and text, and then the client's own connection. The client therefore
-// authenticates as usual, and a token's allowlist sees where it is.
+// relayProtocol is the protocol of a connection that one master relays for a client, to the gRPC or
+// HTTP port of a target master. Its TLS stream carries the client's address, as a length byte and
+// text, followed by the client's own connection. The client therefore authenticates as usual, and a
+// token's allowlist sees the client's real address.
 //
-// The relaying master cannot see that authentication, so the other master confirms it. Until then,
-// the other master sends its bytes in chunks, each behind a big-endian length of four bytes. A length
-// of zero is the confirmation, and the bytes after it have no framing.
+// The relaying master cannot see that authentication, so the target confirms it. Until then, the
+// target sends its bytes in chunks, each prefixed with a four-byte big-endian length. A length of
+// zero is the confirmation, and the bytes after it have no framing.
 const relayProtocol Service = "taskraft-relay/2"
 
 // unconfirmedRelayProtocol is the protocol of masters that support only feature level 6. It has no framing and no confirmation.
@@ -34,9 +35,10 @@ func confirmsAuthentication(outer *Conn) bool {
 
 const chunkHeaderBytes = 4
 
-// Relay has dial connect to a port of a master, for a client at an address. It calls authenticated
-// when that master has authenticated the client, from the connection's Read, or immediately if that
-// master has no key or sends no confirmation. An error of authenticated is returned by the function that has called it.
+// Relay connects with dial to a port of a master, on behalf of the client at an address. It calls
+// authenticated from the connection's Read once that master has authenticated the client. It calls
+// authenticated immediately if that master has no key or sends no confirmation. An error from
+// authenticated is returned by Read or Relay, whichever has called it.
 func (n *Negotiator) Relay(ctx context.Context, client netip.AddrPort, dial func(context.Context) (net.Conn, error), authenticated func() error) (net.Conn, error) {
 	conn, err := n.Dial(ctx, relayProtocol, dial)
 	if err != nil {
@@ -100,8 +102,8 @@ func (r *relayerConn) readChunkHeader() error {
 	return r.authenticated()
 }
 
-// acceptRelayed returns the client's connection inside a relay's. The inner connection takes the outer
-// one's place in the budget, under the client's address.
+// acceptRelayed accepts the client's connection inside a relay. The inner connection replaces the
+// outer one in the budget, under the client's address.
 func (n *Negotiator) acceptRelayed(service Service, outer *Conn) (*Conn, error) {
 	client, err := readClientAddr(outer)
 	if err != nil {
@@ -132,13 +134,13 @@ func readClientAddr(outer *Conn) (client netip.AddrPort, _ error) {
 	return client, err
 }
 
-// relayedConn is the end of a relay at the master that the client wants. It has the client's address.
+// relayedConn is the target master's end of a relay. Its remote address is the client's.
 type relayedConn struct {
 	*Conn
 	client net.Addr
 
 	writeMu sync.Mutex
-	framed  bool // a confirmation is still to be sent
+	framed  bool // the confirmation has not been sent yet
 }
 
 // RemoteAddr implements net.Conn.

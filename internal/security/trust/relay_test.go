@@ -17,7 +17,7 @@ type relayFixture struct {
 	confirmed      atomic.Bool
 }
 
-// relayTo has a client connect to the HTTP port of a master, through a second master.
+// relayTo connects a client to the HTTP port of a master, through a second master.
 func relayTo(t *testing.T, master, relaying, client *Credentials) *relayFixture {
 	t.Helper()
 	near, far := net.Pipe()

@@ -12,18 +12,18 @@ import (
 	"github.com/taskraft/taskraft/internal/input/textfile"
 )
 
-// maxSecretFileBytes is more than any file of keys or of a token has.
+// maxSecretFileBytes exceeds the size of any valid key or token file.
 const maxSecretFileBytes = 16 << 10
 
 // secretFile is a file with cluster keys or a token.
 type secretFile struct {
 	path        string
-	kind        string // "key" or "token"
+	kind        string // for errors, such as "key" or "token"
 	parse       func(text string) (secrets, error)
-	initialText string // the text that was read first
+	initialText string // the content at startup
 
 	caFile   string // verifies the masters if the token is a JWT
-	fixedJWT string // a JWT in place of the file
+	fixedJWT string // a JWT that is used instead of the file
 }
 
 func (f *secretFile) read() (secrets, error) {
@@ -35,7 +35,7 @@ func (f *secretFile) read() (secrets, error) {
 	return f.parseContent(text)
 }
 
-// content is the file's text, and for a JWT also that of the CA file.
+// content returns the file's text, followed for a JWT by the text of the CA file.
 func (f *secretFile) content() (string, error) {
 	if f.fixedJWT != "" {
 		return f.withCA(f.fixedJWT)
@@ -67,7 +67,7 @@ func (f secretFile) withPath(path string) *secretFile {
 	return &f
 }
 
-// readText reads the file, unless every user of the machine may do that, too. A JWT may be
+// readText reads the file, and rejects it if it is world-readable or world-writable. A JWT may be
 // world-readable, as the service account tokens that Kubernetes projects often are.
 func (f *secretFile) readText() (string, error) {
 	path := f.path
@@ -91,7 +91,7 @@ func (f *secretFile) readText() (string, error) {
 	if f.holdsJWT(text) {
 		forbidden, verb = 0o002, "replace"
 	}
-	// Windows has no such bits, and says that everybody may read everything.
+	// Windows has no such permission bits, and reports every file as world-readable.
 	if mode := info.Mode(); mode.IsRegular() && mode.Perm()&forbidden != 0 && runtime.GOOS != "windows" {
 		return "", fmt.Errorf("%s: all users can %s the %s (mode %04o): chmod 600 %s", path, verb, f.kind, mode.Perm(), path)
 	}
@@ -101,8 +101,8 @@ func (f *secretFile) readText() (string, error) {
 	return text, nil
 }
 
-// ReadSecrets returns the lines that count in a file of other secrets, named what in errors, such as
-// "key". A file that every user of the machine may read is refused.
+// ReadSecrets returns the lines of a file of other secrets, without empty lines and comments. kind
+// names the secrets in errors, such as "key". It rejects a world-readable file.
 func ReadSecrets(path, kind string) ([]string, error) {
 	text, err := (&secretFile{path: path, kind: kind}).readText()
 	if err != nil {
@@ -115,8 +115,8 @@ func ReadSecrets(path, kind string) ([]string, error) {
 	return found, nil
 }
 
-// secretLines yields what counts in a file of secrets, with the numbers of the lines: not those that are
-// empty or begin with #.
+// secretLines iterates over the lines of a file of secrets, with their line numbers. It skips empty
+// lines and lines that start with #.
 func secretLines(text string) iter.Seq2[int, string] {
 	return func(yield func(int, string) bool) {
 		n := 0

@@ -7,8 +7,8 @@ import (
 	"net"
 )
 
-// Secure speaks TLS over a connection to a service, and closes it when that fails. Explain
-// has words for the error.
+// Secure performs the TLS handshake on an outgoing connection to a service, and closes the
+// connection if that fails. [Explain] describes the error.
 func (cr *Credentials) Secure(ctx context.Context, to Service, raw net.Conn) (*Conn, error) {
 	return cr.secure(ctx, to, raw, requireClusterKey)
 }
@@ -22,7 +22,7 @@ func newOutgoing(to Service, raw net.Conn) *Conn {
 	return &Conn{raw: raw, batcher: &batchingConn{Conn: raw}, service: to, tlsAuthenticated: true}
 }
 
-// clientHandshake secures an outgoing connection, or closes it.
+// clientHandshake secures an outgoing connection, or closes it after an error.
 func (cr *Credentials) clientHandshake(ctx context.Context, c *Conn, cfg *tls.Config) (*Conn, error) {
 	t := tls.Client(c.batcher, cfg)
 	err := t.HandshakeContext(ctx)
@@ -41,7 +41,7 @@ func (cr *Credentials) clientHandshake(ctx context.Context, c *Conn, cfg *tls.Co
 	return c, nil
 }
 
-// tokenNeedsTLSError is that of a token's holder who meets plain text.
+// tokenNeedsTLSError is the handshake error of a token's holder whose peer uses plaintext.
 type tokenNeedsTLSError struct{ error }
 
 func (e *tokenNeedsTLSError) Unwrap() error { return e.error }
@@ -51,11 +51,11 @@ func isNotTLS(err error) bool {
 	return ok
 }
 
-// PlaintextPrefix is how Explain begins about who knows no TLS.
+// PlaintextPrefix starts the result of Explain for a peer that does not use TLS.
 const PlaintextPrefix = "uses plaintext, but the "
 
-// Explain says of the other side, in plain words, why a handshake with it failed. It returns ""
-// for what may pass, such as a connection that was lost.
+// Explain describes why a handshake failed, as a predicate whose subject is the peer. It returns ""
+// for errors that may be temporary, such as a lost connection.
 func Explain(err error) string {
 	if _, token := errors.AsType[*tokenNeedsTLSError](err); token {
 		return PlaintextPrefix + "token requires TLS"

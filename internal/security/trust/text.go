@@ -8,34 +8,38 @@ import (
 	"strings"
 )
 
-// The prefixes of the two secrets that people copy, each with the version of its form.
+// The prefixes of the text forms of cluster keys and tokens. Each includes the version of its
+// format.
 const (
 	keyPrefix   = "tkkey1_"
 	tokenPrefix = "tktok1_"
 )
 
-// secretBytes is how many bytes both strings carry, besides their checksum.
+// secretBytes is the size of a decoded cluster key or token, without its checksum.
 const secretBytes = 32
 
 var (
-	// ErrCorrupted is a string that was cut or changed when it was copied.
+	// ErrCorrupted means that a key or token was truncated or altered when it was copied.
 	ErrCorrupted = errors.New("it is truncated or corrupted: copy the whole line again")
-	// ErrWrongKind is a string that is no cluster key, or no token.
+	// ErrWrongKind means that a string lacks the prefix of the expected secret, a cluster key or a
+	// token.
 	ErrWrongKind = errors.New("it is of another kind")
 )
 
-// lowerBase32 is base32 in lower case without padding: a double click selects all of it.
+// lowerBase32 is base32 in lower case without padding, so that a double click selects the whole
+// string.
 var lowerBase32 = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// encodeSecret writes a secret with a checksum, so that a damaged one is known before any dial.
+// encodeSecret encodes a secret with a checksum, so that corruption is detected before any
+// connection is made.
 func encodeSecret(prefix string, secret []byte) string {
 	b := binary.BigEndian.AppendUint32(append([]byte(nil), secret...), crc32.Checksum(secret, castagnoli))
 	return prefix + lowerBase32.EncodeToString(b)
 }
 
-// wrongKindError is the prefix that was wanted.
+// wrongKindError is an ErrWrongKind whose value is the expected prefix.
 type wrongKindError string
 
 func (e wrongKindError) Error() string {
@@ -48,7 +52,8 @@ func (e wrongKindError) Error() string {
 
 func (wrongKindError) Is(err error) bool { return err == ErrWrongKind }
 
-// decodeSecret is the opposite of seal. It accepts nothing that seal would not have written.
+// decodeSecret is the inverse of encodeSecret. It accepts only the exact text that encodeSecret
+// produces.
 func decodeSecret(prefix, s string) ([]byte, error) {
 	body, ok := strings.CutPrefix(s, prefix)
 	if !ok {

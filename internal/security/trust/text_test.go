@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// What this secret becomes is for ever: docs/adr/0010-cluster-key.md has the same lines.
+// The encoding and the pin of this secret must never change. docs/adr/0010-cluster-key.md has the
+// same values.
 const (
 	goldenKey = "tkkey1_aaaqeayeaudaocajbifqydiob4ibceqtcqkrmfyydenbwha5dypunxlzjy"
 	goldenPin = "i242lrjyqyxbtmjdjei5kgufey"

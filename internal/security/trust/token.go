@@ -12,11 +12,12 @@ import (
 	"strings"
 )
 
-// tokenSecretBytes is how many of a token's bytes are secret. The others are the pin of the cluster.
+// tokenSecretBytes is how many of a token's bytes are secret. The rest are the pin of the cluster
+// key.
 const tokenSecretBytes = secretBytes - len(Pin{})
 
-// Token is the line by which who has no cluster key is let in. It is a private key, which TLS proves
-// without sending it, and the name of the cluster that it is for.
+// Token is the credential of a process that has no cluster key. It consists of a private key, whose
+// possession TLS proves without sending it, and the pin of the cluster key that the token is for.
 type Token struct {
 	privateKey *ecdsa.PrivateKey
 	id         Pin
@@ -24,14 +25,15 @@ type Token struct {
 	sum        [sha256.Size]byte
 }
 
-// NewToken draws a token for the cluster of a key, and returns its line.
+// NewToken generates a random token for the cluster key with the given pin, and returns its text.
 func NewToken(cluster Pin) string {
 	b := make([]byte, tokenSecretBytes, secretBytes)
 	rand.Read(b)
 	return encodeSecret(tokenPrefix, append(b, cluster[:]...))
 }
 
-// ParseToken reads a token's line. Errors: ErrCorrupted, ErrWrongKind.
+// ParseToken parses the text of a token. It returns ErrCorrupted or ErrWrongKind for malformed
+// text.
 func ParseToken(line string) (*Token, error) {
 	line = strings.TrimSpace(line)
 	secret, err := decodeSecret(tokenPrefix, line)
@@ -49,22 +51,22 @@ func ParseToken(line string) (*Token, error) {
 	return &Token{privateKey: privateKey, id: computePin(spki), cluster: Pin(secret[tokenSecretBytes:]), sum: HashBearer(line)}, nil
 }
 
-// HashBearer is how a master recognizes a line that is sent as a bearer.
+// HashBearer returns the hash by which a master recognizes a token that is sent as a bearer token.
 func HashBearer(line string) [sha256.Size]byte { return sha256.Sum256([]byte(line)) }
 
-// ID names the token's public key; it is no secret.
+// ID returns the fingerprint of the token's public key, which is not secret.
 func (t *Token) ID() Pin { return t.id }
 
-// Sum returns HashBearer the token's line.
+// Sum returns the [HashBearer] of the token's text.
 func (t *Token) Sum() [sha256.Size]byte { return t.sum }
 
-// Cluster names the cluster key of the masters that the token is for.
+// Cluster returns the pin of the cluster key that the token is for.
 func (t *Token) Cluster() Pin { return t.cluster }
 
-// String returns the token's id: the line is in no log.
+// String returns the token's short id, so that the secret never appears in logs.
 func (t *Token) String() string { return "token " + t.id.Short() }
 
-// certificate carries the token's public key. Nobody signs it but the key itself.
+// certificate returns a self-signed certificate for the token's public key.
 func (t *Token) certificate() (*tls.Certificate, error) {
 	c := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: tokenSubject}, NotBefore: fixedNotBefore, NotAfter: noExpiry,
@@ -77,11 +79,12 @@ func (t *Token) certificate() (*tls.Certificate, error) {
 	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: t.privateKey}, nil
 }
 
-// tokenSubject is in every token's certificate, whose holder its key alone tells.
+// tokenSubject is the subject of every token's certificate. Only the public key identifies the
+// holder.
 const tokenSubject = "taskraft token"
 
-// tokenIDFromCert returns which token's certificate it is; false: it is none. TLS has proved that the other
-// side has its key.
+// tokenIDFromCert returns the id of the token that a certificate belongs to, or false if it is not
+// a token's certificate. TLS has already proved that the peer has the private key.
 func tokenIDFromCert(c *x509.Certificate) (Pin, bool) {
 	if c.Subject.CommonName != tokenSubject {
 		return Pin{}, false
@@ -89,7 +92,8 @@ func tokenIDFromCert(c *x509.Certificate) (Pin, bool) {
 	return computePin(c.RawSubjectPublicKeyInfo), true
 }
 
-// identifyMaster returns who serves, if it has a cluster key that the token or the CA file names.
+// identifyMaster returns the identity of a peer whose certificate is signed by a cluster key that
+// the token or the CA file names.
 func (s secrets) identifyMaster(certs []*x509.Certificate) (Identity, error) {
 	if len(certs) < 2 {
 		return Identity{}, errUntrustedCert

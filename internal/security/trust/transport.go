@@ -14,11 +14,12 @@ var errPlaintextURL = errors.New("the URL uses plaintext, but the credentials re
 type httpTransport struct {
 	creds  *Credentials
 	byKey  *http.Transport
-	byName *http.Transport // nil: the party has no other CAs
+	byName *http.Transport // nil if the CA file has no other CAs
 }
 
-// Transport returns a copy of base that verifies servers, and adds the party's JWT to requests. A redirect to
-// another host is followed only to a holder of the cluster key, and no redirect is followed to plaintext.
+// Transport returns a copy of base that verifies servers, and adds the JWT, if any, to requests. It
+// follows a redirect to another host only if that host has the cluster key, and never follows one
+// to plaintext.
 func (cr *Credentials) Transport(base *http.Transport) http.RoundTripper {
 	t := &httpTransport{creds: cr, byKey: base.Clone()}
 	t.byKey.TLSClientConfig = cr.Client(HTTP)
@@ -47,7 +48,8 @@ func (t *httpTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return t.byKeyOrName(r)
 }
 
-// byKeyOrName repeats a request only if its handshake has failed, so that nothing is sent twice.
+// byKeyOrName tries ByKey and then ByName. It retries only if the handshake has failed, so that no
+// request is sent twice.
 func (t *httpTransport) byKeyOrName(r *http.Request) (*http.Response, error) {
 	var rejected, connected atomic.Bool
 	ctx := httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{
@@ -67,7 +69,7 @@ func (t *httpTransport) byKeyOrName(r *http.Request) (*http.Response, error) {
 	return t.byName.RoundTrip(again)
 }
 
-// CloseIdleConnections is called by the method of http.Client.
+// CloseIdleConnections is called by http.Client.CloseIdleConnections.
 func (t *httpTransport) CloseIdleConnections() {
 	t.byKey.CloseIdleConnections()
 	if t.byName != nil {

@@ -12,7 +12,8 @@ import (
 	"testing"
 )
 
-// echoJWT answers with the credentials and the body, or redirects to the query.
+// echoJWT responds with the Authorization header and the body, or redirects to the URL in the
+// query.
 func echoJWT(w http.ResponseWriter, r *http.Request) {
 	if r.URL.RawQuery != "" {
 		http.Redirect(w, r, r.URL.RawQuery, http.StatusTemporaryRedirect)
@@ -22,7 +23,7 @@ func echoJWT(w http.ResponseWriter, r *http.Request) {
 	io.WriteString(w, r.Header.Get("Authorization")+string(body))
 }
 
-// serveConnectProxy is a proxy for CONNECT.
+// serveConnectProxy implements an HTTP CONNECT proxy.
 func serveConnectProxy(w http.ResponseWriter, r *http.Request) {
 	server, err := net.Dial("tcp", r.Host)
 	if err != nil {
@@ -40,7 +41,7 @@ func serveConnectProxy(w http.ResponseWriter, r *http.Request) {
 
 func TestJWTGoesOnlyToItsServer(t *testing.T) {
 	key, echo := newTestKey(t), http.HandlerFunc(echoJWT)
-	site := httptest.NewTLSServer(echo) // its certificate has 127.0.0.1, but not localhost
+	site := httptest.NewTLSServer(echo) // its certificate covers 127.0.0.1, but not localhost
 	otherSite := httptest.NewTLSServer(echo)
 	plain := httptest.NewServer(echo)
 	connect := httptest.NewServer(http.HandlerFunc(serveConnectProxy))

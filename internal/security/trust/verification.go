@@ -11,7 +11,8 @@ import (
 	"github.com/taskraft/taskraft/internal/input/textfile"
 )
 
-// Verification is how a caller verifies a server. Each needs its own server name, and so its own handshake.
+// Verification is a way in which a client verifies a server. Each way needs a different server
+// name, and therefore its own handshake.
 type Verification int
 
 const (
@@ -22,7 +23,8 @@ const (
 	ByName
 )
 
-// Verifications returns what the party's files allow, in the order in which to try. It is never empty.
+// Verifications returns the verifications that the credentials support, in the order in which to
+// try them. The result is never empty.
 func (cr *Credentials) Verifications() []Verification {
 	switch s := cr.secrets(); {
 	case s.otherCAs == nil:
@@ -33,10 +35,11 @@ func (cr *Credentials) Verifications() []Verification {
 	return []Verification{ByKey, ByName}
 }
 
-// SecureBy is Secure with one of the party's Verifications, for a connection to addr (host:port).
+// SecureBy is like Secure, but uses one of the [Credentials.Verifications]. addr is the server's
+// host:port.
 func (cr *Credentials) SecureBy(ctx context.Context, verification Verification, to Service, addr string, raw net.Conn) (*Conn, error) {
 	s := cr.secrets()
-	if verification == ByKey || s.otherCAs == nil { // the file may have changed
+	if verification == ByKey || s.otherCAs == nil { // the CA file may have changed
 		return cr.Secure(ctx, to, raw)
 	}
 	cfg := s.clientByName(to)
@@ -46,12 +49,13 @@ func (cr *Credentials) SecureBy(ctx context.Context, verification Verification, 
 	return cr.clientHandshake(ctx, c, cfg)
 }
 
-// clientByName is the configuration of ByName, without the server name.
+// clientByName returns the TLS configuration for ByName, without the server name.
 func (s secrets) clientByName(to Service) *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{string(to)}, RootCAs: s.otherCAs}
 }
 
-// StandardTLSConfig returns the configuration of ordinary TLS, with the system's CAs and those of a file, which may be "".
+// StandardTLSConfig returns a configuration for ordinary TLS that trusts the system's CAs and those
+// in caFile, which may be "".
 func StandardTLSConfig(caFile string) (*tls.Config, error) {
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12}
 	if caFile == "" {
@@ -70,7 +74,8 @@ func StandardTLSConfig(caFile string) (*tls.Config, error) {
 	return cfg, nil
 }
 
-// trustsConn reports whether the cluster key or the CAs that verified a connection are still trusted.
+// trustsConn reports whether the cluster key or the CAs that verified a connection are still
+// trusted.
 func (s secrets) trustsConn(c *Conn) bool {
 	return s.trusts(c.peer.Key) || (s.otherCAs != nil && c.peer.Key == s.otherCAsSum)
 }

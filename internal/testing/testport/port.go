@@ -37,7 +37,7 @@ func Reserve() (*Port, error) {
 		p.Release()
 		return nil, fmt.Errorf("reserve port %s: %w", p.Addr, err)
 	}
-	if l, err = net.Listen("tcp", p.Addr); err != nil { // on this system, the connection would block the server too
+	if l, err = net.Listen("tcp", p.Addr); err != nil { // on this system, the reservation would block the server too
 		p.Release()
 		return p, nil
 	}

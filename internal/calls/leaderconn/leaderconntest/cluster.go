@@ -26,16 +26,16 @@ type WorkStream = grpc.BidiStreamingServer[taskraftv1.WorkerMessage, taskraftv1.
 
 // Cluster is a set of fake masters that agree on the leader.
 type Cluster struct {
-	// Call answers every unary call that reaches the leader, and those that
-	// EveryMaster names on any master. Set before the first call.
+	// Call handles every unary call that reaches the leader, and the calls that EveryMaster selects
+	// on any master. Set it before the first call.
 	Call func(ctx context.Context, m *Master, req proto.Message) (proto.Message, error)
-	// EveryMaster reports which calls a follower answers itself.
+	// EveryMaster reports whether a follower serves a request itself instead of redirecting it.
 	EveryMaster func(req proto.Message) bool
 	// Work serves a stream that reaches the leader.
 	Work func(m *Master, s WorkStream) error
-	// Negotiator has the masters that start from now on speak TLS; nil: plain text.
+	// Negotiator makes the masters that start afterwards use TLS. If it is nil, they use plaintext.
 	Negotiator *trust.Negotiator
-	// Silent keeps the masters from informing their watchers.
+	// Silent stops the masters from sending on WatchLeader streams.
 	Silent atomic.Bool
 
 	Masters []*Master
@@ -73,16 +73,18 @@ func (c *Cluster) Addrs() []string {
 	return addrs
 }
 
-// Lead begins a new term with m as its leader; nil: with none.
+// Lead starts a new term with m as the leader, or without a leader if m is nil.
 func (c *Cluster) Lead(m *Master) {
 	c.update(func() { c.term++; c.leader = m })
 }
 
-// Restore makes it another cluster, with a low term, led by m.
+// Restore simulates a restore from a backup: the cluster gets a new id, term 1, and m as its
+// leader.
 func (c *Cluster) Restore(id string, m *Master) {
 	c.update(func() { c.id, c.term, c.leader = id, 1, m })
 }
 
+// update runs change under the lock, and wakes the watch streams.
 func (c *Cluster) update(change func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -91,14 +93,14 @@ func (c *Cluster) update(change func()) {
 	c.changed = make(chan struct{})
 }
 
-// Leads reports whether m leads.
+// Leads reports whether m is the leader.
 func (c *Cluster) Leads(m *Master) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.leader == m
 }
 
-// Info is what the masters answer about the leader now.
+// Info returns the LeaderInfo that the masters currently report.
 func (c *Cluster) Info() *taskraftv1.LeaderInfo {
 	info, _ := c.info()
 	return info
@@ -114,14 +116,15 @@ func (c *Cluster) info() (*taskraftv1.LeaderInfo, <-chan struct{}) {
 	return info, c.changed
 }
 
-// Position is at an index of the present term.
+// Position returns the position of a log index in the current term.
 func (c *Cluster) Position(index uint64) *taskraftv1.Position {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return &taskraftv1.Position{ClusterId: c.id, Term: c.term, Index: index}
 }
 
-// redirectError is the answer of a master that does not lead.
+// redirectError returns the error with which a follower rejects a call: NOT_LEADER, or NO_LEADER if
+// there is no leader.
 func (c *Cluster) redirectError() error {
 	info := c.Info()
 	if info.GetGrpc() == "" {
@@ -133,7 +136,7 @@ func (c *Cluster) redirectError() error {
 	})
 }
 
-// Status is an error as masters answer it.
+// Status returns a gRPC error with a reason code, in the form that real masters use.
 func Status(code codes.Code, reasonCode string, meta map[string]string, more ...protoadapt.MessageV1) error {
 	details := slices.Concat([]protoadapt.MessageV1{&errdetails.ErrorInfo{Reason: reasonCode, Domain: reason.Domain, Metadata: meta}}, more)
 	st, err := status.New(code, strings.ToLower(reasonCode)).WithDetails(details...)

@@ -28,7 +28,7 @@ type Master struct {
 	taskraftv1.UnimplementedTokenServiceServer
 
 	Name string
-	Addr string // stays the same over restarts
+	Addr string // stays the same across restarts
 
 	cluster *Cluster
 	t       testing.TB
@@ -39,10 +39,10 @@ type Master struct {
 	served   chan struct{}
 }
 
-// Start makes a dead or new master serve.
+// Start starts a new master, or restarts a killed one.
 func (m *Master) Start() {
 	m.t.Helper()
-	if m.Addr == "" { // after the first start, other goroutines read it
+	if m.Addr == "" { // written only once, because other goroutines read it after the first start
 		m.Addr = testport.Address(m.t)
 	}
 	l, err := net.Listen("tcp", m.Addr)
@@ -64,14 +64,14 @@ func (m *Master) Start() {
 	}
 	go func() {
 		defer close(served)
-		_ = s.Serve(serving) // ends with Kill
+		_ = s.Serve(serving) // returns after Kill
 	}()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.server, m.listener, m.served = s, listener, served
 }
 
-// Kill closes everything at once, as kill -9 does.
+// Kill closes the listener and all connections immediately, as kill -9 does.
 func (m *Master) Kill() {
 	m.mu.Lock()
 	s, listener, served := m.server, m.listener, m.served
@@ -88,7 +88,7 @@ func (m *Master) Kill() {
 // Freeze keeps the master's connections open and silent, as SIGSTOP does.
 func (m *Master) Freeze() { m.listener.freeze() }
 
-// Connections is how many the master has had since it started.
+// Connections returns the number of connections that the master has accepted since it last started.
 func (m *Master) Connections() int { return int(m.listener.accepted.Load()) }
 
 // Thaw ends a freeze.
@@ -125,7 +125,7 @@ func (m *Master) WatchLeader(_ *taskraftv1.WatchLeaderRequest, s grpc.ServerStre
 	}
 }
 
-// Work hands a worker's stream to the test.
+// Work passes a worker's stream to Cluster.Work if m is the leader, and otherwise redirects it.
 func (m *Master) Work(s WorkStream) error {
 	if c := m.cluster; !c.Leads(m) {
 		return c.redirectError()
@@ -157,6 +157,7 @@ func (l *freezableListener) thaw() {
 	close(l.thawed)
 }
 
+// release permanently unblocks all connections, so that the server can stop.
 func (l *freezableListener) release() { l.once.Do(func() { close(l.released) }) }
 
 func (l *freezableListener) waitWhileFrozen() {
@@ -169,7 +170,7 @@ func (l *freezableListener) waitWhileFrozen() {
 	}
 }
 
-// Accept returns a connection that passes the gate.
+// Accept returns a connection whose reads and writes block while the listener is frozen.
 func (l *freezableListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if err != nil {
