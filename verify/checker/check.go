@@ -48,11 +48,11 @@ func Check(h *History, floor Floor) *Report {
 	r.checkSubmits(h)
 	if len(h.Applied) > 0 {
 		log := r.mergeApplied(h)
-		r.scan(log)
+		r.scanLog(log)
 		r.replay(log)
 		r.checkAcknowledged(h, log)
 		r.checkExpiries(h, log)
-		r.checkKept(h, log)
+		r.checkStoredHistory(h, log)
 	}
 	r.checkFreshness(h)
 	r.checkStableResults(h)

@@ -16,15 +16,15 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// recorded makes a small history in which everything holds: two masters, three
+// validHistory makes a small history in which everything holds: two masters, three
 // tasks of which one is cancelled and one runs twice.
-func recorded(t *testing.T) *History {
+func validHistory(t *testing.T) *History {
 	t.Helper()
 	m := model.New()
 	var log []Entry
 	apply := func(events []Event, commands ...*fsmpb.Command) {
 		t.Helper()
-		e := Entry{Index: uint64(len(log) + 1), Term: 1, Entry: encoded(len(log)+1, commands...), Events: events}
+		e := Entry{Index: uint64(len(log) + 1), Term: 1, Entry: encodeEntry(len(log)+1, commands...), Events: events}
 		done, err := m.Apply(e.Index, e.Term, e.Entry)
 		if err != nil {
 			t.Fatal(err)
@@ -33,22 +33,22 @@ func recorded(t *testing.T) *History {
 		log = append(log, e)
 	}
 	spec := func(request string) *fsmpb.TaskSpec { return &fsmpb.TaskSpec{Queue: "a", RequestId: request} }
-	apply([]Event{submitted(1, "r1"), submitted(2, "r2"), submitted(3, "r3")},
+	apply([]Event{submittedEvent(1, "r1"), submittedEvent(2, "r2"), submittedEvent(3, "r3")},
 		&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{spec("r1"), spec("r2"), spec("r3")}}}})
 	apply([]Event{{Kind: "finished", Task: 3, State: model.Cancelled, Generation: 1, Cause: "cancelled"}},
 		&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{3}}}})
 	open := &fsmpb.OpenSession{Worker: "w1", Boot: "b", Slots: 2, Queues: []*fsmpb.QueueWeight{{Queue: "a", Weight: 1}}}
-	apply([]Event{assigned(1, 1), assigned(2, 2)},
+	apply([]Event{assignedEvent(1, 1), assignedEvent(2, 2)},
 		&fsmpb.Command{Kind: &fsmpb.Command_OpenSession{OpenSession: open}},
 		&fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: 1, N: 2}}})
-	apply([]Event{{Kind: "ready", Task: 2, State: model.Ready, Generation: 1, Fence: 2, Cause: "released"}, assigned(2, 3)},
+	apply([]Event{{Kind: "ready", Task: 2, State: model.Ready, Generation: 1, Fence: 2, Cause: "released"}, assignedEvent(2, 3)},
 		&fsmpb.Command{Kind: &fsmpb.Command_Release{Release: &fsmpb.Release{Worker: "w1", Boot: "b", Items: []*fsmpb.Handback{{Task: 2, Fence: 2}}}}},
 		&fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: 1, N: 1}}})
-	apply([]Event{finished(1, 1), finished(2, 3)}, &fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: &fsmpb.Complete{
+	apply([]Event{finishedEvent(1, 1), finishedEvent(2, 3)}, &fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: &fsmpb.Complete{
 		Worker: "w1", Boot: "b", Items: []*fsmpb.Completion{{Task: 1, Fence: 1, Digest: 1}, {Task: 2, Fence: 3, Digest: 1}},
 	}}})
 	apply(nil, &fsmpb.Command{Kind: &fsmpb.Command_SetSchedule{SetSchedule: &fsmpb.SetSchedule{Schedule: "s", Cron: "@every 1s"}}})
-	apply(nil, planned(7))
+	apply(nil, planFirstFire(7))
 	return &History{
 		Applied: map[string][]Entry{"tap-n1-1": log, "tap-n2-1": slices.Clone(log)},
 		Ops: []Op{
@@ -69,8 +69,8 @@ func recorded(t *testing.T) *History {
 	}
 }
 
-// encoded is an entry of a leader of term 1 at a time.
-func encoded(seconds int, commands ...*fsmpb.Command) []byte {
+// encodeEntry is an entry of a leader of term 1 at a time.
+func encodeEntry(seconds int, commands ...*fsmpb.Command) []byte {
 	b := binary.BigEndian.AppendUint64([]byte{1, 0, 1}, 1)
 	b = binary.BigEndian.AppendUint64(b, uint64(1_000_000_000*seconds))
 	body, err := proto.Marshal(&fsmpb.Commands{Commands: commands})
@@ -80,26 +80,26 @@ func encoded(seconds int, commands ...*fsmpb.Command) []byte {
 	return append(b, body...)
 }
 
-// planned sets the schedule's first fire time; by its rule it is 7 s.
-func planned(seconds int64) *fsmpb.Command {
+// planFirstFire sets the schedule's first fire time; by its rule it is 7 s.
+func planFirstFire(seconds int64) *fsmpb.Command {
 	item := &fsmpb.FireItem{Schedule: "s", SpecVersion: 1, NextFire: seconds * int64(time.Second)}
 	return &fsmpb.Command{Kind: &fsmpb.Command_Fire{Fire: &fsmpb.Fire{Items: []*fsmpb.FireItem{item}}}}
 }
 
-func submitted(id uint64, request string) Event {
+func submittedEvent(id uint64, request string) Event {
 	return Event{Kind: "submitted", Task: id, State: model.Ready, Generation: 1, RequestID: request}
 }
 
-func assigned(id, fence uint64) Event {
+func assignedEvent(id, fence uint64) Event {
 	return Event{Kind: "assigned", Task: id, State: model.Running, Generation: 1, Fence: fence, Session: 1}
 }
 
-func finished(id, fence uint64) Event {
+func finishedEvent(id, fence uint64) Event {
 	return Event{Kind: "finished", Task: id, State: model.Succeeded, Generation: 1, Fence: fence, Cause: "completed"}
 }
 
-// both changes an entry in the records of both masters.
-func both(h *History, index uint64, change func(*Entry)) {
+// changeEntry changes an entry in the records of both masters.
+func changeEntry(h *History, index uint64, change func(*Entry)) {
 	for name, log := range h.Applied {
 		log = slices.Clone(log)
 		e := log[index-1]
@@ -111,7 +111,7 @@ func both(h *History, index uint64, change func(*Entry)) {
 }
 
 func TestGoodHistory(t *testing.T) {
-	r := Check(recorded(t), Floor{"acknowledged": 2, "fault": 1})
+	r := Check(validHistory(t), Floor{"acknowledged": 2, "fault": 1})
 	for _, f := range r.Findings {
 		t.Errorf("%s: %s", f.ID, f.Text)
 	}
@@ -120,7 +120,7 @@ func TestGoodHistory(t *testing.T) {
 	}
 }
 
-func TestThawedWorkerStartsALostAttempt(t *testing.T) {
+func TestResumedWorkerMayStartLostAttempt(t *testing.T) {
 	for _, c := range []struct {
 		frozen   Fault
 		findings int
@@ -129,7 +129,7 @@ func TestThawedWorkerStartsALostAttempt(t *testing.T) {
 		{Fault{Target: "w1", Start: 2, End: 3}, 1},
 		{Fault{Target: "w2", Start: 2, End: 9}, 1},
 	} {
-		h := recorded(t)
+		h := validHistory(t)
 		c.frozen.Kind, c.frozen.Effect = "freeze worker", "it was silent"
 		h.Faults = append(h.Faults, c.frozen)
 		h.Runs[1].Start, h.Runs[1].End = 8, 0
@@ -150,44 +150,46 @@ func TestCorruptedHistories(t *testing.T) {
 			h.Ops = append(h.Ops, Op{Client: "c4", Kind: "submit", Task: 9, Request: "r9", Call: 1, Return: 2, Outcome: OK})
 		}},
 		"acknowledged before it entered": {"S1", func(h *History) {
-			both(h, 2, func(e *Entry) { e.Events = append(e.Events, submitted(4, "r4")) })
+			changeEntry(h, 2, func(e *Entry) { e.Events = append(e.Events, submittedEvent(4, "r4")) })
 			h.Ops = append(h.Ops, Op{Client: "c4", Kind: "submit", Task: 4, Request: "r4", Call: 1, Return: 2, Outcome: OK, Index: 1})
 		}},
 		"gone at the end":      {"S1", func(h *History) { h.Finals[1] = Final{Task: 2, Gone: true} }},
 		"submitted by nobody":  {"S2", func(h *History) { h.Ops = h.Ops[1:] }},
-		"one request, two ids": {"S3", func(h *History) { both(h, 1, func(e *Entry) { e.Events[1].RequestID = "r1" }) }},
+		"one request, two ids": {"S3", func(h *History) { changeEntry(h, 1, func(e *Entry) { e.Events[1].RequestID = "r1" }) }},
 		"one intent, two ids": {"S3", func(h *History) {
-			both(h, 1, func(e *Entry) { e.Events[0].Intent, e.Events[1].Intent = "i", "i" })
+			changeEntry(h, 1, func(e *Entry) { e.Events[0].Intent, e.Events[1].Intent = "i", "i" })
 		}},
 		"told another's intent": {"S3", func(h *History) { h.Ops[0].Intent = "i" }},
 		"told that it is not":   {"S2", func(h *History) { h.Ops[2].Outcome = Fail }},
 		"told another's id":     {"S3", func(h *History) { h.Ops[0].Task = 2 }},
 		"ended twice": {"S4", func(h *History) {
-			both(h, 5, func(e *Entry) { e.Events = append(e.Events, finished(1, 1)) })
+			changeEntry(h, 5, func(e *Entry) { e.Events = append(e.Events, finishedEvent(1, 1)) })
 		}},
 		"two executions count":         {"S4", func(h *History) { h.Runs[1].Confirmed, h.Runs[2].Confirmed = true, true }},
 		"completed, and not succeeded": {"S5", func(h *History) { h.Runs[2].Confirmed = true; h.Finals[1].State = model.Dead }},
 		"assigned after its end": {"S4", func(h *History) {
-			both(h, 5, func(e *Entry) { e.Events = append(e.Events, assigned(1, 9)) })
+			changeEntry(h, 5, func(e *Entry) { e.Events = append(e.Events, assignedEvent(1, 9)) })
 		}},
 		"another result later":       {"S5", func(h *History) { h.Ops[5].Result = "y" }},
 		"another result at the end":  {"S5", func(h *History) { h.Finals[0].Result = "y" }},
-		"a fence twice":              {"S6", func(h *History) { both(h, 4, func(e *Entry) { e.Events[1].Fence = 2 }) }},
+		"a fence twice":              {"S6", func(h *History) { changeEntry(h, 4, func(e *Entry) { e.Events[1].Fence = 2 }) }},
 		"an older fence ran later":   {"S6", func(h *History) { h.Runs[1].Fence, h.Runs[2].Fence = 3, 2 }},
 		"one fence ran twice":        {"S6", func(h *History) { h.Runs[2].Fence = 2 }},
 		"two executions at once":     {"S7", func(h *History) { h.Runs[1].End = 9 }},
 		"one never ended":            {"S7", func(h *History) { h.Runs[1].End = 0 }},
-		"expired after an election":  {"S7", func(h *History) { expire(h, 1, 100, 109) }},
-		"expired without a fault":    {"S7", func(h *History) { expire(h, 1, 100, 120); h.Faults = nil }},
-		"expired soon after a fault": {"S7", func(h *History) { expire(h, 115, 100, 120) }},
-		"a fire time passed over":    {"S11", func(h *History) { both(h, 7, func(e *Entry) { e.Entry = encoded(7, planned(8)) }) }},
+		"expired after an election":  {"S7", func(h *History) { expireSession(h, 1, 100, 109) }},
+		"expired without a fault":    {"S7", func(h *History) { expireSession(h, 1, 100, 120); h.Faults = nil }},
+		"expired soon after a fault": {"S7", func(h *History) { expireSession(h, 115, 100, 120) }},
+		"a fire time passed over":    {"S11", func(h *History) { changeEntry(h, 7, func(e *Entry) { e.Entry = encodeEntry(7, planFirstFire(8)) }) }},
 		"a stale read":               {"S12", func(h *History) { h.Ops[5].State = model.Running }},
 		"an older table":             {"S12", func(h *History) { h.Ops[3].Index, h.Ops[4].Index = 3, 2 }},
 		"a read before any submit":   {"S12", func(h *History) { h.Ops[3].Task, h.Ops[3].Call, h.Ops[3].Return = 2, -2, -1 }},
-		"cancelled and assigned":     {"S14", func(h *History) { both(h, 2, func(e *Entry) { e.Events[0].Kind = "stopping"; e.Events[0].Task = 2 }) }},
+		"cancelled and assigned": {"S14", func(h *History) {
+			changeEntry(h, 2, func(e *Entry) { e.Events[0].Kind = "stopping"; e.Events[0].Task = 2 })
+		}},
 		"masters answer differently": {"C1", func(h *History) { h.Applied["tap-n1-1"][4].Results = []model.Result{{Outcome: "ACCEPTED"}} }},
 		"masters have other entries": {"C2", func(h *History) { h.Applied["tap-n2-1"][4].Entry = []byte{1} }},
-		"terms go back":              {"C2", func(h *History) { both(h, 1, func(e *Entry) { e.Term = 2 }) }},
+		"terms go back":              {"C2", func(h *History) { changeEntry(h, 1, func(e *Entry) { e.Term = 2 }) }},
 		"a hole in the log": {"C2", func(h *History) {
 			for name, log := range h.Applied {
 				h.Applied[name] = slices.Delete(slices.Clone(log), 2, 3)
@@ -196,12 +198,12 @@ func TestCorruptedHistories(t *testing.T) {
 		"applied out of order": {"C2", func(h *History) { log := h.Applied["tap-n2-1"]; log[0], log[1] = log[1], log[0] }},
 		"not ended":            {"L1", func(h *History) { h.Finals[1].State = model.Ready }},
 		"a wrong answer": {"model", func(h *History) {
-			both(h, 5, func(e *Entry) { e.Results[0].Outcomes = []string{"ACCEPTED", "DUPLICATE"} })
+			changeEntry(h, 5, func(e *Entry) { e.Results[0].Outcomes = []string{"ACCEPTED", "DUPLICATE"} })
 		}},
 		"a wrong choice": {"model", func(h *History) {
-			both(h, 3, func(e *Entry) { e.Results[1].Got = []model.Grant{{Task: 2, Fence: 1}, {Task: 1, Fence: 2}} })
+			changeEntry(h, 3, func(e *Entry) { e.Results[1].Got = []model.Grant{{Task: 2, Fence: 1}, {Task: 1, Fence: 2}} })
 		}},
-		"a failure not counted":  {"model", func(h *History) { both(h, 5, func(e *Entry) { e.Events[0].Failures = 1 }) }},
+		"a failure not counted":  {"model", func(h *History) { changeEntry(h, 5, func(e *Entry) { e.Events[0].Failures = 1 }) }},
 		"a fault without effect": {"vacuity", func(h *History) { h.Faults[0].Effect = "" }},
 		"too little happened":    {"vacuity", func(h *History) { h.Ops = h.Ops[1:2]; h.Applied = nil }},
 		"not read at the end":    {"vacuity", func(h *History) { h.Finals = h.Finals[:1] }},
@@ -212,7 +214,7 @@ func TestCorruptedHistories(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := recorded(t)
+			h := validHistory(t)
 			c.corrupt(h)
 			r := Check(h, Floor{"acknowledged": 2, "entry": 1})
 			if !slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.ID == c.id }) {
@@ -222,9 +224,9 @@ func TestCorruptedHistories(t *testing.T) {
 	}
 }
 
-// TestWithoutRecords: without what the masters applied, a history is checked by the answers that
+// TestHistoryWithoutAppliedEntries: without what the masters applied, a history is checked by the answers that
 // clients and workers got.
-func TestWithoutRecords(t *testing.T) {
+func TestHistoryWithoutAppliedEntries(t *testing.T) {
 	floor := Floor{"acknowledged": 2, "confirmed": 1}
 	for name, c := range map[string]struct {
 		id      string
@@ -238,7 +240,7 @@ func TestWithoutRecords(t *testing.T) {
 		"nothing was confirmed": {"vacuity", func(h *History) { h.Runs[2].Confirmed = false }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := recorded(t)
+			h := validHistory(t)
 			h.Applied, h.Runs[2].Confirmed = nil, true
 			c.corrupt(h)
 			r := Check(h, floor)
@@ -249,23 +251,23 @@ func TestWithoutRecords(t *testing.T) {
 	}
 }
 
-// expire has the session of task 2's first attempt expire: seconds at which its
+// expireSession has the session of task 2's first attempt expire: seconds at which its
 // worker was frozen, at which the term began, and at which it expired.
-func expire(h *History, frozen, began, expired int64) {
+func expireSession(h *History, frozen, began, expired int64) {
 	second := int64(time.Second)
-	both(h, 1, func(e *Entry) { e.At = began * second })
-	both(h, 4, func(e *Entry) { e.At, e.Events[0].Cause = expired*second, "expired" })
+	changeEntry(h, 1, func(e *Entry) { e.At = began * second })
+	changeEntry(h, 4, func(e *Entry) { e.At, e.Events[0].Cause = expired*second, "expired" })
 	h.Faults = append(h.Faults, Fault{Kind: "freeze worker", Target: "w1", Start: frozen * second, End: 200 * second, Effect: "silent"})
 }
 
-// TestExpiryAfterItsTime: a frozen worker's session expires when its TTL is over, and
+// TestExpiryAfterTTLIsValid: a frozen worker's session expires when its TTL is over, and
 // a killed one's whatever its next process suffers before it has a session of its own.
-func TestExpiryAfterItsTime(t *testing.T) {
+func TestExpiryAfterTTLIsValid(t *testing.T) {
 	second := int64(time.Second)
 	for name, frozen := range map[string]int64{"frozen": 108, "killed, then frozen": 119} {
 		t.Run(name, func(t *testing.T) {
-			h := recorded(t)
-			expire(h, frozen, 100, 120)
+			h := validHistory(t)
+			expireSession(h, frozen, 100, 120)
 			if frozen > 110 {
 				h.Faults = append([]Fault{{Kind: "kill worker", Target: "w1", Start: 107 * second, End: 108 * second, Effect: "signal: killed"}}, h.Faults...)
 			}
@@ -292,8 +294,8 @@ func TestExpiryAfterAPartition(t *testing.T) {
 		"another one was cut off": {"w2", 110, 116, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := recorded(t)
-			expire(h, 114, 100, 120)
+			h := validHistory(t)
+			expireSession(h, 114, 100, 120)
 			h.Faults = append(h.Faults, Fault{
 				Kind: "cut", Target: "n1", CutOff: []string{c.worker}, Start: c.start * second, End: c.end * second, Effect: "deposed",
 			})
@@ -304,8 +306,8 @@ func TestExpiryAfterAPartition(t *testing.T) {
 	}
 }
 
-// TestTaskGivenBackAfterAnElection: a worker whose session has expired may get its tasks back from a new leader at once.
-func TestTaskGivenBackAfterAnElection(t *testing.T) {
+// TestReassignmentAfterElectionIsNoExpiry: a worker whose session has expired may get its tasks back from a new leader at once.
+func TestReassignmentAfterElectionIsNoExpiry(t *testing.T) {
 	second := int64(time.Second)
 	log := []Entry{
 		{Index: 1, Term: 1, At: 100 * second},
@@ -337,7 +339,7 @@ func TestGaps(t *testing.T) {
 // TestFrozenWorkerMayOverlap: a worker that was hit by a fault may still be at work
 // when its task is given to another.
 func TestFrozenWorkerMayOverlap(t *testing.T) {
-	h := recorded(t)
+	h := validHistory(t)
 	h.Runs[1].End = 9
 	h.Faults = append(h.Faults, Fault{Kind: "freeze worker", Target: "w1", Start: 4, End: 8, Effect: "silent"})
 	if r := Check(h, nil); len(r.Findings) > 0 {
@@ -347,7 +349,7 @@ func TestFrozenWorkerMayOverlap(t *testing.T) {
 
 // TestLoad: what was written is what is read; a line without its end is none.
 func TestLoad(t *testing.T) {
-	dir, h := t.TempDir(), recorded(t)
+	dir, h := t.TempDir(), validHistory(t)
 	write := func(name string, tail string, lines ...any) {
 		t.Helper()
 		var b []byte

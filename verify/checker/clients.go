@@ -17,14 +17,14 @@ func (r *Report) checkSubmits(h *History) {
 			continue
 		}
 		r.Counts["acknowledged"]++
-		meant := op.intentKey()
-		if old := tasks[meant]; old != 0 && old != op.Task {
-			r.add("S3", "request %s was told to be task %d and task %d", meant, old, op.Task)
+		intent := op.intentKey()
+		if old := tasks[intent]; old != 0 && old != op.Task {
+			r.add("S3", "request %s was told to be task %d and task %d", intent, old, op.Task)
 		}
-		if old, known := submits[op.Task]; known && old != meant {
-			r.add("S3", "task %d was told to request %s and to request %s", op.Task, old, meant)
+		if old, known := submits[op.Task]; known && old != intent {
+			r.add("S3", "task %d was told to request %s and to request %s", op.Task, old, intent)
 		}
-		tasks[meant], submits[op.Task] = op.Task, meant
+		tasks[intent], submits[op.Task] = op.Task, intent
 	}
 }
 
@@ -34,37 +34,37 @@ func (op *Op) intentKey() string { return cmp.Or(op.Intent, op.Request) }
 // checkAcknowledged compares the answers that clients got with the log.
 func (r *Report) checkAcknowledged(h *History, log []Entry) {
 	submitted := make(map[uint64]Event)
-	at := make(map[uint64]uint64)
+	submitIndex := make(map[uint64]uint64)
 	for _, e := range log {
 		for _, v := range e.Events {
 			if v.Kind == "submitted" {
-				submitted[v.Task], at[v.Task] = v, e.Index
+				submitted[v.Task], submitIndex[v.Task] = v, e.Index
 			}
 		}
 	}
-	asked := make(map[string]string) // how it ended, by what was asked
+	outcomes := make(map[string]string) // how it ended, by what was asked
 	for _, op := range h.Ops {
 		if op.Kind != "submit" {
 			continue
 		}
-		asked[op.intentKey()] = op.Outcome
+		outcomes[op.intentKey()] = op.Outcome
 		if op.Outcome != OK {
 			continue
 		}
-		v, there := submitted[op.Task]
+		v, inLog := submitted[op.Task]
 		switch {
-		case !there:
+		case !inLog:
 			r.add("S1", "task %d was acknowledged to %s and is not in the log", op.Task, op.Client)
 		case v.RequestID != op.Request:
 			r.add("S3", "task %d was acknowledged for request %s and is of %s", op.Task, op.Request, v.RequestID)
 		case v.Intent != op.Intent:
 			r.add("S3", "task %d was acknowledged for submit %s and is of %s", op.Task, op.Intent, v.Intent)
-		case op.Index != 0 && op.Index < at[op.Task]:
-			r.add("S1", "task %d was acknowledged at entry %d, before it entered at %d", op.Task, op.Index, at[op.Task])
+		case op.Index != 0 && op.Index < submitIndex[op.Task]:
+			r.add("S1", "task %d was acknowledged at entry %d, before it entered at %d", op.Task, op.Index, submitIndex[op.Task])
 		}
 	}
 	for id, v := range submitted {
-		switch outcome := asked[cmp.Or(v.Intent, v.RequestID)]; {
+		switch outcome := outcomes[cmp.Or(v.Intent, v.RequestID)]; {
 		case v.Schedule != "", v.Child:
 		case outcome == "":
 			r.add("S2", "task %d (request %q) was submitted by nobody", id, v.RequestID)
@@ -77,20 +77,20 @@ func (r *Report) checkAcknowledged(h *History, log []Entry) {
 // checkFreshness checks that no call was answered by an older table than one that had answered
 // before the call began (S12): most stale reads show without a search for an order.
 func (r *Report) checkFreshness(h *History) {
-	var began []Op
+	var byCall []Op
 	for _, op := range h.Ops {
 		if op.Outcome == OK && op.Index != 0 {
-			began = append(began, op)
+			byCall = append(byCall, op)
 		}
 	}
-	ended := slices.Clone(began)
-	slices.SortFunc(began, func(a, b Op) int { return cmp.Compare(a.Call, b.Call) })
-	slices.SortFunc(ended, func(a, b Op) int { return cmp.Compare(a.Return, b.Return) })
+	byReturn := slices.Clone(byCall)
+	slices.SortFunc(byCall, func(a, b Op) int { return cmp.Compare(a.Call, b.Call) })
+	slices.SortFunc(byReturn, func(a, b Op) int { return cmp.Compare(a.Return, b.Return) })
 	var newest Op
-	for _, op := range began {
-		for ; len(ended) > 0 && ended[0].Return < op.Call; ended = ended[1:] {
-			if ended[0].Index > newest.Index {
-				newest = ended[0]
+	for _, op := range byCall {
+		for ; len(byReturn) > 0 && byReturn[0].Return < op.Call; byReturn = byReturn[1:] {
+			if byReturn[0].Index > newest.Index {
+				newest = byReturn[0]
 			}
 		}
 		if op.Index < newest.Index {
@@ -106,8 +106,8 @@ func (r *Report) checkFreshness(h *History) {
 func (r *Report) checkStableResults(h *History) {
 	type end struct{ state, result string }
 	ends := make(map[uint64]end)
-	look := func(task uint64, e end) {
-		if !terminal(e.state) {
+	observe := func(task uint64, e end) {
+		if !isTerminal(e.state) {
 			return
 		}
 		if old, seen := ends[task]; seen && old != e {
@@ -119,32 +119,32 @@ func (r *Report) checkStableResults(h *History) {
 	slices.SortStableFunc(ops, func(a, b Op) int { return cmp.Compare(a.Return, b.Return) })
 	for _, op := range ops {
 		if op.Kind == "get" && op.Outcome == OK {
-			look(op.Task, end{op.State, op.Result})
+			observe(op.Task, end{op.State, op.Result})
 		}
 	}
 	for _, f := range h.Finals {
-		look(f.Task, end{f.State, f.Result})
+		observe(f.Task, end{f.State, f.Result})
 	}
 }
 
-func terminal(state string) bool {
+func isTerminal(state string) bool {
 	return state == "SUCCEEDED" || state == "DEAD" || state == "CANCELLED"
 }
 
-// view is a task as one operation can see it. Attempts come and go unseen, so all
+// taskView is a task as one operation can see it. Attempts come and go unseen, so all
 // that is not an end is one state.
-type view struct {
-	there bool
-	end   string // state and result, once it has ended
+type taskView struct {
+	exists  bool
+	outcome string // state and result, once it has ended
 }
 
 // checkLinearizable searches for an order of all calls about one task in which each answer agrees
 // with the calls before it (S12).
 func (r *Report) checkLinearizable(h *History) {
 	byTask := make(map[uint64][]porcupine.Operation)
-	forever := int64(0)
+	lastReturn := int64(0)
 	for _, op := range h.Ops {
-		forever = max(forever, op.Return)
+		lastReturn = max(lastReturn, op.Return)
 	}
 	clients := make(map[string]int)
 	for _, op := range h.Ops {
@@ -156,12 +156,12 @@ func (r *Report) checkLinearizable(h *History) {
 		}
 		until := op.Return
 		if op.Outcome == Maybe {
-			until = forever + 1
+			until = lastReturn + 1
 		}
 		byTask[op.Task] = append(byTask[op.Task], porcupine.Operation{ClientId: clients[op.Client], Input: op, Call: op.Call, Output: op, Return: until})
 	}
-	sketch := taskModel()
-	m := sketch.ToModel()
+	spec := taskModel()
+	m := spec.ToModel()
 	for task, ops := range byTask {
 		r.Counts["task with calls"]++
 		if res := porcupine.CheckOperationsTimeout(m, ops, 10*time.Second); res != porcupine.Ok {
@@ -172,29 +172,29 @@ func (r *Report) checkLinearizable(h *History) {
 
 func taskModel() porcupine.NondeterministicModel {
 	return porcupine.NondeterministicModel{
-		Init: func() []any { return []any{view{}} },
+		Init: func() []any { return []any{taskView{}} },
 		Step: func(state, input, _ any) []any {
-			s, op := state.(view), input.(Op)
+			s, op := state.(taskView), input.(Op)
 			switch op.Kind {
 			case "submit":
-				return []any{view{there: true, end: s.end}}
+				return []any{taskView{exists: true, outcome: s.outcome}}
 			case "get":
-				if !s.there {
+				if !s.exists {
 					return nil
 				}
-				if !terminal(op.State) {
-					if s.end != "" {
+				if !isTerminal(op.State) {
+					if s.outcome != "" {
 						return nil
 					}
 					return []any{s}
 				}
 				end := op.State + " " + op.Result
-				if s.end != "" && s.end != end {
+				if s.outcome != "" && s.outcome != end {
 					return nil
 				}
-				return []any{view{true, end}}
+				return []any{taskView{true, end}}
 			}
-			if !s.there && op.Outcome == OK {
+			if !s.exists && op.Outcome == OK {
 				return nil
 			}
 			return []any{s} // cancel: what it did, reads show
@@ -220,7 +220,7 @@ func (r *Report) checkExclusive(h *History) {
 			switch {
 			case older.Fence == newer.Fence:
 				r.add("S6", "task %d ran twice under fence %d", task, older.Fence)
-			case hit(h.Faults, older.Worker, min(older.Start, newer.Start), max(older.Start, newer.Start)):
+			case wasHitByFault(h.Faults, older.Worker, min(older.Start, newer.Start), max(older.Start, newer.Start)):
 			case older.Start > newer.Start:
 				r.add("S6", "task %d ran under fence %d after %d", task, older.Fence, newer.Fence)
 			case older.End == 0 || older.End > newer.Start:
@@ -232,20 +232,20 @@ func (r *Report) checkExclusive(h *History) {
 
 // checkOneCompletion checks that one execution of a task counts (S4).
 func (r *Report) checkOneCompletion(task uint64, runs []Run) {
-	counts := uint64(0)
+	confirmedFence := uint64(0)
 	for _, run := range runs {
 		if !run.Confirmed {
 			continue
 		}
 		r.Counts["confirmed"]++
-		if counts != 0 && counts != run.Fence {
-			r.add("S4", "task %d was confirmed as completed under fence %d and under fence %d", task, counts, run.Fence)
+		if confirmedFence != 0 && confirmedFence != run.Fence {
+			r.add("S4", "task %d was confirmed as completed under fence %d and under fence %d", task, confirmedFence, run.Fence)
 		}
-		counts = run.Fence
+		confirmedFence = run.Fence
 	}
 }
 
-func hit(faults []Fault, worker string, from, to int64) bool {
+func wasHitByFault(faults []Fault, worker string, from, to int64) bool {
 	return slices.ContainsFunc(faults, func(f Fault) bool {
 		return f.Target == worker && f.Start <= to && (f.End == 0 || f.End >= from)
 	})
@@ -277,7 +277,7 @@ func (r *Report) checkFinals(h *History) {
 		case f.Gone && deleted[op.Task]:
 		case f.Gone:
 			r.add("S1", "task %d was acknowledged, and at the end the leader does not know it", op.Task)
-		case !terminal(f.State):
+		case !isTerminal(f.State):
 			r.add("L1", "task %d is %s at the end", op.Task, f.State)
 		}
 	}

@@ -118,7 +118,7 @@ func Load(dir string) (*History, error) {
 	}
 	for _, path := range files {
 		var lines []Entry
-		if err := read(path, &lines); err != nil {
+		if err := readJSONLines(path, &lines); err != nil {
 			return nil, err
 		}
 		h.Applied[strings.TrimSuffix(filepath.Base(path), ".jsonl")] = lines
@@ -128,18 +128,18 @@ func Load(dir string) (*History, error) {
 		return nil, fmt.Errorf("list operations: %w", err)
 	}
 	for _, path := range ops {
-		if err := read(path, &h.Ops); err != nil {
+		if err := readJSONLines(path, &h.Ops); err != nil {
 			return nil, err
 		}
 	}
-	return h, errors.Join(read(filepath.Join(dir, "runs.jsonl"), &h.Runs),
-		read(filepath.Join(dir, "nemesis.jsonl"), &h.Faults), read(filepath.Join(dir, "final.jsonl"), &h.Finals),
-		read(filepath.Join(dir, "archived.jsonl"), &h.Archived), read(filepath.Join(dir, "kept.jsonl"), &h.Kept))
+	return h, errors.Join(readJSONLines(filepath.Join(dir, "runs.jsonl"), &h.Runs),
+		readJSONLines(filepath.Join(dir, "nemesis.jsonl"), &h.Faults), readJSONLines(filepath.Join(dir, "final.jsonl"), &h.Finals),
+		readJSONLines(filepath.Join(dir, "archived.jsonl"), &h.Archived), readJSONLines(filepath.Join(dir, "kept.jsonl"), &h.Kept))
 }
 
-// read appends the lines of a file. One that a killed process left without its
+// readJSONLines appends the lines of a file. One that a killed process left without its
 // end is not a line; a file that is not there has none.
-func read[T any](path string, into *[]T) error {
+func readJSONLines[T any](path string, into *[]T) error {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

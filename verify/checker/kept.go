@@ -42,11 +42,11 @@ type LoggedEvent struct {
 // CheckStoredHistory is the part of Check that looks at History.Kept.
 func CheckStoredHistory(h *History) []Finding {
 	r := &Report{Counts: make(map[string]int)}
-	r.checkKept(h, r.mergeApplied(h))
+	r.checkStoredHistory(h, r.mergeApplied(h))
 	return r.Findings
 }
 
-func (r *Report) checkKept(h *History, log []Entry) {
+func (r *Report) checkStoredHistory(h *History, log []Entry) {
 	deleted := make(map[uint64]bool)
 	for _, t := range h.Archived {
 		if deleted[t.Task] = t.Deletion == OK; deleted[t.Task] && t.Returned {
@@ -66,7 +66,7 @@ func (r *Report) checkArchived(k StoredHistory, t ArchivedTask, faults []Fault) 
 	records := k.Records[t.Task]
 	out, stored := k.Outputs[t.Task]
 	gone := len(records) == 0 && !stored
-	noDisk := func(f Fault) bool { return f.Unwritable && f.Start <= t.End && f.End >= t.Start }
+	wasUnwritable := func(f Fault) bool { return f.Unwritable && f.Start <= t.End && f.End >= t.Start }
 	switch {
 	case t.Deletion == OK && !gone:
 		r.add("S41", "%s returns the deleted task %d", k.Master, t.Task)
@@ -76,7 +76,7 @@ func (r *Report) checkArchived(k StoredHistory, t ArchivedTask, faults []Fault) 
 		r.add("S33", "the archive of %s has %q for task %d, want %q once", k.Master, records, t.Task, t.Record)
 	case out.Digest == t.Output:
 		r.Counts["copy intact"]++
-	case stored && !out.Complete && slices.ContainsFunc(faults, noDisk):
+	case stored && !out.Complete && slices.ContainsFunc(faults, wasUnwritable):
 		r.Counts["copy with a reported gap"]++
 	default:
 		r.add("S39", "%s has the output %q of task %d (complete: %t), want %q", k.Master, out.Digest, t.Task, out.Complete, t.Output)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestKept(t *testing.T) {
+func TestStoredHistory(t *testing.T) {
 	gap := func(k *StoredHistory, complete bool) { k.Outputs[1] = Output{Digest: "less", Complete: complete} }
 	full := func(h *History, end int64) { h.Faults[0].Unwritable, h.Faults[0].End = true, end }
 	for _, c := range []struct {
@@ -32,7 +32,7 @@ func TestKept(t *testing.T) {
 		{"deleted task read", "S41", func(h *History, _ *StoredHistory) { h.Archived[1].Returned = true }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			h := recorded(t)
+			h := validHistory(t)
 			h.Archived = []ArchivedTask{{Task: 1, Record: "r", Output: "o", Start: 3, End: 5}, {Task: 2, Deletion: OK}}
 			h.Kept = []StoredHistory{{
 				Master: "n1", Records: map[uint64][]string{1: {"r"}}, Outputs: map[uint64]Output{1: {"o", true}},

@@ -29,7 +29,7 @@ func (r *Report) mergeApplied(h *History) []Entry {
 				merged[e.Index] = e
 			case old.Term != e.Term || !bytes.Equal(old.Entry, e.Entry):
 				r.add("C2", "%s has another entry %d (term %d) than other masters (term %d)", name, e.Index, e.Term, old.Term)
-			case !same(old, e):
+			case !haveSameEffects(old, e):
 				r.add("C1", "%s did something else at entry %d than other masters", name, e.Index)
 			}
 		}
@@ -37,7 +37,7 @@ func (r *Report) mergeApplied(h *History) []Entry {
 	log := make([]Entry, 0, len(merged))
 	for _, index := range slices.Sorted(maps.Keys(merged)) {
 		e := merged[index]
-		if n := len(log); n > 0 && !follows(log[n-1], e) {
+		if n := len(log); n > 0 && !canFollow(log[n-1], e) {
 			r.add("C2", "entry %d of term %d follows entry %d of term %d", index, e.Term, log[n-1].Index, log[n-1].Term)
 		}
 		log = append(log, e)
@@ -46,32 +46,32 @@ func (r *Report) mergeApplied(h *History) []Entry {
 	return log
 }
 
-// follows reports whether b can be the next entry that the table sees after a. The
+// canFollow reports whether b can be the next entry that the table sees after a. The
 // first entry of each term is Raft's own, which it does not see.
-func follows(a, b Entry) bool {
+func canFollow(a, b Entry) bool {
 	return b.Term >= a.Term && b.Index-a.Index-1 <= b.Term-a.Term
 }
 
-func same(a, b Entry) bool {
+func haveSameEffects(a, b Entry) bool {
 	x, err := json.Marshal([]any{a.NotLeader, a.Results, a.Events})
 	y, err2 := json.Marshal([]any{b.NotLeader, b.Results, b.Events})
 	return err == nil && err2 == nil && bytes.Equal(x, y)
 }
 
-type generation struct {
+type taskGeneration struct {
 	task uint64
 	n    uint32
 }
 
-// scan reads the log once, without any model: what must never be seen in it.
-func (r *Report) scan(log []Entry) {
-	ended := make(map[generation]string)
-	cancelled := make(map[generation]bool)
+// scanLog reads the log once, without any model: what must never be seen in it.
+func (r *Report) scanLog(log []Entry) {
+	finalStates := make(map[taskGeneration]string)
+	cancelled := make(map[taskGeneration]bool)
 	byRequest, byIntent := make(map[string]uint64), make(map[string]uint64)
 	fence := uint64(0)
 	for _, e := range log {
 		for _, v := range e.Events {
-			g := generation{v.Task, v.Generation}
+			g := taskGeneration{v.Task, v.Generation}
 			switch v.Kind {
 			case "submitted":
 				r.Counts["task"]++
@@ -89,7 +89,7 @@ func (r *Report) scan(log []Entry) {
 					r.add("S6", "entry %d: fence %d after fence %d", e.Index, v.Fence, fence)
 				}
 				fence = max(fence, v.Fence)
-				if ended[g] != "" {
+				if finalStates[g] != "" {
 					r.add("S4", "entry %d: task %d is assigned after its end", e.Index, v.Task)
 				}
 				if cancelled[g] {
@@ -99,10 +99,10 @@ func (r *Report) scan(log []Entry) {
 				cancelled[g] = cancelled[g] || v.Cause == "cancelled"
 			case "finished":
 				r.Counts["end "+v.State]++
-				if old := ended[g]; old != "" {
+				if old := finalStates[g]; old != "" {
 					r.add("S4", "entry %d: task %d is %s, and was %s before", e.Index, v.Task, v.State, old)
 				}
-				ended[g] = v.State
+				finalStates[g] = v.State
 			}
 			if v.Cause != "" {
 				r.Counts["cause "+v.Cause]++
@@ -128,9 +128,9 @@ func (r *Report) replay(log []Entry) {
 			r.add("vacuity", "%v", err)
 			return
 		}
-		var broken *model.Violation
-		if errors.As(err, &broken) {
-			r.add(broken.ID, "%v", err)
+		var violation *model.Violation
+		if errors.As(err, &violation) {
+			r.add(violation.ID, "%v", err)
 			return
 		}
 		if err != nil {
@@ -142,13 +142,13 @@ func (r *Report) replay(log []Entry) {
 			r.add("model", "entry %d: not leader %t with %d answers, the model says %t with %d", e.Index, e.NotLeader, len(e.Results), want.NotLeader, len(want.Results))
 			return
 		}
-		if !r.agree(e, want, m) {
+		if !r.agreesWithModel(e, want, m) {
 			return // what follows from a difference is no second one
 		}
 	}
 }
 
-func (r *Report) agree(e Entry, want *model.Applied, m *model.Machine) bool {
+func (r *Report) agreesWithModel(e Entry, want *model.Applied, m *model.Machine) bool {
 	for i, w := range want.Results {
 		for _, o := range append(w.Outcomes, w.Outcome) {
 			r.Counts["answer "+o]++

@@ -21,16 +21,16 @@ type conditions struct {
 }
 
 const (
-	largeSize   = 20_000
-	scarceBlobs = 20 // how many fit if room is scarce
-	maxSlots    = 6
+	largeValueBytes = 20_000
+	scarceBlobLimit = 20 // how many fit if room is scarce
+	maxSlots        = 6
 )
 
 // cluster is a state machine with its leader's part of admission.
 type cluster struct {
 	*testing.T
 	conditions
-	table   *fsm.Machine
+	machine *fsm.Machine
 	index   uint64
 	now     int64
 	session uint64
@@ -42,7 +42,7 @@ const startTime = 1_800_000_000 * fsm.Second
 
 // emptyCluster returns a cluster at feature level 1 that has applied nothing.
 func emptyCluster(t *testing.T, c conditions) *cluster {
-	return &cluster{T: t, conditions: c, table: fsm.New(), now: startTime}
+	return &cluster{T: t, conditions: c, machine: fsm.New(), now: startTime}
 }
 
 func newCluster(t *testing.T, c conditions) *cluster {
@@ -55,7 +55,7 @@ func newCluster(t *testing.T, c conditions) *cluster {
 	cl.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetArchive{SetArchive: &fsmpb.SetArchive{Retain: fsm.DefaultArchiveFor}}})
 	cl.setQueue(reports, &fsmpb.QueueSettings{Retain: new(int64(7 * 24 * fsm.Hour))})
 	if c.scarce {
-		limit := &fsmpb.SetRetention{BlobBytes: new(uint64(scarceBlobs * largeSize))}
+		limit := &fsmpb.SetRetention{BlobBytes: new(uint64(scarceBlobLimit * largeValueBytes))}
 		cl.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: limit}})
 	}
 	cl.openSession()
@@ -72,7 +72,7 @@ func (c *cluster) apply(cmd *fsmpb.Command) fsm.Result {
 		c.Fatal(err)
 	}
 	c.index++
-	done := c.table.Apply(c.index, 1, entry)
+	done := c.machine.Apply(c.index, 1, entry)
 	if c.onEntry != nil {
 		c.onEntry(data, done)
 	}
@@ -96,8 +96,8 @@ func (c *cluster) openSession() {
 	c.session = c.apply(&fsmpb.Command{Kind: &fsmpb.Command_OpenSession{OpenSession: open}}).Session.ID
 }
 
-// disk returns the state of the leader's disk. In each minute with scarce room it is low for 30 s, and nearly full for 15 of them.
-func (c *cluster) disk() (low, exhausted bool) {
+// diskState returns the state of the leader's disk. In each minute with scarce room it is low for 30 s, and nearly full for 15 of them.
+func (c *cluster) diskState() (low, exhausted bool) {
 	second := c.now / fsm.Second % 60
 	return c.scarce && second >= 5 && second < 35, c.scarce && second >= 10 && second < 25
 }
@@ -105,14 +105,14 @@ func (c *cluster) disk() (low, exhausted bool) {
 // tick lets time pass. Like the leader, it proposes a Tick only if the table asks for one, or the disk has changed.
 func (c *cluster) tick(d int64) {
 	c.now += d
-	low, exhausted := c.disk()
-	due := c.table.NextDue()
-	if (due == 0 || due > c.now) && low == (c.table.Shortage() != fsm.NotHeld) && exhausted == c.table.DiskExhausted() {
+	low, exhausted := c.diskState()
+	due := c.machine.NextDue()
+	if (due == 0 || due > c.now) && low == (c.machine.Shortage() != fsm.NotHeld) && exhausted == c.machine.DiskExhausted() {
 		return
 	}
 	tick := &fsmpb.Tick{Exhausted: exhausted}
 	if low {
-		tick.Shortage, tick.Headroom = uint32(fsm.HeldByDisk), 2*largeSize
+		tick.Shortage, tick.Headroom = uint32(fsm.HeldByDisk), 2*largeValueBytes
 	}
 	c.apply(&fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: tick}})
 }
@@ -120,7 +120,7 @@ func (c *cluster) tick(d int64) {
 // restart replaces the table with one that is read from its snapshot, and that keeps its tasks on disk.
 func (c *cluster) restart() {
 	var snapshot bytes.Buffer
-	if _, err := c.table.Snapshot().WriteTo(&snapshot); err != nil {
+	if _, err := c.machine.Snapshot().WriteTo(&snapshot); err != nil {
 		c.Fatal(err)
 	}
 	table, err := fsm.Restore(&snapshot)
@@ -128,51 +128,51 @@ func (c *cluster) restart() {
 		c.Fatal(err)
 	}
 	table.Spill(&fsm.Spill{Eager: true, Keep: func(b []byte) io.ReaderAt { return bytes.NewReader(bytes.Clone(b)) }})
-	c.table = table
+	c.machine = table
 }
 
 // restoreBackup continues in another cluster.
 func (c *cluster) restoreBackup() {
 	c.restart()
-	point := c.table.RebasePoint()
+	point := c.machine.RebasePoint()
 	c.index++
 	point.Index, point.Term, point.Now, point.Origin = c.index, 1, c.now, "earlier"
-	c.table.Rebase(point)
+	c.machine.Rebase(point)
 	c.openSession()
 }
 
-// value is a payload or a result as a message carries it.
-type value struct {
+// wireValue is a payload or a result as a message carries it.
+type wireValue struct {
 	inline []byte
 	blob   string
 }
 
-// store returns a text as a value, after an upload if values are large. It reports false if there is no room.
-func (c *cluster) store(text string, owner *fsmpb.OpenBlob) (value, bool) {
+// storeValue returns a text as a value, after an upload if values are large. It reports false if there is no room.
+func (c *cluster) storeValue(text string, owner *fsmpb.OpenBlob) (wireValue, bool) {
 	if !c.large {
-		return value{inline: []byte(text)}, true
+		return wireValue{inline: []byte(text)}, true
 	}
-	data := []byte(text + strings.Repeat(" ", largeSize-len(text)))
+	data := []byte(text + strings.Repeat(" ", largeValueBytes-len(text)))
 	ref := fmt.Sprintf("%x-%d", sha256.Sum256(data), len(data))
-	owner.Size, owner.Blob, owner.First = largeSize, ref, &fsmpb.WriteBlob{Data: data, Blob: ref}
-	_, owner.NoDisk = c.disk()
+	owner.Size, owner.Blob, owner.First = largeValueBytes, ref, &fsmpb.WriteBlob{Data: data, Blob: ref}
+	_, owner.NoDisk = c.diskState()
 	outcome := c.apply(&fsmpb.Command{Kind: &fsmpb.Command_OpenBlob{OpenBlob: owner}}).Outcome
-	return value{blob: ref}, outcome == fsm.Accepted || outcome == fsm.Existing
+	return wireValue{blob: ref}, outcome == fsm.Accepted || outcome == fsm.Existing
 }
 
-// load is the inverse of store. It returns "" for a blob that is gone.
-func (c *cluster) load(v value) string {
+// loadValue is the inverse of store. It returns "" for a blob that is gone.
+func (c *cluster) loadValue(v wireValue) string {
 	if v.blob != "" {
-		v.inline = c.table.ReadBlob(v.blob, 0)
+		v.inline = c.machine.ReadBlob(v.blob, 0)
 	}
 	return string(bytes.TrimSpace(v.inline))
 }
 
-// resultOf returns the result of a task, or "" if its record is gone.
-func (c *cluster) resultOf(id uint64) string {
-	t, _ := c.table.Task(id)
+// loadResult returns the result of a task, or "" if its record is gone.
+func (c *cluster) loadResult(id uint64) string {
+	t, _ := c.machine.Task(id)
 	if t == nil {
 		return ""
 	}
-	return c.load(value{t.Result, t.Blobs().GetResult()})
+	return c.loadValue(wireValue{t.Result, t.Blobs().GetResult()})
 }

@@ -14,31 +14,31 @@ import (
 const (
 	day int64 = 24 * fsm.Hour
 	// A lifetime scenario advances in steps. Tasks are submitted and finish in the first steps.
-	stepTime   = 12 * fsm.Hour
-	busySteps  = 8
-	totalSteps = 250
+	stepDuration = 12 * fsm.Hour
+	busySteps    = 8
+	totalSteps   = 250
 	// trialsPerSeed is how many changes of settings a seed stands for.
 	trialsPerSeed = 25
 
 	reportTasks  = 8
 	largeReports = 2
 	// With these limits over all queues, the reports are within their queue's share of both.
-	recordsOfAllQueues = 5 * reportTasks
-	blobsOfAllQueues   = 10 * largeReports
+	clusterRecordLimit = 5 * reportTasks
+	clusterBlobLimit   = 10 * largeReports
 )
 
-// report is a task of the queue whose lifetimes are compared.
-type report struct {
+// reportTask is a task of the queue whose lifetimes are compared.
+type reportTask struct {
 	submitStep, finishStep int
 	large                  bool
-	end                    fsm.State
+	finalState             fsm.State
 }
 
 // lifetimeScenario is what happens to the queue of reports.
 type lifetimeScenario struct {
 	settings   *fsmpb.QueueSettings
 	archiveFor int64
-	reports    []report
+	reports    []reportTask
 	changeStep int
 }
 
@@ -61,25 +61,25 @@ func TestLifetimesWithOtherSettings(t *testing.T) {
 	silentChanges := 0
 	for seed := uint64(1); seed <= *seeds*trialsPerSeed; seed++ {
 		rng := rand.New(rand.NewPCG(seed, 56))
-		s := drawLifetimeScenario(rng)
-		unchanged := s.play(t, lifetimeConditions{})
+		s := randomLifetimeScenario(rng)
+		unchanged := s.simulate(t, lifetimeConditions{})
 
-		generous := setReports(moreGenerous(rng, s.settings))
+		generous := configureReports(moreGenerous(rng, s.settings))
 		if seed%3 == 0 {
 			generous.Kind = &fsmpb.Command_SetArchive{SetArchive: &fsmpb.SetArchive{Retain: s.archiveFor + oneOf(rng, day, 70*day)}}
 		}
-		got := s.play(t, lifetimeConditions{change: generous})
-		if got.warned || !got.covers(unchanged) {
+		got := s.simulate(t, lifetimeConditions{change: generous})
+		if got.warned || !got.isAtLeast(unchanged) {
 			t.Fatalf("seed %d differs after %v, from %v:\n got %+v\nwant %+v", seed, generous, s.settings, got, unchanged)
 		}
 
-		arbitrary := setReports(drawSettings(rng))
-		got = s.play(t, lifetimeConditions{change: arbitrary})
+		arbitrary := configureReports(randomSettings(rng))
+		got = s.simulate(t, lifetimeConditions{change: arbitrary})
 		if got.warned {
 			continue
 		}
 		silentChanges++
-		if !got.covers(unchanged) {
+		if !got.isAtLeast(unchanged) {
 			t.Fatalf("seed %d differs without a warning after %v, from %v:\n got %+v\nwant %+v", seed, arbitrary, s.settings, got, unchanged)
 		}
 	}
@@ -89,11 +89,11 @@ func TestLifetimesWithOtherSettings(t *testing.T) {
 }
 
 // A queue within its share loses nothing to its neighbours (S56).
-func TestLifetimesBesideNeighbours(t *testing.T) {
+func TestLifetimesWithGreedyNeighbours(t *testing.T) {
 	for seed := uint64(1); seed <= *seeds*2; seed++ {
-		s := drawLifetimeScenario(rand.New(rand.NewPCG(seed, 56)))
-		alone := s.play(t, lifetimeConditions{fullArchive: true})
-		if got := s.play(t, lifetimeConditions{fullArchive: true, neighbours: true}); got != alone {
+		s := randomLifetimeScenario(rand.New(rand.NewPCG(seed, 56)))
+		alone := s.simulate(t, lifetimeConditions{fullArchive: true})
+		if got := s.simulate(t, lifetimeConditions{fullArchive: true, neighbours: true}); got != alone {
 			t.Fatalf("seed %d differs with %v:\n got %+v\nwant %+v", seed, s.settings, got, alone)
 		}
 	}
@@ -101,7 +101,7 @@ func TestLifetimesBesideNeighbours(t *testing.T) {
 
 // The comparisons would also hold if nothing were ever readable.
 func TestLifetimesOfKnownSettings(t *testing.T) {
-	const steps = int(day / stepTime)
+	const steps = int(day / stepDuration)
 	for _, tt := range []struct {
 		change *fsmpb.QueueSettings
 		days   int
@@ -113,19 +113,19 @@ func TestLifetimesOfKnownSettings(t *testing.T) {
 		{&fsmpb.QueueSettings{Retain: new(7 * day), RetainCount: new(uint64(1))}, 7, true},
 		{&fsmpb.QueueSettings{Retain: new(7 * day), Archive: new(uint32(fsm.ArchiveAll))}, 30, false},
 	} {
-		s := lifetimeScenario{settings: new(fsmpb.QueueSettings), archiveFor: 30 * day, changeStep: 1, reports: []report{
-			{end: fsm.Succeeded, large: true}, {end: fsm.Cancelled, finishStep: 3},
+		s := lifetimeScenario{settings: new(fsmpb.QueueSettings), archiveFor: 30 * day, changeStep: 1, reports: []reportTask{
+			{finalState: fsm.Succeeded, large: true}, {finalState: fsm.Cancelled, finishStep: 3},
 		}}
 		want := lifetimes{warned: tt.warned}
 		want.records = [reportTasks]int{tt.days * steps, tt.days * steps}
 		want.payloads = want.records
-		if got := s.play(t, lifetimeConditions{change: setReports(tt.change)}); got != want {
+		if got := s.simulate(t, lifetimeConditions{change: configureReports(tt.change)}); got != want {
 			t.Errorf("after %v:\n got %+v\nwant %+v", tt.change, got, want)
 		}
 	}
 }
 
-func (l lifetimes) covers(other lifetimes) bool {
+func (l lifetimes) isAtLeast(other lifetimes) bool {
 	for i := range reportTasks {
 		if l.records[i] < other.records[i] || l.payloads[i] < other.payloads[i] {
 			return false
@@ -136,50 +136,50 @@ func (l lifetimes) covers(other lifetimes) bool {
 
 func oneOf[T any](rng *rand.Rand, values ...T) T { return values[rng.IntN(len(values))] }
 
-// maybe returns nil in two of three cases, and otherwise one of the values.
-func maybe[T any](rng *rand.Rand, values ...T) *T {
+// maybeOneOf returns nil in two of three cases, and otherwise one of the values.
+func maybeOneOf[T any](rng *rand.Rand, values ...T) *T {
 	if rng.IntN(3) > 0 {
 		return nil
 	}
 	return new(oneOf(rng, values...))
 }
 
-func setReports(settings *fsmpb.QueueSettings) *fsmpb.Command {
+func configureReports(settings *fsmpb.QueueSettings) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: reports, Settings: settings}}}
 }
 
-func drawSettings(rng *rand.Rand) *fsmpb.QueueSettings {
+func randomSettings(rng *rand.Rand) *fsmpb.QueueSettings {
 	return &fsmpb.QueueSettings{
-		Retain:          maybe(rng, fsm.Hour, 7*day, 30*day, 90*day),
-		RetainCount:     maybe[uint64](rng, 0, 1, 3, 1000),
-		RetainBytes:     maybe[uint64](rng, largeSize, 1<<30),
-		RetainDead:      maybe(rng, day, 20*day, 90*day),
-		RetainDeadCount: maybe[uint64](rng, 1, 1000),
-		Archive:         maybe(rng, uint32(fsm.ArchiveAll), uint32(fsm.ArchiveFailed), uint32(fsm.ArchiveNone)),
-		ArchivePayloads: maybe(rng, true, false),
+		Retain:          maybeOneOf(rng, fsm.Hour, 7*day, 30*day, 90*day),
+		RetainCount:     maybeOneOf[uint64](rng, 0, 1, 3, 1000),
+		RetainBytes:     maybeOneOf[uint64](rng, largeValueBytes, 1<<30),
+		RetainDead:      maybeOneOf(rng, day, 20*day, 90*day),
+		RetainDeadCount: maybeOneOf[uint64](rng, 1, 1000),
+		Archive:         maybeOneOf(rng, uint32(fsm.ArchiveAll), uint32(fsm.ArchiveFailed), uint32(fsm.ArchiveNone)),
+		ArchivePayloads: maybeOneOf(rng, true, false),
 	}
 }
 
 // moreGenerous returns a change that asks for more than the settings give. Its periods exceed all that are drawn.
 func moreGenerous(rng *rand.Rand, s *fsmpb.QueueSettings) *fsmpb.QueueSettings {
 	change := &fsmpb.QueueSettings{
-		Retain:          maybe(rng, 100*day),
-		RetainCount:     maybe[uint64](rng, 200_000),
-		RetainDead:      maybe(rng, 100*day),
-		RetainDeadCount: maybe[uint64](rng, 200_000),
-		Archive:         maybe(rng, uint32(fsm.ArchiveAll)),
-		ArchivePayloads: maybe(rng, true),
+		Retain:          maybeOneOf(rng, 100*day),
+		RetainCount:     maybeOneOf[uint64](rng, 200_000),
+		RetainDead:      maybeOneOf(rng, 100*day),
+		RetainDeadCount: maybeOneOf[uint64](rng, 200_000),
+		Archive:         maybeOneOf(rng, uint32(fsm.ArchiveAll)),
+		ArchivePayloads: maybeOneOf(rng, true),
 	}
 	if s.RetainBytes != nil {
-		change.RetainBytes = maybe[uint64](rng, 1<<31)
+		change.RetainBytes = maybeOneOf[uint64](rng, 1<<31)
 	}
 	return change
 }
 
-func drawLifetimeScenario(rng *rand.Rand) lifetimeScenario {
-	s := lifetimeScenario{settings: drawSettings(rng), archiveFor: oneOf(rng, 0, 10*day, 30*day, 30*day), changeStep: rng.IntN(busySteps)}
+func randomLifetimeScenario(rng *rand.Rand) lifetimeScenario {
+	s := lifetimeScenario{settings: randomSettings(rng), archiveFor: oneOf(rng, 0, 10*day, 30*day, 30*day), changeStep: rng.IntN(busySteps)}
 	for i := range reportTasks {
-		r := report{submitStep: rng.IntN(busySteps), large: i < largeReports, end: oneOf(rng, fsm.Succeeded, fsm.Succeeded, fsm.Cancelled, fsm.Dead)}
+		r := reportTask{submitStep: rng.IntN(busySteps), large: i < largeReports, finalState: oneOf(rng, fsm.Succeeded, fsm.Succeeded, fsm.Cancelled, fsm.Dead)}
 		r.finishStep = r.submitStep + rng.IntN(busySteps-r.submitStep)
 		s.reports = append(s.reports, r)
 	}
@@ -193,8 +193,8 @@ type archivedRecord struct {
 	hasPayload bool
 }
 
-// play runs the scenario until every report has expired.
-func (s *lifetimeScenario) play(t *testing.T, conds lifetimeConditions) (got lifetimes) {
+// simulate runs the scenario until every report has expired.
+func (s *lifetimeScenario) simulate(t *testing.T, conds lifetimeConditions) (got lifetimes) {
 	c := emptyCluster(t, conditions{large: true})
 	archive := make(map[uint64]archivedRecord)
 	c.onEntry = func(_ []byte, done *fsm.Applied) {
@@ -207,7 +207,7 @@ func (s *lifetimeScenario) play(t *testing.T, conds lifetimeConditions) (got lif
 	}
 	c.finalize(fsm.Level)
 	c.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetArchive{SetArchive: &fsmpb.SetArchive{Retain: s.archiveFor}}})
-	for _, limit := range []*fsmpb.SetRetention{{Count: recordsOfAllQueues}, {BlobBytes: new(uint64(blobsOfAllQueues * largeSize))}} {
+	for _, limit := range []*fsmpb.SetRetention{{Count: clusterRecordLimit}, {BlobBytes: new(uint64(clusterBlobLimit * largeValueBytes))}} {
 		c.apply(&fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: limit}})
 	}
 	c.setQueue(reports, s.settings)
@@ -216,7 +216,7 @@ func (s *lifetimeScenario) play(t *testing.T, conds lifetimeConditions) (got lif
 	ids := make([]uint64, len(s.reports))
 	for step := range totalSteps {
 		if step == s.changeStep && conds.change != nil {
-			got.warned = c.warnsOf(conds.change)
+			got.warned = c.wouldWarn(conds.change)
 			c.apply(conds.change)
 		}
 		for i, r := range s.reports {
@@ -224,16 +224,16 @@ func (s *lifetimeScenario) play(t *testing.T, conds lifetimeConditions) (got lif
 				ids[i] = c.submitDelayed(reports, fmt.Sprint("report ", i), r.large)
 			}
 			if step == r.finishStep {
-				c.finish(ids[i], r.end)
+				c.finish(ids[i], r.finalState)
 			}
 		}
 		if conds.neighbours && step < 2*busySteps {
 			c.crowdOut(step)
 		}
 		for i, r := range s.reports {
-			task, _ := c.table.Task(ids[i])
+			task, _ := c.machine.Task(ids[i])
 			record, archived := archive[ids[i]]
-			archived = archived && c.now < record.finishedAt+min(record.limit, c.table.ArchiveFor())
+			archived = archived && c.now < record.finishedAt+min(record.limit, c.machine.ArchiveFor())
 			if step >= r.finishStep && (task != nil || archived) {
 				got.records[i]++
 			}
@@ -241,22 +241,22 @@ func (s *lifetimeScenario) play(t *testing.T, conds lifetimeConditions) (got lif
 				got.payloads[i]++
 			}
 		}
-		c.tick(stepTime)
+		c.tick(stepDuration)
 	}
 	return got
 }
 
-// warnsOf reports whether a change of settings is predicted to shorten something.
-func (c *cluster) warnsOf(change *fsmpb.Command) bool {
+// wouldWarn reports whether a change of settings is predicted to shorten something.
+func (c *cluster) wouldWarn(change *fsmpb.Command) bool {
 	set := change.GetSetQueue()
-	return set != nil && len(c.table.ShorteningsOfQueue(set)) > 0
+	return set != nil && len(c.machine.ShorteningsOfQueue(set)) > 0
 }
 
 // submitDelayed returns the ID of a new task that no worker gets, or 0 if there is no room for its payload.
 func (c *cluster) submitDelayed(queue, payload string, large bool) uint64 {
 	spec := &fsmpb.TaskSpec{Queue: queue, Delay: 1000 * day, Payload: []byte(payload)}
 	if large {
-		v, stored := c.store(payload, &fsmpb.OpenBlob{Queue: queue})
+		v, stored := c.storeValue(payload, &fsmpb.OpenBlob{Queue: queue})
 		if !stored {
 			return 0
 		}
@@ -267,9 +267,9 @@ func (c *cluster) submitDelayed(queue, payload string, large bool) uint64 {
 }
 
 // finish brings a delayed task into a final state.
-func (c *cluster) finish(id uint64, end fsm.State) {
+func (c *cluster) finish(id uint64, finalState fsm.State) {
 	var last fsm.Result
-	switch ids := []uint64{id}; end {
+	switch ids := []uint64{id}; finalState {
 	case fsm.Cancelled:
 		last = c.apply(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: ids}}})
 	case fsm.Dead:
@@ -284,7 +284,7 @@ func (c *cluster) finish(id uint64, end fsm.State) {
 		last = c.apply(&fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: &fsmpb.Complete{Worker: "w", Boot: "b", Items: done}}})
 	}
 	if last.Outcomes[0] != fsm.Accepted {
-		c.Fatalf("task %d has not become %v: %v", id, end, last.Outcomes[0])
+		c.Fatalf("task %d has not become %v: %v", id, finalState, last.Outcomes[0])
 	}
 }
 
@@ -292,11 +292,11 @@ func (c *cluster) finish(id uint64, end fsm.State) {
 // The backlog is cancelled afterwards, so that the reports of the next step find room.
 func (c *cluster) crowdOut(step int) {
 	c.setQueue("clicks", &fsmpb.QueueSettings{Retain: new(200 * day)})
-	for range recordsOfAllQueues {
+	for range clusterRecordLimit {
 		c.finish(c.submitDelayed("clicks", "click", false), []fsm.State{fsm.Cancelled, fsm.Dead}[step%2])
 	}
 	var backlog []uint64
-	for i := range blobsOfAllQueues {
+	for i := range clusterBlobLimit {
 		if id := c.submitDelayed("scans", fmt.Sprint("scan ", step, i), true); id != 0 {
 			backlog = append(backlog, id)
 		}

@@ -40,33 +40,33 @@ func TestUninterruptedAndRestarted(t *testing.T) {
 // compareRestarts applies a log to a table that never restarts, and to two that do: one with the index cache, and one
 // without. They restart after one entry in so many, and after every entry that leaves work for a tick. It returns how
 // many restarts have used the cache.
-func compareRestarts(t *testing.T, name string, log []sim.LogEntry, oneIn int) (cached int) {
+func compareRestarts(t *testing.T, name string, log []sim.LogEntry, restartInterval int) (cached int) {
 	uninterrupted := fsm.New()
 	masters := []*restartingMaster{newRestartingMaster(true), newRestartingMaster(false)}
 	for i, entry := range log {
 		index := uint64(i + 1)
-		want := decisions(t, uninterrupted, index, entry)
+		want := applyAndDescribe(t, uninterrupted, index, entry)
 		_, _, now := uninterrupted.Position()
 		due := uninterrupted.NextDue()
 		for _, m := range masters {
-			if got := decisions(t, m.table, index, entry); got != want {
+			if got := applyAndDescribe(t, m.machine, index, entry); got != want {
 				t.Fatalf("%s, in entry %d, with the cache %t:\n got %.600s\nwant %.600s", name, index, m.useCache, got, want)
 			}
-			if i%oneIn == 0 || (due != 0 && due <= now) {
+			if i%restartInterval == 0 || (due != 0 && due <= now) {
 				m.restart(t)
 			}
 		}
 	}
 	for _, m := range masters {
-		if !bytes.Equal(wholeSnapshot(t, m.table), wholeSnapshot(t, uninterrupted)) {
+		if !bytes.Equal(fullSnapshot(t, m.machine), fullSnapshot(t, uninterrupted)) {
 			t.Fatalf("%s, in the last snapshot, with the cache %t", name, m.useCache)
 		}
 	}
 	return masters[0].cachedRestarts
 }
 
-// decisions applies an entry, and describes its results, its events and the state after it.
-func decisions(t *testing.T, m *fsm.Machine, index uint64, e sim.LogEntry) string {
+// applyAndDescribe applies an entry, and describes its results, its events and the state after it.
+func applyAndDescribe(t *testing.T, m *fsm.Machine, index uint64, e sim.LogEntry) string {
 	entry, err := fsm.DecodeEntry(e.Data)
 	if err != nil {
 		t.Fatal(err)
@@ -83,7 +83,7 @@ func decisions(t *testing.T, m *fsm.Machine, index uint64, e sim.LogEntry) strin
 	return b.String()
 }
 
-func wholeSnapshot(t *testing.T, m *fsm.Machine) []byte {
+func fullSnapshot(t *testing.T, m *fsm.Machine) []byte {
 	var b bytes.Buffer
 	if _, err := m.Snapshot().WriteTo(&b); err != nil {
 		t.Fatal(err)
@@ -93,7 +93,7 @@ func wholeSnapshot(t *testing.T, m *fsm.Machine) []byte {
 
 // restartingMaster is a table with the files of its packed tasks.
 type restartingMaster struct {
-	table          *fsm.Machine
+	machine        *fsm.Machine
 	useCache       bool
 	cachedRestarts int
 	files          []*spoolFile
@@ -106,48 +106,48 @@ type spoolFile struct {
 }
 
 func newRestartingMaster(useCache bool) *restartingMaster {
-	m := &restartingMaster{table: fsm.New(), useCache: useCache}
-	m.table.Spill(m.spill())
+	m := &restartingMaster{machine: fsm.New(), useCache: useCache}
+	m.machine.Spill(m.newSpill())
 	return m
 }
 
-func (m *restartingMaster) keep(block []byte) io.ReaderAt {
+func (m *restartingMaster) storeBlock(block []byte) io.ReaderAt {
 	file := &spoolFile{bytes.NewReader(bytes.Clone(block)), uint32(len(m.files))}
 	m.files = append(m.files, file)
 	return file
 }
 
-func (m *restartingMaster) spill() *fsm.Spill {
+func (m *restartingMaster) newSpill() *fsm.Spill {
 	open := func(name []byte) (io.ReaderAt, error) { return m.files[binary.BigEndian.Uint32(name)], nil }
 	beside := func(other, own func()) {
 		other()
 		own()
 	}
-	return &fsm.Spill{Eager: true, Keep: m.keep, Open: open, Beside: beside}
+	return &fsm.Spill{Eager: true, Keep: m.storeBlock, Open: open, Beside: beside}
 }
 
 // restart replaces the table with one that is read from the snapshot that a master writes for itself.
 func (m *restartingMaster) restart(t *testing.T) {
-	frozen := m.table.SnapshotWithIndexes()
-	spill := m.spill()
+	state := m.machine.SnapshotWithIndexes()
+	spill := m.newSpill()
 	var snapshot bytes.Buffer
 	var err error
-	if frozen.Level() < localSnapshotLevel {
-		_, err = frozen.WriteTo(&snapshot)
+	if state.Level() < localSnapshotLevel {
+		_, err = state.WriteTo(&snapshot)
 	} else {
 		name := func(file io.ReaderAt) ([]byte, error) {
 			return binary.BigEndian.AppendUint32(nil, file.(*spoolFile).number), nil
 		}
-		_, err = frozen.WriteLocal(&snapshot, fsm.Local{Keep: m.keep, Name: name})
+		_, err = state.WriteLocal(&snapshot, fsm.Local{Keep: m.storeBlock, Name: name})
 	}
-	if err == nil && m.useCache && frozen.Level() >= localSnapshotLevel && frozen.HasIndexes() {
+	if err == nil && m.useCache && state.Level() >= localSnapshotLevel && state.HasIndexes() {
 		cache := new(bytes.Buffer)
-		err = frozen.WriteIndexes(cache, func(read func()) { read() })
+		err = state.WriteIndexes(cache, func(read func()) { read() })
 		spill.Indexes = cache
 		m.cachedRestarts++
 	}
 	if err == nil {
-		m.table, err = spill.Restore(&snapshot)
+		m.machine, err = spill.Restore(&snapshot)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -167,7 +167,7 @@ func bulkLog(t *testing.T, level uint32, seed uint64) (log []sim.LogEntry) {
 		tick.Most = 100 + rng.Uint32N(100)
 	}
 	catchUp := func(entries int) {
-		for due := c.table.NextDue(); due != 0 && due <= c.now && entries > 0; due = c.table.NextDue() {
+		for due := c.machine.NextDue(); due != 0 && due <= c.now && entries > 0; due = c.machine.NextDue() {
 			c.apply(&fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: tick}})
 			entries--
 		}
@@ -192,8 +192,8 @@ func bulkLog(t *testing.T, level uint32, seed uint64) (log []sim.LogEntry) {
 		c.finalize(fsm.Level)
 	}
 	catchUp(100)
-	if tasks, _, _ := c.table.Counts(); tasks+c.table.RequestIDs() > 0 {
-		t.Fatalf("at level %d, %d tasks and %d idempotency keys have not expired", level, tasks, c.table.RequestIDs())
+	if tasks, _, _ := c.machine.Counts(); tasks+c.machine.RequestIDs() > 0 {
+		t.Fatalf("at level %d, %d tasks and %d idempotency keys have not expired", level, tasks, c.machine.RequestIDs())
 	}
 	return log
 }

@@ -11,65 +11,65 @@ import (
 )
 
 const (
-	roundTime     = 500 * fsm.Millisecond
+	roundDuration = 500 * fsm.Millisecond
 	maxRounds     = 5000
 	finalizeRound = 15
 	junkRound     = 4 // when the report has its result
 )
 
-// run plays a scenario: it is the producers, the worker and the operator.
-type run struct {
+// scenarioRun plays a scenario: it is the producers, the worker and the operator.
+type scenarioRun struct {
 	*cluster
 	scenario *scenario
 
-	unsent        []submission
+	unsubmitted   []submission
 	ids           map[*program]uint64 // of the submitted tasks
 	attempts      []*attempt
 	notifications []*program // to whom a signal is on its way
 	deadLetters   []uint64   // of the queue junk
 
-	effects map[string]int  // how often each has happened
-	answers map[string]bool // what handlers and clients have seen
+	effects      map[string]int  // how often each has happened
+	observations map[string]bool // what handlers and clients have seen
 }
 
-// play returns the effects and answers of a scenario, sorted.
-func play(t *testing.T, s *scenario, c conditions) []string {
-	r := &run{
-		cluster: newCluster(t, c), scenario: s, unsent: slices.Clone(s.submissions),
-		ids: make(map[*program]uint64), effects: make(map[string]int), answers: make(map[string]bool),
+// runScenario returns the effects and answers of a scenario, sorted.
+func runScenario(t *testing.T, s *scenario, c conditions) []string {
+	r := &scenarioRun{
+		cluster: newCluster(t, c), scenario: s, unsubmitted: slices.Clone(s.submissions),
+		ids: make(map[*program]uint64), effects: make(map[string]int), observations: make(map[string]bool),
 	}
 	for round := 0; r.isBusy(); round++ {
 		if round == maxRounds {
-			r.saw("the scenario", "never finishes")
+			r.observe("the scenario", "never finishes")
 			break
 		}
-		r.playRound(round)
+		r.runRound(round)
 	}
 	r.repeatSubmits()
-	r.saw("the report", r.resultOf(r.ids[s.submissions[0].tasks[0]]))
+	r.observe("the report", r.loadResult(r.ids[s.submissions[0].tasks[0]]))
 	for _, id := range r.deadLetters {
-		dead, _ := r.table.Task(id)
-		r.saw("dead letters are kept", fmt.Sprint(dead != nil && r.load(value{dead.Payload, dead.Blobs().GetPayload()}) != ""))
+		dead, _ := r.machine.Task(id)
+		r.observe("dead letters are kept", fmt.Sprint(dead != nil && r.loadValue(wireValue{dead.Payload, dead.Blobs().GetPayload()}) != ""))
 	}
 	for effect, n := range r.effects {
-		r.saw(effect, fmt.Sprint("happened ", n))
+		r.observe(effect, fmt.Sprint("happened ", n))
 	}
-	return slices.Sorted(maps.Keys(r.answers))
+	return slices.Sorted(maps.Keys(r.observations))
 }
 
-func (r *run) saw(what, answer string) { r.answers[what+": "+answer] = true }
+func (r *scenarioRun) observe(subject, observed string) { r.observations[subject+": "+observed] = true }
 
-func (r *run) isBusy() bool {
-	for q := range r.table.QueuesAfter("") {
+func (r *scenarioRun) isBusy() bool {
+	for q := range r.machine.QueuesAfter("") {
 		if q.Name != junk && q.Unfinished()+q.Counts[fsm.Dead] > 0 {
 			return true
 		}
 	}
-	return len(r.unsent) > 0
+	return len(r.unsubmitted) > 0
 }
 
-func (r *run) playRound(round int) {
-	r.tick(roundTime)
+func (r *scenarioRun) runRound(round int) {
+	r.tick(roundDuration)
 	switch {
 	case round == junkRound:
 		r.fillWithDeadLetters()
@@ -81,22 +81,22 @@ func (r *run) playRound(round int) {
 		r.restart()
 	}
 	if round == 0 || round > junkRound {
-		r.produce()
+		r.submitNext()
 	}
 	assign := &fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: r.session, N: maxSlots}}}
 	for _, t := range r.apply(assign).Tasks {
-		r.attempts = append(r.attempts, &attempt{run: r, task: t.Detach(), program: r.scenario.programs[t.Kind]})
+		r.attempts = append(r.attempts, &attempt{scenarioRun: r, task: t.Detach(), program: r.scenario.programs[t.Kind]})
 	}
-	r.attempts = slices.DeleteFunc(r.attempts, (*attempt).proceed)
+	r.attempts = slices.DeleteFunc(r.attempts, (*attempt).advance)
 	r.notifications = slices.DeleteFunc(r.notifications, func(p *program) bool { return r.signal(p, "notified") })
 	if round > finalizeRound {
-		r.operate()
+		r.runOperator()
 	}
 }
 
 // fillWithDeadLetters takes all the room that one queue can get.
-func (r *run) fillWithDeadLetters() {
-	for i := range 2 * scarceBlobs {
+func (r *scenarioRun) fillWithDeadLetters() {
+	for i := range 2 * scarceBlobLimit {
 		id, accepted := r.submit(submission{tasks: []*program{{name: fmt.Sprint("junk", i), queue: junk, hasPayload: true}}})
 		if accepted {
 			r.apply(&fsmpb.Command{Kind: &fsmpb.Command_Kill{Kill: &fsmpb.Kill{Tasks: []uint64{id}}}})
@@ -105,25 +105,25 @@ func (r *run) fillWithDeadLetters() {
 	}
 }
 
-// produce submits the first submission that is accepted. The others are tried again later.
-func (r *run) produce() {
-	if low, _ := r.disk(); low {
+// submitNext submits the first submission that is accepted. The others are tried again later.
+func (r *scenarioRun) submitNext() {
+	if low, _ := r.diskState(); low {
 		return
 	}
-	for i, s := range r.unsent {
+	for i, s := range r.unsubmitted {
 		if id, accepted := r.submit(s); accepted {
 			r.ids[s.tasks[0]] = id
-			r.unsent = slices.Delete(r.unsent, i, i+1)
+			r.unsubmitted = slices.Delete(r.unsubmitted, i, i+1)
 			return
 		}
 	}
 }
 
 // submit returns the ID of the first task.
-func (r *run) submit(s submission) (id uint64, accepted bool) {
+func (r *scenarioRun) submit(s submission) (id uint64, accepted bool) {
 	cmd := new(fsmpb.Submit)
 	for _, p := range s.tasks {
-		spec, stored := specOf(p, func(text string) (value, bool) { return r.store(text, &fsmpb.OpenBlob{Queue: p.queue}) })
+		spec, stored := toTaskSpec(p, func(text string) (wireValue, bool) { return r.storeValue(text, &fsmpb.OpenBlob{Queue: p.queue}) })
 		if !stored {
 			return 0, false
 		}
@@ -131,7 +131,7 @@ func (r *run) submit(s submission) (id uint64, accepted bool) {
 		cmd.Tasks = append(cmd.Tasks, spec)
 	}
 	if s.callback != nil {
-		callback, _ := specOf(s.callback, nil)
+		callback, _ := toTaskSpec(s.callback, nil)
 		cmd.Batch = &fsmpb.BatchSpec{OnSuccess: []*fsmpb.TaskSpec{callback}}
 	}
 	res := r.apply(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: cmd}})
@@ -139,37 +139,37 @@ func (r *run) submit(s submission) (id uint64, accepted bool) {
 }
 
 // repeatSubmits sends the idempotency keys again.
-func (r *run) repeatSubmits() {
+func (r *scenarioRun) repeatSubmits() {
 	for _, s := range r.scenario.submissions {
 		if p := s.tasks[0]; s.callback == nil {
 			cmd := &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{Queue: p.queue, RequestId: p.name}}}
-			r.saw(p.name+" repeated", r.apply(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: cmd}}).Outcomes[0].String())
+			r.observe(p.name+" repeated", r.apply(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: cmd}}).Outcomes[0].String())
 		}
 	}
 }
 
 // signal reports false if the task of a program is not submitted yet, or waits for its retry.
-func (r *run) signal(p *program, name string) bool {
-	if t, _ := r.table.Task(r.ids[p]); t == nil || t.State == fsm.Dead {
+func (r *scenarioRun) signal(p *program, name string) bool {
+	if t, _ := r.machine.Task(r.ids[p]); t == nil || t.State == fsm.Dead {
 		return false
 	}
 	res := r.apply(&fsmpb.Command{Kind: &fsmpb.Command_Signal{Signal: &fsmpb.Signal{Task: r.ids[p], Name: name, RequestId: requestID}}})
-	r.saw(p.name+" signalled "+name, res.Outcome.String())
+	r.observe(p.name+" signalled "+name, res.Outcome.String())
 	return true
 }
 
-// operate retries the workflows that are dead, and approves those that wait for it.
-func (r *run) operate() {
+// runOperator retries the workflows that are dead, and approves those that wait for it.
+func (r *scenarioRun) runOperator() {
 	for _, s := range r.scenario.submissions {
 		p := s.tasks[0]
-		t, _ := r.table.Task(r.ids[p])
+		t, _ := r.machine.Task(r.ids[p])
 		if t == nil {
 			continue
 		}
 		switch w := t.Steps().BlockingWait(); {
 		case t.State == fsm.Dead:
 			res := r.apply(&fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: &fsmpb.Retry{Tasks: []uint64{t.ID}}}})
-			r.saw(fmt.Sprint(p.name, " retried after ", t.Error), res.Outcomes[0].String())
+			r.observe(fmt.Sprint(p.name, " retried after ", t.Error), res.Outcomes[0].String())
 		case w != nil && w.Kind == fsm.StepSignal && w.Name != "notified":
 			r.deleteChildren(p, t)
 			r.signal(p, w.Name)
@@ -177,15 +177,15 @@ func (r *run) operate() {
 	}
 }
 
-// deletion marks the answers to deletions.
-const deletion = "deletion of "
+// deletionPrefix marks the answers to deletions.
+const deletionPrefix = "deletion of "
 
-func (r *run) deleteChildren(p *program, t *fsm.Task) {
+func (r *scenarioRun) deleteChildren(p *program, t *fsm.Task) {
 	for _, done := range t.Steps().Done {
 		if done.Kind == fsm.StepCall {
 			r.apply(&fsmpb.Command{Kind: &fsmpb.Command_Delete{Delete: &fsmpb.Delete{Tasks: []uint64{done.Task}}}})
-			child, _ := r.table.Task(done.Task)
-			r.saw(deletion+p.name+"/"+done.Name, fmt.Sprint("gone ", child == nil))
+			child, _ := r.machine.Task(done.Task)
+			r.observe(deletionPrefix+p.name+"/"+done.Name, fmt.Sprint("gone ", child == nil))
 		}
 	}
 }

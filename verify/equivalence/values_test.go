@@ -9,9 +9,9 @@ import (
 // requestID is that of every request of the operator.
 const requestID = "r"
 
-// queryOf returns the query for what a publish or an answer leaves.
-func queryOf(act action) fsm.ValueQuery {
-	if act.verb == answer {
+// valueQuery returns the query for what a publish or an answer leaves.
+func valueQuery(act action) fsm.ValueQuery {
+	if act.kind == answerAction {
 		return fsm.ValueQuery{Name: act.name, RequestID: requestID}
 	}
 	return fsm.ValueQuery{Name: act.name}
@@ -21,13 +21,13 @@ func queryOf(act action) fsm.ValueQuery {
 func (a *attempt) publish(act action, label string) bool {
 	done := &fsmpb.StepDone{Task: a.task.ID, Fence: a.task.Fence, Name: act.name, Publish: 1}
 	switch {
-	case a.table.FeatureLevel() < feature.Values:
-		a.report(&fsmpb.Failure{Snooze: true, RetryAfter: fsm.Second})
+	case a.machine.FeatureLevel() < feature.Values:
+		a.sendFailure(&fsmpb.Failure{Snooze: true, RetryAfter: fsm.Second})
 		return true
-	case act.verb == answer && a.recorded(fsm.StepSignal, act.name) == nil:
+	case act.kind == answerAction && a.findStep(fsm.StepSignal, act.name) == nil:
 		a.suspend(&fsmpb.Park{Kind: uint32(fsm.StepSignal), Name: act.name})
 		return true
-	case act.verb == answer:
+	case act.kind == answerAction:
 		done.Publish, done.Answers = 0, requestID
 	}
 	v, stored := a.upload(label)
@@ -36,22 +36,22 @@ func (a *attempt) publish(act action, label string) bool {
 	}
 	done.Result, done.ResultBlob = v.inline, v.blob
 	r := a.apply(&fsmpb.Command{Kind: &fsmpb.Command_Checkpoint{Checkpoint: &fsmpb.Checkpoint{Worker: "w", Boot: "b", Items: []*fsmpb.StepDone{done}}}})
-	a.saw(label+" published", r.Outcomes[0].String())
+	a.observe(label+" published", r.Outcomes[0].String())
 	a.next++
 	return false
 }
 
 // readValues notes the values and answers of a task that has just succeeded.
 func (a *attempt) readValues() {
-	t, _ := a.table.Task(a.task.ID)
+	t, _ := a.machine.Task(a.task.ID)
 	for _, act := range a.program.actions {
-		if act.verb != publish && act.verb != answer {
+		if act.kind != publishAction && act.kind != answerAction {
 			continue
 		}
 		got := "nothing"
-		if found, _ := queryOf(act).Find(t); found != nil {
-			got = a.load(value{found.Result, found.Blob})
+		if found, _ := valueQuery(act).Find(t); found != nil {
+			got = a.loadValue(wireValue{found.Result, found.Blob})
 		}
-		a.saw(a.program.name+"/"+act.name+" read", got)
+		a.observe(a.program.name+"/"+act.name+" read", got)
 	}
 }

@@ -26,41 +26,41 @@ type Disk struct {
 	server *fuse.Server
 	trash  string // holds what was removed and may have to come back
 
-	mu      sync.Mutex
-	changed *sync.Cond
-	faults  Faults
-	hits    int                 // operations that a fault met since it was set
-	seq     int                 // of changes
-	pending map[uint64]*pending // changes that no sync has made durable, by inode
+	mu            sync.Mutex
+	faultsChanged *sync.Cond
+	faults        Faults
+	hits          int                         // operations that a fault met since it was set
+	seq           int                         // of changes
+	pending       map[uint64]*unsyncedChanges // changes that no sync has made durable, by inode
 }
 
 // Mount shows backing, a directory that exists, at point, which it creates. The
 // process that mounts must not use files under point itself.
-func Mount(backing, point string) (*Disk, error) {
-	d := &Disk{trash: backing + ".trash", pending: make(map[uint64]*pending)}
-	d.changed = sync.NewCond(&d.mu)
-	for _, dir := range []string{d.trash, point} {
+func Mount(backing, mountPoint string) (*Disk, error) {
+	d := &Disk{trash: backing + ".trash", pending: make(map[uint64]*unsyncedChanges)}
+	d.faultsChanged = sync.NewCond(&d.mu)
+	for _, dir := range []string{d.trash, mountPoint} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
-			return nil, fmt.Errorf("mount %s: %w", point, err)
+			return nil, fmt.Errorf("mount %s: %w", mountPoint, err)
 		}
 	}
 	var st syscall.Stat_t
 	if err := syscall.Stat(backing, &st); err != nil {
-		return nil, fmt.Errorf("mount %s: %w", point, err)
+		return nil, fmt.Errorf("mount %s: %w", mountPoint, err)
 	}
 	root := &fs.LoopbackRoot{Path: backing, Dev: uint64(st.Dev)}
 	top := &node{LoopbackNode: &fs.LoopbackNode{RootData: root}, disk: d}
 	root.RootNode = top
-	fresh := time.Duration(0) // the kernel asks each time: a power cut changes files behind its back
-	server, err := fs.Mount(point, top, &fs.Options{
+	noCache := time.Duration(0) // the kernel asks each time: a power cut changes files behind its back
+	server, err := fs.Mount(mountPoint, top, &fs.Options{
 		MountOptions: fuse.MountOptions{
 			DirectMountStrict: true, FsName: filepath.Base(backing), Name: "faultdisk", DisableXAttrs: true, MaxWrite: 1 << 20,
 			DisabledCapabilities: fuse.CAP_PASSTHROUGH,
 		}, // or the kernel would write to the backing file by itself
-		EntryTimeout: &fresh, AttrTimeout: &fresh, NegativeTimeout: &fresh,
+		EntryTimeout: &noCache, AttrTimeout: &noCache, NegativeTimeout: &noCache,
 	})
 	if err != nil {
-		return nil, fmt.Errorf("mount %s: %w", point, err)
+		return nil, fmt.Errorf("mount %s: %w", mountPoint, err)
 	}
 	d.server = server
 	return d, nil
@@ -81,7 +81,7 @@ func (d *Disk) Set(f Faults) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.faults, d.hits = f, 0
-	d.changed.Broadcast()
+	d.faultsChanged.Broadcast()
 }
 
 // Hits returns how many operations met the faults that were set last.
@@ -91,30 +91,30 @@ func (d *Disk) Hits() int {
 	return d.hits
 }
 
-// meet lets an operation of that sort meet what is wrong with the disk.
-func (d *Disk) meet(o operation) syscall.Errno {
+// injectFault lets an operation of that sort meet what is wrong with the disk.
+func (d *Disk) injectFault(o operationKind) syscall.Errno {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.faults.Hang {
 		d.hits++
 		for d.faults.Hang {
-			d.changed.Wait()
+			d.faultsChanged.Wait()
 		}
 	}
 	f := d.faults
 	errno := syscall.Errno(0)
 	switch {
-	case o == syncs && f.SyncDelay > 0:
+	case o == opSync && f.SyncDelay > 0:
 		d.hits++
 		d.mu.Unlock()
 		<-time.After(f.SyncDelay)
 		d.mu.Lock()
 		return d.faults.SyncErr
-	case o == syncs:
+	case o == opSync:
 		errno = f.SyncErr
 	case f.WriteErr != 0:
 		errno = f.WriteErr
-	case o == grows && f.Full:
+	case o == opGrow && f.Full:
 		errno = syscall.ENOSPC
 	}
 	if errno != 0 {
@@ -123,11 +123,11 @@ func (d *Disk) meet(o operation) syscall.Errno {
 	return errno
 }
 
-// operation is a sort of change.
-type operation int
+// operationKind is a sort of change.
+type operationKind int
 
 const (
-	changes operation = iota // in place
-	grows                    // it needs room
-	syncs
+	opModify operationKind = iota // in place
+	opGrow                        // it needs room
+	opSync
 )

@@ -38,15 +38,15 @@ func syncPath(t *testing.T, path string) {
 	must(t, errors.Join(f.Sync(), f.Close()))
 }
 
-func cut(t *testing.T, d *Disk) int {
+func cutPower(t *testing.T, d *Disk) int {
 	t.Helper()
 	lost, err := d.PowerCut(false)
 	must(t, err)
 	return lost
 }
 
-// content reads all files of a directory: name=content, in order.
-func content(t *testing.T, dir string) string {
+// dirContents reads all files of a directory: name=content, in order.
+func dirContents(t *testing.T, dir string) string {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
 	must(t, err)
@@ -63,7 +63,7 @@ func content(t *testing.T, dir string) string {
 	return strings.Join(all, " ")
 }
 
-func TestPowerCutTakesBackWhatWasNotSynced(t *testing.T) {
+func TestPowerCutRevertsUnsyncedChanges(t *testing.T) {
 	write := func(t *testing.T, path, text string, at int64) {
 		f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 		must(t, err)
@@ -117,12 +117,12 @@ func TestPowerCutTakesBackWhatWasNotSynced(t *testing.T) {
 			for _, path := range []string{dir + "/a", dir + "/b", dir} {
 				syncPath(t, path)
 			}
-			if lost := cut(t, d); lost != 0 {
+			if lost := cutPower(t, d); lost != 0 {
 				t.Errorf("%d changes were lost though all was synced", lost)
 			}
 			c.do(t, dir)
-			cut(t, d)
-			if got := content(t, dir); got != c.want {
+			cutPower(t, d)
+			if got := dirContents(t, dir); got != c.want {
 				t.Errorf("after the power cut: %q, want %q", got, c.want)
 			}
 		})
@@ -178,7 +178,7 @@ func TestFaults(t *testing.T) {
 	must(t, <-synced)
 }
 
-func TestTornPowerCutKeepsAPart(t *testing.T) {
+func TestTornPowerCutKeepsSomeWrites(t *testing.T) {
 	d, dir := mount(t)
 	f, err := os.Create(dir + "/f")
 	must(t, err)
@@ -194,8 +194,8 @@ func TestTornPowerCutKeepsAPart(t *testing.T) {
 	must(t, err)
 	after, err := os.ReadFile(dir + "/f")
 	must(t, err)
-	kept := strings.Count(string(after), "\x01")
-	if kept+lost != 100 || kept == 0 || lost == 0 {
-		t.Errorf("%d writes kept, %d lost, of 100", kept, lost)
+	survived := strings.Count(string(after), "\x01")
+	if survived+lost != 100 || survived == 0 || lost == 0 {
+		t.Errorf("%d writes kept, %d lost, of 100", survived, lost)
 	}
 }

@@ -29,15 +29,15 @@ func (n *node) inode() uint64 { return n.StableAttr().Ino }
 
 // Write changes or appends to a file.
 func (n *node) Write(ctx context.Context, f fs.FileHandle, data []byte, off int64) (uint32, syscall.Errno) {
-	o := changes
-	if size, err := size(n.path()); err == nil && off+int64(len(data)) > size {
-		o = grows
+	o := opModify
+	if size, err := fileSize(n.path()); err == nil && off+int64(len(data)) > size {
+		o = opGrow
 	}
-	if errno := n.disk.meet(o); errno != 0 {
+	if errno := n.disk.injectFault(o); errno != 0 {
 		return 0, errno
 	}
 	var wrote uint32
-	errno := n.disk.change(n, off, int64(len(data)), func() (errno syscall.Errno) {
+	errno := n.disk.changeFile(n, off, int64(len(data)), func() (errno syscall.Errno) {
 		wrote, errno = f.(fs.FileWriter).Write(ctx, data, off)
 		return errno
 	})
@@ -51,20 +51,20 @@ func (n *node) Writev(ctx context.Context, f fs.FileHandle, pieces [][]byte, off
 
 // Fsync makes a file's content, or a directory's names, durable.
 func (n *node) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno {
-	until, bytes := n.disk.mark(n) // what changes while the sync is under way is not in it
-	if errno := n.disk.meet(syncs); errno != 0 {
+	lastSeq, size := n.disk.beginSync(n) // what changes while the sync is under way is not in it
+	if errno := n.disk.injectFault(opSync); errno != 0 {
 		return errno
 	}
-	n.disk.settle(n.inode(), until, bytes)
+	n.disk.finishSync(n.inode(), lastSeq, size)
 	return 0
 }
 
 // Allocate gives a file blocks.
 func (n *node) Allocate(ctx context.Context, f fs.FileHandle, off, length uint64, mode uint32) syscall.Errno {
-	if errno := n.disk.meet(grows); errno != 0 {
+	if errno := n.disk.injectFault(opGrow); errno != 0 {
 		return errno
 	}
-	return n.disk.change(n, int64(off), int64(length), func() syscall.Errno {
+	return n.disk.changeFile(n, int64(off), int64(length), func() syscall.Errno {
 		return f.(fs.FileAllocater).Allocate(ctx, off, length, mode)
 	})
 }
@@ -76,18 +76,18 @@ func (n *node) Setattr(ctx context.Context, f fs.FileHandle, in *fuse.SetAttrIn,
 	if !resizes {
 		return set()
 	}
-	o := changes
-	old, err := size(n.path())
+	o := opModify
+	old, err := fileSize(n.path())
 	if err != nil {
 		return fs.ToErrno(err)
 	}
 	if int64(to) > old {
-		o = grows
+		o = opGrow
 	}
-	if errno := n.disk.meet(o); errno != 0 {
+	if errno := n.disk.injectFault(o); errno != 0 {
 		return errno
 	}
-	return n.disk.change(n, min(int64(to), old), max(int64(to), old)-min(int64(to), old), set)
+	return n.disk.changeFile(n, min(int64(to), old), max(int64(to), old)-min(int64(to), old), set)
 }
 
 // OpendirHandle opens a directory whose sync is the node's, not the backing one's.
@@ -96,16 +96,16 @@ func (n *node) OpendirHandle(ctx context.Context, flags uint32) (fs.FileHandle, 
 	if errno != 0 {
 		return nil, 0, errno
 	}
-	return listing{h.(lister)}, mode, 0
+	return dirHandle{h.(dirReader)}, mode, 0
 }
 
-type lister interface {
+type dirReader interface {
 	fs.FileReaddirenter
 	fs.FileSeekdirer
 	fs.FileReleasedirer
 }
 
-type listing struct{ lister }
+type dirHandle struct{ dirReader }
 
 // CopyFileRange is not offered: programs then read and write.
 func (n *node) CopyFileRange(context.Context, fs.FileHandle, uint64, *fs.Inode, fs.FileHandle, uint64, uint64, uint64) (uint32, syscall.Errno) {
@@ -117,14 +117,14 @@ func (n *node) Open(ctx context.Context, flags uint32) (f fs.FileHandle, mode ui
 	if flags&syscall.O_TRUNC == 0 {
 		return n.LoopbackNode.Open(ctx, flags)
 	}
-	if errno := n.disk.meet(changes); errno != 0 {
+	if errno := n.disk.injectFault(opModify); errno != 0 {
 		return nil, 0, errno
 	}
-	old, err := size(n.path())
+	old, err := fileSize(n.path())
 	if err != nil {
 		return nil, 0, fs.ToErrno(err)
 	}
-	errno = n.disk.change(n, 0, old, func() syscall.Errno {
+	errno = n.disk.changeFile(n, 0, old, func() syscall.Errno {
 		f, mode, errno = n.LoopbackNode.Open(ctx, flags)
 		return errno
 	})
@@ -133,10 +133,10 @@ func (n *node) Open(ctx context.Context, flags uint32) (f fs.FileHandle, mode ui
 
 // Create makes a file.
 func (n *node) Create(ctx context.Context, name string, flags, mode uint32, out *fuse.EntryOut) (in *fs.Inode, f fs.FileHandle, fuseFlags uint32, errno syscall.Errno) {
-	if errno := n.disk.meet(grows); errno != 0 {
+	if errno := n.disk.injectFault(opGrow); errno != 0 {
 		return nil, nil, 0, errno
 	}
-	errno = n.disk.rename(n, func(dir string) error { return os.Remove(filepath.Join(dir, name)) }, func() syscall.Errno {
+	errno = n.disk.changeDir(n, func(dir string) error { return os.Remove(filepath.Join(dir, name)) }, func() syscall.Errno {
 		in, f, fuseFlags, errno = n.LoopbackNode.Create(ctx, name, flags, mode, out)
 		return errno
 	})
@@ -145,10 +145,10 @@ func (n *node) Create(ctx context.Context, name string, flags, mode uint32, out 
 
 // Mkdir makes a directory.
 func (n *node) Mkdir(ctx context.Context, name string, mode uint32, out *fuse.EntryOut) (in *fs.Inode, errno syscall.Errno) {
-	if errno := n.disk.meet(grows); errno != 0 {
+	if errno := n.disk.injectFault(opGrow); errno != 0 {
 		return nil, errno
 	}
-	errno = n.disk.rename(n, func(dir string) error { return os.RemoveAll(filepath.Join(dir, name)) }, func() syscall.Errno {
+	errno = n.disk.changeDir(n, func(dir string) error { return os.RemoveAll(filepath.Join(dir, name)) }, func() syscall.Errno {
 		in, errno = n.LoopbackNode.Mkdir(ctx, name, mode, out)
 		return errno
 	})
@@ -157,10 +157,10 @@ func (n *node) Mkdir(ctx context.Context, name string, mode uint32, out *fuse.En
 
 // Link gives a file one more name.
 func (n *node) Link(ctx context.Context, target fs.InodeEmbedder, name string, out *fuse.EntryOut) (in *fs.Inode, errno syscall.Errno) {
-	if errno := n.disk.meet(grows); errno != 0 {
+	if errno := n.disk.injectFault(opGrow); errno != 0 {
 		return nil, errno
 	}
-	errno = n.disk.rename(n, func(dir string) error { return os.Remove(filepath.Join(dir, name)) }, func() syscall.Errno {
+	errno = n.disk.changeDir(n, func(dir string) error { return os.Remove(filepath.Join(dir, name)) }, func() syscall.Errno {
 		in, errno = n.LoopbackNode.Link(ctx, target, name, out)
 		return errno
 	})
@@ -169,24 +169,24 @@ func (n *node) Link(ctx context.Context, target fs.InodeEmbedder, name string, o
 
 // Unlink removes a file's name.
 func (n *node) Unlink(ctx context.Context, name string) syscall.Errno {
-	if errno := n.disk.meet(changes); errno != 0 {
+	if errno := n.disk.injectFault(opModify); errno != 0 {
 		return errno
 	}
-	kept, errno := n.disk.keep(filepath.Join(n.path(), name))
+	trashPath, errno := n.disk.linkInTrash(filepath.Join(n.path(), name))
 	if errno != 0 {
 		return errno
 	}
-	return n.disk.rename(n, func(dir string) error { return os.Rename(kept, filepath.Join(dir, name)) }, func() syscall.Errno {
+	return n.disk.changeDir(n, func(dir string) error { return os.Rename(trashPath, filepath.Join(dir, name)) }, func() syscall.Errno {
 		return n.LoopbackNode.Unlink(ctx, name)
-	}, kept)
+	}, trashPath)
 }
 
 // Rmdir removes an empty directory.
 func (n *node) Rmdir(ctx context.Context, name string) syscall.Errno {
-	if errno := n.disk.meet(changes); errno != 0 {
+	if errno := n.disk.injectFault(opModify); errno != 0 {
 		return errno
 	}
-	return n.disk.rename(n, func(dir string) error { return os.Mkdir(filepath.Join(dir, name), 0o700) }, func() syscall.Errno {
+	return n.disk.changeDir(n, func(dir string) error { return os.Mkdir(filepath.Join(dir, name), 0o700) }, func() syscall.Errno {
 		return n.LoopbackNode.Rmdir(ctx, name)
 	})
 }
@@ -198,26 +198,26 @@ func (n *node) Rename(ctx context.Context, name string, parent fs.InodeEmbedder,
 	if !ok || flags != 0 {
 		return syscall.EINVAL
 	}
-	if errno := n.disk.meet(changes); errno != 0 {
+	if errno := n.disk.injectFault(opModify); errno != 0 {
 		return errno
 	}
-	from, kept := filepath.Join(n.path(), name), ""
+	from, trashPath := filepath.Join(n.path(), name), ""
 	if info, err := os.Lstat(filepath.Join(to.path(), newName)); err == nil && !info.IsDir() {
 		var errno syscall.Errno
-		if kept, errno = n.disk.keep(filepath.Join(to.path(), newName)); errno != 0 {
+		if trashPath, errno = n.disk.linkInTrash(filepath.Join(to.path(), newName)); errno != 0 {
 			return errno
 		}
 	}
 	undo := func(dir string) error {
 		err := os.Rename(filepath.Join(dir, newName), from)
-		if kept != "" && err == nil {
-			err = os.Rename(kept, filepath.Join(dir, newName))
+		if trashPath != "" && err == nil {
+			err = os.Rename(trashPath, filepath.Join(dir, newName))
 		}
 		return err
 	}
-	return n.disk.rename(to, undo, func() syscall.Errno {
+	return n.disk.changeDir(to, undo, func() syscall.Errno {
 		return n.LoopbackNode.Rename(ctx, name, parent, newName, flags)
-	}, kept)
+	}, trashPath)
 }
 
 // Statfs says how much room there is.
@@ -231,7 +231,7 @@ func (n *node) Statfs(ctx context.Context, out *fuse.StatfsOut) syscall.Errno {
 	return errno
 }
 
-func size(path string) (int64, error) {
+func fileSize(path string) (int64, error) {
 	var st syscall.Stat_t
 	err := syscall.Stat(path, &st)
 	return st.Size, err

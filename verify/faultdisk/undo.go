@@ -12,25 +12,25 @@ import (
 	"syscall"
 )
 
-// pending are the changes of one inode that no sync has made durable yet.
-type pending struct {
-	file    *os.File // the inode, by whatever name it has then
-	dir     bool
-	size    int64 // of a file when it was synced last: what lies behind is new
-	last    int   // number of the newest change
-	changes []undo
+// unsyncedChanges are the changes of one inode that no sync has made durable yet.
+type unsyncedChanges struct {
+	file       *os.File // the inode, by whatever name it has then
+	isDir      bool
+	syncedSize int64 // of a file when it was synced last: what lies behind is new
+	lastSeq    int   // number of the newest change
+	changes    []undoRecord
 }
 
-// undo takes one change back.
-type undo struct {
-	seq  int
-	do   func() error
-	kept string // a file in the trash that the change may still need, "" for none
-	data bool   // of a file's content, of which a power cut may leave a part
+// undoRecord takes one change back.
+type undoRecord struct {
+	seq       int
+	apply     func() error
+	trashPath string // a file in the trash that the change may still need, "" for none
+	isData    bool   // of a file's content, of which a power cut may leave a part
 }
 
-// of returns an inode's pending changes. Called with mu held.
-func (d *Disk) of(n *node) (*pending, error) {
+// unsyncedLocked returns an inode's pending changes. Called with mu held.
+func (d *Disk) unsyncedLocked(n *node) (*unsyncedChanges, error) {
 	if p := d.pending[n.inode()]; p != nil {
 		return p, nil
 	}
@@ -46,30 +46,30 @@ func (d *Disk) of(n *node) (*pending, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &pending{file: f, dir: info.IsDir(), size: info.Size()}
+	p := &unsyncedChanges{file: f, isDir: info.IsDir(), syncedSize: info.Size()}
 	d.pending[n.inode()] = p
 	return p, nil
 }
 
-// change does what changes length bytes of a file from off on, after having
+// changeFile does what changes length bytes of a file from off on, after having
 // remembered them.
-func (d *Disk) change(n *node, off, length int64, do func() syscall.Errno) syscall.Errno {
+func (d *Disk) changeFile(n *node, off, length int64, do func() syscall.Errno) syscall.Errno {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	p, err := d.of(n)
+	p, err := d.unsyncedLocked(n)
 	if err != nil {
 		return toErrno(err)
 	}
 	d.seq++
-	p.last = d.seq
-	if length = min(length, p.size-off); length > 0 {
+	p.lastSeq = d.seq
+	if length = min(length, p.syncedSize-off); length > 0 {
 		old := make([]byte, length)
 		read, err := p.file.ReadAt(old, off) // less if it was cut off already, and remembered then
 		if err != nil && err != io.EOF {
 			return toErrno(err)
 		}
 		old = old[:read]
-		p.changes = append(p.changes, undo{seq: d.seq, data: true, do: func() error {
+		p.changes = append(p.changes, undoRecord{seq: d.seq, isData: true, apply: func() error {
 			_, err := p.file.WriteAt(old, off)
 			return err
 		}})
@@ -77,12 +77,12 @@ func (d *Disk) change(n *node, off, length int64, do func() syscall.Errno) sysca
 	return do()
 }
 
-// rename does what changes the names in a directory; take takes it back, wherever
+// changeDir does what changes the names in a directory; take takes it back, wherever
 // the directory is then.
-func (d *Disk) rename(dir *node, take func(dir string) error, do func() syscall.Errno, kept ...string) syscall.Errno {
+func (d *Disk) changeDir(dir *node, undo func(dir string) error, do func() syscall.Errno, trashPaths ...string) syscall.Errno {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	p, err := d.of(dir)
+	p, err := d.unsyncedLocked(dir)
 	if err != nil {
 		return toErrno(err)
 	}
@@ -90,52 +90,52 @@ func (d *Disk) rename(dir *node, take func(dir string) error, do func() syscall.
 		return errno
 	}
 	d.seq++
-	p.last = d.seq
-	u := undo{seq: d.seq, do: func() error {
-		return take(fmt.Sprintf("/proc/self/fd/%d", p.file.Fd()))
+	p.lastSeq = d.seq
+	u := undoRecord{seq: d.seq, apply: func() error {
+		return undo(fmt.Sprintf("/proc/self/fd/%d", p.file.Fd()))
 	}}
-	if len(kept) > 0 {
-		u.kept = kept[0]
+	if len(trashPaths) > 0 {
+		u.trashPath = trashPaths[0]
 	}
 	p.changes = append(p.changes, u)
 	return 0
 }
 
-// keep gives a file that is about to lose its name one in the trash.
-func (d *Disk) keep(path string) (string, syscall.Errno) {
+// linkInTrash gives a file that is about to lose its name one in the trash.
+func (d *Disk) linkInTrash(path string) (string, syscall.Errno) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.seq++
-	kept := filepath.Join(d.trash, fmt.Sprint(d.seq))
-	return kept, toErrno(os.Link(path, kept))
+	trashPath := filepath.Join(d.trash, fmt.Sprint(d.seq))
+	return trashPath, toErrno(os.Link(path, trashPath))
 }
 
-// mark returns what a sync of an inode that begins now makes durable: changes up to
+// beginSync returns what a sync of an inode that begins now makes durable: changes up to
 // a number, and a size.
-func (d *Disk) mark(n *node) (until int, bytes int64) {
+func (d *Disk) beginSync(n *node) (lastSeq int, size int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	bytes, _ = size(n.path()) // a file without a name is lost anyway
-	return d.seq, bytes
+	size, _ = fileSize(n.path()) // a file without a name is lost anyway
+	return d.seq, size
 }
 
-// settle makes an inode's changes up to a mark durable.
-func (d *Disk) settle(inode uint64, until int, bytes int64) {
+// finishSync makes an inode's changes up to a mark durable.
+func (d *Disk) finishSync(inode uint64, lastSeq int, size int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	p := d.pending[inode]
 	if p == nil {
 		return
 	}
-	p.size = bytes
-	p.changes = slices.DeleteFunc(p.changes, func(u undo) bool {
-		durable := u.seq <= until
-		if durable && u.kept != "" {
-			os.Remove(u.kept)
+	p.syncedSize = size
+	p.changes = slices.DeleteFunc(p.changes, func(u undoRecord) bool {
+		durable := u.seq <= lastSeq
+		if durable && u.trashPath != "" {
+			os.Remove(u.trashPath)
 		}
 		return durable
 	})
-	if p.last <= until {
+	if p.lastSeq <= lastSeq {
 		p.file.Close()
 		delete(d.pending, inode)
 	}
@@ -147,26 +147,26 @@ func (d *Disk) settle(inode uint64, until int, bytes int64) {
 func (d *Disk) PowerCut(torn bool) (lost int, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	spared := func() bool { return torn && rand.IntN(2) == 0 }
-	var all []undo
+	survives := func() bool { return torn && rand.IntN(2) == 0 }
+	var all []undoRecord
 	for _, p := range d.pending {
 		all = append(all, p.changes...)
 	}
-	slices.SortFunc(all, func(a, b undo) int { return b.seq - a.seq })
+	slices.SortFunc(all, func(a, b undoRecord) int { return b.seq - a.seq })
 	var errs []error
 	for _, u := range all {
-		if u.data && spared() {
+		if u.isData && survives() {
 			continue
 		}
 		lost++
-		if err := u.do(); err != nil && !errors.Is(err, fs.ErrNotExist) { // its directory may be gone for good
+		if err := u.apply(); err != nil && !errors.Is(err, fs.ErrNotExist) { // its directory may be gone for good
 			errs = append(errs, fmt.Errorf("take back change %d: %w", u.seq, err))
 		}
 	}
 	for _, p := range d.pending {
-		if info, err := p.file.Stat(); err == nil && !p.dir && info.Size() != p.size && !spared() {
+		if info, err := p.file.Stat(); err == nil && !p.isDir && info.Size() != p.syncedSize && !survives() {
 			lost++
-			errs = append(errs, p.file.Truncate(p.size))
+			errs = append(errs, p.file.Truncate(p.syncedSize))
 		}
 		p.file.Close()
 	}

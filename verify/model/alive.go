@@ -8,110 +8,112 @@ import (
 
 // From level 5 on a worker may keep the handler of a suspended task alive (S45).
 
-type alive struct {
-	under, session uint64 // the attempt that was suspended so
-	eager          uint64 // an attempt whose handler can continue
-	promised       bool   // to that session
+type keptHandler struct {
+	fence, session uint64 // the attempt that was suspended so
+	resumableFence uint64 // an attempt whose handler can continue
+	reserved       bool   // to that session
 
 	// From level 6 on.
-	gone, quiet uint64 // attempts whose handlers are no longer in memory, and have no work left
-	againAt     int64  // when the task is replayed in case that work was lost; 0: never
-	extra       int64  // the time until which againAt is put off, for as long as the session exists
+	droppedFence, settledFence uint64 // attempts whose handlers are no longer in memory, and have no work left
+	replayAt                   int64  // when the task is replayed in case that work was lost; 0: never
+	replayLimit                int64  // the time until which replayAt is put off, for as long as the session exists
 }
 
-// aliveIn returns the attempt whose handler is alive, which can only be the last that has ended.
-func (t *Task) aliveIn() (ended, bool) {
-	if len(t.ended) == 0 {
-		return ended{}, false
+// keptAttempt returns the attempt whose handler is alive, which can only be the last that has ended.
+func (t *Task) keptAttempt() (pastAttempt, bool) {
+	if len(t.pastAttempts) == 0 {
+		return pastAttempt{}, false
 	}
-	last := t.ended[len(t.ended)-1]
-	return last, last.fence == t.alive.under && last.fence != t.alive.gone
+	last := t.pastAttempts[len(t.pastAttempts)-1]
+	return last, last.fence == t.handler.fence && last.fence != t.handler.droppedFence
 }
 
-// rouse makes a suspended task ready, but first gives the worker that has its handler a while to take it.
-func (m *Machine) rouse(t *Task) {
-	_, isAlive := t.aliveIn()
-	t.alive.againAt = 0
-	switch s := m.sessions[t.alive.session]; {
-	case t.alive.promised && isAlive && t.wakeAt > m.now:
-	case !t.alive.promised && isAlive && s != nil && !s.draining && !m.workers[s.worker].Drained:
-		t.alive.promised, t.wakeAt = true, m.now+second/10+int64(len(t.steps))*second/2000
+// wakeOrReserve makes a suspended task ready, but first gives the worker that has its handler a while to take it.
+func (m *Machine) wakeOrReserve(t *Task) {
+	_, isKept := t.keptAttempt()
+	t.handler.replayAt = 0
+	switch s := m.sessions[t.handler.session]; {
+	case t.handler.reserved && isKept && t.wakeAt > m.now:
+	case !t.handler.reserved && isKept && s != nil && !s.draining && !m.workers[s.worker].Drained:
+		t.handler.reserved, t.wakeAt = true, m.now+second/10+int64(len(t.steps))*second/2000
 	default:
 		t.wake()
 	}
 }
 
 func (t *Task) wake() {
-	t.State, t.parked, t.wakeAt, t.alive.promised = Ready, false, 0, false
-	t.alive.againAt = 0
+	t.State, t.suspended, t.wakeAt, t.handler.reserved = Ready, false, 0, false
+	t.handler.replayAt = 0
 }
 
-// rouseUnasked is rouse when no wait has ended. A replay then queues like a new task.
-func (m *Machine) rouseUnasked(t *Task) {
-	if _, isAlive := t.aliveIn(); !isAlive {
+// wakeWithoutEvent is rouse when no wait has ended. A replay then queues like a new task.
+func (m *Machine) wakeWithoutEvent(t *Task) {
+	if _, isKept := t.keptAttempt(); !isKept {
 		t.Eligible = m.now
 	}
-	m.rouse(t)
+	m.wakeOrReserve(t)
 }
 
-// leaveHandler notes how a running attempt describes the handler that it suspends.
-func (m *Machine) leaveHandler(t *Task, h *fsmpb.SuspendedHandler) {
-	t.alive.under, t.alive.session = t.Fence, t.Session
+// recordSuspendedHandler notes how a running attempt describes the handler that it suspends.
+func (m *Machine) recordSuspendedHandler(t *Task, h *fsmpb.SuspendedHandler) {
+	t.handler.fence, t.handler.session = t.Fence, t.Session
 	if !h.GetKept() {
-		t.alive.gone = t.Fence
+		t.handler.droppedFence = t.Fence
 	}
-	if h.GetReplayAfter() > 0 && t.alive.quiet != t.Fence {
-		t.alive.extra = m.now + h.GetReplayAfter()
-		m.putOff(t)
+	if h.GetReplayAfter() > 0 && t.handler.settledFence != t.Fence {
+		t.handler.replayLimit = m.now + h.GetReplayAfter()
+		m.postponeReplay(t)
 	}
 }
 
-// putOff sets the time of a replay, at most 75 s ahead.
-func (m *Machine) putOff(t *Task) { t.alive.againAt = min(t.alive.extra, m.now+75e9) }
+// postponeReplay sets the time of a replay, at most 75 s ahead.
+func (m *Machine) postponeReplay(t *Task) {
+	t.handler.replayAt = min(t.handler.replayLimit, m.now+75e9)
+}
 
-// wakePromised makes up to n tasks ready that wait for a session.
-func (m *Machine) wakePromised(s *session, n int) {
-	var promised []*Task
+// wakeReserved makes up to n tasks ready that wait for a session.
+func (m *Machine) wakeReserved(s *session, n int) {
+	var reserved []*Task
 	for _, t := range m.live {
-		if t.alive.promised && m.sessions[t.alive.session] == s {
-			promised = append(promised, t)
+		if t.handler.reserved && m.sessions[t.handler.session] == s {
+			reserved = append(reserved, t)
 		}
 	}
-	slices.SortFunc(promised, byID)
-	for _, t := range promised[:min(n, len(promised))] {
+	slices.SortFunc(reserved, byID)
+	for _, t := range reserved[:min(n, len(reserved))] {
 		m.touch(t)
 		t.wake()
 	}
 }
 
-// continueAlive answers a worker that reports on a suspended handler.
-func (m *Machine) continueAlive(c *fsmpb.Checkpoint, i *fsmpb.StepDone) string {
-	t, current, outcome := m.checkFence(report{i.GetTask(), i.GetFence(), c.GetWorker(), c.GetBoot(), "step", 0})
+// applyHandlerReport answers a worker that reports on a suspended handler.
+func (m *Machine) applyHandlerReport(c *fsmpb.Checkpoint, i *fsmpb.StepDone) string {
+	t, current, outcome := m.checkFence(attemptReport{i.GetTask(), i.GetFence(), c.GetWorker(), c.GetBoot(), "step", 0})
 	if t == nil || outcome == "UNKNOWN_TASK" {
 		return outcome
 	}
-	last, isAlive := t.aliveIn()
-	isAlive = isAlive && last.fence == i.GetFence()
+	last, isKept := t.keptAttempt()
+	isKept = isKept && last.fence == i.GetFence()
 	switch {
-	case isAlive && t.State == Running && t.Worker == last.worker && t.Boot == last.boot:
+	case isKept && t.State == Running && t.Worker == last.worker && t.Boot == last.boot:
 		return "DUPLICATE"
-	case current && t.State != Stopping, last.fence == i.GetFence() && t.alive.under == last.fence && !t.held():
+	case current && t.State != Stopping, last.fence == i.GetFence() && t.handler.fence == last.fence && !t.isHeld():
 		m.touch(t)
 		if i.GetHandler().GetDropped() || i.GetHandler().GetCutOff() {
-			t.alive.gone = i.GetFence()
+			t.handler.droppedFence = i.GetFence()
 		}
 		if i.GetHandler().GetSettled() {
-			t.alive.quiet, t.alive.againAt = i.GetFence(), 0
+			t.handler.settledFence, t.handler.replayAt = i.GetFence(), 0
 		}
 		if i.GetResume() {
-			t.alive.eager = i.GetFence()
+			t.handler.resumableFence = i.GetFence()
 		}
-		if t.alive.promised {
-			m.rouse(t)
-		} else if t.parked && i.GetResume() {
-			m.rouseUnasked(t)
+		if t.handler.reserved {
+			m.wakeOrReserve(t)
+		} else if t.suspended && i.GetResume() {
+			m.wakeWithoutEvent(t)
 		}
 		return "ACCEPTED"
 	}
-	return m.stale(t)
+	return m.staleOutcome(t)
 }

@@ -14,29 +14,29 @@ import (
 
 // archive is what the model remembers of removed records.
 type archive struct {
-	records map[uint64]*Task  // the latest of each task that retention has removed, unless it was deleted since
-	loaded  map[archived]bool // those that a retry has loaded
-	callers map[uint64]*Task  // that the command being applied has brought
+	records map[uint64]*Task    // the latest of each task that retention has removed, unless it was deleted since
+	loaded  map[archivedID]bool // those that a retry has loaded
+	callers map[uint64]*Task    // that the command being applied has brought
 }
 
-// archived identifies a record.
-type archived struct {
+// archivedID identifies a record.
+type archivedID struct {
 	task, number uint64
 	succeeded    bool
 }
 
-func archivedOf(a *fsmpb.ArchivedTask) archived {
+func toArchivedID(a *fsmpb.ArchivedTask) archivedID {
 	const succeeded = 5
-	return archived{a.GetTask().GetId(), a.GetNumber(), a.GetTask().GetState() == succeeded}
+	return archivedID{a.GetTask().GetId(), a.GetNumber(), a.GetTask().GetState() == succeeded}
 }
 
 func (a *archive) eraseQueue(name string) {
 	maps.DeleteFunc(a.records, func(_ uint64, t *Task) bool { return t.Queue == name })
 }
 
-// current returns a copy of the record that a command has brought, or nil if it is outdated.
-func (a *archive) current(brought *fsmpb.ArchivedTask) *Task {
-	if t := a.records[brought.GetTask().GetId()]; t != nil && !a.loaded[archivedOf(brought)] {
+// currentRecord returns a copy of the record that a command has brought, or nil if it is outdated.
+func (a *archive) currentRecord(carried *fsmpb.ArchivedTask) *Task {
+	if t := a.records[carried.GetTask().GetId()]; t != nil && !a.loaded[toArchivedID(carried)] {
 		return new(*t)
 	}
 	return nil
@@ -55,50 +55,50 @@ func (m *Machine) retryArchived(id uint64, c *fsmpb.Retry) (outcome string, caus
 	for _, ref := range c.GetArchivedBlobs() {
 		encoded = append(encoded, m.blob(ref).Data...)
 	}
-	var brought fsmpb.ArchivedTasks
-	if proto.Unmarshal(encoded, &brought) != nil {
+	var carried fsmpb.ArchivedTasks
+	if proto.Unmarshal(encoded, &carried) != nil {
 		return "FORGOTTEN", 0
 	}
 	defer clear(m.archive.callers)
-	for _, a := range brought.Callers {
-		m.archive.callers[a.GetTask().GetId()] = m.archive.current(a)
+	for _, a := range carried.Callers {
+		m.archive.callers[a.GetTask().GetId()] = m.archive.currentRecord(a)
 	}
-	list := slices.DeleteFunc(brought.Tasks, func(a *fsmpb.ArchivedTask) bool { return m.archive.current(a) == nil })
+	list := slices.DeleteFunc(carried.Tasks, func(a *fsmpb.ArchivedTask) bool { return m.archive.currentRecord(a) == nil })
 	if len(list) == 0 || list[0].GetTask().GetId() != id {
 		return m.retryByID(id, c)
 	}
-	t := m.archive.current(list[0])
-	if outcome := m.load(t, t.blobsAfterRetry(c)); outcome != "ACCEPTED" {
+	t := m.archive.currentRecord(list[0])
+	if outcome := m.loadArchived(t, t.blobsAfterRetry(c)); outcome != "ACCEPTED" {
 		return outcome, 0
 	}
-	loaded := map[uint64]archived{id: archivedOf(list[0])}
+	loaded := map[uint64]archivedID{id: toArchivedID(list[0])}
 	for _, a := range list[1:] {
-		if other := m.archive.current(a); m.tasks[other.ID] == nil && m.load(other, other.blobs()) == "ACCEPTED" {
-			loaded[other.ID] = archivedOf(a)
+		if other := m.archive.currentRecord(a); m.tasks[other.ID] == nil && m.loadArchived(other, other.blobs()) == "ACCEPTED" {
+			loaded[other.ID] = toArchivedID(a)
 		}
 	}
-	outcome, cause = "NOT_CHANGEABLE", m.lacking(t, c, loaded)
+	outcome, cause = "NOT_CHANGEABLE", m.missingTask(t, c, loaded)
 	if cause == 0 {
 		outcome, cause = m.retryByID(id, c)
 	}
 	for id, record := range loaded {
 		if outcome != "ACCEPTED" {
-			m.drop(m.tasks[id])
+			m.dropRecord(m.tasks[id])
 			continue
 		}
 		m.archive.loaded[record] = true
 		delete(m.archive.records, id)
-		m.doubtParents(m.tasks[id])
+		m.assumeAbsentParentsFailed(m.tasks[id])
 	}
 	return outcome, cause
 }
 
 // claimForLeader reports whether blobs exist, whoever has uploaded them, and then ends their deadlines.
-func (m *Machine) claimForLeader(all []string) bool {
-	if slices.ContainsFunc(all, func(ref string) bool { return m.blob(ref) == nil }) {
+func (m *Machine) claimForLeader(blobs []string) bool {
+	if slices.ContainsFunc(blobs, func(ref string) bool { return m.blob(ref) == nil }) {
 		return false
 	}
-	m.clearDeadlines(all...)
+	m.clearDeadlines(blobs...)
 	return true
 }
 
@@ -107,10 +107,10 @@ func (t *Task) blobsAfterRetry(c *fsmpb.Retry) []string {
 	after := *t
 	after.ResultBlob = ""
 	if c.GetFromStep() != "" {
-		after.goBack(c.GetFromStep())
+		after.rewindTo(c.GetFromStep())
 	}
 	if change := c.GetChange(); change != nil && change.Payload != nil {
-		after.steps = slices.DeleteFunc(slices.Clone(after.steps), func(s step) bool { return s.kind == aRestart && s.blob != change.PayloadBlob })
+		after.steps = slices.DeleteFunc(slices.Clone(after.steps), func(s step) bool { return s.kind == stepRestart && s.blob != change.PayloadBlob })
 		if after.PayloadBlob != change.PayloadBlob {
 			after.PayloadBlob = ""
 		}
@@ -118,50 +118,50 @@ func (t *Task) blobsAfterRetry(c *fsmpb.Retry) []string {
 	return after.blobs()
 }
 
-// load adds a removed record again.
-func (m *Machine) load(t *Task, blobs []string) string {
+// loadArchived adds a removed record again.
+func (m *Machine) loadArchived(t *Task, blobs []string) string {
 	switch {
 	case t.broadcast != nil || t.Of != 0:
 		return "NOT_CHANGEABLE"
 	case !m.claimForLeader(blobs):
 		return "NO_BLOB"
 	}
-	t.deferral, t.handsOn = nil, false
+	t.deferral, t.submittingFollowUps = nil, false
 	t.version = 0 // the leader searches the archive for a later version
-	m.queue(t.Queue).idleSince = 0
+	m.ensureQueue(t.Queue).idleSince = 0
 	m.put(t)
 	m.touch(t)
-	delete(m.past.failed, t.ID)
-	delete(m.past.droppedBatches, t.Batch)
+	delete(m.history.failed, t.ID)
+	delete(m.history.droppedBatches, t.Batch)
 	if b := m.batches[t.Batch]; b != nil {
-		b.gone[t.State]--
+		b.removedCounts[t.State]--
 	}
 	return "ACCEPTED"
 }
 
-// doubtParents has the absent parents of a loaded task count as failed.
-func (m *Machine) doubtParents(t *Task) {
+// assumeAbsentParentsFailed has the absent parents of a loaded task count as failed.
+func (m *Machine) assumeAbsentParentsFailed(t *Task) {
 	for _, id := range t.parents {
 		if m.tasks[id] == nil && t.State != Succeeded && !t.afterRun {
-			m.past.failed[id] = true
+			m.history.failed[id] = true
 		}
 	}
 }
 
-// lacking returns the first absent task that the retry of a loaded one needs, or 0.
-func (m *Machine) lacking(t *Task, c *fsmpb.Retry, loaded map[uint64]archived) uint64 {
+// missingTask returns the first absent task that the retry of a loaded one needs, or 0.
+func (m *Machine) missingTask(t *Task, c *fsmpb.Retry, loaded map[uint64]archivedID) uint64 {
 	if t.State == Succeeded {
 		return 0
 	}
 	after := *t
 	if c.GetFromStep() != "" {
-		after.goBack(c.GetFromStep())
+		after.rewindTo(c.GetFromStep())
 	}
-	if id := m.lackingChild(&after, loaded); id != 0 || c.GetAtOnce() {
+	if id := m.missingChild(&after, loaded); id != 0 || c.GetAtOnce() {
 		return id
 	}
 	inputs := slices.Sorted(slices.Values(t.parents))
-	if t.Follows != 0 && !t.child {
+	if t.Follows != 0 && !t.isChild {
 		inputs = append(inputs, t.Follows)
 	}
 	for id := t.batchInputs[0]; id < t.batchInputs[1]; id++ {
@@ -173,10 +173,10 @@ func (m *Machine) lacking(t *Task, c *fsmpb.Retry, loaded map[uint64]archived) u
 	return 0
 }
 
-func (m *Machine) lackingChild(t *Task, loaded map[uint64]archived) uint64 {
+func (m *Machine) missingChild(t *Task, loaded map[uint64]archivedID) uint64 {
 	var children []uint64
 	for i, s := range t.steps {
-		if s.kind == aCall && (s.lent || (s.error != "" && s.fence == 0 && !t.handled(i))) {
+		if s.kind == stepCall && (s.childOwnsBlob || (s.error != "" && s.fence == 0 && !t.wasHandled(i))) {
 			children = append(children, s.task)
 		}
 	}
@@ -191,7 +191,7 @@ func (m *Machine) lackingChild(t *Task, loaded map[uint64]archived) uint64 {
 		if _, fromArchive := loaded[id]; !fromArchive || child.State == Succeeded {
 			continue
 		}
-		if below := m.lackingChild(child, loaded); below != 0 {
+		if below := m.missingChild(child, loaded); below != 0 {
 			return below
 		}
 	}

@@ -12,7 +12,7 @@ func (m *Machine) assign(c *fsmpb.Assign) Result {
 	if s == nil {
 		return Result{Outcome: "NO_SESSION"}
 	}
-	m.cancelReached()
+	m.cancelEncountered()
 	return Result{Outcome: "ACCEPTED", Got: append(m.startTarget(s), m.startTasks(s, int(c.GetN()))...)}
 }
 
@@ -21,10 +21,10 @@ func (m *Machine) assign(c *fsmpb.Assign) Result {
 // takes it. One of the busy sessions gets nothing more until it is empty; the others continue with
 // the next tasks.
 func (m *Machine) startTasks(s *session, n int) []Grant {
-	var got []Grant
-	for first := true; len(got) < n; first = false {
-		held := m.holding(s)
-		busy := m.stuckSlots(s) // a target takes no slot
+	var grants []Grant
+	for first := true; len(grants) < n; first = false {
+		held := m.heldTasks(s)
+		busy := m.countStuckSlots(s) // a target takes no slot
 		for _, t := range held {
 			if t.Of == 0 {
 				busy++
@@ -34,11 +34,11 @@ func (m *Machine) startTasks(s *session, n int) []Grant {
 			break
 		}
 		if first {
-			m.wakePromised(s, min(n, s.slots-busy))
+			m.wakeReserved(s, min(n, s.slots-busy))
 		}
-		solo := m.first(s, func(t *Task) bool { return t.Crashes >= soloAfter })
-		beside := m.beside(s)
-		t := m.first(s, beside)
+		solo := m.nextTask(s, func(t *Task) bool { return t.Crashes >= soloAfter })
+		mayStart := m.startFilter(s)
+		t := m.nextTask(s, mayStart)
 		if len(held) == 0 || solo == nil {
 			s.clearing = false
 		}
@@ -46,15 +46,15 @@ func (m *Machine) startTasks(s *session, n int) []Grant {
 			break
 		}
 		if solo != nil && m.level >= 4 {
-			solo = m.soloInTurn(s, beside)
+			solo = m.nextSoloTask(s, mayStart)
 		}
 		switch {
 		case solo == nil || (t != nil && m.startsBefore(s, t, solo)):
 		case len(held) == 0:
 			t = solo
-		case !m.alreadyClearing(solo.Queue):
+		case !m.hasClearingSession(solo.Queue):
 			s.clearing = true
-			return got
+			return grants
 		}
 		if t == nil {
 			break
@@ -62,118 +62,118 @@ func (m *Machine) startTasks(s *session, n int) []Grant {
 		if !m.mayContinueIf(t.ID, Change.startedOrExpired) {
 			break
 		}
-		if by := t.unstartedBy(); by != 0 && by <= m.now { // due, only not yet ticked
+		if expiry := t.expiryTime(); expiry != 0 && expiry <= m.now { // due, only not yet ticked
 			m.expire(t)
 			continue
 		}
-		if t.child && slices.ContainsFunc(append([]*Task{t}, m.above(t)...), func(o *Task) bool { return o.child && m.review(o.ID) }) {
+		if t.isChild && slices.ContainsFunc(append([]*Task{t}, m.waitingAncestors(t)...), func(o *Task) bool { return o.isChild && m.reviewChild(o.ID) }) {
 			continue
 		}
-		m.chargeStart(s, t, beside)
-		m.takeTurn(s, t, beside)
+		m.chargeStart(s, t, mayStart)
+		m.takeTurn(s, t, mayStart)
 		m.checkReserved(s, t)
 		m.startAttempt(s, t)
-		m.paceAfterStart(t)
-		if t.ID == s.roomFor {
-			s.stopMakingRoom()
+		m.throttleAfterStart(t)
+		if t.ID == s.reservedTask {
+			s.clearReservation()
 		}
-		got = append(got, Grant{t.ID, t.Fence})
+		grants = append(grants, Grant{t.ID, t.Fence})
 	}
-	return got
+	return grants
 }
 
-// soloInTurn returns the first of the tasks that must run alone and that nothing in their queue precedes.
-func (m *Machine) soloInTurn(s *session, beside func(*Task) bool) (best *Task) {
+// nextSoloTask returns the first of the tasks that must run alone and that nothing in their queue precedes.
+func (m *Machine) nextSoloTask(s *session, mayStart func(*Task) bool) (best *Task) {
 	for _, q := range s.queues {
-		solo := m.first(s, func(t *Task) bool { return t.Queue == q.GetQueue() && t.Crashes >= soloAfter })
-		other := m.first(s, func(t *Task) bool { return t.Queue == q.GetQueue() && beside(t) })
-		if solo != nil && (other == nil || m.before(solo, other)) && (best == nil || m.startsBefore(s, solo, best)) {
+		solo := m.nextTask(s, func(t *Task) bool { return t.Queue == q.GetQueue() && t.Crashes >= soloAfter })
+		other := m.nextTask(s, func(t *Task) bool { return t.Queue == q.GetQueue() && mayStart(t) })
+		if solo != nil && (other == nil || m.precedesInQueue(solo, other)) && (best == nil || m.startsBefore(s, solo, best)) {
 			best = solo
 		}
 	}
 	return best
 }
 
-// first returns the next task for a session among those that match: the first of each lane, of
+// nextTask returns the next task for a session among those that match: the first of each lane, of
 // these the first of each queue, and of these the one that comes first.
-func (m *Machine) first(s *session, match func(*Task) bool) *Task {
-	return m.firstOf(s, match, func(t *Task, running usage) bool { return m.fits(s, t, running) })
+func (m *Machine) nextTask(s *session, match func(*Task) bool) *Task {
+	return m.nextTaskWith(s, match, func(t *Task, running runningCounts) bool { return m.canStart(s, t, running) })
 }
 
-// firstOf is first for other conditions than those of a start right now.
-func (m *Machine) firstOf(s *session, match func(*Task) bool, fits func(*Task, usage) bool) (best *Task) {
+// nextTaskWith is first for other conditions than those of a start right now.
+func (m *Machine) nextTaskWith(s *session, match func(*Task) bool, canStart func(*Task, runningCounts) bool) (best *Task) {
 	heads := make(map[lane]*Task)
-	running, firstOfKey := m.usage(), m.firstTasks()
+	running, keyHeads := m.countRunning(), m.keyHeads()
 	for _, t := range m.live {
-		if t.State != Ready || t.Of != 0 || !match(t) || m.awaitsCancel(t.ID) || m.waitsBehind(t, firstOfKey) {
+		if t.State != Ready || t.Of != 0 || !match(t) || m.awaitsCancel(t.ID) || m.waitsBehindHead(t, keyHeads) {
 			continue
 		}
-		in := m.laneOf(t)
-		if head := heads[in]; (head == nil || m.follows(head, t)) && fits(t, running) {
+		in := m.taskLane(t)
+		if head := heads[in]; (head == nil || m.comesAfterInLane(head, t)) && canStart(t, running) {
 			heads[in] = t
 		}
 	}
-	firsts := make(map[string]*Task)
+	queueHeads := make(map[string]*Task)
 	for _, t := range heads {
-		if o := firsts[t.Queue]; o == nil || m.before(t, o) {
-			firsts[t.Queue] = t
+		if o := queueHeads[t.Queue]; o == nil || m.precedesInQueue(t, o) {
+			queueHeads[t.Queue] = t
 		}
 	}
 	for _, q := range s.queues {
-		if t := firsts[q.GetQueue()]; t != nil && (best == nil || m.startsBefore(s, t, best)) {
+		if t := queueHeads[q.GetQueue()]; t != nil && (best == nil || m.startsBefore(s, t, best)) {
 			best = t
 		}
 	}
 	return best
 }
 
-// follows reports whether b comes after a in their lane.
-func (m *Machine) follows(b, a *Task) bool {
-	if m.queues[a.Queue].set.GetShare() {
-		return byPlace(a, b) < 0
+// comesAfterInLane reports whether b comes after a in their lane.
+func (m *Machine) comesAfterInLane(b, a *Task) bool {
+	if m.queues[a.Queue].settings.GetShare() {
+		return byEligibleTime(a, b) < 0
 	}
-	return m.before(a, b)
+	return m.precedesInQueue(a, b)
 }
 
-// before is the order of a queue: by priority, then by place, then by id. With ageing, a step of
+// precedesInQueue is the order of a queue: by priority, then by place, then by id. With ageing, a step of
 // priority is worth a time of waiting: a task that is older by that time, or more, comes first.
 // Where keys take turns, these come in place of the tasks' places.
-func (m *Machine) before(a, b *Task) bool {
-	if m.queues[a.Queue].set.GetShare() {
+func (m *Machine) precedesInQueue(a, b *Task) bool {
+	if m.queues[a.Queue].settings.GetShare() {
 		return cmp.Or(cmp.Compare(b.Priority, a.Priority), m.keyTurn(a).compare(m.keyTurn(b)), byID(a, b)) < 0
 	}
-	if step := m.queues[a.Queue].set.GetAgeing(); step > 0 && a.Priority != b.Priority {
+	if step := m.queues[a.Queue].settings.GetAgeing(); step > 0 && a.Priority != b.Priority {
 		ahead := int64(a.Priority-b.Priority)*step + b.Eligible - a.Eligible
 		return ahead > 0 || ahead == 0 && a.Eligible < b.Eligible
 	}
-	return cmp.Or(cmp.Compare(b.Priority, a.Priority), byPlace(a, b)) < 0
+	return cmp.Or(cmp.Compare(b.Priority, a.Priority), byEligibleTime(a, b)) < 0
 }
 
-func byPlace(a, b *Task) int { return cmp.Or(cmp.Compare(a.Eligible, b.Eligible), byID(a, b)) }
+func byEligibleTime(a, b *Task) int { return cmp.Or(cmp.Compare(a.Eligible, b.Eligible), byID(a, b)) }
 
 // startsBefore is the order over a session's queues: by their shares if their weights differ, else
 // by priority, raised by one for each whole step of waiting, then by place.
 func (m *Machine) startsBefore(s *session, a, b *Task) bool {
 	switch {
 	case a.Queue == b.Queue:
-		return m.before(a, b)
-	case s.shares.turn != nil:
-		return s.shares.sooner(s.queues, a.Queue, b.Queue)
+		return m.precedesInQueue(a, b)
+	case s.shares.pass != nil:
+		return s.shares.comesFirst(s.queues, a.Queue, b.Queue)
 	}
-	return cmp.Or(cmp.Compare(m.agedPriority(b), m.agedPriority(a)), byPlace(a, b)) < 0
+	return cmp.Or(cmp.Compare(m.agedPriority(b), m.agedPriority(a)), byEligibleTime(a, b)) < 0
 }
 
 // agedPriority is a task's priority, raised by waiting.
 func (m *Machine) agedPriority(t *Task) int64 {
-	if step := m.queues[t.Queue].set.GetAgeing(); step > 0 {
+	if step := m.queues[t.Queue].settings.GetAgeing(); step > 0 {
 		return int64(t.Priority) + (m.now-t.Eligible)/step
 	}
 	return int64(t.Priority)
 }
 
-// alreadyClearing reports whether some session that serves the queue gets no tasks until a task
+// hasClearingSession reports whether some session that serves the queue gets no tasks until a task
 // can run alone in it.
-func (m *Machine) alreadyClearing(queue string) bool {
+func (m *Machine) hasClearingSession(queue string) bool {
 	for _, s := range m.sessions {
 		if s.clearing && s.serves(queue) {
 			return true
@@ -186,15 +186,15 @@ func (s *session) serves(queue string) bool {
 	return slices.ContainsFunc(s.queues, func(q *fsmpb.QueueWeight) bool { return q.GetQueue() == queue })
 }
 
-// fits reports whether queue, labels and limits let a session start a ready task, as soon as there is
+// canStart reports whether queue, labels and limits let a session start a ready task, as soon as there is
 // enough of what it needs.
-func (m *Machine) fits(s *session, t *Task, running usage) bool {
+func (m *Machine) canStart(s *session, t *Task, running runningCounts) bool {
 	q := m.queues[t.Queue]
-	if !s.serves(t.Queue) || q.paused || m.overfed[q.name] != nil || m.waitsForRoom(t) || m.shuns(t, s) {
+	if !s.serves(t.Queue) || q.paused || m.heldForGrowth[q.name] != nil || m.waitsForCapacity(t) || m.avoidsSession(t, s) {
 		return false
 	}
-	return s.has(t.Require) && m.usable(s).cover(t.needs) && s.can.runs(t) && running.room(m, q, t.Key) &&
-		m.token(q, false) && m.keyToken(q, t.Key, false) && (t.ID == s.roomFor && t.Crashes < soloAfter || !m.lastStartKept(s, q, running))
+	return s.hasLabels(t.Require) && m.usableResources(s).covers(t.needs) && s.caps.canRun(t) && running.hasCapacity(m, q, t.Key) &&
+		m.allowRate(q, false) && m.allowKeyRate(q, t.Key, false) && (t.ID == s.reservedTask && t.Crashes < soloAfter || !m.isLastStartReserved(s, q, running))
 }
 
 // startAttempt begins an attempt under the next fence (S6). An older fence that could still be
@@ -203,10 +203,10 @@ func (m *Machine) startAttempt(s *session, t *Task) {
 	m.checkStart(s, t)
 	m.touch(t)
 	m.checkOverlap(t)
-	m.giveGPUs(s, t)
+	m.assignGPUs(s, t)
 	if t.Of == 0 {
-		m.token(m.queues[t.Queue], true)
-		m.keyToken(m.queues[t.Queue], t.Key, true)
+		m.allowRate(m.queues[t.Queue], true)
+		m.allowKeyRate(m.queues[t.Queue], t.Key, true)
 	}
 	m.lastFence++
 	t.clearAttempt()
@@ -215,14 +215,14 @@ func (m *Machine) startAttempt(s *session, t *Task) {
 	if t.Of != 0 {
 		t.Deadline = min(t.Deadline, t.Until)
 	}
-	t.Deadline = sooner(t.Deadline, t.LimitAt)
+	t.Deadline = earliest(t.Deadline, t.LimitAt)
 	t.Alone = t.Crashes >= soloAfter && t.Of == 0 // a target has no other worker to go to
-	t.SelfFence = m.queues[t.Queue].set.GetSelfFence()
+	t.SelfFence = m.queues[t.Queue].settings.GetSelfFence()
 	t.Attempts++
 	t.started = true
 	if m.level >= 5 && t.Attempts == 1 { // only a retried task has calls by now
 		for _, w := range t.calls() {
-			m.toReview(w.task, t.ID)
+			m.scheduleReview(w.task, t.ID)
 		}
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// report is a worker's report on one attempt.
-type report struct {
+// attemptReport is a worker's report on one attempt.
+type attemptReport struct {
 	task, fence  uint64
 	worker, boot string
 	verb         string
@@ -16,15 +16,15 @@ type report struct {
 
 // checkFence finds the attempt of a fence. current: it is valid, or was lost with its session and
 // can be redeemed by the caller. Otherwise outcome is the answer.
-func (m *Machine) checkFence(r report) (t *Task, current bool, outcome string) {
-	t = m.find(r.task)
+func (m *Machine) checkFence(r attemptReport) (t *Task, current bool, outcome string) {
+	t = m.materialize(r.task)
 	if t == nil {
-		return nil, false, m.absent(r.task)
+		return nil, false, m.missingTaskOutcome(r.task)
 	}
-	if t.Fence == r.fence && t.Worker == r.worker && t.Boot == r.boot && (t.held() || t.Redeemable && m.caller.may("work", t.Queue)) {
+	if t.Fence == r.fence && t.Worker == r.worker && t.Boot == r.boot && (t.isHeld() || t.Redeemable && m.caller.hasRole("work", t.Queue)) {
 		return t, true, ""
 	}
-	for _, e := range t.ended {
+	for _, e := range t.pastAttempts {
 		if e.fence != r.fence || e.worker != r.worker || e.boot != r.boot {
 			continue
 		}
@@ -37,16 +37,16 @@ func (m *Machine) checkFence(r report) (t *Task, current bool, outcome string) {
 			}
 			return t, false, "CONFLICT"
 		}
-		return t, false, m.stale(t)
+		return t, false, m.staleOutcome(t)
 	}
-	if len(t.ended) == keepEnded && r.fence < t.ended[0].fence {
-		return t, false, m.stale(t) // older than what is remembered
+	if len(t.pastAttempts) == maxPastAttempts && r.fence < t.pastAttempts[0].fence {
+		return t, false, m.staleOutcome(t) // older than what is remembered
 	}
 	return t, false, "UNKNOWN_TASK"
 }
 
-// stale is the answer under a fence that ended without a report of its worker.
-func (m *Machine) stale(t *Task) string {
+// staleOutcome is the answer under a fence that ended without a report of its worker.
+func (m *Machine) staleOutcome(t *Task) string {
 	switch t.State {
 	case Cancelled:
 		return "TASK_CANCELLED"
@@ -58,18 +58,18 @@ func (m *Machine) stale(t *Task) string {
 	return "STALE_TIMED_OUT"
 }
 
-// confirm answers a report on an attempt that is to stop: with it the worker has confirmed.
-func (m *Machine) confirm(t *Task) string {
+// confirmStop answers a report on an attempt that is to stop: with it the worker has confirmed.
+func (m *Machine) confirmStop(t *Task) string {
 	cause := t.Stop
-	m.stopped(t)
+	m.finishStopping(t)
 	if cause == "cancelled" {
 		return "TASK_CANCELLED"
 	}
 	return "STALE_TIMED_OUT"
 }
 
-// stopped ends STOPPING: the worker confirmed, its grace passed or it is gone.
-func (m *Machine) stopped(t *Task) {
+// finishStopping ends STOPPING: the worker confirmed, its grace passed or it is gone.
+func (m *Machine) finishStopping(t *Task) {
 	t.endAttempt(m.now, t.Stop, "", 0)
 	if t.Stop == "cancelled" {
 		m.finish(t, Cancelled, t.Reason)
@@ -88,24 +88,24 @@ func (m *Machine) stopped(t *Task) {
 		return
 	}
 	t.Reason = ""
-	m.wait(t, m.now+backoff(t.ID, t.Failures, t.BackoffBase, t.BackoffMax))
+	m.requeueAt(t, m.now+backoff(t.ID, t.Failures, t.BackoffBase, t.BackoffMax))
 }
 
 func (m *Machine) complete(c *fsmpb.Complete) Result {
-	if m.foreign(c.GetWorker()) {
+	if m.isOtherTokensWorker(c.GetWorker()) {
 		return Result{Outcome: "OTHER_TOKEN"}
 	}
 	r := Result{Outcome: "ACCEPTED"}
 	for _, i := range c.GetItems() {
-		t, current, outcome := m.checkFence(report{i.GetTask(), i.GetFence(), c.GetWorker(), c.GetBoot(), "complete", i.GetDigest()})
+		t, current, outcome := m.checkFence(attemptReport{i.GetTask(), i.GetFence(), c.GetWorker(), c.GetBoot(), "complete", i.GetDigest()})
 		switch {
 		case !current:
 		case t.State == Stopping:
-			outcome = m.confirm(t)
-		case !m.attemptHas(t, refs(i.GetAttachments(), i.GetResultBlob())):
+			outcome = m.confirmStop(t)
+		case !m.attemptUploaded(t, collectRefs(i.GetAttachments(), i.GetResultBlob())):
 			outcome = "CONFLICT"
 			m.failWithoutBlob(t, i.GetDigest())
-		case m.level >= 5 && !t.leaveSignals(i.GetSignals()):
+		case m.level >= 5 && !t.markUnreadSignals(i.GetSignals()):
 			outcome = "SIGNAL_PENDING"
 			m.touch(t)
 			t.endAttempt(m.now, "parked", "complete", i.GetDigest())
@@ -116,11 +116,11 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 			t.endAttempt(m.now, "completed", "complete", i.GetDigest())
 			t.Result, t.Error = i.GetResult(), ""
 			t.ResultBlob, t.Attachments = i.GetResultBlob(), slices.Concat(t.Attachments, i.GetAttachments())
-			t.handsOn = len(i.GetFollowUp()) > 0
+			t.submittingFollowUps = len(i.GetFollowUp()) > 0
 			m.finish(t, Succeeded, "")
-			m.follow(i.GetFollowUp(), t.ID, 0, m.caller.number())
-			m.noteGrowth(t, i.GetFollowUp())
-			t.handsOn = false
+			m.submitFollowUps(i.GetFollowUp(), t.ID, 0, m.caller.number())
+			m.recordGrowth(t, i.GetFollowUp())
+			t.submittingFollowUps = false
 		}
 		r.Outcomes = append(r.Outcomes, outcome)
 	}
@@ -128,30 +128,30 @@ func (m *Machine) complete(c *fsmpb.Complete) Result {
 }
 
 func (m *Machine) fail(c *fsmpb.Fail) Result {
-	if m.foreign(c.GetWorker()) {
+	if m.isOtherTokensWorker(c.GetWorker()) {
 		return Result{Outcome: "OTHER_TOKEN"}
 	}
 	r := Result{Outcome: "ACCEPTED"}
 	for _, i := range c.GetItems() {
-		t, current, outcome := m.checkFence(report{i.GetTask(), i.GetFence(), c.GetWorker(), c.GetBoot(), "fail", i.GetDigest()})
+		t, current, outcome := m.checkFence(attemptReport{i.GetTask(), i.GetFence(), c.GetWorker(), c.GetBoot(), "fail", i.GetDigest()})
 		switch {
 		case !current:
 		case t.State == Stopping:
-			outcome = m.confirm(t)
+			outcome = m.confirmStop(t)
 		default:
 			outcome = "ACCEPTED"
-			called := append(t.blobsOfCalls(i.GetSuspend().GetStart()...), t.blobsOfCalls(i.GetPark())...)
+			called := append(t.newCallBlobs(i.GetSuspend().GetStart()...), t.newCallBlobs(i.GetPark())...)
 			switch {
-			case !m.attemptHas(t, refs(called, i.GetResultBlob(), i.GetRestart().GetPayloadBlob())):
+			case !m.attemptUploaded(t, collectRefs(called, i.GetResultBlob(), i.GetRestart().GetPayloadBlob())):
 				m.failWithoutBlob(t, i.GetDigest())
 			case i.GetRestart() != nil:
 				m.restart(t, i)
 			case i.GetSuspend() != nil:
-				m.park(t, i.GetDigest(), i.GetSuspend())
+				m.suspend(t, i.GetDigest(), i.GetSuspend())
 			case i.GetPark() != nil:
-				m.park(t, i.GetDigest(), &fsmpb.Suspend{Start: []*fsmpb.Park{i.GetPark()}})
+				m.suspend(t, i.GetDigest(), &fsmpb.Suspend{Start: []*fsmpb.Park{i.GetPark()}})
 			default:
-				m.failed(t, i)
+				m.failAttempt(t, i)
 			}
 		}
 		r.Outcomes = append(r.Outcomes, outcome)
@@ -159,12 +159,12 @@ func (m *Machine) fail(c *fsmpb.Fail) Result {
 	return r
 }
 
-func (m *Machine) failed(t *Task, i *fsmpb.Failure) { m.failedAs(t, "fail", i) }
+func (m *Machine) failAttempt(t *Task, i *fsmpb.Failure) { m.failAttemptAs(t, "fail", i) }
 
-// failedAs is failed for what the worker has reported by some verb.
-func (m *Machine) failedAs(t *Task, verb string, i *fsmpb.Failure) {
-	if i.GetElsewhere() && t.State == Running && t.Of == 0 && !slices.Contains(t.shunned, t.Session) {
-		t.shunned = slices.Sorted(slices.Values(append(slices.Clip(t.shunned), t.Session)))
+// failAttemptAs is failed for what the worker has reported by some verb.
+func (m *Machine) failAttemptAs(t *Task, verb string, i *fsmpb.Failure) {
+	if i.GetElsewhere() && t.State == Running && t.Of == 0 && !slices.Contains(t.avoidedSessions, t.Session) {
+		t.avoidedSessions = slices.Sorted(slices.Values(append(slices.Clip(t.avoidedSessions), t.Session)))
 		if i.GetPermanent() && m.hasAlternative(t, m.sessions[t.Session]) {
 			m.touch(t)
 			t.endAttempt(m.now, "released", verb, i.GetDigest())
@@ -177,7 +177,7 @@ func (m *Machine) failedAs(t *Task, verb string, i *fsmpb.Failure) {
 	if i.GetSnooze() {
 		t.endAttempt(m.now, "snoozed", "fail", i.GetDigest())
 		t.Error = i.GetError()
-		m.wait(t, m.now+i.GetRetryAfter())
+		m.requeueAt(t, m.now+i.GetRetryAfter())
 		return
 	}
 	t.endAttempt(m.now, "failed", verb, i.GetDigest())
@@ -191,29 +191,29 @@ func (m *Machine) failedAs(t *Task, verb string, i *fsmpb.Failure) {
 		t.Result = i.GetResult()
 		m.finish(t, Dead, "max_attempts")
 	case i.GetRetryAfter() > 0:
-		m.wait(t, m.now+i.GetRetryAfter())
+		m.requeueAt(t, m.now+i.GetRetryAfter())
 	default:
-		m.wait(t, m.now+backoff(t.ID, t.Failures, t.BackoffBase, t.BackoffMax))
+		m.requeueAt(t, m.now+backoff(t.ID, t.Failures, t.BackoffBase, t.BackoffMax))
 	}
 }
 
 // release returns tasks to their places in the queue; no attempt counts as failed.
 func (m *Machine) release(c *fsmpb.Release) Result {
-	if m.foreign(c.GetWorker()) {
+	if m.isOtherTokensWorker(c.GetWorker()) {
 		return Result{Outcome: "OTHER_TOKEN"}
 	}
 	r := Result{Outcome: "ACCEPTED"}
 	for _, i := range c.GetItems() {
-		t, current, outcome := m.checkFence(report{i.GetTask(), i.GetFence(), c.GetWorker(), c.GetBoot(), "release", 0})
+		t, current, outcome := m.checkFence(attemptReport{i.GetTask(), i.GetFence(), c.GetWorker(), c.GetBoot(), "release", 0})
 		switch {
 		case !current:
 		case t.State == Stopping:
-			outcome = m.confirm(t)
+			outcome = m.confirmStop(t)
 		case t.Redeemable:
 			outcome = "ACCEPTED" // it is back already
 		default:
 			outcome = "ACCEPTED"
-			m.handBack(t, i)
+			m.releaseTask(t, i)
 		}
 		r.Outcomes = append(r.Outcomes, outcome)
 	}

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	keepStaging = 10 * minute
-	keepBatch   = 24 * hour
+	openBatchTimeout = 10 * minute
+	batchRetention   = 24 * hour
 )
 
 // Batch is a batch's record. While it is open its tasks are not visible; once committed they
@@ -22,39 +22,39 @@ type Batch struct {
 	Counts                         map[string]int64 // recounted, with those whose records are gone
 	HoldsResults                   bool             // set only in the copies that Machine.Batch returns
 
-	request             string
+	requestID           string
 	digest              uint64
-	touched             int64
+	lastActive          int64
 	chunks              []*fsmpb.StageBatch
-	made                uint64 // of its tasks have records, the first ones
+	created             uint64 // of its tasks have records, the first ones
 	followUp, onSuccess []*fsmpb.TaskSpec
-	gone                map[string]int64
+	removedCounts       map[string]int64
 
 	// What it needs of retention, from level 4 on.
-	keeps   bool
-	related bool   // some of its tasks depend on others
-	entered uint64 // of made: those that are complete
-	handsOn bool   // its follow-ups are being submitted
-	named   []named
+	retainsRecords      bool
+	hasDependencies     bool   // some of its tasks depend on others
+	initialized         uint64 // of made: those that are complete
+	submittingFollowUps bool   // its follow-ups are being submitted
+	parentRefs          []chunkParents
 
 	keepResults int64 // for how long after its end it holds the records of its tasks
 	released    bool  // it holds them no longer
 }
 
-// batchOf returns the caller's batch with a request id.
-func (m *Machine) batchOf(request string) *Batch {
+// findBatch returns the caller's batch with a request id.
+func (m *Machine) findBatch(request string) *Batch {
 	for _, b := range m.batches {
-		if request != "" && b.request == request && b.Maker == m.caller.number() {
+		if request != "" && b.requestID == request && b.Maker == m.caller.number() {
 			return b
 		}
 	}
 	return nil
 }
 
-// count recounts the batch's tasks by state (S16).
-func (m *Machine) count(b *Batch) map[string]int64 {
+// countBatchTasks recounts the batch's tasks by state (S16).
+func (m *Machine) countBatchTasks(b *Batch) map[string]int64 {
 	counts := make(map[string]int64)
-	for state, n := range b.gone {
+	for state, n := range b.removedCounts {
 		counts[state] += n
 	}
 	for _, t := range m.all {
@@ -65,16 +65,16 @@ func (m *Machine) count(b *Batch) map[string]int64 {
 	return counts
 }
 
-// unfinished counts the batch's tasks that have not ended.
-func (m *Machine) unfinished(b *Batch) uint64 {
-	n := m.count(b)
+// countUnfinished counts the batch's tasks that have not ended.
+func (m *Machine) countUnfinished(b *Batch) uint64 {
+	n := m.countBatchTasks(b)
 	return b.Total - uint64(n[Succeeded]+n[Dead]+n[Cancelled])
 }
 
 // submitBatch enters all tasks as one batch, or none.
 func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 	spec, n := c.GetBatch(), uint64(len(c.GetTasks()))
-	if b := m.batchOf(spec.GetRequestId()); b != nil {
+	if b := m.findBatch(spec.GetRequestId()); b != nil {
 		if b.Committed == 0 || b.digest != spec.GetContentDigest() || b.Total != n {
 			return Result{Outcome: "REQUEST_ID_CONFLICT", Batch: b.ID}
 		}
@@ -87,10 +87,10 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 	if m.checkCycles(c.GetTasks(), &r); r.Outcome != "ACCEPTED" {
 		return r
 	}
-	m.obstacles(c.GetTasks(), true, func(i int, outcome string, id uint64) {
+	m.forEachRejection(c.GetTasks(), true, func(i int, outcome string, id uint64) {
 		r.Outcome, r.Outcomes[i], r.IDs[i] = outcome, outcome, id
 	})
-	if full := m.takesCallbacks(spec.GetFollowUp(), spec.GetOnSuccess()); full != "" && r.Outcome == "ACCEPTED" {
+	if full := m.checkCallbackCapacity(spec.GetFollowUp(), spec.GetOnSuccess()); full != "" && r.Outcome == "ACCEPTED" {
 		r.Outcome = full
 	}
 	if m.claimBlobs(&r, c.GetTasks(), true); r.Outcome != "ACCEPTED" || n == 0 && m.level < 2 {
@@ -106,25 +106,25 @@ func (m *Machine) submitBatch(c *fsmpb.Submit, r Result) Result {
 	return r
 }
 
-// obstacles names each of the tasks that cannot enter: a parent (id) is not there, if
+// forEachRejection names each of the tasks that cannot enter: a parent (id) is not there, if
 // that matters, or another task has its unique key, in the table (id) or before it
 // among them (0).
-func (m *Machine) obstacles(specs []*fsmpb.TaskSpec, parents bool, found func(i int, outcome string, id uint64)) {
-	seen, added := make(map[string]bool), make(loads)
+func (m *Machine) forEachRejection(specs []*fsmpb.TaskSpec, checkParents bool, reject func(i int, outcome string, id uint64)) {
+	seen, added := make(map[string]bool), make(queueLoads)
 	for i, s := range specs {
 		key := s.GetUniqueKey()
-		if parent, missing := m.noParent(s); missing && parents {
-			found(i, "NO_PARENT", parent)
+		if parent, missing := m.findMissingParent(s); missing && checkParents {
+			reject(i, "NO_PARENT", parent)
 			continue
 		}
-		if t := m.holder(key); t != nil && m.hidden(t.ID, t.Maker) {
-			found(i, "KEY_TAKEN", 0)
+		if t := m.uniqueKeyHolder(key); t != nil && m.isHiddenFromCaller(t.ID, t.Maker) {
+			reject(i, "KEY_TAKEN", 0)
 		} else if t != nil {
-			found(i, "UNIQUE_KEY_TAKEN", t.ID)
+			reject(i, "UNIQUE_KEY_TAKEN", t.ID)
 		} else if seen[key] {
-			found(i, "UNIQUE_KEY_TAKEN", 0)
-		} else if full := m.takesTask(added, s); full != "" {
-			found(i, full, 0)
+			reject(i, "UNIQUE_KEY_TAKEN", 0)
+		} else if full := m.chargeTask(added, s); full != "" {
+			reject(i, full, 0)
 		}
 		seen[key] = key != ""
 	}
@@ -133,8 +133,8 @@ func (m *Machine) obstacles(specs []*fsmpb.TaskSpec, parents bool, found func(i 
 func (m *Machine) addBatch(spec *fsmpb.BatchSpec) *Batch {
 	m.lastBatch++
 	b := &Batch{
-		ID: m.lastBatch, Maker: m.caller.number(), request: spec.GetRequestId(), touched: m.now, gone: make(map[string]int64),
-		followUp: spec.GetFollowUp(), onSuccess: spec.GetOnSuccess(), keeps: m.level >= 4, keepResults: spec.GetKeepResults(),
+		ID: m.lastBatch, Maker: m.caller.number(), requestID: spec.GetRequestId(), lastActive: m.now, removedCounts: make(map[string]int64),
+		followUp: spec.GetFollowUp(), onSuccess: spec.GetOnSuccess(), retainsRecords: m.level >= 4, keepResults: spec.GetKeepResults(),
 	}
 	m.batches[b.ID] = b
 	return b
@@ -149,47 +149,47 @@ func (m *Machine) commit(b *Batch, digest uint64) {
 			s = proto.CloneOf(s)
 			s.RequestId = ""
 			m.lastTask++
-			t := m.build(m.lastTask, s, m.now)
+			t := m.buildTask(m.lastTask, s, m.now)
 			t.State, t.Batch, t.spec, t.Maker = Scheduled, b.ID, s, b.Maker
 			m.put(t)
 		}
 	}
 	b.chunks = nil
-	m.makeTasks(b)
+	m.createRecords(b)
 	if b.Total == 0 {
-		m.endBatch(b)
+		m.finishBatchIfDone(b)
 	}
 }
 
-// makeTasks makes the records of a batch's tasks in the order of their ids, as far as
+// createRecords makes the records of a batch's tasks in the order of their ids, as far as
 // the entry goes.
-func (m *Machine) makeTasks(b *Batch) {
-	for b.Committed != 0 && b.made < b.Total && m.mayContinue(b.First+b.made) {
-		m.makeNext(b)
+func (m *Machine) createRecords(b *Batch) {
+	for b.Committed != 0 && b.created < b.Total && m.mayContinue(b.First+b.created) {
+		m.createNextRecord(b)
 	}
 }
 
-func (m *Machine) makeNext(b *Batch) {
-	old := m.tasks[b.First+b.made]
+func (m *Machine) createNextRecord(b *Batch) {
+	old := m.tasks[b.First+b.created]
 	s := old.spec
-	t := m.enterAs(old.ID, s, b.Committed)
-	b.made++
-	t.Batch, t.awaited, t.Maker = b.ID, old.awaited, b.Maker
-	m.after(t, s, b.place)
-	m.admit(t)
-	b.entered++
+	t := m.addTaskWithID(old.ID, s, b.Committed)
+	b.created++
+	t.Batch, t.hasDependents, t.Maker = b.ID, old.hasDependents, b.Maker
+	m.linkParents(t, s, b.taskID)
+	m.activate(t)
+	b.initialized++
 	if b.Cancelled != 0 {
 		m.cancelOne(t.ID, b.Reason)
 	}
 }
 
-func (b *Batch) place(item uint32) uint64 { return b.First + uint64(item) }
+func (b *Batch) taskID(item uint32) uint64 { return b.First + uint64(item) }
 
-// find returns a task that a command names. If it has no record yet it gets one now, and so do the
+// materialize returns a task that a command names. If it has no record yet it gets one now, and so do the
 // tasks before it in its batch.
-func (m *Machine) find(id uint64) *Task {
+func (m *Machine) materialize(id uint64) *Task {
 	for t := m.tasks[id]; t != nil && t.spec != nil; t = m.tasks[id] {
-		m.makeNext(m.batches[t.Batch])
+		m.createNextRecord(m.batches[t.Batch])
 	}
 	return m.tasks[id]
 }
@@ -197,9 +197,9 @@ func (m *Machine) find(id uint64) *Task {
 // preview is a task without a record, as its record will be.
 func (m *Machine) preview(t *Task) Task {
 	b := m.batches[t.Batch]
-	next := m.build(t.ID, t.spec, b.Committed)
+	next := m.buildTask(t.ID, t.spec, b.Committed)
 	next.State, next.Batch, next.Maker = Scheduled, b.ID, b.Maker
-	next.Waiting = slices.ContainsFunc(parentsOf(t.spec, b.place), func(id uint64) bool {
+	next.Waiting = slices.ContainsFunc(parentIDs(t.spec, b.taskID), func(id uint64) bool {
 		return m.tasks[id] != nil && !m.tasks[id].Terminal()
 	})
 	return *next
@@ -207,20 +207,20 @@ func (m *Machine) preview(t *Task) Task {
 
 // openBatch begins a batch, or finds the one with its request id.
 func (m *Machine) openBatch(c *fsmpb.OpenBatch) Result {
-	b := m.batchOf(c.GetBatch().GetRequestId())
+	b := m.findBatch(c.GetBatch().GetRequestId())
 	if b == nil {
-		if full := m.takesCallbacks(c.GetBatch().GetFollowUp(), c.GetBatch().GetOnSuccess()); full != "" {
+		if full := m.checkCallbackCapacity(c.GetBatch().GetFollowUp(), c.GetBatch().GetOnSuccess()); full != "" {
 			return Result{Outcome: full}
 		}
 		return Result{Outcome: "ACCEPTED", Batch: m.addBatch(c.GetBatch()).ID}
 	}
-	b.touched = m.now
+	b.lastActive = m.now
 	return Result{Outcome: "EXISTING", Batch: b.ID, Count: b.Total}
 }
 
 // stageBatch adds a chunk to an open batch: the next one, or one that it has.
 func (m *Machine) stageBatch(c *fsmpb.StageBatch) Result {
-	b, n := m.own(c.GetBatch()), len(c.GetTasks())
+	b, n := m.callerBatch(c.GetBatch()), len(c.GetTasks())
 	r := Result{Outcome: "NO_BATCH", Batch: c.GetBatch(), Outcomes: slices.Repeat([]string{"NONE"}, n), IDs: make([]uint64, n)}
 	if b == nil {
 		return r
@@ -232,7 +232,7 @@ func (m *Machine) stageBatch(c *fsmpb.StageBatch) Result {
 	case b.Committed != 0:
 		r.Outcome = "DUPLICATE"
 	case c.GetOffset() == b.Total:
-		m.stage(b, c, &r)
+		m.stageChunk(b, c, &r)
 	case slices.ContainsFunc(b.chunks, same):
 		r.Outcome = "DUPLICATE"
 	default:
@@ -242,11 +242,11 @@ func (m *Machine) stageBatch(c *fsmpb.StageBatch) Result {
 	return r
 }
 
-// stage adds the next chunk.
-func (m *Machine) stage(b *Batch, c *fsmpb.StageBatch, r *Result) {
+// stageChunk adds the next chunk.
+func (m *Machine) stageChunk(b *Batch, c *fsmpb.StageBatch, r *Result) {
 	r.Outcome = "ACCEPTED"
 	for i, s := range c.GetTasks() {
-		if parent, missing := m.noParent(s); missing {
+		if parent, missing := m.findMissingParent(s); missing {
 			r.Outcome, r.Outcomes[i], r.IDs[i] = "NO_PARENT", "NO_PARENT", parent
 		}
 	}
@@ -257,8 +257,8 @@ func (m *Machine) stage(b *Batch, c *fsmpb.StageBatch, r *Result) {
 	m.claimBlobs(r, c.GetTasks(), true, staged...)
 	if r.Outcome == "ACCEPTED" {
 		for _, s := range c.GetTasks() {
-			m.queue(s.GetQueue())
-			m.use(s.GetQueue())
+			m.ensureQueue(s.GetQueue())
+			m.markQueueUsed(s.GetQueue())
 		}
 		m.addChunk(b, c)
 	}
@@ -267,20 +267,20 @@ func (m *Machine) stage(b *Batch, c *fsmpb.StageBatch, r *Result) {
 // addChunk adds tasks to a batch. Before level 4, parents that have succeeded need not be there any more.
 func (m *Machine) addChunk(b *Batch, c *fsmpb.StageBatch) {
 	c = proto.CloneOf(c)
-	b.chunks, b.Total, b.touched = append(b.chunks, c), b.Total+uint64(len(c.GetTasks())), m.now
-	parents := named{end: b.Total}
+	b.chunks, b.Total, b.lastActive = append(b.chunks, c), b.Total+uint64(len(c.GetTasks())), m.now
+	parents := chunkParents{end: b.Total}
 	for _, s := range c.GetTasks() {
-		if b.related = b.related || len(s.GetAfterItems()) > 0; b.keeps {
+		if b.hasDependencies = b.hasDependencies || len(s.GetAfterItems()) > 0; b.retainsRecords {
 			parents.parents = append(parents.parents, s.GetAfter()...)
 			continue
 		}
 		s.After = slices.DeleteFunc(s.After, func(id uint64) bool { return m.tasks[id] != nil && m.tasks[id].State == Succeeded })
 	}
-	b.named = append(b.named, parents)
+	b.parentRefs = append(b.parentRefs, parents)
 }
 
-// own returns a batch that the caller may add to: with a token only his own.
-func (m *Machine) own(id uint64) *Batch {
+// callerBatch returns a batch that the caller may add to: with a token only his own.
+func (m *Machine) callerBatch(id uint64) *Batch {
 	if b := m.batches[id]; b != nil && (m.caller == nil || b.Maker == m.caller.Number) {
 		return b
 	}
@@ -288,7 +288,7 @@ func (m *Machine) own(id uint64) *Batch {
 }
 
 func (m *Machine) commitBatch(c *fsmpb.CommitBatch) Result {
-	b := m.own(c.GetBatch())
+	b := m.callerBatch(c.GetBatch())
 	r := Result{Outcome: "ACCEPTED", Batch: c.GetBatch()}
 	switch {
 	case b == nil:
@@ -304,7 +304,7 @@ func (m *Machine) commitBatch(c *fsmpb.CommitBatch) Result {
 		for _, chunk := range b.chunks {
 			specs = append(specs, chunk.GetTasks()...)
 		}
-		if r.Outcome, r.IDs = m.committable(specs); r.Outcome != "ACCEPTED" {
+		if r.Outcome, r.IDs = m.checkCommit(specs); r.Outcome != "ACCEPTED" {
 			return r
 		}
 		m.commit(b, c.GetContentDigest())
@@ -313,16 +313,16 @@ func (m *Machine) commitBatch(c *fsmpb.CommitBatch) Result {
 	return r
 }
 
-// committable checks the tasks of a staged batch. For a cycle, ids are the indexes in it; for a
+// checkCommit checks the tasks of a staged batch. For a cycle, ids are the indexes in it; for a
 // unique key, the index of the first task that cannot enter and the task that holds the key.
 // Parents were checked when the tasks were staged.
-func (m *Machine) committable(specs []*fsmpb.TaskSpec) (outcome string, ids []uint64) {
+func (m *Machine) checkCommit(specs []*fsmpb.TaskSpec) (outcome string, ids []uint64) {
 	r := Result{Outcome: "ACCEPTED", Outcomes: make([]string, len(specs))}
 	if m.checkCycles(specs, &r); r.Outcome != "ACCEPTED" {
 		return r.Outcome, r.IDs
 	}
 	outcome = "ACCEPTED"
-	m.obstacles(specs, false, func(i int, o string, id uint64) {
+	m.forEachRejection(specs, false, func(i int, o string, id uint64) {
 		if outcome == "ACCEPTED" {
 			outcome, ids = o, []uint64{uint64(i), id}
 		}
@@ -340,23 +340,23 @@ func (m *Machine) cancelBatch(c *fsmpb.CancelBatch) Result {
 	case b.Committed == 0:
 		r.Count = b.Total
 		delete(m.batches, b.ID)
-	case b.Cancelled != 0 && (m.batchHasWork(b) || m.unfinished(b) == uint64(m.count(b)[Stopping])):
+	case b.Cancelled != 0 && (m.batchHasWork(b) || m.countUnfinished(b) == uint64(m.countBatchTasks(b)[Stopping])):
 		r.Outcome = "DUPLICATE"
 	case b.Finished != 0:
 		r.Outcome = "ALREADY_TERMINAL"
 	default:
-		r.Count = m.unfinished(b)
-		b.Cancelled, b.Reason = m.now, reasonOf(c.GetReason())
-		left := m.all.sorted(func(t *Task) bool { return t.Batch == b.ID && t.spec == nil }, byID)
-		m.makeTasks(b)
-		m.addBulkOp(&bulkOperation{kind: ofBatch, left: idsOf(left), reason: b.Reason, batch: b})
+		r.Count = m.countUnfinished(b)
+		b.Cancelled, b.Reason = m.now, cancelReason(c.GetReason())
+		tasks := m.all.sorted(func(t *Task) bool { return t.Batch == b.ID && t.spec == nil }, byID)
+		m.createRecords(b)
+		m.addBulkOp(&bulkOperation{kind: bulkCancelBatch, remaining: idsOf(tasks), reason: b.Reason, batch: b})
 	}
 	return r
 }
 
-// endBatch ends a batch whose last task has ended. What follows is submitted once,
+// finishBatchIfDone ends a batch whose last task has ended. What follows is submitted once,
 // also when the batch ends again because a task was retried.
-func (m *Machine) endBatch(b *Batch) {
+func (m *Machine) finishBatchIfDone(b *Batch) {
 	if b == nil || b.Committed == 0 || b.Finished != 0 {
 		return
 	}
@@ -368,39 +368,39 @@ func (m *Machine) endBatch(b *Batch) {
 	b.Finished = m.now
 	specs := b.followUp
 	b.followUp = nil
-	if uint64(m.count(b)[Succeeded]) == b.Total {
+	if uint64(m.countBatchTasks(b)[Succeeded]) == b.Total {
 		specs = slices.Concat(specs, b.onSuccess)
 		b.onSuccess = nil
 	}
-	b.handsOn = len(specs) > 0
-	m.follow(specs, 0, b.ID, b.Maker)
-	b.handsOn = false
+	b.submittingFollowUps = len(specs) > 0
+	m.submitFollowUps(specs, 0, b.ID, b.Maker)
+	b.submittingFollowUps = false
 }
 
 func (b *Batch) holdsResults() bool { return b.keepResults > 0 && !b.released }
 
 // releaseResults ends the holds on results whose time has passed, and reports whether there were any.
-func (m *Machine) releaseResults() (some bool) {
+func (m *Machine) releaseResults() (released bool) {
 	for _, b := range m.batches {
 		if b.holdsResults() && b.Finished != 0 && b.Finished+b.keepResults <= m.now {
-			b.released, some = true, true
+			b.released, released = true, true
 		}
 	}
-	return some
+	return released
 }
 
-// forgetBatches drops open batches that have got no chunk for long, and batches that finished long
+// expireBatches drops open batches that have got no chunk for long, and batches that finished long
 // ago.
-func (m *Machine) forgetBatches() {
+func (m *Machine) expireBatches() {
 	for id, b := range m.batches {
-		if b.Committed == 0 && b.touched+keepStaging <= m.now || b.Finished != 0 && b.Finished+keepBatch <= m.now && b.Finished+b.keepResults <= m.now && !b.holdsResults() && !m.canBeRepaired(b) {
-			m.past.droppedBatches[id] = m.level >= 4
+		if b.Committed == 0 && b.lastActive+openBatchTimeout <= m.now || b.Finished != 0 && b.Finished+batchRetention <= m.now && b.Finished+b.keepResults <= m.now && !b.holdsResults() && !m.hasRetryableTask(b) {
+			m.history.droppedBatches[id] = m.level >= 4
 			delete(m.batches, id)
 		}
 	}
 }
 
-// canBeRepaired reports whether a batch stays, from level 4 on, because one of its tasks can be retried.
-func (m *Machine) canBeRepaired(b *Batch) bool {
+// hasRetryableTask reports whether a batch stays, from level 4 on, because one of its tasks can be retried.
+func (m *Machine) hasRetryableTask(b *Batch) bool {
 	return m.level >= 4 && slices.ContainsFunc(m.all, func(t *Task) bool { return t.Batch == b.ID && t.State != Succeeded })
 }

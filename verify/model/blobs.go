@@ -36,8 +36,8 @@ func (m *Machine) blob(ref string) *Blob {
 	return nil
 }
 
-// refs returns those of its arguments that are references.
-func refs(more []string, values ...string) (all []string) {
+// collectRefs returns those of its arguments that are references.
+func collectRefs(more []string, values ...string) (all []string) {
 	for _, ref := range values {
 		if ref != "" {
 			all = append(all, ref)
@@ -46,19 +46,19 @@ func refs(more []string, values ...string) (all []string) {
 	return append(all, more...)
 }
 
-func blobsOf(specs ...*fsmpb.TaskSpec) (all []string) {
+func specBlobs(specs ...*fsmpb.TaskSpec) (all []string) {
 	for _, s := range specs {
-		all = append(all, refs(s.GetAttachments(), s.GetPayloadBlob())...)
+		all = append(all, collectRefs(s.GetAttachments(), s.GetPayloadBlob())...)
 	}
 	return all
 }
 
-// blobsOfCalls returns the references in those calls that a task does not have yet.
-func (t *Task) blobsOfCalls(waits ...*fsmpb.Park) (all []string) {
-	var seen []label
+// newCallBlobs returns the references in those calls that a task does not have yet.
+func (t *Task) newCallBlobs(waits ...*fsmpb.Park) (all []string) {
+	var seen []stepKey
 	for _, p := range waits {
-		if l := (label{p.GetKind(), p.GetIndex(), p.GetName()}); t.known(l) == nil && t.waitFor(l) == nil && !slices.Contains(seen, l) {
-			all, seen = append(all, blobsOf(p.GetCall())...), append(seen, l)
+		if l := (stepKey{p.GetKind(), p.GetIndex(), p.GetName()}); t.findStep(l) == nil && t.findWait(l) == nil && !slices.Contains(seen, l) {
+			all, seen = append(all, specBlobs(p.GetCall())...), append(seen, l)
 		}
 	}
 	return all
@@ -66,9 +66,9 @@ func (t *Task) blobsOfCalls(waits ...*fsmpb.Park) (all []string) {
 
 // blobs returns the references that a task owns.
 func (t *Task) blobs() []string {
-	all := refs(t.Attachments, t.PayloadBlob, t.ResultBlob)
+	all := collectRefs(t.Attachments, t.PayloadBlob, t.ResultBlob)
 	for _, s := range t.steps {
-		if s.blob != "" && !s.lent {
+		if s.blob != "" && !s.childOwnsBlob {
 			all = append(all, s.blob)
 		}
 	}
@@ -77,7 +77,7 @@ func (t *Task) blobs() []string {
 
 // awaitedBlobs returns the blobs of a task's result, values and answers.
 func (t *Task) awaitedBlobs() []string {
-	all := refs(nil, t.ResultBlob)
+	all := collectRefs(nil, t.ResultBlob)
 	for _, s := range t.steps {
 		if s.blob != "" && s.isPublished() {
 			all = append(all, s.blob)
@@ -91,9 +91,9 @@ func (t *Task) needsBlobs() bool {
 	return t.PayloadBlob != "" || len(t.Attachments) > 0 || slices.ContainsFunc(t.steps, func(s step) bool { return s.blob != "" && !s.isPublished() })
 }
 
-// sizeOf adds up the sizes in references.
-func sizeOf(all ...string) (n int) {
-	for _, ref := range all {
+// totalBlobSize adds up the sizes in references.
+func totalBlobSize(blobs ...string) (n int) {
+	for _, ref := range blobs {
 		if _, digits, found := strings.Cut(ref, "-"); found {
 			size, _ := strconv.Atoi(digits)
 			n += size
@@ -102,8 +102,8 @@ func sizeOf(all ...string) (n int) {
 	return n
 }
 
-// lasts reports whether the task of an attempt still has its fence.
-func (m *Machine) lasts(a Grant) bool {
+// isCurrentAttempt reports whether the task of an attempt still has its fence.
+func (m *Machine) isCurrentAttempt(a Grant) bool {
 	return a.Fence != 0 && m.tasks[a.Task] != nil && m.tasks[a.Task].Fence == a.Fence
 }
 
@@ -112,40 +112,40 @@ func (m *Machine) collectBlobs() {
 	if len(m.blobs) == 0 {
 		return
 	}
-	var named []string
+	var referenced []string
 	for _, t := range m.all {
-		named = append(named, t.blobs()...)
+		referenced = append(referenced, t.blobs()...)
 	}
 	for _, b := range m.batches {
 		for _, c := range b.chunks {
-			named = append(named, blobsOf(c.GetTasks()...)...)
+			referenced = append(referenced, specBlobs(c.GetTasks()...)...)
 		}
 	}
-	missing := make(map[string]bool, len(named))
-	for _, ref := range named {
+	missing := make(map[string]bool, len(referenced))
+	for _, ref := range referenced {
 		missing[ref] = true
 	}
 	m.blobs = slices.DeleteFunc(m.blobs, func(b *Blob) bool {
-		owned := missing[b.Ref] || b.Ref != "" && slices.ContainsFunc(b.attempts, m.lasts)
+		owned := missing[b.Ref] || b.Ref != "" && slices.ContainsFunc(b.attempts, m.isCurrentAttempt)
 		delete(missing, b.Ref)
 		return !owned && b.Deadline <= m.now
 	})
 	if len(missing) > 0 {
-		breach("S49", "tasks name blobs that do not exist: %v", slices.Sorted(maps.Keys(missing)))
+		violatef("S49", "tasks name blobs that do not exist: %v", slices.Sorted(maps.Keys(missing)))
 	}
 }
 
-// producerHas reports whether the caller can name blobs as a producer.
-func (m *Machine) producerHas(all ...string) bool {
-	return !slices.ContainsFunc(all, func(ref string) bool {
+// producerUploaded reports whether the caller can name blobs as a producer.
+func (m *Machine) producerUploaded(blobs ...string) bool {
+	return !slices.ContainsFunc(blobs, func(ref string) bool {
 		b := m.blob(ref)
 		return b == nil || m.caller != nil && !slices.Contains(b.tokens, m.caller.Number)
 	})
 }
 
-// attemptHas reports whether the present attempt of a task has uploaded blobs.
-func (m *Machine) attemptHas(t *Task, all []string) bool {
-	return !slices.ContainsFunc(all, func(ref string) bool {
+// attemptUploaded reports whether the present attempt of a task has uploaded blobs.
+func (m *Machine) attemptUploaded(t *Task, blobs []string) bool {
+	return !slices.ContainsFunc(blobs, func(ref string) bool {
 		b := m.blob(ref)
 		return b == nil || !slices.Contains(b.attempts, Grant{t.ID, t.Fence})
 	})
@@ -156,22 +156,22 @@ func (m *Machine) claimBlobs(r *Result, specs []*fsmpb.TaskSpec, batched bool, s
 	var needed []string
 	for _, s := range specs {
 		if old := m.requests[s.GetRequestId()]; batched || old == nil || m.windowEnd(old) <= m.now {
-			needed = append(needed, blobsOf(s)...)
+			needed = append(needed, specBlobs(s)...)
 		}
 	}
 	switch {
 	case r.Outcome != "ACCEPTED":
-	case m.producerHas(needed...):
+	case m.producerUploaded(needed...):
 		m.clearDeadlines(needed...)
-	case m.exceedsAllRoom(slices.Concat(specs, staged)):
+	case m.exceedsBlobCapacity(slices.Concat(specs, staged)):
 		r.Outcome = "BLOBS_FULL"
 	default:
 		r.Outcome = "NO_BLOB"
 	}
 }
 
-func (m *Machine) clearDeadlines(all ...string) {
-	for _, ref := range all {
+func (m *Machine) clearDeadlines(blobs ...string) {
+	for _, ref := range blobs {
 		if b := m.blob(ref); b != nil {
 			b.Deadline = 0
 		}
@@ -180,7 +180,7 @@ func (m *Machine) clearDeadlines(all ...string) {
 
 // failWithoutBlob ends an attempt whose report names a blob that it has not uploaded.
 func (m *Machine) failWithoutBlob(t *Task, digest uint64) {
-	m.failed(t, &fsmpb.Failure{Digest: digest, Error: "the worker has reported a blob that this attempt has not uploaded"})
+	m.failAttempt(t, &fsmpb.Failure{Digest: digest, Error: "the worker has reported a blob that this attempt has not uploaded"})
 }
 
 // trimRecord is drop for retention, which leaves the producer a minute to download what it has waited for.
@@ -191,30 +191,30 @@ func (m *Machine) trimRecord(t *Task) {
 		}
 	}
 	m.archive.records[t.ID] = t
-	m.drop(t)
+	m.dropRecord(t)
 }
 
-// nextForRoom returns the record that is removed next to make room for the blobs of some tasks, or nil.
-func (m *Machine) nextForRoom(among func(*Task) bool) *Task {
-	from := func(t *Task) int64 {
+// nextBlobEviction returns the record that is removed next to make room for the blobs of some tasks, or nil.
+func (m *Machine) nextBlobEviction(among func(*Task) bool) *Task {
+	removableAt := func(t *Task) int64 {
 		if len(t.awaitedBlobs()) > 0 {
 			return t.Finished + minute
 		}
 		return t.Finished
 	}
-	m.findNeeds()
+	m.computeRecordNeeds()
 	records := m.all.sorted(func(t *Task) bool {
-		return among(t) && m.trimmable(t) && len(t.blobs()) > 0 && from(t) <= m.now
-	}, func(a, b *Task) int { return cmp.Or(cmp.Compare(from(a), from(b)), byID(a, b)) })
-	ordinary := func(t *Task) bool { return m.trimmable(t) && m.kindOf(t) == otherRecord }
+		return among(t) && m.isTrimmable(t) && len(t.blobs()) > 0 && removableAt(t) <= m.now
+	}, func(a, b *Task) int { return cmp.Or(cmp.Compare(removableAt(a), removableAt(b)), byID(a, b)) })
+	ordinary := func(t *Task) bool { return m.isTrimmable(t) && m.recordKind(t) == otherRecord }
 	if i := slices.IndexFunc(records, ordinary); i >= 0 {
 		return records[i]
 	}
 	for _, t := range records {
-		for t.child && m.kindOf(t) == retryRecord && m.tasks[t.Follows] != nil && m.tasks[t.Follows].State == Cancelled {
+		for t.isChild && m.recordKind(t) == retryRecord && m.tasks[t.Follows] != nil && m.tasks[t.Follows].State == Cancelled {
 			t = m.tasks[t.Follows]
 		}
-		if ordinary(t) || (m.trimmable(t) && m.ofCancelledBatch(t)) {
+		if ordinary(t) || (m.isTrimmable(t) && m.isOnlyNeededByCancelledBatch(t)) {
 			return t
 		}
 	}
@@ -223,7 +223,7 @@ func (m *Machine) nextForRoom(among func(*Task) bool) *Task {
 
 func (m *Machine) releaseAttachments(c *fsmpb.ReleaseAttachments) Result {
 	for _, id := range c.GetTasks() {
-		if t := m.tasks[id]; t != nil && t.State == Succeeded && (m.caller.number() == t.Maker || m.caller.may("operate", t.Queue)) {
+		if t := m.tasks[id]; t != nil && t.State == Succeeded && (m.caller.number() == t.Maker || m.caller.hasRole("operate", t.Queue)) {
 			m.touch(t)
 			t.Attachments = nil
 		}

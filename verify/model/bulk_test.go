@@ -8,9 +8,9 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestGroupsAgree asks the model and the product, which share no code, in which group of
+// TestErrorGroupsAgree asks the model and the product, which share no code, in which group of
 // dead tasks an error belongs.
-func TestGroupsAgree(t *testing.T) {
+func TestErrorGroupsAgree(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{
 		"no", "attempt timed out", "exit status 3", "row 17 of 4,096", `open "a b": no such file`, "it's gone", "'x' is not 'y'",
@@ -19,12 +19,12 @@ func TestGroupsAgree(t *testing.T) {
 	} {
 		m, table := New(), fsm.New()
 		for i, c := range []*fsmpb.Command{
-			submit("a"),
+			submitCommand("a"),
 			{Kind: &fsmpb.Command_OpenSession{OpenSession: &fsmpb.OpenSession{Worker: "w", Boot: "b", Slots: 1, Queues: []*fsmpb.QueueWeight{{Queue: "a"}}}}},
 			{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: 1, N: 1}}},
 			{Kind: &fsmpb.Command_Fail{Fail: &fsmpb.Fail{Worker: "w", Boot: "b", Items: []*fsmpb.Failure{{Task: 1, Fence: 1, Error: text, Permanent: true}}}}},
 		} {
-			data := entry(t, 1, second, c)
+			data := encodeEntry(t, 1, second, c)
 			if _, err := m.Apply(uint64(i+1), 1, data); err != nil {
 				t.Fatal(err)
 			}
@@ -35,15 +35,15 @@ func TestGroupsAgree(t *testing.T) {
 			table.Apply(uint64(i+1), 1, e)
 		}
 		for g := range table.DeadGroups(new(fsmpb.RetryDead), 0) {
-			if mine := m.group(m.tasks[1]); mine != g.ID {
+			if mine := m.errorGroup(m.tasks[1]); mine != g.ID {
 				t.Errorf("%q: the product's group is %q, the model has another", text, g.Error)
 			}
 		}
 	}
 }
 
-// TestShares: a queue may come before another by its share and not by more.
-func TestShares(t *testing.T) {
+// TestPairDriftsDetectUnfairStarts: a queue may come before another by its share and not by more.
+func TestPairDriftsDetectUnfairStarts(t *testing.T) {
 	t.Parallel()
 	both := map[string]bool{"mail": true, "news": true}
 	for name, c := range map[string]struct {
@@ -58,9 +58,9 @@ func TestShares(t *testing.T) {
 		"the other one's turn": {[]string{"news", "mail", "news", "news"}, both, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			all, broken := make(leads), false
+			all, broken := make(pairDrifts), false
 			for _, queue := range c.starts {
-				broken = !all.note([2]string{"mail", "news"}, 3, 1, queue, c.ready["mail"] && c.ready["news"]) || broken
+				broken = !all.recordStart([2]string{"mail", "news"}, 3, 1, queue, c.ready["mail"] && c.ready["news"]) || broken
 			}
 			if broken != c.broken {
 				t.Errorf("breach: %t, want %t", broken, c.broken)

@@ -22,15 +22,15 @@ func (m *Machine) unsuccessfulParent(t *Task) uint64 {
 	return 0
 }
 
-// waitAgain lets a retried task wait for its parents that have not ended.
-func (m *Machine) waitAgain(t *Task) {
+// waitForParentsAgain lets a retried task wait for its parents that have not ended.
+func (m *Machine) waitForParentsAgain(t *Task) {
 	if m.level < 2 {
 		return
 	}
-	t.pending = make(map[uint64]bool)
+	t.pendingParents = make(map[uint64]bool)
 	for _, id := range t.parents {
 		if p := m.tasks[id]; p != nil && !p.Terminal() {
-			t.pending[id], p.awaited = true, true
+			t.pendingParents[id], p.hasDependents = true, true
 		}
 	}
 }
@@ -38,7 +38,7 @@ func (m *Machine) waitAgain(t *Task) {
 // retryDependents notes that the dependents of a retried task are to be retried, too.
 func (m *Machine) retryDependents(id uint64) {
 	if m.nextDependent(id, 0) != nil {
-		m.retried[id] = 0
+		m.retriedParents[id] = 0
 	}
 }
 
@@ -56,11 +56,11 @@ func (m *Machine) nextDependent(parent, after uint64) (first *Task) {
 // continueDependents retries dependents as far as the entry goes: parent by parent, by id. A bulk
 // retry comes first, since it may retry their other parents.
 func (m *Machine) continueDependents() {
-	for len(m.retried) > 0 && !m.cut && !slices.ContainsFunc(m.bulkOps, func(k *bulkOperation) bool { return k.kind == ofDead }) {
-		parent := slices.MinFunc(slices.Collect(maps.Keys(m.retried)), cmp.Compare[uint64])
-		t := m.nextDependent(parent, m.retried[parent])
+	for len(m.retriedParents) > 0 && !m.budgetExhausted && !slices.ContainsFunc(m.bulkOps, func(k *bulkOperation) bool { return k.kind == bulkRetryDead }) {
+		parent := slices.MinFunc(slices.Collect(maps.Keys(m.retriedParents)), cmp.Compare[uint64])
+		t := m.nextDependent(parent, m.retriedParents[parent])
 		if t == nil {
-			delete(m.retried, parent)
+			delete(m.retriedParents, parent)
 			continue
 		}
 		if m.unsuccessfulParent(t) == 0 && m.retryOutcome(t) == "ACCEPTED" {
@@ -70,6 +70,6 @@ func (m *Machine) continueDependents() {
 			m.retryTask(t, false)
 			m.retryDependents(t.ID)
 		}
-		m.retried[parent] = t.ID
+		m.retriedParents[parent] = t.ID
 	}
 }

@@ -8,13 +8,13 @@ import (
 	"strings"
 )
 
-// group returns the id of a dead task's group: the hash (FNV-1a) of its queue, its kind, and the title
+// errorGroup returns the id of a dead task's group: the hash (FNV-1a) of its queue, its kind, and the title
 // of its error or else its reason.
-func (m *Machine) group(t *Task) uint64 {
+func (m *Machine) errorGroup(t *Task) uint64 {
 	text := t.Reason
 	switch {
 	case t.Error != "" && m.level >= 4:
-		text = title(t.Error)
+		text = errorTitle(t.Error)
 	case t.Error != "":
 		text = fingerprint(t.Error)
 	}
@@ -66,24 +66,24 @@ var (
 	runtimeError = regexp.MustCompile(`^.*runtime error: (.*)`)
 	exitStatus   = regexp.MustCompile(`^(?:\S*[/\\])?(\S*: exit status \d+(?:: )?)(.*)`)
 	specificType = regexp.MustCompile(`^([\w.]+(?:Error|Exception))(?:: | \(|$)`)
-	tokens       = regexp.MustCompile(`"[^"]*"|\B'[^']*'|` + "`[^`]*`" + `|/(?:\S*[^\s:,;.)])?|[\w./\\@+-]*[\w/\\@+-]`)
-	variable     = regexp.MustCompile(`^["'/` + "`" + `]|[0-9@\\]|\.[a-z]|/.*/`)
+	wordPattern  = regexp.MustCompile(`"[^"]*"|\B'[^']*'|` + "`[^`]*`" + `|/(?:\S*[^\s:,;.)])?|[\w./\\@+-]*[\w/\\@+-]`)
+	variableWord = regexp.MustCompile(`^["'/` + "`" + `]|[0-9@\\]|\.[a-z]|/.*/`)
 )
 
-// title returns the type of an error and the innermost frame of the application. Without a stack it
+// errorTitle returns the type of an error and the innermost frame of the application. Without a stack it
 // returns a specific type, or else the constant words of the first line.
-func title(text string) string {
+func errorTitle(text string) string {
 	if head := groupHead.FindString(text); head != "" {
-		return title(text[len(head):])
+		return errorTitle(text[len(head):])
 	}
 	for _, f := range []*stackFormat{&pythonStack, &nodeStack, &goStack} {
-		if place := f.culprit(text); place != "" {
+		if place := f.culpritFrame(text); place != "" {
 			return f.errorType(text) + " in " + place
 		}
 	}
 	line, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
 	if head := deadChild.FindString(line); head != "" {
-		return "TaskDead: " + title(line[len(head):])
+		return "TaskDead: " + errorTitle(line[len(head):])
 	}
 	command := ""
 	if m := exitStatus.FindStringSubmatch(line); m != nil {
@@ -95,9 +95,9 @@ func title(text string) string {
 	return command + constantWords(line)
 }
 
-// culprit names the innermost frame of the application in the first stack, or else its innermost frame
+// culpritFrame names the innermost frame of the application in the first stack, or else its innermost frame
 // unless that is the SDK's.
-func (f *stackFormat) culprit(text string) string {
+func (f *stackFormat) culpritFrame(text string) string {
 	at := f.frame.FindStringIndex(text)
 	if at == nil {
 		return ""
@@ -107,8 +107,8 @@ func (f *stackFormat) culprit(text string) string {
 	if f.innermostLast {
 		slices.Reverse(frames)
 	}
-	own := slices.IndexFunc(frames, func(m []string) bool { return strings.HasPrefix(m[0], "main.") || !f.library.MatchString(m[0]) })
-	m := frames[max(own, 0)]
+	appFrame := slices.IndexFunc(frames, func(m []string) bool { return strings.HasPrefix(m[0], "main.") || !f.library.MatchString(m[0]) })
+	m := frames[max(appFrame, 0)]
 	if sdkFrame.MatchString(m[0]) {
 		return ""
 	}
@@ -131,8 +131,8 @@ func (f *stackFormat) errorType(text string) string {
 }
 
 func constantWords(line string) string {
-	line = tokens.ReplaceAllStringFunc(line, func(token string) string {
-		if variable.MatchString(token) {
+	line = wordPattern.ReplaceAllStringFunc(line, func(token string) string {
+		if variableWord.MatchString(token) {
 			return "#"
 		}
 		return token

@@ -19,7 +19,7 @@ func TestTitlesAgree(t *testing.T) {
 	}
 	for want, texts := range titles {
 		for _, text := range texts {
-			if got := title(text); got != want {
+			if got := errorTitle(text); got != want {
 				t.Errorf("%q:\n got %q\nwant %q", text, got, want)
 			}
 		}

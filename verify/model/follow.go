@@ -22,7 +22,7 @@ func (c Change) startedOrExpired() bool { return c.Started || c.Stopped }
 // wasDue reports whether a change can be that of the task's own time. The end of an entry also cancels the targets
 // of a broadcast, after a tick that has stopped at its own limit.
 func (t *Task) wasDue(c Change) bool {
-	return t.Of == 0 || !t.idle() || t.Until != t.due() || c.Reason == "" || c.Reason == "deadline" || c.Reason == "gone"
+	return t.Of == 0 || !t.isWaiting() || t.Until != t.dueTime() || c.Reason == "" || c.Reason == "deadline" || c.Reason == "gone"
 }
 
 // wasRetried reports whether a change has begun the task's next generation.
@@ -31,19 +31,21 @@ func (t *Task) wasRetried(c Change) bool { return c.Generation > t.Generation }
 // Follow sets which tasks the commands of the next entry have changed. busy says that work was left before or
 // after it. The model may have none: to pass over thousands of finished tasks takes an entry, too.
 func (m *Machine) Follow(changes func(command int, task uint64) (Change, bool), busy bool) {
-	m.changes, m.unfinishedBefore = changes, m.unfinishedBefore || busy
+	m.observedChanges, m.hadPendingWork = changes, m.hadPendingWork || busy
 }
 
 // FollowCascades sets how many children the next entry reviews, and how many places of fan-outs it gives or takes. The
 // model decides which they are, and what becomes of them.
-func (m *Machine) FollowCascades(reviews, places int) { m.reviewsLeft, m.placesLeft = reviews, places }
+func (m *Machine) FollowCascades(reviews, moves int) {
+	m.reviewsLeft, m.fanOutMovesLeft = reviews, moves
+}
 
-// changeOf returns how the present command has changed a task, if that is known.
-func (m *Machine) changeOf(id uint64) (Change, bool) {
-	if m.changes == nil {
+// observedChange returns how the present command has changed a task, if that is known.
+func (m *Machine) observedChange(id uint64) (Change, bool) {
+	if m.observedChanges == nil {
 		return Change{}, false
 	}
-	return m.changes(m.command, id)
+	return m.observedChanges(m.commandIndex, id)
 }
 
 // mayContinue reports whether the entry goes on to change a task. It may leave it to the next
@@ -53,21 +55,21 @@ func (m *Machine) mayContinue(id uint64) bool {
 }
 
 // mayContinueIf is mayContinue for a task that something else may have changed in the same command.
-func (m *Machine) mayContinueIf(id uint64, meant func(Change) bool) bool {
-	m.turns++
+func (m *Machine) mayContinueIf(id uint64, isExpected func(Change) bool) bool {
+	m.transitions++
 	switch {
-	case !m.unfinishedBefore && len(m.touched) < turnsBeforeStop:
+	case !m.hadPendingWork && len(m.touched) < minChangesBeforeStop:
 		return true
-	case m.changes == nil && len(m.touched) >= turnsUnobserved:
+	case m.observedChanges == nil && len(m.touched) >= maxUnobservedChanges:
 		panic(unmodelled("what one entry cuts off"))
-	case m.changes == nil:
+	case m.observedChanges == nil:
 		return true
 	}
-	if c, changed := m.changeOf(id); m.turns > maxTurns || !changed || !meant(c) {
-		m.cut = true
+	if c, changed := m.observedChange(id); m.transitions > maxTransitions || !changed || !isExpected(c) {
+		m.budgetExhausted = true
 	}
-	if m.cut {
-		m.turns-- // not taken: the entry may go on after a tick that has stopped at its own limit
+	if m.budgetExhausted {
+		m.transitions-- // not taken: the entry may go on after a tick that has stopped at its own limit
 	}
-	return !m.cut
+	return !m.budgetExhausted
 }

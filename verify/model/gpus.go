@@ -2,18 +2,18 @@ package model
 
 import "slices"
 
-// numberedGPUs is how many GPUs a session may have if they are to be told apart.
-const numberedGPUs = 64
+// maxNumberedGPUs is how many GPUs a session may have if they are to be told apart.
+const maxNumberedGPUs = 64
 
-// giveGPUs gives a task that starts the lowest numbers that no handler of the session has.
-func (m *Machine) giveGPUs(s *session, t *Task) {
+// assignGPUs gives a task that starts the lowest numbers that no handler of the session has.
+func (m *Machine) assignGPUs(s *session, t *Task) {
 	if m.level < 4 || t.needs["gpu"] == 0 {
 		return
 	}
 	t.GPUs = nil
-	for n := uint32(0); s.amounts["gpu"] <= numberedGPUs && uint64(len(t.GPUs)) < t.needs["gpu"]; n++ {
-		if uint64(n) >= s.amounts["gpu"] {
-			breach("S32", "session %d has %d GPUs, and task %d would get number %d", s.id, s.amounts["gpu"], t.ID, n)
+	for n := uint32(0); s.resources["gpu"] <= maxNumberedGPUs && uint64(len(t.GPUs)) < t.needs["gpu"]; n++ {
+		if uint64(n) >= s.resources["gpu"] {
+			violatef("S32", "session %d has %d GPUs, and task %d would get number %d", s.id, s.resources["gpu"], t.ID, n)
 		}
 		if !m.anyGPUInUse(s, []uint32{n}) {
 			t.GPUs = append(t.GPUs, n)
@@ -28,11 +28,11 @@ func (m *Machine) anyGPUInUse(s *session, gpus []uint32) bool {
 		return false
 	}
 	var used []uint32
-	for _, t := range m.holding(s) {
+	for _, t := range m.heldTasks(s) {
 		used = append(used, t.GPUs...)
 	}
-	for _, kept := range s.keptGPUs {
-		used = append(used, kept...)
+	for _, stuck := range s.stuckGPUs {
+		used = append(used, stuck...)
 	}
 	return slices.ContainsFunc(gpus, func(n uint32) bool { return slices.Contains(used, n) })
 }
@@ -40,10 +40,10 @@ func (m *Machine) anyGPUInUse(s *session, gpus []uint32) bool {
 // checkGPUs checks that no two attempts of a session have the same GPU (S32).
 func (m *Machine) checkGPUs(s *session) {
 	owner := make(map[uint32]uint64)
-	for _, t := range m.holding(s) {
+	for _, t := range m.heldTasks(s) {
 		for _, n := range t.GPUs {
 			if other, taken := owner[n]; taken {
-				breach("S32", "tasks %d and %d both have GPU %d of session %d", other, t.ID, n, s.id)
+				violatef("S32", "tasks %d and %d both have GPU %d of session %d", other, t.ID, n, s.id)
 			}
 			owner[n] = t.ID
 		}

@@ -12,7 +12,7 @@ import (
 
 const bytesPerTask = 512
 
-func (m *Machine) backlogOf(queue string) (n int) {
+func (m *Machine) backlogBytes(queue string) (n int) {
 	for _, t := range m.live {
 		if t.Queue == queue && !t.Terminal() {
 			n += bytesPerTask + m.weight(t)
@@ -21,33 +21,37 @@ func (m *Machine) backlogOf(queue string) (n int) {
 	return n
 }
 
-func (m *Machine) overgrown(queue string) bool { return m.backlogOf(queue) > m.mayGrowTo[queue] }
+func (m *Machine) exceedsBacklogLimit(queue string) bool {
+	return m.backlogBytes(queue) > m.backlogLimits[queue]
+}
 
-// noteGrowth follows the submit of a task's follow-ups.
-func (m *Machine) noteGrowth(t *Task, next []*fsmpb.TaskSpec) {
+// recordGrowth follows the submit of a task's follow-ups.
+func (m *Machine) recordGrowth(t *Task, followUps []*fsmpb.TaskSpec) {
 	gain := -bytesPerTask - len(t.Payload)
-	for i := 0; i < len(next); i++ {
-		gain += bytesPerTask + len(next[i].GetPayload())
-		next = slices.Concat(next, next[i].GetOnSuccess(), next[i].GetOnDead())
+	for i := 0; i < len(followUps); i++ {
+		gain += bytesPerTask + len(followUps[i].GetPayload())
+		followUps = slices.Concat(followUps, followUps[i].GetOnSuccess(), followUps[i].GetOnDead())
 	}
-	_, fed := m.mayGrowTo[t.Queue]
-	for _, s := range next {
-		passesOn := fed && s.GetQueue() != t.Queue
-		switch _, grown := m.mayGrowTo[s.GetQueue()]; {
-		case !m.short || gain <= 0 && !passesOn:
-		case !grown:
-			m.mayGrowTo[s.GetQueue()] = m.backlogOf(s.GetQueue()) + m.headroom
-		case m.overgrown(s.GetQueue()):
-			m.overfed[t.Queue] = append(m.overfed[t.Queue], s.GetQueue())
+	_, sourceGrows := m.backlogLimits[t.Queue]
+	for _, s := range followUps {
+		propagates := sourceGrows && s.GetQueue() != t.Queue
+		switch _, hasLimit := m.backlogLimits[s.GetQueue()]; {
+		case !m.inShortage || gain <= 0 && !propagates:
+		case !hasLimit:
+			m.backlogLimits[s.GetQueue()] = m.backlogBytes(s.GetQueue()) + m.headroom
+		case m.exceedsBacklogLimit(s.GetQueue()):
+			m.heldForGrowth[t.Queue] = append(m.heldForGrowth[t.Queue], s.GetQueue())
 		}
 	}
 }
 
-// reopenQueues is what a tick does last.
-func (m *Machine) reopenQueues() {
-	if !m.short {
-		clear(m.mayGrowTo)
-		clear(m.overfed)
+// releaseHeldQueues is what a tick does last.
+func (m *Machine) releaseHeldQueues() {
+	if !m.inShortage {
+		clear(m.backlogLimits)
+		clear(m.heldForGrowth)
 	}
-	maps.DeleteFunc(m.overfed, func(_ string, fed []string) bool { return !slices.ContainsFunc(fed, m.overgrown) })
+	maps.DeleteFunc(m.heldForGrowth, func(_ string, destinations []string) bool {
+		return !slices.ContainsFunc(destinations, m.exceedsBacklogLimit)
+	})
 }

@@ -10,17 +10,17 @@ import (
 
 // Queues come and go by themselves (docs/guides/rate-limits.md), from feature level 2 on.
 
-const keepQueue = 10 * minute
+const idleQueueTimeout = 10 * minute
 
-// use notes that something has used a queue in this entry.
-func (m *Machine) use(name string) {
+// markQueueUsed notes that something has used a queue in this entry.
+func (m *Machine) markQueueUsed(name string) {
 	if q := m.queues[name]; q != nil {
 		q.idleSince = 0
 	}
 }
 
-// stagedFor counts the tasks for a queue in batches that are open.
-func (m *Machine) stagedFor(name string) (n uint64) {
+// countStagedTasks counts the tasks for a queue in batches that are open.
+func (m *Machine) countStagedTasks(name string) (n uint64) {
 	for _, b := range m.batches {
 		for _, c := range b.chunks {
 			for _, s := range c.GetTasks() {
@@ -33,17 +33,17 @@ func (m *Machine) stagedFor(name string) (n uint64) {
 	return n
 }
 
-func (m *Machine) schedulesFor(name string) (n uint64) {
+func (m *Machine) countSchedules(name string) (n uint64) {
 	for _, s := range m.schedules {
-		if s.set.GetTask().GetQueue() == name {
+		if s.spec.GetTask().GetQueue() == name {
 			n++
 		}
 	}
 	return n
 }
 
-// noteIdle looks at every queue after an entry: since when has nothing used it?
-func (m *Machine) noteIdle() {
+// updateIdleTimes looks at every queue after an entry: since when has nothing used it?
+func (m *Machine) updateIdleTimes() {
 	if m.level < 2 {
 		return
 	}
@@ -55,7 +55,7 @@ func (m *Machine) noteIdle() {
 	}
 	for name, q := range m.queues {
 		switch {
-		case busy[name] || q.paused || proto.Size(q.set) > 0 || m.stagedFor(name)+m.schedulesFor(name) > 0,
+		case busy[name] || q.paused || proto.Size(q.settings) > 0 || m.countStagedTasks(name)+m.countSchedules(name) > 0,
 			slices.ContainsFunc(m.all, func(t *Task) bool { return t.Queue == name }):
 			q.idleSince = 0
 		case q.idleSince == 0:
@@ -67,7 +67,7 @@ func (m *Machine) noteIdle() {
 // dropIdleQueues removes the queues that nothing has used for long.
 func (m *Machine) dropIdleQueues() {
 	for name, q := range m.queues {
-		if q.idleSince != 0 && q.idleSince+keepQueue <= m.now {
+		if q.idleSince != 0 && q.idleSince+idleQueueTimeout <= m.now {
 			delete(m.queues, name)
 		}
 	}
@@ -87,28 +87,28 @@ func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 	case m.queues[name] == nil:
 		return Result{Outcome: "NO_QUEUE"}
 	}
-	unfinished, records := m.stagedFor(name), uint64(0)
-	ended := m.all.sorted(func(t *Task) bool { return t.Queue == name }, byID)
-	for _, t := range ended {
+	unfinished, records := m.countStagedTasks(name), uint64(0)
+	tasks := m.all.sorted(func(t *Task) bool { return t.Queue == name }, byID)
+	for _, t := range tasks {
 		if t.Terminal() {
 			records++
 		} else {
 			unfinished++
 		}
 	}
-	schedules := m.schedulesFor(name)
+	schedules := m.countSchedules(name)
 	if unfinished+schedules > 0 || records > 0 && !c.GetRecords() {
 		return Result{Outcome: "QUEUE_IN_USE", IDs: []uint64{unfinished, schedules, records}}
 	}
-	if read := m.all.sorted(func(t *Task) bool { return t.Queue == name && m.readByCaller(t) }, byID); len(read) > 0 {
+	if read := m.all.sorted(func(t *Task) bool { return t.Queue == name && m.isNeededChild(t) }, byID); len(read) > 0 {
 		return Result{Outcome: "QUEUE_IN_USE", IDs: []uint64{0, 0, 0, uint64(len(read))}}
 	}
 	if erases {
 		m.archive.eraseQueue(name)
 	}
-	for _, t := range slices.Backward(ended) { // targets before their broadcasts
+	for _, t := range slices.Backward(tasks) { // targets before their broadcasts
 		m.clearDeadlines(t.blobs()...)
-		m.drop(t)
+		m.dropRecord(t)
 	}
 	delete(m.queues, name)
 	return Result{Outcome: "ACCEPTED", Count: records}

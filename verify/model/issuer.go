@@ -30,17 +30,17 @@ func (m *Machine) setIssuer(c *fsmpb.Issuer) Result {
 	next := proto.CloneOf(c)
 	next.Revision = m.lastToken
 	m.issuers[c.GetName()] = next
-	for _, t := range m.boundTo(c.GetName()) {
-		if t.person() && m.setClaims(t, stillProven(t.Claims, old, next)) {
+	for _, t := range m.issuerTokens(c.GetName()) {
+		if t.isUser() && m.setClaims(t, stillValidClaims(t.Claims, old, next)) {
 			t.Revision++
-			m.endRightless(t.Number)
+			m.closeUnauthorizedSessions(t.Number)
 		}
 	}
 	return Result{Outcome: "ACCEPTED"}
 }
 
-// stillProven returns the claims whose rules mean in an issuer's next version what they meant in the old one.
-func stillProven(claims []string, old, next *fsmpb.Issuer) (kept []string) {
+// stillValidClaims returns the claims whose rules mean in an issuer's next version what they meant in the old one.
+func stillValidClaims(claims []string, old, next *fsmpb.Issuer) (kept []string) {
 	if old.GetAllowUnverifiedEmail() && !next.GetAllowUnverifiedEmail() {
 		claims = withoutEmail(claims)
 	}
@@ -68,15 +68,15 @@ func (m *Machine) removeIssuer(c *fsmpb.RemoveIssuer) Result {
 	if m.issuers[c.GetName()] == nil {
 		return Result{Outcome: "NO_ISSUER"}
 	}
-	for _, t := range m.boundTo(c.GetName()) {
-		m.forgetToken(t)
+	for _, t := range m.issuerTokens(c.GetName()) {
+		m.purgeToken(t)
 	}
 	delete(m.issuers, c.GetName())
 	return Result{Outcome: "ACCEPTED"}
 }
 
-// boundTo returns the tokens of an issuer's people and workloads, by name.
-func (m *Machine) boundTo(issuer string) (all []*Token) {
+// issuerTokens returns the tokens of an issuer's people and workloads, by name.
+func (m *Machine) issuerTokens(issuer string) (all []*Token) {
 	for _, name := range m.Tokens() {
 		if t := m.tokens[name]; issuer != "" && t.Issuer == issuer {
 			all = append(all, t)
@@ -85,9 +85,9 @@ func (m *Machine) boundTo(issuer string) (all []*Token) {
 	return all
 }
 
-// tokenOf returns the token that is bound to a subject, or nil.
-func (m *Machine) tokenOf(issuer, subject string, pattern bool) *Token {
-	for _, t := range m.boundTo(issuer) {
+// findBoundToken returns the token that is bound to a subject, or nil.
+func (m *Machine) findBoundToken(issuer, subject string, pattern bool) *Token {
+	for _, t := range m.issuerTokens(issuer) {
 		if t.Subject == subject && t.Pattern == pattern {
 			return t
 		}
@@ -95,29 +95,29 @@ func (m *Machine) tokenOf(issuer, subject string, pattern bool) *Token {
 	return nil
 }
 
-// forgetToken removes a token without remembering its secrets.
-func (m *Machine) forgetToken(t *Token) {
+// purgeToken removes a token without remembering its secrets.
+func (m *Machine) purgeToken(t *Token) {
 	t.setSecrets(nil)
-	m.stopSchedules(t.Number, false)
-	m.dropToken(t.set.GetName())
+	m.pauseTokenSchedules(t.Number, false)
+	m.dropToken(t.spec.GetName())
 }
 
 // matchRules returns the claims that have a rule, sorted, and the roles of those rules.
-func matchRules(issuer *fsmpb.Issuer, claims []string) (matched, may []string) {
+func matchRules(issuer *fsmpb.Issuer, claims []string) (matched, roles []string) {
 	for _, rule := range issuer.GetRules() {
 		if slices.Contains(claims, rule.GetClaim()) {
-			matched, may = append(matched, rule.GetClaim()), append(may, rule.GetRights()...)
+			matched, roles = append(matched, rule.GetClaim()), append(roles, rule.GetRights()...)
 		}
 	}
 	slices.Sort(matched)
-	return matched, may
+	return matched, roles
 }
 
 // setClaims gives a person the claims that have a rule, with their roles, and reports whether that is a change.
 func (m *Machine) setClaims(t *Token, claims []string) (changed bool) {
-	claims, may := matchRules(m.issuers[t.Issuer], claims)
-	changed = !slices.Equal(claims, t.Claims) || !SameRoles(may, t.May)
-	if t.Claims, t.May = claims, may; len(claims) == 0 {
+	claims, roles := matchRules(m.issuers[t.Issuer], claims)
+	changed = !slices.Equal(claims, t.Claims) || !SameRoles(roles, t.May)
+	if t.Claims, t.May = claims, roles; len(claims) == 0 {
 		t.setSecrets(nil)
 	}
 	return changed

@@ -4,21 +4,23 @@ import "github.com/taskraft/taskraft/fsm/fsmpb"
 
 // A queue may limit the number and the size of its unfinished tasks (docs/guides/rate-limits.md).
 
-// load is what counts towards these limits.
-type load struct{ tasks, bytes int }
+// queueLoad is what counts towards these limits.
+type queueLoad struct{ tasks, bytes int }
 
-// loads is what the tasks of one call add, by queue.
-type loads map[string]load
+// queueLoads is what the tasks of one call add, by queue.
+type queueLoads map[string]queueLoad
 
-func loadOf(s *fsmpb.TaskSpec) load { return load{1, len(s.GetPayload()) + sizeOf(blobsOf(s)...)} }
+func specLoad(s *fsmpb.TaskSpec) queueLoad {
+	return queueLoad{1, len(s.GetPayload()) + totalBlobSize(specBlobs(s)...)}
+}
 
 // weight is what a task takes of its queue's max_bytes. The result of a failed attempt counts from level 6 on, and a
 // retry drops it.
 func (m *Machine) weight(t *Task) int {
-	if n := len(t.ended); !t.Terminal() && n > 0 && m.sinceLevel6(t.ended[n-1].at) {
+	if n := len(t.pastAttempts); !t.Terminal() && n > 0 && m.isSinceLevel6(t.pastAttempts[n-1].at) {
 		return t.size()
 	}
-	return t.size() - len(t.Result) - sizeOf(t.ResultBlob)
+	return t.size() - len(t.Result) - totalBlobSize(t.ResultBlob)
 }
 
 // LiveBytes returns the weight of a queue's unfinished tasks.
@@ -31,12 +33,12 @@ func (m *Machine) LiveBytes(queue string) (n int64) {
 	return n
 }
 
-// sinceLevel6 reports whether something was stored after the upgrade to level 6.
-func (m *Machine) sinceLevel6(at int64) bool { return m.level >= 6 && at > m.upgradedAt }
+// isSinceLevel6 reports whether something was stored after the upgrade to level 6.
+func (m *Machine) isSinceLevel6(at int64) bool { return m.level >= 6 && at > m.upgradedAt }
 
 // size is the payload and result of a task, with its blobs, steps and waits. A restart keeps 24 bytes for each request id.
 func (t *Task) size() int {
-	n := len(t.Payload) + len(t.Result) + sizeOf(t.blobs()...) + 24*len(t.received)
+	n := len(t.Payload) + len(t.Result) + totalBlobSize(t.blobs()...) + 24*len(t.received)
 	for _, s := range t.steps {
 		n += s.size()
 	}
@@ -49,28 +51,28 @@ func (t *Task) size() int {
 }
 
 func (s step) size() int {
-	return len(s.name) + len(s.result) + len(s.contentType) + len(s.blob) + len(s.error) + len(s.sender) + len(s.request)
+	return len(s.name) + len(s.result) + len(s.contentType) + len(s.blob) + len(s.error) + len(s.sender) + len(s.requestID)
 }
 
-// takes adds more to what a call adds, and returns "QUEUE_FULL" if the queue has no room for all of it.
+// chargeLoad adds more to what a call adds, and returns "QUEUE_FULL" if the queue has no room for all of it.
 // A task that takes the place of another needs room only for what it is larger.
-func (m *Machine) takes(added loads, queue string, more load) string {
+func (m *Machine) chargeLoad(added queueLoads, queue string, more queueLoad) string {
 	q := m.queues[queue]
-	if q == nil || q.set.MaxTasks == nil && q.set.MaxBytes == nil {
+	if q == nil || q.settings.MaxTasks == nil && q.settings.MaxBytes == nil {
 		return ""
 	}
-	all := load{added[queue].tasks + more.tasks, added[queue].bytes + more.bytes}
-	added[queue] = all
+	total := queueLoad{added[queue].tasks + more.tasks, added[queue].bytes + more.bytes}
+	added[queue] = total
 	for _, t := range m.live {
 		if t.Queue != queue || t.Terminal() {
 			continue
 		}
-		if all = (load{all.tasks + 1, all.bytes + m.weight(t)}); t.Of != 0 { // of a target, only the steps count
-			all = load{all.tasks - 1, all.bytes - len(t.Payload)}
+		if total = (queueLoad{total.tasks + 1, total.bytes + m.weight(t)}); t.Of != 0 { // of a target, only the steps count
+			total = queueLoad{total.tasks - 1, total.bytes - len(t.Payload)}
 		}
 	}
-	tooMany := q.set.MaxTasks != nil && all.tasks > int(q.set.GetMaxTasks()) && more.tasks > 0
-	tooLarge := q.set.MaxBytes != nil && all.bytes > int(q.set.GetMaxBytes()) && (more.tasks > 0 || more.bytes > 0)
+	tooMany := q.settings.MaxTasks != nil && total.tasks > int(q.settings.GetMaxTasks()) && more.tasks > 0
+	tooLarge := q.settings.MaxBytes != nil && total.bytes > int(q.settings.GetMaxBytes()) && (more.tasks > 0 || more.bytes > 0)
 	if tooMany || tooLarge {
 		return "QUEUE_FULL"
 	}

@@ -8,17 +8,17 @@ import (
 )
 
 const (
-	maxLogins     = 8
-	keptAddresses = 4
-	keepPerson    = 90 * 24 * hour
+	maxLogins       = 8
+	maxOldAddresses = 4
+	userRetention   = 90 * 24 * hour
 )
 
-func (t *Token) person() bool { return t != nil && t.LoginAt != 0 }
+func (t *Token) isUser() bool { return t != nil && t.LoginAt != 0 }
 
-func (t *Token) setSecrets(all []*fsmpb.TokenSecret) { t.set.Secrets, t.Lines = all, len(all) }
+func (t *Token) setSecrets(all []*fsmpb.TokenSecret) { t.spec.Secrets, t.Lines = all, len(all) }
 
 func (m *Machine) login(c *fsmpb.Login) Result {
-	issuer, t := m.issuers[c.GetIssuer()], m.tokenOf(c.GetIssuer(), c.GetSubject(), false)
+	issuer, t := m.issuers[c.GetIssuer()], m.findBoundToken(c.GetIssuer(), c.GetSubject(), false)
 	claims, _ := matchRules(issuer, c.GetClaims())
 	if c.GetUnverifiedEmail() && !issuer.GetAllowUnverifiedEmail() {
 		claims = withoutEmail(claims)
@@ -27,33 +27,33 @@ func (m *Machine) login(c *fsmpb.Login) Result {
 	switch {
 	case issuer == nil || issuer.GetUrl() != c.GetUrl():
 		return Result{Outcome: "NO_ISSUER"}
-	case t.person() && hasLine(t.set, secret):
+	case t.isUser() && hasSecret(t.spec, secret):
 		return Result{Outcome: "DUPLICATE"}
-	case t != nil && !t.person(), m.lineTaken(&fsmpb.SetToken{Secrets: []*fsmpb.TokenSecret{secret}}):
+	case t != nil && !t.isUser(), m.isSecretTaken(&fsmpb.SetToken{Secrets: []*fsmpb.TokenSecret{secret}}):
 		return Result{Outcome: "TOKEN_EXISTS"}
 	case len(claims) == 0:
 		if t != nil && m.setClaims(t, nil) {
 			t.Revision++
-			m.endRightless(t.Number)
+			m.closeUnauthorizedSessions(t.Number)
 		}
 		return Result{Outcome: "NOT_PERMITTED"}
-	case t == nil && !m.roomForToken():
+	case t == nil && !m.makeRoomForToken():
 		return Result{Outcome: "TOKENS_FULL"}
 	case t == nil:
-		t = m.newPerson(c)
+		t = m.addUser(c)
 	}
 	m.setClaims(t, claims)
-	t.noteAddresses(c.GetAddresses())
-	secrets := append(t.set.GetSecrets(), secret)
+	t.recordAddresses(c.GetAddresses())
+	secrets := append(t.spec.GetSecrets(), secret)
 	t.setSecrets(secrets[max(0, len(secrets)-maxLogins):])
-	t.Revision, t.LoginAt, t.keepUntil = t.Revision+1, m.now, m.now+keepPerson
-	m.endRightless(t.Number)
+	t.Revision, t.LoginAt, t.retainUntil = t.Revision+1, m.now, m.now+userRetention
+	m.closeUnauthorizedSessions(t.Number)
 	return Result{Outcome: "ACCEPTED"}
 }
 
-func (t *Token) noteAddresses(latest []string) {
-	if len(t.Addresses) > keptAddresses {
-		t.Addresses = t.Addresses[:keptAddresses]
+func (t *Token) recordAddresses(latest []string) {
+	if len(t.Addresses) > maxOldAddresses {
+		t.Addresses = t.Addresses[:maxOldAddresses]
 	}
 	for _, address := range latest {
 		if slices.Index(t.Addresses, address) < 0 {
@@ -62,21 +62,21 @@ func (t *Token) noteAddresses(latest []string) {
 	}
 }
 
-func (m *Machine) newPerson(c *fsmpb.Login) *Token {
+func (m *Machine) addUser(c *fsmpb.Login) *Token {
 	name := c.GetName()
 	for n := 2; m.tokens[name] != nil; n++ {
 		name = fmt.Sprintf("%s-%d", c.GetName(), n)
 	}
 	m.lastToken++
-	m.tokens[name] = &Token{Number: m.lastToken, Issuer: c.GetIssuer(), Subject: c.GetSubject(), set: &fsmpb.SetToken{Name: name}}
+	m.tokens[name] = &Token{Number: m.lastToken, Issuer: c.GetIssuer(), Subject: c.GetSubject(), spec: &fsmpb.SetToken{Name: name}}
 	return m.tokens[name]
 }
 
 func (m *Machine) logout(c *fsmpb.Logout) Result {
-	named := func(s *fsmpb.TokenSecret) bool { return string(s.GetId()) == string(c.GetSecretId()) }
+	isTarget := func(s *fsmpb.TokenSecret) bool { return string(s.GetId()) == string(c.GetSecretId()) }
 	for _, t := range m.tokens {
-		if t.person() && slices.ContainsFunc(t.set.GetSecrets(), named) {
-			t.setSecrets(slices.DeleteFunc(t.set.GetSecrets(), named))
+		if t.isUser() && slices.ContainsFunc(t.spec.GetSecrets(), isTarget) {
+			t.setSecrets(slices.DeleteFunc(t.spec.GetSecrets(), isTarget))
 			t.Revision++
 			return Result{Outcome: "ACCEPTED"}
 		}
@@ -84,19 +84,19 @@ func (m *Machine) logout(c *fsmpb.Logout) Result {
 	return Result{Outcome: "NO_TOKEN"}
 }
 
-// roomForToken reports whether one more token fits, if necessary in place of a person who is signed out.
-func (m *Machine) roomForToken() bool {
+// makeRoomForToken reports whether one more token fits, if necessary in place of a person who is signed out.
+func (m *Machine) makeRoomForToken() bool {
 	if len(m.tokens) < maxTokens {
 		return true
 	}
 	var oldest *Token
 	for _, name := range m.Tokens() {
-		if t := m.tokens[name]; t.person() && t.Lines == 0 && !m.ownsSchedule(t) && (oldest == nil || t.LoginAt < oldest.LoginAt) {
+		if t := m.tokens[name]; t.isUser() && t.Lines == 0 && !m.ownsSchedule(t) && (oldest == nil || t.LoginAt < oldest.LoginAt) {
 			oldest = t
 		}
 	}
 	if oldest != nil {
-		m.forgetToken(oldest)
+		m.purgeToken(oldest)
 	}
 	return oldest != nil
 }
@@ -105,16 +105,16 @@ func (m *Machine) ownsSchedule(t *Token) bool {
 	return slices.ContainsFunc(m.Schedules(), func(name string) bool { return m.schedules[name].Maker == t.Number })
 }
 
-// expirePerson leaves a person the secrets that have not expired, or removes a person who is no longer kept.
-func (m *Machine) expirePerson(t *Token, left []*fsmpb.TokenSecret) {
-	if t.keepUntil <= m.now && m.ownsSchedule(t) {
-		t.keepUntil = m.now + 24*hour
+// expireUser leaves a person the secrets that have not expired, or removes a person who is no longer kept.
+func (m *Machine) expireUser(t *Token, unexpired []*fsmpb.TokenSecret) {
+	if t.retainUntil <= m.now && m.ownsSchedule(t) {
+		t.retainUntil = m.now + 24*hour
 	}
-	switch expires := t.set.GetExpires(); {
-	case t.keepUntil <= m.now, expires != 0 && expires <= m.now:
-		m.forgetToken(t)
-	case len(left) < t.Lines:
-		t.setSecrets(left)
+	switch expires := t.spec.GetExpires(); {
+	case t.retainUntil <= m.now, expires != 0 && expires <= m.now:
+		m.purgeToken(t)
+	case len(unexpired) < t.Lines:
+		t.setSecrets(unexpired)
 		t.Revision++
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// entry encodes commands as a leader of a term does at a time.
-func entry(t *testing.T, term uint64, now int64, commands ...*fsmpb.Command) []byte {
+// encodeEntry encodes commands as a leader of a term does at a time.
+func encodeEntry(t *testing.T, term uint64, now int64, commands ...*fsmpb.Command) []byte {
 	t.Helper()
 	b := []byte{1, 0, 1}
 	b = binary.BigEndian.AppendUint64(b, term)
@@ -23,22 +23,22 @@ func entry(t *testing.T, term uint64, now int64, commands ...*fsmpb.Command) []b
 	return append(b, body...)
 }
 
-func submit(queue string) *fsmpb.Command {
+func submitCommand(queue string) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{Queue: queue}}}}}
 }
 
-// TestLife takes one task from submit to end by hand; the simulator does the rest.
-func TestLife(t *testing.T) {
+// TestTaskLifecycle takes one task from submit to end by hand; the simulator does the rest.
+func TestTaskLifecycle(t *testing.T) {
 	m := New()
 	apply := func(index uint64, commands ...*fsmpb.Command) []Result {
 		t.Helper()
-		done, err := m.Apply(index, 1, entry(t, 1, second, commands...))
+		done, err := m.Apply(index, 1, encodeEntry(t, 1, second, commands...))
 		if err != nil {
 			t.Fatal(err)
 		}
 		return done.Results
 	}
-	r := apply(1, submit("a"),
+	r := apply(1, submitCommand("a"),
 		&fsmpb.Command{Kind: &fsmpb.Command_OpenSession{OpenSession: &fsmpb.OpenSession{
 			Worker: "w", Boot: "b", Slots: 1, Queues: []*fsmpb.QueueWeight{{Queue: "a", Weight: 1}},
 		}}},
@@ -59,20 +59,20 @@ func TestLife(t *testing.T) {
 	}
 }
 
-// TestRefusals: the model refuses commands that it does not model, and bytes that are no log.
-func TestRefusals(t *testing.T) {
+// TestRejectsInvalidEntries: the model refuses commands that it does not model, and bytes that are no log.
+func TestRejectsInvalidEntries(t *testing.T) {
 	m := New()
-	if done, err := m.Apply(5, 2, entry(t, 1, second, submit("a"))); err != nil || !done.NotLeader || len(m.Tasks()) != 0 {
+	if done, err := m.Apply(5, 2, encodeEntry(t, 1, second, submitCommand("a"))); err != nil || !done.NotLeader || len(m.Tasks()) != 0 {
 		t.Errorf("an entry of a deposed leader: %+v, %v, %d tasks; want nothing done", done, err, len(m.Tasks()))
 	}
-	if _, err := m.Apply(5, 2, entry(t, 2, second)); err == nil {
+	if _, err := m.Apply(5, 2, encodeEntry(t, 2, second)); err == nil {
 		t.Error("one index twice was accepted (C2)")
 	}
 	if _, err := m.Apply(6, 2, []byte("no entry")); err == nil {
 		t.Error("bytes that are no entry were accepted")
 	}
 	unknown := &fsmpb.Command{Kind: &fsmpb.Command_SetPush{SetPush: &fsmpb.SetPush{}}}
-	if _, err := m.Apply(7, 2, entry(t, 2, second, unknown)); !errors.Is(err, ErrUnmodelled) {
+	if _, err := m.Apply(7, 2, encodeEntry(t, 2, second, unknown)); !errors.Is(err, ErrUnmodelled) {
 		t.Errorf("a command without words: %v, want %v", err, ErrUnmodelled)
 	}
 }
@@ -87,13 +87,13 @@ func TestBroadcast(t *testing.T) {
 		}}}
 	}
 	assign := &fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: 1, N: 1}}}
-	told := submit("a")
-	told.GetSubmit().Tasks[0].Broadcast = &fsmpb.BroadcastSpec{Selector: []*fsmpb.Label{{Key: "role", Value: "w"}}, Require: 1}
+	broadcastCmd := submitCommand("a")
+	broadcastCmd.GetSubmit().Tasks[0].Broadcast = &fsmpb.BroadcastSpec{Selector: []*fsmpb.Label{{Key: "role", Value: "w"}}, Require: 1}
 	complete := &fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: &fsmpb.Complete{
 		Worker: "w1", Boot: "b", Items: []*fsmpb.Completion{{Task: 3, Fence: 2}},
 	}}}
-	for i, commands := range [][]*fsmpb.Command{{open("w1"), open("w2"), open("x"), submit("a"), assign, told}, {assign}, {complete}} {
-		if _, err := m.Apply(uint64(1+i), 1, entry(t, 1, second, commands...)); err != nil {
+	for i, commands := range [][]*fsmpb.Command{{open("w1"), open("w2"), open("x"), submitCommand("a"), assign, broadcastCmd}, {assign}, {complete}} {
+		if _, err := m.Apply(uint64(1+i), 1, encodeEntry(t, 1, second, commands...)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -8,47 +8,47 @@ import (
 
 // From feature level 6 on, a queue that lacks room starts one new task at a time (docs/guides/large-values.md).
 
-// pace is the state of such a queue.
-type pace struct {
-	lacking string // the queue that lacks room
-	grown   bool   // it has grown during a shortage of disk space
-	awaited uint64 // no new task starts while this one is unfinished; 0: one may
-	until   int64  // but from then on
+// startThrottle is the state of such a queue.
+type startThrottle struct {
+	fullQueue   string // the queue that lacks room
+	grown       bool   // it has grown during a shortage of disk space
+	awaitedTask uint64 // no new task starts while this one is unfinished; 0: one may
+	until       int64  // but from then on
 }
 
-// isNew reports whether a task does not belong to a workflow that has begun.
-func (m *Machine) isNew(t *Task) bool {
+// isNewWork reports whether a task does not belong to a workflow that has begun.
+func (m *Machine) isNewWork(t *Task) bool {
 	for _, s := range t.steps {
-		if s.kind != aSignal {
+		if s.kind != stepSignal {
 			return false
 		}
 	}
-	return !t.child || !m.sinceLevel6(t.Submitted)
+	return !t.isChild || !m.isSinceLevel6(t.Submitted)
 }
 
-// waitsForRoom reports whether the pace of its queue keeps a task from starting.
-func (m *Machine) waitsForRoom(t *Task) bool {
-	return m.waitsForPace(t) || m.stoppedForDisk(t.Queue)
+// waitsForCapacity reports whether the pace of its queue keeps a task from starting.
+func (m *Machine) waitsForCapacity(t *Task) bool {
+	return m.isThrottled(t) || m.isStoppedForDisk(t.Queue)
 }
 
-// waitsForPace reports whether a task is new, and its queue waits for the new task that it has started last.
-func (m *Machine) waitsForPace(t *Task) bool {
-	p := m.paces[t.Queue]
-	return p != nil && p.awaited != 0 && m.isNew(t)
+// isThrottled reports whether a task is new, and its queue waits for the new task that it has started last.
+func (m *Machine) isThrottled(t *Task) bool {
+	p := m.throttles[t.Queue]
+	return p != nil && p.awaitedTask != 0 && m.isNewWork(t)
 }
 
-func (m *Machine) stoppedForDisk(queue string) bool {
-	p := m.paces[queue]
-	return p != nil && m.exhausted && p.grown && p.lacking == queue
+func (m *Machine) isStoppedForDisk(queue string) bool {
+	p := m.throttles[queue]
+	return p != nil && m.diskExhausted && p.grown && p.fullQueue == queue
 }
 
-// stored is the weight of a queue's unfinished tasks, and the blobs of its finished ones.
-func (m *Machine) stored(queue string) (n int) {
+// storedBytes is the weight of a queue's unfinished tasks, and the blobs of its finished ones.
+func (m *Machine) storedBytes(queue string) (n int) {
 	for _, t := range m.all {
 		switch {
 		case t.Queue != queue:
 		case t.Terminal():
-			n += sizeOf(t.blobs()...)
+			n += totalBlobSize(t.blobs()...)
 		default:
 			n += m.weight(t)
 		}
@@ -58,68 +58,68 @@ func (m *Machine) stored(queue string) (n int) {
 
 // hasGrown reports whether a queue's attempts have used up the headroom of this shortage.
 func (m *Machine) hasGrown(queue string) bool {
-	most, known := m.mayStore[queue]
-	return known && m.short && m.stored(queue) > most
+	limit, known := m.storageLimits[queue]
+	return known && m.inShortage && m.storedBytes(queue) > limit
 }
 
-func (m *Machine) lacksRoom(queue string) bool {
-	return m.hasGrown(queue) || !m.withinShare(queue, 0, m.blobBytes()/4)
+func (m *Machine) lacksCapacity(queue string) bool {
+	return m.hasGrown(queue) || !m.isWithinShare(queue, 0, m.blobCapacity()/4)
 }
 
-// paceAfterStart follows the start of a task.
-func (m *Machine) paceAfterStart(t *Task) {
-	if m.level < 6 || (len(m.blobs) == 0 && !m.short) {
+// throttleAfterStart follows the start of a task.
+func (m *Machine) throttleAfterStart(t *Task) {
+	if m.level < 6 || (len(m.blobs) == 0 && !m.inShortage) {
 		return
 	}
-	if m.short {
-		most := m.stored(t.Queue) + m.headroom
-		if before, known := m.mayStore[t.Queue]; known {
-			most = min(most, before)
+	if m.inShortage {
+		limit := m.storedBytes(t.Queue) + m.headroom
+		if before, known := m.storageLimits[t.Queue]; known {
+			limit = min(limit, before)
 		}
-		m.mayStore[t.Queue] = most
+		m.storageLimits[t.Queue] = limit
 	}
-	m.paceFor(t, t.Queue)
-	if p := m.paces[t.Queue]; p != nil && m.isNew(t) {
-		p.awaited, p.until = t.ID, m.now+10*second
+	m.throttleIfFull(t, t.Queue)
+	if p := m.throttles[t.Queue]; p != nil && m.isNewWork(t) {
+		p.awaitedTask, p.until = t.ID, m.now+10*second
 	}
 }
 
-// paceAfterCalls follows the creation of child tasks.
-func (m *Machine) paceAfterCalls(caller *Task, all []begun) {
-	for _, b := range all {
-		if s := b.asked.GetCall(); m.level >= 6 && len(blobsOf(s)) > 0 {
+// throttleAfterCalls follows the creation of child tasks.
+func (m *Machine) throttleAfterCalls(caller *Task, newWaits []newWait) {
+	for _, b := range newWaits {
+		if s := b.spec.GetCall(); m.level >= 6 && len(specBlobs(s)) > 0 {
 			outermost := caller
-			for _, above := range m.above(caller) {
-				outermost = above
+			for _, ancestor := range m.waitingAncestors(caller) {
+				outermost = ancestor
 			}
-			m.paceFor(outermost, s.GetQueue())
+			m.throttleIfFull(outermost, s.GetQueue())
 		}
 	}
 }
 
-// paceFor slows the queue of a task down if some queue lacks room.
-func (m *Machine) paceFor(t *Task, lacking string) {
-	m.freeShare(lacking, 0, m.blobBytes()/4)
-	if !m.lacksRoom(lacking) {
+// throttleIfFull slows the queue of a task down if some queue lacks room.
+func (m *Machine) throttleIfFull(t *Task, fullQueue string) {
+	m.evictForShare(fullQueue, 0, m.blobCapacity()/4)
+	if !m.lacksCapacity(fullQueue) {
 		return
 	}
-	if m.paces[t.Queue] == nil {
-		m.paces[t.Queue] = &pace{awaited: t.ID, until: m.now + 10*second}
+	if m.throttles[t.Queue] == nil {
+		m.throttles[t.Queue] = &startThrottle{awaitedTask: t.ID, until: m.now + 10*second}
 	}
-	m.paces[t.Queue].lacking, m.paces[t.Queue].grown = lacking, m.hasGrown(lacking)
+	m.throttles[t.Queue].fullQueue, m.throttles[t.Queue].grown = fullQueue, m.hasGrown(fullQueue)
 }
 
-// reviewPaces is the end of a tick.
-func (m *Machine) reviewPaces(c *fsmpb.Tick) {
-	m.exhausted = c.GetExhausted()
-	if !m.short {
-		clear(m.mayStore)
+// updateThrottles is the end of a tick.
+func (m *Machine) updateThrottles(c *fsmpb.Tick) {
+	m.diskExhausted = c.GetExhausted()
+	if !m.inShortage {
+		clear(m.storageLimits)
 	}
-	maps.DeleteFunc(m.paces, func(_ string, p *pace) bool { return !m.lacksRoom(p.lacking) })
-	for _, p := range m.paces {
-		p.grown = m.hasGrown(p.lacking)
-		if t := m.tasks[p.awaited]; t == nil || t.Terminal() || p.until <= m.now {
-			p.awaited = 0
+	maps.DeleteFunc(m.throttles, func(_ string, p *startThrottle) bool { return !m.lacksCapacity(p.fullQueue) })
+	for _, p := range m.throttles {
+		p.grown = m.hasGrown(p.fullQueue)
+		if t := m.tasks[p.awaitedTask]; t == nil || t.Terminal() || p.until <= m.now {
+			p.awaitedTask = 0
 		}
 	}
 }

@@ -8,18 +8,18 @@ import (
 // What each feature promises its user, in the user's terms. The rules of the model say how a table decides.
 // These checks say what must come of that, whichever features meet, and use none of the rules.
 
-// past is what the promises need to know of earlier starts.
-type past struct {
-	turns    map[line]turn
-	versions map[string]int // unique key → the newest version that has started
-	submits  int            // debounced ones so far
+// invariantHistory is what the promises need to know of earlier starts.
+type invariantHistory struct {
+	keyStarts map[orderKey]keyStart
+	versions  map[string]int // unique key → the newest version that has started
+	submits   int            // debounced ones so far
 
 	// What was removed from level 4 on. Unlike the state machine, the model never forgets it.
 	failed, droppedBatches map[uint64]bool
 }
 
-// turn is what has started of a key since its queue became ordered.
-type turn struct {
+// keyStart is what has started of a key since its queue became ordered.
+type keyStart struct {
 	task       uint64 // the last one that had its first start,
 	generation uint32 // and in which generation
 	highest    uint64 // the greatest id that has started in its turn
@@ -31,12 +31,12 @@ func (m *Machine) checkStart(s *session, t *Task) {
 		return
 	}
 	q := m.queues[t.Queue]
-	running, ofKey := 0, 0
+	running, runningWithKey := 0, 0
 	for _, o := range m.live {
-		if o.held() && o.Of == 0 && o.Queue == t.Queue {
+		if o.isHeld() && o.Of == 0 && o.Queue == t.Queue {
 			running++
 			if t.Key != "" && o.Key == t.Key {
-				ofKey++
+				runningWithKey++
 			}
 		}
 	}
@@ -50,16 +50,16 @@ func (m *Machine) checkStart(s *session, t *Task) {
 		{"S8", "with no attempt left", t.Failures >= t.MaxAttempts},
 		{"S9", "in a paused queue", q.paused},
 		{"S9", "on a worker that does not serve its queue", !s.serves(t.Queue)},
-		{"S9", "on a worker without its labels", !s.has(t.Require)},
+		{"S9", "on a worker without its labels", !s.hasLabels(t.Require)},
 		{"S9", "on a drained worker", m.workers[s.worker].Drained},
-		{"S9", "beyond max_running", q.set.MaxRunning != nil && running >= int(q.set.GetMaxRunning())},
-		{"S9", "beyond max_running_per_key", t.Key != "" && ofKey >= m.keyLimit(q, t.Key)},
+		{"S9", "beyond max_running", q.settings.MaxRunning != nil && running >= int(q.settings.GetMaxRunning())},
+		{"S9", "beyond max_running_per_key", t.Key != "" && runningWithKey >= m.keyLimit(q, t.Key)},
 		{"S14", "although a bulk cancellation has matched it", m.awaitsCancel(t.ID)},
-		{"S15", "before its dependencies have finished", len(t.pending) > 0},
-		{"S23", "while it is suspended, or beyond the limit of its group", t.parked || t.heldBack},
+		{"S15", "before its dependencies have finished", len(t.pendingParents) > 0},
+		{"S23", "while it is suspended, or beyond the limit of its group", t.suspended || t.heldBack},
 	} {
 		if p.broken {
-			breach(p.id, "task %d starts %s", t.ID, p.what)
+			violatef(p.id, "task %d starts %s", t.ID, p.what)
 		}
 	}
 	m.checkOrder(t)
@@ -70,93 +70,93 @@ func (m *Machine) checkStart(s *session, t *Task) {
 // checkChild: no more children of a fan-out run than the largest of their limits (S37). A child that has no place
 // in its key's order starts only while a caller with its queue and key has begun and not finished (S27).
 func (m *Machine) checkChild(t *Task) {
-	running, limit := 0, t.atOnce
+	running, limit := 0, t.fanOutLimit
 	for _, o := range m.live {
-		if t.depth > 0 && o.depth > 0 && o.Follows == t.Follows && o.fanOut == t.fanOut && o.held() {
-			running, limit = running+1, max(limit, o.atOnce)
+		if t.depth > 0 && o.depth > 0 && o.Follows == t.Follows && o.fanOut == t.fanOut && o.isHeld() {
+			running, limit = running+1, max(limit, o.fanOutLimit)
 		}
 	}
-	if t.atOnce > 0 && running >= limit {
-		breach("S37", "task %d starts beside %d others of a fan-out with the limit %d", t.ID, running, limit)
+	if t.fanOutLimit > 0 && running >= limit {
+		violatef("S37", "task %d starts beside %d others of a fan-out with the limit %d", t.ID, running, limit)
 	}
-	if !t.nested || !t.turnKnown || t.Key == "" {
+	if !t.nested || !t.nestingKnown || t.Key == "" {
 		return
 	}
 	for o := m.tasks[t.Follows]; o != nil; o = m.tasks[o.Follows] {
-		if o.line() == t.line() && o.Attempts > 0 && !o.Terminal() {
+		if o.orderKey() == t.orderKey() && o.Attempts > 0 && !o.Terminal() {
 			return
 		}
 	}
-	breach("S27", "task %d starts outside the turns of its callers", t.ID)
+	violatef("S27", "task %d starts outside the turns of its callers", t.ID)
 }
 
 // checkCallers: no suspended workflow waits for a child that nothing will ever resume (S35).
 func (m *Machine) checkCallers() {
 	for _, t := range m.live {
 		for _, w := range t.waits {
-			if child := m.tasks[w.task]; t.parked && w.kind == aCall && m.reviews[w.task] == 0 && (child == nil || child.Terminal() && child.deferral == nil) {
-				breach("S35", "task %d waits for task %d, which has finished", t.ID, w.task)
+			if child := m.tasks[w.task]; t.suspended && w.kind == stepCall && m.pendingReviews[w.task] == 0 && (child == nil || child.Terminal() && child.deferral == nil) {
+				violatef("S35", "task %d waits for task %d, which has finished", t.ID, w.task)
 			}
 		}
 	}
 }
 
-// rememberEnd notes the state of a task that has no record any more.
-func (m *Machine) rememberEnd(id uint64, state string) {
+// recordRemovedState notes the state of a task that has no record any more.
+func (m *Machine) recordRemovedState(id uint64, state string) {
 	if m.level >= 4 && state != Succeeded {
-		m.past.failed[id] = true
+		m.history.failed[id] = true
 	}
 }
 
 // hasFailed reports whether a task has finished without success, however long ago.
 func (m *Machine) hasFailed(id uint64) bool {
 	t := m.tasks[id]
-	return m.past.failed[id] || t != nil && t.Terminal() && t.State != Succeeded
+	return m.history.failed[id] || t != nil && t.Terminal() && t.State != Succeeded
 }
 
 // checkRetry: a late retry does what an early one does. It finds its batch, and does not give a first start to a
 // task whose parent has failed (S34).
-func (m *Machine) checkRetry(t *Task, atOnce bool) {
-	if m.past.droppedBatches[t.Batch] {
-		breach("S34", "task %d is retried, and its batch %d is gone", t.ID, t.Batch)
+func (m *Machine) checkRetry(t *Task, immediately bool) {
+	if m.history.droppedBatches[t.Batch] {
+		violatef("S34", "task %d is retried, and its batch %d is gone", t.ID, t.Batch)
 	}
-	if m.level >= 4 && !atOnce && !t.afterRun && t.Attempts == 0 && slices.ContainsFunc(t.parents, m.hasFailed) {
-		breach("S34", "task %d is retried although one of its parents %v has failed", t.ID, t.parents)
+	if m.level >= 4 && !immediately && !t.afterRun && t.Attempts == 0 && slices.ContainsFunc(t.parents, m.hasFailed) {
+		violatef("S34", "task %d is retried although one of its parents %v has failed", t.ID, t.parents)
 	}
 }
 
 // checkOrder: the tasks of a key have their first starts by id, unless they were retried or moved,
 // and each has finished before the next one starts. In a strict queue none passes a dead one (S27).
 func (m *Machine) checkOrder(t *Task) {
-	ordering := m.queues[t.Queue].set.GetOrdered()
+	ordering := m.queues[t.Queue].settings.GetOrdered()
 	if ordering == unordered || t.Key == "" || t.nested || t.Attempts > 0 {
 		return
 	}
-	was := m.past.turns[t.line()]
-	if o := m.tasks[was.task]; o != nil && o.Queue == t.Queue && o.Generation == was.generation && !o.Terminal() && !o.nested {
-		breach("S27", "task %d starts while task %d of key %q has begun and not finished", t.ID, o.ID, t.Key)
+	last := m.history.keyStarts[t.orderKey()]
+	if o := m.tasks[last.task]; o != nil && o.Queue == t.Queue && o.Generation == last.generation && !o.Terminal() && !o.nested {
+		violatef("S27", "task %d starts while task %d of key %q has begun and not finished", t.ID, o.ID, t.Key)
 	}
-	if !t.displaced && t.ID < was.highest {
-		breach("S27", "task %d starts after task %d of key %q", t.ID, was.highest, t.Key)
+	if !t.displaced && t.ID < last.highest {
+		violatef("S27", "task %d starts after task %d of key %q", t.ID, last.highest, t.Key)
 	}
 	for _, o := range m.all {
-		stays := !o.Terminal() || o.State == Dead && ordering == strict && o.ReplacedBy == 0
-		if o.ID < t.ID && o.line() == t.line() && !o.nested && stays {
-			breach("S27", "task %d starts while task %d of key %q is %s", t.ID, o.ID, t.Key, o.State)
+		blocks := !o.Terminal() || o.State == Dead && ordering == strictOrder && o.ReplacedBy == 0
+		if o.ID < t.ID && o.orderKey() == t.orderKey() && !o.nested && blocks {
+			violatef("S27", "task %d starts while task %d of key %q is %s", t.ID, o.ID, t.Key, o.State)
 		}
 	}
-	m.past.turns[t.line()] = turn{t.ID, t.Generation, max(was.highest, t.ID)}
+	m.history.keyStarts[t.orderKey()] = keyStart{t.ID, t.Generation, max(last.highest, t.ID)}
 }
 
-// forgetTurns begins the promise of order again, for a queue whose setting changes.
-func (m *Machine) forgetTurns(queue string) {
-	maps.DeleteFunc(m.past.turns, func(in line, _ turn) bool { return in.queue == queue })
+// resetOrderHistory begins the promise of order again, for a queue whose setting changes.
+func (m *Machine) resetOrderHistory(queue string) {
+	maps.DeleteFunc(m.history.keyStarts, func(key orderKey, _ keyStart) bool { return key.queue == queue })
 }
 
-// noteVersion numbers a debounced submit. That of a token promises nothing about the tasks of others.
-func (m *Machine) noteVersion(t *Task) {
-	if m.past.submits++; m.caller == nil {
-		t.version = m.past.submits
+// assignVersion numbers a debounced submit. That of a token promises nothing about the tasks of others.
+func (m *Machine) assignVersion(t *Task) {
+	if m.history.submits++; m.caller == nil {
+		t.version = m.history.submits
 	}
 }
 
@@ -166,15 +166,15 @@ func (m *Machine) checkVersion(t *Task) {
 	if t.version == 0 {
 		return
 	}
-	if newest := m.past.versions[t.Unique]; newest > t.version {
-		breach("S28", "task %d starts with version %d of key %q after version %d", t.ID, t.version, t.Unique, newest)
+	if newest := m.history.versions[t.Unique]; newest > t.version {
+		violatef("S28", "task %d starts with version %d of key %q after version %d", t.ID, t.version, t.Unique, newest)
 	}
 	for _, o := range m.live {
-		if o.Unique == t.Unique && o.version != 0 && o.version < t.version && o.held() {
-			breach("S28", "task %d starts while task %d runs an older version of key %q", t.ID, o.ID, t.Unique)
+		if o.Unique == t.Unique && o.version != 0 && o.version < t.version && o.isHeld() {
+			violatef("S28", "task %d starts while task %d runs an older version of key %q", t.ID, o.ID, t.Unique)
 		}
 	}
-	m.past.versions[t.Unique] = t.version
+	m.history.versions[t.Unique] = t.version
 }
 
 // checkUniqueKeys: of the tasks with one unique key, at most one waits for its first start (S20).
@@ -185,7 +185,7 @@ func (m *Machine) checkUniqueKeys() {
 			continue
 		}
 		if other := waiting[t.Unique]; other != 0 {
-			breach("S20", "tasks %d and %d both wait with the unique key %q", other, t.ID, t.Unique)
+			violatef("S20", "tasks %d and %d both wait with the unique key %q", other, t.ID, t.Unique)
 		}
 		waiting[t.Unique] = t.ID
 	}

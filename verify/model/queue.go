@@ -11,21 +11,21 @@ import (
 )
 
 type queue struct {
-	name   string
-	paused bool
-	set    *fsmpb.QueueSettings
-	earned int64               // when the rate limit's tokens that were taken are earned
-	keys   map[string]int64    // the same for the rate limit per concurrency key
-	turns  map[int32]*keyTurns // by priority
+	name         string
+	paused       bool
+	settings     *fsmpb.QueueSettings
+	rateTime     int64               // when the rate limit's tokens that were taken are earned
+	keyRateTimes map[string]int64    // the same for the rate limit per concurrency key
+	turns        map[int32]*keyTurns // by priority
 
 	idleSince int64 // nothing has used it since; 0: something does
 }
 
-// queue returns a queue, made on first use.
-func (m *Machine) queue(name string) *queue {
+// ensureQueue returns a queue, made on first use.
+func (m *Machine) ensureQueue(name string) *queue {
 	q := m.queues[name]
 	if q == nil {
-		q = &queue{name: name, set: new(fsmpb.QueueSettings)}
+		q = &queue{name: name, settings: new(fsmpb.QueueSettings)}
 		m.queues[name] = q
 	}
 	return q
@@ -33,12 +33,12 @@ func (m *Machine) queue(name string) *queue {
 
 // setQueue changes what the command names: what it unsets first, then what it sets.
 func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
-	knownFields(c.GetSettings().ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 30, 40, 50, 51, 60, 61, 62)
-	set := new(fsmpb.QueueSettings)
+	requireModelledFields(c.GetSettings().ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 30, 40, 50, 51, 60, 61, 62)
+	settings := new(fsmpb.QueueSettings)
 	if q := m.queues[c.GetQueue()]; q != nil {
-		set = proto.CloneOf(q.set)
+		settings = proto.CloneOf(q.settings)
 	}
-	fields := set.ProtoReflect()
+	fields := settings.ProtoReflect()
 	for _, n := range c.GetUnset() {
 		if f := fields.Descriptor().Fields().ByNumber(protoreflect.FieldNumber(n)); f != nil {
 			fields.Clear(f)
@@ -57,34 +57,34 @@ func (m *Machine) setQueue(c *fsmpb.SetQueue) Result {
 			return true
 		})
 	}
-	if set.GetShare() && set.GetAgeing() > 0 {
+	if settings.GetShare() && settings.GetAgeing() > 0 {
 		return Result{Outcome: "AGEING_SHARED"}
 	}
-	if set.GetOrdered() != unordered && pick(nil, set.MaxRunningPerKey, 1) != 1 {
+	if settings.GetOrdered() != unordered && pickOption(nil, settings.MaxRunningPerKey, 1) != 1 {
 		return Result{Outcome: "ORDERED_PER_KEY"}
 	}
-	q := m.queue(c.GetQueue())
-	if set.GetOrdered() != q.set.GetOrdered() {
-		m.forgetTurns(q.name)
+	q := m.ensureQueue(c.GetQueue())
+	if settings.GetOrdered() != q.settings.GetOrdered() {
+		m.resetOrderHistory(q.name)
 	}
 	if c.Paused != nil {
 		q.paused = c.GetPaused()
 	}
 	if c.Settings != nil || len(c.GetUnset()) > 0 {
-		m.changeTurns(q, set.GetShare())
+		m.reconfigureTurns(q, settings.GetShare())
 	}
-	q.set = set
+	q.settings = settings
 	return Result{Outcome: "ACCEPTED"}
 }
 
-// usage counts what runs: by queue, and by queue and concurrency key. What is
+// runningCounts counts what runs: by queue, and by queue and concurrency key. What is
 // stopping still has its place (S9).
-type usage map[[2]string]int
+type runningCounts map[[2]string]int
 
-func (m *Machine) usage() usage {
-	u := make(usage)
+func (m *Machine) countRunning() runningCounts {
+	u := make(runningCounts)
 	for _, t := range m.live {
-		if t.held() && t.Of == 0 {
+		if t.isHeld() && t.Of == 0 {
 			u[[2]string{t.Queue}]++
 			if t.Key != "" {
 				u[[2]string{t.Queue, t.Key}]++
@@ -94,10 +94,10 @@ func (m *Machine) usage() usage {
 	return u
 }
 
-// room reports whether the queue's own limits let one more task of a concurrency
+// hasCapacity reports whether the queue's own limits let one more task of a concurrency
 // key run.
-func (u usage) room(m *Machine, q *queue, key string) bool {
-	if q.set.MaxRunning != nil && u[[2]string{q.name}] >= int(q.set.GetMaxRunning()) {
+func (u runningCounts) hasCapacity(m *Machine, q *queue, key string) bool {
+	if q.settings.MaxRunning != nil && u[[2]string{q.name}] >= int(q.settings.GetMaxRunning()) {
 		return false
 	}
 	return key == "" || u[[2]string{q.name, key}] < m.keyLimit(q, key)
@@ -108,53 +108,53 @@ var keyWithLimit = regexp.MustCompile(`^limit=0*([1-9][0-9]*):`)
 // keyLimit is how many tasks of a concurrency key may run. From level 4 on, a key such as
 // "limit=8:name" replaces the default, but neither a limit that the queue sets nor that of an ordered queue.
 func (m *Machine) keyLimit(q *queue, key string) int {
-	ofQueue := int(pick(nil, q.set.MaxRunningPerKey, 1))
-	if own := q.set.GetKeyLimits()[key]; own > 0 && q.set.GetOrdered() == unordered {
+	queueLimit := int(pickOption(nil, q.settings.MaxRunningPerKey, 1))
+	if own := q.settings.GetKeyLimits()[key]; own > 0 && q.settings.GetOrdered() == unordered {
 		return int(own)
 	}
 	found := keyWithLimit.FindStringSubmatch(key)
-	if m.level < 4 || found == nil || q.set.GetOrdered() != unordered {
-		return ofQueue
+	if m.level < 4 || found == nil || q.settings.GetOrdered() != unordered {
+		return queueLimit
 	}
 	own, err := strconv.ParseInt(found[1], 10, 32)
-	if err != nil || q.set.MaxRunningPerKey != nil && int(own) > ofQueue {
-		return ofQueue
+	if err != nil || q.settings.MaxRunningPerKey != nil && int(own) > queueLimit {
+		return queueLimit
 	}
 	return int(own)
 }
 
-// token reports whether the queue's rate limit lets an attempt start now, and
+// allowRate reports whether the queue's rate limit lets an attempt start now, and
 // takes what that costs if take is set.
-func (m *Machine) token(q *queue, take bool) bool {
-	next, ok := m.earned(q.set.GetRate(), q.earned)
+func (m *Machine) allowRate(q *queue, take bool) bool {
+	next, ok := m.nextRateTime(q.settings.GetRate(), q.rateTime)
 	if ok && take {
-		q.earned = next
+		q.rateTime = next
 	}
 	return ok
 }
 
-// keyToken is the same for the rate limit of a concurrency key.
-func (m *Machine) keyToken(q *queue, key string, take bool) bool {
+// allowKeyRate is the same for the rate limit of a concurrency key.
+func (m *Machine) allowKeyRate(q *queue, key string, take bool) bool {
 	if key == "" {
 		return true
 	}
-	next, ok := m.earned(q.set.GetRatePerKey(), q.keys[key])
+	next, ok := m.nextRateTime(q.settings.GetRatePerKey(), q.keyRateTimes[key])
 	if ok && take {
-		if q.keys == nil {
-			q.keys = make(map[string]int64)
+		if q.keyRateTimes == nil {
+			q.keyRateTimes = make(map[string]int64)
 		}
-		q.keys[key] = next
+		q.keyRateTimes[key] = next
 	}
 	return ok
 }
 
-// earned returns when one token more is earned than those that were at a time, and whether it may be
+// nextRateTime returns when one token more is earned than those that were at a time, and whether it may be
 // taken now.
-func (m *Machine) earned(rate *fsmpb.RateLimit, at int64) (next int64, ok bool) {
+func (m *Machine) nextRateTime(rate *fsmpb.RateLimit, at int64) (next int64, ok bool) {
 	if rate == nil {
 		return 0, true
 	}
-	each := rate.GetPeriod() / int64(rate.GetTokens())
-	next = max(at, m.now-each*int64(rate.GetBurst())) + each
+	interval := rate.GetPeriod() / int64(rate.GetTokens())
+	next = max(at, m.now-interval*int64(rate.GetBurst())) + interval
 	return next, next <= m.now
 }

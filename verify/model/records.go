@@ -5,10 +5,10 @@ import (
 	"slices"
 )
 
-// byIDs is a list of tasks in ascending order of their ids.
-type byIDs []*Task
+// taskList is a list of tasks in ascending order of their ids.
+type taskList []*Task
 
-func (l *byIDs) put(t *Task) {
+func (l *taskList) put(t *Task) {
 	if i, found := l.position(t.ID); found {
 		(*l)[i] = t
 	} else {
@@ -16,25 +16,25 @@ func (l *byIDs) put(t *Task) {
 	}
 }
 
-func (l *byIDs) remove(id uint64) {
+func (l *taskList) remove(id uint64) {
 	if i, found := l.position(id); found {
 		*l = slices.Delete(*l, i, i+1)
 	}
 }
 
-func (l *byIDs) position(id uint64) (int, bool) {
+func (l *taskList) position(id uint64) (int, bool) {
 	return slices.BinarySearchFunc(*l, id, func(t *Task, id uint64) int { return cmp.Compare(t.ID, id) })
 }
 
 // sorted returns the tasks that match, in an order of its own.
-func (l *byIDs) sorted(match func(*Task) bool, less func(a, b *Task) int) []*Task {
+func (l *taskList) sorted(match func(*Task) bool, compare func(a, b *Task) int) []*Task {
 	var found []*Task
 	for _, t := range *l {
 		if match(t) {
 			found = append(found, t)
 		}
 	}
-	slices.SortFunc(found, less)
+	slices.SortFunc(found, compare)
 	return found
 }
 

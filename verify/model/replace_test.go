@@ -7,16 +7,16 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// TestBurst: a thousand submits of one unique key within ten seconds are one task, which becomes due
+// TestBurstOfSubmitsIsDebounced: a thousand submits of one unique key within ten seconds are one task, which becomes due
 // a second after the last of them and carries what that one said.
-func TestBurst(t *testing.T) {
+func TestBurstOfSubmitsIsDebounced(t *testing.T) {
 	const submits, every = 1000, second / 100
 	m := New()
 	now := second
 	for n := range submits {
 		now += every
 		spec := &fsmpb.TaskSpec{Queue: "a", UniqueKey: "k", Replace: true, Delay: second, AtLatest: minute, Payload: fmt.Append(nil, n+1)}
-		done, err := m.Apply(uint64(1+n), 1, entry(t, 1, now, &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{spec}}}}))
+		done, err := m.Apply(uint64(1+n), 1, encodeEntry(t, 1, now, &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{spec}}}}))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -13,99 +13,101 @@ import (
 
 // deferral is what a task lacks room for: its next child or, if it has finished, itself.
 type deferral struct {
-	queue string
-	bytes int
-	fence uint64
-	from  int64 // it does not ask for room before; 0: it does
-	tries uint32
-	calls uint64 // the checksum of the calls that were left out
-	first wait   // the fence and the time at which they were first asked for
+	queue         string
+	bytes         int
+	fence         uint64
+	notBefore     int64 // it does not ask for room before; 0: it does
+	tries         uint32
+	callsChecksum uint64 // the checksum of the calls that were left out
+	firstRequest  wait   // the fence and the time at which they were first asked for
 }
 
-// level is how far below a submitted task t is.
-func (t *Task) level() int {
-	if t.child {
+// nestingDepth is how far below a submitted task t is.
+func (t *Task) nestingDepth() int {
+	if t.isChild {
 		return max(t.depth, 1)
 	}
 	return 0
 }
 
-// hasRoom reports whether a queue takes more children of a level. Tasks above that level do not count.
-func (m *Machine) hasRoom(queue string, level int, all load) bool {
+// hasCapacityAtDepth reports whether a queue takes more children of a level. Tasks above that level do not count.
+func (m *Machine) hasCapacityAtDepth(queue string, depth int, total queueLoad) bool {
 	q := m.queues[queue]
-	tooLarge := (q != nil && q.set.MaxBytes != nil && all.bytes > int(q.set.GetMaxBytes())) || (m.short && all.bytes > 4<<20)
-	if m.level >= 6 && all.tasks == 1 && tooLarge { // it needs only a queue that is within its limits
-		all.bytes = 0
+	tooLarge := (q != nil && q.settings.MaxBytes != nil && total.bytes > int(q.settings.GetMaxBytes())) || (m.inShortage && total.bytes > 4<<20)
+	if m.level >= 6 && total.tasks == 1 && tooLarge { // it needs only a queue that is within its limits
+		total.bytes = 0
 	}
 	for _, t := range m.live {
-		if t.Queue == queue && !t.Terminal() && t.level() >= level {
-			all = load{all.tasks + 1, all.bytes + m.weight(t)}
+		if t.Queue == queue && !t.Terminal() && t.nestingDepth() >= depth {
+			total = queueLoad{total.tasks + 1, total.bytes + m.weight(t)}
 		}
 	}
 	within := func(tasks, bytes *uint64) bool {
-		return (tasks == nil || all.tasks <= int(*tasks)) && (bytes == nil || all.bytes <= int(*bytes) || all.tasks == 1)
+		return (tasks == nil || total.tasks <= int(*tasks)) && (bytes == nil || total.bytes <= int(*bytes) || total.tasks == 1)
 	}
-	return (q == nil || within(q.set.MaxTasks, q.set.MaxBytes)) && (!m.short || within(new(uint64(100)), new(uint64(4<<20))))
+	return (q == nil || within(q.settings.MaxTasks, q.settings.MaxBytes)) && (!m.inShortage || within(new(uint64(100)), new(uint64(4<<20))))
 }
 
-// wants returns the queue and the level in which a task asks for room now; level 0: it does not.
-func (t *Task) wants() (queue string, level int) {
+// capacityRequest returns the queue and the level in which a task asks for room now; level 0: it does not.
+func (t *Task) capacityRequest() (queue string, depth int) {
 	switch {
-	case t.deferral == nil || t.deferral.from != 0:
-	case t.parked:
-		return t.deferral.queue, t.level() + 1
+	case t.deferral == nil || t.deferral.notBefore != 0:
+	case t.suspended:
+		return t.deferral.queue, t.nestingDepth() + 1
 	case t.Terminal():
-		return t.deferral.queue, t.level()
+		return t.deferral.queue, t.nestingDepth()
 	}
 	return "", 0
 }
 
-func (t *Task) defersUnder(fence uint64) bool { return t.deferral != nil && t.deferral.fence == fence }
+func (t *Task) isDeferredBy(fence uint64) bool { return t.deferral != nil && t.deferral.fence == fence }
 
-// mayCall reports whether a task may start one more child, beside those that the same command adds.
-func (m *Machine) mayCall(t *Task, s *fsmpb.TaskSpec, added loads) bool {
+// mayStartChild reports whether a task may start one more child, beside those that the same command adds.
+func (m *Machine) mayStartChild(t *Task, s *fsmpb.TaskSpec, added queueLoads) bool {
 	queue, open := s.GetQueue(), len(t.calls())
-	added[queue] = load{added[queue].tasks + 1, added[queue].bytes + loadOf(s).bytes}
-	if open == 0 && m.meetsOrder(t, queue) {
+	added[queue] = queueLoad{added[queue].tasks + 1, added[queue].bytes + specLoad(s).bytes}
+	if open == 0 && m.involvesOrderedQueue(t, queue) {
 		return true
 	}
 	overtakes := t.deferral == nil && slices.ContainsFunc(m.all, func(o *Task) bool {
-		in, level := o.wants()
-		return in == queue && level == t.level()+1
+		in, depth := o.capacityRequest()
+		return in == queue && depth == t.nestingDepth()+1
 	})
-	return m.hasRoom(queue, t.level()+1, added[queue]) && !overtakes && (!m.short || open < 100)
+	return m.hasCapacityAtDepth(queue, t.nestingDepth()+1, added[queue]) && !overtakes && (!m.inShortage || open < 100)
 }
 
-// meetsOrder reports whether a task calls into an ordered queue, or runs in the turn of a key.
-func (m *Machine) meetsOrder(t *Task, queue string) bool {
-	ordered := func(name string) bool { return m.queues[name] != nil && m.queues[name].set.GetOrdered() != unordered }
+// involvesOrderedQueue reports whether a task calls into an ordered queue, or runs in the turn of a key.
+func (m *Machine) involvesOrderedQueue(t *Task, queue string) bool {
+	ordered := func(name string) bool {
+		return m.queues[name] != nil && m.queues[name].settings.GetOrdered() != unordered
+	}
 	return ordered(queue) || t.Key != "" && ordered(t.Queue) ||
-		t.child && m.waiterOf(t.Follows, t.ID) != nil && m.meetsOrder(m.tasks[t.Follows], queue)
+		t.isChild && m.findCallWait(t.Follows, t.ID) != nil && m.involvesOrderedQueue(m.tasks[t.Follows], queue)
 }
 
 // deferCalls notes the first call of an attempt that was left out. why may be nil.
-func (m *Machine) deferCalls(t *Task, fence uint64, why *fsmpb.Deferral) {
-	if why == nil || t.defersUnder(fence) {
+func (m *Machine) deferCalls(t *Task, fence uint64, reason *fsmpb.Deferral) {
+	if reason == nil || t.isDeferredBy(fence) {
 		return
 	}
 	m.touch(t)
-	d := &deferral{queue: why.GetQueue(), bytes: int(why.GetBytes()), fence: fence, tries: 1}
+	d := &deferral{queue: reason.GetQueue(), bytes: int(reason.GetBytes()), fence: fence, tries: 1}
 	if len(t.calls()) > 0 {
-		d.from = m.now + 5*second
+		d.notBefore = m.now + 5*second
 	} else if t.deferral != nil {
 		d.tries += t.deferral.tries
 	}
-	if why.GetWait() > 0 {
-		d.from = m.now + why.GetWait() + backoff(t.ID, d.tries, second/10, 30*second)
+	if reason.GetWait() > 0 {
+		d.notBefore = m.now + reason.GetWait() + backoff(t.ID, d.tries, second/10, 30*second)
 	}
 	t.deferral = d
 }
 
-// missingCalls returns the checksum of the calls that a task asks for and does not have.
-func (t *Task) missingCalls(asked []*fsmpb.Park, leftOut *fsmpb.Deferral) uint64 {
-	sum, counted := leftOut.GetCalls(), make(map[label]bool)
-	for _, p := range asked {
-		if l := (label{p.GetKind(), p.GetIndex(), p.GetName()}); l.kind == aCall && t.known(l) == nil && t.waitFor(l) == nil && !counted[l] {
+// missingCallsChecksum returns the checksum of the calls that a task asks for and does not have.
+func (t *Task) missingCallsChecksum(requested []*fsmpb.Park, omitted *fsmpb.Deferral) uint64 {
+	sum, counted := omitted.GetCalls(), make(map[stepKey]bool)
+	for _, p := range requested {
+		if l := (stepKey{p.GetKind(), p.GetIndex(), p.GetName()}); l.kind == stepCall && t.findStep(l) == nil && t.findWait(l) == nil && !counted[l] {
 			digest := sha256.Sum256([]byte(p.GetName()))
 			sum, counted[l] = sum+binary.BigEndian.Uint64(digest[:8]), true
 		}
@@ -113,21 +115,21 @@ func (t *Task) missingCalls(asked []*fsmpb.Park, leftOut *fsmpb.Deferral) uint64
 	return sum
 }
 
-// withRoom returns the tasks that a tick lets continue: in each queue and level the oldest that fit together.
-func (m *Machine) withRoom() (admitted []*Task) {
-	if m.nextOffer > m.now {
+// admissibleDeferred returns the tasks that a tick lets continue: in each queue and level the oldest that fit together.
+func (m *Machine) admissibleDeferred() (admitted []*Task) {
+	if m.nextAdmission > m.now {
 		return nil
 	}
 	type where struct {
 		queue string
 		level int
 	}
-	offered := make(map[where]load)
+	offered := make(map[where]queueLoad)
 	for _, t := range m.all {
-		if queue, level := t.wants(); level > 0 {
+		if queue, level := t.capacityRequest(); level > 0 {
 			at := where{queue, level}
-			offered[at] = load{offered[at].tasks + 1, offered[at].bytes + t.deferral.bytes}
-			if m.hasRoom(queue, level, offered[at]) {
+			offered[at] = queueLoad{offered[at].tasks + 1, offered[at].bytes + t.deferral.bytes}
+			if m.hasCapacityAtDepth(queue, level, offered[at]) {
 				admitted = append(admitted, t)
 			}
 		}
@@ -135,40 +137,40 @@ func (m *Machine) withRoom() (admitted []*Task) {
 	return admitted
 }
 
-func (m *Machine) offerRoom() {
+func (m *Machine) admitDeferred() {
 	for _, t := range m.all {
-		if _, level := t.wants(); level > 0 && m.needsNoRoom(t) {
-			m.letContinue(t)
+		if _, depth := t.capacityRequest(); depth > 0 && m.isExemptFromDeferral(t) {
+			m.resumeDeferred(t)
 		}
 	}
-	for _, t := range m.withRoom() {
-		m.nextOffer = m.now + second/50
-		m.letContinue(t)
+	for _, t := range m.admissibleDeferred() {
+		m.nextAdmission = m.now + second/50
+		m.resumeDeferred(t)
 	}
 }
 
-func (m *Machine) letContinue(t *Task) {
-	if m.touch(t); t.parked {
+func (m *Machine) resumeDeferred(t *Task) {
+	if m.touch(t); t.suspended {
 		t.wake()
 	} else {
 		t.deferral = nil
-		m.toReview(t.ID, t.Follows)
+		m.scheduleReview(t.ID, t.Follows)
 	}
 }
 
-// needsNoRoom reports whether a task was deferred for a queue, and has met an order since.
-func (m *Machine) needsNoRoom(t *Task) bool {
-	return t.deferral != nil && t.deferral.queue != "" && (t.Terminal() || len(t.calls()) == 0) && m.meetsOrder(t, t.deferral.queue)
+// isExemptFromDeferral reports whether a task was deferred for a queue, and has met an order since.
+func (m *Machine) isExemptFromDeferral(t *Task) bool {
+	return t.deferral != nil && t.deferral.queue != "" && (t.Terminal() || len(t.calls()) == 0) && m.involvesOrderedQueue(t, t.deferral.queue)
 }
 
-// takesTask is takes for a new task, whose callbacks need room too.
-func (m *Machine) takesTask(added loads, s *fsmpb.TaskSpec) string {
-	return cmp.Or(m.takes(added, s.GetQueue(), loadOf(s)), m.takesCallbacks(s.GetOnSuccess()))
+// chargeTask is takes for a new task, whose callbacks need room too.
+func (m *Machine) chargeTask(added queueLoads, s *fsmpb.TaskSpec) string {
+	return cmp.Or(m.chargeLoad(added, s.GetQueue(), specLoad(s)), m.checkCallbackCapacity(s.GetOnSuccess()))
 }
 
-func (m *Machine) takesCallbacks(lists ...[]*fsmpb.TaskSpec) string {
+func (m *Machine) checkCallbackCapacity(lists ...[]*fsmpb.TaskSpec) string {
 	for _, s := range slices.Concat(lists...) {
-		if m.level >= 5 && m.takes(make(loads), s.GetQueue(), loadOf(s)) != "" {
+		if m.level >= 5 && m.chargeLoad(make(queueLoads), s.GetQueue(), specLoad(s)) != "" {
 			return "CALLBACK_QUEUE_FULL"
 		}
 	}

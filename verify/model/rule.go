@@ -12,15 +12,15 @@ import (
 // Rule is the rule of a schedule, as docs/guides/schedules.md describes it. It is evaluated minute by
 // minute, so that it can be compared with that page.
 type Rule struct {
-	every               int64 // of @every, ns; 0: five fields
+	interval            int64 // of @every, ns; 0: five fields
 	zone                *time.Location
 	minute, hour, month map[int]bool
 	day, weekday        []func(date time.Time) bool // any of these
-	either              bool                        // one of the two days is enough
-	byClock             bool                        // the hour field names hours
+	eitherDay           bool                        // one of the two days is enough
+	fixedHours          bool                        // the hour field names hours
 }
 
-const horizon = 10 * 366 * 24 * hour // what does not fire within it never does
+const searchHorizon = 10 * 366 * 24 * hour // what does not fire within it never does
 
 var (
 	shorthands = map[string]string{
@@ -42,7 +42,7 @@ func ParseRule(cron, zone string) (*Rule, error) {
 		if err != nil || every < time.Second {
 			return nil, fmt.Errorf("rule %q: no interval", cron)
 		}
-		return &Rule{every: int64(every)}, nil
+		return &Rule{interval: int64(every)}, nil
 	}
 	if five, ok := shorthands[strings.ToLower(cron)]; ok {
 		cron = five
@@ -53,23 +53,23 @@ func ParseRule(cron, zone string) (*Rule, error) {
 	}
 	r := &Rule{zone: loc}
 	var errs [5]error
-	r.minute, errs[0] = numbers(f[0], 0, 59, nil)
-	r.hour, errs[1] = numbers(f[1], 0, 23, nil)
-	r.day, errs[2] = days(f[2], dayOfMonth)
-	r.month, errs[3] = numbers(f[3], 1, 12, months)
-	r.weekday, errs[4] = days(f[4], dayOfWeek)
+	r.minute, errs[0] = parseNumbers(f[0], 0, 59, nil)
+	r.hour, errs[1] = parseNumbers(f[1], 0, 23, nil)
+	r.day, errs[2] = parseDays(f[2], parseDayOfMonth)
+	r.month, errs[3] = parseNumbers(f[3], 1, 12, months)
+	r.weekday, errs[4] = parseDays(f[4], parseDayOfWeek)
 	for _, err := range errs {
 		if err != nil {
 			return nil, fmt.Errorf("rule %q: %w", cron, err)
 		}
 	}
-	r.byClock = len(r.hour) < 24
-	r.either = !strings.ContainsAny(f[2][:1]+f[4][:1], "*?")
+	r.fixedHours = len(r.hour) < 24
+	r.eitherDay = !strings.ContainsAny(f[2][:1]+f[4][:1], "*?")
 	return r, nil
 }
 
-// numbers reads a list of values, ranges and steps.
-func numbers(field string, low, high int, names []string) (map[int]bool, error) {
+// parseNumbers reads a list of values, ranges and steps.
+func parseNumbers(field string, low, high int, names []string) (map[int]bool, error) {
 	value := func(s string) (int, error) {
 		if i := slices.Index(names, s); i >= 0 {
 			return low + i, nil
@@ -79,10 +79,10 @@ func numbers(field string, low, high int, names []string) (map[int]bool, error) 
 	all := make(map[int]bool)
 	for item := range strings.SplitSeq(field, ",") {
 		span, step, stepped := strings.Cut(item, "/")
-		by, from, to := 1, low, high
+		increment, from, to := 1, low, high
 		var err error
 		if stepped {
-			if by, err = strconv.Atoi(step); err != nil || by < 1 {
+			if increment, err = strconv.Atoi(step); err != nil || increment < 1 {
 				return nil, fmt.Errorf("step %q", item)
 			}
 		}
@@ -100,41 +100,41 @@ func numbers(field string, low, high int, names []string) (map[int]bool, error) 
 				to = from
 			}
 		}
-		for v := from; v <= to; v += by {
+		for v := from; v <= to; v += increment {
 			all[v] = true
 		}
 	}
 	return all, nil
 }
 
-// days reads a field whose items each select dates.
-func days(field string, read func(string) (func(time.Time) bool, error)) (any []func(time.Time) bool, err error) {
+// parseDays reads a field whose items each select dates.
+func parseDays(field string, parseItem func(string) (func(time.Time) bool, error)) (matchers []func(time.Time) bool, err error) {
 	for item := range strings.SplitSeq(field, ",") {
-		on, err := read(item)
+		on, err := parseItem(item)
 		if err != nil {
 			return nil, err
 		}
-		any = append(any, on)
+		matchers = append(matchers, on)
 	}
-	return any, nil
+	return matchers, nil
 }
 
-func dayOfMonth(item string) (func(time.Time) bool, error) {
+func parseDayOfMonth(item string) (func(time.Time) bool, error) {
 	if item == "L" {
 		return func(d time.Time) bool { return d.AddDate(0, 0, 1).Day() == 1 }, nil
 	}
-	all, err := numbers(item, 1, 31, nil)
+	all, err := parseNumbers(item, 1, 31, nil)
 	return func(d time.Time) bool { return all[d.Day()] }, err
 }
 
-func dayOfWeek(item string) (func(time.Time) bool, error) {
+func parseDayOfWeek(item string) (func(time.Time) bool, error) {
 	name, nth, counted := strings.Cut(item, "#")
 	name, last := strings.CutSuffix(name, "L")
 	n, err := strconv.Atoi(nth)
 	if counted && err != nil {
 		return nil, err
 	}
-	all, err := numbers(name, 0, 6, weekdays)
+	all, err := parseNumbers(name, 0, 6, weekdays)
 	return func(d time.Time) bool {
 		on := all[int(d.Weekday())] || d.Weekday() == time.Sunday && all[7]
 		return on && (!counted || (d.Day()+6)/7 == n) && (!last || d.AddDate(0, 0, 7).Month() != d.Month())
@@ -143,58 +143,58 @@ func dayOfWeek(item string) (func(time.Time) bool, error) {
 
 // Next returns the first fire time after another; 0: never.
 func (r *Rule) Next(after int64) int64 {
-	if r.every > 0 {
-		return (after/r.every + 1) * r.every
+	if r.interval > 0 {
+		return (after/r.interval + 1) * r.interval
 	}
 	first := (after/minute + 1) * minute
-	for t := first; t < first+horizon; t += minute {
-		if r.fires(t) {
+	for t := first; t < first+searchHorizon; t += minute {
+		if r.firesAt(t) {
 			return t
 		}
 	}
 	return 0
 }
 
-// fires reports whether the rule fires at the beginning of a minute. A rule for every
+// firesAt reports whether the rule fires at the beginning of a minute. A rule for every
 // hour fires whenever the clock shows a time of it. Any other fires once for a time
 // that the clock shows twice, the first time, and once at the end of a gap for all
 // times that the clock has skipped.
-func (r *Rule) fires(t int64) bool {
-	now := r.clock(t)
-	if !r.byClock {
-		return r.names(now)
+func (r *Rule) firesAt(t int64) bool {
+	now := r.wallMinute(t)
+	if !r.fixedHours {
+		return r.matches(now)
 	}
-	for shows := r.clock(t-minute) + 1; shows <= now; shows++ {
-		if r.names(shows) && !r.shown(shows, t) {
+	for wall := r.wallMinute(t-minute) + 1; wall <= now; wall++ {
+		if r.matches(wall) && !r.wasReachedBefore(wall, t) {
 			return true
 		}
 	}
 	return false
 }
 
-// clock is what the clocks of the zone show at a time, in minutes since 1970.
-func (r *Rule) clock(t int64) int64 {
+// wallMinute is what the clocks of the zone show at a time, in minutes since 1970.
+func (r *Rule) wallMinute(t int64) int64 {
 	_, offset := time.Unix(0, t).In(r.zone).Zone()
 	return (t/second + int64(offset)) / 60
 }
 
-// shown reports whether the clocks have shown a minute before a time.
-func (r *Rule) shown(shows, t int64) bool {
+// wasReachedBefore reports whether the clocks have shown a minute before a time.
+func (r *Rule) wasReachedBefore(wall, t int64) bool {
 	for u := t - minute; u >= t-26*hour; u -= minute {
-		if r.clock(u) >= shows {
+		if r.wallMinute(u) >= wall {
 			return true
 		}
 	}
 	return false
 }
 
-// names reports whether the rule's fields match what a clock shows.
-func (r *Rule) names(shows int64) bool {
-	if !r.minute[int(shows%60)] || !r.hour[int(shows/60%24)] {
+// matches reports whether the rule's fields match what a clock shows.
+func (r *Rule) matches(wall int64) bool {
+	if !r.minute[int(wall%60)] || !r.hour[int(wall/60%24)] {
 		return false
 	}
-	date := time.Unix(shows*60, 0).UTC()
+	date := time.Unix(wall*60, 0).UTC()
 	on := func(f func(time.Time) bool) bool { return f(date) }
 	day, weekday := slices.ContainsFunc(r.day, on), slices.ContainsFunc(r.weekday, on)
-	return r.month[int(date.Month())] && (day && weekday || r.either && (day || weekday))
+	return r.month[int(date.Month())] && (day && weekday || r.eitherDay && (day || weekday))
 }

@@ -54,8 +54,8 @@ func TestRulesAgree(t *testing.T) {
 	}
 }
 
-// TestRulesRefused: what the model cannot read it does not guess.
-func TestRulesRefused(t *testing.T) {
+// TestUnsupportedRulesAreRejected: what the model cannot read it does not guess.
+func TestUnsupportedRulesAreRejected(t *testing.T) {
 	for _, text := range []string{"", "* * * *", "0 0 15W * *", "@every soon", "@every 1ms", "x * * * *", "*/0 * * * *", "0 0 * * MON#x"} {
 		if r, err := ParseRule(text, ""); err == nil {
 			t.Errorf("%q was read as %+v", text, r)

@@ -13,55 +13,55 @@ import (
 
 const commandKind = "command"
 
-// need is what a worker must be able to run for a task.
-type need struct{ kind, program string }
+// taskType is what a worker must be able to run for a task.
+type taskType struct{ kind, program string }
 
-// ability is what a session can run.
-type ability struct {
+// capabilities is what a session can run.
+type capabilities struct {
 	kinds, programs []string
-	refused         []need
+	rejected        []taskType
 	blobs           bool
 	steps           bool // it knows them: another one would do those again that are recorded
 }
 
-func (a *ability) runs(t *Task) bool {
-	if !a.steps && t.hasSteps() || !a.blobs && t.needsBlobs() {
+func (c *capabilities) canRun(t *Task) bool {
+	if !c.steps && t.hasSteps() || !c.blobs && t.needsBlobs() {
 		return false
 	}
-	if len(a.kinds) > 0 && !slices.Contains(a.kinds, t.Kind) {
+	if len(c.kinds) > 0 && !slices.Contains(c.kinds, t.Kind) {
 		return false
 	}
-	if t.Program != "" && len(a.programs) > 0 && !slices.Contains(a.programs, t.Program) {
+	if t.Program != "" && len(c.programs) > 0 && !slices.Contains(c.programs, t.Program) {
 		return false
 	}
-	return !slices.Contains(a.refused, need{t.Kind, t.Program})
+	return !slices.Contains(c.rejected, taskType{t.Kind, t.Program})
 }
 
 // The reasons of a hand-back.
 const (
-	cannotRun = 1
-	unwell    = 2
+	releaseCannotRun = 1
+	releaseUnhealthy = 2
 )
 
-// unwellInARow is how often a task may come back because its workers were unwell. Then it may be
+// maxUnhealthyReleases is how often a task may come back because its workers were unwell. Then it may be
 // the task that makes them so, and the next time it has failed.
-const unwellInARow = 5
+const maxUnhealthyReleases = 5
 
-// handBack returns a running task to its place in the queue.
-func (m *Machine) handBack(t *Task, h *fsmpb.Handback) {
+// releaseTask returns a running task to its place in the queue.
+func (m *Machine) releaseTask(t *Task, h *fsmpb.Handback) {
 	m.touch(t)
 	cause := "released"
 	switch h.GetReason() {
-	case cannotRun:
+	case releaseCannotRun:
 		cause = "cannot_run"
 		if t.Kind == commandKind && t.Program == "" {
 			t.Program = h.GetProgram() // its submit did not say it
 		}
 		s := m.sessions[t.Session]
-		s.can.refused = append(s.can.refused, need{t.Kind, t.Program})
-	case unwell:
-		if cause = "unwell"; m.unwellBefore(t) >= unwellInARow {
-			m.failedAs(t, "release", &fsmpb.Failure{Error: cmp.Or(h.GetDetail(), "worker unwell")})
+		s.caps.rejected = append(s.caps.rejected, taskType{t.Kind, t.Program})
+	case releaseUnhealthy:
+		if cause = "unwell"; m.countUnhealthyReleases(t) >= maxUnhealthyReleases {
+			m.failAttemptAs(t, "release", &fsmpb.Failure{Error: cmp.Or(h.GetDetail(), "worker unwell")})
 			return
 		}
 	}
@@ -70,10 +70,10 @@ func (m *Machine) handBack(t *Task, h *fsmpb.Handback) {
 	t.State = Ready
 }
 
-// unwellBefore counts the latest attempts that ended so. Attempts whose ends were nobody's fault do
+// countUnhealthyReleases counts the latest attempts that ended so. Attempts whose ends were nobody's fault do
 // not interrupt the row.
-func (m *Machine) unwellBefore(t *Task) (n int) {
-	for _, e := range slices.Backward(t.ended) {
+func (m *Machine) countUnhealthyReleases(t *Task) (n int) {
+	for _, e := range slices.Backward(t.pastAttempts) {
 		switch e.cause {
 		case "unwell":
 			n++
@@ -85,11 +85,11 @@ func (m *Machine) unwellBefore(t *Task) (n int) {
 	return n
 }
 
-// stuckSlots counts the slots whose handlers do not return, though the session no longer holds
+// countStuckSlots counts the slots whose handlers do not return, though the session no longer holds
 // their attempts.
-func (m *Machine) stuckSlots(s *session) (n int) {
+func (m *Machine) countStuckSlots(s *session) (n int) {
 	for _, fence := range s.stuck {
-		if !slices.ContainsFunc(m.holding(s), func(t *Task) bool { return t.Fence == fence }) {
+		if !slices.ContainsFunc(m.heldTasks(s), func(t *Task) bool { return t.Fence == fence }) {
 			n++
 		}
 	}
@@ -98,18 +98,18 @@ func (m *Machine) stuckSlots(s *session) (n int) {
 
 // hasAlternative reports whether a session that the task does not shun could run it (S47), also after it has
 // gained steps, or blobs that the shunned one could read.
-func (m *Machine) hasAlternative(t *Task, to *session) bool {
+func (m *Machine) hasAlternative(t *Task, avoided *session) bool {
 	for id, s := range m.sessions {
-		can := s.can
-		can.blobs = true // the sessions are compared instead
-		if !slices.Contains(t.shunned, id) && !s.draining && !m.workers[s.worker].Drained &&
-			s.serves(t.Queue) && s.has(t.Require) && m.usable(s).cover(t.needs) && s.can.steps && (s.can.blobs || !to.can.blobs) && can.runs(t) {
+		caps := s.caps
+		caps.blobs = true // the sessions are compared instead
+		if !slices.Contains(t.avoidedSessions, id) && !s.draining && !m.workers[s.worker].Drained &&
+			s.serves(t.Queue) && s.hasLabels(t.Require) && m.usableResources(s).covers(t.needs) && s.caps.steps && (s.caps.blobs || !avoided.caps.blobs) && caps.canRun(t) {
 			return true
 		}
 	}
 	return false
 }
 
-func (m *Machine) shuns(t *Task, s *session) bool {
-	return slices.ContainsFunc(t.shunned, func(id uint64) bool { return m.sessions[id] == s }) && m.hasAlternative(t, s)
+func (m *Machine) avoidsSession(t *Task, s *session) bool {
+	return slices.ContainsFunc(t.avoidedSessions, func(id uint64) bool { return m.sessions[id] == s }) && m.hasAlternative(t, s)
 }

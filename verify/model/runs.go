@@ -2,8 +2,8 @@ package model
 
 import "slices"
 
-// keepRuns is the length of a schedule's history.
-const keepRuns = 20
+// maxHistoryRuns is the length of a schedule's history.
+const maxHistoryRuns = 20
 
 // Misfire is Run.Skipped for the times that a misfire policy leaves out.
 const Misfire = "MISFIRE"
@@ -27,61 +27,61 @@ func (m *Machine) unfinishedRuns(schedule string) []*Task {
 	return m.all.sorted(func(t *Task) bool { return t.Schedule == schedule && !t.Terminal() }, byID)
 }
 
-// exclusive reports whether a schedule promises that its tasks do not overlap.
-func (m *Machine) exclusive(schedule string) bool {
+// forbidsOverlap reports whether a schedule promises that its tasks do not overlap.
+func (m *Machine) forbidsOverlap(schedule string) bool {
 	s := m.schedules[schedule]
-	return m.level >= 4 && s != nil && s.set.GetOverlap() != overlapAllow
+	return m.level >= 4 && s != nil && s.spec.GetOverlap() != overlapAllow
 }
 
-// waitsItsTurn reports whether a task that the schedule gets now, new or retried, must wait for others.
-func (m *Machine) waitsItsTurn(schedule string) bool {
-	return m.exclusive(schedule) && len(m.unfinishedRuns(schedule)) > 0
+// mustWaitForRuns reports whether a task that the schedule gets now, new or retried, must wait for others.
+func (m *Machine) mustWaitForRuns(schedule string) bool {
+	return m.forbidsOverlap(schedule) && len(m.unfinishedRuns(schedule)) > 0
 }
 
-func (m *Machine) noteRun(t *Task) {
+func (m *Machine) recordFinishedRun(t *Task) {
 	if t.Schedule != "" && m.level >= 4 {
 		m.finishedRuns = append(m.finishedRuns, finishedRun{t.Schedule, Run{FireTime: t.FireTime, At: m.now, Task: t.ID, State: t.State}})
 	}
 }
 
-func (m *Machine) noteSkip(s *Schedule, at int64, why string) {
+func (m *Machine) recordSkip(s *Schedule, at int64, reason string) {
 	if m.level < 4 {
 		return
 	}
-	run := Run{FireTime: at, At: m.now, Skipped: why, Count: 1}
-	if n := len(s.History); n > 0 && s.History[n-1].Skipped == why {
+	run := Run{FireTime: at, At: m.now, Skipped: reason, Count: 1}
+	if n := len(s.History); n > 0 && s.History[n-1].Skipped == reason {
 		run.FireTime, run.Count = s.History[n-1].FireTime, s.History[n-1].Count+1
 		s.History = s.History[:n-1]
 	}
-	s.remember(run)
+	s.appendHistory(run)
 }
 
-func (s *Schedule) remember(run Run) {
-	s.History = append(slices.Clone(s.History[max(len(s.History)+1-keepRuns, 0):]), run)
+func (s *Schedule) appendHistory(run Run) {
+	s.History = append(slices.Clone(s.History[max(len(s.History)+1-maxHistoryRuns, 0):]), run)
 }
 
-// tellSchedules lets the schedules know of their finished tasks. For each, the oldest task that waits
+// notifySchedules lets the schedules know of their finished tasks. For each, the oldest task that waits
 // for its turn gets it, if no other has it.
-func (m *Machine) tellSchedules() {
+func (m *Machine) notifySchedules() {
 	for len(m.finishedRuns) > 0 {
 		f := m.finishedRuns[0]
 		m.finishedRuns = m.finishedRuns[1:]
 		s := m.schedules[f.schedule]
 		if s != nil {
-			s.remember(f.run)
+			s.appendHistory(f.run)
 			s.LastRun = f.run
 		}
 		open := m.unfinishedRuns(f.schedule)
 		next := slices.IndexFunc(open, func(t *Task) bool { return t.heldBack })
 		taken := slices.ContainsFunc(open, func(t *Task) bool { return !t.heldBack })
-		if next < 0 || taken && (s == nil || m.exclusive(f.schedule)) {
+		if next < 0 || taken && (s == nil || m.forbidsOverlap(f.schedule)) {
 			continue
 		}
 		t := open[next]
 		m.touch(t)
 		if t.heldBack = false; t.Eligible <= m.now {
 			t.Eligible = m.now
-			m.ready(t)
+			m.makeReady(t)
 		}
 	}
 }
@@ -100,7 +100,7 @@ func (m *Machine) checkHeldRuns() {
 	}
 	for name, id := range waits {
 		if !hasTurn[name] {
-			breach("S30", "task %d of schedule %s waits for its turn, which no task has", id, name)
+			violatef("S30", "task %d of schedule %s waits for its turn, which no task has", id, name)
 		}
 	}
 }
@@ -111,12 +111,12 @@ func (m *Machine) checkOverlap(t *Task) {
 	covered := func(t *Task) bool {
 		return t.ID > m.schedules[t.Schedule].exclusiveAfter && (t.Generation == 1 || t.Key == "")
 	}
-	if !m.exclusive(t.Schedule) || !covered(t) {
+	if !m.forbidsOverlap(t.Schedule) || !covered(t) {
 		return
 	}
 	for _, o := range m.unfinishedRuns(t.Schedule) {
-		if o != t && o.held() && covered(o) {
-			breach("S30", "task %d of schedule %s starts while task %d is %s", t.ID, t.Schedule, o.ID, o.State)
+		if o != t && o.isHeld() && covered(o) {
+			violatef("S30", "task %d of schedule %s starts while task %d is %s", t.ID, t.Schedule, o.ID, o.State)
 		}
 	}
 }

@@ -47,14 +47,14 @@ func TestFireTimes(t *testing.T) {
 				{Kind: &fsmpb.Command_SetSchedule{SetSchedule: set}},
 				{Kind: &fsmpb.Command_Fire{Fire: &fsmpb.Fire{Items: []*fsmpb.FireItem{plan}}}},
 			}
-			if _, err := m.Apply(1, 1, entry(t, 1, 100*second, commands...)); err != nil {
+			if _, err := m.Apply(1, 1, encodeEntry(t, 1, 100*second, commands...)); err != nil {
 				t.Fatal(err)
 			}
 			for _, i := range c.items {
 				i.Schedule, i.SpecVersion = "s", 1
 			}
 			fire := &fsmpb.Command{Kind: &fsmpb.Command_Fire{Fire: &fsmpb.Fire{Items: c.items}}}
-			done, err := m.Apply(2, 1, entry(t, 1, c.now*second, fire))
+			done, err := m.Apply(2, 1, encodeEntry(t, 1, c.now*second, fire))
 			var broken *Violation
 			switch {
 			case errors.As(err, &broken):
@@ -79,7 +79,7 @@ func TestUniqueKey(t *testing.T) {
 	}
 	cancel := &fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{1}}}}
 	retry := &fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: &fsmpb.Retry{Tasks: []uint64{1}}}}
-	done, err := m.Apply(1, 1, entry(t, 1, second, one(), one(), cancel, one(), retry))
+	done, err := m.Apply(1, 1, encodeEntry(t, 1, second, one(), one(), cancel, one(), retry))
 	if err != nil {
 		t.Fatal(err)
 	}

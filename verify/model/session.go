@@ -9,27 +9,27 @@ import (
 
 // session is one worker process's registration.
 type session struct {
-	id           uint64
-	worker, boot string
-	queues       []*fsmpb.QueueWeight
-	labels       map[string]string
-	slots        int
-	can          ability
-	stuck        []uint64 // void fences whose handlers do not return
-	draining     bool     // its process ends
-	clearing     bool     // drains so that a task can run alone
-	amounts      amounts
-	makesRoom    bool                // for a large task: it gets none that needs amounts
-	roomFor      uint64              // the task that it is reserved for, from level 4 on
-	keptGPUs     map[uint64][]uint32 // like kept
-	kept         map[uint64]amounts  // what handlers keep that do not return, by their fences
-	hadMore      bool                // its process has said that it has less than before
-	shares       queueShares
-	pollSeq      uint64
-	polled       []uint64 // what the poll of that number got
+	id              uint64
+	worker, boot    string
+	queues          []*fsmpb.QueueWeight
+	labels          map[string]string
+	slots           int
+	caps            capabilities
+	stuck           []uint64 // void fences whose handlers do not return
+	draining        bool     // its process ends
+	clearing        bool     // drains so that a task can run alone
+	resources       resources
+	reserved        bool                 // for a large task: it gets none that needs amounts
+	reservedTask    uint64               // the task that it is reserved for, from level 4 on
+	stuckGPUs       map[uint64][]uint32  // like kept
+	stuckNeeds      map[uint64]resources // what handlers keep that do not return, by their fences
+	resourcesShrank bool                 // its process has said that it has less than before
+	shares          queueShares
+	pollSeq         uint64
+	polled          []uint64 // what the poll of that number got
 }
 
-func (m *Machine) sessionOf(name string) *session {
+func (m *Machine) workerSession(name string) *session {
 	for _, s := range m.sessions {
 		if s.worker == name {
 			return s
@@ -38,36 +38,36 @@ func (m *Machine) sessionOf(name string) *session {
 	return nil
 }
 
-// holding returns the tasks that a session holds, by fence.
-func (m *Machine) holding(s *session) []*Task {
-	return m.live.sorted(func(t *Task) bool { return t.held() && t.Session == s.id }, byFence)
+// heldTasks returns the tasks that a session holds, by fence.
+func (m *Machine) heldTasks(s *session) []*Task {
+	return m.live.sorted(func(t *Task) bool { return t.isHeld() && t.Session == s.id }, byFence)
 }
 
-// open registers a worker process, or attaches it again.
-func (m *Machine) open(c *fsmpb.OpenSession) Result {
-	if m.foreign(c.GetWorker()) {
+// openSession registers a worker process, or attaches it again.
+func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
+	if m.isOtherTokensWorker(c.GetWorker()) {
 		return Result{Outcome: "OTHER_TOKEN"}
 	}
 	w := m.workers[c.GetWorker()]
 	if w == nil {
-		w = &Worker{retired: make(map[string]bool)}
+		w = &Worker{retiredBoots: make(map[string]bool)}
 	}
-	if w.retired[c.GetBoot()] {
+	if w.retiredBoots[c.GetBoot()] {
 		return Result{Outcome: "BOOT_REPLACED"}
 	}
-	s := m.sessionOf(c.GetWorker())
+	s := m.workerSession(c.GetWorker())
 	if s != nil && s.boot != c.GetBoot() {
 		if !c.GetTakeover() {
 			return Result{Outcome: "WORKER_ID_IN_USE"}
 		}
-		m.end(s.id, "taken_over")
+		m.closeSession(s.id, "taken_over")
 		s = nil
 	}
 	m.workers[c.GetWorker()] = w
 	if w.Boot != "" && w.Boot != c.GetBoot() {
-		w.retired[w.Boot] = true
+		w.retiredBoots[w.Boot] = true
 	}
-	m.voidOtherProcesses(c.GetWorker(), c.GetBoot())
+	m.invalidateOtherProcesses(c.GetWorker(), c.GetBoot())
 	w.Boot = c.GetBoot()
 	if s == nil {
 		m.lastSession++
@@ -77,27 +77,27 @@ func (m *Machine) open(c *fsmpb.OpenSession) Result {
 	}
 	w.Token = m.caller.number()
 	s.draining = false
-	s.can = ability{kinds: c.GetKinds(), programs: c.GetPrograms(), steps: c.GetSteps(), blobs: c.GetBlobs()}
+	s.caps = capabilities{kinds: c.GetKinds(), programs: c.GetPrograms(), steps: c.GetSteps(), blobs: c.GetBlobs()}
 	m.setStuck(s, c.GetStuck())
-	has := amountsOf(c.GetHas())
-	s.hadMore = s.hadMore || !has.cover(s.amounts)
-	s.amounts = has
-	m.describe(s, c.GetQueues(), c.GetLabels(), c.GetSlots())
-	m.join(s)
+	has := toResources(c.GetHas())
+	s.resourcesShrank = s.resourcesShrank || !has.covers(s.resources)
+	s.resources = has
+	m.configureSession(s, c.GetQueues(), c.GetLabels(), c.GetSlots())
+	m.joinBroadcasts(s)
 	return m.attach(s, c.GetHeld())
 }
 
-func (m *Machine) describe(s *session, queues []*fsmpb.QueueWeight, labels map[string]string, slots uint32) {
-	was := s.queues
+func (m *Machine) configureSession(s *session, queues []*fsmpb.QueueWeight, labels map[string]string, slots uint32) {
+	oldQueues := s.queues
 	s.queues, s.labels, s.slots = nil, labels, int(slots)
 	for _, q := range queues {
 		if !s.serves(q.GetQueue()) { // the first mention counts
 			s.queues = append(s.queues, &fsmpb.QueueWeight{Queue: q.GetQueue(), Weight: max(q.GetWeight(), 1)})
 		}
 	}
-	s.shares.setQueues(was, s.queues)
+	s.shares.setQueues(oldQueues, s.queues)
 	for _, q := range s.queues {
-		m.use(q.GetQueue())
+		m.markQueueUsed(q.GetQueue())
 	}
 }
 
@@ -107,38 +107,38 @@ func (m *Machine) attach(s *session, listed []uint64) Result {
 	r := Result{Outcome: "ACCEPTED", Session: s.id}
 	listed = slices.Compact(slices.Sorted(slices.Values(listed)))
 	for _, fence := range listed {
-		if !m.known(s, fence) {
+		if !m.reclaimFence(s, fence) {
 			r.Aborts = append(r.Aborts, fence)
 		}
 	}
-	for _, t := range m.holding(s) {
+	for _, t := range m.heldTasks(s) {
 		switch {
 		case slices.Contains(listed, t.Fence):
 		case t.State == Running:
 			r.Got = append(r.Got, Grant{t.ID, t.Fence})
 		default: // it is not running there: what was to stop has stopped
-			m.stopped(t)
+			m.finishStopping(t)
 		}
 	}
 	return r
 }
 
-// known reports whether the session may keep a listed fence, and takes back one
+// reclaimFence reports whether the session may keep a listed fence, and takes back one
 // that was lost with an earlier session of the same process.
-func (m *Machine) known(s *session, fence uint64) bool {
+func (m *Machine) reclaimFence(s *session, fence uint64) bool {
 	for _, t := range m.all {
 		if t.Fence != fence || t.Worker != s.worker || t.Boot != s.boot {
 			continue
 		}
-		if t.held() {
+		if t.isHeld() {
 			return t.Session == s.id && t.State == Running
 		}
-		if !t.Redeemable || !m.caller.may("work", t.Queue) || t.Of == 0 && !m.usage().room(m, m.queues[t.Queue], t.Key) || !m.free(s).cover(t.needs) || m.anyGPUInUse(s, t.GPUs) {
+		if !t.Redeemable || !m.caller.hasRole("work", t.Queue) || t.Of == 0 && !m.countRunning().hasCapacity(m, m.queues[t.Queue], t.Key) || !m.freeResources(s).covers(t.needs) || m.anyGPUInUse(s, t.GPUs) {
 			return false
 		}
 		m.touch(t)
-		last := t.ended[len(t.ended)-1]
-		t.ended = t.ended[:len(t.ended)-1]
+		last := t.pastAttempts[len(t.pastAttempts)-1]
+		t.pastAttempts = t.pastAttempts[:len(t.pastAttempts)-1]
 		if last.cause == "expired" && t.Crashes > 0 { // it was no crash then
 			t.Crashes--
 			if t.Alone {
@@ -151,13 +151,13 @@ func (m *Machine) known(s *session, fence uint64) bool {
 	return false
 }
 
-// update changes what is set.
-func (m *Machine) update(c *fsmpb.UpdateSession) Result {
+// updateSession changes what is set.
+func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
 	s := m.sessions[c.GetSession()]
 	if s == nil {
 		return Result{Outcome: "NO_SESSION"}
 	}
-	if m.foreign(s.worker) {
+	if m.isOtherTokensWorker(s.worker) {
 		return Result{Outcome: "OTHER_TOKEN"}
 	}
 	queues, labels, slots := s.queues, s.labels, uint32(s.slots)
@@ -171,20 +171,20 @@ func (m *Machine) update(c *fsmpb.UpdateSession) Result {
 		slots = c.GetSlots()
 	}
 	relabelled := !maps.Equal(labels, s.labels)
-	m.describe(s, queues, labels, slots)
+	m.configureSession(s, queues, labels, slots)
 	if c.GetStuck() != nil {
 		m.setStuck(s, c.GetStuck().GetFences())
 	}
 	if c.GetDraining() {
-		s.stopMakingRoom()
+		s.clearReservation()
 		s.draining, s.clearing = true, false // it will never be the one that runs a task alone
 	}
 	if relabelled {
-		m.join(s)
+		m.joinBroadcasts(s)
 	}
 	r := Result{Outcome: "ACCEPTED", Session: s.id}
 	if c.GetPollSeq() > 0 {
-		m.cancelReached()
+		m.cancelEncountered()
 		r.Got = m.poll(s, c)
 	}
 	return r
@@ -193,7 +193,7 @@ func (m *Machine) update(c *fsmpb.UpdateSession) Result {
 // poll gives the same number the same tasks, as far as the session still has them,
 // and a new one first those that the process should know of and does not.
 func (m *Machine) poll(s *session, c *fsmpb.UpdateSession) []Grant {
-	seq, most := c.GetPollSeq(), int(c.GetPollMax())
+	seq, maxTasks := c.GetPollSeq(), int(c.GetPollMax())
 	if seq < s.pollSeq {
 		return nil
 	}
@@ -201,34 +201,34 @@ func (m *Machine) poll(s *session, c *fsmpb.UpdateSession) []Grant {
 		s.pollSeq, s.polled = seq, nil
 	}
 	if len(s.polled) == 0 {
-		var got []Grant
-		for _, t := range m.holding(s) {
-			if c.GetPollHeld() != nil && t.State == Running && !slices.Contains(c.GetPollHeld().GetFences(), t.Fence) && len(got) < most {
-				got = append(got, Grant{t.ID, t.Fence})
+		var grants []Grant
+		for _, t := range m.heldTasks(s) {
+			if c.GetPollHeld() != nil && t.State == Running && !slices.Contains(c.GetPollHeld().GetFences(), t.Fence) && len(grants) < maxTasks {
+				grants = append(grants, Grant{t.ID, t.Fence})
 			}
 		}
-		if len(got) < max(most, 1) {
-			got = append(got, m.startTarget(s)...)
+		if len(grants) < max(maxTasks, 1) {
+			grants = append(grants, m.startTarget(s)...)
 		}
-		got = append(got, m.startTasks(s, most-len(got))...)
-		for _, g := range got {
+		grants = append(grants, m.startTasks(s, maxTasks-len(grants))...)
+		for _, g := range grants {
 			s.polled = append(s.polled, g.Task)
 		}
-		return got
+		return grants
 	}
-	var got []Grant
+	var grants []Grant
 	for _, id := range s.polled {
 		if t := m.tasks[id]; t != nil && t.State == Running && t.Session == s.id {
-			got = append(got, Grant{t.ID, t.Fence})
+			grants = append(grants, Grant{t.ID, t.Fence})
 		}
 	}
-	return got
+	return grants
 }
 
-// end ends a session: what it held returns to its old place. Only the loss of the
+// closeSession ends a session: what it held returns to its old place. Only the loss of the
 // process is a crash, and from feature level 2 on only if the process had not said that
 // it goes; unless another process has replaced it, it may still redeem its fences.
-func (m *Machine) end(id uint64, cause string) Result {
+func (m *Machine) closeSession(id uint64, cause string) Result {
 	s := m.sessions[id]
 	if s == nil {
 		return Result{Outcome: "NO_SESSION"}
@@ -236,9 +236,9 @@ func (m *Machine) end(id uint64, cause string) Result {
 	if cause == "expired" && s.draining && m.level >= 2 {
 		cause = "left"
 	}
-	for _, t := range m.holding(s) {
+	for _, t := range m.heldTasks(s) {
 		if t.State == Stopping {
-			m.stopped(t)
+			m.finishStopping(t)
 			continue
 		}
 		m.touch(t)

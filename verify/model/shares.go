@@ -26,7 +26,7 @@ func (m *Machine) BlobCharges() map[string]int64 {
 	for _, b := range m.batches {
 		for _, c := range b.chunks {
 			for _, s := range c.GetTasks() {
-				use(s.GetQueue(), blobsOf(s))
+				use(s.GetQueue(), specBlobs(s))
 			}
 		}
 	}
@@ -37,34 +37,34 @@ func (m *Machine) BlobCharges() map[string]int64 {
 			queues = []string{b.queue}
 		}
 		for _, queue := range queues {
-			charges[queue] += int64(max(b.Size, minBlobSpace))
+			charges[queue] += int64(max(b.Size, minBlobChargeBytes))
 		}
 	}
 	return charges
 }
 
-func (m *Machine) blobBytes() int64 { return cmp.Or(m.blobLimit, 2<<30) }
+func (m *Machine) blobCapacity() int64 { return cmp.Or(m.blobLimit, 2<<30) }
 
-// withinShare reports whether a queue can hold more bytes, if it may exceed its share by some.
-func (m *Machine) withinShare(queue string, more, excess int64) bool {
+// isWithinShare reports whether a queue can hold more bytes, if it may exceed its share by some.
+func (m *Machine) isWithinShare(queue string, more, excess int64) bool {
 	if len(m.blobs) == 0 {
-		return more <= m.blobBytes()+excess
+		return more <= m.blobCapacity()+excess
 	}
 	charges := m.BlobCharges()
 	others := m.BlobSpace() - charges[queue]
 	for name, n := range charges {
 		if name != queue {
-			others -= max(n-m.blobBytes(), 0)
+			others -= max(n-m.blobCapacity(), 0)
 		}
 	}
 	own := charges[queue] + more
-	return own == 0 || own+max(others, 0)*4/5 <= m.blobBytes()+excess
+	return own == 0 || own+max(others, 0)*4/5 <= m.blobCapacity()+excess
 }
 
-// freeShare removes records until withinShare holds, and reports whether it does.
-func (m *Machine) freeShare(queue string, more, excess int64) bool {
-	for !m.withinShare(queue, more, excess) {
-		t := m.nextToGiveWay(queue, more)
+// evictForShare removes records until isWithinShare holds, and reports whether it does.
+func (m *Machine) evictForShare(queue string, more, excess int64) bool {
+	for !m.isWithinShare(queue, more, excess) {
+		t := m.nextShareEviction(queue, more)
 		if t == nil {
 			return false
 		}
@@ -74,48 +74,48 @@ func (m *Machine) freeShare(queue string, more, excess int64) bool {
 	return true
 }
 
-// nextToGiveWay returns the record that is removed next so that a queue can hold more bytes, or nil.
-func (m *Machine) nextToGiveWay(queue string, more int64) *Task {
+// nextShareEviction returns the record that is removed next so that a queue can hold more bytes, or nil.
+func (m *Machine) nextShareEviction(queue string, more int64) *Task {
 	charges := m.BlobCharges()
 	largestFirst := func(a, b string) int { return cmp.Or(cmp.Compare(charges[b], charges[a]), cmp.Compare(a, b)) }
 	for _, name := range slices.SortedFunc(maps.Keys(charges), largestFirst) {
-		t := m.nextForRoom(func(t *Task) bool { return t.Queue == name })
-		if t != nil && (name == queue || charges[name] > charges[queue]+more || (m.level == 6 && m.archivedWithValues(t))) {
+		t := m.nextBlobEviction(func(t *Task) bool { return t.Queue == name })
+		if t != nil && (name == queue || charges[name] > charges[queue]+more || (m.level == 6 && m.wouldArchiveValues(t))) {
 			return t
 		}
 	}
 	return nil
 }
 
-// ofCancelledBatch reports whether nothing but the callback of a cancelled batch without dead tasks needs a record.
-func (m *Machine) ofCancelledBatch(t *Task) bool {
+// isOnlyNeededByCancelledBatch reports whether nothing but the callback of a cancelled batch without dead tasks needs a record.
+func (m *Machine) isOnlyNeededByCancelledBatch(t *Task) bool {
 	b := m.batches[t.Batch]
-	if m.level < 6 || b == nil || b.Cancelled == 0 || m.kindOf(t) != retryRecord || m.needed[t.ID] != unneeded {
+	if m.level < 6 || b == nil || b.Cancelled == 0 || m.recordKind(t) != retryRecord || m.recordNeeds[t.ID] != unneeded {
 		return false
 	}
 	return !slices.ContainsFunc(m.all, func(o *Task) bool { return o.Batch == t.Batch && o.State == Dead })
 }
 
-// archivedWithValues reports whether the archive of a table at level 6 would take a record with its values.
-func (m *Machine) archivedWithValues(t *Task) bool {
+// wouldArchiveValues reports whether the archive of a table at level 6 would take a record with its values.
+func (m *Machine) wouldArchiveValues(t *Task) bool {
 	const all, failed = 0, 1
-	set := m.queues[t.Queue].set
+	settings := m.queues[t.Queue].settings
 	switch {
-	case !m.archiving, set.ArchivePayloads != nil && !set.GetArchivePayloads():
+	case !m.archiving, settings.ArchivePayloads != nil && !settings.GetArchivePayloads():
 		return false
-	case set.Archive != nil:
-		return set.GetArchive() == all || (set.GetArchive() == failed && t.State != Succeeded)
-	case set.RetainDead != nil && t.State != Succeeded:
+	case settings.Archive != nil:
+		return settings.GetArchive() == all || (settings.GetArchive() == failed && t.State != Succeeded)
+	case settings.RetainDead != nil && t.State != Succeeded:
 		return false
 	}
-	return t.keptByQueue && set.Retain == nil && (set.RetainCount == nil || set.GetRetainCount() > 0)
+	return t.usesQueueRetention && settings.Retain == nil && (settings.RetainCount == nil || settings.GetRetainCount() > 0)
 }
 
-// exceedsAllRoom reports whether the blobs of some tasks could never be stored together.
-func (m *Machine) exceedsAllRoom(specs []*fsmpb.TaskSpec) bool {
+// exceedsBlobCapacity reports whether the blobs of some tasks could never be stored together.
+func (m *Machine) exceedsBlobCapacity(specs []*fsmpb.TaskSpec) bool {
 	var total int64
-	for _, ref := range slices.Compact(slices.Sorted(slices.Values(blobsOf(specs...)))) {
-		total += int64(max(sizeOf(ref), minBlobSpace))
+	for _, ref := range slices.Compact(slices.Sorted(slices.Values(specBlobs(specs...)))) {
+		total += int64(max(totalBlobSize(ref), minBlobChargeBytes))
 	}
-	return m.level >= 6 && total > m.blobBytes()
+	return m.level >= 6 && total > m.blobCapacity()
 }

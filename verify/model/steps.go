@@ -12,41 +12,41 @@ import (
 
 // The kinds of steps, as the log numbers them.
 const (
-	aStep    = 1
-	aSleep   = 2
-	aSignal  = 3
-	aCall    = 4
-	aFailure = 5
-	aBackoff = 6
-	aRestart = 8
-	aValue   = 9
-	anAnswer = 10
+	stepRun     = 1
+	stepSleep   = 2
+	stepSignal  = 3
+	stepCall    = 4
+	stepFailure = 5
+	stepBackoff = 6
+	stepRestart = 8
+	stepValue   = 9
+	stepAnswer  = 10
 )
 
-// label tells a step from the others of its task.
-type label struct {
+// stepKey tells a step from the others of its task.
+type stepKey struct {
 	kind, index uint32
 	name        string
 }
 
 // step is something that is done for good.
 type step struct {
-	label
+	stepKey
 	result, error string
 	fence, task   uint64
 	at            int64
 
 	// From level 4 on.
-	newest          uint64 // the newest fence when it came from outside
-	wait            *wait  // that it has ended
-	sender, request string
+	fenceAtArrival    uint64 // the newest fence when it came from outside
+	wait              *wait  // that it has ended
+	sender, requestID string
 
 	contentType string // only a restart has one here, from a change of its payload
 
-	blob   string // level 5: instead of the result
-	lent   bool   // the blob belongs to the child task, as below level 6
-	unread bool   // level 5: a signal that was left when its task succeeded
-	skips  uint32 // level 6: the calls that publish a value, and that a replay skips
+	blob          string // level 5: instead of the result
+	childOwnsBlob bool   // the blob belongs to the child task, as below level 6
+	unread        bool   // level 5: a signal that was left when its task succeeded
+	skips         uint32 // level 6: the calls that publish a value, and that a replay skips
 }
 
 // describeSteps describes what a task has recorded, in the order in which its handler saw it, and what it
@@ -55,7 +55,7 @@ func (t *Task) describeSteps() (text string) {
 	var seen []step
 	for _, s := range t.steps {
 		at := len(seen)
-		for s.fence != 0 && at > 0 && seen[at-1].fence == 0 && seen[at-1].newest >= s.fence {
+		for s.fence != 0 && at > 0 && seen[at-1].fence == 0 && seen[at-1].fenceAtArrival >= s.fence {
 			at--
 		}
 		seen = slices.Insert(seen, at, s)
@@ -69,7 +69,7 @@ func (t *Task) describeSteps() (text string) {
 	for _, w := range slices.Concat(t.timersAndSignals(), t.calls()) {
 		text += DescribeWait(w.kind, w.index, w.name, w.until, w.task)
 	}
-	return text + DescribeRound(t.round, t.parked)
+	return text + DescribeRound(t.round, t.suspended)
 }
 
 // DescribeStep is a step's part of Task.Steps.
@@ -93,9 +93,9 @@ func DescribeRound(round uint32, parked bool) string {
 	return fmt.Sprintf("round %d, parked: %t", round, parked)
 }
 
-// known returns a recorded step, nil if there is none.
-func (t *Task) known(l label) *step {
-	if i := slices.IndexFunc(t.steps, func(s step) bool { return s.label == l }); i >= 0 {
+// findStep returns a recorded step, nil if there is none.
+func (t *Task) findStep(l stepKey) *step {
+	if i := slices.IndexFunc(t.steps, func(s step) bool { return s.stepKey == l }); i >= 0 {
 		return &t.steps[i]
 	}
 	return nil
@@ -108,8 +108,8 @@ func (t *Task) stepBytes() (n int) {
 	return n
 }
 
-// hasStepRoom reports whether a task has room for a step of so many bytes.
-func (m *Machine) hasStepRoom(t *Task, size int) bool {
+// hasStepCapacity reports whether a task has room for a step of so many bytes.
+func (m *Machine) hasStepCapacity(t *Task, size int) bool {
 	if m.level < 4 {
 		return len(t.steps) < 1000 && t.stepBytes()+size <= 1<<20
 	}
@@ -123,71 +123,71 @@ func (m *Machine) hasStepRoom(t *Task, size int) bool {
 // refused step is no sign that an attempt has stopped. From level 4 on, what an attempt has done while
 // it should stop is recorded all the same.
 func (m *Machine) checkpoint(c *fsmpb.Checkpoint) Result {
-	if m.foreign(c.GetWorker()) {
+	if m.isOtherTokensWorker(c.GetWorker()) {
 		return Result{Outcome: "OTHER_TOKEN"}
 	}
 	r := Result{Outcome: "ACCEPTED"}
 	for _, i := range c.GetItems() {
-		t, current, outcome := m.checkFence(report{i.GetTask(), i.GetFence(), c.GetWorker(), c.GetBoot(), "step", 0})
+		t, current, outcome := m.checkFence(attemptReport{i.GetTask(), i.GetFence(), c.GetWorker(), c.GetBoot(), "step", 0})
 		switch {
 		case i.GetResume() || i.GetHandler() != nil:
-			outcome = m.continueAlive(c, i)
+			outcome = m.applyHandlerReport(c, i)
 		case current && t.State == Stopping:
 			if m.level >= 4 && len(i.GetStart()) == 0 && i.GetDeferral() == nil {
-				m.record(t, i)
+				m.recordStep(t, i)
 			}
 			if outcome = "STALE_TIMED_OUT"; t.Stop == "cancelled" {
 				outcome = "TASK_CANCELLED"
 			}
-		case current && !m.attemptHas(t, t.blobsOfCalls(i.GetStart()...)):
+		case current && !m.attemptUploaded(t, t.newCallBlobs(i.GetStart()...)):
 			outcome = "NO_BLOB"
 		case current && (len(i.GetStart()) > 0 || i.GetDeferral() != nil):
 			outcome = "DUPLICATE"
-			if begun, _ := m.beginWaits(t, t.Fence, i.GetStart(), i.GetDeferral()); len(begun) > 0 {
+			if newWaits, _ := m.openWaits(t, t.Fence, i.GetStart(), i.GetDeferral()); len(newWaits) > 0 {
 				outcome = "ACCEPTED"
-				m.submitCalled(t, begun)
+				m.submitChildren(t, newWaits)
 			}
-			if t.defersUnder(t.Fence) {
+			if t.isDeferredBy(t.Fence) {
 				outcome = "DEFERRED"
 			}
 		case current:
-			outcome = m.record(t, i)
+			outcome = m.recordStep(t, i)
 			if outcome == "ACCEPTED" && i.GetPublish() == 0 && i.GetAnswers() == "" {
-				m.progress(t)
+				m.recordProgress(t)
 			}
 		case outcome == "CONFLICT": // it has reported its end
-			outcome = m.stale(t)
+			outcome = m.staleOutcome(t)
 		}
 		r.Outcomes = append(r.Outcomes, outcome)
 	}
 	return r
 }
 
-// progress forgives a task that gets on its crashes, and from level 4 on its failures.
-func (m *Machine) progress(t *Task) {
+// recordProgress forgives a task that gets on its crashes, and from level 4 on its failures.
+func (m *Machine) recordProgress(t *Task) {
 	t.Crashes, t.Solo = 0, 0
 	if m.level >= 4 {
 		t.Failures = 0
 	}
 }
 
-// record adds a step of an attempt, once.
-func (m *Machine) record(t *Task, i *fsmpb.StepDone) string {
+// recordStep adds a step of an attempt, once.
+func (m *Machine) recordStep(t *Task, i *fsmpb.StepDone) string {
 	if i.GetAnswers() != "" {
 		return m.answerRequest(t, i)
 	}
 	if i.GetPublish() > 0 {
 		return m.publish(t, i)
 	}
-	s := step{label: label{kind: aStep, name: i.GetName()}, result: string(i.GetResult()), blob: i.GetResultBlob(), fence: i.GetFence(), at: m.now}
+	s := step{stepKey: stepKey{kind: stepRun, name: i.GetName()}, result: string(i.GetResult()), blob: i.GetResultBlob(), fence: i.GetFence(), at: m.now}
 	if i.GetError() != "" {
-		s.kind, s.index, s.error = aFailure, i.GetIndex(), i.GetError()
+		s.kind, s.index, s.error = stepFailure, i.GetIndex(), i.GetError()
 	}
 	outcome := m.admitStep(t, s)
 	if outcome == "ACCEPTED" {
-		failures := slices.DeleteFunc(slices.Clone(t.steps), func(o step) bool { return o.kind != aFailure || o.fence != s.fence })
+		failures := slices.DeleteFunc(slices.Clone(t.steps), func(o step) bool { return o.kind != stepFailure || o.fence != s.fence })
 		if n := min(int(i.GetConcurrentFailures()), len(failures)); n > 0 { // it began without knowing of them
-			s.wait = &wait{label: s.label, fence: s.fence, since: failures[len(failures)-n].at - 1}
+			s.wait = &wait{stepKey: s.stepKey, fence: s.fence, since: failures[len(failures)-n].at - 1}
 		}
 		m.touch(t)
 		t.steps = append(slices.Clip(t.steps), s)
@@ -197,36 +197,36 @@ func (m *Machine) record(t *Task, i *fsmpb.StepDone) string {
 
 // admitStep says whether a step is new, and fits.
 func (m *Machine) admitStep(t *Task, s step) string {
-	switch old := t.known(s.label); {
+	switch old := t.findStep(s.stepKey); {
 	case old != nil && old.result == s.result && old.blob == s.blob && old.error == s.error:
 		return "DUPLICATE"
 	case old != nil:
 		return "CONFLICT"
-	case t.waitFor(s.label) == nil && !m.hasStepRoom(t, len(s.name)+len(s.result)):
+	case t.findWait(s.stepKey) == nil && !m.hasStepCapacity(t, len(s.name)+len(s.result)):
 		return "STEPS_FULL"
-	case !m.attemptHas(t, refs(nil, s.blob)):
+	case !m.attemptUploaded(t, collectRefs(nil, s.blob)):
 		return "NO_BLOB"
 	}
 	return "ACCEPTED"
 }
 
-// endSteps is what the end of a task means for its steps, for the tasks that it has called, and for
+// finishSteps is what the end of a task means for its steps, for the tasks that it has called, and for
 // the one that has called it.
-func (m *Machine) endSteps(t *Task) {
+func (m *Machine) finishSteps(t *Task) {
 	for _, w := range t.calls() {
-		m.giveUp(w.task)
+		m.abandonChild(w.task)
 	}
-	t.waits, t.parked, t.wakeAt, t.heldBack, t.alive = t.calls(), false, 0, false, alive{}
+	t.waits, t.suspended, t.wakeAt, t.heldBack, t.handler = t.calls(), false, 0, false, keptHandler{}
 	if t.State == Succeeded || m.level < 4 { // no retry resumes them
 		t.waits = nil
 	}
-	if t.State == Succeeded && !m.queues[t.Queue].set.GetKeepSteps() { // nobody needs the results
-		t.steps = withoutReplaced(t.steps)
+	if t.State == Succeeded && !m.queues[t.Queue].settings.GetKeepSteps() { // nobody needs the results
+		t.steps = withoutSupersededValues(t.steps)
 		for i := range t.steps {
 			if !t.steps[i].unread && !t.steps[i].isPublished() {
 				t.steps[i].result, t.steps[i].blob, t.steps[i].contentType = "", "", ""
 			}
 		}
 	}
-	m.tellCaller(t)
+	m.notifyParent(t)
 }

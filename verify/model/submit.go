@@ -11,54 +11,54 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// request is the task that an idempotency key stands for.
-type request struct {
-	task    uint64
-	digest  uint64
-	created int64
-	maker   uint64 // who submitted that
-	over    bool   // its task does not hold it: another submit has replaced what this one said, or it is a request's
-	queue   string // whose window it has; "": 24 hours
+// requestRecord is the task that an idempotency key stands for.
+type requestRecord struct {
+	task     uint64
+	digest   uint64
+	created  int64
+	creator  uint64 // who submitted that
+	detached bool   // its task does not hold it: another submit has replaced what this one said, or it is a request's
+	queue    string // whose window it has; "": 24 hours
 }
 
-// newRequest returns the key of a task that is submitted now. From level 6 on it follows the window of the task's queue,
+// newRequestRecord returns the key of a task that is submitted now. From level 6 on it follows the window of the task's queue,
 // unless the submit has an until and that window is at most 24 hours.
-func (m *Machine) newRequest(t *Task, s *fsmpb.TaskSpec) *request {
-	r := &request{task: t.ID, digest: s.GetContentDigest(), created: m.now}
-	if m.level >= 6 && (m.until == 0 || m.windowOf(t.Queue) > keepRequest) {
+func (m *Machine) newRequestRecord(t *Task, s *fsmpb.TaskSpec) *requestRecord {
+	r := &requestRecord{task: t.ID, digest: s.GetContentDigest(), created: m.now}
+	if m.level >= 6 && (m.submitUntil == 0 || m.idempotencyWindow(t.Queue) > defaultIdempotencyWindow) {
 		r.queue = t.Queue
 	}
 	return r
 }
 
-// windowOf returns the idempotency window that a queue has now.
-func (m *Machine) windowOf(queue string) int64 {
-	if q := m.queues[queue]; q != nil && q.set.IdempotencyWindow != nil {
-		return q.set.GetIdempotencyWindow()
+// idempotencyWindow returns the idempotency window that a queue has now.
+func (m *Machine) idempotencyWindow(queue string) int64 {
+	if q := m.queues[queue]; q != nil && q.settings.IdempotencyWindow != nil {
+		return q.settings.GetIdempotencyWindow()
 	}
-	return keepRequest
+	return defaultIdempotencyWindow
 }
 
-func (m *Machine) windowEnd(r *request) int64 { return r.created + m.windowOf(r.queue) }
+func (m *Machine) windowEnd(r *requestRecord) int64 { return r.created + m.idempotencyWindow(r.queue) }
 
 // expireRequests drops the keys whose windows and tasks have ended: the earliest first, and those of one instant together,
 // until it has dropped a number of them.
-func (m *Machine) expireRequests(most int) {
+func (m *Machine) expireRequests(limit int) {
 	expired := make(map[int64][]string)
 	for id, r := range m.requests {
 		t, end := m.tasks[r.task], m.windowEnd(r)
-		if end <= m.now && (t == nil || t.Terminal() || r.over) {
+		if end <= m.now && (t == nil || t.Terminal() || r.detached) {
 			expired[end] = append(expired[end], id)
 		}
 	}
 	for _, end := range slices.Sorted(maps.Keys(expired)) {
-		if most <= 0 {
+		if limit <= 0 {
 			return
 		}
 		for _, id := range expired[end] {
 			delete(m.requests, id)
 		}
-		most -= len(expired[end])
+		limit -= len(expired[end])
 	}
 }
 
@@ -67,62 +67,62 @@ func (m *Machine) RequestIDs() int { return len(m.requests) }
 
 // clientCalls are the results of an SDK client's calls.
 type clientCalls struct {
-	below uint64 // every seq below has been answered
-	used  int64
-	calls map[uint64]answered
+	ackedBelow uint64 // every seq below has been answered
+	lastUsed   int64
+	calls      map[uint64]callRecord
 }
 
-// answered is what a call asked for, if that is known, and its result.
-type answered struct {
-	request uint64
-	result  Result
+// callRecord is what a call asked for, if that is known, and its result.
+type callRecord struct {
+	digest uint64
+	result Result
 }
 
-// answer applies a command, or repeats the first answer to the same call.
-func (m *Machine) answer(c *fsmpb.Command) Result {
-	if !m.identify(c) {
+// applyOnce applies a command, or repeats the first answer to the same call.
+func (m *Machine) applyOnce(c *fsmpb.Command) Result {
+	if !m.identifyCaller(c) {
 		return Result{Outcome: "TOKEN_CHANGED"}
 	}
 	call := c.GetCall()
 	if call == nil {
-		return m.do(c)
+		return m.applyCommand(c)
 	}
 	key := fmt.Sprintf("%x of %d", call.GetClient(), m.caller.number())
-	who := m.clients[key]
-	if who == nil {
+	client := m.clients[key]
+	if client == nil {
 		// A new client's first call may be a repeat of one that never arrived. What may
 		// have been carried out is never guessed.
 		if call.GetRepeat() && call.GetAckedBelow() > 1 {
 			return Result{Outcome: "CALL_FORGOTTEN"}
 		}
-		who = &clientCalls{calls: make(map[uint64]answered)}
-		m.clients[key] = who
+		client = &clientCalls{calls: make(map[uint64]callRecord)}
+		m.clients[key] = client
 	}
-	who.used = m.now
-	request := call.GetDigest()
-	if first, ok := who.calls[call.GetSeq()]; ok {
-		if request == 0 || first.request == 0 || request == first.request {
+	client.lastUsed = m.now
+	digest := call.GetDigest()
+	if first, ok := client.calls[call.GetSeq()]; ok {
+		if digest == 0 || first.digest == 0 || digest == first.digest {
 			return first.result
 		}
 		return Result{Outcome: "CALL_REUSED"}
 	}
-	if call.GetSeq() < who.below {
-		if request != 0 && !call.GetRepeat() {
+	if call.GetSeq() < client.ackedBelow {
+		if digest != 0 && !call.GetRepeat() {
 			return Result{Outcome: "CALL_REUSED"}
 		}
 		return Result{Outcome: "CALL_FORGOTTEN"}
 	}
-	who.below = max(who.below, min(call.GetAckedBelow(), call.GetSeq()))
-	for seq := range who.calls {
-		if seq < who.below {
-			delete(who.calls, seq)
+	client.ackedBelow = max(client.ackedBelow, min(call.GetAckedBelow(), call.GetSeq()))
+	for seq := range client.calls {
+		if seq < client.ackedBelow {
+			delete(client.calls, seq)
 		}
 	}
-	if len(who.calls) >= maxClientCalls {
+	if len(client.calls) >= maxClientCalls {
 		return Result{Outcome: "CALLS_FULL"}
 	}
-	r := m.do(c)
-	who.calls[call.GetSeq()] = answered{request, r}
+	r := m.applyCommand(c)
+	client.calls[call.GetSeq()] = callRecord{digest, r}
 	return r
 }
 
@@ -131,7 +131,7 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 	if c.GetUntil() != 0 && c.GetUntil() < m.now {
 		return Result{Outcome: "TOO_LATE"}
 	}
-	m.until = c.GetUntil()
+	m.submitUntil = c.GetUntil()
 	if c.GetSignal() != nil {
 		return m.signalOrStart(c.GetSignal(), c.GetTasks()[0])
 	}
@@ -142,35 +142,35 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 	if c.GetBatch() != nil {
 		return m.submitBatch(c, r)
 	}
-	if slices.ContainsFunc(c.GetTasks(), replaces) {
-		m.cancelReached()
+	if slices.ContainsFunc(c.GetTasks(), isReplacing) {
+		m.cancelEncountered()
 	}
-	entering := orderOf(c.GetTasks(), &r)
-	digests, becomes, added := make(map[string]uint64), make(map[string]*fsmpb.TaskSpec), make(loads)
-	for _, i := range entering {
+	submitOrder := checkDependencies(c.GetTasks(), &r)
+	digests, pendingSpecs, added := make(map[string]uint64), make(map[string]*fsmpb.TaskSpec), make(queueLoads)
+	for _, i := range submitOrder {
 		s := c.GetTasks()[i]
-		if parent, missing := m.noParent(s); missing {
+		if parent, missing := m.findMissingParent(s); missing {
 			r.Outcome, r.Outcomes[i], r.IDs[i] = "NO_PARENT", "NO_PARENT", parent
 			continue
 		}
 		id := s.GetRequestId()
-		digest, named := digests[id]
+		digest, hasDigest := digests[id]
 		if old := m.requests[id]; old != nil {
-			if m.hidden(old.task, old.maker) {
+			if m.isHiddenFromCaller(old.task, old.creator) {
 				r.Outcome, r.Outcomes[i] = "KEY_TAKEN", "KEY_TAKEN"
 				continue
 			}
-			digest, named, r.IDs[i] = old.digest, true, old.task
+			digest, hasDigest, r.IDs[i] = old.digest, true, old.task
 		}
-		if !named {
-			if outcome, holder := m.heldKey(s, becomes, added); outcome != "" {
+		if !hasDigest {
+			if outcome, holder := m.checkKeyAndLimits(s, pendingSpecs, added); outcome != "" {
 				r.Outcome, r.Outcomes[i], r.IDs[i] = outcome, outcome, holder
 			}
 		}
 		if id == "" {
 			continue
 		}
-		if named && digest != s.GetContentDigest() {
+		if hasDigest && digest != s.GetContentDigest() {
 			r.Outcome, r.Outcomes[i] = "REQUEST_ID_CONFLICT", "REQUEST_ID_CONFLICT"
 			continue
 		}
@@ -179,41 +179,41 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 	if m.claimBlobs(&r, c.GetTasks(), false); r.Outcome != "ACCEPTED" {
 		return r
 	}
-	entered := make(map[string]uint64) // unique key → the first of this call, even if it has ended at once
-	for _, i := range entering {
+	firstByKey := make(map[string]uint64) // unique key → the first of this call, even if it has ended at once
+	for _, i := range submitOrder {
 		s := c.GetTasks()[i]
 		if old := m.requests[s.GetRequestId()]; old != nil {
 			r.Outcomes[i], r.IDs[i] = "EXISTING", old.task
 			continue
 		}
-		if t := m.holder(s.GetUniqueKey()); m.level >= 4 && s.GetUniqueKey() != "" && replaces(s) && (t == nil || m.givesWay(t)) {
+		if t := m.uniqueKeyHolder(s.GetUniqueKey()); m.level >= 4 && s.GetUniqueKey() != "" && isReplacing(s) && (t == nil || m.canBeReplaced(t)) {
 			r.Outcomes[i], r.IDs[i] = m.debounce(s)
 			continue
 		}
-		if t := m.holder(s.GetUniqueKey()); t != nil && replaces(s) && t.untouched() {
+		if t := m.uniqueKeyHolder(s.GetUniqueKey()); t != nil && isReplacing(s) && t.isUntouched() {
 			m.replace(t, s)
 			r.Outcomes[i], r.IDs[i] = "REPLACED", t.ID
 			continue
 		}
-		if t := m.holder(s.GetUniqueKey()); t != nil {
+		if t := m.uniqueKeyHolder(s.GetUniqueKey()); t != nil {
 			r.Outcomes[i], r.IDs[i] = "EXISTING", t.ID
 			continue
 		}
-		if id := entered[s.GetUniqueKey()]; id != 0 {
+		if id := firstByKey[s.GetUniqueKey()]; id != 0 {
 			r.Outcomes[i], r.IDs[i] = "EXISTING", id
 			continue
 		}
 		r.Outcomes[i], r.IDs[i] = "ACCEPTED", m.lastTask+1
 		if s.GetUniqueKey() != "" {
-			entered[s.GetUniqueKey()] = r.IDs[i]
+			firstByKey[s.GetUniqueKey()] = r.IDs[i]
 		}
-		m.create(s, func(item uint32) uint64 { return r.IDs[item] })
+		m.createSubmitted(s, func(item uint32) uint64 { return r.IDs[item] })
 		if t := m.tasks[r.IDs[i]]; t != nil && c.Maker != nil { // the copy of an archived task
 			t.Maker = c.GetMaker()
 		}
 		if t, f := m.tasks[r.IDs[i]], c.FanOut; f != nil { // that of a child
-			t.Follows, t.child, t.depth, t.fanOut, t.atOnce = f.GetCaller(), true, 1, f.GetGroup(), int(f.GetLimit())
-			if t.heldBack = m.joinsHeld(t); t.heldBack {
+			t.Follows, t.isChild, t.depth, t.fanOut, t.fanOutLimit = f.GetCaller(), true, 1, f.GetGroup(), int(f.GetLimit())
+			if t.heldBack = m.mustWaitInFanOut(t); t.heldBack {
 				t.State = Scheduled
 			}
 		}
@@ -221,50 +221,50 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 	return r
 }
 
-// create adds a task that the caller has submitted.
-func (m *Machine) create(s *fsmpb.TaskSpec, at place) {
-	t := m.enter(s)
+// createSubmitted adds a task that the caller has submitted.
+func (m *Machine) createSubmitted(s *fsmpb.TaskSpec, resolve itemResolver) {
+	t := m.addTask(s)
 	if t.Maker = m.caller.number(); t.RequestID != "" {
-		m.requests[t.RequestID].maker = t.Maker
+		m.requests[t.RequestID].creator = t.Maker
 	}
-	m.after(t, s, at)
-	m.admit(t)
+	m.linkParents(t, s, resolve)
+	m.activate(t)
 }
 
-// enter creates one task; the caller completes it and calls admit.
-func (m *Machine) enter(s *fsmpb.TaskSpec) *Task {
+// addTask creates one task; the caller completes it and calls admit.
+func (m *Machine) addTask(s *fsmpb.TaskSpec) *Task {
 	m.lastTask++
-	return m.enterAs(m.lastTask, s, m.now)
+	return m.addTaskWithID(m.lastTask, s, m.now)
 }
 
-func (m *Machine) enterAs(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
-	t := m.build(id, s, at)
+func (m *Machine) addTaskWithID(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
+	t := m.buildTask(id, s, at)
 	m.put(t)
-	m.use(t.Queue)
+	m.markQueueUsed(t.Queue)
 	m.touch(t)
-	if _, known := m.mayStore[t.Queue]; known && m.short {
-		m.mayStore[t.Queue] += m.weight(t)
+	if _, known := m.storageLimits[t.Queue]; known && m.inShortage {
+		m.storageLimits[t.Queue] += m.weight(t)
 	}
 	if t.RequestID != "" {
-		m.requests[t.RequestID] = m.newRequest(t, s)
+		m.requests[t.RequestID] = m.newRequestRecord(t, s)
 	}
 	return t
 }
 
-// build returns the record of a task that was submitted at a time.
-func (m *Machine) build(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
-	knownFields(s.ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 25, 26, 27, 28, 29, 40, 55, 56, 60, 61, 62, 63, 64, 65, 66, 67)
-	q := m.queue(s.GetQueue())
+// buildTask returns the record of a task that was submitted at a time.
+func (m *Machine) buildTask(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
+	requireModelledFields(s.ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 25, 26, 27, 28, 29, 40, 55, 56, 60, 61, 62, 63, 64, 65, 66, 67)
+	q := m.ensureQueue(s.GetQueue())
 	t := &Task{
 		ID: id, Generation: 1, State: Ready, Queue: s.GetQueue(), Kind: s.GetKind(), Payload: string(s.GetPayload()), Program: s.GetProgram(), labels: s.GetLabels(),
 		ContentType: s.GetContentType(), PayloadBlob: s.GetPayloadBlob(), Attachments: s.GetAttachments(),
-		Priority:    pick(s.Priority, q.set.Priority, 0),
-		Timeout:     pick(s.Timeout, q.set.Timeout, 5*minute),
-		MaxAttempts: pick(s.MaxAttempts, q.set.MaxAttempts, 3),
-		BackoffBase: pick(s.BackoffBase, q.set.BackoffBase, second),
-		BackoffMax:  pick(s.BackoffMax, q.set.BackoffMax, 10*minute),
-		Retain:      pick(s.Retain, q.set.Retain, 24*hour), keptByQueue: s.Retain == nil && m.level >= 3,
-		Require: s.GetRequire(), needs: amountsOf(s.GetNeeds()), Key: s.GetConcurrencyKey(), RequestID: s.GetRequestId(),
+		Priority:    pickOption(s.Priority, q.settings.Priority, 0),
+		Timeout:     pickOption(s.Timeout, q.settings.Timeout, 5*minute),
+		MaxAttempts: pickOption(s.MaxAttempts, q.settings.MaxAttempts, 3),
+		BackoffBase: pickOption(s.BackoffBase, q.settings.BackoffBase, second),
+		BackoffMax:  pickOption(s.BackoffMax, q.settings.BackoffMax, 10*minute),
+		Retain:      pickOption(s.Retain, q.settings.Retain, 24*hour), usesQueueRetention: s.Retain == nil && m.level >= 3,
+		Require: s.GetRequire(), needs: toResources(s.GetNeeds()), Key: s.GetConcurrencyKey(), RequestID: s.GetRequestId(),
 		Unique: s.GetUniqueKey(), UntilStart: s.GetUniqueUntilStart(), onSuccess: s.GetOnSuccess(), onDead: s.GetOnDead(),
 		Submitted: at, Eligible: max(at, s.GetRunAt(), at+s.GetDelay()),
 	}
@@ -275,53 +275,53 @@ func (m *Machine) build(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
 		t.Expires = at + s.GetExpiresIn()
 	}
 	if s.GetDeadline() > 0 && s.GetBroadcast() == nil {
-		t.limit, t.LimitAt = s.GetDeadline(), at+s.GetDeadline()
+		t.timeLimit, t.LimitAt = s.GetDeadline(), at+s.GetDeadline()
 	}
 	if t.Eligible > m.now {
 		t.State = Scheduled
 	}
 	if spec := s.GetBroadcast(); spec != nil {
-		knownFields(spec.ProtoReflect(), 1, 2, 3, 4)
+		requireModelledFields(spec.ProtoReflect(), 1, 2, 3, 4)
 		t.broadcast = &broadcast{spec: spec}
 	}
 	return t
 }
 
-// admit lets a new task go on that waits for nothing.
-func (m *Machine) admit(t *Task) {
+// activate lets a new task go on that waits for nothing.
+func (m *Machine) activate(t *Task) {
 	if t.State == Ready {
-		m.ready(t)
+		m.makeReady(t)
 	}
 }
 
-// follow submits the follow-up tasks of a task or batch, for a maker. Nothing may refuse them, so
+// submitFollowUps submits the follow-up tasks of a task or batch, for a maker. Nothing may refuse them, so
 // they have no request id, unique key or parents.
-func (m *Machine) follow(specs []*fsmpb.TaskSpec, task, batch, maker uint64) {
+func (m *Machine) submitFollowUps(specs []*fsmpb.TaskSpec, task, batch, creator uint64) {
 	for _, s := range specs {
 		s = proto.CloneOf(s)
 		s.RequestId, s.UniqueKey, s.UniqueUntilStart, s.After, s.AfterItems = "", "", false, nil, nil
-		t := m.enter(s)
-		t.Follows, t.FollowsBatch, t.Maker, t.reads = task, batch, maker, m.level >= 4
-		if b := m.batches[batch]; b != nil && t.reads {
+		t := m.addTask(s)
+		t.Follows, t.FollowsBatch, t.Maker, t.readsInputs = task, batch, creator, m.level >= 4
+		if b := m.batches[batch]; b != nil && t.readsInputs {
 			t.batchInputs = [2]uint64{b.First, b.First + b.Total}
 		}
-		m.admit(t)
+		m.activate(t)
 	}
 }
 
-// pick returns the task's option, else the queue's, else the default.
-func pick[T any](task, queue *T, everybody T) T {
+// pickOption returns the task's option, else the queue's, else the default.
+func pickOption[T any](task, queue *T, fallback T) T {
 	switch {
 	case task != nil:
 		return *task
 	case queue != nil:
 		return *queue
 	}
-	return everybody
+	return fallback
 }
 
-// knownFields panics for a message with a field that is not modelled.
-func knownFields(m protoreflect.Message, numbers ...protoreflect.FieldNumber) {
+// requireModelledFields panics for a message with a field that is not modelled.
+func requireModelledFields(m protoreflect.Message, numbers ...protoreflect.FieldNumber) {
 	m.Range(func(f protoreflect.FieldDescriptor, _ protoreflect.Value) bool {
 		if !slices.Contains(numbers, f.Number()) {
 			panic(unmodelled(string(f.FullName())))
@@ -343,15 +343,15 @@ func (m *Machine) forgetRequests(c *fsmpb.ForgetRequests) Result {
 		if t := m.tasks[old.task]; t != nil {
 			queue = t.Queue
 		}
-		if old.maker == m.caller.number() || m.caller.may("submit", queue) {
+		if old.creator == m.caller.number() || m.caller.hasRole("submit", queue) {
 			delete(m.requests, id)
 		}
 	}
 	freed := uint64(before - len(m.requests))
 	for _, b := range m.batches {
 		own := m.caller.number() == 0 || b.Maker == m.caller.number()
-		if own && b.Committed != 0 && b.request != "" && slices.Contains(c.GetBatchRequests(), b.ID) {
-			b.request = ""
+		if own && b.Committed != 0 && b.requestID != "" && slices.Contains(c.GetBatchRequests(), b.ID) {
+			b.requestID = ""
 			freed++
 		}
 		if own && b.Committed != 0 && slices.Contains(c.GetBatchResults(), b.ID) {
@@ -361,9 +361,9 @@ func (m *Machine) forgetRequests(c *fsmpb.ForgetRequests) Result {
 	return Result{Outcome: "ACCEPTED", Count: freed}
 }
 
-// forgetRequest drops an idempotency key that is older than it must be kept and
+// expireTaskRequest drops an idempotency key that is older than it must be kept and
 // whose task has ended.
-func (m *Machine) forgetRequest(t *Task) {
+func (m *Machine) expireTaskRequest(t *Task) {
 	if r := m.requests[t.RequestID]; t.RequestID != "" && r != nil && r.task == t.ID && m.windowEnd(r) <= m.now {
 		delete(m.requests, t.RequestID)
 	}

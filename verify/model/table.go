@@ -21,15 +21,15 @@ const (
 	minute = 60 * second
 	hour   = 60 * minute
 
-	stopGrace      = 10 * second
-	keepRequest    = 24 * hour
-	keepClient     = hour
-	keepWorker     = 24 * hour
-	keepEnded      = 16
-	soloAfter      = 2
-	poisonCrashes  = 3
-	defaultTTL     = 10 * second
-	maxClientCalls = 1024
+	stopGracePeriod          = 10 * second
+	defaultIdempotencyWindow = 24 * hour
+	clientRetention          = hour
+	workerRetention          = 24 * hour
+	maxPastAttempts          = 16
+	soloAfter                = 2
+	poisonCrashes            = 3
+	defaultTTL               = 10 * second
+	maxClientCalls           = 1024
 )
 
 // Machine is the whole model. It is not safe for concurrent use.
@@ -40,35 +40,35 @@ type Machine struct {
 	lastTask, lastFence, lastSession, lastVersion, lastBatch, lastSweep, lastToken uint64
 
 	tasks    map[uint64]*Task
-	all      byIDs // the same tasks: scanning a slice is much faster than scanning a map
-	live     byIDs // those that are unfinished, dead or broadcasts, or that this entry has changed
+	all      taskList // the same tasks: scanning a slice is much faster than scanning a map
+	live     taskList // those that are unfinished, dead or broadcasts, or that this entry has changed
 	queues   map[string]*queue
 	sessions map[uint64]*session
 	workers  map[string]*Worker
-	requests map[string]*request
+	requests map[string]*requestRecord
 	clients  map[string]*clientCalls
 
-	schedules  map[string]*Schedule
-	tokens     map[string]*Token // by name
-	endedLines map[string]int64  // lines of tokens that are taken no more → since when
-	issuers    map[string]*fsmpb.Issuer
-	batches    map[uint64]*Batch
-	sweeps     []*Sweep          // oldest first
-	notifying  map[uint64]string // ended tasks whose children are to be notified → how they ended
-	bulkOps    []*bulkOperation
-	retried    map[uint64]uint64 // retried tasks → the last of their dependents that was looked at
+	schedules       map[string]*Schedule
+	tokens          map[string]*Token // by name
+	retiredSecrets  map[string]int64  // lines of tokens that are taken no more → since when
+	issuers         map[string]*fsmpb.Issuer
+	batches         map[uint64]*Batch
+	sweeps          []*Sweep          // oldest first
+	finishedParents map[uint64]string // ended tasks whose children are to be notified → how they ended
+	bulkOps         []*bulkOperation
+	retriedParents  map[uint64]uint64 // retried tasks → the last of their dependents that was looked at
 
-	reviews   map[uint64]uint64 // children to review → the caller that resumes them, or 0
-	short     bool              // the leader is low on disk or memory
-	nextOffer int64             // of room
+	pendingReviews map[uint64]uint64 // children to review → the caller that resumes them, or 0
+	inShortage     bool              // the leader is low on disk or memory
+	nextAdmission  int64             // of room
 
-	headroom  int // see growth.go
-	mayGrowTo map[string]int
-	overfed   map[string][]string // held queue → the queues that it has fed too much
+	headroom      int // see growth.go
+	backlogLimits map[string]int
+	heldForGrowth map[string][]string // held queue → the queues that it has fed too much
 
-	paces     map[string]*pace // see pace.go
-	mayStore  map[string]int
-	exhausted bool
+	throttles     map[string]*startThrottle // see pace.go
+	storageLimits map[string]int
+	diskExhausted bool
 
 	archiving bool
 
@@ -77,57 +77,57 @@ type Machine struct {
 	blobLimit  int64 // 0: the default
 
 	archive archive
-	past    past // see promises.go
+	history invariantHistory // see promises.go
 
 	upgradedAt int64 // when level 6 began; 0: there was no task then
 
-	level     uint32
-	locked    bool
-	retainAll int               // records over all queues; 0: the default
-	members   map[string]member // by name
+	level              uint32
+	locked             bool
+	clusterRecordLimit int               // records over all queues; 0: the default
+	members            map[string]member // by name
 
 	// The entry being applied.
-	touched                 map[uint64]bool
-	caller                  *Token // of the command being applied; nil: he has none
-	until                   int64  // of the latest submit
-	later                   []chore
-	finishedRuns            []finishedRun
-	needed, neededBatches   map[uint64]demand // see findNeeds
-	command                 int               // index of the command being applied
-	turns                   int               // changes of tasks that it could have left to the next entry
-	cut                     bool              // it has left the rest to the next entry
-	reviewsLeft, placesLeft int               // see FollowCascades
-	unfinishedBefore        bool              // earlier entries have left something
-	changes                 func(command int, task uint64) (Change, bool)
+	touched                      map[uint64]bool
+	caller                       *Token // of the command being applied; nil: he has none
+	submitUntil                  int64  // of the latest submit
+	pendingActions               []pendingAction
+	finishedRuns                 []finishedRun
+	recordNeeds, batchNeeds      map[uint64]recordNeed // see computeRecordNeeds
+	commandIndex                 int                   // index of the command being applied
+	transitions                  int                   // changes of tasks that it could have left to the next entry
+	budgetExhausted              bool                  // it has left the rest to the next entry
+	reviewsLeft, fanOutMovesLeft int                   // see FollowCascades
+	hadPendingWork               bool                  // earlier entries have left something
+	observedChanges              func(command int, task uint64) (Change, bool)
 }
 
 // New returns the empty table.
 func New() *Machine {
 	return &Machine{
-		reviewsLeft: math.MaxInt, placesLeft: math.MaxInt,
+		reviewsLeft: math.MaxInt, fanOutMovesLeft: math.MaxInt,
 		level: 1, members: make(map[string]member),
-		tasks:    make(map[uint64]*Task),
-		queues:   make(map[string]*queue),
-		sessions: make(map[uint64]*session),
-		workers:  make(map[string]*Worker),
-		requests: make(map[string]*request),
-		clients:  make(map[string]*clientCalls),
-		past:     past{failed: make(map[uint64]bool), droppedBatches: make(map[uint64]bool), turns: make(map[line]turn), versions: make(map[string]int)},
-		archive:  archive{records: make(map[uint64]*Task), loaded: make(map[archived]bool), callers: make(map[uint64]*Task)},
-		touched:  make(map[uint64]bool),
-		needed:   make(map[uint64]demand), neededBatches: make(map[uint64]demand),
+		tasks:       make(map[uint64]*Task),
+		queues:      make(map[string]*queue),
+		sessions:    make(map[uint64]*session),
+		workers:     make(map[string]*Worker),
+		requests:    make(map[string]*requestRecord),
+		clients:     make(map[string]*clientCalls),
+		history:     invariantHistory{failed: make(map[uint64]bool), droppedBatches: make(map[uint64]bool), keyStarts: make(map[orderKey]keyStart), versions: make(map[string]int)},
+		archive:     archive{records: make(map[uint64]*Task), loaded: make(map[archivedID]bool), callers: make(map[uint64]*Task)},
+		touched:     make(map[uint64]bool),
+		recordNeeds: make(map[uint64]recordNeed), batchNeeds: make(map[uint64]recordNeed),
 
-		schedules:  make(map[string]*Schedule),
-		batches:    make(map[uint64]*Batch),
-		tokens:     make(map[string]*Token),
-		issuers:    make(map[string]*fsmpb.Issuer),
-		endedLines: make(map[string]int64),
-		notifying:  make(map[uint64]string),
-		reviews:    make(map[uint64]uint64),
-		mayGrowTo:  make(map[string]int),
-		paces:      make(map[string]*pace), mayStore: make(map[string]int),
-		overfed: make(map[string][]string),
-		retried: make(map[uint64]uint64),
+		schedules:       make(map[string]*Schedule),
+		batches:         make(map[uint64]*Batch),
+		tokens:          make(map[string]*Token),
+		issuers:         make(map[string]*fsmpb.Issuer),
+		retiredSecrets:  make(map[string]int64),
+		finishedParents: make(map[uint64]string),
+		pendingReviews:  make(map[uint64]uint64),
+		backlogLimits:   make(map[string]int),
+		throttles:       make(map[string]*startThrottle), storageLimits: make(map[string]int),
+		heldForGrowth:  make(map[string][]string),
+		retriedParents: make(map[uint64]uint64),
 	}
 }
 
@@ -182,13 +182,13 @@ func (m *Machine) Apply(index, term uint64, entry []byte) (done *Applied, err er
 	if index <= m.index {
 		return nil, fmt.Errorf("entry %d after entry %d (C2)", index, m.index)
 	}
-	written, now, commands, err := Decode(entry)
+	entryTerm, now, commands, err := Decode(entry)
 	if err != nil {
 		return nil, err
 	}
 	m.index = index
 	done = &Applied{Index: index, Now: m.now, Commands: commands}
-	if written != term {
+	if entryTerm != term {
 		done.NotLeader = true
 		return done, nil
 	}
@@ -205,42 +205,42 @@ func (m *Machine) Apply(index, term uint64, entry []byte) (done *Applied, err er
 	}()
 	m.now = max(m.now, now)
 	clear(m.touched)
-	m.turns, m.cut = 0, false
+	m.transitions, m.budgetExhausted = 0, false
 	for i, c := range commands {
-		m.command = i
-		done.Results = append(done.Results, m.answer(c))
-		m.passOn()
+		m.commandIndex = i
+		done.Results = append(done.Results, m.applyOnce(c))
+		m.propagate()
 		m.collectBlobs()
 	}
 	m.advanceBroadcasts()
-	m.passOn()
+	m.propagate()
 	m.pruneLive()
-	m.noteIdle()
-	m.checkAmounts()
+	m.updateIdleTimes()
+	m.checkResources()
 	m.checkUniqueKeys()
 	m.checkHeldRuns()
 	m.checkCallers()
 	m.FollowCascades(math.MaxInt, math.MaxInt)
-	done.Left = m.remaining()
-	m.unfinishedBefore = len(done.Left) > 0
+	done.Left = m.describePendingWork()
+	m.hadPendingWork = len(done.Left) > 0
 	done.Now, done.Touched = m.now, slices.Sorted(maps.Keys(m.touched))
 	return done, nil
 }
 
-// passOn passes the ends of tasks on to called tasks, callers and dependents.
-func (m *Machine) passOn() {
-	for again := true; again; again = len(m.later) > 0 || m.placesLeft > 0 && m.misplaced() != nil {
-		m.doChores()
-		m.sharePlaces()
-		m.notifyChildren()
-		m.tellSchedules()
+// propagate passes the ends of tasks on to called tasks, callers and dependents.
+func (m *Machine) propagate() {
+	for again := true; again; again = len(m.pendingActions) > 0 || m.fanOutMovesLeft > 0 && m.nextFanOutMove() != nil {
+		m.runPendingActions()
+		m.rebalanceFanOuts()
+		m.notifyDependents()
+		m.notifySchedules()
 	}
 }
 
 // unmodelled is panicked with for what the model does not cover.
 type unmodelled string
 
-func (m *Machine) do(c *fsmpb.Command) Result {
+func (m *Machine) applyCommand(c *fsmpb.Command) Result {
 	switch k := c.GetKind().(type) {
 	case *fsmpb.Command_Submit:
 		return m.submit(k.Submit)
@@ -277,16 +277,16 @@ func (m *Machine) do(c *fsmpb.Command) Result {
 	case *fsmpb.Command_ForgetRequests:
 		return m.forgetRequests(k.ForgetRequests)
 	case *fsmpb.Command_OpenSession:
-		return m.open(k.OpenSession)
+		return m.openSession(k.OpenSession)
 	case *fsmpb.Command_UpdateSession:
-		return m.update(k.UpdateSession)
+		return m.updateSession(k.UpdateSession)
 	case *fsmpb.Command_CloseSession:
-		if s := m.sessions[k.CloseSession.GetSession()]; s != nil && m.foreign(s.worker) {
+		if s := m.sessions[k.CloseSession.GetSession()]; s != nil && m.isOtherTokensWorker(s.worker) {
 			return Result{Outcome: "OTHER_TOKEN"}
 		}
-		return m.end(k.CloseSession.GetSession(), "closed")
+		return m.closeSession(k.CloseSession.GetSession(), "closed")
 	case *fsmpb.Command_ExpireSession:
-		return m.end(k.ExpireSession.GetSession(), "expired")
+		return m.closeSession(k.ExpireSession.GetSession(), "expired")
 	case *fsmpb.Command_Tick:
 		return m.tick(k.Tick)
 	case *fsmpb.Command_SetQueue:
@@ -327,9 +327,9 @@ func (m *Machine) do(c *fsmpb.Command) Result {
 		if k.SetRetention.BlobBytes != nil {
 			m.blobLimit = int64(k.SetRetention.GetBlobBytes())
 		} else {
-			m.retainAll = int(k.SetRetention.GetCount())
+			m.clusterRecordLimit = int(k.SetRetention.GetCount())
 		}
-		return Result{Outcome: "ACCEPTED", Count: uint64(m.mostRecords())}
+		return Result{Outcome: "ACCEPTED", Count: uint64(m.maxClusterRecords())}
 	case *fsmpb.Command_SetArchive:
 		m.archiving = k.SetArchive.GetRetain() > 0
 		if !m.archiving {
@@ -364,12 +364,12 @@ func (m *Machine) do(c *fsmpb.Command) Result {
 func (m *Machine) Task(id uint64) (t Task, known bool) {
 	if r := m.tasks[id]; r != nil {
 		t = *r
-		t.Steps, t.Deferred = r.describeSteps(), r.deferral != nil && (r.parked || r.Terminal())
-		if t.Waiting = len(r.pending) > 0 || r.heldBack; r.spec != nil {
+		t.Steps, t.Deferred = r.describeSteps(), r.deferral != nil && (r.suspended || r.Terminal())
+		if t.Waiting = len(r.pendingParents) > 0 || r.heldBack; r.spec != nil {
 			t = m.preview(r)
 		}
 		if t.broadcast != nil {
-			t.Targets, t.Acked, t.Failed = m.answers(r)
+			t.Targets, t.Acked, t.Failed = m.countTargets(r)
 		}
 		return t, true
 	}
@@ -394,7 +394,7 @@ func (m *Machine) Batches() []uint64 { return slices.Sorted(maps.Keys(m.batches)
 // Batch returns a copy of a batch's record, which must be there.
 func (m *Machine) Batch(id uint64) Batch {
 	b := *m.batches[id]
-	b.Counts, b.HoldsResults = m.count(&b), b.holdsResults()
+	b.Counts, b.HoldsResults = m.countBatchTasks(&b), b.holdsResults()
 	return b
 }
 

@@ -14,7 +14,7 @@ import (
 func (m *Machine) addTarget(t *Task, worker string) {
 	m.lastTask++
 	m.touch(t)
-	t.broadcast.targeted = true
+	t.broadcast.hadTargets = true
 	target := &Task{
 		ID: m.lastTask, Generation: 1, State: Ready, Of: t.ID, For: worker, Until: t.Until,
 		Queue: t.Queue, Kind: t.Kind, ContentType: t.ContentType, Payload: t.Payload, Program: t.Program, Maker: t.Maker, Priority: t.Priority, Timeout: t.Timeout, MaxAttempts: t.MaxAttempts,
@@ -24,18 +24,18 @@ func (m *Machine) addTarget(t *Task, worker string) {
 	m.touch(target)
 }
 
-// join makes a worker that attaches, or has other labels now, a target of the broadcasts that
+// joinBroadcasts makes a worker that attaches, or has other labels now, a target of the broadcasts that
 // accept late joiners: even if they have succeeded, but not after the deadline.
-func (m *Machine) join(s *session) {
+func (m *Machine) joinBroadcasts(s *session) {
 	if s.draining {
 		return
 	}
-	waits := func(t *Task) bool {
+	accepts := func(t *Task) bool {
 		b := t.broadcast
 		return b != nil && b.spec.GetLate() && (t.State == Running || t.State == Succeeded) && t.Until > m.now &&
-			s.has(b.spec.GetSelector()) && s.can.runs(t) && m.mayReceive(s, t) && !b.targetsTrimmed() && !m.hasTarget(t, s.worker)
+			s.hasLabels(b.spec.GetSelector()) && s.caps.canRun(t) && m.mayReceive(s, t) && !b.targetsTrimmed() && !m.hasTarget(t, s.worker)
 	}
-	for _, t := range m.all.sorted(waits, func(a, b *Task) int { return cmp.Or(cmp.Compare(a.Until, b.Until), byID(a, b)) }) {
+	for _, t := range m.all.sorted(accepts, func(a, b *Task) int { return cmp.Or(cmp.Compare(a.Until, b.Until), byID(a, b)) }) {
 		m.addTarget(t, s.worker)
 	}
 }
@@ -43,7 +43,7 @@ func (m *Machine) join(s *session) {
 // hasTarget reports whether a worker has, or will have, a target.
 func (m *Machine) hasTarget(t *Task, worker string) bool {
 	return slices.Contains(t.broadcast.audience, worker) ||
-		slices.ContainsFunc(m.targetsOf(t.ID), func(o *Task) bool { return o.For == worker })
+		slices.ContainsFunc(m.listTargets(t.ID), func(o *Task) bool { return o.For == worker })
 }
 
 // startTarget gives a session the next target of its worker, however many slots are in use, but
@@ -65,11 +65,11 @@ func (m *Machine) startTarget(s *session) []Grant {
 // nextTarget returns the worker's next target: by priority, without ageing, then by place.
 func (m *Machine) nextTarget(s *session) (next *Task) {
 	for _, t := range m.live {
-		if t.held() && t.Session == s.id && (t.Of != 0 || t.Alone) {
+		if t.isHeld() && t.Session == s.id && (t.Of != 0 || t.Alone) {
 			return nil
 		}
-		if t.Of != 0 && t.For == s.worker && t.State == Ready && !m.queues[t.Queue].paused && s.can.runs(t) && m.mayReceive(s, t) && !m.awaitsCancel(t.ID) &&
-			(next == nil || cmp.Or(cmp.Compare(next.Priority, t.Priority), byPlace(t, next)) < 0) {
+		if t.Of != 0 && t.For == s.worker && t.State == Ready && !m.queues[t.Queue].paused && s.caps.canRun(t) && m.mayReceive(s, t) && !m.awaitsCancel(t.ID) &&
+			(next == nil || cmp.Or(cmp.Compare(next.Priority, t.Priority), byEligibleTime(t, next)) < 0) {
 			next = t
 		}
 	}
@@ -82,11 +82,11 @@ func (m *Machine) nextTarget(s *session) (next *Task) {
 // expire cancels a task that has not started in time, or a target that is not done in time.
 func (m *Machine) expire(t *Task) {
 	switch {
-	case t.unstartedBy() == t.LimitAt:
+	case t.expiryTime() == t.LimitAt:
 		m.finish(t, Dead, "deadline")
 	case t.Of == 0:
 		m.finish(t, Cancelled, "expired")
-	case m.sessionOf(t.For) == nil:
+	case m.workerSession(t.For) == nil:
 		m.finish(t, Cancelled, "gone")
 	default:
 		m.finish(t, Cancelled, "deadline")
@@ -98,34 +98,34 @@ func (m *Machine) expire(t *Task) {
 func (m *Machine) retryOutcome(t *Task) string { return m.retryOutcomeWith(t, nil, 0) }
 
 // retryOutcomeWith is the same for a retry that changes the task, unless c is nil.
-func (m *Machine) retryOutcomeWith(t *Task, c *fsmpb.Change, by uint64) string {
-	return m.retryOutcomeOf(t, t.steps, c, by)
+func (m *Machine) retryOutcomeWith(t *Task, c *fsmpb.Change, token uint64) string {
+	return m.retryOutcomeForSteps(t, t.steps, c, token)
 }
 
-// retryOutcomeOf is retryOutcomeWith for a retry that keeps these steps.
-func (m *Machine) retryOutcomeOf(t *Task, kept []step, c *fsmpb.Change, by uint64) string {
-	lives := t
+// retryOutcomeForSteps is retryOutcomeWith for a retry that keeps these steps.
+func (m *Machine) retryOutcomeForSteps(t *Task, kept []step, c *fsmpb.Change, token uint64) string {
+	owner := t
 	if t.Of != 0 {
-		lives = m.tasks[t.Of]
+		owner = m.tasks[t.Of]
 	}
 	switch {
 	case t.State != Dead && t.State != Cancelled:
 		return "NOT_TERMINAL"
 	case t.ReplacedBy != 0:
 		return "OUTDATED"
-	case c != nil && !t.accepts(c):
+	case c != nil && !t.acceptsChange(c):
 		return "NOT_CHANGEABLE"
-	case m.missesResult(kept):
+	case m.hasMissingResult(kept):
 		return "RESULT_GONE"
-	case lives.State == Stopping:
+	case owner.State == Stopping:
 		return "NOT_TERMINAL"
-	case lives.broadcast != nil && lives.broadcast.targetsTrimmed():
+	case owner.broadcast != nil && owner.broadcast.targetsTrimmed():
 		return "FORGOTTEN"
-	case (lives.State == Dead || lives.State == Cancelled) && m.holder(lives.Unique) != nil:
+	case (owner.State == Dead || owner.State == Cancelled) && m.uniqueKeyHolder(owner.Unique) != nil:
 		return "UNIQUE_KEY_TAKEN"
-	case m.distrust(t, c, by) != "":
-		return m.distrust(t, c, by)
-	case (lives.State == Dead || lives.State == Cancelled) && !m.fitsAfter(lives, c):
+	case m.checkHistoryMove(t, c, token) != "":
+		return m.checkHistoryMove(t, c, token)
+	case (owner.State == Dead || owner.State == Cancelled) && !m.fitsAfterChange(owner, c):
 		return "QUEUE_FULL"
 	}
 	return "ACCEPTED"
@@ -134,7 +134,7 @@ func (m *Machine) retryOutcomeOf(t *Task, kept []step, c *fsmpb.Change, by uint6
 // retryTarget opens the broadcast of a retried target again if it had ended without success.
 func (m *Machine) retryTarget(target *Task) {
 	t := m.tasks[target.Of]
-	target.Until = m.now + t.broadcast.patience
+	target.Until = m.now + t.broadcast.timeout
 	switch t.State {
 	case Running:
 		target.Until = t.Until
@@ -148,27 +148,27 @@ func (m *Machine) retryTarget(target *Task) {
 
 // discard removes the record of an ended task; with a broadcast also those of its targets.
 func (m *Machine) discard(t *Task) {
-	for _, target := range m.targetsOf(t.ID) {
+	for _, target := range m.listTargets(t.ID) {
 		m.clearDeadlines(target.blobs()...)
-		m.drop(target)
+		m.dropRecord(target)
 	}
 	m.clearDeadlines(t.blobs()...)
-	m.drop(t)
+	m.dropRecord(t)
 }
 
-// trimmable reports whether retention may remove a record: a target's goes with its
+// isTrimmable reports whether retention may remove a record: a target's goes with its
 // broadcast's, and that one's when all targets have ended.
-func (m *Machine) trimmable(t *Task) bool { return t.Terminal() && t.Of == 0 && m.idle(t) }
+func (m *Machine) isTrimmable(t *Task) bool { return t.Terminal() && t.Of == 0 && m.isQuiescent(t) }
 
-// heldByBroadcast reports whether an ended task cannot be deleted, alone or with its targets.
-func (m *Machine) heldByBroadcast(t *Task) bool {
-	if t.Of != 0 || !m.idle(t) {
+// isDeletionBlocked reports whether an ended task cannot be deleted, alone or with its targets.
+func (m *Machine) isDeletionBlocked(t *Task) bool {
+	if t.Of != 0 || !m.isQuiescent(t) {
 		return true
 	}
-	for _, target := range m.targetsOf(t.ID) {
-		if m.awaited(target.ID) {
+	for _, target := range m.listTargets(t.ID) {
+		if m.hasPendingDependents(target.ID) {
 			return true
 		}
 	}
-	return m.awaited(t.ID)
+	return m.hasPendingDependents(t.ID)
 }

@@ -24,31 +24,31 @@ type Task struct {
 	Generation uint32
 	State      string
 
-	Queue        string
-	Kind         string
-	Payload      string
-	Program      string // of the kind "command"; "": it is not known
-	Priority     int32
-	Timeout      int64
-	MaxAttempts  uint32
-	BackoffBase  int64
-	BackoffMax   int64
-	Retain       int64
-	keptByQueue  bool // as a dead letter it is kept as long as its queue says
-	Require      []*fsmpb.Label
-	Key          string
-	RequestID    string
-	Unique       string
-	Waiting      bool   // for parents
-	ReplacedBy   uint64 // the newer task of its unique key
-	ContentType  string
-	UntilStart   bool // it is free again when the task has started
-	Batch        uint64
-	Follows      uint64 // the task, or the batch, with whose end it was submitted
-	FollowsBatch uint64
-	Schedule     string
-	Maker        uint64 // the token with which it was submitted; 0: none
-	FireTime     int64  // its nominal time; 0: triggered
+	Queue              string
+	Kind               string
+	Payload            string
+	Program            string // of the kind "command"; "": it is not known
+	Priority           int32
+	Timeout            int64
+	MaxAttempts        uint32
+	BackoffBase        int64
+	BackoffMax         int64
+	Retain             int64
+	usesQueueRetention bool // as a dead letter it is kept as long as its queue says
+	Require            []*fsmpb.Label
+	Key                string
+	RequestID          string
+	Unique             string
+	Waiting            bool   // for parents
+	ReplacedBy         uint64 // the newer task of its unique key
+	ContentType        string
+	UntilStart         bool // it is free again when the task has started
+	Batch              uint64
+	Follows            uint64 // the task, or the batch, with whose end it was submitted
+	FollowsBatch       uint64
+	Schedule           string
+	Maker              uint64 // the token with which it was submitted; 0: none
+	FireTime           int64  // its nominal time; 0: triggered
 
 	Of                     uint64 // the broadcast that it is a target of,
 	For                    string // and the worker for which
@@ -78,57 +78,57 @@ type Task struct {
 
 	onSuccess, onDead []*fsmpb.TaskSpec
 	labels            []*fsmpb.Label
-	needs             amounts
+	needs             resources
 	broadcast         *broadcast      // nil: it is none
-	spec              *fsmpb.TaskSpec // of a task that has no record yet; see Machine.makeTasks
+	spec              *fsmpb.TaskSpec // of a task that has no record yet; see Machine.createRecords
 
-	afterRun bool // a parent that did not succeed does not cancel it
-	parents  []uint64
-	pending  map[uint64]bool // parents that have not ended
-	awaited  bool            // some task waits for it, or did
+	afterRun       bool // a parent that did not succeed does not cancel it
+	parents        []uint64
+	pendingParents map[uint64]bool // parents that have not ended
+	hasDependents  bool            // some task waits for it, or did
 
-	steps    []step
-	waits    []*wait // that are open
-	parked   bool
-	wakeAt   int64
-	round    uint32
-	heldBack bool        // it is a called task that waits for room in its group, or a schedule's that waits for its turn
-	child    bool        // a workflow has called it, from level 4 on
-	received [][2]string // the names and request ids of the signals that earlier rounds received
+	steps     []step
+	waits     []*wait // that are open
+	suspended bool
+	wakeAt    int64
+	round     uint32
+	heldBack  bool        // it is a called task that waits for room in its group, or a schedule's that waits for its turn
+	isChild   bool        // a workflow has called it, from level 4 on
+	received  [][2]string // the names and request ids of the signals that earlier rounds received
 
-	reads   bool  // retention keeps its parents, or what it follows
-	handsOn bool  // it has finished, and its follow-ups are about to be submitted
-	limit   int64 // of the time of a generation
+	readsInputs         bool  // retention keeps its parents, or what it follows
+	submittingFollowUps bool  // it has finished, and its follow-ups are about to be submitted
+	timeLimit           int64 // of the time of a generation
 
 	batchInputs [2]uint64 // the first id of the batch that it follows, and the one after its last
 
-	ended   []ended
-	started bool // in this generation: past its expires_in
+	pastAttempts []pastAttempt
+	started      bool // in this generation: past its expires_in
 
 	nested bool // its caller has its queue and key
 
 	// From level 5 on.
-	Revision uint32
-	Deferred bool // it says that it waits for room
-	deferral *deferral
-	depth    int
-	fanOut   string
-	alive    alive
-	shunned  []uint64 // sessions in which it has failed, perhaps because of them
-	farewell string   // the signal that it gets instead of a cancellation by its caller
-	atOnce   int      // the limit of its fan-out
+	Revision        uint32
+	Deferred        bool // it says that it waits for room
+	deferral        *deferral
+	depth           int
+	fanOut          string
+	handler         keptHandler
+	avoidedSessions []uint64 // sessions in which it has failed, perhaps because of them
+	cancelSignal    string   // the signal that it gets instead of a cancellation by its caller
+	fanOutLimit     int      // the limit of its fan-out
 
 	PayloadBlob, ResultBlob string
 	Attachments             []string
 
 	// For the promises.
-	turnKnown bool // it was called, retried or moved at level 5
-	version   int  // the number of the debounced submit that it stands for; 0: none
-	displaced bool // it was retried, or moved to another queue or key, so its id does not tell its turn
+	nestingKnown bool // it was called, retried or moved at level 5
+	version      int  // the number of the debounced submit that it stands for; 0: none
+	displaced    bool // it was retried, or moved to another queue or key, so its id does not tell its turn
 }
 
-// ended is an attempt of the past.
-type ended struct {
+// pastAttempt is an attempt of the past.
+type pastAttempt struct {
 	fence        uint64
 	worker, boot string
 	cause        string
@@ -142,20 +142,20 @@ func (t *Task) Terminal() bool {
 	return t.State == Succeeded || t.State == Dead || t.State == Cancelled
 }
 
-func (t *Task) held() bool {
+func (t *Task) isHeld() bool {
 	return (t.State == Running || t.State == Stopping) && t.broadcast == nil
 }
 
-// stopsForGood reports whether the task was cancelled while it ran, and its worker has not stopped yet.
-func (t *Task) stopsForGood() bool { return t.State == Stopping && t.Stop == "cancelled" }
+// isCancelling reports whether the task was cancelled while it ran, and its worker has not stopped yet.
+func (t *Task) isCancelling() bool { return t.State == Stopping && t.Stop == "cancelled" }
 
-func (t *Task) idle() bool { return t.State == Scheduled || t.State == Ready }
+func (t *Task) isWaiting() bool { return t.State == Scheduled || t.State == Ready }
 
 // isWorkflow reports whether a handler of the task has recorded steps, or waits for one.
 func (t *Task) isWorkflow() bool { return t.hasSteps() || len(t.waits) > 0 }
 
 func (t *Task) hasSteps() bool {
-	return slices.ContainsFunc(t.steps, func(s step) bool { return s.kind != aSignal })
+	return slices.ContainsFunc(t.steps, func(s step) bool { return s.kind != stepSignal })
 }
 
 func byFence(a, b *Task) int { return cmp.Compare(a.Fence, b.Fence) }
@@ -165,12 +165,12 @@ func byID(a, b *Task) int    { return cmp.Compare(a.ID, b.ID) }
 // its session, and is now redeemed has one note.
 func (t *Task) endAttempt(now int64, cause, verb string, digest uint64) {
 	if cause != "parked" && cause != "completed" {
-		t.publishAgain(func(s step) bool { return s.fence == t.Fence })
+		t.republishOnReplay(func(s step) bool { return s.fence == t.Fence })
 	}
-	t.ended = slices.DeleteFunc(t.ended, func(e ended) bool { return e.fence == t.Fence })
-	t.ended = append(t.ended, ended{t.Fence, t.Worker, t.Boot, cause, verb, digest, now})
-	if len(t.ended) > keepEnded {
-		t.ended = slices.Clone(t.ended[len(t.ended)-keepEnded:])
+	t.pastAttempts = slices.DeleteFunc(t.pastAttempts, func(e pastAttempt) bool { return e.fence == t.Fence })
+	t.pastAttempts = append(t.pastAttempts, pastAttempt{t.Fence, t.Worker, t.Boot, cause, verb, digest, now})
+	if len(t.pastAttempts) > maxPastAttempts {
+		t.pastAttempts = slices.Clone(t.pastAttempts[len(t.pastAttempts)-maxPastAttempts:])
 	}
 }
 
@@ -185,55 +185,55 @@ func (t *Task) clearAttempt() {
 func (m *Machine) finish(t *Task, state, reason string) {
 	m.touch(t)
 	t.clearAttempt()
-	t.State, t.Reason, t.Finished, t.pending = state, reason, m.now, nil
+	t.State, t.Reason, t.Finished, t.pendingParents = state, reason, m.now, nil
 	t.deferral = nil
-	m.forgetRequest(t)
-	m.endParent(t)
-	m.endSteps(t)
-	m.noteRun(t)
-	if whole := m.tasks[t.Of]; whole != nil {
-		m.decide(whole)
+	m.expireTaskRequest(t)
+	m.scheduleNotification(t)
+	m.finishSteps(t)
+	m.recordFinishedRun(t)
+	if broadcastTask := m.tasks[t.Of]; broadcastTask != nil {
+		m.finishBroadcastIfDecided(broadcastTask)
 	}
-	var next []*fsmpb.TaskSpec // submitted in the same entry, once
+	var followUps []*fsmpb.TaskSpec // submitted in the same entry, once
 	switch state {
 	case Succeeded:
-		next, t.onSuccess = t.onSuccess, nil
+		followUps, t.onSuccess = t.onSuccess, nil
 	case Dead:
-		next, t.onDead = t.onDead, nil
+		followUps, t.onDead = t.onDead, nil
 	}
-	before := t.handsOn
-	t.handsOn = before || len(next) > 0
-	m.trim(m.queues[t.Queue], trimmedPerEnd)
-	m.trimOverAll(trimmedPerEnd, false)
-	m.follow(next, t.ID, 0, t.Maker)
-	m.noteGrowth(t, next)
-	t.handsOn = before
-	m.endBatch(m.batches[t.Batch])
+	before := t.submittingFollowUps
+	t.submittingFollowUps = before || len(followUps) > 0
+	m.trimQueue(m.queues[t.Queue], maxTrimsPerFinish)
+	m.trimCluster(maxTrimsPerFinish, false)
+	m.submitFollowUps(followUps, t.ID, 0, t.Maker)
+	m.recordGrowth(t, followUps)
+	t.submittingFollowUps = before
+	m.finishBatchIfDone(m.batches[t.Batch])
 }
 
-// drop removes the record of a task that has ended.
-func (m *Machine) drop(t *Task) {
-	m.rememberEnd(t.ID, t.State)
+// dropRecord removes the record of a task that has ended.
+func (m *Machine) dropRecord(t *Task) {
+	m.recordRemovedState(t.ID, t.State)
 	m.touch(t)
 	m.remove(t.ID)
 	if t.deferral != nil {
-		m.toReview(t.ID, t.Follows)
+		m.scheduleReview(t.ID, t.Follows)
 	}
 	if b := m.batches[t.Batch]; b != nil {
-		b.gone[t.State]++
+		b.removedCounts[t.State]++
 	}
-	if whole := m.tasks[t.Of]; whole != nil {
-		m.touch(whole)
+	if broadcastTask := m.tasks[t.Of]; broadcastTask != nil {
+		m.touch(broadcastTask)
 		if t.State == Succeeded {
-			whole.broadcast.gone[0]++
+			broadcastTask.broadcast.removedTargets[0]++
 		} else {
-			whole.broadcast.gone[1]++
+			broadcastTask.broadcast.removedTargets[1]++
 		}
 	}
 }
 
-// wait sends the task back to wait until a time, with a new place in the queue.
-func (m *Machine) wait(t *Task, until int64) {
+// requeueAt sends the task back to wait until a time, with a new place in the queue.
+func (m *Machine) requeueAt(t *Task, until int64) {
 	if t.ReplacedBy != 0 && !t.isWorkflow() { // the newer version runs instead
 		m.finish(t, Cancelled, "replaced")
 		return

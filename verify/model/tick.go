@@ -11,29 +11,29 @@ import (
 func (m *Machine) cancel(c *fsmpb.Cancel) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for _, id := range c.GetTasks() {
-		r.Outcomes = append(r.Outcomes, m.cancelOne(id, reasonOf(c.GetReason())))
+		r.Outcomes = append(r.Outcomes, m.cancelOne(id, cancelReason(c.GetReason())))
 	}
 	return r
 }
 
-// absent is the answer for a task without a record.
-func (m *Machine) absent(id uint64) string {
+// missingTaskOutcome is the answer for a task without a record.
+func (m *Machine) missingTaskOutcome(id uint64) string {
 	if id > 0 && id <= m.lastTask {
 		return "FORGOTTEN"
 	}
 	return "UNKNOWN_TASK"
 }
 
-func reasonOf(said string) string { return cmp.Or(said, "cancelled") }
+func cancelReason(reason string) string { return cmp.Or(reason, "cancelled") }
 
 // kill makes tasks dead that no worker has.
 func (m *Machine) kill(c *fsmpb.Kill) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for _, id := range c.GetTasks() {
-		t, outcome := m.find(id), "ACCEPTED"
+		t, outcome := m.materialize(id), "ACCEPTED"
 		switch {
 		case t == nil:
-			outcome = m.absent(id)
+			outcome = m.missingTaskOutcome(id)
 		case t.State == Dead:
 			outcome = "DUPLICATE"
 		case t.Terminal():
@@ -49,11 +49,11 @@ func (m *Machine) kill(c *fsmpb.Kill) Result {
 }
 
 func (m *Machine) cancelOne(id uint64, reason string) string {
-	t := m.find(id)
+	t := m.materialize(id)
 	switch {
 	case t == nil:
-		return m.absent(id)
-	case t.State == Cancelled, t.stopsForGood():
+		return m.missingTaskOutcome(id)
+	case t.State == Cancelled, t.isCancelling():
 		return "DUPLICATE"
 	case t.Terminal():
 		return "ALREADY_TERMINAL"
@@ -61,10 +61,10 @@ func (m *Machine) cancelOne(id uint64, reason string) string {
 		m.cancelBroadcast(t, reason)
 	case t.State == Running:
 		m.touch(t)
-		t.State, t.Stop, t.Reason, t.Deadline = Stopping, "cancelled", reason, m.now+stopGrace
+		t.State, t.Stop, t.Reason, t.Deadline = Stopping, "cancelled", reason, m.now+stopGracePeriod
 	case t.State == Stopping: // timed out: now it stops for good
 		m.touch(t)
-		t.Stop, t.Reason, t.Deadline = "cancelled", reason, m.now+stopGrace
+		t.Stop, t.Reason, t.Deadline = "cancelled", reason, m.now+stopGracePeriod
 	default:
 		m.finish(t, Cancelled, reason)
 	}
@@ -94,31 +94,31 @@ func (m *Machine) retry(c *fsmpb.Retry) Result {
 
 // retryByID retries one task of a command. cause is the task that a rejection names, or 0.
 func (m *Machine) retryByID(id uint64, c *fsmpb.Retry) (outcome string, cause uint64) {
-	t := m.find(id)
+	t := m.materialize(id)
 	switch {
 	case t == nil:
-		return m.absent(id), 0
+		return m.missingTaskOutcome(id), 0
 	case c.GetFromStep() != "" && (t.State == Dead || t.State == Cancelled) && !t.hasStep(c.GetFromStep()):
 		return "NO_STEP", 0
-	case (t.State == Dead || t.State == Cancelled) && !m.wanted(t) && !c.GetAtOnce():
+	case (t.State == Dead || t.State == Cancelled) && !m.isWanted(t) && !c.GetAtOnce():
 		return "ABANDONED", 0
 	case m.unsuccessfulParent(t) != 0 && !c.GetAtOnce():
 		return "PARENT_FAILED", m.unsuccessfulParent(t)
 	}
 	retried := *t
 	if c.GetFromStep() != "" {
-		retried.goBack(c.GetFromStep())
+		retried.rewindTo(c.GetFromStep())
 	}
-	if outcome := m.retryOutcomeOf(t, retried.steps, c.GetChange(), m.caller.number()); outcome != "ACCEPTED" {
+	if outcome := m.retryOutcomeForSteps(t, retried.steps, c.GetChange(), m.caller.number()); outcome != "ACCEPTED" {
 		return outcome, 0
 	}
 	blob := c.GetChange().GetPayloadBlob()
-	if blob != "" && !m.producerHas(blob) {
+	if blob != "" && !m.producerUploaded(blob) {
 		return "NO_BLOB", 0
 	}
 	m.clearDeadlines(blob)
 	if c.GetFromStep() != "" {
-		t.goBack(c.GetFromStep())
+		t.rewindTo(c.GetFromStep())
 	}
 	m.retryWith(t, c.GetAtOnce(), c.GetChange())
 	if c.GetDependents() {
@@ -128,30 +128,30 @@ func (m *Machine) retryByID(id uint64, c *fsmpb.Retry) (outcome string, cause ui
 }
 
 // retryTask begins the next generation of a task, at once or after its parents.
-func (m *Machine) retryTask(t *Task, atOnce bool) {
-	m.checkRetry(t, atOnce)
+func (m *Machine) retryTask(t *Task, immediately bool) {
+	m.checkRetry(t, immediately)
 	if t.Of != 0 {
 		m.retryTarget(t)
 	}
-	t.heldBack = t.Key == "" && m.waitsItsTurn(t.Schedule) || m.joinsHeld(t) // a key has an order of its own
+	t.heldBack = t.Key == "" && m.mustWaitForRuns(t.Schedule) || m.mustWaitInFanOut(t) // a key has an order of its own
 	m.startGeneration(t)
-	delete(m.reviews, t.ID)
-	m.findTurn(t)
-	if !atOnce || slices.ContainsFunc(t.parents, func(id uint64) bool { // nothing overtakes an older version
+	delete(m.pendingReviews, t.ID)
+	m.updateNesting(t)
+	if !immediately || slices.ContainsFunc(t.parents, func(id uint64) bool { // nothing overtakes an older version
 		o := m.tasks[id]
 		return o != nil && !o.Terminal() && o.ReplacedBy != 0 && o.Unique == t.Unique
 	}) {
-		m.waitAgain(t)
+		m.waitForParentsAgain(t)
 	}
-	if len(t.pending) > 0 || t.heldBack {
+	if len(t.pendingParents) > 0 || t.heldBack {
 		t.State = Scheduled
 		return
 	}
-	m.ready(t)
+	m.makeReady(t)
 }
 
 func (m *Machine) startGeneration(t *Task) {
-	t.shunned = nil
+	t.avoidedSessions = nil
 	m.touch(t)
 	m.removeFromSweeps(t.ID)
 	t.Generation++
@@ -159,8 +159,8 @@ func (m *Machine) startGeneration(t *Task) {
 	t.State, t.Eligible, t.Finished, t.Expires = Ready, m.now, 0, 0
 	t.Attempts, t.Failures, t.Crashes, t.Solo, t.started = 0, 0, 0, 0, false
 	t.Result, t.ResultBlob, t.Error, t.Reason = nil, "", "", ""
-	if t.limit != 0 {
-		t.LimitAt = m.now + t.limit
+	if t.timeLimit != 0 {
+		t.LimitAt = m.now + t.timeLimit
 	}
 	m.retrySteps(t)
 	if b := m.batches[t.Batch]; b != nil && b.Finished != 0 {
@@ -172,23 +172,23 @@ func (m *Machine) startGeneration(t *Task) {
 func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for _, id := range c.GetTasks() {
-		t := m.find(id)
+		t := m.materialize(id)
 		outcome := "ACCEPTED"
 		if c.GetArchived() || m.level >= 5 {
 			delete(m.archive.records, id)
 		}
 		switch {
-		case t == nil && c.GetArchived() && m.absent(id) == "FORGOTTEN":
+		case t == nil && c.GetArchived() && m.missingTaskOutcome(id) == "FORGOTTEN":
 			if q := m.requests[c.GetRequestId()]; q != nil && q.task == id {
 				delete(m.requests, c.GetRequestId())
 			}
 		case t == nil:
-			outcome = m.absent(id)
+			outcome = m.missingTaskOutcome(id)
 		case !t.Terminal():
 			outcome = "NOT_TERMINAL"
-		case m.heldByBroadcast(t), m.readByCaller(t):
+		case m.isDeletionBlocked(t), m.isNeededChild(t):
 			outcome = "TASK_AWAITED"
-		case m.batches[t.Batch] != nil && m.batches[t.Batch].Finished == 0 && !m.blocks(t):
+		case m.batches[t.Batch] != nil && m.batches[t.Batch].Finished == 0 && !m.blocksKey(t):
 			outcome = "BATCH_UNFINISHED"
 		default:
 			m.discard(t)
@@ -204,23 +204,23 @@ func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 // tick does what is due, in the order of the times. Attempts that timed out while no master led
 // are spared: their workers could not report.
 func (m *Machine) tick(c *fsmpb.Tick) Result {
-	m.short, m.headroom = c.GetShortage() != 0, int(c.GetHeadroom())
+	m.inShortage, m.headroom = c.GetShortage() != 0, int(c.GetHeadroom())
 	m.expireTokens()
 	if m.level >= 6 {
 		m.expireRequests(int(cmp.Or(c.GetMost(), 4096)))
 	}
-	for again := true; again && !m.cut; {
+	for again := true; again && !m.budgetExhausted; {
 		records := len(m.tasks) + len(m.batches)
 		m.tickOnce(c)
 		freed := m.level >= 4 && len(m.tasks)+len(m.batches) != records // what the removed ones needed may go now
-		released := !m.cut && m.releaseResults()
-		again = freed || released || len(m.notifying) > 0 || m.nextDue(c.GetSpareBefore()) != nil ||
-			len(m.withRoom()) > 0 || m.reviewsLeft > 0 && len(m.reviews) > 0 || m.placesLeft > 0 && m.misplaced() != nil
+		released := !m.budgetExhausted && m.releaseResults()
+		again = freed || released || len(m.finishedParents) > 0 || m.nextDue(c.GetSpareBefore()) != nil ||
+			len(m.admissibleDeferred()) > 0 || m.reviewsLeft > 0 && len(m.pendingReviews) > 0 || m.fanOutMovesLeft > 0 && m.nextFanOutMove() != nil
 	}
-	m.reopenQueues()
-	m.reviewPaces(c)
+	m.releaseHeldQueues()
+	m.updateThrottles(c)
 	if c.GetMost() > 0 { // the tick has stopped at its own limit, so the rest of the entry may go on
-		m.cut = false
+		m.budgetExhausted = false
 	}
 	return Result{Outcome: "ACCEPTED"}
 }
@@ -230,39 +230,39 @@ func (m *Machine) tickOnce(c *fsmpb.Tick) {
 	for t := m.nextDue(c.GetSpareBefore()); t != nil && m.mayContinueIf(t.ID, t.wasDue); t = m.nextDue(c.GetSpareBefore()) {
 		switch {
 		case t.State == Running && t.broadcast != nil:
-			m.overdue(t)
+			m.timeOutBroadcast(t)
 		case t.State == Running:
 			m.touch(t)
-			t.State, t.Stop, t.Reason, t.Deadline = Stopping, "timed_out", "timed_out", m.now+stopGrace
+			t.State, t.Stop, t.Reason, t.Deadline = Stopping, "timed_out", "timed_out", m.now+stopGracePeriod
 			t.Failures++ // the failure counts now (S8); the next attempt waits for the worker to stop
 			t.Error = "attempt timed out"
 		case t.State == Stopping:
-			m.stopped(t)
-		case t.unstartedBy() != 0 && t.unstartedBy() <= m.now:
+			m.finishStopping(t)
+		case t.expiryTime() != 0 && t.expiryTime() <= m.now:
 			m.expire(t)
-		case t.parked:
+		case t.suspended:
 			before := len(t.steps)
-			m.endTimers(t)
-			if t.deferral != nil && t.deferral.from <= m.now {
-				t.deferral.from = 0
+			m.fireTimers(t)
+			if t.deferral != nil && t.deferral.notBefore <= m.now {
+				t.deferral.notBefore = 0
 			}
 			m.touch(t)
-			m.wakeFor(t, before)
+			m.wakeIfNeeded(t, before)
 		default:
-			m.ready(t)
+			m.makeReady(t)
 		}
 	}
-	m.offerRoom()
-	m.sharePlaces()
+	m.admitDeferred()
+	m.rebalanceFanOuts()
 	m.reviewAll()
 	for _, name := range m.Schedules() {
 		m.cancelReplaced(m.schedules[name])
 	}
 	m.trimDue()
-	m.trimOverAll(len(m.tasks), m.level >= 5)
-	if !m.cut {
-		m.forget()
-		m.forgetBatches()
+	m.trimCluster(len(m.tasks), m.level >= 5)
+	if !m.budgetExhausted {
+		m.expireMetadata()
+		m.expireBatches()
 		m.dropIdleQueues()
 	}
 }
@@ -270,34 +270,34 @@ func (m *Machine) tickOnce(c *fsmpb.Tick) {
 // nextDue returns the task whose time has passed first.
 func (m *Machine) nextDue(spareBefore int64) (first *Task) {
 	for _, t := range m.live {
-		at := t.due()
+		at := t.dueTime()
 		if at == 0 || at > m.now || t.State == Running && at <= spareBefore {
 			continue
 		}
-		if first == nil || cmp.Or(cmp.Compare(at, first.due()), byID(t, first)) < 0 {
+		if first == nil || cmp.Or(cmp.Compare(at, first.dueTime()), byID(t, first)) < 0 {
 			first = t
 		}
 	}
 	return first
 }
 
-// due is when something happens to the task by itself; 0: never.
-func (t *Task) due() int64 {
-	at := t.unstartedBy()
-	at = sooner(at, t.alive.againAt)
-	if t.parked && t.deferral != nil {
-		at = sooner(at, t.deferral.from)
+// dueTime is when something happens to the task by itself; 0: never.
+func (t *Task) dueTime() int64 {
+	at := t.expiryTime()
+	at = earliest(at, t.handler.replayAt)
+	if t.suspended && t.deferral != nil {
+		at = earliest(at, t.deferral.notBefore)
 	}
 	switch {
 	case t.spec != nil:
 		return 0
 	case t.State == Running || t.State == Stopping:
 		return t.Deadline
-	case t.parked && t.firstTimer() != nil:
-		return sooner(sooner(at, t.wakeAt), t.firstTimer().until)
-	case t.parked:
-		return sooner(at, t.wakeAt)
-	case t.State == Scheduled && len(t.pending) == 0 && !t.heldBack && (at == 0 || t.Eligible < at):
+	case t.suspended && t.firstTimer() != nil:
+		return earliest(earliest(at, t.wakeAt), t.firstTimer().until)
+	case t.suspended:
+		return earliest(at, t.wakeAt)
+	case t.State == Scheduled && len(t.pendingParents) == 0 && !t.heldBack && (at == 0 || t.Eligible < at):
 		return t.Eligible
 	case t.State == Scheduled, t.State == Ready:
 		return at
@@ -305,37 +305,37 @@ func (t *Task) due() int64 {
 	return 0
 }
 
-// unstartedBy is when a task that is not running then ends; 0: never.
-func (t *Task) unstartedBy() int64 {
+// expiryTime is when a task that is not running then ends; 0: never.
+func (t *Task) expiryTime() int64 {
 	if t.Of != 0 {
 		return t.Until // however often it has started
 	}
 	if t.started {
 		return t.LimitAt
 	}
-	return sooner(t.Expires, t.LimitAt)
+	return earliest(t.Expires, t.LimitAt)
 }
 
-// sooner returns the first of two times; 0 is never.
-func sooner(a, b int64) int64 {
+// earliest returns the first of two times; 0 is never.
+func earliest(a, b int64) int64 {
 	if a == 0 || b == 0 {
 		return a + b
 	}
 	return min(a, b)
 }
 
-// forget drops idempotency keys, clients and workers that are no longer needed.
-func (m *Machine) forget() {
+// expireMetadata drops idempotency keys, clients and workers that are no longer needed.
+func (m *Machine) expireMetadata() {
 	if m.level < 6 {
 		m.expireRequests(len(m.requests))
 	}
 	for id, c := range m.clients {
-		if idle := c.used + keepClient; idle+(minute-idle%minute)%minute <= m.now { // at the next full minute
+		if idle := c.lastUsed + clientRetention; idle+(minute-idle%minute)%minute <= m.now { // at the next full minute
 			delete(m.clients, id)
 		}
 	}
 	for name, w := range m.workers {
-		if w.Seen+keepWorker <= m.now && m.sessionOf(name) == nil {
+		if w.Seen+workerRetention <= m.now && m.workerSession(name) == nil {
 			delete(m.workers, name)
 		}
 	}

@@ -13,99 +13,99 @@ import (
 // says, evenly spread, and the key with the earliest turn starts its first task. A key that comes
 // has its first turn after the latest one that was taken.
 
-// moment is a point of a round: part/of of it are over.
-type moment struct{ round, part, of int64 }
+// virtualTime is a point of a round: part/of of it are over.
+type virtualTime struct{ round, part, of int64 }
 
-func (a moment) compare(b moment) int {
+func (a virtualTime) compare(b virtualTime) int {
 	return cmp.Or(cmp.Compare(a.round, b.round), cmp.Compare(a.part*b.of, b.part*a.of))
 }
 
 // next is the first turn after a that a key of this weight has.
-func (a moment) next(weight int64) moment {
+func (a virtualTime) next(weight int64) virtualTime {
 	for part := int64(1); part < weight; part++ {
-		if turn := (moment{a.round, part, weight}); turn.compare(a) > 0 {
+		if turn := (virtualTime{a.round, part, weight}); turn.compare(a) > 0 {
 			return turn
 		}
 	}
-	return moment{a.round + 1, 0, 1}
+	return virtualTime{a.round + 1, 0, 1}
 }
 
 // keyTurns says whose turn it is among the tasks of one priority of a queue.
 type keyTurns struct {
-	latest moment            // the latest turn taken
-	next   map[string]moment // by key
-	served map[string]bool   // keys that have started a task since when they always could
-	leads  leads
+	latest virtualTime            // the latest turn taken
+	next   map[string]virtualTime // by key
+	served map[string]bool        // keys that have started a task since when they always could
+	drifts pairDrifts
 }
 
-// turnsOf returns the turns of a priority, made on first use.
-func (q *queue) turnsOf(priority int32) *keyTurns {
+// ensureTurns returns the turns of a priority, made on first use.
+func (q *queue) ensureTurns(priority int32) *keyTurns {
 	if q.turns == nil {
 		q.turns = make(map[int32]*keyTurns)
 	}
 	k := q.turns[priority]
 	if k == nil {
-		k = &keyTurns{latest: moment{0, 0, 1}, next: make(map[string]moment), served: make(map[string]bool), leads: make(leads)}
+		k = &keyTurns{latest: virtualTime{0, 0, 1}, next: make(map[string]virtualTime), served: make(map[string]bool), drifts: make(pairDrifts)}
 		q.turns[priority] = k
 	}
 	return k
 }
 
-func (q *queue) weight(key string) int64 { return int64(max(q.set.GetWeights()[key], 1)) }
+func (q *queue) weight(key string) int64 { return int64(max(q.settings.GetWeights()[key], 1)) }
 
 // keyTurn returns the next turn of a task's key.
-func (m *Machine) keyTurn(t *Task) moment {
+func (m *Machine) keyTurn(t *Task) virtualTime {
 	q := m.queues[t.Queue]
-	k := q.turnsOf(t.Priority)
+	k := q.ensureTurns(t.Priority)
 	if at, ok := k.next[t.Key]; ok {
 		return at
 	}
 	return k.latest.next(q.weight(t.Key))
 }
 
-// settleTurns gives turns to the keys that have come since the last start, and takes them from
+// refreshTurns gives turns to the keys that have come since the last start, and takes them from
 // those that have no more tasks waiting.
-func (m *Machine) settleTurns(q *queue) {
+func (m *Machine) refreshTurns(q *queue) {
 	waiting := make(map[int32]map[string]bool)
-	firsts := m.firstTasks()
+	heads := m.keyHeads()
 	for _, t := range m.live {
-		if t.Queue == q.name && t.State == Ready && t.Of == 0 && !m.waitsBehind(t, firsts) {
+		if t.Queue == q.name && t.State == Ready && t.Of == 0 && !m.waitsBehindHead(t, heads) {
 			if waiting[t.Priority] == nil {
 				waiting[t.Priority] = make(map[string]bool)
 			}
 			waiting[t.Priority][t.Key] = true
-			q.turnsOf(t.Priority).next[t.Key] = m.keyTurn(t)
+			q.ensureTurns(t.Priority).next[t.Key] = m.keyTurn(t)
 		}
 	}
 	for priority, k := range q.turns {
-		maps.DeleteFunc(k.next, func(key string, _ moment) bool { return !waiting[priority][key] })
+		maps.DeleteFunc(k.next, func(key string, _ virtualTime) bool { return !waiting[priority][key] })
 		if len(k.next) == 0 {
 			delete(q.turns, priority)
 		}
 	}
 }
 
-// changeTurns prepares for other settings: only turns that keys have already are by the old weights.
-func (m *Machine) changeTurns(q *queue, share bool) {
-	if !share || !q.set.GetShare() {
+// reconfigureTurns prepares for other settings: only turns that keys have already are by the old weights.
+func (m *Machine) reconfigureTurns(q *queue, share bool) {
+	if !share || !q.settings.GetShare() {
 		q.turns = nil
 		return
 	}
-	m.settleTurns(q)
+	m.refreshTurns(q)
 	for _, k := range q.turns {
-		k.leads, k.served = make(leads), make(map[string]bool)
+		k.drifts, k.served = make(pairDrifts), make(map[string]bool)
 	}
 }
 
 // takeTurn notes that a task of a queue that shares is about to start.
-func (m *Machine) takeTurn(s *session, t *Task, beside func(*Task) bool) {
+func (m *Machine) takeTurn(s *session, t *Task, mayStart func(*Task) bool) {
 	q := m.queues[t.Queue]
-	if !q.set.GetShare() {
+	if !q.settings.GetShare() {
 		return
 	}
-	m.settleTurns(q)
-	k := q.turnsOf(t.Priority)
-	m.checkTurns(s, k, t, beside)
+	m.refreshTurns(q)
+	k := q.ensureTurns(t.Priority)
+	m.checkTurns(s, k, t, mayStart)
 	if k.next[t.Key].compare(k.latest) > 0 {
 		k.latest = k.next[t.Key]
 	}
@@ -115,22 +115,22 @@ func (m *Machine) takeTurn(s *session, t *Task, beside func(*Task) bool) {
 // checkTurns checks the weights, whatever the turns are: while two keys both have tasks that could
 // start, neither gets ahead of its share by more than one start of each (S24). A key that was held
 // back may start one task at once, from where its share counts.
-func (m *Machine) checkTurns(s *session, k *keyTurns, t *Task, beside func(*Task) bool) {
-	q, running, firsts := m.queues[t.Queue], m.usage(), m.firstTasks()
-	could := map[string]bool{t.Key: true}
+func (m *Machine) checkTurns(s *session, k *keyTurns, t *Task, mayStart func(*Task) bool) {
+	q, running, heads := m.queues[t.Queue], m.countRunning(), m.keyHeads()
+	couldStart := map[string]bool{t.Key: true}
 	for _, o := range m.live {
-		if o.Queue == t.Queue && o.Priority == t.Priority && o.State == Ready && o.Of == 0 && beside(o) && !could[o.Key] && !m.waitsBehind(o, firsts) {
-			could[o.Key] = m.fits(s, o, running)
+		if o.Queue == t.Queue && o.Priority == t.Priority && o.State == Ready && o.Of == 0 && mayStart(o) && !couldStart[o.Key] && !m.waitsBehindHead(o, heads) {
+			couldStart[o.Key] = m.canStart(s, o, running)
 		}
 	}
-	maps.DeleteFunc(k.served, func(key string, _ bool) bool { return !could[key] })
+	maps.DeleteFunc(k.served, func(key string, _ bool) bool { return !couldStart[key] })
 	if m.level < 4 && t.Crashes >= soloAfter { // it may be out of turn, so the shares count from here
 		clear(k.served)
 	}
 	for _, a := range slices.Sorted(maps.Keys(k.next)) {
 		for _, b := range slices.Sorted(maps.Keys(k.next)) {
-			if !k.leads.note([2]string{a, b}, q.weight(a), q.weight(b), t.Key, k.served[a] && k.served[b]) {
-				breach("S24", "keys %q and %q of queue %s have weights %d and %d, and %q starts task after task", a, b, q.name, q.weight(a), q.weight(b), t.Key)
+			if !k.drifts.recordStart([2]string{a, b}, q.weight(a), q.weight(b), t.Key, k.served[a] && k.served[b]) {
+				violatef("S24", "keys %q and %q of queue %s have weights %d and %d, and %q starts task after task", a, b, q.name, q.weight(a), q.weight(b), t.Key)
 			}
 		}
 	}
@@ -144,8 +144,8 @@ type lane struct {
 	priority          int32
 }
 
-func (m *Machine) laneOf(t *Task) lane {
-	if !m.queues[t.Queue].set.GetShare() {
+func (m *Machine) taskLane(t *Task) lane {
+	if !m.queues[t.Queue].settings.GetShare() {
 		return lane{queue: t.Queue}
 	}
 	var labels []string
@@ -153,8 +153,8 @@ func (m *Machine) laneOf(t *Task) lane {
 		labels = append(labels, fmt.Sprintf("%q", l.GetKey()+"="+l.GetValue()))
 	}
 	slices.Sort(labels)
-	needs := fmt.Sprintf("%q %q %t %t %v %v %s", t.Kind, t.Program, t.hasSteps(), t.needsBlobs(), t.needs, t.shunned, strings.Join(slices.Compact(labels), " "))
-	if t.child && m.sinceLevel6(t.Submitted) {
+	needs := fmt.Sprintf("%q %q %t %t %v %v %s", t.Kind, t.Program, t.hasSteps(), t.needsBlobs(), t.needs, t.avoidedSessions, strings.Join(slices.Compact(labels), " "))
+	if t.isChild && m.isSinceLevel6(t.Submitted) {
 		needs += " child"
 	}
 	return lane{t.Queue, t.Key, needs, t.Priority}

@@ -5,11 +5,11 @@ import (
 	"testing"
 )
 
-// TestMoments counts the turns of a key over some rounds: as many in each as its weight says.
-func TestMoments(t *testing.T) {
+// TestTurnsPerRoundEqualWeight counts the turns of a key over some rounds: as many in each as its weight says.
+func TestTurnsPerRoundEqualWeight(t *testing.T) {
 	t.Parallel()
 	for _, weight := range []int64{1, 2, 3, 7, 1000} {
-		turns, at := make(map[int64]int64), moment{0, 0, 1}
+		turns, at := make(map[int64]int64), virtualTime{0, 0, 1}
 		for range 4 * weight {
 			next := at.next(weight)
 			if next.compare(at) <= 0 {
@@ -22,7 +22,7 @@ func TestMoments(t *testing.T) {
 			t.Errorf("weight %d: %v turns by round, want %s", weight, turns, want)
 		}
 	}
-	if third := (moment{5, 1, 3}); (moment{5, 0, 1}).next(3) != third || third.next(2) != (moment{5, 1, 2}) || third.next(1) != (moment{6, 0, 1}) {
+	if third := (virtualTime{5, 1, 3}); (virtualTime{5, 0, 1}).next(3) != third || third.next(2) != (virtualTime{5, 1, 2}) || third.next(1) != (virtualTime{6, 0, 1}) {
 		t.Errorf("turns after %v are wrong", third)
 	}
 }

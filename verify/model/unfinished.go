@@ -14,43 +14,43 @@ import (
 // changed many tasks, or earlier entries have left much.
 
 const (
-	maxTurns        = 4096
-	turnsBeforeStop = 500  // tasks that an entry changes before it may stop, whatever it does to each
-	turnsUnobserved = 2000 // the same without Follow
+	maxTransitions       = 4096
+	minChangesBeforeStop = 500  // tasks that an entry changes before it may stop, whatever it does to each
+	maxUnobservedChanges = 2000 // the same without Follow
 )
 
 // The kinds of bulk operations, in the order in which a tick continues them.
 const (
-	ofBatch = iota // cancelled; none of them starts
-	ofDead         // retried
-	ofSweep        // cancelled; none of them starts
+	bulkCancelBatch = iota // cancelled; none of them starts
+	bulkRetryDead          // retried
+	bulkSweep              // cancelled; none of them starts
 )
 
 // bulkOperation is a command for many tasks.
 type bulkOperation struct {
-	kind   int
-	left   []uint64 // tasks that are not handled yet; by id, except for ofDead
-	reason string
-	batch  *Batch
-	sweep  *Sweep
+	kind      int
+	remaining []uint64 // tasks that are not handled yet; by id, except for bulkRetryDead
+	reason    string
+	batch     *Batch
+	sweep     *Sweep
 
 	dependents bool  // of a retry: with those that were cancelled with them
-	until      int64 // ofDead: a task that dies again after this time is no part of it
+	until      int64 // bulkRetryDead: a task that dies again after this time is no part of it
 
-	action uint32 // ofSweep: one of cancels, updates and retries
+	action uint32 // bulkSweep: one of cancels, updates and retries
 	change *fsmpb.Change
-	by     uint64 // the token that has asked for it
+	token  uint64 // the token that has asked for it
 
-	all    []uint64 // ofDead: the tasks that it began with
-	closed []string // of a retry: ordered queues that take none of its tasks any more
+	initialTasks []uint64 // bulkRetryDead: the tasks that it began with
+	closedQueues []string // of a retry: ordered queues that take none of its tasks any more
 }
 
 // addBulkOp starts a new bulk operation, after unfinished ones of its kind.
-func (m *Machine) addBulkOp(k *bulkOperation) {
-	m.bulkOps = append(m.bulkOps, k)
+func (m *Machine) addBulkOp(op *bulkOperation) {
+	m.bulkOps = append(m.bulkOps, op)
 	slices.SortStableFunc(m.bulkOps, func(a, b *bulkOperation) int { return cmp.Compare(a.kind, b.kind) })
-	if k.kind != ofSweep || !m.batchesHaveWork() {
-		m.advance(func(o *bulkOperation) bool { return o.kind == k.kind && o.batch == k.batch })
+	if op.kind != bulkSweep || !m.batchesHaveWork() {
+		m.advanceBulkOps(func(o *bulkOperation) bool { return o.kind == op.kind && o.batch == op.batch })
 	}
 }
 
@@ -59,14 +59,14 @@ func (m *Machine) addBulkOp(k *bulkOperation) {
 func (m *Machine) continueUnfinished() {
 	for _, id := range m.Batches() {
 		b := m.batches[id]
-		m.makeTasks(b)
-		m.advance(func(k *bulkOperation) bool { return k.batch == b })
+		m.createRecords(b)
+		m.advanceBulkOps(func(op *bulkOperation) bool { return op.batch == b })
 	}
-	m.notifyChildren()
-	m.advance(func(k *bulkOperation) bool { return k.kind == ofDead })
+	m.notifyDependents()
+	m.advanceBulkOps(func(op *bulkOperation) bool { return op.kind == bulkRetryDead })
 	m.continueDependents()
 	if !m.batchesHaveWork() {
-		m.advance(func(k *bulkOperation) bool { return k.kind == ofSweep })
+		m.advanceBulkOps(func(op *bulkOperation) bool { return op.kind == bulkSweep })
 		m.continueDependents()
 	}
 }
@@ -84,44 +84,44 @@ func (m *Machine) batchesHaveWork() bool {
 
 // batchHasWork reports whether ticks have tasks of a batch to create or cancel.
 func (m *Machine) batchHasWork(b *Batch) bool {
-	return b.Committed != 0 && b.made < b.Total || slices.ContainsFunc(m.bulkOps, func(k *bulkOperation) bool { return k.batch == b })
+	return b.Committed != 0 && b.created < b.Total || slices.ContainsFunc(m.bulkOps, func(op *bulkOperation) bool { return op.batch == b })
 }
 
-// advance continues some of the bulk operations, as far as the entry goes.
-func (m *Machine) advance(which func(*bulkOperation) bool) {
-	var first, others []*bulkOperation
-	for _, k := range m.bulkOps {
-		if k.kind == ofSweep && m.hurries(k.action, k.sweep.Matched) {
-			first = append(first, k)
+// advanceBulkOps continues some of the bulk operations, as far as the entry goes.
+func (m *Machine) advanceBulkOps(match func(*bulkOperation) bool) {
+	var urgent, others []*bulkOperation
+	for _, op := range m.bulkOps {
+		if op.kind == bulkSweep && m.isUrgentSweep(op.action, op.sweep.Matched) {
+			urgent = append(urgent, op)
 		} else {
-			others = append(others, k)
+			others = append(others, op)
 		}
 	}
-	for _, k := range slices.Concat(first, others) {
-		if !which(k) {
+	for _, op := range slices.Concat(urgent, others) {
+		if !match(op) {
 			continue
 		}
-		for len(k.left) > 0 && !m.cut {
-			if id := k.left[0]; !m.stillApplies(k, id) || m.mayContinueIf(id, k.changeBy(m.tasks[id])) {
-				k.left = k.left[1:]
-				m.turn(k, id)
+		for len(op.remaining) > 0 && !m.budgetExhausted {
+			if id := op.remaining[0]; !m.stillApplies(op, id) || m.mayContinueIf(id, op.changeMatcher(m.tasks[id])) {
+				op.remaining = op.remaining[1:]
+				m.applyBulkOp(op, id)
 			}
 		}
-		if m.cut {
+		if m.budgetExhausted {
 			return
 		}
-		m.bulkOps = slices.DeleteFunc(m.bulkOps, func(o *bulkOperation) bool { return o == k })
-		m.endSweep(k.sweep)
+		m.bulkOps = slices.DeleteFunc(m.bulkOps, func(o *bulkOperation) bool { return o == op })
+		m.finishSweep(op.sweep)
 	}
 }
 
-// changeBy returns how to recognize what a bulk operation does to a task. Dependents also change after a
+// changeMatcher returns how to recognize what a bulk operation does to a task. Dependents also change after a
 // command, when they learn of the ends of their parents.
-func (k *bulkOperation) changeBy(t *Task) func(Change) bool {
+func (op *bulkOperation) changeMatcher(t *Task) func(Change) bool {
 	switch {
-	case k.kind == ofDead, k.action == retries:
+	case op.kind == bulkRetryDead, op.action == sweepRetry:
 		return t.wasRetried
-	case k.action == updates:
+	case op.action == sweepUpdate:
 		return anyChange
 	}
 	return Change.stopped
@@ -129,88 +129,88 @@ func (k *bulkOperation) changeBy(t *Task) func(Change) bool {
 
 // stillApplies reports whether a bulk operation still has to change a task: not if it has ended by
 // itself, or is no longer dead.
-func (m *Machine) stillApplies(k *bulkOperation, id uint64) bool {
+func (m *Machine) stillApplies(op *bulkOperation, id uint64) bool {
 	t := m.tasks[id]
 	switch {
-	case t == nil, m.leftToCaller(k, t), slices.Contains(k.closed, cmp.Or(k.change.GetQueue(), t.Queue)):
+	case t == nil, m.isRetriedViaParent(op, t), slices.Contains(op.closedQueues, cmp.Or(op.change.GetQueue(), t.Queue)):
 		return false
-	case k.action == updates:
-		return m.updateOutcome(t, k.change, k.by) == "ACCEPTED" && !m.leavesFirstBehind(t, k.change)
-	case k.action == retries:
-		return m.retryOutcomeWith(t, k.change, k.by) == "ACCEPTED" && m.wanted(t) && m.unsuccessfulParent(t) == 0
-	case k.kind == ofDead:
-		return t.State == Dead && t.Finished <= k.until && m.retryOutcome(t) == "ACCEPTED" && m.wanted(t) && m.unsuccessfulParent(t) == 0
+	case op.action == sweepUpdate:
+		return m.updateOutcome(t, op.change, op.token) == "ACCEPTED" && !m.leavesHeadBehind(t, op.change)
+	case op.action == sweepRetry:
+		return m.retryOutcomeWith(t, op.change, op.token) == "ACCEPTED" && m.isWanted(t) && m.unsuccessfulParent(t) == 0
+	case op.kind == bulkRetryDead:
+		return t.State == Dead && t.Finished <= op.until && m.retryOutcome(t) == "ACCEPTED" && m.isWanted(t) && m.unsuccessfulParent(t) == 0
 	}
-	return !t.Terminal() && !t.stopsForGood()
+	return !t.Terminal() && !t.isCancelling()
 }
 
-func (m *Machine) turn(k *bulkOperation, id uint64) {
-	meant, later := m.stillApplies(k, id), m.leftToCaller(k, m.tasks[id])
-	done := meant || later && (k.change == nil || m.changeChild(m.tasks[id], k))
-	if k.sweep != nil {
-		k.sweep.count(done)
+func (m *Machine) applyBulkOp(op *bulkOperation, id uint64) {
+	applies, leftToParent := m.stillApplies(op, id), m.isRetriedViaParent(op, m.tasks[id])
+	done := applies || leftToParent && (op.change == nil || m.changeChild(m.tasks[id], op))
+	if op.sweep != nil {
+		op.sweep.countTask(done)
 	}
 	switch {
-	case later:
-	case !meant:
-		m.keepOrder(k, m.tasks[id])
-	case k.action == updates:
-		m.change(m.tasks[id], k.change)
-	case k.kind == ofDead, k.action == retries:
-		m.retryWith(m.tasks[id], false, k.change)
-		if k.dependents {
+	case leftToParent:
+	case !applies:
+		m.closeFullOrderedQueue(op, m.tasks[id])
+	case op.action == sweepUpdate:
+		m.applyChange(m.tasks[id], op.change)
+	case op.kind == bulkRetryDead, op.action == sweepRetry:
+		m.retryWith(m.tasks[id], false, op.change)
+		if op.dependents {
 			m.retryDependents(id)
 		}
 	default:
-		m.cancelOne(id, k.reason)
+		m.cancelOne(id, op.reason)
 	}
 }
 
-// leftToCaller reports whether a bulk retry leaves a child as it is, because a workflow above it is retried as well.
-func (m *Machine) leftToCaller(k *bulkOperation, t *Task) bool {
-	if m.level < 5 || k.kind != ofDead && k.action != retries || t == nil || !t.child || !t.Terminal() || t.State == Succeeded || !m.wanted(t) {
+// isRetriedViaParent reports whether a bulk retry leaves a child as it is, because a workflow above it is retried as well.
+func (m *Machine) isRetriedViaParent(op *bulkOperation, t *Task) bool {
+	if m.level < 5 || op.kind != bulkRetryDead && op.action != sweepRetry || t == nil || !t.isChild || !t.Terminal() || t.State == Succeeded || !m.isWanted(t) {
 		return false
 	}
 	caller := m.tasks[t.Follows]
 	if !caller.Terminal() {
 		return caller.Attempts == 0
 	}
-	return caller.State == Dead && caller.Finished <= k.until && slices.Contains(k.all, caller.ID) || m.leftToCaller(k, caller)
+	return caller.State == Dead && caller.Finished <= op.until && slices.Contains(op.initialTasks, caller.ID) || m.isRetriedViaParent(op, caller)
 }
 
-// keepOrder ends a bulk retry for an ordered queue if a task was skipped only because that queue is full.
-func (m *Machine) keepOrder(k *bulkOperation, t *Task) {
-	if t == nil || m.level < 5 || k.action != retries && (k.kind != ofDead || t.State != Dead || t.Finished > k.until) {
+// closeFullOrderedQueue ends a bulk retry for an ordered queue if a task was skipped only because that queue is full.
+func (m *Machine) closeFullOrderedQueue(op *bulkOperation, t *Task) {
+	if t == nil || m.level < 5 || op.action != sweepRetry && (op.kind != bulkRetryDead || t.State != Dead || t.Finished > op.until) {
 		return
 	}
-	queue := cmp.Or(k.change.GetQueue(), t.Queue)
-	if m.retryOutcomeWith(t, k.change, k.by) == "QUEUE_FULL" && m.wanted(t) && m.unsuccessfulParent(t) == 0 &&
-		m.queues[queue].set.GetOrdered() != unordered && !slices.Contains(k.closed, queue) {
-		k.closed = append(k.closed, queue)
+	queue := cmp.Or(op.change.GetQueue(), t.Queue)
+	if m.retryOutcomeWith(t, op.change, op.token) == "QUEUE_FULL" && m.isWanted(t) && m.unsuccessfulParent(t) == 0 &&
+		m.queues[queue].settings.GetOrdered() != unordered && !slices.Contains(op.closedQueues, queue) {
+		op.closedQueues = append(op.closedQueues, queue)
 	}
 }
 
 // awaitsCancel reports whether a task must not start because a bulk operation is still to cancel
 // it.
 func (m *Machine) awaitsCancel(id uint64) bool {
-	return slices.ContainsFunc(m.bulkOps, func(k *bulkOperation) bool { return k.action == cancels && k.has(id) })
+	return slices.ContainsFunc(m.bulkOps, func(op *bulkOperation) bool { return op.action == sweepCancel && op.has(id) })
 }
 
-func (k *bulkOperation) has(id uint64) bool {
-	_, found := slices.BinarySearch(k.left, id)
-	return k.kind != ofDead && found
+func (op *bulkOperation) has(id uint64) bool {
+	_, found := slices.BinarySearch(op.remaining, id)
+	return op.kind != bulkRetryDead && found
 }
 
 // drop removes a task from a bulk operation.
-func (k *bulkOperation) drop(id uint64) {
-	i, _ := slices.BinarySearch(k.left, id)
-	k.left = slices.Delete(slices.Clone(k.left), i, i+1)
+func (op *bulkOperation) drop(id uint64) {
+	i, _ := slices.BinarySearch(op.remaining, id)
+	op.remaining = slices.Delete(slices.Clone(op.remaining), i, i+1)
 }
 
-// cancelReached cancels at once the tasks that a command found while it looked for tasks to start, or
+// cancelEncountered cancels at once the tasks that a command found while it looked for tasks to start, or
 // to replace, and that a bulk operation is still to cancel; expired ones expire. It keeps their order,
 // which decides the ids of their follow-ups.
-func (m *Machine) cancelReached() {
+func (m *Machine) cancelEncountered() {
 	type found struct {
 		k     *bulkOperation
 		id    uint64
@@ -218,8 +218,8 @@ func (m *Machine) cancelReached() {
 	}
 	var all []found
 	for _, k := range slices.Backward(m.bulkOps) {
-		for _, id := range k.left {
-			if c, changed := m.changeOf(id); changed && k.action == cancels && c.Stopped {
+		for _, id := range k.remaining {
+			if c, changed := m.observedChange(id); changed && k.action == sweepCancel && c.Stopped {
 				all = append(all, found{k, id, c.Order})
 			}
 		}
@@ -227,47 +227,47 @@ func (m *Machine) cancelReached() {
 	slices.SortStableFunc(all, func(a, b found) int { return cmp.Compare(a.order, b.order) })
 	for _, f := range all {
 		t := m.tasks[f.id]
-		if t == nil || !t.idle() || !f.k.has(t.ID) {
+		if t == nil || !t.isWaiting() || !f.k.has(t.ID) {
 			continue
 		}
-		if slices.ContainsFunc(t.parents, func(parent uint64) bool { return t.pending[parent] && m.notifying[parent] != "" }) {
+		if slices.ContainsFunc(t.parents, func(parent uint64) bool { return t.pendingParents[parent] && m.finishedParents[parent] != "" }) {
 			continue // it has changed because it was notified of its parent's end, after the command
 		}
-		if at := t.unstartedBy(); at != 0 && at <= m.now {
+		if at := t.expiryTime(); at != 0 && at <= m.now {
 			m.expire(t)
 			continue
 		}
 		f.k.drop(t.ID)
-		m.turn(f.k, t.ID)
+		m.applyBulkOp(f.k, t.ID)
 	}
 }
 
 // removeFromSweeps removes a retried task from the sweeps that were to cancel its earlier
 // generation.
 func (m *Machine) removeFromSweeps(id uint64) {
-	for _, k := range m.bulkOps {
-		if k.sweep != nil && k.has(id) {
-			k.drop(id)
-			k.sweep.count(false)
+	for _, op := range m.bulkOps {
+		if op.sweep != nil && op.has(id) {
+			op.drop(id)
+			op.sweep.countTask(false)
 		}
 	}
 }
 
-// remaining lists what is left to following ticks.
-func (m *Machine) remaining() (names []string) {
+// describePendingWork lists what is left to following ticks.
+func (m *Machine) describePendingWork() (names []string) {
 	for _, b := range m.batches {
-		if b.Committed != 0 && b.made < b.Total {
+		if b.Committed != 0 && b.created < b.Total {
 			names = append(names, "records of a batch")
 		}
 	}
-	for _, k := range m.bulkOps {
-		names = append(names, []string{"a cancelled batch", "a bulk retry", "a sweep"}[k.kind])
+	for _, op := range m.bulkOps {
+		names = append(names, []string{"a cancelled batch", "a bulk retry", "a sweep"}[op.kind])
 	}
-	if t := m.oldestWithWork(); t != nil {
+	if t := m.oldestBusyBroadcast(); t != nil {
 		switch b := t.broadcast; {
 		case b.cancelling:
 			names = append(names, "cancelled targets")
-		case b.reviving:
+		case b.retrying:
 			names = append(names, "retried targets")
 		default:
 			names = append(names, "an audience")
@@ -278,13 +278,13 @@ func (m *Machine) remaining() (names []string) {
 			names = append(names, "replaced tasks of a schedule")
 		}
 	}
-	if len(m.notifying) > 0 {
+	if len(m.finishedParents) > 0 {
 		names = append(names, "children")
 	}
-	if len(m.reviews) > 0 || m.misplaced() != nil {
+	if len(m.pendingReviews) > 0 || m.nextFanOutMove() != nil {
 		names = append(names, "a cascade")
 	}
-	if len(m.retried) > 0 {
+	if len(m.retriedParents) > 0 {
 		names = append(names, "retried dependents")
 	}
 	return names

@@ -10,137 +10,137 @@ import (
 
 // What a sweep does.
 const (
-	cancels = iota
-	updates
-	retries
+	sweepCancel = iota
+	sweepUpdate
+	sweepRetry
 )
 
 func (m *Machine) updateTasks(c *fsmpb.Update) Result {
 	r := Result{Outcome: "ACCEPTED"}
 	for _, id := range c.GetTasks() {
-		t, outcome := m.find(id), m.absent(id)
+		t, outcome := m.materialize(id), m.missingTaskOutcome(id)
 		if t != nil {
 			outcome = m.updateOutcome(t, c.GetChange(), m.caller.number())
 		}
 		if outcome == "ACCEPTED" {
-			m.change(t, c.GetChange())
+			m.applyChange(t, c.GetChange())
 		}
 		r.Outcomes = append(r.Outcomes, outcome)
 	}
 	return r
 }
 
-// sweepChanging updates or retries the tasks that match at its log index, by id.
-func (m *Machine) sweepChanging(c *fsmpb.Sweep) Result {
-	meant := m.all.sorted(func(t *Task) bool { return m.matches(t, c.GetWhat()) }, byID)
+// sweepWithChange updates or retries the tasks that match at its log index, by id.
+func (m *Machine) sweepWithChange(c *fsmpb.Sweep) Result {
+	matched := m.all.sorted(func(t *Task) bool { return m.matches(t, c.GetWhat()) }, byID)
 	m.lastSweep++
-	s := &Sweep{ID: m.lastSweep, Started: m.now, Matched: uint64(len(meant))}
+	s := &Sweep{ID: m.lastSweep, Started: m.now, Matched: uint64(len(matched))}
 	m.sweeps = append(m.sweeps, s)
-	m.addBulkOp(&bulkOperation{kind: ofSweep, left: idsOf(meant), sweep: s, action: c.GetAction(), change: c.GetChange(), by: m.caller.number(), dependents: c.GetDependents()})
-	if c.GetAction() == retries {
+	m.addBulkOp(&bulkOperation{kind: bulkSweep, remaining: idsOf(matched), sweep: s, action: c.GetAction(), change: c.GetChange(), token: m.caller.number(), dependents: c.GetDependents()})
+	if c.GetAction() == sweepRetry {
 		m.continueDependents()
 	}
-	s.carried = s.Finished == 0
+	s.spansEntries = s.Finished == 0
 	return Result{Outcome: "ACCEPTED", IDs: []uint64{s.ID}, Count: s.Matched}
 }
 
-func (m *Machine) updateOutcome(t *Task, c *fsmpb.Change, by uint64) string {
+func (m *Machine) updateOutcome(t *Task, c *fsmpb.Change, token uint64) string {
 	switch {
-	case !t.idle(), !t.accepts(c), t.parked && (c.Delay != nil || c.RunAt != 0):
+	case !t.isWaiting(), !t.acceptsChange(c), t.suspended && (c.Delay != nil || c.RunAt != 0):
 		return "NOT_CHANGEABLE"
-	case m.distrust(t, c, by) != "":
-		return m.distrust(t, c, by)
-	case pick(c.Queue, nil, t.Queue) != t.Queue && !m.fitsAfter(t, c):
+	case m.checkHistoryMove(t, c, token) != "":
+		return m.checkHistoryMove(t, c, token)
+	case pickOption(c.Queue, nil, t.Queue) != t.Queue && !m.fitsAfterChange(t, c):
 		return "QUEUE_FULL"
 	}
 	return "ACCEPTED"
 }
 
-// distrust says why a token may not move the history of a task (S38); "": it may.
-func (m *Machine) distrust(t *Task, c *fsmpb.Change, by uint64) string {
-	if m.level < 5 || c == nil || pick(c.Queue, nil, t.Queue) == t.Queue {
+// checkHistoryMove says why a token may not move the history of a task (S38); "": it may.
+func (m *Machine) checkHistoryMove(t *Task, c *fsmpb.Change, moverNumber uint64) string {
+	if m.level < 5 || c == nil || pickOption(c.Queue, nil, t.Queue) == t.Queue {
 		return ""
 	}
 	to := c.GetQueue()
-	guarded := m.queues[to] != nil && m.queues[to].set.GetRequireSignalRole()
-	has := func(token *Token, role string) bool { return token != nil && token.may(role, to) }
+	guarded := m.queues[to] != nil && m.queues[to].settings.GetRequireSignalRole()
+	has := func(tok *Token, role string) bool { return tok != nil && tok.hasRole(role, to) }
 	for _, s := range t.steps {
 		if guarded && s.sender != "" && !has(m.tokens[s.sender], "signal") {
 			return "UNTRUSTED_SIGNAL"
 		}
 	}
-	mover := m.numbered(by)
-	if by == 0 || !t.isWorkflow() || has(mover, "work") || has(mover, "operate") && (!guarded || has(mover, "signal")) {
+	mover := m.tokenByNumber(moverNumber)
+	if moverNumber == 0 || !t.isWorkflow() || has(mover, "work") || has(mover, "operate") && (!guarded || has(mover, "signal")) {
 		return ""
 	}
 	return "UNTRUSTED_STEPS"
 }
 
-// accepts reports whether a change is possible for a task, whatever its state: broadcasts take none, and
+// acceptsChange reports whether a change is possible for a task, whatever its state: broadcasts take none, and
 // an encrypted payload is bound to its queue.
-func (t *Task) accepts(c *fsmpb.Change) bool {
+func (t *Task) acceptsChange(c *fsmpb.Change) bool {
 	bound := t.ContentType == "application/vnd.taskraft.sealed"
-	return t.broadcast == nil && t.Of == 0 && (!bound || pick(c.Queue, nil, t.Queue) == t.Queue)
+	return t.broadcast == nil && t.Of == 0 && (!bound || pickOption(c.Queue, nil, t.Queue) == t.Queue)
 }
 
-// fitsAfter reports whether the queue that a task is in after a change has room for it as one more.
-func (m *Machine) fitsAfter(t *Task, c *fsmpb.Change) bool {
+// fitsAfterChange reports whether the queue that a task is in after a change has room for it as one more.
+func (m *Machine) fitsAfterChange(t *Task, c *fsmpb.Change) bool {
 	queue, size := t.Queue, len(t.Payload)
 	if c != nil {
-		queue = pick(c.Queue, nil, queue)
+		queue = pickOption(c.Queue, nil, queue)
 	}
 	if c != nil && c.Payload != nil {
-		size = len(c.Payload) + sizeOf(c.PayloadBlob) - sizeOf(t.PayloadBlob)
+		size = len(c.Payload) + totalBlobSize(c.PayloadBlob) - totalBlobSize(t.PayloadBlob)
 	}
 	if m.level >= 5 {
 		size += m.weight(t) - len(t.Payload)
 	}
-	return m.takes(make(loads), queue, load{1, size}) == ""
+	return m.chargeLoad(make(queueLoads), queue, queueLoad{1, size}) == ""
 }
 
 // retryWith retries a task, and applies a change, which may be nil. With keep_start, a task that has had no attempt is due
 // when it was due before, unless that time has passed or the change names another.
-func (m *Machine) retryWith(t *Task, atOnce bool, c *fsmpb.Change) {
+func (m *Machine) retryWith(t *Task, immediately bool, c *fsmpb.Change) {
 	due := t.Eligible
-	keeps := c.GetKeepStart() && c.Delay == nil && c.RunAt == 0 && t.Attempts == 0 && due > m.now
-	m.retryTask(t, atOnce)
-	m.change(t, c)
-	if keeps {
-		m.change(t, &fsmpb.Change{RunAt: due})
+	keepStart := c.GetKeepStart() && c.Delay == nil && c.RunAt == 0 && t.Attempts == 0 && due > m.now
+	m.retryTask(t, immediately)
+	m.applyChange(t, c)
+	if keepStart {
+		m.applyChange(t, &fsmpb.Change{RunAt: due})
 	}
 }
 
-// change sets what c names, and nothing else (S29). c may be nil.
-func (m *Machine) change(t *Task, c *fsmpb.Change) {
+// applyChange sets what c names, and nothing else (S29). c may be nil.
+func (m *Machine) applyChange(t *Task, c *fsmpb.Change) {
 	if c == nil {
 		return
 	}
-	knownFields(c.ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11)
+	requireModelledFields(c.ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11)
 	m.touch(t)
-	if to := pick(c.Queue, nil, t.Queue); to != t.Queue {
-		m.queue(to)
-		m.use(to)
+	if to := pickOption(c.Queue, nil, t.Queue); to != t.Queue {
+		m.ensureQueue(to)
+		m.markQueueUsed(to)
 		t.Queue, t.displaced = to, true
 		t.clearAttempt() // a lost one cannot be taken back
 		if m.level >= 5 && t.Key != "" {
-			m.findTurns(t)
+			m.updateNestingRecursively(t)
 		}
 	}
-	t.Priority, t.Timeout = pick(c.Priority, nil, t.Priority), pick(c.Timeout, nil, t.Timeout)
-	t.MaxAttempts = max(pick(c.MaxAttempts, nil, t.MaxAttempts), t.Failures+1)
+	t.Priority, t.Timeout = pickOption(c.Priority, nil, t.Priority), pickOption(c.Timeout, nil, t.Timeout)
+	t.MaxAttempts = max(pickOption(c.MaxAttempts, nil, t.MaxAttempts), t.Failures+1)
 	if c.Payload != nil {
 		input := t.Payload + t.PayloadBlob
-		if m.level >= 5 && len(t.steps) > 0 && t.steps[0].kind == aRestart {
+		if m.level >= 5 && len(t.steps) > 0 && t.steps[0].kind == stepRestart {
 			t.steps = slices.Clone(t.steps)
 			s := &t.steps[0]
 			input, s.result, s.blob = s.result+s.blob, string(c.Payload), c.PayloadBlob
-			s.contentType = pick(c.ContentType, nil, t.ContentType)
+			s.contentType = pickOption(c.ContentType, nil, t.ContentType)
 		}
 		if m.level >= 5 && input != string(c.Payload)+c.PayloadBlob {
 			t.Revision++
 		}
 		t.PayloadBlob = c.PayloadBlob
-		t.Payload, t.Program, t.ContentType = string(c.Payload), c.Program, pick(c.ContentType, nil, t.ContentType)
+		t.Payload, t.Program, t.ContentType = string(c.Payload), c.Program, pickOption(c.ContentType, nil, t.ContentType)
 	}
 	switch at := max(c.RunAt, m.now+c.GetDelay()); {
 	case c.Delay == nil && c.RunAt == 0:
@@ -148,28 +148,28 @@ func (m *Machine) change(t *Task, c *fsmpb.Change) {
 		t.clearAttempt()
 		t.Eligible, t.State = at, Scheduled
 	default:
-		if t.Eligible = min(t.Eligible, m.now); len(t.pending) == 0 && !t.heldBack {
+		if t.Eligible = min(t.Eligible, m.now); len(t.pendingParents) == 0 && !t.heldBack {
 			t.State = Ready
 		}
 	}
 }
 
 // changeChild applies the changes of a bulk retry to a finished child, except for a start time.
-func (m *Machine) changeChild(t *Task, k *bulkOperation) bool {
-	c := k.change
-	if !t.accepts(c) || m.distrust(t, c, k.by) != "" {
+func (m *Machine) changeChild(t *Task, op *bulkOperation) bool {
+	c := op.change
+	if !t.acceptsChange(c) || m.checkHistoryMove(t, c, op.token) != "" {
 		return false
 	}
 	if m.touch(t); t.deferral != nil {
-		m.letContinue(t)
+		m.resumeDeferred(t)
 	}
-	if to := pick(c.Queue, nil, t.Queue); to != t.Queue {
-		m.queue(to)
-		m.use(to)
+	if to := pickOption(c.Queue, nil, t.Queue); to != t.Queue {
+		m.ensureQueue(to)
+		m.markQueueUsed(to)
 		t.Queue, t.displaced = to, true
 	}
-	t.Priority, t.Timeout = pick(c.Priority, nil, t.Priority), pick(c.Timeout, nil, t.Timeout)
-	t.MaxAttempts = pick(c.MaxAttempts, nil, t.MaxAttempts)
+	t.Priority, t.Timeout = pickOption(c.Priority, nil, t.Priority), pickOption(c.Timeout, nil, t.Timeout)
+	t.MaxAttempts = pickOption(c.MaxAttempts, nil, t.MaxAttempts)
 	t.Failures = min(t.Failures, t.MaxAttempts)
 	return true
 }

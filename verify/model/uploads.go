@@ -8,45 +8,45 @@ import (
 )
 
 const (
-	maxBlob      = 16<<20 + 1<<10
-	blobChunk    = 128 << 10
-	minBlobSpace = 16 << 10
+	maxBlobBytes       = 16<<20 + 1<<10
+	blobChunkBytes     = 128 << 10
+	minBlobChargeBytes = 16 << 10
 )
 
 // BlobSpace returns how much of their limit the blobs and uploads take.
 func (m *Machine) BlobSpace() (n int64) {
 	for _, b := range m.blobs {
-		n += int64(max(b.Size, minBlobSpace))
+		n += int64(max(b.Size, minBlobChargeBytes))
 	}
 	return n
 }
 
 func (m *Machine) openBlob(c *fsmpb.OpenBlob) Result {
-	size, by, q := int(c.GetSize()), Grant{c.GetTask(), c.GetFence()}, m.queues[c.GetQueue()]
+	size, attempt, q := int(c.GetSize()), Grant{c.GetTask(), c.GetFence()}, m.queues[c.GetQueue()]
 	queue := cmp.Or(c.GetQueue(), "default")
-	if t := m.tasks[by.Task]; t != nil {
+	if t := m.tasks[attempt.Task]; t != nil {
 		queue = t.Queue
 	}
 	switch {
-	case size == 0 || size > maxBlob:
+	case size == 0 || size > maxBlobBytes:
 		return Result{Outcome: "CONFLICT"}
-	case by.Task != 0 && (!m.lasts(by) || m.foreign(m.tasks[by.Task].Worker)):
+	case attempt.Task != 0 && (!m.isCurrentAttempt(attempt) || m.isOtherTokensWorker(m.tasks[attempt.Task].Worker)):
 		return Result{Outcome: "STALE_TIMED_OUT"}
-	case by.Task == 0 && q != nil && q.set.MaxBytes != nil && uint64(size) > q.set.GetMaxBytes():
+	case attempt.Task == 0 && q != nil && q.settings.MaxBytes != nil && uint64(size) > q.settings.GetMaxBytes():
 		return Result{Outcome: "QUEUE_FULL"}
-	case m.producerHas(c.GetBlob()):
-		m.uploaded(m.blob(c.GetBlob()), by)
+	case m.producerUploaded(c.GetBlob()):
+		m.recordUpload(m.blob(c.GetBlob()), attempt)
 		return Result{Outcome: "EXISTING"}
 	case c.GetNoDisk():
-		m.restartTimeout(m.tasks[by.Task])
+		m.restartTimeout(m.tasks[attempt.Task])
 		return Result{Outcome: "BLOBS_FULL"}
-	case !m.makeBlobRoom(queue, size, by):
+	case !m.evictForUpload(queue, size, attempt):
 		return Result{Outcome: "BLOBS_FULL"}
 	case c.GetPrepare():
 		return Result{Outcome: "ACCEPTED"}
 	}
 	m.lastUpload++
-	m.blobs = append(m.blobs, &Blob{Upload: m.lastUpload, Size: size, Deadline: m.now + minute, tokens: []uint64{m.caller.number()}, attempts: []Grant{by}})
+	m.blobs = append(m.blobs, &Blob{Upload: m.lastUpload, Size: size, Deadline: m.now + minute, tokens: []uint64{m.caller.number()}, attempts: []Grant{attempt}})
 	if m.level >= 6 {
 		m.blobs[len(m.blobs)-1].queue = queue
 	}
@@ -63,29 +63,29 @@ func (m *Machine) restartTimeout(t *Task) {
 		return
 	}
 	m.touch(t)
-	deadline := sooner(m.now+max(t.Timeout, 30*second), t.LimitAt)
+	deadline := earliest(m.now+max(t.Timeout, 30*second), t.LimitAt)
 	if t.Of != 0 {
 		deadline = min(deadline, t.Until)
 	}
 	t.Deadline = max(t.Deadline, deadline)
 }
 
-// makeBlobRoom removes records until an upload fits, and reports whether it does.
-func (m *Machine) makeBlobRoom(queue string, size int, by Grant) bool {
-	limit, space := m.blobBytes(), int64(max(size, minBlobSpace))
+// evictForUpload removes records until an upload fits, and reports whether it does.
+func (m *Machine) evictForUpload(queue string, size int, attempt Grant) bool {
+	limit, space := m.blobCapacity(), int64(max(size, minBlobChargeBytes))
 	switch {
-	case m.level >= 6 && by.Task != 0:
-		m.freeShare(queue, space, limit/4)
+	case m.level >= 6 && attempt.Task != 0:
+		m.evictForShare(queue, space, limit/4)
 		return true
 	case m.level >= 6:
-		return space <= limit && m.freeShare(queue, space, 0)
+		return space <= limit && m.evictForShare(queue, space, 0)
 	}
-	if by.Task != 0 {
+	if attempt.Task != 0 {
 		limit += limit / 4
 	}
-	for m.BlobSpace()+int64(max(size, minBlobSpace)) > limit {
-		t := m.nextForRoom(func(*Task) bool { return true })
-		if t == nil || int64(max(size, minBlobSpace)) > limit {
+	for m.BlobSpace()+int64(max(size, minBlobChargeBytes)) > limit {
+		t := m.nextBlobEviction(func(*Task) bool { return true })
+		if t == nil || int64(max(size, minBlobChargeBytes)) > limit {
 			return false
 		}
 		m.trimRecord(t)
@@ -99,28 +99,28 @@ func (m *Machine) writeBlob(upload uint64, c *fsmpb.WriteBlob) (outcome string) 
 	if i < 0 {
 		return "NO_BLOB"
 	}
-	b, by := m.blobs[i], m.blobs[i].attempts[0]
+	b, attempt := m.blobs[i], m.blobs[i].attempts[0]
 	b.Deadline = 0 // the upload ends, unless more chunks are due
-	if int(c.GetOffset()) != len(b.Data) || len(c.GetData()) != min(blobChunk, b.Size-len(b.Data)) {
+	if int(c.GetOffset()) != len(b.Data) || len(c.GetData()) != min(blobChunkBytes, b.Size-len(b.Data)) {
 		return "CONFLICT"
 	}
 	switch b.Data = append(b.Data, c.GetData()...); {
 	case len(b.Data) < b.Size:
 		b.Deadline = m.now + minute
-	case by.Task != 0 && !m.lasts(by):
+	case attempt.Task != 0 && !m.isCurrentAttempt(attempt):
 		return "STALE_TIMED_OUT"
 	default:
 		b = cmp.Or(m.blob(c.GetBlob()), b)
 		b.Ref = c.GetBlob()
-		m.uploaded(b, by)
+		m.recordUpload(b, attempt)
 	}
 	return "ACCEPTED"
 }
 
-// uploaded notes that the caller has uploaded a blob, for an attempt or as a producer.
-func (m *Machine) uploaded(b *Blob, by Grant) {
-	b.tokens, b.attempts = append(b.tokens, m.caller.number()), append(b.attempts, by)
-	if by.Task == 0 {
+// recordUpload notes that the caller has uploaded a blob, for an attempt or as a producer.
+func (m *Machine) recordUpload(b *Blob, attempt Grant) {
+	b.tokens, b.attempts = append(b.tokens, m.caller.number()), append(b.attempts, attempt)
+	if attempt.Task == 0 {
 		b.Deadline = m.now + 10*minute
 	}
 }

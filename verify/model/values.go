@@ -11,7 +11,7 @@ import (
 // From level 6 on, a handler publishes values and answers requests (S55). The simulated histories are too short for
 // anything to be pruned before a restart or a success.
 
-func (s step) isPublished() bool { return s.kind == aValue || s.kind == anAnswer }
+func (s step) isPublished() bool { return s.kind == stepValue || s.kind == stepAnswer }
 
 // DescribeReplay follows a value in Task.Steps, if a replay skips that many calls which publish it.
 func DescribeReplay(calls uint32) string {
@@ -23,19 +23,19 @@ func DescribeReplay(calls uint32) string {
 
 // publish adds a value, unless its attempt has published it before, or a later one.
 func (m *Machine) publish(t *Task, i *fsmpb.StepDone) string {
-	s := step{label: label{kind: aValue, index: 1, name: i.GetName()}, result: string(i.GetResult()), blob: i.GetResultBlob(), fence: i.GetFence(), at: m.now}
+	s := step{stepKey: stepKey{kind: stepValue, index: 1, name: i.GetName()}, result: string(i.GetResult()), blob: i.GetResultBlob(), fence: i.GetFence(), at: m.now}
 	if !i.GetNested() {
 		s.skips = i.GetPublish()
 	}
 	repeated := false
 	for _, earlier := range t.steps {
-		if earlier.kind != aValue || earlier.name != s.name {
+		if earlier.kind != stepValue || earlier.name != s.name {
 			continue
 		}
 		s.index = earlier.index + 1
 		switch {
 		case i.GetNested():
-			repeated = earlier.fence == s.fence && earlier.hasContentOf(s)
+			repeated = earlier.fence == s.fence && earlier.hasSameContent(s)
 		case earlier.skips > 0:
 			repeated = earlier.fence == s.fence && earlier.skips >= s.skips
 		}
@@ -46,8 +46,8 @@ func (m *Machine) publish(t *Task, i *fsmpb.StepDone) string {
 	return m.addPublished(t, s)
 }
 
-// hasContentOf reports whether a later value has the same bytes as s. A blob is named by the SHA-256 and the size of its bytes.
-func (s step) hasContentOf(later step) bool {
+// hasSameContent reports whether a later value has the same bytes as s. A blob is named by the SHA-256 and the size of its bytes.
+func (s step) hasSameContent(later step) bool {
 	if s.blob != "" && later.blob == "" {
 		return s.blob == fmt.Sprintf("%x-%d", sha256.Sum256([]byte(later.result)), len(later.result))
 	}
@@ -57,20 +57,20 @@ func (s step) hasContentOf(later step) bool {
 // answerRequest adds the first answer to a signal of the history.
 func (m *Machine) answerRequest(t *Task, i *fsmpb.StepDone) string {
 	has := func(kind uint32) bool {
-		return slices.ContainsFunc(t.steps, func(s step) bool { return s.kind == kind && s.name == i.GetName() && s.request == i.GetAnswers() })
+		return slices.ContainsFunc(t.steps, func(s step) bool { return s.kind == kind && s.name == i.GetName() && s.requestID == i.GetAnswers() })
 	}
-	if has(anAnswer) || !has(aSignal) {
+	if has(stepAnswer) || !has(stepSignal) {
 		return "DUPLICATE"
 	}
 	return m.addPublished(t, step{
-		label: label{kind: anAnswer, name: i.GetName()}, request: i.GetAnswers(),
+		stepKey: stepKey{kind: stepAnswer, name: i.GetName()}, requestID: i.GetAnswers(),
 		result: string(i.GetResult()), blob: i.GetResultBlob(), error: i.GetError(), fence: i.GetFence(), at: m.now,
 	})
 }
 
 func (m *Machine) addPublished(t *Task, s step) string {
-	m.hasStepRoom(t, s.size())
-	if !m.attemptHas(t, refs(nil, s.blob)) {
+	m.hasStepCapacity(t, s.size())
+	if !m.attemptUploaded(t, collectRefs(nil, s.blob)) {
 		return "NO_BLOB"
 	}
 	m.touch(t)
@@ -78,11 +78,11 @@ func (m *Machine) addPublished(t *Task, s step) string {
 	return "ACCEPTED"
 }
 
-// publishAgain has a replay repeat the values that come after the last other step among some.
-func (t *Task) publishAgain(among func(step) bool) {
+// republishOnReplay has a replay repeat the values that come after the last other step among some.
+func (t *Task) republishOnReplay(among func(step) bool) {
 	from := 0
 	for i, s := range t.steps {
-		if s.kind != aValue && among(s) {
+		if s.kind != stepValue && among(s) {
 			from = i
 		}
 	}
@@ -94,19 +94,19 @@ func (t *Task) publishAgain(among func(step) bool) {
 	}
 }
 
-// withoutReplaced returns the steps with only the latest value of each name, for a history that is not replayed again.
-func withoutReplaced(steps []step) (kept []step) {
+// withoutSupersededValues returns the steps with only the latest value of each name, for a history that is not replayed again.
+func withoutSupersededValues(steps []step) (kept []step) {
 	for i, s := range steps {
 		s.skips = 0
-		if s.kind != aValue || !slices.ContainsFunc(steps[i+1:], func(o step) bool { return o.kind == aValue && o.name == s.name }) {
+		if s.kind != stepValue || !slices.ContainsFunc(steps[i+1:], func(o step) bool { return o.kind == stepValue && o.name == s.name }) {
 			kept = append(kept, s)
 		}
 	}
 	return kept
 }
 
-// askedAs returns the idempotency key of a request by unique key, or "" for another signal.
-func askedAs(c *fsmpb.Signal) string {
+// askKey returns the idempotency key of a request by unique key, or "" for another signal.
+func askKey(c *fsmpb.Signal) string {
 	if c.GetAsk() && c.GetUniqueKey() != "" && c.GetRequestId() != "" {
 		return fmt.Sprintf("ask %q %q %q", c.GetUniqueKey(), c.GetName(), c.GetRequestId())
 	}

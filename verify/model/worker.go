@@ -9,7 +9,7 @@ type Worker struct {
 	Drained bool   // by an operator: no process of it gets ordinary tasks
 	Token   uint64 // of its last process; 0: none
 
-	retired map[string]bool // boot ids that were replaced or removed, for ever
+	retiredBoots map[string]bool // boot ids that were replaced or removed, for ever
 }
 
 // drainWorker stops or resumes the assignment of tasks to a worker, for all its processes.
@@ -22,8 +22,8 @@ func (m *Machine) drainWorker(c *fsmpb.DrainWorker) Result {
 		return Result{Outcome: "DUPLICATE"}
 	}
 	w.Drained = !c.GetUndo()
-	if s := m.sessionOf(c.GetWorker()); s != nil && w.Drained {
-		s.stopMakingRoom()
+	if s := m.workerSession(c.GetWorker()); s != nil && w.Drained {
+		s.clearReservation()
 		s.clearing = false // it will never be the one that runs a task alone
 	}
 	return Result{Outcome: "ACCEPTED"}
@@ -33,24 +33,24 @@ func (m *Machine) drainWorker(c *fsmpb.DrainWorker) Result {
 // tasks, this needs force: they return to their places in the queue and their fences expire. A new
 // process of the worker is not drained.
 func (m *Machine) removeWorker(c *fsmpb.RemoveWorker) Result {
-	w, s := m.workers[c.GetWorker()], m.sessionOf(c.GetWorker())
+	w, s := m.workers[c.GetWorker()], m.workerSession(c.GetWorker())
 	switch {
 	case w == nil:
 		return Result{Outcome: "NO_WORKER"}
-	case s != nil && len(m.holding(s)) > 0 && !c.GetForce():
+	case s != nil && len(m.heldTasks(s)) > 0 && !c.GetForce():
 		return Result{Outcome: "WORKER_BUSY"}
 	}
-	w.retired[w.Boot], w.Drained = true, false
+	w.retiredBoots[w.Boot], w.Drained = true, false
 	if s != nil {
-		m.end(s.id, "removed")
+		m.closeSession(s.id, "removed")
 	}
-	m.voidOtherProcesses(c.GetWorker(), "")
+	m.invalidateOtherProcesses(c.GetWorker(), "")
 	return Result{Outcome: "ACCEPTED"}
 }
 
-// voidOtherProcesses expires the redeemable fences of a worker's other processes, even if the
+// invalidateOtherProcesses expires the redeemable fences of a worker's other processes, even if the
 // table has no record of them (S6).
-func (m *Machine) voidOtherProcesses(worker, boot string) {
+func (m *Machine) invalidateOtherProcesses(worker, boot string) {
 	for _, t := range m.all {
 		if t.Redeemable && t.Worker == worker && t.Boot != boot {
 			m.touch(t)

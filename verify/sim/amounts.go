@@ -5,10 +5,10 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// drawNeeds gives a task something that it needs of its worker's amounts, at times more than any worker has
+// addResourceNeeds gives a task something that it needs of its worker's amounts, at times more than any worker has
 // until the faults end.
-func (env *simEnv) drawNeeds(s *fsmpb.TaskSpec) {
-	if !env.cfg.amounts || !env.atLevel2() || s.Broadcast != nil || env.chance(0.4) {
+func (env *simEnv) addResourceNeeds(s *fsmpb.TaskSpec) {
+	if !env.cfg.resources || !env.atLevel2() || s.Broadcast != nil || env.chance(0.4) {
 		return
 	}
 	if env.chance(0.7) {
@@ -19,21 +19,21 @@ func (env *simEnv) drawNeeds(s *fsmpb.TaskSpec) {
 	}
 }
 
-// drawAmounts draws what a worker has.
-func (env *simEnv) drawAmounts() []*fsmpb.Amount {
-	if !env.cfg.amounts || env.chance(0.2) {
+// randomResources draws what a worker has.
+func (env *simEnv) randomResources() []*fsmpb.Amount {
+	if !env.cfg.resources || env.chance(0.2) {
 		return nil
 	}
 	return []*fsmpb.Amount{{Name: "gpu", Amount: 1 + env.rng.Uint64N(4)}, {Name: "mem", Amount: uint64(4+env.rng.IntN(5)) << 30}}
 }
 
-// allAmounts is enough for every task.
-func allAmounts() []*fsmpb.Amount {
+// maxResources is enough for every task.
+func maxResources() []*fsmpb.Amount {
 	return []*fsmpb.Amount{{Name: "gpu", Amount: 4}, {Name: "mem", Amount: 8 << 30}}
 }
 
-// countAmounts counts a start in a session that has amounts.
-func (env *simEnv) countAmounts(s *fsm.Session) {
+// coverResources counts a start in a session that has amounts.
+func (env *simEnv) coverResources(s *fsm.Session) {
 	for i, has := range s.Has {
 		if s.Taken[i] == has.N {
 			env.cover["started with the last of an amount"]++
@@ -46,7 +46,7 @@ func (env *simEnv) countAmounts(s *fsm.Session) {
 
 // compareReservations compares which task each session is reserved for.
 func (env *simEnv) compareReservations() {
-	if !env.cfg.amounts {
+	if !env.cfg.resources {
 		return
 	}
 	reserved := make(map[uint64]bool)

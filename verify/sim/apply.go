@@ -12,7 +12,7 @@ import (
 )
 
 // commit applies an entry to machine, model and follower, compares them and sends the answers.
-func (env *simEnv) commit(h fsm.Header, batch []proposal, answered bool) {
+func (env *simEnv) commit(h fsm.Header, batch []proposal, sendReplies bool) {
 	e := &fsm.Entry{Header: h}
 	for _, p := range batch {
 		e.Commands = append(e.Commands, p.command)
@@ -35,13 +35,13 @@ func (env *simEnv) commit(h fsm.Header, batch []proposal, answered bool) {
 	checkCost(env.table, decoded)
 	env.archive.record(done)
 	env.checkRoles(e.Commands, done)
-	env.model.Follow(env.changes(done.Events), busy || env.table.HasPendingWork() || env.table.TaskAccesses() > fsm.MaxTransitions/2)
+	env.model.Follow(env.changeLookup(done.Events), busy || env.table.HasPendingWork() || env.table.TaskAccesses() > fsm.MaxTransitions/2)
 	want, err := env.model.Apply(env.index, env.leader.term, data)
 	if err != nil {
 		failf("model: %v", err)
 	}
-	if !env.comparesLater {
-		env.compare(done, want)
+	if !env.deferComparison {
+		env.compareEntry(done, want)
 	}
 	env.follower.log = append(env.follower.log, record{env.index, env.leader.term, data})
 	env.restoreAndFollow()
@@ -49,7 +49,7 @@ func (env *simEnv) commit(h fsm.Header, batch []proposal, answered bool) {
 		env.cover["entry of a dead leader"]++
 		return
 	}
-	if !answered {
+	if !sendReplies {
 		return
 	}
 	for i, p := range batch {
@@ -57,11 +57,11 @@ func (env *simEnv) commit(h fsm.Header, batch []proposal, answered bool) {
 			p.reply(done.Results[i])
 		}
 	}
-	env.publish(done.Events)
+	env.dispatchEvents(done.Events)
 }
 
-// publish sends the workers the events that concern them.
-func (env *simEnv) publish(events []fsm.Event) {
+// dispatchEvents sends the workers the events that concern them.
+func (env *simEnv) dispatchEvents(events []fsm.Event) {
 	for _, e := range events {
 		if e.Kind == fsm.TaskScheduled && e.Cause == fsm.CauseParked {
 			env.replaceAndSignal(e.Task)
@@ -71,50 +71,50 @@ func (env *simEnv) publish(events []fsm.Event) {
 		}
 		fence := e.Fence
 		if s := env.table.Session(e.Session); s != nil {
-			if one := env.byName[s.Worker]; one != nil {
-				env.send(func() { one.stop(fence) })
+			if w := env.workersByName[s.Worker]; w != nil {
+				env.send(func() { w.stop(fence) })
 			}
 		}
 	}
 }
 
-// compare compares the machine's answers and changed tasks with the model's.
-func (env *simEnv) compare(done *fsm.Applied, want *model.Applied) {
+// compareEntry compares the machine's answers and changed tasks with the model's.
+func (env *simEnv) compareEntry(done *fsm.Applied, want *model.Applied) {
 	if done.NotLeader != want.NotLeader {
 		failf("entry %d: not leader: %t, the model says %t", env.index, done.NotLeader, want.NotLeader)
 	}
 	for i, r := range want.Results {
-		env.countCommand(want.Commands[i], r)
+		env.coverCommand(want.Commands[i], r)
 		if diff := model.DiffResult(ToModelResult(&done.Results[i]), r); diff != "" {
 			failf("entry %d, command %d (%v): %s", env.index, i, want.Commands[i], diff)
 		}
 	}
 	for i, r := range want.Results {
-		env.countBulk(want.Commands[i], r)
-		env.countRetry(want.Commands[i].GetRetry(), r)
+		env.coverBulk(want.Commands[i], r)
+		env.coverBroadcastRetry(want.Commands[i].GetRetry(), r)
 	}
 	for _, id := range want.Touched {
 		env.compareTask(id)
 	}
 	for _, e := range done.Events {
-		env.countBatch(e)
+		env.coverBatch(e)
 		if e.Task != nil {
-			env.countTask(e)
-			env.countHandback(e, want.Commands[e.Command])
-			env.countStarts(e)
-			env.countSteps(e)
-			env.countOrder(e)
-			env.countBlobs(e, want.Commands[e.Command])
-			env.countBroadcast(e, want.Commands[e.Command])
+			env.coverTask(e)
+			env.coverRelease(e, want.Commands[e.Command])
+			env.coverStart(e)
+			env.coverSteps(e)
+			env.coverOrder(e)
+			env.coverBlobs(e, want.Commands[e.Command])
+			env.coverBroadcast(e, want.Commands[e.Command])
 			env.compareTask(e.Task.ID)
 		}
-		env.countLevel2(e, want.Commands[e.Command])
-		env.countPeople(e, want.Commands[e.Command])
-		env.countToken(e, want.Commands[e.Command])
+		env.coverLevel2(e, want.Commands[e.Command])
+		env.coverUsers(e, want.Commands[e.Command])
+		env.coverToken(e, want.Commands[e.Command])
 	}
-	env.countPairs(done, want.Commands)
-	for _, what := range want.Left {
-		env.cover["left to ticks: "+what]++
+	env.coverPairs(done, want.Commands)
+	for _, work := range want.Left {
+		env.cover["left to ticks: "+work]++
 	}
 	env.compareSchedules()
 	env.compareReservations()
@@ -141,7 +141,7 @@ func (env *simEnv) compareTask(id uint64) {
 	if have == nil {
 		return
 	}
-	if diff := model.DiffTask(taskOf(have), want); diff != "" {
+	if diff := model.DiffTask(toModelTask(have), want); diff != "" {
 		failf("entry %d: task %d: %s", env.index, id, diff)
 	}
 }
@@ -182,7 +182,7 @@ func (env *simEnv) compareAll() {
 // restoreAndFollow restores the table from its own snapshot, lets the follower catch up
 // and compares both, each at times.
 func (env *simEnv) restoreAndFollow() {
-	if env.chance(env.cfg.snapshots) {
+	if env.chance(env.cfg.snapshotRate) {
 		before := snapshot(env.table)
 		restored, err := fsm.Restore(bytes.NewReader(before))
 		if err != nil {
@@ -198,7 +198,7 @@ func (env *simEnv) restoreAndFollow() {
 	case env.chance(0.05):
 		env.follower.catchUp()
 		if env.chance(0.3) {
-			env.sameTables()
+			env.compareWithFollower()
 		}
 	case env.chance(0.01):
 		env.follower.install(snapshot(env.table), env.index)
@@ -206,13 +206,13 @@ func (env *simEnv) restoreAndFollow() {
 	}
 }
 
-// sameTables compares the bytes of both tables (C1).
-func (env *simEnv) sameTables() {
+// compareWithFollower compares the bytes of both tables (C1).
+func (env *simEnv) compareWithFollower() {
 	env.follower.catchUp()
 	if !bytes.Equal(snapshot(env.table), snapshot(env.follower.table)) {
 		failf("entry %d: two tables at one index write different bytes (C1)", env.index)
 	}
-	if !env.comparesLater {
+	if !env.deferComparison {
 		env.compareBlobBytes(env.follower.table)
 	}
 	env.cover["tables compared"]++
@@ -259,8 +259,8 @@ func (f *follower) install(data []byte, index uint64) {
 	f.table, f.log = m, nil
 }
 
-// countTask counts what happened to tasks.
-func (env *simEnv) countTask(e fsm.Event) {
+// coverTask counts what happened to tasks.
+func (env *simEnv) coverTask(e fsm.Event) {
 	t := e.Task
 	switch {
 	case e.Kind == fsm.TaskFinished && t.Reason == fsm.ReasonPoison:
@@ -284,15 +284,15 @@ func (env *simEnv) countTask(e fsm.Event) {
 	}
 }
 
-// countCommand counts the outcomes of commands.
-func (env *simEnv) countCommand(c *fsmpb.Command, r model.Result) {
+// coverCommand counts the outcomes of commands.
+func (env *simEnv) coverCommand(c *fsmpb.Command, r model.Result) {
 	verb := string(c.ProtoReflect().WhichOneof(c.ProtoReflect().Descriptor().Oneofs().Get(0)).Name())
 	if f := c.GetFire(); f != nil {
-		env.countFires(f, r)
+		env.coverFires(f, r)
 	}
 	if s := c.GetSubmit(); s != nil && s.Signal == nil && r.Outcome == "ACCEPTED" {
 		for i, id := range r.IDs {
-			env.countUniqueKey(s.GetTasks()[i], r.Outcomes[i], id)
+			env.coverUniqueKey(s.GetTasks()[i], r.Outcomes[i], id)
 		}
 	}
 	if len(c.GetRetry().GetArchived())+len(c.GetRetry().GetArchivedBlobs()) > 0 {
@@ -319,8 +319,8 @@ func (env *simEnv) countCommand(c *fsmpb.Command, r model.Result) {
 	}
 }
 
-// countUniqueKey counts what happened to tasks with a unique key.
-func (env *simEnv) countUniqueKey(s *fsmpb.TaskSpec, outcome string, id uint64) {
+// coverUniqueKey counts what happened to tasks with a unique key.
+func (env *simEnv) coverUniqueKey(s *fsmpb.TaskSpec, outcome string, id uint64) {
 	switch {
 	case s.GetUniqueKey() == "":
 	case outcome == "EXISTING" && s.GetRequestId() == "":

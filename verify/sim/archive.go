@@ -43,11 +43,11 @@ func (a *archive) record(done *fsm.Applied) {
 		if e.WithoutPayload {
 			continue
 		}
-		whole, _, err := a.reader.Read(e.Removed())
+		task, _, err := a.reader.Read(e.Removed())
 		if err != nil {
 			failf("read an archived task: %v", err)
 		}
-		r := archivedTask{whole.Detach(), a.counts[fsm.SeriesOf(e.Task)]}
+		r := archivedTask{task.Detach(), a.counts[fsm.SeriesOf(e.Task)]}
 		a.latest[r.ID] = r
 		if r.State != fsm.Succeeded {
 			a.failed = append(a.failed, r)
@@ -65,23 +65,23 @@ func (a *archive) record(done *fsm.Applied) {
 	}
 }
 
-// value returns a blob of a task from the table or the archive, or nil.
-func (a *archive) value(m *fsm.Machine, task uint64, ref string) (data []byte) {
+// readBlob returns a blob of a task from the table or the archive, or nil.
+func (a *archive) readBlob(m *fsm.Machine, task uint64, ref string) (data []byte) {
 	for chunk := m.ReadBlob(ref, 0); chunk != nil; chunk = m.ReadBlob(ref, len(data)) {
 		data = append(data, chunk...)
 	}
 	if data == nil {
 		data = a.values[ownedValue{task, ref}]
 	}
-	if data != nil && refOf(data) != ref {
+	if data != nil && blobRef(data) != ref {
 		failf("task %d has other bytes for its blob %s (S49)", task, ref)
 	}
 	return data
 }
 
-// bring adds to the retry of t what a leader would, and has its values uploaded. own is t's record, if it is archived.
-func (a *archive) bring(m *fsm.Machine, retry *fsmpb.Retry, t *fsm.Task, own *archivedTask, upload func(queue string, data []byte)) {
-	brought := &fsmpb.ArchivedTasks{Erased: m.Archive().Erased}
+// attachRecords adds to the retry of t what a leader would, and has its values uploaded. own is t's record, if it is archived.
+func (a *archive) attachRecords(m *fsm.Machine, retry *fsmpb.Retry, t *fsm.Task, archived *archivedTask, upload func(queue string, data []byte)) {
+	carried := &fsmpb.ArchivedTasks{Erased: m.Archive().Erased}
 	add := func(to *[]*fsmpb.ArchivedTask, r archivedTask, refs []string) {
 		record, err := fsm.ArchivedTaskToProto(r.Task, r.number)
 		if err != nil {
@@ -89,18 +89,18 @@ func (a *archive) bring(m *fsm.Machine, retry *fsmpb.Retry, t *fsm.Task, own *ar
 		}
 		*to = append(*to, record)
 		for _, ref := range refs {
-			if data := a.value(m, r.ID, ref); data != nil {
+			if data := a.readBlob(m, r.ID, ref); data != nil {
 				upload(r.Queue, data)
 			}
 		}
 	}
-	if own != nil {
-		add(&brought.Tasks, *own, fsm.WithoutDiscarded(t, retry.FromStep, retry.Change).OwnedBlobs())
+	if archived != nil {
+		add(&carried.Tasks, *archived, fsm.WithoutDiscarded(t, retry.FromStep, retry.Change).OwnedBlobs())
 		added := make(map[uint64]*fsm.Task)
 		for id := range fsm.RecordsForRetry(t, retry.FromStep, retry.AtOnce, added) {
 			if _, r := a.find(m, id); r != nil && added[id] == nil && len(added) < 100 {
 				added[id] = r.Task
-				add(&brought.Tasks, *r, r.OwnedBlobs())
+				add(&carried.Tasks, *r, r.OwnedBlobs())
 			}
 		}
 	}
@@ -108,11 +108,11 @@ func (a *archive) bring(m *fsm.Machine, retry *fsmpb.Retry, t *fsm.Task, own *ar
 		var caller *archivedTask
 		t, caller = a.find(m, t.Extras.Follows)
 		if caller != nil {
-			add(&brought.Callers, *caller, nil)
+			add(&carried.Callers, *caller, nil)
 		}
 	}
 	var err error
-	retry.Archived, err = proto.Marshal(brought)
+	retry.Archived, err = proto.Marshal(carried)
 	if err != nil {
 		failf("encode archived tasks: %v", err)
 	}
@@ -127,24 +127,26 @@ func (a *archive) find(m *fsm.Machine, id uint64) (t *fsm.Task, r *archivedTask)
 	return t, nil
 }
 
-func (env *simEnv) canReload() bool { return env.has(feature.Reloads) && len(env.archive.failed) > 0 }
+func (env *simEnv) canReload() bool {
+	return env.hasFeature(feature.Reloads) && len(env.archive.failed) > 0
+}
 
 // retryArchived retries one of the latest archived records, which may be outdated or deleted by now.
 func (c *client) retryArchived() *fsmpb.Command {
 	env := c.env
 	failed := env.archive.failed
 	r := failed[len(failed)-1-env.rng.IntN(min(len(failed), 8))]
-	command := c.retry()
+	command := c.retryCommand()
 	retry := command.GetRetry()
 	retry.Tasks = []uint64{r.ID}
 	if done := r.Steps().Done; len(done) > 0 && env.chance(0.3) {
 		retry.FromStep = done[env.rng.IntN(len(done))].Name
 	}
-	upload := func(queue string, data []byte) { uploader{simEnv: env, queue: queue}.sendValue(data) }
-	env.archive.bring(env.table, retry, r.Task, &r, upload)
+	upload := func(queue string, data []byte) { uploader{simEnv: env, queue: queue}.uploadValue(data) }
+	env.archive.attachRecords(env.table, retry, r.Task, &r, upload)
 	if env.hasBlobs() && env.chance(0.3) {
 		upload(r.Queue, retry.Archived)
-		retry.Archived, retry.ArchivedBlobs = nil, []string{refOf(retry.Archived)}
+		retry.Archived, retry.ArchivedBlobs = nil, []string{blobRef(retry.Archived)}
 	}
 	return command
 }

@@ -9,12 +9,12 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// batch returns a command about batches: a whole batch, or any step of a staged one, at times out
+// batchCommand returns a command about batches: a whole batch, or any step of a staged one, at times out
 // of order.
-func (c *client) batch() *fsmpb.Command {
+func (c *client) batchCommand() *fsmpb.Command {
 	env := c.env
-	id := c.someBatch()
-	if env.has(feature.Output) && env.chance(0.05) {
+	id := c.randomBatchID()
+	if env.hasFeature(feature.Output) && env.chance(0.05) {
 		return &fsmpb.Command{Kind: &fsmpb.Command_ForgetRequests{ForgetRequests: &fsmpb.ForgetRequests{BatchRequests: []uint64{id}, BatchResults: []uint64{id - id%2}}}}
 	}
 	have := env.table.Batch(id)
@@ -23,13 +23,13 @@ func (c *client) batch() *fsmpb.Command {
 	}
 	switch p := env.rng.Float64(); {
 	case p < 0.4:
-		s := &fsmpb.Submit{Batch: c.batchSpec("whole"), Tasks: c.members()}
+		s := &fsmpb.Submit{Batch: c.batchSpec("whole"), Tasks: c.batchTasks()}
 		s.Batch.ContentDigest = uint64(env.rng.IntN(2))
 		return &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: s}}
 	case p < 0.5:
 		return &fsmpb.Command{Kind: &fsmpb.Command_OpenBatch{OpenBatch: &fsmpb.OpenBatch{Batch: c.batchSpec("staged")}}}
 	case p < 0.75:
-		stage := &fsmpb.StageBatch{Batch: id, Offset: have.Total, Tasks: c.members()}
+		stage := &fsmpb.StageBatch{Batch: id, Offset: have.Total, Tasks: c.batchTasks()}
 		if env.chance(0.3) {
 			stage.Offset = 0
 		}
@@ -64,32 +64,34 @@ func (c *client) batchSpec(kind string) *fsmpb.BatchSpec {
 	if c.env.chance(0.4) {
 		s.OnSuccess = []*fsmpb.TaskSpec{c.followUp()}
 	}
-	if c.env.has(feature.Output) && c.env.chance(0.3) {
+	if c.env.hasFeature(feature.Output) && c.env.chance(0.3) {
 		s.KeepResults = int64(1+c.env.rng.IntN(20)) * second
 	}
 	return s
 }
 
-// members are tasks for a batch: with no request ids, and few unique keys.
-func (c *client) members() (specs []*fsmpb.TaskSpec) {
+// batchTasks are tasks for a batch: with no request ids, and few unique keys.
+func (c *client) batchTasks() (specs []*fsmpb.TaskSpec) {
 	for range c.env.rng.IntN(5) {
-		s := c.spec()
+		s := c.randomSpec()
 		s.RequestId = ""
 		if c.env.chance(0.7) {
 			s.UniqueKey, s.UniqueUntilStart = "", false
 		}
 		specs = append(specs, s)
 	}
-	c.relate(specs)
+	c.addDependencies(specs)
 	return specs
 }
 
 // followUp is a task to be submitted with the end of another one.
-func (c *client) followUp() *fsmpb.TaskSpec { return &fsmpb.TaskSpec{Queue: c.queue(), Kind: "k"} }
+func (c *client) followUp() *fsmpb.TaskSpec {
+	return &fsmpb.TaskSpec{Queue: c.randomQueue(), Kind: "k"}
+}
 
-// someBatch returns the newest open batch, more often than not, or one of the newest of
+// randomBatchID returns the newest open batch, more often than not, or one of the newest of
 // all, or one that is not there.
-func (c *client) someBatch() uint64 {
+func (c *client) randomBatchID() uint64 {
 	newest, open := uint64(0), uint64(0)
 	for b := range c.env.table.BatchesBefore(0) {
 		newest = max(newest, b.ID)
@@ -116,7 +118,7 @@ func (env *simEnv) compareBatches() {
 			failf("entry %d: batch %d, the model has %v", env.index, b.ID, ids)
 		}
 		ids = ids[:n-1]
-		if diff := model.DiffBatch(batchOf(b), env.model.Batch(b.ID)); diff != "" {
+		if diff := model.DiffBatch(toModelBatch(b), env.model.Batch(b.ID)); diff != "" {
 			failf("entry %d: batch %d: %s (S16)", env.index, b.ID, diff)
 		}
 	}
@@ -125,8 +127,8 @@ func (env *simEnv) compareBatches() {
 	}
 }
 
-// countBatch counts what happened to batches and follow-up tasks.
-func (env *simEnv) countBatch(e fsm.Event) {
+// coverBatch counts what happened to batches and follow-up tasks.
+func (env *simEnv) coverBatch(e fsm.Event) {
 	switch {
 	case e.Kind == fsm.BatchFinished:
 		env.cover["batch finished"]++

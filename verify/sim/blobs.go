@@ -15,10 +15,10 @@ import (
 // Blobs replace values in the commands that clients and workers send anyway, so they meet every other feature. Most
 // have a few bytes, which the state machine allows, and which fit the queues' limits.
 
-// blobsEvery is how often a seed has blobs. The others draw nothing for them, so pinned seeds keep their runs.
-const blobsEvery = 9
+// blobSeedInterval is how often a seed has blobs. The others draw nothing for them, so pinned seeds keep their runs.
+const blobSeedInterval = 9
 
-func (env *simEnv) hasBlobs() bool { return env.cfg.blobs && env.has(feature.Blobs) }
+func (env *simEnv) hasBlobs() bool { return env.cfg.blobs && env.hasFeature(feature.Blobs) }
 
 // changeBlobLimit sets the limit of blobs again and again, mostly to room for a few dozen.
 func (env *simEnv) changeBlobLimit() {
@@ -47,78 +47,78 @@ func (env *simEnv) withBlobs(c *fsmpb.Command, token uint64) *fsmpb.Command {
 		return c
 	}
 	c = proto.CloneOf(c)
-	by := func(task, fence uint64) uploader {
+	newUploader := func(task, fence uint64) uploader {
 		return uploader{simEnv: env, token: token, task: task, fence: fence}
 	}
 	for _, s := range append(c.GetSubmit().GetTasks(), c.GetStageBatch().GetTasks()...) {
-		by(0, 0).spec(s)
+		newUploader(0, 0).convertSpec(s)
 	}
 	if change := c.GetRetry().GetChange(); change.GetPayload() != nil {
-		change.PayloadBlob = by(0, 0).replace(&change.Payload)
+		change.PayloadBlob = newUploader(0, 0).maybeReplace(&change.Payload)
 	}
 	for _, i := range c.GetComplete().GetItems() {
-		u := by(i.Task, i.Fence)
-		i.ResultBlob, i.Attachments = u.replace(&i.Result), u.attachments()
+		u := newUploader(i.Task, i.Fence)
+		i.ResultBlob, i.Attachments = u.maybeReplace(&i.Result), u.randomAttachments()
 	}
 	for _, i := range c.GetFail().GetItems() {
-		u := by(i.Task, i.Fence)
-		if u.calls(append(i.GetSuspend().GetStart(), i.Park)); i.Restart != nil {
-			i.Restart.PayloadBlob = u.replace(&i.Restart.Payload)
+		u := newUploader(i.Task, i.Fence)
+		if u.convertCalls(append(i.GetSuspend().GetStart(), i.Park)); i.Restart != nil {
+			i.Restart.PayloadBlob = u.maybeReplace(&i.Restart.Payload)
 		} else if i.Error != "" {
-			i.ResultBlob = u.replace(&i.Result)
+			i.ResultBlob = u.maybeReplace(&i.Result)
 		}
 	}
 	for _, i := range c.GetCheckpoint().GetItems() {
-		u := by(i.Task, i.Fence)
-		if u.calls(i.Start); i.Result != nil {
-			i.ResultBlob = u.replace(&i.Result)
+		u := newUploader(i.Task, i.Fence)
+		if u.convertCalls(i.Start); i.Result != nil {
+			i.ResultBlob = u.maybeReplace(&i.Result)
 		}
 	}
 	return c
 }
 
-func (u uploader) calls(waits []*fsmpb.Park) {
+func (u uploader) convertCalls(waits []*fsmpb.Park) {
 	for _, p := range waits {
-		u.spec(p.GetCall())
+		u.convertSpec(p.GetCall())
 	}
 }
 
-func (u uploader) spec(s *fsmpb.TaskSpec) {
+func (u uploader) convertSpec(s *fsmpb.TaskSpec) {
 	if u.queue = s.GetQueue(); s != nil && s.Broadcast == nil {
-		s.PayloadBlob, s.Attachments = u.replace(&s.Payload), u.attachments()
+		s.PayloadBlob, s.Attachments = u.maybeReplace(&s.Payload), u.randomAttachments()
 	}
 }
 
-// replace may empty a value, and then returns the reference that takes its place.
-func (u uploader) replace(value *[]byte) string {
+// maybeReplace may empty a value, and then returns the reference that takes its place.
+func (u uploader) maybeReplace(value *[]byte) string {
 	if u.chance(0.75) {
 		return ""
 	}
 	*value = []byte{}
-	return u.upload()
+	return u.uploadRandom()
 }
 
-func (u uploader) attachments() (refs []string) {
+func (u uploader) randomAttachments() (refs []string) {
 	for u.chance(0.1) {
-		refs = append(refs, u.upload())
+		refs = append(refs, u.uploadRandom())
 	}
 	return refs
 }
 
-// upload draws a value, often one that others have too, and returns its reference. The upload may never succeed.
-func (u uploader) upload() string {
+// uploadRandom draws a value, often one that others have too, and returns its reference. The upload may never succeed.
+func (u uploader) uploadRandom() string {
 	data := fmt.Append(nil, u.rng.Uint64N(4<<u.rng.IntN(12))*7919)
 	if u.chance(0.005) {
 		data = bytes.Repeat(data, 3*fsm.BlobChunk/len(data))[:fsm.BlobChunk*(1+u.rng.IntN(2))+u.rng.IntN(2)]
 	}
-	return u.sendValue(data)
+	return u.uploadValue(data)
 }
 
-func refOf(data []byte) string { return fmt.Sprintf("%x-%d", sha256.Sum256(data), len(data)) }
+func blobRef(data []byte) string { return fmt.Sprintf("%x-%d", sha256.Sum256(data), len(data)) }
 
-// sendValue is upload for a given value.
-func (u uploader) sendValue(data []byte) string {
-	ref := refOf(data)
+// uploadValue is upload for a given value.
+func (u uploader) uploadValue(data []byte) string {
+	ref := blobRef(data)
 	open := &fsmpb.OpenBlob{Size: uint32(len(data)), Queue: u.queue, Task: u.task, Fence: u.fence, Prepare: u.chance(0.03)}
 	if u.chance(0.5) {
 		open.Blob = ref
@@ -130,20 +130,20 @@ func (u uploader) sendValue(data []byte) string {
 	if !open.Prepare && u.chance(0.7) {
 		open.First = u.chunk(ref, data, 0)
 	}
-	u.ask(&fsmpb.Command{Kind: &fsmpb.Command_OpenBlob{OpenBlob: open}}, func(r fsm.Result) {
+	u.proposeStep(&fsmpb.Command{Kind: &fsmpb.Command_OpenBlob{OpenBlob: open}}, func(r fsm.Result) {
 		if !open.Prepare {
-			u.write(r.IDs[0], ref, data, len(open.First.GetData()))
+			u.writeChunks(r.IDs[0], ref, data, len(open.First.GetData()))
 		}
 	})
 	return ref
 }
 
-// write sends the chunks from an offset on.
-func (u uploader) write(upload uint64, ref string, data []byte, offset int) {
+// writeChunks sends the chunks from an offset on.
+func (u uploader) writeChunks(upload uint64, ref string, data []byte, offset int) {
 	if offset < len(data) {
 		w := u.chunk(ref, data, offset)
 		w.Upload = upload
-		u.ask(&fsmpb.Command{Kind: &fsmpb.Command_WriteBlob{WriteBlob: w}}, func(fsm.Result) { u.write(upload, ref, data, offset+fsm.BlobChunk) })
+		u.proposeStep(&fsmpb.Command{Kind: &fsmpb.Command_WriteBlob{WriteBlob: w}}, func(fsm.Result) { u.writeChunks(upload, ref, data, offset+fsm.BlobChunk) })
 	}
 }
 
@@ -158,10 +158,10 @@ func (u uploader) chunk(ref string, data []byte, offset int) *fsmpb.WriteBlob {
 	return &fsmpb.WriteBlob{Offset: uint32(offset), Data: data[offset:], Blob: ref}
 }
 
-// ask proposes a part of an upload. Most bypass the network, to arrive before the command that names the blob.
-func (u uploader) ask(c *fsmpb.Command, accepted func(fsm.Result)) {
+// proposeStep proposes a part of an upload. Most bypass the network, to arrive before the command that names the blob.
+func (u uploader) proposeStep(c *fsmpb.Command, accepted func(fsm.Result)) {
 	if c.Token = u.token; u.chance(0.02) {
-		sign(c, u.table.Tokens().Named(tokenNames[0]))
+		stampToken(c, u.table.Tokens().Named(tokenNames[0]))
 	}
 	propose := func() {
 		u.propose(c, func(r fsm.Result) {

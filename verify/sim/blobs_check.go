@@ -62,8 +62,8 @@ func (env *simEnv) compareBlobBytes(m *fsm.Machine) {
 	}
 }
 
-// countBlobs counts what happens to tasks with blobs.
-func (env *simEnv) countBlobs(e fsm.Event, c *fsmpb.Command) {
+// coverBlobs counts what happens to tasks with blobs.
+func (env *simEnv) coverBlobs(e fsm.Event, c *fsmpb.Command) {
 	switch t := e.Task; {
 	case e.Kind == fsm.TaskTrimmed && c.GetOpenBlob() != nil:
 		env.cover["record removed for a blob"]++

@@ -8,8 +8,8 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// broadcast makes a task one for all, for some or for none of the workers.
-func (c *client) broadcast(s *fsmpb.TaskSpec) {
+// makeBroadcast makes a task one for all, for some or for none of the workers.
+func (c *client) makeBroadcast(s *fsmpb.TaskSpec) {
 	env := c.env
 	s.Require, s.ConcurrencyKey = nil, ""
 	s.Broadcast = &fsmpb.BroadcastSpec{Patience: second + env.rng.Int64N(15*second), Late: env.chance(0.4)}
@@ -24,14 +24,14 @@ func (c *client) broadcast(s *fsmpb.TaskSpec) {
 	}
 	switch p := env.rng.Float64(); {
 	case p < 0.6:
-		s.Broadcast.Selector = []*fsmpb.Label{{Key: "role", Value: roles[env.rng.IntN(len(roles))]}}
+		s.Broadcast.Selector = []*fsmpb.Label{{Key: "role", Value: roleLabels[env.rng.IntN(len(roleLabels))]}}
 	case p < 0.7:
 		s.Broadcast.Selector = []*fsmpb.Label{{Key: "role", Value: "web"}, {Key: "gpu", Value: "a100"}}
 	}
 }
 
-// roles are labels of workers; no worker has the last one at first.
-var roles = []string{"web", "db", "spare"}
+// roleLabels are labels of workers; no worker has the last one at first.
+var roleLabels = []string{"web", "db", "spare"}
 
 // changeBroadcasts returns a command that cancels, retries or deletes broadcasts or targets.
 func (c *client) changeBroadcasts() *fsmpb.Command {
@@ -55,24 +55,24 @@ func (c *client) changeBroadcasts() *fsmpb.Command {
 }
 
 // relabel gives the worker another role, and reports it if the worker has a session.
-func (o *worker) relabel() {
-	o.labels = maps.Clone(o.labels)
-	o.labels["role"] = roles[o.env.rng.IntN(len(roles))]
-	if o.alive && o.session != 0 {
-		c := &fsmpb.Command{Kind: &fsmpb.Command_UpdateSession{UpdateSession: &fsmpb.UpdateSession{Session: o.session, Labels: o.labels}}}
-		o.ask(c, o.boot(), func(fsm.Result) {})
+func (w *worker) relabel() {
+	w.labels = maps.Clone(w.labels)
+	w.labels["role"] = roleLabels[w.env.rng.IntN(len(roleLabels))]
+	if w.alive && w.session != 0 {
+		c := &fsmpb.Command{Kind: &fsmpb.Command_UpdateSession{UpdateSession: &fsmpb.UpdateSession{Session: w.session, Labels: w.labels}}}
+		w.sendCommand(c, w.boot(), func(fsm.Result) {})
 	}
 }
 
-// countBroadcast counts what happened to broadcasts and their targets.
-func (env *simEnv) countBroadcast(e fsm.Event, c *fsmpb.Command) {
+// coverBroadcast counts what happened to broadcasts and their targets.
+func (env *simEnv) coverBroadcast(e fsm.Event, c *fsmpb.Command) {
 	switch x := e.Task.Extras; {
 	case x == nil:
 	case x.Target != nil:
-		env.countTarget(e)
+		env.coverTarget(e)
 	case x.Broadcast == nil:
 	case e.Kind == fsm.TaskFinished:
-		env.countBroadcastEnd(e.Task)
+		env.coverBroadcastOutcome(e.Task)
 	case e.Kind == fsm.TaskTrimmed && c.GetDelete() != nil && x.Broadcast.Targets > 0:
 		env.cover["broadcast deleted with its targets"]++
 	case e.Task.State != fsm.Running:
@@ -83,8 +83,8 @@ func (env *simEnv) countBroadcast(e fsm.Event, c *fsmpb.Command) {
 	}
 }
 
-// countBroadcastEnd counts how a broadcast ended.
-func (env *simEnv) countBroadcastEnd(t *fsm.Task) {
+// coverBroadcastOutcome counts how a broadcast ended.
+func (env *simEnv) coverBroadcastOutcome(t *fsm.Task) {
 	b := t.Extras.Broadcast
 	switch {
 	case t.State == fsm.Succeeded && b.Open() > 0:
@@ -106,10 +106,10 @@ func (env *simEnv) countBroadcastEnd(t *fsm.Task) {
 	}
 }
 
-// countTarget counts what happened to a target.
-func (env *simEnv) countTarget(e fsm.Event) {
+// coverTarget counts what happened to a target.
+func (env *simEnv) coverTarget(e fsm.Event) {
 	t := e.Task
-	whole, _ := env.table.Task(t.Extras.Target.Broadcast)
+	broadcast, _ := env.table.Task(t.Extras.Target.Broadcast)
 	s := env.table.Session(e.Session)
 	switch {
 	case e.Kind == fsm.TaskAssigned && e.Cause != fsm.CauseNone:
@@ -124,9 +124,9 @@ func (env *simEnv) countTarget(e fsm.Event) {
 		if n := len(t.Ended); n > 0 && t.Ended[n-1].Boot != t.Boot {
 			env.cover["target given to a new process"]++
 		}
-	case e.Kind == fsm.TaskSubmitted && whole != nil && whole.State == fsm.Running && whole.StartedAt < t.SubmittedAt:
+	case e.Kind == fsm.TaskSubmitted && broadcast != nil && broadcast.State == fsm.Running && broadcast.StartedAt < t.SubmittedAt:
 		env.cover["late joiner"]++
-	case e.Kind == fsm.TaskSubmitted && whole != nil && whole.State == fsm.Succeeded && whole.FinishedAt < t.SubmittedAt:
+	case e.Kind == fsm.TaskSubmitted && broadcast != nil && broadcast.State == fsm.Succeeded && broadcast.FinishedAt < t.SubmittedAt:
 		env.cover["late joiner after enough"]++
 	case e.Kind == fsm.TaskFinished && t.State == fsm.Succeeded:
 		env.cover["target acked"]++
@@ -137,8 +137,8 @@ func (env *simEnv) countTarget(e fsm.Event) {
 	}
 }
 
-// countRetry counts the retries of broadcasts and targets.
-func (env *simEnv) countRetry(c *fsmpb.Retry, r model.Result) {
+// coverBroadcastRetry counts the retries of broadcasts and targets.
+func (env *simEnv) coverBroadcastRetry(c *fsmpb.Retry, r model.Result) {
 	if c == nil {
 		return
 	}

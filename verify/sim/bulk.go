@@ -8,19 +8,19 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// bulk returns a command for many tasks at once.
-func (c *client) bulk() *fsmpb.Command {
+// bulkCommand returns a command for many tasks at once.
+func (c *client) bulkCommand() *fsmpb.Command {
 	if c.env.chance(0.5) {
-		return &fsmpb.Command{Kind: &fsmpb.Command_RetryDead{RetryDead: c.dead()}}
+		return &fsmpb.Command{Kind: &fsmpb.Command_RetryDead{RetryDead: c.randomRetryDead()}}
 	}
-	sweep := &fsmpb.Sweep{What: c.filter(), Reason: []string{"", "swept"}[c.env.rng.IntN(2)]}
+	sweep := &fsmpb.Sweep{What: c.randomFilter(), Reason: []string{"", "swept"}[c.env.rng.IntN(2)]}
 	return &fsmpb.Command{Kind: &fsmpb.Command_Sweep{Sweep: sweep}}
 }
 
-// filter selects few tasks more often than many: cancelled tasks test nothing else.
-func (c *client) filter() *fsmpb.TaskFilter {
+// randomFilter selects few tasks more often than many: cancelled tasks test nothing else.
+func (c *client) randomFilter() *fsmpb.TaskFilter {
 	env := c.env
-	f := &fsmpb.TaskFilter{Queue: c.queue()}
+	f := &fsmpb.TaskFilter{Queue: c.randomQueue()}
 	if env.chance(0.5) {
 		f.States = []uint32{uint32(fsm.Scheduled), uint32(fsm.Ready)}
 	}
@@ -30,38 +30,38 @@ func (c *client) filter() *fsmpb.TaskFilter {
 	}
 	switch env.rng.IntN(7) {
 	case 0:
-		f.Queue, f.Worker, f.States = "", env.anyWorker().name, nil
+		f.Queue, f.Worker, f.States = "", env.randomWorker().name, nil
 	case 1:
 		f.First, f.Last = newest-min(newest, env.rng.Uint64N(8)), newest
 	case 2:
 		f.Labels = []*fsmpb.Label{{Key: "tenant", Value: "7"}}
 	case 3:
-		f.Queue, f.Batch = "", c.someBatch()
+		f.Queue, f.Batch = "", c.randomBatchID()
 	case 4:
-		f.Since, f.Until = env.tableTime()-env.rng.Int64N(second), env.tableTime()-env.rng.Int64N(second/2)
+		f.Since, f.Until = env.stateTime()-env.rng.Int64N(second), env.stateTime()-env.rng.Int64N(second/2)
 	case 5:
 		f.Kind = "other"
 	}
 	return f
 }
 
-// dead chooses dead tasks: those of a queue, of a kind, or of a group.
-func (c *client) dead() *fsmpb.RetryDead {
-	what := &fsmpb.RetryDead{Queue: c.queue(), Dependents: c.env.atLevel2() && c.env.chance(0.6)}
+// randomRetryDead chooses dead tasks: those of a queue, of a kind, or of a group.
+func (c *client) randomRetryDead() *fsmpb.RetryDead {
+	retry := &fsmpb.RetryDead{Queue: c.randomQueue(), Dependents: c.env.atLevel2() && c.env.chance(0.6)}
 	if c.env.chance(0.3) {
-		what.Kind = new("k")
+		retry.Kind = new("k")
 	}
 	groups := slices.Collect(c.env.table.DeadGroups(new(fsmpb.RetryDead), 0))
 	if len(groups) > 0 && c.env.chance(0.5) {
-		what.Queue, what.Group = "", groups[c.env.rng.IntN(len(groups))].ID
+		retry.Queue, retry.Group = "", groups[c.env.rng.IntN(len(groups))].ID
 	}
-	return what
+	return retry
 }
 
-// operate returns an operator's command about workers.
-func (c *client) operate() *fsmpb.Command {
+// workerCommand returns an operator's command about workers.
+func (c *client) workerCommand() *fsmpb.Command {
 	env := c.env
-	name := env.anyWorker().name
+	name := env.randomWorker().name
 	if env.chance(0.05) {
 		name = "nobody"
 	}
@@ -75,17 +75,17 @@ func drainWorker(name string, undo bool) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_DrainWorker{DrainWorker: &fsmpb.DrainWorker{Worker: name, Undo: undo}}}
 }
 
-// undrain ends the draining of every worker.
-func (env *simEnv) undrain() {
-	for one := range env.table.WorkersAfter("") {
-		if one.Drained {
-			env.propose(drainWorker(one.Name, true), nil)
+// undrainWorkers ends the draining of every worker.
+func (env *simEnv) undrainWorkers() {
+	for w := range env.table.WorkersAfter("") {
+		if w.Drained {
+			env.propose(drainWorker(w.Name, true), nil)
 		}
 	}
 }
 
-// countBulk counts the effects of commands for many tasks.
-func (env *simEnv) countBulk(c *fsmpb.Command, r model.Result) {
+// coverBulk counts the effects of commands for many tasks.
+func (env *simEnv) coverBulk(c *fsmpb.Command, r model.Result) {
 	switch {
 	case r.Outcome != "ACCEPTED" || r.Count == 0:
 	case c.GetSweep() != nil:
@@ -105,7 +105,7 @@ func (env *simEnv) compareSweeps() {
 		failf("entry %d: %d sweeps, the model has %d", env.index, len(have), len(want))
 	}
 	for i, s := range have {
-		if diff := model.DiffSweep(sweepOf(s), want[i]); diff != "" {
+		if diff := model.DiffSweep(toModelSweep(s), want[i]); diff != "" {
 			failf("entry %d: sweep %d: %s (S14)", env.index, s.ID, diff)
 		}
 	}
@@ -115,12 +115,12 @@ func (env *simEnv) compareSweeps() {
 func (env *simEnv) compareWorkers() {
 	names := env.model.Workers()
 	n := 0
-	for one := range env.table.WorkersAfter("") {
-		if n++; n > len(names) || names[n-1] != one.Name {
-			failf("entry %d: worker %s, the model has %v", env.index, one.Name, names)
+	for w := range env.table.WorkersAfter("") {
+		if n++; n > len(names) || names[n-1] != w.Name {
+			failf("entry %d: worker %s, the model has %v", env.index, w.Name, names)
 		}
-		if diff := model.DiffWorker(workerOf(one), env.model.Worker(one.Name)); diff != "" {
-			failf("entry %d: worker %s: %s", env.index, one.Name, diff)
+		if diff := model.DiffWorker(toModelWorker(w), env.model.Worker(w.Name)); diff != "" {
+			failf("entry %d: worker %s: %s", env.index, w.Name, diff)
 		}
 	}
 	if n < len(names) {

@@ -7,21 +7,21 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// changes returns a function that reports how a command has changed a task. The model asks
+// changeLookup returns a function that reports how a command has changed a task. The model asks
 // only where an entry may stop.
-func (env *simEnv) changes(events []fsm.Event) func(command int, task uint64) (model.Change, bool) {
-	type turn struct {
+func (env *simEnv) changeLookup(events []fsm.Event) func(command int, task uint64) (model.Change, bool) {
+	type changeKey struct {
 		command int
 		task    uint64
 	}
-	var turns map[turn]model.Change
+	var changes map[changeKey]model.Change
 	return func(command int, task uint64) (model.Change, bool) {
-		if turns == nil {
-			turns = make(map[turn]model.Change)
+		if changes == nil {
+			changes = make(map[changeKey]model.Change)
 			for i, e := range slices.Backward(events) {
 				if e.Task != nil {
-					at := turn{int(e.Command), e.Task.ID}
-					c := turns[at]
+					key := changeKey{int(e.Command), e.Task.ID}
+					c := changes[key]
 					c.Order, c.Generation = i, max(c.Generation, e.Task.Generation)
 					c.Stopped = c.Stopped || e.Kind == fsm.TaskStopping || e.Kind == fsm.TaskFinished && e.Task.Reason != fsm.ReasonParent
 					c.Started = c.Started || e.Kind == fsm.TaskAssigned
@@ -29,18 +29,18 @@ func (env *simEnv) changes(events []fsm.Event) func(command int, task uint64) (m
 					if e.Kind == fsm.TaskFinished {
 						c.Reason = e.Task.Reason
 					}
-					turns[at] = c
+					changes[key] = c
 				}
 			}
 		}
-		c, changed := turns[turn{command, task}]
-		return c, changed || env.changedSilently(task)
+		c, changed := changes[changeKey{command, task}]
+		return c, changed || env.changedWithoutEvent(task)
 	}
 }
 
-// changedSilently reports whether a task has had a change without an event that the model does not have yet: a
+// changedWithoutEvent reports whether a task has had a change without an event that the model does not have yet: a
 // target has a new deadline, a delayed task no longer waits for its parents, or a timer has not woken its workflow.
-func (env *simEnv) changedSilently(id uint64) bool {
+func (env *simEnv) changedWithoutEvent(id uint64) bool {
 	t, _ := env.table.Task(id)
 	known, _ := env.model.Task(id)
 	timer := known.NextTimer()

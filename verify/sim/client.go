@@ -12,24 +12,24 @@ import (
 
 // client submits tasks and does to them what users do. It repeats each call until it is answered.
 type client struct {
-	env   *simEnv
-	id    []byte
-	token string // its name; empty: it has the cluster key
-	with  uint64 // the number of the token that it has begun with; 0: none
-	seq   uint64
-	open  []*call // calls without an answer, by seq
-	said  []*call
-	acked []uint64 // ids of submits that were acknowledged
+	env           *simEnv
+	id            []byte
+	token         string // its name; empty: it has the cluster key
+	tokenNumber   uint64 // the number of the token that it has begun with; 0: none
+	seq           uint64
+	openCalls     []*call // calls without an answer, by seq
+	answeredCalls []*call
+	acked         []uint64 // ids of submits that were acknowledged
 
 	parents []uint64 // of the tasks that it has staged last
 }
 
 type call struct {
-	digested bool // every send of it has a digest
-	seq      uint64
-	with     uint64 // the number of the client's token
-	command  *fsmpb.Command
-	answer   *fsm.Result
+	hasDigest   bool // every send of it has a digest
+	seq         uint64
+	tokenNumber uint64 // the number of the client's token
+	command     *fsmpb.Command
+	result      *fsm.Result
 }
 
 func newClient(env *simEnv, i int) *client {
@@ -40,68 +40,68 @@ func newClient(env *simEnv, i int) *client {
 	return c
 }
 
-// act makes a call, and another one later.
-func (c *client) act() {
+// run makes a call, and another one later.
+func (c *client) run() {
 	if c.env.faultsOver {
 		return
 	}
-	c.call(c.nextCommand())
-	c.env.after(c.env.rng.Int64N(400*millisecond), c.act)
+	c.startCall(c.nextCommand())
+	c.env.after(c.env.rng.Int64N(400*millisecond), c.run)
 }
 
 func (c *client) nextCommand() *fsmpb.Command {
 	env := c.env
 	switch {
-	case env.chance(env.cfg.cancels):
+	case env.chance(env.cfg.cancelRate):
 		if env.chance(0.6) {
-			return &fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: c.some(), Reason: []string{"", "enough"}[env.rng.IntN(2)]}}}
+			return &fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: c.randomTaskIDs(), Reason: []string{"", "enough"}[env.rng.IntN(2)]}}}
 		}
 		if env.atLevel2() && env.chance(0.2) {
-			return &fsmpb.Command{Kind: &fsmpb.Command_Kill{Kill: &fsmpb.Kill{Tasks: c.some()}}}
+			return &fsmpb.Command{Kind: &fsmpb.Command_Kill{Kill: &fsmpb.Kill{Tasks: c.randomTaskIDs()}}}
 		}
-		return c.retry()
+		return c.retryCommand()
 	case env.canReload() && env.chance(0.08):
 		return c.retryArchived()
-	case env.has(feature.Updates) && env.chance(env.cfg.updates):
-		return c.update()
-	case env.chance(env.cfg.bulk):
-		return c.bulk()
-	case env.chance(env.cfg.operators):
-		return c.operate()
+	case env.hasFeature(feature.Updates) && env.chance(env.cfg.updateRate):
+		return c.updateCommand()
+	case env.chance(env.cfg.bulkRate):
+		return c.bulkCommand()
+	case env.chance(env.cfg.operatorRate):
+		return c.workerCommand()
 	case env.cfg.broadcasts && env.chance(0.04):
 		return c.changeBroadcasts()
-	case env.hasSteps() && env.chance(0.1), env.hasSteps() && env.has(feature.Workflows) && env.chance(0.2):
-		return c.signal()
-	case env.has(feature.Cascades) && len(env.workflows) > 0 && env.chance(0.03):
-		return c.copyOfChild()
+	case env.hasSteps() && env.chance(0.1), env.hasSteps() && env.hasFeature(feature.Workflows) && env.chance(0.2):
+		return c.signalCommand()
+	case env.hasFeature(feature.Cascades) && len(env.workflows) > 0 && env.chance(0.03):
+		return c.submitChildCopy()
 	case env.hasBlobs() && env.chance(0.05):
-		return &fsmpb.Command{Kind: &fsmpb.Command_ReleaseAttachments{ReleaseAttachments: &fsmpb.ReleaseAttachments{Tasks: c.some()}}}
+		return &fsmpb.Command{Kind: &fsmpb.Command_ReleaseAttachments{ReleaseAttachments: &fsmpb.ReleaseAttachments{Tasks: c.randomTaskIDs()}}}
 	case env.cfg.schedules && env.chance(0.1):
-		return c.schedule()
+		return c.scheduleCommand()
 	case env.chance(0.02):
-		return &fsmpb.Command{Kind: &fsmpb.Command_Delete{Delete: &fsmpb.Delete{Tasks: c.some(), Archived: env.has(feature.Archive) && env.chance(0.5)}}}
+		return &fsmpb.Command{Kind: &fsmpb.Command_Delete{Delete: &fsmpb.Delete{Tasks: c.randomTaskIDs(), Archived: env.hasFeature(feature.Archive) && env.chance(0.5)}}}
 	case env.atLevel2() && env.chance(0.02):
-		return &fsmpb.Command{Kind: &fsmpb.Command_ForgetRequests{ForgetRequests: &fsmpb.ForgetRequests{RequestIds: []string{c.requestID(), c.requestID()}}}}
+		return &fsmpb.Command{Kind: &fsmpb.Command_ForgetRequests{ForgetRequests: &fsmpb.ForgetRequests{RequestIds: []string{c.randomRequestID(), c.randomRequestID()}}}}
 	case len(c.parents) > 0 && env.chance(0.1):
 		return &fsmpb.Command{Kind: &fsmpb.Command_Delete{Delete: &fsmpb.Delete{Tasks: c.parents}}}
 	case env.chance(0.03):
 		if env.chance(0.4) {
-			return c.comingQueue()
+			return c.createOrDeleteQueue()
 		}
 		paused := env.chance(0.4)
-		return &fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: c.queue(), Paused: &paused}}}
+		return &fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: c.randomQueue(), Paused: &paused}}}
 	}
-	if env.unfinished() > maxBacklog {
-		return &fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: c.some()}}}
+	if env.countUnfinished() > maxBacklog {
+		return &fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: c.randomTaskIDs()}}}
 	}
 	if env.cfg.batches && env.chance(0.2) {
-		return c.batch()
+		return c.batchCommand()
 	}
 	s := &fsmpb.Submit{}
 	for range 1 + env.rng.IntN(4) {
-		s.Tasks = append(s.Tasks, c.spec())
+		s.Tasks = append(s.Tasks, c.randomSpec())
 	}
-	c.relate(s.Tasks)
+	c.addDependencies(s.Tasks)
 	c.debounce(s.Tasks)
 	if env.atLevel2() && env.chance(0.1) {
 		s.Until = env.now + env.rng.Int64N(200*millisecond)
@@ -122,15 +122,15 @@ func (c *client) debounce(specs []*fsmpb.TaskSpec) {
 // maxBacklog bounds what waits: a model that looks at every task is slow.
 const maxBacklog = 80
 
-func (env *simEnv) unfinished() (n int64) {
+func (env *simEnv) countUnfinished() (n int64) {
 	for q := range env.table.QueuesAfter("") {
 		n += q.Unfinished()
 	}
 	return n
 }
 
-// some returns ids of tasks that are or were there, and of one that is not.
-func (c *client) some() (ids []uint64) {
+// randomTaskIDs returns ids of tasks that are or were there, and of one that is not.
+func (c *client) randomTaskIDs() (ids []uint64) {
 	for range 1 + c.env.rng.IntN(3) {
 		ids = append(ids, 1+c.env.rng.Uint64N(60))
 		if n := len(c.acked); n > 0 && c.env.chance(0.8) {
@@ -140,14 +140,14 @@ func (c *client) some() (ids []uint64) {
 	return ids
 }
 
-func (c *client) queue() string { return []string{"a", "b"}[c.env.rng.IntN(2)] }
+func (c *client) randomQueue() string { return []string{"a", "b"}[c.env.rng.IntN(2)] }
 
-func (c *client) requestID() string { return fmt.Sprintf("r%d", c.env.rng.IntN(40)) }
+func (c *client) randomRequestID() string { return fmt.Sprintf("r%d", c.env.rng.IntN(40)) }
 
-func (c *client) spec() *fsmpb.TaskSpec {
+func (c *client) randomSpec() *fsmpb.TaskSpec {
 	env := c.env
-	s := &fsmpb.TaskSpec{Queue: c.queue(), Kind: "k", ContentDigest: env.rng.Uint64()}
-	env.needs(s)
+	s := &fsmpb.TaskSpec{Queue: c.randomQueue(), Kind: "k", ContentDigest: env.rng.Uint64()}
+	env.maybeChangeKind(s)
 	if env.chance(0.3) {
 		s.Priority = new(int32(env.rng.IntN(5) - 2))
 	}
@@ -160,7 +160,7 @@ func (c *client) spec() *fsmpb.TaskSpec {
 	if env.cfg.ageing && env.chance(0.2) { // at a full second, so that waiting is worth exactly a step
 		s.Delay, s.RunAt = 0, env.now-env.now%second+env.rng.Int64N(4)*second
 	}
-	if env.cfg.bulk > 0 && env.chance(0.2) {
+	if env.cfg.bulkRate > 0 && env.chance(0.2) {
 		s.Labels = []*fsmpb.Label{{Key: "tenant", Value: "7"}}
 	}
 	if env.cfg.shortTimeouts && env.chance(0.3) {
@@ -175,13 +175,13 @@ func (c *client) spec() *fsmpb.TaskSpec {
 	if env.chance(0.1) {
 		s.ExpiresIn = 1 + env.rng.Int64N(3*second)
 	}
-	if env.has(feature.Workflows) && env.chance(0.1) {
+	if env.hasFeature(feature.Workflows) && env.chance(0.1) {
 		s.Deadline = 1 + env.rng.Int64N(6*second)
 	}
 	if env.chance(0.2) {
 		s.Retain = new(env.rng.Int64N(20 * second))
 	}
-	env.drawContent(s)
+	env.addOpaqueContent(s)
 	if env.cfg.labels && env.chance(0.2) {
 		s.Require = []*fsmpb.Label{{Key: "gpu", Value: "a100"}}
 	}
@@ -192,22 +192,22 @@ func (c *client) spec() *fsmpb.TaskSpec {
 		s.UniqueKey, s.UniqueUntilStart = fmt.Sprintf("u%d", env.rng.IntN(4)), env.chance(0.3)
 	}
 	if env.cfg.broadcasts && env.chance(0.05) {
-		c.broadcast(s)
+		c.makeBroadcast(s)
 	}
-	env.drawNeeds(s)
+	env.addResourceNeeds(s)
 	if env.cfg.batches && env.chance(0.1) {
 		s.OnSuccess, s.OnDead = []*fsmpb.TaskSpec{c.followUp()}, []*fsmpb.TaskSpec{c.followUp()}
 	}
 	if env.chance(0.2) {
-		s.RequestId = c.requestID()
+		s.RequestId = c.randomRequestID()
 		s.ContentDigest = uint64(env.rng.IntN(2))
 	}
 	return s
 }
 
-// relate lets tasks of one call wait for others, at times in a circle or for one that
+// addDependencies lets tasks of one call wait for others, at times in a circle or for one that
 // is not there.
-func (c *client) relate(specs []*fsmpb.TaskSpec) {
+func (c *client) addDependencies(specs []*fsmpb.TaskSpec) {
 	for _, s := range specs {
 		if !c.env.cfg.parents || c.env.chance(0.7) {
 			continue
@@ -225,73 +225,73 @@ func (c *client) relate(specs []*fsmpb.TaskSpec) {
 	}
 }
 
-// call gives a command a number, and sends it until it is answered.
-func (c *client) call(command *fsmpb.Command) {
-	if !c.begin() {
+// startCall gives a command a number, and sends it until it is answered.
+func (c *client) startCall(command *fsmpb.Command) {
+	if !c.authenticate() {
 		return
 	}
 	c.seq++
-	command = c.env.withBlobs(command, c.with)
-	one := &call{seq: c.seq, with: c.with, command: command, digested: c.env.has(feature.CallDigests)}
+	command = c.env.withBlobs(command, c.tokenNumber)
+	req := &call{seq: c.seq, tokenNumber: c.tokenNumber, command: command, hasDigest: c.env.hasFeature(feature.CallDigests)}
 	command.Principal = "client:sim"
-	c.open = append(c.open, one)
-	c.say(one, false)
+	c.openCalls = append(c.openCalls, req)
+	c.sendCall(req, false)
 }
 
-func (c *client) below() uint64 {
-	if len(c.open) > 0 {
-		return c.open[0].seq
+func (c *client) ackedBelow() uint64 {
+	if len(c.openCalls) > 0 {
+		return c.openCalls[0].seq
 	}
 	return c.seq + 1
 }
 
-func (c *client) say(one *call, repeat bool) {
+func (c *client) sendCall(req *call, repeat bool) {
 	env := c.env
-	token := env.table.Tokens().Numbered(one.with)
-	if one.with != 0 && token == nil { // nobody lets it in any more
-		c.open = slices.DeleteFunc(c.open, func(o *call) bool { return o == one })
+	token := env.table.Tokens().Numbered(req.tokenNumber)
+	if req.tokenNumber != 0 && token == nil { // nobody lets it in any more
+		c.openCalls = slices.DeleteFunc(c.openCalls, func(o *call) bool { return o == req })
 		return
 	}
 	command := &fsmpb.Command{
-		Principal: one.command.Principal, Kind: one.command.Kind,
-		Call: &fsmpb.Call{Client: c.id, Seq: one.seq, AckedBelow: c.below(), Repeat: repeat, Digest: env.digestOf(one.seq)},
+		Principal: req.command.Principal, Kind: req.command.Kind,
+		Call: &fsmpb.Call{Client: c.id, Seq: req.seq, AckedBelow: c.ackedBelow(), Repeat: repeat, Digest: env.callDigest(req.seq)},
 	}
-	sign(command, token)
+	stampToken(command, token)
 	env.send(func() {
-		env.propose(command, func(r fsm.Result) { env.send(func() { c.answered(one, r) }) })
+		env.propose(command, func(r fsm.Result) { env.send(func() { c.handleResult(req, r) }) })
 	})
 	env.after(500*millisecond+env.rng.Int64N(second), func() {
-		if slices.Contains(c.open, one) {
-			c.say(one, true)
+		if slices.Contains(c.openCalls, req) {
+			c.sendCall(req, true)
 		}
 	})
 }
 
-// answered takes the first answer, and compares later ones with it (S3).
-func (c *client) answered(one *call, r fsm.Result) {
-	if r.Outcome == fsm.TokenChanged || one.with != c.with {
+// handleResult takes the first answer, and compares later ones with it (S3).
+func (c *client) handleResult(req *call, r fsm.Result) {
+	if r.Outcome == fsm.TokenChanged || req.tokenNumber != c.tokenNumber {
 		return // it is said again with the present revision, or by nobody
 	}
 	if r.Outcome == fsm.CallForgotten || r.Outcome == fsm.CallReused { // the latter for a first send that was overtaken
-		if one.answer == nil && c.env.cover["clock jumped"] == 0 {
-			failf("call %d has no answer yet and is forgotten (S3)", one.seq)
+		if req.result == nil && c.env.cover["clock jumped"] == 0 {
+			failf("call %d has no answer yet and is forgotten (S3)", req.seq)
 		}
-		c.open = slices.DeleteFunc(c.open, func(o *call) bool { return o == one })
+		c.openCalls = slices.DeleteFunc(c.openCalls, func(o *call) bool { return o == req })
 		return
 	}
-	if one.answer != nil {
-		if c.env.cover["clock jumped"] == 0 && !slices.Equal(one.answer.IDs, r.IDs) || c.env.cover["clock jumped"] == 0 && one.answer.Outcome != r.Outcome {
-			failf("call %d was answered %v %v, and now %v %v (S3)", one.seq, one.answer.Outcome, one.answer.IDs, r.Outcome, r.IDs)
+	if req.result != nil {
+		if c.env.cover["clock jumped"] == 0 && !slices.Equal(req.result.IDs, r.IDs) || c.env.cover["clock jumped"] == 0 && req.result.Outcome != r.Outcome {
+			failf("call %d was answered %v %v, and now %v %v (S3)", req.seq, req.result.Outcome, req.result.IDs, r.Outcome, r.IDs)
 		}
 		return
 	}
-	one.answer = &r
-	c.open = slices.DeleteFunc(c.open, func(o *call) bool { return o == one })
-	c.said = append(c.said, one)
+	req.result = &r
+	c.openCalls = slices.DeleteFunc(c.openCalls, func(o *call) bool { return o == req })
+	c.answeredCalls = append(c.answeredCalls, req)
 	switch {
 	case r.Outcome != fsm.Accepted:
-	case one.command.GetSweep() != nil: // the id is the sweep's
-	case one.command.GetCommitBatch() != nil: // the id is the first of Count, which may be none
+	case req.command.GetSweep() != nil: // the id is the sweep's
+	case req.command.GetCommitBatch() != nil: // the id is the first of Count, which may be none
 		for i := range r.Count {
 			c.acked = append(c.acked, r.IDs[0]+i)
 		}
@@ -302,29 +302,29 @@ func (c *client) answered(one *call, r fsm.Result) {
 
 // repeatAnswered repeats an answered call, as if a message had been delayed for long.
 func (c *client) repeatAnswered() {
-	if len(c.said) == 0 {
+	if len(c.answeredCalls) == 0 {
 		return
 	}
-	one := c.said[max(0, len(c.said)-1-c.env.rng.IntN(5))]
+	req := c.answeredCalls[max(0, len(c.answeredCalls)-1-c.env.rng.IntN(5))]
 	command := &fsmpb.Command{
-		Principal: one.command.Principal, Kind: one.command.Kind,
-		Call: &fsmpb.Call{Client: c.id, Seq: one.seq, AckedBelow: min(one.seq, c.below()), Repeat: c.env.chance(0.5), Digest: c.env.digestOf(one.seq)},
+		Principal: req.command.Principal, Kind: req.command.Kind,
+		Call: &fsmpb.Call{Client: c.id, Seq: req.seq, AckedBelow: min(req.seq, c.ackedBelow()), Repeat: c.env.chance(0.5), Digest: c.env.callDigest(req.seq)},
 	}
-	token := c.env.table.Tokens().Numbered(one.with)
-	if one.with != 0 && token == nil {
+	token := c.env.table.Tokens().Numbered(req.tokenNumber)
+	if req.tokenNumber != 0 && token == nil {
 		return
 	}
-	sign(command, token)
-	if c.env.has(feature.CallDigests) && c.env.chance(0.3) {
-		c.impersonate(one, command)
+	stampToken(command, token)
+	if c.env.hasFeature(feature.CallDigests) && c.env.chance(0.3) {
+		c.sendFromClone(req, command)
 		return
 	}
 	c.env.cover["call echoed"]++
-	c.env.send(func() { c.env.propose(command, func(r fsm.Result) { c.answered(one, r) }) })
+	c.env.send(func() { c.env.propose(command, func(r fsm.Result) { c.handleResult(req, r) }) })
 }
 
-// check checks that every acknowledged task exists (S1).
-func (c *client) check() {
+// checkAcked checks that every acknowledged task exists (S1).
+func (c *client) checkAcked() {
 	for _, id := range c.acked {
 		if _, known := c.env.table.Task(id); id != 0 && !known {
 			failf("task %d was acknowledged and is not there (S1)", id)

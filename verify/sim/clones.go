@@ -8,29 +8,29 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// digestOf stands for the digest of a client's request with this number.
-func (env *simEnv) digestOf(seq uint64) uint64 {
-	if !env.has(feature.CallDigests) {
+// callDigest stands for the digest of a client's request with this number.
+func (env *simEnv) callDigest(seq uint64) uint64 {
+	if !env.hasFeature(feature.CallDigests) {
 		return 0
 	}
 	return seq
 }
 
-// impersonate sends a submit of a forked process under the number of an answered call. It must not
+// sendFromClone sends a submit of a forked process under the number of an answered call. It must not
 // get that call's tasks (S3).
-func (c *client) impersonate(one *call, command *fsmpb.Command) {
+func (c *client) sendFromClone(req *call, command *fsmpb.Command) {
 	env := c.env
-	if !one.digested || env.cover["clock jumped"] > 0 { // the table cannot know
+	if !req.hasDigest || env.cover["clock jumped"] > 0 { // the table cannot know
 		return
 	}
-	command.Call.Digest = ^one.seq
+	command.Call.Digest = ^req.seq
 	command.Kind = &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{Queue: "a"}}}}
 	env.propose(command, func(r fsm.Result) {
 		if r.Outcome == fsm.CallReused {
 			env.cover["call number reused"]++
 		}
-		if len(r.IDs) > 0 && slices.Equal(r.IDs, one.answer.IDs) {
-			failf("another request under the number of call %d was answered with its tasks %v (S3)", one.seq, r.IDs)
+		if len(r.IDs) > 0 && slices.Equal(r.IDs, req.result.IDs) {
+			failf("another request under the number of call %d was answered with its tasks %v (S3)", req.seq, r.IDs)
 		}
 	})
 }

@@ -20,8 +20,8 @@ func ToModelResult(r *fsm.Result) model.Result {
 	return out
 }
 
-// taskOf converts the machine's record for comparison with the model's.
-func taskOf(t *fsm.Task) model.Task {
+// toModelTask converts the machine's record for comparison with the model's.
+func toModelTask(t *fsm.Task) model.Task {
 	out := model.Task{
 		ID: t.ID, Generation: t.Generation, State: t.State.String(), Queue: t.Queue, Kind: t.Kind, Payload: string(t.Payload), Program: t.Program, Priority: t.Priority,
 		Timeout: t.Timeout, MaxAttempts: t.MaxAttempts, BackoffBase: t.BackoffBase, BackoffMax: t.BackoffMax,
@@ -60,21 +60,21 @@ func taskOf(t *fsm.Task) model.Task {
 	return out
 }
 
-// scheduleOf converts the machine's record for comparison with the model's.
-func scheduleOf(s *fsm.Schedule) model.Schedule {
+// toModelSchedule converts the machine's record for comparison with the model's.
+func toModelSchedule(s *fsm.Schedule) model.Schedule {
 	var history []model.Run
 	for _, run := range s.History {
-		history = append(history, runOf(run))
+		history = append(history, toModelRun(run))
 	}
 	return model.Schedule{
-		History: history, LastRun: runOf(s.LastRun),
+		History: history, LastRun: toModelRun(s.LastRun),
 		Version: s.Version, Maker: s.Maker, Paused: s.Paused, Planned: s.Planned, Next: s.NextFire, From: s.PlanFrom, InARow: s.CaughtUp,
 		LastFire: s.LastFire, LastTask: s.LastTask,
 		Fired: s.FiredTotal, LeftOut: s.MisfiresTotal, Overlapped: s.OverlapsTotal, Refused: s.RefusedTotal,
 	}
 }
 
-func runOf(r fsm.Run) model.Run {
+func toModelRun(r fsm.Run) model.Run {
 	out := model.Run{FireTime: r.FireTime, At: r.At, Task: r.Task, Count: r.Count}
 	switch {
 	case r.Task != 0:
@@ -87,20 +87,20 @@ func runOf(r fsm.Run) model.Run {
 	return out
 }
 
-// sweepOf converts the machine's record for comparison with the model's.
-func sweepOf(s *fsm.Sweep) model.Sweep {
+// toModelSweep converts the machine's record for comparison with the model's.
+func toModelSweep(s *fsm.Sweep) model.Sweep {
 	return model.Sweep{
 		ID: s.ID, Reason: s.Reason, Started: s.StartedAt, Finished: s.FinishedAt, Matched: s.Matched, Cancelled: s.Cancelled, Ended: s.Ended,
 	}
 }
 
-// workerOf converts the machine's record for comparison with the model's.
-func workerOf(w *fsm.Worker) model.Worker {
+// toModelWorker converts the machine's record for comparison with the model's.
+func toModelWorker(w *fsm.Worker) model.Worker {
 	return model.Worker{Boot: w.Boot, Seen: w.SeenAt, Drained: w.Drained, Token: w.Token}
 }
 
-// batchOf converts the machine's record for comparison with the model's.
-func batchOf(b *fsm.Batch) model.Batch {
+// toModelBatch converts the machine's record for comparison with the model's.
+func toModelBatch(b *fsm.Batch) model.Batch {
 	out := model.Batch{
 		ID: b.ID, Maker: b.Maker, First: b.First, Total: b.Total, Committed: b.CommittedAt, Finished: b.FinishedAt, Cancelled: b.CancelledAt,
 		Reason: b.Reason, HoldsResults: b.HoldsResults, Counts: make(map[string]int64),

@@ -18,27 +18,27 @@ type simEnv struct {
 	trace io.Writer // nil: no trace
 	cover Coverage
 
-	lastLevel uint32         // the feature level to which the table is raised
-	onCommit  func(LogEntry) // nil: nobody records the log
+	targetLevel uint32         // the feature level to which the table is raised
+	onCommit    func(LogEntry) // nil: nobody records the log
 
 	now        int64
-	timers     timers
+	timers     timerHeap
 	seq        uint64
 	faultsOver bool // no more faults occur
 
-	recorded  map[uint64][]recorded // by task
-	effects   map[string]uint64     // recorded effects of workflows → the fence
-	answers   map[uint64][]fsm.Step // by task
-	readers   map[uint64][]uint64   // task → those that it is an input of
-	workflows []uint64              // tasks that were parked, the latest last
+	ackedSteps map[uint64][]ackedStep // by task
+	effects    map[string]uint64      // recorded effects of workflows → the fence
+	answers    map[uint64][]fsm.Step  // by task
+	readers    map[uint64][]uint64    // task → those that it is an input of
+	workflows  []uint64               // tasks that were parked, the latest last
 
 	options map[uint64][]string // task → the fields that its submit has set
 
-	signIns signIns
-	archive *archive
+	loginHistory loginHistory
+	archive      *archive
 
-	bulkRetried   bool // there was a bulk retry of thousands
-	comparesLater bool // the table is not compared with the model after each entry: see age
+	bulkRetried     bool // there was a bulk retry of thousands
+	deferComparison bool // the table is not compared with the model after each entry: see age
 
 	table    *fsm.Machine
 	model    *model.Machine
@@ -47,9 +47,9 @@ type simEnv struct {
 	leader   leader
 	rules    map[string]*model.Rule // of schedules, by their text
 
-	workers []*worker
-	byName  map[string]*worker
-	clients []*client
+	workers       []*worker
+	workersByName map[string]*worker
+	clients       []*client
 }
 
 // Coverage counts what a run has reached, by name.
@@ -72,12 +72,12 @@ type Report struct {
 }
 
 // Run runs the simulation of a seed. Every entry is written to trace unless that is nil.
-func Run(seed uint64, trace io.Writer) Report { return runUpTo(fsm.Level, seed, trace) }
+func Run(seed uint64, trace io.Writer) Report { return runAtLevel(fsm.Level, seed, trace) }
 
-// runUpTo is Run as the release of a feature level plays it. Later levels draw other random numbers.
-func runUpTo(level uint32, seed uint64, trace io.Writer) (r Report) {
+// runAtLevel is Run as the release of a feature level plays it. Later levels draw other random numbers.
+func runAtLevel(level uint32, seed uint64, trace io.Writer) (r Report) {
 	env := newSimEnv(seed, trace)
-	env.lastLevel = level
+	env.targetLevel = level
 	r = Report{Seed: seed, Cover: env.cover}
 	defer func() {
 		r.Entries, r.Simulated = env.index, env.now-epoch
@@ -90,14 +90,14 @@ func runUpTo(level uint32, seed uint64, trace io.Writer) (r Report) {
 		}
 	}()
 	env.play()
-	if seed%largeEvery == largeEvery/4 {
-		env.playCascades(largeTree)
+	if seed%largeSeedInterval == largeSeedInterval/4 {
+		env.runCascades(largeTree)
 	}
-	if seed%smallTreeEvery == 1 {
-		env.playCascades(smallTree)
+	if seed%smallTreeSeedInterval == 1 {
+		env.runCascades(smallTree)
 	}
-	if seed%twinsEvery == 0 && level >= feature.Reloads {
-		env.playTwins()
+	if seed%twinsSeedInterval == 0 && level >= feature.Reloads {
+		env.runTwins()
 	}
 	return r
 }
@@ -105,28 +105,28 @@ func runUpTo(level uint32, seed uint64, trace io.Writer) (r Report) {
 func newSimEnv(seed uint64, trace io.Writer) *simEnv {
 	rng := rand.New(rand.NewPCG(seed, 0x7461736b72616674))
 	env := &simEnv{
-		rng: rng, cfg: drawSwarm(rng), trace: trace, cover: make(Coverage), now: epoch, lastLevel: fsm.Level,
+		rng: rng, cfg: randomSwarm(rng), trace: trace, cover: make(Coverage), now: epoch, targetLevel: fsm.Level,
 		table: fsm.New(), model: model.New(), follower: &follower{table: fsm.New()},
-		options: make(map[uint64][]string), signIns: newSignIns(), archive: newArchive(),
-		recorded: make(map[uint64][]recorded), effects: make(map[string]uint64), readers: make(map[uint64][]uint64), rules: make(map[string]*model.Rule), byName: make(map[string]*worker),
+		options: make(map[uint64][]string), loginHistory: newLoginHistory(), archive: newArchive(),
+		ackedSteps: make(map[uint64][]ackedStep), effects: make(map[string]uint64), readers: make(map[uint64][]uint64), rules: make(map[string]*model.Rule), workersByName: make(map[string]*worker),
 	}
 	if seed%crowdEvery == 0 {
-		env.cfg.crowd(rng)
+		env.cfg.enableCrowd(rng)
 	}
-	if seed%largeEvery == largeEvery/2 {
-		env.cfg.enlarge(seed)
+	if seed%largeSeedInterval == largeSeedInterval/2 {
+		env.cfg.enableLargeWork(seed)
 	}
-	if seed%tangleEvery == 1 {
-		env.cfg.tangle(rng)
+	if seed%workflowSeedInterval == 1 {
+		env.cfg.enableWorkflowMix(rng)
 	}
-	env.cfg.people = seed%peopleEvery == 3
-	if seed%blobsEvery == 2 && env.cfg.large == 0 && seed%crowdEvery != 0 { // with those, the model would be too slow
+	env.cfg.users = seed%userSeedInterval == 3
+	if seed%blobSeedInterval == 2 && env.cfg.largeVariant == 0 && seed%crowdEvery != 0 { // with those, the model would be too slow
 		env.cfg.blobs, env.cfg.oldLevel = true, false
 	}
 	env.tracef("%+v", env.cfg)
 	for i := range env.cfg.workers {
-		one := newWorker(env, fmt.Sprintf("w%d", i))
-		env.workers, env.byName[one.name] = append(env.workers, one), one
+		w := newWorker(env, fmt.Sprintf("w%d", i))
+		env.workers, env.workersByName[w.name] = append(env.workers, w), w
 	}
 	for i := range env.cfg.clients {
 		env.clients = append(env.clients, newClient(env, i))
@@ -143,9 +143,9 @@ func (env *simEnv) tracef(format string, args ...any) {
 // play runs the part with faults, then waits until everything has ended.
 func (env *simEnv) play() {
 	env.elect()
-	env.raise()
-	env.configure()
-	env.raiseLevel()
+	env.scheduleUpgrade()
+	env.configureQueues()
+	env.upgradeToLevel2()
 	env.changeLock()
 	env.changeRetention()
 	env.changeDeadRetention()
@@ -153,24 +153,24 @@ func (env *simEnv) play() {
 	env.changeOrdering()
 	env.changeSettings()
 	env.changeTokens()
-	env.startPeople()
+	env.startUsers()
 	env.changeBlobLimit()
 	env.undoCancellations()
-	for _, one := range env.workers {
-		env.after(env.rng.Int64N(second), one.start)
+	for _, w := range env.workers {
+		env.after(env.rng.Int64N(second), w.start)
 	}
 	for _, c := range env.clients {
-		env.after(env.rng.Int64N(second), c.act)
+		env.after(env.rng.Int64N(second), c.run)
 	}
-	env.faults()
-	env.enlarge()
-	env.run(epoch + env.cfg.length)
+	env.startFaults()
+	env.startLargeWork()
+	env.runUntil(epoch + env.cfg.duration)
 	env.drain()
-	env.age()
+	env.ageRecords()
 }
 
-// run advances the clock to a time and does what is due by then.
-func (env *simEnv) run(until int64) {
+// runUntil advances the clock to a time and does what is due by then.
+func (env *simEnv) runUntil(until int64) {
 	for len(env.timers) > 0 && env.timers[0].at <= until {
 		t := heap.Pop(&env.timers).(timer)
 		env.now = t.at
@@ -207,18 +207,18 @@ func (env *simEnv) send(deliver func()) {
 		env.after(millisecond, deliver)
 		return
 	}
-	if env.chance(env.cfg.loss) {
+	if env.chance(env.cfg.lossRate) {
 		env.cover["message lost"]++
 		return
 	}
 	copies := 1
-	if env.chance(env.cfg.twice) {
+	if env.chance(env.cfg.duplicateRate) {
 		copies = 2
 		env.cover["message doubled"]++
 	}
 	for range copies {
-		d := env.rng.Int64N(env.cfg.delay)
-		if env.chance(env.cfg.late) {
+		d := env.rng.Int64N(env.cfg.maxDelay)
+		if env.chance(env.cfg.lateRate) {
 			d += env.rng.Int64N(20 * second)
 			env.cover["message late"]++
 		}
@@ -232,16 +232,16 @@ type timer struct {
 	do  func()
 }
 
-// timers is a heap by time, then by when it was set.
-type timers []timer
+// timerHeap is a heap by time, then by when it was set.
+type timerHeap []timer
 
-func (t timers) Len() int { return len(t) }
-func (t timers) Less(i, j int) bool {
+func (t timerHeap) Len() int { return len(t) }
+func (t timerHeap) Less(i, j int) bool {
 	return t[i].at < t[j].at || t[i].at == t[j].at && t[i].seq < t[j].seq
 }
-func (t timers) Swap(i, j int) { t[i], t[j] = t[j], t[i] }
-func (t *timers) Push(x any)   { *t = append(*t, x.(timer)) }
-func (t *timers) Pop() any {
+func (t timerHeap) Swap(i, j int) { t[i], t[j] = t[j], t[i] }
+func (t *timerHeap) Push(x any)   { *t = append(*t, x.(timer)) }
+func (t *timerHeap) Pop() any {
 	old := *t
 	last := old[len(old)-1]
 	*t = old[:len(old)-1]

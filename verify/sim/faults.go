@@ -4,8 +4,8 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// configure sets the queues' settings.
-func (env *simEnv) configure() {
+// configureQueues sets the queues' settings.
+func (env *simEnv) configureQueues() {
 	for _, name := range []string{"a", "b"} {
 		set := &fsmpb.QueueSettings{}
 		if env.cfg.smallRetention {
@@ -29,81 +29,81 @@ func (env *simEnv) configure() {
 	}
 }
 
-// faults starts the faults that the seed drew.
-func (env *simEnv) faults() {
-	env.every(env.cfg.leaderDies, env.crash)
-	env.every(env.cfg.workerDies, func() { env.anyWorker().crash() })
-	env.every(env.cfg.workerFreezes, func() { env.anyWorker().freeze() })
-	env.every(15*second, func() { env.anyWorker().leave() })
+// startFaults starts the faults that the seed drew.
+func (env *simEnv) startFaults() {
+	env.every(env.cfg.leaderCrashInterval, env.crashLeader)
+	env.every(env.cfg.workerCrashInterval, func() { env.randomWorker().crash() })
+	env.every(env.cfg.workerFreezeInterval, func() { env.randomWorker().freeze() })
+	env.every(15*second, func() { env.randomWorker().leave() })
 	if env.cfg.tokens {
-		env.every(second/2, env.impersonate)
+		env.every(second/2, env.impersonateWorker)
 	}
 	if env.cfg.kinds {
-		env.every(5*second, func() { env.anyWorker().sendStuck() })
+		env.every(5*second, func() { env.randomWorker().sendStuck() })
 	}
 	if env.cfg.broadcasts {
-		env.every(10*second, func() { env.anyWorker().relabel() })
+		env.every(10*second, func() { env.randomWorker().relabel() })
 	}
-	if env.cfg.staleReports > 0 {
-		env.every(int64(float64(second)/(4*env.cfg.staleReports+0.1)), func() { env.anyWorker().repeatOldReport() })
+	if env.cfg.staleReportRate > 0 {
+		env.every(int64(float64(second)/(4*env.cfg.staleReportRate+0.1)), func() { env.randomWorker().repeatOldReport() })
 		env.every(2*second, func() { env.clients[env.rng.IntN(len(env.clients))].repeatAnswered() })
 	}
 	env.every(20*second, func() {
 		session := 1 + env.rng.Uint64N(40) // an expiry that was late, perhaps of a session that is gone
-		if s := env.table.SessionOf(env.anyWorker().name); s != nil && env.chance(0.5) {
+		if s := env.table.SessionOf(env.randomWorker().name); s != nil && env.chance(0.5) {
 			session = s.ID
 		}
 		env.propose(&fsmpb.Command{Kind: &fsmpb.Command_ExpireSession{ExpireSession: &fsmpb.ExpireSession{Session: session}}}, nil)
 	})
 }
 
-func (env *simEnv) anyWorker() *worker { return env.workers[env.rng.IntN(len(env.workers))] }
+func (env *simEnv) randomWorker() *worker { return env.workers[env.rng.IntN(len(env.workers))] }
 
-// maxDrain is much more than the slowest simulation needs: TTLs, back-offs, graces and rate
+// drainTimeout is much more than the slowest simulation needs: TTLs, back-offs, graces and rate
 // limits, one after the other.
-const maxDrain = 30 * minute
+const drainTimeout = 30 * minute
 
 // drain ends all faults, waits until every task has ended (L1), and then checks everything once
 // more.
 func (env *simEnv) drain() {
 	env.faultsOver = true
-	env.run(env.now + second)
+	env.runUntil(env.now + second)
 	if !env.leader.up {
-		env.run(env.now + 45*second)
+		env.runUntil(env.now + 45*second)
 	}
-	for _, one := range env.workers {
-		one.token = "" // who has the cluster key may do all
-		one.frozen, one.labels["gpu"], one.queues, one.has = 0, "a100", []string{"a", "b"}, allAmounts()
-		if one.alive {
-			one.attach()
+	for _, w := range env.workers {
+		w.token = "" // who has the cluster key may do all
+		w.frozenUntil, w.labels["gpu"], w.queues, w.resources = 0, "a100", []string{"a", "b"}, maxResources()
+		if w.alive {
+			w.attach()
 		} else {
-			one.start()
+			w.start()
 		}
 	}
-	for until := env.now + maxDrain; env.now < until && !env.drained(); {
-		env.unpause()
-		env.unschedule()
-		env.undrain()
-		env.unblock(until-env.now < maxDrain/2)
-		env.run(env.now + second)
+	for until := env.now + drainTimeout; env.now < until && !env.isDrained(); {
+		env.unpauseQueues()
+		env.deleteSchedules()
+		env.undrainWorkers()
+		env.unblockKeys(until-env.now < drainTimeout/2)
+		env.runUntil(env.now + second)
 	}
-	if !env.drained() {
+	if !env.isDrained() {
 		for t := range env.table.TasksBefore(0) {
 			if !t.State.Terminal() {
-				failf("task %d is still %v when %d minutes have passed since the last fault (L1)", t.ID, t.State, maxDrain/minute)
+				failf("task %d is still %v when %d minutes have passed since the last fault (L1)", t.ID, t.State, drainTimeout/minute)
 			}
 		}
 		failf("calls without an answer long after the last fault (L1)")
 	}
 	env.compareAll()
-	env.sameTables()
+	env.compareWithFollower()
 	for _, c := range env.clients {
-		c.check()
+		c.checkAcked()
 	}
 }
 
-// unpause resumes every queue: a late call may have paused it again.
-func (env *simEnv) unpause() {
+// unpauseQueues resumes every queue: a late call may have paused it again.
+func (env *simEnv) unpauseQueues() {
 	for q := range env.table.QueuesAfter("") {
 		if q.Paused {
 			env.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: q.Name, Paused: new(false)}}}, nil)
@@ -111,14 +111,14 @@ func (env *simEnv) unpause() {
 	}
 }
 
-// unschedule deletes every schedule.
-func (env *simEnv) unschedule() {
+// deleteSchedules deletes every schedule.
+func (env *simEnv) deleteSchedules() {
 	for s := range env.table.SchedulesAfter("") {
-		env.propose(deleteSchedule(s.Name), nil)
+		env.propose(deleteScheduleCommand(s.Name), nil)
 	}
 }
 
-func (env *simEnv) drained() bool {
+func (env *simEnv) isDrained() bool {
 	for range env.table.SchedulesAfter("") {
 		return false
 	}
@@ -128,7 +128,7 @@ func (env *simEnv) drained() bool {
 		}
 	}
 	for _, c := range env.clients {
-		if len(c.open) > 0 {
+		if len(c.openCalls) > 0 {
 			return false
 		}
 	}

@@ -11,35 +11,35 @@ import (
 // a model that looks at every task is slow.
 
 const (
-	largeEvery    = 100 // seeds: one has large batches, or a large broadcast
-	largeBatch    = 4500
-	largeChunk    = 900
-	largeAudience = 4300
+	largeSeedInterval = 100 // seeds: one has large batches, or a large broadcast
+	largeBatchSize    = 4500
+	largeChunkSize    = 900
+	largeAudienceSize = 4300
 )
 
-func (s *swarm) enlarge(seed uint64) {
-	s.length, s.snapshots = 12*second, min(s.snapshots, 0.01)
-	s.bulk = 0 // one bulk retry at a time
-	s.tokens, s.lengths = false, false
+func (s *swarm) enableLargeWork(seed uint64) {
+	s.duration, s.snapshotRate = 12*second, min(s.snapshotRate, 0.01)
+	s.bulkRate = 0 // one bulk retry at a time
+	s.tokens, s.lengthLimits = false, false
 	s.steps = false // cascades.go has the cascades that span entries
-	s.large = 1 + int(seed/largeEvery)%(2*len(largeTasks)+2)
+	s.largeVariant = 1 + int(seed/largeSeedInterval)%(2*len(largeTaskGenerators)+2)
 }
 
-// enlarge starts what is large in this simulation.
-func (env *simEnv) enlarge() {
-	switch n := env.cfg.large - 1; {
+// startLargeWork starts what is large in this simulation.
+func (env *simEnv) startLargeWork() {
+	switch n := env.cfg.largeVariant - 1; {
 	case n < 0:
-	case n/2 < len(largeTasks):
-		env.after(second, func() { env.growLargeBatch(largeTasks[n/2], n%2 == 0) })
+	case n/2 < len(largeTaskGenerators):
+		env.after(second, func() { env.growLargeBatch(largeTaskGenerators[n/2], n%2 == 0) })
 	default:
 		env.after(second, env.openManySessions)
 	}
 }
 
-// largeTasks are functions that return the i-th task of a large batch.
-var largeTasks = []func(c *client, i int) *fsmpb.TaskSpec{
+// largeTaskGenerators are functions that return the i-th task of a large batch.
+var largeTaskGenerators = []func(c *client, i int) *fsmpb.TaskSpec{
 	func(c *client, i int) *fsmpb.TaskSpec { // an ordinary task, without request ids and unique keys, of which there are few
-		s := c.spec()
+		s := c.randomSpec()
 		s.RequestId, s.UniqueKey, s.UniqueUntilStart, s.Broadcast = "", "", false, nil
 		if i > 0 && c.env.cfg.parents && c.env.chance(0.1) {
 			s.AfterItems = []uint32{c.env.rng.Uint32N(uint32(i))}
@@ -64,9 +64,9 @@ var largeTasks = []func(c *client, i int) *fsmpb.TaskSpec{
 // by its id.
 func (env *simEnv) growLargeBatch(task func(*client, int) *fsmpb.TaskSpec, sweep bool) {
 	var b *fsm.Batch
-	for one := range env.table.BatchesBefore(0) {
-		if one.RequestID == "large" {
-			b = one
+	for candidate := range env.table.BatchesBefore(0) {
+		if candidate.RequestID == "large" {
+			b = candidate
 		}
 	}
 	switch {
@@ -74,28 +74,28 @@ func (env *simEnv) growLargeBatch(task func(*client, int) *fsmpb.TaskSpec, sweep
 		return
 	case b == nil:
 		env.propose(&fsmpb.Command{Kind: &fsmpb.Command_OpenBatch{OpenBatch: &fsmpb.OpenBatch{Batch: &fsmpb.BatchSpec{RequestId: "large"}}}}, nil)
-	case b.CommittedAt == 0 && b.Total < largeBatch:
+	case b.CommittedAt == 0 && b.Total < largeBatchSize:
 		stage := &fsmpb.StageBatch{Batch: b.ID, Offset: b.Total, Digest: b.Total}
-		for i := range largeChunk {
+		for i := range largeChunkSize {
 			stage.Tasks = append(stage.Tasks, task(env.clients[0], int(b.Total)+i))
 		}
 		env.propose(&fsmpb.Command{Kind: &fsmpb.Command_StageBatch{StageBatch: stage}}, nil)
 	case b.CommittedAt == 0:
 		env.propose(&fsmpb.Command{Kind: &fsmpb.Command_CommitBatch{CommitBatch: &fsmpb.CommitBatch{Batch: b.ID, Total: b.Total}}}, nil)
 		if env.chance(0.3) { // before all have their records
-			env.propose(endAll(b, sweep), nil)
+			env.propose(cancelBatchCommand(b, sweep), nil)
 		}
-	case b.Counts[fsm.Dead] > largeBatch/2 && !env.bulkRetried && env.leader.up:
+	case b.Counts[fsm.Dead] > largeBatchSize/2 && !env.bulkRetried && env.leader.up:
 		env.bulkRetried = true
 		env.propose(&fsmpb.Command{Kind: &fsmpb.Command_RetryDead{RetryDead: new(fsmpb.RetryDead)}}, nil)
 	case env.faultsOver || env.chance(0.1):
-		env.propose(endAll(b, sweep), nil)
+		env.propose(cancelBatchCommand(b, sweep), nil)
 	}
 	env.after(1+env.rng.Int64N(100*millisecond), func() { env.growLargeBatch(task, sweep) })
 }
 
-// endAll cancels all tasks of a batch.
-func endAll(b *fsm.Batch, sweep bool) *fsmpb.Command {
+// cancelBatchCommand cancels all tasks of a batch.
+func cancelBatchCommand(b *fsm.Batch, sweep bool) *fsmpb.Command {
 	if sweep {
 		return &fsmpb.Command{Kind: &fsmpb.Command_Sweep{Sweep: &fsmpb.Sweep{What: &fsmpb.TaskFilter{Batch: b.ID}}}}
 	}
@@ -104,11 +104,11 @@ func endAll(b *fsm.Batch, sweep bool) *fsmpb.Command {
 
 // openManySessions opens thousands of idle sessions, then submits a broadcast to all of them.
 func (env *simEnv) openManySessions() {
-	if _, sessions, _ := env.table.Counts(); sessions >= largeAudience || env.faultsOver {
-		env.announceToAll(0, 3)
+	if _, sessions, _ := env.table.Counts(); sessions >= largeAudienceSize || env.faultsOver {
+		env.runLargeBroadcast(0, 3)
 		return
 	}
-	for i := range largeAudience {
+	for i := range largeAudienceSize {
 		env.propose(&fsmpb.Command{Kind: &fsmpb.Command_OpenSession{OpenSession: &fsmpb.OpenSession{
 			Worker: fmt.Sprintf("large-%d", i), Boot: "b", Slots: 1, Ttl: sessionTTL, Pull: true,
 			Queues: []*fsmpb.QueueWeight{{Queue: "a", Weight: 1}}, Labels: map[string]string{"role": "large"},
@@ -117,9 +117,9 @@ func (env *simEnv) openManySessions() {
 	env.after(100*millisecond, env.openManySessions)
 }
 
-// announceToAll submits the broadcast. It retries it when it is DEAD, and cancels it when it is
+// runLargeBroadcast submits the broadcast. It retries it when it is DEAD, and cancels it when it is
 // open again.
-func (env *simEnv) announceToAll(id uint64, more int) {
+func (env *simEnv) runLargeBroadcast(id uint64, actionsLeft int) {
 	t, _ := env.table.Task(id)
 	switch {
 	case id == 0:
@@ -128,14 +128,14 @@ func (env *simEnv) announceToAll(id uint64, more int) {
 		}}
 		env.propose(&fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{s}}}},
 			func(r fsm.Result) { id = r.IDs[0] })
-	case t == nil || more == 0:
+	case t == nil || actionsLeft == 0:
 		return
 	case t.State == fsm.Dead:
 		env.propose(&fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: &fsmpb.Retry{Tasks: []uint64{id}}}}, nil)
-		more--
+		actionsLeft--
 	case t.Generation > 1 && t.State == fsm.Running:
 		env.propose(&fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{id}}}}, nil)
-		more--
+		actionsLeft--
 	}
-	env.after(1+env.rng.Int64N(200*millisecond), func() { env.announceToAll(id, more) })
+	env.after(1+env.rng.Int64N(200*millisecond), func() { env.runLargeBroadcast(id, actionsLeft) })
 }

@@ -8,24 +8,24 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// sessionTTL and beatEvery have the product's values.
+// sessionTTL and heartbeatInterval have the product's values.
 const (
-	sessionTTL = 10 * second
-	beatEvery  = 2 * second
+	sessionTTL        = 10 * second
+	heartbeatInterval = 2 * second
 )
 
 // leader stands for the part of package cluster that the state machine depends on, as unreliable
 // as that may be: it puts commands into entries.
 type leader struct {
-	up      bool
-	term    uint64
-	opened  int64            // when its term began
-	beats   map[uint64]int64 // last heartbeat by session
-	base    int64            // the table's time when its term began
-	inbox   []proposal
-	due     bool        // a flush is scheduled
-	fired   *fsmpb.Fire // the last fire times proposed, by this leader or an earlier one
-	firedAt int64
+	up             bool
+	term           uint64
+	termStart      int64            // when its term began
+	lastHeartbeats map[uint64]int64 // last heartbeat by session
+	baseTime       int64            // the table's time when its term began
+	inbox          []proposal
+	flushScheduled bool        // a flush is scheduled
+	lastFire       *fsmpb.Fire // the last fire times proposed, by this leader or an earlier one
+	lastFireAt     int64
 }
 
 type proposal struct {
@@ -33,8 +33,8 @@ type proposal struct {
 	reply   func(fsm.Result) // nil: no caller waits
 }
 
-// rank is a command's place within an entry.
-func rank(c *fsmpb.Command) int {
+// commandRank is a command's place within an entry.
+func commandRank(c *fsmpb.Command) int {
 	switch c.GetKind().(type) {
 	case *fsmpb.Command_OpenSession, *fsmpb.Command_UpdateSession, *fsmpb.Command_CloseSession, *fsmpb.Command_ExpireSession:
 		return 0
@@ -52,39 +52,39 @@ func rank(c *fsmpb.Command) int {
 func (env *simEnv) elect() {
 	l := &env.leader
 	l.term++
-	l.up, l.opened, l.inbox = true, env.now, nil
-	l.beats = make(map[uint64]int64)
+	l.up, l.termStart, l.inbox = true, env.now, nil
+	l.lastHeartbeats = make(map[uint64]int64)
 	for s := range env.table.Sessions() { // each session has a full TTL from now on
-		l.beats[s.ID] = env.now
+		l.lastHeartbeats[s.ID] = env.now
 	}
-	_, _, tableNow := env.table.Position()
-	l.base = max(tableNow, env.now)
+	_, _, stateNow := env.table.Position()
+	l.baseTime = max(stateNow, env.now)
 	if env.cfg.clockJumps && !env.faultsOver && env.chance(0.5) {
-		l.base += env.rng.Int64N(10 * second)
+		l.baseTime += env.rng.Int64N(10 * second)
 		if env.chance(0.2) {
-			l.base += env.rng.Int64N(30 * hour)
+			l.baseTime += env.rng.Int64N(30 * hour)
 			env.cover["clock jumped"]++
 		}
 	}
 	env.tracef("term %d at +%.3fs", l.term, seconds(env.now-epoch))
 	term := l.term
-	env.after(millisecond, func() { env.watch(term) })
-	if l.fired != nil && env.tableTime()-l.firedAt < misfireAfter { // older ones it would count anew
+	env.after(millisecond, func() { env.checkDeadlines(term) })
+	if l.lastFire != nil && env.stateTime()-l.lastFireAt < misfireThreshold { // older ones it would count anew
 		env.cover["fired by a new leader again"]++
-		env.proposeFire(l.fired)
+		env.proposeFire(l.lastFire)
 	}
 }
 
-// watch checks several times a second what is due and which sessions are silent.
-func (env *simEnv) watch(term uint64) {
+// checkDeadlines checks several times a second what is due and which sessions are silent.
+func (env *simEnv) checkDeadlines(term uint64) {
 	l := &env.leader
 	if !l.up || l.term != term {
 		return
 	}
 	for s := range env.table.Sessions() {
-		last, known := l.beats[s.ID]
+		last, known := l.lastHeartbeats[s.ID]
 		if !known {
-			l.beats[s.ID] = env.now
+			l.lastHeartbeats[s.ID] = env.now
 			continue
 		}
 		if env.now-last > s.TTL {
@@ -94,7 +94,7 @@ func (env *simEnv) watch(term uint64) {
 	}
 	env.fireSchedules()
 	env.flushSoon()
-	env.after(100*millisecond+env.rng.Int64N(200*millisecond), func() { env.watch(term) })
+	env.after(100*millisecond+env.rng.Int64N(200*millisecond), func() { env.checkDeadlines(term) })
 }
 
 // propose sends a command to the leader. Without a leader it is lost.
@@ -107,13 +107,13 @@ func (env *simEnv) propose(c *fsmpb.Command, reply func(fsm.Result)) {
 }
 
 func (env *simEnv) flushSoon() {
-	if env.leader.due {
+	if env.leader.flushScheduled {
 		return
 	}
-	env.leader.due = true
+	env.leader.flushScheduled = true
 	term := env.leader.term
 	env.after(env.rng.Int64N(3*millisecond), func() {
-		env.leader.due = false
+		env.leader.flushScheduled = false
 		if env.leader.up && env.leader.term == term {
 			env.flush(true)
 		}
@@ -122,24 +122,24 @@ func (env *simEnv) flushSoon() {
 
 // flush puts proposed commands, a tick if one is due, and assignments into one entry and applies
 // it. If answered is false, no caller gets an answer.
-func (env *simEnv) flush(answered bool) {
+func (env *simEnv) flush(sendReplies bool) {
 	batch := env.leader.inbox
 	if n := len(batch); n > 1 && env.chance(0.2) {
 		batch = batch[:1+env.rng.IntN(n-1)]
 	}
 	env.leader.inbox = slices.Clone(env.leader.inbox[len(batch):])
-	now := env.tableTime()
-	spare := env.spare(now)
-	lazy := env.cfg.large > 0 && env.chance(0.4) // so that more happens between two ticks
-	short := env.has(feature.Admission) && !env.faultsOver && env.now/(5*second)%4 == 0
-	if due := env.table.NextDueSparing(spare); due != 0 && due <= now && !lazy || short != (env.table.Shortage() != fsm.NotHeld) || env.chance(0.01) {
+	now := env.stateTime()
+	spare := env.spareBefore(now)
+	lazy := env.cfg.largeVariant > 0 && env.chance(0.4) // so that more happens between two ticks
+	shortage := env.hasFeature(feature.Admission) && !env.faultsOver && env.now/(5*second)%4 == 0
+	if due := env.table.NextDueSparing(spare); due != 0 && due <= now && !lazy || shortage != (env.table.Shortage() != fsm.NotHeld) || env.chance(0.01) {
 		tick := &fsmpb.Tick{SpareBefore: spare}
-		if env.has(feature.TickLimits) && env.index%3 == 0 {
+		if env.hasFeature(feature.TickLimits) && env.index%3 == 0 {
 			tick.Most = fsm.MaxTransitions / 2
 		}
-		if short {
+		if shortage {
 			tick.Shortage, tick.Headroom = uint32(fsm.HeldByDisk), 600
-			if env.has(feature.Shares) && env.now/(20*second)%2 == 0 {
+			if env.hasFeature(feature.Shares) && env.now/(20*second)%2 == 0 {
 				tick.Headroom, tick.Exhausted = 60, env.now/second%5 >= 3
 			}
 		}
@@ -149,23 +149,23 @@ func (env *simEnv) flush(answered bool) {
 	if len(batch) == 0 {
 		return
 	}
-	slices.SortStableFunc(batch, func(a, b proposal) int { return rank(a.command) - rank(b.command) })
+	slices.SortStableFunc(batch, func(a, b proposal) int { return commandRank(a.command) - commandRank(b.command) })
 	header := fsm.Header{Level: 1, Term: env.leader.term, Now: now}
-	env.commit(header, batch, answered)
+	env.commit(header, batch, sendReplies)
 	if len(env.leader.inbox) > 0 {
 		env.flushSoon()
 	}
 }
 
-// tableTime is the leader's time for entries: the table's time when its term began, plus what has
+// stateTime is the leader's time for entries: the table's time when its term began, plus what has
 // passed since (never a wall clock).
-func (env *simEnv) tableTime() int64 { return env.leader.base + env.now - env.leader.opened }
+func (env *simEnv) stateTime() int64 { return env.leader.baseTime + env.now - env.leader.termStart }
 
-// spare returns the time up to which timeouts are spared because they fell due while no master
+// spareBefore returns the time up to which timeouts are spared because they fell due while no master
 // led.
-func (env *simEnv) spare(now int64) int64 {
-	if now < env.leader.base+sessionTTL && env.leader.term > 1 {
-		return env.leader.base
+func (env *simEnv) spareBefore(now int64) int64 {
+	if now < env.leader.baseTime+sessionTTL && env.leader.term > 1 {
+		return env.leader.baseTime
 	}
 	return 0
 }
@@ -173,7 +173,7 @@ func (env *simEnv) spare(now int64) int64 {
 // assignments returns what the dispatcher adds to an entry, at times the wrong number of tasks.
 func (env *simEnv) assignments() (add []proposal) {
 	for s := range env.table.Sessions() {
-		if s.Pull || !env.faultsOver && env.chance(env.cfg.lazyAssign) {
+		if s.Pull || !env.faultsOver && env.chance(env.cfg.lazyAssignRate) {
 			continue
 		}
 		n := env.table.Assignable(s.ID, s.Slots) + env.table.Reserved(s.ID)
@@ -196,15 +196,15 @@ func (env *simEnv) deliver(session uint64, tasks []*fsm.Task) {
 	if s == nil {
 		return
 	}
-	if one := env.byName[s.Worker]; one != nil && len(tasks) > 0 {
+	if w := env.workersByName[s.Worker]; w != nil && len(tasks) > 0 {
 		boot := s.Boot
-		env.send(func() { one.receive(boot, tasks) })
+		env.send(func() { w.receive(boot, tasks) })
 	}
 }
 
-// crash ends the leader. The entry that it was about to write is written, or lost, or written too
+// crashLeader ends the leader. The entry that it was about to write is written, or lost, or written too
 // late: under its own term in the log of the next one.
-func (env *simEnv) crash() {
+func (env *simEnv) crashLeader() {
 	l := &env.leader
 	if !l.up {
 		return
@@ -217,7 +217,7 @@ func (env *simEnv) crash() {
 		if len(l.inbox) == 0 {
 			env.propose(&fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: &fsmpb.Tick{}}}, nil)
 		}
-		header := fsm.Header{Level: 1, Term: l.term, Now: env.tableTime()}
+		header := fsm.Header{Level: 1, Term: l.term, Now: env.stateTime()}
 		l.term++
 		env.commit(header, l.inbox, false)
 	}
@@ -227,7 +227,7 @@ func (env *simEnv) crash() {
 		gap = env.rng.Int64N(40 * second)
 	}
 	if env.cfg.schedules && env.chance(0.2) { // times become misfires
-		gap = misfireAfter + env.rng.Int64N(14*second)
+		gap = misfireThreshold + env.rng.Int64N(14*second)
 	}
 	env.after(gap, env.elect)
 }

@@ -8,24 +8,24 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// raise brings the table to the newest feature level: at once, as in a new cluster, or while work is
+// scheduleUpgrade brings the table to the newest feature level: at once, as in a new cluster, or while work is
 // under way, as at the end of an upgrade. Most upgrades begin at the level before it.
-func (env *simEnv) raise() {
+func (env *simEnv) scheduleUpgrade() {
 	if env.cfg.oldLevel {
 		return
 	}
 	after := int64(0)
 	if env.chance(0.5) {
-		after = env.rng.Int64N(env.cfg.length)
+		after = env.rng.Int64N(env.cfg.duration)
 	}
 	if after%4 != 0 {
-		env.after(after/8, func() { env.finalize(env.lastLevel - 1) })
+		env.after(after/8, func() { env.finalize(env.targetLevel - 1) })
 	}
-	env.after(after, func() { env.finalize(env.lastLevel) })
+	env.after(after, func() { env.finalize(env.targetLevel) })
 }
 
 func (env *simEnv) finalize(level uint32) {
-	if env.has(uint16(level)) {
+	if env.hasFeature(uint16(level)) {
 		return
 	}
 	env.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Level: level}}}, nil)
@@ -33,9 +33,9 @@ func (env *simEnv) finalize(level uint32) {
 	env.after(5*second, func() { env.finalize(level) }) // for the case that the leader dies
 }
 
-// raiseLevel raises the table's feature level to 2: mostly at the start, as new clusters do, or later, as
+// upgradeToLevel2 raises the table's feature level to 2: mostly at the start, as new clusters do, or later, as
 // after an upgrade.
-func (env *simEnv) raiseLevel() {
+func (env *simEnv) upgradeToLevel2() {
 	raise := func() {
 		if !env.atLevel2() {
 			env.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Name: "n1", Level: 2}}}, nil)
@@ -67,7 +67,7 @@ func (env *simEnv) changeRetention() {
 			count := uint64(env.rng.IntN(100) * env.rng.IntN(4)) // 0: the default
 			env.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: &fsmpb.SetRetention{Count: count}}}, nil)
 		}
-		if env.has(feature.Archive) {
+		if env.hasFeature(feature.Archive) {
 			set := &fsmpb.SetArchive{Retain: int64(env.rng.IntN(3)) * fsm.Hour}
 			env.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetArchive{SetArchive: set}}, nil)
 		}
@@ -96,39 +96,39 @@ func (env *simEnv) changeShares() {
 	})
 }
 
-// has reports whether commands of a feature may be proposed.
-func (env *simEnv) has(level uint16) bool { return env.table.FeatureLevel() >= level }
+// hasFeature reports whether commands of a feature may be proposed.
+func (env *simEnv) hasFeature(level uint16) bool { return env.table.FeatureLevel() >= level }
 
 // atLevel2 reports whether commands of feature level 2 may be proposed.
 func (env *simEnv) atLevel2() bool { return env.table.FeatureLevel() >= 2 }
 
-// retry returns a retry of some tasks.
-func (c *client) retry() *fsmpb.Command {
-	r := &fsmpb.Retry{Tasks: c.some()}
+// retryCommand returns a retry of some tasks.
+func (c *client) retryCommand() *fsmpb.Command {
+	r := &fsmpb.Retry{Tasks: c.randomTaskIDs()}
 	if c.env.atLevel2() {
 		r.Dependents, r.AtOnce = c.env.chance(0.5), c.env.chance(0.2)
 	}
-	if c.env.has(feature.Updates) && c.env.cfg.updates > 0 && c.env.chance(0.5) {
-		r.Change = c.changeWithPayload()
+	if c.env.hasFeature(feature.Updates) && c.env.cfg.updateRate > 0 && c.env.chance(0.5) {
+		r.Change = c.randomRetryChange()
 	}
 	return &fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: r}}
 }
 
-// comingQueue makes a queue that nobody uses, or deletes one.
-func (c *client) comingQueue() *fsmpb.Command {
+// createOrDeleteQueue makes a queue that nobody uses, or deletes one.
+func (c *client) createOrDeleteQueue() *fsmpb.Command {
 	name := fmt.Sprintf("q%d", c.env.rng.IntN(4))
 	if !c.env.atLevel2() || c.env.chance(0.5) {
 		return &fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: name}}}
 	}
 	if c.env.chance(0.3) {
-		name = c.queue()
+		name = c.randomQueue()
 	}
 	return &fsmpb.Command{Kind: &fsmpb.Command_DeleteQueue{DeleteQueue: &fsmpb.DeleteQueue{Queue: name, Records: c.env.chance(0.7)}}}
 }
 
-// countLevel2 counts what only happens from feature level 2 on.
-func (env *simEnv) countLevel2(e fsm.Event, c *fsmpb.Command) {
-	env.countRuns(e, c)
+// coverLevel2 counts what only happens from feature level 2 on.
+func (env *simEnv) coverLevel2(e fsm.Event, c *fsmpb.Command) {
+	env.coverRuns(e, c)
 	switch {
 	case e.Kind == fsm.TaskTrimmed && e.Trim == fsm.TrimCount:
 		if q := env.table.Queue(e.Task.Queue); q != nil && q.Settings.RetainCount == nil {

@@ -12,7 +12,7 @@ type LogEntry struct {
 // index 1. The log ends before the table exceeds that level.
 func Log(level uint32, seed uint64) (entries []LogEntry, err error) {
 	env := newSimEnv(seed, nil)
-	env.lastLevel = level
+	env.targetLevel = level
 	env.cfg.oldLevel = level == 1
 	env.onCommit = func(e LogEntry) {
 		if uint32(env.table.FeatureLevel()) <= level {

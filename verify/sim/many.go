@@ -29,32 +29,32 @@ type Summary struct {
 	Complete       bool // enough seeds to expect that everything was reached
 }
 
-// A run of enoughSeeds must reach all of mustReach. The rarest situations occur once in about a hundred seeds, so
-// a run that lacks one continues until it has that, or plentySeeds.
+// A run of minSeedsForCoverage must reach all of mustReach. The rarest situations occur once in about a hundred seeds, so
+// a run that lacks one continues until it has that, or maxSeedsForCoverage.
 const (
-	enoughSeeds = 200
-	plentySeeds = 10 * enoughSeeds
+	minSeedsForCoverage = 200
+	maxSeedsForCoverage = 10 * minSeedsForCoverage
 )
 
 // RunSeeds plays seeds until the plan is done or too many have failed.
 func RunSeeds(p Plan) *Summary {
-	began := time.Now()
+	start := time.Now()
 	sum := &Summary{Cover: make(Coverage)}
 	var mu sync.Mutex
 	next := func() (seed uint64, ok bool) {
 		mu.Lock()
 		defer mu.Unlock()
-		sum.Complete = sum.Seeds >= enoughSeeds
-		done := sum.Seeds >= p.Least && time.Since(began) >= p.For
-		if len(sum.Failures) >= p.Failures || done && (sum.Seeds >= plentySeeds || len(sum.Missed()) == 0) {
+		sum.Complete = sum.Seeds >= minSeedsForCoverage
+		done := sum.Seeds >= p.Least && time.Since(start) >= p.For
+		if len(sum.Failures) >= p.Failures || done && (sum.Seeds >= maxSeedsForCoverage || len(sum.Missed()) == 0) {
 			return 0, false
 		}
 		sum.Seeds++
 		return p.First + sum.Seeds - 1, true
 	}
-	var playing sync.WaitGroup
+	var wg sync.WaitGroup
 	for range max(1, p.Jobs) {
-		playing.Go(func() {
+		wg.Go(func() {
 			for {
 				seed, ok := next()
 				if !ok {
@@ -67,8 +67,8 @@ func RunSeeds(p Plan) *Summary {
 			}
 		})
 	}
-	playing.Wait()
-	sum.Took = time.Since(began)
+	wg.Wait()
+	sum.Took = time.Since(start)
 	return sum
 }
 
@@ -89,8 +89,8 @@ func (s *Summary) Missed() (names []string) {
 		return nil
 	}
 	must := mustReach
-	if s.Seeds >= allLarge {
-		must = slices.Concat(must, leftToTicks)
+	if s.Seeds >= minSeedsForLargeCoverage {
+		must = slices.Concat(must, mustReachWithLargeWork)
 	}
 	for _, name := range must {
 		if s.Cover[name] == 0 {
@@ -108,15 +108,15 @@ func (s *Summary) Print(w io.Writer, cover bool) {
 	s.printPairs(w, cover)
 	if cover {
 		for _, name := range slices.Sorted(maps.Keys(s.Cover)) {
-			if !strings.Contains(name, times) {
+			if !strings.Contains(name, pairSeparator) {
 				fmt.Fprintf(w, "  %-40s %d\n", name, s.Cover[name])
 			}
 		}
 	}
-	reached := slices.DeleteFunc(slices.Concat(mustReach, leftToTicks), func(name string) bool { return s.Cover[name] == 0 })
+	reached := slices.DeleteFunc(slices.Concat(mustReach, mustReachWithLargeWork), func(name string) bool { return s.Cover[name] == 0 })
 	fmt.Fprintf(w, "sim: %d seeds in %.1f s (%.1f seeds/s), %d entries, %.1f simulated hours, %d of %d situations reached\n",
 		s.Seeds, s.Took.Seconds(), float64(s.Seeds)/s.Took.Seconds(), s.Entries, s.Simulated.Hours(),
-		len(reached), len(mustReach)+len(leftToTicks))
+		len(reached), len(mustReach)+len(mustReachWithLargeWork))
 	for _, r := range s.Failures {
 		fmt.Fprintf(w, "sim: FAILED seed %d: %v\n", r.Seed, r.Err)
 		fmt.Fprintf(w, "sim:   again: go run ./verify/sim/simulate -seed %d -trace\n", r.Seed)
@@ -126,11 +126,11 @@ func (s *Summary) Print(w io.Writer, cover bool) {
 	}
 }
 
-// allLarge is how many seeds have all that is large, one or the other more than once.
-const allLarge = 1000
+// minSeedsForLargeCoverage is how many seeds have all that is large, one or the other more than once.
+const minSeedsForLargeCoverage = 1000
 
-// leftToTicks is what only seeds with something large reach.
-var leftToTicks = []string{
+// mustReachWithLargeWork is what only seeds with something large reach.
+var mustReachWithLargeWork = []string{
 	"left to ticks: records of a batch", "left to ticks: a cancelled batch", "left to ticks: a bulk retry", "left to ticks: a sweep",
 	"left to ticks: children", "left to ticks: an audience", "left to ticks: cancelled targets", "left to ticks: retried targets",
 }

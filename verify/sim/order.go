@@ -6,7 +6,7 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-func setQueue(name string, set *fsmpb.QueueSettings, unset ...uint32) *fsmpb.Command {
+func setQueueCommand(name string, set *fsmpb.QueueSettings, unset ...uint32) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: name, Settings: set, Unset: unset}}}
 }
 
@@ -16,26 +16,26 @@ func (env *simEnv) changeOrdering() {
 		return
 	}
 	change := func() {
-		if !env.has(feature.OrderedQueues) {
+		if !env.hasFeature(feature.OrderedQueues) {
 			return
 		}
 		set := &fsmpb.QueueSettings{Ordered: new([]uint32{0, 1, 1, 2, 2}[env.rng.IntN(5)])}
 		if env.chance(0.9) {
 			set.MaxRunningPerKey = new(uint32(1))
 		}
-		env.propose(setQueue([]string{"a", "b"}[env.rng.IntN(2)], set), nil)
+		env.propose(setQueueCommand([]string{"a", "b"}[env.rng.IntN(2)], set), nil)
 	}
 	env.after(second, change)
 	env.every(5*second, change)
 }
 
-// unblock deletes the dead tasks that block keys, as an operator would. Tasks may also wait for each other
+// unblockKeys deletes the dead tasks that block keys, as an operator would. Tasks may also wait for each other
 // over several keys, or have done so before their queue became ordered: in the end the order is given up.
-func (env *simEnv) unblock(giveUp bool) {
+func (env *simEnv) unblockKeys(disableOrder bool) {
 	for q := range env.table.QueuesAfter("") {
-		if giveUp && q.Settings.GetOrdered() != 0 {
+		if disableOrder && q.Settings.GetOrdered() != 0 {
 			env.cover["order given up"]++
-			env.propose(setQueue(q.Name, &fsmpb.QueueSettings{Ordered: new(uint32(0))}), nil)
+			env.propose(setQueueCommand(q.Name, &fsmpb.QueueSettings{Ordered: new(uint32(0))}), nil)
 		}
 		for _, k := range env.table.Presence().BlockedKeys(q.Name, int(q.BlockedKeys)) {
 			if k.First.State == fsm.Dead {
@@ -66,8 +66,8 @@ func (env *simEnv) compareOrder() {
 	}
 }
 
-// countOrder counts what orders, versions and changes have done to a task.
-func (env *simEnv) countOrder(e fsm.Event) {
+// coverOrder counts what orders, versions and changes have done to a task.
+func (env *simEnv) coverOrder(e fsm.Event) {
 	switch t := e.Task; {
 	case e.Kind == fsm.TaskAssigned && t.Extras != nil && t.Extras.Nested:
 		env.cover["started in its caller's turn"]++

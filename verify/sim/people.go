@@ -11,8 +11,8 @@ import (
 
 // People sign in at two issuers, and run workers and clients with their tokens, while an operator changes the rules.
 
-// peopleEvery is how often a seed has people. They draw nothing in other seeds, or below their feature level.
-const peopleEvery = 5
+// userSeedInterval is how often a seed has people. They draw nothing in other seeds, or below their feature level.
+const userSeedInterval = 5
 
 const emailClaim = "email=ada@example.com"
 
@@ -23,15 +23,15 @@ var (
 	ruleRoles   = [][]string{{"work", "submit"}, {"work:a", "submit:a"}, {"work:b*", "submit:b", "signal:a"}, {"operate", "work:a,b"}, {"watch:a"}, {"admin"}}
 )
 
-func anyOf[T any](env *simEnv, all []T) T { return all[env.rng.IntN(len(all))] }
+func randomChoice[T any](env *simEnv, all []T) T { return all[env.rng.IntN(len(all))] }
 
-// startPeople waits for the feature level, and then adds people, each with a client and a worker.
-func (env *simEnv) startPeople() {
+// startUsers waits for the feature level, and then adds people, each with a client and a worker.
+func (env *simEnv) startUsers() {
 	switch {
-	case !env.cfg.people || env.faultsOver:
+	case !env.cfg.users || env.faultsOver:
 		return
-	case !env.has(feature.Issuers):
-		env.after(second, env.startPeople)
+	case !env.hasFeature(feature.Issuers):
+		env.after(second, env.startUsers)
 		return
 	}
 	env.changeIssuer()
@@ -42,16 +42,16 @@ func (env *simEnv) startPeople() {
 	for _, name := range []string{"ada", "bob"} {
 		c := newClient(env, len(env.clients))
 		c.token, env.clients = name, append(env.clients, c)
-		env.after(second, c.act)
+		env.after(second, c.run)
 
-		o := newWorker(env, "of-"+name)
-		o.token, env.workers, env.byName[o.name] = name, append(env.workers, o), o
-		env.after(second, o.start)
+		w := newWorker(env, "of-"+name)
+		w.token, env.workers, env.workersByName[w.name] = name, append(env.workers, w), w
+		env.after(second, w.start)
 	}
 }
 
-// sendUnanswered sends a command over the network, so it may arrive late, twice or never.
-func (env *simEnv) sendUnanswered(c *fsmpb.Command) { env.send(func() { env.propose(c, nil) }) }
+// sendWithoutReply sends a command over the network, so it may arrive late, twice or never.
+func (env *simEnv) sendWithoutReply(c *fsmpb.Command) { env.send(func() { env.propose(c, nil) }) }
 
 // issuerURL returns the URL of an issuer, and at times another one.
 func (env *simEnv) issuerURL(name string) string {
@@ -62,67 +62,67 @@ func (env *simEnv) issuerURL(name string) string {
 }
 
 func (env *simEnv) changeIssuer() {
-	name := anyOf(env, issuerNames)
+	name := randomChoice(env, issuerNames)
 	if env.chance(0.1) {
-		env.sendUnanswered(&fsmpb.Command{Kind: &fsmpb.Command_RemoveIssuer{RemoveIssuer: &fsmpb.RemoveIssuer{Name: name}}})
+		env.sendWithoutReply(&fsmpb.Command{Kind: &fsmpb.Command_RemoveIssuer{RemoveIssuer: &fsmpb.RemoveIssuer{Name: name}}})
 		return
 	}
 	old := env.table.Tokens().Issuer(name)
-	next := &fsmpb.Issuer{Name: name, Revision: old.GetRevision(), Url: env.issuerURL(name), LoginFor: anyOf(env, []int64{3 * second, 12 * hour})}
+	next := &fsmpb.Issuer{Name: name, Revision: old.GetRevision(), Url: env.issuerURL(name), LoginFor: randomChoice(env, []int64{3 * second, 12 * hour})}
 	for _, i := range env.rng.Perm(len(claims)) { // snapshots name a rule by its position
-		switch was := slices.IndexFunc(old.GetRules(), func(r *fsmpb.IssuerRule) bool { return r.Claim == claims[i] }); {
-		case was >= 0 && env.chance(0.5):
-			next.Rules = append(next.Rules, old.Rules[was])
+		switch oldIndex := slices.IndexFunc(old.GetRules(), func(r *fsmpb.IssuerRule) bool { return r.Claim == claims[i] }); {
+		case oldIndex >= 0 && env.chance(0.5):
+			next.Rules = append(next.Rules, old.Rules[oldIndex])
 		case env.chance(0.6):
-			pattern := env.has(feature.Wildcards) && env.chance(0.2)
-			next.Rules = append(next.Rules, &fsmpb.IssuerRule{Claim: claims[i], Rights: anyOf(env, ruleRoles), Pattern: pattern})
+			pattern := env.hasFeature(feature.Wildcards) && env.chance(0.2)
+			next.Rules = append(next.Rules, &fsmpb.IssuerRule{Claim: claims[i], Rights: randomChoice(env, ruleRoles), Pattern: pattern})
 		}
 	}
-	next.AllowUnverifiedEmail = env.has(feature.Addresses) && env.chance(0.3)
-	env.sendUnanswered(&fsmpb.Command{Kind: &fsmpb.Command_SetIssuer{SetIssuer: next}})
+	next.AllowUnverifiedEmail = env.hasFeature(feature.Addresses) && env.chance(0.3)
+	env.sendWithoutReply(&fsmpb.Command{Kind: &fsmpb.Command_SetIssuer{SetIssuer: next}})
 }
 
 func (env *simEnv) signIn() {
-	issuer, subject := anyOf(env, issuerNames), anyOf(env, subjects)
+	issuer, subject := randomChoice(env, issuerNames), randomChoice(env, subjects)
 	sum := sha256.Sum256(fmt.Append(nil, "login", env.rng.IntN(300)))
 	login := &fsmpb.Login{
 		Issuer: issuer, Url: env.issuerURL(issuer), Subject: subject, Name: subject,
 		Claims: slices.DeleteFunc(slices.Clone(claims), func(string) bool { return env.chance(0.3) }),
 		Secret: &fsmpb.TokenSecret{Id: sum[:16], Sum: sum[:], ClusterKey: sum[16:]},
 	}
-	if env.has(feature.Addresses) {
+	if env.hasFeature(feature.Addresses) {
 		login.UnverifiedEmail = env.chance(0.3)
 		for range env.rng.IntN(4) {
 			login.Addresses = append(login.Addresses, fmt.Sprint(env.rng.IntN(8), "@example.com"))
 		}
 	}
-	env.sendUnanswered(&fsmpb.Command{Kind: &fsmpb.Command_Login{Login: login}})
+	env.sendWithoutReply(&fsmpb.Command{Kind: &fsmpb.Command_Login{Login: login}})
 }
 
 // signOut ends a login, or tries that with the secret of an ordinary token.
 func (env *simEnv) signOut() {
-	if t := env.table.Tokens().Named(anyOf(env, slices.Concat(subjects, tokenNames))); t != nil && len(t.Secrets) > 0 {
-		id := anyOf(env, t.Secrets).ID
-		env.sendUnanswered(&fsmpb.Command{Kind: &fsmpb.Command_Logout{Logout: &fsmpb.Logout{SecretId: id[:]}}})
+	if t := env.table.Tokens().Named(randomChoice(env, slices.Concat(subjects, tokenNames))); t != nil && len(t.Secrets) > 0 {
+		id := randomChoice(env, t.Secrets).ID
+		env.sendWithoutReply(&fsmpb.Command{Kind: &fsmpb.Command_Logout{Logout: &fsmpb.Logout{SecretId: id[:]}}})
 	}
 }
 
 // changeBoundToken binds a token to a workload, or changes or revokes the token of a person or workload.
 func (env *simEnv) changeBoundToken() {
-	set := &fsmpb.SetToken{Name: anyOf(env, subjects), Issuer: anyOf(env, issuerNames), Subject: "pod", Rights: anyOf(env, ruleRoles)}
+	set := &fsmpb.SetToken{Name: randomChoice(env, subjects), Issuer: randomChoice(env, issuerNames), Subject: "pod", Rights: randomChoice(env, ruleRoles)}
 	if env.chance(0.2) {
-		env.sendUnanswered(&fsmpb.Command{Kind: &fsmpb.Command_RemoveToken{RemoveToken: &fsmpb.RemoveToken{Name: set.Name, PauseSchedules: env.chance(0.5)}}})
+		env.sendWithoutReply(&fsmpb.Command{Kind: &fsmpb.Command_RemoveToken{RemoveToken: &fsmpb.RemoveToken{Name: set.Name, PauseSchedules: env.chance(0.5)}}})
 		return
 	}
 	if old := env.table.Tokens().Named(set.Name); old != nil {
 		set.Revision, set.Subject, set.Rate = old.Revision, old.Subject, env.rng.Uint32N(3)
 		set.Pattern = old.Pattern
 	}
-	if env.has(feature.Wildcards) && env.chance(0.3) {
+	if env.hasFeature(feature.Wildcards) && env.chance(0.3) {
 		set.Pattern = !set.Pattern
 	}
 	if env.chance(0.2) {
-		set.Expires = env.tableTime() + env.rng.Int64N(20*second) + 1
+		set.Expires = env.stateTime() + env.rng.Int64N(20*second) + 1
 	}
-	env.sendUnanswered(&fsmpb.Command{Kind: &fsmpb.Command_SetToken{SetToken: set}})
+	env.sendWithoutReply(&fsmpb.Command{Kind: &fsmpb.Command_SetToken{SetToken: set}})
 }

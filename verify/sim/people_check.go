@@ -11,18 +11,18 @@ import (
 	"github.com/taskraft/taskraft/verify/model"
 )
 
-// signIns is what the log says about rules and claims. S48 is checked against it, without the model's table.
-type signIns struct {
+// loginHistory is what the log says about rules and claims. S48 is checked against it, without the model's table.
+type loginHistory struct {
 	issuers map[string]*fsmpb.Issuer
 	claims  map[fsm.Binding][]string // of the last login, if they have had a rule of the same meaning ever since
 }
 
-func newSignIns() signIns {
-	return signIns{make(map[string]*fsmpb.Issuer), make(map[fsm.Binding][]string)}
+func newLoginHistory() loginHistory {
+	return loginHistory{make(map[string]*fsmpb.Issuer), make(map[fsm.Binding][]string)}
 }
 
 // rule returns the rule for a claim, or nil.
-func (s signIns) rule(issuer, claim string) *fsmpb.IssuerRule {
+func (s loginHistory) rule(issuer, claim string) *fsmpb.IssuerRule {
 	for _, rule := range s.issuers[issuer].GetRules() {
 		if rule.Claim == claim {
 			return rule
@@ -31,7 +31,7 @@ func (s signIns) rule(issuer, claim string) *fsmpb.IssuerRule {
 	return nil
 }
 
-func (s signIns) note(c *fsmpb.Command, outcome fsm.Outcome) {
+func (s loginHistory) observe(c *fsmpb.Command, outcome fsm.Outcome) {
 	switch login, issuer := c.GetLogin(), c.GetSetIssuer(); {
 	case login != nil && (outcome == fsm.Accepted || outcome == fsm.NotPermitted):
 		unverified := login.UnverifiedEmail && !s.issuers[login.Issuer].AllowUnverifiedEmail
@@ -46,15 +46,15 @@ func (s signIns) note(c *fsmpb.Command, outcome fsm.Outcome) {
 }
 
 // replaceIssuer forgets the claims that an issuer's next version does not accept. next is nil after a removal.
-func (s signIns) replaceIssuer(name string, next *fsmpb.Issuer) {
-	before := signIns{issuers: maps.Clone(s.issuers)}
+func (s loginHistory) replaceIssuer(name string, next *fsmpb.Issuer) {
+	before := loginHistory{issuers: maps.Clone(s.issuers)}
 	unverified := s.issuers[name].GetAllowUnverifiedEmail() && !next.GetAllowUnverifiedEmail()
 	s.issuers[name] = next
-	for person, all := range s.claims {
-		if person.Issuer != name {
+	for user, all := range s.claims {
+		if user.Issuer != name {
 			continue
 		}
-		s.claims[person] = slices.DeleteFunc(all, func(claim string) bool {
+		s.claims[user] = slices.DeleteFunc(all, func(claim string) bool {
 			rule := s.rule(name, claim)
 			return rule == nil || rule.Pattern != before.rule(name, claim).Pattern || (unverified && claim == emailClaim)
 		})
@@ -63,19 +63,19 @@ func (s signIns) replaceIssuer(name string, next *fsmpb.Issuer) {
 
 // checkRoles checks that an entry has left no role behind (S48).
 func (env *simEnv) checkRoles(commands []*fsmpb.Command, done *fsm.Applied) {
-	if !env.cfg.people || done.NotLeader {
+	if !env.cfg.users || done.NotLeader {
 		return
 	}
 	for i, c := range commands {
-		env.signIns.note(c, done.Results[i].Outcome)
+		env.loginHistory.observe(c, done.Results[i].Outcome)
 	}
 	for t := range env.table.Tokens().All() {
 		var want []string
-		for _, claim := range env.signIns.claims[t.Binding] {
-			want = append(want, env.signIns.rule(t.Issuer, claim).Rights...)
+		for _, claim := range env.loginHistory.claims[t.Binding] {
+			want = append(want, env.loginHistory.rule(t.Issuer, claim).Rights...)
 		}
 		switch {
-		case t.Issuer != "" && env.signIns.issuers[t.Issuer] == nil:
+		case t.Issuer != "" && env.loginHistory.issuers[t.Issuer] == nil:
 			failf("entry %d: token %s outlives its issuer %s (S48)", env.index, t.Name, t.Issuer)
 		case t.Person == nil:
 		case !model.SameRoles(t.Rights.Strings(), want):
@@ -106,8 +106,8 @@ func (env *simEnv) compareIssuers() {
 	}
 }
 
-// countPeople counts the effects of logins and of changes to issuers.
-func (env *simEnv) countPeople(e fsm.Event, c *fsmpb.Command) {
+// coverUsers counts the effects of logins and of changes to issuers.
+func (env *simEnv) coverUsers(e fsm.Event, c *fsmpb.Command) {
 	switch {
 	case e.Kind == fsm.TokenSet && c.GetSetIssuer() != nil:
 		env.cover["person changed by a rule"]++

@@ -10,14 +10,14 @@ import (
 // window, again and again.
 func (env *simEnv) changeDeadRetention() {
 	env.every(12*second, func() {
-		if !env.has(feature.DeadRetention) || !env.cfg.smallRetention {
+		if !env.hasFeature(feature.DeadRetention) || !env.cfg.smallRetention {
 			return
 		}
 		set := &fsmpb.QueueSettings{RetainDead: new(env.rng.Int64N(40 * second)), RetainDeadCount: new(env.rng.Uint64N(12))}
-		if env.has(feature.Archive) {
+		if env.hasFeature(feature.Archive) {
 			set.Archive, set.ArchivePayloads = new(uint32(*set.RetainDead%3)), new(*set.RetainDead%2 == 0)
 		}
-		if env.has(feature.KeyWindows) {
+		if env.hasFeature(feature.KeyWindows) {
 			windows := []int64{millisecond, second, 1 + *set.RetainDead, 48 * hour}
 			set.IdempotencyWindow = &windows[*set.RetainDeadCount%4]
 		}
@@ -26,23 +26,23 @@ func (env *simEnv) changeDeadRetention() {
 	})
 }
 
-// age lets weeks pass after the last task has finished, so that every limit on an age takes effect. Records keep
+// ageRecords lets weeks pass after the last task has finished, so that every limit on an age takes effect. Records keep
 // each other for a retry, but none forever.
-func (env *simEnv) age() {
+func (env *simEnv) ageRecords() {
 	tick := &fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: new(fsmpb.Tick)}}
 	ages := []int64{11 * minute, 25 * hour, 15 * 24 * hour, 15 * 24 * hour}
 	if len(env.model.Issuers()) > 0 { // to just before and after the 90 days for which people are kept
 		ages = append(ages, 58*24*hour, 24*hour)
 	}
 	for _, d := range ages {
-		env.leader.base += d
+		env.leader.baseTime += d
 		// Forgetting a worker takes a part of a tick, and has no event. With thousands, the model cannot tell where
 		// a tick stops, so it is compared when all are done.
-		env.comparesLater = len(env.model.Workers()) >= fsm.MaxTransitions/2
-		for due := env.table.NextDue(); due != 0 && due <= env.tableTime(); due = env.table.NextDue() {
-			env.commit(fsm.Header{Level: 1, Term: env.leader.term, Now: env.tableTime()}, []proposal{{tick, nil}}, false)
+		env.deferComparison = len(env.model.Workers()) >= fsm.MaxTransitions/2
+		for due := env.table.NextDue(); due != 0 && due <= env.stateTime(); due = env.table.NextDue() {
+			env.commit(fsm.Header{Level: 1, Term: env.leader.term, Now: env.stateTime()}, []proposal{{tick, nil}}, false)
 		}
-		env.comparesLater = false
+		env.deferComparison = false
 		env.compareAll()
 		env.compareBatches()
 	}

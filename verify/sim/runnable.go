@@ -10,8 +10,8 @@ import (
 // What feature level 2 brings: workers that name what they can run, hand tasks back with a reason
 // and have slots that are stuck.
 
-// needs gives a task a kind that not every worker runs.
-func (env *simEnv) needs(s *fsmpb.TaskSpec) {
+// maybeChangeKind gives a task a kind that not every worker runs.
+func (env *simEnv) maybeChangeKind(s *fsmpb.TaskSpec) {
 	if !env.cfg.kinds || env.chance(0.5) {
 		return
 	}
@@ -21,76 +21,76 @@ func (env *simEnv) needs(s *fsmpb.TaskSpec) {
 	}
 }
 
-// describe adds to an attach what the process says that it runs, and which slots are stuck.
-func (o *worker) describe(open *fsmpb.OpenSession) {
-	if !o.env.atLevel2() || o.env.faultsOver || !o.env.cfg.kinds {
+// addCapabilities adds to an attach what the process says that it runs, and which slots are stuck.
+func (w *worker) addCapabilities(open *fsmpb.OpenSession) {
+	if !w.env.atLevel2() || w.env.faultsOver || !w.env.cfg.kinds {
 		return
 	}
-	switch o.env.rng.IntN(4) {
+	switch w.env.rng.IntN(4) {
 	case 0:
 		open.Kinds = []string{"k", "m"}
 	case 1:
 		open.Kinds = []string{"k", fsm.KindCommand}
-		open.Programs = []string{[]string{"ls", "cp"}[o.env.rng.IntN(2)]}
+		open.Programs = []string{[]string{"ls", "cp"}[w.env.rng.IntN(2)]}
 	}
-	if o.env.chance(0.1) {
-		open.Stuck = o.someFences()
+	if w.env.chance(0.1) {
+		open.Stuck = w.lastReportedFence()
 	}
 	if len(open.Kinds) > 0 {
-		o.env.cover["attached with kinds"]++
+		w.env.cover["attached with kinds"]++
 	}
 }
 
-// someFences returns one of its latest attempts, which may be over.
-func (o *worker) someFences() []uint64 {
-	if len(o.reported) == 0 {
+// lastReportedFence returns one of its latest attempts, which may be over.
+func (w *worker) lastReportedFence() []uint64 {
+	if len(w.reported) == 0 {
 		return nil
 	}
-	return []uint64{o.reported[len(o.reported)-1].fence}
+	return []uint64{w.reported[len(w.reported)-1].fence}
 }
 
 // sendStuck tells the masters of stuck slots, or that there are none any more.
-func (o *worker) sendStuck() {
-	if !o.env.atLevel2() || !o.alive || o.session == 0 {
+func (w *worker) sendStuck() {
+	if !w.env.atLevel2() || !w.alive || w.session == 0 {
 		return
 	}
 	stuck := &fsmpb.StuckSlots{}
-	if o.env.chance(0.5) {
-		stuck.Fences = o.someFences()
+	if w.env.chance(0.5) {
+		stuck.Fences = w.lastReportedFence()
 	}
-	c := &fsmpb.Command{Kind: &fsmpb.Command_UpdateSession{UpdateSession: &fsmpb.UpdateSession{Session: o.session, Stuck: stuck}}}
-	o.ask(c, o.boot(), func(fsm.Result) {})
+	c := &fsmpb.Command{Kind: &fsmpb.Command_UpdateSession{UpdateSession: &fsmpb.UpdateSession{Session: w.session, Stuck: stuck}}}
+	w.sendCommand(c, w.boot(), func(fsm.Result) {})
 }
 
-// handsBack returns whether, and why, the process hands a task back instead of running it. Some
+// randomReleaseVerb returns whether, and why, the process hands a task back instead of running it. Some
 // tasks make every worker unwell.
-func (o *worker) handsBack(t *fsm.Task) (verb string) {
+func (w *worker) randomReleaseVerb(t *fsm.Task) (verb string) {
 	switch {
-	case !o.env.atLevel2() || o.env.faultsOver || !o.env.cfg.kinds:
+	case !w.env.atLevel2() || w.env.faultsOver || !w.env.cfg.kinds:
 		return ""
-	case t.ID%23 == 7, o.env.chance(0.02):
+	case t.ID%23 == 7, w.env.chance(0.02):
 		return "unwell"
-	case o.env.chance(0.03):
+	case w.env.chance(0.03):
 		return "cannot run"
 	}
 	return ""
 }
 
-// handback is an item of a release.
-func (o *worker) handback(j *job) *fsmpb.Handback {
+// releaseItem is an item of a release.
+func (w *worker) releaseItem(j *job) *fsmpb.Handback {
 	h := &fsmpb.Handback{Task: j.task, Fence: j.fence}
 	switch j.verb {
 	case "unwell":
-		h.Reason, h.Detail = uint32(fsm.HandbackUnwell), fmt.Sprint("no memory at ", o.name)
+		h.Reason, h.Detail = uint32(fsm.HandbackUnwell), fmt.Sprint("no memory at ", w.name)
 	case "cannot run":
 		h.Reason, h.Program = uint32(fsm.HandbackCannotRun), j.program
 	}
 	return h
 }
 
-// countHandback counts what became of tasks that were handed back for a reason, and of workers
+// coverRelease counts what became of tasks that were handed back for a reason, and of workers
 // that said that they go.
-func (env *simEnv) countHandback(e fsm.Event, c *fsmpb.Command) {
+func (env *simEnv) coverRelease(e fsm.Event, c *fsmpb.Command) {
 	switch {
 	case e.Cause == fsm.CauseCannot, e.Cause == fsm.CauseUnwell:
 		env.cover["handed back: "+e.Cause.String()]++
@@ -101,8 +101,8 @@ func (env *simEnv) countHandback(e fsm.Event, c *fsmpb.Command) {
 	}
 }
 
-// countStarts counts starts in sessions that do not run everything.
-func (env *simEnv) countStarts(e fsm.Event) {
+// coverStart counts starts in sessions that do not run everything.
+func (env *simEnv) coverStart(e fsm.Event) {
 	if e.Kind != fsm.TaskAssigned {
 		return
 	}
@@ -119,6 +119,6 @@ func (env *simEnv) countStarts(e fsm.Event) {
 		if s.StuckSlots > 0 {
 			env.cover["started beside a stuck slot"]++
 		}
-		env.countAmounts(s)
+		env.coverResources(s)
 	}
 }

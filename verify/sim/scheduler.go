@@ -13,27 +13,27 @@ import (
 // result of its last proposal, a new leader repeats the last proposal of the old one, and at times
 // an item is too early, has another version or skips a time that is no misfire.
 
-// misfireAfter is how late a fire time may be to fire whatever the policy, by docs/guides/schedules.md.
-const misfireAfter = 30 * second
+// misfireThreshold is how late a fire time may be to fire whatever the policy, by docs/guides/schedules.md.
+const misfireThreshold = 30 * second
 
 // springGap is when the clocks of Berlin skip an hour. Every simulation begins shortly before.
 const springGap = epoch + 20*second
 
 // fireSchedules proposes the fire times that are due.
 func (env *simEnv) fireSchedules() {
-	if env.leader.fired != nil && env.chance(0.05) {
-		env.proposeFire(env.leader.fired)
+	if env.leader.lastFire != nil && env.chance(0.05) {
+		env.proposeFire(env.leader.lastFire)
 	}
-	fire, careful := &fsmpb.Fire{}, true
+	fire, repeatable := &fsmpb.Fire{}, true
 	for s := range env.table.SchedulesAfter("") {
 		if s.Paused {
 			continue
 		}
-		now := env.tableTime()
-		if now-s.NextFire < misfireAfter/2 && env.chance(0.02) { // refused, as it is no misfire yet
-			careful = false
+		now := env.stateTime()
+		if now-s.NextFire < misfireThreshold/2 && env.chance(0.02) { // refused, as it is no misfire yet
+			repeatable = false
 			fire.Items = append(fire.Items, &fsmpb.FireItem{
-				Schedule: s.Name, SpecVersion: s.Version, FireTime: s.NextFire, NextFire: env.ruleOf(s).Next(s.NextFire), Skip: true,
+				Schedule: s.Name, SpecVersion: s.Version, FireTime: s.NextFire, NextFire: env.parsedRule(s).Next(s.NextFire), Skip: true,
 			})
 		}
 		fire.Items = append(fire.Items, env.fireItems(s, now)...)
@@ -41,8 +41,8 @@ func (env *simEnv) fireSchedules() {
 	if len(fire.Items) == 0 {
 		return
 	}
-	if careful { // later it could be a misfire
-		env.leader.fired, env.leader.firedAt = fire, env.tableTime()
+	if repeatable { // later it could be a misfire
+		env.leader.lastFire, env.leader.lastFireAt = fire, env.stateTime()
 	}
 	env.proposeFire(fire)
 }
@@ -52,7 +52,7 @@ func (env *simEnv) proposeFire(f *fsmpb.Fire) {
 }
 
 func (env *simEnv) fireItems(s *fsm.Schedule, now int64) (items []*fsmpb.FireItem) {
-	rule := env.ruleOf(s)
+	rule := env.parsedRule(s)
 	add := func(at, next int64, skip bool) *fsmpb.FireItem {
 		item := &fsmpb.FireItem{Schedule: s.Name, SpecVersion: s.Version, FireTime: at, NextFire: next, Skip: skip}
 		items = append(items, item)
@@ -68,8 +68,8 @@ func (env *simEnv) fireItems(s *fsm.Schedule, now int64) (items []*fsmpb.FireIte
 	case env.chance(0.02):
 		add(at, rule.Next(at), false).SpecVersion++
 	}
-	if now-at > misfireAfter {
-		if to := firstToMake(s, rule, now); to != at {
+	if now-at > misfireThreshold {
+		if to := firstTimeToFire(s, rule, now); to != at {
 			add(at, to, true)
 			at = to
 		}
@@ -82,7 +82,7 @@ func (env *simEnv) fireItems(s *fsm.Schedule, now int64) (items []*fsmpb.FireIte
 	return items
 }
 
-func (env *simEnv) ruleOf(s *fsm.Schedule) *model.Rule {
+func (env *simEnv) parsedRule(s *fsm.Schedule) *model.Rule {
 	rule := env.rules[s.Cron+s.TimeZone]
 	if rule == nil {
 		var err error
@@ -94,13 +94,13 @@ func (env *simEnv) ruleOf(s *fsm.Schedule) *model.Rule {
 	return rule
 }
 
-// firstToMake returns the first nominal time, from the schedule's next on, that still
+// firstTimeToFire returns the first nominal time, from the schedule's next on, that still
 // makes a task by the table of policies in docs/guides/schedules.md; 0: none does. It lists every
 // time that was missed, so that the policy can be read off its end.
-func firstToMake(s *fsm.Schedule, rule *model.Rule, now int64) int64 {
+func firstTimeToFire(s *fsm.Schedule, rule *model.Rule, now int64) int64 {
 	var missed []int64
 	at := s.NextFire
-	for ; at != 0 && now-at > misfireAfter; at = rule.Next(at) {
+	for ; at != 0 && now-at > misfireThreshold; at = rule.Next(at) {
 		missed = append(missed, at)
 	}
 	caughtUp := 0 // how many of the newest missed times make a task
@@ -119,11 +119,11 @@ func firstToMake(s *fsm.Schedule, rule *model.Rule, now int64) int64 {
 	return missed[max(0, len(missed)-caughtUp)]
 }
 
-// countFires counts what happened to fire times.
-func (env *simEnv) countFires(f *fsmpb.Fire, r model.Result) {
+// coverFires counts what happened to fire times.
+func (env *simEnv) coverFires(f *fsmpb.Fire, r model.Result) {
 	for i, item := range f.GetItems() {
 		at := item.GetFireTime()
-		switch late := env.model.Now()-at > misfireAfter; {
+		switch late := env.model.Now()-at > misfireThreshold; {
 		case r.Outcomes[i] != "ACCEPTED" || at == 0:
 		case item.GetSkip():
 			env.cover["misfire left out"]++
@@ -143,7 +143,7 @@ func (env *simEnv) compareSchedules() {
 		if have := env.model.Schedules(); n > len(have) || have[n-1] != s.Name {
 			failf("entry %d: schedule %s, the model has %v", env.index, s.Name, have)
 		}
-		if diff := model.DiffSchedule(scheduleOf(s), env.model.Schedule(s.Name)); diff != "" {
+		if diff := model.DiffSchedule(toModelSchedule(s), env.model.Schedule(s.Name)); diff != "" {
 			failf("entry %d: schedule %s: %s (S11)", env.index, s.Name, diff)
 		}
 	}
@@ -152,23 +152,23 @@ func (env *simEnv) compareSchedules() {
 	}
 }
 
-// schedule returns a client's command about schedules.
-func (c *client) schedule() *fsmpb.Command {
+// scheduleCommand returns a client's command about schedules.
+func (c *client) scheduleCommand() *fsmpb.Command {
 	env := c.env
 	name := fmt.Sprintf("s%d", env.rng.IntN(3))
 	switch p := env.rng.Float64(); {
 	case p < 0.5:
-		return &fsmpb.Command{Kind: &fsmpb.Command_SetSchedule{SetSchedule: c.rule(name)}}
+		return &fsmpb.Command{Kind: &fsmpb.Command_SetSchedule{SetSchedule: c.randomSchedule(name)}}
 	case p < 0.7:
 		return &fsmpb.Command{Kind: &fsmpb.Command_PauseSchedule{PauseSchedule: &fsmpb.PauseSchedule{Schedule: name, Paused: env.chance(0.4)}}}
 	case p < 0.8:
-		return deleteSchedule(name)
+		return deleteScheduleCommand(name)
 	}
 	if s := env.table.Schedule(name); s != nil && s.LastRun.Task != 0 && s.LastRun.State != fsm.Succeeded && env.chance(0.7) {
 		return &fsmpb.Command{Kind: &fsmpb.Command_Retry{Retry: &fsmpb.Retry{Tasks: []uint64{s.LastRun.Task}}}}
 	}
 	trigger := &fsmpb.TriggerSchedule{Schedule: name}
-	if env.has(feature.ScheduleRuns) && env.chance(0.5) {
+	if env.hasFeature(feature.ScheduleRuns) && env.chance(0.5) {
 		trigger.Backfill, trigger.FireTimes = env.chance(0.6), []int64{epoch - 9*second}
 		for n := env.rng.Int64N(4); n > 0 && trigger.Backfill; n-- {
 			trigger.FireTimes = append(trigger.FireTimes, epoch-n*second)
@@ -177,38 +177,38 @@ func (c *client) schedule() *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_TriggerSchedule{TriggerSchedule: trigger}}
 }
 
-func deleteSchedule(name string) *fsmpb.Command {
+func deleteScheduleCommand(name string) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_DeleteSchedule{DeleteSchedule: &fsmpb.DeleteSchedule{Schedule: name}}}
 }
 
-// rule returns one of few schedules, so that the same one is often set again.
-func (c *client) rule(name string) *fsmpb.SetSchedule {
+// randomSchedule returns one of few schedules, so that the same one is often set again.
+func (c *client) randomSchedule(name string) *fsmpb.SetSchedule {
 	env := c.env
 	s := &fsmpb.SetSchedule{
 		Schedule: name, Cron: []string{"@every 1s", "@every 3s", "@every 7s", "* * * * *", "30 2 * * *", "*/20 9-17 * * MON-FRI"}[env.rng.IntN(6)],
 		TimeZone: "Europe/Berlin", Task: &fsmpb.TaskSpec{Queue: "a", RequestId: "of one task"}, Replace: env.chance(0.7),
 	}
-	s.Misfire, s.Overlap = env.cfg.rules%3, env.cfg.rules/3%3
+	s.Misfire, s.Overlap = env.cfg.schedulePolicies%3, env.cfg.schedulePolicies/3%3
 	if s.Misfire == uint32(fsm.MisfireAll) {
-		s.MaxMisfires = 1 + env.cfg.rules%4
+		s.MaxMisfires = 1 + env.cfg.schedulePolicies%4
 	}
 	if env.chance(0.2) {
 		s.Misfire, s.Overlap = env.rng.Uint32N(3), env.rng.Uint32N(3)
 	}
 	if env.cfg.broadcasts && name == "s2" && s.Cron != "@every 1s" {
-		c.broadcast(s.Task)
+		c.makeBroadcast(s.Task)
 	}
 	if env.cfg.unique && name == "s1" {
 		s.Task.UniqueKey = "u1"
 	}
-	if env.has(feature.ScheduleRuns) {
-		env.drawRunOptions(s)
+	if env.hasFeature(feature.ScheduleRuns) {
+		env.addRunOptions(s)
 	}
 	return s
 }
 
-// drawRunOptions gives a schedule the options of feature level 4, at times.
-func (env *simEnv) drawRunOptions(s *fsmpb.SetSchedule) {
+// addRunOptions gives a schedule the options of feature level 4, at times.
+func (env *simEnv) addRunOptions(s *fsmpb.SetSchedule) {
 	if env.chance(0.3) {
 		s.Overlap = uint32(fsm.OverlapQueue)
 	}
@@ -226,8 +226,8 @@ func (env *simEnv) drawRunOptions(s *fsmpb.SetSchedule) {
 	}
 }
 
-// countRuns counts what happens to the tasks of schedules from feature level 4 on.
-func (env *simEnv) countRuns(e fsm.Event, c *fsmpb.Command) {
+// coverRuns counts what happens to the tasks of schedules from feature level 4 on.
+func (env *simEnv) coverRuns(e fsm.Event, c *fsmpb.Command) {
 	t := e.Task
 	if t == nil || t.Extras == nil || t.Extras.Schedule == "" {
 		return

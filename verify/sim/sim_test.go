@@ -8,17 +8,17 @@ import (
 
 // TestSeeds plays a few seeds, one with a large batch; make seeds plays a thousand.
 func TestSeeds(t *testing.T) {
-	for _, seed := range []uint64{1, 2, 3, largeEvery / 2} {
+	for _, seed := range []uint64{1, 2, 3, largeSeedInterval / 2} {
 		if r := Run(seed, nil); r.Err != nil {
 			t.Errorf("seed %d after %d entries: %v", seed, r.Entries, r.Err)
 		}
 	}
 }
 
-// TestSeedsThatDisagreed plays the seeds in which the model once differed from the state machine.
-func TestSeedsThatDisagreed(t *testing.T) {
+// TestRegressionSeeds plays the seeds in which the model once differed from the state machine.
+func TestRegressionSeeds(t *testing.T) {
 	const foundAtLevel = 5
-	for what, seed := range map[string]uint64{
+	for scenario, seed := range map[string]uint64{
 		"an empty batch has no first task":                              2467010165,
 		"a retry in a batch whose results are released":                 2275321140,
 		"a poll beside the grandchildren of a cancelled parent":         669127350,
@@ -42,29 +42,29 @@ func TestSeedsThatDisagreed(t *testing.T) {
 		"a timer of a kept handler in an entry that leaves work":        251967681,
 	} {
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
-			if r := runUpTo(foundAtLevel, seed, nil); r.Err != nil {
-				t.Errorf("%s: after %d entries: %v", what, r.Entries, r.Err)
+			if r := runAtLevel(foundAtLevel, seed, nil); r.Err != nil {
+				t.Errorf("%s: after %d entries: %v", scenario, r.Entries, r.Err)
 			}
 		})
 	}
 }
 
-// TestSeedsThatDisagreedAtLevel6 is TestSeedsThatDisagreed for the seeds that were found at level 6.
-func TestSeedsThatDisagreedAtLevel6(t *testing.T) {
-	for what, seed := range map[string]uint64{
+// TestRegressionSeedsAtLevel6 is TestRegressionSeeds for the seeds that were found at level 6.
+func TestRegressionSeedsAtLevel6(t *testing.T) {
+	for scenario, seed := range map[string]uint64{
 		"a large task in a queue that lacks room":     3226029482,
 		"a restart whose payload gets a content type": 3226029902,
 		"the same in a task that is retried":          3226030026,
 		"a poll that cancels tasks of many pools":     3226030550,
 	} {
-		if r := runUpTo(6, seed, nil); r.Err != nil {
-			t.Errorf("%s: after %d entries: %v", what, r.Entries, r.Err)
+		if r := runAtLevel(6, seed, nil); r.Err != nil {
+			t.Errorf("%s: after %d entries: %v", scenario, r.Entries, r.Err)
 		}
 	}
 }
 
-// TestReplay: a seed is one run, entry by entry.
-func TestReplay(t *testing.T) {
+// TestSeedIsDeterministic: a seed is one run, entry by entry.
+func TestSeedIsDeterministic(t *testing.T) {
 	var first, second strings.Builder
 	Run(3, &first)
 	Run(3, &second)

@@ -37,41 +37,41 @@ func (env *simEnv) changeToken(name string) {
 		env.propose(&fsmpb.Command{Kind: &fsmpb.Command_RemoveToken{RemoveToken: &fsmpb.RemoveToken{Name: name, PauseSchedules: env.chance(0.5)}}}, nil)
 		return
 	}
-	may := [][]string{{"work", "submit", "watch"}, {"work", "submit"}, {"work:a", "submit", "watch:b"}, {"admin"}, {"submit:a,b", "work:b*"}, {"operate", "submit"}}
-	set := &fsmpb.SetToken{Name: name, Rights: may[env.rng.IntN(len(may))]}
-	if env.has(feature.NarrowRoles) && env.chance(0.3) {
+	roleSets := [][]string{{"work", "submit", "watch"}, {"work", "submit"}, {"work:a", "submit", "watch:b"}, {"admin"}, {"submit:a,b", "work:b*"}, {"operate", "submit"}}
+	set := &fsmpb.SetToken{Name: name, Rights: roleSets[env.rng.IntN(len(roleSets))]}
+	if env.hasFeature(feature.NarrowRoles) && env.chance(0.3) {
 		set.Rights = append(set.Rights, "signal:a", "backup")
 	}
-	line := func(expires int64) *fsmpb.TokenSecret {
+	newSecret := func(expires int64) *fsmpb.TokenSecret {
 		sum := sha256.Sum256(fmt.Append(nil, name, env.rng.IntN(1000)))
 		return &fsmpb.TokenSecret{Id: sum[:16], Sum: sum[:], ClusterKey: sum[16:], Expires: expires}
 	}
-	if set.Secrets = append(set.Secrets, line(0)); old != nil {
+	if set.Secrets = append(set.Secrets, newSecret(0)); old != nil {
 		set.Revision = old.Revision
 		kept := old.Secrets[len(old.Secrets)-1]
 		if string(kept.ID[:]) == string(set.Secrets[0].Id) {
 			return // a new secret is a new one
 		}
 		set.Secrets = slices.Insert(set.Secrets, 0, &fsmpb.TokenSecret{
-			Id: kept.ID[:], Sum: kept.Sum[:], ClusterKey: kept.ClusterKey[:], Expires: env.tableTime() + env.rng.Int64N(10*second) + 1,
+			Id: kept.ID[:], Sum: kept.Sum[:], ClusterKey: kept.ClusterKey[:], Expires: env.stateTime() + env.rng.Int64N(10*second) + 1,
 		})
 	}
 	if env.chance(0.2) {
-		set.Expires = env.tableTime() + env.rng.Int64N(20*second) + 1
+		set.Expires = env.stateTime() + env.rng.Int64N(20*second) + 1
 	}
 	set.Rate = uint32(env.index % 3) // not drawn: it changes nothing that happens in the table
 	if env.chance(0.1) {
 		set.Revision++
 	}
-	set1 := &fsmpb.Command{Kind: &fsmpb.Command_SetToken{SetToken: set}}
-	env.propose(set1, nil)
+	command := &fsmpb.Command{Kind: &fsmpb.Command_SetToken{SetToken: set}}
+	env.propose(command, nil)
 	if env.chance(0.2) { // the answer was lost
-		env.after(second/2, func() { env.propose(set1, nil) })
+		env.after(second/2, func() { env.propose(command, nil) })
 	}
 }
 
-// lookUp returns the token of a name, nil for none. ok is false if there is none of that name.
-func (env *simEnv) lookUp(name string) (t *fsm.Token, ok bool) {
+// lookUpToken returns the token of a name, nil for none. ok is false if there is none of that name.
+func (env *simEnv) lookUpToken(name string) (t *fsm.Token, ok bool) {
 	if name == "" {
 		return nil, true
 	}
@@ -79,18 +79,18 @@ func (env *simEnv) lookUp(name string) (t *fsm.Token, ok bool) {
 	return t, t != nil
 }
 
-// sign puts a token into a command.
-func sign(c *fsmpb.Command, t *fsm.Token) {
+// stampToken puts a token into a command.
+func stampToken(c *fsmpb.Command, t *fsm.Token) {
 	c.Token, c.TokenRevision = 0, 0
 	if t != nil {
 		c.Token, c.TokenRevision = t.Number, t.Revision
 	}
 }
 
-// letIn signs a worker's command, or returns false: without a token, or with queues that it may not
+// authorize signs a worker's command, or returns false: without a token, or with queues that it may not
 // work on, nobody is let in.
-func (o *worker) letIn(c *fsmpb.Command) bool {
-	t, ok := o.env.lookUp(o.token)
+func (w *worker) authorize(c *fsmpb.Command) bool {
+	t, ok := w.env.lookUpToken(w.token)
 	if !ok {
 		return false
 	}
@@ -98,39 +98,39 @@ func (o *worker) letIn(c *fsmpb.Command) bool {
 	if t != nil && slices.ContainsFunc(queues, func(q *fsmpb.QueueWeight) bool { return !t.Rights.May("work", q.GetQueue()) }) {
 		return false
 	}
-	sign(c, t)
-	if o.env.chance(0.3) && c.GetOpenSession() == nil { // what a session does names no revision
+	stampToken(c, t)
+	if w.env.chance(0.3) && c.GetOpenSession() == nil { // what a session does names no revision
 		c.TokenRevision = 0
 	}
 	return true
 }
 
-// impersonate sends a command about a worker with another one's token.
-func (env *simEnv) impersonate() {
-	o, t := env.anyWorker(), env.table.Tokens().Named(tokenNames[env.rng.IntN(len(tokenNames))])
-	if t == nil || !o.alive || !t.Rights.May("work", "b") {
+// impersonateWorker sends a command about a worker with another one's token.
+func (env *simEnv) impersonateWorker() {
+	victim, t := env.randomWorker(), env.table.Tokens().Named(tokenNames[env.rng.IntN(len(tokenNames))])
+	if t == nil || !victim.alive || !t.Rights.May("work", "b") {
 		return
 	}
 	var c *fsmpb.Command
 	switch env.rng.IntN(4) {
 	case 0:
 		c = &fsmpb.Command{Kind: &fsmpb.Command_OpenSession{OpenSession: &fsmpb.OpenSession{
-			Worker: o.name, Boot: "thief", Slots: 1, Takeover: true, Held: o.fences(), Queues: []*fsmpb.QueueWeight{{Queue: "b", Weight: 1}},
+			Worker: victim.name, Boot: "thief", Slots: 1, Takeover: true, Held: victim.heldFences(), Queues: []*fsmpb.QueueWeight{{Queue: "b", Weight: 1}},
 		}}}
-		if w := env.table.Worker(o.name); w == nil || w.Token == 0 || w.Token == t.Number || env.table.Tokens().Numbered(w.Token) == nil {
+		if w := env.table.Worker(victim.name); w == nil || w.Token == 0 || w.Token == t.Number || env.table.Tokens().Numbered(w.Token) == nil {
 			return // it would be let in
 		}
 	case 1:
-		c = &fsmpb.Command{Kind: &fsmpb.Command_CloseSession{CloseSession: &fsmpb.CloseSession{Session: o.session}}}
+		c = &fsmpb.Command{Kind: &fsmpb.Command_CloseSession{CloseSession: &fsmpb.CloseSession{Session: victim.session}}}
 	case 2:
-		c = &fsmpb.Command{Kind: &fsmpb.Command_UpdateSession{UpdateSession: &fsmpb.UpdateSession{Session: o.session, Slots: 1}}}
+		c = &fsmpb.Command{Kind: &fsmpb.Command_UpdateSession{UpdateSession: &fsmpb.UpdateSession{Session: victim.session, Slots: 1}}}
 	default:
-		if len(o.jobs) == 0 {
+		if len(victim.jobs) == 0 {
 			return
 		}
-		c = o.report(o.jobs[:1], o.boot())
+		c = victim.reportCommand(victim.jobs[:1], victim.boot())
 	}
-	sign(c, t)
+	stampToken(c, t)
 	env.propose(c, nil)
 }
 
@@ -156,8 +156,8 @@ func (env *simEnv) compareTokens() {
 	}
 }
 
-// countToken counts what tokens did.
-func (env *simEnv) countToken(e fsm.Event, c *fsmpb.Command) {
+// coverToken counts what tokens did.
+func (env *simEnv) coverToken(e fsm.Event, c *fsmpb.Command) {
 	switch {
 	case e.Kind == fsm.TokenExpired:
 		env.cover["token expired"]++
@@ -172,15 +172,15 @@ func (env *simEnv) countToken(e fsm.Event, c *fsmpb.Command) {
 	}
 }
 
-// begin reports whether a client is let in. With another token than before it is another client,
+// authenticate reports whether a client is let in. With another token than before it is another client,
 // though it has the same id and counts its calls from 1 again.
-func (c *client) begin() bool {
-	t, ok := c.env.lookUp(c.token)
+func (c *client) authenticate() bool {
+	t, ok := c.env.lookUpToken(c.token)
 	if !ok {
 		return false
 	}
-	if t != nil && t.Number != c.with {
-		c.with, c.seq, c.open, c.said = t.Number, 0, nil, nil
+	if t != nil && t.Number != c.tokenNumber {
+		c.tokenNumber, c.seq, c.openCalls, c.answeredCalls = t.Number, 0, nil, nil
 	}
 	return true
 }

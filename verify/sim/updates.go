@@ -8,18 +8,18 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// update changes some tasks or those of a filter, or retries those of a filter.
-func (c *client) update() *fsmpb.Command {
+// updateCommand changes some tasks or those of a filter, or retries those of a filter.
+func (c *client) updateCommand() *fsmpb.Command {
 	env := c.env
-	if env.chance(0.7) || env.cfg.large > 0 && env.chance(0.9) {
-		return &fsmpb.Command{Kind: &fsmpb.Command_Update{Update: &fsmpb.Update{Tasks: c.some(), Change: c.change()}}}
+	if env.chance(0.7) || env.cfg.largeVariant > 0 && env.chance(0.9) {
+		return &fsmpb.Command{Kind: &fsmpb.Command_Update{Update: &fsmpb.Update{Tasks: c.randomTaskIDs(), Change: c.randomChange()}}}
 	}
-	sweep := &fsmpb.Sweep{What: c.filter(), Action: uint32(fsm.SweepUpdate), Change: c.change()}
+	sweep := &fsmpb.Sweep{What: c.randomFilter(), Action: uint32(fsm.SweepUpdate), Change: c.randomChange()}
 	sweep.What.States = []uint32{uint32(fsm.Scheduled), uint32(fsm.Ready)}
-	if env.cfg.large == 0 && env.unfinished() < maxBacklog && env.chance(0.5) {
+	if env.cfg.largeVariant == 0 && env.countUnfinished() < maxBacklog && env.chance(0.5) {
 		sweep.Action, sweep.Dependents = uint32(fsm.SweepRetry), env.chance(0.5)
 		sweep.What.States = []uint32{uint32(fsm.Dead), uint32(fsm.Cancelled)}[:1+env.rng.IntN(2)]
-		if group := c.dead().GetGroup(); group != 0 && env.chance(0.3) {
+		if group := c.randomRetryDead().GetGroup(); group != 0 && env.chance(0.3) {
 			sweep.What = &fsmpb.TaskFilter{States: sweep.What.States, Group: group}
 		}
 		if env.chance(0.5) {
@@ -29,11 +29,11 @@ func (c *client) update() *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Sweep{Sweep: sweep}}
 }
 
-// change draws new options.
-func (c *client) change() *fsmpb.Change {
+// randomChange draws new options.
+func (c *client) randomChange() *fsmpb.Change {
 	env, change := c.env, new(fsmpb.Change)
 	if env.chance(0.4) {
-		change.Queue = new(c.queue())
+		change.Queue = new(c.randomQueue())
 	}
 	if env.chance(0.4) {
 		change.Priority = new(int32(env.rng.IntN(5) - 2))
@@ -52,14 +52,14 @@ func (c *client) change() *fsmpb.Change {
 	case 2:
 		change.RunAt = env.now - second + env.rng.Int64N(4*second)
 	case 3, 4:
-		change.KeepStart = env.has(feature.KeptStarts)
+		change.KeepStart = env.hasFeature(feature.KeptStarts)
 	}
 	return change
 }
 
-// changeWithPayload is change for a retry.
-func (c *client) changeWithPayload() *fsmpb.Change {
-	change := c.change()
+// randomRetryChange is change for a retry.
+func (c *client) randomRetryChange() *fsmpb.Change {
+	change := c.randomChange()
 	if c.env.chance(0.5) {
 		change.Payload = fmt.Append(nil, c.env.rng.Uint32())
 	}
@@ -69,8 +69,8 @@ func (c *client) changeWithPayload() *fsmpb.Change {
 	return change
 }
 
-// drawContent gives a task what the table only keeps, counts or hands on.
-func (env *simEnv) drawContent(s *fsmpb.TaskSpec) {
+// addOpaqueContent gives a task what the table only keeps, counts or hands on.
+func (env *simEnv) addOpaqueContent(s *fsmpb.TaskSpec) {
 	if env.chance(0.3) {
 		s.Payload, s.ContentType = fmt.Append(nil, env.rng.Uint32()), []string{"text/plain", fsm.SealedType}[env.rng.IntN(2)]
 	}
@@ -83,9 +83,9 @@ func (env *simEnv) drawContent(s *fsmpb.TaskSpec) {
 func (env *simEnv) changeSettings() {
 	env.every(6*second, func() {
 		set := new(fsmpb.QueueSettings)
-		if env.cfg.lengths && env.has(feature.Updates) {
+		if env.cfg.lengthLimits && env.hasFeature(feature.Updates) {
 			set.MaxTasks = new(2 + env.rng.Uint64N(30))
-			if env.cfg.tangled {
+			if env.cfg.workflowHeavy {
 				set.MaxTasks = new(1 + env.rng.Uint64N(8))
 			}
 			if env.chance(0.5) {
@@ -98,19 +98,19 @@ func (env *simEnv) changeSettings() {
 			set.Timeout, set.Retain = new(2*second+env.rng.Int64N(minute)), new(env.rng.Int64N(minute))
 			set.SelfFence = new(env.chance(0.5))
 		}
-		if env.cfg.lengths || env.cfg.defaults {
-			env.propose(setQueue([]string{"a", "b"}[env.rng.IntN(2)], set), nil)
+		if env.cfg.lengthLimits || env.cfg.defaults {
+			env.propose(setQueueCommand([]string{"a", "b"}[env.rng.IntN(2)], set), nil)
 		}
 	})
 }
 
 // undoCancellations now and then cancels a delayed task, and retries it with its start time.
 func (env *simEnv) undoCancellations() {
-	if env.lastLevel < feature.KeptStarts {
+	if env.targetLevel < feature.KeptStarts {
 		return
 	}
 	env.every(10*second, func() {
-		if !env.has(feature.KeptStarts) {
+		if !env.hasFeature(feature.KeptStarts) {
 			return
 		}
 		for t := range env.table.Find(&fsmpb.TaskFilter{States: []uint32{uint32(fsm.Scheduled)}}, 0) {

@@ -11,11 +11,11 @@ import (
 // Handlers that publish values and answer requests, and the callers that ask them.
 
 // publish lets an attempt publish values and answer requests, in any order and also twice.
-func (o *worker) publish(j *job, t *fsm.Task) {
-	env := o.env
+func (w *worker) publish(j *job, t *fsm.Task) {
+	env := w.env
 	for range env.rng.IntN(3) {
 		value := &fsmpb.StepDone{Name: fmt.Sprint("s", env.rng.IntN(2)), Result: fmt.Append(nil, env.rng.IntN(3)), Publish: 1 + env.rng.Uint32N(3), Nested: env.chance(0.2)}
-		o.checkpoint(j, value, func() {})
+		w.checkpoint(j, value, func() {})
 	}
 	for _, d := range t.Steps().Done {
 		if !d.IsSignal() || d.RequestID == "" || env.chance(0.3) {
@@ -25,7 +25,7 @@ func (o *worker) publish(j *job, t *fsm.Task) {
 		if env.chance(0.2) {
 			answer.Result, answer.Error = nil, "no"
 		}
-		o.checkpoint(j, answer, func() {})
+		w.checkpoint(j, answer, func() {})
 	}
 }
 

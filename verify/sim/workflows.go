@@ -20,8 +20,8 @@ const (
 	maxDepth   = 2  // of calls
 )
 
-// pathOf names the work of a task, whichever task does it: a called task has that in its payload.
-func pathOf(t *fsm.Task) string {
+// workPath names the work of a task, whichever task does it: a called task has that in its payload.
+func workPath(t *fsm.Task) string {
 	if t.Extras != nil && t.Extras.Called && len(t.Payload) > 0 {
 		return fmt.Sprintf("%s#%d", t.Payload, t.Steps().Round)
 	}
@@ -29,47 +29,47 @@ func pathOf(t *fsm.Task) string {
 }
 
 // runWorkflow plays one attempt of a handler.
-func (o *worker) runWorkflow(j *job, t *fsm.Task) {
-	env, s := o.env, t.Steps()
+func (w *worker) runWorkflow(j *job, t *fsm.Task) {
+	env, s := w.env, t.Steps()
 	if s.Len() >= maxHistory {
 		return
 	}
 	if env.chance(0.6) {
-		o.doEffect(j, t)
+		w.runNextEffect(j, t)
 	}
-	if env.has(feature.Values) && env.chance(0.4) {
-		o.publish(j, t)
+	if env.hasFeature(feature.Values) && env.chance(0.4) {
+		w.publish(j, t)
 	}
 	if env.chance(0.15) {
-		o.checkpoint(j, &fsmpb.StepDone{Start: o.waits(t), Deferral: env.rateLimited()}, func() {})
+		w.checkpoint(j, &fsmpb.StepDone{Start: w.randomWaits(t), Deferral: env.maybeRateLimit()}, func() {})
 	}
 	switch {
 	case j.verb != "complete":
 	case env.chance(0.05) && s.Round < 2:
-		j.verb, j.park = "park", &fsmpb.Failure{Restart: &fsmpb.Restart{Payload: []byte("again"), Received: []*fsmpb.Amount{{Name: "s0", Amount: 1}}}}
+		j.verb, j.suspension = "park", &fsmpb.Failure{Restart: &fsmpb.Restart{Payload: []byte("again"), Received: []*fsmpb.Amount{{Name: "s0", Amount: 1}}}}
 	case env.chance(0.5):
-		suspend := &fsmpb.Suspend{Start: o.waits(t), Deferral: env.rateLimited()}
+		suspend := &fsmpb.Suspend{Start: w.randomWaits(t), Deferral: env.maybeRateLimit()}
 		for w := range s.Open() {
 			if env.chance(0.2) {
 				suspend.Cancel = append(suspend.Cancel, &fsmpb.Park{Kind: uint32(w.Kind), Name: w.Name, Index: w.Index})
 			}
 		}
-		if env.has(feature.HandlerReports) && env.chance(0.5) {
-			suspend.Handler = o.suspendHandler(j)
-		} else if env.has(feature.KeptHandlers) && env.chance(0.5) {
+		if env.hasFeature(feature.HandlerReports) && env.chance(0.5) {
+			suspend.Handler = w.suspendHandler(j)
+		} else if env.hasFeature(feature.KeptHandlers) && env.chance(0.5) {
 			if suspend.Keep = 1 + env.rng.Int64N(3*second); env.chance(0.3) {
-				o.in(env.rng.Int64N(second), func() { o.checkpoint(j, &fsmpb.StepDone{Resume: true}, func() {}) })
+				w.after(env.rng.Int64N(second), func() { w.checkpoint(j, &fsmpb.StepDone{Resume: true}, func() {}) })
 			}
 		}
-		j.verb, j.park = "park", &fsmpb.Failure{Suspend: suspend}
+		j.verb, j.suspension = "park", &fsmpb.Failure{Suspend: suspend}
 	case env.chance(0.5) && slices.ContainsFunc(s.Done, func(d fsm.Step) bool { return d.Error != "" }):
 		j.verb = "permanent"
 	}
 }
 
 // suspendHandler draws the state of a suspended handler, and reports on it that may overtake the suspension.
-func (o *worker) suspendHandler(j *job) *fsmpb.SuspendedHandler {
-	env := o.env
+func (w *worker) suspendHandler(j *job) *fsmpb.SuspendedHandler {
+	env := w.env
 	h := &fsmpb.SuspendedHandler{Kept: env.chance(0.7)}
 	if env.chance(0.7) {
 		h.ReplayAfter = 1 + env.rng.Int64N(2*second)
@@ -83,23 +83,23 @@ func (o *worker) suspendHandler(j *job) *fsmpb.SuspendedHandler {
 			Resume:  env.chance(0.2),
 			Handler: &fsmpb.HandlerReport{Dropped: env.chance(0.4), Settled: env.chance(0.4), CutOff: env.chance(0.2)},
 		}
-		o.in(env.rng.Int64N(2*second), func() { o.checkpoint(j, report, func() {}) })
+		w.after(env.rng.Int64N(2*second), func() { w.checkpoint(j, report, func() {}) })
 	}
 	return h
 }
 
-// rateLimited plays the leader, which at times leaves out child tasks because of a token's rate limit.
-func (env *simEnv) rateLimited() *fsmpb.Deferral {
-	if !env.has(feature.Admission) || env.chance(0.95) {
+// maybeRateLimit plays the leader, which at times leaves out child tasks because of a token's rate limit.
+func (env *simEnv) maybeRateLimit() *fsmpb.Deferral {
+	if !env.hasFeature(feature.Admission) || env.chance(0.95) {
 		return nil
 	}
 	return &fsmpb.Deferral{Reason: uint32(fsm.HeldByTokenRate), Wait: 1 + env.rng.Int64N(second)}
 }
 
-// doEffect does the first step that is not recorded. No effect that was recorded may happen again,
+// runNextEffect does the first step that is not recorded. No effect that was recorded may happen again,
 // neither in this task nor in another one that does the same work (S25).
-func (o *worker) doEffect(j *job, t *fsm.Task) {
-	env := o.env
+func (w *worker) runNextEffect(j *job, t *fsm.Task) {
+	env := w.env
 	for n := range maxEffects {
 		name, tries, done := fmt.Sprint("e", n), uint32(0), false
 		for _, d := range t.Steps().Done {
@@ -111,23 +111,23 @@ func (o *worker) doEffect(j *job, t *fsm.Task) {
 		if done {
 			continue
 		}
-		effect := pathOf(t) + " " + name
+		effect := workPath(t) + " " + name
 		if fence := env.effects[effect]; fence != 0 && fence < t.Fence { // else the assignment was under way for long
 			failf("effect %s was recorded under fence %d, and task %d repeats it under fence %d (S25)", effect, fence, t.ID, t.Fence)
 		}
-		beside := uint32(j.fence % 3) // failures of other branches
+		concurrentFailures := uint32(j.fence % 3) // failures of other branches
 		if env.chance(0.25) {
-			o.checkpoint(j, &fsmpb.StepDone{Name: name, Index: tries, Error: "no", ConcurrentFailures: beside}, func() { env.cover["step failed"]++ })
+			w.checkpoint(j, &fsmpb.StepDone{Name: name, Index: tries, Error: "no", ConcurrentFailures: concurrentFailures}, func() { env.cover["step failed"]++ })
 			return
 		}
-		o.checkpoint(j, &fsmpb.StepDone{Name: name, Result: fmt.Append(nil, j.fence), ConcurrentFailures: beside}, func() { env.effects[effect] = j.fence })
+		w.checkpoint(j, &fsmpb.StepDone{Name: name, Result: fmt.Append(nil, j.fence), ConcurrentFailures: concurrentFailures}, func() { env.effects[effect] = j.fence })
 		return
 	}
 }
 
-// waits draws what a handler waits for at once. Each ends by itself.
-func (o *worker) waits(t *fsm.Task) (all []*fsmpb.Park) {
-	env, path := o.env, pathOf(t)
+// randomWaits draws what a handler waits for at once. Each ends by itself.
+func (w *worker) randomWaits(t *fsm.Task) (all []*fsmpb.Park) {
+	env, path := w.env, workPath(t)
 	grouped := env.chance(0.4)
 	for range 1 + env.rng.IntN(4) {
 		p := &fsmpb.Park{Kind: uint32(fsm.StepSleep), Name: fmt.Sprint("s", env.rng.IntN(maxSteps)), Patience: 1 + env.rng.Int64N(3*second)}
@@ -136,19 +136,19 @@ func (o *worker) waits(t *fsm.Task) (all []*fsmpb.Park) {
 			p.Kind, p.Index = uint32(fsm.StepSignal), env.rng.Uint32N(2)
 		case n == 2:
 			p.Kind, p.Name = uint32(fsm.StepBackoff), "e0"
-		case (n > 3 || n == 3 && env.cfg.tangled) && strings.Count(path, "/") < maxDepth && env.unfinished() < maxBacklog:
+		case (n > 3 || n == 3 && env.cfg.workflowHeavy) && strings.Count(path, "/") < maxDepth && env.countUnfinished() < maxBacklog:
 			p.Kind, p.Name, p.Patience, p.NoInherit = uint32(fsm.StepCall), fmt.Sprint("c", env.rng.IntN(5)), 0, env.chance(0.2)
-			p.Call = &fsmpb.TaskSpec{Queue: o.queues[0], Kind: "k", Payload: []byte(path + "/" + p.Name), MaxAttempts: new(uint32(1))}
+			p.Call = &fsmpb.TaskSpec{Queue: w.queues[0], Kind: "k", Payload: []byte(path + "/" + p.Name), MaxAttempts: new(uint32(1))}
 			if env.chance(0.2) {
 				p.Call.Retain = new(int64(0))
 			}
-			if env.cfg.ordered && t.Extras != nil && (env.chance(0.4) || env.cfg.tangled && env.chance(0.7)) {
+			if env.cfg.ordered && t.Extras != nil && (env.chance(0.4) || env.cfg.workflowHeavy && env.chance(0.7)) {
 				p.Call.ConcurrencyKey = t.Extras.ConcurrencyKey
 			}
-			if env.has(feature.PendingSignals) && env.chance(0.25) {
+			if env.hasFeature(feature.PendingSignals) && env.chance(0.25) {
 				p.CancelSignal = "s0"
 			}
-			if env.has(feature.InputDigests) {
+			if env.hasFeature(feature.InputDigests) {
 				p.InputDigest = t.Fence
 			}
 			if grouped {
@@ -166,13 +166,13 @@ func (c *client) steerWorkflow(s *fsmpb.Signal) *fsmpb.Command {
 	if n := len(env.workflows); n > 0 && env.chance(0.8) {
 		s.Task = env.workflows[max(0, n-1-env.rng.IntN(8))]
 	}
-	if env.cfg.tangled && env.chance(0.6) {
-		s.Task = cmp.Or(env.suspendedWithKey(), s.Task)
+	if env.cfg.workflowHeavy && env.chance(0.6) {
+		s.Task = cmp.Or(env.randomSuspendedWithKey(), s.Task)
 	}
 	t, _ := env.table.Task(s.Task)
 	switch {
-	case t != nil && env.cfg.tangled && env.chance(0.5):
-		return c.disturb(t, s)
+	case t != nil && env.cfg.workflowHeavy && env.chance(0.5):
+		return c.disturbWorkflow(t, s)
 	case t != nil && (t.State == fsm.Dead || t.State == fsm.Cancelled):
 		r := &fsmpb.Retry{Tasks: []uint64{t.ID}}
 		if done := t.Steps().Done; len(done) > 0 && env.chance(0.3) {
@@ -183,28 +183,28 @@ func (c *client) steerWorkflow(s *fsmpb.Signal) *fsmpb.Command {
 		return &fsmpb.Command{Kind: &fsmpb.Command_Cancel{Cancel: &fsmpb.Cancel{Tasks: []uint64{s.Task}}}}
 	case env.chance(0.05):
 		set := &fsmpb.QueueSettings{RequireSignalRole: new(env.chance(0.5))}
-		if env.has(feature.KeptSteps) {
+		if env.hasFeature(feature.KeptSteps) {
 			set.KeepSteps, set.KeyLimits = new(env.chance(0.5)), map[string]uint32{"x": env.rng.Uint32N(3)}
 		}
-		return &fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: c.queue(), Settings: set}}}
+		return &fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: c.randomQueue(), Settings: set}}}
 	case env.cfg.unique && env.chance(0.2):
 		s.Task, s.UniqueKey = 0, fmt.Sprint("u", env.rng.IntN(4))
 	}
 	if env.chance(0.3) {
 		s.RequestId = "once"
 	}
-	if env.has(feature.Values) && env.chance(0.4) {
+	if env.hasFeature(feature.Values) && env.chance(0.4) {
 		s.RequestId, s.Ask = fmt.Sprint("q", env.rng.IntN(2)), true
 	}
-	if s.UniqueKey != "" && env.has(feature.PendingSignals) && env.chance(0.5) {
-		start := &fsmpb.TaskSpec{Queue: c.queue(), Kind: "k", UniqueKey: s.UniqueKey}
+	if s.UniqueKey != "" && env.hasFeature(feature.PendingSignals) && env.chance(0.5) {
+		start := &fsmpb.TaskSpec{Queue: c.randomQueue(), Kind: "k", UniqueKey: s.UniqueKey}
 		return &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{start}, Signal: s}}}
 	}
 	return &fsmpb.Command{Kind: &fsmpb.Command_Signal{Signal: s}}
 }
 
-// suspendedWithKey draws a suspended workflow that has a unique key, or children and a concurrency key; 0: there is none.
-func (env *simEnv) suspendedWithKey() (id uint64) {
+// randomSuspendedWithKey draws a suspended workflow that has a unique key, or children and a concurrency key; 0: there is none.
+func (env *simEnv) randomSuspendedWithKey() (id uint64) {
 	n := 0
 	for t := range env.table.TasksBefore(0) {
 		if s := t.Steps(); s.Parked && (t.Extras.UniqueKey != "" || t.Extras.ConcurrencyKey != "" && len(s.Calls) > 0) {
@@ -220,7 +220,7 @@ func (env *simEnv) suspendedWithKey() (id uint64) {
 // waits are too short for clients to do both by chance.
 func (env *simEnv) replaceAndSignal(t *fsm.Task) {
 	w, key := t.Steps().BlockingWait(), t.Extras.UniqueKey
-	if w == nil || w.Kind != fsm.StepSignal || key == "" || env.faultsOver || !env.has(feature.VersionSignals) || env.chance(0.5) {
+	if w == nil || w.Kind != fsm.StepSignal || key == "" || env.faultsOver || !env.hasFeature(feature.VersionSignals) || env.chance(0.5) {
 		return
 	}
 	newer := &fsmpb.TaskSpec{Queue: t.Queue, Kind: "k", UniqueKey: key, Replace: true}
@@ -228,8 +228,8 @@ func (env *simEnv) replaceAndSignal(t *fsm.Task) {
 	env.propose(&fsmpb.Command{Kind: &fsmpb.Command_Signal{Signal: &fsmpb.Signal{UniqueKey: key, Name: w.Name}}}, nil)
 }
 
-// disturb moves a workflow or its child, retries its children without it, or signals it by its key.
-func (c *client) disturb(t *fsm.Task, s *fsmpb.Signal) *fsmpb.Command {
+// disturbWorkflow moves a workflow or its child, retries its children without it, or signals it by its key.
+func (c *client) disturbWorkflow(t *fsm.Task, s *fsmpb.Signal) *fsmpb.Command {
 	env, ids := c.env, []uint64{t.ID}
 	for _, w := range t.Steps().Calls {
 		ids = append(ids, w.Task)
@@ -245,7 +245,7 @@ func (c *client) disturb(t *fsm.Task, s *fsmpb.Signal) *fsmpb.Command {
 		newer := &fsmpb.TaskSpec{Queue: t.Queue, Kind: "k", UniqueKey: t.Extras.UniqueKey, Replace: true}
 		return &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{newer}}}}
 	}
-	return &fsmpb.Command{Kind: &fsmpb.Command_Update{Update: &fsmpb.Update{Tasks: ids[:1], Change: &fsmpb.Change{Queue: new(c.queue())}}}}
+	return &fsmpb.Command{Kind: &fsmpb.Command_Update{Update: &fsmpb.Update{Tasks: ids[:1], Change: &fsmpb.Change{Queue: new(c.randomQueue())}}}}
 }
 
 // checkInputs checks that retention has removed no input of an unfinished task in its first generation
@@ -262,8 +262,8 @@ func (env *simEnv) checkInputs(e fsm.Event) {
 	}
 }
 
-// countWorkflow notes the tasks that have steps or inputs, and counts what happens to them.
-func (env *simEnv) countWorkflow(e fsm.Event) {
+// observeWorkflow notes the tasks that have steps or inputs, and counts what happens to them.
+func (env *simEnv) observeWorkflow(e fsm.Event) {
 	env.checkInputs(e)
 	env.checkAnswers(e)
 	t, s := e.Task, e.Task.Steps()
@@ -279,7 +279,7 @@ func (env *simEnv) countWorkflow(e fsm.Event) {
 		env.workflows = append(env.workflows, t.ID)
 	}
 	retried := e.Kind == fsm.TaskReady && t.Generation > 1 && t.Attempts == 0
-	for what, is := range map[string]bool{
+	for situation, reached := range map[string]bool{
 		"several waits at once":         e.Cause == fsm.CauseParked && len(s.Waits)+len(s.Calls) > 1,
 		"called task held":              e.Kind == fsm.TaskSubmitted && t.Extras.Called && t.Extras.Waiting,
 		"called task resumed":           retried && t.Extras.Called && t.HasSteps,
@@ -298,14 +298,14 @@ func (env *simEnv) countWorkflow(e fsm.Event) {
 		"handled failure kept":          retried && slices.ContainsFunc(s.Done, func(d fsm.Step) bool { return d.Error != "" && d.Fence == 0 }),
 		"past its deadline":             e.Kind == fsm.TaskFinished && t.State == fsm.Dead && t.Reason == fsm.ReasonDeadline && t.Extras.TimeLimit != 0,
 	} {
-		if is {
-			env.cover[what]++
+		if reached {
+			env.cover[situation]++
 		}
 	}
 }
 
-// copyOfChild is what the retry of an archived child submits.
-func (c *client) copyOfChild() *fsmpb.Command {
+// submitChildCopy is what the retry of an archived child submits.
+func (c *client) submitChildCopy() *fsmpb.Command {
 	place := &fsmpb.FanOutPlace{Caller: c.env.workflows[0], Group: "archived", Limit: 1}
 	return &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{Queue: "a", Kind: "k"}}, FanOut: place}}}
 }

@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	// archivist is the number of the submitter whose tasks are archived.
-	archivist = 40
-	// briefly is how long the table keeps them.
-	briefly = 2 * fsm.Second
+	// archiveSubmitter is the number of the submitter whose tasks are archived.
+	archiveSubmitter = 40
+	// shortRetention is how long the table keeps them.
+	shortRetention = 2 * fsm.Second
 )
 
 // archivedTask is a task as retention removed it.
@@ -33,15 +33,15 @@ type archivedTask struct {
 // recordArchived keeps the whole record of a removed task. The event itself may have only a summary.
 func (j *journal) recordArchived(v *fsm.Event) {
 	var reader fsm.RemovedReader
-	whole, _, err := reader.Read(v.Removed())
+	task, _, err := reader.Read(v.Removed())
 	if err != nil {
 		j.env.failf("read task %d, which retention has removed: %v", v.ID, err)
 		return
 	}
-	j.archived = append(j.archived, &archivedTask{Task: whole.Detach()})
+	j.archived = append(j.archived, &archivedTask{Task: task.Detach()})
 }
 
-func (j *journal) archivedTask(id uint64) *fsm.Task {
+func (j *journal) findArchived(id uint64) *fsm.Task {
 	if i := slices.IndexFunc(j.archived, func(t *archivedTask) bool { return t.ID == id }); i >= 0 {
 		return j.archived[i].Task
 	}
@@ -51,38 +51,38 @@ func (j *journal) archivedTask(id uint64) *fsm.Task {
 // feedArchive submits tasks that soon leave the table, and deletes some of them from the archive.
 func (c *submitter) feedArchive(ctx context.Context) {
 	set := &fsmpb.SetQueue{Queue: "a", Settings: &fsmpb.QueueSettings{Archive: new(uint32(fsm.ArchiveAll))}}
-	for !c.faultsOver.Load() && sleep(ctx, c.chance(c.rng, 12*time.Second)) == nil {
+	for !c.faultsOver.Load() && sleep(ctx, c.randomDuration(c.rng, 12*time.Second)) == nil {
 		switch {
 		case set != nil && c.hasArchive():
-			c.manage(ctx, &fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: set}})
+			c.proposeUntilApplied(ctx, &fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: set}})
 			set = nil
 		case set != nil:
 		case c.rng.IntN(4) == 0:
 			c.deleteArchived(ctx)
 		default:
-			c.submitBrief(ctx)
+			c.submitShortLived(ctx)
 		}
 	}
 }
 
-// submitBrief submits a task that runs, and one that expires. They do not count as acknowledged, because other
+// submitShortLived submits a task that runs, and one that expires. They do not count as acknowledged, because other
 // callers expect to find acknowledged tasks in the table.
-func (c *submitter) submitBrief(ctx context.Context) {
+func (c *submitter) submitShortLived(ctx context.Context) {
 	specs := []*fsmpb.TaskSpec{{}, {Require: []*fsmpb.Label{{Key: "no", Value: "worker"}}, ExpiresIn: fsm.Second}}
 	for i, s := range specs {
-		s.Queue, s.Kind, s.Retain = "a", "k", new(int64(briefly))
+		s.Queue, s.Kind, s.Retain = "a", "k", new(int64(shortRetention))
 		s.RequestId, s.Payload = fmt.Sprintf("%s-%d-%d", c.name, c.seq+1, i), fmt.Append(nil, c.rng.Uint64())
 	}
-	began := now()
-	_, _ = c.order(ctx, &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs}}})
+	start := nowNanos()
+	_, _ = c.propose(ctx, &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: specs}}})
 	for _, s := range specs {
-		c.journal.called(checker.Op{Client: c.name, Kind: "submit", Request: s.RequestId, Call: began, Return: now(), Outcome: checker.Maybe})
+		c.journal.recordCall(checker.Op{Client: c.name, Kind: "submit", Request: s.RequestId, Call: start, Return: nowNanos(), Outcome: checker.Maybe})
 	}
 }
 
 // hasArchive is false for a cluster that has formed at feature level 1, because a member was silent.
 func (env *simEnv) hasArchive() bool {
-	n := env.leading()
+	n := env.leaderNode()
 	return n != nil && n.ArchiveStats().Retain > 0
 }
 
@@ -96,7 +96,7 @@ func (c *submitter) deleteArchived(ctx context.Context) {
 	t := j.archived[c.rng.IntN(len(j.archived))]
 	t.deleted = true
 	j.mu.Unlock()
-	c.manage(ctx, &fsmpb.Command{Kind: &fsmpb.Command_Delete{Delete: &fsmpb.Delete{Tasks: []uint64{t.ID}, Archived: true}}})
+	c.proposeUntilApplied(ctx, &fsmpb.Command{Kind: &fsmpb.Command_Delete{Delete: &fsmpb.Delete{Tasks: []uint64{t.ID}, Archived: true}}})
 	c.reached("archived task deleted")
 }
 
@@ -116,13 +116,13 @@ func (m *master) tearArchive(dir string) error {
 	return os.Truncate(newest, info.Size()/2)
 }
 
-// judgeArchives checks that all archives come to have the same tasks: every task that retention has removed and
+// checkArchives checks that all archives come to have the same tasks: every task that retention has removed and
 // nobody has deleted, once and unchanged (S33).
-func (env *simEnv) judgeArchives() {
+func (env *simEnv) checkArchives() {
 	var lost bool
 	var err error
 	switch {
-	case !env.within(catchUpWithin, func() bool { lost, err = env.compareArchives(); return err == nil }):
+	case !env.waitUntil(catchUpTimeout, func() bool { lost, err = env.compareArchives(); return err == nil }):
 		env.failf("%v (S33)", err)
 	case lost:
 		env.reached("archived tasks lost with every copy")
@@ -134,43 +134,43 @@ func (env *simEnv) judgeArchives() {
 func (env *simEnv) compareArchives() (lost bool, err error) {
 	var first []uint64
 	for i, m := range env.masters {
-		n, _ := m.up()
+		n, _ := m.runningNode()
 		if n == nil {
-			return false, fmt.Errorf("%s is down", name(i))
+			return false, fmt.Errorf("%s is down", masterName(i))
 		}
 		found, err := n.SearchArchive(context.Background(), archive.Query{High: math.MaxUint64})
-		var lacks []uint64
+		var missing []uint64
 		if err == nil {
-			lacks, err = env.journal.lacking(found, n.ArchiveStats())
+			missing, err = env.journal.missingFromArchive(found, n.ArchiveStats())
 		}
 		if i == 0 {
-			first = lacks
+			first = missing
 		}
 		switch {
 		case err != nil:
-			return false, fmt.Errorf("the archive of %s: %w", name(i), err)
-		case !slices.Equal(lacks, first):
-			return false, fmt.Errorf("the archive of %s lacks the tasks %v, and that of %s %v", name(i), lacks, name(0), first)
-		case (len(lacks) > 0 || found.Incomplete) && env.archivesDestroyed() <= uint64(len(env.masters)/2):
-			return false, fmt.Errorf("the archive of %s is incomplete: it lacks the tasks %v", name(i), lacks)
+			return false, fmt.Errorf("the archive of %s: %w", masterName(i), err)
+		case !slices.Equal(missing, first):
+			return false, fmt.Errorf("the archive of %s lacks the tasks %v, and that of %s %v", masterName(i), missing, masterName(0), first)
+		case (len(missing) > 0 || found.Incomplete) && env.countArchiveLosses() <= uint64(len(env.masters)/2):
+			return false, fmt.Errorf("the archive of %s is incomplete: it lacks the tasks %v", masterName(i), missing)
 		}
 	}
 	return len(first) > 0, nil
 }
 
-// archivesDestroyed counts the faults that take records from a master. Those of a minority must lose no task.
-func (env *simEnv) archivesDestroyed() (n uint64) {
+// countArchiveLosses counts the faults that take records from a master. Those of a minority must lose no task.
+func (env *simEnv) countArchiveLosses() (n uint64) {
 	env.mu.Lock()
 	defer env.mu.Unlock()
-	for _, what := range []string{"fault: disk low", "fault: disk full", "lost master replaced", "member removed and taken in again", "archive file torn"} {
-		n += env.cover[what]
+	for _, situation := range []string{"fault: disk low", "fault: disk full", "lost master replaced", "member removed and taken in again", "archive file torn"} {
+		n += env.cover[situation]
 	}
 	return n
 }
 
-// lacking checks the whole contents of one archive, and returns the tasks that it lacks. Each of them must be
+// missingFromArchive checks the whole contents of one archive, and returns the tasks that it lacks. Each of them must be
 // older than all that it has of their series, unless it reports a hole.
-func (j *journal) lacking(found archive.SearchResult, stats archive.Stats) (ids []uint64, err error) {
+func (j *journal) missingFromArchive(found archive.SearchResult, stats archive.Stats) (ids []uint64, err error) {
 	have := make(map[uint64]*fsm.Task)
 	for _, r := range found.Records {
 		have[r.ID] = r.Task

@@ -25,38 +25,38 @@ const (
 // feedBlobs submits tasks whose payloads are blobs, with little room for them. The model replays the log.
 func (c *submitter) feedBlobs(ctx context.Context) {
 	limit := &fsmpb.SetRetention{BlobBytes: new(uint64(4 * fsm.BlobChunk))}
-	for !c.faultsOver.Load() && sleep(ctx, c.chance(c.rng, 8*time.Second)) == nil {
+	for !c.faultsOver.Load() && sleep(ctx, c.randomDuration(c.rng, 8*time.Second)) == nil {
 		switch {
 		case !c.hasArchive(): // and so the feature level of blobs
 		case limit != nil:
-			c.manage(ctx, &fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: limit}})
+			c.proposeUntilApplied(ctx, &fsmpb.Command{Kind: &fsmpb.Command_SetRetention{SetRetention: limit}})
 			limit = nil
 		default:
 			spec := &fsmpb.TaskSpec{Queue: blobQueue, Kind: "k", PayloadBlob: c.uploadBlob(ctx, 0, 0), RequestId: fmt.Sprint(c.name, "-", c.seq)}
 			if c.rng.IntN(2) == 0 {
-				spec.Retain = new(int64(briefly))
+				spec.Retain = new(int64(shortRetention))
 			}
-			c.journal.called(checker.Op{Client: c.name, Kind: "submit", Request: spec.RequestId, Call: now(), Return: now(), Outcome: checker.Maybe})
-			_, _ = c.order(ctx, &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{spec}}}})
+			c.journal.recordCall(checker.Op{Client: c.name, Kind: "submit", Request: spec.RequestId, Call: nowNanos(), Return: nowNanos(), Outcome: checker.Maybe})
+			_, _ = c.propose(ctx, &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{spec}}}})
 		}
 	}
 }
 
 // workOnBlobs polls for those tasks, and completes them with blobs. Between two polls it checks one of the masters.
 func (c *submitter) workOnBlobs(ctx context.Context) {
-	hello := leader.Hello{Worker: c.name, Boot: "b", Queues: []fsm.QueueWeight{{Queue: blobQueue, Weight: 1}}, Slots: 2, TTL: ttl, Blobs: true}
-	for seq := uint64(1); sleep(ctx, c.chance(c.rng, 4*time.Second)) == nil; seq++ {
+	hello := leader.Hello{Worker: c.name, Boot: "b", Queues: []fsm.QueueWeight{{Queue: blobQueue, Weight: 1}}, Slots: 2, TTL: sessionTTL, Blobs: true}
+	for seq := uint64(1); sleep(ctx, c.randomDuration(c.rng, 4*time.Second)) == nil; seq++ {
 		c.masters[c.rng.IntN(len(c.masters))].checkBlobs(ctx)
-		tasks, err := call(ctx, c.caller, c.leader, func(ctx context.Context, n *cluster.Node) ([]*fsm.Task, error) {
+		tasks, err := callMaster(ctx, c.caller, c.leader, func(ctx context.Context, n *cluster.Node) ([]*fsm.Task, error) {
 			r, _, err := n.Poll(ctx, leader.Poll{Hello: hello, Seq: seq, Max: hello.Slots})
 			return r.Tasks, err
 		})
 		if err != nil {
-			c.next(err)
+			c.switchMaster(err)
 		}
 		for _, t := range tasks {
 			done := []*fsmpb.Completion{{Task: t.ID, Fence: t.Fence, ResultBlob: c.uploadBlob(ctx, t.ID, t.Fence)}}
-			a, _ := c.order(ctx, &fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: &fsmpb.Complete{Worker: c.name, Boot: hello.Boot, Items: done}}})
+			a, _ := c.propose(ctx, &fsmpb.Command{Kind: &fsmpb.Command_Complete{Complete: &fsmpb.Complete{Worker: c.name, Boot: hello.Boot, Items: done}}})
 			if slices.Contains(a.res.Outcomes, fsm.Accepted) {
 				c.reached("completed with a blob")
 			}
@@ -71,13 +71,13 @@ func (c *submitter) uploadBlob(ctx context.Context, task, fence uint64) string {
 	if c.rng.IntN(6) == 0 {
 		data = bytes.Repeat(data, fsm.BlobChunk/3+100)
 	}
-	ref := referenceOf(data)
+	ref := blobRef(data)
 	open := &fsmpb.OpenBlob{Size: uint32(len(data)), Queue: blobQueue, Task: task, Fence: fence}
-	first, _ := c.order(ctx, &fsmpb.Command{Kind: &fsmpb.Command_OpenBlob{OpenBlob: open}})
+	first, _ := c.propose(ctx, &fsmpb.Command{Kind: &fsmpb.Command_OpenBlob{OpenBlob: open}})
 	last := first
-	for at := 0; at < len(data) && last.res.Outcome == fsm.Accepted && sleep(ctx, c.chance(c.rng, time.Second)) == nil; at += fsm.BlobChunk {
+	for at := 0; at < len(data) && last.res.Outcome == fsm.Accepted && sleep(ctx, c.randomDuration(c.rng, time.Second)) == nil; at += fsm.BlobChunk {
 		chunk := &fsmpb.WriteBlob{Upload: first.res.IDs[0], Offset: uint32(at), Data: data[at:min(at+fsm.BlobChunk, len(data))], Blob: ref}
-		last, _ = c.order(ctx, &fsmpb.Command{Kind: &fsmpb.Command_WriteBlob{WriteBlob: chunk}})
+		last, _ = c.propose(ctx, &fsmpb.Command{Kind: &fsmpb.Command_WriteBlob{WriteBlob: chunk}})
 	}
 	if c.reached("upload answered " + last.res.Outcome.String()); last.res.Outcome == fsm.Accepted && last.pos.Term != first.pos.Term {
 		c.reached("upload continued by another leader")
@@ -85,36 +85,36 @@ func (c *submitter) uploadBlob(ctx context.Context, task, fence uint64) string {
 	return ref
 }
 
-func referenceOf(data []byte) string { return fmt.Sprintf("%x-%d", sha256.Sum256(data), len(data)) }
+func blobRef(data []byte) string { return fmt.Sprintf("%x-%d", sha256.Sum256(data), len(data)) }
 
 // checkBlobs checks S49 in the master's own state, if it is up.
 func (m *master) checkBlobs(ctx context.Context) {
-	n, dead := m.up()
+	n, dead := m.runningNode()
 	if n == nil {
 		return
 	}
 	var problem error
-	_, err := n.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(table *fsm.Machine) { problem = m.auditBlobs(table) })
+	_, err := n.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(state *fsm.Machine) { problem = m.auditBlobs(state) })
 	select {
 	case <-dead: // its files are gone
 	default:
 		if err == nil && problem != nil {
-			m.failf("%s: %v (S49)", name(m.i), problem)
+			m.failf("%s: %v (S49)", masterName(m.index), problem)
 		}
 	}
 }
 
 // auditBlobs reads every blob, and looks for its owner. No staged task of this simulator has a blob.
 func (env *simEnv) auditBlobs(m *fsm.Machine) error {
-	named, fences := make(map[string]bool), make(map[uint64]bool)
+	referenced, fences := make(map[string]bool), make(map[uint64]bool)
 	for t := range m.Find(&fsmpb.TaskFilter{Queue: blobQueue}, 0) {
 		fences[t.Fence] = true
 		for _, ref := range t.OwnedBlobs() {
-			named[ref] = true
+			referenced[ref] = true
 		}
 	}
 	// An entry without commands can pass a deadline. A tick must then be due immediately, and otherwise by the deadline.
-	_, _, tableTime := m.Position()
+	_, _, stateTime := m.Position()
 	due := m.NextDue()
 	for b := range m.Blobs {
 		var data []byte
@@ -122,16 +122,16 @@ func (env *simEnv) auditBlobs(m *fsm.Machine) error {
 			data = append(data, m.ReadBlob(b.Blob, at)...)
 		}
 		switch {
-		case b.Blob != "" && b.Blob != referenceOf(data):
+		case b.Blob != "" && b.Blob != blobRef(data):
 			return fmt.Errorf("blob %s has other bytes", b.Blob)
-		case !named[b.Blob] && (due == 0 || max(b.Deadline, tableTime) < due) && !slices.ContainsFunc(b.Fences, func(f uint64) bool { return fences[f] }):
+		case !referenced[b.Blob] && (due == 0 || max(b.Deadline, stateTime) < due) && !slices.ContainsFunc(b.Fences, func(f uint64) bool { return fences[f] }):
 			return fmt.Errorf("neither an owner nor a deadline keeps %v", b)
 		case len(data) > fsm.BlobChunk:
 			env.reached("blob of several chunks read")
 		}
-		delete(named, b.Blob)
+		delete(referenced, b.Blob)
 	}
-	for ref := range named {
+	for ref := range referenced {
 		return fmt.Errorf("a task names the missing blob %s", ref)
 	}
 	return nil

@@ -21,7 +21,7 @@ func TestAuditAllowsOverdueBlobUntilNextTick(t *testing.T) {
 	apply(1, true,
 		&fsmpb.Command{Kind: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Name: "n1", ServerId: "n1/1", Level: fsm.Level}}},
 		&fsmpb.Command{Kind: &fsmpb.Command_Finalize{Finalize: &fsmpb.Finalize{Level: fsm.Level}}},
-		&fsmpb.Command{Kind: &fsmpb.Command_OpenBlob{OpenBlob: &fsmpb.OpenBlob{Size: 3, First: &fsmpb.WriteBlob{Data: data, Blob: referenceOf(data)}}}})
+		&fsmpb.Command{Kind: &fsmpb.Command_OpenBlob{OpenBlob: &fsmpb.OpenBlob{Size: 3, First: &fsmpb.WriteBlob{Data: data, Blob: blobRef(data)}}}})
 	apply(fsm.KeepBlob+1, true)
 	apply(1, false, &fsmpb.Command{Kind: &fsmpb.Command_Tick{Tick: new(fsmpb.Tick)}})
 }

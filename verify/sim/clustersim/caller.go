@@ -15,11 +15,11 @@ import (
 // requests may arrive twice.
 type caller struct {
 	*simEnv
-	name   string
-	rng    *rand.Rand
-	apart  atomic.Uint64 // bit i: it does not reach master i
-	leader int           // believed to lead
-	host   *host         // of a program, whose calls go through the network; or nil
+	name        string
+	rng         *rand.Rand
+	unreachable atomic.Uint64 // bit i: it does not reach master i
+	leader      int           // believed to lead
+	host        *host         // of a program, whose calls go through the network; or nil
 
 	avoided      int // the master that it does not call until avoidedUntil
 	avoidedUntil time.Time
@@ -27,7 +27,7 @@ type caller struct {
 
 const (
 	callTimeout = 2 * time.Second
-	ttl         = 10 * time.Second
+	sessionTTL  = 10 * time.Second
 )
 
 var (
@@ -36,78 +36,78 @@ var (
 )
 
 func newCaller(env *simEnv, name string, seed uint64) *caller {
-	return &caller{simEnv: env, name: name, rng: env.random(seed)}
+	return &caller{simEnv: env, name: name, rng: env.newRand(seed)}
 }
 
-// roll is true with probability p, as long as faults occur.
-func (c *caller) roll(p float64) bool { return c.rng.Float64() < p && !c.faultsOver.Load() }
+// faultChance is true with probability p, as long as faults occur.
+func (c *caller) faultChance(p float64) bool { return c.rng.Float64() < p && !c.faultsOver.Load() }
 
-// reaches reports whether there is a way to a master.
-func (c *caller) reaches(i int) bool { return c.apart.Load()&(1<<i) == 0 }
+// canReach reports whether there is a way to a master.
+func (c *caller) canReach(i int) bool { return c.unreachable.Load()&(1<<i) == 0 }
 
-// cutOffFrom leaves it with the masters whose bits are not set.
-func (c *caller) cutOffFrom(from uint64) {
-	c.apart.Store(from)
+// setUnreachable leaves it with the masters whose bits are not set.
+func (c *caller) setUnreachable(mask uint64) {
+	c.unreachable.Store(mask)
 	if c.host == nil {
 		return
 	}
 	for i, m := range c.masters {
-		cut := func(l *link) { l.cut = from&(1<<i) != 0 }
-		c.net.change(c.host, m.api, cut)
-		c.net.change(m.api, c.host, cut)
+		cut := func(l *link) { l.cut = mask&(1<<i) != 0 }
+		c.net.updateLink(c.host, m.apiHost, cut)
+		c.net.updateLink(m.apiHost, c.host, cut)
 	}
 }
 
-// trip delays or loses one message.
-func (c *caller) trip(ctx context.Context, i int) error {
-	if !c.reaches(i) || c.roll(c.swarm.callLost) {
+// transmit delays or loses one message.
+func (c *caller) transmit(ctx context.Context, i int) error {
+	if !c.canReach(i) || c.faultChance(c.swarm.callLossRate) {
 		c.reached("call lost")
 		<-ctx.Done()
 		return errLost
 	}
-	return sleep(ctx, c.swarm.latency+c.chance(c.rng, c.swarm.jitter))
+	return sleep(ctx, c.swarm.latency+c.randomDuration(c.rng, c.swarm.jitter))
 }
 
-// call runs f at master i, as a call over the network.
-func call[T any](ctx context.Context, c *caller, i int, f func(context.Context, *cluster.Node) (T, error)) (T, error) {
+// callMaster runs f at master i, as a call over the network.
+func callMaster[T any](ctx context.Context, c *caller, i int, f func(context.Context, *cluster.Node) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	var none T
-	if err := c.trip(ctx, i); err != nil {
-		return none, err
+	var zero T
+	if err := c.transmit(ctx, i); err != nil {
+		return zero, err
 	}
-	n, dead := c.masters[i].up()
+	n, dead := c.masters[i].runningNode()
 	if n == nil {
-		return none, errDown
+		return zero, errDown
 	}
-	if c.roll(c.swarm.callTwice) {
+	if c.faultChance(c.swarm.callDuplicateRate) {
 		c.reached("call doubled")
-		late := c.chance(c.rng, 3*time.Second)
+		late := c.randomDuration(c.rng, 3*time.Second)
 		c.wg.Go(func() {
-			again, cancel := context.WithTimeout(context.Background(), late+callTimeout)
+			dupCtx, cancel := context.WithTimeout(context.Background(), late+callTimeout)
 			defer cancel()
-			if sleep(again, late) == nil {
-				_, _ = f(again, n)
+			if sleep(dupCtx, late) == nil {
+				_, _ = f(dupCtx, n)
 			}
 		})
 	}
 	v, err := f(ctx, n)
 	select {
 	case <-dead:
-		return none, errLost
+		return zero, errLost
 	default:
 	}
-	if lost := c.trip(ctx, i); lost != nil {
-		return none, lost
+	if lost := c.transmit(ctx, i); lost != nil {
+		return zero, lost
 	}
 	return v, err
 }
 
-// next selects another master after a failed call.
-func (c *caller) next(err error) {
-	if moved, ok := errors.AsType[*leader.NotLeaderError](err); ok && moved.Leader.Name != "" {
+// switchMaster selects another master after a failed call.
+func (c *caller) switchMaster(err error) {
+	if notLeader, ok := errors.AsType[*leader.NotLeaderError](err); ok && notLeader.Leader.Name != "" {
 		for i := range c.masters {
-			if name(i) == moved.Leader.Name && !c.avoids(i) {
+			if masterName(i) == notLeader.Leader.Name && !c.avoids(i) {
 				c.leader = i
 				return
 			}

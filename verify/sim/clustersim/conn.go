@@ -19,10 +19,10 @@ var _ net.Conn = (*conn)(nil)
 
 // reset ends both directions at both ends; with net.mu held.
 func (c *conn) reset() {
-	c.in.finish(syscall.ECONNRESET)
-	c.out.finish(syscall.ECONNRESET)
-	c.in.hasten()
-	c.out.hasten()
+	c.in.closeWrite(syscall.ECONNRESET)
+	c.out.closeWrite(syscall.ECONNRESET)
+	c.in.dropInFlight()
+	c.out.dropInFlight()
 	delete(c.net.conns, c)
 }
 
@@ -32,13 +32,13 @@ func (c *conn) Write(b []byte) (int, error) {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
 	switch {
-	case c.in.closed:
+	case c.in.readClosed:
 		return 0, net.ErrClosed
-	case c.out.ended || c.out.closed && !c.out.link.cut && !c.remote.dark:
+	case c.out.writeClosed || c.out.readClosed && !c.out.link.cut && !c.remote.poweredOff:
 		c.in.reset() // readers must see it, too, or gRPC would use a dead connection for ever
 		return 0, &net.OpError{Op: "write", Net: "tcp", Err: syscall.EPIPE}
 	}
-	c.out.send(chunk{b: append([]byte(nil), b...)})
+	c.out.send(chunk{data: append([]byte(nil), b...)})
 	return len(b), nil
 }
 
@@ -46,11 +46,11 @@ func (c *conn) Write(b []byte) (int, error) {
 func (c *conn) Close() error {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
-	if c.in.closed {
+	if c.in.readClosed {
 		return net.ErrClosed
 	}
-	c.in.shut()
-	c.out.finish(io.EOF)
+	c.in.closeRead()
+	c.out.closeWrite(io.EOF)
 	delete(c.net.conns, c)
 	return nil
 }
@@ -64,149 +64,149 @@ func (c *conn) SetReadDeadline(t time.Time) error {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
 	c.in.deadline = t
-	c.in.ring()
+	c.in.wake()
 	return nil
 }
 
 // pipe is one direction of a connection; net.mu guards it.
 type pipe struct {
-	net      *network
-	link     *link
-	queue    []chunk
-	bell     chan struct{}
-	deadline time.Time
-	ended    bool // the last chunk is the end
-	closed   bool // it is no longer read
-	snapshot bool // one is sent
-	broken   bool // this end knows that the connection was reset
+	net             *network
+	link            *link
+	queue           []chunk
+	wakeup          chan struct{}
+	deadline        time.Time
+	writeClosed     bool // the last chunk is the end
+	readClosed      bool // it is no longer read
+	carriesSnapshot bool // one is sent
+	wasReset        bool // this end knows that the connection was reset
 }
 
 // chunk is what was written by one call, or the end.
 type chunk struct {
-	at  time.Time
-	b   []byte
-	end error
+	arrival time.Time
+	data    []byte
+	err     error
 }
 
 // newPipe opens one; with net.mu held.
 func newPipe(n *network, l *link) *pipe {
-	p := &pipe{net: n, link: l, bell: make(chan struct{}, 1)}
+	p := &pipe{net: n, link: l, wakeup: make(chan struct{}, 1)}
 	l.pipes[p] = struct{}{}
 	return p
 }
 
-func (p *pipe) ring() {
+func (p *pipe) wake() {
 	select {
-	case p.bell <- struct{}{}:
+	case p.wakeup <- struct{}{}:
 	default:
 	}
 }
 
 func (p *pipe) send(c chunk) {
-	c.at = p.net.arrival(p.link)
-	p.snapshot = p.snapshot || len(c.b) > 0 && c.b[0] == installSnapshot
-	if p.snapshot && p.net.rng.Float64() < p.link.stalls {
-		c.at = c.at.Add(2*time.Second + time.Duration(p.net.rng.Int64N(int64(8*time.Second))))
+	c.arrival = p.net.arrivalTime(p.link)
+	p.carriesSnapshot = p.carriesSnapshot || len(c.data) > 0 && c.data[0] == rpcInstallSnapshot
+	if p.carriesSnapshot && p.net.rng.Float64() < p.link.stallRate {
+		c.arrival = c.arrival.Add(2*time.Second + time.Duration(p.net.rng.Int64N(int64(8*time.Second))))
 	}
-	if len(c.b) > small && c.at.Before(p.link.narrow) {
-		c.at = p.link.narrow
+	if len(c.data) > narrowLinkBytes && c.arrival.Before(p.link.narrowUntil) {
+		c.arrival = p.link.narrowUntil
 	}
-	if n := len(p.queue); n > 0 && c.at.Before(p.queue[n-1].at) {
-		c.at = p.queue[n-1].at
+	if n := len(p.queue); n > 0 && c.arrival.Before(p.queue[n-1].arrival) {
+		c.arrival = p.queue[n-1].arrival
 	}
 	if p.queue = append(p.queue, c); len(p.queue) == 1 {
-		p.ring()
+		p.wake()
 	}
 }
 
-// finish sends the end behind what was sent.
-func (p *pipe) finish(err error) {
-	if !p.ended {
-		p.ended = true
-		p.send(chunk{end: err})
+// closeWrite sends the end behind what was sent.
+func (p *pipe) closeWrite(err error) {
+	if !p.writeClosed {
+		p.writeClosed = true
+		p.send(chunk{err: err})
 	}
 }
 
-// shut is the end of reading.
-func (p *pipe) shut() {
-	p.closed, p.queue = true, nil
+// closeRead is the end of reading.
+func (p *pipe) closeRead() {
+	p.readClosed, p.queue = true, nil
 	delete(p.link.pipes, p)
-	p.ring()
+	p.wake()
 }
 
 // reset makes reads fail because the connection is gone, whatever state the link is in.
 func (p *pipe) reset() {
-	p.broken = true
-	p.ring()
+	p.wasReset = true
+	p.wake()
 }
 
 // resend moves what was held up to the time at which it is sent again.
 func (p *pipe) resend(at time.Time) {
 	for i := range p.queue {
-		if p.queue[i].at.Before(at) {
-			p.queue[i].at = at
+		if p.queue[i].arrival.Before(at) {
+			p.queue[i].arrival = at
 		}
 	}
-	p.ring()
+	p.wake()
 }
 
-// hasten lets the end overtake what was sent.
-func (p *pipe) hasten() {
+// dropInFlight lets the end overtake what was sent.
+func (p *pipe) dropInFlight() {
 	if n := len(p.queue); n > 0 {
 		p.queue = p.queue[n-1:]
-		p.queue[0].at = time.Now()
+		p.queue[0].arrival = time.Now()
 	}
-	p.ring()
+	p.wake()
 }
 
 func (p *pipe) read(b []byte) (int, error) {
 	for {
-		n, wait, err := p.take(b)
+		n, wait, err := p.tryRead(b)
 		if n > 0 || err != nil {
 			return n, err
 		}
 		if wait == 0 {
-			<-p.bell
+			<-p.wakeup
 			continue
 		}
 		t := time.NewTimer(wait)
 		select {
-		case <-p.bell:
+		case <-p.wakeup:
 		case <-t.C:
 		}
 		t.Stop()
 	}
 }
 
-// take reads what has arrived, or returns how long to wait; 0: until the bell rings.
-func (p *pipe) take(b []byte) (n int, wait time.Duration, err error) {
+// tryRead reads what has arrived, or returns how long to wait; 0: until the bell rings.
+func (p *pipe) tryRead(b []byte) (n int, wait time.Duration, err error) {
 	p.net.mu.Lock()
 	defer p.net.mu.Unlock()
 	now := time.Now()
 	switch {
-	case p.closed:
+	case p.readClosed:
 		return 0, 0, net.ErrClosed
-	case p.broken:
+	case p.wasReset:
 		return 0, 0, &net.OpError{Op: "read", Net: "tcp", Err: syscall.ECONNRESET}
 	case !p.deadline.IsZero() && !now.Before(p.deadline):
 		return 0, 0, os.ErrDeadlineExceeded
 	}
-	for n < len(b) && len(p.queue) > 0 && !p.held() && !now.Before(p.queue[0].at) {
+	for n < len(b) && len(p.queue) > 0 && !p.isBlocked() && !now.Before(p.queue[0].arrival) {
 		c := &p.queue[0]
-		if c.end != nil {
+		if c.err != nil {
 			if n == 0 {
-				return 0, 0, c.end
+				return 0, 0, c.err
 			}
 			return n, 0, nil
 		}
-		k := copy(b[n:], c.b)
-		n, c.b = n+k, c.b[k:]
-		if len(c.b) == 0 {
+		k := copy(b[n:], c.data)
+		n, c.data = n+k, c.data[k:]
+		if len(c.data) == 0 {
 			p.queue = p.queue[1:]
 		}
 	}
-	if len(p.queue) > 0 && !p.held() {
-		wait = max(p.queue[0].at.Sub(now), 1)
+	if len(p.queue) > 0 && !p.isBlocked() {
+		wait = max(p.queue[0].arrival.Sub(now), 1)
 	}
 	if !p.deadline.IsZero() && (wait == 0 || p.deadline.Sub(now) < wait) {
 		wait = p.deadline.Sub(now)
@@ -214,6 +214,6 @@ func (p *pipe) take(b []byte) (n int, wait time.Duration, err error) {
 	return n, wait, nil
 }
 
-// held reports whether the link lets nothing arrive. A reset by this host's own side
+// isBlocked reports whether the link lets nothing arrive. A reset by this host's own side
 // needs no link.
-func (p *pipe) held() bool { return p.link.cut }
+func (p *pipe) isBlocked() bool { return p.link.cut }

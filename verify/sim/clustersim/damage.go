@@ -12,105 +12,105 @@ import (
 	"github.com/taskraft/taskraft/cluster/leader"
 )
 
-// damage ends the master's process and returns its disk, and where the next process
+// killForDamage ends the master's process and returns its disk, and where the next process
 // will look for one; ok is false when none runs.
-func (m *master) damage() (whole diskCopy, bad string, ok bool) {
-	whole, ok = m.end(false)
+func (m *master) killForDamage() (intact diskCopy, damagedDir string, ok bool) {
+	intact, ok = m.terminate(false)
 	if !ok {
 		return diskCopy{}, "", false
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return whole, m.next(), true
+	return intact, m.nextDataDir(), true
 }
 
-// flip changes a bit of the log of a master that may not rejoin by itself, so any number of masters
+// corruptLog changes a bit of the log of a master that may not rejoin by itself, so any number of masters
 // can suffer it at once. The master must refuse to start from it; then it gets its own disk back.
-func (m *master) flip(rng *rand.Rand) {
-	if m.rotten.Load() { // the same bit could flip back
+func (m *master) corruptLog(rng *rand.Rand) {
+	if m.hasBitRot.Load() { // the same bit could flip back
 		return
 	}
-	whole, bad, ok := m.damage()
+	intact, damagedDir, ok := m.killForDamage()
 	if !ok {
 		return
 	}
-	then := whole
-	if whole.good == "" { // else it has damage already
-		err := os.CopyFS(bad, os.DirFS(whole.dir))
+	nextDisk := intact
+	if intact.intactDir == "" { // else it has damage already
+		err := os.CopyFS(damagedDir, os.DirFS(intact.dir))
 		done := false
 		if err == nil {
-			done, err = flipInLog(bad, rng)
+			done, err = flipInLog(damagedDir, rng)
 		}
 		if err != nil {
 			m.failf("flip a bit: %v", err)
 		}
 		if done {
-			then = diskCopy{dir: bad, good: whole.dir, joins: whole.joins}
+			nextDisk = diskCopy{dir: damagedDir, intactDir: intact.dir, joins: intact.joins}
 		}
 	}
-	m.later(m.chance(rng, time.Second), func() { m.start(then) })
+	m.runLater(m.randomDuration(rng, time.Second), func() { m.start(nextDisk) })
 }
 
-// lose takes the master's disk away. Only one master at a time: what two of three have lost is
+// loseDisk takes the master's disk away. Only one master at a time: what two of three have lost is
 // lost for good. A process that finds an empty disk must not take part, since it would vote in the
 // place of one that knew more. It gets its own disk back when it has refused, or is told to join
 // as a new member.
-func (m *master) lose(rng *rand.Rand) {
-	leader := m.leading()
-	if leader == nil || !m.losing.CompareAndSwap(nil, m) {
+func (m *master) loseDisk(rng *rand.Rand) {
+	leader := m.leaderNode()
+	if leader == nil || !m.diskLossVictim.CompareAndSwap(nil, m) {
 		return
 	}
 	old := m.serverID(leader)
-	whole, bad, ok := m.damage()
+	intact, emptyDir, ok := m.killForDamage()
 	if !ok {
-		m.losing.Store(nil)
+		m.diskLossVictim.Store(nil)
 		return
 	}
 	if rng.IntN(2) == 0 {
-		m.later(m.chance(rng, time.Second), func() { m.start(diskCopy{dir: bad, good: whole.dir, wiped: true}) })
+		m.runLater(m.randomDuration(rng, time.Second), func() { m.start(diskCopy{dir: emptyDir, intactDir: intact.dir, wiped: true}) })
 		return
 	}
-	m.later(m.chance(rng, 5*time.Second), func() {
-		m.start(diskCopy{dir: bad, joins: true})
-		if m.within(replaceWithin, func() bool { return m.replaced(old) }) {
+	m.runLater(m.randomDuration(rng, 5*time.Second), func() {
+		m.start(diskCopy{dir: emptyDir, joins: true})
+		if m.waitUntil(replaceTimeout, func() bool { return m.wasReplaced(old) }) {
 			m.reached("lost master replaced")
-			m.losing.Store(nil)
+			m.diskLossVictim.Store(nil)
 		} else {
-			m.failf("%s did not get its lost predecessor's place within %v", name(m.i), replaceWithin)
+			m.failf("%s did not get its lost predecessor's place within %v", masterName(m.index), replaceTimeout)
 		}
 	})
 }
 
-// remove makes the leader remove a working member, which may be the leader itself. The member's
+// removeAndRejoin makes the leader remove a working member, which may be the leader itself. The member's
 // process ends for that, and its machine joins again with an empty disk, as a new member. Only one
 // at a time, and not while a disk is lost: the others must be a majority.
-func (m *master) remove() {
-	leader := m.leading()
-	if leader == nil || !m.losing.CompareAndSwap(nil, m) {
+func (m *master) removeAndRejoin() {
+	leader := m.leaderNode()
+	if leader == nil || !m.diskLossVictim.CompareAndSwap(nil, m) {
 		return
 	}
-	old, led := m.serverID(leader), m.leads()
+	old, wasLeader := m.serverID(leader), m.isLeader()
 	if old == "" {
-		m.losing.Store(nil)
+		m.diskLossVictim.Store(nil)
 		return
 	}
 	m.leaving.Store(true)
 	m.wg.Go(func() {
 		defer m.leaving.Store(false)
-		switch refusal, ok := m.removeMember(old); {
+		switch rejection, ok := m.removeMember(old); {
 		case !ok:
-			m.failf("%s was neither removed nor refused within %v", name(m.i), replaceWithin)
-		case refusal != nil:
+			m.failf("%s was neither removed nor refused within %v", masterName(m.index), replaceTimeout)
+		case rejection != nil:
 			m.reached("removal refused")
-			m.losing.Store(nil)
-		case !m.within(replaceWithin, func() bool { return m.replaced(old) }):
-			m.failf("%s was removed and is no new member within %v", name(m.i), replaceWithin)
+			m.diskLossVictim.Store(nil)
+		case !m.waitUntil(replaceTimeout, func() bool { return m.wasReplaced(old) }):
+			m.failf("%s was removed and is no new member within %v", masterName(m.index), replaceTimeout)
 		default:
 			m.reached("member removed and taken in again")
-			if led {
+			if wasLeader {
 				m.reached("leader removed and taken in again")
 			}
-			m.losing.Store(nil)
+			m.diskLossVictim.Store(nil)
 		}
 	})
 }
@@ -118,46 +118,46 @@ func (m *master) remove() {
 // removeMember asks the current leader, repeatedly, until the member with that id is removed or
 // the removal is refused. If a leader that was about to remove it is lost, its change may be lost
 // or not: a refusal after that is not final.
-func (m *master) removeMember(id string) (refusal error, ok bool) {
-	asked := false
-	ok = m.within(replaceWithin, func() bool {
-		n := m.leading()
+func (m *master) removeMember(id string) (rejection error, ok bool) {
+	requested := false
+	ok = m.waitUntil(replaceTimeout, func() bool {
+		n := m.leaderNode()
 		if n == nil {
 			return false
 		}
-		if now := m.serverID(n); now != id {
-			return now != "" // it is a new member already
+		if current := m.serverID(n); current != id {
+			return current != "" // it is a new member already
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 		defer cancel()
-		err := n.RemoveMember(ctx, name(m.i))
-		if !asked && (errors.Is(err, masterfault.ErrWouldLoseQuorum) || errors.Is(err, masterfault.ErrNoSuccessor)) {
-			refusal = err
+		err := n.RemoveMember(ctx, masterName(m.index))
+		if !requested && (errors.Is(err, masterfault.ErrWouldLoseQuorum) || errors.Is(err, masterfault.ErrNoSuccessor)) {
+			rejection = err
 		}
-		asked = true
-		return err == nil || refusal != nil
+		requested = true
+		return err == nil || rejection != nil
 	})
-	return refusal, ok
+	return rejection, ok
 }
 
-// replaceWithin is more than faults last: nothing else may keep a majority from it.
-const replaceWithin = 10 * time.Minute
+// replaceTimeout is more than faults last: nothing else may keep a majority from it.
+const replaceTimeout = 10 * time.Minute
 
 // serverID returns the master's id as another knows it, "" if it has no vote.
 func (m *master) serverID(n *cluster.Node) string {
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
 	for _, x := range n.Members(ctx) {
-		if x.Name == name(m.i) && x.Voter {
+		if x.Name == masterName(m.index) && x.Voter {
 			return x.ServerID
 		}
 	}
 	return ""
 }
 
-// replaced reports whether the master votes under another id.
-func (m *master) replaced(old string) bool {
-	n := m.leading()
+// wasReplaced reports whether the master votes under another id.
+func (m *master) wasReplaced(old string) bool {
+	n := m.leaderNode()
 	if n == nil {
 		return false
 	}
@@ -165,17 +165,17 @@ func (m *master) replaced(old string) bool {
 	return id != "" && id != old
 }
 
-// askToJoin asks every master to add a new member, until the leader answers.
-func (m *master) askToJoin(ctx context.Context, _ []string, j cluster.Joiner) (cluster.Admission, error) {
+// requestJoin asks every master to add a new member, until the leader answers.
+func (m *master) requestJoin(ctx context.Context, _ []string, j cluster.Joiner) (cluster.Admission, error) {
 	for {
 		for _, o := range m.masters {
-			n, _ := o.up()
+			n, _ := o.runningNode()
 			if n == nil || o == m {
 				continue
 			}
 			a, err := n.AddMember(ctx, j)
-			_, moved := errors.AsType[*leader.NotLeaderError](err)
-			if !moved && !errors.Is(err, leader.ErrUncertain) && !errors.Is(err, leader.ErrStopped) {
+			_, notLeader := errors.AsType[*leader.NotLeaderError](err)
+			if !notLeader && !errors.Is(err, leader.ErrUncertain) && !errors.Is(err, leader.ErrStopped) {
 				return a, err
 			}
 		}

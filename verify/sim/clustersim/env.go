@@ -32,15 +32,15 @@ type simEnv struct {
 	net               *network
 	journal           *journal
 	masters           []*master
-	gates             func(master string) *trust.Negotiator // nil: there is no cluster key
+	newGate           func(master string) *trust.Negotiator // nil: there is no cluster key
 	workers           []*worker
 	callers           []*caller
 	faultsOver        atomic.Bool            // no more faults occur
 	redirectLoopUntil atomic.Int64           // until this time masters that do not lead name each other as the leader
-	slept             atomic.Int64           // by how much all wall clocks have jumped together
-	losing            atomic.Pointer[master] // the master whose disk is lost, until it is back or replaced
+	commonClockJump   atomic.Int64           // by how much all wall clocks have jumped together
+	diskLossVictim    atomic.Pointer[master] // the master whose disk is lost, until it is back or replaced
 	wg                sync.WaitGroup
-	asking            sync.WaitGroup // submitters: their last calls get answers
+	clients           sync.WaitGroup // submitters: their last calls get answers
 
 	mu       sync.Mutex
 	cover    map[string]uint64
@@ -64,11 +64,11 @@ const maxProblems = 5
 // a bubble of testing/synctest. The masters' logs are written to trace unless that is nil.
 func Run(seed uint64, dir string, trace io.Writer) Report {
 	env := newSimEnv(seed, dir, trace)
-	began := time.Now()
-	env.play()
+	start := time.Now()
+	env.simulate()
 	return Report{
-		Seed: seed, Problems: env.problems, Entries: env.journal.last, Tasks: len(env.journal.acked),
-		Simulated: time.Since(began), Cover: env.cover,
+		Seed: seed, Problems: env.problems, Entries: env.journal.lastIndex, Tasks: len(env.journal.acked),
+		Simulated: time.Since(start), Cover: env.cover,
 	}
 }
 
@@ -78,53 +78,53 @@ func newSimEnv(seed uint64, dir string, trace io.Writer) *simEnv {
 	if trace != nil {
 		env.log = slog.New(slog.NewTextHandler(trace, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}
-	env.swarm = drawSwarm(env.random(0))
+	env.swarm = randomSwarm(env.newRand(0))
 	env.log.Info("swarm", "is", env.swarm.String())
-	env.net = newNetwork(env.random(1), env.swarm)
+	env.net = newNetwork(env.newRand(1), env.swarm)
 	env.journal = newJournal(env)
 	for i := range env.swarm.masters {
 		m := newMaster(env, i)
-		m.clock.Store(int64(env.chance(m.rng, 2*env.swarm.offset) - env.swarm.offset))
-		m.began, m.rate = time.Now(), env.swarm.rates*(1.5*m.rng.Float64()-0.5)
+		m.clockOffset.Store(int64(env.randomDuration(m.rng, 2*env.swarm.maxClockOffset) - env.swarm.maxClockOffset))
+		m.driftStart, m.driftRate = time.Now(), env.swarm.clockDrift*(1.5*m.rng.Float64()-0.5)
 		env.masters = append(env.masters, m)
 	}
 	return env
 }
 
-// random returns one of the seed's streams of random numbers.
-func (env *simEnv) random(stream uint64) *rand.Rand { return rand.New(rand.NewPCG(env.seed, stream)) }
+// newRand returns one of the seed's streams of random numbers.
+func (env *simEnv) newRand(stream uint64) *rand.Rand { return rand.New(rand.NewPCG(env.seed, stream)) }
 
-// chance draws a time below most.
-func (env *simEnv) chance(r *rand.Rand, most time.Duration) time.Duration {
-	return time.Duration(r.Int64N(int64(most) + 1))
+// randomDuration draws a time below most.
+func (env *simEnv) randomDuration(r *rand.Rand, limit time.Duration) time.Duration {
+	return time.Duration(r.Int64N(int64(limit) + 1))
 }
 
 // attemptDuration returns how long an attempt takes. Now and then it is long, and often if it is
 // not the first one: then a worker that was taken for lost reports while the new attempt runs.
 func (env *simEnv) attemptDuration(r *rand.Rand, attempt int) time.Duration {
 	if long := r.IntN(20); long == 0 || attempt > 1 && long < 10 {
-		return env.chance(r, 12*time.Second)
+		return env.randomDuration(r, 12*time.Second)
 	}
-	return env.chance(r, 300*time.Millisecond)
+	return env.randomDuration(r, 300*time.Millisecond)
 }
 
-// later calls do after a while, or as soon as no more faults occur.
-func (env *simEnv) later(d time.Duration, do func()) {
+// runLater calls do after a while, or as soon as no more faults occur.
+func (env *simEnv) runLater(d time.Duration, do func()) {
 	env.wg.Go(func() {
-		const look = time.Second
-		for ; d > 0 && !env.faultsOver.Load(); d -= look {
-			_ = sleep(context.Background(), min(d, look))
+		const pollInterval = time.Second
+		for ; d > 0 && !env.faultsOver.Load(); d -= pollInterval {
+			_ = sleep(context.Background(), min(d, pollInterval))
 		}
 		do()
 	})
 }
 
-func (env *simEnv) reached(what string) { env.reachedTimes(what, 1) }
+func (env *simEnv) reached(situation string) { env.reachedTimes(situation, 1) }
 
-func (env *simEnv) reachedTimes(what string, n uint64) {
+func (env *simEnv) reachedTimes(situation string, n uint64) {
 	env.mu.Lock()
 	defer env.mu.Unlock()
-	env.cover[what] += n
+	env.cover[situation] += n
 }
 
 // failf records a violation.
@@ -138,90 +138,90 @@ func (env *simEnv) failf(format string, args ...any) {
 	}
 }
 
-// play runs the part with faults, ends them, waits until everything has ended, and checks the
+// simulate runs the part with faults, ends them, waits until everything has ended, and checks the
 // records.
-func (env *simEnv) play() {
+func (env *simEnv) simulate() {
 	if err := os.RemoveAll(env.dir); err != nil {
 		env.failf("clear the directory: %v", err)
 	}
 	for _, m := range env.masters {
-		m.start(diskCopy{dir: m.path()})
+		m.start(diskCopy{dir: m.dataDir()})
 	}
-	ctx, end := context.WithCancel(context.Background())
-	var working, harming sync.WaitGroup
+	ctx, cancel := context.WithCancel(context.Background())
+	var workers, nemesisDone sync.WaitGroup
 	for i := range env.swarm.submitters {
 		c := newSubmitter(env, i)
 		env.callers = append(env.callers, c.caller)
-		env.asking.Go(func() { c.run(ctx) })
+		env.clients.Go(func() { c.run(ctx) })
 	}
 	if env.swarm.archives {
-		c := newSubmitter(env, archivist)
-		env.asking.Go(func() { c.feedArchive(ctx) })
+		c := newSubmitter(env, archiveSubmitter)
+		env.clients.Go(func() { c.feedArchive(ctx) })
 	}
 	if env.swarm.workflows {
 		c := newSubmitter(env, workflowSubmitter)
-		env.asking.Go(func() { c.feedWorkflows(ctx) })
+		env.clients.Go(func() { c.feedWorkflows(ctx) })
 	}
 	if env.swarm.tenants {
 		for i, queue := range []string{"a", "b"} {
 			c := &tenant{submitter: newSubmitter(env, firstTenant+i), queue: queue}
-			env.asking.Go(func() { c.run(ctx) })
+			env.clients.Go(func() { c.run(ctx) })
 		}
 	}
 	if env.swarm.blobs {
-		env.asking.Go(func() { newSubmitter(env, blobProducer).feedBlobs(ctx) })
-		working.Go(func() { newSubmitter(env, blobWorker).workOnBlobs(ctx) })
+		env.clients.Go(func() { newSubmitter(env, blobProducer).feedBlobs(ctx) })
+		workers.Go(func() { newSubmitter(env, blobWorker).workOnBlobs(ctx) })
 	}
 	for k := range env.swarm.programs {
 		p := newProgram(env, k)
 		env.callers = append(env.callers, p.caller)
-		env.asking.Go(func() { p.run(ctx) })
+		env.clients.Go(func() { p.run(ctx) })
 	}
 	for i := range env.swarm.workers {
-		o := newWorker(env, i)
-		env.workers, env.callers = append(env.workers, o), append(env.callers, o.caller)
-		working.Go(func() { o.run(ctx) })
+		w := newWorker(env, i)
+		env.workers, env.callers = append(env.workers, w), append(env.callers, w.caller)
+		workers.Go(func() { w.run(ctx) })
 	}
-	harm, calm := context.WithTimeout(ctx, env.swarm.length)
-	harming.Go(func() { newNemesis(ctx, env).run(harm) })
-	harming.Wait()
-	<-harm.Done()
-	calm()
+	faultCtx, stopFaults := context.WithTimeout(ctx, env.swarm.duration)
+	nemesisDone.Go(func() { newNemesis(ctx, env).run(faultCtx) })
+	nemesisDone.Wait()
+	<-faultCtx.Done()
+	stopFaults()
 	env.heal()
 	answered := make(chan struct{})
-	env.wg.Go(func() { env.asking.Wait(); close(answered) })
-	patience := env.drainWithin()
-	drained := env.within(patience, func() bool { return env.drained(answered) })
+	env.wg.Go(func() { env.clients.Wait(); close(answered) })
+	timeout := env.drainTimeout()
+	drained := env.waitUntil(timeout, func() bool { return env.isDrained(answered) })
 	if drained {
-		env.within(replaceWithin, func() bool { return env.losing.Load() == nil }) // the goroutine that waits for it reports a failure
+		env.waitUntil(replaceTimeout, func() bool { return env.diskLossVictim.Load() == nil }) // the goroutine that waits for it reports a failure
 	} else {
-		env.failf("not all tasks came to their end within %v: %s (L1)", patience, env.unfinished())
+		env.failf("not all tasks came to their end within %v: %s (L1)", timeout, env.describeUnfinished())
 	}
-	end()
-	env.asking.Wait()
-	working.Wait()
-	if drained && env.swarm.rates == 0 && !env.within(catchUpWithin, env.timeCaughtUp) {
-		env.failf("the cluster's time is still behind the clocks %v after they were set alike", catchUpWithin)
+	cancel()
+	env.clients.Wait()
+	workers.Wait()
+	if drained && env.swarm.clockDrift == 0 && !env.waitUntil(catchUpTimeout, env.timeCaughtUp) {
+		env.failf("the cluster's time is still behind the clocks %v after they were set alike", catchUpTimeout)
 	}
 	if drained && env.swarm.archives {
-		env.judgeArchives()
+		env.checkArchives()
 	}
-	if drained && !env.within(catchUpWithin, env.allCaughtUp) { // also with the closed sessions of the workers
-		env.failf("not all masters caught up within %v (L4)", catchUpWithin)
+	if drained && !env.waitUntil(catchUpTimeout, env.allCaughtUp) { // also with the closed sessions of the workers
+		env.failf("not all masters caught up within %v (L4)", catchUpTimeout)
 	}
-	env.judge()
-	env.stop()
+	env.checkHistory()
+	env.stopMasters()
 }
 
-const catchUpWithin = 90 * time.Second
+const catchUpTimeout = 90 * time.Second
 
-// drainWithin bounds how long all that was submitted may take once the faults are
+// drainTimeout bounds how long all that was submitted may take once the faults are
 // over: an election, a TTL, five times a crashed worker's, back-off, and two seconds,
 // several times what an attempt takes, for each task in each of the workers' slots.
-func (env *simEnv) drainWithin() time.Duration {
+func (env *simEnv) drainTimeout() time.Duration {
 	slots := 0
-	for _, o := range env.workers {
-		slots += o.slots
+	for _, w := range env.workers {
+		slots += w.slots
 	}
 	if env.swarm.workflows {
 		return 30 * time.Minute // their attempts share a key, and run one at a time
@@ -236,26 +236,26 @@ func (env *simEnv) heal() {
 	env.faultsOver.Store(true)
 	env.net.mu.Lock()
 	for _, l := range env.net.links {
-		l.cut, l.reject, l.loss, l.late, l.stalls, l.clogged, l.narrow = false, false, 0, 0, 0, time.Time{}, time.Time{}
+		l.cut, l.reject, l.lossRate, l.lateRate, l.stallRate, l.cloggedUntil, l.narrowUntil = false, false, 0, 0, 0, time.Time{}, time.Time{}
 		for p := range l.pipes {
 			p.resend(time.Now())
 		}
 	}
 	env.net.mu.Unlock()
-	latest := slices.MaxFunc(env.masters, func(a, b *master) int { return cmp.Compare(a.clock.Load(), b.clock.Load()) }).clock.Load()
+	latest := slices.MaxFunc(env.masters, func(a, b *master) int { return cmp.Compare(a.clockOffset.Load(), b.clockOffset.Load()) }).clockOffset.Load()
 	for _, m := range env.masters {
-		m.clock.Store(latest)
-		m.change(func(d *disk) { d.low, d.hangs = false, time.Time{} })
+		m.clockOffset.Store(latest)
+		m.updateDisk(func(d *disk) { d.low, d.hangUntil = false, time.Time{} })
 	}
 	for _, c := range env.callers {
-		c.apart.Store(0)
+		c.unreachable.Store(0)
 	}
 }
 
-// within waits until something holds, and reports whether it did in time.
-func (env *simEnv) within(d time.Duration, holds func() bool) bool {
+// waitUntil waits until something holds, and reports whether it did in time.
+func (env *simEnv) waitUntil(d time.Duration, cond func() bool) bool {
 	for until := time.Now().Add(d); time.Now().Before(until); {
-		if holds() {
+		if cond() {
 			return true
 		}
 		_ = sleep(context.Background(), 500*time.Millisecond)
@@ -263,30 +263,30 @@ func (env *simEnv) within(d time.Duration, holds func() bool) bool {
 	return false
 }
 
-// leading returns the node that leads, nil when there is none.
-func (env *simEnv) leading() *cluster.Node {
+// leaderNode returns the node that leads, nil when there is none.
+func (env *simEnv) leaderNode() *cluster.Node {
 	for _, m := range env.masters {
-		if n, _ := m.up(); n != nil && m.leads() {
+		if n, _ := m.runningNode(); n != nil && m.isLeader() {
 			return n
 		}
 	}
 	return nil
 }
 
-// drained reports whether every call was answered and every task that was
+// isDrained reports whether every call was answered and every task that was
 // acknowledged has come to its end.
-func (env *simEnv) drained(answered <-chan struct{}) bool {
+func (env *simEnv) isDrained(answered <-chan struct{}) bool {
 	select {
 	case <-answered:
-		return env.unfinished() == ""
+		return env.describeUnfinished() == ""
 	default:
 		return false
 	}
 }
 
-// unfinished describes a task that has not ended, also one of a schedule; "": all have.
-func (env *simEnv) unfinished() (text string) {
-	n := env.leading()
+// describeUnfinished describes a task that has not ended, also one of a schedule; "": all have.
+func (env *simEnv) describeUnfinished() (text string) {
+	n := env.leaderNode()
 	if n == nil {
 		return "no master leads"
 	}
@@ -307,7 +307,7 @@ func (env *simEnv) unfinished() (text string) {
 			if t.State <= fsm.Stopping && (t.Kind == "workflow" || t.Kind == tenantKind || t.Queue == blobQueue) {
 				text = fmt.Sprintf("task %d of the kind %s is %v", t.ID, t.Kind, t.State)
 			}
-			if t.Retain == briefly {
+			if t.Retain == shortRetention {
 				text = fmt.Sprintf("task %d is %v, and not archived", t.ID, t.State)
 			}
 			if t.State <= fsm.Stopping && t.Extras != nil && t.Extras.Schedule != "" {
@@ -323,15 +323,15 @@ func (env *simEnv) unfinished() (text string) {
 
 // timeCaughtUp reports whether the cluster's time has reached the masters' clocks, which are alike.
 func (env *simEnv) timeCaughtUp() bool {
-	n := env.leading()
-	return n != nil && env.masters[0].wall().Sub(time.Unix(0, n.Now())) <= 2*time.Second
+	n := env.leaderNode()
+	return n != nil && env.masters[0].wallClock().Sub(time.Unix(0, n.Now())) <= 2*time.Second
 }
 
 // allCaughtUp reports whether all masters have applied the same entries.
 func (env *simEnv) allCaughtUp() bool {
 	index := uint64(0)
 	for i, m := range env.masters {
-		n, _ := m.up()
+		n, _ := m.runningNode()
 		if n == nil {
 			return false
 		}
@@ -344,15 +344,15 @@ func (env *simEnv) allCaughtUp() bool {
 	return true
 }
 
-// judge checks the tables at the end, and then all records.
-func (env *simEnv) judge() {
+// checkHistory checks the tables at the end, and then all records.
+func (env *simEnv) checkHistory() {
 	synctest.Wait()
-	env.sameTables()
+	env.compareStates()
 	for _, m := range env.masters {
 		m.checkBlobs(context.Background())
 	}
-	env.journal.judgeExpiries()
-	h := &checker.History{Applied: map[string][]checker.Entry{}, Ops: env.journal.ops, Finals: env.finals()}
+	env.journal.checkExpiries()
+	h := &checker.History{Applied: map[string][]checker.Entry{}, Ops: env.journal.ops, Finals: env.readFinals()}
 	for _, r := range env.journal.log {
 		h.Applied["all"] = append(h.Applied["all"], r.Entry)
 	}
@@ -361,38 +361,38 @@ func (env *simEnv) judge() {
 	for _, f := range r.Findings {
 		env.failf("%s (%s)", f.Text, f.ID)
 	}
-	for what, n := range r.Counts {
-		env.reachedTimes("checked: "+what, uint64(n))
+	for name, n := range r.Counts {
+		env.reachedTimes("checked: "+name, uint64(n))
 	}
 }
 
-// sameTables compares the masters' tables byte by byte at the end (C1).
-func (env *simEnv) sameTables() {
+// compareStates compares the masters' tables byte by byte at the end (C1).
+func (env *simEnv) compareStates() {
 	type at struct {
 		index uint64
 		sum   [32]byte
 	}
 	sums := map[at][]string{}
 	for i, m := range env.masters {
-		n, _ := m.up()
+		n, _ := m.runningNode()
 		if n == nil {
-			env.failf("%s is not back %v after the last fault", name(i), catchUpWithin)
+			env.failf("%s is not back %v after the last fault", masterName(i), catchUpTimeout)
 			continue
 		}
 		index, sum, err := n.Digest(context.Background())
 		if err != nil {
-			env.failf("%s has no digest: %v", name(i), err)
+			env.failf("%s has no digest: %v", masterName(i), err)
 		}
-		sums[at{index, sum}] = append(sums[at{index, sum}], name(i))
+		sums[at{index, sum}] = append(sums[at{index, sum}], masterName(i))
 	}
 	if len(sums) > 1 {
 		env.failf("the masters' tables at the end are not one: %v (C1)", sums)
 	}
 }
 
-// finals reads every acknowledged task, and compares the answers that workers got with it.
-func (env *simEnv) finals() (out []checker.Final) {
-	n := env.leading()
+// readFinals reads every acknowledged task, and compares the answers that workers got with it.
+func (env *simEnv) readFinals() (out []checker.Final) {
+	n := env.leaderNode()
 	if n == nil {
 		return nil
 	}
@@ -408,10 +408,10 @@ func (env *simEnv) finals() (out []checker.Final) {
 			}
 			out = append(out, f)
 		}
-		for id, e := range env.journal.ended {
+		for id, e := range env.journal.completions {
 			t, _ := m.Task(id)
 			if t == nil {
-				t = env.journal.archivedTask(id)
+				t = env.journal.findArchived(id)
 			}
 			if t == nil || t.State != fsm.Succeeded || !bytes.Equal(t.Result, []byte(e.result)) {
 				env.failf("a worker was told that its completion of task %d under fence %d counts, and the table has another end (S4)", id, e.fence)
@@ -424,10 +424,10 @@ func (env *simEnv) finals() (out []checker.Final) {
 	return out
 }
 
-// stop ends the masters. The bubble finds goroutines that they leave behind.
-func (env *simEnv) stop() {
+// stopMasters ends the masters. The bubble finds goroutines that they leave behind.
+func (env *simEnv) stopMasters() {
 	for _, m := range env.masters {
-		m.end(false)
+		m.terminate(false)
 	}
 	env.wg.Wait()
 	if err := os.RemoveAll(env.dir); err != nil {

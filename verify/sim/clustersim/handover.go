@@ -11,8 +11,8 @@ import (
 // handOver asks the leader to let the named master lead, or the best follower.
 func (n *nemesis) handOver(to string) {
 	for _, m := range n.masters {
-		node, _ := m.up()
-		if node == nil || !m.leads() {
+		node, _ := m.runningNode()
+		if node == nil || !m.isLeader() {
 			continue
 		}
 		n.wg.Go(func() {
@@ -34,21 +34,21 @@ func (n *nemesis) handOver(to string) {
 func (n *nemesis) handOverToLaggard() {
 	for _, i := range n.rng.Perm(len(n.masters)) {
 		m := n.masters[i]
-		if m.leads() {
+		if m.isLeader() {
 			continue
 		}
-		down := 15*time.Second + n.chance(n.rng, 15*time.Second)
+		down := 15*time.Second + n.randomDuration(n.rng, 15*time.Second)
 		if !m.kill(false, down) {
 			return
 		}
 		_ = sleep(context.Background(), down)
 		for range 4 {
-			_ = sleep(context.Background(), 200*time.Millisecond+n.chance(n.rng, time.Second))
-			n.handOver(name(i))
+			_ = sleep(context.Background(), 200*time.Millisecond+n.randomDuration(n.rng, time.Second))
+			n.handOver(masterName(i))
 		}
 		for _, o := range n.masters {
-			if o.leads() {
-				n.firewall(o, 2*lease)
+			if o.isLeader() {
+				n.firewall(o, 2*leaderLease)
 			}
 		}
 		return

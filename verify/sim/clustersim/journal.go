@@ -17,63 +17,63 @@ type journal struct {
 	env *simEnv
 	mu  sync.Mutex
 
-	log      map[uint64]*record
-	raftOnly map[uint64]string // entries that only Raft uses, such as the first of a term → a master that had them
-	last     uint64
-	terms    map[uint64]*leaderTerm // by term
-	ops      []checker.Op
-	acked    []uint64               // tasks whose submit was acknowledged
-	ended    map[uint64]end         // tasks whose completion was accepted
-	beats    map[uint64][]time.Time // heartbeats of a session that were answered, by their sending
-	expired  []expiry
-	archived []*archivedTask // in the order in which retention removed them
+	log         map[uint64]*journalEntry
+	raftOnly    map[uint64]string // entries that only Raft uses, such as the first of a term → a master that had them
+	lastIndex   uint64
+	terms       map[uint64]*leaderTerm // by term
+	ops         []checker.Op
+	acked       []uint64               // tasks whose submit was acknowledged
+	completions map[uint64]completion  // tasks whose completion was accepted
+	heartbeats  map[uint64][]time.Time // heartbeats of a session that were answered, by their sending
+	expiries    []sessionExpiry
+	archived    []*archivedTask // in the order in which retention removed them
 }
 
-// record is an entry as the first master applied it.
-type record struct {
+// journalEntry is an entry as the first master applied it.
+type journalEntry struct {
 	checker.Entry
 	hash uint64
 }
 
 // leaderTerm is a term of a leader.
 type leaderTerm struct {
-	by    string    // the master that acknowledged something in it
-	began time.Time // its first entry was applied
+	leader string    // the master that acknowledged something in it
+	start  time.Time // its first entry was applied
 }
 
-type end struct {
+type completion struct {
 	fence  uint64
 	result string
 }
 
-// expiry is the end of a session that was silent.
-type expiry struct {
+// sessionExpiry is the end of a session that was silent.
+type sessionExpiry struct {
 	session, term uint64
 	at            time.Time // the first master applied it
 }
 
 func newJournal(env *simEnv) *journal {
-	return &journal{env: env, log: map[uint64]*record{}, raftOnly: map[uint64]string{}, terms: map[uint64]*leaderTerm{}, ended: map[uint64]end{}, beats: map[uint64][]time.Time{}}
+	return &journal{env: env, log: map[uint64]*journalEntry{}, raftOnly: map[uint64]string{}, terms: map[uint64]*leaderTerm{}, completions: map[uint64]completion{}, heartbeats: map[uint64][]time.Time{}}
 }
 
-// applied compares an entry with what other masters, or this one before, did with it.
-func (j *journal) applied(m *master, l *masterProcess, e cluster.AppliedEntry) {
-	if l.disk.ended() {
+// recordApplied compares an entry with what other masters, or this one before, did with it.
+func (j *journal) recordApplied(m *master, proc *masterProcess, e cluster.AppliedEntry) {
+	if proc.disk.isDead() {
 		return // what a dead process does
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.recordRaftOnly(m, l.index, e.Index)
-	l.index = e.Index
+	j.recordRaftOnly(m, proc.lastApplied, e.Index)
+	proc.lastApplied = e.Index
 	if old := j.log[e.Index]; old != nil {
 		j.compare(m, old, e)
 		return
 	}
-	if by := j.raftOnly[e.Index]; by != "" {
-		j.env.failf("%s has a command as entry %d of term %d, and %s has none (C2)", name(m.i), e.Index, e.Term, by)
+	if other := j.raftOnly[e.Index]; other != "" {
+		j.env.failf("%s has a command as entry %d of term %d, and %s has none (C2)", masterName(m.index), e.Index, e.Term, other)
 	}
-	r := &record{Entry: checker.Entry{Index: e.Index, Term: e.Term, Entry: bytes.Clone(e.Data)}, hash: e.Hash}
-	j.log[e.Index], j.last = r, max(j.last, e.Index)
+	r := &journalEntry{Entry: checker.Entry{Index: e.Index, Term: e.Term, Entry: bytes.Clone(e.Data)}, hash: e.Hash}
+	j.log[e.Index], j.lastIndex = r, max(j.lastIndex, e.Index)
 	if e.Done == nil {
 		return
 	}
@@ -85,59 +85,59 @@ func (j *journal) applied(m *master, l *masterProcess, e cluster.AppliedEntry) {
 		r.Results = append(r.Results, sim.ToModelResult(&e.Done.Results[i]))
 	}
 	for i := range e.Done.Events {
-		r.Events = append(r.Events, eventOf(&e.Done.Events[i]))
-		j.event(e, &e.Done.Events[i])
+		r.Events = append(r.Events, toCheckerEvent(&e.Done.Events[i]))
+		j.recordEvent(e, &e.Done.Events[i])
 	}
 	if j.terms[e.Term] == nil {
-		j.terms[e.Term] = &leaderTerm{began: time.Now()}
+		j.terms[e.Term] = &leaderTerm{start: time.Now()}
 	}
 }
 
-// restored records that a process goes on after a snapshot: what came before is no gap.
-func (j *journal) restored(l *masterProcess, index uint64) {
-	if l.disk.ended() {
+// recordRestore records that a process goes on after a snapshot: what came before is no gap.
+func (j *journal) recordRestore(proc *masterProcess, index uint64) {
+	if proc.disk.isDead() {
 		return
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if l.index == 0 {
+	if proc.lastApplied == 0 {
 		j.env.reached("table read from a snapshot")
 	} else {
 		j.env.reached("snapshot installed")
 	}
-	l.index = index
+	proc.lastApplied = index
 }
 
 // recordRaftOnly records that, at one master, the entries between two others were only for Raft.
 // It must be so everywhere (C2).
 func (j *journal) recordRaftOnly(m *master, after, before uint64) {
 	for i := after + 1; i < before; i++ {
-		j.raftOnly[i] = name(m.i)
+		j.raftOnly[i] = masterName(m.index)
 		if r := j.log[i]; r != nil {
-			j.env.failf("%s has no command as entry %d, and others have one of term %d (C2)", name(m.i), i, r.Term)
+			j.env.failf("%s has no command as entry %d, and others have one of term %d (C2)", masterName(m.index), i, r.Term)
 		}
 	}
 }
 
 // compare compares two masters, or two processes of one (C1, C2).
-func (j *journal) compare(m *master, old *record, e cluster.AppliedEntry) {
+func (j *journal) compare(m *master, old *journalEntry, e cluster.AppliedEntry) {
 	switch {
 	case old.Term != e.Term || !bytes.Equal(old.Entry.Entry, e.Data):
-		j.env.failf("%s has another entry %d of term %d than the others, of term %d (C2)", name(m.i), e.Index, e.Term, old.Term)
+		j.env.failf("%s has another entry %d of term %d than the others, of term %d (C2)", masterName(m.index), e.Index, e.Term, old.Term)
 	case old.hash != e.Hash:
-		j.env.failf("%s has the table %016x after entry %d, the others %016x (C1)", name(m.i), e.Hash, e.Index, old.hash)
+		j.env.failf("%s has the table %016x after entry %d, the others %016x (C1)", masterName(m.index), e.Hash, e.Index, old.hash)
 	}
 	j.env.reached("entry compared")
 }
 
-func (j *journal) event(e cluster.AppliedEntry, v *fsm.Event) {
+func (j *journal) recordEvent(e cluster.AppliedEntry, v *fsm.Event) {
 	if v.Task != nil {
-		j.fired(v)
-		j.workflowEvent(v)
+		j.coverScheduledTask(v)
+		j.coverWorkflow(v)
 	}
 	switch {
 	case v.Kind == fsm.SessionClosed && v.Cause == fsm.CauseExpired:
-		j.expired = append(j.expired, expiry{v.Session, e.Term, time.Now()})
+		j.expiries = append(j.expiries, sessionExpiry{v.Session, e.Term, time.Now()})
 		j.env.reached("session expired")
 	case v.Archived:
 		j.recordArchived(v)
@@ -148,7 +148,7 @@ func (j *journal) event(e cluster.AppliedEntry, v *fsm.Event) {
 	}
 }
 
-func eventOf(v *fsm.Event) checker.Event {
+func toCheckerEvent(v *fsm.Event) checker.Event {
 	out := checker.Event{Kind: v.Kind.String(), Cause: v.Cause.String(), Fence: v.Fence, Session: v.Session}
 	if t := v.Task; t != nil {
 		out.Task, out.State, out.Generation = t.ID, t.State.String(), t.Generation
@@ -156,8 +156,8 @@ func eventOf(v *fsm.Event) checker.Event {
 			return out
 		}
 		out.Failures, out.Crashes, out.RequestID = t.Failures, t.Crashes, t.RequestID
-		if meant, ok := bytes.CutPrefix(t.Payload, []byte(intent)); ok {
-			out.Intent = string(meant)
+		if intentKey, ok := bytes.CutPrefix(t.Payload, []byte(intentPrefix)); ok {
+			out.Intent = string(intentKey)
 		}
 		if t.Extras != nil {
 			out.Schedule, out.Child = t.Extras.Schedule, t.Extras.Called
@@ -166,25 +166,25 @@ func eventOf(v *fsm.Event) checker.Event {
 	return out
 }
 
-// acknowledged records which master answered in a term: there may only be one.
-func (j *journal) acknowledged(by string, pos leader.Position) {
+// recordAck records which master answered in a term: there may only be one.
+func (j *journal) recordAck(acknowledger string, pos leader.Position) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	r := j.terms[pos.Term]
 	if r == nil {
-		j.env.failf("%s acknowledged at entry %d in term %d, in which nothing was applied", by, pos.Index, pos.Term)
+		j.env.failf("%s acknowledged at entry %d in term %d, in which nothing was applied", acknowledger, pos.Index, pos.Term)
 		return
 	}
-	if r.by == "" {
-		r.by = by
+	if r.leader == "" {
+		r.leader = acknowledger
 	}
-	if r.by != by {
-		j.env.failf("%s and %s both acknowledged in term %d", r.by, by, pos.Term)
+	if r.leader != acknowledger {
+		j.env.failf("%s and %s both acknowledged in term %d", r.leader, acknowledger, pos.Term)
 	}
 }
 
-// called records a call that has ended.
-func (j *journal) called(op checker.Op) {
+// recordCall records a call that has ended.
+func (j *journal) recordCall(op checker.Op) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.ops = append(j.ops, op)
@@ -194,8 +194,8 @@ func (j *journal) called(op checker.Op) {
 	j.env.reached(op.Kind + " " + op.Outcome)
 }
 
-// some returns a task whose submit was acknowledged, 0 when there is none yet.
-func (j *journal) some(pick func(n int) int) uint64 {
+// randomAckedTask returns a task whose submit was acknowledged, 0 when there is none yet.
+func (j *journal) randomAckedTask(pick func(n int) int) uint64 {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if len(j.acked) == 0 {
@@ -204,39 +204,39 @@ func (j *journal) some(pick func(n int) int) uint64 {
 	return j.acked[len(j.acked)-1-pick(min(len(j.acked), 40))]
 }
 
-// completed records that a worker's completion was accepted (S4).
-func (j *journal) completed(task uint64, e end) {
+// recordCompletion records that a worker's completion was accepted (S4).
+func (j *journal) recordCompletion(task uint64, e completion) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if old, twice := j.ended[task]; twice && old != e {
+	if old, twice := j.completions[task]; twice && old != e {
 		j.env.failf("task %d: completions under fences %d and %d were both accepted (S4)", task, old.fence, e.fence)
 	}
-	j.ended[task] = e
+	j.completions[task] = e
 	j.env.reached("completion accepted")
 }
 
-// beat records that the leader has answered a heartbeat, which was sent at this time.
-func (j *journal) beat(session uint64, sent time.Time) {
+// recordHeartbeat records that the leader has answered a heartbeat, which was sent at this time.
+func (j *journal) recordHeartbeat(session uint64, sent time.Time) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.beats[session] = append(j.beats[session], sent)
+	j.heartbeats[session] = append(j.heartbeats[session], sent)
 }
 
-// slack is how much the check of expiries allows for entries under way.
-const slack = 3 * time.Second
+// expirySlack is how much the check of expiries allows for entries under way.
+const expirySlack = 3 * time.Second
 
-// judgeExpiries checks that no session ended within a TTL of an answered heartbeat, nor within one
+// checkExpiries checks that no session ended within a TTL of an answered heartbeat, nor within one
 // of a new leader's first entry (S7). The times of entries would show when the leader decided,
 // except when a leader loses leadership and regains it in the same term: its clock then starts
 // again from a wall clock that may have jumped.
-func (j *journal) judgeExpiries() {
-	for _, x := range j.expired {
+func (j *journal) checkExpiries() {
+	for _, x := range j.expiries {
 		r := j.terms[x.term]
-		if d := x.at.Sub(r.began); d < ttl-slack {
-			j.env.failf("session %d was ended %v after the leader of term %d began: every session has %v (S7)", x.session, d, x.term, ttl)
+		if d := x.at.Sub(r.start); d < sessionTTL-expirySlack {
+			j.env.failf("session %d was ended %v after the leader of term %d began: every session has %v (S7)", x.session, d, x.term, sessionTTL)
 		}
-		for _, b := range j.beats[x.session] {
-			if silent := x.at.Sub(b); silent > slack && silent < ttl-slack {
+		for _, b := range j.heartbeats[x.session] {
+			if silent := x.at.Sub(b); silent > expirySlack && silent < sessionTTL-expirySlack {
 				j.env.failf("session %d was ended %v after a heartbeat that was answered (S7)", x.session, silent)
 				break
 			}

@@ -32,27 +32,27 @@ type Summary struct {
 	Missed          []string // situations that no seed was in and one should have been
 }
 
-// enoughSeeds together have nearly always been in all of mustMeet, and plentySeeds by
+// minSeedsForCoverage together have nearly always been in all of mustMeet, and maxSeedsForCoverage by
 // far: a run of enough goes on while it was not, and fails at plenty.
 const (
-	enoughSeeds = 60
-	plentySeeds = 4 * enoughSeeds
+	minSeedsForCoverage = 60
+	maxSeedsForCoverage = 4 * minSeedsForCoverage
 )
 
-// hangLimit is how long a seed, which takes seconds, may run before it is reported: one that hangs
+// hangWarningDelay is how long a seed, which takes seconds, may run before it is reported: one that hangs
 // could not report itself.
-const hangLimit = time.Minute
+const hangWarningDelay = time.Minute
 
 // RunSeeds plays seeds by play until the plan is done or too many have failed.
-func RunSeeds(p Plan, play func(seed uint64) Report) *Summary {
-	began := time.Now()
+func RunSeeds(p Plan, runSeed func(seed uint64) Report) *Summary {
+	start := time.Now()
 	sum := &Summary{Plan: p, Cover: map[string]uint64{}}
 	var mu sync.Mutex
 	next := func() (seed uint64, ok bool) {
 		mu.Lock()
 		defer mu.Unlock()
-		done := sum.Seeds >= p.Least && time.Since(began) >= p.For
-		if len(sum.Failures) >= p.Failures || done && (sum.Seeds >= plentySeeds || len(sum.missed()) == 0) {
+		done := sum.Seeds >= p.Least && time.Since(start) >= p.For
+		if len(sum.Failures) >= p.Failures || done && (sum.Seeds >= maxSeedsForCoverage || len(sum.missed()) == 0) {
 			return 0, false
 		}
 		sum.Seeds++
@@ -61,18 +61,18 @@ func RunSeeds(p Plan, play func(seed uint64) Report) *Summary {
 		}
 		return p.First + sum.Seeds - 1, true
 	}
-	var playing sync.WaitGroup
+	var wg sync.WaitGroup
 	for range max(1, p.Jobs) {
-		playing.Go(func() {
+		wg.Go(func() {
 			for {
 				seed, ok := next()
 				if !ok {
 					return
 				}
-				slow := time.AfterFunc(hangLimit, func() {
-					fmt.Fprintf(os.Stderr, "sim-cluster: seed %d is at it for %v already: does it hang?\n", seed, hangLimit)
+				slow := time.AfterFunc(hangWarningDelay, func() {
+					fmt.Fprintf(os.Stderr, "sim-cluster: seed %d is at it for %v already: does it hang?\n", seed, hangWarningDelay)
 				})
-				r := play(seed)
+				r := runSeed(seed)
 				slow.Stop()
 				mu.Lock()
 				sum.add(r)
@@ -80,8 +80,8 @@ func RunSeeds(p Plan, play func(seed uint64) Report) *Summary {
 			}
 		})
 	}
-	playing.Wait()
-	sum.Took = time.Since(began)
+	wg.Wait()
+	sum.Took = time.Since(start)
 	sum.Missed = sum.missed()
 	return sum
 }
@@ -89,7 +89,7 @@ func RunSeeds(p Plan, play func(seed uint64) Report) *Summary {
 // missed returns the situations that were not reached, once enough seeds have run.
 func (s *Summary) missed() (names []string) {
 	for _, name := range mustReach {
-		if s.Cover[name] == 0 && s.Seeds >= enoughSeeds && !s.Plan.Again {
+		if s.Cover[name] == 0 && s.Seeds >= minSeedsForCoverage && !s.Plan.Again {
 			names = append(names, name)
 		}
 	}

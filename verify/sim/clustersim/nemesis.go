@@ -10,9 +10,9 @@ import (
 
 // fault is a kind of thing that the nemesis does. Most end by themselves.
 type fault struct {
-	kind    string
-	between bool // it needs more than one master
-	do      func(n *nemesis)
+	kind       string
+	needsPeers bool // it needs more than one master
+	inject     func(n *nemesis)
 }
 
 // nemesis causes one fault after the other. Only it kills processes, and only while nothing else
@@ -25,123 +25,123 @@ type nemesis struct {
 
 // newNemesis returns one whose witnesses go on until ctx ends.
 func newNemesis(ctx context.Context, env *simEnv) *nemesis {
-	return &nemesis{simEnv: env, rng: env.random(2), witnesses: newWitnesses(ctx, env)}
+	return &nemesis{simEnv: env, rng: env.newRand(2), witnesses: newWitnesses(ctx, env)}
 }
 
 var faults = []fault{
-	{"kill", false, func(n *nemesis) { n.kill(n.target(), false) }},
-	{"power cut", false, func(n *nemesis) { n.kill(n.target(), true) }},
+	{"kill", false, func(n *nemesis) { n.kill(n.randomTarget(), false) }},
+	{"power cut", false, func(n *nemesis) { n.kill(n.randomTarget(), true) }},
 	{"kill all", false, func(n *nemesis) { n.killAll() }},
-	{"long away", true, func(n *nemesis) { n.away() }},
-	{"stop in order", false, func(n *nemesis) { n.target().stop() }},
+	{"long away", true, func(n *nemesis) { n.killFollowerForLong() }},
+	{"stop in order", false, func(n *nemesis) { n.randomTarget().stopGracefully() }},
 	{"hand over", true, func(n *nemesis) { n.handOver("") }},
 	{"hand over to a laggard", true, func(n *nemesis) { n.handOverToLaggard() }},
-	{"cut off", true, func(n *nemesis) { n.cutOff(n.target(), true, true) }},
-	{"one-way", true, func(n *nemesis) { n.oneWay(n.target()) }},
+	{"cut off", true, func(n *nemesis) { n.partition(n.randomTarget(), true, true) }},
+	{"one-way", true, func(n *nemesis) { n.partitionOneWay(n.randomTarget()) }},
 	{"no majority", true, func(n *nemesis) { n.isolateAll() }},
-	{"one link", true, func(n *nemesis) { n.oneLink() }},
-	{"reject", true, func(n *nemesis) { n.reject(n.target()) }},
-	{"short reject", true, func(n *nemesis) { n.shortRejects() }},
-	{"clog", true, func(n *nemesis) { n.clog() }},
-	{"pause", true, func(n *nemesis) { n.pause(n.target(), n.chance(n.rng, 1500*time.Millisecond)) }},
-	{"disk stalls", false, func(n *nemesis) { n.hang(n.target(), 2*time.Second) }},
-	{"disk hangs", false, func(n *nemesis) { n.hang(n.target(), 50*time.Second) }},
-	{"all disks hang", false, func(n *nemesis) { n.hangAll() }},
-	{"disk fails", false, func(n *nemesis) { n.breakDisk(n.target(), false) }},
-	{"disk full", false, func(n *nemesis) { n.breakDisk(n.target(), true) }},
-	{"disk low", false, func(n *nemesis) { n.lowDisk(n.target()) }},
-	{"bit flip", true, func(n *nemesis) { n.target().flip(n.rng) }},
-	{"clock jump", false, func(n *nemesis) { n.jump(n.target()) }},
+	{"one link", true, func(n *nemesis) { n.cutOneLink() }},
+	{"reject", true, func(n *nemesis) { n.rejectConnections(n.randomTarget()) }},
+	{"short reject", true, func(n *nemesis) { n.deposeThreeLeaders() }},
+	{"clog", true, func(n *nemesis) { n.clogLink() }},
+	{"pause", true, func(n *nemesis) { n.pauseMaster(n.randomTarget(), n.randomDuration(n.rng, 1500*time.Millisecond)) }},
+	{"disk stalls", false, func(n *nemesis) { n.hangDisk(n.randomTarget(), 2*time.Second) }},
+	{"disk hangs", false, func(n *nemesis) { n.hangDisk(n.randomTarget(), 50*time.Second) }},
+	{"all disks hang", false, func(n *nemesis) { n.hangAllDisks() }},
+	{"disk fails", false, func(n *nemesis) { n.breakDisk(n.randomTarget(), false) }},
+	{"disk full", false, func(n *nemesis) { n.breakDisk(n.randomTarget(), true) }},
+	{"disk low", false, func(n *nemesis) { n.lowDisk(n.randomTarget()) }},
+	{"bit flip", true, func(n *nemesis) { n.randomTarget().corruptLog(n.rng) }},
+	{"clock jump", false, func(n *nemesis) { n.jumpClock(n.randomTarget()) }},
 	{"worker kill", false, func(n *nemesis) { n.killWorker() }},
 	{"worker freeze", false, func(n *nemesis) { n.freezeWorker() }},
-	{"caller apart", true, func(n *nemesis) { n.part() }},
-	{"disk lost", true, func(n *nemesis) { n.target().lose(n.rng) }},
-	{"member removed", true, func(n *nemesis) { n.target().remove() }},
-	{"bit rot", true, func(n *nemesis) { n.target().rot(n.rng) }},
-	{"all clocks jump", false, func(n *nemesis) { n.jumpAll() }},
+	{"caller apart", true, func(n *nemesis) { n.partitionCaller() }},
+	{"disk lost", true, func(n *nemesis) { n.randomTarget().loseDisk(n.rng) }},
+	{"member removed", true, func(n *nemesis) { n.randomTarget().removeAndRejoin() }},
+	{"bit rot", true, func(n *nemesis) { n.randomTarget().injectBitRot(n.rng) }},
+	{"all clocks jump", false, func(n *nemesis) { n.jumpAllClocks() }},
 }
 
 // run goes on until ctx ends.
 func (n *nemesis) run(ctx context.Context) {
-	on := make([]fault, 0, len(faults))
+	enabled := make([]fault, 0, len(faults))
 	for _, kind := range n.swarm.faults {
 		for _, f := range faults {
 			if f.kind == kind {
-				on = append(on, f)
+				enabled = append(enabled, f)
 			}
 		}
 	}
-	for len(on) > 0 {
-		if sleep(ctx, n.swarm.pause/2+n.chance(n.rng, n.swarm.pause)) != nil {
+	for len(enabled) > 0 {
+		if sleep(ctx, n.swarm.faultInterval/2+n.randomDuration(n.rng, n.swarm.faultInterval)) != nil {
 			return
 		}
 		synctest.Wait()
-		f := on[n.rng.IntN(len(on))]
+		f := enabled[n.rng.IntN(len(enabled))]
 		n.log.Info("fault", "kind", f.kind)
-		n.redirectLoopUntil.Store(time.Now().Add(n.chance(n.rng, 5*time.Second)).UnixNano())
-		f.do(n)
+		n.redirectLoopUntil.Store(time.Now().Add(n.randomDuration(n.rng, 5*time.Second)).UnixNano())
+		f.inject(n)
 		n.reached("fault: " + f.kind)
 	}
 }
 
-// target is the leader, as often as not, or any master.
-func (n *nemesis) target() *master {
+// randomTarget is the leader, as often as not, or any master.
+func (n *nemesis) randomTarget() *master {
 	for _, m := range n.masters {
-		if m.leads() && n.rng.IntN(2) == 0 {
+		if m.isLeader() && n.rng.IntN(2) == 0 {
 			return m
 		}
 	}
 	return n.masters[n.rng.IntN(len(n.masters))]
 }
 
-// lasting draws how long a fault lasts: mostly seconds.
-func (n *nemesis) lasting() time.Duration {
+// faultDuration draws how long a fault lasts: mostly seconds.
+func (n *nemesis) faultDuration() time.Duration {
 	if n.rng.IntN(5) == 0 {
-		return n.chance(n.rng, 30*time.Second)
+		return n.randomDuration(n.rng, 30*time.Second)
 	}
-	return n.chance(n.rng, 5*time.Second)
+	return n.randomDuration(n.rng, 5*time.Second)
 }
 
-func (n *nemesis) kill(m *master, power bool) {
-	led := m.leads()
-	down := n.lasting()
+func (n *nemesis) kill(m *master, powerCut bool) {
+	wasLeader := m.isLeader()
+	down := n.faultDuration()
 	if n.rng.IntN(3) == 0 {
-		down = n.chance(n.rng, 200*time.Millisecond)
+		down = n.randomDuration(n.rng, 200*time.Millisecond)
 	}
-	if m.kill(power, down) && led {
+	if m.kill(powerCut, down) && wasLeader {
 		n.reached("leader killed")
 	}
 }
 
-// away kills a follower for so long that it may need a snapshot.
-func (n *nemesis) away() {
+// killFollowerForLong kills a follower for so long that it may need a snapshot.
+func (n *nemesis) killFollowerForLong() {
 	for _, i := range n.rng.Perm(len(n.masters)) {
-		if m := n.masters[i]; !m.leads() {
-			m.kill(false, 20*time.Second+n.chance(n.rng, 40*time.Second))
+		if m := n.masters[i]; !m.isLeader() {
+			m.kill(false, 20*time.Second+n.randomDuration(n.rng, 40*time.Second))
 			return
 		}
 	}
 }
 
 func (n *nemesis) killAll() {
-	power := n.rng.IntN(2) == 0
+	powerCut := n.rng.IntN(2) == 0
 	for _, m := range n.masters {
-		m.kill(power, n.chance(n.rng, 4*time.Second))
+		m.kill(powerCut, n.randomDuration(n.rng, 4*time.Second))
 	}
 }
 
-// link changes the way from one master to another, and back after a while.
-func (n *nemesis) link(from, to *master, d time.Duration, do func(l *link, on bool)) {
-	n.net.change(from.host, to.host, func(l *link) { do(l, true) })
-	n.later(d, func() { n.net.change(from.host, to.host, func(l *link) { do(l, false) }) })
+// changeLinkFor changes the way from one master to another, and back after a while.
+func (n *nemesis) changeLinkFor(from, to *master, d time.Duration, do func(l *link, on bool)) {
+	n.net.updateLink(from.host, to.host, func(l *link) { do(l, true) })
+	n.runLater(d, func() { n.net.updateLink(from.host, to.host, func(l *link) { do(l, false) }) })
 }
 
-func cut(l *link, on bool) { l.cut = on }
+func setCut(l *link, on bool) { l.cut = on }
 
-// cutOff separates a master from all others, in one direction or both.
-func (n *nemesis) cutOff(m *master, out, in bool) {
-	d := n.lasting()
-	if m.leads() {
+// partition separates a master from all others, in one direction or both.
+func (n *nemesis) partition(m *master, out, in bool) {
+	d := n.faultDuration()
+	if m.isLeader() {
 		n.reached("leader cut off")
 	}
 	for _, o := range n.masters {
@@ -149,159 +149,159 @@ func (n *nemesis) cutOff(m *master, out, in bool) {
 			continue
 		}
 		if out {
-			n.link(m, o, d, cut)
+			n.changeLinkFor(m, o, d, setCut)
 		}
 		if in {
-			n.link(o, m, d, cut)
+			n.changeLinkFor(o, m, d, setCut)
 		}
 	}
 }
 
-func (n *nemesis) oneWay(m *master) {
+func (n *nemesis) partitionOneWay(m *master) {
 	out := n.rng.IntN(2) == 0
-	n.cutOff(m, out, !out)
+	n.partition(m, out, !out)
 }
 
 // isolateAll disconnects all masters from each other.
 func (n *nemesis) isolateAll() {
 	for _, m := range n.masters {
-		n.cutOff(m, true, false)
+		n.partition(m, true, false)
 	}
 }
 
-// oneLink separates two masters that others still reach.
-func (n *nemesis) oneLink() {
+// cutOneLink separates two masters that others still reach.
+func (n *nemesis) cutOneLink() {
 	a, b := n.rng.IntN(len(n.masters)), n.rng.IntN(len(n.masters))
 	if a != b {
-		d := n.lasting()
-		n.link(n.masters[a], n.masters[b], d, cut)
-		n.link(n.masters[b], n.masters[a], d, cut)
+		d := n.faultDuration()
+		n.changeLinkFor(n.masters[a], n.masters[b], d, setCut)
+		n.changeLinkFor(n.masters[b], n.masters[a], d, setCut)
 	}
 }
 
-// reject puts a firewall around a master: to the others it looks dead.
-func (n *nemesis) reject(m *master) {
-	if m.leads() {
+// rejectConnections puts a firewall around a master: to the others it looks dead.
+func (n *nemesis) rejectConnections(m *master) {
+	if m.isLeader() {
 		n.witnesses.watchLeader(m)
 	}
-	n.firewall(m, n.lasting())
+	n.firewall(m, n.faultDuration())
 }
 
 // firewall is that firewall.
 func (n *nemesis) firewall(m *master, d time.Duration) {
 	for _, o := range n.masters {
 		if o != m {
-			n.link(m, o, d, reject)
-			n.link(o, m, d, reject)
+			n.changeLinkFor(m, o, d, setReject)
+			n.changeLinkFor(o, m, d, setReject)
 		}
 	}
 }
 
-func reject(l *link, on bool) { l.reject = on }
+func setReject(l *link, on bool) { l.reject = on }
 
-// lease is how long a leader without contact still considers itself the leader.
-const lease = 500 * time.Millisecond
+// leaderLease is how long a leader without contact still considers itself the leader.
+const leaderLease = 500 * time.Millisecond
 
-// shortRejects deposes three leaders, one after the other: the situations that this can cause are
+// deposeThreeLeaders deposes three leaders, one after the other: the situations that this can cause are
 // rare. Where masters notice a death, they stand for election at most every five seconds.
-func (n *nemesis) shortRejects() {
+func (n *nemesis) deposeThreeLeaders() {
 	for range 3 {
-		if i := slices.IndexFunc(n.masters, (*master).leads); i >= 0 {
-			n.shortReject(n.masters[i])
+		if i := slices.IndexFunc(n.masters, (*master).isLeader); i >= 0 {
+			n.deposeLeader(n.masters[i])
 		}
 		_ = sleep(context.Background(), 5*time.Second)
 	}
 }
 
-// shortReject makes a leader look dead until the others have elected a new one. The new leader's
+// deposeLeader makes a leader look dead until the others have elected a new one. The new leader's
 // heartbeats then reach it while it still considers itself the leader, and clients still call it.
 // Entries of the new leader arrive later, and the old one learns nothing by itself, since no
 // master accepts its connections (hashicorp/raft#695).
-func (n *nemesis) shortReject(m *master) {
-	n.firewall(m, 2*lease)
-	for until := time.Now().Add(lease); time.Now().Before(until) && !m.deposed(); {
+func (n *nemesis) deposeLeader(m *master) {
+	n.firewall(m, 2*leaderLease)
+	for until := time.Now().Add(leaderLease); time.Now().Before(until) && !m.isDualLeader(); {
 		_ = sleep(context.Background(), 2*time.Millisecond)
 	}
 	for _, o := range n.masters {
-		n.net.change(o.host, m.host, func(l *link) { l.reject, l.narrow = false, time.Now().Add(lease) })
+		n.net.updateLink(o.host, m.host, func(l *link) { l.reject, l.narrowUntil = false, time.Now().Add(leaderLease) })
 	}
 	n.witnesses.writeOnce(m)
 }
 
-// clog holds up all that goes over one link for a while.
-func (n *nemesis) clog() {
+// clogLink holds up all that goes over one link for a while.
+func (n *nemesis) clogLink() {
 	a, b := n.rng.IntN(len(n.masters)), n.rng.IntN(len(n.masters))
 	if a != b {
-		until := time.Now().Add(n.chance(n.rng, 6*time.Second))
-		n.net.change(n.masters[a].host, n.masters[b].host, func(l *link) { l.clogged = until })
+		until := time.Now().Add(n.randomDuration(n.rng, 6*time.Second))
+		n.net.updateLink(n.masters[a].host, n.masters[b].host, func(l *link) { l.cloggedUntil = until })
 	}
 }
 
-// pause holds up everything that a master sends, receives and writes, as the others see a guest that
+// pauseMaster holds up everything that a master sends, receives and writes, as the others see a guest that
 // its hypervisor has paused. The master's own timers go on.
-func (n *nemesis) pause(m *master, d time.Duration) {
+func (n *nemesis) pauseMaster(m *master, d time.Duration) {
 	until := time.Now().Add(d)
 	for _, o := range n.masters {
 		if o != m {
-			n.net.change(m.host, o.host, func(l *link) { l.clogged = until })
-			n.net.change(o.host, m.host, func(l *link) { l.clogged = until })
+			n.net.updateLink(m.host, o.host, func(l *link) { l.cloggedUntil = until })
+			n.net.updateLink(o.host, m.host, func(l *link) { l.cloggedUntil = until })
 		}
 	}
-	m.change(func(x *disk) { x.hangs, x.hung = until, true })
+	m.updateDisk(func(x *disk) { x.hangUntil, x.hasHung = until, true })
 }
 
-// change changes the disk of the running process.
-func (m *master) change(do func(d *disk)) {
+// updateDisk changes the disk of the running process.
+func (m *master) updateDisk(do func(d *disk)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.now != nil {
-		m.now.disk.set(do)
+	if m.current != nil {
+		m.current.disk.update(do)
 	}
 }
 
-func (n *nemesis) hang(m *master, most time.Duration) {
-	d := n.chance(n.rng, most)
+func (n *nemesis) hangDisk(m *master, limit time.Duration) {
+	d := n.randomDuration(n.rng, limit)
 	if d > 2*time.Second {
 		n.reached("disk hung for longer than its deadline")
 	}
 	if d > 31*time.Second {
 		n.reached("disk hung for good")
 	}
-	m.change(func(x *disk) { x.hangs, x.hung = time.Now().Add(d), true })
+	m.updateDisk(func(x *disk) { x.hangUntil, x.hasHung = time.Now().Add(d), true })
 }
 
-func (n *nemesis) hangAll() {
-	d := n.chance(n.rng, 10*time.Second)
+func (n *nemesis) hangAllDisks() {
+	d := n.randomDuration(n.rng, 10*time.Second)
 	for _, m := range n.masters {
-		m.change(func(x *disk) { x.hangs, x.hung = time.Now().Add(d), true })
+		m.updateDisk(func(x *disk) { x.hangUntil, x.hasHung = time.Now().Add(d), true })
 	}
 }
 
 func (n *nemesis) breakDisk(m *master, full bool) {
-	m.change(func(x *disk) { x.broken, x.full = true, full })
+	m.updateDisk(func(x *disk) { x.broken, x.full = true, full })
 }
 
 func (n *nemesis) lowDisk(m *master) {
-	m.change(func(x *disk) { x.low = true })
-	n.later(n.lasting()+5*time.Second, func() { m.change(func(x *disk) { x.low = false }) })
+	m.updateDisk(func(x *disk) { x.low = true })
+	n.runLater(n.faultDuration()+5*time.Second, func() { m.updateDisk(func(x *disk) { x.low = false }) })
 }
 
-func (n *nemesis) jump(m *master) {
-	by := n.chance(n.rng, 576*time.Second) - 288*time.Second
+func (n *nemesis) jumpClock(m *master) {
+	offset := n.randomDuration(n.rng, 576*time.Second) - 288*time.Second
 	if n.rng.IntN(4) == 0 {
-		by *= 100 // less than what tasks are kept for
+		offset *= 100 // less than what tasks are kept for
 	}
-	m.clock.Store(int64(by))
+	m.clockOffset.Store(int64(offset))
 }
 
-// jumpAll sets all clocks forward, as a host that has slept does, or back a little.
-func (n *nemesis) jumpAll() {
-	const most = 6 * time.Hour // in all, with jump's: less than what tasks are kept for
-	slept := time.Duration(n.slept.Load())
+// jumpAllClocks sets all clocks forward, as a host that has slept does, or back a little.
+func (n *nemesis) jumpAllClocks() {
+	const maxTotalJump = 6 * time.Hour // in all, with jump's: less than what tasks are kept for
+	total := time.Duration(n.commonClockJump.Load())
 	if n.rng.IntN(3) == 0 {
-		n.slept.Store(int64(slept - n.chance(n.rng, time.Minute)))
+		n.commonClockJump.Store(int64(total - n.randomDuration(n.rng, time.Minute)))
 	} else {
-		n.slept.Store(int64(slept + n.chance(n.rng, most-slept)/2))
+		n.commonClockJump.Store(int64(total + n.randomDuration(n.rng, maxTotalJump-total)/2))
 	}
 }
 
@@ -312,13 +312,13 @@ func (n *nemesis) killWorker() {
 }
 
 func (n *nemesis) freezeWorker() {
-	o := n.workers[n.rng.IntN(len(n.workers))]
-	o.frozen.Store(time.Now().Add(n.chance(n.rng, 30*time.Second)).UnixNano())
+	w := n.workers[n.rng.IntN(len(n.workers))]
+	w.frozenUntil.Store(time.Now().Add(n.randomDuration(n.rng, 30*time.Second)).UnixNano())
 }
 
-// part leaves a caller with only some of the masters, for a while.
-func (n *nemesis) part() {
+// partitionCaller leaves a caller with only some of the masters, for a while.
+func (n *nemesis) partitionCaller() {
 	c := n.callers[n.rng.IntN(len(n.callers))]
-	c.cutOffFrom(n.rng.Uint64N(1 << len(n.masters)))
-	n.later(n.lasting(), func() { c.cutOffFrom(0) })
+	c.setUnreachable(n.rng.Uint64N(1 << len(n.masters)))
+	n.runLater(n.faultDuration(), func() { c.setUnreachable(0) })
 }

@@ -25,49 +25,49 @@ type route struct{ from, to *host }
 
 // host is one process at an address.
 type host struct {
-	addr     string
-	listener *listener // nil: dials are refused
-	dark     bool      // without power: nothing comes back from it
-	boot     int       // number of its current process: earlier ones can no longer connect
+	addr       string
+	listener   *listener // nil: dials are refused
+	poweredOff bool      // without power: nothing comes back from it
+	boot       int       // number of its current process: earlier ones can no longer connect
 }
 
 // link is how one direction is doing.
 type link struct {
-	base, jitter time.Duration
-	loss         float64 // of packets
-	late         float64 // of packets that take seconds
-	stalls       float64 // of snapshots: seconds in which their connection stands still
-	cut          bool    // nothing arrives, until it is mended
-	reject       bool    // a firewall that resets connections, and refuses new ones in this direction
-	clogged      time.Time
-	narrow       time.Time          // until then only what is small arrives, as where a router drops what it would have to split
-	pipes        map[*pipe]struct{} // those that are still read; their writer may be gone
+	latency, jitter time.Duration
+	lossRate        float64 // of packets
+	lateRate        float64 // of packets that take seconds
+	stallRate       float64 // of snapshots: seconds in which their connection stands still
+	cut             bool    // nothing arrives, until it is mended
+	reject          bool    // a firewall that resets connections, and refuses new ones in this direction
+	cloggedUntil    time.Time
+	narrowUntil     time.Time          // until then only what is small arrives, as where a router drops what it would have to split
+	pipes           map[*pipe]struct{} // those that are still read; their writer may be gone
 }
 
 const (
-	// repeatAfter is when a lost packet is sent again, the first time.
-	repeatAfter = 200 * time.Millisecond
-	// installSnapshot begins what asks a master to take a snapshot (rpcInstallSnapshot
+	// retransmitTimeout is when a lost packet is sent again, the first time.
+	retransmitTimeout = 200 * time.Millisecond
+	// rpcInstallSnapshot begins what asks a master to take a snapshot (rpcInstallSnapshot
 	// in the library's net_transport.go); the snapshot follows.
-	installSnapshot = 2
-	// small is what one of Raft's heartbeats fits into, and a request with an entry does not.
-	small = 220
+	rpcInstallSnapshot = 2
+	// narrowLinkBytes is what one of Raft's heartbeats fits into, and a request with an entry does not.
+	narrowLinkBytes = 220
 )
 
 func newNetwork(rng *rand.Rand, s swarm) *network {
 	n := &network{rng: rng, hosts: map[string]*host{}, links: map[route]*link{}, conns: map[*conn]struct{}{}}
 	for i := range s.masters {
-		n.hosts[address(i)] = &host{addr: address(i)}
+		n.hosts[raftAddress(i)] = &host{addr: raftAddress(i)}
 	}
 	for _, a := range n.hosts {
 		for _, b := range n.hosts {
-			n.links[route{a, b}] = &link{base: s.latency, jitter: s.jitter, loss: s.loss, late: s.late, stalls: s.stalls, pipes: map[*pipe]struct{}{}}
+			n.links[route{a, b}] = &link{latency: s.latency, jitter: s.jitter, lossRate: s.lossRate, lateRate: s.lateRate, stallRate: s.stallRate, pipes: map[*pipe]struct{}{}}
 		}
 	}
 	for k := range s.programs {
 		n.addProgram(s, programAddress(k))
 	}
-	for i := range s.runners {
+	for i := range s.sdkWorkers {
 		n.addProgram(s, runnerAddress(i))
 	}
 	return n
@@ -84,34 +84,34 @@ func (n *network) addProgram(s swarm, addr string) {
 			api = &host{addr: apiAddress(i)}
 			n.hosts[api.addr] = api
 		}
-		n.links[route{program, api}] = &link{base: s.latency, jitter: s.jitter, pipes: map[*pipe]struct{}{}}
-		n.links[route{api, program}] = &link{base: s.latency, jitter: s.jitter, pipes: map[*pipe]struct{}{}}
+		n.links[route{program, api}] = &link{latency: s.latency, jitter: s.jitter, pipes: map[*pipe]struct{}{}}
+		n.links[route{api, program}] = &link{latency: s.latency, jitter: s.jitter, pipes: map[*pipe]struct{}{}}
 	}
 }
 
-// arrival returns when what is sent now arrives.
-func (n *network) arrival(l *link) time.Time {
-	d := l.base + time.Duration(n.rng.Int64N(int64(l.jitter)+1))
-	for again := repeatAfter; n.rng.Float64() < l.loss && again < 4*time.Second; again *= 2 {
-		d += again
+// arrivalTime returns when what is sent now arrives.
+func (n *network) arrivalTime(l *link) time.Time {
+	d := l.latency + time.Duration(n.rng.Int64N(int64(l.jitter)+1))
+	for timeout := retransmitTimeout; n.rng.Float64() < l.lossRate && timeout < 4*time.Second; timeout *= 2 {
+		d += timeout
 	}
-	if n.rng.Float64() < l.late {
+	if n.rng.Float64() < l.lateRate {
 		d += time.Second + time.Duration(n.rng.Int64N(int64(4*time.Second)))
 	}
 	at := time.Now().Add(d)
-	if at.Before(l.clogged) {
-		return l.clogged
+	if at.Before(l.cloggedUntil) {
+		return l.cloggedUntil
 	}
 	return at
 }
 
-// change alters the link from one host to another. What was held up by a cut is
+// updateLink alters the link from one host to another. What was held up by a cut is
 // sent again.
-func (n *network) change(from, to *host, do func(l *link)) {
+func (n *network) updateLink(from, to *host, do func(l *link)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	l := n.links[route{from, to}]
-	was := l.cut
+	wasCut := l.cut
 	do(l)
 	for c := range n.conns {
 		if l.reject && c.local == from && c.remote == to {
@@ -119,7 +119,7 @@ func (n *network) change(from, to *host, do func(l *link)) {
 		}
 	}
 	for p := range l.pipes {
-		if was && !l.cut {
+		if wasCut && !l.cut {
 			p.resend(time.Now().Add(time.Duration(n.rng.Int64N(int64(time.Second)))))
 		}
 	}
@@ -140,11 +140,11 @@ func (n *network) listen(h *host, boot int) (net.Listener, error) {
 func (n *network) dial(ctx context.Context, from *host, boot int, addr string) (net.Conn, error) {
 	n.mu.Lock()
 	to := n.hosts[addr]
-	there, back := n.links[route{from, to}], n.links[route{to, from}]
-	trip := time.Until(n.arrival(there)) + time.Until(n.arrival(back))
+	forward, back := n.links[route{from, to}], n.links[route{to, from}]
+	roundTrip := time.Until(n.arrivalTime(forward)) + time.Until(n.arrivalTime(back))
 	n.mu.Unlock()
 	fail := func(err error) (net.Conn, error) { return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err} }
-	t := time.NewTimer(trip)
+	t := time.NewTimer(roundTrip)
 	defer t.Stop()
 	select {
 	case <-t.C:
@@ -152,17 +152,17 @@ func (n *network) dial(ctx context.Context, from *host, boot int, addr string) (
 		return fail(ctx.Err())
 	}
 	n.mu.Lock()
-	silent := there.cut || back.cut || to.dark || from.boot != boot
+	silent := forward.cut || back.cut || to.poweredOff || from.boot != boot
 	if silent {
 		n.mu.Unlock()
 		<-ctx.Done()
 		return fail(ctx.Err())
 	}
 	defer n.mu.Unlock()
-	if there.reject || to.listener == nil {
+	if forward.reject || to.listener == nil {
 		return fail(syscall.ECONNREFUSED)
 	}
-	up, down := newPipe(n, there), newPipe(n, back)
+	up, down := newPipe(n, forward), newPipe(n, back)
 	mine := &conn{net: n, local: from, remote: to, in: down, out: up}
 	theirs := &conn{net: n, local: to, remote: from, in: up, out: down}
 	select {
@@ -174,23 +174,23 @@ func (n *network) dial(ctx context.Context, from *host, boot int, addr string) (
 	return mine, nil
 }
 
-// end is the end of a host's process. Its kernel resets the connections, unless it
+// endProcess is the end of a host's process. Its kernel resets the connections, unless it
 // is gone with it.
-func (n *network) end(h *host, dark bool) {
+func (n *network) endProcess(h *host, powerCut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	h.boot++
-	h.dark = dark
+	h.poweredOff = powerCut
 	if h.listener != nil {
-		h.listener.shut()
+		h.listener.closeLocked()
 	}
 	for c := range n.conns {
 		if c.local != h {
 			continue
 		}
-		c.in.shut()
-		if !dark {
-			c.out.finish(syscall.ECONNRESET)
+		c.in.closeRead()
+		if !powerCut {
+			c.out.closeWrite(syscall.ECONNRESET)
 		}
 		delete(n.conns, c)
 	}
@@ -211,19 +211,19 @@ func (n *network) breakLater(c *conn, p float64) {
 	})
 }
 
-// begin starts a host's next process. Connections to the previous one are reset now if it ended in
+// startProcess starts a host's next process. Connections to the previous one are reset now if it ended in
 // a power cut.
-func (n *network) begin(h *host) (boot int) {
+func (n *network) startProcess(h *host) (boot int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if h.dark {
+	if h.poweredOff {
 		for c := range n.conns {
 			if c.remote == h {
-				c.in.finish(syscall.ECONNRESET)
+				c.in.closeWrite(syscall.ECONNRESET)
 			}
 		}
 	}
-	h.dark = false
+	h.poweredOff = false
 	return h.boot
 }
 
@@ -250,13 +250,13 @@ func (l *listener) Close() error {
 	l.net.mu.Lock()
 	defer l.net.mu.Unlock()
 	if l.host.listener == l {
-		l.shut()
+		l.closeLocked()
 	}
 	return nil
 }
 
-// shut refuses new connections, and those that were not accepted yet; with net.mu held.
-func (l *listener) shut() {
+// closeLocked refuses new connections, and those that were not accepted yet; with net.mu held.
+func (l *listener) closeLocked() {
 	l.host.listener = nil
 	close(l.done)
 	for {

@@ -22,13 +22,13 @@ import (
 	sdk "github.com/taskraft/taskraft/worker"
 )
 
-// TestNewClusterKey replaces the key of a cluster that works, in the order that the documentation
+// TestClusterKeyRotation replaces the key of a cluster that works, in the order that the documentation
 // gives. No call fails, no worker loses its session, and nobody has to be elected.
-func TestNewClusterKey(t *testing.T) {
+func TestClusterKeyRotation(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
-	dir := inMemory(t)
+	dir := inMemoryDir(t)
 	synctest.Test(t, func(t *testing.T) {
 		file, old, next := filepath.Join(dir, "cluster.key"), trust.NewKey(), trust.NewKey()
 		write := func(lines ...string) {
@@ -37,76 +37,76 @@ func TestNewClusterKey(t *testing.T) {
 			}
 		}
 		write(old)
-		env := quietEnv(dir)
+		env := faultFreeEnv(dir)
 		var mu sync.Mutex
 		var gates []*trust.Negotiator
-		env.gates = func(master string) *trust.Negotiator {
-			party, err := trust.MasterFromKeyFile(file, master)
+		env.newGate = func(master string) *trust.Negotiator {
+			creds, err := trust.MasterFromKeyFile(file, master)
 			if err != nil {
 				t.Fatal(err)
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			gates = append(gates, trust.NewNegotiator(party, false))
+			gates = append(gates, trust.NewNegotiator(creds, false))
 			return gates[len(gates)-1]
 		}
 		for _, m := range env.masters {
-			m.start(diskCopy{dir: m.path()})
+			m.start(diskCopy{dir: m.dataDir()})
 		}
-		worked := work(t, env, file)
+		load := startWorkload(t, env, file)
 		calls := 0
 		for _, lines := range [][]string{{old, next}, {next, old}, {next}, {next}} {
-			calls += worked.calls(15 * time.Second)
+			calls += load.runTasks(15 * time.Second)
 			write(lines...)
 		}
-		attached := worked.end()
+		workerLog := load.finish()
 		for _, g := range gates {
 			if key, err := trust.ParseKey(old); err != nil || g.Trusts(key.Pin()) {
 				t.Errorf("a master still trusts the old key (%v)", err)
 			}
 		}
-		if places := regexp.MustCompile(`session=\d+ term=\d+`).FindAllString(attached, -1); len(places) < 2 {
-			t.Errorf("the worker's stream did not end with the old key:\n%s", attached)
+		if attachments := regexp.MustCompile(`session=\d+ term=\d+`).FindAllString(workerLog, -1); len(attachments) < 2 {
+			t.Errorf("the worker's stream did not end with the old key:\n%s", workerLog)
 		} else {
-			for _, place := range places {
-				if place != places[0] {
-					t.Errorf("the worker was attached as %s, then as %s", places[0], place)
+			for _, attachment := range attachments {
+				if attachment != attachments[0] {
+					t.Errorf("the worker was attached as %s, then as %s", attachments[0], attachment)
 				}
 			}
 		}
 		if calls < 300 || len(env.problems) > 0 {
 			t.Errorf("after %d calls: %v", calls, env.problems)
 		}
-		env.stop()
+		env.stopMasters()
 	})
 }
 
-// quietEnv is a cluster of three masters without faults.
-func quietEnv(dir string) *simEnv {
+// faultFreeEnv is a cluster of three masters without faults.
+func faultFreeEnv(dir string) *simEnv {
 	env := newSimEnv(1, dir, nil)
 	env.swarm = swarm{
-		masters: 3, programs: 1, runners: 1, latency: 200 * time.Microsecond, jitter: 100 * time.Microsecond,
-		sync: 200 * time.Microsecond, snapshotBytes: 1 << 20, snapshotAge: time.Hour, scrubInterval: time.Hour, observedDeath: true,
+		masters: 3, programs: 1, sdkWorkers: 1, latency: 200 * time.Microsecond, jitter: 100 * time.Microsecond,
+		maxSyncTime: 200 * time.Microsecond, snapshotBytes: 1 << 20, snapshotAge: time.Hour, scrubInterval: time.Hour, observedDeath: true,
 	}
-	env.net, env.masters = newNetwork(env.random(1), env.swarm), nil
+	env.net, env.masters = newNetwork(env.newRand(1), env.swarm), nil
 	for i := range env.swarm.masters {
 		m := newMaster(env, i)
-		m.began = time.Now()
+		m.driftStart = time.Now()
 		env.masters = append(env.masters, m)
 	}
 	return env
 }
 
-// load is a client and a worker that have the cluster key in a file.
-type load struct {
-	t      *testing.T
-	client *client.Client
-	stop   context.CancelFunc
-	ended  chan error
-	log    strings.Builder // only the worker writes it, until it has ended
+// workload is a client and a worker that have the cluster key in a file.
+type workload struct {
+	t            *testing.T
+	client       *client.Client
+	stop         context.CancelFunc
+	workerExited chan error
+	log          strings.Builder // only the worker writes it, until it has ended
 }
 
-func work(t *testing.T, env *simEnv, file string) *load {
+func startWorkload(t *testing.T, env *simEnv, file string) *workload {
 	var masters []string
 	for i := range env.masters {
 		masters = append(masters, apiAddress(i))
@@ -117,7 +117,7 @@ func work(t *testing.T, env *simEnv, file string) *load {
 			return env.net.dial(ctx, host, host.boot, addr)
 		})}
 	}
-	l := &load{t: t, ended: make(chan error, 1)}
+	l := &workload{t: t, workerExited: make(chan error, 1)}
 	var err error
 	if l.client, err = client.New(client.Config{Masters: masters, ClusterKeyFile: file, DialOptions: from(programAddress(0))}); err != nil {
 		t.Fatal(err)
@@ -125,7 +125,7 @@ func work(t *testing.T, env *simEnv, file string) *load {
 	ctx, stop := context.WithCancel(t.Context())
 	l.stop = stop
 	go func() {
-		l.ended <- sdk.Run(ctx, sdk.Config{
+		l.workerExited <- sdk.Run(ctx, sdk.Config{
 			Masters: masters, ClusterKeyFile: file, DialOptions: from(runnerAddress(0)), ID: "w1", Slots: 4, Logger: slog.New(slog.NewTextHandler(&l.log, nil)),
 			Default: func(_ context.Context, t *sdk.Task) (sdk.Result, error) { return sdk.Result{Data: t.Payload}, nil },
 		})
@@ -133,15 +133,15 @@ func work(t *testing.T, env *simEnv, file string) *load {
 	return l
 }
 
-// calls has many tasks done, some at the same time, and returns how many.
-func (l *load) calls(d time.Duration) int {
+// runTasks has many tasks done, some at the same time, and returns how many.
+func (l *workload) runTasks(d time.Duration) int {
 	var wg sync.WaitGroup
 	var n atomic.Int32
 	end := time.Now().Add(d)
 	for range 3 {
 		wg.Go(func() {
 			for ; time.Now().Before(end); n.Add(1) {
-				l.call()
+				l.runTask()
 			}
 		})
 	}
@@ -149,8 +149,8 @@ func (l *load) calls(d time.Duration) int {
 	return int(n.Load())
 }
 
-// call has a task done.
-func (l *load) call() {
+// runTask has a task done.
+func (l *workload) runTask() {
 	ctx, cancel := context.WithTimeout(l.t.Context(), time.Minute)
 	defer cancel()
 	r, err := l.client.Submit(ctx, client.Task{Payload: []byte("x")})
@@ -163,10 +163,10 @@ func (l *load) call() {
 	_ = sleep(ctx, 300*time.Millisecond)
 }
 
-// end returns what the worker has logged.
-func (l *load) end() string {
+// finish returns what the worker has logged.
+func (l *workload) finish() string {
 	l.stop()
-	if err := errors.Join(<-l.ended, l.client.Close()); err != nil {
+	if err := errors.Join(<-l.workerExited, l.client.Close()); err != nil {
 		l.t.Error(err)
 	}
 	return l.log.String()

@@ -21,11 +21,11 @@ import (
 // connection, after the masters have carried out the call.
 type program struct {
 	*caller
-	stream int // of calls that one after the other were answered
-	calls  int
+	incarnation int // of calls that one after the other were answered
+	calls       int
 
 	lastAnswer tallyAnswer
-	redirectLoop
+	callCounter
 }
 
 func newProgram(env *simEnv, k int) *program {
@@ -37,7 +37,7 @@ func newProgram(env *simEnv, k int) *program {
 // run goes on until the faults are over; its last call gets its answer.
 func (p *program) run(ctx context.Context) {
 	cfg := client.Config{Logger: p.log, DialOptions: []grpc.DialOption{
-		grpc.WithUnaryInterceptor(p.lose),
+		grpc.WithUnaryInterceptor(p.interceptCall),
 		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) { return p.net.dial(ctx, p.host, 0, addr) }),
 	}}
 	for i := range p.masters {
@@ -51,8 +51,8 @@ func (p *program) run(ctx context.Context) {
 		return
 	}
 	defer sdk.Close()
-	for !p.faultsOver.Load() && sleep(ctx, p.chance(p.rng, p.swarm.think)) == nil {
-		op := checker.Op{Client: fmt.Sprintf("%s.%d", p.name, p.stream)}
+	for !p.faultsOver.Load() && sleep(ctx, p.randomDuration(p.rng, p.swarm.maxThinkTime)) == nil {
+		op := checker.Op{Client: fmt.Sprintf("%s.%d", p.name, p.incarnation)}
 		switch n := p.rng.IntN(10); {
 		case n < 3 && p.swarm.workflows:
 			p.ask(ctx, sdk)
@@ -64,42 +64,42 @@ func (p *program) run(ctx context.Context) {
 			p.cancel(ctx, sdk, &op)
 		}
 		if op.Outcome == checker.Maybe {
-			p.stream++
+			p.incarnation++
 		}
 		if op.Outcome != "" {
-			p.journal.called(op)
+			p.journal.recordCall(op)
 			p.reached("SDK: " + op.Kind + " " + op.Outcome)
 		}
 	}
 }
 
-// lose is the way of a call and its answer.
-func (p *program) lose(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+// interceptCall is the way of a call and its answer.
+func (p *program) interceptCall(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	if !strings.Contains(method, "TaskService") { // the SDK's own
 		return invoke(ctx, method, req, reply, conn, opts...)
 	}
-	p.countAsk()
+	p.checkCallRate()
 	if err := invoke(ctx, method, req, reply, conn, opts...); err != nil {
 		return p.redirectInLoop(conn, err)
 	}
-	if p.roll(p.swarm.callLost) {
+	if p.faultChance(p.swarm.callLossRate) {
 		p.reached("SDK: answer lost")
 		return status.Error(codes.Unavailable, "connection reset by peer")
 	}
 	return nil
 }
 
-// call makes a call, mostly with more patience than any fault has.
-func (p *program) call(ctx context.Context, op *checker.Op, do func(context.Context) error) error {
-	patience := 2 * time.Minute
+// timeCall makes a call, mostly with more patience than any fault has.
+func (p *program) timeCall(ctx context.Context, op *checker.Op, do func(context.Context) error) error {
+	timeout := 2 * time.Minute
 	if p.rng.IntN(4) == 0 {
-		patience = 100*time.Millisecond + p.chance(p.rng, 2*time.Second)
+		timeout = 100*time.Millisecond + p.randomDuration(p.rng, 2*time.Second)
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	op.Call = now()
+	op.Call = nowNanos()
 	err := do(ctx)
-	op.Return, op.Outcome = now(), checker.OK
+	op.Return, op.Outcome = nowNanos(), checker.OK
 	switch {
 	case errors.Is(err, client.ErrUncertain):
 		op.Outcome = checker.Maybe
@@ -109,20 +109,20 @@ func (p *program) call(ctx context.Context, op *checker.Op, do func(context.Cont
 	return err
 }
 
-// intent begins the payload of a task whose submitter has one.
-const intent = "for "
+// intentPrefix begins the payload of a task whose submitter has one.
+const intentPrefix = "for "
 
 func (p *program) submit(ctx context.Context, sdk *client.Client, op *checker.Op) {
 	p.calls++
 	op.Kind, op.Intent = "submit", fmt.Sprintf("%s-%d", p.name, p.calls)
 	t := client.Task{
-		Queue: []string{"a", "b"}[p.rng.IntN(2)], Kind: "k", Payload: []byte(intent + op.Intent),
+		Queue: []string{"a", "b"}[p.rng.IntN(2)], Kind: "k", Payload: []byte(intentPrefix + op.Intent),
 		BackoffBase: time.Second, BackoffMax: 4 * time.Second,
 	}
 	if p.rng.IntN(2) == 0 { // without one only the SDK's call number identifies a repeat
 		op.Request, t.RequestID = op.Intent, op.Intent
 	}
-	_ = p.call(ctx, op, func(ctx context.Context) error {
+	_ = p.timeCall(ctx, op, func(ctx context.Context) error {
 		r, err := sdk.Submit(ctx, t)
 		op.Task, op.Index = r.ID, r.Index
 		return err
@@ -130,12 +130,12 @@ func (p *program) submit(ctx context.Context, sdk *client.Client, op *checker.Op
 }
 
 func (p *program) get(ctx context.Context, sdk *client.Client, op *checker.Op) {
-	id := p.journal.some(p.rng.IntN)
+	id := p.journal.randomAckedTask(p.rng.IntN)
 	if id == 0 {
 		return
 	}
 	op.Kind, op.Task = "get", id
-	err := p.call(ctx, op, func(ctx context.Context) error {
+	err := p.timeCall(ctx, op, func(ctx context.Context) error {
 		t, err := sdk.Get(ctx, id)
 		op.State = strings.TrimPrefix(t.GetState().String(), "TASK_STATE_")
 		if op.State == "SUCCEEDED" {
@@ -149,12 +149,12 @@ func (p *program) get(ctx context.Context, sdk *client.Client, op *checker.Op) {
 }
 
 func (p *program) cancel(ctx context.Context, sdk *client.Client, op *checker.Op) {
-	id := p.journal.some(p.rng.IntN)
+	id := p.journal.randomAckedTask(p.rng.IntN)
 	if id == 0 {
 		return
 	}
 	op.Kind, op.Task = "cancel", id
-	_ = p.call(ctx, op, func(ctx context.Context) error {
+	_ = p.timeCall(ctx, op, func(ctx context.Context) error {
 		_, _, err := sdk.Cancel(ctx, id, "no longer wanted")
 		return err
 	})

@@ -10,9 +10,9 @@ import (
 	"github.com/taskraft/taskraft/fsm"
 )
 
-// pulls asks for tasks, works, and reports, all by calls of their own; it returns
+// pullOnce asks for tasks, works, and reports, all by calls of their own; it returns
 // when one of them fails.
-func (p *process) pulls(ctx context.Context) error {
+func (p *workerProcess) pullOnce(ctx context.Context) error {
 	if len(p.jobs) < p.slots {
 		if err := p.poll(ctx); err != nil {
 			return err
@@ -22,7 +22,7 @@ func (p *process) pulls(ctx context.Context) error {
 	defer t.Stop()
 	for waiting := true; waiting; {
 		select {
-		case j := <-p.ends:
+		case j := <-p.finishedJobs:
 			j.done = true
 		case <-t.C:
 			waiting = false
@@ -38,23 +38,23 @@ func (p *process) pulls(ctx context.Context) error {
 			}
 		}
 	}
-	return p.beat(ctx)
+	return p.sendHeartbeat(ctx)
 }
 
 // poll uses the next number if the last poll was answered, and repeats the last number otherwise.
 // Now and then it does the opposite.
-func (p *process) poll(ctx context.Context) error {
-	fresh := p.seq == 0 || p.polled != p.roll(0.2)
+func (p *workerProcess) poll(ctx context.Context) error {
+	fresh := p.seq == 0 || p.pollSucceeded != p.faultChance(0.2)
 	if fresh {
 		p.seq++
 	}
-	ask := leader.Poll{Hello: p.hello(), Seq: p.seq, Max: p.slots - len(p.jobs), Wait: 300 * time.Millisecond}
-	a, err := call(ctx, p.caller, p.leader, func(ctx context.Context, n *cluster.Node) (pulled, error) {
-		before := p.running(n)
-		r, _, err := n.Poll(ctx, ask)
-		return pulled{r.Tasks, before, p.running(n)}, err
+	request := leader.Poll{Hello: p.hello(), Seq: p.seq, Max: p.slots - len(p.jobs), Wait: 300 * time.Millisecond}
+	a, err := callMaster(ctx, p.caller, p.leader, func(ctx context.Context, n *cluster.Node) (pollResult, error) {
+		before := p.runningFences(n)
+		r, _, err := n.Poll(ctx, request)
+		return pollResult{r.Tasks, before, p.runningFences(n)}, err
 	})
-	if p.polled = err == nil; err != nil {
+	if p.pollSucceeded = err == nil; err != nil {
 		return err
 	}
 	if len(a.tasks) > 0 {
@@ -64,20 +64,20 @@ func (p *process) poll(ctx context.Context) error {
 		p.reached("poll got what was unheard of")
 	}
 	p.receive(ctx, a.tasks)
-	if fresh && len(a.tasks) < ask.Max {
-		p.checkUnheard(a)
+	if fresh && len(a.tasks) < request.Max {
+		p.checkUnknownAttempts(a)
 	}
 	return nil
 }
 
-// pulled is the answer to a poll, and what the process's session ran before and then.
-type pulled struct {
-	tasks           []*fsm.Task
-	before, running []uint64
+// pollResult is the answer to a poll, and what the process's session ran before and then.
+type pollResult struct {
+	tasks         []*fsm.Task
+	before, after []uint64
 }
 
-// running returns the fences that the process runs by a master's table.
-func (p *process) running(n *cluster.Node) (fences []uint64) {
+// runningFences returns the fences that the process runs by a master's table.
+func (p *workerProcess) runningFences(n *cluster.Node) (fences []uint64) {
 	_, _ = n.Read(context.Background(), leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) {
 		s := m.SessionOf(p.name)
 		if s == nil || s.Boot != p.boot {
@@ -92,27 +92,27 @@ func (p *process) running(n *cluster.Node) (fences []uint64) {
 	return fences
 }
 
-// checkUnheard checks that no attempt stays unknown to the process: a request that arrived late
+// checkUnknownAttempts checks that no attempt stays unknown to the process: a request that arrived late
 // may have been assigned tasks that the process does not know of, but the next answer with room
 // for them must contain them.
-func (p *process) checkUnheard(a pulled) {
-	was := p.unheard
-	p.unheard = nil
-	for _, fence := range a.running {
-		if p.job(fence) != nil {
+func (p *workerProcess) checkUnknownAttempts(a pollResult) {
+	previous := p.unknownFences
+	p.unknownFences = nil
+	for _, fence := range a.after {
+		if p.findJob(fence) != nil {
 			continue
 		}
-		if slices.Contains(was, fence) {
+		if slices.Contains(previous, fence) {
 			p.failf("%s runs fence %d and was not told of it by poll %d (S6)", p.boot, fence, p.seq)
 		}
-		p.unheard = append(p.unheard, fence)
+		p.unknownFences = append(p.unknownFences, fence)
 	}
 }
 
-// beat reports the fences that are held, and aborts those that have expired.
-func (p *process) beat(ctx context.Context) error {
+// sendHeartbeat reports the fences that are held, and aborts those that have expired.
+func (p *workerProcess) sendHeartbeat(ctx context.Context) error {
 	held := p.hello().Held
-	aborts, err := call(ctx, p.caller, p.leader, func(ctx context.Context, n *cluster.Node) ([]leader.Abort, error) {
+	aborts, err := callMaster(ctx, p.caller, p.leader, func(ctx context.Context, n *cluster.Node) ([]leader.Abort, error) {
 		aborts, _, err := n.Heartbeat(ctx, p.name, p.boot, held)
 		return aborts, err
 	})

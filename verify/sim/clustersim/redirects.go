@@ -15,48 +15,48 @@ import (
 	"github.com/taskraft/taskraft/rpc/reason"
 )
 
-// redirectLoop counts the calls of a program that is redirected in a loop: for a while after a
+// callCounter counts the calls of a program that is redirected in a loop: for a while after a
 // fault, each master that does not lead names the next one.
-type redirectLoop struct {
-	since time.Time
-	asked int // calls since then
+type callCounter struct {
+	since    time.Time
+	attempts int // calls since then
 }
 
-// maxAsksPerSecond is more calls than the SDK ever makes in a second: it pauses after a few
+// maxCallsPerSecond is more calls than the SDK ever makes in a second: it pauses after a few
 // redirects, longer each time.
-const maxAsksPerSecond = 100
+const maxCallsPerSecond = 100
 
-// countAsk counts the calls.
-func (p *program) countAsk() {
+// checkCallRate counts the calls.
+func (p *program) checkCallRate() {
 	if now := time.Now(); now.Sub(p.since) >= time.Second {
-		p.since, p.asked = now, 0
+		p.since, p.attempts = now, 0
 	}
-	if p.asked++; p.asked == maxAsksPerSecond {
-		p.failf("%s has asked %d times within a second: it runs in a circle", p.name, maxAsksPerSecond)
+	if p.attempts++; p.attempts == maxCallsPerSecond {
+		p.failf("%s has asked %d times within a second: it runs in a circle", p.name, maxCallsPerSecond)
 	}
 }
 
 // redirectInLoop changes the refusal of a master that does not lead, so that it names the next
 // master.
 func (p *program) redirectInLoop(conn *grpc.ClientConn, err error) error {
-	why := leaderconn.Reason(err)
-	if why != reason.NoLeader && why != reason.NotLeader || time.Now().UnixNano() > p.redirectLoopUntil.Load() {
+	code := leaderconn.Reason(err)
+	if code != reason.NoLeader && code != reason.NotLeader || time.Now().UnixNano() > p.redirectLoopUntil.Load() {
 		return err
 	}
-	i := slices.IndexFunc(p.masters, func(m *master) bool { return strings.HasSuffix(conn.Target(), m.api.addr) })
-	n, _ := p.masters[i].up()
+	i := slices.IndexFunc(p.masters, func(m *master) bool { return strings.HasSuffix(conn.Target(), m.apiHost.addr) })
+	n, _ := p.masters[i].runningNode()
 	if n == nil {
 		return err
 	}
 	leader, _ := n.Leader()
 	other := (i + 1) % len(p.masters)
-	st, bad := status.New(codes.FailedPrecondition, "another master leads").WithDetails(&errdetails.ErrorInfo{
+	st, detailsErr := status.New(codes.FailedPrecondition, "another master leads").WithDetails(&errdetails.ErrorInfo{
 		Reason: reason.NotLeader, Domain: reason.Domain, Metadata: map[string]string{
-			reason.MetaLeader: name(other), reason.MetaLeaderGRPC: apiAddress(other), reason.MetaTerm: strconv.FormatUint(leader.Term, 10),
+			reason.MetaLeader: masterName(other), reason.MetaLeaderGRPC: apiAddress(other), reason.MetaTerm: strconv.FormatUint(leader.Term, 10),
 		},
 	})
-	if bad != nil {
-		p.failf("name a wrong leader: %v", bad)
+	if detailsErr != nil {
+		p.failf("name a wrong leader: %v", detailsErr)
 		return err
 	}
 	p.reached("SDK: redirected to a follower")

@@ -14,18 +14,18 @@ import (
 // A tally is a workflow that answers each request with the number of its requests so far. Each program asks its own, one
 // request after the other, so a request that is lost or delivered twice shows in the next answer (S55).
 const (
-	tallyQueue   = "tallies"
-	tallyKind    = "tally"
-	tallyRestart = 3 // it restarts after so many requests
-	tallyEnd     = 7 // and finishes after so many
-	tallyIdle    = 20 * time.Second
+	tallyQueue           = "tallies"
+	tallyKind            = "tally"
+	tallyRestartInterval = 3 // it restarts after so many requests
+	tallyMaxRequests     = 7 // and finishes after so many
+	tallyIdleTimeout     = 20 * time.Second
 )
 
 // countRequests is the handler of a tally. The length of its payload is its count at the last restart.
 func countRequests(ctx context.Context, t *sdk.Task) error {
 	count := len(t.Payload)
 	for {
-		request, err := sdk.NextRequest[any, int](ctx, "count", tallyIdle).Get(ctx)
+		request, err := sdk.NextRequest[any, int](ctx, "count", tallyIdleTimeout).Get(ctx)
 		idle := errors.Is(err, sdk.ErrNotInTime)
 		if err != nil && !idle {
 			return err
@@ -39,11 +39,11 @@ func countRequests(ctx context.Context, t *sdk.Task) error {
 				return err
 			}
 		}
-		if idle || count >= tallyEnd {
+		if idle || count >= tallyMaxRequests {
 			if done, err := sdk.MayFinish(ctx, "count"); done || err != nil {
 				return err
 			}
-		} else if count%tallyRestart == 0 {
+		} else if count%tallyRestartInterval == 0 {
 			return sdk.Restart(ctx, make([]byte, count), "")
 		}
 	}
@@ -61,9 +61,9 @@ func (p *program) ask(ctx context.Context, c *client.Client) {
 	p.calls++
 	id := fmt.Sprintf("%s-%d", p.name, p.calls)
 	start := client.Task{Queue: tallyQueue, Kind: tallyKind, RequestID: id}
-	began := now()
+	callTime := nowNanos()
 	got, err := p.askUntilKnown(ctx, c, client.Signal{UniqueKey: p.name, Name: "count", RequestID: id, Start: &start})
-	p.journal.called(checker.Op{Client: "start of " + id, Kind: "submit", Request: id, Call: began, Return: now(), Outcome: checker.Maybe})
+	p.journal.recordCall(checker.Op{Client: "start of " + id, Kind: "submit", Request: id, Call: callTime, Return: nowNanos(), Outcome: checker.Maybe})
 	if err != nil { // such as a task that has lost too many workers
 		return
 	}
@@ -92,7 +92,7 @@ func (p *program) askUntilKnown(ctx context.Context, c *client.Client, request c
 	for {
 		var answer client.Value
 		expired := false
-		err := p.call(ctx, new(checker.Op), func(ctx context.Context) (err error) {
+		err := p.timeCall(ctx, new(checker.Op), func(ctx context.Context) (err error) {
 			answer, err = c.Ask(ctx, request)
 			expired = ctx.Err() != nil
 			return err
@@ -113,7 +113,7 @@ func (p *program) askUntilKnown(ctx context.Context, c *client.Client, request c
 // checkPublished reads the value that the tally has published before an answer.
 func (p *program) checkPublished(ctx context.Context, c *client.Client, answer tallyAnswer) {
 	count := 0
-	err := p.call(ctx, new(checker.Op), func(ctx context.Context) error {
+	err := p.timeCall(ctx, new(checker.Op), func(ctx context.Context) error {
 		value, err := c.Value(ctx, client.ValueQuery{UniqueKey: p.name, Name: "count"})
 		return errors.Join(err, value.Decode(&count))
 	})

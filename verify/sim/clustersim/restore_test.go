@@ -32,11 +32,11 @@ func TestRestoreIsAtomic(t *testing.T) {
 			t.Parallel()
 			tookEffect := map[bool]int{}
 			for step, more := 0, true; more && !t.Failed(); step++ {
-				dir := inMemory(t)
-				playRestore(t, func() {
-					r := &restoreRun{t: t, simEnv: quietEnv(dir), file: file, step: step}
+				dir := inMemoryDir(t)
+				runInBubble(t, func() {
+					r := &restoreRun{t: t, simEnv: faultFreeEnv(dir), file: file, step: step}
 					var restored bool
-					restored, more = r.play(victims)
+					restored, more = r.crashDuringRestore(victims)
 					tookEffect[restored]++
 				})
 			}
@@ -47,16 +47,16 @@ func TestRestoreIsAtomic(t *testing.T) {
 	}
 }
 
-// playRestore runs do in a bubble, in which only the library may leave goroutines behind.
-func playRestore(t *testing.T, do func()) {
+// runInBubble runs do in a bubble, in which only the library may leave goroutines behind.
+func runInBubble(t *testing.T, do func()) {
 	bubble := ""
 	defer func() {
-		if p := recover(); p != nil && blocked(bubble) != "" {
-			t.Errorf("%v (L5)\n%s", p, blocked(bubble))
+		if p := recover(); p != nil && leakedGoroutines(bubble) != "" {
+			t.Errorf("%v (L5)\n%s", p, leakedGoroutines(bubble))
 		}
 	}()
 	synctest.Test(t, func(*testing.T) {
-		bubble = bubbleOf(stacks(false)[0])
+		bubble = bubbleName(goroutineStacks(false)[0])
 		do()
 	})
 }
@@ -66,7 +66,7 @@ func backupFile(t *testing.T) []byte {
 	for i := range uint64(backupTasks) {
 		payload := make([]byte, 60_000)
 		_, _ = random.Read(payload)
-		m.Apply(i+1, 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: 1}, Commands: []*fsmpb.Command{submitOf(payload)}})
+		m.Apply(i+1, 1, &fsm.Entry{Header: fsm.Header{Level: 1, Term: 1, Now: 1}, Commands: []*fsmpb.Command{submitCommand(payload)}})
 	}
 	var file bytes.Buffer
 	if err := backup.Write(&file, backup.Info{}, m.Snapshot()); err != nil {
@@ -75,7 +75,7 @@ func backupFile(t *testing.T) []byte {
 	return file.Bytes()
 }
 
-func submitOf(payload []byte) *fsmpb.Command {
+func submitCommand(payload []byte) *fsmpb.Command {
 	return &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{{Payload: payload}}}}}
 }
 
@@ -87,40 +87,40 @@ type restoreRun struct {
 	step int
 }
 
-// play reports whether the interrupted restore took effect, and whether there is a later step.
-func (r *restoreRun) play(victims []int) (restored, more bool) {
+// crashDuringRestore reports whether the interrupted restore took effect, and whether there is a later step.
+func (r *restoreRun) crashDuringRestore(victims []int) (restored, more bool) {
 	// Whoever is down misses a snapshot, and one is due in the middle of the restore.
 	r.swarm.snapshotBytes, r.swarm.trailing = 1<<16, 1
 	for _, m := range r.masters {
-		m.start(diskCopy{dir: m.path()})
+		m.start(diskCopy{dir: m.dataDir()})
 	}
 	defer func() {
-		r.stop()
+		r.stopMasters()
 		for _, p := range r.problems {
 			r.t.Errorf("crash at step %d: %s", r.step, p)
 		}
 	}()
-	if !r.settle() {
+	if !r.awaitConvergence() {
 		return false, false
 	}
-	first := slices.IndexFunc(r.masters, (*master).leads)
-	answer, n := make(chan error, 1), r.leading()
-	go func() { answer <- r.restore(n) }()
-	more = r.awaitStep(answer)
+	first := slices.IndexFunc(r.masters, (*master).isLeader)
+	result, n := make(chan error, 1), r.leaderNode()
+	go func() { result <- r.restore(n) }()
+	more = r.awaitStep(result)
 	for _, v := range victims {
 		r.masters[(first+v)%3].kill(r.step%2 == 1, 3*time.Second)
 	}
-	err := <-answer
-	if !r.settle() {
+	err := <-result
+	if !r.awaitConvergence() {
 		return false, false
 	}
-	switch tasks := r.tasks(); {
+	switch tasks := r.countTasks(); {
 	case tasks == backupTasks:
 		restored = true
 	case tasks != 0 || err == nil:
 		r.failf("the restore returned %v, and the cluster has %d of %d tasks", err, tasks, backupTasks)
 	}
-	if err := r.restore(r.leading()); err != nil {
+	if err := r.restore(r.leaderNode()); err != nil {
 		r.failf("the retry failed: %v", err)
 	}
 	r.loseEachMaster()
@@ -133,43 +133,43 @@ func (r *restoreRun) restore(n *cluster.Node) error {
 }
 
 // awaitStep lets the restore run up to the step, and reports whether it has got so far before its answer.
-func (r *restoreRun) awaitStep(answer chan error) bool {
+func (r *restoreRun) awaitStep(result chan error) bool {
 	var last []uint64
 	for step := 0; ; time.Sleep(50 * time.Microsecond) {
 		synctest.Wait()
 		var now []uint64
 		for _, m := range r.masters {
-			n, _ := m.up()
+			n, _ := m.runningNode()
 			s := n.Status()
 			now = append(now, s.Last, s.Commit, s.Applied)
 		}
 		if !slices.Equal(now, last) {
 			last, step = now, step+1
 		}
-		if len(answer) > 0 || step > r.step {
-			return len(answer) == 0
+		if len(result) > 0 || step > r.step {
+			return len(result) == 0
 		}
 	}
 }
 
-// settle waits until all masters run and have the same table.
-func (r *restoreRun) settle() bool {
-	if !r.within(catchUpWithin, func() bool { return r.leading() != nil && r.allCaughtUp() }) {
-		r.failf("not all masters caught up within %v (L4)", catchUpWithin)
+// awaitConvergence waits until all masters run and have the same table.
+func (r *restoreRun) awaitConvergence() bool {
+	if !r.waitUntil(catchUpTimeout, func() bool { return r.leaderNode() != nil && r.allCaughtUp() }) {
+		r.failf("not all masters caught up within %v (L4)", catchUpTimeout)
 		return false
 	}
 	synctest.Wait()
-	r.sameTables()
+	r.compareStates()
 	for _, m := range r.masters {
-		if n, _ := m.up(); len(n.Status().Alarms) > 0 {
-			r.failf("%s raises %v", name(m.i), n.Status().Alarms)
+		if n, _ := m.runningNode(); len(n.Status().Alarms) > 0 {
+			r.failf("%s raises %v", masterName(m.index), n.Status().Alarms)
 		}
 	}
 	return true
 }
 
-func (r *restoreRun) tasks() (n int) {
-	if _, err := r.leading().Read(context.Background(), leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) { n, _, _ = m.Counts() }); err != nil {
+func (r *restoreRun) countTasks() (n int) {
+	if _, err := r.leaderNode().Read(context.Background(), leader.ReadOptions{Level: leader.Linearizable}, func(m *fsm.Machine) { n, _, _ = m.Counts() }); err != nil {
 		r.failf("count the tasks: %v", err)
 	}
 	return n
@@ -179,20 +179,20 @@ func (r *restoreRun) tasks() (n int) {
 func (r *restoreRun) loseEachMaster() {
 	for _, m := range r.masters {
 		synctest.Wait()
-		disk, _ := m.end(true)
-		if !r.within(catchUpWithin, func() bool { return r.leading() != nil }) {
-			r.failf("no leader without %s", name(m.i))
+		disk, _ := m.terminate(true)
+		if !r.waitUntil(catchUpTimeout, func() bool { return r.leaderNode() != nil }) {
+			r.failf("no leader without %s", masterName(m.index))
 			return
 		}
-		if _, _, err := r.leading().Propose(context.Background(), submitOf(nil)); err != nil {
-			r.failf("submit without %s: %v", name(m.i), err)
+		if _, _, err := r.leaderNode().Propose(context.Background(), submitCommand(nil)); err != nil {
+			r.failf("submit without %s: %v", masterName(m.index), err)
 		}
 		m.start(disk)
-		if !r.settle() {
+		if !r.awaitConvergence() {
 			return
 		}
 	}
-	if got, want := r.tasks(), backupTasks+len(r.masters); got != want {
+	if got, want := r.countTasks(), backupTasks+len(r.masters); got != want {
 		r.failf("%d tasks at the end, want %d (S1)", got, want)
 	}
 }

@@ -12,16 +12,16 @@ import (
 	"github.com/taskraft/taskraft/cluster"
 )
 
-// rot flips a bit in the log or in a snapshot, and no operator helps: the master must repair the damage, or
+// injectBitRot flips a bit in the log or in a snapshot, and no operator helps: the master must repair the damage, or
 // rejoin. It happens under the running process, which the nemesis may kill before it has noticed. One master
 // at a time, because a damaged log is a lost disk.
-func (m *master) rot(rng *rand.Rand) {
-	n, _ := m.up()
-	if n == nil || n.ClusterID() == "" || m.leading() == nil || !m.losing.CompareAndSwap(nil, m) {
+func (m *master) injectBitRot(rng *rand.Rand) {
+	n, _ := m.runningNode()
+	if n == nil || n.ClusterID() == "" || m.leaderNode() == nil || !m.diskLossVictim.CompareAndSwap(nil, m) {
 		return
 	}
 	m.mu.Lock()
-	dir := m.now.disk.dir
+	dir := m.current.disk.dir
 	m.mu.Unlock()
 	damage := flipInLog
 	if rng.IntN(2) == 0 {
@@ -32,40 +32,40 @@ func (m *master) rot(rng *rand.Rand) {
 		m.failf("flip a bit: %v", err)
 	}
 	if !done {
-		m.losing.Store(nil)
+		m.diskLossVictim.Store(nil)
 		return
 	}
-	m.rotten.Store(true)
+	m.hasBitRot.Store(true)
 	old, scrubs := m.serverID(n), n.Status().Counters["scrubs"]
 	if rng.IntN(2) == 0 {
-		m.kill(false, m.chance(rng, time.Second))
+		m.kill(false, m.randomDuration(rng, time.Second))
 	}
 	m.wg.Go(func() {
-		if !m.within(replaceWithin, func() bool { return m.healed(n, scrubs) }) {
-			m.failf("%s has not healed within %v", name(m.i), replaceWithin)
+		if !m.waitUntil(replaceTimeout, func() bool { return m.hasHealed(n, scrubs) }) {
+			m.failf("%s has not healed within %v", masterName(m.index), replaceTimeout)
 		}
-		if m.replaced(old) {
+		if m.wasReplaced(old) {
 			m.reached("damaged master rejoined by itself")
 		}
-		m.rotten.Store(false)
-		m.losing.Store(nil)
+		m.hasBitRot.Store(false)
+		m.diskLossVictim.Store(nil)
 	})
 }
 
-// healed reports whether the master votes, and has scrubbed all of its data since a process had done so many scrubs.
-func (m *master) healed(then *cluster.Node, scrubs uint64) bool {
-	n, _ := m.up()
+// hasHealed reports whether the master votes, and has scrubbed all of its data since a process had done so many scrubs.
+func (m *master) hasHealed(oldNode *cluster.Node, scrubs uint64) bool {
+	n, _ := m.runningNode()
 	if n == nil {
 		return false
 	}
-	if scrubs++; n != then { // one scrub may have been under way
+	if scrubs++; n != oldNode { // one scrub may have been under way
 		scrubs = 0
 	}
-	s, lead := n.Status(), m.leading()
-	if s.Counters["scrubs"] <= scrubs || slices.Contains(s.Alarms, cluster.AlarmDataDamaged) || lead == nil {
+	s, leader := n.Status(), m.leaderNode()
+	if s.Counters["scrubs"] <= scrubs || slices.Contains(s.Alarms, cluster.AlarmDataDamaged) || leader == nil {
 		return false
 	}
-	id := m.serverID(lead)
+	id := m.serverID(leader)
 	return id != "" && id == m.serverID(n)
 }
 
@@ -96,8 +96,8 @@ func flipInLog(dir string, rng *rand.Rand) (bool, error) {
 func flipInSnapshot(dir string, rng *rand.Rand) (done bool, err error) {
 	files, err := filepath.Glob(filepath.Join(dir, "snapshots", "*[0-9]", "state.bin"))
 	for _, path := range files {
-		b, failed := os.ReadFile(path)
-		if err = errors.Join(err, failed); len(b) > 0 {
+		b, readErr := os.ReadFile(path)
+		if err = errors.Join(err, readErr); len(b) > 0 {
 			done, err = true, errors.Join(err, flipBefore(path, b, len(b), rng))
 		}
 	}

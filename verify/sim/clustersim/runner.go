@@ -16,19 +16,19 @@ import (
 	sdk "github.com/taskraft/taskraft/worker"
 )
 
-// runner runs the processes of a worker with the worker SDK, over gRPC. Their executions and
+// sdkRunner runs the processes of a worker with the worker SDK, over gRPC. Their executions and
 // answers are checked as with other workers.
-type runner struct {
+type sdkRunner struct {
 	*worker
 	mu      sync.Mutex
 	results map[uint64]string // of every execution that has begun, by fence
 }
 
 // run runs one process. When life ends the process is killed, or stopped in order.
-func (r *runner) run(ctx, life context.Context) {
+func (r *sdkRunner) run(ctx, processCtx context.Context) {
 	cfg := sdk.Config{
-		ID: r.name, Slots: r.slots, TTL: ttl, Default: r.handle, OnOutcome: r.settled, Logger: r.log,
-		DialOptions: []grpc.DialOption{grpc.WithStreamInterceptor(r.listen), grpc.WithContextDialer(r.dialer(r.net.begin(r.host)))},
+		ID: r.name, Slots: r.slots, TTL: sessionTTL, Default: r.handle, OnOutcome: r.recordOutcome, Logger: r.log,
+		DialOptions: []grpc.DialOption{grpc.WithStreamInterceptor(r.interceptStream), grpc.WithContextDialer(r.dialer(r.net.startProcess(r.host)))},
 	}
 	for i := range r.masters {
 		cfg.Masters = append(cfg.Masters, apiAddress(i))
@@ -41,42 +41,42 @@ func (r *runner) run(ctx, life context.Context) {
 			cfg.Queues = append(cfg.Queues, sdk.Queue{Name: name})
 		}
 	}
-	ended := make(chan struct{})
+	exited := make(chan struct{})
 	r.wg.Go(func() {
-		defer close(ended)
-		err := sdk.Run(life, cfg)
-		if why := leaderconn.Reason(err); err != nil && why != reason.WorkerIDInUse && why != reason.BootReplaced {
+		defer close(exited)
+		err := sdk.Run(processCtx, cfg)
+		if code := leaderconn.Reason(err); err != nil && code != reason.WorkerIDInUse && code != reason.BootReplaced {
 			r.failf("the SDK gave up for %s: %v", r.name, err)
 		}
 	})
 	select {
-	case <-ended:
+	case <-exited:
 		return
-	case <-life.Done():
+	case <-processCtx.Done():
 	}
 	if ctx.Err() == nil && r.rng.IntN(2) == 0 {
 		r.reached("SDK: worker killed")
-		r.net.end(r.host, false) // its goroutines no longer reach any master
+		r.net.endProcess(r.host, false) // its goroutines no longer reach any master
 		return
 	}
-	<-ended
+	<-exited
 }
 
 // dialer returns how a process connects. Some connections break after a while, with all
 // that is on its way.
-func (r *runner) dialer(boot int) func(context.Context, string) (net.Conn, error) {
+func (r *sdkRunner) dialer(boot int) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (net.Conn, error) {
 		c, err := r.net.dial(ctx, r.host, boot, addr)
 		if err == nil {
-			r.net.breakLater(c.(*conn), r.swarm.callLost)
+			r.net.breakLater(c.(*conn), r.swarm.callLossRate)
 		}
 		return c, err
 	}
 }
 
 // handle is a handler: it takes a while, and mostly succeeds.
-func (r *runner) handle(ctx context.Context, t *sdk.Task) (sdk.Result, error) {
-	rng := r.random(1<<40 + t.Fence)
+func (r *sdkRunner) handle(ctx context.Context, t *sdk.Task) (sdk.Result, error) {
+	rng := r.newRand(1<<40 + t.Fence)
 	result := fmt.Sprint(rng.Uint64())
 	if t.Kind == tallyKind { // a kept handler finishes under a later fence, for which no result is recorded
 		result = ""
@@ -106,19 +106,19 @@ func (r *runner) handle(ctx context.Context, t *sdk.Task) (sdk.Result, error) {
 	return sdk.Result{Data: []byte(result)}, nil
 }
 
-// settled records a master's answer to a report.
-func (r *runner) settled(s sdk.Settled) {
+// recordOutcome records a master's answer to a report.
+func (r *sdkRunner) recordOutcome(s sdk.Settled) {
 	r.reached("SDK: " + string(s.Verb) + " answered " + s.Outcome.String())
 	if s.Verb != sdk.VerbComplete || s.Outcome != taskraftv1.Outcome_ACCEPTED {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.journal.completed(s.Task, end{s.Fence, r.results[s.Fence]})
+	r.journal.recordCompletion(s.Task, completion{s.Fence, r.results[s.Fence]})
 }
 
-// listen records the heartbeats on the SDK's streams.
-func (r *runner) listen(ctx context.Context, d *grpc.StreamDesc, c *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+// interceptStream records the heartbeats on the SDK's streams.
+func (r *sdkRunner) interceptStream(ctx context.Context, d *grpc.StreamDesc, c *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	s, err := open(ctx, d, c, method, opts...)
 	if err != nil {
 		return nil, err
@@ -160,7 +160,7 @@ func (e *heartbeatRecorder) RecvMsg(m any) error {
 		e.session = w.Attached.Session
 	}
 	if at, ok := e.sent[w.GetHeartbeat().GetSeq()]; ok {
-		e.journal.beat(e.session, at)
+		e.journal.recordHeartbeat(e.session, at)
 	}
 	return nil
 }

@@ -17,39 +17,39 @@ var schedules = []*fsmpb.SetSchedule{
 	{Schedule: "all", Cron: "@every 5s", Misfire: uint32(fsm.MisfireAll), MaxMisfires: 3, Overlap: uint32(fsm.OverlapCancelOld)},
 }
 
-// schedule creates the schedules.
-func (c *submitter) schedule(ctx context.Context) {
+// createSchedules creates the schedules.
+func (c *submitter) createSchedules(ctx context.Context) {
 	for _, s := range schedules {
 		set := &fsmpb.SetSchedule{
 			Schedule: s.Schedule, Cron: s.Cron, TimeZone: s.TimeZone, Misfire: s.Misfire, MaxMisfires: s.MaxMisfires, Overlap: s.Overlap,
 			Task: &fsmpb.TaskSpec{Queue: "a", Kind: "k", ExpiresIn: int64(time.Minute)},
 		}
-		c.manage(ctx, &fsmpb.Command{Kind: &fsmpb.Command_SetSchedule{SetSchedule: set}})
+		c.proposeUntilApplied(ctx, &fsmpb.Command{Kind: &fsmpb.Command_SetSchedule{SetSchedule: set}})
 	}
 }
 
-// reschedule pauses a schedule, or lets it go on, or submits its task now.
-func (c *submitter) reschedule(ctx context.Context) {
+// changeSchedule pauses a schedule, or lets it go on, or submits its task now.
+func (c *submitter) changeSchedule(ctx context.Context) {
 	name := schedules[c.rng.IntN(len(schedules))].Schedule
 	if c.rng.IntN(3) == 0 {
-		c.manage(ctx, &fsmpb.Command{Kind: &fsmpb.Command_TriggerSchedule{TriggerSchedule: &fsmpb.TriggerSchedule{Schedule: name}}})
+		c.proposeUntilApplied(ctx, &fsmpb.Command{Kind: &fsmpb.Command_TriggerSchedule{TriggerSchedule: &fsmpb.TriggerSchedule{Schedule: name}}})
 		return
 	}
 	pause := &fsmpb.PauseSchedule{Schedule: name, Paused: c.rng.IntN(3) == 0}
-	c.manage(ctx, &fsmpb.Command{Kind: &fsmpb.Command_PauseSchedule{PauseSchedule: pause}})
+	c.proposeUntilApplied(ctx, &fsmpb.Command{Kind: &fsmpb.Command_PauseSchedule{PauseSchedule: pause}})
 }
 
-// unschedule deletes the schedules, so that all tasks can end.
-func (c *submitter) unschedule(ctx context.Context) {
+// deleteSchedules deletes the schedules, so that all tasks can end.
+func (c *submitter) deleteSchedules(ctx context.Context) {
 	for _, s := range schedules {
-		c.manage(ctx, &fsmpb.Command{Kind: &fsmpb.Command_DeleteSchedule{DeleteSchedule: &fsmpb.DeleteSchedule{Schedule: s.Schedule}}})
+		c.proposeUntilApplied(ctx, &fsmpb.Command{Kind: &fsmpb.Command_DeleteSchedule{DeleteSchedule: &fsmpb.DeleteSchedule{Schedule: s.Schedule}}})
 	}
 }
 
-// manage sends a command until it is carried out, again if the table no longer knows the call.
-func (c *submitter) manage(ctx context.Context, cmd *fsmpb.Command) {
+// proposeUntilApplied sends a command until it is carried out, again if the table no longer knows the call.
+func (c *submitter) proposeUntilApplied(ctx context.Context, cmd *fsmpb.Command) {
 	for {
-		a, err := c.order(ctx, cmd)
+		a, err := c.propose(ctx, cmd)
 		if err != nil || a.res.Outcome != fsm.CallForgotten {
 			return
 		}
@@ -57,8 +57,8 @@ func (c *submitter) manage(ctx context.Context, cmd *fsmpb.Command) {
 	}
 }
 
-// fired counts the tasks that schedules have made.
-func (j *journal) fired(v *fsm.Event) {
+// coverScheduledTask counts the tasks that schedules have made.
+func (j *journal) coverScheduledTask(v *fsm.Event) {
 	if x := v.Task.Extras; v.Kind == fsm.TaskSubmitted && x != nil && x.Schedule != "" {
 		j.env.reached("schedule fired")
 		if x.FireTime != 0 && v.Task.SubmittedAt-x.FireTime > fsm.MisfireAfter {

@@ -14,57 +14,57 @@ import (
 )
 
 var (
-	first = flag.Uint64("first", 1, "the first seed; the others follow it")
-	least = flag.Uint64("seeds", 2, "play at least so many seeds, however long that takes")
-	long  = flag.Duration("for", 0, "play seeds for this long")
-	one   = flag.Uint64("seed", 0, "play this seed alone")
-	times = flag.Uint64("times", 1, "with -seed: play it so often")
-	trace = flag.Bool("trace", false, "with -seed: print the masters' logs")
-	cover = flag.Bool("cover", false, "print how often everything was met")
-	most  = flag.Int("failures", 5, "stop at so many seeds that fail")
-	jobs  = flag.Int("jobs", runtime.GOMAXPROCS(0), "seeds that are played at once")
+	firstSeed     = flag.Uint64("first", 1, "the first seed; the others follow it")
+	minSeeds      = flag.Uint64("seeds", 2, "play at least so many seeds, however long that takes")
+	runDuration   = flag.Duration("for", 0, "play seeds for this long")
+	singleSeed    = flag.Uint64("seed", 0, "play this seed alone")
+	repeats       = flag.Uint64("times", 1, "with -seed: play it so often")
+	trace         = flag.Bool("trace", false, "with -seed: print the masters' logs")
+	printCoverage = flag.Bool("cover", false, "print how often everything was met")
+	maxFailures   = flag.Int("failures", 5, "stop at so many seeds that fail")
+	jobs          = flag.Int("jobs", runtime.GOMAXPROCS(0), "seeds that are played at once")
 )
 
 // TestSeeds plays seeds. It is a test because a bubble needs one; make sim-cluster
 // plays many.
 func TestSeeds(t *testing.T) {
-	dir := inMemory(t)
-	plan := Plan{First: *first, Least: *least, For: *long, Jobs: *jobs, Failures: *most}
+	dir := inMemoryDir(t)
+	plan := Plan{First: *firstSeed, Least: *minSeeds, For: *runDuration, Jobs: *jobs, Failures: *maxFailures}
 	var w io.Writer
-	if *one != 0 {
-		plan = Plan{First: *one, Least: *times, Jobs: 1, Failures: int(*times) + 1, Again: true}
+	if *singleSeed != 0 {
+		plan = Plan{First: *singleSeed, Least: *repeats, Jobs: 1, Failures: int(*repeats) + 1, Again: true}
 		if *trace {
 			w = os.Stdout
 		}
 	}
 	sum := RunSeeds(plan, func(seed uint64) (r Report) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			r = play(t, seed, dir, w)
+			r = runSeedInBubble(t, seed, dir, w)
 		})
 		return r
 	})
 	if sum.Failed() || testing.Verbose() {
-		sum.Print(os.Stdout, *cover)
+		sum.Print(os.Stdout, *printCoverage)
 	}
 	if sum.Failed() {
 		t.Fail()
 	}
 }
 
-// play plays a seed in a bubble. What the bubble finds blocked at the end leaks, unless
+// runSeedInBubble plays a seed in a bubble. What the bubble finds blocked at the end leaks, unless
 // the library leaves it behind.
-func play(t *testing.T, seed uint64, dir string, w io.Writer) (r Report) {
+func runSeedInBubble(t *testing.T, seed uint64, dir string, w io.Writer) (r Report) {
 	r.Seed = seed
 	bubble := ""
 	defer func() {
 		if p := recover(); p != nil {
-			if left := blocked(bubble); left != "" || r.Entries == 0 {
-				r.Problems = append(r.Problems, fmt.Sprintf("%v (L5)\n%s", p, left))
+			if leaked := leakedGoroutines(bubble); leaked != "" || r.Entries == 0 {
+				r.Problems = append(r.Problems, fmt.Sprintf("%v (L5)\n%s", p, leaked))
 			}
 		}
 	}()
 	synctest.Test(t, func(*testing.T) {
-		bubble = bubbleOf(stacks(false)[0])
+		bubble = bubbleName(goroutineStacks(false)[0])
 		r = Run(seed, dir, w)
 	})
 	return r
@@ -78,9 +78,9 @@ var knownLeaks = []string{
 	"raft.(*deferError).Error", "raft.(*Raft).pipelineDecode(", "raft.(*raftState).waitShutdown(",
 }
 
-// blocked returns the stacks of a bubble's goroutines that should not be there.
-func blocked(bubble string) (left string) {
-	for _, s := range stacks(true) {
+// leakedGoroutines returns the stacks of a bubble's goroutines that should not be there.
+func leakedGoroutines(bubble string) (leaked string) {
+	for _, s := range goroutineStacks(true) {
 		head, rest, _ := strings.Cut(s, "\n")
 		if strings.HasPrefix(rest, "sync.") { // where the library calls it
 			if i := strings.Index(rest, "github.com/"); i >= 0 {
@@ -89,27 +89,27 @@ func blocked(bubble string) (left string) {
 		}
 		frame, _, _ := strings.Cut(rest, "\n")
 		in := func(name string) bool { return strings.Contains(frame, name) }
-		if bubbleOf(head) == bubble && !slices.ContainsFunc(knownLeaks, in) {
-			left += s + "\n\n"
+		if bubbleName(head) == bubble && !slices.ContainsFunc(knownLeaks, in) {
+			leaked += s + "\n\n"
 		}
 	}
-	return left
+	return leaked
 }
 
-// bubbleOf returns the name of the bubble in the first line of a goroutine's stack.
-func bubbleOf(stack string) string {
+// bubbleName returns the name of the bubble in the first line of a goroutine's stack.
+func bubbleName(stack string) string {
 	head, _, _ := strings.Cut(stack, "\n")
 	_, name, _ := strings.Cut(strings.TrimSuffix(head, "]:"), "synctest ")
 	return name
 }
 
-func stacks(all bool) []string {
+func goroutineStacks(all bool) []string {
 	b := make([]byte, 8<<20)
 	return strings.Split(string(b[:runtime.Stack(b, all)]), "\n\n")
 }
 
-// inMemory returns a directory in memory, where there is one: its fsync costs nothing.
-func inMemory(t *testing.T) string {
+// inMemoryDir returns a directory in memory, where there is one: its fsync costs nothing.
+func inMemoryDir(t *testing.T) string {
 	dir, err := os.MkdirTemp("/dev/shm", "clustersim-")
 	if err != nil {
 		return t.TempDir()
@@ -126,8 +126,8 @@ func inMemory(t *testing.T) string {
 // link is mended where it was cut, and not at all after a reset.
 func TestNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNetwork((&simEnv{seed: 1}).random(1), swarm{masters: 2, latency: time.Millisecond, loss: 0.3})
-		a, b := n.hosts[address(0)], n.hosts[address(1)]
+		n := newNetwork((&simEnv{seed: 1}).newRand(1), swarm{masters: 2, latency: time.Millisecond, lossRate: 0.3})
+		a, b := n.hosts[raftAddress(0)], n.hosts[raftAddress(1)]
 		l, err := n.listen(b, b.boot)
 		if err != nil {
 			t.Fatal(err)
@@ -158,21 +158,21 @@ func TestNetwork(t *testing.T) {
 				t.Fatalf("got %d, want %d", got, i)
 			}
 		}
-		if time.Since(sent) < repeatAfter {
+		if time.Since(sent) < retransmitTimeout {
 			t.Errorf("all arrived within %v, although packets were lost", time.Since(sent))
 		}
-		n.change(a, b, func(l *link) { l.cut = true })
+		n.updateLink(a, b, func(l *link) { l.cut = true })
 		if _, err := c.Write([]byte{1}); err != nil {
 			t.Fatal(err)
 		}
 		cutFor := time.Minute
-		time.AfterFunc(cutFor, func() { n.change(a, b, func(l *link) { l.cut = false }) })
+		time.AfterFunc(cutFor, func() { n.updateLink(a, b, func(l *link) { l.cut = false }) })
 		sent = time.Now()
 		if read(); time.Since(sent) < cutFor {
 			t.Error("something arrived over a link that was cut")
 		}
-		n.change(a, b, func(l *link) { l.narrow = time.Now().Add(cutFor) })
-		for _, size := range []int{small, small + 1} {
+		n.updateLink(a, b, func(l *link) { l.narrowUntil = time.Now().Add(cutFor) })
+		for _, size := range []int{narrowLinkBytes, narrowLinkBytes + 1} {
 			sent = time.Now()
 			if _, err := c.Write(make([]byte, size)); err != nil {
 				t.Fatal(err)
@@ -180,18 +180,18 @@ func TestNetwork(t *testing.T) {
 			for range size {
 				read()
 			}
-			if late := time.Since(sent) > cutFor/2; late != (size > small) {
+			if late := time.Since(sent) > cutFor/2; late != (size > narrowLinkBytes) {
 				t.Errorf("%d bytes came after %v over a narrow link", size, time.Since(sent))
 			}
 		}
-		n.change(a, b, func(l *link) { l.cut = true })
+		n.updateLink(a, b, func(l *link) { l.cut = true })
 		if _, err := c.Write([]byte{2}); err != nil {
 			t.Fatal(err)
 		}
 		if err := c.Close(); err != nil {
 			t.Fatal(err)
 		}
-		time.AfterFunc(cutFor, func() { n.change(a, b, func(l *link) { l.cut = false }) })
+		time.AfterFunc(cutFor, func() { n.updateLink(a, b, func(l *link) { l.cut = false }) })
 		if got := read(); got != 2 {
 			t.Errorf("got %d from a connection that was closed behind it, want 2", got)
 		}
@@ -201,7 +201,7 @@ func TestNetwork(t *testing.T) {
 		if d, err = l.Accept(); err != nil {
 			t.Fatal(err)
 		}
-		n.change(a, b, func(l *link) { l.reject = true })
+		n.updateLink(a, b, func(l *link) { l.reject = true })
 		if _, err := d.Read(make([]byte, 1)); err == nil {
 			t.Error("a connection survived a reset")
 		}

@@ -24,20 +24,20 @@ func TestSlowLeaderHandsOver(t *testing.T) {
 		"no fast quorum":             {[]time.Duration{200 * ms, 150 * ms, 0}, watched, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withCalmCluster(t, *first, len(tt.delays), nil, func(c calmCluster) {
-				leader, followers := c.roles()
-				masters, term, began := append([]*master{leader}, followers...), c.term(), time.Now()
+			withScriptedCluster(t, *firstSeed, len(tt.delays), nil, func(c scriptedCluster) {
+				leader, followers := c.leaderAndFollowers()
+				masters, term, start := append([]*master{leader}, followers...), c.highestTerm(), time.Now()
 				for i, m := range masters {
-					m.change(func(d *disk) { d.delay = tt.delays[i] })
-					time.AfterFunc(tt.lasts, func() { m.change(func(d *disk) { d.delay = 0 }) })
+					m.updateDisk(func(d *disk) { d.delay = tt.delays[i] })
+					time.AfterFunc(tt.lasts, func() { m.updateDisk(func(d *disk) { d.delay = 0 }) })
 				}
-				if c.within(watched/2, func() bool { return slices.ContainsFunc(followers, (*master).leads) }) {
-					c.t.Logf("a new leader after %v", time.Since(began))
+				if c.waitUntil(watched/2, func() bool { return slices.ContainsFunc(followers, (*master).isLeader) }) {
+					c.t.Logf("a new leader after %v", time.Since(start))
 				}
-				time.Sleep(watched - time.Since(began))
+				time.Sleep(watched - time.Since(start))
 				synctest.Wait()
-				leader, _ = c.roles()
-				if n, delay := c.term()-term, tt.delays[slices.Index(masters, leader)]; n != tt.elections || n > 0 && delay > 0 {
+				leader, _ = c.leaderAndFollowers()
+				if n, delay := c.highestTerm()-term, tt.delays[slices.Index(masters, leader)]; n != tt.elections || n > 0 && delay > 0 {
 					c.t.Errorf("%d elections, want %d; the leader's writes take %v", n, tt.elections, delay)
 				}
 			})

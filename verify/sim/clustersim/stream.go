@@ -12,10 +12,10 @@ import (
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
-// wire is the connection between a worker's process and its stream at a master. It
+// streamConn is the connection between a worker's process and its stream at a master. It
 // loses what is on its way when it breaks, and the two ends learn of it at
 // different times.
-type wire struct {
+type streamConn struct {
 	stream  *leader.Stream
 	master  int
 	session uint64
@@ -26,26 +26,26 @@ type wire struct {
 
 // delivery is a batch as it arrives.
 type delivery struct {
-	tasks    []*fsm.Task
-	outcomes []leader.TaskOutcome
-	aborts   []leader.Abort
-	beat     uint64
-	again    bool
+	tasks        []*fsm.Task
+	outcomes     []leader.TaskOutcome
+	aborts       []leader.Abort
+	heartbeatSeq uint64
+	attachAgain  bool
 }
 
 var errBroken = errors.New("the connection broke")
 
-// replaced reports whether this process is refused for ever.
-func (p *process) replaced(err error) bool {
-	refused, ok := errors.AsType[*leader.RejectedError](err)
-	return ok && refused.Outcome == fsm.BootReplaced
+// isBootReplaced reports whether this process is refused for ever.
+func (p *workerProcess) isBootReplaced(err error) bool {
+	rejected, ok := errors.AsType[*leader.RejectedError](err)
+	return ok && rejected.Outcome == fsm.BootReplaced
 }
 
 // attach connects and serves until the connection ends.
-func (p *process) attach(ctx context.Context) error {
+func (p *workerProcess) attach(ctx context.Context) error {
 	i, h := p.leader, p.hello()
 	sent := time.Now()
-	s, err := call(ctx, p.caller, i, func(ctx context.Context, n *cluster.Node) (*leader.Stream, error) {
+	s, err := callMaster(ctx, p.caller, i, func(ctx context.Context, n *cluster.Node) (*leader.Stream, error) {
 		s, err := n.Attach(ctx, h)
 		if err == nil && ctx.Err() != nil {
 			s.Close() // the caller has given up
@@ -56,17 +56,17 @@ func (p *process) attach(ctx context.Context) error {
 		return err
 	}
 	p.reached("worker attached")
-	w := &wire{stream: s, master: i, session: s.Attached().Session, in: make(chan *delivery), broken: make(chan struct{})}
-	p.journal.beat(w.session, sent)
-	ends, cancel := context.WithCancel(ctx)
+	w := &streamConn{stream: s, master: i, session: s.Attached().Session, in: make(chan *delivery), broken: make(chan struct{})}
+	p.journal.recordHeartbeat(w.session, sent)
+	forwardCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	p.wg.Go(func() { p.carry(ends, w) })
-	return p.serve(ctx, w)
+	p.wg.Go(func() { p.forwardMessages(forwardCtx, w) })
+	return p.serveStream(ctx, w)
 }
 
-// carry delivers the stream's messages to the worker, until one of them ends.
-func (p *process) carry(ctx context.Context, w *wire) {
-	rng := p.random(w.session)
+// forwardMessages delivers the stream's messages to the worker, until one of them ends.
+func (p *workerProcess) forwardMessages(ctx context.Context, w *streamConn) {
+	rng := p.newRand(w.session)
 	w.err = errBroken
 	defer close(w.broken)
 	defer p.hangUp(w)
@@ -78,14 +78,14 @@ func (p *process) carry(ctx context.Context, w *wire) {
 		}
 		d := &delivery{
 			tasks: slices.Clone(b.Assignments), outcomes: slices.Clone(b.Outcomes), aborts: slices.Clone(b.Aborts),
-			beat: b.HeartbeatSeq, again: b.AttachAgain,
+			heartbeatSeq: b.HeartbeatSeq, attachAgain: b.AttachAgain,
 		}
-		_, dead := p.masters[w.master].up()
-		if dead == nil || !p.reaches(w.master) || !p.faultsOver.Load() && rng.Float64() < p.swarm.callLost/20 {
+		_, dead := p.masters[w.master].runningNode()
+		if dead == nil || !p.canReach(w.master) || !p.faultsOver.Load() && rng.Float64() < p.swarm.callLossRate/20 {
 			p.reached("stream broken")
 			return
 		}
-		if sleep(ctx, p.swarm.latency+p.chance(rng, p.swarm.jitter)) != nil {
+		if sleep(ctx, p.swarm.latency+p.randomDuration(rng, p.swarm.jitter)) != nil {
 			return
 		}
 		if b.Moved != nil {
@@ -101,50 +101,50 @@ func (p *process) carry(ctx context.Context, w *wire) {
 }
 
 // hangUp has the master learn that the connection is gone, at once or some time after.
-func (p *process) hangUp(w *wire) {
-	d := p.chance(p.random(w.session+1), 8*time.Second)
+func (p *workerProcess) hangUp(w *streamConn) {
+	d := p.randomDuration(p.newRand(w.session+1), 8*time.Second)
 	if p.faultsOver.Load() || d < 2*time.Second {
 		w.stream.Close()
 		return
 	}
-	p.later(d, w.stream.Close)
+	p.runLater(d, w.stream.Close)
 }
 
-// serve is the process's part.
-func (p *process) serve(ctx context.Context, w *wire) error {
-	every := w.stream.Attached().HeartbeatEvery
-	beat := time.NewTicker(every)
-	defer beat.Stop()
+// serveStream is the process's part.
+func (p *workerProcess) serveStream(ctx context.Context, w *streamConn) error {
+	interval := w.stream.Attached().HeartbeatEvery
+	ticker := time.NewTicker(interval)
+	defer ticker.Stop()
 	sent := map[uint64]time.Time{}
-	p.again(ctx, w, 0)
+	p.resendReports(ctx, w, 0)
 	for {
 		select {
 		case d := <-w.in:
 			p.waitWhileFrozen(ctx)
 			for _, o := range d.outcomes {
-				p.settle(o.Task, o.Fence, o.Outcome)
+				p.handleOutcome(o.Task, o.Fence, o.Outcome)
 			}
 			for _, a := range d.aborts {
 				p.abort(a.Fence, a.Task)
 			}
 			p.receive(ctx, d.tasks)
-			if at, ok := sent[d.beat]; ok {
-				p.journal.beat(w.session, at)
+			if at, ok := sent[d.heartbeatSeq]; ok {
+				p.journal.recordHeartbeat(w.session, at)
 			}
-			if d.again {
+			if d.attachAgain {
 				p.reached("worker told to attach again")
 				return errBroken
 			}
-		case j := <-p.ends:
+		case j := <-p.finishedJobs:
 			p.waitWhileFrozen(ctx)
 			j.done = true
-			p.tell(ctx, w, j)
-		case <-beat.C:
+			p.sendReport(ctx, w, j)
+		case <-ticker.C:
 			p.waitWhileFrozen(ctx)
 			p.seq++
 			sent[p.seq] = time.Now()
-			p.speak(ctx, w, func(context.Context) { w.stream.Heartbeat(p.seq, len(p.jobs), p.hash()) })
-			p.again(ctx, w, 5*time.Second)
+			p.sendOnStream(ctx, w, func(context.Context) { w.stream.Heartbeat(p.seq, len(p.jobs), p.heldFencesHash()) })
+			p.resendReports(ctx, w, 5*time.Second)
 		case <-w.broken:
 			return w.err
 		case <-ctx.Done():
@@ -153,17 +153,17 @@ func (p *process) serve(ctx context.Context, w *wire) error {
 	}
 }
 
-// again reports what has not been answered for so long.
-func (p *process) again(ctx context.Context, w *wire, after time.Duration) {
+// resendReports reports what has not been answered for so long.
+func (p *workerProcess) resendReports(ctx context.Context, w *streamConn, minAge time.Duration) {
 	for _, j := range slices.Clone(p.jobs) {
-		if j.done && time.Since(j.said) >= after {
-			p.tell(ctx, w, j)
+		if j.done && time.Since(j.reportedAt) >= minAge {
+			p.sendReport(ctx, w, j)
 		}
 	}
 }
 
-// hash is the hash of the held fences that a heartbeat contains.
-func (p *process) hash() (sum uint64) {
+// heldFencesHash is the hash of the held fences that a heartbeat contains.
+func (p *workerProcess) heldFencesHash() (sum uint64) {
 	for _, j := range p.jobs {
 		sum ^= splitmix64(j.fence)
 	}
@@ -177,32 +177,32 @@ func splitmix64(x uint64) uint64 {
 	return x ^ x>>31
 }
 
-// tell reports a job on the stream, or in a call of its own.
-func (p *process) tell(ctx context.Context, w *wire, j *job) {
-	j.said = time.Now()
+// sendReport reports a job on the stream, or in a call of its own.
+func (p *workerProcess) sendReport(ctx context.Context, w *streamConn, j *job) {
+	j.reportedAt = time.Now()
 	if p.rng.IntN(10) == 0 {
 		_ = p.report(ctx, j)
 		return
 	}
 	var done []*fsmpb.Completion
 	var failed []*fsmpb.Failure
-	var back []*fsmpb.Handback
+	var released []*fsmpb.Handback
 	switch j.verb {
 	case "complete":
-		done = append(done, p.completion(j))
+		done = append(done, p.completionItem(j))
 	case "fail":
-		failed = append(failed, p.failure(j))
+		failed = append(failed, p.failureItem(j))
 	default:
-		back = append(back, p.handback(j))
+		released = append(released, p.releaseItem(j))
 	}
-	p.speak(ctx, w, func(ctx context.Context) { _ = w.stream.Report(ctx, done, failed, back) })
+	p.sendOnStream(ctx, w, func(ctx context.Context) { _ = w.stream.Report(ctx, done, failed, released) })
 }
 
-// speak does something at the stream's end of the wire, unless it does not arrive.
-func (p *process) speak(ctx context.Context, w *wire, do func(context.Context)) {
+// sendOnStream does something at the stream's end of the wire, unless it does not arrive.
+func (p *workerProcess) sendOnStream(ctx context.Context, w *streamConn, do func(context.Context)) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	if _, dead := p.masters[w.master].up(); dead == nil || !p.reaches(w.master) {
+	if _, dead := p.masters[w.master].runningNode(); dead == nil || !p.canReach(w.master) {
 		return
 	}
 	if sleep(ctx, p.swarm.latency) == nil {

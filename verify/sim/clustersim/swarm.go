@@ -10,54 +10,54 @@ import (
 // they hit.
 type swarm struct {
 	masters, submitters, workers int
-	length                       time.Duration // of the faulty part
-	think                        time.Duration // a submitter's pause between calls, at most
+	duration                     time.Duration // of the faulty part
+	maxThinkTime                 time.Duration // a submitter's pause between calls, at most
 
-	latency, jitter time.Duration
-	loss, late      float64
-	stalls          float64 // of snapshots: their connection stands still for seconds, and no other
-	callLost        float64 // calls, and answers, that are lost
-	callTwice       float64 // calls that arrive twice
-	pulls           float64 // of the workers
-	sync            time.Duration
-	snapshotBytes   int64
-	snapshotAge     time.Duration
-	scrubInterval   time.Duration
-	tailBytes       int64
-	trailing        uint64
-	observedDeath   bool
-	offset          time.Duration // of the masters' clocks, at most
-	rates           float64       // 1: their clocks go at half to twice the rate of time
+	latency, jitter    time.Duration
+	lossRate, lateRate float64
+	stallRate          float64 // of snapshots: their connection stands still for seconds, and no other
+	callLossRate       float64 // calls, and answers, that are lost
+	callDuplicateRate  float64 // calls that arrive twice
+	pullRate           float64 // of the workers
+	maxSyncTime        time.Duration
+	snapshotBytes      int64
+	snapshotAge        time.Duration
+	scrubInterval      time.Duration
+	tailBytes          int64
+	trailing           uint64
+	observedDeath      bool
+	maxClockOffset     time.Duration // of the masters' clocks, at most
+	clockDrift         float64       // 1: their clocks go at half to twice the rate of time
 
-	faults []string      // kinds that are on
-	pause  time.Duration // between faults, on average
+	faults        []string      // kinds that are on
+	faultInterval time.Duration // between faults, on average
 
-	schedules bool
-	archives  bool // some tasks leave the table within seconds
-	workflows bool
-	tenants   bool
-	blobs     bool
-	programs  int // that use the SDK of clients
-	runners   int // of the workers, that use the SDK of workers
+	schedules  bool
+	archives   bool // some tasks leave the table within seconds
+	workflows  bool
+	tenants    bool
+	blobs      bool
+	programs   int // that use the SDK of clients
+	sdkWorkers int // of the workers, that use the SDK of workers
 }
 
-func drawSwarm(r *rand.Rand) swarm {
+func randomSwarm(r *rand.Rand) swarm {
 	on := func() bool { return r.IntN(2) == 0 }
-	rate := func(most float64) float64 {
+	rate := func(high float64) float64 {
 		if !on() {
 			return 0
 		}
-		return most * r.Float64()
+		return high * r.Float64()
 	}
-	between := func(least, most time.Duration) time.Duration {
-		return least + time.Duration(r.Int64N(int64(most-least)))
+	between := func(low, high time.Duration) time.Duration {
+		return low + time.Duration(r.Int64N(int64(high-low)))
 	}
 	s := swarm{
-		masters: 3, submitters: 2 + r.IntN(3), workers: 2 + r.IntN(4), length: between(60*time.Second, 300*time.Second),
-		think: between(500*time.Millisecond, 6*time.Second), latency: between(50*time.Microsecond, 2*time.Millisecond),
-		jitter: between(50*time.Microsecond, 3*time.Millisecond), callLost: rate(0.2), callTwice: rate(0.3), pulls: rate(0.8),
-		sync: between(100*time.Microsecond, 3*time.Millisecond), snapshotBytes: 1 << (16 + r.IntN(5)), snapshotAge: between(2*time.Second, 60*time.Second),
-		observedDeath: r.IntN(4) > 0, pause: between(2*time.Second, 15*time.Second),
+		masters: 3, submitters: 2 + r.IntN(3), workers: 2 + r.IntN(4), duration: between(60*time.Second, 300*time.Second),
+		maxThinkTime: between(500*time.Millisecond, 6*time.Second), latency: between(50*time.Microsecond, 2*time.Millisecond),
+		jitter: between(50*time.Microsecond, 3*time.Millisecond), callLossRate: rate(0.2), callDuplicateRate: rate(0.3), pullRate: rate(0.8),
+		maxSyncTime: between(100*time.Microsecond, 3*time.Millisecond), snapshotBytes: 1 << (16 + r.IntN(5)), snapshotAge: between(2*time.Second, 60*time.Second),
+		observedDeath: r.IntN(4) > 0, faultInterval: between(2*time.Second, 15*time.Second),
 	}
 	switch r.IntN(10) {
 	case 0:
@@ -66,40 +66,40 @@ func drawSwarm(r *rand.Rand) swarm {
 		s.masters = 5
 	}
 	if on() {
-		s.loss, s.late = 0.1*r.Float64()*r.Float64(), 0.01*r.Float64()
+		s.lossRate, s.lateRate = 0.1*r.Float64()*r.Float64(), 0.01*r.Float64()
 	}
 	if r.IntN(4) == 0 {
 		s.jitter = between(10*time.Millisecond, 100*time.Millisecond)
 	}
 	if r.IntN(4) == 0 {
-		s.sync = between(10*time.Millisecond, 100*time.Millisecond)
+		s.maxSyncTime = between(10*time.Millisecond, 100*time.Millisecond)
 	}
 	if on() {
 		s.tailBytes = r.Int64N(1 << 15)
 	}
 	if on() {
-		s.offset = between(100*time.Millisecond, 300*time.Second)
+		s.maxClockOffset = between(100*time.Millisecond, 300*time.Second)
 	}
 	for _, f := range faults {
-		if on() && (s.masters > 1 || !f.between) {
+		if on() && (s.masters > 1 || !f.needsPeers) {
 			s.faults = append(s.faults, f.kind)
 		}
 	}
 	s.schedules = on()
 	if on() {
-		s.rates = r.Float64()
+		s.clockDrift = r.Float64()
 	}
 	if on() {
 		s.programs = 1 + r.IntN(2)
 	}
-	s.stalls = rate(0.7)
+	s.stallRate = rate(0.7)
 	if on() {
-		s.runners = 1 + r.IntN(s.workers)
+		s.sdkWorkers = 1 + r.IntN(s.workers)
 	}
 	s.trailing = 1 << (3 + r.IntN(5))
 	s.scrubInterval = between(5*time.Second, 30*time.Second)
 	s.archives = on()
-	s.workflows = s.runners > 0 && on()
+	s.workflows = s.sdkWorkers > 0 && on()
 	s.tenants = r.IntN(3) == 0
 	s.blobs = r.IntN(3) == 0
 	return s
@@ -110,8 +110,8 @@ func (s swarm) String() string {
 	return fmt.Sprintf("%+v", plain(s))
 }
 
-func name(i int) string    { return fmt.Sprintf("n%d", i+1) }
-func address(i int) string { return fmt.Sprintf("10.0.0.%d:7400", i+1) }
+func masterName(i int) string  { return fmt.Sprintf("n%d", i+1) }
+func raftAddress(i int) string { return fmt.Sprintf("10.0.0.%d:7400", i+1) }
 
 func apiAddress(i int) string     { return fmt.Sprintf("10.0.0.%d:7401", i+1) }
 func programAddress(k int) string { return fmt.Sprintf("10.0.1.%d:1", k+1) }

@@ -27,7 +27,7 @@ type tenant struct {
 }
 
 func (c *tenant) run(ctx context.Context) {
-	for !c.faultsOver.Load() && sleep(ctx, c.chance(c.rng, 6*time.Second)) == nil {
+	for !c.faultsOver.Load() && sleep(ctx, c.randomDuration(c.rng, 6*time.Second)) == nil {
 		switch p := c.rng.IntN(10); {
 		case !c.hasArchive(): // and so the feature level of all this
 		case c.token.Number == 0:
@@ -35,7 +35,7 @@ func (c *tenant) run(ctx context.Context) {
 		case p == 0: // the tenant learns of it with its next call
 			c.asOperator(ctx, &fsmpb.Command{Kind: &fsmpb.Command_RemoveToken{RemoveToken: &fsmpb.RemoveToken{Name: c.name}}})
 		case p < 3:
-			c.upload(ctx)
+			c.uploadBatch(ctx)
 		default:
 			c.debounce(ctx)
 		}
@@ -45,7 +45,7 @@ func (c *tenant) run(ctx context.Context) {
 func (c *tenant) asOperator(ctx context.Context, cmd *fsmpb.Command) {
 	own := c.token
 	c.token = leader.Token{}
-	c.manage(ctx, cmd)
+	c.proposeUntilApplied(ctx, cmd)
 	c.token = own
 }
 
@@ -55,7 +55,7 @@ func (c *tenant) getToken(ctx context.Context) {
 		Name: c.name, Rights: []string{"submit:" + c.queue}, Rate: 2,
 		Secrets: []*fsmpb.TokenSecret{{Id: sum[:16], Sum: sum[:], ClusterKey: sum[16:]}},
 	}}})
-	if n := c.leading(); n != nil {
+	if n := c.leaderNode(); n != nil {
 		_, _ = n.Read(ctx, leader.ReadOptions{Level: leader.Stale}, func(m *fsm.Machine) { // or it tries again later
 			if t := m.Tokens().Named(c.name); t != nil {
 				c.token = leader.Token{Number: t.Number, Revision: t.Revision, Name: t.Name}
@@ -64,49 +64,49 @@ func (c *tenant) getToken(ctx context.Context) {
 	}
 }
 
-// ask sends a command with the tenant's token, and reports whether it was accepted.
-func (c *tenant) ask(ctx context.Context, cmd *fsmpb.Command) (fsm.Result, bool) {
-	a, _ := c.order(ctx, cmd)
+// proposeWithToken sends a command with the tenant's token, and reports whether it was accepted.
+func (c *tenant) proposeWithToken(ctx context.Context, cmd *fsmpb.Command) (fsm.Result, bool) {
+	a, _ := c.propose(ctx, cmd)
 	if c.reached("tenant answered " + a.res.Outcome.String()); a.res.Outcome == fsm.TokenChanged {
 		c.token = leader.Token{}
 	}
 	return a.res, a.res.Outcome == fsm.Accepted
 }
 
-// task returns a task that may enter the log at most once (S3).
-func (c *tenant) task(item int) *fsmpb.TaskSpec {
-	meant := fmt.Sprintf("%s-%d-%d", c.name, c.seq+1, item)
-	c.journal.called(checker.Op{Client: c.name, Kind: "submit", Intent: meant, Call: now(), Return: now(), Outcome: checker.Maybe})
-	return &fsmpb.TaskSpec{Queue: c.queue, Kind: tenantKind, Payload: []byte(intent + meant), MaxAttempts: new(uint32(2))}
+// newTask returns a task that may enter the log at most once (S3).
+func (c *tenant) newTask(item int) *fsmpb.TaskSpec {
+	intentKey := fmt.Sprintf("%s-%d-%d", c.name, c.seq+1, item)
+	c.journal.recordCall(checker.Op{Client: c.name, Kind: "submit", Intent: intentKey, Call: nowNanos(), Return: nowNanos(), Outcome: checker.Maybe})
+	return &fsmpb.TaskSpec{Queue: c.queue, Kind: tenantKind, Payload: []byte(intentPrefix + intentKey), MaxAttempts: new(uint32(2))}
 }
 
 func (c *tenant) debounce(ctx context.Context) {
-	s := c.task(0)
-	s.UniqueKey, s.Replace, s.Delay = []string{c.name, "shared"}[c.rng.IntN(2)], true, int64(c.chance(c.rng, 5*time.Second))
-	r, ok := c.ask(ctx, &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{s}}}})
+	s := c.newTask(0)
+	s.UniqueKey, s.Replace, s.Delay = []string{c.name, "shared"}[c.rng.IntN(2)], true, int64(c.randomDuration(c.rng, 5*time.Second))
+	r, ok := c.proposeWithToken(ctx, &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{s}}}})
 	if ok && r.Outcomes[0] == fsm.Replaced {
 		c.reached("task debounced")
 	}
 }
 
-// upload stages a batch with a callback in two chunks, commits it, and may cancel it.
-func (c *tenant) upload(ctx context.Context) {
+// uploadBatch stages a batch with a callback in two chunks, commits it, and may cancel it.
+func (c *tenant) uploadBatch(ctx context.Context) {
 	const chunks = 2
 	c.uploads++
-	spec := &fsmpb.BatchSpec{RequestId: fmt.Sprint(c.uploads), FollowUp: []*fsmpb.TaskSpec{c.task(0)}}
-	b, ok := c.ask(ctx, &fsmpb.Command{Kind: &fsmpb.Command_OpenBatch{OpenBatch: &fsmpb.OpenBatch{Batch: spec}}})
+	spec := &fsmpb.BatchSpec{RequestId: fmt.Sprint(c.uploads), FollowUp: []*fsmpb.TaskSpec{c.newTask(0)}}
+	b, ok := c.proposeWithToken(ctx, &fsmpb.Command{Kind: &fsmpb.Command_OpenBatch{OpenBatch: &fsmpb.OpenBatch{Batch: spec}}})
 	for i := uint64(0); ok && i < chunks; i++ {
-		stage := &fsmpb.StageBatch{Batch: b.Batch, Offset: 2 * i, Digest: i, Tasks: []*fsmpb.TaskSpec{c.task(0), c.task(1)}}
+		stage := &fsmpb.StageBatch{Batch: b.Batch, Offset: 2 * i, Digest: i, Tasks: []*fsmpb.TaskSpec{c.newTask(0), c.newTask(1)}}
 		stage.Tasks[1].AfterItems = []uint32{0}
-		_, ok = c.ask(ctx, &fsmpb.Command{Kind: &fsmpb.Command_StageBatch{StageBatch: stage}})
+		_, ok = c.proposeWithToken(ctx, &fsmpb.Command{Kind: &fsmpb.Command_StageBatch{StageBatch: stage}})
 	}
 	if !ok {
 		return
 	}
-	if _, ok = c.ask(ctx, &fsmpb.Command{Kind: &fsmpb.Command_CommitBatch{CommitBatch: &fsmpb.CommitBatch{Batch: b.Batch, Total: 2 * chunks}}}); ok {
+	if _, ok = c.proposeWithToken(ctx, &fsmpb.Command{Kind: &fsmpb.Command_CommitBatch{CommitBatch: &fsmpb.CommitBatch{Batch: b.Batch, Total: 2 * chunks}}}); ok {
 		c.reached("batch committed")
 	}
 	if ok && c.rng.IntN(4) == 0 {
-		c.ask(ctx, &fsmpb.Command{Kind: &fsmpb.Command_CancelBatch{CancelBatch: &fsmpb.CancelBatch{Batch: b.Batch}}})
+		c.proposeWithToken(ctx, &fsmpb.Command{Kind: &fsmpb.Command_CancelBatch{CancelBatch: &fsmpb.CancelBatch{Batch: b.Batch}}})
 	}
 }

@@ -19,13 +19,13 @@ type witnesses struct {
 const (
 	// firstWitness numbers them far behind other submitters.
 	firstWitness = 50
-	// watchFor is for how long they look.
-	watchFor = 1500 * time.Millisecond
+	// witnessDuration is for how long they look.
+	witnessDuration = 1500 * time.Millisecond
 )
 
 func newWitnesses(ctx context.Context, env *simEnv) witnesses {
 	s := witnesses{ctx: ctx, writer: newSubmitter(env, firstWitness), reader: newSubmitter(env, firstWitness+1), busy: new(atomic.Bool)}
-	s.writer.patience = 20 * time.Millisecond
+	s.writer.maxRetryDelay = 20 * time.Millisecond
 	return s
 }
 
@@ -34,36 +34,36 @@ func (s witnesses) watchLeader(m *master) {
 	if !s.busy.CompareAndSwap(false, true) {
 		return
 	}
-	until := time.Now().Add(watchFor)
+	until := time.Now().Add(witnessDuration)
 	writing := make(chan struct{})
-	m.asking.Go(func() {
+	m.clients.Go(func() {
 		defer close(writing)
 		w := s.writer
-		w.avoided, w.avoidedUntil = m.i, until
-		for w.next(nil); time.Now().Before(until) && sleep(s.ctx, w.chance(w.rng, 100*time.Millisecond)) == nil; {
+		w.avoided, w.avoidedUntil = m.index, until
+		for w.switchMaster(nil); time.Now().Before(until) && sleep(s.ctx, w.randomDuration(w.rng, 100*time.Millisecond)) == nil; {
 			w.submit(s.ctx)
 		}
 	})
-	m.asking.Go(func() {
+	m.clients.Go(func() {
 		defer s.busy.Store(false)
-		for time.Now().Before(until) && sleep(s.ctx, s.reader.chance(s.reader.rng, 20*time.Millisecond)) == nil {
-			s.ask(m)
+		for time.Now().Before(until) && sleep(s.ctx, s.reader.randomDuration(s.reader.rng, 20*time.Millisecond)) == nil {
+			s.readFromOldLeader(m)
 		}
 		<-writing
 	})
 }
 
-// ask reads from the old leader, and records whether that did not know that it is deposed.
-func (s witnesses) ask(m *master) {
-	if m.deposed() {
+// readFromOldLeader reads from the old leader, and records whether that did not know that it is deposed.
+func (s witnesses) readFromOldLeader(m *master) {
+	if m.isDualLeader() {
 		m.reached("leader asked that was deposed unawares")
 	}
-	s.reader.leader = m.i
+	s.reader.leader = m.index
 	s.reader.get(s.ctx)
 }
 
-// writeWithin is for how long the successor's heartbeats alone reach an old leader.
-const writeWithin = 300 * time.Millisecond
+// witnessWriteWindow is for how long the successor's heartbeats alone reach an old leader.
+const witnessWriteWindow = 300 * time.Millisecond
 
 // writeOnce submits one task to a leader that has a successor: what the old leader appends to its
 // log before it learns of the new one will be replaced.
@@ -71,15 +71,15 @@ func (s witnesses) writeOnce(m *master) {
 	if !s.busy.CompareAndSwap(false, true) {
 		return
 	}
-	m.asking.Go(func() {
+	m.clients.Go(func() {
 		defer s.busy.Store(false)
-		if sleep(s.ctx, m.chance(s.writer.rng, writeWithin)) != nil {
+		if sleep(s.ctx, m.randomDuration(s.writer.rng, witnessWriteWindow)) != nil {
 			return
 		}
-		if m.deposed() {
+		if m.isDualLeader() {
 			m.reached("leader written to that was deposed unawares")
 		}
-		s.writer.leader = m.i
+		s.writer.leader = m.index
 		s.writer.submit(s.ctx)
 	})
 }

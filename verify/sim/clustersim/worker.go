@@ -21,54 +21,54 @@ type worker struct {
 	pull   bool
 	boots  int
 
-	runner *runner // nil: the simulator plays its processes
-	kill   atomic.Pointer[context.CancelFunc]
-	frozen atomic.Int64 // until this time its process does nothing
+	runner      *sdkRunner // nil: the simulator plays its processes
+	kill        atomic.Pointer[context.CancelFunc]
+	frozenUntil atomic.Int64 // until this time its process does nothing
 }
 
 func newWorker(env *simEnv, i int) *worker {
-	o := &worker{caller: newCaller(env, fmt.Sprintf("w%d", i+1), uint64(300+i))}
-	o.slots = 1 + o.rng.IntN(4)
-	o.queues = []fsm.QueueWeight{{Queue: "a", Weight: 1}, {Queue: "b", Weight: 1}}
-	o.pull = o.rng.Float64() < env.swarm.pulls
-	if i < env.swarm.runners {
-		o.host = env.net.hosts[runnerAddress(i)]
-		o.runner = &runner{worker: o, results: map[uint64]string{}}
+	w := &worker{caller: newCaller(env, fmt.Sprintf("w%d", i+1), uint64(300+i))}
+	w.slots = 1 + w.rng.IntN(4)
+	w.queues = []fsm.QueueWeight{{Queue: "a", Weight: 1}, {Queue: "b", Weight: 1}}
+	w.pull = w.rng.Float64() < env.swarm.pullRate
+	if i < env.swarm.sdkWorkers {
+		w.host = env.net.hosts[runnerAddress(i)]
+		w.runner = &sdkRunner{worker: w, results: map[uint64]string{}}
 	}
-	return o
+	return w
 }
 
 // run runs one process after another.
-func (o *worker) run(ctx context.Context) {
+func (w *worker) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		life, kill := context.WithCancel(ctx)
-		o.kill.Store(&kill)
-		o.boots++
-		if o.runner != nil {
-			o.runner.run(ctx, life)
+		processCtx, kill := context.WithCancel(ctx)
+		w.kill.Store(&kill)
+		w.boots++
+		if w.runner != nil {
+			w.runner.run(ctx, processCtx)
 		} else {
-			p := &process{worker: o, boot: fmt.Sprintf("%s-%d", o.name, o.boots), ends: make(chan *job)}
-			p.run(life)
+			p := &workerProcess{worker: w, boot: fmt.Sprintf("%s-%d", w.name, w.boots), finishedJobs: make(chan *job)}
+			p.run(processCtx)
 		}
 		kill()
-		pause := o.chance(o.rng, 15*time.Second)
-		if o.rng.IntN(3) == 0 || o.faultsOver.Load() {
+		pause := w.randomDuration(w.rng, 15*time.Second)
+		if w.rng.IntN(3) == 0 || w.faultsOver.Load() {
 			pause /= 20
 		}
 		_ = sleep(ctx, pause)
 	}
 }
 
-// process is one process of a worker.
-type process struct {
+// workerProcess is one process of a worker.
+type workerProcess struct {
 	*worker
-	boot string
-	jobs []*job // whose outcome it has not seen
-	ends chan *job
-	seq  uint64 // of heartbeats and polls
+	boot         string
+	jobs         []*job // whose outcome it has not seen
+	finishedJobs chan *job
+	seq          uint64 // of heartbeats and polls
 
-	polled  bool     // the last poll was answered
-	unheard []uint64 // running fences of the session then that the process did not know of
+	pollSucceeded bool     // the last poll was answered
+	unknownFences []uint64 // running fences of the session then that the process did not know of
 }
 
 // job is one attempt.
@@ -78,35 +78,35 @@ type job struct {
 	digest      uint64
 	stop        context.CancelFunc
 	done        bool
-	said        time.Time
+	reportedAt  time.Time
 }
 
-func (p *process) run(ctx context.Context) {
+func (p *workerProcess) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		var err error
 		if p.pull {
-			err = p.pulls(ctx)
+			err = p.pullOnce(ctx)
 		} else {
 			err = p.attach(ctx)
 		}
-		if p.replaced(err) {
+		if p.isBootReplaced(err) {
 			return
 		}
-		p.next(err)
-		_ = sleep(ctx, 20*time.Millisecond+p.chance(p.rng, 500*time.Millisecond))
+		p.switchMaster(err)
+		_ = sleep(ctx, 20*time.Millisecond+p.randomDuration(p.rng, 500*time.Millisecond))
 		p.waitWhileFrozen(ctx)
 	}
 }
 
 // waitWhileFrozen waits while the process is frozen.
-func (p *process) waitWhileFrozen(ctx context.Context) {
-	if d := time.Until(time.Unix(0, p.frozen.Load())); d > 0 && !p.faultsOver.Load() {
+func (p *workerProcess) waitWhileFrozen(ctx context.Context) {
+	if d := time.Until(time.Unix(0, p.frozenUntil.Load())); d > 0 && !p.faultsOver.Load() {
 		_ = sleep(ctx, d)
 	}
 }
 
-func (p *process) hello() leader.Hello {
-	h := leader.Hello{Worker: p.name, Boot: p.boot, Queues: p.queues, Slots: p.slots, TTL: ttl}
+func (p *workerProcess) hello() leader.Hello {
+	h := leader.Hello{Worker: p.name, Boot: p.boot, Queues: p.queues, Slots: p.slots, TTL: sessionTTL}
 	for _, j := range p.jobs {
 		h.Held = append(h.Held, j.fence)
 	}
@@ -114,9 +114,9 @@ func (p *process) hello() leader.Hello {
 }
 
 // receive takes assignments that it does not know, and works on them.
-func (p *process) receive(ctx context.Context, tasks []*fsm.Task) {
+func (p *workerProcess) receive(ctx context.Context, tasks []*fsm.Task) {
 	for _, t := range tasks {
-		if t.Attempt == nil || t.Boot != p.boot || p.job(t.Fence) != nil {
+		if t.Attempt == nil || t.Boot != p.boot || p.findJob(t.Fence) != nil {
 			continue
 		}
 		j := &job{task: t.ID, fence: t.Fence, digest: p.rng.Uint64(), verb: "complete"}
@@ -126,21 +126,21 @@ func (p *process) receive(ctx context.Context, tasks []*fsm.Task) {
 		case n < 14:
 			j.verb = "release"
 		}
-		var work context.Context
-		work, j.stop = context.WithCancel(ctx)
+		var jobCtx context.Context
+		jobCtx, j.stop = context.WithCancel(ctx)
 		p.jobs = append(p.jobs, j)
-		takes := p.attemptDuration(p.rng, int(t.Attempts))
+		duration := p.attemptDuration(p.rng, int(t.Attempts))
 		p.wg.Go(func() {
-			_ = sleep(work, takes)
+			_ = sleep(jobCtx, duration)
 			select {
-			case p.ends <- j:
+			case p.finishedJobs <- j:
 			case <-ctx.Done():
 			}
 		})
 	}
 }
 
-func (p *process) job(fence uint64) *job {
+func (p *workerProcess) findJob(fence uint64) *job {
 	i := slices.IndexFunc(p.jobs, func(j *job) bool { return j.fence == fence })
 	if i < 0 {
 		return nil
@@ -148,8 +148,8 @@ func (p *process) job(fence uint64) *job {
 	return p.jobs[i]
 }
 
-// forget ends a job.
-func (p *process) forget(fence uint64) {
+// dropJob ends a job.
+func (p *workerProcess) dropJob(fence uint64) {
 	p.jobs = slices.DeleteFunc(p.jobs, func(j *job) bool {
 		if j.fence == fence {
 			j.stop()
@@ -159,12 +159,12 @@ func (p *process) forget(fence uint64) {
 }
 
 // abort stops a job; some do not listen.
-func (p *process) abort(fence uint64, task uint64) {
-	j := p.job(fence)
+func (p *workerProcess) abort(fence uint64, task uint64) {
+	j := p.findJob(fence)
 	switch {
 	case j == nil:
 	case task == 0: // no longer held at all
-		p.forget(fence)
+		p.dropJob(fence)
 	case p.rng.IntN(4) > 0:
 		if !j.done {
 			j.verb = "fail"
@@ -173,57 +173,57 @@ func (p *process) abort(fence uint64, task uint64) {
 	}
 }
 
-// settle takes the outcome of a job.
-func (p *process) settle(task, fence uint64, o fsm.Outcome) {
-	j := p.job(fence)
+// handleOutcome takes the outcome of a job.
+func (p *workerProcess) handleOutcome(task, fence uint64, o fsm.Outcome) {
+	j := p.findJob(fence)
 	if j == nil {
 		return
 	}
 	if o == fsm.Accepted && j.verb == "complete" {
-		p.journal.completed(task, end{fence, p.result(j)})
+		p.journal.recordCompletion(task, completion{fence, p.result(j)})
 	}
-	p.forget(fence)
+	p.dropJob(fence)
 }
 
-func (p *process) result(j *job) string { return fmt.Sprint(j.digest) }
+func (p *workerProcess) result(j *job) string { return fmt.Sprint(j.digest) }
 
-func (p *process) completion(j *job) *fsmpb.Completion {
+func (p *workerProcess) completionItem(j *job) *fsmpb.Completion {
 	return &fsmpb.Completion{Task: j.task, Fence: j.fence, Digest: j.digest, Result: []byte(p.result(j))}
 }
 
-func (p *process) failure(j *job) *fsmpb.Failure {
+func (p *workerProcess) failureItem(j *job) *fsmpb.Failure {
 	return &fsmpb.Failure{Task: j.task, Fence: j.fence, Digest: j.digest, Error: "no"}
 }
 
-func (p *process) handback(j *job) *fsmpb.Handback {
+func (p *workerProcess) releaseItem(j *job) *fsmpb.Handback {
 	return &fsmpb.Handback{Task: j.task, Fence: j.fence}
 }
 
-// command reports one job in a call of its own.
-func (p *process) command(j *job) *fsmpb.Command {
+// reportCommand reports one job in a call of its own.
+func (p *workerProcess) reportCommand(j *job) *fsmpb.Command {
 	c := &fsmpb.Command{Principal: "worker:" + p.name}
 	switch j.verb {
 	case "complete":
-		c.Kind = &fsmpb.Command_Complete{Complete: &fsmpb.Complete{Worker: p.name, Boot: p.boot, Items: []*fsmpb.Completion{p.completion(j)}}}
+		c.Kind = &fsmpb.Command_Complete{Complete: &fsmpb.Complete{Worker: p.name, Boot: p.boot, Items: []*fsmpb.Completion{p.completionItem(j)}}}
 	case "fail":
-		c.Kind = &fsmpb.Command_Fail{Fail: &fsmpb.Fail{Worker: p.name, Boot: p.boot, Items: []*fsmpb.Failure{p.failure(j)}}}
+		c.Kind = &fsmpb.Command_Fail{Fail: &fsmpb.Fail{Worker: p.name, Boot: p.boot, Items: []*fsmpb.Failure{p.failureItem(j)}}}
 	default:
-		c.Kind = &fsmpb.Command_Release{Release: &fsmpb.Release{Worker: p.name, Boot: p.boot, Items: []*fsmpb.Handback{p.handback(j)}}}
+		c.Kind = &fsmpb.Command_Release{Release: &fsmpb.Release{Worker: p.name, Boot: p.boot, Items: []*fsmpb.Handback{p.releaseItem(j)}}}
 	}
 	return c
 }
 
 // report reports in a call how a job ended.
-func (p *process) report(ctx context.Context, j *job) error {
-	j.said = time.Now()
-	cmd, i := p.command(j), p.leader
-	a, err := call(ctx, p.caller, i, func(ctx context.Context, n *cluster.Node) (answer, error) {
+func (p *workerProcess) report(ctx context.Context, j *job) error {
+	j.reportedAt = time.Now()
+	cmd, i := p.reportCommand(j), p.leader
+	a, err := callMaster(ctx, p.caller, i, func(ctx context.Context, n *cluster.Node) (proposalResult, error) {
 		res, pos, err := n.Propose(ctx, cmd)
-		return answer{res, pos}, err
+		return proposalResult{res, pos}, err
 	})
 	if err == nil && len(a.res.Outcomes) == 1 {
-		p.journal.acknowledged(name(i), a.pos)
-		p.settle(j.task, j.fence, a.res.Outcomes[0])
+		p.journal.recordAck(masterName(i), a.pos)
+		p.handleOutcome(j.task, j.fence, a.res.Outcomes[0])
 	}
 	return err
 }

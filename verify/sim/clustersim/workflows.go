@@ -22,7 +22,7 @@ var workflowQueues = []string{"limited", "ordered"}
 // them. The model replays the log, and all of them must finish (L1).
 func (c *submitter) feedWorkflows(ctx context.Context) {
 	var ids []uint64
-	for !c.faultsOver.Load() && sleep(ctx, c.chance(c.rng, 8*time.Second)) == nil {
+	for !c.faultsOver.Load() && sleep(ctx, c.randomDuration(c.rng, 8*time.Second)) == nil {
 		switch {
 		case len(ids) > 0 && c.rng.IntN(3) > 0:
 			c.disturbWorkflow(ctx, ids[len(ids)-1-c.rng.IntN(min(len(ids), 2))])
@@ -35,7 +35,7 @@ func (c *submitter) feedWorkflows(ctx context.Context) {
 func (c *submitter) limitQueues(ctx context.Context, tasks uint64) {
 	for i, name := range workflowQueues {
 		set := &fsmpb.QueueSettings{MaxTasks: &tasks, MaxAttempts: new(uint32(1)), Ordered: new(uint32(i))}
-		c.manage(ctx, &fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: name, Settings: set}}})
+		c.proposeUntilApplied(ctx, &fsmpb.Command{Kind: &fsmpb.Command_SetQueue{SetQueue: &fsmpb.SetQueue{Queue: name, Settings: set}}})
 	}
 }
 
@@ -45,10 +45,10 @@ func (c *submitter) submitWorkflow(ctx context.Context) []uint64 {
 		Queue: workflowQueues[c.rng.IntN(2)], Kind: "workflow", ConcurrencyKey: "key", RequestId: fmt.Sprintf("%s-%d", c.name, c.seq+1),
 		Payload: make([]byte, 1+c.rng.IntN(2)),
 	}
-	began := now()
-	a, _ := c.order(ctx, &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{spec}}}})
+	start := nowNanos()
+	a, _ := c.propose(ctx, &fsmpb.Command{Kind: &fsmpb.Command_Submit{Submit: &fsmpb.Submit{Tasks: []*fsmpb.TaskSpec{spec}}}})
 	// It does not count as acknowledged, because other callers expect a finished task to stay finished.
-	c.journal.called(checker.Op{Client: c.name, Kind: "submit", Request: spec.RequestId, Call: began, Return: now(), Outcome: checker.Maybe})
+	c.journal.recordCall(checker.Op{Client: c.name, Kind: "submit", Request: spec.RequestId, Call: start, Return: nowNanos(), Outcome: checker.Maybe})
 	if a.res.Outcome != fsm.Accepted {
 		return nil
 	}
@@ -63,7 +63,7 @@ func (c *submitter) disturbWorkflow(ctx context.Context, id uint64) {
 		{Kind: &fsmpb.Command_RetryDead{RetryDead: &fsmpb.RetryDead{Queue: queue}}},
 		{Kind: &fsmpb.Command_Update{Update: &fsmpb.Update{Tasks: ids, Change: &fsmpb.Change{Queue: &queue}}}},
 	}
-	c.manage(ctx, commands[c.rng.IntN(len(commands))])
+	c.proposeUntilApplied(ctx, commands[c.rng.IntN(len(commands))])
 }
 
 // fanOut runs the children of a workflow. The length of its payload is the number of levels below it.
@@ -76,8 +76,8 @@ func fanOut(ctx context.Context, t *sdk.Task) error {
 	return err
 }
 
-// workflowEvent counts the situations of workflows.
-func (j *journal) workflowEvent(v *fsm.Event) {
+// coverWorkflow counts the situations of workflows.
+func (j *journal) coverWorkflow(v *fsm.Event) {
 	switch t := v.Task; {
 	case t.Kind != "workflow" || len(t.Payload) == 0:
 	case t.WaitsForRoom() != nil:

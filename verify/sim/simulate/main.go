@@ -18,23 +18,23 @@ import (
 )
 
 func main() {
-	length := flag.Duration("for", time.Minute, "play seeds for this long")
-	least := flag.Uint64("seeds", 0, "play at least this many seeds, however long that takes")
+	duration := flag.Duration("for", time.Minute, "play seeds for this long")
+	minSeeds := flag.Uint64("seeds", 0, "play at least this many seeds, however long that takes")
 	first := flag.Uint64("first", uint64(time.Now().UnixNano()), "the first seed; the others follow it")
 	seed := flag.Uint64("seed", 0, "play this seed alone")
 	trace := flag.Bool("trace", false, "with -seed: print every entry")
 	cover := flag.Bool("cover", false, "print how often everything was reached")
-	once := flag.Bool("first-failure", false, "stop at the first seed that fails, not at the fifth")
+	stopAtFirstFailure := flag.Bool("first-failure", false, "stop at the first seed that fails, not at the fifth")
 	jobs := flag.Int("jobs", runtime.GOMAXPROCS(0), "seeds that are played at once")
 	flag.Parse()
 	debug.SetGCPercent(1000) // the heaps are small, and by default collecting them takes a fifth of the time
-	var one bool
-	flag.Visit(func(f *flag.Flag) { one = one || f.Name == "seed" })
-	if one {
-		os.Exit(playOne(*seed, *trace))
+	var hasSeed bool
+	flag.Visit(func(f *flag.Flag) { hasSeed = hasSeed || f.Name == "seed" })
+	if hasSeed {
+		os.Exit(runSeed(*seed, *trace))
 	}
-	plan := sim.Plan{First: *first, For: *length, Least: *least, Jobs: *jobs, Failures: 5}
-	if *once {
+	plan := sim.Plan{First: *first, For: *duration, Least: *minSeeds, Jobs: *jobs, Failures: 5}
+	if *stopAtFirstFailure {
 		plan.Failures = 1
 	}
 	sum := sim.RunSeeds(plan)
@@ -44,7 +44,7 @@ func main() {
 	}
 }
 
-func playOne(seed uint64, trace bool) int {
+func runSeed(seed uint64, trace bool) int {
 	var w io.Writer
 	if trace {
 		w = os.Stdout
